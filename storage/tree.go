@@ -27,6 +27,7 @@ import (
 type tree struct {
 	number  atomic.Uint64 // another one when what is known beside the tree does not hold any more: see heads
 	secret  []byte
+	root    atomic.Uint64 // the sum of the leaves: leases ask for it many times a second
 	leaves  [ring.SegmentsPerPartition]atomic.Uint64
 	objects [ring.SegmentsPerPartition]atomic.Int32
 	mortal  [ring.SegmentsPerPartition]atomic.Int32 // objects that are dead or will be: see causal.Object.Mortal
@@ -76,6 +77,9 @@ func (t *tree) leaf(i ring.Segment) leaf {
 func (t *tree) add(i ring.Segment, difference leaf) {
 	l := t.leaf(i).plus(difference)
 	t.leaves[i].Store(l.hash)
+	for root := t.root.Load(); !t.root.CompareAndSwap(root, root^difference.hash); {
+		root = t.root.Load() // a write to another segment came between
+	}
 	t.objects[i].Store(l.objects)
 	t.mortal[i].Store(l.mortal)
 	t.wide[i].Store(l.wide)
@@ -88,14 +92,4 @@ func grow(all *atomic.Int64, by int32) {
 	if by != 0 {
 		all.Add(int64(by))
 	}
-}
-
-// root is the sum of the leaves. It is made when it is asked for: a thousand loads take
-// less than a message, and most writes touch no word that all writes share.
-func (t *tree) root() uint64 {
-	sum := uint64(0)
-	for i := range t.leaves {
-		sum ^= t.leaves[i].Load()
-	}
-	return sum
 }

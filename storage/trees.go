@@ -66,19 +66,18 @@ func (ts *Trees) Remains(p ring.Partition) (parts []PositionRange, known bool) {
 }
 
 // Root is the root of partition p's hash tree. It is not known while the tree is being built,
-// and where this node holds no replica. Then nothing may be concluded from it. Under writes it is
-// of no one moment. It may count writes that a crash can still undo. A node that tells it to others
-// calls Barrier in between.
+// and where this node holds no replica. Then nothing may be concluded from it. The root may count
+// writes that a crash can still undo. A node that tells it to others calls Barrier in between.
 func (ts *Trees) Root(p ring.Partition) (root uint64, known bool) {
 	t := ts.partitions.treeOf(p)
 	if t == nil || !t.built.Load() {
 		return 0, false
 	}
-	return t.root(), true
+	return t.root.Load(), true
 }
 
-// Leaves are the leaves of partition p's hash tree, one a segment. It is otherwise
-// like Root.
+// Leaves are the leaves of partition p's hash tree, one a segment. Under writes they are of no
+// one moment. Leaves is otherwise like Root.
 func (ts *Trees) Leaves(p ring.Partition) (leaves []uint64, known bool) {
 	t := ts.partitions.treeOf(p)
 	if t == nil || !t.built.Load() {
