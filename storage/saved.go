@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"slices"
 
 	"github.com/hengedb/henge/ring"
 )
@@ -36,7 +37,7 @@ const savedFile = "TREES"
 
 // The kinds of blocks.
 const (
-	savedTrees = 't' // one tree: see saveLeaves
+	savedTrees = 'l' // one tree: see saveLeaves
 	savedHeads = 'h' // entries of the heads' cache, each with its name and value behind their lengths
 )
 
@@ -51,17 +52,24 @@ type savedTree struct {
 	leaves  []byte
 }
 
-// savedLeaf is the size of a leaf: its hash, and three counts.
-const savedLeaf = 8 + 3*4
+// savedLeaf is the size of a leaf: its segment, its hash, and three counts.
+const savedLeaf = 2 + 8 + 3*4
 
+// appendLeaves appends the number of leaves that are not empty, and these leaves. So a small store has a small file.
 func (t *tree) appendLeaves(dst []byte) []byte {
-	for i := range t.leaves {
-		l := t.leaf(ring.Segment(i)) //nolint:gosec // at most 1,023
-		dst = binary.BigEndian.AppendUint64(dst, l.hash)
+	dst = append(dst, 0, 0)
+	begin := len(dst)
+	for i := range ring.Segment(ring.SegmentsPerPartition) {
+		l := t.leaf(i)
+		if l == (leaf{}) {
+			continue
+		}
+		dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(dst, uint16(i)), l.hash)
 		for _, n := range []int32{l.objects, l.mortal, l.wide} {
 			dst = binary.BigEndian.AppendUint32(dst, uint32(n)) //nolint:gosec // the inverse casts back
 		}
 	}
+	binary.BigEndian.PutUint16(dst[begin-2:], uint16((len(dst)-begin)/savedLeaf)) //nolint:gosec // at most 1,024
 	return dst
 }
 
@@ -71,10 +79,10 @@ func (t *tree) restore(saved *savedTree, entry ring.Entry) {
 		return
 	}
 	t.number.Store(saved.number)
-	for i := range t.leaves {
-		raw := saved.leaves[i*savedLeaf:]
-		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(raw[8+4*n:])) }        //nolint:gosec // as it was
-		t.add(ring.Segment(i), leaf{binary.BigEndian.Uint64(raw), count(0), count(1), count(2)}) //nolint:gosec // at most 1,023
+	for raw := range slices.Chunk(saved.leaves, savedLeaf) {
+		segment := ring.Segment(binary.BigEndian.Uint16(raw) % ring.SegmentsPerPartition)
+		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(raw[10+4*n:])) } //nolint:gosec // as it was
+		t.add(segment, leaf{binary.BigEndian.Uint64(raw[2:]), count(0), count(1), count(2)})
 	}
 	t.built.Store(true)
 }
@@ -188,8 +196,11 @@ func (s *Store) readSaved(r *savedReader) error {
 // readTree takes a tree whose partition has the epochs that it had. If they say that it is fenced, the store
 // stopped before it went by them, and the tree counts objects that may be set aside.
 func (s *Store) readTree(raw []byte) *savedTree {
-	const head = 4 + 8 + 8 + sha256.Size
-	const all = head + ring.SegmentsPerPartition*savedLeaf
+	const head = 4 + 8 + 8 + sha256.Size + 2
+	if len(raw) < head {
+		return nil
+	}
+	all := head + int(binary.BigEndian.Uint16(raw[head-2:]))*savedLeaf
 	if len(raw) < all {
 		return nil
 	}
@@ -203,7 +214,7 @@ func (s *Store) readTree(raw []byte) *savedTree {
 	}
 	t := &savedTree{
 		number: binary.BigEndian.Uint64(raw[4:]), changed: binary.BigEndian.Uint64(raw[12:]),
-		secret: [sha256.Size]byte(raw[20:head]), leaves: raw[head:all],
+		secret: [sha256.Size]byte(raw[20:]), leaves: raw[head:all],
 	}
 	s.Partitions.saved[p] = t
 	return t

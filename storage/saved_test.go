@@ -119,6 +119,15 @@ func TestAStopIsACleanOneWithoutSavedTrees(t *testing.T) {
 	}
 }
 
+func TestASmallStoreSavesASmallFile(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	s := open(t, fs, Options{})
+	mustClose(t, s)
+	if size := len(savedText(t, fs)); size > 100*testPartitions {
+		t.Errorf("%d trees without an object take %d bytes", testPartitions, size)
+	}
+}
+
 func TestTreesAreSavedAndReadOnlyWhereTheDiskHasRoom(t *testing.T) {
 	const low, size = 100, testPartitions * ring.SegmentsPerPartition * savedLeaf
 	for name, test := range map[string]struct {
