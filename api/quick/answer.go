@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"net/http"
+	"net/textproto"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -164,11 +165,11 @@ func (a *answer) append(to []byte) []byte {
 	out.WriteByte(' ')
 	out.WriteString(http.StatusText(a.status))
 	out.WriteString("\r\n")
-	var left map[string]bool
 	if a.frames != nil {
-		left = forOthers
+		writeFields(out, a.header)
+	} else {
+		_ = a.header.Write(out) // a buffer takes all
 	}
-	_ = a.header.WriteSubset(out, left) // a buffer takes all
 	out.WriteString("\r\n")
 	if !a.mute {
 		out.Write(a.body)
@@ -176,8 +177,23 @@ func (a *answer) append(to []byte) []byte {
 	return out.Bytes()
 }
 
-// forOthers are fields for browsers, caches and people. Frames do without them.
-var forOthers = map[string]bool{"Cache-Control": true, "Content-Security-Policy": true, "Date": true, "X-Content-Type-Options": true}
+// writeFields writes the header of an answer in a frame. Programs alone read it, so the fields are not sorted.
+func writeFields(out *bytes.Buffer, header http.Header) {
+	for name, values := range header {
+		switch name {
+		case "Cache-Control", "Content-Security-Policy", "Date", "X-Content-Type-Options": // for browsers, caches and people
+			continue
+		}
+		if len(values) != 1 || !plainName(name) || !printable(values[0]) {
+			_ = http.Header{name: values}.Write(out) // it replaces line breaks, and drops bad names; a buffer takes all
+			continue
+		}
+		out.WriteString(name)
+		out.WriteString(": ")
+		out.WriteString(textproto.TrimString(values[0]))
+		out.WriteString("\r\n")
+	}
+}
 
 // SetReadDeadline does nothing: the whole request has been read.
 func (a *answer) SetReadDeadline(time.Time) error { return nil }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // framed is a client's connection that takes frames.
@@ -127,6 +129,21 @@ func TestAFramesAnswerWaitsForNoOther(t *testing.T) {
 	close(on)
 	if got := c.answers(t, 1)[1]; got != "200 /slow<nil>" {
 		t.Errorf("the slow one is %q", got)
+	}
+}
+
+// A user's text in a field cannot become another field.
+func TestAFrameHasTheFieldsThatNetHTTPWouldWrite(t *testing.T) {
+	header := http.Header{
+		"Plain": {"a b"}, "Spaced": {" a\t"}, "Empty": {""}, "Twice": {"a", "b"}, "None": {},
+		"Broken": {"a\r\nInjected: b"}, "Bad\r\nName": {"a"}, "Utf8": {"é"},
+	}
+	var got, want bytes.Buffer
+	must.Do(t, header.Write(&want))
+	header.Set("Cache-Control", "no-store")
+	writeFields(&got, header)
+	if lines := slices.Sorted(strings.Lines(got.String())); strings.Join(lines, "") != want.String() {
+		t.Errorf("the fields are %q, want %q", lines, &want)
 	}
 }
 

@@ -95,8 +95,8 @@ func readFields(r *http.Request, fields []byte) bool {
 		if at <= 0 {
 			return false
 		}
-		name, value := nameOf(line[:at]), bytes.Trim(line[at+1:], " \t")
-		if name == "" || !printable(value) || !readField(r, name, string(value)) {
+		name, value := nameOf(line[:at]), string(bytes.Trim(line[at+1:], " \t"))
+		if name == "" || !printable(value) || !readField(r, name, value) {
 			return false
 		}
 	}
@@ -147,12 +147,20 @@ func nameOf(raw []byte) string {
 	if name := usual[string(raw)]; name != "" {
 		return name
 	}
-	for _, b := range raw {
+	if name := string(raw); plainName(name) {
+		return textproto.CanonicalMIMEHeaderKey(name)
+	}
+	return ""
+}
+
+// plainName reports whether a field's name has letters, digits and hyphens alone.
+func plainName(name string) bool {
+	for _, b := range []byte(name) {
 		if letter := b|0x20 >= 'a' && b|0x20 <= 'z'; !letter && (b < '0' || b > '9') && b != '-' {
-			return ""
+			return false
 		}
 	}
-	return textproto.CanonicalMIMEHeaderKey(string(raw))
+	return name != ""
 }
 
 // visible reports whether a target has visible ASCII characters alone.
@@ -166,8 +174,8 @@ func visible(target []byte) bool {
 }
 
 // printable reports whether a field's value has no control characters.
-func printable(value []byte) bool {
-	for _, b := range value {
+func printable(value string) bool {
+	for _, b := range []byte(value) {
 		if b < ' ' && b != '\t' || b == 0x7f {
 			return false
 		}
