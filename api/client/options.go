@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -103,12 +104,9 @@ func (o *Options) Validate() error {
 	return errors.Join(errs...)
 }
 
-// parseBase reads the URL of a node. An address without a scheme, as nodes name each other, is one for HTTP.
+// parseBase reads the URL of a node.
 func parseBase(raw string) (*url.URL, error) {
-	if host, _, err := net.SplitHostPort(raw); err == nil && host != "" && !strings.Contains(raw, "/") {
-		raw = "http://" + raw
-	}
-	u, err := url.Parse(raw)
+	u, err := url.Parse(wire.URLOf(raw))
 	if err != nil || u.Opaque != "" {
 		// The error quotes no part of the URL, which may hold a password.
 		return nil, errors.New("the URL of a node cannot be parsed: want http://host:port")

@@ -1,6 +1,10 @@
 package wire
 
-import "net/url"
+import (
+	"net"
+	"net/url"
+	"strings"
+)
 
 // The paths of the interface.
 const (
@@ -77,4 +81,12 @@ func TokenPath(name string) (path, raw string) {
 
 func under(bucket, middle, key string) (path, raw string) {
 	return InBuckets + bucket + middle + key, InBuckets + url.PathEscape(bucket) + middle + url.PathEscape(key)
+}
+
+// URLOf returns the URL of a node. An address without a scheme, as nodes name each other, is one for HTTP.
+func URLOf(address string) string {
+	if host, _, err := net.SplitHostPort(address); err == nil && host != "" && !strings.Contains(address, "/") {
+		return "http://" + address
+	}
+	return address
 }

@@ -39,7 +39,7 @@ func (a *app) benchTarget(ctx context.Context, f *benchFlags, o *bench.Options) 
 		o.Target = "Go client"
 		return benchTarget{c.Bucket(f.bucket), c.Close}, nil
 	}
-	plain, err := bench.NewPlain(f.urls, f.bucket, o.Clients)
+	plain, err := bench.NewPlain(f.addresses(), f.bucket, o.Clients)
 	if err == nil {
 		plain.Token, err = f.token()
 	}

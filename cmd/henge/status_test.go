@@ -45,6 +45,17 @@ func oneLeft(t *testing.T) shell {
 	}))
 }
 
+// The table of henge status shows addresses so.
+func TestAnAddressWithoutASchemeServesAsAURL(t *testing.T) {
+	s := node(t)
+	address := strings.TrimPrefix(s.url, "http://")
+	s.sh(exit.OK, "bench", "--url", address, "--target", "http", "--workload", "load", "--keys", "5")
+	named := target{urls: []string{address}}
+	if got := named.urlOf(request.MemberStatus{HTTP: "n2:7420"}); got != "http://n2:7420" {
+		t.Errorf("another member is asked at %q", got)
+	}
+}
+
 func TestStatusTellsTheVerdictByItsExitCode(t *testing.T) {
 	s := node(t)
 	s.sh(exit.OK, "status", "--check")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/client/admin"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/human"
 	"github.com/hengedb/henge/replication/request"
@@ -77,7 +78,11 @@ func (t *target) addresses() []string {
 	if t.trust.given() && t.cmd != nil && !t.changed("url") {
 		return []string{defaultSecureURL}
 	}
-	return t.urls
+	urls := make([]string, len(t.urls))
+	for i, address := range t.urls {
+		urls[i] = wire.URLOf(address)
+	}
+	return urls
 }
 
 // client makes a client of the nodes at some URLs, as the flags say. It sends nothing yet.
