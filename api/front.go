@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"reflect"
 	"strings"
 	"sync"
 	"time"
@@ -223,6 +224,9 @@ func (b *bounded) Accept() (net.Conn, error) {
 		}
 		if len(b.front.slots) > cap(b.front.slots)*3/4 {
 			b.front.retire()
+		}
+		if !reflect.ValueOf(conn).Comparable() { // idlers has connections as the keys of a map
+			conn = &struct{ net.Conn }{conn}
 		}
 		_, known := conn.(*net.TCPConn)
 		if b.front.cover != nil {

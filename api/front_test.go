@@ -56,6 +56,23 @@ func serveOn(t *testing.T, f *Front, l net.Listener) (stop func()) {
 	}
 }
 
+// A program's listener may return connections that Go cannot compare.
+func TestAConnectionOfAnyTypeIsServed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, stop := serve(t, NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler)))
+		defer stop()
+		ours, theirs := net.Pipe()
+		l.conns <- struct {
+			net.Conn
+			hook func()
+		}{Conn: theirs}
+		ask(t, ours, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+		if status, _ := read(t, bufio.NewReader(ours)); status != http.StatusNotFound {
+			t.Errorf("the answer is %d", status)
+		}
+	})
+}
+
 // Connections beyond the bound wait to be accepted, and Wait leaves no handler behind:
 // in a bubble a goroutine that is left is a deadlock.
 func TestConnectionsAreBoundedAndWaitedFor(t *testing.T) {
