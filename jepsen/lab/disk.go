@@ -16,7 +16,7 @@ func (n *Node) wipe() error {
 	if n.proc != nil {
 		return fmt.Errorf("%s runs: its disk cannot be lost now", n.name)
 	}
-	n.disk, n.wiped = vfs.NewCrashableMem(), true
+	n.disk, n.wiped = newDisk(), true
 	return nil
 }
 
@@ -24,9 +24,18 @@ func (n *Node) wipe() error {
 func (n *Node) copyDisk() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	draws := rand.New(rand.NewPCG(n.id, n.starts))
-	n.copied = n.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: draws})
+	n.copied = n.crashedDisk(100)
 	return nil
+}
+
+// crashedDisk returns a copy of the disk. It keeps each block that was not synced with a chance, in percent. The
+// caller holds the node's lock.
+func (n *Node) crashedDisk(kept int) *memDisk {
+	copied, err := n.disk.crash(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(rand.NewPCG(n.id, n.starts))})
+	if err != nil {
+		n.lab.leaked(fmt.Errorf("%s: copy the disk: %w", n.name, err))
+	}
+	return copied
 }
 
 // revert gives a dead node the disk that was copied.

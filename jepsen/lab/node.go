@@ -3,11 +3,8 @@ package lab
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/replication"
@@ -27,7 +24,7 @@ type Node struct {
 	id   uint64 // of the seed and the name
 
 	mu     sync.Mutex // guards what follows
-	disk   *vfs.MemFS
+	disk   *memDisk
 	starts uint64
 	proc   *process // nil while the node is dead
 	member bool     // it is part of the cluster, or about to be
@@ -35,7 +32,7 @@ type Node struct {
 	lost   bool     // it died for ever, or was expelled as dead
 	apart  bool     // it runs on without a link to the others
 	wiped  bool     // its disk was lost once
-	copied *vfs.MemFS
+	copied *memDisk
 	older  bool          // its disk was replaced by an older copy
 	off    time.Duration // the time by which a step set its clock forward
 }
@@ -62,7 +59,7 @@ const dir = "/henge"
 
 func newNode(l *Lab, i int) *Node {
 	name := fmt.Sprintf("n%d", i+1)
-	return &Node{lab: l, name: name, id: chance(l.o.Seed, text(name)), disk: vfs.NewCrashableMem(), member: i < l.o.Nodes}
+	return &Node{lab: l, name: name, id: chance(l.o.Seed, text(name)), disk: newDisk(), member: i < l.o.Nodes}
 }
 
 // Name is n1, n2, and so on.
@@ -257,8 +254,7 @@ func (n *Node) crash(kept int, power bool) {
 		p.host.Kill()
 	}
 	n.mu.Lock()
-	draws := rand.New(rand.NewPCG(n.id, n.starts))
-	n.disk = n.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: draws})
+	n.disk = n.crashedDisk(kept)
 	n.mu.Unlock()
 	n.takeDown(p)
 }

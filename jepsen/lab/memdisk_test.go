@@ -1,0 +1,48 @@
+package lab
+
+import (
+	"io"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hengedb/henge/internal/must"
+)
+
+// After any writes and syncs, a crash leaves of a log what it leaves on Pebble's own file system in memory.
+func TestALogLosesInACrashWhatAPlainFileLoses(t *testing.T) {
+	const name = "1.log"
+	text := func(fs vfs.FS) string { return string(must.Get(io.ReadAll(must.Get(fs.Open(name))(t)))(t)) }
+	for seed := range uint64(50) {
+		draw, plain, disk := rand.New(rand.NewPCG(seed, 0)), vfs.NewCrashableMem(), newDisk()
+		var files []vfs.File
+		for _, fs := range []vfs.FS{plain, disk} {
+			files = append(files, must.Get(fs.Create(name, "test"))(t))
+			must.Do(t, must.Get(fs.OpenDir(""))(t).Sync())
+		}
+		const steps = 30
+		for step := range steps {
+			kind, at := draw.IntN(4), draw.Int64N(steps)
+			for _, f := range files {
+				switch {
+				case step == steps-1:
+					must.Do(t, f.Close())
+				case kind == 0:
+					must.Do(t, f.SyncData())
+				case kind == 1:
+					must.Get(f.WriteAt([]byte{0}, at))(t)
+				default:
+					must.Get(f.Write([]byte{byte('a' + step)}))(t)
+				}
+			}
+			if step < steps-1 && draw.IntN(3) > 0 {
+				continue
+			}
+			cfg := vfs.CrashCloneCfg{UnsyncedDataPercent: 100 * draw.IntN(2), RNG: draw}
+			if got, want := text(must.Get(disk.crash(cfg))(t)), text(plain.CrashClone(cfg)); got != want {
+				t.Fatalf("seed %d, step %d: a crash leaves %q, want %q", seed, step, got, want)
+			}
+		}
+	}
+}
