@@ -11,8 +11,7 @@ func Expired(h history.History) Result {
 		began[p.End.Index] = &p.Invoke
 	}
 	for _, k := range split(h) {
-		for i := range k.reads {
-			read := &k.reads[i]
+		for _, read := range k.reads {
 			for _, value := range read.Values {
 				w := k.writes[value]
 				if w == nil || w.Invoke.Expires == 0 {

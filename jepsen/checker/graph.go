@@ -16,7 +16,7 @@ func keyOf(o *history.Op) keyName { return keyName{o.Bucket, o.Key} }
 
 // write is one put or delete.
 type write struct {
-	history.Pair
+	*history.Pair
 	value string
 	dots  []dot // every dot under which the value was seen
 }
@@ -44,8 +44,8 @@ type keyHistory struct {
 	name   keyName
 	writes map[string]*write
 	order  []*write // as invoked
-	reads  []history.Op
-	shown  []history.Op        // reads and receipts: all that showed values
+	reads  []*history.Op
+	shown  []*history.Op       // reads and receipts: all that showed values
 	final  *history.Op         // the last read in the session history.Final
 	told   map[uint64][]uint64 // by actor: the counters of all dots that clients were told of, sorted
 }
@@ -59,18 +59,20 @@ func split(h history.History) []*keyHistory {
 		}
 		return keys[k]
 	}
-	for _, p := range h.Pairs() {
+	pairs := h.Pairs()
+	for i := range pairs {
+		p := &pairs[i]
 		k := at(keyOf(&p.Invoke))
 		if p.Invoke.Writes() {
 			w := &write{Pair: p, value: p.Invoke.Value}
 			k.writes[w.value] = w
 			k.order = append(k.order, w)
 			if p.End.Type == history.OK && len(p.End.Values) > 0 {
-				k.shown = append(k.shown, p.End)
+				k.shown = append(k.shown, &p.End)
 			}
 		} else if p.End.Type == history.OK {
-			k.reads = append(k.reads, p.End)
-			k.shown = append(k.shown, p.End)
+			k.reads = append(k.reads, &p.End)
+			k.shown = append(k.shown, &p.End)
 		}
 	}
 	names := slices.SortedFunc(maps.Keys(keys), func(a, b keyName) int {
@@ -89,8 +91,7 @@ func (k *keyHistory) learn() {
 	for _, w := range k.order {
 		k.seenAs(w.value, w.End.Dot)
 	}
-	for i := range k.reads {
-		read := &k.reads[i]
+	for _, read := range k.reads {
 		for n, d := range read.Dots {
 			k.seenAs(read.Values[n], d)
 		}
@@ -129,8 +130,7 @@ func (k *keyHistory) twin(w, v *write, text string) bool {
 		return false
 	}
 	other := false // the client was shown v, and under another dot
-	for i := range k.shown {
-		op := &k.shown[i]
+	for _, op := range k.shown {
 		at := slices.Index(op.Values, v.value)
 		if at < 0 || op.Process != w.Invoke.Process || op.Index > w.Invoke.Index {
 			continue

@@ -22,7 +22,7 @@ func Antichain(h history.History) Result {
 					v := k.writes[lower]
 					switch {
 					case v == nil || v == w || !replaces(w, v):
-					case k.twin(w, v, dotOf(&read, i)):
+					case k.twin(w, v, dotOf(read, i)):
 						r.Stats["twins"]++
 					default:
 						r.add(k.name, []int{v.Invoke.Index, w.Invoke.Index, read.Index},

@@ -38,8 +38,7 @@ func (k *keyHistory) recent(r *Result, began map[int]int) {
 			}
 		}
 	}
-	for i := range k.reads {
-		read := &k.reads[i]
+	for _, read := range k.reads {
 		if !read.Strict {
 			continue
 		}

@@ -76,14 +76,12 @@ func (k *keyHistory) follow(w *write, began map[int]history.Op, replaced int) (l
 	if w.acked() {
 		l.known = &w.End
 	}
-	for i := range k.reads {
-		read := &k.reads[i]
+	for _, read := range k.reads {
 		if slices.Contains(read.Values, w.value) && (l.known == nil || read.Index < l.known.Index) {
 			l.known = read
 		}
 	}
-	for i := range k.reads {
-		read := &k.reads[i]
+	for _, read := range k.reads {
 		start := began[read.Index]
 		if l.known == nil || start.Index < l.known.Index || read.Index > replaced {
 			continue
