@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/evidence"
@@ -51,14 +50,15 @@ func TestRunsThatCannotBeMadeAreRefused(t *testing.T) {
 	}
 }
 
-// A run leaves a page and the history, and its plan can be carried out again.
-func TestARunLeavesAReport(t *testing.T) {
+// Real processes keep the laws under the faults that this machine can make. The run leaves a page and the history,
+// and its plan can be carried out again.
+func TestARunOfRealProcesses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes; -short leaves that out")
 	}
 	t.Setenv(ownMounts, "1")
 	dir := filepath.Join(t.TempDir(), "run")
-	code, out, errs := jepsen(t, "run", "--nodes", "3", "--time", "5s", "--nemesis", "pause", "--seed", "2", "--dir", dir)
+	code, out, errs := jepsen(t, "run", "--time", "6s", "--nemesis", "halves,kill", "--seed", "1", "--dir", dir)
 	if code != exitOK {
 		t.Fatalf("code %d: %s%s", code, out, errs)
 	}
@@ -69,13 +69,18 @@ func TestARunLeavesAReport(t *testing.T) {
 	}
 	f := must.Get(os.Open(filepath.Join(dir, evidence.PlanFile)))(t)
 	plan, err := nemesis.ReadPlan(f)
-	if err != nil || len(plan) < 2 || plan[0].Do != nemesis.Pause || plan[1].At-plan[0].At < time.Second {
+	if err != nil || len(plan) < 2 {
 		t.Errorf("the plan is %v, %v", plan, err)
 	}
 	if err := f.Close(); err != nil {
 		t.Error(err)
 	}
-	if !strings.Contains(out, "is paused") || !strings.Contains(out, "verdict: valid") {
+	if !strings.Contains(out, "verdict: valid") {
 		t.Errorf("it says:\n%s", out)
+	}
+	if _, skipped, some := strings.Cut(out, "skipped: "); some {
+		t.Logf("skipped: %s", skipped)
+	} else if must.Get(evidence.Load(dir))(t).Events["fault "+string(nemesis.Links)] == 0 {
+		t.Error("no link was cut: the run proves nothing of that")
 	}
 }
