@@ -86,15 +86,15 @@ func TestCostsOfALoad(t *testing.T) {
 		}{
 			{"put", putAtWriter, map[string][2]float64{
 				"henge_store_writes_total": {3, 3}, "henge_messages_total": {2, 2},
-				"bytes": {2 * size, 2*size + 600}, "henge_store_log_sync_seconds": {0.01, 2}, "allocations": {1, puts},
+				"network": {2 * size, 2*size + 600}, "henge_store_log_sync_seconds": {0.01, 2}, "allocations": {1, puts},
 			}},
 			{"put that is handed on", putElsewhere, map[string][2]float64{
 				"henge_store_writes_total": {3, 3}, "henge_messages_total": {2, 2}, "henge_forwards_total": {1, 1},
-				"bytes": {3 * size, 3*size + 1500}, "henge_store_log_sync_seconds": {0.01, 2}, "allocations": {1, handedOn},
+				"network": {3 * size, 3*size + 1500}, "henge_store_log_sync_seconds": {0.01, 2}, "allocations": {1, handedOn},
 			}},
 			{"get", get, map[string][2]float64{
 				"henge_store_writes_total": {0, 0}, "henge_messages_total": {0.01, 0.25}, // many gets share a question, or need none
-				"bytes": {1, size / 2}, "henge_store_log_sync_seconds": {0, 0}, "allocations": {1, gets},
+				"network": {1, size / 2}, "henge_store_log_sync_seconds": {0, 0}, "allocations": {1, gets},
 			}},
 		} {
 			before := loadCosts(t, c, &bytes)
@@ -109,12 +109,12 @@ func TestCostsOfALoad(t *testing.T) {
 	})
 }
 
-// loadCosts sums the counters of all nodes.
-func loadCosts(t *testing.T, c *testCluster, bytes *atomic.Int64) map[string]float64 {
+// loadCosts sums the counters of all nodes. network has the caller's count of bytes, or of writes.
+func loadCosts(t *testing.T, c *testCluster, network *atomic.Int64) map[string]float64 {
 	t.Helper()
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
-	sum := map[string]float64{"bytes": float64(bytes.Load()), "allocations": float64(memory.Mallocs)}
+	sum := map[string]float64{"network": float64(network.Load()), "allocations": float64(memory.Mallocs)}
 	for _, n := range c.nodes {
 		for name, value := range metrics(t, n) {
 			sum[name] += value
