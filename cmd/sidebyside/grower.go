@@ -219,8 +219,9 @@ func (m *grower) death(ctx context.Context) error {
 	return nil
 }
 
-// replaceTimeout bounds the time in which a new node takes the place of a dead one.
-const replaceTimeout = 5 * time.Minute
+// replaceTimeout bounds the time in which a new node takes the place of a dead one. Ten million keys take
+// more than five minutes.
+const replaceTimeout = 20 * time.Minute
 
 // replace has a new node take the place of the dead one.
 func (m *grower) replace(ctx context.Context) error {
