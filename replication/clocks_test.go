@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/skew"
 )
@@ -177,3 +178,37 @@ func TestHalfOfTheNodesAreNoMajority(t *testing.T) {
 
 // setOff sets a node's clock off, as an operator or a broken time server does.
 func (n *testNode) setOff(off time.Duration) { n.skew.Store(int64(off)) }
+
+// The common time jumps when a node hears of other clocks. A write that is under way then keeps the time that
+// it has left: neither less nor more.
+func TestAWriteKeepsItsTimeWhenTheCommonTimeJumps(t *testing.T) {
+	for _, jump := range []time.Duration{20 * time.Second, -20 * time.Second} {
+		t.Run(jump.String(), func(t *testing.T) {
+			inCluster(t, 4, func(t *testing.T, c *cluster) {
+				key, p, others := c.key(0)
+				options := request.WriteOptions{Timeout: 10 * time.Second, Strict: request.On}
+				begin := func(n *testNode) *write {
+					return must.Get(n.newWrite(t.Context(), nil, verbPut, keyName{"default", key}, []byte("v"), options))(t)
+				}
+				mints, handsOn, late := begin(p[0]), begin(others[0]), begin(p[0])
+				for _, n := range c.nodes {
+					n.setOff(jump)
+				}
+				time.Sleep(6 * time.Second) // the nodes compare their clocks
+				if got := time.Until(p[0].times.now()); (got - jump).Abs() > time.Second {
+					t.Fatalf("the common time has jumped by %v, want %v", got, jump)
+				}
+				if _, err := p[0].route(t.Context(), mints); err != nil {
+					t.Errorf("a put at the writer: %v", err)
+				}
+				if _, err := others[0].route(t.Context(), handsOn); err != nil {
+					t.Errorf("a put that is handed on: %v", err)
+				}
+				time.Sleep(5 * time.Second)
+				if _, err := p[0].route(t.Context(), late); !errors.Is(err, errLate) {
+					t.Errorf("a put whose time is over: %v", err)
+				}
+			})
+		})
+	}
+}

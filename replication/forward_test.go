@@ -62,7 +62,7 @@ func TestAWriteThatIsHandedOnLapsesWhenItsSenderStopsWaiting(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		w := must.Get(n.newWrite(t.Context(), nil, verbPut, keyName{"default", "k"}, nil, request.WriteOptions{}))(t)
-		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.times.now().Add(silenceCap)), 0: w.latest} {
+		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.times.now().Add(silenceCap)), 0: n.times.latest(w.deadline)} {
 			f := n.newForwarding(t.Context(), &w.task, make([]ring.NodeID, left), message.Forward{}, w, nil)
 			if _, err := f.message(); err != nil || f.head.Latest != want {
 				t.Errorf("with %d nodes left it lapses at %v, want %v: %v", left, f.head.Latest, want, err)

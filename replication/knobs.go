@@ -152,7 +152,7 @@ func (c *Coordinator) newWrite(ctx context.Context, turn *admitted, verb string,
 		c.log.Warn("large value", attrKey(key), slog.Int("bytes", len(value)))
 	}
 	var err error
-	if w.latest, err = c.times.deadline(ctx, w.knobs.timeout); err != nil {
+	if w.deadline, err = c.times.deadline(ctx, w.knobs.timeout); err != nil {
 		return nil, err
 	}
 	if w.bucket.Generation == 0 {
@@ -201,7 +201,7 @@ func (c *Coordinator) firstUse(ctx context.Context, w *write) error {
 		return err
 	}
 	if patient {
-		if w.latest, err = c.times.deadline(ctx, w.knobs.timeout); err != nil {
+		if w.deadline, err = c.times.deadline(ctx, w.knobs.timeout); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
-	"github.com/hengedb/henge/storage/causal"
 )
 
 // In each phase of a change, who is in a set that puts count in takes joins, and who is
@@ -41,7 +40,7 @@ func TestInAChangeBothSetsTakeJoinsAndOneMints(t *testing.T) {
 				n, at := others[0], storage.Key{Bucket: "default", Key: key}.Position()
 				d := c.relay(key, phase.entry([]ring.NodeID{p[0].self, p[1].self, n.self}, c.entry(key).Serving))
 				if phase.takes {
-					w := &write{task: task{key: keyName{"default", key}, location: location{place: n.finder.place(d, at), bucket: ring.Bucket{Generation: 1}}}, intent: intent{latest: ^causal.Stamp(0)}}
+					w := &write{task: task{key: keyName{"default", key}, location: location{place: n.finder.place(d, at), bucket: ring.Bucket{Generation: 1}}}, intent: intent{deadline: deadline{at: time.Now().Add(time.Hour)}}}
 					if _, err := n.puts.mint(t.Context(), w); !errors.Is(err, errStale) || n.hint(t, key) != nil {
 						t.Errorf("minted in the second set: %v", err)
 					}
@@ -215,7 +214,7 @@ func TestWhoGoesKeepsNoHint(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := &write{
-			intent: intent{latest: ^causal.Stamp(0)},
+			intent: intent{deadline: deadline{at: time.Now().Add(time.Hour)}},
 			task: task{key: keyName{"default", key}, location: location{
 				place:  n.finder.place(old, storage.Key{Bucket: "default", Key: key}.Position()),
 				bucket: ring.Bucket{Generation: 1}, stands: []ring.NodeID{p[0].self},

@@ -214,7 +214,7 @@ func TestASenderThatMissedAChangeIsRefused(t *testing.T) {
 		if _, err := p[0].replica.Read(t.Context(), &rpc.Request{From: from, Document: old.Version, Body: body}); !errors.Is(err, errStale) {
 			t.Errorf("a read of an older document: %v", err)
 		}
-		w := &write{task: task{key: keyName{"default", key}, location: location{place: place, bucket: ring.Bucket{Generation: 1}}}, intent: intent{latest: ^causal.Stamp(0)}}
+		w := &write{task: task{key: keyName{"default", key}, location: location{place: place, bucket: ring.Bucket{Generation: 1}}}, intent: intent{deadline: deadline{at: time.Now().Add(time.Hour)}}}
 		for _, holds := range []bool{true, false} {
 			w.place.holds = holds
 			if _, err := p[0].puts.mint(t.Context(), w); !errors.Is(err, errStale) || p[0].holds(t, key) != "" || p[0].hint(t, key) != nil {

@@ -55,17 +55,35 @@ func (unminted) WriteOutcome() request.Outcome { return request.None }
 // errLate ends a write whose time was over before any node minted it.
 var errLate error = unminted{fmt.Errorf("%w: the deadline passed before it was minted", request.ErrTimeout)}
 
-// deadline returns the time until which nodes may mint a write that this node has just read. If the node
-// stood still, the write may have waited in its connection since then, so its time counts from there. Its
-// client may have given up already.
-func (t *timing) deadline(ctx context.Context, timeout time.Duration) (causal.Stamp, error) {
+// deadline is the common time after which no node may mint a write, because the client has given up.
+type deadline struct {
+	at    time.Time
+	jumps time.Duration // of the common time, until at was computed
+}
+
+// latest returns a deadline by the common time as it is now. A jump of that time neither takes time from a
+// write nor gives it more.
+func (t *timing) latest(d deadline) causal.Stamp {
+	return causal.StampOf(d.at.Add(t.skew.Jumps() - d.jumps))
+}
+
+// isLate reports whether the time of a write is over, at this node or at the node that handed it on.
+func (t *timing) isLate(w *write) bool {
+	now := causal.StampOf(t.now())
+	return now > t.latest(w.deadline) || w.handed && now > w.lapses
+}
+
+// deadline returns the deadline of a write that this node has just read. If the node stood still, the write
+// may have waited in its connection since then, so its time counts from there. Its client may have given up
+// already.
+func (t *timing) deadline(ctx context.Context, timeout time.Duration) (deadline, error) {
 	if stood := t.still.Stood(t.clock.Now()); stood > 0 && request.OverLine(ctx) {
 		if timeout -= stood; timeout <= 0 {
-			return 0, fmt.Errorf("%w: this node stood still for %v, and the write may have waited for longer than its timeout; send it again",
+			return deadline{}, fmt.Errorf("%w: this node stood still for %v, and the write may have waited for longer than its timeout; send it again",
 				request.ErrNotReady, stood.Round(time.Millisecond))
 		}
 	}
-	return causal.StampOf(t.now().Add(timeout)), nil
+	return deadline{t.now().Add(timeout), t.skew.Jumps()}, nil
 }
 
 // expiryOf returns the expiry of a put's value, in Unix milliseconds; 0 is never. The node that the client

@@ -57,6 +57,9 @@ type Skew struct {
 	told []ring.NodeID // the nodes whose clocks the log last reported as off
 
 	common atomic.Pointer[common] // the result of the last round
+	jumps  atomic.Int64           // see Jumps
+
+	adopting sync.Mutex // orders the changes of common and jumps
 
 	mu    sync.Mutex // guards heard
 	heard map[ring.NodeID]heard
@@ -100,8 +103,7 @@ func (s *Skew) compareClocks() {
 		asked.Go(func() { s.askClock(id) })
 	}
 	asked.Wait()
-	now := s.o.Clock.Now()
-	s.common.Store(s.middle(now))
+	s.adopt()
 	off, _ := s.off()
 	ids := slices.Sorted(maps.Keys(off))
 	if slices.Equal(ids, s.told) || s.Ended() {
@@ -142,8 +144,23 @@ func (s *Skew) askClock(id ring.NodeID) {
 	slept, _ := clock.Slept(s.o.Clock)
 	s.heard[id] = heard{at: now, wall: apartBy(wall, now, now.Sub(before)), slept: slept}
 	s.mu.Unlock()
-	s.common.Store(s.middle(now)) // others may take long to answer
+	s.adopt() // others may take long to answer
 }
+
+// adopt makes the middle of the known clocks the common time.
+func (s *Skew) adopt() {
+	s.adopting.Lock()
+	defer s.adopting.Unlock()
+	now := s.o.Clock.Now()
+	before, _ := s.lead(now)
+	s.common.Store(s.middle(now))
+	after, _ := s.lead(now)
+	s.jumps.Add(int64(after - before))
+}
+
+// Jumps returns the sum of all jumps of the common time. It jumps when this node hears of other clocks, and no
+// time passes in a jump.
+func (s *Skew) Jumps() time.Duration { return time.Duration(s.jumps.Load()) }
 
 // apartBy returns the lead of a peer's clock over this node's, which shows now. The peer's clock showed
 // theirs, in Unix milliseconds, at some time in the round trip. A difference that the round trip can
@@ -180,12 +197,19 @@ func (s *Skew) Ahead() time.Duration {
 // The common time may run back. If a clock was ahead and hid a value, the value appears again once that
 // clock is set right or outvoted. A hybrid clock would not do: it stays ahead, over restarts too.
 func (s *Skew) Common(now time.Time) time.Duration {
+	lead, outdated := s.lead(now)
+	if outdated {
+		s.Kick()
+	}
+	return lead
+}
+
+// lead is Common without its side effect. The lead is outdated if this node's wall clock has moved since the
+// last round.
+func (s *Skew) lead(now time.Time) (lead time.Duration, outdated bool) {
 	c := s.common.Load()
 	if c == nil {
-		return 0 // no other clock is known
-	}
-	if moved(c.at, now).Abs() > steady {
-		s.Kick()
+		return 0, false // no other clock is known
 	}
 	set, sure := s.set(c.at, c.slept, now)
 	if !sure {
@@ -194,7 +218,7 @@ func (s *Skew) Common(now time.Time) time.Duration {
 		// time is ahead until the next round, which begins at once.
 		set = min(set, 0)
 	}
-	return c.ahead - set
+	return c.ahead - set, moved(c.at, now).Abs() > steady
 }
 
 // Now returns the common time of all nodes.
