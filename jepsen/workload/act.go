@@ -10,9 +10,8 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// act does one thing to one key through one node, whichever serve.
-func (c *Client) act(ctx context.Context, w Options, replicas map[string][]string) {
-	careful, careless := w.keys()
+// act does one thing to one key through one node, whichever serve. replicas has the nodes of each careless key.
+func (c *Client) act(ctx context.Context, w Options, careful, careless []string, replicas map[string][]string) {
 	n := c.someNode()
 	if n == nil {
 		return

@@ -59,7 +59,8 @@ func (w *World) sawIf(occurred bool, event string) {
 // operations' own.
 func (w *World) Serve(ctx, stop context.Context, o Options) error {
 	o.EnsureDefaults()
-	replicas, err := w.replicas(ctx, o)
+	careful, careless := o.keys()
+	replicas, err := w.replicas(ctx, o.Bucket, careless)
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func (w *World) Serve(ctx, stop context.Context, o Options) error {
 		c.size = o.Size
 		clients.Go(func() {
 			for c.pause(stop, o.Pause) {
-				c.act(ctx, o, replicas)
+				c.act(ctx, o, careful, careless, replicas)
 			}
 		})
 	}
@@ -79,12 +80,12 @@ func (w *World) Serve(ctx, stop context.Context, o Options) error {
 
 // replicas asks which nodes keep each key. Where that changes during a run, all keys
 // must be careful.
-func (w *World) replicas(ctx context.Context, o Options) (map[string][]string, error) {
+func (w *World) replicas(ctx context.Context, bucket string, keys []string) (map[string][]string, error) {
 	replicas := make(map[string][]string)
-	for _, key := range o.AllKeys() {
-		e, err := w.Nodes[0].Process().Explain(ctx, o.Bucket, key)
+	for _, key := range keys {
+		e, err := w.Nodes[0].Process().Explain(ctx, bucket, key)
 		if err != nil {
-			return nil, fmt.Errorf("who keeps %s/%s: %w", o.Bucket, key, err)
+			return nil, fmt.Errorf("who keeps %s/%s: %w", bucket, key, err)
 		}
 		for _, p := range e.Preference {
 			if p.Role == request.Primary {
