@@ -7,10 +7,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,7 +28,10 @@ import (
 // it takes on a busy machine.
 const patience = 60 * time.Second
 
-func TestMain(m *testing.M) { os.Exit(cluster.Main(m)) }
+func TestMain(m *testing.M) {
+	debug.SetMemoryLimit(math.MaxInt64 - 1) // else the first node in this process sets its limit for all nodes together
+	os.Exit(cluster.Main(m))
+}
 
 // built is the path of the command, for tests that start real processes.
 func built(t *testing.T) string {

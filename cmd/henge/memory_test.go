@@ -28,8 +28,7 @@ func TestCachesFitTheMemory(t *testing.T) {
 // A node's memory is a setting that Go's collector goes by.
 func TestServeHasTheCollectorKeepToTheMemory(t *testing.T) {
 	const memory = 256
-	debug.SetMemoryLimit(math.MaxInt64) // as in a new process
-	defer debug.SetMemoryLimit(math.MaxInt64)
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64)) // as in a new process
 	in, parent := io.Pipe()
 	logs, done := starter(t.Context(), in, append(loopback(t.TempDir()), "--init", "--stop-at-eof", "--memory-mib", fmt.Sprint(memory))...)
 	shown := text(t, "http://"+logged(t, logs, "node is ready", "http")+"/metrics")

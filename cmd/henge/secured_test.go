@@ -225,6 +225,7 @@ func TestAClusterIsGivenASecretNodeByNodeUnderLoad(t *testing.T) {
 // A node with another secret is refused, and both sides say why, once.
 func TestAnotherSecretIsNamedOnBothSides(t *testing.T) {
 	takesSeconds(t)
+	t.Parallel()
 	logs := make([]*lockedBuffer, 2)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	var done []<-chan exit.Code

@@ -134,6 +134,7 @@ func TestServeTakesPagesOfTheHostsItIsTold(t *testing.T) {
 // A supervisor would start an expelled node again and again, and no client would hear why it is away.
 func TestAnExpelledNodeAnswersUntilItIsStopped(t *testing.T) {
 	takesSeconds(t)
+	t.Parallel()
 	port := freePorts(t, 1)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	here := fmt.Sprintf("127.0.0.1:%d", port)

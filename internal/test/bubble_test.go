@@ -59,7 +59,8 @@ func inClusterOf(t *testing.T, size int, change func(*henge.Options), f func(t *
 func (c *testCluster) open(i int) {
 	c.t.Helper()
 	name := fmt.Sprintf("n%d", i+1)
-	o := henge.Options{CacheBytes: 8 << 20,
+	o := henge.Options{
+		CacheBytes: 2 << 20, Partitions: 64, // each node opens quickly
 		Name: name, RPC: name + ":7421", Gossip: name + ":7422", Join: []string{"n1:7422"}, Init: i == 0,
 		Seams: henge.Seams{FS: c.disks[i], Network: c.net.Host(name), Membership: c.join},
 	}

@@ -27,7 +27,7 @@ func sameLine(t *testing.T, seed uint64, size int, change func(i int, o *henge.O
 	}
 	c.change = func(o *henge.Options) {
 		i := slices.Index(join, o.Gossip)
-		o.Init, o.Expect, o.Join, o.Partitions = false, size, join, 64
+		o.Init, o.Expect, o.Join = false, size, join
 		o.Seams.Seed = seed*100 + uint64(i) + 1 //nolint:gosec // small
 		change(i, o)
 	}

@@ -53,7 +53,7 @@ func (m *Machine) build(t testing.TB, i int, disk func(i int) vfs.FS) {
 func (m *Machine) Open() {
 	m.t.Helper()
 	store, err := storage.Open("store", storage.Options{
-		CacheBytes: 8 << 20, FS: m.Disk, LowWater: LowWater, Clock: &m.Clock, Rand: m.rand.Uint64,
+		CacheBytes: 2 << 20, FS: m.Disk, LowWater: LowWater, Clock: &m.Clock, Rand: m.rand.Uint64,
 		Space: func(string) (free, total uint64, err error) { return m.Free.Load(), diskSize, nil },
 	})
 	if err != nil {
