@@ -192,7 +192,10 @@ func TestAClusterIsGivenASecretNodeByNodeUnderLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want(t, "status", s.sh(exit.OK, "status").out, "OPEN TO STRANGERS: n1, n2, n3", "plain_peers=off")
+	cluster.Eventually(t, patience, "status names all three", func() (bool, string) { // n3 may be ready before n1 hears of it
+		out := s.with("", "status").out
+		return strings.Contains(out, "OPEN TO STRANGERS: n1, n2, n3") && strings.Contains(out, "plain_peers=off"), out
+	})
 
 	parsed, err := secret.Parse([]byte(text))
 	if err != nil {
