@@ -16,6 +16,7 @@ import (
 // The carts of the manual run as they stand there. Each merges what two others have put into it.
 func TestTheManualsCartsRun(t *testing.T) {
 	takesSeconds(t)
+	t.Parallel()
 	for language, cart := range map[string]struct{ program, file, key, want string }{
 		"sh":     {"bash", "cart.sh", "bob", "milk, bread, honey"},
 		"go":     {"go run", "cart.go", "carol", `["apple","honey","pear"]`},

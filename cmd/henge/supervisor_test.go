@@ -3,20 +3,24 @@
 package main
 
 import (
-	"context"
 	"net"
+	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
-	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/must"
 )
 
 // A node tells systemd when it is ready. If it waits for others to begin a cluster, it says for whom, and its
 // start counts as complete: the same command has to start the other nodes.
 func TestSystemdHearsWhatANodeWaitsFor(t *testing.T) {
+	command := built(t)
+	t.Parallel()
 	for name, c := range map[string]struct {
 		flags []string
 		want  []string
@@ -27,11 +31,10 @@ func TestSystemdHearsWhatANodeWaitsFor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "notify")
 			socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
-			defer socket.Close() //nolint:errcheck // of a test
-			t.Setenv("NOTIFY_SOCKET", path)
-			ctx, cancel := context.WithCancelCause(t.Context())
-			defer cancel(nil)
-			_, done := starter(ctx, strings.NewReader(""), append(loopback(t.TempDir()), c.flags...)...)
+			defer socket.Close()                                                                                                   //nolint:errcheck // of a test
+			node := exec.CommandContext(t.Context(), command, slices.Concat([]string{"serve"}, loopback(t.TempDir()), c.flags)...) //nolint:gosec // our own
+			node.Env = append(os.Environ(), "NOTIFY_SOCKET="+path)
+			must.Do(t, node.Start())
 			must.Do(t, socket.SetReadDeadline(time.Now().Add(30*time.Second)))
 			message := ""
 			for buf := make([]byte, 4096); !strings.Contains(message, "READY=1"); {
@@ -46,10 +49,8 @@ func TestSystemdHearsWhatANodeWaitsFor(t *testing.T) {
 					t.Errorf("it was told %q, without %q", message, want)
 				}
 			}
-			cancel(exit.ErrInterrupted)
-			if code := <-done; code != exit.OK {
-				t.Errorf("exit code %d", code)
-			}
+			must.Do(t, node.Process.Signal(syscall.SIGTERM)) // as "systemctl stop" does
+			must.Do(t, node.Wait())
 		})
 	}
 }

@@ -23,6 +23,7 @@ func TestAFullDiskOfOneIsNobodyElsesTrouble(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("mounts a small file system, which needs root")
 	}
+	t.Parallel()
 	dir := t.TempDir()
 	data := mountDisk(t, filepath.Join(dir, "n1", "data"))
 	c := cluster.Run(t, cluster.Options{Binary: path, Dir: dir})
