@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // bad is a request that must change nothing.
@@ -191,9 +192,7 @@ func flip(token string) string {
 }
 
 func TestWhatIsJustWithinTheLimitsIsTaken(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long with the race detector, which sees the same code in other tests")
-	}
+	must.HaveTime(t)
 	h := openNode(t).Handler()
 	longest := strings.Repeat("x", 16<<20)
 	chunked := ask("PUT", key, longest)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -72,9 +73,7 @@ func conditionRows() map[string]conditionRow {
 }
 
 func TestConditionsAreJudgedInTheOrderOfTheirSpecification(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long with the race detector, which sees the same code in other tests")
-	}
+	must.HaveTime(t)
 	h := openNode(t).Handler()
 	keys := 0
 	for name, row := range conditionRows() {

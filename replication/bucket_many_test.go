@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -13,7 +14,7 @@ import (
 // Clients of three nodes make buckets by first use, all at once: the nodes' proposals compete, and none is
 // refused. The network takes some milliseconds, or the machines are so busy that it takes much longer.
 func TestManyNewBucketsAtOnceAreAllMade(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	for _, takes := range []time.Duration{time.Millisecond, 45 * time.Millisecond} {
 		t.Run(takes.String(), func(t *testing.T) { makeManyBuckets(t, takes) })
 	}

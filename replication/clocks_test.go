@@ -115,7 +115,7 @@ func TestAWriteReachesTheReplicaWhoseClockIsRight(t *testing.T) {
 // A clock that is off by less than the bound, and by more than a request has, fails no write
 // that its node hands on or takes, and no primary refuses it.
 func TestAClockWithinTheBoundRefusesNoWrites(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	for name, off := range map[string]time.Duration{"behind": -5 * time.Second, "ahead": 5 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 10, func(t *testing.T, c *cluster) {
@@ -140,7 +140,7 @@ func TestAClockWithinTheBoundRefusesNoWrites(t *testing.T) {
 // A clock that was ahead and is set right is right at once: no deadline is told, and none is
 // judged, by how far it was off when the others were asked last.
 func TestAClockThatIsSetRightRefusesNoWrites(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 10, func(t *testing.T, c *cluster) {
 		key, p, others := c.key(0)
 		for _, n := range []*testNode{others[6], p[0]} {

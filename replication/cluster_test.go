@@ -234,14 +234,6 @@ func (n *testNode) mustGet(t *testing.T, key, want string, o request.ReadOptions
 	return v
 }
 
-// long skips a test with -short: one that moves much data, or simulates a long time.
-func long(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("takes long; -short leaves that out")
-	}
-}
-
 func partitionOf(c *cluster, key string) ring.Partition {
 	return storage.Key{Bucket: "default", Key: key}.Position().Partition(c.nodes[0].agent.Document().Partitions)
 }

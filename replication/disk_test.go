@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -92,7 +93,7 @@ func TestADiskThatFailsIsOneNodesTrouble(t *testing.T) {
 // TestALayoutChangeGoesOnBesideAFailedDisk, whose node answers that it is there: nothing is
 // asked of it but to say how far it is, and, with the lowest id, to drive.
 func TestALayoutChangeGoesOnBesideAFailedDisk(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	for name, pick := range map[string]func([]*testNode, func(a, b *testNode) int) *testNode{
 		"of who drives": slices.MinFunc[[]*testNode], "of another": slices.MaxFunc[[]*testNode],
 	} {

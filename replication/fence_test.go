@@ -205,7 +205,7 @@ func TestWithNoOtherReplicaItWaitsAndSaysSo(t *testing.T) {
 
 // Cut short while it sets aside, and while it is filled, a node goes on where it was.
 func TestARefillGoesOnAfterACrash(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	d := disks{}
 	inClusterOver(t, 5, d.of, func(t *testing.T, c *cluster) {
 		c.shortGrace(t)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -17,7 +18,7 @@ func large() string { return string(make([]byte, 8<<20)) }
 // A large value is handed on once and sent to each replica once: nobody is held for away
 // while it is on its way, and no fallback keeps it as a hint.
 func TestALargeValueIsSentToEachReplicaOnce(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inClusterOn(t, 5, ground{write: thin}, func(t *testing.T, c *cluster) {
 		key, p, others := c.key(0)
 		others[0].mustPut(t, key, large(), request.WriteOptions{})
@@ -38,7 +39,7 @@ func TestALargeValueIsSentToEachReplicaOnce(t *testing.T) {
 
 // Large values that come together share the way to each replica. The last one takes as long as all.
 func TestLargeValuesThatComeTogetherLeaveNoHints(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inClusterOn(t, 5, ground{write: thin}, func(t *testing.T, c *cluster) {
 		key, p, _ := c.key(0)
 		var putting sync.WaitGroup
@@ -61,7 +62,7 @@ func TestLargeValuesThatComeTogetherLeaveNoHints(t *testing.T) {
 // Nor is who sends a large value silent: a read through a node that is no replica has it from
 // one coordinator, and one whose copy is behind has it from one replica.
 func TestALargeValueIsReadOnce(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inClusterOn(t, 5, ground{write: thin}, func(t *testing.T, c *cluster) {
 		key, p, others := c.key(0)
 		p[1].mustPut(t, key, large(), request.WriteOptions{W: request.All})

@@ -119,7 +119,7 @@ func TestWhatHasExpiredIsReaped(t *testing.T) {
 // A node's budget may let it look through fewer keys than a round has before its answer is
 // waited for no more.
 func TestManyKeysAreReapedOnASmallBudget(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		for _, n := range c.nodes {
 			n.Work.Governor.SetBudget(1 << 20)
@@ -178,7 +178,7 @@ func TestAnUnfinishedProposalHoldsReapingUpForSeconds(t *testing.T) {
 // A key that changes more often than once in a grace period would keep a name of every start of
 // its nodes for ever.
 func TestTheContextOfABusyKeyStaysSmall(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.set(t, func(s *ring.Settings) { s.GraceMillis = time.Hour.Milliseconds() }, c.nodes...)
 		key, p, _ := c.key(0)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -13,7 +14,7 @@ import (
 // A large value is read, here or by another node, once the request has room for it. One that
 // finds none in its time is refused, and a small one beside it is not.
 func TestALargeValueIsReadOnceThereIsRoom(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	var sent atomic.Int64
 	inClusterOn(t, 5, ground{write: func(bytes int) { sent.Add(int64(bytes)) }}, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -15,7 +16,7 @@ const year = 365 * 24 * time.Hour
 // A node is started with its clock ahead, which is set right half a second after it serves:
 // it shows what lives, takes writes, and says that no clock is off. The same after another start.
 func TestAClockThatWasWrongHidesNothing(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	for name, size := range map[string]int{"alone": 1, "one of three": 3} {
 		t.Run(name, func(t *testing.T) {
 			disks := []vfs.FS{vfs.NewMem(), vfs.NewMem(), vfs.NewMem()}
@@ -63,7 +64,7 @@ func TestAClockThatWasWrongHidesNothing(t *testing.T) {
 
 // While a clock is wrong its node shows what the others do: it is outvoted.
 func TestAWrongClockHidesNothingBesideTwoRightOnes(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.nodes[0].mustPut(t, "k", "v", request.WriteOptions{W: request.All, TTL: 2 * time.Hour})
 		for _, off := range []time.Duration{year, -year, 0} {
@@ -82,7 +83,7 @@ func TestAWrongClockHidesNothingBesideTwoRightOnes(t *testing.T) {
 // All clocks are wrong at once, as on one machine: nothing that lives is removed unless they
 // are for a whole grace period.
 func TestClocksThatWereWrongRemoveNoLivingValue(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	for name, size := range map[string]int{"alone": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, size, func(t *testing.T, c *cluster) {

@@ -6,11 +6,14 @@ import (
 	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // No other node has the records of a damaged block. So readers are told that changes are missing,
 // and the log goes on.
 func TestADamagedLogOfChangesSaysThatChangesAreMissing(t *testing.T) {
+	must.HaveTime(t)
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		s := open(t, fs, Options{})

@@ -197,6 +197,7 @@ func TestOnlyBucketsThatAskForALogHaveOne(t *testing.T) {
 }
 
 func TestOldChangesAreForgottenAndSaidToBe(t *testing.T) {
+	must.HaveTime(t)
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		s := open(t, fs, small)

@@ -109,6 +109,7 @@ func storedKey(k Key) []byte { return appendKey(nil, sectionObject, k.Position()
 // Pebble keeps a large change in memory until it is in a table, and holds up all writers where
 // there are too many. Those that come at once wait for each other, and nobody else for them.
 func TestLargeChangesHoldUpNoOtherWriter(t *testing.T) {
+	must.HaveTime(t)
 	s := open(t, vfs.NewMem(), Options{})
 	var puts sync.WaitGroup
 	for i := range 8 {

@@ -11,6 +11,7 @@ import (
 // Each first put looks up an absent key: where the cache holds the filters of all tables,
 // that must read no block of data in vain, and where it does not, no filter.
 func TestAbsentKeysAreLookedUpByFiltersThatFitTheCache(t *testing.T) {
+	must.HaveTime(t)
 	const keys = 2000
 	for name, test := range map[string]struct {
 		cache int64
@@ -74,6 +75,7 @@ func TestAKeyAboveADamagedBlockCanBeWritten(t *testing.T) {
 // Get finds a key that is there for less than an iterator with filters does. Keys that are imported to
 // another bucket meanwhile keep the filters, which say that they are new.
 func TestKnownKeysAreLookedUpWithoutFilters(t *testing.T) {
+	must.HaveTime(t)
 	const keys = 2000
 	s := open(t, vfs.NewMem(), Options{})
 	for i := range keys {

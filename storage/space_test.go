@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/disk"
@@ -210,6 +211,7 @@ type handTimer struct {
 func (t *handTimer) Stop() bool { return !t.stopped.Swap(true) }
 
 func TestTheDiskIsLookedAtEverySecondAndAfterABurst(t *testing.T) {
+	must.HaveTime(t)
 	r := &room{}
 	r.free.Store(1000)
 	c := &handClock{hand: hand{mu: make(chan struct{}, 1)}}

@@ -45,9 +45,7 @@ func batches(t *testing.T, b bucket) {
 
 // More items than one request may have, of which some are large.
 func TestALargeBatchGoesInParts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long with the race detector, which sees the same code in other tests")
-	}
+	must.HaveTime(t)
 	b := dial(t, openNode(t).Handler()).Bucket("b")
 	items := make([]henge.Item, henge.MaxBatch+500)
 	for i := range items {

@@ -20,6 +20,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -271,9 +272,7 @@ func TestACallersEndIsTold(t *testing.T) {
 // What a node answers is read within bounds, and what is no answer of ours is an
 // error.
 func TestAnswersThatAreNone(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long with the race detector, which sees the same code in other tests")
-	}
+	must.HaveTime(t)
 	endless := func(w http.ResponseWriter) {
 		w.Header().Set("Henge-Siblings", "1")
 		piece := bytes.Repeat([]byte("x"), 1<<20)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/ring/secret"
 )
@@ -177,6 +178,7 @@ func TestCommands(t *testing.T) {
 }
 
 func TestListings(t *testing.T) {
+	must.HaveTime(t)
 	nodes := open(t)
 	c := dial(t, nodes[0])
 	const all = 2500

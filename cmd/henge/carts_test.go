@@ -15,7 +15,7 @@ import (
 
 // The carts of the manual run as they stand there. Each merges what two others have put into it.
 func TestTheManualsCartsRun(t *testing.T) {
-	takesSeconds(t)
+	must.HaveTime(t)
 	t.Parallel()
 	for language, cart := range map[string]struct{ program, file, key, want string }{
 		"sh":     {"bash", "cart.sh", "bob", "milk, bread, honey"},
@@ -51,7 +51,7 @@ func TestTheManualsCartsRun(t *testing.T) {
 
 // A client without a merge refuses several values. It tells them, so that a program can go on.
 func TestTheManualsClientsRefuseSeveralValuesWithoutAMerge(t *testing.T) {
-	takesSeconds(t)
+	must.HaveTime(t)
 	s := node(t)
 	putBeside(t, s.url, "carol", `["apple"]`, `["pear"]`)
 	for program, code := range map[string]string{

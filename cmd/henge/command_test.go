@@ -371,11 +371,3 @@ func TestAKeyThatIsNoTextIsShownWhole(t *testing.T) {
 		}
 	}
 }
-
-// takesSeconds skips a test with -short.
-func takesSeconds(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("takes seconds; -short leaves that out")
-	}
-}

@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 // built is the path of the command, for tests that start real processes.
 func built(t *testing.T) string {
 	t.Helper()
-	takesSeconds(t)
+	must.HaveTime(t)
 	return cluster.Built(t)
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/ring/secret"
 )
@@ -227,7 +228,7 @@ func TestAClusterIsGivenASecretNodeByNodeUnderLoad(t *testing.T) {
 
 // A node with another secret is refused, and both sides say why, once.
 func TestAnotherSecretIsNamedOnBothSides(t *testing.T) {
-	takesSeconds(t)
+	must.HaveTime(t)
 	t.Parallel()
 	logs := make([]*lockedBuffer, 2)
 	ctx, cancel := context.WithCancelCause(t.Context())

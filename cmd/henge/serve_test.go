@@ -133,7 +133,7 @@ func TestServeTakesPagesOfTheHostsItIsTold(t *testing.T) {
 
 // A supervisor would start an expelled node again and again, and no client would hear why it is away.
 func TestAnExpelledNodeAnswersUntilItIsStopped(t *testing.T) {
-	takesSeconds(t)
+	must.HaveTime(t)
 	t.Parallel()
 	port := freePorts(t, 1)
 	ctx, cancel := context.WithCancelCause(t.Context())

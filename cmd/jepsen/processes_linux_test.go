@@ -53,9 +53,7 @@ func TestRunsThatCannotBeMadeAreRefused(t *testing.T) {
 // Real processes keep the laws under the faults that this machine can make. The run leaves a page and the history,
 // and its plan can be carried out again.
 func TestARunOfRealProcesses(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes; -short leaves that out")
-	}
+	must.HaveTime(t)
 	t.Setenv(ownMounts, "1")
 	dir := filepath.Join(t.TempDir(), "run")
 	code, out, errs := jepsen(t, "run", "--time", "6s", "--nemesis", "halves,kill", "--seed", "1", "--dir", dir)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/cmd/internal/measure"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -53,9 +54,7 @@ func roundOf(t *testing.T, sys system, flags ...string) *bench {
 
 // Redis alone needs a binary of others.
 func TestClustersStartServeAndEnd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes for some seconds; -short leaves that out")
-	}
+	must.HaveTime(t)
 	henge := hengeBinary(t)
 	for _, name := range []string{"henge", "etcd", "nats-sync", "olric"} {
 		t.Run(name, func(t *testing.T) {
@@ -77,9 +76,7 @@ func TestClustersStartServeAndEnd(t *testing.T) {
 
 // A put replaces an ingested object, a get finds it, and no replica differs.
 func TestIngestedKeysAreLikePutOnes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes for some seconds; -short leaves that out")
-	}
+	must.HaveTime(t)
 	sys := hengeSystem(hengeCommand, "Henge")
 	sys.path = hengeBinary(t)
 	c, err := startCluster(t.Context(), sys, t.TempDir())
@@ -126,9 +123,7 @@ func TestIngestedKeysAreLikePutOnes(t *testing.T) {
 const costlier = 3
 
 func TestARequestCostsNotMuchMoreThanItsParts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes for some seconds; -short leaves that out")
-	}
+	must.HaveTime(t)
 	henge, parts := hengeSystem(hengeCommand, "Henge"), partsSystem()
 	henge.doors, henge.victim, henge.path = henge.doors[:1], nil, hengeBinary(t)
 	flags := []string{"-seconds", "1", "-warm-up", "0.2", "-keys", "1000", "-clients", "16"}

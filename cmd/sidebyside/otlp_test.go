@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
@@ -79,9 +80,7 @@ func (s *spans) lacks(id, client string, names []string) string {
 
 // A put through any of three nodes is one trace, with the disk of each replica. The official types read it.
 func TestCollectorsReadTheTraceOfAPut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes for some seconds; -short leaves that out")
-	}
+	must.HaveTime(t)
 	got := &spans{of: map[string][]span{}}
 	server := httptest.NewServer(got)
 	defer server.Close()

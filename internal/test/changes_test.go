@@ -144,7 +144,7 @@ func TestAChangeIsToldOnceAndSoon(t *testing.T) {
 
 // Large values are told whole: of all keys at first, and of changes, also through a node that does not hold them.
 func TestLargeValuesAreTold(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 5, func(t *testing.T, c *testCluster) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), "files", henge.BucketChange{Changes: new(true)}))(t)
 		c.ready()
@@ -262,7 +262,7 @@ func TestAFeedEndsWithItsBucket(t *testing.T) {
 
 // A consumer that was away for longer than changes are kept begins anew. There is no silent gap.
 func TestAConsumerThatWasAwayForTooLongBeginsAnew(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		on := true
 		must.Get(c.nodes[0].CreateBucket(t.Context(), "carts", henge.BucketChange{Changes: &on}))(t)

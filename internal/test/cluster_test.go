@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // A node is away while clients write; it comes back, and holds everything that was
 // acknowledged, without a read.
 func TestWritesReachANodeThatWasAway(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	for name, size := range map[string]int{"of three, markers": 3, "of five, hints": 5} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, size, func(t *testing.T, c *testCluster) {
@@ -101,12 +102,4 @@ func TestLostQuorumIsTold(t *testing.T) {
 			t.Errorf("w=1 on the node that is left, if nothing was left behind: %v", err)
 		}
 	})
-}
-
-// long skips a test with -short. The race detector makes it take many seconds, and sees the same code in other tests.
-func long(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("takes long with the race detector, which sees the same code in other tests")
-	}
 }

@@ -15,6 +15,7 @@ import (
 // A put that has returned may still be sent to a node that stands in for a silent one. The caller
 // uses its buffer for something else by then.
 func TestAPutKeepsNothingOfItsCallers(t *testing.T) {
+	must.HaveTime(t)
 	for name, put := range map[string]func(*testing.T, *henge.Bucket, []byte, map[string]string){
 		"a put": func(t *testing.T, b *henge.Bucket, value []byte, meta map[string]string) {
 			must.Get(b.Put(t.Context(), "k", value, henge.WriteOptions{W: 1, Meta: meta}))(t)

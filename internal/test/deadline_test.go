@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // A request has until the deadline of its context if nothing else names a timeout. A silent node
 // has it use all of its time.
 func TestADeadlineCountsWhereNothingNamesATimeout(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	type bounds struct{ context, request, cluster time.Duration }
 	for name, tc := range map[string]struct {
 		bounds

@@ -50,7 +50,7 @@ func refusesAsExpelled(t *testing.T, node *henge.Node, when string) {
 // A machine that was replaced is switched on again, with the cluster document of its death. The others
 // refuse it. So it learns that no other node would see a write there.
 func TestAnExpelledNodeThatComesBackTakesNoWrites(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 4, func(t *testing.T, c *testCluster) {
 		must.Get(c.nodes[3].Bucket("default").Put(t.Context(), "old", []byte("v"), henge.WriteOptions{W: henge.All}))(t)
 		c.close(3)

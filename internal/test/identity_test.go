@@ -7,10 +7,11 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
 )
 
 func TestANodeThatIsStartedUnderAnotherNameOrZoneSaysWhatHolds(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	cases := map[string]struct {
 		name, zone string
 		want       []string // in the log; none: nothing is said

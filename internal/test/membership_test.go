@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/ring"
 )
@@ -45,7 +46,7 @@ func TestANodeIsNotItsOwnTwin(t *testing.T) {
 // A directory that was copied makes two nodes of one id. The one that was
 // started later ends, and says what to do. It takes no writes any more, even if its program does not look at Done.
 func TestACopyOfANodeDoesNotServe(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	for name, later := range map[string]time.Duration{"started together": 0, "started later": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *testCluster) {
@@ -98,7 +99,7 @@ func (strayed) Stray() (seed, cluster string) { return "n1:7422", other }
 // A seed's machine dies, and its address goes to another cluster. A node that
 // serves goes on, also alone. A node that starts goes on if it finds a member.
 func TestAReusedSeedAddressEndsNobodyWhoServes(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.table.Join(ring.Peer{ID: 99, Name: "y1", RPC: "y1:7421", Gossip: "n1:7422", Cluster: other, Doc: ring.Name{Version: 1}})
 		c.change = func(o *henge.Options) {
@@ -147,7 +148,7 @@ func (g gone) Stray() (seed, cluster string) {
 // A node starts while its own cluster is down, and finds another one at the address of a seed. That one ends,
 // and later its own comes back.
 func TestANodeServesAgainOnceTheOtherClusterHasGone(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		var ended atomic.Bool
 		for i := range c.nodes {
@@ -181,7 +182,7 @@ func TestANodeServesAgainOnceTheOtherClusterHasGone(t *testing.T) {
 
 // Two clusters were begun all the same, and a node is told to join one of the other.
 func TestTwoClustersAreReported(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.close(2)
 		c.change = func(o *henge.Options) {

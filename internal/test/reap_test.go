@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // What is deleted leaves the disks for good, once no copy is left anywhere; a node that
 // was away for longer than the grace period brings nothing back. By hand with
 // HENGE_KEYS=1000000.
 func TestWhatIsReapedLeavesTheDisksAndStaysAway(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	keys := 3000
 	if text := os.Getenv("HENGE_KEYS"); text != "" {
 		var err error

@@ -6,6 +6,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 
@@ -23,9 +24,7 @@ func TestMain(m *testing.M) {
 // binary is the path of the built command.
 func binary(t *testing.T) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts real processes; -short leaves that out")
-	}
+	must.HaveTime(t)
 	return cluster.Built(t)
 }
 

@@ -5,13 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/nemesis"
 )
 
 func TestASlowDiskIsNoMatterOfTheOtherNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes; -short leaves that out")
-	}
+	must.HaveTime(t)
 	if f := nemesis.Look(t.Context(), t.TempDir()).Find(nemesis.DiskQuota); !f.Able {
 		t.Skipf("this machine slows down no disk: %s", f.Why)
 	}

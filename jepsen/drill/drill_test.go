@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // Each drill once, with short parts: that it tells its story to the end, and that this
 // build keeps the promise.
 func TestDrills(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes; -short leaves that out")
-	}
+	must.HaveTime(t)
 	for name, run := range map[string]func(context.Context, Options) (bool, error){"checkout": Checkout, "rolling": Rolling, "rules": Rules, "surge": Surge} {
 		t.Run(name, func(t *testing.T) {
 			phase := time.Second

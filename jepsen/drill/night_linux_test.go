@@ -4,14 +4,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // The test spends a single night of the drill.
 // Other nights take longer, and some need rights.
 func TestTheAdviceOfANightWorksAsPrinted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes; -short leaves that out")
-	}
+	must.HaveTime(t)
 	t.Parallel()
 	replaced := slices.DeleteFunc(nights(), func(n night) bool { return !strings.Contains(n.types, "replace n3 n4") })
 	var told strings.Builder

@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // A share of seconds of the load that "jepsen steady" makes for hours. In so short a time caches
 // still fill, so that only what is counted is judged.
 func TestASteadyLoadLeavesNoFilesAndGoroutines(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts real processes; -short leaves that out")
-	}
+	must.HaveTime(t)
 	t.Parallel()
 	var told strings.Builder
 	used, err := steady(t.Context(), Options{Dir: t.TempDir(), Phase: time.Second, Out: &told, Restarts: 2})

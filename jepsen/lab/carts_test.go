@@ -224,7 +224,7 @@ func (s *shop) compare(ctx context.Context, t *testing.T, n *Node) {
 // fail, nodes join and go, and deleted keys are reaped. Nothing that was added and not removed is
 // missing, nothing that was shown and removed is back, and the sums are exact.
 func TestCarts(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	t.Parallel()
 	const length = 2 * time.Minute
 	members, spares := []string{"n1", "n2", "n3", "n4"}, []string{"n5", "n6", "n7"}

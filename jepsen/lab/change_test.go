@@ -19,7 +19,7 @@ import (
 // with one document, and all replicas of every key are identical. In every second seed keys are deleted,
 // expire and are reaped: a former owner, or a newcomer that was to be one, brings none of them back.
 func TestChangesUnderFaults(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	t.Parallel()
 	const length = 3 * time.Minute
 	members, spares := []string{"n1", "n2", "n3", "n4"}, []string{"n5", "n6", "n7"}
@@ -50,7 +50,7 @@ func TestChangesUnderFaults(t *testing.T) {
 // A split leaves a change without a majority of the voters: it waits, while clients are
 // served on both sides, and goes on by itself once they hear each other again.
 func TestAChangeWithoutAMajorityWaits(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		l := must.Get(Open(ctx, Options{Nodes: 4, Spares: 1, Seed: 1, Logger: logger()}))(t)

@@ -18,7 +18,7 @@ var watched = Workload{Bucket: "carts", Careful: true}
 // fail and clocks are seconds apart. In every second seed, nodes join, leave and are replaced instead of set
 // clocks. Another consumer hears nothing once its token has ended.
 func TestAConsumerIsToldOfEachChange(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	t.Parallel()
 	const length = 2 * time.Minute
 	members, spares := []string{"n1", "n2", "n3", "n4"}, []string{"n5", "n6", "n7"}

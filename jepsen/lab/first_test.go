@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // Many keys are new to all clients. Some find nothing, and put after others did: every first
 // value stays until somebody has seen it.
 func TestFirstWritesStay(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	t.Parallel()
 	var all Sometimes
 	seeds.Over(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {

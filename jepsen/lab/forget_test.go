@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -11,7 +12,7 @@ import (
 // faults of all kinds go on, a disk is lost, and clients write and write again: laws 1 to 3
 // hold, and then the cluster comes to rest by itself, with nothing left of what is gone.
 func TestForgetsUnderFaults(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	t.Parallel()
 	const length = 2 * time.Minute
 	nodes := []string{"n1", "n2", "n3", "n4", "n5"}

@@ -23,14 +23,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// long skips a test that simulates minutes of a cluster with -short.
-func long(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("simulates minutes of a cluster; -short leaves that out")
-	}
-}
-
 // demand fails if no run has met one of the events. A seed alone, and the few of -short, need not meet all.
 func (s *Sometimes) demand(t *testing.T, events ...string) {
 	t.Helper()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // A node that answers later than the cap on silence is avoided, but it is alive: with
@@ -33,7 +34,7 @@ func TestASlowNodeIsStillAskedWhenNobodyElseIsLeft(t *testing.T) {
 // Nobody asked for the time for an hour: the first request must not be held against
 // the one that the clock showed last.
 func TestTheFirstRequestAfterAnIdleHourIsServed(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	inBubble(t, Options{Nodes: 3, Seed: 5}, func(t *testing.T, l *Lab) {
 		time.Sleep(time.Hour)
 		if _, err := l.Nodes()[0].Process().Bucket("default").Put(t.Context(), "k", []byte("v"), henge.WriteOptions{}); err != nil {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
@@ -14,7 +15,7 @@ import (
 // read once from all replicas, these are identical, and every acknowledged write is
 // there or was replaced by one that saw it.
 func TestBothSidesOfASplitTakeEveryWrite(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	t.Parallel()
 	const begins, lasts = 5 * time.Second, 10 * time.Minute
 	seeds.Over(t, 3*time.Second, 1, func(t *testing.T, seed uint64) {

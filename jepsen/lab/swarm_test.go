@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // Each seed draws its own share of the faults, its own times for them, and its own
 // clients. Laws 1 to 4 of the design hold in all of them.
 func TestSwarm(t *testing.T) {
-	long(t)
+	must.HaveTime(t)
 	t.Parallel()
 	const length = 2 * time.Minute
 	nodes := []string{"n1", "n2", "n3", "n4", "n5"}

@@ -118,16 +118,8 @@ func rulesOf(text string) (rules []string) {
 	return rules
 }
 
-// builds skips a test that builds others with -short.
-func builds(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("builds tests, and runs them; -short leaves that out")
-	}
-}
-
 func TestMutantsAreCaught(t *testing.T) {
-	builds(t)
+	must.HaveTime(t)
 	root, every := root(t), all(t)
 	rows := chosen(every)
 	if len(rows) == 0 {

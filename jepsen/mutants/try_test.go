@@ -58,7 +58,7 @@ func module(t *testing.T) string {
 }
 
 func TestARowProvesSomethingOnlyIfItsCatcherFailsAsItSays(t *testing.T) {
-	builds(t)
+	must.HaveTime(t)
 	root := module(t)
 	good := Mutant{File: "double.go", Old: "n + n", New: "n * n", Package: ".", Run: "TestDouble"}
 	for name, tc := range map[string]struct {
@@ -89,7 +89,7 @@ func TestARowProvesSomethingOnlyIfItsCatcherFailsAsItSays(t *testing.T) {
 
 // What the catcher writes goes into its own folder.
 func TestTheTreeIsNotTouched(t *testing.T) {
-	builds(t)
+	must.HaveTime(t)
 	root := module(t)
 	if err := (Control{Package: ".", Run: []string{"TestDouble", "TestNothing"}}).Check(t.Context(), root, t.TempDir()); err != nil {
 		t.Errorf("a control that passes: %v", err)
@@ -103,7 +103,7 @@ func TestTheTreeIsNotTouched(t *testing.T) {
 }
 
 func TestAControlThatFailsOrIsGoneIsTold(t *testing.T) {
-	builds(t)
+	must.HaveTime(t)
 	root := module(t)
 	must.Do(t, os.WriteFile(filepath.Join(root, "testdata", "want"), []byte("7"), 0o600))
 	for name, want := range map[string]string{"TestDouble": "fails without a mutant", "TestGone": "no test of . is named"} {

@@ -4,14 +4,13 @@ import (
 	"context"
 	"testing"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 
 // A node that is being started when the run's time is over has not failed to start.
 func TestAStepThatHasBegunIsFinished(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a real process; -short leaves that out")
-	}
+	must.HaveTime(t)
 	c := cluster.Run(t, cluster.Options{Nodes: 1})
 	f := NewField(c, nil, &Equipment{}, nil)
 	n := c.Nodes()[0]

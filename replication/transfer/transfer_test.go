@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/pages"
 	"github.com/hengedb/henge/replication/replicationtest"
 	"github.com/hengedb/henge/ring"
@@ -17,9 +18,7 @@ import (
 )
 
 func TestANewcomerCopiesWhatAnyOldReplicaHas(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long with the race detector, which sees the same code in other tests")
-	}
+	must.HaveTime(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		w.put(0, 5000, 0, 1, 2) // more than a piece a partition
 		w.put(5000, 100, 1, 2)  // the first source lacks them
@@ -224,9 +223,7 @@ func TestWhoAnswersAndDecidesNothingIsDrivenPast(t *testing.T) {
 // A copy of hours decides no document, so that others drive too. One that does not reach the
 // newcomer does not let it go.
 func TestASubstituteLetsNobodyGo(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long with the race detector, which sees the same code in other tests")
-	}
+	must.HaveTime(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		to, blind := w.nodes[3].ID, w.Node(w.document().Members[1].ID)
 		w.Before(func(_ context.Context, m *replicationtest.Message) error {

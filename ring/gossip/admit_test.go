@@ -191,6 +191,7 @@ func TestAProcessWithoutSeedsIsFound(t *testing.T) {
 // TestOneStreamCannotFillTheList: memberlist takes a million states from one stream, of
 // processes that live or have ended.
 func TestOneStreamCannotFillTheList(t *testing.T) {
+	must.HaveTime(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.form(2)

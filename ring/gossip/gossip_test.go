@@ -194,6 +194,7 @@ func TestMalformedMetadataIsCountedAndNotListed(t *testing.T) {
 // TestPacketsAreBounded: with as much to tell as there can be, packets stay within what
 // networks carry whole.
 func TestPacketsAreBounded(t *testing.T) {
+	must.HaveTime(t)
 	for name, secured := range map[string]func(*Options){"plain": func(*Options) {}, "sealed": with(t, secret.New(), &atomic.Bool{})} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // split has two of five processes see only each other for so long.
@@ -89,6 +91,7 @@ func TestDeadAddressesDoNotHoldUpTheLiving(t *testing.T) {
 }
 
 func TestHealthyClusterIsNotDialled(t *testing.T) {
+	must.HaveTime(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.form(5)

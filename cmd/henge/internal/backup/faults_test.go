@@ -23,9 +23,7 @@ import (
 // Clients write to five nodes, and one node after the other dies, while backups are taken. Clusters of other sizes are
 // made from them. They have what was acknowledged before the last backup began, or what replaced it.
 func TestARestoredClusterHasWhatWasAcknowledged(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates minutes of a cluster; -short leaves that out")
-	}
+	must.HaveTime(t)
 	seeds.Over(t, 4*time.Second, 2, func(t *testing.T, seed uint64) {
 		lab.Test(t, lab.Options{Nodes: 5, Seed: seed}, func(t *testing.T, l *lab.Lab) {
 			changes := seed%2 == 1 // else each backup has all keys
