@@ -26,9 +26,8 @@
 // Such a write replaces what its coordinator holds at that moment. No client knows what that was.
 // So the checker uses two rules, the stronger one first:
 //
-//	1  The context of the write's receipt covers the dot of v: the write saw v. This
-//	   holds only if one node alone can have made the write. So a workload sends such
-//	   writes to replicas of the key, which never forward them.
+//	1  The context of the write's receipt covers the dot of v: the write saw v. If the
+//	   receipt shows v as a sibling, v may stay.
 //	2  If rule 1 cannot be used, the write may have seen v if v began before the last
 //	   moment at which the write could be made. This is so without a receipt, or if no
 //	   client was told the dot of v. It is also so if the receipt covers a dot that no

@@ -158,10 +158,10 @@ func claims(w, v *write) bool {
 }
 
 // claimsShown reports whether the receipt of a blind write covers v under the dot by
-// which a read shows it.
+// which a read shows it. A receipt also covers the siblings that it shows: the write has not replaced these.
 func claimsShown(w, v *write, text string) bool {
 	if d, ok := parseDot(text); ok {
-		return w != v && w.Invoke.Blind && covers(w.End.Covers, []dot{d})
+		return w != v && w.Invoke.Blind && covers(w.End.Covers, []dot{d}) && !slices.Contains(w.End.Dots, text)
 	}
 	return claims(w, v)
 }

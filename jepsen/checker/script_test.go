@@ -15,6 +15,7 @@ import (
 //
 //	put a saw=x,y ok          what the client sent covered x and y
 //	put a blind covers=1-2 dot=1-2 ok
+//	put b shows=a,b ok        its receipt shows these values
 //	put a blind limit=100 info
 //	get a,b dots=1-1,1-2 ok
 //	final a,b                 a read in the session history.Final
@@ -75,6 +76,8 @@ func operation(t *testing.T, words []string) (invoke, end history.Op) {
 			end.Covers = strings.Split(value, ",")
 		case name == "dot":
 			end.Dot = value
+		case name == "shows":
+			end.Values = strings.Split(value, ",")
 		case name == "dots":
 			end.Dots = strings.Split(value, ",")
 		case name == "in":
@@ -87,7 +90,7 @@ func operation(t *testing.T, words []string) (invoke, end history.Op) {
 			number(t, name, value, &invoke, &end)
 		}
 	}
-	covers, dotText, dots, typ, failure, side := end.Covers, end.Dot, end.Dots, end.Type, end.Err, end.Side
+	values, covers, dotText, dots, typ, failure, side := end.Values, end.Covers, end.Dot, end.Dots, end.Type, end.Err, end.Side
 	if invoke.F == "final" {
 		invoke.F, invoke.Session = history.Get, history.Final
 	}
@@ -95,7 +98,7 @@ func operation(t *testing.T, words []string) (invoke, end history.Op) {
 		invoke.Value = argument
 	}
 	end = invoke
-	end.Type, end.Covers, end.Dot, end.Dots, end.Err = typ, covers, dotText, dots, failure
+	end.Type, end.Values, end.Covers, end.Dot, end.Dots, end.Err = typ, values, covers, dotText, dots, failure
 	if side != 0 {
 		end.Side = side
 	}

@@ -139,6 +139,10 @@ func TestResurrected(t *testing.T) {
 			put b ok
 			delete d saw=a ok
 			final b`, Valid},
+		"a receipt covers a value because it shows that value as a sibling": {`
+			put a dot=a-1 ok
+			put b blind dot=b-1 shows=a,b dots=a-1,b-1 covers=a-1,b-1 ok
+			final a,b dots=a-1,b-1`, Valid},
 		"a deleted value is back": {`
 			put a ok
 			delete d saw=a ok

@@ -11,8 +11,7 @@ import (
 // Half of the keys are careful: every write there says which values it saw, by the context or the
 // ETag of its client's own read. So checkers need no other witness. On the other keys some writes
 // say nothing and replace the values that their coordinator holds. Clients send these to replicas
-// of the key only. Such a node mints them itself and never hands them to another, so the context of
-// the receipt is that of the only mint.
+// of the key only, and the context of the receipt tells what they have replaced.
 type Options struct {
 	Bucket  string        // empty is "default"
 	Clients int           // 0 is 6
