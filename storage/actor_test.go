@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -159,7 +160,9 @@ func TestADocumentCannotChangeTheNumberOfPartitions(t *testing.T) {
 func TestInstallWaitsForWritesUnderTheOlderDocument(t *testing.T) {
 	s := open(t, vfs.NewMem(), Options{})
 	inside, leave, installed := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	go func() {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
 		_, err := s.Write(t.Context(), key(1), KindPut, func(tx *Tx) error {
 			close(inside)
 			<-leave
@@ -171,13 +174,13 @@ func TestInstallWaitsForWritesUnderTheOlderDocument(t *testing.T) {
 		if !errors.Is(err, ErrNotHeld) {
 			t.Errorf("write while the partition is taken away: %v, want ErrNotHeld", err)
 		}
-	}()
+	})
 	<-inside
 	go func() {
 		defer close(installed)
 		install(t, s, 2, 7)
 	}()
-	for s.Partitions.layout.Load().of(0).Document != 2 {
+	for s.Partitions.layout.Load().of(key(1).Position()).Document != 2 { // partitions change one after the other
 		runtime.Gosched()
 	}
 	select {
