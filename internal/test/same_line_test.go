@@ -68,7 +68,7 @@ func TestTheSameLineOnEveryMachineMakesOneCluster(t *testing.T) {
 		"each has another, and begins": func(i int, o *henge.Options) { o.Join, o.Init = turned(i, o.Join), true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(seeds.Draws(12)) { //nolint:gosec // a few
+			for seed := range uint64(seeds.Draws(25)) { //nolint:gosec // a few
 				synctest.Test(t, func(t *testing.T) {
 					if clusters := sameLine(t, seed, 3, change).openAll(seed); len(clusters) != 1 || clusters[""] != 0 {
 						t.Errorf("seed %d: the nodes of each cluster: %v", seed, clusters)
@@ -81,7 +81,7 @@ func TestTheSameLineOnEveryMachineMakesOneCluster(t *testing.T) {
 
 // Five nodes have several sets of three, and each set could begin a cluster.
 func TestMoreNodesThanExpectedMakeOneCluster(t *testing.T) {
-	for seed := range uint64(seeds.Draws(12)) { //nolint:gosec // a few
+	for seed := range uint64(seeds.Draws(25)) { //nolint:gosec // a few
 		synctest.Test(t, func(t *testing.T) {
 			clusters := sameLine(t, seed, 5, func(_ int, o *henge.Options) { o.Init, o.Expect = true, 3 }).openAll(seed)
 			if len(clusters) != 1 || clusters[""] != 0 {

@@ -73,7 +73,7 @@ func TestAProbeWaitsForWhatBeganIt(t *testing.T) {
 		h := newHealth(t, Options{Members: silentGossip{}, Dial: network})
 		defer close(network)
 		d := &ring.Document{}
-		for id := ring.NodeID(2); id < 1000; id++ {
+		for id := ring.NodeID(2); id < 2000; id++ {
 			d.Members = append(d.Members, ring.Member{ID: id, RPC: "n:1"})
 		}
 		h.Learn(d)
