@@ -23,7 +23,9 @@ import (
 
 // Ten puts that reach their writer in one read cost the syncs and the writes to sockets of a single put.
 func TestPutsThatComeTogetherStayTogether(t *testing.T) {
-	must.HaveTime(t)
+	if testing.Short() {
+		t.Skip("the race detector runs the short tests, and shuffles their goroutines")
+	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a second processor would begin with the first put at once
 	var writes atomic.Int64
 	change := func(o *henge.Options) {
