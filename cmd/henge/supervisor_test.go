@@ -31,7 +31,8 @@ func TestSystemdHearsWhatANodeWaitsFor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "notify")
 			socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
-			defer socket.Close()                                                                                                   //nolint:errcheck // of a test
+			defer socket.Close() //nolint:errcheck // of a test
+
 			node := exec.CommandContext(t.Context(), command, slices.Concat([]string{"serve"}, loopback(t.TempDir()), c.flags)...) //nolint:gosec // our own
 			node.Env = append(os.Environ(), "NOTIFY_SOCKET="+path)
 			must.Do(t, node.Start())
