@@ -39,6 +39,7 @@ type Sent struct {
 	deliver func(Reply)
 	call    Call
 	started time.Time
+	queued  time.Time // when the call was queued on a connection, which is after any dial
 	once    sync.Once
 	id      uint64
 }
@@ -202,6 +203,7 @@ func (l *peerClient) onConnect(w *framedConn) bool {
 	var unsent []*Sent
 	var last error
 	for _, s := range waiting {
+		s.queued = l.e.opts.Clock.Now()
 		if err := l.sendLocked(s); err != nil {
 			unsent, last = append(unsent, s), err
 		}
@@ -227,6 +229,9 @@ func (l *peerClient) readResponses(w *framedConn) error {
 		l.e.memUsed.Add(-f.reserved)
 		if s == nil {
 			continue // the call was cancelled
+		}
+		if s.call.Immediate {
+			l.e.roundTrips.observe(l.to.ID, l.e.opts.Clock.Now().Sub(s.queued))
 		}
 		if f.kind == kindError {
 			s.finish(nil, newRemoteError(f))

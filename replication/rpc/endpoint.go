@@ -49,6 +49,8 @@ type Call struct {
 	// Pieces, if not nil, is incremented for each chunk of a large response, so that the caller can tell a slow
 	// transfer from an unresponsive peer.
 	Pieces *atomic.Int32
+	// Immediate declares that the handler responds without blocking, which makes the call a sample for RoundTrip.
+	Immediate bool
 }
 
 // Reply is the outcome of a call. The receiver owns Body.
@@ -129,6 +131,8 @@ type Endpoint struct {
 	calls, dials, dialsFailed, accepted, malformed, rejected, overloads atomic.Int64
 	lastLog                                                             atomic.Int64
 
+	roundTrips roundTrips
+
 	handlers [256]methodHandler
 	workers  workerpool.Pool // runs Spawn handlers
 
@@ -193,6 +197,7 @@ func (e *Endpoint) Call(ctx context.Context, to Target, c Call) ([]byte, error) 
 func (e *Endpoint) Send(to Target, c Call, tag int, deliver func(Reply)) *Sent {
 	e.calls.Add(1)
 	s := &Sent{e: e, tag: tag, deliver: deliver, call: c, started: e.opts.Clock.Now()}
+	s.queued = s.started
 	l, err := e.clientFor(to, c.Class)
 	if err != nil {
 		s.finish(nil, err)

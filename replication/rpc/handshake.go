@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"time"
 
 	"github.com/hengedb/henge/ring"
 )
@@ -103,6 +104,7 @@ type handshakeResult struct {
 	conn net.Conn
 	in   *bufio.Reader
 	peer Hello
+	took time.Duration // on the dialer, the duration of the last exchange of hellos: one round trip
 }
 
 func (e *Endpoint) localHello() Hello {
@@ -146,6 +148,7 @@ func (e *Endpoint) dial(ctx context.Context, to Target) (*framedConn, Hello, err
 		_ = conn.Close() // the handshake error in err is the one to report
 		return nil, m.peer, err
 	}
+	e.roundTrips.observe(m.peer.Node, m.took)
 	return newFramedConn(m.conn, m.in, &e.memUsed, e.limits), m.peer, nil
 }
 
@@ -162,7 +165,9 @@ func (e *Endpoint) clientHandshake(conn net.Conn) (m handshakeResult, rejection 
 			}
 		}
 		m = handshakeResult{conn: conn, in: bufio.NewReaderSize(conn, chunkSize)}
+		started := e.opts.Clock.Now()
 		m.peer, rejection, err = e.exchangeHello(conn, m.in)
+		m.took = e.opts.Clock.Now().Sub(started)
 		switch {
 		case err != nil || rejection != "":
 			return m, rejection, err

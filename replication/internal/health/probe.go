@@ -131,7 +131,7 @@ func (h *Health) sendProbe(ctx context.Context, record *nodeRecord, timeout time
 	}
 	ctx, cancel := clock.WithTimeout(ctx, h.opts.Clock, timeout)
 	defer cancel()
-	ping := rpc.Call{Method: Ping, Class: rpc.Small}
+	ping := rpc.Call{Method: Ping, Class: rpc.Small, Immediate: true}
 	_, err := h.opts.Dial.Call(ctx, target, ping)
 	if errors.Is(err, rpc.ErrBroken) {
 		_, err = h.opts.Dial.Call(ctx, target, ping) // a broken connection does not prove that the node is down, so ping again on a new one

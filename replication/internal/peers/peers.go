@@ -175,7 +175,7 @@ func (p *Peers) Deliver(ctx context.Context, to ring.NodeID, bucket, key string,
 
 // FetchWallTime returns a node's wall clock time in Unix milliseconds. A timeout does not mark the node down.
 func (p *Peers) FetchWallTime(ctx context.Context, id ring.NodeID) (int64, error) {
-	resp, err := p.Call(ctx, id, rpc.Call{Method: message.MethodPing, Class: rpc.Small})
+	resp, err := p.Call(ctx, id, rpc.Call{Method: message.MethodPing, Class: rpc.Small, Immediate: true})
 	if err != nil {
 		return 0, err
 	}
