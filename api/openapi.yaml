@@ -1882,6 +1882,17 @@ components:
                 required: [text]
                 properties: {text: {type: string}, command: {description: A shell command that performs the action., type: string}}
                 unevaluatedProperties: false
+            degraded:
+              description: Gray failures, which affect nodes that are running.
+              type: array
+              items:
+                type: object
+                required: [node, condition]
+                properties:
+                  node: {$ref: "#/components/schemas/NodeID"}
+                  condition: {description: "`slow`, `slow disk`, `restarting` or `long link`.", type: string}
+                  latency_ns: {description: "The measured latency of the node, disk or link.", type: integer}
+                unevaluatedProperties: false
           unevaluatedProperties: false
         nodes:
           description: The responding node, followed by all other members.
@@ -1973,6 +1984,36 @@ components:
                 type: string
                 enum: [waits, old, expelled, empty]
               former: {description: The node's member ID before it lost its disk., $ref: "#/components/schemas/NodeID"}
+            unevaluatedProperties: false
+        abridged:
+          description: |
+            Marks the other members' status in the view of a cluster with more than 12 members. `members` then
+            lists only running members that the node does not reach, and `work` only failing workers. Buckets,
+            strangers and expiring tokens are omitted; the first status of the view has them.
+          type: boolean
+        links:
+          description: The response times of the few members that this node pings.
+          type: array
+          items:
+            type: object
+            required: [node, round_trip_ns]
+            properties:
+              node: {$ref: "#/components/schemas/NodeID"}
+              round_trip_ns: {description: The shortest recent response time., type: integer}
+              slow_ns: {description: "The longest recent response time, if the member often responds late.", type: integer}
+            unevaluatedProperties: false
+        disk_latency_ns: {description: Recent latency of WAL fsyncs. Omitted if the disk has been idle., type: integer}
+        recent_crashes: {description: Starts after an unclean shutdown in the last 15 minutes., type: integer}
+        expiring:
+          description: The node's certificate and the cluster's tokens, if they expire within two weeks.
+          type: array
+          items:
+            type: object
+            required: [kind, name, at]
+            properties:
+              kind: {description: "`certificate` or `token`.", type: string}
+              name: {description: "The token's name, or the certificate's file.", type: string}
+              at: {type: string, format: date-time}
             unevaluatedProperties: false
         tokens_ending: {description: Number of tokens that expire within a week., type: integer}
         governor: {$ref: "#/components/schemas/Governor"}
