@@ -39,6 +39,9 @@ func First(o FirstOptions) (*State, error) {
 	if err := d.validateShape(); err != nil {
 		return nil, fmt.Errorf("initial cluster state: %w", err)
 	}
+	if d.LimitsVoters() {
+		d.Voters = d.chooseVoters(func(NodeID) bool { return true }, func(NodeID) bool { return false })
+	}
 	n := min(o.Replicas, len(d.Members))
 	assignment := newInitialAssignment(d.Members, o.Partitions, n)
 	for p := range o.Partitions {

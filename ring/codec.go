@@ -124,7 +124,7 @@ func (d *State) Clone() *State {
 	}
 	if d.Forced != nil {
 		forced := *d.Forced
-		forced.Lost = slices.Clone(forced.Lost)
+		forced.Lost, forced.Returned = slices.Clone(forced.Lost), slices.Clone(forced.Returned)
 		c.Forced = &forced
 	}
 	c.Layout = make([]Entry, len(d.Layout))

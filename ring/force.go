@@ -13,9 +13,12 @@ type Forced struct {
 	From Name   `json:"from"` // the cluster state from which the surviving members continued
 	At   int64  `json:"at"`   // when the operator forced the cluster to continue, in Unix milliseconds
 	By   NodeID `json:"by"`   // the node on which the operator forced the cluster to continue without its majority
-	// Lost lists the members whose Paxos votes an operator has removed by force and that have not been reinstated. It
-	// is sorted.
+	// Lost lists the members that the operator declared lost, including those of an earlier forced layout that had not
+	// returned. It is sorted.
 	Lost []NodeID `json:"lost"`
+	// Returned lists the members of Lost that have been reinstated. Below format level 3 it is empty, and their vote
+	// shows it instead.
+	Returned []NodeID `json:"returned,omitempty"`
 
 	// Earlier has one entry for each earlier time that an operator forced the cluster to continue without its Paxos
 	// majority: the cluster state version from which it continued, in ascending order.
@@ -34,10 +37,11 @@ const forcedVersionGap = 1 << 20
 
 // ForcedWithout returns the cluster state with which the surviving members continue after the loss of a Paxos majority.
 // It starts a new Era, in which the lost members no longer vote. It fails with ErrStep unless lost lists distinct
-// members and at least one voter remains.
+// members and at least one voter remains. If all voters of a larger cluster are lost, the node that executes the
+// command becomes the only voter until WithVoters adds others.
 //
 // Lost members keep their partitions until a layout change replaces or removes them. One that returns serves requests
-// as usual, and votes again after Reinstated or the next completed layout change.
+// as usual, and may vote again after Reinstated or the next completed layout change.
 //
 // Every partition is marked as changed, because the lost members may still be running and may have changed its
 // replicas. Requests based on the old state are therefore rejected, which makes their senders fetch the new one.
@@ -61,6 +65,9 @@ func (d *State) ForcedWithout(lost []NodeID, by NodeID, at int64, random uint64)
 	slices.Sort(allLost)
 	allLost = slices.Compact(allLost)
 	voters := slices.DeleteFunc(slices.Clone(d.Voters), func(id NodeID) bool { return slices.Contains(lost, id) })
+	if len(voters) == 0 && d.LimitsVoters() && d.IsMember(by) && !d.IsJoining(by) && !slices.Contains(allLost, by) {
+		voters = []NodeID{by}
+	}
 	if len(voters) == 0 {
 		return nil, fmt.Errorf("%w: no voter would remain", ErrStep)
 	}
@@ -81,8 +88,9 @@ func (d *State) ForcedWithout(lost []NodeID, by NodeID, at int64, random uint64)
 
 // Reinstated returns the next cluster state, in which members that were excluded from Paxos by a forced layout
 // (ForcedWithout), and that have returned, vote again. Otherwise the loss of the few remaining voters would leave the
-// cluster unable to change its state, even by force. It returns nil if none of the members was excluded, and during a
-// layout change, whose completion restores their votes anyway.
+// cluster unable to change its state, even by force. If the cluster limits its voters, they only become eligible for
+// WithVoters. It returns nil if none of the members was excluded, and during a layout change, whose completion
+// reinstates them anyway.
 //
 // This cannot create two majorities for one version. Each state lists the voters for its successor, so all proposers
 // agree on them, and the old voters decide this edit. The returning members vote only on later versions. The Paxos
@@ -93,7 +101,10 @@ func (d *State) Reinstated(back ...NodeID) (*State, error) {
 		return nil, nil
 	}
 	return d.nextVersion(func(next *State) {
-		next.Voters = slices.Compact(slices.Sorted(slices.Values(append(next.Voters, back...))))
+		next.recordReturned(back)
+		if !next.LimitsVoters() {
+			next.Voters = slices.Compact(slices.Sorted(slices.Values(append(next.Voters, back...))))
+		}
 	})
 }
 
@@ -111,7 +122,7 @@ func (d *State) MayDiscard(other Name) bool {
 // IsLost reports whether an operator forced the cluster to continue without the member (ForcedWithout), and it has not
 // been reinstated. Such a member does not vote in Paxos, and no protocol waits for it while it is down.
 func (d *State) IsLost(id NodeID) bool {
-	return d.Forced != nil && slices.Contains(d.Forced.Lost, id) && !slices.Contains(d.Voters, id)
+	return d.Forced != nil && slices.Contains(d.Forced.Lost, id) && !slices.Contains(d.Forced.Returned, id) && !d.IsVoter(id)
 }
 
 // IsOrphaned reports whether a bucket was created by members that were cut off when an operator forced the cluster to

@@ -59,7 +59,7 @@ func (d *State) fixMembersAfterRevert() {
 	}
 	for i := range d.Members {
 		m := &d.Members[i]
-		wasMember := slices.Contains(d.Voters, m.ID) || d.IsLost(m.ID)
+		wasMember := !d.IsJoining(m.ID) || d.IsLost(m.ID)
 		switch {
 		case m.Going != "" && needed[m.ID] && wasMember:
 			m.Going = ""
@@ -101,7 +101,7 @@ func (d *State) WithoutJoiner(id NodeID) (*State, error) {
 	switch {
 	case d.Change == nil:
 		return nil, errNoActiveChange
-	case !member || slices.Contains(d.Voters, id):
+	case !member || !d.IsJoining(id):
 		return nil, fmt.Errorf("%w: %s is not a joining member", ErrStep, id)
 	case m.Going != "":
 		return nil, nil
@@ -117,10 +117,10 @@ func (d *State) WithoutJoiner(id NodeID) (*State, error) {
 }
 
 // isAbandonedJoiner reports whether a member is being removed because it became unresponsive while joining the cluster.
-// Such a member is not a Paxos voter yet, but the layout change (rebalance) has a step that removes it gracefully. Only
+// The layout change (rebalance) that adds such a member also has a step that removes it gracefully. Only
 // WithoutJoiner creates that combination, because operators can remove only established members.
 func (d *State) isAbandonedJoiner(id NodeID) bool {
-	return !slices.Contains(d.Voters, id) && !d.IsLost(id) &&
+	return d.IsJoining(id) && !d.IsLost(id) &&
 		slices.ContainsFunc(d.Change.Steps, func(s Step) bool { return s.Verb == VerbRemove && s.Node == id && s.Going == Leaves })
 }
 
@@ -171,6 +171,9 @@ func (d *State) expelInChange(gone Member, with *Member) {
 		}
 	}
 	if gone.Going == Expelled {
+		if with != nil { // IsJoining recognizes a new member by its step
+			d.Change.Steps = append(d.Change.Steps, Step{Verb: VerbAdd, Node: with.ID, Member: with})
+		}
 		return
 	}
 	for i := range d.Members {

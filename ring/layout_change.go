@@ -201,15 +201,17 @@ func (d *State) isWrittenOff(id NodeID) bool {
 // Completed returns the next cluster state, in which the layout change is complete, or nil if some partition is still
 // moving.
 //
-// Leaving members are removed and all others become Paxos voters. The exception is a member that is listed in the
-// argument as down and that an operator has forced the cluster to continue without (IsLost), because making it a voter
-// could leave the cluster without a majority. The caller must have verified that leaving members store no data.
+// Leaving members are removed. All others become Paxos voters or, if the cluster limits its voters, eligible to vote.
+// The exception is a member that is listed in the argument as down and that an operator has forced the cluster to
+// continue without (IsLost), because making it a voter could leave the cluster without a majority. The caller must have
+// verified that leaving members store no data.
 func (d *State) Completed(down ...NodeID) (*State, error) {
 	if d.Change == nil || slices.ContainsFunc(d.Layout, func(e Entry) bool { return e.Phase != PhaseSteady }) {
 		return nil, nil
 	}
+	isDown := func(id NodeID) bool { return slices.Contains(down, id) }
 	return d.nextVersion(func(next *State) {
-		next.Change, next.Voters = nil, nil
+		var eligible []NodeID
 		for _, m := range next.Members {
 			switch {
 			case m.Going == Expelled:
@@ -220,11 +222,17 @@ func (d *State) Completed(down ...NodeID) (*State, error) {
 				if !d.isAbandonedJoiner(m.ID) {
 					next.Left = append(next.Left, m.ID)
 				}
-			case !d.IsLost(m.ID) || !slices.Contains(down, m.ID):
-				next.Voters = append(next.Voters, m.ID)
+			case !d.IsLost(m.ID) || !isDown(m.ID):
+				eligible = append(eligible, m.ID)
 			}
 		}
+		next.Change = nil
 		next.Members = slices.DeleteFunc(next.Members, func(m Member) bool { return m.Going != "" })
+		next.recordReturned(eligible)
+		if next.LimitsVoters() {
+			eligible = next.chooseVoters(func(id NodeID) bool { return !isDown(id) }, isDown)
+		}
+		next.Voters = eligible
 		slices.Sort(next.Expelled)
 		next.Left = next.Left[max(0, len(next.Left)-maxLeft):]
 	})

@@ -69,16 +69,27 @@ func (d *State) validateMembers() error {
 		if m.ID == 0 || (i > 0 && d.Members[i-1].ID >= m.ID) {
 			return fmt.Errorf("member %s: ids must be set, distinct and sorted", m.ID)
 		}
-		if m.Weight < 1 || m.Weight > maxWeight {
-			return fmt.Errorf("member %s: weight %d, want 1 to %d", m.ID, m.Weight, maxWeight)
-		}
 		if m.Going != "" && (d.Change == nil || m.Going != Leaves && m.Going != Expelled) {
 			return fmt.Errorf("member %s has the removal mode %.20q: want %q or %q, and only during a layout change", m.ID, m.Going, Leaves, Expelled)
 		}
-		for _, text := range []string{m.Name, m.Zone, m.HTTP, m.RPC, m.Gossip} {
-			if err := checkText(text); err != nil {
-				return fmt.Errorf("member %s: %w", m.ID, err)
-			}
+		if err := m.Validate(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Validate checks the member's ID, weight, name, zone and addresses.
+func (m Member) Validate() error {
+	if m.ID == 0 {
+		return errors.New("member has no id")
+	}
+	if m.Weight < 1 || m.Weight > maxWeight {
+		return fmt.Errorf("member %s: weight %d, want 1 to %d", m.ID, m.Weight, maxWeight)
+	}
+	for _, text := range []string{m.Name, m.Zone, m.HTTP, m.RPC, m.Gossip} {
+		if err := checkText(text); err != nil {
+			return fmt.Errorf("member %s: %w", m.ID, err)
 		}
 	}
 	return nil

@@ -68,7 +68,7 @@ func (op *Operator) ForceLayout(ctx context.Context, lost []string, yes string) 
 // same lost nodes, so that a client's retry can succeed without bypassing consensus again.
 func isDuplicateForce(state *ring.State, by ring.NodeID, lost []ring.NodeID) bool {
 	return state.Forced != nil && state.Forced.By == by && slices.Equal(state.Forced.Lost, slices.Sorted(slices.Values(lost))) &&
-		!slices.ContainsFunc(lost, func(id ring.NodeID) bool { return slices.Contains(state.Voters, id) })
+		!slices.ContainsFunc(lost, func(id ring.NodeID) bool { return !state.IsLost(id) })
 }
 
 // updateOrphanCounts counts the local keys in orphaned buckets, once after each recovery from a lost majority

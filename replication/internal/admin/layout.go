@@ -175,10 +175,8 @@ func (v *changeView) typicalBytes() int64 {
 func (v *changeView) memberProgress(m ring.Member) request.ChangeNode {
 	n := request.ChangeNode{ID: m.ID, Name: m.Name, Going: m.Going, Waiting: v.memberWaitReasons(m)}
 	part, taken := v.transfers[m.ID], 0
-	if !slices.Contains(v.state.Voters, m.ID) {
-		// A member that is not a Paxos voter yet is still joining, so every partition that it serves counts as received
-		// in this rebalance.
-		taken = part.serving
+	if v.state.IsJoining(m.ID) {
+		taken = part.serving // it has received all of them in this rebalance
 	}
 	r := v.reports[m.ID]
 	if n.Silent = r == nil && m.Going != ring.Expelled; r == nil {

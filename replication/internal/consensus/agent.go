@@ -42,6 +42,7 @@ type Agent struct {
 	// competitor is the last Paxos proposal by another node that this node promised or accepted.
 	competitor atomic.Pointer[competingProposal]
 
+	history     history
 	fetches     fetchTable
 	broadcaster broadcaster
 
@@ -79,6 +80,7 @@ func New(opts Options) (*Agent, error) {
 		opts: opts, local: local, stepMu: newCtxMutex(), proposeMu: newCtxMutex(), forceMu: newCtxMutex(), installed: make(chan struct{}),
 	}
 	close(a.installed)
+	a.history.add(local.Current)
 	a.current.Store(local.Current)
 	a.alarm.Store(&local.Alarm)
 	a.discarded.Store(&discarded)

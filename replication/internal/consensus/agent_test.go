@@ -334,7 +334,11 @@ func TestAgent_RandomFaults(t *testing.T) {
 
 func runAgentsUnderFaults(t *testing.T, seed uint64) {
 	const nodes = 5
-	w := newTestCluster(t, nodes, firstState(t, nodes))
+	first := firstState(t, nodes)
+	if seed%2 == 0 {
+		first = largeState(t, nodes, 8) // uses deltas
+	}
+	w := newTestCluster(t, nodes, first)
 	w.reseed(seed, 0.05)
 	waitDecided := w.startProposers(6)
 	for range 20 {

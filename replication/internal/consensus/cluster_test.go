@@ -27,6 +27,7 @@ type testCluster struct {
 	logs   map[ring.NodeID]*memLog  // immutable
 	cut    map[[2]ring.NodeID]bool  // guarded by mu; links that drop all messages
 	sent   map[Kind]int             // guarded by mu
+	bytes  int                      // guarded by mu; size of all requests and responses
 	loss   float64                  // guarded by mu
 	seen   map[ring.NodeID][]uint64 // guarded by mu; the versions passed to Adopted
 
@@ -132,6 +133,12 @@ func (w *testCluster) sentCount(k Kind) int {
 	return w.sent[k]
 }
 
+func (w *testCluster) sentBytes() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.bytes
+}
+
 func (w *testCluster) adoptedVersions(id ring.NodeID) []uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -197,6 +204,9 @@ func (l *testTransport) Send(ctx context.Context, to ring.NodeID, body []byte) (
 	if err != nil {
 		return nil, err
 	}
+	l.w.mu.Lock()
+	l.w.bytes += len(body) + len(resp)
+	l.w.mu.Unlock()
 	return resp, l.simulateTransit(ctx, to, l.from)
 }
 

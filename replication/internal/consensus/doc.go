@@ -73,6 +73,14 @@
 //	base, held: {"era":{"number":0,"random":7},"version":3,"hash":"32 hex digits"}
 //	ballot, promised, accepted: {"round":1,"node":"16 hex digits"}
 //
+// From format level 3, an accept, decided or document message may have "delta" instead of "document", if the sender
+// has the state that "base" names. A receiver that cannot apply the delta rejects the accept, or fetches the state.
+//
+//	┌────────────────────┬──────────────────────────────────────────────────────────────────────┐
+//	│ hash of the result │ DEFLATE, repeated: offset in base, bytes to copy, n, n literal bytes │
+//	│ 16 B               │                    uvarint         uvarint        uvarint            │
+//	└────────────────────┴──────────────────────────────────────────────────────────────────────┘
+//
 // # Disk format
 //
 // A node stores the encoded cluster state verbatim, and separately one JSON acceptor record:

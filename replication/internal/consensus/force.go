@@ -32,7 +32,7 @@ const probeTimeout = 2 * time.Second
 // Force first probes every member and adopts the newest state that it finds. It then returns
 //   - ErrHasMajority if a majority of the voters responds,
 //   - ErrNodeAlive if a node that edit newly lists as permanently failed responds, or
-//   - ErrTooFewVoters if no majority of the remaining voters responds.
+//   - ErrTooFewVoters if no majority of the remaining voters, or of the remaining members, responds.
 //
 // These checks are skipped while a conflict has disabled cluster changes, because only a state of a higher era resolves
 // it.
@@ -73,7 +73,7 @@ func (a *Agent) Force(ctx context.Context, edit Edit) (*ring.State, error) {
 		return nil, fmt.Errorf("%w: superseded by %s", ErrInvalidEdit, current.Name())
 	}
 	a.opts.Logger.Warn("cluster state forced", slog.String("document", current.Name().String()), slog.String("from", base.Name().String()))
-	a.broadcastDecision(current)
+	a.broadcastDecision(base.Name(), current)
 	return current, nil
 }
 
@@ -116,6 +116,16 @@ func checkForceIsSafe(base, value *ring.State, responsive []ring.NodeID) error {
 	}
 	if n := countResponsive(value.Voters); n < majority(value.Voters) {
 		return fmt.Errorf("%w: %d of %d responded, %d needed", ErrTooFewVoters, n, len(value.Voters), majority(value.Voters))
+	}
+	// Without this check, a few nodes that are cut off from a healthy cluster could override it by listing its voters.
+	var remaining []ring.NodeID
+	for _, m := range value.Members {
+		if !value.IsLost(m.ID) && !value.IsJoining(m.ID) && m.Going != ring.Expelled {
+			remaining = append(remaining, m.ID)
+		}
+	}
+	if n := countResponsive(remaining); value.LimitsVoters() && n < majority(remaining) {
+		return fmt.Errorf("%w: %d of the %d members not listed as lost responded, %d needed", ErrTooFewVoters, n, len(remaining), majority(remaining))
 	}
 	return nil
 }

@@ -30,6 +30,9 @@ func (a *Agent) Handle(ctx context.Context, from ring.NodeID, body []byte) ([]by
 	if m.Kind == KindPrepare || m.Kind == KindAccept {
 		resp.PendingBuckets = a.localPendingBuckets()
 	}
+	if resp.Kind == KindState {
+		resp = a.history.compress(resp)
+	}
 	return resp.Encode()
 }
 
@@ -38,7 +41,7 @@ func (a *Agent) handleMessage(ctx context.Context, from ring.NodeID, m Message) 
 	case KindFetch:
 		return a.handleFetch(ctx, from, m)
 	case KindDecided:
-		return a.handleDecided(ctx, m)
+		return a.handleDecided(ctx, from, m)
 	case KindPrepare, KindAccept:
 		return a.handleVote(ctx, from, m)
 	default:
@@ -56,8 +59,14 @@ func (a *Agent) handleFetch(ctx context.Context, from ring.NodeID, m Message) (M
 	return resp, nil
 }
 
-func (a *Agent) handleDecided(ctx context.Context, m Message) (Message, error) {
-	err := a.adoptEncoded(ctx, m.State)
+// handleDecided adopts a decided cluster state. If it cannot apply the delta, it fetches the sender's state instead.
+func (a *Agent) handleDecided(ctx context.Context, from ring.NodeID, m Message) (Message, error) {
+	m, err := a.history.expand(m)
+	if err == nil {
+		err = a.adoptEncoded(ctx, m.State)
+	} else {
+		err = a.pullFrom(ctx, from)
+	}
 	switch {
 	case errors.Is(err, ErrConflict):
 		return Message{Kind: KindConflict, Current: a.currentName(), Reason: err.Error()}, nil
@@ -78,14 +87,18 @@ func (a *Agent) handleVote(ctx context.Context, from ring.NodeID, m Message) (Me
 		}
 	}
 	current := a.ClusterState()
-	if current == nil {
-		// A node without a cluster state cannot validate a Paxos proposal, so it declines to vote. If we went on, the
-		// first cluster state could arrive before we take stepMu, and we would accept the proposal unvalidated.
+	if current == nil || current.Name().Compare(m.Base) < 0 && !current.Name().Conflicts(m.Base) {
+		// A node that lacks the base cannot validate a Paxos proposal, so it declines to vote. If we went on, the base
+		// could arrive before we take stepMu, and we would accept the proposal unvalidated.
 		return Message{Kind: KindBehind, Base: m.Base, Ballot: m.Ballot}, nil
 	}
-	if m.Kind == KindAccept {
+	if m.Kind == KindAccept && current.Name() == m.Base {
 		// Validate the proposed cluster state before taking stepMu, because decoding a large one is slow.
-		if _, err := DecodeSuccessor(m.Base, current.Cluster, m.State); err != nil {
+		var err error
+		if m, err = a.history.expand(m); err == nil {
+			_, err = DecodeSuccessor(m.Base, current.Cluster, m.State)
+		}
+		if err != nil {
 			return a.newRejection(m, err.Error()), nil
 		}
 	}

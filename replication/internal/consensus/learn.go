@@ -47,12 +47,15 @@ func (a *Agent) Bootstrap(ctx context.Context, first *ring.State) error {
 	if err := a.installAndWait(ctx, sealed, installIfFirst); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	a.broadcastDecision(sealed)
+	a.broadcastDecision(ring.Name{}, sealed)
 	return nil
 }
 
 // adoptEncoded implements Adopt. The caller must have called beginCall, and must not modify raw afterwards.
 func (a *Agent) adoptEncoded(ctx context.Context, raw []byte) error {
+	if current := a.ClusterState(); current != nil && bytes.Equal(raw, current.Raw()) {
+		return a.waitInstalled(ctx) // a state often arrives twice, and decoding it is slow
+	}
 	state, err := ring.Decode(raw)
 	if err != nil {
 		return fmt.Errorf("adopt cluster state: %w", err)
@@ -113,6 +116,7 @@ func (a *Agent) installState(ctx context.Context, state *ring.State, mode instal
 	if err := a.opts.Log.SaveState(ctx, state.Raw()); err != nil {
 		return nil, fmt.Errorf("persist cluster state: %w", err)
 	}
+	a.history.add(state)
 	a.setLocalLocked(next)
 	a.opts.Logger.Info("cluster state adopted", slog.String("document", state.Name().String()))
 	a.notifyAdoptedLocked(state)
@@ -274,6 +278,14 @@ func (a *Agent) sendEncoded(ctx context.Context, to ring.NodeID, body []byte) (M
 	}
 	m, err := DecodeMessage(resp)
 	a.receivePendingBuckets(m)
+	if err != nil || m.Kind != KindState {
+		return m, err
+	}
+	if m, err = a.history.expand(m); err != nil && !m.Base.IsZero() {
+		var whole Message
+		whole, err = a.send(ctx, to, Message{Kind: KindFetch}) // without a base, the response cannot be a delta
+		m.State, m.Delta = whole.State, nil
+	}
 	return m, err
 }
 
@@ -282,7 +294,7 @@ const (
 	// of the state in flight. It still reaches a thousand members within seconds, even if some are unresponsive.
 	maxBroadcastConcurrency = 8
 	// broadcastTimeout bounds sending a decided cluster state to one member. A member that misses the broadcast catches
-	// up later, because gossip and every request between nodes carry the sender's cluster state version.
+	// up later, because every request between nodes carries the sender's version, and idle nodes poll or gossip it.
 	broadcastTimeout = 2 * time.Second
 )
 
@@ -317,9 +329,10 @@ func (s *broadcaster) lastDone() chan struct{} {
 	return s.done
 }
 
-// broadcastDecision sends a decided state to all other members in the background. Delivery is best effort.
-func (a *Agent) broadcastDecision(state *ring.State) {
-	body, err := Message{Kind: KindDecided, State: state.Raw()}.Encode()
+// broadcastDecision sends a decided state to all other members in the background, if possible as a delta from the
+// state base. Delivery is best effort.
+func (a *Agent) broadcastDecision(base ring.Name, state *ring.State) {
+	body, err := a.history.compress(Message{Kind: KindDecided, Base: base, State: state.Raw()}).Encode()
 	if err != nil {
 		a.opts.Logger.Error("cannot encode cluster state for broadcast", slog.String("document", state.Name().String()), slog.Any("error", err))
 		return

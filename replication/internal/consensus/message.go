@@ -35,6 +35,7 @@ type Message struct {
 	Promised       Ballot    `json:"promised,omitzero"`
 	Accepted       Ballot    `json:"accepted,omitzero"`
 	State          []byte    `json:"document,omitempty"`
+	Delta          []byte    `json:"delta,omitempty"` // replaces State: its difference from the cluster state Base
 	Current        ring.Name `json:"held,omitzero"`
 	Reason         string    `json:"reason,omitempty"`
 	PendingBuckets []string  `json:"wishes,omitempty"` // the buckets that the sender is waiting to auto-create
@@ -110,11 +111,12 @@ func (m Message) checkAccepted() error {
 	if m.Accepted.IsZero() {
 		return nil
 	}
+	m.Delta = nil // a promise carries the whole value
 	return errors.Join(m.Accepted.validate(), m.checkState())
 }
 
 func (m Message) checkState() error {
-	if len(m.State) == 0 {
+	if len(m.State)+len(m.Delta) == 0 {
 		return fmt.Errorf("%s without a cluster state", m.Kind)
 	}
 	return nil

@@ -121,7 +121,7 @@ func (a *Agent) decideSuccessor(ctx context.Context, base *ring.State, value []b
 		a.runRound(ctx, r, tracker, min(initialAttemptTimeout<<min(attempt, 10), maxAttemptTimeout))
 		switch r.Phase() {
 		case Decided:
-			return a.commitDecision(r.Value)
+			return a.commitDecision(base.Name(), r.Value)
 		case Overtaken:
 			if err := a.adoptEncoded(ctx, r.Newer); err != nil {
 				return nil, err
@@ -161,7 +161,7 @@ func (a *Agent) reserveBallot(ctx context.Context, base ring.Name, above uint64)
 
 // commitDecision adopts the cluster state that Paxos has decided, and broadcasts it to the members. It has its own
 // timeout because the decision is final even if the proposal's deadline has passed.
-func (a *Agent) commitDecision(value []byte) (*ring.State, error) {
+func (a *Agent) commitDecision(base ring.Name, value []byte) (*ring.State, error) {
 	ctx, cancel := clock.WithTimeout(a.ctx, a.opts.Clock, commitTimeout)
 	defer cancel()
 	if err := a.adoptEncoded(ctx, value); err != nil {
@@ -169,7 +169,7 @@ func (a *Agent) commitDecision(value []byte) (*ring.State, error) {
 	}
 	a.lastFailure.Store(nil)
 	current := a.ClusterState()
-	a.broadcastDecision(current)
+	a.broadcastDecision(base, current)
 	return current, nil
 }
 
@@ -225,7 +225,7 @@ type voterResponse struct {
 func (a *Agent) runPhase(ctx context.Context, r *Round, tracker *responseTracker) {
 	m := r.Request()
 	m.PendingBuckets = a.localPendingBuckets()
-	body, err := m.Encode()
+	body, err := a.history.compress(m).Encode()
 	responses := make(chan voterResponse, len(r.voters))
 	for _, id := range r.voters {
 		a.spawn(func() {

@@ -80,9 +80,7 @@ func (n *Node) maybeBootstrap(peers []ring.Peer) {
 // isInvalidMember reports whether m would fail cluster state validation. Such a peer is skipped so that it cannot block
 // the bootstrap. If m is this node, the node is stopped.
 func (n *Node) isInvalidMember(m ring.Member) bool {
-	_, err := ring.First(ring.FirstOptions{
-		Cluster: strings.Repeat("0", 32), Secret: make([]byte, 32), Partitions: n.opts.Partitions, Replicas: n.opts.Replicas, Members: []ring.Member{m},
-	})
+	err := m.Validate()
 	if err == nil {
 		return false
 	}

@@ -11,10 +11,12 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// onStateAdopted puts a newly adopted cluster state into effect and announces it by gossip.
+// onStateAdopted puts a newly adopted cluster state into effect.
 func (n *Node) onStateAdopted(state *ring.State) {
 	n.parts.Adopted(state)
-	n.Announce()
+	if n.shouldAnnounce(state) {
+		n.Announce()
+	}
 	switch {
 	case n.expelledBy.Compare(state.Name()) >= 0:
 		// Keep rejecting client requests: this node was expelled before it restarted, and only a cluster state that is
@@ -43,7 +45,8 @@ const followInterval = time.Second
 
 // Follow runs the membership loop until the node stops. On every gossip change it checks for a cloned data directory or
 // wrong seeds, persists the peer list, bootstraps the cluster if this node is designated to, and pulls newer cluster
-// states. It also adds new nodes if auto_join is on, and raises the cluster's format level after an upgrade.
+// states. It also adds new nodes if auto_join is on, raises the cluster's format level after an upgrade, and replaces
+// failed voters.
 func (n *Node) Follow() {
 	changed := make(chan struct{}, 1)
 	n.parts.Members.Subscribe(func() {
@@ -61,8 +64,10 @@ func (n *Node) Follow() {
 		n.saveKnownPeers(peers)
 		n.maybeBootstrap(peers)
 		n.pullNewerState(peers)
+		n.pollState(peers)
 		n.autoJoin(peers)
 		n.updateFormatLevel(peers)
+		n.updateVoters()
 		tick := make(chan struct{})
 		timer := n.opts.Clock.AfterFunc(followInterval, func() { close(tick) })
 		select {
@@ -102,6 +107,30 @@ func (n *Node) pullNewerState(peers []ring.Peer) {
 	}
 }
 
+// pollInterval is how often a node of a large cluster compares its cluster state with a peer's, and how long it waits
+// for the response.
+const pollInterval = 2 * time.Second
+
+// pollState fetches the cluster state of a random peer if it is newer. In a cluster that does not gossip versions (see
+// shouldAnnounce), this is how a node that missed a broadcast catches up without client traffic.
+func (n *Node) pollState(peers []ring.Peer) {
+	state, now := n.Agent.ClusterState(), n.opts.Clock.Now()
+	if state == nil || !state.LimitsVoters() || now.Sub(n.lastPoll) < pollInterval {
+		return
+	}
+	peers = slices.DeleteFunc(slices.Clone(peers), func(p ring.Peer) bool { return p.ID == n.opts.Store.NodeID() || p.Cluster != state.Cluster })
+	if len(peers) == 0 {
+		return
+	}
+	n.lastPoll = now
+	p := peers[n.opts.Rand()%uint64(len(peers))]
+	ctx, cancel := clock.WithTimeout(n.opts.Ctx, n.opts.Clock, pollInterval)
+	defer cancel()
+	if err := n.Agent.Pull(ctx, p.ID); err != nil { // expected whenever a peer has just failed
+		n.opts.Logger.Debug("cannot fetch cluster state", slog.String("from", p.Name), slog.String("error", err.Error()))
+	}
+}
+
 // autoJoin adds new nodes to the cluster if the auto_join setting is on. It considers only processes that gossip also
 // listed in the previous iteration of the membership loop (Follow).
 func (n *Node) autoJoin(peers []ring.Peer) {
@@ -118,6 +147,12 @@ func (n *Node) autoJoin(peers []ring.Peer) {
 func (n *Node) updateFormatLevel(peers []ring.Peer) {
 	if err := n.parts.Operator.UpdateFormatLevel(n.opts.Ctx, peers); err != nil && n.opts.Ctx.Err() == nil {
 		n.opts.Logger.Warn("cannot update cluster format level; will retry", slog.String("error", err.Error()))
+	}
+}
+
+func (n *Node) updateVoters() {
+	if err := n.parts.Operator.UpdateVoters(n.opts.Ctx); err != nil && n.opts.Ctx.Err() == nil {
+		n.opts.Logger.Warn("cannot replace voters; will retry", slog.String("error", err.Error()))
 	}
 }
 

@@ -12,9 +12,10 @@ import (
 
 // gossipEntry holds what this node advertises by gossip, and the peer addresses that it has learned.
 type gossipEntry struct {
-	mu    sync.Mutex // guards the fields below
-	self  ring.Peer
-	known []string // gossip addresses of the peers seen so far; persisted under metaPeers
+	mu      sync.Mutex // guards the fields below
+	self    ring.Peer
+	isLarge bool     // the cluster state that self.Doc names has more members than may vote
+	known   []string // gossip addresses of the peers seen so far; persisted under metaPeers
 }
 
 // metaPeers is the metadata key of the known peers' gossip addresses. They let a restarted node find its cluster when
@@ -36,7 +37,17 @@ func (n *Node) GossipEntry(http, rpc string) ring.Peer {
 func (n *Node) refreshEntryLocked() {
 	if state := n.Agent.ClusterState(); state != nil {
 		n.entry.self.Cluster, n.entry.self.Doc = state.Cluster, state.Name()
+		n.entry.isLarge = state.LimitsVoters()
 	}
+}
+
+// shouldAnnounce reports whether a new cluster state must be gossiped. If every member announced every version, the
+// traffic would grow with the square of the cluster's size, so large clusters rely on pollState instead. They announce
+// only the first state that tells peers to poll, and each forced layout.
+func (n *Node) shouldAnnounce(state *ring.State) bool {
+	n.entry.mu.Lock()
+	defer n.entry.mu.Unlock()
+	return !state.LimitsVoters() || !n.entry.isLarge || state.Era != n.entry.self.Doc.Era
 }
 
 // Announce gossips this node's current cluster state version and whether it is shutting down.

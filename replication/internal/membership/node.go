@@ -91,6 +91,7 @@ type Node struct {
 	// lastSeenNonces holds each peer's Nonce, which changes when the peer restarts, as of the previous iteration of the
 	// membership loop (Follow). Only that loop accesses it.
 	lastSeenNonces map[ring.NodeID]uint64
+	lastPoll       time.Time // when pollState last contacted a peer; only Follow accesses it
 }
 
 // New creates the node's RPC endpoint and consensus agent from the records in its store. The caller must call Join
@@ -214,8 +215,16 @@ type consensusTransport struct{ n *Node }
 
 // Send delivers a consensus message and returns the response.
 func (v consensusTransport) Send(ctx context.Context, to ring.NodeID, body []byte) ([]byte, error) {
-	return v.n.RPC.Call(ctx, v.n.parts.Target(to), rpc.Call{Method: message.MethodConsensus, Class: rpc.Bulk, Body: body})
+	class := rpc.Bulk
+	if state := v.n.ClusterState(); state != nil && state.LimitsVoters() && len(body) <= maxSmallMessage {
+		class = rpc.Small
+	}
+	return v.n.RPC.Call(ctx, v.n.parts.Target(to), rpc.Call{Method: message.MethodConsensus, Class: class, Body: body})
 }
+
+// maxSmallMessage is the largest consensus request that a large cluster sends over the connection for client requests.
+// Deltas and polls fit, and would otherwise open a second connection between every two members.
+const maxSmallMessage = 16 << 10
 
 func (n *Node) serveConsensus(ctx context.Context, req *rpc.Request) ([]byte, error) {
 	return n.Agent.Handle(ctx, req.From.ID, req.Body)

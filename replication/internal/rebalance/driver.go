@@ -179,7 +179,7 @@ func (v clusterView) isJoining(id ring.NodeID) bool {
 		}
 		next = next || slices.Contains(e.Next, id)
 	}
-	return next && !slices.Contains(v.state.Voters, id)
+	return next && v.state.IsJoining(id)
 }
 
 // findReplaceableExpelled returns an expelled member that is still listed as a replica of some partition and can now be

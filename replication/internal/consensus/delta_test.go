@@ -1,0 +1,129 @@
+package consensus
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
+)
+
+// largeState returns version 1 of a cluster at format level 3, in which nodes 1 to 5 vote.
+func largeState(t testing.TB, count, partitions int) *ring.State {
+	t.Helper()
+	small := firstState(t, count)
+	levels := map[ring.NodeID]int{}
+	for _, m := range small.Members {
+		levels[m.ID] = deltaLevel
+	}
+	return must.Get(ring.First(ring.FirstOptions{
+		Cluster: small.Cluster, Secret: small.Secret, Partitions: partitions, Replicas: 3, Members: small.Members, Levels: levels,
+	}))(t)
+}
+
+func TestDelta_RoundTrip(t *testing.T) {
+	text := rapid.SliceOf(rapid.SampledFrom([]byte("ab}")))
+	rapid.Check(t, func(t *rapid.T) {
+		base, target := text.Draw(t, "base"), text.Draw(t, "target")
+		if got, err := applyDelta(base, encodeDelta(base, target)); err != nil || !bytes.Equal(got, target) {
+			t.Fatalf("got %q, %v", got, err)
+		}
+	})
+}
+
+func TestDelta_WrongBase(t *testing.T) {
+	delta := encodeDelta([]byte("{a}{b}"), []byte("{a}{c}"))
+	for _, base := range []string{"{x}{b}", "{"} {
+		if got, err := applyDelta([]byte(base), delta); err == nil {
+			t.Errorf("applied to %q: got %q", base, got)
+		}
+	}
+}
+
+func FuzzApplyDelta(f *testing.F) {
+	base := []byte("{a}{b}{c}")
+	delta := encodeDelta(base, []byte("{c}{d}{a}"))
+	for i := range len(delta) + 1 {
+		f.Add(delta[:i])
+	}
+	f.Fuzz(func(t *testing.T, delta []byte) {
+		if got, err := applyDelta(base, delta); err == nil && ring.HashOf(got) != ring.Hash(delta) {
+			t.Errorf("got %q, which has another hash", got)
+		}
+	})
+}
+
+// No message of a decision carries the whole state. A member that missed some versions gets a delta too, and only one
+// that missed more than the history holds gets the whole state.
+func TestDelta_Traffic(t *testing.T) {
+	first := largeState(t, 9, 1024)
+	withCluster(t, 9, first, func(t *testing.T, w *testCluster) {
+		version := 0
+		decide := func(count int) (traffic int) {
+			before := w.sentBytes()
+			for range count {
+				version++
+				w.mustPropose(7, fmt.Sprint("b", version))
+				time.Sleep(3 * time.Second)
+			}
+			return w.sentBytes() - before
+		}
+		for _, missed := range []int{0, 3, maxHistoryStates} {
+			w.isolate(9, true)
+			decide(missed)
+			w.isolate(9, false)
+			traffic := decide(1)
+			if whole := missed == maxHistoryStates; whole != (traffic > len(first.Raw())) || !whole && traffic > 20_000 {
+				t.Errorf("after %d missed versions: %d bytes were sent, and the state has %d", missed, traffic, len(first.Raw()))
+			}
+			if got, want := w.agent(9).currentName(), w.agent(7).currentName(); got != want {
+				t.Errorf("after %d missed versions: the member has %s, want %s", missed, got, want)
+			}
+		}
+	})
+}
+
+// A node that cannot apply a delta fetches the whole state.
+func TestDelta_FallsBackToWholeState(t *testing.T) {
+	withCluster(t, 7, largeState(t, 7, 8), func(t *testing.T, w *testCluster) {
+		w.agent(7).history.states[0].raw = bytes.Repeat([]byte("x"), 10_000)
+		want := w.mustPropose(1, "b")
+		time.Sleep(time.Second)
+		if got := w.agent(7).currentName(); got != want.Name() {
+			t.Errorf("the member has %s, want %s", got, want.Name())
+		}
+	})
+}
+
+func TestDelta_NotBelowLevel3(t *testing.T) {
+	first := firstState(t, 3)
+	var h history
+	h.add(first)
+	if m := h.compress(Message{Base: first.Name(), State: successorWithBucket(t, first, "b").Raw()}); m.Delta != nil {
+		t.Error("a cluster that may have older nodes uses deltas")
+	}
+}
+
+// A node that is cut off from a large cluster cannot take it over by declaring only the voters lost.
+func TestForce_NeedsMajorityOfRemainingMembers(t *testing.T) {
+	withCluster(t, 9, largeState(t, 9, 8), func(t *testing.T, w *testCluster) {
+		force := func(state *ring.State) (*ring.State, error) {
+			return state.ForcedWithout([]ring.NodeID{1, 2, 3, 4, 5}, 9, 0, 1)
+		}
+		w.isolate(9, true)
+		if _, err := w.agent(9).Force(t.Context(), force); !errors.Is(err, ErrTooFewVoters) {
+			t.Fatalf("on an isolated node: %v", err)
+		}
+		w.isolate(9, false)
+		for id := range ring.NodeID(5) {
+			w.stop(id + 1)
+		}
+		must.Get(w.agent(9).Force(t.Context(), force))(t)
+		w.mustPropose(9, "b")
+	})
+}

@@ -1,0 +1,92 @@
+package ring
+
+import (
+	"cmp"
+	"slices"
+)
+
+// MaxVoters is the number of members that decide the cluster state, from format level 3. Five tolerate the loss of
+// two, or of one of three zones, and keep the cost of a decision independent of the cluster's size.
+const MaxVoters = 5
+
+// votersLevel is the first format level at which the voters may be a subset of the members. Older releases take a
+// member that does not vote for one that is still joining.
+const votersLevel = 3
+
+// LimitsVoters reports whether the cluster has more members than may vote.
+func (d *State) LimitsVoters() bool { return d.Format >= votersLevel && len(d.Members) > MaxVoters }
+
+// IsVoter reports whether a node votes on the successor of this cluster state.
+func (d *State) IsVoter(id NodeID) bool { return slices.Contains(d.Voters, id) }
+
+// IsJoining reports whether a member was added by the layout change in progress. Such a member never votes.
+func (d *State) IsJoining(id NodeID) bool {
+	if d.Change == nil || d.IsVoter(id) {
+		return false
+	}
+	return d.Format < votersLevel || slices.ContainsFunc(d.Change.Steps, func(s Step) bool { return s.Member != nil && s.Member.ID == id })
+}
+
+// HasVoterMajority reports whether up holds for a majority of the voters.
+func (d *State) HasVoterMajority(up func(NodeID) bool) bool { return isMajority(d.Voters, up) }
+
+func isMajority(ids []NodeID, holds func(NodeID) bool) bool {
+	return 2*len(slices.DeleteFunc(slices.Clone(ids), holds)) < len(ids)
+}
+
+// WithVoters returns the next cluster state, in which live members replace the voters that have failed or are leaving,
+// and the voters are spread over the zones. It returns nil if no better set of voters exists. up reports whether a
+// member is up now, and failed whether it has been down for long enough to lose its vote.
+//
+// Any number of voters may change at once. Each state lists the voters for its successor, so the old voters decide this
+// edit, the new ones decide the next, and no version has two majorities.
+func (d *State) WithVoters(up, failed func(NodeID) bool) (*State, error) {
+	if d.Format < votersLevel {
+		return nil, nil
+	}
+	voters := d.chooseVoters(up, failed)
+	if slices.Equal(voters, d.Voters) || !isMajority(voters, up) {
+		return nil, nil
+	}
+	return d.nextVersion(func(next *State) {
+		next.recordReturned(nil)
+		next.Voters = voters
+	})
+}
+
+// chooseVoters returns up to MaxVoters members, sorted. In order of importance, it prefers members that are neither
+// failed nor leaving, zones with few voters, current voters, and members that are up. A member that is down may keep
+// its vote but never gains one, because it would raise the quorum without contributing to it.
+func (d *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
+	candidates := slices.DeleteFunc(slices.Clone(d.Members), func(m Member) bool {
+		return !d.IsVoter(m.ID) && (!up(m.ID) || m.Going != "" || d.IsLost(m.ID) || d.IsJoining(m.ID))
+	})
+	inZone := make(map[string]int) // a member without a zone is in a zone of its own
+	penalty := func(bad bool) int {
+		if bad {
+			return 1
+		}
+		return 0
+	}
+	rank := func(m Member) []int {
+		return []int{penalty(failed(m.ID) || m.Going != ""), inZone[m.Zone], penalty(!d.IsVoter(m.ID)), penalty(!up(m.ID))}
+	}
+	var voters []NodeID
+	for len(voters) < MaxVoters && len(candidates) > 0 {
+		best := slices.MinFunc(candidates, func(a, b Member) int { return cmp.Or(slices.Compare(rank(a), rank(b)), compareMembers(a, b)) })
+		candidates = slices.DeleteFunc(candidates, func(m Member) bool { return m.ID == best.ID })
+		voters = append(voters, best.ID)
+		inZone[best.Zone] += penalty(best.Zone != "")
+	}
+	slices.Sort(voters)
+	return voters
+}
+
+// recordReturned updates Forced.Returned with the given members and with those whose vote shows that they are no longer
+// lost. It must precede any change of the voters, or a member that loses its vote would count as lost again and a
+// layout change would no longer wait for its data.
+func (d *State) recordReturned(back []NodeID) {
+	if d.Forced != nil && d.Format >= votersLevel {
+		d.Forced.Returned = slices.DeleteFunc(slices.Clone(d.Forced.Lost), func(id NodeID) bool { return d.IsLost(id) && !slices.Contains(back, id) })
+	}
+}
