@@ -25,6 +25,9 @@ func (d *State) WithBuckets(buckets ...Bucket) (*State, error) {
 		if err := d.checkCounts(b.R, b.W); err != nil {
 			return nil, err
 		}
+		if err := d.checkCoordinator(*b, ""); err != nil {
+			return nil, err
+		}
 		if b.Policy == PolicyMerge {
 			if err := d.checkLevel(mergeLevel, "the merge policy"); err != nil {
 				return nil, err
@@ -53,6 +56,9 @@ func (d *State) WithBucketSet(b Bucket) (*State, error) {
 		return nil, fmt.Errorf("bucket %q has the policy %s, which cannot be changed", b.Name, current.Policy)
 	}
 	if err := d.checkCounts(b.R, b.W); err != nil {
+		return nil, err
+	}
+	if err := d.checkCoordinator(b, current.Coordinator); err != nil {
 		return nil, err
 	}
 	b.Generation = current.Generation

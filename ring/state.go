@@ -180,6 +180,9 @@ type Bucket struct {
 	// Changes is the ID of the bucket's change log, which is the version of the cluster state that enabled it, or 0 if
 	// the log is disabled.
 	Changes uint64 `json:"changes,omitempty"`
+	// Coordinator selects the replica that coordinates writes: "" for the default, CoordinatorNearest, or
+	// CoordinatorZonePrefix and a zone.
+	Coordinator string `json:"coordinator,omitempty"`
 }
 
 // Limits of a value's time to live. A shorter TTL could elapse before a slow put is acknowledged, and a longer one
