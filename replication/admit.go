@@ -132,8 +132,8 @@ type requestSlot struct {
 	defaultTimeout bool // the client did not set a timeout
 }
 
-// yieldSlot lets another request use the admission slot while this one is blocked only on unresponsive nodes. It does
-// nothing on a nil slot.
+// yieldSlot lets another request use the admission slot while this one is blocked only on unresponsive or distant
+// nodes. It does nothing on a nil slot.
 func (a *requestSlot) yieldSlot() {
 	if a != nil {
 		a.permit.Yield()
@@ -145,13 +145,17 @@ func (a *requestSlot) release() {
 	a.permit.Release()
 }
 
-// recordLatency returns the latency of a request. If the request was served, it also reports the latency to admission
-// control and to the governor that throttles background work.
-func (d *Gate) recordLatency(op background.Op, started time.Time, err error) time.Duration {
+// recordLatency returns the latency of a request. If the request was served, it also reports the latency to the
+// governor that throttles background work, and to admission control unless the request gave up its slot: the time spent
+// waiting for distant or unresponsive nodes says nothing about this node's load.
+func (d *Gate) recordLatency(slot *requestSlot, op background.Op, started time.Time, err error) time.Duration {
 	now := d.clock.Now()
 	elapsed := now.Sub(started)
-	if err == nil || errors.Is(err, request.ErrNotFound) {
-		d.governor.Observe(op, now, elapsed)
+	if err != nil && !errors.Is(err, request.ErrNotFound) {
+		return elapsed
+	}
+	d.governor.Observe(op, now, elapsed)
+	if !slot.permit.HasYielded() {
 		d.clients.Observe(op == background.Write, now, elapsed)
 	}
 	return elapsed

@@ -58,7 +58,7 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 	ctx, cancel := c.lifecycle.WithTimeout(ctx, q.params.timeout)
 	defer cancel()
 	value, err := readWithRetries(ctx, &c.locator, q, c.routeRead)
-	elapsed := c.Door.recordLatency(background.Read, started, err)
+	elapsed := c.Door.recordLatency(slot, background.Read, started, err)
 	c.logSlow(opGet, q.key, o.Trace, elapsed, value.Answers.Replicas, err)
 	return value, err
 }
@@ -101,7 +101,7 @@ type readPath struct {
 func (rp *readPath) serveRead(ctx context.Context, q *readRequest) (request.Value, error) {
 	q.grantors = nil
 	if others := q.params.quorum - 1; others > 0 && q.placement.isReplica && !q.params.strict {
-		q.grantors = rp.leases.ValidGrantors(q.placement.state, q.placement.partition, q.placement.up, others)
+		q.grantors = rp.leases.ValidGrantors(q.placement.state, q.placement.partition, q.key.bucket, q.placement.up, others)
 	}
 	read := rp.readCoalesced
 	if q.isLocalQuorum() {
@@ -319,12 +319,22 @@ func (rp *readPath) newReadRound(ctx context.Context, q *readRequest, res *readR
 			// wait.
 			ReplicaTimeout: max(q.params.replicaTimeout(0)-res.batched.waited, q.params.replicaTimeout(0)/5),
 		},
-		deadline: rp.clock.Now().Add(q.params.timeout), slot: q.slot, hedgeDelay: rp.peers.Hedging.Delay(),
+		deadline: rp.clock.Now().Add(q.params.timeout), slot: q.slot, hedgeDelay: rp.hedgeDelay(q),
 	}}
 	r.handler = r
 	r.prepare()
 	r.offerReplicas()
 	return r
+}
+
+// hedgeDelay returns how long a read waits before it contacts one more replica: the distance of the farthest replica
+// that it contacts at first, plus the time that most replicas need beyond their distance.
+func (rp *readPath) hedgeDelay(q *readRequest) time.Duration {
+	var farthest time.Duration
+	for _, id := range q.placement.up[:min(q.params.quorum, len(q.placement.up))] {
+		farthest = max(farthest, rp.peers.Distance(id))
+	}
+	return farthest + rp.peers.Hedging.Delay()
 }
 
 func (r *readRound) encodeRequest(*replicaCall) []byte {

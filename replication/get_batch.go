@@ -41,6 +41,9 @@ const coalescerShards = 64
 
 // readCoalesced is readValue, except that concurrent identical reads may share one result.
 func (rp *readPath) readCoalesced(ctx context.Context, q *readRequest) (request.Value, error) {
+	if q.placement.needsDistantReplica(q.params.quorum) {
+		q.slot.yieldSlot() // a read that shares another's result never reaches the point where a round yields
+	}
 	key := coalesceKey{q.placement.state, q.key, q.params.quorum, q.params.strict, q.options.NoValue, q.options.Conflicts}
 	value, shared, err := rp.coalescers[q.placement.partition%coalescerShards].do(ctx, key, q.params.replicaTimeout(0), func() (request.Value, error) { return rp.readValue(ctx, q) })
 	if err != nil {
@@ -212,6 +215,11 @@ type batchedChecks struct {
 func (rp *readPath) sendDigestChecks(q *readRequest, res *readResult) bool {
 	others := q.params.quorum - 1
 	needsAll := q.params.quorum >= len(q.placement.up) // if the quorum needs every live replica, none can replace a slow one
+	// A check may wait for the batch before its own, and a slow batch is abandoned in favor of the next replica. Either
+	// would cost a round trip to another region.
+	if q.placement.needsDistantReplica(q.params.quorum + 1) {
+		return false
+	}
 	if !res.cached.Known || others < 1 || needsAll || q.params.replicaTimeout(0) < maxBatchWait {
 		return false
 	}
@@ -307,7 +315,7 @@ const (
 type digestBatcher struct {
 	rpc      *rpc.Endpoint
 	health   *health.Health
-	hedging  *peers.Hedging
+	peers    *peers.Peers
 	clock    clock.Clock
 	counters *Counters
 
@@ -423,7 +431,7 @@ func (queue *digestQueue) sendNext() {
 	queue.mu.Lock()
 	defer queue.mu.Unlock()
 	if queue.inFlight == b {
-		b.timer = queue.batcher.clock.AfterFunc(queue.batcher.hedging.Delay(), func() { queue.hedgeBatch(b) })
+		b.timer = queue.batcher.clock.AfterFunc(queue.batcher.peers.Distance(queue.to)+queue.batcher.peers.Hedging.Delay(), func() { queue.hedgeBatch(b) })
 	}
 }
 
@@ -435,7 +443,7 @@ func (queue *digestQueue) hedgeBatch(b *digestBatch) {
 	if queue.inFlight != b {
 		return
 	}
-	if !b.extended && !queue.batcher.hedging.TryAcquire() {
+	if !b.extended && !queue.batcher.peers.Hedging.TryAcquire() {
 		b.extended, b.timer = true, queue.batcher.clock.AfterFunc(batchHedgeDelay, func() { queue.hedgeBatch(b) })
 		return
 	}
@@ -462,7 +470,7 @@ func (queue *digestQueue) handleReply(b *digestBatch, reply rpc.Reply) {
 		queue.next = nil
 	} else {
 		queue.failedAt = time.Time{}
-		queue.batcher.hedging.Observe(reply.Elapsed)
+		queue.batcher.peers.Hedging.Observe(reply.Elapsed - queue.batcher.peers.Distance(queue.to))
 	}
 	queue.mu.Unlock()
 	queue.sendNext()

@@ -23,6 +23,8 @@ type placement struct {
 	second        []ring.NodeID // for a write during a rebalance, the replica set (old or new) that does not serve reads (protocol rule R4)
 	up            []ring.NodeID // the live replicas, old and new: this node first, then the nearest, and slow nodes last
 	down          []ring.NodeID // the replicas, old and new, that are down or cannot serve the partition
+	distant       []ring.NodeID // the live replicas that serve reads and are in another region, by their round-trip time
+	nearby        int           // the number of live replicas that serve reads and are in this region
 	fallbacks     []ring.NodeID // live fallbacks in preference order; nil until loadFallbacks
 	isReplica     bool          // this node is a primary, and its copy is not out of service after a disk rollback
 	secondSetOnly bool          // in a rebalance, this node only receives writes: it creates no versions and serves no reads
@@ -62,7 +64,9 @@ func (loc *locator) placementFor(state *ring.State, position ring.Position) plac
 	}
 	p.isReplica = serves && !loc.peers.IsQuarantined(p.partition)
 	p.secondSetOnly = !serves && slices.Contains(state.Entry(p.partition).Second(), loc.self)
-	loc.peers.SortByProximity(state, p.up)
+	loc.peers.SortByProximity(p.up)
+	p.distant = loc.peers.Distant(p.up)
+	p.nearby = len(p.up) - len(p.distant)
 	return p
 }
 
@@ -90,7 +94,7 @@ func (loc *locator) addByHealth(p *placement, id ring.NodeID) {
 // writeCoordinators returns the nodes that can coordinate a write, in failover order.
 //
 // The first live replica in the preference list coordinates all writes of a key, which serializes them as on a single
-// machine. All nodes must agree on that order, so it ignores zones and read latency. Replicas that were recently
+// machine. All nodes must agree on that order, so it ignores measured latency. Replicas that were recently
 // unresponsive as coordinators move behind the other replicas, but stay ahead of the fallbacks.
 //
 // A replica that takes over, or a coordinator that returns, may have missed the latest write. readQuorumIfStale and

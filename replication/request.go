@@ -130,6 +130,7 @@ func (loc *locator) locateWrite(w *writeRequest) (err error) {
 	if w.bucket, err = lookupBucket(w.placement.state, w.key.bucket, w.bucket.Generation); err != nil {
 		return err
 	}
+	w.applyCoordinatorSetting()
 	w.params, err = resolveWrite(w.bucket, w.placement.state.Settings, len(w.placement.replicas), len(w.value), w.options)
 	return err
 }

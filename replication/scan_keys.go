@@ -281,7 +281,7 @@ func (s *keyPageRound) candidateNodes() [][]ring.NodeID {
 			timedOut = append(timedOut, m.ID)
 		}
 	}
-	p.SortByProximity(s.placement.state, up)
+	p.SortByProximity(up)
 	return [][]ring.NodeID{{s.dispatcher.self}, up, slow, timedOut}
 }
 

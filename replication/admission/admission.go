@@ -82,6 +82,9 @@ func (s *Slot) Yield() {
 	}
 }
 
+// HasYielded reports whether the request has given up its slot with Yield. It must be called before Release.
+func (s *Slot) HasYielded() bool { return s.released.Load() }
+
 // Release ends the request, and must be called exactly once. Background work that outlives the response may still call
 // Yield, which then has no effect.
 func (s *Slot) Release() {

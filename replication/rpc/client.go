@@ -231,7 +231,7 @@ func (l *peerClient) readResponses(w *framedConn) error {
 			continue // the call was cancelled
 		}
 		if s.call.Immediate {
-			l.e.roundTrips.observe(l.to.ID, l.e.opts.Clock.Now().Sub(s.queued))
+			l.e.roundTrips.observe(l.to.ID, l.e.opts.Clock.Now().Sub(s.queued), l.e.opts.Clock.Now())
 		}
 		if f.kind == kindError {
 			s.finish(nil, newRemoteError(f))

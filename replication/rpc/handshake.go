@@ -148,7 +148,7 @@ func (e *Endpoint) dial(ctx context.Context, to Target) (*framedConn, Hello, err
 		_ = conn.Close() // the handshake error in err is the one to report
 		return nil, m.peer, err
 	}
-	e.roundTrips.observe(m.peer.Node, m.took)
+	e.roundTrips.observe(m.peer.Node, m.took, e.opts.Clock.Now())
 	return newFramedConn(m.conn, m.in, &e.memUsed, e.limits), m.peer, nil
 }
 

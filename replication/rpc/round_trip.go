@@ -15,8 +15,34 @@ type roundTrips struct {
 	mu     sync.Mutex                                         // serializes updates
 }
 
-// roundTripEstimate holds SRTT and RTTVAR of RFC 6298, in nanoseconds.
-type roundTripEstimate struct{ smoothed, deviation atomic.Int64 }
+// roundTripEstimate holds SRTT and RTTVAR of RFC 6298 and a windowed minimum, in nanoseconds.
+type roundTripEstimate struct {
+	smoothed, deviation, minimum atomic.Int64
+
+	windowMin time.Duration // the lowest sample of the current window; guarded by roundTrips.mu, like windowEnd
+	windowEnd time.Time
+}
+
+// minimumWindow is long enough to contain several samples even on an idle link, which is pinged every five seconds.
+const minimumWindow = 15 * time.Second
+
+// MinRoundTrip returns the lowest round-trip time to a peer in the current and the previous minimumWindow, or zero if
+// there is no sample yet. As in BBR, the minimum filters out queueing, so it does not rise when either node is busy.
+func (e *Endpoint) MinRoundTrip(id ring.NodeID) time.Duration {
+	if estimate := e.roundTrips.find(id); estimate != nil {
+		return time.Duration(estimate.minimum.Load())
+	}
+	return 0
+}
+
+func (e *roundTripEstimate) updateMinimum(sample time.Duration, now time.Time) {
+	if now.After(e.windowEnd) {
+		e.minimum.Store(int64(e.windowMin))
+		e.windowMin, e.windowEnd = sample, now.Add(minimumWindow)
+	}
+	e.windowMin = min(e.windowMin, sample)
+	e.minimum.Store(min(e.minimum.Load(), int64(sample)))
+}
 
 // RoundTrip returns the smoothed round-trip time to a peer and its mean deviation, or zeros if there is no sample yet.
 // It is TCP's estimator (RFC 6298). The samples are handshakes and calls that set Call.Immediate. None of them waits
@@ -37,7 +63,7 @@ func (r *roundTrips) find(id ring.NodeID) *roundTripEstimate {
 }
 
 // observe adds a sample to a peer's estimate.
-func (r *roundTrips) observe(id ring.NodeID, sample time.Duration) {
+func (r *roundTrips) observe(id ring.NodeID, sample time.Duration, now time.Time) {
 	sample = max(sample, 0)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -45,9 +71,11 @@ func (r *roundTrips) observe(id ring.NodeID, sample time.Duration) {
 		diff := sample - time.Duration(estimate.smoothed.Load())
 		estimate.deviation.Add((int64(diff.Abs()) - estimate.deviation.Load()) / 4)
 		estimate.smoothed.Add(int64(diff) / 8)
+		estimate.updateMinimum(sample, now)
 		return
 	}
-	first := &roundTripEstimate{}
+	first := &roundTripEstimate{windowMin: sample}
+	first.updateMinimum(sample, now)
 	first.smoothed.Store(int64(sample))
 	first.deviation.Store(int64(sample) / 2)
 	next := map[ring.NodeID]*roundTripEstimate{id: first}

@@ -43,6 +43,13 @@
 //
 // If the request times out or is canceled during the wait, or C shuts down, the write fails with an unknown outcome.
 //
+// # Buckets with their own coordinators
+//
+// A lease does not cover buckets that set ring.Bucket.Coordinator, because other replicas coordinate their writes,
+// which would otherwise wait for leases that serve only other buckets of the partition. The setting can change at any
+// time, so a lease is tied to the cluster state in which it was requested: the holder uses it only under that version,
+// and the grantor exempts a write only while it has that version too.
+//
 // # Limits
 //
 // A write that B did not acknowledge and that is not covered by case 5 stays invisible to gets at A for up to 30 ms

@@ -44,8 +44,9 @@ type partitionGrants struct {
 
 // grant records a read lease that this node has granted to another. It is immutable.
 type grant struct {
-	holder ring.NodeID
-	expiry time.Time
+	holder       ring.NodeID
+	expiry       time.Time
+	stateVersion uint64 // the version of the holder's cluster state, which decides the buckets that the lease covers
 }
 
 // NewGrantor returns a Grantor. It delays all acks for the first GrantDuration, because leases that this node granted
@@ -57,8 +58,8 @@ func NewGrantor(s *storage.Store, clusterState func() *ring.State, c clock.Clock
 // AckWhenSafe calls the given function as soon as this node may acknowledge a write, which may require waiting for
 // another node's read lease to expire. The caller must have applied the write already. AckWhenSafe does not block: the
 // function runs either synchronously or later on another goroutine.
-func (g *Grantor) AckWhenSafe(p ring.Partition, coordinator ring.NodeID, ack func()) {
-	if delay := g.ackDelay(p, coordinator); delay > 0 {
+func (g *Grantor) AckWhenSafe(p ring.Partition, bucket string, coordinator ring.NodeID, ack func()) {
+	if delay := g.ackDelay(p, bucket, coordinator); delay > 0 {
 		g.clock.AfterFunc(delay, ack)
 		return
 	}
@@ -67,8 +68,8 @@ func (g *Grantor) AckWhenSafe(p ring.Partition, coordinator ring.NodeID, ack fun
 
 // WaitBeforeAck blocks until no read lease that this node has granted prevents it from acknowledging a write. If it
 // returns an error, the write must not be acknowledged.
-func (g *Grantor) WaitBeforeAck(ctx context.Context, p ring.Partition, coordinator ring.NodeID) error {
-	if delay := g.ackDelay(p, coordinator); delay > 0 {
+func (g *Grantor) WaitBeforeAck(ctx context.Context, p ring.Partition, bucket string, coordinator ring.NodeID) error {
+	if delay := g.ackDelay(p, bucket, coordinator); delay > 0 {
 		return clock.Sleep(ctx, g.clock, delay)
 	}
 	return nil
@@ -76,7 +77,7 @@ func (g *Grantor) WaitBeforeAck(ctx context.Context, p ring.Partition, coordinat
 
 // ackDelay returns how long the ack of an applied write must wait for a read lease to expire. If the write's
 // coordinator is not the lease holder, it also records the time, so that no new lease is granted for regrantDelay.
-func (g *Grantor) ackDelay(p ring.Partition, coordinator ring.NodeID) time.Duration {
+func (g *Grantor) ackDelay(p ring.Partition, bucket string, coordinator ring.NodeID) time.Duration {
 	partitions := g.partitions.Load()
 	if partitions == nil { // no lease granted yet, but one from before a restart may be valid for the first GrantDuration
 		return g.started.Add(GrantDuration).Sub(g.clock.Now())
@@ -86,9 +87,18 @@ func (g *Grantor) ackDelay(p ring.Partition, coordinator ring.NodeID) time.Durat
 	if latest == nil || latest.holder == coordinator {
 		return 0
 	}
+	if state := g.clusterState(); state.Version == latest.stateVersion && !coversBucket(state, bucket) {
+		return 0
+	}
 	now := g.clock.Now()
 	grants.lastForeignWrite.Store(int64(now.Sub(g.started)))
 	return latest.expiry.Sub(now)
+}
+
+// coversBucket reports whether a lease that was requested under the given cluster state applies to a bucket's keys.
+func coversBucket(state *ring.State, name string) bool {
+	b, _ := state.Bucket(name)
+	return b.Coordinator == ""
 }
 
 // Grant is the RPC handler for lease requests.
@@ -107,7 +117,7 @@ func (g *Grantor) Grant(_ context.Context, req *rpc.Request) ([]byte, error) {
 		partitions := make([]partitionGrants, state.Partitions)
 		g.partitions.Store(&partitions)
 	}
-	partitions, next := *g.partitions.Load(), &grant{holder: req.From.ID, expiry: now.Add(GrantDuration)}
+	partitions, next := *g.partitions.Load(), &grant{holder: req.From.ID, stateVersion: req.Document, expiry: now.Add(GrantDuration)}
 	granted := make([]byte, (len(roots)+7)/8)
 	for i, requested := range roots {
 		p := requested.partition

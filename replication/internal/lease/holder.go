@@ -66,7 +66,8 @@ type heldLease struct {
 	expiry time.Time
 	// The actor ID that this node used in the partition's version vectors when it requested the lease. The ID changes
 	// after possible data loss, which voids the lease.
-	actor causal.Actor
+	actor        causal.Actor
+	stateVersion uint64 // the lease is valid only under this cluster state; see coversBucket
 }
 
 // NewHolder returns a Holder without leases.
@@ -78,9 +79,9 @@ func NewHolder(s *storage.Store, r *rpc.Endpoint, target func(ring.NodeID) rpc.T
 // ValidGrantors returns the requested number of replicas from which this node holds a valid read lease on the
 // partition, or nil if there are fewer. A get that begins now may count them towards its quorum without contacting
 // them. It also requests and renews leases, without waiting for the response.
-func (h *Holder) ValidGrantors(state *ring.State, p ring.Partition, replicas []ring.NodeID, want int) []ring.NodeID {
+func (h *Holder) ValidGrantors(state *ring.State, p ring.Partition, bucket string, replicas []ring.NodeID, want int) []ring.NodeID {
 	self := h.store.NodeID()
-	if state.Primaries(p)[0] != self {
+	if state.Primaries(p)[0] != self || !coversBucket(state, bucket) {
 		return nil
 	}
 	now, actor := h.clock.Now(), h.store.Partitions.Actor(p)
@@ -91,7 +92,7 @@ func (h *Holder) ValidGrantors(state *ring.State, p ring.Partition, replicas []r
 		}
 		grantor := h.grantorState(id)
 		leases := grantor.leases.Load()
-		if granted := leases.byPartition[p]; granted.actor == actor && now.Before(granted.expiry) {
+		if granted := leases.byPartition[p]; granted.stateVersion == state.Version && granted.actor == actor && now.Before(granted.expiry) {
 			valid = append(valid, id)
 		}
 		if now.After(leases.renewAt) && grantor.dueGets.Add(1)%getsPerRequest == 0 {
@@ -137,7 +138,7 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 		maps.DeleteFunc(next.byPartition, func(_ ring.Partition, granted heldLease) bool { return !now.Before(granted.expiry) })
 		for i, requested := range roots {
 			if message.IsBitSet(reply.Body, i) {
-				next.byPartition[requested.partition] = heldLease{expiry: now.Add(holderValidity), actor: actors[i]}
+				next.byPartition[requested.partition] = heldLease{expiry: now.Add(holderValidity), actor: actors[i], stateVersion: state.Version}
 			}
 		}
 		grantor.leases.Store(next)

@@ -58,7 +58,7 @@ func (f *fixture) send(_ ring.NodeID, call rpc.Call, deliver func(rpc.Reply)) {
 // hasLease is the holder's part of one get.
 func (f *fixture) hasLease() bool {
 	replicas := []ring.NodeID{f.holderNode.ID, f.grantorNode.ID}
-	return slices.Equal(f.holder.ValidGrantors(f.holderNode.ClusterState(), f.partition, replicas, 1), replicas[1:])
+	return slices.Equal(f.holder.ValidGrantors(f.holderNode.ClusterState(), f.partition, ring.DefaultBucket, replicas, 1), replicas[1:])
 }
 
 // acquireLease runs enough gets to trigger a request, and reports whether the holder then has a lease.
@@ -94,7 +94,7 @@ func (f *fixture) write(nodes ...*testcluster.Node) {
 // timeAck returns the virtual time for which the grantor delays the ack of a write.
 func (f *fixture) timeAck(coordinator *testcluster.Node) time.Duration {
 	start := time.Now()
-	must.Do(f.t, f.grantor.WaitBeforeAck(f.t.Context(), f.partition, coordinator.ID))
+	must.Do(f.t, f.grantor.WaitBeforeAck(f.t.Context(), f.partition, ring.DefaultBucket, coordinator.ID))
 	return time.Since(start)
 }
 
@@ -107,7 +107,7 @@ func TestGrantor_DelaysForeignWrites(t *testing.T) {
 		if delay := f.timeAck(f.holderNode); delay != 0 {
 			t.Errorf("the holder's own write was delayed by %v", delay)
 		}
-		f.grantor.AckWhenSafe(f.partition, f.thirdNode.ID, func() { acked <- time.Now() })
+		f.grantor.AckWhenSafe(f.partition, ring.DefaultBucket, f.thirdNode.ID, func() { acked <- time.Now() })
 		if delay := f.timeAck(f.thirdNode); delay != GrantDuration-GrantDuration/3 {
 			t.Errorf("Await returned after %v, want the remaining %v", delay, GrantDuration-GrantDuration/3)
 		}
@@ -123,7 +123,7 @@ func TestGrantor_AwaitCanceled(t *testing.T) {
 		f.mustAcquireLease()
 		ctx, cancel := context.WithTimeout(t.Context(), GrantDuration/2)
 		defer cancel()
-		if err := f.grantor.WaitBeforeAck(ctx, f.partition, f.thirdNode.ID); !errors.Is(err, context.DeadlineExceeded) {
+		if err := f.grantor.WaitBeforeAck(ctx, f.partition, ring.DefaultBucket, f.thirdNode.ID); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Await = %v, want the context's error", err)
 		}
 	})

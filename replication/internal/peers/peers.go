@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/codec"
@@ -22,9 +21,8 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// Options configure Peers. All fields except Zone are required.
+// Options configure Peers. All fields are required.
 type Options struct {
-	Zone         string // this node's zone
 	Store        *storage.Store
 	RPC          *rpc.Endpoint
 	Agent        *consensus.Agent
@@ -71,25 +69,6 @@ func (p *Peers) Epochs(partition ring.Partition) storage.Epochs {
 // after a rollback.
 func (p *Peers) CanServe(id ring.NodeID, partition ring.Partition) bool {
 	return p.Up(id) && (id != p.self || !p.IsQuarantined(partition))
-}
-
-// SortByProximity sorts ids by zone distance, and then moves recently slow nodes to the end.
-func (p *Peers) SortByProximity(state *ring.State, ids []ring.NodeID) {
-	if p.opts.Zone != "" {
-		slices.SortStableFunc(ids, func(a, b ring.NodeID) int { return cmp.Compare(p.zoneDistance(state, a), p.zoneDistance(state, b)) })
-	}
-	p.SlowReplicas.Sort(ids, p.opts.Clock.Now)
-}
-
-// zoneDistance returns 0 for this node, 1 for others in its zone, and 2 for the rest.
-func (p *Peers) zoneDistance(state *ring.State, id ring.NodeID) int {
-	if id == p.self {
-		return 0
-	}
-	if m, ok := state.Member(id); ok && m.Zone == p.opts.Zone {
-		return 1
-	}
-	return 2
 }
 
 // WaitInstalled waits until the local store has applied the current cluster state. A request that was rejected for a

@@ -42,7 +42,7 @@ func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow r
 			respond(nil, message.Rejection{Err: message.ToClientError(err)})
 			return
 		}
-		r.opts.Leases.AckWhenSafe(p, req.From.ID, func() { respond(r.opts.Peers.AppendEpochs(m.Ack(), p), nil) })
+		r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, req.From.ID, func() { respond(r.opts.Peers.AppendEpochs(m.Ack(), p), nil) })
 	}) {
 		return nil
 	}

@@ -61,7 +61,7 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 	// A client write must wait for other nodes' read leases to expire; a repair need not, because its ack counts
 	// towards no write quorum.
 	if err == nil && !m.Repair {
-		err = r.opts.Leases.WaitBeforeAck(ctx, m.Key.Position().Partition(r.opts.Peers.ClusterState().Partitions), req.From.ID)
+		err = r.opts.Leases.WaitBeforeAck(ctx, m.Key.Position().Partition(r.opts.Peers.ClusterState().Partitions), m.Key.Bucket, req.From.ID)
 	}
 	if err != nil {
 		return nil, message.Rejection{Err: message.ToClientError(err)}

@@ -1,0 +1,45 @@
+package peers
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/ring"
+)
+
+const (
+	// distanceResolution is the unit in which distances are compared. It separates availability zones, but leaves the
+	// nodes of one zone in the caller's order, which concentrates reads on few peers so that they batch well.
+	distanceResolution = 500 * time.Microsecond
+	// maxRegionDistance is the distance above which a node counts as being in another region. The availability zones of
+	// one region are 1 to 2 ms apart.
+	maxRegionDistance = 5 * time.Millisecond
+)
+
+// Distance returns the lowest recent round-trip time to a node, or zero for this node and while it is unknown. Unlike
+// RoundTrip, it does not rise with load, so an overloaded node is never taken for a distant one.
+func (p *Peers) Distance(id ring.NodeID) time.Duration {
+	if id == p.self {
+		return 0
+	}
+	return p.opts.RPC.MinRoundTrip(id)
+}
+
+// SortByProximity sorts ids by Distance, and then moves recently slow nodes to the end.
+func (p *Peers) SortByProximity(ids []ring.NodeID) {
+	slices.SortStableFunc(ids, func(a, b ring.NodeID) int {
+		return cmp.Compare(p.Distance(a)/distanceResolution, p.Distance(b)/distanceResolution)
+	})
+	p.SlowReplicas.Sort(ids, p.opts.Clock.Now)
+}
+
+// Distant returns those of the given nodes that are in another region.
+func (p *Peers) Distant(ids []ring.NodeID) (distant []ring.NodeID) {
+	for _, id := range ids {
+		if p.Distance(id) > maxRegionDistance {
+			distant = append(distant, id)
+		}
+	}
+	return distant
+}
