@@ -151,6 +151,7 @@ func (f *benchFlags) buildOptions(cmd *cobra.Command) (bench.Options, error) {
 	if opts.Workload.Fills() && !isSet("duration") {
 		opts.Duration = 0
 	}
+	opts.PreciseTimers = true
 	if opts.Seed == 0 {
 		opts.Seed = rand.Uint64() //nolint:gosec // not used for security
 	}

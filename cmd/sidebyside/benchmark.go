@@ -13,22 +13,16 @@ import (
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
-// The standard workloads, named as in the results table. The workload "puts at 70 %" runs in an open loop at that
-// fraction of the closed-loop put throughput, to show the latency of a store that is not saturated.
+// The closed-loop workloads, named as in the results table.
 var (
-	puts   = loadgen.Mix("puts", 0)
-	mixed  = loadgen.Mix("50/50", 50)
-	reads  = loadgen.Mix("95 % reads", 95)
-	steady = loadgen.Mix("puts at 70 %", 0)
-	loads  = []loadgen.Workload{puts, reads, mixed, steady}
+	puts  = loadgen.Mix("puts", 0)
+	mixed = loadgen.Mix("50/50", 50)
+	reads = loadgen.Mix("95 % reads", 95)
+	loads = loadgen.Workloads{puts, reads, mixed}
 )
 
-const (
-	steadyFraction = 0.7
-	// spareClients multiplies the number of clients in an open loop, so that one is normally free when a request is
-	// due.
-	spareClients = 4
-)
+// spareClients multiplies the number of clients in an open loop, so that one is normally free when a request is due.
+const spareClients = 4
 
 // measurement is the result of one workload through one access path (a system's client and protocol) in one round.
 // Latencies are in microseconds. They cover only the dominant operation if there is one (see dominantShare), and all
@@ -61,18 +55,27 @@ type benchmark struct {
 	idleResults   []idleResult
 }
 
-// runRounds runs all rounds. It rotates the order of the systems, so that none always inherits the machine's state from
-// the same predecessor.
-func (b *benchmark) runRounds(ctx context.Context, chosen []system) error {
+// runRounds calls measure for each system in each of its rounds. It rotates the order of the systems, so that none
+// always inherits the machine's state from the same predecessor.
+func (b *benchmark) runRounds(chosen []system, measure func(sys system, round int) error) error {
 	for round := range b.rounds {
-		for i := range chosen {
-			sys := chosen[(i+round)%len(chosen)]
-			if err := b.measureSystem(ctx, sys, round); err != nil {
+		due := slices.DeleteFunc(slices.Clone(chosen), func(sys system) bool { return round >= b.roundsOf(sys) })
+		for i := range due {
+			sys := due[(i+round)%len(due)]
+			if err := measure(sys, round); err != nil {
 				return fmt.Errorf("round %d: %s: %w", round+1, sys.name, err)
 			}
 		}
 	}
 	return nil
+}
+
+// roundsOf returns the number of rounds in which sys is measured.
+func (b *benchmark) roundsOf(sys system) int {
+	if b.peerRounds == 0 || sys.name == hengeCommand || sys.name == hengeBefore {
+		return b.rounds
+	}
+	return b.peerRounds
 }
 
 // measureSystem starts a new cluster of sys, measures it through each of its clients and protocols, and then measures a
@@ -115,24 +118,25 @@ const fillClients = 64
 func (b *benchmark) measureAccessPath(ctx context.Context, c *cluster, d accessPath, t target, round int) error {
 	for _, clients := range b.clients {
 		for _, w := range loads {
-			l := b.newLoad(w, clients)
-			if w.Name == steady.Name {
-				if clients != b.maxClients() {
-					continue
-				}
-				l.Clients, l.Rate = spareClients*clients, steadyFraction*b.measuredRate(d.name, puts, clients, round)
-			}
-			l.Processes = c.processes()
-			r, err := loadgen.Run(ctx, t, l)
-			if err := errors.Join(err, context.Cause(ctx)); err != nil {
+			if err := b.measureLoad(ctx, c, d.name, t, b.newLoad(w, clients), round); err != nil {
 				return err
 			}
-			p := newMeasurement(r)
-			p.System, p.Load, p.Clients, p.Round = d.name, w.Name, clients, round+1
-			b.points = append(b.points, p)
-			b.logf("round %d, %s, %d clients, %s: %.0f/s, p99 %.2f ms, %d failed %s", p.Round, p.System, clients, w.Name, p.Rate, p.P99/1e3, p.Failed, p.Failure)
 		}
 	}
+	return nil
+}
+
+// measureLoad runs one load through the named access path, and adds the result to b.points.
+func (b *benchmark) measureLoad(ctx context.Context, c *cluster, path string, t target, l loadgen.Load, round int) error {
+	l.Processes = c.processes()
+	r, err := loadgen.Run(ctx, t, l)
+	if err := errors.Join(err, context.Cause(ctx)); err != nil {
+		return err
+	}
+	p := newMeasurement(r)
+	p.System, p.Load, p.Clients, p.Round = path, l.Workload.Name, l.Clients, round+1
+	b.points = append(b.points, p)
+	b.logf("round %d, %s, %d clients, %s: %.0f/s, p50 %.2f ms, p99 %.2f ms, %d failed %s", p.Round, p.System, p.Clients, p.Load, p.Rate, p.P50/1e3, p.P99/1e3, p.Failed, p.Failure)
 	return nil
 }
 
@@ -152,7 +156,7 @@ func (b *benchmark) measuredRate(path string, w loadgen.Workload, clients, round
 // newLoad returns the load settings, which are the same for every system.
 func (b *benchmark) newLoad(w loadgen.Workload, clients int) loadgen.Load {
 	return loadgen.Load{
-		Workload: w, Keys: b.keys, Size: b.size, Clients: clients, Seed: b.seed, Kind: error.Error,
+		Workload: w, Keys: b.keys, Size: b.size, Clients: clients, Seed: b.seed, Kind: error.Error, PreciseTimers: true,
 		WarmUp: time.Duration(b.warmUp * float64(time.Second)), Duration: time.Duration(b.seconds * float64(time.Second)),
 	}
 }

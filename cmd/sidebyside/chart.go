@@ -81,9 +81,6 @@ func ratesChart(all []medianRow) ([]byte, error) {
 	}
 	var p barChart
 	for _, w := range loads {
-		if w.Name == steady.Name { // skip the fixed-rate workload, whose throughput is not a result
-			continue
-		}
 		var group []bar
 		for _, r := range all {
 			if r.Load == w.Name && r.Clients == maxClients {

@@ -2,7 +2,8 @@
 // time, it starts three nodes on this machine and runs the same workloads through the system's own Go client, for
 // several rounds. It writes a table and a chart.
 //
-// With -growth, it instead measures how the systems scale with the number of keys.
+// With -latency, it instead measures latency at fixed request rates, and with -growth, how the systems scale with the
+// number of keys.
 //
 // Each node is a separate process that runs this program with a hidden argument. That process either embeds the system
 // as a library or starts its binary.

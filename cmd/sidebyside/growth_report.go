@@ -20,7 +20,6 @@ const (
 	cpuPut          = "CPU per put, µs"
 	cpuRead         = "CPU per request at 95 % reads, µs"
 	cpuLowRate      = "CPU per put at 600 puts per second, µs"
-	steadyP99       = "put p99 at 70 % of peak throughput, ms"
 	memoryOfNode    = "memory per node, MiB"
 	startReady      = "restart of all nodes: ready, s"
 	startSettled    = "restart of all nodes: Merkle trees and index built, s"
@@ -35,7 +34,7 @@ const (
 
 // growthFigures lists the row labels in table order.
 var growthFigures = []string{
-	putRate, readRate, mixedRate, cpuPut, cpuRead, cpuLowRate, steadyP99, memoryOfNode, startReady, startSettled,
+	putRate, readRate, mixedRate, cpuPut, cpuRead, cpuLowRate, memoryOfNode, startReady, startSettled,
 	listOne, listThousand, failoverGap, failoverErrors, failoverP99, failoverListing, replaceTime,
 }
 
@@ -49,8 +48,6 @@ func pointFigures(p measurement) map[string]float64 {
 		of[readRate], of[cpuRead] = p.Rate, p.CPUNodes
 	case mixed.Name:
 		of[mixedRate] = p.Rate
-	case steady.Name:
-		of[steadyP99] = p.P99 / 1e3
 	}
 	return of
 }

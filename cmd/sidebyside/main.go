@@ -38,45 +38,64 @@ func exit(err error) {
 }
 
 type options struct {
-	systems  []string
-	clients  []int
-	rounds   int
-	seconds  float64
-	warmUp   float64
-	keys     int
-	size     int
-	seed     uint64
-	datasets []datasetSize // sizes for -growth; if empty, the standard workloads run
-	dir      string        // for data and logs
-	out      string        // for the results
-	henge    string
-	before   string
-	redis    string
+	systems     []string
+	clients     []int
+	rounds      int
+	peerRounds  int // rounds of the systems other than Henge; 0 means the same as rounds
+	primaryOnly bool
+	seconds     float64
+	warmUp      float64
+	keys        int
+	size        int
+	seed        uint64
+	datasets    []datasetSize // sizes for -growth
+	openLoops   []openLoop    // loads for -latency; the closed-loop workloads run if neither is set
+	port        int           // first port for -latency
+	dir         string        // for data and logs
+	out         string        // for the results
+	henge       string
+	before      string
+	redis       string
+}
+
+// latencyDefaults replace the defaults of other flags when -latency is set.
+var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "500000"}
+
+func (o *options) defineFlags(flags *flag.FlagSet) {
+	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems; the table shows medians")
+	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default: in all)")
+	flags.BoolVar(&o.primaryOnly, "primary-only", false, "measure each system only through its first client and consistency level")
+	flags.Float64Var(&o.seconds, "seconds", 10, "duration of each workload")
+	flags.Float64Var(&o.warmUp, "warm-up", 2, "seconds of warm-up before each workload")
+	flags.IntVar(&o.keys, "keys", 100_000, "number of keys, loaded first and then accessed uniformly")
+	flags.IntVar(&o.size, "size", 1024, "value size in bytes")
+	flags.Uint64Var(&o.seed, "seed", 1, "random seed for keys and values")
+	flags.IntVar(&o.port, "port", 23000, "first of 100 loopback ports for -latency")
+	flags.StringVar(&o.dir, "dir", "", "directory for data and logs; -latency reuses the keys that it stored there (default: a temporary directory, removed at the end)")
+	flags.StringVar(&o.out, "out", "results", "directory for tables, charts and raw results")
+	flags.StringVar(&o.henge, "henge", "", "henge binary to measure (default: built from this source tree)")
+	flags.StringVar(&o.before, "before", "", "henge binary of another version, to measure as a baseline")
+	flags.StringVar(&o.redis, "redis-server", "redis-server", "the redis-server binary")
 }
 
 func parseFlags(args []string) (o options, err error) {
 	var all []string
 	for _, s := range allSystems() {
-		if s.name != hengeBefore {
+		if s.name != hengeBefore && s.name != floorName {
 			all = append(all, s.name)
 		}
 	}
 	flags := flag.NewFlagSet("sidebyside", flag.ContinueOnError)
+	o.defineFlags(flags)
 	growth := flags.String("growth", "", "measure scaling at these numbers of keys instead, such as 10000,1000000,10000000x100 (x100: values of 100 bytes)")
+	latency := flags.Bool("latency", false, "measure latency at fixed rates instead, with the defaults "+strings.Join(latencyDefaults, " "))
+	rates := flags.String("rates", "put:500,put:2000,get:5000", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
 	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
 	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
-	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems; the table shows medians")
-	flags.Float64Var(&o.seconds, "seconds", 10, "duration of each workload; three run for each number of clients, and one more for the largest")
-	flags.Float64Var(&o.warmUp, "warm-up", 2, "seconds of warm-up before each workload")
-	flags.IntVar(&o.keys, "keys", 100_000, "number of keys, loaded first and then accessed uniformly")
-	flags.IntVar(&o.size, "size", 1024, "value size in bytes")
-	flags.Uint64Var(&o.seed, "seed", 1, "random seed for keys and values")
-	flags.StringVar(&o.dir, "dir", "", "directory for data and logs (default: a temporary directory, removed at the end)")
-	flags.StringVar(&o.out, "out", "results", "directory for tables, charts and raw results")
-	flags.StringVar(&o.henge, "henge", "", "henge binary to measure (default: built from this source tree)")
-	flags.StringVar(&o.before, "before", "", "henge binary of another version, to measure as a baseline")
-	flags.StringVar(&o.redis, "redis-server", "redis-server", "the redis-server binary")
-	if err := flags.Parse(args); err != nil {
+	if err = flags.Parse(args); err == nil && *latency {
+		err = flags.Parse(slices.Concat(latencyDefaults, args)) // the last value of a flag applies
+	}
+	if err != nil {
 		return o, err
 	}
 	if flags.NArg() > 0 {
@@ -94,20 +113,28 @@ func parseFlags(args []string) (o options, err error) {
 		o.clients = append(o.clients, n)
 	}
 	if *growth != "" {
-		all, err := parseDatasetSizes(*growth, o.size)
-		if err != nil {
+		if o.datasets, err = parseDatasetSizes(*growth, o.size); err != nil {
 			return o, fmt.Errorf("-growth: %w", err)
 		}
-		o.datasets = all
 	}
-	if o.rounds < 1 {
-		return o, fmt.Errorf("-rounds %d: want at least 1", o.rounds)
+	if *latency {
+		if o.openLoops, err = parseOpenLoops(*rates, o.seconds); err != nil {
+			return o, fmt.Errorf("-rates: %w", err)
+		}
 	}
 	return o, o.validate()
 }
 
 // validate rejects unknown systems and invalid workload settings.
 func (o options) validate() error {
+	switch {
+	case o.rounds < 1:
+		return fmt.Errorf("-rounds %d: want at least 1", o.rounds)
+	case o.peerRounds < 0 || o.peerRounds > o.rounds:
+		return fmt.Errorf("-peer-rounds %d: want 0 to -rounds, which is %d", o.peerRounds, o.rounds)
+	case len(o.datasets) > 0 && len(o.openLoops) > 0:
+		return errors.New("-growth and -latency cannot be combined")
+	}
 	for _, name := range o.systems {
 		if _, err := findSystem(name); err != nil {
 			return err
@@ -146,7 +173,11 @@ func run(ctx context.Context, args []string) (err error) {
 		failed := b.measureGrowth(ctx, chosen)
 		return errors.Join(failed, b.writeGrowthResults())
 	}
-	failed := b.runRounds(ctx, chosen)
+	if len(b.openLoops) > 0 {
+		failed := b.measureLatency(ctx, chosen)
+		return errors.Join(failed, b.writeLatencyResults(skipped))
+	}
+	failed := b.runRounds(chosen, func(sys system, round int) error { return b.measureSystem(ctx, sys, round) })
 	// Write the partial results even after a failure.
 	return errors.Join(failed, b.writeResults(skipped))
 }
@@ -156,6 +187,9 @@ func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, skipped
 	for _, sys := range allSystems() {
 		if !slices.Contains(b.systems, sys.name) {
 			continue
+		}
+		if b.primaryOnly {
+			sys.accessPaths = sys.accessPaths[:1]
 		}
 		sys.path, err = b.findBinary(ctx, sys.name)
 		switch {

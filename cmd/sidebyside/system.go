@@ -77,7 +77,10 @@ type target interface {
 
 // allSystems returns the supported systems in table order.
 func allSystems() []system {
-	return []system{hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), etcdSystem(), natsSystem(false), natsSystem(true), redisSystem(), olricSystem()}
+	return []system{
+		hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), etcdSystem(), natsSystem(false), natsSystem(true),
+		redisSystem(), olricSystem(), floorSystem(),
+	}
 }
 
 // allAccessPaths returns the access paths (client, protocol and consistency level) of all systems, in the order of the

@@ -26,14 +26,14 @@ func median(all []float64) float64 {
 	return all[mid]
 }
 
-// medianRows returns the median of each measurement over all rounds, ordered by workload, number of clients and access
+// medianRows returns the median of each measurement over all rounds, ordered by load, number of clients and access
 // path (a system's client and protocol).
-func medianRows(points []measurement, clients []int) (all []medianRow) {
-	for _, w := range append(slices.Clone(loads), failoverLoad) {
+func medianRows(points []measurement, loadNames []string, clients []int) (all []medianRow) {
+	for _, name := range loadNames {
 		for _, n := range clients {
 			for _, d := range allAccessPaths() {
 				of := slices.DeleteFunc(slices.Clone(points), func(p measurement) bool {
-					return p.Load != w.Name || p.Clients != n || p.System != d.name
+					return p.Load != name || p.Clients != n || p.System != d.name
 				})
 				if len(of) > 0 {
 					all = append(all, newMedianRow(of))
@@ -90,9 +90,16 @@ func formatMillis(micros float64) string { return fmt.Sprintf("%.2f", micros/1e3
 // describeSetup returns the caption of the table.
 func (b *benchmark) describeSetup() string {
 	return fmt.Sprintf("Three nodes and the load generator on one machine with %d cores (%s/%s), %d uniformly chosen keys, values of %d bytes, "+
-		"closed loop, %g s per workload after %g s of warm-up, medians of up to %d rounds. CPU is per request; memory is the total of the three nodes. "+
+		"closed loop, %g s per workload after %g s of warm-up, medians of %s. CPU is per request; memory is the total of the three nodes. "+
 		"Latencies cover only the reads in a read-heavy workload, and all requests otherwise.",
-		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.keys, b.size, b.seconds, b.warmUp, b.rounds)
+		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.keys, b.size, b.seconds, b.warmUp, b.describeRounds())
+}
+
+func (b *benchmark) describeRounds() string {
+	if b.peerRounds > 0 {
+		return fmt.Sprintf("up to %d rounds for Henge and %d for the others", b.rounds, b.peerRounds)
+	}
+	return fmt.Sprintf("up to %d rounds", b.rounds)
 }
 
 // guaranteeLines describes the durability and consistency guarantee of each system and client that was measured.
@@ -122,9 +129,9 @@ func footnotes(all []medianRow, skipped []string) []string {
 }
 
 // formatMarkdown returns the tables with their captions and footnotes.
-func (b *benchmark) formatMarkdown(all []medianRow, skipped []string) string {
+func (b *benchmark) formatMarkdown(setup string, all []medianRow, skipped []string) string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%s\n\n", b.describeSetup())
+	fmt.Fprintf(&text, "%s\n\n", setup)
 	table := func(heading []string, all []medianRow, cells func(medianRow) []string) {
 		lines := [][]string{heading, slices.Repeat([]string{"---"}, len(heading))}
 		for _, r := range all {
@@ -135,7 +142,7 @@ func (b *benchmark) formatMarkdown(all []medianRow, skipped []string) string {
 		}
 	}
 	table(heading, all, medianRow.cells)
-	if deaths := medianRows(b.failovers, b.clients); len(deaths) > 0 {
+	if deaths := medianRows(b.failovers, []string{failoverLoad.Name}, b.clients); len(deaths) > 0 {
 		fmt.Fprintf(&text, "\n%s\n\n", failoverCaption)
 		table(failoverHeading, deaths, medianRow.failoverCells)
 	}
@@ -147,7 +154,7 @@ func (b *benchmark) formatMarkdown(all []medianRow, skipped []string) string {
 }
 
 func (b *benchmark) writeResults(skipped []string) error {
-	all := medianRows(b.points, b.clients)
+	all := medianRows(b.points, loads.Names(), b.clients)
 	if len(all) == 0 {
 		return errors.New("nothing was measured")
 	}
@@ -159,5 +166,5 @@ func (b *benchmark) writeResults(skipped []string) error {
 	if err != nil {
 		return err
 	}
-	return b.writeFiles(b.formatMarkdown(all, skipped), map[string][]byte{"results.json": raw, "rates.svg": picture}, "table.md")
+	return b.writeFiles(b.formatMarkdown(b.describeSetup(), all, skipped), map[string][]byte{"results.json": raw, "rates.svg": picture}, "table.md")
 }

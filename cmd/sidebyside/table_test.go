@@ -20,7 +20,7 @@ func sampleMeasurements() []measurement {
 }
 
 func TestTable_Medians(t *testing.T) {
-	all := medianRows(sampleMeasurements(), []int{16, 64})
+	all := medianRows(sampleMeasurements(), loads.Names(), []int{16, 64})
 	if len(all) != 2 || all[0].System != "Henge" || all[1].System != "Olric" {
 		t.Fatalf("rows %+v, want Henge's and then Olric's", all)
 	}
@@ -34,9 +34,9 @@ func TestTable_Medians(t *testing.T) {
 
 func TestTable_ListsGuarantees(t *testing.T) {
 	b := benchmark{options: options{clients: []int{16}, rounds: 3, seconds: 1}}
-	all := medianRows(sampleMeasurements(), b.clients)
+	all := medianRows(sampleMeasurements(), loads.Names(), b.clients)
 	skipped := []string{"Redis was skipped"}
-	text := b.formatMarkdown(all, skipped)
+	text := b.formatMarkdown(b.describeSetup(), all, skipped)
 	for _, want := range []string{"on disk on two", "never on disk", "Redis was skipped", "3 requests failed", "400", "medians"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the table lacks %q:\n%s", want, text)
@@ -69,6 +69,8 @@ func TestAccessPaths_UniqueNamesAndGuarantees(t *testing.T) {
 func TestParseFlags_Validation(t *testing.T) {
 	for line, want := range map[string]string{
 		"-systems riak": "riak", "-clients many": "-clients", "-clients 0": "0 clients", "-rounds 0": "-rounds", "-seconds 0": "duration", "now": "now",
+		"-peer-rounds 4": "-peer-rounds", "-latency -growth 10": "combined", "-latency -rates scan:5": "scan", "-latency -rates put": "RATE",
+		"-latency -rates put:0": "positive", "-latency -rates get:5:NaN": "positive",
 	} {
 		if _, err := parseFlags(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want an error that names %s", line, err, want)
@@ -78,7 +80,7 @@ func TestParseFlags_Validation(t *testing.T) {
 		t.Errorf("with another version of Henge: %+v, %v", o.systems, err)
 	}
 	o, err := parseFlags(nil)
-	if err != nil || len(o.systems) != len(allSystems())-1 || !slices.Equal(o.clients, []int{16, 64}) {
-		t.Errorf("without flags: %+v, %v; want all systems but another version of Henge, 16 and 64 clients", o, err)
+	if err != nil || len(o.systems) != len(allSystems())-2 || !slices.Equal(o.clients, []int{16, 64}) {
+		t.Errorf("without flags: %+v, %v; want all systems but the floor and another version of Henge, 16 and 64 clients", o, err)
 	}
 }

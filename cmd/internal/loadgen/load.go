@@ -29,6 +29,9 @@ type Load struct {
 	Duration time.Duration // excludes the warm-up; 0 runs an insert-only workload to completion
 	Rate     float64       // requests per second of an open loop; 0 selects a closed loop
 	Seed     uint64
+	// PreciseTimers paces an open loop with the operating system's timers where possible. The Go runtime's add about a
+	// millisecond to every latency, but only they work in virtual time.
+	PreciseTimers bool
 
 	Processes []Process          // processes whose CPU and memory use is measured
 	Kind      func(error) string // classifies errors; if nil, all count as "error"

@@ -135,19 +135,19 @@ func (w *worker) runClosedLoop() {
 
 // runOpenLoop claims scheduled requests and sends each at its due time, or immediately if it is overdue.
 func (w *worker) runOpenLoop() {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	<-timer.C
+	newTimer := newRuntimeTimer
+	if w.PreciseTimers {
+		newTimer = newPreciseTimer
+	}
+	timer := newTimer(w.loadRun.ctx)
+	defer timer.close()
 	for {
 		due := w.begin.Add(time.Duration(float64(w.nextRequest.Add(1)-1) / w.Rate * float64(time.Second)))
 		if w.isPastDeadline(due) {
 			return
 		}
 		if wait := time.Until(due); wait > 0 {
-			timer.Reset(wait)
-			select {
-			case <-timer.C:
-			case <-w.loadRun.ctx.Done():
+			if !timer.sleep(wait) {
 				return
 			}
 		} else if w.loadRun.ctx.Err() != nil {
