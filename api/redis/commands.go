@@ -189,6 +189,7 @@ func (c *conn) login(user, token string) any {
 		}
 	}
 	c.user, c.bucket, c.judge = user, user, authorize
+	c.checkLogin.Store(new(func() error { return authorize("other", user, access.AnyToken) }))
 	return ok
 }
 

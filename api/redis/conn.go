@@ -74,7 +74,7 @@ const (
 	maxInFlight      = 128
 	maxParallelKeys  = 32      // keys processed concurrently by one multi-key command
 	maxUnsentBytes   = 1 << 20 // per connection: bytes of values in replies that wait for earlier replies
-	commandOverhead  = 512     // estimated memory of a queued command, beyond its arguments
+	commandOverhead  = 512     // estimated memory of a buffered command and its reservation, beyond its arguments
 	maxNonValueBytes = 1 << 20 // allowance for the keys and options that accompany a value
 )
 
@@ -97,6 +97,8 @@ type conn struct {
 	judge      func(command, bucket string, rights ...access.Right) error
 	resp3      bool
 	clientName any // nil, or the string set by CLIENT SETNAME
+	// checkLogin returns an error unless the client may occupy memory. It is atomic because it is called outside commands.
+	checkLogin atomic.Pointer[func() error]
 
 	mu            sync.Mutex    // guards the fields below
 	inFlight      []*invocation // in command order, until the reply is sent
@@ -108,8 +110,11 @@ type conn struct {
 
 // Serve serves commands until the connection closes.
 func (s *Server) Serve(g *api.ProtocolConn) {
-	c := &conn{ProtocolConn: g, Server: s, out: bufio.NewWriterSize(g, resp.BufferSize/2)}
-	c.in, c.replySent = resp.Reader{Reader: bufio.NewReaderSize(g, resp.BufferSize), Take: c.reserveInput}, sync.NewCond(&c.mu)
+	c := &conn{ProtocolConn: g, Server: s}
+	socket := newSocket(c)
+	defer socket.close()
+	c.in, c.out = resp.Reader{Reader: bufio.NewReaderSize(socket, resp.BufferSize), Take: c.reserveInput}, bufio.NewWriterSize(socket, resp.BufferSize/2)
+	c.replySent = sync.NewCond(&c.mu)
 	c.login(defaultBucket, "")
 	for c.Context.Err() == nil && c.readCommand() {
 	}

@@ -67,13 +67,16 @@ const notStored, mayBeStored = "; not stored", "; may be stored"
 // the suffix "not stored" to "may be stored" if another command in the group may have written something.
 func combinedError(all []*invocation, err replyError) replyError {
 	message, none := strings.CutSuffix(string(err), notStored)
-	if none && slices.ContainsFunc(all, func(inv *invocation) bool {
-		other, _ := inv.reply.(replyError)
-		return slices.Contains(inv.command.rights, access.Write) && !strings.HasSuffix(string(other), notStored)
-	}) {
+	if none && slices.ContainsFunc(all, (*invocation).mayHaveWritten) {
 		return replyError(message + mayBeStored)
 	}
 	return err
+}
+
+// mayHaveWritten reports whether a command that has run may have changed a key.
+func (inv *invocation) mayHaveWritten() bool {
+	err, _ := inv.reply.(replyError)
+	return slices.Contains(inv.command.rights, access.Write) && !strings.HasSuffix(string(err), notStored)
 }
 
 // isMissing reports whether err means that the key or its bucket does not exist.

@@ -225,7 +225,7 @@ func TestMulti_QueueLimit(t *testing.T) {
 		for ; got == "+QUEUED"; queued += size {
 			got = c.do("SET k " + strings.Repeat("v", size))
 		}
-		if !strings.HasPrefix(got, "-ERR MULTI queue limit of 2097152 bytes") || queued > 2<<20 || queued < 1<<20 {
+		if !strings.HasPrefix(got, "-ERR MULTI queue limit of 3145728 bytes") || queued > 3<<20 || queued < 2<<20 {
 			t.Errorf("after %d queued bytes: %q", queued, got)
 		}
 		n.awaitBuffered(func(bytes int) bool { return bytes == 0 })

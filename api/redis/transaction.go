@@ -27,6 +27,7 @@ type transaction struct {
 	budget *inputBudget
 	timer  *time.Timer
 	bucket string // the bucket in effect after any queued SELECT; used only by the goroutine that reads commands
+	spare  int64  // bytes that are reserved for further small commands; used only by the goroutine that reads commands
 
 	mu     sync.Mutex // lock order: before the locks of inputBudget
 	queued []queuedCommand
@@ -34,11 +35,22 @@ type transaction struct {
 	err    error // why the transaction was aborted
 }
 
-// queuedCommand is a command with the bucket that will be selected when it runs.
+// queuedCommand is a command with the bucket that will be selected when it runs. It is much smaller than an invocation,
+// because redis-py turns a pipeline of any length into a transaction.
 type queuedCommand struct {
-	invocation *invocation
-	bucket     string
+	command *command
+	name    string
+	args    [][]byte
+	bucket  string
+	argsMem *reservation // may also cover the following small commands, whose own is then nil
 }
+
+const (
+	// queuedOverhead is the memory of a small command in a transaction beyond its arguments, including its reply.
+	queuedOverhead = 128
+	// maxSpareBytes limits the memory that a transaction reserves ahead for small commands.
+	maxSpareBytes = 64 << 10
+)
 
 func newTransaction(budget *inputBudget, bucket string) *transaction {
 	tx := &transaction{budget: budget, bucket: bucket}
@@ -65,7 +77,7 @@ func (tx *transaction) add(inv *invocation, size int64) {
 		return
 	}
 	inv.argsMem.pin()
-	tx.queued, tx.bytes = append(tx.queued, queuedCommand{inv, tx.bucket}), tx.bytes+size
+	tx.queued, tx.bytes = append(tx.queued, queuedCommand{inv.command, inv.name, inv.args, tx.bucket, inv.argsMem}), tx.bytes+size
 	tx.budget.track(&tx.preemptible, tx.bytes)
 }
 
@@ -93,7 +105,7 @@ func (tx *transaction) finish() (queued []queuedCommand, aborted error) {
 
 func releaseAll(queued []queuedCommand) {
 	for _, q := range queued {
-		q.invocation.argsMem.Leave()
+		q.argsMem.Leave()
 	}
 }
 
@@ -101,7 +113,7 @@ func releaseAll(queued []queuedCommand) {
 // always admits one value of the maximum size.
 func (c *conn) checkQueueLimit(size int64) error {
 	queued, _ := c.tx.state()
-	if limit := max(c.MaxValue()+maxNonValueBytes+commandOverhead, c.budget.memory.Capacity()/3); queued+size > limit {
+	if limit := max(c.MaxValue()+maxNonValueBytes+commandOverhead, c.budget.memory.Capacity()/2); queued+size > limit {
 		return errorf("MULTI queue limit of %d bytes exceeded; split the transaction, or use a pipeline without MULTI", limit)
 	}
 	return nil
@@ -112,14 +124,16 @@ func (inv *invocation) enqueue() error {
 	if err := inv.authorize(inv.name, inv.tx.bucket, inv.command); err != nil {
 		return err
 	}
-	size := inv.inputSize + commandOverhead
-	if _, aborted := inv.tx.state(); aborted == nil && inv.argsMem == nil { // reserve memory for a small command; a large one reserved it while it was read
+	size := inv.inputSize + queuedOverhead
+	if queued, aborted := inv.tx.state(); aborted == nil && inv.argsMem == nil { // reserve memory for a small command; a large one reserved it while it was read
 		if err := inv.checkQueueLimit(size); err != nil {
 			return err
 		}
-		inv.argsMem = inv.newReservation()
-		if err := inv.argsMem.grow(inv.Context, size); err != nil {
-			return err
+		if inv.tx.spare -= size; inv.tx.spare < 0 {
+			inv.argsMem, inv.tx.spare = inv.newReservation(), min(queued/8, maxSpareBytes)
+			if err := inv.argsMem.grow(inv.Context, size+inv.tx.spare+commandOverhead); err != nil {
+				return err
+			}
 		}
 	}
 	if inv.name == "SELECT" {
@@ -165,25 +179,35 @@ func (inv *invocation) cmdExec([]request.Sibling) any {
 	queued, err := inv.tx.finish()
 	inv.tx = nil
 	for i := 0; err == nil && i < len(queued); i++ {
-		err = inv.authorize(queued[i].invocation.name, queued[i].bucket, queued[i].invocation.command)
+		err = inv.authorize(queued[i].name, queued[i].bucket, queued[i].command)
 	}
 	if err != nil {
 		releaseAll(queued)
 		return err
 	}
-	replies, executed, failed := []any{}, []*invocation{}, replyError("")
-	for _, command := range queued {
-		q := command.invocation
+	return inv.runQueued(queued)
+}
+
+// runQueued runs the commands of a transaction in order, and returns the reply to EXEC.
+func (inv *invocation) runQueued(queued []queuedCommand) any {
+	replies, failed := make([]any, 0, len(queued)), replyError("")
+	var written []*invocation // the first command that may have written something
+	for i, command := range queued {
+		q := &invocation{conn: inv.conn, command: command.command, name: command.name, args: command.args, argsMem: command.argsMem}
+		queued[i] = queuedCommand{} // free the arguments together with their reservation
 		q.run()
 		q.argsMem.Leave()
 		q.recordMetrics()
 		if err, is := q.reply.(replyError); is && !strings.HasPrefix(string(err), "ERR ") {
 			failed = err
 		}
-		replies, executed, inv.replyMem, inv.closeAfter = append(replies, q.reply), append(executed, q), append(inv.replyMem, q.replyMem...), inv.closeAfter || q.closeAfter
+		if written == nil && q.mayHaveWritten() {
+			written = append(written, q)
+		}
+		replies, inv.replyMem, inv.closeAfter = append(replies, q.reply), append(inv.replyMem, q.replyMem...), inv.closeAfter || q.closeAfter
 	}
 	if failed != "" {
-		return combinedError(executed, failed)
+		return combinedError(written, failed)
 	}
 	return replies
 }
