@@ -391,6 +391,7 @@ type bucketCreator struct {
 	pending   map[string]*pendingBucket
 	remote    map[string]bool // buckets that other nodes are waiting to create
 	proposing bool
+	delegated bool // another node relies on this one to propose the buckets in remote
 }
 
 // pendingBucket is a bucket that is being auto-created while requests wait for it. err is valid once done is closed.
@@ -403,6 +404,10 @@ type pendingBucket struct {
 // cannot use the timeout of any one.
 const bucketProposalTimeout = request.DefaultTimeout
 
+// slowProposalTimeout replaces bucketProposalTimeout while the voters are known to be alive, so that a slow decision is
+// not abandoned and started again. It is below maxBucketWait, so that a request that fails can report the cause.
+const slowProposalTimeout = 4 * time.Second
+
 // maxBucketWait is how long a request without an explicit timeout may wait for its bucket to be auto-created. It
 // exceeds the default timeout because consensus can take more than a second on busy machines, and a client that timed
 // out would only retry and wait again.
@@ -410,7 +415,7 @@ const maxBucketWait = 5 * time.Second
 
 // create auto-creates the named bucket through Paxos and waits until the cluster state lists it, proposing again if a
 // proposal times out. If canExtend is set, the wait may exceed the given timeout, up to maxBucketWait, as long as
-// consensus appears to make progress: a quorum of voters responds, or the cluster state has changed.
+// consensus can make progress: a quorum of voters is alive or responds, or the cluster state has changed.
 func (b *bucketCreator) create(ctx context.Context, name string, timeout time.Duration, canExtend bool) error {
 	started, maxWait, before := b.clock.Now(), timeout, b.agent.ClusterState()
 	if canExtend {
@@ -430,7 +435,8 @@ func (b *bucketCreator) create(ctx context.Context, name string, timeout time.Du
 		switch {
 		case err == nil:
 			return nil
-		case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) && (b.clock.Now().Sub(started) < timeout || hadVoterQuorum(err) || b.agent.ClusterState() != before):
+		case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded) &&
+			(b.clock.Now().Sub(started) < timeout || hadVoterQuorum(err) || b.agent.ClusterState() != before || b.agent.ExpectsDecision()):
 		default:
 			return fmt.Errorf("%w: cannot create bucket %q now: %w", request.ErrNotReady, name, err)
 		}
@@ -456,21 +462,44 @@ func (b *bucketCreator) enqueue(name string) *pendingBucket {
 		bucket = &pendingBucket{done: make(chan struct{})}
 		b.pending[name] = bucket
 	}
+	b.startLocked()
+	return bucket
+}
+
+func (b *bucketCreator) startLocked() {
 	if !b.proposing {
 		b.proposing = true
 		b.lifecycle.Go(b.proposeLoop)
 	}
-	return bucket
 }
 
 // proposeLoop proposes new cluster states until no bucket is waiting to be auto-created.
 func (b *bucketCreator) proposeLoop() {
 	for again := true; again; {
-		ctx, cancel := clock.WithTimeout(b.lifecycle.Context(), b.clock, bucketProposalTimeout)
-		_, err := b.agent.Propose(ctx, b.addPending)
-		cancel()
+		err := b.proposeOnce()
 		again = b.finishProposal(b.agent.ClusterState(), err)
 	}
+}
+
+// proposeOnce waits for one decision, proposed by a voter on this node's behalf or else by this node.
+func (b *bucketCreator) proposeOnce() error {
+	timeout, canWait := bucketProposalTimeout, b.agent.ExpectsDecision()
+	if canWait {
+		timeout = slowProposalTimeout
+	}
+	ctx, cancel := clock.WithTimeout(b.lifecycle.Context(), b.clock, timeout)
+	defer cancel()
+	b.mu.Lock()
+	delegated := b.delegated
+	b.mu.Unlock()
+	if state := b.agent.ClusterState(); canWait && !delegated {
+		// Try the edit here first, because the voter would not report why it is invalid.
+		if next, err := b.addPending(state); next == nil || b.agent.DelegateBuckets(ctx, state) {
+			return err
+		}
+	}
+	_, err := b.agent.Propose(ctx, b.addPending)
+	return err
 }
 
 // addPending returns the given cluster state plus every bucket that is waiting to be auto-created. If the result would
@@ -515,9 +544,21 @@ func (b *bucketCreator) Pending() []string {
 func (b *bucketCreator) AddRemote(names []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.proposing {
-		return // this node has no Paxos proposal in progress that could preempt the other node's
+	if b.proposing { // otherwise this node has no Paxos proposal that could preempt the other node's
+		b.addRemoteLocked(names)
 	}
+}
+
+// CreateRemote starts to create the buckets that another node has delegated to this one.
+func (b *bucketCreator) CreateRemote(names []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.delegated = true
+	b.addRemoteLocked(names)
+	b.startLocked()
+}
+
+func (b *bucketCreator) addRemoteLocked(names []string) {
 	if b.remote == nil {
 		b.remote = make(map[string]bool)
 	}
@@ -532,7 +573,6 @@ func (b *bucketCreator) AddRemote(names []string) {
 func (b *bucketCreator) onNewState(state *ring.State) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	maps.DeleteFunc(b.remote, func(name string, _ bool) bool { return hasBucket(state, name) })
 	b.notifyLocked(state, nil)
 }
 
@@ -543,13 +583,15 @@ func (b *bucketCreator) finishProposal(state *ring.State, err error) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.notifyLocked(state, err)
-	if b.proposing = len(b.pending) > 0; !b.proposing {
+	b.delegated = b.delegated && err == nil && len(b.remote) > 0
+	if b.proposing = len(b.pending) > 0 || b.delegated; !b.proposing {
 		b.remote = nil
 	}
 	return b.proposing
 }
 
 func (b *bucketCreator) notifyLocked(state *ring.State, err error) {
+	maps.DeleteFunc(b.remote, func(name string, _ bool) bool { return hasBucket(state, name) })
 	maps.DeleteFunc(b.pending, func(name string, bucket *pendingBucket) bool {
 		if !hasBucket(state, name) {
 			bucket.err = err

@@ -1,12 +1,18 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
@@ -61,6 +67,48 @@ func makeManyBuckets(t *testing.T, latency time.Duration) {
 			t.Errorf("320 buckets took %d consensus decisions; want many buckets per decision", decided)
 		}
 	})
+}
+
+// An application starts, and every node receives a first put to a new bucket while each fsync takes 300 ms. One voter
+// proposes for all of them, so none is rejected, even if the first voter does not respond.
+func TestAutoCreate_BusyMachines(t *testing.T) {
+	for _, unreachable := range []int{0, 1} {
+		var syncDelay atomic.Int64
+		slowDisk := func(int) vfs.FS {
+			return errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Kind == errorfs.OpFileSyncData && strings.HasSuffix(op.Path, ".log") {
+					time.Sleep(time.Duration(syncDelay.Load()))
+				}
+				return nil
+			}))
+		}
+		inClusterWithDisks(t, 12, slowDisk, func(t *testing.T, c *cluster) {
+			c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
+			c.raiseLevel(t)
+			state := must.Get(c.nodes[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) {
+				return d.WithVoters(d.IsMember, d.IsExpelled)
+			}))(t)
+			c.nodes[0].agent.WaitForBroadcast(t.Context())
+			nodes := slices.SortedFunc(slices.Values(c.nodes), func(a, b *testNode) int { return cmp.Compare(a.self, b.self) })
+			if unreachable > 0 {
+				c.disconnect(nodes[0], nodes[1:]...)
+			}
+			syncDelay.Store(int64(300 * time.Millisecond))
+			var clients sync.WaitGroup
+			for i, n := range nodes[unreachable:] {
+				clients.Go(func() {
+					if err := n.bucketCreator.create(t.Context(), fmt.Sprint("b", i), request.DefaultTimeout, true); err != nil {
+						t.Errorf("%d voters unreachable: %v", unreachable, err)
+					}
+				})
+			}
+			clients.Wait()
+			syncDelay.Store(0)
+			if decided := nodes[1].agent.ClusterState().Version - state.Version; decided > 2 {
+				t.Errorf("the buckets took %d decisions, want at most 2", decided)
+			}
+		})
+	}
 }
 
 // Neither a put that has already expired nor a delete with a TTL auto-creates its bucket.

@@ -37,7 +37,7 @@ type State struct {
 	Partitions int      `json:"partitions"` // number of partitions (Q), a power of two, fixed at bootstrap
 	Replicas   int      `json:"replicas"`   // replication factor (N)
 	Members    []Member `json:"members"`    // sorted by ID
-	Voters     []NodeID `json:"voters"`     // the Paxos acceptors: the members as of the last completed layout change, sorted
+	Voters     []NodeID `json:"voters"`     // the Paxos acceptors: the established members, or MaxVoters of them (LimitsVoters); sorted
 	Layout     []Entry  `json:"layout"`     // indexed by partition
 	Buckets    []Bucket `json:"buckets"`    // sorted by name
 	Settings   Settings `json:"settings"`
@@ -104,7 +104,7 @@ type Step struct {
 	Zone   *string `json:"zone,omitempty"`   // for VerbSet: the new zone; nil keeps the current one
 }
 
-// Change is a layout change (rebalance) in progress. The Paxos voters do not change until it completes.
+// Change is a layout change (rebalance) in progress. The members that it adds do not vote until it completes.
 type Change struct {
 	Applied uint64 `json:"applied"`        // version of the cluster state that started the layout change
 	Plan    string `json:"plan,omitempty"` // Plan.Hash of the layout plan that is being carried out

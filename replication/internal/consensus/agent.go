@@ -225,6 +225,9 @@ type Options struct {
 	// Abstain, if set, returns a reason why this node must not vote now, for example because its disk may have been
 	// rolled back. It returns "" if the node may vote.
 	Abstain func() string
+
+	// Alive, if set, reports whether a node's process appears to be running, however slowly.
+	Alive func(ring.NodeID) bool
 }
 
 // EnsureDefaults fills in the optional fields.
@@ -233,6 +236,9 @@ func (o *Options) EnsureDefaults() {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.Adopted == nil {
 		o.Adopted = func(*ring.State) {}
+	}
+	if o.Alive == nil {
+		o.Alive = func(ring.NodeID) bool { return true }
 	}
 	if o.Abstain == nil {
 		o.Abstain = func() string { return "" }

@@ -65,10 +65,68 @@ func (a *Agent) staggerStart(ctx context.Context) {
 
 // PendingBuckets gives access to the buckets that a node is waiting to auto-create on first use. Their names are
 // piggybacked on Paxos messages, so that whichever proposer wins creates them all. Otherwise a slow node could lose
-// every round and never get its buckets. Neither method may block.
+// every round and never get its buckets. No method may block.
 type PendingBuckets interface {
-	Pending() []string        // returns the buckets that this node is waiting to auto-create, a few hundred at most
-	AddRemote(names []string) // receives the buckets that another node is waiting to auto-create
+	Pending() []string           // returns the buckets that this node is waiting to auto-create, a few hundred at most
+	AddRemote(names []string)    // receives the buckets that another node is waiting to auto-create
+	CreateRemote(names []string) // starts to create buckets for another node; see Agent.DelegateBuckets
+}
+
+const (
+	// delegationLevel is the first format level with KindCreate.
+	delegationLevel = 3
+	// delegationAckTimeout bounds the wait for a voter to acknowledge a KindCreate, which needs no lock or fsync.
+	delegationAckTimeout = 500 * time.Millisecond
+	// delegationTimeout is how long that voter then has for a decision. It is generous because the next voter's
+	// proposal would preempt one that is only slow.
+	delegationTimeout = 3 * time.Second
+)
+
+// ExpectsDecision reports whether a proposal is worth waiting for even if the voters are slow, because this node may
+// propose and a majority of them is alive. It is false below delegationLevel.
+func (a *Agent) ExpectsDecision() bool {
+	state := a.ClusterState()
+	return state != nil && state.Format >= delegationLevel && state.IsMember(a.opts.Self) && a.Alarm() == "" && state.HasVoterMajority(a.opts.Alive)
+}
+
+// DelegateBuckets has the first responsive voter create this node's pending buckets. When an application starts, every
+// node receives a first write to the same buckets, and as proposers they would keep preempting each other.
+//
+// It returns true once a successor of base is installed, which may or may not have the buckets. It returns false if
+// this node should propose them itself.
+func (a *Agent) DelegateBuckets(ctx context.Context, base *ring.State) bool {
+	ctx, done, err := a.beginCall(ctx)
+	if err != nil {
+		return false
+	}
+	defer done()
+	for _, id := range base.Voters {
+		if id == a.opts.Self || !a.ExpectsDecision() {
+			return false
+		}
+		if a.opts.Alive(id) && a.delegateTo(ctx, id, base.Name()) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+func (a *Agent) delegateTo(ctx context.Context, voter ring.NodeID, base ring.Name) error {
+	ctx, cancel := clock.WithTimeout(ctx, a.opts.Clock, delegationTimeout)
+	defer cancel()
+	ackCtx, cancelAck := clock.WithTimeout(ctx, a.opts.Clock, delegationAckTimeout)
+	defer cancelAck()
+	resp, err := a.send(ackCtx, voter, Message{Kind: KindCreate, Base: base, PendingBuckets: a.localPendingBuckets()})
+	if err == nil && resp.Kind == KindState {
+		return a.adoptEncoded(ctx, resp.State)
+	}
+	for err == nil && a.currentName() == base {
+		err = clock.Sleep(ctx, a.opts.Clock, yieldPollInterval)
+	}
+	if err != nil {
+		return err
+	}
+	return a.waitInstalled(ctx)
 }
 
 // SetPendingBuckets registers w to supply and receive the names of buckets awaiting auto-creation, which are

@@ -40,6 +40,11 @@ func (a *Agent) handleMessage(ctx context.Context, from ring.NodeID, m Message) 
 	switch m.Kind {
 	case KindFetch:
 		return a.handleFetch(ctx, from, m)
+	case KindCreate:
+		if w := a.pendingBuckets.Load(); w != nil {
+			(*w).CreateRemote(m.PendingBuckets)
+		}
+		return a.handleFetch(ctx, from, Message{Kind: KindFetch, Base: m.Base})
 	case KindDecided:
 		return a.handleDecided(ctx, from, m)
 	case KindPrepare, KindAccept:

@@ -17,6 +17,7 @@ const (
 	KindAccept  Kind = "accept"  // Paxos phase 2a; KindAccepted grants it
 	KindDecided Kind = "decided" // announces a decided cluster state; KindCurrent acknowledges it
 	KindFetch   Kind = "fetch"   // requests the receiver's cluster state if it is newer than the sender's
+	KindCreate  Kind = "create"  // a fetch that also requests the creation of PendingBuckets; from format level 3
 
 	KindPromise  Kind = "promise"
 	KindAccepted Kind = "accepted"
@@ -86,7 +87,7 @@ func (m Message) validate() error {
 		return errors.Join(m.checkInstance(), m.checkState())
 	case KindDecided, KindState:
 		return m.checkState()
-	case KindFetch, KindCurrent, KindConflict:
+	case KindFetch, KindCreate, KindCurrent, KindConflict:
 		return nil
 	default:
 		return fmt.Errorf("unknown kind %q", m.Kind)

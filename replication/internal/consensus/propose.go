@@ -109,6 +109,7 @@ func (a *Agent) applyEdit(edit Edit) (base, value *ring.State, err error) {
 func (a *Agent) decideSuccessor(ctx context.Context, base *ring.State, value []byte, above uint64) (*ring.State, error) {
 	tracker := &responseTracker{base: base, lastErr: make(map[ring.NodeID]error), completed: make(map[ring.NodeID]bool)}
 	for attempt := 0; ; attempt++ {
+		reserving := a.opts.Clock.Now()
 		b, err := a.reserveBallot(ctx, base.Name(), above)
 		if errors.Is(err, errStaleBase) {
 			return a.ClusterState(), nil
@@ -118,7 +119,8 @@ func (a *Agent) decideSuccessor(ctx context.Context, base *ring.State, value []b
 		}
 		start := a.opts.Clock.Now()
 		r := NewRound(base.Name(), base.Voters, b, value)
-		a.runRound(ctx, r, tracker, min(initialAttemptTimeout<<min(attempt, 10), maxAttemptTimeout))
+		// A round takes two fsyncs in sequence, so allow for twice that at the speed of the one that we have just done.
+		a.runRound(ctx, r, tracker, min(max(initialAttemptTimeout<<min(attempt, 10), 4*start.Sub(reserving)), maxAttemptTimeout))
 		switch r.Phase() {
 		case Decided:
 			return a.commitDecision(base.Name(), r.Value)

@@ -287,6 +287,8 @@ func (w *fakePendingBuckets) hasReceived(name string) bool {
 
 func (w *fakePendingBuckets) Pending() []string { return w.names }
 
+func (w *fakePendingBuckets) CreateRemote(names []string) { w.AddRemote(names) }
+
 func (w *fakePendingBuckets) AddRemote(names []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/admin"
@@ -116,7 +117,7 @@ func New(opts Options) (*Node, error) {
 	}
 	n.Agent, err = consensus.New(consensus.Options{
 		Self: opts.Store.NodeID(), Log: consensusLog{opts.Store}, Peers: consensusTransport{n}, Clock: opts.Clock,
-		Rand: opts.Rand, Logger: opts.Logger, Adopted: n.onStateAdopted, Abstain: opts.Abstain,
+		Rand: opts.Rand, Logger: opts.Logger, Adopted: n.onStateAdopted, Abstain: opts.Abstain, Alive: n.isInGossip,
 	})
 	if err != nil {
 		return nil, errors.Join(err, n.RPC.Close())
@@ -208,6 +209,11 @@ func (n *Node) checkPeer(h rpc.Hello) error {
 			h.Name, h.Node, max(h.Level, ring.FirstLevel), state.Format)
 	}
 	return nil
+}
+
+// isInGossip reports whether gossip lists a process of the node that is not shutting down.
+func (n *Node) isInGossip(id ring.NodeID) bool {
+	return slices.ContainsFunc(n.parts.Members.Peers(), func(p ring.Peer) bool { return p.ID == id && !p.Leaving })
 }
 
 // consensusTransport implements consensus.Peers over RPC.

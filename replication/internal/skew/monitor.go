@@ -55,6 +55,7 @@ type Monitor struct {
 	*background.Worker
 	opts         Options
 	nextMember   int           // index of the member at which the next probe round starts
+	lastRound    time.Time     // when the last probe round started
 	loggedSkewed []ring.NodeID // the nodes whose clocks were last logged as skewed
 
 	cluster atomic.Pointer[clusterOffset] // offset of the members' median clock from ours; nil until a peer's clock is known
@@ -85,7 +86,12 @@ func NewMonitor(opts Options) *Monitor {
 	m := &Monitor{opts: opts, samples: make(map[ring.NodeID]clockSample)}
 	m.Worker = background.NewWorker(background.WorkerOptions{
 		Name: "clocks", Clock: opts.Clock, Logger: opts.Logger, WakeOn: background.NodeUp | background.StateChanged,
-		Work: func(background.Event) (time.Duration, error) {
+		Work: func(woken background.Event) (time.Duration, error) {
+			// In a large cluster, a round of probes for each new state would cost more than distributing the state.
+			wait := m.lastRound.Add(probeInterval).Sub(opts.Clock.Now())
+			if woken == background.StateChanged && wait > 0 && opts.Cluster.ClusterState().LimitsVoters() {
+				return wait, nil
+			}
 			m.probePeers()
 			return probeInterval, nil
 		},
@@ -99,6 +105,7 @@ func (m *Monitor) probePeers() {
 	if state == nil {
 		return
 	}
+	m.lastRound = m.opts.Clock.Now()
 	var wg sync.WaitGroup
 	for _, id := range m.nextMembers(state) {
 		wg.Go(func() { m.probePeer(id) })
