@@ -38,8 +38,8 @@ func (o *Options) EnsureDefaults() {
 // Validate returns an error that lists all invalid options.
 func (o *Options) Validate() error {
 	var errs []error
-	if o.Nodes < 1 || o.Spares < 0 || o.Nodes+o.Spares > 32 {
-		errs = append(errs, fmt.Errorf("%d nodes and %d spares: want at least 1 node and at most 32 in total", o.Nodes, o.Spares))
+	if o.Nodes < 1 || o.Spares < 0 || o.Nodes+o.Spares > 128 {
+		errs = append(errs, fmt.Errorf("%d nodes and %d spares: want at least 1 node and at most 128 in total", o.Nodes, o.Spares))
 	}
 	if o.Replicas < 1 {
 		errs = append(errs, fmt.Errorf("replicas %d: want at least 1", o.Replicas))
@@ -65,10 +65,11 @@ type Lab struct {
 	ctx       context.Context
 	cancel    context.CancelFunc // stops layout changes in progress
 
-	mu            sync.Mutex // guards the next four fields
+	mu            sync.Mutex // guards the next five fields
 	linksDegraded bool       // a link is slow or lossy, so availability is not checked
 	degradedUntil time.Time  // when linksDegraded was last cleared
 	steps         []executedStep
+	voted         map[string]bool   // the members that have been seen to vote
 	hintSeries    []evidence.Series // pending hints over time, by node
 	background    sync.WaitGroup    // background goroutines, including shutdowns of killed processes
 	errMu         sync.Mutex        // guards asyncErrs
@@ -86,6 +87,7 @@ func Open(ctx context.Context, o Options) (*Lab, error) {
 	}
 	l := &Lab{Net: NewNetwork(o.Seed), History: &history.Recorder{}, Sometimes: &Sometimes{}, opts: o, openedAt: time.Now(), changeSem: make(chan struct{}, 1)}
 	l.ctx, l.cancel = context.WithCancel(ctx)
+	l.voted = make(map[string]bool)
 	l.Table = NewTable(l.Net, o.Seed, o.Detect)
 	for i := range o.Nodes + o.Spares {
 		l.nodes = append(l.nodes, newNode(l, i))

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -274,8 +276,21 @@ func (l *Lab) recordStep(ctx context.Context, s Step) {
 	l.mu.Unlock()
 	for _, n := range l.Members() {
 		if p := n.Process(); p != nil {
-			l.recordHints(n.name, p.Status(ctx).Hints.Count)
+			status := p.Status(ctx)
+			l.recordHints(n.name, status.Hints.Count)
+			l.recordVoters(status, s)
 		}
+	}
+}
+
+// recordVoters records, as test coverage, how the faults affect the voters of a cluster in which not all members vote.
+func (l *Lab) recordVoters(status request.Status, s Step) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range status.Members {
+		l.voted[m.Name] = l.voted[m.Name] || m.Votes
+		l.Sometimes.SawIf(l.voted[m.Name] && !m.Votes && m.Going == "" && m.Health == request.HealthDown, "a voter that was down was replaced")
+		l.Sometimes.SawIf(m.Votes && m.Name == s.Node && len(status.Members) > ring.MaxVoters, "fault "+string(s.Do)+" of one of five voters")
 	}
 }
 

@@ -87,14 +87,19 @@ func runInSubprocess(t *testing.T, from, count int) (wait func()) {
 // Nodes are added, removed and replaced in random order, during faults and client writes. Laws 1 to 4 and 6 hold
 // (durability, convergence, no resurrection, availability, safe membership changes), and all members end with the same
 // cluster state. In half of the seeds, keys are also deleted, expire and are garbage-collected, and neither a former
-// owner nor the target of an abandoned move may resurrect them.
+// owner nor the target of an abandoned move may resurrect them. Some seeds have seven members, of which five vote.
 func TestSimulation_LayoutChanges(t *testing.T) {
 	must.SkipIfShort(t)
 	t.Parallel()
 	const length = 3 * time.Minute
-	members, spares := []string{"n1", "n2", "n3", "n4"}, []string{"n5", "n6", "n7"}
 	var all Sometimes
 	seeds.Over(t, 3*time.Second, 3, func(t *testing.T, seed uint64) {
+		members, spares := nodeNames(1, 4), nodeNames(5, 7)
+		faults := Draw(seed, members, length, AllFaults())
+		if seed%7 >= 4 {
+			members, spares = nodeNames(1, 7), nodeNames(8, 10)
+			faults = drawLongFaults(seed, members, length)
+		}
 		plan, clocks := DrawChanges(seed, members, spares, length), DrawClocks(seed, members, length)
 		s := Scenario{
 			Options: Options{Nodes: len(members), Spares: len(spares), Seed: seed}, Length: length,
@@ -105,7 +110,7 @@ func TestSimulation_LayoutChanges(t *testing.T) {
 			s.Workload = Workload{Clients: 5, Keys: 24, Pause: 700 * time.Millisecond, Mortal: true, Careful: true, Strict: true}
 		}
 		if s.Plan = plan; seed%4 != 0 { // every fourth seed has layout changes only
-			s.Plan = plan.With(Draw(seed, members, length, AllFaults())).With(clocks)
+			s.Plan = plan.With(faults).With(clocks)
 		}
 		all.Add(checkScenario(t, s).Events)
 	})
