@@ -236,7 +236,7 @@ func TestMetaCache_UnusedAfterFailure(t *testing.T) {
 	}
 }
 
-// The tree build after a crash warms the metadata cache, so that the first write to a key needs no disk read. It does
+// Building a missing tree warms the metadata cache, so that the first write to a key needs no disk read. It does
 // not overwrite the entries of newer writes.
 func TestMetaCache_WarmedByTreeBuild(t *testing.T) {
 	const keys = 500
@@ -245,6 +245,7 @@ func TestMetaCache_WarmedByTreeBuild(t *testing.T) {
 	for i := range keys {
 		mustPut(t, s, testKey(i), encodeUint(1))
 	}
+	discardLeafLog(t, s)
 	s = openTestStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), Options{})
 	mustPut(t, s, testKey(0), encodeUint(2))
 	buildAllTrees(t, s)

@@ -44,11 +44,16 @@ func (c *Commit) Wait(ctx context.Context) error {
 // applied, and then release. A WAL fsync follows whether or not anybody waits for it. onDone, if not nil, receives the
 // result. The caller must have called engine.enter.
 func (s *Committer) submit(b *pebble.Batch, release, onApplied func(), onDone func(error)) *Commit {
+	return s.submitLogged(b, leafEntry{}, release, onApplied, onDone)
+}
+
+// submitLogged is like submit, but also adds an entry to the leaf log, atomically with b.
+func (s *Committer) submitLogged(b *pebble.Batch, leaf leafEntry, release, onApplied func(), onDone func(error)) *Commit {
 	c := &Commit{commits: s, applied: make(chan struct{})}
 	if onDone != nil {
 		s.callbacks.add(c, onDone)
 	}
-	s.enqueue(pendingCommit{commit: c, batch: b, release: release, onApplied: onApplied, hasCallback: onDone != nil})
+	s.enqueue(pendingCommit{commit: c, batch: b, leaf: leaf, release: release, onApplied: onApplied, hasCallback: onDone != nil})
 	if err := s.engine.fault.Err(); err != nil { // a disk failure just before onDone was registered would otherwise never reach it
 		s.callbacks.notify(c, err)
 	}
@@ -105,6 +110,7 @@ func (s *Committer) applyBatch(b *pebble.Batch, opts *pebble.WriteOptions) (err 
 type pendingCommit struct {
 	commit      *Commit
 	batch       *pebble.Batch
+	leaf        leafEntry
 	release     func() // releases the key lock
 	onApplied   func() // called under the key lock, once the batch was applied
 	hasCallback bool   // the write has a completion callback
@@ -118,6 +124,7 @@ type Committer struct {
 	commits commitQueue
 	syncs   syncQueue
 	flushes flushNotifier
+	leafLog leafLog
 
 	callbacks commitCallbacks
 }
@@ -249,6 +256,9 @@ func groupSize(group []pendingCommit) int {
 func (s *Committer) applyGroup(group []pendingCommit) {
 	b, err := s.mergeBatches(group)
 	if err == nil {
+		err = s.leafLog.addGroup(b, group)
+	}
+	if err == nil {
 		err = s.applyBatch(b, pebble.NoSync)
 	}
 	for i := range group {
@@ -278,7 +288,7 @@ func (s *Committer) mergeBatches(group []pendingCommit) (*pebble.Batch, error) {
 	}
 	size := 0
 	for i := range group {
-		size += group[i].batch.Len()
+		size += group[i].batch.Len() + leafRecordOverhead // leave room for the leaf log record
 	}
 	merged := s.db.pebble.NewBatchWithSize(size)
 	var errs []error

@@ -35,6 +35,7 @@ const maxCorruptions = 1024
 // corruptionList tracks corruption that has been detected but not repaired.
 type corruptionList struct {
 	found semaphore // signalled when an entry is added
+	onAdd func()    // called when an entry is added; must not block
 
 	mu   sync.Mutex
 	list []Corruption
@@ -49,7 +50,14 @@ func (ds *corruptionList) add(d Corruption) {
 	ds.mu.Unlock()
 	if !known {
 		ds.found.tryAcquire()
+		ds.onAdd()
 	}
+}
+
+func (ds *corruptionList) any() bool {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	return len(ds.list) > 0
 }
 
 // actorSeqFor returns the sequence number of the newest version vector actor that can have written to a corrupt

@@ -25,7 +25,8 @@ type Repair struct {
 	corruptions *corruptionList
 	hints       *Hints
 	index       *Index
-	rebuildSem  semaphore // serializes Rebuild
+	trees       *Trees
+	rebuildSem  semaphore // serializes Rebuild and ingestions
 }
 
 // Corruptions returns the corruption that has been detected but not repaired, oldest first.
@@ -45,6 +46,7 @@ func (rp *Repair) MarkRepaired(ctx context.Context, d Corruption) error {
 	rp.corruptions.mu.Lock()
 	rp.corruptions.list = slices.DeleteFunc(rp.corruptions.list, d.equal)
 	rp.corruptions.mu.Unlock()
+	rp.commits.leafLog.truncateSoon() // makes the leaf log valid again
 	if !d.span().overlapsSection(sectionHint) {
 		return nil
 	}

@@ -28,7 +28,8 @@ const (
 	// rebuildFlushTimeout bounds how long the repair of a corrupt key range waits for a memtable flush while it holds
 	// key locks.
 	rebuildFlushTimeout = 10 * time.Second
-	// rebuildFile is the sstable that is written, and then ingested by Pebble, to replace a corrupt key range.
+	// rebuildFile is the sstable that is written, and then ingested by Pebble, to replace a corrupt key range or to
+	// store the objects of a Store.Merge.
 	rebuildFile = "REBUILD.sst"
 )
 
@@ -70,26 +71,31 @@ func (rp *Repair) Rebuild(ctx context.Context, sp Span, others func() []Record, 
 			r.others[key] = causal.Join(r.others[key], o.Object)
 		}
 	}
-	// Pebble calls cannot be cancelled, so the rebuild runs on its own goroutine, as commits do.
-	done := make(chan error, 1)
-	rp.engine.gate.retain()
-	rp.engine.workers.Go(func() {
-		defer rp.engine.gate.leave()
-		defer r.unlockSpan()
-		done <- r.run(context.WithoutCancel(ctx))
-	})
-	select {
-	case err := <-done:
-		if err != nil {
-			return Rebuilt{}, fmt.Errorf("rebuild: %w", err)
-		}
-	case <-rp.engine.fault.Done():
-		return Rebuilt{}, rp.engine.fault.Err()
+	if err := rp.runDetached(r.unlockSpan, func() error { return r.run(context.WithoutCancel(ctx)) }); err != nil {
+		return Rebuilt{}, fmt.Errorf("rebuild: %w", err)
 	}
 	if sp.overlapsSection(sectionHint) {
 		return r.rebuilt, rp.hints.rebuildCounts(ctx)
 	}
 	return r.rebuilt, nil
+}
+
+// runDetached calls run and then unlock on another goroutine, as commits do, because Pebble may never return from a call
+// once the store has failed. The caller must have called engine.enter.
+func (rp *Repair) runDetached(unlock func(), run func() error) error {
+	done := make(chan error, 1)
+	rp.engine.gate.retain()
+	rp.engine.workers.Go(func() {
+		defer rp.engine.gate.leave()
+		defer unlock()
+		done <- run()
+	})
+	select {
+	case err := <-done:
+		return err
+	case <-rp.engine.fault.Done():
+		return rp.engine.fault.Err()
+	}
 }
 
 // spanRebuild is the state of one Rebuild call.
@@ -120,6 +126,10 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 		return fmt.Errorf("%w: %d bytes free", ErrFull, st.Free)
 	}
 	if err := rp.rebuildSem.acquire(ctx, rp.engine.fault); err != nil {
+		return err
+	}
+	if err := rp.trees.checkpointSem.acquire(ctx, rp.engine.fault); err != nil {
+		rp.rebuildSem.release()
 		return err
 	}
 	defer func() {
@@ -174,27 +184,34 @@ func (r *spanRebuild) unlockSpan() {
 	if r.indexInvalidated {
 		r.repair.index.buildSem.release()
 	}
+	r.repair.trees.checkpointSem.release()
 	r.repair.rebuildSem.release()
 }
 
 // run writes the replacement sstable and ingests it over the span.
 func (r *spanRebuild) run(ctx context.Context) error {
 	rp := r.repair
+	if err := rp.trees.invalidateLog(); err != nil {
+		return err
+	}
 	if err := r.flush(); err != nil {
 		return err
 	}
 	if err := r.collectKeys(ctx); err != nil {
 		return err
 	}
-	path := rp.rebuildPath()
-	written, err := r.writeTable(path)
+	var written int
+	err := rp.writeTable(func(w *sstable.Writer) (err error) {
+		written, err = r.writeKeys(w)
+		return err
+	})
 	if err == nil {
 		err = rp.index.addEntries(ctx, r.fetched)
 	}
 	if err == nil {
 		var paths []string
 		if written > 0 {
-			paths = []string{path}
+			paths = []string{rp.rebuildPath()}
 		}
 		_, err = rp.db.pebble.IngestAndExcise(ctx, paths, nil, nil, pebble.KeyRange{Start: r.span.lower, End: r.span.upper})
 	}
@@ -312,19 +329,18 @@ func (r *spanRebuild) addKey(key []byte, size int) error {
 	return nil
 }
 
-// writeTable writes the span's new contents to an sstable and returns the number of keys.
-func (r *spanRebuild) writeTable(path string) (written int, err error) {
-	rp := r.repair
-	f, err := rp.engine.fs.Create(path, "henge-rebuild")
+// writeTable creates the sstable at rebuildPath. The caller holds rebuildSem.
+func (rp *Repair) writeTable(fill func(*sstable.Writer) error) error {
+	f, err := rp.engine.fs.Create(rp.rebuildPath(), "henge-rebuild")
 	if err != nil {
-		return 0, err
+		return err
 	}
 	w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), rp.engine.tableOptions().MakeWriterOptions(0, rp.db.pebble.TableFormat()))
-	defer func() {
-		if closeErr := w.Close(); err == nil && written > 0 {
-			err = closeErr
-		}
-	}()
+	return errors.Join(fill(w), w.Close())
+}
+
+// writeKeys writes the span's new contents and returns the number of keys.
+func (r *spanRebuild) writeKeys(w *sstable.Writer) (written int, err error) {
 	size := 0
 	for _, key := range r.keys {
 		value, err := r.rebuiltValue(key)

@@ -139,7 +139,7 @@ func TestRepair_CorruptDataBlock(t *testing.T) {
 func TestRepair_KeepsMemtableWrites(t *testing.T) {
 	const keys, own = 300, 1000
 	fs := flushedFS(t, keys)
-	s := openTestStore(t, fs, Options{CacheBytes: 1}) // so that every read goes to disk
+	s := openTestStore(t, fs, Options{CacheBytes: 1, MemTableBytes: 4 << 20}) // so that every read goes to disk
 	must.Do(t, s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
 	for i := range own {
 		mustPut(t, s, testKey(keys+i), encodeUint(7))

@@ -13,7 +13,7 @@
 //	TREES     checkpoint of the Merkle trees and the metadata cache, after a clean shutdown
 //	db/       Pebble's files
 //
-// The first byte of a Pebble key selects one of six sections. Objects and hints are in ring order, so a
+// The first byte of a Pebble key selects one of seven sections. Objects and hints are in ring order, so a
 // partition or a segment is one contiguous key range. Numbers are big-endian.
 //
 //	object      +-----+-------------+-----+--------+-----+
@@ -35,6 +35,13 @@
 //	            | 'm' | name |   node, starts, stopped, clock (8 bytes each), cluster, document,
 //	            +-----+------+   epochs/<partition>, aside/<set>, changes/<log>, renewals,
 //	                             and +<name> for the records of Meta.Save
+//	leaf log    +-----+---+
+//	            | 't' | 0 |                  value: the start count, 8 bytes
+//	            +-----+---+--------------+
+//	            | 't' | 1 | partition: 4 |   value: seq: 8, SHA-256 of the secret, an entry per leaf
+//	            +-----+---+--------+-----+
+//	            | 't' | 2 | seq: 8 |         value: an entry per write
+//	            +-----+---+--------+
 //
 //	hint        +---+----------+---------+------+---+-----------+---+-----------+--------+
 //	value       | 1 | since: 8 | mark: 8 | w: 4 | n | n x id: 8 | m | m x id: 8 | object |
@@ -48,7 +55,12 @@
 //	value       | flags | 0 | causal.Revision: 40         | len | bucket | key |
 //	            +-------+---+-----------------------------+-----+--------+-----+
 //
-// len, n and m are one byte each, except that n in a change value is a uvarint. The WAL also has a
+//	leaf log    +----------+---------+---------+----------+----------+         +--------------+
+//	entry       | 2 x leaf | hash: 8 | objects | expiring | prunable |   or    | 2 x leaf + 1 |  a reset
+//	            +----------+---------+---------+----------+----------+         +--------------+
+//
+// len, n and m are one byte each, except that n in a change value is a uvarint. So are the numbers in a
+// leaf log entry, where leaf is 1,024 x partition + segment. The WAL also has a
 // one-byte LogData record for each fsync, which has no effect on replay.
 //
 // # Components
@@ -82,7 +94,7 @@
 //
 // # Write path
 //
-// Write is the only way to modify an object or a hint. It takes the key lock, reads the object, calls
+// Write is the only way to modify a stored object or a hint. It takes the key lock, reads the object, calls
 // the caller's function and applies the result to the memtable. The WAL fsync follows after the lock has
 // been released:
 //
@@ -100,6 +112,15 @@
 // that arrived before it began. An fsync takes as much CPU for one caller as for fifty, so after a group
 // of several callers, the next one starts at least a millisecond later.
 //
+// # Ingestion
+//
+// Merge stores many objects from another replica. Those with absent keys bypass the write path:
+//
+//	reserve the keys -> skip present keys -> write an sstable -> index, fsync -> ingest -> update leaves -> release
+//
+// A write to a reserved key waits for the release, so the sstable never hides a write. Other writes wait
+// only while Pebble adds the sstable to its manifest.
+//
 // # Locking
 //
 // The key locks are 1,024 stripes, one per segment, shared by all partitions. A write checks its
@@ -110,7 +131,7 @@
 // Code that holds several locks acquires them in this order:
 //
 //  1. the semaphore that serializes the operation, such as Repair.rebuildSem or Partitions.installSem
-//     (Quarantine.setSem before EpochTable.changeSem)
+//     (Quarantine.setSem before EpochTable.changeSem, Repair.rebuildSem before Trees.checkpointSem)
 //  2. key locks, in ascending order of segment
 //  3. Index.buildSem
 //  4. Meta.recordSem
@@ -141,8 +162,8 @@
 // to a key and for a digest comparison with another replica; a write reads the disk only if an existing
 // value survives as a sibling. Entries are tied to their partition's Merkle tree and are invalidated with
 // it, so code that modifies objects other than through Write need not know about the cache. A read
-// populates it only if no write has changed the segment in the meantime. After a crash, the scan that
-// builds the Merkle trees also warms the cache, as far as it has room.
+// populates it only if no write has changed the segment in the meantime. The scan that builds a
+// missing Merkle tree also warms the cache, as far as it has room.
 //
 // The value cache holds recently read objects in full. It is keyed by the digests in the metadata cache,
 // so writes do not have to invalidate it.
@@ -150,10 +171,11 @@
 // # Merkle trees
 //
 // Each partition that the node replicates has an in-memory Merkle tree with one 8-byte leaf for each of
-// its 1,024 segments. A write updates its leaf under the key lock, after it has been applied. A clean
-// shutdown checkpoints the trees for the next start. After a crash they are unknown until Trees.Build
-// has scanned the partition, which does not block writes. The node also repeats Build periodically, to
-// detect silent corruption.
+// its 1,024 segments. A write updates its leaf under the key lock, after it has been applied. The
+// new value is also in the write's batch, in the leaf log, from which the next start restores the trees
+// (see merkle_log.go). A tree that cannot be restored is unknown until Trees.Build has scanned the
+// partition, which does not block writes. The node also repeats Build periodically, to detect silent
+// corruption.
 //
 // # Actors
 //

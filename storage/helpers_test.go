@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 
@@ -77,6 +78,9 @@ func installState(t testing.TB, s *Store, version uint64, nodes ...ring.NodeID) 
 	t.Helper()
 	if err := s.Install(clusterState(version, nodes...)); err != nil {
 		t.Fatalf("install: %v", err)
+	}
+	for s.Trees.checkpointRequests.Load() > 0 && !s.Fault.Failed() { // so that its commits do not disturb the test
+		runtime.Gosched()
 	}
 }
 

@@ -1,9 +1,11 @@
 package storage
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -75,8 +77,9 @@ func (ix *Index) Stale(k Key) {
 		return
 	}
 	pos := k.Position()
-	lock := ix.partitions.locks[pos.Segment(len(l.states))]
-	if !lock.tryAcquire() {
+	segment := pos.Segment(len(l.states))
+	lock := ix.partitions.locks[segment]
+	if !ix.partitions.tryLockKey(segment, pos) {
 		ix.engine.gate.leave()
 		return
 	}
@@ -217,18 +220,22 @@ func (ix *Index) invalidate(ctx context.Context) error {
 	return err
 }
 
-// addEntries durably indexes objects that are about to be ingested. The caller holds their key locks.
+// addEntries durably indexes objects that are about to be ingested. The caller has locked or reserved their keys. The
+// entries are not ingested too, because they are spread over the whole index, so each sstable would add an L0 sublevel.
 func (ix *Index) addEntries(ctx context.Context, objects [][]byte) error {
-	if len(objects) == 0 {
-		return nil
-	}
-	b := ix.db.pebble.NewBatch()
-	for _, key := range objects {
-		if err := b.Set(indexKeyOf(key), nil, nil); err != nil {
+	slices.SortFunc(objects, func(a, b []byte) int { return bytes.Compare(a[keyHeaderSize-1:], b[keyHeaderSize-1:]) })
+	for keys := range slices.Chunk(objects, 4*pageRecords) { // other writes wait for at most one batch
+		b := ix.db.pebble.NewBatch()
+		for _, key := range keys {
+			if err := b.Set(indexKeyOf(key), nil, nil); err != nil {
+				return err
+			}
+		}
+		if err := ix.commits.submit(b, func() {}, func() {}, nil).Applied(ctx); err != nil {
 			return err
 		}
 	}
-	return ix.commits.submit(b, func() {}, func() {}, nil).Wait(ctx)
+	return ix.commits.waitForSync(ctx, ix.commits.joinNextSync())
 }
 
 // indexProgressKey is the key of the build progress record. It cannot collide with an entry, because bucket names are

@@ -55,6 +55,7 @@ const (
 	sectionIndex      keySection = 'i'
 	sectionMeta       keySection = 'm'
 	sectionObject     keySection = 'o'
+	sectionLeafLog    keySection = 't'
 )
 
 // bounds returns the section's key range, [lower, upper).

@@ -38,6 +38,8 @@ type merkleTree struct {
 	prunable [ring.SegmentsPerPartition]atomic.Int32 // per leaf, objects with version vectors or counters that GC can shrink
 	built    atomic.Bool                             // the initial scan is done; before that, the leaves reflect only recent writes
 
+	checkpointed atomic.Bool // no new checkpoint is needed before the next truncation of the leaf log
+
 	// Object counts summed over all Merkle leaves. Most writes change none of them.
 	totalObjects, totalExpiring, totalPrunable atomic.Int64
 }
@@ -106,7 +108,11 @@ type Trees struct {
 	partitions *Partitions
 	reader     *objectReader
 	metaCache  *metaCache
+	commits    *Committer
 	buildSem   semaphore // serializes Build
+
+	checkpointSem      semaphore    // serializes checkpoint; held by a corruption repair to pause it
+	checkpointRequests atomic.Int32 // pending requests for a checkpoint
 }
 
 // Residue counts a partition's objects, and those among them that garbage collection could delete or shrink.
@@ -258,6 +264,7 @@ func (ts *Trees) Build(ctx context.Context, p ring.Partition, pace func(ctx cont
 		}
 	}
 	t.built.Store(true)
+	ts.checkpointSoon(t)
 	return pace(ctx, read)
 }
 
@@ -321,18 +328,28 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 	return read, nil
 }
 
-// snapshotSegments atomically copies the leaves of r and opens an iterator over the corresponding objects.
+// snapshotSegments atomically copies the leaves of r and opens an iterator over the corresponding objects. It waits for
+// an ingestion into the partition, during which the leaves lag behind the objects.
 func (ts *Trees) snapshotSegments(ctx context.Context, t *merkleTree, r segmentRange) (it *pebble.Iterator, copied []merkleLeaf, err error) {
 	q := len(ts.partitions.layout.Load().states)
 	first, _ := r.partition.SegmentRange(r.first, q)
 	_, last := r.partition.SegmentRange(r.last, q)
-	err = ts.partitions.locks.withRange(ctx, r.first, r.last, ts.engine.fault, func() (err error) {
-		for i := r.first; i <= r.last; i++ {
-			copied = append(copied, t.leafAt(i))
+	for it == nil && err == nil {
+		var ingesting *reservation
+		err = ts.partitions.locks.withRange(ctx, r.first, r.last, ts.engine.fault, func() (err error) {
+			if ingesting = ts.partitions.reservationIn(r.partition); ingesting != nil {
+				return nil
+			}
+			for i := r.first; i <= r.last; i++ {
+				copied = append(copied, t.leafAt(i))
+			}
+			it, err = ts.db.newIter(ctx, appendPosition(nil, sectionObject, first), positionEnd(sectionObject, last))
+			return err
+		})
+		if ingesting != nil {
+			err = ingesting.wait(ctx, ts.engine)
 		}
-		it, err = ts.db.newIter(ctx, appendPosition(nil, sectionObject, first), positionEnd(sectionObject, last))
-		return err
-	})
+	}
 	return it, copied, err
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// checkpointFile holds the Merkle trees and the metadata cache from a clean shutdown, so that the next start does not
-// have to scan all objects. A stale tree would hide differences from anti-entropy, so the checkpoint is used only if it
+// checkpointFile holds the Merkle trees and the metadata cache from a clean shutdown, so that the next start has a warm
+// cache. The leaf log has the trees too, but earlier releases read and write only this file. A stale tree would hide differences from anti-entropy, so the checkpoint is used only if it
 // provably matches the objects:
 //
 //   - It is written after all calls have drained, so it reflects every applied write.
@@ -45,12 +45,16 @@ const (
 // metaBlockBytes is the size at which a block of metadata cache entries is closed.
 const metaBlockBytes = 64 << 10
 
-// treeCheckpoint is a partition's Merkle tree as read from the checkpoint.
+// treeCheckpoint is a partition's Merkle tree as read from checkpointFile or from the leaf log.
 type treeCheckpoint struct {
-	id      uint64            // the tree ID, which prefixes the keys of its metadata cache entries
-	changed uint64            // cluster state version at which the partition's replicas last changed
-	secret  [sha256.Size]byte // hash of the cluster secret that keys the tree's object hashes
-	leaves  []byte
+	secret [sha256.Size]byte // hash of the cluster secret that keys the tree's object hashes
+	leaves [ring.SegmentsPerPartition]merkleLeaf
+
+	// Only from checkpointFile.
+	id      uint64 // the tree ID, which prefixes the keys of its metadata cache entries
+	changed uint64 // cluster state version at which the partition's replicas last changed
+
+	seq uint64 // only from the leaf log: the checkpoint reflects all earlier records
 }
 
 // encodedLeafSize covers a Merkle leaf's index, hash and three object counts.
@@ -68,31 +72,30 @@ func (t *merkleTree) appendLeaves(dst []byte) []byte {
 		}
 		dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(dst, uint16(i)), l.hash)
 		for _, n := range []int32{l.objects, l.expiring, l.prunable} {
-			dst = binary.BigEndian.AppendUint32(dst, uint32(n)) //nolint:gosec // restore converts it back
+			dst = binary.BigEndian.AppendUint32(dst, uint32(n)) //nolint:gosec // readTreeBlock converts it back
 		}
 	}
 	binary.BigEndian.PutUint16(dst[begin-2:], uint16((len(dst)-begin)/encodedLeafSize)) //nolint:gosec // at most 1,024
 	return dst
 }
 
-// restore initializes a new tree from its checkpoint, unless the partition's replica assignment or the secret that keys
-// object hashes has changed since.
+// restore initializes a new tree from its checkpoint, unless the secret that keys object hashes has changed since. A
+// tree from checkpointFile also requires the same replica assignment.
 func (t *merkleTree) restore(saved *treeCheckpoint, entry ring.Entry) {
-	if saved == nil || saved.changed != entry.Changed || saved.secret != sha256.Sum256(t.secret) {
+	if saved == nil || saved.id != 0 && saved.changed != entry.Changed || saved.secret != sha256.Sum256(t.secret) {
 		return
 	}
-	t.id.Store(saved.id)
-	for raw := range slices.Chunk(saved.leaves, encodedLeafSize) {
-		segment := ring.Segment(binary.BigEndian.Uint16(raw) % ring.SegmentsPerPartition)
-		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(raw[10+4*n:])) } //nolint:gosec // the inverse of appendLeaves
-		t.applyDelta(segment, merkleLeaf{binary.BigEndian.Uint64(raw[2:]), count(0), count(1), count(2)})
+	if saved.id != 0 {
+		t.id.Store(saved.id)
+	}
+	for i := range ring.Segment(ring.SegmentsPerPartition) {
+		t.applyDelta(i, saved.leaves[i])
 	}
 	t.built.Store(true)
 }
 
 // writeCheckpoint saves the Merkle trees and the metadata cache at shutdown, unless that would take free space below
-// the low watermark. No call may be in flight. The file is optional: after an error it is removed, and the next start
-// scans all objects.
+// the low watermark. No call may be in flight. The file is optional: after an error it is removed.
 func (s *Store) writeCheckpoint() {
 	l := s.Partitions.layout.Load()
 	if l == nil || s.Partitions.forced.Load() != nil {
@@ -114,7 +117,7 @@ func (s *Store) writeCheckpoint() {
 		}
 	}
 	if err != nil {
-		s.engine.opts.Logger.Info("cannot write Merkle tree checkpoint; the next start will rebuild the trees", slog.String("error", err.Error()))
+		s.engine.opts.Logger.Info("cannot write Merkle tree checkpoint; the next start will have a cold metadata cache", slog.String("error", err.Error()))
 	}
 }
 
@@ -162,6 +165,7 @@ func (s *Store) writeMetaBlocks(w *checkpointWriter, treeIDs map[uint64]bool) {
 // file. last is how often the store had been opened before this start; a checkpoint that was written at another count
 // is stale and is rejected.
 func (s *Store) loadCheckpoint(last uint64) {
+	s.Partitions.checkpoints = map[ring.Partition]*treeCheckpoint{}
 	path := s.checkpointPath()
 	f, err := s.engine.directory.FS.Open(path)
 	if err == nil {
@@ -171,12 +175,11 @@ func (s *Store) loadCheckpoint(last uint64) {
 		err = errors.Join(err, f.Close(), s.engine.fs.Remove(path))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.engine.opts.Logger.Info("cannot load the whole Merkle tree checkpoint; rebuilding the remaining trees", slog.String("error", err.Error()))
+		s.engine.opts.Logger.Info("cannot load the whole Merkle tree checkpoint; recovering the remaining trees", slog.String("error", err.Error()))
 	}
 }
 
 func (s *Store) readCheckpoint(r *checkpointReader) error {
-	s.Partitions.checkpoints = map[ring.Partition]*treeCheckpoint{}
 	treeIDs := map[uint64]bool{}
 	for {
 		raw, err := r.readBlock()
@@ -218,9 +221,10 @@ func (s *Store) readTreeBlock(raw []byte) *treeCheckpoint {
 	if e, err := decodeEpochs(epochs); err == nil && e.Fenced {
 		return nil
 	}
-	t := &treeCheckpoint{
-		id: binary.BigEndian.Uint64(raw[4:]), changed: binary.BigEndian.Uint64(raw[12:]),
-		secret: [sha256.Size]byte(raw[20:]), leaves: raw[header:all],
+	t := &treeCheckpoint{id: binary.BigEndian.Uint64(raw[4:]), changed: binary.BigEndian.Uint64(raw[12:]), secret: [sha256.Size]byte(raw[20:])}
+	for leaf := range slices.Chunk(raw[header:all], encodedLeafSize) {
+		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(leaf[10+4*n:])) } //nolint:gosec // the inverse of appendLeaves
+		t.leaves[binary.BigEndian.Uint16(leaf)%ring.SegmentsPerPartition] = merkleLeaf{binary.BigEndian.Uint64(leaf[2:]), count(0), count(1), count(2)}
 	}
 	s.Partitions.checkpoints[p] = t
 	return t

@@ -25,8 +25,15 @@ func cleanlyClosedFS(t *testing.T) *vfs.MemFS {
 	for i := range checkpointKeys {
 		mustPut(t, s, testKey(i), encodeUint(uint64(i)))
 	}
-	mustClose(t, s)
+	closeWithoutLeafLog(t, s)
 	return fs
+}
+
+// closeWithoutLeafLog closes s so that the next start can restore trees only from checkpointFile.
+func closeWithoutLeafLog(t *testing.T, s *Store) {
+	t.Helper()
+	discardLeafLog(t, s)
+	mustClose(t, s)
 }
 
 func mustClose(t *testing.T, s *Store) {
@@ -83,6 +90,7 @@ func TestCheckpoint_IgnoredAfterCrash(t *testing.T) {
 	before := checkpointContents(t, fs)
 	s := openTestStore(t, fs, Options{})
 	mustPut(t, s, testKey(1), encodeUint(99))
+	discardLeafLog(t, s)
 	atStart, atStop := fs.CrashClone(vfs.CrashCloneCfg{}), fs.CrashClone(vfs.CrashCloneCfg{})
 	mustPut(t, s, testKey(2), encodeUint(99))
 	mustClose(t, s)
@@ -141,7 +149,7 @@ func TestCheckpoint_SkippedWhenSpaceIsLow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r, fs := &fakeSpace{}, cleanlyClosedFS(t)
 			r.free.Store(test.atStop)
-			mustClose(t, openWithSpace(t, r, fs, 0))
+			closeWithoutLeafLog(t, openWithSpace(t, r, fs, 0))
 			r.free.Store(test.atStart)
 			if got := openWithSpace(t, r, fs, 0).Trees.Stats().Known; got != test.known {
 				t.Errorf("%d trees are built, want %d", got, test.known)
@@ -157,7 +165,7 @@ func TestCheckpoint_IgnoredAfterInterveningRun(t *testing.T) {
 	saved := checkpointContents(t, fs)
 	s := openTestStore(t, fs, Options{})
 	mustPut(t, s, testKey(1), encodeUint(99))
-	mustClose(t, s)
+	closeWithoutLeafLog(t, s)
 	writeText(t, fs, "store/"+checkpointFile, saved)
 	checkBuiltTrees(t, openTestStore(t, fs, Options{}), 0)
 }
@@ -215,7 +223,7 @@ func TestCheckpoint_IgnoredForPendingQuarantine(t *testing.T) {
 	s := openTestStore(t, fs, Options{})
 	p := testKey(1).Position().Partition(testPartitions)
 	must.Do(t, s.Meta.put(t.Context(), epochRecordName(p), Epochs{Fenced: true}.encode()))
-	mustClose(t, s)
+	closeWithoutLeafLog(t, s)
 	s = openTestStore(t, fs, Options{})
 	state := s.Partitions.layout.Load().states[p].Load()
 	if _, kept := s.metaCache.get(state.tree, testKey(1)); kept || state.tree.built.Load() || !state.isQuarantined() {

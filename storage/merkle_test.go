@@ -191,6 +191,7 @@ func openAfterCrash(t *testing.T, k Key) *Store {
 	fs := vfs.NewCrashableMem()
 	s := openTestStore(t, fs, Options{})
 	mustPut(t, s, k, encodeUint(1))
+	discardLeafLog(t, s)
 	return openTestStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), Options{})
 }
 

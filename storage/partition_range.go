@@ -103,7 +103,7 @@ func (ps *Partitions) dropPage(ctx context.Context, p ring.Partition, changed ui
 		upper = next
 	}
 	if err == nil {
-		err = b.DeleteRange(lower, upper, nil)
+		err = errors.Join(b.DeleteRange(lower, upper, nil), ps.commits.leafLog.addReset(b, p))
 	}
 	if err != nil {
 		ps.installSem.release()

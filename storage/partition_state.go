@@ -25,7 +25,8 @@ type PartitionState struct {
 
 // partitionTable holds the state of every partition. Its size is fixed by the first Install.
 type partitionTable struct {
-	states []atomic.Pointer[PartitionState]
+	states   []atomic.Pointer[PartitionState]
+	reserved atomic.Pointer[reservation] // the keys of the ingestion in progress, or nil
 	// The installed cluster state is identified and ordered by (era, version). The era increases when an operator
 	// recovers the cluster by force from the loss of a majority. These fields and isMember are guarded by
 	// Partitions.layoutMu.
@@ -126,6 +127,7 @@ func (s *Store) Install(d *ring.State) error {
 	if err := s.Partitions.locks.waitForHolders(s.engine.fault); err != nil {
 		return err
 	}
+	s.Trees.requestCheckpoint() // for trees that needed no scan
 	return s.Changes.install(d)
 }
 

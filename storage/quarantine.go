@@ -124,7 +124,7 @@ func (as *Quarantine) Move(ctx context.Context, set uint32) (QuarantineSet, erro
 func (as *Quarantine) movePage(ctx context.Context, a QuarantineSet, section keySection, page []rawRecord) (QuarantineSet, error) {
 	b := as.db.pebble.NewBatch()
 	var hints []*Hint
-	var err error
+	err := as.partitions.commits.leafLog.addReset(b, a.Partition)
 	for _, p := range page {
 		if section == sectionHint {
 			h, _, decodeErr := decodeHintHeader(p.value)

@@ -90,8 +90,13 @@ func (l *writeController) onCompactionEnd(info pebble.CompactionInfo) {
 // waitIfStalled blocks while L0 has too many sublevels and compactions are able to reduce them. It does not block when
 // disk space is low, so that the write can fail over to another replica immediately.
 func (l *writeController) waitIfStalled(ctx context.Context) error {
-	for stalled := false; l.sublevels.Load() >= l0StallThreshold && !l.compactionFailing.Load() && l.engine.space.State().Level == disk.SpaceOK; stalled = true {
-		if !stalled {
+	return l.waitForSublevels(ctx, l0StallThreshold)
+}
+
+// waitForSublevels is like waitIfStalled, with the given threshold.
+func (l *writeController) waitForSublevels(ctx context.Context, threshold int32) error {
+	for stalled := false; l.sublevels.Load() >= threshold && !l.compactionFailing.Load() && l.engine.space.State().Level == disk.SpaceOK; stalled = true {
+		if !stalled && threshold == l0StallThreshold {
 			l.engine.counters.Stalls.Add(1)
 		}
 		select {

@@ -14,6 +14,7 @@ type Counters struct {
 	Reads            atomic.Int64 `metric:"store_reads_total" help:"Point lookups in the store, including those made by writes."`
 	Heads            atomic.Int64 `metric:"store_heads_total" help:"Lookups served from the metadata cache without a disk read."`
 	Writes           atomic.Int64 `metric:"store_writes_total" help:"Batches of objects and hints written to the store."`
+	Ingested         atomic.Int64 `metric:"store_ingested_total" help:"Objects from other replicas that were stored by sstable ingestion."`
 	Commits          atomic.Int64 // all batches, including those of meta records
 	Pages            atomic.Int64 // pages read by scans
 	Barriers         atomic.Int64 `metric:"store_barriers_total" help:"Requests for a WAL fsync that had no write of their own."`

@@ -163,10 +163,13 @@ func (s *Store) recoverState() error {
 	return s.Hints.rebuildCounts(ctx)
 }
 
-// recordStart persists the node ID, the number of times the store has been opened and the progress of the key index
-// build in one batch.
+// recordStart persists the node ID, the number of times the store has been opened, the progress of the key index
+// build and the header of the leaf log in one batch.
 func (s *Store) recordStart(ctx context.Context, id uint64) error {
 	b, err := s.Index.open()
+	if err == nil {
+		err = s.Trees.openLog(b)
+	}
 	if err != nil {
 		return err
 	}
@@ -187,9 +190,10 @@ func newStore(e *engine) *Store {
 	s.Partitions = &Partitions{db: e.db, engine: e, commits: s.Commits, actors: s.actors, locks: newSegmentLocks(), installSem: newSemaphore()}
 	s.Changes = &Changes{db: e.db, engine: e, meta: s.Meta, clock: s.Clock, partitions: s.Partitions, installSem: newSemaphore()}
 	s.Epochs = &EpochTable{db: e.db, engine: e, meta: s.Meta, partitions: s.Partitions, changes: s.Changes, changeSem: newSemaphore()}
-	s.reader = &objectReader{db: e.db, engine: e, actors: s.actors, partitions: s.Partitions, corruptions: &corruptionList{found: newSemaphore()}}
+	s.reader = &objectReader{db: e.db, engine: e, actors: s.actors, partitions: s.Partitions, corruptions: &corruptionList{found: newSemaphore(), onAdd: s.Commits.leafLog.truncateSoon}}
 	s.Hints = &Hints{db: e.db, engine: e, partitions: s.Partitions, reader: s.reader}
-	s.Trees = &Trees{db: e.db, engine: e, partitions: s.Partitions, reader: s.reader, metaCache: &s.metaCache, buildSem: newSemaphore()}
+	s.Trees = &Trees{db: e.db, engine: e, partitions: s.Partitions, reader: s.reader, metaCache: &s.metaCache, commits: s.Commits, buildSem: newSemaphore(), checkpointSem: newSemaphore()}
+	s.Commits.leafLog.onFull = s.Trees.requestCheckpoint
 	s.Index = &Index{db: e.db, engine: e, commits: s.Commits, writeCtl: s.writeCtl, partitions: s.Partitions, reader: s.reader, buildSem: newSemaphore()}
 	s.Asides = &Quarantine{
 		db: e.db, engine: e, writeCtl: s.writeCtl, meta: s.Meta, actors: s.actors, partitions: s.Partitions,
@@ -197,7 +201,7 @@ func newStore(e *engine) *Store {
 	}
 	s.Repair = &Repair{
 		db: e.db, engine: e, commits: s.Commits, meta: s.Meta, actors: s.actors, partitions: s.Partitions,
-		changes: s.Changes, corruptions: s.reader.corruptions, hints: s.Hints, index: s.Index, rebuildSem: newSemaphore(),
+		changes: s.Changes, corruptions: s.reader.corruptions, hints: s.Hints, index: s.Index, trees: s.Trees, rebuildSem: newSemaphore(),
 	}
 	return s
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// Write is the only way to modify an object or a hint. Under the key lock, it reads the stored object, calls the
+// Write is the only way to modify an existing object or a hint. Under the key lock, it reads the stored object, calls the
 // callback once, and applies the result to the memtable. The WAL fsync happens after the lock is released. When Write
 // returns nil the change is visible, and Commit.Wait reports when it is durable.
 //
@@ -64,7 +64,7 @@ func (s *Store) startWrite(ctx context.Context, k Key, kind WriteKind, change fu
 	}
 	pos := k.Position()
 	segment := pos.Segment(len(l.states))
-	if err := s.Partitions.locks[segment].acquire(ctx, s.engine.fault); err != nil {
+	if err := s.Partitions.lockKey(ctx, segment, pos); err != nil {
 		return nil, err
 	}
 	t := &Tx{store: s, key: k, pos: pos, state: l.stateAt(pos)}
@@ -85,7 +85,7 @@ func (s *Store) startWrite(ctx context.Context, k Key, kind WriteKind, change fu
 	s.engine.counters.Writes.Add(1)
 	handedOver := release
 	release = nil
-	return s.Commits.submit(b, handedOver, t.onApplied, onDone), nil
+	return s.Commits.submitLogged(b, t.leafEntry(segment), handedOver, t.onApplied, onDone), nil
 }
 
 // run loads the object, calls the caller's update function and returns the batch to apply, or nil if nothing changed.
@@ -212,7 +212,7 @@ func (s *Store) TryWrite(k Key, kind WriteKind, change func(*Tx) error, onDone f
 	}
 	pos := k.Position()
 	segment := pos.Segment(len(l.states))
-	if !s.Partitions.locks[segment].tryAcquire() {
+	if !s.Partitions.tryLockKey(segment, pos) {
 		return false
 	}
 	t := &Tx{store: s, key: k, pos: pos, state: l.stateAt(pos), nonBlocking: true}
@@ -227,7 +227,7 @@ func (s *Store) TryWrite(k Key, kind WriteKind, change func(*Tx) error, onDone f
 		return false
 	}
 	s.engine.counters.Writes.Add(1)
-	s.Commits.submit(b, release, t.onApplied, onDone)
+	s.Commits.submitLogged(b, t.leafEntry(segment), release, t.onApplied, onDone)
 	return true
 }
 
