@@ -36,6 +36,7 @@ func First(o FirstOptions) (*State, error) {
 		d.Voters = append(d.Voters, m.ID)
 		d.Format = min(d.Format, d.LevelOf(m.ID))
 	}
+	d.Settings.LimitFallbacks = d.Settings.LimitFallbacks && d.Format >= limitFallbacksLevel
 	if err := d.validateShape(); err != nil {
 		return nil, fmt.Errorf("initial cluster state: %w", err)
 	}

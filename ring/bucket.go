@@ -2,6 +2,7 @@ package ring
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -25,7 +26,7 @@ func (d *State) WithBuckets(buckets ...Bucket) (*State, error) {
 		if err := d.checkCounts(b.R, b.W); err != nil {
 			return nil, err
 		}
-		if err := d.checkCoordinator(*b, ""); err != nil {
+		if err := errors.Join(d.checkCoordinator(*b, ""), d.checkReclaimEarly(*b)); err != nil {
 			return nil, err
 		}
 		if b.Policy == PolicyMerge {
@@ -58,7 +59,7 @@ func (d *State) WithBucketSet(b Bucket) (*State, error) {
 	if err := d.checkCounts(b.R, b.W); err != nil {
 		return nil, err
 	}
-	if err := d.checkCoordinator(b, current.Coordinator); err != nil {
+	if err := errors.Join(d.checkCoordinator(b, current.Coordinator), d.checkReclaimEarly(b)); err != nil {
 		return nil, err
 	}
 	b.Generation = current.Generation

@@ -247,6 +247,7 @@ func (d *State) nextVersion(f func(next *State)) (*State, error) {
 	next := d.Clone()
 	next.Version++
 	f(next)
+	next.updateDraining(d)
 	return next.Seal()
 }
 

@@ -22,9 +22,24 @@ func (d *State) IsPrimary(p Partition, id NodeID) bool {
 
 // Fallbacks yields the rest of a partition's preference list: the members that accept hinted writes in a sloppy quorum.
 // It walks the ring clockwise from the next partition and yields each node once (sections 4.3 and 4.6 of the Dynamo
-// paper), followed by members without partitions. Leaving members and the partition's own replicas are skipped. It is
-// lazy because a request needs only the first few.
+// paper), followed by members without partitions. Leaving members and the partition's own replicas are skipped. If
+// LimitsFallbacks is true, it ends after 2N nodes. It is lazy because a request needs only the first few.
 func (d *State) Fallbacks(p Partition) iter.Seq[NodeID] {
+	if !d.LimitsFallbacks() {
+		return d.walkRing(p)
+	}
+	return func(yield func(NodeID) bool) {
+		remaining := fallbacksPerReplica * d.Replicas
+		for id := range d.walkRing(p) {
+			if remaining--; !yield(id) || remaining == 0 {
+				return
+			}
+		}
+	}
+}
+
+// walkRing is Fallbacks without the limit.
+func (d *State) walkRing(p Partition) iter.Seq[NodeID] {
 	return func(yield func(NodeID) bool) {
 		seen := make(map[NodeID]bool)
 		for _, m := range d.Members {

@@ -37,6 +37,11 @@ func (d *State) WithSettings(s Settings) (*State, error) {
 			return nil, err
 		}
 	}
+	if s.LimitFallbacks {
+		if err := d.checkLevel(limitFallbacksLevel, "the setting limit_fallbacks=on"); err != nil {
+			return nil, err
+		}
+	}
 	// Members of older releases cannot store who created a token. That field is only informational, so omit it instead
 	// of failing.
 	if d.Format < creatorLevel {

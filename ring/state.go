@@ -51,6 +51,10 @@ type State struct {
 	Change   *Change  `json:"change,omitempty"`   // layout change in progress, or nil
 	Forced   *Forced  `json:"forced,omitempty"`   // set once an operator has forced the cluster to continue without a Paxos majority
 
+	// Draining lists the members that may still store data outside their preference lists, after a layout change or
+	// after Settings.LimitFallbacks was enabled. Garbage collection waits until it is empty. Do not modify it in place.
+	Draining []NodeID `json:"draining,omitempty"`
+
 	Levels map[NodeID]int `json:"levels,omitempty"` // highest format level that each member supports
 
 	raw          []byte // the encoded state, as decided by Paxos
@@ -183,6 +187,9 @@ type Bucket struct {
 	// Coordinator selects the replica that coordinates writes: "" for the default, CoordinatorNearest, or
 	// CoordinatorZonePrefix and a zone.
 	Coordinator string `json:"coordinator,omitempty"`
+	// ReclaimEarly frees the space of expired values promptly even if they have a single replica, whose clock no other
+	// replica can check.
+	ReclaimEarly bool `json:"reclaim_early,omitempty"`
 }
 
 // Limits of a value's time to live. A shorter TTL could elapse before a slow put is acknowledged, and a longer one
@@ -210,6 +217,9 @@ type Settings struct {
 	Secured       bool  `json:"secured,omitempty"`         // reject peers that lack the cluster secret, and connections without TLS
 	// FeedKeepMillis is the retention of change logs; the default is one day.
 	FeedKeepMillis int64 `json:"feed_keep_ms,omitempty"`
+	// LimitFallbacks restricts a partition's hints to its first 2N fallbacks, so that its garbage collection needs only
+	// 3N members; see State.PreferenceList.
+	LimitFallbacks bool `json:"limit_fallbacks,omitempty"`
 
 	Anonymous string  `json:"anonymous,omitempty"` // rights of requests without a token; see AnonymousRights
 	Tokens    *Tokens `json:"tokens,omitempty"`    // nil if the cluster has no tokens

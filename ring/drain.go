@@ -1,0 +1,69 @@
+package ring
+
+import "slices"
+
+// limitFallbacksLevel is the first format level with Settings.LimitFallbacks and State.Draining.
+const limitFallbacksLevel = 3
+
+// fallbacksPerReplica is the number of fallbacks that a partition has for each of its replicas while
+// Settings.LimitFallbacks applies.
+const fallbacksPerReplica = 2
+
+// LimitsFallbacks reports whether preference lists omit some members. That requires Settings.LimitFallbacks and more
+// than 3N members.
+func (d *State) LimitsFallbacks() bool {
+	return d.Settings.LimitFallbacks && len(d.Members) > (1+fallbacksPerReplica)*d.Replicas
+}
+
+// PreferenceList returns the members that may store objects or hints of a partition: its replicas, old and new, and then
+// its fallbacks. Unless LimitsFallbacks is true, these are all members. They take part in the partition's garbage
+// collection (protocol rule R5).
+func (d *State) PreferenceList(p Partition) []NodeID {
+	e := d.Layout[p]
+	list := slices.Clone(e.Serving)
+	if !d.LimitsFallbacks() {
+		for _, m := range d.Members {
+			if !slices.Contains(e.Serving, m.ID) {
+				list = append(list, m.ID)
+			}
+		}
+		return list
+	}
+	for _, id := range slices.AppendSeq(slices.Concat(e.Next, e.Former), d.Fallbacks(p)) {
+		if !slices.Contains(list, id) {
+			list = append(list, id)
+		}
+	}
+	return list
+}
+
+// Excludes reports whether the limit on fallbacks leaves a node out of a partition's preference list.
+func (d *State) Excludes(p Partition, id NodeID) bool {
+	return d.LimitsFallbacks() && !slices.Contains(d.PreferenceList(p), id)
+}
+
+// WithDrained returns the next cluster state, in which the given members are no longer in State.Draining. The caller
+// must have verified that, under the cluster state with the given version, they store nothing outside their preference
+// lists. WithDrained returns nil if d has another version, because the preference lists may have changed since.
+func (d *State) WithDrained(version uint64, drained []NodeID) (*State, error) {
+	remaining := slices.DeleteFunc(slices.Clone(d.Draining), func(id NodeID) bool { return slices.Contains(drained, id) })
+	if d.Version != version || len(remaining) == len(d.Draining) {
+		return nil, nil
+	}
+	return d.nextVersion(func(next *State) { next.Draining = remaining })
+}
+
+// updateDraining lists all members as draining if any of them may have stored data outside its preference lists under
+// the preceding state: during a layout change, before the limit on fallbacks applied, or on the losing side of a forced
+// layout.
+func (d *State) updateDraining(prev *State) {
+	switch {
+	case !d.LimitsFallbacks() || d.Change != nil:
+		d.Draining = nil
+	case !prev.LimitsFallbacks() || prev.Change != nil || prev.Era != d.Era:
+		d.Draining = make([]NodeID, len(d.Members))
+		for i, m := range d.Members {
+			d.Draining[i] = m.ID
+		}
+	}
+}
