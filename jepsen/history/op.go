@@ -31,6 +31,9 @@ const (
 // Final is the session of the final reads, which query all replicas after all faults have been healed.
 const Final = "final"
 
+// Absent is the Condition of a write that creates a key which is never deleted and created again.
+const Absent = "absent"
+
 // NoProcess is the process number of nemesis operations.
 const NoProcess = -1
 
@@ -51,6 +54,9 @@ type Op struct {
 	// Tagged marks a write that sent an ETag instead of a context. Only a replica of the key can evaluate that
 	// precondition.
 	Tagged bool `json:"tagged,omitempty"`
+	// Condition names the version that a conditional write replaces: its ETag, or Absent. It is set only if the write is
+	// acknowledged by a majority of the key's primaries or not at all, so that it must exclude all others on that version.
+	Condition string `json:"condition,omitempty"`
 	// Expires is the value's expiry time, relative to the start of the run. Zero means no expiry.
 	Expires time.Duration `json:"expires,omitempty"`
 	// Values lists the values in the response to a read or a write.

@@ -20,6 +20,8 @@ type Clock struct {
 	initialOffset time.Duration // offset from true time at process start
 	adjustment    atomic.Int64  // sum of all wall clock steps made by Set, in nanoseconds
 
+	stall stallPeriod
+
 	mu     sync.Mutex
 	timers *timerCounts // a pointer, so that Clock stays comparable, as it is in released versions
 }
@@ -58,7 +60,12 @@ func (c *Clock) Slept() time.Duration { return 0 }
 func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 	now := nowNanos()
 	jitter := durationBelow(hashParts(c.id, now, uint64(d), c.countTimer(now, d)), maxTimerJitter) //nolint:gosec // only hashed
-	return time.AfterFunc(max(d, 0)+jitter+1, f)
+	return time.AfterFunc(max(d, 0)+jitter+1, func() {
+		if left := c.stall.remaining(); left > 0 {
+			time.Sleep(left + jitter)
+		}
+		f()
+	})
 }
 
 // countTimer numbers the timers of duration d that are created at the same instant, so that each gets a different

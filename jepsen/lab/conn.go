@@ -295,6 +295,12 @@ func (s *connStream) deliverLocked(seg *streamSegment) {
 		s.stalled = true
 		return
 	}
+	// A stalled process reads nothing, and what it seems to have written since the stall began has not left it yet.
+	if left := max(s.to.host.stall.remaining(), s.from.host.stall.remaining()); left > 0 {
+		seg.arrivesAt = time.Now().Add(left + s.transitTimeLocked())
+		s.scheduleLocked(seg)
+		return
+	}
 	s.queue = s.queue[1:]
 	s.to.receiveLocked(seg)
 	if len(s.queue) > 0 {

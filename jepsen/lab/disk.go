@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -72,6 +74,8 @@ type memDisk struct {
 	*vfs.MemFS
 	mu   sync.Mutex // guards wals and the fields of each memWAL
 	wals map[*memWAL]struct{}
+
+	syncDelay atomic.Int64 // the duration of a WAL sync, in nanoseconds
 }
 
 func newMemDisk() *memDisk { return wrapMemFS(vfs.NewCrashableMem()) }
@@ -142,6 +146,7 @@ func (wal *memWAL) bufferWrite(write func() (int, error)) {
 
 // Sync makes all previous writes durable.
 func (wal *memWAL) Sync() error {
+	time.Sleep(time.Duration(wal.disk.syncDelay.Load()))
 	wal.disk.mu.Lock()
 	defer wal.disk.mu.Unlock()
 	wal.syncDeferred = true

@@ -17,8 +17,9 @@ import (
 // Host is the network endpoint of one process. A killed Host stays dead; a restarted process gets a new Host with the
 // same name.
 type Host struct {
-	net  *Network
-	name string
+	net   *Network
+	name  string
+	stall stallPeriod
 
 	// The fields below are guarded by Network.mu.
 	listeners  map[string]*simListener // by port

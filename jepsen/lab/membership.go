@@ -132,9 +132,11 @@ func (t *Table) onNetworkChange() {
 	}
 }
 
-// isReachablePeer reports whether other belongs in m's view: it has not left, and m can reach it.
+// isReachablePeer reports whether other belongs in m's view: it has not left, and m can reach it directly or,
+// as with the indirect probes of gossip, through one other process.
 func (t *Table) isReachablePeer(m, other *Member) bool {
-	return !other.left && t.areConnected(m, other)
+	isRelay := func(via *Member) bool { return !via.left && t.areConnected(m, via) && t.areConnected(via, other) }
+	return !other.left && (t.areConnected(m, other) || slices.ContainsFunc(t.members, isRelay))
 }
 
 // areConnected reports whether both processes are running and can reach each other.
