@@ -136,6 +136,7 @@ var (
 	ErrBadValue        = request.ErrBadValue        // the content type, metadata or expiry is invalid
 	ErrTooLarge        = request.ErrTooLarge        // the value is too large
 	ErrPrecondition    = request.ErrPrecondition    // the IfMatch or IfNoneMatch precondition failed
+	ErrWriteConflict   = request.ErrWriteConflict   // a conditional write may be stored, but may have lost a race
 	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
 	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first
 	ErrPolicy          = request.ErrPolicy          // the operation requires the "lww" policy

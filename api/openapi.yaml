@@ -629,6 +629,7 @@ paths:
         "204": {$ref: "#/components/responses/Written"}
         "400": {$ref: "#/components/responses/BadWrite"}
         "404": {$ref: "#/components/responses/NoBucket"}
+        "409": {$ref: "#/components/responses/WriteConflict"}
         "412": {$ref: "#/components/responses/Precondition"}
         "500": {$ref: "#/components/responses/Internal"}
         "503": {$ref: "#/components/responses/Unavailable"}
@@ -1408,11 +1409,11 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {const: not_mergeable}}}
     NoRoom:
-      description: A counter would overflow 64 bits, or the document would exceed 10,000 entries or 1 MiB. For a TTL renewal, the bucket's conflict policy is not `lww` or the key's coordinator runs an older release. Nothing was changed.
+      description: A counter would overflow 64 bits, or the document would exceed 10,000 entries or 1 MiB. For a TTL renewal, the bucket's conflict policy is not `lww` or the key's coordinator runs an older release. Nothing was changed, except with `write_conflict`, where a conditional update may have lost a race.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [counter_overflow, document_full, policy, level]}}}
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [counter_overflow, document_full, policy, level, write_conflict]}}}
     UpdateType:
       description: The body is neither a merge patch nor an update.
       headers:
@@ -1429,11 +1430,17 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [not_a_document, bad_update]}}}
     SiblingLimit:
-      description: The key has too many siblings. Read and merge them, and write the result with that read's context. In a `merge` bucket, the document is too large.
+      description: The key has too many siblings. Read and merge them, and write the result with that read's context. In a `merge` bucket, the document is too large. With `write_conflict`, a conditional write may have lost a race.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [sibling_limit, document_full]}}}
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [sibling_limit, document_full, write_conflict]}}}
+    WriteConflict:
+      description: The conditional write may be stored, but may have lost a race. Read the key to find out.
+      headers: *problem
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [write_conflict]}}}
     Precondition:
       description: A precondition failed. `field` names its header.
       headers:

@@ -3,7 +3,6 @@ package replication
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -163,25 +162,15 @@ func TestFailover_PutOverMissedDelete(t *testing.T) {
 	}
 }
 
-// Replicas that were recently unresponsive still have the key, and fallbacks do not, so a fallback never coordinates
-// while a replica is up.
+// Replicas have the key and fallbacks do not, so a fallback never coordinates while a replica is up.
 func TestFailover_ReplicasBeforeFallbacks(t *testing.T) {
 	inCluster(t, 5, func(t *testing.T, c *cluster) {
-		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b"}))(t)
-		time.Sleep(time.Second)
-		key, state := bucketKey{"b", "k"}, c.nodes[0].agent.ClusterState()
-		replicas := state.Primaries(key.storageKey().Position().Partition(state.Partitions))
-		n := c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return !slices.Contains(replicas, n.self) })]
-		first := must.Get(n.Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{}))(t)
-		for _, id := range replicas {
-			n.peers.SlowCoordinators.Penalize(id, n.clock.Now())
-		}
-		p := n.locator.placementFor(state, key.storageKey().Position())
-		if coordinators := n.locator.writeCoordinators(&p, false); len(coordinators) <= len(replicas) || !slices.Contains(replicas, coordinators[0]) {
-			t.Errorf("coordinators in order: %v; want the replicas %v first", coordinators, replicas)
-		}
-		if _, err := n.Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{IfMatch: first.ETag}); err != nil {
-			t.Error(err)
+		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
+		first := must.Get(p[3].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{W: request.All}))(t)
+		c.isolateAndMarkDown(p[3], p[:2]...)
+		r, err := p[3].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{IfMatch: first.ETag})
+		if err != nil || coordinatorOf(r) != p[2].self {
+			t.Errorf("got %+v, %v; want the last replica to coordinate", r, err)
 		}
 	})
 }

@@ -90,7 +90,7 @@ func TestForward_DeadlineEndsAtFailover(t *testing.T) {
 		w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, bucketKey{"default", "k"}, nil, request.WriteOptions{}))(t)
 		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.now().Add(baseReplicaTimeout)), 0: n.clusterTime.deadlineTimestamp(w.deadline)} {
 			f := n.newForwardRound(t.Context(), &w.requestState, make([]ring.NodeID, left), message.Forward{}, w, nil)
-			if _, err := f.encodeForward(); err != nil || f.header.Deadline != want {
+			if _, err := f.encodeForward(0); err != nil || f.header.Deadline != want {
 				t.Errorf("with %d coordinators left, the deadline is %v, want %v: %v", left, f.header.Deadline, want, err)
 			}
 		}
@@ -142,7 +142,7 @@ func TestForward_RejectionAfterFailoverIsAmbiguous(t *testing.T) {
 		}
 		c.disconnect(p[0], c.nodes...)
 		_, err = others[0].Put(t.Context(), "default", key, nil, request.WriteOptions{IfNoneMatch: "*"})
-		if !errors.Is(err, request.ErrPrecondition) || request.OutcomeOf(err) != request.Unknown {
+		if !errors.Is(err, request.ErrWriteConflict) || request.OutcomeOf(err) != request.Unknown {
 			t.Errorf("rejected after a failover: %v, outcome %v", err, request.OutcomeOf(err))
 		}
 	})

@@ -319,7 +319,7 @@ func (rp *readPath) newReadRound(ctx context.Context, q *readRequest, res *readR
 			// wait.
 			ReplicaTimeout: max(q.params.replicaTimeout(0)-res.batched.waited, q.params.replicaTimeout(0)/5),
 		},
-		deadline: rp.clock.Now().Add(q.params.timeout), slot: q.slot, hedgeDelay: rp.hedgeDelay(q),
+		deadline: rp.clock.Now().Add(q.params.timeout), slot: q.slot, hedgeDelay: rp.hedgeDelay(&q.placement, q.params.quorum),
 	}}
 	r.handler = r
 	r.prepare()
@@ -329,9 +329,9 @@ func (rp *readPath) newReadRound(ctx context.Context, q *readRequest, res *readR
 
 // hedgeDelay returns how long a read waits before it contacts one more replica: the distance of the farthest replica
 // that it contacts at first, plus the time that most replicas need beyond their distance.
-func (rp *readPath) hedgeDelay(q *readRequest) time.Duration {
+func (rp *readPath) hedgeDelay(p *placement, replicas int) time.Duration {
 	var farthest time.Duration
-	for _, id := range q.placement.up[:min(q.params.quorum, len(q.placement.up))] {
+	for _, id := range p.up[:min(replicas, len(p.up))] {
 		farthest = max(farthest, rp.peers.Distance(id))
 	}
 	return farthest + rp.peers.Hedging.Delay()

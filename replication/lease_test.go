@@ -366,7 +366,7 @@ func (c *cluster) freshLease(t *testing.T, policy string) (key bucketKey, p []*t
 	return key, p
 }
 
-// partitionHolder cuts the link between the lease holder p[0] and p[1], which then coordinates writes with a fallback.
+// partitionHolder cuts the link between the lease holder p[0] and p[1], whose writes then count a fallback.
 func (c *cluster) partitionHolder(p []*testNode) {
 	c.disconnect(p[0], p[1])
 	p[1].Health.MarkDown(p[0].self, "gone")
@@ -407,7 +407,7 @@ func TestLease_WriteTimesOutBeforeExpiry(t *testing.T) {
 					before := visibleState(t, p[0], key)
 					c.partitionHolder(p)
 					w.options.Timeout = timeout
-					receipt, err := p[1].serveWrite(t.Context(), w.op, key, []byte(w.value), w.options)
+					receipt, err := p[1].coordinateOp(t.Context(), w.op, key, w.value, w.options)
 					switch {
 					case err == nil && visibleState(t, p[0], key) == before:
 						t.Errorf("the write was acknowledged, but the holder still returns %q; replicas: %+v", before, receipt.Results)
@@ -433,7 +433,7 @@ func TestLease_WaitInterrupted(t *testing.T) {
 				defer cancel()
 				result := make(chan error)
 				go func() {
-					_, err := p[1].Put(ctx, key.bucket, key.key, []byte("1"), request.WriteOptions{})
+					_, err := p[1].coordinateOp(ctx, opPut, key, "1", request.WriteOptions{})
 					result <- err
 				}()
 				time.Sleep(10 * time.Millisecond)
@@ -457,8 +457,7 @@ func TestLease_GrantorSuspected(t *testing.T) {
 		key, p := c.freshLease(t, ring.PolicySiblings)
 		before := visibleState(t, p[0], key)
 		c.disconnect(p[0], p[1])
-		p[1].peers.SlowCoordinators.Penalize(p[0].self, p[1].clock.Now()) // p[1] coordinates, but still considers p[0] up
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{Timeout: 45 * time.Millisecond}))(t)
+		must.Get(p[1].coordinateHere(t, key, "1", request.WriteOptions{Timeout: 45 * time.Millisecond}))(t) // p[1] still considers p[0] up
 		if visibleState(t, p[0], key) == before {
 			t.Error("the holder misses an acknowledged write")
 		}
@@ -471,7 +470,7 @@ func TestLease_GrantorShutsDown(t *testing.T) {
 		key, p := c.freshLease(t, ring.PolicySiblings)
 		c.partitionHolder(p)
 		time.AfterFunc(5*time.Millisecond, p[2].stop)
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{}))(t)
+		must.Get(p[1].coordinateHere(t, key, "1", request.WriteOptions{}))(t)
 		before := p[0].Counters.ReadsLeased.Load()
 		if visibleState(t, p[0], key); p[0].Counters.ReadsLeased.Load() != before {
 			t.Error("the holder still counts the lease after the write was acknowledged")
@@ -500,7 +499,7 @@ func TestLease_GrantorDelaysAck(t *testing.T) {
 					c.disconnect(coordinator, n)
 					coordinator.Health.MarkDown(n.self, "gone")
 				}
-				must.Get(coordinator.Put(t.Context(), key.bucket, key.key, []byte("1"), tc.options))(t)
+				must.Get(coordinator.coordinateHere(t, key, "1", tc.options))(t)
 				c.reconnect(p[0], p[2])
 				leased := p[0].Counters.ReadsLeased.Load()
 				v, err := p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{})

@@ -20,7 +20,7 @@ func (c *cluster) setupCart(t *testing.T) *testNode {
 	t.Helper()
 	state := c.nodes[0].agent.ClusterState()
 	coordinator := state.Primaries(bucketKey{"carts", "alice"}.storageKey().Position().Partition(state.Partitions))[0]
-	i := 1 + slices.IndexFunc(c.nodes[1:], func(n *testNode) bool { return n.self != coordinator })
+	i := slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == coordinator })
 	ctx, first, third := t.Context(), c.nodes[(i+1)%3], c.nodes[i]
 	c.raiseLevel(t)
 	must.Get(first.CreateBucket(ctx, ring.Bucket{Name: "carts", Policy: ring.PolicyMerge}))(t)
@@ -28,14 +28,9 @@ func (c *cluster) setupCart(t *testing.T) *testNode {
 	edits := []request.Edit{request.Inc("apples", 2), request.Add("coupons", "X"), request.Set("note", "ring")}
 	c.editCart(t, first, request.WriteOptions{W: request.All}, edits...)
 	must.Get(third.store.Write(ctx, storage.Key{Bucket: "carts", Key: "alice"}, storage.KindRepair, func(tx *storage.Tx) error {
-		tx.Purge(nil)
+		tx.SetObject(nil)
 		return nil
 	}))(t)
-	for _, n := range c.nodes {
-		if n != third {
-			third.peers.SlowCoordinators.Penalize(n.self, third.clock.Now())
-		}
-	}
 	return third
 }
 
@@ -282,7 +277,7 @@ func TestMerge_DuplicateWriteStaysRemoved(t *testing.T) {
 						return value
 					}
 					for i := range 10 { // more operations than an object remembers
-						must.Do(t, merge(`{"set":{"keep":1}}`)(t, p[1+i%2], request.WriteOptions{}))
+						must.Do(t, merge(`{"set":{"keep":1}}`)(t, p[1+i%2], request.WriteOptions{OpID: fmt.Sprint(i)}))
 					}
 					seen, remover := read(p[1]).Context, p[2]
 					if back {

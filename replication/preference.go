@@ -3,7 +3,6 @@ package replication
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/internal/health"
@@ -32,12 +31,11 @@ type placement struct {
 
 // locator determines which nodes a request uses, from the cluster state and the failure detector.
 type locator struct {
-	peers       *peers.Peers
-	agent       *consensus.Agent
-	self        ring.NodeID
-	health      *health.Health
-	clock       clock.Clock
-	restartedAt time.Time // when this node restarted; zero if it had no cluster state at startup
+	peers  *peers.Peers
+	agent  *consensus.Agent
+	self   ring.NodeID
+	health *health.Health
+	clock  clock.Clock
 }
 
 // placementFor returns the preference list of a ring position, split into live and down nodes.
@@ -50,12 +48,7 @@ func (loc *locator) placementFor(state *ring.State, position ring.Position) plac
 		loc.addByHealth(&p, p.replicas[(at+i)%len(p.replicas)])
 	}
 	if len(p.up) == 0 { // as a last resort, try replicas that were marked down only for a recent timeout
-		now := loc.clock.Now()
-		p.up = slices.DeleteFunc(slices.Clone(p.down), func(id ring.NodeID) bool {
-			// Do not try a replica that has been down for longer than ProbeTimeout: a health probe would have marked it
-			// up by now if it were alive.
-			return !loc.health.IsOnlyUnresponsive(id) || now.Sub(loc.health.Node(id).Since) > health.ProbeTimeout
-		})
+		p.up = slices.DeleteFunc(slices.Clone(p.down), func(id ring.NodeID) bool { return !loc.health.IsBrieflyUnresponsive(id) })
 		p.down = slices.DeleteFunc(p.down, func(id ring.NodeID) bool { return slices.Contains(p.up, id) })
 	}
 	serves := slices.Contains(p.replicas, loc.self)
@@ -94,19 +87,13 @@ func (loc *locator) addByHealth(p *placement, id ring.NodeID) {
 // writeCoordinators returns the nodes that can coordinate a write, in failover order.
 //
 // The first live replica in the preference list coordinates all writes of a key, which serializes them as on a single
-// machine. All nodes must agree on that order, so it ignores measured latency. Replicas that were recently
-// unresponsive as coordinators move behind the other replicas, but stay ahead of the fallbacks.
+// machine. All nodes must agree on that order, so it ignores measured latency.
 //
-// A replica that takes over, or a coordinator that returns, may have missed the latest write. readQuorumIfStale and
+// A replica that takes over, or a coordinator that returns, may have missed the latest write. readForCondition and
 // replaceMissedVersions compensate for that.
 func (loc *locator) writeCoordinators(p *placement, strict bool) []ring.NodeID {
 	coordinators := loc.readCoordinators(p, strict)
 	slices.SortStableFunc(coordinators, func(a, b ring.NodeID) int { return p.preferenceRank(a) - p.preferenceRank(b) })
-	replicas := slices.IndexFunc(coordinators, func(id ring.NodeID) bool { return !slices.Contains(p.replicas, id) })
-	if replicas < 0 {
-		replicas = len(coordinators)
-	}
-	loc.peers.SlowCoordinators.Sort(coordinators[:replicas], loc.clock.Now)
 	return coordinators
 }
 

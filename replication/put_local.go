@@ -19,49 +19,8 @@ import (
 )
 
 // This file implements the coordinator's local part of a write: evaluating preconditions and creating the new version
-// under the key lock. It also handles a coordinator whose own copy is stale: readQuorumIfStale runs before the local
+// under the key lock. It also handles a coordinator whose own copy is stale: readForCondition runs before the local
 // write, and replaceMissedVersions after the W acks.
-
-// catchUpWindow is how long after a restart or reconnection a node assumes that it may have missed writes. Hinted
-// handoff and anti-entropy have usually delivered them much sooner.
-const catchUpWindow = 10 * time.Second
-
-// readQuorumIfStale reads a quorum before a conditional write if this node may have missed writes to the key, because
-// it is not first in the preference list or has only just rejoined. If the read fails, the condition is evaluated
-// against the local copy.
-//
-// A write to a JSON CRDT with a causal context counts as conditional here. This node may store only duplicates of the
-// versions that the client has read (the same operations under other dots), and the client's context would not cover
-// those duplicates.
-func (wp *writePath) readQuorumIfStale(ctx context.Context, w *writeRequest) error {
-	p := &w.placement
-	conditional := w.options.IfMatch != "" || w.options.IfNoneMatch != "" || w.isMergeBucket() && w.clientContext != nil
-	if !conditional || !p.isReplica || w.preRead != nil || w.priorAttempt != nil || w.bucket.Generation == 0 || p.replicas[0] == wp.self && !wp.locator.recentlyRejoined(p) {
-		return nil
-	}
-	object, err := wp.readReplicas(ctx, w, nil)
-	if errors.Is(err, errStaleLayout) {
-		return err
-	}
-	w.preRead = object
-	return nil
-}
-
-// recentlyRejoined reports whether, within catchUpWindow, this node has restarted or has regained contact with at least
-// half of the other replicas.
-func (loc *locator) recentlyRejoined(p *placement) bool {
-	since := loc.clock.Now().Add(-catchUpWindow)
-	if loc.restartedAt.After(since) {
-		return true
-	}
-	rejoined := 0
-	for _, id := range p.replicas {
-		if id != loc.self && loc.health.Node(id).RecoveredAt.After(since) {
-			rejoined++
-		}
-	}
-	return rejoined > 0 && rejoined >= len(p.replicas)/2
-}
 
 // readReplicas reads the key of the write w from this node and all the given other nodes or, if none are given, from a
 // majority of the replicas. It uses at most half of the write's timeout.
@@ -150,7 +109,7 @@ func (wp *writePath) writeLocalObject(tx *storage.Tx, w *writeRequest, local *lo
 		stored = tx.Object()
 	}
 	w.actor = tx.Actor()
-	next, err := wp.applyWrite(w, stored, tx.Partition().Epochs.Raised, tx.NextDot)
+	next, err := wp.applyWithBallot(w, stored, tx.Partition().Epochs.Raised, tx.NextDot)
 	if err != nil {
 		return err
 	}
@@ -179,7 +138,7 @@ func (wp *writePath) writeLocalHint(tx *storage.Tx, w *writeRequest, local *loca
 	if stored != nil {
 		object = stored.Object
 	}
-	next, err := wp.applyWrite(w, object, tx.Partition().Epochs.Raised, tx.NextHintDot)
+	next, err := wp.applyWithBallot(w, object, tx.Partition().Epochs.Raised, tx.NextHintDot)
 	if err != nil {
 		return err
 	}
@@ -190,7 +149,7 @@ func (wp *writePath) writeLocalHint(tx *storage.Tx, w *writeRequest, local *loca
 
 // applyWrite returns the object that results from applying the write w to the stored object. It is idempotent: if the
 // write's operation ID is already known, it creates no version and does not evaluate the preconditions again.
-func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch causal.Epoch, nextDot func(causal.Context) (causal.Dot, causal.Stamp, error)) (*causal.Object, error) {
+func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch causal.Epoch, nextDot dotSource) (*causal.Object, error) {
 	if current, _ := wp.agent.ClusterState().Bucket(w.key.bucket); current.Generation != w.bucket.Generation {
 		return nil, fmt.Errorf("%w: bucket %q was dropped", request.ErrNoBucket, w.key.bucket)
 	}
@@ -230,7 +189,7 @@ func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch ca
 }
 
 // applyNewWrite checks the preconditions of a write that has not been applied before, and creates its version.
-func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch causal.Epoch, nextDot func(causal.Context) (causal.Dot, causal.Stamp, error)) (*causal.Object, error) {
+func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch causal.Epoch, nextDot dotSource) (*causal.Object, error) {
 	if w.isMergeBucket() && w.clientContext != nil {
 		w.clientContext = &causal.Seen{Context: document.Knows(stored, w.clientContext.Context), Ops: w.clientContext.Ops}
 	}
@@ -295,8 +254,8 @@ func (i *writeIntent) hasETagCondition() bool {
 	return i.options.IfMatch != "" && i.options.IfMatch != "*" || i.options.IfNoneMatch != "" && i.options.IfNoneMatch != "*"
 }
 
-// checkPreconditions evaluates If-Match and If-None-Match against the live siblings. It is not a linearizable
-// compare-and-swap: during a coordinator failover, two nodes can both find the condition true.
+// checkPreconditions evaluates If-Match and If-None-Match against the live siblings. Two coordinators can both find
+// the condition true; conditional.go decides between them.
 func (i *writeIntent) checkPreconditions(live []causal.Sibling) error {
 	tag := etagOf(live)
 	if want := i.options.IfMatch; want != "" && tag == "" {
@@ -381,7 +340,7 @@ func (wr *writeRound) replicasToOverwrite() (replicas []ring.NodeID) {
 
 // isBlind reports whether the write replaces the key's value unconditionally, without a causal context.
 func (w *writeRequest) isBlind() bool {
-	return w.clientContext == nil && w.update == nil && w.options.IfMatch == "" && w.options.IfNoneMatch == ""
+	return w.clientContext == nil && w.update == nil && !w.isConditional()
 }
 
 // maxOverwrites limits how often a put is repeated to replace versions that its coordinator had missed, because two

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/admin"
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/skew"
 	"github.com/hengedb/henge/replication/request"
@@ -347,7 +348,8 @@ func checkTimeout(timeout time.Duration) error {
 }
 
 // replicaTimeout returns how long to wait for an unresponsive node after sending it the given number of bytes, before
-// trying another. It is at most a third of the request's timeout, which leaves time for two more nodes.
+// trying another. It is at most a third of the request's timeout, which leaves time for two more nodes. It assumes a
+// local link; round.addCall adds what each node's measured round trip requires.
 func (params requestParams) replicaTimeout(bytes int) time.Duration {
 	return min(fullReplicaTimeout(bytes), params.timeout/3)
 }
@@ -355,12 +357,12 @@ func (params requestParams) replicaTimeout(bytes int) time.Duration {
 // fullReplicaTimeout returns how long a replica may take to respond to a message of the given size before it counts as
 // unresponsive. Unlike replicaTimeout, it is not capped by the request's own timeout.
 func fullReplicaTimeout(bytes int) time.Duration {
-	return baseReplicaTimeout + time.Duration(bytes)*time.Second/minTransferRate
+	return health.MinTimeout + transferTime(bytes)
 }
 
-// baseReplicaTimeout is how long to wait for a replica's response to a small message before trying another node. It is
-// far above the latency of a healthy node, and far below a client's timeout.
-const baseReplicaTimeout = 100 * time.Millisecond
+func transferTime(bytes int) time.Duration {
+	return time.Duration(bytes) * time.Second / minTransferRate
+}
 
 // minTransferRate is the bandwidth, in bytes per second, that is assumed when extending the per-replica timeout for a
 // large message. It is about one replica's share of a 1 Gbit/s link (120 MiB/s) that carries all copies of a put, and

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
@@ -414,7 +415,7 @@ func (s *keyPageRound) hedgeSlowNodes() {
 		if part.State != quorum.Pending || now.Before(part.hedgeAt) {
 			continue
 		}
-		timeoutAt := call.started.Add(s.order.params.replicaTimeout(0))
+		timeoutAt := call.started.Add(s.order.params.replicaTimeout(0) + call.ExtraTimeout)
 		isUnresponsive := !now.Before(timeoutAt)
 		if !isUnresponsive && !s.order.scanner.hedging.TryAcquire() {
 			part.hedgeAt = timeoutAt
@@ -497,7 +498,7 @@ func (o *keyOrderSupport) allSupport(ctx context.Context, sc *scanner, state *ri
 // probePeers sends an empty key-order scan to the given peers to find out whether they support that RPC, and returns
 // false if any does not. A peer that does not respond is ignored, and no result is cached for it.
 func (o *keyOrderSupport) probePeers(ctx context.Context, sc *scanner, targets []ring.Peer) bool {
-	ctx, cancel := sc.lifecycle.WithTimeout(ctx, baseReplicaTimeout)
+	ctx, cancel := sc.lifecycle.WithTimeout(ctx, health.MinTimeout)
 	defer cancel()
 	body, err := message.Pack(message.KeyScanRequest{}, nil)
 	if err != nil {

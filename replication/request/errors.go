@@ -33,6 +33,7 @@ var (
 	ErrBadValue        = errors.New("bad value")                           // invalid body, content type, metadata or expiry
 	ErrTooLarge        = errors.New("value too large")                     // the value or batch exceeds its limit
 	ErrPrecondition    = errors.New("precondition failed")                 // IfMatch, IfNoneMatch or IfExpires was not satisfied
+	ErrWriteConflict   = errors.New("write conflict")                      // a conditional write may be stored, but may have lost a race
 	ErrContextRequired = errors.New("context required")                    // the bucket rejects writes without a causal context
 	ErrSiblingLimit    = errors.New("too many siblings")                   // the client must merge the key's concurrent versions
 	ErrPolicy          = errors.New("the bucket has a different policy")   // the bucket's conflict policy forbids the operation

@@ -65,8 +65,10 @@ func Change(ctx context.Context, keys Keys, key string, merge func([]Sibling) (M
 // renewal, it starts over, so merge may be called several times and need not be idempotent: it can count or append.
 // merge may return ErrDelete to delete the siblings that it was given, or ErrUnchanged to skip the write.
 //
-// No update is lost while the key's coordinator stays the same. During a failover or a network partition, two updates
-// of the same value may both succeed. They then become siblings, and the next merge receives both.
+// No update is lost that a majority of the key's primaries has acknowledged. One that may have lost a race after it was
+// stored fails with ErrWriteConflict, and is not repeated because it may also have taken effect. If fallbacks
+// acknowledge an update, as in a network partition, another update of the same value can succeed too. The two then
+// become siblings, and the next merge receives both.
 func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, err error) {
 	for range maxUpdateAttempts {
 		var retry bool
@@ -126,12 +128,14 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 func writeUntilKnown(ctx context.Context, o WriteOptions, write func(WriteOptions) (Receipt, error)) (Receipt, error) {
 	receipt, err := write(o)
 	for range maxUpdateSends - 1 {
-		if err == nil || OutcomeOf(err) != Unknown || receipt.OpID == "" || ctx.Err() != nil {
+		if err == nil || OutcomeOf(err) != Unknown || errors.Is(err, ErrWriteConflict) || receipt.OpID == "" || ctx.Err() != nil {
 			break
 		}
 		o.OpID = receipt.OpID
 		if retried, retryErr := write(o); retryErr == nil {
 			return retried, nil
+		} else if errors.Is(retryErr, ErrWriteConflict) {
+			return receipt, retryErr
 		}
 	}
 	return receipt, err

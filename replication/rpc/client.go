@@ -218,20 +218,28 @@ func (l *peerClient) readResponses(w *framedConn) error {
 	defer w.releaseChunks()
 	w.onChunk = l.countChunk
 	for {
-		f, err := w.readMessage(kindResponse, kindError)
+		f, err := w.readMessage(kindResponse, kindError, kindReceipt)
 		if err != nil {
 			return err
 		}
 		l.mu.Lock()
 		s := l.calls[f.id]
-		delete(l.calls, f.id)
+		if f.kind != kindReceipt {
+			delete(l.calls, f.id)
+		}
 		l.mu.Unlock()
 		l.e.memUsed.Add(-f.reserved)
 		if s == nil {
 			continue // the call was cancelled
 		}
-		if s.call.Immediate {
-			l.e.roundTrips.observe(l.to.ID, l.e.opts.Clock.Now().Sub(s.queued), l.e.opts.Clock.Now())
+		// A large call spends most of its time in transfer, so its receipt does not measure the round trip.
+		if s.call.Immediate || f.kind == kindReceipt && len(s.call.Body) <= chunkSize {
+			now := l.e.opts.Clock.Now()
+			l.e.roundTrips.observe(l.to.ID, now.Sub(s.queued)-f.timeout, now)
+		}
+		if f.kind == kindReceipt {
+			l.countChunk(f.id)
+			continue
 		}
 		if f.kind == kindError {
 			s.finish(nil, newRemoteError(f))
@@ -241,8 +249,8 @@ func (l *peerClient) readResponses(w *framedConn) error {
 	}
 }
 
-// countChunk increments the caller's progress counter (Call.Pieces) when a chunk of a large response arrives, so that
-// the caller can tell a slow transfer from an unresponsive peer.
+// countChunk increments the caller's progress counter (Call.Pieces) when a receipt or a chunk of a large response
+// arrives, so that the caller can tell a slow call from an unresponsive peer.
 func (l *peerClient) countChunk(id uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -18,6 +18,7 @@ const (
 	kindResponse frameKind = 2
 	kindError    frameKind = 3
 	kindChunk    frameKind = 4
+	kindReceipt  frameKind = 5
 )
 
 // A message body larger than chunkSize is split into chunks. Sending one chunk takes half a millisecond on a 1 Gbit/s
@@ -28,13 +29,13 @@ const (
 	maxTrace  = 256
 )
 
-// frame is the decoded form of one length-prefixed unit of the RPC protocol: a call, a response, an error, or a chunk
-// of a large message. The package comment has the wire format.
+// frame is the decoded form of one length-prefixed unit of the RPC protocol: a call, a response, an error, a receipt, or
+// a chunk of a large message. The package comment has the wire format.
 type frame struct {
 	kind         frameKind
 	id           uint64
 	method       Method
-	timeout      time.Duration // the handler's timeout, set only in calls; 0 means none
+	timeout      time.Duration // in a call, the handler's timeout, or 0 for none; in a receipt, how long it was delayed
 	stateVersion uint64
 	trace        string
 	code         uint16
@@ -50,9 +51,11 @@ func appendFrame(dst []byte, f *frame) []byte {
 	switch f.kind {
 	case kindCall:
 		dst = append(dst, byte(f.method))
-		dst = binary.AppendUvarint(dst, uint64((max(0, f.timeout)+time.Microsecond-1)/time.Microsecond)) //nolint:gosec // not negative
+		dst = appendMicros(dst, f.timeout)
 		dst = binary.AppendUvarint(dst, f.stateVersion)
 		dst = codec.Append(dst, f.trace)
+	case kindReceipt:
+		dst = appendMicros(dst, f.timeout)
 	case kindError:
 		dst = binary.AppendUvarint(dst, uint64(f.code))
 	case kindResponse, kindChunk:
@@ -60,6 +63,14 @@ func appendFrame(dst []byte, f *frame) []byte {
 	dst = append(dst, f.body...)
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4)) //nolint:gosec // bounded by maxFrame
 	return dst
+}
+
+func appendMicros(dst []byte, d time.Duration) []byte {
+	return binary.AppendUvarint(dst, uint64((max(0, d)+time.Microsecond-1)/time.Microsecond)) //nolint:gosec // not negative
+}
+
+func readMicros(r *codec.Reader) time.Duration {
+	return time.Duration(min(r.Uvarint(math.MaxUint64), uint64(time.Hour/time.Microsecond))) * time.Microsecond //nolint:gosec // bounded
 }
 
 // readFrame reads one frame into a new buffer, without the length prefix.
@@ -84,9 +95,11 @@ func decodeFrame(b []byte) (frame, error) {
 	switch f.kind {
 	case kindCall:
 		f.method = Method(r.Byte())
-		f.timeout = time.Duration(min(r.Uvarint(math.MaxUint64), uint64(time.Hour/time.Microsecond))) * time.Microsecond //nolint:gosec // bounded
+		f.timeout = readMicros(&r)
 		f.stateVersion = r.Uvarint(math.MaxUint64)
 		f.trace = string(r.Bytes(maxTrace))
+	case kindReceipt:
+		f.timeout = readMicros(&r)
 	case kindError:
 		f.code = uint16(r.Uvarint(math.MaxUint16)) //nolint:gosec // bounded
 	case kindResponse, kindChunk:

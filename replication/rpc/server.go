@@ -28,6 +28,20 @@ type Request struct {
 	Document uint64 // the caller's cluster state version
 	Body     []byte // owned by the handler
 	Trace    string
+
+	conn *serverConn // nil in a fast path
+	id   uint64
+}
+
+// SendReceiptAfter notifies the caller that its call has arrived, unless the returned timer is stopped within the
+// delay. The caller sees the receipt in Call.Pieces. It is for handlers registered with Handle, and requires format
+// level 3, because older nodes close the connection when they receive a receipt.
+func (r *Request) SendReceiptAfter(delay time.Duration) clock.Timer {
+	c, id := r.conn.e.opts.Clock, r.id
+	w, arrived := r.conn.w, c.Now()
+	return c.AfterFunc(delay, func() {
+		_ = w.send(&frame{kind: kindReceipt, id: id, timeout: c.Now().Sub(arrived)}) // a lost receipt only hastens a failover
+	})
 }
 
 // Peer identifies the calling process.
@@ -215,7 +229,7 @@ func (s *serverConn) spawnHandler(h Handler, f frame) {
 }
 
 func (s *serverConn) runHandler(ctx context.Context, h Handler, f frame) {
-	body, err := h(ctx, &Request{From: s.peer, Method: f.method, Document: f.stateVersion, Body: f.body, Trace: f.trace})
+	body, err := h(ctx, &Request{From: s.peer, Method: f.method, Document: f.stateVersion, Body: f.body, Trace: f.trace, conn: s, id: f.id})
 	s.e.memUsed.Add(-f.reserved)
 	s.sendResponse(f.id, body, err)
 }

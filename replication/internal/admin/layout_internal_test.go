@@ -231,3 +231,5 @@ func TestPlan_CheckDiskSpace(t *testing.T) {
 func diskReport(free, mark int64) *rebalance.Report {
 	return &rebalance.Report{Space: rebalance.Space{Known: true, Free: free, Watermark: mark}}
 }
+
+func (blackholeNetwork) RoundTrip(ring.NodeID) (smoothed, deviation time.Duration) { return 0, 0 }

@@ -40,15 +40,14 @@ type Health struct {
 
 // Node is a snapshot of what this node knows about another.
 type Node struct {
-	Peer        ring.Peer // the node's identity and address, from gossip or else from the cluster state
-	Up          bool
-	InGossip    bool          // gossip currently lists the node
-	Reason      string        // why the node was marked down, if it is down
-	Cause       request.Cause // how the last probe of a down node failed; empty until a probe has failed
-	Detail      string        // the error message, if the node rejected the last probe
-	Since       time.Time     // when the node went down, if it is down
-	ChangedAt   time.Time     // when the node last started, went down or came up
-	RecoveredAt time.Time     // when the node last came up after being down
+	Peer      ring.Peer // the node's identity and address, from gossip or else from the cluster state
+	Up        bool
+	InGossip  bool          // gossip currently lists the node
+	Reason    string        // why the node was marked down, if it is down
+	Cause     request.Cause // how the last probe of a down node failed; empty until a probe has failed
+	Detail    string        // the error message, if the node rejected the last probe
+	Since     time.Time     // when the node went down, if it is down
+	ChangedAt time.Time     // when the node last started, went down or came up
 }
 
 // nodeRecord is the mutable state behind a Node. It is guarded by Health.mu.
@@ -84,6 +83,7 @@ type Options struct {
 	}
 	Dial interface {
 		Call(ctx context.Context, to rpc.Target, call rpc.Call) ([]byte, error)
+		RoundTrip(id ring.NodeID) (smoothed, deviation time.Duration)
 	}
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -139,6 +139,12 @@ func (h *Health) State(id ring.NodeID) string {
 func (h *Health) IsOnlyUnresponsive(id ring.NodeID) bool {
 	n := h.Node(id)
 	return !n.Up && n.InGossip && (n.Reason == ReasonUnresponsive || n.Reason == reasonProbe)
+}
+
+// IsBrieflyUnresponsive is IsOnlyUnresponsive for a node that went down so recently that no regular probe can have
+// timed out yet.
+func (h *Health) IsBrieflyUnresponsive(id ring.NodeID) bool {
+	return h.IsOnlyUnresponsive(id) && h.opts.Clock.Now().Sub(h.Node(id).Since) <= ProbeTimeout
 }
 
 // Target returns the RPC address of a node.
@@ -203,7 +209,7 @@ func (h *Health) Suspect(id ring.NodeID) {
 	h.mu.Lock()
 	defer h.unlockAndLog()
 	if record := h.nodes[id]; record != nil && record.Up {
-		h.startProbingLocked(record, suspectTimeout)
+		h.startProbingLocked(record, MinTimeout)
 	}
 }
 

@@ -349,3 +349,7 @@ func TestLog_IgnoresBriefOutage(t *testing.T) {
 		})
 	}
 }
+
+func (unreachableNetwork) RoundTrip(ring.NodeID) (smoothed, deviation time.Duration) { return 0, 0 }
+func (*recoveringNetwork) RoundTrip(ring.NodeID) (smoothed, deviation time.Duration) { return 0, 0 }
+func (*pairedNetwork) RoundTrip(ring.NodeID) (smoothed, deviation time.Duration)     { return 0, 0 }

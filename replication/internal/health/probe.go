@@ -17,14 +17,23 @@ import (
 // Probe timing. The first probe is sent immediately, because one late response need not mean a failure. Later ones back
 // off exponentially, so that a node that stays down costs little.
 const (
-	// ProbeTimeout is the timeout of a regular probe.
+	// ProbeTimeout is the timeout of a regular probe, unless the node's Timeout is longer.
 	ProbeTimeout     = 500 * time.Millisecond
 	minProbeInterval = 50 * time.Millisecond
 	maxProbeInterval = time.Second
-	// suspectTimeout is the timeout of the first probe of a suspected node. It equals the time that a request waits for
-	// one replica before it tries another.
-	suspectTimeout = 100 * time.Millisecond
 )
+
+// MinTimeout is how long a node on a local link may be silent before it is suspected. It is far above the latency of a
+// healthy node, including an fsync, and far below a client's timeout.
+const MinTimeout = 100 * time.Millisecond
+
+// Timeout returns how long a node may be silent after a small message before it is suspected. It is the retransmission
+// timeout of TCP (RFC 6298). As in Linux, the lower bound applies to the deviation term, so that a distant node with a
+// steady round trip gets the same margin as a near one.
+func (h *Health) Timeout(id ring.NodeID) time.Duration {
+	smoothed, deviation := h.opts.Dial.RoundTrip(id)
+	return smoothed + max(MinTimeout, 4*deviation)
+}
 
 // startProbingLocked starts the node's probe loop, unless it is already running.
 func (h *Health) startProbingLocked(record *nodeRecord, firstTimeout time.Duration) {
@@ -94,7 +103,6 @@ func (h *Health) recordProbe(record *nodeRecord, failure error) (done bool) {
 	case changed && usable:
 		record.Up, record.Reason, record.Since, record.ChangedAt = true, "", time.Time{}, h.opts.Clock.Now()
 		record.Cause, record.Detail = "", ""
-		record.RecoveredAt = record.ChangedAt
 	case changed:
 		h.markDownLocked(record, reasonProbe)
 		record.recordCauseLocked(failure)
@@ -129,7 +137,7 @@ func (h *Health) sendProbe(ctx context.Context, record *nodeRecord, timeout time
 	if target.Addr == "" {
 		return errNoAddress
 	}
-	ctx, cancel := clock.WithTimeout(ctx, h.opts.Clock, timeout)
+	ctx, cancel := clock.WithTimeout(ctx, h.opts.Clock, max(timeout, h.Timeout(target.ID)))
 	defer cancel()
 	ping := rpc.Call{Method: Ping, Class: rpc.Small, Immediate: true}
 	_, err := h.opts.Dial.Call(ctx, target, ping)

@@ -1,8 +1,9 @@
 // Package lease implements read leases, which let the first replica of a key serve gets without contacting the others.
 //
 // That replica also coordinates the key's writes (see ring.State.Primaries). It is the lease holder, and other
-// replicas are grantors. A lease covers one partition for 30 ms. While it is valid, the grantor acknowledges no write
-// that the holder may lack, so the lease counts as the grantor's vote in the read quorum:
+// replicas are grantors. A lease covers one partition for 30 ms, or longer on a distant link (see DurationFor).
+// While it is valid, the grantor acknowledges no write that the holder may lack, so the lease counts as the
+// grantor's vote in the read quorum:
 //
 //	holder A ── request ──▶ grantor B   A times the lease from when it sends the request
 //	         ◀─── grant ───             B times it from when it receives the request
@@ -28,18 +29,21 @@
 //
 // Case 2 requires that A still has what its root covered, so a lease is tied to A's actor ID for the partition, which
 // changes whenever A may have lost data (protocol rule R1). Case 3 requires that B remembers its grants, so a restarted node delays
-// all acks for the first 30 ms, and that the lease expires at A first (see holderValidity).
+// all acks for 30 ms, or for MaxDuration if it has been granting longer leases (see longLeaseGate). It also requires
+// that the lease expires at A first (see holderValidity), so B confirms the duration, and a renewal never shortens it.
 //
 // # Writes that count a fallback
 //
 // With a sloppy quorum, coordinator C can collect W acks without B, for example its own and that of a fallback for A.
 // Delaying B's ack then does not delay the write. A quorum read at A would find the write on B, but a read under B's
 // lease would miss it. Therefore a coordinator with fewer than W acks from primary replicas also waits for each primary
-// that may have received the write, until at least 35 ms after it sent the write. That adds two cases:
+// that may have received the write, until a lease duration and a margin after it sent the write. That is 35 ms on local
+// links. C does not know the distance from A to B, so it assumes twice its own to the farthest replica. That adds two
+// cases:
 //
 //  4. B acknowledges during the wait, and cases 1 to 3 apply.
-//  5. B applied the write within 5 ms of its sending, but its ack is slow or lost. The roots have differed since then,
-//     so B has not renewed the lease, and the last one has expired when the wait ends.
+//  5. B applied the write within the margin, 5 ms and a round trip, but its ack is slow or lost. The roots have differed
+//     since then, so B has not renewed the lease, and the last one has expired when the wait ends.
 //
 // If the request times out or is canceled during the wait, or C shuts down, the write fails with an unknown outcome.
 //
@@ -52,18 +56,19 @@
 //
 // # Limits
 //
-// A write that B did not acknowledge and that is not covered by case 5 stays invisible to gets at A for up to 30 ms
-// after B has applied it. This affects reads whose quorum need not overlap the write's in the first place: R + W <= N,
+// A write that B did not acknowledge and that is not covered by case 5 stays invisible to gets at A for up to one
+// lease duration after B has applied it. This affects reads whose quorum need not overlap the write's in the first place: R + W <= N,
 // as with w=1, or a sloppy quorum whose coordinator could not reach B in time.
 //
 // The monotonic clock of a suspended virtual machine may stop unnoticed, so that the holder counts an expired lease
 // after it resumes. Strict reads therefore never use leases.
 //
-// When the holder fails, writes to its partitions wait up to 30 ms for its leases to expire.
+// When the holder fails, writes to its partitions wait for its leases to expire.
 //
 // # Wire format
 //
-// Partitions are uvarints. Nodes of releases without leases reject the request.
+// Partitions are uvarints. Nodes of releases without leases reject the request. From format level 3 on, a first entry
+// for partition 1<<20 asks for a longer lease, with its duration in nanoseconds in place of the root.
 //
 //	request  ┌───────────┬──────────┬─────   response  ┌───────────────────────┐
 //	         │ partition │ root 8 B │ ...              │ one bit per partition │   1: granted

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// GrantDuration is the duration of a read lease on the clock of the node that grants it. It must not shrink,
-	// because lease holders that run earlier releases rely on it.
+	// GrantDuration is the duration of a read lease on a local link, by the clock of the node that grants it. It must
+	// not shrink, because lease holders that run earlier releases rely on it.
 	GrantDuration = 30 * time.Millisecond
 	// regrantDelay is how long a node grants no read lease on a partition after a write that the lease holder did not
 	// coordinate. Without this delay, each write from another coordinator would have to wait for a new lease to expire.
@@ -29,6 +29,8 @@ type Grantor struct {
 	clusterState func() *ring.State
 	clock        clock.Clock
 	started      time.Time
+	readyAt      time.Time // when all leases that an earlier process of this node granted have expired
+	longLeases   longLeaseGate
 
 	grantMu    sync.Mutex                        // serializes lease grants; writes check for leases without taking it
 	partitions atomic.Pointer[[]partitionGrants] // the read leases granted, indexed by partition; nil until the first lease request
@@ -49,10 +51,12 @@ type grant struct {
 	stateVersion uint64 // the version of the holder's cluster state, which decides the buckets that the lease covers
 }
 
-// NewGrantor returns a Grantor. It delays all acks for the first GrantDuration, because leases that this node granted
-// before a restart may still be valid.
-func NewGrantor(s *storage.Store, clusterState func() *ring.State, c clock.Clock) *Grantor {
-	return &Grantor{merkleRoot: s.Trees.Root, clusterState: clusterState, clock: c, started: c.Now()}
+// NewGrantor returns a Grantor. It delays all acks until the leases that this node granted before a restart have
+// expired. spawn runs a function in the background.
+func NewGrantor(s *storage.Store, clusterState func() *ring.State, c clock.Clock, spawn func(func())) *Grantor {
+	g := &Grantor{merkleRoot: s.Trees.Root, clusterState: clusterState, clock: c, started: c.Now(), longLeases: longLeaseGate{meta: s.Meta, spawn: spawn}}
+	g.readyAt = g.started.Add(g.longLeases.load(g.started))
+	return g
 }
 
 // AckWhenSafe calls the given function as soon as this node may acknowledge a write, which may require waiting for
@@ -79,8 +83,8 @@ func (g *Grantor) WaitBeforeAck(ctx context.Context, p ring.Partition, bucket st
 // coordinator is not the lease holder, it also records the time, so that no new lease is granted for regrantDelay.
 func (g *Grantor) ackDelay(p ring.Partition, bucket string, coordinator ring.NodeID) time.Duration {
 	partitions := g.partitions.Load()
-	if partitions == nil { // no lease granted yet, but one from before a restart may be valid for the first GrantDuration
-		return g.started.Add(GrantDuration).Sub(g.clock.Now())
+	if partitions == nil { // no lease granted yet, but one from before a restart may still be valid
+		return g.readyAt.Sub(g.clock.Now())
 	}
 	grants := &(*partitions)[p]
 	latest := grants.latest.Load()
@@ -110,7 +114,7 @@ func (g *Grantor) Grant(_ context.Context, req *rpc.Request) ([]byte, error) {
 	g.grantMu.Lock()
 	defer g.grantMu.Unlock()
 	state, now := g.clusterState(), g.clock.Now() // read the clock under the lock, so that renewing a lease never shortens it
-	if state == nil || now.Before(g.started.Add(GrantDuration)) {
+	if state == nil || now.Before(g.readyAt) {
 		return nil, nil
 	}
 	if g.partitions.Load() == nil {
@@ -119,6 +123,9 @@ func (g *Grantor) Grant(_ context.Context, req *rpc.Request) ([]byte, error) {
 	}
 	partitions, next := *g.partitions.Load(), &grant{holder: req.From.ID, stateVersion: req.Document, expiry: now.Add(GrantDuration)}
 	granted := make([]byte, (len(roots)+7)/8)
+	if duration := requestedDuration(roots); g.longLeases.allows(duration, now) && duration > GrantDuration {
+		next.expiry, granted[0] = now.Add(duration), 1
+	}
 	for i, requested := range roots {
 		p := requested.partition
 		// Grant no lease if the partition's replica set has changed since the requester's cluster state, because the
@@ -148,6 +155,10 @@ func (g *Grantor) canGrant(grants *partitionGrants, holder ring.NodeID, now time
 // reads the root, so that a concurrent write either changes the root that we compare, or sees the lease and delays its
 // ack.
 func (g *Grantor) grantIfInSync(grants *partitionGrants, next *grant, requested partitionRoot) bool {
+	if latest := grants.latest.Load(); latest != nil && latest.expiry.After(next.expiry) {
+		longer := *next // the holder keeps relying on its longer lease if our response is lost
+		longer.expiry, next = latest.expiry, &longer
+	}
 	previous := grants.latest.Swap(next)
 	if root, known := g.merkleRoot(requested.partition); known && root == requested.root {
 		return true

@@ -19,7 +19,7 @@ const (
 	// holderValidity is how long the holder of a read lease relies on it, by its own clock. It must end before
 	// GrantDuration does on the granting node's clock. chrony by default slews a clock, including CLOCK_MONOTONIC, by
 	// up to 1/12. With the holder's clock slowed down and the other sped up, the longest safe value is GrantDuration *
-	// 11/13 = 25.38 ms.
+	// 11/13 = 25.38 ms. For a longer lease, this and renewInterval grow in proportion.
 	holderValidity = 25 * time.Millisecond
 	// renewInterval is the minimum time between two lease requests to the same replica. It leaves 10 ms for the renewal
 	// to complete before the current lease expires.
@@ -35,6 +35,7 @@ const (
 type Holder struct {
 	store    *storage.Store
 	send     func(to ring.NodeID, call rpc.Call, deliver func(rpc.Reply))
+	distance func(ring.NodeID) time.Duration
 	clock    clock.Clock
 	grantors sync.Map // the read leases held from each replica: ring.NodeID to *grantorState
 	leasable atomic.Pointer[leasablePartitions]
@@ -70,10 +71,10 @@ type heldLease struct {
 	stateVersion uint64 // the lease is valid only under this cluster state; see coversBucket
 }
 
-// NewHolder returns a Holder without leases.
-func NewHolder(s *storage.Store, r *rpc.Endpoint, target func(ring.NodeID) rpc.Target, c clock.Clock) *Holder {
+// NewHolder returns a Holder without leases. distance returns the round-trip time to a node, without queueing delays.
+func NewHolder(s *storage.Store, r *rpc.Endpoint, target func(ring.NodeID) rpc.Target, distance func(ring.NodeID) time.Duration, c clock.Clock) *Holder {
 	send := func(to ring.NodeID, call rpc.Call, deliver func(rpc.Reply)) { r.Send(target(to), call, 0, deliver) }
-	return &Holder{store: s, send: send, clock: c}
+	return &Holder{store: s, send: send, distance: distance, clock: c}
 }
 
 // ValidGrantors returns the requested number of replicas from which this node holds a valid read lease on the
@@ -127,18 +128,25 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 		return
 	}
 	roots, actors := h.collectRoots(id, grantor, state)
+	duration := DurationFor(h.distance(id))
+	if duration > GrantDuration && state.Format >= longLeaseLevel {
+		roots, actors = slices.Insert(roots, 0, partitionRoot{durationEntry, uint64(duration)}), slices.Insert(actors, 0, 0) //nolint:gosec // positive
+	}
 	call := rpc.Call{Method: message.MethodLease, Class: rpc.Small, Body: encodeRequest(roots), Document: state.Version}
 	h.send(id, call, func(reply rpc.Reply) {
 		defer grantor.inFlight.Store(false)
-		next := &leaseSet{renewAt: now.Add(renewInterval), byPartition: make(map[ring.Partition]heldLease, len(roots))}
+		if requestedDuration(roots) == GrantDuration || !message.IsBitSet(reply.Body, 0) {
+			duration = GrantDuration
+		}
+		next := &leaseSet{renewAt: now.Add(renewInterval * duration / GrantDuration), byPartition: make(map[ring.Partition]heldLease, len(roots))}
 		if reply.Err != nil {
 			next.renewAt = now.Add(retryDelay)
 		}
 		maps.Copy(next.byPartition, grantor.leases.Load().byPartition)
 		maps.DeleteFunc(next.byPartition, func(_ ring.Partition, granted heldLease) bool { return !now.Before(granted.expiry) })
 		for i, requested := range roots {
-			if message.IsBitSet(reply.Body, i) {
-				next.byPartition[requested.partition] = heldLease{expiry: now.Add(holderValidity), actor: actors[i], stateVersion: state.Version}
+			if message.IsBitSet(reply.Body, i) && requested.partition != durationEntry {
+				next.byPartition[requested.partition] = heldLease{expiry: now.Add(holderValidity * duration / GrantDuration), actor: actors[i], stateVersion: state.Version}
 			}
 		}
 		grantor.leases.Store(next)

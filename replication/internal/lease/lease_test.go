@@ -41,8 +41,8 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 		for _, n := range c.Nodes {
 			must.Do(t, n.Store.Trees.Build(t.Context(), f.partition, func(context.Context, int) error { return nil }))
 		}
-		f.holder = &Holder{store: f.holderNode.Store, send: f.send, clock: clock.System{}}
-		f.grantor = NewGrantor(f.grantorNode.Store, f.grantorNode.ClusterState, clock.System{})
+		f.holder = &Holder{store: f.holderNode.Store, send: f.send, distance: func(ring.NodeID) time.Duration { return 0 }, clock: clock.System{}}
+		f.grantor = NewGrantor(f.grantorNode.Store, f.grantorNode.ClusterState, clock.System{}, runNow)
 		time.Sleep(GrantDuration)
 		test(t, f)
 	})
@@ -136,7 +136,7 @@ func TestGrantor_WriteRacesWithGrant(t *testing.T) {
 		f.grantor.merkleRoot = func(p ring.Partition) (uint64, bool) {
 			root, known := f.grantorNode.Store.Trees.Root(p)
 			f.write(f.grantorNode)
-			delay = f.grantor.ackDelay(p, f.thirdNode.ID)
+			delay = f.grantor.ackDelay(p, ring.DefaultBucket, f.thirdNode.ID)
 			return root, known
 		}
 		if !f.isGranted(f.holderNode) {
@@ -211,7 +211,7 @@ func TestGrantor_QuarantinedPartition(t *testing.T) {
 // After a restart, a node grants and acknowledges nothing until the leases of the previous process have expired.
 func TestGrantor_Restart(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
-		f.grantor = NewGrantor(f.grantorNode.Store, f.grantorNode.ClusterState, clock.System{})
+		f.grantor = NewGrantor(f.grantorNode.Store, f.grantorNode.ClusterState, clock.System{}, runNow)
 		if f.isGranted(f.holderNode) {
 			t.Error("a lease was granted while the previous process may have had another holder")
 		}

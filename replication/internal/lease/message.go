@@ -2,6 +2,8 @@ package lease
 
 import (
 	"encoding/binary"
+	"math"
+	"time"
 
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -14,6 +16,8 @@ const (
 	maxRootsPerRequest = 512
 	// maxPartition bounds a decoded partition number.
 	maxPartition = 1 << 20
+	// durationEntry is the partition number of a first entry that carries the requested duration in place of a root.
+	durationEntry ring.Partition = maxPartition
 )
 
 // partitionRoot is the root of the holder's Merkle tree for one partition.
@@ -35,6 +39,14 @@ func decodeRequest(b []byte) (roots []partitionRoot, err error) {
 	for r.More() {
 		roots = append(roots, partitionRoot{ring.Partition(r.Uvarint(maxPartition)), r.Uint64()}) //nolint:gosec // bounded
 	}
-	r.Check(len(roots) <= maxRootsPerRequest)
+	r.Check(len(roots) <= maxRootsPerRequest || len(roots) == maxRootsPerRequest+1 && roots[0].partition == durationEntry)
 	return roots, r.End()
+}
+
+// requestedDuration returns the lease duration that a request asks for.
+func requestedDuration(roots []partitionRoot) time.Duration {
+	if len(roots) == 0 || roots[0].partition != durationEntry {
+		return GrantDuration
+	}
+	return time.Duration(min(roots[0].root, math.MaxInt64)) //nolint:gosec // bounded
 }

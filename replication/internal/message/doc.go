@@ -8,7 +8,7 @@
 //	                 └───────┴─────┴─────────┴───────┴─────────────┴────────────┘
 //	  ack            ┌───────┬────────────────┐   bit 0: fsynced
 //	                 │ flags │ prior revision │   bit 1: the replica has concurrent versions
-//	                 └───────┴────────────────┘   the revision is present only if requested
+//	                 └───────┴────────────────┘   bit 2: it votes against the conditional write
 //	read             ┌───────┬─────────┬───────┬────────────┐
 //	                 │ flags │ n|bucket│ n|key │ digest 16B │
 //	                 └───────┴─────────┴───────┴────────────┘
@@ -25,6 +25,10 @@
 //
 // W, a uvarint, is the write quorum. The targets of a write are the primaries for which the receiver, a fallback,
 // stores a hint. Without targets, the receiver merges the object into its own copy.
+//
+// An ack has the prior revision only if the write requested it. From format level 3 on, a conditional write has a ballot
+// (timestamp 8B, actor 8B, operation ID 16B) before its object. Its prepare request is the ballot followed by a read,
+// and the response is that of the read followed by the highest competing timestamp, 8B.
 //
 // Messages that may gain fields have a JSON header, followed by a raw body:
 //

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
 
 // Forward is the header of a client request that is forwarded to the key's coordinator. A request is forwarded at most
-// one hop. The body has the value of a put, followed by the version that an earlier attempt created, if any.
+// one hop, or two if it is relayed. The body has the value of a put, followed by the version that an earlier attempt created, if any.
 type Forward struct {
 	Op       string           `json:"verb"`
 	Bucket   string           `json:"bucket"`
@@ -23,6 +24,8 @@ type Forward struct {
 	Write    *WriteOptions    `json:"write,omitempty"`
 	Attached *AttachedVersion `json:"carried,omitempty"`
 	Trace    string           `json:"trace,omitempty"`
+	// RelayTo asks the receiver to send the write on to this node instead of coordinating it. It requires format level 3.
+	RelayTo ring.NodeID `json:"relay_to,omitempty"`
 }
 
 // ReadOptions is the wire form of request.ReadOptions.

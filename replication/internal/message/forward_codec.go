@@ -48,7 +48,7 @@ func EncodingOf(b []byte) Encoding {
 
 // Encode returns the request followed by body. Reads, and writes with rarely used fields, are always sent as JSON.
 func (f *Forward) Encode(e Encoding, body []byte) ([]byte, error) {
-	if w := f.Write; e == JSON || w == nil || f.Read != nil || f.Attached != nil || len(w.Meta) > 0 || w.IfExpires != nil {
+	if w := f.Write; e == JSON || w == nil || f.Read != nil || f.Attached != nil || f.RelayTo != 0 || len(w.Meta) > 0 || w.IfExpires != nil {
 		return Pack(f, body)
 	}
 	c := newEncoder(len(f.Key) + len(body))

@@ -102,6 +102,7 @@ func TestReply_EncodesEveryField(t *testing.T) {
 // The binary format is fixed, and every truncated message is rejected.
 func TestForward_BinaryFormat(t *testing.T) {
 	forward, reply := filledValue[Forward](t), Reply{Receipt: filledValue[request.Receipt](t)}
+	forward.RelayTo = 0
 	forward.Read, forward.Attached, forward.Write.Meta, forward.Write.IfExpires, reply.Receipt.Value = nil, nil, nil, nil, nil
 	for _, tc := range []struct {
 		encoded []byte

@@ -29,6 +29,10 @@ type Join struct {
 	// set it, so it is safe in a mixed-version cluster.
 	WantsPrior bool
 
+	// Ballot is set for a conditional write on which the replica must vote. It requires format level 3.
+	Ballot Ballot
+
+	HasConflict   bool            // set by the replica for its ack: it votes against the conditional write
 	HasConcurrent bool            // set by the replica for its ack: it stores versions that are concurrent with this write
 	Prior         causal.Revision // set by the replica for its ack: identifies the value and expiry that it had before this write
 }
@@ -51,9 +55,11 @@ const (
 	joinUnsynced     = 1 << 0
 	joinRepair       = 1 << 1
 	joinWantsPrior   = 1 << 2
+	joinHasBallot    = 1 << 3
 	readNoValue      = 1 << 0
 	ackSynced        = 1 << 0
 	ackHasConcurrent = 1 << 1 // ack flag: the replica has versions concurrent with the write; older nodes ignore it
+	ackHasConflict   = 1 << 2
 	readSame         = 1 << 0
 	readFromHint     = 1 << 1
 )
@@ -66,13 +72,17 @@ var ErrMalformed = errors.New("malformed message")
 
 // Encode returns the wire form of m.
 func (m *Join) Encode() []byte {
-	b := make([]byte, 0, 64+len(m.Key.Bucket)+len(m.Key.Key)+8*len(m.Targets)+m.Object.Size())
+	b := make([]byte, 0, 64+ballotLen+len(m.Key.Bucket)+len(m.Key.Key)+8*len(m.Targets)+m.Object.Size())
 	b = append(b, bitIf(m.Unsynced, joinUnsynced)|bitIf(m.Repair, joinRepair)|bitIf(m.WantsPrior, joinWantsPrior))
 	b = binary.AppendUvarint(b, uint64(m.W))
 	b = codec.AppendKey(b, m.Key)
 	b = binary.AppendUvarint(b, uint64(len(m.Targets)))
 	for _, target := range m.Targets {
 		b = binary.BigEndian.AppendUint64(b, uint64(target))
+	}
+	if m.Ballot != (Ballot{}) {
+		b[0] |= joinHasBallot
+		b = m.Ballot.append(b)
 	}
 	return m.Object.Append(b)
 }
@@ -86,6 +96,9 @@ func DecodeJoin(b []byte) (*Join, error) {
 	m.Key = readKey(&r)
 	for range r.Uvarint(maxTargets) {
 		m.Targets = append(m.Targets, ring.NodeID(r.Uint64()))
+	}
+	if flags&joinHasBallot != 0 {
+		m.Ballot = readBallot(&r)
 	}
 	if err := r.Err(); err != nil {
 		return nil, err
@@ -157,6 +170,7 @@ func EncodeAckFlags(synced, hasConcurrent bool) []byte {
 // it, by an identifier of the value and expiry that the replica had before the write.
 func (m *Join) Ack() []byte {
 	ack := EncodeAckFlags(!m.Unsynced, m.HasConcurrent)
+	ack[0] |= bitIf(m.HasConflict, ackHasConflict)
 	if m.WantsPrior {
 		return m.Prior.Append(ack)
 	}
@@ -275,6 +289,7 @@ const (
 	MethodDigestCheck rpc.Method = 16 // batched digest checks; older nodes reject it
 	MethodStatus      rpc.Method = 17 // the body is empty or names a node to query; the response is a request.NodeView as JSON
 	MethodLease       rpc.Method = 18 // package lease; older nodes reject it
+	MethodPrepare     rpc.Method = 19 // the first phase of a conditional write; format level 3
 )
 
 // bulkThreshold is the size above which a message is bulk traffic. Sending it takes half a millisecond at 1 Gbit/s.

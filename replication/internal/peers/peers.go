@@ -34,9 +34,8 @@ type Options struct {
 
 // Peers ranks and calls the other nodes. It is safe for concurrent use.
 type Peers struct {
-	Hedging          Hedging
-	SlowReplicas     SlowNodes
-	SlowCoordinators SlowNodes // nodes that were unresponsive when a write was forwarded to them
+	Hedging      Hedging
+	SlowReplicas SlowNodes
 
 	opts Options
 	self ring.NodeID

@@ -23,9 +23,10 @@ type Call struct {
 	Member
 	HintedFor    []ring.NodeID // if a put is sent to a fallback node: the primaries for which it stores a hint
 	State        State
-	LastActivity time.Time // when the call was sent, or part of its response last arrived
-	Receiving    bool      // part of the response has arrived
-	Replaced     bool      // a substitute for this node has been contacted, or none is allowed
+	ExtraTimeout time.Duration // added to Round.ReplicaTimeout, because the node is distant or its latency varies
+	LastActivity time.Time     // when the call was sent, or part of its response last arrived
+	Receiving    bool          // part of the response has arrived
+	Replaced     bool          // a substitute for this node has been contacted, or none is allowed
 }
 
 // State is the progress of a call.
@@ -178,7 +179,7 @@ type Step struct {
 // against it rather than the current time, so that a response that is queued locally does not make its sender look
 // unresponsive.
 func (r *Round) Next(asOf time.Time) Step {
-	if at := slices.IndexFunc(r.Calls, func(a *Call) bool { return a.State == Pending && asOf.Sub(a.LastActivity) >= r.ReplicaTimeout }); at >= 0 {
+	if at := slices.IndexFunc(r.Calls, func(a *Call) bool { return a.State == Pending && !asOf.Before(r.timeoutAt(a)) }); at >= 0 {
 		r.Calls[at].State = Unresponsive
 		return Step{Action: Suspect, CallIndex: at}
 	}
@@ -211,6 +212,11 @@ func (r *Round) Next(asOf time.Time) Step {
 		step.Action = Abort
 	}
 	return step
+}
+
+// timeoutAt returns when a pending call becomes unresponsive unless it makes progress.
+func (r *Round) timeoutAt(a *Call) time.Time {
+	return a.LastActivity.Add(r.ReplicaTimeout + a.ExtraTimeout)
 }
 
 // needsAnotherNode reports whether the request must contact one more node. It also returns the call that the new node
@@ -293,7 +299,7 @@ func (r *Round) nextDeadline(t tally) time.Time {
 	}
 	for _, a := range r.Calls {
 		if a.State == Pending {
-			sooner(a.LastActivity.Add(r.ReplicaTimeout))
+			sooner(r.timeoutAt(a))
 		}
 	}
 	if t.shortfall() > 0 && len(r.Calls) < r.MaxCalls {

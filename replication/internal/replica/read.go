@@ -21,6 +21,10 @@ func (r *Replica) HandleRead(ctx context.Context, req *rpc.Request) ([]byte, err
 	if err := r.opts.Peers.PullNewerState(ctx, req); err != nil {
 		return nil, message.Rejection{Err: err}
 	}
+	return r.serveRead(ctx, req, m)
+}
+
+func (r *Replica) serveRead(ctx context.Context, req *rpc.Request, m *message.ReadRequest) ([]byte, error) {
 	ctx, release := r.WithMemoryBudget(ctx, nil, memoryTimeout)
 	defer release()
 	state := r.opts.Peers.ClusterState()

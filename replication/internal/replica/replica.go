@@ -34,8 +34,9 @@ type Options struct {
 
 // Replica serves the requests that coordinators send to this node. It is safe for concurrent use.
 type Replica struct {
-	opts Options
-	self ring.NodeID
+	opts    Options
+	self    ring.NodeID
+	ballots ballotTable
 }
 
 // New returns a Replica. The caller registers the methods that take an rpc.Request as RPC handlers.

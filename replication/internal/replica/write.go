@@ -86,6 +86,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 	switch {
 	case primary:
 		m.HasConcurrent, m.Prior = m.Object.Misses(tx.Metadata()), tx.Metadata().Revision()
+		m.HasConflict = r.votesAgainst(m, tx.Metadata())
 		tx.Join(m.Object)
 		if len(m.Targets) > 0 {
 			tx.SetHint(AddHintTargets(tx.Hint(), m.Targets, m.W, r.opts.Store.Clock.Now(), r.opts.Rand()))

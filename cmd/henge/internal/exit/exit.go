@@ -113,7 +113,7 @@ func Of(err error) Code {
 		return Interrupted
 	case isProxyRejection(err):
 		return Failure
-	case request.ExplicitOutcome(err) == request.Unknown:
+	case request.ExplicitOutcome(err) == request.Unknown, errors.Is(err, request.ErrWriteConflict):
 		return Unknown // takes precedence, because a write that may have been applied must not be reported as failed
 	case errors.Is(err, request.ErrQuorum):
 		return Quorum

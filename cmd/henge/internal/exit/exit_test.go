@@ -77,7 +77,7 @@ func TestOf_Sentinels(t *testing.T) {
 			request.ErrOverload, request.ErrNotReady, request.ErrWrongCluster, request.ErrFull, request.ErrStoreFailed, request.ErrClosed,
 			request.ErrNoReplica, request.ErrCorrupt,
 		},
-		exit.Unknown: {request.ErrTimeout},
+		exit.Unknown: {request.ErrTimeout, request.ErrWriteConflict},
 		exit.Quorum:  {request.ErrQuorum},
 	}
 	tested := 0

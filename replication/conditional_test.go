@@ -1,0 +1,179 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// coordinateHere runs a put with n as its coordinator, whichever node the preference list names.
+func (n *testNode) coordinateHere(t *testing.T, key bucketKey, value string, o request.WriteOptions) (request.Receipt, error) {
+	t.Helper()
+	return n.coordinateOp(t.Context(), opPut, key, value, o)
+}
+
+func (n *testNode) coordinateOp(ctx context.Context, op string, key bucketKey, value string, o request.WriteOptions) (request.Receipt, error) {
+	w, err := n.newWriteRequest(ctx, nil, op, key, []byte(value), o)
+	if err != nil {
+		return request.Receipt{}, err
+	}
+	ctx, cancel := n.lifecycle.WithTimeout(ctx, w.params.timeout)
+	defer cancel()
+	return n.writeWithRetries(ctx, w, n.writes.coordinateWrite)
+}
+
+// inSlowCluster runs f at the current format level, on a network whose messages take a millisecond.
+func inSlowCluster(t *testing.T, size int, policy string, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+	t.Helper()
+	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p := c.createBucketAndKey(t, policy)
+		f(t, c, key, p)
+	})
+}
+
+func createOnce(value string) request.WriteOptions {
+	return request.WriteOptions{IfNoneMatch: "*", OpID: value}
+}
+
+// raceToCreate has two nodes coordinate the creation of a key, the second after a delay, and returns their errors.
+func raceToCreate(t *testing.T, key bucketKey, racers []*testNode, delay time.Duration) []error {
+	t.Helper()
+	errs := make([]error, len(racers))
+	var wg sync.WaitGroup
+	for i, n := range racers {
+		wg.Go(func() {
+			time.Sleep(time.Duration(i) * delay)
+			_, errs[i] = n.coordinateHere(t, key, n.host, createOnce(n.host))
+		})
+	}
+	wg.Wait()
+	return errs
+}
+
+// Two coordinators that cannot reach each other race for a key, in every interleaving and with either clock ahead. At
+// most one succeeds, even with retries on every node, and a last-write-wins bucket keeps that one's value.
+func TestConditional_TwoCoordinators(t *testing.T) {
+	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
+		inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+			c.splitNetwork(p[:1], p[1:2])
+			winners, conflicts := map[bucketKey]string{}, 0
+			for i := range 48 {
+				key := bucketKey{key.bucket, fmt.Sprint(i)}
+				p[i/24].setClockOffset(time.Duration(i) * 100 * time.Millisecond)
+				racers := []*testNode{p[i%2], p[1-i%2]}
+				for at, err := range raceToCreate(t, key, racers, time.Duration(i%24/2)*400*time.Microsecond) {
+					value := racers[at].host
+					isConflict := errors.Is(err, request.ErrWriteConflict)
+					if conflicts += boolToInt(isConflict); isConflict != (request.OutcomeOf(err) == request.Unknown) {
+						t.Errorf("%s, race %d: %v has the outcome %s", policy, i, err, request.OutcomeOf(err))
+					}
+					for _, n := range p {
+						if err != nil && isConflict {
+							_, err = n.coordinateHere(t, key, value, createOnce(value))
+						}
+					}
+					if err == nil && winners[key] != "" {
+						t.Errorf("%s, race %d: both writes succeeded", policy, i)
+					} else if err == nil {
+						winners[key] = value
+					}
+				}
+			}
+			if conflicts == 0 || len(winners) < 24 {
+				t.Errorf("%s: %d conflicts and %d winners in 48 races; want both outcomes", policy, conflicts, len(winners))
+			}
+			c.reconnect(p[0], p[1])
+			time.Sleep(5 * time.Second)
+			for key, winner := range winners {
+				v := must.Get(p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All}))(t)
+				if data, _ := v.Bytes(); policy == ring.PolicyLWW && string(data) != winner {
+					t.Errorf("race %s: %s won, but the key has %q", key.key, winner, data)
+				}
+			}
+		})
+	}
+}
+
+// The first replica has never been down and has seen no node fail, but another node has written in its place.
+func TestConditional_StaleCoordinator(t *testing.T) {
+	for name, level3 := range map[string]bool{"with ballots": true, "without": false} {
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
+			if level3 {
+				c.raiseLevel(t)
+			}
+			key, p, _ := c.nthKey(0)
+			time.Sleep(time.Minute)
+			storeVersion(t, key, "first", 7, p[1], p[2])
+			if _, err := p[0].Put(t.Context(), "default", key, []byte("second"), createOnce("")); !errors.Is(err, request.ErrPrecondition) {
+				t.Errorf("%s: got %v, want %v", name, err, request.ErrPrecondition)
+			}
+		})
+	}
+}
+
+// A version reaches the other replicas between the two phases, without a ballot, as after their restart. They vote
+// against the write, unless one of them and the coordinator are a majority for it.
+func TestConditional_ConcurrentVersion(t *testing.T) {
+	for holders, want := range map[int]error{1: nil, 2: request.ErrWriteConflict} {
+		inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+			key, p, _ := c.nthKey(0)
+			stored := time.AfterFunc(2500*time.Microsecond, func() { storeVersion(t, key, "rival", 7, p[1:1+holders]...) })
+			_, err := p[0].Put(t.Context(), "default", key, []byte("ours"), createOnce(""))
+			if stored.Stop() || !errors.Is(err, want) || p[0].Counters.WriteConflicts.Load() != int64(holders-1) {
+				t.Errorf("with the rival on %d replicas: got %v, want %v", holders, err, want)
+			}
+		})
+	}
+}
+
+// The retry of a winner succeeds on every node, also after its coordinator has replaced the value.
+func TestConditional_WinnerIsRetried(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		first := must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), createOnce("1")))(t)
+		for _, n := range p {
+			if r, err := n.coordinateHere(t, key, "1", createOnce("1")); err != nil || r.ETag != first.ETag {
+				t.Errorf("retry on %s: ETag %q, %v; want %q", n.host, r.ETag, err, first.ETag)
+			}
+		}
+		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{IfMatch: first.ETag}))(t)
+		if _, err := p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), createOnce("1")); err != nil {
+			t.Errorf("retry after the next write: %v", err)
+		}
+	})
+}
+
+// A write on the version of a coordinator whose clock is ahead gets a later timestamp at its first success.
+func TestConditional_ClockBehind(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		c.splitNetwork(p[:1], p[1:2])
+		p[0].setClockOffset(10 * time.Second)
+		first := must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{}))(t)
+		must.Get(p[1].coordinateHere(t, key, "2", request.WriteOptions{IfMatch: first.ETag}))(t)
+		if data, _ := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t).Bytes(); string(data) != "2" {
+			t.Errorf("the key has %q, want the second value", data)
+		}
+	})
+}
+
+// A replica and a fallback on the minority side of a partition accept a conditional write, unless it is strict.
+func TestConditional_MinoritySide(t *testing.T) {
+	inSlowCluster(t, 5, ring.PolicySiblings, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		c.splitNetwork([]*testNode{p[0], p[3]}, []*testNode{p[1], p[2], p[4]})
+		time.Sleep(2 * time.Second)
+		_, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{IfNoneMatch: "*", Strict: request.On})
+		if !errors.Is(err, request.ErrQuorum) || request.OutcomeOf(err) != request.None {
+			t.Errorf("strict put: %v, want a quorum error with the outcome none", err)
+		}
+		if r, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), createOnce("")); err != nil || r.Primary != 1 {
+			t.Errorf("sloppy put: %+v, %v", r, err)
+		}
+	})
+}

@@ -1,0 +1,63 @@
+package message
+
+import (
+	"encoding/binary"
+
+	"github.com/hengedb/henge/replication/internal/codec"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// Ballot ranks a conditional write against others on the same key. The zero Ballot belongs to no write.
+type Ballot struct {
+	Stamp causal.Stamp // the write's timestamp; ballots are compared by its millisecond
+	Actor causal.Actor // the coordinator's ID in dots; writes of one actor are ordered by the key lock and do not compete
+	Op    causal.OpID  // attempts of one client operation do not compete either
+}
+
+const ballotLen = 8 + 8 + len(causal.OpID{})
+
+func (b Ballot) append(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, uint64(b.Stamp)), uint64(b.Actor))
+	return append(dst, b.Op[:]...)
+}
+
+func readBallot(r *codec.Reader) Ballot {
+	b := Ballot{Stamp: causal.Stamp(r.Uint64()), Actor: causal.Actor(r.Uint64())}
+	copy(b.Op[:], r.Take(len(b.Op)))
+	return b
+}
+
+// EncodePrepare returns a request that announces a ballot and then reads the key.
+func EncodePrepare(b Ballot, read ReadRequest) []byte { return append(b.append(nil), read.Encode()...) }
+
+// DecodePrepare is the inverse of EncodePrepare.
+func DecodePrepare(body []byte) (Ballot, *ReadRequest, error) {
+	r := codec.NewReader(body, ErrMalformed)
+	b := readBallot(&r)
+	if err := r.Err(); err != nil {
+		return b, nil, err
+	}
+	read, err := DecodeRead(r.Rest())
+	return b, read, err
+}
+
+// AppendRival completes the response to a prepare request: an encoded ReadResponse, followed by the timestamp of the
+// highest competing ballot that the replica knows.
+func AppendRival(readResponse []byte, rival causal.Stamp) []byte {
+	return binary.BigEndian.AppendUint64(readResponse, uint64(rival))
+}
+
+// DecodePrepared decodes the response to a prepare request.
+func DecodePrepared(body []byte) (resp *ReadResponse, rival causal.Stamp, err error) {
+	at := len(body) - 8
+	if at < 0 {
+		return nil, 0, ErrMalformed
+	}
+	if resp, err = DecodeReadResponse(body[:at]); err != nil {
+		return nil, 0, err
+	}
+	return resp, causal.Stamp(binary.BigEndian.Uint64(body[at:])), CheckHasValues(resp.Object)
+}
+
+// AckHasConflict reports whether the flags of an ack indicate that the replica votes against a conditional write.
+func AckHasConflict(b []byte) bool { return len(b) == 1 && b[0]&ackHasConflict != 0 }

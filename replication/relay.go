@@ -1,0 +1,116 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
+)
+
+// This file keeps a key's writes with its coordinator while that node is alive, even if it is slow or some node cannot
+// reach it. A coordinator sends a receipt for a request that takes long, so that the sender can tell it from a dead
+// one. A node that cannot reach it asks another replica to relay the write. A relay only ever sends the write to the
+// node that the sender has named, without a relay of its own, so a write travels at most two hops.
+
+const (
+	// relayLevel is the cluster format level from which every node sends receipts and relays writes.
+	relayLevel = 3
+	// receiptDelay is how long a coordinator works on a forwarded request before it sends a receipt. Even under full
+	// load most requests end sooner and need none, and most of health.MinTimeout is left for the receipt to arrive.
+	receiptDelay = health.MinTimeout / 5
+)
+
+// relayRoute marks one of a write's candidate coordinators as a relay. The zero value marks none.
+type relayRoute struct {
+	at int         // the relay's index among the candidates
+	to ring.NodeID // the coordinator that it must send the write to
+}
+
+// maxCoordinatorWait returns how long a write waits for a slow coordinator. The rest of its timeout is for failover.
+func (params requestParams) maxCoordinatorWait() time.Duration { return params.timeout * 3 / 4 }
+
+// addRelay returns the candidate coordinators of a write with a relay inserted, if one is of use. It comes first if
+// this node cannot reach the key's coordinator, and second for a conditional write, which tries both routes before it
+// fails over.
+func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring.NodeID {
+	p := &w.placement
+	w.relay = relayRoute{}
+	if len(coordinators) == 0 || p.state.Format < relayLevel {
+		return coordinators
+	}
+	route := relayRoute{at: 1, to: coordinators[0]}
+	for _, id := range p.replicas[:p.preferenceRank(route.to)] {
+		if slices.Contains(p.down, id) && loc.mayBeAlive(id, w) {
+			route = relayRoute{at: 0, to: id}
+			break
+		}
+	}
+	if route.to == loc.self || route.at == 1 && !w.isConditional() {
+		return coordinators
+	}
+	via := slices.IndexFunc(p.up, func(id ring.NodeID) bool { return id != loc.self && id != route.to })
+	switch {
+	case via >= 0:
+		w.relay = route
+		return slices.Insert(coordinators, route.at, p.up[via])
+	case route.at == 0 && w.isConditional() && loc.health.IsBrieflyUnresponsive(route.to):
+		return slices.Insert(coordinators, 0, route.to)
+	}
+	return coordinators
+}
+
+// mayBeAlive reports whether other nodes may still reach a node that is down for this one. Gossip keeps listing such a
+// node, because it also probes indirectly. A refused connection is far more often a stopped process than a firewall, so
+// only a conditional write spends a round trip on finding out.
+func (loc *locator) mayBeAlive(id ring.NodeID, w *writeRequest) bool {
+	n := loc.health.Node(id)
+	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.isConditional())
+}
+
+// relay sends a forwarded write on to the coordinator that its sender has named, and returns the encoded reply. If that
+// node is unreachable from here too, the reply makes the sender fail over.
+func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message.Forward, value []byte) ([]byte, error) {
+	to, encoding := header.RelayTo, message.EncodingOf(req.Body)
+	header.RelayTo = 0
+	isConditional := header.Write != nil && (header.Write.IfMatch != "" || header.Write.IfNoneMatch != "")
+	unreachable := fmt.Errorf("%w: cannot relay the write to its coordinator %s", request.ErrNotReady, to)
+	if !d.health.Up(to) && (!isConditional || !d.health.IsBrieflyUnresponsive(to)) {
+		return message.Reply{Err: unreachable}.Encode(encoding)
+	}
+	body, err := header.Encode(message.Binary, value)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var receipts atomic.Int32
+	defer d.clock.AfterFunc(d.health.Timeout(to)+transferTime(len(body)), func() {
+		if receipts.Load() == 0 {
+			d.health.MarkDown(to, health.ReasonUnresponsive)
+			if !isConditional {
+				cancel()
+			}
+		}
+	}).Stop()
+	d.counters.Relays.Add(1)
+	reply, err := d.peers.Call(ctx, to, rpc.Call{
+		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
+		Within: header.Timeout, Trace: req.Trace, Document: req.Document, Pieces: &receipts,
+	})
+	switch {
+	case err == nil:
+		return reply, nil
+	case errors.Is(err, rpc.ErrUnreachable), errors.Is(err, rpc.ErrRefused):
+		d.health.MarkDown(to, err.Error())
+		return message.Reply{Err: unreachable}.Encode(encoding)
+	}
+	return message.Reply{Err: &ambiguousError{fmt.Errorf("%w: %w", unreachable, err)}}.Encode(encoding)
+}

@@ -1,0 +1,112 @@
+package replication
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// baseReplicaTimeout is the replica timeout of a small message on a local link.
+const baseReplicaTimeout = health.MinTimeout
+
+// coordinatorOf returns the node that coordinated a put, which is the first in its results.
+func coordinatorOf(r request.Receipt) ring.NodeID { return r.Results[0].Node }
+
+// A node that cannot reach a key's coordinator writes through a replica that can, and takes over only if none can.
+func TestRelay_CutLink(t *testing.T) {
+	for _, o := range []request.WriteOptions{{}, {IfNoneMatch: `other`}} {
+		inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+			for _, sender := range p[1:] {
+				c.splitNetwork(p[:1], []*testNode{sender})
+				if r := must.Get(sender.Put(t.Context(), key.bucket, key.key, nil, o))(t); coordinatorOf(r) != p[0].self {
+					t.Errorf("%+v through %s was coordinated by %s", o, sender.host, r.Results[0].Name)
+				}
+				c.reconnect(p[0], sender)
+				time.Sleep(5 * time.Second)
+			}
+			c.splitNetwork(p[:1], p[1:])
+			before := p[1].Counters.Relays.Load() + p[2].Counters.Relays.Load()
+			for _, sender := range p[1:] {
+				if r := must.Get(sender.Put(t.Context(), key.bucket, key.key, nil, o))(t); coordinatorOf(r) != p[1].self {
+					t.Errorf("without the first replica, %+v through %s was coordinated by %s", o, sender.host, r.Results[0].Name)
+				}
+			}
+			if after := p[1].Counters.Relays.Load() + p[2].Counters.Relays.Load(); before != 3 || after != before {
+				t.Errorf("%d writes were relayed with one link cut, and %d after that; want 3 and 0", before, after-before)
+			}
+		})
+	}
+}
+
+// A conditional write waits for a coordinator that is silent for less than most of its timeout, and any other fails over.
+func TestForward_SilentCoordinator(t *testing.T) {
+	for _, tc := range []struct {
+		options request.WriteOptions
+		silence time.Duration
+		want    int
+	}{
+		{request.WriteOptions{IfNoneMatch: "*"}, 500 * time.Millisecond, 0},
+		{request.WriteOptions{IfNoneMatch: "*"}, 2 * time.Second, 1},
+		{request.WriteOptions{}, 500 * time.Millisecond, 1},
+	} {
+		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+			c.disconnect(p[0], p[1:]...)
+			p[2].markTimedOut(p[0])
+			defer time.AfterFunc(tc.silence, func() { c.reconnect(p[0], p[1:]...) }).Stop()
+			if r := must.Get(p[1].Put(t.Context(), key.bucket, key.key, nil, tc.options))(t); coordinatorOf(r) != p[tc.want].self {
+				t.Errorf("%+v: coordinated by %s, want replica %d", tc, r.Results[0].Name, tc.want)
+			}
+		})
+	}
+}
+
+// A coordinator that has sent a receipt keeps a write for which it needs several replica timeouts.
+func TestForward_ReceiptPreventsFailover(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		for _, n := range p[1:] { // hold the key locks, so that the replicas are late with their acks
+			go func() {
+				_, err := n.store.Write(t.Context(), key.storageKey(), storage.KindJoin, func(*storage.Tx) error {
+					time.Sleep(4 * health.MinTimeout)
+					return nil
+				})
+				must.Do(t, err)
+			}()
+		}
+		r := must.Get(p[2].Put(t.Context(), key.bucket, key.key, nil, request.WriteOptions{}))(t)
+		if forwards := p[2].Counters.Forwards.Load(); coordinatorOf(r) != p[0].self || forwards != 1 {
+			t.Errorf("coordinated by %s after %d forwards", r.Results[0].Name, forwards)
+		}
+	})
+}
+
+// Once the round trip has been measured, no node across a link of 220 ms is taken for unresponsive.
+func TestTimeout_FollowsRoundTrip(t *testing.T) {
+	var distant atomic.Bool
+	delay := func(int) {
+		if distant.Load() {
+			time.Sleep(110 * time.Millisecond)
+		}
+	}
+	inClusterWithEnv(t, 3, clusterEnv{write: delay}, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
+		distant.Store(true)
+		defer distant.Store(false)
+		time.Sleep(22 * time.Second)
+		for _, n := range p {
+			r := must.Get(n.Put(t.Context(), key.bucket, key.key, nil, request.WriteOptions{}))(t)
+			if silent := n.Counters.Silent.Load(); coordinatorOf(r) != p[0].self || silent != 0 {
+				t.Errorf("a put through %s was coordinated by %s, after %d timeouts", n.host, r.Results[0].Name, silent)
+			}
+			time.Sleep(500 * time.Millisecond)
+		}
+		distant.Store(false)
+		time.Sleep(time.Second)
+	})
+}
