@@ -24,14 +24,11 @@ type metaCache struct {
 	now   func() time.Time
 }
 
-// maxMetaCacheBytes is enough for at least two million keys.
-const maxMetaCacheBytes = 512 << 20
-
 // MetaCacheBytes returns the size of the metadata cache that a store allocates in addition to Options.CacheBytes. It is
-// as large as the block cache, up to 512 MiB, because an entry takes only 80 to 250 bytes, whereas a 4 KiB block covers
-// a few keys. offHeap reports whether the memory is outside the Go heap.
+// as large as the block cache, because an entry takes only 80 to 250 bytes, whereas a 4 KiB block covers a few keys.
+// Beyond 512 MiB it grows half as fast. offHeap reports whether the memory is outside the Go heap.
 func MetaCacheBytes(cacheBytes int64) (bytes int64, offHeap bool) {
-	return min(cacheBytes, maxMetaCacheBytes), arenaOffHeap
+	return min(cacheBytes, 256<<20+cacheBytes/2), arenaOffHeap
 }
 
 func newMetaCache(cacheBytes int64, now func() time.Time) metaCache {

@@ -12,11 +12,14 @@ import (
 type arenaCache struct {
 	seed   maphash.Seed
 	memory []byte
-	shards [numCacheShards]cacheShard
+	shards []cacheShard
 }
 
 const (
+	// numCacheShards is the number of shards, unless they would exceed maxShardBytes.
 	numCacheShards = 64
+	// maxShardBytes keeps the offsets within a shard below 24 bits.
+	maxShardBytes = 15 << 20
 	// maxPageBytes is the largest size of a cache page. Entries are evicted a page at a time.
 	maxPageBytes = 16 << 10
 	// minShardPages is the fewest pages in a cache shard. One page is always kept empty, so fewer would waste too much.
@@ -27,12 +30,12 @@ const (
 
 // newArenaCache returns a cache that uses at most the given number of bytes, or minCacheBytes if that is more.
 func newArenaCache(bytes int64) *arenaCache {
-	c := &arenaCache{seed: maphash.MakeSeed()}
-	size := int(max(bytes, minCacheBytes)) / numCacheShards * dataBytesPerSlot / (dataBytesPerSlot + slotBytes)
+	c := &arenaCache{seed: maphash.MakeSeed(), shards: make([]cacheShard, max(numCacheShards, bytes/maxShardBytes+1))}
+	size := int(max(bytes, minCacheBytes)) / len(c.shards) * dataBytesPerSlot / (dataBytesPerSlot + slotBytes)
 	page := min(maxPageBytes, size/minShardPages)
 	size -= size % page
 	slots := size / dataBytesPerSlot * slotBytes
-	c.memory = allocArena(numCacheShards * (size + slots))
+	c.memory = allocArena(len(c.shards) * (size + slots))
 	rest := c.memory
 	for i := range c.shards {
 		s := &c.shards[i]
@@ -88,7 +91,7 @@ func (c *arenaCache) clear() {
 // lockShard locks and returns the shard for name. The caller must unlock it.
 func (c *arenaCache) lockShard(name []byte) (s *cacheShard, hash uint64) {
 	hash = maphash.Bytes(c.seed, name)
-	s = &c.shards[hash%numCacheShards]
+	s = &c.shards[(hash>>16&0xffff)*uint64(len(c.shards))>>16] // bits that neither homeSlot nor makeSlot uses
 	s.mu.Lock()
 	return s, hash
 }

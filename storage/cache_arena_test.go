@@ -217,3 +217,20 @@ func FuzzDecodeCompact(f *testing.F) {
 		}
 	})
 }
+
+// A cache of any size must keep its shards small enough for the 24-bit offsets of their indexes.
+func TestArenaCache_LargeCacheHasMoreShards(t *testing.T) {
+	if !arenaOffHeap {
+		t.Skip("the memory would be allocated at once")
+	}
+	c := newArenaCache(1500 << 20)
+	defer c.release()
+	for i := range uint64(2000) {
+		c.set(encodeUint(i), nil)
+	}
+	for i := range c.shards {
+		if s := &c.shards[i]; len(s.data) >= 1<<24 || s.filled[0] == 0 {
+			t.Errorf("shard %d has %d bytes, of which %d are used", i, len(s.data), s.filled[0])
+		}
+	}
+}

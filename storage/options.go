@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
+	"github.com/hengedb/henge/storage/internal/disk"
 )
 
 // Defaults for Options.
@@ -31,6 +33,8 @@ const (
 	// so that four memtables take no more memory than the cache. Smaller memtables would slow down writes, because a
 	// value larger than half a memtable has to wait for a flush.
 	minMemTableBytes = 256 << 10
+	// maxMemTableBytes is the upper limit of the default memtable size. It bounds the time for WAL replay after a crash.
+	maxMemTableBytes = 128 << 20
 )
 
 // Options configures a Store. The zero value uses the operating system's file system and defaults that suit a small
@@ -40,7 +44,7 @@ type Options struct {
 	FS vfs.FS
 	// Clock is the source of time. If nil, the system clock is used.
 	Clock clock.Clock
-	// Rand generates the node ID and actor IDs. It is never called concurrently. If nil, a generator seeded from
+	// Rand generates the node ID, actor IDs and jitter. It is never called concurrently. If nil, a generator seeded from
 	// crypto/rand is used. Even if Rand repeats itself, no two starts of one store share an actor ID.
 	Rand func() uint64
 	// Logger receives the store's log messages. If nil, they are discarded.
@@ -48,8 +52,8 @@ type Options struct {
 	// CacheBytes is the combined size of the block cache and the value cache. It is exceeded briefly while more than
 	// two memtables exist. The default is DefaultCacheBytes.
 	CacheBytes int64
-	// MemTableBytes is the size of one memtable, of which up to four may exist. The default is a quarter of CacheBytes,
-	// clamped between 256 KiB and DefaultMemTableBytes.
+	// MemTableBytes is the size of one memtable, of which up to four may exist. The default is
+	// MemTableBytes(CacheBytes), reduced at random by up to an eighth if that is at least DefaultMemTableBytes.
 	MemTableBytes int64
 	// LowWater is the free disk space, in bytes, below which client puts and new hints are rejected. The default is 256
 	// MiB or 5% of the disk, whichever is less.
@@ -85,8 +89,19 @@ func (o *Options) ensureDefaults() {
 		o.CacheBytes = DefaultCacheBytes
 	}
 	if o.MemTableBytes == 0 {
-		o.MemTableBytes = min(DefaultMemTableBytes, max(minMemTableBytes, o.CacheBytes/4))
+		o.MemTableBytes = MemTableBytes(o.CacheBytes)
+		if o.MemTableBytes >= DefaultMemTableBytes {
+			// Replicas receive the same writes, so with equal memtables they would all flush at once, and a quorum could not
+			// avoid the replica that is flushing.
+			o.MemTableBytes -= o.MemTableBytes / 1024 * int64(o.Rand()%128) //nolint:gosec // less than 128
+		}
 	}
+}
+
+// MemTableBytes returns the largest default size of a memtable for a cache size: a quarter of the cache up to
+// DefaultMemTableBytes, and an eighth of a cache above 128 MiB, up to 128 MiB.
+func MemTableBytes(cacheBytes int64) int64 {
+	return max(minMemTableBytes, min(cacheBytes/4, DefaultMemTableBytes), min(cacheBytes/8, maxMemTableBytes))
 }
 
 // validate returns an error that lists every invalid option.
@@ -137,11 +152,27 @@ const typicalMaxValueBytes = 16 << 20
 // rebuilt, which is quick if another replica is reachable.
 const corruptionBackoff = 10 * time.Second
 
-// pebbleOptions returns the options for pebble.Open. They are tuned for a node that shares a small machine with two
-// others, and do no harm on a large one.
+// maxCompactions returns how many compactions may run at once: one for every two processors, from 2 to 8.
+func maxCompactions(processors int) int { return min(max(processors/2, 2), 8) }
+
+// pacing returns the inputs for pacing background work. The minimum rate grows with the memtables, and so with the
+// node's memory, because a larger node has more data to rewrite after a deletion.
+func (e *engine) pacing() disk.Pacing {
+	return disk.Pacing{
+		Requests: func() int64 { return e.counters.Reads.Load() + e.counters.Heads.Load() + e.counters.Writes.Load() },
+		MinRate:  float64(max(e.opts.MemTableBytes, DefaultMemTableBytes) / 2),
+	}
+}
+
+// pebbleOptions returns the options for pebble.Open.
+//
+// Value separation is off, although it would save a quarter of the bytes written for values of 10 KiB and more. Repair
+// finds the keys of a corrupt block in its sstable's index, and a blob file has no such index. Blob files also keep
+// deleted values until they are rewritten, which no compaction of a key range can force.
 func (e *engine) pebbleOptions() *pebble.Options {
 	comparer := *pebble.DefaultComparer // same name and order; only the keys in Pebble's messages differ
 	comparer.FormatKey = func(key []byte) fmt.Formatter { return redactedKey(key) }
+	compactions := maxCompactions(runtime.GOMAXPROCS(0))
 	o := &pebble.Options{
 		Comparer:           &comparer,
 		FS:                 e.fs,
@@ -153,22 +184,23 @@ func (e *engine) pebbleOptions() *pebble.Options {
 		// Allow four queued memtables, so that flushes can lag behind a burst, plus room for one value of the maximum
 		// size.
 		MemTableStopWritesThreshold: 4 + int(typicalMaxValueBytes/e.opts.MemTableBytes),
-		// The L0 compaction threshold trades read amplification for write amplification: with 2, a put took 5% more CPU
-		// than with 4.
-		L0CompactionThreshold: 4,
+		// The L0 compaction threshold trades read amplification for write amplification. Pebble compacts L0 when it has
+		// half this many sublevels, which then hold as much as Lbase, so that each byte from L0 rewrites one of Lbase.
+		L0CompactionThreshold: 8,
 		L0StopWritesThreshold: l0StallDisabled,
 		// Size Lbase to hold a few flushes.
 		LBaseMaxBytes: 4 * e.opts.MemTableBytes,
-		// Run one compaction, or two under compaction debt, to leave CPU for requests.
-		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
+		// Run one compaction, and more only under a backlog, to leave CPU for requests.
+		CompactionConcurrencyRange: func() (int, int) { return 1, compactions },
 		// Sync sstables incrementally, to avoid I/O bursts on spinning or shared disks.
 		BytesPerSync:    512 << 10,
 		MaxOpenFiles:    1000,
 		Logger:          e.fs.Logger(),
 		NumPrevManifest: 1,
 	}
-	o.TargetFileSizes[0] = 4 << 20 // a flush of a 16 MiB memtable produces a few sstables
-	level := &o.Levels[0]          // the other levels inherit these options
+	o.Experimental.L0CompactionConcurrency = l0StallThreshold / compactions // all of them run before writes stall
+	o.TargetFileSizes[0] = 4 << 20                                          // a flush of a 16 MiB memtable produces a few sstables
+	level := &o.Levels[0]                                                   // the other levels inherit these options
 	// Compactions invalidate cached blocks that are read again soon, and small blocks are cheaper to reload. Over
 	// 100,000 keys of 1 KiB, a put took 4% less CPU with 4 KiB blocks than with 16 KiB.
 	level.BlockSize = 4 << 10

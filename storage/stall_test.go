@@ -3,13 +3,11 @@ package storage
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/storage/internal/disk"
@@ -93,37 +91,28 @@ func TestWriteStall_BlocksOnL0Sublevels(t *testing.T) {
 	})
 }
 
-// With each sstable write taking a millisecond, a flush sleeps for most of its duration. Close does not wait for those
-// pauses.
+// A flush that follows requests is limited to the pacer's byte rate. Close does not wait for its pauses.
 func TestPacing_ThrottlesFlushes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		faulty := newFaultyFS(vfs.NewMem())
-		s := openTestStore(t, faulty, Options{})
+		const size = 512 << 10
+		s := openTestStore(t, vfs.NewMem(), Options{MemTableBytes: DefaultMemTableBytes})
 		store := func(n, size int) {
-			must.Do(t, syncPut(t.Context(), s, testKey(n), make([]byte, size)))
+			must.Do(t, syncPut(t.Context(), s, testKey(n), incompressible(size)))
 		}
-		for i := range 100 {
-			store(i, 1<<10)
-		}
-		faulty.inject(func(op errorfs.Op) error {
-			if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".sst") {
-				time.Sleep(time.Millisecond)
-			}
-			return nil
-		})
-		begin := time.Now()
+		store(0, size)
+		time.Sleep(10 * time.Second) // makes the write rate negligible
 		must.Do(t, s.db.pebble.Flush())
-		took, rested := time.Since(begin), s.collectStats().Rested
-		if share := 1 - float64(rested)/float64(took); share > 0.5 || share < 0.125 {
-			t.Errorf("a flush of %v slept for %v: duty cycle %.2f, want about 0.25", took, rested, share)
+		if rested := s.collectStats().Rested; rested < 40*time.Millisecond || rested > 80*time.Millisecond {
+			t.Errorf("a flush of %d bytes paused for %v, want about 60 ms", size, rested)
 		}
 
-		store(1, 100<<10)
+		store(1, 4*size)
 		flushed := must.Get(s.db.pebble.AsyncFlush())(t)
-		begin = time.Now()
+		synctest.Wait() // until the flush pauses
+		begin := time.Now()
 		must.Do(t, s.Close())
 		<-flushed
-		if took := time.Since(begin); took > 100*time.Millisecond {
+		if took := time.Since(begin); took > 10*time.Millisecond {
 			t.Errorf("closing took %v", took)
 		}
 	})

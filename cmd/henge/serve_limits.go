@@ -25,13 +25,12 @@ const fixedMemory = 128 * mib
 const nonHeapMemory = 32 * mib
 
 // cacheBudget returns the store's cache size for a node's memory budget. The cache gets only a quarter of the memory
-// beyond fixedMemory, to leave room for two overheads that grow with it. First, a quarter of the cache (at most 256
-// MiB) is on the Go heap, where garbage collection doubles its cost. Second, the store keeps a separate metadata cache
-// of the same size (at most 512 MiB). Both overheads are capped, so on a large node the cache's share approaches two
-// thirds.
+// beyond fixedMemory, to leave room for what grows with it: the metadata cache, the memtables, the request buffers and
+// the garbage collector's headroom. The buffers and memtables are capped, so on a large node the cache and the metadata
+// cache together approach two thirds.
 func cacheBudget(memory int64) int64 {
 	rest := memory - fixedMemory
-	return max(rest/4, rest*2/3-1024*mib)
+	return max(rest/4, rest*4/9-400*mib)
 }
 
 // bodyBudget returns the memory for request bodies in flight. Responses have a separate budget of the same size. The
@@ -44,7 +43,7 @@ func limitHeap(memory int64) {
 		return
 	}
 	cache := cacheBudget(memory)
-	memtables := min(cache, 64*mib) // four memtables, each a quarter of the cache and at most 16 MiB
+	memtables := 4 * storage.MemTableBytes(cache)
 	metaCache, offHeap := storage.MetaCacheBytes(cache)
 	if !offHeap {
 		metaCache = 0

@@ -47,6 +47,7 @@ type ErrorFS struct {
 	fault       *Fault
 	log         *ThrottledLog
 	clock       clock.Clock
+	onOS        bool // FS is the operating system's file system
 	opened      atomic.Bool
 	inFlight    atomic.Int64     // modifying operations in flight in the underlying file system
 	quiesced    Event            // fires once the store has failed and no disk write is in flight
@@ -59,18 +60,18 @@ type ErrorFS struct {
 
 // NewErrorFS returns the file system for the Pebble instance in d. When the disk fills up, the file system deletes the
 // ballast file (see Space). The caller must close the closing channel when the store closes, to end all retry delays.
-func NewErrorFS(d *Directory, space *Space, fault *Fault, log *ThrottledLog, c clock.Clock, closing <-chan struct{}) *ErrorFS {
+func NewErrorFS(d *Directory, space *Space, fault *Fault, log *ThrottledLog, c clock.Clock, pacing Pacing, closing <-chan struct{}) *ErrorFS {
 	return &ErrorFS{
-		FS: vfs.OnDiskFull(d.FS, space.ballast.remove), fault: fault, log: log, clock: c,
-		quiesced: NewEvent(), parked: NewEvent(), closing: closing,
+		FS: vfs.OnDiskFull(d.FS, space.ballast.remove), fault: fault, log: log, clock: c, onOS: d.isOSFileSystem(),
+		quiesced: NewEvent(), parked: NewEvent(), closing: closing, pacer: compactionPacer{Pacing: pacing},
 	}
 }
 
 // MarkOpen is called after pebble.Open has returned. From then on, ErrorFS always hides fatal errors from Pebble, and
-// throttles flushes and compactions. urgency rates the backlog of flushes and compactions; a result of 1 or more turns
-// throttling off.
+// paces flushes, compactions and the deletion of sstables. urgency rates their backlog; a result of 1 or more turns
+// pacing off.
 func (d *ErrorFS) MarkOpen(urgency func() float64) {
-	d.pacer.urgency = urgency
+	d.pacer.start(urgency, d.clock.Now())
 	d.opened.Store(true)
 }
 
@@ -185,7 +186,7 @@ func (d *ErrorFS) runRetryableOp(op func() error) error {
 	} else if d.abandoned.Load() {
 		d.parkForever()
 	}
-	if err != nil && !os.IsNotExist(err) && !d.canReturnErrors() {
+	if err != nil && !errors.Is(err, os.ErrNotExist) && !d.canReturnErrors() {
 		d.sleep(delay)
 	}
 	return err
@@ -250,10 +251,10 @@ func (d *ErrorFS) runOp(name string, op func() error) error {
 // Create implements vfs.FS.
 func (d *ErrorFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := d.openWritable(name, func() (vfs.File, error) { return d.FS.Create(name, category) })
-	if table, ok := f.(*writableFile); ok && isPaced(category) && d.opened.Load() {
-		table.paced, table.quantumStart = true, d.clock.Now()
+	if err != nil || !isPaced(category) || !d.opened.Load() {
+		return f, err
 	}
-	return f, err
+	return &pacedFile{File: f, fs: d, resumed: d.clock.Now()}, nil
 }
 
 // ReuseForWrite implements vfs.FS. Pebble uses it to recycle WAL files.
@@ -324,11 +325,6 @@ func (d *ErrorFS) OpenDir(name string) (vfs.File, error) {
 // Link implements vfs.FS.
 func (d *ErrorFS) Link(oldname, newname string) error {
 	return d.runOp(newname, func() error { return d.FS.Link(oldname, newname) })
-}
-
-// Remove implements vfs.FS.
-func (d *ErrorFS) Remove(name string) error {
-	return d.runRetryableOp(func() error { return d.FS.Remove(name) })
 }
 
 // RemoveAll implements vfs.FS.

@@ -10,11 +10,9 @@ import (
 // writableFile is an sstable, manifest or other non-WAL file that is open for writing.
 type writableFile struct {
 	vfs.File
-	runOp        func(op func() error) error // runs an operation, handling errors as ErrorFS does for this kind of file
-	fs           *ErrorFS
-	manifest     bool
-	paced        bool
-	quantumStart time.Time // for a throttled flush or compaction, when it began or last paused
+	runOp    func(op func() error) error // runs an operation, handling errors as ErrorFS does for this kind of file
+	fs       *ErrorFS
+	manifest bool
 }
 
 // Write implements vfs.File.
@@ -27,24 +25,7 @@ func (f *writableFile) Write(p []byte) (n int, err error) {
 		}
 		return err
 	})
-	if f.paced {
-		f.maybePause()
-	}
 	return n, err
-}
-
-// maybePause throttles the flush or compaction that writes f, once it has run for paceQuantum.
-func (f *writableFile) maybePause() {
-	now := f.fs.clock.Now()
-	worked := now.Sub(f.quantumStart)
-	if worked < paceQuantum {
-		return
-	}
-	if delay := f.fs.pacer.pauseAfter(worked, now); delay > 0 {
-		f.fs.sleep(delay)
-		now = f.fs.clock.Now()
-	}
-	f.quantumStart = now
 }
 
 // WriteAt implements vfs.File.
@@ -113,6 +94,7 @@ func (f *walFile) Write(p []byte) (int, error) {
 	err := f.runOp(func() (err error) {
 		n, err = f.fs.writeAll(f.File, p)
 		f.end += int64(n)
+		f.fs.pacer.walBytes.Add(int64(n))
 		f.zeroFill()
 		return err
 	})

@@ -17,7 +17,7 @@ func newTestFS(t *testing.T) *ErrorFS {
 	log, fault := NewThrottledLog(slog.New(slog.DiscardHandler), c), NewFault(func(error) {})
 	d := must.Get(OpenDirectory("store", vfs.NewMem(), nil))(t)
 	space := must.Get(NewSpace(d, SpaceOptions{}, log, c))(t)
-	return NewErrorFS(d, space, fault, log, c, make(chan struct{}))
+	return NewErrorFS(d, space, fault, log, c, Pacing{}, make(chan struct{}))
 }
 
 func mustOpenWAL(t *testing.T, open func() (vfs.File, error)) *walFile {

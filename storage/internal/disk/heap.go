@@ -1,0 +1,28 @@
+package disk
+
+import (
+	"runtime"
+	"runtime/metrics"
+)
+
+const (
+	// largeBlockBytes is the block size from which AwaitHeap checks the heap.
+	largeBlockBytes = 1 << 20
+	// blockCopies is about how many times Pebble copies a block on the Go heap to read it and write it again.
+	blockCopies = 6
+)
+
+// AwaitHeap is called before a block of the given size is read or written. If the block is large and its copies would
+// exceed Go's soft memory limit, AwaitHeap first waits for a garbage collection. The collector does not enforce the limit
+// by itself, because it runs concurrently and retains all that is allocated meanwhile, which with 16 MiB values is
+// hundreds of MiB. In a process without a memory limit, AwaitHeap does nothing.
+func AwaitHeap(blockBytes int64) {
+	if blockBytes < largeBlockBytes {
+		return
+	}
+	samples := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}
+	metrics.Read(samples)
+	if limit, used := samples[0].Value.Uint64(), samples[1].Value.Uint64(); used+blockCopies*uint64(blockBytes) > limit {
+		runtime.GC()
+	}
+}
