@@ -50,8 +50,8 @@ func (d *database) getUpTo(key []byte, limit int64) (raw []byte, oversize int64,
 // cloneValue copies value. The result is never nil, because nil means that a key is missing.
 func cloneValue(value []byte) []byte { return append(make([]byte, 0, len(value)), value...) }
 
-// bloomHeuristic decides whether to use last-level Bloom filters for keys that are probably absent, such as the first
-// put of a key on each replica. Most data is in the last level, and DB.Get skips the filters there, so a miss reads and
+// bloomHeuristic decides whether to use last-level Bloom filters for keys that are probably absent, that is, keys
+// that are not in the metadata cache. Most data is in the last level, and DB.Get skips the filters there, so a miss reads and
 // searches a data block. With a million keys, a miss took 11.8 µs without the filters and 3.7 µs with them. Get is
 // still cheaper if the filters, which are loaded whole, do not fit in the block cache, or if most keys turn out to
 // exist (see hitCounter).
@@ -102,38 +102,46 @@ const (
 
 // getLikelyAbsent is like get, but optimized for a key that probably does not exist.
 func (d *database) getLikelyAbsent(key []byte) ([]byte, error) {
+	raw, _, err := d.getLikelyAbsentUpTo(key, math.MaxInt64)
+	return raw, err
+}
+
+// getLikelyAbsentUpTo is like getUpTo, but optimized for a key that probably does not exist.
+func (d *database) getLikelyAbsentUpTo(key []byte, limit int64) (raw []byte, oversize int64, err error) {
 	if d.bloom.lookups.Add(1)%lookupsPerFilterCheck == 0 {
 		if err := d.checkFilterSize(); err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 	}
 	hits := d.bloom.counterFor(key)
 	if d.bloom.tooLarge.Load() || hits.balance.Load() > 0 {
-		raw, err := d.get(key)
-		hits.record(raw != nil)
-		return raw, err
+		raw, oversize, err = d.getUpTo(key, limit)
+		hits.record(raw != nil || oversize > 0)
+		return raw, oversize, err
 	}
 	it, err := d.pebble.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
-		return nil, errors.Join(err, d.fault.Err())
+		return nil, 0, errors.Join(err, d.fault.Err())
 	}
-	var raw []byte
-	if it.SeekPrefixGE(key) { // with the default comparer, the prefix is the whole key
+	found := it.SeekPrefixGE(key) // with the default comparer, the prefix is the whole key
+	if found {
 		var value []byte
-		if value, err = it.ValueAndErr(); err == nil {
+		if value, err = it.ValueAndErr(); int64(len(value)) > limit {
+			oversize = int64(len(value))
+		} else {
 			raw = cloneValue(value)
 		}
 	}
 	if errors.Join(err, it.Close()) != nil {
 		// Retry a failed lookup with Get. An iterator reads every LSM level, whereas Get stops at the newest value, so
 		// Get can succeed if only an older level is corrupt.
-		return d.get(key)
+		return d.getUpTo(key, limit)
 	}
-	hits.record(raw != nil)
-	if raw == nil {
-		return nil, d.fault.Err()
+	hits.record(found)
+	if !found {
+		return nil, 0, d.fault.Err()
 	}
-	return raw, nil
+	return raw, oversize, nil
 }
 
 // checkFilterSize estimates whether the Bloom filters of all sstables fit in their share of the block cache.
@@ -170,8 +178,8 @@ const (
 	maxSmallBlockBytes = 32 << 10
 )
 
-// getUnsized reads a key whose value's size is not known in advance. If the value exceeds largeObjectBytes, it returns
-// only the size, so that the caller can reserve memory first.
+// getUnsized reads a key that is not in the metadata cache, so that it may be absent or have a value of any size. If the
+// value exceeds largeObjectBytes, it returns only the size, so that the caller can reserve memory first.
 func (d *database) getUnsized(ctx context.Context, key []byte) (raw []byte, oversize int64, err error) {
 	defer d.loads.unsized.Add(-1)
 	if d.loads.unsized.Add(1) > maxUnsizedReads {
@@ -180,10 +188,13 @@ func (d *database) getUnsized(ctx context.Context, key []byte) (raw []byte, over
 			return nil, 0, err
 		}
 		if blocks > maxSmallBlockBytes {
-			return d.getLarge(ctx, key, largeObjectBytes)
+			if err := d.loads.largeSem.acquire(ctx, d.fault); err != nil {
+				return nil, 0, err
+			}
+			defer d.loads.largeSem.release()
 		}
 	}
-	return d.getUpTo(key, largeObjectBytes)
+	return d.getLikelyAbsentUpTo(key, largeObjectBytes)
 }
 
 // getLarge reads a key that is stored in a large block, or returns only the value's size if that exceeds limit. To
@@ -193,6 +204,7 @@ func (d *database) getLarge(ctx context.Context, key []byte, limit int64) (raw [
 		return nil, 0, err
 	}
 	defer d.loads.largeSem.release()
+	disk.AwaitHeap(limit)
 	return d.getUpTo(key, limit)
 }
 

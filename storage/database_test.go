@@ -54,6 +54,25 @@ func TestLookup_UsesFiltersThatFitInCache(t *testing.T) {
 	}
 }
 
+// Reading an absent key loads no data block, with or without a memory budget.
+func TestLookup_ReadOfAbsentKeyUsesFilters(t *testing.T) {
+	const keys = 300
+	fs, _ := compactedFS(t, keys)
+	s := openTestStore(t, fs, Options{})
+	must.Do(t, s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
+	for _, ctx := range []context.Context{t.Context(), WithMemoryBudget(t.Context(), &recordingRoom{})} {
+		before := s.db.pebble.Metrics().Filter.Hits
+		for i := range keys {
+			if o, err := s.Read(ctx, testKey(keys+i)); o != nil || err != nil {
+				t.Fatalf("absent key: %v, %v", o, err)
+			}
+		}
+		if excluded := s.db.pebble.Metrics().Filter.Hits - before; excluded < keys*95/100 {
+			t.Errorf("filters excluded %d of %d reads", excluded, keys)
+		}
+	}
+}
+
 // A key whose newest version is readable can be overwritten, even if an older level is corrupt.
 func TestLookup_IgnoresCorruptOlderLevel(t *testing.T) {
 	const keys = 300

@@ -171,14 +171,22 @@ func (s *Store) CachedSize(k Key) int64 {
 	return s.metaCache.objectSize(s.Partitions.treeOf(k.Position().Partition(len(l.states))), k)
 }
 
-// getWithBudget is like objectReader.get, but respects the memory budget of ctx, if any.
+// getWithBudget is like objectReader.get, but respects the memory budget of ctx, if any. A key that is not in the
+// metadata cache is probably absent, and the Bloom filters then save reading a data block, which may hold a large value.
 func (s *Store) getWithBudget(ctx context.Context, section keySection, pos ring.Position, k Key) ([]byte, error) {
 	budget, l := MemoryBudgetOf(ctx), s.Partitions.layout.Load()
-	if budget == nil || l == nil || section != sectionObject {
+	if l == nil || section != sectionObject {
+		return s.reader.getLikelyAbsent(section, pos, k)
+	}
+	tree := s.Partitions.treeOf(pos.Partition(len(l.states)))
+	if budget == nil {
+		if s.metaCache.objectSize(tree, k) == 0 {
+			return s.reader.getLikelyAbsent(section, pos, k)
+		}
 		return s.reader.get(section, pos, k)
 	}
 	var stack [128]byte
-	raw, err := s.reserveAndGet(ctx, s.Partitions.treeOf(pos.Partition(len(l.states))), k, appendKey(stack[:0], section, pos, k), budget)
+	raw, err := s.reserveAndGet(ctx, tree, k, appendKey(stack[:0], section, pos, k), budget)
 	return s.reader.finishRead(pos, k, raw, err)
 }
 
