@@ -85,10 +85,11 @@ func (wp *writePath) fetchSeenVersions(ctx context.Context, w *writeRequest, res
 	}
 }
 
-// downMembers returns a request.ReplicaResult for each member of the cluster that is down, for use in a quorum error.
+// downMembers returns a request.ReplicaResult for each member that is down and may store versions of the key, for use in
+// a quorum error.
 func (wp *writePath) downMembers(p *placement) (all []request.ReplicaResult) {
 	for _, m := range p.state.Members {
-		if !wp.health.Up(m.ID) {
+		if !wp.health.Up(m.ID) && (!p.state.Excludes(p.partition, m.ID) || p.state.Change != nil || slices.Contains(p.state.Draining, m.ID)) {
 			all = append(all, request.ReplicaResult{
 				Node: m.ID, Name: m.Name, Role: p.memberFor(m.ID).Role, Result: request.ResultDown, Detail: wp.health.Node(m.ID).Reason,
 			})

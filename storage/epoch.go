@@ -80,6 +80,10 @@ func (es *EpochTable) changeWith(ctx context.Context, partitions []ring.Partitio
 		if !changed {
 			continue
 		}
+		if e == (Epochs{Awaited: true}) && l.states[p].Load().excluded {
+			next[p], records[epochRecordName(p)] = e, nil
+			continue
+		}
 		e.Known, e.Awaited = true, false
 		quarantined = quarantined || e.Fenced && !l.states[p].Load().Epochs.Fenced
 		next[p] = e
@@ -115,10 +119,71 @@ func (es *EpochTable) Await(ctx context.Context) error {
 	return err
 }
 
+// ForgetExcluded durably deletes the GC epochs of the empty partitions whose preference lists exclude this node. Their
+// GC rounds proceed without it, so it must fetch the epochs again (Epochs.Awaited) if it returns to a preference list.
+// ForgetExcluded returns the number of such partitions that keep their epochs, because they still have objects or hints
+// or are quarantined.
+func (es *EpochTable) ForgetExcluded(ctx context.Context) (remaining int, err error) {
+	if err := es.engine.enter(); err != nil {
+		return 0, err
+	}
+	defer es.engine.gate.leave()
+	// Keep the cluster state from changing, so that an excluded partition that is found empty stays empty.
+	if err := es.partitions.installSem.acquire(ctx, es.engine.fault); err != nil {
+		return 0, err
+	}
+	defer es.partitions.installSem.release()
+	l := es.partitions.layout.Load()
+	if l == nil {
+		return 0, ErrNoClusterState
+	}
+	var excluded []ring.Partition
+	for i := range l.states {
+		if state := l.states[i].Load(); state.excluded && !state.Epochs.Awaited {
+			excluded = append(excluded, state.Partition)
+		}
+	}
+	if len(excluded) == 0 {
+		return 0, nil
+	}
+	if err := es.partitions.locks.waitForHolders(es.engine.fault); err != nil { // writes that began under an earlier state
+		return 0, err
+	}
+	var readErr error
+	err = es.Change(ctx, excluded, func(p ring.Partition, e Epochs) (Epochs, bool) {
+		hasData, err := es.hasData(p, len(l.states))
+		if readErr = errors.Join(readErr, err); err != nil || hasData || e.Fenced {
+			remaining++
+			return e, false
+		}
+		return Epochs{Awaited: true}, true
+	})
+	return remaining, errors.Join(err, readErr)
+}
+
+// hasData reports whether the store has objects or hints in partition p of q.
+func (es *EpochTable) hasData(p ring.Partition, q int) (bool, error) {
+	if hasObjects, err := es.partitions.hasKeys(sectionObject, p, q); err != nil || hasObjects {
+		return hasObjects, err
+	}
+	return es.partitions.hasKeys(sectionHint, p, q)
+}
+
+// checkPreferenceList rejects a write that adds data to a partition whose preference list excludes this node (protocol
+// rule R5). Hints and objects that are left from an earlier layout can still be acknowledged and deleted.
+func (t *Tx) checkPreferenceList() error {
+	addsHint := t.hint != nil && (t.prevHint == nil || t.hint.Object != t.prevHint.Object)
+	addsObject := t.object != nil && t.prevObject == nil
+	if t.state.excluded && (addsHint || addsObject) {
+		return ErrExcluded
+	}
+	return nil
+}
+
 // persistZeroEpochs runs just before tombstone GC is enabled. For each partition without a stored GC epoch, it records
 // that no GC round has run yet, because from then on a missing record means that the store is new and may have missed
-// rounds. It does nothing unless this node was already a cluster member, since only a member is known to have missed no
-// round.
+// rounds. It covers only the partitions in whose preference lists this node already was as a member, since it may have
+// missed a round of any other.
 func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
 	l := es.partitions.layout.Load()
 	if l == nil || !d.Reaping {
@@ -132,7 +197,7 @@ func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
 	}
 	var unknown []ring.Partition
 	for i := range l.states {
-		if e := l.states[i].Load().Epochs; !e.Known && !e.Awaited {
+		if state := l.states[i].Load(); !state.Epochs.Known && !state.Epochs.Awaited && !state.excluded {
 			unknown = append(unknown, ring.Partition(i))
 		}
 	}
@@ -144,21 +209,23 @@ func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
 // epochsUnder returns a partition's GC epochs, which identify its latest tombstone GC rounds, under a new cluster
 // state. Once tombstone GC is enabled, a store without data in the partition must fetch the epochs from a cluster
 // member before its first write (Epochs.Awaited) in two cases:
-//   - The store has no record of the epochs, although a round may already have purged tombstones (protocol rule R5).
+//   - The store has no record of the epochs (it is new, or see ForgetExcluded), although a round may already have purged
+//     tombstones (protocol rule R5).
 //   - The node is not a cluster member. Rounds proceed without it, so its outdated epochs would be mistaken for a disk
 //     that was rolled back.
 //
 // A store that has data in the partition keeps its epochs, even if they are zero.
 func (es *EpochTable) epochsUnder(d *ring.State, state *PartitionState) (Epochs, error) {
 	e := state.Epochs
+	if e.Awaited && (d.Reaping || state.excluded) { // still empty, because it has accepted no writes
+		return e, nil
+	}
 	e.Awaited = false
 	if !d.Reaping || e.Fenced || e.Known && es.partitions.isMember(d) {
 		return e, nil
 	}
-	for _, section := range []keySection{sectionObject, sectionHint} {
-		if hasKeys, err := es.partitions.hasKeys(section, state.Partition, len(d.Layout)); err != nil || hasKeys {
-			return e, err
-		}
+	if hasData, err := es.hasData(state.Partition, len(d.Layout)); err != nil || hasData {
+		return e, err
 	}
 	return Epochs{Awaited: true}, nil
 }

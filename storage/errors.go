@@ -39,6 +39,9 @@ var (
 	// ErrEpoch rejects an object that was read before the partition's latest tombstone GC round began, because storing
 	// it could resurrect data that the round deleted. The sender must read the object again.
 	ErrEpoch = errors.New("object was read before the latest GC round and must be read again")
+	// ErrExcluded rejects new data on a node that is not in the partition's preference list, because garbage collection
+	// would not find it there.
+	ErrExcluded = errors.New("this node cannot store the key: with limit_fallbacks=on, only its replicas and their first fallbacks can")
 	// ErrNoEpochs rejects a write to a partition for which the store has not yet learned the latest tombstone GC round
 	// from a cluster member. Until then it cannot tell whether the write would resurrect deleted data.
 	ErrNoEpochs = errors.New("the partition's GC epochs are not known yet")

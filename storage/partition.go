@@ -35,7 +35,7 @@ type Partitions struct {
 // reinterpretsObjects.
 func (ps *Partitions) nextState(p ring.Partition, d *ring.State, old *PartitionState, reinterpret bool) *PartitionState {
 	entry := d.Layout[p]
-	next := &PartitionState{Partition: p, Entry: entry, Document: d.Version, Held: entry.StoresWrites(ps.self)}
+	next := &PartitionState{Partition: p, Entry: entry, Document: d.Version, Held: entry.StoresWrites(ps.self), excluded: d.Excludes(p, ps.self)}
 	next.tree = ps.nextTree(d, old, next.Held, reinterpret)
 	if old != nil {
 		next.Epochs, next.quarantineChanges = old.Epochs, old.quarantineChanges

@@ -18,6 +18,7 @@ type PartitionState struct {
 	Held      bool       // this node is a replica, or is becoming one in a rebalance
 	Epochs    Epochs     // progress of tombstone GC, and the quarantine flag
 
+	excluded          bool        // the limit on fallbacks leaves this node out of the partition's preference list
 	quarantineChanges int         // how often the partition has entered or left quarantine since Open
 	ownership         *ownership  // actor ID for new versions; nil unless this node is a serving replica
 	tree              *merkleTree // nil unless this node is a replica or is becoming one
@@ -41,8 +42,8 @@ func (l *partitionTable) stateAt(pos ring.Position) *PartitionState {
 
 func (p *PartitionState) isQuarantined() bool { return p != nil && p.Epochs.Fenced }
 
-// Epochs records a store's progress through the tombstone GC rounds of one partition (protocol rule R5). Every cluster member keeps
-// this record for every partition, whether or not it is a replica.
+// Epochs records a store's progress through the tombstone GC rounds of one partition (protocol rule R5). A member
+// keeps this record for every partition in whose preference list it is, whether or not it is a replica.
 type Epochs struct {
 	Raised    causal.Epoch // the latest GC round that has begun; objects read before it are rejected
 	Committed causal.Epoch // the latest GC round that may have purged tombstones

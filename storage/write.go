@@ -90,7 +90,8 @@ func (s *Store) startWrite(ctx context.Context, k Key, kind WriteKind, change fu
 
 // run loads the object, calls the caller's update function and returns the batch to apply, or nil if nothing changed.
 func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) {
-	if err := t.state.Epochs.checkWritable(kind); err != nil {
+	// An excluded partition has no epochs. Its writes are rejected below, unless the callback finds their layout stale.
+	if err := t.state.Epochs.checkWritable(kind); err != nil && (!t.state.excluded || t.state.Epochs.Fenced) {
 		return nil, err
 	}
 	if err := t.loadObject(); err != nil {
@@ -104,6 +105,9 @@ func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) 
 	}
 	if t.err != nil {
 		return nil, t.err
+	}
+	if err := t.checkPreferenceList(); err != nil {
+		return nil, err
 	}
 	t.computeDigests()
 	b, grown, err := t.buildBatch()

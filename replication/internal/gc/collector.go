@@ -63,8 +63,8 @@ const (
 	maxRoundBytes = 64 << 20
 )
 
-// Collector garbage-collects tombstones and expired values. It takes part in every GC round, and leads the rounds of
-// the partitions whose first replica is this node.
+// Collector garbage-collects tombstones and expired values. It takes part in the GC rounds of the partitions in whose
+// preference lists this node is, and leads those of the partitions whose first replica it is.
 type Collector struct {
 	*background.Worker
 	background.Counters[Report]
@@ -161,81 +161,25 @@ const (
 )
 
 func (gc *Collector) runOnce(background.Event) (time.Duration, error) {
-	pause := gc.opts.Interval
-	if !gc.fetchAwaitedEpochs() {
-		pause = min(pause, epochRetryDelay)
-	}
-	if state := gc.opts.Cluster.ClusterState(); state == nil || gc.opts.Clock.Now().Before(gc.started.Add(min(firstScanDelay, state.Settings.Grace()/firstScanGraceDivisor))) {
+	pause, state := gc.opts.Interval, gc.opts.Cluster.ClusterState()
+	if state == nil {
 		return pause, nil
 	}
-	return pause, errors.Join(gc.runPass(), gc.compactPurged())
+	if !gc.fetchAwaitedEpochs(state) {
+		pause = min(pause, epochRetryDelay)
+	}
+	err := errors.Join(gc.forgetExcludedEpochs(state), gc.confirmDrained(state))
+	if gc.opts.Clock.Now().Before(gc.started.Add(min(firstScanDelay, state.Settings.Grace()/firstScanGraceDivisor))) {
+		return pause, err
+	}
+	return pause, errors.Join(err, gc.runPass(), gc.compactPurged())
 }
 
-// fetchAwaitedEpochs initializes a new store's GC epochs from any member that knows them. The epochs identify each
-// partition's last GC round, and the store needs them to reject objects that were read before that round. It returns
-// false if it must be retried soon.
-//
-// If no other member knows the epochs either, they start at zero: every member persists the epoch of a committed round,
-// so no round can have committed. A node that is not a member yet does nothing, because rounds proceed without it and
-// epochs fetched now could be too low by the time it joins.
-func (gc *Collector) fetchAwaitedEpochs() bool {
-	state := gc.opts.Cluster.ClusterState()
-	if state == nil || !state.Reaping {
-		return true
-	}
-	if _, member := state.Member(gc.opts.Self); !member {
-		return true
-	}
-	// awaited holds the partitions whose last GC round (GC epoch) this node does not know yet. The value counts the
-	// other members that do not know it either.
-	awaited := map[ring.Partition]int{}
-	for i := range state.Layout {
-		if p := ring.Partition(i); gc.opts.Store.Epochs.Of(p).Awaited { //nolint:gosec // partition counts are small
-			awaited[p] = 0
-		}
-	}
-	for _, m := range state.Members {
-		if len(awaited) == 0 {
-			return true
-		}
-		if m.ID == gc.opts.Self || !gc.opts.Cluster.Up(m.ID) {
-			continue
-		}
-		resp, err := gc.callMember(m.ID, roundRequest{Kind: kindEpochTable})
-		if err != nil || len(resp.Epochs) != len(state.Layout) {
-			continue
-		}
-		for p := range awaited {
-			e := resp.Epochs[p]
-			if e.Awaited {
-				awaited[p]++
-				continue
-			}
-			if !gc.adoptEpochs(p, e) {
-				return false
-			}
-			delete(awaited, p)
-		}
-	}
-	for p, others := range awaited {
-		if others < len(state.Members)-1 || !gc.adoptEpochs(p, epochPair{}) {
-			return false
-		}
-	}
-	return true
-}
-
-// adoptEpochs adopts another member's GC epochs, which identify a partition's latest GC rounds, and reports whether it
-// succeeded.
-func (gc *Collector) adoptEpochs(p ring.Partition, remote epochPair) bool {
-	err := gc.opts.Cluster.ReconcileEpochs(gc.Context(), p, storage.Epochs{Raised: remote.Raised, Committed: remote.Committed})
-	if err != nil {
-		gc.opts.Logger.Warn("cannot adopt GC epochs; will retry", slog.Int("partition", int(p)), slog.String("error", err.Error()))
-	}
-	return err == nil
-}
-
+// callMember sends a request to a member, or serves it directly if that is this node.
 func (gc *Collector) callMember(to ring.NodeID, req roundRequest) (*roundResponse, error) {
+	if to == gc.opts.Self {
+		return gc.serveRequest(gc.Context(), req)
+	}
 	body, err := json.Marshal(req)
 	if err != nil {
 		return nil, err

@@ -6,36 +6,55 @@
 //
 // If replicas dropped tombstones after a fixed time, as with Cassandra's gc_grace_seconds, a deleted
 // value could be resurrected by a replica that was down, by a hint, or by a delayed message. Rule R5
-// prevents this without relying on time. Every member persists two GC epochs per partition, raised
-// and committed (storage.Epochs). An object outside the store carries the raised epoch under which
+// prevents this without relying on time. The members in a partition's preference list, called
+// participants, persist two GC epochs for it, raised and committed (storage.Epochs).
+// An object outside the store carries the raised epoch under which
 // it was read, and a store rejects objects from an epoch below its own.
 //
 // The first replica of a partition leads GC rounds, each for a bounded batch of candidate keys:
 //
 //  1. Prepare. Every replica confirms, after an fsync (protocol rule R2), that its copy of each candidate has the
-//     leader's digest. All members exchange epochs with the leader.
-//  2. Raise. Every member persists a new, higher raised epoch. It then confirms that it has no hints
+//     leader's digest. All participants exchange epochs with the leader.
+//  2. Raise. Every participant persists a new, higher raised epoch. It then confirms that it has no hints
 //     for the partition, no objects of it unless it is a replica, and has not accepted a later
 //     cluster state.
-//  3. Commit. Every member persists that epoch as committed, unless it has restarted or raised a
+//  3. Commit. Every participant persists that epoch as committed, unless it has restarted or raised a
 //     higher one since step 2.
 //  4. Purge. Every replica deletes or prunes the candidates whose digests, checked under the key
 //     lock, are still the same.
 //
 // Step 1 shows that no replica holds an older version. Step 2 shows that no other node does, and
 // invalidates any copy that is still in flight. Step 3 covers disks that are later rolled back: such
-// a node's raised epoch is below the other members' committed epoch, so its partition is quarantined
+// a node's raised epoch is below the others' committed epoch, so its partition is quarantined
 // (see package repair). That happens in the next prepare step at the latest, before a raise could
 // hide the difference.
 //
 // A negative or missing response aborts the round for that partition, which is harmless except
 // that objects in flight may have to be read again. Rounds for many partitions share one message per
-// member and step. No round runs during a layout change, and a single unreachable member stops
-// collection in the whole cluster; Report shows the reason.
+// member and step. No round runs during a layout change, and a single unreachable participant stops
+// collection in the partition; Report shows the reason.
 //
 // Before its first round, a cluster sets Reaping in the cluster state. From then on, a store that
 // has no epochs for a partition fetches them from another member before it accepts writes there,
 // because a new store could not otherwise recognize an object from an old epoch.
+//
+// # Limited fallbacks
+//
+// If ring.State.LimitsFallbacks is true, a preference list has only 3N members, and the others take
+// no part in the partition's rounds. Four rules keep the proof valid:
+//
+//   - A store rejects new objects and hints of a partition whose preference list excludes it.
+//   - Preference lists change only with the layout or the setting. Afterwards, all members are
+//     listed in ring.State.Draining, and no round runs until each has confirmed that it has handed
+//     off the data, and durably deleted the epochs, of the partitions that exclude it. A node that
+//     was down during the change therefore stops collection until it returns or is expelled.
+//   - A node that enters a preference list has no epochs, so it fetches them like a new store
+//     instead of appearing rolled back. Its source first installs the node's cluster state, and
+//     then declines any round under an older one. A joining replica does not finish its copy without
+//     them, so a partition's replicas always know its epochs.
+//   - An excluded node can have data only if its disk was rolled back. Participants report only
+//     committed epochs to it (see package replica), so it cannot adopt the epoch of a running round
+//     and pass that data off as current. It is quarantined as soon as it learns of a round.
 //
 // # Expired values
 //

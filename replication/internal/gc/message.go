@@ -20,7 +20,8 @@ const (
 	kindRaise      messageKind = "raise"
 	kindCommit     messageKind = "commit"
 	kindPurge      messageKind = "reap"
-	kindEpochTable messageKind = "table" // return the receiver's GC epochs for all partitions
+	kindEpochTable messageKind = "table" // return the receiver's GC epochs for roundRequest.Partitions
+	kindDrain      messageKind = "drain" // report whether the receiver stores nothing outside its preference lists
 )
 
 // roundRequest asks a member to perform one step (prepare, raise, commit or purge) of the GC rounds of several
@@ -29,6 +30,7 @@ type roundRequest struct {
 	Kind         messageKind      `json:"kind"`
 	StateVersion uint64           `json:"document,omitempty"` // the cluster state version that the rounds are based on
 	Parts        []partitionRound `json:"parts,omitempty"`
+	Partitions   []ring.Partition `json:"partitions,omitempty"` // for kindEpochTable, in ascending order; empty means all
 }
 
 // partitionRound describes one partition's GC round within a request.
@@ -62,7 +64,7 @@ func (c candidateKey) storageKey() storage.Key {
 func (c candidateKey) hasDigest(d causal.Digest) bool { return string(c.Digest) == string(d[:]) }
 
 // roundResponse is a member's response to one step of a GC round. Its slices and maps are keyed by a partition's index
-// in roundRequest.Parts, except for Epochs, which is indexed by partition number.
+// in roundRequest.Parts, except for Epochs, which follows roundRequest.Partitions.
 type roundResponse struct {
 	// Declined holds the member's reason for each partition whose GC round it declined. No entry means that it
 	// accepted.
@@ -80,11 +82,12 @@ type roundResponse struct {
 	// was not higher. It is set in the raise step.
 	Raised    map[int]causal.Epoch `json:"raised,omitempty"`
 	Collected int                  `json:"reaped,omitempty"`
-	Epochs    []epochPair          `json:"epochs,omitempty"` // response to kindEpochTable: the member's GC epochs, indexed by partition
+	Epochs    []epochPair          `json:"epochs,omitempty"`  // response to kindEpochTable: the member's GC epochs
+	Drained   bool                 `json:"drained,omitempty"` // response to kindDrain
 }
 
 // epochPair holds a node's two GC epochs for a partition. Raised identifies the last GC round that the node entered,
-// and Committed the last one that it knows all members to have entered.
+// and Committed the last one that it knows all participants to have entered.
 type epochPair struct {
 	Raised    causal.Epoch `json:"raised,omitzero"`
 	Committed causal.Epoch `json:"committed,omitzero"`

@@ -25,15 +25,8 @@ func (gc *Collector) runPass() error {
 		return nil
 	}
 	gc.updateHorizon(state.Settings.Grace())
-	due := gc.duePartitions(state)
-	var reasons []string
-	if len(due) > 0 {
-		reasons = gc.roundBlockers(state)
-	}
-	if gc.setBlockers(reasons); len(due) == 0 || len(reasons) > 0 {
-		return nil
-	}
 	b := &candidateBatch{gc: gc, state: state, failed: map[ring.Partition]bool{}, reasons: map[string]bool{}}
+	due := slices.DeleteFunc(gc.duePartitions(state), b.isBlocked)
 	var errs []error
 	for _, p := range due {
 		start := gc.opts.Clock.Now()
@@ -111,14 +104,11 @@ func (b *candidateBatch) add(p ring.Partition, c candidateKey, size int) error {
 // flush runs a GC round for the keys in the batch. It returns an error if the round cannot start. Failures of
 // individual partitions are recorded in b.failed.
 func (b *candidateBatch) flush() error {
-	parts, keys := b.parts, b.keys
+	// Check again that the GC rounds can complete, because a member may have gone down since the scan began.
+	parts, keys := slices.DeleteFunc(b.parts, func(p partitionRound) bool { return b.isBlocked(p.Partition) }), b.keys
 	b.parts, b.keys, b.bytes = nil, 0, 0
 	if len(parts) == 0 {
 		return nil
-	}
-	// Check again that a GC round can complete, because a member may have gone down since the scan began.
-	if reasons := b.gc.roundBlockers(b.state); b.aborted == nil && len(reasons) > 0 {
-		b.aborted = fmt.Errorf("%w: %s", errDeclined, reasons[0])
 	}
 	if b.aborted == nil && !b.state.Reaping {
 		b.aborted = b.enableGC()
@@ -164,14 +154,14 @@ func (b *candidateBatch) enableGC() error {
 	if err := b.gc.opts.Cluster.Propose(ctx, (*ring.State).WithGC); err != nil {
 		return fmt.Errorf("enable garbage collection: %w", err)
 	}
-	if b.state = b.gc.opts.Cluster.ClusterState(); !b.state.Reaping || b.state.Change != nil {
+	if b.state = b.gc.opts.Cluster.ClusterState(); !b.state.Reaping || b.state.Change != nil || len(b.state.Draining) > 0 {
 		return fmt.Errorf("%w: the cluster state has changed", errDeclined)
 	}
 	return nil
 }
 
 // prepare is the first step of a GC round. It returns the given partitions with only those keys that are identical on
-// all replicas. It also exchanges GC epochs (round numbers) with every member, replica or not, so that a member whose
+// all replicas. It also exchanges GC epochs (round numbers) with the whole preference list, so that a member whose
 // disk was rolled back notices that its epoch is too low before the next step raises it.
 func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 	type candidateIndex struct {
@@ -185,7 +175,7 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 		parts[i].LeaderEpochs = epochPair{Raised: e.Raised, Committed: e.Committed}
 	}
 	liveActors := map[ring.Partition][]causal.Actor{}
-	parts = b.broadcast(kindPrepare, parts, b.allMembers, func(sent []partitionRound, resp *roundResponse) {
+	parts = b.broadcast(kindPrepare, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
 		for i, actor := range resp.LiveActors {
 			if p := sent[i].Partition; actor != 0 {
 				liveActors[p] = append(liveActors[p], actor)
@@ -231,7 +221,7 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 	return remaining
 }
 
-// raiseEpochs is the second step of a GC round. It makes every member persist a new, higher GC epoch (round number) for
+// raiseEpochs is the second step of a GC round. It makes the preference list persist a new, higher GC epoch (round number) for
 // each partition, after which the members reject objects that were read before the round. It returns the partitions for
 // which every member succeeded.
 func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
@@ -240,7 +230,7 @@ func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
 		parts[i].Epoch = causal.Epoch{Number: raised.Number + 1, Round: b.gc.opts.Rand()}
 	}
 	above := map[ring.Partition]causal.Epoch{}
-	parts = b.broadcast(kindRaise, parts, b.allMembers, func(sent []partitionRound, resp *roundResponse) {
+	parts = b.broadcast(kindRaise, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
 		for i, raised := range resp.Raised {
 			if p := sent[i].Partition; above[p].Less(raised) {
 				above[p] = raised
@@ -258,7 +248,7 @@ func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
 }
 
 func (b *candidateBatch) commitEpochs(parts []partitionRound) []partitionRound {
-	return b.broadcast(kindCommit, parts, b.allMembers, nil)
+	return b.broadcast(kindCommit, parts, b.state.PreferenceList, nil)
 }
 
 // recheckFolds compares the replicas' digests a second time for partitions in which the GC round will fold CRDT
@@ -285,14 +275,6 @@ func (b *candidateBatch) purge(parts []partitionRound) []partitionRound {
 	return b.broadcast(kindPurge, parts, b.replicasOf, nil)
 }
 
-func (b *candidateBatch) allMembers(ring.Partition) []ring.NodeID {
-	ids := make([]ring.NodeID, len(b.state.Members))
-	for i, m := range b.state.Members {
-		ids[i] = m.ID
-	}
-	return ids
-}
-
 func (b *candidateBatch) replicasOf(p ring.Partition) []ring.NodeID { return b.state.Entry(p).Serving }
 
 // broadcast runs one step of the partitions' GC rounds on all their recipients concurrently, with one message per node
@@ -317,14 +299,7 @@ func (b *candidateBatch) broadcast(k messageKind, parts []partitionRound, recipi
 	var wg sync.WaitGroup
 	for id, sent := range partsByNode {
 		wg.Go(func() {
-			req := roundRequest{Kind: k, StateVersion: b.state.Version, Parts: sent}
-			var resp *roundResponse
-			var err error
-			if id == b.gc.opts.Self {
-				resp, err = b.gc.serveRequest(b.gc.Context(), req)
-			} else {
-				resp, err = b.gc.callMember(id, req)
-			}
+			resp, err := b.gc.callMember(id, roundRequest{Kind: k, StateVersion: b.state.Version, Parts: sent})
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {

@@ -34,8 +34,10 @@ func (gc *Collector) serveRequest(ctx context.Context, req roundRequest) (*round
 	switch {
 	case state == nil:
 		return nil, fmt.Errorf("%w: cluster state not available yet", errDeclined)
+	case len(req.Partitions) > len(state.Layout):
+		return nil, errMalformed
 	case req.Kind == kindEpochTable:
-		return gc.epochTable(state), nil
+		return gc.epochTable(state, req.Partitions), nil
 	case state.Version != req.StateVersion || state.Change != nil:
 		return nil, fmt.Errorf("%w: local cluster state is version %d, the round uses version %d", errDeclined, state.Version, req.StateVersion)
 	case slices.ContainsFunc(req.Parts, func(p partitionRound) bool { return int(p.Partition) >= len(state.Layout) }):
@@ -50,21 +52,13 @@ func (gc *Collector) serveRequest(ctx context.Context, req roundRequest) (*round
 	case kindRaise:
 		return gc.serveRaise(ctx, state, req.Parts)
 	case kindCommit:
-		return gc.serveCommit(ctx, req.Parts)
+		return gc.serveCommit(ctx, state, req.Parts)
 	case kindPurge:
 		return gc.servePurge(ctx, state, req.Parts)
+	case kindDrain:
+		return gc.serveDrain(ctx)
 	}
 	return nil, fmt.Errorf("%w: unknown kind %q", errMalformed, req.Kind)
-}
-
-// epochTable returns this node's GC epochs for all partitions.
-func (gc *Collector) epochTable(state *ring.State) *roundResponse {
-	resp := &roundResponse{Epochs: make([]epochPair, len(state.Layout))}
-	for p := range state.Layout {
-		e := gc.opts.Store.Epochs.Of(ring.Partition(p)) //nolint:gosec // partition counts are small
-		resp.Epochs[p] = epochPair{e.Raised, e.Committed, e.Awaited}
-	}
-	return resp
 }
 
 // servePrepare serves the first step of a GC round. It returns this node's GC epochs (round numbers) and, if the node
@@ -201,9 +195,9 @@ func (gc *Collector) leftoverReason(state *ring.State, p ring.Partition) (string
 }
 
 // serveCommit serves the third step of a GC round. It persists the round's number (its epoch) as committed, which
-// allows keys to be purged. Every member has persisted that epoch in the previous step, so a member that later shows a
+// allows keys to be purged. Every participant has persisted that epoch in the previous step, so one that later shows a
 // lower epoch must have had its disk rolled back.
-func (gc *Collector) serveCommit(ctx context.Context, parts []partitionRound) (*roundResponse, error) {
+func (gc *Collector) serveCommit(ctx context.Context, state *ring.State, parts []partitionRound) (*roundResponse, error) {
 	resp := &roundResponse{Declined: map[int]string{}}
 	epoch := make(map[ring.Partition]causal.Epoch, len(parts))
 	gc.mu.Lock()
@@ -226,6 +220,10 @@ func (gc *Collector) serveCommit(ctx context.Context, parts []partitionRound) (*
 	})
 	if err != nil {
 		return nil, err
+	}
+	// Under a newer state, we may already have reported the epoch as uncommitted to a node that is not a participant.
+	if gc.opts.Cluster.ClusterState().Version != state.Version {
+		return nil, fmt.Errorf("%w: the cluster state has changed", errDeclined)
 	}
 	gc.mu.Lock()
 	defer gc.mu.Unlock()

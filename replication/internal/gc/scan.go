@@ -1,7 +1,6 @@
 package gc
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/hengedb/henge/ring"
@@ -49,18 +48,25 @@ func (gc *Collector) duePartitions(state *ring.State) []ring.Partition {
 	return due
 }
 
-// roundBlockers returns the reasons why no GC round could complete now: a rebalance in progress, or unreachable
-// members.
-func (gc *Collector) roundBlockers(state *ring.State) (reasons []string) {
-	if state.Change != nil {
+// isBlocked reports whether no GC round of a partition could complete now, and records the reasons: a rebalance in
+// progress, members that may still have data from before it, or unreachable members in the preference list.
+func (b *candidateBatch) isBlocked(p ring.Partition) bool {
+	var reasons []string
+	if b.state.Change != nil {
 		reasons = append(reasons, "a layout change is in progress")
 	}
-	for _, m := range state.Members {
-		if m.ID != gc.opts.Self && !gc.opts.Cluster.Up(m.ID) {
-			reasons = append(reasons, fmt.Sprintf("%s is unreachable", m.Name))
+	for _, id := range b.state.Draining {
+		reasons = append(reasons, b.state.NameOf(id)+" has yet to hand off its data of other nodes' partitions")
+	}
+	for _, id := range b.state.PreferenceList(p) {
+		if !b.gc.isUp(id) {
+			reasons = append(reasons, b.state.NameOf(id)+" is unreachable")
 		}
 	}
-	return reasons
+	for _, reason := range reasons {
+		b.markFailed(p, reason)
+	}
+	return len(reasons) > 0
 }
 
 // scanPartition adds the objects of a partition that are old enough to collect to the batch. It reads only the segments

@@ -112,7 +112,7 @@ func (rb *Rebalancer) reportPartitionLocked(r *Report, p ring.Partition, e ring.
 		return
 	}
 	sources, known := rb.completedSourcesLocked(p, e)
-	if !known || rb.opts.Store.Epochs.Of(p).Fenced {
+	if epochs := rb.opts.Store.Epochs.Of(p); !known || epochs.Fenced || epochs.Awaited {
 		r.Waiting = append(r.Waiting, p)
 		return
 	}

@@ -42,7 +42,7 @@ func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow r
 			respond(nil, message.Rejection{Err: message.ToClientError(err)})
 			return
 		}
-		r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, req.From.ID, func() { respond(r.opts.Peers.AppendEpochs(m.Ack(), p), nil) })
+		r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, req.From.ID, func() { respond(r.appendEpochs(m.Ack(), p, req.From.ID), nil) })
 	}) {
 		return nil
 	}
@@ -91,6 +91,6 @@ func (r *Replica) FastRead(req *rpc.Request, respond func([]byte, error), slow r
 	if !entry.StoresWrites(r.self) || entry.Changed > req.Document {
 		return slow
 	}
-	respond(r.opts.Peers.AppendEpochs((&message.ReadResponse{DigestMatches: true}).Encode(), p), nil)
+	respond(r.appendEpochs((&message.ReadResponse{DigestMatches: true}).Encode(), p, req.From.ID), nil)
 	return nil
 }

@@ -1,0 +1,117 @@
+package gc
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// forgetExcludedEpochs deletes the GC epochs of the partitions whose rounds proceed without this node, so that missing
+// a round is not mistaken for a disk rollback. It waits for the end of a layout change, during which the node may
+// return to a preference list several times.
+func (gc *Collector) forgetExcludedEpochs(state *ring.State) error {
+	if !state.LimitsFallbacks() || state.Change != nil {
+		return nil
+	}
+	if _, err := gc.opts.Store.Epochs.ForgetExcluded(gc.Context()); err != nil {
+		return fmt.Errorf("delete GC epochs of other nodes' partitions: %w", err)
+	}
+	return nil
+}
+
+// fetchAwaitedEpochs fetches the GC epochs that this node lacks, because its store is new or because it has entered a
+// partition's preference list. The epochs identify each partition's last GC round, and the store needs them to reject
+// objects that were read before that round. It returns false if it must be retried soon.
+//
+// If no other member knows the epochs either, they start at zero: a partition's replicas always know the epoch of a
+// committed round, so no round can have committed. A node fetches nothing for a partition whose rounds proceed without
+// it, because epochs fetched now could be too low by the time it takes part.
+func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
+	if !state.Reaping || !state.IsMember(gc.opts.Self) {
+		return true
+	}
+	// awaited maps each partition to the other members that do not know its epochs either.
+	awaited := map[ring.Partition][]ring.NodeID{}
+	for i := range state.Layout {
+		if p := ring.Partition(i); gc.opts.Store.Epochs.Of(p).Awaited && !state.Excludes(p, gc.opts.Self) { //nolint:gosec // partition counts are small
+			awaited[p] = nil
+		}
+	}
+	others := slices.DeleteFunc(slices.Clone(state.Members), func(m ring.Member) bool { return m.ID == gc.opts.Self || m.Going == ring.Expelled })
+	// If fallbacks are limited, most members do not know a partition's epochs, so ask its replicas first.
+	for _, replicasOnly := range []bool{state.LimitsFallbacks(), false} {
+		for _, m := range others {
+			wanted := slices.DeleteFunc(slices.Sorted(maps.Keys(awaited)), func(p ring.Partition) bool {
+				return slices.Contains(awaited[p], m.ID) || replicasOnly && !state.IsPrimary(p, m.ID)
+			})
+			for i, e := range gc.fetchEpochs(state, m.ID, wanted) {
+				switch p := wanted[i]; {
+				case e.Awaited:
+					awaited[p] = append(awaited[p], m.ID)
+				case gc.adoptEpochs(p, e):
+					delete(awaited, p)
+				default:
+					return false
+				}
+			}
+		}
+	}
+	for p, unaware := range awaited {
+		if len(unaware) < len(others) || !gc.adoptEpochs(p, epochPair{}) {
+			return false
+		}
+	}
+	return true
+}
+
+// fetchEpochs returns a member's GC epochs for the given partitions, or nil if it does not respond.
+func (gc *Collector) fetchEpochs(state *ring.State, from ring.NodeID, partitions []ring.Partition) []epochPair {
+	if len(partitions) == 0 || !gc.opts.Cluster.Up(from) {
+		return nil
+	}
+	req := roundRequest{Kind: kindEpochTable}
+	if state.LimitsFallbacks() {
+		req.Partitions = partitions
+	}
+	resp, err := gc.callMember(from, req)
+	switch {
+	case err == nil && len(resp.Epochs) == len(partitions):
+		return resp.Epochs
+	case err != nil || len(resp.Epochs) != len(state.Layout):
+		return nil
+	}
+	epochs := make([]epochPair, len(partitions))
+	for i, p := range partitions {
+		epochs[i] = resp.Epochs[p]
+	}
+	return epochs
+}
+
+// epochTable returns this node's GC epochs for the given partitions, or for all if there are none.
+func (gc *Collector) epochTable(state *ring.State, partitions []ring.Partition) *roundResponse {
+	if len(partitions) == 0 {
+		for p := range state.Layout {
+			partitions = append(partitions, ring.Partition(p)) //nolint:gosec // partition counts are small
+		}
+	}
+	resp := &roundResponse{Epochs: make([]epochPair, len(partitions))}
+	for i, p := range partitions {
+		e := gc.opts.Store.Epochs.Of(p)
+		resp.Epochs[i] = epochPair{e.Raised, e.Committed, e.Awaited}
+	}
+	return resp
+}
+
+// adoptEpochs adopts another member's GC epochs, which identify a partition's latest GC rounds, and reports whether it
+// succeeded.
+func (gc *Collector) adoptEpochs(p ring.Partition, remote epochPair) bool {
+	err := gc.opts.Cluster.ReconcileEpochs(gc.Context(), p, storage.Epochs{Raised: remote.Raised, Committed: remote.Committed})
+	if err != nil {
+		gc.opts.Logger.Warn("cannot adopt GC epochs; will retry", slog.Int("partition", int(p)), slog.String("error", err.Error()))
+	}
+	return err == nil
+}
