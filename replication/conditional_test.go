@@ -11,6 +11,8 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // coordinateHere runs a put with n as its coordinator, whichever node the preference list names.
@@ -132,6 +134,29 @@ func TestConditional_ConcurrentVersion(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Once the replicas have merged a loser with the winner, none has a version to object with, and after a restart none
+// has the winner's ballot. The loser's retry must fail nevertheless.
+func TestConditional_LoserIsRetried(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		loser := must.Get(p[0].newWriteRequest(t.Context(), nil, opPut, key, []byte("loser"), createOnce("loser")))(t)
+		var merged *causal.Object
+		for i, op := range []causal.OpID{loser.opID, {1}} {
+			merged = causal.Join(merged, (*causal.Object)(nil).Put(causal.Write{
+				Dot: causal.Dot{Actor: causal.Actor(i + 1), Counter: 1}, Stamp: causal.StampOf(time.Now().Add(time.Duration(i-2) * time.Second)),
+				Op: op, Policy: causal.Siblings, Generation: loser.bucket.Generation, Value: op[:],
+			}))
+		}
+		for _, n := range p {
+			must.Get(n.replica.JoinLocal(t.Context(), key.storageKey(), merged, storage.KindJoin))(t)
+		}
+		for _, n := range p {
+			if _, err := n.Put(t.Context(), key.bucket, key.key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
+				t.Errorf("retry through %s: %v, want %v", n.host, err, request.ErrWriteConflict)
+			}
+		}
+	})
 }
 
 // The retry of a winner succeeds on every node, also after its coordinator has replaced the value.

@@ -72,9 +72,9 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // replicas responds. If the key was written in the meantime, nothing is stored and Update retries, so change can safely
 // increment or append.
 //
-// No update is lost as long as the key's coordinator does not change. If that node fails or the network partitions, two
-// concurrent updates can both be stored, as siblings for the next merge. For counters that stay exact in that case too,
-// use [request.Inc] in a bucket with the "merge" policy.
+// No update is lost that a majority of the key's primaries has acknowledged. If fallbacks take part, as in a network
+// partition, two concurrent updates can both be stored, as siblings for the next merge. For counters that stay exact in
+// that case too, use [request.Inc] in a bucket with the "merge" policy.
 //
 // change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. If Update fails
 // and [request.OutcomeOf] returns Unknown, the update may have been stored.

@@ -52,7 +52,7 @@ func writeReply(applied, notApplied any, err error) any {
 		return applied
 	case (isMissing(err) || errors.Is(err, request.ErrPrecondition)) && request.OutcomeOf(err) == request.None:
 		return notApplied
-	case !request.Retryable(err):
+	case !request.Retryable(err) && !errors.Is(err, request.ErrWriteConflict): // not TRYAGAIN, which some clients retry
 		return err
 	case request.OutcomeOf(err) == request.None:
 		return toReplyError(err) + notStored
