@@ -21,7 +21,8 @@ type Consumer struct {
 	stream     *stream
 	state      *ring.State // the cluster state that lists the members whose change logs are read
 	positions  memberPositions
-	listing    *keyListing // the progress of a full listing of the bucket's keys; nil if none is in progress
+	exactUntil causal.Stamp // the latest known start of a member's change log; see canCompactCursor
+	listing    *keyListing  // the progress of a full listing of the bucket's keys; nil if none is in progress
 	delivered  deliveredSet
 	retryAt    map[ring.NodeID]time.Time // when to retry members whose change log could not be read
 	reachedEnd map[ring.NodeID]bool      // members whose change logs have been read to the end at least once
@@ -111,8 +112,7 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 		c.startListing(state, true)
 		return nil
 	}
-	c.positions = cur.positions
-	c.positions.updateMembers(state.Members, c.feed.skewMargin(state))
+	c.resumeFrom(cur)
 	if cur.listing {
 		c.listing = &keyListing{after: cur.after}
 	}
@@ -159,6 +159,9 @@ func (c *Consumer) Cursor() string {
 		cur.logNumber = noLog
 	default:
 		cur.listing, cur.after = true, c.listing.after
+	}
+	if c.canCompactCursor() {
+		cur.times = c.positions.roundingTimes(c.isUp)
 	}
 	return cur.String()
 }
@@ -272,17 +275,18 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 func (c *Consumer) alignToLogStarts(ctx context.Context) {
 	updates, pending := make(chan func(), len(c.positions)), 0
 	for id, p := range c.positions {
-		if id != c.feed.opts.Self && !c.feed.opts.Cluster.Up(id) {
+		if !c.isUp(id) {
 			continue
 		}
 		pending++
 		go func() {
 			resp, err := c.feed.fetchLog(ctx, id, logRequest{Bucket: c.bucket, LogNumber: c.stream.key.logNumber, At: p.at, Copies: p.copies, Renewals: c.opts.Renewals})
+			var logStart causal.Stamp
 			if resp.Truncated {
-				p = p.advanceTo(resp.At)
+				p, logStart = p.advanceTo(resp.At), resp.At
 			}
 			p.maySkipToStart = p.maySkipToStart && err != nil
-			updates <- func() { c.positions[id] = p }
+			updates <- func() { c.positions[id], c.exactUntil = p, max(c.exactUntil, logStart) }
 		}()
 	}
 	for range pending {
@@ -375,7 +379,7 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 		}
 	}
 	now := c.feed.opts.Clock.Now()
-	if now.Before(c.retryAt[id]) || id != c.feed.opts.Self && !c.feed.opts.Cluster.Up(id) {
+	if now.Before(c.retryAt[id]) || !c.isUp(id) {
 		return eventPage{to: next}, statusUnavailable
 	}
 	p, resp, err := c.stream.readPage(ctx, id, next, 0)

@@ -24,6 +24,9 @@ type cursor struct {
 	listing         bool   // the feed is still listing the bucket's existing keys, before it follows changes
 	after           string // where the listing of existing keys resumes; empty at its start
 	renewals        bool   // the cursor was issued by a feed that includes TTL renewals
+
+	times   []causal.Stamp // the timestamps to which a compact cursor rounds the positions down; nil in an exact cursor
+	members uint64         // in a parsed compact cursor, the hash of the members' IDs
 }
 
 const (
@@ -57,12 +60,20 @@ func (c *cursor) String() string {
 		flags |= cursorRenewals
 	}
 	b := make([]byte, 0, 40+12*len(c.positions)+len(c.after))
-	b = binary.BigEndian.AppendUint32(append(b, cursorVersion, flags), c.cluster)
+	version := byte(cursorVersion)
+	if c.times != nil {
+		version = compactCursorVersion
+	}
+	b = binary.BigEndian.AppendUint32(append(b, version, flags), c.cluster)
 	b = binary.AppendUvarint(binary.BigEndian.AppendUint32(b, c.bucket), c.logNumber)
 	lowest := c.positions.minTimestamp()
 	b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(lowest)), uint64(len(c.positions)))
-	for _, id := range slices.Sorted(maps.Keys(c.positions)) {
-		b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(id)), uint64(c.positions[id].copies-lowest))
+	if c.times != nil {
+		b = c.positions.appendCompact(b, c.times)
+	} else {
+		for _, id := range slices.Sorted(maps.Keys(c.positions)) {
+			b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(id)), uint64(c.positions[id].copies-lowest))
+		}
 	}
 	return base64.RawURLEncoding.EncodeToString(append(b, c.after...))
 }
@@ -77,8 +88,8 @@ func parseCursor(text string) (*cursor, error) {
 		return nil, errBadCursor
 	}
 	r := codec.NewReader(raw, errBadCursor)
-	r.Check(r.Byte() == cursorVersion)
-	flags := r.Byte()
+	version, flags := r.Byte(), r.Byte()
+	r.Check(version == cursorVersion || version == compactCursorVersion)
 	r.Check(flags&^(cursorListing|cursorRenewals) == 0)
 	c := &cursor{listing: flags&cursorListing != 0, renewals: flags&cursorRenewals != 0, positions: memberPositions{}}
 	c.cluster, c.bucket = readUint32(&r), readUint32(&r)
@@ -86,10 +97,15 @@ func parseCursor(text string) (*cursor, error) {
 	lowest := r.Uint64()
 	n := r.Uvarint(maxCursorNodes)
 	r.Check(n > 0)
-	for range n {
-		id := ring.NodeID(r.Uint64())
-		at := causal.Stamp(lowest + r.Uvarint(^lowest))
-		c.positions[id] = logPosition{at: at, copies: at}
+	if version == compactCursorVersion {
+		c.readCompact(&r, lowest, int(n)) //nolint:gosec // at most maxCursorNodes
+		r.Check(c.positions.minTimestamp() == causal.Stamp(lowest))
+	} else {
+		for range n {
+			id := ring.NodeID(r.Uint64())
+			at := causal.Stamp(lowest + r.Uvarint(^lowest))
+			c.positions[id] = logPosition{at: at, copies: at}
+		}
 	}
 	c.after = string(r.Rest())
 	r.Check(c.listing || c.after == "")

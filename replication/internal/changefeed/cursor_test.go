@@ -43,6 +43,8 @@ func TestCursor_RejectsOtherBucketOrCluster(t *testing.T) {
 func FuzzParseCursor(f *testing.F) {
 	c := cursor{cluster: 1, bucket: 2, logNumber: 3, positions: memberPositions{7: {at: 99, copies: 99}}}
 	f.Add(c.String())
+	c.times = c.positions.roundingTimes(func(ring.NodeID) bool { return true })
+	f.Add(c.String())
 	f.Add("")
 	f.Add("AQAA")
 	f.Fuzz(func(t *testing.T, text string) {

@@ -21,6 +21,14 @@
 //	│ v=1 │ flags │ cluster 4B │ bucket 4B │ log │ lowest 8B │ n │ n x (node 8B, delta) │ scan cursor ... │
 //	└─────┴───────┴────────────┴───────────┴─────┴───────────┴───┴──────────────────────┴─────────────────┘
 //
+// From format level 3, a cluster with more than maxExactMembers members issues compact cursors (v=2). They round each
+// position down to one of at most eight timestamps, and identify the members by their rank in the order of node IDs.
+// The list of nodes is replaced by:
+//
+//	┌───────────────────────┬───┬──────────────────────────────────┬──────────────────────────────┐
+//	│ hash of member IDs 8B │ k │ k x delta to the previous stamp  │ n x timestamp index (3 bits) │
+//	└───────────────────────┴───┴──────────────────────────────────┴──────────────────────────────┘
+//
 // A feed that starts now backdates its positions by the maximum clock skew, which may put them before the start of a
 // recently enabled log. It therefore first moves each position up to the time from which that log is complete.
 //
