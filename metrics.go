@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -78,13 +79,15 @@ type nodeCollector struct{ n *Node }
 // collect emits all metrics. Most get their name and help text from struct tags in the component that owns them.
 func (c nodeCollector) collect(out chan<- prometheus.Metric) {
 	coord := c.n.coord
+	status := c.n.Status(c.n.ctx)
 	for _, stats := range []any{
-		c.nodeMetrics(), &coord.Counters, coord.Door.Admission(), c.n.member.RPC.Counters(), coord.Work.Governor.Stats(), coord.Work.Handoff.Stats(), coord.Work.Transfer.Stats(),
+		c.nodeMetrics(status), &coord.Counters, coord.Door.Admission(), c.n.member.RPC.Counters(), coord.Work.Governor.Stats(), coord.Work.Handoff.Stats(), coord.Work.Transfer.Stats(),
 		coord.Work.Reap.Report(), coord.Work.Fence.Stats(), coord.Work.Exchange.Stats(), coord.Work.Sweep.Stats(), coord.Work.Heal.Stats(), coord.Feed.Stats(), c.n.store.Counters, c.n.store.Space.State(),
 	} {
 		emitTagged(out, stats)
 	}
 	c.collectMembers(out)
+	collectWarnings(out, status)
 	c.collectPhases(out)
 	c.collectGovernor(out)
 	c.collectWorkers(out)
@@ -108,15 +111,21 @@ type nodeMetrics struct {
 	UnknownTrees          int           `metric:"exchange_trees_unknown" help:"Partitions on this node whose Merkle tree is not built yet."`
 	LogDropped            uint64        `metric:"log_dropped_total" help:"Log lines dropped because the log destination was slow or failing."`
 	StoreFailed           bool          `metric:"store_failed" help:"1 if the disk failed and the process must be restarted."`
+	Timeout               time.Duration `metric:"request_timeout_seconds" help:"The cluster's default request timeout."`
+	Crashes               int           `metric:"recent_crashes" help:"Starts after an unclean shutdown in the last 15 minutes."`
 }
 
-func (c nodeCollector) nodeMetrics() nodeMetrics {
+func (c nodeCollector) nodeMetrics(s request.Status) nodeMetrics {
 	n := c.n
-	s, trees := n.Status(n.ctx), n.store.Trees.Stats()
+	trees, timeout := n.store.Trees.Stats(), request.DefaultTimeout
+	if state := n.clusterState(); state != nil {
+		timeout = cmp.Or(time.Duration(state.Settings.TimeoutMillis)*time.Millisecond, timeout)
+	}
 	return nodeMetrics{
 		Ready: s.Ready, StateVersion: n.member.StateVersion(), Alarm: n.coord.Operator.NeedsAttention(s), Exposed: n.tls.exposureReason() != "", Certificate: n.tls.certificateSeconds(), ClockAhead: n.coord.Skew.Ahead(), Hints: s.Hints.Count,
 		OldestHint: s.Hints.Oldest, QuarantinedPartitions: len(n.store.Epochs.Quarantined()), QuarantinedObjects: n.quarantinedObjects(), OldestDirty: s.Dirty.Oldest,
 		UnknownTrees: trees.Held - trees.Known, LogDropped: n.logs.Dropped(), StoreFailed: n.store.Fault.Err() != nil,
+		Timeout: timeout, Crashes: s.Crashes,
 	}
 }
 
@@ -217,6 +226,24 @@ func (c nodeCollector) collectMembers(out chan<- prometheus.Metric) {
 		labels := []string{m.ID.String(), m.Name}
 		out <- prometheus.MustNewConstMetric(up, prometheus.GaugeValue, boolToFloat(c.n.coord.Health.Up(m.ID)), labels...)
 		out <- prometheus.MustNewConstMetric(hints, prometheus.GaugeValue, float64(stats.ByTarget[m.ID]), labels...)
+	}
+}
+
+// collectWarnings emits the measurements of the few members that this node pings, and the tokens that expire soon.
+func collectWarnings(out chan<- prometheus.Metric, s request.Status) {
+	slow := prometheus.NewDesc("henge_member_slow", "1 if the member often responds late. Each node reports on up to four members.", []string{"id", "name"}, nil)
+	roundTrip := prometheus.NewDesc("henge_member_round_trip_seconds", "Shortest recent round trip to the member. Each node reports on up to four members.", []string{"id", "name"}, nil)
+	for _, m := range s.Members {
+		if i := slices.IndexFunc(s.Links, func(l request.Link) bool { return l.Node == m.ID }); i >= 0 {
+			out <- prometheus.MustNewConstMetric(slow, prometheus.GaugeValue, boolToFloat(s.Links[i].Slow > 0), m.ID.String(), m.Name)
+			out <- prometheus.MustNewConstMetric(roundTrip, prometheus.GaugeValue, s.Links[i].RoundTrip.Seconds(), m.ID.String(), m.Name)
+		}
+	}
+	expiry := prometheus.NewDesc("henge_token_expiry_timestamp_seconds", "Unix time at which a token expires, for those that expire within two weeks.", []string{"name"}, nil)
+	for _, e := range s.Expiring {
+		if e.Kind == request.ExpiryToken {
+			out <- prometheus.MustNewConstMetric(expiry, prometheus.GaugeValue, float64(e.At.Unix()), e.Name)
+		}
 	}
 }
 

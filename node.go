@@ -63,6 +63,7 @@ type Node struct {
 // [ErrStoreFailed] on a disk failure, and [ErrBadOptions] if dir is empty or the options are invalid. If it cannot
 // listen on an address, it wraps the operating system's error.
 func Open(ctx context.Context, dir string, o Options) (*Node, error) {
+	partitions, replicas := o.Partitions, o.Replicas // zero unless the caller chose them
 	o.EnsureDefaults()
 	o.cloneRefs()
 	dir, err := o.resolveDir(dir)
@@ -79,11 +80,30 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 	if err := n.open(ctx, dir); err != nil {
 		return nil, errors.Join(err, n.release())
 	}
+	n.warnIfIgnored(partitions, replicas)
 	n.tasks.Go(n.member.Follow)
+	if o.Seams.Membership == nil {
+		n.tasks.Go(func() { n.watchAddress(isAddressMissing) })
+	}
 	if n.tls.needsReload() {
 		n.tasks.Go(func() { n.tls.reloadLoop(n.ctx) })
 	}
 	return n, nil
+}
+
+// warnIfIgnored logs the bootstrap options that were set, but differ from those of the existing cluster.
+func (n *Node) warnIfIgnored(partitions, replicas int) {
+	state := n.clusterState()
+	if state == nil {
+		return
+	}
+	hint := slog.String("hint", "to change it, move the data to a new cluster with henge backup and henge restore")
+	if partitions != 0 && partitions != state.Partitions {
+		n.log.Warn("ignoring new partition count; it is fixed when the cluster is created", slog.Int("partitions", state.Partitions), slog.Int("ignored", partitions), hint)
+	}
+	if replicas != 0 && replicas != state.Replicas {
+		n.log.Warn("ignoring new replica count; it is fixed when the cluster is created", slog.Int("replicas", state.Replicas), slog.Int("ignored", replicas), hint)
+	}
 }
 
 // loggedState returns the cluster state, or nil if there is none yet. Unlike Node.clusterState, it is safe to call from
@@ -184,6 +204,7 @@ func (n *Node) buildServices() (err error) {
 	if err != nil {
 		return err
 	}
+	n.coord.Work.Workers = append(n.coord.Work.Workers, n.coord.Operator.NewMonitors(n.tls.userCertExpiry)...)
 	if err := n.registerMetrics(); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}

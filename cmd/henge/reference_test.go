@@ -18,6 +18,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	gocmp "github.com/google/go-cmp/cmp"
@@ -31,7 +33,10 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication"
+	"github.com/hengedb/henge/replication/rpc/memnet"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/ring/roster"
 	"github.com/hengedb/henge/ring/secret"
 )
 
@@ -232,7 +237,7 @@ func writeMetricsPage(t *testing.T, md *markdown) {
 		"Metrics for optional features, such as TLS, tracing, change feeds and the Redis protocol, appear once the feature is in use. "+
 		"[Monitoring and operations](../operations.md#metrics) explains which ones to watch.")
 	rows := make(map[string][]string)
-	for _, registry := range []prometheus.Gatherer{busyNodeMetrics(t), securedNodeMetrics(t)} {
+	for _, registry := range []prometheus.Gatherer{busyNodeMetrics(t), securedNodeMetrics(t), clusterMetrics(t)} {
 		for _, family := range must.Get(registry.Gather())(t) {
 			var labels []string
 			for _, label := range family.GetMetric()[0].GetLabel() {
@@ -301,6 +306,33 @@ func securedNodeMetrics(t *testing.T) prometheus.Gatherer {
 	node.Handler().ServeHTTP(httptest.NewRecorder(), denied)
 	return node.Metrics()
 }
+
+// clusterMetrics returns the metrics of a node that has pinged a peer, and knows of a token that expires soon.
+func clusterMetrics(t *testing.T) prometheus.Gatherer {
+	t.Helper()
+	var gathered prometheus.GathererFunc
+	synctest.Test(t, func(t *testing.T) {
+		network, members := memnet.New(), new(roster.Roster)
+		var node *henge.Node
+		for _, name := range []string{"n2", "n1"} {
+			opened := must.Get(henge.Open(t.Context(), "node", henge.Options{
+				Name: name, RPC: name + ":7421", Gossip: name + ":7422", Join: []string{"n1:7422"}, Expect: 2, Init: name == "n1", Partitions: 16,
+				Seams: henge.Seams{FS: vfs.NewMem(), Network: network.Host(name), Membership: func(self ring.Peer) (replication.Membership, error) { return members.Join(self), nil }},
+			}))(t)
+			t.Cleanup(func() { must.Do(t, opened.Close()) })
+			node = opened
+		}
+		time.Sleep(time.Minute)
+		must.Get(node.SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
+			s.Tokens = &ring.Tokens{{Name: "till", Hash: make([]byte, 32), Rights: []ring.Grant{{Can: []string{"read"}}}, Expires: time.Now().Add(time.Hour).UnixMilli()}}
+			return s, nil
+		}))(t)
+		gathered = returning(node.Metrics().Gather())
+	})
+	return gathered
+}
+
+func returning[T any](v T, err error) func() (T, error) { return func() (T, error) { return v, err } }
 
 // declaredMetrics finds metric names in the module's source, in struct tags and in Prometheus constructors, so that a
 // new metric that an idle node does not report cannot go missing from the page.

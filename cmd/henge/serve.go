@@ -225,8 +225,11 @@ func (f *serveFlags) validate() error {
 			return fmt.Errorf("cannot get the hostname (set --name instead): %w", err)
 		}
 	}
+	partitions, replicas := f.opts.Partitions, f.opts.Replicas
 	f.opts.EnsureDefaults()
-	return exit.With(exit.Usage, f.opts.Validate())
+	err = f.opts.Validate()
+	f.opts.Partitions, f.opts.Replicas = partitions, replicas // keep them zero if unset, so that Open does not warn that it ignores them
+	return exit.With(exit.Usage, err)
 }
 
 // cancelAtEOF stops the node when standard input is closed, which means that the parent process has exited or wants the

@@ -20,6 +20,7 @@ type outages struct {
 	wrongSecret  []request.MemberStatus // running with a different cluster secret
 	wiped        []request.MemberStatus // running with an empty data directory after losing its disk
 	links        []brokenLink
+	gray         []grayFailure
 }
 
 // brokenLink is a connectivity failure between two nodes that are both up.
@@ -30,11 +31,12 @@ type brokenLink struct {
 }
 
 func (vb *verdictBuilder) classifyOutages() (a outages) {
+	a.gray = vb.findGrayFailures()
 	for _, m := range vb.local.Members {
 		switch {
-		// Not an outage: the member is up, was expelled, or has supplied a status. In the last case only a link to it
-		// is broken, which findBrokenLinks reports.
-		case isUp(m), m.Going == ring.Expelled, vb.statusOf(m.ID) != nil:
+		// Not an outage: the member is up, was expelled, is only slow, or has supplied a status. In the last case only a
+		// link to it is broken, which findBrokenLinks reports.
+		case isUp(m), m.Going == ring.Expelled, a.isSlow(m.ID), vb.statusOf(m.ID) != nil:
 		case slices.ContainsFunc(vb.local.Strangers, func(s request.Stranger) bool { return s.Former == m.ID }):
 			a.wiped = append(a.wiped, m)
 		case m.Cause == request.CauseSecret:
@@ -53,13 +55,13 @@ func (vb *verdictBuilder) classifyOutages() (a outages) {
 	for _, members := range [][]request.MemberStatus{a.wrongSecret, a.wiped} {
 		slices.SortFunc(members, func(a, b request.MemberStatus) int { return strings.Compare(a.Name, b.Name) })
 	}
-	a.links = vb.findBrokenLinks()
+	a.links = vb.findBrokenLinks(a)
 	return a
 }
 
 // findBrokenLinks finds partial network partitions: pairs of nodes in which one reports the other as down, although
 // both responded to the status request.
-func (vb *verdictBuilder) findBrokenLinks() (links []brokenLink) {
+func (vb *verdictBuilder) findBrokenLinks(a outages) (links []brokenLink) {
 	at := make(map[ring.NodeID]request.NodeView)
 	for _, n := range vb.Nodes {
 		at[n.ID] = n
@@ -70,7 +72,7 @@ func (vb *verdictBuilder) findBrokenLinks() (links []brokenLink) {
 		}
 		for _, m := range n.Status.Members {
 			to := at[m.ID]
-			if m.Health != request.HealthDown || to.Status == nil || m.ID == n.ID {
+			if m.Health != request.HealthDown || to.Status == nil || m.ID == n.ID || a.isSlow(m.ID) || a.isSlow(n.ID) {
 				continue
 			}
 			if i := slices.IndexFunc(links, func(l brokenLink) bool { return l.from == to.Name && l.to == n.Name }); i >= 0 {
@@ -128,6 +130,9 @@ func (a outages) describe(vb *verdictBuilder) (clauses []string) {
 	}
 	if n := len(a.links) - maxReportedLinks; n > 0 {
 		clauses = append(clauses, fmt.Sprintf("%d more links are broken", n))
+	}
+	for _, g := range a.gray {
+		clauses = append(clauses, g.clause)
 	}
 	return clauses
 }
@@ -190,6 +195,8 @@ func (vb *verdictBuilder) explainFaultTolerance(allAvailable bool) {
 	}
 	switch impact := vb.nextFailureImpact(); {
 	case impact == "" && voters == 1: // say nothing: a separate alarm reports that "layout force" left only one Paxos voter
+	case impact == "" && len(vb.outages.gray) > 0: // without one of the healthy nodes, quorums would depend on the degraded one
+		vb.addReason("Do not switch off a healthy node until that is fixed.")
 	case impact == "" && vb.local.Changing:
 		vb.addReason("%s may fail.", map[bool]string{true: "Any node", false: "A further node"}[allUp])
 	case impact == "" && len(vb.outages.links) > 0: // two nodes with a broken link between them may depend on a third that reaches both

@@ -29,6 +29,7 @@ func (vb *verdictBuilder) addRemedies() {
 	for _, l := range vb.outages.links[:min(maxReportedLinks, len(vb.outages.links))] {
 		vb.addTodo("", "Leave %s and %s on: both are running. Fix the network between their machines.", l.from, l.to)
 	}
+	vb.adviseGrayFailures()
 	vb.adviseSecretMismatch()
 	waiting := vb.checkNonMembers()
 	if len(gone)+len(vb.outages.wiped) > 0 {

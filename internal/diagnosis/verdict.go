@@ -17,6 +17,7 @@ type Facts struct {
 	Nodes   []request.NodeView // Nodes[0] is the local node, whose Status must be set
 	Layout  request.Layout
 	Buckets []Bucket
+	Timeout time.Duration // the cluster's request timeout; 0 means the default
 }
 
 // Bucket holds a bucket's effective default quorums.
@@ -29,15 +30,28 @@ type Bucket struct {
 // verdictBuilder accumulates the explanation and the advice of a verdict.
 type verdictBuilder struct {
 	Facts
-	local   *request.Status
-	outages outages
-	why     []string
-	todo    []request.Todo
+	local         *request.Status
+	statuses      map[ring.NodeID]*request.Status
+	skipTolerance bool // omit the analysis of the next failure, whose cost is members times partitions
+	outages       outages
+	why           []string
+	todo          []request.Todo
 }
 
 // Diagnose returns the verdict for a cluster.
-func Diagnose(f Facts) request.Verdict {
-	vb := &verdictBuilder{Facts: f, local: f.Nodes[0].Status}
+func Diagnose(f Facts) request.Verdict { return (&verdictBuilder{Facts: f}).diagnose() }
+
+// NeedsAttention reports whether some keys are unavailable or an operator should take action.
+func NeedsAttention(f Facts) bool {
+	v := (&verdictBuilder{Facts: f, skipTolerance: true}).diagnose()
+	return !v.All || len(v.Todo) > 0
+}
+
+func (vb *verdictBuilder) diagnose() request.Verdict {
+	vb.local, vb.statuses = vb.Nodes[0].Status, make(map[ring.NodeID]*request.Status, len(vb.Nodes))
+	for _, n := range vb.Nodes {
+		vb.statuses[n.ID] = n.Status
+	}
 	var v request.Verdict
 	switch {
 	case vb.local.Document.IsZero():
@@ -49,11 +63,14 @@ func Diagnose(f Facts) request.Verdict {
 	default:
 		vb.outages = vb.classifyOutages()
 		v.Text, v.All = vb.describeAvailability()
-		vb.explainFaultTolerance(v.All)
+		if !vb.skipTolerance {
+			vb.explainFaultTolerance(v.All)
+		}
 		vb.explainHintBacklog()
 		vb.addRemedies()
-		if n := vb.local.Ending; n > 0 {
-			vb.addReason("%d %s within a week (henge token list).", n, humanize.Plural(n, "token expires", "tokens expire"))
+		vb.adviseExpiries()
+		for _, g := range vb.outages.gray {
+			v.Degraded = append(v.Degraded, g.Degraded)
 		}
 		vb.addAlarms()
 	}
@@ -113,13 +130,6 @@ func GroupByMessage(nodes []request.NodeView, extract func(*request.Status) []st
 }
 
 // statusOf returns a node's own status, or nil if it was not queried or did not respond.
-func (vb *verdictBuilder) statusOf(id ring.NodeID) *request.Status {
-	for _, n := range vb.Nodes {
-		if n.ID == id {
-			return n.Status
-		}
-	}
-	return nil
-}
+func (vb *verdictBuilder) statusOf(id ring.NodeID) *request.Status { return vb.statuses[id] }
 
 func isUp(m request.MemberStatus) bool { return m.Health == request.HealthUp }

@@ -44,6 +44,15 @@ type Status struct {
 	Disk      *Disk          `json:"disk,omitempty"`          // disk space in bytes; nil if the file system does not report it
 	Ending    int            `json:"tokens_ending,omitempty"` // the number of access tokens that expire within a week
 	Work      []Work         `json:"work,omitempty"`          // this node's background workers
+
+	Links       []Link        `json:"links,omitempty"`           // the response times of the few members that this node pings
+	DiskLatency time.Duration `json:"disk_latency_ns,omitempty"` // the recent latency of WAL fsyncs; 0 if the disk has been idle
+	Crashes     int           `json:"recent_crashes,omitempty"`  // starts after an unclean shutdown within CrashWindow
+	Expiring    []Expiry      `json:"expiring,omitempty"`        // this node's certificate and the cluster's tokens, if they expire soon
+	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists
+	// only running members that the node does not reach, and Work only failing workers. Buckets, Strangers and expiring
+	// tokens are omitted; the first status of the View has them.
+	Abridged bool `json:"abridged,omitempty"`
 }
 
 // Work is the state of one background worker.
@@ -187,6 +196,8 @@ type Verdict struct {
 	All  bool   `json:"all_served"`     // every key can be read and written
 	Why  string `json:"why,omitempty"`  // the reasons for the health summary, in full sentences
 	Todo []Todo `json:"todo,omitempty"` // the actions recommended to the operator; empty if none is needed
+
+	Degraded []Degraded `json:"degraded,omitempty"` // the gray failures: slow nodes and disks, crashing nodes and long links
 }
 
 // Todo is an action recommended to the operator.

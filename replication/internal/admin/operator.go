@@ -46,6 +46,7 @@ type Options struct {
 	Health  *health.Health
 	Peers   interface { // RPC to other members
 		Call(ctx context.Context, to ring.NodeID, call rpc.Call) ([]byte, error)
+		RoundTrip(id ring.NodeID) (smoothed, deviation time.Duration)
 	}
 	Clock  clock.Clock
 	Rand   func() uint64
@@ -88,6 +89,15 @@ type Operator struct {
 	// (ForceLayout). It is nil until the keys have been counted.
 	orphanedKeys atomic.Pointer[map[string]int]
 
+	// linkProber is the worker that pings other members to find slow nodes and long links.
+	linkProber *background.Worker
+	links      linkTable
+	// selfChecker is the worker that records crashes and logs expiring certificates and tokens.
+	selfChecker    *background.Worker
+	crashes        atomic.Pointer[[]time.Time]             // the recent starts after an unclean shutdown; nil until loaded
+	certificate    func() (name string, expires time.Time) // nil until NewMonitors is called
+	loggedExpiries map[request.Expiry]time.Time            // when each was last logged; only selfChecker accesses it
+
 	viewCache viewCache
 	rates     rateTracker
 
@@ -110,6 +120,28 @@ func New(opts Options) *Operator {
 		Name: "forced-layout", Clock: opts.Clock, Logger: opts.Logger, Work: op.updateOrphanCounts, WakeOn: background.StateChanged,
 	})
 	return op
+}
+
+// NewMonitors returns the workers that detect gray failures and expiring credentials, which the caller must run. It must
+// be called at most once, before the first call of Status. certificate returns the name and expiry of the
+// operator-supplied TLS certificate, or zeros if there is none.
+func (op *Operator) NewMonitors(certificate func() (name string, expires time.Time)) background.Workers {
+	opts := &op.opts
+	op.certificate = certificate
+	op.linkProber = background.NewWorker(background.WorkerOptions{Name: "links", Clock: opts.Clock, Logger: opts.Logger, Work: op.probeLinks})
+	op.selfChecker = background.NewWorker(background.WorkerOptions{
+		Name: "self-check", Clock: opts.Clock, Logger: opts.Logger, Work: op.checkSelf, WakeOn: background.StateChanged,
+	})
+	return background.Workers{op.linkProber, op.selfChecker}
+}
+
+// checkSelf is the work of selfChecker.
+func (op *Operator) checkSelf(background.Event) (pause time.Duration, err error) {
+	if op.crashes.Load() == nil {
+		err = op.loadCrashes(op.selfChecker.Context())
+	}
+	op.logExpiring()
+	return time.Minute, err
 }
 
 // withTimeout returns a context that is canceled after the timeout, or when the node shuts down.

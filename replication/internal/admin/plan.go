@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hengedb/henge/internal/humanize"
@@ -33,7 +34,28 @@ func (op *Operator) Plan(ctx context.Context) (request.Plan, error) {
 	p := planBuilder{op: op, state: state, steps: pruned.Staged, staged: staged, nodes: make(map[ring.NodeID]*request.PlanNode)}
 	p.size = op.partitionBytes(state)
 	p.reports = op.opts.Rebalancer.QuickReports(ctx, staged.Members)
+	p.running = op.findRunningLeavers(ctx, pruned.Staged)
 	return p.build(), nil
+}
+
+// findRunningLeavers returns those of the nodes that the steps remove that can hand over their data. That includes a
+// slow node, which the failure detector has marked down but which responds when given more time.
+func (op *Operator) findRunningLeavers(ctx context.Context, steps []ring.Step) (running []ring.NodeID) {
+	responds := make([]bool, len(steps))
+	var pings sync.WaitGroup
+	for i, s := range steps {
+		health := op.opts.Health.State(s.Node)
+		if responds[i] = health == request.HealthUp; s.Going != "" && health == request.HealthDown {
+			pings.Go(func() { _, responds[i] = op.ping(ctx, s.Node) })
+		}
+	}
+	pings.Wait()
+	for i, s := range steps {
+		if responds[i] {
+			running = append(running, s.Node)
+		}
+	}
+	return running
 }
 
 // planBuilder holds the intermediate state for computing a rebalance plan (Operator.Plan).
@@ -46,6 +68,7 @@ type planBuilder struct {
 	size   []int64 // estimated bytes per partition
 
 	reports map[ring.NodeID]*rebalance.Report // for each node's free disk space; unresponsive nodes have no entry
+	running []ring.NodeID                     // the result of findRunningLeavers
 }
 
 func (p *planBuilder) build() request.Plan {
@@ -171,7 +194,7 @@ func remainingMembers(members []ring.Member) []ring.Member {
 // rebalance would wait indefinitely for its data.
 func (p *planBuilder) checkLeavingNodes() (refusals []string) {
 	for _, s := range p.steps {
-		if s.Going != ring.Leaves || p.op.opts.Health.Up(s.Node) {
+		if s.Going != ring.Leaves || slices.Contains(p.running, s.Node) {
 			continue
 		}
 		args := []string{"henge", "layout", "stage", string(s.Verb), s.Node.String()}
@@ -192,7 +215,7 @@ func (p *planBuilder) collectWarnings(plan request.Plan) []string {
 		if !p.state.IsMember(m.ID) {
 			continue
 		}
-		switch up := p.op.opts.Health.Up(m.ID); {
+		switch up := slices.Contains(p.running, m.ID); {
 		case m.Going == ring.Expelled && up:
 			warn("%s is up, and expelling it loses any data that only it has; omit --expel so that it hands over its data", m.Name)
 		case m.Going == ring.Expelled:

@@ -26,7 +26,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	}
 	dirty := op.opts.AntiEntropy.Stats()
 	s.Hints, s.Dirty, s.Room = op.hintStatus(), request.DirtyStatus{Segments: dirty.Dirty, Oldest: op.timeSince(dirty.DirtyOldest)}, op.diskSpaceLevel()
-	s.Disk = op.diskStatus()
+	s.Disk, s.Crashes, s.Expiring = op.diskStatus(), op.recentCrashes(), op.expiring()
 	governor := op.GovernorStatus()
 	s.Governor = &governor
 	deletes := op.gcStatus()
@@ -56,7 +56,7 @@ func (op *Operator) Status(context.Context) request.Status {
 			partitionCounts[id]++
 		}
 	}
-	s.Strangers, s.Ending = op.nonMembers(state), op.countExpiringTokens(state)
+	s.Strangers, s.Links, s.Ending = op.nonMembers(state), op.linkStatus(state), op.countTokensEnding(s.Expiring)
 	var parts map[ring.NodeID]transferCounts
 	if state.Change != nil {
 		parts = countTransfers(state)
@@ -91,19 +91,19 @@ func (op *Operator) memberStatus(state *ring.State, m ring.Member, partitions in
 		ID: m.ID, Name: m.Name, Zone: m.Zone, Weight: m.Weight, HTTP: m.HTTP, RPC: m.RPC,
 		Health: op.opts.Health.State(m.ID), Partitions: partitions, Going: m.Going, Level: state.LevelOf(m.ID),
 	}
+	// The failure detector has the other members' gossip entries by ID, whereas Peers copies and sorts all of them.
+	known := op.opts.Health.Node(m.ID)
 	if m.ID == op.self {
 		status.Document = state.Name()
-	}
-	for _, p := range op.opts.Members.Peers() {
-		if p.ID == m.ID {
-			status.HTTP, status.RPC = p.HTTP, p.RPC
-			if m.ID != op.self {
-				status.Document = p.Doc
+		for _, p := range op.opts.Members.Peers() {
+			if p.ID == m.ID {
+				status.HTTP, status.RPC = p.HTTP, p.RPC
 			}
 		}
+	} else if known.InGossip {
+		status.HTTP, status.RPC, status.Document = known.Peer.HTTP, known.Peer.RPC, known.Peer.Doc
 	}
 	if status.Health != request.HealthUp {
-		known := op.opts.Health.Node(m.ID)
 		status.Reason, status.Cause, status.Since = known.DownReason(), known.Cause, known.Since
 	}
 	return status
@@ -178,14 +178,10 @@ func (op *Operator) nonMembers(state *ring.State) (found []request.Stranger) {
 	return found
 }
 
-// tokenExpiryWarning is how long before its expiry an access token is reported in the status.
-const tokenExpiryWarning = 7 * 24 * time.Hour
-
-// countExpiringTokens counts the unexpired access tokens that expire within tokenExpiryWarning.
-func (op *Operator) countExpiringTokens(state *ring.State) (n int) {
-	now := op.opts.Clock.Now()
-	for _, t := range state.Settings.Tokens.All() {
-		if ends := time.UnixMilli(t.Expires); t.Expires != 0 && ends.After(now) && ends.Sub(now) < tokenExpiryWarning {
+// countTokensEnding counts the tokens that expire within a week, for Status.Ending.
+func (op *Operator) countTokensEnding(expiring []request.Expiry) (n int) {
+	for _, e := range expiring {
+		if e.Kind == request.ExpiryToken && e.At.Sub(op.opts.Clock.Now()) < 7*24*time.Hour {
 			n++
 		}
 	}

@@ -31,6 +31,11 @@ const (
 	maxStatusConcurrency = 32
 	// maxStatusRelays is how many other members we ask to relay a status request to a node that we cannot reach.
 	maxStatusRelays = 2
+	// maxFullViewMembers is the size of the largest cluster whose view has every member's full status. Each status lists
+	// all members, so that such a view grows with the square of their number.
+	maxFullViewMembers = 12
+	// abridgedLevel is the first format level at which all members understand an abridged status.
+	abridgedLevel = 3
 )
 
 // viewCache holds the latest collection of all members' status, which may still be in progress.
@@ -115,7 +120,8 @@ func (op *Operator) collectView(ctx context.Context) request.View {
 		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.fetchMemberStatus(ctx, n); return nil })
 		responders := slices.Clone(others)
 		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.fetchViaRelay(ctx, n, responders); return nil })
-		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.reprobeDownMembers(ctx, n, others); return nil })
+		responded := respondersOf(others)
+		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.reprobeDownMembers(ctx, n, responded); return nil })
 	}
 	nodes[0] = op.localView(ctx)
 	for i, m := range nodes[0].Status.Members {
@@ -124,8 +130,39 @@ func (op *Operator) collectView(ctx context.Context) request.View {
 			nodes[0].Status.Members[i] = markedUp(m)
 		}
 	}
+	if len(nodes) > maxFullViewMembers {
+		abridgeOthers(nodes)
+	}
 	facts := op.diagnosisFacts(state, nodes)
 	return request.View{At: facts.Now, Verdict: diagnosis.Diagnose(facts), Nodes: nodes}
+}
+
+// abridge removes from a status what every member reports alike, and the workers that are not failing.
+func abridge(s *request.Status) {
+	s.Abridged, s.Buckets, s.Strangers = true, nil, nil
+	s.Members = slices.DeleteFunc(s.Members, func(m request.MemberStatus) bool { return m.Health == request.HealthUp })
+	s.Expiring = slices.DeleteFunc(s.Expiring, func(e request.Expiry) bool { return e.Kind == request.ExpiryToken })
+	s.Work = slices.DeleteFunc(s.Work, func(w request.Work) bool { return w.Error == "" })
+}
+
+// abridgeOthers abridges every status but the first. It also omits the members that have no status, which the first
+// status reports as down, so that the view stays small during a large outage.
+func abridgeOthers(nodes []request.NodeView) {
+	responded := respondersOf(nodes)
+	for _, n := range nodes[1:] {
+		if n.Status != nil {
+			abridge(n.Status)
+			n.Status.Members = slices.DeleteFunc(n.Status.Members, func(m request.MemberStatus) bool { return !responded[m.ID] })
+		}
+	}
+}
+
+func respondersOf(nodes []request.NodeView) map[ring.NodeID]bool {
+	responded := make(map[ring.NodeID]bool, len(nodes))
+	for _, n := range nodes {
+		responded[n.ID] = n.Status != nil
+	}
+	return responded
 }
 
 // fetchMemberStatus fills in a member's status, or the reason why it is unavailable.
@@ -178,15 +215,13 @@ func (op *Operator) fetchViaRelay(ctx context.Context, n *request.NodeView, othe
 // reprobeDownMembers rechecks the members that node n reports as down but that this node has reached. It makes n
 // contact them again, and marks those that respond as up. Otherwise a member that has just restarted would be diagnosed
 // as having a broken link to n.
-func (op *Operator) reprobeDownMembers(ctx context.Context, n *request.NodeView, others []request.NodeView) {
+func (op *Operator) reprobeDownMembers(ctx context.Context, n *request.NodeView, responded map[ring.NodeID]bool) {
 	if n.Status == nil || n.ReachedBy != "" {
 		return
 	}
 	var lost []*request.MemberStatus
 	for i := range n.Status.Members {
-		m := &n.Status.Members[i]
-		reached := m.ID == op.self || slices.ContainsFunc(others, func(o request.NodeView) bool { return o.ID == m.ID && o.Status != nil })
-		if m.Health == request.HealthDown && reached {
+		if m := &n.Status.Members[i]; m.Health == request.HealthDown && (m.ID == op.self || responded[m.ID]) {
 			lost = append(lost, m)
 		}
 	}
@@ -208,7 +243,10 @@ func markedUp(m request.MemberStatus) request.MemberStatus {
 }
 
 func reportsUp(s *request.Status, id ring.NodeID) bool {
-	return slices.ContainsFunc(s.Members, func(m request.MemberStatus) bool { return m.ID == id && m.Health == request.HealthUp })
+	if i := slices.IndexFunc(s.Members, func(m request.MemberStatus) bool { return m.ID == id }); i >= 0 {
+		return s.Members[i].Health == request.HealthUp
+	}
+	return s.Abridged
 }
 
 // requestStatus fetches the status of member id. If target is a node ID, the member relays the request to that node
@@ -238,7 +276,11 @@ func (op *Operator) ServeStatus(ctx context.Context, req *rpc.Request) ([]byte, 
 	ctx, cancel := clock.WithTimeout(ctx, op.opts.Clock, statusTimeout/2)
 	defer cancel()
 	if len(req.Body) == 0 {
-		return json.Marshal(op.localView(ctx))
+		n := op.localView(ctx)
+		if len(n.Status.Members) > maxFullViewMembers && n.Status.Level >= abridgedLevel {
+			abridge(n.Status)
+		}
+		return json.Marshal(n)
 	}
 	id, err := ring.ParseNodeID(string(req.Body))
 	if err != nil {
@@ -255,8 +297,7 @@ func (op *Operator) ServeStatus(ctx context.Context, req *rpc.Request) ([]byte, 
 // NeedsAttention diagnoses the cluster from this node's status s alone, and reports whether some keys are unavailable
 // or an operator should take action.
 func (op *Operator) NeedsAttention(s request.Status) bool {
-	v := diagnosis.Diagnose(op.diagnosisFacts(op.opts.Agent.ClusterState(), []request.NodeView{{ID: op.self, Name: op.opts.Name, Status: &s}}))
-	return !v.All || len(v.Todo) > 0
+	return diagnosis.NeedsAttention(op.diagnosisFacts(op.opts.Agent.ClusterState(), []request.NodeView{{ID: op.self, Name: op.opts.Name, Status: &s}}))
 }
 
 func (op *Operator) diagnosisFacts(state *ring.State, nodes []request.NodeView) diagnosis.Facts {
@@ -264,7 +305,7 @@ func (op *Operator) diagnosisFacts(state *ring.State, nodes []request.NodeView) 
 	if state == nil {
 		return f
 	}
-	f.Layout = op.buildLayout(state)
+	f.Layout, f.Timeout = op.buildLayout(state), time.Duration(state.Settings.TimeoutMillis)*time.Millisecond
 	for _, b := range state.Buckets {
 		f.Buckets = append(f.Buckets, diagnosis.Bucket{
 			Name: b.Name, R: request.Count(cmp.Or(b.R, state.Settings.R)), W: request.Count(cmp.Or(b.W, state.Settings.W)), Strict: b.Strict || state.Settings.Strict,

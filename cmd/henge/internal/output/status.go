@@ -17,14 +17,15 @@ import (
 // Status is the result of "henge status". Views[0] is from the node that was queried, and the other views are from the
 // remaining members.
 type Status struct {
-	Text            string         `json:"verdict"` // one-sentence summary of the cluster's health
-	All             bool           `json:"all_served"`
-	Why             string         `json:"why,omitempty"`
-	Todo            []request.Todo `json:"todo,omitempty"`
-	Views           []View         `json:"nodes"`
-	Now             time.Time      `json:"-"` // when the views were collected
-	Flags           string         `json:"-"` // connection flags to append to suggested commands
-	DiagnosisFailed bool           `json:"-"` // the inputs for the diagnosis could not be read
+	Text            string             `json:"verdict"` // one-sentence summary of the cluster's health
+	All             bool               `json:"all_served"`
+	Why             string             `json:"why,omitempty"`
+	Todo            []request.Todo     `json:"todo,omitempty"`
+	Degraded        []request.Degraded `json:"degraded,omitempty"`
+	Views           []View             `json:"nodes"`
+	Now             time.Time          `json:"-"` // when the views were collected
+	Flags           string             `json:"-"` // connection flags to append to suggested commands
+	DiagnosisFailed bool               `json:"-"` // the inputs for the diagnosis could not be read
 }
 
 // View is one node's status, or the error that prevented fetching it.
@@ -96,7 +97,10 @@ func (s *Status) memberTable() [][]string {
 // memberState combines a member's liveness, as the queried node sees it, with the readiness that the member reports.
 func (s *Status) memberState(m request.MemberStatus) string {
 	i := slices.IndexFunc(s.Views, func(v View) bool { return v.ID == m.ID && v.Status != nil })
+	gray := slices.IndexFunc(s.Degraded, func(d request.Degraded) bool { return d.Node == m.ID && d.Condition != request.ConditionLongLink })
 	switch {
+	case gray >= 0:
+		return "up, " + string(s.Degraded[gray].Condition)
 	case m.Health == healthUp && i >= 0 && !s.Views[i].Status.Ready:
 		return "up, not ready"
 	case m.Health == healthUp:
@@ -148,7 +152,7 @@ func (s *Status) footerLines() []string {
 
 // SetVerdict records the diagnosis of the cluster.
 func (s *Status) SetVerdict(v request.Verdict) {
-	s.Text, s.All, s.Why, s.Todo = v.Text, v.All, v.Why, v.Todo
+	s.Text, s.All, s.Why, s.Todo, s.Degraded = v.Text, v.All, v.Why, v.Todo, v.Degraded
 }
 
 // ExitCode returns the exit code for "henge status --check".

@@ -1,0 +1,52 @@
+package diagnosis
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+func TestVerdict_SlowDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		millis [3]time.Duration
+		want   []ring.NodeID
+	}{
+		"idle":                     {[3]time.Duration{0, 0, 0}, nil},
+		"hard disks":               {[3]time.Duration{25, 30, 45}, nil},
+		"fast, though not equally": {[3]time.Duration{1, 1, 15}, nil},
+		"one is slow":              {[3]time.Duration{1, 2, 50}, []ring.NodeID{3}},
+		"two are slow":             {[3]time.Duration{50, 2, 60}, []ring.NodeID{1, 3}},
+		"all are too slow":         {[3]time.Duration{300, 300, 300}, []ring.NodeID{1, 2, 3}},
+	} {
+		f := testCluster{nodes: 3}.facts()
+		for i, ms := range c.millis {
+			f.Nodes[i].Status.DiskLatency = ms * time.Millisecond
+		}
+		v := Diagnose(f)
+		var got []ring.NodeID
+		for _, d := range v.Degraded {
+			got = append(got, d.Node)
+		}
+		if !slices.Equal(got, c.want) || strings.Contains(v.Why, "Any node may be switched off") != (c.want == nil) {
+			t.Errorf("%s: %+v", name, v)
+		}
+	}
+}
+
+// A slow node measures its peers as slow, and the failure detector marks it down now and then.
+func TestVerdict_SlowNodeIsNotDownAndCannotAccuseOthers(t *testing.T) {
+	f := testCluster{nodes: 3, down: map[int]time.Time{3: downSince}}.facts()
+	f.Nodes[0].Status.Links = []request.Link{{Node: 2}, {Node: 3, Slow: time.Second}}
+	f.Nodes[1].Status.Links = []request.Link{{Node: 1}, {Node: 3, Slow: time.Second}}
+	for _, own := range []*request.Status{nil, {Links: []request.Link{{Node: 1, Slow: time.Second}, {Node: 2, Slow: time.Second}}}} {
+		f.Nodes[2].Status = own
+		v := Diagnose(f)
+		if len(v.Degraded) != 1 || len(v.Todo) != 1 || !strings.HasPrefix(v.Why, "n3 is slow: its peers wait up to 1000 ms") {
+			t.Errorf("%+v", v)
+		}
+	}
+}

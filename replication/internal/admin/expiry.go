@@ -1,0 +1,53 @@
+package admin
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+)
+
+const (
+	// expiryWarning is how long before its expiry a certificate or token is reported.
+	expiryWarning = 14 * 24 * time.Hour
+	// expiryLogInterval is how often the warning about one certificate or token is repeated in the log.
+	expiryLogInterval = 24 * time.Hour
+)
+
+// expiring returns the certificate and the tokens that expire within expiryWarning. An expired certificate is included,
+// because the node still presents it. An expired token is not, because expiry is how temporary tokens are meant to end.
+func (op *Operator) expiring() (found []request.Expiry) {
+	now := op.opts.Clock.Now()
+	if op.certificate != nil {
+		if name, at := op.certificate(); !at.IsZero() && at.Sub(now) < expiryWarning {
+			found = append(found, request.Expiry{Kind: request.ExpiryCertificate, Name: name, At: at.UTC()})
+		}
+	}
+	if state := op.opts.Agent.ClusterState(); state != nil {
+		for _, t := range state.Settings.Tokens.All() {
+			if at := time.UnixMilli(t.Expires); at.After(now) && at.Sub(now) < expiryWarning {
+				found = append(found, request.Expiry{Kind: request.ExpiryToken, Name: t.Name, At: at.UTC()})
+			}
+		}
+	}
+	return found
+}
+
+// logExpiring logs each certificate and token that expires soon: at first sight, then daily, and on expiry.
+func (op *Operator) logExpiring() {
+	now, logged := op.opts.Clock.Now(), make(map[request.Expiry]time.Time)
+	for _, e := range op.expiring() {
+		last, expired := op.loggedExpiries[e], !now.Before(e.At)
+		if logged[e] = last; now.Sub(last) < expiryLogInterval && expired == !last.Before(e.At) {
+			continue
+		}
+		logged[e] = now
+		attrs := []any{slog.String("kind", e.Kind), slog.String("name", e.Name), slog.Time("expires", e.At)}
+		if expired {
+			op.opts.Logger.Error("credential has expired; renew it", attrs...)
+		} else {
+			op.opts.Logger.Warn("credential expires soon; renew it", attrs...)
+		}
+	}
+	op.loggedExpiries = logged
+}
