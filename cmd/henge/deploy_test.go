@@ -64,6 +64,8 @@ func TestDeploy_MetricsExist(t *testing.T) {
 	s.run(exit.OK, "put", "greeting", "hello")
 	shown := httpGet(t, s.url+"/metrics") +
 		"\nhenge_certificate_expiry_seconds \nhenge_denied_total " + // only with a secret
+		"\nhenge_member_slow \nhenge_member_round_trip_seconds " + // only with peers
+		"\nhenge_token_expiry_timestamp_seconds " + // only with a token that expires soon
 		"\nhenge_spans_dropped_total " + // only with --otlp
 		"\nhenge_redis_commands_total " // only with --redis
 	for _, name := range []string{"deploy/alerts.yml", "deploy/grafana.json", "operations.md"} {
@@ -75,6 +77,16 @@ func TestDeploy_MetricsExist(t *testing.T) {
 			if !strings.Contains(shown, "\n"+metric+" ") && !strings.Contains(shown, "\n"+metric+"{") {
 				t.Errorf("%s mentions unknown metric %s", name, metric)
 			}
+		}
+	}
+}
+
+func TestDeploy_EveryAlertHasRunbook(t *testing.T) {
+	alerts, runbooks := readManualPage(t, "deploy/alerts.yml"), readManualPage(t, "troubleshooting.md")
+	for _, rule := range strings.Split(alerts, "- alert: ")[1:] {
+		name, _, _ := strings.Cut(rule, "\n")
+		if !strings.Contains(rule, "/docs/troubleshooting.md#"+strings.ToLower(name)+"\n") || !strings.Contains(runbooks, "\n### "+name+"\n") {
+			t.Errorf("alert %s does not link to its section of troubleshooting.md", name)
 		}
 	}
 }
