@@ -17,6 +17,9 @@
 //	upgrade    A rolling upgrade from the previous release. No request fails, no
 //	           write is lost, and the cluster raises its format level.
 //
+// Two more drills run only as tests, with -run TestCredentials: an expiring certificate and a lost admin token. Each is
+// resolved by following the output of henge status.
+//
 // Drills use three nodes and, unless they test the Go client, clients that never retry. Only the disk drill and the
 // network partitions of the night drill need root. The reported latencies are specific to the host.
 package drill
