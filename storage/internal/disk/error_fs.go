@@ -55,7 +55,9 @@ type ErrorFS struct {
 	closing     <-chan struct{}  // closed when the store closes, which cuts all delays short
 	abandoned   atomic.Bool      // the store has given up on closing a stuck Pebble instance
 	syncLatency latencyHistogram // WAL fsync latency
-	pacer       compactionPacer  // paces flushes and compactions
+	recentSyncs latencyEstimate
+	recentReads latencyEstimate
+	pacer       compactionPacer // paces flushes and compactions
 }
 
 // NewErrorFS returns the file system for the Pebble instance in d. When the disk fills up, the file system deletes the

@@ -129,11 +129,14 @@ func (f *walFile) SyncData() error { return f.timedSync(func() error { return f.
 
 // timedSync runs an fsync and records its latency, unless f is a directory.
 func (f *walFile) timedSync(op func() error) error {
-	begin := f.fs.clock.Now()
-	err := f.runOp(op)
-	if !f.isDir {
-		f.fs.syncLatency.record(f.fs.clock.Now().Sub(begin))
+	if f.isDir {
+		return f.runOp(op)
 	}
+	began := f.fs.recentSyncs.begin(f.fs.clock.Now())
+	err := f.runOp(op)
+	now := f.fs.clock.Now()
+	f.fs.recentSyncs.end(began, now)
+	f.fs.syncLatency.record(now.Sub(began))
 	return err
 }
 

@@ -19,6 +19,7 @@ import (
 // Returning a corruption error from ReadAt skips the diagnosis.
 type sstableFile struct {
 	vfs.File
+	fs   *ErrorFS
 	name string
 	size int64
 }
@@ -39,14 +40,14 @@ func (d *ErrorFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 		_ = f.Close() // the Stat error is the relevant one
 		return nil, err
 	}
-	return &sstableFile{File: f, name: d.PathBase(name), size: info.Size()}, nil
+	return &sstableFile{File: f, fs: d, name: d.PathBase(name), size: info.Size()}, nil
 }
 
 // ReadAt reads one block and verifies its checksum. The footer, at the end of the file, has a different format and is
 // not verified. Media errors are reported as corruption too, because Pebble would treat them as transient and retry the
 // compaction forever without reporting anything.
 func (f *sstableFile) ReadAt(p []byte, off int64) (int, error) {
-	n, err := f.File.ReadAt(p, off)
+	n, err := f.timedRead(p, off)
 	if n < len(p) && isMediaError(err) {
 		return n, fmt.Errorf("%w: sstable %s: cannot read block at offset %d: %w", pebble.ErrCorruption, f.name, off, err)
 	}
@@ -59,6 +60,17 @@ func (f *sstableFile) ReadAt(p []byte, off int64) (int, error) {
 		return n, fmt.Errorf("%w: sstable %s: checksum mismatch in block at offset %d", pebble.ErrCorruption, f.name, off)
 	}
 	return n, nil
+}
+
+// maxTimedReadBytes excludes blocks with large values from the latency estimate, because they take long on any disk.
+const maxTimedReadBytes = 256 << 10
+
+func (f *sstableFile) timedRead(p []byte, off int64) (int, error) {
+	if len(p) <= maxTimedReadBytes {
+		began := f.fs.recentReads.begin(f.fs.clock.Now())
+		defer func() { f.fs.recentReads.end(began, f.fs.clock.Now()) }()
+	}
+	return f.File.ReadAt(p, off)
 }
 
 // errUnclean is EUCLEAN, which package syscall defines only on Linux.

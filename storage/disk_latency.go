@@ -1,0 +1,18 @@
+package storage
+
+import "time"
+
+// DiskReadLatency returns a moving average of the duration of reads that miss the store's caches. If reads are stuck,
+// it is the time since one last completed. It is zero if there was no read for 30 seconds.
+func (s *Store) DiskReadLatency() time.Duration { return s.engine.fs.RecentReadLatency() }
+
+// DiskLatency returns the greater of DiskReadLatency and the corresponding figure for WAL fsyncs.
+func (s *Store) DiskLatency() time.Duration {
+	return max(s.DiskReadLatency(), s.engine.fs.RecentSyncLatency())
+}
+
+// IsValueCached reports whether ReadCached would return k's object without reading the disk.
+func (s *Store) IsValueCached(k Key) bool {
+	m := s.CachedDigest(k)
+	return m.Known && s.valueCache.get(m.Digest) != nil
+}
