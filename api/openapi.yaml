@@ -1586,6 +1586,7 @@ components:
         require_context: {description: Reject puts that have no causal context., type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {description: Enables the bucket's change feed., type: boolean}
+        coordinator: {description: "The replica that coordinates writes: `zone:NAME` or `nearest`. Omitted for the default, which spreads the role evenly.", type: string}
       unevaluatedProperties: false
     Grant:
       type: object
@@ -1629,6 +1630,7 @@ components:
         require_context: {type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {type: boolean}
+        coordinator: {description: "`zone:NAME`, `nearest` (for `lww` and `merge` buckets) or `default`. Requires format level 3.", type: string}
       unevaluatedProperties: false
     Settings:
       type: object
@@ -2122,12 +2124,13 @@ components:
           items:
             type: object
             required: [id, name, up]
-            properties: {id: {$ref: "#/components/schemas/NodeID"}, name: {type: string}, http: {type: string}, up: {type: boolean}}
+            properties: {id: {$ref: "#/components/schemas/NodeID"}, name: {type: string}, http: {type: string}, up: {type: boolean}, zone: {type: string}}
             unevaluatedProperties: false
         replicas:
           description: The primaries of each partition, as indexes into `nodes`. The first one coordinates writes while it is up.
           type: array
           items: {type: array, items: {type: integer}}
+        coordinators: {description: "The `coordinator` setting of each bucket that has one. With `zone:NAME`, the primaries in that zone come first.", type: object, additionalProperties: {type: string}}
         staged: {description: Steps that are staged but not yet applied., type: array, items: {$ref: "#/components/schemas/LayoutStep"}}
         change: {$ref: "#/components/schemas/Change"}
         left: {description: Nodes that have left the cluster and can be shut down., type: array, items: {type: string}}

@@ -22,6 +22,8 @@ type Bucket struct {
 	RequireContext bool   `json:"require_context"`
 	TTL            string `json:"ttl"`               // default TTL: a Go duration, or "none"
 	Changes        bool   `json:"changes,omitempty"` // the change feed is enabled
+	// Coordinator selects the replica that coordinates writes: "nearest", "zone:NAME", or empty for the default.
+	Coordinator string `json:"coordinator,omitempty"`
 }
 
 // Buckets lists all buckets, sorted by name.
@@ -35,7 +37,7 @@ func BucketOf(b ring.Bucket) Bucket {
 		Name: b.Name, Generation: b.Generation, Policy: b.Policy, Owner: b.Owner,
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
 		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext,
-		TTL: request.FormatTTL(ttlOf(b)), Changes: b.Changes != 0,
+		TTL: request.FormatTTL(ttlOf(b)), Changes: b.Changes != 0, Coordinator: b.Coordinator,
 	}
 }
 
@@ -59,6 +61,7 @@ type BucketChange struct {
 	RequireContext *bool   `json:"require_context,omitempty"`
 	TTL            *string `json:"ttl,omitempty"`
 	Changes        *bool   `json:"changes,omitempty"`
+	Coordinator    *string `json:"coordinator,omitempty"` // "nearest", "zone:NAME", or "default" or empty for the default
 }
 
 // Apply returns b with the change applied. It fails with request.ErrBadValue if the policy, a quorum or the TTL is
@@ -73,6 +76,9 @@ func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
 	setIfPresent(&b.Owner, c.Owner)
 	setIfPresent(&b.Strict, c.Strict)
 	setIfPresent(&b.RequireContext, c.RequireContext)
+	if setIfPresent(&b.Coordinator, c.Coordinator); b.Coordinator == request.Default.String() {
+		b.Coordinator = ""
+	}
 	if c.Sync != nil {
 		b.Unsynced = !*c.Sync
 	}

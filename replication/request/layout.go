@@ -14,6 +14,8 @@ type Layout struct {
 	Partitions int          `json:"partitions"`        // the number of partitions in the ring
 	Nodes      []LayoutNode `json:"nodes"`             // the cluster's members
 	Replicas   [][]int      `json:"replicas"`          // for each partition, its replicas as indexes into Nodes, with the coordinator first
+	// Coordinators has the coordinator setting of each bucket that does not use the default.
+	Coordinators map[string]string `json:"coordinators,omitempty"`
 
 	Staged []LayoutStep  `json:"staged,omitempty"` // node additions, removals and changes that are queued for the next rebalance
 	Change *ChangeStatus `json:"change,omitempty"` // the layout change in progress, or nil
@@ -26,6 +28,7 @@ type LayoutNode struct {
 	Name string      `json:"name"`           // the member's name
 	HTTP string      `json:"http,omitempty"` // the member's address for clients
 	Up   bool        `json:"up"`             // whether the reporting node considers this member up
+	Zone string      `json:"zone,omitempty"` // the member's failure domain
 }
 
 // LayoutStep is one step of a layout change: it adds, removes, replaces or reconfigures a node. Nodes are identified by

@@ -32,11 +32,20 @@ func (op *Operator) buildLayout(state *ring.State) request.Layout {
 		return request.Layout{}
 	}
 	l := request.Layout{Cluster: state.Cluster, Document: state.Name(), Partitions: state.Partitions}
+	for _, b := range state.Buckets {
+		if b.Coordinator == "" {
+			continue
+		}
+		if l.Coordinators == nil {
+			l.Coordinators = make(map[string]string)
+		}
+		l.Coordinators[b.Name] = b.Coordinator
+	}
 	index := make(map[ring.NodeID]int, len(state.Members))
 	for i, m := range state.Members {
 		index[m.ID] = i
 		status := op.memberStatus(state, m, 0)
-		l.Nodes = append(l.Nodes, request.LayoutNode{ID: m.ID, Name: m.Name, HTTP: status.HTTP, Up: status.Health == request.HealthUp})
+		l.Nodes = append(l.Nodes, request.LayoutNode{ID: m.ID, Name: m.Name, Zone: m.Zone, HTTP: status.HTTP, Up: status.Health == request.HealthUp})
 	}
 	for p := range state.Layout {
 		replicas := state.Primaries(ring.Partition(p)) //nolint:gosec // below 65,536

@@ -202,6 +202,7 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 		r.Notify(fmt.Sprintf("warning: release 0.3.0 did not record the settings of bucket %s at that time; using later ones", name))
 	}
 	r.lowerQuorums("bucket "+p.As, &p.settings.R, &p.settings.W)
+	r.dropUnusableCoordinator(p)
 	return p, nil
 }
 

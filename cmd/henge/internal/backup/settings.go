@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,6 +30,18 @@ func (r *restoreRun) lowerQuorums(subject string, readQuorum, writeQuorum *strin
 	}
 	lower("r", readQuorum)
 	lower("w", writeQuorum)
+}
+
+// dropUnusableCoordinator resets a bucket's coordinator setting if the cluster being restored to would reject it,
+// because it lacks the zone or because the existing bucket keeps siblings.
+func (r *restoreRun) dropUnusableCoordinator(p *bucketRestore) {
+	s := &p.settings
+	zone, isZone := strings.CutPrefix(s.Coordinator, ring.CoordinatorZonePrefix)
+	hasZone := slices.ContainsFunc(r.view.status().Members, func(m request.MemberStatus) bool { return m.Zone == zone })
+	if isZone && !hasZone || s.Coordinator == ring.CoordinatorNearest && s.Policy == ring.PolicySiblings {
+		r.Notify(fmt.Sprintf("bucket %s: using the default coordinator, because %s is not possible in this cluster", p.As, s.Coordinator))
+		s.Coordinator = ""
+	}
 }
 
 // checkPolicies fails if a target bucket exists with another conflict policy. A policy cannot be changed, and the
@@ -127,6 +140,7 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 			errPolicyConflict, live.Policy, p.settings.Policy, r.policyRemedy(ctx, []*bucketRestore{p}))
 	}
 	p.generation, p.settings.Policy = live.Generation, live.Policy
+	r.dropUnusableCoordinator(p)
 	return r.reconcileSettings(ctx, p, live)
 }
 
@@ -158,10 +172,14 @@ func (r *restoreRun) reconcileSettings(ctx context.Context, p *bucketRestore, li
 }
 
 func changeTo(b wire.Bucket) wire.BucketChange {
-	return wire.BucketChange{
+	change := wire.BucketChange{
 		Policy: &b.Policy, Owner: &b.Owner, R: &b.R, W: &b.W, Strict: &b.Strict, Sync: &b.Sync,
 		RequireContext: &b.RequireContext, TTL: &b.TTL, Changes: &b.Changes,
 	}
+	if b.Coordinator != "" { // nodes before release 0.4.0 reject the field
+		change.Coordinator = &b.Coordinator
+	}
+	return change
 }
 
 // settingsFlags returns the flags of "henge bucket set" that change a bucket's settings from the first argument to the
