@@ -19,6 +19,8 @@ import (
 type Bucket struct {
 	c    *Client
 	name string
+	// readsAtCoordinator keeps reads at the coordinator of their key, even if another replica is nearer.
+	readsAtCoordinator bool
 }
 
 // Get reads a key from R replicas. The Value has several siblings if the key was written concurrently. Get returns
@@ -56,6 +58,7 @@ func (b *Bucket) read(ctx context.Context, method, key string, o request.ReadOpt
 	if err != nil {
 		return nil, err
 	}
+	op.atCoordinator = b.readsAtCoordinator
 	op.addQuorumParams("r", o.R, o.Strict, request.Unset)
 	if o.Conflicts {
 		op.addParam("conflicts", "true")

@@ -32,13 +32,14 @@ const (
 
 // call holds the retry state of one operation.
 type call struct {
-	c        *Client
-	op       *operation
-	ctx      context.Context
-	deadline time.Time
-	replicas []*node
-	topo     *topology
-	offset   uint32
+	c         *Client
+	op        *operation
+	ctx       context.Context
+	deadline  time.Time
+	replicas  []*node
+	reordered bool // replicas is ordered by round-trip time, instead of beginning with the coordinator
+	topo      *topology
+	offset    uint32
 
 	results        chan attemptResult // buffered for maxAttempts, so senders never block
 	attempts       []attemptState
@@ -75,6 +76,7 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	}
 	cl.loadTopology()
 	n := cl.pickNode()
+	defer cl.measureReplicas(cl.attempts[0].began)
 	x := c.newFrameCall(ctx, o, n, cl.timeLeft())
 	if r := cl.tryInline(ctx, n, x); r != nil {
 		return r, nil
@@ -163,9 +165,11 @@ func (cl *call) loadTopology() {
 		cl.offset = 0
 	}
 	cl.replicas = cl.topo.replicasOf(cl.op.bucket, cmp.Or(cl.op.key, cl.op.routingKey))
+	if cl.topo.mayUseNearest(cl.op) {
+		cl.replicas, cl.reordered = nearestFirst(cl.replicas)
+	}
 	if len(cl.replicas) > 0 {
-		// Start with the key's first healthy replica. It coordinates the key's writes, so any other node would forward
-		// them to it.
+		// Start with the first healthy replica, because any other node would forward the request or is farther away.
 		cl.offset = 0
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,16 +21,21 @@ import (
 // topology is an immutable snapshot of what the client knows about the cluster: initially just the seed nodes, and
 // after the first refresh all members and each partition's replicas.
 type topology struct {
-	nodes    []*node
-	replicas [][]*node // each partition's replicas; nil until the layout has been fetched
+	nodes        []*node
+	replicas     [][]*node         // each partition's replicas; nil until the layout has been fetched
+	coordinators map[string]string // see request.Layout.Coordinators
 }
 
-// replicasOf returns a key's replicas, or nil if they are unknown.
+// replicasOf returns a key's replicas with the coordinator first, or nil if they are unknown.
 func (v *topology) replicasOf(bucket, key string) []*node {
 	if v.replicas == nil || key == "" {
 		return nil
 	}
-	return v.replicas[ring.PositionOf(bucket, key).Partition(len(v.replicas))]
+	replicas := v.replicas[ring.PositionOf(bucket, key).Partition(len(v.replicas))]
+	if zone, ok := strings.CutPrefix(v.coordinators[bucket], ring.CoordinatorZonePrefix); ok {
+		return ring.PreferZone(replicas, zone, func(n *node) string { return n.zone })
+	}
+	return replicas
 }
 
 // pickNode returns the best untried node, or nil if all were tried. It prefers healthy replicas, then any healthy node,
@@ -130,7 +136,7 @@ func (c *Client) newTopology(l *request.Layout) (*topology, error) {
 		return nil, fmt.Errorf("invalid layout: %d partitions, but %d replica lists", q, len(l.Replicas))
 	}
 	known := c.topo.Load().nodes
-	v := &topology{replicas: make([][]*node, q)}
+	v := &topology{replicas: make([][]*node, q), coordinators: l.Coordinators}
 	members := make([]*node, len(l.Nodes))
 	for i, m := range l.Nodes {
 		if members[i] = c.nodeFor(m, known); members[i] != nil {
@@ -163,10 +169,10 @@ func (c *Client) nodeFor(m request.LayoutNode, known []*node) *node {
 	base := &url.URL{Scheme: c.seeds[0].base.Scheme, Host: m.HTTP}
 	for _, n := range slices.Concat(known, c.seeds) {
 		if n.base.Host == m.HTTP {
-			return &node{id: m.ID, base: n.base, up: m.Up, isSeed: n.isSeed, nodeHealth: n.nodeHealth}
+			return &node{id: m.ID, zone: m.Zone, base: n.base, up: m.Up, isSeed: n.isSeed, nodeHealth: n.nodeHealth}
 		}
 	}
-	return &node{id: m.ID, base: base, up: m.Up, nodeHealth: &nodeHealth{}}
+	return &node{id: m.ID, zone: m.Zone, base: base, up: m.Up, nodeHealth: &nodeHealth{}}
 }
 
 // isDialable reports whether an address names a specific host rather than a wildcard.
@@ -182,6 +188,7 @@ func isDialable(hostport string) bool {
 // node is a node's address and its health as observed by this client.
 type node struct {
 	id   ring.NodeID // 0 if only the URL is known
+	zone string
 	base *url.URL
 	up   bool // the node was up according to the last layout fetched
 	// isSeed is true for a node in Options.URLs, and false for one learned from the layout.
@@ -194,6 +201,8 @@ type nodeHealth struct {
 	failures     atomic.Int32 // consecutive failures
 	lastFailure  atomic.Int64 // time of the last failure; see Client.now
 	backoffUntil atomic.Int64 // end of the backoff; 0 if healthy
+	roundTrip    atomic.Int64 // the result of the last ping; 0 if there was none
+	pingDue      atomic.Int64 // the earliest time of the next ping
 
 	// legacy is set if the node runs version 0.1, which rejects newer request headers (extendedHeaders). A failure
 	// clears it, because the node may have been restarted for an upgrade.

@@ -1,0 +1,70 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/ring"
+)
+
+const (
+	// nearestMargin is how much sooner than a key's coordinator another replica must respond to be preferred. Within
+	// one region the coordinator is the better choice, because it can serve reads under a lease.
+	nearestMargin = 5 * time.Millisecond
+	// pingInterval is the minimum time between two measurements of a node's round-trip time.
+	pingInterval = 5 * time.Second
+	// pingsPerMeasurement is the number of pings of which the fastest counts. The first may have to open a connection.
+	pingsPerMeasurement = 3
+	pathLive            = "/livez"
+)
+
+// mayUseNearest reports whether any replica of the key can coordinate the operation.
+func (v *topology) mayUseNearest(o *operation) bool {
+	if o.write {
+		return v.coordinators[o.bucket] == ring.CoordinatorNearest && !o.isConditional()
+	}
+	return !o.atCoordinator
+}
+
+// nearestFirst orders a key's replicas by round-trip time if the first one, the coordinator, is distant or slow. It
+// reports whether it did, and does not modify its argument.
+func nearestFirst(replicas []*node) (_ []*node, reordered bool) {
+	roundTrip := func(n *node) time.Duration { return cmp.Or(time.Duration(n.roundTrip.Load()), probeTimeout) }
+	isNearer := func(n *node) bool { return roundTrip(n)+nearestMargin < time.Duration(replicas[0].roundTrip.Load()) }
+	if !slices.ContainsFunc(replicas, isNearer) {
+		return replicas, false
+	}
+	return slices.SortedStableFunc(slices.Values(replicas), func(a, b *node) int { return cmp.Compare(roundTrip(a), roundTrip(b)) }), true
+}
+
+// measureReplicas updates the round-trip times of the key's replicas in the background, if the call was slow or has
+// avoided the coordinator. A client whose calls are fast therefore sends no pings.
+func (cl *call) measureReplicas(began time.Duration) {
+	now := cl.c.now()
+	if !cl.reordered && now-began <= nearestMargin || !cl.topo.mayUseNearest(cl.op) {
+		return
+	}
+	for _, n := range cl.replicas {
+		if due := n.pingDue.Load(); due <= int64(now) && n.pingDue.CompareAndSwap(due, int64(now+pingInterval)) {
+			cl.c.goTracked(func() { n.roundTrip.Store(int64(cl.c.ping(n))) })
+		}
+	}
+}
+
+// ping returns a node's round-trip time, or probeTimeout if it does not respond.
+func (c *Client) ping(n *node) time.Duration {
+	ctx, cancel := context.WithTimeout(c.ctx, pingsPerMeasurement*probeTimeout)
+	defer cancel()
+	op, fastest := &operation{name: "ping", method: http.MethodGet, path: pathLive, rawPath: pathLive}, probeTimeout
+	for range pingsPerMeasurement {
+		began := c.now()
+		if _, err := c.attempt(ctx, op, n, probeTimeout, &attemptProgress{c: c}, nil); err != nil {
+			break
+		}
+		fastest = min(fastest, max(c.now()-began, 1)) // zero would mean unknown
+	}
+	return fastest
+}
