@@ -100,7 +100,8 @@ type Options struct {
 	MaxInFlight int
 	// CacheBytes is the size of the storage cache. A quarter of it (at most 256 MiB) holds recently read objects, and
 	// the rest is Pebble's block cache. The default is 64 MiB. In addition, the object metadata cache uses up to
-	// CacheBytes (at most 512 MiB) and memtables use up to 64 MiB.
+	// CacheBytes (half as much for each byte beyond 512 MiB), and memtables use up to 64 MiB or half of CacheBytes,
+	// whichever is more, but at most 512 MiB.
 	CacheBytes int64
 	// MaxBodies is the memory budget, in bytes, for values being received from clients. The same limit applies to
 	// values being sent to clients and to messages from other nodes. The default is 256 MiB.

@@ -127,6 +127,11 @@ func TestPacing_OffWhenSpaceIsLow(t *testing.T) {
 	if got := s.compactionUrgency(); got > 0 {
 		t.Errorf("urgency with enough space is %v, want at most 0", got)
 	}
+	s.Commits.flushes.largeBatchSem <- struct{}{}
+	if got := s.compactionUrgency(); got != 1 {
+		t.Errorf("urgency while a large write waits for a flush is %v, want 1", got)
+	}
+	s.Commits.flushes.largeBatchSem.release()
 	r.free.Store(99)
 	refreshSpace(t, s, disk.SpaceLow)
 	if got := s.compactionUrgency(); got != 1 {

@@ -124,8 +124,8 @@ func (s *Store) openPebble() error {
 // compactionUrgency rates the backlog of flushes and compactions, to decide how much to throttle them: fully at 0 or
 // below, and not at all at 1 or above.
 func (s *Store) compactionUrgency() float64 {
-	if len(s.Repair.rebuildSem) > 0 || s.Space.State().Level != disk.SpaceOK {
-		return 1 // do not throttle: a corruption repair is waiting for a flush, or disk space is low
+	if len(s.Repair.rebuildSem) > 0 || len(s.Commits.flushes.largeBatchSem) > 0 || s.Space.State().Level != disk.SpaceOK {
+		return 1 // do not throttle: a corruption repair or a large write is waiting for a flush, or disk space is low
 	}
 	return disk.Urgency(s.db.pebble.Metrics(), s.engine.opts.MemTableBytes)
 }
