@@ -17,8 +17,10 @@ import (
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
@@ -239,6 +241,11 @@ const (
 	startupTimeout = 10 * time.Second
 	// startupProbeInterval is how often a starting node probes a replica that has not responded yet.
 	startupProbeInterval = 50 * time.Millisecond
+	// maxStartupProbes limits the replicas that a starting node probes at once. Each probe needs a TLS handshake, and
+	// when a large cluster starts with all of them at once, they time out and are repeated without end. A probe counts
+	// for at most startupSlotTimeout, so that dead replicas do not hold up the others for long.
+	maxStartupProbes   = 4
+	startupSlotTimeout = 500 * time.Millisecond
 )
 
 // startupWait keeps a newly started node from reporting ready until it can reach a quorum for each partition that it
@@ -252,6 +259,7 @@ type startupWait struct {
 	lifecycle *background.Lifecycle
 	done      context.Context // canceled when the node has finished starting
 	finish    func()
+	slots     chan struct{} // semaphore of size maxStartupProbes
 
 	mu        sync.Mutex // guards the fields below
 	timer     clock.Timer
@@ -262,7 +270,7 @@ func newStartupWait(o *Options, p *peers.Peers, l *background.Lifecycle) *startu
 	done, finish := context.WithCancel(context.Background())
 	return &startupWait{
 		self: o.Store.NodeID(), agent: o.Agent, peers: p, clock: o.Clock, lifecycle: l,
-		done: done, finish: finish, probeErrs: make(map[ring.NodeID]string),
+		done: done, finish: finish, slots: make(chan struct{}, maxStartupProbes), probeErrs: make(map[ring.NodeID]string),
 	}
 }
 
@@ -295,6 +303,10 @@ func (s *startupWait) startProbes(state *ring.State) {
 
 // probeUntilReady probes a replica until it responds or this node has finished starting.
 func (s *startupWait) probeUntilReady(id ring.NodeID, p ring.Partition) {
+	s.slots <- struct{}{} // holders release it promptly, even at shutdown
+	release := sync.OnceFunc(func() { <-s.slots })
+	defer release()
+	defer s.clock.AfterFunc(startupSlotTimeout, release).Stop()
 	for s.done.Err() == nil {
 		reason := ""
 		if err := s.probeReplica(id, p); err != nil {
@@ -314,11 +326,11 @@ func (s *startupWait) probeUntilReady(id ring.NodeID, p ring.Partition) {
 }
 
 // probeReplica requests the root of a replica's Merkle tree, which succeeds only once that replica has installed the
-// cluster state and serves the partition.
+// cluster state and serves the partition. It opens the connection that client requests will use.
 func (s *startupWait) probeReplica(id ring.NodeID, p ring.Partition) error {
 	ctx, cancel := clock.WithTimeout(s.lifecycle.Context(), s.clock, health.ProbeTimeout)
 	defer cancel()
-	_, err := antiEntropyEnv{s.peers}.SendRequest(ctx, id, p, antientropy.RootRequest(p))
+	_, err := s.peers.CallWithEpochs(ctx, id, p, rpc.Call{Method: message.MethodAntiEntropy, Class: rpc.Small, Body: antientropy.RootRequest(p)})
 	return err
 }
 

@@ -29,6 +29,8 @@ const (
 // It counts traffic on the loopback interface, and therefore needs a network namespace of its own:
 //
 //	HENGE_NODES=60 go test -exec 'unshare -rn' ./jepsen/cluster -run TestScale -v
+//
+// With HENGE_PLAIN=1 the cluster has no secret, and therefore no TLS.
 func TestScale(t *testing.T) {
 	if os.Getenv("HENGE_NODES") == "" {
 		t.Skip("set HENGE_NODES to measure a cluster")
@@ -66,7 +68,7 @@ func newScaleMeter(t *testing.T, count int) *scaleMeter {
 	for partitions < 8*count {
 		partitions *= 2
 	}
-	c := must.Get(newCluster(t.Context(), Options{Binary: Built(t), Dir: t.TempDir(), Room: count + joiningNodes, Secret: true}))(t)
+	c := must.Get(newCluster(t.Context(), Options{Binary: Built(t), Dir: t.TempDir(), Room: count + joiningNodes, Secret: os.Getenv("HENGE_PLAIN") == ""}))(t)
 	m := &scaleMeter{t: t, members: count}
 	for i := range count + joiningNodes {
 		n := must.Get(c.newNode(i))(t)
@@ -151,7 +153,9 @@ func (m *scaleMeter) measureBuckets() {
 func (m *scaleMeter) get(path string) io.ReadCloser {
 	n := m.nodes[0]
 	r := must.Get(http.NewRequestWithContext(m.t.Context(), http.MethodGet, n.URL+path, nil))(m.t)
-	r.Header.Set("Authorization", "Bearer "+n.secret.adminToken())
+	if n.secret != nil {
+		r.Header.Set("Authorization", "Bearer "+n.secret.adminToken())
+	}
 	response := must.Get(n.http.Do(r))(m.t) //nolint:bodyclose // the caller closes it
 	if response.StatusCode != http.StatusOK {
 		m.t.Fatalf("GET %s: %s", path, response.Status)

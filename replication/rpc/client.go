@@ -154,7 +154,7 @@ func (l *peerClient) checkStalledLocked() {
 // dialAndRead dials and then reads responses until the connection closes. It is the client's only goroutine apart from
 // the connection's writeLoop.
 func (l *peerClient) dialAndRead() {
-	ctx, cancel := clock.WithTimeout(l.e.ctx, l.e.opts.Clock, dialTimeout)
+	ctx, cancel := clock.WithTimeout(l.e.ctx, l.e.opts.Clock, l.e.setupTimeout())
 	w, _, err := l.e.dial(ctx, l.to)
 	cancel()
 	if err != nil {

@@ -339,3 +339,12 @@ func (r Routed) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	return r.Network.Dial(ctx, addr)
 }
+
+// setupTimeout bounds opening a connection, including its handshake. A TLS handshake gets longer than dialTimeout,
+// because on an overloaded machine the handshakes that are abandoned and repeated would keep it overloaded.
+func (e *Endpoint) setupTimeout() time.Duration {
+	if e.opts.Guard != nil {
+		return 4 * dialTimeout
+	}
+	return dialTimeout
+}

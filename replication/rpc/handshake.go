@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // Hello identifies a process in the handshake of every connection.
@@ -116,7 +117,9 @@ func (e *Endpoint) localHello() Hello {
 // dial connects to a target and runs the handshake. If to.ID is 0, any node is accepted.
 func (e *Endpoint) dial(ctx context.Context, to Target) (*framedConn, Hello, error) {
 	e.dials.Add(1)
-	conn, err := e.opts.Network.Dial(ctx, to.Addr)
+	connectCtx, cancel := clock.WithTimeout(ctx, e.opts.Clock, dialTimeout)
+	conn, err := e.opts.Network.Dial(connectCtx, to.Addr)
+	cancel()
 	if err != nil {
 		return nil, Hello{}, unreachableError(to.Addr, err)
 	}

@@ -117,7 +117,7 @@ func (e *Endpoint) handleConn(conn net.Conn) {
 		_ = conn.Close() // the endpoint is at its limit of incoming connections
 		return
 	}
-	ctx, cancel := clock.WithTimeout(e.ctx, e.opts.Clock, dialTimeout)
+	ctx, cancel := clock.WithTimeout(e.ctx, e.opts.Clock, e.setupTimeout())
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // interrupts the handshake
 	m, accepted := e.serverHandshake(conn)

@@ -93,6 +93,8 @@ const (
 	// updateTimeout limits how long we wait for memberlist to broadcast this process's new metadata. Memberlist keeps
 	// gossiping the update after the timeout.
 	updateTimeout = time.Second
+	// maxNotifyDelay limits the pause between two notifications of subscribers, which is otherwise 2 ms per member.
+	maxNotifyDelay = 250 * time.Millisecond
 	// gossipLabel makes memberlist ignore other applications that use the same ports.
 	gossipLabel = "henge"
 )
@@ -215,6 +217,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	}
 	c.TCPTimeout = dialTimeout
 	c.DNSConfigPath = ""
+	c.EnableCompression = false // packets consist of random IDs and hashes, and each compression clears a 64 KiB table
 	c.Delegate, c.Events, c.Alive, c.Merge = delegate{g}, delegate{g}, delegate{g}, delegate{g}
 	c.Logger = log.New(&logAdapter{log: g.log}, "", 0)
 	c.Transport = g.opts.Transport
@@ -329,11 +332,13 @@ func (g *Gossip) runOnSignal(flag <-chan struct{}, f func()) {
 
 func (g *Gossip) notifySubscribers() {
 	g.mu.Lock()
-	subscribers := slices.Clone(g.subscribers)
+	subscribers, count := slices.Clone(g.subscribers), len(g.members)
 	g.mu.Unlock()
 	for _, f := range subscribers {
 		f()
 	}
+	// Subscribers go through all peers, so a large cluster batches its changes. Only Close interrupts the sleep.
+	_ = sleep(g.ctx, min(time.Duration(count)*2*time.Millisecond, maxNotifyDelay))
 }
 
 // broadcastMeta makes memberlist gossip this process's current metadata.

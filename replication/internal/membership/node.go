@@ -222,14 +222,14 @@ type consensusTransport struct{ n *Node }
 // Send delivers a consensus message and returns the response.
 func (v consensusTransport) Send(ctx context.Context, to ring.NodeID, body []byte) ([]byte, error) {
 	class := rpc.Bulk
-	if state := v.n.ClusterState(); state != nil && state.LimitsVoters() && len(body) <= maxSmallMessage {
+	if state := v.n.ClusterState(); (state == nil || state.LimitsVoters()) && len(body) <= maxSmallMessage {
 		class = rpc.Small
 	}
 	return v.n.RPC.Call(ctx, v.n.parts.Target(to), rpc.Call{Method: message.MethodConsensus, Class: class, Body: body})
 }
 
-// maxSmallMessage is the largest consensus request that a large cluster sends over the connection for client requests.
-// Deltas and polls fit, and would otherwise open a second connection between every two members.
+// maxSmallMessage is the largest consensus request that a new node or a large cluster sends over the connection for
+// client requests. Deltas and fetches fit, and would otherwise open a second connection between every two members.
 const maxSmallMessage = 16 << 10
 
 func (n *Node) serveConsensus(ctx context.Context, req *rpc.Request) ([]byte, error) {

@@ -86,10 +86,11 @@ func NewMonitor(opts Options) *Monitor {
 	m := &Monitor{opts: opts, samples: make(map[ring.NodeID]clockSample)}
 	m.Worker = background.NewWorker(background.WorkerOptions{
 		Name: "clocks", Clock: opts.Clock, Logger: opts.Logger, WakeOn: background.NodeUp | background.StateChanged,
-		Work: func(woken background.Event) (time.Duration, error) {
-			// In a large cluster, a round of probes for each new state would cost more than distributing the state.
+		Work: func(background.Event) (time.Duration, error) {
+			// A cluster that needs several rounds keeps to its schedule, because a round for each event would cost more
+			// than the event itself, and would probably miss the node concerned.
 			wait := m.lastRound.Add(probeInterval).Sub(opts.Clock.Now())
-			if woken == background.StateChanged && wait > 0 && opts.Cluster.ClusterState().LimitsVoters() {
+			if wait > 0 && len(opts.Cluster.ClusterState().Members) > maxProbesPerRound {
 				return wait, nil
 			}
 			m.probePeers()
