@@ -1,0 +1,54 @@
+package main
+
+import (
+	"io/fs"
+	"log/slog"
+	"math"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// peakMemory returns the most memory that a node with the given budget is expected to use.
+func peakMemory(memory int64) int64 { return memory + memory/4 }
+
+// checkCgroupMemory warns if the kernel could kill the process for using its memory budget. root is the root of the
+// file system.
+func checkCgroupMemory(root fs.FS, memory int64, logger *slog.Logger) {
+	if limit := cgroupMemoryLimit(root); limit < peakMemory(memory) {
+		logger.Warn("cgroup memory limit is too low and the node may be OOM-killed; raise the limit or lower --memory-mib",
+			slog.Int64("limit_mib", limit/mib), slog.Int64("memory_mib", memory/mib), slog.Int64("needed_mib", peakMemory(memory)/mib))
+	}
+}
+
+// cgroupMemoryLimit returns the lowest memory limit of the process's cgroup and its ancestors, under cgroup v1 or v2, or
+// math.MaxInt64 if there is none. Files that cannot be read are skipped, because a container sees only a subtree of the
+// hierarchy, and other operating systems have none.
+func cgroupMemoryLimit(root fs.FS) int64 {
+	lowest := int64(math.MaxInt64)
+	groups, err := fs.ReadFile(root, "proc/self/cgroup")
+	if err != nil {
+		return lowest
+	}
+	for line := range strings.Lines(string(groups)) { // hierarchy ID:controllers:path
+		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
+		controllers, group, _ := strings.Cut(rest, ":")
+		mount, file := "sys/fs/cgroup", "memory.max"
+		if slices.Contains(strings.Split(controllers, ","), "memory") {
+			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+		} else if controllers != "" {
+			continue
+		}
+		for dir := path.Join(mount, group); strings.HasPrefix(dir, mount); dir = path.Dir(dir) {
+			text, err := fs.ReadFile(root, path.Join(dir, file))
+			if err != nil {
+				continue
+			}
+			if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil { // "max" means no limit
+				lowest = min(lowest, limit)
+			}
+		}
+	}
+	return lowest
+}
