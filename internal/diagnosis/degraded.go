@@ -62,7 +62,7 @@ func (vb *verdictBuilder) findGrayFailures() (found []grayFailure) {
 			continue
 		}
 		if isSlowDisk(s.DiskLatency, disks, vb.timeout()) {
-			add(request.ConditionSlowDisk, s.DiskLatency, "has a slow disk: a sync takes "+formatLatency(s.DiskLatency),
+			add(request.ConditionSlowDisk, s.DiskLatency, "has a slow disk: an fsync or read takes "+formatLatency(s.DiskLatency),
 				"Check the disk of %s for errors, throttling and other programs that use it.")
 		}
 		if s.Crashes >= minCrashes {

@@ -92,11 +92,12 @@ type Operator struct {
 	// linkProber is the worker that pings other members to find slow nodes and long links.
 	linkProber *background.Worker
 	links      linkTable
-	// selfChecker is the worker that records crashes and logs expiring certificates and tokens.
+	// selfChecker is the worker that records crashes and disk latency, and logs expiring certificates and tokens.
 	selfChecker    *background.Worker
 	crashes        atomic.Pointer[[]time.Time]             // the recent starts after an unclean shutdown; nil until loaded
 	certificate    func() (name string, expires time.Time) // nil until NewMonitors is called
-	loggedExpiries map[request.Expiry]time.Time            // when each was last logged; only selfChecker accesses it
+	diskLatency    diskLatency
+	loggedExpiries map[request.Expiry]time.Time // when each was last logged; only selfChecker accesses it
 
 	viewCache viewCache
 	rates     rateTracker
@@ -130,7 +131,7 @@ func (op *Operator) NewMonitors(certificate func() (name string, expires time.Ti
 	op.certificate = certificate
 	op.linkProber = background.NewWorker(background.WorkerOptions{Name: "links", Clock: opts.Clock, Logger: opts.Logger, Work: op.probeLinks})
 	op.selfChecker = background.NewWorker(background.WorkerOptions{
-		Name: "self-check", Clock: opts.Clock, Logger: opts.Logger, Work: op.checkSelf, WakeOn: background.StateChanged,
+		Name: "self-check", Clock: opts.Clock, Logger: opts.Logger, Work: op.checkSelf,
 	})
 	return background.Workers{op.linkProber, op.selfChecker}
 }
@@ -141,7 +142,8 @@ func (op *Operator) checkSelf(background.Event) (pause time.Duration, err error)
 		err = op.loadCrashes(op.selfChecker.Context())
 	}
 	op.logExpiring()
-	return time.Minute, err
+	op.diskLatency.recordSample(op.opts.Store.DiskLatency())
+	return selfCheckInterval, err
 }
 
 // withTimeout returns a context that is canceled after the timeout, or when the node shuts down.

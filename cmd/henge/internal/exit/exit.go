@@ -56,7 +56,7 @@ func Table() []Row {
 		{Address, "address", "serve, dev: cannot listen on an address, for example because the port is in use"},
 		{Peer, "peer", "serve: no --join address can be resolved"},
 		{Data, "data", "serve: the data directory is locked, or belongs to another cluster or a newer version; backup, restore: a file is missing or corrupt"},
-		{Node, "node", "serve: the node had to stop: its disk failed, another process has its id, or it was expelled from the cluster"},
+		{Node, "node", "serve: the node had to stop: its disk failed, its address disappeared, another process has its id, or it was expelled from the cluster"},
 		{Interrupted, "interrupted", "the command was interrupted by a signal"},
 	}
 }
