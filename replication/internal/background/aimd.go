@@ -27,6 +27,11 @@ const (
 	// its RPC timeout of 30 s.
 	minFactor = 1.0 / 64
 	minRate   = 1 << 20
+
+	// Once partition transfers have run for longTransfer, background work keeps minTransferFactor of its budget. The
+	// cluster may be short of a replica until they end, and at minFactor the replacement of a large node takes days.
+	longTransfer      = 30 * time.Second
+	minTransferFactor = 1.0 / 4
 )
 
 // aimdController holds the fraction of the background I/O budget that is currently allowed, and the client latency
@@ -36,6 +41,7 @@ type aimdController struct {
 	hasTraffic  bool          // clients are active: the last latency measurement window had at least minSamples requests
 	windowStart time.Duration // start of the current measurement window, relative to Governor.created
 	windowCost  float64       // bytes charged for background work in the current measurement window
+	transferred time.Duration // how long partition transfers have run, without a pause of maxWindow
 	baselines   [numOps]latencyBaseline
 }
 
@@ -64,6 +70,11 @@ func (g *Governor) closeWindow(now time.Time) {
 	}
 	full := g.fullRate()
 	floor := min(1, max(minFactor, minRate/full))
+	if p.transferred += elapsed; now.Sub(g.buckets[Transfers].lastUsed) > maxWindow || elapsed > 2*maxWindow {
+		p.transferred = 0
+	} else if p.transferred > longTransfer {
+		floor = max(floor, minTransferFactor)
+	}
 	idle := !g.activeSince(now.Add(-elapsed))
 	atFloor := p.windowCost <= floor*full*elapsed.Seconds()*1.5+opOverheadBytes
 	p.hasTraffic = false

@@ -155,6 +155,22 @@ func TestGovernor_UnrelatedLatencyBecomesBaseline(t *testing.T) {
 	})
 }
 
+// If client latency keeps rising, other work stays at the minimum rate, but a long transfer does not.
+func TestGovernor_LongTransferKeepsQuarterOfBudget(t *testing.T) {
+	for class, want := range map[Class]float64{Transfers: minTransferFactor, AntiEntropy: minFactor} {
+		runTest(t, func(t *testing.T, env *testEnv) {
+			env.runCalmRequests(5 * time.Second)
+			env.startWork(class, mib/4)
+			for latency := 20 * time.Millisecond; latency < 5*time.Second; latency *= 2 {
+				env.runRequests(Write, 10*time.Millisecond, latency, 5*time.Second)
+			}
+			if got := env.Stats().Factor; got != want {
+				t.Errorf("%v: factor = %v, want %v", class, got, want)
+			}
+		})
+	}
+}
+
 func TestGovernor_IgnoresTooFewSamples(t *testing.T) {
 	runTest(t, func(t *testing.T, env *testEnv) {
 		env.runCalmRequests(10 * time.Second)
