@@ -80,18 +80,18 @@ func (p *planBuilder) build() request.Plan {
 	for i, entry := range p.state.Layout {
 		p.addPartition(&plan, ring.Partition(i), entry.Serving, p.staged.Sets[i]) //nolint:gosec // below 65,536
 	}
-	var slowest int64
-	var steps time.Duration
+	var slowest, steps time.Duration
+	keys, rate := p.op.averageKeys(p.state), p.state.Settings.TransferRate()
 	for _, m := range p.staged.Members {
 		n := p.nodes[m.ID]
 		if refusal := p.checkDiskSpace(n); refusal != "" {
 			plan.Refusals = append(plan.Refusals, refusal)
 		}
 		plan.Nodes = append(plan.Nodes, *n)
-		slowest = max(slowest, n.BytesIn, n.BytesOut)
+		slowest = max(slowest, rebalance.EstimateTransfer(int64(n.Gains)*keys, n.BytesIn, rate), rebalance.EstimateTransfer(0, n.BytesOut, rate))
 		steps = max(steps, rebalance.EstimatePhaseOverhead(n.Gains, n.BytesIn))
 	}
-	plan.Time = steps + time.Duration(float64(slowest)/float64(p.state.Settings.TransferRate())*float64(time.Second))
+	plan.Time = steps + slowest
 	plan.Before = computeBalance(p.state.Members, p.nodes, func(n *request.PlanNode) int { return n.Before })
 	plan.After = computeBalance(remainingMembers(p.staged.Members), p.nodes, func(n *request.PlanNode) int { return n.After })
 	plan.Survives = len(remainingMembers(p.staged.Members)) > 2
@@ -267,6 +267,17 @@ func (op *Operator) partitionBytes(state *ring.State) []int64 {
 		}
 	}
 	return sizes
+}
+
+// averageKeys returns the average number of objects in this node's partitions, or 0 if it is unknown.
+func (op *Operator) averageKeys(state *ring.State) int64 {
+	var partitions, sum int64
+	for i := range state.Layout {
+		if counts, known := op.opts.Store.Trees.Residue(ring.Partition(i)); known { //nolint:gosec // below 65,536
+			partitions, sum = partitions+1, sum+int64(counts.Objects)
+		}
+	}
+	return sum / max(partitions, 1)
 }
 
 // averageBytes returns the estimated average size of a partition, or 0 if it is unknown.

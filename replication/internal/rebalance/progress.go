@@ -27,6 +27,17 @@ type Progress struct {
 	RateOut    int64 `json:"rate_out,omitempty"`
 }
 
+// EstimateTransfer estimates how long a node takes to receive the given number of objects, whose size on disk is bytes,
+// with a budget of rate bytes per second. Small objects are limited by CPU rather than by the budget.
+func EstimateTransfer(objects, bytes, rate int64) time.Duration {
+	const (
+		objectOverhead = 192                   // bytes that the budget is charged for an object beyond its size on disk
+		objectDuration = 10 * time.Microsecond // to read, send, hash, index and ingest a small object
+	)
+	throttled := time.Duration(float64(bytes+objects*objectOverhead) / float64(rate) * float64(time.Second))
+	return max(throttled, time.Duration(objects)*objectDuration)
+}
+
 // Space describes the free space on a node's disk.
 type Space struct {
 	Known     bool  `json:"known,omitempty"` // false if free space cannot be read
