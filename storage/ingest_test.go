@@ -68,6 +68,30 @@ func TestMerge_IngestsAbsentKeys(t *testing.T) {
 	})
 }
 
+// A power failure just after an ingestion keeps the sstable, but not the update of the leaves.
+func TestMerge_CrashAfterIngestion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfs.NewCrashableMem()
+		fs := newFaultyFS(mem)
+		s := openTestStore(t, fs, smallMemTable)
+		var clone *vfs.MemFS
+		fs.inject(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpRemove && strings.HasSuffix(op.Path, rebuildFile) {
+				clone = mem.CrashClone(vfs.CrashCloneCfg{})
+			}
+			return nil
+		})
+		records := remoteRecords(3, 1000, 5)
+		must.Get(s.Merge(t.Context(), records, mergeAll))(t)
+		if restored := checkRestored(t, clone); restored != testPartitions-1 {
+			t.Errorf("%d trees were restored, want all but one", restored)
+		}
+		if s = openTestStore(t, clone, smallMemTable); countSiblings(t, s, records[0].Key) != 1 {
+			t.Error("the sstable did not survive")
+		}
+	})
+}
+
 // pausedMerge is a Merge that has stopped just before it writes its sstable.
 type pausedMerge struct {
 	*Store

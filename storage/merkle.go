@@ -59,9 +59,12 @@ func (l merkleLeaf) minus(m merkleLeaf) merkleLeaf {
 	return merkleLeaf{l.hash ^ m.hash, l.objects - m.objects, l.expiring - m.expiring, l.prunable - m.prunable}
 }
 
+// LeafHash returns the hash that an object with the given digest contributes, by XOR, to its Merkle leaf.
+func LeafHash(digest causal.Digest) uint64 { return binary.BigEndian.Uint64(digest[:]) }
+
 // leafFor returns an object's contribution to its leaf. o may be nil, or have its values stripped.
 func leafFor(o *causal.Object, digest causal.Digest) merkleLeaf {
-	l := merkleLeaf{hash: binary.BigEndian.Uint64(digest[:])}
+	l := merkleLeaf{hash: LeafHash(digest)}
 	if o != nil {
 		l.objects = 1
 	}

@@ -100,16 +100,11 @@ func (s *Syncer) diffTrees(p replicaPair) (*streaming.Segments, error) {
 		s.Update(func(stats *Stats) { stats.Unknown++ })
 		return nil, nil
 	}
-	var differ streaming.Segments
-	for i := range local {
-		if local[i] != remote[i] {
-			differ.Add(ring.Segment(i)) //nolint:gosec // at most 1,023
-		}
-	}
-	if differ == (streaming.Segments{}) {
+	differ := streaming.DiffLeaves(local, remote)
+	if differ.Len() == 0 {
 		return nil, nil // all leaves match, so the Merkle roots differed only because of a write in flight
 	}
-	return &differ, nil
+	return differ, nil
 }
 
 // Handle serves an anti-entropy request from another node. stateVersion is the sender's cluster state version, and the

@@ -18,15 +18,17 @@
 // that was acknowledged by a majority either reached one of the sources before it was read, or
 // needed W acks from the new set as well.
 //
-// In the copy phase, a joining replica fetches all objects from the first source, and from each
-// further source only those whose digests differ. Its progress survives a restart.
+// In the copy phase, a joining replica fetches all objects from the nearest source, and ingests them
+// as sstables (see storage.Store.Merge). It then sends its Merkle leaves to each further source,
+// receives the digests in the leaves that differ, and fetches the objects that differ. Its progress
+// survives a restart.
 //
 // A node that still has objects of a partition that it no longer replicates, called leftovers,
-// sends their digests to all current replicas and pushes the objects that they lack. The replicas
-// fsync before they acknowledge (protocol rule R2), and only then is the range deleted. No write can arrive in
-// the range in the meantime, because the node no longer accepts writes for it.
+// compares them with all current replicas, by leaves and then by digests, and pushes the objects that
+// they lack. The replicas fsync before they respond (protocol rule R2), and only then is the range deleted.
+// No write can arrive in the range in the meantime, because the node no longer accepts writes for it.
 //
-//	joining ── page(cursor, digests?) ─▶ old       former  ── lack(digests) ──▶ current
+//	joining ── page(cursor, leaves?) ──▶ old       former  ── lack(digests) ──▶ current
 //	replica ◀─ rows, more ────────────── replica   replica ◀─ missing rows ──── replica
 //	        ── fetch(keys) ────────────▶                   ── object ─────────▶
 //	        ◀─ objects ─────────────────                   ◀─ ack ─────────────

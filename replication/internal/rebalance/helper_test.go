@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -24,6 +27,8 @@ type testEnv struct {
 	t     *testing.T
 	nodes []*testNode
 
+	nearest ring.NodeID
+
 	mu         sync.Mutex
 	phasesSeen map[ring.Phase]int // partitions per phase, summed over all proposed states
 }
@@ -32,6 +37,15 @@ type testNode struct {
 	*testcluster.Node
 	env *testEnv
 	rb  *Rebalancer
+
+	olderRelease atomic.Bool // the node ignores the request fields that 0.4.0 introduced
+}
+
+// SortByProximity moves testEnv.nearest to the front.
+func (n *testNode) SortByProximity(ids []ring.NodeID) {
+	if i := slices.Index(ids, n.env.nearest); i > 0 {
+		ids[0], ids[i] = ids[i], ids[0]
+	}
 }
 
 // Propose records the phases in each proposed state.
@@ -66,7 +80,15 @@ func runTest(t *testing.T, f func(t *testing.T, env *testEnv)) {
 
 func (n *testNode) start() {
 	n.rb = New(Options{Store: n.Store, Cluster: n, Budget: n, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
-	n.Run(n.rb.Handle, n.rb.Worker, n.rb.Driver)
+	rb := n.rb
+	n.Run(func(ctx context.Context, stateVersion uint64, body []byte) ([]byte, error) {
+		var header requestHeader
+		if rows, err := decode(body, &header); err == nil && n.olderRelease.Load() {
+			header.Leaves, header.Scale = nil, 0
+			body = must.Get(encode(header, rows))(n.env.t)
+		}
+		return rb.Handle(ctx, stateVersion, body)
+	}, rb.Worker, rb.Driver)
 }
 
 func (env *testEnv) clusterState() *ring.State { return env.Nodes[0].ClusterState() }
@@ -82,6 +104,20 @@ func (env *testEnv) enterCopyPhase() {
 
 func (env *testEnv) enterDropPhase() {
 	env.Install(env.WithEntry(ring.Entry{Serving: env.IDs(0, 1, 3), Former: env.IDs(2), Phase: ring.PhaseDrop}))
+}
+
+// enterCopyPhaseWithTrees is like enterCopyPhase, but builds all Merkle trees before the joining node can copy
+// anything, as the tree builders of real nodes do.
+func (env *testEnv) enterCopyPhaseWithTrees() {
+	joining := env.nodes[3]
+	joining.BudgetBlocked.Store(true)
+	env.enterCopyPhase()
+	for p := range ring.Partition(8) {
+		for _, n := range env.nodes {
+			must.Do(env.t, n.Store.Trees.Build(env.t.Context(), p, func(context.Context, int) error { return nil }))
+		}
+	}
+	joining.BudgetBlocked.Store(false)
 }
 
 // putKeys stores n keys, numbered from first, on the nodes with the given indexes.

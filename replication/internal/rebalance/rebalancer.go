@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
@@ -23,6 +24,8 @@ type Cluster interface {
 	background.StorageNode
 	// Deliver merges an object into another node's copy. It returns nil once that node has fsynced the result.
 	Deliver(ctx context.Context, to ring.NodeID, bucket, key string, object *causal.Object) error
+	// SortByProximity sorts nodes by distance from this one, nearest first.
+	SortByProximity(ids []ring.NodeID)
 	// Propose submits an edit of the cluster state to consensus. If the edit returns nil, nothing changes.
 	Propose(ctx context.Context, edit func(*ring.State) (*ring.State, error)) error
 }
@@ -71,6 +74,8 @@ type Rebalancer struct {
 	source   streaming.Source
 	bytesIn  rateMeter
 	bytesOut rateMeter
+
+	pageScale atomic.Int64 // see adaptPageScale
 
 	mu      sync.Mutex // guards the fields below
 	running map[ring.Partition]bool

@@ -33,7 +33,7 @@ func (rb *Rebalancer) Handle(ctx context.Context, stateVersion uint64, body []by
 	case kindPage, kindFetch:
 		resp, respRows, err = rb.servePage(ctx, stateVersion, header, rows)
 	case kindMissing:
-		resp.Missing, err = rb.serveMissing(ctx, stateVersion, header.Partition, rows)
+		resp, err = rb.serveMissing(ctx, stateVersion, header, rows)
 	default:
 		err = fmt.Errorf("%w: unknown kind %q", streaming.ErrMalformed, header.Kind)
 	}
@@ -46,7 +46,7 @@ func (rb *Rebalancer) Handle(ctx context.Context, stateVersion uint64, body []by
 // servePage reads one page of a partition's objects or digests for another node. The response for the first page also
 // carries the partition's approximate size.
 func (rb *Rebalancer) servePage(ctx context.Context, stateVersion uint64, header requestHeader, rows []streaming.Row) (resp responseHeader, respRows []streaming.Row, err error) {
-	req := &streaming.Request{Partition: header.Partition, After: header.After.StorageKey(), Digests: header.Digests}
+	req := &streaming.Request{Partition: header.Partition, After: header.After.StorageKey(), Digests: header.Digests, Leaves: header.Leaves, Scale: header.Scale}
 	if header.Kind == kindFetch {
 		req.Keys = make([]storage.Key, len(rows))
 		for i, r := range rows {
@@ -63,35 +63,40 @@ func (rb *Rebalancer) servePage(ctx context.Context, stateVersion uint64, header
 }
 
 // serveMissing takes key digests from a former replica of a partition, and returns the indexes of the keys that are
-// missing or different on this node. The sender will delete its copies of the keys that we do not report, so we fsync
-// before responding (protocol rule R2).
-func (rb *Rebalancer) serveMissing(ctx context.Context, stateVersion uint64, p ring.Partition, rows []streaming.Row) (missing []int, err error) {
+// missing or different on this node. If it is given Merkle leaves, it also returns the segments in which they differ.
+// The sender will delete its copies of the keys that we do not report, so we fsync before responding (protocol rule R2).
+func (rb *Rebalancer) serveMissing(ctx context.Context, stateVersion uint64, header requestHeader, rows []streaming.Row) (resp responseHeader, err error) {
+	p := header.Partition
 	isReplica := func(e ring.Entry) bool { return e.StoresWrites(rb.self) }
 	if err := background.CheckOwnership(rb.opts.Cluster.ClusterState(), p, stateVersion, isReplica); err != nil {
-		return nil, err
+		return resp, err
 	}
 	if err := rb.opts.Budget.Wait(ctx); err != nil {
-		return nil, err
+		return resp, err
+	}
+	if header.Leaves != nil {
+		local, _ := rb.opts.Store.Trees.Leaves(p)
+		resp.Differing = streaming.DiffLeaves(local, header.Leaves)
 	}
 	secret := rb.opts.Cluster.ClusterState().Secret
 	total := 0
 	for i, r := range rows {
 		o, err := rb.opts.Store.Read(ctx, r.Key)
 		if err != nil {
-			return nil, err
+			return resp, err
 		}
 		total += streaming.Row{Key: r.Key, Object: o}.Size()
 		if o.Digest(secret, r.Key.Bucket, r.Key.Key) != r.Digest {
-			missing = append(missing, i)
+			resp.Missing = append(resp.Missing, i)
 		}
 	}
 	rb.opts.Budget.Pay(int(streaming.CompareCost * float64(total)))
 	if err := rb.opts.Store.Commits.Barrier(ctx); err != nil {
-		return nil, err
+		return resp, err
 	}
 	// Check again that we are still a replica of the partition, because it may have moved while we compared its keys'
 	// digests (rule R3 in docs/protocol.md).
-	return missing, background.CheckOwnership(rb.opts.Cluster.ClusterState(), p, stateVersion, isReplica)
+	return resp, background.CheckOwnership(rb.opts.Cluster.ClusterState(), p, stateVersion, isReplica)
 }
 
 var errChecksum = errors.New("rebalance message checksum mismatch")
@@ -113,6 +118,10 @@ type requestHeader struct {
 	After     streaming.JSONKey `json:"after,omitzero"`
 	Digests   bool              `json:"digests,omitempty"`
 	Quick     bool              `json:"glance,omitempty"` // with kindReport: the progress is only for display, so skip the fsync
+
+	// Releases before 0.4.0 ignore these fields, and then compare every key and send small pages.
+	Leaves []uint64 `json:"leaves,omitempty"` // the sender's Merkle leaves
+	Scale  int      `json:"scale,omitempty"`  // see streaming.Request
 }
 
 // responseHeader is the JSON header of a response.
@@ -123,6 +132,8 @@ type responseHeader struct {
 	// on the responder.
 	Missing []int   `json:"lacks,omitempty"`
 	Report  *Report `json:"report,omitempty"`
+	// Differing answers a kindMissing request with leaves. It is nil if the responder has ignored them.
+	Differing *streaming.Segments `json:"differing,omitempty"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -164,11 +175,15 @@ func (rb *Rebalancer) ReadPage(ctx context.Context, from ring.NodeID, req *strea
 	if err := rb.opts.Budget.Wait(ctx); err != nil {
 		return streaming.Page{}, err
 	}
-	header := requestHeader{Kind: kindPage, Partition: req.Partition, After: streaming.NewJSONKey(req.After), Digests: req.Digests}
+	header := requestHeader{Kind: kindPage, Partition: req.Partition, After: streaming.NewJSONKey(req.After), Digests: req.Digests, Leaves: req.Leaves}
 	if req.Keys != nil {
 		header.Kind = kindFetch
+	} else if !req.Digests {
+		header.Scale = max(1, min(int(rb.pageScale.Load()), rb.opts.Store.MergeBytes()/streaming.MaxPageBytes))
 	}
+	began := rb.opts.Clock.Now()
 	resp, rows, err := rb.call(ctx, from, rpcTimeout, header, rowsOf(req.Keys))
+	rb.adaptPageScale(header.Scale, rb.opts.Clock.Now().Sub(began), resp)
 	if err != nil {
 		return streaming.Page{}, err
 	}
@@ -184,6 +199,21 @@ func (rb *Rebalancer) ReadPage(ctx context.Context, from ring.NodeID, req *strea
 	}
 	return page, nil
 }
+
+// adaptPageScale sizes the pages of objects, given the scale and the duration of the last request. Each copy has one
+// page in flight, so only large pages keep a long link full, whereas on a slow link they would time out.
+func (rb *Rebalancer) adaptPageScale(scale int, took time.Duration, resp responseHeader) {
+	switch {
+	case scale == 0:
+	case took > 4*fastPageDuration:
+		rb.pageScale.Store(int64(scale / 2))
+	case took < fastPageDuration && resp.More:
+		rb.pageScale.Store(int64(min(2*scale, streaming.MaxPageScale)))
+	}
+}
+
+// fastPageDuration exceeds the round-trip time of any terrestrial link.
+const fastPageDuration = 500 * time.Millisecond
 
 func rowsOf(keys []storage.Key) []streaming.Row {
 	rows := make([]streaming.Row, len(keys))

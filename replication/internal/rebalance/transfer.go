@@ -89,7 +89,9 @@ func (rb *Rebalancer) copyPartition(j transferJob) error {
 	f := &streaming.Filler{
 		FillProgress: c, Partition: j.partition, Changed: j.changed, Kind: storage.KindRepair, Joining: true, Node: rb.opts.Cluster, Budget: rb.opts.Budget, Read: rb.readForCopy,
 	}
-	_, err = f.FillFromAll(rb.Context(), e.Serving)
+	sources := slices.Clone(e.Serving)
+	rb.opts.Cluster.SortByProximity(sources) // the first source sends nearly all of the data
+	_, err = f.FillFromAll(rb.Context(), sources)
 	if rb.isCopyComplete(state, j.partition) {
 		rb.Update(func(s *Stats) { s.Copied++ })
 	}
@@ -131,21 +133,12 @@ func (rb *Rebalancer) pushPartition(j transferJob) error {
 		return err
 	}
 	replicas := slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.Serving, e.Second()))))
-	page := streaming.Page{More: true}
-	for after := (storage.Key{}); page.More; {
-		if _, _, err := rb.currentEntry(j); err != nil {
-			return err
-		}
-		if page, err = rb.source.Read(rb.Context(), &streaming.Request{Partition: j.partition, After: after, Digests: true}); err != nil {
-			return err
-		}
-		if len(page.Rows) == 0 {
-			break
-		}
-		after = page.Rows[len(page.Rows)-1].Key
-		if err := rb.pushPage(j, replicas, page.Rows); err != nil {
-			return err
-		}
+	differing, err := rb.differingSegments(j, replicas)
+	if err != nil {
+		return err
+	}
+	if err := rb.scanDigests(j, differing, func(rows []streaming.Row) error { return rb.pushPage(j, replicas, rows) }); err != nil {
+		return err
 	}
 	if err := rb.opts.Store.Partitions.Drop(rb.Context(), j.partition, j.changed); err != nil {
 		return err
@@ -155,6 +148,53 @@ func (rb *Rebalancer) pushPartition(j transferJob) error {
 	rb.drops[j.partition] = j.changed
 	rb.Update(func(s *Stats) { s.Dropped++ })
 	return nil
+}
+
+// scanDigests calls visit with each page of the local digests in the given segments, or in all if segments is nil.
+func (rb *Rebalancer) scanDigests(j transferJob, segments *streaming.Segments, visit func([]streaming.Row) error) error {
+	for after, more := (storage.Key{}), true; more; {
+		if _, _, err := rb.currentEntry(j); err != nil {
+			return err
+		}
+		page, err := rb.source.Read(rb.Context(), &streaming.Request{Partition: j.partition, Segments: segments, After: after, Digests: true})
+		if err != nil || len(page.Rows) == 0 {
+			return err
+		}
+		after, more = page.Rows[len(page.Rows)-1].Key, page.More
+		if err := visit(page.Rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// differingSegments returns the segments in which any of the replicas may lack one of this node's objects, or nil for
+// all. A former replica has no Merkle tree, so it computes the leaves by a scan.
+func (rb *Rebalancer) differingSegments(j transferJob, replicas []ring.NodeID) (*streaming.Segments, error) {
+	leaves, partitions := make([]uint64, ring.SegmentsPerPartition), rb.opts.Cluster.ClusterState().Partitions
+	objects := 0
+	err := rb.scanDigests(j, nil, func(rows []streaming.Row) error {
+		for _, r := range rows {
+			leaves[r.Key.Position().Segment(partitions)] ^= storage.LeafHash(r.Digest)
+		}
+		objects += len(rows)
+		return nil
+	})
+	if err != nil || objects <= streaming.MaxPageRows { // one page of digests is as cheap to compare as the leaves
+		return nil, err
+	}
+	differing := &streaming.Segments{}
+	for _, id := range replicas {
+		resp, _, err := rb.call(rb.Context(), id, rpcTimeout, requestHeader{Kind: kindMissing, Partition: j.partition, Leaves: leaves}, nil)
+		if err != nil {
+			return nil, fmt.Errorf("compare with %s: %w", rb.opts.Cluster.ClusterState().NameOf(id), err)
+		}
+		if resp.Differing == nil {
+			return nil, nil
+		}
+		differing.Union(resp.Differing)
+	}
+	return differing, nil
 }
 
 func (rb *Rebalancer) hasDropped(p ring.Partition, changed uint64) bool {

@@ -33,6 +33,74 @@ func TestCopy_MergesAllOldReplicas(t *testing.T) {
 	})
 }
 
+// ignoreNewFields makes all nodes respond as releases before 0.4.0 do.
+func (env *testEnv) ignoreNewFields() {
+	for _, n := range env.nodes {
+		n.olderRelease.Store(true)
+	}
+}
+
+// The nearest replica sends the objects, which are ingested. The others are compared by leaves, so nobody looks up more
+// than the few keys near a difference. Without support for leaves, the result is the same.
+func TestTransfer_ComparesByLeaves(t *testing.T) {
+	const keys = streaming.MaxPageRows + 100
+	for _, older := range []bool{false, true} {
+		runTest(t, func(t *testing.T, env *testEnv) {
+			if older {
+				env.ignoreNewFields()
+			}
+			env.nearest = env.IDs(1)[0]
+			next := 0
+			putInOnePartition := func(n int, at ...int) {
+				for ; n > 0; next++ {
+					if testKey(next).Position().Partition(8) == 0 {
+						env.putKeys(next, 1, at...)
+						n--
+					}
+				}
+			}
+			putInOnePartition(keys, 0, 1, 2)
+			putInOnePartition(10, 0)
+			joining, former := env.nodes[3], env.nodes[2]
+			env.enterCopyPhaseWithTrees()
+			time.Sleep(10 * time.Second)
+			putInOnePartition(10, 2)
+			env.enterDropPhase()
+			time.Sleep(10 * time.Second)
+			lookups, ingested := joining.Store.Counters.Reads.Load(), joining.Store.Counters.Ingested.Load()
+			if got := joining.Count(); got != keys+20 || ingested < keys || former.Count() != 0 {
+				t.Errorf("older=%v: %d objects, %d ingested, %d left behind; want %d, nearly all, none", older, got, ingested, former.Count(), keys+20)
+			}
+			if (lookups > keys/4) != older {
+				t.Errorf("older=%v: the joining node looked up %d keys", older, lookups)
+			}
+			if near, in := env.nodes[1].rb.Stats().BytesOut, joining.rb.Stats().BytesIn; near < in*9/10 {
+				t.Errorf("older=%v: the nearest replica sent %d of %d bytes", older, near, in)
+			}
+		})
+	}
+}
+
+func TestEstimateTransfer_CountsKeysAndBytes(t *testing.T) {
+	const rate = 64 << 20
+	if small, large := EstimateTransfer(1e7, 10*rate, rate), EstimateTransfer(1000, 10*rate, rate); small != 100*time.Second || large.Round(time.Second) != 10*time.Second {
+		t.Errorf("640 MiB take %v in ten million objects and %v in a thousand, want 100 s and 10 s", small, large)
+	}
+}
+
+func TestPageScale_FollowsDuration(t *testing.T) {
+	rb := &Rebalancer{}
+	for i, step := range []struct {
+		took time.Duration
+		more bool
+		want int64
+	}{{0, true, 2}, {0, false, 2}, {220 * time.Millisecond, true, 4}, {0, true, 8}, {0, true, 16}, {0, true, 16}, {time.Second, true, 16}, {rpcTimeout, false, 8}} {
+		if rb.adaptPageScale(max(1, int(rb.pageScale.Load())), step.took, responseHeader{More: step.more}); rb.pageScale.Load() != step.want {
+			t.Errorf("step %d: scale %d, want %d", i, rb.pageScale.Load(), step.want)
+		}
+	}
+}
+
 func TestCopy_IncludesReturningReplica(t *testing.T) {
 	runTest(t, func(t *testing.T, env *testEnv) {
 		env.putKeys(0, 100, 0, 1, 2)
@@ -166,7 +234,7 @@ func TestRebalancer_FsyncsBeforeResponding(t *testing.T) {
 		for name, respond := range map[string]func() error{
 			"report": func() error { _, err := n.rb.Report(t.Context()); return err },
 			"lack": func() error {
-				_, err := n.rb.serveMissing(t.Context(), env.clusterState().Version, testKey(1).Position().Partition(8), []streaming.Row{{Key: testKey(1)}})
+				_, err := n.rb.serveMissing(t.Context(), env.clusterState().Version, requestHeader{Partition: testKey(1).Position().Partition(8)}, []streaming.Row{{Key: testKey(1)}})
 				return err
 			},
 		} {
@@ -213,18 +281,18 @@ func TestRebalancer_IdleBeforeStart(t *testing.T) {
 func TestBudget_ChargedForTransfersAndDigests(t *testing.T) {
 	runTest(t, func(t *testing.T, env *testEnv) {
 		env.putKeys(0, 300, 0, 1, 2)
-		env.enterCopyPhase()
+		env.enterCopyPhaseWithTrees()
 		time.Sleep(10 * time.Second)
 		sources := int64(0)
 		for _, n := range env.nodes[:3] {
 			sources += n.BytesCharged.Load()
 		}
-		// One source sends the objects. The other two only compute digests, at an eighth of the cost.
+		// One source sends the objects. The other two have the same Merkle leaves, and read nothing.
 		in := env.nodes[3].rb.Stats().BytesIn
 		if paid := env.nodes[3].BytesCharged.Load(); in < 30_000 || paid != in {
 			t.Errorf("joining node received %d bytes but was charged %d", in, paid)
 		}
-		if want := in * 5 / 4; sources < want*9/10 || sources > want*11/10 {
+		if want := in; sources < want*9/10 || sources > want*11/10 {
 			t.Errorf("sources were charged %d bytes, want about %d", sources, want)
 		}
 		former := env.nodes[2]

@@ -261,9 +261,9 @@ func (q *Quarantiner) refillFromPrimaries(p ring.Partition, fill *streaming.Fill
 		FillProgress: fill, Partition: p, Changed: state.Entry(p).Changed, Kind: storage.KindRefill,
 		Node: q.opts.Cluster, Budget: q.opts.Budget, Read: q.opts.Cluster.ReadPage,
 		BeforeSource: func(id ring.NodeID) error { return q.adoptEpochs(p, id) },
-		OnMerged: func() {
-			q.Update(func(s *QuarantineStats) { s.Refilled++ })
-			q.updateProgress(p, func(s *request.FencedPartition) { s.Refilled++ })
+		OnMerged: func(n int) {
+			q.Update(func(s *QuarantineStats) { s.Refilled += int64(n) })
+			q.updateProgress(p, func(s *request.FencedPartition) { s.Refilled += int64(n) })
 		},
 	}
 	filled, err := filler.FillFromAll(q.Context(), state.Primaries(p))

@@ -12,7 +12,7 @@
 // that each page advances past the previous one, so that a faulty replica cannot keep it looping.
 //
 // Compare merges the digest streams of several replicas. A Filler copies a whole partition from the
-// other replicas, and resumes after a restart.
+// other replicas, in batches that the store ingests as sstables, and resumes after a restart.
 //
 // # Wire formats
 //
@@ -38,5 +38,5 @@
 //
 // The partition is a uvarint, and segments is a bitmap. The format number, unreadable and more are
 // one byte each. A page has at most 512 rows, and at most 256 KiB of objects unless it consists of a
-// single larger object.
+// single larger object. In package rebalance, a requester can ask for up to 16 times as much.
 package streaming

@@ -10,7 +10,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
-	"github.com/hengedb/henge/storage/causal"
 )
 
 // FillProgress records how far a partition has been copied from each of its other replicas. It is persisted after the
@@ -82,26 +81,29 @@ func (f *FillProgress) Estimate() (received, remaining int64) {
 }
 
 // beginSource registers a replica as a source of the partition's data, and returns the position from which to resume
-// copying from it. first reports that no other replica has been a source yet.
+// copying from it. first reports that no replica has been copied completely yet.
 func (f *FillProgress) beginSource(from ring.NodeID) (s sourceProgress, first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s = f.Sources[from]
+	s, first = f.Sources[from], true
 	f.Sources[from] = s
-	return s, len(f.Sources) == 1
+	for _, other := range f.Sources {
+		first = first && !other.Done
+	}
+	return s, first
 }
 
-// recordPage records that a page of objects from a source replica has been merged into the local store, and how many
-// bytes were transferred for it.
-func (f *FillProgress) recordPage(from ring.NodeID, s sourceProgress, p *Page, bytes int) {
+// recordBytes counts received bytes, and records a source's estimate of the partition's size.
+func (f *FillProgress) recordBytes(received int, partitionBytes uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.partitionBytes, f.Bytes = max(f.partitionBytes, p.PartitionBytes), f.Bytes+uint64(bytes) //nolint:gosec // sizes are not negative
-	f.Sources[from] = s
+	f.partitionBytes, f.Bytes = max(f.partitionBytes, partitionBytes), f.Bytes+uint64(received) //nolint:gosec // sizes are not negative
 }
 
-func (f *FillProgress) save(ctx context.Context) error {
+// save persists that a source's objects up to position s have been merged. Its fsync also makes them durable.
+func (f *FillProgress) save(ctx context.Context, from ring.NodeID, s sourceProgress) error {
 	f.mu.Lock()
+	f.Sources[from] = s
 	raw, err := json.Marshal(f)
 	f.mu.Unlock()
 	if err != nil {
@@ -110,12 +112,8 @@ func (f *FillProgress) save(ctx context.Context) error {
 	return f.store.Meta.Save(ctx, f.metaKey, raw)
 }
 
-const (
-	checkpointPages = 16 // a partition copy saves its progress after this many pages, so a restart repeats at most 4 MiB
-	// maxSeenDigests limits Filler.seen, the digests of the objects already copied, to about 3 MiB. Once it is full, a
-	// digest from another replica is compared by reading the local object.
-	maxSeenDigests = 1 << 16
-)
+// maxBatchPages bounds the pages that a restart repeats if few of their objects have to be merged.
+const maxBatchPages = 256
 
 // Filler copies a partition to this node from its other replicas. It is not safe for concurrent use.
 type Filler struct {
@@ -128,11 +126,10 @@ type Filler struct {
 	Read         PageReader
 	BeforeSource func(ring.NodeID) error // optional; called before the copy from each source replica begins
 	Joining      bool                    // this node is becoming a replica in a rebalance, so the change log marks the objects as copies
-	OnMerged     func()                  // optional; called for each object that changed the local copy
+	OnMerged     func(n int)             // optional; called with the number of objects that changed the local copy
 
-	// seen holds the digests of the objects merged so far. A digest covers the bucket and key, so if a later replica
-	// sends the same digest, there is no need to read the local object.
-	seen map[causal.Digest]struct{}
+	batch      []storage.Record // objects that have been received but not merged, in ring order
+	batchBytes int
 }
 
 // FillFromAll merges the partition's data from all live replicas, and returns how many were read completely. A replica
@@ -156,55 +153,71 @@ func (f *Filler) FillFromAll(ctx context.Context, replicas []ring.NodeID) (compl
 	return completed, errors.Join(errs...)
 }
 
-// fillFrom merges one replica's copy of the partition into the local store. The first replica to be read sends all its
-// objects. Later replicas send digests, and then only the objects that differ.
+// fillFrom merges one replica's copy of the partition into the local store. Until one replica has been read completely,
+// it sends all its objects. Later replicas send the digests in the Merkle leaves that differ, and then the objects that
+// differ.
 func (f *Filler) fillFrom(ctx context.Context, id ring.NodeID) error {
 	if f.BeforeSource != nil {
 		if err := f.BeforeSource(id); err != nil {
 			return err
 		}
 	}
+	f.batch, f.batchBytes = nil, 0
 	s, first := f.beginSource(id)
-	for pages := 1; !s.Done; pages++ {
-		if f.Node.ClusterState().Entry(f.Partition).Changed != f.Changed {
-			return background.ErrPartitionMoved
-		}
-		page, err := f.Read(ctx, id, &Request{Partition: f.Partition, After: s.After.StorageKey(), Digests: !first})
-		if err != nil {
-			return err
-		}
-		bytes := 0
-		join := func(r Row) error {
-			bytes += r.Size()
-			return f.joinRow(ctx, r)
-		}
-		if err := f.applyRows(ctx, id, page.Rows, first, join); err != nil {
-			return err
-		}
-		if n := len(page.Rows); n > 0 {
-			s.After = NewJSONKey(page.Rows[n-1].Key)
-		}
-		s.Done = !page.More
-		f.recordPage(id, s, &page, bytes)
-		if s.Done || pages%checkpointPages == 0 {
-			if err := f.save(ctx); err != nil {
-				return err
+	for !s.Done {
+		var readErr error
+		pages := 0
+		for ; !s.Done && pages < maxBatchPages && f.batchBytes < f.store.MergeBytes(); pages++ {
+			if readErr = f.readPage(ctx, id, &s, first); readErr != nil {
+				break
 			}
+		}
+		if pages == 0 {
+			return readErr
+		}
+		// Keep the pages before an error, or an unreliable link might never deliver a whole batch.
+		if err := f.mergeBatch(ctx); err != nil {
+			return err
+		}
+		if err := errors.Join(readErr, f.save(ctx, id, s)); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// applyRows merges a page. If the rows contain only digests, it first fetches the objects that differ locally.
-func (f *Filler) applyRows(ctx context.Context, from ring.NodeID, rows []Row, hasObjects bool, join func(Row) error) error {
-	var differing []storage.Key
-	for _, r := range rows {
-		if hasObjects {
-			if err := join(r); err != nil {
-				return err
-			}
-			continue
+// readPage adds the objects of a replica's next page to the batch, and advances s if it succeeds.
+func (f *Filler) readPage(ctx context.Context, from ring.NodeID, s *sourceProgress, allObjects bool) error {
+	if f.Node.ClusterState().Entry(f.Partition).Changed != f.Changed {
+		return background.ErrPartitionMoved
+	}
+	req := &Request{Partition: f.Partition, After: s.After.StorageKey(), Digests: !allObjects}
+	if req.Digests {
+		req.Leaves, _ = f.store.Trees.Leaves(f.Partition) // nil if there is no tree, so that all segments are compared
+	}
+	page, err := f.Read(ctx, from, req)
+	if err != nil {
+		return err
+	}
+	f.recordBytes(0, page.PartitionBytes)
+	if allObjects {
+		for _, r := range page.Rows {
+			f.addToBatch(r)
 		}
+	} else if err := f.fetchDiffering(ctx, from, page.Rows); err != nil {
+		return err
+	}
+	if n := len(page.Rows); n > 0 {
+		s.After = NewJSONKey(page.Rows[n-1].Key)
+	}
+	s.Done = !page.More
+	return nil
+}
+
+// fetchDiffering adds the objects whose digests differ from the local ones to the batch.
+func (f *Filler) fetchDiffering(ctx context.Context, from ring.NodeID, digests []Row) error {
+	var differing []storage.Key
+	for _, r := range digests {
 		same, err := f.hasSameObject(ctx, r)
 		if err != nil {
 			return err
@@ -213,15 +226,26 @@ func (f *Filler) applyRows(ctx context.Context, from ring.NodeID, rows []Row, ha
 			differing = append(differing, r.Key)
 		}
 	}
-	return f.Read.Fetch(ctx, from, f.Partition, differing, join)
+	return f.Read.Fetch(ctx, from, f.Partition, differing, func(r Row) error {
+		if f.addToBatch(r); f.batchBytes < f.store.MergeBytes() {
+			return nil
+		}
+		return f.mergeBatch(ctx) // the objects of one page of digests may not fit in memory
+	})
+}
+
+func (f *Filler) addToBatch(r Row) {
+	if r.Object == nil {
+		return
+	}
+	size := r.Size()
+	f.batch, f.batchBytes = append(f.batch, storage.Record{Key: r.Key, Position: r.Key.Position(), Object: r.Object}), f.batchBytes+size
+	f.recordBytes(size, 0)
 }
 
 // hasSameObject reports whether the local object has the row's digest. It reads within a write transaction, because a
 // partition that is being rebuilt after a rollback (quarantined) rejects ordinary reads.
 func (f *Filler) hasSameObject(ctx context.Context, r Row) (bool, error) {
-	if _, seen := f.seen[r.Digest]; seen {
-		return true, nil
-	}
 	local := Row{Key: r.Key}
 	_, err := f.store.Write(ctx, r.Key, f.Kind, func(tx *storage.Tx) error {
 		local.Object = tx.Object()
@@ -231,35 +255,27 @@ func (f *Filler) hasSameObject(ctx context.Context, r Row) (bool, error) {
 	return local.Object.Digest(f.Node.ClusterState().Secret, r.Key.Bucket, r.Key.Key) == r.Digest, err
 }
 
-// joinRow merges a received object into the local one. It does not fsync, because the node fsyncs before it tells any
-// other node that it has the partition's data (protocol rule R2).
-func (f *Filler) joinRow(ctx context.Context, r Row) error {
-	if r.Object == nil {
-		return nil
-	}
-	c, err := f.store.Write(ctx, r.Key, f.Kind, func(tx *storage.Tx) error {
-		if e := tx.Partition().Entry; e.Changed != f.Changed || !e.StoresWrites(f.store.NodeID()) {
-			return background.ErrPartitionMoved
-		}
-		if !f.Node.ClusterState().Discarded(r.Key.Bucket, r.Object.Generation) {
-			if f.Joining {
-				tx.Copied()
+// mergeBatch merges the batch into the local store, and empties it if that succeeds. It does not fsync, because the
+// node fsyncs before it tells any other node that it has the partition's data (protocol rule R2).
+func (f *Filler) mergeBatch(ctx context.Context) error {
+	changed, err := f.store.Merge(ctx, f.batch, storage.MergeOptions{
+		Kind: f.Kind, Copied: f.Joining,
+		Check: func(state storage.PartitionState) error {
+			if state.Entry.Changed != f.Changed || !state.Held {
+				return background.ErrPartitionMoved
 			}
-			tx.Join(r.Object)
-		}
-		return nil
+			return nil
+		},
+		IsDropped: func(bucket string, generation uint64) bool {
+			return f.Node.ClusterState().Discarded(bucket, generation)
+		},
 	})
-	if err != nil {
-		return err
+	if f.OnMerged != nil {
+		f.OnMerged(changed)
 	}
-	if c.Changed() && f.OnMerged != nil {
-		f.OnMerged()
+	if err == nil {
+		clear(f.batch)
+		f.batch, f.batchBytes = f.batch[:0], 0
 	}
-	if f.seen == nil {
-		f.seen = map[causal.Digest]struct{}{}
-	}
-	if len(f.seen) < maxSeenDigests {
-		f.seen[r.Object.Digest(f.Node.ClusterState().Secret, r.Key.Bucket, r.Key.Key)] = struct{}{}
-	}
-	return nil
+	return err
 }

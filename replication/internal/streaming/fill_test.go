@@ -55,7 +55,7 @@ func TestFiller_MultipleSources(t *testing.T) {
 	}
 	joined := 0
 	f := n.newFiller(t, fill, read)
-	f.OnMerged = func() { joined++ }
+	f.OnMerged = func(n int) { joined += n }
 	if up, err := f.FillFromAll(t.Context(), []ring.NodeID{n.Store.NodeID(), 1, 2}); up != 2 || err != nil {
 		t.Fatalf("filled from %d replicas, %v", up, err)
 	}

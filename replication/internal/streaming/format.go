@@ -92,6 +92,7 @@ func (f Format) DecodePage(body []byte) (p Page, err error) {
 
 // AppendRows appends the rows to b, with only the fields that the format includes.
 func (f Format) AppendRows(b []byte, rows []Row) []byte {
+	var object []byte
 	for _, row := range rows {
 		if f != FormatObjects {
 			b = codec.AppendKey(b, row.Key)
@@ -100,7 +101,8 @@ func (f Format) AppendRows(b []byte, rows []Row) []byte {
 			b = append(b, row.Digest[:]...)
 		}
 		if f != FormatDigests {
-			b = codec.Append(b, row.Object.Append(nil))
+			object = row.Object.Append(object[:0])
+			b = codec.Append(b, object)
 		}
 	}
 	return b
@@ -109,7 +111,7 @@ func (f Format) AppendRows(b []byte, rows []Row) []byte {
 // ReadRows decodes rows until the end of the message. Errors are reported through r.
 func (f Format) ReadRows(r *codec.Reader) (rows []Row) {
 	for r.More() {
-		r.Check(len(rows) < MaxPageRows)
+		r.Check(len(rows) < MaxPageRows || f == FormatFull && len(rows) < MaxPageScale*MaxPageRows)
 		var row Row
 		if f != FormatObjects {
 			row.Key = r.Key()

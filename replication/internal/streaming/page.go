@@ -18,6 +18,7 @@ var ErrMalformed = errors.New("malformed message between replicas")
 const (
 	MaxPageRows  = 512
 	MaxPageBytes = 256 << 10
+	MaxPageScale = 16 // the largest Request.Scale
 )
 
 // Row is one key in a page, with its digest or its object.
@@ -54,6 +55,10 @@ type Request struct {
 	After       storage.Key   // resume after this key; zero for the first page
 	Digests     bool
 	Keys        []storage.Key // if set, read these keys instead of a range; a page may cover only a prefix of them
+
+	// These fields only save work, so a replica may ignore them, as releases before 0.4.0 do.
+	Leaves []uint64 // the requester's Merkle leaves; segments in which the replica has the same leaf are skipped
+	Scale  int      // a page of a range may have this multiple of MaxPageRows and MaxPageBytes
 }
 
 // containsKey reports whether k is a valid key within the requested partition, range and segments.
@@ -117,16 +122,30 @@ func (req *Request) remainingSpans(partitions int) iter.Seq[keySpan] {
 			if !req.Segments.Has(next) {
 				continue
 			}
-			if s.first, s.last = req.Partition.SegmentRange(next, partitions); !yield(s) {
+			if s.first, s.last = req.Partition.SegmentRange(next, partitions); s.after.Position() < s.first {
+				s.after = storage.Key{}
+			}
+			if !yield(s) {
 				return
 			}
-			s.after = storage.Key{}
 		}
 	}
 }
 
 // Segments is a bitmap of a partition's segments, the hash ranges that correspond to the leaves of its Merkle tree.
 type Segments [ring.SegmentsPerPartition / 8]byte
+
+// DiffLeaves returns the segments in which two Merkle trees differ. If one is unknown, that is, nil, it returns all.
+func DiffLeaves(a, b []uint64) *Segments {
+	var differ Segments
+	known := len(a) == ring.SegmentsPerPartition && len(b) == ring.SegmentsPerPartition
+	for i := range ring.Segment(ring.SegmentsPerPartition) {
+		if !known || a[i] != b[i] {
+			differ.Add(i)
+		}
+	}
+	return &differ
+}
 
 // Add adds a segment to the set.
 func (s *Segments) Add(i ring.Segment) { s[i/8] |= 1 << (i % 8) }

@@ -113,19 +113,27 @@ func (s *Source) readKeys(ctx context.Context, keys []storage.Key) (page Page, r
 
 // readSpans reads the next page of the requested ranges, as objects or as digests.
 func (s *Source) readSpans(ctx context.Context, req *Request) (page Page, read int, err error) {
-	state, maxBytes := s.Node.ClusterState(), MaxPageBytes
+	scale := max(1, min(req.Scale, MaxPageScale, s.Store.MergeBytes()/MaxPageBytes)) // a node with little memory sends small pages
+	state, maxRows, maxBytes := s.Node.ClusterState(), scale*MaxPageRows, scale*MaxPageBytes
 	if req.Digests {
 		maxBytes = s.DigestBytes
 	}
+	if req.Leaves != nil {
+		differing := *req
+		local, _ := s.Store.Trees.Leaves(req.Partition)
+		differing.Segments = DiffLeaves(local, req.Leaves)
+		req = &differing
+	}
 	for span := range req.remainingSpans(state.Partitions) {
-		if page.More = len(page.Rows) >= MaxPageRows || read >= maxBytes; page.More {
+		if page.More = len(page.Rows) >= maxRows || read >= maxBytes; page.More {
 			break // the page is full; do not check whether the remaining ranges have keys, because an empty last page is harmless
 		}
 		var records []storage.Record
-		records, page.More, err = s.Store.ObjectPage(ctx, span.first, span.last, span.after, MaxPageRows-len(page.Rows), maxBytes-read)
+		records, page.More, err = s.Store.ObjectPage(ctx, span.first, span.last, span.after, maxRows-len(page.Rows), maxBytes-read)
 		if err != nil {
 			return Page{}, read, err
 		}
+		page.Rows = slices.Grow(page.Rows, len(records))
 		for _, r := range records {
 			row := Row{Key: r.Key, Object: r.Object}
 			if read += row.Size(); req.Digests {
