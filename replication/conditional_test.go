@@ -136,6 +136,28 @@ func TestConditional_ConcurrentVersion(t *testing.T) {
 	}
 }
 
+// While a partition moves, the votes of its old replicas are not enough: a write that the new ones alone have
+// acknowledged, under a later layout, need not have reached any of them.
+func TestConditional_Rebalance(t *testing.T) {
+	inSlowCluster(t, 6, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+		key, p, others := c.nthKey(0)
+		next := []ring.NodeID{others[0].self, others[1].self, others[2].self}
+		state := c.setLayoutEntry(key, ring.Entry{Serving: c.layoutEntry(key).Serving, Next: next, Phase: ring.PhaseCopy})
+		storeRival := func() {
+			for _, n := range others[:2] {
+				must.Get(n.store.Write(t.Context(), storage.Key{Bucket: "default", Key: key}, storage.KindJoin, func(tx *storage.Tx) error {
+					tx.Join(sampleObject(state))
+					return nil
+				}))(t)
+			}
+		}
+		stored := time.AfterFunc(2500*time.Microsecond, storeRival)
+		if _, err := p[0].Put(t.Context(), "default", key, nil, createOnce("")); stored.Stop() || err == nil {
+			t.Errorf("the write succeeded although a majority of the new replicas have another")
+		}
+	})
+}
+
 // Once the replicas have merged a loser with the winner, none has a version to object with, and after a restart none
 // has the winner's ballot. The loser's retry must fail nevertheless.
 func TestConditional_LoserIsRetried(t *testing.T) {
@@ -185,6 +207,15 @@ func TestConditional_ClockBehind(t *testing.T) {
 		if data, _ := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t).Bytes(); string(data) != "2" {
 			t.Errorf("the key has %q, want the second value", data)
 		}
+	})
+}
+
+// A fallback coordinates if the forwarding node reaches no replica. Its ballots have no actor, and must not compete with
+// its own writes.
+func TestConditional_FallbackCoordinates(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		r := must.Get(p[3].coordinateHere(t, key, "1", createOnce("1")))(t)
+		must.Get(p[3].coordinateHere(t, key, "2", request.WriteOptions{IfMatch: r.ETag}))(t)
 	})
 }
 

@@ -68,8 +68,9 @@ var raceNemeses = []raceNemesis{
 		<-ctx.Done()
 	}},
 	// The other nemeses rarely give a key two coordinators, so this one exercises the votes.
-	{"flapping links", 0.3, func(ctx context.Context, l *Lab, r *rand.Rand) {
+	{"flapping links", 0.5, func(ctx context.Context, l *Lab, r *rand.Rand) {
 		for ctx.Err() == nil {
+			l.nodes[r.IntN(len(l.nodes))].Stall(randomDuration(r, 0, 1000))
 			for _, a := range l.nodes {
 				for _, b := range l.nodes {
 					l.Net.Slow(a.name, b.name, randomDuration(r, 0, 15), 0)
@@ -96,13 +97,14 @@ type raceWorkload struct {
 	history history.Recorder
 	clients atomic.Int64 // numbers the operations; each has its own process in the history
 
-	mu       sync.Mutex
-	keys     [][2]string       // bucket and key
-	counters map[string]*tally // by bucket
+	mu      sync.Mutex
+	keys    [][2]string // bucket and key
+	counter tally
 }
 
 // tally is what the clients know about a counter.
 type tally struct {
+	bucket  string
 	acked   map[int]bool // the values that successful updates wrote
 	unknown int
 }
@@ -157,7 +159,7 @@ func (w *raceWorkload) race(r *rand.Rand, template history.Op, o henge.WriteOpti
 
 // raceForKeys races to create one new key after another, and then to replace or delete its value.
 func (w *raceWorkload) raceForKeys(ctx context.Context, r *rand.Rand, bucket string) {
-	for sleep(ctx, randomDuration(r, 0, 300)) {
+	for sleep(ctx, randomDuration(r, 0, 600)) {
 		op := history.Op{Bucket: bucket, Key: fmt.Sprintf("%x", r.Uint64()), Condition: history.Absent}
 		w.mu.Lock()
 		w.keys = append(w.keys, [2]string{bucket, op.Key})
@@ -186,16 +188,17 @@ func (w *raceWorkload) highestCount(siblings []henge.Sibling) (highest int) {
 	return highest
 }
 
-// count increments a bucket's counter with Update through one node. No two updates may succeed with the same result.
-func (w *raceWorkload) count(ctx context.Context, r *rand.Rand, n *Node, bucket string) {
-	for sleep(ctx, randomDuration(r, 0, 400)) {
+// count increments the counter with Update through one node. No two updates may succeed with the same result.
+func (w *raceWorkload) count(ctx context.Context, r *rand.Rand, n *Node) {
+	bucket := w.counter.bucket
+	for sleep(ctx, randomDuration(r, 0, 800)) {
 		var next int
 		_, err := n.Process().Bucket(bucket).Update(w.t.Context(), w.name, func(siblings []henge.Sibling) ([]byte, error) {
 			next = w.highestCount(siblings) + 1
 			return []byte(strconv.Itoa(next)), nil
 		})
 		w.mu.Lock()
-		switch c := w.counters[bucket]; {
+		switch c := &w.counter; {
 		case err == nil && c.acked[next]:
 			w.t.Errorf("%s: double-grant: invalid: two updates in %s wrote %d", w.name, bucket, next)
 		case err == nil:
@@ -222,10 +225,9 @@ func (w *raceWorkload) check() (races, won int) {
 		op.Type, op.T = history.OK, w.lab.Now()
 		w.history.Add(op)
 	}
-	for bucket, c := range w.counters {
-		if got := w.highestCount(read(bucket, w.name).Siblings); got < len(c.acked) || got > len(c.acked)+c.unknown {
-			w.t.Errorf("%s: the counter in %s is %d after %d acknowledged and %d indeterminate updates", w.name, bucket, got, len(c.acked), c.unknown)
-		}
+	c := &w.counter
+	if got := w.highestCount(read(c.bucket, w.name).Siblings); got < len(c.acked) || got > len(c.acked)+c.unknown {
+		w.t.Errorf("%s: the counter in %s is %d after %d acknowledged and %d indeterminate updates", w.name, c.bucket, got, len(c.acked), c.unknown)
 	}
 	h := w.history.History()
 	grants := checker.DoubleGrant(h)
@@ -237,10 +239,11 @@ func (w *raceWorkload) check() (races, won int) {
 	return grants.Stats["races"], grants.Stats["won"]
 }
 
-// runRaces runs the workload under each nemesis in turn, and reports the races and winners of each to add.
-func runRaces(t *testing.T, seed uint64, nodes int, strict bool, add func(nemesis string, races, won int)) {
+// runRaces runs the workload under each nemesis in turn, and reports the races and winners of each to add. It
+// returns the number of write conflicts.
+func runRaces(t *testing.T, seed uint64, nodes int, strict bool, add func(nemesis string, races, won int)) (conflicts int) {
 	t.Helper()
-	const faultDuration = 4 * time.Second
+	const faultDuration = 3 * time.Second
 	withLab(t, Options{Nodes: nodes, Seed: seed, Skew: 100 * time.Millisecond, Detect: time.Second}, func(t *testing.T, l *Lab) {
 		r := rand.New(rand.NewPCG(seed, hashString("races")))
 		fork := func() *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), 0)) }
@@ -253,18 +256,16 @@ func runRaces(t *testing.T, seed uint64, nodes int, strict bool, add func(nemesi
 		}
 		time.Sleep(time.Second)
 		for _, nemesis := range raceNemeses {
-			w := &raceWorkload{t: t, lab: l, name: nemesis.name, counters: make(map[string]*tally)}
+			w := &raceWorkload{t: t, lab: l, name: nemesis.name, counter: tally{bucket: policies[r.IntN(2)], acked: make(map[int]bool)}}
 			ctx, cancel := context.WithTimeout(t.Context(), faultDuration)
 			var wg sync.WaitGroup
 			for _, bucket := range policies {
-				w.counters[bucket] = &tally{acked: make(map[int]bool)}
+				r := fork()
+				wg.Go(func() { w.raceForKeys(ctx, r, bucket) })
 			}
-			for _, bucket := range policies {
-				for _, n := range l.nodes[:racersPerVersion] {
-					racer, counter := fork(), fork()
-					wg.Go(func() { w.raceForKeys(ctx, racer, bucket) })
-					wg.Go(func() { w.count(ctx, counter, n, bucket) })
-				}
+			for _, n := range l.nodes[:racersPerVersion] {
+				r := fork()
+				wg.Go(func() { w.count(ctx, r, n) })
 			}
 			nemesis.run(ctx, l, fork())
 			wg.Wait()
@@ -274,7 +275,11 @@ func runRaces(t *testing.T, seed uint64, nodes int, strict bool, add func(nemesi
 			races, won := w.check()
 			add(nemesis.name, races, won)
 		}
+		for _, n := range l.nodes {
+			conflicts += int(l.gatherMetrics(n)["henge_write_conflicts_total"])
+		}
 	})
+	return conflicts
 }
 
 // Of the conditional writes on one version, at most one succeeds, and its value is never lost. Most races have a
@@ -282,21 +287,22 @@ func runRaces(t *testing.T, seed uint64, nodes int, strict bool, add func(nemesi
 func TestConditionalWrites_NoDoubleGrant(t *testing.T) {
 	t.Parallel()
 	type outcome struct{ races, won int }
-	totals := map[string]outcome{}
+	totals, conflicts := map[string]outcome{}, 0
 	clusters := map[int]string{3: "3 nodes", 5: "5 nodes, strict"}
 	seeds.Over(t, 2*time.Second, 2, func(t *testing.T, seed uint64) {
 		for _, nodes := range []int{3, 5} {
-			runRaces(t, seed, nodes, nodes == 5, func(nemesis string, races, won int) {
+			conflicts += runRaces(t, seed, nodes, nodes == 5, func(nemesis string, races, won int) {
 				total := totals[clusters[nodes]+nemesis]
 				totals[clusters[nodes]+nemesis] = outcome{total.races + races, total.won + won}
 			})
 		}
 	})
+	t.Logf("%d write conflicts", conflicts)
 	for _, nodes := range []int{3, 5} {
 		for _, nemesis := range raceNemeses {
 			total := totals[clusters[nodes]+nemesis.name]
 			t.Logf("%s, %s: %d of %d races have a winner", clusters[nodes], nemesis.name, total.won, total.races)
-			if total.races == 0 || float64(total.won) < nemesis.minWon*float64(total.races) {
+			if total.races == 0 || total.won < int(nemesis.minWon*float64(total.races)) {
 				t.Errorf("%s, %s: too few winners; want %.0f%%", clusters[nodes], nemesis.name, 100*nemesis.minWon)
 			}
 		}

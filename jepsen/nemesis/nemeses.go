@@ -18,6 +18,8 @@ var nemeses = map[string]nemesisSpec{
 	"oneway":   {true, Network, "drop all packets to one node, or all packets from it", drawOneWay},
 	"flapping": {true, Network, "partition and heal about once per second", drawFlapping},
 	"slow":     {true, Network, "add delay and jitter to one node's links", drawSlow},
+	"link":     {true, Network, "cut the link between two nodes", drawLink},
+	"distant":  {true, Network, "give all links round trips of 80 to 220 ms", drawDistant},
 	"loss":     {true, Network, "drop and duplicate packets on one node's links", drawLoss},
 	"gossip":   {true, Network, "drop gossip (UDP) between two halves, but not TCP", drawGossip},
 	"kill":     {false, Signals, "kill a node (SIGKILL) and restart it later", drawKill},
@@ -86,6 +88,22 @@ func drawSlow(d *planBuilder, at, duration time.Duration) time.Duration {
 	s := link.State{Delay: d.randomDuration(10*time.Millisecond, 80*time.Millisecond), Jitter: d.randomDuration(time.Millisecond, 30*time.Millisecond)}
 	o := d.shuffledNodes()
 	return d.addLinkFault(at, duration, fmt.Sprintf("slow: links of %s are delayed by %v to %v", d.nodeNames(o[:1]), s.Delay, s.Delay+s.Jitter), link.Split(o[:1], o[1:]), s)
+}
+
+func drawLink(d *planBuilder, at, duration time.Duration) time.Duration {
+	o := d.shuffledNodes()
+	a, b := o[:1], o[1:min(2, len(o))]
+	return d.addLinkFault(at, duration, fmt.Sprintf("link: %s | %s", d.nodeNames(a), d.nodeNames(b)), link.Split(a, b), link.State{Cut: true})
+}
+
+func drawDistant(d *planBuilder, at, duration time.Duration) time.Duration {
+	s := link.State{Delay: d.randomDuration(40*time.Millisecond, 110*time.Millisecond)}
+	var all link.Shape
+	o := d.shuffledNodes()
+	for i := range o {
+		all = append(all, link.Split(o[i:i+1], o[:i])...)
+	}
+	return d.addLinkFault(at, duration, fmt.Sprintf("distant: all round trips take %v", 2*s.Delay), all, s)
 }
 
 func drawLoss(d *planBuilder, at, duration time.Duration) time.Duration {

@@ -17,17 +17,24 @@ import (
 
 // ballotsPerGeneration is the number of keys after which ballotTable starts a new generation, and drops the one before
 // the last. A ballot matters only until competing writes have timed out, and at the highest throughput a generation
-// lasts for several seconds. It takes about 6 MB.
+// lasts for several seconds. It takes about 8 MB.
 const ballotsPerGeneration = 1 << 16
 
 // ballotTable remembers, for each recently prepared key, the highest ballot of each actor. Keys with the same ring
 // position share an entry, which can only cause needless conflicts. The zero value is empty.
 type ballotTable struct {
 	mu                sync.Mutex
-	current, previous map[ring.Position][]message.Ballot
+	current, previous map[ring.Position][]actorBallots
 }
 
-func (t *ballotTable) findLocked(key ring.Position) []message.Ballot {
+// actorBallots summarizes one actor's ballots for a key. A later attempt of an operation is prepared with a higher ballot
+// than the version that it asks the votes for, so the latest operation is kept apart from the others.
+type actorBallots struct {
+	message.Ballot              // the latest operation, with the highest timestamp
+	earlier        causal.Stamp // the highest timestamp before that operation
+}
+
+func (t *ballotTable) findLocked(key ring.Position) []actorBallots {
 	if ballots, ok := t.current[key]; ok {
 		return ballots
 	}
@@ -38,16 +45,17 @@ func (t *ballotTable) add(key ring.Position, b message.Ballot) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	ballots := t.findLocked(key)
-	at := slices.IndexFunc(ballots, func(old message.Ballot) bool { return old.Actor == b.Actor })
+	at := slices.IndexFunc(ballots, func(old actorBallots) bool { return old.Actor == b.Actor })
 	if at < 0 {
-		at, ballots = len(ballots), append(ballots, b)
+		at, ballots = len(ballots), append(ballots, actorBallots{Ballot: b})
 	}
-	ballots[at].Stamp = max(ballots[at].Stamp, b.Stamp)
-	if ballots[at].Op != b.Op {
-		ballots[at].Op = causal.OpID{} // the entry now stands for several operations, so it competes with each of them
+	entry := &ballots[at]
+	if entry.Op != b.Op {
+		entry.Op, entry.earlier = b.Op, entry.Stamp
 	}
+	entry.Stamp = max(entry.Stamp, b.Stamp)
 	if t.current == nil || len(t.current) == ballotsPerGeneration {
-		t.current, t.previous = make(map[ring.Position][]message.Ballot), t.current
+		t.current, t.previous = make(map[ring.Position][]actorBallots), t.current
 	}
 	t.current[key] = ballots
 }
@@ -58,7 +66,11 @@ func (r *Replica) RivalBallot(key storage.Key, b message.Ballot) (rival causal.S
 	r.ballots.mu.Lock()
 	defer r.ballots.mu.Unlock()
 	for _, other := range r.ballots.findLocked(key.Position()) {
-		if other.Actor != b.Actor && other.Op != b.Op {
+		switch {
+		case other.Actor == b.Actor:
+		case other.Op == b.Op:
+			rival = max(rival, other.earlier)
+		default:
 			rival = max(rival, other.Stamp)
 		}
 	}
