@@ -57,7 +57,7 @@ func TestForward_SilentCoordinator(t *testing.T) {
 	} {
 		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
 			c.disconnect(p[0], p[1:]...)
-			p[2].markTimedOut(p[0])
+			p[2].Health.MarkDown(p[0].self, "gone") // so that it does not relay
 			defer time.AfterFunc(tc.silence, func() { c.reconnect(p[0], p[1:]...) }).Stop()
 			if r := must.Get(p[1].Put(t.Context(), key.bucket, key.key, nil, tc.options))(t); coordinatorOf(r) != p[tc.want].self {
 				t.Errorf("%+v: coordinated by %s, want replica %d", tc, r.Results[0].Name, tc.want)
