@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/api/page"
 	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/trace"
@@ -81,6 +83,9 @@ func newProfiler() http.Handler {
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	started := time.Now()
+	if isBulk(r) {
+		r = r.WithContext(request.WithBulk(r.Context()))
+	}
 	c := &call{server: s, w: w, r: r}
 	if c.route, c.routeErr = parseRoute(rawPath(r.URL)); c.route.endpoint != nil {
 		c.operation = c.route.endpoint.operationFor(r.Method)
@@ -95,6 +100,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.tracer.Wants(traceparent) {
 		c.recordSpan(traceparent, kind, status, started)
 	}
+}
+
+// isBulk reports whether the request's Priority header has the lowest urgency, possibly among other parameters.
+func isBulk(r *http.Request) bool {
+	for _, value := range r.Header[wire.Priority] {
+		for param := range strings.SplitSeq(value, ",") {
+			if strings.TrimSpace(param) == wire.PriorityBulk {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // rawPath returns the escaped path exactly as the client sent it. URL.EscapedPath alone is not enough: if the path

@@ -2,12 +2,14 @@ package api
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
 	"time"
 
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/replication/request"
 )
 
 const (
@@ -64,10 +66,20 @@ func (s *responseStream) Write(record []byte) (int, error) {
 	return len(record), nil
 }
 
-// deadlineWriter renews the write deadline before each write.
+// bulkPacer is an optional interface of Keys that throttles the streams of bulk requests.
+type bulkPacer interface {
+	PaceBulk(ctx context.Context, bytes int) error
+}
+
+// deadlineWriter renews the write deadline before each write, and throttles a bulk stream.
 type deadlineWriter struct{ *responseStream }
 
 func (p deadlineWriter) Write(chunk []byte) (int, error) {
+	if pacer, ok := p.call.server.keys.(bulkPacer); ok && request.IsBulk(p.call.r.Context()) {
+		if err := pacer.PaceBulk(p.call.r.Context(), len(chunk)); err != nil {
+			return 0, err
+		}
+	}
 	// Some writers, such as test recorders and middleware, do not support deadlines.
 	if err := p.controller.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err

@@ -41,6 +41,7 @@ type Gate struct {
 	lifecycle *background.Lifecycle
 	governor  *background.Governor // throttles background work based on request latency
 	startup   *startupWait
+	bulk      *bulkPacer
 	overloads *atomic.Int64 // counts requests rejected with ErrOverload
 
 	clients *admission.Admission // requests received from clients
@@ -61,6 +62,7 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 	return &Gate{
 		name: o.Name, self: o.Store.NodeID(), store: o.Store, agent: o.Agent, forming: o.Forming, clock: o.Clock,
 		lifecycle: l, governor: g, startup: s, overloads: overloads, clients: admit(), forwarded: admit(), longRunning: admit(),
+		bulk: newBulkPacer(o, g, s.peers, l),
 	}
 }
 
@@ -75,6 +77,12 @@ func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 	if err := checkTimeout(total); err != nil {
 		return nil, err
 	}
+	isBulk := queue == d.clients && request.IsBulk(ctx)
+	if isBulk { // this wait does not count against the timeout
+		if err := d.bulk.waitForRequest(ctx, size); err != nil {
+			return nil, err
+		}
+	}
 	permit, err := d.acquireSlot(ctx, queue, bucket, total)
 	if err != nil {
 		return nil, err
@@ -86,7 +94,7 @@ func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 		permit.Release()
 		return nil, request.ErrClosed
 	}
-	return &requestSlot{permit: permit, lifecycle: d.lifecycle, defaultTimeout: isDefault}, nil
+	return &requestSlot{permit: permit, lifecycle: d.lifecycle, defaultTimeout: isDefault, isBulk: isBulk}, nil
 }
 
 // acquireSlot waits for a slot in the bucket's queue; requests without a bucket use "". The name is validated first,
@@ -132,6 +140,7 @@ type requestSlot struct {
 	permit         *admission.Slot
 	lifecycle      *background.Lifecycle
 	defaultTimeout bool // the client did not set a timeout
+	isBulk         bool // the request is throttled by the latency of other requests, so its own must not count
 }
 
 // yieldSlot lets another request use the admission slot while this one is blocked only on unresponsive or distant
@@ -156,7 +165,9 @@ func (d *Gate) recordLatency(slot *requestSlot, op background.Op, started time.T
 	if err != nil && !errors.Is(err, request.ErrNotFound) {
 		return elapsed
 	}
-	d.governor.Observe(op, now, elapsed)
+	if !slot.isBulk {
+		d.governor.Observe(op, now, elapsed)
+	}
 	if !slot.permit.HasYielded() {
 		d.clients.Observe(op == background.Write, now, elapsed)
 	}

@@ -22,6 +22,7 @@ type Client struct {
 	explicitTimeout bool          // Options.Timeout was set
 	maxAttempts     int           // limit on the attempts of one call
 	pinned          bool
+	bulk            bool
 	rand            func() uint64
 	created         time.Time // origin of the monotonic times that Client.now returns
 
@@ -49,7 +50,7 @@ func New(o Options) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, fmt.Errorf("client options: %w", err)
 	}
-	c := &Client{http: o.HTTP, timeout: o.Timeout, explicitTimeout: explicitTimeout, maxAttempts: o.Attempts, pinned: o.Pinned, rand: o.Rand, created: time.Now(), token: o.TokenNow}
+	c := &Client{http: o.HTTP, timeout: o.Timeout, explicitTimeout: explicitTimeout, maxAttempts: o.Attempts, pinned: o.Pinned, bulk: o.Bulk, rand: o.Rand, created: time.Now(), token: o.TokenNow}
 	if c.http == nil {
 		secure := newTLSConfig(o.Roots)
 		framed := 0 // limit on multiplexing (wire.Frame) connections per node; 0 disables them

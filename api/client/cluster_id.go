@@ -22,8 +22,8 @@ import (
 // learned address its cluster cannot be verified, so the client does not use it.
 
 // addExtendedHeaders emits the request headers that version 0.1 nodes do not know: the cluster ID once it is known, a
-// copy of the key if a proxy could alter the key in the path, and a default timeout that is derived from the attempt's
-// remaining time.
+// copy of the key if a proxy could alter the key in the path, a default timeout that is derived from the attempt's
+// remaining time, and the priority of a bulk client.
 func (c *Client) addExtendedHeaders(o *operation, left time.Duration, add func(name, value string)) {
 	if expected := c.cluster.Load(); expected != nil {
 		add(wire.ClusterID, (*expected)[0])
@@ -33,6 +33,9 @@ func (c *Client) addExtendedHeaders(o *operation, left time.Duration, add func(n
 	}
 	if timeout := o.defaultTimeout(left); timeout != "" {
 		add(wire.DefaultTimeout, timeout)
+	}
+	if c.bulk {
+		add(wire.Priority, wire.PriorityBulk)
 	}
 }
 
@@ -62,7 +65,7 @@ func (c *Client) verifyCluster(n *node, o *operation, status int, header http.He
 	return problem.As(p)
 }
 
-// extendedHeaders lists the headers set by addExtendedHeaders.
+// extendedHeaders lists the headers set by addExtendedHeaders that version 0.1 nodes reject.
 var extendedHeaders = []string{wire.ClusterID, wire.KeySent, wire.DefaultTimeout}
 
 // isUnknownHeader reports whether a node rejected a write because it is too old to know one of the extendedHeaders.

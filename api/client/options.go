@@ -48,6 +48,9 @@ type Options struct {
 	// Attempts limits the attempts per call. The default and maximum is 16. Set it to 1 in tests that need a single
 	// node's response to a single request.
 	Attempts int
+	// Bulk marks all requests as bulk work, such as an import. The nodes delay them while they would slow down other
+	// requests. Nodes before release 0.4.0 ignore the mark.
+	Bulk bool
 	// Rand is the source of operation IDs and jitter. It must be safe for concurrent use. The default is math/rand/v2.
 	Rand func() uint64
 }

@@ -32,10 +32,14 @@ const (
 	// DefaultTimeout carries a client's fallback timeout, which the node applies if neither the query string nor the
 	// cluster settings specify one.
 	DefaultTimeout = "Henge-Default-Timeout"
-	NDJSON         = "application/x-ndjson"
-	MergePatch     = "application/merge-patch+json"      // RFC 7396
-	Update         = "application/vnd.henge.update+json" // edits to a JSON document, encoded as document.Update
-	Octets         = "application/octet-stream"          // default type of a value
+	// Priority is the request header of RFC 9218. A node throttles requests with the value PriorityBulk, the lowest
+	// urgency, in favor of others. Nodes before release 0.4.0 ignore it.
+	Priority     = "Priority"
+	PriorityBulk = "u=7"
+	NDJSON       = "application/x-ndjson"
+	MergePatch   = "application/merge-patch+json"      // RFC 7396
+	Update       = "application/vnd.henge.update+json" // edits to a JSON document, encoded as document.Update
+	Octets       = "application/octet-stream"          // default type of a value
 )
 
 // Quote converts a bare ETag, as package request uses it, to an HTTP entity tag.

@@ -47,6 +47,7 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 		RunE: func(cmd *cobra.Command, args []string) error { return a.backup(cmd.Context(), &f, args[0]) },
 	}
 	f.addFlags(cmd)
+	f.markBulk(cmd)
 	flags := cmd.Flags()
 	flags.StringSliceVarP(&f.options.Buckets, "bucket", "b", nil, "back up only this bucket; may be repeated (default: all)")
 	durationVar(flags, &f.every, "every", 0, "repeat the backup at this interval until interrupted")

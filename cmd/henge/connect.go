@@ -34,6 +34,8 @@ type clusterFlags struct {
 	pinned bool
 	tls    tlsFlags
 	tokenFlags
+	bulk       bool // the command's requests are bulk work
+	noThrottle bool
 	singleNode bool           // the command applies to one node, so exactly one URL is allowed
 	cmd        *cobra.Command // owns the flags; nil if they were not registered
 }
@@ -44,6 +46,12 @@ func (t *clusterFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&t.pinned, "pinned", false, "use only the --url addresses, for example through a tunnel or proxy")
 	t.tls.addFlags(cmd.Flags())
 	t.tokenFlags.addFlags(cmd)
+}
+
+// markBulk makes the command's requests yield to those of other clients, and adds the flag that prevents this.
+func (t *clusterFlags) markBulk(cmd *cobra.Command) {
+	t.bulk = true
+	cmd.Flags().BoolVar(&t.noThrottle, "no-throttle", false, "run at full speed, even if that slows down other clients")
 }
 
 // isSet reports whether a flag was set explicitly.
@@ -218,6 +226,7 @@ func (t *clusterFlags) newClient(opts client.Options) (*client.Client, error) {
 	if token != "" { // a token overrides the cluster secret's admin rights, since it may be meant to restrict them
 		opts.Token, opts.TokenNow = token, nil
 	}
+	opts.Bulk = t.bulk && !t.noThrottle
 	c, err := client.New(opts)
 	return c, exit.With(exit.Usage, err)
 }

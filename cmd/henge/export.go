@@ -53,6 +53,7 @@ exit code is %d, and you can resume with --cursor.`, exit.Incomplete, exit.Incom
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.runExport(cmd, &f) },
 	}
 	f.addFlags(cmd)
+	f.markBulk(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.out, "out", "", "output file; an existing file is replaced only when the export is complete (default: standard output)")
 	flags.StringVar(&f.format, "format", string(records.Export), "export, csv, ndjson or values")

@@ -77,6 +77,7 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runImport(cmd, &f, args) },
 	}
 	f.addFlags(cmd, "bucket to write to; created by the first put")
+	f.markBulk(cmd)
 	f.addWrite(cmd)
 	f.addExpiry(cmd)
 	flags := cmd.Flags()

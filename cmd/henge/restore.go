@@ -36,6 +36,7 @@ command that applies them.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return a.restore(cmd.Context(), &f, args[0]) },
 	}
 	f.addFlags(cmd)
+	f.markBulk(cmd)
 	flags, o := cmd.Flags(), &f.options
 	flags.StringSliceVarP(&o.Buckets, "bucket", "b", nil, "restore only this bucket; may be repeated (default: all)")
 	flags.StringVar(&o.As, "as", "", "restore the bucket given by --bucket under this name")

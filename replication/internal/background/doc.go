@@ -42,5 +42,7 @@
 // a class or overriding the budget takes effect immediately, even for tasks that are already waiting,
 // and lasts until the node restarts.
 //
+// Bulk client requests have a rate of their own, which follows the same windows; see Governor.BulkRate.
+//
 // The Governor has no goroutine of its own; calls to Observe and Wait close the windows.
 package background

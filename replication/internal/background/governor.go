@@ -28,6 +28,8 @@ type Governor struct {
 	created   time.Time
 	latencies [numOps]latencyHistogram
 	windowEnd atomic.Int64 // earliest end of the current latency measurement window, in nanoseconds since created
+	// lastRequest is when the last client request completed, in nanoseconds since created.
+	lastRequest atomic.Int64
 
 	mu             sync.Mutex // guards the fields below
 	aimd           aimdController
@@ -35,6 +37,7 @@ type Governor struct {
 	budgetOverride float64       // bytes per second, from SetBudget; 0 means that opts.Budget applies
 	buckets        [numClasses]tokenBucket
 	lastRefill     time.Time
+	bulk           bulkLimiter
 }
 
 // NewGovernor returns a Governor that allows the full budget and has no latency baseline yet.
@@ -51,6 +54,7 @@ func NewGovernor(opts GovernorOptions) *Governor {
 // blocks.
 func (g *Governor) Observe(op Op, now time.Time, latency time.Duration) {
 	g.latencies[op].add(latency)
+	g.lastRequest.Store(int64(now.Sub(g.created)))
 	// Never block a client request on the lock. If the lock is contended, a later request ends the latency measurement
 	// window and adjusts the throttle.
 	if int64(now.Sub(g.created)) >= g.windowEnd.Load() && g.mu.TryLock() {
@@ -216,6 +220,7 @@ func (op Op) String() string { return [numOps]string{"read", "write"}[op] }
 type GovernorStats struct {
 	Factor     float64               `metric:"governor_factor" help:"Fraction of the background budget currently allowed; below 1 while client latency is high."`
 	Budget     float64               `metric:"governor_budget_bytes" help:"Unthrottled budget for background work, in bytes per second."`
+	BulkDelay  time.Duration         `metric:"bulk_delay_seconds_total" help:"Total time for which bulk requests, such as those of imports and backups, were delayed in favor of other requests."`
 	Overridden bool                  // the budget has been overridden by SetBudget
 	Throttled  bool                  // background work is being throttled, because client latency is high or the work has just started
 	Baseline   [numOps]time.Duration // long-term p99 client latency by Op; 0 until one is learned
@@ -231,7 +236,7 @@ func (g *Governor) Stats() GovernorStats {
 	now := g.opts.Clock.Now()
 	g.maybeCloseWindow(now)
 	s := GovernorStats{
-		Factor: g.aimd.factor, Budget: g.fullRate(), Overridden: g.budgetOverride > 0,
+		Factor: g.aimd.factor, Budget: g.fullRate(), BulkDelay: g.bulk.delayed, Overridden: g.budgetOverride > 0,
 		Throttled: g.aimd.factor < 1 && g.activeSince(now.Add(-idleTimeout)),
 	}
 	for op := range g.aimd.baselines {
