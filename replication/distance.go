@@ -13,13 +13,13 @@ import (
 // keep the default order in a bucket that is set to nearest, because they are atomic only if all nodes choose the same
 // coordinator.
 func (w *writeRequest) applyCoordinatorSetting() {
-	p, o := &w.placement, &w.options
+	p := &w.placement
 	if zone, ok := strings.CutPrefix(w.bucket.Coordinator, ring.CoordinatorZonePrefix); ok {
 		p.replicas = ring.PreferZone(p.replicas, zone, func(id ring.NodeID) string {
 			m, _ := p.state.Member(id)
 			return m.Zone
 		})
-	} else if w.bucket.Coordinator == ring.CoordinatorNearest && o.IfMatch == "" && o.IfNoneMatch == "" {
+	} else if w.bucket.Coordinator == ring.CoordinatorNearest && !w.isConditional() {
 		p.replicas = slices.DeleteFunc(slices.Concat(p.up, p.down), func(id ring.NodeID) bool { return !p.state.IsPrimary(p.partition, id) })
 	}
 }

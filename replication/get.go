@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/admission"
@@ -72,8 +73,9 @@ func readWithRetries[T any](ctx context.Context, loc *locator, q *readRequest, r
 // readRequest is a get in progress.
 type readRequest struct {
 	requestState
-	options  request.ReadOptions
-	grantors []ring.NodeID // replicas that granted us a read lease, and so count towards R without being contacted
+	options    request.ReadOptions
+	grantors   []ring.NodeID // replicas that granted us a read lease, and so count towards R without being contacted
+	bypassDisk bool          // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
 }
 
 // readPath coordinates reads, including read repair.
@@ -94,12 +96,13 @@ type readPath struct {
 	counters    *Counters
 	log         *slog.Logger
 	coalescers  [coalescerShards]coalescer[coalesceKey, request.Value] // sharded by partition
+	probingDisk atomic.Bool                                            // see probeDisk
 }
 
 // serveRead serves a read that this node coordinates. If read leases supply the rest of the quorum, it needs only the
 // local copy; otherwise it may be coalesced with concurrent reads of the key.
 func (rp *readPath) serveRead(ctx context.Context, q *readRequest) (request.Value, error) {
-	q.grantors = nil
+	q.grantors, q.bypassDisk = nil, rp.shouldBypassDisk(q)
 	if others := q.params.quorum - 1; others > 0 && q.placement.isReplica && !q.params.strict {
 		q.grantors = rp.leases.ValidGrantors(q.placement.state, q.placement.partition, q.key.bucket, q.placement.up, others)
 	}
@@ -176,29 +179,13 @@ func (rp *readPath) coordinateRead(ctx context.Context, q *readRequest) (*readRe
 		return nil, errStaleLayout // in a rebalance, this node receives the partition's writes but does not serve its reads
 	}
 	res := &readResult{}
-	if q.placement.isReplica {
-		res.cached = rp.store.CachedDigest(q.key.storageKey())
-	}
 	defer res.cancelRound()
-	// Contact the other replicas first, so that the round trip overlaps the local read. Traced reads are not batched,
-	// so that each call has a span.
-	if !q.isLocalQuorum() && (rp.dispatcher.tracer.Wants(q.options.Trace) || !rp.sendDigestChecks(q, res)) {
-		rp.startRoundEarly(ctx, q, res)
+	collect := rp.collectResponses
+	if q.bypassDisk {
+		collect = rp.collectBypassingDisk
 	}
-	err := rp.readLocal(ctx, q, res)
-	if errors.Is(err, request.ErrOverload) {
-		return nil, err // the memory budget cannot hold the local value, so it cannot hold a replica's copy either
-	}
-	if rp.peers.LayoutChangedSince(q.placement.state, q.placement.partition) {
-		return nil, errStaleLayout // this node may no longer be a replica, so its copy must not count towards R
-	}
-	if err == nil && rp.canServeLocally(q) {
-		res.calls = q.matchingCalls(rp.self, q.grantors)
-		rp.counters.ReadsLeased.Add(int64(boolToInt(len(q.grantors) > 0)))
-	} else if !rp.awaitDigestChecks(q, res) {
-		if err := rp.awaitReadQuorum(ctx, q, res, err); err != nil {
-			return nil, err
-		}
+	if err := collect(ctx, q, res); err != nil {
+		return nil, err
 	}
 	res.object = res.mergeResponses(q.minGeneration())
 	switch {
@@ -208,6 +195,32 @@ func (rp *readPath) coordinateRead(ctx context.Context, q *readRequest) (*readRe
 		rp.readRepair(q, res)
 	}
 	return res, nil
+}
+
+// collectResponses reads the local copy and completes the quorum with leases, digest checks or a readRound.
+func (rp *readPath) collectResponses(ctx context.Context, q *readRequest, res *readResult) error {
+	if q.placement.isReplica {
+		res.cached = rp.store.CachedDigest(q.key.storageKey())
+	}
+	// Contact the other replicas first, so that the round trip overlaps the local read. Traced reads are not batched,
+	// so that each call has a span.
+	if !q.isLocalQuorum() && (rp.dispatcher.tracer.Wants(q.options.Trace) || !rp.sendDigestChecks(q, res)) {
+		rp.startRoundEarly(ctx, q, res)
+	}
+	err := rp.readLocal(ctx, q, res)
+	if errors.Is(err, request.ErrOverload) {
+		return err // the memory budget cannot hold the local value, so it cannot hold a replica's copy either
+	}
+	if rp.peers.LayoutChangedSince(q.placement.state, q.placement.partition) {
+		return errStaleLayout // this node may no longer be a replica, so its copy must not count towards R
+	}
+	if err == nil && rp.canServeLocally(q) {
+		res.calls = q.matchingCalls(rp.self, q.grantors)
+		rp.counters.ReadsLeased.Add(int64(boolToInt(len(q.grantors) > 0)))
+	} else if !rp.awaitDigestChecks(q, res) {
+		return rp.awaitReadQuorum(ctx, q, res, err)
+	}
+	return nil
 }
 
 // startRoundEarly sends the local copy's digest to the other replicas before reading that copy from disk, so that the
@@ -299,11 +312,12 @@ func (rp *readPath) awaitReadQuorum(ctx context.Context, q *readRequest, res *re
 // their responses.
 type readRound struct {
 	round
-	req      *readRequest
-	result   *readResult
-	epochs   storage.Epochs
-	encoded  []byte // the request, encoded on first use and shared by all calls
-	localErr error  // the error from reading the local hint, if this node is a fallback
+	req       *readRequest
+	result    *readResult
+	epochs    storage.Epochs
+	encoded   []byte       // the request, encoded on first use and shared by all calls
+	localErr  error        // the error from reading the local hint, if this node is a fallback
+	readLocal func() error // reads the local copy, if the read has bypassed it so far; otherwise nil
 }
 
 // newReadRound prepares the fan-out of a quorum read, which contacts the nearest primaries first, and fallbacks only if
@@ -347,7 +361,7 @@ func (r *readRound) encodeRequest(*replicaCall) []byte {
 
 func (r *readRound) handleResponse(call *replicaCall, raw []byte) error {
 	if call.Node == r.dispatcher.self {
-		call.response = &message.ReadResponse{DigestMatches: true}
+		call.response = &message.ReadResponse{DigestMatches: r.readLocal == nil} // a bypassed copy did not supply the digest
 		return nil
 	}
 	body, _, err := r.dispatcher.peers.ReceiveEpochs(r.ctx, raw)
@@ -362,7 +376,12 @@ func (r *readRound) handleResponse(call *replicaCall, raw []byte) error {
 	return err
 }
 
-func (r *readRound) serveLocal(tag int) { r.inbox.deliver(rpc.Reply{Tag: tag, Err: r.localErr}) }
+func (r *readRound) serveLocal(tag int) {
+	if r.readLocal != nil {
+		r.localErr = r.readLocal()
+	}
+	r.inbox.deliver(rpc.Reply{Tag: tag, Err: r.localErr})
+}
 
 // countLocalCopy records the local read as this node's response in the read quorum. If this node is a fallback, its
 // local copy is a hint, which may lack writes that W primaries have acknowledged. Like any other hint, it then counts

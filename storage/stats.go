@@ -13,6 +13,7 @@ import (
 type Counters struct {
 	Reads            atomic.Int64 `metric:"store_reads_total" help:"Point lookups in the store, including those made by writes."`
 	Heads            atomic.Int64 `metric:"store_heads_total" help:"Lookups served from the metadata cache without a disk read."`
+	ReadsBypassed    atomic.Int64 `metric:"bypassed_reads_total" help:"Reads that other replicas served because this node's disk was slow."`
 	Writes           atomic.Int64 `metric:"store_writes_total" help:"Batches of objects and hints written to the store."`
 	Ingested         atomic.Int64 `metric:"store_ingested_total" help:"Objects from other replicas that were stored by sstable ingestion."`
 	Commits          atomic.Int64 // all batches, including those of meta records
