@@ -34,6 +34,8 @@ type Options struct {
 
 // Peers ranks and calls the other nodes. It is safe for concurrent use.
 type Peers struct {
+	firstPull chan struct{} // held while a node without a cluster state fetches one
+
 	Hedging      Hedging
 	SlowReplicas SlowNodes
 
@@ -42,7 +44,9 @@ type Peers struct {
 }
 
 // New returns a Peers without latency history.
-func New(opts Options) *Peers { return &Peers{opts: opts, self: opts.Store.NodeID()} }
+func New(opts Options) *Peers {
+	return &Peers{firstPull: make(chan struct{}, 1), opts: opts, self: opts.Store.NodeID()}
+}
 
 // MaxFallbacks returns the maximum number of fallbacks that a request may contact: two for each primary.
 func MaxFallbacks(replicas int) int { return 2 * replicas }
@@ -88,6 +92,17 @@ func (p *Peers) LayoutChangedSince(state *ring.State, partition ring.Partition) 
 // request must be handled with a state at least as new as the sender's (protocol rule R3).
 func (p *Peers) PullNewerState(ctx context.Context, req *rpc.Request) error {
 	state := p.ClusterState()
+	if state == nil {
+		// Fetch the first state from one sender at a time. In a new cluster dozens of members call at once, and a whole
+		// state from each would keep this node too busy to install any.
+		select {
+		case p.firstPull <- struct{}{}:
+			defer func() { <-p.firstPull }()
+		case <-ctx.Done():
+			return fmt.Errorf("%w: waiting for the first cluster state: %w", request.ErrNotReady, context.Cause(ctx))
+		}
+		state = p.ClusterState()
+	}
 	if state != nil && state.Version >= req.Document {
 		return nil
 	}
