@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -124,6 +125,29 @@ func TestForce_NeedsMajorityOfRemainingMembers(t *testing.T) {
 			w.stop(id + 1)
 		}
 		must.Get(w.agent(9).Force(t.Context(), force))(t)
+		w.mustPropose(9, "b")
+	})
+}
+
+// The members that an edit would make voters cannot decide it, even if they are all up.
+func TestVoters_OldMajorityDecidesChange(t *testing.T) {
+	withCluster(t, 9, largeState(t, 9, 8), func(t *testing.T, w *testCluster) {
+		failed := func(id ring.NodeID) bool { return id <= 3 }
+		replace := func(state *ring.State) (*ring.State, error) {
+			return state.WithVoters(func(id ring.NodeID) bool { return !failed(id) }, failed)
+		}
+		w.stop(1)
+		w.stop(2)
+		w.stop(3)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		_, err := w.agent(9).Propose(ctx, replace)
+		if undecided, is := errors.AsType[*UndecidedError](err); !is || undecided.Pending {
+			t.Fatalf("with two of the old voters: %v", err)
+		}
+		w.start(3)
+		must.Get(w.agent(9).Propose(t.Context(), replace))(t)
+		w.stop(3)
 		w.mustPropose(9, "b")
 	})
 }
