@@ -42,7 +42,7 @@ func (a *app) tokenCreate() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Create a token and print it",
 		Long: `Creates a token and prints it. The token is shown only once, so save it in a file that only
-its users can read. Creating a token requires a majority of the nodes. The new token cannot
+its users can read. Creating a token requires a majority of the voters. The new token cannot
 outlive the token that creates it.`,
 		Example: `  henge token create till --bucket carts --can read,write --ttl 90d > till.token
   henge token create shop --bucket "shop-*" --can own,read,write,list
@@ -132,7 +132,7 @@ func (a *app) tokenRevoke() *cobra.Command {
 	return new(clusterFlags).withClient(&cobra.Command{
 		Use:   "revoke NAME",
 		Short: "Revoke a token",
-		Long: `Revokes a token, which requires a majority of the nodes. A partitioned node accepts the
+		Long: `Revokes a token, which requires a majority of the voters. A partitioned node accepts the
 token until the revocation reaches it or the token expires.`,
 		Example: `  henge token revoke till`,
 		Args:    exactArgs("a token name"),
