@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/peers"
+	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -28,6 +29,9 @@ const (
 	// A bulk request counts as its value plus bulkOverheadBytes. A write counts bulkWriteFactor times, for its replicas.
 	bulkOverheadBytes = 4 << 10
 	bulkWriteFactor   = 3
+	// bulkPageKeys limits the pages of a throttled scan in key order. A replica reads a page without a pause, so a large
+	// page delays other requests however rarely it is read.
+	bulkPageKeys = 32
 )
 
 // bulkPacer throttles bulk requests (request.WithBulk) to the lowest rate that any member's other clients tolerate. The
@@ -64,9 +68,15 @@ func (p *bulkPacer) waitForRequest(ctx context.Context, size int) error {
 	return p.wait(ctx, bulkWriteFactor*(size+bulkOverheadBytes))
 }
 
+// isThrottling reports whether ctx belongs to a bulk request, and bulk work is currently limited.
+func (p *bulkPacer) isThrottling(ctx context.Context) bool {
+	return request.IsBulk(ctx) && p.rate() < background.UnlimitedBulkRate
+}
+
+func (p *bulkPacer) rate() float64 { return min(p.governor.BulkRate(), p.lowestPeerRate()) }
+
 func (p *bulkPacer) wait(ctx context.Context, n int) error {
-	rate := min(p.governor.BulkRate(), p.lowestPeerRate())
-	if delay := p.governor.ReserveBulk(n, rate, maxBulkDelay); delay > 0 {
+	if delay := p.governor.ReserveBulk(n, p.rate(), maxBulkDelay); delay > 0 {
 		return clock.Sleep(ctx, p.clock, delay)
 	}
 	return nil

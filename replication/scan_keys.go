@@ -96,6 +96,9 @@ func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 			k.pageSize = min(k.remaining, maxPageKeys)
 		}
 	}
+	if k.scanner.gate.bulk.isThrottling(ctx) {
+		k.pageSize = min(k.pageSize, bulkPageKeys)
+	}
 	k.pages = nil
 	for {
 		_, err := withRetries(ctx, k.scanner.locator, &k.requestState, k.locate, func() (struct{}, error) { return struct{}{}, k.fetchPages(ctx) })
