@@ -63,7 +63,8 @@ func Progress(h history.History) Result {
 }
 
 // clientErrorCodes are the errors caused by the request itself. They do not count against availability.
-var clientErrorCodes = map[string]bool{"precondition_failed": true, "sibling_limit": true}
+// write_conflict is also how a failed precondition is reported after a failover.
+var clientErrorCodes = map[string]bool{"precondition_failed": true, "write_conflict": true, "sibling_limit": true}
 
 // codeNoReplica is returned by a node that can reach none of a key's replicas. It is acceptable for a write with an
 // ETag, because only a replica can evaluate the precondition.

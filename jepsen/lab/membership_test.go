@@ -101,13 +101,17 @@ func TestTable_LeaveAndAnnounceSpreadQuickly(t *testing.T) {
 	})
 }
 
+// A one-way cut removes a peer only if no third process can probe it.
 func TestTable_DetectsOneWayCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _, members := joinThreeMembers(t)
 		n.Cut("a", "b")
 		time.Sleep(11 * time.Second)
+		expectPeers(t, members[0], "a", "b", "c")
+		n.Cut("c", "b")
+		time.Sleep(11 * time.Second)
 		expectPeers(t, members[0], "a", "c")
-		expectPeers(t, members[1], "b", "c")
-		expectPeers(t, members[2], "a", "b", "c")
+		expectPeers(t, members[1], "b")
+		expectPeers(t, members[2], "a", "c")
 	})
 }
