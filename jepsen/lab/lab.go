@@ -26,6 +26,9 @@ type Options struct {
 	Forget   Forget        // pace of tombstone garbage collection and anti-entropy
 	Skew     time.Duration // maximum clock offset, chosen at random at each node start
 	Logger   *slog.Logger  // receives the nodes' logs; nil discards them
+
+	// CrashIngestions is how long after the start of the workload nodes may crash while they ingest an sstable.
+	CrashIngestions time.Duration
 }
 
 // EnsureDefaults sets unset fields to their defaults.

@@ -99,7 +99,7 @@ func (n *Node) processOptions(p *nodeProcess, seed uint64) henge.Options {
 		Name: n.name, HTTP: n.name + ":" + portHTTP, RPC: n.name + ":" + portRPC, Gossip: n.name + ":" + portGossip,
 		Replicas: l.opts.Replicas, Partitions: minPartitions(l.opts.Nodes + l.opts.Spares), CacheBytes: 1 << 20, Logger: l.opts.Logger,
 		Seams: henge.Seams{
-			FS: n.disk, Network: p.host, Clock: p.clock, Seed: seed | 1, Grace: l.opts.Forget.Grace,
+			FS: &ingestionFS{memDisk: n.disk, node: n, seed: seed}, Network: p.host, Clock: p.clock, Seed: seed | 1, Grace: l.opts.Forget.Grace,
 			Membership: func(self ring.Peer) (replication.Membership, error) { return l.Table.Join(p.host, self), nil },
 		},
 	}

@@ -110,7 +110,7 @@ func TestSimulation_LayoutChanges(t *testing.T) {
 			s.Workload = Workload{Clients: 5, Keys: 24, Pause: 700 * time.Millisecond, Mortal: true, Careful: true, Strict: true}
 		}
 		if s.Plan = plan; seed%4 != 0 { // every fourth seed has layout changes only
-			s.Plan = plan.With(faults).With(clocks)
+			s.Plan, s.Options.CrashIngestions = plan.With(faults).With(clocks), length-time.Second
 		}
 		all.Add(checkScenario(t, s).Events)
 	})
@@ -119,6 +119,7 @@ func TestSimulation_LayoutChanges(t *testing.T) {
 		"a layout change was interrupted: pause", "a layout change was interrupted: revert", "a layout change was amended",
 		"an expelled node came back and shut down: start", "an expelled node came back and shut down: link",
 		"a strict read of a strict key was checked", "keys garbage-collected during faults",
+		"a node crashed before it ingested an sstable", "a node crashed after it ingested an sstable",
 	)
 }
 
