@@ -1586,6 +1586,7 @@ components:
         require_context: {description: Reject puts that have no causal context., type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {description: Enables the bucket's change feed., type: boolean}
+        reclaim_early: {description: Free the space of expired values promptly even if they have only one replica., type: boolean}
         coordinator: {description: "The replica that coordinates writes: `zone:NAME` or `nearest`. Omitted for the default, which spreads the role evenly.", type: string}
       unevaluatedProperties: false
     Grant:
@@ -1630,11 +1631,12 @@ components:
         require_context: {type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {type: boolean}
+        reclaim_early: {description: Requires format level 3., type: boolean}
         coordinator: {description: "`zone:NAME`, `nearest` (for `lww` and `merge` buckets) or `default`. Requires format level 3.", type: string}
       unevaluatedProperties: false
     Settings:
       type: object
-      required: [auto_buckets, auto_join, r, w, strict, sync, timeout_ms, max_value_bytes, transfer_mibps, silent_ms, skew_ms, grace_ms, hold_level, plain_peers, anonymous, feed_keep_ms]
+      required: [auto_buckets, auto_join, r, w, strict, sync, timeout_ms, max_value_bytes, transfer_mibps, silent_ms, skew_ms, grace_ms, hold_level, plain_peers, anonymous, feed_keep_ms, limit_fallbacks]
       properties: &settings
         auto_buckets: {description: Create a bucket automatically on its first put., type: boolean}
         auto_join: {description: Add nodes as members automatically when they join the gossip pool., type: boolean}
@@ -1647,6 +1649,7 @@ components:
         transfer_mibps: {description: "Rate limit for each node's background work, in MiB per second. 0 selects 64.", type: integer, minimum: 0}
         skew_ms: {description: Maximum clock skew before a node rejects writes. At least 15000. 0 selects one minute., type: integer, minimum: 0}
         grace_ms: {description: How long tombstones and expired keys are kept before garbage collection. Must exceed the longest put timeout. 0 selects one day., type: integer, minimum: 0}
+        limit_fallbacks: {description: "Store hints only on a key's first 2N fallbacks, so that its garbage collection needs only 3N nodes. Requires format level 3.", type: boolean}
         hold_level: {description: "Upper limit on the cluster's format level, which keeps a rollback to the previous release possible. 0 means no limit.", type: integer, minimum: 0}
         plain_peers: {description: Also accept nodes and clients that do not have the cluster secret., type: boolean}
         anonymous: {description: "Rights of requests without a token. `read` allows read-only requests other than administrative ones. `default` means `all`, or `none` if `plain_peers` is false.", enum: [default, none, metrics, read, all]}
@@ -2056,8 +2059,8 @@ components:
       unevaluatedProperties: false
     Deletes:
       description: |
-        Garbage collection status of this node. A deleted or expired key is purged once every member has
-        confirmed that no copy of its value remains.
+        Garbage collection status of this node. A deleted or expired key is purged once every node that can
+        store it has confirmed that no copy of its value remains.
       type: object
       required: [keys, wide, oldest_ns, reaped, narrowed]
       properties:
@@ -2066,6 +2069,9 @@ components:
         oldest_ns: {description: Age of the oldest deleted or expired key in the partitions whose garbage collection this node leads., type: integer}
         reaped: {description: Keys purged since the node started., type: integer}
         narrowed: {description: Version vectors pruned since the node started., type: integer}
+        reclaimable_bytes: {description: Estimated size of the deleted and expired values whose space awaits a compaction., type: integer}
+        expired_bytes: {description: "Size of the expired values that are kept, because no majority of replicas agrees or a lone replica lacks `reclaim_early`.", type: integer}
+        expired_bucket: {description: The bucket in which `reclaim_early` would free the most space., type: string}
         waiting: {description: What is blocking the collection of eligible keys., type: array, items: {type: string}}
       unevaluatedProperties: false
     Member:

@@ -48,7 +48,7 @@ func (w *purgeFixture) installState(d *ring.State, err error) {
 }
 
 func (w *purgeFixture) startPurger() *gc.BucketPurger {
-	s := gc.NewBucketPurger(gc.PurgeOptions{Store: w.Store, Cluster: w, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
+	s := gc.NewBucketPurger(gc.PurgeOptions{Store: w.Store, Cluster: w, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler), OnPurged: func() {}})
 	s.Start()
 	w.t.Cleanup(s.Close)
 	return s

@@ -64,7 +64,9 @@ func newWork(o *Options, p *peers.Peers, t *clusterClock) *Work {
 		SyncBudget: w.Governor.For(background.AntiEntropy), TreeBudget: w.Governor.For(background.Rebuilds),
 	})
 	w.Index = repair.NewIndexBuilder(repair.IndexOptions{Store: o.Store, Clock: o.Clock, Logger: o.Logger, Budget: w.Governor.For(background.Rebuilds)})
-	w.Sweep = gc.NewBucketPurger(gc.PurgeOptions{Store: o.Store, Cluster: p, Clock: o.Clock, Logger: o.Logger})
+	w.Sweep = gc.NewBucketPurger(gc.PurgeOptions{
+		Store: o.Store, Cluster: p, Clock: o.Clock, Logger: o.Logger, OnPurged: func() { w.Reap.Reclaimer.Expedite() },
+	})
 	w.Reap = gc.NewCollector(gc.Options{
 		Self: o.Store.NodeID(), Store: o.Store, Cluster: gcEnv{p, voters, t, o.Store}, Budget: w.Governor.For(background.GarbageCollection),
 		Clock: o.Clock, Rand: o.Rand, Logger: o.Logger, Interval: o.ReapEvery,

@@ -21,6 +21,7 @@ type Partitions struct {
 	locks       *segmentLocks
 	installSem  semaphore // serializes Install with each batch of deletions in Drop
 	lastTreeID  atomic.Uint64
+	reclaims    atomic.Int32                       // calls of Reclaim in progress
 	checkpoints map[ring.Partition]*treeCheckpoint // Merkle trees saved at the last shutdown; consumed by the first Install
 	self        ring.NodeID
 

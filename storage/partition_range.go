@@ -164,32 +164,6 @@ func (ps *Partitions) objectBounds(p ring.Partition) (lower, upper []byte, err e
 	return appendPosition(nil, sectionObject, first), positionEnd(sectionObject, last), nil
 }
 
-// Reclaim runs a manual compaction of the partitions in the range [first, last], to free the space of deleted and
-// overwritten objects. Automatic compactions do that only in ranges that receive enough writes. Reclaim reads and
-// rewrites all remaining data in the range, and returns its size in bytes.
-func (ps *Partitions) Reclaim(ctx context.Context, first, last ring.Partition) (bytes int64, err error) {
-	lower, _, err := ps.objectBounds(first)
-	if err != nil {
-		return 0, err
-	}
-	_, upper, err := ps.objectBounds(last)
-	if err != nil {
-		return 0, err
-	}
-	if err := ps.engine.enter(); err != nil {
-		return 0, err
-	}
-	defer ps.engine.gate.leave()
-	if err := ps.db.pebble.Compact(ctx, lower, upper, false); err != nil {
-		return 0, fmt.Errorf("compact partitions %d to %d: %w", first, last, errors.Join(err, ps.engine.fault.Err()))
-	}
-	left, err := ps.db.pebble.EstimateDiskUsage(lower, upper)
-	if err != nil {
-		return 0, fmt.Errorf("estimate size of partitions %d to %d: %w", first, last, err)
-	}
-	return int64(left), nil //nolint:gosec // a disk size fits in int64
-}
-
 // Holds reports whether the store has any object in partition p, whether or not this node is a replica.
 func (ps *Partitions) Holds(p ring.Partition) (bool, error) {
 	return ps.enterAndHasKeys(sectionObject, p)

@@ -127,6 +127,9 @@ func (s *Store) compactionUrgency() float64 {
 	if len(s.Repair.rebuildSem) > 0 || len(s.Commits.flushes.largeBatchSem) > 0 || s.Space.State().Level != disk.SpaceOK {
 		return 1 // do not throttle: a corruption repair or a large write is waiting for a flush, or disk space is low
 	}
+	if s.Partitions.isReclaimingUrgently() {
+		return 1
+	}
 	return disk.Urgency(s.db.pebble.Metrics(), s.engine.opts.MemTableBytes)
 }
 

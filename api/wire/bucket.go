@@ -24,6 +24,8 @@ type Bucket struct {
 	Changes        bool   `json:"changes,omitempty"` // the change feed is enabled
 	// Coordinator selects the replica that coordinates writes: "nearest", "zone:NAME", or empty for the default.
 	Coordinator string `json:"coordinator,omitempty"`
+	// ReclaimEarly frees the space of expired values promptly even if they have only one replica.
+	ReclaimEarly bool `json:"reclaim_early,omitempty"`
 }
 
 // Buckets lists all buckets, sorted by name.
@@ -37,7 +39,7 @@ func BucketOf(b ring.Bucket) Bucket {
 		Name: b.Name, Generation: b.Generation, Policy: b.Policy, Owner: b.Owner,
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
 		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext,
-		TTL: request.FormatTTL(ttlOf(b)), Changes: b.Changes != 0, Coordinator: b.Coordinator,
+		TTL: request.FormatTTL(ttlOf(b)), Changes: b.Changes != 0, Coordinator: b.Coordinator, ReclaimEarly: b.ReclaimEarly,
 	}
 }
 
@@ -61,6 +63,7 @@ type BucketChange struct {
 	RequireContext *bool   `json:"require_context,omitempty"`
 	TTL            *string `json:"ttl,omitempty"`
 	Changes        *bool   `json:"changes,omitempty"`
+	ReclaimEarly   *bool   `json:"reclaim_early,omitempty"`
 	Coordinator    *string `json:"coordinator,omitempty"` // "nearest", "zone:NAME", or "default" or empty for the default
 }
 
@@ -75,6 +78,7 @@ func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
 	}
 	setIfPresent(&b.Owner, c.Owner)
 	setIfPresent(&b.Strict, c.Strict)
+	setIfPresent(&b.ReclaimEarly, c.ReclaimEarly)
 	setIfPresent(&b.RequireContext, c.RequireContext)
 	if setIfPresent(&b.Coordinator, c.Coordinator); b.Coordinator == request.Default.String() {
 		b.Coordinator = ""

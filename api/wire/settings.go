@@ -25,6 +25,8 @@ type Settings struct {
 	PlainPeers    bool   `json:"plain_peers"`
 	Anonymous     string `json:"anonymous"` // rights of requests without a token, or "default"
 	FeedKeep      int64  `json:"feed_keep_ms"`
+
+	LimitFallbacks bool `json:"limit_fallbacks"`
 }
 
 // SettingsOf converts cluster settings to their JSON form.
@@ -34,7 +36,7 @@ func SettingsOf(s ring.Settings) Settings {
 		AutoBuckets: s.AutoBuckets, AutoJoin: s.AutoJoin, R: counts.R, W: counts.W, Strict: s.Strict, Sync: !s.Unsynced,
 		TimeoutMillis: s.TimeoutMillis, MaxValueBytes: s.MaxValueBytes, TransferMiBps: s.TransferMiBps, SilentMillis: s.SilentMillis,
 		SkewMillis: s.SkewMillis, GraceMillis: s.GraceMillis, HoldLevel: s.HoldLevel, PlainPeers: !s.Secured, Anonymous: cmp.Or(s.Anonymous, request.Default.String()),
-		FeedKeep: s.FeedKeepMillis,
+		FeedKeep: s.FeedKeepMillis, LimitFallbacks: s.LimitFallbacks,
 	}
 }
 
@@ -56,6 +58,8 @@ type SettingsChange struct {
 	PlainPeers    *bool   `json:"plain_peers,omitempty"`
 	Anonymous     *string `json:"anonymous,omitempty"`
 	FeedKeep      *int64  `json:"feed_keep_ms,omitempty"`
+
+	LimitFallbacks *bool `json:"limit_fallbacks,omitempty"`
 }
 
 // Apply returns s with the change applied. It fails with request.ErrBadValue if R or W is invalid.
@@ -63,6 +67,7 @@ func (c SettingsChange) Apply(s ring.Settings) (ring.Settings, error) {
 	setIfPresent(&s.AutoBuckets, c.AutoBuckets)
 	setIfPresent(&s.AutoJoin, c.AutoJoin)
 	setIfPresent(&s.Strict, c.Strict)
+	setIfPresent(&s.LimitFallbacks, c.LimitFallbacks)
 	if c.Sync != nil {
 		s.Unsynced = !*c.Sync
 	}

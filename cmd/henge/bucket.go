@@ -30,7 +30,7 @@ type bucketFlags struct {
 	owner, r, w                  string
 	strict, sync, requireContext bool
 	policy, ttl, coordinator     string
-	changes                      bool
+	changes, reclaimEarly        bool
 }
 
 // addMutable adds the flags for the settings that can be changed after creation.
@@ -44,6 +44,7 @@ func (f *bucketFlags) addMutable(cmd *cobra.Command) {
 	flags.BoolVar(&f.requireContext, "require-context", false, "reject puts that do not carry the context of a read")
 	flags.StringVar(&f.ttl, "ttl", "none", "default time to live of values, such as 90s or 30d, or none")
 	flags.BoolVar(&f.changes, "changes", false, "enable the change feed, for henge watch and other consumers")
+	flags.BoolVar(&f.reclaimEarly, "reclaim-early", false, "free the space of expired values promptly even on a single node, where a wrong clock could then destroy live values")
 	flags.StringVar(&f.coordinator, "coordinator", "default", "replica that coordinates writes: zone:NAME (one in that zone), nearest (for lww and merge buckets), or default (spread evenly)")
 	completeFlag(cmd, "coordinator", "default", ring.CoordinatorNearest, ring.CoordinatorZonePrefix)
 	completeFlag(cmd, "r", "default", "one", "quorum", "all")
@@ -62,6 +63,7 @@ func (f *bucketFlags) toChange() client.BucketChange {
 	assignIfSet(f.isSet("ttl"), &c.TTL, &f.ttl)
 	assignIfSet(f.isSet("require-context"), &c.RequireContext, &f.requireContext)
 	assignIfSet(f.isSet("changes"), &c.Changes, &f.changes)
+	assignIfSet(f.isSet("reclaim-early"), &c.ReclaimEarly, &f.reclaimEarly)
 	assignIfSet(f.isSet("coordinator"), &c.Coordinator, &f.coordinator)
 	return c
 }

@@ -191,11 +191,17 @@ const (
 	maxFreeThreshold = 50 << 30
 )
 
-// adviseLowDisks warns about disks that are nearly full or forecast to fill. It skips nodes whose free space is already
-// below the watermark at which they reject puts, because those raise an alarm.
+// adviseLowDisks warns about disks that are nearly full or forecast to fill, and says how to free space. Nodes whose
+// free space is already below the watermark at which they reject puts get no warning, because they raise an alarm.
 func (vb *verdictBuilder) adviseLowDisks() {
+	var full []string
 	for _, n := range vb.Nodes {
-		if n.Status == nil || n.Status.Disk == nil || n.Status.Room != "" {
+		if n.Status == nil || n.Status.Disk == nil {
+			continue
+		}
+		if n.Status.Room != "" {
+			full = append(full, n.Name)
+			vb.adviseReclaim(n.Name, n.Status.Deletes)
 			continue
 		}
 		d, soon := n.Status.Disk, ""
@@ -205,6 +211,27 @@ func (vb *verdictBuilder) adviseLowDisks() {
 		if soon != "" || d.Free < max(min(d.Total/minFreeDivisor, maxFreeThreshold), 2*d.Mark) {
 			vb.addTodo("", "The disk of %s %s: %s of %s are free, and below %s it rejects puts.%s Add a node, or delete data.",
 				n.Name, map[bool]string{true: "is filling up", false: "is nearly full"}[soon != ""], request.Size(d.Free), request.Size(d.Total), request.Size(d.Mark), soon)
+			vb.adviseReclaim(n.Name, n.Status.Deletes)
 		}
+	}
+	if len(full) > 0 {
+		vb.addTodo("", "To free space on %s, delete keys or drop a bucket. If compactions then fail for lack of space, enlarge the disk.", humanize.List(full))
+	}
+}
+
+// adviseReclaim reports the space that deleted and expired values take on a node whose disk is low.
+func (vb *verdictBuilder) adviseReclaim(name string, d *request.Deletes) {
+	if d == nil {
+		return
+	}
+	if d.ReclaimableBytes > 0 {
+		vb.addTodo("", "On %s, about %s of deleted and expired values are waiting to be reclaimed.", name, request.Size(d.ReclaimableBytes))
+	}
+	switch {
+	case d.ExpiredBucket != "":
+		vb.addTodo("henge bucket set "+d.ExpiredBucket+" --reclaim-early", "%s keeps %s of expired values for the grace period, "+
+			"because no other replica can confirm its clock. If the clock is right, free them with:", name, request.Size(d.ExpiredBytes))
+	case d.ExpiredBytes > 0:
+		vb.addTodo("", "%s keeps %s of expired values until a majority of their replicas agree that they have expired.", name, request.Size(d.ExpiredBytes))
 	}
 }

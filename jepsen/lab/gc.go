@@ -82,7 +82,7 @@ var backgroundWorkMetrics = []string{
 	"henge_read_repairs_total", "henge_read_repairs_failed_total", "henge_hints_delivered_total", "henge_hints_failed_total",
 	"henge_exchange_pulled_total", "henge_exchange_pushed_total", "henge_exchange_segments_total", "henge_transfer_pushed_total",
 	"henge_reap_rounds_total", "henge_reap_rounds_ended_total", "henge_reaped_keys_total", "henge_narrowed_contexts_total",
-	"henge_fenced_total", "henge_actor_alarms_total", "henge_exchange_wrong_leaves_total",
+	"henge_expired_values_reclaimed_total", "henge_fenced_total", "henge_actor_alarms_total", "henge_exchange_wrong_leaves_total",
 }
 
 // ComeToRest waits up to ten minutes for all members to finish their background work, and returns the work that
@@ -156,6 +156,7 @@ func (l *Lab) countGCEvents() {
 	for _, n := range l.Members() {
 		m := l.gatherMetrics(n)
 		l.Sometimes.add("keys garbage-collected during faults", int(m["henge_reaped_keys_total"]))
+		l.Sometimes.add("expired values reclaimed during faults", int(m["henge_expired_values_reclaimed_total"]))
 		l.Sometimes.add("contexts pruned during faults", int(m["henge_narrowed_contexts_total"]))
 		l.Sometimes.add("GC rounds aborted", int(m["henge_reap_rounds_ended_total"]))
 		l.Sometimes.add("partitions quarantined", int(m["henge_fenced_total"]))

@@ -81,9 +81,11 @@ type Scenario struct {
 	Watched bool
 }
 
-// quorumSize returns a majority of the replicas. On a partition side with at least that many nodes, every operation
-// must succeed.
-func (s Scenario) quorumSize() int { return s.Options.Replicas/2 + 1 }
+// quorumSize returns the number of nodes on a partition side with which every operation must succeed: a majority of the
+// replicas, plus the nodes that a preference list of 3N nodes may exclude.
+func (s Scenario) quorumSize() int {
+	return s.Options.Replicas/2 + 1 + max(0, s.Options.Nodes+s.Options.Spares-3*s.Options.Replicas)
+}
 
 // Run executes a scenario. It opens a cluster, runs the workload and the fault plan concurrently, ends all faults,
 // waits for the replicas to converge, reads every key from all replicas, and checks the history. It must be called

@@ -111,6 +111,10 @@ type Deletes struct {
 	Reaped   int64         `json:"reaped"`            // keys purged since the node started
 	Narrowed int64         `json:"narrowed"`          // version vectors pruned since the node started
 	Waiting  []string      `json:"waiting,omitempty"` // why tombstones or expired values remain after their GC grace period
+
+	ReclaimableBytes int64  `json:"reclaimable_bytes,omitempty"` // the estimated size of deleted and expired values that await a compaction
+	ExpiredBytes     int64  `json:"expired_bytes,omitempty"`     // the size of expired values that may not be reclaimed yet
+	ExpiredBucket    string `json:"expired_bucket,omitempty"`    // the bucket in which the setting reclaim_early would free the most space
 }
 
 // KeptBucket is a bucket that disappeared from the cluster state when an operator recovered from the loss of a majority

@@ -104,11 +104,12 @@ func (o *Object) keepLWWWinner() {
 	o.Siblings = []Sibling{highest}
 }
 
-// resolveSameDot chooses between two siblings with the same dot. They are identical unless one had its TTL renewed or a
-// dot was reused, and in either case every replica must make the same choice.
+// resolveSameDot chooses between two siblings with the same dot. They are identical unless one had its TTL renewed or its
+// expired value reclaimed, or a dot was reused, and in each case every replica must make the same choice.
 func resolveSameDot(s, t *Sibling) *Sibling {
 	if s.Stripped != t.Stripped {
-		order := cmp.Or(cmp.Compare(s.Stamp, t.Stamp), bytes.Compare(s.Op[:], t.Op[:]), cmp.Compare(s.Expiry, t.Expiry))
+		order := cmp.Or(cmp.Compare(s.Stamp, t.Stamp), bytes.Compare(s.Op[:], t.Op[:]), cmp.Compare(s.Expiry, t.Expiry),
+			cmp.Compare(tombstoneRank(s), tombstoneRank(t)))
 		if order > 0 || order == 0 && t.Stripped { // on a tie, prefer the sibling that has its value
 			return s
 		}

@@ -113,7 +113,10 @@ func (op *Operator) memberStatus(state *ring.State, m ring.Member, partitions in
 // gcStatus returns this node's progress in garbage-collecting deleted keys.
 func (op *Operator) gcStatus() request.Deletes {
 	r := op.opts.GC.Report()
-	return request.Deletes{Keys: r.DeletedOrExpiring, Wide: r.Prunable, Reaped: r.Purged, Narrowed: r.Pruned, Waiting: r.Blockers, Oldest: op.timeSince(r.Oldest)}
+	return request.Deletes{
+		Keys: r.DeletedOrExpiring, Wide: r.Prunable, Reaped: r.Purged, Narrowed: r.Pruned, Waiting: r.Blockers, Oldest: op.timeSince(r.Oldest),
+		ReclaimableBytes: r.GarbageBytes, ExpiredBytes: r.ExpiredBytes, ExpiredBucket: r.ExpiredBucket,
+	}
 }
 
 // timeSince returns the time elapsed since t, or 0 if t is zero.

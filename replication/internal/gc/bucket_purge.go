@@ -13,10 +13,11 @@ import (
 
 // PurgeOptions configure a BucketPurger. All fields are required.
 type PurgeOptions struct {
-	Store   *storage.Store
-	Cluster background.StorageNode
-	Clock   clock.Clock
-	Logger  *slog.Logger
+	Store    *storage.Store
+	Cluster  background.StorageNode
+	Clock    clock.Clock
+	Logger   *slog.Logger
+	OnPurged func() // called after a scan has deleted the data of dropped buckets
 }
 
 // The purge sleeps after scanning scannedPerSleep keys or removing removedPerSleep keys. That caps it at about 100,000
@@ -81,6 +82,7 @@ func (bp *BucketPurger) purgeDropped() error {
 			return err
 		}
 	}
+	bp.opts.OnPurged()
 	if quarantined+len(bp.opts.Store.Epochs.Quarantined()) > 0 {
 		// Do not record the purge of dropped buckets as complete, because its scan skipped the partitions that are
 		// quarantined after a disk rollback. The purge runs again once they are back in service.

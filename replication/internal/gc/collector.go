@@ -68,7 +68,8 @@ const (
 type Collector struct {
 	*background.Worker
 	background.Counters[Report]
-	opts Options
+	Reclaimer *Reclaimer // has its own worker, which must be started too
+	opts      Options
 
 	started time.Time
 
@@ -78,8 +79,6 @@ type Collector struct {
 	// in raised, and purges only for the round in committed. Neither map is persisted, so that a restart aborts the
 	// round.
 	raised, committed map[ring.Partition]causal.Epoch
-	// purgedKeys counts the keys deleted from each partition since its last compaction.
-	purgedKeys map[ring.Partition]int
 	// nextScan is the earliest time at which each partition may have an object that is old enough to collect.
 	nextScan map[ring.Partition]time.Time
 	grace    time.Duration // the GC grace period that was in effect when the times in nextScan were computed
@@ -94,9 +93,7 @@ type Collector struct {
 	horizon, savedHorizon expiryHorizon
 	horizonUpdated        time.Time // when updateHorizon last read the clock; worker goroutine only
 
-	minCompactKeys int       // purged keys needed to trigger a compaction; defaultMinCompactKeys, except in tests
-	lastCompaction time.Time // when GC last triggered a compaction, initially the start time; worker goroutine only
-	roundKeyLimit  int       // current limit on the keys per GC round (see adjustRoundSize); worker goroutine only
+	roundKeyLimit int // current limit on the keys per GC round (see adjustRoundSize); worker goroutine only
 }
 
 // NewCollector returns a Collector. Call Start to run it.
@@ -105,25 +102,31 @@ func NewCollector(opts Options) *Collector {
 		opts.Interval = defaultInterval
 	}
 	gc := &Collector{
-		opts: opts, started: opts.Clock.Now(), lastCompaction: opts.Clock.Now(), minCompactKeys: defaultMinCompactKeys, roundKeyLimit: maxRoundKeys,
+		opts: opts, started: opts.Clock.Now(), roundKeyLimit: maxRoundKeys,
 		raised: map[ring.Partition]causal.Epoch{}, committed: map[ring.Partition]causal.Epoch{}, nextScan: map[ring.Partition]time.Time{},
-		oldestPending: map[ring.Partition]time.Time{}, oldestEligible: map[ring.Partition]time.Time{}, purgedKeys: map[ring.Partition]int{},
+		oldestPending: map[ring.Partition]time.Time{}, oldestEligible: map[ring.Partition]time.Time{},
 	}
 	gc.Worker = background.NewWorker(background.WorkerOptions{
 		Name: "garbage-collection", Clock: opts.Clock, Logger: opts.Logger, Work: gc.runOnce, WakeOn: background.NodeUp | background.StateChanged,
 	})
+	gc.Reclaimer = newReclaimer(gc)
 	return gc
 }
 
 // Report holds the GC counters since startup and the current backlog.
 type Report struct {
-	Rounds            int64 `metric:"reap_rounds_total" help:"Garbage collection rounds led to completion by this node, counted per partition."`
-	Aborted           int64 `metric:"reap_rounds_ended_total" help:"Garbage collection rounds aborted because a member could not take part."`
-	Purged            int64 `metric:"reaped_keys_total" help:"Deleted or expired keys purged by garbage collection."`
-	Pruned            int64 `metric:"narrowed_contexts_total" help:"Objects whose causal context was pruned or whose counters were folded."`
-	Compactions       int64 `metric:"reclaims_total" help:"Compactions started to free the disk space of purged keys."`
-	DeletedOrExpiring int   `metric:"deleted_keys" help:"Keys on this node that are deleted or have an expiry."`
-	Prunable          int   `metric:"wide_contexts" help:"Keys on this node whose causal context can be pruned or whose counters can be folded."`
+	Rounds       int64 `metric:"reap_rounds_total" help:"Garbage collection rounds led to completion by this node, counted per partition."`
+	Aborted      int64 `metric:"reap_rounds_ended_total" help:"Garbage collection rounds aborted because a member could not take part."`
+	Purged       int64 `metric:"reaped_keys_total" help:"Deleted or expired keys purged by garbage collection."`
+	Pruned       int64 `metric:"narrowed_contexts_total" help:"Objects whose causal context was pruned or whose counters were folded."`
+	Compactions  int64 `metric:"reclaims_total" help:"Compactions run to free the disk space of deleted and expired values."`
+	Reclaimed    int64 `metric:"expired_values_reclaimed_total" help:"Expired values replaced by tombstones to free their disk space."`
+	GarbageBytes int64 `metric:"reclaimable_bytes" help:"Estimated size of the deleted and expired values whose disk space awaits a compaction."`
+	ExpiredBytes int64 `metric:"expired_kept_bytes" help:"Size of the expired values that are kept because no majority of replicas agrees, or because a lone replica lacks reclaim_early."`
+	// ExpiredBucket is the bucket in which ring.Bucket.ReclaimEarly would free the most space, or "".
+	ExpiredBucket     string
+	DeletedOrExpiring int `metric:"deleted_keys" help:"Keys on this node that are deleted or have an expiry."`
+	Prunable          int `metric:"wide_contexts" help:"Keys on this node whose causal context can be pruned or whose counters can be folded."`
 	// Oldest is the time of the oldest uncollected deletion or expiry in the partitions that this node leads, as of the
 	// last scan. It is zero if there is none.
 	Oldest   time.Time
@@ -140,6 +143,7 @@ func (gc *Collector) Report() Report {
 			report.DeletedOrExpiring += residue.Mortal
 			report.Prunable += residue.Wide
 		}
+		gc.Reclaimer.addBacklog(state, &report)
 	}
 	gc.mu.Lock()
 	defer gc.mu.Unlock()
@@ -172,7 +176,7 @@ func (gc *Collector) runOnce(background.Event) (time.Duration, error) {
 	if gc.opts.Clock.Now().Before(gc.started.Add(min(firstScanDelay, state.Settings.Grace()/firstScanGraceDivisor))) {
 		return pause, err
 	}
-	return pause, errors.Join(err, gc.runPass(), gc.compactPurged())
+	return pause, errors.Join(err, gc.runPass())
 }
 
 // callMember sends a request to a member, or serves it directly if that is this node.

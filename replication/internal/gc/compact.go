@@ -1,90 +1,109 @@
 package gc
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 const (
-	// A partition is compacted once 1/compactRatio of its keys have been purged, which limits the cost to a few bytes
-	// written per byte freed.
-	compactRatio = 4
-	// defaultMinCompactKeys is the number of purged keys that a span of adjacent partitions needs to be worth a
-	// compaction, which starts with a memtable flush. After idleCompactDelay without a compaction, the threshold drops
-	// to one key.
-	defaultMinCompactKeys = 1000
-	idleCompactDelay      = 10 * time.Minute
+	// A span of partitions is compacted once 1/compactRatio of it is garbage, which limits the cost to a few bytes
+	// written per byte freed. eagerCompactRatio applies after a bucket was dropped, and while disk space is short.
+	compactRatio      = 4
+	eagerCompactRatio = 32
+	// compactInterval is the time between two compactions while disk space is plentiful. Each flushes the memtable.
+	compactInterval = 30 * time.Second
+	// minCompactBytes is the garbage that is worth a flush. After idleCompactDelay without a compaction, any is.
+	minCompactBytes  = 1 << 20
+	idleCompactDelay = 10 * time.Minute
+	// A span has at most maxSpanBytes of live data, and at most 1/freeDivisor of the free space, because its compaction
+	// needs that much temporary space. Garbage is urgent once it exceeds the same fraction.
+	maxSpanBytes = 256 << 20
+	freeDivisor  = 8
 )
 
 // partitionSpan is a range of adjacent partitions.
 type partitionSpan struct {
-	first, last ring.Partition
-	keys        int // keys purged from the span
+	first, last   ring.Partition
+	garbage, live int64 // estimated bytes
 }
 
-// compactPurged compacts the partitions from which many keys have been purged. Otherwise their disk space would not be
-// freed until new writes triggered a compaction there.
-func (gc *Collector) compactPurged() error {
-	state := gc.opts.Cluster.ClusterState()
-	if state == nil {
+// Expedite makes the next run compact even a small fraction of garbage. It is called after a bucket has been purged.
+func (r *Reclaimer) Expedite() {
+	r.expedited.Store(true)
+	r.Kick()
+}
+
+// compactGarbage compacts the partitions in which much data has been deleted or has expired. Otherwise their disk space
+// would not be freed until new writes triggered a compaction there.
+func (r *Reclaimer) compactGarbage(state *ring.State) error {
+	opts := &r.gc.opts
+	space, garbage, idle := opts.Store.Space.State(), r.garbage(state), opts.Clock.Now().Sub(r.lastCompaction)
+	maxLive := int64(maxSpanBytes)
+	if space.Known {
+		maxLive = min(maxLive, int64(space.Free/freeDivisor)) //nolint:gosec // a disk size fits in int64
+	}
+	expedited := r.expedited.Swap(false)
+	isUrgent := space.Level != storage.SpaceOK || opts.Store.Partitions.IsShortOfSpace() && garbage >= maxLive
+	isDue := garbage >= minCompactBytes && (isUrgent || idle >= compactInterval) || garbage > 0 && (expedited || idle >= idleCompactDelay)
+	if !isDue {
 		return nil
 	}
-	minKeys := gc.minCompactKeys
-	if gc.opts.Clock.Now().Sub(gc.lastCompaction) >= idleCompactDelay {
-		minKeys = 1
+	r.lastCompaction = opts.Clock.Now()
+	ratio := int64(compactRatio)
+	if expedited || opts.Store.Partitions.IsShortOfSpace() {
+		ratio = eagerCompactRatio
 	}
-	var errs []error
-	for _, s := range gc.spansToCompact(len(state.Layout), minKeys) {
-		gc.lastCompaction = gc.opts.Clock.Now()
-		if err := gc.opts.Budget.Wait(gc.Context()); err != nil {
-			return err
+	spans, err := r.splitIntoSpans(state, maxLive)
+	for _, s := range spans {
+		if err == nil && s.garbage > 0 && s.garbage*ratio >= s.garbage+s.live {
+			err = r.compactSpan(s)
 		}
-		remainingBytes, err := gc.opts.Store.Partitions.Reclaim(gc.Context(), s.first, s.last)
-		if err != nil {
-			errs = append(errs, fmt.Errorf("compact purged keys: %w", err))
-		} else {
-			gc.Update(func(s *Report) { s.Compactions++ })
-			gc.opts.Budget.Pay(int(remainingBytes))
-			gc.opts.Logger.Info("compacted partitions after GC", slog.Int("first", int(s.first)), slog.Int("last", int(s.last)),
-				slog.Int("removed", s.keys), slog.Int64("bytes_left", remainingBytes))
-		}
-		gc.mu.Lock()
-		for p := s.first; p <= s.last; p++ {
-			delete(gc.purgedKeys, p)
-		}
-		gc.mu.Unlock()
 	}
-	return errors.Join(errs...)
+	return err
 }
 
-// spansToCompact returns the spans of partitions that are worth compacting and have at least minKeys purged keys.
-func (gc *Collector) spansToCompact(partitions, minKeys int) (spans []partitionSpan) {
-	gc.mu.Lock()
-	defer gc.mu.Unlock()
-	var current partitionSpan
-	closeSpan := func() {
-		if current.keys >= minKeys {
-			spans = append(spans, current)
-		}
-		current = partitionSpan{}
+func (r *Reclaimer) compactSpan(s partitionSpan) error {
+	if err := r.throttle(0); err != nil {
+		return err
 	}
-	for i := range partitions {
+	remaining, err := r.gc.opts.Store.Partitions.Reclaim(r.Context(), s.first, s.last)
+	if err != nil {
+		return fmt.Errorf("reclaim disk space: %w", err)
+	}
+	r.gc.Update(func(s *Report) { s.Compactions++ })
+	r.gc.opts.Logger.Debug("compacted partitions to reclaim disk space", slog.Int("first", int(s.first)), slog.Int("last", int(s.last)),
+		slog.Int64("bytes_left", remaining))
+	return r.throttle(int(remaining))
+}
+
+// splitIntoSpans divides the ring into spans with at most maxLive bytes of live data, or a single partition.
+func (r *Reclaimer) splitIntoSpans(state *ring.State, maxLive int64) ([]partitionSpan, error) {
+	spans := []partitionSpan{{}}
+	for i := range state.Layout {
 		p := ring.Partition(i) //nolint:gosec // partition counts are small
-		purged := gc.purgedKeys[p]
-		residue, known := gc.opts.Store.Trees.Residue(p)
-		if purged == 0 || !known || purged*compactRatio < residue.Objects+purged {
-			closeSpan()
-			continue
+		size, err := r.gc.opts.Store.Partitions.Bytes(p)
+		if err != nil {
+			return nil, err
 		}
-		if current.keys == 0 {
-			current.first = p
+		garbage := r.gc.opts.Store.Partitions.Garbage(p)
+		live := max(int64(size)-garbage, 0) //nolint:gosec // a disk size fits in int64
+		if s := &spans[len(spans)-1]; i == 0 || s.live+live <= maxLive {
+			s.last, s.garbage, s.live = p, s.garbage+garbage, s.live+live
+		} else {
+			spans = append(spans, partitionSpan{first: p, last: p, garbage: garbage, live: live})
 		}
-		current.last, current.keys = p, current.keys+purged
 	}
-	closeSpan()
-	return spans
+	return spans, nil
+}
+
+// garbage estimates the bytes that compactions would free in the whole store.
+func (r *Reclaimer) garbage(state *ring.State) (bytes int64) {
+	for p := range state.Layout {
+		bytes += r.gc.opts.Store.Partitions.Garbage(ring.Partition(p)) //nolint:gosec // partition counts are small
+	}
+	return bytes
 }

@@ -2,49 +2,45 @@ package gc
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
-// Purging a large fraction of the keys triggers a compaction even without further writes. Purging a few keys does not.
-func TestCompaction_AfterLargePurge(t *testing.T) {
-	for name, tc := range map[string]struct{ deleted, live, compactions int }{
-		"everything":          {deleted: 500, live: 0, compactions: 1},
-		"half the keys":       {deleted: 500, live: 500, compactions: 1},
-		"a sixth of the keys": {deleted: 500, live: 2500, compactions: 0},
-		"very few keys":       {deleted: 50, live: 0, compactions: 0},
-		"nothing":             {deleted: 0, live: 50, compactions: 0},
+// Deleting a large fraction of the data frees its space without further writes, while the tombstones remain.
+func TestCompaction_AfterDeletes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		deleted, live      int
+		expedite, compacts bool
+	}{
+		"everything":         {deleted: 40, compacts: true},
+		"half the keys":      {deleted: 40, live: 40, compacts: true},
+		"a sixth":            {deleted: 40, live: 200},
+		"a sixth, expedited": {deleted: 40, live: 200, expedite: true, compacts: true},
+		"very few keys":      {deleted: 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
+			m, value := c.members[c.Nodes[0].ID], make([]byte, 32<<10)
+			must.Get(rand.NewChaCha8([32]byte{}).Read(value))(t)
 			for i := range tc.deleted + tc.live {
-				k := c.placeKey(fmt.Sprintf("key-%d", i))
-				o := tombstoneObject(1)
-				if i >= tc.deleted {
-					o = liveObject(1)
-				}
-				k.storeOnReplicas(t, o)
+				m.storeObject(t, c.placeKey(fmt.Sprint(i)), oldObject(1, string(value)), false)
 			}
-			for _, m := range c.members {
-				if _, err := m.Store.Partitions.Reclaim(t.Context(), 0, 7); err != nil { // flush to SSTables
-					t.Fatal(err)
-				}
+			must.Get(m.Store.Partitions.Reclaim(t.Context(), 0, 7))(t) // flush to SSTables
+			for i := range tc.deleted {
+				m.storeObject(t, c.placeKey(fmt.Sprint(i)), tombstoneObject(2), false)
 			}
-			for _, m := range c.members {
-				_ = m.runPass()
+			before, deleted := m.tableBytes(t), uint64(tc.deleted*len(value)) //nolint:gosec // not negative
+			if tc.expedite {
+				m.Reclaimer.Expedite()
 			}
-			for _, m := range c.members {
-				before := m.tableBytes(t)
-				_ = m.compactPurged()
-				after, report := m.tableBytes(t), m.Report()
-				if report.Compactions > 0 != (tc.compactions > 0) {
-					t.Errorf("%s compacted %d times after %d of %d keys were purged", m.ID, report.Compactions, tc.deleted, tc.deleted+tc.live)
-				}
-				if tc.live == 0 && tc.compactions > 0 && after > before/5 { // about 1,000 bytes are fixed overhead
-					t.Errorf("%s: SSTables still take %d of %d bytes", m.ID, after, before)
-				}
-				if _ = m.compactPurged(); m.Report().Compactions != report.Compactions {
-					t.Errorf("%s compacted a second time", m.ID)
-				}
+			m.Reclaimer.lastCompaction = time.Now().Add(-compactInterval)
+			must.Do(t, m.Reclaimer.compactGarbage(m.ClusterState()))
+			after, report := m.tableBytes(t), m.Report()
+			if freed := after < before-deleted*9/10; freed != tc.compacts || (report.GarbageBytes == 0) != tc.compacts {
+				t.Errorf("SSTables went from %d to %d bytes after %d were deleted; report %+v", before, after, deleted, report)
 			}
 		})
 	}
@@ -52,9 +48,5 @@ func TestCompaction_AfterLargePurge(t *testing.T) {
 
 func (m *testMember) tableBytes(t *testing.T) uint64 {
 	t.Helper()
-	stats, err := m.Store.Stats(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return stats.TableBytes
+	return must.Get(m.Store.Stats(t.Context()))(t).TableBytes
 }

@@ -1,6 +1,7 @@
 // Package gc implements garbage collection. Collector removes tombstones and expired values once it
 // has proved that no older version survives anywhere in the cluster, and prunes causal contexts
-// under the same proof. BucketPurger deletes the data of dropped buckets.
+// under the same proof. BucketPurger deletes the data of dropped buckets, and Reclaimer frees disk
+// space.
 //
 // # Tombstones
 //
@@ -63,6 +64,19 @@
 // is collected only under two further conditions. The leader's clock must have shown the value as
 // expired throughout a full grace period of uptime (see expiryHorizon), and the value must also have
 // expired by the clock of every other replica.
+//
+// # Disk space
+//
+// A tombstone must wait for a round, but the bytes of a value need not. Each node's Reclaimer finds
+// the expired values in its objects and hints, and asks the replicas whether they store the same
+// versions with the same expiry, and whether that has passed by their own wall clocks. If a majority
+// agrees, it replaces the values by tombstones with the same dots (causal.Object.Reclaimed). There
+// is no leader and no epoch, because this is an ordinary join: it spreads by repair, and a TTL
+// renewal that the majority has missed wins against it. Only a majority of wrong clocks can destroy
+// a live value.
+//
+// The store counts the bytes that writes remove from each partition, and the Reclaimer compacts the
+// ranges in which they are a large enough fraction.
 //
 // # Causal contexts and counters
 //

@@ -101,12 +101,12 @@ func (gc *Collector) saveHorizon() {
 	}
 }
 
-// lastExpiry returns the latest expiry among an object's values, in Unix milliseconds, or 0 if all siblings are
-// tombstones.
+// lastExpiry returns the latest expiry among an object's siblings, in Unix milliseconds, or 0 if none has one. That
+// includes the tombstones of reclaimed values, whose grace period thus begins at their expiry.
 func lastExpiry(o *causal.Object) (last int64) {
 	for i := range o.Siblings {
-		if !o.Siblings[i].Tombstone {
-			last = max(last, o.Siblings[i].Expiry)
+		if s := &o.Siblings[i]; !s.Tombstone || o.Policy != causal.Merge {
+			last = max(last, s.Expiry)
 		}
 	}
 	return last

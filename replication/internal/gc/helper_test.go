@@ -51,7 +51,6 @@ func (m *testMember) restart() {
 		Self: m.ID, Store: m.Store, Cluster: m, Budget: m, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		Rand: func() uint64 { return uint64(m.ID) },
 	})
-	m.minCompactKeys = 100
 	m.Run(m.Handle)
 }
 

@@ -20,8 +20,9 @@ const (
 	kindRaise      messageKind = "raise"
 	kindCommit     messageKind = "commit"
 	kindPurge      messageKind = "reap"
-	kindEpochTable messageKind = "table" // return the receiver's GC epochs for roundRequest.Partitions
-	kindDrain      messageKind = "drain" // report whether the receiver stores nothing outside its preference lists
+	kindEpochTable messageKind = "table"   // return the receiver's GC epochs for roundRequest.Partitions
+	kindExpired    messageKind = "expired" // list the keys whose expiry the receiver does not confirm
+	kindDrain      messageKind = "drain"   // report whether the receiver stores nothing outside its preference lists
 )
 
 // roundRequest asks a member to perform one step (prepare, raise, commit or purge) of the GC rounds of several
@@ -70,7 +71,8 @@ type roundResponse struct {
 	// accepted.
 	Declined map[int]string `json:"refused,omitempty"`
 	// Differ lists the keys that GC must not collect, because their digests differ on this replica or they have not
-	// expired by its clock. Each key is given by its index in partitionRound.Keys. It is set in the prepare step.
+	// expired by its clock. Each key is given by its index in partitionRound.Keys. It is set in the prepare step, and
+	// for kindExpired.
 	Differ map[int][]int `json:"differ,omitempty"`
 	// MemberEpochs holds the latest GC rounds that the member has entered and committed for each partition. It is set
 	// in the prepare step.

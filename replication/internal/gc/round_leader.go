@@ -25,7 +25,7 @@ func (gc *Collector) runPass() error {
 		return nil
 	}
 	gc.updateHorizon(state.Settings.Grace())
-	b := &candidateBatch{gc: gc, state: state, failed: map[ring.Partition]bool{}, reasons: map[string]bool{}}
+	b := gc.newBatch(state)
 	due := slices.DeleteFunc(gc.duePartitions(state), b.isBlocked)
 	var errs []error
 	for _, p := range due {
@@ -85,6 +85,10 @@ type candidateBatch struct {
 	aborted error // why a GC round could not start; once set, the batch's keys are not collected
 	failed  map[ring.Partition]bool
 	reasons map[string]bool // why rounds were aborted
+}
+
+func (gc *Collector) newBatch(state *ring.State) *candidateBatch {
+	return &candidateBatch{gc: gc, state: state, failed: map[ring.Partition]bool{}, reasons: map[string]bool{}}
 }
 
 // add appends a collectable key whose object has the given size, and runs a GC round if the batch is then full.

@@ -38,6 +38,8 @@ func (gc *Collector) serveRequest(ctx context.Context, req roundRequest) (*round
 		return nil, errMalformed
 	case req.Kind == kindEpochTable:
 		return gc.epochTable(state, req.Partitions), nil
+	case req.Kind == kindExpired:
+		return gc.serveExpired(ctx, state, req.Parts)
 	case state.Version != req.StateVersion || state.Change != nil:
 		return nil, fmt.Errorf("%w: local cluster state is version %d, the round uses version %d", errDeclined, state.Version, req.StateVersion)
 	case slices.ContainsFunc(req.Parts, func(p partitionRound) bool { return int(p.Partition) >= len(state.Layout) }):
@@ -295,9 +297,6 @@ func (gc *Collector) purgeKey(ctx context.Context, state *ring.State, p partitio
 		gc.Update(func(s *Report) { s.Pruned++ })
 	} else if err == nil && done {
 		gc.Update(func(s *Report) { s.Purged++ })
-		gc.mu.Lock()
-		gc.purgedKeys[p.Partition]++
-		gc.mu.Unlock()
 	}
 	return done && err == nil, err
 }

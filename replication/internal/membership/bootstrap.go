@@ -60,6 +60,7 @@ func (n *Node) maybeBootstrap(peers []ring.Peer) {
 		Levels: formatLevels(peers),
 		Settings: ring.Settings{
 			AutoBuckets: true, AutoJoin: n.opts.AutoJoin, GraceMillis: n.opts.Grace.Milliseconds(), Secured: n.opts.Guard != nil,
+			LimitFallbacks: true,
 		},
 	})
 	if err != nil {

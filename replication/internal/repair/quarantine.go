@@ -295,14 +295,14 @@ func (q *Quarantiner) handleNoSource(state *ring.State, p ring.Partition) error 
 }
 
 // adoptEpochsFromAny adopts a partition's GC epochs, which identify its latest tombstone GC rounds, from the first
-// member that responds.
+// member of its preference list that responds.
 func (q *Quarantiner) adoptEpochsFromAny(state *ring.State, p ring.Partition) error {
 	err := errors.New("no other member is reachable")
-	for _, m := range state.Members {
-		if m.ID == q.self || !q.opts.Cluster.Up(m.ID) {
+	for _, id := range state.PreferenceList(p) {
+		if id == q.self || !q.opts.Cluster.Up(id) {
 			continue
 		}
-		if err = q.adoptEpochs(p, m.ID); err == nil {
+		if err = q.adoptEpochs(p, id); err == nil {
 			return nil
 		}
 	}

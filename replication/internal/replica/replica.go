@@ -60,7 +60,7 @@ func (r *Replica) WithEpochCheck(handler rpc.Handler) rpc.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return r.opts.Peers.AppendEpochs(resp, at), nil
+		return r.appendEpochs(resp, at, req.From.ID), nil
 	}
 }
 

@@ -179,6 +179,9 @@ func changeTo(b wire.Bucket) wire.BucketChange {
 	if b.Coordinator != "" { // nodes before release 0.4.0 reject the field
 		change.Coordinator = &b.Coordinator
 	}
+	if b.ReclaimEarly {
+		change.ReclaimEarly = &b.ReclaimEarly
+	}
 	return change
 }
 
@@ -204,6 +207,7 @@ func (r *restoreRun) compareClusterSettings(ctx context.Context) error {
 	if backedUp.HoldLevel < r.view.status().Level {
 		backedUp.HoldLevel = live.HoldLevel // do not suggest pinning the cluster to an older wire and disk format than it already uses
 	}
+	backedUp.LimitFallbacks = backedUp.LimitFallbacks || live.LimitFallbacks // backups of older releases lack the setting
 	var args []string
 	for _, d := range diffFields(live, backedUp) {
 		if on, isBool := d.value.(bool); isBool {

@@ -202,6 +202,13 @@ func (s Status) WriteDeletes(w io.Writer) error {
 			oldest = d.Oldest.Round(time.Second).String()
 		}
 		rows = append(rows, []string{v.Name, fmt.Sprint(d.Keys), oldest, fmt.Sprint(d.Wide), fmt.Sprint(d.Reaped), fmt.Sprint(d.Narrowed)})
+		if d.ReclaimableBytes+d.ExpiredBytes > 0 {
+			notes = append(notes, fmt.Sprintf("%s has about %s waiting to be reclaimed, and keeps %s of expired values",
+				v.Name, request.Size(d.ReclaimableBytes), request.Size(d.ExpiredBytes)))
+		}
+		if d.ExpiredBucket != "" {
+			notes = append(notes, "to free expired values on a single replica: henge bucket set "+d.ExpiredBucket+" --reclaim-early")
+		}
 		if len(d.Waiting) > 0 {
 			notes = append(notes, fmt.Sprintf("garbage collection is blocked on %s: %s", v.Name, strings.Join(d.Waiting, "; ")))
 		}

@@ -1,0 +1,35 @@
+package lab
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/storage"
+)
+
+// Like TestSimulation_GC, but with more than 3N nodes, so that each GC round omits some members. Odd seeds roll back or
+// wipe a disk, and even seeds change the layout, and with it the preference lists. The values are large enough to be
+// reclaimed when they expire.
+func TestSimulation_LimitedFallbacks(t *testing.T) {
+	must.SkipIfShort(t)
+	t.Parallel()
+	const length = 2 * time.Minute
+	members, spares := []string{"n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8"}, []string{"n9"}
+	var all Sometimes
+	seeds.Over(t, 3*time.Second, 1, func(t *testing.T, seed uint64) {
+		s := Scenario{
+			Options: Options{Nodes: len(members), Replicas: 2, Seed: seed, Forget: ForgetSoon()}, Length: length,
+			Workload: Workload{Clients: 5, Keys: 24, Pause: 700 * time.Millisecond, Mortal: true, Careful: true, Size: storage.MinReclaimBytes},
+		}
+		if seed%2 == 0 {
+			s.Options.Spares, s.Plan = len(spares), DrawChanges(seed, members, spares, length).With(Draw(seed, members, length, AllFaults()))
+		} else {
+			s.Options.Forget.Silent, s.Plan = 10*time.Second, DrawForgets(seed, members, length)
+		}
+		s.Plan = s.Plan.With(DrawClocks(seed, members, length).withClocksAhead())
+		all.Add(checkScenario(t, s).Events)
+	})
+	all.requireEvents(t, "keys garbage-collected during faults", "GC rounds aborted", "expired values reclaimed during faults", "a delete was acknowledged")
+}

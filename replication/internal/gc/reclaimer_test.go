@@ -1,0 +1,102 @@
+package gc
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/testcluster"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// largeExpired returns an LWW object whose value is worth reclaiming and expired a minute ago.
+func largeExpired() *causal.Object {
+	w := testcluster.Write(7, 1, strings.Repeat("v", storage.MinReclaimBytes))
+	w.Policy, w.Expiry = causal.LWW, time.Now().Add(-time.Minute).UnixMilli()
+	return testcluster.Object(w)
+}
+
+// reclaims runs the member's Reclaimer once, and reports whether its copy of the key is then a tombstone.
+func (m *testMember) reclaims(t *testing.T, k placedKey) bool {
+	t.Helper()
+	m.Store.Partitions.NoteExpiry(k.partition, 0)
+	m.Reclaimer.nextScan = time.Time{}
+	must.Get(m.Reclaimer.runOnce(0))(t)
+	o := m.Read(k.key)
+	if o == nil {
+		o = must.Get(m.Store.ReadHint(t.Context(), k.key))(t).Object
+	}
+	return o.Siblings[0].Tombstone
+}
+
+// An expired value is reclaimed only if a majority of its replicas have the same expiry and find that it has passed.
+func TestReclaimer_NeedsMajority(t *testing.T) {
+	expired := largeExpired()
+	renewed := expired.Renew(time.Now().Add(time.Hour).UnixMilli())
+	for name, tc := range map[string]struct {
+		inject func(t *testing.T, m *testMember, k placedKey)
+	}{
+		"down":         {func(_ *testing.T, m *testMember, _ placedKey) { m.Down.Store(true) }},
+		"clock behind": {func(_ *testing.T, m *testMember, _ placedKey) { m.clockOffset.Store(-time.Hour.Milliseconds()) }},
+		"renewed":      {func(t *testing.T, m *testMember, k placedKey) { m.storeObject(t, k, renewed, false) }},
+		"other expiry": {func(t *testing.T, m *testMember, k placedKey) { m.storeObject(t, k, expired.Renew(1), false) }},
+	} {
+		for dissenters := 1; dissenters <= 2; dissenters++ {
+			c := newCluster(t)
+			c.Install(c.Next(func(d *ring.State) { d.Format = ring.Level }))
+			k := c.defaultKey()
+			k.storeOnReplicas(t, expired)
+			k.other.storeObject(t, k, expired, true)
+			for _, m := range k.replicas[1 : 1+dissenters] {
+				tc.inject(t, m, k)
+			}
+			for _, m := range []*testMember{k.replicas[0], k.other} {
+				if got, kept := m.reclaims(t, k), m.Report().ExpiredBytes > 0; got != (dissenters == 1) || kept == got {
+					t.Errorf("%s on %d replicas: reclaimed = %v, reported as kept = %v", name, dissenters, got, kept)
+				}
+			}
+		}
+	}
+}
+
+// A renewal that arrives while the replicas are being asked survives.
+func TestReclaimer_KeepsConcurrentRenewal(t *testing.T) {
+	c := newCluster(t)
+	c.Install(c.Next(func(d *ring.State) { d.Format = ring.Level }))
+	k, expired := c.defaultKey(), largeExpired()
+	k.storeOnReplicas(t, expired)
+	c.onFirst(kindExpired, func(ring.NodeID) error {
+		k.replicas[0].storeObject(t, k, expired.Renew(time.Now().Add(time.Hour).UnixMilli()), false)
+		return nil
+	})
+	if k.replicas[0].reclaims(t, k) {
+		t.Error("the renewed value was reclaimed")
+	}
+}
+
+// Nothing is reclaimed below format level 3, or on a lone replica until its bucket opts in.
+func TestReclaimer_LevelAndOptIn(t *testing.T) {
+	c := newCluster(t)
+	k := c.defaultKey()
+	m := k.replicas[0]
+	k.storeOnReplicas(t, largeExpired())
+	if m.reclaims(t, k) {
+		t.Fatal("reclaimed below format level 3")
+	}
+	c.Install(c.Next(func(d *ring.State) {
+		d.Format, d.Replicas = ring.Level, 1
+		for p := range d.Layout {
+			d.Layout[p].Serving = []ring.NodeID{m.ID}
+		}
+	}))
+	if m.reclaims(t, k) || m.Report().ExpiredBucket != ring.DefaultBucket {
+		t.Fatalf("a lone replica reclaimed the value, or does not name its bucket: %+v", m.Report())
+	}
+	c.Install(c.Next(func(d *ring.State) { d.Buckets[0].ReclaimEarly = true }))
+	if !m.reclaims(t, k) || m.Report().ExpiredBucket != "" {
+		t.Errorf("not reclaimed with reclaim_early: %+v", m.Report())
+	}
+}

@@ -1,0 +1,164 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/internal/disk"
+)
+
+const (
+	// MinReclaimBytes is the size from which an expired value is replaced by a tombstone ahead of garbage collection. A
+	// tombstone takes about half as much, so a smaller value is not worth the write.
+	MinReclaimBytes = 256
+	// shortOfSpaceBytes is the free space below which a single compaction, which can write ten of the largest sstables
+	// before it deletes any, may fill the disk.
+	shortOfSpaceBytes = 1 << 30
+)
+
+// partitionSpace tracks what could be freed in a partition's objects and hints. It is not persisted.
+type partitionSpace struct {
+	garbage    atomic.Int64 // bytes removed by writes since the last Reclaim; automatic compactions may have freed some
+	nextExpiry atomic.Int64 // no value of MinReclaimBytes or more expires earlier, in Unix milliseconds; 0 if unknown
+}
+
+func (s *partitionSpace) noteExpiry(at int64) {
+	for next := s.nextExpiry.Load(); at < next && !s.nextExpiry.CompareAndSwap(next, at); {
+		next = s.nextExpiry.Load()
+	}
+}
+
+// trackSpace records the bytes that an applied write has removed, and when the values that it has stored expire.
+func (t *Tx) trackSpace() {
+	space := t.store.Partitions.spaceOf(t.state.Partition)
+	freed := valueBytes(t.prevHint.objectOrNil()) - valueBytes(t.hint.objectOrNil())
+	if t.object != t.prevObject {
+		freed += t.prevObjectBytes - t.newObjectBytes
+	}
+	if freed > 0 {
+		space.garbage.Add(int64(freed))
+	}
+	for _, o := range [...]*causal.Object{t.object, t.hint.objectOrNil()} {
+		if size, expiry := o.ExpiringBytes(); size >= MinReclaimBytes {
+			space.noteExpiry(expiry)
+		}
+	}
+}
+
+// spaceOf returns a placeholder if partition p does not exist or no cluster state is installed.
+func (ps *Partitions) spaceOf(p ring.Partition) *partitionSpace {
+	if l := ps.layout.Load(); l != nil && int(p) < len(l.space) {
+		return &l.space[p]
+	}
+	return &partitionSpace{}
+}
+
+// Garbage estimates how many bytes Reclaim would free in partition p. It counts only writes since Open.
+func (ps *Partitions) Garbage(p ring.Partition) int64 { return ps.spaceOf(p).garbage.Load() }
+
+// TakeExpiry reports whether a value of MinReclaimBytes or more in partition p may have expired by now, in Unix
+// milliseconds. If so, the store forgets the expiries of all values written so far, and the caller must scan the
+// partition and call NoteExpiry for those that remain.
+func (ps *Partitions) TakeExpiry(p ring.Partition, now int64) bool {
+	next := &ps.spaceOf(p).nextExpiry
+	return next.Load() <= now && next.Swap(math.MaxInt64) <= now
+}
+
+// NoteExpiry makes TakeExpiry report partition p from the given time at the latest.
+func (ps *Partitions) NoteExpiry(p ring.Partition, at int64) { ps.spaceOf(p).noteExpiry(at) }
+
+// IsShortOfSpace reports whether freeing disk space takes priority over request latency.
+func (ps *Partitions) IsShortOfSpace() bool {
+	st := ps.engine.space.State()
+	return st.Level != disk.SpaceOK || st.Known && st.Free < shortOfSpaceBytes
+}
+
+// Reclaim runs a manual compaction of the objects and hints in the partitions [first, last], to free the space of
+// deleted and overwritten values. Automatic compactions do that only in ranges that receive enough writes. Reclaim
+// reads and rewrites all remaining data in the range, and returns its size in bytes.
+func (ps *Partitions) Reclaim(ctx context.Context, first, last ring.Partition) (bytes int64, err error) {
+	if _, _, err := ps.objectBounds(max(first, last)); err != nil {
+		return 0, err
+	}
+	if err := ps.engine.enter(); err != nil {
+		return 0, err
+	}
+	defer ps.engine.gate.leave()
+	ps.reclaims.Add(1)
+	defer ps.reclaims.Add(-1)
+	space := ps.layout.Load().space
+	garbage := make([]int64, len(space))
+	for p := first; p <= last; p++ {
+		garbage[p] = space[p].garbage.Load()
+	}
+	from, _ := first.Range(len(space))
+	_, to := last.Range(len(space))
+	for _, section := range []keySection{sectionObject, sectionHint} {
+		left, err := ps.compactRange(ctx, appendPosition(nil, section, from), positionEnd(section, to), int(last-first)+1 < len(space))
+		if err != nil {
+			return 0, fmt.Errorf("compact partitions %d to %d: %w", first, last, errors.Join(err, ps.engine.fault.Err()))
+		}
+		bytes += int64(left) //nolint:gosec // a disk size fits in int64
+	}
+	for p := first; p <= last; p++ {
+		space[p].garbage.Add(-garbage[p])
+	}
+	ps.engine.space.Refresh()
+	return bytes, nil
+}
+
+// compactRange compacts the keys in [lower, upper), whose bounds must be ring positions without a bucket or key, and
+// returns their remaining size. isPartial means that the range is only a part of its section.
+//
+// A compaction rewrites every sstable that overlaps its inputs, and the tombstones of many partitions fit into one
+// sstable, so it could need space for a copy of the whole store. If space is short, we therefore first split the
+// sstables at both bounds into virtual ones, by excising a range in which no key can exist.
+func (ps *Partitions) compactRange(ctx context.Context, lower, upper []byte, isPartial bool) (uint64, error) {
+	db := ps.db.pebble
+	if size, err := db.EstimateDiskUsage(lower, upper); err != nil || size == 0 && lower[0] == byte(sectionHint) {
+		return 0, err // most stores have no hints, so spare them a second flush
+	}
+	if isPartial && ps.IsShortOfSpace() {
+		err := ps.flush(ctx)
+		for _, bound := range [][]byte{lower, upper} {
+			if err == nil {
+				err = db.Excise(ctx, pebble.KeyRange{Start: bound, End: append(bound[:len(bound):len(bound)], 0)})
+			}
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	if err := db.Compact(ctx, lower, upper, false); err != nil {
+		return 0, err
+	}
+	return db.EstimateDiskUsage(lower, upper)
+}
+
+// flush writes the memtables to sstables. Unlike pebble.DB.Flush, it returns if ctx ends or the disk fails.
+func (ps *Partitions) flush(ctx context.Context) error {
+	flushed, err := ps.db.pebble.AsyncFlush()
+	if err != nil {
+		return err
+	}
+	select {
+	case <-flushed:
+		return nil
+	case <-ps.engine.fault.Done():
+		return ps.engine.fault.Err()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// isReclaimingUrgently reports whether Reclaim is running while disk space is short.
+func (ps *Partitions) isReclaimingUrgently() bool {
+	return ps.reclaims.Load() > 0 && ps.IsShortOfSpace()
+}
