@@ -2207,6 +2207,9 @@ components:
         at: {description: Unix time in milliseconds., type: integer}
         by: {$ref: "#/components/schemas/NodeID"}
         lost: {type: array, items: {$ref: "#/components/schemas/NodeID"}}
+        returned: {description: The lost members that have been reinstated., type: array, items: {$ref: "#/components/schemas/NodeID"}}
+        earlier: {description: The version from which each earlier forced recovery continued., type: array, items: {type: integer}}
+        dropped: {description: Buckets dropped since the first forced recovery., type: array, items: {type: string}}
       unevaluatedProperties: false
     Change:
       description: The layout change in progress.
