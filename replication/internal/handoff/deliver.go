@@ -1,9 +1,14 @@
 package handoff
 
 import (
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -68,17 +73,104 @@ func resolveTargets(hint *storage.Hint, primaries []ring.NodeID) []ring.NodeID {
 	return hint.Targets
 }
 
-// deliverHint sends a hint's object to the recipients and records their acks.
-func (h *Handoff) deliverHint(record storage.HintRecord, object *causal.Object, recipients []ring.NodeID) {
-	if object != nil && h.opts.Cluster.ClusterState().Discarded(record.Key.Bucket, object.Generation) {
+// delivery is a hint on its way to its recipients.
+type delivery struct {
+	record            storage.HintRecord
+	object            *causal.Object // nil if the hint refers to a local object that no longer exists
+	recipients, acked []ring.NodeID
+}
+
+const (
+	// maxBatchBytes is the size at which a batch of hints is sent even if it is not full.
+	maxBatchBytes = 256 << 10
+	// maxInFlightHints limits the hints in unacknowledged batches. It allows up to 25,000 hints per second at a round-trip
+	// time of 80 ms.
+	maxInFlightHints = 2048
+)
+
+// batchSender groups the hints of one delivery pass into batches, and sends a bounded number of them concurrently.
+type batchSender struct {
+	h      *Handoff
+	memory *semaphore.Weighted
+	wg     sync.WaitGroup
+	batch  []delivery
+	bytes  int
+}
+
+func (s *batchSender) add(d delivery) {
+	if d.object != nil && s.h.opts.Cluster.ClusterState().Discarded(d.record.Key.Bucket, d.object.Generation) {
 		return // the bucket was dropped, and gc.BucketPurger will delete the hint
 	}
-	acked := h.sendObject(record.Key, object, recipients)
-	if len(acked) == 0 {
+	s.batch, s.bytes = append(s.batch, d), s.bytes+d.object.Size()
+	if len(s.batch) == message.MaxBatchJoins || s.bytes >= maxBatchBytes || s.h.opts.Cluster.ClusterState().Format < message.JoinBatchLevel {
+		s.flush()
+	}
+}
+
+// flush starts the delivery of the hints that were added. It blocks while too many are in flight.
+func (s *batchSender) flush() {
+	batch := s.batch
+	weight := int64(min(max(s.bytes, maxInFlightBytes/s.h.opts.MaxInFlight, len(batch)*(maxInFlightBytes/maxInFlightHints)), maxInFlightBytes))
+	s.batch, s.bytes = nil, 0
+	if len(batch) == 0 || s.memory.Acquire(s.h.Context(), weight) != nil {
+		return // nothing to send, or the node is shutting down
+	}
+	s.wg.Go(func() {
+		defer s.memory.Release(weight)
+		s.h.deliverBatch(batch)
+	})
+}
+
+// deliverBatch sends each recipient its hints in one message, and records the acks. A hint that was not acknowledged is
+// then sent alone, because only that returns the reason, and recovers if the recipient is in a later GC epoch.
+func (h *Handoff) deliverBatch(batch []delivery) {
+	byRecipient := make(map[ring.NodeID][]*delivery)
+	for i := range batch {
+		for _, id := range batch[i].recipients {
+			if batch[i].object != nil {
+				byRecipient[id] = append(byRecipient[id], &batch[i])
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(byRecipient)) {
+		if len(byRecipient[id]) > 1 {
+			h.sendBatch(id, byRecipient[id])
+		}
+	}
+	for _, d := range batch {
+		// Skip recipients that have gone down, because each remaining hint of the batch would wait for its own timeout.
+		rest := slices.DeleteFunc(d.recipients, func(id ring.NodeID) bool { return slices.Contains(d.acked, id) || !h.opts.Cluster.Up(id) })
+		if d.acked = append(d.acked, h.sendObject(d.record.Key, d.object, rest)...); len(d.acked) == 0 {
+			continue
+		}
+		if err := h.recordAcks(d.record, d.acked); err != nil {
+			h.reportFailure("record acks", err)
+		}
+	}
+}
+
+// sendBatch sends hints to one node, and adds it to the acks of those that it has stored.
+func (h *Handoff) sendBatch(to ring.NodeID, hints []*delivery) {
+	if h.opts.Budget.Wait(h.Context()) != nil {
+		return // the node is shutting down
+	}
+	records, size := make([]storage.Record, len(hints)), 0
+	for i, d := range hints {
+		records[i], size = storage.Record{Key: d.record.Key, Object: d.object}, size+d.object.Size()
+	}
+	h.opts.Budget.Pay(size)
+	ctx, cancel := clock.WithTimeout(h.Context(), h.opts.Clock, h.deliveryTimeout(size))
+	defer cancel()
+	stored, err := h.opts.Cluster.DeliverBatch(ctx, to, records)
+	if err != nil {
+		h.Update(func(s *Stats) { s.Failed++ })
 		return
 	}
-	if err := h.recordAcks(record, acked); err != nil {
-		h.reportFailure("record acks", err)
+	for i, d := range hints {
+		if message.IsBitSet(stored, i) {
+			d.acked = append(d.acked, to)
+			h.Update(func(s *Stats) { s.Delivered++ })
+		}
 	}
 }
 

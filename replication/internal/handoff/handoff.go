@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +24,8 @@ type Cluster interface {
 	background.Node
 	// Deliver merges an object into a primary's copy. It returns nil once the primary has fsynced the result.
 	Deliver(ctx context.Context, to ring.NodeID, bucket, key string, object *causal.Object) error
+	// DeliverBatch is Deliver for several objects. It returns a bitmap of those that the primary has fsynced.
+	DeliverBatch(ctx context.Context, to ring.NodeID, records []storage.Record) (stored []byte, err error)
 }
 
 // Options configure a Handoff. Store, Cluster, Budget, Clock, Rand and Logger must be set.
@@ -140,9 +141,9 @@ func (h *Handoff) runPass(events background.Event) (time.Duration, error) {
 // deliverAll tries once to deliver every hint that has a live recipient. It reports whether it found any hint to work
 // on.
 func (h *Handoff) deliverAll() (attempted bool, err error) {
-	memory := semaphore.NewWeighted(maxInFlightBytes)
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	sender := &batchSender{h: h, memory: semaphore.NewWeighted(maxInFlightBytes)}
+	defer sender.wg.Wait()
+	defer sender.flush()
 	var oldest causal.Stamp
 	for record, err := range h.opts.Store.Hints.All(h.Context(), nil) {
 		if err != nil {
@@ -176,15 +177,8 @@ func (h *Handoff) deliverAll() (attempted bool, err error) {
 				continue
 			}
 		}
-		weight := min(max(int64(object.Size()), maxInFlightBytes/int64(h.opts.MaxInFlight)), maxInFlightBytes)
-		if memory.Acquire(h.Context(), weight) != nil {
-			return attempted, nil // the node is shutting down
-		}
 		attempted = true
-		wg.Go(func() {
-			defer memory.Release(weight)
-			h.deliverHint(record, object, recipients)
-		})
+		sender.add(delivery{record: record, object: object, recipients: recipients})
 	}
 	h.oldest.Store(uint64(oldest))
 	return attempted, nil

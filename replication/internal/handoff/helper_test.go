@@ -27,14 +27,16 @@ type testEnv struct {
 	cluster *testcluster.Cluster
 	handoff *Handoff
 
-	mu          sync.Mutex
-	reject      map[ring.NodeID]bool
-	block       map[ring.NodeID]chan struct{} // deliveries to these nodes block until the channel is closed
-	sent        map[ring.NodeID][]string      // values by recipient, including failed attempts
-	inFlight    int
-	maxInFlight int           // peak of inFlight
-	upDelay     time.Duration // artificial latency of Up
-	upCalls     int           // calls to Up since upDelay was set
+	mu            sync.Mutex
+	reject        map[ring.NodeID]bool
+	block         map[ring.NodeID]chan struct{} // deliveries to these nodes block until the channel is closed
+	sent          map[ring.NodeID][]string      // values by recipient, including failed attempts
+	batches       []int                         // the size of each batch
+	rejectInBatch string                        // a key that every batch fails to store
+	inFlight      int
+	maxInFlight   int           // peak of inFlight
+	upDelay       time.Duration // artificial latency of Up
+	upCalls       int           // calls to Up since upDelay was set
 }
 
 // runTest calls f in a synctest bubble, after the first delivery pass.

@@ -1,0 +1,40 @@
+package replica
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/rpc"
+)
+
+// maxConcurrentJoins limits the writes of one batch that are in progress. It lets them share fsyncs without crowding
+// client requests out of the disk.
+const maxConcurrentJoins = 32
+
+// HandleJoinBatch handles a batch of hint deliveries. The response does not say why a write failed, because the sender
+// repeats that write alone and gets the error then.
+func (r *Replica) HandleJoinBatch(ctx context.Context, req *rpc.Request) ([]byte, error) {
+	joins, err := message.SplitJoinBatch(req.Body)
+	if err != nil {
+		return nil, message.Rejection{Err: err}
+	}
+	handle, errs := r.WithEpochCheck(r.HandleJoin), make([]error, len(joins))
+	var group errgroup.Group
+	group.SetLimit(maxConcurrentJoins)
+	for i, body := range joins {
+		group.Go(func() error {
+			_, errs[i] = handle(ctx, &rpc.Request{From: req.From, Document: req.Document, Body: body})
+			return nil
+		})
+	}
+	_ = group.Wait() // the errors are in errs
+	stored := make([]byte, (len(joins)+7)/8)
+	for i, err := range errs {
+		if err == nil {
+			stored[i/8] |= 1 << (i % 8)
+		}
+	}
+	return stored, nil
+}
