@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -9,8 +10,8 @@ import (
 	"github.com/hengedb/henge/storage"
 )
 
-// Like TestSimulation_GC, but with more than 3N nodes, so that each GC round omits some members. Odd seeds roll back or
-// wipe a disk, and even seeds change the layout, and with it the preference lists. The values are large enough to be
+// Like TestSimulation_GC, but with more than 3N nodes, so that each GC round omits some members. Odd seeds may roll
+// back a disk, and even seeds change the layout, and with it the preference lists. The values are large enough to be
 // reclaimed when they expire.
 func TestSimulation_LimitedFallbacks(t *testing.T) {
 	must.SkipIfShort(t)
@@ -26,7 +27,8 @@ func TestSimulation_LimitedFallbacks(t *testing.T) {
 		if seed%2 == 0 {
 			s.Options.Spares, s.Plan = len(spares), DrawChanges(seed, members, spares, length).With(Draw(seed, members, length, AllFaults()))
 		} else {
-			s.Options.Forget.Silent, s.Plan = 10*time.Second, DrawForgets(seed, members, length)
+			// With N = 2, a node that lost its disk is not replaced automatically, because the other replica is no majority.
+			s.Plan = slices.DeleteFunc(DrawForgets(seed, members, length), func(s Step) bool { return s.Do == FaultWipe })
 		}
 		s.Plan = s.Plan.With(DrawClocks(seed, members, length).withClocksAhead())
 		all.Add(checkScenario(t, s).Events)
