@@ -41,7 +41,8 @@ import (
 // may have merged the winner, against which no replica would object. The winner has the higher timestamp, so a retry
 // fails if the key has a later operation by another actor.
 //
-// Replicas keep ballots only in memory. The first claim does not depend on them.
+// Replicas keep ballots in memory, and persist only an upper bound on them, which after a restart competes with every
+// ballot (see Replica.CoverBallot). The first claim does not depend on ballots.
 
 // ballotLevel is the cluster format level from which every node prepares and votes on conditional writes.
 const ballotLevel = 3
@@ -117,6 +118,9 @@ func (wp *writePath) prepare(ctx context.Context, w *writeRequest) error {
 	w.ballot = message.Ballot{Stamp: stamp, Actor: wp.store.Partitions.Actor(p.partition), Op: w.opID}
 	read := message.ReadRequest{Key: key}
 	if p.isReplica {
+		if err := wp.replica.CoverBallot(ctx, stamp); err != nil { // a crash may lose our copy of the write, but not the others'
+			return message.ToClientError(err)
+		}
 		read.Digest = wp.localDigest(ctx, w)
 	}
 	need := func(set []ring.NodeID) quorum.Need { return quorum.Need{Quorum: majority(set), Target: majority(set)} }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -121,7 +122,7 @@ func TestConditional_StaleCoordinator(t *testing.T) {
 	}
 }
 
-// A version reaches the other replicas between the two phases, without a ballot, as after their restart. They vote
+// A version reaches the other replicas between the two phases, without a ballot. They vote
 // against the write, unless one of them and the coordinator are a majority for it.
 func TestConditional_ConcurrentVersion(t *testing.T) {
 	for holders, want := range map[int]error{1: nil, 2: request.ErrWriteConflict} {
@@ -158,8 +159,8 @@ func TestConditional_Rebalance(t *testing.T) {
 	})
 }
 
-// Once the replicas have merged a loser with the winner, none has a version to object with, and after a restart none
-// has the winner's ballot. The loser's retry must fail nevertheless.
+// Once the replicas have merged a loser with the winner, none has a version to object with, and in time none has
+// the winner's ballot. The loser's retry must fail nevertheless.
 func TestConditional_LoserIsRetried(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
 		loser := must.Get(p[0].newWriteRequest(t.Context(), nil, opPut, key, []byte("loser"), createOnce("loser")))(t)
@@ -177,6 +178,32 @@ func TestConditional_LoserIsRetried(t *testing.T) {
 			if _, err := n.Put(t.Context(), key.bucket, key.key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
 				t.Errorf("retry through %s: %v, want %v", n.host, err, request.ErrWriteConflict)
 			}
+		}
+	})
+}
+
+// A node that has prepared a ballot, as a replica or as its coordinator, still outranks lower ones after a crash.
+// Otherwise a write with a lower timestamp could win, and be displaced by the stored loser.
+func TestConditional_BallotSurvivesCrash(t *testing.T) {
+	d := crashableDisks{}
+	inClusterWithDisks(t, 3, d.newDisk, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key := bucketKey{"default", "k"}
+		c.isolateAndMarkDown(c.nodes[2], c.nodes[:2]...)
+		c.nodes[0].setClockOffset(10 * time.Second)
+		w := must.Get(c.nodes[0].newWriteRequest(t.Context(), nil, opPut, key, nil, createOnce("loser")))(t)
+		must.Do(t, c.nodes[0].writes.prepare(t.Context(), w))
+		c.nodes[0].setClockOffset(0)
+		for i, n := range c.nodes[:2] {
+			c.restartOnDisk(t, d, i, d.syncedImage(i), nil)
+			if rival := n.replica.RivalBallot(key.storageKey(), message.Ballot{Actor: 1}); rival < w.ballot.Stamp {
+				t.Errorf("%s accepts ballots above %v, but had prepared %v", n.host, rival.Time(), w.ballot.Stamp.Time())
+			}
+		}
+		time.Sleep(2 * time.Second)
+		must.Get(c.nodes[1].coordinateHere(t, key, "winner", createOnce("winner")))(t)
+		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key.storageKey()))(t); stored.MaxStamp() <= w.ballot.Stamp {
+			t.Errorf("the winner has the timestamp %v, and the loser %v", stored.MaxStamp().Time(), w.ballot.Stamp.Time())
 		}
 	})
 }

@@ -25,6 +25,7 @@ const ballotsPerGeneration = 1 << 16
 type ballotTable struct {
 	mu                sync.Mutex
 	current, previous map[ring.Position][]actorBallots
+	lost              causal.Stamp // bounds the ballots of earlier processes, and competes with every ballot
 }
 
 // actorBallots summarizes one actor's ballots for a key. A later attempt of an operation is prepared with a higher ballot
@@ -65,6 +66,7 @@ func (t *ballotTable) add(key ring.Position, b message.Ballot) {
 func (r *Replica) RivalBallot(key storage.Key, b message.Ballot) (rival causal.Stamp) {
 	r.ballots.mu.Lock()
 	defer r.ballots.mu.Unlock()
+	rival = r.ballots.lost
 	for _, other := range r.ballots.findLocked(key.Position()) {
 		switch {
 		case other.Actor == b.Actor:
@@ -87,6 +89,9 @@ func (r *Replica) HandlePrepare(ctx context.Context, req *rpc.Request) ([]byte, 
 	ballot, read, err := message.DecodePrepare(req.Body)
 	if err == nil {
 		err = r.opts.Peers.PullNewerState(ctx, req)
+	}
+	if err == nil {
+		err = r.CoverBallot(ctx, ballot.Stamp)
 	}
 	if err == nil {
 		_, err = r.opts.Store.Write(ctx, read.Key, storage.KindJoin, func(*storage.Tx) error {

@@ -34,13 +34,18 @@ type Options struct {
 
 // Replica serves the requests that coordinators send to this node. It is safe for concurrent use.
 type Replica struct {
-	opts    Options
-	self    ring.NodeID
-	ballots ballotTable
+	opts        Options
+	self        ring.NodeID
+	ballots     ballotTable
+	ballotBound ballotBound
 }
 
 // New returns a Replica. The caller registers the methods that take an rpc.Request as RPC handlers.
-func New(opts Options) *Replica { return &Replica{opts: opts, self: opts.Store.NodeID()} }
+func New(opts Options) (_ *Replica, err error) {
+	r := &Replica{opts: opts, self: opts.Store.NodeID()}
+	r.ballots.lost, err = r.ballotBound.load(opts.Store.Meta)
+	return r, err
+}
 
 // WithEpochCheck wraps the handler of a request that concerns one partition, so that both nodes exchange its GC epochs,
 // which number the rounds of tombstone GC. Before it calls handler, the wrapper adopts the sender's epoch if that is

@@ -1,0 +1,71 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+const (
+	// ballotBoundRecord is the name of the metadata record that holds the ballotBound, as 8 big-endian bytes.
+	ballotBoundRecord = "ballot-bound"
+	// ballotBoundLead is how far the bound is set past the ballot that exceeds it, and so the shortest time between two
+	// fsyncs of it. After a quicker restart, conditional writes get timestamps up to this far in the future.
+	ballotBoundLead = time.Second
+	// maxBallotLead is how far a ballot may be ahead of the wall clock and still raise the bound. A key that was written
+	// under a wrong clock needs higher ballots, and its timestamp must not spread to all other keys after a restart.
+	maxBallotLead = time.Minute
+)
+
+// ballotBound is a durable upper bound on the ballots that this node has prepared. It saves an fsync for each ballot:
+// after a restart, every key counts as prepared at the bound.
+type ballotBound struct {
+	meta   *storage.Meta
+	stamp  atomic.Uint64
+	saving chan struct{} // a semaphore that serializes saves
+}
+
+// load reads the bound that the previous process persisted, or 0 if there is none.
+func (b *ballotBound) load(meta *storage.Meta) (causal.Stamp, error) {
+	b.meta, b.saving = meta, make(chan struct{}, 1)
+	switch raw, err := meta.Read(ballotBoundRecord); {
+	case err != nil:
+		return 0, fmt.Errorf("read ballot bound: %w", err)
+	case len(raw) == 8:
+		b.stamp.Store(binary.BigEndian.Uint64(raw))
+	case raw != nil:
+		return 0, fmt.Errorf("%w: ballot bound has %d bytes, want 8", storage.ErrCorrupt, len(raw))
+	}
+	return causal.Stamp(b.stamp.Load()), nil
+}
+
+func (b *ballotBound) covers(ballot causal.Stamp) bool { return uint64(ballot) <= b.stamp.Load() }
+
+// CoverBallot returns once a restart can no longer make this node vote for a write that the ballot outranks. A node
+// must call it before it counts towards the majority that prepares the ballot.
+func (r *Replica) CoverBallot(ctx context.Context, ballot causal.Stamp) error {
+	b := &r.ballotBound
+	if b.covers(ballot) || ballot.Time().Sub(r.opts.Clock.Now()) > maxBallotLead {
+		return nil
+	}
+	select {
+	case b.saving <- struct{}{}:
+		defer func() { <-b.saving }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if b.covers(ballot) {
+		return nil
+	}
+	next := uint64(causal.StampOf(ballot.Time().Add(ballotBoundLead)))
+	if err := b.meta.Save(ctx, ballotBoundRecord, binary.BigEndian.AppendUint64(nil, next)); err != nil {
+		return fmt.Errorf("persist ballot bound: %w", err)
+	}
+	b.stamp.Store(next)
+	return nil
+}
