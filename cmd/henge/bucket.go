@@ -79,7 +79,7 @@ func (a *app) bucketCreate() *cobra.Command {
 	cmd := f.withClient(&cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a bucket",
-		Long: `Creates a bucket, which requires a majority of the nodes. If the bucket already exists, the
+		Long: `Creates a bucket, which requires a majority of the voters. If the bucket already exists, the
 command succeeds if its settings are the same and fails otherwise.`,
 		Example: `  henge bucket create carts --owner shop
   henge bucket create views --policy lww --w one --sync=false`,
@@ -102,7 +102,7 @@ func (a *app) bucketSet() *cobra.Command {
 	cmd := f.withClient(&cobra.Command{
 		Use:   "set NAME",
 		Short: "Change a bucket's settings",
-		Long: `Changes the given settings and keeps the others, which requires a majority of the nodes. The
+		Long: `Changes the given settings and keeps the others, which requires a majority of the voters. The
 conflict policy cannot be changed.`,
 		Example:           `  henge bucket set carts --owner till --require-context`,
 		Args:              exactArgs("a bucket name"),
@@ -161,7 +161,7 @@ func (a *app) bucketDrop() *cobra.Command {
 	cmd := f.withClient(&cobra.Command{
 		Use:   "drop NAME",
 		Short: "Delete a bucket and all its keys",
-		Long: `Deletes a bucket and all its keys, which requires a majority of the nodes. Disk space is
+		Long: `Deletes a bucket and all its keys, which requires a majority of the voters. Disk space is
 reclaimed in the background. A bucket that is recreated with the same name starts empty; if
 the setting auto_buckets is on, the next put recreates it. Dropping the bucket "default"
 empties it and keeps its settings.`,
