@@ -126,12 +126,12 @@ func TestBucket_Drop(t *testing.T) {
 func TestSettings_GetAndUpdate(t *testing.T) {
 	h := openNode(t).Handler()
 	const path = "/v1/cluster/settings"
-	want := wire.Settings{AutoBuckets: true, R: "default", W: "default", Sync: true, PlainPeers: true, Anonymous: "default"}
+	want := wire.Settings{AutoBuckets: true, R: "default", W: "default", Sync: true, PlainPeers: true, Anonymous: "default", LimitFallbacks: true}
 	if got := decodeJSON[wire.Settings](t, requireStatus(t, doRequest(t, h, newRequest("GET", path, "")), 200)); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	requireStatus(t, doRequest(t, h, newRequest("PUT", path, `{"auto_buckets":false,"auto_join":true,"transfer_mibps":32,"silent_ms":1000,"w":"one","sync":false,"timeout_ms":2000,"skew_ms":20000}`)), 200)
-	want = wire.Settings{AutoJoin: true, R: "default", W: "1", TransferMiBps: 32, SilentMillis: 1000, TimeoutMillis: 2000, SkewMillis: 20000, PlainPeers: true, Anonymous: "default"}
+	want = wire.Settings{AutoJoin: true, R: "default", W: "1", TransferMiBps: 32, SilentMillis: 1000, TimeoutMillis: 2000, SkewMillis: 20000, PlainPeers: true, Anonymous: "default", LimitFallbacks: true}
 	if got := decodeJSON[wire.Settings](t, requireStatus(t, doRequest(t, h, newRequest("GET", path, "")), 200)); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

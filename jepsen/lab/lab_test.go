@@ -103,7 +103,7 @@ func TestSide_CountsConnectedNodes(t *testing.T) {
 
 func TestOpen_RejectsInvalidOptions(t *testing.T) {
 	for name, o := range map[string]Options{
-		"too many nodes":    {Nodes: 33},
+		"too many nodes":    {Nodes: 129},
 		"negative replicas": {Replicas: -1},
 		"negative skew":     {Skew: -1},
 	} {
