@@ -123,7 +123,7 @@ func (wp *writePath) editDocument(w *writeRequest, stored *causal.Object, epoch 
 	if err != nil {
 		return nil, err
 	}
-	w.editedDocument = true
+	w.editedDocument = next != stored
 	return next, nil
 }
 

@@ -50,6 +50,26 @@ func joinBoth(t testing.TB, one, other *testReplica) string {
 	return one.readJSON(t)
 }
 
+// A write is applied again after a later one has replaced its entry, as when a forwarded request arrives after the
+// failover. The later write's value must survive.
+func TestDuplicates_LateDuplicateKeepsSuccessor(t *testing.T) {
+	for _, writes := range [][2]string{
+		{`{"set":{"a":1}}`, `{"set":{"a":2}}`},
+		{`{"set":{"a":1}}`, `{"set":{"a":1}}`},
+		{`{"a":1}`, `{"a":2,"b":3}`},
+		{`{"add":{"s":["X"]}}`, `{"add":{"s":["X"]}}`},
+	} {
+		r := newReplica(1)
+		r.writeWithOp(t, 1, writes[0])
+		r.writeWithOp(t, 2, writes[1])
+		want := r.readJSON(t)
+		r.writeWithOp(t, 1, writes[0])
+		if got := r.readJSON(t); got != want {
+			t.Errorf("%s: the duplicate changed the document from %s to %s", writes, want, got)
+		}
+	}
+}
+
 // Two replicas apply the same write, and one then removes what it added. The duplicate must not resurrect it.
 func TestDuplicates_RemovalIsPermanent(t *testing.T) {
 	const start = `{"set":{"keep":1}}`
