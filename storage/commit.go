@@ -41,13 +41,14 @@ func (c *Commit) Wait(ctx context.Context) error {
 
 // submit queues b to be applied on another goroutine, because Pebble's Apply blocks for as long as the disk does and
 // cannot be cancelled. Ownership of the key lock passes to that goroutine: it calls onApplied, if the batch was
-// applied, and then release. A WAL fsync follows whether or not anybody waits for it. onDone, if not nil, receives the
-// result. The caller must have called engine.enter.
-func (s *Committer) submit(b *pebble.Batch, release, onApplied func(), onDone func(error)) *Commit {
-	return s.submitLogged(b, leafEntry{}, release, onApplied, onDone)
+// applied, and then release. A WAL fsync follows whether or not anybody waits for it. The caller must have called
+// engine.enter.
+func (s *Committer) submit(b *pebble.Batch, release, onApplied func()) *Commit {
+	return s.submitLogged(b, leafEntry{}, release, onApplied, nil)
 }
 
-// submitLogged is like submit, but also adds an entry to the leaf log, atomically with b.
+// submitLogged is like submit, but also adds an entry to the leaf log, atomically with b. onDone, if not nil, receives
+// the result.
 func (s *Committer) submitLogged(b *pebble.Batch, leaf leafEntry, release, onApplied func(), onDone func(error)) *Commit {
 	c := &Commit{commits: s, applied: make(chan struct{})}
 	if onDone != nil {

@@ -371,7 +371,7 @@ func (rp *Repair) repairFilter(ctx context.Context, p liveTable) error {
 	if err := b.RangeKeyDelete(p.first, end, nil); err != nil {
 		return err
 	}
-	if err := rp.commits.submit(b, func() {}, func() {}, nil).Wait(ctx); err != nil {
+	if err := rp.commits.submit(b, func() {}, func() {}).Wait(ctx); err != nil {
 		return err
 	}
 	if err := rp.db.pebble.Compact(ctx, p.first, end, false); err != nil {

@@ -95,7 +95,7 @@ func (ix *Index) Stale(k Key) {
 			lock.release()
 			return
 		}
-		ix.commits.submit(b, lock.release, func() {}, nil)
+		ix.commits.submit(b, lock.release, func() {})
 	})
 }
 
@@ -136,7 +136,7 @@ func (ix *Index) buildPage(ctx context.Context) (read int, err error) {
 		_ = b.Close() // only frees memory
 		return read, err
 	}
-	return read, ix.commits.submit(b, ix.buildSem.release, func() { ix.setProgress(next) }, nil).Applied(ctx)
+	return read, ix.commits.submit(b, ix.buildSem.release, func() { ix.setProgress(next) }).Applied(ctx)
 }
 
 // nextBatch returns a batch with the index entries of the next page of objects, the key to resume from, and the bytes
@@ -212,7 +212,7 @@ func (ix *Index) invalidate(ctx context.Context) error {
 	if err == nil {
 		ix.generation.Store(0)
 		ix.resumeKey = first
-		err = ix.commits.submit(b, func() {}, func() {}, nil).Wait(ctx)
+		err = ix.commits.submit(b, func() {}, func() {}).Wait(ctx)
 	}
 	if err != nil {
 		ix.buildSem.release()
@@ -231,7 +231,7 @@ func (ix *Index) addEntries(ctx context.Context, objects [][]byte) error {
 				return err
 			}
 		}
-		if err := ix.commits.submit(b, func() {}, func() {}, nil).Applied(ctx); err != nil {
+		if err := ix.commits.submit(b, func() {}, func() {}).Applied(ctx); err != nil {
 			return err
 		}
 	}

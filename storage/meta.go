@@ -68,7 +68,7 @@ func (m *Meta) putAll(ctx context.Context, b *pebble.Batch, values map[string][]
 		}
 		onApplied()
 	}
-	return m.commits.submit(b, m.recordSem.release, applied, nil).Wait(ctx)
+	return m.commits.submit(b, m.recordSem.release, applied).Wait(ctx)
 }
 
 // Document returns the saved cluster state, or nil if there is none.

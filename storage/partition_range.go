@@ -111,7 +111,7 @@ func (ps *Partitions) dropPage(ctx context.Context, p ring.Partition, changed ui
 	}
 	// The commit pipeline releases installSem once the batch has been applied. Install therefore cannot make this node
 	// a replica of the partition again before the deletion, even if ctx ends first.
-	commit := ps.commits.submit(b, ps.installSem.release, func() {}, nil)
+	commit := ps.commits.submit(b, ps.installSem.release, func() {})
 	if next != nil {
 		return next, commit.Applied(ctx)
 	}

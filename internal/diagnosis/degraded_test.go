@@ -12,19 +12,19 @@ import (
 
 func TestVerdict_SlowDisk(t *testing.T) {
 	for name, c := range map[string]struct {
-		millis [3]time.Duration
+		millis [3]int
 		want   []ring.NodeID
 	}{
-		"idle":                     {[3]time.Duration{0, 0, 0}, nil},
-		"hard disks":               {[3]time.Duration{25, 30, 45}, nil},
-		"fast, though not equally": {[3]time.Duration{1, 1, 15}, nil},
-		"one is slow":              {[3]time.Duration{1, 2, 50}, []ring.NodeID{3}},
-		"two are slow":             {[3]time.Duration{50, 2, 60}, []ring.NodeID{1, 3}},
-		"all are too slow":         {[3]time.Duration{300, 300, 300}, []ring.NodeID{1, 2, 3}},
+		"idle":                     {[3]int{0, 0, 0}, nil},
+		"hard disks":               {[3]int{25, 30, 45}, nil},
+		"fast, though not equally": {[3]int{1, 1, 15}, nil},
+		"one is slow":              {[3]int{1, 2, 50}, []ring.NodeID{3}},
+		"two are slow":             {[3]int{50, 2, 60}, []ring.NodeID{1, 3}},
+		"all are too slow":         {[3]int{300, 300, 300}, []ring.NodeID{1, 2, 3}},
 	} {
 		f := testCluster{nodes: 3}.facts()
 		for i, ms := range c.millis {
-			f.Nodes[i].Status.DiskLatency = ms * time.Millisecond
+			f.Nodes[i].Status.DiskLatency = time.Duration(ms) * time.Millisecond
 		}
 		v := Diagnose(f)
 		var got []ring.NodeID

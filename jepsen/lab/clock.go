@@ -62,7 +62,7 @@ func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 	jitter := durationBelow(hashParts(c.id, now, uint64(d), c.countTimer(now, d)), maxTimerJitter) //nolint:gosec // only hashed
 	return time.AfterFunc(max(d, 0)+jitter+1, func() {
 		if left := c.stall.remaining(); left > 0 {
-			time.Sleep(left + jitter)
+			time.Sleep(left + jitter) //nolint:forbidigo // a stalled CPU cannot be interrupted
 		}
 		f()
 	})

@@ -146,7 +146,7 @@ func (wal *memWAL) bufferWrite(write func() (int, error)) {
 
 // Sync makes all previous writes durable.
 func (wal *memWAL) Sync() error {
-	time.Sleep(time.Duration(wal.disk.syncDelay.Load()))
+	time.Sleep(time.Duration(wal.disk.syncDelay.Load())) //nolint:forbidigo // an fsync cannot be interrupted
 	wal.disk.mu.Lock()
 	defer wal.disk.mu.Unlock()
 	wal.syncDeferred = true

@@ -45,6 +45,7 @@ var faults = []Fault{
 	{Err: ErrUnsafe, Code: "unsafe_change", Status: http.StatusUnprocessableEntity, Title: "The layout change is not allowed", Field: "steps"},
 	{Err: ErrLevel, Code: "level", Status: http.StatusConflict, Title: "A node must be upgraded first"},
 	{Err: ErrPrecondition, Code: "precondition_failed", Status: http.StatusPreconditionFailed, Title: "A precondition failed"},
+	{Err: ErrWriteConflict, Code: "write_conflict", Status: http.StatusConflict, Title: "The conditional write may have lost a race", Asked: true},
 	{Err: ErrContextRequired, Code: "context_required", Status: http.StatusPreconditionRequired, Title: "The bucket requires a context", Field: "Henge-Context"},
 	{Err: ErrPolicy, Code: "policy", Status: http.StatusConflict, Title: "The bucket has a different policy", Field: "bucket"},
 	{Err: ErrNotMergeable, Code: "not_mergeable", Status: http.StatusMethodNotAllowed, Title: "The bucket does not merge values"},
@@ -62,7 +63,6 @@ var faults = []Fault{
 	{Err: ErrFull, Code: "disk_full", Status: http.StatusInsufficientStorage, Title: "The node is out of disk space"},
 	{Err: ErrCorrupt, Code: "corrupt", Status: http.StatusServiceUnavailable, Title: "The node's copy is corrupt"},
 
-	{Err: ErrWriteConflict, Code: "write_conflict", Status: http.StatusConflict, Title: "The conditional write may have lost a race", Asked: true},
 	{Err: ErrStoreFailed, Code: "store_failed", Status: http.StatusServiceUnavailable, Title: "The node's disk has failed", Asked: true},
 	{Err: ErrTimeout, Code: "timeout", Status: http.StatusGatewayTimeout, Title: "The request timed out", Asked: true},
 	{Err: ErrQuorum, Code: "quorum", Status: http.StatusServiceUnavailable, Title: "Too few replicas responded", Asked: true},

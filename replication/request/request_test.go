@@ -42,7 +42,11 @@ func TestFaultOf_FirstMatchWins(t *testing.T) {
 			if want := Retryable(f.Err) && Retryable(later.Err); Retryable(both) != want {
 				t.Errorf("%v: retryable is %v, want %v", both, !want, want)
 			}
-			if want := min(OutcomeOf(f.Err), OutcomeOf(later.Err)); OutcomeOf(both) != want {
+			want := min(OutcomeOf(f.Err), OutcomeOf(later.Err))
+			if errors.Is(f.Err, ErrWriteConflict) { // the write is stored on some replica, whatever else went wrong
+				want = Unknown
+			}
+			if OutcomeOf(both) != want {
 				t.Errorf("%v: outcome is %s, want %s", both, OutcomeOf(both), want)
 			}
 		}

@@ -115,9 +115,6 @@ var longAgo = causal.StampOf(time.Unix(1_000_000_000, 0))
 // tombstoneObject returns an object that was deleted long ago by its n-th write.
 func tombstoneObject(n uint64) *causal.Object { return oldObject(n, "") }
 
-// liveObject returns an object whose value was set long ago by its n-th write.
-func liveObject(n uint64) *causal.Object { return oldObject(n, "value") }
-
 func oldObject(n uint64, value string) *causal.Object {
 	w := testcluster.Write(7, n, value)
 	w.Stamp = longAgo

@@ -138,7 +138,7 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 		if requestedDuration(roots) == GrantDuration || !message.IsBitSet(reply.Body, 0) {
 			duration = GrantDuration
 		}
-		next := &leaseSet{renewAt: now.Add(renewInterval * duration / GrantDuration), byPartition: make(map[ring.Partition]heldLease, len(roots))}
+		next := &leaseSet{renewAt: now.Add(scaled(renewInterval, duration)), byPartition: make(map[ring.Partition]heldLease, len(roots))}
 		if reply.Err != nil {
 			next.renewAt = now.Add(retryDelay)
 		}
@@ -146,7 +146,7 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 		maps.DeleteFunc(next.byPartition, func(_ ring.Partition, granted heldLease) bool { return !now.Before(granted.expiry) })
 		for i, requested := range roots {
 			if message.IsBitSet(reply.Body, i) && requested.partition != durationEntry {
-				next.byPartition[requested.partition] = heldLease{expiry: now.Add(holderValidity * duration / GrantDuration), actor: actors[i], stateVersion: state.Version}
+				next.byPartition[requested.partition] = heldLease{expiry: now.Add(scaled(holderValidity, duration)), actor: actors[i], stateVersion: state.Version}
 			}
 		}
 		grantor.leases.Store(next)
@@ -184,4 +184,9 @@ func (h *Holder) leasablePartitions(state *ring.State) []ring.Partition {
 	}
 	h.leasable.Store(fresh)
 	return fresh.partitions
+}
+
+// scaled converts an interval that is defined for a lease of GrantDuration to one for a lease of the given duration.
+func scaled(interval, lease time.Duration) time.Duration {
+	return time.Duration(int64(interval) * int64(lease) / int64(GrantDuration))
 }

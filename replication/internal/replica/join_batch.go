@@ -2,8 +2,7 @@ package replica
 
 import (
 	"context"
-
-	"golang.org/x/sync/errgroup"
+	"sync"
 
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
@@ -21,15 +20,15 @@ func (r *Replica) HandleJoinBatch(ctx context.Context, req *rpc.Request) ([]byte
 		return nil, message.Rejection{Err: err}
 	}
 	handle, errs := r.WithEpochCheck(r.HandleJoin), make([]error, len(joins))
-	var group errgroup.Group
-	group.SetLimit(maxConcurrentJoins)
-	for i, body := range joins {
-		group.Go(func() error {
-			_, errs[i] = handle(ctx, &rpc.Request{From: req.From, Document: req.Document, Body: body})
-			return nil
+	var workers sync.WaitGroup
+	for first := range min(len(joins), maxConcurrentJoins) {
+		workers.Go(func() {
+			for i := first; i < len(joins); i += maxConcurrentJoins {
+				_, errs[i] = handle(ctx, &rpc.Request{From: req.From, Document: req.Document, Body: joins[i]})
+			}
 		})
 	}
-	_ = group.Wait() // the errors are in errs
+	workers.Wait()
 	stored := make([]byte, (len(joins)+7)/8)
 	for i, err := range errs {
 		if err == nil {

@@ -19,7 +19,7 @@ func TestRemove_FreesGradually(t *testing.T) {
 	for name, test := range map[string]struct {
 		load         fakeLoad
 		linked, open bool
-		pauses       time.Duration
+		pauses       int
 	}{
 		"under load":    {pauses: 3},
 		"idle":          {load: fakeLoad{idle: true}},
@@ -45,7 +45,7 @@ func TestRemove_FreesGradually(t *testing.T) {
 				d.MarkOpen(test.load.attach(&d.pacer))
 				begin := time.Now()
 				must.Do(t, d.Remove(path))
-				if took, want := time.Since(begin).Round(time.Millisecond), test.pauses*40*time.Millisecond; took != want {
+				if took, want := time.Since(begin).Round(time.Millisecond), time.Duration(test.pauses)*40*time.Millisecond; took != want {
 					t.Errorf("Remove took %v of virtual time, want %v", took, want)
 				}
 				if err := d.Remove(path); !errors.Is(err, os.ErrNotExist) {
