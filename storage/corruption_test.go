@@ -14,7 +14,7 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// flushedFS returns a file system with a closed store whose keys 0 to n-1 are in sstables.
+// flushedFS returns a file system with a closed store whose keys 0 to n-1 are in one sstable.
 func flushedFS(t *testing.T, n int) *vfs.MemFS {
 	t.Helper()
 	return populateAndFlush(t, vfs.NewMem(), n)
@@ -29,11 +29,16 @@ func populateAndFlush(t *testing.T, fs *vfs.MemFS, n int) *vfs.MemFS {
 			t.Fatalf("write: %v", err)
 		}
 	}
-	if err := s.db.pebble.Flush(); err != nil {
-		t.Fatalf("flush: %v", err)
+	// A flush alone can leave the last few writes in a second sstable, if the memtable filled up just before them. Its
+	// only block would span the key range of the meta records, so corrupting it would make Open fail.
+	if err := s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false); err != nil {
+		t.Fatalf("compact: %v", err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatalf("close: %v", err)
+	}
+	if tables := listTables(t, fs); len(tables) != 1 {
+		t.Fatalf("sstables %v, want one", tables)
 	}
 	return fs
 }
