@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -18,8 +17,8 @@ func TestSimulation_LimitedFallbacks(t *testing.T) {
 	t.Parallel()
 	const length = 2 * time.Minute
 	members, spares := []string{"n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8"}, []string{"n9"}
-	var all Sometimes
-	seeds.Over(t, 3*time.Second, 1, func(t *testing.T, seed uint64) {
+	all := requireEvents("keys garbage-collected during faults", "GC rounds aborted", "expired values reclaimed during faults", "a delete was acknowledged")
+	all.overSeeds(t, 3*time.Second, 1, func(t *testing.T, seed uint64) {
 		s := Scenario{
 			Options: Options{Nodes: len(members), Replicas: 2, Seed: seed, Forget: ForgetSoon()}, Length: length,
 			Workload: Workload{Clients: 5, Keys: 24, Pause: 700 * time.Millisecond, Mortal: true, Careful: true, Size: storage.MinReclaimBytes},
@@ -33,5 +32,4 @@ func TestSimulation_LimitedFallbacks(t *testing.T) {
 		s.Plan = s.Plan.With(DrawClocks(seed, members, length).withClocksAhead())
 		all.Add(checkScenario(t, s).Events)
 	})
-	all.requireEvents(t, "keys garbage-collected during faults", "GC rounds aborted", "expired values reclaimed during faults", "a delete was acknowledged")
 }

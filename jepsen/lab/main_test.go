@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/jepsen/seeds"
 )
@@ -22,14 +23,24 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// requireEvents fails the test if one of the events never occurred. Runs with a single seed or with -short are exempt.
-func (s *Sometimes) requireEvents(t *testing.T, events ...string) {
+// coverage collects the events of a test's simulation runs, and checks that the required ones occur.
+type coverage struct {
+	Sometimes
+	required []string
+}
+
+func requireEvents(events ...string) *coverage { return &coverage{required: events} }
+
+// overSeeds is like seeds.Over, but adds seeds while a required event is missing, and fails the test if one never
+// occurs. Runs with a single seed or with -short are exempt.
+func (c *coverage) overSeeds(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
-	t.Log(s.Counts())
+	seeds.OverUntil(t, budget, minSeeds, func() bool { return len(c.Missing(c.required...)) == 0 }, try)
+	t.Log(c.Counts())
 	if _, alone := seeds.Single(); alone || testing.Short() {
 		return
 	}
-	if missing := s.Missing(events...); len(missing) > 0 {
+	if missing := c.Missing(c.required...); len(missing) > 0 {
 		t.Errorf("events never occurred: %q", missing)
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // Laws 1 to 4 (durability, convergence, no resurrection, availability) hold for every seed, each with its own subset of
@@ -20,19 +20,41 @@ func TestSimulation_Swarm(t *testing.T) {
 	t.Parallel()
 	const length = 2 * time.Minute
 	nodes := []string{"n1", "n2", "n3", "n4", "n5"}
-	var all Sometimes
-	seeds.Over(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {
+	all := requireEvents(
+		"a write was acknowledged with a hint", "a write left siblings", "a write that had found nothing left siblings",
+		"a write without context was acknowledged", "a write with an ETag was acknowledged", "a delete was acknowledged",
+		"a read showed siblings",
+	)
+	all.overSeeds(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {
 		out := checkScenario(t, Scenario{
 			Options: Options{Nodes: len(nodes), Seed: seed}, Length: length,
 			Plan: Draw(seed, nodes, length, AllFaults()).With(DrawClocks(seed, nodes, length)),
 		})
 		all.Add(out.Events)
 	})
-	all.requireEvents(t,
-		"a write was acknowledged with a hint", "a write was acknowledged by fallbacks alone", "a write left siblings", "a write that had found nothing left siblings",
-		"a write without context was acknowledged", "a write with an ETag was acknowledged", "a delete was acknowledged",
-		"a read showed siblings", "a read rested on fallbacks alone",
-	)
+}
+
+// Laws 1 to 4 hold on a side of a network partition that has only fallbacks for a key. Random plans rarely keep such a
+// side long enough to write a key and read it back, so this one isolates each pair of nodes in turn, which cuts off
+// every key from all of its primary replicas once.
+func TestSimulation_FallbacksOnly(t *testing.T) {
+	must.SkipIfShort(t)
+	t.Parallel()
+	const isolation, pause = 8 * time.Second, 2 * time.Second
+	nodes := nodeNames(1, 5)
+	var plan Plan
+	var length time.Duration
+	for i, first := range nodes {
+		for _, second := range nodes[i+1:] {
+			rest := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return n == first || n == second })
+			plan = append(plan, Step{At: length, Do: FaultSplit, Groups: [][]string{{first, second}, rest}}, Step{At: length + isolation, Do: EndHeal})
+			length += isolation + pause
+		}
+	}
+	all := requireEvents("a write was acknowledged by fallbacks alone", "a read rested on fallbacks alone")
+	all.overSeeds(t, 0, 1, func(t *testing.T, seed uint64) {
+		all.Add(checkScenario(t, Scenario{Options: Options{Nodes: len(nodes), Seed: seed}, Length: length, Plan: plan}).Events)
+	})
 }
 
 // Many short runs with three nodes, ten seconds and one or two faults each. Covering many seeds finds bugs that need a
@@ -43,8 +65,11 @@ func TestSimulation_Brief(t *testing.T) {
 	nodes := []string{"n1", "n2", "n3"}
 	const localSeeds, subprocessSeeds = 40, 50 // fewer in this process, which also runs other tests
 	defer runInSubprocess(t, localSeeds+1, subprocessSeeds)()
-	var all Sometimes
-	seeds.Over(t, 0, localSeeds, func(t *testing.T, seed uint64) {
+	all := requireEvents(
+		"a write was acknowledged with a hint", "a write left siblings", "a write without context was acknowledged",
+		"a write with an ETag was acknowledged", "a delete was acknowledged", "a read showed siblings",
+	)
+	all.overSeeds(t, 0, localSeeds, func(t *testing.T, seed uint64) {
 		out := checkScenario(t, Scenario{
 			Options:  Options{Nodes: len(nodes), Seed: seed, Detect: 2 * time.Second},
 			Workload: Workload{Clients: 3, Keys: 3, Pause: 300 * time.Millisecond},
@@ -52,10 +77,6 @@ func TestSimulation_Brief(t *testing.T) {
 		})
 		all.Add(out.Events)
 	})
-	all.requireEvents(t,
-		"a write was acknowledged with a hint", "a write left siblings", "a write without context was acknowledged",
-		"a write with an ETag was acknowledged", "a delete was acknowledged", "a read showed siblings",
-	)
 }
 
 // runInSubprocess runs the same test with other seeds in a second process, because a simulation uses only one CPU. It
@@ -92,8 +113,14 @@ func TestSimulation_LayoutChanges(t *testing.T) {
 	must.SkipIfShort(t)
 	t.Parallel()
 	const length = 3 * time.Minute
-	var all Sometimes
-	seeds.Over(t, 3*time.Second, 3, func(t *testing.T, seed uint64) {
+	all := requireEvents(
+		"a layout change completed: add", "a layout change completed: remove", "a layout change completed: swap",
+		"a layout change was interrupted: pause", "a layout change was interrupted: revert", "a layout change was amended",
+		"an expelled node came back and shut down: start", "an expelled node came back and shut down: link",
+		"a strict read of a strict key was checked", "keys garbage-collected during faults",
+		"a node crashed before it ingested an sstable", "a node crashed after it ingested an sstable",
+	)
+	all.overSeeds(t, 3*time.Second, 3, func(t *testing.T, seed uint64) {
 		members, spares := nodeNames(1, 4), nodeNames(5, 7)
 		faults := Draw(seed, members, length, AllFaults())
 		if seed%7 >= 4 {
@@ -114,13 +141,6 @@ func TestSimulation_LayoutChanges(t *testing.T) {
 		}
 		all.Add(checkScenario(t, s).Events)
 	})
-	all.requireEvents(t,
-		"a layout change completed: add", "a layout change completed: remove", "a layout change completed: swap",
-		"a layout change was interrupted: pause", "a layout change was interrupted: revert", "a layout change was amended",
-		"an expelled node came back and shut down: start", "an expelled node came back and shut down: link",
-		"a strict read of a strict key was checked", "keys garbage-collected during faults",
-		"a node crashed before it ingested an sstable", "a node crashed after it ingested an sstable",
-	)
 }
 
 // Garbage collection and context pruning run continuously during faults, including the loss of a disk, while clients
@@ -133,8 +153,11 @@ func TestSimulation_GC(t *testing.T) {
 	nodes := []string{"n1", "n2", "n3", "n4", "n5"}
 	pace := ForgetSoon()
 	pace.Silent = 10 * time.Second
-	var all Sometimes
-	seeds.Over(t, 3*time.Second, 1, func(t *testing.T, seed uint64) {
+	all := requireEvents(
+		"keys garbage-collected during faults", "contexts pruned during faults", "GC rounds aborted", "fault wipe",
+		"a delete was acknowledged", "a value that expires was acknowledged",
+	)
+	all.overSeeds(t, 3*time.Second, 1, func(t *testing.T, seed uint64) {
 		out := checkScenario(t, Scenario{
 			Options: Options{Nodes: len(nodes), Seed: seed, Forget: pace}, Length: length,
 			Workload: Workload{Clients: 5, Keys: 24, Pause: 700 * time.Millisecond, Mortal: true, Careful: seed%2 == 0, Strict: seed%4 == 0},
@@ -142,10 +165,6 @@ func TestSimulation_GC(t *testing.T) {
 		})
 		all.Add(out.Events)
 	})
-	all.requireEvents(t,
-		"keys garbage-collected during faults", "contexts pruned during faults", "GC rounds aborted", "fault wipe",
-		"a delete was acknowledged", "a value that expires was acknowledged",
-	)
 }
 
 var feedWorkload = Workload{Bucket: "carts", Careful: true}
@@ -158,8 +177,8 @@ func TestSimulation_ChangeFeed(t *testing.T) {
 	t.Parallel()
 	const length = 2 * time.Minute
 	members, spares := []string{"n1", "n2", "n3", "n4"}, []string{"n5", "n6", "n7"}
-	var all Sometimes
-	seeds.Over(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {
+	all := requireEvents("a token was revoked", "a token expired")
+	all.overSeeds(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {
 		s := Scenario{
 			Options: Options{Nodes: len(members), Seed: seed, Skew: 3 * time.Second}, Length: length, Workload: feedWorkload, Watched: true,
 			Plan: Draw(seed, members, length, AllFaults()),
@@ -174,5 +193,4 @@ func TestSimulation_ChangeFeed(t *testing.T) {
 		}
 		all.Add(out.Events)
 	})
-	all.requireEvents(t, "a token was revoked", "a token expired")
 }

@@ -210,13 +210,12 @@ func TestSequentialPuts_CoordinatorFailover(t *testing.T) {
 func TestPut_ConcurrentCreatesSurvive(t *testing.T) {
 	must.SkipIfShort(t)
 	t.Parallel()
-	var all Sometimes
-	seeds.Over(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {
+	all := requireEvents("a write that had found nothing left siblings")
+	all.overSeeds(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {
 		out := checkScenario(t, Scenario{
 			Options: Options{Nodes: 3, Seed: seed}, Length: time.Second,
 			Workload: Workload{Clients: 60, Keys: 200, Careful: true, Pause: 20 * time.Millisecond},
 		})
 		all.Add(out.Events)
 	})
-	all.requireEvents(t, "a write that had found nothing left siblings")
 }

@@ -39,6 +39,18 @@ func Draws(all int) int {
 // fewer seeds are better than no result.
 func Over(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
+	OverUntil(t, budget, minSeeds, func() bool { return true }, try)
+}
+
+// maxExtraSeeds bounds the seeds that OverUntil adds. An event that occurs in every third seed is missed by that many
+// with a probability of 1 in 190,000.
+const maxExtraSeeds = 30
+
+// OverUntil is like Over, but runs up to 30 seeds beyond minSeeds while covered returns false, unless HENGE_SEEDS or
+// -short is set. It is for tests that require certain events: no fixed set of seeds guarantees them, because the run
+// that a seed produces changes with the code and with the machine's load.
+func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func() bool, try func(t *testing.T, seed uint64)) {
+	t.Helper()
 	if seed, ok := Single(); ok {
 		try(t, seed)
 		return
@@ -69,7 +81,10 @@ func Over(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testi
 		timeLimit = deadline.Sub(began) / 2
 	}
 	var done uint64
-	for ; (done < minSeeds || (exactCount == 0 && time.Since(began) < budget)) && time.Since(began) < timeLimit; done++ {
+	wantsExtra := func() bool {
+		return time.Since(began) < budget || (!testing.Short() && done < minSeeds+maxExtraSeeds && !covered())
+	}
+	for ; (done < minSeeds || (exactCount == 0 && wantsExtra())) && time.Since(began) < timeLimit; done++ {
 		run(from + done)
 	}
 	shortfall := ""

@@ -3,6 +3,8 @@ package seeds
 import (
 	"slices"
 	"testing"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 func TestParseSeeds_OnePerLine(t *testing.T) {
@@ -12,6 +14,22 @@ func TestParseSeeds_OnePerLine(t *testing.T) {
 	}
 	if got, err := parseSeeds("seventeen # lost a put\n"); err == nil {
 		t.Errorf("got %v, want an error", got)
+	}
+}
+
+func TestOverUntil_AddsSeedsUntilCovered(t *testing.T) {
+	must.SkipIfShort(t)
+	t.Setenv("HENGE_SEED", "")
+	for _, c := range []struct {
+		exact        string
+		needed, want int
+	}{{"", 0, 2}, {"", 7, 7}, {"", 1000, 2 + maxExtraSeeds}, {"3", 7, 3}} {
+		t.Setenv("HENGE_SEEDS", c.exact)
+		ran := 0
+		OverUntil(t, 0, 2, func() bool { return ran >= c.needed }, func(*testing.T, uint64) { ran++ })
+		if ran != c.want {
+			t.Errorf("HENGE_SEEDS=%q, covered after %d seeds: ran %d, want %d", c.exact, c.needed, ran, c.want)
+		}
 	}
 }
 
