@@ -41,6 +41,9 @@ func (a *Agent) handleMessage(ctx context.Context, from ring.NodeID, m Message) 
 	case KindFetch:
 		return a.handleFetch(ctx, from, m)
 	case KindCreate:
+		if a.ClusterState() == nil {
+			return Message{}, ErrNoState // an acknowledgement would make the sender wait for a decision in vain
+		}
 		if w := a.pendingBuckets.Load(); w != nil {
 			(*w).CreateRemote(m.PendingBuckets)
 		}

@@ -310,3 +310,16 @@ func TestPropose_ExchangesPendingBuckets(t *testing.T) {
 		}
 	})
 }
+
+// A voter of a new cluster that has not received the first state cannot propose, so it must not accept a delegation.
+func TestDelegation_RejectedWithoutState(t *testing.T) {
+	withCluster(t, 1, nil, func(t *testing.T, w *testCluster) {
+		body, err := Message{Kind: KindCreate, Base: firstState(t, 3).Name(), PendingBuckets: []string{"b"}}.Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := w.agent(1).Handle(t.Context(), 2, body); !errors.Is(err, ErrNoState) {
+			t.Errorf("got %v, want ErrNoState", err)
+		}
+	})
+}

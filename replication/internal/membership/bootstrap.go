@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/admin"
+	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
@@ -49,7 +50,7 @@ func (n *Node) maybeBootstrap(peers []ring.Peer) {
 		return
 	}
 	start := n.opts.Clock.Now()
-	members, reason := n.reserveMembers(members)
+	members, reason := reserveMembers(members, n.opts.Expect, n.sendReservation)
 	if reason != "" {
 		n.setWaitReason(found + "; " + reason)
 		return
@@ -189,37 +190,50 @@ func (n *Node) sendReservation(m ring.Member, body string) (rejection string, er
 	return string(resp), err
 }
 
+// reservationSender has the signature of Node.sendReservation.
+type reservationSender func(m ring.Member, body string) (rejection string, err error)
+
+// maxConcurrentReservations limits the reservation requests in flight, each of which may need a TLS handshake.
+const maxConcurrentReservations = 64
+
 // reserveMembers reserves the prospective members of a new cluster, so that none joins another. It goes in order of
-// node ID, so that of two nodes bootstrapping at once, the one that gets the first reservation gets all of them.
+// node ID, so that of two nodes bootstrapping at once, the one that gets the first reservation gets all of them. After
+// the first few it sends growing batches, because one round trip per member could take longer than reservationTTL.
 // Unreachable nodes are skipped. It returns the reserved members, or the reason why the bootstrap cannot proceed now.
-func (n *Node) reserveMembers(members []ring.Member) (reserved []ring.Member, reason string) {
-	for _, m := range members {
-		rejection, err := n.sendReservation(m, reserveRequest)
-		switch {
-		case err != nil:
-			reason = fmt.Sprintf("%s was discovered but is unreachable at %s: %v", m.Name, m.RPC, err)
-			continue
-		case rejection == "":
-			reserved = append(reserved, m)
-			continue
+func reserveMembers(members []ring.Member, expect int, send reservationSender) (reserved []ring.Member, reason string) {
+	rejected := false
+	for len(members) > 0 && !rejected {
+		batch := members[:min(1+len(reserved)/2, len(members))]
+		members = members[len(batch):]
+		errs := background.RunParallel(maxConcurrentReservations, batch, func(m ring.Member) error {
+			switch rejection, err := send(m, reserveRequest); {
+			case err != nil:
+				return fmt.Errorf("%s was discovered but is unreachable at %s: %w", m.Name, m.RPC, err)
+			case rejection != "":
+				return fmt.Errorf("%s %w: %s", m.Name, errReservationRejected, rejection)
+			}
+			return nil
+		})
+		for i, err := range errs {
+			if err == nil {
+				reserved = append(reserved, batch[i])
+			} else if !rejected {
+				reason, rejected = err.Error(), errors.Is(err, errReservationRejected)
+			}
 		}
-		n.releaseMembers(reserved)
-		return nil, fmt.Sprintf("%s cannot join a new cluster: %s", m.Name, rejection)
 	}
-	if len(reserved) < n.opts.Expect {
-		n.releaseMembers(reserved)
-		return nil, reason
+	if !rejected && len(reserved) >= expect {
+		return reserved, ""
 	}
-	return reserved, ""
+	// Free the members to join another cluster. A reservation that we fail to release expires by itself.
+	_ = background.RunParallel(maxConcurrentReservations, reserved, func(m ring.Member) error {
+		_, err := send(m, releaseRequest)
+		return err
+	})
+	return nil, reason
 }
 
-// releaseMembers frees the nodes that an abandoned bootstrap attempt had reserved as initial members, so that they can
-// join another cluster.
-func (n *Node) releaseMembers(reserved []ring.Member) {
-	for _, m := range reserved {
-		_, _ = n.sendReservation(m, releaseRequest) // a reservation that we fail to release expires by itself
-	}
-}
+var errReservationRejected = errors.New("cannot join a new cluster")
 
 // waitLogInterval is how often a node that is waiting for a cluster logs the reason again, if it has not changed.
 const waitLogInterval = 10 * time.Second

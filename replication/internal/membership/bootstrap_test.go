@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge/ring"
@@ -97,6 +99,39 @@ func TestBootstrap_NoWaitReasonOnceJoined(t *testing.T) {
 		}}
 		if n.maybeBootstrap([]ring.Peer{{ID: n.opts.Store.NodeID(), RPC: "n1:1"}}); n.WaitReason() != "" {
 			t.Errorf("unexpected wait reason: %s", n.WaitReason())
+		}
+	})
+}
+
+// Many distant members are reserved before the first reservations expire, and a rejection releases all of them.
+func TestBootstrap_ReservesManyDistantMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := make([]ring.Member, 300)
+		for i := range members {
+			members[i].Name = "free"
+		}
+		var held atomic.Int64
+		send := func(m ring.Member, body string) (string, error) {
+			time.Sleep(200 * time.Millisecond)
+			switch {
+			case m.Name == "taken":
+				return "it already belongs to a cluster", nil
+			case body == reserveRequest:
+				held.Add(1)
+			default:
+				held.Add(-1)
+			}
+			return "", nil
+		}
+		start := time.Now()
+		if reserved, reason := reserveMembers(members, len(members), send); len(reserved) != len(members) || time.Since(start) > reservationTTL/2 {
+			t.Errorf("reserved %d members in %v: %s", len(reserved), time.Since(start), reason)
+		}
+		held.Store(0)
+		members[100].Name = "taken"
+		const want = "taken cannot join a new cluster: it already belongs to a cluster"
+		if reserved, reason := reserveMembers(members, 1, send); reserved != nil || reason != want || held.Load() != 0 {
+			t.Errorf("after a rejection: %d members returned, %d still reserved, reason %q", len(reserved), held.Load(), reason)
 		}
 	})
 }

@@ -159,10 +159,12 @@ func (n *Node) updateVoters() {
 // pullTimeout bounds fetching the cluster state from one peer. It allows for a large state on a slow link.
 const pullTimeout = 5 * time.Second
 
-// pullCandidates returns the peers whose cluster state should be fetched, newest state first.
+// pullCandidates returns the peers whose cluster state should be fetched, newest state first. Among equals it
+// begins after this node's own ID, so that the members of a new cluster do not all fetch from the same peer.
 func (n *Node) pullCandidates(peers []ring.Peer) []ring.Peer {
 	sources := slices.DeleteFunc(slices.Clone(peers), func(p ring.Peer) bool { return !n.shouldPullFrom(p) })
-	slices.SortStableFunc(sources, func(a, b ring.Peer) int { return b.Doc.Compare(a.Doc) })
+	self := n.opts.Store.NodeID()
+	slices.SortStableFunc(sources, func(a, b ring.Peer) int { return cmp.Or(b.Doc.Compare(a.Doc), cmp.Compare(a.ID-self, b.ID-self)) })
 	return sources
 }
 

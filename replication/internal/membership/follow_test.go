@@ -112,3 +112,13 @@ func TestFollow_ConflictingStateRaisesAlarm(t *testing.T) {
 		}
 	})
 }
+
+func TestFollow_PullsFromSuccessorFirst(t *testing.T) {
+	state := stateWithVersion(t, 1, 0)
+	withBareNode(t, nil, func(t *testing.T, n *Node) {
+		self := n.opts.Store.NodeID()
+		if got := n.pullCandidates([]ring.Peer{peerWithState(self-1, state), peerWithState(self+1, state)}); got[0].ID != self+1 {
+			t.Errorf("node %s pulls from %s first", self, got[0].ID)
+		}
+	})
+}

@@ -222,7 +222,8 @@ type consensusTransport struct{ n *Node }
 // Send delivers a consensus message and returns the response.
 func (v consensusTransport) Send(ctx context.Context, to ring.NodeID, body []byte) ([]byte, error) {
 	class := rpc.Bulk
-	if state := v.n.ClusterState(); (state == nil || state.LimitsVoters()) && len(body) <= maxSmallMessage {
+	// Version 1 is broadcast whole, but over the connections that the reservations have opened, which are still idle.
+	if state := v.n.ClusterState(); state == nil || state.LimitsVoters() && (len(body) <= maxSmallMessage || state.Version == 1) {
 		class = rpc.Small
 	}
 	return v.n.RPC.Call(ctx, v.n.parts.Target(to), rpc.Call{Method: message.MethodConsensus, Class: class, Body: body})

@@ -54,7 +54,7 @@ const DefaultBound = time.Minute
 type Monitor struct {
 	*background.Worker
 	opts         Options
-	nextMember   int           // index of the member at which the next probe round starts
+	nextMember   int           // where in the rotation the next probe round starts
 	lastRound    time.Time     // when the last probe round started
 	loggedSkewed []ring.NodeID // the nodes whose clocks were last logged as skewed
 
@@ -130,8 +130,13 @@ func (m *Monitor) probePeers() {
 // nextMembers returns the live peers to probe in this round, and advances the rotation.
 func (m *Monitor) nextMembers(state *ring.State) []ring.NodeID {
 	var ids []ring.NodeID
+	start := m.nextMember
+	if len(state.Members) > maxProbesPerRound {
+		// Count from this node, or all members of a new cluster would connect to the same few at once.
+		start += slices.IndexFunc(state.Members, func(member ring.Member) bool { return member.ID == m.opts.Self }) + 1
+	}
 	for i := range min(len(state.Members), maxProbesPerRound) {
-		id := state.Members[(m.nextMember+i)%len(state.Members)].ID
+		id := state.Members[(start+i)%len(state.Members)].ID
 		if id != m.opts.Self && m.opts.Cluster.Up(id) {
 			ids = append(ids, id)
 		}

@@ -155,3 +155,22 @@ func TestMonitor_UnresponsivePeerDoesNotDelayClusterTime(t *testing.T) {
 		}
 	})
 }
+
+// In a large cluster, the first rounds of all members together probe each member equally often.
+func TestMonitor_ProbesAreSpread(t *testing.T) {
+	state, probes := &ring.State{}, make(map[ring.NodeID]int)
+	for id := range ring.NodeID(50) {
+		state.Members = append(state.Members, ring.Member{ID: id + 1})
+	}
+	for _, self := range state.Members {
+		m := &Monitor{opts: Options{Self: self.ID, Cluster: fakeCluster{}}}
+		for _, id := range m.nextMembers(state) {
+			probes[id]++
+		}
+	}
+	for _, m := range state.Members {
+		if probes[m.ID] != maxProbesPerRound {
+			t.Errorf("member %s is probed %d times, want %d", m.ID, probes[m.ID], maxProbesPerRound)
+		}
+	}
+}
