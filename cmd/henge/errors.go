@@ -91,7 +91,7 @@ func explainNoMajority(err error) error {
 		return err
 	}
 	command, _, _ := strings.Cut(err.Error(), ": ") // every command prefixes errors with its name
-	text := fmt.Sprintf("%s: %d of %d nodes must agree, but only %d responded", command, undecided.Needed, undecided.Voters, undecided.Answered)
+	text := fmt.Sprintf("%s: %d of %d voters must agree, but only %d responded", command, undecided.Needed, undecided.Voters, undecided.Answered)
 	if request.OutcomeOf(err) == request.Unknown {
 		text += "; the change may or may not take effect"
 	}

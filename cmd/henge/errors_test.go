@@ -15,7 +15,7 @@ func TestExplainNoMajority_Message(t *testing.T) {
 		cause := problem.As(problem.Of(&request.UndecidedError{Voters: 3, Answered: answered, Needed: 2, Outcome: outcome}))
 		return wrapError("bucket create", "late", &client.Error{Op: "create bucket", Outcome: outcome, Tries: []client.Try{{Err: cause}}})
 	}
-	const prefix = "bucket create late: 2 of 3 nodes must agree, but only 1 responded"
+	const prefix = "bucket create late: 2 of 3 voters must agree, but only 1 responded"
 	const next = ". Start the nodes that are down (see henge status) and retry."
 	for want, err := range map[string]error{
 		prefix + next: failure(1, request.None),

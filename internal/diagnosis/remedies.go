@@ -92,7 +92,7 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 	switch {
 	case voters == 0: // older versions do not report which members are Paxos voters
 	case 2*liveVoters <= voters:
-		vb.addReason("Layout, buckets, tokens and settings cannot be changed: %d of %d nodes must agree.", voters/2+1, voters)
+		vb.addReason("Layout, buckets, tokens and settings cannot be changed: %d of %d voters must agree.", voters/2+1, voters)
 		vb.addTodo(humanize.ShellCommand("henge", "layout", "force", "--lost", strings.Join(refs, ",")),
 			"%sforce a layout without %s. This can lose data; the command shows what is at risk and asks for confirmation.", ifLost, humanize.Plural(len(lost), "it", "them"))
 	case vb.local.Changing:

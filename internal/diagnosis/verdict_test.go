@@ -163,7 +163,7 @@ func TestVerdict_Incidents(t *testing.T) {
 		},
 		"two of four nodes are down": {
 			incident{testCluster: testCluster{nodes: 4, down: down(2, 3)}}, served,
-			"n2 and n3 have been down since 03:04. If one more fails, no key can be read or written. Layout, buckets, tokens and settings cannot be changed: 3 of 4 nodes must agree.",
+			"n2 and n3 have been down since 03:04. If one more fails, no key can be read or written. Layout, buckets, tokens and settings cannot be changed: 3 of 4 voters must agree.",
 			[]string{
 				"Start n2 and n3 again: they will catch up on missed writes.",
 				"If n2 and n3 are permanently lost, force a layout without them. This can lose data; the command shows what is at risk and asks for confirmation. henge layout force --lost n2,n3",
@@ -180,7 +180,7 @@ func TestVerdict_Incidents(t *testing.T) {
 				markDown(first, nodes, 1, request.CauseSilent)
 				markDown(first, nodes, 2, request.CauseSilent)
 			}}, "No key can be read or written: n2 and n3 have not answered since 03:04.",
-			"If they are running, n1 is cut off from the others. Layout, buckets, tokens and settings cannot be changed: 2 of 3 nodes must agree.",
+			"If they are running, n1 is cut off from the others. Layout, buckets, tokens and settings cannot be changed: 2 of 3 voters must agree.",
 			[]string{
 				"Start n2 and n3 again: they will catch up on missed writes.", "If the machines of n2 and n3 are on, fix the network between them and n1.",
 				"If n2 and n3 are permanently lost, force a layout without them. This can lose data; the command shows what is at risk and asks for confirmation. henge layout force --lost n2,n3",
@@ -265,7 +265,7 @@ func TestVerdict_Incidents(t *testing.T) {
 			incident{testCluster{nodes: 3, down: down(2, 3)}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) {
 				first.Strangers = []request.Stranger{{ID: 0xab, Name: "n3", State: request.StrangerEmpty, Former: 3}}
 			}}, "No key can be read or written: n2 has been down since 03:04, and n3 has lost its disk.",
-			"Layout, buckets, tokens and settings cannot be changed: 2 of 3 nodes must agree.",
+			"Layout, buckets, tokens and settings cannot be changed: 2 of 3 voters must agree.",
 			[]string{
 				"Start n2 again: it will catch up on missed writes.",
 				"If n2 and n3 are permanently lost, force a layout without them. This can lose data; the command shows what is at risk and asks for confirmation. henge layout force --lost n2,0000000000000003",
@@ -300,7 +300,7 @@ func TestVerdict_Incidents(t *testing.T) {
 		"a majority is lost": {
 			incident{testCluster: testCluster{nodes: 3, down: down(2, 3)}},
 			"No key can be read or written: n2 and n3 have been down since 03:04.",
-			"Layout, buckets, tokens and settings cannot be changed: 2 of 3 nodes must agree.",
+			"Layout, buckets, tokens and settings cannot be changed: 2 of 3 voters must agree.",
 			[]string{
 				"Start n2 and n3 again: they will catch up on missed writes.",
 				"If n2 and n3 are permanently lost, force a layout without them. This can lose data; the command shows what is at risk and asks for confirmation. henge layout force --lost n2,n3",

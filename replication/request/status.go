@@ -46,7 +46,7 @@ type Status struct {
 	Work      []Work         `json:"work,omitempty"`          // this node's background workers
 
 	Links       []Link        `json:"links,omitempty"`           // the response times of the few members that this node pings
-	DiskLatency time.Duration `json:"disk_latency_ns,omitempty"` // the recent latency of WAL fsyncs; 0 if the disk has been idle
+	DiskLatency time.Duration `json:"disk_latency_ns,omitempty"` // the recent latency of WAL fsyncs or of reads, whichever is higher; 0 if the disk has been idle
 	Crashes     int           `json:"recent_crashes,omitempty"`  // starts after an unclean shutdown within CrashWindow
 	Expiring    []Expiry      `json:"expiring,omitempty"`        // this node's certificate and the cluster's tokens, if they expire soon
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists
@@ -137,7 +137,7 @@ type MemberStatus struct {
 	Reason     string      `json:"reason,omitempty"`  // why the member is not up, in human-readable form
 	Cause      Cause       `json:"cause,omitempty"`   // why the member is not up, in machine-readable form, if known
 	Since      time.Time   `json:"since,omitzero"`    // when the member went down or began to shut down
-	Document   ring.Name   `json:"document"`          // the member's cluster state version, according to gossip
+	Document   ring.Name   `json:"document"`          // the member's cluster state version as last gossiped, which lags in a cluster of over five
 	Partitions int         `json:"partitions"`        // the number of partitions that the member replicates
 	Going      ring.Going  `json:"going,omitempty"`   // how the layout change in progress removes the member, if at all
 	Level      int         `json:"level,omitempty"`   // the highest wire and disk format version that the member supports
