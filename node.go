@@ -200,11 +200,11 @@ func (n *Node) buildServices() (err error) {
 		Name: n.opts.Name, Version: n.opts.Version, Zone: n.opts.Zone, Store: n.store, RPC: n.member.RPC, Agent: n.member.Agent,
 		Members: n.gossip, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Tracer: n.opts.Tracer, MaxInFlight: n.opts.MaxInFlight, MaxBodies: n.opts.MaxBodies,
 		ExchangeEvery: n.opts.ExchangeEvery, ReapEvery: n.opts.ReapEvery, Forming: n.member.WaitReason, Exposed: n.tls.exposureReason, Secrets: n.tls.secretNames, Stray: n.member.ForeignSeedAlarm,
+		CertificateExpiry: n.tls.userCertExpiry,
 	})
 	if err != nil {
 		return err
 	}
-	n.coord.Work.Workers = append(n.coord.Work.Workers, n.coord.Operator.NewMonitors(n.tls.userCertExpiry)...)
 	if err := n.registerMetrics(); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}

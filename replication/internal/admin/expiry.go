@@ -18,8 +18,8 @@ const (
 // because the node still presents it. An expired token is not, because expiry is how temporary tokens are meant to end.
 func (op *Operator) expiring() (found []request.Expiry) {
 	now := op.opts.Clock.Now()
-	if op.certificate != nil {
-		if name, at := op.certificate(); !at.IsZero() && at.Sub(now) < expiryWarning {
+	if op.opts.CertificateExpiry != nil {
+		if name, at := op.opts.CertificateExpiry(); !at.IsZero() && at.Sub(now) < expiryWarning {
 			found = append(found, request.Expiry{Kind: request.ExpiryCertificate, Name: name, At: at.UTC()})
 		}
 	}

@@ -83,7 +83,7 @@ func (h pingHistory) latePings() (n int, longest time.Duration) {
 	return n, longest
 }
 
-// probeLinks pings the watched members. It is the work of Operator.linkProber.
+// probeLinks pings the watched members. It is the work of Operator.LinkProber.
 func (op *Operator) probeLinks(background.Event) (time.Duration, error) {
 	ids, before := op.watchedMembers(), op.links.load()
 	histories := make([]pingHistory, len(ids))
@@ -138,10 +138,10 @@ func (op *Operator) watchedMembers() (ids []ring.NodeID) {
 // probeLink returns a member's history after one more ping. A member that does not respond loses its history, so that
 // an outage is not reported as slowness, neither while it lasts nor afterwards.
 func (op *Operator) probeLink(id ring.NodeID, h pingHistory) pingHistory {
-	response, ok := op.ping(op.linkProber.Context(), id)
+	response, ok := op.ping(op.LinkProber.Context(), id)
 	second := response
 	if ok && response > lateMargin {
-		second, ok = op.ping(op.linkProber.Context(), id) // the member has just responded, so it is probably still running
+		second, ok = op.ping(op.LinkProber.Context(), id) // the member has just responded, so it is probably still running
 	}
 	if !ok {
 		return nil

@@ -35,7 +35,7 @@ type Gate interface {
 	Ready() error
 }
 
-// Options configure an Operator. All fields are required.
+// Options configure an Operator. All fields are required, except CertificateExpiry.
 type Options struct {
 	Name    string // node name
 	Version string // software version
@@ -61,6 +61,8 @@ type Options struct {
 	Exposed          func() string // why unauthenticated clients can access the node, or ""
 	ForeignSeedAlarm func() string // returns an alarm if a gossip seed belongs to another cluster, or ""
 	Secrets          func() string // identifies the cluster secrets that the node trusts
+	// CertificateExpiry, if set, returns the name and expiry of the operator-supplied TLS certificate, or zeros.
+	CertificateExpiry func() (name string, expires time.Time)
 
 	Workers *background.Workers // all background workers; must be set before the first Status call
 	// The subsystems that the commands report on and control.
@@ -89,15 +91,14 @@ type Operator struct {
 	// (ForceLayout). It is nil until the keys have been counted.
 	orphanedKeys atomic.Pointer[map[string]int]
 
-	// linkProber is the worker that pings other members to find slow nodes and long links.
-	linkProber *background.Worker
+	// LinkProber is the worker that pings other members to find slow nodes and long links.
+	LinkProber *background.Worker
 	links      linkTable
-	// selfChecker is the worker that records crashes and disk latency, and logs expiring certificates and tokens.
-	selfChecker    *background.Worker
-	crashes        atomic.Pointer[[]time.Time]             // the recent starts after an unclean shutdown; nil until loaded
-	certificate    func() (name string, expires time.Time) // nil until NewMonitors is called
+	// SelfChecker is the worker that records crashes and disk latency, and logs expiring certificates and tokens.
+	SelfChecker    *background.Worker
+	crashes        atomic.Pointer[[]time.Time] // the recent starts after an unclean shutdown; nil until loaded
 	diskLatency    diskLatency
-	loggedExpiries map[request.Expiry]time.Time // when each was last logged; only selfChecker accesses it
+	loggedExpiries map[request.Expiry]time.Time // when each was last logged; only SelfChecker accesses it
 
 	viewCache viewCache
 	rates     rateTracker
@@ -120,26 +121,15 @@ func New(opts Options) *Operator {
 	op.OrphanCounter = background.NewWorker(background.WorkerOptions{
 		Name: "forced-layout", Clock: opts.Clock, Logger: opts.Logger, Work: op.updateOrphanCounts, WakeOn: background.StateChanged,
 	})
+	op.LinkProber = background.NewWorker(background.WorkerOptions{Name: "links", Clock: opts.Clock, Logger: opts.Logger, Work: op.probeLinks})
+	op.SelfChecker = background.NewWorker(background.WorkerOptions{Name: "self-check", Clock: opts.Clock, Logger: opts.Logger, Work: op.checkSelf})
 	return op
 }
 
-// NewMonitors returns the workers that detect gray failures and expiring credentials, which the caller must run. It must
-// be called at most once, before the first call of Status. certificate returns the name and expiry of the
-// operator-supplied TLS certificate, or zeros if there is none.
-func (op *Operator) NewMonitors(certificate func() (name string, expires time.Time)) background.Workers {
-	opts := &op.opts
-	op.certificate = certificate
-	op.linkProber = background.NewWorker(background.WorkerOptions{Name: "links", Clock: opts.Clock, Logger: opts.Logger, Work: op.probeLinks})
-	op.selfChecker = background.NewWorker(background.WorkerOptions{
-		Name: "self-check", Clock: opts.Clock, Logger: opts.Logger, Work: op.checkSelf,
-	})
-	return background.Workers{op.linkProber, op.selfChecker}
-}
-
-// checkSelf is the work of selfChecker.
+// checkSelf is the work of SelfChecker.
 func (op *Operator) checkSelf(background.Event) (pause time.Duration, err error) {
 	if op.crashes.Load() == nil {
-		err = op.loadCrashes(op.selfChecker.Context())
+		err = op.loadCrashes(op.SelfChecker.Context())
 	}
 	op.logExpiring()
 	op.diskLatency.recordSample(op.opts.Store.DiskLatency())
