@@ -71,31 +71,13 @@ func (rp *Repair) Rebuild(ctx context.Context, sp Span, others func() []Record, 
 			r.others[key] = causal.Join(r.others[key], o.Object)
 		}
 	}
-	if err := rp.runDetached(r.unlockSpan, func() error { return r.run(context.WithoutCancel(ctx)) }); err != nil {
+	if err := rp.engine.runDetached(r.unlockSpan, func() error { return r.run(context.WithoutCancel(ctx)) }); err != nil {
 		return Rebuilt{}, fmt.Errorf("rebuild: %w", err)
 	}
 	if sp.overlapsSection(sectionHint) {
 		return r.rebuilt, rp.hints.rebuildCounts(ctx)
 	}
 	return r.rebuilt, nil
-}
-
-// runDetached calls run and then unlock on another goroutine, as commits do, because Pebble may never return from a call
-// once the store has failed. The caller must have called engine.enter.
-func (rp *Repair) runDetached(unlock func(), run func() error) error {
-	done := make(chan error, 1)
-	rp.engine.gate.retain()
-	rp.engine.workers.Go(func() {
-		defer rp.engine.gate.leave()
-		defer unlock()
-		done <- run()
-	})
-	select {
-	case err := <-done:
-		return err
-	case <-rp.engine.fault.Done():
-		return rp.engine.fault.Err()
-	}
 }
 
 // spanRebuild is the state of one Rebuild call.

@@ -212,3 +212,21 @@ func (e *engine) newTimer(d time.Duration) (passed <-chan struct{}, stop func() 
 	limit := make(chan struct{})
 	return limit, e.opts.Clock.AfterFunc(d, func() { close(limit) }).Stop
 }
+
+// runDetached calls run and then unlock on another goroutine, as commits do, because Pebble may never return from a call
+// once the store has failed. The caller must have called engine.enter.
+func (e *engine) runDetached(unlock func(), run func() error) error {
+	done := make(chan error, 1)
+	e.gate.retain()
+	e.workers.Go(func() {
+		defer e.gate.leave()
+		defer unlock()
+		done <- run()
+	})
+	select {
+	case err := <-done:
+		return err
+	case <-e.fault.Done():
+		return e.fault.Err()
+	}
+}

@@ -170,9 +170,10 @@ func (es *EpochTable) hasData(p ring.Partition, q int) (bool, error) {
 }
 
 // checkPreferenceList rejects a write that adds data to a partition whose preference list excludes this node (protocol
-// rule R5). Hints and objects that are left from an earlier layout can still be acknowledged and deleted.
+// rule R5). Hints and objects that are left from an earlier layout can still be changed and deleted, because no GC round
+// runs until they are gone.
 func (t *Tx) checkPreferenceList() error {
-	addsHint := t.hint != nil && (t.prevHint == nil || t.hint.Object != t.prevHint.Object)
+	addsHint := t.hint != nil && t.prevHint == nil
 	addsObject := t.object != nil && t.prevObject == nil
 	if t.state.excluded && (addsHint || addsObject) {
 		return ErrExcluded

@@ -95,7 +95,7 @@ func (in *ingestion) run(ctx context.Context, records []Record) error {
 	if err := s.Repair.rebuildSem.acquire(ctx, s.engine.fault); err != nil {
 		return err
 	}
-	return s.Repair.runDetached(s.Repair.rebuildSem.release, func() error { return in.ingest(ctx) })
+	return s.engine.runDetached(s.Repair.rebuildSem.release, func() error { return in.ingest(ctx) })
 }
 
 // selectRows selects the records that can be ingested, and returns their size.
@@ -273,8 +273,8 @@ func (in *ingestion) isAllowed() bool {
 	})
 }
 
-// updateTree adds the ingested objects to the Merkle tree. The metadata cache needs no update, because it has no
-// entries for absent keys.
+// updateTree adds the ingested objects to the Merkle tree, and then records when they expire. The metadata cache needs
+// no update, because it has no entries for absent keys.
 func (in *ingestion) updateTree() error {
 	ps := in.store.Partitions
 	q := len(ps.layout.Load().states)
@@ -288,6 +288,9 @@ func (in *ingestion) updateTree() error {
 		}
 		in.state.tree.applyDelta(segment, delta)
 		ps.locks[segment].release()
+	}
+	for _, r := range in.rows {
+		ps.spaceOf(in.state.Partition).noteObject(r.Object)
 	}
 	return nil
 }

@@ -21,6 +21,9 @@ const (
 	// shortOfSpaceBytes is the free space below which a single compaction, which can write ten of the largest sstables
 	// before it deletes any, may fill the disk.
 	shortOfSpaceBytes = 1 << 30
+	// One compaction by Reclaim covers 1/reclaimStepDivisor of the free space, but at least reclaimStepMemTables
+	// memtables of at most the default size.
+	reclaimStepDivisor, reclaimStepMemTables = 8, 4
 )
 
 // partitionSpace tracks what could be freed in a partition's objects and hints. It is not persisted.
@@ -35,6 +38,14 @@ func (s *partitionSpace) noteExpiry(at int64) {
 	}
 }
 
+// noteObject records when a stored object, which may be nil, expires. The Merkle tree must already count the object, or
+// a scan after TakeExpiry could skip it.
+func (s *partitionSpace) noteObject(o *causal.Object) {
+	if size, expiry := o.ExpiringBytes(); size >= MinReclaimBytes {
+		s.noteExpiry(expiry)
+	}
+}
+
 // trackSpace records the bytes that an applied write has removed, and when the values that it has stored expire.
 func (t *Tx) trackSpace() {
 	space := t.store.Partitions.spaceOf(t.state.Partition)
@@ -45,11 +56,8 @@ func (t *Tx) trackSpace() {
 	if freed > 0 {
 		space.garbage.Add(int64(freed))
 	}
-	for _, o := range [...]*causal.Object{t.object, t.hint.objectOrNil()} {
-		if size, expiry := o.ExpiringBytes(); size >= MinReclaimBytes {
-			space.noteExpiry(expiry)
-		}
-	}
+	space.noteObject(t.object)
+	space.noteObject(t.hint.objectOrNil())
 }
 
 // spaceOf returns a placeholder if partition p does not exist or no cluster state is installed.
@@ -82,7 +90,7 @@ func (ps *Partitions) IsShortOfSpace() bool {
 
 // Reclaim runs a manual compaction of the objects and hints in the partitions [first, last], to free the space of
 // deleted and overwritten values. Automatic compactions do that only in ranges that receive enough writes. Reclaim
-// reads and rewrites all remaining data in the range, and returns its size in bytes.
+// reads and rewrites all remaining data in the range, and returns the size of its objects in bytes.
 func (ps *Partitions) Reclaim(ctx context.Context, first, last ring.Partition) (bytes int64, err error) {
 	if _, _, err := ps.objectBounds(max(first, last)); err != nil {
 		return 0, err
@@ -100,46 +108,65 @@ func (ps *Partitions) Reclaim(ctx context.Context, first, last ring.Partition) (
 	}
 	from, _ := first.Range(len(space))
 	_, to := last.Range(len(space))
-	for _, section := range []keySection{sectionObject, sectionHint} {
-		left, err := ps.compactRange(ctx, appendPosition(nil, section, from), positionEnd(section, to), int(last-first)+1 < len(space))
-		if err != nil {
-			return 0, fmt.Errorf("compact partitions %d to %d: %w", first, last, errors.Join(err, ps.engine.fault.Err()))
+	err = ps.engine.runDetached(func() {}, func() error { // an excise writes the manifest on the calling goroutine
+		if err := ps.compactInSteps(ctx, sectionObject, from, to); err != nil {
+			return err
 		}
-		bytes += int64(left) //nolint:gosec // a disk size fits in int64
+		return ps.compactInSteps(ctx, sectionHint, from, to)
+	})
+	var left uint64
+	if err == nil {
+		left, err = ps.db.pebble.EstimateDiskUsage(appendPosition(nil, sectionObject, from), positionEnd(sectionObject, to))
+	}
+	if err != nil {
+		return 0, fmt.Errorf("compact partitions %d to %d: %w", first, last, errors.Join(err, ps.engine.fault.Err()))
 	}
 	for p := first; p <= last; p++ {
 		space[p].garbage.Add(-garbage[p])
 	}
 	ps.engine.space.Refresh()
-	return bytes, nil
+	return int64(left), nil //nolint:gosec // a disk size fits in int64
 }
 
-// compactRange compacts the keys in [lower, upper), whose bounds must be ring positions without a bucket or key, and
-// returns their remaining size. isPartial means that the range is only a part of its section.
+// compactInSteps compacts the ring positions [from, to] of a section. A compaction frees its inputs only when it ends,
+// and even one partition can be larger than the free space, so a large range takes several.
+func (ps *Partitions) compactInSteps(ctx context.Context, section keySection, from, to ring.Position) error {
+	size, err := ps.db.pebble.EstimateDiskUsage(appendPosition(nil, section, from), positionEnd(section, to))
+	if err != nil || size == 0 && section == sectionHint {
+		return err // most stores have no hints, so spare them a second flush
+	}
+	width := to - from
+	if st := ps.engine.space.State(); st.Known {
+		minStep := reclaimStepMemTables * uint64(min(ps.engine.opts.MemTableBytes, DefaultMemTableBytes)) //nolint:gosec // positive
+		width /= ring.Position(1 + size/max(st.Free/reclaimStepDivisor, minStep))
+	}
+	for {
+		end := from + min(width, to-from)
+		if err := ps.compactRange(ctx, section, from, end); err != nil || end == to {
+			return err
+		}
+		from = end + 1
+	}
+}
+
+// compactRange compacts the ring positions [from, to] of a section.
 //
 // A compaction rewrites every sstable that overlaps its inputs, and the tombstones of many partitions fit into one
 // sstable, so it could need space for a copy of the whole store. If space is short, we therefore first split the
 // sstables at both bounds into virtual ones, by excising a range in which no key can exist.
-func (ps *Partitions) compactRange(ctx context.Context, lower, upper []byte, isPartial bool) (uint64, error) {
-	db := ps.db.pebble
-	if size, err := db.EstimateDiskUsage(lower, upper); err != nil || size == 0 && lower[0] == byte(sectionHint) {
-		return 0, err // most stores have no hints, so spare them a second flush
-	}
-	if isPartial && ps.IsShortOfSpace() {
-		err := ps.flush(ctx)
+func (ps *Partitions) compactRange(ctx context.Context, section keySection, from, to ring.Position) error {
+	lower, upper := appendPosition(nil, section, from), positionEnd(section, to)
+	if isPartial := to-from != ^ring.Position(0); isPartial && ps.IsShortOfSpace() {
+		if err := ps.flush(ctx); err != nil {
+			return err
+		}
 		for _, bound := range [][]byte{lower, upper} {
-			if err == nil {
-				err = db.Excise(ctx, pebble.KeyRange{Start: bound, End: append(bound[:len(bound):len(bound)], 0)})
+			if err := ps.db.pebble.Excise(ctx, pebble.KeyRange{Start: bound, End: successor(bound)}); err != nil {
+				return err
 			}
 		}
-		if err != nil {
-			return 0, err
-		}
 	}
-	if err := db.Compact(ctx, lower, upper, false); err != nil {
-		return 0, err
-	}
-	return db.EstimateDiskUsage(lower, upper)
+	return ps.db.pebble.Compact(ctx, lower, upper, false)
 }
 
 // flush writes the memtables to sstables. Unlike pebble.DB.Flush, it returns if ctx ends or the disk fails.

@@ -166,12 +166,12 @@ func (t *Tx) computeDigests() {
 // onApplied updates the in-memory state that is derived from objects and hints: the Merkle tree, the metadata cache,
 // the actors and the hint counts. It runs under the key lock, after the batch has been applied.
 func (t *Tx) onApplied() {
-	t.trackSpace()
 	if tree := t.state.tree; tree != nil && t.object != t.prevObject {
 		delta := leafFor(t.object, t.digest).minus(leafFor(t.prevObject, t.prevDigest))
 		tree.applyDelta(t.pos.Segment(len(t.store.Partitions.layout.Load().states)), delta)
 		t.store.metaCache.put(tree, t.key, t.object, t.digest, t.newObjectBytes)
 	}
+	t.trackSpace()
 	if !t.keepActor && losesHistory(t.prevObject, t.object) {
 		t.store.Partitions.retireActorsIn(t.pos, t.pos)
 	}

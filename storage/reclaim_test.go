@@ -1,0 +1,110 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"math"
+	"math/rand/v2"
+	"runtime/debug"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
+)
+
+// openShortOfSpace opens a store with 1,000 free bytes, whose least reclaim step is 1 MiB.
+func openShortOfSpace(t *testing.T, fs vfs.FS) *Store {
+	t.Helper()
+	space := &fakeSpace{}
+	space.free.Store(1000)
+	return openWithSpace(t, space, fs, -1)
+}
+
+// A partition that is larger than the free space is compacted in several steps, which lose no data.
+func TestReclaim_LargePartitionTakesSteps(t *testing.T) {
+	const last = testPartitions - 1
+	fs := newFaultyFS(vfs.NewMem())
+	s, value := openShortOfSpace(t, fs), make([]byte, 32<<10)
+	must.Get(rand.NewChaCha8([32]byte{}).Read(value))(t)
+	records := remoteRecords(last, 256*testPartitions, 5)
+	for _, r := range records {
+		mustPut(t, s, r.Key, value)
+	}
+	must.Do(t, s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
+	for i := 0; i < len(records); i += 2 {
+		mustPut(t, s, records[i].Key, encodeUint(1)) // Pebble would compact deletions by itself
+	}
+	var tooLarge atomic.Bool
+	fs.inject(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".sst") && s.db.pebble.Metrics().Compact.InProgressBytes > 2<<20 {
+			tooLarge.Store(true)
+		}
+		return nil
+	})
+	left := must.Get(s.Partitions.Reclaim(t.Context(), last, last))(t)
+	fs.stopInjecting()
+	if written := int64(len(records) * len(value)); tooLarge.Load() || left > written*2/3 {
+		t.Errorf("%d of %d bytes are left; one compaction wrote over 2 MiB: %v", left, written, tooLarge.Load())
+	}
+	for i := 1; i < len(records); i += 2 {
+		if !bytes.Equal(readValue(t, s, records[i].Key), value) {
+			t.Fatalf("%v was lost", records[i].Key)
+		}
+	}
+}
+
+// Reclaim returns although an excise that cannot write the manifest blocks forever.
+func TestReclaim_ManifestError(t *testing.T) {
+	fs := newFaultyFS(vfs.NewMem())
+	s := openShortOfSpace(t, fs)
+	for i := range 100 {
+		mustPut(t, s, testKey(i), encodeUint(1))
+	}
+	must.Do(t, s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
+	fs.inject(func(op errorfs.Op) error {
+		if strings.Contains(op.Path, "MANIFEST") && bytes.Contains(debug.Stack(), []byte("Excise")) {
+			return syscall.EIO
+		}
+		return nil
+	})
+	if _, err := s.Partitions.Reclaim(t.Context(), 3, 3); !errors.Is(err, ErrFailed) {
+		t.Errorf("got %v, want ErrFailed", err)
+	}
+}
+
+func TestTakeExpiry_IngestedValues(t *testing.T) {
+	const expiry = 1000
+	s, records := openTestStore(t, vfs.NewMem(), smallMemTable), remoteRecords(3, 1000, 5)
+	s.Partitions.TakeExpiry(3, math.MaxInt64)
+	records[0].Object = sizedObject(1, MinReclaimBytes)
+	records[0].Object.Siblings[0].Expiry = expiry
+	must.Get(s.Merge(t.Context(), records, mergeAll))(t)
+	if n := s.Counters.Ingested.Load(); int(n) != len(records) || s.Partitions.TakeExpiry(3, expiry-1) || !s.Partitions.TakeExpiry(3, expiry) {
+		t.Errorf("%d of %d objects were ingested, and their expiry is not reported on time", n, len(records))
+	}
+}
+
+// A node that has left a preference list accepts no new hints, but can reclaim the values of those that it still has.
+func TestExcluded_ReclaimsOldHint(t *testing.T) {
+	s := openTestStore(t, vfs.NewMem(), Options{})
+	must.Do(t, s.WriteSynced(t.Context(), testKey(1), KindHint, valueHintTx(1)))
+	state := clusterState(2, 1)
+	state.Replicas, state.Settings.LimitFallbacks = 1, true
+	state.Members = append(state.Members, ring.Member{ID: 2}, ring.Member{ID: 3}, ring.Member{ID: s.NodeID()})
+	must.Do(t, s.Install(state))
+	if err := s.WriteSynced(t.Context(), testKey(2), KindHint, valueHintTx(1)); !errors.Is(err, ErrExcluded) {
+		t.Errorf("new hint: got %v, want ErrExcluded", err)
+	}
+	must.Do(t, s.WriteSynced(t.Context(), testKey(1), KindDelete, func(tx *Tx) error {
+		hint := *tx.Hint()
+		hint.Object = hint.Object.Reclaimed()
+		tx.SetHint(&hint)
+		return nil
+	}))
+}
