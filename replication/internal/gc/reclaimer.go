@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -159,10 +160,12 @@ func (r *Reclaimer) reclaimAgreed(state *ring.State, expired []expiredValue) (er
 	for i, v := range expired {
 		replicas := len(state.Entry(v.partition).Serving)
 		bucket, _ := state.Bucket(v.key.Bucket)
-		if err == nil && votes[i] > replicas/2 && (replicas > 1 || bucket.ReclaimEarly) {
-			if err = r.reclaimKey(state, v.key); err == nil {
+		if votes[i] > replicas/2 && (replicas > 1 || bucket.ReclaimEarly) {
+			keyErr := r.reclaimKey(state, v.key)
+			if keyErr == nil {
 				continue
 			}
+			err = cmp.Or(err, keyErr) // one unwritable key must not hold up the others
 		}
 		r.gc.opts.Store.Partitions.NoteExpiry(v.partition, r.gc.expiryTime()+retryExpiredDelay.Milliseconds())
 		r.mu.Lock()

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -98,5 +99,29 @@ func TestReclaimer_LevelAndOptIn(t *testing.T) {
 	c.Install(c.Next(func(d *ring.State) { d.Buckets[0].ReclaimEarly = true }))
 	if !m.reclaims(t, k) || m.Report().ExpiredBucket != "" {
 		t.Errorf("not reclaimed with reclaim_early: %+v", m.Report())
+	}
+}
+
+// A key that cannot be written does not keep the keys after it from being reclaimed.
+func TestReclaimer_ContinuesAfterError(t *testing.T) {
+	c := newCluster(t)
+	k, object := c.defaultKey(), largeExpired()
+	k.storeOnReplicas(t, object)
+	m := k.replicas[0]
+	state := m.ClusterState()
+	var expired []expiredValue
+	for _, key := range []storage.Key{c.placeKey("a").key, k.key} {
+		digest := object.Reclaimed().Digest(state.Secret, key.Bucket, key.Key)
+		expired = append(expired, expiredValue{k.partition, candidateKey{Bucket: key.Bucket, Key: []byte(key.Key), Digest: digest[:]}, 1})
+	}
+	for _, other := range k.replicas[1:] {
+		other.storeObject(t, c.placeKey("a"), object, false)
+	}
+	c.onFirst(kindExpired, func(ring.NodeID) error {
+		expired[0].key.Bucket = "" // the store rejects this key
+		return nil
+	})
+	if err := m.Reclaimer.reclaimAgreed(state, expired); !errors.Is(err, storage.ErrBadKey) || !m.Read(k.key).Siblings[0].Tombstone {
+		t.Errorf("got %v and %+v, want ErrBadKey and a tombstone", err, m.Read(k.key))
 	}
 }
