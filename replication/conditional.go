@@ -39,7 +39,8 @@ import (
 //
 // A retry finds its own version and asks for the votes again, with that version's timestamp. By then the coordinator
 // may have merged the winner, against which no replica would object. The winner has the higher timestamp, so a retry
-// fails if the key has a later operation by another actor.
+// fails if the key has a later operation by another actor. An object that is re-read for a resend (protocol rule R5) can
+// hide the winner in the same way; see resendHidesRival.
 //
 // Replicas keep ballots in memory, and persist only an upper bound on them, which after a restart competes with every
 // ballot (see Replica.CoverBallot). The first claim does not depend on ballots.
@@ -82,7 +83,7 @@ func (wp *writePath) readForCondition(ctx context.Context, w *writeRequest) erro
 	p := &w.placement
 	w.ballot = message.Ballot{}
 	switch {
-	case w.bucket.Generation == 0:
+	case w.bucket.Generation == 0, p.isReplica && len(p.replicas)+len(p.second) == 1: // the key lock suffices for a sole replica
 		return nil
 	case w.needsVotes():
 		return wp.prepare(ctx, w)
@@ -195,14 +196,14 @@ func (wp *writePath) applyWithBallot(w *writeRequest, stored *causal.Object, epo
 	if w.ballot == (message.Ballot{}) {
 		return wp.applyWrite(w, stored, epoch, nextDot)
 	}
-	stored = causal.Join(stored, w.preRead)
+	merged := causal.Join(stored, w.preRead)
 	var last causal.Stamp // the timestamp of the last dot created; a write to a JSON document can create several
-	next, err := wp.applyWrite(w, stored, epoch, func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
+	next, err := wp.applyWrite(w, merged, epoch, func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
 		dot, _, err := nextDot(seen)
 		// The new version must be later than all that it replaces, which may be later than the ballot. If the latest is
 		// this actor's own, one more tick outranks no write that it did not. Otherwise its author could add the same tick.
-		highest := max(stored.MaxStamp(), seen.Stamp())
-		if err == nil && !replica.Outranks(w.ballot.Stamp, highest) && !isLatestWriter(stored, dot.Actor, highest) {
+		highest := max(merged.MaxStamp(), seen.Stamp())
+		if err == nil && !replica.Outranks(w.ballot.Stamp, highest) && !isLatestWriter(merged, dot.Actor, highest) {
 			w.rival, err = max(w.rival, highest), errOutranked
 		}
 		last = max(w.ballot.Stamp, highest.Next(), last.Next())
@@ -247,6 +248,13 @@ func (wp *writePath) castLocalVote(w *writeRequest, next *causal.Object, isRetry
 		return conflictError(w.key)
 	}
 	return nil
+}
+
+// resendHidesRival reports whether a replica received a re-read object that has merged another actor's write since the
+// condition was evaluated. The replica cannot tell that the write had not seen that one, so its ack is no vote for it.
+func (wr *writeRound) resendHidesRival(call *replicaCall) bool {
+	return call.resendObject != nil && wr.req.ballot != (message.Ballot{}) &&
+		replica.HasUnseenWrite(call.resendObject, wr.local.object, wr.req.ballot.Actor)
 }
 
 // awaitVotes runs once a write has W acks. If a replica has voted against it, it waits for a majority to vote for it.

@@ -137,6 +137,43 @@ func TestConditional_ConcurrentVersion(t *testing.T) {
 	}
 }
 
+// The replicas reject a write for its GC epoch, and its coordinator merges a rival before it re-reads the object. The
+// resent object includes the rival, so no replica objects, but the write must not succeed.
+func TestConditional_ResendAfterGC(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+		key, p, _ := c.nthKey(0)
+		for i, n := range p {
+			time.AfterFunc(2100*time.Microsecond, func() { // between the two phases
+				if storeVersion(t, key, "rival", 7, n); i > 0 {
+					must.Do(t, n.store.Epochs.Change(t.Context(), []ring.Partition{partitionOf(c, key)}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
+						e.Raised = causal.Epoch{Number: 1, Round: 1}
+						return e, true
+					}))
+				}
+			})
+		}
+		_, err := p[0].Put(t.Context(), "default", key, []byte("ours"), createOnce(""))
+		if sent := p[0].Counters.Messages.Load(); !errors.Is(err, request.ErrWriteConflict) || sent < 4 {
+			t.Errorf("got %v after %d messages; want %v after a prepare, two writes and a resend", err, sent, request.ErrWriteConflict)
+		}
+	})
+}
+
+// A sole replica decides conditions under its key lock, without the fsync that a ballot needs.
+func TestConditional_SoleReplica(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		n := c.nodes[0]
+		n.mustPut(t, "k", "1", createOnce("1"))
+		if _, err := n.Put(t.Context(), "default", "k", []byte("2"), createOnce("2")); !errors.Is(err, request.ErrPrecondition) {
+			t.Errorf("second write: got %v, want %v", err, request.ErrPrecondition)
+		}
+		if bound := must.Get(n.store.Meta.Read("ballot-bound"))(t); bound != nil {
+			t.Errorf("the node has persisted the ballot bound %x", bound)
+		}
+	})
+}
+
 // While a partition moves, the votes of its old replicas are not enough: a write that the new ones alone have
 // acknowledged, under a later layout, need not have reached any of them.
 func TestConditional_Rebalance(t *testing.T) {
