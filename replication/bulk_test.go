@@ -65,3 +65,31 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 		})
 	}
 }
+
+// A bulk scan reads small pages while a node has other clients.
+func TestBulk_ThrottledScanReadsSmallPages(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		n, want := c.nodes[0], c.storeManyKeys(t)
+		// Delete the last key once the scan has returned the first. Only a scan that has not read it yet omits it.
+		scan := func() (keys int) {
+			for _, err := range n.Scan(request.WithBulk(t.Context()), "default", request.ScanOptions{Limit: manyKeys}) {
+				must.Do(t, err)
+				if keys++; keys == 1 {
+					must.Get(n.Delete(t.Context(), "default", want[len(want)-1], request.WriteOptions{}))(t)
+					want = want[:len(want)-1]
+				}
+			}
+			return keys
+		}
+		if got := scan(); got != len(want)+1 {
+			t.Errorf("alone: %d keys, want %d from a single page", got, len(want)+1)
+		}
+		for range 200 {
+			n.Work.Governor.Observe(background.Read, time.Now(), time.Millisecond)
+			time.Sleep(5 * time.Millisecond)
+		}
+		if got := scan(); got != len(want) {
+			t.Errorf("beside clients: %d keys, want %d from several pages", got, len(want))
+		}
+	})
+}

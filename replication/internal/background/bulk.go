@@ -1,6 +1,9 @@
 package background
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Bulk requests, such as those of an import or a backup, are limited to a rate in bytes of work per second. It is
 // separate from the budget of the workers, because bulk work is unlimited on an otherwise idle cluster, but it follows
@@ -10,8 +13,8 @@ const (
 	minBulkRate = 1 << 20
 	// UnlimitedBulkRate is the rate from which bulk requests are no longer delayed.
 	UnlimitedBulkRate = 1 << 30
-	// bulkRateGrowth is the factor by which the rate grows after a window with normal latency. It is multiplicative
-	// because the rate that a cluster tolerates varies by orders of magnitude; the rate doubles in 1.5 s.
+	// bulkRateGrowth is the factor by which the rate grows for each minWindow of normal latency. It is
+	// multiplicative because the rate that a cluster tolerates varies by orders of magnitude; the rate doubles in 1.5 s.
 	bulkRateGrowth = 1.125
 	// clientIdleTimeout is how long after the last client request bulk requests become unlimited.
 	clientIdleTimeout = time.Second
@@ -34,12 +37,13 @@ type bulkLimiter struct {
 // adjustBulkRate updates the rate if a latency measurement window has ended since the last call. g.mu must be held.
 func (g *Governor) adjustBulkRate() {
 	b, slowdown := &g.bulk, 0.0
+	windows := max(1, (g.aimd.windowStart-b.windowStart)/minWindow) // few clients make for long measurement windows
 	for op := range b.baselines {
 		if g.requestCounts[op]-b.requests[op] < minSamples {
 			continue
 		}
 		p99 := g.aimd.baselines[op].recent
-		for range max(1, (g.aimd.windowStart-b.windowStart)/minWindow) {
+		for range windows {
 			b.baselines[op].update(p99, false, b.rate <= minBulkRate)
 		}
 		slowdown = max(slowdown, float64(p99)/float64(b.baselines[op].baseline))
@@ -49,7 +53,7 @@ func (g *Governor) adjustBulkRate() {
 	case slowdown > decreaseThreshold:
 		b.rate = max(b.rate/2, minBulkRate)
 	case slowdown > 0 && slowdown <= increaseThreshold:
-		b.rate = min(b.rate*bulkRateGrowth, UnlimitedBulkRate)
+		b.rate = min(b.rate*math.Pow(bulkRateGrowth, float64(windows)), UnlimitedBulkRate)
 	}
 }
 

@@ -41,6 +41,21 @@ func TestBulkRate_FollowsClientLatency(t *testing.T) {
 	})
 }
 
+// The rate recovers as quickly beside five client requests per second as beside thousands.
+func TestBulkRate_FewClients(t *testing.T) {
+	runTest(t, func(t *testing.T, env *testEnv) {
+		env.runCalmRequests(10 * time.Second)
+		for range 5 * 30 {
+			env.BulkRate()
+			env.Observe(Write, time.Now(), time.Millisecond)
+			time.Sleep(time.Second / 5)
+		}
+		if rate := env.BulkRate(); rate != UnlimitedBulkRate {
+			t.Errorf("after 30 s with unaffected clients: rate %g, want unlimited", rate)
+		}
+	})
+}
+
 func TestReserveBulk_SpacesAndBoundsDelays(t *testing.T) {
 	runTest(t, func(t *testing.T, env *testEnv) {
 		for i, want := range []time.Duration{0, time.Second, 2 * time.Second, 2 * time.Second} {
