@@ -19,8 +19,8 @@ import (
 type Bucket struct {
 	c    *Client
 	name string
-	// readsAtCoordinator keeps reads at the coordinator of their key, even if another replica is nearer.
-	readsAtCoordinator bool
+	// atCoordinator keeps requests at the coordinator of their key, even if another replica is nearer.
+	atCoordinator bool
 }
 
 // Get reads a key from R replicas. The Value has several siblings if the key was written concurrently. Get returns
@@ -58,7 +58,6 @@ func (b *Bucket) read(ctx context.Context, method, key string, o request.ReadOpt
 	if err != nil {
 		return nil, err
 	}
-	op.atCoordinator = b.readsAtCoordinator
 	op.addQuorumParams("r", o.R, o.Strict, request.Unset)
 	if o.Conflicts {
 		op.addParam("conflicts", "true")
@@ -178,7 +177,7 @@ func (b *Bucket) newKeyOp(opName, method, key string, timeout time.Duration) (*o
 	if err := checkTimeout(timeout); err != nil {
 		return nil, err
 	}
-	op := &operation{name: opName, bucket: b.name, key: key, method: method, timeout: timeout, hedgeDelay: hedgeDelayFor(timeout)}
+	op := &operation{name: opName, bucket: b.name, key: key, method: method, timeout: timeout, hedgeDelay: hedgeDelayFor(timeout), atCoordinator: b.atCoordinator}
 	op.path, op.rawPath = wire.KeyPath(b.name, key)
 	return op, nil
 }

@@ -45,8 +45,9 @@ const nearAuthRetryDelay = 10 * time.Second
 // Near returns a cached view of the bucket. The caller must close it.
 func (b *Bucket) Near(o NearOptions) *Near {
 	ctx, stop := context.WithCancel(b.c.ctx)
-	// A replica that has not received a write yet could refill the cache with the old value after its invalidation.
-	b = &Bucket{c: b.c, name: b.name, readsAtCoordinator: true}
+	// A replica that has not received a write yet could refill the cache with the old value after its invalidation,
+	// so reads and writes all use the same replica.
+	b = &Bucket{c: b.c, name: b.name, atCoordinator: true}
 	n := &Near{Bucket: b, cache: nearcache.New(o.Keys, o.MaxAge), stop: stop}
 	n.done.Go(func() { n.followChanges(ctx) })
 	return n

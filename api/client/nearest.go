@@ -23,10 +23,7 @@ const (
 
 // mayUseNearest reports whether any replica of the key can coordinate the operation.
 func (v *topology) mayUseNearest(o *operation) bool {
-	if o.write {
-		return v.coordinators[o.bucket] == ring.CoordinatorNearest && !o.isConditional()
-	}
-	return !o.atCoordinator
+	return !o.atCoordinator && (!o.write || v.coordinators[o.bucket] == ring.CoordinatorNearest && !o.isConditional())
 }
 
 // nearestFirst orders a key's replicas by round-trip time if the first one, the coordinator, is distant or slow. It

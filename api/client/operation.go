@@ -29,7 +29,7 @@ type operation struct {
 	header        http.Header // copied for each attempt
 	body          requestBody
 	write         bool
-	atCoordinator bool // a read that must go to the coordinator of its key, even if another replica is nearer
+	atCoordinator bool // must go to the coordinator of its key, even if another replica is nearer
 	seedsOnly     bool // send only to Options.URLs
 	endless       bool // the response is an unbounded stream; back off from a node that rejects the request with a transient error
 	atMostOnce    bool // not idempotent: never resend after an attempt that may have been applied
