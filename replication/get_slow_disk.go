@@ -20,9 +20,12 @@ const slowDiskLatency = 10 * time.Millisecond
 //
 // Large values are always read locally, because only a local read can wait for memory before it loads the value.
 func (rp *readPath) shouldBypassDisk(q *readRequest) bool {
-	latency, p, key := rp.store.DiskReadLatency(), &q.placement, q.key.storageKey()
-	return latency > slowDiskLatency && p.isReplica && len(p.up) > q.params.quorum &&
-		!rp.store.IsValueCached(key) && rp.store.CachedSize(key) <= maxUnreservedBytes &&
+	p, key := &q.placement, q.key.storageKey()
+	if !p.isReplica || len(p.up) <= q.params.quorum {
+		return false
+	}
+	latency := rp.store.DiskReadLatency()
+	return latency > slowDiskLatency && !rp.store.IsValueCached(key) && rp.store.CachedSize(key) <= maxUnreservedBytes &&
 		latency > rp.peers.Distance(p.up[q.params.quorum])+rp.peers.Hedging.Delay()
 }
 

@@ -85,6 +85,43 @@ func TestForward_ReceiptPreventsFailover(t *testing.T) {
 	})
 }
 
+// A read fails over after one replica timeout, although its coordinator is alive and only waits for other replicas.
+func TestForward_ReadLeavesSlowCoordinator(t *testing.T) {
+	inCluster(t, 4, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p, others := c.nthKey(0)
+		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
+		c.disconnect(p[0], p[1:]...)
+		began := time.Now()
+		others[0].mustGet(t, key, "v", request.ReadOptions{Strict: request.On})
+		if took, since := time.Since(began), others[0].Health.Node(p[0].self).ChangedAt; took >= 2*health.MinTimeout || since.After(began) {
+			t.Errorf("the read took %v, and marked its first coordinator down: %t", took, since.After(began))
+		}
+	})
+}
+
+// A coordinator cannot send a receipt before a large write has arrived, so it is not marked down in the meantime.
+func TestForward_LargeWriteInTransit(t *testing.T) {
+	const size = 1 << 20
+	var stall atomic.Bool
+	throttle := func(n int) {
+		if n > size/100 && stall.Swap(false) {
+			time.Sleep(3 * health.MinTimeout)
+		}
+	}
+	inClusterWithEnv(t, 4, clusterEnv{write: throttle}, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p, others := c.nthKey(0)
+		began := time.Now()
+		stall.Store(true)
+		must.Get(others[0].Put(t.Context(), "default", key, make([]byte, size), request.WriteOptions{}))(t)
+		if n := others[0]; n.Counters.Silent.Load() == 0 || n.Health.Node(p[0].self).ChangedAt.After(began) {
+			t.Errorf("after %d timeouts, the coordinator is %+v", n.Counters.Silent.Load(), n.Health.Node(p[0].self))
+		}
+		time.Sleep(time.Second)
+	})
+}
+
 // Once the round trip has been measured, no node across a link of 220 ms is taken for unresponsive.
 func TestTimeout_FollowsRoundTrip(t *testing.T) {
 	var distant atomic.Bool
