@@ -23,7 +23,7 @@ func TestSimulation_Swarm(t *testing.T) {
 	all := requireEvents(
 		"a write was acknowledged with a hint", "a write left siblings", "a write that had found nothing left siblings",
 		"a write without context was acknowledged", "a write with an ETag was acknowledged", "a delete was acknowledged",
-		"a read showed siblings",
+		"a read showed siblings", "fault split", "fault kill",
 	)
 	all.overSeeds(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {
 		out := checkScenario(t, Scenario{
