@@ -21,6 +21,27 @@ type roundTripEstimate struct {
 
 	windowMin time.Duration // the lowest sample of the current window; guarded by roundTrips.mu, like windowEnd
 	windowEnd time.Time
+	outlierAt time.Time // when the current run of outliers began, or zero; guarded by roundTrips.mu
+}
+
+// minOutlierMargin is the least by which a sample must exceed the smoothed round trip to be an outlier. It equals the
+// failure detector's minimum timeout.
+const minOutlierMargin = 100 * time.Millisecond
+
+// filterOutlier returns the value with which a sample enters the estimate, or false if it must be ignored. Messages that
+// were held up by an outage measure its length, and would inflate timeouts for the next minute. In the spirit of Karn's
+// algorithm, an outlier therefore counts in full only if it was sent after the previous one had arrived.
+func (e *roundTripEstimate) filterOutlier(sample time.Duration, now time.Time) (time.Duration, bool) {
+	limit := time.Duration(e.smoothed.Load()) + max(minOutlierMargin, 4*time.Duration(e.deviation.Load()))
+	switch {
+	case sample <= limit:
+		e.outlierAt = time.Time{}
+		return sample, true
+	case e.outlierAt.IsZero():
+		e.outlierAt = now
+		return limit, true
+	}
+	return sample, !now.Add(-sample).Before(e.outlierAt)
 }
 
 // minimumWindow is long enough to contain several samples even on an idle link, which is pinged every five seconds.
@@ -68,9 +89,11 @@ func (r *roundTrips) observe(id ring.NodeID, sample time.Duration, now time.Time
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if estimate := r.find(id); estimate != nil {
-		diff := sample - time.Duration(estimate.smoothed.Load())
-		estimate.deviation.Add((int64(diff.Abs()) - estimate.deviation.Load()) / 4)
-		estimate.smoothed.Add(int64(diff) / 8)
+		if filtered, ok := estimate.filterOutlier(sample, now); ok {
+			diff := filtered - time.Duration(estimate.smoothed.Load())
+			estimate.deviation.Add((int64(diff.Abs()) - estimate.deviation.Load()) / 4)
+			estimate.smoothed.Add(int64(diff) / 8)
+		}
 		estimate.updateMinimum(sample, now)
 		return
 	}
