@@ -146,6 +146,9 @@ func (wp *writePath) prepare(ctx context.Context, w *writeRequest) error {
 		return errOutranked
 	}
 	r.markSlowReplicas()
+	if slices.ContainsFunc(r.calls, func(call *replicaCall) bool { return call.Role == request.Fallback && call.State == quorum.OK }) {
+		wp.locator.skipDownReplicas(p)
+	}
 	return nil
 }
 

@@ -174,8 +174,8 @@ func (r *round) spareNodes() []quorum.Member {
 			live = append(live, d.self)
 		}
 		for id := range p.state.Fallbacks(p.partition) {
-			if len(live)+len(timedOut) >= peers.MaxFallbacks(len(p.replicas)) {
-				break // enough fallback candidates; do not walk the whole ring
+			if len(live) >= peers.MaxFallbacks(len(p.replicas)) {
+				break // only live nodes count, because a network partition can leave any number of unresponsive ones before them
 			}
 			if id != d.self {
 				classify(id)

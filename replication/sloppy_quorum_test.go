@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -146,6 +147,7 @@ func TestSloppyQuorum_FallbacksCannotProveAbsence(t *testing.T) {
 					t.Errorf("get %+v at %s: %+v, %v", o, n.host, v.Answers, err)
 				}
 			}
+			time.Sleep(2 * health.ProbeTimeout) // until then, a write is still sent to the silent primaries, with an unknown outcome
 			for name, o := range map[string]request.WriteOptions{"without options": {}, "with If-Match": {IfMatch: "a"}, "with w=1": {W: 1}} {
 				if _, err := a.deleteAt(t, n, o); !errors.Is(err, request.ErrNoReplica) || !outcome(err) || !request.Retryable(err) {
 					t.Errorf("delete %s at %s: %v", name, n.host, err)

@@ -1,0 +1,51 @@
+package lab
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge"
+)
+
+// afterSplit runs an operation on n1 for each of several keys, each time just after a new network partition that leaves
+// only n1 and n2 of nine nodes connected. prepare runs between the partition and the operation.
+func afterSplit(t *testing.T, prepare func(l *Lab), op func(t *testing.T, l *Lab, key string)) {
+	t.Helper()
+	withLab(t, Options{Nodes: 9, Seed: 7}, func(t *testing.T, l *Lab) {
+		for i := range 12 {
+			time.Sleep(settleTime)
+			l.Net.Split(l.Names()[:2], l.Names()[2:])
+			prepare(l)
+			op(t, l, fmt.Sprintf("k%d", i))
+			l.Net.Heal()
+		}
+	})
+}
+
+// Law 4 holds from the first moment of a network partition, when no node knows yet which of the others are reachable.
+func TestSplit_FirstWriteSucceeds(t *testing.T) {
+	for name, opts := range map[string]henge.WriteOptions{"plain": {}, "conditional": {IfNoneMatch: "*"}} {
+		t.Run(name, func(t *testing.T) {
+			afterSplit(t, func(*Lab) {}, func(t *testing.T, l *Lab, key string) {
+				started := time.Now()
+				receipt, err := l.Node("n1").Process().Bucket("default").Put(t.Context(), key, []byte("v"), opts)
+				if err != nil {
+					t.Errorf("put %s: %v", key, err)
+				} else if took := time.Since(started); opts.IfNoneMatch != "" && receipt.Primary == 0 && took < 750*time.Millisecond {
+					t.Errorf("put %s returned after %v, when its silent coordinator could still apply it", key, took)
+				}
+			})
+		})
+	}
+}
+
+// Unresponsive nodes that gossip still lists must not use up a read's limit on fallbacks.
+func TestSplit_ReadFindsLastFallback(t *testing.T) {
+	afterSplit(t, func(*Lab) { time.Sleep(3 * time.Second) }, func(t *testing.T, l *Lab, key string) {
+		if _, err := l.Node("n1").Process().Bucket("default").Get(t.Context(), key, henge.ReadOptions{}); !errors.Is(err, henge.ErrNotFound) {
+			t.Errorf("get %s: %v; want not found", key, err)
+		}
+	})
+}

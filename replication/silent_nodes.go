@@ -1,0 +1,102 @@
+package replication
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/hengedb/henge/replication/internal/peers"
+	"github.com/hengedb/henge/replication/internal/quorum"
+	"github.com/hengedb/henge/ring"
+)
+
+// This file keeps requests available just after a network partition, before the failure detector knows of it. Many
+// nodes fall silent at once, and a request that waited one replica timeout for each in turn would miss its deadline.
+
+// candidates returns the nodes that a request may use: the replicas, and unless it is strict, the live fallbacks up to
+// their limit and any that are down among them.
+func (d *dispatcher) candidates(p *placement, strict bool) iter.Seq[ring.NodeID] {
+	return func(yield func(ring.NodeID) bool) {
+		for _, id := range slices.Concat(p.up, p.down) {
+			if !yield(id) {
+				return
+			}
+		}
+		if strict {
+			return
+		}
+		remaining := peers.MaxFallbacks(len(p.replicas))
+		for id := range p.state.Fallbacks(p.partition) {
+			if remaining -= boolToInt(d.health.Up(id)); !yield(id) || remaining == 0 {
+				return
+			}
+		}
+	}
+}
+
+// avoidSilentNodes runs when a call has exceeded the replica timeout. The first time, it probes in parallel all
+// candidates that the round has not contacted. Each time, it moves those that have been found down behind the others.
+func (r *round) avoidSilentNodes(silent *replicaCall) {
+	d := r.dispatcher
+	if r.expectSlow || silent.Node == d.self {
+		return
+	}
+	f, isForward := r.handler.(*forwardRound)
+	isAlive := silent.Receiving && (!isForward || !f.isRelay(silent)) // a relay's receipt says nothing about the coordinator
+	if !r.hasProbed && !isAlive {
+		r.hasProbed = true
+		for id := range d.candidates(r.placement, r.plan.Strict) {
+			if !slices.ContainsFunc(r.calls, func(call *replicaCall) bool { return call.Node == id }) {
+				d.health.Suspect(id)
+			}
+		}
+	}
+	if isForward {
+		f.dropUnreachableRelay()
+	}
+	var live, down []quorum.Member // not a sort, because the failure detector's view can change meanwhile
+	for _, m := range r.plan.Spares {
+		if d.health.Up(m.Node) {
+			live = append(live, m)
+		} else {
+			down = append(down, m)
+		}
+	}
+	r.plan.Spares = slices.Concat(live, down)
+}
+
+// skipDownReplicas moves the replicas that are down from p.up to p.down. A request that has already had to resort to a
+// fallback calls it, so that its next step does not wait for the same nodes again.
+func (loc *locator) skipDownReplicas(p *placement) {
+	up := p.up
+	p.up, p.down, p.fallbacks = nil, slices.Clone(p.down), nil
+	for _, id := range up {
+		loc.addByHealth(p, id)
+	}
+}
+
+// isRelay reports whether the call asks its node to relay the write, instead of coordinating it.
+func (f *forwardRound) isRelay(call *replicaCall) bool {
+	return f.write != nil && f.write.relay.to != 0 && slices.Index(f.calls, call) == f.write.relay.at
+}
+
+// dropUnreachableRelay gives up the write's relay if it is the next candidate and is down. The relay is identified by
+// its position, which another node is about to take.
+func (f *forwardRound) dropUnreachableRelay() {
+	if f.write != nil && f.write.relay.at == len(f.calls) && len(f.plan.Spares) > 0 && !f.dispatcher.health.Up(f.plan.Spares[0].Node) {
+		f.write.relay = relayRoute{}
+	}
+}
+
+// isPartitioned reports whether several of the request's candidates are down, while enough are left for its quorum. A
+// silent coordinator is then more likely cut off than stalled, and its successor needs time to find the live nodes.
+func (f *forwardRound) isPartitioned() bool {
+	var live, down int
+	for id := range f.dispatcher.candidates(f.placement, f.params.strict) {
+		if f.dispatcher.health.Up(id) {
+			live++
+		} else {
+			down++
+		}
+	}
+	return down > 1 && live >= f.params.quorum
+}
