@@ -14,10 +14,13 @@ const (
 	// nearestMargin is how much sooner than a key's coordinator another replica must respond to be preferred. Within
 	// one region the coordinator is the better choice, because it can serve reads under a lease.
 	nearestMargin = 5 * time.Millisecond
+	// nearestRatio is how many times faster it must be as well. Pings queue behind requests, so under load the round
+	// trips within one region differ by more than nearestMargin. Following those differences halved the throughput.
+	nearestRatio = 4
 	// pingInterval is the minimum time between two measurements of a node's round-trip time.
-	pingInterval = 5 * time.Second
+	pingInterval = 2 * time.Second
 	// pingsPerMeasurement is the number of pings of which the fastest counts. The first may have to open a connection.
-	pingsPerMeasurement = 3
+	pingsPerMeasurement = 5
 	pathLive            = "/livez"
 )
 
@@ -30,7 +33,7 @@ func (v *topology) mayUseNearest(o *operation) bool {
 // reports whether it did, and does not modify its argument.
 func nearestFirst(replicas []*node) (_ []*node, reordered bool) {
 	roundTrip := func(n *node) time.Duration { return cmp.Or(time.Duration(n.roundTrip.Load()), probeTimeout) }
-	isNearer := func(n *node) bool { return roundTrip(n)+nearestMargin < time.Duration(replicas[0].roundTrip.Load()) }
+	isNearer := func(n *node) bool { return nearestRatio*roundTrip(n)+nearestMargin < time.Duration(replicas[0].roundTrip.Load()) }
 	if !slices.ContainsFunc(replicas, isNearer) {
 		return replicas, false
 	}
@@ -46,9 +49,16 @@ func (cl *call) measureReplicas(began time.Duration) {
 	}
 	for _, n := range cl.replicas {
 		if due := n.pingDue.Load(); due <= int64(now) && n.pingDue.CompareAndSwap(due, int64(now+pingInterval)) {
-			cl.c.goTracked(func() { n.roundTrip.Store(int64(cl.c.ping(n))) })
+			cl.c.goTracked(func() { n.recordPing(cl.c.ping(n)) })
 		}
 	}
+}
+
+// recordPing sets the round-trip time to the lower of the last two measurements, so that one pause does not divert
+// requests from a node.
+func (n *nodeHealth) recordPing(roundTrip time.Duration) {
+	previous := n.lastPing.Swap(int64(roundTrip))
+	n.roundTrip.Store(min(int64(roundTrip), cmp.Or(previous, int64(roundTrip))))
 }
 
 // ping returns a node's round-trip time, or probeTimeout if it does not respond.

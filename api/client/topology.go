@@ -201,7 +201,8 @@ type nodeHealth struct {
 	failures     atomic.Int32 // consecutive failures
 	lastFailure  atomic.Int64 // time of the last failure; see Client.now
 	backoffUntil atomic.Int64 // end of the backoff; 0 if healthy
-	roundTrip    atomic.Int64 // the result of the last ping; 0 if there was none
+	roundTrip    atomic.Int64 // see recordPing; 0 if there was no ping
+	lastPing     atomic.Int64 // the result of the last measurement
 	pingDue      atomic.Int64 // the earliest time of the next ping
 
 	// legacy is set if the node runs version 0.1, which rejects newer request headers (extendedHeaders). A failure

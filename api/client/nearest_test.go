@@ -1,0 +1,29 @@
+package client
+
+import (
+	"testing"
+	"time"
+)
+
+func TestNearestFirst_FollowsOnlyLargeAndLastingDifferences(t *testing.T) {
+	for name, tc := range map[string]struct {
+		coordinator, other []int // successive measurements, in milliseconds
+		want               bool
+	}{
+		"idle, one region":       {[]int{3}, []int{1}, false},
+		"queueing under load":    {[]int{30, 25}, []int{9, 8}, false},
+		"one pause":              {[]int{1, 200}, []int{1, 1}, false},
+		"another region":         {[]int{30}, []int{1}, true},
+		"coordinator stays slow": {[]int{1, 50, 50}, []int{1, 1, 1}, true},
+		"coordinator recovers":   {[]int{50, 50, 1}, []int{1, 1, 1}, false},
+	} {
+		replicas := []*node{{nodeHealth: &nodeHealth{}}, {nodeHealth: &nodeHealth{}}}
+		for i := range tc.coordinator {
+			replicas[0].recordPing(time.Duration(tc.coordinator[i]) * time.Millisecond)
+			replicas[1].recordPing(time.Duration(tc.other[i]) * time.Millisecond)
+		}
+		if order, _ := nearestFirst(replicas); (order[0] == replicas[1]) != tc.want {
+			t.Errorf("%s: avoids the coordinator: %v, want %v", name, !tc.want, tc.want)
+		}
+	}
+}
