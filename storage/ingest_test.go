@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -158,8 +159,8 @@ func TestMerge_KeepsReservedIndexEntries(t *testing.T) {
 
 // The state is checked after the sstable has been written, and changes of the state do not wait for that.
 func TestMerge_RechecksState(t *testing.T) {
-	errMoved, dropped := errors.New("moved"), false
-	opts := MergeOptions{Kind: KindRepair, IsDropped: func(string, uint64) bool { return dropped }, Check: func(state PartitionState) error {
+	errMoved, dropped := errors.New("moved"), new(atomic.Bool)
+	opts := MergeOptions{Kind: KindRepair, IsDropped: func(string, uint64) bool { return dropped.Load() }, Check: func(state PartitionState) error {
 		if state.Entry.Changed != 1 {
 			return errMoved
 		}
@@ -171,7 +172,7 @@ func TestMerge_RechecksState(t *testing.T) {
 	}{
 		"layout":     {func(t *testing.T, s *Store) { installState(t, s, 2, s.NodeID()) }, errMoved},
 		"quarantine": {func(t *testing.T, s *Store) { quarantinePartition(t, s, 3) }, ErrQuarantined},
-		"bucket":     {func(*testing.T, *Store) { dropped = true }, nil},
+		"bucket":     {func(*testing.T, *Store) { dropped.Store(true) }, nil},
 		"epoch": {func(t *testing.T, s *Store) {
 			must.Do(t, s.Epochs.Change(t.Context(), []ring.Partition{3}, func(_ ring.Partition, e Epochs) (Epochs, bool) {
 				e.Raised.Number++
@@ -181,7 +182,7 @@ func TestMerge_RechecksState(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				dropped = false
+				dropped.Store(false)
 				m := pauseMerge(t, opts)
 				test.change(t, m.Store)
 				if err := m.finish(); !errors.Is(err, test.want) || m.Counters.Ingested.Load() != 0 {
