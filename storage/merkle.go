@@ -144,13 +144,22 @@ type PositionRange struct{ First, Last ring.Position }
 // Remains returns the ranges of partition p that contain objects that GC could delete or shrink, rounded to whole
 // Merkle leaves. known is false if p's Merkle tree is not built yet or this node is not a replica.
 func (ts *Trees) Remains(p ring.Partition) (ranges []PositionRange, known bool) {
+	return ts.rangesWhere(p, func(l merkleLeaf) bool { return l.expiring != 0 || l.prunable != 0 })
+}
+
+// ExpiringRanges is like Remains, but only for objects that are deleted or have a TTL.
+func (ts *Trees) ExpiringRanges(p ring.Partition) (ranges []PositionRange, known bool) {
+	return ts.rangesWhere(p, func(l merkleLeaf) bool { return l.expiring != 0 })
+}
+
+func (ts *Trees) rangesWhere(p ring.Partition, matches func(merkleLeaf) bool) (ranges []PositionRange, known bool) {
 	t := ts.partitions.treeOf(p)
 	if t == nil || !t.built.Load() {
 		return nil, false
 	}
 	q := len(ts.partitions.layout.Load().states)
 	for i := range ring.Segment(ring.SegmentsPerPartition) {
-		if t.expiring[i].Load() == 0 && t.prunable[i].Load() == 0 {
+		if !matches(t.leafAt(i)) {
 			continue
 		}
 		first, last := p.SegmentRange(i, q)

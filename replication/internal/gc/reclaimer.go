@@ -121,7 +121,7 @@ func (r *Reclaimer) reclaimExpired(state *ring.State) error {
 // scanPartition calls visit for the objects in a partition's hints, and for the stored objects that may have a TTL.
 func (r *Reclaimer) scanPartition(state *ring.State, p ring.Partition, visit func(storage.Key, *causal.Object)) error {
 	store := r.gc.opts.Store
-	ranges, known := store.Trees.Remains(p)
+	ranges, known := store.Trees.ExpiringRanges(p)
 	if !known && state.Entry(p).StoresWrites(r.gc.opts.Self) { // the Merkle tree is not built yet
 		store.Partitions.NoteExpiry(p, r.gc.expiryTime()+retryExpiredDelay.Milliseconds())
 	}

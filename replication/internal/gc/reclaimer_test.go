@@ -33,6 +33,23 @@ func (m *testMember) reclaims(t *testing.T, k placedKey) bool {
 	return o.Siblings[0].Tombstone
 }
 
+// A key that was overwritten by another actor has a prunable context, but nothing to reclaim. Scanning such keys would
+// read most of the store after every restart.
+func TestReclaimer_SkipsOverwrittenKeys(t *testing.T) {
+	c := newCluster(t)
+	k := c.defaultKey()
+	first, second := testcluster.Object(testcluster.Write(7, 1, "old")), testcluster.Write(8, 1, "new")
+	second.Seen = new(first.Seen())
+	k.storeOnReplicas(t, first.Put(second))
+	m := k.replicas[0]
+	if residue, _ := m.Store.Trees.Residue(k.partition); residue.Wide != 1 {
+		t.Fatalf("%d prunable objects, want 1", residue.Wide)
+	}
+	must.Do(t, m.Reclaimer.scanPartition(m.Reclaimer.gc.opts.Cluster.ClusterState(), k.partition, func(key storage.Key, _ *causal.Object) {
+		t.Errorf("scanned %v, which has no TTL", key)
+	}))
+}
+
 // An expired value is reclaimed only if a majority of its replicas have the same expiry and find that it has passed.
 func TestReclaimer_NeedsMajority(t *testing.T) {
 	expired := largeExpired()
