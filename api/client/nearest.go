@@ -33,7 +33,9 @@ func (v *topology) mayUseNearest(o *operation) bool {
 // reports whether it did, and does not modify its argument.
 func nearestFirst(replicas []*node) (_ []*node, reordered bool) {
 	roundTrip := func(n *node) time.Duration { return cmp.Or(time.Duration(n.roundTrip.Load()), probeTimeout) }
-	isNearer := func(n *node) bool { return nearestRatio*roundTrip(n)+nearestMargin < time.Duration(replicas[0].roundTrip.Load()) }
+	isNearer := func(n *node) bool {
+		return nearestRatio*roundTrip(n)+nearestMargin < time.Duration(replicas[0].roundTrip.Load())
+	}
 	if !slices.ContainsFunc(replicas, isNearer) {
 		return replicas, false
 	}
@@ -56,9 +58,9 @@ func (cl *call) measureReplicas(began time.Duration) {
 
 // recordPing sets the round-trip time to the lower of the last two measurements, so that one pause does not divert
 // requests from a node.
-func (n *nodeHealth) recordPing(roundTrip time.Duration) {
-	previous := n.lastPing.Swap(int64(roundTrip))
-	n.roundTrip.Store(min(int64(roundTrip), cmp.Or(previous, int64(roundTrip))))
+func (h *nodeHealth) recordPing(roundTrip time.Duration) {
+	previous := h.lastPing.Swap(int64(roundTrip))
+	h.roundTrip.Store(min(int64(roundTrip), cmp.Or(previous, int64(roundTrip))))
 }
 
 // ping returns a node's round-trip time, or probeTimeout if it does not respond.
