@@ -69,7 +69,8 @@ type Options struct {
 	// disables it.
 	BallastBytes int64
 
-	formats [ring.Level]pebble.FormatMajorVersion // overrides pebbleFormats in tests
+	formats           [ring.Level]pebble.FormatMajorVersion // overrides pebbleFormats in tests
+	manualCompactions bool                                  // disables automatic compactions in tests
 }
 
 func (o *Options) ensureDefaults() {
@@ -186,8 +187,9 @@ func (e *engine) pebbleOptions() *pebble.Options {
 		MemTableStopWritesThreshold: 4 + int(typicalMaxValueBytes/e.opts.MemTableBytes),
 		// The L0 compaction threshold trades read amplification for write amplification. Pebble compacts L0 when it has
 		// half this many sublevels, which then hold as much as Lbase, so that each byte from L0 rewrites one of Lbase.
-		L0CompactionThreshold: 8,
-		L0StopWritesThreshold: l0StallDisabled,
+		L0CompactionThreshold:       8,
+		L0StopWritesThreshold:       l0StallDisabled,
+		DisableAutomaticCompactions: e.opts.manualCompactions,
 		// Size Lbase to hold a few flushes.
 		LBaseMaxBytes: 4 * e.opts.MemTableBytes,
 		// Run one compaction, and more only under a backlog, to leave CPU for requests.

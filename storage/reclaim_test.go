@@ -18,12 +18,13 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// openShortOfSpace opens a store with 1,000 free bytes, whose least reclaim step is 1 MiB.
+// openShortOfSpace opens a store with 1,000 free bytes, whose least reclaim step is 1 MiB. Only Reclaim
+// compacts it, because automatic compactions are not divided into steps.
 func openShortOfSpace(t *testing.T, fs vfs.FS) *Store {
 	t.Helper()
 	space := &fakeSpace{}
 	space.free.Store(1000)
-	return openWithSpace(t, space, fs, -1)
+	return openTestStore(t, fs, Options{Space: space.usage, LowWater: 100, FullWater: 20, BallastBytes: -1, manualCompactions: true})
 }
 
 // A partition that is larger than the free space is compacted in several steps, which lose no data.
