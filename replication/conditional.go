@@ -109,7 +109,7 @@ type prepareRound struct {
 
 // prepare announces a new ballot for w to a majority of the replicas, and merges their copies into w.preRead. This node
 // counts without recording the ballot, because it reads its own copy under the same lock that stores the write. With a
-// sloppy quorum, fallbacks stand in for missing replicas as they do for the write itself.
+// sloppy quorum, fallbacks replace missing replicas as they do for the write itself.
 func (wp *writePath) prepare(ctx context.Context, w *writeRequest) error {
 	if err := wp.clusterTime.checkSkew(); err != nil {
 		return err
@@ -168,7 +168,7 @@ func (wp *writePath) localDigest(ctx context.Context, w *writeRequest) causal.Di
 
 func (r *prepareRound) encodeRequest(*replicaCall) []byte { return r.body }
 
-// serveLocal counts this node when it stands in as a fallback.
+// serveLocal counts this node when it is a fallback.
 func (r *prepareRound) serveLocal(tag int) { r.inbox.deliver(rpc.Reply{Tag: tag}) }
 
 func (r *prepareRound) handleResponse(call *replicaCall, raw []byte) error {

@@ -14,7 +14,7 @@ import (
 // stall of a healthy disk or a busy CPU does not raise the moving average above it.
 const slowDiskLatency = 10 * time.Millisecond
 
-// shouldBypassDisk reports whether R other replicas would answer a get sooner than this node's disk. A disk read cannot
+// shouldBypassDisk reports whether R other replicas would serve a get sooner than this node's disk. A disk read cannot
 // be hedged like an RPC, because it blocks the request's goroutine. If all disks are slow, so are the other replicas'
 // responses, which raises the hedge delay and keeps reads local.
 //
