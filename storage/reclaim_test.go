@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -34,10 +35,12 @@ func TestReclaim_LargePartitionTakesSteps(t *testing.T) {
 	s, value := openShortOfSpace(t, fs), make([]byte, 32<<10)
 	must.Get(rand.NewChaCha8([32]byte{}).Read(value))(t)
 	records := remoteRecords(last, 256*testPartitions, 5)
-	for _, r := range records {
-		mustPut(t, s, r.Key, value)
+	for batch := range slices.Chunk(records, 32) { // a few memtables at a time, or writes would stall on L0 forever
+		for _, r := range batch {
+			mustPut(t, s, r.Key, value)
+		}
+		must.Do(t, s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
 	}
-	must.Do(t, s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
 	for i := 0; i < len(records); i += 2 {
 		mustPut(t, s, records[i].Key, encodeUint(1)) // Pebble would compact deletions by itself
 	}
