@@ -172,7 +172,10 @@ const dominantShare = 0.9
 func newMeasurement(r loadgen.Result) measurement {
 	times := r.Latencies()
 	p := measurement{Rate: r.Rate(), Failed: r.Failed() + r.Unsent}
-	maxCount := int64(0)
+	maxCount := r.Unsent
+	if r.Unsent > 0 {
+		p.Failure = "not sent, because all clients were waiting for responses"
+	}
 	for _, op := range r.Ops {
 		for text, n := range op.Errors {
 			if n > maxCount {
