@@ -235,12 +235,14 @@ func reserveMembers(members []ring.Member, expect int, send reservationSender) (
 
 var errReservationRejected = errors.New("cannot join a new cluster")
 
-// waitLogInterval is how often a node that is waiting for a cluster logs the reason again, if it has not changed.
-const waitLogInterval = 10 * time.Second
+// A node that is waiting for a cluster logs the reason every waitLogInterval, or after minWaitLogInterval if it has
+// changed. The reason changes with every node that is discovered.
+const waitLogInterval, minWaitLogInterval = 10 * time.Second, time.Second
 
 // bootstrapWait records why a node without a cluster state is waiting.
 type bootstrapWait struct {
 	reason      atomic.Pointer[string]
+	logged      string    // the reason that was logged last; accessed only by Follow
 	lastLogged  time.Time // accessed only by Follow
 	isFirstSeed bool      // this node is the first seed in Options.Join; accessed only by Follow
 }
@@ -254,15 +256,18 @@ func (n *Node) WaitReason() string {
 	return ""
 }
 
-// setWaitReason records why the node is still waiting for a cluster. It logs a new reason immediately and an unchanged
-// one every waitLogInterval. It does nothing if a cluster state has arrived in the meantime.
+// setWaitReason records why the node is still waiting for a cluster. It does nothing if a cluster state has
+// arrived in the meantime.
 func (n *Node) setWaitReason(reason string) {
-	now := n.opts.Clock.Now()
-	if n.Agent.ClusterState() != nil || n.WaitReason() == reason && now.Sub(n.wait.lastLogged) < waitLogInterval {
+	if n.Agent.ClusterState() != nil {
 		return
 	}
 	n.wait.reason.Store(&reason)
-	n.wait.lastLogged = now
+	now := n.opts.Clock.Now()
+	if since := now.Sub(n.wait.lastLogged); since < minWaitLogInterval || n.wait.logged == reason && since < waitLogInterval {
+		return
+	}
+	n.wait.logged, n.wait.lastLogged = reason, now
 	n.opts.Logger.Info("node is not ready", slog.String("reason", reason))
 }
 

@@ -48,6 +48,8 @@ func TestBootstrap_ReportsNodesFound(t *testing.T) {
 		step(1, 1, "1 of 3 nodes found")
 		time.Sleep(waitLogInterval)
 		step(1, 2, "1 of 3 nodes found")
+		step(2, 0, "2 of 3 nodes found")
+		time.Sleep(minWaitLogInterval)
 		step(2, 1, "2 of 3 nodes found")
 	})
 }
