@@ -19,6 +19,10 @@ const (
 	compactCursorLevel = 3
 	// maxExactMembers is the size of the largest cluster whose cursors are always exact, at 16 characters per member.
 	maxExactMembers = 12
+	// maxExactUntilNowMembers replaces maxExactMembers for a feed with UntilNow. The incremental backup of release 0.3.0
+	// parses the cursors of such a feed, and knows only the exact format. Beyond this size an exact cursor would no
+	// longer fit into the 8 KiB that proxies allow for a request line.
+	maxExactUntilNowMembers = 400
 	// maxCursorTimes is the number of distinct timestamps in a compact cursor, which makes three bits per member.
 	maxCursorTimes = 8
 )
@@ -121,7 +125,7 @@ func hashMembers(sorted []ring.NodeID) uint64 {
 // canCompactCursor reports whether the consumer's cursor may round its positions down. A position that is rounded to
 // before the start of a change log would reset the feed, so all live members must have been read past exactUntil.
 func (c *Consumer) canCompactCursor() bool {
-	if len(c.positions) <= maxExactMembers || c.state.Format < compactCursorLevel {
+	if n := len(c.positions); n <= maxExactMembers || c.opts.UntilNow && n <= maxExactUntilNowMembers || c.state.Format < compactCursorLevel {
 		return false
 	}
 	return c.positions[c.state.Members[c.furthestBehind()].ID].copies > c.exactUntil

@@ -47,3 +47,28 @@ func TestCompactCursor_RoundsDown(t *testing.T) {
 		}
 	}
 }
+
+func TestCompactCursor_WhenIssued(t *testing.T) {
+	withFeed(t, func(t *testing.T, feed *Feed, a *singleNode) {
+		for _, tc := range []struct {
+			members, format   int
+			untilNow, compact bool
+		}{
+			{maxExactMembers, compactCursorLevel, false, false},
+			{maxExactMembers + 1, compactCursorLevel, false, true},
+			{maxExactMembers + 1, compactCursorLevel - 1, false, false},
+			{maxExactUntilNowMembers, compactCursorLevel, true, false},
+			{maxExactUntilNowMembers + 1, compactCursorLevel, true, true},
+		} {
+			state := &ring.State{Format: tc.format}
+			for id := range ring.NodeID(tc.members) {
+				state.Members = append(state.Members, ring.Member{ID: a.ID + id})
+			}
+			c := Consumer{feed: feed, state: state, positions: uniformPositions(state, logPosition{at: 1, copies: 1})}
+			c.opts.UntilNow = tc.untilNow
+			if got := c.canCompactCursor(); got != tc.compact {
+				t.Errorf("%+v: compact is %v", tc, got)
+			}
+		}
+	})
+}
