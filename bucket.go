@@ -13,7 +13,7 @@ import (
 )
 
 // Bucket is a namespace of keys. It is safe for concurrent use. The HTTP client's bucket has the same methods, and both
-// implement [kv.Bucket]. Package [kv] adds per-handle defaults and typed JSON values.
+// implement [kv.ExtendedBucket]. Package [kv] adds per-handle defaults and typed JSON values.
 //
 // A request times out after one second unless its options or the cluster settings specify a timeout. A later context
 // deadline extends that default, up to one minute.
@@ -23,7 +23,16 @@ type Bucket struct {
 	near  *nearcache.Cache // read cache that writes must invalidate; nil unless the bucket was created by Bucket.Near
 }
 
-var _ kv.Bucket = (*Bucket)(nil)
+var _ kv.ExtendedBucket = (*Bucket)(nil)
+
+// routed sends the requests of a near cache to the coordinator of their key, as the client does, because a replica that
+// has not received a write yet could refill the cache with the old value.
+func (b *Bucket) routed(ctx context.Context) context.Context {
+	if b.near == nil {
+		return ctx
+	}
+	return replication.AtCoordinator(ctx)
+}
 
 // Get reads a key from R replicas. The Value has several siblings if the key was written concurrently. Get returns
 // [ErrNotFound] if the key has no value, and a [*QuorumError] if fewer than R nodes respond in time.
@@ -35,7 +44,7 @@ var _ kv.Bucket = (*Bucket)(nil)
 // values written concurrently are kept as siblings.
 func (b *Bucket) Get(ctx context.Context, key string, o ReadOptions) (Value, error) {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	value, err := b.coord.Get(ctx, b.name, key, o)
+	value, err := b.coord.Get(b.routed(ctx), b.name, key, o)
 	return value, request.WithContextErr(ctx, err)
 }
 
@@ -47,7 +56,7 @@ func (b *Bucket) Get(ctx context.Context, key string, o ReadOptions) (Value, err
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, o WriteOptions) (Receipt, error) {
 	defer b.near.Invalidate(key)
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	receipt, err := b.coord.Put(ctx, b.name, key, bytes.Clone(value), o)
+	receipt, err := b.coord.Put(b.routed(ctx), b.name, key, bytes.Clone(value), o)
 	return receipt, request.WithContextErr(ctx, err)
 }
 
@@ -56,7 +65,7 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, o WriteOptio
 func (b *Bucket) Delete(ctx context.Context, key string, o WriteOptions) (Receipt, error) {
 	defer b.near.Invalidate(key)
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	receipt, err := b.coord.Delete(ctx, b.name, key, o)
+	receipt, err := b.coord.Delete(b.routed(ctx), b.name, key, o)
 	return receipt, request.WithContextErr(ctx, err)
 }
 
@@ -76,7 +85,7 @@ func (b *Bucket) MergeWith(ctx context.Context, key string, o WriteOptions, edit
 	}
 	defer b.near.Invalidate(key)
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	receipt, err := b.coord.Merge(ctx, b.name, key, update, o)
+	receipt, err := b.coord.Merge(b.routed(ctx), b.name, key, update, o)
 	return receipt, request.WithContextErr(ctx, err)
 }
 
@@ -85,7 +94,7 @@ func (b *Bucket) MergeWith(ctx context.Context, key string, o WriteOptions, edit
 // [ErrNotFound] if the key has no value.
 func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (Receipt, error) {
 	defer b.near.Invalidate(key)
-	receipt, err := b.coord.Renew(ctx, b.name, key, WriteOptions{TTL: ttl, Timeout: b.requestTimeout(ctx, 0)})
+	receipt, err := b.coord.Renew(b.routed(ctx), b.name, key, WriteOptions{TTL: ttl, Timeout: b.requestTimeout(ctx, 0)})
 	return receipt, request.WithContextErr(ctx, err)
 }
 
@@ -94,7 +103,7 @@ func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (Rece
 func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []BatchResult {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	results := make([]BatchResult, len(items))
-	request.RunBatch(ctx, copyingCoordinator{b.coord}, b.name, items, o, func(i int, r BatchResult) {
+	request.RunBatch(b.routed(ctx), copyingCoordinator{b.coord}, b.name, items, o, func(i int, r BatchResult) {
 		if items[i].Get == "" {
 			b.near.Invalidate(items[i].Key())
 		}

@@ -24,7 +24,8 @@ type NearOptions struct {
 //
 // Invalidation is asynchronous, so a read can return a value that has just been replaced; the delay rarely reaches one
 // second. While this node is partitioned from the others, reads can miss their writes for up to NearOptions.MaxAge.
-// Writes made through a Near are immediately visible to its own reads.
+// Writes made through a Near are immediately visible to its own reads, because both go to the key's coordinator. If
+// R + W <= N and the coordinator changes in between, a read can miss the write.
 //
 // Strict reads and reads with any option set bypass the cache.
 //

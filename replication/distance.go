@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -9,17 +10,32 @@ import (
 
 // This file adapts requests to replicas in other regions.
 
+type atCoordinatorKey struct{}
+
+// AtCoordinator returns a context under which one node coordinates both the reads and the writes of a key. A read then
+// sees the preceding write even if R + W <= N, unless that node fails or recovers in between.
+func AtCoordinator(ctx context.Context) context.Context {
+	return context.WithValue(ctx, atCoordinatorKey{}, true)
+}
+
+func isAtCoordinator(ctx context.Context) bool { return ctx.Value(atCoordinatorKey{}) != nil }
+
+// preferZone reorders the replicas if the bucket's Coordinator setting names a zone.
+func (p *placement) preferZone(bucket ring.Bucket) {
+	if zone, ok := strings.CutPrefix(bucket.Coordinator, ring.CoordinatorZonePrefix); ok {
+		p.replicas = ring.PreferZone(p.replicas, zone, func(id ring.NodeID) string {
+			m, _ := p.state.Member(id)
+			return m.Zone
+		})
+	}
+}
+
 // applyCoordinatorSetting reorders a key's replicas as the bucket's Coordinator setting requires. Conditional writes
 // keep the default order in a bucket that is set to nearest, because they are atomic only if all nodes choose the same
 // coordinator.
 func (w *writeRequest) applyCoordinatorSetting() {
 	p := &w.placement
-	if zone, ok := strings.CutPrefix(w.bucket.Coordinator, ring.CoordinatorZonePrefix); ok {
-		p.replicas = ring.PreferZone(p.replicas, zone, func(id ring.NodeID) string {
-			m, _ := p.state.Member(id)
-			return m.Zone
-		})
-	} else if w.bucket.Coordinator == ring.CoordinatorNearest && !w.isConditional() {
+	if p.preferZone(w.bucket); w.bucket.Coordinator == ring.CoordinatorNearest && !w.isConditional() && !w.atCoordinator {
 		p.replicas = slices.DeleteFunc(slices.Concat(p.up, p.down), func(id ring.NodeID) bool { return !p.state.IsPrimary(p.partition, id) })
 	}
 }

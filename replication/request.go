@@ -38,9 +38,10 @@ const (
 
 // requestState is the state that reads, writes and scan pages have in common.
 type requestState struct {
-	key       bucketKey
-	slot      *requestSlot // the admission slot; nil for an internal request that needs none
-	forwarded bool         // another node forwarded this request, and retries it if replicas are unavailable
+	key           bucketKey
+	slot          *requestSlot // the admission slot; nil for an internal request that needs none
+	forwarded     bool         // another node forwarded this request, and retries it if replicas are unavailable
+	atCoordinator bool         // see AtCoordinator; set only for writes
 	keyLocation
 	staleRetries int // attempts that failed because the layout changed
 	backoff      time.Duration
@@ -79,7 +80,7 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 	if err := key.validate(); err != nil {
 		return nil, err
 	}
-	w := &writeRequest{requestState: requestState{key: key, slot: slot}, writeIntent: writeIntent{op: op, options: o, value: value, isDelete: op == opDelete}}
+	w := &writeRequest{requestState: requestState{key: key, slot: slot, atCoordinator: isAtCoordinator(ctx)}, writeIntent: writeIntent{op: op, options: o, value: value, isDelete: op == opDelete}}
 	if w.isDelete && (o.TTL != 0 || !o.ExpiresAt.IsZero()) {
 		return nil, fmt.Errorf("%w: a delete cannot have a TTL or expiry", request.ErrBadValue)
 	}
