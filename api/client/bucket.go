@@ -10,17 +10,19 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // Bucket is a namespace of keys. It is safe for concurrent use. It has the same methods and errors as an embedded
-// node's bucket, and both implement [github.com/hengedb/henge/api/kv.Bucket]. Options and results are defined in
-// package [request].
+// node's bucket, and both implement [github.com/hengedb/henge/api/kv.ExtendedBucket]. Options and results are
+// defined in package [request].
 type Bucket struct {
 	c    *Client
 	name string
 	// atCoordinator keeps requests at the coordinator of their key, even if another replica is nearer.
 	atCoordinator bool
+	near          *nearcache.Cache // read cache that writes must invalidate; nil unless the bucket was created by Bucket.Near
 }
 
 // Get reads a key from R replicas. The Value has several siblings if the key was written concurrently. Get returns
@@ -86,8 +88,7 @@ func (b *Bucket) getSiblingMetadata(ctx context.Context, key string, o request.R
 // versions seen by the read that returned that context; otherwise it overwrites the key's current values. If Put fails,
 // [OutcomeOf] reports whether the write may have been stored nevertheless.
 //
-// The caller must not modify value until Put returns. Unlike on an embedded node, Receipt.Results is empty, and
-// Receipt.Created is set only if o.IfNoneMatch is "*".
+// The caller must not modify value until Put returns. Unlike on an embedded node, Receipt.Results is empty.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
 	return b.write(ctx, "put", http.MethodPut, key, value, o)
 }
@@ -142,6 +143,7 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, merge func([]reques
 }
 
 func (b *Bucket) write(ctx context.Context, opName, method, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
+	defer b.near.Invalidate(key)
 	if err := request.CheckWrite(o); err != nil {
 		return request.Receipt{}, err
 	}
