@@ -162,7 +162,7 @@ func (a *requestSlot) release() {
 func (d *Gate) recordLatency(slot *requestSlot, op background.Op, started time.Time, err error) time.Duration {
 	now := d.clock.Now()
 	elapsed := now.Sub(started)
-	if err != nil && !errors.Is(err, request.ErrNotFound) {
+	if err != nil && (!errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrPrecondition)) {
 		return elapsed
 	}
 	if !slot.isBulk {

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -519,8 +520,8 @@ func contextToken(state *ring.State, bucket ring.Bucket, key bucketKey, o *causa
 
 func toSibling(s *causal.Sibling) request.Sibling {
 	sibling := request.Sibling{
-		ID: s.Dot.ID(), ContentType: s.ContentType, Modified: s.Stamp.Time(), Size: s.Size, Data: s.Value,
-		Expires: expiryTime(s.Expiry),
+		ID: s.Dot.ID(), Modified: s.Stamp.Time(), Size: s.Size, Data: s.Value, Expires: expiryTime(s.Expiry),
+		ContentType: cmp.Or(strings.Trim(s.ContentType, " "), request.DefaultContentType), // as it would arrive in an HTTP header
 	}
 	if len(s.Meta) > 0 {
 		sibling.Meta = make(map[string]string, len(s.Meta))

@@ -209,7 +209,7 @@ func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch
 		}
 		return stored.Renew(w.expiry), nil
 	}
-	w.created = len(live) == 0
+	w.created = len(live) == 0 && !w.isDelete
 	if w.isMergeBucket() && !w.isDelete {
 		return wp.editDocument(w, stored, epoch, nextDot)
 	}
@@ -259,7 +259,7 @@ func (i *writeIntent) hasETagCondition() bool {
 func (i *writeIntent) checkPreconditions(live []causal.Sibling) error {
 	tag := etagOf(live)
 	if want := i.options.IfMatch; want != "" && tag == "" {
-		return fmt.Errorf("%w: If-Match %q, but the key holds no value", request.ErrPrecondition, want)
+		return fmt.Errorf("%w: If-Match %q, but the key was %w", request.ErrPrecondition, want, request.ErrNotFound)
 	} else if want != "" && want != "*" && want != tag {
 		return fmt.Errorf("%w: If-Match %q, but the value has ETag %q", request.ErrPrecondition, want, tag)
 	}

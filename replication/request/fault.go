@@ -25,6 +25,7 @@ const retryAfter = time.Second
 // faults has one row per sentinel. The order matters because the first row that an error matches wins: errors that
 // would recur on every node come first, and those that leave a write's outcome unknown come last.
 var faults = []Fault{
+	{Err: ErrPrecondition, Code: "precondition_failed", Status: http.StatusPreconditionFailed, Title: "A precondition failed"}, // may also match ErrNotFound
 	{Err: ErrNotFound, Code: "not_found", Status: http.StatusNotFound, Title: "The key has no value"},
 	{Err: ErrBadKey, Code: "bad_key", Status: http.StatusBadRequest, Title: "The key is not valid", Field: "key"},
 	{Err: ErrBadBucket, Code: "bad_bucket", Status: http.StatusBadRequest, Title: "The bucket name is not valid", Field: "bucket"},
@@ -44,7 +45,6 @@ var faults = []Fault{
 	{Err: ErrStalePlan, Code: "stale_plan", Status: http.StatusConflict, Title: "The staged steps have changed since the plan was made", Field: "plan"},
 	{Err: ErrUnsafe, Code: "unsafe_change", Status: http.StatusUnprocessableEntity, Title: "The layout change is not allowed", Field: "steps"},
 	{Err: ErrLevel, Code: "level", Status: http.StatusConflict, Title: "A node must be upgraded first"},
-	{Err: ErrPrecondition, Code: "precondition_failed", Status: http.StatusPreconditionFailed, Title: "A precondition failed"},
 	{Err: ErrWriteConflict, Code: "write_conflict", Status: http.StatusConflict, Title: "The conditional write may have lost a race", Asked: true},
 	{Err: ErrContextRequired, Code: "context_required", Status: http.StatusPreconditionRequired, Title: "The bucket requires a context", Field: "Henge-Context"},
 	{Err: ErrPolicy, Code: "policy", Status: http.StatusConflict, Title: "The bucket has a different policy", Field: "bucket"},

@@ -25,6 +25,9 @@ var (
 	ErrUnchanged = errors.New("the merge changes nothing") // leave the key unchanged
 )
 
+// DefaultContentType is the content type of a value that was written without one.
+const DefaultContentType = "application/octet-stream"
+
 // Merged is the new value that a merge function returns to UpdateWith. Zero fields other than Data are inherited from
 // the siblings. If the key had no value, the defaults of WriteOptions apply.
 type Merged struct {
@@ -152,7 +155,9 @@ func inheritedAttributes(siblings []Sibling) (inherited Merged) {
 		return Merged{}
 	}
 	newest := slices.MaxFunc(siblings, Sibling.Compare)
-	inherited.ContentType, inherited.Meta = newest.ContentType, newest.Meta
+	if inherited.Meta = newest.Meta; newest.ContentType != DefaultContentType { // storing the default would only take space
+		inherited.ContentType = newest.ContentType
+	}
 	for _, s := range siblings {
 		if s.Expires.IsZero() {
 			inherited.TTL, inherited.ExpiresAt = NoTTL, time.Time{}

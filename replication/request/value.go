@@ -88,7 +88,7 @@ type Receipt struct {
 	Hinted   int             // the number of unavailable replicas for which a hint was stored
 	Context  Context         // the causal context for the next write; empty if the key has siblings that the client has not read
 	ETag     string          // the key's new ETag, unquoted; empty if the key has siblings that the client has not read
-	Created  bool            // the key had no value before; reported only for a write with IfNoneMatch "*"
+	Created  bool            // the write gave a missing key a value; can be false after a retry, except with IfNoneMatch "*"
 	Siblings int             // the number of siblings after the write, as far as the coordinator knows
 	OpID     string          // the given or generated operation ID; also set if the write failed, for a retry
 	Value    *Value          // the value after the write; only with WriteOptions.Return

@@ -112,7 +112,7 @@ type wireError struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 	// The error codes of a QuorumError's causes. If Code was replaced by one that older nodes understand, Causes holds
-	// the original code instead.
+	// the original code instead. After a precondition failed on a missing key, it holds the codes of both errors.
 	Causes   []string                `json:"causes,omitempty"`
 	Outcome  request.Outcome         `json:"outcome,omitempty"`
 	Need     int                     `json:"need,omitempty"`
@@ -242,6 +242,9 @@ func toWireError(err error) *wireError {
 	if f.Code == request.CodeOf(request.ErrNoReplica) {
 		f.Code, f.Causes = request.CodeOf(request.ErrNotReady), []string{f.Code}
 	}
+	if errors.Is(err, request.ErrPrecondition) && errors.Is(err, request.ErrNotFound) {
+		f.Causes = []string{f.Code, request.CodeOf(request.ErrNotFound)} // older releases read only the first
+	}
 	if quorum, ok := errors.AsType[*request.QuorumError](err); ok {
 		f.Code, f.Need, f.Got = "quorum", quorum.Need, quorum.Got
 		f.Op, f.Bucket, f.Key, f.Replicas = quorum.Op, quorum.Bucket, []byte(quorum.Key), quorum.Replicas
@@ -263,6 +266,9 @@ func (f *wireError) toError() error {
 			code = f.Causes[0]
 		}
 		remote := &remoteError{message: f.Message, sentinel: request.ErrorOf(code), outcome: request.Unknown}
+		if len(f.Causes) > 1 {
+			remote.sentinel = errors.Join(remote.sentinel, request.ErrorOf(f.Causes[1]))
+		}
 		if f.Outcome == request.None {
 			remote.outcome = request.None
 		}
