@@ -52,6 +52,7 @@ func (c *call) handleChanges(w Watcher) int {
 	}
 	s := &feedStream{responseStream: c.newStream(contentType, access.Watch), feed: feed, withValues: params.values, isSSE: isSSE, reservation: c.server.newReservation(c.server.sendBudget)}
 	defer s.reservation.Leave()
+	s.endless = !opts.UntilNow
 	s.sendHeader()
 	if c.r.Method != http.MethodHead {
 		s.run(params.limit, params.seen&paramWait != 0, params.wait)

@@ -50,6 +50,9 @@ type autoTLSConn struct {
 	settings   *tlsSettings
 	negotiated bool // accessed only by the reading goroutine
 	tlsConn    atomic.Pointer[tls.Conn]
+	// writeFailed means that a TLS record was lost. The client could not authenticate any later one, and would report a
+	// close_notify alert as "bad record MAC".
+	writeFailed atomic.Bool
 }
 
 // Read implements net.Conn. The first call performs the TLS handshake.
@@ -120,14 +123,18 @@ func writeAll(w io.Writer, text string) error {
 // Write implements net.Conn.
 func (c *autoTLSConn) Write(p []byte) (int, error) {
 	if t := c.tlsConn.Load(); t != nil {
-		return t.Write(p)
+		n, err := t.Write(p)
+		if err != nil {
+			c.writeFailed.Store(true)
+		}
+		return n, err
 	}
 	return c.Conn.Write(p)
 }
 
 // Close closes the connection, after sending close_notify if it uses TLS.
 func (c *autoTLSConn) Close() error {
-	if t := c.tlsConn.Load(); t != nil {
+	if t := c.tlsConn.Load(); t != nil && !c.writeFailed.Load() {
 		timer := time.AfterFunc(closeNotifyTimeout, func() { _ = c.Conn.Close() })
 		_ = t.CloseWrite() // the client may have disconnected
 		timer.Stop()
@@ -137,7 +144,7 @@ func (c *autoTLSConn) Close() error {
 
 // CloseWrite half-closes the connection, so that the client can read an error response in full.
 func (c *autoTLSConn) CloseWrite() error {
-	if t := c.tlsConn.Load(); t != nil {
+	if t := c.tlsConn.Load(); t != nil && !c.writeFailed.Load() {
 		return t.CloseWrite()
 	}
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {

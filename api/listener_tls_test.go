@@ -3,6 +3,7 @@ package api
 import (
 	"bufio"
 	"crypto/tls"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -78,6 +79,23 @@ func TestTLS_RejectsPlaintextWithMessage(t *testing.T) {
 			t.Errorf("%s: %s %q, %v", path, response.Status, body, err)
 		}
 		_ = response.Body.Close()
+	}
+}
+
+// A response that is aborted by a write timeout looks truncated to the client, and not like a forged TLS record.
+func TestTLS_WriteTimeoutTruncatesResponse(t *testing.T) {
+	addr, config := serveTLS(t, func(w http.ResponseWriter, _ *http.Request) {
+		controller := http.NewResponseController(w)
+		if err := errors.Join(controller.Flush(), controller.SetWriteDeadline(time.Now())); err != nil {
+			t.Error(err)
+		}
+	}, &atomic.Bool{})
+	r := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+addr+"/v1/buckets/b/keys", nil))(t)
+	response, err := (&http.Transport{TLSClientConfig: config}).RoundTrip(r)
+	must.Do(t, err)
+	defer response.Body.Close() //nolint:errcheck // read-only
+	if _, err := io.ReadAll(response.Body); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("the body ended with %v, want an unexpected EOF", err)
 	}
 }
 

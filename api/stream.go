@@ -25,6 +25,7 @@ type responseStream struct {
 	call        *call
 	contentType string
 	rights      []access.Right // the rights that the client's token must still have at every flush
+	endless     bool           // the response has no final record, so a client cannot mistake it for complete
 	headerSent  bool
 	controller  *http.ResponseController
 	buffer      bytes.Buffer
@@ -89,14 +90,17 @@ func (p deadlineWriter) Write(chunk []byte) (int, error) {
 
 // flush sends the buffer. A stream may outlast the server's write timeout, so each chunk gets its own deadline instead.
 //
-// If the token has been revoked or has expired, flush breaks the connection, so that the client does not mistake the
-// response for complete. When the client resumes, its new request is denied with an error that names the missing right.
+// If the token has been revoked or has expired, flush fails. Unless the stream is endless, it also breaks the
+// connection, so that the client does not mistake the response for complete. When the client resumes, its new request is
+// denied with an error that names the missing right.
 func (s *responseStream) flush() error {
 	if !s.headerSent {
 		s.writeHeader()
 	}
 	if err := s.call.requireRights(s.rights...); err != nil {
-		_ = s.controller.SetWriteDeadline(time.Now()) // if the writer does not support deadlines, the stream just ends without its final record
+		if !s.endless {
+			_ = s.controller.SetWriteDeadline(time.Now()) // if the writer does not support deadlines, the stream just ends without its final record
+		}
 		return err
 	}
 	if s.buffer.Len() > 0 {
