@@ -187,16 +187,10 @@ func parsePath(text string) (path, error) {
 	if err := p.validate(); err != nil {
 		return "", err
 	}
-	for rest := text; ; {
-		_, after, found := strings.Cut(rest, "~")
-		if !found {
-			return p, nil
-		}
-		if after == "" || after[0] != '0' && after[0] != '1' {
-			return "", fmt.Errorf("%w: path %.100q: write a tilde as ~0, and a slash in a name as ~1", ErrInvalid, text)
-		}
-		rest = after[1:]
+	if strings.Count(text, "~") != strings.Count(text, "~0")+strings.Count(text, "~1") {
+		return "", fmt.Errorf("%w: path %.100q: write a tilde as ~0, and a slash in a name as ~1", ErrInvalid, text)
 	}
+	return p, nil
 }
 
 // validate rejects a path that is too long, too deep or not UTF-8.

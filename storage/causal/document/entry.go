@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -137,10 +138,5 @@ func (e *entry) encode() {
 }
 
 func (e *entry) listsOp(id [8]byte) bool {
-	for i := range e.ops {
-		if e.ops[i].id == id {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(e.ops, func(op counterOp) bool { return op.id == id })
 }

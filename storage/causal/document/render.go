@@ -164,18 +164,22 @@ func (n *node) counterTotal() *big.Int {
 // appendArray appends an array of the register's elements, if it holds an array, followed by the remaining set members
 // in sorted order.
 func (n *node) appendArray(dst []byte) []byte {
-	elements := n.registerElements()
-	var members [][]byte
+	members := make(map[string][]byte) // by normalized value, the lowest of its spellings
 	for i := range n.entries {
-		if e := &n.entries[i]; e.ContentType == kindMember && !containsJSON(elements, e.json) {
-			members = append(members, e.json)
+		if e := &n.entries[i]; e.ContentType == kindMember {
+			if key := string(normalizeEscapes(e.json)); members[key] == nil || bytes.Compare(e.json, members[key]) < 0 {
+				members[key] = e.json
+			}
 		}
 	}
-	slices.SortFunc(members, func(a, b []byte) int {
-		return cmp.Or(bytes.Compare(normalizeEscapes(a), normalizeEscapes(b)), bytes.Compare(a, b))
-	})
-	elements = append(elements, slices.CompactFunc(members, equalJSON)...)
-	return append(append(append(dst, '['), bytes.Join(elements, []byte(","))...), ']')
+	elements := n.registerElements()
+	for i := 0; i < len(elements) && len(members) > 0; i++ {
+		delete(members, string(normalizeEscapes(elements[i])))
+	}
+	for _, key := range slices.Sorted(maps.Keys(members)) {
+		elements = append(elements, members[key])
+	}
+	return append(dst, joinArray(elements)...)
 }
 
 // registerElements returns the elements of n's register, or nil if it does not hold an array.
@@ -184,25 +188,33 @@ func (n *node) registerElements() [][]byte {
 	if r == nil || typeOf(r.json) != typeArray {
 		return nil
 	}
-	var raw []json.RawMessage
-	if err := json.Unmarshal(r.json, &raw); err != nil {
-		return nil // unreachable: registers contain valid JSON
-	}
-	elements := make([][]byte, len(raw))
-	for i := range raw {
-		elements[i] = raw[i]
+	var elements [][]byte
+	for _, element := range children(r.json) {
+		elements = append(elements, element)
 	}
 	return elements
 }
 
-func containsJSON(set [][]byte, value []byte) bool {
-	return slices.ContainsFunc(set, func(one []byte) bool { return equalJSON(one, value) })
+// jsonSet is a set of JSON values, compared as by equalJSON. It maps each to its last index in the original list.
+type jsonSet map[string]int
+
+func newJSONSet[V ~[]byte](values []V) jsonSet {
+	set := make(jsonSet, len(values))
+	for i, value := range values {
+		set[string(normalizeEscapes(compactJSON(value)))] = i
+	}
+	return set
+}
+
+func (s jsonSet) has(value []byte) bool {
+	_, found := s[string(normalizeEscapes(value))]
+	return found
 }
 
 // equalJSON compares two compact JSON values, ignoring differences in string escapes. Some encoders write é as \u00e9
 // and a slash as \/.
 func equalJSON(a, b []byte) bool {
-	return bytes.Equal(a, b) || bytes.Equal(normalizeEscapes(a), normalizeEscapes(b))
+	return bytes.Equal(a, b) || len(a) > 0 && bytes.Equal(normalizeEscapes(a), normalizeEscapes(b))
 }
 
 // normalizeEscapes re-encodes every string in value with appendQuoted.
@@ -210,13 +222,7 @@ func normalizeEscapes(value []byte) []byte {
 	if bytes.IndexByte(value, '\\') < 0 {
 		return value
 	}
-	return stringLiteralRE.ReplaceAllFunc(value, func(quoted []byte) []byte {
-		var s string
-		if err := json.Unmarshal(quoted, &s); err != nil {
-			return quoted
-		}
-		return appendQuoted(nil, s)
-	})
+	return stringLiteralRE.ReplaceAllFunc(value, func(quoted []byte) []byte { return appendQuoted(nil, unquote(quoted)) })
 }
 
 var stringLiteralRE = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)

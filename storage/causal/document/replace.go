@@ -2,8 +2,7 @@ package document
 
 import (
 	"bytes"
-	"encoding/json"
-	"errors"
+	"cmp"
 	"maps"
 	"slices"
 )
@@ -12,30 +11,34 @@ import (
 // its entries, so that concurrent updates to it are not lost. A number with increments that the client has not seen is
 // left alone. If w.Expiry differs from the expiry that the client read, it applies to all fields.
 func (d *Document) Replace(value []byte, w *Writer) error {
-	fields, err := parseObject(value)
-	if err != nil {
+	if err := Check(value); err != nil {
 		return err
 	}
-	seen := &Document{}
+	seen, entries, size := &Document{}, 0, 0
 	d.root.forEachEntry(func(e *entry) {
+		entries, size = entries+1, size+e.Size
 		if w.mayReplace(e) {
 			n := seen.nodeAt(e.path)
 			n.entries = append(n.entries, *e)
 		}
 	})
-	err = d.root.replaceObject(&seen.root, fields, w)
+	value = compactJSON(value)
+	// Merges can leave a document above the limits, and a client must still be able to write back what it has read.
+	input := inputSize{maxEntries: max(MaxEntries, entries), maxBytes: max(maxInputBytes, size)}
+	if err := input.addValue("", value); err != nil {
+		return err
+	}
+	d.root.replaceObject(&seen.root, value, w)
 	if seen.latestExpiry() != w.Expiry {
 		d.renewAll(w)
 	}
-	return errors.Join(err, w.err)
+	return w.err
 }
 
-// replaceObject replaces the JSON object at n with the given fields. seen is the object at the same path in the version
-// of the document that the client had read.
-func (n *node) replaceObject(seen *node, fields map[string]json.RawMessage, w *Writer) error {
-	if err := n.path.validate(); err != nil {
-		return err
-	}
+// replaceObject replaces the JSON object at n with the given compact one. seen is the object at the same path in the
+// version of the document that the client had read.
+func (n *node) replaceObject(seen *node, object []byte, w *Writer) {
+	fields := maps.Collect(children(object))
 	n.dropEntries(func(e *entry) bool { return w.mayReplace(e) && (len(fields) > 0 || !e.isObject()) })
 	for name, sub := range n.children {
 		if _, stays := fields[name]; !stays {
@@ -43,28 +46,20 @@ func (n *node) replaceObject(seen *node, fields map[string]json.RawMessage, w *W
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		value, sub, had := compactJSON(fields[name]), n.child(name), seen.child(name)
+		value, sub, had := fields[name], n.child(name), cmp.Or(seen.children[name], &node{})
 		if equalJSON(had.appendJSON(nil), value) || typeOf(value) == typeInteger && sub.hasUnseenCounter(w) {
 			continue
 		}
-		if typeOf(value) != typeObject {
-			if err := sub.setValue(w, value); err != nil {
-				return err
-			}
+		if typeOf(value) == typeObject {
+			sub.replaceObject(had, value, w)
 			continue
 		}
-		inside, err := parseObject(value)
-		if err == nil {
-			err = sub.replaceObject(had, inside, w)
-		}
-		if err != nil {
-			return err
-		}
+		sub.dropSubtree(w.mayReplace)
+		w.addEntry(sub, kindRegister, value)
 	}
 	if len(fields) == 0 && !slices.ContainsFunc(n.entries, func(e entry) bool { return e.isObject() }) {
 		w.addEntry(n, kindRegister, []byte("{}"))
 	}
-	return nil
 }
 
 // hasUnseenCounter reports whether a counter at n was incremented after the client's read. The client's number already

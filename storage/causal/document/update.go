@@ -2,10 +2,10 @@ package document
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"slices"
@@ -32,19 +32,20 @@ type Update struct {
 	TTL    map[string]string            `json:"ttl,omitempty"`    // TTLs for the paths written, such as 90s
 }
 
-// ParseUpdate parses an update from JSON. It rejects unknown fields.
+// ParseUpdate parses an update from JSON. It rejects unknown fields, and returns ErrTooLarge for an update that is far
+// larger than any document.
 func ParseUpdate(body []byte) (*Update, error) {
-	if !utf8.Valid(body) {
-		return nil, fmt.Errorf("%w: invalid UTF-8", ErrInvalid)
+	if err := checkObject(body, ErrInvalid); err != nil {
+		return nil, err
+	}
+	if err := checkUpdateSize(compactJSON(body)); err != nil {
+		return nil, err
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	u := &Update{}
 	if err := d.Decode(u); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalid, humanize.JSONError(err))
-	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: unexpected data after the JSON object", ErrInvalid)
 	}
 	return u, nil
 }
@@ -91,19 +92,19 @@ func parseTTL(at path, text string) (time.Duration, error) {
 	return d, nil
 }
 
-// parseObject splits a JSON object into its fields. It returns ErrNotDocument for any other input.
-func parseObject(value []byte) (map[string]json.RawMessage, error) {
+// checkObject returns an error that wraps kind unless value is a JSON object. It does not decode the fields.
+func checkObject(value []byte, kind error) error {
 	if !utf8.Valid(value) {
-		return nil, fmt.Errorf("%w: invalid UTF-8", ErrNotDocument)
+		return fmt.Errorf("%w: invalid UTF-8", kind)
 	}
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(value, &fields); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNotDocument, humanize.JSONError(err))
+	var object *struct{}
+	if err := json.Unmarshal(value, &object); err != nil {
+		return fmt.Errorf("%w: %w", kind, humanize.JSONError(err))
 	}
-	if fields == nil {
-		return nil, fmt.Errorf("%w: found null", ErrNotDocument)
+	if object == nil {
+		return fmt.Errorf("%w: found null", kind)
 	}
-	return fields, nil
+	return nil
 }
 
 // compactJSON removes insignificant whitespace.
@@ -116,10 +117,7 @@ func compactJSON(value []byte) []byte {
 }
 
 // Check returns ErrNotDocument unless value is a JSON object.
-func Check(value []byte) error {
-	_, err := parseObject(value)
-	return err
-}
+func Check(value []byte) error { return checkObject(value, ErrNotDocument) }
 
 // ErrOverflow means that an increment would take a counter outside the int64 range.
 var ErrOverflow = errors.New("counter would overflow a 64-bit integer")
@@ -149,15 +147,15 @@ func (w *Writer) newEntry(e entry) entry {
 	return e
 }
 
-// addEntry adds a register or a set member to n.
+// addEntry adds a register or a set member with a compact value to n.
 func (w *Writer) addEntry(n *node, kind string, value []byte) {
-	e := w.newEntry(entry{Sibling: causal.Sibling{ContentType: kind, Expiry: w.Expiry}, path: n.path, json: compactJSON(value)})
+	e := w.newEntry(entry{Sibling: causal.Sibling{ContentType: kind, Expiry: w.Expiry}, path: n.path, json: value})
 	e.encode()
 	n.entries = append(n.entries, e)
 }
 
-// Apply applies an update to the document. w.Expiry applies to the entries that the update writes. If the update
-// neither writes nor removes anything, it applies to the whole document instead.
+// Apply applies an update from ParseUpdate, which has checked its size and depth. w.Expiry applies to the entries that
+// the update writes. If the update neither writes nor removes anything, it applies to the whole document instead.
 func (d *Document) Apply(u *Update, w *Writer) error {
 	writes, nextDot := false, w.Mint
 	w.Mint = func() (causal.Dot, causal.Stamp, error) {
@@ -173,30 +171,23 @@ func (d *Document) Apply(u *Update, w *Writer) error {
 
 func (d *Document) apply(u *Update, w *Writer) error {
 	if u.Patch != nil {
-		if _, err := parseObject(u.Patch); err != nil {
+		if err := Check(u.Patch); err != nil {
 			return err
 		}
-		if err := d.root.applyPatch(u.Patch, w); err != nil {
-			return err
-		}
+		d.root.applyPatch(compactJSON(u.Patch), w)
 	}
-	for _, text := range u.Drop {
+	for _, text := range slices.Compact(slices.Sorted(slices.Values(u.Drop))) {
 		p, err := parsePath(text)
 		if err != nil {
 			return err
 		}
 		d.nodeAt(p).dropSubtree(w.mayReplace)
 	}
-	steps := []func() error{
-		func() error { return applyAtPaths(d, u, w, u.Set, (*node).setValue) },
-		func() error { return applyAtPaths(d, u, w, u.Remove, (*node).removeMembers) },
-		func() error { return applyAtPaths(d, u, w, u.Add, (*node).addMembers) },
-		func() error { return applyAtPaths(d, u, w, u.Inc, (*node).increment) },
-	}
-	for _, step := range steps {
-		if err := step(); err != nil {
-			return err
-		}
+	if err := cmp.Or(
+		applyAtPaths(d, u, w, u.Set, (*node).setValue), applyAtPaths(d, u, w, u.Remove, (*node).removeMembers),
+		applyAtPaths(d, u, w, u.Add, (*node).addMembers), applyAtPaths(d, u, w, u.Inc, (*node).increment),
+	); err != nil {
+		return err
 	}
 	for text := range u.TTL {
 		if !u.writesPath(text) {
@@ -242,7 +233,7 @@ func applyAtPaths[V any](d *Document, u *Update, w *Writer, changes map[string]V
 func (d *Document) nodeForWrite(p path, w *Writer) (*node, error) {
 	n := &d.root
 	for _, name := range p.segments() {
-		if len(n.entries) > 0 {
+		if slices.ContainsFunc(n.entries, func(e entry) bool { return !e.isObject() }) { // visibleType visits the whole subtree
 			if typ, _ := n.visibleType(); typ != typeObject && typ != typeNone {
 				return nil, fmt.Errorf("%w: %q: found %s at %q", ErrInvalid, p, n.describeValue(typ), n.path)
 			}
@@ -254,33 +245,25 @@ func (d *Document) nodeForWrite(p path, w *Writer) (*node, error) {
 	return n, nil
 }
 
-// applyPatch applies a JSON merge patch (RFC 7396) to n.
-func (n *node) applyPatch(value []byte, w *Writer) error {
-	if err := n.path.validate(); err != nil {
-		return err
-	}
-	if typeOf(compactJSON(value)) != typeObject {
+// applyPatch applies a compact JSON merge patch (RFC 7396) to n.
+func (n *node) applyPatch(value []byte, w *Writer) {
+	if typeOf(value) != typeObject {
 		n.dropSubtree(w.mayReplace)
 		w.addEntry(n, kindRegister, value)
-		return nil
+		return
 	}
-	fields, err := parseObject(value)
-	if err != nil {
-		return err
-	}
+	fields := maps.Collect(children(value))
 	n.dropEntries(func(e *entry) bool { return w.mayReplace(e) && !e.isObject() })
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		sub := n.child(name)
-		if string(fields[name]) == "null" {
+		if sub := n.child(name); string(fields[name]) == "null" {
 			sub.dropSubtree(w.mayReplace)
-		} else if err := sub.applyPatch(fields[name], w); err != nil {
-			return err
+		} else {
+			sub.applyPatch(fields[name], w)
 		}
 	}
 	if n.isEmpty() {
 		w.addEntry(n, kindRegister, []byte("{}"))
 	}
-	return nil
 }
 
 // isObject reports whether e is the placeholder register for an empty object.
@@ -289,32 +272,21 @@ func (e *entry) isObject() bool { return e.ContentType == kindRegister && typeOf
 // setValue replaces the subtree at n with value.
 func (n *node) setValue(w *Writer, value json.RawMessage) error {
 	n.dropSubtree(w.mayReplace)
-	return n.writeValue(w, value)
+	n.writeValue(w, compactJSON(value))
+	return nil
 }
 
-// writeValue writes value at a node that has been cleared. Each field of an object gets its own entry, so that fields
-// merge independently.
-func (n *node) writeValue(w *Writer, value []byte) error {
-	if err := n.path.validate(); err != nil {
-		return err
-	}
-	if typeOf(compactJSON(value)) != typeObject {
+// writeValue writes a compact value at a node that has been cleared. Each field of an object gets its own entry, so that
+// fields merge independently.
+func (n *node) writeValue(w *Writer, value []byte) {
+	if isLeaf(value) {
 		w.addEntry(n, kindRegister, value)
-		return nil
+		return
 	}
-	fields, err := parseObject(value)
-	if err != nil {
-		return err
-	}
+	fields := maps.Collect(children(value))
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if err := n.child(name).writeValue(w, fields[name]); err != nil {
-			return err
-		}
+		n.child(name).writeValue(w, fields[name])
 	}
-	if len(fields) == 0 {
-		w.addEntry(n, kindRegister, []byte("{}"))
-	}
-	return nil
 }
 
 // addMembers adds values to the set at n.
@@ -322,12 +294,12 @@ func (n *node) addMembers(w *Writer, members []json.RawMessage) error {
 	if typ, _ := n.visibleType(); typ != typeArray && typ != typeNone {
 		return fmt.Errorf("%w: add %q: found %s, want an array", ErrInvalid, n.path, n.describeValue(typ))
 	}
-	for _, value := range members {
-		value = compactJSON(value)
-		n.dropEntries(func(e *entry) bool {
-			return w.mayReplace(e) && e.ContentType == kindMember && equalJSON(e.json, value)
-		})
-		w.addEntry(n, kindMember, value)
+	added := newJSONSet(members)
+	n.dropEntries(func(e *entry) bool { return w.mayReplace(e) && e.ContentType == kindMember && added.has(e.json) })
+	for i, value := range members {
+		if value = compactJSON(value); added[string(normalizeEscapes(value))] == i {
+			w.addEntry(n, kindMember, value)
+		}
 	}
 	return nil
 }
@@ -337,14 +309,10 @@ func (n *node) removeMembers(w *Writer, members []json.RawMessage) error {
 	if typ, _ := n.visibleType(); typ != typeArray && typ != typeNone {
 		return fmt.Errorf("%w: remove %q: found %s, want an array", ErrInvalid, n.path, n.describeValue(typ))
 	}
-	removed := make([][]byte, len(members))
-	for i, value := range members {
-		removed[i] = compactJSON(value)
-	}
-	elements := n.registerElements()
-	kept := slices.DeleteFunc(slices.Clone(elements), func(one []byte) bool { return containsJSON(removed, one) })
+	removed, elements := newJSONSet(members), n.registerElements()
+	kept := slices.DeleteFunc(slices.Clone(elements), removed.has)
 	n.dropEntries(func(e *entry) bool {
-		return w.mayReplace(e) && (e.ContentType == kindMember && containsJSON(removed, e.json) || e.ContentType == kindRegister && len(kept) < len(elements))
+		return w.mayReplace(e) && (e.ContentType == kindMember && removed.has(e.json) || e.ContentType == kindRegister && len(kept) < len(elements))
 	})
 	if len(kept) > 0 && len(kept) < len(elements) {
 		w.addEntry(n, kindRegister, joinArray(kept))
