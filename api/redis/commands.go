@@ -2,6 +2,7 @@ package redis
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -75,11 +76,12 @@ func commandTable() map[string]*command {
 		"GETSET":                            {2, 2, 0, modeSwap, both, (*invocation).cmdSet},
 		"GETDEL":                            {1, 1, 0, modeSwap, both, (*invocation).cmdGetDel},
 		"GETEX":                             {1, -1, 0, modeSwap, both, (*invocation).cmdGetEx},
+		"EVAL EVALSHA":                      {2, -1, 0, modeUpdate, both, (*invocation).cmdCompareAndDelete},
 
 		"SCAN":      {1, 7, 0, modeExclusive, list, (*invocation).cmdScan},
 		"KEYS":      {1, 1, 0, modeExclusive, list, (*invocation).cmdKeys},
 		"DBSIZE":    {0, 0, 0, modeExclusive, list, (*invocation).cmdKeys},
-		"FLUSHDB":   {0, 1, 0, modeExclusive, rights{access.List, access.Write}, (*invocation).cmdKeys},
+		"FLUSHDB":   {0, -1, 0, modeExclusive, rights{access.List, access.Write}, (*invocation).cmdKeys},
 		"RANDOMKEY": {0, 0, 0, modeExclusive, list, (*invocation).cmdRandomKey},
 
 		"WAIT":          {2, 2, 0, modeExclusive, nil, func(inv *invocation, _ []request.Sibling) any { return int(inv.lastReplicaAcks.Load()) }},
@@ -91,9 +93,10 @@ func commandTable() map[string]*command {
 		"INFO":          {0, -1, 0, modeExclusive, nil, constantCommand(info).run},
 		"COMMAND":       {0, -1, 0, modeExclusive, nil, constantCommand([]any{}).run},
 		"CLIENT CONFIG": {1, -1, 0, modeExclusive, nil, (*invocation).cmdClientOrConfig},
+		"SCRIPT":        {1, -1, 0, modeExclusive, nil, (*invocation).cmdScript},
 		"MULTI":         {0, 0, 0, modeControl, nil, (*invocation).cmdMulti},
 		"EXEC DISCARD":  {0, 0, 0, modeControl, nil, (*invocation).cmdExec},
-		"QUIT":          {0, 0, 0, modeControl, nil, (*invocation).cmdQuit},
+		"QUIT":          {0, -1, 0, modeControl, nil, (*invocation).cmdQuit},
 		"RESET":         {0, 0, 0, modeControl, nil, (*invocation).cmdReset},
 	} {
 		for name := range strings.FieldsSeq(names) {
@@ -108,22 +111,30 @@ func constantCommand(reply any) *command {
 	return &command{mode: modeControl, run: func(*invocation, []request.Sibling) any { return reply }}
 }
 
-const (
-	docsURL       = "https://github.com/hengedb/henge/blob/main/docs/redis.md"
-	scriptingHint = "server-side scripts are not supported. Use JSON documents for reliable counters, and a single-leader store for locks"
-	pubSubHint    = "use the bucket's change feed over HTTP"
-)
+const docsURL = "https://github.com/hengedb/henge/blob/main/docs/redis.md"
+
+// unsupported returns the error for a command that is not implemented, with the reason.
+func unsupported(name string) error {
+	reason := "Henge implements only a subset of the commands for strings and connections"
+	switch name = strings.ToLower(name); name {
+	case "eval", "script", "fcall", "function":
+		reason = "there is no Lua interpreter; only the compare-and-delete script that releases a lock is recognized"
+	case "subscribe", "psubscribe", "publish":
+		reason = "there is no pub/sub; use the bucket's change feed over HTTP"
+	case "watch", "msetnx", "rename", "renamenx", "copy", "move":
+		reason = "there are no atomic operations on several keys; for one key, use SET NX, or If-Match over HTTP"
+	case "flushall":
+		reason = "databases are separate buckets with their own rights; use FLUSHDB on each"
+	}
+	return errorf("unsupported command '%.40s': %s; see %s", name, reason, docsURL)
+}
 
 // lookupCommand sets inv.command from the first argument. It rejects an unknown command or a wrong number of arguments.
 func (inv *invocation) lookupCommand() error {
 	lower, args := strings.ToLower(string(inv.args[0])), inv.args[1:]
 	c := inv.commands[strings.ToUpper(lower)]
 	if c == nil {
-		hints := map[string]string{
-			"eval": scriptingHint, "evalsha": scriptingHint, "script": scriptingHint, "fcall": scriptingHint, "function": scriptingHint,
-			"subscribe": pubSubHint, "psubscribe": pubSubHint, "publish": pubSubHint, "watch": "use SET NX, or If-Match over HTTP",
-		}
-		return errorf("unsupported command '%.40s': %s; see %s", lower, cmp.Or(hints[lower], "only string commands are supported"), docsURL)
+		return unsupported(lower)
 	}
 	inv.name = strings.ToUpper(lower)
 	if len(args) < c.minArgs || c.maxArgs >= 0 && len(args) > c.maxArgs || c.argsPerKey > 1 && len(args)%c.argsPerKey != 0 {
@@ -131,6 +142,9 @@ func (inv *invocation) lookupCommand() error {
 	}
 	if inv.command, inv.args = c, args; len(args) > 0 {
 		inv.key = args[0]
+	}
+	if strings.HasPrefix(inv.name, "EVAL") {
+		return inv.resolveScript()
 	}
 	// SET and EXPIRE are the write commands that take options. Some options depend on the old value, and turn the
 	// command into a read-modify-write.
@@ -141,6 +155,24 @@ func (inv *invocation) lookupCommand() error {
 		} else if len(given) > 1 || len(given) == 1 && given["EX"] == nil && given["PX"] == nil {
 			with := *c
 			with.mode, inv.command = modeUpdate, &with
+		}
+	}
+	return inv.checkNewValues()
+}
+
+// valueIndex lists the commands that can create a key, with the position of the value after the key, or else 0.
+var valueIndex = map[string]int{"SET": 1, "SETNX": 1, "GETSET": 1, "APPEND": 1, "MSET": 1, "SETEX": 2, "PSETEX": 2, "INCR": 0, "DECR": 0, "INCRBY": 0, "DECRBY": 0}
+
+// checkNewValues rejects a command with a key or value that cannot be stored, so that MSET and MULTI fail before their
+// first write. All other commands treat such a key as missing.
+func (inv *invocation) checkNewValues() error {
+	at, creates := valueIndex[inv.name]
+	for i := 0; creates && i < len(inv.args); i += cmp.Or(inv.command.argsPerKey, len(inv.args)) {
+		if err := request.CheckKey(string(inv.args[i])); err != nil {
+			return err
+		}
+		if size, limit := int64(len(inv.args[i+at])), inv.MaxValue(); at > 0 && size > limit {
+			return fmt.Errorf("%w: %d bytes; the limit is %d", request.ErrTooLarge, size, limit)
 		}
 	}
 	return nil
@@ -267,7 +299,7 @@ func (inv *invocation) cmdClientOrConfig([]request.Sibling) any {
 	if reply, known := replies[subcommand]; known {
 		return reply
 	}
-	return errorf("unknown subcommand here: %.40s", subcommand)
+	return errorf("unsupported subcommand or arguments: %.40s; see %s", subcommand, docsURL)
 }
 
 func (inv *invocation) cmdReset([]request.Sibling) any {

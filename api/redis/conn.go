@@ -1,5 +1,5 @@
 // Package redis (not needed by applications) implements the subset of Redis that web frameworks use for sessions
-// and caches. It supports only strings. Other commands, such as those for scripts or lists, fail with an
+// and caches. It supports only strings. Other commands, such as those for hashes or lists, fail with an
 // error that links to the manual.
 //
 //	client ──▶ SET a ──▶ node ─┐
@@ -31,6 +31,7 @@ import (
 	"github.com/hengedb/henge/api/redis/resp"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 // Options configure a Server. All fields except MaxBodies must be set.
@@ -187,11 +188,15 @@ func (c *conn) authorizeLargeCommand() error {
 	return c.judge(name, bucket, append(slices.Clip(command.rights), access.AnyToken)...)
 }
 
-// checkSize rejects a large command that exceeds the value size limit or the MULTI queue limit, or that belongs to an
-// aborted transaction and so would never run.
+// checkSize rejects a large command that exceeds the limit on a value, a command or the MULTI queue, or that belongs to
+// an aborted transaction and so would never run.
 func (c *conn) checkSize(size int64) error {
 	if limit := c.MaxValue(); size > limit+maxNonValueBytes {
-		return errorf("the command is too large: the limit of a value is %d bytes", limit)
+		if command := c.commands[strings.ToUpper(string(c.in.Name()))]; command == nil || command.argsPerKey == 0 {
+			return errorf("the command is too large: the limit of a value is %d bytes", limit)
+		} else if size > c.maxInputBytes() {
+			return errorf("the command is too large: the limit of a multi-key command is %d bytes, so split it", c.maxInputBytes())
+		}
 	}
 	if c.tx == nil {
 		return nil
@@ -202,12 +207,23 @@ func (c *conn) checkSize(size int64) error {
 	return c.checkQueueLimit(size + commandOverhead)
 }
 
-// authorize checks that the connection's token has the rights that a command requires on a bucket.
+// authorize checks that the connection's token has the rights that a command requires on a bucket, and that the bucket
+// has the last-write-wins policy, which Redis clients require.
 func (c *conn) authorize(name, bucket string, command *command) error {
 	if command.rights == nil {
 		return nil
 	}
-	return c.judge(name, bucket, command.rights...)
+	if err := c.judge(name, bucket, command.rights...); err != nil {
+		return err
+	}
+	b, err := c.Admin.Bucket(bucket)
+	if settings, _ := c.Admin.Settings(); errors.Is(err, request.ErrNoBucket) && settings.AutoBuckets {
+		return nil // a bucket that does not exist yet reads as empty, and the first write creates it
+	}
+	if err == nil && b.Policy != ring.PolicyLWW {
+		return errorf("bucket %s has the policy %s: Redis clients need %s", bucket, b.Policy, ring.PolicyLWW)
+	}
+	return err
 }
 
 // newReservation returns an empty memory reservation for a command. If it is evicted for another client, the connection
@@ -246,6 +262,10 @@ type invocation struct {
 	mustRerun    bool                     // the reply was dropped to save memory, and must be recomputed
 	closeAfter   bool                     // close the connection after this reply
 	done         bool                     // guarded by conn.mu
+
+	// The store rejects a write whose expiry passes before it is stored. The command then runs again with an expiry in the
+	// past, which deletes the key.
+	hasShortTTL, expiredInFlight bool
 }
 
 // dispatch starts the command, or queues it if a transaction is open. If rejected is not nil, it sends that error as
@@ -258,6 +278,10 @@ func (inv *invocation) dispatch(rejected error) {
 		if rejected = inv.enqueue(); rejected == nil {
 			inv = &invocation{conn: inv.conn, command: constantCommand(status("QUEUED"))}
 		}
+	}
+	if rejected != nil && inv.name == "EXEC" { // a malformed EXEC still ends the transaction
+		inv.discardTransaction()
+		rejected = replyError(abortPrefix + strings.TrimPrefix(rejected.Error(), "ERR "))
 	}
 	if rejected != nil {
 		if inv.command = constantCommand(rejected); inv.tx != nil {
@@ -376,12 +400,12 @@ func (inv *invocation) run() {
 			inv.reply, inv.closeAfter = errorf("internal error"), true
 		}
 	}()
-	old, err := request.Value{}, inv.checkAccess()
+	old, err := request.Value{}, inv.authorize(inv.name, inv.bucket, inv.command)
 	switch mode := inv.command.mode; {
 	case err != nil:
 	case inv.command.argsPerKey > 0 && !inv.isSubcommand:
 		inv.reply = inv.runPerKey()
-	case mode == modeUpdate || mode == modeSwap:
+	case (mode == modeUpdate || mode == modeSwap) && request.CheckKey(string(inv.args[0])) == nil:
 		inv.reply = inv.readModifyWrite()
 	case mode <= modeRead:
 		if old, err = inv.Get(inv.Context, string(inv.args[0]), request.ReadOptions{NoValue: mode == modeReadMeta}); err != nil && !isMissing(err) {
@@ -394,7 +418,10 @@ func (inv *invocation) run() {
 	if failed, is := inv.reply.(error); is {
 		err = failed
 	}
-	if err != nil {
+	if errors.Is(err, request.ErrBadValue) && inv.hasShortTTL && !inv.expiredInFlight {
+		inv.expiredInFlight = true
+		inv.run()
+	} else if err != nil {
 		inv.reply = toReplyError(err)
 	}
 }

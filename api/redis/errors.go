@@ -79,9 +79,9 @@ func (inv *invocation) mayHaveWritten() bool {
 	return slices.Contains(inv.command.rights, access.Write) && !strings.HasSuffix(string(err), notStored)
 }
 
-// isMissing reports whether err means that the key or its bucket does not exist.
+// isMissing reports whether err means that the key or its bucket does not exist, or that the key cannot exist.
 func isMissing(err error) bool {
-	return errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrNoBucket)
+	return errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrNoBucket) || errors.Is(err, request.ErrBadKey)
 }
 
 func replyOrError(reply any, err error) any {

@@ -153,9 +153,9 @@ func TestCommands_Replies(t *testing.T) {
 			"PING|+PONG", "PING hi|hi", "ECHO hi|hi", "CLIENT SETNAME me|+OK", "COMMAND|[]", "CONFIG GET save|[]", "SELECT 1|+OK", "SELECT x|-ERR value is not an integer or out of range", "SELECT -1|-ERR DB index is out of range", "ECHO|-ERR wrong number of arguments for 'echo' command",
 		},
 		"errors": {
-			"GET|-ERR wrong number of arguments for 'get' command", "MSET a 1 b|-ERR wrong number of arguments for 'mset' command", "GET .|-ERR bad key: \".\" cannot be used in a URL, even if escaped; choose another key",
+			"GET|-ERR wrong number of arguments for 'get' command", "MSET a 1 b|-ERR wrong number of arguments for 'mset' command", "GET .|nil", "SET . v|-ERR bad key: \".\" cannot be used in a URL, even if escaped; choose another key",
 			"SET lock theirs|+OK", "EXPIRE lock 9 GET|-ERR Unsupported option GET", "SET lock mine NX PXAT 1000|nil", "GET lock|theirs", "SET lock mine XX PXAT 1000|+OK", "GET lock|nil", "GETEX k FOO 10|-ERR syntax error",
-			"HSET h a 1|-ERR unsupported command 'hset': only string commands are supported; see https://github.com/hengedb/henge/blob/main/docs/redis.md",
+			"HSET h a 1|-ERR unsupported command 'hset': Henge implements only a subset of the commands for strings and connections; see https://github.com/hengedb/henge/blob/main/docs/redis.md",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -468,18 +468,13 @@ func TestProtocol_ErrorClosesConn(t *testing.T) {
 	}
 }
 
-// People type inline commands into nc and telnet. Redis would strip the quotes, so we reject them instead of storing
-// them.
-func TestProtocol_RejectsQuotedInline(t *testing.T) {
-	c := dial(t, openCluster(t)[0])
-	if _, err := io.WriteString(c, "SET k \"v\"\r\nSET l v\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	if got := c.readReply(); !strings.HasPrefix(got, "-ERR inline commands with quotes") {
-		t.Errorf("with quotes: %q", got)
-	}
-	if got := c.readReply() + c.do("GET k") + c.do("GET l"); got != "+OKnilv" {
-		t.Errorf("without: %q", got)
+// redis-cli --pipe sends its input as inline commands.
+func TestProtocol_QuotedInline(t *testing.T) {
+	n := openWithLongTimeout(t)
+	c := n.login(n.root)
+	must.Get(io.WriteString(c, `SET k "{\"a b\":\x31}"`+"\r\nSET l 'it\\'s'\n"))(t)
+	if got := c.readReply() + c.readReply() + c.do("MGET k l"); got != `+OK+OK[{"a b":1} it's]` {
+		t.Errorf("replies: %q", got)
 	}
 }
 
@@ -494,5 +489,16 @@ func TestSet_ExpiredInFlightReplacesOldValue(t *testing.T) {
 		if got := c.do("GET x"); got != "nil" {
 			t.Fatalf("the key holds %s", got)
 		}
+	}
+}
+
+// No command fails because its expiry passes before the write is stored.
+func TestExpiry_PassesInFlight(t *testing.T) {
+	n := openWithLongTimeout(t)
+	c := n.login(n.root)
+	for i := range 150 {
+		command, want, _ := strings.Cut([]string{"PEXPIRE k 1|:1", "GETEX k PX 1|old", "SET k new XX PX 1|+OK"}[i%3], "|")
+		c.expect("SET k old", "+OK")
+		c.expect(command, want)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -16,25 +15,6 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
-
-// checkAccess checks the command's rights, and that the bucket has the last-write-wins policy, which Redis clients
-// require.
-func (inv *invocation) checkAccess() error {
-	if inv.command.rights == nil {
-		return nil
-	}
-	if err := inv.judge(inv.name, inv.bucket, inv.command.rights...); err != nil {
-		return err
-	}
-	b, err := inv.Admin.Bucket(inv.bucket)
-	if settings, _ := inv.Admin.Settings(); errors.Is(err, request.ErrNoBucket) && settings.AutoBuckets {
-		return nil // a bucket that does not exist yet reads as empty, and the first write creates it
-	}
-	if err == nil && b.Policy != ring.PolicyLWW {
-		return errorf("bucket %s has the policy %s: Redis clients need %s", inv.bucket, b.Policy, ring.PolicyLWW)
-	}
-	return err
-}
 
 // Get reads a key in the selected bucket. The value counts against the memory budget for responses until the reply is
 // sent.
@@ -135,28 +115,28 @@ const minScanPage, maxScanPage = 1000, 10_000
 // the cursor for the following page, or 0 at the end. With cursor 0 it first tries to list the whole bucket in key
 // order, which is cheaper for a small bucket because a ring-order scan queries every partition.
 func (inv *invocation) scanPage(cursor uint64, pattern string, page int) (keys [][]byte, next uint64, err error) {
-	opts := request.ScanOptions{Limit: page + 1, Prefix: pattern[:strings.IndexAny(pattern+"*", `*?[\`)]}
+	if len(pattern) > maxPatternLen {
+		return nil, 0, errorf("the pattern has %d bytes; the limit is %d", len(pattern), maxPatternLen)
+	}
+	opts := request.ScanOptions{Limit: page + 1, Prefix: pattern[:min(request.MaxKey, strings.IndexAny(pattern+"*", `*?[\`))]}
 	if cursor > 0 {
 		opts.Cursor = request.CursorAt(ring.Position((cursor - 1) << 11))
 	}
-	hideSlashes, n := strings.NewReplacer("/", "\x00"), 0 // in path.Match, * does not match a slash
+	n := 0
 	for entry, err := range inv.Keys.Scan(inv.Context, inv.bucket, opts) {
 		if isMissing(err) {
 			break
 		}
-		matches, bad := path.Match(hideSlashes.Replace(pattern), hideSlashes.Replace(entry.Key))
 		switch n++; {
 		case err != nil:
 			return nil, 0, err
 		case inv.Leaves():
 			return nil, 0, request.ErrClosed
-		case bad != nil:
-			return nil, 0, errorf("malformed pattern")
 		case n > page && cursor == 0:
 			return inv.scanPage(1, pattern, page)
 		case n > page:
 			next = uint64(ring.PositionOf(inv.bucket, entry.Key))>>11 + 1
-		case matches:
+		case matchGlob(pattern, entry.Key):
 			keys = append(keys, []byte(entry.Key))
 		}
 	}
@@ -181,7 +161,7 @@ func (inv *invocation) cmdScan([]request.Sibling) any {
 		return errSyntax
 	}
 	keys, next, err := inv.scanPage(at, string(given["MATCH"][0]), int(min(max(count, minScanPage), maxScanPage)))
-	if string(given["TYPE"][0]) != "string" {
+	if !strings.EqualFold(string(given["TYPE"][0]), "string") {
 		keys = nil
 	}
 	return replyOrError([]any{strconv.FormatUint(next, 10), keys}, err)
@@ -192,6 +172,8 @@ func (inv *invocation) cmdKeys([]request.Sibling) any {
 	all, pattern, size, reservation, at := [][]byte{}, "*", 0, inv.Room(api.Going), uint64(0)
 	if inv.replyMem = append(inv.replyMem, reservation); inv.name == "KEYS" {
 		pattern = string(inv.args[0])
+	} else if _, rest := parseOptions(inv.args, "SYNC ASYNC"); len(rest) > 0 || len(inv.args) > 1 {
+		return errSyntax
 	}
 	for count := 0; ; {
 		page, next, err := inv.scanPage(at, pattern, maxScanPage)

@@ -44,7 +44,7 @@ func dataOf(s request.Sibling) any { return s.Data }
 func (inv *invocation) cmdGetRange(old []request.Sibling) any {
 	from, err1 := parseInteger(inv.args[1])
 	to, err2 := parseInteger(inv.args[2])
-	if err := cmp.Or(err1, err2); err != nil || len(old) == 0 {
+	if err := cmp.Or(err1, err2); err != nil || len(old) == 0 || from < 0 && to < from {
 		return replyOrError("", err)
 	}
 	data, size := old[0].Data, int64(old[0].Size)
@@ -86,10 +86,10 @@ func (inv *invocation) cmdIncr(old []request.Sibling) any {
 	}
 	sum := was + by
 	switch {
-	case err1 != nil || err2 != nil:
-		return errInteger
 	case by == math.MinInt64 && inv.name == "DECRBY":
 		return errorf("decrement would overflow")
+	case err1 != nil || err2 != nil:
+		return errInteger
 	case by > 0 && sum < was || by < 0 && sum > was:
 		return errorf("increment or decrement would overflow")
 	}
@@ -124,11 +124,11 @@ func (inv *invocation) cmdSet(old []request.Sibling) any {
 		return err
 	case len(old) > 0 && given["NX"] != nil, len(old) == 0 && given["XX"] != nil:
 		return notApplied
+	case inv.command.mode == modeWrite && opts.TTL == expiredTTL:
+		err, _ = inv.cmdDel(nil).(error)
+		return replyOrError(applied, err)
 	case inv.command.mode == modeWrite:
 		_, err = inv.Put(inv.Context, string(inv.args[0]), value, opts)
-		if errors.Is(err, request.ErrBadValue) && !opts.ExpiresAt.IsZero() && time.Until(opts.ExpiresAt) < time.Second { // the value expired before it could be written
-			err, _ = inv.cmdDel(nil).(error)
-		}
 		return writeReply(applied, nil, err)
 	// A SET without an expiry option must discard the old expiry, which an update would keep, so set the bucket's
 	// default TTL explicitly.
@@ -142,6 +142,9 @@ func (inv *invocation) cmdSet(old []request.Sibling) any {
 
 func (inv *invocation) cmdDel([]request.Sibling) any {
 	_, err := inv.Delete(inv.Context, string(inv.args[0]), request.WriteOptions{IfMatch: "*"})
+	if errors.Is(err, request.ErrWriteConflict) { // after a failover the key has no value, whether or not our first attempt deleted it
+		return 0
+	}
 	return writeReply(1, 0, err)
 }
 
@@ -177,21 +180,21 @@ func (inv *invocation) parseExpiryOptions(given map[string][][]byte) (opts reque
 }
 
 // parseExpireTime parses the time argument of the named command or option. A TTL below request.MinTTL becomes an
-// absolute expiry time, which has no minimum.
+// absolute expiry time, which has no minimum, and one above request.MaxTTL becomes no expiry.
 func (inv *invocation) parseExpireTime(name string, number []byte) (opts request.WriteOptions, err error) {
 	n, err := parseInteger(number)
 	unit, absolute := timeUnitOf(name)
-	left, maxTTL := max(0, n), int64(request.MaxTTL/unit)
+	left, limit, now := max(0, n), math.MaxInt64/int64(unit/time.Millisecond), time.Now().UnixNano()/int64(unit)
 	if absolute {
-		left -= time.Now().UnixNano() / int64(unit)
+		left -= now
 	}
 	switch {
 	case err != nil:
-	case absolute && left > maxTTL:
-		opts.TTL = request.NoTTL
-	case n <= 0 && !strings.Contains(inv.name, "EXPIRE"), n < math.MinInt64/int64(unit/time.Millisecond), left > maxTTL:
+	case n <= 0 && !strings.Contains(inv.name, "EXPIRE"), unit == time.Second && n < -limit, left > limit-now: // Unix milliseconds would overflow
 		err = errorf("invalid expire time in '%s' command", strings.ToLower(inv.name))
-	case left <= 0:
+	case left > int64(request.MaxTTL/unit):
+		opts.TTL = request.NoTTL
+	case left <= 0 || inv.expiredInFlight:
 		opts.TTL = expiredTTL
 	case absolute:
 		opts.ExpiresAt = time.Unix(0, n*int64(unit))
@@ -200,6 +203,7 @@ func (inv *invocation) parseExpireTime(name string, number []byte) (opts request
 	default:
 		opts.TTL = time.Duration(left) * unit
 	}
+	inv.hasShortTTL = !opts.ExpiresAt.IsZero() && time.Until(opts.ExpiresAt) < time.Minute
 	return opts, err
 }
 
@@ -211,7 +215,7 @@ func (inv *invocation) cmdTTL(old []request.Sibling) any {
 	case old[0].Expires.IsZero():
 		return -1
 	case absolute:
-		return int(old[0].Expires.UnixNano() / int64(unit))
+		return int(old[0].Expires.Add(unit/2).UnixNano() / int64(unit))
 	}
 	return int(max(0, time.Until(old[0].Expires)+unit/2) / unit)
 }
@@ -222,14 +226,14 @@ func (inv *invocation) cmdExpire(old []request.Sibling) any {
 	opts, err := inv.parseExpireTime(inv.name, inv.args[1])
 	given, rest := parseOptions(inv.args[2:], "NX XX GT LT")
 	switch {
-	case err != nil:
-		return err
 	case len(rest) > 0:
 		return errorf("Unsupported option %.40s", rest[0])
 	case given["NX"] != nil && len(given) > 1:
 		return errorf("NX and XX, GT or LT options at the same time are not compatible")
 	case given["GT"] != nil && given["LT"] != nil:
 		return errorf("GT and LT options at the same time are not compatible")
+	case err != nil:
+		return err
 	case inv.command.mode == modeWrite:
 		return inv.renew(opts)
 	case len(old) == 0:
@@ -260,13 +264,15 @@ func (inv *invocation) cmdPersist(old []request.Sibling) any {
 func (inv *invocation) cmdGetEx(old []request.Sibling) any {
 	given, rest := parseOptions(inv.args[1:], "PERSIST EX PX EXAT PXAT")
 	opts, hasExpiry, err := inv.parseExpiryOptions(given)
-	if len(rest) > 0 {
-		err = errSyntax
-	}
-	if err == nil && len(old) > 0 && hasExpiry {
+	switch {
+	case len(rest) > 0 || errors.Is(err, errSyntax):
+		return errSyntax
+	case len(old) == 0: // Redis checks the expiry time only if the key exists
+		return nil
+	case err == nil && hasExpiry:
 		err, _ = inv.renewIfUnchanged(old[0], opts).(error)
 	}
-	return replyOrError(replyFromValue(nil, dataOf)(inv, old), err)
+	return replyOrError(old[0].Data, err)
 }
 
 // renew changes the value's expiry unconditionally.

@@ -109,11 +109,15 @@ func releaseAll(queued []queuedCommand) {
 	}
 }
 
-// checkQueueLimit rejects a command of this size if it would overflow the connection's MULTI queue. The limit
-// always admits one value of the maximum size.
+// maxInputBytes is the limit on one command, and on one MULTI queue. It always admits a value of the maximum size.
+func (s *Server) maxInputBytes() int64 {
+	return max(s.MaxValue()+maxNonValueBytes+commandOverhead, s.budget.memory.Capacity()/2)
+}
+
+// checkQueueLimit rejects a command of this size if it would overflow the connection's MULTI queue.
 func (c *conn) checkQueueLimit(size int64) error {
 	queued, _ := c.tx.state()
-	if limit := max(c.MaxValue()+maxNonValueBytes+commandOverhead, c.budget.memory.Capacity()/2); queued+size > limit {
+	if limit := c.maxInputBytes(); queued+size > limit {
 		return errorf("MULTI queue limit of %d bytes exceeded; split the transaction, or use a pipeline without MULTI", limit)
 	}
 	return nil

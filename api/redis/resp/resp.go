@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 )
@@ -20,8 +21,8 @@ const (
 	FirstPiece = 4 << 10
 	// ArgumentSize is the memory overhead of an argument: its slice header.
 	ArgumentSize = 24
-	// maxArguments is far more than clients send.
-	maxArguments = 1 << 16
+	// maxArguments bounds the memory of a multi-key command, which needs a few hundred bytes for each key while it runs.
+	maxArguments = 1 << 17
 	// maxArgumentSize is the largest argument that is skipped with an error reply. A larger one is a protocol error.
 	// Redis has the same limit.
 	maxArgumentSize = 512 << 20
@@ -29,8 +30,6 @@ const (
 
 // ErrProtocol reports input that is not valid RESP. The connection must be closed.
 var ErrProtocol = errors.New("ERR Protocol error")
-
-var errQuotes = errors.New("inline commands with quotes are not supported: send a RESP array, as redis-cli does")
 
 // Reader parses commands. Its allocations are proportional to the input received, plus FirstPiece.
 type Reader struct {
@@ -52,18 +51,19 @@ func (r *Reader) Command() (args [][]byte, rejected, err error) {
 		return nil, nil, err
 	}
 	if !bytes.HasPrefix(line, []byte("*")) {
-		args = bytes.Fields(bytes.Clone(line))
+		args, err = splitInline(line)
 		if n := len(args); n > 0 && bytes.HasPrefix(args[n-1], []byte("HTTP/")) { // a web page could smuggle commands in the body of an HTTP request
 			err = fmt.Errorf("%w: this port expects the Redis protocol, not HTTP", ErrProtocol)
-		} else if bytes.ContainsAny(line, `"'`) {
-			rejected = errQuotes // Redis would unquote the argument, so splitting at spaces would store the wrong value
 		} else if n > 0 {
 			r.name = args[0]
 			rejected = r.Take(int64(len(line) + n*ArgumentSize))
 		}
 		return args, rejected, err
 	}
-	count, err := parseLength(line, '*', maxArguments)
+	count, err := parseLength(line, '*', math.MaxInt32)
+	if count > maxArguments {
+		rejected = fmt.Errorf("the command has %d arguments; the limit is %d, so split it", count, maxArguments)
+	}
 	for size := int64(0); count > 0 && err == nil; count-- {
 		var length int64
 		if line, err = r.readLine(); err == nil {
@@ -91,7 +91,7 @@ func (r *Reader) Command() (args [][]byte, rejected, err error) {
 func (r *Reader) readLine() ([]byte, error) {
 	line, err := r.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
-		err = fmt.Errorf("%w: too big inline request", ErrProtocol)
+		err = fmt.Errorf("%w: too big inline request: the limit is %d bytes", ErrProtocol, BufferSize)
 	}
 	return bytes.TrimRight(line, "\r\n"), err
 }
