@@ -163,7 +163,7 @@ func TestMetaCache_BuildSkipsOversizedEntries(t *testing.T) {
 		p := testKey(i).Position().Partition(testPartitions)
 		tree := s.Partitions.newTree(nil)
 		all := segmentRange{p, 0, ring.SegmentsPerPartition - 1}
-		it, _, err := s.Trees.snapshotSegments(t.Context(), tree, all)
+		it, err := s.Trees.snapshotSegments(t.Context(), all, func() {})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@
 //	FORMAT    text: "henge store format N", where N is the format level
 //	BALLAST   reserved space, deleted when the disk fills up
 //	LOCK      empty; locked while the store is open
-//	TREES     checkpoint of the Merkle trees and the metadata cache, after a clean shutdown
+//	TREES     checkpoint of the Merkle trees, the metadata cache and the bucket sizes, after a clean shutdown
 //	db/       Pebble's files
 //
 // The first byte of a Pebble key selects one of seven sections. Objects and hints are in ring order, so a
@@ -85,6 +85,7 @@
 //	Hints            counts and iterates over hints
 //	metaCache        cache of object metadata
 //	Trees            Merkle trees
+//	Usage            keys and bytes of each bucket
 //	Index            key index, ordered by bucket and key
 //	Quarantine       quarantine sets
 //	Repair           locates and rebuilds corrupt key ranges

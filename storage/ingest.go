@@ -273,8 +273,8 @@ func (in *ingestion) isAllowed() bool {
 	})
 }
 
-// updateTree adds the ingested objects to the Merkle tree, and then records when they expire. The metadata cache needs
-// no update, because it has no entries for absent keys.
+// updateTree adds the ingested objects to the Merkle tree, and then records their sizes and expiries. The metadata cache
+// needs no update, because it has no entries for absent keys.
 func (in *ingestion) updateTree() error {
 	ps := in.store.Partitions
 	q := len(ps.layout.Load().states)
@@ -291,6 +291,7 @@ func (in *ingestion) updateTree() error {
 	}
 	for _, r := range in.rows {
 		ps.spaceOf(in.state.Partition).noteObject(r.Object)
+		in.store.Usage.add(in.state.tree.id.Load(), r.Position.Segment(q), r.Key, ps.adoptOrphan(r.Key.Bucket, r.Object), 1)
 	}
 	return nil
 }

@@ -302,7 +302,12 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 		return 0, err
 	}
 	defer ts.engine.gate.leave()
-	it, copied, err := ts.snapshotSegments(ctx, t, r)
+	var copied []merkleLeaf
+	it, err := ts.snapshotSegments(ctx, r, func() {
+		for i := r.first; i <= r.last; i++ {
+			copied = append(copied, t.leafAt(i))
+		}
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -340,9 +345,9 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 	return read, nil
 }
 
-// snapshotSegments atomically copies the leaves of r and opens an iterator over the corresponding objects. It waits for
+// snapshotSegments calls whileLocked and opens an iterator over the objects of r, with no write in between. It waits for
 // an ingestion into the partition, during which the leaves lag behind the objects.
-func (ts *Trees) snapshotSegments(ctx context.Context, t *merkleTree, r segmentRange) (it *pebble.Iterator, copied []merkleLeaf, err error) {
+func (ts *Trees) snapshotSegments(ctx context.Context, r segmentRange, whileLocked func()) (it *pebble.Iterator, err error) {
 	q := len(ts.partitions.layout.Load().states)
 	first, _ := r.partition.SegmentRange(r.first, q)
 	_, last := r.partition.SegmentRange(r.last, q)
@@ -352,9 +357,7 @@ func (ts *Trees) snapshotSegments(ctx context.Context, t *merkleTree, r segmentR
 			if ingesting = ts.partitions.reservationIn(r.partition); ingesting != nil {
 				return nil
 			}
-			for i := r.first; i <= r.last; i++ {
-				copied = append(copied, t.leafAt(i))
-			}
+			whileLocked()
 			it, err = ts.db.newIter(ctx, appendPosition(nil, sectionObject, first), positionEnd(sectionObject, last))
 			return err
 		})
@@ -362,7 +365,7 @@ func (ts *Trees) snapshotSegments(ctx context.Context, t *merkleTree, r segmentR
 			err = ingesting.wait(ctx, ts.engine)
 		}
 	}
-	return it, copied, err
+	return it, err
 }
 
 // scanLeaves computes the Merkle leaves of r from an iterator, which it closes. If the tree is not built yet, it also

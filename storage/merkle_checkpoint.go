@@ -38,8 +38,9 @@ const checkpointFile = "TREES"
 
 // The kinds of checkpoint block.
 const (
-	blockKindTree = 'l' // one Merkle tree; see writeTreeBlocks
-	blockKindMeta = 'h' // metadata cache entries, as length-prefixed names and values
+	blockKindTree  = 'l' // one Merkle tree; see writeTreeBlocks
+	blockKindMeta  = 'h' // metadata cache entries, as length-prefixed names and values
+	blockKindUsage = 'u' // a tree ID, then the BucketID and BucketSize of each bucket in that tree's partition
 )
 
 // metaBlockBytes is the size at which a block of metadata cache entries is closed.
@@ -112,6 +113,7 @@ func (s *Store) writeCheckpoint() {
 	if err == nil {
 		w := &checkpointWriter{file: bufio.NewWriterSize(f, 1<<20), start: s.engine.startCount}
 		s.writeMetaBlocks(w, s.writeTreeBlocks(w, l))
+		s.Usage.writeBlocks(w)
 		if err = errors.Join(w.file.Flush(), f.Close()); err != nil {
 			err = errors.Join(err, s.engine.fs.Remove(s.checkpointPath()))
 		}
@@ -197,6 +199,8 @@ func (s *Store) readCheckpoint(r *checkpointReader) error {
 			}
 		case blockKindMeta:
 			s.readMetaBlock(raw[1:], treeIDs)
+		case blockKindUsage:
+			s.Usage.readBlock(raw[1:], treeIDs)
 		}
 	}
 }

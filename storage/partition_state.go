@@ -172,6 +172,7 @@ func (s *Store) swapStates(d *ring.State) error {
 		}
 		if empty && state.tree != nil {
 			state.tree.built.Store(true) // the store is empty and accepts no writes yet, so the tree needs no scan
+			s.Usage.track(state.tree.id.Load(), ring.SegmentsPerPartition)
 		}
 		l.states[i].Store(state)
 	}

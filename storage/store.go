@@ -31,6 +31,7 @@ type Store struct {
 	Epochs     *EpochTable
 	Hints      *Hints
 	Trees      *Trees
+	Usage      *Usage
 	Index      *Index
 	Asides     *Quarantine
 	Repair     *Repair
@@ -197,6 +198,7 @@ func newStore(e *engine) *Store {
 	s.Hints = &Hints{db: e.db, engine: e, partitions: s.Partitions, reader: s.reader}
 	s.Trees = &Trees{db: e.db, engine: e, partitions: s.Partitions, reader: s.reader, metaCache: &s.metaCache, commits: s.Commits, buildSem: newSemaphore(), checkpointSem: newSemaphore()}
 	s.Commits.leafLog.onFull = s.Trees.requestCheckpoint
+	s.Usage = &Usage{trees: s.Trees, byTree: map[uint64]*partitionUsage{}, totals: map[BucketID]BucketSize{}}
 	s.Index = &Index{db: e.db, engine: e, commits: s.Commits, writeCtl: s.writeCtl, partitions: s.Partitions, reader: s.reader, buildSem: newSemaphore()}
 	s.Asides = &Quarantine{
 		db: e.db, engine: e, writeCtl: s.writeCtl, meta: s.Meta, actors: s.actors, partitions: s.Partitions,

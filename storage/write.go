@@ -168,7 +168,10 @@ func (t *Tx) computeDigests() {
 func (t *Tx) onApplied() {
 	if tree := t.state.tree; tree != nil && t.object != t.prevObject {
 		delta := leafFor(t.object, t.digest).minus(leafFor(t.prevObject, t.prevDigest))
-		tree.applyDelta(t.pos.Segment(len(t.store.Partitions.layout.Load().states)), delta)
+		segment := t.pos.Segment(len(t.store.Partitions.layout.Load().states))
+		tree.applyDelta(segment, delta)
+		t.store.Usage.add(tree.id.Load(), segment, t.key, t.prevObject, -1)
+		t.store.Usage.add(tree.id.Load(), segment, t.key, t.object, 1)
 		t.store.metaCache.put(tree, t.key, t.object, t.digest, t.newObjectBytes)
 	}
 	t.trackSpace()

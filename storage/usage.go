@@ -1,0 +1,226 @@
+package storage
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"math"
+	"sync"
+	"sync/atomic"
+	"unique"
+
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// Usage counts the keys and bytes of each bucket. Count scans a partition once, and from then on every write and
+// ingestion applies its difference. Like the metadata cache, the counts are tied to the ID of the partition's Merkle
+// tree, so whatever else changes its objects (a move, a quarantine, a repair) discards them. They are saved only in the
+// checkpoint of a clean shutdown, so a crash or a run of an older release cannot leave wrong ones.
+type Usage struct {
+	trees *Trees
+
+	mu     sync.Mutex // guards the fields below; acquired after key locks
+	byTree map[uint64]*partitionUsage
+	totals map[BucketID]BucketSize // the sum over the partitions with inTotals set
+	served float64                 // the share of the ring that this node serves
+}
+
+// BucketID identifies a bucket, and distinguishes it from dropped buckets of the same name.
+type BucketID struct {
+	Name       string
+	Generation uint64
+}
+
+// BucketSize counts the keys that have a value, and the bytes of those keys with their values and metadata.
+type BucketSize struct {
+	Keys, Bytes int64
+	squares     int64 // the sum of the objects' squared sizes, in units of squareUnit so that it cannot overflow
+}
+
+const squareUnit = 1 << 12
+
+type partitionUsage struct {
+	buckets            map[unique.Handle[BucketID]]BucketSize // interned, because most buckets are in most partitions
+	started            atomic.Uint32                          // the segments whose scan has started, and in which writes therefore count
+	complete, inTotals bool
+}
+
+// objectSize needs only the metadata of o, which may be nil.
+func objectSize(k Key, o *causal.Object) BucketSize {
+	var keys, bytes int64
+	for i := 0; o != nil && i < len(o.Siblings); i++ {
+		if s := &o.Siblings[i]; !s.Tombstone {
+			keys, bytes = 1, bytes+int64(s.Size)
+			for _, pair := range s.Meta {
+				bytes += int64(len(pair.Name) + len(pair.Value))
+			}
+		}
+	}
+	bytes += keys * int64(len(k.Key))
+	return BucketSize{keys, bytes, bytes * bytes / squareUnit}
+}
+
+// addSize adds sign times d to a bucket's entry, and removes the entry once it is zero.
+func addSize[K comparable](sizes map[K]BucketSize, bucket K, d BucketSize, sign int64) {
+	s := sizes[bucket]
+	s = BucketSize{s.Keys + sign*d.Keys, s.Bytes + sign*d.Bytes, s.squares + sign*d.squares}
+	if sizes[bucket] = s; s == (BucketSize{}) {
+		delete(sizes, bucket)
+	}
+}
+
+// add counts an object, or with a sign of -1 its removal. The caller holds the key lock or a reservation of k, or has
+// read o from the snapshot of Count.
+func (u *Usage) add(treeID uint64, segment ring.Segment, k Key, o *causal.Object, sign int64) {
+	size := objectSize(k, o)
+	if size.Keys == 0 {
+		return
+	}
+	bucket := unique.Make(BucketID{k.Bucket, o.Generation})
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if part := u.byTree[treeID]; part != nil && uint32(segment) < part.started.Load() {
+		if addSize(part.buckets, bucket, size, sign); part.inTotals {
+			addSize(u.totals, bucket.Value(), size, sign)
+		}
+	}
+}
+
+// track returns the counts of a tree. Unless they are complete, it restarts them, with the first empty segments counted.
+func (u *Usage) track(treeID uint64, empty uint32) *partitionUsage {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if part := u.byTree[treeID]; part == nil || !part.complete {
+		u.byTree[treeID] = &partitionUsage{buckets: map[unique.Handle[BucketID]]BucketSize{}, complete: empty == ring.SegmentsPerPartition}
+		u.byTree[treeID].started.Store(empty)
+	}
+	return u.byTree[treeID]
+}
+
+// MinClusterBytes extrapolates a bucket's size on the whole ring from the partitions that the last Sizes selected, which
+// are a random sample of its keys. It subtracts two standard errors, so that it rarely overestimates. The result is
+// exact on a node that serves and has counted all partitions.
+func (u *Usage) MinClusterBytes(bucket BucketID) int64 {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if s, ok := u.totals[bucket]; ok {
+		return max(s.Bytes, int64((float64(s.Bytes)-2*math.Sqrt((1-u.served)*float64(s.squares)*squareUnit))/u.served))
+	}
+	return 0
+}
+
+// Sizes selects the partitions that this node now serves and has counted. It returns the buckets' sizes in them, and
+// their share of the ring.
+func (u *Usage) Sizes() (sizes map[BucketID]BucketSize, share float64) {
+	l := u.trees.partitions.layout.Load()
+	if l == nil {
+		return nil, 0
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	shares := make(map[uint64]float64, len(u.byTree)) // by tree ID; 0 for a partition that is being moved here or away
+	u.served = 0
+	for i := range l.states {
+		if state := l.states[i].Load(); state.tree != nil && !state.isQuarantined() {
+			id := state.tree.id.Load()
+			if shares[id] = 0; state.ownership != nil {
+				shares[id] = 1 / float64(len(l.states))
+			}
+			u.served += shares[id]
+		}
+	}
+	for id, part := range u.byTree {
+		if include := shares[id] > 0 && part.complete; include != part.inTotals {
+			part.inTotals = include
+			sign := map[bool]int64{true: 1, false: -1}[include]
+			for bucket, size := range part.buckets {
+				addSize(u.totals, bucket.Value(), size, sign)
+			}
+		}
+		if _, isCurrent := shares[id]; !isCurrent {
+			delete(u.byTree, id)
+		} else if part.inTotals {
+			share += shares[id]
+		}
+	}
+	return maps.Clone(u.totals), share
+}
+
+// Count scans partition p while writes continue, unless p is counted already or not replicated here. It calls pace like
+// Trees.Build. Calls must not overlap.
+func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx context.Context, read int) error) error {
+	t := u.trees.partitions.treeOf(p)
+	if t == nil {
+		return nil
+	}
+	id := t.id.Load()
+	part := u.track(id, 0)
+	if part.complete {
+		return nil
+	}
+	step := ring.Segment(u.trees.segmentsPerStep(p)) //nolint:gosec // at most 64
+	for first := ring.Segment(0); first < ring.SegmentsPerPartition; first += step {
+		read, err := u.countSegments(ctx, id, part, segmentRange{p, first, min(first+step, ring.SegmentsPerPartition) - 1})
+		if err == nil && read > 0 {
+			err = pace(ctx, read)
+		}
+		if err != nil {
+			return fmt.Errorf("count bucket sizes in partition %d: %w", p, err)
+		}
+	}
+	u.mu.Lock()
+	part.complete = true
+	u.mu.Unlock()
+	u.Sizes()
+	return nil
+}
+
+// countSegments adds the objects in r, and returns the bytes read. Writes to r count from the instant of the snapshot, so
+// none is missed or counted twice.
+func (u *Usage) countSegments(ctx context.Context, treeID uint64, part *partitionUsage, r segmentRange) (read int, err error) {
+	if err := u.trees.engine.enter(); err != nil {
+		return 0, err
+	}
+	defer u.trees.engine.gate.leave()
+	it, err := u.trees.snapshotSegments(ctx, r, func() { part.started.Store(uint32(r.last) + 1) })
+	if err != nil {
+		return 0, err
+	}
+	err = u.trees.db.drainIter(ctx, it, func(key, value []byte) error {
+		pos, k, err := parseKey(key, sectionObject)
+		record, err := u.trees.reader.decodeRecord(rawRecord{key: k, pos: pos, value: value, err: err})
+		u.add(treeID, r.first, k, record.Object, 1)
+		read += len(value) + RecordCost
+		return err
+	})
+	return read, err
+}
+
+// writeBlocks adds a block for each counted partition to a checkpoint. Older releases skip these blocks.
+func (u *Usage) writeBlocks(w *checkpointWriter) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for id, part := range u.byTree {
+		raw := binary.AppendUvarint([]byte{blockKindUsage}, id)
+		for bucket, s := range part.buckets {
+			raw = binary.AppendUvarint(appendString(raw, bucket.Value().Name), bucket.Value().Generation)
+			raw = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(raw, uint64(s.Keys)), uint64(s.Bytes)), uint64(s.squares)) //nolint:gosec // not negative
+		}
+		if part.complete && len(raw) <= maxCheckpointBlock {
+			w.writeBlock(raw)
+		}
+	}
+}
+
+// readBlock restores a partition's counts from a checkpoint, if they belong to one of the given trees.
+func (u *Usage) readBlock(raw []byte, treeIDs map[uint64]bool) {
+	r := compactDecoder{rest: raw}
+	if id := r.readUvarint(); treeIDs[id] {
+		for part := u.track(id, ring.SegmentsPerPartition); len(r.rest) > 0; {
+			bucket := unique.Make(BucketID{r.readString(), r.readUvarint()})
+			part.buckets[bucket] = BucketSize{int64(r.readUvarint()), int64(r.readUvarint()), int64(r.readUvarint())} //nolint:gosec // the inverse of writeBlocks
+		}
+	}
+}
