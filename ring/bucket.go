@@ -23,10 +23,7 @@ func (d *State) WithBuckets(buckets ...Bucket) (*State, error) {
 		if _, exists := d.Bucket(b.Name); exists {
 			return nil, fmt.Errorf("bucket %q exists", b.Name)
 		}
-		if err := d.checkCounts(b.R, b.W); err != nil {
-			return nil, err
-		}
-		if err := errors.Join(d.checkCoordinator(*b, ""), d.checkReclaimEarly(*b)); err != nil {
+		if err := errors.Join(d.checkCounts(b.R, b.W), d.checkCoordinator(*b, ""), d.checkSpaceSettings(*b)); err != nil {
 			return nil, err
 		}
 		if b.Policy == PolicyMerge {
@@ -56,10 +53,7 @@ func (d *State) WithBucketSet(b Bucket) (*State, error) {
 	if b.Policy != current.Policy {
 		return nil, fmt.Errorf("bucket %q has the policy %s, which cannot be changed", b.Name, current.Policy)
 	}
-	if err := d.checkCounts(b.R, b.W); err != nil {
-		return nil, err
-	}
-	if err := errors.Join(d.checkCoordinator(b, current.Coordinator), d.checkReclaimEarly(b)); err != nil {
+	if err := errors.Join(d.checkCounts(b.R, b.W), d.checkCoordinator(b, current.Coordinator), d.checkSpaceSettings(b)); err != nil {
 		return nil, err
 	}
 	b.Generation = current.Generation

@@ -86,6 +86,13 @@ func TestDraining_Edits(t *testing.T) {
 	}
 }
 
+func TestQuota_NeedsLevel(t *testing.T) {
+	d := limitedState(t, 1, reclaimLevel-1)
+	if _, err := d.WithBucket(Bucket{Name: "logs", Policy: PolicySiblings, QuotaBytes: 1}); !errors.Is(err, ErrLevel) {
+		t.Errorf("creating a bucket with a quota returned %v, want ErrLevel", err)
+	}
+}
+
 func TestReclaimEarly_NeedsLevel(t *testing.T) {
 	d, b := limitedState(t, 1, reclaimLevel-1), Bucket{Name: DefaultBucket, Policy: PolicySiblings, ReclaimEarly: true}
 	if _, err := d.WithBucketSet(b); !errors.Is(err, ErrLevel) || d.ReclaimsExpired() {

@@ -189,7 +189,8 @@ type Bucket struct {
 	Coordinator string `json:"coordinator,omitempty"`
 	// ReclaimEarly frees the space of expired values promptly even if they have a single replica, whose clock no other
 	// replica can check.
-	ReclaimEarly bool `json:"reclaim_early,omitempty"`
+	ReclaimEarly bool  `json:"reclaim_early,omitempty"`
+	QuotaBytes   int64 `json:"quota_bytes,omitempty"` // the size from which the bucket rejects puts; 0 means no limit
 }
 
 // Limits of a value's time to live. A shorter TTL could elapse before a slow put is acknowledged, and a longer one
