@@ -21,6 +21,9 @@ type WriteOptions = request.WriteOptions
 // ScanOptions selects the keys returned by [Bucket.Scan]. See [request.ScanOptions] for its fields.
 type ScanOptions = request.ScanOptions
 
+// ScanPage describes a scan that has ended. See [request.ScanPage] for its fields.
+type ScanPage = request.ScanPage
+
 // ChangeOptions selects the events returned by [Bucket.Changes]. See [request.ChangeOptions] for its fields.
 type ChangeOptions = request.ChangeOptions
 

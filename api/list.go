@@ -1,10 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,7 +24,7 @@ const listFlushInterval = 50 * time.Millisecond
 // handleList streams a bucket's keys as NDJSON.
 func (c *call) handleList() int {
 	params, rights := &c.params, []access.Right{access.List}
-	if params.values {
+	if params.values || params.metadata {
 		rights = append(rights, access.Read)
 	}
 	if err := c.requireRights(rights...); err != nil {
@@ -41,8 +43,9 @@ func (c *call) handleList() int {
 	l := &listStream{responseStream: c.newStream(wire.NDJSON, rights...), cursor: params.cursor, heartbeat: time.NewTimer(wire.Pulse), reservation: c.server.sendBudget.Share()}
 	defer l.heartbeat.Stop()
 	defer l.reservation.Leave()
-	opts := request.ScanOptions{
-		Prefix: params.prefix, Cursor: params.cursor, Limit: params.limit, Values: params.values, Timeout: params.timeout, R: params.r,
+	opts := params.scanOptions()
+	if isOldGoClient(c.r.Header) {
+		opts.Page = nil
 	}
 	// Clear the write deadline, because a scan for a rare prefix may find nothing for longer than the write timeout.
 	// Clearing fails only if the writer does not support deadlines.
@@ -57,10 +60,10 @@ func (c *call) handleList() int {
 		select {
 		case next, more := <-entries:
 			if !more {
-				return l.finish(params.limit)
+				return l.finish(params.limit, opts.Page)
 			}
 			if err = next.err; err == nil {
-				err = l.writeEntry(next.entry, params.values)
+				err = l.writeEntry(next.entry)
 			}
 		case <-l.heartbeat.C:
 			err = l.sendHeartbeat()
@@ -69,6 +72,30 @@ func (c *call) handleList() int {
 			return l.finishWithError(err)
 		}
 	}
+}
+
+func (p *queryParams) scanOptions() request.ScanOptions {
+	return request.ScanOptions{
+		Prefix: p.prefix, From: p.from, Before: p.before, Reverse: p.reverse, Sorted: p.sorted, Cursor: p.cursor, Limit: p.limit,
+		Values: p.values, Metadata: p.metadata, Timeout: p.timeout, R: p.r, Page: new(request.ScanPage),
+	}
+}
+
+// blameScan is blameParam for the likeliest of a scan's parameters.
+func (p *queryParams) blameScan(err error) error {
+	switch {
+	case p.cursor == "" && p.w > 0:
+		return blameParam("w", err)
+	case p.cursor == "" && p.r > 0:
+		return blameParam("r", err)
+	}
+	return blameParam("cursor", err)
+}
+
+// isOldGoClient recognizes the Go client of release 0.3.0 or older, which would mistake a short page for the end of the
+// listing. It sends the User-Agent of net/http, but unlike other users of that package does not accept gzip.
+func isOldGoClient(h http.Header) bool {
+	return strings.HasPrefix(h.Get("User-Agent"), "Go-http-client/") && h.Get("Accept-Encoding") != "gzip"
 }
 
 // serveHead responds to HEAD at the point where GET would send its header: after the first scan result, or when the
@@ -130,8 +157,9 @@ type listStream struct {
 var errClientGone = fmt.Errorf("%w: client stopped reading the response", problem.ErrCanceled)
 
 // writeEntry appends an entry, and flushes if the buffer is full or listFlushInterval has elapsed.
-func (l *listStream) writeEntry(e request.Entry, values bool) error {
-	if !values {
+func (l *listStream) writeEntry(e request.Entry) error {
+	params := &l.call.params
+	if !params.values && !params.metadata {
 		e.Value = request.Value{}
 	}
 	l.valueBytes += valueSize(e.Value)
@@ -140,7 +168,17 @@ func (l *listStream) writeEntry(e request.Entry, values bool) error {
 	}
 	l.count++
 	l.cursor = e.Cursor
-	if err := l.writeLine(wire.LineOf(e)); err != nil {
+	line := wire.LineOf(e)
+	for i := range line.Siblings {
+		s := &line.Siblings[i]
+		if params.metadata {
+			s.Size = &e.Value.Siblings[i].Size
+		}
+		if !params.values {
+			s.Value, s.Base64 = nil, nil
+		}
+	}
+	if err := l.writeLine(line); err != nil {
 		return err
 	}
 	if max(int64(l.buffer.Len()), l.valueBytes) < streamBufferSize && time.Since(l.lastFlush) < listFlushInterval {
@@ -176,10 +214,14 @@ func (l *listStream) flush() error {
 	return nil
 }
 
-// finish sends the final record, which reports whether the listing is complete or stopped at the limit.
-func (l *listStream) finish(limit int) int {
-	complete := limit == 0 || l.count < limit
-	return l.sendLastLine(wire.Line{Complete: &complete, Count: &l.count, Cursor: l.cursor})
+// finish sends the final record, which reports whether the listing is complete or only its page has ended.
+func (l *listStream) finish(limit int, page *request.ScanPage) int {
+	line := wire.Line{Complete: new(limit == 0 || l.count < limit), Count: &l.count, Cursor: l.cursor}
+	if page != nil {
+		line.Complete, line.Cursor = new(*line.Complete && !page.More), cmp.Or(page.Cursor, l.cursor)
+		line.Skipped, line.Sorted = &page.Skipped, new(!page.Unsorted)
+	}
+	return l.sendLastLine(line)
 }
 
 // finishWithError reports err as a problem response if the header has not been sent yet, and otherwise in the final
@@ -190,10 +232,7 @@ func (l *listStream) finishWithError(err error) int {
 	}
 	if !l.headerSent {
 		_ = l.controller.SetWriteDeadline(time.Now().Add(streamWriteTimeout))
-		if l.call.params.r > 0 && l.call.params.cursor == "" {
-			return l.call.fail(blameParam("r", err))
-		}
-		return l.call.fail(blameParam("cursor", err))
+		return l.call.fail(l.call.params.blameScan(err))
 	}
 	complete, p := false, l.call.problemFor(err)
 	return l.sendLastLine(wire.Line{Complete: &complete, Count: &l.count, Error: &p, Cursor: l.cursor})

@@ -689,11 +689,19 @@ paths:
         primaries, never from fallbacks. The final record has `complete`, and `error` if the listing
         failed; a stream without that record was truncated. To resume after a record, send its `cursor`.
 
-        Keys are returned in byte order, except that a listing without a `limit` uses hash order if it
-        matches a large fraction of the cluster's keys.
+        A listing with a `limit` also ends, possibly without any key, after skipping 4,096 deleted or
+        expired keys, or `limit` of them if that is more. Follow `cursor` until `complete` is true.
+
+        `sorted`, `from`, `before` and `reverse` guarantee byte order. Otherwise the final record says
+        whether the listing was sorted. `from`, `before` and `reverse` need format level 3.
       parameters: &listKeysQuery
-        - {name: prefix, in: query, description: List only keys with this prefix., schema: {type: string}}
-        - {name: cursor, in: query, description: Resume after the record that had this `cursor`., schema: {type: string}}
+        - &keyPrefix {name: prefix, in: query, description: Only keys with this prefix., schema: {type: string}}
+        - &keyFrom {name: from, in: query, description: Only this key and higher ones., schema: {type: string}}
+        - &keyBefore {name: before, in: query, description: Only keys lower than this one., schema: {type: string}}
+        - &keyCursor {name: cursor, in: query, description: "Resume after the record that had this `cursor`, with the same range and order.", schema: {type: string}}
+        - {name: reverse, in: query, description: List the highest key first., schema: {type: boolean}}
+        - {name: sorted, in: query, description: "List in byte order, or fail.", schema: {type: boolean}}
+        - {name: metadata, in: query, description: "Include each key's ETag, context and siblings, with sizes but without values. Needs the right `read`.", schema: {type: boolean}}
         - {name: limit, in: query, description: Maximum number of keys to list., schema: {type: integer, minimum: 1}}
         - {name: values, in: query, description: Include values., schema: {type: boolean}}
         - {$ref: "#/components/parameters/r", description: Read quorum for each key.}
@@ -710,10 +718,44 @@ paths:
               schema: {$ref: "#/components/schemas/Line"}
         "400": {$ref: "#/components/responses/BadRead"}
         "404": {$ref: "#/components/responses/NoBucket"}
+        "409": {$ref: "#/components/responses/Level"}
         "500": {$ref: "#/components/responses/Internal"}
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
     head: {operationId: headKeys, tags: [keys], summary: Like GET without the body., parameters: *listKeysQuery, responses: *listKeys}
+    delete:
+      operationId: deleteKeys
+      tags: [keys]
+      summary: Delete a range of keys.
+      description: |
+        Lists one page of the range and deletes each key, unless it has been written in the meantime.
+        At least one of `prefix`, `from` and `before` is required. Repeat the request with the
+        response's `cursor` until `complete` is true. It is not atomic, and needs the rights `list`
+        and `write`.
+      parameters:
+        - *keyPrefix
+        - *keyFrom
+        - *keyBefore
+        - *keyCursor
+        - {name: limit, in: query, description: "Maximum number of keys to delete. The default is 1,000, and higher values are lowered to that.", schema: {type: integer, minimum: 1}}
+        - {$ref: "#/components/parameters/r", description: Read quorum of the listing.}
+        - $ref: "#/components/parameters/w"
+        - $ref: "#/components/parameters/strict"
+        - $ref: "#/components/parameters/sync"
+        - {$ref: "#/components/parameters/timeout", description: Timeout for the listing and for each delete.}
+      responses:
+        "200":
+          description: "`count` keys were deleted."
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Line"}
+        "400": {$ref: "#/components/responses/BadWrite"}
+        "404": {$ref: "#/components/responses/NoBucket"}
+        "409": {$ref: "#/components/responses/Level"}
+        "500": {$ref: "#/components/responses/Internal"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        "504": {$ref: "#/components/responses/Timeout"}
+        "507": {$ref: "#/components/responses/Full"}
   /v1/buckets/{bucket}/changes:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1750,6 +1792,7 @@ components:
         last_modified: {type: string, format: date-time}
         expires_at: {type: string, format: date-time}
         meta: {type: object, additionalProperties: {type: string}}
+        size: {description: "The length of the value in bytes, in listings with `metadata`.", type: integer}
         value: {description: "The value as text, in listings. Values that are not valid UTF-8 or need many escapes are sent in `base64` instead.", type: string}
         base64: {type: string, contentEncoding: base64}
       unevaluatedProperties: false
@@ -1771,6 +1814,8 @@ components:
         etag: {type: string}
         siblings: {type: array, items: {$ref: "#/components/schemas/Sibling"}}
         complete: {description: All keys were listed., type: boolean}
+        skipped: {description: The number of deleted and expired keys that were skipped., type: integer}
+        sorted: {description: The keys were in byte order., type: boolean}
         count: {type: integer}
         error: {$ref: "#/components/schemas/Problem"}
       oneOf:

@@ -34,10 +34,16 @@ const (
 	paramWait
 	paramConflicts
 	paramRenewals
+	paramFrom
+	paramBefore
+	paramReverse
+	paramSorted
+	paramMetadata
 
 	readParams  = paramR | paramStrict | paramTimeout | paramSibling | paramSiblings | paramConflicts
 	writeParams = paramW | paramStrict | paramSync | paramTimeout
-	listParams  = paramR | paramPrefix | paramCursor | paramLimit | paramValues | paramTimeout
+	rangeParams = paramR | paramPrefix | paramFrom | paramBefore | paramCursor | paramLimit | paramTimeout
+	listParams  = rangeParams | paramValues | paramMetadata | paramReverse | paramSorted
 	feedParams  = paramSince | paramPrefix | paramValues | paramLimit | paramWait | paramRenewals
 	batchParams = paramR | writeParams
 	noParams    = paramSet(0)
@@ -57,6 +63,9 @@ type queryParams struct {
 	limit    int
 	values   bool
 
+	from, before              string
+	reverse, sorted, metadata bool
+
 	conflicts  bool
 	progress   bool
 	generation uint64
@@ -70,7 +79,8 @@ var paramsByName = map[string]paramSet{
 	"sibling": paramSibling, "siblings": paramSiblings, "conflicts": paramConflicts,
 	"prefix": paramPrefix, "cursor": paramCursor, "limit": paramLimit, "values": paramValues,
 	"progress": paramProgress, "generation": paramGeneration, "since": paramSince, "wait": paramWait,
-	"renewals": paramRenewals,
+	"renewals": paramRenewals, "from": paramFrom, "before": paramBefore, "reverse": paramReverse, "sorted": paramSorted,
+	"metadata": paramMetadata,
 }
 
 // parseQuery parses a raw query string. It rejects parameters that are unknown, not in allowed, or repeated.
@@ -138,14 +148,6 @@ func (p *queryParams) parseValue(param paramSet, value string) (err error) {
 		}
 	case paramConflicts:
 		p.conflicts, err = parseBool(value)
-	case paramPrefix:
-		p.prefix = value
-	case paramCursor:
-		p.cursor = value
-	case paramLimit:
-		p.limit, err = parseLimit(value)
-	case paramValues:
-		p.values, err = parseBool(value)
 	case paramSince:
 		p.since = strings.ReplaceAll(value, " ", "+") // restore the unescaped + of a time zone offset, which query decoding turns into a space
 	case paramWait:
@@ -158,6 +160,32 @@ func (p *queryParams) parseValue(param paramSet, value string) (err error) {
 		if p.generation, err = strconv.ParseUint(value, 10, 64); err != nil || p.generation == 0 {
 			err = fmt.Errorf("invalid generation %q: want a positive integer", value)
 		}
+	default:
+		err = p.parseListValue(param, value)
+	}
+	return err
+}
+
+func (p *queryParams) parseListValue(param paramSet, value string) (err error) {
+	switch param {
+	case paramPrefix:
+		p.prefix = value
+	case paramFrom:
+		p.from = value
+	case paramBefore:
+		p.before = value
+	case paramCursor:
+		p.cursor = value
+	case paramLimit:
+		p.limit, err = parseLimit(value)
+	case paramValues:
+		p.values, err = parseBool(value)
+	case paramMetadata:
+		p.metadata, err = parseBool(value)
+	case paramReverse:
+		p.reverse, err = parseBool(value)
+	case paramSorted:
+		p.sorted, err = parseBool(value)
 	}
 	return err
 }

@@ -51,6 +51,7 @@ func routeTable() []operation {
 		{del, pathKey, writeParams, access.Write, kindDelete, (*call).handleDelete},
 		{patch, pathKey, writeParams, access.Write, kindMerge, (*call).handlePatch},
 		{get, pathKeys, listParams, access.List, kindScan, (*call).handleList},
+		{del, pathKeys, rangeParams | writeParams, access.Write, kindBatch, (*call).handleDeleteRange},
 		{post, pathBatch, batchParams, access.AnyToken, kindBatch, (*call).handleBatch}, // the handler checks the rights of the items
 		{get, pathExplain, noParams, access.Read, kindExplain, (*call).handleExplain},
 		{get, pathChanges, feedParams, access.Watch, kindWatch, withCapability((*call).handleChanges)},

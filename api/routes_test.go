@@ -48,7 +48,7 @@ func TestRoutes_AllowHeader(t *testing.T) {
 	h := newServer(t, &fakeNode{})
 	for path, methods := range map[string]string{
 		"/v1/buckets/b/keys/k":     "GET, HEAD, PUT, DELETE, PATCH",
-		"/v1/buckets/b/keys":       "GET, HEAD",
+		"/v1/buckets/b/keys":       "GET, HEAD, DELETE",
 		"/v1/buckets/b":            "GET, HEAD, PUT, DELETE",
 		"/v1/cluster/settings":     "GET, HEAD, PUT",
 		"/v1/cluster/layout/stage": "POST, DELETE",

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -25,9 +26,9 @@ import (
 // It is not a snapshot: keys written during the scan may or may not appear, but no key appears twice. If the scan
 // cannot be completed, the sequence ends with an error, and the last entry's cursor resumes it.
 //
-// A scan without a limit that covers a large share of all keys uses ring order instead, which reads the disk faster. So
-// does every scan while the cluster has a node of an older release, or a key index is still being built. The cursor
-// records the order.
+// Unless o requires byte order, a scan uses ring order in three cases: it has neither a prefix nor a limit and covers a
+// large share of all keys, which is then faster; the cluster has a node older than release 0.3.0; or a key index is
+// still being built. The cursor records the order.
 func (c *Coordinator) Scan(ctx context.Context, bucket string, o request.ScanOptions) iter.Seq2[request.Entry, error] {
 	return c.scanner.scan(ctx, bucket, o, 0)
 }
@@ -56,22 +57,23 @@ func (sc *scanner) scan(ctx context.Context, bucket string, o request.ScanOption
 			yield(request.Entry{}, err)
 			return
 		}
-		s, err := newScan(sc, bucket, o)
+		s, err := newScan(sc, bucket, o, maxValueBytes)
 		if err != nil {
 			yield(request.Entry{}, err)
 			return
 		}
-		s.maxValueBytes = maxValueBytes
 		for s.remaining != 0 && s.order.hasMore() {
 			page, err := s.nextPage(ctx)
 			if err != nil {
 				yield(request.Entry{}, err)
 				return
 			}
+			_, s.page.Unsorted = s.order.(*ringOrder)
 			if !s.yieldRows(ctx, page, yield) {
 				return
 			}
 		}
+		s.page.More = s.remaining == 0
 	}
 }
 
@@ -83,7 +85,12 @@ type scanRequest struct {
 	maxValueBytes int // larger objects are listed without values; 0, as in a client's scan, means no limit
 	remaining     int // keys left until the scan's limit is reached; negative if the scan has no limit
 	order         scanOrder
+	page          *request.ScanPage // options.Page, or a private one if that is nil
 }
+
+// minSkippedKeys is how many deleted or expired keys a bounded scan may skip, unless its limit is higher. That takes
+// about a tenth of the default timeout.
+const minSkippedKeys = 4096
 
 // scanOrder is the order in which a scan visits keys: ringOrder (by hash) or keyOrder (by key bytes). Both are needed.
 // Key order makes prefix and limited scans cheap, while ring order is faster for a whole bucket, and clients may hold
@@ -100,7 +107,7 @@ type scanOrder interface {
 	cursorAfter(key []byte) string
 }
 
-func newScan(sc *scanner, bucket string, o request.ScanOptions) (*scanRequest, error) {
+func newScan(sc *scanner, bucket string, o request.ScanOptions, maxValueBytes int) (*scanRequest, error) {
 	if err := request.CheckBucket(bucket); err != nil {
 		return nil, err
 	}
@@ -111,16 +118,25 @@ func newScan(sc *scanner, bucket string, o request.ScanOptions) (*scanRequest, e
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", request.ErrNoBucket, bucket)
 	}
-	s := &scanRequest{requestState: requestState{key: bucketKey{bucket: bucket}, keyLocation: keyLocation{bucket: b}}, scanner: sc, options: o, remaining: o.Limit}
+	s := &scanRequest{requestState: requestState{key: bucketKey{bucket: bucket}, keyLocation: keyLocation{bucket: b}}, scanner: sc, options: o, maxValueBytes: maxValueBytes, remaining: o.Limit}
 	if o.Limit == 0 {
 		s.remaining = -1
 	}
+	s.page = cmp.Or(o.Page, new(request.ScanPage))
+	*s.page = request.ScanPage{Cursor: o.Cursor, More: true}
 	var err error
 	if s.order, err = s.orderForCursor(o.Cursor); err != nil {
 		return nil, err
 	}
 	return s, s.order.locate()
 }
+
+// isRange reports whether the scan has options that replicas understand only from format level 3 on.
+func (s *scanRequest) isRange() bool {
+	return s.options.From != "" || s.options.Before != "" || s.options.Reverse
+}
+
+func (s *scanRequest) needsKeyOrder() bool { return s.options.Sorted || s.isRange() }
 
 // resolveParams returns the scan's read quorum and timeout for partitions with the given number of replicas. The
 // initial scan of a change feed must not miss an acknowledged write, so it reads at least a majority.
@@ -134,17 +150,17 @@ func (s *scanRequest) resolveParams(state *ring.State, replicas int) (requestPar
 
 // orderForCursor returns the order that cursor belongs to, positioned at the cursor. A new scan starts in key order.
 func (s *scanRequest) orderForCursor(cursor string) (scanOrder, error) {
-	if after, is := parseKeyCursor(cursor); cursor == "" || is {
-		return &keyOrder{scanRequest: s, after: after}, nil
+	if k := newKeyOrder(s); cursor == "" || k.seek(cursor) {
+		return k, nil
 	}
-	if at, is := request.CursorPosition(cursor); is {
+	if at, is := request.CursorPosition(cursor); is && !s.needsKeyOrder() {
 		return ringOrderFrom(s, message.ScanPosition{Position: at}), nil
 	}
 	after, err := base64.RawURLEncoding.DecodeString(cursor)
-	if err != nil || len(after) == 0 || len(after) > request.MaxKey {
-		return nil, fmt.Errorf("%w: invalid cursor %q", request.ErrBadParam, cursor)
+	if err != nil || len(after) == 0 || len(after) > request.MaxKey || s.needsKeyOrder() {
+		return nil, fmt.Errorf("%w: invalid cursor %q: it is malformed, or from a scan with another bucket, prefix, range or order", request.ErrBadParam, cursor)
 	}
-	return newRingOrder(s, after), nil
+	return ringOrderFrom(s, message.ScanPosition{Position: ring.PositionOf(s.bucket.Name, string(after)), Bucket: s.bucket.Name, Key: after}), nil
 }
 
 // nextPage reads one page. Each page is admitted separately, so that a slow consumer neither occupies an admission slot
@@ -191,15 +207,31 @@ func (s *scanRequest) yieldRows(ctx context.Context, rows []message.Row, yield f
 			return false
 		}
 		if len(value.Siblings) == 0 {
+			if !s.skipRow(row) {
+				return false
+			}
 			continue
 		}
 		s.remaining--
-		entry := request.Entry{Key: key.key, Value: value, Cursor: s.order.cursorAfter(row.Pos.Key)}
-		if !yield(entry, nil) {
+		s.page.Cursor = s.order.cursorAfter(row.Pos.Key)
+		if !yield(request.Entry{Key: key.key, Value: value, Cursor: s.page.Cursor}, nil) {
 			return false
 		}
 	}
 	return true
+}
+
+// skipRow counts a deleted or expired key, and reports whether the scan should continue.
+func (s *scanRequest) skipRow(row message.Row) bool {
+	s.scanner.dispatcher.counters.ListingSkipped.Add(1)
+	if s.page.Skipped++; s.options.Page == nil || s.options.Limit == 0 || s.page.Skipped < max(s.options.Limit, minSkippedKeys) {
+		return true
+	}
+	s.page.Cursor = s.order.cursorAfter(row.Pos.Key)
+	if _, is := request.CursorPosition(s.options.Cursor); is { // the caller, such as Redis SCAN, keeps only a position
+		s.page.Cursor = request.CursorAt(row.Pos.Position)
+	}
+	return false
 }
 
 // rowValue converts a scanned object to a Value. Siblings with identical values are returned as one, so if the page
@@ -222,11 +254,6 @@ type ringOrder struct {
 	*scanRequest
 	partition ring.Partition
 	from      message.ScanPosition
-}
-
-// newRingOrder resumes a scan after the given key.
-func newRingOrder(s *scanRequest, after []byte) *ringOrder {
-	return ringOrderFrom(s, message.ScanPosition{Position: ring.PositionOf(s.bucket.Name, string(after)), Bucket: s.bucket.Name, Key: after})
 }
 
 func ringOrderFrom(s *scanRequest, from message.ScanPosition) *ringOrder {

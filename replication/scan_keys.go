@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"encoding/binary"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"sync"
@@ -31,7 +34,9 @@ type keyOrder struct {
 	pageSize      int    // keys to request for the next page
 	exhausted     bool   // the last page has been read
 	pages         []nodePage
-	indexBuilding bool // a node rejected the request because its key index is incomplete
+	indexBuilding bool   // a node rejected the request because its key index is incomplete
+	optionsSum    uint32 // a checksum of the options that select and order the keys
+	plainCursors  bool   // cursors have no checksum, so that a node of release 0.3.0 can resume them
 }
 
 // nodePage holds the keys that one node returned for the current page of a scan in key order.
@@ -52,21 +57,56 @@ const (
 	// keyCursorPrefix marks the cursor of a scan in key order. The prefix is not valid base64, so older releases, which
 	// know only base64 ring-order cursors, reject such a cursor instead of misreading it.
 	keyCursorPrefix = "k."
+	// checkedCursorPrefix marks a cursor in key order in which the key follows a CRC-32 of the scan's options and that
+	// key, so that a scan with other options rejects it.
+	checkedCursorPrefix = "r."
 )
 
 // errUseRingOrder makes a scan switch to ring order before its first page, because some node cannot scan in key order
 // yet or because ring order would be faster.
 var errUseRingOrder = errors.New("scan must use ring order")
 
-// parseKeyCursor returns the key in cursor, if it is a valid cursor in key order.
-func parseKeyCursor(cursor string) (after []byte, is bool) {
-	encoded, is := strings.CutPrefix(cursor, keyCursorPrefix)
+func newKeyOrder(s *scanRequest) *keyOrder {
+	o := &s.options
+	return &keyOrder{
+		scanRequest: s,
+		optionsSum:  crc32.ChecksumIEEE(fmt.Appendf(nil, "%q%q%q%q%t", s.bucket.Name, o.Prefix, o.From, o.Before, o.Reverse)),
+		// A change feed retries a failed scan forever, so its cursors must not depend on the consumer's prefix.
+		plainCursors: s.maxValueBytes > 0 || s.scanner.peers.ClusterState().CheckRangeScan() != nil,
+	}
+}
+
+// seek positions the scan after the key in cursor, and reports whether that is a valid cursor for this scan.
+func (k *keyOrder) seek(cursor string) bool {
+	_, encoded, _ := strings.Cut(cursor, ".")
 	after, err := base64.RawURLEncoding.DecodeString(encoded)
-	return after, is && err == nil && len(after) > 0 && len(after) <= request.MaxKey
+	isValid := strings.HasPrefix(cursor, keyCursorPrefix) && !k.isRange()
+	if len(after) > crc32.Size && strings.HasPrefix(cursor, checkedCursorPrefix) {
+		after = after[crc32.Size:]
+		isValid = cursor == k.checkedCursor(after)
+	}
+	k.after = after
+	return isValid && err == nil && len(after) > 0 && len(after) <= request.MaxKey
 }
 
 func (k *keyOrder) cursorAfter(key []byte) string {
-	return keyCursorPrefix + base64.RawURLEncoding.EncodeToString(key)
+	if k.plainCursors && !k.isRange() {
+		return keyCursorPrefix + base64.RawURLEncoding.EncodeToString(key)
+	}
+	return k.checkedCursor(key)
+}
+
+func (k *keyOrder) checkedCursor(key []byte) string {
+	sum := binary.BigEndian.AppendUint32(nil, crc32.Update(k.optionsSum, crc32.IEEETable, key))
+	return checkedCursorPrefix + base64.RawURLEncoding.EncodeToString(append(sum, key...))
+}
+
+// compareKeys orders keys in the direction of the scan.
+func (k *keyOrder) compareKeys(a, b []byte) int {
+	if k.options.Reverse {
+		return bytes.Compare(b, a)
+	}
+	return bytes.Compare(a, b)
 }
 
 func (k *keyOrder) hasMore() bool { return !k.exhausted }
@@ -79,15 +119,24 @@ func (k *keyOrder) locate() (err error) {
 	if k.bucket, err = lookupBucket(state, k.bucket.Name, k.bucket.Generation); err != nil {
 		return err
 	}
+	if k.isRange() {
+		if err := state.CheckRangeScan(); err != nil {
+			return err
+		}
+	}
 	k.params.timeout = requestTimeout(k.options.Timeout, 0, state.Settings)
 	return checkTimeout(k.params.timeout)
 }
 
 // readPage reads the next page. If a node's key index is incomplete, a new scan switches to ring order, and one that
-// has already returned keys waits for the index.
+// must be sorted or has already returned keys waits for the index.
 func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 	isFirstPage := len(k.after) == 0
+	canSwitch := isFirstPage && !k.needsKeyOrder()
 	if isFirstPage && !k.scanner.keyOrderSupport.allSupport(ctx, k.scanner, k.placement.state) {
+		if !canSwitch {
+			return nil, fmt.Errorf("%w: a sorted scan requires release 0.3.0 or later on all nodes", request.ErrLevel)
+		}
 		return nil, errUseRingOrder
 	}
 	if k.pageSize == 0 {
@@ -100,20 +149,22 @@ func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 		k.pageSize = min(k.pageSize, bulkPageKeys)
 	}
 	k.pages = nil
-	for {
+	for waited := false; ; waited = true {
 		_, err := withRetries(ctx, k.scanner.locator, &k.requestState, k.locate, func() (struct{}, error) { return struct{}{}, k.fetchPages(ctx) })
 		switch {
 		case err == nil:
 			k.pageSize = min(2*k.pageSize, maxPageKeys)
 			rows := k.mergePages()
-			if isFirstPage && !k.exhausted && k.options.Limit == 0 && k.scanner.replica.PrefersRingOrder(ctx, k.bucket.Name, k.options.Prefix) {
+			if canSwitch && !k.exhausted && k.options.Limit == 0 && k.options.Prefix == "" && k.scanner.replica.PrefersRingOrder(ctx, k.bucket.Name) {
 				return nil, errUseRingOrder
 			}
 			return rows, nil
-		case k.indexBuilding && isFirstPage:
+		case k.indexBuilding && canSwitch:
 			return nil, errUseRingOrder
-		case !k.indexBuilding || clock.Sleep(ctx, k.scanner.clock, indexRetryDelay) != nil:
+		case !k.indexBuilding && (!waited || ctx.Err() == nil):
 			return nil, err
+		case clock.Sleep(ctx, k.scanner.clock, indexRetryDelay) != nil:
+			return nil, fmt.Errorf("%w: cannot scan bucket %q in key order: %w; retry later", request.ErrNotReady, k.bucket.Name, storage.ErrIndexing)
 		}
 		if err := k.locate(); err != nil {
 			return nil, err
@@ -126,20 +177,20 @@ func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 func (k *keyOrder) mergePages() []message.Row {
 	var end []byte
 	for i := range k.pages {
-		if e := k.pages[i].page.End; e != nil && k.pages[i].partitions.Len() > 0 && (end == nil || bytes.Compare(e, end) < 0) {
+		if e := k.pages[i].page.End; e != nil && k.pages[i].partitions.Len() > 0 && (end == nil || k.compareKeys(e, end) < 0) {
 			end = e
 		}
 	}
 	var rows []message.Row
 	for _, np := range k.pages {
 		for _, row := range np.page.Rows {
-			if np.partitions.Has(row.Pos.Position.Partition(k.placement.state.Partitions)) && (end == nil || bytes.Compare(row.Pos.Key, end) <= 0) {
+			if np.partitions.Has(row.Pos.Position.Partition(k.placement.state.Partitions)) && (end == nil || k.compareKeys(row.Pos.Key, end) <= 0) {
 				rows = append(rows, row)
 			}
 		}
 	}
 	k.after, k.exhausted, k.pages = end, end == nil, nil
-	return joinRows(rows, func(a, b message.ScanPosition) int { return bytes.Compare(a.Key, b.Key) })
+	return joinRows(rows, func(a, b message.ScanPosition) int { return k.compareKeys(a.Key, b.Key) })
 }
 
 // fetchPages runs one attempt to read the next page of the scan from enough nodes. Responses from earlier attempts at
@@ -150,6 +201,7 @@ func (k *keyOrder) fetchPages(ctx context.Context) error {
 	defer cancel()
 	s := &keyPageRound{order: k, spec: message.KeyScanRequest{
 		Bucket: k.bucket.Name, Generation: k.bucket.Generation, Prefix: []byte(k.options.Prefix), After: k.after,
+		From: []byte(k.options.From), Before: []byte(k.options.Before), Reverse: k.options.Reverse,
 		Limit: k.pageSize, Values: k.options.Values, MaxValueBytes: k.maxValueBytes,
 	}, round: round{
 		dispatcher: sc.dispatcher, ctx: ctx, method: message.MethodKeyScan, class: rpc.Bulk, deadline: sc.clock.Now().Add(k.params.timeout), placement: &k.placement,

@@ -231,8 +231,13 @@ func (d *database) newIter(ctx context.Context, lower, upper []byte) (*pebble.It
 }
 
 // drainIter is like iterate for an open iterator, which it closes.
-func (d *database) drainIter(ctx context.Context, it *pebble.Iterator, fn func(key, value []byte) error) (err error) {
-	for ok := it.First(); ok; ok = err == nil && it.Next() {
+func (d *database) drainIter(ctx context.Context, it *pebble.Iterator, fn func(key, value []byte) error) error {
+	return d.walkIter(ctx, it, (*pebble.Iterator).First, (*pebble.Iterator).Next, fn)
+}
+
+// walkIter is like drainIter, but positions the iterator with start and moves it with step.
+func (d *database) walkIter(ctx context.Context, it *pebble.Iterator, start, step func(*pebble.Iterator) bool, fn func(key, value []byte) error) (err error) {
+	for ok := start(it); ok; ok = err == nil && step(it) {
 		var value []byte
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)

@@ -33,13 +33,44 @@ type Index struct {
 // Ready reports whether the index is complete, that is, whether every object has an entry.
 func (ix *Index) Ready() bool { return ix.generation.Load() != 0 }
 
-// Page returns up to limit keys of a bucket that have the given prefix, in byte order. It starts after the given key,
-// which may be empty, and also reports whether further keys follow. Page returns ErrIndexing until the index is
-// complete.
-//
-// Page ignores partitions, so the caller must filter out keys in partitions that are quarantined or not replicated
-// here. The caller must also read each key's object, and report keys without one to Stale.
+// KeyRange selects the keys that meet all of its conditions. An empty field sets no condition.
+type KeyRange struct {
+	Prefix  string
+	From    string // the inclusive lower bound
+	Before  string // the exclusive upper bound
+	After   string // the last key of the previous page
+	Reverse bool   // the highest key comes first, so After is an upper bound
+}
+
+// bounds returns the range's Pebble keys in the index as [lower, upper). An empty range has equal bounds.
+func (r KeyRange) bounds(bucket string) (lower, upper []byte) {
+	from := max(r.Prefix, r.From)
+	if r.After != "" && !r.Reverse {
+		from = max(from, r.After+"\x00")
+	} else if r.After != "" && (r.Before == "" || r.After < r.Before) {
+		r.Before = r.After
+	}
+	lower, upper = appendIndexKey(nil, bucket, from), prefixEnd(appendIndexKey(nil, bucket, r.Prefix))
+	if before := appendIndexKey(nil, bucket, r.Before); r.Before != "" && bytes.Compare(before, upper) < 0 {
+		upper = before
+	}
+	if bytes.Compare(lower, upper) > 0 {
+		return upper, upper
+	}
+	return lower, upper
+}
+
+// Page is Range for the keys that have a prefix and follow the key after, which may be empty.
 func (ix *Index) Page(ctx context.Context, bucket, prefix, after string, limit int) (keys []string, more bool, err error) {
+	return ix.Range(ctx, bucket, KeyRange{Prefix: prefix, After: after}, limit)
+}
+
+// Range returns up to limit keys of a bucket that are in r, sorted by their bytes, and reports whether further keys
+// follow. It returns ErrIndexing until the index is complete.
+//
+// Range ignores partitions, so the caller must filter out keys in partitions that are quarantined or not replicated
+// here. The caller must also read each key's object, and report keys without one to Stale.
+func (ix *Index) Range(ctx context.Context, bucket string, r KeyRange, limit int) (keys []string, more bool, err error) {
 	if n := len(bucket); n < 1 || n > MaxBucket {
 		return nil, false, fmt.Errorf("%w: bucket name has %d bytes", ErrBadKey, n)
 	}
@@ -48,12 +79,16 @@ func (ix *Index) Page(ctx context.Context, bucket, prefix, after string, limit i
 	}
 	defer ix.engine.gate.leave()
 	generation := ix.generation.Load()
-	lower := appendIndexKey(nil, bucket, prefix)
-	upper := prefixEnd(lower)
-	if after != "" && after >= prefix {
-		lower = successor(appendIndexKey(nil, bucket, after))
+	lower, upper := r.bounds(bucket)
+	it, err := ix.db.newIter(ctx, lower, upper)
+	if err != nil {
+		return nil, false, err
 	}
-	err = ix.db.iterate(ctx, lower, upper, func(key, _ []byte) error {
+	start, step := (*pebble.Iterator).First, (*pebble.Iterator).Next
+	if r.Reverse {
+		start, step = (*pebble.Iterator).Last, (*pebble.Iterator).Prev
+	}
+	err = ix.db.walkIter(ctx, it, start, step, func(key, _ []byte) error {
 		if more = len(keys) >= limit; more {
 			return errStopIteration
 		}
@@ -69,7 +104,7 @@ func (ix *Index) Page(ctx context.Context, bucket, prefix, after string, limit i
 	return keys, more, nil
 }
 
-// Stale reports that a key returned by Page had no object. The entry is removed in the background if the key still has
+// Stale reports that a key returned by Range had no object. The entry is removed in the background if the key still has
 // none. This is best effort: if the key lock is busy, the entry stays until it is reported again.
 func (ix *Index) Stale(k Key) {
 	l := ix.partitions.layout.Load()

@@ -2,12 +2,14 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/hengedb/henge/api/problem"
@@ -15,16 +17,17 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// Scan iterates over the bucket's keys in byte order, at a cost proportional to the number of keys returned. As an
-// exception, a scan without a Limit that covers a large fraction of all keys returns them unsorted.
+// Scan iterates over the keys that o selects, at a cost proportional to the number of keys returned.
+// [request.ScanOptions] says when they are sorted.
 //
 // If a node fails, Scan resumes on another after the last key returned. If the scan cannot be completed, the iterator
-// yields an error last, and the Cursor of the last entry can be used to resume later. Unless o.Values is set, entries
-// have only a Key and a Cursor.
+// yields an error last, and the Cursor of the last entry can be used to resume later. Unless o.Values or o.Metadata is
+// set, entries have only a Key and a Cursor.
 func (b *Bucket) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[request.Entry, error] {
 	return func(yield func(request.Entry, error) bool) {
-		s := &scanReader{b: b, opts: o, yield: yield}
-		if err := s.run(ctx); err != nil && !errors.Is(err, errStopped) {
+		s := &scanReader{b: b, opts: o, yield: yield, page: cmp.Or(o.Page, new(request.ScanPage))}
+		*s.page = request.ScanPage{Cursor: o.Cursor, More: true}
+		if err := s.run(ctx); err != nil {
 			yield(request.Entry{}, request.WithContextErr(ctx, err))
 		}
 	}
@@ -35,9 +38,14 @@ type scanReader struct {
 	b            *Bucket
 	opts         request.ScanOptions
 	yield        func(request.Entry, error) bool
+	page         *request.ScanPage // opts.Page, or a private one if that is nil
+	limitReached bool
 	failures     int // consecutive streams that delivered no key
 	wrongCluster int // number of responses from nodes of another cluster
 }
+
+// rangeParams are the query parameters that nodes up to release 0.3.0 reject as unknown.
+var rangeParams = []string{"from", "before", "reverse", "sorted", "metadata"}
 
 // run reconnects until the scan is complete or fails permanently.
 func (s *scanReader) run(ctx context.Context) error {
@@ -45,16 +53,26 @@ func (s *scanReader) run(ctx context.Context) error {
 		return err
 	}
 	for {
-		began := s.opts.Cursor
+		began := s.page.Cursor
 		err := s.readStream(ctx)
-		if err == nil || errors.Is(err, errStopped) {
-			return err
+		switch p, isProblem := errors.AsType[*problem.Error](err); {
+		case s.limitReached || errors.Is(err, errStopped):
+			return nil
+		case err == nil && (!s.page.More || s.opts.Page != nil):
+			return nil
+		case err == nil && s.page.Cursor == began:
+			return fmt.Errorf("%w: an incomplete scan did not advance its cursor", errMalformedResponse)
+		case err == nil: // the node has ended the page after skipping many deleted keys
+			s.failures = 0
+			continue
+		case isProblem && slices.Contains(rangeParams, p.Field): // the values that we send are always valid
+			return fmt.Errorf("%w: a scan with %s requires release 0.4.0, and the node runs an older one", request.ErrLevel, p.Field)
 		}
 		if errors.Is(err, request.ErrWrongCluster) && s.wrongCluster < len(s.b.c.topo.Load().nodes) {
 			s.wrongCluster++
 			continue
 		}
-		if s.opts.Cursor != began {
+		if s.page.Cursor != began {
 			s.failures = 0
 		}
 		if s.failures++; s.failures >= maxRejections || !isTransient(err) {
@@ -83,17 +101,22 @@ func (s *scanReader) readStream(ctx context.Context) error {
 
 func (s *scanReader) newOp() *operation {
 	op := &operation{name: "scan", bucket: s.b.name, method: http.MethodGet, timeout: s.opts.Timeout}
+	op.header = http.Header{"User-Agent": {"henge-go"}} // nodes send no short pages to the clients of older releases, which lack this
 	op.path, op.rawPath = wire.ListPath(s.b.name)
 	op.addParam("prefix", s.opts.Prefix)
-	op.addParam("cursor", s.opts.Cursor)
-	if s.opts.Limit > 0 {
+	op.addParam("from", s.opts.From)
+	op.addParam("before", s.opts.Before)
+	op.addParam("cursor", s.page.Cursor)
+	if s.opts.Limit != 0 {
 		op.addParam("limit", strconv.Itoa(s.opts.Limit))
 	}
 	if s.opts.R != request.Default {
 		op.addParam("r", s.opts.R.String())
 	}
-	if s.opts.Values {
-		op.addParam("values", "true")
+	for name, isSet := range map[string]bool{"values": s.opts.Values, "metadata": s.opts.Metadata, "reverse": s.opts.Reverse, "sorted": s.opts.Sorted} {
+		if isSet {
+			op.addParam(name, "true")
+		}
 	}
 	return op
 }
@@ -108,23 +131,27 @@ func (s *scanReader) handleLine(raw []byte) (done bool, err error) {
 		return true, fmt.Errorf("%w: scan record: %w", errMalformedResponse, err)
 	}
 	if line.Complete != nil {
-		return true, s.finalError(&line)
+		return true, s.finish(&line)
 	}
-	s.opts.Cursor = line.Cursor
+	s.page.Cursor = line.Cursor
 	if !s.yield(line.Entry(), nil) {
 		return true, errStopped
 	}
 	if s.opts.Limit > 0 {
-		if s.opts.Limit--; s.opts.Limit == 0 {
-			return true, nil
-		}
+		s.opts.Limit--
+		s.limitReached = s.opts.Limit == 0
 	}
-	return false, nil
+	return s.limitReached && s.opts.Page == nil, nil
 }
 
-func (s *scanReader) finalError(line *wire.Line) error {
-	if line.Error == nil {
-		return nil
+// finish handles the final record of a response.
+func (s *scanReader) finish(line *wire.Line) error {
+	if line.Error != nil {
+		return problem.As(*line.Error)
 	}
-	return problem.As(*line.Error)
+	s.page.Cursor, s.page.More, s.page.Unsorted = line.Cursor, !*line.Complete, line.Sorted != nil && !*line.Sorted
+	if line.Skipped != nil {
+		s.page.Skipped = *line.Skipped
+	}
+	return nil
 }

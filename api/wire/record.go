@@ -17,6 +17,7 @@ type Sibling struct {
 	Modified    time.Time         `json:"last_modified"`
 	Expires     time.Time         `json:"expires_at,omitzero"`
 	Meta        map[string]string `json:"meta,omitempty"`
+	Size        *int              `json:"size,omitempty"` // only in a listing with metadata
 	Value       *string           `json:"value,omitempty"`
 	Base64      *[]byte           `json:"base64,omitempty"`
 }
@@ -49,7 +50,9 @@ func (s Sibling) Request() request.Sibling {
 	case s.Base64 != nil:
 		out.Data = *s.Base64
 	}
-	out.Size = len(out.Data)
+	if out.Size = len(out.Data); s.Size != nil {
+		out.Size = *s.Size
+	}
 	return out
 }
 
@@ -99,9 +102,11 @@ type Line struct {
 
 	Complete *bool            `json:"complete,omitempty"` // the scan reached the end of the range
 	Count    *int             `json:"count,omitempty"`    // number of keys listed
-	Error    *problem.Problem `json:"error,omitempty"`    // why the listing is incomplete; nil if it hit the limit
+	Skipped  *int             `json:"skipped,omitempty"`  // number of deleted and expired keys skipped
+	Sorted   *bool            `json:"sorted,omitempty"`   // the keys were in byte order
+	Error    *problem.Problem `json:"error,omitempty"`    // why the listing is incomplete; nil if only its page has ended
 
-	Cursor string `json:"cursor"` // resumes after this key, or after the last one listed
+	Cursor string `json:"cursor"` // resumes after this key, or where the listing ended
 }
 
 // LineOf converts an entry, including its values, to its JSON form.

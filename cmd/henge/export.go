@@ -29,7 +29,7 @@ func (a *app) exportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export --bucket BUCKET [--out FILE]",
 		Short: "Export a bucket as NDJSON or CSV",
-		Long: fmt.Sprintf(`Exports every key of a bucket with its value, in no particular order. --format is one of
+		Long: fmt.Sprintf(`Exports every key of a bucket with its value, in any order unless --sorted is set. --format is
 
   export  one JSON object per line, with all of a key's data; read it back with
           "henge import --format export". The value is in the field "json" if it is
@@ -69,7 +69,7 @@ func (a *app) runExport(cmd *cobra.Command, f *exportFlags) error {
 		flat, err := a.exportTo(cmd, f, a.std.out)
 		return errors.Join(err, flat.exitError())
 	}
-	if _, err := os.Stat(f.out); err == nil && (f.cursor != "" || f.prefix != "" || f.limit != 0) {
+	if _, err := os.Stat(f.out); err == nil && (f.options.Cursor != "" || hasRange(f.options) || f.options.Limit != 0) {
 		return usageErrorf("export: will not overwrite %s with a partial export: use another file", f.out)
 	}
 	file, err := createAtomic(f.out)
@@ -135,11 +135,11 @@ func (a *app) reportExport(f *scanFlags, l scanResult) error {
 		return records.Encode(a.std.err, map[string]scanResult{"end": l})
 	}
 	switch {
-	case l.Complete && f.cursor != "":
+	case l.Complete && f.options.Cursor != "":
 		a.notef("exported %s from %s: complete from the cursor on", humanize.Count(l.Keys, "key"), f.bucket)
 	case l.Complete:
 		a.notef("exported %s from %s: complete", humanize.Count(l.Keys, "key"), f.bucket)
-	case f.limit > 0 && l.Keys >= f.limit:
+	case f.options.Limit > 0 && l.Keys >= f.options.Limit:
 		a.notef("exported %s from %s: limit reached; continue with --cursor %s", humanize.Count(l.Keys, "key"), f.bucket, humanize.ShellCommand(l.Cursor))
 	case l.Keys > 0: // the scan failed partway; the caller reports the cause
 		a.notef("exported %s from %s: INCOMPLETE", humanize.Count(l.Keys, "key"), f.bucket)

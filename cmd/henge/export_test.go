@@ -128,7 +128,7 @@ func TestScan_LongerTimeoutWithValues(t *testing.T) {
 	if keys, values := f.scanOptions(false).Timeout, f.scanOptions(true).Timeout; keys != 0 || values != 10*time.Second {
 		t.Errorf("page timeout is %v without values and %v with values", keys, values)
 	}
-	if f.timeout = time.Minute; f.scanOptions(true).Timeout != time.Minute {
+	if f.options.Timeout = time.Minute; f.scanOptions(true).Timeout != time.Minute {
 		t.Error("--timeout is ignored")
 	}
 }

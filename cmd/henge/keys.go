@@ -19,10 +19,12 @@ func (a *app) keysCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "keys",
 		Short: "List the keys of a bucket",
-		Long: fmt.Sprintf(`Lists the keys of a bucket, one per line, in byte order. A listing that covers a large share
-of all keys is sorted only if --limit is set. Keys with unprintable characters are quoted.
+		Long: fmt.Sprintf(`Lists the keys of a bucket, one per line, normally in byte order; --sorted guarantees that.
+Keys with unprintable characters are quoted.
 If some keys are unavailable, the exit code is %d. With --output json, each line is
 {"key":...}, and a final {"end":{...}} reports whether the listing is complete.`, exit.Incomplete),
+		Example: `  henge keys --bucket orders --prefix alice/ --reverse --limit 10
+  henge keys --bucket orders --from alice/2026-11 --before alice/2026-12`,
 		Aliases: []string{"ls"},
 		Args:    noArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.runKeys(cmd, &f) },

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,24 +16,34 @@ import (
 // scanFlags holds the flags that keys and export share.
 type scanFlags struct {
 	bucketTarget
-	prefix  string
-	cursor  string
-	limit   int
-	timeout time.Duration
+	options request.ScanOptions
 }
 
 func (f *scanFlags) addFlags(cmd *cobra.Command) {
 	f.bucketTarget.addFlags(cmd, "bucket to read")
 	flags := cmd.Flags()
-	flags.StringVar(&f.prefix, "prefix", "", "only keys with this prefix")
-	flags.StringVar(&f.cursor, "cursor", "", "resume from the cursor that an earlier run printed")
-	flags.IntVar(&f.limit, "limit", 0, "stop after this many keys; 0 means no limit")
-	durationVar(flags, &f.timeout, "timeout", 0, "timeout per page of keys (default: the cluster setting timeout_ms, or 10s with values)")
+	addRangeFlags(cmd, &f.options)
+	flags.BoolVar(&f.options.Reverse, "reverse", false, "start at the highest key")
+	flags.BoolVar(&f.options.Sorted, "sorted", false, "guarantee byte order; implied by --from, --before and --reverse")
+	flags.StringVar(&f.options.Cursor, "cursor", "", "resume from the cursor that an earlier run printed")
+	flags.IntVar(&f.options.Limit, "limit", 0, "stop after this many keys; 0 means no limit")
+	durationVar(flags, &f.options.Timeout, "timeout", 0, "timeout per page of keys (default: the cluster setting timeout_ms, or 10s with values)")
 }
 
+// addRangeFlags adds the flags that select keys, and the quorum with which they are listed.
+func addRangeFlags(cmd *cobra.Command, o *request.ScanOptions) {
+	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix")
+	cmd.Flags().StringVar(&o.From, "from", "", "only this key and higher ones")
+	cmd.Flags().StringVar(&o.Before, "before", "", "only keys lower than this one")
+	cmd.Flags().Var(quorumFlag{&o.R}, "r", "read quorum of the listing: one, quorum, all or a number (default: the bucket's)")
+	completeFlag(cmd, "r", "one", "quorum", "all")
+}
+
+func hasRange(o request.ScanOptions) bool { return o.Prefix != "" || o.From != "" || o.Before != "" }
+
 func (f *scanFlags) scanOptions(values bool) request.ScanOptions {
-	opts := request.ScanOptions{Prefix: f.prefix, Cursor: f.cursor, Limit: f.limit, Timeout: f.timeout, Values: values}
-	if values && opts.Timeout == 0 {
+	opts := f.options
+	if opts.Values = values; values && opts.Timeout == 0 {
 		opts.Timeout = backup.PageTimeout
 	}
 	return opts
@@ -53,8 +62,8 @@ type keyScanner interface {
 // scanKeys scans the bucket and passes every key to the callback.
 func (f *scanFlags) scanKeys(cmd *cobra.Command, b keyScanner, values bool, each func(request.Entry) error) (scanResult, error) {
 	var l scanResult
-	if f.limit < 0 {
-		return l, usageErrorf("--limit %d: want 0 (no limit) or more", f.limit)
+	if f.options.Limit < 0 {
+		return l, usageErrorf("--limit %d: want 0 (no limit) or more", f.options.Limit)
 	}
 	for entry, err := range b.Scan(cmd.Context(), f.scanOptions(values)) {
 		if err != nil {
@@ -66,7 +75,7 @@ func (f *scanFlags) scanKeys(cmd *cobra.Command, b keyScanner, values bool, each
 		l.Keys++
 		l.Cursor = entry.Cursor
 	}
-	l.Complete = f.limit == 0 || l.Keys < f.limit
+	l.Complete = f.options.Limit == 0 || l.Keys < f.options.Limit
 	return l, nil
 }
 

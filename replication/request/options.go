@@ -157,9 +157,12 @@ type WriteOptions struct {
 
 // ScanOptions configure a listing of a bucket's keys. A scan reads only primaries, because fallbacks have only the keys
 // for which they store hints.
+//
+// Sorted, From, Before and Reverse each guarantee byte order. Without them, a scan that has a Prefix or a Limit is
+// sorted except during some upgrades and repairs, and any other scan may be in hash order.
 type ScanOptions struct {
 	Prefix string // list only keys with this prefix
-	Cursor string // resume after the Entry that had this Cursor
+	Cursor string // resume after the Entry or ScanPage that had this Cursor; the keys and order must be selected as before
 	Limit  int    // the maximum number of keys; 0 means no limit
 	Values bool   // include the data of the values
 	// Timeout limits the read of each page of keys, not the whole listing. Zero selects the default.
@@ -167,6 +170,27 @@ type ScanOptions struct {
 	// R is the number of replicas that each key is read from. The default is the bucket's read quorum. Nodes up to
 	// release 0.3.0 support only the default, and otherwise return ErrBadParam.
 	R Count
+
+	// From and Before restrict the scan to the keys in [From, Before), in either direction. An empty string leaves that
+	// end open, and an empty range is no error. Like Reverse, they fail with ErrLevel below format level 3.
+	From, Before string
+	Reverse      bool // list the highest key first
+	// Sorted guarantees byte order. While a key index is being built, the scan waits until Timeout, and then fails with
+	// ErrNotReady.
+	Sorted bool
+	// Metadata includes each key's ETag and Context, and its siblings without their Data. It needs the right read.
+	Metadata bool
+	// Page, if not nil, receives a summary of the scan. With a Limit, it also bounds the work: the scan then ends early,
+	// possibly without any key, once it has skipped 4,096 deleted or expired keys, or Limit of them if that is more.
+	Page *ScanPage
+}
+
+// ScanPage describes a scan that has ended. See ScanOptions.Page.
+type ScanPage struct {
+	More     bool   // the scan did not reach the end of its range
+	Cursor   string // resumes the scan, as ScanOptions.Cursor
+	Skipped  int    // the number of deleted and expired keys that were skipped
+	Unsorted bool   // the keys were in hash order; nodes up to release 0.3.0 report neither this nor Skipped
 }
 
 // ringCursorPrefix marks a scan cursor that holds a ring position rather than a key.

@@ -92,8 +92,11 @@ type KeyScanRequest struct {
 	Bucket     string            `json:"bucket,omitempty"`
 	Generation uint64            `json:"generation,omitempty"`
 	Prefix     []byte            `json:"prefix,omitempty"`
-	After      []byte            `json:"after,omitempty"` // start after this key; empty to start at the first
-	Partitions ring.PartitionSet `json:"of,omitempty"`    // scan only the keys in these partitions
+	From       []byte            `json:"from,omitempty"`    // the inclusive lower bound; format level 3
+	Before     []byte            `json:"before,omitempty"`  // the exclusive upper bound; format level 3
+	Reverse    bool              `json:"reverse,omitempty"` // start at the highest key; format level 3
+	After      []byte            `json:"after,omitempty"`   // start after this key, in the scan's direction; empty to start at the first
+	Partitions ring.PartitionSet `json:"of,omitempty"`      // scan only the keys in these partitions
 	// The concatenated EpochDigests of the requested partitions, from which the replica detects that it is in a
 	// different round of tombstone GC than the sender.
 	Epochs        []byte `json:"epochs,omitempty"`

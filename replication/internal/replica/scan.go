@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/message"
@@ -166,14 +165,13 @@ const (
 	ringOrderThreshold = 1. / 4
 )
 
-// PrefersRingOrder reports whether so many of the local keys are in the bucket and have the prefix that they should be
-// scanned in ring order. It examines only the first keys on disk, which are a random sample because they are ordered by
-// hash.
-func (r *Replica) PrefersRingOrder(ctx context.Context, bucket, prefix string) bool {
+// PrefersRingOrder reports whether so many of the local keys are in the bucket that it should be scanned in ring order.
+// It examines only the first keys on disk, which are a random sample because they are ordered by hash.
+func (r *Replica) PrefersRingOrder(ctx context.Context, bucket string) bool {
 	sample, more, err := r.opts.Store.ObjectPage(ctx, 0, ^ring.Position(0), storage.Key{}, sampleKeys, sampleBytes)
 	matching := 0
 	for _, record := range sample {
-		if record.Key.Bucket == bucket && strings.HasPrefix(record.Key.Key, prefix) {
+		if record.Key.Bucket == bucket {
 			matching++
 		}
 	}
@@ -198,19 +196,20 @@ type keyPageBuilder struct {
 const minIndexBatch = 64
 
 func (l *keyPageBuilder) fillPage(ctx context.Context) error {
-	after := string(l.query.After)
+	q := &l.query
+	rest := storage.KeyRange{Prefix: string(q.Prefix), From: string(q.From), Before: string(q.Before), After: string(q.After), Reverse: q.Reverse}
 	for more := true; more; {
 		var keys []string
 		var err error
 		limit := max(l.query.Limit-len(l.rows), minIndexBatch)
-		if keys, more, err = l.r.opts.Store.Index.Page(ctx, l.query.Bucket, string(l.query.Prefix), after, limit); err != nil {
+		if keys, more, err = l.r.opts.Store.Index.Range(ctx, q.Bucket, rest, limit); err != nil {
 			return err
 		}
 		for i, key := range keys {
 			if err := l.addKey(ctx, storage.Key{Bucket: l.query.Bucket, Key: key}); err != nil {
 				return err
 			}
-			if after = key; l.isFull() && (more || i+1 < len(keys)) {
+			if rest.After = key; l.isFull() && (more || i+1 < len(keys)) {
 				l.end = []byte(key)
 				return nil
 			}
