@@ -3,6 +3,7 @@ package output
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -162,13 +163,19 @@ func (s *Status) antiEntropyNotes() []string {
 	return lines
 }
 
-// gcNotes reports what is blocking tombstone garbage collection.
+// gcNotes reports what is blocking tombstone garbage collection, with one line for each reason.
 func (s *Status) gcNotes() []string {
-	var lines []string
+	blocked := make(map[string][]string)
 	for _, v := range s.respondingViews() {
-		if d := v.Status.Deletes; d != nil && len(d.Waiting) > 0 {
-			lines = append(lines, fmt.Sprintf("garbage collection is blocked on %s: %s (henge status --deletes)", v.Name, strings.Join(d.Waiting, "; ")))
+		if d := v.Status.Deletes; d != nil {
+			for _, reason := range d.Waiting {
+				blocked[reason] = append(blocked[reason], v.Name)
+			}
 		}
+	}
+	var lines []string
+	for _, reason := range slices.Sorted(maps.Keys(blocked)) {
+		lines = append(lines, fmt.Sprintf("garbage collection is blocked on %s: %s (henge status --deletes)", humanize.List(blocked[reason]), reason))
 	}
 	return lines
 }
