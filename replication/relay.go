@@ -37,6 +37,16 @@ type relayRoute struct {
 // maxCoordinatorWait returns how long a write waits for a slow coordinator. The rest of its timeout is for failover.
 func (params requestParams) maxCoordinatorWait() time.Duration { return params.timeout * 3 / 4 }
 
+// waitsForCoordinator reports whether a write waits for a silent coordinator instead of failing over early. That is true
+// of conditional writes, except for a delete with If-Match: *, whose effect is that of an unconditional delete.
+func waitsForCoordinator(op, ifMatch, ifNoneMatch string) bool {
+	return ifNoneMatch != "" || ifMatch != "" && (ifMatch != "*" || op != opDelete)
+}
+
+func (w *writeRequest) waitsForCoordinator() bool {
+	return waitsForCoordinator(w.op, w.options.IfMatch, w.options.IfNoneMatch)
+}
+
 // addRelay returns the candidate coordinators of a write with a relay inserted, if one is of use. It comes first if
 // this node cannot reach the key's coordinator, and second for a conditional write, which tries both routes before it
 // fails over.
@@ -53,7 +63,7 @@ func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring
 			break
 		}
 	}
-	if route.to == loc.self || route.at == 1 && !w.isConditional() {
+	if route.to == loc.self || route.at == 1 && !w.waitsForCoordinator() {
 		return coordinators
 	}
 	via := slices.IndexFunc(p.up, func(id ring.NodeID) bool { return id != loc.self && id != route.to })
@@ -61,7 +71,7 @@ func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring
 	case via >= 0:
 		w.relay = route
 		return slices.Insert(coordinators, route.at, p.up[via])
-	case route.at == 0 && w.isConditional() && loc.health.IsBrieflyUnresponsive(route.to):
+	case route.at == 0 && w.waitsForCoordinator() && loc.health.IsBrieflyUnresponsive(route.to):
 		return slices.Insert(coordinators, 0, route.to)
 	}
 	return coordinators
@@ -72,7 +82,7 @@ func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring
 // only a conditional write spends a round trip on finding out.
 func (loc *locator) mayBeAlive(id ring.NodeID, w *writeRequest) bool {
 	n := loc.health.Node(id)
-	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.isConditional())
+	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.waitsForCoordinator())
 }
 
 // relay sends a forwarded write on to the coordinator that its sender has named, and returns the encoded reply. If that
@@ -80,9 +90,9 @@ func (loc *locator) mayBeAlive(id ring.NodeID, w *writeRequest) bool {
 func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message.Forward, value []byte) ([]byte, error) {
 	to, encoding := header.RelayTo, message.EncodingOf(req.Body)
 	header.RelayTo = 0
-	isConditional := header.Write != nil && (header.Write.IfMatch != "" || header.Write.IfNoneMatch != "")
+	waits := header.Write != nil && waitsForCoordinator(header.Op, header.Write.IfMatch, header.Write.IfNoneMatch)
 	unreachable := fmt.Errorf("%w: cannot relay the write to its coordinator %s", request.ErrNotReady, to)
-	if !d.health.Up(to) && (!isConditional || !d.health.IsBrieflyUnresponsive(to)) {
+	if !d.health.Up(to) && (!waits || !d.health.IsBrieflyUnresponsive(to)) {
 		return message.Reply{Err: unreachable}.Encode(encoding)
 	}
 	body, err := header.Encode(message.Binary, value)
@@ -95,7 +105,7 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 	defer d.clock.AfterFunc(d.health.Timeout(to)+transferTime(len(body)), func() {
 		if receipts.Load() == 0 {
 			d.health.MarkDown(to, health.ReasonUnresponsive)
-			if !isConditional {
+			if !waits {
 				cancel()
 			}
 		}

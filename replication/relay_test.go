@@ -66,6 +66,20 @@ func TestForward_SilentCoordinator(t *testing.T) {
 	}
 }
 
+// A delete with If-Match: *, which is what Redis's DEL sends, fails over as early as an unconditional write.
+func TestForward_DeleteIfExistsFailsOver(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		must.Get(p[1].Put(t.Context(), key.bucket, key.key, nil, request.WriteOptions{W: request.All}))(t)
+		c.disconnect(p[0], p[1:]...)
+		defer c.reconnect(p[0], p[1:]...)
+		began := time.Now()
+		must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{IfMatch: "*"}))(t)
+		if elapsed := time.Since(began); elapsed > request.DefaultTimeout/2 {
+			t.Errorf("the delete took %v of virtual time", elapsed)
+		}
+	})
+}
+
 // A coordinator that has sent a receipt keeps a write for which it needs several replica timeouts.
 func TestForward_ReceiptPreventsFailover(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
