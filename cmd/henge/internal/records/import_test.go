@@ -308,7 +308,7 @@ func TestLedger_AcceptsAmbiguousWrites(t *testing.T) {
 	if !l.Matches("a", value("old", "sure")) {
 		t.Error("acknowledged value among siblings does not match")
 	}
-	for key := range l.Keys() {
+	for _, key := range l.Keys() {
 		if key != "a" {
 			t.Errorf("Keys returned %q, which was never acknowledged", key)
 		}

@@ -5,12 +5,12 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/replication/request"
@@ -43,52 +43,33 @@ var errValueMismatch = errors.New("the key has a different value")
 // Verify reads back every key that the ledger l records as acknowledged, and compares its value. Reads are spread over
 // nodes round-robin.
 func Verify(ctx context.Context, l *Ledger, nodes []Getter, r VerifyOptions) (VerifyResult, error) {
-	if r.Missing == nil {
-		r.Missing = func(string, string) {}
-	}
-	var checked, missing, unread atomic.Int64
-	var mu sync.Mutex
-	keys := make(chan string)
-	var wg sync.WaitGroup
-	for worker := range max(1, r.Concurrency) {
-		wg.Go(func() {
-			for attempt := worker; ; attempt++ {
-				key, more := <-keys
-				if !more {
-					return
-				}
-				err := r.verifyKey(ctx, l, nodes, attempt, key)
-				checked.Add(1)
-				switch {
-				case err == nil:
-					continue
-				case errors.Is(err, errValueMismatch), errors.Is(err, request.ErrNotFound):
-					missing.Add(1)
-				default:
-					unread.Add(1)
-				}
-				mu.Lock()
-				r.Missing(key, err.Error())
-				mu.Unlock()
+	var (
+		mu      sync.Mutex // guards result and calls of r.Missing
+		result  VerifyResult
+		readers errgroup.Group
+	)
+	readers.SetLimit(max(1, r.Concurrency))
+	for i, key := range l.Keys() {
+		if ctx.Err() != nil {
+			break
+		}
+		readers.Go(func() error {
+			err := r.verifyKey(ctx, l, nodes, i, key)
+			mu.Lock()
+			defer mu.Unlock()
+			if result.Checked++; errors.Is(err, errValueMismatch) || errors.Is(err, request.ErrNotFound) {
+				result.Missing++
+			} else if err != nil {
+				result.Unread++
 			}
+			if err != nil && r.Missing != nil {
+				r.Missing(key, err.Error())
+			}
+			return nil
 		})
 	}
-	err := sendKeys(ctx, l, keys)
-	wg.Wait()
-	return VerifyResult{Checked: checked.Load(), Missing: missing.Load(), Unread: unread.Load()}, err
-}
-
-// sendKeys sends the ledger's keys until ctx is done, and closes the channel.
-func sendKeys(ctx context.Context, l *Ledger, keys chan<- string) error {
-	defer close(keys)
-	for key := range l.Keys() {
-		select {
-		case keys <- key:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
+	_ = readers.Wait() // failed reads are in result
+	return result, context.Cause(ctx)
 }
 
 // verifyKey reads a key and checks its value against the ledger of acknowledged writes. It starts with the node at
@@ -168,17 +149,11 @@ func (l *Ledger) recordAmbiguous(key string, value []byte, err error) {
 }
 
 // Keys returns, in sorted order, the keys that have an acknowledged, unexpired value.
-func (l *Ledger) Keys() iter.Seq[string] {
+func (l *Ledger) Keys() []string {
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	keys := slices.Sorted(maps.Keys(l.keys))
-	return func(yield func(string) bool) {
-		for _, key := range keys {
-			if l.expectsValue(key) && !yield(key) {
-				return
-			}
-		}
-	}
+	l.mu.Unlock()
+	return slices.DeleteFunc(keys, func(key string) bool { return !l.expectsValue(key) })
 }
 
 // expectsValue reports whether key has an acknowledged value that has not expired.
