@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,11 +27,7 @@ import (
 type importFlags struct {
 	bucketTarget
 	requestFlags
-	key          string
-	records      string
-	format       string
-	delimiter    string
-	encoding     string
+	input        records.Options
 	inFlight     int
 	retryTimeout time.Duration
 	failed       string
@@ -71,7 +68,7 @@ To resume an interrupted import, run it again; it rewrites every record.
 reports any that are missing. It needs about 100 bytes of memory per key.`,
 		Example: `  henge import packages.ndjson --bucket packages --key Package --verify
   henge import prices.csv --key sku --encoding windows-1252 --failed left.csv
-  henge import scan.json --records Items --key sku
+  henge import scan.json --records Items --key sku --expires-field expires
   henge export --bucket a | henge import - --bucket b --format export`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runImport(cmd, &f, args) },
@@ -81,11 +78,13 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 	f.addWrite(cmd)
 	f.addExpiry(cmd)
 	flags := cmd.Flags()
-	flags.StringVarP(&f.key, "key", "k", "", "field that contains the key; several fields, as in date,symbol, are joined with slashes")
-	flags.StringVar(&f.records, "records", "", "path to the records in a JSON file, or . for the top level; without --key, the field names at that path are the keys")
-	flags.StringVar(&f.format, "format", "", "ndjson, csv or export (default: ndjson or csv, detected from the file name and contents)")
-	flags.StringVar(&f.delimiter, "delimiter", "", "CSV field separator: one character, or tab (default: detected from the first row)")
-	flags.StringVar(&f.encoding, "encoding", "", "character encoding, such as windows-1252 (default: detected from the first bytes, otherwise UTF-8)")
+	flags.StringVarP(&f.input.Key, "key", "k", "", "field that contains the key; several fields, as in date,symbol, are joined with slashes")
+	flags.StringVar(&f.input.Records, "records", "", "path to the records in a JSON file, or . for the top level; without --key, the field names at that path are the keys")
+	flags.StringVar((*string)(&f.input.Format), "format", "", "ndjson, csv or export (default: ndjson or csv, detected from the file name and contents)")
+	flags.StringVar(&f.input.Delimiter, "delimiter", "", "CSV field separator: one character, or tab (default: detected from the first row)")
+	flags.StringVar(&f.input.Encoding, "encoding", "", "character encoding, such as windows-1252 (default: detected from the first bytes, otherwise UTF-8)")
+	flags.BoolVar(&f.input.Backslashes, "backslash-escapes", false, "in CSV, a backslash escapes the next character, as in exports of cqlsh and MySQL")
+	flags.StringVar(&f.input.ExpiresField, "expires-field", "", "field that contains each record's expiry: Unix seconds or milliseconds, or a time with a zone")
 	flags.IntVar(&f.inFlight, "in-flight", 64, "number of concurrent puts")
 	durationVar(flags, &f.retryTimeout, "patience", time.Minute, "how long to retry a record after transient failures")
 	flags.StringVar(&f.failed, "failed", "", "write failed records to this file")
@@ -118,9 +117,9 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		return err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
-	dec, err := in.openRecords(cmd.Context(), records.Options{
-		Format: records.Format(f.format), Name: in.name, Key: f.key, Records: f.records, Delimiter: f.delimiter, Encoding: f.encoding,
-	})
+	report := func(line string) { a.notef("%s", line) } // goes through the progress display once that has started
+	f.input.Name, f.input.Notify = in.name, func(line string) { report(line) }
+	dec, err := in.openRecords(cmd.Context(), f.input)
 	if err != nil {
 		return in.wrapOpenError(err)
 	}
@@ -133,7 +132,7 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		return err
 	}
 	defer func() { err = errors.Join(err, failures.close()) }()
-	if records.Format(f.format) == records.Export && write.TTL == 0 && write.ExpiresAt.IsZero() {
+	if f.input.Format == records.Export && write.TTL == 0 && write.ExpiresAt.IsZero() {
 		write.TTL = request.NoTTL // a record without an expiry must not get the bucket's default TTL
 	}
 	tally := &records.Tally{Started: time.Now()}
@@ -143,10 +142,15 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		opts.Ledger = &records.Ledger{}
 	}
 	display := a.startProgress(func() []progressLine {
-		return []progressLine{{"import", in.bytesRead.Load(), in.size(), formatImportProgress(tally.Counts())}}
+		return []progressLine{{"import", tally.Counts().Done(), in.total.Load(), formatImportProgress(tally.Counts())}}
 	})
-	failures.report = display.printAbove
+	failures.report, report = display.printAbove, display.printAbove
+	var counter sync.WaitGroup
+	if display.terminal != nil && in.content != nil { // only the progress bar needs the total
+		counter.Go(func() { in.countRecords(cmd.Context(), f.input) })
+	}
 	err = records.Import(cmd.Context(), dec, bucket, tally, opts)
+	counter.Wait()
 	display.finish()
 	s := importSummary{Counts: tally.Counts(), PerSecond: tally.Counts().Rate(), Complete: err == nil, Replaced: keys.Repeats, Repeats: keys.Examples}
 	if keys.Exact() {
@@ -220,17 +224,29 @@ func (s importSummary) exitError(err error) error {
 // importInput is the file or stream that an import reads.
 type importInput struct {
 	io.ReadCloser
-	name        string
-	file        os.FileInfo  // nil unless the input is a regular file
-	checkReader io.Reader    // an independent reader for the validation pass; nil if the input is not seekable
-	bytesRead   atomic.Int64 // for the progress bar
+	name    string
+	file    os.FileInfo       // nil unless the input is a regular file
+	content *io.SectionReader // for further passes over the input; nil if it is not seekable
+	total   atomic.Int64      // number of records; 0 until countRecords has finished
 }
 
-// Read implements io.Reader and counts the bytes read.
-func (in *importInput) Read(p []byte) (int, error) {
-	n, err := in.ReadCloser.Read(p)
-	in.bytesRead.Add(int64(n))
-	return n, err
+// reread returns an independent reader of a seekable input.
+func (in *importInput) reread(ctx context.Context) io.Reader {
+	return &contextReader{ctx: ctx, Reader: io.NewSectionReader(in.content, 0, in.content.Size())}
+}
+
+// countRecords sets in.total. The file position would be no measure of progress, because buffers and decompression run
+// thousands of records ahead of the puts. Errors are left for the import itself to report.
+func (in *importInput) countRecords(ctx context.Context, opts records.Options) {
+	opts.Notify = nil
+	dec, err := records.Open(in.reread(ctx), opts)
+	n := int64(-1)
+	for ; err == nil || errors.As(err, new(*records.BadRecord)); n++ {
+		_, err = dec.Next()
+	}
+	if errors.Is(err, io.EOF) {
+		in.total.Store(n)
+	}
 }
 
 // openInput opens the file named by args, or stdin if there is none or it is "-".
@@ -258,23 +274,15 @@ func (in *importInput) statFile(f *os.File) {
 	}
 	in.file = info
 	if begin, err := f.Seek(0, io.SeekCurrent); err == nil {
-		in.checkReader = io.NewSectionReader(f, begin, info.Size()-begin)
+		in.content = io.NewSectionReader(f, begin, info.Size()-begin)
 	}
-}
-
-// size returns the size of the input in bytes, or 0 if it is unknown.
-func (in *importInput) size() int64 {
-	if in.file == nil {
-		return 0
-	}
-	return in.file.Size()
 }
 
 // openRecords returns a decoder for the input. A regular file is validated in full first, so that nothing is imported
 // from a file that is only partly readable.
 func (in *importInput) openRecords(ctx context.Context, opts records.Options) (*records.Input, error) {
-	if in.checkReader != nil {
-		if err := records.Check(&contextReader{ctx: ctx, Reader: in.checkReader}, opts); err != nil {
+	if in.content != nil {
+		if err := records.Check(in.reread(ctx), opts); err != nil {
 			return nil, err
 		}
 	}
@@ -291,7 +299,7 @@ func (in *importInput) wrapOpenError(err error) error {
 
 // contextReader is a reader that fails once ctx is done.
 type contextReader struct {
-	ctx context.Context //nolint:containedctx // lives for one validation pass
+	ctx context.Context //nolint:containedctx // lives for one pass over the input
 	io.Reader
 }
 

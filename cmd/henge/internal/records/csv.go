@@ -6,17 +6,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
 )
 
-// maxQuotedBytes limits a multi-line quoted field, because everything after an unclosed quote is buffered. It equals
-// the largest value size that a cluster can be configured to accept.
-const maxQuotedBytes = 64 << 20
+// Database shells and Markdown put rules, such as ----+---, and footers, such as (2 rows), around a table.
+var (
+	tableRule   = regexp.MustCompile(`^[+|]? ?:?--+:?( ?[+|,;\t] ?:?-+:?)* ?[+|]?\s*$`)
+	tableFooter = regexp.MustCompile(`^ *(\(\d+ rows?( affected)?\)|\d+ rows? (selected\.|in set \([\d.]+ sec\)))\s*$`)
+)
 
 // csvDecoder converts each row after the header into a JSON object.
 type csvDecoder struct {
+	opts          Options
 	text          *lookaheadBuffer
 	delimiter     []byte
 	names         []string // column names from the header; "" for an unnamed column
@@ -26,15 +30,16 @@ type csvDecoder struct {
 	width         int      // number of header fields, including trailing empty ones
 	keyColumns    []int    // columns that are joined to form the key
 	padded        bool     // each delimiter is followed by a space
+	aligned       bool     // fields are padded with spaces on both sides
+	skippedRule   bool     // a rule or footer has been skipped and reported
 	preamble      []byte   // raw input up to and including the header
 	openQuoteLine int      // line of the last unclosed quote; 0 once a well-formed row has followed
+	searchedLine  int      // last line that was searched in vain for a closing quote
 }
-
-var _ Decoder = (*csvDecoder)(nil)
 
 // newCSVDecoder reads the header. It fails if there is none or if the key column is missing.
 func newCSVDecoder(text *lookaheadBuffer, o Options) (*csvDecoder, error) {
-	d := &csvDecoder{text: text}
+	d := &csvDecoder{text: text, opts: o}
 	delimiters, err := d.candidateDelimiters(o.Delimiter)
 	if err != nil {
 		return nil, err
@@ -42,17 +47,24 @@ func newCSVDecoder(text *lookaheadBuffer, o Options) (*csvDecoder, error) {
 	if err := d.findHeader(delimiters, o.Key); err != nil {
 		return nil, err
 	}
+	if end, err := text.lineEnd(0); err == nil && string(d.delimiter) == "|" && tableRule.Match(text.unread()[:end]) {
+		d.aligned, d.preamble = true, append(d.preamble, text.consume(end)...)
+	}
 	named := len(d.names)
 	d.names = append(d.names, make([]string, d.width-len(d.names))...)
 	names := withDefaultNames(d.names)
-	if at := slices.Index(d.names[:named], ""); at >= 0 && !slices.Contains(d.names[at+1:named], "") {
+	if at := slices.Index(d.names[:named], ""); at >= 0 && !d.aligned && !slices.Contains(d.names[at+1:named], "") {
 		names[at] = "" // a single unnamed column, such as the index that pandas writes, keeps its empty name
 	}
+	used := make(map[string]bool, len(names))
 	for i, name := range names {
-		if slices.Index(names, name) != i {
-			return nil, fmt.Errorf("the first row names the field %q twice", name)
+		if used[name] {
+			for name = fmt.Sprintf("column%d", i+1); used[name]; {
+				name += "_"
+			}
+			o.notifyf("warning: the header repeats the name %.100q; column %d is stored as %q", names[i], i+1, name)
 		}
-		d.header = append(d.header, quoteJSON(name))
+		used[name], d.header = true, append(d.header, quoteJSON(name))
 	}
 	d.detectLiteralQuotes()
 	return d, nil
@@ -69,18 +81,21 @@ func withDefaultNames(names []string) []string {
 	return all
 }
 
-// maxTitleRows is how many rows are searched for the header, which may follow titles and comments.
-const maxTitleRows = 20
+// These limit the search for the header, which may follow titles and comments.
+const maxTitleRows, maxTitleBytes = 20, 1 << 20
 
 // findHeader consumes the input up to and including the header, the first row that contains the key column. If several
 // candidate delimiters yield that column, it chooses the one that yields the most columns.
 func (d *csvDecoder) findHeader(delimiters []string, key string) error {
 	var first []string
-	for from, titles := 0, 0; titles < maxTitleRows; titles++ {
+	for from, titles := 0, 0; titles < maxTitleRows && from < maxTitleBytes; titles++ {
 		size := 0
 		var failed error
 		for _, comma := range delimiters {
 			r, n, err := d.peekRow([]byte(comma), from)
+			if errors.Is(err, errLimit) {
+				return fmt.Errorf("read the header: %w", err)
+			}
 			if err != nil {
 				failed = err
 				continue // the row may parse with another delimiter
@@ -116,7 +131,7 @@ func (d *csvDecoder) findHeader(delimiters []string, key string) error {
 }
 
 func missingKeyError(key string, first []string) error {
-	return fmt.Errorf("the first row names no field %q; it names %q", key, first)
+	return fmt.Errorf("the first row names no field %q; it names %.100q", key, first[:min(len(first), 100)])
 }
 
 // findKeyColumns returns the index of the column named key or, if key is a comma-separated list, of each column in it.
@@ -157,7 +172,7 @@ func (d *csvDecoder) candidateDelimiters(explicit string) ([]string, error) {
 			break // ignore the error, because the next read of the input returns it again
 		}
 		line := bytes.Trim(bytes.TrimLeft(trimNewline(d.text.unread()[:end]), " "), `"`)
-		sep, found := bytes.CutPrefix(bytes.ToLower(line), []byte("sep="))
+		sep, found := bytes.CutPrefix(bytes.ToLower(line[:min(len(line), 16)]), []byte("sep="))
 		if found && utf8.RuneCount(sep) == 1 {
 			d.preamble = d.text.consume(end)
 			if explicit == "" {
@@ -184,14 +199,16 @@ func (d *csvDecoder) candidateDelimiters(explicit string) ([]string, error) {
 // peekRow parses the row at the given offset without consuming it, and returns the row and its length in bytes. For a
 // row with an unclosed quote, it returns the length of the first line.
 func (d *csvDecoder) peekRow(comma []byte, from int) (csvRow, int, error) {
-	r := csvRow{delimiter: comma, literalQuotes: d.literalQuotes}
+	r := csvRow{delimiter: comma, literalQuotes: d.literalQuotes, backslashes: d.opts.Backslashes}
 	first, end := 0, from
 	var lines []bool // for each continuation line, whether it looks like a complete row
 	column := 0      // column of the multi-line field
 	for r.lines == 0 || r.open {
 		next, err := d.text.lineEnd(end)
 		switch {
-		case r.open && (errors.Is(err, io.EOF) || errors.Is(err, errTooLong) || next-from > maxQuotedBytes):
+		case r.open && (errors.Is(err, io.EOF) || errors.Is(err, errLimit)):
+			return r, first, errOpenQuote
+		case r.open && d.text.line < d.searchedLine: // searching the same lines for each row would take quadratic time
 			return r, first, errOpenQuote
 		case err != nil:
 			return r, 0, err
@@ -236,7 +253,7 @@ func (d *csvDecoder) isUnclosedQuote(fields, column int, lines []bool) bool {
 // detectLiteralQuotes scans the rows that are already buffered to decide whether quotes are ordinary characters, so
 // that the decision also applies to the first rows.
 func (d *csvDecoder) detectLiteralQuotes() {
-	for from, read := 0, len(d.text.unread()); from < read && string(d.delimiter) == "\t" && !d.literalQuotes && bytes.IndexByte(d.text.unread()[from:], d.text.newline) >= 0; {
+	for from, read := 0, len(d.text.unread()); from < read && string(d.delimiter) == "\t" && !d.literalQuotes && !d.usesQuoting && !d.opts.Backslashes && bytes.IndexByte(d.text.unread()[from:], d.text.newline) >= 0; {
 		r, n, err := d.peekRow(d.delimiter, from)
 		if d.literalQuotes = d.impliesLiteralQuotes(r, err); n == 0 {
 			return
@@ -251,7 +268,7 @@ func (d *csvDecoder) detectLiteralQuotes() {
 func (d *csvDecoder) impliesLiteralQuotes(r csvRow, err error) bool {
 	needed := func(f csvField) bool { return f.quoted && bytes.ContainsAny(f.text, "\t\r\n\"") }
 	switch {
-	case d.literalQuotes || d.usesQuoting || string(d.delimiter) != "\t":
+	case d.literalQuotes || d.usesQuoting || d.opts.Backslashes || string(d.delimiter) != "\t":
 		return false
 	case err != nil:
 		return errors.Is(err, errOpenQuote) || errors.Is(err, errStrayQuote)
@@ -260,13 +277,15 @@ func (d *csvDecoder) impliesLiteralQuotes(r csvRow, err error) bool {
 	return r.stray
 }
 
-// isRepeatedHeader reports whether r repeats the header, as happens in concatenated files.
-func (d *csvDecoder) isRepeatedHeader(r csvRow) bool {
-	first := unescapeFormula(bytes.TrimSpace(r.fields[0].text))
-	return d.width > 1 && len(r.fields) == d.width && string(first) == d.names[0] && slices.Equal(r.headerNames(), trimTrailingEmpty(d.names))
+// isHeader reports whether r has the header's names in any order, as happens in concatenated files.
+func (d *csvDecoder) isHeader(r csvRow) bool {
+	if d.width == 1 || len(r.fields) != d.width || !slices.Contains(d.names, string(unescapeFormula(bytes.TrimSpace(r.fields[0].text)))) {
+		return false
+	}
+	return slices.Equal(slices.Sorted(slices.Values(r.headerNames())), slices.Sorted(slices.Values(trimTrailingEmpty(d.names))))
 }
 
-// Next returns the next row as a record. It skips blank rows and repeated headers.
+// Next returns the next row as a record. It skips blank rows, repeated headers, rules and footers.
 func (d *csvDecoder) Next() (Record, error) {
 	for {
 		r, n, err := d.peekRow(d.delimiter, 0)
@@ -275,15 +294,23 @@ func (d *csvDecoder) Next() (Record, error) {
 		case d.impliesLiteralQuotes(r, err):
 			d.literalQuotes = true
 			continue
-		case errors.Is(err, errTooLong):
+		case errors.Is(err, errLimit):
 			d.text.discardLine()
 			return Record{}, &BadRecord{Line: line, Reason: err}
-		case errors.Is(err, errOpenQuote), errors.Is(err, errStrayQuote):
-			d.openQuoteLine = line
+		case errors.Is(err, errOpenQuote), errors.Is(err, errStrayQuote), errors.Is(err, errBackslash):
+			d.openQuoteLine, d.searchedLine = line, max(d.searchedLine, line+r.lines-1)
 			return Record{}, &BadRecord{Line: line, Raw: trimNewline(d.text.consume(n)), Reason: err}
 		case err != nil:
 			return Record{}, err
-		case r.isBlank(), d.isRepeatedHeader(r):
+		case tableRule.Match(d.text.unread()[:n]), tableFooter.Match(d.text.unread()[:n]):
+			if text := bytes.TrimSpace(d.text.consume(n)); !d.skippedRule {
+				d.skippedRule = true
+				d.opts.notifyf("line %d: skipping %.40q, and any further rules and footers around the table", line, text)
+			}
+			continue
+		case d.isHeader(r) && !slices.Equal(r.headerNames(), trimTrailingEmpty(d.names)):
+			return Record{}, fmt.Errorf("line %d begins a table with another column order: import the tables separately", line)
+		case r.isBlank(), d.isHeader(r):
 			d.text.discard(n)
 			continue
 		}
@@ -317,21 +344,25 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 		return err // reject invalid text, which JSON encoding would silently replace
 	}
 	for _, at := range d.keyColumns {
-		key := &r.fields[at]
-		if !key.quoted {
+		if key := &r.fields[at]; !key.quoted {
 			key.text = bytes.TrimSpace(key.text)
-		}
-		if len(key.text) == 0 {
-			return errors.New("the key is empty")
 		}
 	}
 	for i, f := range r.fields {
-		if d.padded && !f.quoted {
+		if d.aligned && !f.quoted {
+			f.text = bytes.Trim(f.text, " ")
+		} else if d.padded && !f.quoted {
 			f.text = bytes.TrimLeft(f.text, " ")
+		}
+		if d.opts.Backslashes {
+			f.text = []byte(backslashEscapes.Replace(string(f.text)))
 		}
 		r.fields[i].text = unescapeFormula(f.text)
 	}
 	for i, at := range d.keyColumns {
+		if len(r.fields[at].text) == 0 {
+			return errors.New("the key is empty")
+		}
 		if i > 0 {
 			record.Key += keySeparator
 		}

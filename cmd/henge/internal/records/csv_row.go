@@ -4,13 +4,18 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"strings"
 )
 
 // Errors for rows with malformed quoting.
 var (
 	errOpenQuote  = errors.New("unclosed quote")
 	errStrayQuote = errors.New(`stray quote inside a quoted field (escape it as "")`)
+	errBackslash  = errors.New(`a quote is escaped as \": add --backslash-escapes`)
 )
+
+// backslashEscapes undoes the escapes that cqlsh, MySQL and PostgreSQL write. \N stands for NULL.
+var backslashEscapes = strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\r`, "\r", `\t`, "\t", `\0`, "\x00", `\N`, "", `\`, "")
 
 // csvRow parses one row into fields. It takes one line at a time, because a quoted field can span lines. Line endings
 // within a field are preserved.
@@ -20,6 +25,7 @@ type csvRow struct {
 	text          []byte // content so far of the open quoted field
 	open          bool
 	literalQuotes bool // quotes are ordinary characters
+	backslashes   bool // a backslash escapes the next character; the fields keep their escapes
 	lines         int  // lines added so far
 	stray         bool // a misplaced quote was kept as an ordinary character
 }
@@ -53,9 +59,13 @@ func (r *csvRow) addLine(line []byte) error {
 		switch {
 		case err != nil:
 			return err
+		case len(r.fields) > maxImportColumns:
+			return errTooManyColumns
 		case r.open:
 			r.text = append(r.text, end...)
 			return nil
+		case !more && r.backslashes && (len(body)-len(bytes.TrimRight(body, `\`)))%2 == 1:
+			return errOpenQuote // an escaped line ending, whose next line must not be taken for a row
 		case !more:
 			return nil
 		}
@@ -68,15 +78,19 @@ func (r *csvRow) parseField(body []byte) (rest []byte, more bool, err error) {
 	if !r.open {
 		start := bytes.TrimLeft(body, " ")
 		if len(start) == 0 || start[0] != '"' || r.literalQuotes {
-			text, rest, more := bytes.Cut(body, r.delimiter)
-			r.stray = r.stray || !r.literalQuotes && bytes.IndexByte(text, '"') >= 0
+			text, rest, more := r.cut(body, r.delimiter)
+			if before, _, found := r.cut(text, []byte{'"'}); found && !r.literalQuotes {
+				if r.stray = true; r.endsWithEscape(before) {
+					return nil, false, errBackslash
+				}
+			}
 			r.fields = append(r.fields, csvField{text: text})
 			return rest, more, nil
 		}
 		r.open, r.text, body = true, nil, start[1:]
 	}
 	for {
-		text, rest, found := bytes.Cut(body, []byte{'"'})
+		text, rest, found := r.cut(body, []byte{'"'})
 		r.text = append(r.text, text...)
 		if !found {
 			return nil, false, nil
@@ -89,6 +103,8 @@ func (r *csvRow) parseField(body []byte) (rest []byte, more bool, err error) {
 			r.fields = append(r.fields, csvField{text: r.text, quoted: true})
 			r.open = false
 			return bytes.TrimPrefix(after, r.delimiter), len(after) > 0, nil
+		case r.endsWithEscape(text):
+			return nil, false, errBackslash
 		case r.lines > 1:
 			return nil, false, errOpenQuote // a misplaced quote on a later line suggests that the field's opening quote was never closed
 		case !r.closesBeforeDelimiter(rest):
@@ -101,11 +117,31 @@ func (r *csvRow) parseField(body []byte) (rest []byte, more bool, err error) {
 	}
 }
 
+// cut is like bytes.Cut, except that it skips escaped characters.
+func (r *csvRow) cut(s, sep []byte) (before, after []byte, found bool) {
+	if !r.backslashes {
+		return bytes.Cut(s, sep)
+	}
+	for i := 0; i < len(s); i++ {
+		if s[i] == '\\' {
+			i++
+		} else if bytes.HasPrefix(s[i:], sep) {
+			return s[:i], s[i+len(sep):], true
+		}
+	}
+	return s, nil, false
+}
+
+// endsWithEscape reports whether text, which precedes a misplaced quote, suggests that the file uses backslash escapes.
+func (r *csvRow) endsWithEscape(text []byte) bool {
+	return !r.backslashes && bytes.HasSuffix(text, []byte{'\\'})
+}
+
 // closesBeforeDelimiter reports whether rest, the text after a quote inside a quoted CSV field, has another quote
 // before the next delimiter. If so, the first quote is part of the field's text, like the one after 12 in "12" pipe".
 func (r *csvRow) closesBeforeDelimiter(rest []byte) bool {
-	quote, comma := bytes.IndexByte(rest, '"'), bytes.Index(rest, r.delimiter)
-	return quote >= 0 && (comma < 0 || quote < comma)
+	before, _, found := r.cut(rest, []byte{'"'})
+	return found && !bytes.Contains(before, r.delimiter)
 }
 
 // isBlank reports whether all fields are empty or whitespace.

@@ -3,6 +3,7 @@ package records
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -125,45 +126,43 @@ func Check(r io.Reader, o Options) error {
 		return err
 	}
 	for lines := (lineCount{}); ; {
-		c, size, err := t.ReadRune()
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return err
-		case c == utf8.RuneError && (size == 1 || t.converted) && o.Encoding == "":
-			return encodingError(lines.currentLine(), t.converted)
+		chunk, readErr := t.Peek(t.Size())
+		n, err := len(chunk), error(nil)
+		if o.Encoding == "" {
+			n, err = t.checkChunk(chunk, &lines)
 		}
-		lines.add(c)
+		switch atEnd := errors.Is(readErr, io.EOF); {
+		case atEnd && n < len(chunk):
+			return encodingError(lines.currentLine(), t.converted)
+		case atEnd:
+			return nil
+		case err != nil || readErr != nil:
+			return cmp.Or(err, readErr)
+		}
+		_, _ = t.Discard(n) // cannot fail, because the bytes are buffered
 	}
 }
 
-// checkBuffered is like Check for the buffered prefix only, so it also works for pipes.
-func (t *textReader) checkBuffered() error {
-	prefix, _ := t.Peek(max(1, t.Buffered())) // the next read reports any error
-	lines := lineCount{}
-	for len(prefix) > 0 && utf8.FullRune(prefix) {
-		c, size := utf8.DecodeRune(prefix)
+// checkChunk returns the length of the valid text at the start of chunk, and counts its lines. An incomplete character
+// at the end is not an error.
+func (t *textReader) checkChunk(chunk []byte, lines *lineCount) (n int, err error) {
+	for n < len(chunk) {
+		c, size := utf8.DecodeRune(chunk[n:])
 		if c == utf8.RuneError && (size == 1 || t.converted) {
-			return encodingError(lines.currentLine(), t.converted)
+			break
 		}
-		lines.add(c)
-		prefix = prefix[size:]
+		n += size
 	}
-	return nil
+	lines.lf += bytes.Count(chunk[:n], []byte{'\n'})
+	lines.cr += bytes.Count(chunk[:n], []byte{'\r'})
+	if utf8.FullRune(chunk[n:]) {
+		return n, encodingError(lines.currentLine(), t.converted)
+	}
+	return n, nil
 }
 
 // lineCount counts lines with LF, CRLF or CR endings.
 type lineCount struct{ lf, cr int }
-
-func (l *lineCount) add(c rune) {
-	switch c {
-	case '\n':
-		l.lf++
-	case '\r':
-		l.cr++
-	}
-}
 
 func (l *lineCount) currentLine() int { return 1 + max(l.lf, l.cr) }
 

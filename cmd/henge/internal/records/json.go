@@ -22,8 +22,6 @@ type jsonDecoder struct {
 	decode func(object []byte) (Record, error) // converts one object
 }
 
-var _ Decoder = (*jsonDecoder)(nil)
-
 // Next returns the next object as a record.
 func (d *jsonDecoder) Next() (Record, error) {
 	o, err := d.values.next()
@@ -86,7 +84,9 @@ type valueReader struct {
 	text       *lookaheadBuffer
 	line       int  // first line of the object that next returned last
 	begun      bool // past the start of the input
-	inList     bool
+	inList     bool // the input begins with an array
+	openLists  int  // arrays of records that have not been closed yet
+	isExport   bool // the input is in the export format
 	sawObject  bool // at least one well-formed object has been read
 	onePerLine bool // the first object was on one line, so all are assumed to be
 	indent     int  // indentation of the line on which the current object starts
@@ -103,8 +103,12 @@ func (v *valueReader) next() (jsonObject, error) {
 	first, err := v.skipSeparators()
 	for err == nil && first == '[' && (!v.begun || v.inList && v.opensNestedList()) {
 		v.begun, v.inList = true, true
+		v.openLists++
 		v.text.discard(1)
 		first, err = v.skipSeparators()
+	}
+	if errors.Is(err, io.EOF) && v.openLists > 0 {
+		return jsonObject{}, fmt.Errorf("the JSON array does not end: the input is truncated at line %d", v.text.line)
 	}
 	if err != nil {
 		return jsonObject{}, err
@@ -115,12 +119,15 @@ func (v *valueReader) next() (jsonObject, error) {
 		n, err = v.scanObject()
 	} else {
 		n, err = v.text.lineEnd(0)
-		err = errors.Join(err, errNoObject)
+		err = cmp.Or(err, errNoObject)
 	}
 	switch {
-	case errors.Is(err, errTooLong):
+	case errors.Is(err, errLimit) && (v.inList || bytes.Contains(v.text.unread()[:n], []byte{v.text.newline})):
+		// The next line need not begin a record, and resuming there could import nested objects as records.
+		return jsonObject{}, fmt.Errorf("line %d: %w; the rest of the input was not read", v.line, err)
+	case errors.Is(err, errLimit):
 		v.text.discardLine()
-		return jsonObject{}, &BadRecord{Line: v.line, Reason: errTooLong}
+		return jsonObject{}, &BadRecord{Line: v.line, Reason: err}
 	case err != nil && !errors.Is(err, errNoObject):
 		return jsonObject{}, err
 	}
@@ -134,12 +141,15 @@ func (v *valueReader) next() (jsonObject, error) {
 		err = humanize.JSONError(err)
 	}
 	if err != nil {
+		v.closeLists(bytes.Count(raw, []byte("]")) - bytes.Count(raw, []byte("["))) // the skipped text may end the array
 		return jsonObject{}, &BadRecord{Line: v.line, Raw: raw, Reason: err}
 	}
 	v.onePerLine = v.onePerLine || !v.sawObject && !bytes.ContainsAny(raw, "\r\n")
 	v.sawObject = true
 	return o, nil
 }
+
+func (v *valueReader) closeLists(n int) { v.openLists -= max(0, min(n, v.openLists)) }
 
 // compactMultiline compacts JSON that spans several lines and returns single-line JSON unchanged.
 func compactMultiline(raw []byte) ([]byte, error) {
@@ -157,7 +167,7 @@ func compactMultiline(raw []byte) ([]byte, error) {
 func (v *valueReader) opensNestedList() bool {
 	for at := 1; ; at++ {
 		for at == len(v.text.unread()) {
-			if !v.text.fill() {
+			if at > pageSize || !v.text.fill() {
 				return true
 			}
 		}
@@ -182,8 +192,11 @@ text:
 				if lineBegins {
 					v.indent++
 				}
-			case c == ',', c == ']' && v.inList:
+			case c == ',':
 				lineBegins = false
+			case c == ']' && v.inList:
+				lineBegins = false
+				v.closeLists(1)
 			default:
 				v.text.discard(i)
 				if v.text.discardBOM() {
@@ -199,22 +212,30 @@ text:
 }
 
 // scanObject returns the length of the object at the current position. With errNoObject, it returns the length of the
-// malformed text to skip.
+// malformed text to skip, and with errLimit the length that it has scanned.
 func (v *valueReader) scanObject() (int, error) {
 	n := objectScanner{indent: v.indent, onePerLine: v.onePerLine, column: -1}
 	for at := 0; ; {
 		for i, c := range v.text.unread()[at:] {
-			switch n.step(c) {
+			switch n.step(c, at+i) {
 			case scanEnd:
 				return v.checkTrailer(at + i + 1)
 			case scanNextObject:
 				return v.malformedLength(at + i)
+			case scanTooDeep:
+				return at + i, errTooDeep
+			case scanTooWide:
+				// An exported value may have any width: it must be restorable, and is not split into members.
+				isValue := func(o openBracket) bool { return bytes.HasSuffix(v.text.unread()[:o.offset], []byte(`"json":`)) }
+				if !v.isExport || !slices.ContainsFunc(n.open, isValue) {
+					return at + i, errTooManyMembers
+				}
 			}
 		}
 		at = len(v.text.unread())
 		switch {
-		case at > MaxLine:
-			return 0, errTooLong
+		case at > v.text.limit:
+			return at, tooLongError(v.text.limit)
 		case v.text.fill():
 		case errors.Is(v.text.err, io.EOF):
 			return v.malformedLength(at)
@@ -230,7 +251,7 @@ func (v *valueReader) scanObject() (int, error) {
 func (v *valueReader) checkTrailer(n int) (int, error) {
 	for at := n; ; at++ {
 		for at == len(v.text.unread()) {
-			if !v.text.fill() {
+			if at-n > pageSize || !v.text.fill() {
 				return n, nil
 			}
 		}
@@ -243,7 +264,7 @@ func (v *valueReader) checkTrailer(n int) (int, error) {
 				return n, nil
 			}
 			end, err := v.text.lineEnd(at)
-			return end, errors.Join(err, errNoObject)
+			return end, cmp.Or(err, errNoObject)
 		}
 	}
 }
@@ -259,13 +280,19 @@ func (v *valueReader) malformedLength(n int) (int, error) {
 
 // objectScanner finds the end of one object by tracking brackets and strings.
 type objectScanner struct {
-	open       []byte // stack of unclosed brackets
+	open       []openBracket
 	quoted     bool
 	escaped    bool
 	last       byte // last significant byte
 	column     int  // indentation of the current line; -1 after its first token
 	indent     int  // indentation of the object's first line
 	onePerLine bool // each object is expected on a single line
+}
+
+// openBracket is an object or array that has not been closed yet.
+type openBracket struct {
+	bracket        byte
+	offset, commas int
 }
 
 // scanResult is the result of objectScanner.step.
@@ -275,10 +302,12 @@ const (
 	scanContinue   scanResult = iota
 	scanEnd                   // the byte ends the object
 	scanNextObject            // the current object is truncated, and the byte starts a new record
+	scanTooDeep
+	scanTooWide
 )
 
-// step advances the scanner by one byte.
-func (n *objectScanner) step(c byte) scanResult {
+// step advances the scanner by the byte c at the given offset.
+func (n *objectScanner) step(c byte, offset int) scanResult {
 	switch {
 	case c == '\n', c == '\r': // JSON strings cannot span lines
 		n.quoted, n.escaped, n.column = false, false, 0
@@ -294,17 +323,24 @@ func (n *objectScanner) step(c byte) scanResult {
 		if c == '{' && n.startsNextObject() {
 			return scanNextObject
 		}
+		n.last, n.column = c, -1
 		switch c {
 		case '"':
 			n.quoted = true
+		case ',':
+			inner := &n.open[len(n.open)-1]
+			if inner.commas++; inner.commas == maxMembers {
+				return scanTooWide
+			}
 		case '{', '[':
-			n.open = append(n.open, c)
+			if n.open = append(n.open, openBracket{bracket: c, offset: offset}); len(n.open) > maxDepth {
+				return scanTooDeep
+			}
 		case '}', ']':
 			if n.open = n.open[:len(n.open)-1]; len(n.open) == 0 {
 				return scanEnd
 			}
 		}
-		n.last, n.column = c, -1
 	}
 	return scanContinue
 }
@@ -315,7 +351,7 @@ func (n *objectScanner) startsNextObject() bool {
 	if len(n.open) == 0 {
 		return false
 	}
-	list := n.open[len(n.open)-1] == '['
+	list := n.open[len(n.open)-1].bracket == '['
 	fits := n.last == ':' || list && slices.Contains([]byte("[,"), n.last)
 	return !fits || n.column >= 0 && n.column <= n.indent && (!list || n.onePerLine)
 }

@@ -5,8 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/hengedb/henge/internal/humanize"
 )
 
 // lookupField returns the value at a dotted path in a JSON object. A field whose name contains the dots takes
@@ -15,6 +20,9 @@ import (
 func lookupField(object []byte, path string) (json.RawMessage, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(object, &fields); err != nil {
+		if _, malformed := errors.AsType[*json.SyntaxError](err); malformed {
+			return nil, humanize.JSONError(err)
+		}
 		return nil, errNoObject
 	}
 	if raw, ok := fields[path]; ok {
@@ -81,28 +89,38 @@ type pathDecoder struct {
 	object       []byte       // current top-level object
 	line         int          // input line of the last returned record, or else of the start of the current top-level object
 	countedBytes int          // bytes of the current top-level object whose newlines have been counted
+	overLimit    error        // set if the current top-level object exceeds a limit
+	nextPage     string       // field of the current top-level object that refers to another page of results
+	notifyf      func(format string, args ...any)
 }
 
-var _ Decoder = (*pathDecoder)(nil)
+// nextPageField matches the fields with which DynamoDB, etcd and common web APIs mark a result as incomplete.
+var nextPageField = regexp.MustCompile(`(?i)^(LastEvaluatedKey|(has_?)?more|@odata\.nextLink|next(_?page)?(_?(token|cursor|link|url))?)$`)
 
 func newPathDecoder(values *valueReader, o Options) *pathDecoder {
-	return &pathDecoder{values: values, path: strings.TrimPrefix(o.Records, "."), key: o.Key}
+	return &pathDecoder{values: values, path: strings.TrimPrefix(o.Records, "."), key: o.Key, notifyf: o.notifyf}
 }
 
 // Next returns the next record.
 func (d *pathDecoder) Next() (Record, error) {
 	for len(d.pending) == 0 {
 		o, err := d.values.next()
+		if errors.Is(err, io.EOF) && d.nextPage != "" {
+			d.notifyf("warning: the input ends with a page that has %q, so the source has more pages; export and import those too", d.nextPage)
+		}
 		if err != nil {
 			return Record{}, err
 		}
-		d.object, d.line, d.countedBytes = o.raw, d.values.line, 0
-		if !d.collectRecords(o.raw, 0, d.path) {
-			// If the top-level object also has valid records, omit its text from the error. Otherwise the --failed file
+		d.object, d.line, d.countedBytes, d.overLimit, d.nextPage = o.raw, d.values.line, 0, nil, ""
+		switch found := d.collectRecords(o.raw, 0, 0, d.path); {
+		case d.overLimit != nil:
+			d.pending = nil
+			return Record{}, &BadRecord{Line: d.line, Raw: o.raw, Reason: d.overLimit}
+		case !found && len(d.pending) > 0:
+			// The top-level object also has valid records, so omit its text from the error. Otherwise the --failed file
 			// would contain those records too, although they are imported.
-			if len(d.pending) > 0 {
-				return Record{}, &BadRecord{Line: d.line, Reason: fmt.Errorf("some elements have no field %q; the other records are still read", d.path)}
-			}
+			return Record{}, &BadRecord{Line: d.line, Reason: fmt.Errorf("some elements have no field %q; the other records are still read", d.path)}
+		case !found:
 			return Record{}, &BadRecord{Line: d.line, Raw: o.raw, Reason: fmt.Errorf("no field %q with records%s", d.path, recordsFlagHint(o.raw))}
 		}
 	}
@@ -119,29 +137,38 @@ func (d *pathDecoder) Next() (Record, error) {
 }
 
 // collectRecords appends to d.pending the records found under a dotted path in a JSON value, which starts at the given
-// offset in the top-level object. In an array, the path is applied to each element. It returns false if the path does
-// not exist.
-func (d *pathDecoder) collectRecords(value json.RawMessage, at int, path string) bool {
-	members, kind := splitJSON(value)
+// offset and depth in the top-level object. In an array, the path is applied to each element. It returns false if the
+// path does not exist.
+func (d *pathDecoder) collectRecords(value json.RawMessage, at, depth int, path string) bool {
 	switch {
+	case depth > maxPathDepth:
+		d.overLimit = errPathTooDeep
+		return false
+	case len(d.pending) >= maxMembers:
+		d.overLimit = errTooManyMembers
+		return false
 	case path == "" && string(value) == "null":
 		return true
-	case path == "" && kind != '[' && d.key != "":
+	case path == "" && value[0] != '[' && d.key != "":
 		d.pending = append(d.pending, jsonMember{json: value, offset: at})
 		return true
 	}
+	members, kind := splitJSON(value)
 	found := kind == '[' || path == "" && kind == '{'
 	for _, m := range members {
+		if depth == 0 && path != "" && nextPageField.MatchString(m.name) && !slices.Contains([]string{"null", "false", `""`, "{}", "0"}, string(m.json)) {
+			d.nextPage = m.name
+		}
 		rest, inside := strings.CutPrefix(path, m.name+".")
 		switch {
 		case kind == '[':
-			found = d.collectRecords(m.json, at+m.offset, path) && found
+			found = d.collectRecords(m.json, at+m.offset, depth+1, path) && found
 		case path == "":
 			d.pending = append(d.pending, jsonMember{name: m.name, json: m.json, offset: at + m.offset})
 		case m.name == path:
-			found = d.collectRecords(m.json, at+m.offset, "")
+			found = d.collectRecords(m.json, at+m.offset, depth+1, "")
 		case inside:
-			found = d.collectRecords(m.json, at+m.offset, rest) || found
+			found = d.collectRecords(m.json, at+m.offset, depth+1, rest) || found
 		}
 	}
 	return found

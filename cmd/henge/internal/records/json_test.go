@@ -1,6 +1,8 @@
 package records
 
 import (
+	"errors"
+	"io"
 	"strings"
 	"testing"
 
@@ -88,5 +90,54 @@ func TestExport_CollapsesEqualSiblings(t *testing.T) {
 	good, bad := decodeAll(t, Export, "", equal+"\n"+strings.Replace(equal, `"x"`, `"y"`, 1))
 	if len(good) != 2 || string(good[0].Value) != "x" || len(good[1].Siblings) != 2 || len(bad) != 0 {
 		t.Errorf("records %+v, bad %q", good, bad)
+	}
+}
+
+// readAll returns the keys of an input, followed by its warnings and errors in the order in which they occurred.
+func readAll(input io.Reader, o Options) (keys, problems []string) {
+	o.Notify = func(text string) { problems = append(problems, text) }
+	in, err := Open(input, o)
+	for err == nil {
+		var r Record
+		if r, err = in.Next(); err == nil {
+			keys = append(keys, r.Key)
+		} else if errors.As(err, new(*BadRecord)) {
+			problems, err = append(problems, err.Error()), nil
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		problems = append(problems, "fatal: "+err.Error())
+	}
+	return keys, problems
+}
+
+// An array is reported as truncated wherever it is cut.
+func TestJSON_TruncatedArray(t *testing.T) {
+	for _, whole := range []string{`[{"id":"a","in":["]"]},{"id":"b"}]`, "[\n  {\n    \"id\": \"a\"\n  },\n  {\"id\": \"b\"}\n]", `[[{"id":"a"}],[{"id":"b"}]]`} {
+		for n := 1; n <= len(whole); n++ {
+			keys, problems := readAll(strings.NewReader(whole[:n]), Options{Format: NDJSON, Key: "id"})
+			if complete := n == len(whole); complete != (problems == nil) || complete && len(keys) != 2 {
+				t.Errorf("%q: keys %q, problems %q", whole[:n], keys, problems)
+			}
+		}
+	}
+	_, problems := readAll(strings.NewReader("[{\"id\":\"a\"}]\n[{\"id\":\"b\"},\n"), Options{Key: "id"})
+	if want := []string{"fatal: the JSON array does not end: the input is truncated at line 3"}; !cmp.Equal(problems, want) {
+		t.Errorf("second array is truncated: %q, want %q", problems, want)
+	}
+}
+
+func TestJSON_WarnsOfFurtherPages(t *testing.T) {
+	const first, last = `{"Items":[{"id":"a"}],"LastEvaluatedKey":{"id":{"S":"a"}}}`, `{"Items":[{"id":"b"}]}`
+	for input, want := range map[string]string{
+		first: "LastEvaluatedKey", last + first: "LastEvaluatedKey", first + last: "",
+		`{"NextToken":"x","Items":[]}`: "NextToken", `{"Items":[],"NextToken":null}`: "",
+		`{"Items":[],"has_more":true}`: "has_more", `{"Items":[],"has_more":false}`: "",
+		`{"Items":[{"id":"a","next":"b"}]}`: "",
+	} {
+		_, problems := readAll(strings.NewReader(input), Options{Key: "id", Records: "Items"})
+		if got := strings.Join(problems, "\n"); (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%s: %q, want a warning that names %q", input, got, want)
+		}
 	}
 }

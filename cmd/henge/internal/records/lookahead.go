@@ -10,7 +10,6 @@ import (
 
 // Record errors that apply to all formats.
 var (
-	errTooLong     = fmt.Errorf("longer than %d bytes", MaxLine)
 	errNotUTF8     = errors.New("not UTF-8")
 	errUndecodable = errors.New("contains a character that is invalid in the file's encoding")
 )
@@ -27,6 +26,7 @@ type lookaheadBuffer struct {
 	from    int
 	line    int   // line number of the first unconsumed byte
 	newline byte  // \n, or \r if the first line ends with a bare CR
+	limit   int   // maximum size of a record in bytes
 	err     error // sticky read error
 
 	converted bool // the input was transcoded to UTF-8
@@ -51,7 +51,7 @@ const (
 
 // newLookaheadBuffer reads up to the first line ending to detect the newline convention.
 func newLookaheadBuffer(r io.Reader) *lookaheadBuffer {
-	w := &lookaheadBuffer{r: r, line: 1, newline: '\n'}
+	w := &lookaheadBuffer{r: r, line: 1, newline: '\n', limit: maxRecordBytes}
 	for at := 0; at < maxNewlineScan; {
 		i := bytes.IndexAny(w.buf[at:], "\r\n")
 		if i < 0 {
@@ -78,7 +78,11 @@ func (w *lookaheadBuffer) fill() bool {
 		return false
 	}
 	if len(w.buf) == cap(w.buf) {
-		w.buf = append(make([]byte, 0, max(pageSize, 2*len(w.unread()))), w.unread()...) // reallocate: parsed rows still alias the old buffer
+		size := max(pageSize, 2*len(w.unread()))
+		if size >= w.limit { // just enough to find that a record is too long
+			size = max(w.limit, len(w.unread())) + pageSize
+		}
+		w.buf = append(make([]byte, 0, size), w.unread()...) // reallocate: parsed rows still alias the old buffer
 		w.from = 0
 	}
 	n, err := w.r.Read(w.buf[len(w.buf):cap(w.buf)])
@@ -87,7 +91,8 @@ func (w *lookaheadBuffer) fill() bool {
 }
 
 // lineEnd returns the end of the line that begins at the given offset, including its line ending, which the last line
-// may lack. Both offsets are relative to the first unconsumed byte. The error is errTooLong, io.EOF or a read error.
+// may lack. Both offsets are relative to the first unconsumed byte. The error is io.EOF, a read error, or
+// errLimit if the line ends beyond the size limit of a record.
 func (w *lookaheadBuffer) lineEnd(start int) (int, error) {
 	for at := start; ; {
 		if i := bytes.IndexByte(w.unread()[at:], w.newline); i >= 0 {
@@ -95,8 +100,8 @@ func (w *lookaheadBuffer) lineEnd(start int) (int, error) {
 		}
 		at = len(w.unread())
 		switch {
-		case at-start > MaxLine:
-			return 0, errTooLong
+		case at > w.limit:
+			return 0, tooLongError(w.limit)
 		case w.fill():
 		case errors.Is(w.err, io.EOF) && at > start:
 			return at, nil
@@ -144,3 +149,26 @@ func (w *lookaheadBuffer) discardLine() {
 }
 
 func trimNewline(line []byte) []byte { return bytes.TrimRight(line, "\r\n") }
+
+// MaxLine limits the size of a line in the export format, and of a top-level JSON object that contains records. It fits
+// the largest value in base64 with its metadata.
+const MaxLine = 128 << 20
+
+// These limits are checked while a record is read, because its parsed form can be a hundred times its size.
+const (
+	maxRecordBytes   = 64 << 20  // a CSV row or JSON object; the largest value that a cluster can be configured to accept
+	maxImportColumns = 65_536    // four times the limit of common spreadsheets
+	maxMembers       = 1_000_000 // fields of one JSON object, or elements of one array
+	maxDepth         = 10_000    // nesting of JSON objects and arrays, as in encoding/json
+	maxPathDepth     = 16        // nesting between a top-level object and its records; each level parses the text again
+)
+
+var (
+	errLimit          = errors.New("limit exceeded")
+	errTooManyColumns = fmt.Errorf("%w: more than %d columns", errLimit, maxImportColumns)
+	errTooManyMembers = fmt.Errorf("%w: a JSON object or array has more than %d members", errLimit, maxMembers)
+	errTooDeep        = fmt.Errorf("%w: JSON is nested more than %d levels deep", errLimit, maxDepth)
+	errPathTooDeep    = fmt.Errorf("%w: the records are nested more than %d levels deep", errLimit, maxPathDepth)
+)
+
+func tooLongError(limit int) error { return fmt.Errorf("%w: longer than %d MiB", errLimit, limit>>20) }

@@ -7,13 +7,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
-
-// MaxLine limits the size of one input record, in bytes. It fits the largest value in base64 with its metadata, and
-// keeps a single line from exhausting memory.
-const MaxLine = 128 << 20
 
 // JSONType is the content type of values made from NDJSON and CSV.
 const JSONType = "application/json"
@@ -81,6 +78,16 @@ type Options struct {
 	Records   string // dotted path to the records in JSON; "." is the top level
 	Delimiter string // CSV delimiter; if empty, detected from the header
 	Encoding  string // encoding name; if empty, detected from the first bytes
+
+	Backslashes  bool         // in CSV, a backslash escapes the next character
+	ExpiresField string       // field that holds each record's expiry; in JSON, a dotted path
+	Notify       func(string) // receives warnings about the input; optional
+}
+
+func (o Options) notifyf(format string, args ...any) {
+	if o.Notify != nil {
+		o.Notify(fmt.Sprintf(format, args...))
+	}
 }
 
 // Input is an opened input.
@@ -98,6 +105,8 @@ func Open(r io.Reader, o Options) (*Input, error) {
 		return nil, fmt.Errorf("format %q: want one of %v", o.Format, Formats())
 	case o.Format == Export && o.Key != "":
 		return nil, fmt.Errorf("records in the export format carry their key: omit the key field %q", o.Key)
+	case o.Format == Export && o.ExpiresField != "":
+		return nil, fmt.Errorf("records in the export format carry their expiry: omit the expiry field %q", o.ExpiresField)
 	case o.Records != "" && (o.Format == Export || o.Format == CSV):
 		return nil, fmt.Errorf("the records path %q applies only to JSON, but the format is %s", o.Records, o.Format)
 	case o.Format != Export && o.Key == "" && o.Records == "":
@@ -105,7 +114,8 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	}
 	t, err := newTextReader(r, o.Encoding)
 	if err == nil && o.Encoding == "" {
-		err = t.checkBuffered()
+		prefix, _ := t.Peek(max(1, t.Buffered())) // a pipe may not have more yet; the next read reports any error
+		_, err = t.checkChunk(prefix, &lineCount{})
 	}
 	if err != nil {
 		return nil, err
@@ -114,6 +124,9 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	if err == nil && t.needsBOM {
 		in.Preamble = slices.Concat([]byte(byteOrderMark), in.Preamble)
 	}
+	if err == nil && o.ExpiresField != "" {
+		in.Decoder = &expiryDecoder{Decoder: in.Decoder, field: o.ExpiresField}
+	}
 	return in, err
 }
 
@@ -121,19 +134,24 @@ func Open(r io.Reader, o Options) (*Input, error) {
 func newInput(t *textReader, o Options) (*Input, error) {
 	text := newLookaheadBuffer(t)
 	text.converted = t.converted
+	if o.Format == Export || o.Records != "" {
+		text.limit = MaxLine
+	}
 	if o.Format == Export {
-		return &Input{Decoder: &jsonDecoder{values: &valueReader{text: text}, decode: decodeLine}}, nil
+		return &Input{Decoder: &jsonDecoder{values: &valueReader{text: text, isExport: true}, decode: decodeLine}}, nil
 	}
 	if o.Records != "" {
 		return &Input{Decoder: newPathDecoder(&valueReader{text: text}, o)}, nil
 	}
-	sure := o.Format == CSV || o.Format == "" && o.Delimiter != ""
+	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes)
 	if sure || o.Format == "" && !looksLikeJSON(text.unread()) {
 		d, err := newCSVDecoder(text, o)
 		switch {
+		case err == nil && o.ExpiresField != "" && !slices.Contains(d.names, o.ExpiresField):
+			return nil, missingKeyError(o.ExpiresField, d.names)
 		case err == nil:
 			return &Input{Decoder: d, Preamble: d.preamble}, nil
-		case sure || hasTableExtension(o.Name):
+		case sure || hasTableExtension(o.Name) || errors.Is(err, errLimit):
 			return nil, err
 		}
 	}
@@ -148,4 +166,55 @@ var beginsJSON = regexp.MustCompile(`^\s*(\{\s*["}]|\[\s*[\[{\]])`)
 func hasTableExtension(name string) bool {
 	name = strings.TrimSuffix(strings.ToLower(name), ".gz")
 	return slices.Contains([]string{".csv", ".tsv", ".tab"}, filepath.Ext(name))
+}
+
+// expiryDecoder sets each record's expiry from a field of its JSON value.
+type expiryDecoder struct {
+	Decoder
+	field            string
+	present, missing bool // some record had the field, or lacked it
+}
+
+// Next returns the next record. At the end, it fails if no record had the field, whose name is then probably misspelled.
+func (d *expiryDecoder) Next() (Record, error) {
+	r, err := d.Decoder.Next()
+	if errors.Is(err, io.EOF) && d.missing && !d.present {
+		return r, fmt.Errorf("no record has the expiry field %q: correct --expires-field and import the file again", d.field)
+	}
+	if err != nil {
+		return r, err
+	}
+	raw, absent := lookupField(r.Value, d.field)
+	if absent != nil {
+		d.missing = true
+		return r, nil //nolint:nilerr // as in DynamoDB, a record need not have an expiry
+	}
+	if date, err := lookupField(raw, "$date"); err == nil { // MongoDB's canonical form has two type wrappers
+		raw = date
+	}
+	d.present = true
+	if r.Expires, err = parseExpiry(strings.TrimSpace(cellText(raw))); err != nil {
+		return Record{}, &BadRecord{Line: r.Line, Raw: r.Raw, Reason: fmt.Errorf("expiry field %q: %w", d.field, err)}
+	}
+	return r, nil
+}
+
+// parseExpiry parses Unix time in seconds or milliseconds, or a timestamp with a zone. It returns the zero time for an
+// empty or null field. It rejects numbers before the year 2001, which are probably TTLs, and times without a zone,
+// because a wrong guess would silently drop records as expired.
+func parseExpiry(text string) (time.Time, error) {
+	switch n, _ := strconv.ParseFloat(text, 64); {
+	case text == "", strings.HasPrefix(strings.Join(strings.Fields(text), ""), `{"NULL":`): // DynamoDB's null
+		return time.Time{}, nil
+	case n >= 1e9 && n < 1e11:
+		return time.UnixMilli(int64(n * 1000)).UTC(), nil
+	case n >= 1e12 && n < 1e14:
+		return time.UnixMilli(int64(n)).UTC(), nil
+	}
+	for _, zone := range []string{"Z07:00", "Z0700", "Z07"} { // RFC 3339, cqlsh, psql
+		if t, err := time.Parse("2006-01-02T15:04:05"+zone, strings.Replace(text, " ", "T", 1)); err == nil && t.Unix() > 0 {
+			return t, nil
+		}
+	}
+	return time.Time{}, fmt.Errorf("invalid time %.40q: want Unix seconds or milliseconds, or a time with a zone, such as 2026-01-02T15:04:05Z", text)
 }

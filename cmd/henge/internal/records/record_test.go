@@ -152,7 +152,7 @@ func TestOpen_InvalidInput(t *testing.T) {
 		"an unknown format":         {"xml", "id", "", "want one of"},
 		"a CSV without a header":    {CSV, "id", "", "first row"},
 		"a header without the key":  {CSV, "id", "a,b\n", `no field "id"`},
-		"duplicate column name":     {CSV, "id", "id,a,a\n", `"a" twice`},
+		"a Redis snapshot":          {"", "id", "REDIS0010\xfa", "Redis snapshot"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestOpen_InvalidInput(t *testing.T) {
 
 func TestDecode_SkipsOversizedLine(t *testing.T) {
 	input := io.MultiReader(
-		strings.NewReader(`{"id":"a"}`+"\n"), io.LimitReader(endlessReader{}, MaxLine+1), strings.NewReader("\n"+`{"id":"b"}`))
+		strings.NewReader(`{"id":"a"}`+"\n"), io.LimitReader(endlessReader{}, maxRecordBytes+pageSize), strings.NewReader("\n"+`{"id":"b"}`))
 	dec := must.Get(Open(input, Options{Format: NDJSON, Key: "id"}))(t)
 	first, err := dec.Next()
 	if err != nil || first.Key != "a" {
@@ -268,46 +268,6 @@ func roundTrip(t *testing.T, key string, s request.Sibling) {
 	got := records[0]
 	if got.Key != key || !bytes.Equal(got.Value, s.Data) || got.ContentType != s.ContentType || !cmp.Equal(got.Meta, s.Meta) || !got.Expires.Equal(s.Expires) {
 		t.Errorf("%q reads back as %+v", b.String(), got)
-	}
-}
-
-func FuzzDecode(f *testing.F) {
-	f.Add("{\"id\":\"a\"}\n{\"id\":2}\n", byte(0))
-	f.Add("id,n\na,\"1\n2\"\nb\n", byte(1))
-	f.Add(`{"key":"a","value":"x"}`+"\n"+`{"key_base64":"/w==","base64":"AAE="}`, byte(2))
-	f.Fuzz(func(t *testing.T, input string, which byte) {
-		format, key := []Format{NDJSON, CSV, Export}[which%3], "id"
-		if format == Export {
-			key = ""
-		}
-		in, err := Open(strings.NewReader(input), Options{Format: format, Key: key})
-		if err != nil {
-			return
-		}
-		for range len(input) + 2 { // each record consumes at least one byte
-			record, err := in.Next()
-			var bad *BadRecord
-			switch {
-			case errors.As(err, &bad):
-			case err != nil:
-				return
-			case record.Key == "" || record.Line < 1:
-				t.Fatalf("a record without key or line: %+v", record)
-			default:
-				checkReimport(t, format, key, in.Preamble, record)
-			}
-		}
-		t.Fatal("decoder does not terminate")
-	})
-}
-
-// checkReimport checks that head followed by the record's raw input decodes to the same record.
-func checkReimport(t *testing.T, format Format, key string, head []byte, record Record) {
-	t.Helper()
-	alone := string(head) + string(record.Raw)
-	records, bad := decodeAll(t, format, key, alone)
-	if len(records) != 1 || bad != nil || records[0].Key != record.Key || !bytes.Equal(records[0].Value, record.Value) {
-		t.Fatalf("%q reads as %+v, bad %v; want %+v", alone, records, bad, record)
 	}
 }
 

@@ -41,6 +41,9 @@ func (t *Tally) Counts() Counts {
 	}
 }
 
+// Done returns the number of records whose outcome is known.
+func (c Counts) Done() int64 { return c.Acked + c.Failed + c.Bad + c.Expired + c.Kept }
+
 // Rate returns the acknowledged records per second.
 func (c Counts) Rate() float64 {
 	if c.Elapsed <= 0 {

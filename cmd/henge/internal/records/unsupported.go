@@ -14,6 +14,7 @@ var (
 	errWorkbook   = errors.New("this is a workbook: save the sheet as CSV, and import that")
 	errArchive    = errors.New("this is an archive: unpack it, and import the files in it")
 	errCompressed = errors.New("this file is compressed, but not with gzip: unpack it first")
+	errRedisDump  = errors.New("this is a Redis snapshot (RDB): load it into Redis, and copy the keys to Henge's Redis port")
 	errDocument   = errors.New("this is a document, not a table: save its data as CSV or JSON, and import that")
 )
 
@@ -68,6 +69,7 @@ var fileSignatures = []struct {
 	{0, "\x28\xb5\x2f\xfd", errCompressed}, // zstd
 	{0, "%PDF-", errDocument},
 	{0, "{\\rtf", errDocument},
+	{0, "REDIS00", errRedisDump},
 	{0, "PAR1", errDocument},
 	{0, "SQLite format 3\x00", errDocument},
 }
