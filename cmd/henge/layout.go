@@ -235,6 +235,7 @@ minutes (the setting silent_ms).`,
 
 // forceWarning is shown in the help text of "layout force" and before its confirmation prompt.
 const forceWarning = `This declares a majority of the voters lost, bypassing consensus. It can lose data:
+- Acknowledged writes that only the lost nodes hold are lost with them.
 - Layout, bucket and settings changes that only the lost nodes know are discarded. If those
   nodes return, henge status lists the changes, and stored values are merged.
 - If the lost nodes are still running and are also forced, one side's writes are lost.

@@ -50,6 +50,12 @@ default) and no node has an older version of the key.`, exit.OK, exit.Quorum, ex
 			if err != nil {
 				return asReadError(fmt.Errorf("status: %w", err))
 			}
+			for rest := f; s.Views[0].Status.Expelled && len(rest.urls) > 1; { // an expelled node cannot report on the cluster
+				rest.urls = rest.urls[1:]
+				if other, err := rest.fetchStatus(cmd.Context()); err == nil {
+					s = other
+				}
+			}
 			s.Flags = f.connectionArgs(a.environ)
 			render := s.WriteText
 			if deletes {

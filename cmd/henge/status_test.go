@@ -79,6 +79,19 @@ func TestStatus_CheckExitCode(t *testing.T) {
 	}
 }
 
+func TestStatus_SkipsExpelledNode(t *testing.T) {
+	expelled := startFakeNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		status := &request.Status{Name: "old", Expelled: true}
+		view := request.View{Verdict: request.Verdict{Text: "old is not serving"}, Nodes: []request.NodeView{{Status: status}}}
+		w.Header().Set("Content-Type", "application/json")
+		if err := json.NewEncoder(w).Encode(view); err != nil {
+			t.Error(err)
+		}
+	}))
+	wantContains(t, "only the expelled node", expelled.run(exit.OK, "status").out, "old is not serving")
+	wantContains(t, "with a second URL", expelled.run(exit.OK, "status", "--pinned", "--url", expelled.url+","+startNode(t).url).out, "All keys")
+}
+
 func TestStatus_AndExplainOutput(t *testing.T) {
 	s := startNode(t)
 	s.run(exit.OK, "put", "color", "blue")

@@ -133,6 +133,7 @@ func requiredReplicas(c request.Count, replicas int) int {
 // returns "" if all would remain available.
 func (vb *verdictBuilder) nextFailureImpact() string {
 	var worst unavailability
+	affected := make(map[quorumSpec]bool)
 	current := vb.nodeCapabilities()
 	for i := range current.asPrimary {
 		if current.asPrimary[i] == (nodeCounts{}) {
@@ -144,7 +145,8 @@ func (vb *verdictBuilder) nextFailureImpact() string {
 		for _, b := range vb.Buckets {
 			if n := (quorumSpec{b.R, b.W, b.Strict}); !seen[n] {
 				seen[n] = true
-				if f := without.countUnavailable(n, vb.Layout); f.reads+f.writes > worst.reads+worst.writes {
+				f := without.countUnavailable(n, vb.Layout)
+				if affected[n] = affected[n] || f != (unavailability{}); f.reads+f.writes > worst.reads+worst.writes {
 					worst = f
 				}
 			}
@@ -153,7 +155,17 @@ func (vb *verdictBuilder) nextFailureImpact() string {
 	if worst == (unavailability{}) {
 		return ""
 	}
-	return humanize.LowerFirst(worst.describe(vb.Layout.Partitions))
+	text := humanize.LowerFirst(worst.describe(vb.Layout.Partitions))
+	var names []string
+	for _, b := range vb.Buckets {
+		if affected[quorumSpec{b.R, b.W, b.Strict}] {
+			names = append(names, b.Name)
+		}
+	}
+	if len(names) < len(vb.Buckets) {
+		text += " in " + humanize.Plural(len(names), "bucket ", "buckets ") + humanize.List(names)
+	}
+	return text
 }
 
 // describe states the unavailability as a sentence without a final period.

@@ -203,6 +203,8 @@ func (vb *verdictBuilder) explainFaultTolerance(allAvailable bool) {
 		vb.addReason("Do not switch off any node until that is fixed.")
 	case impact == "" && vb.quarantinedNode() != "":
 		vb.addReason("Do not switch off any node yet: %s is still rebuilding quarantined partitions.", vb.quarantinedNode())
+	case impact == "" && len(vb.groupBySecrets()) > 1: // the restarted node might be the one whose secret is no longer trusted
+		vb.addReason("Do not restart any node while the secret files differ.")
 	case impact == "" && allUp:
 		vb.addReason("Any node may be switched off.")
 	case impact == "":

@@ -39,15 +39,21 @@ func (vb *verdictBuilder) addRemedies() {
 	vb.adviseLowDisks()
 }
 
-// adviseSecretMismatch warns if nodes that can still communicate have different secret files, because a node that
-// restarts with an outdated one is locked out.
-func (vb *verdictBuilder) adviseSecretMismatch() {
-	names := make(map[string][]string) // node names, grouped by which cluster secrets they have
+// groupBySecrets groups the names of the responding nodes by which cluster secrets they have.
+func (vb *verdictBuilder) groupBySecrets() map[string][]string {
+	names := make(map[string][]string)
 	for _, n := range vb.Nodes {
 		if n.Status != nil && n.Status.Secrets != "" {
 			names[n.Status.Secrets] = append(names[n.Status.Secrets], n.Name)
 		}
 	}
+	return names
+}
+
+// adviseSecretMismatch warns if nodes that can still communicate have different secret files, because a node that
+// restarts with an outdated one is locked out.
+func (vb *verdictBuilder) adviseSecretMismatch() {
+	names := vb.groupBySecrets()
 	if len(names) < 2 {
 		return
 	}

@@ -195,8 +195,12 @@ func TestVerdict_Incidents(t *testing.T) {
 		"secret rotation missed a node": {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
 				nodes[0].Status.Secrets, nodes[1].Status.Secrets, nodes[2].Status.Secrets = "a b", "a", "a b"
-			}}, served, "Any node may be switched off.",
+			}}, served, "Do not restart any node while the secret files differ.",
 			[]string{"The secret files of n1 and n3 differ from those of n2. Make them identical before you change them again."},
+		},
+		"one bucket needs all replicas": {
+			incident{testCluster{nodes: 3, buckets: []Bucket{{Name: "carts", R: request.Quorum, W: request.All}, {Name: "default", R: request.Quorum, W: request.Quorum}}}, nil},
+			served, "If a node fails, no key can be written in bucket carts.", nil,
 		},
 		"local node has an old secret": {
 			incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
