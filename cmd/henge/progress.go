@@ -2,8 +2,10 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -38,6 +40,8 @@ type progressDisplay struct {
 	drawn       int        // lines that the next draw must erase
 	lastText    string
 	lastPrinted time.Time // when lastText was printed
+	firstDrawn  time.Time // when the first line first showed progress
+	firstDone   int64     // its units of work at that time
 }
 
 // startProgress starts showing progress on stderr. The callback supplies the progress lines, and is called from another
@@ -46,7 +50,7 @@ func (a *app) startProgress(lines func() []progressLine) *progressDisplay {
 	p := &progressDisplay{a: a, lines: lines}
 	p.refresh = p.logLines
 	interval := logInterval
-	if isTerminal(a.std.err) && runtime.GOOS != "windows" { // Windows consoles may not interpret ANSI escapes
+	if a.supportsEscapes(a.std.err) {
 		p.terminal, _ = a.std.err.(*os.File)
 		p.refresh, interval = func() { p.draw("") }, drawInterval
 	}
@@ -85,6 +89,16 @@ func (p *progressDisplay) logLines() {
 	}
 }
 
+// supportsEscapes reports whether w is a terminal that interprets ANSI escapes, which Windows consoles may not do.
+func (a *app) supportsEscapes(w io.Writer) bool {
+	return isTerminal(w) && runtime.GOOS != "windows" && !slices.Contains(a.environ, "TERM=dumb")
+}
+
+// usesColor reports whether output to w is colored. A non-empty NO_COLOR disables it; see https://no-color.org.
+func (a *app) usesColor(w io.Writer) bool {
+	return a.supportsEscapes(w) && !slices.ContainsFunc(a.environ, func(v string) bool { return strings.HasPrefix(v, "NO_COLOR=") && v != "NO_COLOR=" })
+}
+
 // ANSI escape sequences.
 const (
 	eraseBelow  = "\x1b[%dA\x1b[J" // move up n lines and erase to the end of the screen
@@ -97,9 +111,12 @@ const (
 func (p *progressDisplay) draw(above string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	lines, nameWidth := p.lines(), 0
-	if _, height, err := term.GetSize(int(p.terminal.Fd())); err == nil { //nolint:gosec // file descriptors fit in an int
-		lines = lines[:min(len(lines), max(height-1, 1))]
+	lines, nameWidth, barWidth := p.lines(), 0, 30
+	if width, height, err := term.GetSize(int(p.terminal.Fd())); err == nil { //nolint:gosec // file descriptors fit in an int
+		lines, barWidth = lines[:min(len(lines), max(height-1, 1))], min(barWidth, max(10, width-70))
+	}
+	if len(lines) == 1 { // the parts of a layout change have estimates of their own
+		lines[0].text = p.formatRemaining(lines[0], time.Now()) + lines[0].text
 	}
 	for _, s := range lines {
 		nameWidth = max(nameWidth, utf8.RuneCountInString(s.name))
@@ -110,21 +127,35 @@ func (p *progressDisplay) draw(above string) {
 	}
 	b.WriteString(above + disableWrap)
 	for _, s := range lines {
-		fmt.Fprintf(&b, "%-*s %s%s\n", nameWidth, s.name, formatBar(s.done, s.total), s.text)
+		fmt.Fprintf(&b, "%-*s %s%s\n", nameWidth, s.name, formatBar(s.done, s.total, barWidth), s.text)
 	}
 	b.WriteString(enableWrap)
 	p.drawn = len(lines)
 	_, _ = p.terminal.WriteString(b.String()) // progress is best effort
 }
 
-func formatBar(done, total int64) string {
+// formatRemaining extrapolates the remaining time from the average rate since progress was first seen. It returns ""
+// during the first second, when the rate says little.
+func (p *progressDisplay) formatRemaining(s progressLine, now time.Time) string {
+	if p.firstDone == 0 {
+		p.firstDrawn, p.firstDone = now, s.done
+	}
+	elapsed := now.Sub(p.firstDrawn)
+	if elapsed < time.Second || s.done <= p.firstDone || s.done >= s.total {
+		return ""
+	}
+	left := time.Duration(float64(elapsed) * float64(s.total-s.done) / float64(s.done-p.firstDone))
+	return fmt.Sprintf("%v left  ", max(time.Second, left.Round(time.Second)))
+}
+
+// formatBar rounds down, so that 100% means finished.
+func formatBar(done, total int64, width int) string {
 	if total <= 0 {
 		return ""
 	}
-	const width = 30
-	part := float64(min(done, total)) / float64(total)
-	full := int(part * width)
-	return fmt.Sprintf("[%s%s] %3.0f%%  ", strings.Repeat("=", full), strings.Repeat("-", width-full), part*100)
+	done = min(done, total)
+	full := int(done * int64(width) / total)
+	return fmt.Sprintf("[%s%s] %3d%%  ", strings.Repeat("=", full), strings.Repeat("-", width-full), done*100/total)
 }
 
 // runPeriodically calls f at every interval. stop ends the loop and waits for a running call to return.

@@ -108,17 +108,8 @@ func visibleFlags(cmd *cobra.Command) (flags []*pflag.Flag) {
 	return flags
 }
 
-// flagCells returns a flag's syntax, default and description. As in the help, a zero default is omitted.
 func flagCells(f *pflag.Flag) []string {
-	valueName, usage := pflag.UnquoteUsage(f)
-	syntax := strings.TrimSpace("--" + f.Name + " " + valueName)
-	if f.Shorthand != "" {
-		syntax = "-" + f.Shorthand + ", " + syntax
-	}
-	defaultValue := strings.Trim(f.DefValue, "[]")
-	if slices.Contains([]string{"false", "0", "0s"}, defaultValue) {
-		defaultValue = ""
-	}
+	syntax, defaultValue, usage := describeFlag(f)
 	return []string{inlineCode(syntax), inlineCode(defaultValue), escapeCell(usage)}
 }
 

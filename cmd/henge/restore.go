@@ -72,9 +72,9 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 	o.Notify = func(message string) { a.notef("%s", message) }
 	o.Report = func(r backup.RestoreResult) error { return a.printResult(r, describeRestore(r, o)) }
 	o.ReportTokens = func(r backup.TokensResult) error { return a.printResult(r, describeTokenRestore(r, o)) }
-	o.Track = func(bucket string, tally *records.Tally) func() {
+	o.Track = func(bucket string, tally *records.Tally, total func() int64) func() {
 		return a.startProgress(func() []progressLine {
-			return []progressLine{{"restore " + bucket, tally.Counts().Records, 0, formatImportProgress(tally.Counts())}}
+			return []progressLine{{"restore " + bucket, tally.Counts().Done(), total(), formatImportProgress(tally.Counts())}}
 		}).finish
 	}
 	if err := backup.Restore(ctx, cluster, dir, o); err != nil {

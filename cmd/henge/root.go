@@ -101,7 +101,7 @@ over the environment, and the environment over the file.`,
 	addGroup(root, "Use a cluster:", "use", a.putCommand(), a.getCommand(), a.mergeCommand(), a.deleteCommand(), a.keysCommand(), a.watchCommand(), a.explainCommand(), a.statusCommand())
 	addGroup(root, "Manage a cluster:", "setup", a.layoutCommand(), a.bucketCommand(), a.tokenCommand(), a.settingsCommand(), a.verifyCommand(), a.salvageCommand(), a.governorCommand())
 	addGroup(root, "Back up, import, export and benchmark:", "move", a.backupCommand(), a.restoreCommand(), a.importCommand(), a.exportCommand(), a.benchCommand())
-	root.AddCommand(a.versionCommand(), exitCodesTopic())
+	root.AddCommand(a.versionCommand(), exitCodesTopic(), manCommand())
 	rejectUnknownTopics(root)
 	hideZeroDefaults(root)
 	return root
@@ -169,7 +169,7 @@ func (a *app) loadConfig(cmd *cobra.Command, _ []string) error {
 }
 
 func (a *app) printer() output.Printer {
-	return output.Printer{Out: a.std.out, Format: a.format}
+	return output.Printer{Out: a.std.out, Format: a.format, Color: a.usesColor(a.std.out)}
 }
 
 // printResult prints value as JSON, or line in text mode.

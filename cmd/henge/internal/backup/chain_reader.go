@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/hengedb/henge/cmd/henge/internal/records"
 )
@@ -32,6 +33,18 @@ type chainReader struct {
 	newest map[digest]recordPosition
 	index  int       // index in chain of the file being read
 	in     *dataFile // nil between files
+
+	skipped atomic.Int64 // records that were superseded, deleted or outside the prefix
+}
+
+// expectedKeys returns the number of records in the chain, less those skipped so far. It may be called concurrently with
+// Next, and in the end equals the number of records that Next has returned.
+func (r *chainReader) expectedKeys() int64 {
+	total := -r.skipped.Load()
+	for _, f := range r.chain {
+		total += int64(f.Keys)
+	}
+	return total
 }
 
 type recordPosition struct {
@@ -88,6 +101,8 @@ func (r *chainReader) Next() (records.Record, error) {
 			return records.Record{}, fmt.Errorf("read %s: %w", r.chain[r.index].Name, err)
 		case !record.Deleted && strings.HasPrefix(record.Key, r.prefix) && r.isNewest(record.Key):
 			return record, nil
+		default:
+			r.skipped.Add(1)
 		}
 	}
 	return records.Record{}, io.EOF

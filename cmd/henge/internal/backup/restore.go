@@ -37,8 +37,8 @@ type RestoreOptions struct {
 	Report       func(RestoreResult) error
 	ReportTokens func(TokensResult) error
 	// Track is called before the keys of a bucket are written, to show progress. The function that it returns is called
-	// afterwards.
-	Track func(bucket string, tally *records.Tally) (done func())
+	// afterwards. total returns an upper bound of the number of keys, which is exact in the end.
+	Track func(bucket string, tally *records.Tally, total func() int64) (done func())
 }
 
 // EnsureDefaults replaces nil callbacks.
@@ -53,7 +53,7 @@ func (o *RestoreOptions) EnsureDefaults() {
 		o.ReportTokens = func(TokensResult) error { return nil }
 	}
 	if o.Track == nil {
-		o.Track = func(string, *records.Tally) func() { return func() {} }
+		o.Track = func(string, *records.Tally, func() int64) func() { return func() {} }
 	}
 }
 
@@ -241,7 +241,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	}
 	var lastFailure error
 	tally := &records.Tally{Started: time.Now()}
-	done := r.Track(p.Bucket, tally)
+	done := r.Track(p.Bucket, tally, keys.expectedKeys)
 	err = records.Import(ctx, keys, r.cluster.Keys(p.As), tally, records.ImportOptions{
 		Concurrency: r.InFlight, RetryTimeout: retryTimeout, KeepExisting: !r.Replace, RunID: rand.Text(), Now: r.clock.now,
 		Write:  request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none

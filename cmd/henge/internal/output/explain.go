@@ -1,9 +1,11 @@
 package output
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +15,13 @@ import (
 
 // Explanation writes a key's position on the ring, its versions on each node, and what reads would return.
 func Explanation(w io.Writer, e request.Explanation) error {
+	return Lines(w, slices.Concat(explanationHeader(e),
+		[]string{"", "preference list:"}, Align(preferenceTable(e)),
+		[]string{"", "stored versions:"}, Align(replicaTable(e)),
+		[]string{"", "what a read would return now:"}, Align(readTable(e, func(dot string) string { return dot }))))
+}
+
+func explanationHeader(e request.Explanation) []string {
 	lines := []string{fmt.Sprintf("%s in %s: position %s, partition %d, segment %d, cluster state %s",
 		Key(e.Key), e.Bucket, e.Position, e.Partition, e.Segment, e.Document)}
 	if e.KeyHash != "" {
@@ -21,17 +30,7 @@ func Explanation(w io.Writer, e request.Explanation) error {
 	if e.Phase != ring.PhaseSteady {
 		lines = append(lines, fmt.Sprintf("the partition is in phase %s of a layout change", e.Phase))
 	}
-	for _, part := range []struct {
-		title string
-		rows  [][]string
-	}{
-		{"preference list", preferenceTable(e)},
-		{"stored versions", replicaTable(e)},
-		{"what a read would return now", readTable(e)},
-	} {
-		lines = append(append(lines, "", part.title+":"), Align(part.rows)...)
-	}
-	return Lines(w, lines)
+	return lines
 }
 
 func preferenceTable(e request.Explanation) [][]string {
@@ -65,7 +64,7 @@ func replicaTable(e request.Explanation) [][]string {
 		first := []string{r.Name, string(r.Role), result}
 		last := []string{orDash(r.Digest), describeHint(e, r.Hint)}
 		if r.Result != request.ResultOK && r.Result != request.ResultSame {
-			rows = append(rows, joinCells(first, []string{"unknown", "-", "-"}, last))
+			rows = append(rows, slices.Concat(first, []string{"unknown", "-", "-"}, last))
 			continue
 		}
 		rows = append(rows, siblingRows(first, r.Siblings, last)...)
@@ -80,24 +79,16 @@ func replicaTable(e request.Explanation) [][]string {
 // node, and are filled in only in the first row.
 func siblingRows(first []string, siblings []request.SiblingState, last []string) [][]string {
 	if len(siblings) == 0 {
-		return [][]string{joinCells(first, []string{"nothing", "-", "-"}, last)}
+		return [][]string{slices.Concat(first, []string{"nothing", "-", "-"}, last)}
 	}
 	var rows [][]string
 	for i, s := range siblings {
 		if i > 0 {
 			first, last = []string{"", "", ""}, []string{"", ""}
 		}
-		rows = append(rows, joinCells(first, []string{describeSibling(s), s.Modified.UTC().Format(time.RFC3339Nano), s.Dot}, last))
+		rows = append(rows, slices.Concat(first, []string{describeSibling(s), s.Modified.UTC().Format(time.RFC3339Nano), s.Dot}, last))
 	}
 	return rows
-}
-
-func joinCells(parts ...[]string) []string {
-	var cells []string
-	for _, p := range parts {
-		cells = append(cells, p...)
-	}
-	return cells
 }
 
 func describeSibling(s request.SiblingState) string {
@@ -140,17 +131,90 @@ func nodeNames(e request.Explanation, ids []ring.NodeID) string {
 	return strings.Join(out, ", ")
 }
 
-func readTable(e request.Explanation) [][]string {
+func readTable(e request.Explanation, label func(dot string) string) [][]string {
 	rows := [][]string{{"R", "RETURNS", "COMPLETE"}}
 	for _, a := range e.Answers {
-		finds := strings.Join(a.Values, ", ")
+		finds := ""
+		for _, dot := range a.Values {
+			finds += ", " + label(dot)
+		}
 		switch {
 		case a.Error != "":
 			finds = a.Error
 		case !a.Found:
 			finds = "nothing"
 		}
-		rows = append(rows, []string{fmt.Sprint(a.R), finds, yesNo(a.Complete)})
+		rows = append(rows, []string{fmt.Sprint(a.R), strings.TrimPrefix(finds, ", "), yesNo(a.Complete)})
 	}
 	return rows
+}
+
+// explanationWidth is the width of an explanation on a terminal.
+const explanationWidth = 100
+
+// versionTable numbers the distinct versions of a key, so that other tables can say "v1" instead of repeating a dot.
+type versionTable struct {
+	rows   [][]string
+	labels map[string]string // by dot, and by sibling ID
+}
+
+// add numbers the versions that are new, and returns the labels of all.
+func (t *versionTable) add(siblings []request.SiblingState) string {
+	var labels []string
+	for _, s := range siblings {
+		if t.labels[s.Dot] == "" {
+			label := fmt.Sprint("v", len(t.rows))
+			actor, decimal, _ := strings.Cut(s.Dot, ":")
+			counter, _ := strconv.ParseUint(decimal, 10, 64) // if it is malformed, the value is shown without a label
+			t.labels[s.Dot], t.labels[fmt.Sprintf("%s-%x", actor, counter)] = label, label
+			t.rows = append(t.rows, []string{label, s.Modified.UTC().Format(time.RFC3339Nano), describeSibling(s)})
+		}
+		labels = append(labels, t.labels[s.Dot])
+	}
+	return cmp.Or(strings.Join(labels, ", "), "nothing")
+}
+
+// CompactExplanation is the form of Explanation for a terminal. It fits in 100 columns, and shows the given values of
+// the key instead of node IDs, dots and digests.
+func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sibling) error {
+	versions := versionTable{rows: [][]string{{"VERSION", "MODIFIED", "CONTENT"}}, labels: map[string]string{}}
+	nodes, notes := [][]string{{"NAME", "ZONE", "ROLE", "HEALTH", "STORES"}}, []string(nil)
+	for _, n := range e.Preference {
+		stores := "-"
+		if i := slices.IndexFunc(e.Replicas, func(r request.ReplicaState) bool { return r.Node == n.Node }); i >= 0 {
+			r := e.Replicas[i]
+			if stores = versions.add(r.Siblings); r.Result != request.ResultOK && r.Result != request.ResultSame {
+				stores, notes = "unknown", append(notes, strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", n.Name, r.Result, r.Detail), ": "))
+			}
+			if r.Hint != nil {
+				notes = append(notes, n.Name+": hint "+describeHint(e, r.Hint))
+			}
+			if r.Hint != nil && len(r.Hint.Siblings) > 0 {
+				stores = strings.TrimPrefix(stores+"; ", "nothing; ") + versions.add(r.Hint.Siblings) + " in a hint"
+			}
+		}
+		if change := roleChange(e, n); change != "" {
+			notes = append(notes, n.Name+": "+change)
+		}
+		nodes = append(nodes, []string{n.Name, orDash(n.Zone), string(n.Role), n.Health, stores})
+	}
+	lines := wrapLines(explanationHeader(e))
+	for _, s := range values {
+		lines = append(lines, strings.TrimSpace("value "+versions.labels[s.ID])+": "+previewValue(s.Data, explanationWidth))
+	}
+	if len(versions.rows) > 1 {
+		lines = append(append(lines, ""), Align(versions.rows)...)
+	}
+	reads := readTable(e, func(dot string) string { return cmp.Or(versions.labels[dot], dot) })
+	return Lines(w, slices.Concat(
+		clipLines(lines), []string{"", "preference list:"}, paintStates(w, clipLines(Align(nodes)), "HEALTH"), clipLines(wrapLines(notes)),
+		[]string{"", "what a read would return now:"}, paintStates(w, clipLines(Align(reads)), "COMPLETE")))
+}
+
+// clipLines splits texts into lines, and truncates those to explanationWidth.
+func clipLines(texts []string) (lines []string) {
+	for line := range strings.Lines(strings.Join(texts, "\n")) {
+		lines = append(lines, previewValue([]byte(strings.TrimSuffix(line, "\n")), explanationWidth-1))
+	}
+	return lines
 }

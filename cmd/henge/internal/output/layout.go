@@ -3,9 +3,11 @@ package output
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -26,7 +28,7 @@ func Layout(w io.Writer, l request.Layout) error {
 		rows = append(rows, []string{n.Name, yesNo(n.Up), fmt.Sprint(partitions[i]), orDash(n.HTTP), n.ID.String()})
 	}
 	lines := []string{fmt.Sprintf("cluster state %s, %d partitions", formatStateName(l.Document), l.Partitions), ""}
-	lines = append(lines, Align(rows)...)
+	lines = append(lines, paintStates(w, Align(rows), "UP")...)
 	switch {
 	case l.Change != nil:
 		lines = append(lines, "", "layout change in progress since cluster state version "+fmt.Sprint(l.Change.Applied)+":")
@@ -125,8 +127,12 @@ func changeLines(c *request.ChangeStatus) []string {
 	lines := append([]string{"", ChangeText(c)}, c.Waiting...)
 	rows := [][]string{{"NAME", "DONE", "TOTAL", "RECEIVED", "EXPECTED", "SENT", "RATE", "ETA", ""}}
 	for _, n := range c.Nodes {
+		received, expected := "-", "-"
+		if !receivesNothing(n) {
+			received, expected = request.Size(n.Moved).String(), sizeOrUnknown(n.Bytes)
+		}
 		rows = append(rows, []string{
-			n.Name, fmt.Sprint(n.Done), fmt.Sprint(n.Partitions), receivedCell(n), expectedCell(n),
+			n.Name, fmt.Sprint(n.Done), fmt.Sprint(n.Partitions), received, expected,
 			request.Size(n.Sent).String(), request.Size(n.Rate).String() + "/s", timeLeftCell(n), stateCell(n),
 		})
 	}
@@ -185,20 +191,6 @@ func NodeText(n request.ChangeNode) string {
 	return strings.Join(parts, ", ")
 }
 
-func receivedCell(n request.ChangeNode) string {
-	if receivesNothing(n) {
-		return "-"
-	}
-	return request.Size(n.Moved).String()
-}
-
-func expectedCell(n request.ChangeNode) string {
-	if receivesNothing(n) {
-		return "-"
-	}
-	return sizeOrUnknown(n.Bytes)
-}
-
 // receivesNothing reports whether a node receives no data in a layout change, because it only sends data or is not
 // involved.
 func receivesNothing(n request.ChangeNode) bool {
@@ -225,26 +217,15 @@ func stateCell(n request.ChangeNode) string {
 
 // stayReason explains why a leaving node must stay up.
 func stayReason(n request.ChangeNode) string {
-	var parts []string
-	objects := "objects"
+	parts := []string{humanize.Count(n.Holds, "partition"), humanize.Count(n.Leftovers, "object"), humanize.Count(n.Hints, "hint")}
 	if n.Leftovers >= request.MaxLeftovers {
-		objects = "objects or more"
+		parts[1] += " or more"
 	}
-	for _, item := range []struct {
-		n           int64
-		one, others string
-	}{{int64(n.Holds), "partition", "partitions"}, {int64(n.Leftovers), "object", objects}, {n.Hints, "hint", "hints"}} {
-		switch {
-		case item.n == 1:
-			parts = append(parts, "1 "+item.one)
-		case item.n > 0:
-			parts = append(parts, fmt.Sprintf("%d %s", item.n, item.others))
-		}
-	}
+	parts = slices.DeleteFunc(parts, func(part string) bool { return strings.HasPrefix(part, "0 ") })
 	switch {
 	case n.Silent:
 		return "it is unresponsive, so it may still hold data"
-	case parts == nil:
+	case len(parts) == 0:
 		return "the cluster has not yet confirmed that it is empty"
 	}
 	return "it still has " + strings.Join(parts, ", ") + " to hand off"

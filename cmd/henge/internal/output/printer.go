@@ -45,12 +45,16 @@ func (f *Format) Set(s string) error {
 type Printer struct {
 	Out    io.Writer
 	Format Format
+	Color  bool // Out is a terminal that shows colors
 }
 
 // Result prints v as JSON, or calls human to print it as text.
 func (p Printer) Result(v any, human func(w io.Writer) error) error {
 	if p.Format == JSON {
 		return records.Encode(p.Out, v)
+	}
+	if p.Color {
+		return human(colorWriter{p.Out})
 	}
 	return human(p.Out)
 }
@@ -141,6 +145,49 @@ func wrapText(text string) string {
 func wrapLines(lines []string) []string {
 	for i, line := range lines {
 		lines[i] = wrapText(line)
+	}
+	return lines
+}
+
+// ANSI colors.
+const (
+	red    = "\x1b[31m"
+	green  = "\x1b[32m"
+	yellow = "\x1b[33m"
+)
+
+// colorWriter marks a writer as a terminal that shows colors.
+type colorWriter struct{ io.Writer }
+
+// paint colors text if w shows colors.
+func paint(w io.Writer, color, text string) string {
+	if _, ok := w.(colorWriter); !ok {
+		return text
+	}
+	return color + text + "\x1b[0m"
+}
+
+// stateColor returns the color for a node's state, or for the answer to a yes-or-no question about health.
+func stateColor(state string) string {
+	switch {
+	case state == healthUp, state == "yes":
+		return green
+	case strings.HasPrefix(state, "up, "), strings.HasPrefix(state, "stopped"), state == healthLeaving:
+		return yellow
+	}
+	return red
+}
+
+// paintStates colors the column with the given title in the lines that Align returned. Coloring the cells instead would
+// break the alignment, because escape sequences would count toward the column's width.
+func paintStates(w io.Writer, lines []string, title string) []string {
+	before, _, _ := strings.Cut(lines[0], title)
+	at := utf8.RuneCountInString(before)
+	for i, line := range lines {
+		if runes := []rune(line); i > 0 && at < len(runes) {
+			state, _, _ := strings.Cut(string(runes[at:]), "  ")
+			lines[i] = string(runes[:at]) + paint(w, stateColor(state), state) + string(runes[at:])[len(state):]
+		}
 	}
 	return lines
 }

@@ -51,25 +51,17 @@ func (r Receipt) WriteText(w io.Writer) error {
 
 // durability describes where the write is stored, and how the remaining replicas will get it.
 func (r *Receipt) durability() string {
-	text := countPlural(r.Durable, "on %d disk")
+	text := "on " + humanize.Count(r.Durable, "disk")
 	if inMemory := r.Acks - r.Durable; r.Durable == 0 {
-		text = countPlural(inMemory, "in memory on %d node")
+		text = "in memory on " + humanize.Count(inMemory, "node")
 	} else if inMemory > 0 {
-		text += countPlural(inMemory, ", in memory on %d node")
+		text += ", in memory on " + humanize.Count(inMemory, "node")
 	}
 	switch rest := r.Replicas - r.Acks; {
 	case r.Hinted > 0:
-		text += countPlural(r.Hinted, ", hinted for %d node") + " that did not respond"
+		text += ", hinted for " + humanize.Count(r.Hinted, "node") + " that did not respond"
 	case rest > 0:
 		text += fmt.Sprintf(", %d more in the background", rest)
 	}
 	return text
-}
-
-// countPlural formats n into text, which must end with a noun, and pluralizes that noun.
-func countPlural(n int, text string) string {
-	if n != 1 {
-		text += "s"
-	}
-	return fmt.Sprintf(text, n)
 }

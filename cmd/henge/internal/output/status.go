@@ -42,9 +42,15 @@ const (
 
 // WriteText writes the verdict, the member table and the notes.
 func (s *Status) WriteText(w io.Writer) error {
-	lines := append([]string{wrapText(s.Text)}, s.adviceLines()...)
+	color := green
+	if !s.All {
+		color = red
+	} else if len(s.Todo) > 0 {
+		color = yellow
+	}
+	lines := append([]string{paint(w, color, wrapText(s.Text))}, s.adviceLines()...)
 	if first := s.Views[0].Status; len(first.Members) > 0 && !first.Expelled { // an expelled node's member list is stale
-		lines = append(append(lines, ""), Align(s.memberTable())...)
+		lines = append(append(lines, ""), paintStates(w, Align(s.memberTable()), "STATE")...)
 	}
 	notes := slices.Concat([]string{""}, s.problemNotes(), s.insecureNotes(), s.formatLevelNotes(), s.forcedLayoutNotes(), s.layoutChangeNotes(), s.hintNotes(), s.antiEntropyNotes(), s.gcNotes(), s.quarantineNotes(), s.pausedWorkNotes(), s.footerLines())
 	return Lines(w, append(lines, wrapLines(notes)...))

@@ -48,7 +48,7 @@ func Siblings(w io.Writer, bucket, key string, v request.Value) error {
 	rows := [][]string{{"ID", "MODIFIED", "BYTES", "TYPE", "VALUE"}}
 	for _, s := range v.Siblings {
 		rows = append(rows, []string{
-			s.ID, s.Modified.UTC().Format(time.RFC3339), fmt.Sprint(s.Size), orDash(s.ContentType), previewValue(s.Data),
+			s.ID, s.Modified.UTC().Format(time.RFC3339), fmt.Sprint(s.Size), orDash(s.ContentType), previewValue(s.Data, previewRunes),
 		})
 	}
 	title := fmt.Sprintf("%s has %d siblings (concurrently written values)", Key(key), len(v.Siblings))
@@ -60,13 +60,13 @@ func Siblings(w io.Writer, bucket, key string, v request.Value) error {
 }
 
 // previewValue returns the start of a value as one printable line.
-func previewValue(data []byte) string {
+func previewValue(data []byte, maxRunes int) string {
 	if !utf8.Valid(data) {
 		return "(bytes)"
 	}
-	runes := []rune(string(data[:min(len(data), previewRunes*utf8.UTFMax)]))
-	cut := len(runes) > previewRunes || len(data) > previewRunes*utf8.UTFMax
-	runes = runes[:min(len(runes), previewRunes)]
+	runes := []rune(string(data[:min(len(data), maxRunes*utf8.UTFMax)]))
+	cut := len(runes) > maxRunes || len(data) > maxRunes*utf8.UTFMax
+	runes = runes[:min(len(runes), maxRunes)]
 	for i, r := range runes {
 		if !unicode.IsPrint(r) {
 			runes[i] = ' '
