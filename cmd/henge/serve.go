@@ -172,7 +172,7 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		logger.Warn("clock offset file is in use", slog.String("file", f.offsetFile))
 		opts.Seams.Clock = offset
 	}
-	exporter := newTracer(f.collector, &opts)
+	exporter := newTracer(f.collector, &opts, a.environ...)
 	node, err := henge.Open(ctx, f.data, opts)
 	if err != nil {
 		return wrapStartError(f.data, err)

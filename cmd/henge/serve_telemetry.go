@@ -72,12 +72,16 @@ func (f *logFormat) Set(s string) error {
 	return fmt.Errorf("want %s or %s", logText, logJSON)
 }
 
-// newTracer creates a span exporter and installs it in opts. It returns nil if collector is nil.
-func newTracer(collector *url.URL, opts *henge.Options) *otlp.Exporter {
-	if collector == nil {
+// newTracer creates a span exporter and installs it in opts. It returns nil if tracing is off. Invalid OTEL_* variables
+// do not stop the node, because a platform may set them for every process.
+func newTracer(collector *url.URL, opts *henge.Options, environ ...string) *otlp.Exporter {
+	e, err := otlp.New(collector, environ, opts.Logger)
+	if err != nil {
+		opts.Logger.Error("invalid OpenTelemetry configuration; tracing is disabled", slog.String("error", err.Error()))
+	}
+	if e == nil {
 		return nil
 	}
-	e := otlp.New(collector, opts.Logger)
 	opts.Tracer = e.Add
 	opts.Registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "henge_spans_dropped_total", Help: "Spans dropped because the trace collector was unreachable, too slow or rejected them.",
@@ -91,9 +95,7 @@ func startTracing(e *otlp.Exporter, node *henge.Node) (stop func()) {
 		return func() {}
 	}
 	status := node.Status(context.Background())
-	service := slog.Group("service", slog.String("name", "henge"), slog.String("version", status.Version),
-		slog.Group("instance", slog.String("id", status.Node.String())))
-	e.Start([]slog.Attr{service, slog.String("node", status.Name)})
+	e.Start([]slog.Attr{slog.String("service.version", status.Version), slog.String("service.instance.id", status.Node.String()), slog.String("node", status.Name)})
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), exitFlushTimeout)
 		defer cancel()

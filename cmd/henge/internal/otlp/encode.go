@@ -1,9 +1,10 @@
 package otlp
 
 import (
-	"encoding/binary"
 	"log/slog"
 	"strings"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hengedb/henge/replication/trace"
 )
@@ -14,30 +15,22 @@ import (
 // maxStringBytes is the length at which strings in a span, such as keys and errors, are truncated.
 const maxStringBytes = 1 << 10
 
-// Protobuf wire types.
-const (
-	wireVarint  = 0
-	wireFixed64 = 1
-	wireBytes   = 2
-)
-
-func appendUint(b []byte, field int, n uint64) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(field<<3|wireVarint)), n)
+func appendUint(b []byte, field protowire.Number, n uint64) []byte {
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), n)
 }
 
-func appendTime(b []byte, field int, nanos int64) []byte {
-	return binary.LittleEndian.AppendUint64(binary.AppendUvarint(b, uint64(field<<3|wireFixed64)), uint64(nanos))
+func appendTime(b []byte, field protowire.Number, nanos int64) []byte {
+	return protowire.AppendFixed64(protowire.AppendTag(b, field, protowire.Fixed64Type), uint64(nanos))
 }
 
 // appendBytes appends a length-delimited field: bytes or an embedded message.
-func appendBytes(b []byte, field int, value []byte) []byte {
-	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(field<<3|wireBytes)), uint64(len(value)))
-	return append(b, value...)
+func appendBytes(b []byte, field protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), value)
 }
 
 // appendString appends a string field, truncated to maxStringBytes. It replaces invalid UTF-8, which protobuf decoders
 // reject.
-func appendString(b []byte, field int, value string) []byte {
+func appendString(b []byte, field protowire.Number, value string) []byte {
 	return appendBytes(b, field, []byte(strings.ToValidUTF8(value[:min(len(value), maxStringBytes)], "\uFFFD")))
 }
 
@@ -68,7 +61,7 @@ func encodeSpan(s *trace.Span) []byte {
 }
 
 // appendAttributes appends a KeyValue message for each attribute. Groups are flattened into dotted keys.
-func appendAttributes(b []byte, field int, group string, attrs []slog.Attr) []byte {
+func appendAttributes(b []byte, field protowire.Number, group string, attrs []slog.Attr) []byte {
 	for _, attr := range attrs {
 		if attr.Value.Kind() == slog.KindGroup {
 			b = appendAttributes(b, field, group+attr.Key+".", attr.Value.Group())
@@ -83,4 +76,27 @@ func appendAttributes(b []byte, field int, group string, attrs []slog.Attr) []by
 		b = appendBytes(b, field, appendBytes(appendString(nil, 1, group+attr.Key), 2, value))
 	}
 	return b
+}
+
+// decodePartialSuccess returns the number of rejected spans in an ExportTraceServiceResponse, and the collector's
+// reason or warning. Like absent fields, malformed ones have their zero value, because the status already means success.
+func decodePartialSuccess(response []byte) (rejected uint64, reason string) {
+	partial, _ := protowire.ConsumeBytes(findField(response, 1, protowire.BytesType))
+	rejected, _ = protowire.ConsumeVarint(findField(partial, 1, protowire.VarintType))
+	reason, _ = protowire.ConsumeString(findField(partial, 2, protowire.BytesType))
+	return rejected, reason
+}
+
+// findField returns the encoded value of a message's field, or nil.
+func findField(message []byte, field protowire.Number, wireType protowire.Type) []byte {
+	for {
+		number, typ, size := protowire.ConsumeField(message)
+		if size < 0 {
+			return nil
+		}
+		if number == field && typ == wireType {
+			return message[protowire.SizeTag(field):size]
+		}
+		message = message[size:]
+	}
 }

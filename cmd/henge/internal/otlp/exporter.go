@@ -2,13 +2,18 @@ package otlp
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,8 +25,10 @@ const (
 	queueSize           = 4096             // in spans
 	maxBatchSpans       = 512              // per export request
 	batchDelay          = time.Second      // how long a batch waits for more spans
-	sendTimeout         = 10 * time.Second // per export request
-	retryDelay          = 5 * time.Second  // after a retryable failure
+	sendTimeout         = 10 * time.Second // per export request, unless the environment sets another
+	minRetryDelay       = time.Second      // after a retryable failure; doubles with each further one
+	maxRetryDelay       = 30 * time.Second // a collector's Retry-After may exceed it
+	maxRetryAfter       = time.Hour        // so that one wrong Retry-After cannot stop the export for good
 	logInterval         = 10 * time.Minute // minimum time between warnings
 	maxResponseBytes    = 64 << 10         // limits the header and the body of a collector's response, each
 	maxLoggedErrorBytes = 256              // longer errors are truncated in the log
@@ -30,7 +37,10 @@ const (
 // Exporter sends a node's spans to a collector in batches.
 type Exporter struct {
 	url        string
-	node       []slog.Attr
+	headers    map[string]string
+	compress   bool
+	attributes map[string]string // resource attributes from the environment, which override the node's
+	resource   []slog.Attr
 	log        *slog.Logger // identifies the collector by host, because its URL may contain a password
 	client     http.Client
 	queue      chan trace.Span
@@ -56,25 +66,38 @@ func Parse(text string) (*url.URL, error) {
 	return u, nil
 }
 
-// New returns an exporter for the collector at the given URL. Spans are queued until Start is called.
-func New(to *url.URL, logger *slog.Logger) *Exporter {
+// New returns an exporter that is configured by the standard OTEL_* variables in environ. The collector's URL, if it is
+// not nil, overrides the variables that select an exporter. Spans are queued until Start is called. New returns nil if
+// tracing is off.
+func New(collector *url.URL, environ []string, logger *slog.Logger) (*Exporter, error) {
+	to, err := environment(environ).collector(collector)
+	if to == nil {
+		return nil, err
+	}
+	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12}
 	e := &Exporter{
 		url: to.String(), log: logger.With(slog.String("collector", to.Host)), queue: make(chan trace.Span, queueSize),
 		client: http.Client{
 			Timeout:       sendTimeout,
-			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, MaxResponseHeaderBytes: maxResponseBytes},
+			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, MaxResponseHeaderBytes: maxResponseBytes, TLSClientConfig: tlsConfig},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 		closing: make(chan struct{}), done: make(chan struct{}),
 	}
+	if err := environment(environ).configure(e, tlsConfig); err != nil {
+		return nil, err
+	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
-	return e
+	return e, nil
 }
 
 // Start starts sending spans in the background. The argument holds the OpenTelemetry resource attributes that identify
 // this node.
 func (e *Exporter) Start(node []slog.Attr) {
-	e.node = node
+	e.resource = slices.DeleteFunc(node, func(a slog.Attr) bool { _, set := e.attributes[a.Key]; return set })
+	for name, value := range e.attributes {
+		e.resource = append(e.resource, slog.String(name, value))
+	}
 	go e.run()
 }
 
@@ -102,9 +125,7 @@ func (e *Exporter) Close(ctx context.Context) {
 func (e *Exporter) run() {
 	defer close(e.done)
 	for spans := e.nextBatch(); len(spans) > 0; spans = e.nextBatch() {
-		if !e.sendWithRetry(encodeRequest(e.node, spans)) {
-			e.dropped.Add(int64(len(spans)))
-		}
+		e.dropped.Add(e.export(spans))
 	}
 }
 
@@ -120,69 +141,96 @@ func (e *Exporter) nextBatch() (spans []trace.Span) {
 		select {
 		case s := <-e.queue:
 			spans = append(spans, s)
-			continue
-		default:
-		}
-		select {
-		case s := <-e.queue:
-			spans = append(spans, s)
 		case <-over:
 			return spans
 		case <-e.closing:
-			return spans
+			if len(e.queue) == 0 {
+				return spans
+			}
 		}
 	}
 	return spans
 }
 
-// sendWithRetry sends message, retrying transient failures until the exporter is closed. It reports whether the
-// collector accepted the message.
-func (e *Exporter) sendWithRetry(message []byte) bool {
-	for {
-		retryable, err := e.send(message)
-		if err == nil {
-			return true
+// export sends spans, retrying transient failures until the exporter is closed. It returns the number of spans that the
+// collector did not accept.
+func (e *Exporter) export(spans []trace.Span) (dropped int64) {
+	message := encodeRequest(e.resource, spans)
+	if e.compress {
+		var compressed bytes.Buffer
+		w := gzip.NewWriter(&compressed)
+		_, _ = w.Write(message) // writes to a bytes.Buffer cannot fail
+		_ = w.Close()
+		message = compressed.Bytes()
+	}
+	for backoff := minRetryDelay; ; backoff = min(2*backoff, maxRetryDelay) {
+		response, retryAfter, err := e.send(message)
+		if err == nil { // a partial success must not be retried
+			rejected, reason := decodePartialSuccess(response)
+			if rejected > 0 || reason != "" {
+				e.warn(fmt.Sprintf("the collector rejected %d of %d spans: %s", rejected, len(spans), reason))
+			}
+			return int64(min(rejected, uint64(len(spans))))
 		}
-		if now := time.Now(); now.Sub(e.lastLogged) >= logInterval {
-			e.lastLogged = now
-			reason := err.Error()
-			e.log.Warn("cannot export spans; spans are dropped if rejected or once the queue is full", slog.String("error", reason[:min(len(reason), maxLoggedErrorBytes)]))
-		}
-		if !retryable {
-			return false
+		if e.warn(err.Error()); retryAfter == noRetry {
+			return int64(len(spans))
 		}
 		select {
-		case <-time.After(retryDelay):
+		case <-time.After(retryAfter + backoff/2 + rand.N(backoff/2)): // with jitter, so that the nodes do not retry together
 		case <-e.closing:
-			return false
+			return int64(len(spans))
 		}
 	}
 }
 
-// send makes one export request.
-func (e *Exporter) send(message []byte) (retryable bool, err error) {
+func (e *Exporter) warn(reason string) {
+	if now := time.Now(); now.Sub(e.lastLogged) >= logInterval {
+		e.lastLogged = now
+		e.log.Warn("cannot export spans; spans are dropped if rejected or once the queue is full", slog.String("error", reason[:min(len(reason), maxLoggedErrorBytes)]))
+	}
+}
+
+// noRetry is the retry delay of a permanent failure.
+const noRetry time.Duration = -1
+
+// send makes one export request. After a failure, retryAfter is the minimum delay before the next attempt, or noRetry.
+func (e *Exporter) send(message []byte) (body []byte, retryAfter time.Duration, err error) {
 	r, err := http.NewRequestWithContext(e.ctx, http.MethodPost, e.url, bytes.NewReader(message))
 	if err != nil {
-		return false, err
+		return nil, noRetry, err
 	}
-	r.Header.Set("Content-Type", "application/x-protobuf")
+	for name, value := range e.headers {
+		r.Header.Set(name, value)
+	}
+	if r.Header.Set("Content-Type", "application/x-protobuf"); e.compress {
+		r.Header.Set("Content-Encoding", "gzip")
+	}
 	response, err := e.client.Do(r)
 	if failed, is := errors.AsType[*url.Error](err); is {
 		err = failed.Err // strip the URL, which may contain credentials
 	}
 	if err != nil {
-		return true, err
+		return nil, 0, err
 	}
 	defer response.Body.Close() //nolint:errcheck // read-only
-	if _, err := io.CopyN(io.Discard, response.Body, maxResponseBytes); err != nil && !errors.Is(err, io.EOF) {
-		return true, fmt.Errorf("read response: %w", err)
+	if body, err = io.ReadAll(io.LimitReader(response.Body, maxResponseBytes)); err != nil {
+		return nil, 0, fmt.Errorf("read response: %w", err)
 	}
 	switch code := response.StatusCode; code {
 	case http.StatusOK, http.StatusAccepted, http.StatusNoContent:
-		return false, nil
+		return body, 0, nil
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		return true, fmt.Errorf("status %d", code)
+		return nil, min(parseRetryAfter(response.Header.Get("Retry-After")), maxRetryAfter), fmt.Errorf("status %d", code)
 	default:
-		return false, fmt.Errorf("status %d", code)
+		return nil, noRetry, fmt.Errorf("status %d", code)
 	}
+}
+
+// parseRetryAfter parses a number of seconds or an HTTP date (RFC 9110, 10.2.3). It returns 0 for anything else.
+func parseRetryAfter(header string) time.Duration {
+	if at, err := http.ParseTime(header); err == nil {
+		return max(time.Until(at), 0)
+	}
+	seconds, _ := strconv.ParseUint(header, 10, 31) // 0 for invalid syntax, and the maximum on overflow
+	return time.Duration(seconds) * time.Second
 }
