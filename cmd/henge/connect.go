@@ -59,6 +59,9 @@ func (t *clusterFlags) isSet(flag string) bool { return t.cmd.Flags().Changed(fl
 
 // connect returns a client for the selected cluster. It does no network I/O.
 func (t *clusterFlags) connect() (*client.Client, error) {
+	if err := t.useLocalNode(localNodeConfig); err != nil {
+		return nil, err
+	}
 	if t.singleNode && len(t.urls) != 1 {
 		return nil, usageErrorf("this command applies to one node: select it with --url (got %d URLs: %s)", len(t.urls), strings.Join(t.urls, ", "))
 	}
