@@ -22,7 +22,10 @@ func TestDeploy_ExampleConfigs(t *testing.T) {
 		Spec struct {
 			Template struct {
 				Spec struct {
-					Containers []struct{ Args []string }
+					Containers []struct {
+						Args []string
+						Env  []struct{ Name, Value string }
+					}
 				}
 			}
 		}
@@ -37,9 +40,13 @@ func TestDeploy_ExampleConfigs(t *testing.T) {
 			t.Fatalf("no container in the manifest: %v", err)
 		}
 	}
+	container, environ := set.Spec.Template.Spec.Containers[0], map[string][]string{}
+	for _, v := range container.Env {
+		environ["kubernetes"] = append(environ["kubernetes"], v.Name+"="+v.Value)
+	}
 	for name, args := range map[string][]string{
 		"systemd":    {"--config", filepath.Join(deployDir, "henge.yaml")},
-		"kubernetes": set.Spec.Template.Spec.Containers[0].Args[1:],
+		"kubernetes": container.Args[1:],
 	} {
 		a := &app{}
 		var f serveFlags
@@ -48,7 +55,7 @@ func TestDeploy_ExampleConfigs(t *testing.T) {
 		if err := flags.Parse(args); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if err := config.Apply(flags, nil); err != nil {
+		if err := config.Apply(flags, environ[name]); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 		f.listenOnAllInterfaces(flags)

@@ -1,9 +1,9 @@
-# A three-node Henge cluster. docs/deploy.md lists what to adjust for production.
+# A three-node Henge cluster with hourly backups, for Kubernetes 1.30 or later. See docs/deploy.md.
 # Create the cluster secret before you apply this file:
 #   henge secret new > secret; kubectl create secret generic henge --from-file=secret
 # To scale up, raise "replicas"; new pods join automatically. To scale down, first decommission the last pod:
-#   kubectl exec -it henge-0 -- /henge layout stage remove henge-3 --url https://127.0.0.1:7420 --secret-file /secret/secret
-#   kubectl exec -it henge-0 -- /henge layout apply --wait --url https://127.0.0.1:7420 --secret-file /secret/secret
+#   kubectl exec -it henge-0 -- /henge layout stage remove henge-3
+#   kubectl exec -it henge-0 -- /henge layout apply --wait
 # Then lower "replicas" and delete its volume: kubectl delete pvc data-henge-3
 apiVersion: v1
 kind: Service
@@ -49,13 +49,13 @@ spec:
       labels: {app: henge}
     spec:
       terminationGracePeriodSeconds: 30
-      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {app: henge}
+      automountServiceAccountToken: false
+      enableServiceLinks: false # Kubernetes would set HENGE_* variables, which Henge reads as flags
+      securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      affinity:
+        podAntiAffinity: # one pod per machine; remove this to try the manifest on fewer than three
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: henge}}}
       containers:
         - name: henge
           image: henge:VERSION
@@ -67,8 +67,12 @@ spec:
             - --join=henge-1.henge-nodes:7422
             - --join=henge-2.henge-nodes:7422
             - --auto-join
-            - --secret-file=/secret/secret
-            - --tls-name=henge
+            - --tls-name=henge,henge.$(NAMESPACE),henge.$(NAMESPACE).svc,henge.$(NAMESPACE).svc.cluster.local
+          env:
+            - {name: HENGE_SECRET_FILE, value: /secret/secret} # not a flag, so that kubectl exec uses it too
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+          lifecycle:
+            preStop: {sleep: {seconds: 5}} # keep serving until proxies have removed the pod from the Service
           ports:
             - {name: https, containerPort: 7420}
             - {name: rpc, containerPort: 7421}
@@ -82,11 +86,8 @@ spec:
             periodSeconds: 10
             failureThreshold: 6
           resources:
-            requests: {memory: 768Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+            requests: {cpu: 500m, memory: 768Mi}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
@@ -100,3 +101,35 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 20Gi}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: henge-backups}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 50Gi}}}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: henge-backup}
+spec:
+  schedule: "0 * * * *"
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      template: # without the label app: henge, which would add the pod to the Services
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+          containers:
+            - name: backup
+              image: henge:VERSION
+              args: [backup, /backups/henge, --keep=2d, "--url=https://henge:7420", --secret-file=/secret/secret]
+              resources: {requests: {cpu: 100m, memory: 256Mi}}
+              securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+              volumeMounts:
+                - {name: backups, mountPath: /backups}
+                - {name: secret, mountPath: /secret, readOnly: true}
+          volumes:
+            - {name: backups, persistentVolumeClaim: {claimName: henge-backups}}
+            - {name: secret, secret: {secretName: henge, defaultMode: 0440}}
