@@ -138,7 +138,7 @@ var (
 	ErrBadContext      = request.ErrBadContext      // the causal context is corrupt or belongs to another key
 	ErrBadValue        = request.ErrBadValue        // the content type, metadata or expiry is invalid
 	ErrTooLarge        = request.ErrTooLarge        // the value is too large
-	ErrPrecondition    = request.ErrPrecondition    // the IfMatch or IfNoneMatch precondition failed
+	ErrPrecondition    = request.ErrPrecondition    // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
 	ErrWriteConflict   = request.ErrWriteConflict   // a conditional write may be stored, but may have lost a race
 	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
 	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first

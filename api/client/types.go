@@ -77,7 +77,7 @@ var (
 	ErrNotFound      = request.ErrNotFound      // the key has no value
 	ErrNoReplica     = request.ErrNoReplica     // no primary replica responded, so the key may exist despite ErrNotFound
 	ErrBadKey        = request.ErrBadKey        // the key is empty, too long, "." or ".."
-	ErrPrecondition  = request.ErrPrecondition  // the IfMatch or IfNoneMatch precondition failed
+	ErrPrecondition  = request.ErrPrecondition  // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
 	ErrWriteConflict = request.ErrWriteConflict // a conditional write may be stored, but may have lost a race
 	ErrQuorum        = request.ErrQuorum        // too few replicas responded
 	ErrTimeout       = request.ErrTimeout       // the request timed out

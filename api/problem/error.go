@@ -80,6 +80,9 @@ func As(p Problem) *Error {
 	if p.NoReplica && e.cause != nil && !errors.Is(e.cause, request.ErrNoReplica) {
 		e.cause = errors.Join(e.cause, request.ErrNoReplica)
 	}
+	if p.NotFound {
+		e.cause = errors.Join(e.cause, request.ErrNotFound)
+	}
 	if p.Code == codeQuorum {
 		e.cause = e.quorumError()
 	}

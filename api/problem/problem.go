@@ -33,6 +33,7 @@ type Problem struct {
 	Retryable bool            `json:"retryable"`         // the same request may succeed later or on another node
 	Field     string          `json:"field,omitempty"`
 	NoReplica bool            `json:"no_replica,omitempty"` // only fallbacks responded, so the key may exist
+	NotFound  bool            `json:"not_found,omitempty"`  // a precondition failed because the key has no value
 	Acks      *int            `json:"acks,omitempty"`       // set only for quorum failures
 	Required  *int            `json:"required,omitempty"`
 	Causes    []string        `json:"causes,omitempty"` // problem codes of the replicas' errors
@@ -67,7 +68,7 @@ func Of(err error) Problem {
 		// Retryable also considers the sentinel error that the error table maps err to. Otherwise a bare
 		// context.DeadlineExceeded, which maps to a timeout, would not count as retryable.
 		Outcome: request.OutcomeOf(err), Retryable: request.Retryable(errors.Join(err, r.Err)), Field: fieldOf(err, r), retryAfter: r.After,
-		NoReplica: errors.Is(err, request.ErrNoReplica),
+		NoReplica: errors.Is(err, request.ErrNoReplica), NotFound: errors.Is(err, request.ErrPrecondition) && errors.Is(err, request.ErrNotFound),
 	}
 	if p.Status < http.StatusInternalServerError && p.Status != statusCanceled && request.ExplicitOutcome(err) == "" {
 		p.Outcome = request.None // a request rejected with 4xx has written nothing, unless err states an outcome
