@@ -210,7 +210,7 @@ func (n *Node) buildServices() (err error) {
 	}
 	n.api, err = api.New(api.Options{
 		Keys: n.coord, Admin: n.adminBackend(), Registry: n.opts.Registry, Logger: n.log, Pprof: n.opts.Pprof, MaxValue: n.maxValueSize, Rand: n.rand, WebHosts: n.opts.WebHosts,
-		Tracer: n.opts.Tracer, MaxBodies: n.opts.MaxBodies, IsAdmin: n.tls.adminVerifier(),
+		Tracer: n.opts.Tracer, MaxBodies: n.opts.MaxBodies, IsAdmin: n.tls.adminVerifier(), IsOwnName: n.tls.isOwnName,
 	})
 	if err != nil {
 		return err

@@ -194,6 +194,20 @@ func (s *tlsManager) serverConfig() *tls.Config {
 	return config
 }
 
+// isOwnName reports whether the client-facing certificate covers host. A certificate derived from the secret also covers
+// the machine's name under any domain, including one that an attacker could rebind to the node, so such a name counts
+// only while requests without a token have no rights.
+func (s *tlsManager) isOwnName(host string) bool {
+	if s.userCert != nil {
+		return s.userCert.current.Load().Leaf.VerifyHostname(host) == nil
+	}
+	requested := ""
+	if state := s.clusterState(); state != nil && state.Settings.AnonymousRights() == ring.AnonymousNone {
+		requested = host
+	}
+	return s.guard != nil && slices.ContainsFunc(s.guard.HostNames(requested), func(name string) bool { return strings.EqualFold(name, host) })
+}
+
 func (s *tlsManager) needsReload() bool { return s.guard != nil || s.userCert != nil }
 
 // reloadLoop reloads changed secret and certificate files and reissues derived certificates until ctx is done.

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -214,6 +215,41 @@ func TestOptions_ValidateSecurity(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, tc.want)
 		}
 	}
+}
+
+// browserStatus returns the status of a read by a page that was loaded from the node under the given host name, and the
+// origin that the response allows.
+func browserStatus(n *Node, host string) (status int, allowedOrigin string) {
+	r, w := httptest.NewRequest(http.MethodGet, "https://"+host+":7420/livez", http.NoBody), httptest.NewRecorder()
+	r.Header.Set("Sec-Fetch-Site", "same-origin")
+	r.Header.Set("Origin", "https://"+host+":7420")
+	n.Handler().ServeHTTP(w, r)
+	return w.Code, w.Header().Get("Access-Control-Allow-Origin")
+}
+
+// A browser may address a node by the names in its certificate, which grant no cross-origin access.
+func TestCertificate_NamesAllowedInBrowser(t *testing.T) {
+	check := func(n *Node, want map[string]int) {
+		t.Helper()
+		for host, status := range want {
+			if got, origin := browserStatus(n, host); got != status || origin != "" {
+				t.Errorf("%s: got status %d and allowed origin %q, want %d and none", host, got, origin, status)
+			}
+		}
+	}
+	machine := must.Get(os.Hostname())(t)
+	short, _, _ := strings.Cut(machine, ".")
+	n := openSecured(t, t.TempDir(), Options{Secret: []byte(secret.New()), TLSNames: []string{"KV.shop.example"}})
+	check(n, map[string]int{"kv.shop.example": 200, machine: 200, short + ".any.example": 200, "other.shop.example": 403})
+	must.Get(n.SetSettings(t.Context(), func(s Settings) (Settings, error) { s.Anonymous = "read"; return s, nil }))(t)
+	check(n, map[string]int{"kv.shop.example": 200, machine: 200, short + ".any.example": 403})
+
+	dir, key := t.TempDir(), must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
+	o := Options{TLSCert: filepath.Join(dir, "cert.pem"), TLSKey: filepath.Join(dir, "key.pem")}
+	template := &x509.Certificate{DNSNames: []string{"*.db.example"}, NotAfter: time.Now().Add(time.Hour)}
+	writeFile(t, o.TLSCert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: must.Get(x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key))(t)}))
+	writeFile(t, o.TLSKey, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must.Get(x509.MarshalPKCS8PrivateKey(key))(t)}))
+	check(openSecured(t, t.TempDir(), o), map[string]int{"n1.db.example": 200, "db.example": 403, "kv.shop.example": 403})
 }
 
 // putStatus sends a put over TLS and returns the response status.

@@ -22,13 +22,14 @@ import (
 // node by a name that an attacker cannot control. Over plain HTTP to a remote machine, a browser's read carries no
 // header that identifies it as such, so only tokens protect reads there.
 type originPolicy struct {
-	hosts       []string // Options.WebHosts, normalized
+	hosts       []string          // Options.WebHosts, normalized
+	isOwnName   func(string) bool // Options.IsOwnName; may be nil
 	crossOrigin *http.CrossOriginProtection
 }
 
-func newOriginPolicy(hosts []string) originPolicy {
-	p := originPolicy{crossOrigin: http.NewCrossOriginProtection()}
-	for _, host := range hosts {
+func newOriginPolicy(opts *Options) originPolicy {
+	p := originPolicy{isOwnName: opts.IsOwnName, crossOrigin: http.NewCrossOriginProtection()}
+	for _, host := range opts.WebHosts {
 		name, _ := secret.HostName(normalizeHost(host)) // already validated by CheckWebHost
 		p.hosts = append(p.hosts, name)
 	}
@@ -89,7 +90,7 @@ func (p *originPolicy) check(r *http.Request) error {
 		return nil
 	}
 	if host := normalizeHost(r.Host); !p.isRebindSafe(host) {
-		return fmt.Errorf("%w: the page addressed the node as %q, which is not an IP address, localhost or a name given with --web-host%s", problem.ErrOrigin, r.Host, webHostHint(cmp.Or(from, host)))
+		return fmt.Errorf("%w: the page addressed the node as %q, which is not an IP address, localhost, a name in its certificate or one given with --web-host%s", problem.ErrOrigin, r.Host, webHostHint(cmp.Or(from, host)))
 	}
 	if isPreflight(r) || p.crossOrigin.Check(r) != nil {
 		if origin == "null" {
@@ -100,11 +101,11 @@ func (p *originPolicy) check(r *http.Request) error {
 	return nil
 }
 
-// isRebindSafe reports whether name is immune to DNS rebinding: an IP address, localhost or a host that the operator
-// listed.
+// isRebindSafe reports whether name is immune to DNS rebinding: an IP address, localhost, one of the node's own names
+// or a host that the operator listed.
 func (p *originPolicy) isRebindSafe(name string) bool {
 	_, err := netip.ParseAddr(name)
-	return err == nil || name == "localhost" || slices.Contains(p.hosts, name)
+	return err == nil || name == "localhost" || slices.Contains(p.hosts, name) || p.isOwnName != nil && p.isOwnName(name)
 }
 
 // webHostHint returns the remedy for an origin error, or "" if name is not a valid web host.

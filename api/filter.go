@@ -21,7 +21,7 @@ type requestFilter struct {
 }
 
 func newRequestFilter(opts *Options) requestFilter {
-	g := requestFilter{clusterID: func() string { return "" }, origins: newOriginPolicy(opts.WebHosts)}
+	g := requestFilter{clusterID: func() string { return "" }, origins: newOriginPolicy(opts)}
 	var once sync.Once
 	g.warnRouter = func(pattern string) {
 		once.Do(func() {

@@ -23,7 +23,7 @@ info:
     returns 400 or 431 in plain text.
 
     Browser requests are rejected with 403 `cross_origin` if they are cross-site requests that change
-    state, or if they address the node by a host name other than `localhost` that is not listed in
+    state, or if they address the node by a host name other than `localhost` that is neither in its certificate nor in
     `--web-host`. Pages from a host listed in `--web-host` may make cross-origin requests: the node
     responds to `OPTIONS` preflights and allows all methods and headers.
 

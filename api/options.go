@@ -113,6 +113,9 @@ type Options struct {
 	// a proxy in front of it, may also do so if the browser addressed it by IP address, as localhost or by one of these
 	// names. Clients other than browsers are not restricted.
 	WebHosts []string
+	// IsOwnName, if set, reports whether a lower-case host name belongs to this node. A browser may address the node by
+	// such a name but, unlike with WebHosts, pages on its other ports get no cross-origin access.
+	IsOwnName func(host string) bool
 	// MaxBodies is the memory budget in bytes for values being received. A second budget of the same size covers values
 	// being sent. A value that needs more than half of the free bytes may be rejected as overload. 0 means
 	// DefaultMaxBodies.

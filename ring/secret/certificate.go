@@ -128,10 +128,7 @@ func (g *Guard) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 	if addr, ok := hello.Conn.LocalAddr().(*net.TCPAddr); ok {
 		dialed = addr.IP.String()
 	}
-	machine, err := os.Hostname()
-	if err != nil {
-		machine = ""
-	}
+	machine, _ := os.Hostname() // if it is unknown, the certificate has only the other names
 	cacheKey := dialed + " " + machineAlias(hello.ServerName, machine)
 	h := g.state.Load()
 	h.mu.Lock()
@@ -149,6 +146,12 @@ func (g *Guard) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 	}
 	h.serverCerts[cacheKey] = c
 	return c, nil
+}
+
+// HostNames returns the host names in the certificate for a client that requests the given name, which may be empty.
+func (g *Guard) HostNames(requested string) []string {
+	machine, _ := os.Hostname() // as in Certificate
+	return serverSubject("", requested, machine, g.opts.Names).names
 }
 
 // serverSubject collects the node's host names and IP addresses, omitting names that are invalid in a certificate.
