@@ -64,15 +64,16 @@ func (n *Node) adminBackend() adminBackend {
 }
 
 var (
-	_ api.Admin    = adminBackend{}
-	_ api.Member   = adminBackend{}
-	_ api.Changer  = adminBackend{}
-	_ api.Governed = adminBackend{}
-	_ api.Salvager = adminBackend{}
-	_ api.Watcher  = adminBackend{}
-	_ api.Viewer   = adminBackend{}
-	_ api.Merger   = (*replication.Coordinator)(nil)
-	_ api.Renewer  = (*replication.Coordinator)(nil)
+	_ api.Admin     = adminBackend{}
+	_ api.Member    = adminBackend{}
+	_ api.Changer   = adminBackend{}
+	_ api.Governed  = adminBackend{}
+	_ api.Salvager  = adminBackend{}
+	_ api.Watcher   = adminBackend{}
+	_ api.Historian = adminBackend{}
+	_ api.Viewer    = adminBackend{}
+	_ api.Merger    = (*replication.Coordinator)(nil)
+	_ api.Renewer   = (*replication.Coordinator)(nil)
 )
 
 // Watch opens a change feed on the bucket.

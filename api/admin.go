@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	_ "embed" // openapi.yaml
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"time"
@@ -89,41 +88,11 @@ func (c *call) delegateTo(h http.Handler) int {
 	return http.StatusOK
 }
 
-// encodedView caches the JSON encoding of the most recent cluster health report (request.View). The node reuses a
-// report for one second, so all web consoles that poll it in that time share one encoding.
-type encodedView struct {
-	identity *request.NodeView // cache key: the address of the report's first element of Nodes, which is unique to each report
-	body     []byte
-}
-
 // handleView returns the combined status of all nodes, with a verdict on the cluster's health.
-func (c *call) handleView(viewer Viewer) int {
-	view, err := viewer.View(c.r.Context())
-	if err != nil {
-		return c.fail(err)
-	}
-	body, err := c.server.encodeView(view)
-	if err != nil {
-		return c.fail(err)
-	}
-	c.w.Header().Set("Content-Type", "application/json")
-	return c.writeBody(http.StatusOK, body)
-}
+func (c *call) handleView(viewer Viewer) int { return c.writeResult(viewer.View(c.r.Context())) }
 
-// encodeView returns view as JSON, reusing the previous result if the view is the same.
-func (s *Server) encodeView(view request.View) ([]byte, error) {
-	if len(view.Nodes) == 0 {
-		return json.Marshal(view)
-	}
-	if last := s.cachedView.Load(); last != nil && last.identity == &view.Nodes[0] {
-		return last.body, nil
-	}
-	body, err := json.Marshal(view)
-	if err == nil {
-		s.cachedView.Store(&encodedView{&view.Nodes[0], body})
-	}
-	return body, err
-}
+// handleHistory returns the cluster's recent traffic and events.
+func (c *call) handleHistory(h Historian) int { return c.writeResult(h.History(c.r.Context())) }
 
 // handlePlan previews the layout change (rebalance) that the staged steps would make.
 func (c *call) handlePlan(changer Changer) int {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -357,6 +358,24 @@ func TestView_Verdict(t *testing.T) {
 		t.Errorf("the nodes are %+v", v.Nodes)
 	}
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/cluster/view?who=me", "")), 400)
+}
+
+// notReadyHistorian is the Admin of a node that has no cluster state yet.
+type notReadyHistorian struct{ *fakeNode }
+
+func (notReadyHistorian) History(context.Context) (request.History, error) {
+	return request.History{}, request.ErrNotReady
+}
+
+func TestHistory_Responses(t *testing.T) {
+	h := openNode(t).Handler()
+	history := decodeJSON[request.History](t, requireStatus(t, doRequest(t, h, newRequest("GET", wire.ClusterHistory, "")), 200))
+	if len(history.Events) == 0 || !strings.HasSuffix(history.Events[0].Text, " started.") || history.Interval == 0 {
+		t.Errorf("the history is %+v", history)
+	}
+	requireStatus(t, doRequest(t, h, newRequest("GET", wire.ClusterHistory+"?since=now", "")), 400)
+	notReady := must.Get(api.New(api.Options{Keys: &fakeNode{}, Admin: notReadyHistorian{&fakeNode{}}}))(t)
+	requireStatus(t, doRequest(t, notReady, newRequest("GET", wire.ClusterHistory, "")), 503)
 }
 
 // An Admin written against an earlier release does not implement Viewer.

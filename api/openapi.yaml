@@ -868,6 +868,30 @@ paths:
               schema: {$ref: "#/components/schemas/View"}
         "400": {$ref: "#/components/responses/BadRead"}
     head: {operationId: headView, tags: [cluster], summary: Like GET without the body., responses: *getView}
+  /v1/cluster/history:
+    parameters:
+      - $ref: "#/components/parameters/cluster"
+    get:
+      operationId: getHistory
+      tags: [cluster]
+      summary: Get the cluster's traffic of the last hour, and its latest events.
+      responses: &getHistory
+        "200":
+          description: At most 360 samples and 200 events, oldest first. Nodes keep them only in memory.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [interval_ns, samples, events]
+                properties:
+                  interval_ns: {description: The duration of a sample., type: integer}
+                  samples: {description: "The reads and writes of all members, and the highest p99 latency of any, in the interval that begins `at`.", type: array, items: {type: object, required: [at, requests, errors, p99_ms], properties: {at: {type: string, format: date-time}, requests: {type: integer}, errors: {type: integer}, p99_ms: {type: number}}, unevaluatedProperties: false}}
+                  events: {description: An event with `warning` is the start of a problem., type: array, items: {type: object, required: [at, text], properties: {at: {type: string, format: date-time}, text: {type: string}, warning: {type: boolean}}, unevaluatedProperties: false}}
+                  missing: {description: The members whose history could not be fetched., type: array, items: {type: string}}
+                unevaluatedProperties: false
+        "400": {$ref: "#/components/responses/BadRead"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    head: {operationId: headHistory, tags: [cluster], summary: Like GET without the body., responses: *getHistory}
   /v1/cluster/layout:
     parameters:
       - $ref: "#/components/parameters/cluster"
@@ -1962,7 +1986,7 @@ components:
               name: {type: string}
               status: {$ref: "#/components/schemas/Status"}
               figures:
-                description: Request statistics for the last ten seconds, and disk usage. Rates are 0 on the first poll.
+                description: Request statistics for the last 10 to 20 seconds, and the use of resources.
                 type: object
                 required: [reads, writes, p99_ms, disk_bytes]
                 properties:
@@ -1971,6 +1995,9 @@ components:
                   p99_ms: {description: p99 request latency., type: number}
                   disk_bytes: {description: Size of the node's data on disk., type: integer}
                   disk_free_bytes: {description: Free disk space., type: integer}
+                  uptime_ns: {description: Time since the node started., type: integer}
+                  memory_bytes: {description: Resident memory of the node's process., type: integer}
+                  errors_total: {description: Reads and writes that have failed with a 5xx error since the node started., type: integer}
                 unevaluatedProperties: false
               error: {description: Why the node's status is missing., type: string}
               reached_by: {description: "A node that can reach this one, if the responding node cannot.", type: string}

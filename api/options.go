@@ -56,6 +56,12 @@ type Viewer interface {
 	View(ctx context.Context) (request.View, error)
 }
 
+// Historian is an optional interface of an Admin that reports the cluster's recent traffic and events. Without it,
+// /v1/cluster/history responds with 404.
+type Historian interface {
+	History(ctx context.Context) (request.History, error)
+}
+
 // Changer is an optional interface of an Admin that changes the partition layout. Without it, the routes for layout
 // changes respond with 404.
 type Changer interface {

@@ -7,7 +7,6 @@ import (
 	"net/http/pprof"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -34,7 +33,6 @@ type Server struct {
 	exporter   http.Handler
 	profiler   http.Handler // nil unless Options.Pprof is set
 	console    *page.Page
-	cachedView atomic.Pointer[encodedView]
 	filter     requestFilter
 	authorizer access.Authorizer
 	denials    denialLog

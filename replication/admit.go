@@ -43,6 +43,7 @@ type Gate struct {
 	startup   *startupWait
 	bulk      *bulkPacer
 	overloads *atomic.Int64 // counts requests rejected with ErrOverload
+	traffic   background.Traffic
 
 	clients *admission.Admission // requests received from clients
 	// forwarded is a separate queue, so that forwarded requests never wait behind client requests that are
@@ -85,6 +86,9 @@ func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 	}
 	permit, err := d.acquireSlot(ctx, queue, bucket, total)
 	if err != nil {
+		if queue == d.clients {
+			d.traffic.Observe(0, err)
+		}
 		return nil, err
 	}
 	if permit.Waited > 0 {
@@ -162,6 +166,7 @@ func (a *requestSlot) release() {
 func (d *Gate) recordLatency(slot *requestSlot, op background.Op, started time.Time, err error) time.Duration {
 	now := d.clock.Now()
 	elapsed := now.Sub(started)
+	d.traffic.Observe(slot.permit.Waited+elapsed, err)
 	if err != nil && (!errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrPrecondition)) {
 		return elapsed
 	}

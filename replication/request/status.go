@@ -221,14 +221,17 @@ type NodeView struct {
 	ReachedBy string `json:"reached_by,omitempty"`
 }
 
-// Figures are a node's load over the last ten seconds and its disk usage. The rates are computed between successive
-// status requests, so they are 0 in the first one.
+// Figures are a node's load over the last 10 to 20 seconds, and its use of resources.
 type Figures struct {
 	Reads     float64 `json:"reads"`                     // client reads per second on the node
 	Writes    float64 `json:"writes"`                    // client writes per second on the node
 	P99Millis float64 `json:"p99_ms"`                    // the p99 request latency, in milliseconds
 	DiskBytes int64   `json:"disk_bytes"`                // the size of the node's store
 	DiskFree  int64   `json:"disk_free_bytes,omitempty"` // free disk space in bytes; 0 if unknown
+
+	Uptime      time.Duration `json:"uptime_ns,omitempty"`    // the time since the node started; 0 for releases before 0.4.0
+	MemoryBytes uint64        `json:"memory_bytes,omitempty"` // the resident memory of the node's process
+	Errors      int64         `json:"errors_total,omitempty"` // the reads and writes that have failed since the node started, as in Sample
 }
 
 // Governor is the state of a node's throttle for background work, such as hinted handoff, anti-entropy and rebalancing.

@@ -67,6 +67,7 @@ type Options struct {
 	Workers *background.Workers // all background workers; must be set before the first Status call
 	// The subsystems that the commands report on and control.
 	Governor    *background.Governor
+	Traffic     *background.Traffic
 	Rebalancer  *rebalance.Rebalancer
 	Handoff     *handoff.Handoff
 	AntiEntropy *antientropy.Syncer
@@ -100,8 +101,13 @@ type Operator struct {
 	diskLatency    diskLatency
 	loggedExpiries map[request.Expiry]time.Time // when each was last logged; only SelfChecker accesses it
 
+	// Recorder is the worker that samples the traffic and records events.
+	Recorder     *background.Worker
+	started      time.Time
+	history      historyLog
+	historyCache historyCache
+
 	viewCache viewCache
-	rates     rateTracker
 
 	// loggedWiped lists the nodes that we have already logged as having restarted with an empty disk. Only AutoJoin
 	// accesses it.
@@ -117,12 +123,14 @@ type Operator struct {
 
 // New returns an Operator. It makes no requests, so the node need not be serving yet.
 func New(opts Options) *Operator {
-	op := &Operator{opts: opts, self: opts.Store.NodeID()}
+	op := &Operator{opts: opts, self: opts.Store.NodeID(), started: opts.Clock.Now(), historyCache: historyCache{busy: make(chan struct{}, 1)}}
 	op.OrphanCounter = background.NewWorker(background.WorkerOptions{
 		Name: "forced-layout", Clock: opts.Clock, Logger: opts.Logger, Work: op.updateOrphanCounts, WakeOn: background.StateChanged,
 	})
 	op.LinkProber = background.NewWorker(background.WorkerOptions{Name: "links", Clock: opts.Clock, Logger: opts.Logger, Work: op.probeLinks})
 	op.SelfChecker = background.NewWorker(background.WorkerOptions{Name: "self-check", Clock: opts.Clock, Logger: opts.Logger, Work: op.checkSelf})
+	op.Recorder = background.NewWorker(background.WorkerOptions{Name: "history", Clock: opts.Clock, Logger: opts.Logger, Work: op.recordHistory, WakeOn: background.StateChanged})
+	op.recordStart()
 	return op
 }
 

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"runtime/metrics"
 	"slices"
 	"strings"
 	"sync"
@@ -314,31 +316,17 @@ func (op *Operator) diagnosisFacts(state *ring.State, nodes []request.NodeView) 
 	return f
 }
 
-const (
-	// rateWindow is the period over which request rates are averaged.
-	rateWindow = 10 * time.Second
-	// minSampleInterval is the minimum time between two samples of the request counters, which bounds the number kept
-	// for rateWindow.
-	minSampleInterval = 500 * time.Millisecond
-)
-
-// rateTracker derives request rates from samples of the request counters, oldest first. A sample is taken only when the
-// status is requested.
-type rateTracker struct {
-	mu      sync.Mutex // guards samples
-	samples []requestSample
-}
-
-type requestSample struct {
-	at            time.Time
-	reads, writes int64
-}
-
-// localFigures returns this node's request rates, latency and disk usage.
+// localFigures returns this node's request rates, latency and use of resources.
 func (op *Operator) localFigures(ctx context.Context) *request.Figures {
 	g := op.opts.Governor.Stats()
 	f := &request.Figures{P99Millis: float64(max(g.Recent[background.Read], g.Recent[background.Write])) / float64(time.Millisecond)}
-	f.Reads, f.Writes = op.rates.recordSample(requestSample{op.opts.Clock.Now(), g.Requests[background.Read], g.Requests[background.Write]})
+	f.Errors, f.Uptime, f.MemoryBytes = op.opts.Traffic.Errors.Load(), op.timeSince(op.started), residentBytes()
+	op.history.mu.Lock()
+	base := op.history.counts[0]
+	op.history.mu.Unlock()
+	if seconds := op.timeSince(base.at).Seconds(); seconds > 0 {
+		f.Reads, f.Writes = float64(g.Requests[background.Read]-base.reads)/seconds, float64(g.Requests[background.Write]-base.writes)/seconds
+	}
 	if disk := op.diskStatus(); disk != nil {
 		f.DiskFree = disk.Free
 	}
@@ -349,20 +337,15 @@ func (op *Operator) localFigures(ctx context.Context) *request.Figures {
 	return f
 }
 
-// recordSample adds a sample of the request counters, and returns the reads and writes per second since the oldest
-// sample within rateWindow.
-func (c *rateTracker) recordSample(now requestSample) (reads, writes float64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for len(c.samples) > 0 && now.at.Sub(c.samples[0].at) > rateWindow {
-		c.samples = c.samples[1:]
+// residentBytes returns the process's resident memory. Without /proc, it returns the memory that the Go runtime holds.
+func residentBytes() uint64 {
+	var pages uint64
+	if statm, err := os.ReadFile("/proc/self/statm"); err == nil {
+		if _, err := fmt.Sscan(string(statm), new(uint64), &pages); err == nil {
+			return pages * uint64(os.Getpagesize()) //nolint:gosec // positive
+		}
 	}
-	if n := len(c.samples); n == 0 || now.at.Sub(c.samples[n-1].at) >= minSampleInterval {
-		c.samples = append(c.samples, now)
-	}
-	since, first := now.at.Sub(c.samples[0].at).Seconds(), c.samples[0]
-	if since == 0 {
-		return 0, 0
-	}
-	return float64(now.reads-first.reads) / since, float64(now.writes-first.writes) / since
+	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64() - samples[1].Value.Uint64()
 }

@@ -1,9 +1,14 @@
 package background
 
 import (
+	"context"
+	"errors"
 	"math/bits"
+	"net/http"
 	"sync/atomic"
 	"time"
+
+	"github.com/hengedb/henge/replication/request"
 )
 
 // The histogram is log-linear, with eight buckets per power of two. Its error of at most one eighth is far below the
@@ -57,4 +62,30 @@ func (h *latencyHistogram) drain() (n int, p99 time.Duration) {
 		tail -= counts[i]
 	}
 	return n, 0
+}
+
+// Traffic counts a node's client requests for its history. Unlike the Governor, it includes failed and bulk requests.
+// The zero value is ready to use, and is safe for concurrent use.
+type Traffic struct {
+	latencies    latencyHistogram
+	recentErrors atomic.Int64 // since the last Drain
+	Errors       atomic.Int64 // since the node started
+}
+
+// Observe records a request. Errors that are the client's doing, such as a missing key or a disconnect, do not count.
+func (t *Traffic) Observe(latency time.Duration, err error) {
+	t.latencies.add(latency)
+	if err == nil || errors.Is(err, context.Canceled) {
+		return
+	}
+	if fault, known := request.FaultOf(err); !known || fault.Status >= http.StatusInternalServerError {
+		t.recentErrors.Add(1)
+		t.Errors.Add(1)
+	}
+}
+
+// Drain returns the requests since the previous call, as the sample of the interval that began at start.
+func (t *Traffic) Drain(start time.Time) request.Sample {
+	n, p99 := t.latencies.drain()
+	return request.Sample{At: start.UTC(), Requests: int64(n), Errors: t.recentErrors.Swap(0), P99Millis: float64(p99.Microseconds()) / 1000}
 }

@@ -85,9 +85,10 @@ type Options struct {
 		Call(ctx context.Context, to rpc.Target, call rpc.Call) ([]byte, error)
 		RoundTrip(id ring.NodeID) (smoothed, deviation time.Duration)
 	}
-	Clock  clock.Clock
-	Logger *slog.Logger
-	OnUp   func(ring.NodeID) // called when a node that was down is up again; must not block
+	Clock    clock.Clock
+	Logger   *slog.Logger
+	OnUp     func(ring.NodeID) // called when a node that was down is up again; must not block
+	OnOutage func(Node)        // called at the start and at the end of each outage that is long enough to be logged; must not block
 }
 
 // New returns a Health that knows no nodes until it is started or given a cluster state.
@@ -326,6 +327,7 @@ func (h *Health) unlockAndLog() {
 	h.mu.Unlock()
 	for _, n := range down {
 		h.opts.Logger.Warn("node is down", slog.String("peer", n.Peer.Name), slog.String("peer_id", n.Peer.ID.String()), slog.String("reason", n.DownReason()), slog.Time("since", n.Since))
+		h.opts.OnOutage(n)
 	}
 }
 

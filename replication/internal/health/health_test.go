@@ -18,7 +18,7 @@ import (
 // newHealth returns the Health of node 1, and closes it when the test ends.
 func newHealth(t *testing.T, o Options) *Health {
 	t.Helper()
-	o.Self, o.Clock, o.OnUp = 1, clock.System{}, func(ring.NodeID) {}
+	o.Self, o.Clock, o.OnUp, o.OnOutage = 1, clock.System{}, func(ring.NodeID) {}, func(Node) {}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -226,7 +226,7 @@ func TestProbe_MutualProbesRateLimited(t *testing.T) {
 					other := ring.NodeID(2 - i) //nolint:gosec // 1 or 2
 					nodes[i] = New(Options{
 						Self: ring.NodeID(i + 1), Members: &staticGossip{peers: []ring.Peer{{ID: other, Nonce: 1, RPC: "n:1", Leaving: tc.leaving}}}, //nolint:gosec // 1 or 2
-						Dial: networks[i], Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler), OnUp: func(ring.NodeID) {},
+						Dial: networks[i], Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler), OnUp: func(ring.NodeID) {}, OnOutage: func(Node) {},
 					})
 					defer nodes[i].Close()
 				}

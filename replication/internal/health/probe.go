@@ -109,12 +109,15 @@ func (h *Health) recordProbe(record *nodeRecord, failure error) (done bool) {
 	}
 	done = usable && record.InGossip
 	record.probing = !done
-	peer := record.Peer
+	node, wasLogged := record.Node, record.logged
 	h.publishLocked()
 	h.unlockAndLog()
 	if changed && usable {
-		h.opts.Logger.Log(h.ctx, level, "node is up", slog.String("peer", peer.Name), slog.String("peer_id", id.String()), slog.Duration("after", downFor))
+		h.opts.Logger.Log(h.ctx, level, "node is up", slog.String("peer", node.Peer.Name), slog.String("peer_id", id.String()), slog.Duration("after", downFor))
 		h.opts.OnUp(id)
+		if wasLogged {
+			h.opts.OnOutage(node)
+		}
 	}
 	return done
 }

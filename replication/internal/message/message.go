@@ -291,6 +291,7 @@ const (
 	MethodLease       rpc.Method = 18 // package lease; older nodes reject it
 	MethodPrepare     rpc.Method = 19 // the first phase of a conditional write; format level 3
 	MethodJoinBatch   rpc.Method = 20 // batched hint delivery; format level 3
+	MethodHistory     rpc.Method = 21 // the response is a request.History as JSON; format level 3
 )
 
 // bulkThreshold is the size above which a message is bulk traffic. Sending it takes half a millisecond at 1 Gbit/s.
