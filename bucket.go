@@ -154,6 +154,12 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, merge func([]Siblin
 	return request.UpdateWith(ctx, b, key, merge)
 }
 
+// Policy returns the bucket's conflict policy, or [ErrNoBucket] if the bucket does not exist yet.
+func (b *Bucket) Policy(context.Context) (string, error) {
+	properties, err := b.coord.Operator.Bucket(b.name)
+	return properties.Policy, err
+}
+
 // withContextErr wraps the iterator's errors so that errors.Is matches ctx.Err() once ctx is done.
 func withContextErr[T any](ctx context.Context, seq iter.Seq2[T, error]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {

@@ -142,6 +142,12 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, merge func([]reques
 	return request.UpdateWith(ctx, b, key, merge)
 }
 
+// Policy returns the bucket's conflict policy, or [ErrNoBucket] if the bucket does not exist yet.
+func (b *Bucket) Policy(ctx context.Context) (string, error) {
+	properties, err := b.c.BucketProperties(ctx, b.name)
+	return properties.Policy, err
+}
+
 func (b *Bucket) write(ctx context.Context, opName, method, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
 	defer b.near.Invalidate(key)
 	if err := request.CheckWrite(o); err != nil {

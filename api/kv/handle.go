@@ -55,6 +55,16 @@ func (h Handle) UpdateWith(ctx context.Context, key string, merge func([]request
 	return request.UpdateWith(ctx, h, key, merge)
 }
 
+// Policy returns the bucket's conflict policy, or "" if the bucket has no such method.
+func (h Handle) Policy(ctx context.Context) (string, error) {
+	if b, ok := h.Bucket.(interface {
+		Policy(context.Context) (string, error)
+	}); ok {
+		return b.Policy(ctx)
+	}
+	return "", nil
+}
+
 func (h Handle) writeDefaults(o request.WriteOptions) request.WriteOptions {
 	o.W, o.Timeout = cmp.Or(o.W, h.W), cmp.Or(o.Timeout, h.Timeout)
 	return o

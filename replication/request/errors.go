@@ -54,6 +54,9 @@ var (
 	ErrUnauthenticated = errors.New("not authenticated")                   // the token is missing or invalid
 	ErrForbidden       = errors.New("forbidden")                           // the token lacks a required right
 	ErrNoToken         = errors.New("no such token")                       // the named token does not exist
+	ErrLockHeld        = errors.New("the lock is held")                    // another holder has the lock
+	ErrLockLost        = errors.New("the lock was lost")                   // the lease has expired, or another holder has the lock
+	ErrNotLock         = errors.New("the key is not a lock")               // the lock's key has another kind of value
 	ErrNoChanges       = errors.New("the bucket's change log is disabled") // change feeds must be enabled per bucket
 )
 

@@ -53,6 +53,9 @@ var faults = []Fault{
 	{Err: ErrBadUpdate, Code: "bad_update", Status: http.StatusUnprocessableEntity, Title: "The update cannot be applied to the document", Field: "body"},
 	{Err: ErrOverflow, Code: "counter_overflow", Status: http.StatusConflict, Title: "A counter would overflow"},
 	{Err: ErrDocumentFull, Code: "document_full", Status: http.StatusConflict, Title: "The document would exceed its size limit"},
+	{Err: ErrLockHeld, Code: "held", Status: http.StatusConflict, Title: "Another holder has the lock", After: retryAfter},
+	{Err: ErrLockLost, Code: "lost", Status: http.StatusConflict, Title: "The lock was lost"},
+	{Err: ErrNotLock, Code: "not_a_lock", Status: http.StatusConflict, Title: "The key is not a lock", Field: "key"},
 	{Err: ErrSiblingLimit, Code: "sibling_limit", Status: http.StatusConflict, Title: "The key has too many siblings"},
 
 	{Err: ErrNoReplica, Code: "no_replica", Status: http.StatusServiceUnavailable, Title: "No replica of the key was reached"},

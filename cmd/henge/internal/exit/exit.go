@@ -48,7 +48,7 @@ func Table() []Row {
 		{Failure, "failure", "any other failure; import: some records failed"},
 		{Usage, "usage", "invalid command line, setting, key or value; nothing was done"},
 		{NotFound, "not_found", "no such key, bucket, token or node"},
-		{Conflict, "conflict", "a precondition failed, the key has siblings, or the bucket or cluster does not allow the operation"},
+		{Conflict, "conflict", "a precondition failed, the key has siblings, a lock is held or was lost, or the bucket or cluster does not allow the operation"},
 		{Quorum, "quorum", "too few replicas responded; nothing was written; status --check: some keys cannot be read or written"},
 		{Unknown, "unknown", "the write may or may not be stored: too few nodes acknowledged it in time"},
 		{Unavailable, "unavailable", "no node is reachable, or the node is not ready, overloaded or out of disk space"},
