@@ -111,34 +111,37 @@ func (inv *invocation) lockKey(lock chan<- struct{}) bool {
 // a small page is no cheaper.
 const minScanPage, maxScanPage = 1000, 10_000
 
-// scanPage examines up to page keys in ring order, starting at cursor, and returns those that match pattern. next is
-// the cursor for the following page, or 0 at the end. With cursor 0 it first tries to list the whole bucket in key
-// order, which is cheaper for a small bucket because a ring-order scan queries every partition.
+// scanPage examines up to page keys and a bounded number of deleted ones in ring order, starting at cursor, and returns
+// those that match pattern. next is the following page's cursor, or 0 at the end. With cursor 0 it first tries the whole
+// bucket in key order, which is cheaper for a small bucket because a ring-order scan queries every partition.
 func (inv *invocation) scanPage(cursor uint64, pattern string, page int) (keys [][]byte, next uint64, err error) {
 	if len(pattern) > maxPatternLen {
 		return nil, 0, errorf("the pattern has %d bytes; the limit is %d", len(pattern), maxPatternLen)
 	}
-	opts := request.ScanOptions{Limit: page + 1, Prefix: pattern[:min(request.MaxKey, strings.IndexAny(pattern+"*", `*?[\`))]}
+	opts := request.ScanOptions{Limit: page + 1, Page: new(request.ScanPage), Prefix: pattern[:min(request.MaxKey, strings.IndexAny(pattern+"*", `*?[\`))]}
 	if cursor > 0 {
 		opts.Cursor = request.CursorAt(ring.Position((cursor - 1) << 11))
 	}
 	n := 0
 	for entry, err := range inv.Keys.Scan(inv.Context, inv.bucket, opts) {
-		if isMissing(err) {
-			break
-		}
 		switch n++; {
+		case isMissing(err):
+			return nil, 0, nil
 		case err != nil:
 			return nil, 0, err
 		case inv.Leaves():
 			return nil, 0, request.ErrClosed
-		case n > page && cursor == 0:
-			return inv.scanPage(1, pattern, page)
 		case n > page:
-			next = uint64(ring.PositionOf(inv.bucket, entry.Key))>>11 + 1
+			opts.Page.Cursor = request.CursorAt(ring.PositionOf(inv.bucket, entry.Key))
 		case matchGlob(pattern, entry.Key):
 			keys = append(keys, []byte(entry.Key))
 		}
+	}
+	if opts.Page.More && cursor == 0 {
+		return inv.scanPage(1, pattern, page)
+	}
+	if at, _ := request.CursorPosition(opts.Page.Cursor); opts.Page.More {
+		next = uint64(at)>>11 + 1
 	}
 	return keys, next, nil
 }
@@ -196,8 +199,11 @@ func (inv *invocation) cmdKeys([]request.Sibling) any {
 
 func (inv *invocation) cmdRandomKey([]request.Sibling) any {
 	for _, at := range []uint64{rand.Uint64()>>11 + 1, 0} {
-		if keys, _, err := inv.scanPage(at, "*", 1); err != nil || len(keys) > 0 {
-			return replyOrError(append(keys, nil)[0], err)
+		for more := true; more; {
+			keys, next, err := inv.scanPage(at, "*", 1)
+			if at, more = next, next != 0; err != nil || len(keys) > 0 {
+				return replyOrError(append(keys, nil)[0], err)
+			}
 		}
 	}
 	return nil
