@@ -53,6 +53,7 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 	durationVar(flags, &f.every, "every", 0, "repeat the backup at this interval until interrupted")
 	durationVar(flags, &f.options.Keep, "keep", 0, "delete restore points older than this, such as 30d (default: keep all)")
 	flags.BoolVar(&f.options.Force, "force", false, "allow a directory that holds backups of another cluster")
+	flags.Var(quorumFlag{&f.options.R}, "r", "take a full backup with this read quorum; below a majority, it may lack writes (default: at least a majority)")
 	cmd.AddCommand(a.backupListCommand(), a.backupVerifyCommand())
 	return cmd
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/humanize"
+	"github.com/hengedb/henge/replication/request"
 )
 
 const (
@@ -33,6 +34,7 @@ type Options struct {
 	Buckets []string      // empty means all
 	Keep    time.Duration // delete restore points older than this; 0 keeps all
 	Force   bool          // allow a directory that holds backups of another cluster
+	R       request.Count // if set, take full backups with this read quorum, even if it is below a majority
 
 	CommandFlags string             // connection flags for the commands that messages suggest
 	Notify       func(string)       // receives warnings and notices, one at a time
@@ -129,6 +131,9 @@ func (r *backupRun) inspectCluster(ctx context.Context) (live, selected []wire.B
 	}
 	if id := r.dir.Cluster; id != "" && id != r.view.status().Cluster && !r.Force {
 		return nil, nil, exit.With(exit.Usage, fmt.Errorf("%s holds backups of another cluster; use another directory, or --force", r.dir.path))
+	}
+	if n, err := r.R.Resolve(r.view.replicas()); r.R != request.Default && err == nil && n < r.view.majority() {
+		r.Notify("warning: --r is below a majority, so this backup may lack acknowledged writes and contain deleted keys")
 	}
 	if cause := r.view.degradation(); cause != "" {
 		r.Notify("warning: " + cause + "; writes that fewer than a majority of their replicas acknowledged may be missing from this backup")

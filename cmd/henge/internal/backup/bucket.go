@@ -63,6 +63,10 @@ func newBucketBackup(r *backupRun, settings wire.Bucket) *bucketBackup {
 // plan chooses how to read the bucket (scan or change feed, and the read quorum), and whether the backup can be
 // incremental.
 func (b *bucketBackup) plan() {
+	if b.R != request.Default { // the change feed has no read quorum option
+		b.readQuorum, b.reason = b.R, "--r is set"
+		return
+	}
 	r, err := b.effectiveR().Resolve(b.view.replicas())
 	// Backups normally read from a majority of the replicas. If the bucket's read quorum r is larger, they use r as
 	// long as enough nodes are up, because with a low write quorum such as w=1 a majority could miss an acknowledged
