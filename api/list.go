@@ -84,12 +84,12 @@ func (p *queryParams) scanOptions() request.ScanOptions {
 // blameScan is blameParam for the likeliest of a scan's parameters.
 func (p *queryParams) blameScan(err error) error {
 	switch {
-	case p.cursor == "" && p.w > 0:
+	case p.cursor != "":
+		return blameParam("cursor", err)
+	case p.w > 0:
 		return blameParam("w", err)
-	case p.cursor == "" && p.r > 0:
-		return blameParam("r", err)
 	}
-	return blameParam("cursor", err)
+	return blameParam("r", err)
 }
 
 // isOldGoClient recognizes the Go client of release 0.3.0 or older, which would mistake a short page for the end of the

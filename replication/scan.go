@@ -53,10 +53,6 @@ type scanner struct {
 // scan implements Scan. If maxValueBytes is not 0, it omits the values of larger objects.
 func (sc *scanner) scan(ctx context.Context, bucket string, o request.ScanOptions, maxValueBytes int) iter.Seq2[request.Entry, error] {
 	return func(yield func(request.Entry, error) bool) {
-		if err := sc.gate.checkServing(); err != nil {
-			yield(request.Entry{}, err)
-			return
-		}
 		s, err := newScan(sc, bucket, o, maxValueBytes)
 		if err != nil {
 			yield(request.Entry{}, err)
@@ -108,7 +104,7 @@ type scanOrder interface {
 }
 
 func newScan(sc *scanner, bucket string, o request.ScanOptions, maxValueBytes int) (*scanRequest, error) {
-	if err := request.CheckBucket(bucket); err != nil {
+	if err := cmp.Or(sc.gate.checkServing(), request.CheckBucket(bucket)); err != nil {
 		return nil, err
 	}
 	if o.Limit < 0 {

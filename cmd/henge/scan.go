@@ -1,12 +1,11 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"iter"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/backup"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/humanize"
@@ -55,12 +54,8 @@ type scanResult struct {
 	Cursor   string `json:"cursor,omitempty"` // resumes after the last key
 }
 
-type keyScanner interface {
-	Scan(ctx context.Context, opts request.ScanOptions) iter.Seq2[request.Entry, error]
-}
-
 // scanKeys scans the bucket and passes every key to the callback.
-func (f *scanFlags) scanKeys(cmd *cobra.Command, b keyScanner, values bool, each func(request.Entry) error) (scanResult, error) {
+func (f *scanFlags) scanKeys(cmd *cobra.Command, b kv.Bucket, values bool, each func(request.Entry) error) (scanResult, error) {
 	var l scanResult
 	if f.options.Limit < 0 {
 		return l, usageErrorf("--limit %d: want 0 (no limit) or more", f.options.Limit)
