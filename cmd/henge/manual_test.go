@@ -178,6 +178,9 @@ func TestManual_ShopExample(t *testing.T) {
 			t.Errorf("cart of %s is %s, but the shop reported %s", customer, text, closed)
 		}
 	}
+	if got := r.runScript(r.nextBlock()); !strings.HasSuffix(got, "\n2 pears\n1 pear\n") {
+		t.Errorf("the latest orders are %s", got)
+	}
 	removal := fmt.Sprintf("henge dev remove n1 --base-port %d --token-file till.token 2>&1 || true", port)
 	if got := r.runScript(removal); !strings.Contains(got, `the token "till" lacks the right admin`) {
 		t.Errorf("henge dev remove does not use its token: %s", got)
