@@ -20,6 +20,12 @@ func (n *Node) Status(ctx context.Context) Status { return n.coord.Operator.Stat
 // actions. It takes one second if a member is unresponsive.
 func (n *Node) View(ctx context.Context) (View, error) { return n.coord.Operator.View(ctx) }
 
+// Usage queries all members and returns the keys, bytes, requests and errors of each bucket.
+func (n *Node) Usage(ctx context.Context) (Usage, error) { return n.coord.Operator.Usage(ctx) }
+
+// Usage reports the size and traffic of all buckets. See [request.Usage] for its fields.
+type Usage = request.Usage
+
 // Explain reports a key's preference list, the versions that each node stores, and what a read would return now.
 func (n *Node) Explain(ctx context.Context, bucket, key string) (Explanation, error) {
 	return n.coord.Explainer.Explain(ctx, bucket, key)

@@ -92,6 +92,7 @@ func (c nodeCollector) collect(out chan<- prometheus.Metric) {
 	c.collectGovernor(out)
 	c.collectWorkers(out)
 	c.collectFeeds(out)
+	c.collectBuckets(out)
 	c.collectStore(out)
 }
 
@@ -252,6 +253,29 @@ func (c nodeCollector) collectFeeds(out chan<- prometheus.Metric) {
 	for bucket, lag := range c.n.coord.Feed.Lags() {
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, lag.Seconds(), bucket)
 	}
+}
+
+// maxBucketSeries bounds the series of each per-bucket metric, because a cluster can have 10,000 buckets.
+const maxBucketSeries = 100
+
+// collectBuckets emits each per-bucket metric for the buckets in which it is highest.
+func (c nodeCollector) collectBuckets(out chan<- prometheus.Metric) {
+	usage := c.n.coord.Operator.LocalUsage()
+	type bucket = request.BucketUsage
+	emit := func(kind prometheus.ValueType, name, help string, value func(bucket) float64) {
+		desc := prometheus.NewDesc("henge_bucket_"+name, fmt.Sprintf("%s Only the %d highest buckets.", help, maxBucketSeries), []string{"bucket"}, nil)
+		top := slices.DeleteFunc(slices.Clone(usage.Buckets), func(b bucket) bool { return math.IsNaN(value(b)) || math.IsInf(value(b), 0) })
+		slices.SortStableFunc(top, func(a, b bucket) int { return cmp.Compare(value(b), value(a)) })
+		for _, b := range top[:min(len(top), maxBucketSeries)] {
+			out <- prometheus.MustNewConstMetric(desc, kind, value(b), b.Name)
+		}
+	}
+	count, gauge := prometheus.CounterValue, prometheus.GaugeValue
+	emit(gauge, "keys", "Keys with a value in the partitions that this node serves and has counted.", func(b bucket) float64 { return float64(b.Keys) })
+	emit(gauge, "bytes", "Uncompressed size of those keys with their values and metadata.", func(b bucket) float64 { return float64(b.Bytes) })
+	emit(count, "requests_total", "Reads and writes that clients sent to this node.", func(b bucket) float64 { return float64(b.Requests) })
+	emit(count, "errors_total", "Failed requests, except missing keys and failed preconditions.", func(b bucket) float64 { return float64(b.Errors) })
+	emit(gauge, "quota_used_ratio", "Estimated size of the whole bucket, divided by its quota.", func(b bucket) float64 { return float64(b.Bytes) / usage.Coverage / float64(b.QuotaBytes) })
 }
 
 // storeStatsTimeout limits how long a scrape waits for storage statistics.

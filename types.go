@@ -142,6 +142,7 @@ var (
 	ErrWriteConflict   = request.ErrWriteConflict   // a conditional write may be stored, but may have lost a race
 	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
 	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first
+	ErrQuotaExceeded   = request.ErrQuotaExceeded   // the bucket has reached its quota; delete keys or raise it
 	ErrPolicy          = request.ErrPolicy          // the operation requires the "lww" policy
 	ErrNotMergeable    = request.ErrNotMergeable    // the operation requires the "merge" policy
 	ErrNotDocument     = request.ErrNotDocument     // the "merge" policy requires a JSON object as the value

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +23,13 @@ func (c *call) handleListBuckets() int {
 	}
 	return c.writeResult(listing, err)
 }
+
+// UsageReporter is an optional interface of an Admin. Without it, /v1/cluster/usage responds with 404.
+type UsageReporter interface {
+	Usage(ctx context.Context) (request.Usage, error)
+}
+
+func (c *call) handleUsage(r UsageReporter) int { return c.writeResult(r.Usage(c.r.Context())) }
 
 func (c *call) handleGetBucket() int {
 	b, err := c.server.admin.Bucket(c.route.bucket)

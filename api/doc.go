@@ -12,6 +12,7 @@
 //	/v1/tokens/{name}                    PUT DELETE
 //	/v1/cluster                          GET     members, health, hints
 //	/v1/cluster/view                     GET     status of every member, and a verdict
+//	/v1/cluster/usage                    GET     keys, bytes, requests and errors of each bucket
 //	/v1/cluster/history                  GET     traffic of the last hour, and events
 //	/v1/cluster/settings                 GET PUT
 //	/v1/cluster/layout                   GET     replicas of each partition

@@ -32,6 +32,7 @@ func TestErrors_StatusAndCode(t *testing.T) {
 		"key not found":             {request.ErrNotFound, reads, 404, "not_found", ""},
 		"bucket not found":          {request.ErrNoBucket, reads | others | puts | deletes | merges, 404, "no_bucket", ""},
 		"too many siblings":         {request.ErrSiblingLimit, puts, 409, "sibling_limit", ""},
+		"quota exceeded":            {request.ErrQuotaExceeded, puts | merges, 409, "quota_exceeded", ""},
 		"write conflict":            {request.ErrWriteConflict, puts | deletes | merges, 409, "write_conflict", ""},
 		"document full":             {request.ErrDocumentFull, puts | merges, 409, "document_full", ""},
 		"counter overflow":          {request.ErrOverflow, merges, 409, "counter_overflow", ""},

@@ -892,6 +892,23 @@ paths:
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
     head: {operationId: headHistory, tags: [cluster], summary: Like GET without the body., responses: *getHistory}
+  /v1/cluster/usage:
+    parameters:
+      - $ref: "#/components/parameters/cluster"
+    get:
+      operationId: getUsage
+      tags: [cluster]
+      summary: Get the keys, bytes, requests and errors of each bucket.
+      description: The node polls the other members. The request takes one second if a member is unresponsive.
+      responses: &getUsage
+        "200":
+          description: The usage of all buckets.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Usage"}
+        "400": {$ref: "#/components/responses/BadRead"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    head: {operationId: headUsage, tags: [cluster], summary: Like GET without the body., responses: *getUsage}
   /v1/cluster/layout:
     parameters:
       - $ref: "#/components/parameters/cluster"
@@ -1475,11 +1492,11 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {const: not_mergeable}}}
     NoRoom:
-      description: A counter would overflow 64 bits, or the document would exceed 10,000 entries or 1 MiB. For a TTL renewal, the bucket's conflict policy is not `lww` or the key's coordinator runs an older release. Nothing was changed, except with `write_conflict`, where a conditional update may have lost a race.
+      description: A counter would overflow 64 bits, the document would exceed 10,000 entries or 1 MiB, or the bucket has reached its quota. For a TTL renewal, the bucket's conflict policy is not `lww` or the key's coordinator runs an older release. Nothing was changed, except with `write_conflict`, where a conditional update may have lost a race.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [counter_overflow, document_full, policy, level, write_conflict]}}}
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [counter_overflow, document_full, quota_exceeded, policy, level, write_conflict]}}}
     UpdateType:
       description: The body is neither a merge patch nor an update.
       headers:
@@ -1496,11 +1513,11 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [not_a_document, bad_update]}}}
     SiblingLimit:
-      description: The key has too many siblings. Read and merge them, and write the result with that read's context. In a `merge` bucket, the document is too large. With `write_conflict`, a conditional write may have lost a race.
+      description: The key has too many siblings. Read and merge them, and write the result with that read's context. In a `merge` bucket, the document is too large. With `quota_exceeded`, the bucket has reached its quota. With `write_conflict`, a conditional write may have lost a race.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [sibling_limit, document_full, write_conflict]}}}
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [sibling_limit, document_full, quota_exceeded, write_conflict]}}}
     WriteConflict:
       description: The conditional write may be stored, but may have lost a race. Read the key to find out.
       headers: *problem
@@ -1653,6 +1670,7 @@ components:
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {description: Enables the bucket's change feed., type: boolean}
         reclaim_early: {description: Free the space of expired values promptly even if they have only one replica., type: boolean}
+        quota_bytes: {description: "Size from which puts and merges fail with `quota_exceeded`. Absent if there is no quota.", type: integer, format: int64}
         coordinator: {description: "The replica that coordinates writes: `zone:NAME` or `nearest`. Omitted for the default, which spreads the role evenly.", type: string}
       unevaluatedProperties: false
     Grant:
@@ -1698,6 +1716,7 @@ components:
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {type: boolean}
         reclaim_early: {description: Requires format level 3., type: boolean}
+        quota_bytes: {description: "0 removes the quota. Requires format level 3.", type: integer, format: int64, minimum: 0}
         coordinator: {description: "`zone:NAME`, `nearest` (for `lww` and `merge` buckets) or `default`. Requires format level 3.", type: string}
       unevaluatedProperties: false
     Settings:
@@ -1943,6 +1962,24 @@ components:
         restored: {type: integer}
         next: {description: Send as `after` to continue. Omitted at the end of the set., type: string}
       unevaluatedProperties: false
+    Usage:
+      type: object
+      required: [estimated, coverage, buckets]
+      properties:
+        estimated: {description: "A replica is unreachable or still counting, so `keys` and `bytes` are extrapolated.", type: boolean}
+        coverage: {description: "Share of the partitions' replicas that was counted. At 0, the sizes are unknown.", type: number, minimum: 0, maximum: 1}
+        buckets: {description: Sorted by name., type: array, items: {$ref: "#/components/schemas/BucketUsage"}}
+    BucketUsage:
+      description: Expired values count until their space is reclaimed.
+      type: object
+      required: [name, keys, bytes, requests, errors]
+      properties:
+        name: {type: string}
+        keys: {description: Number of keys that have a value., type: integer, format: int64}
+        bytes: {description: Uncompressed size of one copy of those keys with their values and metadata., type: integer, format: int64}
+        requests: {description: Reads and writes of keys since each node started., type: integer, format: int64}
+        errors: {description: "Failed requests, except missing keys and failed preconditions.", type: integer, format: int64}
+        quota_bytes: {description: The bucket's quota. Absent if it has none., type: integer, format: int64}
     View:
       type: object
       required: [at, verdict, nodes]
@@ -2100,6 +2137,7 @@ components:
               at: {type: string, format: date-time}
             unevaluatedProperties: false
         tokens_ending: {description: Number of tokens that expire within a week., type: integer}
+        largest_buckets: {description: "The three buckets with the most data on this node, with this node's counts only.", type: array, items: {$ref: "#/components/schemas/BucketUsage"}}
         governor: {$ref: "#/components/schemas/Governor"}
         deletes: {$ref: "#/components/schemas/Deletes"}
         room:

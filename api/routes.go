@@ -63,6 +63,7 @@ func routeTable() []operation {
 
 		{get, wire.Cluster, noParams, access.AnyToken, kindCluster, (*call).handleStatus},
 		{get, wire.ClusterView, noParams, access.AnyToken, kindCluster, withCapability((*call).handleView)},
+		{get, wire.ClusterUsage, noParams, access.AnyToken, kindCluster, withCapability((*call).handleUsage)},
 		{get, wire.ClusterHistory, noParams, access.AnyToken, kindCluster, withCapability((*call).handleHistory)},
 		{get, wire.ClusterSettings, noParams, access.AnyToken, kindAdmin, (*call).handleGetSettings},
 		{put, wire.ClusterSettings, noParams, access.Admin, kindAdmin, (*call).handlePutSettings},

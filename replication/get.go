@@ -44,7 +44,8 @@ import (
 //
 // Get fails immediately with request.ErrBadKey, ErrBadBucket, ErrNoBucket, ErrBadParam, ErrOverload, ErrNotReady or
 // ErrClosed. If fewer than R nodes respond in time, it returns a *request.QuorumError.
-func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error) {
+func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (_ request.Value, err error) {
+	defer func() { c.Operator.RecordRequest(bucket, err) }()
 	slot, err := c.Door.admit(ctx, c.Door.clients, bucket, &o.Timeout, 0)
 	if err != nil {
 		return request.Value{}, err

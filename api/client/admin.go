@@ -25,6 +25,13 @@ func (c *Client) View(ctx context.Context) (request.View, error) {
 	return getJSON[request.View](ctx, c, op)
 }
 
+// Usage returns the keys, bytes, requests and errors of each bucket. Nodes of older releases return [problem.ErrNoRoute].
+func (c *Client) Usage(ctx context.Context) (request.Usage, error) {
+	op := newAdminOp("usage", http.MethodGet, wire.ClusterUsage)
+	op.hedgeDelay = c.timeout / 2 // hedge late, because the node waits for its slowest peer
+	return getJSON[request.Usage](ctx, c, op)
+}
+
 // Layout returns the assignment of partitions to nodes, as known to one node.
 func (c *Client) Layout(ctx context.Context) (request.Layout, error) {
 	return getJSON[request.Layout](ctx, c, newAdminOp("layout", http.MethodGet, wire.Layout))

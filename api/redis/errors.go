@@ -34,7 +34,7 @@ func toReplyError(err error) replyError {
 		code, message = "NOAUTH", "Authentication required: the user name is the bucket, and the password is a token"
 	case denied:
 		code = "WRONGPASS"
-	case errors.Is(err, request.ErrOverload), errors.Is(err, request.ErrFull):
+	case errors.Is(err, request.ErrOverload), errors.Is(err, request.ErrFull), errors.Is(err, request.ErrQuotaExceeded):
 		code = "OOM"
 	case noQuorum:
 		code, message = "TRYAGAIN", quorumErr.Reason("answered")

@@ -25,7 +25,8 @@ type Bucket struct {
 	// Coordinator selects the replica that coordinates writes: "nearest", "zone:NAME", or empty for the default.
 	Coordinator string `json:"coordinator,omitempty"`
 	// ReclaimEarly frees the space of expired values promptly even if they have only one replica.
-	ReclaimEarly bool `json:"reclaim_early,omitempty"`
+	ReclaimEarly bool  `json:"reclaim_early,omitempty"`
+	QuotaBytes   int64 `json:"quota_bytes,omitempty"` // the size from which the bucket rejects puts; 0 means no limit
 }
 
 // Buckets lists all buckets, sorted by name.
@@ -39,7 +40,7 @@ func BucketOf(b ring.Bucket) Bucket {
 		Name: b.Name, Generation: b.Generation, Policy: b.Policy, Owner: b.Owner,
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
 		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext,
-		TTL: request.FormatTTL(ttlOf(b)), Changes: b.Changes != 0, Coordinator: b.Coordinator, ReclaimEarly: b.ReclaimEarly,
+		TTL: request.FormatTTL(ttlOf(b)), Changes: b.Changes != 0, Coordinator: b.Coordinator, ReclaimEarly: b.ReclaimEarly, QuotaBytes: b.QuotaBytes,
 	}
 }
 
@@ -65,6 +66,7 @@ type BucketChange struct {
 	Changes        *bool   `json:"changes,omitempty"`
 	ReclaimEarly   *bool   `json:"reclaim_early,omitempty"`
 	Coordinator    *string `json:"coordinator,omitempty"` // "nearest", "zone:NAME", or "default" or empty for the default
+	QuotaBytes     *int64  `json:"quota_bytes,omitempty"` // 0 removes the quota
 }
 
 // Apply returns b with the change applied. It fails with request.ErrBadValue if the policy, a quorum or the TTL is
@@ -79,6 +81,7 @@ func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
 	setIfPresent(&b.Owner, c.Owner)
 	setIfPresent(&b.Strict, c.Strict)
 	setIfPresent(&b.ReclaimEarly, c.ReclaimEarly)
+	setIfPresent(&b.QuotaBytes, c.QuotaBytes)
 	setIfPresent(&b.RequireContext, c.RequireContext)
 	if setIfPresent(&b.Coordinator, c.Coordinator); b.Coordinator == request.Default.String() {
 		b.Coordinator = ""

@@ -15,6 +15,7 @@ const (
 	TokenRecords    = "/v1/token-records"
 	Cluster         = "/v1/cluster"
 	ClusterView     = "/v1/cluster/view"
+	ClusterUsage    = "/v1/cluster/usage"
 	ClusterHistory  = "/v1/cluster/history"
 	ClusterSettings = "/v1/cluster/settings"
 	NodeGovernor    = "/v1/node/governor"

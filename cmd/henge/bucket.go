@@ -3,13 +3,19 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
+	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -31,6 +37,7 @@ type bucketFlags struct {
 	strict, sync, requireContext bool
 	policy, ttl, coordinator     string
 	changes, reclaimEarly        bool
+	quota                        int64
 }
 
 // addMutable adds the flags for the settings that can be changed after creation.
@@ -45,10 +52,23 @@ func (f *bucketFlags) addMutable(cmd *cobra.Command) {
 	flags.StringVar(&f.ttl, "ttl", "none", "default time to live of values, such as 90s or 30d, or none")
 	flags.BoolVar(&f.changes, "changes", false, "enable the change feed, for henge watch and other consumers")
 	flags.BoolVar(&f.reclaimEarly, "reclaim-early", false, "free the space of expired values promptly even on a single node, where a wrong clock could then destroy live values")
+	flags.Func("quota", "reject puts once the bucket holds about this `size`, such as 500MiB or 2GB, or none", f.parseQuota)
 	flags.StringVar(&f.coordinator, "coordinator", "default", "replica that coordinates writes: zone:NAME (one in that zone), nearest (for lww and merge buckets), or default (spread evenly)")
 	completeFlag(cmd, "coordinator", "default", ring.CoordinatorNearest, ring.CoordinatorZonePrefix)
 	completeFlag(cmd, "r", "default", "one", "quorum", "all")
 	completeFlag(cmd, "w", "default", "one", "quorum", "all")
+}
+
+// parseQuota parses a size with an optional decimal or binary unit, or "none".
+func (f *bucketFlags) parseQuota(text string) error {
+	m := regexp.MustCompile(`^(?:none|(\d+(?:\.\d+)?) ?(?:([kmgt])(i?)b|b?))$`).FindStringSubmatch(strings.ToLower(text))
+	if m == nil {
+		return errors.New("want a size such as 500MiB or 2GB, or none")
+	}
+	size, err := strconv.ParseFloat(cmp.Or(m[1], "0"), 64)
+	size *= math.Pow(map[string]float64{"": 1000, "i": 1024}[m[3]], float64(strings.Index(" kmgt", m[2])))
+	f.quota = int64(math.Ceil(min(size, 1<<62)))
+	return err
 }
 
 // toChange returns a change that contains only the flags that were set.
@@ -64,6 +84,7 @@ func (f *bucketFlags) toChange() client.BucketChange {
 	assignIfSet(f.isSet("require-context"), &c.RequireContext, &f.requireContext)
 	assignIfSet(f.isSet("changes"), &c.Changes, &f.changes)
 	assignIfSet(f.isSet("reclaim-early"), &c.ReclaimEarly, &f.reclaimEarly)
+	assignIfSet(f.isSet("quota"), &c.QuotaBytes, &f.quota)
 	assignIfSet(f.isSet("coordinator"), &c.Coordinator, &f.coordinator)
 	return c
 }
@@ -142,7 +163,7 @@ func (a *app) bucketShow() *cobra.Command {
 func (a *app) bucketList() *cobra.Command {
 	return new(clusterFlags).withClient(&cobra.Command{
 		Use:     "list",
-		Short:   "List buckets and their settings",
+		Short:   "List buckets with their settings, sizes and requests",
 		Example: `  henge bucket list`,
 		Aliases: []string{"ls"},
 		Args:    noArgs,
@@ -151,7 +172,13 @@ func (a *app) bucketList() *cobra.Command {
 		if err != nil {
 			return asReadError(fmt.Errorf("bucket list: %w", err))
 		}
-		return a.printer().Result(map[string]any{"buckets": all}, func(w io.Writer) error { return output.Buckets(w, all) })
+		usage, err := c.Usage(ctx)
+		result := map[string]any{"buckets": all, "usage": usage}
+		if err != nil {
+			a.notef("warning: cannot get the usage of the buckets: %v", err)
+			delete(result, "usage")
+		}
+		return a.printer().Result(result, func(w io.Writer) error { return output.Buckets(w, all, usage) })
 	})
 }
 
@@ -191,7 +218,7 @@ empties it and keeps its settings.`,
 }
 
 func (a *app) showBucket(b client.BucketProperties) error {
-	return a.printer().Result(b, func(w io.Writer) error { return output.Buckets(w, []client.BucketProperties{b}) })
+	return a.printer().Result(b, func(w io.Writer) error { return output.Buckets(w, []client.BucketProperties{b}, request.Usage{}) })
 }
 
 // completeBucketArg completes a command's only argument with bucket names.

@@ -277,7 +277,8 @@ func busyNodeMetrics(t *testing.T) prometheus.Gatherer {
 	}
 
 	// The feed has a lag metric for as long as this response stays open.
-	must.Get(node.CreateBucket(t.Context(), "watched", henge.BucketChange{Changes: new(true)}))(t)
+	must.Get(node.CreateBucket(t.Context(), "watched", henge.BucketChange{Changes: new(true), QuotaBytes: new(int64(1 << 20))}))(t)
+	must.Get(node.Bucket("watched").Put(t.Context(), "k", nil, henge.WriteOptions{}))(t)
 	watch := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, server.URL+"/v1/buckets/watched/changes?since=start", http.NoBody))(t)
 	resp := must.Get(server.Client().Do(watch))(t) //nolint:bodyclose // closed by the cleanup below
 	t.Cleanup(func() { must.Do(t, resp.Body.Close()) })

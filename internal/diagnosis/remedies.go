@@ -207,7 +207,7 @@ func (vb *verdictBuilder) adviseLowDisks() {
 		}
 		if n.Status.Room != "" {
 			full = append(full, n.Name)
-			vb.adviseReclaim(n.Name, n.Status.Deletes)
+			vb.adviseReclaim(n.Name, n.Status)
 			continue
 		}
 		d, soon := n.Status.Disk, ""
@@ -217,7 +217,7 @@ func (vb *verdictBuilder) adviseLowDisks() {
 		if soon != "" || d.Free < max(min(d.Total/minFreeDivisor, maxFreeThreshold), 2*d.Mark) {
 			vb.addTodo("", "The disk of %s %s: %s of %s are free, and below %s it rejects puts.%s Add a node, or delete data.",
 				n.Name, map[bool]string{true: "is filling up", false: "is nearly full"}[soon != ""], request.Size(d.Free), request.Size(d.Total), request.Size(d.Mark), soon)
-			vb.adviseReclaim(n.Name, n.Status.Deletes)
+			vb.adviseReclaim(n.Name, n.Status)
 		}
 	}
 	if len(full) > 0 {
@@ -225,8 +225,16 @@ func (vb *verdictBuilder) adviseLowDisks() {
 	}
 }
 
-// adviseReclaim reports the space that deleted and expired values take on a node whose disk is low.
-func (vb *verdictBuilder) adviseReclaim(name string, d *request.Deletes) {
+// adviseReclaim reports the space that the largest buckets and deleted and expired values take on a node whose disk is low.
+func (vb *verdictBuilder) adviseReclaim(name string, s *request.Status) {
+	var largest []string
+	for _, b := range s.LargestBuckets {
+		largest = append(largest, b.Name+" ("+request.Size(b.Bytes).String()+")")
+	}
+	if largest != nil {
+		vb.addTodo("", "The largest %s on %s: %s.", humanize.Plural(len(largest), "bucket", "buckets"), name, humanize.List(largest))
+	}
+	d := s.Deletes
 	if d == nil {
 		return
 	}

@@ -250,8 +250,13 @@ func TestVerdict_Incidents(t *testing.T) {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
 				nodes[1].Status.Disk = &request.Disk{Free: 9 << 30, Total: 100 << 30, Mark: 256 << 20}
 				nodes[2].Status.Disk = &request.Disk{Free: 60 << 30, Total: 9000 << 30, Mark: 256 << 20}
+				largest := []request.BucketUsage{{Name: "logs", Bytes: 80 << 30}, {Name: "carts", Bytes: 1 << 20}}
+				nodes[1].Status.LargestBuckets, nodes[2].Status.LargestBuckets = largest, largest
 			}}, served, "Any node may be switched off.",
-			[]string{"The disk of n2 is nearly full: 9.0 GiB of 100.0 GiB are free, and below 256.0 MiB it rejects puts. Add a node, or delete data."},
+			[]string{
+				"The disk of n2 is nearly full: 9.0 GiB of 100.0 GiB are free, and below 256.0 MiB it rejects puts. Add a node, or delete data.",
+				"The largest buckets on n2: logs (80.0 GiB) and carts (1.0 MiB).",
+			},
 		},
 		"a disk will be full in some days": {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {

@@ -57,6 +57,7 @@ var faults = []Fault{
 	{Err: ErrLockLost, Code: "lost", Status: http.StatusConflict, Title: "The lock was lost"},
 	{Err: ErrNotLock, Code: "not_a_lock", Status: http.StatusConflict, Title: "The key is not a lock", Field: "key"},
 	{Err: ErrSiblingLimit, Code: "sibling_limit", Status: http.StatusConflict, Title: "The key has too many siblings"},
+	{Err: ErrQuotaExceeded, Code: "quota_exceeded", Status: http.StatusConflict, Title: "The bucket has reached its quota"},
 
 	{Err: ErrNoReplica, Code: "no_replica", Status: http.StatusServiceUnavailable, Title: "No replica of the key was reached"},
 	{Err: ErrOverload, Code: "overload", Status: http.StatusServiceUnavailable, Title: "The node is overloaded", After: retryAfter},

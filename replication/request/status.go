@@ -45,10 +45,11 @@ type Status struct {
 	Ending    int            `json:"tokens_ending,omitempty"` // the number of access tokens that expire within a week
 	Work      []Work         `json:"work,omitempty"`          // this node's background workers
 
-	Links       []Link        `json:"links,omitempty"`           // the response times of the few members that this node pings
-	DiskLatency time.Duration `json:"disk_latency_ns,omitempty"` // the recent latency of WAL fsyncs or of reads, whichever is higher; 0 if the disk has been idle
-	Crashes     int           `json:"recent_crashes,omitempty"`  // starts after an unclean shutdown within CrashWindow
-	Expiring    []Expiry      `json:"expiring,omitempty"`        // this node's certificate and the cluster's tokens, if they expire soon
+	Links          []Link        `json:"links,omitempty"`           // the response times of the few members that this node pings
+	DiskLatency    time.Duration `json:"disk_latency_ns,omitempty"` // the recent latency of WAL fsyncs or of reads, whichever is higher; 0 if the disk has been idle
+	Crashes        int           `json:"recent_crashes,omitempty"`  // starts after an unclean shutdown within CrashWindow
+	Expiring       []Expiry      `json:"expiring,omitempty"`        // this node's certificate and the cluster's tokens, if they expire soon
+	LargestBuckets []BucketUsage `json:"largest_buckets,omitempty"` // the three buckets with the most data on this node, with this node's counts only
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists
 	// only running members that the node does not reach, and Work only failing workers. Buckets, Strangers and expiring
 	// tokens are omitted; the first status of the View has them.
@@ -122,7 +123,7 @@ type Deletes struct {
 // the same name is created.
 type KeptBucket struct {
 	Name string `json:"name"` // the bucket's name
-	Keys int    `json:"keys"` // the bucket's key count when it left the cluster state, or at the node's last start
+	Keys int    `json:"keys"` // the bucket's keys in the partitions that the node serves
 }
 
 // MemberStatus is one member as seen by the node that reports the Status.

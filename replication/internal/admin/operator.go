@@ -81,16 +81,12 @@ type Options struct {
 type Operator struct {
 	opts Options
 	self ring.NodeID
-	// OrphanCounter is the worker that counts the keys in buckets whose creation was undone by a recovery from a lost
-	// majority (ForceLayout). The Operator uses this worker's context, so stopping the worker also cancels cluster
-	// state edits in progress.
-	OrphanCounter *background.Worker
-	// countedFork is the cluster state that was replaced by the ForceLayout call for which orphanedKeys was computed.
-	// It ensures that the keys are counted only once per call. Only OrphanCounter accesses it.
-	countedFork ring.Name
-	// orphanedKeys holds the key count of each bucket whose creation was undone by a recovery from a lost majority
-	// (ForceLayout). It is nil until the keys have been counted.
-	orphanedKeys atomic.Pointer[map[string]int]
+	// UsageCounter is the worker that counts the size of each bucket. The Operator uses this worker's context, so
+	// stopping the worker also cancels cluster state edits in progress.
+	UsageCounter  *background.Worker
+	loggedOrphans []request.KeptBucket // only UsageCounter accesses it
+	requestsMu    sync.Mutex           // guards requests
+	requests      map[storage.BucketID]bucketRequests
 
 	// LinkProber is the worker that pings other members to find slow nodes and long links.
 	LinkProber *background.Worker
@@ -123,9 +119,9 @@ type Operator struct {
 
 // New returns an Operator. It makes no requests, so the node need not be serving yet.
 func New(opts Options) *Operator {
-	op := &Operator{opts: opts, self: opts.Store.NodeID(), started: opts.Clock.Now(), historyCache: historyCache{busy: make(chan struct{}, 1)}}
-	op.OrphanCounter = background.NewWorker(background.WorkerOptions{
-		Name: "forced-layout", Clock: opts.Clock, Logger: opts.Logger, Work: op.updateOrphanCounts, WakeOn: background.StateChanged,
+	op := &Operator{opts: opts, self: opts.Store.NodeID(), requests: map[storage.BucketID]bucketRequests{}, started: opts.Clock.Now(), historyCache: historyCache{busy: make(chan struct{}, 1)}}
+	op.UsageCounter = background.NewWorker(background.WorkerOptions{
+		Name: "bucket-usage", Clock: opts.Clock, Logger: opts.Logger, Work: op.countUsage, WakeOn: background.StateChanged | background.DataRepaired,
 	})
 	op.LinkProber = background.NewWorker(background.WorkerOptions{Name: "links", Clock: opts.Clock, Logger: opts.Logger, Work: op.probeLinks})
 	op.SelfChecker = background.NewWorker(background.WorkerOptions{Name: "self-check", Clock: opts.Clock, Logger: opts.Logger, Work: op.checkSelf})
@@ -146,7 +142,7 @@ func (op *Operator) checkSelf(background.Event) (pause time.Duration, err error)
 
 // withTimeout returns a context that is canceled after the timeout, or when the node shuts down.
 func (op *Operator) withTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
-	return clock.WithTimeoutOrDone(ctx, op.OrphanCounter.Context(), op.opts.Clock, timeout)
+	return clock.WithTimeoutOrDone(ctx, op.UsageCounter.Context(), op.opts.Clock, timeout)
 }
 
 // editTimeout bounds an edit of the cluster state. It is long enough for several competing edits to be decided.

@@ -26,7 +26,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	}
 	dirty := op.opts.AntiEntropy.Stats()
 	s.Hints, s.Dirty, s.Room = op.hintStatus(), request.DirtyStatus{Segments: dirty.Dirty, Oldest: op.timeSince(dirty.DirtyOldest)}, op.diskSpaceLevel()
-	s.Disk, s.Crashes, s.Expiring = op.diskStatus(), op.recentCrashes(), op.expiring()
+	s.LargestBuckets, s.Disk, s.Crashes, s.Expiring = op.largestBuckets(), op.diskStatus(), op.recentCrashes(), op.expiring()
 	s.DiskLatency = time.Duration(op.diskLatency.sustained.Load())
 	governor := op.GovernorStatus()
 	s.Governor = &governor

@@ -292,6 +292,7 @@ const (
 	MethodPrepare     rpc.Method = 19 // the first phase of a conditional write; format level 3
 	MethodJoinBatch   rpc.Method = 20 // batched hint delivery; format level 3
 	MethodHistory     rpc.Method = 21 // the response is a request.History as JSON; format level 3
+	MethodUsage       rpc.Method = 22 // the response is the node's own request.Usage as JSON; format level 3
 )
 
 // bulkThreshold is the size above which a message is bulk traffic. Sending it takes half a millisecond at 1 Gbit/s.

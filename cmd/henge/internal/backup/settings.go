@@ -147,6 +147,10 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 // reconcileSettings applies the backup's settings to a bucket that nobody has configured: one that was auto-created
 // after a drop, or the default bucket of a new cluster. Settings that somebody chose are kept and reported.
 func (r *restoreRun) reconcileSettings(ctx context.Context, p *bucketRestore, live wire.Bucket) error {
+	if quota := p.settings.QuotaBytes; quota != 0 && quota != live.QuotaBytes { // not applied, because it could reject the last keys
+		r.Notify(fmt.Sprintf("bucket %s had a quota; set it after the restore with: henge bucket set %s --quota=%d%s", p.As, p.As, quota, r.CommandFlags))
+		p.settings.QuotaBytes = live.QuotaBytes
+	}
 	flags := settingsFlags(live, p.settings)
 	if len(flags) == 0 {
 		return nil
@@ -190,7 +194,7 @@ func changeTo(b wire.Bucket) wire.BucketChange {
 func settingsFlags(from, to wire.Bucket) (flags []string) {
 	to.Name, to.Generation, to.Policy = from.Name, from.Generation, from.Policy // "henge bucket set" cannot change these fields
 	for _, d := range diffFields(from, to) {
-		flags = append(flags, fmt.Sprintf("--%s=%v", strings.ReplaceAll(d.name, "_", "-"), d.value))
+		flags = append(flags, fmt.Sprintf("--%s=%v", strings.ReplaceAll(strings.TrimSuffix(d.name, "_bytes"), "_", "-"), d.value))
 	}
 	return flags
 }

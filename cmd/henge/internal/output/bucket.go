@@ -1,20 +1,29 @@
 package output
 
 import (
+	"fmt"
 	"io"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/replication/request"
 )
 
-// Buckets writes a table of buckets and their settings.
-func Buckets(w io.Writer, buckets []wire.Bucket) error {
-	rows := [][]string{{"NAME", "OWNER", "POLICY", "R", "W", "STRICT", "SYNC", "CONTEXT", "TTL", "CHANGES", "COORDINATOR"}}
+// Buckets writes a table of buckets and their settings, with their usage if that is known. A tilde marks estimates.
+func Buckets(w io.Writer, buckets []wire.Bucket, usage request.Usage) error {
+	rows := [][]string{{"NAME", "OWNER", "POLICY", "R", "W", "STRICT", "SYNC", "CONTEXT", "TTL", "CHANGES", "COORDINATOR", "QUOTA"}}
+	about, used := map[bool]string{true: "~"}[usage.Estimated], map[string][]string{}
+	if usage.Coverage > 0 {
+		rows[0] = append(rows[0], "SIZE", "KEYS", "REQUESTS", "ERRORS")
+		for _, u := range usage.Buckets {
+			used[u.Name] = []string{about + request.Size(u.Bytes).String(), fmt.Sprint(about, u.Keys), fmt.Sprint(u.Requests), fmt.Sprint(u.Errors)}
+		}
+	}
 	for _, b := range buckets {
-		context := "optional"
+		context, quota := "optional", map[bool]string{true: request.Size(b.QuotaBytes).String(), false: "-"}[b.QuotaBytes > 0]
 		if b.RequireContext {
 			context = "required"
 		}
-		rows = append(rows, []string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, yesNo(b.Strict), yesNo(b.Sync), context, orDash(b.TTL), yesNo(b.Changes), orDash(b.Coordinator)})
+		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, yesNo(b.Strict), yesNo(b.Sync), context, orDash(b.TTL), yesNo(b.Changes), orDash(b.Coordinator), quota}, used[b.Name]...))
 	}
 	return Table(w, rows)
 }

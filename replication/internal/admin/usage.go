@@ -1,0 +1,153 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+const (
+	usageLevel         = 3           // the first format level with message.MethodUsage
+	recountInterval    = time.Minute // how often we look for counts that the store has discarded without an event
+	largestBucketCount = 3           // how many buckets a node's status names
+)
+
+type bucketRequests struct{ all, failed int64 }
+
+// RecordRequest counts a client's read or write. It ignores unknown buckets, so that clients cannot grow the table.
+func (op *Operator) RecordRequest(bucket string, err error) {
+	if state := op.opts.Agent.ClusterState(); state != nil {
+		if b, exists := state.Bucket(bucket); exists {
+			op.requestsMu.Lock()
+			defer op.requestsMu.Unlock()
+			id := storage.BucketID{Name: b.Name, Generation: b.Generation}
+			counts := op.requests[id]
+			if counts.all++; err != nil && !errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrPrecondition) {
+				counts.failed++
+			}
+			op.requests[id] = counts
+		}
+	}
+}
+
+// CheckQuota returns request.ErrQuotaExceeded if a bucket has reached its quota. It sends no message.
+func (op *Operator) CheckQuota(b ring.Bucket) error {
+	if b.QuotaBytes == 0 || op.opts.Store.Usage.MinClusterBytes(storage.BucketID{Name: b.Name, Generation: b.Generation}) < b.QuotaBytes {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has reached its quota of %s; delete keys, or raise it with \"henge bucket set %s --quota SIZE\"",
+		request.ErrQuotaExceeded, DescribeBucket(b), request.Size(b.QuotaBytes), b.Name)
+}
+
+// countUsage is the work of UsageCounter. A partition that cannot be read does not keep the others from being counted.
+func (op *Operator) countUsage(background.Event) (_ time.Duration, err error) {
+	state := op.opts.Agent.ClusterState()
+	if state == nil {
+		return background.UntilEvent, nil
+	}
+	op.requestsMu.Lock()
+	maps.DeleteFunc(op.requests, func(id storage.BucketID, _ bucketRequests) bool { return state.Discarded(id.Name, id.Generation) })
+	op.requestsMu.Unlock()
+	op.opts.Store.Usage.Sizes() // so that quotas follow the new layout
+	for p := ring.Partition(0); int(p) < state.Partitions && !op.UsageCounter.IsClosed(); p++ {
+		err = cmp.Or(err, op.opts.Store.Usage.Count(op.UsageCounter.Context(), p, background.Throttle(op.opts.Governor.For(background.Rebuilds))))
+	}
+	if kept := op.orphanedBuckets(state); kept != nil && !slices.Equal(kept, op.loggedOrphans) {
+		op.loggedOrphans = kept
+		op.opts.Logger.Warn("bucket was created only on the losing side of a forced layout; keeping its data", "buckets", kept)
+	}
+	return recountInterval, err
+}
+
+// LocalUsage returns this node's own counts, without unused buckets. Coverage is the share of the ring that they cover.
+func (op *Operator) LocalUsage() (usage request.Usage) {
+	sizes, share := op.opts.Store.Usage.Sizes()
+	buckets, _ := op.Buckets() // a node without a cluster state has none
+	op.requestsMu.Lock()
+	defer op.requestsMu.Unlock()
+	for _, b := range buckets {
+		id := storage.BucketID{Name: b.Name, Generation: b.Generation}
+		if s, r := sizes[id], op.requests[id]; s.Keys+r.all > 0 {
+			usage.Buckets = append(usage.Buckets, request.BucketUsage{Name: b.Name, Keys: s.Keys, Bytes: s.Bytes, Requests: r.all, Errors: r.failed, QuotaBytes: b.QuotaBytes})
+		}
+	}
+	usage.Coverage = share
+	return usage
+}
+
+// ServeUsage is the RPC handler for message.MethodUsage.
+func (op *Operator) ServeUsage(context.Context, *rpc.Request) ([]byte, error) {
+	return json.Marshal(op.LocalUsage())
+}
+
+// largestBuckets returns the buckets that have the most data on this node.
+func (op *Operator) largestBuckets() []request.BucketUsage {
+	all := slices.DeleteFunc(op.LocalUsage().Buckets, func(b request.BucketUsage) bool { return b.Bytes == 0 })
+	slices.SortFunc(all, func(a, b request.BucketUsage) int {
+		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Name, b.Name))
+	})
+	return slices.Clone(all[:min(len(all), largestBucketCount)])
+}
+
+// Usage sums the members' counts, and divides the sizes by the number of copies of the ring that they cover. Keys are
+// spread evenly over the ring, so that also extrapolates if some members do not respond within a second.
+func (op *Operator) Usage(ctx context.Context) (request.Usage, error) {
+	end, err := op.opts.Gate.Begin(ctx)
+	if err != nil {
+		return request.Usage{}, err
+	}
+	defer end()
+	var mu sync.Mutex
+	state, sums, copies, wanted := op.opts.Agent.ClusterState(), map[string]request.BucketUsage{}, 0.0, 0.0
+	_ = background.RunParallel(maxStatusConcurrency, state.Members, func(m ring.Member) error { // a failure lowers Coverage
+		report, err := op.fetchUsage(ctx, state, m.ID)
+		mu.Lock()
+		defer mu.Unlock()
+		copies += report.Coverage
+		for _, b := range report.Buckets {
+			s := sums[b.Name]
+			sums[b.Name] = request.BucketUsage{Keys: s.Keys + b.Keys, Bytes: s.Bytes + b.Bytes, Requests: s.Requests + b.Requests, Errors: s.Errors + b.Errors}
+		}
+		return err
+	})
+	for _, entry := range state.Layout {
+		wanted += float64(len(entry.Serving)) / float64(state.Partitions)
+	}
+	usage := request.Usage{Estimated: copies != wanted, Coverage: min(copies/wanted, 1)}
+	perCopy := func(n int64) int64 { return int64(float64(n)/cmp.Or(copies, 1) + 0.5) }
+	for _, b := range state.Buckets {
+		s := sums[b.Name]
+		s.Name, s.QuotaBytes, s.Keys, s.Bytes = b.Name, b.QuotaBytes, perCopy(s.Keys), perCopy(s.Bytes)
+		usage.Buckets = append(usage.Buckets, s)
+	}
+	return usage, context.Cause(ctx)
+}
+
+func (op *Operator) fetchUsage(ctx context.Context, state *ring.State, id ring.NodeID) (usage request.Usage, err error) {
+	if id == op.self {
+		return op.LocalUsage(), nil
+	}
+	if state.Format < usageLevel || !op.opts.Health.Up(id) {
+		return usage, nil
+	}
+	ctx, cancel := op.withTimeout(ctx, statusTimeout)
+	defer cancel()
+	raw, err := op.opts.Peers.Call(ctx, id, rpc.Call{Method: message.MethodUsage, Class: rpc.Bulk, Within: statusTimeout})
+	if err == nil {
+		err = json.Unmarshal(raw, &usage)
+	}
+	return usage, err
+}
