@@ -314,6 +314,7 @@ func (d *csvDecoder) Next() (Record, error) {
 			d.text.discard(n)
 			continue
 		}
+		d.trimFields(r)
 		record := Record{Line: line, Raw: trimNewline(d.text.consume(n)), ContentType: JSONType}
 		if d.literalQuotes {
 			record.Raw = r.encodeQuoted()
@@ -322,6 +323,19 @@ func (d *csvDecoder) Next() (Record, error) {
 			return Record{}, &BadRecord{Line: line, Raw: record.Raw, Reason: err}
 		}
 		return record, nil
+	}
+}
+
+// trimFields removes the whitespace that is not part of r's unquoted fields.
+func (d *csvDecoder) trimFields(r csvRow) {
+	for i := range r.fields {
+		switch f := &r.fields[i]; {
+		case f.quoted:
+		case d.aligned, slices.Contains(d.keyColumns, i):
+			f.text = bytes.TrimSpace(f.text)
+		case d.padded:
+			f.text = bytes.TrimLeft(f.text, " ")
+		}
 	}
 }
 
@@ -343,17 +357,7 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 	if err := d.text.checkText(record.Raw); err != nil {
 		return err // reject invalid text, which JSON encoding would silently replace
 	}
-	for _, at := range d.keyColumns {
-		if key := &r.fields[at]; !key.quoted {
-			key.text = bytes.TrimSpace(key.text)
-		}
-	}
 	for i, f := range r.fields {
-		if d.aligned && !f.quoted {
-			f.text = bytes.Trim(f.text, " ")
-		} else if d.padded && !f.quoted {
-			f.text = bytes.TrimLeft(f.text, " ")
-		}
 		if d.opts.Backslashes {
 			f.text = []byte(backslashEscapes.Replace(string(f.text)))
 		}

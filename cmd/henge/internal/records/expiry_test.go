@@ -26,7 +26,7 @@ func TestExpiryField_Formats(t *testing.T) {
 func TestExpiryField_Errors(t *testing.T) {
 	for input, want := range map[string]string{
 		"id,end\na,3600\n":                 `line 2: expiry field "end": invalid time "3600"`,
-		"id,end\na,0\n":                    "invalid time",
+		"ID,END\na,0\n":                    "invalid time",
 		"id,end\na,2031-05-06 07:08:09\n":  "a time with a zone",
 		"id,end\na,0001-01-01T00:00:00Z\n": "invalid time",
 		"id,ends\na,1935817689\n":          `fatal: the first row names no field "end"`,

@@ -43,6 +43,7 @@ func checkDecoder(t *testing.T, input string, o Options) {
 func FuzzCSV(f *testing.F) {
 	f.Add("id,n\na,\"1\n2\"\nb\n", false)
 	f.Add("id\tn\tn\na\t\"x\" y\n", false)
+	f.Add("id\tn\n a\"b", false)
 	f.Add(" id | n\n----+---\n a | 1\n(1 row)\n", false)
 	f.Add("id,n\na,\"\\\"1\\\\\"\nb,\\N\n", true)
 	f.Fuzz(func(t *testing.T, input string, backslashes bool) {

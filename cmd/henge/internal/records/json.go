@@ -217,6 +217,9 @@ func (v *valueReader) scanObject() (int, error) {
 	n := objectScanner{indent: v.indent, onePerLine: v.onePerLine, column: -1}
 	for at := 0; ; {
 		for i, c := range v.text.unread()[at:] {
+			if n.quoted && !n.escaped && c > '"' && c != '\\' { // most bytes of most records; saves a call
+				continue
+			}
 			switch n.step(c, at+i) {
 			case scanEnd:
 				return v.checkTrailer(at + i + 1)

@@ -120,7 +120,7 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	if err != nil {
 		return nil, err
 	}
-	in, err := newInput(t, o)
+	in, err := newInput(t, &o)
 	if err == nil && t.needsBOM {
 		in.Preamble = slices.Concat([]byte(byteOrderMark), in.Preamble)
 	}
@@ -130,8 +130,8 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	return in, err
 }
 
-// newInput selects the decoder for the given or detected format.
-func newInput(t *textReader, o Options) (*Input, error) {
+// newInput selects the decoder for the given or detected format. For CSV, it sets o.ExpiresField to the header's spelling.
+func newInput(t *textReader, o *Options) (*Input, error) {
 	text := newLookaheadBuffer(t)
 	text.converted = t.converted
 	if o.Format == Export || o.Records != "" {
@@ -141,14 +141,19 @@ func newInput(t *textReader, o Options) (*Input, error) {
 		return &Input{Decoder: &jsonDecoder{values: &valueReader{text: text, isExport: true}, decode: decodeLine}}, nil
 	}
 	if o.Records != "" {
-		return &Input{Decoder: newPathDecoder(&valueReader{text: text}, o)}, nil
+		return &Input{Decoder: newPathDecoder(&valueReader{text: text}, *o)}, nil
 	}
 	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes)
 	if sure || o.Format == "" && !looksLikeJSON(text.unread()) {
-		d, err := newCSVDecoder(text, o)
+		d, err := newCSVDecoder(text, *o)
 		switch {
-		case err == nil && o.ExpiresField != "" && !slices.Contains(d.names, o.ExpiresField):
-			return nil, missingKeyError(o.ExpiresField, d.names)
+		case err == nil && o.ExpiresField != "":
+			at := findColumn(d.names, o.ExpiresField)
+			if at < 0 {
+				return nil, missingKeyError(o.ExpiresField, d.names)
+			}
+			o.ExpiresField = d.names[at]
+			fallthrough
 		case err == nil:
 			return &Input{Decoder: d, Preamble: d.preamble}, nil
 		case sure || hasTableExtension(o.Name) || errors.Is(err, errLimit):
