@@ -236,11 +236,10 @@ func (a *app) openBenchTarget(ctx context.Context, f *benchFlags, opts *bench.Op
 		opts.Target = "Go client"
 		return benchTarget{c.Bucket(f.bucket), c.Close}, nil
 	}
-	httpBucket, err := bench.NewHTTPBucket(f.seedURLs(), f.bucket, opts.Clients)
-	if err == nil {
-		httpBucket.Token, err = f.readToken()
-	}
-	if err := errors.Join(exit.With(exit.Usage, err), c.Close()); err != nil {
+	httpOpts := client.Options{URLs: f.seedURLs(), MaxConns: opts.Clients}
+	credentialsErr := f.applyCredentials(&httpOpts)
+	httpBucket, err := bench.NewHTTPBucket(httpOpts, f.bucket)
+	if err := errors.Join(credentialsErr, exit.With(exit.Usage, err), c.Close()); err != nil {
 		return benchTarget{}, err
 	}
 	opts.Target = fmt.Sprintf("plain HTTP to %d URLs", len(f.urls))

@@ -220,14 +220,20 @@ func (t *clusterFlags) seedURLs() []string {
 	return urls
 }
 
-// newClient returns a client for opts, with the token and TLS flags applied. It does no network I/O.
-func (t *clusterFlags) newClient(opts client.Options) (*client.Client, error) {
+// applyCredentials applies the token and TLS flags to opts.
+func (t *clusterFlags) applyCredentials(opts *client.Options) error {
 	token, err := t.readToken()
-	if err := errors.Join(err, t.tls.applyTo(&opts)); err != nil {
-		return nil, exit.With(exit.Usage, err)
-	}
+	err = errors.Join(err, t.tls.applyTo(opts))
 	if token != "" { // a token overrides the cluster secret's admin rights, since it may be meant to restrict them
 		opts.Token, opts.TokenNow = token, nil
+	}
+	return exit.With(exit.Usage, err)
+}
+
+// newClient returns a client for opts, with the token and TLS flags applied. It does no network I/O.
+func (t *clusterFlags) newClient(opts client.Options) (*client.Client, error) {
+	if err := t.applyCredentials(&opts); err != nil {
+		return nil, err
 	}
 	opts.Bulk = t.bulk && !t.noThrottle
 	c, err := client.New(opts)

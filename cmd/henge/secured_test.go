@@ -87,6 +87,7 @@ func TestDev_SecureCluster(t *testing.T) {
 	if wantContains(t, "status", status, "All keys can be read and written."); strings.Contains(status, "INSECURE") || strings.Contains(status, "no status from") {
 		t.Errorf("status of a cluster with a secret:\n%s", status)
 	}
+	s.run(exit.OK, "bench", "--target", "http", "--secret-file", first.SecretFile, "--workload", "load", "--keys", "5")
 	const path = "/v1/buckets/default/keys/color"
 	token, err := os.ReadFile(first.TokenFile)
 	if err != nil {

@@ -3,6 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
@@ -21,8 +23,7 @@ import (
 // HTTPBucket is a Bucket that uses ordinary HTTP requests. It sends them round-robin, regardless of which nodes store
 // the key, and never retries. Benchmarking it shows the cost of not using the Go client.
 type HTTPBucket struct {
-	Token string // bearer token; optional
-
+	opts    client.Options
 	http    *http.Client
 	urls    []*url.URL
 	name    string
@@ -34,13 +35,13 @@ var _ Bucket = (*HTTPBucket)(nil)
 // plainTimeout exceeds the longest request timeout that a node accepts.
 const plainTimeout = request.MaxTimeout + 10*time.Second
 
-// NewHTTPBucket returns the named bucket of the nodes at urls. The last argument limits the idle connections per node.
-func NewHTTPBucket(urls []string, name string, connections int) (*HTTPBucket, error) {
-	p := &HTTPBucket{name: name, http: &http.Client{
-		Transport: &http.Transport{MaxIdleConnsPerHost: connections},
+// NewHTTPBucket returns the named bucket of the nodes at o.URLs. It also uses o.MaxConns, o.Roots and the tokens.
+func NewHTTPBucket(o client.Options, name string) (*HTTPBucket, error) {
+	p := &HTTPBucket{opts: o, name: name, http: &http.Client{
+		Transport: &http.Transport{MaxIdleConnsPerHost: o.MaxConns, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: o.Roots}},
 		Timeout:   plainTimeout,
 	}}
-	for _, at := range urls {
+	for _, at := range o.URLs {
 		u, err := url.Parse(at)
 		if err != nil {
 			return nil, err
@@ -110,8 +111,10 @@ func (p *HTTPBucket) roundTrip(ctx context.Context, method, key, query string, h
 		return nil, nil, err
 	}
 	maps.Copy(r.Header, header)
-	if p.Token != "" {
-		r.Header.Set("Authorization", "Bearer "+p.Token)
+	if p.opts.TokenNow != nil {
+		r.Header.Set("Authorization", "Bearer "+p.opts.TokenNow())
+	} else if p.opts.Token != "" {
+		r.Header.Set("Authorization", "Bearer "+p.opts.Token)
 	}
 	resp, err := p.http.Do(r)
 	if err != nil {

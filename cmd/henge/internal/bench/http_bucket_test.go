@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -27,7 +28,7 @@ func TestPlain_RoundRobin(t *testing.T) {
 		t.Cleanup(server.Close)
 		urls = append(urls, server.URL)
 	}
-	p := must.Get(NewHTTPBucket(urls, "b", 1))(t)
+	p := must.Get(NewHTTPBucket(client.Options{URLs: urls}, "b"))(t)
 	strict := request.WriteOptions{W: 1, Strict: request.On, Unsynced: request.Off, Timeout: request.DefaultTimeout}
 	must.Get(p.Put(t.Context(), "a/key", []byte("value"), strict))(t)
 	v, err := p.Get(t.Context(), "a/key", request.ReadOptions{R: request.Quorum})
@@ -52,14 +53,14 @@ func TestPlain_RoundRobin(t *testing.T) {
 
 func TestPlain_InvalidArguments(t *testing.T) {
 	for url, want := range map[string]string{"": "want http://", "::": "missing protocol"} {
-		if _, err := NewHTTPBucket([]string{url}, "b", 1); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := NewHTTPBucket(client.Options{URLs: []string{url}}, "b"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("URL %q: %v, want %s", url, err, want)
 		}
 	}
-	if _, err := NewHTTPBucket(nil, "b", 1); err == nil {
+	if _, err := NewHTTPBucket(client.Options{}, "b"); err == nil {
 		t.Error("NewPlain accepted an empty URL list")
 	}
-	if _, err := NewHTTPBucket([]string{"http://127.0.0.1:1"}, "No Way", 1); !errors.Is(err, request.ErrBadBucket) {
+	if _, err := NewHTTPBucket(client.Options{URLs: []string{"http://127.0.0.1:1"}}, "No Way"); !errors.Is(err, request.ErrBadBucket) {
 		t.Errorf("invalid bucket name: %v, want ErrBadBucket", err)
 	}
 }
