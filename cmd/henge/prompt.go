@@ -38,21 +38,6 @@ func (s *cancelableReader) Read(p []byte) (int, error) {
 	return s.pipe.Read(p)
 }
 
-// prompt prints question and returns the user's reply, trimmed. At EOF without input, the reply is empty.
-func (a *app) prompt(question string) (string, error) {
-	if _, err := fmt.Fprint(a.std.err, question); err != nil {
-		return "", err
-	}
-	reply, err := bufio.NewReader(io.LimitReader(a.in, 1<<10)).ReadString('\n')
-	if err != nil {
-		a.notef("") // end the prompt's line
-	}
-	if errors.Is(err, exit.ErrInterrupted) {
-		return "", err
-	}
-	return strings.TrimSpace(reply), nil
-}
-
 // checkCanPrompt rejects a command that would prompt in JSON mode, where the caller is a program. Call it before
 // contacting the cluster.
 func (a *app) checkCanPrompt(yes bool, command string) error {
@@ -68,9 +53,18 @@ func (a *app) confirm(yes bool, command, question string, words ...string) error
 	if err := a.checkCanPrompt(yes, command); yes || err != nil {
 		return err
 	}
-	reply, err := a.prompt(question)
-	if err != nil || reply != "" && slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, reply) }) {
+	if _, err := fmt.Fprint(a.std.err, question); err != nil {
 		return err
+	}
+	reply, err := bufio.NewReader(io.LimitReader(a.in, 1<<10)).ReadString('\n')
+	if err != nil {
+		a.notef("") // end the prompt's line
+	}
+	if errors.Is(err, exit.ErrInterrupted) {
+		return err
+	}
+	if reply = strings.TrimSpace(reply); reply != "" && slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, reply) }) {
+		return nil
 	}
 	return exit.With(exit.Failure, fmt.Errorf("aborted: the reply was not %s", words[0]))
 }
