@@ -69,7 +69,10 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 	if cmd.HasParent() {
 		add(".SH SEE ALSO", manName(cmd.Parent())+"(1)")
 	} else {
-		add(".SH EXIT STATUS", exit.Help())
+		page += ".SH EXIT STATUS\n"
+		for _, row := range exit.Table() {
+			add(fmt.Sprintf(".TP\n.B %d", row.Code), row.Meaning)
+		}
 		add(".SH FILES", manFiles)
 	}
 	return os.WriteFile(filepath.Join(dir, manName(cmd)+".1"), []byte(page), 0o644) //nolint:gosec // man pages are public
