@@ -29,7 +29,8 @@ type call struct {
 	clusterHeader []string // Henge-Cluster response header (the cluster ID), held back here because a key write sends it only on failure
 	traceparent   string
 	traceID       string
-	bodyRead      bool // the body has been read to its end
+	lockHolder    string // the holder of the lock that the request tried to acquire
+	bodyRead      bool   // the body has been read to its end
 }
 
 // serve validates, authorizes and handles the request. It returns the request kind and the response status for the
@@ -102,7 +103,7 @@ func (c *call) fail(err error) int {
 // problemFor converts err into a problem document for this request. It logs errors that map to status 500.
 func (c *call) problemFor(err error) problem.Problem {
 	p := problem.Of(err)
-	p.Instance = c.traceID
+	p.Instance, p.Holder = c.traceID, c.lockHolder
 	if c.isReadOnly() {
 		p.Outcome = request.None
 	}

@@ -22,6 +22,7 @@ const (
 	kindBatch   requestKind = "batch"
 	kindScan    requestKind = "scan"
 	kindExplain requestKind = "explain"
+	kindLock    requestKind = "lock"
 	kindWatch   requestKind = "watch"
 	kindCluster requestKind = "cluster" // status, layout and replica verification
 	kindAdmin   requestKind = "admin"   // buckets, tokens, settings and layout changes

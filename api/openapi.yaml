@@ -36,6 +36,7 @@ servers: [{url: "http://127.0.0.1:7420"}]
 security: [{}, {token: []}]
 tags:
   - {name: keys, description: "Read, write, list and watch keys."}
+  - {name: locks, description: "Acquire, renew and release locks with fencing tokens."}
   - {name: buckets, description: "Create, configure and drop buckets."}
   - {name: tokens, description: Issue and revoke access tokens.}
   - {name: cluster, description: "Cluster status, settings and replica verification."}
@@ -504,9 +505,9 @@ paths:
         can have that outcome, because another coordinator may have stored the value before it became
         unresponsive.
 
-        The key's coordinator evaluates preconditions in the order of RFC 9110, section 13.2.2. They are
-        not a lock: during a coordinator failover or a network partition, two conditional writes can
-        both succeed, and the next read returns both values.
+        The key's coordinator evaluates preconditions in the order of RFC 9110, section 13.2.2. Unless
+        the quorum is strict, two conditional writes can both succeed during a network partition, and
+        the next read returns both values. For mutual exclusion, use a lock.
 
         The response has a `Henge-Context` for the next write if the key has no other value, or if the
         response includes all values. Otherwise `Henge-Siblings` is greater than 1, and you should read
@@ -812,6 +813,88 @@ paths:
         "409": {$ref: "#/components/responses/NoChanges"}
         "503": {$ref: "#/components/responses/Unavailable"}
     head: {operationId: headChanges, tags: [keys], summary: Like GET without the body., parameters: *followChangesQuery, responses: *followChanges}
+  /v1/buckets/{bucket}/locks/{key}:
+    description: |
+      A lock is a key in a bucket with the policy `siblings`. Its operations require the rights `read` and
+      `write`, and always use a strict, synced majority quorum.
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/key"
+      - $ref: "#/components/parameters/keySent"
+      - $ref: "#/components/parameters/traceparent"
+      - $ref: "#/components/parameters/cluster"
+    post:
+      operationId: acquireLock
+      tags: [locks]
+      summary: Acquire a lock, without waiting.
+      description: |
+        Count the TTL on a monotonic clock from before the request was sent. Any failure means that the
+        lock was not granted. Retry with the same holder, because a failed request may have left a claim
+        that blocks other holders for one TTL.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [holder]
+              properties:
+                holder: &lockHolder {description: "Unique among the contenders; 1 to 256 bytes.", type: string, minLength: 1, maxLength: 256}
+                ttl: &lockTTL {description: A duration from 1s to 1h., type: string, default: 15s}
+              additionalProperties: false
+      responses: &grantLock
+        "200":
+          description: The lock is held.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [token, holder, until]
+                properties:
+                  token: &lockToken {description: "The fencing token, which is higher than that of every earlier grant.", type: integer, format: int64, minimum: 1}
+                  holder: *lockHolder
+                  until: {description: "When others may take the lock over, in cluster time.", type: string, format: date-time}
+                unevaluatedProperties: false
+        "400": {$ref: "#/components/responses/BadWrite"}
+        "404": {$ref: "#/components/responses/NoBucket"}
+        "409": {$ref: "#/components/responses/LockConflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "500": {$ref: "#/components/responses/Internal"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        "504": {$ref: "#/components/responses/Timeout"}
+        "507": {$ref: "#/components/responses/Full"}
+    put:
+      operationId: renewLock
+      tags: [locks]
+      summary: Renew a lock.
+      description: The token stays the same, and `until` never moves back. After a failure other than `lost`, the previous lease still holds.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [holder, token]
+              properties: {holder: *lockHolder, token: *lockToken, ttl: *lockTTL}
+              additionalProperties: false
+      responses: *grantLock
+    delete:
+      operationId: releaseLock
+      tags: [locks]
+      summary: Release a lock.
+      parameters:
+        - {name: holder, in: query, required: true, schema: *lockHolder}
+        - {name: token, in: query, required: true, schema: *lockToken}
+      responses:
+        "204": {description: The lock is free.}
+        "400": {$ref: "#/components/responses/BadWrite"}
+        "404": {$ref: "#/components/responses/NoBucket"}
+        "409": {$ref: "#/components/responses/LockConflict"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "500": {$ref: "#/components/responses/Internal"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        "504": {$ref: "#/components/responses/Timeout"}
+        "507": {$ref: "#/components/responses/Full"}
   /v1/buckets/{bucket}/explain/{key}:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1518,6 +1601,15 @@ components:
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [sibling_limit, document_full, quota_exceeded, write_conflict]}}}
+    LockConflict:
+      description: |
+        `held`: another holder has the lock, or raced for it. `lost`: this holder and token no longer have
+        it. `policy`: the bucket's policy is not `siblings`. `not_a_lock`: the key has another kind of value.
+        `quota_exceeded`: the bucket has reached its quota.
+      headers: *problem
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [held, lost, policy, not_a_lock, quota_exceeded]}}}
     WriteConflict:
       description: The conditional write may be stored, but may have lost a race. Read the key to find out.
       headers: *problem
@@ -1804,6 +1896,7 @@ components:
         acks: {description: "Number of nodes that responded, in a quorum failure.", type: integer}
         required: {type: integer}
         causes: {type: array, items: {type: string}}
+        holder: {description: "With `held`, the lock's holder, if it is known.", type: string}
         replicas: {type: array, items: {$ref: "#/components/schemas/Replica"}}
         voters:
           description: Vote counts, if a change to buckets, settings or the layout did not reach a majority.

@@ -33,6 +33,8 @@ const (
 	paramSince
 	paramWait
 	paramConflicts
+	paramHolder
+	paramToken
 	paramRenewals
 	paramFrom
 	paramBefore
@@ -70,6 +72,8 @@ type queryParams struct {
 	progress   bool
 	generation uint64
 	since      string
+	holder     string
+	token      int64
 	wait       time.Duration
 	renewals   bool
 }
@@ -79,7 +83,7 @@ var paramsByName = map[string]paramSet{
 	"sibling": paramSibling, "siblings": paramSiblings, "conflicts": paramConflicts,
 	"prefix": paramPrefix, "cursor": paramCursor, "limit": paramLimit, "values": paramValues,
 	"progress": paramProgress, "generation": paramGeneration, "since": paramSince, "wait": paramWait,
-	"renewals": paramRenewals, "from": paramFrom, "before": paramBefore, "reverse": paramReverse, "sorted": paramSorted,
+	"renewals": paramRenewals, "holder": paramHolder, "token": paramToken, "from": paramFrom, "before": paramBefore, "reverse": paramReverse, "sorted": paramSorted,
 	"metadata": paramMetadata,
 }
 
@@ -154,6 +158,10 @@ func (p *queryParams) parseValue(param paramSet, value string) (err error) {
 		p.wait, err = parseTimeout(value)
 	case paramRenewals:
 		p.renewals, err = parseBool(value)
+	case paramHolder:
+		p.holder = value
+	case paramToken:
+		p.token, err = strconv.ParseInt(value, 10, 64)
 	case paramProgress:
 		p.progress, err = parseBool(value)
 	case paramGeneration:

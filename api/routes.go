@@ -28,6 +28,7 @@ const (
 	pathKeys    = wire.InBuckets + "{bucket}/keys"
 	pathChanges = wire.InBuckets + "{bucket}/changes"
 	pathExplain = wire.InBuckets + "{bucket}/explain/{key}"
+	pathLock    = wire.InBuckets + "{bucket}/locks/{key}"
 	pathBatch   = wire.InBuckets + "{bucket}/batch"
 	pathBucket  = wire.InBuckets + "{bucket}"
 	pathToken   = wire.InTokens + "{name}"
@@ -53,6 +54,9 @@ func routeTable() []operation {
 		{get, pathKeys, listParams, access.List, kindScan, (*call).handleList},
 		{del, pathKeys, rangeParams | writeParams, access.Write, kindBatch, (*call).handleDeleteRange},
 		{post, pathBatch, batchParams, access.AnyToken, kindBatch, (*call).handleBatch}, // the handler checks the rights of the items
+		{post, pathLock, noParams, access.Write, kindLock, (*call).handleLock},          // the handler also requires the right to read
+		{put, pathLock, noParams, access.Write, kindLock, (*call).handleLock},
+		{del, pathLock, paramHolder | paramToken, access.Write, kindLock, (*call).handleLock},
 		{get, pathExplain, noParams, access.Read, kindExplain, (*call).handleExplain},
 		{get, pathChanges, feedParams, access.Watch, kindWatch, withCapability((*call).handleChanges)},
 

@@ -77,6 +77,9 @@ func TestAuth_EveryRoute(t *testing.T) {
 		}
 		for secret, has := range secrets {
 			allowed := r.Right == access.Anyone || r.Right == access.AnyToken || r.Right == has || has == access.Admin
+			if strings.Contains(path, "/locks/") { // no single right on a bucket suffices
+				allowed = has == access.Admin
+			}
 			if code := statusWith(secret); code == http.StatusUnauthorized || code == http.StatusForbidden == allowed {
 				t.Errorf("%s %s needs %s, but returned %d for a token with %s", r.Method, path, r.Right, code, has)
 			}

@@ -38,6 +38,7 @@ type Problem struct {
 	Required  *int            `json:"required,omitempty"`
 	Causes    []string        `json:"causes,omitempty"` // problem codes of the replicas' errors
 	Replicas  []Replica       `json:"replicas,omitempty"`
+	Holder    string          `json:"holder,omitempty"` // set only if a lock is held
 	Voters    *Voters         `json:"voters,omitempty"` // set only if a cluster change did not reach a majority
 
 	retryAfter time.Duration // sent as the Retry-After header
