@@ -126,7 +126,16 @@ func (c copyingCoordinator) Put(ctx context.Context, bucket, key string, value [
 // be completed, the iterator yields an error last.
 func (b *Bucket) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Entry, error] {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	return withContextErr(ctx, b.coord.Scan(ctx, b.name, o))
+	return func(yield func(Entry, error) bool) {
+		for entry, err := range b.coord.Scan(ctx, b.name, o) {
+			if !o.Values && !o.Metadata {
+				entry.Value = Value{} // as in the client, which does not receive it
+			}
+			if !yield(entry, request.WithContextErr(ctx, err)) {
+				return
+			}
+		}
+	}
 }
 
 // Changes returns the bucket's change feed. It fails with [ErrNoChanges] unless the bucket has the Changes property.
@@ -134,7 +143,13 @@ func (b *Bucket) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Entry, error
 //
 // To resume later, save the Cursor of the last change processed and pass it as ChangeOptions.Since.
 func (b *Bucket) Changes(ctx context.Context, o ChangeOptions) iter.Seq2[Change, error] {
-	return withContextErr(ctx, b.coord.Changes(ctx, b.name, o))
+	return func(yield func(Change, error) bool) {
+		for change, err := range b.coord.Changes(ctx, b.name, o) {
+			if !yield(change, request.WithContextErr(ctx, err)) {
+				return
+			}
+		}
+	}
 }
 
 // Update performs an optimistic read-modify-write: it reads the key, calls merge to reduce the siblings to one value,
@@ -158,17 +173,6 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, merge func([]Siblin
 func (b *Bucket) Policy(context.Context) (string, error) {
 	properties, err := b.coord.Operator.Bucket(b.name)
 	return properties.Policy, err
-}
-
-// withContextErr wraps the iterator's errors so that errors.Is matches ctx.Err() once ctx is done.
-func withContextErr[T any](ctx context.Context, seq iter.Seq2[T, error]) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		for item, err := range seq {
-			if !yield(item, request.WithContextErr(ctx, err)) {
-				return
-			}
-		}
-	}
 }
 
 // requestTimeout returns the timeout for a request to the embedded node. explicit is the timeout in the request's

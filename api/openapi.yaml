@@ -1452,6 +1452,7 @@ components:
         Henge-Context: {$ref: "#/components/headers/Context"}
         Henge-Acks: {$ref: "#/components/headers/Acks"}
         Henge-Need: {$ref: "#/components/headers/Need"}
+        Henge-Created: {description: "Present if the write gave a missing key a value. A retry may lack it.", schema: {enum: ["true"]}}
         Henge-Siblings: {$ref: "#/components/headers/Siblings"}
         Henge-Operation: {$ref: "#/components/headers/Operation"}
         Henge-Sibling-Id: {$ref: "#/components/headers/SiblingId"}
@@ -1717,6 +1718,10 @@ components:
         context: {type: string}
         etag: {type: string}
         acks: {type: string, description: Equivalent to `Henge-Acks`.}
+        need: {type: integer, description: Equivalent to `Henge-Need`.}
+        sibling_count: {type: integer, description: Equivalent to the `Henge-Siblings` of a write.}
+        created: {type: boolean, description: Equivalent to `Henge-Created`.}
+        answers: {type: string, description: Equivalent to `Henge-Answers`.}
         operation: {type: string}
         problem: {$ref: "#/components/schemas/Problem"}
         complete: {type: boolean}
@@ -1893,6 +1898,7 @@ components:
         retryable: {description: The same request may succeed later or on another node., type: boolean}
         field: {description: The part of the request to correct., type: string}
         no_replica: {description: "Only fallbacks responded, no primary, so the key may still exist.", type: boolean}
+        not_found: {description: A precondition failed because the key has no value., type: boolean}
         acks: {description: "Number of nodes that responded, in a quorum failure.", type: integer}
         required: {type: integer}
         causes: {type: array, items: {type: string}}
@@ -1928,7 +1934,7 @@ components:
         last_modified: {type: string, format: date-time}
         expires_at: {type: string, format: date-time}
         meta: {type: object, additionalProperties: {type: string}}
-        size: {description: "The length of the value in bytes, in listings with `metadata`.", type: integer}
+        size: {description: "The length of the value in bytes, in listings with `metadata` and in feeds without values.", type: integer}
         value: {description: "The value as text, in listings. Values that are not valid UTF-8 or need many escapes are sent in `base64` instead.", type: string}
         base64: {type: string, contentEncoding: base64}
       unevaluatedProperties: false
@@ -1979,6 +1985,7 @@ components:
         last_modified: {type: string, format: date-time}
         expires_at: {type: string, format: date-time}
         meta: {type: object, additionalProperties: {type: string}}
+        size: {description: "The length of the value in bytes, unless the value is included.", type: integer}
         value: {description: "The value, if it is text.", type: string}
         base64: {type: string, contentEncoding: base64}
         values: {description: "All values, if the key has siblings.", type: array, items: {$ref: "#/components/schemas/Sibling"}}

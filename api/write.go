@@ -78,6 +78,9 @@ func (c *call) writeReceipt(status int, receipt request.Receipt) int {
 	h[wire.Acks] = []string{wire.FormatReceipt(receipt)}
 	h[wire.Need] = []string{strconv.Itoa(receipt.Need)}
 	h[wire.Siblings] = []string{strconv.Itoa(receipt.Siblings)}
+	if receipt.Created {
+		h[wire.Created] = []string{"true"}
+	}
 	if receipt.Context != "" {
 		h[wire.Context] = []string{string(receipt.Context)}
 	}

@@ -19,19 +19,7 @@ import (
 	"github.com/hengedb/henge/api/kv"
 )
 
-// bucket lists the methods common to embedded and client buckets.
-type bucket interface {
-	kv.Bucket
-	Merge(ctx context.Context, key string, edits ...henge.Edit) (henge.Receipt, error)
-	MergeWith(ctx context.Context, key string, o henge.WriteOptions, edits ...henge.Edit) (henge.Receipt, error)
-	Renew(ctx context.Context, key string, ttl time.Duration) (henge.Receipt, error)
-	Batch(ctx context.Context, items []henge.Item, o henge.BatchOptions) []henge.BatchResult
-}
-
-var (
-	_ bucket = (*henge.Bucket)(nil)
-	_ bucket = (*client.Bucket)(nil)
-)
+type bucket = kv.ExtendedBucket
 
 func TestBucket_SameMethodsAsEmbedded(t *testing.T) {
 	methods := func(of reflect.Type) (set []string) {
@@ -67,6 +55,7 @@ func TestBucket_Conformance(t *testing.T) {
 		"context errors are wrapped":        testContextErrors,
 		"Return option":                     testReturnValue,
 		"invalid bucket names":              testInvalidBucketNames,
+		"missing bucket":                    testMissingBucket,
 		"batch results":                     testBatchResults,
 	} {
 		t.Run(behaviour, func(t *testing.T) {
@@ -102,8 +91,8 @@ func sortedValues(t *testing.T, b bucket, key string) (all []string, seen henge.
 func testPutAndGet(t *testing.T, b bucket) {
 	for _, key := range []string{"k", "a/b", "a//b", "\x00\xff", "?r=1&x", "a/../b", strings.Repeat("\xfe", 1024)} {
 		receipt := mustPut(t, b, key, "v\x00", henge.WriteOptions{ContentType: "text/x", Meta: map[string]string{"owner": "Ann"}, OpID: "op" + fmt.Sprint(len(key))})
-		want := henge.Receipt{Replicas: 1, Need: 1, Acks: 1, Primary: 1, Durable: 1, Siblings: 1, OpID: receipt.OpID}
-		if diff := cmp.Diff(want, receipt, cmpopts.IgnoreFields(henge.Receipt{}, "Context", "ETag", "Results", "Created")); diff != "" {
+		want := henge.Receipt{Replicas: 1, Need: 1, Acks: 1, Primary: 1, Durable: 1, Created: true, Siblings: 1, OpID: receipt.OpID}
+		if diff := cmp.Diff(want, receipt, cmpopts.IgnoreFields(henge.Receipt{}, "Context", "ETag", "Results")); diff != "" {
 			t.Errorf("receipt (-want +got):\n%s", diff)
 		}
 		_, got := sortedValues(t, b, key)

@@ -107,7 +107,7 @@ func decodeReceipt(r *reply, o request.WriteOptions) (request.Receipt, error) {
 	receipt.Context = request.Context(r.header.Get(wire.Context))
 	receipt.ETag = decodeETag(r.header)
 	receipt.OpID = o.OpID
-	receipt.Created = r.status == http.StatusCreated
+	receipt.Created = r.status == http.StatusCreated || r.header.Get(wire.Created) == "true"
 	if o.Return && r.header.Get("Preference-Applied") != "" {
 		value, err := decodeValue(r)
 		if err != nil {

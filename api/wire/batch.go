@@ -47,6 +47,10 @@ type BatchResult struct {
 	Context   string           `json:"context,omitempty"`
 	ETag      string           `json:"etag,omitempty"`
 	Acks      string           `json:"acks,omitempty"`
+	Need      int              `json:"need,omitempty"`
+	Count     int              `json:"sibling_count,omitempty"` // the number of siblings after a write
+	Created   bool             `json:"created,omitempty"`
+	Answers   string           `json:"answers,omitempty"`
 	Operation string           `json:"operation,omitempty"`
 	Problem   *problem.Problem `json:"problem,omitempty"`
 
@@ -159,6 +163,9 @@ func ParseBatch(body []byte) ([]request.Item, error) {
 // ResultOf converts the result of item n to its JSON form.
 func ResultOf(n int, i *request.Item, r request.BatchResult) BatchResult {
 	out := BatchResult{N: &n, Context: string(r.Value.Context + r.Receipt.Context), ETag: r.Value.ETag + r.Receipt.ETag, Operation: r.Receipt.OpID}
+	if r.Value.Answers.Need > 0 {
+		out.Answers = FormatAnswers(r.Value.Answers)
+	}
 	switch {
 	case r.Err != nil:
 		p := problem.Of(r.Err)
@@ -168,6 +175,7 @@ func ResultOf(n int, i *request.Item, r request.BatchResult) BatchResult {
 		out.Status, out.Problem = p.Status, &p
 	case i.Get == "":
 		out.Status, out.Acks = http.StatusNoContent, FormatReceipt(r.Receipt)
+		out.Need, out.Count, out.Created = r.Receipt.Need, r.Receipt.Siblings, r.Receipt.Created
 	case len(r.Value.Siblings) == 1:
 		out.Status, out.Sibling = http.StatusOK, new(TextOf(r.Value.Siblings[0]))
 	default:
@@ -191,9 +199,11 @@ func (b *BatchResult) Request(i *request.Item) (r request.BatchResult) {
 			r.Err = errors.Join(r.Err, err)
 		}
 		r.Receipt.Context, r.Receipt.ETag, r.Receipt.OpID = request.Context(b.Context), b.ETag, b.Operation
+		r.Receipt.Need, r.Receipt.Siblings, r.Receipt.Created = b.Need, b.Count, b.Created
 		return r
 	}
 	r.Value.Context, r.Value.ETag = request.Context(b.Context), b.ETag
+	r.Value.Answers, _ = ParseAnswers(b.Answers) // zero after a failed read, and from nodes before 0.4.0
 	if b.Sibling != nil && b.Status == http.StatusOK {
 		r.Value.Siblings = []request.Sibling{b.Sibling.Request()}
 	}

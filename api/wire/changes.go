@@ -55,7 +55,7 @@ func ChangeOf(c request.Event, values bool) Change {
 	for _, s := range c.Value.Siblings {
 		one := TextOf(s)
 		if !values {
-			one.Value, one.Base64 = nil, nil
+			one.Value, one.Base64, one.Size = nil, nil, &s.Size
 		}
 		out.Values = append(out.Values, one)
 	}

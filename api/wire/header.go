@@ -14,6 +14,7 @@ const (
 	Context     = "Henge-Context"    // request and response: causal context
 	Acks        = "Henge-Acks"       // response: how many nodes acknowledged a write; see FormatReceipt
 	Need        = "Henge-Need"       // response: the write quorum W that was applied
+	Created     = "Henge-Created"    // response: "true" if a write gave a missing key a value
 	Answers     = "Henge-Answers"    // response: how many nodes responded to a read; see FormatAnswers
 	Siblings    = "Henge-Siblings"   // number of the key's siblings known to the coordinator
 	SiblingID   = "Henge-Sibling-Id" // identifies one of a key's siblings
@@ -141,12 +142,12 @@ func parseNodeCount(s string, into *int) bool {
 // start with Henge- because such nodes reject unknown headers with that prefix.
 const Meta = "X-Henge-Meta"
 
-// FormatMeta returns the value of the Meta header: the entries that a proxy might drop, URL-encoded. It returns "" if
-// there are none.
+// FormatMeta returns the value of the Meta header: the entries that a proxy might drop or whose spaces HTTP would trim,
+// URL-encoded. It returns "" if there are none.
 func FormatMeta(meta map[string]string) string {
 	var dropped url.Values
 	for name, value := range meta {
-		if strings.ContainsAny(name, "._") {
+		if strings.ContainsAny(name, "._") || strings.Trim(value, " ") != value {
 			if dropped == nil {
 				dropped = make(url.Values)
 			}
