@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,11 +21,6 @@ func (c *call) handleListBuckets() int {
 		listing.Buckets = append(listing.Buckets, wire.BucketOf(b))
 	}
 	return c.writeResult(listing, err)
-}
-
-// UsageReporter is an optional interface of an Admin. Without it, /v1/cluster/usage responds with 404.
-type UsageReporter interface {
-	Usage(ctx context.Context) (request.Usage, error)
 }
 
 func (c *call) handleUsage(r UsageReporter) int { return c.writeResult(r.Usage(c.r.Context())) }

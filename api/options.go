@@ -62,6 +62,11 @@ type Historian interface {
 	History(ctx context.Context) (request.History, error)
 }
 
+// UsageReporter is an optional interface of an Admin. Without it, /v1/cluster/usage responds with 404.
+type UsageReporter interface {
+	Usage(ctx context.Context) (request.Usage, error)
+}
+
 // Changer is an optional interface of an Admin that changes the partition layout. Without it, the routes for layout
 // changes respond with 404.
 type Changer interface {

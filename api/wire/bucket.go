@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -39,17 +40,9 @@ func BucketOf(b ring.Bucket) Bucket {
 	return Bucket{
 		Name: b.Name, Generation: b.Generation, Policy: b.Policy, Owner: b.Owner,
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
-		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext,
-		TTL: request.FormatTTL(ttlOf(b)), Changes: b.Changes != 0, Coordinator: b.Coordinator, ReclaimEarly: b.ReclaimEarly, QuotaBytes: b.QuotaBytes,
+		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext, Coordinator: b.Coordinator, QuotaBytes: b.QuotaBytes,
+		TTL: request.FormatTTL(cmp.Or(time.Duration(b.TTLMillis)*time.Millisecond, request.NoTTL)), Changes: b.Changes != 0, ReclaimEarly: b.ReclaimEarly,
 	}
-}
-
-// ttlOf returns the bucket's default TTL, or request.NoTTL.
-func ttlOf(b ring.Bucket) time.Duration {
-	if b.TTLMillis == 0 {
-		return request.NoTTL
-	}
-	return time.Duration(b.TTLMillis) * time.Millisecond
 }
 
 // BucketChange is a partial update of a bucket's settings. A nil field keeps the current value, or takes the default if
