@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"compress/gzip"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -143,11 +142,7 @@ func (d *Directory) openDataFile(f File) (*dataFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	decompressed, err := gzip.NewReader(file)
-	if err != nil {
-		return nil, errors.Join(err, file.Close())
-	}
-	decoder, err := records.Open(decompressed, records.Options{Format: records.Export})
+	decoder, err := records.Open(file, records.Options{Format: records.Export}) // also decompresses
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}

@@ -23,11 +23,6 @@ func (s *Status) formatLevelNotes() []string {
 	return nil
 }
 
-// insecureNotes warns about nodes that allow unauthenticated access.
-func (s *Status) insecureNotes() []string {
-	return s.groupedNotes("INSECURE", func(v *request.Status) []string { return []string{v.Exposed} })
-}
-
 // layoutChangeNotes reports a layout change in progress and the nodes that must stay up for it.
 func (s *Status) layoutChangeNotes() []string {
 	first := s.Views[0].Status
@@ -180,7 +175,7 @@ func (s *Status) gcNotes() []string {
 	return lines
 }
 
-// problemNotes lists members that are down, unresponsive or not ready, and duplicate node names.
+// problemNotes lists members that are down, unresponsive, not ready or open to unauthenticated access, and duplicate names.
 func (s *Status) problemNotes() []string {
 	var lines []string
 	first := s.Views[0].Status
@@ -203,7 +198,7 @@ func (s *Status) problemNotes() []string {
 	if first.Document.IsZero() || first.Expelled {
 		waiting = nil // the diagnosis or an alarm already says why the node is not ready
 	}
-	return slices.Concat(lines, waiting, s.duplicateNameNotes())
+	return slices.Concat(lines, waiting, s.duplicateNameNotes(), s.groupedNotes("INSECURE", func(v *request.Status) []string { return []string{v.Exposed} }))
 }
 
 // shortReason strips the addresses from an "unreachable" reason, leaving the final cause.

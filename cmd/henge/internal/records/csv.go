@@ -2,7 +2,6 @@ package records
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -397,9 +396,7 @@ func (d *csvDecoder) encodeObject(fields []csvField) []byte {
 // quoteJSON encodes s as a JSON string without HTML escaping.
 func quoteJSON(s string) []byte {
 	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(s); err != nil {
+	if err := Encode(&b, s); err != nil {
 		panic("records: cannot encode a string as JSON: " + err.Error())
 	}
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))

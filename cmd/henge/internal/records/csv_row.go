@@ -146,12 +146,7 @@ func (r *csvRow) closesBeforeDelimiter(rest []byte) bool {
 
 // isBlank reports whether all fields are empty or whitespace.
 func (r *csvRow) isBlank() bool {
-	for _, f := range r.fields {
-		if len(bytes.TrimSpace(f.text)) > 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.fields, func(f csvField) bool { return len(bytes.TrimSpace(f.text)) > 0 })
 }
 
 // headerNames returns the fields as column names, without surrounding whitespace and trailing empty names.
@@ -172,10 +167,5 @@ func trimTrailingEmpty(names []string) []string {
 
 // isPadded reports whether a space follows every delimiter, as in "id, name". Such spaces are not part of the fields.
 func (r *csvRow) isPadded() bool {
-	for _, f := range r.fields[1:] {
-		if !f.quoted && !bytes.HasPrefix(f.text, []byte{' '}) {
-			return false
-		}
-	}
-	return len(r.fields) > 1
+	return len(r.fields) > 1 && !slices.ContainsFunc(r.fields[1:], func(f csvField) bool { return !f.quoted && !bytes.HasPrefix(f.text, []byte{' '}) })
 }

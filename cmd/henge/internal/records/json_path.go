@@ -97,10 +97,6 @@ type pathDecoder struct {
 // nextPageField matches the fields with which DynamoDB, etcd and common web APIs mark a result as incomplete.
 var nextPageField = regexp.MustCompile(`(?i)^(LastEvaluatedKey|(has_?)?more|@odata\.nextLink|next(_?page)?(_?(token|cursor|link|url))?)$`)
 
-func newPathDecoder(values *valueReader, o Options) *pathDecoder {
-	return &pathDecoder{values: values, path: strings.TrimPrefix(o.Records, "."), key: o.Key, notifyf: o.notifyf}
-}
-
 // Next returns the next record.
 func (d *pathDecoder) Next() (Record, error) {
 	for len(d.pending) == 0 {

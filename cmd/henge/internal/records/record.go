@@ -141,7 +141,7 @@ func newInput(t *textReader, o *Options) (*Input, error) {
 		return &Input{Decoder: &jsonDecoder{values: &valueReader{text: text, isExport: true}, decode: decodeLine}}, nil
 	}
 	if o.Records != "" {
-		return &Input{Decoder: newPathDecoder(&valueReader{text: text}, *o)}, nil
+		return &Input{Decoder: &pathDecoder{values: &valueReader{text: text}, path: strings.TrimPrefix(o.Records, "."), key: o.Key, notifyf: o.notifyf}}, nil
 	}
 	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes)
 	if sure || o.Format == "" && !looksLikeJSON(text.unread()) {
