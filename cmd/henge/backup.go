@@ -82,16 +82,32 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	}
 }
 
-func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster backup.Cluster, dir string) error {
-	var keys atomic.Int64
+func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupCluster, dir string) error {
+	var keys, total atomic.Int64 // total omits incremental backups, whose size is unknown in advance
 	meter := a.startProgress(func() []progressLine {
-		return []progressLine{{"backup", keys.Load(), 0, humanize.Count(keys.Load(), "key")}}
+		return []progressLine{{"backup", keys.Load(), total.Load(), humanize.Count(keys.Load(), "key")}}
 	})
+	sizes := make(map[string]int64)
+	if meter.terminal != nil {
+		usage, _ := cluster.Usage(ctx) // without it, as from older nodes, there is no progress bar
+		for _, b := range usage.Buckets {
+			if len(f.options.Buckets) == 0 || slices.Contains(f.options.Buckets, b.Name) {
+				sizes[b.Name] = b.Keys
+				total.Add(b.Keys)
+			}
+		}
+	}
 	o := f.options
+	o.Incremental = func(bucket string) { total.Add(-sizes[bucket]) }
 	o.CommandFlags, o.Notify = f.connectionArgs(a.environ), meter.printAbove
 	o.Progress = func(n int) { keys.Add(int64(n)) }
-	o.Report = func(r backup.Result) error { return a.printResult(r, describeBackup(r)) }
+	o.Report = func(r backup.Result) error {
+		return meter.suspend(func() error { return a.printResult(r, describeBackup(r)) })
+	}
 	point, err := backup.Backup(ctx, cluster, dir, o)
+	if err == nil {
+		total.Store(keys.Load()) // keys may have been added, deleted or have expired since they were counted
+	}
 	meter.finish()
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)

@@ -74,6 +74,17 @@ func (p *progressDisplay) printAbove(line string) {
 	p.draw(line + "\n")
 }
 
+// suspend erases the progress lines while write prints to stdout, because the next redraw would erase that output instead.
+func (p *progressDisplay) suspend(write func() error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.drawn > 0 {
+		_, _ = fmt.Fprintf(p.terminal, eraseBelow, p.drawn) // progress is best effort
+		p.drawn = 0
+	}
+	return write()
+}
+
 // logLines prints the progress as plain text. Unchanged progress is repeated once a minute to show that the command is
 // alive.
 func (p *progressDisplay) logLines() {
@@ -160,22 +171,20 @@ func formatBar(done, total int64, width int) string {
 
 // runPeriodically calls f at every interval. stop ends the loop and waits for a running call to return.
 func runPeriodically(interval time.Duration, f func()) (stop func()) {
-	end, ended := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(ended)
-		ticker := time.NewTicker(interval)
-		defer ticker.Stop()
-		for {
+	end := make(chan struct{})
+	var loop sync.WaitGroup
+	loop.Go(func() {
+		for ticks := time.Tick(interval); ; {
 			select {
-			case <-ticker.C:
+			case <-ticks:
 				f()
 			case <-end:
 				return
 			}
 		}
-	}()
+	})
 	return func() {
 		close(end)
-		<-ended
+		loop.Wait()
 	}
 }

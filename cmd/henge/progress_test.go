@@ -1,8 +1,12 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 func TestProgress_RemainingTime(t *testing.T) {
@@ -26,4 +30,15 @@ func TestProgress_RemainingTime(t *testing.T) {
 	if got, want := formatBar(999, 1000, 10), "[=========-]  99%  "; got != want {
 		t.Errorf("unfinished bar %q, want %q", got, want)
 	}
+}
+
+// A redraw erases the previous bar, but not what was printed after it.
+func TestProgress_SuspendKeepsOutput(t *testing.T) {
+	terminal := must.Get(os.Create(filepath.Join(t.TempDir(), "terminal")))(t)
+	defer terminal.Close() //nolint:errcheck // temporary file
+	p := &progressDisplay{terminal: terminal, lines: func() []progressLine { return []progressLine{{name: "backup"}} }}
+	p.draw("")
+	must.Do(t, p.suspend(func() error { _, err := terminal.WriteString("result\n"); return err }))
+	p.draw("")
+	wantContains(t, "the terminal", string(must.Get(os.ReadFile(terminal.Name()))(t)), "\x1b[1A\x1b[Jresult\n"+disableWrap+"backup")
 }

@@ -68,6 +68,6 @@ func TestTerminal_ProgressEndsAt100Percent(t *testing.T) {
 	file, backups := filepath.Join(dir, "in.json"), filepath.Join(dir, "backups")
 	must.Do(t, os.WriteFile(file, []byte(`{"Items":[{"id":"a1"},{"id":"a2"},{"id":"b1"}]}`), 0o600))
 	wantContains(t, "import", s.runOnTerminal("", "import", file, "--records", "Items", "--key", "id"), "=] 100%  3 acknowledged")
-	s.run(exit.OK, "backup", backups)
+	wantContains(t, "backup", s.runOnTerminal("", "backup", backups), "=] 100%  3 keys")
 	wantContains(t, "restore", s.runOnTerminal("", "restore", backups, "--prefix", "a", "--replace"), "=] 100%  2 acknowledged")
 }

@@ -36,10 +36,11 @@ type Options struct {
 	Force   bool          // allow a directory that holds backups of another cluster
 	R       request.Count // if set, take full backups with this read quorum, even if it is below a majority
 
-	CommandFlags string             // connection flags for the commands that messages suggest
-	Notify       func(string)       // receives warnings and notices, one at a time
-	Report       func(Result) error // receives each bucket's result, one at a time
-	Progress     func(keys int)     // receives the number of keys written since its last call; called concurrently
+	CommandFlags string              // connection flags for the commands that messages suggest
+	Notify       func(string)        // receives warnings and notices, one at a time
+	Report       func(Result) error  // receives each bucket's result, one at a time
+	Progress     func(keys int)      // receives the number of keys written since its last call; called concurrently
+	Incremental  func(bucket string) // receives each bucket of which only the changes will be read; called concurrently
 }
 
 // EnsureDefaults replaces nil callbacks.
@@ -240,7 +241,9 @@ func (r *backupRun) backUpBucket(ctx context.Context, settings wire.Bucket) erro
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	b := newBucketBackup(r, settings)
-	b.plan()
+	if b.plan(); b.cursor != "" && r.Incremental != nil {
+		r.Incremental(settings.Name)
+	}
 	stall := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
 	defer stall.Stop()
 	b.progress = func(keys int) {
