@@ -130,6 +130,9 @@ func (b *BatchItem) Request() (i request.Item, err error) {
 	if ops != 1 {
 		return i, fmt.Errorf("%w: want exactly one of get, put, merge and delete", request.ErrBadValue)
 	}
+	if b.Put != nil && b.Update == nil && (b.Value == nil) == (b.Base64 == nil) {
+		return i, fmt.Errorf(`%w: a put needs exactly one of value and base64; use "" for an empty value, or delete the key`, request.ErrBadValue)
+	}
 	return i, errors.Join(i.Check(), request.CheckWrite(*opts), request.CheckExpiry(*opts))
 }
 
