@@ -23,6 +23,7 @@ func withLockNode(t *testing.T, f func(t *testing.T, node *henge.Node, b kv.Buck
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		node := must.Get(henge.OpenInMemory(t.Context(), henge.Options{Partitions: 8}))(t)
+		defer time.Sleep(2 * lockTTL) // lets the leases of a failed test expire, because no goroutine may outlive it
 		defer func() { must.Do(t, node.Close()) }()
 		must.Do(t, node.Ready(t.Context()))
 		f(t, node, node.Bucket("default"))

@@ -102,6 +102,7 @@ func checkerDescriptions() map[string]string {
 		"told":            "The change feed delivers every acknowledged write or a successor of it, and the newest event of each key matches the final read.",
 		"token":           "A change feed stops soon after its token has expired or been revoked.",
 		"ordered":         "After sequential writes by one client, only the last one remains. If the coordinator changed, surviving earlier writes are counted.",
+		"locks":           "The fencing tokens that the holders of a lock append to one file never decrease or repeat.",
 		"processes":       "No node exits unexpectedly, or logs a panic, a fatal error or a data race.",
 		"level":           "After a rolling upgrade, every member reaches this version's format level.",
 	}

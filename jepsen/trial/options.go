@@ -39,6 +39,7 @@ var workloadsByName = map[string]struct {
 }{
 	"causal": {"reads, writes with a causal context, and some blind writes", workload.Options{Clients: 6, Keys: 12}},
 	"strict": {"half of the operations use a strict quorum", workload.Options{Clients: 5, Keys: 8, Careful: true, Strict: true}},
+	"locks":  {"henge lock on every node, beside a few other clients", workload.Options{Clients: 2, Keys: 4, Careful: true}},
 	"mortal": {"many deletes and expiring values", workload.Options{Clients: 6, Keys: 24, Careful: true, Mortal: true}},
 }
 

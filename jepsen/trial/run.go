@@ -129,13 +129,20 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 			cancel()
 		}
 	})
-	err = t.world.Serve(ctx, load, t.load)
+	served := make(chan error, 1)
+	tasks.Go(func() { served <- t.world.Serve(ctx, load, t.load) })
+	var locks checker.Report
+	if t.opts.Workload == "locks" {
+		locks = make(checker.Report, 1)
+		locks[0], err = t.runLocks(ctx, load)
+	}
 	<-load.Done()
 	<-applied
-	if err := errors.Join(err, nemesisErr, context.Cause(ctx)); err != nil {
+	if err := errors.Join(err, <-served, nemesisErr, context.Cause(ctx)); err != nil {
 		return nil, err
 	}
-	return t.recoverAndCheck(ctx)
+	report, err := t.recoverAndCheck(ctx)
+	return append(report, locks...), err
 }
 
 // recordFault adds a nemesis step to the history and reports it as progress.

@@ -25,6 +25,8 @@ import (
 // testbed is a running cluster with its network and fault injector.
 type testbed struct {
 	cluster     *cluster.Cluster
+	network     cluster.Network
+	binary      string
 	field       *nemesis.Field
 	remotes     []*remoteNode // indexed by node; the last is the standby node that can replace a member
 	networkKind string        // description of the network, for the report
@@ -53,6 +55,7 @@ func newTestbed(ctx context.Context, o Options, host nemesis.Findings, plan neme
 	if err != nil {
 		return s, err
 	}
+	s.network, s.binary = network, o.Binary
 	tag := strconv.FormatUint(rand.Uint64(), 36)
 	equipment, err := nemesis.Equip(ctx, o.Dir, tag, names, plan)
 	if err != nil {
