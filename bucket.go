@@ -121,21 +121,12 @@ func (c copyingCoordinator) Put(ctx context.Context, bucket, key string, value [
 	return c.Coordinator.Put(ctx, bucket, key, bytes.Clone(value), o)
 }
 
-// Scan iterates over the bucket's keys in byte order, at a cost proportional to the number of keys returned. As an
-// exception, a scan without a Limit that covers a large fraction of all keys returns them unsorted. If the scan cannot
-// be completed, the iterator yields an error last.
+// Scan iterates over the bucket's keys, in the order that [ScanOptions] describes and at a cost proportional to the
+// number of keys returned. Unlike the client, it includes the metadata even if o does not ask for it. If the scan
+// cannot be completed, the iterator yields an error last.
 func (b *Bucket) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Entry, error] {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	return func(yield func(Entry, error) bool) {
-		for entry, err := range b.coord.Scan(ctx, b.name, o) {
-			if !o.Values && !o.Metadata {
-				entry.Value = Value{} // as in the client, which does not receive it
-			}
-			if !yield(entry, request.WithContextErr(ctx, err)) {
-				return
-			}
-		}
-	}
+	return withContextErr(ctx, b.coord.Scan(ctx, b.name, o))
 }
 
 // Changes returns the bucket's change feed. It fails with [ErrNoChanges] unless the bucket has the Changes property.
@@ -143,13 +134,7 @@ func (b *Bucket) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Entry, error
 //
 // To resume later, save the Cursor of the last change processed and pass it as ChangeOptions.Since.
 func (b *Bucket) Changes(ctx context.Context, o ChangeOptions) iter.Seq2[Change, error] {
-	return func(yield func(Change, error) bool) {
-		for change, err := range b.coord.Changes(ctx, b.name, o) {
-			if !yield(change, request.WithContextErr(ctx, err)) {
-				return
-			}
-		}
-	}
+	return withContextErr(ctx, b.coord.Changes(ctx, b.name, o))
 }
 
 // Update performs an optimistic read-modify-write: it reads the key, calls merge to reduce the siblings to one value,
@@ -167,6 +152,17 @@ func (b *Bucket) Update(ctx context.Context, key string, merge func([]Sibling) (
 // UpdateWith is like [Bucket.Update], but merge also sets the content type, metadata and expiry of the new value.
 func (b *Bucket) UpdateWith(ctx context.Context, key string, merge func([]Sibling) (Merged, error)) (Receipt, error) {
 	return request.UpdateWith(ctx, b, key, merge)
+}
+
+// withContextErr wraps the iterator's errors so that errors.Is matches ctx.Err() once ctx is done.
+func withContextErr[T any](ctx context.Context, seq iter.Seq2[T, error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for item, err := range seq {
+			if !yield(item, request.WithContextErr(ctx, err)) {
+				return
+			}
+		}
+	}
 }
 
 // Policy returns the bucket's conflict policy, or [ErrNoBucket] if the bucket does not exist yet.

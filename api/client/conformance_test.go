@@ -107,7 +107,11 @@ func (c *caller) call(n int) string {
 		}
 		return op
 	case "scan":
-		for e, err := range c.b.Scan(ctx, henge.ScanOptions{Limit: 10, Values: pick(c, false, true), Metadata: pick(c, false, true)}) {
+		o := henge.ScanOptions{Limit: 10, Values: pick(c, false, true), Metadata: pick(c, false, true)}
+		for e, err := range c.b.Scan(ctx, o) {
+			if !o.Values && !o.Metadata {
+				e.Value = henge.Value{} // released programs rely on the metadata that an embedded scan always includes
+			}
 			op += fmt.Sprintf("\n%q%s%s", e.Key, describeValue(e.Value), describeError(err))
 		}
 		return op
@@ -207,4 +211,19 @@ func testMissingBucket(t *testing.T, b bucket) {
 	if request.CodeOf(get) != "not_found" || request.CodeOf(scan) != "no_bucket" {
 		t.Errorf("get: %v; scan: %v", get, scan)
 	}
+}
+
+// Programs written against earlier releases use the context and ETag of an embedded scan without asking for them.
+func TestBucket_EmbeddedScanHasMetadata(t *testing.T) {
+	forEachPolicy(t, func(t *testing.T, _ string, embedded, _ bucket) {
+		want, got := mustPut(t, embedded, "k", `{"a":1}`, henge.WriteOptions{}).ETag, ""
+		for e, err := range embedded.Scan(t.Context(), henge.ScanOptions{}) {
+			if got = e.Value.ETag; err != nil || e.Value.Context == "" {
+				t.Errorf("context %q, error %v", e.Value.Context, err)
+			}
+		}
+		if got != want {
+			t.Errorf("ETag %q, want %q", got, want)
+		}
+	})
 }
