@@ -72,7 +72,7 @@ func (n *node) appendAs(typ valueType, dst []byte) []byte {
 	case typeScalar:
 		return append(dst, n.latestRegister().json...)
 	case typeInteger:
-		return n.appendNumber(dst)
+		return n.counterTotal().Append(dst, 10)
 	case typeArray:
 		return n.appendArray(dst)
 	case typeObject:
@@ -134,8 +134,6 @@ func (n *node) latestRegister() *entry {
 	}
 	return last
 }
-
-func (n *node) appendNumber(dst []byte) []byte { return n.counterTotal().Append(dst, 10) }
 
 // counterTotal returns the sum of n's counters, plus its register if that is an integer. A retried increment that
 // several counters include is counted once.

@@ -190,16 +190,11 @@ func (d *Document) apply(u *Update, w *Writer) error {
 		return err
 	}
 	for text := range u.TTL {
-		if !u.writesPath(text) {
+		if u.Set[text] == nil && u.Add[text] == nil && u.Inc[text] == nil {
 			return fmt.Errorf("%w: ttl %q: the update does not write this path", ErrInvalid, text)
 		}
 	}
 	return nil
-}
-
-// writesPath reports whether the update sets, adds to or increments the given path.
-func (u *Update) writesPath(text string) bool {
-	return u.Set[text] != nil || u.Add[text] != nil || u.Inc[text] != nil
 }
 
 // applyAtPaths applies one kind of change to each path in sorted order, using the path's own TTL if it has one.
