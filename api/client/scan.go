@@ -49,7 +49,7 @@ var rangeParams = []string{"from", "before", "reverse", "sorted", "metadata"}
 
 // run reconnects until the scan is complete or fails permanently.
 func (s *scanReader) run(ctx context.Context) error {
-	if err := s.validate(); err != nil {
+	if err := cmp.Or(request.CheckBucket(s.b.name), checkTimeout(s.opts.Timeout)); err != nil {
 		return err
 	}
 	for {
@@ -82,13 +82,6 @@ func (s *scanReader) run(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-func (s *scanReader) validate() error {
-	if err := request.CheckBucket(s.b.name); err != nil {
-		return err
-	}
-	return checkTimeout(s.opts.Timeout)
 }
 
 // readStream reads one streaming response from one node.
