@@ -43,6 +43,7 @@ func TestConsole_Chromium(t *testing.T) {
 	b.awaitText("#nodes", "v1.2.3")
 	b.await(`/\d+ (second|minute)s?\d+(\.\d)? [MG]iB/.test(textOf('#nodes'))`) // uptime and memory
 	b.awaitText("#buckets", "coordinator nearest · owner "+markup)
+	b.await(`/^27 [\d.]+ (B|KiB) \d+% of 64 KiB$/.test([...document.querySelectorAll('#buckets td')].slice(0, 3).map(e => e.textContent).join(' '))`) // keys, size and quota
 	browseKeys(b)
 	b.await(`/peak [\d.]*[1-9]/.test(textOf('figure')) && document.querySelector('figure path').getAttribute('d')`)
 	audit(b, "healthy")
@@ -86,7 +87,7 @@ func openConsoleCluster(t *testing.T) *testCluster {
 		}
 	}
 	retry(func() error {
-		_, err := c.nodes[0].CreateBucket(t.Context(), "carts", henge.BucketChange{Policy: new("lww"), Owner: new(markup), Coordinator: new("nearest")})
+		_, err := c.nodes[0].CreateBucket(t.Context(), "carts", henge.BucketChange{Policy: new("lww"), Owner: new(markup), Coordinator: new("nearest"), QuotaBytes: new(int64(64 << 10))})
 		return err
 	})
 	values := map[string]string{markup: markup, "order": storedJSON}
@@ -126,13 +127,22 @@ func browseKeys(b *browser) {
 	}
 	b.eval(`[...document.querySelectorAll('#buckets a')].find(a => a.textContent === 'carts').click()`)
 	until(fmt.Sprintf(search, "user/"), users(0, 10)+" && previous.disabled")
-	until("next.click()", users(10, 20))
-	until("next.click()", users(20, 25)+" && next.disabled")
-	until("previous.click()", users(10, 20))
+	forward := "next.disabled ? key.dispatchEvent(new Event('input')) : next.click()" // after a failed listing, start over
+	until(forward, users(10, 20))
+	until(forward, users(20, 25)+" && next.disabled")
+	until("previous.disabled ? "+forward+" : previous.click()", users(10, 20))
 	until(fmt.Sprintf(search, ""), fmt.Sprintf("textOf('#keys a') === %q", markup))
 	until(`document.querySelector('#keys a').click()`, fmt.Sprintf("textOf('#explained pre') === %q", markup))
 	until(`document.querySelectorAll('#keys a')[1].click()`, fmt.Sprintf("textOf('#explained pre') === %q", shownJSON))
 }
+
+// runAxe returns the findings of axe-core. It repeats a failed run, because a refresh can replace an element under analysis.
+const runAxe = `(async () => {
+	let found
+	for (let i = 0; i < 3 && found !== ''; i++) found = await axe.run({resultTypes: ['violations']}).then(
+		r => r.violations.flatMap(v => v.nodes.map(n => [v.id, n.html, n.failureSummary].join(' '))).join('\n'), String)
+	return found
+})()`
 
 // audit checks the page with axe-core and for horizontal overflow, in both colour schemes, on a desktop and on a phone.
 func audit(b *browser, state string) {
@@ -143,11 +153,14 @@ func audit(b *browser, state string) {
 			b.call("Emulation.setDeviceMetricsOverride", object{"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false}, nil)
 			b.call("Emulation.setEmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 			b.await(fmt.Sprintf("innerWidth === %d && matchMedia('(prefers-color-scheme: %s)').matches", width, scheme))
-			if found := b.eval(`axe.run({resultTypes: ['violations']}).then(r => r.violations.flatMap(v => v.nodes.map(n => v.id + ': ' + n.html + ' ' + n.failureSummary)).join('\n'))`); found != "" {
+			if found := b.eval(runAxe); found != "" {
 				b.t.Errorf("%s: axe-core reports:\n%s", name, found)
 			}
 			if got := b.eval("document.documentElement.scrollWidth"); got != float64(width) {
 				b.t.Errorf("%s: the page is %v pixels wide", name, got)
+			}
+			if b.eval(`(e => e.scrollWidth > e.clientWidth)(document.getElementById('bucket-table'))`) != false {
+				b.t.Errorf("%s: the columns of the bucket table do not fit", name)
 			}
 			if dir := os.Getenv("HENGE_SCREENSHOTS"); dir != "" {
 				b.screenshot(filepath.Join(dir, name+".png"))
