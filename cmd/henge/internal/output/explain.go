@@ -184,7 +184,7 @@ func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sib
 		if i := slices.IndexFunc(e.Replicas, func(r request.ReplicaState) bool { return r.Node == n.Node }); i >= 0 {
 			r := e.Replicas[i]
 			if stores = versions.add(r.Siblings); r.Result != request.ResultOK && r.Result != request.ResultSame {
-				stores, notes = "unknown", append(notes, strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", n.Name, r.Result, r.Detail), ": "))
+				stores, notes = "unknown", append(notes, strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", n.Name, r.Result, shortReason(r.Detail)), ": "))
 			}
 			if r.Hint != nil {
 				notes = append(notes, n.Name+": hint "+describeHint(e, r.Hint))
