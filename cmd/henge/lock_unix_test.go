@@ -73,7 +73,7 @@ func startLockHolder(t *testing.T, s testShell, ttl string) *exec.Cmd {
 // A holder that is stopped until another has taken the lock over terminates its command when it resumes.
 func TestLock_HolderIsStopped(t *testing.T) {
 	s := startNode(t)
-	holder := startLockHolder(t, s, "4s")
+	holder := startLockHolder(t, s, "10s")
 	must.Do(t, holder.Process.Signal(syscall.SIGSTOP))
 	s.run(exit.OK, "lock", "job", "--wait", "1m", "--ttl", "1h", "--", "true")
 	_ = holder.Process.Signal(syscall.SIGCONT) // on a busy machine, it may have lost the lock and exited before it was stopped
