@@ -158,9 +158,7 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	}
 	if f.verify && (err == nil || errors.Is(err, exit.ErrInterrupted)) {
 		// Read back the records that were acknowledged, even if the import was interrupted.
-		var v records.VerifyResult
-		var verr error
-		v, verr = a.readBack(context.WithoutCancel(cmd.Context()), f, opts.Ledger)
+		v, verr := a.readBack(context.WithoutCancel(cmd.Context()), f, opts.Ledger)
 		s.Verified, err = &v, errors.Join(err, verr)
 	}
 	return errors.Join(a.printer().Result(s, s.writeText), s.exitError(err))
