@@ -3,6 +3,7 @@ package henge
 import (
 	"bytes"
 	"context"
+	"errors"
 	"iter"
 	"time"
 
@@ -167,6 +168,9 @@ func withContextErr[T any](ctx context.Context, seq iter.Seq2[T, error]) iter.Se
 
 // Policy returns the bucket's conflict policy, or [ErrNoBucket] if the bucket does not exist yet.
 func (b *Bucket) Policy(context.Context) (string, error) {
+	if errors.Is(b.coord.Door.Ready(), ErrClosed) {
+		return "", ErrClosed
+	}
 	properties, err := b.coord.Operator.Bucket(b.name)
 	return properties.Policy, err
 }

@@ -143,7 +143,10 @@ var (
 	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
 	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first
 	ErrQuotaExceeded   = request.ErrQuotaExceeded   // the bucket has reached its quota; delete keys or raise it
-	ErrPolicy          = request.ErrPolicy          // the operation requires the "lww" policy
+	ErrLockHeld        = request.ErrLockHeld        // another holder has the lock
+	ErrLockLost        = request.ErrLockLost        // the lease has expired, or another holder has taken the lock
+	ErrNotLock         = request.ErrNotLock         // the lock's key has another kind of value
+	ErrPolicy          = request.ErrPolicy          // the operation requires another conflict policy
 	ErrNotMergeable    = request.ErrNotMergeable    // the operation requires the "merge" policy
 	ErrNotDocument     = request.ErrNotDocument     // the "merge" policy requires a JSON object as the value
 	ErrBadUpdate       = request.ErrBadUpdate       // the edits cannot be applied to the document

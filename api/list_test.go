@@ -243,7 +243,7 @@ func TestList_Heartbeat(t *testing.T) {
 		keys := &fakeNode{entries: []request.Entry{{Key: "a", Cursor: "YQ"}}, before: func() { time.Sleep(7 * time.Second) }}
 		w := httptest.NewRecorder()
 		newServer(t, keys).ServeHTTP(w, newRequest("GET", "/v1/buckets/b/keys", ""))
-		const want = "\n\n\n{\"key\":\"a\",\"cursor\":\"YQ\"}\n{\"complete\":true,\"count\":1,\"cursor\":\"YQ\"}\n"
+		const want = "\n\n\n{\"key\":\"a\",\"cursor\":\"YQ\"}\n{\"complete\":true,\"count\":1,\"skipped\":0,\"sorted\":true,\"cursor\":\"YQ\"}\n"
 		if got := w.Body.String(); w.Code != http.StatusOK || got != want {
 			t.Errorf("status %d, %q, want %q", w.Code, got, want)
 		}

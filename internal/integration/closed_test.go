@@ -49,6 +49,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 		},
 		"Bucket.Delete": func() error { return second(b.Delete(ctx, "k", henge.WriteOptions{})) },
 		"Bucket.Get":    func() error { return second(b.Get(ctx, "k", henge.ReadOptions{})) },
+		"Bucket.Policy": func() error { return second(b.Policy(ctx)) },
 		"Bucket.Put":    func() error { return second(b.Put(ctx, "k", nil, henge.WriteOptions{})) },
 		"Bucket.Scan": func() error {
 			for _, err := range b.Scan(ctx, henge.ScanOptions{}) {
