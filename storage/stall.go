@@ -71,12 +71,38 @@ func (l *writeController) updateSublevels() {
 		defer l.engine.gate.leave()
 		for served := int32(1); served != 0; served = l.pendingUpdates.Add(-served) {
 			n := l.db.pebble.Metrics().Levels[0].Sublevels
+			if n >= l0StallThreshold {
+				n = l.l0Depth(n)
+			}
 			l.sublevels.Store(n)
 			if n >= l0StallThreshold {
 				l.engine.log.Warn("write stall: too many L0 sublevels", fmt.Errorf("%w: %d; writes wait for compactions, or are rejected if a corrupt sstable blocks them", errTooManySublevels, n))
 			}
 		}
 	})
+}
+
+// l0Depth returns the largest number of L0 sstables that overlap at one key, which is at most the number of sublevels.
+// Pebble compacts L0 by this measure. Narrow sstables that each overlap only the previous one add any number of sublevels
+// without starting a compaction, so a stall on their account would never end.
+func (l *writeController) l0Depth(sublevels int32) int32 {
+	levels, err := l.db.pebble.SSTables()
+	if err != nil {
+		l.engine.log.Warn("cannot list L0 sstables", err)
+		return sublevels
+	}
+	var starts, ends []string
+	for _, table := range levels[0] {
+		starts, ends = append(starts, string(table.Smallest.UserKey)), append(ends, string(table.Largest.UserKey))
+	}
+	slices.Sort(starts)
+	slices.Sort(ends)
+	depth := 0
+	for i, start := range starts {
+		ended, _ := slices.BinarySearch(ends, start)
+		depth = max(depth, i+1-ended)
+	}
+	return min(int32(depth), sublevels) //nolint:gosec // a number of files
 }
 
 func (l *writeController) onCompactionEnd(info pebble.CompactionInfo) {

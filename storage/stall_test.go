@@ -138,3 +138,23 @@ func TestPacing_OffWhenSpaceIsLow(t *testing.T) {
 		t.Errorf("urgency on a low disk is %v, want 1", got)
 	}
 }
+
+// Sstables that each overlap only the previous one take a sublevel each, but Pebble sees no reason to compact them.
+func TestStall_IgnoresShallowSublevels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openTestStore(t, vfs.NewMem(), Options{manualCompactions: true})
+		must.Do(t, s.db.pebble.Flush())
+		for i := range byte(l0StallThreshold + 1) {
+			must.Do(t, s.db.pebble.Set([]byte{'z', i}, nil, nil))
+			must.Do(t, s.db.pebble.Set([]byte{'z', i + 1}, nil, nil))
+			must.Do(t, s.db.pebble.Flush())
+		}
+		synctest.Wait()
+		if n := s.db.pebble.Metrics().Levels[0].Sublevels; n < l0StallThreshold {
+			t.Fatalf("only %d sublevels", n)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		must.Do(t, syncPut(ctx, s, testKey(1), nil))
+	})
+}
