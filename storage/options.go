@@ -35,6 +35,9 @@ const (
 	minMemTableBytes = 256 << 10
 	// maxMemTableBytes is the upper limit of the default memtable size. It bounds the time for WAL replay after a crash.
 	maxMemTableBytes = 128 << 20
+	// minDiskMemTables is the number of memtables that must fit on the disk. WAL files, L0 and Lbase are all sized in
+	// memtables, and with 16 MiB each they would take half of a 400 MiB disk.
+	minDiskMemTables = 128
 )
 
 // Options configures a Store. The zero value uses the operating system's file system and defaults that suit a small
@@ -53,10 +56,11 @@ type Options struct {
 	// two memtables exist. The default is DefaultCacheBytes.
 	CacheBytes int64
 	// MemTableBytes is the size of one memtable, of which up to four may exist. The default is
-	// MemTableBytes(CacheBytes), reduced at random by up to an eighth if that is at least DefaultMemTableBytes.
+	// MemTableBytes(CacheBytes), reduced at random by up to an eighth if that is at least DefaultMemTableBytes. Open
+	// limits it to 1/128 of the disk.
 	MemTableBytes int64
 	// LowWater is the free disk space, in bytes, below which client puts and new hints are rejected. The default is 256
-	// MiB or 5% of the disk, whichever is less.
+	// MiB or 10% of the disk, whichever is less.
 	LowWater uint64
 	// FullWater is the free disk space, in bytes, below which all writes that grow the store are rejected. The default
 	// is a quarter of LowWater or 64 MiB, whichever is less.
@@ -65,8 +69,8 @@ type Options struct {
 	// apply to a file system that cannot report its usage, such as an in-memory one.
 	Space func(dir string) (free, total uint64, err error)
 	// BallastBytes is the size of the ballast file, which is deleted when the disk fills up so that WAL writes can
-	// continue. The default is 16 MiB if free space is queried from FS, and otherwise no ballast. A negative value
-	// disables it.
+	// continue. The default is 16 MiB, or 1/64 of a small disk, if free space is queried from FS, and otherwise no
+	// ballast. A negative value disables it.
 	BallastBytes int64
 
 	formats           [ring.Level]pebble.FormatMajorVersion // overrides pebbleFormats in tests
@@ -90,13 +94,28 @@ func (o *Options) ensureDefaults() {
 		o.CacheBytes = DefaultCacheBytes
 	}
 	if o.MemTableBytes == 0 {
-		o.MemTableBytes = MemTableBytes(o.CacheBytes)
-		if o.MemTableBytes >= DefaultMemTableBytes {
-			// Replicas receive the same writes, so with equal memtables they would all flush at once, and a quorum could not
-			// avoid the replica that is flushing.
-			o.MemTableBytes -= o.MemTableBytes / 1024 * int64(o.Rand()%128) //nolint:gosec // less than 128
-		}
+		o.setMemTableBytes(MemTableBytes(o.CacheBytes))
 	}
+}
+
+// setMemTableBytes sets the size of a memtable to at most the given one.
+func (o *Options) setMemTableBytes(size int64) {
+	if size >= DefaultMemTableBytes {
+		// Replicas receive the same writes, so with equal memtables they would all flush at once, and a quorum could not
+		// avoid the replica that is flushing.
+		size -= size / 1024 * int64(o.Rand()%128) //nolint:gosec // less than 128
+	}
+	o.MemTableBytes = size
+}
+
+// memTableLimit returns the largest memtable that suits the size of the disk. It is no limit on a disk of 16 GiB or
+// more, and applies to the default memtable only below 2 GiB.
+func (e *engine) memTableLimit() int64 {
+	st := e.space.State()
+	if !st.Known {
+		return math.MaxInt64
+	}
+	return max(int64(st.Total/minDiskMemTables), minMemTableBytes) //nolint:gosec // a disk size fits in int64
 }
 
 // MemTableBytes returns the largest default size of a memtable for a cache size: a quarter of the cache up to
@@ -183,8 +202,8 @@ func (e *engine) pebbleOptions() *pebble.Options {
 		// Smaller memtables produce more sstables to compact. Larger ones use more memory and lengthen WAL replay.
 		MemTableSize: uint64(e.opts.MemTableBytes),
 		// Allow four queued memtables, so that flushes can lag behind a burst, plus room for one value of the maximum
-		// size.
-		MemTableStopWritesThreshold: 4 + int(typicalMaxValueBytes/e.opts.MemTableBytes),
+		// size. Pebble keeps as many WAL files for reuse, so a small disk gets only one more.
+		MemTableStopWritesThreshold: 4 + int(min(typicalMaxValueBytes, e.memTableLimit())/e.opts.MemTableBytes),
 		// The L0 compaction threshold trades read amplification for write amplification. Pebble compacts L0 when it has
 		// half this many sublevels, which then hold as much as Lbase, so that each byte from L0 rewrites one of Lbase.
 		L0CompactionThreshold:       8,
@@ -199,9 +218,12 @@ func (e *engine) pebbleOptions() *pebble.Options {
 		MaxOpenFiles:    1000,
 		Logger:          e.fs.Logger(),
 		NumPrevManifest: 1,
+		// The manifest grows with every flush and compaction until it is rotated, by default at 128 MiB.
+		MaxManifestFileSize: min(128<<20, e.memTableLimit()),
 	}
+	o.Experimental.SpanPolicyFunc = e.splitIfShortOfSpace
 	o.Experimental.L0CompactionConcurrency = l0StallThreshold / compactions // all of them run before writes stall
-	o.TargetFileSizes[0] = 4 << 20                                          // a flush of a 16 MiB memtable produces a few sstables
+	o.TargetFileSizes[0] = min(4<<20, e.memTableLimit()/4)                  // a flush of a 16 MiB memtable produces a few sstables
 	level := &o.Levels[0]                                                   // the other levels inherit these options
 	// Compactions invalidate cached blocks that are read again soon, and small blocks are cheaper to reload. Over
 	// 100,000 keys of 1 KiB, a put took 4% less CPU with 4 KiB blocks than with 16 KiB.

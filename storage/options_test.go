@@ -1,6 +1,10 @@
 package storage
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
 
 // Memtables follow the cache size, and differ between stores so that replicas flush at different times.
 func TestOptions_DefaultMemTable(t *testing.T) {
@@ -15,6 +19,22 @@ func TestOptions_DefaultMemTable(t *testing.T) {
 		}
 		if staggered := len(sizes) > 10; staggered != (largest >= DefaultMemTableBytes) {
 			t.Errorf("cache of %d bytes: %d different memtable sizes in 20 stores", cache, len(sizes))
+		}
+	}
+}
+
+// Memtables, sstables, spare WAL files and the manifest shrink with a small disk.
+func TestOptions_ScaleWithDisk(t *testing.T) {
+	type sizes struct{ memTable, queued, sstable, manifest int64 }
+	for total, want := range map[uint64]sizes{
+		1 << 20:   {256 << 10, 5, 64 << 10, 256 << 10},
+		512 << 20: {4 << 20, 5, 1 << 20, 4 << 20},
+		1 << 40:   {8 << 20, 6, 4 << 20, 128 << 20},
+	} {
+		s := openTestStore(t, vfs.NewMem(), Options{CacheBytes: 32 << 20, Space: func(string) (uint64, uint64, error) { return total, total, nil }})
+		o := s.engine.pebbleOptions()
+		if got := (sizes{s.engine.opts.MemTableBytes, int64(o.MemTableStopWritesThreshold), o.TargetFileSizes[0], o.MaxManifestFileSize}); got != want {
+			t.Errorf("disk of %d bytes: got %+v, want %+v", total, got, want)
 		}
 	}
 }

@@ -2,9 +2,11 @@ package storage
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -24,12 +26,22 @@ const (
 	// One compaction by Reclaim covers 1/reclaimStepDivisor of the free space, but at least reclaimStepMemTables
 	// memtables of at most the default size.
 	reclaimStepDivisor, reclaimStepMemTables = 8, 4
+	// ringSlices is the number of equal parts of the ring that no new sstable spans while space is short. One part of a
+	// full small disk fits into its low watermark.
+	ringSlices = 16
 )
 
 // partitionSpace tracks what could be freed in a partition's objects and hints. It is not persisted.
 type partitionSpace struct {
-	garbage    atomic.Int64 // bytes removed by writes since the last Reclaim; automatic compactions may have freed some
+	garbage    atomic.Int64 // bytes deleted since the last Reclaim, less those added after them; see trackSpace
 	nextExpiry atomic.Int64 // no value of MinReclaimBytes or more expires earlier, in Unix milliseconds; 0 if unknown
+}
+
+// addGarbage adds to the garbage, which never falls below 0.
+func (s *partitionSpace) addGarbage(bytes int64) {
+	for old := s.garbage.Load(); max(old+bytes, 0) != old && !s.garbage.CompareAndSwap(old, max(old+bytes, 0)); {
+		old = s.garbage.Load()
+	}
 }
 
 func (s *partitionSpace) noteExpiry(at int64) {
@@ -47,17 +59,23 @@ func (s *partitionSpace) noteObject(o *causal.Object) {
 }
 
 // trackSpace records the bytes that an applied write has removed, and when the values that it has stored expire.
+//
+// Pebble compacts in proportion to the bytes that it receives, so it frees overwritten values by itself, and deleted ones
+// as new data arrives. Overwrites therefore do not count, and new values cancel as much garbage as they add. What remains
+// is the amount by which the partition has shrunk.
 func (t *Tx) trackSpace() {
 	space := t.store.Partitions.spaceOf(t.state.Partition)
 	freed := valueBytes(t.prevHint.objectOrNil()) - valueBytes(t.hint.objectOrNil())
-	if t.object != t.prevObject {
+	if isOverwrite := hasValue(t.prevObject) && hasValue(t.object); t.object != t.prevObject && !isOverwrite {
 		freed += t.prevObjectBytes - t.newObjectBytes
 	}
-	if freed > 0 {
-		space.garbage.Add(int64(freed))
-	}
+	space.addGarbage(int64(freed))
 	space.noteObject(t.object)
 	space.noteObject(t.hint.objectOrNil())
+}
+
+func hasValue(o *causal.Object) bool {
+	return o != nil && slices.ContainsFunc(o.Siblings, func(s causal.Sibling) bool { return !s.Tombstone })
 }
 
 // spaceOf returns a placeholder if partition p does not exist or no cluster state is installed.
@@ -68,7 +86,7 @@ func (ps *Partitions) spaceOf(p ring.Partition) *partitionSpace {
 	return &partitionSpace{}
 }
 
-// Garbage estimates how many bytes Reclaim would free in partition p. It counts only writes since Open.
+// Garbage estimates how many bytes in partition p only Reclaim would free. It counts only writes since Open.
 func (ps *Partitions) Garbage(p ring.Partition) int64 { return ps.spaceOf(p).garbage.Load() }
 
 // TakeExpiry reports whether a value of MinReclaimBytes or more in partition p may have expired by now, in Unix
@@ -83,9 +101,28 @@ func (ps *Partitions) TakeExpiry(p ring.Partition, now int64) bool {
 func (ps *Partitions) NoteExpiry(p ring.Partition, at int64) { ps.spaceOf(p).noteExpiry(at) }
 
 // IsShortOfSpace reports whether freeing disk space takes priority over request latency.
-func (ps *Partitions) IsShortOfSpace() bool {
-	st := ps.engine.space.State()
+func (ps *Partitions) IsShortOfSpace() bool { return ps.engine.isShortOfSpace() }
+
+func (e *engine) isShortOfSpace() bool {
+	st := e.space.State()
 	return st.Level != disk.SpaceOK || st.Known && st.Free < shortOfSpaceBytes
+}
+
+// splitIfShortOfSpace is a pebble.SpanPolicyFunc that ends each sstable at the next boundary of a section or a ring slice,
+// like the guards of PebblesDB. A compaction must include every sstable that overlaps its inputs, and keys are hashed,
+// so otherwise one out of L0 rewrites all of Lbase, which can be the whole store, before it frees anything. Each flush
+// then writes more files, which is why we do not always split.
+func (e *engine) splitIfShortOfSpace(start []byte) (policy pebble.SpanPolicy, end []byte, err error) {
+	if len(start) == 0 || !e.isShortOfSpace() {
+		return policy, nil, nil
+	}
+	section, last := keySection(start[0]), ^ring.Position(0)
+	if section == sectionObject || section == sectionHint {
+		var position [8]byte
+		copy(position[:], start[1:])
+		last = ring.Position(binary.BigEndian.Uint64(position[:])) | last/ringSlices
+	}
+	return policy, positionEnd(section, last), nil
 }
 
 // Reclaim runs a manual compaction of the objects and hints in the partitions [first, last], to free the space of
@@ -122,7 +159,7 @@ func (ps *Partitions) Reclaim(ctx context.Context, first, last ring.Partition) (
 		return 0, fmt.Errorf("compact partitions %d to %d: %w", first, last, errors.Join(err, ps.engine.fault.Err()))
 	}
 	for p := first; p <= last; p++ {
-		space[p].garbage.Add(-garbage[p])
+		space[p].addGarbage(-garbage[p])
 	}
 	ps.engine.space.Refresh()
 	return int64(left), nil //nolint:gosec // a disk size fits in int64

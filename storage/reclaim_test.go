@@ -82,6 +82,61 @@ func TestReclaim_ManifestError(t *testing.T) {
 	}
 }
 
+// While space is short no sstable spans two ring slices, which bounds the size of Pebble's own compactions.
+func TestSplit_OnlyIfShortOfSpace(t *testing.T) {
+	for free, wantSplit := range map[uint64]bool{shortOfSpaceBytes - 1: true, shortOfSpaceBytes: false} {
+		s := openTestStore(t, vfs.NewMem(), Options{Space: func(string) (uint64, uint64, error) { return free, 1 << 40, nil }})
+		for i := range 200 {
+			mustPut(t, s, testKey(i), encodeUint(1))
+			must.Do(t, s.WriteSynced(t.Context(), testKey(i), KindHint, valueHintTx(1)))
+		}
+		must.Do(t, s.db.pebble.Flush())
+		isSplit := true
+		for _, table := range slices.Concat(must.Get(s.db.pebble.SSTables())(t)...) {
+			first, last := table.Smallest.UserKey, table.Largest.UserKey
+			if bytes.Equal(last, []byte{first[0] + 1}) { // the exclusive end of a range tombstone that covers a section
+				continue
+			}
+			hasPositions := keySection(first[0]) == sectionObject || keySection(first[0]) == sectionHint
+			isSplit = isSplit && first[0] == last[0] && (!hasPositions || first[1]/(256/ringSlices) == last[1]/(256/ringSlices))
+		}
+		if isSplit != wantSplit {
+			t.Errorf("with %d bytes free, all sstables lie within one slice: %v", free, isSplit)
+		}
+	}
+}
+
+// Only a net loss of values is garbage, because Pebble compacts the rest without help.
+func TestGarbage_CountsOnlyShrinkage(t *testing.T) {
+	const size = 10 << 10
+	s, records := openTestStore(t, vfs.NewMem(), Options{}), remoteRecords(3, 20*testPartitions, 5)[:6]
+	check := func(after string, values int64) {
+		t.Helper()
+		if got := s.Partitions.Garbage(3); got < values*size || got > values*size*11/10 {
+			t.Errorf("%d bytes of garbage after %s, want those of %d values", got, after, values)
+		}
+	}
+	for _, n := range []int{size, 2 * size, 1, 3 * size, size} {
+		for _, r := range records[:3] {
+			mustPut(t, s, r.Key, make([]byte, n))
+		}
+	}
+	check("overwrites", 0)
+	for _, r := range records[:3] {
+		must.Do(t, s.WriteSynced(t.Context(), r.Key, KindDelete, func(tx *Tx) error {
+			tx.SetObject(tx.Metadata().Reclaimed())
+			return nil
+		}))
+	}
+	check("three deletes", 3)
+	mustPut(t, s, records[3].Key, make([]byte, size/2))
+	mustPut(t, s, records[0].Key, make([]byte, size/4))
+	mustPut(t, s, records[4].Key, make([]byte, size/8))
+	check("new values", 2)
+	mustPut(t, s, records[5].Key, make([]byte, 5*size))
+	check("growth", 0)
+}
+
 func TestTakeExpiry_IngestedValues(t *testing.T) {
 	const expiry = 1000
 	s, records := openTestStore(t, vfs.NewMem(), smallMemTable), remoteRecords(3, 1000, 5)

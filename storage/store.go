@@ -216,6 +216,9 @@ func newStore(e *engine) *Store {
 func (s *Store) eventListener() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
+			if errors.Is(err, pebble.ErrCancelledCompaction) { // an excise by Reclaim has restarted a flush
+				return
+			}
 			s.engine.counters.BackgroundErrors.Add(1)
 			s.engine.log.Warn("flush or compaction failed", err)
 		},

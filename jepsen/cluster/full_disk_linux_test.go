@@ -30,7 +30,7 @@ func TestFullDisk_OtherNodesUnaffected(t *testing.T) {
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	load := startLoad(t, n2, n3)
 
-	fillDisk(t, data, 2<<20) // between the two watermarks, which are 5% and 1.25% of the disk
+	fillDisk(t, data, 4<<20) // between the two watermarks, which are 10% and 2.5% of the disk
 	cluster.Eventually(t, waitTimeout, "n1 reports low disk space", func() (bool, string) {
 		out := runHenge(t, c, "status")
 		return strings.Contains(out, "ALARM: n1: low disk space"), out

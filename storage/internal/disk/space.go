@@ -52,13 +52,14 @@ const (
 	DefaultFullWater = 64 << 20
 	// DefaultBallast is enough for one more WAL file on a full disk.
 	DefaultBallast = 16 << 20
-	// smallDiskDivisor caps the default low watermark at 1/smallDiskDivisor of the disk's size.
-	smallDiskDivisor = 20
+	// The default low watermark is at most 1/lowWaterDivisor of the disk, and the default ballast 1/ballastDivisor. That
+	// suffices because the store scales its memtables and sstables to a small disk too.
+	lowWaterDivisor, ballastDivisor = 10, 64
 )
 
 // SpaceOptions configures a Space.
 type SpaceOptions struct {
-	// Low is the number of free bytes below which the level is SpaceLow. The default is DefaultLowWater or 5% of the
+	// Low is the number of free bytes below which the level is SpaceLow. The default is DefaultLowWater or 10% of the
 	// disk, whichever is less.
 	Low uint64
 	// Full is the number of free bytes below which the level is SpaceFull. The default is a quarter of Low or
@@ -66,8 +67,8 @@ type SpaceOptions struct {
 	Full uint64
 	// Usage returns the free and total bytes of the disk that holds dir. If nil, the file system is queried.
 	Usage func(dir string) (free, total uint64, err error)
-	// Ballast is the size of the ballast file. The default is DefaultBallast if Usage is nil, and otherwise no ballast.
-	// A negative value disables it.
+	// Ballast is the size of the ballast file. The default is DefaultBallast, or less on a small disk, if Usage is nil,
+	// and otherwise no ballast. A negative value disables it.
 	Ballast int64
 }
 
@@ -98,21 +99,21 @@ func NewSpace(d *Directory, o SpaceOptions, log *ThrottledLog, c clock.Clock) (*
 	w := &Space{opts: o, clock: c, log: log, mu: make(chan struct{}, 1)}
 	w.state.Store(&SpaceState{})
 	w.usage = func() (uint64, uint64, error) { return o.Usage(d.Path) }
-	size := o.Ballast
 	if o.Usage == nil {
 		w.usage = func() (uint64, uint64, error) {
 			usage, err := d.FS.GetDiskUsage(d.Path)
 			return usage.AvailBytes, usage.TotalBytes, err
 		}
-		if size == 0 {
-			size = DefaultBallast
-		}
+	}
+	free, total, err := w.usage()
+	size := o.Ballast
+	if size == 0 && o.Usage == nil {
+		size = int64(min(DefaultBallast, total/ballastDivisor)) //nolint:gosec // at most DefaultBallast
 	}
 	if size > 0 {
 		w.ballast = &ballastManager{fs: d.FS, path: d.FS.PathJoin(d.Path, ballastFile), size: size, log: log}
 		w.ballast.adoptExisting()
 	}
-	free, total, err := w.usage()
 	if errors.Is(err, vfs.ErrUnsupported) {
 		return w, nil
 	}
@@ -130,7 +131,7 @@ func (w *Space) State() SpaceState { return *w.state.Load() }
 func (w *Space) classify(free, total uint64) *SpaceState {
 	st := &SpaceState{Known: true, Free: free, Total: total, Low: w.opts.Low, Full: w.opts.Full}
 	if st.Low == 0 {
-		st.Low = min(DefaultLowWater, total/smallDiskDivisor)
+		st.Low = min(DefaultLowWater, total/lowWaterDivisor)
 		st.Low = max(st.Low, st.Full)
 	}
 	if st.Full == 0 {

@@ -47,7 +47,7 @@ func TestSpace_DefaultWatermarks(t *testing.T) {
 		wantLow, wantFu uint64
 	}{
 		"a large disk":            {SpaceOptions{}, 1 << 40, DefaultLowWater, DefaultFullWater},
-		"a small disk":            {SpaceOptions{}, 1 << 30, 1 << 30 / 20, 1 << 30 / 80},
+		"a small disk":            {SpaceOptions{}, 1 << 30, 1 << 30 / 10, 1 << 30 / 40},
 		"explicit watermarks":     {SpaceOptions{Low: 1000, Full: 10}, 1 << 30, 1000, 10},
 		"only the full watermark": {SpaceOptions{Full: 1 << 29}, 1 << 30, 1 << 29, 1 << 29},
 		"only the low watermark":  {SpaceOptions{Low: 1000}, 1 << 30, 1000, 250},
