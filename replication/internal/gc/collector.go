@@ -68,7 +68,7 @@ const (
 type Collector struct {
 	*background.Worker
 	background.Counters[Report]
-	Reclaimer *Reclaimer // has its own worker, which must be started too
+	Reclaimer *Reclaimer // has two workers of its own, which must be started too
 	opts      Options
 
 	started time.Time
@@ -180,15 +180,15 @@ func (gc *Collector) runOnce(background.Event) (time.Duration, error) {
 }
 
 // callMember sends a request to a member, or serves it directly if that is this node.
-func (gc *Collector) callMember(to ring.NodeID, req roundRequest) (*roundResponse, error) {
+func (gc *Collector) callMember(ctx context.Context, to ring.NodeID, req roundRequest) (*roundResponse, error) {
 	if to == gc.opts.Self {
-		return gc.serveRequest(gc.Context(), req)
+		return gc.serveRequest(ctx, req)
 	}
 	body, err := json.Marshal(req)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := clock.WithTimeout(gc.Context(), gc.opts.Clock, rpcTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, gc.opts.Clock, rpcTimeout)
 	defer cancel()
 	raw, err := gc.opts.Cluster.SendRequest(ctx, to, body)
 	if err != nil {

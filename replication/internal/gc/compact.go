@@ -20,9 +20,12 @@ const (
 	minCompactBytes  = 1 << 20
 	idleCompactDelay = 10 * time.Minute
 	// A span has at most maxSpanBytes of live data, and at most 1/freeDivisor of the free space, because its compaction
-	// needs that much temporary space. Garbage is urgent once it exceeds the same fraction.
+	// needs that much temporary space.
 	maxSpanBytes = 256 << 20
 	freeDivisor  = 8
+	// While space is short, garbage does not wait for compactInterval once it exceeds 1/urgentDivisor of the free space.
+	// With a lower threshold, a cache would rewrite its live data every second.
+	urgentDivisor = 2
 )
 
 // partitionSpan is a range of adjacent partitions.
@@ -34,20 +37,23 @@ type partitionSpan struct {
 // Expedite makes the next run compact even a small fraction of garbage. It is called after a bucket has been purged.
 func (r *Reclaimer) Expedite() {
 	r.expedited.Store(true)
-	r.Kick()
+	r.Compactor.Kick()
 }
 
 // compactGarbage compacts the partitions in which much data has been deleted or has expired. Otherwise their disk space
 // would not be freed until new writes triggered a compaction there.
 func (r *Reclaimer) compactGarbage(state *ring.State) error {
+	if state == nil {
+		return nil
+	}
 	opts := &r.gc.opts
 	space, garbage, idle := opts.Store.Space.State(), r.garbage(state), opts.Clock.Now().Sub(r.lastCompaction)
-	maxLive := int64(maxSpanBytes)
+	maxLive, free := int64(maxSpanBytes), int64(space.Free) //nolint:gosec // a disk size fits in int64
 	if space.Known {
-		maxLive = min(maxLive, int64(space.Free/freeDivisor)) //nolint:gosec // a disk size fits in int64
+		maxLive = min(maxLive, free/freeDivisor)
 	}
 	expedited := r.expedited.Swap(false)
-	isUrgent := space.Level != storage.SpaceOK || opts.Store.Partitions.IsShortOfSpace() && garbage >= maxLive
+	isUrgent := space.Level != storage.SpaceOK || opts.Store.Partitions.IsShortOfSpace() && garbage >= free/urgentDivisor
 	isDue := garbage >= minCompactBytes && (isUrgent || idle >= compactInterval) || garbage > 0 && (expedited || idle >= idleCompactDelay)
 	if !isDue {
 		return nil

@@ -29,7 +29,7 @@ func (gc *Collector) confirmDrained(state *ring.State) error {
 		if !gc.isUp(id) {
 			return nil
 		}
-		resp, err := gc.callMember(id, roundRequest{Kind: kindDrain, StateVersion: state.Version})
+		resp, err := gc.callMember(gc.Context(), id, roundRequest{Kind: kindDrain, StateVersion: state.Version})
 		if err == nil && resp.Drained {
 			mu.Lock()
 			defer mu.Unlock()

@@ -77,7 +77,7 @@ func (gc *Collector) fetchEpochs(state *ring.State, from ring.NodeID, partitions
 	if state.LimitsFallbacks() {
 		req.Partitions = partitions
 	}
-	resp, err := gc.callMember(from, req)
+	resp, err := gc.callMember(gc.Context(), from, req)
 	switch {
 	case err == nil && len(resp.Epochs) == len(partitions):
 		return resp.Epochs

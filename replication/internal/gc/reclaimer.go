@@ -23,20 +23,24 @@ const (
 	idleScanFactor = 20
 	// retryExpiredDelay is the time after which an expired value that could not be reclaimed is considered again.
 	retryExpiredDelay = 10 * time.Second
+	// lateVoteTimeout is how long the other replicas may take after a majority has voted. A machine that has just lost
+	// power would otherwise stop all reclaiming for rpcTimeout, while a cache fills the disk.
+	lateVoteTimeout = 500 * time.Millisecond
 )
 
 // Reclaimer frees the disk space of deleted and expired values without waiting for garbage collection.
 type Reclaimer struct {
-	*background.Worker
+	*background.Worker // replaces expired values by tombstones
+	// Compactor is a separate worker, because a cache would fill its disk if no value expired during a long compaction.
+	Compactor *background.Worker
 	gc        *Collector
 	expedited atomic.Bool // see Expedite
 
 	mu       sync.Mutex                          // guards retained
 	retained map[ring.Partition]map[string]int64 // bytes of the expired values that the last scan had to keep, by bucket
 
-	// Only the worker goroutine accesses the fields below.
-	nextScan       time.Time
-	lastCompaction time.Time // when compactGarbage last looked for spans, initially the start time
+	nextScan       time.Time // only Worker accesses it
+	lastCompaction time.Time // when compactGarbage last looked for spans, initially the start time; only Compactor accesses it
 }
 
 // expiredValue is an object or hint whose values have expired by this node's clock.
@@ -49,7 +53,13 @@ type expiredValue struct {
 func newReclaimer(gc *Collector) *Reclaimer {
 	r := &Reclaimer{gc: gc, lastCompaction: gc.started, retained: map[ring.Partition]map[string]int64{}}
 	r.Worker = background.NewWorker(background.WorkerOptions{
-		Name: "disk-space", Clock: gc.opts.Clock, Logger: gc.opts.Logger, Work: r.runOnce, ShareLifetimeWith: gc.Worker,
+		Name: "expired-values", Clock: gc.opts.Clock, Logger: gc.opts.Logger, Work: r.runOnce, ShareLifetimeWith: gc.Worker,
+	})
+	r.Compactor = background.NewWorker(background.WorkerOptions{
+		Name: "disk-space", Clock: gc.opts.Clock, Logger: gc.opts.Logger, ShareLifetimeWith: gc.Worker,
+		Work: func(background.Event) (time.Duration, error) {
+			return reclaimInterval, r.compactGarbage(gc.opts.Cluster.ClusterState())
+		},
 	})
 	return r
 }
@@ -65,7 +75,7 @@ func (r *Reclaimer) runOnce(background.Event) (time.Duration, error) {
 		err = r.reclaimExpired(state)
 		r.nextScan = start.Add(idleScanFactor * opts.Clock.Now().Sub(start))
 	}
-	return reclaimInterval, errors.Join(err, r.compactGarbage(state))
+	return reclaimInterval, err
 }
 
 // throttle charges the given bytes to the background budget and waits for it, unless disk space is short.
@@ -157,12 +167,14 @@ func (r *Reclaimer) scanPartition(state *ring.State, p ring.Partition, visit fun
 // passed. A lone replica has no second clock to check its own against, so its bucket must opt in.
 func (r *Reclaimer) reclaimAgreed(state *ring.State, expired []expiredValue) (err error) {
 	votes := r.countVotes(state, expired)
+	var commits []*storage.Commit
 	for i, v := range expired {
 		replicas := len(state.Entry(v.partition).Serving)
 		bucket, _ := state.Bucket(v.key.Bucket)
 		if votes[i] > replicas/2 && (replicas > 1 || bucket.ReclaimEarly) {
-			keyErr := r.reclaimKey(state, v.key)
+			commit, keyErr := r.reclaimKey(state, v.key)
 			if keyErr == nil {
+				commits = append(commits, commit)
 				continue
 			}
 			err = cmp.Or(err, keyErr) // one unwritable key must not hold up the others
@@ -174,6 +186,9 @@ func (r *Reclaimer) reclaimAgreed(state *ring.State, expired []expiredValue) (er
 		}
 		r.retained[v.partition][v.key.Bucket] += int64(v.size)
 		r.mu.Unlock()
+	}
+	for _, commit := range commits {
+		err = cmp.Or(err, commit.Applied(r.Context()))
 	}
 	return err
 }
@@ -192,12 +207,19 @@ func (r *Reclaimer) countVotes(state *ring.State, expired []expiredValue) []int 
 	liveReplicas := func(p ring.Partition) []ring.NodeID {
 		return slices.DeleteFunc(slices.Clone(state.Entry(p).Serving), func(id ring.NodeID) bool { return !r.gc.isUp(id) })
 	}
-	votes := make([]int, len(expired))
-	r.gc.newBatch(state).broadcast(kindExpired, parts, liveReplicas, func(sent []partitionRound, resp *roundResponse) {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	votes, voters, undecided := make([]int, len(expired)), map[ring.Partition]int{}, len(parts)
+	r.gc.newBatch(state).broadcast(ctx, kindExpired, parts, liveReplicas, func(sent []partitionRound, resp *roundResponse) {
 		for i, p := range sent {
 			for j := range p.Keys {
 				if _, differs := slices.BinarySearch(resp.Differ[i], j); !differs {
 					votes[offset[p.Partition]+j]++
+				}
+			}
+			if voters[p.Partition]++; voters[p.Partition] == len(state.Entry(p.Partition).Serving)/2+1 {
+				if undecided--; undecided == 0 {
+					r.gc.opts.Clock.AfterFunc(lateVoteTimeout, cancel)
 				}
 			}
 		}
@@ -224,14 +246,15 @@ func (gc *Collector) serveExpired(ctx context.Context, state *ring.State, parts 
 	return resp, nil
 }
 
-// reclaimKey discards the values of a key's object and hint, unless they have changed since the replicas agreed.
-func (r *Reclaimer) reclaimKey(state *ring.State, c candidateKey) error {
+// reclaimKey discards the values of a key's object and hint, unless they have changed since the replicas agreed. It
+// only queues the write, because one write per group commit could not keep up with many concurrent puts.
+func (r *Reclaimer) reclaimKey(state *ring.State, c candidateKey) (*storage.Commit, error) {
 	isAgreed := func(o *causal.Object) bool {
 		size, _ := o.ExpiringBytes()
 		return size > 0 && c.hasDigest(o.Reclaimed().Digest(state.Secret, c.Bucket, string(c.Key)))
 	}
 	store := r.gc.opts.Store
-	commit, err := store.Write(r.Context(), c.storageKey(), storage.KindDelete, func(tx *storage.Tx) error {
+	commit, err := store.WriteThen(r.Context(), c.storageKey(), storage.KindDelete, func(tx *storage.Tx) error {
 		if o := tx.Metadata(); isAgreed(o) {
 			tx.SetObject(o.Reclaimed())
 		}
@@ -241,14 +264,14 @@ func (r *Reclaimer) reclaimKey(state *ring.State, c candidateKey) error {
 			tx.SetHint(&hint)
 		}
 		return nil
-	})
+	}, func(error) {}) // the write need not be durable, because the value would be reclaimed again
 	if err != nil {
-		return fmt.Errorf("reclaim expired value: %w", err)
+		return nil, fmt.Errorf("reclaim expired value: %w", err)
 	}
 	if commit.Changed() {
 		r.gc.Update(func(s *Report) { s.Reclaimed++ })
 	}
-	return r.throttle(storage.RecordCost)
+	return commit, r.throttle(storage.RecordCost)
 }
 
 // addBacklog adds the space that waits to be reclaimed to a report.

@@ -1,9 +1,11 @@
 package gc
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
@@ -78,6 +80,29 @@ func TestReclaimer_NeedsMajority(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A replica that has stopped responding, but is not yet known to be down, hardly delays the other two.
+func TestReclaimer_SilentReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.Install(c.Next(func(d *ring.State) { d.Format = ring.Level }))
+		k := c.defaultKey()
+		k.storeOnReplicas(t, largeExpired())
+		c.Before(func(ctx context.Context, m *testcluster.Message) error {
+			switch m.To.ID {
+			case k.replicas[1].ID:
+				time.Sleep(3 * lateVoteTimeout) // a vote that the majority needs may take longer
+			case k.replicas[2].ID:
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		began := time.Now()
+		if reclaimed, took := k.replicas[0].reclaims(t, k), time.Since(began); !reclaimed || took >= rpcTimeout/2 {
+			t.Errorf("reclaimed = %v after %v", reclaimed, took)
+		}
+	})
 }
 
 // A renewal that arrives while the replicas are being asked survives.

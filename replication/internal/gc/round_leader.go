@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -179,7 +180,7 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 		parts[i].LeaderEpochs = epochPair{Raised: e.Raised, Committed: e.Committed}
 	}
 	liveActors := map[ring.Partition][]causal.Actor{}
-	parts = b.broadcast(kindPrepare, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
+	parts = b.broadcast(b.gc.Context(), kindPrepare, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
 		for i, actor := range resp.LiveActors {
 			if p := sent[i].Partition; actor != 0 {
 				liveActors[p] = append(liveActors[p], actor)
@@ -234,7 +235,7 @@ func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
 		parts[i].Epoch = causal.Epoch{Number: raised.Number + 1, Round: b.gc.opts.Rand()}
 	}
 	above := map[ring.Partition]causal.Epoch{}
-	parts = b.broadcast(kindRaise, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
+	parts = b.broadcast(b.gc.Context(), kindRaise, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
 		for i, raised := range resp.Raised {
 			if p := sent[i].Partition; above[p].Less(raised) {
 				above[p] = raised
@@ -252,7 +253,7 @@ func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
 }
 
 func (b *candidateBatch) commitEpochs(parts []partitionRound) []partitionRound {
-	return b.broadcast(kindCommit, parts, b.state.PreferenceList, nil)
+	return b.broadcast(b.gc.Context(), kindCommit, parts, b.state.PreferenceList, nil)
 }
 
 // recheckFolds compares the replicas' digests a second time for partitions in which the GC round will fold CRDT
@@ -276,14 +277,14 @@ func (b *candidateBatch) recheckFolds(parts []partitionRound) []partitionRound {
 }
 
 func (b *candidateBatch) purge(parts []partitionRound) []partitionRound {
-	return b.broadcast(kindPurge, parts, b.replicasOf, nil)
+	return b.broadcast(b.gc.Context(), kindPurge, parts, b.replicasOf, nil)
 }
 
 func (b *candidateBatch) replicasOf(p ring.Partition) []ring.NodeID { return b.state.Entry(p).Serving }
 
 // broadcast runs one step of the partitions' GC rounds on all their recipients concurrently, with one message per node
 // and a direct call for this one. It returns the partitions for which every recipient succeeded.
-func (b *candidateBatch) broadcast(k messageKind, parts []partitionRound, recipients func(ring.Partition) []ring.NodeID, onResponse func([]partitionRound, *roundResponse)) []partitionRound {
+func (b *candidateBatch) broadcast(ctx context.Context, k messageKind, parts []partitionRound, recipients func(ring.Partition) []ring.NodeID, onResponse func([]partitionRound, *roundResponse)) []partitionRound {
 	partsByNode := map[ring.NodeID][]partitionRound{}
 	for _, p := range parts {
 		sent := p
@@ -303,7 +304,7 @@ func (b *candidateBatch) broadcast(k messageKind, parts []partitionRound, recipi
 	var wg sync.WaitGroup
 	for id, sent := range partsByNode {
 		wg.Go(func() {
-			resp, err := b.gc.callMember(id, roundRequest{Kind: k, StateVersion: b.state.Version, Parts: sent})
+			resp, err := b.gc.callMember(ctx, id, roundRequest{Kind: k, StateVersion: b.state.Version, Parts: sent})
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
