@@ -221,7 +221,7 @@ func (vb *verdictBuilder) adviseLowDisks() {
 		}
 	}
 	if len(full) > 0 {
-		vb.addTodo("", "To free space on %s, delete keys or drop a bucket. If compactions then fail for lack of space, enlarge the disk.", humanize.List(full))
+		vb.addTodo("", "To free space on %s, delete keys or drop a bucket.", humanize.List(full))
 	}
 }
 
