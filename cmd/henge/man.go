@@ -30,22 +30,23 @@ func manName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandP
 
 // writeManPages writes the pages of cmd and its subcommands. They have no date, so that releases are reproducible.
 func writeManPages(cmd *cobra.Command, dir string) error {
-	page := fmt.Sprintf(".TH %s 1 \"\" Henge \"Henge Manual\"\n.nh\n.ad l\n", strings.ToUpper(manName(cmd)))
+	var page strings.Builder
+	fmt.Fprintf(&page, ".TH %s 1 \"\" Henge \"Henge Manual\"\n.nh\n.ad l\n", strings.ToUpper(manName(cmd)))
 	escape := strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "\n.", "\n\\&.").Replace
 	add := func(request, text string) { // a paragraph with indented lines is a table or an example, and is not refilled
-		page += request
+		page.WriteString(request)
 		for i, paragraph := range strings.Split(strings.TrimRight(text, "\n"), "\n\n") {
 			if paragraph = escape("\n" + paragraph); strings.Contains(paragraph, "\n ") {
 				paragraph = "\n.nf" + paragraph + "\n.fi"
 			}
-			page += strings.Repeat("\n.PP", min(i, 1)) + paragraph
+			page.WriteString(strings.Repeat("\n.PP", min(i, 1)) + paragraph)
 		}
-		page += "\n"
+		page.WriteString("\n")
 	}
 	add(".SH NAME", manName(cmd)+" - "+cmd.Short)
 	add(".SH SYNOPSIS", cmd.UseLine())
 	add(".SH DESCRIPTION", cmp.Or(cmd.Long, cmd.Short))
-	page += ".SH OPTIONS\n"
+	page.WriteString(".SH OPTIONS\n")
 	cmd.InitDefaultHelpFlag() // also merges the inherited flags
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if syntax, defaultValue, usage := describeFlag(f); !f.Hidden {
@@ -56,7 +57,7 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 		add(".SH EXAMPLES", cmd.Example)
 	}
 	if cmd.HasAvailableSubCommands() {
-		page += ".SH COMMANDS\n"
+		page.WriteString(".SH COMMANDS\n")
 	}
 	for _, c := range cmd.Commands() {
 		if c.IsAvailableCommand() {
@@ -69,13 +70,13 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 	if cmd.HasParent() {
 		add(".SH SEE ALSO", manName(cmd.Parent())+"(1)")
 	} else {
-		page += ".SH EXIT STATUS\n"
+		page.WriteString(".SH EXIT STATUS\n")
 		for _, row := range exit.Table() {
 			add(fmt.Sprintf(".TP\n.B %d", row.Code), row.Meaning)
 		}
 		add(".SH FILES", manFiles)
 	}
-	return os.WriteFile(filepath.Join(dir, manName(cmd)+".1"), []byte(page), 0o644) //nolint:gosec // man pages are public
+	return os.WriteFile(filepath.Join(dir, manName(cmd)+".1"), []byte(page.String()), 0o644) //nolint:gosec // man pages are public
 }
 
 // describeFlag returns a flag's syntax, default and description. As in the help, a zero default is omitted.

@@ -12,7 +12,7 @@ import (
 func TestProgress_RemainingTime(t *testing.T) {
 	p, start := &progressDisplay{}, time.Unix(1e9, 0)
 	for _, step := range []struct {
-		second      time.Duration
+		second      int
 		done, total int64
 		want        string
 	}{
@@ -23,7 +23,7 @@ func TestProgress_RemainingTime(t *testing.T) {
 		{41, 999, 1000, "1s left  "},
 		{42, 1000, 1000, ""},
 	} {
-		if got := p.formatRemaining(progressLine{done: step.done, total: step.total}, start.Add(step.second*time.Second)); got != step.want {
+		if got := p.formatRemaining(progressLine{done: step.done, total: step.total}, start.Add(time.Duration(step.second)*time.Second)); got != step.want {
 			t.Errorf("%d of %d: %q, want %q", step.done, step.total, got, step.want)
 		}
 	}

@@ -95,7 +95,7 @@ func startTracing(e *otlp.Exporter, node *henge.Node) (stop func()) {
 		return func() {}
 	}
 	status := node.Status(context.Background())
-	e.Start([]slog.Attr{slog.String("service.version", status.Version), slog.String("service.instance.id", status.Node.String()), slog.String("node", status.Name)})
+	e.Start([]slog.Attr{slog.String("service.version", status.Version), slog.String("service.instance.id", status.Node.String()), slog.String("node", status.Name)}) //nolint:sloglint // OpenTelemetry's attribute names
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), exitFlushTimeout)
 		defer cancel()

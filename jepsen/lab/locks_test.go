@@ -54,7 +54,7 @@ func (c *lockClient) call(f func(*henge.Bucket) error) error {
 }
 
 // shiftClaim converts a claim's end from this process's clock to the contender's (sign 1) or back (sign -1).
-func (c *lockClient) shiftClaim(data []byte, sign time.Duration) ([]byte, error) {
+func (c *lockClient) shiftClaim(data []byte, sign int) ([]byte, error) {
 	var claim struct {
 		Token  int64     `json:"token"`
 		Holder string    `json:"holder"`
@@ -66,7 +66,7 @@ func (c *lockClient) shiftClaim(data []byte, sign time.Duration) ([]byte, error)
 	n := c.lab.nodes[c.home]
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	claim.Until = claim.Until.Add(sign * (n.clockOffset + c.ahead))
+	claim.Until = claim.Until.Add(time.Duration(sign) * (n.clockOffset + c.ahead))
 	return json.Marshal(claim)
 }
 

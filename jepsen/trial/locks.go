@@ -37,7 +37,7 @@ func (t *testRun) runLocks(ctx, load context.Context) (checker.Result, error) {
 	}
 	contenders.Wait()
 	tokens, err := os.ReadFile(file) //nolint:gosec // a file of this run
-	return checkLockTokens(strings.Fields(string(tokens))), errors.Join(append(errs, err)...)
+	return checkLockTokens(strings.Fields(string(tokens))), errors.Join(errors.Join(errs...), err)
 }
 
 // checkLockTokens requires that tokens never decrease, and that none was written by two runs of lockScript.

@@ -79,7 +79,8 @@ func checkUpdateSize(update []byte) (err error) {
 func children(value []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		for rest := value[1:]; len(rest) > 1 && (value[0] == '{' || value[0] == '['); {
-			name, child := "", []byte(nil)
+			var name string
+			var child []byte
 			if value[0] == '{' {
 				child, rest = cutValue(rest)
 				name = unquote(child)

@@ -93,7 +93,7 @@ func TestExporter_ConfiguredByEnvironment(t *testing.T) {
 		"OTEL_EXPORTER_OTLP_HEADERS=ignored=1", "OTEL_EXPORTER_OTLP_TRACES_HEADERS=authorization=Basic%20a+b==, x-tenant = shop",
 		"OTEL_SERVICE_NAME=carts", "OTEL_RESOURCE_ATTRIBUTES=service.name=ignored,region=eu%2Cwest,service.version=custom",
 	}, discard))(t)
-	e.Start([]slog.Attr{slog.String("service.version", "ignored"), slog.String("node", "n1")})
+	e.Start([]slog.Attr{slog.String("service.version", "ignored"), slog.String("node", "n1")}) //nolint:sloglint // OpenTelemetry's attribute name
 	e.Add(trace.Span{Name: "put"})
 	e.Close(t.Context())
 	collector.Close() // waits for the handler
