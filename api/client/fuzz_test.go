@@ -65,7 +65,7 @@ func FuzzLines(f *testing.F) {
 	f.Add([]byte("{\"key\":\"cut"))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		lines := bufio.NewReaderSize(bytes.NewReader(raw), 16)
-		s := &scanReader{yield: func(request.Entry, error) bool { return true }}
+		s := &scanReader{page: new(request.ScanPage), yield: func(request.Entry, error) bool { return true }}
 		for range len(raw) + 2 {
 			line, err := readLine(lines)
 			if err != nil {
