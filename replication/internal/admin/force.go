@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // ForceLayout recovers from the permanent loss of a majority of the Paxos voters, by removing the nodes named in lost
@@ -68,21 +70,67 @@ func isDuplicateForce(state *ring.State, by ring.NodeID, lost []ring.NodeID) boo
 		!slices.ContainsFunc(lost, func(id ring.NodeID) bool { return !state.IsLost(id) })
 }
 
+// updateOrphanCounts counts the local keys in orphaned buckets, once after each recovery from a lost majority
+// (ForceLayout). Such a recovery can discard recent cluster state changes, and a bucket is orphaned if its creation was
+// among them. Nodes that have discarded no cluster state cannot store such keys, and skip the count.
+func (op *Operator) updateOrphanCounts(state *ring.State) error {
+	if state.Forced == nil || state.Forced.From == op.countedFork || len(op.opts.Agent.DiscardedStates()) == 0 {
+		return nil
+	}
+	keys, err := op.countOrphanedKeys(state)
+	if err != nil {
+		return err
+	}
+	op.countedFork = state.Forced.From
+	op.orphanedKeys.Store(&keys)
+	for bucket, n := range keys {
+		op.opts.Logger.Warn("bucket was created only on the losing side of a forced layout; keeping its data", slog.String("bucket", bucket), slog.Int("keys", n))
+	}
+	return nil
+}
+
+// orphanScanChunkBytes is how much countOrphanedKeys reads between checks of the background I/O budget.
+const orphanScanChunkBytes = 1 << 20
+
+// countOrphanedKeys scans all local objects and hints, throttled as background work, and counts the keys in each bucket
+// whose creation was discarded when ForceLayout bypassed consensus. One scan suffices, because the node accepts no more
+// keys for such a bucket afterwards. The usage counts cannot replace it, because they omit hints.
+func (op *Operator) countOrphanedKeys(state *ring.State) (map[string]int, error) {
+	keys := make(map[string]int)
+	budget, read := op.opts.Governor.For(background.Rebuilds), 0
+	if err := budget.Wait(op.UsageCounter.Context()); err != nil {
+		return nil, err
+	}
+	for r, err := range background.ScanHintsAndObjects(op.UsageCounter.Context(), op.opts.Store) {
+		if err != nil {
+			return nil, err
+		}
+		if r.Object != nil && state.IsOrphaned(r.Object.Generation) {
+			keys[r.Key.Bucket]++
+		}
+		if read += storage.RecordCost + r.Object.Size(); read < orphanScanChunkBytes {
+			continue
+		}
+		budget.Pay(read)
+		read = 0
+		if err := budget.Wait(op.UsageCounter.Context()); err != nil {
+			return nil, err
+		}
+	}
+	return keys, nil
+}
+
 // orphanedBuckets lists the buckets whose creation was undone by a recovery from a lost majority (ForceLayout), but
 // whose data this node keeps. A bucket that has been recreated is omitted, because its data is served again.
 func (op *Operator) orphanedBuckets(state *ring.State) (kept []request.KeptBucket) {
-	if state.Forced == nil {
+	keys := op.orphanedKeys.Load()
+	if keys == nil {
 		return nil
 	}
-	sizes, _ := op.opts.Store.Usage.Sizes()
-	keys := make(map[string]int)
-	for id, size := range sizes {
-		if _, recreated := state.Bucket(id.Name); !recreated && state.IsOrphaned(id.Generation) {
-			keys[id.Name] += int(size.Keys)
+	for _, name := range slices.Sorted(maps.Keys(*keys)) {
+		if _, recreated := state.Bucket(name); !recreated {
+			kept = append(kept, request.KeptBucket{Name: name, Keys: (*keys)[name]})
 		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(keys)) {
-		kept = append(kept, request.KeptBucket{Name: name, Keys: keys[name]})
 	}
 	return kept
 }

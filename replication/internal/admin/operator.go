@@ -83,10 +83,13 @@ type Operator struct {
 	self ring.NodeID
 	// UsageCounter is the worker that counts the size of each bucket. The Operator uses this worker's context, so
 	// stopping the worker also cancels cluster state edits in progress.
-	UsageCounter  *background.Worker
-	loggedOrphans []request.KeptBucket // only UsageCounter accesses it
-	requestsMu    sync.Mutex           // guards requests
-	requests      map[storage.BucketID]bucketRequests
+	UsageCounter *background.Worker
+	requestsMu   sync.Mutex // guards requests
+	requests     map[storage.BucketID]bucketRequests
+	// orphanedKeys holds the key count of each bucket whose creation was undone by a recovery from a lost majority
+	// (ForceLayout). It is nil until the keys have been counted.
+	orphanedKeys atomic.Pointer[map[string]int]
+	countedFork  ring.Name // the cluster state that this recovery replaced; only UsageCounter accesses it
 
 	// LinkProber is the worker that pings other members to find slow nodes and long links.
 	LinkProber *background.Worker

@@ -62,12 +62,9 @@ func (op *Operator) countUsage(background.Event) (_ time.Duration, err error) {
 	maps.DeleteFunc(op.requests, func(id storage.BucketID, _ bucketRequests) bool { return state.Discarded(id.Name, id.Generation) })
 	op.requestsMu.Unlock()
 	op.opts.Store.Usage.Sizes() // so that quotas follow the new layout
+	err = op.updateOrphanCounts(state)
 	for p := ring.Partition(0); int(p) < state.Partitions && !op.UsageCounter.IsClosed(); p++ {
 		err = cmp.Or(err, op.opts.Store.Usage.Count(op.UsageCounter.Context(), p, background.Throttle(op.opts.Governor.For(background.Rebuilds))))
-	}
-	if kept := op.orphanedBuckets(state); kept != nil && !slices.Equal(kept, op.loggedOrphans) {
-		op.loggedOrphans = kept
-		op.opts.Logger.Warn("bucket was created only on the losing side of a forced layout; keeping its data", "buckets", kept)
 	}
 	return recountInterval, err
 }

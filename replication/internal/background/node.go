@@ -3,8 +3,10 @@ package background
 import (
 	"context"
 	"errors"
+	"iter"
 
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // Node is the view of the cluster that all workers share.
@@ -59,5 +61,22 @@ func Throttle(b Budget) func(ctx context.Context, read int) error {
 	return func(ctx context.Context, read int) error {
 		b.Pay(read)
 		return b.Wait(ctx)
+	}
+}
+
+// ScanHintsAndObjects iterates over everything in a store: first the hints, then the objects. A reference hint, which
+// only points at the locally stored object, yields a record with a nil Object. The caller must stop at the first error.
+func ScanHintsAndObjects(ctx context.Context, s *storage.Store) iter.Seq2[storage.Record, error] {
+	return func(yield func(storage.Record, error) bool) {
+		for h, err := range s.Hints.All(ctx, nil) {
+			r := storage.Record{Key: h.Key}
+			if err == nil {
+				r.Object = h.Hint.Object
+			}
+			if !yield(r, err) {
+				return
+			}
+		}
+		s.Scan(ctx, storage.ScanFrom{}, ^ring.Position(0))(yield)
 	}
 }

@@ -74,15 +74,7 @@ func (bp *BucketPurger) purgeDropped() error {
 	bp.Update(func(st *PurgeStats) { st.Running = true })
 	defer bp.Update(func(st *PurgeStats) { st.Running, st.Progress = false, 0 })
 	before, quarantined := bp.Stats(), len(bp.opts.Store.Epochs.Quarantined())
-	for h, err := range bp.opts.Store.Hints.All(bp.Context(), nil) {
-		if err == nil {
-			err = bp.visitRecord(state, storage.Record{Key: h.Key, Object: h.Hint.Object})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	for r, err := range bp.opts.Store.Scan(bp.Context(), storage.ScanFrom{}, ^ring.Position(0)) {
+	for r, err := range background.ScanHintsAndObjects(bp.Context(), bp.opts.Store) {
 		if err == nil {
 			err = bp.visitRecord(state, r)
 		}
