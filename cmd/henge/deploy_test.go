@@ -73,6 +73,7 @@ func TestDeploy_MetricsExist(t *testing.T) {
 		"\nhenge_certificate_expiry_seconds \nhenge_denied_total " + // only with a secret
 		"\nhenge_member_slow \nhenge_member_round_trip_seconds " + // only with peers
 		"\nhenge_token_expiry_timestamp_seconds " + // only with a token that expires soon
+		"\nhenge_bucket_quota_used_ratio " + // only with a quota
 		"\nhenge_spans_dropped_total " + // only with --otlp
 		"\nhenge_redis_commands_total " // only with --redis
 	for _, name := range []string{"deploy/alerts.yml", "deploy/grafana.json", "operations.md"} {
