@@ -289,14 +289,18 @@ func TestKeyOrder_QuorumLost(t *testing.T) {
 	})
 }
 
-// Merging pages yields every key once and in order, however the replicas' keys differ and wherever their pages are
-// truncated.
+// Merging pages yields every key once and in order, in either direction, however the replicas' keys differ and
+// wherever their pages are truncated.
 func TestKeyOrder_MergePages(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const partitions = 8
 		state := &ring.State{Partitions: partitions}
 		keys := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-c]{1,4}`), 0, 40, rapid.ID).Draw(t, "keys")
 		slices.Sort(keys)
+		reverse := rapid.Bool().Draw(t, "reverse")
+		if reverse {
+			slices.Reverse(keys)
+		}
 		var copies [3][]string // the keys on each node
 		for _, key := range keys {
 			holders := rapid.IntRange(1, 7).Draw(t, "holders")
@@ -307,13 +311,15 @@ func TestKeyOrder_MergePages(t *testing.T) {
 			}
 		}
 		k := &keyOrder{scanRequest: &scanRequest{requestState: requestState{keyLocation: keyLocation{placement: placement{state: state}}}}}
+		k.options.Reverse = reverse
+		isRead := func(key string) bool { return slices.Index(keys, key) <= slices.Index(keys, string(k.after)) }
 		var got []string
 		for pages := 0; k.hasMore(); pages++ {
 			if pages > len(keys)+1 {
 				t.Fatalf("no end after %d pages: %q", pages, got)
 			}
 			for i, stored := range copies {
-				rest := stored[len(stored)-len(slices.DeleteFunc(slices.Clone(stored), func(key string) bool { return key <= string(k.after) })):]
+				rest := slices.DeleteFunc(slices.Clone(stored), isRead)
 				h := nodePage{node: ring.NodeID(i + 1), partitions: ring.NewPartitionSet(partitions)}
 				for p := range partitions {
 					h.partitions.Add(ring.Partition(p))
