@@ -146,7 +146,9 @@ func TestVoters_OldMajorityDecidesChange(t *testing.T) {
 			t.Fatalf("with two of the old voters: %v", err)
 		}
 		w.start(3)
-		must.Get(w.agent(9).Propose(t.Context(), replace))(t)
+		ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		must.Get(w.agent(9).Propose(ctx, replace))(t)
 		w.stop(3)
 		w.mustPropose(9, "b")
 	})
