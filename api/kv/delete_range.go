@@ -43,7 +43,7 @@ func DeleteRange(ctx context.Context, b ScanDeleter, o request.ScanOptions) (int
 			_, err := b.Delete(ctx, entry.Key, request.WriteOptions{Context: entry.Value.Context, IfMatch: entry.Value.ETag, Timeout: o.Timeout})
 			if err == nil {
 				deleted.Add(1)
-			} else if errors.Is(err, request.ErrPrecondition) || errors.Is(err, request.ErrWriteConflict) {
+			} else if errors.Is(err, request.ErrPrecondition) {
 				return nil // another client has written the key
 			}
 			return err
