@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/api/wire"
@@ -117,7 +118,14 @@ func FuzzParse(f *testing.F) {
 	f.Add("2/3; primary=2; durable=2; hinted=1")
 	f.Add("2/2; primary=2")
 	f.Add("/;=;")
+	f.Add("user_id=7&A.b=+x%26")
+	f.Add(`{"put":"k","value":"v","ttl":"1d","meta":{"a":"b"},"content_type":"text/plain"}` + "\n" + `{"get":"","key_base64":"/w=="}`)
+	f.Add(`{"put":"k","base64":"/wA=","expires_at":"2030-01-02T15:04:05Z","if_match":"x","if_expires_at":"none"}`)
+	f.Add(`{"merge":"k","update":{"inc":{"n":1}},"operation":"op"}{"delete":"k"}`)
+	f.Add(`{"put":"k","value":null}`)
 	f.Fuzz(func(t *testing.T, s string) {
+		checkMetaRoundTrip(t, s)
+		checkBatchRoundTrip(t, s)
 		if r, err := wire.ParseReceipt(s); err == nil {
 			back, err := wire.ParseReceipt(wire.FormatReceipt(r))
 			if err != nil || !cmp.Equal(r, back) {
@@ -128,6 +136,49 @@ func FuzzParse(f *testing.F) {
 			t.Errorf("%q: %+v", s, a)
 		}
 	})
+}
+
+// Any metadata value survives the Meta header, and parsed names are in lower case.
+func checkMetaRoundTrip(t *testing.T, s string) {
+	sent, received := map[string]string{"a_b": s}, map[string]string{}
+	if err := wire.ParseMeta(wire.FormatMeta(sent), received); err != nil || !cmp.Equal(sent, received) {
+		t.Errorf("sent %q, received %q, %v", sent, received, err)
+	}
+	if wire.ParseMeta(s, received) == nil {
+		for name := range received {
+			if name != strings.ToLower(name) {
+				t.Errorf("parsed the name %q", name)
+			}
+		}
+	}
+}
+
+// An accepted batch is within the limit, and each of its items means the same after the client has encoded it.
+func checkBatchRoundTrip(t *testing.T, s string) {
+	items, err := wire.ParseBatch([]byte(s))
+	if err != nil {
+		return
+	}
+	must.Do(t, request.CheckBatch(len(items)))
+	for _, item := range items {
+		if item.Put == "" {
+			item.Value = nil // ignored
+		}
+		item.Write.ExpiresAt = item.Write.ExpiresAt.UTC() // encoding/json reads offsets that it cannot write
+		line, err := wire.ItemOf(&item)
+		if err != nil && item.Merge != "" {
+			continue // an invalid update fails only its own item, when it is applied
+		}
+		must.Do(t, err)
+		again := must.Get(wire.ParseBatch(must.Get(json.Marshal(line))(t)))(t)[0]
+		if item.Write.IfExpires != nil {
+			item.Write.IfExpires = new(item.Write.IfExpires.Truncate(time.Millisecond))
+		}
+		item.Edits, again.Edits = nil, nil // package document has its own fuzz target
+		if diff := cmp.Diff(item, again, cmpopts.EquateEmpty()); diff != "" {
+			t.Errorf("the item changed (-parsed +encoded and parsed):\n%s", diff)
+		}
+	}
 }
 
 func TestKeyHeader_OnlyForRewritableKeys(t *testing.T) {
