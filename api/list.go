@@ -93,9 +93,12 @@ func (p *queryParams) blameScan(err error) error {
 }
 
 // isOldGoClient recognizes the Go client of release 0.3.0 or older, which would mistake a short page for the end of the
-// listing. It sends the User-Agent of net/http, but unlike other users of that package does not accept gzip.
+// listing. It sends Henge's own headers, which survive a proxy, and the User-Agent of net/http without accepting gzip.
+// A false positive is harmless, because it only makes a page take longer.
 func isOldGoClient(h http.Header) bool {
-	return strings.HasPrefix(h.Get("User-Agent"), "Go-http-client/") && h.Get("Accept-Encoding") != "gzip"
+	agent := h.Get("User-Agent")
+	hasHengeHeader := h.Get(wire.ClusterID) != "" || h.Get(wire.DefaultTimeout) != ""
+	return hasHengeHeader && agent != "henge-go" || strings.HasPrefix(agent, "Go-http-client/") && h.Get("Accept-Encoding") != "gzip"
 }
 
 // serveHead responds to HEAD at the point where GET would send its header: after the first scan result, or when the

@@ -249,12 +249,17 @@ func TestScanRange_BoundedPage(t *testing.T) {
 				t.Errorf("%T: a scan without a Page lists %d keys, want 1", b, len(got))
 			}
 		}
-		for _, encoding := range []string{"", "identity", "gzip"} { // the first two are sent by older Go clients
+		for client, h := range map[string]http.Header{
+			"net/http":                  {"User-Agent": {"Go-http-client/1.1"}, "Accept-Encoding": {"gzip"}},
+			"old client, release 0.1.0": {"User-Agent": {"Go-http-client/1.1"}},
+			"old client, release 0.3.0": {"User-Agent": {"Go-http-client/1.1"}, "Accept-Encoding": {"identity"}},
+			"old client behind a proxy": {"User-Agent": {"proxy"}, "Accept-Encoding": {"gzip"}, "Henge-Default-Timeout": {"1s"}},
+		} {
 			r, w := httptest.NewRequest(http.MethodGet, "/v1/buckets/b/keys?limit=2", nil), httptest.NewRecorder()
-			r.Header = http.Header{"User-Agent": {"Go-http-client/1.1"}, "Accept-Encoding": {encoding}}
+			r.Header = h
 			c.nodes[0].Handler().ServeHTTP(w, r)
-			if isShort := strings.Contains(w.Body.String(), `"complete":false`); isShort != (encoding == "gzip") {
-				t.Errorf("Accept-Encoding %q: %s", encoding, w.Body)
+			if isShort := strings.Contains(w.Body.String(), `"complete":false`); w.Code != http.StatusOK || isShort != (client == "net/http") {
+				t.Errorf("%s: %s", client, w.Body)
 			}
 		}
 	})
