@@ -148,6 +148,13 @@ func (f *fsyncResult) resolve(err error) {
 // GiveUp resolves the future with err, so that it can be canceled like an RPC.
 func (f *fsyncResult) GiveUp(err error) { f.resolve(err) }
 
+// succeeded reports whether the fsync has completed without an error.
+func (f *fsyncResult) succeeded() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.resolved && f.err == nil
+}
+
 // onResolved calls callback once with the result, immediately if it is already known.
 func (f *fsyncResult) onResolved(callback func(error)) {
 	f.mu.Lock()
