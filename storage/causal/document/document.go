@@ -15,10 +15,16 @@ type Document struct{ root node }
 
 // node holds the entries at one path, and a child for each field below it.
 type node struct {
+	name     string
 	path     path
 	entries  []entry
-	children map[string]*node
+	children []*node
+	byName   map[string]*node // index of a prefix of children, maintained by find
 }
+
+// maxUnindexed is the number of children that are searched without an index. A map in every node would double the
+// memory of a deeply nested document.
+const maxUnindexed = 8
 
 // Of decodes a document from the live siblings of an object.
 func Of(live []causal.Sibling) (*Document, error) {
@@ -51,15 +57,29 @@ func (d *Document) nodeAt(p path) *node {
 }
 
 func (n *node) child(name string) *node {
-	sub := n.children[name]
+	sub := n.find(name)
 	if sub == nil {
-		sub = &node{path: n.path.childPath(name)}
-		if n.children == nil {
-			n.children = make(map[string]*node)
-		}
-		n.children[name] = sub
+		sub = &node{name: name, path: n.path.childPath(name)}
+		n.children = append(n.children, sub)
 	}
 	return sub
+}
+
+// find returns the child with the given name, or nil.
+func (n *node) find(name string) *node {
+	if len(n.children) <= maxUnindexed {
+		if i := slices.IndexFunc(n.children, func(sub *node) bool { return sub.name == name }); i >= 0 {
+			return n.children[i]
+		}
+		return nil
+	}
+	if n.byName == nil {
+		n.byName = make(map[string]*node)
+	}
+	for _, sub := range n.children[len(n.byName):] {
+		n.byName[sub.name] = sub
+	}
+	return n.byName[name]
 }
 
 // forEachEntry visits every entry in the subtree at n.
@@ -74,15 +94,12 @@ func (n *node) forEachEntry(visit func(*entry)) {
 
 // isEmpty reports whether the subtree at n has no entries.
 func (n *node) isEmpty() bool {
-	if len(n.entries) > 0 {
-		return false
-	}
-	for _, sub := range n.children {
-		if !sub.isEmpty() {
-			return false
-		}
-	}
-	return true
+	return len(n.entries) == 0 && !n.hasFields()
+}
+
+// hasFields reports whether there are entries below n.
+func (n *node) hasFields() bool {
+	return slices.ContainsFunc(n.children, func(sub *node) bool { return !sub.isEmpty() })
 }
 
 // dropEntries removes the entries of n itself, not of its children, that match the predicate.
@@ -93,11 +110,10 @@ func (n *node) dropEntries(replaced func(*entry) bool) {
 // dropSubtree is like dropEntries for the whole subtree at n. It also removes children that become empty.
 func (n *node) dropSubtree(replaced func(*entry) bool) {
 	n.dropEntries(replaced)
-	for name, sub := range n.children {
-		if sub.dropSubtree(replaced); sub.isEmpty() {
-			delete(n.children, name)
-		}
+	for _, sub := range n.children {
+		sub.dropSubtree(replaced)
 	}
+	n.children, n.byName = slices.DeleteFunc(n.children, (*node).isEmpty), nil
 }
 
 // ErrTooLarge means that an update would grow a document beyond MaxEntries or MaxBytes.

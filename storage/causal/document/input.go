@@ -1,6 +1,7 @@
 package document
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -113,6 +114,9 @@ func cutValue(b []byte) (value, rest []byte) {
 }
 
 func unquote(quoted []byte) (text string) {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return string(quoted[1 : len(quoted)-1])
+	}
 	_ = json.Unmarshal(quoted, &text) // cannot fail for a valid JSON string
 	return text
 }

@@ -88,6 +88,26 @@ func TestInput_StoredDocumentsStayWritable(t *testing.T) {
 	}
 }
 
+// An update can name 800,000 objects before it is known to be too large, so each level of a path must be cheap.
+func TestInput_DeepPathsAreCheap(t *testing.T) {
+	const paths = 500
+	levels := strings.Repeat("/a", maxDepth-1)
+	update, r := `{"set":{`+repeatJSON(paths, `"f#`+levels+`":1`)+"}}", newReplica(1)
+	if perLevel := allocatedBy(func() { must(t, r.update(t, update)) }) / (paths * maxDepth); perLevel > 300 {
+		t.Errorf("%d bytes were allocated per level", perLevel)
+	}
+}
+
+// The index of an object's fields stays correct while fields come and go within one update.
+func TestUpdate_DropAndSetInWideObject(t *testing.T) {
+	r, want := newReplica(1), newReplica(2)
+	must(t, r.put(`{"o":{`+repeatJSON(20, `"f#":1`)+"}}"), want.put(`{"o":{`+repeatJSON(20, `"f#":2`)+"}}"))
+	must(t, r.update(t, `{"drop":["o"],"set":{`+repeatJSON(20, `"o/f#":1`)+`},"inc":{`+repeatJSON(20, `"o/f#":1`)+"}}"))
+	if got := r.readJSON(t); got != want.readJSON(t) {
+		t.Errorf("read %s", got)
+	}
+}
+
 // Ten times the set elements take about ten times the memory. Comparing escaped strings allocates, so this also counts
 // the comparisons.
 func TestSets_LinearCost(t *testing.T) {

@@ -78,13 +78,13 @@ func (n *node) appendAs(typ valueType, dst []byte) []byte {
 	case typeObject:
 	}
 	dst = append(dst, '{')
-	for _, name := range slices.Sorted(maps.Keys(n.children)) {
+	for _, sub := range slices.SortedFunc(slices.Values(n.children), func(a, b *node) int { return strings.Compare(a.name, b.name) }) {
 		before := len(dst)
 		if before > 0 && dst[before-1] != '{' {
 			dst = append(dst, ',')
 		}
-		dst = append(appendQuoted(dst, name), ':')
-		if visible := n.children[name].appendJSON(dst); visible != nil {
+		dst = append(appendQuoted(dst, sub.name), ':')
+		if visible := sub.appendJSON(dst); visible != nil {
 			dst = visible
 		} else {
 			dst = dst[:before]
@@ -294,7 +294,7 @@ func (n *node) collectConflicts(found map[string][]json.RawMessage) {
 // count.
 func (n *node) hasMergeable(s valueType) bool {
 	if s == typeObject {
-		return slices.ContainsFunc(slices.Collect(maps.Values(n.children)), func(sub *node) bool { return !sub.isEmpty() })
+		return n.hasFields()
 	}
 	return slices.ContainsFunc(n.entries, func(e entry) bool {
 		return s == typeInteger && e.isCounter() || s == typeArray && e.ContentType == kindMember

@@ -40,13 +40,13 @@ func (d *Document) Replace(value []byte, w *Writer) error {
 func (n *node) replaceObject(seen *node, object []byte, w *Writer) {
 	fields := maps.Collect(children(object))
 	n.dropEntries(func(e *entry) bool { return w.mayReplace(e) && (len(fields) > 0 || !e.isObject()) })
-	for name, sub := range n.children {
-		if _, stays := fields[name]; !stays {
+	for _, sub := range n.children {
+		if _, stays := fields[sub.name]; !stays {
 			sub.dropSubtree(w.mayReplace)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		value, sub, had := fields[name], n.child(name), cmp.Or(seen.children[name], &node{})
+		value, sub, had := fields[name], n.child(name), cmp.Or(seen.find(name), &node{})
 		if equalJSON(had.appendJSON(nil), value) || typeOf(value) == typeInteger && sub.hasUnseenCounter(w) {
 			continue
 		}
