@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api/problem"
@@ -136,19 +137,36 @@ func (b *BatchItem) Request() (i request.Item, err error) {
 	return i, errors.Join(i.Check(), request.CheckWrite(*opts), request.CheckExpiry(*opts))
 }
 
+// boundedMeta rejects metadata that no escaping can explain, before a map with a million names is built from it.
+type boundedMeta map[string]string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (m *boundedMeta) UnmarshalJSON(raw []byte) error {
+	if len(raw) > 16*request.MaxMeta {
+		return fmt.Errorf("the metadata has %d bytes of JSON; want at most %d bytes of names and values", len(raw), request.MaxMeta)
+	}
+	return json.Unmarshal(raw, (*map[string]string)(m))
+}
+
 // ParseBatch parses and validates an NDJSON batch request. Errors name the zero-based index of the invalid item.
 func ParseBatch(body []byte) ([]request.Item, error) {
 	var items []request.Item
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	for n := 1; ; n++ {
-		var line BatchItem
+		var line struct {
+			BatchItem
+			Meta boundedMeta `json:"meta"`
+		}
 		err := d.Decode(&line)
 		if errors.Is(err, io.EOF) {
 			return items, nil
 		}
+		if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+			kind.Field = strings.TrimPrefix(kind.Field, "BatchItem.")
+		}
 		var item request.Item
-		if err != nil {
+		if line.BatchItem.Meta = line.Meta; err != nil {
 			err = fmt.Errorf("%w: %w", request.ErrBadValue, humanize.JSONError(err))
 		} else {
 			item, err = line.Request()
