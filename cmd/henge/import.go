@@ -112,6 +112,7 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	if err := f.applyExpiry(&write); err != nil {
 		return err
 	}
+	fitHeapToCgroup(os.DirFS("/"))
 	in, err := a.openInput(args)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -77,6 +78,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 			return []progressLine{{"restore " + bucket, tally.Counts().Done(), total(), formatImportProgress(tally.Counts())}}
 		}).finish
 	}
+	fitHeapToCgroup(os.DirFS("/"))
 	if err := backup.Restore(ctx, cluster, dir, o); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}

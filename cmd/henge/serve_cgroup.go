@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"path"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,14 @@ func checkCgroupMemory(root fs.FS, memory int64, logger *slog.Logger) {
 	if limit := cgroupMemoryLimit(root); limit < peakMemory(memory) {
 		logger.Warn("cgroup memory limit is too low and the node may be OOM-killed; raise the limit or lower --memory-mib",
 			slog.Int64("limit_mib", limit/mib), slog.Int64("memory_mib", memory/mib), slog.Int64("needed_mib", peakMemory(memory)/mib))
+	}
+}
+
+// fitHeapToCgroup sets Go's soft memory limit below that of the cgroup, unless GOMEMLIMIT is set. Otherwise the garbage
+// from decoding one very long record can get the process killed.
+func fitHeapToCgroup(root fs.FS) {
+	if limit := cgroupMemoryLimit(root); limit != math.MaxInt64 && debug.SetMemoryLimit(-1) == math.MaxInt64 {
+		debug.SetMemoryLimit(limit / 4 * 3)
 	}
 }
 

@@ -2,6 +2,8 @@ package main
 
 import (
 	"log/slog"
+	"math"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -34,6 +36,19 @@ func TestCgroup_WarnsAboutLowMemoryLimit(t *testing.T) {
 		checkCgroupMemory(root, 512*mib, slog.New(slog.NewTextHandler(&log, nil)))
 		if warned := strings.Contains(log.String(), "limit_mib=512 memory_mib=512 needed_mib=640"); warned != test.warns || !warned && log.Len() > 0 {
 			t.Errorf("%s: logged %q, want a warning: %v", name, log.String(), test.warns)
+		}
+	}
+}
+
+// Imports and restores keep their heap below the cgroup's limit, but never override GOMEMLIMIT.
+func TestCgroup_LimitsHeap(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	root := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("8589934592\n")}}
+	for before, want := range map[int64]int64{math.MaxInt64: 6 << 30, 7 << 30: 7 << 30} {
+		debug.SetMemoryLimit(before)
+		fitHeapToCgroup(root)
+		if got := debug.SetMemoryLimit(-1); got != want {
+			t.Errorf("the limit changed from %d to %d, want %d", before, got, want)
 		}
 	}
 }

@@ -371,14 +371,16 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 		}
 		record.Key += string(r.fields[at].text)
 	}
-	record.Value = d.encodeObject(r.fields)
+	if record.Value = d.encodeObject(r.fields, len(record.Raw)); record.Value == nil {
+		return fmt.Errorf("%w as JSON", tooLongError(maxRecordBytes))
+	}
 	return nil
 }
 
 // encodeObject encodes a row as a JSON object with its fields in header order. It omits blank fields in columns that
-// have a default name.
-func (d *csvDecoder) encodeObject(fields []csvField) []byte {
-	object := []byte{'{'}
+// have a default name. It returns nil once the object exceeds maxRecordBytes, which escapes can cause at a sixth of that.
+func (d *csvDecoder) encodeObject(fields []csvField, rowBytes int) []byte {
+	object := append(make([]byte, 0, rowBytes+16*len(fields)), '{')
 	for i, f := range fields {
 		if d.names[i] == "" && string(d.header[i]) != `""` && len(bytes.TrimSpace(f.text)) == 0 {
 			continue
@@ -386,9 +388,19 @@ func (d *csvDecoder) encodeObject(fields []csvField) []byte {
 		if len(object) > 1 {
 			object = append(object, ',')
 		}
-		object = append(object, d.header[i]...)
-		object = append(object, ':')
-		object = append(object, quoteJSON(string(f.text))...)
+		object = append(append(object, d.header[i]...), ':', '"')
+		for rest := f.text; len(rest) > 0; { // in pieces, because quoteJSON makes three copies
+			n := min(len(rest), pageSize)
+			for n < len(rest) && !utf8.RuneStart(rest[n]) {
+				n++
+			}
+			quoted := quoteJSON(string(rest[:n]))
+			if len(object)+len(quoted) > maxRecordBytes {
+				return nil
+			}
+			object, rest = append(object, quoted[1:len(quoted)-1]...), rest[n:]
+		}
+		object = append(object, '"')
 	}
 	return append(object, '}')
 }

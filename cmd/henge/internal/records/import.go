@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -51,7 +52,7 @@ type Failure struct {
 const workerQueueSize = 4
 
 // maxBufferedBytes limits the total size of queued and in-flight records.
-const maxBufferedBytes = 256 << 20
+const maxBufferedBytes = 64 << 20
 
 // Retries back off exponentially. The cap is low, so that an import resumes soon after the cluster recovers.
 const (
@@ -103,13 +104,19 @@ func Import(ctx context.Context, dec Decoder, to Bucket, tally *Tally, o ImportO
 // dispatch decodes records and queues each for the worker that owns its key.
 func (im *importer) dispatch(ctx context.Context, dec Decoder, queues []chan importTask) error {
 	seed := maphash.MakeSeed()
-	for ctx.Err() == nil {
+	for size := int64(0); ctx.Err() == nil; {
+		// After a very large record, wait for its write and free its copies, or those of several would add up.
+		if size > maxBufferedBytes/2 && im.budget.Acquire(ctx, maxBufferedBytes) == nil {
+			im.budget.Release(maxBufferedBytes)
+			runtime.GC()
+		}
 		record, err := dec.Next()
 		var bad *BadRecord
-		switch {
+		switch size = bufferedSize(record); {
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.As(err, &bad):
+			size = int64(len(bad.Raw))
 			im.tally.records.Add(1)
 			im.tally.bad.Add(1)
 			im.notifyFailure(Failure{Line: bad.Line, Raw: bad.Raw, Err: bad.Reason})
@@ -119,7 +126,7 @@ func (im *importer) dispatch(ctx context.Context, dec Decoder, queues []chan imp
 		}
 		im.opts.Keys.add(record)
 		t := importTask{Record: record, number: im.tally.records.Add(1)}
-		if im.budget.Acquire(ctx, bufferedSize(record)) != nil {
+		if im.budget.Acquire(ctx, size) != nil {
 			im.recordFailure(record, context.Cause(ctx))
 			continue
 		}

@@ -1,11 +1,15 @@
 package records
 
 import (
+	"io"
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // Input past a limit is rejected before its parsed form is built, which would allocate hundreds of megabytes.
@@ -45,6 +49,41 @@ func TestLimits_CheckedWhileReading(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A long field is encoded in pieces, which must not split a character. A row is rejected once its escapes make it larger
+// than any value.
+func TestLimits_LongCSVField(t *testing.T) {
+	text := strings.Repeat("é€😀xx", 100_000)
+	in := must.Get(Open(strings.NewReader("id,v\na,"+text+"\nb,"+strings.Repeat("\x01", maxRecordBytes/6+1)), Options{Key: "id"}))(t)
+	if r := must.Get(in.Next())(t); string(r.Value) != `{"id":"a","v":"`+text+`"}` {
+		t.Errorf("the value differs from the row: %.100q", r.Value)
+	}
+	if _, err := in.Next(); err == nil || err.Error() != "line 3: "+tooLongError(maxRecordBytes).Error()+" as JSON" {
+		t.Errorf("got %v, want the size limit", err)
+	}
+}
+
+// decoderFunc adapts a function to Decoder.
+type decoderFunc func() (Record, error)
+
+func (f decoderFunc) Next() (Record, error) { return f() }
+
+// No record is read while a very large one is still in memory.
+func TestLimits_LargeRecordsOneAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tally, value, read := &Tally{}, make([]byte, maxBufferedBytes), int64(0)
+		next := func() (Record, error) {
+			if acked := tally.acked.Load(); acked != read {
+				t.Errorf("record %d is read after %d writes", read+1, acked)
+			}
+			if read++; read > 2 {
+				return Record{}, io.EOF
+			}
+			return Record{Key: "k", Value: value}, nil
+		}
+		must.Do(t, Import(t.Context(), decoderFunc(next), newFakeBucket(nil), tally, ImportOptions{}))
+	})
 }
 
 // Every value that the cluster stores must be restorable from a backup.

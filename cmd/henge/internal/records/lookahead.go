@@ -111,9 +111,13 @@ func (w *lookaheadBuffer) lineEnd(start int) (int, error) {
 	}
 }
 
-// consume advances past the next n bytes and returns a copy of them.
+// consume advances past the next n bytes and returns them. It copies only a short record, so that it does not keep a
+// much larger buffer alive; buffered bytes are never overwritten.
 func (w *lookaheadBuffer) consume(n int) []byte {
-	taken := bytes.Clone(w.unread()[:n])
+	taken := w.unread()[:n:n]
+	if n < cap(w.buf)/2 {
+		taken = bytes.Clone(taken)
+	}
 	w.discard(n)
 	return taken
 }
