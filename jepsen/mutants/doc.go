@@ -30,6 +30,9 @@
 //	HENGE_MUTANTS=all go test -v ./jepsen/mutants   run all mutants and print a table of results
 //	HENGE_MUTANTS=hint go test -v ./jepsen/mutants  run those whose names contain "hint"; a|b matches either
 //
+// CI runs HENGE_MUTANTS=rotate: four mutants, chosen by a hash of the Go sources. It prints the rotate:N that selects
+// them again. Mutants whose catcher is a simulation, or has random input or racing goroutines, are left out.
+//
 // # File format
 //
 // The files testdata/*.txt define the mutants, one per row. Rows are separated by a blank line:

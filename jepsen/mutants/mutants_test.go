@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -45,8 +46,16 @@ func allMutants(t *testing.T) []Mutant {
 }
 
 // selectMutants returns the rows that HENGE_MUTANTS selects.
-func selectMutants(rows []Mutant) []Mutant {
+func selectMutants(t *testing.T, root string, rows []Mutant) []Mutant {
+	t.Helper()
 	word := os.Getenv("HENGE_MUTANTS")
+	if word == "rotate" {
+		word = fmt.Sprint("rotate:", hashSources(t, os.DirFS(root)))
+	}
+	if turn, ok := strings.CutPrefix(word, "rotate:"); ok {
+		t.Logf("HENGE_MUTANTS=%s repeats this selection", word)
+		return rotate(eligibleForRotation(t, root, rows), must.Get(strconv.Atoi(turn))(t))
+	}
 	return slices.DeleteFunc(slices.Clone(rows), func(m Mutant) bool {
 		switch word {
 		case "":
@@ -65,20 +74,22 @@ func TestMutants_ApplyToSource(t *testing.T) {
 		if _, err := m.Source(root); err != nil {
 			t.Errorf("%s: %v", m.At, err)
 		}
-		if !hasTest(t, filepath.Join(root, m.Package), m.Run) {
+		if catcherSource(t, root, m) == "" {
 			t.Errorf("%s: %s has no test %s", m.At, m.Package, m.Run)
 		}
 	}
 }
 
-// hasTest reports whether a test file in dir declares the named function.
-func hasTest(t *testing.T, dir, name string) bool {
+// catcherSource returns the source of the test function that should catch m, or "" if there is no such function.
+func catcherSource(t *testing.T, root string, m Mutant) string {
 	t.Helper()
-	files := must.Get(filepath.Glob(filepath.Join(dir, "*_test.go")))(t)
-	return slices.ContainsFunc(files, func(file string) bool {
-		raw, err := os.ReadFile(file)
-		return err == nil && strings.Contains(string(raw), "\nfunc "+name+"(")
-	})
+	for _, file := range must.Get(filepath.Glob(filepath.Join(root, m.Package, "*_test.go")))(t) {
+		if _, rest, ok := strings.Cut(string(must.Get(os.ReadFile(file))(t)), "\nfunc "+m.Run+"("); ok {
+			source, _, _ := strings.Cut(rest, "\n}\n")
+			return source
+		}
+	}
+	return ""
 }
 
 func TestMutants_CoverEveryRule(t *testing.T) {
@@ -119,7 +130,7 @@ func protocolRules(text string) (rules []string) {
 func TestMutants_AreCaught(t *testing.T) {
 	must.SkipIfShort(t)
 	root, every := moduleRoot(t), allMutants(t)
-	rows := selectMutants(every)
+	rows := selectMutants(t, root, every)
 	if len(rows) == 0 {
 		t.Fatal("HENGE_MUTANTS matches no mutant")
 	}
