@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"time"
 
@@ -62,7 +65,7 @@ func (a *app) runLock(ctx context.Context, f *lockFlags, name string, argv []str
 	child.Stdin, child.Stdout, child.Stderr = a.std.in, a.std.out, a.std.err
 	child.Env = append(a.environ, fmt.Sprint("HENGE_LOCK_TOKEN=", lease.Token()))
 	if runtime.GOOS != "windows" { // which can only kill
-		child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) }
+		child.Cancel = func() error { return terminateTree(child.Process) }
 	}
 	err = child.Run()
 	if err := lease.Unlock(context.WithoutCancel(ctx)); errors.Is(err, kv.ErrLost) {
@@ -77,4 +80,28 @@ func (a *app) runLock(ctx context.Context, f *lockFlags, name string, argv []str
 		return exit.With(exit.Code(exited.ExitCode()), wrapError("run", argv[0], err))
 	}
 	return err
+}
+
+// terminateTree sends SIGTERM to root and, on Linux, to its descendants. A process group of its own would be simpler to
+// signal, but would cut the command off from the terminal and from signals to our group.
+func terminateTree(root *os.Process) error {
+	children := make(map[int][]int)
+	files, _ := filepath.Glob("/proc/[0-9]*/status") // fails only for a malformed pattern
+	for _, file := range files {
+		var pid, parent int
+		status, _ := os.ReadFile(file) // empty if the process has exited
+		_, ids, _ := strings.Cut(string(status), "\nPid:")
+		if _, err := fmt.Sscanf(ids, "%d\nPPid:%d", &pid, &parent); err == nil {
+			children[parent] = append(children[parent], pid)
+		}
+	}
+	if err := root.Signal(syscall.SIGTERM); err != nil { // parents first, so that a script does not start its next step
+		return err
+	}
+	for queue := children[root.Pid]; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
+		if p, err := os.FindProcess(queue[0]); err == nil {
+			_, _ = p.Signal(syscall.SIGTERM), p.Release() // it may have exited, or belong to another user
+		}
+	}
+	return nil
 }
