@@ -238,14 +238,14 @@ func (vb *verdictBuilder) adviseReclaim(name string, s *request.Status) {
 	if d == nil {
 		return
 	}
-	if d.ReclaimableBytes > 0 {
+	if d.ReclaimableBytes >= 1<<20 { // less would not help a low disk
 		vb.addTodo("", "On %s, about %s of deleted and expired values are waiting to be reclaimed.", name, request.Size(d.ReclaimableBytes))
 	}
 	switch {
 	case d.ExpiredBucket != "":
 		vb.addTodo("henge bucket set "+d.ExpiredBucket+" --reclaim-early", "%s keeps %s of expired values for the grace period, "+
 			"because no other replica can confirm its clock. If the clock is right, free them with:", name, request.Size(d.ExpiredBytes))
-	case d.ExpiredBytes > 0:
+	case d.ExpiredBytes >= 1<<20:
 		vb.addTodo("", "%s keeps %s of expired values until a majority of their replicas agree that they have expired.", name, request.Size(d.ExpiredBytes))
 	}
 }

@@ -208,7 +208,7 @@ func (s Status) WriteDeletes(w io.Writer) error {
 			oldest = d.Oldest.Round(time.Second).String()
 		}
 		rows = append(rows, []string{v.Name, fmt.Sprint(d.Keys), oldest, fmt.Sprint(d.Wide), fmt.Sprint(d.Reaped), fmt.Sprint(d.Narrowed)})
-		if d.ReclaimableBytes+d.ExpiredBytes > 0 {
+		if d.ReclaimableBytes+d.ExpiredBytes >= 1<<20 { // smaller amounts are always present, and need no action
 			notes = append(notes, fmt.Sprintf("%s has about %s waiting to be reclaimed, and keeps %s of expired values",
 				v.Name, request.Size(d.ReclaimableBytes), request.Size(d.ExpiredBytes)))
 		}

@@ -34,6 +34,16 @@ func TestStatus_FitsTerminalWidth(t *testing.T) {
 	}
 }
 
+func TestStatus_OmitsTrivialGarbage(t *testing.T) {
+	for size, want := range map[int64]bool{10 << 10: false, 10 << 20: true} {
+		s := Status{Views: []View{viewOf(&request.Status{Node: 1, Name: "n1", Deletes: &request.Deletes{ReclaimableBytes: size}})}}
+		var b strings.Builder
+		if must.Do(t, s.WriteDeletes(&b)); strings.Contains(b.String(), "reclaimed") != want {
+			t.Errorf("with %d bytes of garbage:\n%s", size, &b)
+		}
+	}
+}
+
 func TestWrapText_BreaksBetweenWords(t *testing.T) {
 	command := "henge layout stage replace 0000000000000001 0000000000000002 --expel"
 	cases := map[string]struct{ text, want string }{
