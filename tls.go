@@ -303,13 +303,17 @@ func (s *tlsManager) certificateSeconds() float64 {
 	return notAfter.Sub(s.opts.Seams.Clock.Now()).Seconds()
 }
 
-// userCertExpiry returns the file and expiry of the user-supplied certificate, or zeros if there is none. Certificates
-// that are derived from the secret need no attention, because the node reissues them.
+// userCertExpiry returns the file and expiry of the user-supplied certificate in the last third of its lifetime, and
+// otherwise zeros. Certificates that are derived from the secret need no attention, because the node reissues them.
 func (s *tlsManager) userCertExpiry() (file string, expires time.Time) {
 	if s.userCert == nil {
 		return "", time.Time{}
 	}
-	return s.userCert.certFile, s.userCert.notAfter()
+	leaf := s.userCert.current.Load().Leaf
+	if leaf.NotAfter.Sub(s.opts.Seams.Clock.Now()) > leaf.NotAfter.Sub(leaf.NotBefore)/3 {
+		return "", time.Time{}
+	}
+	return s.userCert.certFile, leaf.NotAfter
 }
 
 // exposureReason explains why unauthenticated clients can access the node, or returns "" if they cannot.

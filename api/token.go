@@ -83,6 +83,9 @@ func (c *call) handlePutToken() int {
 		// secret and may know the previous secret, so cap the expiry of both, even in a rotation that requests no new
 		// lifetime.
 		t, capped = t.CapExpiry(issuer.Expiry())
+		if t.Expires != old.Expires {
+			t.Issued = time.Now().UnixMilli()
+		}
 		if !issuer.IsToken(t.Name) {
 			t.Creator = issuer.Name()
 		}

@@ -42,10 +42,10 @@ func (d *State) WithSettings(s Settings) (*State, error) {
 			return nil, err
 		}
 	}
-	// Members of older releases cannot store who created a token. That field is only informational, so omit it instead
-	// of failing.
+	// Members of older releases cannot store who issued a token, and when. These fields are only informational, so omit
+	// them instead of failing.
 	if d.Format < creatorLevel {
-		s = s.withoutCreators()
+		s = s.withoutProvenance()
 	}
 	return d.nextVersion(func(next *State) { next.Settings = s })
 }

@@ -21,7 +21,7 @@ const (
 // tokenLevel is the first format level with tokens. Older nodes would drop them when they edit the cluster state.
 const tokenLevel = 2
 
-// creatorLevel is the first format level whose nodes keep Token.Creator when they edit the cluster state.
+// creatorLevel is the first format level whose nodes keep Token.Creator and Token.Issued.
 const creatorLevel = 3
 
 // Tokens are the tokens of a cluster, sorted by name. The slice is copied on write, so that Settings can hold a pointer
@@ -40,6 +40,8 @@ type Token struct {
 	// Creator identifies who issued the token's current secret, in the same form as the audit log. It is empty for
 	// tokens issued below format level 3.
 	Creator string `json:"creator,omitempty"`
+	// Issued is when Expires was set, in Unix milliseconds. It is 0 for imported tokens, and below format level 3.
+	Issued int64 `json:"issued,omitempty"`
 }
 
 // CapExpiry returns a copy of the token that expires no later than the given Unix time in milliseconds; 0 means no
@@ -130,14 +132,14 @@ func (s Settings) WithoutToken(name string) Settings {
 	return s
 }
 
-// withoutCreators returns the settings with every Token.Creator cleared.
-func (s Settings) withoutCreators() Settings {
-	if !slices.ContainsFunc(s.Tokens.All(), func(t Token) bool { return t.Creator != "" }) {
+// withoutProvenance returns the settings with every Token.Creator and Token.Issued cleared.
+func (s Settings) withoutProvenance() Settings {
+	if !slices.ContainsFunc(s.Tokens.All(), func(t Token) bool { return t.Creator != "" || t.Issued != 0 }) {
 		return s
 	}
 	next := slices.Clone(*s.Tokens)
 	for i := range next {
-		next[i].Creator = ""
+		next[i].Creator, next[i].Issued = "", 0
 	}
 	s.Tokens = &next
 	return s

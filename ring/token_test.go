@@ -86,14 +86,14 @@ func TestWithSettings_InvalidTokens(t *testing.T) {
 // Below level 3 a member may drop fields that it does not know, so the creator is not stored; the token is.
 func TestWithSettings_StoresCreatorFromLevel3(t *testing.T) {
 	token := testToken("t")
-	token.Creator = "token ci"
+	token.Creator, token.Issued = "token ci", 1
 	s := Settings{}.WithToken(token)
 	for level, want := range map[int]string{2: "", 3: "token ci"} {
 		d, err := stateAtLevels(t, 3, level, 3).WithSettings(s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, found := d.Settings.Token("t"); !found || got.Creator != want {
+		if got, found := d.Settings.Token("t"); !found || got.Creator != want || (got.Issued != 0) != (want != "") {
 			t.Errorf("level %d: token %+v, want the creator %q", level, got, want)
 		}
 	}

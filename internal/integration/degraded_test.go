@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -212,6 +214,26 @@ func TestView_ExpiringToken(t *testing.T) {
 		c.close(0)
 		if n := strings.Count(log.String(), "kind=token name=till"); n != 1 {
 			t.Errorf("%d warnings in the log, want 1:\n%s", n, &log)
+		}
+	})
+}
+
+// A token with a short lifetime raises the alarm only in the last third of it.
+func TestView_ShortLivedToken(t *testing.T) {
+	withCluster(t, 1, func(t *testing.T, c *testCluster) {
+		time.Sleep(10 * time.Second)
+		put := httptest.NewRequestWithContext(t.Context(), http.MethodPut, "http://localhost/v1/tokens/till", strings.NewReader(`{"rights":[{"can":["metrics"]}],"ttl":"3m"}`))
+		response := httptest.NewRecorder()
+		if c.nodes[0].Handler().ServeHTTP(response, put); response.Code != http.StatusOK {
+			t.Fatalf("create token: %d %s", response.Code, response.Body)
+		}
+		time.Sleep(110 * time.Second)
+		checkVerdict(t, "n1", c.view(0), nil, "till")
+		early := gatherMetrics(t, c.nodes[0])["henge_alarm"]
+		time.Sleep(20 * time.Second)
+		checkVerdict(t, "n1", c.view(0), []string{"Token till expires in"})
+		if late := gatherMetrics(t, c.nodes[0])["henge_alarm"]; early != 0 || late != 1 {
+			t.Errorf("henge_alarm is %v and then %v, want 0 and 1", early, late)
 		}
 	})
 }

@@ -96,9 +96,9 @@ func (d *credentialDrill) write(file string, content []byte) {
 }
 
 // issueCertificate writes a self-signed certificate, which clients also use as their CA.
-func (d *credentialDrill) issueCertificate(lifetime time.Duration) {
+func (d *credentialDrill) issueCertificate(age, remaining time.Duration) {
 	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(d.t)
-	template := &x509.Certificate{NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(lifetime), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
+	template := &x509.Certificate{NotBefore: time.Now().Add(-age), NotAfter: time.Now().Add(remaining), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	d.write("key.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must.Get(x509.MarshalPKCS8PrivateKey(key))(d.t)}))
 	d.write("cert.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: must.Get(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))(d.t)}))
 }
@@ -109,15 +109,15 @@ const noAdvice = `Any node may be switched off\. NAME`
 // The status names the remedy both before a certificate expires and afterwards, and the remedy needs no restart.
 func TestCredentials_ExpiringCertificate(t *testing.T) {
 	d := startCredentialDrill(t)
-	d.issueCertificate(13 * 24 * time.Hour)
+	d.issueCertificate(77*24*time.Hour, 13*24*time.Hour)
 	for i := range clusterSize {
 		d.start(i, "--tls-cert cert.pem --tls-key key.pem")
 	}
 	status := "status --ca cert.pem --url https://" + d.network.Address(0, cluster.HTTP)
 	d.await(status, "n1, n2, n3: the TLS certificate cert.pem expires in 13 days.* Replace the files of --tls-cert and --tls-key")
-	d.issueCertificate(-time.Minute)
+	d.issueCertificate(time.Hour, -time.Minute)
 	d.await(status, "certificate has expired.* replace the files of --tls-cert and --tls-key")
-	d.issueCertificate(90 * 24 * time.Hour)
+	d.issueCertificate(time.Hour, 24*time.Hour) // short-lived, but new
 	d.await(status, noAdvice)
 }
 
@@ -144,7 +144,12 @@ func TestCredentials_LostAdminToken(t *testing.T) {
 	admin := plain + " --token-file rescue.token"
 	d.await("status"+admin, noAdvice)
 
+	// The lifetime of an imported token is unknown, so it is reported at once.
 	d.save("token create till --can metrics --ttl 1h"+admin, "till.token")
+	d.await("status"+admin, noAdvice)
+	d.await("backup backups"+admin, "restore point")
+	d.await("token revoke till"+admin, "revoked")
+	d.await("restore backups --tokens"+admin, "token")
 	d.save(d.await("status"+admin, `token rotate till --ttl \S+ --overlap \S+`)+admin, "till.token")
 	d.await("status"+admin, noAdvice)
 }

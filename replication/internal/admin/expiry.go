@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// expiryWarning is how long before its expiry a certificate or token is reported.
+	// expiryWarning is how long before its expiry a certificate or token is reported, at most. One with a short
+	// lifetime is reported only in the last third of it, because otherwise the alarm would never end.
 	expiryWarning = 14 * 24 * time.Hour
 	// expiryLogInterval is how often the warning about one certificate or token is repeated in the log.
 	expiryLogInterval = 24 * time.Hour
@@ -25,7 +26,7 @@ func (op *Operator) expiring() (found []request.Expiry) {
 	}
 	if state := op.opts.Agent.ClusterState(); state != nil {
 		for _, t := range state.Settings.Tokens.All() {
-			if at := time.UnixMilli(t.Expires); at.After(now) && at.Sub(now) < expiryWarning {
+			if at := time.UnixMilli(t.Expires); at.After(now) && at.Sub(now) < min(expiryWarning, at.Sub(time.UnixMilli(t.Issued))/3) {
 				found = append(found, request.Expiry{Kind: request.ExpiryToken, Name: t.Name, At: at.UTC()})
 			}
 		}
