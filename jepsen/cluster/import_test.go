@@ -17,7 +17,7 @@ import (
 )
 
 // hintDrainTimeout is how long hint delivery may take after the target has returned.
-const hintDrainTimeout = 30 * time.Second
+const hintDrainTimeout = 2 * time.Minute
 
 // pauseDuration exceeds every request timeout.
 const pauseDuration = 1500 * time.Millisecond

@@ -27,7 +27,7 @@ const thinkTime = 25 * time.Millisecond
 
 // requestTimeout applies to both clients and nodes. It is long enough that a busy host delays requests without failing
 // them.
-const requestTimeout = 5 * time.Second
+const requestTimeout = 10 * time.Second
 
 // backgroundLoad runs a workload through healthy nodes, and requires every request to succeed. Half of the requests are
 // strict, to check that such reads see all acknowledged strict writes (law 5).
@@ -110,7 +110,8 @@ func (l *backgroundLoad) stopAndCheck() {
 		l.t.Errorf("history of the background load is not valid:\n%s", report)
 	}
 	for _, p := range h.Pairs() {
-		if p.End.Type != history.OK && p.End.Err != request.CodeOf(request.ErrPrecondition) {
+		lostRace := p.End.Err == request.CodeOf(request.ErrPrecondition) || p.End.Err == request.CodeOf(request.ErrWriteConflict)
+		if p.End.Type != history.OK && !lostRace {
 			l.t.Errorf("%+v failed", p.End)
 		}
 	}

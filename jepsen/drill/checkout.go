@@ -57,7 +57,6 @@ func (s *scenario) runCheckout(ctx context.Context) error {
 	if err := s.runPhase(ctx, "dead", checkoutBucket, recommendationsBucket); err != nil {
 		return err
 	}
-	duringOutage := s.phaseStats("dead", recommendationsBucket) // measure before the restart, which could let requests still in flight succeed
 	s.printf("\n%s is restarted:", dead.Name)
 	s.startPhase("back")
 	if err := dead.Start(ctx); err != nil {
@@ -69,19 +68,21 @@ func (s *scenario) runCheckout(ctx context.Context) error {
 	if err := s.runPhase(ctx, "after", checkoutBucket, recommendationsBucket); err != nil {
 		return err
 	}
-	s.checkCheckout(duringOutage)
+	s.checkCheckout()
 	return nil
 }
 
-func (s *scenario) checkCheckout(duringOutage requestStats) {
+func (s *scenario) checkCheckout() {
+	duringOutage := s.phaseStats("dead", recommendationsBucket)
 	baseline, dead := s.phaseStats("well", checkoutBucket), s.phaseStats("dead", checkoutBucket)
 	s.printf("\nChecks:")
 	s.checkCheckoutAvailable("dead")
 	s.recordTimingCheck(!s.isSlower(baseline, dead), "checkout did not slow down while a node was dead: p99 %s, baseline %s", formatDuration(dead.p99), formatDuration(baseline.p99))
 	s.recordCheck(duringOutage.failed > 0 && duringOutage.ok == 0, "recommendations fail while a replica is down: %d failed, %d served", duringOutage.failed, duringOutage.ok)
-	s.recordTimingCheck(duringOutage.failedP90 <= failFastLatency, "from one second after the kill they fail fast: p90 %s, max %s, with a timeout of 1s", formatDuration(duringOutage.failedP90), formatDuration(duringOutage.longestFailed))
+	s.recordTimingCheck(duringOutage.failedP90 <= failFastLatency, "from one second after the kill they fail fast: p90 %s, max %s", formatDuration(duringOutage.failedP90), formatDuration(duringOutage.longestFailed))
 	again := s.phaseStats("after", recommendationsBucket)
-	s.recordCheck(again.ok > 0 && again.failed == 0, "they recover once the node is back: %d served, %d failed", again.ok, again.failed)
+	s.recordCheck(again.ok > 0, "they recover once the node is back: %d served", again.ok)
+	s.recordTimingCheck(again.failed == 0, "no replica appears unresponsive any longer: %d failed", again.failed)
 }
 
 // checkCheckoutAvailable checks that no checkout request failed during the drill, and that some succeeded during

@@ -24,7 +24,7 @@ const (
 	rollingClients = 64
 	// relaxedTimeout is the request timeout for both clients and nodes. It is long enough that a busy host delays
 	// requests without failing them.
-	relaxedTimeout = 5 * time.Second
+	relaxedTimeout = 10 * time.Second
 )
 
 // Rolling restarts the nodes in turn under load, waiting for /readyz after each restart. No request may fail and no
@@ -61,10 +61,6 @@ func runRestartDrill(ctx context.Context, o Options, heading string, steps []res
 
 // restartUnderLoad performs the restarts under load and checks the history. It then calls finalCheck.
 func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps []restartStep, finalCheck func(*scenario, context.Context) error) error {
-	ms := relaxedTimeout.Milliseconds()
-	if _, err := s.clients[0].SetSettings(ctx, client.SettingsChange{TimeoutMillis: &ms}); err != nil {
-		return err
-	}
 	if _, err := s.clients[0].CreateBucket(ctx, checkoutBucket, client.BucketChange{}); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,14 +28,15 @@ type Options struct {
 	Phase  time.Duration // duration of each phase; default 6 s
 	Out    io.Writer     // receives the report; may be nil
 	// Counted restricts the verdict to checks that do not depend on timing, such as the number of failed requests.
-	// Timing checks are printed but cannot fail the drill, because on a busy host they measure the host.
+	// Timing checks are printed but cannot fail the drill, because on a busy host they measure the host. For the same
+	// reason, requests get a long timeout.
 	Counted bool
 	// Restarts is the number of restarts. The default is 20 for Rolling and one per minute for Steady.
 	Restarts int
 	// Old is the binary of the previous release, from which Upgrade starts.
 	Old string
 
-	requestTimeout time.Duration   // zero means the client's default
+	requestTimeout time.Duration   // for clients and nodes; zero means their defaults
 	clusterOpts    cluster.Options // Binary, Nodes and Dir are overwritten
 }
 
@@ -84,6 +86,9 @@ func startScenario(ctx context.Context, o Options) (*scenario, error) {
 	if o.Out == nil {
 		o.Out = io.Discard
 	}
+	if o.Counted {
+		o.requestTimeout = relaxedTimeout
+	}
 	s := &scenario{opts: o, world: &workload.World{
 		History: &history.Recorder{}, Began: time.Now(), Limit: client.DefaultTimeout, Logger: slog.New(slog.DiscardHandler),
 		Rand: func(process int) *rand.Rand { return rand.New(rand.NewPCG(1, uint64(process))) }, //nolint:gosec // process is not negative
@@ -111,7 +116,10 @@ func startScenario(ctx context.Context, o Options) (*scenario, error) {
 	for i, d := range s.nodes {
 		d.next = s.nodes[(i+1)%clusterSize]
 	}
-	return s, nil
+	if o.requestTimeout != 0 {
+		_, err = s.clients[0].SetSettings(ctx, client.SettingsChange{TimeoutMillis: new(o.requestTimeout.Milliseconds())})
+	}
+	return s, err
 }
 
 // close stops the workloads and kills the cluster.
@@ -161,17 +169,31 @@ func (s *scenario) startPhase(name string) {
 	s.phases = append(s.phases, drillPhase{name, s.world.Now()})
 }
 
+// On a slow host, a phase is extended until each bucket has had minPhaseRequests, for at most maxPhaseExtension.
+const (
+	minPhaseRequests  = 50
+	maxPhaseExtension = 30 * time.Second
+)
+
 // runPhase starts a named period of the drill, waits for the duration Options.Phase, and prints the request statistics
-// of the given buckets for that period.
+// of the given buckets for that period. Their requests from that period have completed when it returns, so that the
+// drill's next step cannot affect them.
 func (s *scenario) runPhase(ctx context.Context, name string, buckets ...string) error {
 	s.startPhase(name)
-	if sleep(ctx, s.opts.Phase); ctx.Err() != nil {
-		return context.Cause(ctx)
+	sleep(ctx, s.opts.Phase)
+	await := func(isDone func(requestStats) bool) {
+		isWaiting := func(b string) bool { return !isDone(s.phaseStats(name, b)) }
+		for began := time.Now(); slices.ContainsFunc(buckets, isWaiting) && time.Since(began) < maxPhaseExtension && ctx.Err() == nil; {
+			sleep(ctx, defaultThinkTime)
+		}
 	}
+	await(func(r requestStats) bool { return r.ok+r.failed >= minPhaseRequests })
+	s.startPhase("after " + name)
+	await(func(r requestStats) bool { return r.inFlight == 0 })
 	for _, b := range buckets {
 		s.printf("  %-16s %v", b+":", s.phaseStats(name, b))
 	}
-	return nil
+	return context.Cause(ctx)
 }
 
 // filteredStats summarizes the requests to the given bucket that were invoked in the named phase and satisfy the

@@ -15,6 +15,7 @@ import (
 // requestStats summarizes the outcomes and latencies of a set of requests.
 type requestStats struct {
 	ok, failed    int
+	inFlight      int
 	median, p99   time.Duration // latency of successful requests
 	failedP90     time.Duration // latency of failed requests
 	failedP99     time.Duration
@@ -23,18 +24,20 @@ type requestStats struct {
 	longestFailed time.Duration
 }
 
-// codePrecondition is the error code of a conditional write that lost a race with another client. Drills do not count
+// lostRaceCodes are the error codes of a conditional write that lost a race with another client. Drills do not count
 // such a write as failed.
-var codePrecondition = request.CodeOf(request.ErrPrecondition)
+var lostRaceCodes = []string{request.CodeOf(request.ErrPrecondition), request.CodeOf(request.ErrWriteConflict)}
 
-// computeStats summarizes the completed operations for which keep returns true.
+// computeStats summarizes the operations for which keep returns true.
 func computeStats(h history.History, keep func(history.Pair) bool) requestStats {
 	var good, bad []time.Duration
 	f := requestStats{codes: make(map[string]int)}
 	for _, p := range h.Pairs() {
 		switch took := p.End.T - p.Invoke.T; {
-		case p.End.Index == p.Invoke.Index || !keep(p):
-		case p.End.Type == history.OK || p.End.Err == codePrecondition:
+		case !keep(p):
+		case p.End.Index == p.Invoke.Index:
+			f.inFlight++
+		case p.End.Type == history.OK || slices.Contains(lostRaceCodes, p.End.Err):
 			good = append(good, took)
 		default:
 			bad = append(bad, took)

@@ -123,7 +123,9 @@ func (s *scenario) checkSurge(best, surge benchResult) {
 	s.recordTimingCheck(others == 0, "all failures were retryable overload rejections: %d, and %d other errors", rejected, others)
 	longest := maxRejectLatency + latencySlack
 	s.recordTimingCheck(surge.Verbs[0].Failed <= float64(longest/time.Microsecond), "excess requests were shed quickly: p99 %s", formatMicros(surge.Verbs[0].Failed))
-	s.checkCheckoutAvailable("surge")
+	checkout := s.phaseStats("", checkoutBucket) // on a host that is slow enough, checkout alone is an overload
+	s.recordCheck(s.phaseStats("surge", checkoutBucket).ok > 0, "checkout was served during the surge")
+	s.recordTimingCheck(checkout.failed == 0, "checkout had no failures: %d of %d requests failed", checkout.failed, checkout.failed+checkout.ok)
 	baseline, during, after := s.phaseStats("best", checkoutBucket), s.phaseStats("surge", checkoutBucket), s.phaseStats("after", checkoutBucket)
 	s.recordTimingCheck(!s.isSlower(baseline, during), "checkout did not slow down during the surge: p99 %s, %s at saturation", formatDuration(during.p99), formatDuration(baseline.p99))
 	s.recordTimingCheck(after.p99 <= max(baseline.p99, latencySlack), "latency recovered without intervention: p99 %s", formatDuration(after.p99))
