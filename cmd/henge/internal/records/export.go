@@ -105,6 +105,11 @@ func Encode(w io.Writer, v any) error {
 
 // decodeLine decodes one line of an export.
 func decodeLine(raw []byte) (Record, error) {
+	// Decoding makes three copies, so first reject a value that no cluster accepts. An escape adds at most five bytes,
+	// base64 adds a third, and the other fields have far less than 1 MiB.
+	if minValueBytes := (len(raw) - 5*bytes.Count(raw, []byte{'\\'})) / 4 * 3; minValueBytes > maxRecordBytes+1<<20 && !bytes.Contains(raw, []byte(`"siblings"`)) {
+		return Record{}, fmt.Errorf("invalid value: %w", tooLongError(maxRecordBytes))
+	}
 	line, err := parseLineStrict(raw)
 	if err != nil {
 		return Record{}, err

@@ -1,8 +1,11 @@
 package records
 
 import (
+	"bytes"
+	"errors"
 	"io"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -105,5 +108,12 @@ func TestLimits_UnclosedQuotesAreSearchedOnce(t *testing.T) {
 	})
 	if allocs > 12*rows {
 		t.Errorf("%.0f allocations for %d rows", allocs, rows)
+	}
+}
+
+func TestLimits_ExportedValueTooLargeIsNotDecoded(t *testing.T) {
+	line := slices.Concat([]byte(`{"key":"a","value":"`), bytes.Repeat([]byte("x"), maxRecordBytes*3/2), []byte(`"}`))
+	if _, err := decodeLine(line); !errors.Is(err, errLimit) {
+		t.Errorf("got %v, want the size limit", err)
 	}
 }
