@@ -363,7 +363,7 @@ func runAgentsUnderFaults(t *testing.T, seed uint64) {
 			t.Errorf("%s was acknowledged in version %d, but the final state has %+v", token, version, b)
 		}
 	}
-	time.Sleep(broadcastTimeout)
+	time.Sleep(broadcastTimeout + pullTimeout) // a node's fetch of the last state may be queued behind one that was lost
 	for id := range w.logs {
 		if got := w.agent(id).ClusterState().Name(); got != last.Name() {
 			t.Errorf("%s has state %s, want %s", id, got, last.Name())
