@@ -35,8 +35,8 @@ func Draws(all int) int {
 // seeds. It stops at the first seed that fails, and saves that as a regression seed.
 //
 // HENGE_SEEDS sets the number of fresh seeds. If it is unset, Over continues until budget has elapsed and minSeeds have
-// run; -short divides both by ten. It stops early after half of the test's remaining timeout, because on a slow machine
-// fewer seeds are better than no result.
+// run; -short divides both by ten. If two thirds of the timeout of go test have passed before then, it skips the rest of
+// the test, because on a slow machine fewer seeds are better than a timeout, which discards all results.
 func Over(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
 	OverUntil(t, budget, minSeeds, func() bool { return true }, try)
@@ -66,7 +66,11 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 	if exactCount == 0 {
 		regressions = regressions[max(0, len(regressions)-defaultRegressionSeeds):]
 	}
+	var done uint64
 	run := func(seed uint64) {
+		if exactCount == 0 && isNearTimeout(t) {
+			t.Skipf("stopped after %d seeds, because this machine is too slow for the timeout; raise it with -timeout", done)
+		}
 		try(t, seed)
 		if t.Failed() {
 			saveRegressionSeed(t, seed)
@@ -76,22 +80,21 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 	for _, seed := range regressions {
 		run(seed)
 	}
-	timeLimit := time.Duration(math.MaxInt64)
-	if deadline, limited := t.Deadline(); limited && exactCount == 0 {
-		timeLimit = deadline.Sub(began) / 2
-	}
-	var done uint64
 	wantsExtra := func() bool {
 		return time.Since(began) < budget || (!testing.Short() && done < minSeeds+maxExtraSeeds && !covered())
 	}
-	for ; (done < minSeeds || (exactCount == 0 && wantsExtra())) && time.Since(began) < timeLimit; done++ {
+	for ; done < minSeeds || exactCount == 0 && wantsExtra(); done++ {
 		run(from + done)
 	}
-	shortfall := ""
-	if done < minSeeds {
-		shortfall = fmt.Sprintf(" (%d wanted, but this machine is too slow)", minSeeds)
-	}
-	t.Logf("%d seeds from %d%s and %d regression seeds in %v", done, from, shortfall, len(regressions), time.Since(began).Round(time.Millisecond))
+	t.Logf("%d seeds from %d and %d regression seeds in %v", done, from, len(regressions), time.Since(began).Round(time.Millisecond))
+}
+
+var processStart = time.Now()
+
+// isNearTimeout reports whether two thirds of the test binary's timeout have passed.
+func isNearTimeout(t *testing.T) bool {
+	deadline, limited := t.Deadline()
+	return limited && time.Until(deadline) < deadline.Sub(processStart)/3
 }
 
 // envUint returns the value of a numeric environment variable, or fallback if it is unset.

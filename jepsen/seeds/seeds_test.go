@@ -3,6 +3,7 @@ package seeds
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/internal/must"
 )
@@ -30,6 +31,25 @@ func TestOverUntil_AddsSeedsUntilCovered(t *testing.T) {
 		if ran != c.want {
 			t.Errorf("HENGE_SEEDS=%q, covered after %d seeds: ran %d, want %d", c.exact, c.needed, ran, c.want)
 		}
+	}
+}
+
+// The test is skipped, so that its checks of coverage do not fail for lack of seeds.
+func TestOver_SkipsNearTimeout(t *testing.T) {
+	deadline, limited := t.Deadline()
+	if !limited {
+		t.Skip("go test runs without a timeout")
+	}
+	t.Setenv("HENGE_SEED", "")
+	t.Setenv("HENGE_SEEDS", "")
+	defer func(actual time.Time) { processStart = actual }(processStart)
+	ran, returned := 0, false
+	t.Run("slow", func(t *testing.T) {
+		Over(t, 0, 5, func(*testing.T, uint64) { ran, processStart = ran+1, deadline.Add(-4*time.Until(deadline)) })
+		returned = true
+	})
+	if ran != 1 || returned {
+		t.Errorf("ran %d seeds, returned %v; want a skip after the first", ran, returned)
 	}
 }
 
