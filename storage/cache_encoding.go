@@ -2,6 +2,7 @@ package storage
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/hengedb/henge/storage/causal"
@@ -153,6 +154,7 @@ func decodeCompact(raw []byte) *causal.Object {
 		dots := make([]causal.Dot, n)
 		for i := range dots {
 			dots[i] = r.readDot(newest.Dot.Actor)
+			r.failed = r.failed || dots[i].Counter == 0
 		}
 		o.Context = causal.NewContext(ts, dots...)
 	}
@@ -166,8 +168,7 @@ func decodeCompact(raw []byte) *causal.Object {
 	return o
 }
 
-// compactDecoder consumes fields from a byte slice. After the first error, failed is set and all further fields decode
-// as zero.
+// compactDecoder consumes fields from a byte slice. After an error, failed is set. Fields beyond the end decode as zero.
 type compactDecoder struct {
 	rest   []byte
 	failed bool
@@ -240,6 +241,7 @@ func (r *compactDecoder) readSibling(ops []causal.Operation, s *causal.Sibling) 
 	}
 	flags := r.readByte()
 	*s = causal.Sibling{Dot: op.Dot, Op: op.Op, Stamp: op.Stamp, Stripped: true, Tombstone: flags&flagTombstone != 0, Size: int(r.readUvarint())} //nolint:gosec // the inverse of appendSibling
+	r.failed = r.failed || s.Size < 0 || s.Size > math.MaxInt32
 	if flags&flagExpiry != 0 {
 		s.Expiry = int64(r.readUvarint()) //nolint:gosec // the inverse of appendSibling
 	}
