@@ -103,8 +103,8 @@ func (d *credentialDrill) issueCertificate(age, remaining time.Duration) {
 	d.write("cert.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: must.Get(x509.CreateCertificate(rand.Reader, template, template, key.Public(), key))(d.t)}))
 }
 
-// noAdvice matches a healthy status: the member table follows the verdict directly.
-const noAdvice = `Any node may be switched off\. NAME`
+// noAdvice matches a healthy status: the member table follows the verdict, with at most hostDiskAdvice in between.
+var noAdvice = `Any node may be switched off\.( - ` + hostDiskAdvice.String() + `)* NAME`
 
 // The status names the remedy both before a certificate expires and afterwards, and the remedy needs no restart.
 func TestCredentials_ExpiringCertificate(t *testing.T) {

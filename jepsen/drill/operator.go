@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,8 +42,14 @@ func (a statusAdvice) String() string {
 	return strings.Join(lines, "\n")
 }
 
+// hostDiskAdvice matches the advice about a disk that is low but still accepts puts. All nodes share the host's disk, so
+// it says nothing about the drill.
+var hostDiskAdvice = regexp.MustCompile(`(The disk of \S+ is (nearly full|filling up)|The largest buckets? on|On \S+, about)[^-]*`)
+
 // isHealthy reports whether all keys are served and no action is suggested.
-func (a statusAdvice) isHealthy() bool { return a.All && len(a.Todo) == 0 }
+func (a statusAdvice) isHealthy() bool {
+	return a.All && !slices.ContainsFunc(a.Todo, func(step request.Todo) bool { return !hostDiskAdvice.MatchString(step.Text) })
+}
 
 // findCommand returns the first suggested command that matches pattern, or "".
 func (a statusAdvice) findCommand(pattern *regexp.Regexp) string {
