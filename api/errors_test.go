@@ -78,8 +78,12 @@ func TestErrors_StatusAndCode(t *testing.T) {
 				if p.Code != tc.code || resp.Header.Get("Retry-After") != tc.after {
 					t.Errorf("%s: code %q, Retry-After %q; want %q, %q", r.request.Method, p.Code, resp.Header.Get("Retry-After"), tc.code, tc.after)
 				}
-				if reading := r.of&(reads|others) != 0; reading && p.Outcome != request.None {
-					t.Errorf("%s: outcome %q for a read", r.request.Method, p.Outcome)
+				want := request.OutcomeOf(tc.err) // what an embedded caller would learn
+				if r.of&(reads|others) != 0 {
+					want = request.None
+				}
+				if p.Outcome != want {
+					t.Errorf("%s: outcome %q, want %q", r.request.Method, p.Outcome, want)
 				}
 			}
 		})

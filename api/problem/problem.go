@@ -71,8 +71,9 @@ func Of(err error) Problem {
 		Outcome: request.OutcomeOf(err), Retryable: request.Retryable(errors.Join(err, r.Err)), Field: fieldOf(err, r), retryAfter: r.After,
 		NoReplica: errors.Is(err, request.ErrNoReplica), NotFound: errors.Is(err, request.ErrPrecondition) && errors.Is(err, request.ErrNotFound),
 	}
-	if p.Status < http.StatusInternalServerError && p.Status != statusCanceled && request.ExplicitOutcome(err) == "" {
-		p.Outcome = request.None // a request rejected with 4xx has written nothing, unless err states an outcome
+	fault, _ := request.FaultOf(err)
+	if p.Status < http.StatusInternalServerError && p.Status != statusCanceled && !fault.Asked && request.ExplicitOutcome(err) == "" {
+		p.Outcome = request.None // a request rejected with 4xx has written nothing, unless err or its kind says otherwise
 	}
 	if undecided, ok := errors.AsType[*request.UndecidedError](err); ok {
 		p.Voters = &Voters{Total: undecided.Voters, Answered: undecided.Answered, Needed: undecided.Needed}

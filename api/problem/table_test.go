@@ -72,14 +72,18 @@ type ambiguousError struct{ error }
 func (u ambiguousError) Unwrap() error               { return u.error }
 func (ambiguousError) WriteOutcome() request.Outcome { return request.Unknown }
 
-// A 4xx has outcome None, unless the error states that the write may have been stored.
+// A 4xx has outcome None, unless it is a write conflict or the error states that the write may have been stored.
 func TestOf_KeepsExplicitOutcome(t *testing.T) {
 	for _, row := range problem.Table() {
 		if _, got := roundTrip(t, ambiguousError{row.Err}); got.Status != row.Status || got.WriteOutcome() != request.Unknown {
 			t.Errorf("%s with unknown outcome decoded as %+v", row.Code, got.Problem)
 		}
-		if _, got := roundTrip(t, row.Err); row.Status < 499 && got.WriteOutcome() != request.None {
-			t.Errorf("%s decoded with outcome %s, want none", row.Code, got.WriteOutcome())
+		want := request.None
+		if errors.Is(row.Err, request.ErrWriteConflict) {
+			want = request.Unknown
+		}
+		if _, got := roundTrip(t, row.Err); row.Status < 499 && got.WriteOutcome() != want {
+			t.Errorf("%s decoded with outcome %s, want %s", row.Code, got.WriteOutcome(), want)
 		}
 	}
 }
