@@ -89,14 +89,13 @@ func recordLatency(into *hdrhistogram.Histogram, elapsed time.Duration) {
 	}
 }
 
-// clientStats holds the measurements of one client. Only the client's goroutine writes results. mu guards sample and
-// failed, which the sampling goroutine drains; it is almost never contended.
+// clientStats holds the measurements of a group of clients. There is one group per processor rather than per client,
+// because allocating and merging hundreds of histograms stalls the load generator for long enough to raise the p99.
 type clientStats struct {
+	mu      sync.Mutex
 	results [numOps]*OpResult
-
-	mu     sync.Mutex
-	sample *hdrhistogram.Histogram
-	failed int64
+	sample  *hdrhistogram.Histogram // latencies in the current sampling interval
+	failed  int64                   // failures in the current sampling interval
 }
 
 func newClientStats() *clientStats {
@@ -107,12 +106,12 @@ func newClientStats() *clientStats {
 // results. Failures go into a separate histogram, so that they do not distort the latency of successful requests.
 func (c *clientStats) recordResponse(op Op, elapsed time.Duration, err error, measured bool, kind func(error) string) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if err != nil {
 		c.failed++
 	} else {
 		recordLatency(c.sample, elapsed)
 	}
-	c.mu.Unlock()
 	if !measured {
 		return
 	}
@@ -189,7 +188,7 @@ func (r *loadRun) sampleLoop(done <-chan struct{}) Result {
 func (r *loadRun) takeSample(now time.Time) {
 	hist := hdrhistogram.New(minLatency, maxLatency, sampleDigits)
 	s := Sample{At: now.Sub(r.measureStart).Seconds(), WarmUp: r.lastSample.Before(r.measureStart)}
-	for _, c := range r.clients {
+	for _, c := range r.stats {
 		s.Failed += c.drainSample(hist)
 	}
 	if took := now.Sub(r.lastSample); took > 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,7 +27,7 @@ type loadRun struct {
 	allocator *keyAllocator
 	zipf      zipfGenerator
 	values    valueSource
-	clients   []*clientStats
+	stats     []*clientStats
 
 	begin        time.Time    // start of the warm-up
 	measureStart time.Time    // end of the warm-up
@@ -49,8 +50,8 @@ func Run(ctx context.Context, target Target, l Load) (Result, error) {
 		return Result{}, fmt.Errorf("workload %s: %w", l.Workload.Name, errNoModify)
 	}
 	var clients sync.WaitGroup
-	for i, c := range r.clients {
-		clients.Go(func() { r.runClient(i, c) })
+	for i := range l.Clients {
+		clients.Go(func() { r.runClient(i, r.stats[i%len(r.stats)]) })
 	}
 	done := make(chan struct{})
 	watched := make(chan Result, 1)
@@ -71,8 +72,8 @@ func newRun(ctx context.Context, target Target, l Load) *loadRun {
 	} else if l.Workload.Choice != Uniform {
 		r.zipf = newZipf(l.Keys)
 	}
-	for range l.Clients {
-		r.clients = append(r.clients, newClientStats())
+	for range min(l.Clients, runtime.GOMAXPROCS(0)) {
+		r.stats = append(r.stats, newClientStats())
 	}
 	r.begin = time.Now()
 	r.lastSample = r.begin
@@ -101,7 +102,7 @@ func (r *loadRun) runClient(i int, c *clientStats) {
 func (r *loadRun) mergeResults(into *Result) {
 	for _, op := range Ops() {
 		all := newResult(op)
-		for _, c := range r.clients {
+		for _, c := range r.stats {
 			if c.results[op] != nil {
 				all.merge(c.results[op])
 			}

@@ -272,7 +272,7 @@ func BenchmarkLoop(b *testing.B) {
 	l := testLoad("a")
 	l.Keys, l.Size = 100_000, 1<<10
 	r := newRun(b.Context(), noopStore{}, l)
-	w := worker{loadRun: r, stats: r.clients[0], rng: l.newRNG(0, 1), ctx: b.Context()}
+	w := worker{loadRun: r, stats: r.stats[0], rng: l.newRNG(0, 1), ctx: b.Context()}
 	w.keys = keyChooser{choice: Zipfian, keys: l.Keys, zipf: r.zipf, allocator: r.allocator}
 	b.ReportAllocs()
 	for b.Loop() {
