@@ -1,9 +1,11 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
@@ -98,14 +100,12 @@ func TestIngest_EquivalentToPuts(t *testing.T) {
 	}
 	defer h.Close() //nolint:errcheck // test cleanup
 	keys := &hengeClient{c: h, keys: h.Bucket(bucketName)}
+	checkWarmCaches(t, c, keys, l)
 	for i := range l.Keys {
 		v, err := keys.keys.Get(t.Context(), loadgen.Key(i), request.ReadOptions{})
 		if data, one := v.Bytes(); err != nil || !one || i > 0 && len(data) != l.Size {
 			t.Fatalf("%s: %+v, %v; want a value of %d bytes", loadgen.Key(i), v, err, l.Size)
 		}
-	}
-	if err := keys.Put(t.Context(), loadgen.Key(1), []byte("new")); err != nil {
-		t.Error(err)
 	}
 	if n, err := keys.List(t.Context(), bucketName); err != nil || n != l.Keys {
 		t.Errorf("%d keys are listed, %v; want %d", n, err, l.Keys)
@@ -114,6 +114,21 @@ func TestIngest_EquivalentToPuts(t *testing.T) {
 		v, err := h.Verify(t.Context(), request.VerifyOptions{Partition: p})
 		if err != nil || v.Replicas != nodes || len(v.Differing) > 0 {
 			t.Fatalf("partition %d: %+v, %v; want %d equal replicas", p, v, err, nodes)
+		}
+	}
+}
+
+// checkWarmCaches checks that overwriting loaded keys needs no disk reads, as in a cluster that received them by puts.
+func checkWarmCaches(t *testing.T, c *cluster, keys target, l loadgen.Load) {
+	const puts = 200
+	for i := range puts {
+		must.Do(t, keys.Put(t.Context(), loadgen.Key(i+1), make([]byte, l.Size)))
+	}
+	for _, addr := range c.config.addrs(clientPort) {
+		_, rest, _ := strings.Cut(string(must.Get(fetchMetrics(t.Context(), addr))(t)), "\nhenge_store_reads_total ")
+		var reads int
+		if _, err := fmt.Sscan(rest, &reads); err != nil || reads > puts/2 {
+			t.Errorf("%s: %d disk reads for %d puts, %v; want only a few, by background work", addr, reads, puts, err)
 		}
 	}
 }

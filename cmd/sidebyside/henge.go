@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/internal/loadgen"
@@ -158,7 +157,7 @@ func setTransferLimit(ctx context.Context, s nodeConfig, mibps int) (before int,
 // unknownTrees is the metric for the number of Merkle trees that a node has yet to build.
 const unknownTrees = "henge_exchange_trees_unknown"
 
-// hengeSettled returns an error while any node is building its Merkle trees or its key index.
+// hengeSettled returns an error while any node is building its Merkle trees or its key index, or counting its keys.
 func hengeSettled(ctx context.Context, s nodeConfig) error {
 	for _, addr := range s.addrs(clientPort) {
 		text, err := fetchMetrics(ctx, addr)
@@ -172,8 +171,10 @@ func hengeSettled(ctx context.Context, s nodeConfig) error {
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(status.Work, func(w request.Work) bool { return w.Name == "key-index" && w.Busy }) {
-			return fmt.Errorf("%s is still building its key index", addr)
+		for _, w := range status.Work {
+			if w.Busy && (w.Name == "key-index" || w.Name == "bucket-usage") {
+				return fmt.Errorf("%s is still running its %s worker", addr, w.Name)
+			}
 		}
 	}
 	return nil

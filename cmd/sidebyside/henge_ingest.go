@@ -55,8 +55,9 @@ func (c *cluster) ingestKeys(ctx context.Context, l loadgen.Load, logf func(stri
 
 // Key prefixes in Henge's Pebble store.
 const (
-	indexSection  = 'i'
-	objectSection = 'o'
+	indexSection   = 'i'
+	objectSection  = 'o'
+	leafLogSection = 't'
 )
 
 // openStore opens the Pebble store of a stopped node without upgrading its format.
@@ -216,7 +217,8 @@ func (p *objectEncoder) encodeNext(key []byte) []byte {
 	return p.buffer
 }
 
-// ingestAt ingests copies of the sstables into a node's store.
+// ingestAt ingests copies of the sstables into a node's store. It deletes the header of the leaf log, from which the
+// node would otherwise recover Merkle trees that lack the new keys. Rebuilding the trees also fills the metadata cache.
 func ingestAt(ctx context.Context, home, tables string) (err error) {
 	copies := filepath.Join(home, "tables")
 	if err := os.CopyFS(copies, os.DirFS(tables)); err != nil {
@@ -231,5 +233,5 @@ func ingestAt(ctx context.Context, home, tables string) (err error) {
 	if err != nil {
 		return err
 	}
-	return db.Ingest(ctx, paths)
+	return errors.Join(db.Ingest(ctx, paths), db.Delete([]byte{leafLogSection, 0}, pebble.Sync))
 }

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -73,11 +75,32 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 			running[sys.name] = c
 		}
 		c := running[sys.name]
+		if err := fillPageCache(c.dir); err != nil {
+			return err
+		}
 		if err := b.measureOpenLoops(ctx, c, round); err != nil || round < b.roundsOf(sys)-1 {
 			return err
 		}
 		delete(running, sys.name)
 		return c.stop()
+	})
+}
+
+// fillPageCache reads every file under dir, because the kernel may have evicted them while other systems had their
+// turn. The nodes are running, so files may disappear.
+func fillPageCache(dir string) error {
+	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type().IsRegular() {
+			var f *os.File
+			if f, err = os.Open(path); err == nil { //nolint:gosec // a path under -dir
+				_, err = io.Copy(io.Discard, f)
+				err = errors.Join(err, f.Close())
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
 	})
 }
 
