@@ -690,7 +690,7 @@ paths:
         primaries, never from fallbacks. The final record has `complete`, and `error` if the listing
         failed; a stream without that record was truncated. To resume after a record, send its `cursor`.
 
-        A listing with a `limit` also ends, possibly without any key, after skipping 4,096 deleted or
+        A listing with a `limit` also ends, possibly without any key, after skipping 2,048 deleted or
         expired keys, or `limit` of them if that is more. Follow `cursor` until `complete` is true.
 
         `sorted`, `from`, `before` and `reverse` guarantee byte order. Otherwise the final record says

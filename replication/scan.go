@@ -85,8 +85,8 @@ type scanRequest struct {
 }
 
 // minSkippedKeys is how many deleted or expired keys a bounded scan may skip, unless its limit is higher. That takes
-// about a tenth of the default timeout.
-const minSkippedKeys = 4096
+// about a twentieth of the default timeout.
+const minSkippedKeys = 2048
 
 // scanOrder is the order in which a scan visits keys: ringOrder (by hash) or keyOrder (by key bytes). Both are needed.
 // Key order makes prefix and limited scans cheap, while ring order is faster for a whole bucket, and clients may hold

@@ -228,7 +228,7 @@ func TestScanRange_Metadata(t *testing.T) {
 // A page ends after a bounded number of expired keys, and a scan without a Page continues past them.
 func TestScanRange_BoundedPage(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, c *testCluster) {
-		const bound, expired = 4096, 4096 + 10
+		const bound, expired = 2048, 2048 + 10
 		items := []henge.Item{{Put: "live"}}
 		for i := range expired {
 			items = append(items, henge.Item{Put: fmt.Sprint("expired-", i), Write: henge.WriteOptions{TTL: time.Second}})

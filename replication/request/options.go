@@ -181,7 +181,7 @@ type ScanOptions struct {
 	// Metadata includes each key's ETag and Context, and its siblings without their Data. It needs the right read.
 	Metadata bool
 	// Page, if not nil, receives a summary of the scan. With a Limit, it also bounds the work: the scan then ends early,
-	// possibly without any key, once it has skipped 4,096 deleted or expired keys, or Limit of them if that is more.
+	// possibly without any key, once it has skipped 2,048 deleted or expired keys, or Limit of them if that is more.
 	Page *ScanPage
 }
 
