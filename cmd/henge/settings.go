@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -180,9 +181,12 @@ func settingValue(name string, kind reflect.Kind, value string) (json.RawMessage
 		return json.RawMessage("0"), nil
 	}
 	if d, err := humanize.ParseDuration(value); err == nil && d > 0 && strings.HasSuffix(name, "_ms") {
+		if d < time.Millisecond { // would be truncated to 0, which selects the default
+			return nil, fmt.Errorf("%q: want at least 1ms", value)
+		}
 		value = strconv.FormatInt(d.Milliseconds(), 10)
 	}
-	var n int64
+	n := int64(-1) // JSON's null leaves it unchanged
 	if err := json.Unmarshal([]byte(value), &n); err != nil || n < 0 {
 		return nil, fmt.Errorf("%q: want a number of 0 or more, or default", value)
 	}
