@@ -268,3 +268,16 @@ func TestQuarantine_SetsListedUntilDropped(t *testing.T) {
 		t.Errorf("second Drop: %v, want ErrNoSet", err)
 	}
 }
+
+// A record decodes to either an object or a hint, or else is reported as corrupt.
+func FuzzDecodeQuarantined(f *testing.F) {
+	k := testKey(1)
+	f.Add(appendKey(nil, sectionHint, k.Position(), k), testHint().encode())
+	f.Add(appendKey(nil, sectionObject, k.Position(), k), testHint().Object.Append(nil))
+	f.Fuzz(func(t *testing.T, key, value []byte) {
+		r, err := decodeQuarantined(key, value)
+		if err != nil && !errors.Is(err, ErrCorrupt) || err == nil && (r.Object == nil) == (r.Hint == nil) {
+			t.Errorf("%+v, %v", r, err)
+		}
+	})
+}
