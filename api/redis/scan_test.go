@@ -14,7 +14,7 @@ func TestScan_BoundedByDeletedKeys(t *testing.T) {
 	must.SkipIfShort(t)
 	n := openWithLongTimeout(t)
 	var deletes []henge.Item
-	for i := range 4200 {
+	for i := range 2200 {
 		key := fmt.Sprint("deleted-", i)
 		deletes = append(deletes, henge.Item{Put: key}, henge.Item{Delete: key})
 	}

@@ -72,6 +72,7 @@ func startLockHolder(t *testing.T, s testShell, ttl string) *exec.Cmd {
 
 // A holder that is stopped until another has taken the lock over terminates its command when it resumes.
 func TestLock_HolderIsStopped(t *testing.T) {
+	t.Parallel()
 	s := startNode(t)
 	holder := startLockHolder(t, s, "10s")
 	must.Do(t, holder.Process.Signal(syscall.SIGSTOP))

@@ -4,12 +4,25 @@ package drill
 
 import (
 	"context"
+	"flag"
+	"os"
+	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/cluster"
 )
+
+// TestMain runs at least four tests at once by default, because the drills mostly wait for the nodes' timers.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", strconv.Itoa(max(runtime.GOMAXPROCS(0), 4))); err != nil {
+		panic(err)
+	}
+	os.Exit(cluster.Main(m))
+}
 
 // Each drill runs to completion with short phases, and its checks pass.
 func TestDrills(t *testing.T) {
