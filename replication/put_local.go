@@ -58,8 +58,8 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 	if ctx.Err() != nil { // the client has given up, and may have written a newer value through another node
 		return nil, notWrittenError{wp.lifecycle.ContextErr(ctx)}
 	}
-	if err := wp.store.Clock.Await(ctx); err != nil { // can fail if a full disk keeps the hybrid clock from persisting its upper bound
-		return nil, message.ToClientError(err)
+	if err := wp.awaitClock(ctx, w); err != nil {
+		return nil, err
 	}
 	if request.HungUp(ctx) {
 		return nil, errClientDisconnected
@@ -95,6 +95,21 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 	}
 	local.commit = commit
 	return local, nil
+}
+
+// awaitClock waits until the hybrid clock can timestamp the write, which it cannot while a full or stalled disk keeps
+// it from persisting its upper bound. If an fsync has taken half of the write's timeout, another coordinator has a
+// better chance. The last candidate waits for the whole timeout, because all disks may be slow.
+func (wp *writePath) awaitClock(ctx context.Context, w *writeRequest) (err error) {
+	if w.hasNextCoordinator {
+		err = wp.store.Clock.AwaitWithin(ctx, w.params.timeout/2)
+	} else {
+		err = wp.store.Clock.Await(ctx)
+	}
+	if err != nil {
+		return notWrittenError{message.ToClientError(err)}
+	}
+	return nil
 }
 
 func (wp *writePath) writeLocalObject(tx *storage.Tx, w *writeRequest, local *localWrite) error {

@@ -2,7 +2,9 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -18,8 +20,15 @@ type Clock struct {
 	meta   *Meta
 	hybrid *clock.Hybrid
 
-	mu        sync.Mutex    // guards extending
-	extending chan struct{} // closed when the clock's upper bound has been persisted; nil if no such write is running
+	mu         sync.Mutex       // guards the fields below
+	extending  *boundWrite      // nil if no write of the upper bound is in progress
+	writeTimes [2]time.Duration // how long the last two such writes took
+}
+
+// boundWrite is an attempt to persist the clock's upper bound.
+type boundWrite struct {
+	began time.Time
+	done  chan struct{}
 }
 
 // Now returns the current hybrid time. It is monotonic, even across restarts.
@@ -39,12 +48,16 @@ func (c *Clock) open(ctx context.Context) error {
 		return err
 	}
 	c.hybrid = clock.NewHybrid(c.engine.opts.Clock, causal.Stamp(saved))
-	return c.saveBound(ctx)
+	return c.saveBound(ctx, 0)
 }
 
 // Await blocks until the hybrid clock is current. A clock that has reached its persisted upper bound stops until a
 // higher bound is durable, so call Await before comparing Now with another time.
-func (c *Clock) Await(ctx context.Context) error {
+func (c *Clock) Await(ctx context.Context) error { return c.AwaitWithin(ctx, math.MaxInt64) }
+
+// AwaitWithin is like Await, but returns ErrStalled once the fsync of the bound has taken longer than limit, including
+// the time before the call.
+func (c *Clock) AwaitWithin(ctx context.Context, limit time.Duration) error {
 	if !c.hybrid.IsAtBound() {
 		return nil
 	}
@@ -52,17 +65,33 @@ func (c *Clock) Await(ctx context.Context) error {
 		return err
 	}
 	defer c.engine.gate.leave()
-	ctx, cancel := clock.WithTimeout(ctx, c.engine.opts.Clock, clockAwaitTimeout)
-	defer cancel()
-	err := c.ensureHeadroom(ctx)
-	if st := c.engine.space.State(); err != nil && st.Level == disk.SpaceFull {
+	if c.engine.space.State().Level == disk.SpaceFull {
+		limit = min(limit, fullDiskTimeout)
+	}
+	began, wait := c.extendBound().began, ctx
+	if limit < math.MaxInt64 {
+		var cancel context.CancelFunc
+		wait, cancel = clock.WithTimeout(ctx, c.engine.opts.Clock, limit-c.engine.opts.Clock.Now().Sub(began))
+		defer cancel()
+	}
+	err := c.ensureHeadroom(wait)
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		if ctx.Err() == nil {
+			err = ErrStalled
+		}
+		err = fmt.Errorf("%w: a WAL fsync has been running for %v", err, c.engine.opts.Clock.Now().Sub(began).Round(time.Millisecond))
+	}
+	if st := c.engine.space.State(); st.Level == disk.SpaceFull {
 		return fmt.Errorf("%w: cannot persist hybrid clock upper bound with %d bytes free: %w", ErrFull, st.Free, err)
 	}
 	return err
 }
 
-// clockAwaitTimeout bounds Await. It equals the default request timeout, so waiting longer would not help the caller.
-const clockAwaitTimeout = time.Second
+// fullDiskTimeout bounds Await on a full disk, where the bound may not be written until an operator frees space.
+const fullDiskTimeout = time.Second
 
 // ensureHeadroom waits until the hybrid clock is below its persisted upper bound, so that it can issue timestamps.
 // Writers call it before they take the key lock, so that nobody waits for an fsync while holding it. The bound is
@@ -74,7 +103,7 @@ func (c *Clock) ensureHeadroom(ctx context.Context) error {
 	}
 	for c.hybrid.IsAtBound() {
 		select {
-		case <-c.extendBound():
+		case <-c.extendBound().done:
 		case <-c.engine.fault.Done():
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -88,33 +117,43 @@ func (c *Clock) ensureHeadroom(ctx context.Context) error {
 }
 
 // extendBound starts to persist a higher upper bound for the hybrid clock's timestamps, unless that is already in
-// progress, and returns a channel that is closed when the attempt finishes. The caller must have called engine.enter.
-func (c *Clock) extendBound() <-chan struct{} {
+// progress. The caller must have called engine.enter.
+func (c *Clock) extendBound() *boundWrite {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.extending != nil {
 		return c.extending
 	}
-	done := make(chan struct{})
-	c.extending = done
+	w := &boundWrite{began: c.engine.opts.Clock.Now(), done: make(chan struct{})}
+	c.extending = w
+	minBound := causal.StampOf(w.began.Add(min(slowDiskLeadFactor*min(c.writeTimes[0], c.writeTimes[1]), maxBoundLead)))
 	c.engine.gate.retain()
 	go func() {
 		defer c.engine.gate.leave()
-		if err := c.saveBound(context.Background()); err != nil {
+		if err := c.saveBound(context.Background(), minBound); err != nil {
 			c.engine.log.Warn("cannot persist hybrid clock upper bound", err)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.extending = nil
-		close(done)
+		c.extending, c.writeTimes = nil, [2]time.Duration{c.engine.opts.Clock.Now().Sub(w.began), c.writeTimes[0]}
+		close(w.done)
 	}()
-	return done
+	return w
 }
+
+// On a disk whose fsync takes longer than the hybrid clock's usual lead, every bound would have passed by the time it
+// is durable, and no write could ever proceed. The lead is therefore at least a multiple of the faster of the last two
+// writes of the bound, so that a single stall does not raise it. A restart on such a disk takes longer than the lead.
+const (
+	slowDiskLeadFactor = 3           // a write may wait for the fsync in progress, and then for its own
+	maxBoundLead       = time.Minute // the longest request timeout
+)
 
 // saveBound persists a new upper bound for the hybrid clock's timestamps, and lets the clock advance to it only after
 // the fsync.
-func (c *Clock) saveBound(ctx context.Context) error {
+func (c *Clock) saveBound(ctx context.Context, minBound causal.Stamp) error {
 	bound, _ := c.hybrid.NeedsExtension()
+	bound = max(bound, minBound)
 	if err := c.meta.putUint64(ctx, metaClock, uint64(bound)); err != nil {
 		return err
 	}

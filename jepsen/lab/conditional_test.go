@@ -35,6 +35,12 @@ var raceNemeses = []raceNemesis{
 		<-ctx.Done()
 		n.SlowDisk(0)
 	}},
+	{"stalled disk", 0.95, func(ctx context.Context, l *Lab, r *rand.Rand) {
+		n := l.nodes[r.IntN(len(l.nodes))]
+		n.SlowDisk(randomDuration(r, 1500, 8000))
+		<-ctx.Done()
+		n.SlowDisk(0)
+	}},
 	{"cut link", 0.95, func(ctx context.Context, l *Lab, r *rand.Rand) {
 		pair := r.Perm(len(l.nodes))
 		l.Net.Cut(l.nodes[pair[0]].name, l.nodes[pair[1]].name)

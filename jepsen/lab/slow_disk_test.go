@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,5 +57,69 @@ func TestSlowDisk_GetsAvoidIt(t *testing.T) {
 		if gets(100, 2); bypassed == 0 || r.sumMetric("henge_bypassed_reads_total") != bypassed {
 			t.Errorf("reads still bypass a disk that has recovered, or never did (%v before)", bypassed)
 		}
+	})
+}
+
+// An fsync on one node takes 20 s. Once its hybrid clock has stopped, the keys that it coordinates fail over at once,
+// whichever node receives the put.
+func TestSlowDisk_PutsAvoidStalledCoordinator(t *testing.T) {
+	lab.Test(t, lab.Options{Nodes: 4, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		r, stalled := regions{Lab: l, t: t}, l.Nodes()[3]
+		stalled.SlowDisk(20 * time.Second)
+		defer stalled.SlowDisk(0)
+		put := func(i int) error { return r.put(r.bucket(i%4, "default"), strconv.Itoa(i/4)) }
+		openLoop(t, 200, 40, put)
+		if took := openLoop(t, 400, 40, put); took.p99() > 50*ms {
+			t.Errorf("p99 is %v, want at most 50 ms", took.p99())
+		}
+	})
+}
+
+// Every fsync takes longer than the hybrid clock's usual lead. Puts succeed if their timeout allows for that, and
+// otherwise name the cause.
+func TestSlowDisk_AllDisks(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		lab.Test(t, lab.Options{Nodes: nodes, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+			put := func(i int, timeout time.Duration) error {
+				_, err := regions{Lab: l, t: t}.bucket(i%nodes, "default").Put(t.Context(), strconv.Itoa(i), nil, henge.WriteOptions{Timeout: timeout})
+				return err
+			}
+			for _, n := range l.Nodes() {
+				n.SlowDisk(3 * time.Second)
+				defer n.SlowDisk(0)
+			}
+			if nodes == 1 {
+				time.Sleep(2 * time.Second)
+				if err := put(0, 100*ms); henge.OutcomeOf(err) != henge.None || !strings.Contains(fmt.Sprint(err), "WAL fsync") {
+					t.Errorf("put with a short timeout: outcome %s, error %v", henge.OutcomeOf(err), err)
+				}
+			}
+			t.Log(openLoop(t, 60, 1, func(i int) error { return put(i, 30*time.Second) }))
+		})
+	}
+}
+
+// All disks stall together, as on a shared host. A put succeeds if the stall ends within its timeout, because the last
+// coordinator waits.
+func TestSlowDisk_LastCoordinatorWaits(t *testing.T) {
+	lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		r := regions{Lab: l, t: t}
+		put := func(i int, timeout time.Duration) error {
+			_, err := r.bucket(i%3, "default").Put(t.Context(), strconv.Itoa(i), nil, henge.WriteOptions{Timeout: timeout})
+			return err
+		}
+		time.Sleep(5 * time.Second) // just after the start, failed requests are retried
+		for _, n := range l.Nodes() {
+			n.SlowDisk(8 * time.Second)
+		}
+		for i := range 75 { // these keep an fsync of the clock's bound waiting on each node
+			if err := put(i, 100*ms); err == nil {
+				t.Fatal("a put succeeded without an fsync")
+			}
+		}
+		for _, n := range l.Nodes() {
+			n.SlowDisk(0)
+		}
+		t.Log(openLoop(t, 30, 300, func(i int) error { return put(i, 3*time.Second) }))
 	})
 }

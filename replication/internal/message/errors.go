@@ -89,6 +89,7 @@ func ToClientError(err error) error {
 		{storage.ErrNoClusterState, request.ErrNotReady}, // the node's first cluster state is about to be installed
 		{storage.ErrQuarantined, request.ErrNotReady},
 		{storage.ErrIndexing, request.ErrNotReady},
+		{storage.ErrStalled, request.ErrNotReady},
 		{storage.ErrNoEpochs, request.ErrNotReady},
 		{storage.ErrExcluded, request.ErrNotReady},
 		{storage.ErrNewer, request.ErrNotReady}, // this node's software must be upgraded
