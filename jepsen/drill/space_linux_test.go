@@ -1,7 +1,6 @@
 package drill
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -196,9 +195,8 @@ func TestSpace_Cache(t *testing.T) {
 		sleep(t.Context(), time.Until(due))
 		inFlight <- struct{}{}
 		puts.Go(func() {
-			// On an overloaded machine, a put can time out, or take longer than its TTL.
-			err := d.put(t, "cache", key, request.WriteOptions{TTL: ttl})
-			if err != nil && (d.isLong || !errors.Is(err, request.ErrTimeout)) && !strings.Contains(err.Error(), "it expired at") {
+			// On an overloaded machine, a put can take longer than its TTL.
+			if err := d.put(t, "cache", key, request.WriteOptions{TTL: ttl}); err != nil && !strings.Contains(err.Error(), "it expired at") {
 				t.Errorf("put %d of %d: %v", key, keys, err)
 			}
 			<-inFlight
