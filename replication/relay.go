@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // This file keeps a key's writes with its coordinator while that node is alive, even if it is slow or some node cannot
@@ -86,14 +87,18 @@ func (loc *locator) mayBeAlive(id ring.NodeID, w *writeRequest) bool {
 }
 
 // relay sends a forwarded write on to the coordinator that its sender has named, and returns the encoded reply. If that
-// node is unreachable from here too, the reply makes the sender fail over.
-func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message.Forward, value []byte) ([]byte, error) {
+// node is unreachable from here too, the reply makes the sender fail over. now is the cluster time.
+func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message.Forward, value []byte, now time.Time) ([]byte, error) {
 	to, encoding := header.RelayTo, message.EncodingOf(req.Body)
 	header.RelayTo = 0
 	waits := header.Write != nil && waitsForCoordinator(header.Op, header.Write.IfMatch, header.Write.IfNoneMatch)
 	unreachable := fmt.Errorf("%w: cannot relay the write to its coordinator %s", request.ErrNotReady, to)
 	if !d.health.Up(to) && (!waits || !d.health.IsBrieflyUnresponsive(to)) {
 		return message.Reply{Err: unreachable}.Encode(encoding)
+	}
+	timeout := d.health.Timeout(to) + transferTime(len(value))
+	if !waits { // the sender fails over as soon as we give up, and our copy must not replace a later write
+		header.Deadline = min(header.Deadline, causal.StampOf(now.Add(timeout)))
 	}
 	body, err := header.Encode(message.Binary, value)
 	if err != nil {
@@ -102,7 +107,7 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var receipts atomic.Int32
-	defer d.clock.AfterFunc(d.health.Timeout(to)+transferTime(len(body)), func() {
+	defer d.clock.AfterFunc(timeout, func() {
 		if receipts.Load() == 0 {
 			d.health.MarkDown(to, health.ReasonUnresponsive)
 			if !waits {

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -159,5 +160,30 @@ func TestTimeout_FollowsRoundTrip(t *testing.T) {
 		}
 		distant.Store(false)
 		time.Sleep(time.Second)
+	})
+}
+
+// A relay may give up on the coordinator sooner than the sender would. The copy that it sent must expire by then, or it
+// could replace a write that the client makes after the failover.
+func TestRelay_CopyExpiresAtFailover(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p, _ := c.nthKey(0)
+		large := strings.Repeat("x", 60<<10) // the sender allows twice the transfer time that the relay does
+		for _, n := range p {
+			n.mustPut(t, key, large, request.WriteOptions{W: request.All}) // opens the connections
+		}
+		c.disconnect(p[0], p[1], p[2])
+		p[2].Health.MarkDown(p[0].self, health.ReasonUnresponsive)
+		p[2].mustPut(t, key, large, request.WriteOptions{})
+		p[2].mustPut(t, key, "newer", request.WriteOptions{})
+		c.reconnect(p[0], p[1], p[2])
+		time.Sleep(10 * time.Second)
+		if relays := p[1].Counters.Relays.Load(); relays != 1 {
+			t.Errorf("%d relayed writes, want 1", relays)
+		}
+		if got := p[0].storedValues(t, key); got != "newer" {
+			t.Errorf("the coordinator stores %d bytes, want only the newer value", len(got))
+		}
 	})
 }

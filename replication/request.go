@@ -419,10 +419,11 @@ func (t *clusterClock) newDeadline(ctx context.Context, timeout time.Duration) (
 	return writeDeadline{t.now().Add(timeout), t.skew.Jumps()}, nil
 }
 
-// isPastDeadline reports whether the write has timed out, here or on the node that forwarded it.
+// isPastDeadline reports whether the write has timed out, here or on the node that forwarded it. That node's deadline
+// is rounded down to a millisecond, so it may fail over at any time within that millisecond.
 func (t *clusterClock) isPastDeadline(w *writeRequest) bool {
 	now := causal.StampOf(t.now())
-	return now > t.deadlineTimestamp(w.deadline) || w.forwarded && now > w.forwardDeadline
+	return now > t.deadlineTimestamp(w.deadline) || w.forwarded && now >= w.forwardDeadline
 }
 
 // deadlineTimestamp converts a write's deadline to a timestamp in cluster time, the median of the members' wall clocks.
