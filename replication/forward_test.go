@@ -83,15 +83,20 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 }
 
 // A forwarded write expires when the sender would fail over. For the last coordinator, it expires at the client's
-// deadline.
+// deadline. A resend keeps its deadline.
 func TestForward_DeadlineEndsAtFailover(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		n := c.nodes[0]
+		n, began := c.nodes[0], time.Now()
 		w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, bucketKey{"default", "k"}, nil, request.WriteOptions{}))(t)
 		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.now().Add(baseReplicaTimeout)), 0: n.clusterTime.deadlineTimestamp(w.deadline)} {
 			f := n.newForwardRound(t.Context(), &w.requestState, make([]ring.NodeID, left), message.Forward{}, w, nil)
-			if _, err := f.encodeForward(0); err != nil || f.header.Deadline != want {
-				t.Errorf("with %d coordinators left, the deadline is %v, want %v: %v", left, f.header.Deadline, want, err)
+			call := &replicaCall{started: began}
+			for _, call.resent = range []bool{false, true} {
+				if _, err := f.encodeForward(call); err != nil || f.header.Deadline != want {
+					t.Errorf("with %d coordinators left, resent %v: the deadline is %v, want %v: %v", left, call.resent, f.header.Deadline, want, err)
+				}
+				time.Sleep(10 * time.Millisecond)
+				f.plan.Spares = nil // as after a failover to the last coordinator
 			}
 		}
 	})
