@@ -1,10 +1,14 @@
-// Package must provides test helpers that fail a test on an unexpected error, and that skip slow tests under -short.
+// Package must provides test helpers that fail a test on an unexpected error, and that keep test runs short.
 //
 //	store := must.Get(storage.Open(dir, storage.Options{}))(t)
 //	must.Do(t, store.Close())
 package must
 
-import "testing"
+import (
+	"os"
+	"runtime/debug"
+	"testing"
+)
 
 // T is the subset of testing.TB that *rapid.T also implements.
 type T interface {
@@ -36,5 +40,13 @@ func SkipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("skipping slow test in short mode")
+	}
+}
+
+// RaiseGOGC makes garbage collection less frequent, unless GOGC is set. It is for the TestMain of packages that run
+// clusters in one process: their heap is small and short-lived, and collection takes up to a fifth of their time.
+func RaiseGOGC() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400)
 	}
 }

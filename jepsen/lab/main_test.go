@@ -3,25 +3,29 @@ package lab
 import (
 	"os"
 	"runtime"
-	"runtime/debug"
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // TestMain tunes the runtime for simulations. Their goroutines mostly wait for each other, so a second CPU doubles the
-// CPU time in wakeups for almost no speedup; extra CPUs are better spent on more processes. The heap is small and
-// short-lived, and at the default GOGC, collection takes a fifth of the time of a brief run.
+// CPU time in wakeups for almost no speedup; extra CPUs are better spent on more processes.
 func TestMain(m *testing.M) {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(1)
 	}
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(400)
-	}
+	must.RaiseGOGC()
 	os.Exit(m.Run())
 }
+
+// isLongRun reports whether the environment asks for more simulation runs than a plain "go test" has time for. CI does.
+func isLongRun() bool {
+	return os.Getenv("HENGE_LONG")+os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != ""
+}
+
+const longRunSkipped = "skipped: further simulation runs; set HENGE_LONG=1 for them"
 
 // coverage collects the events of a test's simulation runs, and checks that the required ones occur.
 type coverage struct {
@@ -32,9 +36,15 @@ type coverage struct {
 func requireEvents(events ...string) *coverage { return &coverage{required: events} }
 
 // overSeeds is like seeds.Over, but adds seeds while a required event is missing, and fails the test if one never
-// occurs. Runs with a single seed or with -short are exempt.
+// occurs. Runs with a single seed or with -short are exempt. Unless isLongRun, it runs only a quarter of the seeds,
+// which are too few for all events.
 func (c *coverage) overSeeds(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
+	if !isLongRun() {
+		seeds.Over(t, 0, max(1, minSeeds/4), try)
+		t.Log(longRunSkipped)
+		return
+	}
 	seeds.OverUntil(t, budget, minSeeds, func() bool { return len(c.Missing(c.required...)) == 0 }, try)
 	t.Log(c.Counts())
 	if _, alone := seeds.Single(); alone || testing.Short() {

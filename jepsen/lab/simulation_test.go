@@ -80,10 +80,10 @@ func TestSimulation_Brief(t *testing.T) {
 }
 
 // runInSubprocess runs the same test with other seeds in a second process, because a simulation uses only one CPU. It
-// returns a function that waits for that process. It does nothing with -short, or if the environment selects the seeds.
+// returns a function that waits for that process. It does so only with HENGE_LONG, and no other choice of seeds.
 func runInSubprocess(t *testing.T, from, count int) (wait func()) {
 	t.Helper()
-	if os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" || testing.Short() {
+	if !isLongRun() || os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" || testing.Short() {
 		return func() {}
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=10m")

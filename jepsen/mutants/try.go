@@ -87,7 +87,7 @@ func runTests(ctx context.Context, root, work, binary, pkg, tests string, env []
 		}
 	}
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run=^("+tests+")$", "-test.timeout="+catcherTimeout.String())
-	cmd.Dir, cmd.Env = runDir, append(os.Environ(), env...)
+	cmd.Dir, cmd.Env = runDir, slices.Concat(os.Environ(), []string{"HENGE_LONG=1"}, env)
 	raw, err := cmd.CombinedOutput()
 	if err == nil && !strings.Contains(string(raw), "--- PASS: ") {
 		err = fmt.Errorf("no test of %s is named %s", pkg, tests)
