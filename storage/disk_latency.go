@@ -6,9 +6,9 @@ import "time"
 // it is the time since one last completed. It is zero if there was no read for 30 seconds.
 func (s *Store) DiskReadLatency() time.Duration { return s.engine.fs.RecentReadLatency() }
 
-// DiskLatency returns the greater of DiskReadLatency and the corresponding figure for WAL fsyncs.
+// DiskLatency returns the greater of DiskReadLatency and the corresponding figure for WAL writes and fsyncs.
 func (s *Store) DiskLatency() time.Duration {
-	return max(s.DiskReadLatency(), s.engine.fs.RecentSyncLatency())
+	return max(s.DiskReadLatency(), s.engine.fs.RecentWALLatency())
 }
 
 // IsValueCached reports whether ReadCached would return k's object without reading the disk.

@@ -44,20 +44,21 @@ const failedRetryDelay = 10 * time.Second
 // While the store is being opened, errors on the opening goroutine are passed through, so that Open can return them.
 type ErrorFS struct {
 	vfs.FS
-	fault       *Fault
-	log         *ThrottledLog
-	clock       clock.Clock
-	onOS        bool // FS is the operating system's file system
-	opened      atomic.Bool
-	inFlight    atomic.Int64     // modifying operations in flight in the underlying file system
-	quiesced    Event            // fires once the store has failed and no disk write is in flight
-	parked      Event            // fires when a Pebble goroutine is blocked forever to prevent a crash
-	closing     <-chan struct{}  // closed when the store closes, which cuts all delays short
-	abandoned   atomic.Bool      // the store has given up on closing a stuck Pebble instance
-	syncLatency latencyHistogram // WAL fsync latency
-	recentSyncs latencyEstimate
-	recentReads latencyEstimate
-	pacer       compactionPacer // paces flushes and compactions
+	fault        *Fault
+	log          *ThrottledLog
+	clock        clock.Clock
+	onOS         bool // FS is the operating system's file system
+	opened       atomic.Bool
+	inFlight     atomic.Int64     // modifying operations in flight in the underlying file system
+	quiesced     Event            // fires once the store has failed and no disk write is in flight
+	parked       Event            // fires when a Pebble goroutine is blocked forever to prevent a crash
+	closing      <-chan struct{}  // closed when the store closes, which cuts all delays short
+	abandoned    atomic.Bool      // the store has given up on closing a stuck Pebble instance
+	syncLatency  latencyHistogram // WAL fsync latency
+	recentSyncs  latencyEstimate
+	recentWrites latencyEstimate // of the WAL
+	recentReads  latencyEstimate
+	pacer        compactionPacer // paces flushes and compactions
 }
 
 // NewErrorFS returns the file system for the Pebble instance in d. When the disk fills up, the file system deletes the

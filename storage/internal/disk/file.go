@@ -90,7 +90,8 @@ func (f *walFile) runOp(op func() error) error {
 
 // Write implements vfs.File. After a failure it discards p and reports success.
 func (f *walFile) Write(p []byte) (int, error) {
-	n := len(p)
+	n, began := len(p), f.fs.recentWrites.begin(f.fs.clock.Now())
+	defer func() { f.fs.recentWrites.end(began, f.fs.clock.Now()) }()
 	err := f.runOp(func() (err error) {
 		n, err = f.fs.writeAll(f.File, p)
 		f.end += int64(n)

@@ -54,5 +54,8 @@ func (e *latencyEstimate) valueLocked(now time.Time) time.Duration {
 // RecentReadLatency returns the recent latency of sstable reads.
 func (d *ErrorFS) RecentReadLatency() time.Duration { return d.recentReads.value(d.clock.Now()) }
 
-// RecentSyncLatency returns the recent latency of WAL fsyncs.
-func (d *ErrorFS) RecentSyncLatency() time.Duration { return d.recentSyncs.value(d.clock.Now()) }
+// RecentWALLatency returns the recent latency of WAL fsyncs or, if that is higher, of the writes before them.
+func (d *ErrorFS) RecentWALLatency() time.Duration {
+	now := d.clock.Now()
+	return max(d.recentSyncs.value(now), d.recentWrites.value(now))
+}
