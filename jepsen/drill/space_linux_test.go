@@ -83,6 +83,9 @@ func isKept(key int) bool { return key%3 == 0 }
 // number. Only those in the bucket "old" get the TTL.
 func (d *smallDisks) fill(t *testing.T, ttl time.Duration, advice string) (keys int) {
 	t.Helper()
+	once := *d // without retries, each of which would back off for a second
+	once.client = must.Get(d.Nodes()[0].Client(client.Options{Timeout: time.Minute, Attempts: 1}))(t)
+	defer func() { must.Do(t, once.client.Close()) }()
 	cluster.Eventually(t, spaceTimeout, "status advises: "+advice, func() (bool, string) {
 		// A compaction takes space for a moment, so the disk counts as full only after several rejections in a row.
 		for rejections := 0; rejections < 10; {
@@ -90,12 +93,12 @@ func (d *smallDisks) fill(t *testing.T, ttl time.Duration, advice string) (keys 
 			if isKept(keys) {
 				bucket, o.TTL = "keep", 0
 			}
-			switch err := d.put(t, bucket, keys, o); {
+			switch err := once.put(t, bucket, keys, o); {
 			case err == nil:
 				keys, rejections = keys+1, 0
 			case strings.Contains(err.Error(), request.ErrFull.Error()): // a quorum error has it only as text
 				rejections++
-				sleep(t.Context(), 150*time.Millisecond)
+				sleep(t.Context(), 400*time.Millisecond)
 			default:
 				return false, err.Error()
 			}
