@@ -8,6 +8,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // raceCommands sends each command on a separate client before it reads any reply.
@@ -32,7 +33,10 @@ func dialEach(t *testing.T, nodes []*henge.Node, count int) (clients []*client) 
 // The rate limiter "if INCR k == 1: EXPIRE k", from eight clients through three nodes, leaves no key without a TTL.
 func TestRenewal_RateLimiter(t *testing.T) {
 	must.SkipIfShort(t)
-	const keys = 1000
+	keys := 300
+	if seeds.IsLong() {
+		keys = 1000
+	}
 	nodes := openCluster(t)
 	dial(t, nodes[0]).do("SET first 1") // creates the bucket
 	var clients []*client

@@ -20,11 +20,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// isLongRun reports whether the environment asks for more simulation runs than a plain "go test" has time for. CI does.
-func isLongRun() bool {
-	return os.Getenv("HENGE_LONG")+os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != ""
-}
-
 const longRunSkipped = "skipped: further simulation runs; set HENGE_LONG=1 for them"
 
 // coverage collects the events of a test's simulation runs, and checks that the required ones occur.
@@ -36,11 +31,11 @@ type coverage struct {
 func requireEvents(events ...string) *coverage { return &coverage{required: events} }
 
 // overSeeds is like seeds.Over, but adds seeds while a required event is missing, and fails the test if one never
-// occurs. Runs with a single seed or with -short are exempt. Unless isLongRun, it runs only a quarter of the seeds,
+// occurs. Runs with a single seed or with -short are exempt. Unless seeds.IsLong, it runs only a quarter of the seeds,
 // which are too few for all events.
 func (c *coverage) overSeeds(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
-	if !isLongRun() {
+	if !seeds.IsLong() {
 		seeds.Over(t, 0, max(1, minSeeds/4), try)
 		t.Log(longRunSkipped)
 		return

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // Laws 1 to 4 (durability, convergence, no resurrection, availability) hold for every seed, each with its own subset of
@@ -83,7 +84,7 @@ func TestSimulation_Brief(t *testing.T) {
 // returns a function that waits for that process. It does so only with HENGE_LONG, and no other choice of seeds.
 func runInSubprocess(t *testing.T, from, count int) (wait func()) {
 	t.Helper()
-	if !isLongRun() || os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" || testing.Short() {
+	if !seeds.IsLong() || os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" || testing.Short() {
 		return func() {}
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=10m")

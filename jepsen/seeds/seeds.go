@@ -18,7 +18,12 @@ func Single() (seed uint64, ok bool) {
 	return seed, err == nil
 }
 
-// defaultRegressionSeeds is how many regression seeds run when HENGE_SEEDS is unset. The newest are used, because code
+// IsLong reports whether the environment asks for more seeds than a plain "go test" has time for, as it does in CI.
+func IsLong() bool {
+	return os.Getenv("HENGE_LONG")+os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != ""
+}
+
+// defaultRegressionSeeds is how many regression seeds run with HENGE_LONG. The newest are used, because code
 // changes alter the run that a seed produces, so old seeds are unlikely to reproduce their bugs.
 const defaultRegressionSeeds = 1
 
@@ -35,8 +40,9 @@ func Draws(all int) int {
 // seeds. It stops at the first seed that fails, and saves that as a regression seed.
 //
 // HENGE_SEEDS sets the number of fresh seeds. If it is unset, Over continues until budget has elapsed and minSeeds have
-// run; -short divides both by ten. If two thirds of the timeout of go test have passed before then, it skips the rest of
-// the test, because on a slow machine fewer seeds are better than a timeout, which discards all results.
+// run; -short divides both by ten. Unless IsLong, it uses a quarter of the budget and no regression seeds. If two
+// thirds of the timeout of go test have passed before then, it skips the rest of the test, because on a slow machine
+// fewer seeds are better than a timeout, which discards all results.
 func Over(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
 	OverUntil(t, budget, minSeeds, func() bool { return true }, try)
@@ -63,7 +69,9 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 		budget, minSeeds = math.MaxInt64, exactCount
 	}
 	regressions := loadRegressionSeeds(t)
-	if exactCount == 0 {
+	if !IsLong() {
+		budget, regressions = budget/4, nil
+	} else if exactCount == 0 {
 		regressions = regressions[max(0, len(regressions)-defaultRegressionSeeds):]
 	}
 	var done uint64
