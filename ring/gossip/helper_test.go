@@ -154,12 +154,13 @@ func (c *logRecorder) all() []string {
 // testNetwork carries packets and streams between transports in a bubble. Packets to another partition are dropped, and
 // dials to it time out.
 type testNetwork struct {
-	mu      sync.Mutex // guards the fields below
-	nodes   map[string]*testTransport
-	part    map[string]int // partition of each address; 0 by default
-	dials   map[string]int // dial count by target address
-	largest int            // size of the largest packet
-	kinds   [256]int       // packet count by first byte
+	mu           sync.Mutex // guards the fields below
+	nodes        map[string]*testTransport
+	part         map[string]int // partition of each address; 0 by default
+	dials        map[string]int // dial count by target address
+	dropsPackets bool           // only streams get through
+	largest      int            // size of the largest packet
+	kinds        [256]int       // packet count by first byte
 }
 
 func newNetwork() *testNetwork {
@@ -224,7 +225,7 @@ func (t *testTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	t.net.mu.Lock()
 	t.net.largest = max(t.net.largest, len(b))
 	t.net.kinds[b[0]]++
-	alive := t.net.nodes[t.addr] == t
+	alive := t.net.nodes[t.addr] == t && !t.net.dropsPackets
 	t.net.mu.Unlock()
 	packet := &memberlist.Packet{Buf: slices.Clone(b), From: netAddr(t.addr)}
 	if alive {

@@ -53,6 +53,26 @@ func (g *Gossip) rejoinLoop() {
 		if g.opts.Sleep(g.ctx, pause+jitter) != nil {
 			return
 		}
+		if _, clusterless := g.joinState(); clusterless {
+			g.syncWithMember()
+		}
+	}
+}
+
+// syncWithMember exchanges member lists with a random member. Gossip loses some announcements when many nodes start at
+// once, and a bootstrap would wait half a minute or more for memberlist's own push/pull to supply them.
+func (g *Gossip) syncWithMember() {
+	var addrs []string
+	g.mu.Lock()
+	for _, m := range g.members {
+		addrs = append(addrs, m.addr)
+	}
+	g.mu.Unlock()
+	if addrs = g.sampleAddrs(addrs, map[string]bool{g.addr: true}); len(addrs) == 0 {
+		return
+	}
+	if _, err := g.list.Join(addrs[:1]); err != nil {
+		g.log.Debug("cannot exchange member lists", slog.String("member", addrs[0]), slog.String("error", err.Error()))
 	}
 }
 

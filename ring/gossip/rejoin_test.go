@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,7 +95,7 @@ func TestRejoin_IdleInHealthyCluster(t *testing.T) {
 	must.SkipIfShort(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t)
-		w.startAll(5)
+		w.startAll(5, withCluster(strings.Repeat("ab", 16)))
 		w.net.takeDialCounts()
 		time.Sleep(10 * time.Minute)
 		// Memberlist's own push/pull runs every 30 s, which makes 100 dials for five members.
@@ -136,6 +137,22 @@ func TestRejoin_BootstrapNodeStartsLast(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		w.start(1, noSeeds)
 		w.waitFor(time.Second, "the others find n1", func() bool { return w.allSee(3) })
+	})
+}
+
+// The node that bootstraps the cluster finds the others within seconds, even if it has missed their announcements.
+func TestRejoin_BootstrapNodeMissesGossip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		w.net.dropsPackets = true
+		withSeeds := func(seeds ...string) func(*Options) {
+			return func(o *Options) { o.Seeds = seeds }
+		}
+		w.start(1, withSeeds())
+		w.start(2, withSeeds(testAddr(1)))
+		time.Sleep(time.Second)
+		w.start(3, withSeeds(testAddr(2)))
+		w.waitFor(7*time.Second, "n1 finds n3", func() bool { return w.allSee(3) })
 	})
 }
 
