@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -244,7 +245,12 @@ func TestCost_BatchedPuts(t *testing.T) {
 		must.Get(io.WriteString(conn, wire.Upgrade))(t)
 		must.Get(io.ReadFull(conn, make([]byte, len(wire.Upgraded))))(t)
 		var puts []byte
-		keys := keysCoordinatedBy(c.nodes[0], "key", 10)
+		segments := map[ring.Segment]bool{}
+		keys := slices.DeleteFunc(keysCoordinatedBy(c.nodes[0], "key", 20), func(key string) bool {
+			segment := ring.PositionOf("default", key).Segment(c.nodes[0].Layout().Partitions)
+			defer func() { segments[segment] = true }()
+			return segments[segment] // keys in the same segment share a lock, so one would wait for the other
+		})[:10]
 		for i, key := range keys {
 			puts = wire.AppendFrame(puts, uint32(i), false, func(b []byte) []byte {
 				return fmt.Appendf(b, "PUT /v1/buckets/default/keys/%s HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\nv", strings.ReplaceAll(key, " ", "%20"))
