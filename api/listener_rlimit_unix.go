@@ -10,5 +10,5 @@ func openFileLimit() int {
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return 0
 	}
-	return int(min(limit.Cur, 2*maxConns)) //nolint:gosec // capped at a small constant
+	return int(min(limit.Cur, 2*maxConns))
 }

@@ -301,7 +301,7 @@ func (s *startupWait) startProbes(state *ring.State) {
 		s.timer = s.clock.AfterFunc(startupTimeout, s.finish)
 	}
 	for i := range state.Layout {
-		p := ring.Partition(i) //nolint:gosec // the number of partitions is small
+		p := ring.Partition(i)
 		for _, id := range replicasIfServing(state, p, s.self) {
 			if _, probed := s.probeErrs[id]; id == s.self || probed || !s.lifecycle.Enter() {
 				continue
@@ -370,7 +370,7 @@ func (s *startupWait) missingReplicas(state *ring.State) (missing []ring.NodeID)
 		return id != s.self && (!probed || reason != "")
 	}
 	for i := range state.Layout {
-		set := replicasIfServing(state, ring.Partition(i), s.self) //nolint:gosec // the number of partitions is small
+		set := replicasIfServing(state, ring.Partition(i), s.self)
 		unreachable := slices.DeleteFunc(slices.Clone(set), func(id ring.NodeID) bool { return !absent(id) })
 		if len(set)-len(unreachable) < state.MajorityOf(set) {
 			missing = append(missing, unreachable...)

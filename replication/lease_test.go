@@ -204,7 +204,7 @@ func TestLease_BrokenLinkRarelyDelaysPuts(t *testing.T) {
 func TestLease_NoStaleReads(t *testing.T) {
 	var leased int64
 	seeds.Over(t, time.Second, 10, func(t *testing.T, seed uint64) {
-		random := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // test randomness need not be secure
+		random := rand.New(rand.NewPCG(seed, 0))
 		d := crashableDisks{}
 		latency := func(int) { time.Sleep(100 * time.Microsecond) }
 		inClusterWithEnv(t, 3, clusterEnv{disk: d.newDisk, write: latency}, func(t *testing.T, c *cluster) {

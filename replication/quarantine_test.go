@@ -599,7 +599,7 @@ func TestQuarantine_NotForReaddedNode(t *testing.T) {
 func (n *testNode) verifyAll(t *testing.T) (differing []request.DifferingKey, down []string) {
 	t.Helper()
 	for p := range n.agent.ClusterState().Partitions {
-		for o := (request.VerifyOptions{Partition: ring.Partition(p)}); ; { //nolint:gosec // there are only eight partitions
+		for o := (request.VerifyOptions{Partition: ring.Partition(p)}); ; {
 			v, err := n.Verify(t.Context(), o)
 			if err != nil {
 				t.Fatalf("partition %d: %v", p, err)

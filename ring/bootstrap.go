@@ -46,7 +46,7 @@ func First(o FirstOptions) (*State, error) {
 	n := min(o.Replicas, len(d.Members))
 	assignment := newInitialAssignment(d.Members, o.Partitions, n)
 	for p := range o.Partitions {
-		serving := assignment.nextReplicaSet(Partition(p), n, o.Partitions-p) //nolint:gosec // below 65,536
+		serving := assignment.nextReplicaSet(Partition(p), n, o.Partitions-p)
 		d.Layout = append(d.Layout, Entry{Serving: serving, Changed: 1})
 	}
 	return d.Seal()

@@ -137,7 +137,7 @@ func (d *State) replaceInChange(gone Member, with *Member, extraEdit func(next *
 		for p := range next.Layout {
 			e := &next.Layout[p]
 			if e.Phase == PhaseSteady || e.Phase == PhaseWait || e.canReplace(gone.ID) {
-				next.setTarget(Partition(p), sets[p]) //nolint:gosec // below 65,536
+				next.setTarget(Partition(p), sets[p])
 			}
 		}
 	})

@@ -82,7 +82,7 @@ func (d *State) Apply(hash string) (*State, error) {
 		next.Change = &Change{Applied: next.Version, Plan: hash, Steps: next.Staged}
 		next.Staged = nil
 		for p, set := range plan.Sets {
-			next.setTarget(Partition(p), set) //nolint:gosec // below 65,536
+			next.setTarget(Partition(p), set)
 		}
 	})
 }

@@ -96,7 +96,7 @@ func (s PartitionSet) All() iter.Seq[Partition] {
 	return func(yield func(Partition) bool) {
 		for i, word := range s {
 			for ; word != 0; word &= word - 1 {
-				if !yield(Partition(i*64 + bits.TrailingZeros64(word))) { //nolint:gosec // a partition's number
+				if !yield(Partition(i*64 + bits.TrailingZeros64(word))) {
 					return
 				}
 			}

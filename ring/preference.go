@@ -88,7 +88,7 @@ func coordinatorOrder(layout []Entry) [][]NodeID {
 	deficit := make(map[NodeID]int) // by node: its fair share of the write load to coordinate, minus the load assigned to it
 	for p, e := range layout {
 		row := slices.Clone(e.Serving)
-		slices.SortFunc(row, func(a, b NodeID) int { return cmp.Compare(hashReplica(Partition(p), a), hashReplica(Partition(p), b)) }) //nolint:gosec // below 65,536
+		slices.SortFunc(row, func(a, b NodeID) int { return cmp.Compare(hashReplica(Partition(p), a), hashReplica(Partition(p), b)) })
 		for _, id := range row {
 			deficit[id] += partitionLoad / len(row)
 		}

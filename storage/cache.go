@@ -77,13 +77,13 @@ func (h metaCache) get(t *merkleTree, k Key) (found objectMeta, ok bool) {
 	}
 	n := copy(found.digest[:], raw)
 	diskSize, m := binary.Uvarint(raw[n:])
-	found.diskSize = int(diskSize) //nolint:gosec // the inverse of appendTo
+	found.diskSize = int(diskSize)
 	found.object = decodeCompact(raw[n+m:])
 	return found, found.object != nil
 }
 
 func (f *objectMeta) appendTo(dst []byte) []byte {
-	return appendCompact(binary.AppendUvarint(append(dst, f.digest[:]...), uint64(f.diskSize)), f.object) //nolint:gosec // not negative
+	return appendCompact(binary.AppendUvarint(append(dst, f.digest[:]...), uint64(f.diskSize)), f.object)
 }
 
 // encodedMeta is an encoded cache key and value.
@@ -134,12 +134,12 @@ func (h metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {
 		raw = raw[len(causal.Digest{}):]
 	} else if raw, hit = h.cache.get(stack[:0], sizeHintKey(key)); hit {
 		until, n := binary.Uvarint(raw)
-		if raw = raw[n:]; until < uint64(h.now().Unix()) { //nolint:gosec // after 1970
+		if raw = raw[n:]; until < uint64(h.now().Unix()) {
 			return 0
 		}
 	}
 	size, _ := binary.Uvarint(raw)
-	return int64(min(size, math.MaxInt64)) //nolint:gosec // clamped to MaxInt64
+	return int64(min(size, math.MaxInt64))
 }
 
 // sizeHintSeconds is the lifetime of a cache entry that holds only the size of a large object (see putSizeHint). Writes
@@ -152,8 +152,8 @@ func (h metaCache) putSizeHint(t *merkleTree, k Key, bytes int64) {
 		return
 	}
 	var name [128]byte
-	until := binary.AppendUvarint(nil, uint64(h.now().Unix()+sizeHintSeconds))                               //nolint:gosec // after 1970
-	h.cache.set(sizeHintKey(appendMetaCacheKey(name[:0], t, k)), binary.AppendUvarint(until, uint64(bytes))) //nolint:gosec // not negative
+	until := binary.AppendUvarint(nil, uint64(h.now().Unix()+sizeHintSeconds))
+	h.cache.set(sizeHintKey(appendMetaCacheKey(name[:0], t, k)), binary.AppendUvarint(until, uint64(bytes)))
 }
 
 // sizeHintKey returns the cache key under which putSizeHint stores an object's size. The leading zero keeps it apart

@@ -213,8 +213,8 @@ func (e cacheEntry) setState(s byte) { e[6] = s }
 
 // write stores a name, value and state in the entry. The entry's size field must already be set and be large enough.
 func (e cacheEntry) write(name, value []byte, state byte) {
-	binary.LittleEndian.PutUint16(e[2:], uint16(len(value))) //nolint:gosec // less than a page
-	binary.LittleEndian.PutUint16(e[4:], uint16(len(name)))  //nolint:gosec // less than a page
+	binary.LittleEndian.PutUint16(e[2:], uint16(len(value)))
+	binary.LittleEndian.PutUint16(e[4:], uint16(len(name)))
 	e.setState(state)
 	copy(e[entryHeaderSize+copy(e[entryHeaderSize:], name):], value)
 }
@@ -238,9 +238,9 @@ func (s *cacheShard) slotAt(i int) uint32 { return binary.LittleEndian.Uint32(s.
 func (s *cacheShard) setSlot(i int, to uint32) {
 	binary.LittleEndian.PutUint32(s.index[i*slotBytes:], to)
 }
-func (s *cacheShard) homeSlot(hash uint64) int { return int((hash >> 32) * uint64(s.numSlots()) >> 32) } //nolint:gosec // less than numSlots
+func (s *cacheShard) homeSlot(hash uint64) int { return int((hash >> 32) * uint64(s.numSlots()) >> 32) }
 func (s *cacheShard) nextSlot(i int) int       { return (i + 1) % s.numSlots() }
-func makeSlot(offset int, hash uint64) uint32  { return uint32(offset+1)<<8 | uint32(hash>>8&0xff) } //nolint:gosec // a shard is smaller than 16 MiB
+func makeSlot(offset int, hash uint64) uint32  { return uint32(offset+1)<<8 | uint32(hash>>8&0xff) }
 func slotOffset(slot uint32) int               { return int(slot>>8) - 1 }
 
 // findSlot returns the index of name's slot, or -1. It and the methods below require s.mu.
@@ -293,7 +293,7 @@ func (s *cacheShard) insert(hash uint64, name, value []byte, state byte) {
 		s.rotatePage(maxKeepBytes)
 	}
 	offset := s.active*s.pageSize + s.filled[s.active]
-	binary.LittleEndian.PutUint16(s.data[offset:], uint16(size)) //nolint:gosec // less than a page
+	binary.LittleEndian.PutUint16(s.data[offset:], uint16(size))
 	s.entryAt(offset).write(name, value, state)
 	s.filled[s.active] += size
 	i := s.homeSlot(hash)

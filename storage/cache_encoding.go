@@ -89,13 +89,13 @@ func appendSibling(dst []byte, ops []causal.Operation, s *causal.Sibling) []byte
 		dst = append(appendDot(dst, ops[0].Dot.Actor, s.Dot), s.Op[:]...)
 	}
 	flags, at := byte(0), len(dst)
-	dst = binary.AppendUvarint(append(dst, 0), uint64(s.Size)) //nolint:gosec // not negative
+	dst = binary.AppendUvarint(append(dst, 0), uint64(s.Size))
 	if s.Tombstone {
 		flags |= flagTombstone
 	}
 	if s.Expiry != 0 {
 		flags |= flagExpiry
-		dst = binary.AppendUvarint(dst, uint64(s.Expiry)) //nolint:gosec // the decoder converts it back
+		dst = binary.AppendUvarint(dst, uint64(s.Expiry))
 	}
 	if s.ContentType != "" {
 		flags |= flagContentType
@@ -215,7 +215,7 @@ func (r *compactDecoder) readCount() int {
 		r.readBytes(-1)
 		return 0
 	}
-	return int(n) //nolint:gosec // at most len(r.rest)
+	return int(n)
 }
 
 func (r *compactDecoder) readString() string { return string(r.readBytes(r.readCount())) }
@@ -240,10 +240,10 @@ func (r *compactDecoder) readSibling(ops []causal.Operation, s *causal.Sibling) 
 		copy(op.Op[:], r.readBytes(len(op.Op)))
 	}
 	flags := r.readByte()
-	*s = causal.Sibling{Dot: op.Dot, Op: op.Op, Stamp: op.Stamp, Stripped: true, Tombstone: flags&flagTombstone != 0, Size: int(r.readUvarint())} //nolint:gosec // the inverse of appendSibling
+	*s = causal.Sibling{Dot: op.Dot, Op: op.Op, Stamp: op.Stamp, Stripped: true, Tombstone: flags&flagTombstone != 0, Size: int(r.readUvarint())}
 	r.failed = r.failed || s.Size < 0 || s.Size > math.MaxInt32
 	if flags&flagExpiry != 0 {
-		s.Expiry = int64(r.readUvarint()) //nolint:gosec // the inverse of appendSibling
+		s.Expiry = int64(r.readUvarint())
 	}
 	if flags&flagContentType != 0 {
 		s.ContentType = r.readString()

@@ -268,8 +268,8 @@ func TestMetaCache_WarmedByTreeBuild(t *testing.T) {
 // Recall returns the last write that was applied before the call, or a later one.
 func TestRecall_NeverStale(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
-	writes := uint64(seeds.Draws(500)) //nolint:gosec // a small positive count
-	var applied [4]atomic.Uint64       // the last applied write of each key
+	writes := uint64(seeds.Draws(500))
+	var applied [4]atomic.Uint64 // the last applied write of each key
 	var all sync.WaitGroup
 	for i := range applied {
 		k := testKey(i)

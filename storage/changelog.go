@@ -94,7 +94,7 @@ func decodeChange(key, value []byte) (Change, error) {
 		return Change{}, errMalformedChange
 	}
 	value = value[1+used:]
-	if len(value) < 16*int(n)+1 { //nolint:gosec // n is bounded by len(value)
+	if len(value) < 16*int(n)+1 {
 		return Change{}, errMalformedChange
 	}
 	c.Dots = make([]causal.Dot, n)

@@ -77,7 +77,7 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 		if newest.Time().Before(at.Time().Add(-t.store.Changes.retention() - retentionSlack)) {
 			return 0, nil
 		}
-		at, count = newest, uint32(t.pos)^uint32(dots[0].Actor) //nolint:gosec // any bits will do that distinguish two backdated records with the same timestamp
+		at, count = newest, uint32(t.pos)^uint32(dots[0].Actor)
 	}
 	key, value := changeKey(t.log.number, at, count), encodeChange(t.key, dots, t.log.copied)
 	return len(key) + len(value), b.Set(key, value, nil)

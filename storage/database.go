@@ -156,7 +156,7 @@ func (d *database) checkFilterSize() error {
 			keys += tables[i].TableStats.NumEntries
 		}
 	}
-	d.bloom.tooLarge.Store(keys*bloomBitsPerKey/8 > uint64(d.cacheBytes/filterCacheDivisor)) //nolint:gosec // not negative
+	d.bloom.tooLarge.Store(keys*bloomBitsPerKey/8 > uint64(d.cacheBytes/filterCacheDivisor))
 	return nil
 }
 

@@ -41,7 +41,7 @@ func (h *Hint) encode() []byte {
 	dst := []byte{hintVersion}
 	dst = binary.BigEndian.AppendUint64(dst, uint64(h.Since))
 	dst = binary.BigEndian.AppendUint64(dst, h.Mark)
-	dst = binary.BigEndian.AppendUint32(dst, uint32(h.W)) //nolint:gosec // W is at most the number of replicas
+	dst = binary.BigEndian.AppendUint32(dst, uint32(h.W))
 	for _, nodes := range [][]ring.NodeID{h.Targets, h.Noted} {
 		dst = append(dst, byte(len(nodes)))
 		for _, id := range nodes {

@@ -217,7 +217,7 @@ func (ts *Trees) Stats() TreeStats {
 		return stats
 	}
 	for i := range l.states {
-		if t := ts.partitions.treeOf(ring.Partition(i)); t != nil { //nolint:gosec // bounded by the partition count
+		if t := ts.partitions.treeOf(ring.Partition(i)); t != nil {
 			stats.Held++
 			if t.built.Load() {
 				stats.Known++
@@ -266,7 +266,7 @@ func (ts *Trees) Build(ctx context.Context, p ring.Partition, pace func(ctx cont
 		if err := pace(ctx, read); err != nil {
 			return fmt.Errorf("build Merkle tree of partition %d: %w", p, err)
 		}
-		segments := segmentRange{p, ring.Segment(first), ring.Segment(min(first+step, ring.SegmentsPerPartition) - 1)} //nolint:gosec // at most 1,023
+		segments := segmentRange{p, ring.Segment(first), ring.Segment(min(first+step, ring.SegmentsPerPartition) - 1)}
 		var err error
 		if read, err = ts.buildLeaves(ctx, t, segments); err != nil {
 			return fmt.Errorf("build Merkle tree of partition %d: %w", p, err)
@@ -287,7 +287,7 @@ func (ts *Trees) segmentsPerStep(p ring.Partition) int {
 		return maxStepSegments
 	}
 	fit := uint64(maxStepBytes) * ring.SegmentsPerPartition / size
-	return int(max(1, min(fit, maxStepSegments))) //nolint:gosec // at most 64
+	return int(max(1, min(fit, maxStepSegments)))
 }
 
 // segmentRange is an inclusive range of one partition's segments, the key ranges of its Merkle leaves.
@@ -319,7 +319,7 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 		if copied[i] == scanned[i] {
 			continue
 		}
-		segment := r.first + ring.Segment(i) //nolint:gosec // at most 64
+		segment := r.first + ring.Segment(i)
 		if err := ts.partitions.locks[segment].acquire(ctx, ts.engine.fault); err != nil {
 			return read, err
 		}

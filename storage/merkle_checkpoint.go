@@ -73,10 +73,10 @@ func (t *merkleTree) appendLeaves(dst []byte) []byte {
 		}
 		dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(dst, uint16(i)), l.hash)
 		for _, n := range []int32{l.objects, l.expiring, l.prunable} {
-			dst = binary.BigEndian.AppendUint32(dst, uint32(n)) //nolint:gosec // readTreeBlock converts it back
+			dst = binary.BigEndian.AppendUint32(dst, uint32(n))
 		}
 	}
-	binary.BigEndian.PutUint16(dst[begin-2:], uint16((len(dst)-begin)/encodedLeafSize)) //nolint:gosec // at most 1,024
+	binary.BigEndian.PutUint16(dst[begin-2:], uint16((len(dst)-begin)/encodedLeafSize))
 	return dst
 }
 
@@ -106,7 +106,7 @@ func (s *Store) writeCheckpoint() {
 		return // without a checkpoint, the next start scans all objects and finds the corruption again
 	}
 	size := len(l.states)*ring.SegmentsPerPartition*encodedLeafSize + s.metaCache.cache.usedBytes()
-	if space := s.Space.State(); space.Known && space.Free < space.Low+uint64(size) { //nolint:gosec // not negative
+	if space := s.Space.State(); space.Known && space.Free < space.Low+uint64(size) {
 		return
 	}
 	f, err := s.engine.fs.Create(s.checkpointPath(), "henge-trees")
@@ -131,7 +131,7 @@ func (s *Store) checkpointPath() string {
 func (s *Store) writeTreeBlocks(w *checkpointWriter, l *partitionTable) map[uint64]bool {
 	treeIDs := map[uint64]bool{}
 	for i := range l.states {
-		p := ring.Partition(i) //nolint:gosec // bounded by the partition count
+		p := ring.Partition(i)
 		t := s.Partitions.treeOf(p)
 		if t == nil || !t.built.Load() {
 			continue
@@ -153,7 +153,7 @@ func (s *Store) writeMetaBlocks(w *checkpointWriter, treeIDs map[uint64]bool) {
 			return
 		}
 		for _, part := range [][]byte{name, value} {
-			raw = append(binary.BigEndian.AppendUint16(raw, uint16(len(part))), part...) //nolint:gosec // smaller than a cache page
+			raw = append(binary.BigEndian.AppendUint16(raw, uint16(len(part))), part...)
 		}
 		if len(raw) > metaBlockBytes {
 			w.writeBlock(raw)
@@ -227,7 +227,7 @@ func (s *Store) readTreeBlock(raw []byte) *treeCheckpoint {
 	}
 	t := &treeCheckpoint{id: binary.BigEndian.Uint64(raw[4:]), changed: binary.BigEndian.Uint64(raw[12:]), secret: [sha256.Size]byte(raw[20:])}
 	for leaf := range slices.Chunk(raw[header:all], encodedLeafSize) {
-		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(leaf[10+4*n:])) } //nolint:gosec // the inverse of appendLeaves
+		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(leaf[10+4*n:])) }
 		t.leaves[binary.BigEndian.Uint16(leaf)%ring.SegmentsPerPartition] = merkleLeaf{binary.BigEndian.Uint64(leaf[2:]), count(0), count(1), count(2)}
 	}
 	s.Partitions.checkpoints[p] = t
@@ -258,7 +258,7 @@ type checkpointWriter struct {
 }
 
 func (w *checkpointWriter) writeBlock(raw []byte) {
-	header := binary.BigEndian.AppendUint32(nil, uint32(len(raw))) //nolint:gosec // less than maxCheckpointBlock
+	header := binary.BigEndian.AppendUint32(nil, uint32(len(raw)))
 	_, _ = w.file.Write(binary.BigEndian.AppendUint32(header, checkpointChecksum(w.start, raw)))
 	_, _ = w.file.Write(raw)
 }

@@ -64,7 +64,7 @@ func (e *leafEntry) appendTo(dst []byte) []byte {
 	case leafValue:
 		dst = binary.BigEndian.AppendUint64(binary.AppendUvarint(dst, index), e.leaf.hash)
 		for _, n := range [...]int32{e.leaf.objects, e.leaf.expiring, e.leaf.prunable} {
-			dst = binary.AppendUvarint(dst, uint64(uint32(n))) //nolint:gosec // decodeLeafEntries converts it back
+			dst = binary.AppendUvarint(dst, uint64(uint32(n)))
 		}
 	}
 	return dst
@@ -78,7 +78,7 @@ func decodeLeafEntries(raw []byte, visit func(leafEntry)) error {
 	next := func() uint32 {
 		v, n := binary.Uvarint(raw)
 		raw, valid = raw[max(n, 0):], valid && n > 0 && v <= math.MaxUint32
-		return uint32(v) //nolint:gosec // checked above
+		return uint32(v)
 	}
 	for len(raw) > 0 {
 		index := next()
@@ -88,7 +88,7 @@ func decodeLeafEntries(raw []byte, visit func(leafEntry)) error {
 				return errLeafLog
 			}
 			e.kind, e.leaf.hash, raw = leafValue, binary.BigEndian.Uint64(raw), raw[8:]
-			e.leaf.objects, e.leaf.expiring, e.leaf.prunable = int32(next()), int32(next()), int32(next()) //nolint:gosec // the inverse of appendTo
+			e.leaf.objects, e.leaf.expiring, e.leaf.prunable = int32(next()), int32(next()), int32(next())
 		}
 		if !valid {
 			return errLeafLog

@@ -103,7 +103,7 @@ func (o *Options) setMemTableBytes(size int64) {
 	if size >= DefaultMemTableBytes {
 		// Replicas receive the same writes, so with equal memtables they would all flush at once, and a quorum could not
 		// avoid the replica that is flushing.
-		size -= size / 1024 * int64(o.Rand()%128) //nolint:gosec // less than 128
+		size -= size / 1024 * int64(o.Rand()%128)
 	}
 	o.MemTableBytes = size
 }
@@ -115,7 +115,7 @@ func (e *engine) memTableLimit() int64 {
 	if !st.Known {
 		return math.MaxInt64
 	}
-	return max(int64(st.Total/minDiskMemTables), minMemTableBytes) //nolint:gosec // a disk size fits in int64
+	return max(int64(st.Total/minDiskMemTables), minMemTableBytes)
 }
 
 // MemTableBytes returns the largest default size of a memtable for a cache size: a quarter of the cache up to

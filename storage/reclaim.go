@@ -162,7 +162,7 @@ func (ps *Partitions) Reclaim(ctx context.Context, first, last ring.Partition) (
 		space[p].addGarbage(-garbage[p])
 	}
 	ps.engine.space.Refresh()
-	return int64(left), nil //nolint:gosec // a disk size fits in int64
+	return int64(left), nil
 }
 
 // compactInSteps compacts the ring positions [from, to] of a section. A compaction frees its inputs only when it ends,
@@ -174,7 +174,7 @@ func (ps *Partitions) compactInSteps(ctx context.Context, section keySection, fr
 	}
 	width := to - from
 	if st := ps.engine.space.State(); st.Known {
-		minStep := reclaimStepMemTables * uint64(min(ps.engine.opts.MemTableBytes, DefaultMemTableBytes)) //nolint:gosec // positive
+		minStep := reclaimStepMemTables * uint64(min(ps.engine.opts.MemTableBytes, DefaultMemTableBytes))
 		width /= ring.Position(1 + size/max(st.Free/reclaimStepDivisor, minStep))
 	}
 	for {

@@ -102,7 +102,7 @@ func (l *writeController) l0Depth(sublevels int32) int32 {
 		ended, _ := slices.BinarySearch(ends, start)
 		depth = max(depth, i+1-ended)
 	}
-	return min(int32(depth), sublevels) //nolint:gosec // a number of files
+	return min(int32(depth), sublevels)
 }
 
 func (l *writeController) onCompactionEnd(info pebble.CompactionInfo) {

@@ -74,7 +74,7 @@ func (s *Store) collectStats() Stats {
 	m := s.db.pebble.Metrics()
 	return Stats{
 		DiskBytes:      m.DiskSpaceUsage(),
-		TableBytes:     uint64(max(m.Total().TablesSize, 0)), //nolint:gosec // not negative
+		TableBytes:     uint64(max(m.Total().TablesSize, 0)),
 		LogBytes:       m.WAL.Size,
 		MemTableBytes:  m.MemTable.Size,
 		L0Files:        m.Levels[0].TablesCount,

@@ -160,7 +160,7 @@ func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx conte
 	if part.complete {
 		return nil
 	}
-	step := ring.Segment(u.trees.segmentsPerStep(p)) //nolint:gosec // at most 64
+	step := ring.Segment(u.trees.segmentsPerStep(p))
 	for first := ring.Segment(0); first < ring.SegmentsPerPartition; first += step {
 		read, err := u.countSegments(ctx, id, part, segmentRange{p, first, min(first+step, ring.SegmentsPerPartition) - 1})
 		if err == nil && read > 0 {
@@ -206,7 +206,7 @@ func (u *Usage) writeBlocks(w *checkpointWriter) {
 		raw := binary.AppendUvarint([]byte{blockKindUsage}, id)
 		for bucket, s := range part.buckets {
 			raw = binary.AppendUvarint(appendString(raw, bucket.Value().Name), bucket.Value().Generation)
-			raw = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(raw, uint64(s.Keys)), uint64(s.Bytes)), uint64(s.squares)) //nolint:gosec // not negative
+			raw = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(raw, uint64(s.Keys)), uint64(s.Bytes)), uint64(s.squares))
 		}
 		if part.complete && len(raw) <= maxCheckpointBlock {
 			w.writeBlock(raw)
@@ -220,7 +220,7 @@ func (u *Usage) readBlock(raw []byte, treeIDs map[uint64]bool) {
 	if id := r.readUvarint(); treeIDs[id] {
 		for part := u.track(id, ring.SegmentsPerPartition); len(r.rest) > 0; {
 			bucket := unique.Make(BucketID{r.readString(), r.readUvarint()})
-			part.buckets[bucket] = BucketSize{int64(r.readUvarint()), int64(r.readUvarint()), int64(r.readUvarint())} //nolint:gosec // the inverse of writeBlocks
+			part.buckets[bucket] = BucketSize{int64(r.readUvarint()), int64(r.readUvarint()), int64(r.readUvarint())}
 		}
 	}
 }

@@ -468,7 +468,7 @@ func TestSegmentLocks_CancelReleasesAll(t *testing.T) {
 	locks[taken].release()
 	if err := locks.withRange(t.Context(), first, last, f, func() error {
 		for i := range locks {
-			if inside := ring.Segment(i) >= first && ring.Segment(i) <= last; locks[i].tryAcquire() == inside { //nolint:gosec // at most 1,023
+			if inside := ring.Segment(i) >= first && ring.Segment(i) <= last; locks[i].tryAcquire() == inside {
 				t.Errorf("segment %d is locked: %v, want %v", i, !inside, inside)
 			} else if !inside {
 				locks[i].release()

@@ -85,7 +85,7 @@ func parseResponse(b []byte, method string) *reply {
 		return nil
 	}
 	header, size := parseHeader(rest)
-	r := &reply{status: int(code), header: header, body: body, size: size} //nolint:gosec // at most three digits
+	r := &reply{status: int(code), header: header, body: body, size: size}
 	switch {
 	case header == nil, code == http.StatusNoContent && size >= 0: // leave a 204 with a Content-Length to net/http
 		return nil
@@ -121,7 +121,7 @@ func parseHeader(lines string) (header http.Header, size int64) {
 			if err != nil || value[0] == '+' {
 				return nil, 0
 			}
-			size = int64(n) //nolint:gosec // parsed as 31 bits
+			size = int64(n)
 		}
 		values = append(values, value)
 		header[name] = values[len(values)-1 : len(values) : len(values)]

@@ -125,7 +125,7 @@ func addHeader(r *http.Request, name, value string) bool {
 		if err != nil || length > maxBodySize || value[0] == '+' || r.Header[name] != nil {
 			return false
 		}
-		r.ContentLength = int64(length) //nolint:gosec // at most maxBodySize
+		r.ContentLength = int64(length)
 	}
 	r.Header[name] = append(r.Header[name], value)
 	return true

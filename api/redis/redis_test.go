@@ -388,7 +388,7 @@ func TestTLS_RequiredWithSecret(t *testing.T) {
 		t.Errorf("without TLS: %q", got)
 	}
 	c := dial(t, n)
-	c.Conn = tls.Client(c.Conn, &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // the certificate is not under test
+	c.Conn = tls.Client(c.Conn, &tls.Config{InsecureSkipVerify: true})
 	c.in.Reset(c.Conn)
 	if got := c.do("PING") + c.do("GET k"); !strings.HasPrefix(got, "+PONG-NOAUTH") {
 		t.Errorf("with TLS: %q", got)

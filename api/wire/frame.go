@@ -53,7 +53,7 @@ func AppendFrame(dst []byte, id uint32, flag bool, appendData func([]byte) []byt
 	}
 	begin := len(dst)
 	dst = appendData(binary.BigEndian.AppendUint32(append(dst, 0, 0, 0, 0), id))
-	binary.BigEndian.PutUint32(dst[begin:], uint32(len(dst)-begin-frameHeaderSize)) //nolint:gosec // callers keep frames below MaxFrame
+	binary.BigEndian.PutUint32(dst[begin:], uint32(len(dst)-begin-frameHeaderSize))
 	return dst
 }
 

@@ -22,7 +22,7 @@ func createAtomic(path string) (*atomicFile, error) {
 	mode := fs.FileMode(0o666) // before the umask
 	switch info, err := os.Stat(path); {
 	case err == nil && !info.Mode().IsRegular():
-		f, err := os.OpenFile(path, os.O_WRONLY, 0) //nolint:gosec // the user chose the path
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		return &atomicFile{File: f}, err
 	case err == nil:
 		mode = info.Mode().Perm()
@@ -32,7 +32,7 @@ func createAtomic(path string) (*atomicFile, error) {
 	if linked, err := filepath.EvalSymlinks(path); err == nil {
 		path = linked
 	}
-	f, err := os.OpenFile(path+"."+rand.Text()[:8]+".partial", os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode) //nolint:gosec // the user chose the path
+	f, err := os.OpenFile(path+"."+rand.Text()[:8]+".partial", os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	return &atomicFile{File: f, path: path}, err
 }
 

@@ -153,7 +153,7 @@ func (f *benchFlags) buildOptions(cmd *cobra.Command) (bench.Options, error) {
 	}
 	opts.PreciseTimers = true
 	if opts.Seed == 0 {
-		opts.Seed = rand.Uint64() //nolint:gosec // not used for security
+		opts.Seed = rand.Uint64()
 	}
 	return opts, exit.With(exit.Usage, opts.Validate())
 }

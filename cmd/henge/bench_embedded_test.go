@@ -17,7 +17,7 @@ func TestBench_Embedded(t *testing.T) {
 	t.Parallel()
 	executable := hengeBinary(t)
 	dir := filepath.Join(t.TempDir(), "kept")
-	cmd := exec.CommandContext(t.Context(), executable, "bench", "--embedded", "--dir", dir, "--output", "json", //nolint:gosec // the binary under test
+	cmd := exec.CommandContext(t.Context(), executable, "bench", "--embedded", "--dir", dir, "--output", "json",
 		"--duration", "500ms", "--keys", "100", "--timeout", "10s")
 	cmd.Env = append(os.Environ(), "HENGE_URL=http://127.0.0.1:1") // --embedded must ignore this
 	var out, errs bytes.Buffer

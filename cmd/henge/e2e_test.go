@@ -57,7 +57,7 @@ type devProcess struct {
 func startDev(t *testing.T, executable, dir string, nodes, port int, more ...string) *devProcess {
 	t.Helper()
 	args := append([]string{"dev", "--output", "json", "--dir", dir, "--nodes", fmt.Sprint(nodes), "--base-port", fmt.Sprint(port)}, more...)
-	cmd := exec.CommandContext(t.Context(), executable, args...) //nolint:gosec // the binary under test
+	cmd := exec.CommandContext(t.Context(), executable, args...)
 	// Use a separate process group, so that signals from the test's terminal do not reach it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Stderr = os.Stderr
@@ -167,7 +167,7 @@ func (d *devProcess) killAndRestart(t *testing.T, first, second testShell) *exec
 	died := d.waitForEvent(dev.Died, "n3")
 	wantContains(t, "death event", died.Detail, "killed")
 	line := strings.Fields(died.Serve)
-	byHand := exec.CommandContext(context.WithoutCancel(t.Context()), line[0], line[1:]...) //nolint:gosec // the command that henge dev printed
+	byHand := exec.CommandContext(context.WithoutCancel(t.Context()), line[0], line[1:]...)
 	byHand.Stderr = os.Stderr
 	byHand.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	must.Do(t, byHand.Start())

@@ -91,7 +91,7 @@ func canOverwrite(path string, format records.Format) bool {
 	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
 		return true // no old content to keep; if the path is unusable, createAtomic reports that
 	}
-	f, err := os.Open(path) //nolint:gosec // the user chose the path
+	f, err := os.Open(path)
 	if err != nil {
 		return false
 	}

@@ -60,8 +60,8 @@ func (a *app) runLock(ctx context.Context, f *lockFlags, name string, argv []str
 		return asReadError(wrapError("lock", name, err))
 	}
 	running, stop := context.WithCancel(lease.Context())
-	defer context.AfterFunc(ctx, stop)()                        // otherwise Unlock ends running
-	child := exec.CommandContext(running, argv[0], argv[1:]...) //nolint:gosec // the user's command
+	defer context.AfterFunc(ctx, stop)() // otherwise Unlock ends running
+	child := exec.CommandContext(running, argv[0], argv[1:]...)
 	child.Stdin, child.Stdout, child.Stderr = a.std.in, a.std.out, a.std.err
 	child.Env = append(a.environ, fmt.Sprint("HENGE_LOCK_TOKEN=", lease.Token()))
 	if runtime.GOOS != "windows" { // which can only kill

@@ -76,7 +76,7 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 		}
 		add(".SH FILES", manFiles)
 	}
-	return os.WriteFile(filepath.Join(dir, manName(cmd)+".1"), []byte(page.String()), 0o644) //nolint:gosec // man pages are public
+	return os.WriteFile(filepath.Join(dir, manName(cmd)+".1"), []byte(page.String()), 0o644)
 }
 
 // describeFlag returns a flag's syntax, default and description. As in the help, a zero default is omitted.

@@ -39,7 +39,7 @@ func TestManual_CartExamples(t *testing.T) {
 			file := filepath.Join(dir, cart.file)
 			must.Do(t, os.WriteFile(file, []byte(code[1]), 0o600))
 			putSiblings(t, s.url, "carol", `["apple"]`, `["pear"]`)
-			if out, err := exec.CommandContext(t.Context(), program[0], append(program[1:], file)...).CombinedOutput(); err != nil { //nolint:gosec // code from our own manual
+			if out, err := exec.CommandContext(t.Context(), program[0], append(program[1:], file)...).CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
 			if got := httpGet(t, s.url+"/v1/buckets/carts/keys/"+cart.key); got != cart.want {
@@ -64,7 +64,7 @@ func TestManual_ClientsRejectUnmergedSiblings(t *testing.T) {
 				t.Skip(err)
 			}
 			flags := map[string][]string{"python3": {"-B", "-c"}, "node": {"--input-type=module", "-e"}}[program]
-			run := exec.CommandContext(t.Context(), program, append(flags, strings.ReplaceAll(code, "URL", s.url))...) //nolint:gosec // code from this test
+			run := exec.CommandContext(t.Context(), program, append(flags, strings.ReplaceAll(code, "URL", s.url))...)
 			run.Dir = filepath.Join("..", "..", "docs", "clients")
 			if out, err := run.CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)

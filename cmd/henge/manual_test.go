@@ -47,7 +47,7 @@ func TestManual_CommandsRun(t *testing.T) {
 			lines.WriteString(skippedLines.ReplaceAllString(block[1], ""))
 		}
 		script := strings.NewReplacer("http://127.0.0.1:7420", s.url, "/backups/", dir+"/backups/").Replace(lines.String())
-		run := exec.CommandContext(t.Context(), "bash", "-xc", prelude+script) //nolint:gosec // code from our own manual
+		run := exec.CommandContext(t.Context(), "bash", "-xc", prelude+script)
 		run.Dir = dir
 		if out, err := run.CombinedOutput(); err != nil {
 			t.Errorf("%s.md: %v\n%s", name, err, out)
@@ -85,7 +85,7 @@ func (r *tutorialRunner) writeFile(name, text string) {
 }
 
 func (r *tutorialRunner) newCommand(name string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(r.t.Context(), name, args...) //nolint:gosec // code from our own manual
+	cmd := exec.CommandContext(r.t.Context(), name, args...)
 	cmd.Dir, cmd.Env, cmd.Stderr = r.dir, r.env, os.Stderr
 	return cmd
 }

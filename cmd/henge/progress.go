@@ -123,7 +123,7 @@ func (p *progressDisplay) draw(above string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	lines, nameWidth, barWidth := p.lines(), 0, 30
-	if width, height, err := term.GetSize(int(p.terminal.Fd())); err == nil { //nolint:gosec // file descriptors fit in an int
+	if width, height, err := term.GetSize(int(p.terminal.Fd())); err == nil {
 		lines, barWidth = lines[:min(len(lines), max(height-1, 1))], min(barWidth, max(10, width-70))
 	}
 	if len(lines) == 1 { // the parts of a layout change have estimates of their own

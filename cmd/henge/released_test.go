@@ -94,7 +94,7 @@ func TestRestore_ReleasedBackup(t *testing.T) {
 		}
 		must.Do(t, err)
 		if header.Typeflag == tar.TypeReg && strings.HasPrefix(header.Name, "saved/") {
-			path := filepath.Join(root, header.Name) //nolint:gosec // trusted testdata
+			path := filepath.Join(root, header.Name)
 			must.Do(t, os.MkdirAll(filepath.Dir(path), 0o700))
 			must.Do(t, os.WriteFile(path, must.Get(io.ReadAll(archive))(t), 0o600))
 		}

@@ -187,7 +187,7 @@ func (a *app) notef(format string, args ...any) {
 
 func isTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd())) //nolint:gosec // file descriptors fit in an int
+	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // completeFlag registers a fixed list of shell completions for a flag.

@@ -63,7 +63,7 @@ func runCurl(t *testing.T, args ...string) string {
 	if err != nil {
 		t.Skip("curl is not installed")
 	}
-	out, err := exec.CommandContext(t.Context(), path, append([]string{"--silent", "--show-error", "--max-time", "30"}, args...)...).CombinedOutput() //nolint:gosec // arguments come from the tests
+	out, err := exec.CommandContext(t.Context(), path, append([]string{"--silent", "--show-error", "--max-time", "30"}, args...)...).CombinedOutput()
 	if err != nil {
 		t.Errorf("curl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
@@ -216,7 +216,7 @@ func TestSecret_RollingEnableUnderLoad(t *testing.T) {
 	if out := s.run(exit.OK, "status", "--secret-file", file).out; strings.Contains(out, "INSECURE") {
 		t.Errorf("still insecure with anonymous=none:\n%s", out)
 	}
-	response, err := http.Get(plain[0] + "/readyz") //nolint:gosec // a test node
+	response, err := http.Get(plain[0] + "/readyz")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func (c *offsetClock) loadOffset() error {
 	if n, err := c.file.ReadAt(raw[:], 0); n < offsetBytes {
 		return fmt.Errorf("%s has %d bytes, want %d: %w", c.file.Name(), n, offsetBytes, err)
 	}
-	c.last.Store(int64(binary.BigEndian.Uint64(raw[:]))) //nolint:gosec // the offset is stored in two's complement
+	c.last.Store(int64(binary.BigEndian.Uint64(raw[:])))
 	return nil
 }
 

@@ -33,7 +33,7 @@ func TestServe_NotifiesSystemd(t *testing.T) {
 			socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
 			defer socket.Close() //nolint:errcheck // test cleanup
 
-			node := exec.CommandContext(t.Context(), command, slices.Concat([]string{"serve"}, loopbackFlags(t.TempDir()), c.flags)...) //nolint:gosec // the binary under test
+			node := exec.CommandContext(t.Context(), command, slices.Concat([]string{"serve"}, loopbackFlags(t.TempDir()), c.flags)...)
 			node.Env = append(os.Environ(), "NOTIFY_SOCKET="+path)
 			must.Do(t, node.Start())
 			must.Do(t, socket.SetReadDeadline(time.Now().Add(30*time.Second)))

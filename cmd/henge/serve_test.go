@@ -95,7 +95,7 @@ func TestServe_GracefulShutdown(t *testing.T) {
 	if code := <-done; code != exit.OK {
 		t.Errorf("exit code %d after a signal, want 0", code)
 	}
-	if resp, err := http.Get(url + "/readyz"); err == nil { //nolint:gosec // a test node
+	if resp, err := http.Get(url + "/readyz"); err == nil {
 		t.Errorf("the node still responds: %s", resp.Status)
 		resp.Body.Close() //nolint:errcheck // the test has already failed
 	}

@@ -97,7 +97,7 @@ func wantContains(t *testing.T, what, got string, parts ...string) {
 // httpGet returns the body of the response to a GET.
 func httpGet(t *testing.T, url string) string {
 	t.Helper()
-	resp, err := http.Get(url) //nolint:gosec // a test node
+	resp, err := http.Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func startLoneSurvivor(t *testing.T) testShell {
 	status := request.Status{Node: 1, Name: "n1", Cluster: "c1", Document: name, Ready: true, Replicas: 3, Parts: 8, Buckets: []string{"default"}}
 	layout := request.Layout{Cluster: "c1", Document: name, Partitions: 8, Replicas: slices.Repeat([][]int{{0, 1, 2}}, 8)}
 	for i, health := range []string{"up", "down", "down"} {
-		id, name := ring.NodeID(i+1), fmt.Sprintf("n%d", i+1) //nolint:gosec // i is small
+		id, name := ring.NodeID(i+1), fmt.Sprintf("n%d", i+1)
 		status.Members = append(status.Members, request.MemberStatus{ID: id, Name: name, Health: health, Reason: "stopped answering"})
 		layout.Nodes = append(layout.Nodes, request.LayoutNode{ID: id, Name: name, Up: health == "up"})
 	}

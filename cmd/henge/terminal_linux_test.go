@@ -21,8 +21,8 @@ func (s testShell) runOnTerminal(env string, args ...string) string {
 	if err != nil {
 		s.t.Skipf("no pseudo-terminal: %v", err)
 	}
-	defer master.Close()   //nolint:errcheck // only read
-	fd := int(master.Fd()) //nolint:gosec // file descriptors fit in an int
+	defer master.Close() //nolint:errcheck // only read
+	fd := int(master.Fd())
 	must.Do(s.t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
 	must.Do(s.t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 100}))
 	number := must.Get(unix.IoctlGetUint32(fd, unix.TIOCGPTN))(s.t)

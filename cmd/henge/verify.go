@@ -90,7 +90,7 @@ func (a *app) runVerify(ctx context.Context, c *client.Client, f *verifyFlags) e
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			opts := request.VerifyOptions{Partition: ring.Partition(p), Bucket: f.bucket, Repair: f.repair} //nolint:gosec // below 65,536
+			opts := request.VerifyOptions{Partition: ring.Partition(p), Bucket: f.bucket, Repair: f.repair}
 			if err := report.verifyPartition(ctx, c, opts); err != nil {
 				report.recordFailure(p, err)
 			}

@@ -150,7 +150,7 @@ func inPrivateMounts(cmd *cobra.Command, f func() error) error {
 	if os.Geteuid() != 0 || os.Getenv(privateMountsEnv) != "" {
 		return f()
 	}
-	child := exec.CommandContext(cmd.Context(), "/proc/self/exe", os.Args[1:]...) //nolint:gosec // re-executes this program
+	child := exec.CommandContext(cmd.Context(), "/proc/self/exe", os.Args[1:]...)
 	child.Stdin, child.Stdout, child.Stderr = os.Stdin, os.Stdout, os.Stderr
 	child.Env = append(os.Environ(), privateMountsEnv+"=1")
 	child.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}

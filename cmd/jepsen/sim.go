@@ -126,7 +126,7 @@ func (a *app) printSummary(o simOptions, t simulate.Tally, took time.Duration) e
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	slices.SortFunc(t.Failed, func(a, b simulate.Outcome) int { return int(int64(a.Seed) - int64(b.Seed)) }) //nolint:gosec // only their order matters
+	slices.SortFunc(t.Failed, func(a, b simulate.Outcome) int { return int(int64(a.Seed) - int64(b.Seed)) })
 	for _, f := range t.Failed {
 		if _, err := fmt.Fprintf(a.std.out, "\nseed %d: %s\n", f.Seed, describeFailure(f)); err != nil {
 			return err

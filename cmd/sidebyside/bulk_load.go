@@ -20,7 +20,7 @@ type valueSource struct {
 
 // newValueSource returns the value source for one part of a bulk load.
 func newValueSource(l loadgen.Load, part int) *valueSource {
-	v := &valueSource{rng: rand.New(rand.NewPCG(l.Seed, uint64(part))), size: l.Size, block: make([]byte, l.Size+1<<20)} //nolint:gosec // not security-sensitive, and part is not negative
+	v := &valueSource{rng: rand.New(rand.NewPCG(l.Seed, uint64(part))), size: l.Size, block: make([]byte, l.Size+1<<20)}
 	for i := range v.block {
 		v.block[i] = byte(v.rng.Uint32())
 	}

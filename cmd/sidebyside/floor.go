@@ -133,7 +133,7 @@ func (f floorClient) Put(ctx context.Context, _ string, value []byte) (err error
 			return err
 		}
 	}
-	message := append(binary.BigEndian.AppendUint32(nil, uint32(len(value))), value...) //nolint:gosec // at most loadgen.MaxSize
+	message := append(binary.BigEndian.AppendUint32(nil, uint32(len(value))), value...)
 	if _, err = c.Write(message); err == nil {
 		_, err = io.ReadFull(c, message[:1])
 	}

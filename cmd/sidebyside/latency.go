@@ -92,7 +92,7 @@ func fillPageCache(dir string) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			var f *os.File
-			if f, err = os.Open(path); err == nil { //nolint:gosec // a path under -dir
+			if f, err = os.Open(path); err == nil {
 				_, err = io.Copy(io.Discard, f)
 				err = errors.Join(err, f.Close())
 			}
@@ -123,7 +123,7 @@ func (b *benchmark) preload(ctx context.Context, sys system) error {
 	}
 	c := b.latencyCluster(sys)
 	marker, contents := filepath.Join(c.dir, "preloaded"), fmt.Sprintln(b.keys, b.size, b.port)
-	if found, err := os.ReadFile(marker); err == nil && string(found) == contents { //nolint:gosec // a path under -dir
+	if found, err := os.ReadFile(marker); err == nil && string(found) == contents {
 		return nil
 	}
 	if err := os.RemoveAll(c.dir); err != nil {
@@ -165,7 +165,7 @@ func (b *benchmark) measureOpenLoops(ctx context.Context, c *cluster, round int)
 	for i, loop := range b.openLoops {
 		l := b.newLoad(loop.workload, spareClients*b.maxClients())
 		l.Workload.Name, l.Rate, l.Duration = loop.String(), loop.rate, time.Duration(loop.seconds*float64(time.Second))
-		l.Seed += uint64(round*len(b.openLoops) + i) //nolint:gosec // not negative; the same keys again would be cached
+		l.Seed += uint64(round*len(b.openLoops) + i)
 		if err := b.measureLoad(ctx, c, d.name, t, l, round); err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ func (c testCluster) facts() Facts {
 	first := &request.Status{Node: 1, Name: "n1", Document: ring.Name{Version: 3}, Parts: 4, Replicas: 3}
 	f := Facts{Now: downSince.Add(time.Hour), Layout: request.Layout{Partitions: 4}, Buckets: c.buckets}
 	for i := range c.nodes {
-		id, name := ring.NodeID(i+1), fmt.Sprintf("n%d", i+1) //nolint:gosec // few
+		id, name := ring.NodeID(i+1), fmt.Sprintf("n%d", i+1)
 		m := request.MemberStatus{ID: id, Name: name, Health: "up"}
 		if since, down := c.down[i+1]; down {
 			m.Health, m.Since = "down", since

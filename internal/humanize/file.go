@@ -15,7 +15,7 @@ const maxFileBytes = 1 << 20
 // ReadFile reads a small text file and returns it as UTF-8 without a byte order mark. The file may be UTF-8, or UTF-16
 // with a byte order mark, which is what Windows PowerShell writes.
 func ReadFile(path string) ([]byte, error) {
-	f, err := os.Open(path) //nolint:gosec // the path is the user's choice
+	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}

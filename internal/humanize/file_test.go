@@ -15,8 +15,8 @@ func TestReadFile_Encodings(t *testing.T) {
 	const text = "henge_é😀\r\n"
 	little, big := []byte("\xff\xfe"), []byte("\xfe\xff")
 	for _, unit := range utf16.Encode([]rune(text)) {
-		little = append(little, byte(unit), byte(unit>>8)) //nolint:gosec // splits the code unit into bytes
-		big = append(big, byte(unit>>8), byte(unit))       //nolint:gosec // splits the code unit into bytes
+		little = append(little, byte(unit), byte(unit>>8))
+		big = append(big, byte(unit>>8), byte(unit))
 	}
 	path := filepath.Join(t.TempDir(), "f")
 	for name, raw := range map[string][]byte{"UTF-8": []byte(text), "UTF-8 with BOM": []byte("\xef\xbb\xbf" + text), "UTF-16": little, "UTF-16 big-endian": big} {

@@ -31,7 +31,7 @@ func newUniformCluster(t *testing.T, seed uint64, size int, configure func(i int
 	c.configure = func(o *henge.Options) {
 		i := slices.Index(join, o.Gossip)
 		o.Init, o.Expect, o.Join = false, size, join
-		o.Seams.Seed = seed*100 + uint64(i) + 1 //nolint:gosec // i is small
+		o.Seams.Seed = seed*100 + uint64(i) + 1
 		configure(i, o)
 	}
 	t.Cleanup(func() {
@@ -48,7 +48,7 @@ func newUniformCluster(t *testing.T, seed uint64, size int, configure func(i int
 // Nodes without a cluster are counted under "".
 func (c *testCluster) openShuffled(seed uint64) map[string]int {
 	c.t.Helper()
-	rnd := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // not used for security
+	rnd := rand.New(rand.NewPCG(seed, 0))
 	for _, i := range rnd.Perm(len(c.nodes)) {
 		time.Sleep(time.Duration(rnd.IntN(4)*rnd.IntN(1000)) * time.Millisecond)
 		c.open(i)
@@ -71,7 +71,7 @@ func TestBootstrap_IdenticalOptions(t *testing.T) {
 		"rotated seed lists and Init": func(i int, o *henge.Options) { o.Join, o.Init = rotate(i, o.Join), true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(seeds.Draws(25)) { //nolint:gosec // small count
+			for seed := range uint64(seeds.Draws(25)) {
 				synctest.Test(t, func(t *testing.T) {
 					if clusters := newUniformCluster(t, seed, 3, configure).openShuffled(seed); len(clusters) != 1 || clusters[""] != 0 {
 						t.Errorf("seed %d: nodes per cluster: %v", seed, clusters)
@@ -84,7 +84,7 @@ func TestBootstrap_IdenticalOptions(t *testing.T) {
 
 // With five nodes and Expect set to 3, several subsets could bootstrap a cluster, but only one does.
 func TestBootstrap_MoreNodesThanExpected(t *testing.T) {
-	for seed := range uint64(seeds.Draws(25)) { //nolint:gosec // small count
+	for seed := range uint64(seeds.Draws(25)) {
 		synctest.Test(t, func(t *testing.T) {
 			clusters := newUniformCluster(t, seed, 5, func(_ int, o *henge.Options) { o.Init, o.Expect = true, 3 }).openShuffled(seed)
 			if len(clusters) != 1 || clusters[""] != 0 {

@@ -14,7 +14,7 @@ const nanosMask = 1<<30 - 1
 
 // Set returns t with its wall clock reading shifted by offset. t must have a monotonic reading, which is preserved.
 func Set(t time.Time, offset time.Duration) time.Time {
-	word := (*uint64)(unsafe.Pointer(&t)) //nolint:gosec // package time offers no other way
+	word := (*uint64)(unsafe.Pointer(&t))
 	nanos := time.Duration(*word&nanosMask) + offset%time.Second
 	offset -= offset % time.Second
 	switch {
@@ -23,6 +23,6 @@ func Set(t time.Time, offset time.Duration) time.Time {
 	case nanos >= time.Second:
 		nanos, offset = nanos-time.Second, offset+time.Second
 	}
-	*word = *word&^nanosMask + uint64(offset/time.Second)<<30 + uint64(nanos) //nolint:gosec // a negative offset wraps around and subtracts
+	*word = *word&^nanosMask + uint64(offset/time.Second)<<30 + uint64(nanos)
 	return t
 }

@@ -199,7 +199,7 @@ func (k *keyHistory) coversUnobservedDot(w *writeOp) bool {
 			return false
 		}
 		observed, _ := slices.BinarySearch(k.observedCounters[entry.actor], entry.counter+1)
-		return entry.counter > uint64(observed) //nolint:gosec // a length
+		return entry.counter > uint64(observed)
 	})
 }
 

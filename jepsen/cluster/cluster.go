@@ -166,7 +166,7 @@ func (c *Cluster) Command(ctx context.Context, args ...string) *exec.Cmd {
 	for _, n := range c.nodes {
 		urls = append(urls, n.URL)
 	}
-	cmd := exec.CommandContext(ctx, c.opts.Binary, args...) //nolint:gosec // the binary under test
+	cmd := exec.CommandContext(ctx, c.opts.Binary, args...)
 	cmd.Env = append(cleanEnv(), envPrefix+"URL="+strings.Join(urls, ","))
 	if c.secret != nil {
 		cmd.Env = append(cmd.Env, envPrefix+"SECRET_FILE="+c.secret.file)

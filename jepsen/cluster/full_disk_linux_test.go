@@ -91,7 +91,7 @@ func fillDisk(t *testing.T, dir string, left int64) {
 	for {
 		var st syscall.Statfs_t
 		must.Do(t, syscall.Statfs(dir, &st))
-		if int64(st.Bavail)*st.Bsize <= left { //nolint:gosec // the disk is small
+		if int64(st.Bavail)*st.Bsize <= left {
 			return
 		}
 		if _, err := f.Write(chunk); err != nil {

@@ -160,7 +160,7 @@ func runParent(dir, binary string) int {
 }
 
 func TestNodes_ExitWithParent(t *testing.T) {
-	cmd := exec.CommandContext(t.Context(), os.Args[0]) //nolint:gosec // re-executes the test binary
+	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = append(os.Environ(), parentDirEnv+"="+t.TempDir(), parentDirEnv+"_BINARY="+hengeBinary(t))
 	cmd.Stderr = os.Stderr
 	out := must.Get(cmd.StdoutPipe())(t)

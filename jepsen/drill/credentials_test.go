@@ -42,7 +42,7 @@ func startCredentialDrill(t *testing.T) *credentialDrill {
 }
 
 func (d *credentialDrill) command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, cluster.Built(d.t), args...) //nolint:gosec // the binary under test
+	cmd := exec.CommandContext(ctx, cluster.Built(d.t), args...)
 	cmd.Dir, cmd.Env = d.dir, []string{}
 	return cmd
 }

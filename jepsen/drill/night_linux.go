@@ -86,7 +86,7 @@ func secretPath(dir, node string) string { return filepath.Join(dir, node+".secr
 
 // copySecret overwrites a node's copy of the secret with the cluster's.
 func copySecret(dir, node string) error {
-	secret, err := os.ReadFile(filepath.Join(dir, "henge.secret")) //nolint:gosec // the file was written by package cluster
+	secret, err := os.ReadFile(filepath.Join(dir, "henge.secret"))
 	if err != nil {
 		return err
 	}

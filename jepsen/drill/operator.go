@@ -65,7 +65,7 @@ func (a statusAdvice) findCommand(pattern *regexp.Regexp) string {
 // on standard input.
 func (p *operatorShell) runLine(ctx context.Context, at int, line, confirmation string) (out string, err error) {
 	henge := p.cluster.Command(ctx)
-	shell := exec.CommandContext(ctx, "sh", "-c", "henge() { "+humanize.ShellCommand(henge.Path)+` "$@"; }; `+line) //nolint:gosec // runs the commands that henge status suggests
+	shell := exec.CommandContext(ctx, "sh", "-c", "henge() { "+humanize.ShellCommand(henge.Path)+` "$@"; }; `+line)
 	var printed bytes.Buffer
 	shell.Env = append(henge.Env, "HENGE_SECRET_FILE="+p.secret(at))
 	shell.Stdin, shell.Stdout, shell.Stderr = strings.NewReader(confirmation+"\n"), &printed, &printed

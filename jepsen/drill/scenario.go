@@ -91,7 +91,7 @@ func startScenario(ctx context.Context, o Options) (*scenario, error) {
 	}
 	s := &scenario{opts: o, world: &workload.World{
 		History: &history.Recorder{}, Began: time.Now(), Limit: client.DefaultTimeout, Logger: slog.New(slog.DiscardHandler),
-		Rand: func(process int) *rand.Rand { return rand.New(rand.NewPCG(1, uint64(process))) }, //nolint:gosec // process is not negative
+		Rand: func(process int) *rand.Rand { return rand.New(rand.NewPCG(1, uint64(process))) },
 		Saw:  func(string, int) {},
 	}}
 	s.loadCtx, s.stopLoad = context.WithCancel(ctx)

@@ -62,7 +62,7 @@ func (d *smallDisks) free(t *testing.T, i int) int64 {
 	t.Helper()
 	var fs syscall.Statfs_t
 	must.Do(t, syscall.Statfs(d.dirs[i], &fs))
-	return int64(fs.Bavail) * int64(fs.Bsize) //nolint:gosec,unconvert // the disk is small, and the field's type varies
+	return int64(fs.Bavail) * int64(fs.Bsize) //nolint:unconvert // the field's type varies
 }
 
 // put writes an incompressible value.

@@ -59,7 +59,7 @@ func (c *Clock) Slept() time.Duration { return 0 }
 // must not depend on the caller, or renaming and moving code would change the run that a seed produces.
 func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 	now := nowNanos()
-	jitter := durationBelow(hashParts(c.id, now, uint64(d), c.countTimer(now, d)), maxTimerJitter) //nolint:gosec // only hashed
+	jitter := durationBelow(hashParts(c.id, now, uint64(d), c.countTimer(now, d)), maxTimerJitter)
 	return time.AfterFunc(max(d, 0)+jitter+1, func() {
 		if left := c.stall.remaining(); left > 0 {
 			time.Sleep(left + jitter) //nolint:forbidigo // a stalled CPU cannot be interrupted

@@ -39,4 +39,4 @@ func durationBelow(hash uint64, d time.Duration) time.Duration {
 
 // nowNanos returns the current time, to identify an event in hashParts. Virtual time is exactly reproducible, and
 // unlike an event counter it does not change all later hashes when one event is added.
-func nowNanos() uint64 { return uint64(time.Now().UnixNano()) } //nolint:gosec // the time is positive
+func nowNanos() uint64 { return uint64(time.Now().UnixNano()) }

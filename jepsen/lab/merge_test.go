@@ -47,8 +47,8 @@ const numCarts = 3
 
 // runClient updates carts through random nodes until stop is done.
 func (m *cartModel) runClient(ctx, stop context.Context, id int) {
-	r := rand.New(rand.NewPCG(m.seed, uint64(id))) //nolint:gosec // seeded for reproducibility
-	var mine []cartUpdate                          // additions that this client may later remove
+	r := rand.New(rand.NewPCG(m.seed, uint64(id)))
+	var mine []cartUpdate // additions that this client may later remove
 	for i := 0; sleep(stop, time.Duration(200+r.IntN(800))*time.Millisecond+time.Duration(id)); i++ {
 		u := cartUpdate{cart: fmt.Sprintf("cart-%d", r.IntN(numCarts)), opID: fmt.Sprintf("%d-%d", id, i)}
 		switch x := r.IntN(10); {
@@ -179,7 +179,7 @@ func (m *cartModel) run(t *testing.T, plan Plan, length time.Duration) {
 	if err := l.Recover(ctx); err != nil {
 		t.Fatalf("seed %d: recover: %v", m.seed, err)
 	}
-	r := rand.New(rand.NewPCG(m.seed, 99)) //nolint:gosec // seeded for reproducibility
+	r := rand.New(rand.NewPCG(m.seed, 99))
 	for _, u := range m.unacked {
 		if !m.sendWithRetry(ctx, r, u, 20) {
 			t.Errorf("seed %d: no node accepts %+v after all faults have ended", m.seed, u)

@@ -36,7 +36,7 @@ func (l *Lab) workloadWorld() *workload.World {
 		Nodes:   workloadNodes(l.nodes),
 		History: l.History, Began: l.openedAt, Limit: request.DefaultTimeout, Saw: l.Sometimes.add, Logger: l.opts.Logger,
 		Rand: func(process int) *rand.Rand {
-			return rand.New(rand.NewPCG(l.opts.Seed, hashParts(hashString("client"), uint64(process)))) //nolint:gosec // not negative
+			return rand.New(rand.NewPCG(l.opts.Seed, hashParts(hashString("client"), uint64(process))))
 		},
 	}
 }

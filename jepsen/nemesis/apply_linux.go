@@ -244,7 +244,7 @@ func setClockOffset(file string, offset time.Duration) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(binary.BigEndian.AppendUint64(nil, uint64(offset)), 0) //nolint:gosec // two's complement is intended
+	_, err = f.WriteAt(binary.BigEndian.AppendUint64(nil, uint64(offset)), 0)
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}

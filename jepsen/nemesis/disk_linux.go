@@ -64,7 +64,7 @@ func newLoopDisk(ctx context.Context, mountPoint string) (*testDisk, error) {
 
 // runTool runs a system command and includes its output in any error.
 func runTool(ctx context.Context, name string, args ...string) error {
-	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput() //nolint:gosec // callers pass constant command names
+	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%s %v: %w: %s", name, args, err, bytes.TrimSpace(out))
 	}
@@ -127,7 +127,7 @@ func (d *testDisk) fill() error {
 	if err != nil {
 		return err
 	}
-	free := int64(s.Bavail) * s.Bsize //nolint:gosec // the disk is small
+	free := int64(s.Bavail) * s.Bsize
 	// The node is still writing, so there may be less free space than Statfs reported.
 	for free > 0 {
 		if err = unix.Fallocate(int(f.Fd()), 0, 0, free); !errors.Is(err, unix.ENOSPC) {

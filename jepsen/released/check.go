@@ -23,7 +23,7 @@ func Check(t testing.TB, list string, current []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	raw, err := os.ReadFile(path) //nolint:gosec // a file of this module
+	raw, err := os.ReadFile(path)
 	if err != nil && (!*release || !errors.Is(err, os.ErrNotExist)) {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func Check(t testing.TB, list string, current []string) {
 		all := slices.Concat(listed, current)
 		slices.Sort(all)
 		text := strings.TrimSpace(strings.Join(slices.Compact(all), "\n")) + "\n"
-		if err := os.WriteFile(path, []byte(text), 0o644); err != nil { //nolint:gosec // a source file, so world-readable
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return

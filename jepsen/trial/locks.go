@@ -36,7 +36,7 @@ func (t *testRun) runLocks(ctx, load context.Context) (checker.Result, error) {
 		})
 	}
 	contenders.Wait()
-	tokens, err := os.ReadFile(file) //nolint:gosec // a file of this run
+	tokens, err := os.ReadFile(file)
 	return checkLockTokens(strings.Fields(string(tokens))), errors.Join(errors.Join(errs...), err)
 }
 

@@ -91,7 +91,7 @@ func Run(ctx context.Context, o Options) (out evidence.Run, err error) {
 func (t *testRun) newWorld() *workload.World {
 	w := &workload.World{
 		History: &history.Recorder{}, Began: time.Now(), Limit: clientTimeout, Logger: slog.New(slog.DiscardHandler),
-		Rand: func(process int) *rand.Rand { return rand.New(rand.NewPCG(t.opts.Seed, uint64(process))) }, //nolint:gosec // process is not negative
+		Rand: func(process int) *rand.Rand { return rand.New(rand.NewPCG(t.opts.Seed, uint64(process))) },
 		Saw: func(event string, times int) {
 			t.mu.Lock()
 			defer t.mu.Unlock()

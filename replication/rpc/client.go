@@ -280,7 +280,7 @@ func (l *peerClient) onDisconnect(w *framedConn, err error) {
 	}
 	l.mu.Unlock()
 	l.failCalls(orphans, ErrClosed)
-	slices.SortFunc(broken, func(a, b *Sent) int { return int(a.id) - int(b.id) }) //nolint:gosec // IDs on one connection are close together
+	slices.SortFunc(broken, func(a, b *Sent) int { return int(a.id) - int(b.id) })
 	if closed {
 		l.failCalls(broken, ErrClosed)
 		return

@@ -61,16 +61,16 @@ func appendFrame(dst []byte, f *frame) []byte {
 	case kindResponse, kindChunk:
 	}
 	dst = append(dst, f.body...)
-	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4)) //nolint:gosec // bounded by maxFrame
+	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
 	return dst
 }
 
 func appendMicros(dst []byte, d time.Duration) []byte {
-	return binary.AppendUvarint(dst, uint64((max(0, d)+time.Microsecond-1)/time.Microsecond)) //nolint:gosec // not negative
+	return binary.AppendUvarint(dst, uint64((max(0, d)+time.Microsecond-1)/time.Microsecond))
 }
 
 func readMicros(r *codec.Reader) time.Duration {
-	return time.Duration(min(r.Uvarint(math.MaxUint64), uint64(time.Hour/time.Microsecond))) * time.Microsecond //nolint:gosec // bounded
+	return time.Duration(min(r.Uvarint(math.MaxUint64), uint64(time.Hour/time.Microsecond))) * time.Microsecond
 }
 
 // readFrame reads one frame into a new buffer, without the length prefix.
@@ -101,7 +101,7 @@ func decodeFrame(b []byte) (frame, error) {
 	case kindReceipt:
 		f.timeout = readMicros(&r)
 	case kindError:
-		f.code = uint16(r.Uvarint(math.MaxUint16)) //nolint:gosec // bounded
+		f.code = uint16(r.Uvarint(math.MaxUint16))
 	case kindResponse, kindChunk:
 	default:
 		r.Check(false)

@@ -94,7 +94,7 @@ func TestMemory_EndlessChunksAreBounded(t *testing.T) {
 		most      int64
 	}{
 		"one message":   {func(int) uint64 { return 1 }, 1, 1 << 20},
-		"many messages": {func(i int) uint64 { return uint64(i) }, 0, 4 << 20}, //nolint:gosec // not negative
+		"many messages": {func(i int) uint64 { return uint64(i) }, 0, 4 << 20},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -55,7 +55,7 @@ func encodeMeta(p ring.Peer) ([]byte, error) {
 		b = append(append(b, byte(len(text))), text...)
 	}
 	if p.Level > 0 {
-		b = append(b, byte(p.Level)) //nolint:gosec // a small number
+		b = append(b, byte(p.Level))
 	}
 	if len(b) > memberlist.MetaMaxSize {
 		return nil, fmt.Errorf("name, zone and addresses are %d bytes too long for gossip: shorten them", len(b)-memberlist.MetaMaxSize)

@@ -49,7 +49,7 @@ func (g *Gossip) rejoinLoop() {
 		if alone || len(seeds) > 0 && clusterless {
 			pause /= fastRejoinDivisor
 		}
-		jitter := time.Duration(g.opts.Rand() % uint64(max(1, pause/4))) //nolint:gosec // positive
+		jitter := time.Duration(g.opts.Rand() % uint64(max(1, pause/4)))
 		if g.opts.Sleep(g.ctx, pause+jitter) != nil {
 			return
 		}
@@ -128,7 +128,7 @@ func (g *Gossip) sampleAddrs(addrs []string, skip map[string]bool) []string {
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return skip[addr] })
 	picked := min(maxJoinsPerRound, len(addrs))
 	for i := range picked {
-		j := i + int(g.opts.Rand()%uint64(len(addrs)-i)) //nolint:gosec // below len
+		j := i + int(g.opts.Rand()%uint64(len(addrs)-i))
 		addrs[i], addrs[j] = addrs[j], addrs[i]
 	}
 	return addrs[:picked]

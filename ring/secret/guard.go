@@ -73,7 +73,7 @@ func (g *Guard) Renew(s *Secret) error {
 	roots := s.Roots()
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*pair}, ClientAuth: tls.RequireAnyClientCert,
-		InsecureSkipVerify:          true, //nolint:gosec // VerifyConnection checks the peer, which is identified by node ID and not by address
+		InsecureSkipVerify:          true,
 		VerifyConnection:            func(state tls.ConnectionState) error { return verifyPeer(state, roots) },
 		SessionTicketsDisabled:      true, // a resumed TLS session would stay valid after its cluster secret is removed
 		DynamicRecordSizingDisabled: true, // keeps an RPC message from being split into small TLS records

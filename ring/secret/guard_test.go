@@ -156,7 +156,7 @@ func TestGuard_RejectsNonNodeCertificate(t *testing.T) {
 				_ = server.Close()
 				done <- err
 			}()
-			c := tls.Client(client, &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, Certificates: own}) //nolint:gosec // the server is what is tested
+			c := tls.Client(client, &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, Certificates: own})
 			_, err := c.Read(make([]byte, 1))
 			if served := <-done; served == nil || err == nil {
 				t.Errorf("node got %v, client got %v", served, err)
@@ -218,7 +218,7 @@ func BenchmarkHandshake(b *testing.B) {
 	}
 	var nodes [2]*Guard
 	for i := range nodes {
-		if nodes[i], err = NewGuard(s, Options{Node: ring.NodeID(i + 1), Now: time.Now, Plain: func() bool { return false }, Logger: slog.New(slog.DiscardHandler)}); err != nil { //nolint:gosec // few
+		if nodes[i], err = NewGuard(s, Options{Node: ring.NodeID(i + 1), Now: time.Now, Plain: func() bool { return false }, Logger: slog.New(slog.DiscardHandler)}); err != nil {
 			b.Fatal(err)
 		}
 	}

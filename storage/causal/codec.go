@@ -100,13 +100,13 @@ func (s *Sibling) appendTo(dst []byte) []byte {
 	dst = appendDot(append(dst, s.encodedFlags()), s.Dot)
 	dst = append(dst, s.Op[:]...)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.Stamp))
-	dst = binary.AppendUvarint(dst, uint64(s.Expiry)) //nolint:gosec // readSibling casts it back
+	dst = binary.AppendUvarint(dst, uint64(s.Expiry))
 	dst = appendString(dst, s.ContentType)
 	dst = binary.AppendUvarint(dst, uint64(len(s.Meta)))
 	for _, pair := range s.Meta {
 		dst = appendString(appendString(dst, pair.Name), pair.Value)
 	}
-	dst = binary.AppendUvarint(dst, uint64(s.Size)) //nolint:gosec // not negative
+	dst = binary.AppendUvarint(dst, uint64(s.Size))
 	if s.Stripped {
 		return dst
 	}
@@ -229,11 +229,11 @@ func (d *decoder) readEpoch() Epoch {
 // that many elements of minSize bytes.
 func (d *decoder) readCount(minSize, maxCount int) int {
 	n := d.readUvarint()
-	if n > uint64(min(maxCount, len(d.rest)/minSize)) { //nolint:gosec // not negative
+	if n > uint64(min(maxCount, len(d.rest)/minSize)) {
 		d.fail()
 		return 0
 	}
-	return int(n) //nolint:gosec // bounded by the input length
+	return int(n)
 }
 
 func (d *decoder) readSize() int {
@@ -290,7 +290,7 @@ func (d *decoder) readSibling(s *Sibling) {
 	s.Tombstone, s.Stripped = flags&flagTombstone != 0, flags&flagStripped != 0
 	s.Dot = d.readDot()
 	copy(s.Op[:], d.readBytes(len(s.Op)))
-	s.Stamp, s.Expiry, s.ContentType = Stamp(d.readUint64()), int64(d.readUvarint()), d.readString() //nolint:gosec // the inverse of Append
+	s.Stamp, s.Expiry, s.ContentType = Stamp(d.readUint64()), int64(d.readUvarint()), d.readString()
 	if n := d.readCount(minPairSize, math.MaxInt); n > 0 {
 		s.Meta = make([]Pair, n)
 		for i := range s.Meta {

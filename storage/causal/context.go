@@ -44,12 +44,12 @@ const logicalBits = 16
 // representable range.
 func StampOf(t time.Time) Stamp {
 	const last = 1<<(64-logicalBits) - 1
-	return Stamp(uint64(min(max(0, t.UnixMilli()), last)) << logicalBits) //nolint:gosec // not negative
+	return Stamp(uint64(min(max(0, t.UnixMilli()), last)) << logicalBits)
 }
 
 // Time returns the physical component of the timestamp.
 func (s Stamp) Time() time.Time {
-	return time.UnixMilli(int64(s >> logicalBits)) //nolint:gosec // 48 bits
+	return time.UnixMilli(int64(s >> logicalBits))
 }
 
 // Next returns the smallest timestamp above s. It saturates at the maximum.

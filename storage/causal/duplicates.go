@@ -111,7 +111,7 @@ func (c Context) hasRemovalMarker(s *Sibling) bool {
 // its sum that those increments do not account for.
 func decodeCounter(value []byte) (path string, ops [][]byte, rest int64) {
 	n, used := binary.Uvarint(value)
-	if used <= 0 || n > uint64(len(value)-used) { //nolint:gosec // not negative
+	if used <= 0 || n > uint64(len(value)-used) {
 		return "", nil, 0
 	}
 	path, value = string(value[used:][:n]), value[used:][n:]

@@ -59,7 +59,7 @@ func (r Revision) Renews(old Revision) bool {
 // Append appends the revision's RevisionSize bytes: actor, counter, operation and expiry, big-endian.
 func (r Revision) Append(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, uint64(r.Dot.Actor)), r.Dot.Counter)
-	return binary.BigEndian.AppendUint64(append(dst, r.Op[:]...), uint64(r.Expiry)) //nolint:gosec // DecodeRevision casts back
+	return binary.BigEndian.AppendUint64(append(dst, r.Op[:]...), uint64(r.Expiry))
 }
 
 // DecodeRevision is the inverse of Append. It reports false unless b has exactly RevisionSize bytes.
@@ -70,6 +70,6 @@ func DecodeRevision(b []byte) (Revision, bool) {
 	return Revision{
 		Dot:    Dot{Actor: Actor(binary.BigEndian.Uint64(b)), Counter: binary.BigEndian.Uint64(b[8:])},
 		Op:     OpID(b[16:32]),
-		Expiry: int64(binary.BigEndian.Uint64(b[32:])), //nolint:gosec // the inverse of Append
+		Expiry: int64(binary.BigEndian.Uint64(b[32:])),
 	}, true
 }

@@ -34,7 +34,7 @@ type keyChooser struct {
 func (c *keyChooser) next(rng *rand.Rand) int {
 	switch c.choice {
 	case Zipfian:
-		return int(uint64(c.zipf.nextRank(rng)) * zipfStride % uint64(c.keys)) //nolint:gosec // both are positive and the product is below 2^64
+		return int(uint64(c.zipf.nextRank(rng)) * zipfStride % uint64(c.keys))
 	case Latest:
 		n := c.allocator.storedCount() // never decreases, which matters because the Zipfian generator cannot shrink
 		c.zipf.grow(n)

@@ -14,7 +14,7 @@ func testChooser(choice Distribution, keys int) *keyChooser {
 
 // keyFrequencies draws keys and returns the relative frequency of each.
 func keyFrequencies(c *keyChooser, n, draws int) []float64 {
-	rng := rand.New(rand.NewPCG(3, 4)) //nolint:gosec // not security-sensitive
+	rng := rand.New(rand.NewPCG(3, 4))
 	count := make([]float64, n)
 	for range draws {
 		count[c.next(rng)] += 1 / float64(draws)

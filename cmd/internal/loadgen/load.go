@@ -82,7 +82,7 @@ func (l *Load) errorKind(err error) string {
 
 // newRNG returns the deterministic random source of client i in a phase: 0 for Fill, 1 for Run.
 func (l *Load) newRNG(i, phase int) *rand.Rand {
-	return rand.New(rand.NewPCG(l.Seed, uint64(i)<<1|uint64(phase))) //nolint:gosec // not security-sensitive
+	return rand.New(rand.NewPCG(l.Seed, uint64(i)<<1|uint64(phase)))
 }
 
 // blockBytes is the maximum size of a valueSource block: twice the largest value that the measured stores accept.

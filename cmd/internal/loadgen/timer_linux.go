@@ -22,7 +22,7 @@ func newPreciseTimer(ctx context.Context) timer {
 	if err != nil {
 		return newRuntimeTimer(ctx)
 	}
-	file := os.NewFile(uintptr(fd), "timerfd") //nolint:gosec // a descriptor is not negative
+	file := os.NewFile(uintptr(fd), "timerfd")
 	// Setting the deadline fails only if the timer is closed, and then there is no sleep to interrupt.
 	return fdTimer{fd, file, context.AfterFunc(ctx, func() { _ = file.SetReadDeadline(time.Now()) })}
 }

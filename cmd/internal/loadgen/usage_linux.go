@@ -25,7 +25,7 @@ func readUsage(pid int) (usageSnapshot, error) {
 	}
 	return usageSnapshot{
 		cpu:      time.Duration(stat.CPUTime() * float64(time.Second)),
-		resident: int64(status.VmRSS), peak: int64(status.VmHWM), //nolint:gosec // memory sizes fit in an int64
+		resident: int64(status.VmRSS), peak: int64(status.VmHWM),
 	}, nil
 }
 
@@ -74,7 +74,7 @@ func listeningInodes(port int) (map[string]bool, error) {
 	}
 	inodes := make(map[string]bool)
 	for _, line := range append(four, six...) {
-		if line.St == listen && line.LocalPort == uint64(port) { //nolint:gosec // ports are not negative
+		if line.St == listen && line.LocalPort == uint64(port) {
 			inodes[fmt.Sprint(line.Inode)] = true
 		}
 	}

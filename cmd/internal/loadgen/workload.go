@@ -119,7 +119,7 @@ func (w Workload) Validate() error {
 }
 
 func (w *Workload) pickOp(rng *rand.Rand) Op {
-	n := int(rng.Uint32N(100)) //nolint:gosec // below 100
+	n := int(rng.Uint32N(100))
 	for op := range Modify {
 		if n -= w.Shares[op]; n < 0 {
 			return op

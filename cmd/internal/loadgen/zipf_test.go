@@ -17,7 +17,7 @@ func harmonicSum(n int) (sum float64) {
 func TestZipf_Distribution(t *testing.T) {
 	const draws = 1_000_000
 	for _, n := range []int{1, 2, 3, 10, 1000, 100_000} {
-		rng := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // not security-sensitive
+		rng := rand.New(rand.NewPCG(1, 2))
 		z := newZipf(n)
 		count := make([]int, n)
 		for range draws {
@@ -53,7 +53,7 @@ func TestZipf_GrowMatchesNew(t *testing.T) {
 }
 
 func BenchmarkZipf(b *testing.B) {
-	rng := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // not security-sensitive
+	rng := rand.New(rand.NewPCG(1, 2))
 	z := newZipf(100_000)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -24,7 +24,7 @@ func Relax() {
 		return // already re-executed, or slack is unavailable, as under a real-time policy
 	}
 	if program, err := os.Executable(); err == nil {
-		_ = syscall.Exec(program, os.Args, os.Environ()) //nolint:gosec // re-executes this program; returns only on failure
+		_ = syscall.Exec(program, os.Args, os.Environ())
 	}
 }
 

@@ -43,7 +43,7 @@ type Table struct {
 func NewTable(seed uint64, nodes int) *Table {
 	t := &Table{nodes: nodes, states: make(map[Pair]State), since: make(map[Pair]time.Time)}
 	for i := range nodes * nodes {
-		t.rngs = append(t.rngs, rand.New(rand.NewPCG(seed, uint64(i)))) //nolint:gosec // i is not negative
+		t.rngs = append(t.rngs, rand.New(rand.NewPCG(seed, uint64(i))))
 	}
 	return t
 }

@@ -16,7 +16,7 @@ func (op *Operator) GovernorStatus() request.Governor {
 	status := request.Governor{MiBps: s.Budget / mib, Own: s.Overridden, Factor: s.Factor, Cut: s.Throttled, Classes: s.Classes}
 	for v := range s.Baseline {
 		status.Requests = append(status.Requests, request.GovernedRequest{
-			Verb: background.Op(v).String(), Normal: s.Baseline[v], Recent: s.Recent[v], //nolint:gosec // there are two
+			Verb: background.Op(v).String(), Normal: s.Baseline[v], Recent: s.Recent[v],
 		})
 	}
 	return status

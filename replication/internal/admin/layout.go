@@ -48,7 +48,7 @@ func (op *Operator) buildLayout(state *ring.State) request.Layout {
 		l.Nodes = append(l.Nodes, request.LayoutNode{ID: m.ID, Name: m.Name, Zone: m.Zone, HTTP: status.HTTP, Up: status.Health == request.HealthUp})
 	}
 	for p := range state.Layout {
-		replicas := state.Primaries(ring.Partition(p)) //nolint:gosec // below 65,536
+		replicas := state.Primaries(ring.Partition(p))
 		row := make([]int, len(replicas))
 		for i, id := range replicas {
 			row[i] = index[id]

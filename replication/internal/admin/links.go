@@ -107,7 +107,7 @@ func (op *Operator) probeLinks(background.Event) (time.Duration, error) {
 	op.links.pings = after
 	op.links.mu.Unlock()
 	// Randomize the interval, because a fixed one could stay in phase with a member that stalls periodically.
-	return time.Duration(op.opts.Rand() % uint64(2*interval)), nil //nolint:gosec // positive, and a few seconds at most
+	return time.Duration(op.opts.Rand() % uint64(2*interval)), nil
 }
 
 // watchedMembers returns the members that follow this node in the cluster state, and the most distant member, whose

@@ -78,7 +78,7 @@ func (p *planBuilder) build() request.Plan {
 	}
 	plan.LowestReplicas, plan.LowestZones = p.state.Replicas, p.state.Replicas
 	for i, entry := range p.state.Layout {
-		p.addPartition(&plan, ring.Partition(i), entry.Serving, p.staged.Sets[i]) //nolint:gosec // below 65,536
+		p.addPartition(&plan, ring.Partition(i), entry.Serving, p.staged.Sets[i])
 	}
 	var slowest, steps time.Duration
 	keys, rate := p.op.averageKeys(p.state), p.state.Settings.TransferRate()
@@ -249,7 +249,7 @@ func (p *planBuilder) collectWarnings(plan request.Plan) []string {
 func (op *Operator) partitionBytes(state *ring.State) []int64 {
 	sizes, served, sum := make([]int64, len(state.Layout)), int64(0), int64(0)
 	for i := range state.Layout {
-		at := ring.Partition(i) //nolint:gosec // below 65,536
+		at := ring.Partition(i)
 		if !state.IsPrimary(at, op.self) {
 			continue
 		}
@@ -258,11 +258,11 @@ func (op *Operator) partitionBytes(state *ring.State) []int64 {
 			op.opts.Logger.Warn("cannot read partition size", slog.Int("partition", i), slog.String("error", err.Error()))
 			continue
 		}
-		sizes[i] = int64(n) //nolint:gosec // a disk's size
+		sizes[i] = int64(n)
 		served, sum = served+1, sum+sizes[i]
 	}
 	for i := range sizes {
-		if served > 0 && !state.IsPrimary(ring.Partition(i), op.self) { //nolint:gosec // below 65,536
+		if served > 0 && !state.IsPrimary(ring.Partition(i), op.self) {
 			sizes[i] = sum / served
 		}
 	}
@@ -273,7 +273,7 @@ func (op *Operator) partitionBytes(state *ring.State) []int64 {
 func (op *Operator) averageKeys(state *ring.State) int64 {
 	var partitions, sum int64
 	for i := range state.Layout {
-		if counts, known := op.opts.Store.Trees.Residue(ring.Partition(i)); known { //nolint:gosec // below 65,536
+		if counts, known := op.opts.Store.Trees.Residue(ring.Partition(i)); known {
 			partitions, sum = partitions+1, sum+int64(counts.Objects)
 		}
 	}

@@ -201,7 +201,7 @@ func (op *Operator) diskStatus() *request.Disk {
 	if !s.Known {
 		return nil
 	}
-	disk := &request.Disk{Free: int64(s.Free), Total: int64(s.Total), Mark: int64(s.Low)} //nolint:gosec // a disk's size
+	disk := &request.Disk{Free: int64(s.Free), Total: int64(s.Total), Mark: int64(s.Low)}
 	if left := float64(disk.Free - disk.Mark); left > 0 && left < s.Loss*diskForecastHorizon.Seconds() {
 		disk.FullIn = time.Duration(left / s.Loss * float64(time.Second))
 	}

@@ -21,7 +21,7 @@ import (
 func (n *testNode) verifyAll(t *testing.T, opts request.VerifyOptions) (keys, repaired int64, differing []request.DifferingKey, away []string) {
 	t.Helper()
 	for p := range n.Agent.ClusterState().Partitions {
-		opts.Partition, opts.After = ring.Partition(p), "" //nolint:gosec // there are eight
+		opts.Partition, opts.After = ring.Partition(p), ""
 		for {
 			v, err := n.Verify(t.Context(), opts)
 			if err != nil {

@@ -332,7 +332,7 @@ func (op *Operator) localFigures(ctx context.Context) *request.Figures {
 	}
 	// An error can be ignored here, because the node's status already has an alarm for a failed store.
 	if s, err := op.opts.Store.Stats(ctx); err == nil {
-		f.DiskBytes = int64(s.DiskBytes) //nolint:gosec // a disk's size
+		f.DiskBytes = int64(s.DiskBytes)
 	}
 	return f
 }
@@ -342,7 +342,7 @@ func residentBytes() uint64 {
 	var pages uint64
 	if statm, err := os.ReadFile("/proc/self/statm"); err == nil {
 		if _, err := fmt.Sscan(string(statm), new(uint64), &pages); err == nil {
-			return pages * uint64(os.Getpagesize()) //nolint:gosec // positive
+			return pages * uint64(os.Getpagesize())
 		}
 	}
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}

@@ -48,7 +48,7 @@ func (b *treeBuilder) nextTree(now time.Time) (p ring.Partition, due time.Time, 
 	if state == nil || b.syncer.opts.Interval <= 0 {
 		return 0, time.Time{}, false
 	}
-	q := ring.Partition(state.Partitions) //nolint:gosec // partition counts are small
+	q := ring.Partition(state.Partitions)
 	for i := range q {
 		p := (b.cursor + i) % q
 		owned, known := b.syncer.opts.Store.Trees.State(p)
@@ -164,7 +164,7 @@ func RootRequest(p ring.Partition) []byte { return encodeRootRequest(p, 0) }
 func decodeRootRequest(b []byte) (p ring.Partition, root uint64, err error) {
 	r := codec.NewReader(b, streaming.ErrMalformed)
 	r.Check(r.Byte() == kindRoot)
-	p, root = ring.Partition(r.Uvarint(1<<31)), r.Uint64() //nolint:gosec // bounded by Uvarint
+	p, root = ring.Partition(r.Uvarint(1<<31)), r.Uint64()
 	return p, root, r.End()
 }
 

@@ -173,7 +173,7 @@ func (s *Syncer) updateSchedule(state *ring.State, now time.Time) {
 	// Iterate in a fixed order, so that the random delays of the comparisons are reproducible in simulations.
 	for i, e := range state.Layout {
 		for _, id := range e.Serving {
-			p := replicaPair{ring.Partition(i), id} //nolint:gosec // partition counts are small
+			p := replicaPair{ring.Partition(i), id}
 			if !s.sharesPartition(state, p) {
 				continue
 			}

@@ -364,7 +364,7 @@ func TestPush_ReadsObjectsLazily(t *testing.T) {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			read := int(env.nodes[0].Store.Counters.Reads.Load() - before) //nolint:gosec // the count is small
+			read := int(env.nodes[0].Store.Counters.Reads.Load() - before)
 			ahead = max(ahead, read-sent)
 			sent++
 			return nil
@@ -390,7 +390,7 @@ func TestPush_ReportsEveryError(t *testing.T) {
 		})
 		keys := []storage.Key{key(1), key(2)}
 		for i, k := range keys {
-			n.Put(k, object(write(uint64(i+1), 1, "v"))) //nolint:gosec // not negative
+			n.Put(k, object(write(uint64(i+1), 1, "v")))
 		}
 		m := &syncSession{syncer: n.syncer, replicaPair: replicaPair{node: env.nodes[1].ID}, state: n.ClusterState()}
 		err := m.pushObjects(keys)

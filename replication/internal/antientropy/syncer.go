@@ -154,7 +154,7 @@ func (s *Syncer) Stats() Stats {
 type jitterSource struct{ source *rand.Rand }
 
 func (s *Syncer) newJitter(stream uint64) jitterSource {
-	return jitterSource{rand.New(rand.NewPCG(uint64(s.self), stream))} //nolint:gosec // jitter need not be unpredictable
+	return jitterSource{rand.New(rand.NewPCG(uint64(s.self), stream))}
 }
 
 // around returns a random duration within 25% of d.

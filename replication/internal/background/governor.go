@@ -197,7 +197,7 @@ var ErrUnknownClass = errors.New("unknown background work class")
 func ParseClass(name string) (Class, error) {
 	names := request.WorkClasses()
 	if at := slices.Index(names, name); at >= 0 {
-		return Class(at), nil //nolint:gosec // there are only five classes
+		return Class(at), nil
 	}
 	return 0, fmt.Errorf("%w %q; valid classes are %v", ErrUnknownClass, name, names)
 }
@@ -245,7 +245,7 @@ func (g *Governor) Stats() GovernorStats {
 	}
 	for c := range g.buckets {
 		b := &g.buckets[c]
-		s.Classes = append(s.Classes, request.GovernedClass{Class: Class(c).String(), Bytes: b.bytes, Waits: b.waits, Paused: b.paused}) //nolint:gosec // there are only five classes
+		s.Classes = append(s.Classes, request.GovernedClass{Class: Class(c).String(), Bytes: b.bytes, Waits: b.waits, Paused: b.paused})
 	}
 	return s
 }

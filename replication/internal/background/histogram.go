@@ -28,7 +28,7 @@ func (h *latencyHistogram) add(d time.Duration) { h[bucketOf(d)].Add(1) }
 func bucketOf(d time.Duration) int {
 	us := uint64(max(d.Microseconds(), 0))
 	shift := max(bits.Len64(us)-subBits-1, 0)
-	return min(shift<<subBits+int(us>>shift), histogramBuckets-1) //nolint:gosec // us>>shift is below 16
+	return min(shift<<subBits+int(us>>shift), histogramBuckets-1)
 }
 
 // bucketLowerBound returns the shortest duration that falls into a bucket.

@@ -98,7 +98,7 @@ func parseCursor(text string) (*cursor, error) {
 	n := r.Uvarint(maxCursorNodes)
 	r.Check(n > 0)
 	if version == compactCursorVersion {
-		c.readCompact(&r, lowest, int(n)) //nolint:gosec // at most maxCursorNodes
+		c.readCompact(&r, lowest, int(n))
 		r.Check(c.positions.minTimestamp() == causal.Stamp(lowest))
 	} else {
 		for range n {

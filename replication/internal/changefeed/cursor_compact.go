@@ -61,7 +61,7 @@ func (ps memberPositions) roundingTimes(isUp func(ring.NodeID) bool) []causal.St
 // appendCompact appends the part of a compact cursor that follows the lowest timestamp.
 func (ps memberPositions) appendCompact(b []byte, times []causal.Stamp) []byte {
 	ids := slices.Sorted(maps.Keys(ps))
-	b = append(binary.BigEndian.AppendUint64(b, hashMembers(ids)), byte(len(times)-1)) //nolint:gosec // below maxCursorTimes
+	b = append(binary.BigEndian.AppendUint64(b, hashMembers(ids)), byte(len(times)-1))
 	for i := 1; i < len(times); i++ {
 		b = binary.AppendUvarint(b, uint64(times[i]-times[i-1]))
 	}
@@ -72,7 +72,7 @@ func (ps memberPositions) appendCompact(b []byte, times []causal.Stamp) []byte {
 			index--
 		}
 		for bit := range indexBits {
-			indexes.SetBit(&indexes, i*indexBits+bit, uint(index>>bit&1)) //nolint:gosec // one bit
+			indexes.SetBit(&indexes, i*indexBits+bit, uint(index>>bit&1))
 		}
 	}
 	return append(b, indexes.FillBytes(make([]byte, (len(ids)*indexBits+7)/8))...)
@@ -96,7 +96,7 @@ func (c *cursor) readCompact(r *codec.Reader, lowest uint64, n int) {
 			index |= indexes.Bit(rank*indexBits+bit) << bit
 		}
 		if r.Check(index < uint(len(c.times))); r.Err() == nil {
-			c.positions[ring.NodeID(rank)] = logPosition{at: c.times[index], copies: c.times[index]} //nolint:gosec // not negative
+			c.positions[ring.NodeID(rank)] = logPosition{at: c.times[index], copies: c.times[index]}
 		}
 	}
 }
@@ -107,7 +107,7 @@ func (c *cursor) resolveMembers(state *ring.State, ofNewMember causal.Stamp) mem
 	ps := uniformPositions(state, logPosition{at: ofNewMember, copies: ofNewMember})
 	if ids := slices.Sorted(maps.Keys(ps)); len(ids) == len(c.positions) && hashMembers(ids) == c.members {
 		for rank, id := range ids {
-			ps[id] = c.positions[ring.NodeID(rank)] //nolint:gosec // not negative
+			ps[id] = c.positions[ring.NodeID(rank)]
 		}
 	}
 	return ps

@@ -13,7 +13,7 @@ import (
 func TestCompactCursor_RoundsDown(t *testing.T) {
 	const second, now = causal.Stamp(1000 << 16), causal.Stamp(1 << 56)
 	for seed := range uint64(50) {
-		r := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // a test
+		r := rand.New(rand.NewPCG(seed, 0))
 		state, positions, down := &ring.State{}, memberPositions{}, map[ring.NodeID]bool{}
 		for i := range 99 {
 			id, at := ring.NodeID(r.Uint64()), now-causal.Stamp(r.Uint64N(uint64(second)))

@@ -315,7 +315,7 @@ func TestModel_NodeReplacement(t *testing.T) {
 				t.Fatalf("seed %d: of %d writes, %v were never delivered, although node %v has them", seed, len(m.writes), missing, o.ID)
 			}
 		}
-		replaced += int(m.latestState.Version - 1) //nolint:gosec // small
+		replaced += int(m.latestState.Version - 1)
 	}
 	if replaced < modelSeeds {
 		t.Errorf("%d nodes were replaced in %d runs", replaced, modelSeeds)

@@ -68,7 +68,7 @@ func (r *Reader) Uvarint(limit uint64) uint64 {
 
 // Bytes reads a length-prefixed byte string of at most limit bytes.
 func (r *Reader) Bytes(limit int) []byte {
-	return r.Take(int(r.Uvarint(uint64(max(limit, 0))))) //nolint:gosec // bounded by limit
+	return r.Take(int(r.Uvarint(uint64(max(limit, 0)))))
 }
 
 // Key reads a bucket name and a key. It enforces the maximum lengths of storage.Key, but allows empty ones.

@@ -56,11 +56,11 @@ func (a *Agent) staggerStart(ctx context.Context) {
 	if r == nil || state == nil || a.opts.Clock.Now().Sub(r.seenAt) >= contentionWindow {
 		return
 	}
-	slots := (uint64(max(0, slices.Index(state.Voters, a.opts.Self))) + state.Version) % 2 //nolint:gosec // not negative
+	slots := (uint64(max(0, slices.Index(state.Voters, a.opts.Self))) + state.Version) % 2
 	if a.opts.Clock.Now().Sub(a.lastWinTime) < yieldDelay {
 		slots = 2
 	}
-	_ = clock.Sleep(ctx, a.opts.Clock, time.Duration(slots)*max(initialBackoff, a.lastWinDuration/3)) //nolint:gosec // at most 2; the caller notices a canceled ctx
+	_ = clock.Sleep(ctx, a.opts.Clock, time.Duration(slots)*max(initialBackoff, a.lastWinDuration/3))
 }
 
 // PendingBuckets gives access to the buckets that a node is waiting to auto-create on first use. Their names are

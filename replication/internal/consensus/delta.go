@@ -94,7 +94,7 @@ func encodeDelta(base, target []byte) []byte {
 	start, end := 0, 0 // the range of base that precedes literal
 	flush := func() {
 		for _, n := range []int{start, end - start, len(literal)} {
-			ops = binary.AppendUvarint(ops, uint64(n)) //nolint:gosec // not negative
+			ops = binary.AppendUvarint(ops, uint64(n))
 		}
 		ops, literal = append(ops, literal...), literal[:0]
 	}

@@ -139,7 +139,7 @@ func (gc *Collector) Report() Report {
 	report := gc.Stats()
 	if state := gc.opts.Cluster.ClusterState(); state != nil {
 		for p := range state.Layout {
-			residue, _ := gc.opts.Store.Trees.Residue(ring.Partition(p)) //nolint:gosec // partition counts are small
+			residue, _ := gc.opts.Store.Trees.Residue(ring.Partition(p))
 			report.DeletedOrExpiring += residue.Mortal
 			report.Prunable += residue.Wide
 		}

@@ -48,7 +48,7 @@ func (r *Reclaimer) compactGarbage(state *ring.State) error {
 	}
 	opts := &r.gc.opts
 	space, garbage, idle := opts.Store.Space.State(), r.garbage(state), opts.Clock.Now().Sub(r.lastCompaction)
-	maxLive, free := int64(maxSpanBytes), int64(space.Free) //nolint:gosec // a disk size fits in int64
+	maxLive, free := int64(maxSpanBytes), int64(space.Free)
 	if space.Known {
 		maxLive = min(maxLive, free/freeDivisor)
 	}
@@ -90,13 +90,13 @@ func (r *Reclaimer) compactSpan(s partitionSpan) error {
 func (r *Reclaimer) splitIntoSpans(state *ring.State, maxLive int64) ([]partitionSpan, error) {
 	spans := []partitionSpan{{}}
 	for i := range state.Layout {
-		p := ring.Partition(i) //nolint:gosec // partition counts are small
+		p := ring.Partition(i)
 		size, err := r.gc.opts.Store.Partitions.Bytes(p)
 		if err != nil {
 			return nil, err
 		}
 		garbage := r.gc.opts.Store.Partitions.Garbage(p)
-		live := max(int64(size)-garbage, 0) //nolint:gosec // a disk size fits in int64
+		live := max(int64(size)-garbage, 0)
 		if s := &spans[len(spans)-1]; i == 0 || s.live+live <= maxLive {
 			s.last, s.garbage, s.live = p, s.garbage+garbage, s.live+live
 		} else {
@@ -109,7 +109,7 @@ func (r *Reclaimer) splitIntoSpans(state *ring.State, maxLive int64) ([]partitio
 // garbage estimates the bytes that compactions would free in the whole store.
 func (r *Reclaimer) garbage(state *ring.State) (bytes int64) {
 	for p := range state.Layout {
-		bytes += r.gc.opts.Store.Partitions.Garbage(ring.Partition(p)) //nolint:gosec // partition counts are small
+		bytes += r.gc.opts.Store.Partitions.Garbage(ring.Partition(p))
 	}
 	return bytes
 }

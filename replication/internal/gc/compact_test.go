@@ -32,7 +32,7 @@ func TestCompaction_AfterDeletes(t *testing.T) {
 			for i := range tc.deleted {
 				m.storeObject(t, c.placeKey(fmt.Sprint(i)), tombstoneObject(2), false)
 			}
-			before, deleted := m.tableBytes(t), uint64(tc.deleted*len(value)) //nolint:gosec // not negative
+			before, deleted := m.tableBytes(t), uint64(tc.deleted*len(value))
 			if tc.expedite {
 				m.Reclaimer.Expedite()
 			}

@@ -37,7 +37,7 @@ func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
 	// awaited maps each partition to the other members that do not know its epochs either.
 	awaited := map[ring.Partition][]ring.NodeID{}
 	for i := range state.Layout {
-		if p := ring.Partition(i); gc.opts.Store.Epochs.Of(p).Awaited && !state.Excludes(p, gc.opts.Self) { //nolint:gosec // partition counts are small
+		if p := ring.Partition(i); gc.opts.Store.Epochs.Of(p).Awaited && !state.Excludes(p, gc.opts.Self) {
 			awaited[p] = nil
 		}
 	}
@@ -95,7 +95,7 @@ func (gc *Collector) fetchEpochs(state *ring.State, from ring.NodeID, partitions
 func (gc *Collector) epochTable(state *ring.State, partitions []ring.Partition) *roundResponse {
 	if len(partitions) == 0 {
 		for p := range state.Layout {
-			partitions = append(partitions, ring.Partition(p)) //nolint:gosec // partition counts are small
+			partitions = append(partitions, ring.Partition(p))
 		}
 	}
 	resp := &roundResponse{Epochs: make([]epochPair, len(partitions))}

@@ -99,7 +99,7 @@ func (r *Reclaimer) reclaimExpired(state *ring.State) error {
 	var errs []error
 	partitions, now := r.gc.opts.Store.Partitions, r.gc.expiryTime()
 	for i := range state.Layout {
-		p := ring.Partition(i) //nolint:gosec // partition counts are small
+		p := ring.Partition(i)
 		if !partitions.TakeExpiry(p, now) {
 			continue
 		}

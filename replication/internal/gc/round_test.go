@@ -296,7 +296,7 @@ func counterDocument(t *testing.T, actors int) *causal.Object {
 	t.Helper()
 	var o *causal.Object
 	for actor := range actors {
-		o = incrementedBy(t, o, causal.Dot{Actor: causal.Actor(actor + 1), Counter: 1}) //nolint:gosec // the count is small
+		o = incrementedBy(t, o, causal.Dot{Actor: causal.Actor(actor + 1), Counter: 1})
 	}
 	return o
 }

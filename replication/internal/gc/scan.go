@@ -37,7 +37,7 @@ func (gc *Collector) duePartitions(state *ring.State) []ring.Partition {
 	}
 	var due []ring.Partition
 	for i, e := range state.Layout {
-		p := ring.Partition(i) //nolint:gosec // partition counts are small
+		p := ring.Partition(i)
 		if len(e.Serving) == 0 || e.Serving[0] != gc.opts.Self || now.Before(gc.nextScan[p]) {
 			continue
 		}

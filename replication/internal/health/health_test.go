@@ -223,9 +223,9 @@ func TestProbe_MutualProbesRateLimited(t *testing.T) {
 				networks := []*pairedNetwork{{self: 1, calls: &calls, err: tc.err}, {self: 2, calls: &calls, err: tc.err}}
 				nodes := make([]*Health, 2)
 				for i := range nodes {
-					other := ring.NodeID(2 - i) //nolint:gosec // 1 or 2
+					other := ring.NodeID(2 - i)
 					nodes[i] = New(Options{
-						Self: ring.NodeID(i + 1), Members: &staticGossip{peers: []ring.Peer{{ID: other, Nonce: 1, RPC: "n:1", Leaving: tc.leaving}}}, //nolint:gosec // 1 or 2
+						Self: ring.NodeID(i + 1), Members: &staticGossip{peers: []ring.Peer{{ID: other, Nonce: 1, RPC: "n:1", Leaving: tc.leaving}}},
 						Dial: networks[i], Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler), OnUp: func(ring.NodeID) {}, OnOutage: func(Node) {},
 					})
 					defer nodes[i].Close()
@@ -233,7 +233,7 @@ func TestProbe_MutualProbesRateLimited(t *testing.T) {
 				networks[0].other, networks[1].other = nodes[1], nodes[0]
 				for i, h := range nodes {
 					h.Start()
-					h.MarkDown(ring.NodeID(2-i), "test failure") //nolint:gosec // 1 or 2
+					h.MarkDown(ring.NodeID(2-i), "test failure")
 				}
 				time.Sleep(10 * time.Second)
 				if n := calls.Load(); n > 1000 || n < 20 {

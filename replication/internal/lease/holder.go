@@ -130,7 +130,7 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 	roots, actors := h.collectRoots(id, grantor, state)
 	duration := DurationFor(h.distance(id))
 	if duration > GrantDuration && state.Format >= longLeaseLevel {
-		roots, actors = slices.Insert(roots, 0, partitionRoot{durationEntry, uint64(duration)}), slices.Insert(actors, 0, 0) //nolint:gosec // positive
+		roots, actors = slices.Insert(roots, 0, partitionRoot{durationEntry, uint64(duration)}), slices.Insert(actors, 0, 0)
 	}
 	call := rpc.Call{Method: message.MethodLease, Class: rpc.Small, Body: encodeRequest(roots), Document: state.Version}
 	h.send(id, call, func(reply rpc.Reply) {
@@ -178,7 +178,7 @@ func (h *Holder) leasablePartitions(state *ring.State) []ring.Partition {
 	}
 	fresh := &leasablePartitions{state: state}
 	for i := range state.Layout {
-		if p := ring.Partition(i); state.Primaries(p)[0] == h.store.NodeID() { //nolint:gosec // bounded by the partition count
+		if p := ring.Partition(i); state.Primaries(p)[0] == h.store.NodeID() {
 			fresh.partitions = append(fresh.partitions, p)
 		}
 	}

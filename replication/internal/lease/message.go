@@ -37,7 +37,7 @@ func encodeRequest(roots []partitionRoot) []byte {
 func decodeRequest(b []byte) (roots []partitionRoot, err error) {
 	r := codec.NewReader(b, message.ErrMalformed)
 	for r.More() {
-		roots = append(roots, partitionRoot{ring.Partition(r.Uvarint(maxPartition)), r.Uint64()}) //nolint:gosec // bounded
+		roots = append(roots, partitionRoot{ring.Partition(r.Uvarint(maxPartition)), r.Uint64()})
 	}
 	r.Check(len(roots) <= maxRootsPerRequest || len(roots) == maxRootsPerRequest+1 && roots[0].partition == durationEntry)
 	return roots, r.End()
@@ -48,5 +48,5 @@ func requestedDuration(roots []partitionRoot) time.Duration {
 	if len(roots) == 0 || roots[0].partition != durationEntry {
 		return GrantDuration
 	}
-	return time.Duration(min(roots[0].root, math.MaxInt64)) //nolint:gosec // bounded
+	return time.Duration(min(roots[0].root, math.MaxInt64))
 }

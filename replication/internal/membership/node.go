@@ -180,7 +180,7 @@ func (n *Node) Close() error {
 func Nonce(now time.Time, entropy uint64) uint64 {
 	// A nonce has this many random low bits. The millisecond timestamp above them lasts until the year 2500.
 	const random = 20
-	return uint64(now.UnixMilli())<<random | entropy>>(64-random) //nolint:gosec // after 1970
+	return uint64(now.UnixMilli())<<random | entropy>>(64-random)
 }
 
 // newHello returns the handshake that this node sends on every connection.

@@ -23,11 +23,11 @@ func fillFields(t *testing.T, v reflect.Value, counter *int64) {
 	case v.CanInt():
 		v.SetInt(*counter * (1 - *counter%2*2)) // odd ones are negative
 	case v.CanUint():
-		v.SetUint(uint64(*counter)) //nolint:gosec // positive
+		v.SetUint(uint64(*counter))
 	case kind == reflect.Bool:
 		v.SetBool(true)
 	case kind == reflect.String:
-		v.SetString(string(rune('0' + *counter))) //nolint:gosec // small
+		v.SetString(string(rune('0' + *counter)))
 	case kind == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
 		fillFields(t, v.Elem(), counter)

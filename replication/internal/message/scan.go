@@ -125,7 +125,7 @@ type EpochDigest [4]byte
 // which matches any digest, if the store does not know the round yet or is rebuilding the partition after a rollback.
 func EpochDigestOf(e storage.Epochs) (m EpochDigest) {
 	if !e.Awaited && !e.Fenced {
-		binary.BigEndian.PutUint32(m[:], uint32(e.Raised.Round)|1) //nolint:gosec // truncation is intended
+		binary.BigEndian.PutUint32(m[:], uint32(e.Raised.Round)|1)
 	}
 	return m
 }

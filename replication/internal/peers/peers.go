@@ -173,7 +173,7 @@ func (p *Peers) FetchWallTime(ctx context.Context, id ring.NodeID) (int64, error
 		return 0, err
 	}
 	r := codec.NewReader(resp, message.ErrMalformed)
-	_, wall := r.Uint64(), int64(r.Uint64()) //nolint:gosec // reverses the sender's conversion
+	_, wall := r.Uint64(), int64(r.Uint64())
 	return wall, r.End()
 }
 

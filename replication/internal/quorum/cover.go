@@ -37,9 +37,9 @@ func NewCover(partitions int, need func(ring.Partition) (quorum int, replicas []
 		missing: make([]int8, partitions), unassigned: make([]int8, partitions),
 	}
 	for i := range partitions {
-		p := ring.Partition(i) //nolint:gosec // bounded by the partition count
+		p := ring.Partition(i)
 		quorum, replicas := need(p)
-		c.missing[p] = int8(quorum) //nolint:gosec // bounded by the replica count
+		c.missing[p] = int8(quorum)
 		c.addUnassigned(p, quorum)
 		if quorum > 0 {
 			c.unmet++
@@ -55,7 +55,7 @@ func NewCover(partitions int, need func(ring.Partition) (quorum int, replicas []
 }
 
 func (c *Cover) addUnassigned(p ring.Partition, delta int) {
-	c.unassigned[p] += int8(delta) //nolint:gosec // bounded by the replica count
+	c.unassigned[p] += int8(delta)
 	if c.unassigned[p] > 0 {
 		c.needsNode.Add(p)
 	} else {
@@ -156,5 +156,5 @@ func (c *Cover) IsMet() bool { return c.unmet == 0 }
 // FirstUnmet returns the first partition without a quorum, and the number of responses that it is missing.
 func (c *Cover) FirstUnmet() (ring.Partition, int) {
 	p := max(slices.IndexFunc(c.missing, func(n int8) bool { return n > 0 }), 0)
-	return ring.Partition(p), int(max(c.missing[p], 0)) //nolint:gosec // not negative
+	return ring.Partition(p), int(max(c.missing[p], 0))
 }

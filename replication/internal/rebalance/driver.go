@@ -202,7 +202,7 @@ func (v clusterView) findReplaceableExpelled() (ring.NodeID, bool) {
 func (v clusterView) readyMoves() []ring.Move {
 	copying := map[ring.NodeID]int{}
 	for i, e := range v.state.Layout {
-		if e.Phase == ring.PhaseCopy && !v.isCopyComplete(ring.Partition(i), e) { //nolint:gosec // partition counts are small
+		if e.Phase == ring.PhaseCopy && !v.isCopyComplete(ring.Partition(i), e) {
 			for _, id := range Copiers(e) {
 				copying[id]++
 			}
@@ -210,7 +210,7 @@ func (v clusterView) readyMoves() []ring.Move {
 	}
 	var moves []ring.Move
 	for i, e := range v.state.Layout {
-		p := ring.Partition(i) //nolint:gosec // partition counts are small
+		p := ring.Partition(i)
 		m := ring.Move{Partition: p, From: e.Phase, Changed: e.Changed}
 		ready := false
 		switch e.Phase {

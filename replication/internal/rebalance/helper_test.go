@@ -124,7 +124,7 @@ func (env *testEnv) enterCopyPhaseWithTrees() {
 func (env *testEnv) putKeys(first, n int, at ...int) {
 	env.t.Helper()
 	for i := first; i < first+n; i++ {
-		o := testcluster.Object(testcluster.Write(uint64(1000+i), 1, string(make([]byte, 100)))) //nolint:gosec // not negative
+		o := testcluster.Object(testcluster.Write(uint64(1000+i), 1, string(make([]byte, 100))))
 		for _, a := range at {
 			env.nodes[a].Put(testKey(i), o)
 		}

@@ -86,7 +86,7 @@ func (rb *Rebalancer) progressLocked(state *ring.State) Progress {
 	}
 	progress.Sent = sent - rb.baseline.sent
 	for i, e := range state.Layout {
-		p := ring.Partition(i) //nolint:gosec // partition counts are small
+		p := ring.Partition(i)
 		if rb.drops[p] >= since && !e.StoresWrites(rb.self) && !slices.Contains(e.Former, rb.self) {
 			progress.HandedOver++
 		}
@@ -109,7 +109,7 @@ func (rb *Rebalancer) progressLocked(state *ring.State) Progress {
 
 func (rb *Rebalancer) diskSpace() Space {
 	s := rb.opts.Store.Space.State()
-	return Space{Known: s.Known, Free: int64(s.Free), Watermark: int64(s.Low), Low: s.Level != storage.SpaceOK} //nolint:gosec // disk sizes fit in an int64
+	return Space{Known: s.Known, Free: int64(s.Free), Watermark: int64(s.Low), Low: s.Level != storage.SpaceOK}
 }
 
 // rateWindowSeconds is the window for transfer rates. It is long enough to smooth out throttling, and short enough to
@@ -134,7 +134,7 @@ func (m *rateMeter) Add(n int64) {
 	second := m.clock.Now().Unix()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := &m.slots[uint64(second)%rateWindowSeconds] //nolint:gosec // any slot will do for a time before 1970
+	s := &m.slots[uint64(second)%rateWindowSeconds]
 	if s.second != second {
 		*s = meterSlot{second: second}
 	}

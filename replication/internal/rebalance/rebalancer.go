@@ -229,7 +229,7 @@ func (rb *Rebalancer) pendingJobs() (jobs []transferJob, waiting bool) {
 		return nil, !errors.Is(err, storage.ErrClosed)
 	}
 	for i, entry := range state.Layout {
-		p := ring.Partition(i) //nolint:gosec // partition counts are small
+		p := ring.Partition(i)
 		switch {
 		case rb.opts.Store.Epochs.Of(p).Fenced:
 			waiting = waiting || state.Change != nil || !entry.StoresWrites(rb.self)

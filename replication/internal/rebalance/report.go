@@ -81,7 +81,7 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 	r.StateVersion, r.Quarantined = state.Version, len(rb.opts.Store.Epochs.Quarantined()) > 0
 	rb.mu.Lock()
 	for i, e := range state.Layout {
-		rb.reportPartitionLocked(r, ring.Partition(i), e) //nolint:gosec // partition counts are small
+		rb.reportPartitionLocked(r, ring.Partition(i), e)
 	}
 	rb.mu.Unlock()
 	return r, rb.opts.Store.Commits.Barrier(ctx)

@@ -77,7 +77,7 @@ func (r *Replica) HandlePing(_ context.Context, req *rpc.Request) ([]byte, error
 	if err := r.opts.Store.Fault.Err(); err != nil {
 		return nil, message.Rejection{Err: err}
 	}
-	wall := uint64(r.opts.Clock.Now().UnixMilli()) //nolint:gosec // the receiver converts it back
+	wall := uint64(r.opts.Clock.Now().UnixMilli())
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), wall), wall), nil
 }
 

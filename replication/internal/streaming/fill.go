@@ -71,13 +71,13 @@ func (f *FillProgress) Done(from ring.NodeID) bool {
 func (f *FillProgress) Estimate() (received, remaining int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	remaining = max(0, int64(f.partitionBytes)-int64(f.Bytes)) //nolint:gosec // disk sizes fit in an int64
+	remaining = max(0, int64(f.partitionBytes)-int64(f.Bytes))
 	for _, s := range f.Sources {
 		if s.Done {
 			remaining = 0
 		}
 	}
-	return int64(f.Bytes), remaining //nolint:gosec // disk sizes fit in an int64
+	return int64(f.Bytes), remaining
 }
 
 // beginSource registers a replica as a source of the partition's data, and returns the position from which to resume
@@ -97,7 +97,7 @@ func (f *FillProgress) beginSource(from ring.NodeID) (s sourceProgress, first bo
 func (f *FillProgress) recordBytes(received int, partitionBytes uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.partitionBytes, f.Bytes = max(f.partitionBytes, partitionBytes), f.Bytes+uint64(received) //nolint:gosec // sizes are not negative
+	f.partitionBytes, f.Bytes = max(f.partitionBytes, partitionBytes), f.Bytes+uint64(received)
 }
 
 // save persists that a source's objects up to position s have been merged. Its fsync also makes them durable.

@@ -45,7 +45,7 @@ func (f Format) EncodeRequest(req *Request) []byte {
 func (f Format) DecodeRequest(body []byte) (*Request, error) {
 	r := codec.NewReader(body, ErrMalformed)
 	r.Check(f == FormatRange || r.Byte() == byte(f))
-	req := &Request{Partition: ring.Partition(r.Uvarint(1 << 31)), Digests: f == FormatDigests} //nolint:gosec // bounded by Uvarint
+	req := &Request{Partition: ring.Partition(r.Uvarint(1 << 31)), Digests: f == FormatDigests}
 	switch f {
 	case FormatRange:
 		req.First, req.Last = ring.Position(r.Uint64()), ring.Position(r.Uint64())

@@ -133,7 +133,7 @@ func (c *Cluster) WithEntry(e ring.Entry, partitions ...ring.Partition) *ring.St
 	return c.Next(func(next *ring.State) {
 		e.Changed = next.Version
 		for p := range next.Layout {
-			if len(partitions) == 0 || slices.Contains(partitions, ring.Partition(p)) { //nolint:gosec // partition counts are small
+			if len(partitions) == 0 || slices.Contains(partitions, ring.Partition(p)) {
 				next.Layout[p] = e
 			}
 		}

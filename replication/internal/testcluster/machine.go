@@ -40,7 +40,7 @@ const (
 // initStore names the i-th machine and opens its store.
 func (m *Machine) initStore(t testing.TB, i int, disk func(i int) vfs.FS) {
 	t.Helper()
-	m.t, m.Name, m.Disk, m.rand = t, fmt.Sprintf("n%d", i), vfs.NewMem(), rand.New(rand.NewPCG(uint64(i), 0)) //nolint:gosec // i is small
+	m.t, m.Name, m.Disk, m.rand = t, fmt.Sprintf("n%d", i), vfs.NewMem(), rand.New(rand.NewPCG(uint64(i), 0))
 	if disk != nil {
 		m.Disk = disk(i)
 	}

@@ -214,7 +214,7 @@ func (n *Node) SetQuarantined(quarantined bool, partitions ...ring.Partition) {
 	n.cluster.t.Helper()
 	all := len(partitions) == 0
 	for p := 0; len(partitions) < n.ClusterState().Partitions && all; p++ {
-		partitions = append(partitions, ring.Partition(p)) //nolint:gosec // partition counts are small
+		partitions = append(partitions, ring.Partition(p))
 	}
 	must.Do(n.cluster.t, n.Store.Epochs.Change(context.Background(), partitions, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 		e.Fenced = quarantined

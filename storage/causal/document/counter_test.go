@@ -156,7 +156,7 @@ func (c *counterSim) runGCRound(t *testing.T) {
 		if c.r.IntN(6) == 0 || c.started[n] || c.digest(n) != d {
 			continue // the replica missed the final phase, or has changed since
 		}
-		next, err := Shrink(node.o, liveActors, causal.Epoch{Number: uint64(number), Round: 1}) //nolint:gosec // small
+		next, err := Shrink(node.o, liveActors, causal.Epoch{Number: uint64(number), Round: 1})
 		must(t, err, next.Invariant())
 		if len(next.Siblings) < len(node.o.Siblings) {
 			c.folds++
@@ -167,8 +167,8 @@ func (c *counterSim) runGCRound(t *testing.T) {
 
 func TestCounter_ExactUnderRetriesAndFolds(t *testing.T) {
 	worlds, duplicates, folds, longest := seeds.Draws(10), 0, 0, 0
-	for seed := range uint64(worlds) { //nolint:gosec // a few
-		c := &counterSim{r: rand.New(rand.NewPCG(seed, 1))} //nolint:gosec // a test
+	for seed := range uint64(worlds) {
+		c := &counterSim{r: rand.New(rand.NewPCG(seed, 1))}
 		ts := new(causal.Stamp)
 		for n := range c.nodes {
 			c.nodes[n] = newReplica(causal.Actor(c.r.Uint64()))

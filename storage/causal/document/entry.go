@@ -50,7 +50,7 @@ func shortOpID(op causal.OpID) [8]byte { return [8]byte(op[:8]) }
 func decodeEntry(s causal.Sibling) (entry, error) {
 	e := entry{Sibling: s}
 	n, used := binary.Uvarint(s.Value)
-	if used <= 0 || n > uint64(len(s.Value)-used) { //nolint:gosec // not negative
+	if used <= 0 || n > uint64(len(s.Value)-used) {
 		return e, fmt.Errorf("%w: truncated path", ErrEntry)
 	}
 	rest := s.Value[used:]

@@ -17,7 +17,7 @@ func (d *ErrorFS) Remove(name string) error {
 	if !canShrink || !d.onOS || !strings.HasSuffix(name, ".sst") || !d.opened.Load() || onStoreGoroutine() {
 		return d.runRetryableOp(remove)
 	}
-	f, err := os.OpenFile(name, os.O_WRONLY, 0) //nolint:gosec // a path in the store's directory
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
 		return d.runRetryableOp(remove)
 	}

@@ -15,7 +15,7 @@ const canShrink = true
 // lease only to the sole user of a file.
 func exclusiveSize(f *os.File) int64 {
 	var stat syscall.Stat_t
-	if err := syscall.Fstat(int(f.Fd()), &stat); err != nil || stat.Nlink > 0 { //nolint:gosec // a file descriptor
+	if err := syscall.Fstat(int(f.Fd()), &stat); err != nil || stat.Nlink > 0 {
 		return 0
 	}
 	for _, lease := range []int{unix.F_WRLCK, unix.F_UNLCK} {

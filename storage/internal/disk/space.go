@@ -108,7 +108,7 @@ func NewSpace(d *Directory, o SpaceOptions, log *ThrottledLog, c clock.Clock) (*
 	free, total, err := w.usage()
 	size := o.Ballast
 	if size == 0 && o.Usage == nil {
-		size = int64(min(DefaultBallast, total/ballastDivisor)) //nolint:gosec // at most DefaultBallast
+		size = int64(min(DefaultBallast, total/ballastDivisor))
 	}
 	if size > 0 {
 		w.ballast = &ballastManager{fs: d.FS, path: d.FS.PathJoin(d.Path, ballastFile), size: size, log: log}
@@ -210,7 +210,7 @@ func (w *Space) Wrote(n int) {
 	}
 	// Check more often on a small disk: its low and full watermarks are close together, and a burst must not cross both
 	// between two checks.
-	threshold := min(spacePollBytes, int64(st.Low/4)) //nolint:gosec // a disk size fits in int64
+	threshold := min(spacePollBytes, int64(st.Low/4))
 	if total := w.written.Add(int64(n)); total < threshold || total-int64(n) >= threshold {
 		return
 	}
@@ -259,7 +259,7 @@ func (b *ballastManager) reconcile(st *SpaceState) {
 	case b == nil:
 	case st.Level == SpaceFull:
 		b.remove()
-	case !b.present.Load() && st.Free > st.Low+uint64(b.size): //nolint:gosec // size is positive
+	case !b.present.Load() && st.Free > st.Low+uint64(b.size):
 		if err := b.create(); err != nil {
 			b.log.Warn("cannot create ballast file", err)
 		}

@@ -75,7 +75,7 @@ func TestSpaceTrend_ReportsOnlySustainedFill(t *testing.T) {
 	} {
 		var trend spaceTrend
 		for second := 0; second <= 60*test.minutes; second += 10 {
-			trend = trend.add(began.Add(time.Duration(second)*time.Second), uint64(test.free(second/60))) //nolint:gosec // not negative
+			trend = trend.add(began.Add(time.Duration(second)*time.Second), uint64(test.free(second/60)))
 		}
 		if got := trend.fillRate(); got != test.want || len(trend) > maxTrendSamples {
 			t.Errorf("%s: fill rate is %v bytes per second from %d samples, want %v", name, got, len(trend), test.want)

@@ -45,7 +45,7 @@ type Directory struct {
 func Open(path string) (*Directory, error) {
 	// The reader lock is best effort, because restore must work from read-only media and from copies that lack the lock
 	// file.
-	lock, err := os.Open(filepath.Join(path, readerLockName)) //nolint:gosec // the user chooses the directory
+	lock, err := os.Open(filepath.Join(path, readerLockName))
 	if err == nil {
 		_ = lockShared(lock)
 	}
@@ -76,7 +76,7 @@ func openExclusive(path string) (*Directory, error) {
 }
 
 func createIfMissing(path string) error {
-	f, err := os.OpenFile(path, os.O_RDONLY|os.O_CREATE, 0o600) //nolint:gosec // inside the backup directory
+	f, err := os.OpenFile(path, os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func createIfMissing(path string) error {
 // acquireLock locks a file exclusively, without waiting. It returns nil, nil if the file system has no locks. Lock
 // files are never removed, because two processes could then lock different files of the same name.
 func acquireLock(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600) //nolint:gosec // inside the backup directory
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (d *Directory) writeAtomically(name string, fill func(io.Writer) error) err
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(path+partialSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) //nolint:gosec // inside the backup directory
+	f, err := os.OpenFile(path+partialSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ func unlock(f *os.File) error           { return flock(f, unix.LOCK_UN) }
 
 func flock(f *os.File, how int) error {
 	for {
-		switch err := unix.Flock(int(f.Fd()), how); { //nolint:gosec // a descriptor fits in an int
+		switch err := unix.Flock(int(f.Fd()), how); {
 		case err == nil:
 			return nil
 		case errors.Is(err, unix.EINTR):
@@ -32,7 +32,7 @@ func flock(f *os.File, how int) error {
 // syncDirectory makes the directory's entries durable. SMB and some FUSE file systems reject fsync on a directory
 // and offer no alternative, so that is not an error.
 func syncDirectory(path string) error {
-	dir, err := os.Open(path) //nolint:gosec // inside the backup directory
+	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}

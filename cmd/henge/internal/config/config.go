@@ -51,7 +51,7 @@ func Apply(fs *pflag.FlagSet, environ []string) error {
 
 // applyFile sets the flags that are still unset from the YAML file at path.
 func applyFile(fs *pflag.FlagSet, path string) error {
-	raw, err := os.ReadFile(path) //nolint:gosec // the path is the user's choice
+	raw, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("configuration file: %w", err)
 	}

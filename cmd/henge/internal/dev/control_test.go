@@ -99,7 +99,7 @@ func TestControl_NoClusterOrMissingHeader(t *testing.T) {
 	o := Options{Nodes: 1, Dir: filepath.Join(t.TempDir(), "cluster"), Temporary: true, BasePort: port}
 	events, done := startCluster(ctx, t, o)
 	awaitEvent(t, events, Ready, "")
-	response, err := http.Post("http://"+o.loopbackAddr(0, controlOffset)+"/?stop=n1", "text/plain", nil) //nolint:gosec // the test's own server
+	response, err := http.Post("http://"+o.loopbackAddr(0, controlOffset)+"/?stop=n1", "text/plain", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

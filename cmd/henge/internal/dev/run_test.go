@@ -49,7 +49,7 @@ func fakeServe(args []string) int {
 	expelled := err == nil
 	_, err = os.Stat(filepath.Join(value("--data"), "slow"))
 	slow, began := err == nil, time.Now()
-	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { //nolint:errcheck,gosec // runs until the process exits
+	go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { //nolint:errcheck // runs until the process exits
 		switch {
 		case left:
 			http.Error(w, request.ErrLeft.Error(), http.StatusServiceUnavailable)
@@ -122,7 +122,7 @@ func freePorts(t *testing.T, nodes int) int {
 	for range 100 {
 		// Stay below the ephemeral range, where an outgoing connection could take a port at any time, and below the
 		// range of package cluster, whose tests run concurrently and leave ports unbound while their nodes are down.
-		o := Options{Nodes: nodes, BasePort: 10_000 + rand.IntN(4_900), Dir: "d", Executable: "e"} //nolint:gosec // not security-sensitive
+		o := Options{Nodes: nodes, BasePort: 10_000 + rand.IntN(4_900), Dir: "d", Executable: "e"}
 		if o.Validate() == nil && checkPorts(t.Context(), planCluster(o)) == nil {
 			return o.BasePort
 		}
@@ -149,7 +149,7 @@ func TestRun_ReportsCrashAndManualRestart(t *testing.T) {
 		t.Errorf("got event %+v, want the cause, the pid and the serve command", died)
 	}
 	line := strings.Fields(died.Serve)
-	byHand := exec.CommandContext(t.Context(), line[0], line[1:]...) //nolint:gosec // the command comes from the code under test
+	byHand := exec.CommandContext(t.Context(), line[0], line[1:]...)
 	if err := byHand.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -88,11 +88,11 @@ func (k *KeyCounter) add(r Record) {
 		k.lines, k.seed = make(map[[2]uint32]uint32), maphash.MakeSeed()
 	}
 	sum := maphash.String(k.seed, r.Key)
-	hash := [2]uint32{uint32(sum >> 32), uint32(sum)} //nolint:gosec // splits the hash in two
+	hash := [2]uint32{uint32(sum >> 32), uint32(sum)}
 	first, repeated := k.lines[hash]
 	if !repeated {
 		if k.Distinct++; k.Distinct <= MaxTrackedKeys {
-			k.lines[hash] = uint32(min(r.Line, math.MaxUint32)) //nolint:gosec // clamped
+			k.lines[hash] = uint32(min(r.Line, math.MaxUint32))
 		}
 		return
 	}
