@@ -155,7 +155,9 @@ func newSystemRand() func() uint64 {
 // pebbleFormats maps Henge's on-disk format level to Pebble's format major version. Pebble's format upgrades are
 // irreversible, so a release that adopts a newer Pebble format must tie it to a new format level. Until the cluster's
 // format level is raised, a node can then still be rolled back to the previous release.
-var pebbleFormats = [ring.Level]pebble.FormatMajorVersion{pebble.FormatValueSeparation, pebble.FormatValueSeparation, pebble.FormatValueSeparation}
+var pebbleFormats = [ring.Level]pebble.FormatMajorVersion{
+	pebble.FormatValueSeparation, pebble.FormatValueSeparation, pebble.FormatValueSeparation, pebble.FormatValueSeparation,
+}
 
 // valueCacheBytes returns the value cache's share of Options.CacheBytes; the block cache gets the rest. The value cache
 // is on the Go heap, so garbage collection pacing can double its footprint.
