@@ -29,6 +29,8 @@ func Assign(o AssignOptions) ([][]NodeID, error) {
 		return nil, errors.New("assign: need at least one member, partition and replica")
 	}
 	a := newAssignment(o)
+
+	// Fill the slots that have no replica, then move replicas away from the members that exceed their share.
 	for p, set := range a.sets {
 		for slot, i := range set {
 			if i == none && !a.fillSlot(pathEdge{none, p, slot}) {
@@ -71,19 +73,26 @@ type assignment struct {
 }
 
 func newAssignment(o AssignOptions) *assignment {
-	zones, n := zonesIn(o.Members), min(o.Replicas, len(o.Members))
+	zones := zonesIn(o.Members)
+	n := min(o.Replicas, len(o.Members))
 	a := &assignment{
 		members: o.Members, zone: make([]int, len(o.Members)), zonesPerPartition: min(n, len(zones)),
 		moved: make([]int, len(o.Current)), partitionsOf: make([][]int, len(o.Members)), pathSearch: newPathSearch(len(o.Members)),
 	}
+
 	at := make(map[NodeID]int, len(o.Members))
 	for z, zone := range zones {
 		for _, i := range zone.members {
-			a.zone[i], at[o.Members[i].ID] = z, i
+			a.zone[i] = z
+			at[o.Members[i].ID] = i
 		}
 	}
-	a.previous, a.sets = make([][]int, len(o.Current)), make([][]int, len(o.Current))
-	stay, places := make([]int, 0, n*len(o.Current)), make([]int, n*len(o.Current)) // backing arrays for the replica sets of all partitions
+
+	// Start from the current layout, without the members that leave.
+	a.previous = make([][]int, len(o.Current))
+	a.sets = make([][]int, len(o.Current))
+	stay := make([]int, 0, n*len(o.Current)) // backing array of a.previous
+	places := make([]int, n*len(o.Current))  // backing array of a.sets
 	for p, current := range o.Current {
 		from := len(stay)
 		for _, id := range current {
@@ -91,7 +100,9 @@ func newAssignment(o AssignOptions) *assignment {
 				stay = append(stay, i)
 			}
 		}
-		was, set := stay[from:], places[p*n:(p+1)*n]
+
+		was := stay[from:]
+		set := places[p*n : (p+1)*n]
 		for slot := copy(set, was); slot < n; slot++ {
 			set[slot] = none
 		}
@@ -100,8 +111,10 @@ func newAssignment(o AssignOptions) *assignment {
 				a.partitionsOf[i] = append(a.partitionsOf[i], p)
 			}
 		}
-		a.previous[p], a.sets[p] = was, set
+		a.previous[p] = was
+		a.sets[p] = set
 	}
+
 	a.setShares(n)
 	for p := range a.sets {
 		a.vacateSharedZones(p)
@@ -113,6 +126,7 @@ func newAssignment(o AssignOptions) *assignment {
 // (its surplus). Shares are rounded by largest remainder, and ties favour members that already have more partitions.
 // The min-cost flow search may later round one member up and another down instead, if that saves moving a replica.
 func (a *assignment) setShares(n int) {
+	// computeShares breaks ties by position, so sort the members by their current number of partitions.
 	order := make([]int, len(a.members))
 	for i := range order {
 		order[i] = i
@@ -122,11 +136,15 @@ func (a *assignment) setShares(n int) {
 	for k, i := range order {
 		sorted[k] = a.members[i]
 	}
-	a.surplus, a.roundedDown, a.roundedUp = make([]int, len(order)), make([]bool, len(order)), make([]bool, len(order))
+
+	a.surplus = make([]int, len(order))
+	a.roundedDown = make([]bool, len(order))
+	a.roundedUp = make([]bool, len(order))
 	share, down, up := computeShares(sorted, zonesIn(sorted), len(a.sets), n)
 	for k, i := range order {
 		a.surplus[i] = len(a.partitionsOf[i]) - share[k]
-		a.roundedDown[i], a.roundedUp[i] = share[k] < up[k], share[k] > down[k]
+		a.roundedDown[i] = share[k] < up[k]
+		a.roundedUp[i] = share[k] > down[k]
 	}
 }
 
@@ -184,7 +202,9 @@ func (a *assignment) setSlot(p, slot, i int) {
 		a.partitionsOf[before] = slices.Delete(a.partitionsOf[before], at, at+1)
 		a.moved[p] -= a.movesFor(p, before)
 	}
-	if a.sets[p][slot] = i; i != none {
+
+	a.sets[p][slot] = i
+	if i != none {
 		a.surplus[i]++
 		a.partitionsOf[i] = append(a.partitionsOf[i], p)
 		a.moved[p] += a.movesFor(p, i)
@@ -204,21 +224,26 @@ func (a *assignment) movesFor(p, i int) int {
 func (a *assignment) replicaSets(current [][]NodeID) [][]NodeID {
 	out := make([][]NodeID, len(a.sets))
 	n := len(a.sets[0])
-	ids, others := make([]NodeID, n*len(a.sets)), make([]NodeID, 0, n)
+	ids := make([]NodeID, n*len(a.sets))
+	others := make([]NodeID, 0, n)
 	for p, set := range a.sets {
 		out[p] = ids[p*n : (p+1)*n : (p+1)*n]
+
+		// Collect the members that have no position in the current set. They fill the remaining slots in order.
 		others = others[:0]
 		for _, i := range set {
 			if id := a.members[i].ID; !slices.Contains(current[p][:min(n, len(current[p]))], id) {
 				others = append(others, id)
 			}
 		}
+
 		rest := others
 		for slot := range out[p] {
 			if slot < len(current[p]) && slices.ContainsFunc(set, func(i int) bool { return a.members[i].ID == current[p][slot] }) {
 				out[p][slot] = current[p][slot]
 			} else {
-				out[p][slot], rest = rest[0], rest[1:]
+				out[p][slot] = rest[0]
+				rest = rest[1:]
 			}
 		}
 	}

@@ -76,14 +76,21 @@ func (a *assignment) augmentAtSameCost(from int) bool {
 	a.resetSearch()
 	for i, dead := range a.exhausted {
 		if dead {
-			a.dist[i], a.done[i] = math.MinInt, true
+			a.dist[i] = math.MinInt
+			a.done[i] = true
 		}
 	}
 	if a.done[from] {
 		return false
 	}
+
+	// The vertex potentials give the paths that are as cheap as the last one a reduced cost of zero, so the search need
+	// not go beyond its starting distance.
 	limit := -a.potential[from]
-	a.dist[from], a.prev[from], a.costBound = limit, pathStart, limit+1
+	a.dist[from] = limit
+	a.prev[from] = pathStart
+	a.costBound = limit + 1
+
 	to := a.findDeficit(from, limit)
 	if to == none {
 		copy(a.exhausted, a.done)
@@ -98,7 +105,8 @@ func (a *assignment) augmentCheapest() bool {
 	a.resetSearch()
 	for i, over := range a.surplus {
 		if over > 0 {
-			a.dist[i], a.prev[i] = -a.potential[i], pathStart
+			a.dist[i] = -a.potential[i]
+			a.prev[i] = pathStart
 		}
 	}
 	to := a.findDeficit(0, math.MaxInt)
@@ -136,8 +144,12 @@ func (a *assignment) applyPath(to int) bool {
 		if edge.partition != none {
 			a.setSlot(edge.partition, edge.slot, to)
 		} else {
-			a.surplus[edge.from], a.roundedDown[edge.from], a.roundedUp[edge.from] = a.surplus[edge.from]-1, false, true
-			a.surplus[to], a.roundedDown[to], a.roundedUp[to] = a.surplus[to]+1, true, false
+			a.surplus[edge.from] = a.surplus[edge.from] - 1
+			a.roundedDown[edge.from] = false
+			a.roundedUp[edge.from] = true
+			a.surplus[to] = a.surplus[to] + 1
+			a.roundedDown[to] = true
+			a.roundedUp[to] = false
 		}
 		to = edge.from
 	}
@@ -152,11 +164,14 @@ func (a *assignment) findDeficit(rotation, limit int) int {
 		next := none
 		for k := range a.members {
 			i := (rotation + k) % len(a.members)
-			if !a.done[i] && a.dist[i] < math.MaxInt && (next == none || a.dist[i] < a.dist[next] ||
-				(a.dist[i] == a.dist[next] && a.surplus[i] < a.surplus[next])) {
+			if a.done[i] || a.dist[i] == math.MaxInt {
+				continue
+			}
+			if next == none || a.isNearer(i, next) {
 				next = i
 			}
 		}
+
 		if next == none || a.dist[next] > limit {
 			return none
 		}
@@ -170,11 +185,20 @@ func (a *assignment) findDeficit(rotation, limit int) int {
 	}
 }
 
+// isNearer orders members by their distance in the search, and then by how many replicas they lack.
+func (a *assignment) isNearer(i, j int) bool {
+	if a.dist[i] != a.dist[j] {
+		return a.dist[i] < a.dist[j]
+	}
+	return a.surplus[i] < a.surplus[j]
+}
+
 // relaxFrom is the relaxation step of Dijkstra's algorithm, for all replica moves away from a member. If a move reaches
 // a member with too few replicas at no extra cost, no member can be nearer, so relaxFrom returns that member early.
 // Otherwise it returns the sentinel none.
 func (a *assignment) relaxFrom(from int) int {
 	base := a.dist[from] + a.potential[from]
+
 	// Scan this member's partitions in two passes: first those whose replica set the new layout has not changed so far,
 	// then the rest. The order matters because moving a second replica of the same partition costs extra (see
 	// moveCost).
@@ -188,10 +212,14 @@ func (a *assignment) relaxFrom(from int) int {
 			}
 		}
 	}
+
+	// A member whose share was rounded down may keep one more replica, if a member whose share was rounded up takes one
+	// fewer.
 	if a.roundedDown[from] {
 		for to, high := range a.roundedUp {
 			if d := max(base-a.potential[to], a.dist[from]); high && d < a.dist[to] {
-				a.dist[to], a.prev[to] = d, pathEdge{from, none, none}
+				a.dist[to] = d
+				a.prev[to] = pathEdge{from, none, none}
 			}
 		}
 	}
@@ -203,19 +231,29 @@ func (a *assignment) relaxFrom(from int) int {
 // share of the replicas, or the sentinel none. The scan starts at an offset that depends on the partition, so that each
 // member ends up sharing partitions with all the others.
 func (a *assignment) relaxEdges(edge pathEdge, base, minDist int) int {
-	p, set, was := edge.partition, a.sets[edge.partition], a.previous[edge.partition]
-	cost, back := a.edgeCost(edge, 1), a.edgeCost(edge, 0)
+	p := edge.partition
+	set := a.sets[edge.partition]
+	was := a.previous[edge.partition]
+
+	// Moving the replica back to a previous owner needs no copy, so that edge can be within the bound when no other is.
+	cost := a.edgeCost(edge, 1)
+	back := a.edgeCost(edge, 0)
 	returns := slices.ContainsFunc(was, func(i int) bool { return !slices.Contains(set, i) })
 	if base+cost >= a.costBound && !returns {
 		return none
 	}
-	best, far, onPath := none, math.MinInt, a.pathUses(edge.from, p)
+
+	best := none
+	far := math.MinInt
+	onPath := a.pathUses(edge.from, p)
 	needsNewZone := edge.from == none && a.missingZones(p) == a.emptySlots(p)
 	to := p % len(a.members)
 	for range a.members {
-		if to++; to == len(a.members) {
+		to++
+		if to == len(a.members) {
 			to = 0
 		}
+
 		d := base + cost - a.potential[to]
 		if returns && slices.Contains(was, to) {
 			d = base + back - a.potential[to]
@@ -223,8 +261,11 @@ func (a *assignment) relaxEdges(edge pathEdge, base, minDist int) int {
 		if a.dist[to] <= minDist {
 			continue
 		}
-		if d = max(d, minDist); d < a.dist[to] && a.canFillSlot(set, edge.slot, to, needsNewZone) && (!onPath || !a.conflictsWithPath(edge, to)) {
-			a.dist[to], a.prev[to] = d, edge
+
+		d = max(d, minDist)
+		if d < a.dist[to] && a.canFillSlot(set, edge.slot, to, needsNewZone) && (!onPath || !a.conflictsWithPath(edge, to)) {
+			a.dist[to] = d
+			a.prev[to] = edge
 			if d == minDist && a.surplus[to] < 0 && (best == none || a.surplus[to] < a.surplus[best]) {
 				best = to
 			}
@@ -269,7 +310,8 @@ func (a *assignment) conflictsWithPath(edge pathEdge, to int) bool {
 // set must then cover at least as many zones as before, or one more if needsNewZone is set.
 func (a *assignment) canFillSlot(set []int, slot, to int, needsNewZone bool) bool {
 	from := set[slot]
-	loses, gains := from != none, true
+	loses := from != none
+	gains := true
 	for k, i := range set {
 		if i == to {
 			return false

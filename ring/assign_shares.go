@@ -18,7 +18,8 @@ func zonesIn(members []Member) []zoneGroup {
 	for i, m := range members {
 		z, known := at[m.Zone]
 		if !known || m.Zone == "" {
-			z, zones = len(zones), append(zones, zoneGroup{})
+			z = len(zones)
+			zones = append(zones, zoneGroup{})
 			at[m.Zone] = z
 		}
 		zones[z].members = append(zones[z].members, i)
@@ -43,12 +44,18 @@ func computeShares(members []Member, zones []zoneGroup, q, n int) (out, down, up
 	}
 	byMember, byZone := split(members, zones, q, n)
 	totals := byZone.roundToTotal(q * n)
-	out, down, up = make([]int, len(members)), make([]int, len(members)), make([]int, len(members))
+
+	// Round the zones' shares first and then the members' within each zone, so that rounding keeps the bounds on zones.
+	out = make([]int, len(members))
+	down = make([]int, len(members))
+	up = make([]int, len(members))
 	for z, zone := range zones {
 		in := byMember[z]
 		for k, share := range in.roundToTotal(totals[z]) {
 			i := zone.members[k]
-			out[i], down[i], up[i] = share, in.numerators[k]/in.denominator, (in.numerators[k]+in.denominator-1)/in.denominator
+			out[i] = share
+			down[i] = in.numerators[k] / in.denominator
+			up[i] = (in.numerators[k] + in.denominator - 1) / in.denominator
 		}
 	}
 	return out, down, up
@@ -78,7 +85,9 @@ func splitAtMostOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMem
 func splitAtLeastOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMember []fractions, byZone fractions) {
 	byMember = make([]fractions, len(zones))
 	lifted := make([]bool, len(zones))
-	for lifts, again := 0, true; again; {
+	lifts := 0
+	for again := true; again; {
+		// Divide the replicas that the raised zones do not take among the members of the other zones.
 		var weights []int
 		for z, zone := range zones {
 			for _, i := range zone.members {
@@ -88,7 +97,10 @@ func splitAtLeastOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMe
 			}
 		}
 		rest := divideByWeight(weights, q*(n-lifts), q)
-		byZone, again = fractions{numerators: make([]int, len(zones)), denominator: rest.denominator}, false
+
+		// Add up each zone's share. Raising a zone to q lowers the shares of the others, so it takes another pass.
+		byZone = fractions{numerators: make([]int, len(zones)), denominator: rest.denominator}
+		again = false
 		for z, zone := range zones {
 			if lifted[z] {
 				byZone.numerators[z] = q * rest.denominator
@@ -99,8 +111,10 @@ func splitAtLeastOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMe
 			for _, numerator := range byMember[z].numerators {
 				byZone.numerators[z] += numerator
 			}
+
 			if byZone.numerators[z] < q*rest.denominator {
-				lifted[z], again = true, true
+				lifted[z] = true
+				again = true
 				lifts++
 				byMember[z] = fractions{denominator: zone.weight}
 				for _, i := range zone.members {
@@ -126,6 +140,7 @@ func divideByWeight(weights []int, total, limit int) fractions {
 	for _, w := range weights {
 		totalWeight += w
 	}
+
 	full := make([]bool, len(weights))
 	for again := true; again; {
 		again = false
@@ -133,14 +148,18 @@ func divideByWeight(weights []int, total, limit int) fractions {
 			// Cap a part whose proportional share exceeds the limit. That only raises the shares of the remaining
 			// parts, so a capped part never needs to be reconsidered.
 			if !full[i] && w*total > limit*totalWeight {
-				full[i], again = true, true
-				total, totalWeight = total-limit, totalWeight-w
+				full[i] = true
+				again = true
+				total = total - limit
+				totalWeight = totalWeight - w
 			}
 		}
 	}
+
 	p := fractions{numerators: make([]int, len(weights)), denominator: max(totalWeight, 1)}
 	for i, w := range weights {
-		if p.numerators[i] = w * total; full[i] {
+		p.numerators[i] = w * total
+		if full[i] {
 			p.numerators[i] = limit * p.denominator
 		}
 	}
@@ -150,11 +169,14 @@ func divideByWeight(weights []int, total, limit int) fractions {
 // roundToTotal rounds the fractions to integers that sum to total, by the largest remainder method. total must lie
 // between the sums of their floors and ceilings.
 func (p fractions) roundToTotal(total int) []int {
-	out, order := make([]int, len(p.numerators)), make([]int, len(p.numerators))
+	out := make([]int, len(p.numerators))
+	order := make([]int, len(p.numerators))
 	for i, numerator := range p.numerators {
-		out[i], order[i] = numerator/p.denominator, i
+		out[i] = numerator / p.denominator
+		order[i] = i
 		total -= out[i]
 	}
+
 	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(p.numerators[j]%p.denominator, p.numerators[i]%p.denominator) })
 	for _, i := range order[:total] {
 		out[i]++

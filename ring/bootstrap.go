@@ -32,17 +32,21 @@ func First(o FirstOptions) (*State, error) {
 		Buckets: []Bucket{{Name: DefaultBucket, Generation: 1, Policy: PolicySiblings}},
 	}
 	slices.SortFunc(d.Members, compareMembers)
+
+	// The cluster starts at the highest format level that all of its members support.
 	for _, m := range d.Members {
 		d.Voters = append(d.Voters, m.ID)
 		d.Format = min(d.Format, d.LevelOf(m.ID))
 	}
 	d.Settings.LimitFallbacks = d.Settings.LimitFallbacks && d.Format >= limitFallbacksLevel
+
 	if err := d.validateShape(); err != nil {
 		return nil, fmt.Errorf("initial cluster state: %w", err)
 	}
 	if d.LimitsVoters() {
 		d.Voters = d.chooseVoters(func(NodeID) bool { return true }, func(NodeID) bool { return false })
 	}
+
 	n := min(o.Replicas, len(d.Members))
 	assignment := newInitialAssignment(d.Members, o.Partitions, n)
 	for p := range o.Partitions {
@@ -108,16 +112,22 @@ func (d *initialAssignment) nextZone(taken []bool, partitions int) int {
 		if taken[z] {
 			continue
 		}
-		if at := d.bestMember(d.zones[z].members); best < 0 || d.zoneRemaining[z] > d.zoneRemaining[best] ||
+		at := d.bestMember(d.zones[z].members)
+		if best < 0 || d.zoneRemaining[z] > d.zoneRemaining[best] ||
 			(d.zoneRemaining[z] == d.zoneRemaining[best] && d.ranksBefore(at, bestAt)) {
 			best, bestAt = z, at
 		}
 	}
+
 	if best >= 0 {
 		return best
 	}
+
+	// The partition has a replica in every zone already, so one zone gets another.
 	for z := range d.zones {
-		if at := d.bestMember(d.zones[z].members); at >= 0 && d.zoneRemaining[z] >= partitions && (best < 0 || d.ranksBefore(at, bestAt)) {
+		at := d.bestMember(d.zones[z].members)
+		hasSpareReplica := at >= 0 && d.zoneRemaining[z] >= partitions
+		if hasSpareReplica && (best < 0 || d.ranksBefore(at, bestAt)) {
 			best, bestAt = z, at
 		}
 	}

@@ -31,11 +31,13 @@ func (d *State) WithBuckets(buckets ...Bucket) (*State, error) {
 				return nil, err
 			}
 		}
+
 		b.Generation = d.Version + 1
 		if err := d.assignChangeLogID(b, Bucket{}); err != nil {
 			return nil, err
 		}
 	}
+
 	return d.nextVersion(func(next *State) {
 		next.Buckets = append(next.Buckets, buckets...)
 		slices.SortFunc(next.Buckets, func(a, b Bucket) int { return cmp.Compare(a.Name, b.Name) })
@@ -49,6 +51,7 @@ func (d *State) WithBucketSet(b Bucket) (*State, error) {
 	if !found {
 		return nil, fmt.Errorf("bucket %q does not exist", b.Name)
 	}
+
 	current := d.Buckets[i]
 	if b.Policy != current.Policy {
 		return nil, fmt.Errorf("bucket %q has the policy %s, which cannot be changed", b.Name, current.Policy)
@@ -56,6 +59,7 @@ func (d *State) WithBucketSet(b Bucket) (*State, error) {
 	if err := errors.Join(d.checkCounts(b.R, b.W), d.checkCoordinator(b, current.Coordinator), d.checkSpaceSettings(b)); err != nil {
 		return nil, err
 	}
+
 	b.Generation = current.Generation
 	if err := d.assignChangeLogID(&b, current); err != nil {
 		return nil, err
@@ -71,6 +75,7 @@ func (d *State) WithoutBucket(name string) (*State, error) {
 	if !found {
 		return nil, fmt.Errorf("bucket %q does not exist", name)
 	}
+
 	return d.nextVersion(func(next *State) {
 		next.Dropped = next.Version
 		if name == DefaultBucket {
@@ -81,6 +86,8 @@ func (d *State) WithoutBucket(name string) (*State, error) {
 		} else {
 			next.Buckets = slices.Delete(next.Buckets, i, i+1)
 		}
+
+		// Discarded keeps the data of orphaned buckets unless their name is recorded here.
 		if next.Forced == nil {
 			return
 		}

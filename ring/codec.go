@@ -33,6 +33,7 @@ func Decode(raw []byte) (*State, error) {
 	if longestList(raw) > maxPartitions {
 		return nil, fmt.Errorf("decode cluster state: a list has more than %d entries, or is nested too deeply", maxPartitions)
 	}
+
 	d := &State{}
 	if err := json.Unmarshal(raw, d); err != nil {
 		return nil, fmt.Errorf("decode cluster state: %w", err)
@@ -40,6 +41,7 @@ func Decode(raw []byte) (*State, error) {
 	if err := d.Validate(); err != nil {
 		return nil, fmt.Errorf("decode cluster state: %w", err)
 	}
+
 	d.raw = raw
 	d.name = Name{Era: d.Era, Version: d.Version, Hash: HashOf(raw)}
 	d.buildIndexes()
@@ -53,18 +55,21 @@ const maxNestingDepth = 16
 // number before it unmarshals, because a two-byte entry can allocate a hundred bytes. The result is meaningless for
 // invalid JSON.
 func longestList(raw []byte) int {
-	longest, depth := 0, 0
+	longest := 0
+	depth := 0
 	var commas [maxNestingDepth]int // commas seen in each open array or object, by nesting depth
 	for i := 0; i < len(raw) && depth < maxNestingDepth; i++ {
 		switch raw[i] {
 		case '"':
+			// Skip the string, which may contain brackets and commas.
 			for i++; i < len(raw) && raw[i] != '"'; i++ {
 				if raw[i] == '\\' {
 					i++
 				}
 			}
 		case '[', '{':
-			if depth++; depth < maxNestingDepth {
+			depth++
+			if depth < maxNestingDepth {
 				commas[depth] = 0
 			}
 		case ']', '}':
@@ -74,6 +79,7 @@ func longestList(raw []byte) int {
 			longest = max(longest, commas[depth])
 		}
 	}
+
 	if depth == maxNestingDepth {
 		return maxPartitions + 1
 	}
@@ -108,7 +114,11 @@ func (d *State) Editable() error {
 // tokens with d, which are never modified in place.
 func (d *State) Clone() *State {
 	c := *d
-	c.raw, c.name, c.buckets, c.members = nil, Name{}, nil, nil
+	c.raw = nil
+	c.name = Name{}
+	c.buckets = nil
+	c.members = nil
+
 	c.Secret = append([]byte(nil), d.Secret...)
 	c.Members = append([]Member(nil), d.Members...)
 	c.Voters = append([]NodeID(nil), d.Voters...)
@@ -117,6 +127,7 @@ func (d *State) Clone() *State {
 	c.Left = slices.Clone(d.Left)
 	c.Levels = maps.Clone(d.Levels)
 	c.Staged = cloneSteps(d.Staged)
+
 	if d.Change != nil {
 		change := *d.Change
 		change.Steps = cloneSteps(change.Steps)
@@ -124,9 +135,11 @@ func (d *State) Clone() *State {
 	}
 	if d.Forced != nil {
 		forced := *d.Forced
-		forced.Lost, forced.Returned = slices.Clone(forced.Lost), slices.Clone(forced.Returned)
+		forced.Lost = slices.Clone(forced.Lost)
+		forced.Returned = slices.Clone(forced.Returned)
 		c.Forced = &forced
 	}
+
 	c.Layout = make([]Entry, len(d.Layout))
 	for i, e := range d.Layout {
 		e.Serving = append([]NodeID(nil), e.Serving...)

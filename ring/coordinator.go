@@ -21,13 +21,15 @@ const coordinatorLevel = 3
 // PreferZone returns a key's replicas with those in the given zone first, and otherwise in the same order. Nodes and
 // clients both use it, so that they agree on the coordinator. It does not modify replicas.
 func PreferZone[T any](replicas []T, zone string, zoneOf func(T) string) []T {
-	ordered, front := make([]T, 0, len(replicas)), 0
+	ordered := make([]T, 0, len(replicas))
+	front := 0
 	for _, r := range replicas {
 		if zoneOf(r) != zone {
 			ordered = append(ordered, r)
 			continue
 		}
-		ordered, front = slices.Insert(ordered, front, r), front+1
+		ordered = slices.Insert(ordered, front, r)
+		front = front + 1
 	}
 	return ordered
 }

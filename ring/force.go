@@ -58,19 +58,24 @@ func (d *State) ForcedWithout(lost []NodeID, by NodeID, at int64, random uint64)
 			return nil, fmt.Errorf("%w: lost node %s is not a member, or is listed twice", ErrStep, id)
 		}
 	}
+
+	// Members that lost their votes in an earlier forced layout, and have not returned, remain non-voters.
 	allLost := slices.Clone(lost)
-	if d.Forced != nil { // members whose Paxos votes an earlier ForcedWithout removed remain non-voters
+	if d.Forced != nil {
 		allLost = append(allLost, slices.DeleteFunc(slices.Clone(d.Forced.Lost), func(id NodeID) bool { return !d.IsLost(id) || !d.IsMember(id) })...)
 	}
 	slices.Sort(allLost)
 	allLost = slices.Compact(allLost)
+
 	voters := slices.DeleteFunc(slices.Clone(d.Voters), func(id NodeID) bool { return slices.Contains(lost, id) })
-	if len(voters) == 0 && d.LimitsVoters() && d.IsMember(by) && !d.IsJoining(by) && !slices.Contains(allLost, by) {
+	canVoteAlone := d.LimitsVoters() && d.IsMember(by) && !d.IsJoining(by) && !slices.Contains(allLost, by)
+	if len(voters) == 0 && canVoteAlone {
 		voters = []NodeID{by}
 	}
 	if len(voters) == 0 {
 		return nil, fmt.Errorf("%w: no voter would remain", ErrStep)
 	}
+
 	return d.nextVersion(func(next *State) {
 		next.Voters = voters
 		next.Era = Era{Number: d.Era.Number + 1, Random: random}

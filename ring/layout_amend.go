@@ -30,8 +30,10 @@ func (d *State) Reverted() (*State, error) {
 	case d.Change.Reverting:
 		return nil, nil
 	}
+
 	return d.nextVersion(func(next *State) {
-		next.Change.Reverting, next.Change.Paused = true, false
+		next.Change.Reverting = true
+		next.Change.Paused = false
 		for p := range next.Layout {
 			e := &next.Layout[p]
 			switch e.Phase {
@@ -40,6 +42,7 @@ func (d *State) Reverted() (*State, error) {
 			case PhaseCopy:
 				next.serveAlone(e, e.Serving, e.Next)
 			case PhaseSwitch:
+				// Writes must reach both sets until every node reads from the old one again.
 				*e = Entry{Serving: e.Former, Next: e.Serving, Phase: PhaseBack, Changed: next.Version}
 			case PhaseSteady, PhaseDrop, PhaseBack:
 			}
@@ -166,16 +169,20 @@ func (d *State) expelInChange(gone Member, with *Member) {
 			e.Former = slices.DeleteFunc(e.Former, func(id NodeID) bool { return id == gone.ID })
 			e.Changed = d.Version
 			if len(e.Former) == 0 {
-				e.Former, e.Phase = nil, PhaseSteady
+				e.Former = nil
+				e.Phase = PhaseSteady
 			}
 		}
 	}
+
+	// A member that is already expelled has its step, so only a replacement needs one.
 	if gone.Going == Expelled {
 		if with != nil { // IsJoining recognizes a new member by its step
 			d.Change.Steps = append(d.Change.Steps, Step{Verb: VerbAdd, Node: with.ID, Member: with})
 		}
 		return
 	}
+
 	for i := range d.Members {
 		if d.Members[i].ID == gone.ID {
 			d.Members[i].Going = Expelled
@@ -183,7 +190,8 @@ func (d *State) expelInChange(gone Member, with *Member) {
 	}
 	step := Step{Verb: VerbRemove, Node: gone.ID, Going: Expelled}
 	if with != nil {
-		step.Verb, step.Member = VerbReplace, with
+		step.Verb = VerbReplace
+		step.Member = with
 	}
 	d.Change.Steps = append(d.Change.Steps, step)
 }
@@ -199,10 +207,13 @@ func (d *State) assignWithout(gone Member, with *Member) (members []Member, sets
 		members = append(members, *with)
 		slices.SortFunc(members, compareMembers)
 	}
+
 	staying := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Going != "" || m.ID == gone.ID })
 	if len(staying) < len(d.Layout[0].Serving) {
 		return nil, nil, fmt.Errorf("%w: only %d members would remain without %s; specify a replacement node", ErrStep, len(staying), gone.Name)
 	}
+
+	// Start from the sets that the change is moving to, so that finished copies are not wasted.
 	current := make([][]NodeID, len(d.Layout))
 	for p, e := range d.Layout {
 		current[p] = e.targetSet()

@@ -30,18 +30,22 @@ func (d *State) WithStaged(steps ...Step) (*State, error) {
 	if err := d.Editable(); err != nil {
 		return nil, err
 	}
+
 	added := slices.DeleteFunc(cloneSteps(steps), func(s Step) bool {
 		return slices.ContainsFunc(d.Staged, func(known Step) bool { return reflect.DeepEqual(known, s) })
 	})
 	if len(added) == 0 && len(steps) > 0 {
 		return nil, nil
 	}
+
 	next := d.Clone()
 	next.Version++
 	next.Staged = append(next.Staged, added...)
 	if len(next.Staged) > maxStaged {
 		return nil, fmt.Errorf("%w: %d steps; want at most %d", ErrStep, len(next.Staged), maxStaged)
 	}
+
+	// Reject an invalid step now, instead of when the operator asks for the plan.
 	if _, err := next.stagedTarget(); err != nil {
 		return nil, err
 	}
@@ -67,6 +71,7 @@ func (d *State) Apply(hash string) (*State, error) {
 	if d.Change != nil && d.Change.Plan == hash {
 		return nil, nil
 	}
+
 	plan, err := d.Plan()
 	if err != nil {
 		return nil, err
@@ -74,8 +79,10 @@ func (d *State) Apply(hash string) (*State, error) {
 	if hash != plan.Hash {
 		return nil, fmt.Errorf("%w: the staged steps now have plan %s, not %s; review the plan again", ErrPlan, plan.Hash, hash)
 	}
+
 	return d.nextVersion(func(next *State) {
 		next.Members = plan.target.members
+		// A node that left earlier and is being added again no longer counts as having left.
 		next.Left = slices.DeleteFunc(next.Left, func(id NodeID) bool {
 			return slices.ContainsFunc(next.Members, func(m Member) bool { return m.ID == id })
 		})
@@ -130,7 +137,9 @@ func (d *State) Advance(moves []Move) (*State, error) {
 	if d.Change == nil || d.Change.Paused {
 		return nil, nil
 	}
-	next, moved := d.Clone(), false
+
+	next := d.Clone()
+	moved := false
 	next.Version++
 	for _, m := range moves {
 		if int(m.Partition) >= len(next.Layout) {
@@ -140,6 +149,7 @@ func (d *State) Advance(moves []Move) (*State, error) {
 			moved = next.advancePhase(e, m.Dropped) || moved
 		}
 	}
+
 	if !moved {
 		return nil, nil
 	}
@@ -157,7 +167,10 @@ func (d *State) advancePhase(e *Entry, dropped []NodeID) bool {
 	case PhaseWait:
 		e.Phase = PhaseCopy
 	case PhaseCopy:
-		e.Serving, e.Next, e.Former, e.Phase = e.Next, nil, e.Serving, PhaseSwitch
+		e.Former = e.Serving
+		e.Serving = e.Next
+		e.Next = nil
+		e.Phase = PhaseSwitch
 	case PhaseSwitch:
 		d.serveAlone(e, e.Serving, e.Former)
 		return true
@@ -171,9 +184,11 @@ func (d *State) advancePhase(e *Entry, dropped []NodeID) bool {
 			return false
 		}
 		if len(e.Former) == 0 {
-			e.Former, e.Phase = nil, PhaseSteady
+			e.Former = nil
+			e.Phase = PhaseSteady
 		}
 	}
+
 	e.Changed = d.Version
 	return true
 }
@@ -187,7 +202,8 @@ func (d *State) serveAlone(e *Entry, serving, other []NodeID) {
 	})
 	*e = Entry{Serving: serving, Changed: d.Version}
 	if len(former) > 0 {
-		e.Former, e.Phase = former, PhaseDrop
+		e.Former = former
+		e.Phase = PhaseDrop
 	}
 }
 
@@ -209,6 +225,7 @@ func (d *State) Completed(down ...NodeID) (*State, error) {
 	if d.Change == nil || slices.ContainsFunc(d.Layout, func(e Entry) bool { return e.Phase != PhaseSteady }) {
 		return nil, nil
 	}
+
 	isDown := func(id NodeID) bool { return slices.Contains(down, id) }
 	return d.nextVersion(func(next *State) {
 		var eligible []NodeID
@@ -226,6 +243,7 @@ func (d *State) Completed(down ...NodeID) (*State, error) {
 				eligible = append(eligible, m.ID)
 			}
 		}
+
 		next.Change = nil
 		next.Members = slices.DeleteFunc(next.Members, func(m Member) bool { return m.Going != "" })
 		next.recordReturned(eligible)
@@ -233,6 +251,7 @@ func (d *State) Completed(down ...NodeID) (*State, error) {
 			eligible = next.chooseVoters(func(id NodeID) bool { return !isDown(id) }, isDown)
 		}
 		next.Voters = eligible
+
 		slices.Sort(next.Expelled)
 		next.Left = next.Left[max(0, len(next.Left)-maxLeft):]
 	})

@@ -32,18 +32,23 @@ func (d *State) Plan() (*Plan, error) {
 	if len(d.Staged) == 0 {
 		return nil, fmt.Errorf("%w: nothing is staged", ErrStep)
 	}
+
 	t, err := d.stagedTarget()
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Plan{Members: t.members, target: t}
 	current := make([][]NodeID, len(d.Layout))
 	for i, e := range d.Layout {
 		current[i] = e.Serving
 	}
-	if p.Sets, err = Assign(AssignOptions{Current: current, Members: t.staying, Replicas: d.Replicas}); err != nil {
+	p.Sets, err = Assign(AssignOptions{Current: current, Members: t.staying, Replicas: d.Replicas})
+	if err != nil {
 		return nil, err
 	}
+
+	// The hash covers the inputs as well as the result, so that Apply rejects the plan if any of them has changed.
 	raw, err := json.Marshal(struct {
 		Layout  [][]NodeID
 		Members []Member
@@ -73,10 +78,12 @@ func (d *State) stagedTarget() (targetMembers, error) {
 			}
 			named[id] = true
 		}
+
 		if err := d.applyStep(&t, s); err != nil {
 			return t, fmt.Errorf("%w: %w", ErrStep, err)
 		}
 	}
+
 	slices.SortFunc(t.members, compareMembers)
 	t.staying = slices.DeleteFunc(slices.Clone(t.members), func(m Member) bool { return m.Going != "" })
 	if was := min(len(d.Members), d.Replicas); len(t.staying) < was || len(t.staying) == 0 {

@@ -50,14 +50,19 @@ func (d *State) WithLevels(reported map[NodeID]int, hold int) (*State, error) {
 	if err := d.Editable(); err != nil {
 		return nil, err
 	}
-	levels, format := make(map[NodeID]int, len(d.Members)), Level
+
+	levels := make(map[NodeID]int, len(d.Members))
+	format := Level
 	for _, m := range d.Members {
 		level := max(reported[m.ID], FirstLevel)
 		if reported[m.ID] == 0 { // the member is down, so keep the format level that it last reported
 			level = d.LevelOf(m.ID)
 		}
-		levels[m.ID], format = level, min(format, level)
+		levels[m.ID] = level
+		format = min(format, level)
 	}
+
+	// Apply the operator's cap, but never go below the level at which data may already have been written.
 	if d.HasHoldLevel() {
 		hold = d.Settings.HoldLevel
 	}
@@ -68,8 +73,11 @@ func (d *State) WithLevels(reported map[NodeID]int, hold int) (*State, error) {
 	if format == d.Format && maps.Equal(levels, d.Levels) {
 		return nil, nil
 	}
+
 	return d.nextVersion(func(next *State) {
-		next.Format, next.Levels, next.Settings.HoldLevel = format, levels, hold
+		next.Format = format
+		next.Levels = levels
+		next.Settings.HoldLevel = hold
 	})
 }
 

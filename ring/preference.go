@@ -31,7 +31,8 @@ func (d *State) Fallbacks(p Partition) iter.Seq[NodeID] {
 	return func(yield func(NodeID) bool) {
 		remaining := fallbacksPerReplica * d.Replicas
 		for id := range d.walkRing(p) {
-			if remaining--; !yield(id) || remaining == 0 {
+			remaining--
+			if !yield(id) || remaining == 0 {
 				return
 			}
 		}
@@ -41,25 +42,31 @@ func (d *State) Fallbacks(p Partition) iter.Seq[NodeID] {
 // walkRing is Fallbacks without the limit.
 func (d *State) walkRing(p Partition) iter.Seq[NodeID] {
 	return func(yield func(NodeID) bool) {
+		// Skip the partition's replicas, and leaving members, which would have to pass their hints on at once.
 		seen := make(map[NodeID]bool)
 		for _, m := range d.Members {
 			if m.Going != "" {
-				seen[m.ID] = true // never use a leaving member as a fallback, because it would have to pass its hints on at once
+				seen[m.ID] = true
 			}
 		}
 		for _, id := range slices.Concat(d.Layout[p].Serving, d.Layout[p].Second()) {
 			seen[id] = true
 		}
+
+		// Walk clockwise until every member has been seen.
 		for i := 1; i < len(d.Layout) && len(seen) < len(d.Members); i++ {
 			for _, id := range d.Layout[(int(p)+i)%len(d.Layout)].Serving {
 				if seen[id] {
 					continue
 				}
-				if seen[id] = true; !yield(id) {
+				seen[id] = true
+				if !yield(id) {
 					return
 				}
 			}
 		}
+
+		// Members that serve no partition do not occur on the ring.
 		for _, m := range d.Members {
 			if !seen[m.ID] && !yield(m.ID) {
 				return
@@ -95,6 +102,8 @@ func coordinatorOrder(layout []Entry) [][]NodeID {
 		deficit[row[0]] -= partitionLoad
 		order[p] = row
 	}
+
+	// Pass the role to a replica that is further below its fair share, if that narrows the gap between the two.
 	for range balanceRounds {
 		for _, row := range order {
 			for i := range row {

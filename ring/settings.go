@@ -11,6 +11,7 @@ func (d *State) WithSettings(s Settings) (*State, error) {
 	if err := errors.Join(d.checkCounts(s.R, s.W), d.checkHold(s.HoldLevel), d.checkAccess(s), d.checkFeedKeep(s)); err != nil {
 		return nil, err
 	}
+
 	for name, n := range map[string]int64{
 		"timeout_ms": s.TimeoutMillis, "max_value_bytes": s.MaxValueBytes, "transfer_mibps": int64(s.TransferMiBps), "silent_ms": s.SilentMillis,
 		"grace_ms": s.GraceMillis,
@@ -32,6 +33,8 @@ func (d *State) WithSettings(s Settings) (*State, error) {
 		return nil, fmt.Errorf("grace_ms %d: want 0 for the default, or %d or more, because tombstones must outlive the longest write timeout",
 			s.GraceMillis, maxTimeoutMillis)
 	}
+
+	// Some settings require all members to support them.
 	if s.Secured && !d.Settings.Secured {
 		if err := d.checkLevel(securedLevel, "the setting plain_peers=off"); err != nil {
 			return nil, err
@@ -42,6 +45,7 @@ func (d *State) WithSettings(s Settings) (*State, error) {
 			return nil, err
 		}
 	}
+
 	// Members of older releases cannot store who issued a token, and when. These fields are only informational, so omit
 	// them instead of failing.
 	if d.Format < creatorLevel {

@@ -52,10 +52,12 @@ func (t Token) CapExpiry(limit int64) (result Token, capped bool) {
 		return t, false
 	}
 	if t.Expires == 0 || t.Expires > limit {
-		t.Expires, capped = limit, true
+		t.Expires = limit
+		capped = true
 	}
 	if len(t.Former) > 0 && (t.FormerExpires == 0 || t.FormerExpires > limit) {
-		t.FormerExpires, capped = limit, true
+		t.FormerExpires = limit
+		capped = true
 	}
 	return t, capped
 }
@@ -126,7 +128,8 @@ func (s Settings) WithoutToken(name string) Settings {
 		return s
 	}
 	next := slices.Delete(slices.Clone(Tokens(s.Tokens.All())), i, i+1)
-	if s.Tokens = &next; len(next) == 0 {
+	s.Tokens = &next
+	if len(next) == 0 {
 		s.Tokens = nil
 	}
 	return s
@@ -139,7 +142,8 @@ func (s Settings) withoutProvenance() Settings {
 	}
 	next := slices.Clone(*s.Tokens)
 	for i := range next {
-		next[i].Creator, next[i].Issued = "", 0
+		next[i].Creator = ""
+		next[i].Issued = 0
 	}
 	s.Tokens = &next
 	return s
@@ -165,6 +169,7 @@ func (d *State) validateTokens() error {
 	if len(tokens) > maxTokens {
 		return fmt.Errorf("%d tokens: want at most %d", len(tokens), maxTokens)
 	}
+
 	for i, t := range tokens {
 		if err := CheckTokenName(t.Name); err != nil {
 			return err
@@ -178,6 +183,7 @@ func (d *State) validateTokens() error {
 		if len(t.Creator) > maxCreator || strings.Trim(t.Creator, nameLetters+" ") != "" {
 			return fmt.Errorf("token %q: invalid creator %.40q", t.Name, t.Creator)
 		}
+
 		if len(t.Rights) > maxGrants {
 			return fmt.Errorf("token %q: %d grants, want at most %d", t.Name, len(t.Rights), maxGrants)
 		}

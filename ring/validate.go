@@ -37,6 +37,7 @@ func (d *State) Validate() error {
 func (d *State) validateShape() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+
 	if d.Format < 1 || d.Version < 1 {
 		bad("format %d, version %d: want 1 or more", d.Format, d.Version)
 	}
@@ -58,6 +59,7 @@ func (d *State) validateShape() error {
 	if d.Settings.TimeoutMillis < 0 || d.Settings.MaxValueBytes < 0 {
 		bad("settings: timeout of %d ms and values of %d bytes: want 0 or more", d.Settings.TimeoutMillis, d.Settings.MaxValueBytes)
 	}
+
 	return errors.Join(append(errs, d.validateMembers())...)
 }
 
@@ -131,7 +133,8 @@ func (d *State) validateLayout() error {
 // checkPhase checks that a partition's entry has exactly the replica sets (serving, next, former) that its rebalance
 // phase requires.
 func (d *State) checkPhase(e Entry) error {
-	next, former := false, false
+	next := false
+	former := false
 	switch e.Phase {
 	case PhaseSteady:
 	case PhaseWait, PhaseCopy, PhaseBack:
@@ -163,6 +166,7 @@ func (d *State) validateBuckets() error {
 	if len(d.Buckets) > maxBuckets {
 		return fmt.Errorf("%d buckets: want at most %d", len(d.Buckets), maxBuckets)
 	}
+
 	for i, b := range d.Buckets {
 		if err := CheckBucketName(b.Name); err != nil {
 			return err

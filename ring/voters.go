@@ -61,6 +61,8 @@ func (d *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
 	candidates := slices.DeleteFunc(slices.Clone(d.Members), func(m Member) bool {
 		return !d.IsVoter(m.ID) && (!up(m.ID) || m.Going != "" || d.IsLost(m.ID) || d.IsJoining(m.ID))
 	})
+
+	// Pick one voter at a time, because each choice lowers the rank of the other members in its zone.
 	inZone := make(map[string]int) // a member without a zone is in a zone of its own
 	penalty := func(bad bool) int {
 		if bad {
@@ -71,6 +73,7 @@ func (d *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
 	rank := func(m Member) []int {
 		return []int{penalty(failed(m.ID) || m.Going != ""), inZone[m.Zone], penalty(!d.IsVoter(m.ID)), penalty(!up(m.ID))}
 	}
+
 	var voters []NodeID
 	for len(voters) < MaxVoters && len(candidates) > 0 {
 		best := slices.MinFunc(candidates, func(a, b Member) int { return cmp.Or(slices.Compare(rank(a), rank(b)), compareMembers(a, b)) })
@@ -78,6 +81,7 @@ func (d *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
 		voters = append(voters, best.ID)
 		inZone[best.Zone] += penalty(best.Zone != "")
 	}
+
 	slices.Sort(voters)
 	return voters
 }

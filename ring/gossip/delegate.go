@@ -59,20 +59,25 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 
 // recordMember stores a copy of a live process's address and metadata.
 func (g *Gossip) recordMember(n *memberlist.Node) {
-	m := member{addr: n.Address()}
-	var err error
-	if m.peer, err = decodeMeta(n.Meta); err != nil {
+	peer, err := decodeMeta(n.Meta)
+	if err != nil {
 		g.malformed.Add(1)
 		g.log.Debug("cannot decode gossip metadata", slog.String("member", n.Name), slog.String("error", err.Error()))
 	}
+
+	// A process with undecodable metadata is recorded all the same, with a zero ID, because memberlist tracks it.
+	m := member{addr: n.Address(), peer: peer}
 	m.peer.Gossip = m.addr
-	m.peer.HTTP, m.peer.RPC = dialableAddr(m.peer.HTTP, n.Addr), dialableAddr(m.peer.RPC, n.Addr)
+	m.peer.HTTP = dialableAddr(m.peer.HTTP, n.Addr)
+	m.peer.RPC = dialableAddr(m.peer.RPC, n.Addr)
+
 	g.mu.Lock()
 	m.awaitingCluster = m.peer.Cluster == "" && (g.cluster == "" || g.members[n.Name].awaitingCluster || n.Name == g.memberName())
 	g.members[n.Name] = m
 	delete(g.deadSince, n.Name)
 	g.rememberAddrLocked(m)
 	g.mu.Unlock()
+
 	trySignal(g.changed)
 }
 

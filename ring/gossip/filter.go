@@ -90,6 +90,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	if err != nil {
 		peer = ring.Peer{} // a peer with undecodable metadata is treated as having no cluster; recordMember counts it
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	known, listed := g.members[n.Name]
@@ -97,6 +98,7 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 		g.lastRejection = rejection{reason: reasonTooManyNodes, addr: n.Address()}
 		return g.lastRejection
 	}
+
 	if g.cluster == "" && (len(g.seeds) == 0 || listed) {
 		// We have no cluster ID yet, so adopt the peer's. Either we have no seeds to learn it from, or the peer was
 		// already in our member list while both of us were waiting for a cluster to be bootstrapped.
@@ -121,8 +123,11 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	g := d.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
+	// Find the cluster to which the list belongs.
 	votes := make(map[string]int)
-	winner, addr, hasNewMember := "", "", false
+	var winner, addr string
+	hasNewMember := false
 	for _, n := range nodes {
 		peer, err := decodeMeta(n.Meta)
 		if err != nil || peer.Cluster == "" || n.State != memberlist.StateAlive {
@@ -138,6 +143,8 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 		_, known := g.members[n.Name]
 		hasNewMember = hasNewMember || !known && peer.Cluster == g.cluster
 	}
+
+	// Accept another cluster's list all the same if it has a process of our cluster that we do not know yet.
 	if g.cluster == "" && len(g.seeds) == 0 {
 		g.cluster = winner
 	}
@@ -166,6 +173,7 @@ func (g *Gossip) rejectLocked(addr, cluster string) error {
 // hasCapacityLocked reports whether memberlist may track one more process.
 func (g *Gossip) hasCapacityLocked() bool {
 	full := func() bool { return len(g.members)+len(g.deadSince) >= maxProcesses }
+	// Prune dead processes at most once a second, because one gossip stream can list a million nodes.
 	if full() && time.Since(g.lastPrune) > time.Second { // prune dead processes at most once a second, because one gossip stream can list a million nodes
 		g.lastPrune = time.Now()
 		retention := deadRetention + time.Duration(len(g.members))*time.Second
@@ -201,6 +209,7 @@ func (g *Gossip) adoptSeedCluster() bool {
 	if g.cluster != "" {
 		return false
 	}
+
 	named := ""
 	for addr, s := range g.foreign {
 		switch {
@@ -212,6 +221,8 @@ func (g *Gossip) adoptSeedCluster() bool {
 			named = s.cluster
 		}
 	}
+
+	// Addresses of the adopted cluster may be dialled again at once.
 	g.cluster = named
 	maps.DeleteFunc(g.foreign, func(_ string, s foreignAddr) bool { return s.cluster == named })
 	return named != ""
@@ -227,8 +238,11 @@ func (g *Gossip) Stray() (seed, cluster string) {
 			return addr, s.cluster
 		}
 	}
+	// A seed that was admitted before it had a cluster ID may since have joined another cluster.
 	for _, m := range g.members { // a seed that was admitted before it had a cluster ID may since have joined another cluster
-		if cluster := m.peer.Cluster; slices.Contains(g.seeds, m.addr) && cluster != "" && g.cluster != "" && cluster != g.cluster {
+		cluster := m.peer.Cluster
+		isForeign := cluster != "" && g.cluster != "" && cluster != g.cluster
+		if isForeign && slices.Contains(g.seeds, m.addr) {
 			return m.addr, cluster
 		}
 	}
@@ -241,7 +255,8 @@ func (g *Gossip) logRejection() {
 	r := g.lastRejection
 	due := r != rejection{} && time.Since(g.lastLogged) >= rejectionLogInterval
 	if due {
-		g.lastRejection, g.lastLogged = rejection{}, time.Now()
+		g.lastRejection = rejection{}
+		g.lastLogged = time.Now()
 	}
 	g.mu.Unlock()
 	if due {

@@ -140,6 +140,7 @@ func Open(o Options) (*Gossip, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+
 	g := &Gossip{
 		opts: o, log: o.Logger, changed: make(chan struct{}, 1), announce: make(chan struct{}, 1),
 		members: make(map[string]member), seenAddrs: make(map[string]bool),
@@ -152,11 +153,13 @@ func Open(o Options) (*Gossip, error) {
 	if err := checkMetaSize(o.Self); err != nil {
 		return nil, err
 	}
+
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	if err := g.startMemberlist(); err != nil {
 		g.cancel()
 		return nil, err
 	}
+
 	g.tasks.Go(func() { g.runOnSignal(g.changed, g.notifySubscribers) })
 	g.tasks.Go(func() { g.runOnSignal(g.announce, g.broadcastMeta) })
 	g.tasks.Go(g.rejoinLoop)
@@ -179,7 +182,8 @@ func (g *Gossip) startMemberlist() error {
 	if err != nil {
 		return err
 	}
-	if g.list, err = memberlist.Create(config); err != nil {
+	g.list, err = memberlist.Create(config)
+	if err != nil {
 		if t, ours := config.Transport.(*secureTransport); ours {
 			err = errors.Join(err, t.Shutdown())
 		}
@@ -203,30 +207,43 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip address %q: %w", g.opts.Bind, err)
 	}
+
 	c := memberlist.DefaultLANConfig()
 	if g.opts.Local {
-		c.ProbeInterval, c.ProbeTimeout = 500*time.Millisecond, 200*time.Millisecond
-		c.SuspicionMult, c.GossipInterval = 2, 100*time.Millisecond
+		c.ProbeInterval = 500 * time.Millisecond
+		c.ProbeTimeout = 200 * time.Millisecond
+		c.SuspicionMult = 2
+		c.GossipInterval = 100 * time.Millisecond
 	}
+
 	c.Name = g.memberName()
 	c.Label = gossipLabel
-	c.BindAddr, c.BindPort, c.AdvertisePort = ips[0], int(port), int(port)
+	c.BindAddr = ips[0]
+	c.BindPort = int(port)
+	c.AdvertisePort = int(port)
 	wildcard := net.ParseIP(ips[0]).IsUnspecified()
 	if wildcard {
 		c.BindAddr = net.IPv4zero.String() // memberlist picks an address to advertise only if bound to 0.0.0.0, which also accepts IPv6
 	}
+
 	c.TCPTimeout = dialTimeout
 	c.DNSConfigPath = ""
 	c.EnableCompression = false // packets consist of random IDs and hashes, and each compression clears a 64 KiB table
-	c.Delegate, c.Events, c.Alive, c.Merge = delegate{g}, delegate{g}, delegate{g}, delegate{g}
+	c.Delegate = delegate{g}
+	c.Events = delegate{g}
+	c.Alive = delegate{g}
+	c.Merge = delegate{g}
 	c.Logger = log.New(&logAdapter{log: g.log}, "", 0)
+
+	// Memberlist creates its own transport unless we have to choose the advertised address, reroute traffic or wrap it.
 	c.Transport = g.opts.Transport
 	if (wildcard || len(g.opts.Routes) > 0 || g.opts.Guard != nil) && c.Transport == nil {
 		var advertise netip.Addr
 		if wildcard {
 			advertise = g.advertiseAddr()
 		}
-		if c.Transport, err = newRoutedTransport(c, g.opts.Routes, advertise); err != nil {
+		c.Transport, err = newRoutedTransport(c, g.opts.Routes, advertise)
+		if err != nil {
 			return nil, fmt.Errorf("gossip address %s: %w", g.opts.Bind, g.listenError(err))
 		}
 	}
@@ -332,7 +349,8 @@ func (g *Gossip) runOnSignal(flag <-chan struct{}, f func()) {
 
 func (g *Gossip) notifySubscribers() {
 	g.mu.Lock()
-	subscribers, count := slices.Clone(g.subscribers), len(g.members)
+	subscribers := slices.Clone(g.subscribers)
+	count := len(g.members)
 	g.mu.Unlock()
 	for _, f := range subscribers {
 		f()

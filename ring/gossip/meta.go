@@ -36,6 +36,7 @@ func encodeMeta(p ring.Peer) ([]byte, error) {
 	if p.Salted {
 		flags |= flagSalted
 	}
+
 	b := []byte{metaVersion, flags}
 	b = binary.BigEndian.AppendUint64(b, uint64(p.ID))
 	b = binary.BigEndian.AppendUint64(b, p.Nonce)
@@ -54,6 +55,7 @@ func encodeMeta(p ring.Peer) ([]byte, error) {
 		}
 		b = append(append(b, byte(len(text))), text...)
 	}
+
 	if p.Level > 0 {
 		b = append(b, byte(p.Level))
 	}
@@ -67,6 +69,7 @@ func isValidClusterID(id []byte) bool { return len(id) == 0 || len(id) == cluste
 
 // decodeMeta is the inverse of encodeMeta. It ignores trailing bytes, which later releases may use for new fields.
 func decodeMeta(b []byte) (ring.Peer, error) {
+	// A read past the end returns nothing, so truncation is checked once, after the last field.
 	d := metaDecoder{rest: b}
 	header := d.readBytes(2)
 	p := ring.Peer{ID: ring.NodeID(d.readUint64()), Nonce: d.readUint64()}
@@ -75,6 +78,7 @@ func decodeMeta(b []byte) (ring.Peer, error) {
 	p.Doc.Era = ring.Era{Number: d.readUint64(), Random: d.readUint64()}
 	p.Doc.Version = d.readUint64()
 	copy(p.Doc.Hash[:], d.readBytes(len(p.Doc.Hash)))
+
 	valid := true
 	for _, field := range []*string{&p.Name, &p.Zone, &p.HTTP, &p.RPC} {
 		*field = string(d.readString())
@@ -83,6 +87,7 @@ func decodeMeta(b []byte) (ring.Peer, error) {
 	if len(d.rest) > 0 { // the format level, which release 0.1.0 does not send
 		p.Level = int(d.readBytes(1)[0])
 	}
+
 	switch {
 	case d.truncated:
 		return ring.Peer{}, fmt.Errorf("%w: truncated at %d bytes", errMeta, len(b))
@@ -91,7 +96,10 @@ func decodeMeta(b []byte) (ring.Peer, error) {
 	case p.ID == 0 || !isValidClusterID(cluster) || !valid:
 		return ring.Peer{}, fmt.Errorf("%w: no id, invalid cluster id of %d bytes, or invalid UTF-8", errMeta, len(cluster))
 	}
-	p.Leaving, p.Secured, p.Salted = header[1]&flagLeaving != 0, header[1]&flagSecured != 0, header[1]&flagSalted != 0
+
+	p.Leaving = header[1]&flagLeaving != 0
+	p.Secured = header[1]&flagSecured != 0
+	p.Salted = header[1]&flagSalted != 0
 	return p, nil
 }
 
@@ -103,7 +111,8 @@ type metaDecoder struct {
 
 func (d *metaDecoder) readBytes(n int) []byte {
 	if n > len(d.rest) {
-		d.truncated, d.rest = true, nil
+		d.truncated = true
+		d.rest = nil
 		return nil
 	}
 	b := d.rest[:n]

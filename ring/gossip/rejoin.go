@@ -36,15 +36,20 @@ func (g *Gossip) rejoinLoop() {
 		seeds, others := g.missingAddrs()
 		err := g.joinAll(seeds, others)
 		if g.adoptSeedCluster() {
+			// The first attempt rejects every cluster if this process has none yet, but it shows which one the seeds belong
+			// to.
 			err = g.joinAll(seeds, others)
 		}
 		g.logRejection()
+
+		// Warn once each time this process becomes isolated.
 		missing := slices.Concat(seeds, others)
 		alone, clusterless := g.joinState()
 		if alone && len(missing) > 0 && !warned && err != nil {
 			g.log.Warn("cannot reach any other node; retrying", slog.Any("seeds", missing), slog.String("error", err.Error()))
 		}
 		warned = alone && len(missing) > 0
+
 		pause := g.opts.Rejoin
 		if alone || len(seeds) > 0 && clusterless {
 			pause /= fastRejoinDivisor
@@ -53,6 +58,7 @@ func (g *Gossip) rejoinLoop() {
 		if g.opts.Sleep(g.ctx, pause+jitter) != nil {
 			return
 		}
+
 		if _, clusterless := g.joinState(); clusterless {
 			g.syncWithMember()
 		}
@@ -68,7 +74,8 @@ func (g *Gossip) syncWithMember() {
 		addrs = append(addrs, m.addr)
 	}
 	g.mu.Unlock()
-	if addrs = g.sampleAddrs(addrs, map[string]bool{g.addr: true}); len(addrs) == 0 {
+	addrs = g.sampleAddrs(addrs, map[string]bool{g.addr: true})
+	if len(addrs) == 0 {
 		return
 	}
 	if _, err := g.list.Join(addrs[:1]); err != nil {
@@ -80,6 +87,8 @@ func (g *Gossip) syncWithMember() {
 // the errors, if any.
 func (g *Gossip) joinAll(seeds, others []string) error {
 	addrs := slices.Concat(seeds, others)
+
+	// Each worker claims the next address. A successful join adds members, so check again before each dial.
 	var next atomic.Int64
 	var failure atomic.Pointer[error]
 	var wg sync.WaitGroup
@@ -99,6 +108,7 @@ func (g *Gossip) joinAll(seeds, others []string) error {
 			}
 		})
 	}
+
 	wg.Wait()
 	if err := failure.Load(); err != nil {
 		return *err
@@ -109,11 +119,13 @@ func (g *Gossip) joinAll(seeds, others []string) error {
 // missingAddrs picks the addresses for one round of the rejoin loop: a random sample of the seeds and previously known
 // peers that are not in the member list.
 func (g *Gossip) missingAddrs() (seeds, others []string) {
-	seeds, known := g.resolveSeeds(g.opts.Seeds), g.opts.Known()
+	seeds = g.resolveSeeds(g.opts.Seeds)
+	known := g.opts.Known()
 	g.mu.Lock()
 	g.seeds = withoutAddr(seeds, g.addr)
 	seen := slices.Collect(maps.Keys(g.seenAddrs))
 	g.mu.Unlock()
+
 	skip := g.skippedAddrs()
 	seeds = g.sampleAddrs(seeds, skip)
 	for _, addr := range seeds {

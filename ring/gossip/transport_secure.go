@@ -90,16 +90,20 @@ func (s *secureTransport) handlePacket(p *memberlist.Packet) {
 // handleStream authenticates an incoming stream, within dialTimeout.
 func (s *secureTransport) handleStream(conn net.Conn) {
 	defer func() { <-s.handshakes }()
+	// The handshake has no deadline of its own, so closing the connection is what interrupts it.
 	timer := time.AfterFunc(dialTimeout, func() { _ = conn.Close() })
 	defer timer.Stop()
+
 	c, id, err := s.g.opts.Guard.Accept(conn)
 	if err == nil && id == 0 && !s.g.opts.Guard.Plain() {
 		s.rejectPlaintext(c)
 	}
-	if err != nil || id == 0 && !s.g.opts.Guard.Plain() || !timer.Stop() {
+	isRejected := err != nil || id == 0 && !s.g.opts.Guard.Plain()
+	if isRejected || !timer.Stop() {
 		_ = conn.Close() // the incoming stream failed authentication or timed out
 		return
 	}
+
 	select {
 	case s.streams <- c:
 	case <-s.done:

@@ -99,6 +99,7 @@ type certSubject struct {
 
 // issueCert signs a certificate for key.
 func (a certAuthority) issueCert(s certSubject, key *ecdsa.PrivateKey, now time.Time) (*tls.Certificate, error) {
+	// The system clock must have been reset; do not issue a certificate that predates the CA.
 	if earliest := caNotBefore.Add(certBackdate); now.Before(earliest) { // the system clock must have been reset; do not issue a certificate that predates the CA
 		now = earliest
 	}
@@ -130,17 +131,20 @@ func (g *Guard) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 	}
 	machine, _ := os.Hostname() // if it is unknown, the certificate has only the other names
 	cacheKey := dialed + " " + machineAlias(hello.ServerName, machine)
+
 	h := g.state.Load()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if c := h.serverCerts[cacheKey]; c != nil {
 		return c, nil
 	}
+
 	c, err := h.secret.keys[0].authority.issueCert(serverSubject(dialed, hello.ServerName, machine, g.opts.Names), h.key, g.opts.Now())
 	if err != nil {
 		g.opts.Logger.Error("cannot issue TLS certificate; clients cannot connect", slog.String("error", err.Error())) // crypto/tls does not report this error
 		return nil, err
 	}
+
 	if len(h.serverCerts) >= maxServerCerts {
 		clear(h.serverCerts)
 	}

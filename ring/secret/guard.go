@@ -178,7 +178,8 @@ func (b *Begun) Read(p []byte) (int, error) {
 		return b.Conn.Read(p)
 	}
 	n := copy(p, b.peeked)
-	if b.peeked = b.peeked[n:]; len(b.peeked) == 0 {
+	b.peeked = b.peeked[n:]
+	if len(b.peeked) == 0 {
 		b.peeked = nil
 	}
 	return n, nil
@@ -246,6 +247,7 @@ func (t *mismatchLogger) logMismatch(addr string, now time.Time) {
 	if err != nil {
 		host = addr
 	}
+
 	t.mu.Lock()
 	last, logged := t.hosts[host]
 	if logged && now.Sub(last) < mismatchLogInterval {
@@ -257,5 +259,6 @@ func (t *mismatchLogger) logMismatch(addr string, now time.Time) {
 	}
 	t.hosts[host] = now
 	t.mu.Unlock()
+
 	t.log.Warn("connection rejected: the other node has a different secret; all nodes of a cluster need the same one", slog.String("peer_addr", addr))
 }

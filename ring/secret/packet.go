@@ -90,14 +90,18 @@ func (s *Secret) openWithSenderKey(salt [saltSize]byte, b []byte) (packet []byte
 		packet, err := key.Open(nil, nil, b, nil)
 		return packet, err == nil
 	}
+
+	// The packet does not say which secret its sender uses, so try each.
 	for _, k := range s.keys {
 		key, err := k.deriveSenderKey(salt)
 		if err != nil {
 			continue
 		}
-		if packet, err = key.Open(nil, nil, b, nil); err != nil {
+		packet, err = key.Open(nil, nil, b, nil)
+		if err != nil {
 			continue
 		}
+
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.senders == nil || len(s.senders) >= maxSenders {

@@ -57,6 +57,7 @@ func Parse(text []byte) (*Secret, error) {
 		if len(line) == 0 || line[0] == '#' {
 			continue
 		}
+
 		raw := make([]byte, hex.DecodedLen(len(line)))
 		if n, err := hex.Decode(raw, line); err != nil || n != secretSize {
 			return nil, fmt.Errorf("line %d is not a secret: want %d hexadecimal digits, as \"henge secret new\" prints them", number, 2*secretSize)
@@ -67,12 +68,14 @@ func Parse(text []byte) (*Secret, error) {
 		}
 		s.keys = append(s.keys, k)
 	}
+
 	switch {
 	case len(s.keys) == 0:
 		return nil, errors.New("no secret found: create one with \"henge secret new\"")
 	case len(s.keys) > maxSecrets:
 		return nil, fmt.Errorf("found %d secrets: want one, or two during a rotation", len(s.keys))
 	}
+
 	_, _ = rand.Read(s.local.salt[:]) // crypto/rand.Read never fails
 	var err error
 	s.local.key, err = s.keys[0].deriveSenderKey(s.local.salt)
