@@ -168,16 +168,16 @@ func divideByWeight(weights []int, total, limit int) fractions {
 
 // roundToTotal rounds the fractions to integers that sum to total, by the largest remainder method. total must lie
 // between the sums of their floors and ceilings.
-func (p fractions) roundToTotal(total int) []int {
-	out := make([]int, len(p.numerators))
-	order := make([]int, len(p.numerators))
-	for i, numerator := range p.numerators {
-		out[i] = numerator / p.denominator
+func (f fractions) roundToTotal(total int) []int {
+	out := make([]int, len(f.numerators))
+	order := make([]int, len(f.numerators))
+	for i, numerator := range f.numerators {
+		out[i] = numerator / f.denominator
 		order[i] = i
 		total -= out[i]
 	}
 
-	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(p.numerators[j]%p.denominator, p.numerators[i]%p.denominator) })
+	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(f.numerators[j]%f.denominator, f.numerators[i]%f.denominator) })
 	for _, i := range order[:total] {
 		out[i]++
 	}

@@ -25,35 +25,35 @@ const DefaultBucket = "default"
 // constraints as Assign. With equal weights and enough zones, the partition counts of any two members differ by at most
 // one.
 func First(o FirstOptions) (*State, error) {
-	d := &State{
+	st := &State{
 		Format: Level, Levels: maps.Clone(o.Levels), Cluster: o.Cluster, Secret: o.Secret, Era: Era{Random: o.EraRandom}, Version: 1,
 		Partitions: o.Partitions, Replicas: o.Replicas, Settings: o.Settings,
 		Members: slices.Clone(o.Members),
 		Buckets: []Bucket{{Name: DefaultBucket, Generation: 1, Policy: PolicySiblings}},
 	}
-	slices.SortFunc(d.Members, compareMembers)
+	slices.SortFunc(st.Members, compareMembers)
 
 	// The cluster starts at the highest format level that all of its members support.
-	for _, m := range d.Members {
-		d.Voters = append(d.Voters, m.ID)
-		d.Format = min(d.Format, d.LevelOf(m.ID))
+	for _, m := range st.Members {
+		st.Voters = append(st.Voters, m.ID)
+		st.Format = min(st.Format, st.LevelOf(m.ID))
 	}
-	d.Settings.LimitFallbacks = d.Settings.LimitFallbacks && d.Format >= limitFallbacksLevel
+	st.Settings.LimitFallbacks = st.Settings.LimitFallbacks && st.Format >= limitFallbacksLevel
 
-	if err := d.validateShape(); err != nil {
+	if err := st.validateShape(); err != nil {
 		return nil, fmt.Errorf("initial cluster state: %w", err)
 	}
-	if d.LimitsVoters() {
-		d.Voters = d.chooseVoters(func(NodeID) bool { return true }, func(NodeID) bool { return false })
+	if st.LimitsVoters() {
+		st.Voters = st.chooseVoters(func(NodeID) bool { return true }, func(NodeID) bool { return false })
 	}
 
-	n := min(o.Replicas, len(d.Members))
-	assignment := newInitialAssignment(d.Members, o.Partitions, n)
+	n := min(o.Replicas, len(st.Members))
+	assignment := newInitialAssignment(st.Members, o.Partitions, n)
 	for p := range o.Partitions {
 		serving := assignment.nextReplicaSet(Partition(p), n, o.Partitions-p)
-		d.Layout = append(d.Layout, Entry{Serving: serving, Changed: 1})
+		st.Layout = append(st.Layout, Entry{Serving: serving, Changed: 1})
 	}
-	return d.Seal()
+	return st.Seal()
 }
 
 // initialAssignment builds a new cluster's layout greedily, one partition at a time, always picking the member with the
@@ -69,35 +69,35 @@ type initialAssignment struct {
 }
 
 func newInitialAssignment(members []Member, q, n int) *initialAssignment {
-	d := &initialAssignment{members: members, zones: zonesIn(members), chosen: make([]bool, len(members)), tieBreaker: make([]uint64, len(members))}
-	d.remaining, _, _ = computeShares(members, d.zones, q, n)
-	for _, zone := range d.zones {
+	a := &initialAssignment{members: members, zones: zonesIn(members), chosen: make([]bool, len(members)), tieBreaker: make([]uint64, len(members))}
+	a.remaining, _, _ = computeShares(members, a.zones, q, n)
+	for _, zone := range a.zones {
 		sum := 0
 		for _, i := range zone.members {
-			sum += d.remaining[i]
+			sum += a.remaining[i]
 		}
-		d.zoneRemaining = append(d.zoneRemaining, sum)
+		a.zoneRemaining = append(a.zoneRemaining, sum)
 	}
-	return d
+	return a
 }
 
 // nextReplicaSet picks the n replicas of partition p. The last argument is the number of partitions that have no
 // replicas yet, including p.
-func (d *initialAssignment) nextReplicaSet(p Partition, n, partitions int) []NodeID {
-	clear(d.chosen)
-	for i := range d.tieBreaker {
-		d.tieBreaker[i] = hashReplica(p, d.members[i].ID)
+func (a *initialAssignment) nextReplicaSet(p Partition, n, partitions int) []NodeID {
+	clear(a.chosen)
+	for i := range a.tieBreaker {
+		a.tieBreaker[i] = hashReplica(p, a.members[i].ID)
 	}
 	ids := make([]NodeID, 0, n)
-	taken := make([]bool, len(d.zones))
+	taken := make([]bool, len(a.zones))
 	for len(ids) < n {
-		z := d.nextZone(taken, partitions)
+		z := a.nextZone(taken, partitions)
 		taken[z] = true
-		i := d.bestMember(d.zones[z].members)
-		d.chosen[i] = true
-		d.remaining[i]--
-		d.zoneRemaining[z]--
-		ids = append(ids, d.members[i].ID)
+		i := a.bestMember(a.zones[z].members)
+		a.chosen[i] = true
+		a.remaining[i]--
+		a.zoneRemaining[z]--
+		ids = append(ids, a.members[i].ID)
 	}
 	return ids
 }
@@ -106,15 +106,15 @@ func (d *initialAssignment) nextReplicaSet(p Partition, n, partitions int) []Nod
 // prefers the zone with the most replicas still to be assigned. If the partition already uses all zones, it picks the
 // zone of the member with the most replicas still to be assigned, provided that this zone keeps one replica for each
 // remaining partition.
-func (d *initialAssignment) nextZone(taken []bool, partitions int) int {
+func (a *initialAssignment) nextZone(taken []bool, partitions int) int {
 	best, bestAt := -1, -1
-	for z := range d.zones {
+	for z := range a.zones {
 		if taken[z] {
 			continue
 		}
-		at := d.bestMember(d.zones[z].members)
-		if best < 0 || d.zoneRemaining[z] > d.zoneRemaining[best] ||
-			(d.zoneRemaining[z] == d.zoneRemaining[best] && d.ranksBefore(at, bestAt)) {
+		at := a.bestMember(a.zones[z].members)
+		if best < 0 || a.zoneRemaining[z] > a.zoneRemaining[best] ||
+			(a.zoneRemaining[z] == a.zoneRemaining[best] && a.ranksBefore(at, bestAt)) {
 			best, bestAt = z, at
 		}
 	}
@@ -124,10 +124,10 @@ func (d *initialAssignment) nextZone(taken []bool, partitions int) int {
 	}
 
 	// The partition has a replica in every zone already, so one zone gets another.
-	for z := range d.zones {
-		at := d.bestMember(d.zones[z].members)
-		hasSpareReplica := at >= 0 && d.zoneRemaining[z] >= partitions
-		if hasSpareReplica && (best < 0 || d.ranksBefore(at, bestAt)) {
+	for z := range a.zones {
+		at := a.bestMember(a.zones[z].members)
+		hasSpareReplica := at >= 0 && a.zoneRemaining[z] >= partitions
+		if hasSpareReplica && (best < 0 || a.ranksBefore(at, bestAt)) {
 			best, bestAt = z, at
 		}
 	}
@@ -136,10 +136,10 @@ func (d *initialAssignment) nextZone(taken []bool, partitions int) int {
 
 // bestMember returns the member with the most replicas still to be assigned, among those not yet chosen for the current
 // partition, or -1.
-func (d *initialAssignment) bestMember(members []int) int {
+func (a *initialAssignment) bestMember(members []int) int {
 	best := -1
 	for _, i := range members {
-		if !d.chosen[i] && (best < 0 || d.ranksBefore(i, best)) {
+		if !a.chosen[i] && (best < 0 || a.ranksBefore(i, best)) {
 			best = i
 		}
 	}
@@ -148,9 +148,9 @@ func (d *initialAssignment) bestMember(members []int) int {
 
 // ranksBefore reports whether member i is preferred to j as a partition's next replica. Ties are broken by a hash, so
 // that a member shares partitions evenly with all the others.
-func (d *initialAssignment) ranksBefore(i, j int) bool {
-	if d.remaining[i] != d.remaining[j] {
-		return d.remaining[i] > d.remaining[j]
+func (a *initialAssignment) ranksBefore(i, j int) bool {
+	if a.remaining[i] != a.remaining[j] {
+		return a.remaining[i] > a.remaining[j]
 	}
-	return d.tieBreaker[i] < d.tieBreaker[j]
+	return a.tieBreaker[i] < a.tieBreaker[j]
 }

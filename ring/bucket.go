@@ -13,32 +13,32 @@ const mergeLevel = 2
 // WithBucket returns the next cluster state, with a new bucket. That state's version becomes the bucket's generation,
 // which distinguishes it from dropped buckets of the same name. It fails if the name is taken or invalid, the conflict
 // policy is unknown, R or W exceeds the number of replicas, or there are already 10,000 buckets.
-func (d *State) WithBucket(b Bucket) (*State, error) { return d.WithBuckets(b) }
+func (st *State) WithBucket(b Bucket) (*State, error) { return st.WithBuckets(b) }
 
 // WithBuckets is like WithBucket, but creates several buckets in one update of the cluster state.
-func (d *State) WithBuckets(buckets ...Bucket) (*State, error) {
+func (st *State) WithBuckets(buckets ...Bucket) (*State, error) {
 	buckets = slices.Clone(buckets)
 	for i := range buckets {
 		b := &buckets[i]
-		if _, exists := d.Bucket(b.Name); exists {
+		if _, exists := st.Bucket(b.Name); exists {
 			return nil, fmt.Errorf("bucket %q exists", b.Name)
 		}
-		if err := errors.Join(d.checkCounts(b.R, b.W), d.checkCoordinator(*b, ""), d.checkSpaceSettings(*b)); err != nil {
+		if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(*b, ""), st.checkSpaceSettings(*b)); err != nil {
 			return nil, err
 		}
 		if b.Policy == PolicyMerge {
-			if err := d.checkLevel(mergeLevel, "the merge policy"); err != nil {
+			if err := st.checkLevel(mergeLevel, "the merge policy"); err != nil {
 				return nil, err
 			}
 		}
 
-		b.Generation = d.Version + 1
-		if err := d.assignChangeLogID(b, Bucket{}); err != nil {
+		b.Generation = st.Version + 1
+		if err := st.assignChangeLogID(b, Bucket{}); err != nil {
 			return nil, err
 		}
 	}
 
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.Buckets = append(next.Buckets, buckets...)
 		slices.SortFunc(next.Buckets, func(a, b Bucket) int { return cmp.Compare(a.Name, b.Name) })
 	})
@@ -46,37 +46,37 @@ func (d *State) WithBuckets(buckets ...Bucket) (*State, error) {
 
 // WithBucketSet returns the next cluster state, in which the bucket b.Name has the settings of b. The bucket keeps its
 // Generation, and so its data. It fails if the bucket does not exist or b has a different conflict policy.
-func (d *State) WithBucketSet(b Bucket) (*State, error) {
-	i, found := slices.BinarySearchFunc(d.Buckets, b.Name, func(b Bucket, name string) int { return cmp.Compare(b.Name, name) })
+func (st *State) WithBucketSet(b Bucket) (*State, error) {
+	i, found := slices.BinarySearchFunc(st.Buckets, b.Name, func(b Bucket, name string) int { return cmp.Compare(b.Name, name) })
 	if !found {
 		return nil, fmt.Errorf("bucket %q does not exist", b.Name)
 	}
 
-	current := d.Buckets[i]
+	current := st.Buckets[i]
 	if b.Policy != current.Policy {
 		return nil, fmt.Errorf("bucket %q has the policy %s, which cannot be changed", b.Name, current.Policy)
 	}
-	if err := errors.Join(d.checkCounts(b.R, b.W), d.checkCoordinator(b, current.Coordinator), d.checkSpaceSettings(b)); err != nil {
+	if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(b, current.Coordinator), st.checkSpaceSettings(b)); err != nil {
 		return nil, err
 	}
 
 	b.Generation = current.Generation
-	if err := d.assignChangeLogID(&b, current); err != nil {
+	if err := st.assignChangeLogID(&b, current); err != nil {
 		return nil, err
 	}
-	return d.nextVersion(func(next *State) { next.Buckets[i] = b })
+	return st.nextVersion(func(next *State) { next.Buckets[i] = b })
 }
 
 // WithoutBucket returns the next cluster state, with a bucket dropped, after which all of its data is Discarded. A
 // later bucket of the same name has a different Generation and is unaffected. The default bucket always exists, so
 // dropping it recreates it at once, empty and with the same settings.
-func (d *State) WithoutBucket(name string) (*State, error) {
-	i, found := slices.BinarySearchFunc(d.Buckets, name, func(b Bucket, name string) int { return cmp.Compare(b.Name, name) })
+func (st *State) WithoutBucket(name string) (*State, error) {
+	i, found := slices.BinarySearchFunc(st.Buckets, name, func(b Bucket, name string) int { return cmp.Compare(b.Name, name) })
 	if !found {
 		return nil, fmt.Errorf("bucket %q does not exist", name)
 	}
 
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.Dropped = next.Version
 		if name == DefaultBucket {
 			next.Buckets[i].Generation = next.Version
@@ -101,14 +101,14 @@ func (d *State) WithoutBucket(name string) (*State, error) {
 // version that created it). Nodes do not serve, send, accept or keep such data. A generation newer than this state is
 // not discarded, because its bucket is not known yet. Data of a bucket that is missing only because an operator forced
 // a layout (see IsOrphaned) is kept, unless a bucket of that name has been dropped since.
-func (d *State) Discarded(bucket string, generation uint64) bool {
-	listed, ok := d.Bucket(bucket)
-	if generation > d.Version || (ok && listed.Generation == generation) {
+func (st *State) Discarded(bucket string, generation uint64) bool {
+	listed, ok := st.Bucket(bucket)
+	if generation > st.Version || (ok && listed.Generation == generation) {
 		return false
 	}
-	if !d.IsOrphaned(generation) {
+	if !st.IsOrphaned(generation) {
 		return true
 	}
-	_, since := slices.BinarySearch(d.Forced.Dropped, bucket)
+	_, since := slices.BinarySearch(st.Forced.Dropped, bucket)
 	return since
 }

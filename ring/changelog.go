@@ -27,7 +27,7 @@ const (
 
 // assignChangeLogID gives a bucket's newly enabled change log its ID, which is the version number of the next cluster
 // state. A change log that was already enabled keeps its ID.
-func (d *State) assignChangeLogID(b *Bucket, current Bucket) error {
+func (st *State) assignChangeLogID(b *Bucket, current Bucket) error {
 	switch {
 	case b.Changes == 0:
 		return nil
@@ -35,30 +35,30 @@ func (d *State) assignChangeLogID(b *Bucket, current Bucket) error {
 		b.Changes = current.Changes
 		return nil
 	}
-	b.Changes = d.Version + 1
-	return d.checkLevel(changeLogLevel, "a change log")
+	b.Changes = st.Version + 1
+	return st.checkLevel(changeLogLevel, "a change log")
 }
 
 // renewalsLevel is the format level from which change logs include TTL renewals, which change only a value's expiry.
 const renewalsLevel = 3
 
 // LogsRenewals reports whether change logs include TTL renewals.
-func (d *State) LogsRenewals() bool { return d.Format >= renewalsLevel }
+func (st *State) LogsRenewals() bool { return st.Format >= renewalsLevel }
 
 // CheckRenewalFeed returns ErrLevel, with the reason, if the cluster's format level is too low for change feeds to
 // report TTL renewals.
-func (d *State) CheckRenewalFeed() error {
-	return d.checkLevel(renewalsLevel, "a change feed with renewals")
+func (st *State) CheckRenewalFeed() error {
+	return st.checkLevel(renewalsLevel, "a change feed with renewals")
 }
 
 // checkFeedKeep rejects a retention that is out of range, or that the format level does not support.
-func (d *State) checkFeedKeep(s Settings) error {
+func (st *State) checkFeedKeep(s Settings) error {
 	n := s.FeedKeepMillis
-	if n == d.Settings.FeedKeepMillis || n == 0 {
+	if n == st.Settings.FeedKeepMillis || n == 0 {
 		return nil
 	}
 	if n < minFeedKeepMillis || n > maxFeedKeepMillis {
 		return fmt.Errorf("feed_keep_ms %d: want 0 for the default, or %d to %d", n, minFeedKeepMillis, maxFeedKeepMillis)
 	}
-	return d.checkLevel(changeLogLevel, "the setting feed_keep_ms")
+	return st.checkLevel(changeLogLevel, "the setting feed_keep_ms")
 }

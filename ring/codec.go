@@ -13,11 +13,11 @@ const maxStateBytes = 32 << 20
 
 // Encode returns the canonical JSON encoding of the cluster state. It fails if the state is invalid, or has a format
 // level that is too new for this release.
-func (d *State) Encode() ([]byte, error) {
-	if err := errors.Join(d.Editable(), d.Validate()); err != nil {
+func (st *State) Encode() ([]byte, error) {
+	if err := errors.Join(st.Editable(), st.Validate()); err != nil {
 		return nil, fmt.Errorf("encode cluster state: %w", err)
 	}
-	raw, err := json.Marshal(d)
+	raw, err := json.Marshal(st)
 	if err != nil {
 		return nil, fmt.Errorf("encode cluster state: %w", err)
 	}
@@ -34,18 +34,18 @@ func Decode(raw []byte) (*State, error) {
 		return nil, fmt.Errorf("decode cluster state: a list has more than %d entries, or is nested too deeply", maxPartitions)
 	}
 
-	d := &State{}
-	if err := json.Unmarshal(raw, d); err != nil {
+	st := &State{}
+	if err := json.Unmarshal(raw, st); err != nil {
 		return nil, fmt.Errorf("decode cluster state: %w", err)
 	}
-	if err := d.Validate(); err != nil {
+	if err := st.Validate(); err != nil {
 		return nil, fmt.Errorf("decode cluster state: %w", err)
 	}
 
-	d.raw = raw
-	d.name = Name{Era: d.Era, Version: d.Version, Hash: HashOf(raw)}
-	d.buildIndexes()
-	return d, nil
+	st.raw = raw
+	st.name = Name{Era: st.Era, Version: st.Version, Hash: HashOf(raw)}
+	st.buildIndexes()
+	return st, nil
 }
 
 // maxNestingDepth is above the JSON nesting depth of any valid cluster state.
@@ -88,8 +88,8 @@ func longestList(raw []byte) int {
 
 // Seal validates and encodes an edited cluster state, and returns an immutable copy that has a Name and lookup indexes.
 // Nodes install only sealed states.
-func (d *State) Seal() (*State, error) {
-	raw, err := d.Encode()
+func (st *State) Seal() (*State, error) {
+	raw, err := st.Encode()
 	if err != nil {
 		return nil, err
 	}
@@ -97,51 +97,51 @@ func (d *State) Seal() (*State, error) {
 }
 
 // Raw returns the cluster state as encoded for Paxos, or nil before Seal. The caller must not modify it.
-func (d *State) Raw() []byte { return d.raw }
+func (st *State) Raw() []byte { return st.raw }
 
 // Name returns the identity of the cluster state: its era, version and hash. It is zero before Seal.
-func (d *State) Name() Name { return d.name }
+func (st *State) Name() Name { return st.name }
 
 // Editable returns an error if the format level is too new for this release to edit.
-func (d *State) Editable() error {
-	if d.Format > Level {
-		return fmt.Errorf("cluster state version %d has format level %d, but this node supports only level %d; upgrade it first", d.Version, d.Format, Level)
+func (st *State) Editable() error {
+	if st.Format > Level {
+		return fmt.Errorf("cluster state version %d has format level %d, but this node supports only level %d; upgrade it first", st.Version, st.Format, Level)
 	}
 	return nil
 }
 
 // Clone returns a copy of the cluster state that may be edited and then passed to Seal. It shares only the access
-// tokens with d, which are never modified in place.
-func (d *State) Clone() *State {
-	c := *d
+// tokens with st, which are never modified in place.
+func (st *State) Clone() *State {
+	c := *st
 	c.raw = nil
 	c.name = Name{}
 	c.buckets = nil
 	c.members = nil
 
-	c.Secret = append([]byte(nil), d.Secret...)
-	c.Members = append([]Member(nil), d.Members...)
-	c.Voters = append([]NodeID(nil), d.Voters...)
-	c.Buckets = append([]Bucket(nil), d.Buckets...)
-	c.Expelled = append([]NodeID(nil), d.Expelled...)
-	c.Left = slices.Clone(d.Left)
-	c.Levels = maps.Clone(d.Levels)
-	c.Staged = cloneSteps(d.Staged)
+	c.Secret = append([]byte(nil), st.Secret...)
+	c.Members = append([]Member(nil), st.Members...)
+	c.Voters = append([]NodeID(nil), st.Voters...)
+	c.Buckets = append([]Bucket(nil), st.Buckets...)
+	c.Expelled = append([]NodeID(nil), st.Expelled...)
+	c.Left = slices.Clone(st.Left)
+	c.Levels = maps.Clone(st.Levels)
+	c.Staged = cloneSteps(st.Staged)
 
-	if d.Change != nil {
-		change := *d.Change
+	if st.Change != nil {
+		change := *st.Change
 		change.Steps = cloneSteps(change.Steps)
 		c.Change = &change
 	}
-	if d.Forced != nil {
-		forced := *d.Forced
+	if st.Forced != nil {
+		forced := *st.Forced
 		forced.Lost = slices.Clone(forced.Lost)
 		forced.Returned = slices.Clone(forced.Returned)
 		c.Forced = &forced
 	}
 
-	c.Layout = make([]Entry, len(d.Layout))
-	for i, e := range d.Layout {
+	c.Layout = make([]Entry, len(st.Layout))
+	for i, e := range st.Layout {
 		e.Serving = append([]NodeID(nil), e.Serving...)
 		e.Next = append([]NodeID(nil), e.Next...)
 		e.Former = append([]NodeID(nil), e.Former...)

@@ -36,7 +36,7 @@ func PreferZone[T any](replicas []T, zone string, zoneOf func(T) string) []T {
 
 // checkCoordinator validates b.Coordinator if it differs from the previous value. An unchanged value is accepted, so
 // that a bucket's other settings can still be changed after the last member of its zone has left.
-func (d *State) checkCoordinator(b Bucket, previous string) error {
+func (st *State) checkCoordinator(b Bucket, previous string) error {
 	zone, isZone := strings.CutPrefix(b.Coordinator, CoordinatorZonePrefix)
 	switch {
 	case b.Coordinator == "" || b.Coordinator == previous:
@@ -47,8 +47,8 @@ func (d *State) checkCoordinator(b Bucket, previous string) error {
 		}
 	case !isZone || zone == "":
 		return fmt.Errorf("coordinator %q: want default, nearest or zone:NAME", b.Coordinator)
-	case !slices.ContainsFunc(d.Members, func(m Member) bool { return m.Zone == zone }):
+	case !slices.ContainsFunc(st.Members, func(m Member) bool { return m.Zone == zone }):
 		return fmt.Errorf("coordinator %q: no member is in zone %q; henge status lists the zones", b.Coordinator, zone)
 	}
-	return d.checkLevel(coordinatorLevel, "the bucket setting coordinator")
+	return st.checkLevel(coordinatorLevel, "the bucket setting coordinator")
 }

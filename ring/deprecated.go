@@ -6,25 +6,25 @@ package ring
 type Document = State
 
 // Deprecated: Use [State.IsOrphaned].
-func (d *State) Forsaken(generation uint64) bool { return d.IsOrphaned(generation) }
+func (st *State) Forsaken(generation uint64) bool { return st.IsOrphaned(generation) }
 
 // Deprecated: Use [State.IsLost].
-func (d *State) GivenUp(id NodeID) bool { return d.IsLost(id) }
+func (st *State) GivenUp(id NodeID) bool { return st.IsLost(id) }
 
 // Deprecated: Use [State.MayDiscard].
-func (d *State) SetsAside(other Name) bool { return d.MayDiscard(other) }
+func (st *State) SetsAside(other Name) bool { return st.MayDiscard(other) }
 
 // Deprecated: Use [State.HasHoldLevel].
-func (d *State) TellsHold() bool { return d.HasHoldLevel() }
+func (st *State) TellsHold() bool { return st.HasHoldLevel() }
 
 // Deprecated: Use [State.WithGC].
-func (d *State) WithReaping() (*State, error) { return d.WithGC() }
+func (st *State) WithReaping() (*State, error) { return st.WithGC() }
 
 // Deprecated: Use [State.WithoutJoiner].
-func (d *State) Spared(id NodeID) (*State, error) { return d.WithoutJoiner(id) }
+func (st *State) Spared(id NodeID) (*State, error) { return st.WithoutJoiner(id) }
 
 // Deprecated: Use [State.ApplySteps].
-func (d *State) Begun(steps ...Step) (*State, error) { return d.ApplySteps(steps...) }
+func (st *State) Begun(steps ...Step) (*State, error) { return st.ApplySteps(steps...) }
 
 // Deprecated: Use [Entry.StoresWrites].
 func (e Entry) Takes(id NodeID) bool { return e.StoresWrites(id) }

@@ -11,25 +11,25 @@ const fallbacksPerReplica = 2
 
 // LimitsFallbacks reports whether preference lists omit some members. That requires Settings.LimitFallbacks and more
 // than 3N members.
-func (d *State) LimitsFallbacks() bool {
-	return d.Settings.LimitFallbacks && len(d.Members) > (1+fallbacksPerReplica)*d.Replicas
+func (st *State) LimitsFallbacks() bool {
+	return st.Settings.LimitFallbacks && len(st.Members) > (1+fallbacksPerReplica)*st.Replicas
 }
 
 // PreferenceList returns the members that may store objects or hints of a partition: its replicas, old and new, and then
 // its fallbacks. Unless LimitsFallbacks is true, these are all members. They take part in the partition's garbage
 // collection (protocol rule R5).
-func (d *State) PreferenceList(p Partition) []NodeID {
-	e := d.Layout[p]
+func (st *State) PreferenceList(p Partition) []NodeID {
+	e := st.Layout[p]
 	list := slices.Clone(e.Serving)
-	if !d.LimitsFallbacks() {
-		for _, m := range d.Members {
+	if !st.LimitsFallbacks() {
+		for _, m := range st.Members {
 			if !slices.Contains(e.Serving, m.ID) {
 				list = append(list, m.ID)
 			}
 		}
 		return list
 	}
-	for _, id := range slices.AppendSeq(slices.Concat(e.Next, e.Former), d.Fallbacks(p)) {
+	for _, id := range slices.AppendSeq(slices.Concat(e.Next, e.Former), st.Fallbacks(p)) {
 		if !slices.Contains(list, id) {
 			list = append(list, id)
 		}
@@ -38,32 +38,32 @@ func (d *State) PreferenceList(p Partition) []NodeID {
 }
 
 // Excludes reports whether the limit on fallbacks leaves a node out of a partition's preference list.
-func (d *State) Excludes(p Partition, id NodeID) bool {
-	return d.LimitsFallbacks() && !slices.Contains(d.PreferenceList(p), id)
+func (st *State) Excludes(p Partition, id NodeID) bool {
+	return st.LimitsFallbacks() && !slices.Contains(st.PreferenceList(p), id)
 }
 
 // WithDrained returns the next cluster state, in which the given members are no longer in State.Draining. The caller
 // must have verified that, under the cluster state with the given version, they store nothing outside their preference
-// lists. WithDrained returns nil if d has another version, because the preference lists may have changed since.
-func (d *State) WithDrained(version uint64, drained []NodeID) (*State, error) {
-	remaining := slices.DeleteFunc(slices.Clone(d.Draining), func(id NodeID) bool { return slices.Contains(drained, id) })
-	if d.Version != version || len(remaining) == len(d.Draining) {
+// lists. WithDrained returns nil if st has another version, because the preference lists may have changed since.
+func (st *State) WithDrained(version uint64, drained []NodeID) (*State, error) {
+	remaining := slices.DeleteFunc(slices.Clone(st.Draining), func(id NodeID) bool { return slices.Contains(drained, id) })
+	if st.Version != version || len(remaining) == len(st.Draining) {
 		return nil, nil
 	}
-	return d.nextVersion(func(next *State) { next.Draining = remaining })
+	return st.nextVersion(func(next *State) { next.Draining = remaining })
 }
 
 // updateDraining lists all members as draining if any of them may have stored data outside its preference lists under
 // the preceding state: during a layout change, before the limit on fallbacks applied, or on the losing side of a forced
 // layout.
-func (d *State) updateDraining(prev *State) {
+func (st *State) updateDraining(prev *State) {
 	switch {
-	case !d.LimitsFallbacks() || d.Change != nil:
-		d.Draining = nil
-	case !prev.LimitsFallbacks() || prev.Change != nil || prev.Era != d.Era:
-		d.Draining = make([]NodeID, len(d.Members))
-		for i, m := range d.Members {
-			d.Draining[i] = m.ID
+	case !st.LimitsFallbacks() || st.Change != nil:
+		st.Draining = nil
+	case !prev.LimitsFallbacks() || prev.Change != nil || prev.Era != st.Era:
+		st.Draining = make([]NodeID, len(st.Members))
+		for i, m := range st.Members {
+			st.Draining[i] = m.ID
 		}
 	}
 }

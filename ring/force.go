@@ -48,27 +48,27 @@ const forcedVersionGap = 1 << 20
 //
 // The last three arguments are the node that executes the command, the Unix time in milliseconds, and the value for
 // Era.Random.
-func (d *State) ForcedWithout(lost []NodeID, by NodeID, at int64, random uint64) (*State, error) {
+func (st *State) ForcedWithout(lost []NodeID, by NodeID, at int64, random uint64) (*State, error) {
 	lost = slices.Sorted(slices.Values(lost))
 	if len(lost) == 0 {
 		return nil, fmt.Errorf("%w: no lost nodes specified", ErrStep)
 	}
 	for i, id := range lost {
-		if _, member := d.Member(id); !member || i > 0 && lost[i-1] == id {
+		if _, member := st.Member(id); !member || i > 0 && lost[i-1] == id {
 			return nil, fmt.Errorf("%w: lost node %s is not a member, or is listed twice", ErrStep, id)
 		}
 	}
 
 	// Members that lost their votes in an earlier forced layout, and have not returned, remain non-voters.
 	allLost := slices.Clone(lost)
-	if d.Forced != nil {
-		allLost = append(allLost, slices.DeleteFunc(slices.Clone(d.Forced.Lost), func(id NodeID) bool { return !d.IsLost(id) || !d.IsMember(id) })...)
+	if st.Forced != nil {
+		allLost = append(allLost, slices.DeleteFunc(slices.Clone(st.Forced.Lost), func(id NodeID) bool { return !st.IsLost(id) || !st.IsMember(id) })...)
 	}
 	slices.Sort(allLost)
 	allLost = slices.Compact(allLost)
 
-	voters := slices.DeleteFunc(slices.Clone(d.Voters), func(id NodeID) bool { return slices.Contains(lost, id) })
-	canVoteAlone := d.LimitsVoters() && d.IsMember(by) && !d.IsJoining(by) && !slices.Contains(allLost, by)
+	voters := slices.DeleteFunc(slices.Clone(st.Voters), func(id NodeID) bool { return slices.Contains(lost, id) })
+	canVoteAlone := st.LimitsVoters() && st.IsMember(by) && !st.IsJoining(by) && !slices.Contains(allLost, by)
 	if len(voters) == 0 && canVoteAlone {
 		voters = []NodeID{by}
 	}
@@ -76,14 +76,14 @@ func (d *State) ForcedWithout(lost []NodeID, by NodeID, at int64, random uint64)
 		return nil, fmt.Errorf("%w: no voter would remain", ErrStep)
 	}
 
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.Voters = voters
-		next.Era = Era{Number: d.Era.Number + 1, Random: random}
-		next.Version = d.Version + forcedVersionGap
-		next.Forced = &Forced{From: d.Name(), At: at, By: by, Lost: allLost}
-		if d.Forced != nil {
-			next.Forced.Earlier = append(slices.Clone(d.Forced.Earlier), d.Forced.From.Version)
-			next.Forced.Dropped = d.Forced.Dropped
+		next.Era = Era{Number: st.Era.Number + 1, Random: random}
+		next.Version = st.Version + forcedVersionGap
+		next.Forced = &Forced{From: st.Name(), At: at, By: by, Lost: allLost}
+		if st.Forced != nil {
+			next.Forced.Earlier = append(slices.Clone(st.Forced.Earlier), st.Forced.From.Version)
+			next.Forced.Dropped = st.Forced.Dropped
 		}
 		for p := range next.Layout {
 			next.Layout[p].Changed = next.Version
@@ -100,12 +100,12 @@ func (d *State) ForcedWithout(lost []NodeID, by NodeID, at int64, random uint64)
 // This cannot create two majorities for one version. Each state lists the voters for its successor, so all proposers
 // agree on them, and the old voters decide this edit. The returning members vote only on later versions. The Paxos
 // promises that they made while they were cut off concern other states and have no effect in this era.
-func (d *State) Reinstated(back ...NodeID) (*State, error) {
-	back = slices.DeleteFunc(slices.Clone(back), func(id NodeID) bool { return !d.IsLost(id) || !d.IsMember(id) })
-	if d.Change != nil || len(back) == 0 {
+func (st *State) Reinstated(back ...NodeID) (*State, error) {
+	back = slices.DeleteFunc(slices.Clone(back), func(id NodeID) bool { return !st.IsLost(id) || !st.IsMember(id) })
+	if st.Change != nil || len(back) == 0 {
 		return nil, nil
 	}
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.recordReturned(back)
 		if !next.LimitsVoters() {
 			next.Voters = slices.Compact(slices.Sorted(slices.Values(append(next.Voters, back...))))
@@ -114,37 +114,37 @@ func (d *State) Reinstated(back ...NodeID) (*State, error) {
 }
 
 // MayDiscard reports whether a node may lose committed cluster changes by replacing its cluster state (the argument)
-// with d, after an operator has forced the cluster to continue without its Paxos majority (ForcedWithout). The node
+// with st, after an operator has forced the cluster to continue without its Paxos majority (ForcedWithout). The node
 // loses nothing only if it has the state from which the operator continued, or a predecessor of that state.
-func (d *State) MayDiscard(other Name) bool {
-	if d.Forced == nil || other.IsZero() || other.Era.Number >= d.Era.Number {
+func (st *State) MayDiscard(other Name) bool {
+	if st.Forced == nil || other.IsZero() || other.Era.Number >= st.Era.Number {
 		return false
 	}
-	from := d.Forced.From
+	from := st.Forced.From
 	return other != from && (other.Era != from.Era || other.Version >= from.Version)
 }
 
 // IsLost reports whether an operator forced the cluster to continue without the member (ForcedWithout), and it has not
 // been reinstated. Such a member does not vote in Paxos, and no protocol waits for it while it is down.
-func (d *State) IsLost(id NodeID) bool {
-	return d.Forced != nil && slices.Contains(d.Forced.Lost, id) && !slices.Contains(d.Forced.Returned, id) && !d.IsVoter(id)
+func (st *State) IsLost(id NodeID) bool {
+	return st.Forced != nil && slices.Contains(st.Forced.Lost, id) && !slices.Contains(st.Forced.Returned, id) && !st.IsVoter(id)
 }
 
 // IsOrphaned reports whether a bucket was created by members that were cut off when an operator forced the cluster to
 // continue without them. Such a bucket is absent from this state although it was never dropped. generation is the
 // cluster state version that created the bucket.
-func (d *State) IsOrphaned(generation uint64) bool {
+func (st *State) IsOrphaned(generation uint64) bool {
 	by := func(from uint64) bool { return generation > from && generation < from+forcedVersionGap }
-	return d.Forced != nil && (by(d.Forced.From.Version) || slices.ContainsFunc(d.Forced.Earlier, by))
+	return st.Forced != nil && (by(st.Forced.From.Version) || slices.ContainsFunc(st.Forced.Earlier, by))
 }
 
-func (d *State) validateForced() error {
-	f := d.Forced
+func (st *State) validateForced() error {
+	f := st.Forced
 	if f == nil {
 		return nil
 	}
-	if f.From.Era.Number >= d.Era.Number || f.From.IsZero() || f.From.Version >= d.Version {
-		return fmt.Errorf("forced from %s to era %d, version %d: want a lower era and version", f.From, d.Era.Number, d.Version)
+	if f.From.Era.Number >= st.Era.Number || f.From.IsZero() || f.From.Version >= st.Version {
+		return fmt.Errorf("forced from %s to era %d, version %d: want a lower era and version", f.From, st.Era.Number, st.Version)
 	}
 	if f.By == 0 || len(f.Lost) < 1 || len(f.Lost) > maxMembers {
 		return fmt.Errorf("forced by node %s with %d lost members: want a node, and 1 to %d members", f.By, len(f.Lost), maxMembers)

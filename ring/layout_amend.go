@@ -7,14 +7,14 @@ import (
 
 // WithPaused returns the next cluster state, with the layout change (rebalance) paused or resumed, or nil if it already
 // is.
-func (d *State) WithPaused(paused bool) (*State, error) {
+func (st *State) WithPaused(paused bool) (*State, error) {
 	switch {
-	case d.Change == nil:
+	case st.Change == nil:
 		return nil, errNoActiveChange
-	case d.Change.Paused == paused:
+	case st.Change.Paused == paused:
 		return nil, nil
 	}
-	return d.nextVersion(func(next *State) { next.Change.Paused = paused })
+	return st.nextVersion(func(next *State) { next.Change.Paused = paused })
 }
 
 // Reverted returns the next cluster state, in which the layout change (rebalance) in progress returns to the previous
@@ -23,15 +23,15 @@ func (d *State) WithPaused(paused bool) (*State, error) {
 // Partitions that have not begun to move stay where they are, and nodes that received copies hand them back. If reads
 // have switched to the new replica set, they switch back first. Partitions that the new set already serves alone are
 // not moved again. Joining members that end up with no partition leave.
-func (d *State) Reverted() (*State, error) {
+func (st *State) Reverted() (*State, error) {
 	switch {
-	case d.Change == nil:
+	case st.Change == nil:
 		return nil, errNoActiveChange
-	case d.Change.Reverting:
+	case st.Change.Reverting:
 		return nil, nil
 	}
 
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.Change.Reverting = true
 		next.Change.Paused = false
 		for p := range next.Layout {
@@ -53,16 +53,16 @@ func (d *State) Reverted() (*State, error) {
 
 // fixMembersAfterRevert updates which members are leaving (Member.Going) after a layout change is reverted: joining
 // members that serve no partition leave, and members that were leaving but still serve one stay.
-func (d *State) fixMembersAfterRevert() {
+func (st *State) fixMembersAfterRevert() {
 	needed := make(map[NodeID]bool)
-	for _, e := range d.Layout {
+	for _, e := range st.Layout {
 		for _, id := range e.Serving {
 			needed[id] = true
 		}
 	}
-	for i := range d.Members {
-		m := &d.Members[i]
-		wasMember := !d.IsJoining(m.ID) || d.IsLost(m.ID)
+	for i := range st.Members {
+		m := &st.Members[i]
+		wasMember := !st.IsJoining(m.ID) || st.IsLost(m.ID)
 		switch {
 		case m.Going != "" && needed[m.ID] && wasMember:
 			m.Going = ""
@@ -79,18 +79,18 @@ func (d *State) fixMembersAfterRevert() {
 // Partitions whose reads are switching between the old and new replica sets are left unchanged, so the caller must
 // amend again after they have switched. Copies that were made for an abandoned replica set are cleaned up later.
 // Amended returns nil if there is nothing to change, and ErrStep if too few members would remain.
-func (d *State) Amended(gone NodeID, with *Member) (*State, error) {
-	if d.Change == nil {
+func (st *State) Amended(gone NodeID, with *Member) (*State, error) {
+	if st.Change == nil {
 		return nil, errNoActiveChange
 	}
-	m, member := d.Member(gone)
+	m, member := st.Member(gone)
 	switch {
 	case !member:
 		return nil, fmt.Errorf("%w: %s is not a member", ErrStep, gone)
-	case m.Going == Expelled && !slices.ContainsFunc(d.Layout, func(e Entry) bool { return e.canReplace(gone) }):
+	case m.Going == Expelled && !slices.ContainsFunc(st.Layout, func(e Entry) bool { return e.canReplace(gone) }):
 		return nil, nil
 	}
-	return d.replaceInChange(m, with, func(next *State) { next.expelInChange(m, with) })
+	return st.replaceInChange(m, with, func(next *State) { next.expelInChange(m, with) })
 }
 
 // WithoutJoiner returns the next cluster state, in which the replicas meant for an unresponsive joining member are
@@ -99,17 +99,17 @@ func (d *State) Amended(gone NodeID, with *Member) (*State, error) {
 // The member may be alive behind a network partition and store writes that no other node has. The layout change
 // therefore cannot complete until the member has handed them over or an operator expels it. WithoutJoiner returns nil
 // if the member is already leaving, and fails in the same cases as Amended.
-func (d *State) WithoutJoiner(id NodeID) (*State, error) {
-	m, member := d.Member(id)
+func (st *State) WithoutJoiner(id NodeID) (*State, error) {
+	m, member := st.Member(id)
 	switch {
-	case d.Change == nil:
+	case st.Change == nil:
 		return nil, errNoActiveChange
-	case !member || !d.IsJoining(id):
+	case !member || !st.IsJoining(id):
 		return nil, fmt.Errorf("%w: %s is not a joining member", ErrStep, id)
 	case m.Going != "":
 		return nil, nil
 	}
-	return d.replaceInChange(m, nil, func(next *State) {
+	return st.replaceInChange(m, nil, func(next *State) {
 		for i := range next.Members {
 			if next.Members[i].ID == id {
 				next.Members[i].Going = Leaves
@@ -122,19 +122,19 @@ func (d *State) WithoutJoiner(id NodeID) (*State, error) {
 // isAbandonedJoiner reports whether a member is being removed because it became unresponsive while joining the cluster.
 // The layout change (rebalance) that adds such a member also has a step that removes it gracefully. Only
 // WithoutJoiner creates that combination, because operators can remove only established members.
-func (d *State) isAbandonedJoiner(id NodeID) bool {
-	return d.IsJoining(id) && !d.IsLost(id) &&
-		slices.ContainsFunc(d.Change.Steps, func(s Step) bool { return s.Verb == VerbRemove && s.Node == id && s.Going == Leaves })
+func (st *State) isAbandonedJoiner(id NodeID) bool {
+	return st.IsJoining(id) && !st.IsLost(id) &&
+		slices.ContainsFunc(st.Change.Steps, func(s Step) bool { return s.Verb == VerbRemove && s.Node == id && s.Going == Leaves })
 }
 
 // replaceInChange returns the next cluster state, in which the layout change (rebalance) in progress reassigns the
 // replicas of a failed member to the other members and to an optional replacement node.
-func (d *State) replaceInChange(gone Member, with *Member, extraEdit func(next *State)) (*State, error) {
-	members, sets, err := d.assignWithout(gone, with)
+func (st *State) replaceInChange(gone Member, with *Member, extraEdit func(next *State)) (*State, error) {
+	members, sets, err := st.assignWithout(gone, with)
 	if err != nil {
 		return nil, err
 	}
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.Members = members
 		extraEdit(next)
 		for p := range next.Layout {
@@ -163,11 +163,11 @@ func (e Entry) canReplace(gone NodeID) bool {
 
 // expelInChange marks a member as expelled during a layout change, so that the change stops waiting for it to hand over
 // and delete its former partitions.
-func (d *State) expelInChange(gone Member, with *Member) {
-	for p := range d.Layout {
-		if e := &d.Layout[p]; e.Phase == PhaseDrop && slices.Contains(e.Former, gone.ID) {
+func (st *State) expelInChange(gone Member, with *Member) {
+	for p := range st.Layout {
+		if e := &st.Layout[p]; e.Phase == PhaseDrop && slices.Contains(e.Former, gone.ID) {
 			e.Former = slices.DeleteFunc(e.Former, func(id NodeID) bool { return id == gone.ID })
-			e.Changed = d.Version
+			e.Changed = st.Version
 			if len(e.Former) == 0 {
 				e.Former = nil
 				e.Phase = PhaseSteady
@@ -178,14 +178,14 @@ func (d *State) expelInChange(gone Member, with *Member) {
 	// A member that is already expelled has its step, so only a replacement needs one.
 	if gone.Going == Expelled {
 		if with != nil { // IsJoining recognizes a new member by its step
-			d.Change.Steps = append(d.Change.Steps, Step{Verb: VerbAdd, Node: with.ID, Member: with})
+			st.Change.Steps = append(st.Change.Steps, Step{Verb: VerbAdd, Node: with.ID, Member: with})
 		}
 		return
 	}
 
-	for i := range d.Members {
-		if d.Members[i].ID == gone.ID {
-			d.Members[i].Going = Expelled
+	for i := range st.Members {
+		if st.Members[i].ID == gone.ID {
+			st.Members[i].Going = Expelled
 		}
 	}
 	step := Step{Verb: VerbRemove, Node: gone.ID, Going: Expelled}
@@ -193,15 +193,15 @@ func (d *State) expelInChange(gone Member, with *Member) {
 		step.Verb = VerbReplace
 		step.Member = with
 	}
-	d.Change.Steps = append(d.Change.Steps, step)
+	st.Change.Steps = append(st.Change.Steps, step)
 }
 
 // assignWithout computes the members and the replica set of each partition after a failed member is removed and an
 // optional replacement node is added.
-func (d *State) assignWithout(gone Member, with *Member) (members []Member, sets [][]NodeID, err error) {
-	members = slices.Clone(d.Members)
+func (st *State) assignWithout(gone Member, with *Member) (members []Member, sets [][]NodeID, err error) {
+	members = slices.Clone(st.Members)
 	if with != nil {
-		if _, member := d.Member(with.ID); member || slices.Contains(d.Expelled, with.ID) {
+		if _, member := st.Member(with.ID); member || slices.Contains(st.Expelled, with.ID) {
 			return nil, nil, fmt.Errorf("%w: %s is already a member, or was expelled", ErrStep, with.Name)
 		}
 		members = append(members, *with)
@@ -209,15 +209,15 @@ func (d *State) assignWithout(gone Member, with *Member) (members []Member, sets
 	}
 
 	staying := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Going != "" || m.ID == gone.ID })
-	if len(staying) < len(d.Layout[0].Serving) {
+	if len(staying) < len(st.Layout[0].Serving) {
 		return nil, nil, fmt.Errorf("%w: only %d members would remain without %s; specify a replacement node", ErrStep, len(staying), gone.Name)
 	}
 
 	// Start from the sets that the change is moving to, so that finished copies are not wasted.
-	current := make([][]NodeID, len(d.Layout))
-	for p, e := range d.Layout {
+	current := make([][]NodeID, len(st.Layout))
+	for p, e := range st.Layout {
 		current[p] = e.targetSet()
 	}
-	sets, err = Assign(AssignOptions{Current: current, Members: staying, Replicas: d.Replicas})
+	sets, err = Assign(AssignOptions{Current: current, Members: staying, Replicas: st.Replicas})
 	return members, sets, err
 }

@@ -26,19 +26,19 @@ var (
 
 // WithStaged returns the next cluster state, with the steps (such as adding or removing a node) queued for the next
 // layout change, or nil if all of them already are. Staged steps have no effect until Apply.
-func (d *State) WithStaged(steps ...Step) (*State, error) {
-	if err := d.Editable(); err != nil {
+func (st *State) WithStaged(steps ...Step) (*State, error) {
+	if err := st.Editable(); err != nil {
 		return nil, err
 	}
 
 	added := slices.DeleteFunc(cloneSteps(steps), func(s Step) bool {
-		return slices.ContainsFunc(d.Staged, func(known Step) bool { return reflect.DeepEqual(known, s) })
+		return slices.ContainsFunc(st.Staged, func(known Step) bool { return reflect.DeepEqual(known, s) })
 	})
 	if len(added) == 0 && len(steps) > 0 {
 		return nil, nil
 	}
 
-	next := d.Clone()
+	next := st.Clone()
 	next.Version++
 	next.Staged = append(next.Staged, added...)
 	if len(next.Staged) > maxStaged {
@@ -54,11 +54,11 @@ func (d *State) WithStaged(steps ...Step) (*State, error) {
 
 // WithoutStaged returns the next cluster state, without the steps that were queued for the next layout change, or nil
 // if there are none.
-func (d *State) WithoutStaged() (*State, error) {
-	if len(d.Staged) == 0 {
+func (st *State) WithoutStaged() (*State, error) {
+	if len(st.Staged) == 0 {
 		return nil, nil
 	}
-	return d.nextVersion(func(next *State) { next.Staged = nil })
+	return st.nextVersion(func(next *State) { next.Staged = nil })
 }
 
 // Apply returns the next cluster state, in which the staged steps become the active layout change (rebalance): new
@@ -67,12 +67,12 @@ func (d *State) WithoutStaged() (*State, error) {
 // hash identifies the plan that the operator reviewed. Apply fails with ErrPlan if the staged steps now have a
 // different plan, and with ErrChanging during another change. It returns nil if this very plan is already in progress,
 // so that a retry after a lost response succeeds.
-func (d *State) Apply(hash string) (*State, error) {
-	if d.Change != nil && d.Change.Plan == hash {
+func (st *State) Apply(hash string) (*State, error) {
+	if st.Change != nil && st.Change.Plan == hash {
 		return nil, nil
 	}
 
-	plan, err := d.Plan()
+	plan, err := st.Plan()
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (d *State) Apply(hash string) (*State, error) {
 		return nil, fmt.Errorf("%w: the staged steps now have plan %s, not %s; review the plan again", ErrPlan, plan.Hash, hash)
 	}
 
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.Members = plan.target.members
 		// A node that left earlier and is being added again no longer counts as having left.
 		next.Left = slices.DeleteFunc(next.Left, func(id NodeID) bool {
@@ -96,8 +96,8 @@ func (d *State) Apply(hash string) (*State, error) {
 
 // ApplySteps starts a layout change without a review of its plan: it combines WithStaged and Apply in one update of the
 // cluster state.
-func (d *State) ApplySteps(steps ...Step) (*State, error) {
-	staged := d.Clone()
+func (st *State) ApplySteps(steps ...Step) (*State, error) {
+	staged := st.Clone()
 	staged.Staged = steps
 	plan, err := staged.Plan()
 	if err != nil {
@@ -108,15 +108,15 @@ func (d *State) ApplySteps(steps ...Step) (*State, error) {
 
 // setTarget sets the replica set that partition p will have after the layout change. If that differs from its current
 // replicas, the partition is queued to move (PhaseWait).
-func (d *State) setTarget(p Partition, set []NodeID) {
-	e := &d.Layout[p]
+func (st *State) setTarget(p Partition, set []NodeID) {
+	e := &st.Layout[p]
 	if sameNodes(e.Serving, set) {
 		if e.Phase != PhaseSteady {
-			*e = Entry{Serving: e.Serving, Changed: d.Version}
+			*e = Entry{Serving: e.Serving, Changed: st.Version}
 		}
 		return
 	}
-	*e = Entry{Serving: e.Serving, Next: set, Phase: PhaseWait, Changed: d.Version}
+	*e = Entry{Serving: e.Serving, Next: set, Phase: PhaseWait, Changed: st.Version}
 }
 
 // Move advances one partition to the next phase of a layout change (rebalance). It acts as a compare-and-swap, so that
@@ -133,12 +133,12 @@ type Move struct {
 // (rebalance). It returns nil if no change is in progress, the change is paused, or all the moves are stale. The caller
 // must have verified that all live old replicas, and at least a majority of the old replica set, have installed the
 // cluster state with the partition's current phase (rule R4 in docs/protocol.md).
-func (d *State) Advance(moves []Move) (*State, error) {
-	if d.Change == nil || d.Change.Paused {
+func (st *State) Advance(moves []Move) (*State, error) {
+	if st.Change == nil || st.Change.Paused {
 		return nil, nil
 	}
 
-	next := d.Clone()
+	next := st.Clone()
 	moved := false
 	next.Version++
 	for _, m := range moves {
@@ -153,14 +153,14 @@ func (d *State) Advance(moves []Move) (*State, error) {
 	if !moved {
 		return nil, nil
 	}
-	if err := d.Editable(); err != nil {
+	if err := st.Editable(); err != nil {
 		return nil, err
 	}
 	return next.Seal()
 }
 
 // advancePhase moves a partition to the next phase of a layout change, and reports whether its entry changed.
-func (d *State) advancePhase(e *Entry, dropped []NodeID) bool {
+func (st *State) advancePhase(e *Entry, dropped []NodeID) bool {
 	switch e.Phase {
 	case PhaseSteady:
 		return false
@@ -172,14 +172,14 @@ func (d *State) advancePhase(e *Entry, dropped []NodeID) bool {
 		e.Next = nil
 		e.Phase = PhaseSwitch
 	case PhaseSwitch:
-		d.serveAlone(e, e.Serving, e.Former)
+		st.serveAlone(e, e.Serving, e.Former)
 		return true
 	case PhaseBack:
-		d.serveAlone(e, e.Serving, e.Next)
+		st.serveAlone(e, e.Serving, e.Next)
 		return true
 	case PhaseDrop:
 		before := len(e.Former)
-		e.Former = slices.DeleteFunc(e.Former, func(id NodeID) bool { return slices.Contains(dropped, id) || d.isWrittenOff(id) })
+		e.Former = slices.DeleteFunc(e.Former, func(id NodeID) bool { return slices.Contains(dropped, id) || st.isWrittenOff(id) })
 		if len(e.Former) == before {
 			return false
 		}
@@ -189,18 +189,18 @@ func (d *State) advancePhase(e *Entry, dropped []NodeID) bool {
 		}
 	}
 
-	e.Changed = d.Version
+	e.Changed = st.Version
 	return true
 }
 
 // serveAlone ends a partition's dual writes to its old and new replica sets during a layout change (rebalance), and
 // makes the first of the two given sets its only replica set. Nodes that are only in the second set still have to hand
 // over and delete their copies (PhaseDrop).
-func (d *State) serveAlone(e *Entry, serving, other []NodeID) {
+func (st *State) serveAlone(e *Entry, serving, other []NodeID) {
 	former := slices.DeleteFunc(slices.Clone(other), func(id NodeID) bool {
-		return slices.Contains(serving, id) || d.isWrittenOff(id)
+		return slices.Contains(serving, id) || st.isWrittenOff(id)
 	})
-	*e = Entry{Serving: serving, Changed: d.Version}
+	*e = Entry{Serving: serving, Changed: st.Version}
 	if len(former) > 0 {
 		e.Former = former
 		e.Phase = PhaseDrop
@@ -210,8 +210,8 @@ func (d *State) serveAlone(e *Entry, serving, other []NodeID) {
 // isWrittenOff reports whether a layout change may complete without the node handing over its data, because the node
 // was expelled or an operator forced the cluster to continue without it (IsLost). In the second case, the node hands
 // over its data if it returns.
-func (d *State) isWrittenOff(id NodeID) bool {
-	return d.IsLost(id) || slices.ContainsFunc(d.Members, func(m Member) bool { return m.ID == id && m.Going == Expelled })
+func (st *State) isWrittenOff(id NodeID) bool {
+	return st.IsLost(id) || slices.ContainsFunc(st.Members, func(m Member) bool { return m.ID == id && m.Going == Expelled })
 }
 
 // Completed returns the next cluster state, in which the layout change is complete, or nil if some partition is still
@@ -221,13 +221,13 @@ func (d *State) isWrittenOff(id NodeID) bool {
 // The exception is a member that is listed in the argument as down and that an operator has forced the cluster to
 // continue without (IsLost), because making it a voter could leave the cluster without a majority. The caller must have
 // verified that leaving members store no data.
-func (d *State) Completed(down ...NodeID) (*State, error) {
-	if d.Change == nil || slices.ContainsFunc(d.Layout, func(e Entry) bool { return e.Phase != PhaseSteady }) {
+func (st *State) Completed(down ...NodeID) (*State, error) {
+	if st.Change == nil || slices.ContainsFunc(st.Layout, func(e Entry) bool { return e.Phase != PhaseSteady }) {
 		return nil, nil
 	}
 
 	isDown := func(id NodeID) bool { return slices.Contains(down, id) }
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		var eligible []NodeID
 		for _, m := range next.Members {
 			switch {
@@ -236,10 +236,10 @@ func (d *State) Completed(down ...NodeID) (*State, error) {
 			case m.Going == Leaves:
 				// Nodes in State.Left cannot rejoin automatically, so omit a node that was removed only because it
 				// timed out while joining.
-				if !d.isAbandonedJoiner(m.ID) {
+				if !st.isAbandonedJoiner(m.ID) {
 					next.Left = append(next.Left, m.ID)
 				}
-			case !d.IsLost(m.ID) || !isDown(m.ID):
+			case !st.IsLost(m.ID) || !isDown(m.ID):
 				eligible = append(eligible, m.ID)
 			}
 		}
@@ -257,16 +257,16 @@ func (d *State) Completed(down ...NodeID) (*State, error) {
 	})
 }
 
-// nextVersion returns the successor of the cluster state d: a copy with the next version number, edited by f and then
+// nextVersion returns the successor of the cluster state st: a copy with the next version number, edited by f and then
 // validated and encoded by Seal.
-func (d *State) nextVersion(f func(next *State)) (*State, error) {
-	if err := d.Editable(); err != nil {
+func (st *State) nextVersion(f func(next *State)) (*State, error) {
+	if err := st.Editable(); err != nil {
 		return nil, err
 	}
-	next := d.Clone()
+	next := st.Clone()
 	next.Version++
 	f(next)
-	next.updateDraining(d)
+	next.updateDraining(st)
 	return next.Seal()
 }
 

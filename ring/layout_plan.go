@@ -25,25 +25,25 @@ type targetMembers struct {
 
 // Plan computes the partition layout that the staged membership changes would produce. It fails with ErrStep if nothing
 // is staged or a step is invalid, and with ErrChanging during a layout change.
-func (d *State) Plan() (*Plan, error) {
-	if d.Change != nil {
-		return nil, fmt.Errorf("%w since version %d; wait for it to complete, or amend it", ErrChanging, d.Change.Applied)
+func (st *State) Plan() (*Plan, error) {
+	if st.Change != nil {
+		return nil, fmt.Errorf("%w since version %d; wait for it to complete, or amend it", ErrChanging, st.Change.Applied)
 	}
-	if len(d.Staged) == 0 {
+	if len(st.Staged) == 0 {
 		return nil, fmt.Errorf("%w: nothing is staged", ErrStep)
 	}
 
-	t, err := d.stagedTarget()
+	t, err := st.stagedTarget()
 	if err != nil {
 		return nil, err
 	}
 
 	p := &Plan{Members: t.members, target: t}
-	current := make([][]NodeID, len(d.Layout))
-	for i, e := range d.Layout {
+	current := make([][]NodeID, len(st.Layout))
+	for i, e := range st.Layout {
 		current[i] = e.Serving
 	}
-	p.Sets, err = Assign(AssignOptions{Current: current, Members: t.staying, Replicas: d.Replicas})
+	p.Sets, err = Assign(AssignOptions{Current: current, Members: t.staying, Replicas: st.Replicas})
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (d *State) Plan() (*Plan, error) {
 		Members []Member
 		Staged  []Step
 		Next    [][]NodeID
-	}{current, d.Members, d.Staged, p.Sets})
+	}{current, st.Members, st.Staged, p.Sets})
 	if err != nil {
 		return nil, fmt.Errorf("plan: %w", err)
 	}
@@ -64,10 +64,10 @@ func (d *State) Plan() (*Plan, error) {
 
 // stagedTarget returns the member list that results from applying the staged membership changes in order. A node may
 // appear in at most one of them.
-func (d *State) stagedTarget() (targetMembers, error) {
-	t := targetMembers{members: slices.Clone(d.Members)}
+func (st *State) stagedTarget() (targetMembers, error) {
+	t := targetMembers{members: slices.Clone(st.Members)}
 	named := make(map[NodeID]bool)
-	for _, s := range d.Staged {
+	for _, s := range st.Staged {
 		nodes := []NodeID{s.Node}
 		if s.Verb == VerbReplace && s.Member != nil {
 			nodes = append(nodes, s.Member.ID)
@@ -79,30 +79,30 @@ func (d *State) stagedTarget() (targetMembers, error) {
 			named[id] = true
 		}
 
-		if err := d.applyStep(&t, s); err != nil {
+		if err := st.applyStep(&t, s); err != nil {
 			return t, fmt.Errorf("%w: %w", ErrStep, err)
 		}
 	}
 
 	slices.SortFunc(t.members, compareMembers)
 	t.staying = slices.DeleteFunc(slices.Clone(t.members), func(m Member) bool { return m.Going != "" })
-	if was := min(len(d.Members), d.Replicas); len(t.staying) < was || len(t.staying) == 0 {
+	if was := min(len(st.Members), st.Replicas); len(t.staying) < was || len(t.staying) == 0 {
 		return t, fmt.Errorf("%w: only %d members would remain, but each partition needs %d replicas; add nodes first, or replace the node instead", ErrStep, len(t.staying), was)
 	}
 	return t, nil
 }
 
-func (d *State) applyStep(t *targetMembers, s Step) error {
+func (st *State) applyStep(t *targetMembers, s Step) error {
 	switch s.Verb {
 	case VerbAdd:
-		return d.addMember(t, s)
+		return st.addMember(t, s)
 	case VerbRemove:
 		return t.updateMember(s.Node, func(m *Member) error { return markLeaving(m, s.Going) })
 	case VerbReplace:
 		if err := t.updateMember(s.Node, func(m *Member) error { return markLeaving(m, s.Going) }); err != nil {
 			return err
 		}
-		return d.addMember(t, s)
+		return st.addMember(t, s)
 	case VerbSet:
 		return t.updateMember(s.Node, func(m *Member) error {
 			if s.Weight == 0 && s.Zone == nil {
@@ -126,7 +126,7 @@ func markLeaving(m *Member, how Going) error {
 	return nil
 }
 
-func (d *State) addMember(t *targetMembers, s Step) error {
+func (st *State) addMember(t *targetMembers, s Step) error {
 	if s.Member == nil || s.Member.Going != "" {
 		return errors.New("the step specifies no new member")
 	}
@@ -134,7 +134,7 @@ func (d *State) addMember(t *targetMembers, s Step) error {
 	switch {
 	case slices.ContainsFunc(t.members, func(o Member) bool { return o.ID == m.ID }):
 		return fmt.Errorf("node %s is already a member", m.ID)
-	case slices.Contains(d.Expelled, m.ID):
+	case slices.Contains(st.Expelled, m.ID):
 		return fmt.Errorf("node %s was expelled and its ID cannot be reused; restart it with an empty data directory to get a new ID", m.ID)
 	}
 	t.members = append(t.members, m)

@@ -8,51 +8,51 @@ import (
 )
 
 // buildIndexes precomputes the lookup tables that requests use, such as the coordinator order of each partition.
-func (d *State) buildIndexes() {
-	d.buckets = make(map[string]Bucket, len(d.Buckets))
-	for _, b := range d.Buckets {
-		d.buckets[b.Name] = b
+func (st *State) buildIndexes() {
+	st.buckets = make(map[string]Bucket, len(st.Buckets))
+	for _, b := range st.Buckets {
+		st.buckets[b.Name] = b
 	}
-	d.members = make(map[NodeID]Member, len(d.Members))
-	for _, m := range d.Members {
-		d.members[m.ID] = m
+	st.members = make(map[NodeID]Member, len(st.Members))
+	for _, m := range st.Members {
+		st.members[m.ID] = m
 	}
-	d.coordinators = coordinatorOrder(d.Layout)
+	st.coordinators = coordinatorOrder(st.Layout)
 }
 
 // Member returns the member with the given ID.
-func (d *State) Member(id NodeID) (Member, bool) {
-	m, ok := d.members[id]
+func (st *State) Member(id NodeID) (Member, bool) {
+	m, ok := st.members[id]
 	return m, ok
 }
 
 // NameOf returns a node's name for messages, or its ID if it has no name.
-func (d *State) NameOf(id NodeID) string {
-	if m, ok := d.members[id]; ok && m.Name != "" {
+func (st *State) NameOf(id NodeID) string {
+	if m, ok := st.members[id]; ok && m.Name != "" {
 		return m.Name
 	}
 	return id.String()
 }
 
 // IsMember reports whether a node is a member.
-func (d *State) IsMember(id NodeID) bool {
-	_, member := d.Member(id)
+func (st *State) IsMember(id NodeID) bool {
+	_, member := st.Member(id)
 	return member
 }
 
 // IsExpelled reports whether a node has been, or is being, removed permanently.
-func (d *State) IsExpelled(id NodeID) bool {
-	return slices.Contains(d.Expelled, id) || d.members[id].Going == Expelled
+func (st *State) IsExpelled(id NodeID) bool {
+	return slices.Contains(st.Expelled, id) || st.members[id].Going == Expelled
 }
 
 // MajorityOf returns how many nodes of a replica set must confirm a phase of a layout change (rebalance) before the
 // next phase begins (rule R4 in docs/protocol.md). That is normally a majority of the set. So that the rebalance cannot
 // wait for dead nodes forever, the result is capped at the number of nodes that an operator has neither expelled nor
 // forced the cluster to continue without (IsLost). If a node of the latter kind is up, its confirmation still counts.
-func (d *State) MajorityOf(set []NodeID) int {
+func (st *State) MajorityOf(set []NodeID) int {
 	left := 0
 	for _, id := range set {
-		if !d.IsExpelled(id) && !d.IsLost(id) {
+		if !st.IsExpelled(id) && !st.IsLost(id) {
 			left++
 		}
 	}
@@ -60,8 +60,8 @@ func (d *State) MajorityOf(set []NodeID) int {
 }
 
 // Bucket returns the bucket with the given name.
-func (d *State) Bucket(name string) (Bucket, bool) {
-	b, ok := d.buckets[name]
+func (st *State) Bucket(name string) (Bucket, bool) {
+	b, ok := st.buckets[name]
 	return b, ok
 }
 
@@ -71,8 +71,8 @@ const keyHashBytes = 8
 
 // KeyHash returns the hash that stands for a key in logs and traces, as 16 hexadecimal digits. It is an HMAC under
 // the cluster state's secret, so it is the same on all nodes, and a reader of logs cannot test guesses of the key.
-func (d *State) KeyHash(bucket, key string) string {
-	mac := hmac.New(sha256.New, d.Secret)
+func (st *State) KeyHash(bucket, key string) string {
+	mac := hmac.New(sha256.New, st.Secret)
 	// The prefix separates this HMAC from other uses of the cluster state's secret. NUL is a safe separator because
 	// bucket names cannot contain it.
 	mac.Write([]byte("henge key hash\x00" + bucket + "\x00" + key))

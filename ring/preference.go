@@ -9,28 +9,28 @@ import (
 )
 
 // Entry returns the layout of a partition. The caller must not modify its slices.
-func (d *State) Entry(p Partition) Entry { return d.Layout[p] }
+func (st *State) Entry(p Partition) Entry { return st.Layout[p] }
 
 // Primaries returns the replicas that serve a partition, which are the head of its preference list. The first one that
 // is up coordinates its writes. The caller must not modify the result.
-func (d *State) Primaries(p Partition) []NodeID { return d.coordinators[p] }
+func (st *State) Primaries(p Partition) []NodeID { return st.coordinators[p] }
 
 // IsPrimary reports whether a node serves a partition.
-func (d *State) IsPrimary(p Partition, id NodeID) bool {
-	return slices.Contains(d.Layout[p].Serving, id)
+func (st *State) IsPrimary(p Partition, id NodeID) bool {
+	return slices.Contains(st.Layout[p].Serving, id)
 }
 
 // Fallbacks yields the rest of a partition's preference list: the members that accept hinted writes in a sloppy quorum.
 // It walks the ring clockwise from the next partition and yields each node once (sections 4.3 and 4.6 of the Dynamo
 // paper), followed by members without partitions. Leaving members and the partition's own replicas are skipped. If
 // LimitsFallbacks is true, it ends after 2N nodes. It is lazy because a request needs only the first few.
-func (d *State) Fallbacks(p Partition) iter.Seq[NodeID] {
-	if !d.LimitsFallbacks() {
-		return d.walkRing(p)
+func (st *State) Fallbacks(p Partition) iter.Seq[NodeID] {
+	if !st.LimitsFallbacks() {
+		return st.walkRing(p)
 	}
 	return func(yield func(NodeID) bool) {
-		remaining := fallbacksPerReplica * d.Replicas
-		for id := range d.walkRing(p) {
+		remaining := fallbacksPerReplica * st.Replicas
+		for id := range st.walkRing(p) {
 			remaining--
 			if !yield(id) || remaining == 0 {
 				return
@@ -40,22 +40,22 @@ func (d *State) Fallbacks(p Partition) iter.Seq[NodeID] {
 }
 
 // walkRing is Fallbacks without the limit.
-func (d *State) walkRing(p Partition) iter.Seq[NodeID] {
+func (st *State) walkRing(p Partition) iter.Seq[NodeID] {
 	return func(yield func(NodeID) bool) {
 		// Skip the partition's replicas, and leaving members, which would have to pass their hints on at once.
 		seen := make(map[NodeID]bool)
-		for _, m := range d.Members {
+		for _, m := range st.Members {
 			if m.Going != "" {
 				seen[m.ID] = true
 			}
 		}
-		for _, id := range slices.Concat(d.Layout[p].Serving, d.Layout[p].Second()) {
+		for _, id := range slices.Concat(st.Layout[p].Serving, st.Layout[p].Second()) {
 			seen[id] = true
 		}
 
 		// Walk clockwise until every member has been seen.
-		for i := 1; i < len(d.Layout) && len(seen) < len(d.Members); i++ {
-			for _, id := range d.Layout[(int(p)+i)%len(d.Layout)].Serving {
+		for i := 1; i < len(st.Layout) && len(seen) < len(st.Members); i++ {
+			for _, id := range st.Layout[(int(p)+i)%len(st.Layout)].Serving {
 				if seen[id] {
 					continue
 				}
@@ -67,7 +67,7 @@ func (d *State) walkRing(p Partition) iter.Seq[NodeID] {
 		}
 
 		// Members that serve no partition do not occur on the ring.
-		for _, m := range d.Members {
+		for _, m := range st.Members {
 			if !seen[m.ID] && !yield(m.ID) {
 				return
 			}

@@ -7,16 +7,16 @@ import "fmt"
 const reclaimLevel = 3
 
 // ReclaimsExpired reports whether nodes may free the space of expired values ahead of garbage collection.
-func (d *State) ReclaimsExpired() bool { return d.Format >= reclaimLevel }
+func (st *State) ReclaimsExpired() bool { return st.Format >= reclaimLevel }
 
-func (d *State) checkSpaceSettings(b Bucket) error {
+func (st *State) checkSpaceSettings(b Bucket) error {
 	switch {
 	case b.QuotaBytes < 0:
 		return fmt.Errorf("quota_bytes %d: want 0 for no quota, or more", b.QuotaBytes)
 	case b.QuotaBytes > 0:
-		return d.checkLevel(reclaimLevel, "the bucket setting quota_bytes")
+		return st.checkLevel(reclaimLevel, "the bucket setting quota_bytes")
 	case b.ReclaimEarly:
-		return d.checkLevel(reclaimLevel, "the bucket setting reclaim_early")
+		return st.checkLevel(reclaimLevel, "the bucket setting reclaim_early")
 	}
 	return nil
 }

@@ -5,6 +5,6 @@ package ring
 const rangeLevel = 3
 
 // CheckRangeScan returns ErrLevel, with the reason, if the cluster's format level is too low for range scans.
-func (d *State) CheckRangeScan() error {
-	return d.checkLevel(rangeLevel, "a scan with from, before or reverse")
+func (st *State) CheckRangeScan() error {
+	return st.checkLevel(rangeLevel, "a scan with from, before or reverse")
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // WithSettings returns the next cluster state, with the given settings.
-func (d *State) WithSettings(s Settings) (*State, error) {
-	if err := errors.Join(d.checkCounts(s.R, s.W), d.checkHold(s.HoldLevel), d.checkAccess(s), d.checkFeedKeep(s)); err != nil {
+func (st *State) WithSettings(s Settings) (*State, error) {
+	if err := errors.Join(st.checkCounts(s.R, s.W), st.checkHold(s.HoldLevel), st.checkAccess(s), st.checkFeedKeep(s)); err != nil {
 		return nil, err
 	}
 
@@ -29,37 +29,37 @@ func (d *State) WithSettings(s Settings) (*State, error) {
 	if s.SkewMillis != 0 && s.SkewMillis < minSkewMillis {
 		return nil, fmt.Errorf("skew_ms %d: want 0, or %d or more", s.SkewMillis, minSkewMillis)
 	}
-	if s.GraceMillis != d.Settings.GraceMillis && s.GraceMillis != 0 && s.GraceMillis < maxTimeoutMillis {
+	if s.GraceMillis != st.Settings.GraceMillis && s.GraceMillis != 0 && s.GraceMillis < maxTimeoutMillis {
 		return nil, fmt.Errorf("grace_ms %d: want 0 for the default, or %d or more, because tombstones must outlive the longest write timeout",
 			s.GraceMillis, maxTimeoutMillis)
 	}
 
 	// Some settings require all members to support them.
-	if s.Secured && !d.Settings.Secured {
-		if err := d.checkLevel(securedLevel, "the setting plain_peers=off"); err != nil {
+	if s.Secured && !st.Settings.Secured {
+		if err := st.checkLevel(securedLevel, "the setting plain_peers=off"); err != nil {
 			return nil, err
 		}
 	}
 	if s.LimitFallbacks {
-		if err := d.checkLevel(limitFallbacksLevel, "the setting limit_fallbacks=on"); err != nil {
+		if err := st.checkLevel(limitFallbacksLevel, "the setting limit_fallbacks=on"); err != nil {
 			return nil, err
 		}
 	}
 
 	// Members of older releases cannot store who issued a token, and when. These fields are only informational, so omit
 	// them instead of failing.
-	if d.Format < creatorLevel {
+	if st.Format < creatorLevel {
 		s = s.withoutProvenance()
 	}
-	return d.nextVersion(func(next *State) { next.Settings = s })
+	return st.nextVersion(func(next *State) { next.Settings = s })
 }
 
 // WithGC returns the next cluster state, with tombstone garbage collection enabled, or nil if it already is.
-func (d *State) WithGC() (*State, error) {
-	if d.Reaping {
+func (st *State) WithGC() (*State, error) {
+	if st.Reaping {
 		return nil, nil
 	}
-	return d.nextVersion(func(next *State) { next.Reaping = true })
+	return st.nextVersion(func(next *State) { next.Reaping = true })
 }
 
 // securedLevel is the first format level with Settings.Secured.
@@ -82,10 +82,10 @@ const minSkewMillis = 15_000
 const minCount = -2
 
 // checkCounts rejects read and write quorum sizes (R and W) that no request could satisfy.
-func (d *State) checkCounts(counts ...int) error {
+func (st *State) checkCounts(counts ...int) error {
 	for _, n := range counts {
-		if n < minCount || n > d.Replicas {
-			return fmt.Errorf("invalid quorum size %d: there are %d replicas", n, d.Replicas)
+		if n < minCount || n > st.Replicas {
+			return fmt.Errorf("invalid quorum size %d: there are %d replicas", n, st.Replicas)
 		}
 	}
 	return nil

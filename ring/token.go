@@ -150,11 +150,11 @@ func (s Settings) withoutProvenance() Settings {
 }
 
 // checkAccess rejects access settings that the format level does not support, and unknown values of Anonymous.
-func (d *State) checkAccess(s Settings) error {
+func (st *State) checkAccess(s Settings) error {
 	if s.Tokens == nil && s.Anonymous == "" {
 		return nil
 	}
-	if err := d.checkLevel(tokenLevel, "a token or the setting anonymous"); err != nil {
+	if err := st.checkLevel(tokenLevel, "a token or the setting anonymous"); err != nil {
 		return err
 	}
 	if valid := []string{"", AnonymousNone, AnonymousMetrics, AnonymousRead, AnonymousAll}; !slices.Contains(valid, s.Anonymous) {
@@ -164,8 +164,8 @@ func (d *State) checkAccess(s Settings) error {
 }
 
 // validateTokens checks the structure of the tokens. It accepts unknown rights, which a later release may define.
-func (d *State) validateTokens() error {
-	tokens := d.Settings.Tokens.All()
+func (st *State) validateTokens() error {
+	tokens := st.Settings.Tokens.All()
 	if len(tokens) > maxTokens {
 		return fmt.Errorf("%d tokens: want at most %d", len(tokens), maxTokens)
 	}
@@ -187,8 +187,8 @@ func (d *State) validateTokens() error {
 		if len(t.Rights) > maxGrants {
 			return fmt.Errorf("token %q: %d grants, want at most %d", t.Name, len(t.Rights), maxGrants)
 		}
-		for _, edge := range t.Rights {
-			if err := edge.validate(); err != nil {
+		for _, grant := range t.Rights {
+			if err := grant.validate(); err != nil {
 				return fmt.Errorf("token %q: %w", t.Name, err)
 			}
 		}
@@ -196,15 +196,15 @@ func (d *State) validateTokens() error {
 	return nil
 }
 
-func (edge Grant) validate() error {
-	prefix := strings.TrimSuffix(edge.Bucket, "*")
+func (g Grant) validate() error {
+	prefix := strings.TrimSuffix(g.Bucket, "*")
 	if len(prefix) > maxBucketName || strings.Trim(prefix, nameLetters) != "" {
-		return fmt.Errorf("rights for bucket %.80q: want a bucket name, or a prefix followed by *", edge.Bucket)
+		return fmt.Errorf("rights for bucket %.80q: want a bucket name, or a prefix followed by *", g.Bucket)
 	}
-	if len(edge.Can) > maxRightsPerGrant {
-		return fmt.Errorf("%d rights for one bucket, want at most %d", len(edge.Can), maxRightsPerGrant)
+	if len(g.Can) > maxRightsPerGrant {
+		return fmt.Errorf("%d rights for one bucket, want at most %d", len(g.Can), maxRightsPerGrant)
 	}
-	for _, right := range edge.Can {
+	for _, right := range g.Can {
 		if len(right) > maxRightBytes || strings.Trim(right, nameLetters) != "" {
 			return fmt.Errorf("invalid right %.20q", right)
 		}

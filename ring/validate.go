@@ -29,49 +29,49 @@ var clusterID = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 // Validate checks the invariants of the cluster state. It reports only the first violation in each section, since there
 // may be very many.
-func (d *State) Validate() error {
-	return errors.Join(d.validateShape(), d.validateVoters(), d.validateLayout(), d.validateBuckets(), d.validateTokens(), d.validateExpelled(), d.validateForced())
+func (st *State) Validate() error {
+	return errors.Join(st.validateShape(), st.validateVoters(), st.validateLayout(), st.validateBuckets(), st.validateTokens(), st.validateExpelled(), st.validateForced())
 }
 
 // validateShape checks the parts of the cluster state that are needed to compute a partition layout.
-func (d *State) validateShape() error {
+func (st *State) validateShape() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 
-	if d.Format < 1 || d.Version < 1 {
-		bad("format %d, version %d: want 1 or more", d.Format, d.Version)
+	if st.Format < 1 || st.Version < 1 {
+		bad("format %d, version %d: want 1 or more", st.Format, st.Version)
 	}
-	if !clusterID.MatchString(d.Cluster) || len(d.Secret) != secretBytes {
-		bad("cluster id of %d bytes and secret of %d: want 32 hexadecimal digits and %d bytes", len(d.Cluster), len(d.Secret), secretBytes)
+	if !clusterID.MatchString(st.Cluster) || len(st.Secret) != secretBytes {
+		bad("cluster id of %d bytes and secret of %d: want 32 hexadecimal digits and %d bytes", len(st.Cluster), len(st.Secret), secretBytes)
 	}
-	if q := d.Partitions; q < minPartitions || q > maxPartitions || bits.OnesCount(uint(q)) != 1 {
+	if q := st.Partitions; q < minPartitions || q > maxPartitions || bits.OnesCount(uint(q)) != 1 {
 		bad("%d partitions: want a power of two from %d to %d", q, minPartitions, maxPartitions)
 	}
-	if len(d.Staged) > maxStaged || d.Change != nil && len(d.Change.Steps) > maxStaged {
+	if len(st.Staged) > maxStaged || st.Change != nil && len(st.Change.Steps) > maxStaged {
 		bad("more than %d steps are staged or in progress", maxStaged)
 	}
-	if len(d.Left) > maxLeft {
-		bad("%d nodes that left: want at most %d", len(d.Left), maxLeft)
+	if len(st.Left) > maxLeft {
+		bad("%d nodes that left: want at most %d", len(st.Left), maxLeft)
 	}
-	if d.Replicas < 1 || d.Replicas > maxReplicas {
-		bad("%d replicas: want 1 to %d", d.Replicas, maxReplicas)
+	if st.Replicas < 1 || st.Replicas > maxReplicas {
+		bad("%d replicas: want 1 to %d", st.Replicas, maxReplicas)
 	}
-	if d.Settings.TimeoutMillis < 0 || d.Settings.MaxValueBytes < 0 {
-		bad("settings: timeout of %d ms and values of %d bytes: want 0 or more", d.Settings.TimeoutMillis, d.Settings.MaxValueBytes)
+	if st.Settings.TimeoutMillis < 0 || st.Settings.MaxValueBytes < 0 {
+		bad("settings: timeout of %d ms and values of %d bytes: want 0 or more", st.Settings.TimeoutMillis, st.Settings.MaxValueBytes)
 	}
 
-	return errors.Join(append(errs, d.validateMembers())...)
+	return errors.Join(append(errs, st.validateMembers())...)
 }
 
-func (d *State) validateMembers() error {
-	if n := len(d.Members); n < 1 || n > maxMembers {
+func (st *State) validateMembers() error {
+	if n := len(st.Members); n < 1 || n > maxMembers {
 		return fmt.Errorf("%d members: want 1 to %d", n, maxMembers)
 	}
-	for i, m := range d.Members {
-		if m.ID == 0 || (i > 0 && d.Members[i-1].ID >= m.ID) {
+	for i, m := range st.Members {
+		if m.ID == 0 || (i > 0 && st.Members[i-1].ID >= m.ID) {
 			return fmt.Errorf("member %s: ids must be set, distinct and sorted", m.ID)
 		}
-		if m.Going != "" && (d.Change == nil || m.Going != Leaves && m.Going != Expelled) {
+		if m.Going != "" && (st.Change == nil || m.Going != Leaves && m.Going != Expelled) {
 			return fmt.Errorf("member %s has the removal mode %.20q: want %q or %q, and only during a layout change", m.ID, m.Going, Leaves, Expelled)
 		}
 		if err := m.Validate(); err != nil {
@@ -97,34 +97,34 @@ func (m Member) Validate() error {
 	return nil
 }
 
-func (d *State) validateVoters() error {
-	if len(d.Voters) < 1 {
+func (st *State) validateVoters() error {
+	if len(st.Voters) < 1 {
 		return errors.New("no voters: want one or more")
 	}
-	for i, id := range d.Voters {
-		if !d.hasMember(id) || (i > 0 && d.Voters[i-1] >= id) {
+	for i, id := range st.Voters {
+		if !st.hasMember(id) || (i > 0 && st.Voters[i-1] >= id) {
 			return fmt.Errorf("voter %s: voters must be members, distinct and sorted", id)
 		}
 	}
 	return nil
 }
 
-func (d *State) validateLayout() error {
-	if len(d.Layout) != d.Partitions {
-		return fmt.Errorf("the layout has %d rows for %d partitions", len(d.Layout), d.Partitions)
+func (st *State) validateLayout() error {
+	if len(st.Layout) != st.Partitions {
+		return fmt.Errorf("the layout has %d rows for %d partitions", len(st.Layout), st.Partitions)
 	}
-	for p, e := range d.Layout {
+	for p, e := range st.Layout {
 		if len(e.Serving) < 1 {
 			return fmt.Errorf("partition %d has no replicas", p)
 		}
-		if err := errors.Join(d.checkSet(e.Serving), d.checkSet(e.Next), d.checkSet(e.Former)); err != nil {
+		if err := errors.Join(st.checkSet(e.Serving), st.checkSet(e.Next), st.checkSet(e.Former)); err != nil {
 			return fmt.Errorf("partition %d: %w", p, err)
 		}
-		if err := d.checkPhase(e); err != nil {
+		if err := st.checkPhase(e); err != nil {
 			return fmt.Errorf("partition %d: %w", p, err)
 		}
-		if e.Changed > d.Version {
-			return fmt.Errorf("partition %d changed in version %d, after the current version %d", p, e.Changed, d.Version)
+		if e.Changed > st.Version {
+			return fmt.Errorf("partition %d changed in version %d, after the current version %d", p, e.Changed, st.Version)
 		}
 	}
 	return nil
@@ -132,7 +132,7 @@ func (d *State) validateLayout() error {
 
 // checkPhase checks that a partition's entry has exactly the replica sets (serving, next, former) that its rebalance
 // phase requires.
-func (d *State) checkPhase(e Entry) error {
+func (st *State) checkPhase(e Entry) error {
 	next := false
 	former := false
 	switch e.Phase {
@@ -150,35 +150,35 @@ func (d *State) checkPhase(e Entry) error {
 	return nil
 }
 
-func (d *State) checkSet(ids []NodeID) error {
+func (st *State) checkSet(ids []NodeID) error {
 	if len(ids) > maxReplicas {
 		return fmt.Errorf("%d replicas: want at most %d", len(ids), maxReplicas)
 	}
 	for i, id := range ids {
-		if !d.hasMember(id) || slices.Index(ids, id) != i {
+		if !st.hasMember(id) || slices.Index(ids, id) != i {
 			return fmt.Errorf("replica %s: replicas must be members and distinct", id)
 		}
 	}
 	return nil
 }
 
-func (d *State) validateBuckets() error {
-	if len(d.Buckets) > maxBuckets {
-		return fmt.Errorf("%d buckets: want at most %d", len(d.Buckets), maxBuckets)
+func (st *State) validateBuckets() error {
+	if len(st.Buckets) > maxBuckets {
+		return fmt.Errorf("%d buckets: want at most %d", len(st.Buckets), maxBuckets)
 	}
 
-	for i, b := range d.Buckets {
+	for i, b := range st.Buckets {
 		if err := CheckBucketName(b.Name); err != nil {
 			return err
 		}
-		if i > 0 && d.Buckets[i-1].Name >= b.Name {
+		if i > 0 && st.Buckets[i-1].Name >= b.Name {
 			return fmt.Errorf("bucket %q: names must be distinct and sorted", b.Name)
 		}
 		if err := CheckPolicy(b.Policy); err != nil {
 			return fmt.Errorf("bucket %q: %w", b.Name, err)
 		}
-		if b.Generation < 1 || b.Generation > d.Version {
-			return fmt.Errorf("bucket %q: generation %d, want 1 to %d", b.Name, b.Generation, d.Version)
+		if b.Generation < 1 || b.Generation > st.Version {
+			return fmt.Errorf("bucket %q: generation %d, want 1 to %d", b.Name, b.Generation, st.Version)
 		}
 		if err := checkText(b.Owner); err != nil {
 			return fmt.Errorf("bucket %q: owner: %w", b.Name, err)
@@ -190,9 +190,9 @@ func (d *State) validateBuckets() error {
 	return nil
 }
 
-func (d *State) validateExpelled() error {
-	for i, id := range d.Expelled {
-		if id == 0 || d.hasMember(id) || (i > 0 && d.Expelled[i-1] >= id) {
+func (st *State) validateExpelled() error {
+	for i, id := range st.Expelled {
+		if id == 0 || st.hasMember(id) || (i > 0 && st.Expelled[i-1] >= id) {
 			return fmt.Errorf("expelled node %s: expelled nodes must be non-members, distinct and sorted", id)
 		}
 	}
@@ -200,8 +200,8 @@ func (d *State) validateExpelled() error {
 }
 
 // hasMember is IsMember for a state that has no indexes yet.
-func (d *State) hasMember(id NodeID) bool {
-	_, ok := slices.BinarySearchFunc(d.Members, id, func(m Member, id NodeID) int { return cmp.Compare(m.ID, id) })
+func (st *State) hasMember(id NodeID) bool {
+	_, ok := slices.BinarySearchFunc(st.Members, id, func(m Member, id NodeID) int { return cmp.Compare(m.ID, id) })
 	return ok
 }
 

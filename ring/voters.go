@@ -14,21 +14,21 @@ const MaxVoters = 5
 const votersLevel = 3
 
 // LimitsVoters reports whether the cluster has more members than may vote.
-func (d *State) LimitsVoters() bool { return d.Format >= votersLevel && len(d.Members) > MaxVoters }
+func (st *State) LimitsVoters() bool { return st.Format >= votersLevel && len(st.Members) > MaxVoters }
 
 // IsVoter reports whether a node votes on the successor of this cluster state.
-func (d *State) IsVoter(id NodeID) bool { return slices.Contains(d.Voters, id) }
+func (st *State) IsVoter(id NodeID) bool { return slices.Contains(st.Voters, id) }
 
 // IsJoining reports whether a member was added by the layout change in progress. Such a member never votes.
-func (d *State) IsJoining(id NodeID) bool {
-	if d.Change == nil || d.IsVoter(id) {
+func (st *State) IsJoining(id NodeID) bool {
+	if st.Change == nil || st.IsVoter(id) {
 		return false
 	}
-	return d.Format < votersLevel || slices.ContainsFunc(d.Change.Steps, func(s Step) bool { return s.Member != nil && s.Member.ID == id })
+	return st.Format < votersLevel || slices.ContainsFunc(st.Change.Steps, func(s Step) bool { return s.Member != nil && s.Member.ID == id })
 }
 
 // HasVoterMajority reports whether up holds for a majority of the voters.
-func (d *State) HasVoterMajority(up func(NodeID) bool) bool { return isMajority(d.Voters, up) }
+func (st *State) HasVoterMajority(up func(NodeID) bool) bool { return isMajority(st.Voters, up) }
 
 func isMajority(ids []NodeID, holds func(NodeID) bool) bool {
 	return 2*len(slices.DeleteFunc(slices.Clone(ids), holds)) < len(ids)
@@ -40,15 +40,15 @@ func isMajority(ids []NodeID, holds func(NodeID) bool) bool {
 //
 // Any number of voters may change at once. Each state lists the voters for its successor, so the old voters decide this
 // edit, the new ones decide the next, and no version has two majorities.
-func (d *State) WithVoters(up, failed func(NodeID) bool) (*State, error) {
-	if d.Format < votersLevel {
+func (st *State) WithVoters(up, failed func(NodeID) bool) (*State, error) {
+	if st.Format < votersLevel {
 		return nil, nil
 	}
-	voters := d.chooseVoters(up, failed)
-	if slices.Equal(voters, d.Voters) || !isMajority(voters, up) {
+	voters := st.chooseVoters(up, failed)
+	if slices.Equal(voters, st.Voters) || !isMajority(voters, up) {
 		return nil, nil
 	}
-	return d.nextVersion(func(next *State) {
+	return st.nextVersion(func(next *State) {
 		next.recordReturned(nil)
 		next.Voters = voters
 	})
@@ -57,9 +57,9 @@ func (d *State) WithVoters(up, failed func(NodeID) bool) (*State, error) {
 // chooseVoters returns up to MaxVoters members, sorted. In order of importance, it prefers members that are neither
 // failed nor leaving, zones with few voters, current voters, and members that are up. A member that is down may keep
 // its vote but never gains one, because it would raise the quorum without contributing to it.
-func (d *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
-	candidates := slices.DeleteFunc(slices.Clone(d.Members), func(m Member) bool {
-		return !d.IsVoter(m.ID) && (!up(m.ID) || m.Going != "" || d.IsLost(m.ID) || d.IsJoining(m.ID))
+func (st *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
+	candidates := slices.DeleteFunc(slices.Clone(st.Members), func(m Member) bool {
+		return !st.IsVoter(m.ID) && (!up(m.ID) || m.Going != "" || st.IsLost(m.ID) || st.IsJoining(m.ID))
 	})
 
 	// Pick one voter at a time, because each choice lowers the rank of the other members in its zone.
@@ -71,7 +71,7 @@ func (d *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
 		return 0
 	}
 	rank := func(m Member) []int {
-		return []int{penalty(failed(m.ID) || m.Going != ""), inZone[m.Zone], penalty(!d.IsVoter(m.ID)), penalty(!up(m.ID))}
+		return []int{penalty(failed(m.ID) || m.Going != ""), inZone[m.Zone], penalty(!st.IsVoter(m.ID)), penalty(!up(m.ID))}
 	}
 
 	var voters []NodeID
@@ -89,8 +89,8 @@ func (d *State) chooseVoters(up, failed func(NodeID) bool) []NodeID {
 // recordReturned updates Forced.Returned with the given members and with those whose vote shows that they are no longer
 // lost. It must precede any change of the voters, or a member that loses its vote would count as lost again and a
 // layout change would no longer wait for its data.
-func (d *State) recordReturned(back []NodeID) {
-	if d.Forced != nil && d.Format >= votersLevel {
-		d.Forced.Returned = slices.DeleteFunc(slices.Clone(d.Forced.Lost), func(id NodeID) bool { return d.IsLost(id) && !slices.Contains(back, id) })
+func (st *State) recordReturned(back []NodeID) {
+	if st.Forced != nil && st.Format >= votersLevel {
+		st.Forced.Returned = slices.DeleteFunc(slices.Clone(st.Forced.Lost), func(id NodeID) bool { return st.IsLost(id) && !slices.Contains(back, id) })
 	}
 }

@@ -28,21 +28,21 @@ type Member struct {
 
 // Join adds a node to the roster.
 func (r *Roster) Join(self ring.Peer) *Member {
-	s := &Member{roster: r}
+	m := &Member{roster: r}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.members = append(r.members, s)
-	s.announceLocked(self)
-	return s
+	r.members = append(r.members, m)
+	m.announceLocked(self)
+	return m
 }
 
 // notifyLocked calls every node's subscribers asynchronously, so that they can call Peers.
 func (r *Roster) notifyLocked() {
-	for _, s := range r.members {
-		subscribers := slices.Clone(s.subscribers)
-		s.notifications.Go(func() {
-			s.notifyMu.Lock()
-			defer s.notifyMu.Unlock()
+	for _, m := range r.members {
+		subscribers := slices.Clone(m.subscribers)
+		m.notifications.Go(func() {
+			m.notifyMu.Lock()
+			defer m.notifyMu.Unlock()
 			for _, f := range subscribers {
 				f()
 			}
@@ -51,11 +51,11 @@ func (r *Roster) notifyLocked() {
 }
 
 // Peers returns all nodes, including this one, sorted by ID and nonce.
-func (s *Member) Peers() []ring.Peer {
-	s.roster.mu.Lock()
-	defer s.roster.mu.Unlock()
-	peers := make([]ring.Peer, len(s.roster.members))
-	for i, other := range s.roster.members {
+func (m *Member) Peers() []ring.Peer {
+	m.roster.mu.Lock()
+	defer m.roster.mu.Unlock()
+	peers := make([]ring.Peer, len(m.roster.members))
+	for i, other := range m.roster.members {
 		peers[i] = other.self
 	}
 	slices.SortFunc(peers, func(a, b ring.Peer) int {
@@ -65,30 +65,30 @@ func (s *Member) Peers() []ring.Peer {
 }
 
 // Subscribe registers f to be called after Peers changes. f must return quickly and must not call Close.
-func (s *Member) Subscribe(f func()) {
-	s.roster.mu.Lock()
-	defer s.roster.mu.Unlock()
-	s.subscribers = append(s.subscribers, f)
+func (m *Member) Subscribe(f func()) {
+	m.roster.mu.Lock()
+	defer m.roster.mu.Unlock()
+	m.subscribers = append(m.subscribers, f)
 }
 
 // Announce replaces this node's metadata.
-func (s *Member) Announce(self ring.Peer) {
-	s.roster.mu.Lock()
-	defer s.roster.mu.Unlock()
-	s.announceLocked(self)
+func (m *Member) Announce(self ring.Peer) {
+	m.roster.mu.Lock()
+	defer m.roster.mu.Unlock()
+	m.announceLocked(self)
 }
 
-func (s *Member) announceLocked(self ring.Peer) {
-	s.self = self
-	s.roster.notifyLocked()
+func (m *Member) announceLocked(self ring.Peer) {
+	m.self = self
+	m.roster.notifyLocked()
 }
 
 // Close removes the node from the roster and waits for its subscribers to return.
-func (s *Member) Close() error {
-	s.roster.mu.Lock()
-	s.roster.members = slices.DeleteFunc(s.roster.members, func(other *Member) bool { return other == s })
-	s.roster.notifyLocked()
-	s.roster.mu.Unlock()
-	s.notifications.Wait()
+func (m *Member) Close() error {
+	m.roster.mu.Lock()
+	m.roster.members = slices.DeleteFunc(m.roster.members, func(other *Member) bool { return other == m })
+	m.roster.notifyLocked()
+	m.roster.mu.Unlock()
+	m.notifications.Wait()
 	return nil
 }

@@ -242,23 +242,23 @@ type mismatchLogger struct {
 	hosts map[string]time.Time
 }
 
-func (t *mismatchLogger) logMismatch(addr string, now time.Time) {
+func (l *mismatchLogger) logMismatch(addr string, now time.Time) {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		host = addr
 	}
 
-	t.mu.Lock()
-	last, logged := t.hosts[host]
+	l.mu.Lock()
+	last, logged := l.hosts[host]
 	if logged && now.Sub(last) < mismatchLogInterval {
-		t.mu.Unlock()
+		l.mu.Unlock()
 		return
 	}
-	if len(t.hosts) >= maxHosts {
-		clear(t.hosts)
+	if len(l.hosts) >= maxHosts {
+		clear(l.hosts)
 	}
-	t.hosts[host] = now
-	t.mu.Unlock()
+	l.hosts[host] = now
+	l.mu.Unlock()
 
-	t.log.Warn("connection rejected: the other node has a different secret; all nodes of a cluster need the same one", slog.String("peer_addr", addr))
+	l.log.Warn("connection rejected: the other node has a different secret; all nodes of a cluster need the same one", slog.String("peer_addr", addr))
 }
