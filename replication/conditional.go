@@ -69,6 +69,23 @@ func (w *writeRequest) needsVotes() bool {
 	return namesVersion && w.op != opRenew && w.params.quorum >= majority(w.placement.replicas) && w.placement.state.Format >= ballotLevel
 }
 
+// needsOneWinner reports whether w must use a strict quorum although its bucket does not. Sloppy quorums need not
+// intersect, so both sides of a network partition could accept a write on the same version.
+func (w *writeRequest) needsOneWinner() bool {
+	if !w.needsVotes() || w.options.Strict == request.Off || w.params.skipFsync {
+		return false
+	}
+
+	// A write with a causal context loses nothing if a rival succeeds too, because both are kept for the next read to
+	// merge. That lets a cart accept an update on either side of a network partition.
+	return w.isLWW() || w.options.Context == ""
+}
+
+// isStrictOnlyForCondition reports whether w is strict although neither its client nor the settings ask for that.
+func (w *writeRequest) isStrictOnlyForCondition() bool {
+	return w.params.strict && !w.options.Strict.Or(w.bucket.Strict || w.placement.state.Settings.Strict)
+}
+
 // majority returns the size of a majority of the given replicas, or 0 if there are none.
 func majority(replicas []ring.NodeID) int { return min(len(replicas), len(replicas)/2+1) }
 

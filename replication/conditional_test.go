@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -274,26 +276,116 @@ func TestConditional_ClockBehind(t *testing.T) {
 	})
 }
 
-// A fallback coordinates if the forwarding node reaches no replica. Its ballots have no actor, and must not compete with
-// its own writes.
+// A fallback coordinates a sloppy write if the forwarding node reaches no replica. Its ballots have no actor, and must
+// not compete with its own writes.
 func TestConditional_FallbackCoordinates(t *testing.T) {
 	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-		r := must.Get(p[3].coordinateHere(t, key, "1", createOnce("1")))(t)
-		must.Get(p[3].coordinateHere(t, key, "2", request.WriteOptions{IfMatch: r.ETag}))(t)
+		r := must.Get(p[3].coordinateHere(t, key, "1", request.WriteOptions{IfNoneMatch: "*", Strict: request.Off}))(t)
+		must.Get(p[3].coordinateHere(t, key, "2", request.WriteOptions{IfMatch: r.ETag, Strict: request.Off}))(t)
 	})
 }
 
-// A replica and a fallback on the minority side of a partition accept a conditional write, unless it is strict.
+// On the minority side of a network partition, a conditional write fails without storing anything, unless it has opted
+// out of the guarantee or would only become a sibling of a rival.
 func TestConditional_MinoritySide(t *testing.T) {
-	inSlowCluster(t, 5, ring.PolicySiblings, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-		c.splitNetwork([]*testNode{p[0], p[3]}, []*testNode{p[1], p[2], p[4]})
-		time.Sleep(2 * time.Second)
-		_, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{IfNoneMatch: "*", Strict: request.On})
-		if !errors.Is(err, request.ErrQuorum) || request.OutcomeOf(err) != request.None {
-			t.Errorf("strict put: %v, want a quorum error with the outcome none", err)
+	type read = request.Value
+	ifMatch := func(v read) request.WriteOptions { return request.WriteOptions{IfMatch: v.ETag} }
+	update := func(v read) request.WriteOptions { return request.WriteOptions{IfMatch: v.ETag, Context: v.Context} }
+	with := func(o request.WriteOptions) func(read) request.WriteOptions {
+		return func(v read) request.WriteOptions {
+			o.IfMatch = cmp.Or(o.IfMatch, v.ETag)
+			return o
 		}
-		if r, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), createOnce("")); err != nil || r.Primary != 1 {
-			t.Errorf("sloppy put: %+v, %v", r, err)
+	}
+	for name, tc := range map[string]struct {
+		policy   string
+		options  func(read) request.WriteOptions
+		accepted bool
+	}{
+		"If-Match":               {ring.PolicySiblings, ifMatch, false},
+		"If-Match in lww":        {ring.PolicyLWW, ifMatch, false},
+		"update in lww":          {ring.PolicyLWW, update, false},
+		"update with siblings":   {ring.PolicySiblings, update, true},
+		"update of a document":   {ring.PolicyMerge, update, true},
+		"If-Match on a document": {ring.PolicyMerge, ifMatch, false},
+		"If-Match: *":            {ring.PolicyLWW, with(request.WriteOptions{IfMatch: "*"}), true},
+		"strict=false":           {ring.PolicyLWW, with(request.WriteOptions{Strict: request.Off}), true},
+		"sync=false":             {ring.PolicyLWW, with(request.WriteOptions{Unsynced: request.On}), true},
+		"w=1":                    {ring.PolicyLWW, with(request.WriteOptions{W: 1}), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inClusterWithEnv(t, 5, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
+				if tc.policy != ring.PolicyMerge { // createBucketAndKey raises the level for a merge bucket
+					c.raiseLevel(t)
+				}
+				key, p := c.createBucketAndKey(t, tc.policy)
+				must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte(`{"v":1}`), request.WriteOptions{W: request.All}))(t)
+				value := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+				c.splitNetwork([]*testNode{p[0], p[3]}, []*testNode{p[1], p[2], p[4]})
+				time.Sleep(2 * time.Second)
+
+				// Send the write through the fallback, so that the coordinator must reach the same decision.
+				_, err := p[3].Put(t.Context(), key.bucket, key.key, []byte(`{"v":2}`), tc.options(value))
+				rejected := errors.Is(err, request.ErrQuorum) && request.OutcomeOf(err) == request.None && strings.Contains(err.Error(), "strict=false")
+				if tc.accepted && err != nil || !tc.accepted && !rejected {
+					t.Errorf("minority side: %v; want accepted = %v", err, tc.accepted)
+				}
+
+				if _, err := p[4].Put(t.Context(), key.bucket, key.key, []byte(`{"v":3}`), tc.options(value)); err != nil {
+					t.Errorf("majority side: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// Of two creations of a key on both sides of a network partition, only the one with a majority of the primaries
+// succeeds, whichever side that is.
+func TestConditional_OneWinnerAcrossPartition(t *testing.T) {
+	inSlowCluster(t, 5, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		c.splitNetwork(p[:2], p[2:])
+		time.Sleep(2 * time.Second)
+
+		for i := range 40 {
+			key := bucketKey{key.bucket, fmt.Sprint(i)}
+			if winners := raceAcrossPartition(t, key, createOnce(""), p[0], p[4]); winners != 1 {
+				t.Errorf("key %s has %d winners, want 1", key.key, winners)
+			}
+		}
+	})
+}
+
+// raceAcrossPartition sends the same conditional write through a node on each side of a network partition, and
+// returns how many succeeded.
+func raceAcrossPartition(t *testing.T, key bucketKey, o request.WriteOptions, sides ...*testNode) (winners int) {
+	t.Helper()
+	for _, n := range sides {
+		_, err := n.Put(t.Context(), key.bucket, key.key, []byte(n.host), o)
+		if err == nil {
+			winners++
+		} else if request.OutcomeOf(err) != request.None {
+			t.Errorf("put through %s may be stored: %v", n.host, err)
+		}
+	}
+	return winners
+}
+
+// Three nodes split two and two while one is being replaced. Each side has two primaries, but neither has a majority
+// of both the old and the new replica set.
+func TestConditional_PartitionDuringReplacement(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+		key, p, others := c.nthKey(0)
+		joiner := others[0]
+		next := []ring.NodeID{p[0].self, p[1].self, joiner.self}
+		c.setLayoutEntry(key, ring.Entry{Serving: c.layoutEntry(key).Serving, Next: next, Phase: ring.PhaseCopy})
+		c.splitNetwork([]*testNode{p[0], p[2]}, []*testNode{p[1], joiner})
+		time.Sleep(2 * time.Second)
+
+		if winners := raceAcrossPartition(t, bucketKey{"default", key}, createOnce(""), p[0], p[1]); winners != 0 {
+			t.Errorf("%d conditional writes succeeded without a majority of both replica sets", winners)
+		}
+		if winners := raceAcrossPartition(t, bucketKey{"default", key}, request.WriteOptions{}, p[0], p[1]); winners != 2 {
+			t.Errorf("%d of 2 unconditional writes succeeded", winners)
 		}
 	})
 }

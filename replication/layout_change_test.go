@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -288,6 +289,72 @@ func TestExplain_DuringLayoutChange(t *testing.T) {
 		at := slices.IndexFunc(e.Replicas, func(r request.ReplicaState) bool { return r.Name == "n3" })
 		if at < 0 || e.Replicas[at].Role != request.Primary || len(e.Replicas[at].Siblings) != 1 {
 			t.Errorf("the joining replica's copy is not reported: %+v", e.Replicas)
+		}
+	})
+}
+
+// When a rebalance changes the number of replicas, quorum and all are resolved for each replica set. Otherwise a write
+// could be acknowledged by a minority of the larger set, and be missed by a strict read from that set.
+func TestLayoutChange_QuorumOfEachSet(t *testing.T) {
+	for name, tc := range map[string]struct {
+		phase           ring.Phase
+		serving, second int // the sizes of the sets, which begin with the same nodes
+		options         request.WriteOptions
+		need            int
+	}{
+		"from one to three":            {ring.PhaseCopy, 1, 3, request.WriteOptions{}, 2},
+		"from three to one":            {ring.PhaseSwitch, 1, 3, request.WriteOptions{}, 2},
+		"from one to two":              {ring.PhaseCopy, 1, 2, request.WriteOptions{}, 2},
+		"from two to three, w=all":     {ring.PhaseCopy, 2, 3, request.WriteOptions{W: request.All}, 3},
+		"from one to three, w=1":       {ring.PhaseCopy, 1, 3, request.WriteOptions{W: 1}, 1},
+		"from one to three, condition": {ring.PhaseCopy, 1, 3, request.WriteOptions{W: 1, IfNoneMatch: "*"}, 2},
+		"from three to two, w=3":       {ring.PhaseCopy, 3, 2, request.WriteOptions{W: 3}, 2},
+		"from three to one, in copy":   {ring.PhaseCopy, 3, 1, request.WriteOptions{}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 3, func(t *testing.T, c *cluster) {
+				c.raiseLevel(t)
+				key, p, _ := c.nthKey(0)
+				ids := []ring.NodeID{p[0].self, p[1].self, p[2].self}
+				entry := ring.Entry{Serving: ids[:tc.serving], Next: ids[:tc.second], Phase: tc.phase}
+				if tc.phase == ring.PhaseSwitch {
+					entry.Next, entry.Former = nil, entry.Next
+				}
+				c.setLayoutEntry(key, entry)
+
+				tc.options.Strict = request.On
+				w := must.Get(p[0].newWriteRequest(t.Context(), nil, opPut, bucketKey{"default", key}, nil, tc.options))(t)
+				if got := w.quorumPlan().Second.Quorum; got != tc.need {
+					t.Errorf("the second set needs %d acks, want %d", got, tc.need)
+				}
+				if tc.serving > 1 {
+					return
+				}
+
+				// The sole serving replica can acknowledge a write alone only if that is a quorum of the other set too.
+				c.disconnect(p[0], p[1:]...)
+				_, err := p[0].Put(t.Context(), "default", key, nil, tc.options)
+				if (err == nil) != (tc.need == 1) {
+					t.Errorf("put without the other nodes: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// While a cluster grows from one node, some partitions have a single replica, so a change feed is not complete unless
+// every member responds.
+func TestLayoutChange_FeedToleratesSmallestSet(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p, _ := c.nthKey(0)
+		env := feedEnv{Peers: p[0].peers}
+		if !env.ToleratesUnresponsive("default", 1) {
+			t.Error("three replicas do not tolerate one unresponsive node")
+		}
+
+		c.setLayoutEntry(key, ring.Entry{Serving: []ring.NodeID{p[1].self}, Next: c.layoutEntry(key).Serving, Phase: ring.PhaseWait})
+		if env.ToleratesUnresponsive("default", 1) {
+			t.Error("one replica tolerates one unresponsive node")
 		}
 	})
 }

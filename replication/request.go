@@ -136,7 +136,9 @@ func (loc *locator) locateWrite(w *writeRequest) (err error) {
 		return err
 	}
 	w.applyCoordinatorSetting()
+
 	w.params, err = resolveWrite(w.bucket, w.placement.state.Settings, len(w.placement.replicas), len(w.value), w.options)
+	w.params.strict = w.params.strict || w.needsOneWinner()
 	return err
 }
 
@@ -306,7 +308,8 @@ func lookupBucket(state *ring.State, name string, generation uint64) (ring.Bucke
 // requestParams are the effective options of a request. An option that the request does not set comes from the bucket,
 // or else from the cluster settings.
 type requestParams struct {
-	quorum    int // R or W
+	count     request.Count // R or W as configured, which may be quorum or all
+	quorum    int           // count, resolved for the replica set that serves the key
 	strict    bool
 	skipFsync bool
 	timeout   time.Duration
@@ -340,8 +343,21 @@ func (params requestParams) withQuorum(count request.Count, replicas int, timeou
 	if err != nil {
 		return requestParams{}, err
 	}
-	params.quorum, params.timeout = need, timeout
+
+	params.count = count
+	params.quorum = need
+	params.timeout = timeout
 	return params, checkTimeout(timeout)
+}
+
+// quorumOf returns the quorum in a replica set of another size, which a rebalance has if it changes the effective
+// replica count. A number that exceeds the size means the whole set.
+func (params requestParams) quorumOf(replicas int) int {
+	need, err := params.count.Resolve(replicas)
+	if err != nil {
+		return replicas
+	}
+	return need
 }
 
 func checkTimeout(timeout time.Duration) error {

@@ -314,9 +314,15 @@ func (f feedEnv) ReadAt(ctx context.Context, node ring.NodeID, k storage.Key, va
 func (f feedEnv) ToleratesUnresponsive(bucket string, unresponsive int) bool {
 	state := f.ClusterState()
 	b, _ := state.Bucket(bucket)
-	n := min(state.Replicas, len(state.Members))
-	k, err := resolveRead(b, state.Settings, n, request.ReadOptions{})
-	return err == nil && unresponsive <= n-max(k.quorum, n/2+1) // reads from a minority of replicas could miss acknowledged writes
+
+	// While a rebalance changes the effective replica count, the smallest replica set decides.
+	n := state.Replicas
+	for i := range state.Layout {
+		n = min(n, len(state.Layout[i].Serving))
+	}
+
+	params, err := resolveRead(b, state.Settings, n, request.ReadOptions{})
+	return err == nil && unresponsive <= n-max(params.quorum, n/2+1) // reads from a minority of replicas could miss acknowledged writes
 }
 
 // Scan lists a bucket, omitting large values.
