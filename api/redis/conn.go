@@ -91,6 +91,9 @@ type conn struct {
 	lastReplicaAcks atomic.Int64 // acks of the last write minus one, which is the replica count that the WAIT command reports
 	unsentBytes     atomic.Int64 // size of the values in replies that have not been sent
 
+	// lastReceived is the latest command, or nil once any input has followed it.
+	lastReceived atomic.Pointer[invocation]
+
 	// Session state. Only commands that run alone on the connection change it, so other commands can read it without a
 	// lock.
 	user       string // the Redis user name, which is also the name of the bucket for database 0
@@ -137,6 +140,7 @@ func (c *conn) readCommand() bool {
 			return false
 		}
 	}
+	c.lastReceived.Store(nil)
 	c.Receive()
 	args, rejected, err := c.in.Command()
 	inv := &invocation{conn: c, args: args, argsMem: c.inputMem, closeAfter: err != nil}
@@ -146,6 +150,9 @@ func (c *conn) readCommand() bool {
 	if rejected == nil && (err != nil || len(args) == 0) {
 		inv.argsMem.Leave()
 		return err == nil
+	}
+	if c.in.Buffered() == 0 {
+		c.lastReceived.Store(inv)
 	}
 	inv.dispatch(rejected)
 	return true
@@ -295,10 +302,17 @@ func (inv *invocation) dispatch(rejected error) {
 	inv.inFlight = append(inv.inFlight, inv)
 	inv.mu.Unlock()
 	inv.argsMem.pin()
-	if inv.running.Add(1); inv.isExclusive() {
-		inv.runAndReply()
-	} else {
+
+	inv.running.Add(1)
+	if !inv.isExclusive() {
 		inv.Go(inv.runAndReply)
+		return
+	}
+	inv.run()
+	if isTryAgain(inv.reply) {
+		inv.Go(inv.finish) // this goroutine must read on, so that preventUnsafeRetry learns of later commands
+	} else {
+		inv.finish()
 	}
 }
 
@@ -316,15 +330,18 @@ func (inv *invocation) mustWait() bool {
 	}))
 }
 
-// runAndReply runs a pipelined Redis command, then sends the connection's finished replies in command order, up to the
-// first command that is still running. If the unsent replies exceed maxUnsentBytes, a read-only command discards its
-// reply to save memory, and runs again when that reply is next to be sent.
 func (inv *invocation) runAndReply() {
 	inv.run()
+	inv.finish()
+}
+
+// finish marks the command as done, then sends the connection's finished replies in command order, up to the first
+// command that is still running. If the unsent replies exceed maxUnsentBytes, a read-only command discards its reply to
+// save memory, and runs again when that reply is next to be sent.
+func (inv *invocation) finish() {
 	inv.running.Add(-1)
 	if inv.mustRerun = inv.unsentBytes.Add(inv.replyBytes) > max(maxUnsentBytes, inv.replyBytes) && inv.command.mode <= modeRead; inv.mustRerun {
 		inv.unsentBytes.Add(-inv.replyBytes)
-		inv.replyBytes = 0
 		inv.releaseReply()
 		// The command keeps its arguments because it must run again. Let other clients evict that memory, because a
 		// client that stops reading replies would otherwise hold it indefinitely.
@@ -363,7 +380,8 @@ func (inv *invocation) sendReply() {
 		inv.run()
 		inv.argsMem.Leave()
 	}
-	inv.recordMetrics()
+	inv.recordMetrics() // first, so that alerts on the result TRYAGAIN cover both codes
+	inv.preventUnsafeRetry()
 	resp.Encode(inv.out, inv.reply, inv.resp3)
 	inv.releaseReply()
 	if !inv.isNextReplyReady() {
@@ -385,10 +403,16 @@ func (inv *invocation) recordMetrics() {
 
 // releaseReply drops the reply and releases its memory.
 func (inv *invocation) releaseReply() {
+	inv.reply = nil
+	inv.releaseValues()
+}
+
+// releaseValues releases the memory of the values that the command has read.
+func (inv *invocation) releaseValues() {
 	for _, reservation := range inv.replyMem {
 		reservation.Leave()
 	}
-	inv.reply, inv.replyMem = nil, nil
+	inv.replyMem, inv.replyBytes = nil, 0
 }
 
 // run authorizes and executes the command, first reading the key if its mode requires that, and sets inv.reply. A panic
@@ -424,6 +448,12 @@ func (inv *invocation) run() {
 	} else if err != nil {
 		inv.reply = toReplyError(err)
 	}
+
+	switch inv.reply.(type) {
+	case nil, int, status, replyError:
+		// The reply contains no value, and may wait long for the other keys of EXISTS or the other commands of MULTI.
+		inv.releaseValues()
+	}
 }
 
 // runPerKey runs a multi-key command as one subcommand per key, and combines the replies. Different keys run
@@ -452,8 +482,10 @@ func (inv *invocation) runPerKey() any {
 		inv.replyBytes, inv.closeAfter = inv.replyBytes+p.replyBytes, inv.closeAfter || p.closeAfter
 	}
 	switch {
+	case err != nil && slices.ContainsFunc(parts, (*invocation).mayHaveWritten):
+		return afterPartialWrite(toReplyError(err))
 	case err != nil:
-		return combinedError(parts, toReplyError(err))
+		return err
 	case inv.name == "MGET":
 		return replies
 	case inv.name == "MSET":

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/replication/request"
@@ -37,22 +38,26 @@ func toReplyError(err error) replyError {
 	case errors.Is(err, request.ErrOverload), errors.Is(err, request.ErrFull), errors.Is(err, request.ErrQuotaExceeded):
 		code = "OOM"
 	case noQuorum:
-		code, message = "TRYAGAIN", quorumErr.Reason("answered")
-	case request.Retryable(err):
-		code = "TRYAGAIN"
+		code, message = codeTryAgain, quorumErr.Reason("answered")
+	case request.Retryable(err), errors.Is(err, request.ErrNoReplica):
+		code = codeTryAgain
 	}
 	return replyError(code + " " + message)
 }
 
-// writeReply chooses the Redis reply to a write: applied on success, notApplied if the key is missing or the write's
-// condition failed, and otherwise an error. A retryable error states whether the write may have been stored.
+// writeReply chooses the Redis reply to a write that needs an existing key or has a condition: applied on success,
+// notApplied if the key is missing or the condition failed, and otherwise an error.
 func writeReply(applied, notApplied any, err error) any {
-	switch {
-	case err == nil:
-		return applied
-	case (isMissing(err) || errors.Is(err, request.ErrPrecondition)) && request.OutcomeOf(err) == request.None:
+	if (isMissing(err) || errors.Is(err, request.ErrPrecondition)) && request.OutcomeOf(err) == request.None {
 		return notApplied
-	case !request.Retryable(err) && !errors.Is(err, request.ErrWriteConflict): // not TRYAGAIN, which some clients retry
+	}
+	return replyOrError(applied, writeError(err))
+}
+
+// writeError appends the outcome of a write to its error, which may be nil.
+func writeError(err error) error {
+	switch {
+	case err == nil, errors.Is(err, request.ErrBadValue): // invocation.run examines the latter
 		return err
 	case request.OutcomeOf(err) == request.None:
 		return toReplyError(err) + notStored
@@ -63,14 +68,11 @@ func writeReply(applied, notApplied any, err error) any {
 // Suffixes of error replies that report the outcome of a write.
 const notStored, mayBeStored = "; not stored", "; may be stored"
 
-// combinedError turns the error of one command into the reply for a whole transaction or multi-key command. It changes
-// the suffix "not stored" to "may be stored" if another command in the group may have written something.
-func combinedError(all []*invocation, err replyError) replyError {
-	message, none := strings.CutSuffix(string(err), notStored)
-	if none && slices.ContainsFunc(all, (*invocation).mayHaveWritten) {
-		return replyError(message + mayBeStored)
-	}
-	return err
+// afterPartialWrite returns the error for a transaction or multi-key command of which one part has failed with err,
+// while another may have written something.
+func afterPartialWrite(err replyError) replyError {
+	message := strings.TrimSuffix(strings.TrimSuffix(string(err), notStored), mayBeStored)
+	return replyError(message + mayBeStored)
 }
 
 // mayHaveWritten reports whether a command that has run may have changed a key.
@@ -79,8 +81,42 @@ func (inv *invocation) mayHaveWritten() bool {
 	return slices.Contains(inv.command.rights, access.Write) && !strings.HasSuffix(string(err), notStored)
 }
 
-// isMissing reports whether err means that the key or its bucket does not exist, or that the key cannot exist.
+// The error codes for a command that the cluster could not serve. Clients such as go-redis repeat a command that fails
+// with codeTryAgain, and all that follow it in its pipeline. No client repeats one that fails with codeUnavailable.
+const codeTryAgain, codeUnavailable = "TRYAGAIN", "UNAVAILABLE"
+
+// pipelineDelay is how long a reply with codeTryAgain waits for the rest of a pipeline to arrive.
+const pipelineDelay = 10 * time.Millisecond
+
+func isTryAgain(reply any) bool {
+	err, _ := reply.(replyError)
+	return strings.HasPrefix(string(err), codeTryAgain)
+}
+
+// preventUnsafeRetry replaces codeTryAgain in the reply by codeUnavailable, unless a retry cannot repeat any write. That
+// requires the command to be the last of its pipeline. Checking that the later commands are reads would not do, because
+// we cannot tell whether all of them have arrived.
+func (inv *invocation) preventUnsafeRetry() {
+	if !isTryAgain(inv.reply) {
+		return
+	}
+
+	message := strings.TrimPrefix(fmt.Sprint(inv.reply), codeTryAgain)
+	if !strings.HasSuffix(message, mayBeStored) && inv.lastReceived.Load() == inv {
+		time.Sleep(pipelineDelay)
+		if inv.lastReceived.Load() == inv {
+			return
+		}
+	}
+	inv.reply = replyError(codeUnavailable + message)
+}
+
+// isMissing reports whether err proves that the key or its bucket does not exist, or that the key cannot exist. It does
+// not if only fallback nodes have responded.
 func isMissing(err error) bool {
+	if errors.Is(err, request.ErrNoReplica) {
+		return false
+	}
 	return errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrNoBucket) || errors.Is(err, request.ErrBadKey)
 }
 

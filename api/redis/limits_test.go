@@ -66,3 +66,28 @@ func TestMultiKey_Limits(t *testing.T) {
 	c.expect(string(del), ":1")
 	n.awaitBuffered(func(bytes int) bool { return bytes == 0 })
 }
+
+// Commands whose replies do not contain the values can together read more than fits into the memory for responses.
+func TestMultiKey_LargeValuesNotRetained(t *testing.T) {
+	const count, size = 40, 256 << 10
+	n := openSecured(t, henge.Options{MaxBodies: count * size / 2})
+	n.request("PUT", "/v1/cluster/settings", `{"max_value_bytes":1000000,"timeout_ms":60000}`)
+	c := n.login(n.root)
+	var keys []string
+	for i := range count {
+		keys = append(keys, fmt.Sprint("k", i))
+		c.expect("SET "+keys[i]+" "+strings.Repeat("v", size), "+OK")
+	}
+
+	c.expect("EXISTS "+strings.Join(keys, " "), fmt.Sprint(":", count))
+
+	for _, command := range []string{"STRLEN %s", "TTL %s", "GETRANGE %s 0 1", "SET %s v NX", "APPEND %s v"} {
+		c.expect("MULTI", "+OK")
+		for _, key := range keys {
+			c.expect(fmt.Sprintf(command, key), "+QUEUED")
+		}
+		if got := c.do("EXEC"); len(strings.Fields(got)) != count || got[0] != '[' {
+			t.Errorf("a transaction of %q returned %.200q", command, got)
+		}
+	}
+}

@@ -442,14 +442,20 @@ func TestMulti_ExecReportsQuorumFailure(t *testing.T) {
 	}
 	for began := time.Now(); !strings.HasSuffix(c.do("SET k new"), "; not stored") && time.Since(began) < time.Minute; { // wait until the node has detected that the others are down
 	}
-	c.send("MULTI", "SET k new", "EXPIRE k 100", "EXEC", "MULTI", "SELECT 1", "SET k one", "SELECT 0", "SET k new", "EXEC")
-	for _, want := range []string{
-		"+OK", "+QUEUED", "+QUEUED", "-TRYAGAIN ...; not stored",
-		"+OK", "+QUEUED", "+QUEUED", "+QUEUED", "+QUEUED", "-TRYAGAIN ...; may be stored", // the other bucket has W=1
+
+	for commands, want := range map[string]string{
+		"SET k new|EXPIRE k 100":                "-TRYAGAIN ...; not stored",
+		"SELECT 1|SET k one|SELECT 0|SET k new": "-UNAVAILABLE ...; may be stored", // the other bucket has W=1
+		"SELECT 1|SET k one|SELECT 0|GET k":     "-UNAVAILABLE ...; may be stored",
 	} {
+		c.expect("MULTI", "+OK")
+		for command := range strings.SplitSeq(commands, "|") {
+			c.expect(command, "+QUEUED")
+		}
+
 		begin, end, _ := strings.Cut(want, "...")
-		if got := c.readReply(); !strings.HasPrefix(got, begin) || !strings.HasSuffix(got, end) {
-			t.Errorf("%q, want %q", got, want)
+		if got := c.do("EXEC"); !strings.HasPrefix(got, begin) || !strings.HasSuffix(got, end) {
+			t.Errorf("%s: %q, want %q", commands, got, want)
 		}
 	}
 }

@@ -16,20 +16,29 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// Get reads a key in the selected bucket. The value counts against the memory budget for responses until the reply is
-// sent.
-func (inv *invocation) Get(ctx context.Context, key string, opts request.ReadOptions) (request.Value, error) {
+// newReplyReservation returns an empty reservation in the memory budget for responses, which releaseValues releases.
+func (inv *invocation) newReplyReservation() *admission.Reservation {
 	reservation := inv.Room(api.Going)
 	inv.replyMem = append(inv.replyMem, reservation)
+	return reservation
+}
+
+// Get reads a key in the selected bucket, and discards what an earlier attempt of the command has read and computed. The
+// value counts against the memory budget for responses.
+func (inv *invocation) Get(ctx context.Context, key string, opts request.ReadOptions) (request.Value, error) {
+	inv.newValue = nil
+	inv.releaseValues()
+
+	reservation := inv.newReplyReservation()
 	value, err := inv.Keys.Get(admission.WithShare(ctx, reservation), inv.bucket, key, opts)
 	if errors.Is(err, request.ErrNoReplica) {
 		// Only fallback nodes responded, so the key may exist. Return an error that does not match ErrNotFound, because
 		// the client would otherwise be told that the key is missing.
 		return value, request.ErrNoReplica
 	}
-	size := int64(len(value.Latest()))
-	inv.replyBytes += size
-	return value, errors.Join(err, reservation.Take(size))
+
+	inv.replyBytes = int64(len(value.Latest()))
+	return value, errors.Join(err, reservation.Take(inv.replyBytes))
 }
 
 // Put stores a value. It creates a missing bucket explicitly, because auto-creation would not choose the
@@ -61,22 +70,32 @@ func (inv *invocation) readModifyWrite() (reply any) {
 	if lock := inv.keyLocks[ring.PositionOf(inv.bucket, key)%ring.Position(len(inv.keyLocks))]; inv.lockKey(lock) {
 		defer func() { <-lock }()
 	}
-	for range maxChangeAttempts {
-		if reply = inv.tryUpdate(key); reply != errChangedSinceRead {
-			break
+
+	settings, _ := inv.Admin.Settings() // a node without settings fails the first read
+	deadline := time.Now().Add(max(time.Duration(settings.TimeoutMillis)*time.Millisecond, minContentionTimeout))
+	for {
+		reply = inv.tryUpdate(key, deadline)
+		if err, _ := reply.(replyError); err != errChangedSinceRead || !time.Now().Before(deadline) {
+			return reply
 		}
 	}
-	return reply
 }
 
-// maxChangeAttempts bounds the retries of a read-modify-write command. Like the limit of request.UpdateWith, it is high
-// because an attempt fails only when another client's write succeeds.
-const maxChangeAttempts = 1000
+// minContentionTimeout is how long a read-modify-write command is retried while other clients change its key, unless the
+// cluster's request timeout is longer. It is below the read timeout of go-redis, which would then send the command again.
+const minContentionTimeout = 2 * time.Second
 
-// tryUpdate runs the command on the key's current value, and stores the result if the key has not changed.
-func (inv *invocation) tryUpdate(key string) (reply any) {
+// tryUpdate runs the command on the key's current value, and stores the result if the key has not changed. It begins no
+// retry after the deadline, but does not interrupt a write, whose outcome would then be unknown.
+func (inv *invocation) tryUpdate(key string, deadline time.Time) (reply any) {
+	isRetry := false
 	_, err := request.UpdateWith(inv.Context, inv, key, func(old []request.Sibling) (request.Merged, error) {
-		inv.newValue = nil
+		if isRetry && !time.Now().Before(deadline) {
+			reply = errChangedSinceRead
+			return request.Merged{}, request.ErrUnchanged
+		}
+		isRetry = true
+
 		reply = inv.command.run(inv, old)
 		switch {
 		case inv.newValue == nil:
@@ -86,7 +105,15 @@ func (inv *invocation) tryUpdate(key string) (reply any) {
 		}
 		return *inv.newValue, nil
 	})
-	return writeReply(reply, nil, err)
+
+	// The command has no condition that the client has asked for, so no error may turn into the reply "not applied".
+	switch {
+	case err != nil && inv.newValue == nil: // the read has failed
+		return toReplyError(err) + notStored
+	case errors.Is(err, request.ErrPrecondition) && request.OutcomeOf(err) == request.None:
+		return errChangedSinceRead
+	}
+	return replyOrError(reply, writeError(err))
 }
 
 // hangupCheckInterval is how often a command that waits for a key lock checks its connection.
@@ -172,8 +199,8 @@ func (inv *invocation) cmdScan([]request.Sibling) any {
 
 // cmdKeys implements KEYS, DBSIZE and FLUSHDB, which all scan the whole bucket.
 func (inv *invocation) cmdKeys([]request.Sibling) any {
-	all, pattern, size, reservation, at := [][]byte{}, "*", 0, inv.Room(api.Going), uint64(0)
-	if inv.replyMem = append(inv.replyMem, reservation); inv.name == "KEYS" {
+	all, pattern, size, reservation, at := [][]byte{}, "*", 0, inv.newReplyReservation(), uint64(0)
+	if inv.name == "KEYS" {
 		pattern = string(inv.args[0])
 	} else if _, rest := parseOptions(inv.args, "SYNC ASYNC"); len(rest) > 0 || len(inv.args) > 1 {
 		return errSyntax
@@ -190,6 +217,9 @@ func (inv *invocation) cmdKeys([]request.Sibling) any {
 			if failed, is := (&invocation{conn: inv.conn, command: inv.commands["DEL"], args: page}).runPerKey().(error); is {
 				err = failed
 			}
+		}
+		if err != nil && inv.name == "FLUSHDB" && count > len(page) { // earlier pages have been deleted
+			return afterPartialWrite(toReplyError(err))
 		}
 		if err != nil || at == 0 {
 			return replyOrError(map[string]any{"KEYS": all, "DBSIZE": count, "FLUSHDB": ok}[inv.name], err)

@@ -55,7 +55,12 @@ func (inv *invocation) cmdGetRange(old []request.Sibling) any {
 		return max(0, i)
 	}
 	end := min(at(to), size-1) + 1
-	return bytes.Clone(data[min(at(from), end):end]) // copy, so that the reply does not retain the whole value
+
+	// Copy the range, so that the reply retains neither the whole value nor its reservation.
+	part := bytes.Clone(data[min(at(from), end):end])
+	inv.releaseValues()
+	inv.replyBytes = int64(len(part))
+	return replyOrError(part, inv.newReplyReservation().Await(inv.Context, inv.replyBytes))
 }
 
 func (inv *invocation) cmdGetDel(old []request.Sibling) any {
@@ -129,7 +134,7 @@ func (inv *invocation) cmdSet(old []request.Sibling) any {
 		return replyOrError(applied, err)
 	case inv.command.mode == modeWrite:
 		_, err = inv.Put(inv.Context, string(inv.args[0]), value, opts)
-		return writeReply(applied, nil, err)
+		return replyOrError(applied, writeError(err))
 	// A SET without an expiry option must discard the old expiry, which an update would keep, so set the bucket's
 	// default TTL explicitly.
 	case !hasExpiry:
@@ -284,8 +289,8 @@ func (inv *invocation) renew(opts request.WriteOptions) any {
 	return writeReply(1, 0, err)
 }
 
-// errChangedSinceRead makes readModifyWrite retry the command.
-const errChangedSinceRead = replyError("TRYAGAIN concurrent commands keep changing the key" + notStored)
+// errChangedSinceRead makes readModifyWrite retry the command, and is the reply if it runs out of time.
+const errChangedSinceRead = replyError(codeTryAgain + " concurrent commands keep changing the key" + notStored)
 
 // renewIfUnchanged changes a key's expiry only if neither its value nor its expiry has changed since the command read
 // them. It is for Redis commands whose reply depends on the old value or expiry.

@@ -195,7 +195,7 @@ func (inv *invocation) cmdExec([]request.Sibling) any {
 // runQueued runs the commands of a transaction in order, and returns the reply to EXEC.
 func (inv *invocation) runQueued(queued []queuedCommand) any {
 	replies, failed := make([]any, 0, len(queued)), replyError("")
-	var written []*invocation // the first command that may have written something
+	mayHaveWritten := false
 	for i, command := range queued {
 		q := &invocation{conn: inv.conn, command: command.command, name: command.name, args: command.args, argsMem: command.argsMem}
 		queued[i] = queuedCommand{} // free the arguments together with their reservation
@@ -205,13 +205,15 @@ func (inv *invocation) runQueued(queued []queuedCommand) any {
 		if err, is := q.reply.(replyError); is && !strings.HasPrefix(string(err), "ERR ") {
 			failed = err
 		}
-		if written == nil && q.mayHaveWritten() {
-			written = append(written, q)
-		}
+		mayHaveWritten = mayHaveWritten || q.mayHaveWritten()
 		replies, inv.replyMem, inv.closeAfter = append(replies, q.reply), append(inv.replyMem, q.replyMem...), inv.closeAfter || q.closeAfter
 	}
-	if failed != "" {
-		return combinedError(written, failed)
+
+	switch {
+	case failed == "":
+		return replies
+	case mayHaveWritten:
+		return afterPartialWrite(failed)
 	}
-	return replies
+	return failed
 }
