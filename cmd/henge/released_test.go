@@ -82,10 +82,16 @@ func jsonPaths(path string, value any) []string {
 	return paths
 }
 
-// A backup that release 0.3.0 wrote, with a full and an incremental part, verifies and restores.
+// A backup that an earlier release wrote, with a full and an incremental part, verifies and restores.
 func TestRestore_ReleasedBackup(t *testing.T) {
+	for _, version := range []string{"0.3.0", "0.4.0"} {
+		t.Run(version, func(t *testing.T) { restoreReleasedBackup(t, version) })
+	}
+}
+
+func restoreReleasedBackup(t *testing.T, version string) {
 	root := t.TempDir()
-	file := must.Get(os.Open("../../jepsen/released/testdata/0.3.0.tar.gz"))(t)
+	file := must.Get(os.Open("../../jepsen/released/testdata/" + version + ".tar.gz"))(t)
 	defer file.Close() //nolint:errcheck // read-only
 	for archive := tar.NewReader(must.Get(gzip.NewReader(file))(t)); ; {
 		header, err := archive.Next()

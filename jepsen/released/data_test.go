@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/lab"
@@ -20,7 +21,7 @@ import (
 )
 
 // releaseLevels maps each release in testdata to its format level.
-var releaseLevels = map[string]int{"0.1.0": 1, "0.2.0": 2, "0.3.0": 2}
+var releaseLevels = map[string]int{"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3}
 
 // settleDelay is ample virtual time for nodes to discover each other's new addresses and to agree
 // on a format level.
@@ -42,6 +43,7 @@ func TestData_Upgrade(t *testing.T) {
 				}
 				c.checkScans(ctx)
 				c.checkFeeds(ctx)
+				c.checkLocks(ctx)
 				c.checkLevel(ctx, ring.Level, "")
 			})
 		})
@@ -54,7 +56,7 @@ func TestData_HoldLevel(t *testing.T) {
 	for _, tc := range []struct {
 		version string
 		hold    int
-	}{{"0.1.0", 1}, {"0.1.0", 2}, {"0.3.0", 2}} {
+	}{{"0.1.0", 1}, {"0.1.0", 2}, {"0.3.0", 2}, {"0.4.0", 3}} {
 		t.Run(fmt.Sprintf("%s at level %d", tc.version, tc.hold), func(t *testing.T) {
 			withCluster(t, tc.version, func(ctx context.Context, c *cluster) {
 				c.setHoldLevel(ctx, tc.hold)
@@ -221,6 +223,18 @@ func (c *cluster) checkFeeds(ctx context.Context) {
 		if missing := Missing(want, got); len(missing) > 0 {
 			c.t.Errorf("change feed of %s: missing keys %q", feed.Bucket, missing)
 		}
+	}
+}
+
+// checkLocks checks that each stored lock can be acquired, with a higher fencing token.
+func (c *cluster) checkLocks(ctx context.Context) {
+	c.t.Helper()
+	for _, lock := range c.snapshot.Locks {
+		lease := must.Get(kv.TryLock(ctx, c.nodes["n2"].Bucket(lock.Bucket), lock.Name, kv.LockOptions{}))(c.t)
+		if lease.Token() <= lock.Token {
+			c.t.Errorf("lock %s has the token %d after %d", lock.Name, lease.Token(), lock.Token)
+		}
+		must.Do(c.t, lease.Unlock(ctx))
 	}
 }
 

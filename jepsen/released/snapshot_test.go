@@ -39,6 +39,14 @@ type snapshot struct {
 	Tokens    []map[string]any      `json:"tokens"`
 	Feeds     []feedPosition        `json:"feeds"`
 	Keys      []expectedKey         `json:"keys"`
+	Locks     []freeLock            `json:"locks"`
+}
+
+// freeLock is a lock that was released or has expired, and its last fencing token.
+type freeLock struct {
+	Bucket string `json:"bucket"`
+	Name   string `json:"name"`
+	Token  int64  `json:"token"`
 }
 
 // feedPosition is the cursor of a change feed consumer, and the keys that changed after it.
@@ -139,6 +147,11 @@ func (s *snapshot) liveKeys(bucket string) (keys []string) {
 	for _, k := range s.Keys {
 		if k.Bucket == bucket && len(k.Siblings) > 0 {
 			keys = append(keys, string(k.Key))
+		}
+	}
+	for _, lock := range s.Locks {
+		if lock.Bucket == bucket {
+			keys = append(keys, lock.Name)
 		}
 	}
 	return keys
