@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -128,6 +129,32 @@ func TestConsole_BelowPrefix(t *testing.T) {
 	for path, want := range map[string]string{"/henge/": "<!doctype html>", "/henge/v1/cluster/view": `{"at":`} {
 		if w := doUnchecked(h, "GET", path); w.Code != 200 || !strings.HasPrefix(w.Body.String(), want) {
 			t.Errorf("%s returned %d %.40q, want %s", path, w.Code, w.Body, want)
+		}
+	}
+}
+
+func TestPprof_Profiles(t *testing.T) {
+	h := openNode(t).Handler()
+	const gzipMagic = "\x1f\x8b"
+	for _, tc := range []struct {
+		path   string
+		status int
+		want   string
+	}{
+		{"", 200, "goroutine"},
+		{"cmdline", 200, os.Args[0]},
+		{"goroutine?debug=2", 200, "TestPprof_Profiles"},
+		{"heap?gc=1", 200, gzipMagic},
+		{"profile?seconds=0.01", 200, gzipMagic},
+		{"trace?seconds=0.01", 200, "trace"},
+		{"profile?seconds=soon", 400, "seconds"},
+		{"heap?seconds=1", 400, "net/http/pprof"},
+		{"missing", 404, "no such profile"},
+	} {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, newRequest("GET", "/debug/pprof/"+tc.path, ""))
+		if w.Code != tc.status || !strings.Contains(w.Body.String(), tc.want) {
+			t.Errorf("%s: status %d and %.60q, want %d and %q", tc.path, w.Code, w.Body, tc.status, tc.want)
 		}
 	}
 }

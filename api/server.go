@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/http/pprof"
 	"net/url"
 	"strings"
 	"time"
@@ -62,20 +61,9 @@ func New(opts Options) (*Server, error) {
 		storeBudget: admission.NewMemoryBudget(maxBytesBeingStored, nil),
 	}
 	if opts.Pprof {
-		s.profiler = newProfiler()
+		s.profiler = http.HandlerFunc(serveProfile)
 	}
 	return s, nil
-}
-
-// newProfiler returns the handler for /debug/pprof/.
-func newProfiler() http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc(pathPprof, pprof.Index)
-	mux.HandleFunc(pathPprof+"cmdline", pprof.Cmdline)
-	mux.HandleFunc(pathPprof+"profile", pprof.Profile)
-	mux.HandleFunc(pathPprof+"symbol", pprof.Symbol)
-	mux.HandleFunc(pathPprof+"trace", pprof.Trace)
-	return mux
 }
 
 // ServeHTTP implements http.Handler.

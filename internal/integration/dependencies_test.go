@@ -43,3 +43,21 @@ func TestDependencies_LinkedModules(t *testing.T) {
 		}
 	}
 }
+
+// No importable package links one that registers handlers on http.DefaultServeMux, which the host program may serve.
+// The exception is expvar, which Pebble imports through the Prometheus client.
+func TestDependencies_DefaultServeMux(t *testing.T) {
+	list := exec.CommandContext(t.Context(), "go", "list", "-deps", ".", "./api/...", "./replication/...", "./ring/...", "./storage/...")
+	list.Dir = "../.."
+	out, err := list.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	linked := strings.Fields(string(out))
+	for _, unwanted := range []string{"net/http/pprof", "golang.org/x/net/trace"} {
+		if slices.Contains(linked, unwanted) {
+			t.Errorf("the library links %s", unwanted)
+		}
+	}
+}
