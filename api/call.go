@@ -43,6 +43,7 @@ func (c *call) serve() (requestKind, int) {
 	if err := c.server.filter.check(c); err != nil {
 		return kindNone, c.fail(err)
 	}
+
 	switch {
 	case c.route.endpoint == nil:
 		return kindNone, c.fail(c.routeErr)
@@ -52,12 +53,17 @@ func (c *call) serve() (requestKind, int) {
 	case c.routeErr != nil:
 		return c.operation.kind, c.fail(c.routeErr)
 	}
+
 	if err := c.authorize(); err != nil {
 		return c.operation.kind, c.fail(err)
 	}
 	if err := c.parseParams(); err != nil {
 		return c.operation.kind, c.fail(err)
 	}
+	if err := c.rejectIgnoredHeaders(); err != nil {
+		return c.operation.kind, c.fail(err)
+	}
+
 	status := c.operation.handle(c)
 	c.auditChange(status)
 	return c.operation.kind, status

@@ -94,6 +94,39 @@ func parseHengeHeaders(h http.Header, opts *request.WriteOptions) error {
 	return problem.Field(wire.MetaPrefix+"*", request.CheckWrite(request.WriteOptions{Meta: opts.Meta, Context: opts.Context}))
 }
 
+// rejectIgnoredHeaders fails a request that changes something other than a single key, if it has a precondition or a
+// Henge- header that its handler would ignore. Otherwise a delete that the client made conditional would remove a whole
+// range or bucket.
+func (c *call) rejectIgnoredHeaders() error {
+	if c.isReadOnly() || c.writesKey() {
+		return nil
+	}
+
+	// Buckets and tokens have no entity tags, but can be required to exist. Their PUT handlers check the conditions,
+	// and a DELETE fails anyway if there is nothing to drop.
+	isResource := c.operation.path == pathBucket || c.operation.path == pathToken
+	isResourcePut := isResource && c.r.Method == http.MethodPut
+	for name, values := range c.r.Header {
+		isIgnored := false
+		switch name {
+		case ifMatch:
+			isIgnored = !isResourcePut && (!isResource || strings.Join(values, ",") != "*")
+		case ifNoneMatch:
+			isIgnored = !isResourcePut
+		case ifUnmodifiedSince, wire.IfExpiresAt:
+			isIgnored = true
+		case wire.ClusterID, wire.KeySent, wire.DefaultTimeout: // the Go client sends these with every request
+		default:
+			isIgnored = strings.HasPrefix(name, "Henge-")
+		}
+		if isIgnored {
+			return problem.Field(name, fmt.Errorf("%w: %s %s cannot honour this header; it applies to writes of a single key",
+				request.ErrBadValue, c.r.Method, c.operation.path))
+		}
+	}
+	return nil
+}
+
 // parseMetaHeader parses the X-Henge-Meta header. It carries a second, URL-encoded copy of the user metadata entries
 // whose own headers a proxy might drop, such as those with an underscore in the name.
 func parseMetaHeader(h http.Header, opts *request.WriteOptions) error {

@@ -18,7 +18,7 @@ info:
     the cluster.
 
     Unknown query parameters, contradictory options and unknown `Henge-` headers on a write are rejected
-    with 400. An unknown path returns 404 `no_route`, and an unsupported method returns 405
+    with 400, as are preconditions that a write does not list. An unknown path returns 404 `no_route`, and an unsupported method returns 405
     `method_not_allowed` with `Allow`. A request line or header that is malformed or longer than 128 KiB
     returns 400 or 431 in plain text.
 
@@ -1218,7 +1218,7 @@ paths:
     get:
       operationId: getProfiles
       tags: [process]
-      summary: Get runtime profiles, as served by Go's net/http/pprof. Requires a node started with `--pprof`.
+      summary: Get runtime profiles, at the paths of Go's net/http/pprof. Requires a node started with `--pprof`.
       responses: &getProfiles
         "200": {description: An index of the profiles., content: {text/html: {}}}
         "404": {$ref: "#/components/responses/NoRoute"}

@@ -144,3 +144,46 @@ func TestHead_ListingRespondsEarly(t *testing.T) {
 		}
 	})
 }
+
+// Every route that changes something, other than a single key, rejects the headers that it cannot honour.
+func TestRoutes_RejectIgnoredHeaders(t *testing.T) {
+	h := openNode(t).Handler()
+	const key = "/v1/buckets/b/keys/k"
+	requireStatus(t, doRequest(t, h, newRequest("PUT", key, "v")), 204)
+
+	headers := map[string]string{
+		"If-Match":            `"other"`,
+		"If-None-Match":       `"other"`,
+		"If-Unmodified-Since": "Sat, 01 Jan 2000 00:00:00 GMT",
+		"If-Expires-At":       "none",
+		"Henge-Context":       "x",
+		"Henge-Unknown":       "x",
+	}
+	for _, route := range []struct{ method, path, body string }{
+		{"DELETE", "/v1/buckets/b/keys?prefix=k", ""},
+		{"DELETE", "/v1/buckets/b", ""},
+		{"PUT", "/v1/buckets/b", "{}"},
+		{"POST", "/v1/buckets/b/batch", `{"delete":"k"}`},
+		{"POST", lockPath, `{"holder":"a"}`},
+		{"PUT", lockPath, `{"holder":"a","token":1}`},
+		{"DELETE", lockPath + "?holder=a&token=1", ""},
+		{"DELETE", "/v1/tokens/t", ""},
+		{"PUT", "/v1/cluster/settings", "{}"},
+	} {
+		for name, value := range headers {
+			r := newRequest(route.method, route.path, route.body)
+			r.Header.Set(name, value)
+			if p := decodeProblem(t, requireStatus(t, doRequest(t, h, r), 400)); p.Field != name {
+				t.Errorf("%s %s with %s: %+v", route.method, route.path, name, p)
+			}
+		}
+	}
+	requireStatus(t, doRequest(t, h, newRequest("GET", key, "")), 200)
+
+	// A drop honours If-Match: *.
+	for _, status := range []int{204, 404} {
+		drop := newRequest("DELETE", "/v1/buckets/b", "")
+		drop.Header.Set("If-Match", "*")
+		requireStatus(t, doRequest(t, h, drop), status)
+	}
+}
