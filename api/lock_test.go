@@ -61,7 +61,7 @@ func TestLocks_Lifecycle(t *testing.T) {
 
 		time.Sleep(21 * time.Second)
 		b := granted("POST", `{"holder":"b"}`)
-		if b.Token != a.Token+1 {
+		if b.Token <= a.Token {
 			t.Errorf("token %d after %d", b.Token, a.Token)
 		}
 		wantLost(newRequest("PUT", lockPath, renewal(a, "10s")))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -51,6 +52,10 @@ func Lock(ctx context.Context, b Bucket, name string, o LockOptions) (*Lease, er
 		}
 	}
 }
+
+// IsLock reports whether v is the value of a lock's key. A program that loads old data must not overwrite such a key,
+// because that would end the current lease.
+func IsLock(v request.Value) bool { return slices.ContainsFunc(v.Siblings, lock.IsClaim) }
 
 func (o LockOptions) contender(b Bucket, name string) lock.Lock {
 	host, _ := os.Hostname() // informational, so it may be empty

@@ -81,7 +81,7 @@ func TestTryLock_ExcludesUntilUnlock(t *testing.T) {
 		must.Do(t, first.Unlock(t.Context()))
 		wantError(t, context.Cause(first.Context()), context.Canceled)
 		second := must.Get(kv.TryLock(t.Context(), b, "job", o))(t)
-		if second.Token() != first.Token()+1 {
+		if second.Token() <= first.Token() {
 			t.Errorf("token %d after %d", second.Token(), first.Token())
 		}
 		wantError(t, first.Unlock(t.Context()), kv.ErrLost) // and does not release the second lease
@@ -250,6 +250,43 @@ func TestTryLock_KeyDeleted(t *testing.T) {
 		}
 		wantError(t, first.Unlock(t.Context()), kv.ErrLost)
 		must.Do(t, second.Unlock(t.Context()))
+	})
+}
+
+// Tokens still grow after an old value has replaced the key, even if the grants took no time.
+func TestTryLock_OldValueRestored(t *testing.T) {
+	withLockNode(t, func(t *testing.T, _ *henge.Node, b kv.Bucket) {
+		lockOnce := func() int64 {
+			lease := must.Get(tryLock(t, b))(t)
+			must.Do(t, lease.Unlock(t.Context()))
+			return lease.Token()
+		}
+		last := lockOnce()
+		old := must.Get(b.Get(t.Context(), "job", henge.ReadOptions{}))(t).Latest()
+
+		for range 20 {
+			last = lockOnce()
+		}
+		must.Get(b.Put(t.Context(), "job", old, henge.WriteOptions{}))(t)
+
+		if next := lockOnce(); next <= last {
+			t.Errorf("token %d after %d", next, last)
+		}
+	})
+}
+
+// A token from a clock that is ahead neither delays the next grant nor is undercut by it.
+func TestTryLock_TokenAheadOfClock(t *testing.T) {
+	withLockNode(t, func(t *testing.T, _ *henge.Node, b kv.Bucket) {
+		rival := contenderAhead(b, time.Hour)
+		claim := must.Get(rival.Acquire(t.Context()))(t)
+		must.Do(t, rival.Release(t.Context(), claim.Token))
+
+		lease := must.Get(tryLock(t, b))(t)
+		if lease.Token() <= claim.Token {
+			t.Errorf("token %d after %d", lease.Token(), claim.Token)
+		}
+		must.Do(t, lease.Unlock(t.Context()))
 	})
 }
 

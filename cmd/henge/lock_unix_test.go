@@ -23,8 +23,9 @@ func TestLock_RunsCommand(t *testing.T) {
 		return strings.TrimSpace(s.runStdin(want, "input", "lock", "job", "--ttl", "1h", "--wait", "1m", "--", "sh", "-c", script).out)
 	}
 	first := must.Get(strconv.Atoi(lock(exit.OK, "echo $HENGE_LOCK_TOKEN")))(t)
-	if got, want := lock(42, "cat; echo $HENGE_LOCK_TOKEN; exit 42"), "input"+strconv.Itoa(first+1); got != want {
-		t.Errorf("the command printed %q, want %q", got, want)
+	second, hasInput := strings.CutPrefix(lock(42, "cat; echo $HENGE_LOCK_TOKEN; exit 42"), "input")
+	if !hasInput || must.Get(strconv.Atoi(second))(t) <= first {
+		t.Errorf("the command printed %q, want its input and a token above %d", second, first)
 	}
 	lock(128+9, "kill -9 $$")
 	s.run(exit.Failure, "lock", "job", "--ttl", "1h", "--", "./no-such-command")

@@ -3,6 +3,7 @@
 package lock
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // DefaultTTL outlasts a coordinator failover with several retries.
@@ -23,6 +25,16 @@ type Claim struct {
 	Token  int64     `json:"token"`
 	Holder string    `json:"holder"`
 	Until  time.Time `json:"until,omitzero"` // zero once the holder has released the lock
+}
+
+// IsClaim reports whether s is a claim exactly as a Lock writes it, and not a user's value with the same fields.
+func IsClaim(s request.Sibling) bool {
+	var c Claim
+	if s.Expires.IsZero() || json.Unmarshal(s.Data, &c) != nil {
+		return false
+	}
+	canonical, err := json.Marshal(c)
+	return err == nil && bytes.Equal(canonical, s.Data)
 }
 
 // Lock is one contender's handle on a lock.
@@ -48,19 +60,43 @@ func (l Lock) Acquire(ctx context.Context) (Claim, error) {
 	} else if policy != "" && policy != ring.PolicySiblings {
 		return Claim{}, fmt.Errorf("%w: locks require the policy siblings, because %s hides concurrent claims", request.ErrPolicy, policy)
 	}
+
+	// The stored token orders the grants whatever the clocks say. The time orders them after the key has expired, or
+	// has been replaced by an older value.
+	token := max(s.highest+1, l.Now().UnixMilli())
+	claim := Claim{token, l.Holder, l.Now().Add(l.TTL).UTC()}
+
 	// The condition is not needed for safety. It rejects the loser of a race before its claim can block the winner.
-	claim, o := Claim{s.highest + 1, l.Holder, l.Now().Add(l.TTL).UTC()}, request.WriteOptions{IfMatch: s.ETag}
+	o := request.WriteOptions{IfMatch: s.ETag}
 	if len(s.claims) == 0 {
-		claim.Token, o.IfNoneMatch = max(l.Now().UnixMilli(), 1), "*" // above the tokens of a key that has expired
+		o.IfNoneMatch = "*"
 	}
 	putErr := l.write(ctx, claim, s, o)
 	if putErr != nil && !errors.Is(putErr, request.ErrPrecondition) && !errors.Is(putErr, request.ErrWriteConflict) {
 		return Claim{}, putErr
 	}
-	if s, err = l.readIfFree(ctx); err == nil && putErr == nil && len(s.claims) == 1 && s.own.Token == claim.Token {
+	if err := l.waitUntilPast(ctx, token); err != nil {
+		return Claim{}, err
+	}
+
+	// Of two concurrent contenders, at least one finds the other's claim here.
+	s, err = l.readIfFree(ctx)
+	isOnlyClaim := len(s.claims) == 1 && s.own.Token == token
+	if err == nil && putErr == nil && isOnlyClaim {
 		return claim, nil
 	}
 	return s.rival, cmp.Or(err, fmt.Errorf("%w: a concurrent claim prevented the grant", request.ErrLockHeld))
+}
+
+// waitUntilPast waits for the end of the token's millisecond, which the put has usually outlasted. Without the wait, more
+// than 1,000 grants a second would push the tokens ahead of the time. A token that is further ahead comes from a wrong
+// clock, and is not waited for.
+func (l Lock) waitUntilPast(ctx context.Context, token int64) error {
+	left := time.UnixMilli(token + 1).Sub(l.Now())
+	if left <= 0 {
+		return nil
+	}
+	return clock.Sleep(ctx, clock.System{}, min(left, time.Millisecond))
 }
 
 // Renew extends the claim with the given token, or returns request.ErrLockLost.

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
@@ -209,7 +210,7 @@ func (im *importer) expiredInFlight(r Record, err error) bool {
 	return errors.Is(err, request.ErrBadValue) && im.expiresWithin(r, maxClockLag)
 }
 
-// errKept means that a record was skipped because of ImportOptions.KeepExisting.
+// errKept means that a record was skipped because of ImportOptions.KeepExisting, or because its key is a lock.
 var errKept = errors.New("key already has a value")
 
 func (im *importer) writeOptions(r Record, id string) request.WriteOptions {
@@ -226,6 +227,9 @@ func (im *importer) writeOptions(r Record, id string) request.WriteOptions {
 func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOptions, seen *request.Context) error {
 	switch {
 	case r.Deleted:
+		if _, err := im.readUnlessLock(ctx, r, o); err != nil && !errors.Is(err, request.ErrNotFound) {
+			return err
+		}
 		_, err := im.bucket.Delete(ctx, r.Key, request.WriteOptions{Timeout: o.Timeout, OpID: o.OpID})
 		if errors.Is(err, request.ErrNotFound) {
 			err = nil
@@ -233,9 +237,17 @@ func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOpti
 		return err
 	case r.Siblings != nil:
 		return im.putSiblings(ctx, r, o, seen)
+	case mayBeClaim(r):
+		// The context of the read ensures that the put cannot replace a claim that is written in between.
+		err := im.readThenPut(ctx, r, o)
+		if errors.Is(err, request.ErrPrecondition) {
+			return errKept
+		}
+		return err
 	case im.opts.KeepExisting:
 		o.IfNoneMatch = "*"
 	}
+
 	_, err := im.bucket.Put(ctx, r.Key, r.Value, o)
 	// Fall back to a read followed by a put if the bucket rejects blind puts (those without a causal context), or if
 	// the record has more metadata entries than a blind put may carry. Older releases allowed such records.
@@ -252,7 +264,7 @@ func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOpti
 // key, so that they supersede the stored value but remain concurrent with each other.
 func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOptions, seen *request.Context) error {
 	if *seen == "" {
-		current, err := im.bucket.Get(ctx, r.Key, request.ReadOptions{Timeout: o.Timeout})
+		current, err := im.readUnlessLock(ctx, r, o)
 		switch {
 		case err == nil && im.opts.KeepExisting && !isStrictSubset(current.Siblings, r.Siblings):
 			return errKept
@@ -284,7 +296,7 @@ func isStrictSubset(current []request.Sibling, all []Record) bool {
 
 // readThenPut writes a record with the causal context of a fresh read, for buckets that reject blind writes.
 func (im *importer) readThenPut(ctx context.Context, record Record, o request.WriteOptions) error {
-	current, err := im.bucket.Get(ctx, record.Key, request.ReadOptions{Timeout: o.Timeout})
+	current, err := im.readUnlessLock(ctx, record, o)
 	switch {
 	case errors.Is(err, request.ErrNotFound):
 		o.IfNoneMatch = "*"
@@ -296,6 +308,26 @@ func (im *importer) readThenPut(ctx context.Context, record Record, o request.Wr
 	o.Context = current.Context
 	_, err = im.bucket.Put(ctx, record.Key, record.Value, o)
 	return err
+}
+
+// readUnlessLock reads the key of r, and returns errKept if it is a lock, whose lease a write would end.
+func (im *importer) readUnlessLock(ctx context.Context, r Record, o request.WriteOptions) (request.Value, error) {
+	read := request.ReadOptions{Timeout: o.Timeout}
+	if mayBeClaim(r) {
+		read.R, read.Strict = request.Quorum, request.On // as the lock itself reads
+	}
+
+	current, err := im.bucket.Get(ctx, r.Key, read)
+	if err == nil && kv.IsLock(current) {
+		return current, errKept
+	}
+	return current, err
+}
+
+// mayBeClaim reports whether r may be an old value of a lock's key, in any format. It spares other records a read.
+func mayBeClaim(r Record) bool {
+	hasFields := bytes.Contains(r.Value, []byte(`"holder"`)) && bytes.Contains(r.Value, []byte(`"token"`))
+	return hasFields || slices.ContainsFunc(r.Siblings, mayBeClaim)
 }
 
 // expiryTime returns when a value that was written at the given time with options o expires, or zero if o sets no
