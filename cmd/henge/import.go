@@ -179,6 +179,9 @@ func (s importSummary) writeText(w io.Writer) error {
 	if s.Expired > 0 {
 		lines = append(lines, "skipped because expired: "+formatRecords(s.Expired))
 	}
+	if s.Kept > 0 {
+		lines = append(lines, "skipped because the key is a lock, which is kept: "+formatRecords(s.Kept))
+	}
 	if s.Replaced > 0 {
 		text := fmt.Sprintf("%s: %s overwrote", humanize.Count(s.Keys, "key"), formatRecords(s.Replaced))
 		if s.Keys == 0 {
