@@ -99,14 +99,23 @@ func (l *Lease) Token() int64 { return l.token }
 func (l *Lease) Context() context.Context { return leaseContext{l.ctx, l} }
 
 // Unlock releases the lock, or returns [ErrLost]. After any other error, the lock becomes free within one TTL.
-func (l *Lease) Unlock(ctx context.Context) error {
+func (l *Lease) Unlock(ctx context.Context) error { return l.UnlockAt(ctx, time.Time{}) }
+
+// UnlockAt is like [Lease.Unlock] and returns as soon, but others cannot acquire the lock before the given time. That
+// keeps a short periodic job from running again on a host whose schedule is a little late.
+func (l *Lease) UnlockAt(ctx context.Context, at time.Time) error {
 	l.checkExpiry()
 	l.cancel(nil)
-	if <-l.done; errors.Is(context.Cause(l.ctx), ErrLost) {
+	<-l.done
+
+	if errors.Is(context.Cause(l.ctx), ErrLost) {
 		return context.Cause(l.ctx)
 	}
-	return l.lock.Release(ctx, l.token)
+	return l.lock.ReleaseAt(ctx, l.token, at)
 }
+
+// Expiry returns the time at which the lease ends unless it is renewed. Another holder can start a tenth of the TTL later.
+func (l *Lease) Expiry() time.Time { return *l.expiry.Load() }
 
 // extend counts the lease from the start of the request, and returns the time left. A tenth of the TTL is a margin
 // for clock offsets and for the holder to stop.

@@ -111,6 +111,19 @@ func TestLock_WaitsForRenewedLease(t *testing.T) {
 	})
 }
 
+func TestLease_UnlockAt(t *testing.T) {
+	withLockNode(t, func(t *testing.T, _ *henge.Node, b kv.Bucket) {
+		must.Do(t, must.Get(tryLock(t, b))(t).UnlockAt(t.Context(), time.Now().Add(4*lockTTL)))
+
+		time.Sleep(3 * lockTTL)
+		_, err := tryLock(t, b)
+		wantError(t, err, kv.ErrHeld)
+
+		time.Sleep(lockTTL)
+		must.Do(t, must.Get(tryLock(t, b))(t).Unlock(t.Context()))
+	})
+}
+
 func TestLock_RejectsBadInput(t *testing.T) {
 	withLockNode(t, func(t *testing.T, node *henge.Node, b kv.Bucket) {
 		for _, policy := range []string{"lww", "merge"} {

@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"runtime"
-	"strings"
+	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -16,11 +15,17 @@ import (
 
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/cmd/henge/internal/job"
 )
+
+// maxMinHold limits how long a mistyped --min-hold can block a lock.
+const maxMinHold = 24 * time.Hour
 
 type lockFlags struct {
 	bucketTarget
-	ttl, wait time.Duration
+	ttl, wait          time.Duration
+	minHold, killAfter time.Duration
+	heldCode, lostCode uint8
 }
 
 func (a *app) lockCommand() *cobra.Command {
@@ -29,79 +34,209 @@ func (a *app) lockCommand() *cobra.Command {
 		Use:   "lock NAME -- COMMAND [ARG...]",
 		Short: "Run a command while holding a lock",
 		Long: `Runs the command with the fencing token in HENGE_LOCK_TOKEN, and exits with its exit code. Exits
-with 4 if the lock is still held after --wait, or if it is lost; the command then gets SIGTERM.`,
+with 4 if the lock is still held after --wait, or if it is lost; the command then gets SIGTERM,
+and SIGKILL after --kill-after.`,
+		Example: `  henge lock nightly --wait 0 --min-hold 10m --held-exit-code 0 -- ./report.sh`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 || f.wait < 0 || f.ttl == 0 {
-				return usageErrorf("want henge lock NAME -- COMMAND, with a --ttl of 1s to 1h and a --wait that is not negative")
+			switch {
+			case cmd.ArgsLenAtDash() != 1 || len(args) < 2:
+				return usageErrorf("want henge lock NAME -- COMMAND")
+			case f.ttl == 0:
+				return usageErrorf("lock: want a --ttl of 1s to 1h")
+			case min(f.wait, f.minHold, f.killAfter) < 0:
+				return usageErrorf("lock: --wait, --min-hold and --kill-after cannot be negative")
+			case f.minHold > maxMinHold:
+				return usageErrorf("lock: want a --min-hold of at most 24h")
+			}
+
+			// The lease ends a tenth of the TTL before another holder can start. The job gets half of that time.
+			if !f.isSet("kill-after") {
+				f.killAfter = f.ttl / 20
 			}
 			return a.runLock(cmd.Context(), &f, args[0], args[1:])
 		},
 	}
+
 	f.addFlags(cmd, "bucket of the lock; must have the policy siblings")
-	durationVar(cmd.Flags(), &f.ttl, "ttl", 15*time.Second, "how long the lock outlasts its last renewal: 1s to 1h")
-	durationVar(cmd.Flags(), &f.wait, "wait", 0, "how long to wait for the lock; 0 tries once (default: no limit)")
+	flags := cmd.Flags()
+	durationVar(flags, &f.ttl, "ttl", 15*time.Second, "how long the lock outlasts its last renewal: 1s to 1h")
+	durationVar(flags, &f.wait, "wait", 0, "how long to wait for the lock; 0 tries once (default: no limit)")
+	durationVar(flags, &f.minHold, "min-hold", 0, "leave the lock held until this long after it was acquired, if the command ends sooner")
+	durationVar(flags, &f.killAfter, "kill-after", 0, "delay between SIGTERM and SIGKILL if the lock is lost (default: --ttl/20, before another holder can start)")
+	flags.Uint8Var(&f.heldCode, "held-exit-code", uint8(exit.Conflict), "exit code if the lock is held; with 0, nothing is printed")
+	flags.Uint8Var(&f.lostCode, "lost-exit-code", uint8(exit.Conflict), "exit code if the lock is lost")
 	return cmd
 }
 
-// runLock forwards an interrupt to the command as SIGTERM, and keeps the lock until the command has exited.
+// runLock runs a command as a job, and keeps the lock until the job has ended.
 func (a *app) runLock(ctx context.Context, f *lockFlags, name string, argv []string) error {
-	bucket, err := f.connectBucket()
-	if err != nil {
+	lease, err := f.acquire(ctx, name)
+	isHeld := errors.Is(err, kv.ErrHeld) && ctx.Err() == nil
+	switch {
+	case isHeld && f.heldCode == 0:
+		return nil // cron mails any output
+	case isHeld:
+		return exit.With(exit.Code(f.heldCode), err)
+	case err != nil:
 		return err
 	}
-	acquire, waiting, cancel := kv.Lock, ctx, func() {}
-	if f.wait > 0 {
-		waiting, cancel = context.WithTimeout(ctx, f.wait)
-	} else if f.isSet("wait") {
-		acquire = kv.TryLock
-	}
-	lease, err := acquire(waiting, bucket, name, kv.LockOptions{TTL: f.ttl})
-	if cancel(); err != nil {
-		return asReadError(wrapError("lock", name, err))
-	}
-	running, stop := context.WithCancel(lease.Context())
-	defer context.AfterFunc(ctx, stop)() // otherwise Unlock ends running
-	child := exec.CommandContext(running, argv[0], argv[1:]...)
-	child.Stdin, child.Stdout, child.Stderr = a.std.in, a.std.out, a.std.err
-	child.Env = append(a.environ, fmt.Sprint("HENGE_LOCK_TOKEN=", lease.Token()))
-	if runtime.GOOS != "windows" { // which can only kill
-		child.Cancel = func() error { return terminateTree(child.Process) }
-	}
-	err = child.Run()
-	if err := lease.Unlock(context.WithoutCancel(ctx)); errors.Is(err, kv.ErrLost) {
-		return wrapError("lock", name, err)
+	holdUntil := time.Now().Add(f.minHold)
+
+	// From now on, signals are meant for the job. The channel has room for one of each kind.
+	signals := make(chan os.Signal, 8)
+	signal.Notify(signals, append(job.ForwardedSignals(), os.Interrupt, syscall.SIGTERM)...)
+	defer signal.Stop(signals)
+	disableShutdownSignals(ctx)
+
+	cmd := exec.Command(argv[0], argv[1:]...) //nolint:noctx // lockedJob ends it
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.std.in, a.std.out, a.std.err
+	cmd.Env = append(slices.Clip(a.environ), fmt.Sprint("HENGE_LOCK_TOKEN=", lease.Token()))
+	locked := &lockedJob{app: a, lease: lease, flags: f}
+	runErr := locked.run(ctx, cmd, signals)
+
+	if err := lease.UnlockAt(context.WithoutCancel(ctx), holdUntil); errors.Is(err, kv.ErrLost) {
+		return exit.With(exit.Code(f.lostCode), wrapError("lock", name, err))
 	} else if err != nil {
 		a.notef("henge: cannot release the lock, which will expire within %v: %v", f.ttl, err)
 	}
-	if exited, ok := errors.AsType[*exec.ExitError](err); ok {
-		if status, ok := exited.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-			return exit.With(exit.Code(128+status.Signal()), wrapError("run", argv[0], err))
-		}
-		return exit.With(exit.Code(exited.ExitCode()), wrapError("run", argv[0], err))
-	}
-	return err
-}
-
-// terminateTree sends SIGTERM to root and, on Linux, to its descendants. A process group of its own would be simpler to
-// signal, but would cut the command off from the terminal and from signals to our group.
-func terminateTree(root *os.Process) error {
-	children := make(map[int][]int)
-	files, _ := filepath.Glob("/proc/[0-9]*/status") // fails only for a malformed pattern
-	for _, file := range files {
-		var pid, parent int
-		status, _ := os.ReadFile(file) // empty if the process has exited
-		_, ids, _ := strings.Cut(string(status), "\nPid:")
-		if _, err := fmt.Sscanf(ids, "%d\nPPid:%d", &pid, &parent); err == nil {
-			children[parent] = append(children[parent], pid)
-		}
-	}
-	if err := root.Signal(syscall.SIGTERM); err != nil { // parents first, so that a script does not start its next step
-		return err
-	}
-	for queue := children[root.Pid]; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
-		if p, err := os.FindProcess(queue[0]); err == nil {
-			_, _ = p.Signal(syscall.SIGTERM), p.Release() // it may have exited, or belong to another user
-		}
+	if runErr != nil {
+		return wrapError("run", argv[0], runErr)
 	}
 	return nil
+}
+
+// acquire waits for the lock as long as --wait allows.
+func (f *lockFlags) acquire(ctx context.Context, name string) (*kv.Lease, error) {
+	bucket, err := f.connectBucket()
+	if err != nil {
+		return nil, err
+	}
+
+	acquire := kv.Lock
+	if f.wait > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, f.wait)
+		defer cancel()
+	} else if f.isSet("wait") {
+		acquire = kv.TryLock
+	}
+
+	lease, err := acquire(ctx, bucket, name, kv.LockOptions{TTL: f.ttl})
+	if err != nil {
+		return nil, asReadError(wrapError("lock", name, err))
+	}
+	return lease, nil
+}
+
+// lockedJob is a job that may run only as long as a lease lasts.
+type lockedJob struct {
+	*job.Job
+	app   *app
+	lease *kv.Lease
+	flags *lockFlags
+
+	firstInterrupt time.Time
+	isTerminated   bool // the job has received SIGTERM
+	isKilled       bool // by a second interrupt
+}
+
+// run starts the job and waits for its end. The error carries the command's exit code.
+func (j *lockedJob) run(ctx context.Context, cmd *exec.Cmd, signals <-chan os.Signal) (err error) {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if j.Job, err = job.Start(cmd, j.lease.Expiry().Add(j.flags.killAfter)); err != nil {
+		return err
+	}
+
+	// Renewals move the job's deadline. It is enforced even while this process is stopped.
+	ticker := time.NewTicker(j.flags.ttl / 40)
+	defer ticker.Stop()
+	canceled, lost := ctx.Done(), j.lease.Context().Done()
+	var done <-chan struct{} // nil until the command has exited
+	for {
+		select {
+		case <-ticker.C:
+			if j.lease.Context().Err() == nil && !j.isKilled {
+				j.SetDeadline(j.lease.Expiry().Add(j.flags.killAfter))
+			}
+		case <-lost:
+			lost = nil
+			j.handleLostLease()
+		case <-canceled:
+			canceled = nil
+			j.handleSignal(os.Interrupt)
+		case sig := <-signals:
+			j.handleSignal(sig)
+		case result := <-j.Exited():
+			done = j.Done()
+			err = j.handleExit(result)
+		case <-done:
+			if j.isKilled {
+				return exit.ErrInterrupted
+			}
+			return err
+		}
+	}
+}
+
+func (j *lockedJob) terminate() {
+	if !j.isTerminated {
+		j.isTerminated = true
+		j.Terminate()
+	}
+}
+
+func (j *lockedJob) handleLostLease() {
+	j.terminate()
+
+	// After a takeover, the lease has ended before its expiry. After a pause, the delay may be over already.
+	delay := j.flags.killAfter + min(0, time.Until(j.lease.Expiry()))
+	j.SetDeadline(time.Now().Add(delay))
+	j.app.notef("henge: %v; sent SIGTERM to the command, and SIGKILL follows in %v",
+		context.Cause(j.lease.Context()), max(0, delay).Round(time.Millisecond))
+}
+
+// handleSignal terminates the job at the first interrupt, kills it at the second, and forwards other signals.
+func (j *lockedJob) handleSignal(sig os.Signal) {
+	switch {
+	case sig != os.Interrupt && sig != syscall.SIGTERM:
+		j.Signal(sig)
+	case j.firstInterrupt.IsZero():
+		j.firstInterrupt = time.Now()
+		j.terminate()
+	case time.Since(j.firstInterrupt) >= signalDebounce:
+		j.isKilled = true
+		j.SetDeadline(time.Now())
+		j.app.notef("henge: received a second signal (%v); killing the command", sig)
+	}
+}
+
+// handleExit decides what becomes of the processes that the command has left, and converts its exit into an error.
+func (j *lockedJob) handleExit(result job.Exit) error {
+	// Like a shell, we report death by a signal as 128 plus its number.
+	const signalBase, maxSignal = 128, 31
+	code := result.Status.ExitStatus()
+	err := fmt.Errorf("exit status %d", code)
+	if result.Status.Signaled() {
+		code = signalBase + int(result.Status.Signal())
+		err = fmt.Errorf("signal: %v", result.Status.Signal())
+	}
+
+	// A command that was interrupted may have left steps unfinished. One that has finished by itself may have started a
+	// daemon, for which we would wait forever.
+	if code > signalBase && code <= signalBase+maxSignal {
+		j.terminate()
+	} else if result.HasLeftovers && !j.isTerminated {
+		j.Detach()
+		j.app.notef("henge: the command has left background processes, which continue without the lock")
+	}
+
+	switch {
+	case result.Failure != "":
+		return errors.New(result.Failure)
+	case code == 0:
+		return nil
+	}
+	return exit.With(exit.Code(code), err)
 }

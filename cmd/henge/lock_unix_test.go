@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"os/exec"
+	"os/signal"
 	"strconv"
 	"strings"
 	"syscall"
@@ -43,6 +44,9 @@ func TestLock_ExitCodes(t *testing.T) {
 		text string
 	}{
 		{"held --wait 0 -- echo ran", exit.Conflict, "web-2"},
+		{"held --wait 0 --held-exit-code 75 -- echo ran", 75, "web-2"},
+		{"held --wait 0 --held-exit-code 256 -- echo ran", exit.Usage, "held-exit-code"},
+		{"job --min-hold 2d -- echo ran", exit.Usage, "at most 24h"},
 		{"job -b cache -- echo ran", exit.Conflict, "siblings"},
 		{"job --ttl 2h -- echo ran", exit.Usage, "1s to 1h"},
 		{"job --ttl 0s -- echo ran", exit.Usage, "1s to 1h"},
@@ -56,26 +60,41 @@ func TestLock_ExitCodes(t *testing.T) {
 	}
 }
 
-// startLockHolder starts "henge lock" as a process, and returns once its command is running. The command exits with 7
-// at SIGTERM.
-func startLockHolder(t *testing.T, s testShell, ttl string) *exec.Cmd {
+// Of several hosts whose schedules differ a little, one runs the job, and the others exit silently.
+func TestLock_MinHold(t *testing.T) {
+	s := startNode(t)
+	var output string
+	for range 3 {
+		r := s.run(exit.OK, "lock", "nightly", "--wait", "0", "--min-hold", "1h", "--held-exit-code", "0", "--", "echo", "ran")
+		output += r.out + r.err
+	}
+	if output != "ran\n" {
+		t.Errorf("three runs printed %q", output)
+	}
+}
+
+// startLockHolder starts "henge lock" as a process, and returns once its command is running. The command exits with 0
+// at SIGTERM, and prints the names of other signals.
+func startLockHolder(t *testing.T, s testShell, ttl string) (*exec.Cmd, *bufio.Reader) {
 	t.Helper()
 	binary := hengeBinary(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*e2eTimeout)
 	t.Cleanup(cancel)
-	const script = `trap "exit 7" TERM; echo running; while kill -0 $PPID; do sleep 0.1; done`
+
+	const script = `trap "exit 0" TERM; trap "echo HUP" HUP; trap "echo USR1" USR1
+		echo running; while kill -0 $PPID; do sleep 0.1; done`
 	holder := exec.CommandContext(ctx, binary, "lock", "job", "--url", s.url, "--ttl", ttl, "--", "sh", "-c", script)
-	out := must.Get(holder.StdoutPipe())(t)
+	out := bufio.NewReader(must.Get(holder.StdoutPipe())(t))
 	must.Do(t, holder.Start())
-	must.Get(bufio.NewReader(out).ReadString('\n'))(t)
-	return holder
+	must.Get(out.ReadString('\n'))(t)
+	return holder, out
 }
 
 // A holder that is stopped until another has taken the lock over terminates its command when it resumes.
 func TestLock_HolderIsStopped(t *testing.T) {
 	t.Parallel()
 	s := startNode(t)
-	holder := startLockHolder(t, s, "10s")
+	holder, _ := startLockHolder(t, s, "10s")
 	must.Do(t, holder.Process.Signal(syscall.SIGSTOP))
 	s.run(exit.OK, "lock", "job", "--wait", "1m", "--ttl", "1h", "--", "true")
 	_ = holder.Process.Signal(syscall.SIGCONT) // on a busy machine, it may have lost the lock and exited before it was stopped
@@ -84,12 +103,21 @@ func TestLock_HolderIsStopped(t *testing.T) {
 	}
 }
 
-func TestLock_ForwardsInterrupt(t *testing.T) {
+func TestLock_ForwardsSignals(t *testing.T) {
 	s := startNode(t)
-	holder := startLockHolder(t, s, "1h")
+	holder, out := startLockHolder(t, s, "1h")
+
+	for sig, name := range map[syscall.Signal]string{syscall.SIGHUP: "HUP", syscall.SIGUSR1: "USR1"} {
+		if signal.Ignored(sig) {
+			continue // the tests run under nohup
+		}
+		must.Do(t, holder.Process.Signal(sig))
+		wantContains(t, "the command's output", must.Get(out.ReadString('\n'))(t), name)
+	}
+
 	must.Do(t, holder.Process.Signal(syscall.SIGTERM))
-	if err := holder.Wait(); holder.ProcessState.ExitCode() != 7 {
-		t.Errorf("the holder ended with %v, want the command's exit code 7", err)
+	if err := holder.Wait(); err != nil {
+		t.Errorf("the holder ended with %v, want the command's exit code 0", err)
 	}
 	s.run(exit.OK, "lock", "job", "--wait", "1m", "--ttl", "1h", "--", "true")
 }

@@ -24,8 +24,12 @@ func main() {
 }
 
 // wantsTimerSlack reports whether args run a node or a benchmark, the only commands that save CPU with a larger Linux
-// timer slack. A false positive, such as a key named "serve", only costs one re-execution of the process.
+// timer slack. A false positive, such as a key named "serve", only costs one re-execution of the process, except under
+// "henge lock", whose command would inherit the slack.
 func wantsTimerSlack(args []string) bool {
+	if dash := slices.Index(args, "--"); dash >= 0 && slices.Contains(args[:dash], "lock") {
+		return false
+	}
 	return slices.Contains(args, "serve") || slices.Contains(args, "bench")
 }
 
@@ -41,12 +45,26 @@ type stdio struct {
 func runWithSignals(args []string, std stdio, environ []string) exit.Code {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
+
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, shutdownSignals()...)
 	defer signal.Stop(signals)
+	ctx = context.WithValue(ctx, shutdownSignalsKey{}, signals)
+
 	done := make(chan exit.Code, 1)
 	go func() { done <- run(ctx, args, std, environ) }()
 	return waitForExit(signals, done, std.err, func() { cancel(exit.ErrInterrupted) })
+}
+
+// shutdownSignalsKey is the context key of the channel on which runWithSignals receives signals.
+type shutdownSignalsKey struct{}
+
+// disableShutdownSignals keeps signals from canceling ctx or ending the process. It is for a command that has installed
+// its own handlers.
+func disableShutdownSignals(ctx context.Context) {
+	if signals, ok := ctx.Value(shutdownSignalsKey{}).(chan os.Signal); ok {
+		signal.Stop(signals)
+	}
 }
 
 // signalDebounce is how long further signals count as duplicates of the first, because a terminal, a shell and a

@@ -119,11 +119,21 @@ func (l Lock) Renew(ctx context.Context, token int64) (Claim, error) {
 
 // Release ends the claim with the given token, or returns request.ErrLockLost. The key remains, to keep the token.
 func (l Lock) Release(ctx context.Context, token int64) error {
+	return l.ReleaseAt(ctx, token, time.Time{})
+}
+
+// ReleaseAt is like Release, but if the given time is in the future, it leaves a claim that ends then.
+func (l Lock) ReleaseAt(ctx context.Context, token int64, at time.Time) error {
 	s, err := l.readIfOwned(ctx, token)
 	if err != nil {
 		return err
 	}
-	return l.write(ctx, Claim{Token: token, Holder: l.Holder}, s, request.WriteOptions{})
+
+	claim := Claim{Token: token, Holder: l.Holder}
+	if left := at.Sub(l.Now()); left > 0 {
+		claim.Until = l.Now().Add(left).UTC()
+	}
+	return l.write(ctx, claim, s, request.WriteOptions{})
 }
 
 // snapshot is the result of a strict read of a lock's key.
