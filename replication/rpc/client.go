@@ -76,10 +76,13 @@ func (l *peerClient) startLocked(s *Sent) error {
 	case l.conn != nil:
 		if err := l.sendLocked(s); err == nil || l.conn.closeReason() == nil {
 			return err
-		} // otherwise the connection has just closed, so the call waits for onDisconnect to redial
+		}
+		// The connection has just closed, so the call waits for onDisconnect to redial.
 	case !l.dialing && l.dialErr != nil && l.e.opts.Clock.Now().Before(l.redialAt):
 		return l.dialErr
 	}
+
+	// There is no usable connection, so queue the call behind a dial.
 	if len(l.waiting) >= maxPending {
 		return fmt.Errorf("%w: %d calls waiting for a connection to %s", ErrBusy, len(l.waiting), l.to.Addr)
 	}
@@ -143,7 +146,8 @@ func (l *peerClient) cancelCall(s *Sent) {
 func (l *peerClient) checkStalledLocked() {
 	now := l.e.opts.Clock.Now()
 	if frames := l.conn.frames.Load(); frames != l.frames || l.quietSince.IsZero() {
-		l.frames, l.quietSince = frames, now
+		l.frames = frames
+		l.quietSince = now
 		return
 	}
 	if now.Sub(l.quietSince) >= stallTimeout {
@@ -176,12 +180,15 @@ func (l *peerClient) onDialError(err error) {
 	l.e.dialsFailed.Add(1)
 	l.mu.Lock()
 	waiting := l.waiting
-	l.waiting, l.dialing, l.dialErr = nil, false, err
+	l.waiting = nil
+	l.dialing = false
+	l.dialErr = err
 	l.redialAt = l.e.opts.Clock.Now().Add(redialDelay)
 	if l.closed || l.e.ctx.Err() != nil { // Endpoint.Close cancels dials before it closes this client
 		err = ErrClosed
 	}
 	l.mu.Unlock()
+
 	l.failCalls(waiting, err)
 }
 
@@ -196,8 +203,16 @@ func (l *peerClient) onConnect(w *framedConn) bool {
 		l.failCalls(waiting, ErrClosed)
 		return false
 	}
-	l.conn, l.dialing, l.dialErr, l.calls = w, false, nil, make(map[uint64]*Sent)
-	l.frames, l.quietSince = 0, time.Time{}
+
+	l.conn = w
+	l.dialing = false
+	l.dialErr = nil
+	l.calls = make(map[uint64]*Sent)
+	l.frames = 0
+	l.quietSince = time.Time{}
+
+	// Send the calls that waited for the dial. Failures are delivered after unlocking, because they run the callers'
+	// callbacks.
 	waiting := l.waiting
 	l.waiting = nil
 	var unsent []*Sent
@@ -205,10 +220,12 @@ func (l *peerClient) onConnect(w *framedConn) bool {
 	for _, s := range waiting {
 		s.queued = l.e.opts.Clock.Now()
 		if err := l.sendLocked(s); err != nil {
-			unsent, last = append(unsent, s), err
+			unsent = append(unsent, s)
+			last = err
 		}
 	}
 	l.mu.Unlock()
+
 	l.failCalls(unsent, last)
 	return true
 }
@@ -217,11 +234,13 @@ func (l *peerClient) onConnect(w *framedConn) bool {
 func (l *peerClient) readResponses(w *framedConn) error {
 	defer w.releaseChunks()
 	w.onChunk = l.countChunk
+
 	for {
 		f, err := w.readMessage(kindResponse, kindError, kindReceipt)
 		if err != nil {
 			return err
 		}
+
 		l.mu.Lock()
 		s := l.calls[f.id]
 		if f.kind != kindReceipt {
@@ -232,11 +251,13 @@ func (l *peerClient) readResponses(w *framedConn) error {
 		if s == nil {
 			continue // the call was cancelled
 		}
+
 		// A large call spends most of its time in transfer, so its receipt does not measure the round trip.
 		if s.call.Immediate || f.kind == kindReceipt && len(s.call.Body) <= chunkSize {
 			now := l.e.opts.Clock.Now()
 			l.e.roundTrips.observe(l.to.ID, now.Sub(s.queued)-f.timeout, now)
 		}
+
 		if f.kind == kindReceipt {
 			l.countChunk(f.id)
 			continue
@@ -267,18 +288,23 @@ func newRemoteError(f frame) error {
 func (l *peerClient) onDisconnect(w *framedConn, err error) {
 	l.e.countMalformed(err, "answers", l.to.Addr)
 	w.closeWithError(err)
+
 	l.mu.Lock()
 	broken := make([]*Sent, 0, len(l.calls))
 	for _, s := range l.calls {
 		broken = append(broken, s)
 	}
-	l.conn, l.calls = nil, nil
+	l.conn = nil
+	l.calls = nil
 	closed := l.closed
 	var orphans []*Sent
 	if len(l.waiting) > 0 && (closed || !l.dialLocked()) {
-		orphans, l.waiting = l.waiting, nil
+		orphans = l.waiting
+		l.waiting = nil
 	}
 	l.mu.Unlock()
+
+	// Fail the calls in the order in which they were sent, so that simulations are deterministic.
 	l.failCalls(orphans, ErrClosed)
 	slices.SortFunc(broken, func(a, b *Sent) int { return int(a.id) - int(b.id) })
 	if closed {

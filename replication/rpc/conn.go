@@ -60,6 +60,7 @@ func (w *framedConn) send(f *frame) error {
 	if size > w.limits.message {
 		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, size, w.limits.message)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
@@ -68,6 +69,7 @@ func (w *framedConn) send(f *frame) error {
 	if w.queued+size > w.limits.queue || w.memUsed.Load()+size > w.limits.memory {
 		return fmt.Errorf("%w: %d bytes already queued", ErrBusy, w.queued)
 	}
+
 	if size > chunkSize {
 		w.large = append(w.large, &chunkedMessage{final: *f, rest: f.body})
 		w.addQueuedLocked(size)
@@ -76,6 +78,8 @@ func (w *framedConn) send(f *frame) error {
 		w.small = appendFrame(w.small, f)
 		w.addQueuedLocked(int64(len(w.small) - before))
 	}
+
+	// Wake writeLoop, unless a wakeup is already pending.
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -100,6 +104,8 @@ func (w *framedConn) writeLoop() {
 		case <-w.done:
 			return
 		}
+
+		// Write until the queue is empty.
 		for {
 			buffer = w.nextBatch(buffer[:0])
 			if len(buffer) == 0 {
@@ -110,6 +116,7 @@ func (w *framedConn) writeLoop() {
 				return
 			}
 		}
+
 		if cap(buffer) > 4*chunkSize {
 			buffer = nil // free a buffer that a burst has made large, instead of reusing it
 		}
@@ -121,12 +128,15 @@ func (w *framedConn) writeLoop() {
 func (w *framedConn) nextBatch(buffer []byte) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	// Common case, no chunked messages: swap buffers instead of copying.
 	if len(w.large) == 0 { // common case, no chunked messages: swap buffers instead of copying
 		batch := w.small
 		w.small = buffer
 		w.addQueuedLocked(-int64(len(batch)))
 		return batch
 	}
+
+	// Small messages go first, followed by one chunk of the large message whose turn it is.
 	buffer = append(buffer, w.small...)
 	w.addQueuedLocked(-int64(len(w.small)))
 	w.small = w.small[:0]
@@ -139,6 +149,8 @@ func (w *framedConn) nextBatch(buffer []byte) []byte {
 		w.large = append(w.large, m)
 		return buffer
 	}
+
+	// The last chunk is sent with the message's own header, which tells the receiver that the message is complete.
 	w.addQueuedLocked(-int64(len(m.rest)))
 	m.final.body = m.rest
 	return appendFrame(buffer, &m.final)
@@ -158,6 +170,7 @@ func (w *framedConn) readMessage(allowed ...frameKind) (frame, error) {
 			return frame{}, err
 		}
 		w.frames.Add(1)
+
 		chunks := w.chunks[f.id]
 		size := totalLen(chunks) + int64(len(f.body))
 		switch {
@@ -168,13 +181,18 @@ func (w *framedConn) readMessage(allowed ...frameKind) (frame, error) {
 		case f.kind != kindChunk:
 			if chunks != nil {
 				delete(w.chunks, f.id)
-				f.body, f.reserved = slices.Concat(append(chunks, f.body)...), totalLen(chunks) // concatenate the chunks once, because growing a buffer would allocate several times the message size
+				// Concatenate the chunks once, because growing a buffer would allocate several times the message size.
+				f.body = slices.Concat(append(chunks, f.body)...)
+				f.reserved = totalLen(chunks)
 				w.partial -= f.reserved
 			}
 			return f, nil
 		case w.partial+chunkSize > w.limits.memory/2, w.memUsed.Load()+chunkSize > w.limits.memory:
-			return frame{}, errMemory // the endpoint is at its memory limit, or this connection's partial messages would use over half of it
+			// The endpoint is at its memory limit, or this connection's partial messages would use over half of it.
+			return frame{}, errMemory
 		}
+
+		// Keep the chunk until the message's final frame arrives.
 		w.chunks[f.id] = append(chunks, f.body)
 		w.partial += chunkSize
 		w.memUsed.Add(chunkSize)
@@ -202,13 +220,15 @@ func (w *framedConn) closeWithError(err error) {
 	close(w.done)
 	_ = w.conn.Close() // the connection is unusable either way
 	w.addQueuedLocked(-w.queued)
-	w.small, w.large = nil, nil
+	w.small = nil
+	w.large = nil
 }
 
 // releaseChunks frees incomplete messages. It is called after the read loop has exited.
 func (w *framedConn) releaseChunks() {
 	w.memUsed.Add(-w.partial)
-	w.chunks, w.partial = nil, 0
+	w.chunks = nil
+	w.partial = 0
 }
 
 // closeReason returns the error that closed the connection, or nil if it is open.

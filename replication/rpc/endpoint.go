@@ -91,6 +91,7 @@ func (o *Options) ensureDefaults() error {
 	if o.Self == nil {
 		return errors.New("rpc.Options: Self is not set")
 	}
+
 	if o.Check == nil {
 		o.Check = func(Hello) error { return nil }
 	}
@@ -247,6 +248,8 @@ func (e *Endpoint) Close() error {
 		return ErrClosed
 	}
 	e.closed = true
+
+	// Copy what has to be closed, so that mu is not held while closing it.
 	listeners := e.listeners
 	conns := make([]*framedConn, 0, len(e.served))
 	for w := range e.served {
@@ -257,6 +260,7 @@ func (e *Endpoint) Close() error {
 		clients = append(clients, l)
 	}
 	e.mu.Unlock()
+
 	e.cancel()
 	var errs []error
 	for _, l := range listeners {
@@ -271,6 +275,7 @@ func (e *Endpoint) Close() error {
 	for _, l := range clients {
 		l.close()
 	}
+
 	e.tasks.Wait()
 	e.workers.Close()
 	return errors.Join(errs...)

@@ -58,7 +58,13 @@ func (e *RemoteError) Error() string { return e.Message }
 // Is makes errors.Is match the peer's overload rejection to ErrBusy, and its unknown-method error to ErrNoMethod. The
 // unknown-method error is recognized by its text, because older releases send it without a code.
 func (e *RemoteError) Is(target error) bool {
-	return target == ErrBusy && e.Code == CodeOverload || target == ErrNoMethod && e.Code == 0 && e.Message == ErrNoMethod.Error()
+	switch target { //nolint:errorlint // an Is method compares its target directly
+	case ErrBusy:
+		return e.Code == CodeOverload
+	case ErrNoMethod:
+		return e.Code == 0 && e.Message == ErrNoMethod.Error()
+	}
+	return false
 }
 
 // CodeOverload means that the peer did not execute the call, because too many calls from this connection are running.

@@ -45,9 +45,11 @@ type frame struct {
 
 // appendFrame appends the encoding of f, whose body must not exceed chunkSize.
 func appendFrame(dst []byte, f *frame) []byte {
+	// The first four bytes are the length, which is filled in at the end.
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0, byte(f.kind))
 	dst = binary.AppendUvarint(dst, f.id)
+
 	switch f.kind {
 	case kindCall:
 		dst = append(dst, byte(f.method))
@@ -60,6 +62,7 @@ func appendFrame(dst []byte, f *frame) []byte {
 		dst = binary.AppendUvarint(dst, uint64(f.code))
 	case kindResponse, kindChunk:
 	}
+
 	dst = append(dst, f.body...)
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
 	return dst
@@ -92,6 +95,7 @@ func readFrame(r *bufio.Reader) ([]byte, error) {
 func decodeFrame(b []byte) (frame, error) {
 	r := codec.NewReader(b, errFrame)
 	f := frame{kind: frameKind(r.Byte()), id: r.Uvarint(math.MaxUint64)}
+
 	switch f.kind {
 	case kindCall:
 		f.method = Method(r.Byte())
@@ -107,11 +111,13 @@ func decodeFrame(b []byte) (frame, error) {
 		r.Check(false)
 	}
 	f.body = r.Rest()
+
 	if err := r.Err(); err != nil {
 		return frame{}, fmt.Errorf("%w: kind %d", err, f.kind)
 	}
 	if f.kind == kindChunk && len(f.body) != chunkSize {
-		return frame{}, fmt.Errorf("%w: chunk of %d bytes", errFrame, len(f.body)) // many short chunks would use more memory than the limit accounts for
+		// Many short chunks would use more memory than the limit accounts for.
+		return frame{}, fmt.Errorf("%w: chunk of %d bytes", errFrame, len(f.body))
 	}
 	return f, nil
 }

@@ -63,6 +63,7 @@ func readHello(r *bufio.Reader) (Hello, error) {
 	if v := header[len(magic)]; v != protocol {
 		return Hello{}, fmt.Errorf("%w: the peer speaks protocol %d, this node %d", errVersion, v, protocol)
 	}
+
 	encoded, err := readPrefixed(r)
 	if err != nil {
 		return Hello{}, err
@@ -123,8 +124,11 @@ func (e *Endpoint) dial(ctx context.Context, to Target) (*framedConn, Hello, err
 	if err != nil {
 		return nil, Hello{}, unreachableError(to.Addr, err)
 	}
+
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // interrupts the handshake
 	defer stop()
+
+	// Both sides must accept the other, and the node at this address must be the one that we want.
 	m, rejection, err := e.clientHandshake(conn)
 	switch {
 	case errors.Is(err, errVersion):
@@ -151,6 +155,7 @@ func (e *Endpoint) dial(ctx context.Context, to Target) (*framedConn, Hello, err
 		_ = conn.Close() // the handshake error in err is the one to report
 		return nil, m.peer, err
 	}
+
 	e.roundTrips.observe(m.peer.Node, m.took, e.opts.Clock.Now())
 	return newFramedConn(m.conn, m.in, &e.memUsed, e.limits), m.peer, nil
 }
@@ -163,14 +168,17 @@ func (e *Endpoint) clientHandshake(conn net.Conn) (m handshakeResult, rejection 
 	for {
 		var certID ring.NodeID
 		if secured {
-			if conn, certID, err = e.opts.Guard.Client(conn); err != nil {
+			conn, certID, err = e.opts.Guard.Client(conn)
+			if err != nil {
 				return m, "", err
 			}
 		}
+
 		m = handshakeResult{conn: conn, in: bufio.NewReaderSize(conn, chunkSize)}
 		started := e.opts.Clock.Now()
 		m.peer, rejection, err = e.exchangeHello(conn, m.in)
 		m.took = e.opts.Clock.Now().Sub(started)
+
 		switch {
 		case err != nil || rejection != "":
 			return m, rejection, err
@@ -179,6 +187,7 @@ func (e *Endpoint) clientHandshake(conn net.Conn) (m handshakeResult, rejection 
 		case e.opts.Guard == nil || !m.peer.Secured:
 			return m, "", nil
 		}
+		// Both sides have the secret, so repeat the handshake over TLS.
 		secured = true
 	}
 }
@@ -196,7 +205,8 @@ func (e *Endpoint) exchangeHello(conn net.Conn, in *bufio.Reader) (peer Hello, r
 	if err := writeHello(conn, e.localHello(), nil); err != nil {
 		return Hello{}, "", err
 	}
-	if peer, err = readHello(in); err != nil {
+	peer, err = readHello(in)
+	if err != nil {
 		return peer, "", err
 	}
 	text, err := readPrefixed(in)
@@ -205,17 +215,20 @@ func (e *Endpoint) exchangeHello(conn net.Conn, in *bufio.Reader) (peer Hello, r
 
 // serverHandshake runs the acceptor's side of the handshake, and reports whether the dialer may make calls.
 func (e *Endpoint) serverHandshake(conn net.Conn) (m handshakeResult, accepted bool) {
+	// A dialer that has the secret may start in plaintext, and then repeats the handshake over TLS.
 	for expectTLS := false; ; expectTLS = true {
 		var certID ring.NodeID
 		if e.opts.Guard != nil {
 			var err error
-			if conn, certID, err = e.opts.Guard.Accept(conn); err != nil || expectTLS && certID == 0 {
+			conn, certID, err = e.opts.Guard.Accept(conn)
+			if err != nil || expectTLS && certID == 0 {
 				if !errors.Is(err, io.EOF) { // a port probe closes without sending anything, and does not count as a rejection
 					e.rejected.Add(1)
 				}
 				return m, false // the TLS handshake failed, so we cannot send the dialer a reason
 			}
 		}
+
 		m = handshakeResult{conn: conn, in: bufio.NewReaderSize(conn, chunkSize)}
 		var err error
 		m.peer, err = readHello(m.in)
@@ -226,7 +239,10 @@ func (e *Endpoint) serverHandshake(conn net.Conn) (m handshakeResult, accepted b
 		if err == nil {
 			err = e.checkDialer(m.peer, certID)
 		}
-		rejection, reply := "", e.helloFor(certID)
+
+		// Reply even to a dialer that we reject, so that it can log the reason.
+		rejection := ""
+		reply := e.helloFor(certID)
 		if err != nil {
 			rejection = err.Error()
 			if expelled, is := errors.AsType[*ExpelledError](err); is {
@@ -238,6 +254,7 @@ func (e *Endpoint) serverHandshake(conn net.Conn) (m handshakeResult, accepted b
 		if err := writeHello(conn, reply, &rejection); err != nil || rejection != "" {
 			return m, false // we rejected the dialer, or it has disconnected
 		}
+
 		if e.opts.Guard == nil || certID != 0 || !m.peer.Secured {
 			return m, true
 		}

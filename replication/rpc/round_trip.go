@@ -59,7 +59,8 @@ func (e *Endpoint) MinRoundTrip(id ring.NodeID) time.Duration {
 func (e *roundTripEstimate) updateMinimum(sample time.Duration, now time.Time) {
 	if now.After(e.windowEnd) {
 		e.minimum.Store(int64(e.windowMin))
-		e.windowMin, e.windowEnd = sample, now.Add(minimumWindow)
+		e.windowMin = sample
+		e.windowEnd = now.Add(minimumWindow)
 	}
 	e.windowMin = min(e.windowMin, sample)
 	e.minimum.Store(min(e.minimum.Load(), int64(sample)))
@@ -88,6 +89,7 @@ func (r *roundTrips) observe(id ring.NodeID, sample time.Duration, now time.Time
 	sample = max(sample, 0)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if estimate := r.find(id); estimate != nil {
 		if filtered, ok := estimate.filterOutlier(sample, now); ok {
 			diff := filtered - time.Duration(estimate.smoothed.Load())
@@ -97,10 +99,13 @@ func (r *roundTrips) observe(id ring.NodeID, sample time.Duration, now time.Time
 		estimate.updateMinimum(sample, now)
 		return
 	}
+
+	// The first sample initializes the estimate as in RFC 6298.
 	first := &roundTripEstimate{windowMin: sample}
 	first.updateMinimum(sample, now)
 	first.smoothed.Store(int64(sample))
 	first.deviation.Store(int64(sample) / 2)
+
 	next := map[ring.NodeID]*roundTripEstimate{id: first}
 	if all := r.byPeer.Load(); all != nil {
 		maps.Copy(next, *all)

@@ -37,8 +37,10 @@ type Request struct {
 // delay. The caller sees the receipt in Call.Pieces. It is for handlers registered with Handle, and requires format
 // level 3, because older nodes close the connection when they receive a receipt.
 func (r *Request) SendReceiptAfter(delay time.Duration) clock.Timer {
-	c, id := r.conn.e.opts.Clock, r.id
-	w, arrived := r.conn.w, c.Now()
+	c := r.conn.e.opts.Clock
+	id := r.id
+	w := r.conn.w
+	arrived := c.Now()
 	return c.AfterFunc(delay, func() {
 		_ = w.send(&frame{kind: kindReceipt, id: id, timeout: c.Now().Sub(arrived)}) // a lost receipt only hastens a failover
 	})
@@ -117,6 +119,7 @@ func (e *Endpoint) handleConn(conn net.Conn) {
 		_ = conn.Close() // the endpoint is at its limit of incoming connections
 		return
 	}
+
 	ctx, cancel := clock.WithTimeout(e.ctx, e.opts.Clock, e.setupTimeout())
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // interrupts the handshake
@@ -125,6 +128,7 @@ func (e *Endpoint) handleConn(conn net.Conn) {
 		_ = conn.Close() // the handshake was rejected, was interrupted or timed out
 		return
 	}
+
 	cancel()
 	e.serveCalls(newFramedConn(m.conn, m.in, &e.memUsed, e.limits), m.peer)
 }
@@ -135,13 +139,17 @@ func (e *Endpoint) serveCalls(w *framedConn, hello Hello) {
 	closed := e.closed
 	e.served[w] = struct{}{}
 	e.mu.Unlock()
+	// Close may have run during the handshake, and then did not see this connection.
 	if closed {
 		w.closeWithError(ErrClosed)
 	}
+
 	ctx, cancel := context.WithCancel(e.ctx)
 	s := &serverConn{e: e, w: w, ctx: ctx, peer: Peer{hello.Node, hello.Nonce}, slots: make(chan struct{}, e.limits.inFlight)}
 	s.tasks.Go(w.writeLoop)
 	err := s.readCalls()
+
+	// Stop the handlers and the writer, and wait for them before releasing the connection's memory.
 	e.countMalformed(err, "calls", w.conn.RemoteAddr().String())
 	w.closeWithError(err)
 	cancel()
@@ -168,6 +176,7 @@ func (s *serverConn) readCalls() error {
 		if err != nil {
 			return err
 		}
+
 		h := s.e.handlers[f.method]
 		switch {
 		case h.handler == nil:
@@ -175,7 +184,8 @@ func (s *serverConn) readCalls() error {
 			s.sendResponse(f.id, nil, ErrNoMethod)
 		case h.mode == Inline:
 			s.runHandler(s.ctx, h.handler, f)
-		case h.quick != nil && f.reserved == 0: // a chunked request skips the fast path, because it would block the read loop too long
+		case h.quick != nil && f.reserved == 0:
+			// A chunked request skips the fast path, because it would block the read loop too long.
 			if fallback := s.tryQuick(h.quick, &f); fallback != nil {
 				s.spawnHandler(fallback, f)
 			}
@@ -214,10 +224,12 @@ func (s *serverConn) spawnHandler(h Handler, f frame) {
 		s.sendResponse(f.id, nil, overloadError{})
 		return
 	}
+
 	s.tasks.Add(1)
 	s.e.workers.Go(func() {
 		defer s.tasks.Done()
 		defer func() { <-s.slots }()
+
 		ctx := s.ctx
 		if f.timeout > 0 {
 			var cancel context.CancelFunc

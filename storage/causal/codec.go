@@ -67,7 +67,8 @@ func (o *Object) EncodedLen() int {
 	if o == nil {
 		return 0
 	}
-	withoutValues, values := *o, 0
+	withoutValues := *o
+	values := 0
 	withoutValues.Siblings = slices.Clone(o.Siblings)
 	for i := range withoutValues.Siblings {
 		if s := &withoutValues.Siblings[i]; !s.Stripped {
@@ -140,7 +141,8 @@ func Decode(b []byte) (*Object, error) {
 	switch v := d.readByte(); {
 	case d.err != nil || v == encodingV1:
 	case v == encodingV2:
-		if epoch = d.readEpoch(); epoch == (Epoch{}) {
+		epoch = d.readEpoch()
+		if epoch == (Epoch{}) {
 			d.fail()
 		}
 	case v == 0: // no release writes version 0, so this is corruption and not ErrNewer
@@ -148,10 +150,12 @@ func Decode(b []byte) (*Object, error) {
 	default:
 		return nil, fmt.Errorf("%w: %w: version %d", ErrObject, ErrNewer, v)
 	}
+
 	policy := Policy(d.readByte())
 	if d.err == nil && policy > Merge {
 		return nil, fmt.Errorf("%w: %w: policy %d", ErrObject, ErrNewer, policy)
 	}
+
 	o := &Object{Policy: policy, Generation: d.readUvarint(), Epoch: epoch}
 	o.Context = d.readContext()
 	o.Ops = d.readOps()
@@ -161,6 +165,8 @@ func Decode(b []byte) (*Object, error) {
 			d.readSibling(&o.Siblings[i])
 		}
 	}
+
+	// Errors of the decoder are sticky, so one check covers all the fields above.
 	if d.err == nil && len(d.rest) > 0 {
 		d.err = fmt.Errorf("%w: %d trailing bytes", ErrObject, len(d.rest))
 	}
@@ -266,7 +272,8 @@ func (d *decoder) readContext() Context {
 }
 
 func (d *decoder) readOperation(o *Operation) {
-	o.Stamp, o.Dot = Stamp(d.readUint64()), d.readDot()
+	o.Stamp = Stamp(d.readUint64())
+	o.Dot = d.readDot()
 	copy(o.Op[:], d.readBytes(len(o.Op)))
 }
 
@@ -287,16 +294,21 @@ func (d *decoder) readSibling(s *Sibling) {
 	if flags&^(flagTombstone|flagStripped) != 0 {
 		d.fail()
 	}
-	s.Tombstone, s.Stripped = flags&flagTombstone != 0, flags&flagStripped != 0
+
+	s.Tombstone = flags&flagTombstone != 0
+	s.Stripped = flags&flagStripped != 0
 	s.Dot = d.readDot()
 	copy(s.Op[:], d.readBytes(len(s.Op)))
-	s.Stamp, s.Expiry, s.ContentType = Stamp(d.readUint64()), int64(d.readUvarint()), d.readString()
+	s.Stamp = Stamp(d.readUint64())
+	s.Expiry = int64(d.readUvarint())
+	s.ContentType = d.readString()
 	if n := d.readCount(minPairSize, math.MaxInt); n > 0 {
 		s.Meta = make([]Pair, n)
 		for i := range s.Meta {
 			s.Meta[i] = Pair{d.readString(), d.readString()}
 		}
 	}
+
 	s.Size = d.readSize()
 	if !s.Stripped {
 		s.Value = d.readBytes(s.Size)

@@ -134,19 +134,24 @@ func (c Context) Join(e Context) Context {
 	case e.includesWithMarkers(c):
 		return e
 	}
+
+	// Neither dominates, so merge the two sorted lists.
 	joined := Context{dots: make([]Dot, 0, len(c.dots)+len(e.dots)), timestamp: max(c.timestamp, e.timestamp)}
 	a, b := c.dots, e.dots
 	for len(a) > 0 && len(b) > 0 {
 		switch {
 		case a[0].Actor < b[0].Actor:
-			joined.dots, a = append(joined.dots, a[0]), a[1:]
+			joined.dots = append(joined.dots, a[0])
+			a = a[1:]
 		case a[0].Actor > b[0].Actor:
-			joined.dots, b = append(joined.dots, b[0]), b[1:]
+			joined.dots = append(joined.dots, b[0])
+			b = b[1:]
 		default:
 			joined.dots = append(joined.dots, Dot{a[0].Actor, max(a[0].Counter, b[0].Counter)})
 			a, b = a[1:], b[1:]
 		}
 	}
+
 	joined.dots = append(append(joined.dots, a...), b...)
 	return joined
 }

@@ -28,9 +28,12 @@ func (o *Object) Digest(secret []byte, bucket, key string) Digest {
 	if o == nil {
 		return Digest{}
 	}
+
 	h := digestHasherPool.Get().(*digestHasher) //nolint:errcheck,forcetypeassert // the pool contains only this type
 	defer digestHasherPool.Put(h)
 	h.sum.Reset()
+
+	// Hash the secret, the key and the fields that belong to the whole object.
 	b := h.scratch[:0]
 	b = appendString(append(appendString(appendString(b, string(secret)), bucket), 0), key)
 	b = append(b, byte(o.Policy))
@@ -40,6 +43,8 @@ func (o *Object) Digest(secret []byte, bucket, key string) Digest {
 	for _, op := range o.Ops {
 		b = append(appendDot(binary.BigEndian.AppendUint64(b, uint64(op.Stamp)), op.Dot), op.Op[:]...)
 	}
+
+	// Hash each sibling. Encoding it as stripped lets the value go to the hash without being copied into the buffer.
 	b = binary.AppendUvarint(b, uint64(len(o.Siblings)))
 	for i := range o.Siblings {
 		meta := o.Siblings[i]
@@ -49,6 +54,7 @@ func (o *Object) Digest(secret []byte, bucket, key string) Digest {
 		h.sum.Write(o.Siblings[i].Value)
 		b = b[:0]
 	}
+
 	h.sum.Write(b)
 	h.scratch = b[:0]
 	var sum [sha256.Size]byte

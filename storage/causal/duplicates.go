@@ -86,16 +86,21 @@ func (c Context) hasRemovalMarker(s *Sibling) bool {
 	if s.Tombstone || s.Stripped {
 		return false
 	}
+
+	// An entry matches its own marker, or the one that deleting the whole document leaves for its operation.
 	has := func(op []byte, entry ...string) bool {
 		return c.Covers(Dot{markerActor(op, entry...), markerCounterBase}) || c.Covers(Dot{markerActor(op, entry[1:]...), markerCounterBase})
 	}
+
 	switch s.ContentType {
 	case Register, Member:
 		return has(s.Op[:], s.ContentType+string(s.Value))
 	case Counter:
+		// A counter is a duplicate only if each of its increments has been removed, or if a copy that included one of them
+		// has, together with all later increments.
 		path, ops, rest := decodeCounter(s.Value)
 		for _, op := range slices.Backward(ops) {
-			if has(op, path, s.Dot.ID()[:16]) { // a copy of this CRDT counter that included the increment has been removed
+			if has(op, path, s.Dot.ID()[:16]) {
 				return true
 			}
 			if !has(op, path) {
@@ -114,15 +119,20 @@ func decodeCounter(value []byte) (path string, ops [][]byte, rest int64) {
 	if used <= 0 || n > uint64(len(value)-used) {
 		return "", nil, 0
 	}
-	path, value = string(value[used:][:n]), value[used:][n:]
+	path = string(value[used:][:n])
+	value = value[used:][n:]
+
+	// The path is followed by the sum, and then by an operation ID and an amount for each recent increment.
 	number := func() (by int64) {
 		by, used = binary.Varint(value)
 		value = value[max(used, 0):]
 		return by
 	}
+
 	const id = 8
 	for rest = number(); used > 0 && len(value) > id; {
-		ops, value = append(ops, value[:id]), value[id:]
+		ops = append(ops, value[:id])
+		value = value[id:]
 		rest -= number()
 	}
 	return path, ops, rest
@@ -135,24 +145,32 @@ func (o *Object) recordRemovals(before *Object) {
 	if o.Policy != Merge || before == nil {
 		return
 	}
+
 	live := func(s Sibling) bool { return !s.Tombstone }
 	wholeDocument := !slices.ContainsFunc(o.Siblings, live)
-	added := make(map[Actor]bool) // hashes of the CRDT entries that this write adds, which must not be marked as removed
+
+	// Entries that this write adds must not be marked as removed.
+	added := make(map[Actor]bool)
 	for s := range o.liveEntriesNotIn(before) {
 		for _, d := range s.removalMarkers(false) {
 			added[d.Actor] = true
 		}
 		added[s.pathHash()] = true
 	}
+
+	// Mark the entries that have disappeared. An increment replaces a counter's entry, but is not a removal.
 	var markers []Dot
 	for s := range before.liveEntriesNotIn(o) {
-		if s.ContentType != Counter || !added[s.pathHash()] { // an increment replaces a counter's entry, but is not a removal
+		if s.ContentType != Counter || !added[s.pathHash()] {
 			markers = append(markers, s.removalMarkers(wholeDocument)...)
 		}
 	}
 	markers = slices.DeleteFunc(markers, func(d Dot) bool { return added[d.Actor] })
+
+	// A version vector is sorted and has one entry per actor, so keep the highest counter of each.
 	slices.SortFunc(markers, func(d, e Dot) int { return cmp.Or(cmp.Compare(d.Actor, e.Actor), cmp.Compare(e.Counter, d.Counter)) })
 	markers = slices.CompactFunc(markers, func(d, e Dot) bool { return d.Actor == e.Actor })
+
 	o.Context = o.Context.Join(Context{dots: markers}).trimMarkers()
 	o.Siblings = slices.DeleteFunc(o.Siblings, func(s Sibling) bool { return o.Context.hasRemovalMarker(&s) })
 }
@@ -161,7 +179,8 @@ func (o *Object) recordRemovals(before *Object) {
 // entry of either side was superseded on the other, or was removed there as a duplicate created by a retried write.
 func joinedTombstone(a, b *Object) (left []Sibling) {
 	for _, s := range slices.Concat(a.Siblings, b.Siblings) {
-		if (!a.Context.Covers(s.Dot) || !b.Context.Covers(s.Dot)) && (left == nil || s.Dot.Compare(left[0].Dot) > 0) {
+		isUnseenByOneSide := !a.Context.Covers(s.Dot) || !b.Context.Covers(s.Dot)
+		if isUnseenByOneSide && (left == nil || s.Dot.Compare(left[0].Dot) > 0) {
 			left = []Sibling{{Dot: s.Dot, Op: s.Op, Stamp: s.Stamp, Expiry: s.Expiry, Tombstone: true}}
 		}
 	}

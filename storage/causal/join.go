@@ -22,6 +22,7 @@ func Join(a, b *Object) *Object {
 		}
 		return b
 	}
+
 	joined := &Object{
 		Policy: min(a.Policy, b.Policy), Generation: a.Generation, Epoch: minEpoch(a.Epoch, b.Epoch),
 		Siblings: joinSiblings(a, b), Context: a.Context.Join(b.Context), Ops: joinOps(a.Ops, b.Ops),
@@ -33,6 +34,8 @@ func Join(a, b *Object) *Object {
 			joined.Siblings = joinedTombstone(a, b)
 		}
 	}
+
+	// Return an argument if it already is the result, so that callers can compare pointers.
 	switch {
 	case joined.sameState(a):
 		return a
@@ -48,6 +51,8 @@ func Join(a, b *Object) *Object {
 func joinSiblings(a, b *Object) []Sibling {
 	lww := min(a.Policy, b.Policy) == LWW
 	out := make([]Sibling, 0, max(len(a.Siblings), len(b.Siblings)))
+
+	// Both lists are sorted by dot, so walk them in step.
 	i, j := 0, 0
 	for i < len(a.Siblings) || j < len(b.Siblings) {
 		var order int
@@ -59,6 +64,7 @@ func joinSiblings(a, b *Object) []Sibling {
 		default:
 			order = a.Siblings[i].Dot.Compare(b.Siblings[j].Dot)
 		}
+
 		switch {
 		case order < 0:
 			if lww || !b.supersedes(&a.Siblings[i]) {
@@ -72,7 +78,8 @@ func joinSiblings(a, b *Object) []Sibling {
 			j++
 		default:
 			out = append(out, *resolveSameDot(&a.Siblings[i], &b.Siblings[j]))
-			i, j = i+1, j+1
+			i++
+			j++
 		}
 	}
 	return out
@@ -88,7 +95,8 @@ func (o *Object) supersedes(s *Sibling) bool {
 // conflict policy. It is unrelated to Renew, which changes the expiry.
 func (o *Object) Renewed(p Policy, generation uint64) *Object {
 	renewed := *o
-	renewed.Policy, renewed.Generation = p, generation
+	renewed.Policy = p
+	renewed.Generation = generation
 	renewed.keepLWWWinner()
 	return &renewed
 }

@@ -57,17 +57,24 @@ func joinOps(a, b []Operation) []Operation {
 	case len(a) == 0:
 		return b
 	}
+
 	out := make([]Operation, 0, min(len(a)+len(b), maxOps))
 	for len(out) < maxOps && len(a) > 0 && len(b) > 0 {
 		switch order := compareOps(&a[0], &b[0]); {
 		case order > 0:
-			out, a = append(out, a[0]), a[1:]
+			out = append(out, a[0])
+			a = a[1:]
 		case order < 0:
-			out, b = append(out, b[0]), b[1:]
+			out = append(out, b[0])
+			b = b[1:]
 		default:
-			out, a, b = append(out, a[0]), a[1:], b[1:]
+			out = append(out, a[0])
+			a = a[1:]
+			b = b[1:]
 		}
 	}
+
+	// At most one list has operations left.
 	for _, rest := range [][]Operation{a, b} {
 		out = append(out, rest[:min(len(rest), maxOps-len(out))]...)
 	}

@@ -11,7 +11,8 @@ func (o *Object) ExpiringBytes() (size int, expiry int64) {
 	}
 	for i := range o.Siblings {
 		if s := &o.Siblings[i]; !s.Tombstone {
-			size, expiry = size+s.Size, max(expiry, s.Expiry)
+			size += s.Size
+			expiry = max(expiry, s.Expiry)
 		}
 	}
 	return size, expiry

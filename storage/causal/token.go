@@ -67,10 +67,13 @@ func ParseToken(token string, secret []byte, bucket string, generation uint64, k
 	if err != nil || strings.ContainsAny(token, "\r\n") || len(b) < 1+macSize || b[0] != encodingV1 {
 		return Seen{}, fmt.Errorf("%w: malformed token", ErrToken)
 	}
+
+	// Authenticate the token before decoding it.
 	body := b[:len(b)-macSize]
 	if !hmac.Equal(b[len(body):], appendMAC(nil, body, secret, bucket, generation, key)) {
 		return Seen{}, fmt.Errorf("%w: the token is corrupt, or belongs to another key or bucket", ErrToken)
 	}
+
 	d := decoder{rest: body[1:]}
 	seen := Seen{d.readContext(), d.readOps()}
 	if d.err != nil || len(d.rest) > 0 {
@@ -85,6 +88,7 @@ func appendMAC(dst, body, secret []byte, bucket string, generation uint64, key s
 		s = &tokenSigner{secret: bytes.Clone(secret), mac: hmac.New(sha256.New, secret)}
 	}
 	defer tokenSignerPool.Put(s)
+
 	s.mac.Reset()
 	b := binary.AppendUvarint(s.scratch[:0], uint64(len(body)))
 	b = appendString(append(b, body...), bucket)

@@ -48,7 +48,8 @@ func (s *Syncer) addSegment(p replicaPair, segment ring.Segment) (first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entry := s.dirty[p]
-	if first = entry == nil; first {
+	first = entry == nil
+	if first {
 		now := s.opts.Clock.Now()
 		entry = &dirtyEntry{since: now, due: now.Add(dirtySyncDelay)}
 		s.dirty[p] = entry
@@ -66,9 +67,12 @@ func (s *Syncer) syncDirty(now time.Time) (delay time.Duration) {
 		s.mu.Unlock()
 		return delay
 	}
+
+	// Remove the entry before synchronizing, so that a write that is missed meanwhile starts a new one.
 	entry := s.dirty[p]
 	delete(s.dirty, p)
 	s.mu.Unlock()
+
 	s.Update(func(stats *Stats) { stats.Comparisons++ })
 	err := s.syncPartition(p, &entry.segments)
 	s.reportFailure(p, err)
@@ -89,7 +93,8 @@ func (s *Syncer) nextDirtyLocked(now time.Time) (first replicaPair, delay time.D
 			continue // skip a peer that is down; NotifyUp wakes the anti-entropy worker when the peer returns
 		}
 		if until := entry.due.Sub(now); until < delay || until == delay && p.compare(first) < 0 {
-			first, delay = p, until
+			first = p
+			delay = until
 		}
 	}
 	return first, delay

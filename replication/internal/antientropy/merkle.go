@@ -32,10 +32,14 @@ func (b *treeBuilder) buildNext(background.Event) (time.Duration, error) {
 		}
 		return due.Sub(now), nil
 	}
-	b.cursor, b.nextBuild[p] = p, now.Add(treeRetryDelay)
+
+	// Schedule a retry first, and replace it with the regular interval if the build succeeds.
+	b.cursor = p
+	b.nextBuild[p] = now.Add(treeRetryDelay)
 	if err := b.syncer.opts.Store.Trees.Build(b.syncer.Context(), p, background.Throttle(b.syncer.opts.TreeBudget)); err != nil {
 		return 0, fmt.Errorf("build Merkle tree of partition %d: %w", p, err)
 	}
+
 	b.nextBuild[p] = now.Add(b.jitter.around(treeRebuildInterval))
 	b.syncer.Update(func(stats *Stats) { stats.Trees++ })
 	return 0, nil
@@ -48,6 +52,7 @@ func (b *treeBuilder) nextTree(now time.Time) (p ring.Partition, due time.Time, 
 	if state == nil || b.syncer.opts.Interval <= 0 {
 		return 0, time.Time{}, false
 	}
+
 	q := ring.Partition(state.Partitions)
 	for i := range q {
 		p := (b.cursor + i) % q
@@ -62,6 +67,7 @@ func (b *treeBuilder) nextTree(now time.Time) (p ring.Partition, due time.Time, 
 			at = now.Add(b.jitter.upTo(treeRebuildInterval))
 			b.nextBuild[p] = at
 		}
+
 		// Build the Merkle tree if it is due. Also build a missing tree unless a failed build is about to be retried: a
 		// tree can be missing long before its scheduled rebuild if the partition moved to another node and back.
 		if !at.After(now) || !known && at.After(now.Add(treeRetryDelay)) {
@@ -82,6 +88,7 @@ func (s *Syncer) diffTrees(p replicaPair) (*streaming.Segments, error) {
 		s.Update(func(stats *Stats) { stats.Unknown++ })
 		return nil, nil
 	}
+
 	s.Update(func(stats *Stats) { stats.Comparisons++ })
 	raw, err := s.client.Call(s.Context(), p.node, p.partition, encodeRootRequest(p.partition, root))
 	if err != nil {
@@ -95,6 +102,8 @@ func (s *Syncer) diffTrees(p replicaPair) (*streaming.Segments, error) {
 		s.Update(func(stats *Stats) { stats.Equal++ })
 		return nil, nil
 	}
+
+	// The roots differ, so compare the leaves that came with the response.
 	local, known := s.opts.Store.Trees.Leaves(p.partition)
 	if result == rootUnknown || !known {
 		s.Update(func(stats *Stats) { stats.Unknown++ })
@@ -124,6 +133,8 @@ func (s *Syncer) Handle(ctx context.Context, stateVersion uint64, body []byte) (
 	if err != nil {
 		return nil, err
 	}
+
+	// The partition may have moved while we read its tree (protocol rule R3).
 	return resp, background.CheckOwnership(s.opts.Cluster.ClusterState(), p, stateVersion, s.source.Serves)
 }
 
@@ -164,7 +175,8 @@ func RootRequest(p ring.Partition) []byte { return encodeRootRequest(p, 0) }
 func decodeRootRequest(b []byte) (p ring.Partition, root uint64, err error) {
 	r := codec.NewReader(b, streaming.ErrMalformed)
 	r.Check(r.Byte() == kindRoot)
-	p, root = ring.Partition(r.Uvarint(1<<31)), r.Uint64()
+	p = ring.Partition(r.Uvarint(1 << 31))
+	root = r.Uint64()
 	return p, root, r.End()
 }
 

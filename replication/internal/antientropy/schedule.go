@@ -29,7 +29,8 @@ func (p replicaPair) compare(q replicaPair) int {
 // (syncDirty), and advances the scheduled Merkle tree comparisons. It always does both, because a peer that is too slow
 // for the write load keeps missing writes, which would otherwise starve the schedule.
 func (s *Syncer) runOnce(background.Event) (time.Duration, error) {
-	state, now := s.opts.Cluster.ClusterState(), s.opts.Clock.Now()
+	state := s.opts.Cluster.ClusterState()
+	now := s.opts.Clock.Now()
 	if state == nil {
 		return background.UntilEvent, nil
 	}
@@ -50,6 +51,7 @@ func (s *Syncer) syncScheduled(state *ring.State, now time.Time) (delay time.Dur
 	if s.opts.Interval < 0 {
 		return background.UntilEvent
 	}
+
 	if len(s.pendingDiffs) > 0 {
 		d := s.pendingDiffs[0]
 		s.pendingDiffs = s.pendingDiffs[1:]
@@ -58,14 +60,18 @@ func (s *Syncer) syncScheduled(state *ring.State, now time.Time) (delay time.Dur
 		}
 		return 0
 	}
+
 	if len(s.duePairs) == 0 {
-		if delay = s.nextScan.Sub(now); delay > 0 {
+		delay = s.nextScan.Sub(now)
+		if delay > 0 {
 			return delay
 		}
-		if s.collectDuePairs(state, now); len(s.duePairs) == 0 {
+		s.collectDuePairs(state, now)
+		if len(s.duePairs) == 0 {
 			return s.nextScan.Sub(now)
 		}
 	}
+
 	pairs := s.duePairs[:min(len(s.duePairs), maxConcurrentTreeDiffs)]
 	s.duePairs = s.duePairs[len(pairs):]
 	s.compareTrees(state, pairs)
@@ -97,7 +103,8 @@ func (s *Syncer) compareTrees(state *ring.State, pairs []replicaPair) {
 		return err
 	})
 	for i, d := range all {
-		if s.reportFailure(d.replicaPair, errs[i]); d.segments != nil {
+		s.reportFailure(d.replicaPair, errs[i])
+		if d.segments != nil {
 			s.pendingDiffs = append(s.pendingDiffs, d)
 		}
 	}
@@ -164,12 +171,16 @@ func (s *Syncer) updateSchedule(state *ring.State, now time.Time) {
 		maps.DeleteFunc(s.dirty, func(p replicaPair, _ *dirtyEntry) bool { return !s.sharesPartition(state, p) })
 	}
 	s.mu.Unlock()
+
 	if s.state == state && len(returned) == 0 || s.opts.Interval < 0 {
 		s.state = state
 		return
 	}
+
 	old := s.nextSync
-	s.state, s.nextSync, s.nextScan = state, map[replicaPair]time.Time{}, now
+	s.state = state
+	s.nextSync = map[replicaPair]time.Time{}
+	s.nextScan = now
 	// Iterate in a fixed order, so that the random delays of the comparisons are reproducible in simulations.
 	for i, e := range state.Layout {
 		for _, id := range e.Serving {

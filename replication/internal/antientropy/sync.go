@@ -24,7 +24,8 @@ func (s *Syncer) syncPartition(p replicaPair, segments *streaming.Segments) erro
 	}
 	if segments == nil {
 		var err error
-		if segments, err = s.diffTrees(p); err != nil || segments == nil {
+		segments, err = s.diffTrees(p)
+		if err != nil || segments == nil {
 			return err
 		}
 	}
@@ -55,16 +56,19 @@ func (m *syncSession) compareKeys() error {
 	remote := &streaming.Cursor{Read: func(after storage.Key) (streaming.Page, error) {
 		return m.syncer.client.ReadPage(m.syncer.Context(), m.node, digestRequest(after))
 	}}
+
 	for key, err := range streaming.Compare(local, remote) {
 		if err != nil {
 			return err
 		}
-		switch localDigest, remoteDigest := key.Digests[0], key.Digests[1]; {
+		localDigest, remoteDigest := key.Digests[0], key.Digests[1]
+		switch {
 		case remoteDigest == causal.Digest{}:
 			m.toPush = append(m.toPush, key.Key)
 		case localDigest != remoteDigest:
 			m.toPull = append(m.toPull, key.Key)
 		}
+
 		m.syncer.Update(func(stats *Stats) { stats.Keys++ })
 		if err := m.flush(streaming.MaxPageRows); err != nil {
 			return err
@@ -115,6 +119,7 @@ func (m *syncSession) joinRemote(k storage.Key, o *causal.Object) (peerIsStale b
 	if o == nil || !m.bucketExists(k, o) {
 		return false, nil
 	}
+
 	var joined *causal.Object
 	c, err := m.syncer.opts.Store.Write(m.syncer.Context(), k, storage.KindRepair, func(tx *storage.Tx) error {
 		e := tx.Partition().Entry
@@ -130,14 +135,16 @@ func (m *syncSession) joinRemote(k storage.Key, o *causal.Object) (peerIsStale b
 		joined = tx.Metadata()
 		return nil
 	})
+
 	if err != nil {
 		return false, err
 	}
 	if c.Changed() {
 		m.syncer.Update(func(stats *Stats) { stats.Pulled++ })
 	}
-	// A merged object lacks the data of values that it kept from the local store. If it is stripped in this way, this
-	// node therefore has a value that the peer lacks.
+
+	// joined has only the metadata of the siblings that were already stored here. If it has any such sibling, this node
+	// has a value that the peer lacks; otherwise the digests show whether the peer is behind.
 	if joined == nil || joined.Stripped() {
 		return joined != nil, nil
 	}
@@ -177,15 +184,22 @@ func (m *syncSession) pushObject(k storage.Key) error {
 	if err := m.syncer.opts.SyncBudget.Wait(m.syncer.Context()); err != nil {
 		return err
 	}
+
+	// The object may have been deleted or its bucket dropped since the digests were compared.
 	o, err := m.syncer.opts.Store.Read(m.syncer.Context(), k)
 	if err != nil || o == nil || !m.bucketExists(k, o) {
 		return err
 	}
+
 	ctx, cancel := clock.WithTimeout(m.syncer.Context(), m.syncer.opts.Clock, pushTimeout)
 	defer cancel()
 	size := o.Size() + len(k.Bucket) + len(k.Key)
-	m.syncer.Update(func(stats *Stats) { stats.Messages, stats.BytesOut = stats.Messages+1, stats.BytesOut+int64(size) })
+	m.syncer.Update(func(stats *Stats) {
+		stats.Messages++
+		stats.BytesOut += int64(size)
+	})
 	m.syncer.opts.SyncBudget.Pay(size)
+
 	if err := m.syncer.opts.Cluster.Deliver(ctx, m.node, k.Bucket, k.Key, o); err != nil {
 		return err
 	}

@@ -111,7 +111,9 @@ func New(opts Options) *Syncer {
 	s.source = streaming.Source{Store: opts.Store, Node: opts.Cluster, Budget: opts.SyncBudget, DigestBytes: digestPageBytes, DigestCost: 1}
 	s.client = streaming.Client{Cluster: opts.Cluster, Clock: opts.Clock, Budget: opts.SyncBudget, OnCall: func(out, in int) {
 		s.Update(func(stats *Stats) {
-			stats.Messages, stats.BytesOut, stats.BytesIn = stats.Messages+1, stats.BytesOut+int64(out), stats.BytesIn+int64(in)
+			stats.Messages++
+			stats.BytesOut += int64(out)
+			stats.BytesIn += int64(in)
 		})
 	}}
 	s.jitter = s.newJitter(1)

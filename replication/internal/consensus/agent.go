@@ -60,6 +60,7 @@ func New(opts Options) (*Agent, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
+
 	rawState, err := opts.Log.LoadState()
 	if err != nil {
 		return nil, fmt.Errorf("load cluster state: %w", err)
@@ -76,9 +77,12 @@ func New(opts Options) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a := &Agent{
 		opts: opts, local: local, stepMu: newCtxMutex(), proposeMu: newCtxMutex(), forceMu: newCtxMutex(), installed: make(chan struct{}),
 	}
+
+	// Options.Adopted is not called for the restored state, so there is no callback to wait for.
 	close(a.installed)
 	a.history.add(local.Current)
 	a.current.Store(local.Current)

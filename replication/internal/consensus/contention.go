@@ -32,9 +32,11 @@ type competingProposal struct {
 func (a *Agent) yieldToCompetitor(ctx context.Context, local Ballot) (waited bool) {
 	for base := a.currentName(); ; waited = true {
 		r := a.competitor.Load()
-		if r == nil || r.base != base || a.currentName() != base || r.ballot.Compare(local) < 0 || a.opts.Clock.Now().Sub(r.seenAt) >= yieldDelay {
+		isCompeting := r != nil && r.base == base && a.currentName() == base
+		if !isCompeting || r.ballot.Compare(local) < 0 || a.opts.Clock.Now().Sub(r.seenAt) >= yieldDelay {
 			return waited
 		}
+
 		// We are yielding to another Paxos proposer, so let it create the buckets that we are waiting to auto-create.
 		// Their names are piggybacked on every consensus message, so any request to that node delivers them.
 		if !waited && len(a.localPendingBuckets()) > 0 {
@@ -42,6 +44,7 @@ func (a *Agent) yieldToCompetitor(ctx context.Context, local Ballot) (waited boo
 			// auto-create, we propose them ourselves later.
 			a.spawn(func() { _ = a.pullFrom(a.ctx, r.ballot.Node) })
 		}
+
 		if clock.Sleep(ctx, a.opts.Clock, yieldPollInterval) != nil {
 			return waited
 		}
@@ -52,7 +55,8 @@ func (a *Agent) yieldToCompetitor(ctx context.Context, local Ballot) (waited boo
 // proposers start at different times. A node that has just won waits 2 slots. The other voters wait 0 or 1, alternating
 // with each cluster state version. A slot is about the time that a Paxos prepare needs to reach the voters.
 func (a *Agent) staggerStart(ctx context.Context) {
-	r, state := a.competitor.Load(), a.ClusterState()
+	r := a.competitor.Load()
+	state := a.ClusterState()
 	if r == nil || state == nil || a.opts.Clock.Now().Sub(r.seenAt) >= contentionWindow {
 		return
 	}
@@ -86,7 +90,11 @@ const (
 // propose and a majority of them is alive. It is false below delegationLevel.
 func (a *Agent) ExpectsDecision() bool {
 	state := a.ClusterState()
-	return state != nil && state.Format >= delegationLevel && state.IsMember(a.opts.Self) && a.Alarm() == "" && state.HasVoterMajority(a.opts.Alive)
+	if state == nil || state.Format < delegationLevel {
+		return false
+	}
+	canPropose := state.IsMember(a.opts.Self) && a.Alarm() == ""
+	return canPropose && state.HasVoterMajority(a.opts.Alive)
 }
 
 // DelegateBuckets has the first responsive voter create this node's pending buckets. When an application starts, every
@@ -114,12 +122,15 @@ func (a *Agent) DelegateBuckets(ctx context.Context, base *ring.State) bool {
 func (a *Agent) delegateTo(ctx context.Context, voter ring.NodeID, base ring.Name) error {
 	ctx, cancel := clock.WithTimeout(ctx, a.opts.Clock, delegationTimeout)
 	defer cancel()
+
 	ackCtx, cancelAck := clock.WithTimeout(ctx, a.opts.Clock, delegationAckTimeout)
 	defer cancelAck()
 	resp, err := a.send(ackCtx, voter, Message{Kind: KindCreate, Base: base, PendingBuckets: a.localPendingBuckets()})
 	if err == nil && resp.Kind == KindState {
 		return a.adoptEncoded(ctx, resp.State)
 	}
+
+	// The voter has acknowledged the request, so wait for its decision to arrive.
 	for err == nil && a.currentName() == base {
 		err = clock.Sleep(ctx, a.opts.Clock, yieldPollInterval)
 	}

@@ -59,7 +59,8 @@ func (h *history) find(name ring.Name) []byte {
 // compress replaces m.State by its delta from m.Base, if the history has that state.
 func (h *history) compress(m Message) Message {
 	if base := h.find(m.Base); base != nil && m.State != nil {
-		m.State, m.Delta = nil, encodeDelta(base, m.State)
+		m.Delta = encodeDelta(base, m.State)
+		m.State = nil
 	}
 	return m
 }
@@ -77,7 +78,8 @@ func (h *history) expand(m Message) (Message, error) {
 	if err != nil {
 		return m, fmt.Errorf("%w: delta from cluster state %s: %w", ErrMalformedMessage, m.Base, err)
 	}
-	m.State, m.Delta = state, nil
+	m.State = state
+	m.Delta = nil
 	return m, nil
 }
 
@@ -85,18 +87,23 @@ func (h *history) expand(m Message) (Message, error) {
 // It splits both after each closing brace, so that each member, partition and bucket is one piece, and copies the
 // pieces that are unchanged. Working on bytes keeps the hash exact, and covers fields that this release does not know.
 func encodeDelta(base, target []byte) []byte {
-	offsets, at := make(map[string]int), 0
+	offsets := make(map[string]int)
+	at := 0
 	for piece := range bytes.SplitAfterSeq(base, []byte("}")) {
 		offsets[string(piece)] = at
 		at += len(piece)
 	}
+
+	// Each instruction copies a range of base and then appends literal bytes. Extend the range for as long as target
+	// follows base.
 	var ops, literal []byte
 	start, end := 0, 0 // the range of base that precedes literal
 	flush := func() {
 		for _, n := range []int{start, end - start, len(literal)} {
 			ops = binary.AppendUvarint(ops, uint64(n))
 		}
-		ops, literal = append(ops, literal...), literal[:0]
+		ops = append(ops, literal...)
+		literal = literal[:0]
 	}
 	for piece := range bytes.SplitAfterSeq(target, []byte("}")) {
 		switch offset, found := offsets[string(piece)]; {
@@ -110,6 +117,7 @@ func encodeDelta(base, target []byte) []byte {
 		}
 	}
 	flush()
+
 	hash := ring.HashOf(target)
 	out := bytes.NewBuffer(hash[:])
 	// The level is valid and a bytes.Buffer cannot fail, so none of these calls returns an error.
@@ -131,6 +139,7 @@ func applyDelta(base, delta []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	target := make([]byte, 0, len(base)+len(ops))
 	for len(ops) > 0 {
 		var fields [3]int
@@ -139,8 +148,10 @@ func applyDelta(base, delta []byte) ([]byte, error) {
 			if size <= 0 || n > MaxMessage {
 				return nil, errBadInstruction
 			}
-			fields[i], ops = int(n), ops[size:]
+			fields[i] = int(n)
+			ops = ops[size:]
 		}
+
 		start, copied, literal := fields[0], fields[1], fields[2]
 		if start+copied > len(base) || literal > len(ops) || len(target)+copied+literal > MaxMessage {
 			return nil, errBadInstruction
@@ -148,6 +159,7 @@ func applyDelta(base, delta []byte) ([]byte, error) {
 		target = append(append(target, base[start:start+copied]...), ops[:literal]...)
 		ops = ops[literal:]
 	}
+
 	if got, want := ring.HashOf(target), ring.Hash(delta[:hashBytes]); got != want {
 		return nil, fmt.Errorf("the result has the hash %s, want %s", got, want)
 	}

@@ -45,26 +45,33 @@ func (a *Agent) Force(ctx context.Context, edit Edit) (*ring.State, error) {
 		return nil, err
 	}
 	defer done()
+
 	if err := a.forceMu.lock(ctx); err != nil {
 		return nil, fmt.Errorf("waiting for an earlier force on this node: %w", err)
 	}
 	defer a.forceMu.unlock()
+
 	base, responsive, err := a.probeCluster(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	value, err := edit(base)
 	if err != nil || value == nil {
 		return base, err
 	}
-	if value, err = validateForced(base, value); err != nil {
+	value, err = validateForced(base, value)
+	if err != nil {
 		return nil, err
 	}
+
 	if a.Alarm() == "" {
 		if err := checkForceIsSafe(base, value, responsive); err != nil {
 			return nil, err
 		}
 	}
+
+	// A concurrent decision or another force can replace the state at any time, so check that ours is still current.
 	if err := a.installAndWait(ctx, value, installIfForkPoint); err != nil {
 		return nil, fmt.Errorf("force %s: %w", value.Name(), err)
 	}
@@ -72,6 +79,7 @@ func (a *Agent) Force(ctx context.Context, edit Edit) (*ring.State, error) {
 	if current.Name() != value.Name() {
 		return nil, fmt.Errorf("%w: superseded by %s", ErrInvalidEdit, current.Name())
 	}
+
 	a.opts.Logger.Warn("cluster state forced", slog.String("document", current.Name().String()), slog.String("from", base.Name().String()))
 	a.broadcastDecision(base.Name(), current)
 	return current, nil
@@ -85,7 +93,8 @@ func validateForced(base, value *ring.State) (*ring.State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidEdit, err)
 	}
-	if value, err = ring.Decode(raw); err != nil {
+	value, err = ring.Decode(raw)
+	if err != nil {
 		return nil, err
 	}
 	switch {
@@ -106,6 +115,7 @@ func checkForceIsSafe(base, value *ring.State, responsive []ring.NodeID) error {
 	countResponsive := func(ids []ring.NodeID) int {
 		return len(slices.DeleteFunc(slices.Clone(ids), func(id ring.NodeID) bool { return !slices.Contains(responsive, id) }))
 	}
+
 	if n := countResponsive(base.Voters); n >= majority(base.Voters) {
 		return fmt.Errorf("%w (%d of %d responded)", ErrHasMajority, n, len(base.Voters))
 	}
@@ -117,6 +127,7 @@ func checkForceIsSafe(base, value *ring.State, responsive []ring.NodeID) error {
 	if n := countResponsive(value.Voters); n < majority(value.Voters) {
 		return fmt.Errorf("%w: %d of %d responded, %d needed", ErrTooFewVoters, n, len(value.Voters), majority(value.Voters))
 	}
+
 	// Without this check, a few nodes that are cut off from a healthy cluster could override it by listing its voters.
 	var remaining []ring.NodeID
 	for _, m := range value.Members {
@@ -152,6 +163,8 @@ func (a *Agent) probeCluster(ctx context.Context) (base *ring.State, responsive 
 func (a *Agent) probeMembers(ctx context.Context, members []ring.Member) []ring.NodeID {
 	ctx, cancel := clock.WithTimeout(ctx, a.opts.Clock, probeTimeout)
 	defer cancel()
+
+	// Each probe sends exactly one response: the member's ID, or zero if it failed.
 	responses := make(chan ring.NodeID, len(members))
 	for _, m := range members {
 		a.spawn(func() {
@@ -162,6 +175,7 @@ func (a *Agent) probeMembers(ctx context.Context, members []ring.Member) []ring.
 			responses <- m.ID
 		})
 	}
+
 	var responsive []ring.NodeID
 	for range members {
 		if id := <-responses; id != 0 {

@@ -18,15 +18,19 @@ func (a *Agent) Handle(ctx context.Context, from ring.NodeID, body []byte) ([]by
 		return nil, err
 	}
 	defer done()
+
 	m, err := DecodeMessage(body)
 	if err != nil {
 		return nil, fmt.Errorf("from %s: %w", from, err)
 	}
+
 	a.receivePendingBuckets(m)
 	resp, err := a.handleMessage(ctx, from, m)
 	if err != nil {
 		return nil, fmt.Errorf("%s from %s: %w", m.Kind, from, err)
 	}
+
+	// A proposer gets our pending buckets, so that it can create them with its own change.
 	if m.Kind == KindPrepare || m.Kind == KindAccept {
 		resp.PendingBuckets = a.localPendingBuckets()
 	}
@@ -89,21 +93,25 @@ func (a *Agent) handleVote(ctx context.Context, from ring.NodeID, m Message) (Me
 	if reason := a.opts.Abstain(); reason != "" {
 		return a.newRejection(m, reason), nil
 	}
+
 	if a.currentName().Compare(m.Base) < 0 && from != a.opts.Self {
 		if err := a.pullFrom(ctx, from); err != nil {
 			a.opts.Logger.Warn("cannot fetch cluster state", slog.String("from", from.String()), slog.Any("error", err))
 		}
 	}
+
 	current := a.ClusterState()
 	if current == nil || current.Name().Compare(m.Base) < 0 && !current.Name().Conflicts(m.Base) {
 		// A node that lacks the base cannot validate a Paxos proposal, so it declines to vote. If we went on, the base
 		// could arrive before we take stepMu, and we would accept the proposal unvalidated.
 		return Message{Kind: KindBehind, Base: m.Base, Ballot: m.Ballot}, nil
 	}
+
 	if m.Kind == KindAccept && current.Name() == m.Base {
 		// Validate the proposed cluster state before taking stepMu, because decoding a large one is slow.
 		var err error
-		if m, err = a.history.expand(m); err == nil {
+		m, err = a.history.expand(m)
+		if err == nil {
 			_, err = DecodeSuccessor(m.Base, current.Cluster, m.State)
 		}
 		if err != nil {

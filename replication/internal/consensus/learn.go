@@ -97,12 +97,14 @@ func (a *Agent) installState(ctx context.Context, state *ring.State, mode instal
 		return nil, err
 	}
 	defer a.stepMu.unlock()
+
 	if mode == installIfFirst && a.local.Current != nil {
 		return nil, fmt.Errorf("%w: %s", ErrBootstrapped, a.local.Name())
 	}
 	if mode == installIfForkPoint && a.local.Name() != state.Forced.From {
 		return nil, fmt.Errorf("%w: %s was decided concurrently", ErrInvalidEdit, a.local.Name())
 	}
+
 	next, newer, err := a.local.Adopt(state)
 	if err != nil || !newer {
 		// If Adopt found that the new cluster state conflicts with the current one, it has set an alarm, which must be
@@ -110,12 +112,15 @@ func (a *Agent) installState(ctx context.Context, state *ring.State, mode instal
 		a.setLocalLocked(next)
 		return a.installed, err
 	}
+
+	// Persist the state before it becomes visible.
 	if err := a.archiveDiscardedLocked(ctx, state); err != nil {
 		return nil, err
 	}
 	if err := a.opts.Log.SaveState(ctx, state.Raw()); err != nil {
 		return nil, fmt.Errorf("persist cluster state: %w", err)
 	}
+
 	a.history.add(state)
 	a.setLocalLocked(next)
 	a.opts.Logger.Info("cluster state adopted", slog.String("document", state.Name().String()))
@@ -126,7 +131,8 @@ func (a *Agent) installState(ctx context.Context, state *ring.State, mode instal
 // notifyAdoptedLocked calls Options.Adopted in the background, after all earlier calls have returned. The caller holds
 // stepMu.
 func (a *Agent) notifyAdoptedLocked(state *ring.State) {
-	prev, done := a.installed, make(chan struct{})
+	prev := a.installed
+	done := make(chan struct{})
 	a.installed = done
 	a.spawn(func() {
 		<-prev
@@ -216,7 +222,8 @@ func (a *Agent) runFetches(from ring.NodeID, p *fetchQueue) {
 		p.running.err = a.fetchOnce(from)
 		close(p.running.done)
 		a.fetches.mu.Lock()
-		p.running, p.next = p.next, nil
+		p.running = p.next
+		p.next = nil
 		if p.running == nil {
 			delete(a.fetches.byPeer, from)
 			a.fetches.mu.Unlock()
@@ -281,10 +288,12 @@ func (a *Agent) sendEncoded(ctx context.Context, to ring.NodeID, body []byte) (M
 	if err != nil || m.Kind != KindState {
 		return m, err
 	}
-	if m, err = a.history.expand(m); err != nil && !m.Base.IsZero() {
+	m, err = a.history.expand(m)
+	if err != nil && !m.Base.IsZero() {
 		var whole Message
 		whole, err = a.send(ctx, to, Message{Kind: KindFetch}) // without a base, the response cannot be a delta
-		m.State, m.Delta = whole.State, nil
+		m.State = whole.State
+		m.Delta = nil
 	}
 	return m, err
 }
@@ -337,15 +346,18 @@ func (a *Agent) broadcastDecision(base ring.Name, state *ring.State) {
 		a.opts.Logger.Error("cannot encode cluster state for broadcast", slog.String("document", state.Name().String()), slog.Any("error", err))
 		return
 	}
+
 	ctx, stop := context.WithCancel(a.ctx)
 	a.broadcaster.mu.Lock()
 	if a.broadcaster.stop != nil {
 		a.broadcaster.stop()
 	}
 	done := make(chan struct{})
-	a.broadcaster.stop, a.broadcaster.done = stop, done
+	a.broadcaster.stop = stop
+	a.broadcaster.done = done
 	a.broadcaster.mu.Unlock()
 
+	// A few senders share the queue of members, and the last one to finish closes done.
 	members := make(chan ring.NodeID, len(state.Members))
 	for _, m := range state.Members {
 		if m.ID != a.opts.Self {
@@ -353,6 +365,7 @@ func (a *Agent) broadcastDecision(base ring.Name, state *ring.State) {
 		}
 	}
 	close(members)
+
 	var senders atomic.Int64
 	senders.Store(int64(min(maxBroadcastConcurrency, len(members))))
 	if senders.Load() == 0 {

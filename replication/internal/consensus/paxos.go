@@ -117,7 +117,8 @@ func (r *Round) Phase() Phase { return r.phase }
 func (r *Round) Request() Message {
 	m := Message{Kind: KindPrepare, Base: r.Base, Ballot: r.Ballot}
 	if r.phase == Accepting {
-		m.Kind, m.State = KindAccept, r.Value
+		m.Kind = KindAccept
+		m.State = r.Value
 	}
 	return m
 }
@@ -125,9 +126,11 @@ func (r *Round) Request() Message {
 // Receive processes a voter's response. Late and duplicate responses, those for another ballot and those from
 // non-voters have no effect.
 func (r *Round) Receive(from ring.NodeID, m Message) {
-	if r.phase >= Decided || m.Base != r.Base || m.Ballot != r.Ballot || !slices.Contains(r.voters, from) {
+	isCurrentBallot := m.Base == r.Base && m.Ballot == r.Ballot
+	if r.phase >= Decided || !isCurrentBallot || !slices.Contains(r.voters, from) {
 		return
 	}
+
 	switch m.Kind {
 	case KindPromise:
 		r.receivePromise(from, m)
@@ -141,9 +144,12 @@ func (r *Round) Receive(from ring.NodeID, m Message) {
 	case KindBehind:
 		r.countVote(from, false)
 	case KindState:
-		r.phase, r.Newer = Overtaken, m.State
+		r.phase = Overtaken
+		r.Newer = m.State
 	case KindConflict:
-		r.phase, r.Conflict, r.ConflictNode = Conflicting, m.Current, from
+		r.phase = Conflicting
+		r.Conflict = m.Current
+		r.ConflictNode = from
 	}
 }
 
@@ -161,7 +167,9 @@ func (r *Round) receivePromise(from ring.NodeID, m Message) {
 		return
 	}
 	if !m.Accepted.IsZero() && m.Accepted.Compare(r.highestAccepted) > 0 {
-		r.highestAccepted, r.Value, r.ValueIsLocal = m.Accepted, m.State, false
+		r.highestAccepted = m.Accepted
+		r.Value = m.State
+		r.ValueIsLocal = false
 	}
 	r.countVote(from, true)
 }

@@ -44,10 +44,12 @@ func (a *Agent) Propose(ctx context.Context, edit Edit) (*ring.State, error) {
 		return nil, err
 	}
 	defer done()
+
 	if err := a.proposeMu.lock(ctx); err != nil {
 		return nil, a.queuedError(err)
 	}
 	defer a.proposeMu.unlock()
+
 	// Among simultaneous Paxos proposals the highest ballot wins. Each time we lose or yield to another proposer, we
 	// start with a higher round number, so that this node does not starve.
 	for losses := uint64(0); ; losses++ {
@@ -55,11 +57,14 @@ func (a *Agent) Propose(ctx context.Context, edit Edit) (*ring.State, error) {
 		if a.yieldToCompetitor(ctx, Ballot{}) {
 			losses++
 		}
+
 		start := a.opts.Clock.Now()
 		base, value, err := a.applyEdit(edit)
 		if err != nil || value == nil {
 			return base, err
 		}
+
+		// If another proposal is decided instead of ours, the loop reapplies edit to its result.
 		after, err := a.decideSuccessor(ctx, base, value.Raw(), losses)
 		if err != nil {
 			return nil, err
@@ -85,6 +90,7 @@ func (a *Agent) applyEdit(edit Edit) (base, value *ring.State, err error) {
 	if err := base.Editable(); err != nil {
 		return nil, nil, err
 	}
+
 	value, err = edit(base)
 	if err != nil {
 		return nil, nil, err
@@ -92,9 +98,12 @@ func (a *Agent) applyEdit(edit Edit) (base, value *ring.State, err error) {
 	if value == nil {
 		return base, nil, nil
 	}
+
 	if _, member := base.Member(a.opts.Self); !member {
 		return nil, nil, ErrNotMember
 	}
+
+	// Validate the result as the voters will, from its encoding.
 	raw, err := value.Encode()
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrInvalidEdit, err)
@@ -104,8 +113,8 @@ func (a *Agent) applyEdit(edit Edit) (base, value *ring.State, err error) {
 }
 
 // decideSuccessor proposes value as the cluster state that follows base, and runs Paxos until this or another node's
-// proposal has been decided. It returns the cluster state that is then current. The parameter above is an exclusive
-// lower bound for the round numbers of its ballots.
+// proposal has been decided. It returns the cluster state that is then current. Its ballots have round numbers higher
+// than above.
 func (a *Agent) decideSuccessor(ctx context.Context, base *ring.State, value []byte, above uint64) (*ring.State, error) {
 	tracker := &responseTracker{base: base, lastErr: make(map[ring.NodeID]error), completed: make(map[ring.NodeID]bool)}
 	for attempt := 0; ; attempt++ {
@@ -117,10 +126,14 @@ func (a *Agent) decideSuccessor(ctx context.Context, base *ring.State, value []b
 		if err != nil {
 			return nil, a.undecidedError(ctx, tracker, err)
 		}
+
 		start := a.opts.Clock.Now()
 		r := NewRound(base.Name(), base.Voters, b, value)
-		// A round takes two fsyncs in sequence, so allow for twice that at the speed of the one that we have just done.
-		a.runRound(ctx, r, tracker, min(max(initialAttemptTimeout<<min(attempt, 10), 4*start.Sub(reserving)), maxAttemptTimeout))
+		// A round takes two fsyncs in sequence, so allow it at least four times as long as the fsync that reserved the
+		// ballot.
+		fsyncTime := start.Sub(reserving)
+		timeout := max(initialAttemptTimeout<<min(attempt, 10), 4*fsyncTime)
+		a.runRound(ctx, r, tracker, min(timeout, maxAttemptTimeout))
 		switch r.Phase() {
 		case Decided:
 			return a.commitDecision(base.Name(), r.Value)
@@ -132,6 +145,8 @@ func (a *Agent) decideSuccessor(ctx context.Context, base *ring.State, value []b
 		case Conflicting:
 			return nil, a.reportConflict(ctx, r.Conflict, r.ConflictNode)
 		}
+
+		// The ballot lost or timed out. Back off, and retry above the highest round that a voter reported.
 		above = max(above, r.HighestRound)
 		if err := clock.Sleep(ctx, a.opts.Clock, a.retryDelay(attempt, a.opts.Clock.Now().Sub(start))); err != nil {
 			return nil, a.undecidedError(ctx, tracker, err)
@@ -228,6 +243,7 @@ func (a *Agent) runPhase(ctx context.Context, r *Round, tracker *responseTracker
 	m := r.Request()
 	m.PendingBuckets = a.localPendingBuckets()
 	body, err := a.history.compress(m).Encode()
+
 	responses := make(chan voterResponse, len(r.voters))
 	for _, id := range r.voters {
 		a.spawn(func() {
@@ -242,6 +258,7 @@ func (a *Agent) runPhase(ctx context.Context, r *Round, tracker *responseTracker
 			responses <- got
 		})
 	}
+
 	received := 0
 	for phase := r.Phase(); r.Phase() == phase && ctx.Err() == nil; received++ {
 		tracker.receiveOne(ctx, r, responses)
@@ -249,6 +266,7 @@ func (a *Agent) runPhase(ctx context.Context, r *Round, tracker *responseTracker
 	if r.Phase() != Lost {
 		return
 	}
+
 	// Rejections can defeat the ballot before all voters have responded. Wait briefly for the rest, so that an
 	// UndecidedError does not report healthy voters as unresponsive.
 	lingerCtx, cancel := clock.WithTimeout(ctx, a.opts.Clock, lingerTimeout)
@@ -289,10 +307,12 @@ func (t *responseTracker) receiveOne(ctx context.Context, r *Round, responses <-
 	if ctx.Err() != nil {
 		return // the request was canceled on our side, so do not record the voter as unresponsive
 	}
+
 	if got.err == nil && (got.m.Base != r.Base || got.m.Ballot != r.Ballot) {
 		got.err = fmt.Errorf("%w: %s for a different ballot", ErrMalformedMessage, got.m.Kind)
 	}
-	t.lastErr[got.from], t.completed[got.from] = got.err, true
+	t.lastErr[got.from] = got.err
+	t.completed[got.from] = true
 	if got.err != nil {
 		r.Fail(got.from)
 		return
@@ -339,6 +359,7 @@ func (a *Agent) queuedError(cause error) error {
 		return fmt.Errorf("waiting for an earlier proposal on this node: %w", cause)
 	}
 	e := *prev
-	e.Cause, e.Pending = cause, false
+	e.Cause = cause
+	e.Pending = false
 	return &e
 }

@@ -79,12 +79,15 @@ func (a *Agent) proposeAccepted(s LocalState) {
 	if a.opts.Abstain() != "" || a.Alarm() != "" {
 		return
 	}
+
+	// Take proposeMu only if it is free.
 	select {
 	case a.proposeMu <- struct{}{}:
 		defer a.proposeMu.unlock()
 	default:
 		return
 	}
+
 	ctx, cancel := clock.WithTimeout(a.ctx, a.opts.Clock, recoveryTimeout)
 	defer cancel()
 	after, err := a.decideSuccessor(ctx, s.Current, s.Acceptor.Value, 0)

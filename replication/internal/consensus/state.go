@@ -34,13 +34,17 @@ func (s LocalState) Name() ring.Name {
 // that this node should fetch the sender's cluster state and try again.
 func (s LocalState) Respond(from ring.NodeID, m Message) (next LocalState, resp Message, save bool) {
 	resp = Message{Base: m.Base, Ballot: m.Ballot, Current: s.Name()}
+
+	// Only a request for the successor of our current cluster state gets as far as a vote.
 	switch {
 	case namesConflict(s.Name(), m.Base):
 		s = s.withAlarm(m.Base, from)
-		resp.Kind, resp.Reason = KindConflict, s.Alarm
+		resp.Kind = KindConflict
+		resp.Reason = s.Alarm
 		return s, resp, false
 	case s.Name().Compare(m.Base) > 0:
-		resp.Kind, resp.State = KindState, s.Current.Raw()
+		resp.Kind = KindState
+		resp.State = s.Current.Raw()
 		return s, resp, false
 	case m.Kind == KindFetch:
 		resp.Kind = KindCurrent
@@ -49,8 +53,10 @@ func (s LocalState) Respond(from ring.NodeID, m Message) (next LocalState, resp 
 		resp.Kind = KindBehind
 		return s, resp, false
 	}
+
 	if reason := s.rejectionReason(from, m); reason != "" {
-		resp.Kind, resp.Reason = KindRejected, reason
+		resp.Kind = KindRejected
+		resp.Reason = reason
 		return s, resp, false
 	}
 	return s.castVote(m, resp)
@@ -63,16 +69,24 @@ func (s LocalState) castVote(m, resp Message) (next LocalState, _ Message, save 
 	var ok bool
 	if m.Kind == KindPrepare {
 		next.Acceptor, ok = s.Acceptor.Prepare(m.Ballot)
-		resp.Kind, resp.Accepted, resp.State = KindPromise, s.Acceptor.Accepted, s.Acceptor.Value
+		resp.Kind = KindPromise
+		resp.Accepted = s.Acceptor.Accepted
+		resp.State = s.Acceptor.Value
 	} else {
 		next.Acceptor, ok = s.Acceptor.Accept(m.Ballot, m.State)
 		resp.Kind = KindAccepted
 	}
+
 	if !ok {
-		resp.Kind, resp.Accepted, resp.State = KindRejected, Ballot{}, nil
-		resp.Promised, resp.Reason = s.Acceptor.Promised, "a higher ballot was promised"
+		resp.Kind = KindRejected
+		resp.Accepted = Ballot{}
+		resp.State = nil
+		resp.Promised = s.Acceptor.Promised
+		resp.Reason = "a higher ballot was promised"
 		return s, resp, false
 	}
+
+	// A repeated request changes nothing, and needs no fsync.
 	save = next.Acceptor.Promised != s.Acceptor.Promised || next.Acceptor.Accepted != s.Acceptor.Accepted
 	return next, resp, save
 }
@@ -193,7 +207,8 @@ func (s LocalState) withRecord(saved []byte) (LocalState, error) {
 		return s, fmt.Errorf("%w: acceptor record is for cluster state %s, but the stored state is %s: an fsynced write was lost", ErrBadRecord, r.Base, s.Name())
 	}
 	if r.Base == s.Name() {
-		s.Round, s.Acceptor = r.Round, r.Acceptor
+		s.Round = r.Round
+		s.Acceptor = r.Acceptor
 	}
 	return s, nil
 }

@@ -33,11 +33,16 @@ func (h *Handoff) pickRecipients(hint *storage.Hint, primaries []ring.NodeID) []
 			targetDown = true
 		}
 	}
+
+	// A reference hint is not the only copy, so the other primaries need it only under pressure.
 	if !targetDown || hint.Object == nil && !h.isUnderPressure() {
 		return recipients
 	}
 	for _, id := range primaries {
-		if id != h.opts.Store.NodeID() && h.opts.Cluster.Up(id) && !slices.Contains(hint.Noted, id) && !slices.Contains(recipients, id) {
+		if id == h.opts.Store.NodeID() || !h.opts.Cluster.Up(id) {
+			continue
+		}
+		if !slices.Contains(hint.Noted, id) && !slices.Contains(recipients, id) {
 			recipients = append(recipients, id)
 		}
 	}
@@ -101,8 +106,10 @@ func (s *batchSender) add(d delivery) {
 	if d.object != nil && s.h.opts.Cluster.ClusterState().Discarded(d.record.Key.Bucket, d.object.Generation) {
 		return // the bucket was dropped, and gc.BucketPurger will delete the hint
 	}
-	s.batch, s.bytes = append(s.batch, d), s.bytes+d.object.Size()
-	if len(s.batch) == message.MaxBatchJoins || s.bytes >= maxBatchBytes || s.h.opts.Cluster.ClusterState().Format < message.JoinBatchLevel {
+	s.batch = append(s.batch, d)
+	s.bytes += d.object.Size()
+	isFull := len(s.batch) == message.MaxBatchJoins || s.bytes >= maxBatchBytes
+	if isFull || s.h.opts.Cluster.ClusterState().Format < message.JoinBatchLevel {
 		s.flush()
 	}
 }
@@ -110,8 +117,13 @@ func (s *batchSender) add(d delivery) {
 // flush starts the delivery of the hints that were added. It blocks while too many are in flight.
 func (s *batchSender) flush() {
 	batch := s.batch
+
+	// One semaphore enforces the limits on bytes, batches and hints in flight: a batch takes the largest of its shares of
+	// the three.
 	weight := int64(min(max(s.bytes, maxInFlightBytes/s.h.opts.MaxInFlight, len(batch)*(maxInFlightBytes/maxInFlightHints)), maxInFlightBytes))
-	s.batch, s.bytes = nil, 0
+	s.batch = nil
+	s.bytes = 0
+
 	if len(batch) == 0 || s.memory.Acquire(s.h.Context(), weight) != nil {
 		return // nothing to send, or the node is shutting down
 	}
@@ -132,15 +144,18 @@ func (h *Handoff) deliverBatch(batch []delivery) {
 			}
 		}
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(byRecipient)) {
 		if len(byRecipient[id]) > 1 {
 			h.sendBatch(id, byRecipient[id])
 		}
 	}
+
 	for _, d := range batch {
 		// Skip recipients that have gone down, because each remaining hint of the batch would wait for its own timeout.
 		rest := slices.DeleteFunc(d.recipients, func(id ring.NodeID) bool { return slices.Contains(d.acked, id) || !h.opts.Cluster.Up(id) })
-		if d.acked = append(d.acked, h.sendObject(d.record.Key, d.object, rest)...); len(d.acked) == 0 {
+		d.acked = append(d.acked, h.sendObject(d.record.Key, d.object, rest)...)
+		if len(d.acked) == 0 {
 			continue
 		}
 		if err := h.recordAcks(d.record, d.acked); err != nil {
@@ -154,11 +169,15 @@ func (h *Handoff) sendBatch(to ring.NodeID, hints []*delivery) {
 	if h.opts.Budget.Wait(h.Context()) != nil {
 		return // the node is shutting down
 	}
-	records, size := make([]storage.Record, len(hints)), 0
+
+	records := make([]storage.Record, len(hints))
+	size := 0
 	for i, d := range hints {
-		records[i], size = storage.Record{Key: d.record.Key, Object: d.object}, size+d.object.Size()
+		records[i] = storage.Record{Key: d.record.Key, Object: d.object}
+		size += d.object.Size()
 	}
 	h.opts.Budget.Pay(size)
+
 	ctx, cancel := clock.WithTimeout(h.Context(), h.opts.Clock, h.deliveryTimeout(size))
 	defer cancel()
 	stored, err := h.opts.Cluster.DeliverBatch(ctx, to, records)
@@ -166,6 +185,7 @@ func (h *Handoff) sendBatch(to ring.NodeID, hints []*delivery) {
 		h.Update(func(s *Stats) { s.Failed++ })
 		return
 	}
+
 	for i, d := range hints {
 		if message.IsBitSet(stored, i) {
 			d.acked = append(d.acked, to)
@@ -181,12 +201,14 @@ func (h *Handoff) sendObject(key storage.Key, object *causal.Object, recipients 
 	if object == nil {
 		return recipients // the hint refers to a local object that no longer exists, so treat it as delivered
 	}
+
 	var acked []ring.NodeID
 	for _, id := range recipients {
 		if h.opts.Budget.Wait(h.Context()) != nil {
 			break // the node is shutting down
 		}
 		h.opts.Budget.Pay(object.Size())
+
 		ctx, cancel := clock.WithTimeout(h.Context(), h.opts.Clock, h.deliveryTimeout(object.Size()))
 		err := h.opts.Cluster.Deliver(ctx, id, key.Bucket, key.Key, object)
 		cancel()
@@ -217,9 +239,13 @@ func (h *Handoff) absorbHint(key storage.Key) {
 		if h.opts.Cluster.ClusterState().Discarded(key.Bucket, stored.Object.Generation) {
 			return nil
 		}
+
 		tx.Join(stored.Object)
 		ref := *stored
-		ref.Object, ref.Noted, ref.Mark = nil, nil, h.opts.Rand()
+		// The new mark keeps acks for the old content from deleting the reference.
+		ref.Object = nil
+		ref.Noted = nil
+		ref.Mark = h.opts.Rand()
 		tx.SetHint(&ref)
 		return nil
 	})
@@ -238,6 +264,7 @@ func (h *Handoff) recordAcks(record storage.HintRecord, acked []ring.NodeID) err
 		if stored == nil || stored.Mark != record.Hint.Mark {
 			return nil // the hint was deleted or updated in the meantime, so the acks do not cover its current content
 		}
+
 		next := *stored
 		next.Noted = slices.Compact(slices.Sorted(slices.Values(slices.Concat(stored.Noted, acked))))
 		if h.canDelete(&next, writeReplicas(tx.Partition().Entry)) {
@@ -248,6 +275,7 @@ func (h *Handoff) recordAcks(record storage.HintRecord, acked []ring.NodeID) err
 		tx.SetHint(&next)
 		return nil
 	})
+
 	if deleted && err == nil {
 		h.Update(func(s *Stats) { s.Deleted++ })
 	}
@@ -266,10 +294,13 @@ func (h *Handoff) canDelete(hint *storage.Hint, primaries []ring.NodeID) bool {
 	hasCopy := func(id ring.NodeID) bool {
 		return slices.Contains(hint.Noted, id) || (id == h.opts.Store.NodeID() && hint.Object == nil)
 	}
+
 	targets := resolveTargets(hint, primaries)
 	if !slices.ContainsFunc(targets, func(id ring.NodeID) bool { return !hasCopy(id) }) {
 		return true
 	}
+
+	// Some target lacks the write, so only pressure justifies deleting the hint.
 	if !h.isUnderPressure() {
 		return false
 	}

@@ -87,7 +87,8 @@ type Stats struct {
 
 // New returns a Handoff. Call Start to begin delivering hints.
 func New(opts Options) *Handoff {
-	opts.MaxInFlight, opts.PressureThreshold = cmp.Or(opts.MaxInFlight, 32), cmp.Or(opts.PressureThreshold, 1_000_000)
+	opts.MaxInFlight = cmp.Or(opts.MaxInFlight, 32)
+	opts.PressureThreshold = cmp.Or(opts.PressureThreshold, 1_000_000)
 	h := &Handoff{opts: opts, interval: minPassInterval}
 	h.Worker = background.NewWorker(background.WorkerOptions{
 		Name: "handoff", Clock: opts.Clock, Logger: opts.Logger, Work: h.runPass, WakeOn: background.NodeUp | background.StateChanged | background.DataRepaired,
@@ -144,6 +145,7 @@ func (h *Handoff) deliverAll() (attempted bool, err error) {
 	sender := &batchSender{h: h, memory: semaphore.NewWeighted(maxInFlightBytes)}
 	defer sender.wg.Wait()
 	defer sender.flush()
+
 	var oldest causal.Stamp
 	for record, err := range h.opts.Store.Hints.All(h.Context(), nil) {
 		if err != nil {
@@ -152,17 +154,22 @@ func (h *Handoff) deliverAll() (attempted bool, err error) {
 		if oldest == 0 || record.Hint.Since < oldest {
 			oldest = record.Hint.Since
 		}
+
 		if o := record.Hint.Object; o != nil && h.opts.Cluster.ClusterState().Discarded(record.Key.Bucket, o.Generation) {
 			continue // the bucket was dropped, and gc.BucketPurger will delete the hint
 		}
+
 		primaries := h.primariesOf(record.Key)
 		if record.Hint.Object != nil && slices.Contains(primaries, h.opts.Store.NodeID()) {
-			h.absorbHint(record.Key) // this node became a replica of the key: merge the hint into its copy, which the next pass delivers
+			// This node became a replica of the key: merge the hint into its copy, which the next pass delivers.
+			h.absorbHint(record.Key)
 			attempted = true
 			continue
 		}
+
 		recipients := h.pickRecipients(record.Hint, primaries)
 		if len(recipients) == 0 {
+			// After a rebalance, all of the key's current replicas may already have acknowledged the hint.
 			if h.canDelete(record.Hint, primaries) { // after a rebalance, all of the key's current replicas may already have acknowledged the hint
 				if err := h.recordAcks(record, nil); err != nil {
 					h.reportFailure("delete hint", err)
@@ -170,16 +177,21 @@ func (h *Handoff) deliverAll() (attempted bool, err error) {
 			}
 			continue
 		}
+
+		// A reference hint delivers whatever this node stores under the key now.
 		object := record.Hint.Object
 		if object == nil {
-			if object, err = h.opts.Store.Read(h.Context(), record.Key); err != nil {
+			object, err = h.opts.Store.Read(h.Context(), record.Key)
+			if err != nil {
 				h.reportFailure("read object of reference hint", err)
 				continue
 			}
 		}
+
 		attempted = true
 		sender.add(delivery{record: record, object: object, recipients: recipients})
 	}
+
 	h.oldest.Store(uint64(oldest))
 	return attempted, nil
 }

@@ -241,6 +241,7 @@ func (h *Health) syncWithGossip() {
 	peers := h.opts.Members.Peers()
 	h.mu.Lock()
 	defer h.unlockAndLog()
+
 	listed := make(map[ring.NodeID]bool, len(peers))
 	for _, p := range peers {
 		if p.ID == h.opts.Self {
@@ -249,6 +250,8 @@ func (h *Health) syncWithGossip() {
 		listed[p.ID] = true
 		h.observePeerLocked(p, peers)
 	}
+
+	// Mark the nodes that have left gossip as down. Sorting keeps simulations deterministic.
 	for _, id := range slices.Sorted(maps.Keys(h.nodes)) {
 		record := h.nodes[id]
 		if listed[id] || !record.InGossip {
@@ -259,6 +262,7 @@ func (h *Health) syncWithGossip() {
 			h.markDownLocked(record, reasonGossip)
 		}
 	}
+
 	h.publishLocked()
 }
 
@@ -273,12 +277,16 @@ func (h *Health) observePeerLocked(p ring.Peer, peers []ring.Peer) {
 	if record.Peer.Nonce != p.Nonce {
 		record.ChangedAt = h.opts.Clock.Now()
 	}
+
 	restarted := record.Peer.Nonce != p.Nonce || !record.InGossip
 	former := func(q ring.Peer) bool { return q.ID == p.ID && q.Nonce == record.Peer.Nonce }
+	// If two live processes claim the same node ID, keep the one that started later, which has the higher nonce.
 	if p.Nonce < record.Peer.Nonce && record.Peer.RPC != p.RPC && slices.ContainsFunc(peers, former) {
-		return // two live processes claim the same node ID: keep the one that started later, which has the higher nonce
+		return
 	}
-	record.Peer, record.InGossip = p, true
+
+	record.Peer = p
+	record.InGossip = true
 	switch {
 	case record.isLeaving() && record.Up:
 		h.markDownLocked(record, reasonLeaving)
@@ -300,8 +308,13 @@ func (h *Health) removeIfGoneLocked(record *nodeRecord) bool {
 
 func (h *Health) markDownLocked(record *nodeRecord, reason string) {
 	now := h.opts.Clock.Now()
-	record.Up, record.Reason, record.Since, record.ChangedAt, record.logged = false, reason, now, now, false
-	record.Cause, record.Detail = "", ""
+	record.Up = false
+	record.Reason = reason
+	record.Since = now
+	record.ChangedAt = now
+	record.logged = false
+	record.Cause = ""
+	record.Detail = ""
 	if reason == reasonLeaving {
 		h.queueDownLogLocked(record)
 	}

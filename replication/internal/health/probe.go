@@ -40,7 +40,8 @@ func (h *Health) startProbingLocked(record *nodeRecord, firstTimeout time.Durati
 	if record.probing || h.closed {
 		return
 	}
-	record.probing, record.probeSoon = true, false
+	record.probing = true
+	record.probeSoon = false
 	h.probes.Go(func() { h.probeLoop(record, firstTimeout) })
 }
 
@@ -53,7 +54,9 @@ func (h *Health) probeLoop(record *nodeRecord, timeout time.Duration) {
 		if h.ctx.Err() != nil {
 			return
 		}
-		if wait, timeout = min(2*wait, maxProbeInterval), ProbeTimeout; expedited {
+		wait = min(2*wait, maxProbeInterval)
+		timeout = ProbeTimeout
+		if expedited {
 			wait = minProbeInterval
 		}
 	}
@@ -66,17 +69,23 @@ func (h *Health) waitForNextProbe(record *nodeRecord, wait time.Duration) (exped
 	if clock.Sleep(h.ctx, h.opts.Clock, minProbeInterval) != nil {
 		return false
 	}
+
+	// Sleep for the rest of the backoff, unless expediteProbeLocked has been called or is called meanwhile.
 	ctx, wake := context.WithCancel(h.ctx)
 	defer wake()
 	h.mu.Lock()
-	if record.wake = wake; record.probeSoon {
+	record.wake = wake
+	if record.probeSoon {
 		wake()
 	}
 	h.mu.Unlock()
 	_ = clock.Sleep(ctx, h.opts.Clock, wait-minProbeInterval) // an interrupted sleep is not an error
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	expedited, record.probeSoon, record.wake = record.probeSoon, false, nil
+	expedited = record.probeSoon
+	record.probeSoon = false
+	record.wake = nil
 	return expedited
 }
 
@@ -88,30 +97,41 @@ func (h *Health) recordProbe(record *nodeRecord, failure error) (done bool) {
 		h.mu.Unlock()
 		return true
 	}
+
 	usable := failure == nil && !record.isLeaving()
 	if failure != nil && !record.Up {
 		record.recordCauseLocked(failure)
 	}
-	changed, downFor := usable != record.Up, h.opts.Clock.Now().Sub(record.Since)
+	changed := usable != record.Up
+	downFor := h.opts.Clock.Now().Sub(record.Since)
 	level := slog.LevelDebug // if the outage was too brief to be logged, log its end only at debug level
 	if record.logged {
 		level = slog.LevelInfo
 	}
+
 	switch {
 	case !usable && !record.Up && downFor >= logDelay:
 		h.queueDownLogLocked(record)
 	case changed && usable:
-		record.Up, record.Reason, record.Since, record.ChangedAt = true, "", time.Time{}, h.opts.Clock.Now()
-		record.Cause, record.Detail = "", ""
+		record.Up = true
+		record.Reason = ""
+		record.Since = time.Time{}
+		record.ChangedAt = h.opts.Clock.Now()
+		record.Cause = ""
+		record.Detail = ""
 	case changed:
 		h.markDownLocked(record, reasonProbe)
 		record.recordCauseLocked(failure)
 	}
+
 	done = usable && record.InGossip
 	record.probing = !done
-	node, wasLogged := record.Node, record.logged
+	node := record.Node
+	wasLogged := record.logged
 	h.publishLocked()
 	h.unlockAndLog()
+
+	// The callbacks run without the lock, and see the new snapshot.
 	if changed && usable {
 		h.opts.Logger.Log(h.ctx, level, "node is up", slog.String("peer", node.Peer.Name), slog.String("peer_id", id.String()), slog.Duration("after", downFor))
 		h.opts.OnUp(id)
@@ -126,7 +146,9 @@ func (h *Health) recordProbe(record *nodeRecord, failure error) (done bool) {
 // handshake, which an operator must fix, the "node is down" log line is repeated with the new cause.
 func (r *nodeRecord) recordCauseLocked(failure error) {
 	before := r.Cause
-	if r.Cause, r.Detail = classifyProbeError(failure); r.Cause != before && (r.Cause == request.CauseSecret || r.Cause == request.CauseRefused) {
+	r.Cause, r.Detail = classifyProbeError(failure)
+	needsOperator := r.Cause == request.CauseSecret || r.Cause == request.CauseRefused
+	if r.Cause != before && needsOperator {
 		r.logged = false
 	}
 }
@@ -134,18 +156,21 @@ func (r *nodeRecord) recordCauseLocked(failure error) {
 // sendProbe pings the node at its last known address. Any response counts as success, including an error other than a
 // failed disk.
 func (h *Health) sendProbe(ctx context.Context, record *nodeRecord, timeout time.Duration) error {
-	h.mu.Lock() // read the address under the lock, because the published health snapshot may be out of date
+	// Read the address under the lock, because the published health snapshot may be out of date.
+	h.mu.Lock()
 	target := rpc.Target{ID: record.Peer.ID, Addr: record.Peer.RPC}
 	h.mu.Unlock()
 	if target.Addr == "" {
 		return errNoAddress
 	}
+
 	ctx, cancel := clock.WithTimeout(ctx, h.opts.Clock, max(timeout, h.Timeout(target.ID)))
 	defer cancel()
 	ping := rpc.Call{Method: Ping, Class: rpc.Small, Immediate: true}
 	_, err := h.opts.Dial.Call(ctx, target, ping)
 	if errors.Is(err, rpc.ErrBroken) {
-		_, err = h.opts.Dial.Call(ctx, target, ping) // a broken connection does not prove that the node is down, so ping again on a new one
+		// A broken connection does not prove that the node is down, so ping again on a new one.
+		_, err = h.opts.Dial.Call(ctx, target, ping)
 	}
 	if remote := (*rpc.RemoteError)(nil); errors.As(err, &remote) && remote.Code != CodeStoreFailed {
 		return nil
@@ -187,10 +212,13 @@ func (h *Health) ProbeNow(ctx context.Context, id ring.NodeID) bool {
 	if record == nil {
 		return id == h.opts.Self
 	}
+
 	err := h.sendProbe(ctx, record, ProbeTimeout)
 	if err == nil || ctx.Err() != nil {
 		return h.Up(id)
 	}
+
+	// The node may have been removed during the probe.
 	h.mu.Lock()
 	defer h.unlockAndLog()
 	if h.nodes[id] == record {

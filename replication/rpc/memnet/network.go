@@ -51,7 +51,8 @@ func (n *Network) Mend(a, b string) { n.setCut(a, b, false) }
 func (n *Network) setCut(a, b string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cuts[[2]string{a, b}], n.cuts[[2]string{b, a}] = cut, cut
+	n.cuts[[2]string{a, b}] = cut
+	n.cuts[[2]string{b, a}] = cut
 	n.changed.Broadcast()
 }
 
@@ -90,12 +91,14 @@ func (h *Host) Listen(addr string) (net.Listener, error) {
 // partition heals or ctx is done.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n := h.net
+	// A sync.Cond cannot wait for a context, so wake the loop below when ctx is done.
 	stop := context.AfterFunc(ctx, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.changed.Broadcast()
 	})
 	defer stop()
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for n.cuts[[2]string{h.name, hostOf(addr)}] && ctx.Err() == nil {
@@ -104,14 +107,17 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+
 	l := n.listeners[addr]
 	if l == nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, errRefused)
 	}
+
 	local := &conn{net: n, from: h.name, to: hostOf(addr)}
 	remote := &conn{net: n, from: local.to, to: h.name, peer: local}
 	local.peer = remote
-	n.conns[local], n.conns[remote] = struct{}{}, struct{}{}
+	n.conns[local] = struct{}{}
+	n.conns[remote] = struct{}{}
 	l.backlog = append(l.backlog, remote)
 	n.changed.Broadcast()
 	return local, nil
@@ -195,6 +201,7 @@ var _ net.Conn = (*conn)(nil)
 func (c *conn) Read(p []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+
 	for {
 		cut := c.net.cuts[[2]string{c.from, c.to}]
 		switch {
@@ -218,6 +225,7 @@ func (c *conn) Read(p []byte) (int, error) {
 func (c *conn) Write(p []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
+
 	sent := 0
 	for {
 		switch {
@@ -228,6 +236,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		case sent == len(p):
 			return sent, nil
 		}
+
 		if free := windowSize - len(c.peer.unread); free > 0 {
 			n := min(free, len(p)-sent)
 			c.peer.unread = append(c.peer.unread, p[sent:sent+n]...)
@@ -246,14 +255,16 @@ func (c *conn) Close() error {
 	if c.closed {
 		return net.ErrClosed
 	}
-	c.closed, c.peer.eof = true, true
+	c.closed = true
+	c.peer.eof = true
 	delete(c.net.conns, c)
 	c.net.changed.Broadcast()
 	return nil
 }
 
 func (c *conn) resetLocked() {
-	c.reset, c.unread = true, nil
+	c.reset = true
+	c.unread = nil
 	delete(c.net.conns, c)
 	c.net.changed.Broadcast()
 }
