@@ -55,64 +55,64 @@ func newFramedConn(conn net.Conn, in *bufio.Reader, memUsed *atomic.Int64, l con
 
 // send queues an RPC message for writeLoop, without blocking. If it returns an error, no part of the message will be
 // written.
-func (w *framedConn) send(f *frame) error {
+func (fc *framedConn) send(f *frame) error {
 	size := int64(len(f.body))
-	if size > w.limits.message {
-		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, size, w.limits.message)
+	if size > fc.limits.message {
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, size, fc.limits.message)
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.err != nil {
-		return w.err
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if fc.err != nil {
+		return fc.err
 	}
-	if w.queued+size > w.limits.queue || w.memUsed.Load()+size > w.limits.memory {
-		return fmt.Errorf("%w: %d bytes already queued", ErrBusy, w.queued)
+	if fc.queued+size > fc.limits.queue || fc.memUsed.Load()+size > fc.limits.memory {
+		return fmt.Errorf("%w: %d bytes already queued", ErrBusy, fc.queued)
 	}
 
 	if size > chunkSize {
-		w.large = append(w.large, &chunkedMessage{final: *f, rest: f.body})
-		w.addQueuedLocked(size)
+		fc.large = append(fc.large, &chunkedMessage{final: *f, rest: f.body})
+		fc.addQueuedLocked(size)
 	} else {
-		before := len(w.small)
-		w.small = appendFrame(w.small, f)
-		w.addQueuedLocked(int64(len(w.small) - before))
+		before := len(fc.small)
+		fc.small = appendFrame(fc.small, f)
+		fc.addQueuedLocked(int64(len(fc.small) - before))
 	}
 
 	// Wake writeLoop, unless a wakeup is already pending.
 	select {
-	case w.wake <- struct{}{}:
+	case fc.wake <- struct{}{}:
 	default:
 	}
 	return nil
 }
 
-func (w *framedConn) addQueuedLocked(n int64) {
-	w.queued += n
-	w.memUsed.Add(n)
+func (fc *framedConn) addQueuedLocked(n int64) {
+	fc.queued += n
+	fc.memUsed.Add(n)
 }
 
 // writeLoop sends queued frames until the connection closes. Each write contains all queued small frames and at most
 // one chunk of a large message. Before writing, the loop yields the CPU so that other goroutines can add their frames
 // to the batch, because a system call costs more than most messages.
-func (w *framedConn) writeLoop() {
+func (fc *framedConn) writeLoop() {
 	var buffer []byte
 	for {
 		select {
-		case <-w.wake:
+		case <-fc.wake:
 			runtime.Gosched()
-		case <-w.done:
+		case <-fc.done:
 			return
 		}
 
 		// Write until the queue is empty.
 		for {
-			buffer = w.nextBatch(buffer[:0])
+			buffer = fc.nextBatch(buffer[:0])
 			if len(buffer) == 0 {
 				break
 			}
-			if _, err := w.conn.Write(buffer); err != nil {
-				w.closeWithError(err)
+			if _, err := fc.conn.Write(buffer); err != nil {
+				fc.closeWithError(err)
 				return
 			}
 		}
@@ -125,33 +125,33 @@ func (w *framedConn) writeLoop() {
 
 // nextBatch dequeues the bytes for the next write to the socket. It takes ownership of the given buffer, which must be
 // empty.
-func (w *framedConn) nextBatch(buffer []byte) []byte {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (fc *framedConn) nextBatch(buffer []byte) []byte {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	// Common case, no chunked messages: swap buffers instead of copying.
-	if len(w.large) == 0 { // common case, no chunked messages: swap buffers instead of copying
-		batch := w.small
-		w.small = buffer
-		w.addQueuedLocked(-int64(len(batch)))
+	if len(fc.large) == 0 { // common case, no chunked messages: swap buffers instead of copying
+		batch := fc.small
+		fc.small = buffer
+		fc.addQueuedLocked(-int64(len(batch)))
 		return batch
 	}
 
 	// Small messages go first, followed by one chunk of the large message whose turn it is.
-	buffer = append(buffer, w.small...)
-	w.addQueuedLocked(-int64(len(w.small)))
-	w.small = w.small[:0]
-	m := w.large[0]
-	w.large = w.large[1:]
+	buffer = append(buffer, fc.small...)
+	fc.addQueuedLocked(-int64(len(fc.small)))
+	fc.small = fc.small[:0]
+	m := fc.large[0]
+	fc.large = fc.large[1:]
 	if len(m.rest) > chunkSize {
 		buffer = appendFrame(buffer, &frame{kind: kindChunk, id: m.final.id, body: m.rest[:chunkSize]})
 		m.rest = m.rest[chunkSize:]
-		w.addQueuedLocked(-chunkSize)
-		w.large = append(w.large, m)
+		fc.addQueuedLocked(-chunkSize)
+		fc.large = append(fc.large, m)
 		return buffer
 	}
 
 	// The last chunk is sent with the message's own header, which tells the receiver that the message is complete.
-	w.addQueuedLocked(-int64(len(m.rest)))
+	fc.addQueuedLocked(-int64(len(m.rest)))
 	m.final.body = m.rest
 	return appendFrame(buffer, &m.final)
 }
@@ -159,9 +159,9 @@ func (w *framedConn) nextBatch(buffer []byte) []byte {
 // readMessage returns the next complete message, reassembling it from chunks if necessary. When the caller is done with
 // the message, it must subtract frame.reserved from the memory counter memUsed. A frame of any kind other than the
 // given ones is a protocol error. After any error, the caller must close the connection and call releaseChunks.
-func (w *framedConn) readMessage(allowed ...frameKind) (frame, error) {
+func (fc *framedConn) readMessage(allowed ...frameKind) (frame, error) {
 	for {
-		b, err := readFrame(w.in)
+		b, err := readFrame(fc.in)
 		if err != nil {
 			return frame{}, err
 		}
@@ -169,35 +169,35 @@ func (w *framedConn) readMessage(allowed ...frameKind) (frame, error) {
 		if err != nil {
 			return frame{}, err
 		}
-		w.frames.Add(1)
+		fc.frames.Add(1)
 
-		chunks := w.chunks[f.id]
+		chunks := fc.chunks[f.id]
 		size := totalLen(chunks) + int64(len(f.body))
 		switch {
-		case chunks != nil && size > w.limits.message:
-			return frame{}, fmt.Errorf("%w: chunked message exceeds %d bytes", errFrame, w.limits.message)
+		case chunks != nil && size > fc.limits.message:
+			return frame{}, fmt.Errorf("%w: chunked message exceeds %d bytes", errFrame, fc.limits.message)
 		case f.kind != kindChunk && !slices.Contains(allowed, f.kind):
 			return frame{}, fmt.Errorf("%w: unexpected frame kind %d", errFrame, f.kind)
 		case f.kind != kindChunk:
 			if chunks != nil {
-				delete(w.chunks, f.id)
+				delete(fc.chunks, f.id)
 				// Concatenate the chunks once, because growing a buffer would allocate several times the message size.
 				f.body = slices.Concat(append(chunks, f.body)...)
 				f.reserved = totalLen(chunks)
-				w.partial -= f.reserved
+				fc.partial -= f.reserved
 			}
 			return f, nil
-		case w.partial+chunkSize > w.limits.memory/2, w.memUsed.Load()+chunkSize > w.limits.memory:
+		case fc.partial+chunkSize > fc.limits.memory/2, fc.memUsed.Load()+chunkSize > fc.limits.memory:
 			// The endpoint is at its memory limit, or this connection's partial messages would use over half of it.
 			return frame{}, errMemory
 		}
 
 		// Keep the chunk until the message's final frame arrives.
-		w.chunks[f.id] = append(chunks, f.body)
-		w.partial += chunkSize
-		w.memUsed.Add(chunkSize)
-		if w.onChunk != nil {
-			w.onChunk(f.id)
+		fc.chunks[f.id] = append(chunks, f.body)
+		fc.partial += chunkSize
+		fc.memUsed.Add(chunkSize)
+		if fc.onChunk != nil {
+			fc.onChunk(f.id)
 		}
 	}
 }
@@ -210,30 +210,30 @@ func totalLen(chunks [][]byte) (n int64) {
 }
 
 // closeWithError closes the connection and discards queued frames. Only the first error is kept.
-func (w *framedConn) closeWithError(err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.err != nil {
+func (fc *framedConn) closeWithError(err error) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if fc.err != nil {
 		return
 	}
-	w.err = err
-	close(w.done)
-	_ = w.conn.Close() // the connection is unusable either way
-	w.addQueuedLocked(-w.queued)
-	w.small = nil
-	w.large = nil
+	fc.err = err
+	close(fc.done)
+	_ = fc.conn.Close() // the connection is unusable either way
+	fc.addQueuedLocked(-fc.queued)
+	fc.small = nil
+	fc.large = nil
 }
 
 // releaseChunks frees incomplete messages. It is called after the read loop has exited.
-func (w *framedConn) releaseChunks() {
-	w.memUsed.Add(-w.partial)
-	w.chunks = nil
-	w.partial = 0
+func (fc *framedConn) releaseChunks() {
+	fc.memUsed.Add(-fc.partial)
+	fc.chunks = nil
+	fc.partial = 0
 }
 
 // closeReason returns the error that closed the connection, or nil if it is open.
-func (w *framedConn) closeReason() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.err
+func (fc *framedConn) closeReason() error {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	return fc.err
 }

@@ -199,13 +199,13 @@ func (e *Endpoint) Send(to Target, c Call, tag int, deliver func(Reply)) *Sent {
 	e.calls.Add(1)
 	s := &Sent{e: e, tag: tag, deliver: deliver, call: c, started: e.opts.Clock.Now()}
 	s.queued = s.started
-	l, err := e.clientFor(to, c.Class)
+	client, err := e.clientFor(to, c.Class)
 	if err != nil {
 		s.finish(nil, err)
 		return s
 	}
-	s.client = l
-	l.startCall(s)
+	s.client = client
+	client.startCall(s)
 	return s
 }
 
@@ -220,22 +220,22 @@ func (e *Endpoint) clientFor(to Target, class Class) (*peerClient, error) {
 		return nil, ErrClosed
 	}
 	k := clientKey{to, class}
-	l := e.clients[k]
-	if l == nil {
-		l = &peerClient{e: e, to: to}
-		e.clients[k] = l
+	client := e.clients[k]
+	if client == nil {
+		client = &peerClient{e: e, to: to}
+		e.clients[k] = client
 	}
-	return l, nil
+	return client, nil
 }
 
 // Probe connects to addr and returns the Hello of whichever node listens there. ErrRefused means that a process is
 // alive at addr, but one side rejected the handshake.
 func (e *Endpoint) Probe(ctx context.Context, addr string) (Hello, error) {
-	w, peer, err := e.dial(ctx, Target{Addr: addr})
+	fc, peer, err := e.dial(ctx, Target{Addr: addr})
 	if err != nil {
 		return peer, err
 	}
-	w.closeWithError(ErrClosed)
+	fc.closeWithError(ErrClosed)
 	return peer, nil
 }
 
@@ -252,12 +252,12 @@ func (e *Endpoint) Close() error {
 	// Copy what has to be closed, so that mu is not held while closing it.
 	listeners := e.listeners
 	conns := make([]*framedConn, 0, len(e.served))
-	for w := range e.served {
-		conns = append(conns, w)
+	for fc := range e.served {
+		conns = append(conns, fc)
 	}
 	clients := make([]*peerClient, 0, len(e.clients))
-	for _, l := range e.clients {
-		clients = append(clients, l)
+	for _, client := range e.clients {
+		clients = append(clients, client)
 	}
 	e.mu.Unlock()
 
@@ -268,12 +268,12 @@ func (e *Endpoint) Close() error {
 			errs = append(errs, fmt.Errorf("close listener: %w", err))
 		}
 	}
-	for _, w := range conns {
-		w.closeWithError(ErrClosed)
+	for _, fc := range conns {
+		fc.closeWithError(ErrClosed)
 	}
 	slices.SortFunc(clients, func(a, b *peerClient) int { return cmp.Compare(a.to.ID, b.to.ID) })
-	for _, l := range clients {
-		l.close()
+	for _, client := range clients {
+		client.close()
 	}
 
 	e.tasks.Wait()

@@ -39,10 +39,10 @@ type Request struct {
 func (r *Request) SendReceiptAfter(delay time.Duration) clock.Timer {
 	c := r.conn.e.opts.Clock
 	id := r.id
-	w := r.conn.w
+	fc := r.conn.fc
 	arrived := c.Now()
 	return c.AfterFunc(delay, func() {
-		_ = w.send(&frame{kind: kindReceipt, id: id, timeout: c.Now().Sub(arrived)}) // a lost receipt only hastens a failover
+		_ = fc.send(&frame{kind: kindReceipt, id: id, timeout: c.Now().Sub(arrived)}) // a lost receipt only hastens a failover
 	})
 }
 
@@ -134,36 +134,36 @@ func (e *Endpoint) handleConn(conn net.Conn) {
 }
 
 // serveCalls reads calls until the connection closes, and then waits for their handlers.
-func (e *Endpoint) serveCalls(w *framedConn, hello Hello) {
+func (e *Endpoint) serveCalls(fc *framedConn, hello Hello) {
 	e.mu.Lock()
 	closed := e.closed
-	e.served[w] = struct{}{}
+	e.served[fc] = struct{}{}
 	e.mu.Unlock()
 	// Close may have run during the handshake, and then did not see this connection.
 	if closed {
-		w.closeWithError(ErrClosed)
+		fc.closeWithError(ErrClosed)
 	}
 
 	ctx, cancel := context.WithCancel(e.ctx)
-	s := &serverConn{e: e, w: w, ctx: ctx, peer: Peer{hello.Node, hello.Nonce}, slots: make(chan struct{}, e.limits.inFlight)}
-	s.tasks.Go(w.writeLoop)
+	s := &serverConn{e: e, fc: fc, ctx: ctx, peer: Peer{hello.Node, hello.Nonce}, slots: make(chan struct{}, e.limits.inFlight)}
+	s.tasks.Go(fc.writeLoop)
 	err := s.readCalls()
 
 	// Stop the handlers and the writer, and wait for them before releasing the connection's memory.
-	e.countMalformed(err, "calls", w.conn.RemoteAddr().String())
-	w.closeWithError(err)
+	e.countMalformed(err, "calls", fc.conn.RemoteAddr().String())
+	fc.closeWithError(err)
 	cancel()
 	s.tasks.Wait()
-	w.releaseChunks()
+	fc.releaseChunks()
 	e.mu.Lock()
-	delete(e.served, w)
+	delete(e.served, fc)
 	e.mu.Unlock()
 }
 
 // serverConn is the server side of one connection.
 type serverConn struct {
 	e     *Endpoint
-	w     *framedConn
+	fc    *framedConn
 	ctx   context.Context
 	peer  Peer
 	slots chan struct{}
@@ -172,7 +172,7 @@ type serverConn struct {
 
 func (s *serverConn) readCalls() error {
 	for {
-		f, err := s.w.readMessage(kindCall)
+		f, err := s.fc.readMessage(kindCall)
 		if err != nil {
 			return err
 		}
@@ -250,8 +250,8 @@ func (s *serverConn) runHandler(ctx context.Context, h Handler, f frame) {
 // a response that never comes.
 func (s *serverConn) sendResponse(id uint64, body []byte, err error) {
 	f := frame{kind: kindResponse, id: id, body: body}
-	if err == nil && int64(len(body)) > s.w.limits.message {
-		err = fmt.Errorf("%w: response of %d bytes, the limit is %d", ErrTooLarge, len(body), s.w.limits.message)
+	if err == nil && int64(len(body)) > s.fc.limits.message {
+		err = fmt.Errorf("%w: response of %d bytes, the limit is %d", ErrTooLarge, len(body), s.fc.limits.message)
 	}
 	if err != nil {
 		text := err.Error()
@@ -261,8 +261,8 @@ func (s *serverConn) sendResponse(id uint64, body []byte, err error) {
 			f.code = coded.RPCCode()
 		}
 	}
-	if err := s.w.send(&f); err != nil {
-		s.w.closeWithError(err)
+	if err := s.fc.send(&f); err != nil {
+		s.fc.closeWithError(err)
 	}
 }
 

@@ -46,15 +46,15 @@ type syncSession struct {
 }
 
 // compareKeys walks both replicas' digests in ring order, transferring the differences in batches.
-func (m *syncSession) compareKeys() error {
+func (ss *syncSession) compareKeys() error {
 	digestRequest := func(after storage.Key) *streaming.Request {
-		return &streaming.Request{Partition: m.partition, Segments: m.segments, After: after, Digests: true}
+		return &streaming.Request{Partition: ss.partition, Segments: ss.segments, After: after, Digests: true}
 	}
 	local := &streaming.Cursor{Read: func(after storage.Key) (streaming.Page, error) {
-		return m.syncer.source.Read(m.syncer.Context(), digestRequest(after))
+		return ss.syncer.source.Read(ss.syncer.Context(), digestRequest(after))
 	}}
 	remote := &streaming.Cursor{Read: func(after storage.Key) (streaming.Page, error) {
-		return m.syncer.client.ReadPage(m.syncer.Context(), m.node, digestRequest(after))
+		return ss.syncer.client.ReadPage(ss.syncer.Context(), ss.node, digestRequest(after))
 	}}
 
 	for key, err := range streaming.Compare(local, remote) {
@@ -64,45 +64,45 @@ func (m *syncSession) compareKeys() error {
 		localDigest, remoteDigest := key.Digests[0], key.Digests[1]
 		switch {
 		case remoteDigest == causal.Digest{}:
-			m.toPush = append(m.toPush, key.Key)
+			ss.toPush = append(ss.toPush, key.Key)
 		case localDigest != remoteDigest:
-			m.toPull = append(m.toPull, key.Key)
+			ss.toPull = append(ss.toPull, key.Key)
 		}
 
-		m.syncer.Update(func(stats *Stats) { stats.Keys++ })
-		if err := m.flush(streaming.MaxPageRows); err != nil {
+		ss.syncer.Update(func(stats *Stats) { stats.Keys++ })
+		if err := ss.flush(streaming.MaxPageRows); err != nil {
 			return err
 		}
 	}
-	return m.flush(1)
+	return ss.flush(1)
 }
 
 // flush fetches the objects in toPull from the peer and sends it those in toPush. Each list is processed only if it has
 // at least minBatch keys.
-func (m *syncSession) flush(minBatch int) error {
-	if len(m.toPull) >= minBatch {
-		if err := m.pullObjects(); err != nil {
+func (ss *syncSession) flush(minBatch int) error {
+	if len(ss.toPull) >= minBatch {
+		if err := ss.pullObjects(); err != nil {
 			return err
 		}
 	}
-	if len(m.toPush) < minBatch {
+	if len(ss.toPush) < minBatch {
 		return nil
 	}
-	keys := m.toPush
-	m.toPush = nil
-	return m.pushObjects(keys)
+	keys := ss.toPush
+	ss.toPush = nil
+	return ss.pushObjects(keys)
 }
 
 // pullObjects fetches the objects in toPull from the peer and merges them into the local store. If a merged object is
 // newer than the peer's, it is sent back to the peer.
-func (m *syncSession) pullObjects() error {
-	want := m.toPull
-	m.toPull = nil
+func (ss *syncSession) pullObjects() error {
+	want := ss.toPull
+	ss.toPull = nil
 	// Keys whose local version is newer than the peer's and must be sent to it; only keys are queued, because the
 	// values could take gigabytes.
 	var stale []storage.Key
-	err := streaming.PageReader(m.syncer.client.ReadPage).Fetch(m.syncer.Context(), m.node, m.partition, want, func(r streaming.Row) error {
-		peerIsStale, err := m.joinRemote(r.Key, r.Object)
+	err := streaming.PageReader(ss.syncer.client.ReadPage).Fetch(ss.syncer.Context(), ss.node, ss.partition, want, func(r streaming.Row) error {
+		peerIsStale, err := ss.joinRemote(r.Key, r.Object)
 		if peerIsStale {
 			stale = append(stale, r.Key)
 		}
@@ -111,24 +111,24 @@ func (m *syncSession) pullObjects() error {
 	if err != nil {
 		return err
 	}
-	return m.pushObjects(stale)
+	return ss.pushObjects(stale)
 }
 
 // joinRemote merges the peer's object into the local one, and reports whether the peer lacks part of the result.
-func (m *syncSession) joinRemote(k storage.Key, o *causal.Object) (peerIsStale bool, err error) {
-	if o == nil || !m.bucketExists(k, o) {
+func (ss *syncSession) joinRemote(k storage.Key, o *causal.Object) (peerIsStale bool, err error) {
+	if o == nil || !ss.bucketExists(k, o) {
 		return false, nil
 	}
 
 	var joined *causal.Object
-	c, err := m.syncer.opts.Store.Write(m.syncer.Context(), k, storage.KindRepair, func(tx *storage.Tx) error {
+	c, err := ss.syncer.opts.Store.Write(ss.syncer.Context(), k, storage.KindRepair, func(tx *storage.Tx) error {
 		e := tx.Partition().Entry
-		if e.Changed > m.state.Version || !slices.Contains(e.Serving, m.syncer.self) {
+		if e.Changed > ss.state.Version || !slices.Contains(e.Serving, ss.syncer.self) {
 			return background.ErrPartitionMoved
 		}
 		// The bucket was dropped since the object was fetched; do not write it, because the purge of the bucket's data
 		// may already have passed this key.
-		if m.syncer.opts.Cluster.ClusterState().Discarded(k.Bucket, o.Generation) {
+		if ss.syncer.opts.Cluster.ClusterState().Discarded(k.Bucket, o.Generation) {
 			return nil
 		}
 		tx.Join(o)
@@ -140,7 +140,7 @@ func (m *syncSession) joinRemote(k storage.Key, o *causal.Object) (peerIsStale b
 		return false, err
 	}
 	if c.Changed() {
-		m.syncer.Update(func(stats *Stats) { stats.Pulled++ })
+		ss.syncer.Update(func(stats *Stats) { stats.Pulled++ })
 	}
 
 	// joined has only the metadata of the siblings that were already stored here. If it has any such sibling, this node
@@ -148,27 +148,27 @@ func (m *syncSession) joinRemote(k storage.Key, o *causal.Object) (peerIsStale b
 	if joined == nil || joined.Stripped() {
 		return joined != nil, nil
 	}
-	secret := m.state.Secret
+	secret := ss.state.Secret
 	return joined.Digest(secret, k.Bucket, k.Key) != o.Digest(secret, k.Bucket, k.Key), nil
 }
 
 // bucketExists reports whether an object's bucket exists, and has not been dropped and recreated since the object was
 // written. Objects of dropped buckets are never transferred; each node purges its own.
-func (m *syncSession) bucketExists(k storage.Key, o *causal.Object) bool {
-	b, ok := m.state.Bucket(k.Bucket)
+func (ss *syncSession) bucketExists(k storage.Key, o *causal.Object) bool {
+	b, ok := ss.state.Bucket(k.Bucket)
 	return ok && b.Generation == o.Generation
 }
 
 // pushObjects sends the local objects for keys to the peer concurrently, and returns once the peer has fsynced them.
 // Each object is read just before it is sent, so that only those in flight occupy memory. A few rejected objects do not
 // stop the others.
-func (m *syncSession) pushObjects(keys []storage.Key) error {
+func (ss *syncSession) pushObjects(keys []storage.Key) error {
 	var failed atomic.Int64
 	errs := background.RunParallel(maxInFlightPushes, keys, func(k storage.Key) error {
 		if failed.Load() >= maxInFlightPushes { // skip the remaining keys: the peer is down or rejects everything
 			return nil
 		}
-		err := m.pushObject(k)
+		err := ss.pushObject(k)
 		if err != nil {
 			failed.Add(1)
 		}
@@ -180,29 +180,29 @@ func (m *syncSession) pushObjects(keys []storage.Key) error {
 	return nil
 }
 
-func (m *syncSession) pushObject(k storage.Key) error {
-	if err := m.syncer.opts.SyncBudget.Wait(m.syncer.Context()); err != nil {
+func (ss *syncSession) pushObject(k storage.Key) error {
+	if err := ss.syncer.opts.SyncBudget.Wait(ss.syncer.Context()); err != nil {
 		return err
 	}
 
 	// The object may have been deleted or its bucket dropped since the digests were compared.
-	o, err := m.syncer.opts.Store.Read(m.syncer.Context(), k)
-	if err != nil || o == nil || !m.bucketExists(k, o) {
+	o, err := ss.syncer.opts.Store.Read(ss.syncer.Context(), k)
+	if err != nil || o == nil || !ss.bucketExists(k, o) {
 		return err
 	}
 
-	ctx, cancel := clock.WithTimeout(m.syncer.Context(), m.syncer.opts.Clock, pushTimeout)
+	ctx, cancel := clock.WithTimeout(ss.syncer.Context(), ss.syncer.opts.Clock, pushTimeout)
 	defer cancel()
 	size := o.Size() + len(k.Bucket) + len(k.Key)
-	m.syncer.Update(func(stats *Stats) {
+	ss.syncer.Update(func(stats *Stats) {
 		stats.Messages++
 		stats.BytesOut += int64(size)
 	})
-	m.syncer.opts.SyncBudget.Pay(size)
+	ss.syncer.opts.SyncBudget.Pay(size)
 
-	if err := m.syncer.opts.Cluster.Deliver(ctx, m.node, k.Bucket, k.Key, o); err != nil {
+	if err := ss.syncer.opts.Cluster.Deliver(ctx, ss.node, k.Bucket, k.Key, o); err != nil {
 		return err
 	}
-	m.syncer.Update(func(stats *Stats) { stats.Pushed++ })
+	ss.syncer.Update(func(stats *Stats) { stats.Pushed++ })
 	return nil
 }

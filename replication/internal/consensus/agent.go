@@ -181,16 +181,16 @@ type ctxMutex chan struct{}
 
 func newCtxMutex() ctxMutex { return make(ctxMutex, 1) }
 
-func (l ctxMutex) lock(ctx context.Context) error {
+func (m ctxMutex) lock(ctx context.Context) error {
 	select {
-	case l <- struct{}{}:
+	case m <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (l ctxMutex) unlock() { <-l }
+func (m ctxMutex) unlock() { <-m }
 
 // Log is the Agent's durable storage. A load returns nil if nothing has been saved. A save returns nil only after an
 // fsync. A failed save may still take effect, but never after a later save of the same record.

@@ -332,10 +332,10 @@ func (a *Agent) WaitForBroadcast(ctx context.Context) {
 	}
 }
 
-func (s *broadcaster) lastDone() chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.done
+func (b *broadcaster) lastDone() chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.done
 }
 
 // broadcastDecision sends a decided state to all other members in the background, if possible as a delta from the
