@@ -81,10 +81,12 @@ func FollowFor(ctx context.Context, o ChangeOptions, open func() (Feed, error)) 
 			return
 		}
 		defer feed.Close()
+
 		wait := time.Minute
 		if o.UntilNow {
 			wait = SettleTime
 		}
+
 		for {
 			changes, err := feed.Next(ctx, wait)
 			for _, change := range changes {
@@ -92,6 +94,8 @@ func FollowFor(ctx context.Context, o ChangeOptions, open func() (Feed, error)) 
 					return
 				}
 			}
+
+			// A lack of quorum leaves it unknown whether the feed has caught up, so keep waiting.
 			if o.UntilNow && errors.Is(err, ErrQuorum) {
 				continue
 			}
@@ -99,12 +103,14 @@ func FollowFor(ctx context.Context, o ChangeOptions, open func() (Feed, error)) 
 				yield(Event{}, err)
 				return
 			}
+
 			if o.UntilNow && len(changes) == 0 {
 				yield(Event{Current: true, Cursor: feed.Cursor()}, nil)
 				return
 			}
 			if o.UntilNow {
-				wait = 0 // stop waiting for changes: an empty result now means that the feed has caught up with every node's change log
+				// Stop waiting: an empty result now means that the feed has caught up with every node's change log.
+				wait = 0
 			}
 		}
 	}

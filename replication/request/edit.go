@@ -66,7 +66,8 @@ func Expire(path string, after time.Duration) Edit {
 // Patch applies a JSON merge patch (RFC 7396): an object with the fields to set, in which null removes a field.
 func Patch(patch []byte) Edit {
 	return func(u *document.Update) error {
-		if u.Patch = patch; !json.Valid(patch) {
+		u.Patch = patch
+		if !json.Valid(patch) {
 			return fmt.Errorf("%w: the merge patch is not valid JSON", ErrNotDocument)
 		}
 		return nil

@@ -127,9 +127,11 @@ type QuorumError struct {
 
 // Error describes the operation, the outcome if it is a write, and why each replica failed.
 func (e *QuorumError) Error() string {
-	outcome, verb := "", "responded"
+	outcome := ""
+	verb := "responded"
 	if participle, isWrite := map[string]string{"put": "stored", "delete": "deleted", "merge": "changed"}[e.Op]; isWrite {
-		outcome, verb = "perhaps "+participle+": ", "acknowledged"
+		outcome = "perhaps " + participle + ": "
+		verb = "acknowledged"
 		if e.Outcome == None {
 			outcome = "not " + participle + ": "
 		}
@@ -167,6 +169,7 @@ func (r *ReplicaResult) failureReason() string {
 	case ResultDown:
 		text = "is down"
 	}
+
 	text = cmp.Or(r.Name, r.Node.String()) + " " + text
 	if r.Detail != "" {
 		text += " (" + r.Detail + ")"
@@ -231,8 +234,11 @@ func WithContextErr(ctx context.Context, err error) error {
 	if deadline, hasDeadline := ctx.Deadline(); ctxErr == nil && hasDeadline && !time.Now().Before(deadline) {
 		ctxErr = context.DeadlineExceeded // the deadline has passed, but the context's timer has not fired yet
 	}
-	if err == nil || ctxErr == nil || errors.Is(err, ctxErr) || !errors.Is(err, ErrTimeout) && !errors.Is(err, context.Cause(ctx)) {
+	if err == nil || ctxErr == nil || errors.Is(err, ctxErr) {
 		return err
+	}
+	if !errors.Is(err, ErrTimeout) && !errors.Is(err, context.Cause(ctx)) {
+		return err // the request failed for another reason
 	}
 	return fmt.Errorf("%w: %w", err, ctxErr)
 }

@@ -22,8 +22,9 @@ type Fault struct {
 // short compared with a restart.
 const retryAfter = time.Second
 
-// faults has one row per sentinel. The order matters because the first row that an error matches wins: errors that
-// would recur on every node come first, and those that leave a write's outcome unknown come last.
+// faults has one row per sentinel. The order matters because the first row that an error matches wins. The errors of
+// the first group are answers to the request, which another node would give too. Those of the second are conditions of
+// this node, and those of the third are failures that can leave a write's outcome unknown, as ErrWriteConflict can too.
 var faults = []Fault{
 	{Err: ErrPrecondition, Code: "precondition_failed", Status: http.StatusPreconditionFailed, Title: "A precondition failed"}, // may also match ErrNotFound
 	{Err: ErrNotFound, Code: "not_found", Status: http.StatusNotFound, Title: "The key has no value"},

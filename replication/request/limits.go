@@ -74,6 +74,7 @@ func CheckWrite(o WriteOptions) error {
 	if !isPrintable(o.IfMatch) || !isPrintable(o.IfNoneMatch) {
 		return fmt.Errorf("%w: the ETag of a precondition contains control characters", ErrBadValue)
 	}
+
 	if n := len(o.Meta); n > MaxMetaNames && o.Context == "" {
 		return fmt.Errorf("%w: the metadata has %d names; want at most %d", ErrBadValue, n, MaxMetaNames)
 	}
@@ -90,6 +91,7 @@ func CheckWrite(o WriteOptions) error {
 	if size > MaxMeta {
 		return fmt.Errorf("%w: the metadata has %d bytes; want at most %d", ErrBadValue, size, MaxMeta)
 	}
+
 	if err := checkIfExpires(o); err != nil {
 		return err
 	}

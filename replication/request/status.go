@@ -281,9 +281,11 @@ type Size int64
 // String formats s in binary units, for example "1.5 MiB".
 func (s Size) String() string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	v, i := float64(s), 0
+	v := float64(s)
+	i := 0
 	for v >= 1024 && i < len(units)-1 {
-		v, i = v/1024, i+1
+		v /= 1024
+		i++
 	}
 	if i == 0 {
 		return fmt.Sprintf("%d B", int64(s))

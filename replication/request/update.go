@@ -75,7 +75,8 @@ func Change(ctx context.Context, keys Keys, key string, merge func([]Sibling) (M
 func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, err error) {
 	for range maxUpdateAttempts {
 		var retry bool
-		if receipt, retry, err = updateOnce(ctx, keys, key, merge); !retry || ctx.Err() != nil {
+		receipt, retry, err = updateOnce(ctx, keys, key, merge)
+		if !retry || ctx.Err() != nil {
 			return receipt, err
 		}
 	}
@@ -88,13 +89,15 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return Receipt{}, false, err
 	}
+
 	inherited := inheritedAttributes(value.Siblings)
-	// Makes the write conditional on the expiry that was read, because a concurrent TTL renewal does not change the
-	// ETag; only a key with a single version can be renewed.
+	// Make the write conditional on the expiry that was read, because a concurrent TTL renewal does not change the ETag.
+	// Only a key with a single version can be renewed.
 	var ifExpires *time.Time
 	if len(value.Siblings) == 1 && value.ETag != "" {
 		ifExpires = new(value.Siblings[0].Expires)
 	}
+
 	merged, err := merge(value.Siblings)
 	del, canDelete := keys.(deleter)
 	switch {
@@ -108,14 +111,18 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 	case err != nil:
 		return Receipt{}, false, fmt.Errorf("merge %q: %w", key, err)
 	}
+
 	o := merged.writeOptions(inherited)
-	o.Context, o.IfMatch, o.IfExpires = value.Context, value.ETag, ifExpires
+	o.Context = value.Context
+	o.IfMatch = value.ETag
+	o.IfExpires = ifExpires
 	if err := CheckWrite(o); err != nil {
 		return Receipt{}, false, err
 	}
 	if len(value.Siblings) == 0 {
 		o.IfNoneMatch = "*" // if two clients create the key, the second must merge with the first
 	}
+
 	receipt, err = writeUntilKnown(ctx, o, func(o WriteOptions) (Receipt, error) { return keys.Put(ctx, key, merged.Data, o) })
 	if err == nil || OutcomeOf(err) != None { // the write may have been stored, so merging again could apply the update twice
 		return receipt, false, err
@@ -155,12 +162,14 @@ func inheritedAttributes(siblings []Sibling) (inherited Merged) {
 		return Merged{}
 	}
 	newest := slices.MaxFunc(siblings, Sibling.Compare)
-	if inherited.Meta = newest.Meta; newest.ContentType != DefaultContentType { // storing the default would only take space
+	inherited.Meta = newest.Meta
+	if newest.ContentType != DefaultContentType { // storing the default would only take space
 		inherited.ContentType = newest.ContentType
 	}
 	for _, s := range siblings {
 		if s.Expires.IsZero() {
-			inherited.TTL, inherited.ExpiresAt = NoTTL, time.Time{}
+			inherited.TTL = NoTTL
+			inherited.ExpiresAt = time.Time{}
 			return inherited
 		}
 		if s.Expires.After(inherited.ExpiresAt) {
@@ -178,7 +187,8 @@ func (m Merged) writeOptions(inherited Merged) WriteOptions {
 		o.Meta = inherited.Meta
 	}
 	if o.TTL == 0 && o.ExpiresAt.IsZero() {
-		o.TTL, o.ExpiresAt = inherited.TTL, inherited.ExpiresAt
+		o.TTL = inherited.TTL
+		o.ExpiresAt = inherited.ExpiresAt
 	}
 	return o
 }

@@ -47,7 +47,8 @@ func (v Value) Clone() Value {
 	v.Siblings = slices.Clone(v.Siblings)
 	for i := range v.Siblings {
 		s := &v.Siblings[i]
-		s.Data, s.Meta = bytes.Clone(s.Data), maps.Clone(s.Meta)
+		s.Data = bytes.Clone(s.Data)
+		s.Meta = maps.Clone(s.Meta)
 	}
 	v.Answers.Replicas = slices.Clone(v.Answers.Replicas)
 	return v

@@ -68,14 +68,20 @@ func (g *Governor) closeWindow(now time.Time) {
 		g.windowEnd.Store(int64(at + minWindow))
 		return
 	}
+
+	// Find the lowest fraction to which the budget may be cut. A long partition transfer raises it.
 	full := g.fullRate()
 	floor := min(1, max(minFactor, minRate/full))
-	if p.transferred += elapsed; now.Sub(g.buckets[Transfers].lastUsed) > maxWindow || elapsed > 2*maxWindow {
+	p.transferred += elapsed
+	if now.Sub(g.buckets[Transfers].lastUsed) > maxWindow || elapsed > 2*maxWindow {
 		p.transferred = 0
 	} else if p.transferred > longTransfer {
 		floor = max(floor, minTransferFactor)
 	}
+
+	// Find the type of request that has slowed down most, relative to its baseline.
 	idle := !g.activeSince(now.Add(-elapsed))
+	// Background work was at its floor if it cost no more than the floor allows, with a margin for bursts.
 	atFloor := p.windowCost <= floor*full*elapsed.Seconds()*1.5+opOverheadBytes
 	p.hasTraffic = false
 	worst := 0.0
@@ -94,6 +100,7 @@ func (g *Governor) closeWindow(now time.Time) {
 		}
 		worst = max(worst, float64(p99)/float64(baseline.baseline))
 	}
+
 	p.adjustFactor(worst, floor, idle, int(elapsed/minWindow))
 	p.windowCost = 0
 	p.windowStart = at

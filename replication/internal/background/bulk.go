@@ -36,7 +36,8 @@ type bulkLimiter struct {
 
 // adjustBulkRate updates the rate if a latency measurement window has ended since the last call. g.mu must be held.
 func (g *Governor) adjustBulkRate() {
-	b, slowdown := &g.bulk, 0.0
+	b := &g.bulk
+	slowdown := 0.0
 	windows := max(1, (g.aimd.windowStart-b.windowStart)/minWindow) // few clients make for long measurement windows
 	for op := range b.baselines {
 		if g.requestCounts[op]-b.requests[op] < minSamples {
@@ -48,7 +49,9 @@ func (g *Governor) adjustBulkRate() {
 		}
 		slowdown = max(slowdown, float64(p99)/float64(b.baselines[op].baseline))
 	}
-	b.windowStart, b.requests = g.aimd.windowStart, g.requestCounts
+
+	b.windowStart = g.aimd.windowStart
+	b.requests = g.requestCounts
 	switch {
 	case slowdown > decreaseThreshold:
 		b.rate = max(b.rate/2, minBulkRate)
@@ -63,13 +66,21 @@ func (g *Governor) adjustBulkRate() {
 func (g *Governor) BulkRate() float64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now, b := g.opts.Clock.Now(), &g.bulk
+	now := g.opts.Clock.Now()
+	b := &g.bulk
 	g.maybeCloseWindow(now)
+
 	if !b.lastUsed.After(now.Add(-maxWindow)) { // bulk work begins
-		b.rate, b.baselines, b.windowStart, b.requests = minBulkRate, g.aimd.baselines, g.aimd.windowStart, g.requestCounts
+		b.rate = minBulkRate
+		b.baselines = g.aimd.baselines
+		b.windowStart = g.aimd.windowStart
+		b.requests = g.requestCounts
 	}
+
 	b.lastUsed = now
 	g.adjustBulkRate()
+
+	// Without other clients there is no limit, but the first of them to return finds bulk work at the minimum rate.
 	if !g.aimd.hasTraffic || now.Sub(g.created)-time.Duration(g.lastRequest.Load()) > clientIdleTimeout {
 		b.rate = minBulkRate
 		return UnlimitedBulkRate
@@ -86,7 +97,8 @@ func (g *Governor) ReserveBulk(n int, rate float64, maxDelay time.Duration) time
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now, b := g.opts.Clock.Now(), &g.bulk
+	now := g.opts.Clock.Now()
+	b := &g.bulk
 	delay := min(max(b.next.Sub(now), 0), maxDelay)
 	b.next = now.Add(delay + time.Duration(float64(n)/rate*float64(time.Second)))
 	b.delayed += delay

@@ -98,6 +98,8 @@ func (g *Governor) tryAcquire(c Class, first bool) time.Duration {
 	defer g.mu.Unlock()
 	now := g.opts.Clock.Now()
 	b := &g.buckets[c]
+
+	// Work that begins after an idle period starts with a small fraction of the budget.
 	if !g.activeSince(now.Add(-idleTimeout)) && !b.paused {
 		g.closeWindow(now)
 		g.aimd.slowStart()
@@ -105,12 +107,14 @@ func (g *Governor) tryAcquire(c Class, first bool) time.Duration {
 	if !b.paused {
 		b.lastUsed = now
 	}
+
 	share := g.refill(now)
 	if !b.paused && b.tokens >= 0 {
 		b.tokens -= b.avgCost
 		b.prepaid += b.avgCost
 		return 0
 	}
+
 	if first {
 		b.waits++
 	}
@@ -240,7 +244,8 @@ func (g *Governor) Stats() GovernorStats {
 		Throttled: g.aimd.factor < 1 && g.activeSince(now.Add(-idleTimeout)),
 	}
 	for op := range g.aimd.baselines {
-		s.Baseline[op], s.Recent[op] = g.aimd.baselines[op].baseline, g.aimd.baselines[op].recent
+		s.Baseline[op] = g.aimd.baselines[op].baseline
+		s.Recent[op] = g.aimd.baselines[op].recent
 		s.Requests[op] = g.requestCounts[op] + int64(g.latencies[op].count())
 	}
 	for c := range g.buckets {
@@ -289,6 +294,7 @@ func (g *Governor) refill(now time.Time) float64 {
 	rate := g.aimd.factor * g.fullRate()
 	tokens := rate * max(now.Sub(g.lastRefill).Seconds(), 0)
 	g.lastRefill = now
+
 	var all [numClasses]*tokenBucket
 	active := all[:0]
 	for i := range g.buckets {
@@ -299,8 +305,11 @@ func (g *Governor) refill(now time.Time) float64 {
 		}
 	}
 	share := rate / float64(max(len(active), 1))
+
+	// Each pass divides the remaining tokens among the classes whose buckets are not full yet.
 	for len(active) > 0 && tokens > 0 {
-		each, notFull := tokens/float64(len(active)), active[:0]
+		each := tokens / float64(len(active))
+		notFull := active[:0]
 		tokens = 0
 		for _, b := range active {
 			capacity := burstSeconds*rate - b.tokens

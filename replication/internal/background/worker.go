@@ -104,7 +104,8 @@ func (w *Worker) IsClosed() bool { return w.group.ctx.Err() != nil }
 
 // notify wakes the worker if it subscribes to e. It never blocks.
 func (w *Worker) notify(e Event) {
-	if e &= w.opts.WakeOn | Kick; e == 0 {
+	e &= w.opts.WakeOn | Kick
+	if e == 0 {
 		return
 	}
 	w.mu.Lock()
@@ -134,23 +135,31 @@ func (w *Worker) recordResult(pause time.Duration, err error) time.Duration {
 	if w.IsClosed() || errors.Is(err, storage.ErrClosed) {
 		err = nil
 	}
+
 	w.mu.Lock()
-	w.state.Busy, w.state.Error = false, ""
+	w.state.Busy = false
+	w.state.Error = ""
 	if err == nil {
-		w.failures, w.state.Since = 0, time.Time{}
+		w.failures = 0
+		w.state.Since = time.Time{}
 		w.mu.Unlock()
 		return pause
 	}
-	if w.state.Error = err.Error(); w.failures == 0 {
+
+	w.state.Error = err.Error()
+	if w.failures == 0 {
 		w.state.Since = w.opts.Clock.Now()
 	}
 	backoff := min(minBackoff<<min(w.failures, 10), maxBackoff)
 	w.failures++
 	shouldLog := w.shouldLogLocked(err.Error())
 	w.mu.Unlock()
+
 	if shouldLog {
 		w.opts.Logger.Warn("background task failed; will retry", slog.String("work", w.opts.Name), slog.String("error", err.Error()))
 	}
+
+	// Work may ask for an earlier retry than the backoff, but not for a later one.
 	if pause <= 0 {
 		return backoff
 	}
@@ -166,7 +175,8 @@ const (
 // shouldLogLocked reports whether to log an error. Each distinct message is logged at most once per logInterval.
 func (w *Worker) shouldLogLocked(reason string) bool {
 	if now := w.opts.Clock.Now(); w.logged == nil || now.Sub(w.loggedSince) >= logInterval {
-		w.loggedSince, w.logged = now, map[string]bool{}
+		w.loggedSince = now
+		w.logged = map[string]bool{}
 	}
 	if w.logged[reason] || len(w.logged) == maxLoggedErrors {
 		return false
@@ -180,12 +190,15 @@ func (w *Worker) sleep(pause time.Duration) {
 	if pause <= 0 {
 		return
 	}
+
+	// With UntilEvent, expired stays nil and never becomes ready.
 	var expired chan struct{}
 	if pause != UntilEvent {
 		expired = make(chan struct{})
 		timer := w.opts.Clock.AfterFunc(pause, func() { close(expired) })
 		defer timer.Stop()
 	}
+
 	select {
 	case <-w.wake:
 	case <-w.opts.WakeChan:
@@ -256,7 +269,8 @@ func (t *Counters[S]) Stats() S {
 // RunParallel calls fn for each item, with at most limit calls running concurrently. It waits for all of them and
 // returns their errors in the order of items.
 func RunParallel[T any](limit int, items []T, fn func(T) error) []error {
-	slots, errs := make(chan struct{}, limit), make([]error, len(items))
+	slots := make(chan struct{}, limit)
+	errs := make([]error, len(items))
 	var wg sync.WaitGroup
 	for i, item := range items {
 		slots <- struct{}{}

@@ -56,8 +56,8 @@ func (r Rejection) RPCCode() uint16 {
 // sender's cluster state (protocol rule R3).
 func IsStale(err error) bool { return hasCode(err, codeStale) }
 
-// IsStaleEpoch reports whether a replica rejected an object because the sender had read it before the latest round
-// (epoch) of tombstone GC began. Such an object could resurrect deleted data (protocol rule R5).
+// IsStaleEpoch reports whether a replica rejected an object because the sender had read it in an earlier GC epoch. Such
+// an object could resurrect deleted data (protocol rule R5).
 func IsStaleEpoch(err error) bool { return hasCode(err, codeEpoch) }
 
 // IsQuarantined reports whether a node rejected a request because its copy of the partition is quarantined: it was

@@ -83,7 +83,8 @@ func (h *AttachedVersion) Detach(body []byte) (before []byte, o *causal.Object, 
 		return nil, nil, false, fmt.Errorf("%w: attached version of %d bytes in a body of %d", ErrMalformed, h.Bytes, len(body))
 	}
 	at := len(body) - h.Bytes
-	if o, err = causal.Decode(body[at:]); err != nil {
+	o, err = causal.Decode(body[at:])
+	if err != nil {
 		return nil, nil, false, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	return body[:at:at], o, h.Created, CheckHasValues(o)
@@ -178,21 +179,29 @@ func DecodeReply(b []byte) (Reply, error) {
 	if err != nil {
 		return Reply{}, err
 	}
+
+	// The attached version is at the end of the body, so remove it first.
 	var reply Reply
-	if body, reply.Attached, reply.Created, err = header.Attached.Detach(body); err != nil {
+	body, reply.Attached, reply.Created, err = header.Attached.Detach(body)
+	if err != nil {
 		return Reply{}, err
 	}
+
 	if header.Value != nil {
 		reply.Value = *header.Value
 	}
 	if header.Receipt != nil {
 		reply.Receipt = *header.Receipt
 	}
-	if body, err = restoreSiblingData(reply.Value.Siblings, body); err != nil {
+
+	// What remains is the data of the siblings, in the order of Encode.
+	body, err = restoreSiblingData(reply.Value.Siblings, body)
+	if err != nil {
 		return Reply{}, err
 	}
 	if reply.Receipt.Value != nil {
-		if body, err = restoreSiblingData(reply.Receipt.Value.Siblings, body); err != nil {
+		body, err = restoreSiblingData(reply.Receipt.Value.Siblings, body)
+		if err != nil {
 			return Reply{}, err
 		}
 	}
@@ -212,7 +221,8 @@ func extractSiblingData(v request.Value, body []byte) (*request.Value, []byte) {
 		if len(s.Data) != s.Size {
 			s.Size = -1 - s.Size
 		}
-		s.Data, body = nil, append(body, s.Data...)
+		body = append(body, s.Data...)
+		s.Data = nil
 	}
 	return &v, body
 }
@@ -227,7 +237,8 @@ func restoreSiblingData(siblings []request.Sibling, body []byte) ([]byte, error)
 		if s.Size > len(body) {
 			return nil, fmt.Errorf("%w: %d bytes remain for a sibling of %d", ErrMalformed, len(body), s.Size)
 		}
-		s.Data, body = body[:s.Size:s.Size], body[s.Size:]
+		s.Data = body[:s.Size:s.Size]
+		body = body[s.Size:]
 	}
 	return body, nil
 }
@@ -237,17 +248,25 @@ func toWireError(err error) *wireError {
 		return nil
 	}
 	f := &wireError{Code: request.CodeOf(err), Message: err.Error(), Outcome: request.OutcomeOf(err)}
+
 	// Older releases do not know the code of ErrNoReplica, so send that of ErrNotReady, and put the original code in
 	// Causes.
 	if f.Code == request.CodeOf(request.ErrNoReplica) {
-		f.Code, f.Causes = request.CodeOf(request.ErrNotReady), []string{f.Code}
+		f.Causes = []string{f.Code}
+		f.Code = request.CodeOf(request.ErrNotReady)
 	}
 	if errors.Is(err, request.ErrPrecondition) && errors.Is(err, request.ErrNotFound) {
 		f.Causes = []string{f.Code, request.CodeOf(request.ErrNotFound)} // older releases read only the first
 	}
+
 	if quorum, ok := errors.AsType[*request.QuorumError](err); ok {
-		f.Code, f.Need, f.Got = "quorum", quorum.Need, quorum.Got
-		f.Op, f.Bucket, f.Key, f.Replicas = quorum.Op, quorum.Bucket, []byte(quorum.Key), quorum.Replicas
+		f.Code = "quorum"
+		f.Need = quorum.Need
+		f.Got = quorum.Got
+		f.Op = quorum.Op
+		f.Bucket = quorum.Bucket
+		f.Key = []byte(quorum.Key)
+		f.Replicas = quorum.Replicas
 		for _, cause := range quorum.Causes {
 			f.Causes = append(f.Causes, request.CodeOf(cause))
 		}
@@ -260,7 +279,9 @@ func (f *wireError) toError() error {
 	if f == nil {
 		return nil
 	}
+
 	if f.Code != "quorum" {
+		// Causes, if set, has more specific codes than Code; see wireError.
 		code := f.Code
 		if len(f.Causes) > 0 {
 			code = f.Causes[0]
@@ -274,6 +295,7 @@ func (f *wireError) toError() error {
 		}
 		return remote
 	}
+
 	err := &request.QuorumError{
 		Op: f.Op, Bucket: f.Bucket, Key: string(f.Key), Outcome: f.Outcome, Need: f.Need, Got: f.Got, Replicas: f.Replicas,
 	}

@@ -48,7 +48,9 @@ func EncodingOf(b []byte) Encoding {
 
 // Encode returns the request followed by body. Reads, and writes with rarely used fields, are always sent as JSON.
 func (f *Forward) Encode(e Encoding, body []byte) ([]byte, error) {
-	if w := f.Write; e == JSON || w == nil || f.Read != nil || f.Attached != nil || f.RelayTo != 0 || len(w.Meta) > 0 || w.IfExpires != nil {
+	w := f.Write
+	isPlainWrite := w != nil && f.Read == nil && len(w.Meta) == 0 && w.IfExpires == nil
+	if e == JSON || !isPlainWrite || f.Attached != nil || f.RelayTo != 0 {
 		return Pack(f, body)
 	}
 	c := newEncoder(len(f.Key) + len(body))
@@ -100,6 +102,8 @@ func (c *fieldCodec) receipt(r *request.Receipt) {
 	codeBytes(c, &r.Context)
 	codeBytes(c, &r.ETag, &r.OpID)
 	codeBool(c, &r.Created)
+
+	// The results are preceded by their number.
 	if c.out != nil {
 		c.out = binary.AppendUvarint(c.out, uint64(len(r.Results)))
 	} else if n := c.in.Uvarint(maxResults); n > 0 {

@@ -103,6 +103,8 @@ func DecodeJoin(b []byte) (*Join, error) {
 	if err := r.Err(); err != nil {
 		return nil, err
 	}
+
+	// The object takes up the rest of the message.
 	object, err := causal.Decode(r.Rest())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
@@ -241,17 +243,18 @@ const (
 	longTrailerLen  = 16 + 16 + shortTrailerLen
 )
 
-// AppendEpochs appends to a message the trailer with the sender's tombstone GC epochs for partition p.
+// AppendEpochs appends to a message the trailer with the sender's GC epochs for partition p.
 func AppendEpochs(body []byte, p ring.Partition, e storage.Epochs) []byte {
 	form := byte(epochsAbsent)
 	if e.Raised != (causal.Epoch{}) {
-		body, form = e.Committed.Append(e.Raised.Append(body)), epochsPresent
+		body = e.Committed.Append(e.Raised.Append(body))
+		form = epochsPresent
 	}
 	return append(binary.BigEndian.AppendUint32(body, uint32(p)), form)
 }
 
-// CutEpochs is the inverse of AppendEpochs: it splits a message into its body, and the partition and tombstone GC
-// epochs from its trailer.
+// CutEpochs is the inverse of AppendEpochs: it splits a message into its body, and the partition and GC epochs from its
+// trailer.
 func CutEpochs(b []byte) (body []byte, p ring.Partition, epochs storage.Epochs, err error) {
 	n := len(b)
 	if n < shortTrailerLen {
@@ -263,7 +266,8 @@ func CutEpochs(b []byte) (body []byte, p ring.Partition, epochs storage.Epochs, 
 		return b[:n-shortTrailerLen], p, epochs, nil
 	case b[n-1] == epochsPresent && n >= longTrailerLen:
 		trailer := b[n-longTrailerLen:]
-		epochs.Raised, epochs.Committed = causal.DecodeEpoch([16]byte(trailer[:16])), causal.DecodeEpoch([16]byte(trailer[16:32]))
+		epochs.Raised = causal.DecodeEpoch([16]byte(trailer[:16]))
+		epochs.Committed = causal.DecodeEpoch([16]byte(trailer[16:32]))
 		return b[:n-longTrailerLen], p, epochs, nil
 	}
 	return nil, 0, epochs, ErrMalformed
@@ -334,6 +338,7 @@ func EvaluateDigestChecks(b []byte, matches func(DigestCheck) bool) ([]byte, err
 		if r.Err() != nil {
 			return nil, r.Err()
 		}
+
 		if i%8 == 0 {
 			bitmap = append(bitmap, 0)
 		}

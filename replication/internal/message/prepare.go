@@ -53,7 +53,8 @@ func DecodePrepared(body []byte) (resp *ReadResponse, rival causal.Stamp, err er
 	if at < 0 {
 		return nil, 0, ErrMalformed
 	}
-	if resp, err = DecodeReadResponse(body[:at]); err != nil {
+	resp, err = DecodeReadResponse(body[:at])
+	if err != nil {
 		return nil, 0, err
 	}
 	return resp, causal.Stamp(binary.BigEndian.Uint64(body[at:])), CheckHasValues(resp.Object)

@@ -68,6 +68,7 @@ func DecodePage(b []byte, query ScanRequest) (ScanPage, error) {
 	if err != nil {
 		return ScanPage{}, err
 	}
+
 	r := codec.NewReader(body, ErrMalformed)
 	for r.More() {
 		row := Row{Pos: ScanPosition{Position: ring.Position(r.Uint64()), Bucket: query.Bucket, Key: r.Bytes(request.MaxKey)}}
@@ -75,7 +76,9 @@ func DecodePage(b []byte, query ScanRequest) (ScanPage, error) {
 		if r.Err() != nil {
 			break
 		}
-		if row.Object, err = causal.Decode(encoded); err != nil {
+
+		row.Object, err = causal.Decode(encoded)
+		if err != nil {
 			return ScanPage{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		if err := CheckHasValues(row.Object); query.Values && query.MaxValueBytes == 0 && err != nil {
@@ -157,6 +160,7 @@ func DecodeKeyPage(b []byte, query KeyScanRequest) (KeyPage, error) {
 	if err != nil {
 		return KeyPage{}, err
 	}
+
 	r := codec.NewReader(body, ErrMalformed)
 	for r.More() {
 		key := r.Bytes(request.MaxKey)
@@ -164,8 +168,10 @@ func DecodeKeyPage(b []byte, query KeyScanRequest) (KeyPage, error) {
 		if r.Err() != nil {
 			break
 		}
+
 		row := Row{Pos: ScanPosition{Position: ring.PositionOf(query.Bucket, string(key)), Bucket: query.Bucket, Key: key}}
-		if row.Object, err = causal.Decode(encoded); err != nil {
+		row.Object, err = causal.Decode(encoded)
+		if err != nil {
 			return KeyPage{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 		}
 		if err := CheckHasValues(row.Object); query.Values && query.MaxValueBytes == 0 && err != nil {

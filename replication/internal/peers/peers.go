@@ -63,7 +63,7 @@ func (p *Peers) IsQuarantined(partition ring.Partition) bool {
 	return p.opts.Store.Epochs.Of(partition).Fenced
 }
 
-// Epochs returns this node's progress through the tombstone GC rounds of a partition.
+// Epochs returns this node's GC epochs for a partition.
 func (p *Peers) Epochs(partition ring.Partition) storage.Epochs {
 	return p.opts.Store.Epochs.Of(partition)
 }
@@ -103,13 +103,15 @@ func (p *Peers) PullNewerState(ctx context.Context, req *rpc.Request) error {
 		}
 		state = p.ClusterState()
 	}
+
 	if state != nil && state.Version >= req.Document {
 		return nil
 	}
 	if err := p.opts.Agent.Pull(ctx, req.From.ID); err != nil {
 		return fmt.Errorf("%w: fetch cluster state version %d: %w", request.ErrNotReady, req.Document, err)
 	}
-	if state = p.ClusterState(); state == nil || state.Version < req.Document {
+	state = p.ClusterState()
+	if state == nil || state.Version < req.Document {
 		return fmt.Errorf("%w: cluster state version %d is not available", request.ErrNotReady, req.Document)
 	}
 	return nil
@@ -127,8 +129,9 @@ func (p *Peers) Call(ctx context.Context, to ring.NodeID, call rpc.Call) ([]byte
 	return raw, err
 }
 
-// CallWithEpochs makes a call that concerns one partition. The request and the response carry the partition's tombstone
-// GC epochs, so that either node can catch up with a new GC round or detect that its data was rolled back (protocol rule R5).
+// CallWithEpochs makes a call that concerns one partition. The request and the response carry the partition's GC
+// epochs, so that either node can catch up with a new GC round or detect that its data was rolled back (protocol rule
+// R5).
 func (p *Peers) CallWithEpochs(ctx context.Context, to ring.NodeID, partition ring.Partition, call rpc.Call) ([]byte, error) {
 	call.Body = p.AppendEpochs(call.Body, partition)
 	raw, err := p.Call(ctx, to, call)
@@ -159,6 +162,8 @@ func (p *Peers) Deliver(ctx context.Context, to ring.NodeID, bucket, key string,
 	case err != nil:
 		return err
 	}
+
+	// The sender relies on the object being durable, so an ack without an fsync is a protocol error.
 	synced, err := message.AckIsSynced(resp)
 	if err == nil && !synced {
 		err = message.ErrMalformed
@@ -173,12 +178,13 @@ func (p *Peers) FetchWallTime(ctx context.Context, id ring.NodeID) (int64, error
 		return 0, err
 	}
 	r := codec.NewReader(resp, message.ErrMalformed)
-	_, wall := r.Uint64(), int64(r.Uint64())
+	r.Uint64() // the response has the time twice; see message.MethodPing
+	wall := int64(r.Uint64())
 	return wall, r.End()
 }
 
-// PullEpochs catches up with another node's round (epoch) of tombstone GC for a partition. That node rejects objects
-// that were read in an earlier round, so after PullEpochs returns, it accepts objects that are freshly read here.
+// PullEpochs catches up with another node's GC epoch for a partition. That node rejects objects that were read in an
+// earlier epoch, so after PullEpochs returns, it accepts objects that are freshly read here.
 func (p *Peers) PullEpochs(ctx context.Context, from ring.NodeID, partition ring.Partition) error {
 	body := binary.BigEndian.AppendUint32(nil, uint32(partition))
 	if _, err := p.CallWithEpochs(ctx, from, partition, rpc.Call{Method: message.MethodEpochs, Class: rpc.Small, Body: body}); err != nil {
@@ -187,7 +193,7 @@ func (p *Peers) PullEpochs(ctx context.Context, from ring.NodeID, partition ring
 	return p.opts.Store.Epochs.Await(ctx)
 }
 
-// AppendEpochs appends this node's tombstone GC epochs for a partition to a message.
+// AppendEpochs appends this node's GC epochs for a partition to a message.
 func (p *Peers) AppendEpochs(body []byte, partition ring.Partition) []byte {
 	return message.AppendEpochs(body, partition, p.opts.Store.Epochs.Of(partition))
 }
@@ -203,17 +209,17 @@ func (p *Peers) ReceiveEpochs(ctx context.Context, raw []byte) (body []byte, par
 	return body, partition, err
 }
 
-// IsNewerEpoch reports whether another node is in a later round (epoch) of tombstone GC for a partition than this node.
-// It returns false on a new store that does not know the current round yet, because package gc fetches it separately.
+// IsNewerEpoch reports whether another node is in a later GC epoch for a partition than this node. It returns false on
+// a new store that does not know the current epoch yet, because package gc fetches it separately.
 func (p *Peers) IsNewerEpoch(partition ring.Partition, remote storage.Epochs) bool {
 	local := p.opts.Store.Epochs.Of(partition)
 	return !local.Awaited && local.Raised.Less(remote.Raised)
 }
 
-// AdoptEpochs adopts another node's tombstone GC epoch if it is higher than the local one (protocol rule R5). An epoch is committed
-// only after every member has persisted it, so a node that is behind a committed epoch must have been rolled back, for
-// example to an old disk image. The partition is then quarantined until it is rebuilt, and the call that detects this
-// returns storage.ErrQuarantined.
+// AdoptEpochs adopts another node's GC epoch if it is higher than the local one (protocol rule R5). An epoch is
+// committed only after every member has persisted it, so a node that is behind a committed epoch must have been rolled
+// back, for example to an old disk image. The partition is then quarantined until it is rebuilt, and the call that
+// detects this returns storage.ErrQuarantined.
 func (p *Peers) AdoptEpochs(ctx context.Context, partition ring.Partition, remote storage.Epochs) error {
 	var quarantined bool
 	err := p.opts.Store.Epochs.Change(ctx, []ring.Partition{partition}, func(_ ring.Partition, local storage.Epochs) (storage.Epochs, bool) {
@@ -222,9 +228,12 @@ func (p *Peers) AdoptEpochs(ctx context.Context, partition ring.Partition, remot
 		case rolledBack && local.Fenced:
 			return local, false
 		case rolledBack:
-			local.Fenced, quarantined = true, true
+			local.Fenced = true
+			quarantined = true
 		case local.Awaited:
-			local.Raised, local.Committed = remote.Raised, remote.Committed
+			// A new store has no epochs of its own yet.
+			local.Raised = remote.Raised
+			local.Committed = remote.Committed
 		case local.Raised.Less(remote.Raised):
 			local.Raised = remote.Raised
 		default:
@@ -232,6 +241,7 @@ func (p *Peers) AdoptEpochs(ctx context.Context, partition ring.Partition, remot
 		}
 		return local, true
 	})
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("update GC epochs of partition %d: %w", partition, err)

@@ -34,17 +34,20 @@ type slowPenalty struct {
 func (l *SlowNodes) Penalize(id ring.NodeID, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	next := make(map[ring.NodeID]slowPenalty)
 	if all := l.penalties.Load(); all != nil {
 		maps.Copy(next, *all)
 	}
 	maps.DeleteFunc(next, func(_ ring.NodeID, old slowPenalty) bool { return !now.Before(old.until.Add(maxPenalty)) })
+
 	previous, known := next[id]
 	if known && now.Before(previous.until) {
 		// The node already has a penalty for being slow. Do not extend it, because the call that was slow this time was
 		// probably sent before the penalty began.
 		return
 	}
+
 	duration := minPenalty
 	if known && now.Before(previous.until.Add(previous.duration)) {
 		duration = min(2*previous.duration, maxPenalty)

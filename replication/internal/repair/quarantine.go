@@ -20,8 +20,8 @@ import (
 // QuarantineCluster is the view of the cluster that a Quarantiner needs.
 type QuarantineCluster interface {
 	background.StorageNode
-	// FetchEpochs fetches another member's GC epochs, which identify its last tombstone GC rounds, for a partition. It
-	// returns storage.ErrQuarantined if that member is recovering the partition from a disk rollback too.
+	// FetchEpochs fetches another member's GC epochs for a partition. It returns storage.ErrQuarantined if that member is
+	// recovering the partition from a disk rollback too.
 	FetchEpochs(ctx context.Context, of ring.NodeID, p ring.Partition) (storage.Epochs, error)
 	// ReadPage reads a page of a partition from a primary replica and charges it to the background I/O budget. It is a
 	// streaming.PageReader.
@@ -92,15 +92,20 @@ func (q *Quarantiner) refillAll(background.Event) (time.Duration, error) {
 	if q.opts.Cluster.ClusterState() == nil {
 		return refillRetryDelay, nil
 	}
+	// The recovery scans and deletes local data, so it must not race with writes under an older cluster state.
 	if err := q.opts.Cluster.WaitInstalled(q.Context()); err != nil {
 		return refillRetryDelay, err
 	}
+
 	errs := background.RunParallel(maxConcurrentRefills, quarantined, func(p ring.Partition) error {
 		err := q.recoverPartition(p)
 		if err == nil || q.IsClosed() || errors.Is(err, storage.ErrClosed) {
 			return nil
 		}
-		q.updateProgress(p, func(s *request.FencedPartition) { s.Waits, s.Alone = err.Error(), errors.Is(err, errNoSource) })
+		q.updateProgress(p, func(s *request.FencedPartition) {
+			s.Waits = err.Error()
+			s.Alone = errors.Is(err, errNoSource)
+		})
 		return fmt.Errorf("partition %d: %w", p, err)
 	})
 	return refillRetryDelay, cmp.Or(errs...)
@@ -119,7 +124,8 @@ func (q *Quarantiner) States() []request.FencedPartition {
 	var states []request.FencedPartition
 	for _, p := range q.opts.Store.Epochs.Quarantined() {
 		s := q.progress[p]
-		s.Partition, s.Step = p, cmp.Or(s.Step, stepMove)
+		s.Partition = p
+		s.Step = cmp.Or(s.Step, stepMove)
 		states = append(states, s)
 	}
 	return states
@@ -130,7 +136,8 @@ func (q *Quarantiner) updateProgress(p ring.Partition, change func(*request.Fenc
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s := q.progress[p]
-	s.Waits, s.Alone = "", false
+	s.Waits = ""
+	s.Alone = false
 	change(&s)
 	q.progress[p] = s
 }
@@ -182,6 +189,7 @@ func (q *Quarantiner) recoverPartition(p ring.Partition) error {
 	if err != nil {
 		return err
 	}
+
 	fill, _, err := streaming.LoadFillProgress(q.opts.Store, progressKey(p), uint64(set))
 	if err != nil {
 		return err
@@ -197,6 +205,7 @@ func (q *Quarantiner) recoverPartition(p ring.Partition) error {
 	if err != nil {
 		return err
 	}
+
 	// Delete the saved progress of the refill before the partition returns to service. The progress is tagged with the
 	// quarantine set's number, which a later quarantine may reuse, so it could be mistaken for that of a later refill.
 	if err := q.opts.Store.Meta.Save(q.Context(), progressKey(p), nil); err != nil {
@@ -205,6 +214,7 @@ func (q *Quarantiner) recoverPartition(p ring.Partition) error {
 	if err := q.opts.Store.Asides.Lift(q.Context(), set); err != nil {
 		return err
 	}
+
 	q.Update(func(s *QuarantineStats) { s.Released++ })
 	q.clearProgress(p)
 	q.opts.Cluster.OnReleased(p)
@@ -217,22 +227,29 @@ func (q *Quarantiner) recoverPartition(p ring.Partition) error {
 // where they are kept for salvage but not served. It returns the set's number.
 func (q *Quarantiner) moveToQuarantine(p ring.Partition) (set uint32, err error) {
 	a, err := q.opts.Store.Asides.Open(q.Context(), p, quarantineReason)
-	for err == nil && !a.Moved {
-		if err = q.opts.Budget.Wait(q.Context()); err != nil {
-			break
+	if err != nil {
+		return a.Set, err
+	}
+
+	for !a.Moved {
+		if err := q.opts.Budget.Wait(q.Context()); err != nil {
+			return a.Set, err
 		}
 		before := a
-		if a, err = q.opts.Store.Asides.Move(q.Context(), a.Set); err != nil {
-			break
+		a, err = q.opts.Store.Asides.Move(q.Context(), a.Set)
+		if err != nil {
+			return a.Set, err
 		}
+
+		// The set's totals are cumulative, so account only for what this batch added.
 		q.opts.Budget.Pay(int(a.Bytes - before.Bytes))
 		q.Update(func(s *QuarantineStats) { s.Moved += a.Objects + a.Hints - before.Objects - before.Hints })
-		q.updateProgress(p, func(s *request.FencedPartition) { s.Step, s.Aside = stepMove, a.Objects+a.Hints })
+		q.updateProgress(p, func(s *request.FencedPartition) {
+			s.Step = stepMove
+			s.Aside = a.Objects + a.Hints
+		})
 	}
-	if err == nil {
-		err = q.opts.Cluster.OnEmptied(q.Context(), p)
-	}
-	return a.Set, err
+	return a.Set, q.opts.Cluster.OnEmptied(q.Context(), p)
 }
 
 // progressKey returns the metadata key under which a partition's refill progress is saved.
@@ -243,12 +260,13 @@ func progressKey(p ring.Partition) string { return fmt.Sprintf("fence/%d", p) }
 // a primary that has come up in the meantime is included.
 func (q *Quarantiner) refillFromPrimaries(p ring.Partition, fill *streaming.FillProgress) error {
 	state := q.opts.Cluster.ClusterState()
+	// A node that is not a replica of the partition has nothing to copy, and needs only current epochs.
 	if !state.Entry(p).StoresWrites(q.self) {
 		return q.adoptEpochsFromAny(state, p)
 	}
-	// Before copying the partition, adopt the newest GC epochs (tombstone GC round numbers) of all its live primaries.
-	// Our requests for its data carry these epochs, so a primary whose disk was also rolled back detects its own
-	// rollback instead of supplying stale data.
+
+	// Adopt the newest GC epochs of all live primaries before copying from any. Our requests carry these epochs, so a
+	// primary whose disk was also rolled back detects its own rollback instead of supplying stale data.
 	for _, id := range state.Primaries(p) {
 		if id == q.self || !q.opts.Cluster.Up(id) {
 			continue
@@ -257,6 +275,7 @@ func (q *Quarantiner) refillFromPrimaries(p ring.Partition, fill *streaming.Fill
 			return err
 		}
 	}
+
 	filler := &streaming.Filler{
 		FillProgress: fill, Partition: p, Changed: state.Entry(p).Changed, Kind: storage.KindRefill,
 		Node: q.opts.Cluster, Budget: q.opts.Budget, Read: q.opts.Cluster.ReadPage,
@@ -274,9 +293,8 @@ func (q *Quarantiner) refillFromPrimaries(p ring.Partition, fill *streaming.Fill
 }
 
 // handleNoSource handles a rolled-back partition that has no replica to rebuild from. It returns errNoSource until an
-// operator calls ForceRelease, and then adopts the GC epochs (tombstone GC round numbers) of any member. If no member
-// responds, the node keeps its outdated epochs, so the first contact with a member reveals the rollback and quarantines
-// the partition again.
+// operator calls ForceRelease, and then adopts the GC epochs of any member. If no member responds, the node keeps its
+// outdated epochs, so the first contact with a member reveals the rollback and quarantines the partition again.
 func (q *Quarantiner) handleNoSource(state *ring.State, p ring.Partition) error {
 	if !q.isForcedOpen(p) {
 		return errNoSource
@@ -294,25 +312,25 @@ func (q *Quarantiner) handleNoSource(state *ring.State, p ring.Partition) error 
 	return nil
 }
 
-// adoptEpochsFromAny adopts a partition's GC epochs, which identify its latest tombstone GC rounds, from the first
-// member of its preference list that responds.
+// adoptEpochsFromAny adopts a partition's GC epochs from the first member of its preference list that responds.
 func (q *Quarantiner) adoptEpochsFromAny(state *ring.State, p ring.Partition) error {
 	err := errors.New("no other member is reachable")
 	for _, id := range state.PreferenceList(p) {
 		if id == q.self || !q.opts.Cluster.Up(id) {
 			continue
 		}
-		if err = q.adoptEpochs(p, id); err == nil {
+		err = q.adoptEpochs(p, id)
+		if err == nil {
 			return nil
 		}
 	}
 	return err
 }
 
-// adoptEpochs advances the GC epochs (tombstone GC round numbers) of a rolled-back partition to those of another
-// member, so that objects can be copied from that member. If we have already copied part of the partition and the
-// member has committed a later GC round than we knew of, the copied data may contain values whose tombstones are gone.
-// In that case adoptEpochs returns errStaleCopy instead.
+// adoptEpochs advances the GC epochs of a rolled-back partition to those of another member, so that objects can be
+// copied from that member. If we have already copied part of the partition and the member has committed a later GC
+// round than we knew of, the copied data may contain values whose tombstones are gone. In that case adoptEpochs returns
+// errStaleCopy instead.
 func (q *Quarantiner) adoptEpochs(p ring.Partition, from ring.NodeID) error {
 	ctx, cancel := clock.WithTimeout(q.Context(), q.opts.Clock, fetchEpochsTimeout)
 	defer cancel()
@@ -324,11 +342,15 @@ func (q *Quarantiner) adoptEpochs(p ring.Partition, from ring.NodeID) error {
 	if err != nil {
 		return err
 	}
+
 	stale := false
 	err = q.opts.Store.Epochs.Change(q.Context(), []ring.Partition{p}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
-		if stale = hasData && e.Raised.Less(remote.Committed); stale {
+		stale = hasData && e.Raised.Less(remote.Committed)
+		if stale {
 			return e, false
 		}
+
+		// Advance each epoch, unless the partition has left quarantine in the meantime.
 		changed := e.Raised.Less(remote.Raised) || e.Committed.Less(remote.Committed)
 		if e.Raised.Less(remote.Raised) {
 			e.Raised = remote.Raised

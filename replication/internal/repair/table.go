@@ -107,11 +107,13 @@ func (tr *TableRepairer) repairAll(background.Event) (pause time.Duration, lastE
 			if errors.Is(err, storage.ErrCorrupt) {
 				delete(tr.located, corruptionID{d.Table, d.Found})
 			}
-			pause, lastErr = tableRetryDelay, fmt.Errorf("%s: %w", describeCorruption(d), err)
+			pause = tableRetryDelay
+			lastErr = fmt.Errorf("%s: %w", describeCorruption(d), err)
 			tr.Update(func(s *TableStats) { s.Failed++ })
 			failures[describeCorruption(d)] = describeFailure(err)
 		}
 	}
+
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	tr.failures = failures
@@ -127,6 +129,7 @@ func (tr *TableRepairer) repairOne(d storage.Corruption) error {
 	if err != nil {
 		return err
 	}
+
 	var sum storage.Rebuilt
 	for _, sp := range spans {
 		got, err := tr.rebuildSpan(sp)
@@ -134,10 +137,17 @@ func (tr *TableRepairer) repairOne(d storage.Corruption) error {
 			return err
 		}
 		tr.Update(func(s *TableStats) {
-			s.Spans, s.Objects, s.Fetched, s.Lost = s.Spans+1, s.Objects+int64(got.Objects), s.Fetched+int64(got.Fetched), s.Lost+int64(got.Unread)
+			s.Spans++
+			s.Objects += int64(got.Objects)
+			s.Fetched += int64(got.Fetched)
+			s.Lost += int64(got.Unread)
 		})
-		sum.Objects, sum.Fetched, sum.Unread = sum.Objects+got.Objects, sum.Fetched+got.Fetched, sum.Unread+got.Unread
+		sum.Objects += got.Objects
+		sum.Fetched += got.Fetched
+		sum.Unread += got.Unread
 	}
+
+	// Without an unreadable span nothing was rebuilt, so there is no repair to report.
 	if len(spans) > 0 {
 		tr.Update(func(s *TableStats) { s.Tables++ })
 		tr.reportRepaired(d, sum)
@@ -247,6 +257,7 @@ func (tr *TableRepairer) fetchSpan(state *ring.State, sp storage.Span) (records 
 	if !ok {
 		return nil, nil
 	}
+
 	size := 0
 	for p := first.Partition(state.Partitions); p <= last.Partition(state.Partitions); p++ {
 		// Fetch nothing for a partition that we no longer replicate. Any local objects in it are only waiting to be
@@ -254,6 +265,7 @@ func (tr *TableRepairer) fetchSpan(state *ring.State, sp storage.Span) (records 
 		if !state.Entry(p).StoresWrites(tr.self) {
 			continue
 		}
+
 		from, to := p.Range(state.Partitions)
 		got, err := tr.fetchFromReplicas(state, streaming.Request{Partition: p, First: max(from, first), Last: min(to, last)}, &size)
 		if err != nil {
@@ -271,6 +283,8 @@ func (tr *TableRepairer) fetchFromReplicas(state *ring.State, req streaming.Requ
 	if len(serving) == 0 {
 		return nil, errSoleReplica
 	}
+
+	// Read from every live replica, because each may have writes that the others have missed.
 	responded := 0
 	for _, id := range serving {
 		if !tr.opts.Cluster.Up(id) {
@@ -286,6 +300,7 @@ func (tr *TableRepairer) fetchFromReplicas(state *ring.State, req streaming.Requ
 		responded++
 		records = append(records, got...)
 	}
+
 	if responded == 0 {
 		return nil, errNoReplicaReachable
 	}
@@ -305,7 +320,8 @@ func (tr *TableRepairer) fetchFromNode(id ring.NodeID, req streaming.Request, si
 			req.After = r.Key
 		}
 		more = page.More
-		if *size += page.Size(); *size > maxFetchBytes {
+		*size += page.Size()
+		if *size > maxFetchBytes {
 			return nil, false, storage.ErrTooLarge
 		}
 	}

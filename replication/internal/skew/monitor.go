@@ -106,6 +106,7 @@ func (m *Monitor) probePeers() {
 	if state == nil {
 		return
 	}
+
 	m.lastRound = m.opts.Clock.Now()
 	var wg sync.WaitGroup
 	for _, id := range m.nextMembers(state) {
@@ -113,6 +114,8 @@ func (m *Monitor) probePeers() {
 	}
 	wg.Wait()
 	m.updateClusterTime()
+
+	// Log only when the set of skewed clocks changes.
 	skewed, _ := m.skewedClocks()
 	ids := slices.Sorted(maps.Keys(skewed))
 	if slices.Equal(ids, m.loggedSkewed) || m.IsClosed() {
@@ -151,9 +154,14 @@ func (m *Monitor) probePeer(id ring.NodeID) {
 	before := m.opts.Clock.Now()
 	wall, err := m.opts.Cluster.FetchWallTime(ctx, id)
 	now := m.opts.Clock.Now()
-	if err != nil || now.Sub(before) > probeTimeout || wallClockDrift(before, now).Abs() > maxSlew {
+	if err != nil {
 		return
 	}
+	// A slow round trip, or a step of the local clock during it, would distort the sample.
+	if now.Sub(before) > probeTimeout || wallClockDrift(before, now).Abs() > maxSlew {
+		return
+	}
+
 	m.mu.Lock()
 	slept, _ := clock.Slept(m.opts.Clock)
 	m.samples[id] = clockSample{at: now, offset: estimateOffset(wall, now, now.Sub(before)), slept: slept}
@@ -274,6 +282,8 @@ const maxSlew = 100 * time.Millisecond
 func (m *Monitor) medianOffset(now time.Time) *clusterOffset {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
+	// The first offset is that of the local clock.
 	offsets := []time.Duration{0}
 	for _, sample := range m.samples {
 		if now.Sub(sample.at) > sampleTTL {
@@ -289,6 +299,7 @@ func (m *Monitor) medianOffset(now time.Time) *clusterOffset {
 	if len(offsets) == 1 {
 		return nil
 	}
+
 	slices.Sort(offsets)
 	slept, _ := clock.Slept(m.opts.Clock)
 	return &clusterOffset{offsets[(len(offsets)-1)/2], now, slept}
@@ -301,7 +312,8 @@ var ErrSkewed = errors.New("clock skew exceeds the limit")
 // hasMajority reports whether a majority of the clocks is within that limit. If not, as in an even split, each group of
 // nodes considers the other skewed.
 func (m *Monitor) skewedClocks() (skewed map[ring.NodeID]time.Duration, hasMajority bool) {
-	offsets, bound := make(map[ring.NodeID]time.Duration), m.Bound()
+	offsets := make(map[ring.NodeID]time.Duration)
+	bound := m.Bound()
 	m.forEachOffset(func(id ring.NodeID, ahead time.Duration) { offsets[id] = ahead })
 	all := len(offsets)
 	middle := median(slices.Collect(maps.Values(offsets)))

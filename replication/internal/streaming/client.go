@@ -107,7 +107,8 @@ func (c *Cursor) Load() error {
 		if n := len(page.Rows); n > 0 {
 			c.After = page.Rows[n-1].Key
 		}
-		c.rows, c.exhausted = page.Rows, !page.More
+		c.rows = page.Rows
+		c.exhausted = !page.More
 	}
 	return nil
 }
@@ -115,7 +116,8 @@ func (c *Cursor) Load() error {
 // consume advances the cursor past the given key and returns its digest, or zero if the replica does not have the key.
 func (c *Cursor) consume(key storage.Key) (digest causal.Digest) {
 	if len(c.rows) > 0 && c.rows[0].Key == key {
-		digest, c.rows = c.rows[0].Digest, c.rows[1:]
+		digest = c.rows[0].Digest
+		c.rows = c.rows[1:]
 	}
 	return digest
 }
@@ -132,6 +134,7 @@ func Compare(replicas ...*Cursor) iter.Seq2[KeyDigests, error] {
 	return func(yield func(KeyDigests, error) bool) {
 		current := KeyDigests{Digests: make([]causal.Digest, len(replicas))}
 		for {
+			// Find the lowest key among the cursors' next rows.
 			found := false
 			for _, c := range replicas {
 				if err := c.Load(); err != nil {
@@ -139,12 +142,14 @@ func Compare(replicas ...*Cursor) iter.Seq2[KeyDigests, error] {
 					return
 				}
 				if len(c.rows) > 0 && (!found || c.rows[0].Key.Compare(current.Key) < 0) {
-					current.Key, found = c.rows[0].Key, true
+					current.Key = c.rows[0].Key
+					found = true
 				}
 			}
 			if !found {
 				return
 			}
+
 			for i, c := range replicas {
 				current.Digests[i] = c.consume(current.Key)
 			}

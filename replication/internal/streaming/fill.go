@@ -52,10 +52,15 @@ func LoadFillProgress(store *storage.Store, metaKey string, version uint64) (f *
 	if err != nil {
 		return nil, false, err
 	}
-	if len(raw) > 0 && json.Unmarshal(raw, f) == nil && f.Version == version && len(f.Sources) > 0 {
+	isResumable := len(raw) > 0 && json.Unmarshal(raw, f) == nil && f.Version == version && len(f.Sources) > 0
+	if isResumable {
 		return f, true, nil
 	}
-	f.Version, f.Sources, f.Bytes = version, map[ring.NodeID]sourceProgress{}, 0
+
+	// Unmarshal may have loaded the progress of an earlier copy.
+	f.Version = version
+	f.Sources = map[ring.NodeID]sourceProgress{}
+	f.Bytes = 0
 	return f, false, nil
 }
 
@@ -85,7 +90,8 @@ func (f *FillProgress) Estimate() (received, remaining int64) {
 func (f *FillProgress) beginSource(from ring.NodeID) (s sourceProgress, first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s, first = f.Sources[from], true
+	s = f.Sources[from]
+	first = true
 	f.Sources[from] = s
 	for _, other := range f.Sources {
 		first = first && !other.Done
@@ -97,7 +103,8 @@ func (f *FillProgress) beginSource(from ring.NodeID) (s sourceProgress, first bo
 func (f *FillProgress) recordBytes(received int, partitionBytes uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.partitionBytes, f.Bytes = max(f.partitionBytes, partitionBytes), f.Bytes+uint64(received)
+	f.partitionBytes = max(f.partitionBytes, partitionBytes)
+	f.Bytes += uint64(received)
 }
 
 // save persists that a source's objects up to position s have been merged. Its fsync also makes them durable.
@@ -162,19 +169,24 @@ func (f *Filler) fillFrom(ctx context.Context, id ring.NodeID) error {
 			return err
 		}
 	}
-	f.batch, f.batchBytes = nil, 0
+
+	f.batch = nil
+	f.batchBytes = 0
 	s, first := f.beginSource(id)
 	for !s.Done {
+		// Read pages until they fill a batch, merge them, and only then save the position.
 		var readErr error
 		pages := 0
 		for ; !s.Done && pages < maxBatchPages && f.batchBytes < f.store.MergeBytes(); pages++ {
-			if readErr = f.readPage(ctx, id, &s, first); readErr != nil {
+			readErr = f.readPage(ctx, id, &s, first)
+			if readErr != nil {
 				break
 			}
 		}
 		if pages == 0 {
 			return readErr
 		}
+
 		// Keep the pages before an error, or an unreliable link might never deliver a whole batch.
 		if err := f.mergeBatch(ctx); err != nil {
 			return err
@@ -191,6 +203,7 @@ func (f *Filler) readPage(ctx context.Context, from ring.NodeID, s *sourceProgre
 	if f.Node.ClusterState().Entry(f.Partition).Changed != f.Changed {
 		return background.ErrPartitionMoved
 	}
+
 	req := &Request{Partition: f.Partition, After: s.After.StorageKey(), Digests: !allObjects}
 	if req.Digests {
 		req.Leaves, _ = f.store.Trees.Leaves(f.Partition) // nil if there is no tree, so that all segments are compared
@@ -199,6 +212,7 @@ func (f *Filler) readPage(ctx context.Context, from ring.NodeID, s *sourceProgre
 	if err != nil {
 		return err
 	}
+
 	f.recordBytes(0, page.PartitionBytes)
 	if allObjects {
 		for _, r := range page.Rows {
@@ -207,6 +221,8 @@ func (f *Filler) readPage(ctx context.Context, from ring.NodeID, s *sourceProgre
 	} else if err := f.fetchDiffering(ctx, from, page.Rows); err != nil {
 		return err
 	}
+
+	// Advance only now, so that a page that failed is read again.
 	if n := len(page.Rows); n > 0 {
 		s.After = NewJSONKey(page.Rows[n-1].Key)
 	}
@@ -227,7 +243,8 @@ func (f *Filler) fetchDiffering(ctx context.Context, from ring.NodeID, digests [
 		}
 	}
 	return f.Read.Fetch(ctx, from, f.Partition, differing, func(r Row) error {
-		if f.addToBatch(r); f.batchBytes < f.store.MergeBytes() {
+		f.addToBatch(r)
+		if f.batchBytes < f.store.MergeBytes() {
 			return nil
 		}
 		return f.mergeBatch(ctx) // the objects of one page of digests may not fit in memory
@@ -239,7 +256,8 @@ func (f *Filler) addToBatch(r Row) {
 		return
 	}
 	size := r.Size()
-	f.batch, f.batchBytes = append(f.batch, storage.Record{Key: r.Key, Position: r.Key.Position(), Object: r.Object}), f.batchBytes+size
+	f.batch = append(f.batch, storage.Record{Key: r.Key, Position: r.Key.Position(), Object: r.Object})
+	f.batchBytes += size
 	f.recordBytes(size, 0)
 }
 
@@ -275,7 +293,8 @@ func (f *Filler) mergeBatch(ctx context.Context) error {
 	}
 	if err == nil {
 		clear(f.batch)
-		f.batch, f.batchBytes = f.batch[:0], 0
+		f.batch = f.batch[:0]
+		f.batchBytes = 0
 	}
 	return err
 }

@@ -46,6 +46,7 @@ func (f Format) DecodeRequest(body []byte) (*Request, error) {
 	r := codec.NewReader(body, ErrMalformed)
 	r.Check(f == FormatRange || r.Byte() == byte(f))
 	req := &Request{Partition: ring.Partition(r.Uvarint(1 << 31)), Digests: f == FormatDigests}
+
 	switch f {
 	case FormatRange:
 		req.First, req.Last = ring.Position(r.Uint64()), ring.Position(r.Uint64())
@@ -61,6 +62,8 @@ func (f Format) DecodeRequest(body []byte) (*Request, error) {
 		}
 		return req, r.End()
 	}
+
+	// A request for a range ends with its cursor.
 	req.After = r.Key()
 	return req, r.End()
 }

@@ -81,9 +81,11 @@ func (req *Request) ValidatePage(p *Page, partitions int) error {
 		}
 		return nil
 	}
+
 	if p.More && len(p.Rows) == 0 {
 		return fmt.Errorf("%w: empty page with more to follow", ErrMalformed)
 	}
+	// Each key must lie in the requested range and follow its predecessor, starting with the cursor.
 	after := req.After
 	for _, r := range p.Rows {
 		if !req.containsKey(r.Key, partitions) {
@@ -114,6 +116,8 @@ func (req *Request) remainingSpans(partitions int) iter.Seq[keySpan] {
 			yield(s)
 			return
 		}
+
+		// Resume in the segment of the last key that was read. That key does not apply to later segments.
 		next := ring.Segment(0)
 		if req.After != (storage.Key{}) {
 			next = req.After.Position().Segment(partitions)
@@ -122,7 +126,8 @@ func (req *Request) remainingSpans(partitions int) iter.Seq[keySpan] {
 			if !req.Segments.Has(next) {
 				continue
 			}
-			if s.first, s.last = req.Partition.SegmentRange(next, partitions); s.after.Position() < s.first {
+			s.first, s.last = req.Partition.SegmentRange(next, partitions)
+			if s.after.Position() < s.first {
 				s.after = storage.Key{}
 			}
 			if !yield(s) {

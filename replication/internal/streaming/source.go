@@ -38,7 +38,8 @@ func (s *Source) Handle(ctx context.Context, f Format, stateVersion uint64, body
 		return f.EncodePage(&Page{Unreadable: true}), nil
 	}
 	if err == nil && f != FormatObjects {
-		err = s.Store.Commits.Barrier(ctx) // fsync before responding, because the requester relies on these versions being durable here (protocol rule R2)
+		// Fsync before responding, because the requester relies on these versions being durable here (protocol rule R2).
+		err = s.Store.Commits.Barrier(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -67,7 +68,9 @@ func (s *Source) checkRequest(stateVersion uint64, req *Request) error {
 	}
 	first, last := req.Partition.Range(state.Partitions)
 	outOfRange := func(k storage.Key) bool { return !req.containsKey(k, state.Partitions) }
-	if req.Last != 0 && (req.First < first || req.Last > last) || req.After != (storage.Key{}) && outOfRange(req.After) || slices.ContainsFunc(req.Keys, outOfRange) {
+	exceedsPartition := req.Last != 0 && (req.First < first || req.Last > last)
+	hasBadCursor := req.After != (storage.Key{}) && outOfRange(req.After)
+	if exceedsPartition || hasBadCursor || slices.ContainsFunc(req.Keys, outOfRange) {
 		return ErrMalformed
 	}
 	return nil
@@ -106,7 +109,8 @@ func (s *Source) readKeys(ctx context.Context, keys []storage.Key) (page Page, r
 		if len(page.Rows) > 0 && read+row.Size() > MaxPageBytes {
 			break
 		}
-		page.Rows, read = append(page.Rows, row), read+row.Size()
+		page.Rows = append(page.Rows, row)
+		read += row.Size()
 	}
 	return page, read, nil
 }
@@ -114,29 +118,39 @@ func (s *Source) readKeys(ctx context.Context, keys []storage.Key) (page Page, r
 // readSpans reads the next page of the requested ranges, as objects or as digests.
 func (s *Source) readSpans(ctx context.Context, req *Request) (page Page, read int, err error) {
 	scale := max(1, min(req.Scale, MaxPageScale, s.Store.MergeBytes()/MaxPageBytes)) // a node with little memory sends small pages
-	state, maxRows, maxBytes := s.Node.ClusterState(), scale*MaxPageRows, scale*MaxPageBytes
+	maxRows, maxBytes := scale*MaxPageRows, scale*MaxPageBytes
 	if req.Digests {
 		maxBytes = s.DigestBytes
 	}
+
+	// Read only the segments in which the requester's Merkle tree differs from ours.
 	if req.Leaves != nil {
 		differing := *req
 		local, _ := s.Store.Trees.Leaves(req.Partition)
 		differing.Segments = DiffLeaves(local, req.Leaves)
 		req = &differing
 	}
+
+	state := s.Node.ClusterState()
 	for span := range req.remainingSpans(state.Partitions) {
-		if page.More = len(page.Rows) >= maxRows || read >= maxBytes; page.More {
-			break // the page is full; do not check whether the remaining ranges have keys, because an empty last page is harmless
+		// Stop when the page is full, without checking whether the remaining ranges have keys. An empty last page is
+		// harmless.
+		page.More = len(page.Rows) >= maxRows || read >= maxBytes
+		if page.More {
+			break
 		}
+
 		var records []storage.Record
 		records, page.More, err = s.Store.ObjectPage(ctx, span.first, span.last, span.after, maxRows-len(page.Rows), maxBytes-read)
 		if err != nil {
 			return Page{}, read, err
 		}
+
 		page.Rows = slices.Grow(page.Rows, len(records))
 		for _, r := range records {
 			row := Row{Key: r.Key, Object: r.Object}
-			if read += row.Size(); req.Digests {
+			read += row.Size()
+			if req.Digests {
 				row = Row{Key: r.Key, Digest: r.Object.Digest(state.Secret, r.Key.Bucket, r.Key.Key)}
 			}
 			page.Rows = append(page.Rows, row)
