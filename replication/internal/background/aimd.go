@@ -110,18 +110,18 @@ func (g *Governor) closeWindow(now time.Time) {
 // update moves the long-term baseline of client latency towards the p99 of the last measurement window. The baseline
 // can always fall, but rises only if background work cannot be the cause of the latency: when no background work ran
 // (idle), or, more slowly, when it was throttled to near its minimum rate (atFloor).
-func (n *latencyBaseline) update(p99 time.Duration, idle, atFloor bool) {
-	n.recent = p99
-	delta := p99 - n.baseline
+func (b *latencyBaseline) update(p99 time.Duration, idle, atFloor bool) {
+	b.recent = p99
+	delta := p99 - b.baseline
 	switch {
-	case n.baseline == 0:
-		n.baseline = p99
+	case b.baseline == 0:
+		b.baseline = p99
 	case delta < 0:
-		n.baseline += delta / 8
+		b.baseline += delta / 8
 	case idle:
-		n.baseline += delta / 16
+		b.baseline += delta / 16
 	case atFloor:
-		n.baseline += delta / 64
+		b.baseline += delta / 64
 	}
 }
 
@@ -129,24 +129,24 @@ func (n *latencyBaseline) update(p99 time.Duration, idle, atFloor bool) {
 // background work may use, keeping it between floor and 1. windows is the time since the last adjustment, in units of
 // minWindow. worst is the ratio of p99 client latency to its long-term baseline, for reads or writes, whichever is
 // higher.
-func (p *aimdController) adjustFactor(worst, floor float64, idle bool, windows int) {
+func (c *aimdController) adjustFactor(worst, floor float64, idle bool, windows int) {
 	switch {
-	case !p.hasTraffic:
-		for ; windows > 0 && p.factor < 1; windows-- {
-			p.factor *= 2
+	case !c.hasTraffic:
+		for ; windows > 0 && c.factor < 1; windows-- {
+			c.factor *= 2
 		}
 	case worst > decreaseThreshold && !idle:
-		p.factor /= 2
+		c.factor /= 2
 	case worst <= increaseThreshold || idle:
-		p.factor += factorIncrement * float64(windows)
+		c.factor += factorIncrement * float64(windows)
 	}
-	p.factor = max(min(p.factor, 1), floor)
+	c.factor = max(min(c.factor, 1), floor)
 }
 
 // slowStart lowers the allowed fraction of the budget when background work starts while clients are active, because the
 // controller can otherwise react only after requests have been slow.
-func (p *aimdController) slowStart() {
-	if p.hasTraffic {
-		p.factor = min(p.factor, slowStartFactor)
+func (c *aimdController) slowStart() {
+	if c.hasTraffic {
+		c.factor = min(c.factor, slowStartFactor)
 	}
 }

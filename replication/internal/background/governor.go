@@ -78,10 +78,10 @@ func (g *Governor) For(c Class) ClassBudget { return ClassBudget{g, c} }
 
 // Wait blocks until this class of background work may start another operation, and charges its token bucket the average
 // cost of an operation in advance. It fails only if ctx is done, and then returns the cause.
-func (s ClassBudget) Wait(ctx context.Context) error {
-	g := s.g
+func (cb ClassBudget) Wait(ctx context.Context) error {
+	g := cb.g
 	for first := true; ; first = false {
-		pause := g.tryAcquire(s.c, first)
+		pause := g.tryAcquire(cb.c, first)
 		if pause <= 0 {
 			return context.Cause(ctx)
 		}
@@ -131,13 +131,13 @@ func (g *Governor) tryAcquire(c Class, first bool) time.Duration {
 const opOverheadBytes = 4 << 10
 
 // Pay charges an operation of n bytes, less what Wait charged in advance. It may be called more than once per Wait.
-func (s ClassBudget) Pay(n int) {
-	g := s.g
+func (cb ClassBudget) Pay(n int) {
+	g := cb.g
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := g.opts.Clock.Now()
 	g.refill(now)
-	b := &g.buckets[s.c]
+	b := &g.buckets[cb.c]
 	cost := float64(n + opOverheadBytes)
 	refund := min(b.avgCost, b.prepaid)
 	b.prepaid -= refund

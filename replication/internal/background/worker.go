@@ -253,17 +253,17 @@ type Counters[S any] struct {
 }
 
 // Update calls add with the lock held, so add must not block.
-func (t *Counters[S]) Update(add func(*S)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	add(&t.stats)
+func (c *Counters[S]) Update(add func(*S)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	add(&c.stats)
 }
 
 // Stats returns a copy of the statistics.
-func (t *Counters[S]) Stats() S {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.stats
+func (c *Counters[S]) Stats() S {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.stats
 }
 
 // RunParallel calls fn for each item, with at most limit calls running concurrently. It waits for all of them and

@@ -75,19 +75,19 @@ func AttachVersion(body []byte, o *causal.Object, created bool) (*AttachedVersio
 
 // Detach splits a message body into its payload and the object version that an earlier coordinator attached to it. A
 // nil receiver means that no version is attached.
-func (h *AttachedVersion) Detach(body []byte) (before []byte, o *causal.Object, created bool, err error) {
-	if h == nil {
+func (v *AttachedVersion) Detach(body []byte) (before []byte, o *causal.Object, created bool, err error) {
+	if v == nil {
 		return body, nil, false, nil
 	}
-	if h.Bytes <= 0 || h.Bytes > len(body) {
-		return nil, nil, false, fmt.Errorf("%w: attached version of %d bytes in a body of %d", ErrMalformed, h.Bytes, len(body))
+	if v.Bytes <= 0 || v.Bytes > len(body) {
+		return nil, nil, false, fmt.Errorf("%w: attached version of %d bytes in a body of %d", ErrMalformed, v.Bytes, len(body))
 	}
-	at := len(body) - h.Bytes
+	at := len(body) - v.Bytes
 	o, err = causal.Decode(body[at:])
 	if err != nil {
 		return nil, nil, false, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	return body[:at:at], o, h.Created, CheckHasValues(o)
+	return body[:at:at], o, v.Created, CheckHasValues(o)
 }
 
 // Reply is the result of a forwarded request. Its encoding is a header, the data of each sibling, and finally the
@@ -131,11 +131,11 @@ type remoteError struct {
 	outcome  request.Outcome
 }
 
-func (f *remoteError) Error() string { return f.message }
-func (f *remoteError) Unwrap() error { return f.sentinel }
+func (e *remoteError) Error() string { return e.message }
+func (e *remoteError) Unwrap() error { return e.sentinel }
 
 // WriteOutcome returns the outcome that the other node reported.
-func (f *remoteError) WriteOutcome() request.Outcome { return f.outcome }
+func (e *remoteError) WriteOutcome() request.Outcome { return e.outcome }
 
 // Encode returns the wire form of r.
 func (r Reply) Encode(e Encoding) ([]byte, error) {
@@ -275,31 +275,31 @@ func toWireError(err error) *wireError {
 }
 
 // toError is the inverse of toWireError.
-func (f *wireError) toError() error {
-	if f == nil {
+func (e *wireError) toError() error {
+	if e == nil {
 		return nil
 	}
 
-	if f.Code != "quorum" {
+	if e.Code != "quorum" {
 		// Causes, if set, has more specific codes than Code; see wireError.
-		code := f.Code
-		if len(f.Causes) > 0 {
-			code = f.Causes[0]
+		code := e.Code
+		if len(e.Causes) > 0 {
+			code = e.Causes[0]
 		}
-		remote := &remoteError{message: f.Message, sentinel: request.ErrorOf(code), outcome: request.Unknown}
-		if len(f.Causes) > 1 {
-			remote.sentinel = errors.Join(remote.sentinel, request.ErrorOf(f.Causes[1]))
+		remote := &remoteError{message: e.Message, sentinel: request.ErrorOf(code), outcome: request.Unknown}
+		if len(e.Causes) > 1 {
+			remote.sentinel = errors.Join(remote.sentinel, request.ErrorOf(e.Causes[1]))
 		}
-		if f.Outcome == request.None {
+		if e.Outcome == request.None {
 			remote.outcome = request.None
 		}
 		return remote
 	}
 
 	err := &request.QuorumError{
-		Op: f.Op, Bucket: f.Bucket, Key: string(f.Key), Outcome: f.Outcome, Need: f.Need, Got: f.Got, Replicas: f.Replicas,
+		Op: e.Op, Bucket: e.Bucket, Key: string(e.Key), Outcome: e.Outcome, Need: e.Need, Got: e.Got, Replicas: e.Replicas,
 	}
-	for _, code := range f.Causes {
+	for _, code := range e.Causes {
 		if cause := request.ErrorOf(code); cause != nil {
 			err.Causes = append(err.Causes, cause)
 		}

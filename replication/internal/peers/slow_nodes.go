@@ -31,12 +31,12 @@ type slowPenalty struct {
 }
 
 // Penalize makes requests contact a node last for a while, because it timed out or was slower than another.
-func (l *SlowNodes) Penalize(id ring.NodeID, now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (s *SlowNodes) Penalize(id ring.NodeID, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
 	next := make(map[ring.NodeID]slowPenalty)
-	if all := l.penalties.Load(); all != nil {
+	if all := s.penalties.Load(); all != nil {
 		maps.Copy(next, *all)
 	}
 	maps.DeleteFunc(next, func(_ ring.NodeID, old slowPenalty) bool { return !now.Before(old.until.Add(maxPenalty)) })
@@ -53,18 +53,18 @@ func (l *SlowNodes) Penalize(id ring.NodeID, now time.Time) {
 		duration = min(2*previous.duration, maxPenalty)
 	}
 	next[id] = slowPenalty{now.Add(duration), duration}
-	l.penalties.Store(&next)
+	s.penalties.Store(&next)
 }
 
 // Contains reports whether a node is currently ranked last because it was slow.
-func (l *SlowNodes) Contains(id ring.NodeID, now time.Time) bool {
-	all := l.penalties.Load()
+func (s *SlowNodes) Contains(id ring.NodeID, now time.Time) bool {
+	all := s.penalties.Load()
 	return all != nil && now.Before((*all)[id].until)
 }
 
 // Sort moves the recently slow nodes to the end of the slice, and otherwise preserves the order.
-func (l *SlowNodes) Sort(ids []ring.NodeID, clock func() time.Time) {
-	all := l.penalties.Load()
+func (s *SlowNodes) Sort(ids []ring.NodeID, clock func() time.Time) {
+	all := s.penalties.Load()
 	if all == nil {
 		return
 	}

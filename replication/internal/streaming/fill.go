@@ -42,7 +42,7 @@ type JSONKey struct {
 func NewJSONKey(k storage.Key) JSONKey { return JSONKey{Bucket: k.Bucket, Key: []byte(k.Key)} }
 
 // StorageKey is the inverse of NewJSONKey.
-func (p JSONKey) StorageKey() storage.Key { return storage.Key{Bucket: p.Bucket, Key: string(p.Key)} }
+func (k JSONKey) StorageKey() storage.Key { return storage.Key{Bucket: k.Bucket, Key: string(k.Key)} }
 
 // LoadFillProgress loads the progress of a partition copy that was saved under metaKey. If there is none, or its
 // Version differs because it belongs to an earlier copy, it returns empty progress and resumed is false.
