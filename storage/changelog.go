@@ -40,6 +40,8 @@ type Changes struct {
 	logsRenewals  atomic.Bool   // TTL renewals are logged as changes
 	renewalsSince atomic.Uint64 // time since which every TTL renewal is logged; 0 if not yet
 
+	turnover atomic.Pointer[turnover] // nil until a bucket has a change log
+
 	mu            sync.Mutex
 	completeSince map[uint64]causal.Stamp // by change log ID, the time since which that log has every change
 }
@@ -133,12 +135,16 @@ func (cs *Changes) lowWatermark(now causal.Stamp) causal.Stamp {
 	return now
 }
 
-// logStart returns the time since which a change log has every change, taking retention into account. It reports false
-// if the store does not keep that log.
+// logStart returns the time since which a change log has every change, taking retention and turnover into account. It
+// reports false if the store does not keep that log.
 func (cs *Changes) logStart(number uint64, now causal.Stamp) (causal.Stamp, bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
+
 	from, known := cs.completeSince[number]
+	if t := cs.turnover.Load(); t != nil {
+		from = max(from, t.CompleteSince)
+	}
 	return max(from, causal.StampOf(now.Time().Add(-cs.retention()))), known
 }
 

@@ -28,6 +28,7 @@ func (cs *Changes) install(d *ring.State) error {
 		before = *old
 	}
 	if len(after) > 0 {
+		cs.installTurnover(d)
 		if err := cs.installRenewals(d, isFirst || len(before) > 0); err != nil {
 			return err
 		}

@@ -21,9 +21,9 @@ type txLogState struct {
 // the version's original write time, or omitted if that is beyond the retention period, so that up-to-date change feed
 // consumers do not receive the whole partition again.
 //
-// No change is lost by this. While the node that created a version is a member, its own change log has the change. Once
-// that node has left, consumers read the backdated records on the other nodes, starting at the time that they had
-// reached in its log.
+// While the node that created a version is a member, its own change log has the change. Once that node has left,
+// consumers read the backdated records on the other nodes, starting at the time that they had reached in its log. Keys
+// that were garbage collected have no copies; see turnover.
 func (t *Tx) Copied() { t.log.copied = true }
 
 // beginLog timestamps the write and registers it as in flight, if its bucket has a change log. The caller holds the key
@@ -169,10 +169,13 @@ func (t *Tx) logRenewals(b *pebble.Batch) (size int, err error) {
 		return 0, nil
 	}
 	for _, pair := range [...]struct{ old, now *causal.Object }{{t.prevObject, t.object}, {t.prevHint.objectOrNil(), t.hint.objectOrNil()}} {
-		if !pair.now.IsRenewed() || pair.now.Revision() == pair.old.Revision() {
+		revision := pair.now.LastRevision()
+		if !pair.now.IsRenewed() || revision == pair.old.LastRevision() {
 			continue
 		}
-		key, value := changeKey(t.log.number, t.log.at, t.store.Changes.seq.Add(1)), encodeRenewal(t.key, pair.now.Revision())
+
+		key := changeKey(t.log.number, t.log.at, t.store.Changes.seq.Add(1))
+		value := encodeRenewal(t.key, revision)
 		if err := b.Set(key, value, nil); err != nil {
 			return size, err
 		}

@@ -34,7 +34,7 @@
 //	meta        +-----+------+
 //	            | 'm' | name |   node, starts, stopped, clock (8 bytes each), cluster, document,
 //	            +-----+------+   epochs/<partition>, aside/<set>, changes/<log>, renewals,
-//	                             and +<name> for the records of Meta.Save
+//	                             turnover, and +<name> for the records of Meta.Save
 //	leaf log    +-----+---+
 //	            | 't' | 0 |                  value: the start count, 8 bytes
 //	            +-----+---+--------------+

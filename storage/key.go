@@ -122,6 +122,7 @@ const (
 	metaEpochs       = "epochs/"  // prefix of a 4-byte partition number; 34 bytes, see Epochs.encode
 	metaQuarantine   = "aside/"   // prefix of a 4-byte quarantine set number; JSON, see QuarantineSet
 	metaChanges      = "changes/" // prefix of an 8-byte change log ID; the time since which that log is complete
+	metaTurnover     = "turnover" // JSON: see the type turnover
 	metaRenewals     = "renewals" // 8 bytes: the time since which TTL renewals are in the change logs
 	metaUserPrefix   = "+"        // prefix of the names passed to Meta.Save
 )

@@ -37,17 +37,31 @@ const RevisionSize = 16 + len(OpID{}) + 8
 // Revision returns the revision of the object's value, even if that has expired. It is zero for a tombstone, and
 // for policies other than LWW, which have no renewals.
 func (o *Object) Revision() Revision {
-	if o == nil || o.Policy != LWW || len(o.Siblings) != 1 || o.Siblings[0].Tombstone {
+	r := o.LastRevision()
+	if r != (Revision{}) && o.Siblings[0].Tombstone {
 		return Revision{}
 	}
+	return r
+}
+
+// LastRevision is like Revision, but also returns the revision of a value that has been reclaimed. Change logs and feeds
+// use it, because the renewal that made a value expire is a change even after the value's bytes are gone.
+func (o *Object) LastRevision() Revision {
+	if o == nil || o.Policy != LWW || len(o.Siblings) != 1 {
+		return Revision{}
+	}
+
 	s := &o.Siblings[0]
+	if s.Tombstone && s.Expiry == 0 { // deleted, not reclaimed
+		return Revision{}
+	}
 	return Revision{Dot: s.Dot, Op: s.Op, Expiry: s.Expiry}
 }
 
 // IsRenewed reports whether the TTL of the object's value has been renewed since it was written. That shows as a
 // mismatch, because Renew changes the sibling's operation ID but not the one recorded in Ops.
 func (o *Object) IsRenewed() bool {
-	r := o.Revision()
+	r := o.LastRevision()
 	return r != Revision{} && !slices.ContainsFunc(o.Ops, func(op Operation) bool { return op.Dot == r.Dot && op.Op == r.Op })
 }
 

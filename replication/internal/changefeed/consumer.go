@@ -234,6 +234,7 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 	if err := c.adoptState(state); err != nil {
 		return c.resetIfDropped(err)
 	}
+	c.stream.observeState(state)
 	if c.needsAlign {
 		c.needsAlign = false
 		c.alignToLogStarts(ctx)

@@ -41,6 +41,9 @@
 // its log may survive as copies on other nodes, which log them under the original write time (storage.Tx.Copied). The
 // other logs are therefore read again, for copies only, from the removed member's position.
 //
+// A key that was garbage collected has no copies. Once a majority of the replicas may be new, the stores therefore
+// report their logs as truncated, and a feed that is behind resets.
+//
 // # Renewals
 //
 // From format level 3 the logs include TTL renewals, which only consumers that opt in read. A renewal keeps the value's

@@ -114,7 +114,7 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		e.seen, e.size = o.Context, e.size+o.Size()
 	}
 	if s.key.renewals {
-		e.revision = o.Revision()
+		e.revision = o.LastRevision()
 	}
 	return e, nil
 }
@@ -134,7 +134,7 @@ func (s *stream) candidateNodes(member ring.NodeID, k storage.Key) []ring.NodeID
 
 // objectReflects reports whether o includes the change c.
 func objectReflects(o *causal.Object, c storage.Change) bool {
-	return o != nil && reflectsChange(o.Context, o.Revision(), c)
+	return o != nil && reflectsChange(o.Context, o.LastRevision(), c)
 }
 
 // eventCache has the latest event of each recently changed key, because the same change arrives from every replica's

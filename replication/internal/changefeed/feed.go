@@ -23,6 +23,8 @@ type Cluster interface {
 	background.Node
 	// SendRequest calls Feed.Handle on another node, which first catches up with this node's cluster state.
 	SendRequest(ctx context.Context, to ring.NodeID, body []byte) ([]byte, error)
+	// WaitInstalled waits until the store has installed the current cluster state.
+	WaitInstalled(ctx context.Context) error
 	// Pull fetches another node's cluster state.
 	Pull(ctx context.Context, from ring.NodeID) error
 	// Read reads a key with the bucket's read quorum.

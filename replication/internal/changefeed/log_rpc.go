@@ -84,6 +84,12 @@ func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, e
 	receivedAt, wait := f.opts.Store.Clock.Now(), min(time.Duration(req.WaitMillis)*time.Millisecond, maxPollWait)
 	ctx, cancel := clock.WithTimeout(ctx, f.opts.Clock, cmp.Or(wait, maxPollWait))
 	defer cancel()
+
+	// The store learns from the cluster state whether its log is still complete, so it must not lag behind the reader.
+	if err := f.opts.Cluster.WaitInstalled(ctx); err != nil {
+		return logResponse{}, err
+	}
+
 	for last := false; ; last = ctx.Err() != nil {
 		changed := f.opts.Store.Changes.News()
 		resp := logResponse{}

@@ -25,7 +25,8 @@ type stream struct {
 	cancel    context.CancelFunc
 	cache     eventCache
 
-	mu        sync.Mutex // guards the fields below
+	mu        sync.Mutex  // guards the fields below
+	state     *ring.State // the newest cluster state that was passed to observeState
 	tailers   map[ring.NodeID]*logTailer
 	newEvents chan struct{} // closed and replaced to wake the consumers when new events arrive
 }
@@ -48,6 +49,27 @@ func (s *stream) notifyConsumers() {
 	defer s.mu.Unlock()
 	close(s.newEvents)
 	s.newEvents = make(chan struct{})
+}
+
+// observeState discards the buffered pages if the members have changed. The buffers lack the records that a rebalance
+// has backdated, and do not show that a log is no longer complete, so consumers must read the logs themselves.
+func (s *stream) observeState(state *ring.State) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	previous := s.state
+	if previous != nil && previous.Era == state.Era && previous.Version >= state.Version {
+		return
+	}
+	s.state = state
+
+	sameID := func(a, b ring.Member) bool { return a.ID == b.ID }
+	if previous == nil || slices.EqualFunc(previous.Members, state.Members, sameID) {
+		return
+	}
+	for _, t := range s.tailers {
+		t.resetBuffer()
+	}
 }
 
 // tailerFor returns the tailer of a member's log, starting it if necessary.
@@ -192,6 +214,7 @@ func (t *logTailer) run() {
 	backoff := minBackoff
 	for wait := time.Duration(0); t.stream.ctx.Err() == nil; {
 		if state := t.stream.feed.opts.Cluster.ClusterState(); state != nil {
+			t.stream.observeState(state)
 			if _, member := state.Member(t.node); !member {
 				t.stream.removeTailer(t)
 				return

@@ -1,0 +1,105 @@
+package storage
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// turnover tracks how the cluster's replicas have changed, to detect when the members' change logs, taken together,
+// may lack a change.
+//
+// The log of a removed member is lost. Most of its records are recreated when a rebalance copies the objects (see
+// Tx.Copied), but a tombstone or expired value that has been garbage collected is not copied. Its change is then only in
+// the logs of the nodes that were its replicas at the time, which by rule R5 all had it. A reader needs a majority of
+// the logs, so it finds the change until a majority of the replicas is new.
+//
+// Each store tracks this itself, because a cursor does not show the members that joined and left after it was issued.
+type turnover struct {
+	Members  []ring.NodeID `json:"members"`
+	Replicas int           `json:"replicas"` // the size of the smallest serving replica set
+
+	// Events has the times at which a member was removed or the replica sets grew, newest first. Either adds one
+	// replica that may never have seen a collected key.
+	Events []causal.Stamp `json:"events,omitempty"`
+	// CompleteSince is the time before which the members' logs may lack changes.
+	CompleteSince causal.Stamp `json:"complete_since,omitempty"`
+}
+
+// maxTurnoverLag is how far a reader may be behind when a majority of the replicas has changed, without having missed
+// anything. A key is collected no sooner than a minute after its last change, whatever grace_ms is or has been; half of
+// that is left as a margin for clock skew.
+const maxTurnoverLag = 30 * time.Second
+
+// next returns the turnover after the store has installed cluster state d at the given time.
+func (t turnover) next(d *ring.State, now causal.Stamp) turnover {
+	next := turnover{Replicas: d.Replicas, Events: t.Events, CompleteSince: t.CompleteSince}
+	for _, m := range d.Members {
+		next.Members = append(next.Members, m.ID)
+	}
+	for _, e := range d.Layout {
+		next.Replicas = min(next.Replicas, len(e.Serving))
+	}
+
+	// A new store has nothing to compare with, and until the first GC round every change has its copies.
+	if t.Members == nil || !d.Reaping {
+		return next
+	}
+
+	events := max(0, next.Replicas-t.Replicas)
+	for _, id := range t.Members {
+		if !slices.Contains(next.Members, id) {
+			events++
+		}
+	}
+	next.Events = append(slices.Repeat([]causal.Stamp{now}, events), t.Events...)
+	next.Events = next.Events[:min(len(next.Events), d.Replicas)]
+
+	// A majority of the replicas may be new for any key that was collected before the event at this index.
+	if i := next.Replicas / 2; events > 0 && i < len(next.Events) {
+		since := causal.StampOf(next.Events[i].Time().Add(-maxTurnoverLag))
+		next.CompleteSince = max(next.CompleteSince, since)
+	}
+	return next
+}
+
+// installTurnover records the members and replica sets of cluster state d. The caller holds installSem.
+func (cs *Changes) installTurnover(d *ring.State) {
+	if cs.turnover.Load() == nil {
+		cs.turnover.Store(cs.loadTurnover())
+	}
+
+	previous := cs.turnover.Load()
+	next := previous.next(d, cs.clock.Now())
+	if next.Replicas == previous.Replicas && slices.Equal(next.Members, previous.Members) {
+		return
+	}
+	cs.turnover.Store(&next)
+
+	// If the record is not saved, the next start finds the same differences again, which errs towards a reset.
+	raw, err := json.Marshal(next)
+	if err == nil {
+		err = cs.meta.put(context.Background(), metaTurnover, raw)
+	}
+	if err != nil {
+		cs.engine.log.Warn("cannot persist the membership history of the change logs; feeds may reset after a restart", err)
+	}
+}
+
+// loadTurnover returns the saved turnover. If that is unreadable, the logs count as complete only from now on.
+func (cs *Changes) loadTurnover() *turnover {
+	saved := &turnover{}
+	raw, err := cs.meta.get(metaTurnover)
+	if raw != nil {
+		err = json.Unmarshal(raw, saved)
+	}
+	if err != nil {
+		cs.engine.log.Warn("cannot read the membership history of the change logs; feeds will reset", err)
+		return &turnover{CompleteSince: cs.clock.Now()}
+	}
+	return saved
+}
