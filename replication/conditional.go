@@ -1,61 +1,28 @@
 package replication
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
-	"github.com/hengedb/henge/replication/internal/replica"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// This file ensures that of two conditional writes on the same version, at most one succeeds. With one coordinator, the
-// key lock does that. Nodes can disagree about the coordinator, however, so such a write takes the two phases of Paxos
-// (as in Rystsov, CASPaxos, 2018), with its timestamp as the ballot:
-//
-//  1. prepare: a majority of the replicas record the ballot and return their copies. The coordinator evaluates the
-//     condition on the merge of these and its own, and stores the new version with the ballot as its timestamp.
-//  2. The version is replicated like any other. Each replica stores it, and votes against it if it has seen a write that
-//     the coordinator had not, or knows a competing ballot that is at least as high. The write succeeds once a majority
-//     has voted for it, and otherwise fails with request.ErrWriteConflict and an unknown outcome.
-//
-// Let X and Y be conditional writes on the same version. If either had seen the other, its condition would have been
-// false, so they are concurrent and have different actors.
-//
-// At most one succeeds: their majorities share a replica, which stored one of them first and voted against the other.
-// During a rebalance both phases need a majority of the old and of the new replicas (protocol rule R4).
-//
-// If X succeeds and Y is stored anywhere, X has the higher timestamp, so that Y never displaces X or its successors in
-// a last-write-wins bucket: some replica both prepared Y and voted for X. It did not vote first, or Y would have seen X.
-// So it knew Y's ballot when it voted, and X outranked that.
-//
-// A retry finds its own version and asks for the votes again, with that version's timestamp. By then the coordinator
-// may have merged the winner, against which no replica would object. The winner has the higher timestamp, so a retry
-// fails if the key has a later operation by another actor. An object that is re-read for a resend (protocol rule R5) can
-// hide the winner in the same way; see resendHidesRival.
-//
-// Replicas keep ballots in memory, and persist only an upper bound on them, which after a restart competes with every
-// ballot (see Replica.CoverBallot). The first claim does not depend on ballots.
+// This file evaluates the conditions of writes on current data, and performs the I/O of the protocol that gives them
+// at most one winner. The protocol's decisions and its proof are in package ballot.
 
 // ballotLevel is the cluster format level from which every node prepares and votes on conditional writes.
 const ballotLevel = 3
 
-// errOutranked means that a conditional write must be prepared again with a higher ballot. Nothing was stored.
-var errOutranked = fmt.Errorf("%w: another node is coordinating a conditional write to the key", request.ErrNotReady)
-
-// ballotState is the state of a conditional write that needs the replicas' votes.
-type ballotState struct {
-	ballot message.Ballot // as prepared, and then that of the stored version; zero if the write needs no votes
-	rival  causal.Stamp   // the highest timestamp that the next ballot must outrank
-}
+// errOutranked is ballot.ErrOutranked as a client sees it if the write runs out of time.
+var errOutranked = fmt.Errorf("%w: %w", request.ErrNotReady, ballot.ErrOutranked)
 
 func (i *writeIntent) isConditional() bool {
 	return i.options.IfMatch != "" || i.options.IfNoneMatch != ""
@@ -66,7 +33,10 @@ func (i *writeIntent) isConditional() bool {
 // has chosen latency over the guarantee.
 func (w *writeRequest) needsVotes() bool {
 	namesVersion := w.options.IfMatch != "" && w.options.IfMatch != "*" || w.options.IfNoneMatch == "*"
-	return namesVersion && w.op != opRenew && w.params.quorum >= majority(w.placement.replicas) && w.placement.state.Format >= ballotLevel
+	if !namesVersion || w.op == opRenew || w.placement.state.Format < ballotLevel {
+		return false
+	}
+	return w.params.quorum >= ballot.Majority(w.placement.replicas)
 }
 
 // needsOneWinner reports whether w must use a strict quorum although its bucket does not. Sloppy quorums need not
@@ -86,35 +56,39 @@ func (w *writeRequest) isStrictOnlyForCondition() bool {
 	return w.params.strict && !w.options.Strict.Or(w.bucket.Strict || w.placement.state.Settings.Strict)
 }
 
-// majority returns the size of a majority of the given replicas, or 0 if there are none.
-func majority(replicas []ring.NodeID) int { return min(len(replicas), len(replicas)/2+1) }
-
 // readForCondition makes sure that a condition is not evaluated on a stale copy. A write that needs votes is prepared.
 // Any other reads a quorum unless leases show that the local copy is current, and uses the local copy if that read
 // fails.
-//
-// A write to a JSON CRDT with a causal context counts as conditional here. This node may store only duplicates of the
-// versions that the client has read (the same operations under other dots), and the client's context would not cover
-// those duplicates.
 func (wp *writePath) readForCondition(ctx context.Context, w *writeRequest) error {
 	p := &w.placement
-	w.ballot = message.Ballot{}
+	w.proposer.Reset()
+	isSoleReplica := p.isReplica && len(p.replicas)+len(p.second) == 1
 	switch {
-	case w.bucket.Generation == 0, p.isReplica && len(p.replicas)+len(p.second) == 1: // the key lock suffices for a sole replica
+	case w.bucket.Generation == 0, isSoleReplica: // the key lock suffices for a sole replica
 		return nil
 	case w.needsVotes():
 		return wp.prepare(ctx, w)
-	case !w.isConditional() && (!w.isMergeBucket() || w.clientContext == nil), !p.isReplica, w.preRead != nil, w.priorAttempt != nil:
+	case !w.dependsOnCurrentValue(), !p.isReplica:
 		return nil
-	case !w.params.strict && wp.reads.leases.ValidGrantors(p.state, p.partition, w.key.bucket, p.up, majority(p.replicas)-1) != nil:
+	case w.preRead != nil, w.priorAttempt != nil: // the write has read a quorum, or has been evaluated already
+		return nil
+	case !w.params.strict && wp.reads.leases.ValidGrantors(p.state, p.partition, w.key.bucket, p.up, ballot.Majority(p.replicas)-1) != nil:
 		return nil
 	}
+
 	object, err := wp.readReplicas(ctx, w, nil)
 	if errors.Is(err, errStaleLayout) {
 		return err
 	}
 	w.preRead = object
 	return nil
+}
+
+// dependsOnCurrentValue reports whether w is conditional, or writes to a JSON CRDT with a causal context. In that case
+// this node may store only duplicates of the versions that the client has read (the same operations under other dots),
+// and the client's context would not cover those duplicates.
+func (w *writeRequest) dependsOnCurrentValue() bool {
+	return w.isConditional() || w.isMergeBucket() && w.clientContext != nil
 }
 
 // prepareRound is the fan-out of the first phase of a conditional write.
@@ -124,49 +98,67 @@ type prepareRound struct {
 	body []byte
 }
 
-// prepare announces a new ballot for w to a majority of the replicas, and merges their copies into w.preRead. This node
-// counts without recording the ballot, because it reads its own copy under the same lock that stores the write. With a
+// prepare announces a new ballot for w to a majority of the replicas, and merges their copies into w.preRead. With a
 // sloppy quorum, fallbacks replace missing replicas as they do for the write itself.
 func (wp *writePath) prepare(ctx context.Context, w *writeRequest) error {
 	if err := wp.clusterTime.checkSkew(); err != nil {
 		return err
 	}
-	p, key := &w.placement, w.key.storageKey()
-	stamp := max(wp.store.Clock.Now(), causal.StampOf(w.rival.Time().Add(time.Millisecond)))
-	w.ballot = message.Ballot{Stamp: stamp, Actor: wp.store.Partitions.Actor(p.partition), Op: w.opID}
-	read := message.ReadRequest{Key: key}
+
+	p := &w.placement
+	b := w.proposer.Begin(wp.store.Clock.Now(), wp.store.Partitions.Actor(p.partition), w.opID)
+	read := message.ReadRequest{Key: w.key.storageKey()}
 	if p.isReplica {
-		if err := wp.replica.CoverBallot(ctx, stamp); err != nil { // a crash may lose our copy of the write, but not the others'
+		// Our stored version serves as our promise, but a crash may lose it while the other replicas keep theirs.
+		if err := wp.replica.CoverBallot(ctx, b.Stamp); err != nil {
 			return message.ToClientError(err)
 		}
 		read.Digest = wp.localDigest(ctx, w)
 	}
-	need := func(set []ring.NodeID) quorum.Need { return quorum.Need{Quorum: majority(set), Target: majority(set)} }
-	r := &prepareRound{req: w, body: wp.peers.AppendEpochs(message.EncodePrepare(w.ballot, read), p.partition), round: round{
-		dispatcher: wp.dispatcher, ctx: ctx, method: message.MethodPrepare, class: rpc.Small, trace: w.options.Trace,
-		placement: p, slot: w.slot, deadline: wp.clock.Now().Add(w.params.timeout), hedgeDelay: wp.reads.hedgeDelay(p, majority(p.replicas)),
-		plan: quorum.Round{Serving: need(p.replicas), Second: need(p.second), Strict: w.params.strict, ReplicaTimeout: w.params.replicaTimeout(0)},
-	}}
-	r.handler = r
-	r.prepare()
-	r.offerReplicas()
+
+	r := wp.newPrepareRound(ctx, w, message.EncodePrepare(b, read))
 	defer r.abort(context.Canceled)
-	if p.isReplica {
-		r.addCall(p.memberFor(wp.self), nil).State = quorum.OK
-	}
-	switch err := r.awaitQuorum(ctx, &w.requestState); {
-	case errors.Is(err, errStaleLayout):
+	err := r.awaitQuorum(ctx, &w.requestState)
+	if errors.Is(err, errStaleLayout) {
 		return err
-	case err != nil:
-		return r.quorumError(w.op, w.key, request.None, err)
-	case !replica.Outranks(stamp, w.rival):
-		return errOutranked
 	}
+	if err != nil {
+		return r.quorumError(w.op, w.key, request.None, err)
+	}
+	if err := w.proposer.CheckRank(); err != nil {
+		return w.ballotError(err)
+	}
+
+	// Spare the second phase the wait for the nodes that were slow or silent in the first.
 	r.markSlowReplicas()
 	if slices.ContainsFunc(r.calls, func(call *replicaCall) bool { return call.Role == request.Fallback && call.State == quorum.OK }) {
 		wp.locator.skipDownReplicas(p)
 	}
 	return nil
+}
+
+func (wp *writePath) newPrepareRound(ctx context.Context, w *writeRequest, body []byte) *prepareRound {
+	p := &w.placement
+	majorityOf := func(set []ring.NodeID) quorum.Need {
+		return quorum.Need{Quorum: ballot.Majority(set), Target: ballot.Majority(set)}
+	}
+	r := &prepareRound{req: w, body: wp.peers.AppendEpochs(body, p.partition), round: round{
+		dispatcher: wp.dispatcher, ctx: ctx, method: message.MethodPrepare, class: rpc.Small, trace: w.options.Trace,
+		placement: p, slot: w.slot, deadline: wp.clock.Now().Add(w.params.timeout),
+		hedgeDelay: wp.reads.hedgeDelay(p, ballot.Majority(p.replicas)),
+		plan: quorum.Round{
+			Serving: majorityOf(p.replicas), Second: majorityOf(p.second),
+			Strict: w.params.strict, ReplicaTimeout: w.params.replicaTimeout(0),
+		},
+	}}
+	r.handler = r
+	r.prepare()
+
+	r.offerReplicas()
+	if p.isReplica {
+		r.addCall(p.memberFor(wp.self), nil).State = quorum.OK
+	}
+	return r
 }
 
 // localDigest returns the digest of this node's copy of the key, so that replicas with the same copy need not send
@@ -192,6 +184,7 @@ func (r *prepareRound) handleResponse(call *replicaCall, raw []byte) error {
 	if call.Node == r.dispatcher.self {
 		return nil
 	}
+
 	body, _, err := r.dispatcher.peers.ReceiveEpochs(r.ctx, raw)
 	if err != nil {
 		return err
@@ -200,7 +193,8 @@ func (r *prepareRound) handleResponse(call *replicaCall, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	r.req.rival = max(r.req.rival, rival)
+
+	r.req.proposer.ObserveRival(rival)
 	if resp.Object != nil && resp.Object.Generation == r.req.bucket.Generation {
 		r.req.preRead = causal.Join(r.req.preRead, resp.Object)
 	}
@@ -213,88 +207,77 @@ type dotSource = func(seen causal.Context) (causal.Dot, causal.Stamp, error)
 // applyWithBallot is applyWrite, except that a prepared write gets its ballot as its timestamp, and receives this
 // node's own vote. It runs under the key lock.
 func (wp *writePath) applyWithBallot(w *writeRequest, stored *causal.Object, epoch causal.Epoch, nextDot dotSource) (*causal.Object, error) {
-	if w.ballot == (message.Ballot{}) {
+	if w.proposer.Ballot().IsZero() {
 		return wp.applyWrite(w, stored, epoch, nextDot)
 	}
+
 	merged := causal.Join(stored, w.preRead)
 	var last causal.Stamp // the timestamp of the last dot created; a write to a JSON document can create several
 	next, err := wp.applyWrite(w, merged, epoch, func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
 		dot, _, err := nextDot(seen)
-		// The new version must be later than all that it replaces, which may be later than the ballot. If the latest is
-		// this actor's own, one more tick outranks no write that it did not. Otherwise its author could add the same tick.
-		highest := max(merged.MaxStamp(), seen.Stamp())
-		if err == nil && !replica.Outranks(w.ballot.Stamp, highest) && !isLatestWriter(merged, dot.Actor, highest) {
-			w.rival, err = max(w.rival, highest), errOutranked
+		if err != nil {
+			return dot, 0, err
 		}
-		last = max(w.ballot.Stamp, highest.Next(), last.Next())
-		return dot, last, err
+		stamp, err := w.proposer.Timestamp(merged, seen.Stamp(), dot.Actor)
+		last = max(stamp, last.Next())
+		return dot, last, w.ballotError(err)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return next, wp.castLocalVote(w, next, last == 0)
-}
 
-// isLatestWriter reports whether the object's latest operation is by actor, and in the millisecond of highest.
-func isLatestWriter(o *causal.Object, actor causal.Actor, highest causal.Stamp) bool {
-	return o != nil && len(o.Ops) > 0 && o.Ops[0].Dot.Actor == actor && !replica.Outranks(highest, o.Ops[0].Stamp)
-}
-
-// castLocalVote sets w.ballot to that of the write's version in next, and returns an error if this node votes against
-// it. isRetry means that an earlier attempt created the version.
-func (wp *writePath) castLocalVote(w *writeRequest, next *causal.Object, isRetry bool) error {
-	own, isRecent := next.Find(w.opID)
-	if !isRecent {
-		prior, _ := w.priorAttempt.Find(w.opID)
-		read, _ := w.preRead.Find(w.opID)
-		if own = cmp.Or(prior, read); own == (causal.Operation{}) {
-			return nil // an update that left its JSON document unchanged
-		}
+	localRival := func(b ballot.Ballot) causal.Stamp { return wp.replica.RivalBallot(w.key.storageKey(), b) }
+	if last == 0 { // no dot was created, so an earlier attempt has applied the write
+		return next, w.ballotError(w.proposer.ConfirmRetry(next, w.priorAttempt, w.preRead, localRival))
 	}
-	w.ballot = message.Ballot{Stamp: own.Stamp, Actor: own.Dot.Actor, Op: w.opID}
-	rival := wp.replica.RivalBallot(w.key.storageKey(), w.ballot)
-	if !isRetry {
-		if w.rival = max(w.rival, rival); !replica.Outranks(own.Stamp, rival) {
-			return errOutranked
-		}
-		return nil
-	}
-	mayHaveWon := func(op causal.Operation) bool {
-		return op.Stamp > own.Stamp && op.Dot.Actor != own.Dot.Actor && op.Op != w.opID
-	}
-	// An object remembers only its latest operations. If ours has been evicted, so may the winner's.
-	evicted := !isRecent && (w.priorAttempt == nil || replica.HasUnseenWrite(next, w.priorAttempt, own.Dot.Actor))
-	if evicted || slices.ContainsFunc(next.Ops, mayHaveWon) || !replica.Outranks(own.Stamp, rival) {
-		return conflictError(w.key)
-	}
-	return nil
-}
-
-// resendHidesRival reports whether a replica received a re-read object that has merged another actor's write since the
-// condition was evaluated. The replica cannot tell that the write had not seen that one, so its ack is no vote for it.
-func (wr *writeRound) resendHidesRival(call *replicaCall) bool {
-	return call.resendObject != nil && wr.req.ballot != (message.Ballot{}) &&
-		replica.HasUnseenWrite(call.resendObject, wr.local.object, wr.req.ballot.Actor)
+	return next, w.ballotError(w.proposer.ConfirmNew(next, localRival))
 }
 
 // awaitVotes runs once a write has W acks. If a replica has voted against it, it waits for a majority to vote for it.
-// Otherwise either a majority already has, or fallbacks have made up the quorum and nothing is known against the write.
+// Otherwise either a majority already has, or the write is sloppy, fallbacks have made up its quorum, and nothing is
+// known against it.
 func (wr *writeRound) awaitVotes(ctx context.Context) error {
 	if !slices.ContainsFunc(wr.calls, func(call *replicaCall) bool { return call.votedAgainst }) {
 		return nil
 	}
+
 	defer wr.timer.stop()
-	hasMajority := func(counts func(*replicaCall) bool) bool {
-		return wr.missingPrimaries(majority(wr.placement.replicas), majority(wr.placement.second), counts) == 0
-	}
-	for !hasMajority(func(call *replicaCall) bool { return call.State == quorum.OK && !call.votedAgainst }) {
-		canWin := hasMajority(func(call *replicaCall) bool { return call.State != quorum.Failed && !call.votedAgainst })
-		if !canWin || ctx.Err() != nil || wr.writes.lifecycle.Context().Err() != nil {
+	for {
+		decision := ballot.Decide(wr.voteOf, wr.placement.replicas, wr.placement.second)
+		if decision == ballot.Won {
+			return nil
+		}
+		if decision == ballot.Lost || ctx.Err() != nil || wr.writes.lifecycle.Context().Err() != nil {
 			return conflictError(wr.req.key)
 		}
 		wr.awaitResponse(ctx, quorum.Step{Stalled: true}, wakeOnEveryReply)
 	}
-	return nil
+}
+
+func (wr *writeRound) voteOf(id ring.NodeID) ballot.Vote {
+	at := slices.IndexFunc(wr.calls, func(call *replicaCall) bool { return call.Node == id })
+	if at < 0 {
+		return ballot.Against
+	}
+
+	switch call := wr.calls[at]; {
+	case call.State == quorum.Failed, call.votedAgainst:
+		return ballot.Against
+	case call.State == quorum.OK:
+		return ballot.For
+	}
+	return ballot.Awaited
+}
+
+// ballotError converts an error of package ballot, which may be nil, to a request error.
+func (w *writeRequest) ballotError(err error) error {
+	switch {
+	case errors.Is(err, ballot.ErrOutranked):
+		return errOutranked
+	case errors.Is(err, ballot.ErrMayHaveLost):
+		return conflictError(w.key)
+	}
+	return err
 }
 
 func conflictError(key bucketKey) error {

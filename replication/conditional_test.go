@@ -8,10 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -32,6 +33,20 @@ func (n *testNode) coordinateOp(ctx context.Context, op string, key bucketKey, v
 	ctx, cancel := n.lifecycle.WithTimeout(ctx, w.params.timeout)
 	defer cancel()
 	return n.writeWithRetries(ctx, w, n.writes.coordinateWrite)
+}
+
+// createInPhases creates a key with n as its coordinator, and calls between after the write has been prepared.
+func (n *testNode) createInPhases(t *testing.T, key string, between func()) error {
+	t.Helper()
+	ctx, cancel := n.lifecycle.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	w := must.Get(n.newWriteRequest(ctx, nil, opPut, bucketKey{"default", key}, []byte("ours"), createOnce("")))(t)
+	must.Do(t, n.writes.readForCondition(ctx, w))
+
+	between()
+
+	_, err := n.writes.commitWrite(ctx, w)
+	return err
 }
 
 // inSlowCluster runs f at the current format level, on a network whose messages take a millisecond.
@@ -69,41 +84,63 @@ func TestConditional_TwoCoordinators(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
 		inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
 			c.splitNetwork(p[:1], p[1:2])
-			winners, conflicts := map[bucketKey]string{}, 0
-			for i := range 48 {
-				key := bucketKey{key.bucket, fmt.Sprint(i)}
-				p[i/24].setClockOffset(time.Duration(i) * 100 * time.Millisecond)
-				racers := []*testNode{p[i%2], p[1-i%2]}
-				for at, err := range raceToCreate(t, key, racers, time.Duration(i%24/2)*400*time.Microsecond) {
-					value := racers[at].host
-					isConflict := errors.Is(err, request.ErrWriteConflict)
-					if conflicts += boolToInt(isConflict); isConflict != (request.OutcomeOf(err) == request.Unknown) {
-						t.Errorf("%s, race %d: %v has the outcome %s", policy, i, err, request.OutcomeOf(err))
-					}
-					for _, n := range p {
-						if err != nil && isConflict {
-							_, err = n.coordinateHere(t, key, value, createOnce(value))
-						}
-					}
-					if err == nil && winners[key] != "" {
-						t.Errorf("%s, race %d: both writes succeeded", policy, i)
-					} else if err == nil {
-						winners[key] = value
+
+			// A write takes four messages of a millisecond, so these delays cover every overlap of the two.
+			results := raceResults{winners: map[bucketKey]string{}}
+			for _, ahead := range p[:2] {
+				for delay := time.Duration(0); delay < 4800*time.Microsecond; delay += 400 * time.Microsecond {
+					for _, racers := range [][]*testNode{{p[0], p[1]}, {p[1], p[0]}} {
+						ahead.setClockOffset(time.Duration(results.races) * 100 * time.Millisecond)
+						results.raceAndRetry(t, bucketKey{key.bucket, fmt.Sprint(results.races)}, racers, delay, p)
 					}
 				}
 			}
-			if conflicts == 0 || len(winners) < 24 {
-				t.Errorf("%s: %d conflicts and %d winners in 48 races; want both outcomes", policy, conflicts, len(winners))
+			if results.conflicts == 0 || len(results.winners) < results.races/2 {
+				t.Errorf("%s: %d conflicts and %d winners in %d races; want both outcomes", policy, results.conflicts, len(results.winners), results.races)
 			}
+
 			c.reconnect(p[0], p[1])
 			time.Sleep(5 * time.Second)
-			for key, winner := range winners {
+			for key, winner := range results.winners {
 				v := must.Get(p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All}))(t)
 				if data, _ := v.Bytes(); policy == ring.PolicyLWW && string(data) != winner {
 					t.Errorf("race %s: %s won, but the key has %q", key.key, winner, data)
 				}
 			}
 		})
+	}
+}
+
+type raceResults struct {
+	races, conflicts int
+	winners          map[bucketKey]string
+}
+
+// raceAndRetry runs raceToCreate, and retries each write conflict on the given nodes until it succeeds.
+func (r *raceResults) raceAndRetry(t *testing.T, key bucketKey, racers []*testNode, delay time.Duration, retryOn []*testNode) {
+	t.Helper()
+	r.races++
+	for i, err := range raceToCreate(t, key, racers, delay) {
+		value := racers[i].host
+		isConflict := errors.Is(err, request.ErrWriteConflict)
+		if isConflict != (request.OutcomeOf(err) == request.Unknown) {
+			t.Errorf("race %s: %v has the outcome %s", key.key, err, request.OutcomeOf(err))
+		}
+
+		r.conflicts += boolToInt(isConflict)
+		for _, n := range retryOn {
+			if isConflict && err != nil {
+				_, err = n.coordinateHere(t, key, value, createOnce(value))
+			}
+		}
+		if err != nil {
+			continue
+		}
+
+		if r.winners[key] != "" {
+			t.Errorf("race %s: both writes succeeded", key.key)
+		}
+		r.winners[key] = value
 	}
 }
 
@@ -130,9 +167,8 @@ func TestConditional_ConcurrentVersion(t *testing.T) {
 	for holders, want := range map[int]error{1: nil, 2: request.ErrWriteConflict} {
 		inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
 			key, p, _ := c.nthKey(0)
-			stored := time.AfterFunc(2500*time.Microsecond, func() { storeVersion(t, key, "rival", 7, p[1:1+holders]...) })
-			_, err := p[0].Put(t.Context(), "default", key, []byte("ours"), createOnce(""))
-			if stored.Stop() || !errors.Is(err, want) || p[0].Counters.WriteConflicts.Load() != int64(holders-1) {
+			err := p[0].createInPhases(t, key, func() { storeVersion(t, key, "rival", 7, p[1:1+holders]...) })
+			if !errors.Is(err, want) {
 				t.Errorf("with the rival on %d replicas: got %v, want %v", holders, err, want)
 			}
 		})
@@ -144,17 +180,25 @@ func TestConditional_ConcurrentVersion(t *testing.T) {
 func TestConditional_ResendAfterGC(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
 		key, p, _ := c.nthKey(0)
-		for i, n := range p {
-			time.AfterFunc(2100*time.Microsecond, func() { // between the two phases
-				if storeVersion(t, key, "rival", 7, n); i > 0 {
-					must.Do(t, n.store.Epochs.Change(t.Context(), []ring.Partition{partitionOf(c, key)}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
-						e.Raised = causal.Epoch{Number: 1, Round: 1}
-						return e, true
-					}))
-				}
-			})
+		beginGC := func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
+			e.Raised = causal.Epoch{Number: 1, Round: 1}
+			return e, true
 		}
-		_, err := p[0].Put(t.Context(), "default", key, []byte("ours"), createOnce(""))
+
+		// The replicas store the rival and begin a GC round. The rival reaches the coordinator after its own version.
+		var rival sync.WaitGroup
+		err := p[0].createInPhases(t, key, func() {
+			storeVersion(t, key, "rival", 7, p[1:]...)
+			for _, n := range p[1:] {
+				must.Do(t, n.store.Epochs.Change(t.Context(), []ring.Partition{partitionOf(c, key)}, beginGC))
+			}
+			rival.Go(func() {
+				synctest.Wait()
+				storeVersion(t, key, "rival", 7, p[0])
+			})
+		})
+		rival.Wait()
+
 		if sent := p[0].Counters.Messages.Load(); !errors.Is(err, request.ErrWriteConflict) || sent < 4 {
 			t.Errorf("got %v after %d messages; want %v after a prepare, two writes and a resend", err, sent, request.ErrWriteConflict)
 		}
@@ -191,9 +235,8 @@ func TestConditional_Rebalance(t *testing.T) {
 				}))(t)
 			}
 		}
-		stored := time.AfterFunc(2500*time.Microsecond, storeRival)
-		if _, err := p[0].Put(t.Context(), "default", key, nil, createOnce("")); stored.Stop() || err == nil {
-			t.Errorf("the write succeeded although a majority of the new replicas have another")
+		if err := p[0].createInPhases(t, key, storeRival); !errors.Is(err, request.ErrWriteConflict) {
+			t.Errorf("a majority of the new replicas have another write: got %v, want %v", err, request.ErrWriteConflict)
 		}
 	})
 }
@@ -235,14 +278,14 @@ func TestConditional_BallotSurvivesCrash(t *testing.T) {
 		c.nodes[0].setClockOffset(0)
 		for i, n := range c.nodes[:2] {
 			c.restartOnDisk(t, d, i, d.syncedImage(i), nil)
-			if rival := n.replica.RivalBallot(key.storageKey(), message.Ballot{Actor: 1}); rival < w.ballot.Stamp {
-				t.Errorf("%s accepts ballots above %v, but had prepared %v", n.host, rival.Time(), w.ballot.Stamp.Time())
+			if rival := n.replica.RivalBallot(key.storageKey(), ballot.Ballot{Actor: 1}); rival < w.proposer.Ballot().Stamp {
+				t.Errorf("%s accepts ballots above %v, but had prepared %v", n.host, rival.Time(), w.proposer.Ballot().Stamp.Time())
 			}
 		}
 		time.Sleep(2 * time.Second)
 		must.Get(c.nodes[1].coordinateHere(t, key, "winner", createOnce("winner")))(t)
-		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key.storageKey()))(t); stored.MaxStamp() <= w.ballot.Stamp {
-			t.Errorf("the winner has the timestamp %v, and the loser %v", stored.MaxStamp().Time(), w.ballot.Stamp.Time())
+		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key.storageKey()))(t); stored.MaxStamp() <= w.proposer.Ballot().Stamp {
+			t.Errorf("the winner has the timestamp %v, and the loser %v", stored.MaxStamp().Time(), w.proposer.Ballot().Stamp.Time())
 		}
 	})
 }

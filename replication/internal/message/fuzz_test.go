@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -12,7 +13,7 @@ import (
 // The messages of a conditional write mean the same after they are decoded and encoded again: the prepare request, its
 // response, and the ack that carries the vote.
 func FuzzDecodeConditionalWrite(f *testing.F) {
-	f.Add(EncodePrepare(Ballot{Stamp: 7, Actor: 9, Op: causal.OpID{1}}, ReadRequest{Key: storage.Key{Bucket: "bucket", Key: "key"}}))
+	f.Add(EncodePrepare(ballot.Ballot{Stamp: 7, Actor: 9, Op: causal.OpID{1}}, ReadRequest{Key: storage.Key{Bucket: "bucket", Key: "key"}}))
 	f.Add(AppendRival((&ReadResponse{Object: sampleObject()}).Encode(), 7))
 	f.Add(AppendRival((&ReadResponse{DigestMatches: true}).Encode(), 0))
 	f.Add((&Join{HasConflict: true}).Ack())

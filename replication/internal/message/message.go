@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/request"
@@ -30,7 +31,7 @@ type Join struct {
 	WantsPrior bool
 
 	// Ballot is set for a conditional write on which the replica must vote. It requires format level 3.
-	Ballot Ballot
+	Ballot ballot.Ballot
 
 	HasConflict   bool            // set by the replica for its ack: it votes against the conditional write
 	HasConcurrent bool            // set by the replica for its ack: it stores versions that are concurrent with this write
@@ -80,9 +81,9 @@ func (m *Join) Encode() []byte {
 	for _, target := range m.Targets {
 		b = binary.BigEndian.AppendUint64(b, uint64(target))
 	}
-	if m.Ballot != (Ballot{}) {
+	if !m.Ballot.IsZero() {
 		b[0] |= joinHasBallot
-		b = m.Ballot.append(b)
+		b = appendBallot(b, m.Ballot)
 	}
 	return m.Object.Append(b)
 }

@@ -3,35 +3,31 @@ package message
 import (
 	"encoding/binary"
 
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// Ballot ranks a conditional write against others on the same key. The zero Ballot belongs to no write.
-type Ballot struct {
-	Stamp causal.Stamp // the write's timestamp; ballots are compared by its millisecond
-	Actor causal.Actor // the coordinator's ID in dots; writes of one actor are ordered by the key lock and do not compete
-	Op    causal.OpID  // attempts of one client operation do not compete either
-}
-
 const ballotLen = 8 + 8 + len(causal.OpID{})
 
-func (b Ballot) append(dst []byte) []byte {
+func appendBallot(dst []byte, b ballot.Ballot) []byte {
 	dst = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(dst, uint64(b.Stamp)), uint64(b.Actor))
 	return append(dst, b.Op[:]...)
 }
 
-func readBallot(r *codec.Reader) Ballot {
-	b := Ballot{Stamp: causal.Stamp(r.Uint64()), Actor: causal.Actor(r.Uint64())}
+func readBallot(r *codec.Reader) ballot.Ballot {
+	b := ballot.Ballot{Stamp: causal.Stamp(r.Uint64()), Actor: causal.Actor(r.Uint64())}
 	copy(b.Op[:], r.Take(len(b.Op)))
 	return b
 }
 
 // EncodePrepare returns a request that announces a ballot and then reads the key.
-func EncodePrepare(b Ballot, read ReadRequest) []byte { return append(b.append(nil), read.Encode()...) }
+func EncodePrepare(b ballot.Ballot, read ReadRequest) []byte {
+	return append(appendBallot(nil, b), read.Encode()...)
+}
 
 // DecodePrepare is the inverse of EncodePrepare.
-func DecodePrepare(body []byte) (Ballot, *ReadRequest, error) {
+func DecodePrepare(body []byte) (ballot.Ballot, *ReadRequest, error) {
 	r := codec.NewReader(body, ErrMalformed)
 	b := readBallot(&r)
 	if err := r.Err(); err != nil {

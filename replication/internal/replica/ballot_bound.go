@@ -32,7 +32,9 @@ type ballotBound struct {
 
 // load reads the bound that the previous process persisted, or 0 if there is none.
 func (b *ballotBound) load(meta *storage.Meta) (causal.Stamp, error) {
-	b.meta, b.saving = meta, make(chan struct{}, 1)
+	b.meta = meta
+	b.saving = make(chan struct{}, 1)
+
 	switch raw, err := meta.Read(ballotBoundRecord); {
 	case err != nil:
 		return 0, fmt.Errorf("read ballot bound: %w", err)
@@ -44,25 +46,27 @@ func (b *ballotBound) load(meta *storage.Meta) (causal.Stamp, error) {
 	return causal.Stamp(b.stamp.Load()), nil
 }
 
-func (b *ballotBound) covers(ballot causal.Stamp) bool { return uint64(ballot) <= b.stamp.Load() }
+func (b *ballotBound) covers(stamp causal.Stamp) bool { return uint64(stamp) <= b.stamp.Load() }
 
 // CoverBallot returns once a restart can no longer make this node vote for a write that the ballot outranks. A node
 // must call it before it counts towards the majority that prepares the ballot.
-func (r *Replica) CoverBallot(ctx context.Context, ballot causal.Stamp) error {
+func (r *Replica) CoverBallot(ctx context.Context, stamp causal.Stamp) error {
 	b := &r.ballotBound
-	if b.covers(ballot) || ballot.Time().Sub(r.opts.Clock.Now()) > maxBallotLead {
+	if b.covers(stamp) || stamp.Time().Sub(r.opts.Clock.Now()) > maxBallotLead {
 		return nil
 	}
+
 	select {
 	case b.saving <- struct{}{}:
 		defer func() { <-b.saving }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if b.covers(ballot) {
+	if b.covers(stamp) { // another request has raised the bound while we waited
 		return nil
 	}
-	next := uint64(causal.StampOf(ballot.Time().Add(ballotBoundLead)))
+
+	next := uint64(causal.StampOf(stamp.Time().Add(ballotBoundLead)))
 	if err := b.meta.Save(ctx, ballotBoundRecord, binary.BigEndian.AppendUint64(nil, next)); err != nil {
 		return fmt.Errorf("persist ballot bound: %w", err)
 	}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/hengedb/henge/replication/admission"
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/lease"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -36,15 +38,21 @@ type Options struct {
 type Replica struct {
 	opts        Options
 	self        ring.NodeID
-	ballots     ballotTable
 	ballotBound ballotBound
+
+	acceptorMu sync.Mutex // guards acceptor; acquired after a key lock
+	acceptor   ballot.Acceptor
 }
 
 // New returns a Replica. The caller registers the methods that take an rpc.Request as RPC handlers.
-func New(opts Options) (_ *Replica, err error) {
+func New(opts Options) (*Replica, error) {
 	r := &Replica{opts: opts, self: opts.Store.NodeID()}
-	r.ballots.lost, err = r.ballotBound.load(opts.Store.Meta)
-	return r, err
+	bound, err := r.ballotBound.load(opts.Store.Meta)
+	if err != nil {
+		return nil, err
+	}
+	r.acceptor.RaiseFloor(bound)
+	return r, nil
 }
 
 // WithEpochCheck wraps the handler of a request that concerns one partition, so that both nodes exchange its GC epochs,

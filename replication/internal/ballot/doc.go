@@ -1,0 +1,43 @@
+// Package ballot decides which of two conditional writes on the same version succeeds. It is a pure state machine,
+// without I/O, clocks or locks: a [Proposer] on the write's coordinator, an [Acceptor] on each replica, and [Decide] to
+// count the votes. Package replication sends the messages.
+//
+// With one coordinator, the key lock orders such writes. Nodes can disagree about the coordinator, however, so a write
+// takes the two phases of Paxos (as in Rystsov, CASPaxos, 2018), with its timestamp as the ballot:
+//
+//	coordinator                                      replica
+//	Proposer.Begin           ── prepare(ballot) ──▶  Acceptor.Promise
+//	Proposer.ObserveRival    ◀── copy, rival ──────  Acceptor.Rival
+//	evaluate the condition on the merged copies
+//	Proposer.Timestamp, ConfirmNew or ConfirmRetry
+//	store the version        ── object, ballot ───▶  Acceptor.VotesAgainst; store the version either way
+//	Decide                   ◀── vote ─────────────
+//
+// Both phases need a majority of the replicas, and during a rebalance of both the old and the new ones (protocol rule
+// R4). The coordinator counts in the first phase without a promise, because it reads its own copy under the same lock
+// that stores the write.
+//
+// # Proof
+//
+// Let X and Y be conditional writes on the same version. If either had seen the other, its condition would have been
+// false, so they are concurrent and have different actors.
+//
+// At most one succeeds: their majorities share a replica, which stored one of them first and voted against the other.
+// This does not depend on ballots.
+//
+// If X succeeds and Y is stored anywhere, X has the higher timestamp, so that Y never displaces X or its successors in
+// a last-write-wins bucket: some replica both prepared Y and voted for X. It did not vote first, or Y would have seen X.
+// So it knew Y's ballot when it voted, and X outranked that.
+//
+// A retry finds its own version and asks for the votes again, with that version's timestamp. By then the coordinator
+// may have merged the winner, against which no replica would object. The winner has the higher timestamp, so a retry
+// fails if the key has a later operation by another actor. An object that is re-read for a resend (protocol rule R5) can
+// hide the winner in the same way; see [Proposer.ResendHidesRival].
+//
+// # Keeping promises
+//
+// The second claim needs a replica to know every ballot that it has promised, but promises are kept in memory. Where
+// one is forgotten, the acceptor's floor takes its place, which is a timestamp that competes with every ballot:
+//
+//   - A replica persists an upper bound on its promises, and starts with that as its floor.
+package ballot
