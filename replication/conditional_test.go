@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -286,6 +287,72 @@ func TestConditional_BallotSurvivesCrash(t *testing.T) {
 		must.Get(c.nodes[1].coordinateHere(t, key, "winner", createOnce("winner")))(t)
 		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key.storageKey()))(t); stored.MaxStamp() <= w.proposer.Ballot().Stamp {
 			t.Errorf("the winner has the timestamp %v, and the loser %v", stored.MaxStamp().Time(), w.proposer.Ballot().Stamp.Time())
+		}
+	})
+}
+
+// A coordinator whose clock is ahead prepares a write at one replica and stores it only locally. That replica is then
+// replaced, and a rival wins without either of them. The loser must not displace it once the network has healed.
+func TestConditional_BallotSurvivesRebalance(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		loser, replaced, staying, joiner := p[0], p[1], p[2], p[3]
+		c.splitNetwork(p[:1], p[2:])
+		loser.setClockOffset(50 * time.Second)
+		w := must.Get(loser.newWriteRequest(t.Context(), nil, opPut, key, []byte("loser"), createOnce("loser")))(t)
+		must.Do(t, loser.writes.prepare(t.Context(), w))
+		must.Get(loser.writes.writeLocal(t.Context(), w))(t)
+		c.splitNetwork(p[:1], p[1:2])
+
+		time.Sleep(5 * time.Second)
+		c.moveReplica(t, staying, w.placement.partition, replaced, joiner)
+		must.Get(staying.Put(t.Context(), key.bucket, key.key, []byte("winner"), createOnce("winner")))(t)
+
+		c.reconnect(loser, p[1:]...)
+		time.Sleep(10 * time.Second)
+		v := must.Get(staying.Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All}))(t)
+		if data, _ := v.Bytes(); string(data) != "winner" {
+			t.Errorf("the key has %q, want the winner", data)
+		}
+	})
+}
+
+// moveReplica moves one replica of a partition with the real protocol, and waits until the former one has left.
+func (c *cluster) moveReplica(t *testing.T, proposer *testNode, p ring.Partition, from, to *testNode) {
+	t.Helper()
+	must.Get(proposer.agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
+		next := state.Clone()
+		next.Version++
+		next.Change = &ring.Change{Applied: next.Version}
+
+		e := &next.Layout[p]
+		e.Next = slices.Clone(e.Serving)
+		e.Next[slices.Index(e.Next, from.self)] = to.self
+		e.Phase = ring.PhaseWait
+		e.Changed = next.Version
+		return next.Seal()
+	}))(t)
+
+	for deadline := time.Now().Add(20 * time.Second); proposer.agent.ClusterState().Entry(p).StoresWrites(from.self); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("the partition has not moved: %+v", proposer.agent.ClusterState().Entry(p))
+		}
+	}
+}
+
+// The persisted bound covers every ballot that the skew limit allows, also if that is more than a minute.
+func TestConditional_BoundFollowsSkewLimit(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		ahead := causal.StampOf(time.Now().Add(10 * time.Minute))
+		must.Do(t, n.replica.CoverBallot(t.Context(), ahead))
+		if must.Get(n.store.Meta.Read("ballot-bound"))(t) != nil {
+			t.Error("a ballot beyond the skew limit has raised the bound")
+		}
+
+		c.updateSettings(t, func(s *ring.Settings) { s.SkewMillis = (5 * time.Minute).Milliseconds() }, c.nodes...)
+		must.Do(t, n.replica.CoverBallot(t.Context(), ahead))
+		if must.Get(n.store.Meta.Read("ballot-bound"))(t) == nil {
+			t.Error("a ballot from a clock within the skew limit has not raised the bound")
 		}
 	})
 }

@@ -31,8 +31,8 @@ func (p *placement) preferZone(bucket ring.Bucket) {
 }
 
 // applyCoordinatorSetting reorders a key's replicas as the bucket's Coordinator setting requires. Conditional writes
-// keep the default order in a bucket that is set to nearest, because they are atomic only if all nodes choose the same
-// coordinator.
+// keep the default order in a bucket that is set to nearest, because racing coordinators would make each other's
+// writes fail.
 func (w *writeRequest) applyCoordinatorSetting() {
 	p := &w.placement
 	if p.preferZone(w.bucket); w.bucket.Coordinator == ring.CoordinatorNearest && !w.isConditional() && !w.atCoordinator {

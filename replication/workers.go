@@ -18,6 +18,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/rebalance"
 	"github.com/hengedb/henge/replication/internal/repair"
+	"github.com/hengedb/henge/replication/internal/replica"
 	"github.com/hengedb/henge/replication/internal/streaming"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -42,7 +43,7 @@ type Work struct {
 	Workers  background.Workers // every worker of the node, to start, wake and stop them together
 }
 
-func newWork(o *Options, p *peers.Peers, t *clusterClock) *Work {
+func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *clusterClock) *Work {
 	// The governor limits the bandwidth of all background work to the cluster's transfer rate, in bytes per second.
 	w := &Work{Governor: background.NewGovernor(background.GovernorOptions{Clock: o.Clock, Budget: func() float64 {
 		var settings ring.Settings
@@ -57,7 +58,7 @@ func newWork(o *Options, p *peers.Peers, t *clusterClock) *Work {
 		Store: o.Store, Cluster: p, Budget: w.Governor.For(background.Hints), Clock: o.Clock, Rand: o.Rand, Logger: o.Logger,
 	})
 	w.Transfer = rebalance.New(rebalance.Options{
-		Store: o.Store, Cluster: rebalanceEnv{p, voters}, Budget: w.Governor.For(background.Transfers), Clock: o.Clock, Logger: o.Logger,
+		Store: o.Store, Cluster: rebalanceEnv{p, voters}, Acceptor: r, Budget: w.Governor.For(background.Transfers), Clock: o.Clock, Logger: o.Logger,
 	})
 	w.Exchange = antientropy.New(antientropy.Options{
 		Store: o.Store, Cluster: antiEntropyEnv{p}, Clock: o.Clock, Logger: o.Logger, Interval: o.ExchangeEvery,
@@ -171,7 +172,7 @@ func (f quarantineEnv) FetchEpochs(ctx context.Context, node ring.NodeID, p ring
 
 // ReadPage reads a page of objects from a primary.
 func (f quarantineEnv) ReadPage(ctx context.Context, from ring.NodeID, a *streaming.Request) (streaming.Page, error) {
-	return f.rebalancer.ReadPage(ctx, from, a)
+	return f.rebalancer.CopyPage(ctx, from, a)
 }
 
 // OnEmptied is called when this node's copy of a partition has been discarded because the disk was rolled back. If a

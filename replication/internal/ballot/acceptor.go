@@ -40,7 +40,10 @@ func (a *Acceptor) promisesFor(key ring.Position) []actorPromise {
 // Promise records a ballot, after which the acceptor votes against every write to the key that does not outrank it.
 // The caller must hold the key lock, and read its copy of the key afterwards, so that a competing write is either
 // visible to that read or is checked against the ballot.
-func (a *Acceptor) Promise(key ring.Position, b Ballot) {
+//
+// The call may evict old promises, which raises the floor to them unless they are above horizon. A key that was
+// written under a wrong clock needs ballots far in the future, and its timestamp must not spread to all other keys.
+func (a *Acceptor) Promise(key ring.Position, b Ballot, horizon causal.Stamp) {
 	promises := a.promisesFor(key)
 	at := slices.IndexFunc(promises, func(p actorPromise) bool { return p.Actor == b.Actor })
 	if at < 0 {
@@ -56,12 +59,23 @@ func (a *Acceptor) Promise(key ring.Position, b Ballot) {
 	promise.Stamp = max(promise.Stamp, b.Stamp)
 
 	if a.current == nil || len(a.current) == keysPerGeneration {
-		a.startGeneration()
+		a.startGeneration(horizon)
 	}
 	a.current[key] = promises
 }
 
-func (a *Acceptor) startGeneration() {
+func (a *Acceptor) startGeneration(horizon causal.Stamp) {
+	for key, promises := range a.previous {
+		if a.current[key] != nil {
+			continue
+		}
+		for _, evicted := range promises {
+			if evicted.Stamp <= horizon {
+				a.RaiseFloor(evicted.Stamp)
+			}
+		}
+	}
+
 	a.previous = a.current
 	a.current = make(map[ring.Position][]actorPromise)
 }

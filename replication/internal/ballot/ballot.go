@@ -9,9 +9,9 @@ import (
 
 // Ballot ranks a conditional write against others on the same key. The zero Ballot belongs to no write.
 type Ballot struct {
-	Stamp causal.Stamp // the write's timestamp; ballots are compared by its millisecond
-	Actor causal.Actor // the coordinator's ID in dots; writes of one actor are ordered by the key lock and do not compete
-	Op    causal.OpID  // attempts of one client operation do not compete either
+	Stamp causal.Stamp `json:"stamp"` // the write's timestamp; ballots are compared by its millisecond
+	Actor causal.Actor `json:"actor"` // the coordinator's ID in dots; writes of one actor are ordered by the key lock and do not compete
+	Op    causal.OpID  `json:"op"`    // attempts of one client operation do not compete either
 }
 
 // IsZero reports whether b belongs to no write.

@@ -40,4 +40,8 @@
 // one is forgotten, the acceptor's floor takes its place, which is a timestamp that competes with every ballot:
 //
 //   - A replica persists an upper bound on its promises, and starts with that as its floor.
+//   - Evicting a promise raises the floor to it.
+//   - A node that copies a partition imports the promises of every source. The sources are a majority of the old
+//     replicas, so one of them has promised Y or has stored it, and the new replica learns of Y as it learns of any
+//     acknowledged write. A ballot that is prepared during the copy reaches a majority of the new replicas anyway.
 package ballot

@@ -13,6 +13,8 @@ import (
 
 const testKey ring.Position = 1
 
+var testHorizon = stampAt(1_000_000)
+
 func stampAt(millis int) causal.Stamp { return causal.StampOf(time.UnixMilli(int64(millis))) }
 
 type node struct {
@@ -32,6 +34,20 @@ func (n *node) restart() {
 }
 
 func (n *node) repairFrom(other *node) { n.object = causal.Join(n.object, other.object) }
+
+// evict drops all promises, as a flood of other keys would.
+func (n *node) evict() {
+	n.acceptor.startGeneration(testHorizon)
+	n.acceptor.startGeneration(testHorizon)
+}
+
+// copyFrom transfers the key's partition, as a rebalance does.
+func (n *node) copyFrom(source *node) {
+	promises := source.acceptor.Export(everyKey, testHorizon)
+	n.bound = max(n.bound, promises.Bound(testHorizon))
+	n.acceptor.Import(promises, testHorizon)
+	n.repairFrom(source)
+}
 
 func (n *node) value() string {
 	if n.object == nil {
@@ -73,7 +89,7 @@ func (w *write) begin(coordinator *node, millis int) Ballot {
 func (w *write) prepare(n *node) error {
 	b := w.proposer.Ballot()
 	n.bound = max(n.bound, b.Stamp)
-	n.acceptor.Promise(testKey, b)
+	n.acceptor.Promise(testKey, b, testHorizon)
 
 	w.read = causal.Join(w.read, n.object)
 	w.proposer.ObserveRival(n.acceptor.Rival(testKey, b))

@@ -23,6 +23,8 @@ import (
 //	X resend b         the same with the coordinator's current object, as after a GC round
 //	X decide abc [bcd] count the votes in one or two replica sets; returns won, lost or undecided
 //	a repair b         merge b's object into a's
+//	a copy b           transfer the key's partition from b to a
+//	a evict            evict a's promises
 //	a restart          lose a's memory
 //	a value            returns the name of the write whose value a stores, or none
 func TestProtocol_Scripts(t *testing.T) {
@@ -90,6 +92,10 @@ func (s *script) run(subject, verb string, args []string) string {
 		return map[Decision]string{Won: "won", Lost: "lost", Undecided: "undecided"}[s.write(subject).decide(replicaSets(args)...)]
 	case "repair":
 		s.node(subject).repairFrom(s.node(args[0]))
+	case "copy":
+		s.node(subject).copyFrom(s.node(args[0]))
+	case "evict":
+		s.node(subject).evict()
 	case "restart":
 		s.node(subject).restart()
 	case "value":

@@ -20,7 +20,8 @@
 //
 // In the copy phase, a joining replica fetches all objects from the nearest source, and ingests them
 // as sstables (see storage.Store.Merge). It then sends its Merkle leaves to each further source,
-// receives the digests in the leaves that differ, and fetches the objects that differ. Its progress
+// receives the digests in the leaves that differ, and fetches the objects that differ. From each
+// source it finally imports the promises to conditional writes (package ballot). Its progress
 // survives a restart.
 //
 // A node that still has objects of a partition that it no longer replicates, called leftovers,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/streaming"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -30,13 +31,22 @@ type Cluster interface {
 	Propose(ctx context.Context, edit func(*ring.State) (*ring.State, error)) error
 }
 
+// Acceptor holds the node's promises to conditional writes, which move with a partition's objects.
+type Acceptor interface {
+	// ExportPromises returns the promises for a partition.
+	ExportPromises(p ring.Partition) ballot.Promises
+	// ImportPromises adopts another node's promises durably.
+	ImportPromises(ctx context.Context, promises ballot.Promises) error
+}
+
 // Options configure a Rebalancer. All fields are required.
 type Options struct {
-	Store   *storage.Store
-	Cluster Cluster
-	Budget  background.Budget
-	Clock   clock.Clock
-	Logger  *slog.Logger
+	Store    *storage.Store
+	Cluster  Cluster
+	Acceptor Acceptor
+	Budget   background.Budget
+	Clock    clock.Clock
+	Logger   *slog.Logger
 }
 
 const (

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/streaming"
 	"github.com/hengedb/henge/ring"
@@ -32,6 +33,8 @@ func (rb *Rebalancer) Handle(ctx context.Context, stateVersion uint64, body []by
 		resp.Report, err = rb.localReport(ctx, header)
 	case kindPage, kindFetch:
 		resp, respRows, err = rb.servePage(ctx, stateVersion, header, rows)
+	case kindPromises:
+		resp.Promises = rb.opts.Acceptor.ExportPromises(header.Partition)
 	case kindMissing:
 		resp, err = rb.serveMissing(ctx, stateVersion, header, rows)
 	default:
@@ -109,7 +112,12 @@ const (
 	kindFetch   messageKind = "fetch"  // read the objects for the keys listed in the request, as many as fit in a page
 	kindMissing messageKind = "lack"   // return which of the listed key digests the receiver does not store durably
 	kindReport  messageKind = "report" // return the receiver's Report
+
+	kindPromises messageKind = "promises" // return the receiver's promises for a partition; requires promisesLevel
 )
+
+// promisesLevel is the cluster format level from which every node serves kindPromises.
+const promisesLevel = 4
 
 // requestHeader is the JSON header of a request.
 type requestHeader struct {
@@ -134,6 +142,7 @@ type responseHeader struct {
 	Report  *Report `json:"report,omitempty"`
 	// Differing answers a kindMissing request with leaves. It is nil if the responder has ignored them.
 	Differing *streaming.Segments `json:"differing,omitempty"`
+	Promises  ballot.Promises     `json:"promises,omitzero"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -111,13 +111,29 @@ func (rb *Rebalancer) ResetCopy(ctx context.Context, p ring.Partition) error {
 	return rb.opts.Store.Meta.Save(ctx, progressKey(p), nil)
 }
 
-// readForCopy reads a page of a partition that is being copied to this node. Unlike ReadPage, it fails while an
+// readForCopy reads a page of a partition that is being copied to this node. Unlike CopyPage, it fails while an
 // operator has paused the layout change.
 func (rb *Rebalancer) readForCopy(ctx context.Context, from ring.NodeID, req *streaming.Request) (streaming.Page, error) {
 	if c := rb.opts.Cluster.ClusterState().Change; c != nil && c.Paused {
 		return streaming.Page{}, background.ErrPartitionMoved
 	}
-	return rb.ReadPage(ctx, from, req)
+	return rb.CopyPage(ctx, from, req)
+}
+
+// CopyPage is ReadPage for a node that is about to serve the partition. After a source's last page it also imports that
+// node's promises, so that the source counts as copied only once they are durable here.
+func (rb *Rebalancer) CopyPage(ctx context.Context, from ring.NodeID, req *streaming.Request) (streaming.Page, error) {
+	page, err := rb.ReadPage(ctx, from, req)
+	isLastPage := req.Keys == nil && !page.More
+	if err != nil || !isLastPage || rb.opts.Cluster.ClusterState().Format < promisesLevel {
+		return page, err
+	}
+
+	resp, _, err := rb.call(ctx, from, rpcTimeout, requestHeader{Kind: kindPromises, Partition: req.Partition}, nil)
+	if err != nil {
+		return streaming.Page{}, fmt.Errorf("fetch promises: %w", err)
+	}
+	return page, rb.opts.Acceptor.ImportPromises(ctx, resp.Promises)
 }
 
 // pushPartition sends the objects of a partition that this node no longer replicates to all current replicas. It

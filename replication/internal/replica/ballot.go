@@ -6,6 +6,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -37,11 +38,13 @@ func (r *Replica) promise(ctx context.Context, key storage.Key, b ballot.Ballot)
 		return err
 	}
 
+	horizon := r.ballotHorizon()
+
 	// The transaction changes nothing. It only holds the key lock.
 	_, err := r.opts.Store.Write(ctx, key, storage.KindJoin, func(*storage.Tx) error {
 		r.acceptorMu.Lock()
 		defer r.acceptorMu.Unlock()
-		r.acceptor.Promise(key.Position(), b)
+		r.acceptor.Promise(key.Position(), b, horizon)
 		return nil
 	})
 	return err
@@ -64,4 +67,33 @@ func (r *Replica) votesAgainst(m *message.Join, stored *causal.Object) bool {
 	r.acceptorMu.Lock()
 	defer r.acceptorMu.Unlock()
 	return r.acceptor.VotesAgainst(m.Key.Position(), m.Ballot, m.Object, stored)
+}
+
+// ExportPromises returns this node's promises for a partition, for a node that copies it. They are complete once this
+// node has the cluster state that began the copy, because it rejects earlier prepare requests from then on.
+func (r *Replica) ExportPromises(p ring.Partition) ballot.Promises {
+	partitions, horizon := r.opts.Peers.ClusterState().Partitions, r.ballotHorizon()
+
+	r.acceptorMu.Lock()
+	defer r.acceptorMu.Unlock()
+	return r.acceptor.Export(func(key ring.Position) bool { return key.Partition(partitions) == p }, horizon)
+}
+
+// ImportPromises adopts another replica's promises, and returns once a restart cannot lose them.
+func (r *Replica) ImportPromises(ctx context.Context, promises ballot.Promises) error {
+	horizon := r.ballotHorizon()
+	if err := r.CoverBallot(ctx, min(promises.Bound(horizon), horizon)); err != nil {
+		return err
+	}
+
+	r.acceptorMu.Lock()
+	defer r.acceptorMu.Unlock()
+	r.acceptor.Import(promises, horizon)
+	return nil
+}
+
+// ballotHorizon returns the highest ballot that coordinators with acceptable clocks can create. Two such clocks differ
+// by at most twice the skew limit, and a hybrid clock is ahead of its wall clock by less than that limit.
+func (r *Replica) ballotHorizon() causal.Stamp {
+	return causal.StampOf(r.opts.Clock.Now().Add(3 * r.opts.MaxSkew()))
 }

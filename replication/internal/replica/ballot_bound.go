@@ -17,9 +17,6 @@ const (
 	// ballotBoundLead is how far the bound is set past the ballot that exceeds it, and so the shortest time between two
 	// fsyncs of it. After a quicker restart, conditional writes get timestamps up to this far in the future.
 	ballotBoundLead = time.Second
-	// maxBallotLead is how far a ballot may be ahead of the wall clock and still raise the bound. A key that was written
-	// under a wrong clock needs higher ballots, and its timestamp must not spread to all other keys after a restart.
-	maxBallotLead = time.Minute
 )
 
 // ballotBound is a durable upper bound on the ballots that this node has prepared. It saves an fsync for each ballot:
@@ -49,10 +46,11 @@ func (b *ballotBound) load(meta *storage.Meta) (causal.Stamp, error) {
 func (b *ballotBound) covers(stamp causal.Stamp) bool { return uint64(stamp) <= b.stamp.Load() }
 
 // CoverBallot returns once a restart can no longer make this node vote for a write that the ballot outranks. A node
-// must call it before it counts towards the majority that prepares the ballot.
+// must call it before it counts towards the majority that prepares the ballot. It ignores a ballot above
+// the horizon; see ballot.Acceptor.Promise.
 func (r *Replica) CoverBallot(ctx context.Context, stamp causal.Stamp) error {
 	b := &r.ballotBound
-	if b.covers(stamp) || stamp.Time().Sub(r.opts.Clock.Now()) > maxBallotLead {
+	if b.covers(stamp) || stamp > r.ballotHorizon() {
 		return nil
 	}
 

@@ -30,6 +30,7 @@ type Options struct {
 	Leases       *lease.Grantor
 	MemoryBudget *admission.MemoryBudget // the memory budget for large values that other nodes request
 	Clock        clock.Clock
+	MaxSkew      func() time.Duration // how far a coordinator's clock may be from the median
 	Rand         func() uint64
 	Tracer       trace.Tracer // receives the spans of traced requests; may be nil
 }
