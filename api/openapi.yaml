@@ -505,9 +505,10 @@ paths:
         can have that outcome, because another coordinator may have stored the value before it became
         unresponsive.
 
-        The key's coordinator evaluates preconditions in the order of RFC 9110, section 13.2.2. Unless
-        the quorum is strict, two conditional writes can both succeed during a network partition, and
-        the next read returns both values. For mutual exclusion, use a lock.
+        The key's coordinator evaluates preconditions in the order of RFC 9110, section 13.2.2. Of two
+        conditional writes on one version at most one succeeds, so they need a majority of the key's
+        primaries. Those with `strict=false`, and those with a causal context unless the bucket is `lww`
+        or strict, can instead succeed on both sides of a network partition.
 
         The response has a `Henge-Context` for the next write if the key has no other value, or if the
         response includes all values. Otherwise `Henge-Siblings` is greater than 1, and you should read
@@ -1272,7 +1273,7 @@ components:
     strict:
       name: strict
       in: query
-      description: "Use a strict quorum instead of a sloppy one: count only primaries, not fallbacks."
+      description: "Use a strict quorum instead of a sloppy one: count only primaries, not fallbacks. Most conditional writes are strict unless this is `false`."
       schema: {type: boolean, default: false}
     sync:
       name: sync

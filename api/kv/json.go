@@ -72,9 +72,9 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // replicas responds. If the key was written in the meantime, nothing is stored and Update retries, so change can safely
 // increment or append.
 //
-// No update is lost that a majority of the key's primaries has acknowledged. If fallbacks take part, as in a network
-// partition, two concurrent updates can both be stored, as siblings for the next merge. For counters that stay exact in
-// that case too, use [request.Inc] in a bucket with the "merge" policy.
+// In a strict or lww bucket, one of two concurrent updates wins, and both need a majority of the key's primaries. In
+// other buckets, both sides of a network partition accept updates, which become siblings for the next merge. For
+// counters that stay exact in that case too, use [request.Inc] in a bucket with the "merge" policy.
 //
 // change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. If Update fails
 // and [request.OutcomeOf] returns Unknown, the update may have been stored.

@@ -126,7 +126,7 @@ type ReadOptions struct {
 // the cluster's if the bucket has none.
 type WriteOptions struct {
 	W        Count         // the write quorum: how many nodes must acknowledge
-	Strict   Switch        // On selects a strict quorum, which counts only primaries and no fallbacks
+	Strict   Switch        // On counts only primaries and no fallbacks, as most conditional writes do unless this is Off
 	Unsynced Switch        // On lets nodes acknowledge before the fsync, so that a crash can lose the write
 	Timeout  time.Duration // the write's timeout, at most MaxTimeout
 

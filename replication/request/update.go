@@ -68,10 +68,10 @@ func Change(ctx context.Context, keys Keys, key string, merge func([]Sibling) (M
 // renewal, it starts over, so merge may be called several times and need not be idempotent: it can count or append.
 // merge may return ErrDelete to delete the siblings that it was given, or ErrUnchanged to skip the write.
 //
-// No update is lost that a majority of the key's primaries has acknowledged. One that may have lost a race after it was
-// stored fails with ErrWriteConflict, and is not repeated because it may also have taken effect. If fallbacks
-// acknowledge an update, as in a network partition, another update of the same value can succeed too. The two then
-// become siblings, and the next merge receives both.
+// In a strict or lww bucket, one of two concurrent updates wins, and both need a majority of the key's primaries. In
+// other buckets, both sides of a network partition accept updates, which become siblings for the next merge. An update
+// that may have lost a race after it was stored fails with ErrWriteConflict, and is not repeated because it may also
+// have taken effect.
 func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, err error) {
 	for range maxUpdateAttempts {
 		var retry bool
