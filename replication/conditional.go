@@ -237,7 +237,7 @@ func (wp *writePath) applyWithBallot(w *writeRequest, stored *causal.Object, epo
 // Otherwise either a majority already has, or the write is sloppy, fallbacks have made up its quorum, and nothing is
 // known against it.
 func (wr *writeRound) awaitVotes(ctx context.Context) error {
-	if !slices.ContainsFunc(wr.calls, func(call *replicaCall) bool { return call.votedAgainst }) {
+	if !slices.ContainsFunc(wr.calls, func(call *replicaCall) bool { return wr.acks.of(call).votedAgainst }) {
 		return nil
 	}
 
@@ -261,7 +261,7 @@ func (wr *writeRound) voteOf(id ring.NodeID) ballot.Vote {
 	}
 
 	switch call := wr.calls[at]; {
-	case call.State == quorum.Failed, call.votedAgainst:
+	case call.State == quorum.Failed, wr.acks.of(call).votedAgainst:
 		return ballot.Against
 	case call.State == quorum.OK:
 		return ballot.For

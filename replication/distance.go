@@ -40,22 +40,19 @@ func (w *writeRequest) applyCoordinatorSetting() {
 	}
 }
 
-// waitsForDistantPeer reports whether the round cannot end without a response from another region, either directly or
-// through the coordinator to which it forwards. Such a wait uses no local resource, so admission control must not
-// mistake it for overload.
+// waitsForDistantPeer reports whether the round's quorum needs a replica in another region. Such a wait uses no local
+// resource, so admission control must not mistake it for overload.
 func (r *round) waitsForDistantPeer() bool {
-	p := r.placement
-	if len(p.distant) == 0 {
-		return false
+	return r.placement.needsDistantReplica(r.plan.Serving.Quorum)
+}
+
+// waitsForDistantPeer reports whether the coordinator is in another region, or its quorum needs a replica that is.
+func (f *forwardRound) waitsForDistantPeer() bool {
+	if len(f.calls) == 0 {
+		return f.round.waitsForDistantPeer()
 	}
-	needed := r.plan.Serving.Quorum
-	if f, ok := r.handler.(*forwardRound); ok && len(r.calls) > 0 {
-		if slices.Contains(p.distant, r.calls[len(r.calls)-1].Node) {
-			return true
-		}
-		needed = f.params.quorum
-	}
-	return p.needsDistantReplica(needed)
+	coordinator := f.calls[len(f.calls)-1].Node
+	return slices.Contains(f.placement.distant, coordinator) || f.placement.needsDistantReplica(f.params.quorum)
 }
 
 // needsDistantReplica reports whether a quorum of the given size must include a replica in another region.

@@ -174,3 +174,48 @@ func TestFailover_ReplicasBeforeFallbacks(t *testing.T) {
 		}
 	})
 }
+
+// The decision about a silent coordinator, for each rule of the protocol.
+func TestFailover_Decision(t *testing.T) {
+	type facts = silentCoordinator
+	for name, tc := range map[string]struct {
+		facts facts
+		want  failoverAction
+	}{
+		"read":                              {facts{canWait: true, isUp: true}, failOver},
+		"read with a partial response":      {facts{canWait: true, isUp: true, hasReceipt: true}, failOver},
+		"put without a receipt":             {facts{isWrite: true, canWait: true, isUp: true}, failOver},
+		"put after a receipt":               {facts{isWrite: true, canWait: true, isUp: true, hasReceipt: true}, keepWaiting},
+		"put after a receipt, node down":    {facts{isWrite: true, canWait: true, hasReceipt: true}, failOver},
+		"put after a receipt, out of time":  {facts{isWrite: true, isUp: true, hasReceipt: true}, failOver},
+		"put in a partition":                {facts{isWrite: true, canWait: true, isPartitioned: true}, failOver},
+		"condition, node down":              {facts{isWrite: true, isConditional: true, canWait: true}, keepWaiting},
+		"condition, out of time":            {facts{isWrite: true, isConditional: true}, failOver},
+		"condition in a partition":          {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true}, failOverEarly},
+		"condition in a partition, node up": {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true}, keepWaiting},
+		"condition in a partition, relayed": {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true, isRelayed: true}, failOverEarly},
+	} {
+		if got := tc.facts.decide(); got != tc.want {
+			t.Errorf("%s: got action %d, want %d", name, got, tc.want)
+		}
+	}
+}
+
+// A silent coordinator is marked down only if a live one would have responded by now.
+func TestFailover_OwesReceipt(t *testing.T) {
+	type facts = silentCoordinator
+	for name, tc := range map[string]struct {
+		facts facts
+		want  bool
+	}{
+		"put":                 {facts{isWrite: true, sendsReceipts: true}, true},
+		"put after a receipt": {facts{isWrite: true, sendsReceipts: true, hasReceipt: true}, false},
+		"large put":           {facts{isWrite: true, sendsReceipts: true, isLarge: true}, false},
+		"older format level":  {facts{isWrite: true}, false},
+		"read":                {facts{sendsReceipts: true}, false},
+	} {
+		if got := tc.facts.owesReceipt(); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}

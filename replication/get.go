@@ -317,9 +317,10 @@ type readRound struct {
 	req       *readRequest
 	result    *readResult
 	epochs    storage.Epochs
-	encoded   []byte       // the request, encoded on first use and shared by all calls
-	localErr  error        // the error from reading the local hint, if this node is a fallback
-	readLocal func() error // reads the local copy, if the read has bypassed it so far; otherwise nil
+	objects   perCall[*causal.Object] // what each replica returned, unless its result is request.ResultSame
+	encoded   []byte                  // the request, encoded on first use and shared by all calls
+	localErr  error                   // the error from reading the local hint, if this node is a fallback
+	readLocal func() error            // reads the local copy, if the read has bypassed it so far; otherwise nil
 }
 
 // newReadRound prepares the fan-out of a quorum read, which contacts the nearest primaries first, and fallbacks only if
@@ -327,7 +328,7 @@ type readRound struct {
 func (rp *readPath) newReadRound(ctx context.Context, q *readRequest, res *readResult) *readRound {
 	r := &readRound{req: q, result: res, epochs: rp.store.Epochs.Of(q.placement.partition), round: round{
 		dispatcher: rp.dispatcher, ctx: ctx, method: message.MethodRead, class: rpc.Small, trace: q.options.Trace,
-		placement: &q.placement,
+		placement: &q.placement, acceptsLate: true,
 		plan: quorum.Round{
 			Serving: quorum.Need{Quorum: q.params.quorum, Target: q.params.quorum}, Strict: q.params.strict,
 			// Deduct from the per-replica timeout the time already spent waiting for batched digest checks. Keep at
@@ -362,11 +363,15 @@ func (r *readRound) encodeRequest(*replicaCall) []byte {
 }
 
 func (r *readRound) handleResponse(call *replicaCall, raw []byte) error {
-	if call.Node == r.dispatcher.self {
-		call.response = &message.ReadResponse{DigestMatches: r.readLocal == nil} // a bypassed copy did not supply the digest
+	d := r.dispatcher
+	if call.Node == d.self {
+		if r.readLocal == nil { // a bypassed copy did not supply the digest
+			call.result = request.ResultSame
+		}
 		return nil
 	}
-	body, _, err := r.dispatcher.peers.ReceiveEpochs(r.ctx, raw)
+
+	body, _, err := d.peers.ReceiveEpochs(r.ctx, raw)
 	if err != nil {
 		return err
 	}
@@ -374,8 +379,27 @@ func (r *readRound) handleResponse(call *replicaCall, raw []byte) error {
 	if err == nil && !r.req.options.NoValue {
 		err = message.CheckHasValues(resp.Object)
 	}
-	call.response = resp
-	return err
+	if err != nil {
+		return err
+	}
+
+	*r.objects.of(call) = resp.Object
+	if resp.DigestMatches {
+		call.result = request.ResultSame
+	}
+	if !call.resent {
+		d.peers.Hedging.Observe(call.elapsed - d.peers.Distance(call.Node))
+	}
+	return nil
+}
+
+// objectFrom returns the object in a call's response. It is nil if the call has not succeeded, if the replica has
+// confirmed our digest, or if it has no object.
+func (res *readResult) objectFrom(call *replicaCall) *causal.Object {
+	if call.State != quorum.OK || call.result == request.ResultSame {
+		return nil
+	}
+	return *res.round.objects.of(call)
 }
 
 func (r *readRound) serveLocal(tag int) {
@@ -404,7 +428,8 @@ func (rp *readPath) countLocalCopy(r *readRound, err error) {
 		}
 		return
 	}
-	local.State, local.response = quorum.OK, &message.ReadResponse{DigestMatches: true}
+	local.State = quorum.OK
+	local.result = request.ResultSame
 }
 
 // sentDigest returns the digest to send to the other replicas, computing it on first use.
@@ -431,8 +456,8 @@ func (res *readResult) cancelRound() {
 func (res *readResult) mergeResponses(generation uint64) *causal.Object {
 	joined := res.local
 	for _, call := range res.calls {
-		if call.State == quorum.OK && call.response.Object != nil && call.response.Object.Generation >= generation {
-			joined = causal.Join(joined, call.response.Object)
+		if object := res.objectFrom(call); object != nil && object.Generation >= generation {
+			joined = causal.Join(joined, object)
 		}
 	}
 	return joined
@@ -460,7 +485,7 @@ func (rp *readPath) fetchUnknownBucket(ctx context.Context, q *readRequest, res 
 		return errStaleLayout
 	}
 	for _, call := range res.calls {
-		if call.State != quorum.OK || call.Node == rp.self || call.response.Object == nil {
+		if res.objectFrom(call) == nil {
 			continue
 		}
 		if err := rp.agent.Pull(ctx, call.Node); err != nil {

@@ -277,7 +277,7 @@ func (q *readRequest) matchingCalls(self ring.NodeID, others []ring.NodeID) []*r
 			id = others[i-1]
 		}
 		calls[i].Call = quorum.Call{Member: q.placement.memberFor(id), State: quorum.OK}
-		calls[i].response = &message.ReadResponse{DigestMatches: true}
+		calls[i].result = request.ResultSame
 		all[i] = &calls[i]
 	}
 	return all

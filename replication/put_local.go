@@ -344,7 +344,8 @@ func (wr *writeRound) replicasToOverwrite() (replicas []ring.NodeID) {
 	hasConcurrent := false
 	for _, call := range wr.calls {
 		if call.State == quorum.OK && call.Node != wr.writes.self {
-			replicas, hasConcurrent = append(replicas, call.Node), hasConcurrent || call.hasConcurrentVersions
+			replicas = append(replicas, call.Node)
+			hasConcurrent = hasConcurrent || wr.acks.of(call).hasConcurrent
 		}
 	}
 	if !hasConcurrent || !wr.req.isBlind() || wr.req.overwrites == maxOverwrites {

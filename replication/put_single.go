@@ -38,7 +38,9 @@ func (wp *writePath) awaitSingleReplica(ctx context.Context, w *writeRequest, lo
 	}
 	call := replicaCall{
 		Call:    quorum.Call{Member: w.placement.memberFor(wp.self), State: quorum.OK},
-		durable: !w.params.skipFsync, elapsed: wp.clock.Now().Sub(started),
+		elapsed: wp.clock.Now().Sub(started),
 	}
-	return wp.buildReceipt(w, local.object, []*replicaCall{&call}), true
+	var acks perCall[writeAck]
+	acks.of(&call).durable = !w.params.skipFsync
+	return wp.buildReceipt(w, local.object, []*replicaCall{&call}, &acks), true
 }

@@ -231,8 +231,8 @@ func TestDecodeWriteAck_RequiresFsync(t *testing.T) {
 		"empty response":               {unsynced: true, body: nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := &replicaCall{Call: quorum.Call{Member: quorum.Member{Node: 2}}}
-			if err := decodeWriteAck(a, 1, tc.unsynced, tc.body); (err == nil) != tc.ok || err != nil && !errors.Is(err, message.ErrMalformed) {
+			var a writeAck
+			if err := a.decode(tc.body, requestParams{skipFsync: tc.unsynced}); (err == nil) != tc.ok || err != nil && !errors.Is(err, message.ErrMalformed) {
 				t.Errorf("accepted: %v", err)
 			}
 			if tc.ok && a.durable == tc.unsynced {
@@ -261,8 +261,8 @@ func TestPut_LateAckHandling(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
 				n, other := c.nodes[0], c.nodes[1]
-				s := &writeRound{writes: &n.writes, round: round{dispatcher: &n.dispatcher, ctx: t.Context(), plan: quorum.Round{ReplicaTimeout: baseReplicaTimeout}, calls: []*replicaCall{
-					{Call: quorum.Call{Member: quorum.Member{Node: n.self}, State: quorum.OK}}, {Call: quorum.Call{Member: quorum.Member{Node: other.self}}},
+				s := &writeRound{writes: &n.writes, local: &localWrite{}, round: round{dispatcher: &n.dispatcher, ctx: t.Context(), plan: quorum.Round{ReplicaTimeout: baseReplicaTimeout}, calls: []*replicaCall{
+					{Call: quorum.Call{Member: quorum.Member{Node: n.self}, State: quorum.OK}}, {Call: quorum.Call{Member: quorum.Member{Node: other.self}}, tag: 1},
 				}}}
 				s.handler = s
 				r := &s.round

@@ -39,7 +39,7 @@ func (rp *readPath) readRepair(q *readRequest, res *readResult) {
 
 // allMatch reports whether every replica that responded to the read confirmed the coordinator's digest.
 func (res *readResult) allMatch() bool {
-	return !slices.ContainsFunc(res.calls, func(call *replicaCall) bool { return call.State == quorum.OK && !call.response.DigestMatches })
+	return !slices.ContainsFunc(res.calls, func(call *replicaCall) bool { return call.State == quorum.OK && call.result != request.ResultSame })
 }
 
 // replicaDigest returns the digest of the object stored by the replica that responded to the given call.
@@ -47,10 +47,10 @@ func (rp *readPath) replicaDigest(q *readRequest, res *readResult, call *replica
 	switch {
 	case call.Node == rp.self:
 		return q.digestOf(res.local) // the local copy may be newer than the cached digest sent to the other replicas
-	case call.response.DigestMatches:
+	case call.result == request.ResultSame:
 		return res.sentDigest(q)
 	}
-	return q.digestOf(call.response.Object)
+	return q.digestOf(res.objectFrom(call))
 }
 
 // repairReplica merges object into one replica's copy.

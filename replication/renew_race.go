@@ -100,8 +100,8 @@ type priorRevision struct {
 // far that report them.
 func (wr *writeRound) reportedRevisions() (priors []priorRevision) {
 	for _, call := range wr.calls {
-		if call.State == quorum.OK && call.prior != (causal.Revision{}) {
-			priors = append(priors, priorRevision{call.Node, call.prior})
+		if prior := wr.acks.of(call).prior; call.State == quorum.OK && prior != (causal.Revision{}) {
+			priors = append(priors, priorRevision{call.Node, prior})
 		}
 	}
 	return priors

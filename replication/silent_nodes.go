@@ -33,29 +33,49 @@ func (d *dispatcher) candidates(p *placement, strict bool) iter.Seq[ring.NodeID]
 	}
 }
 
-// avoidSilentNodes runs when a call has exceeded the replica timeout. The first time, it probes in parallel all
-// candidates that the round has not contacted. Each time, it moves those that have been found down behind the others.
+// avoidSilentNodes runs when a call has exceeded the replica timeout.
 func (r *round) avoidSilentNodes(silent *replicaCall) {
-	d := r.dispatcher
-	if r.expectSlow || silent.Node == d.self {
+	if r.expectSlow || silent.Node == r.dispatcher.self {
 		return
 	}
-	f, isForward := r.handler.(*forwardRound)
-	isAlive := silent.Receiving && (!isForward || !f.isRelay(silent)) // a relay's receipt says nothing about the coordinator
-	if !r.hasProbed && !isAlive {
-		r.hasProbed = true
-		for id := range d.candidates(r.placement, r.plan.Strict) {
-			if !slices.ContainsFunc(r.calls, func(call *replicaCall) bool { return call.Node == id }) {
-				d.health.Suspect(id)
-			}
+	if !silent.Receiving {
+		r.probeCandidates()
+	}
+	r.tryDownNodesLast()
+}
+
+// avoidSilentNodes extends round.avoidSilentNodes for relays.
+func (f *forwardRound) avoidSilentNodes(silent *replicaCall) {
+	if silent.Node == f.dispatcher.self {
+		return
+	}
+	if !silent.Receiving || f.isRelay(silent) { // a relay's receipt says nothing about the coordinator
+		f.probeCandidates()
+	}
+	f.dropUnreachableRelay()
+	f.tryDownNodesLast()
+}
+
+// probeCandidates probes in parallel all candidates that the round has not contacted, unless it has done so before.
+func (r *round) probeCandidates() {
+	if r.hasProbed {
+		return
+	}
+	r.hasProbed = true
+
+	for id := range r.dispatcher.candidates(r.placement, r.plan.Strict) {
+		if !slices.ContainsFunc(r.calls, func(call *replicaCall) bool { return call.Node == id }) {
+			r.dispatcher.health.Suspect(id)
 		}
 	}
-	if isForward {
-		f.dropUnreachableRelay()
-	}
-	var live, down []quorum.Member // not a sort, because the failure detector's view can change meanwhile
+}
+
+// tryDownNodesLast moves the candidates that have been found down behind the others. It does not sort them, because
+// the failure detector's view can change meanwhile.
+func (r *round) tryDownNodesLast() {
+	var live, down []quorum.Member
 	for _, m := range r.plan.Spares {
-		if d.health.Up(m.Node) {
+		if r.dispatcher.health.Up(m.Node) {
 			live = append(live, m)
 		} else {
 			down = append(down, m)
@@ -76,7 +96,7 @@ func (loc *locator) skipDownReplicas(p *placement) {
 
 // isRelay reports whether the call asks its node to relay the write, instead of coordinating it.
 func (f *forwardRound) isRelay(call *replicaCall) bool {
-	return f.write != nil && f.write.relay.to != 0 && slices.Index(f.calls, call) == f.write.relay.at
+	return f.write != nil && f.write.relay.to != 0 && call.tag == f.write.relay.at
 }
 
 // dropUnreachableRelay gives up the write's relay if it is the next candidate and is down. The relay is identified by

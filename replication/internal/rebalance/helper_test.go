@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -78,8 +79,14 @@ func runTest(t *testing.T, f func(t *testing.T, env *testEnv)) {
 	})
 }
 
+// noPromises is the acceptor of a node that has seen no conditional write.
+type noPromises struct{}
+
+func (noPromises) ExportPromises(ring.Partition) ballot.Promises         { return ballot.Promises{} }
+func (noPromises) ImportPromises(context.Context, ballot.Promises) error { return nil }
+
 func (n *testNode) start() {
-	n.rb = New(Options{Store: n.Store, Cluster: n, Budget: n, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
+	n.rb = New(Options{Store: n.Store, Cluster: n, Acceptor: noPromises{}, Budget: n, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
 	rb := n.rb
 	n.Run(func(ctx context.Context, stateVersion uint64, body []byte) ([]byte, error) {
 		var header requestHeader

@@ -1,0 +1,57 @@
+package replication
+
+// silentCoordinator is what a node knows when the coordinator to which it has forwarded a request exceeds the replica
+// timeout. Its methods are the rules of failover in docs/protocol.md, and perform no I/O.
+type silentCoordinator struct {
+	// The request.
+	isWrite       bool
+	isConditional bool // see waitsForCoordinator
+	isLarge       bool // it may still be in transit
+	isRelayed     bool // it was sent through another replica, so receipts and liveness are that node's
+	canWait       bool // the call is still open, and the write has not waited for maxCoordinatorWait
+
+	// The coordinator and the network.
+	sendsReceipts bool // the cluster's format level has them
+	hasReceipt    bool
+	isUp          bool // according to the failure detector
+	isPartitioned bool // see forwardRound.isPartitioned
+}
+
+// failoverAction is what a node does about a silent coordinator.
+type failoverAction int
+
+const (
+	// failOver sends the request to the next candidate. The silent one's copy of a write has expired.
+	failOver failoverAction = iota
+	// keepWaiting gives the coordinator another replica timeout.
+	keepWaiting
+	// failOverEarly sends a write to the next candidate before the silent one's copy has expired, so the response to
+	// the client must be delayed until it has.
+	failOverEarly
+)
+
+// owesReceipt reports whether the silence is evidence that the coordinator is down. Otherwise it may only be waiting for
+// disks or other replicas.
+func (s silentCoordinator) owesReceipt() bool {
+	expectsReceipt := s.isWrite && s.sendsReceipts && !s.isLarge
+	return expectsReceipt && !s.hasReceipt
+}
+
+func (s silentCoordinator) decide() failoverAction {
+	// In a network partition the coordinator is more likely cut off than stalled, and its successor needs the time to
+	// find the live nodes.
+	mayBeCutOff := s.isRelayed || !s.isUp
+	if s.isConditional && s.isPartitioned && mayBeCutOff {
+		return failOverEarly
+	}
+
+	switch {
+	case !s.canWait:
+		return failOver
+	case s.isConditional: // under a second coordinator, it could lose a race against the writes of the first
+		return keepWaiting
+	case s.isWrite && s.hasReceipt && s.isUp: // a second coordinator would create siblings
+		return keepWaiting
+	}
+	return failOver
+}
