@@ -65,10 +65,14 @@ func (c *Clock) AwaitWithin(ctx context.Context, limit time.Duration) error {
 		return err
 	}
 	defer c.engine.gate.leave()
+
 	if c.engine.space.State().Level == disk.SpaceFull {
 		limit = min(limit, fullDiskTimeout)
 	}
-	began, wait := c.extendBound().began, ctx
+
+	// Count the limit from the start of the fsync, so that callers fail at once on a disk that has long been stalled.
+	began := c.extendBound().began
+	wait := ctx
 	if limit < math.MaxInt64 {
 		var cancel context.CancelFunc
 		wait, cancel = clock.WithTimeout(ctx, c.engine.opts.Clock, limit-c.engine.opts.Clock.Now().Sub(began))
@@ -78,6 +82,8 @@ func (c *Clock) AwaitWithin(ctx context.Context, limit time.Duration) error {
 	if err == nil {
 		return nil
 	}
+
+	// The bound is not durable, so find the most specific cause.
 	if errors.Is(err, context.DeadlineExceeded) {
 		if ctx.Err() == nil {
 			err = ErrStalled
@@ -101,6 +107,7 @@ func (c *Clock) ensureHeadroom(ctx context.Context) error {
 	if _, short := c.hybrid.NeedsExtension(); !short {
 		return nil
 	}
+
 	for c.hybrid.IsAtBound() {
 		select {
 		case <-c.extendBound().done:
@@ -112,6 +119,8 @@ func (c *Clock) ensureHeadroom(ctx context.Context) error {
 			return err
 		}
 	}
+
+	// The clock is near its bound but can still advance, so do not wait for this write.
 	c.extendBound()
 	return nil
 }
@@ -124,18 +133,24 @@ func (c *Clock) extendBound() *boundWrite {
 	if c.extending != nil {
 		return c.extending
 	}
+
 	w := &boundWrite{began: c.engine.opts.Clock.Now(), done: make(chan struct{})}
 	c.extending = w
-	minBound := causal.StampOf(w.began.Add(min(slowDiskLeadFactor*min(c.writeTimes[0], c.writeTimes[1]), maxBoundLead)))
+	lead := min(slowDiskLeadFactor*min(c.writeTimes[0], c.writeTimes[1]), maxBoundLead)
+	minBound := causal.StampOf(w.began.Add(lead))
+
+	// The write outlives the caller, so it registers as in flight by itself.
 	c.engine.gate.retain()
 	go func() {
 		defer c.engine.gate.leave()
 		if err := c.saveBound(context.Background(), minBound); err != nil {
 			c.engine.log.Warn("cannot persist hybrid clock upper bound", err)
 		}
+
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.extending, c.writeTimes = nil, [2]time.Duration{c.engine.opts.Clock.Now().Sub(w.began), c.writeTimes[0]}
+		c.extending = nil
+		c.writeTimes = [2]time.Duration{c.engine.opts.Clock.Now().Sub(w.began), c.writeTimes[0]}
 		close(w.done)
 	}()
 	return w

@@ -94,7 +94,8 @@ func (sp Span) union(other Span) Span {
 	if bytes.Compare(other.lower, sp.upper) > 0 || bytes.Compare(other.upper, sp.lower) < 0 {
 		return sp
 	}
-	both := Span{lower: sp.lower, upper: sp.upper} // leave table unset: a corrupt sstable may have readable keys in the combined range
+	// Leave table unset: a corrupt sstable may have readable keys in the combined range.
+	both := Span{lower: sp.lower, upper: sp.upper}
 	if bytes.Compare(other.lower, both.lower) < 0 {
 		both.lower = other.lower
 	}
@@ -112,7 +113,8 @@ func (sp Span) overlapsSection(section keySection) bool {
 // withoutIndex returns the parts of the key range that lie below and above the entries of the secondary index of keys.
 // The record of the index's build progress is not an entry, and belongs to the lower part.
 func (sp Span) withoutIndex() (parts []Span) {
-	below, above := sp, sp
+	below := sp
+	above := sp
 	if first := successor(indexProgressKey); bytes.Compare(first, sp.upper) < 0 {
 		below.upper = first
 	}
@@ -157,12 +159,14 @@ func keyPosition(key []byte) uint64 {
 // lockSet returns the key lock stripes that must be held to keep writers out of the span.
 func (sp Span) lockSet(partitions int) *[ring.SegmentsPerPartition]bool {
 	var needed [ring.SegmentsPerPartition]bool
+	// A write to any key can add a change record or an index entry.
 	if sp.overlapsSection(sectionChange) || sp.overlapsSection(sectionIndex) { // a write to any key can add a change record or an index entry
 		for i := range needed {
 			needed[i] = true
 		}
 		return &needed
 	}
+
 	for _, section := range []keySection{sectionHint, sectionObject} {
 		first, last, ok := sp.positionRange(section)
 		if !ok {

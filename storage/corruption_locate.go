@@ -93,14 +93,19 @@ func (rp *Repair) Locate(ctx context.Context, d Corruption, pace func(ctx contex
 		return nil, err
 	}
 	defer rp.engine.gate.leave()
+
+	// Call pace once per page of data, and not for every key.
 	read := 0
 	visit := func(_ []byte, size int) error {
-		if read += size; read < pageBytes {
+		read += size
+		if read < pageBytes {
 			return nil
 		}
 		defer func() { read = 0 }()
 		return pace(ctx, read)
 	}
+
+	// Each gap must reach readable data on both sides in every sstable, or it could not be excised.
 	gaps, err := rp.findGaps(ctx, d, visit)
 	for i := range gaps {
 		if err == nil {
@@ -122,11 +127,14 @@ func (rp *Repair) findGaps(ctx context.Context, d Corruption, visit func(key []b
 	if err != nil {
 		return nil, err
 	}
+
+	// After an excise, the file can back several virtual sstables.
 	for _, p := range tables {
 		if p.name != d.Table {
 			continue
 		}
 		found, err := rp.walkTable(ctx, p, p.span(), visit)
+		// If every key is readable, the corruption may be in the Bloom filter.
 		if err == nil && len(found) == 0 {
 			err = rp.repairFilter(ctx, p)
 		}
@@ -151,6 +159,8 @@ func (rp *Repair) walkTable(ctx context.Context, p liveTable, within Span, visit
 	}
 	defer r.Close()  //nolint:errcheck // read-only
 	defer it.Close() //nolint:errcheck // repeats it.Error
+
+	// Limit the walk to the live part of the sstable.
 	w := &tableWalker{it: it, table: p, visit: visit}
 	at := p.first
 	if bytes.Compare(within.lower, at) > 0 {
@@ -160,6 +170,7 @@ func (rp *Repair) walkTable(ctx context.Context, p liveTable, within Span, visit
 	if bytes.Compare(within.upper, end) < 0 {
 		end = within.upper
 	}
+
 	for at != nil {
 		if err := context.Cause(ctx); err != nil {
 			return nil, err
@@ -191,13 +202,16 @@ func (rp *Repair) openTable(ctx context.Context, p liveTable) (*sstable.Reader, 
 	if err != nil {
 		return nil, nil, errors.Join(err, readable.Close())
 	}
+
+	// Without its range tombstones, none of the sstable's keys can be trusted, so check that they are readable.
 	deletes, err := r.NewRawRangeDelIter(ctx, sstable.NoFragmentTransforms, sstable.NoReadEnv)
-	if err != nil { // without its range tombstones, none of the sstable's keys can be trusted
+	if err != nil {
 		return nil, nil, errors.Join(err, r.Close())
 	}
 	if deletes != nil {
 		deletes.Close()
 	}
+
 	it, err := r.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
 	if err != nil {
 		return nil, nil, errors.Join(err, r.Close())
@@ -232,14 +246,18 @@ func (w *tableWalker) scanToGap(at, end []byte) (gap *Span, next []byte, err err
 			return nil, nil, err
 		}
 	}
+
 	if err := w.it.Error(); err == nil || !isCorruption(err) {
 		return nil, nil, err
 	}
+	// The seek itself hit corruption, so the unreadable range may start earlier.
 	if bytes.Compare(from, at) < 0 { // the seek itself hit corruption, so the unreadable range may start earlier
-		if from, err = w.lastKeyBefore(at); err != nil {
+		from, err = w.lastKeyBefore(at)
+		if err != nil {
 			return nil, nil, err
 		}
 	}
+
 	next, err = w.firstKeyAfterGap(from)
 	switch {
 	case err != nil:
@@ -298,10 +316,12 @@ func probeKey(from []byte, step uint64) []byte {
 // checkExcisable verifies that an sstable is readable just outside both ends of a span. When Pebble excises the span,
 // it treats a side that it cannot read as empty, and would drop that data.
 func (rp *Repair) checkExcisable(ctx context.Context, p liveTable, sp Span) error {
-	left, right := bytes.Compare(p.first, sp.lower) < 0, bytes.Compare(p.last, sp.upper) >= 0
+	left := bytes.Compare(p.first, sp.lower) < 0
+	right := bytes.Compare(p.last, sp.upper) >= 0
 	if !left && !right {
 		return nil
 	}
+
 	r, it, err := rp.openTable(ctx, p)
 	if err == nil {
 		defer r.Close()  //nolint:errcheck // read-only
@@ -328,14 +348,18 @@ func (rp *Repair) widenSpan(ctx context.Context, sp Span, visit func(key []byte,
 	if err != nil {
 		return Span{}, err
 	}
+
 	for _, p := range tables {
 		err := rp.checkExcisable(ctx, p, sp)
+		// An sstable that is gone needs no check: a compaction has read all of it.
 		if err == nil || errors.Is(err, fs.ErrNotExist) { // an sstable that is gone needs no check: a compaction has read all of it
 			continue
 		}
 		if !errors.Is(err, ErrCorrupt) {
 			return Span{}, err
 		}
+
+		// This sstable is corrupt next to the span. Add its gaps, and check all sstables again.
 		gaps, failed := rp.walkTable(ctx, p, p.span(), visit)
 		if failed != nil {
 			return Span{}, failed
@@ -344,6 +368,7 @@ func (rp *Repair) widenSpan(ctx context.Context, sp Span, visit func(key []byte,
 		for _, gap := range gaps {
 			wider = wider.union(gap)
 		}
+		// The scan found no adjacent corruption, so the read error is intermittent.
 		if bytes.Equal(wider.lower, sp.lower) && bytes.Equal(wider.upper, sp.upper) { // the scan found no adjacent corruption, so the read error is intermittent
 			return Span{}, err
 		}
@@ -361,13 +386,17 @@ func (rp *Repair) repairFilter(ctx context.Context, p liveTable) error {
 	}
 	defer r.Close()  //nolint:errcheck // read-only
 	defer it.Close() //nolint:errcheck // repeats it.Error
+
+	// Only a prefix seek reads the filter.
 	it.SeekPrefixGE(p.first, p.first, 0)
 	if err := it.Error(); !isCorruption(err) {
 		return err
 	}
+
 	// Pebble rewrites a bottom-level sstable only if something above overlaps it. A range key deletion provides that
 	// overlap and has no other effect, because the store uses no range keys.
-	b, end := rp.db.pebble.NewBatch(), successor(p.first)
+	b := rp.db.pebble.NewBatch()
+	end := successor(p.first)
 	if err := b.RangeKeyDelete(p.first, end, nil); err != nil {
 		return err
 	}

@@ -61,16 +61,20 @@ func (rp *Repair) Rebuild(ctx context.Context, sp Span, others func() []Record, 
 		return Rebuilt{}, err
 	}
 	defer rp.engine.gate.leave()
+
 	r := &spanRebuild{repair: rp, span: sp, others: map[string]*causal.Object{}}
 	if err := r.lockSpan(ctx, version); err != nil {
 		return Rebuilt{}, fmt.Errorf("rebuild: %w", err)
 	}
+
+	// Join the replicas' copies of each key.
 	for _, o := range others() {
 		key := string(appendKey(nil, sectionObject, o.Position, o.Key))
 		if sp.contains([]byte(key)) {
 			r.others[key] = causal.Join(r.others[key], o.Object)
 		}
 	}
+
 	if err := rp.engine.runDetached(r.unlockSpan, func() error { return r.run(context.WithoutCancel(ctx)) }); err != nil {
 		return Rebuilt{}, fmt.Errorf("rebuild: %w", err)
 	}
@@ -107,6 +111,8 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 	if st := rp.engine.space.State(); st.Level == disk.SpaceFull {
 		return fmt.Errorf("%w: %d bytes free", ErrFull, st.Free)
 	}
+
+	// Acquire the locks in the order that the package comment gives.
 	if err := rp.rebuildSem.acquire(ctx, rp.engine.fault); err != nil {
 		return err
 	}
@@ -119,6 +125,7 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 			r.unlockSpan()
 		}
 	}()
+
 	for i, needed := range r.span.lockSet(len(l.states)) {
 		if !needed {
 			continue
@@ -128,11 +135,16 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 		}
 		r.locked = append(r.locked, i)
 	}
+
+	// Change records cannot be restored from other nodes, so mark the logs incomplete.
 	if r.span.overlapsSection(sectionChange) { // change records cannot be restored from other nodes, so mark the logs incomplete
 		if err := rp.changes.persistGap(ctx); err != nil {
 			return err
 		}
 	}
+
+	// With the key locks held, check that the replicas from which the caller fetched are still the right ones (protocol
+	// rule R3).
 	if first, last, ok := r.span.Objects(); ok {
 		for p := first.Partition(len(l.states)); p <= last.Partition(len(l.states)); p++ {
 			if changed := l.states[p].Load().Entry.Changed; changed > version {
@@ -140,6 +152,8 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 			}
 		}
 	}
+
+	// Some index entries may be unreadable.
 	if r.span.overlapsSection(sectionIndex) { // some index entries may be unreadable
 		if err := rp.index.invalidate(ctx); err != nil {
 			return err
@@ -179,6 +193,8 @@ func (r *spanRebuild) run(ctx context.Context) error {
 	if err := r.flush(); err != nil {
 		return err
 	}
+
+	// List the keys, write their new values to an sstable, and replace the span with it.
 	if err := r.collectKeys(ctx); err != nil {
 		return err
 	}
@@ -203,6 +219,8 @@ func (r *spanRebuild) run(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, rp.removeRebuildFile())
 	}
+
+	// Versions may have been lost, so neither the Merkle trees nor the actors are still valid (protocol rule R1).
 	if first, last, ok := r.span.Objects(); ok {
 		rp.partitions.resetTrees(first, last)
 		rp.partitions.retireActorsIn(first, last)
@@ -234,6 +252,7 @@ func (r *spanRebuild) flush() error {
 	if err != nil {
 		return err
 	}
+
 	limit, stop := r.repair.engine.newTimer(rebuildFlushTimeout)
 	defer stop()
 	select {
@@ -250,15 +269,20 @@ func (r *spanRebuild) flush() error {
 // replicas' objects and the meta records.
 func (r *spanRebuild) collectKeys(ctx context.Context) error {
 	var err error
+	// Retry if a compaction deletes an sstable after we listed it.
 	for range 3 { // retry if a compaction deletes an sstable after we listed it
-		r.keys, r.bytesRead = nil, 0
-		if err = r.collectTableKeys(ctx); !errors.Is(err, fs.ErrNotExist) {
+		r.keys = nil
+		r.bytesRead = 0
+		err = r.collectTableKeys(ctx)
+		if !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
 	}
 	if err != nil {
 		return err
 	}
+
+	// Add the keys that may have been in the unreadable blocks.
 	r.readable = make(map[string]bool, len(r.keys))
 	for _, key := range r.keys {
 		r.readable[string(key)] = true
@@ -271,6 +295,7 @@ func (r *spanRebuild) collectKeys(ctx context.Context) error {
 			r.keys = append(r.keys, key)
 		}
 	}
+
 	slices.SortFunc(r.keys, bytes.Compare)
 	r.keys = slices.CompactFunc(r.keys, bytes.Equal)
 	return nil
@@ -287,10 +312,12 @@ func (r *spanRebuild) collectTableKeys(ctx context.Context) error {
 		if err := r.repair.checkExcisable(ctx, p, r.span); err != nil {
 			return err
 		}
+		// In the corrupt sstable, only the range's first key is readable, so skip the slow scan.
 		if p.name == r.span.table { // in the corrupt sstable, only the range's first key is readable, so skip the slow scan
 			r.keys = append(r.keys, bytes.Clone(r.span.lower))
 			continue
 		}
+
 		for _, part := range r.span.withoutIndex() {
 			if _, err := r.repair.walkTable(ctx, p, part, r.addKey); err != nil {
 				return err
@@ -302,7 +329,8 @@ func (r *spanRebuild) collectTableKeys(ctx context.Context) error {
 
 // addKey counts a scanned record towards maxRebuildBytes, and collects its key if that is in the range being rebuilt.
 func (r *spanRebuild) addKey(key []byte, size int) error {
-	if r.bytesRead += size; r.bytesRead > maxRebuildBytes {
+	r.bytesRead += size
+	if r.bytesRead > maxRebuildBytes {
 		return ErrTooLarge
 	}
 	if r.span.contains(key) {
@@ -332,7 +360,9 @@ func (r *spanRebuild) writeKeys(w *sstable.Writer) (written int, err error) {
 		if value == nil {
 			continue
 		}
-		if size += len(key) + len(value); size > maxRebuildBytes {
+
+		size += len(key) + len(value)
+		if size > maxRebuildBytes {
 			return written, ErrTooLarge
 		}
 		if err := w.Set(key, value); err != nil {
@@ -351,14 +381,18 @@ func (r *spanRebuild) rebuiltValue(key []byte) ([]byte, error) {
 	if !r.readable[string(key)] {
 		return r.joinReplicas(key, nil, false)
 	}
+
 	raw, err := r.repair.db.get(key)
 	unreadable := err != nil && isCorruption(err)
 	if err != nil && !unreadable {
 		return nil, err
 	}
+
+	// Not replicated, so keep whatever is readable.
 	if key[0] == byte(sectionQuarantine) || key[0] == byte(sectionIndex) { // not replicated, so keep whatever is readable
 		return raw, nil
 	}
+
 	if key[0] == byte(sectionHint) {
 		if unreadable || raw == nil {
 			return nil, nil
@@ -378,24 +412,31 @@ func (r *spanRebuild) joinReplicas(key, raw []byte, unreadable bool) ([]byte, er
 	if err != nil {
 		return nil, nil //nolint:nilerr // a malformed key cannot belong to an object
 	}
+
 	state := r.repair.partitions.layout.Load().stateAt(pos)
 	raised := state.Epochs.Raised
 	var local *causal.Object
 	if raw != nil {
-		if local, err = r.repair.partitions.decodeObject(k.Bucket, raw, raised); errors.Is(err, ErrNewer) {
+		local, err = r.repair.partitions.decodeObject(k.Bucket, raw, raised)
+		if errors.Is(err, ErrNewer) {
 			return raw, nil
 		}
 		if err != nil {
-			local, unreadable = nil, true
+			local = nil
+			unreadable = true
 		}
 	}
+
 	other := r.others[string(key)]
+	// A copy read before the latest tombstone GC round could resurrect deleted data.
 	if other != nil && other.Epoch.Less(raised) { // a copy read before the latest tombstone GC round could resurrect deleted data
 		return nil, fmt.Errorf("%q in bucket %q: %w", k.Key, k.Bucket, ErrEpoch)
 	}
+
 	joined := causal.Join(local, other)
 	switch joined {
 	case nil:
+		// Count an unreadable object as lost only if this node is a replica of its partition.
 		if unreadable && state.Held { // count an unreadable object as lost only if this node is a replica of its partition
 			r.rebuilt.Unread++
 		}
@@ -404,6 +445,7 @@ func (r *spanRebuild) joinReplicas(key, raw []byte, unreadable bool) ([]byte, er
 		r.rebuilt.Objects++
 		return raw, nil
 	}
+
 	if err := checkObject(joined); err != nil {
 		return nil, fmt.Errorf("%q in bucket %q: %w", k.Key, k.Bucket, err)
 	}

@@ -44,10 +44,10 @@ func (es *EpochTable) Quarantined() []ring.Partition {
 	return slices.Clip(quarantined)
 }
 
-// Change updates the GC epochs of the given partitions, which identify their latest tombstone GC rounds. It calls the
-// callback for each partition, and stores the result if the callback returns true. It returns nil once the new epochs
-// are durable and all writes admitted under the old ones have been applied. From then on, a write is rejected with
-// ErrEpoch if its object was read before the latest round began. Calls are serialized, so the callback must not block.
+// Change updates the GC epochs of the given partitions. It calls the callback for each partition, and stores the result
+// if the callback returns true. It returns nil once the new epochs are durable and all writes admitted under the old
+// ones have been applied. From then on, a write is rejected with ErrEpoch if its object was read before the latest
+// round began. Calls are serialized, so the callback must not block.
 func (es *EpochTable) Change(ctx context.Context, partitions []ring.Partition, change func(ring.Partition, Epochs) (Epochs, bool)) error {
 	return es.changeWith(ctx, partitions, change, nil)
 }
@@ -66,6 +66,8 @@ func (es *EpochTable) changeWith(ctx context.Context, partitions []ring.Partitio
 		return err
 	}
 	defer es.changeSem.release()
+
+	// Compute the new epochs and their meta records.
 	next := map[ring.Partition]Epochs{}
 	records := map[string][]byte{}
 	maps.Copy(records, extra)
@@ -80,24 +82,33 @@ func (es *EpochTable) changeWith(ctx context.Context, partitions []ring.Partitio
 		if !changed {
 			continue
 		}
+		// ForgetExcluded resets a partition to this value, which deletes its record.
 		if e == (Epochs{Awaited: true}) && l.states[p].Load().excluded {
-			next[p], records[epochRecordName(p)] = e, nil
+			next[p] = e
+			records[epochRecordName(p)] = nil
 			continue
 		}
-		e.Known, e.Awaited = true, false
+		e.Known = true
+		e.Awaited = false
 		quarantined = quarantined || e.Fenced && !l.states[p].Load().Epochs.Fenced
 		next[p] = e
 		records[epochRecordName(p)] = e.encode()
 	}
+
 	if err != nil || len(next) == 0 {
 		return err
 	}
+
+	// A store that was rolled back (hence the quarantine) has also lost change log records.
 	if quarantined { // a store that was rolled back (hence the quarantine) has also lost change log records
 		maps.Copy(records, es.changes.markGap())
 	}
 	if err := es.meta.putAll(ctx, es.db.pebble.NewBatch(), records, func() {}); err != nil {
 		return fmt.Errorf("persist GC epochs: %w", err)
 	}
+
+	// Enforce the new epochs on writes, wait for the writes that began under the old ones, and only then tag reads with
+	// them.
 	es.partitions.swapEpochs(l, next)
 	if err := es.partitions.locks.waitForHolders(es.engine.fault); err != nil {
 		return err
@@ -108,9 +119,9 @@ func (es *EpochTable) changeWith(ctx context.Context, partitions []ring.Partitio
 	return nil
 }
 
-// Await waits for any update of the GC epochs (tombstone GC round numbers) that is in progress. During an update,
-// EpochTable.Of already returns the new epoch, while objects that are read may still be tagged with the old one. After
-// Await returns, they are tagged with the new one.
+// Await waits for any update of the GC epochs that is in progress. During an update, EpochTable.Of already returns the
+// new epoch, while objects that are read may still be tagged with the old one. After Await returns, they are tagged
+// with the new one.
 func (es *EpochTable) Await(ctx context.Context) error {
 	err := es.changeSem.acquire(ctx, es.engine.fault)
 	if err == nil {
@@ -128,11 +139,13 @@ func (es *EpochTable) ForgetExcluded(ctx context.Context) (remaining int, err er
 		return 0, err
 	}
 	defer es.engine.gate.leave()
+
 	// Keep the cluster state from changing, so that an excluded partition that is found empty stays empty.
 	if err := es.partitions.installSem.acquire(ctx, es.engine.fault); err != nil {
 		return 0, err
 	}
 	defer es.partitions.installSem.release()
+
 	l := es.partitions.layout.Load()
 	if l == nil {
 		return 0, ErrNoClusterState
@@ -146,13 +159,16 @@ func (es *EpochTable) ForgetExcluded(ctx context.Context) (remaining int, err er
 	if len(excluded) == 0 {
 		return 0, nil
 	}
-	if err := es.partitions.locks.waitForHolders(es.engine.fault); err != nil { // writes that began under an earlier state
+
+	// Wait for the writes that began under an earlier cluster state, because they could still add data.
+	if err := es.partitions.locks.waitForHolders(es.engine.fault); err != nil {
 		return 0, err
 	}
 	var readErr error
 	err = es.Change(ctx, excluded, func(p ring.Partition, e Epochs) (Epochs, bool) {
 		hasData, err := es.hasData(p, len(l.states))
-		if readErr = errors.Join(readErr, err); err != nil || hasData || e.Fenced {
+		readErr = errors.Join(readErr, err)
+		if err != nil || hasData || e.Fenced {
 			remaining++
 			return e, false
 		}
@@ -196,6 +212,7 @@ func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
 	if !member {
 		return nil
 	}
+
 	var unknown []ring.Partition
 	for i := range l.states {
 		if state := l.states[i].Load(); !state.Epochs.Known && !state.Epochs.Awaited && !state.excluded {
@@ -207,9 +224,9 @@ func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
 	})
 }
 
-// epochsUnder returns a partition's GC epochs, which identify its latest tombstone GC rounds, under a new cluster
-// state. Once tombstone GC is enabled, a store without data in the partition must fetch the epochs from a cluster
-// member before its first write (Epochs.Awaited) in two cases:
+// epochsUnder returns a partition's GC epochs under a new cluster state. Once tombstone GC is enabled, a store without
+// data in the partition must fetch the epochs from a cluster member before its first write (Epochs.Awaited) in two
+// cases:
 //   - The store has no record of the epochs (it is new, or see ForgetExcluded), although a round may already have purged
 //     tombstones (protocol rule R5).
 //   - The node is not a cluster member. Rounds proceed without it, so its outdated epochs would be mistaken for a disk
@@ -242,11 +259,14 @@ func (es *EpochTable) deleteAwaited(ctx context.Context) error {
 		return err
 	}
 	defer es.changeSem.release()
+
+	// Only partitions that have a stored record need a deletion.
 	if err := es.meta.recordSem.acquire(ctx, es.engine.fault); err != nil {
 		return err
 	}
 	saved := es.meta.snapshotLocked()
 	es.meta.recordSem.release()
+
 	old := map[string][]byte{}
 	l := es.partitions.layout.Load()
 	for i := range l.states {

@@ -79,7 +79,8 @@ func decodeHint(raw []byte) (*Hint, error) {
 	if err != nil || len(rest) == 0 {
 		return h, err
 	}
-	if h.Object, err = causal.Decode(rest); err != nil {
+	h.Object, err = causal.Decode(rest)
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errMalformedHint, err)
 	}
 	return h, nil
@@ -96,11 +97,14 @@ func decodeHintHeader(raw []byte) (h *Hint, rest []byte, err error) {
 	if raw[0] != hintVersion {
 		return nil, nil, fmt.Errorf("%w: unknown version %d", errMalformedHint, raw[0])
 	}
+
 	h = &Hint{
 		Since: causal.Stamp(binary.BigEndian.Uint64(raw[1:])),
 		Mark:  binary.BigEndian.Uint64(raw[9:]),
 		W:     int(binary.BigEndian.Uint32(raw[17:])),
 	}
+
+	// Each list of nodes is preceded by its length.
 	rest = raw[hintHeaderSize:]
 	for _, nodes := range []*[]ring.NodeID{&h.Targets, &h.Noted} {
 		if len(rest) < 1 || len(rest) < 1+8*int(rest[0]) {
@@ -143,7 +147,9 @@ type Hints struct {
 func (hs *Hints) resetCounts() {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
-	hs.count, hs.byTarget, hs.bySince = 0, map[ring.NodeID]int64{}, map[causal.Stamp]int64{}
+	hs.count = 0
+	hs.byTarget = map[ring.NodeID]int64{}
+	hs.bySince = map[causal.Stamp]int64{}
 }
 
 // updateCounts accounts for a key's hint being replaced. Either hint may be nil.
@@ -169,7 +175,8 @@ func (hs *Hints) addLocked(h *Hint, n int64) {
 
 // addCount adds n to m[k], and deletes the entry if it becomes zero.
 func addCount[K comparable](m map[K]int64, k K, n int64) {
-	if m[k] += n; m[k] == 0 {
+	m[k] += n
+	if m[k] == 0 {
 		delete(m, k)
 	}
 }
@@ -182,7 +189,8 @@ func (hs *Hints) Stats() HintStats {
 	first := true
 	for since := range hs.bySince {
 		if first || since<<sinceShift < stats.Oldest {
-			stats.Oldest, first = since<<sinceShift, false
+			stats.Oldest = since << sinceShift
+			first = false
 		}
 	}
 	return stats
@@ -252,7 +260,8 @@ func (hs *Hints) rebuildCounts(ctx context.Context) error {
 	lower, upper := sectionHint.bounds()
 	var it *pebble.Iterator
 	err := hs.partitions.locks.withRange(ctx, 0, ring.SegmentsPerPartition-1, hs.engine.fault, func() (err error) {
-		if it, err = hs.db.newIter(ctx, lower, upper); err == nil {
+		it, err = hs.db.newIter(ctx, lower, upper)
+		if err == nil {
 			hs.resetCounts()
 		}
 		return err
@@ -260,6 +269,7 @@ func (hs *Hints) rebuildCounts(ctx context.Context) error {
 	if err == nil {
 		err = hs.db.drainIter(context.Background(), it, hs.countStored)
 	}
+
 	switch {
 	case errors.Is(err, ErrCorrupt):
 		hs.engine.log.Warn("cannot read some hints", err)

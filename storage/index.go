@@ -50,7 +50,8 @@ func (r KeyRange) bounds(bucket string) (lower, upper []byte) {
 	} else if r.After != "" && (r.Before == "" || r.After < r.Before) {
 		r.Before = r.After
 	}
-	lower, upper = appendIndexKey(nil, bucket, from), prefixEnd(appendIndexKey(nil, bucket, r.Prefix))
+	lower = appendIndexKey(nil, bucket, from)
+	upper = prefixEnd(appendIndexKey(nil, bucket, r.Prefix))
 	if before := appendIndexKey(nil, bucket, r.Before); r.Before != "" && bytes.Compare(before, upper) < 0 {
 		upper = before
 	}
@@ -78,23 +79,28 @@ func (ix *Index) Range(ctx context.Context, bucket string, r KeyRange, limit int
 		return nil, false, err
 	}
 	defer ix.engine.gate.leave()
+
 	generation := ix.generation.Load()
 	lower, upper := r.bounds(bucket)
 	it, err := ix.db.newIter(ctx, lower, upper)
 	if err != nil {
 		return nil, false, err
 	}
+
 	start, step := (*pebble.Iterator).First, (*pebble.Iterator).Next
 	if r.Reverse {
 		start, step = (*pebble.Iterator).Last, (*pebble.Iterator).Prev
 	}
 	err = ix.db.walkIter(ctx, it, start, step, func(key, _ []byte) error {
-		if more = len(keys) >= limit; more {
+		more = len(keys) >= limit
+		if more {
 			return errStopIteration
 		}
 		keys = append(keys, string(key[indexHeaderSize+len(bucket):]))
 		return nil
 	})
+
+	// Checked after the scan, because a concurrent corruption repair may have removed entries.
 	if generation == 0 || ix.generation.Load() != generation { // checked after the scan, because a concurrent corruption repair may have removed entries
 		err = ErrIndexing
 	}
@@ -111,6 +117,7 @@ func (ix *Index) Stale(k Key) {
 	if l == nil || k.validate() != nil || ix.engine.enter() != nil {
 		return
 	}
+
 	pos := k.Position()
 	segment := pos.Segment(len(l.states))
 	lock := ix.partitions.locks[segment]
@@ -118,6 +125,8 @@ func (ix *Index) Stale(k Key) {
 		ix.engine.gate.leave()
 		return
 	}
+
+	// Check again under the key lock, because the key may have been written since the caller read it.
 	ix.engine.workers.Go(func() {
 		defer ix.engine.gate.leave()
 		raw, err := ix.reader.getLikelyAbsent(sectionObject, pos, k)
@@ -125,6 +134,7 @@ func (ix *Index) Stale(k Key) {
 			lock.release()
 			return
 		}
+
 		b := ix.db.pebble.NewBatch()
 		if b.Delete(appendIndexKey(nil, k.Bucket, k.Key), nil) != nil {
 			lock.release()
@@ -162,6 +172,7 @@ func (ix *Index) buildPage(ctx context.Context) (read int, err error) {
 	if err := ix.buildSem.acquire(ctx, ix.engine.fault); err != nil {
 		return 0, err
 	}
+
 	b, next, read, err := ix.nextBatch(ctx)
 	if err == nil {
 		err = ix.writeCtl.admit(KindRepair, b.Len(), false)
@@ -171,6 +182,8 @@ func (ix *Index) buildPage(ctx context.Context) (read int, err error) {
 		_ = b.Close() // only frees memory
 		return read, err
 	}
+
+	// The commit pipeline releases buildSem after it has advanced the progress.
 	return read, ix.commits.submit(b, ix.buildSem.release, func() { ix.setProgress(next) }).Applied(ctx)
 }
 
@@ -221,7 +234,9 @@ func (ix *Index) open() (*pebble.Batch, error) {
 	if err != nil && !isCorruption(err) {
 		return nil, err
 	}
+
 	next := raw[min(8, len(raw)):]
+	// Start over unless the previous run maintained the index.
 	if len(raw) < 8 || binary.BigEndian.Uint64(raw) != ix.engine.startCount-1 {
 		lower, upper := sectionIndex.bounds()
 		if err := b.DeleteRange(lower, upper, nil); err != nil {
@@ -232,6 +247,7 @@ func (ix *Index) open() (*pebble.Batch, error) {
 			next = []byte{byte(sectionObject)}
 		}
 	}
+
 	ix.setProgress(next)
 	return b, ix.saveProgress(b, ix.resumeKey)
 }
@@ -242,7 +258,8 @@ func (ix *Index) invalidate(ctx context.Context) error {
 	if err := ix.buildSem.acquire(ctx, ix.engine.fault); err != nil {
 		return err
 	}
-	b, first := ix.db.pebble.NewBatch(), []byte{byte(sectionObject)}
+	b := ix.db.pebble.NewBatch()
+	first := []byte{byte(sectionObject)}
 	err := ix.saveProgress(b, first)
 	if err == nil {
 		ix.generation.Store(0)
@@ -259,6 +276,7 @@ func (ix *Index) invalidate(ctx context.Context) error {
 // entries are not ingested too, because they are spread over the whole index, so each sstable would add an L0 sublevel.
 func (ix *Index) addEntries(ctx context.Context, objects [][]byte) error {
 	slices.SortFunc(objects, func(a, b []byte) int { return bytes.Compare(a[keyHeaderSize-1:], b[keyHeaderSize-1:]) })
+	// Other writes wait for at most one batch.
 	for keys := range slices.Chunk(objects, 4*pageRecords) { // other writes wait for at most one batch
 		b := ix.db.pebble.NewBatch()
 		for _, key := range keys {

@@ -260,6 +260,7 @@ func (ts *Trees) Build(ctx context.Context, p ring.Partition, pace func(ctx cont
 		return err
 	}
 	defer ts.buildSem.release()
+
 	step := ts.segmentsPerStep(p)
 	read := 0
 	for first := 0; first < ring.SegmentsPerPartition; first += step {
@@ -268,13 +269,15 @@ func (ts *Trees) Build(ctx context.Context, p ring.Partition, pace func(ctx cont
 		}
 		segments := segmentRange{p, ring.Segment(first), ring.Segment(min(first+step, ring.SegmentsPerPartition) - 1)}
 		var err error
-		if read, err = ts.buildLeaves(ctx, t, segments); err != nil {
+		read, err = ts.buildLeaves(ctx, t, segments)
+		if err != nil {
 			return fmt.Errorf("build Merkle tree of partition %d: %w", p, err)
 		}
 		if ts.partitions.treeOf(p) != t {
 			return nil // the tree was replaced or removed meanwhile
 		}
 	}
+
 	t.built.Store(true)
 	ts.checkpointSoon(t)
 	return pace(ctx, read)
@@ -302,6 +305,7 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 		return 0, err
 	}
 	defer ts.engine.gate.leave()
+
 	var copied []merkleLeaf
 	it, err := ts.snapshotSegments(ctx, r, func() {
 		for i := r.first; i <= r.last; i++ {
@@ -315,6 +319,8 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 	if err != nil {
 		return read, err
 	}
+
+	// Correct each leaf by the difference between the scan and the copy, which keeps the writes that were applied since.
 	for i := range copied {
 		if copied[i] == scanned[i] {
 			continue
@@ -323,19 +329,24 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 		if err := ts.partitions.locks[segment].acquire(ctx, ts.engine.fault); err != nil {
 			return read, err
 		}
+		// The tree is obsolete: the partition was quarantined or moved away meanwhile.
 		if ts.partitions.treeOf(r.partition) != t { // the tree is obsolete: the partition was quarantined or moved away meanwhile
 			ts.partitions.locks[segment].release()
 			return read, nil
 		}
+		// Cache the scanned metadata only if no write has changed this Merkle leaf since.
 		if t.leafAt(segment) == copied[i] { // cache the scanned metadata only if no write has changed this Merkle leaf since
 			ts.metaCache.warm(metas[i])
 		}
 		t.applyDelta(segment, scanned[i].minus(copied[i]))
+
+		// In a tree that was already built, a difference means that the cached metadata may be wrong too.
 		mismatch := t.built.Load()
 		if mismatch {
 			ts.partitions.assignTreeID(t)
 		}
 		ts.partitions.locks[segment].release()
+
 		if mismatch {
 			ts.engine.counters.WrongLeaves.Add(1)
 			ts.engine.opts.Logger.Error("Merkle leaf did not match the objects on disk; corrected it, and anti-entropy will compare the replicas",
@@ -351,10 +362,13 @@ func (ts *Trees) snapshotSegments(ctx context.Context, r segmentRange, whileLock
 	q := len(ts.partitions.layout.Load().states)
 	first, _ := r.partition.SegmentRange(r.first, q)
 	_, last := r.partition.SegmentRange(r.last, q)
+
+	// Wait for an ingestion without the key locks, because it needs them in order to finish.
 	for it == nil && err == nil {
 		var ingesting *reservation
 		err = ts.partitions.locks.withRange(ctx, r.first, r.last, ts.engine.fault, func() (err error) {
-			if ingesting = ts.partitions.reservationIn(r.partition); ingesting != nil {
+			ingesting = ts.partitions.reservationIn(r.partition)
+			if ingesting != nil {
 				return nil
 			}
 			whileLocked()
@@ -372,7 +386,8 @@ func (ts *Trees) snapshotSegments(ctx context.Context, r segmentRange, whileLock
 // returns the metadata of each leaf's objects, to warm the metadata cache.
 func (ts *Trees) scanLeaves(ctx context.Context, t *merkleTree, r segmentRange, it *pebble.Iterator) (leaves []merkleLeaf, metas [][]encodedMeta, read int, err error) {
 	q := len(ts.partitions.layout.Load().states)
-	leaves, metas = make([]merkleLeaf, r.last-r.first+1), make([][]encodedMeta, r.last-r.first+1)
+	leaves = make([]merkleLeaf, r.last-r.first+1)
+	metas = make([][]encodedMeta, r.last-r.first+1)
 	err = ts.db.drainIter(ctx, it, func(key, value []byte) error {
 		pos, k, err := parseKey(key, sectionObject)
 		if err != nil {
@@ -382,10 +397,12 @@ func (ts *Trees) scanLeaves(ctx context.Context, t *merkleTree, r segmentRange, 
 		if err != nil {
 			return ts.reader.scanError(rawRecord{key: k, pos: pos}, err)
 		}
+
 		i := pos.Segment(q) - r.first
 		h := objectMeta{o, o.Digest(t.secret, k.Bucket, k.Key), len(value)}
 		leaves[i] = leaves[i].plus(leafFor(o, h.digest))
 		if !t.built.Load() {
+			// A JSON CRDT document is cached with its value, so it may not fit.
 			if entry := h.encode(t, k); ts.metaCache.fits(entry) { // a JSON CRDT document is cached with its value, so it may not fit
 				metas[i] = append(metas[i], entry)
 			}

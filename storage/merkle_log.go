@@ -77,18 +77,25 @@ func decodeLeafEntries(raw []byte, visit func(leafEntry)) error {
 	valid := true
 	next := func() uint32 {
 		v, n := binary.Uvarint(raw)
-		raw, valid = raw[max(n, 0):], valid && n > 0 && v <= math.MaxUint32
+		raw = raw[max(n, 0):]
+		valid = valid && n > 0 && v <= math.MaxUint32
 		return uint32(v)
 	}
+
 	for len(raw) > 0 {
+		// The lowest bit distinguishes a reset from a leaf value; see doc.go.
 		index := next()
 		e := leafEntry{kind: leafReset, partition: ring.Partition(index / 2 / ring.SegmentsPerPartition), segment: ring.Segment(index / 2 % ring.SegmentsPerPartition)}
 		if index&1 == 0 {
 			if len(raw) < 8 {
 				return errLeafLog
 			}
-			e.kind, e.leaf.hash, raw = leafValue, binary.BigEndian.Uint64(raw), raw[8:]
-			e.leaf.objects, e.leaf.expiring, e.leaf.prunable = int32(next()), int32(next()), int32(next())
+			e.kind = leafValue
+			e.leaf.hash = binary.BigEndian.Uint64(raw)
+			raw = raw[8:]
+			e.leaf.objects = int32(next())
+			e.leaf.expiring = int32(next())
+			e.leaf.prunable = int32(next())
 		}
 		if !valid {
 			return errLeafLog
@@ -204,8 +211,10 @@ func (ts *Trees) replayLog(log *leafLog) error {
 		default:
 			return errLeafLog
 		}
+
 		log.seq.Store(max(seq, log.seq.Load()))
 		return decodeLeafEntries(value, func(e leafEntry) {
+			// Skip the entries that the partition's checkpoint already reflects, or that have no checkpoint to apply to.
 			switch t := trees[e.partition]; {
 			case t == nil || seq < t.seq:
 			case e.kind == leafReset:
@@ -215,7 +224,9 @@ func (ts *Trees) replayLog(log *leafLog) error {
 			}
 		})
 	})
+
 	for p, t := range trees {
+		// A tree from checkpointFile comes with cached metadata.
 		if err == nil && ts.partitions.checkpoints[p] == nil { // a tree from checkpointFile comes with cached metadata
 			ts.partitions.checkpoints[p] = t
 		}
@@ -251,7 +262,8 @@ func (ts *Trees) requestCheckpoint() {
 // checkpoint saves the trees that have no current checkpoint. If the leaf log is full, it saves all trees and truncates
 // the log.
 func (ts *Trees) checkpoint() error {
-	l, log := ts.partitions.layout.Load(), &ts.commits.leafLog
+	l := ts.partitions.layout.Load()
+	log := &ts.commits.leafLog
 	if l == nil || ts.engine.space.State().Level == disk.SpaceFull {
 		return nil
 	}
@@ -259,10 +271,13 @@ func (ts *Trees) checkpoint() error {
 		return err
 	}
 	defer ts.checkpointSem.release()
+
+	// Choose the trees to save. A truncation deletes the records on which all of them depend.
 	truncate := log.room.Load() <= 0
 	if truncate {
 		log.room.Store(ts.minLogBytes())
 	}
+
 	due := map[*merkleTree]bool{}
 	for i := range l.states {
 		if t := ts.partitions.loggedTree(l.states[i].Load()); t != nil && (!t.checkpointed.Swap(true) || truncate) {
@@ -272,13 +287,16 @@ func (ts *Trees) checkpoint() error {
 	if len(due) == 0 && !truncate {
 		return nil
 	}
+
 	// Writes that began before a tree was built log resets, which would invalidate the new checkpoint if they came
 	// after it. The second wait ensures that the trees reflect every record before seq.
 	err := ts.partitions.locks.waitForHolders(ts.engine.fault)
 	seq := log.seq.Add(1)
-	if err = errors.Join(err, ts.partitions.locks.waitForHolders(ts.engine.fault)); err != nil {
+	err = errors.Join(err, ts.partitions.locks.waitForHolders(ts.engine.fault))
+	if err != nil {
 		return err
 	}
+
 	size, err := ts.saveTrees(l, due, seq)
 	if err == nil && truncate {
 		log.room.Add(2 * size) // so that checkpoints add at most half to the bytes logged
@@ -297,6 +315,7 @@ func (ts *Trees) saveTrees(l *partitionTable, due map[*merkleTree]bool, seq uint
 			delete(due, state.tree)
 			continue
 		}
+
 		secret := sha256.Sum256(t.secret)
 		value := append(binary.BigEndian.AppendUint64(nil, seq), secret[:]...)
 		for segment := range ring.Segment(ring.SegmentsPerPartition) {
@@ -305,6 +324,7 @@ func (ts *Trees) saveTrees(l *partitionTable, due map[*merkleTree]bool, seq uint
 				value = (&leafEntry{leafValue, state.Partition, segment, leaf}).appendTo(value)
 			}
 		}
+
 		size += int64(len(value))
 		b := ts.db.pebble.NewBatch()
 		if err := ts.apply(b, b.Set(leafCheckpointKey(state.Partition), value, nil)); err != nil {

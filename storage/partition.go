@@ -39,10 +39,13 @@ func (ps *Partitions) nextState(p ring.Partition, d *ring.State, old *PartitionS
 	next := &PartitionState{Partition: p, Entry: entry, Document: d.Version, Held: entry.StoresWrites(ps.self), excluded: d.Excludes(p, ps.self)}
 	next.tree = ps.nextTree(d, old, next.Held, reinterpret)
 	if old != nil {
-		next.Epochs, next.quarantineChanges = old.Epochs, old.quarantineChanges
+		next.Epochs = old.Epochs
+		next.quarantineChanges = old.quarantineChanges
 	} else if next.tree != nil && !reinterpret {
 		next.tree.restore(ps.checkpoints[p], entry)
 	}
+
+	// A serving replica keeps its actor for as long as it serves without interruption (protocol rule R1).
 	switch {
 	case !d.IsPrimary(p, ps.self):
 	case old != nil && old.ownership != nil:
@@ -190,9 +193,8 @@ func (ps *Partitions) adoptOrphan(bucket string, o *causal.Object) *causal.Objec
 	return o.Renewed(policy, b.Generation)
 }
 
-// decodeObject decodes a stored object and tags it with the given GC epoch (tombstone GC round), so that other stores
-// can reject the copy if a later round has begun (protocol rule R5). The partition must have reached that epoch before the bytes were
-// read.
+// decodeObject decodes a stored object and tags it with the given GC epoch, so that other stores can reject the copy if
+// a later round has begun (protocol rule R5). The partition must have reached that epoch before the bytes were read.
 func (ps *Partitions) decodeObject(bucket string, raw []byte, at causal.Epoch) (*causal.Object, error) {
 	o, err := causal.Decode(raw)
 	return ps.adoptOrphan(bucket, o).At(at), err
@@ -256,8 +258,8 @@ func (ps *Partitions) Actor(p ring.Partition) causal.Actor {
 	return 0
 }
 
-// swapEpochs sets the given partitions' GC epochs (tombstone GC rounds) in memory. From then on, writes reject objects
-// that were read in earlier epochs.
+// swapEpochs sets the given partitions' GC epochs in memory. From then on, writes reject objects that were read in
+// earlier epochs.
 func (ps *Partitions) swapEpochs(l *partitionTable, next map[ring.Partition]Epochs) {
 	ps.layoutMu.Lock()
 	defer ps.layoutMu.Unlock()

@@ -40,14 +40,18 @@ func (ps *Partitions) Leftovers(ctx context.Context, limit int) (partitions []ri
 		return nil, 0, err
 	}
 	defer ps.engine.gate.leave()
+
 	for i := range l.states {
 		if l.states[i].Load().Held {
 			continue
 		}
+
+		// Once the limit is reached, one object per partition still shows whether it has any.
 		first, last := ring.Partition(i).Range(len(l.states))
 		found := 0
 		err := ps.db.iterate(ctx, appendPosition(nil, sectionObject, first), positionEnd(sectionObject, last), func(_, _ []byte) error {
-			if found++; objects+found > limit {
+			found++
+			if objects+found > limit {
 				return errStopIteration
 			}
 			return nil
@@ -56,7 +60,8 @@ func (ps *Partitions) Leftovers(ctx context.Context, limit int) (partitions []ri
 			return nil, 0, fmt.Errorf("count leftover objects: %w", err)
 		}
 		if found > 0 {
-			partitions, objects = append(partitions, ring.Partition(i)), min(objects+found, limit)
+			partitions = append(partitions, ring.Partition(i))
+			objects = min(objects+found, limit)
 		}
 	}
 	return partitions, objects, nil
@@ -95,8 +100,10 @@ func (ps *Partitions) dropPage(ctx context.Context, p ring.Partition, changed ui
 	if err := ps.installSem.acquire(ctx, ps.engine.fault); err != nil {
 		return nil, err
 	}
+
 	b := ps.db.pebble.NewBatch()
-	if err = ps.checkDroppable(p, changed); err == nil && ps.engine.space.State().Level == disk.SpaceOK {
+	err = ps.checkDroppable(p, changed)
+	if err == nil && ps.engine.space.State().Level == disk.SpaceOK {
 		next, err = ps.dropIndexEntries(ctx, b, lower, upper)
 	}
 	if err == nil && next != nil {
@@ -109,6 +116,7 @@ func (ps *Partitions) dropPage(ctx context.Context, p ring.Partition, changed ui
 		ps.installSem.release()
 		return nil, errors.Join(err, b.Close())
 	}
+
 	// The commit pipeline releases installSem once the batch has been applied. Install therefore cannot make this node
 	// a replica of the partition again before the deletion, even if ctx ends first.
 	commit := ps.commits.submit(b, ps.installSem.release, func() {})

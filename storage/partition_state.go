@@ -112,9 +112,12 @@ func (s *Store) Install(d *ring.State) error {
 		return err
 	}
 	defer s.engine.gate.leave()
+
+	// This must precede the swap, after which a missing record would make the epochs count as awaited.
 	if err := s.Epochs.persistZeroEpochs(d); err != nil {
 		return err
 	}
+
 	if err := s.Partitions.installSem.acquire(context.Background(), s.engine.fault); err != nil {
 		return err
 	}
@@ -123,6 +126,7 @@ func (s *Store) Install(d *ring.State) error {
 	if err != nil {
 		return err
 	}
+
 	if err := s.Epochs.deleteAwaited(context.Background()); err != nil {
 		return err
 	}
@@ -138,19 +142,24 @@ func (s *Store) swapStates(d *ring.State) error {
 	if d.Partitions != len(d.Layout) || d.Partitions < 1 || d.Partitions&(d.Partitions-1) != 0 {
 		return fmt.Errorf("cluster state %d has %d partitions but %d layout entries", d.Version, d.Partitions, len(d.Layout))
 	}
+
 	s.Partitions.layoutMu.Lock()
 	defer s.Partitions.layoutMu.Unlock()
 	l := s.Partitions.layout.Load()
+
+	// The first cluster state since Open creates the table, with the persisted GC epochs.
 	var loaded []Epochs
 	var err error
 	empty := false
 	if l == nil {
-		if loaded, err = s.Epochs.loadAll(d.Partitions); err != nil {
+		loaded, err = s.Epochs.loadAll(d.Partitions)
+		if err != nil {
 			return err
 		}
 		empty = s.db.hasNoObjects()
 		l = &partitionTable{states: make([]atomic.Pointer[PartitionState], d.Partitions), space: make([]partitionSpace, d.Partitions)}
 	}
+
 	if len(l.states) != d.Partitions {
 		return fmt.Errorf("cluster state %d has %d partitions but the store has %d: the number is fixed when a cluster is created",
 			d.Version, d.Partitions, len(l.states))
@@ -158,16 +167,19 @@ func (s *Store) swapStates(d *ring.State) error {
 	if d.Era.Number < l.era || d.Era.Number == l.era && d.Version < l.version {
 		return nil
 	}
+
 	reinterpret := s.Partitions.reinterpretsObjects(d)
 	if d.Forced != nil {
 		s.Partitions.forced.Store(d) // set before new Merkle trees are published, because object hashes depend on it
 	}
+
 	for i := range l.states {
 		state := s.Partitions.nextState(ring.Partition(i), d, l.states[i].Load(), reinterpret)
 		if loaded != nil {
 			state.Epochs = loaded[i]
 		}
-		if state.Epochs, err = s.Epochs.epochsUnder(d, state); err != nil {
+		state.Epochs, err = s.Epochs.epochsUnder(d, state)
+		if err != nil {
 			return err
 		}
 		if empty && state.tree != nil {
@@ -176,7 +188,9 @@ func (s *Store) swapStates(d *ring.State) error {
 		}
 		l.states[i].Store(state)
 	}
-	l.era, l.version = d.Era.Number, d.Version
+
+	l.era = d.Era.Number
+	l.version = d.Version
 	l.isMember = s.Partitions.isMember(d)
 	s.Partitions.layout.Store(l)
 	s.Partitions.publishEpochsLocked(l)

@@ -101,10 +101,13 @@ func (as *Quarantine) Move(ctx context.Context, set uint32) (QuarantineSet, erro
 	if err != nil || a.Moved {
 		return a, err
 	}
+
 	l := as.partitions.layout.Load()
 	if l == nil || int(a.Partition) >= len(l.states) || !l.states[a.Partition].Load().isQuarantined() {
 		return a, fmt.Errorf("move partition %d to a quarantine set: the partition is not quarantined", a.Partition)
 	}
+
+	// Move the first page that is left. The set is complete when both sections are empty.
 	for _, section := range []keySection{sectionObject, sectionHint} {
 		first, last := a.Partition.Range(len(l.states))
 		page, _, err := as.reader.readPage(ctx, section, appendPosition(nil, section, first), positionEnd(section, last), quarantinePageLimits)
@@ -115,6 +118,7 @@ func (as *Quarantine) Move(ctx context.Context, set uint32) (QuarantineSet, erro
 			return as.movePage(ctx, a, section, page)
 		}
 	}
+
 	a.Moved = true
 	return a, as.saveSet(ctx, a, nil, func() {})
 }
@@ -131,6 +135,7 @@ func (as *Quarantine) movePage(ctx context.Context, a QuarantineSet, section key
 			err = errors.Join(err, decodeErr)
 			hints = append(hints, h)
 		}
+
 		from := appendKey(nil, section, p.pos, p.key)
 		if section == sectionObject {
 			err = errors.Join(err, b.Delete(indexKeyOf(from), nil))
@@ -138,10 +143,14 @@ func (as *Quarantine) movePage(ctx context.Context, a QuarantineSet, section key
 		err = errors.Join(err, b.Set(append(quarantinePrefix(a.Set), from...), p.value, nil), b.Delete(from, nil))
 		a.Bytes += int64(len(p.value))
 	}
+
 	if err != nil {
 		return a, errors.Join(fmt.Errorf("move partition %d to a quarantine set: %w", a.Partition, err), b.Close())
 	}
-	a.Objects, a.Hints = a.Objects+int64(len(page)-len(hints)), a.Hints+int64(len(hints))
+
+	a.Objects += int64(len(page) - len(hints))
+	a.Hints += int64(len(hints))
+	// The hints' counts and actors follow only once the batch has been applied.
 	return a, as.saveSet(ctx, a, b, func() {
 		for i, h := range hints {
 			as.hints.updateCounts(h, nil)
@@ -150,8 +159,8 @@ func (as *Quarantine) movePage(ctx context.Context, a QuarantineSet, section key
 	})
 }
 
-// End seals a quarantine set (data moved aside for the operator), so that nothing more is added to it. The partition
-// stays quarantined, and the next Quarantine.Open starts a new set for whatever it holds then.
+// End seals a quarantine set, so that nothing more is added to it. The partition stays quarantined, and the next
+// Quarantine.Open starts a new set for whatever it holds then.
 func (as *Quarantine) End(ctx context.Context, set uint32) error {
 	if err := as.lock(ctx); err != nil {
 		return err
@@ -185,9 +194,14 @@ func (as *Quarantine) Lift(ctx context.Context, set uint32) error {
 	case !a.Moved:
 		return fmt.Errorf("lift quarantine of partition %d: its data has not been moved to the quarantine set yet", a.Partition)
 	}
+
+	// A nil record deletes the set. It is written in the same batch as the epochs, so that a crash cannot separate the
+	// two.
 	var record []byte
-	if a.Ended = true; a.Objects+a.Hints > 0 {
-		if record, err = json.Marshal(a); err != nil {
+	a.Ended = true
+	if a.Objects+a.Hints > 0 {
+		record, err = json.Marshal(a)
+		if err != nil {
 			return err
 		}
 	}
@@ -211,7 +225,9 @@ func (as *Quarantine) Drop(ctx context.Context, set uint32) error {
 	case !a.Ended:
 		return fmt.Errorf("discard quarantine set %d: %w", set, ErrQuarantined)
 	}
-	b, key := as.db.pebble.NewBatch(), quarantinePrefix(set)
+
+	b := as.db.pebble.NewBatch()
+	key := quarantinePrefix(set)
 	if err := b.DeleteRange(key, prefixEnd(key), nil); err != nil {
 		return errors.Join(err, b.Close())
 	}
@@ -284,7 +300,8 @@ func quarantineRecordName(set uint32) string {
 func prefixEnd(prefix []byte) []byte {
 	end := append([]byte(nil), prefix...)
 	for i := len(end) - 1; ; i-- {
-		if end[i]++; end[i] != 0 {
+		end[i]++
+		if end[i] != 0 {
 			return end[:i+1]
 		}
 	}
@@ -327,6 +344,7 @@ func (as *Quarantine) Page(ctx context.Context, set uint32, after QuarantineCurs
 	if _, err := as.loadSet(set); err != nil {
 		return nil, false, err
 	}
+
 	prefix := quarantinePrefix(set)
 	lower := prefix
 	if after != (QuarantineCursor{}) {
@@ -336,9 +354,11 @@ func (as *Quarantine) Page(ctx context.Context, set uint32, after QuarantineCurs
 		}
 		lower = append(appendKey(append([]byte(nil), prefix...), section, after.Key.Position(), after.Key), 0)
 	}
+
 	size := 0
 	err = as.db.iterate(ctx, lower, prefixEnd(prefix), func(key, value []byte) error {
-		if more = quarantinePageLimits.isFull(len(page), size, len(value)); more {
+		more = quarantinePageLimits.isFull(len(page), size, len(value))
+		if more {
 			return errStopIteration
 		}
 		size += len(value)
@@ -359,9 +379,11 @@ func decodeQuarantined(key, value []byte) (r QuarantinedRecord, err error) {
 		return r, fmt.Errorf("%w: empty key", ErrCorrupt)
 	}
 	section := keySection(key[0])
-	if _, r.Key, err = parseKey(key, section); err != nil {
+	_, r.Key, err = parseKey(key, section)
+	if err != nil {
 		return r, err
 	}
+
 	switch section {
 	case sectionObject:
 		r.Object, err = causal.Decode(value)

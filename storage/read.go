@@ -19,8 +19,8 @@ func (s *Store) Read(ctx context.Context, k Key) (*causal.Object, error) {
 	return o, err
 }
 
-// readObject is like Read, but also returns the encoded object. It tags the object with the given GC epoch (the
-// partition's latest tombstone GC round), which the caller must have loaded before the call.
+// readObject is like Read, but also returns the encoded object. It tags the object with the given GC epoch, which the
+// caller must have loaded before the call.
 func (s *Store) readObject(ctx context.Context, k Key, at causal.Epoch) (*causal.Object, []byte, error) {
 	raw, pos, err := s.readRaw(ctx, sectionObject, k)
 	if err != nil || raw == nil {
@@ -66,6 +66,8 @@ func (s *Store) readRaw(ctx context.Context, section keySection, k Key) ([]byte,
 	if ctx.Err() != nil {
 		return nil, 0, context.Cause(ctx)
 	}
+
+	// A quarantine during the read may have moved the key away, so that it would wrongly appear absent.
 	pos := k.Position()
 	before := s.Partitions.stateOf(pos)
 	raw, err := s.getWithBudget(ctx, section, pos, k)
@@ -120,9 +122,12 @@ func (s *Store) ReadMetadata(ctx context.Context, k Key) (*causal.Object, error)
 func (s *Store) ObjectPage(ctx context.Context, first, last ring.Position, after Key, records, bytes int) (page []Record, more bool, err error) {
 	defer func() {
 		if err != nil {
-			page, more, err = nil, false, fmt.Errorf("scan from position %016x to %016x: %w", uint64(first), uint64(last), err)
+			page = nil
+			more = false
+			err = fmt.Errorf("scan from position %016x to %016x: %w", uint64(first), uint64(last), err)
 		}
 	}()
+
 	before := s.Partitions.stateOf(first)
 	lower := ScanFrom{Position: first, Key: after}.lowerBound(sectionObject)
 	pairs, next, err := s.reader.readPage(ctx, sectionObject, lower, positionEnd(sectionObject, last), pageLimits{records, bytes})
@@ -132,9 +137,11 @@ func (s *Store) ObjectPage(ctx context.Context, first, last ring.Position, after
 	if err != nil {
 		return nil, false, err
 	}
+
 	page = make([]Record, len(pairs))
 	for i, pair := range pairs {
-		if page[i], err = s.reader.decodeRecord(pair); err != nil {
+		page[i], err = s.reader.decodeRecord(pair)
+		if err != nil {
 			return nil, false, err
 		}
 	}
@@ -174,7 +181,8 @@ func (s *Store) CachedSize(k Key) int64 {
 // getWithBudget is like objectReader.get, but respects the memory budget of ctx, if any. A key that is not in the
 // metadata cache is probably absent, and the Bloom filters then save reading a data block, which may hold a large value.
 func (s *Store) getWithBudget(ctx context.Context, section keySection, pos ring.Position, k Key) ([]byte, error) {
-	budget, l := MemoryBudgetOf(ctx), s.Partitions.layout.Load()
+	budget := MemoryBudgetOf(ctx)
+	l := s.Partitions.layout.Load()
 	if l == nil || section != sectionObject {
 		return s.reader.getLikelyAbsent(section, pos, k)
 	}
@@ -196,14 +204,18 @@ func (s *Store) reserveAndGet(ctx context.Context, tree *merkleTree, k Key, key 
 	size := s.metaCache.objectSize(tree, k)
 	switch {
 	case size == 0:
-		if raw, size, err = s.db.getUnsized(ctx, key); size > 0 {
+		raw, size, err = s.db.getUnsized(ctx, key)
+		if size > 0 {
 			s.metaCache.putSizeHint(tree, k, size)
 		}
 	case size < largeObjectBytes:
 		raw, size, err = s.db.getUpTo(key, largeObjectBytes)
 	}
+
+	// While size is positive, the object has not been read, because it needs more memory than was reserved.
 	for size > 0 && err == nil {
-		if err = budget.Await(ctx, size); err == nil {
+		err = budget.Await(ctx, size)
+		if err == nil {
 			raw, size, err = s.db.getLarge(ctx, key, size)
 		}
 	}

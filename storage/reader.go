@@ -141,7 +141,9 @@ func (r *objectReader) readPage(ctx context.Context, section keySection, lower, 
 		return nil, nil, err
 	}
 	defer r.engine.gate.leave()
+
 	r.engine.counters.Pages.Add(1)
+	// Load the epochs before opening the iterator, so that no record is tagged with a later epoch than it was read in.
 	raised := r.partitions.raisedEpochs()
 	size := 0
 	err = r.db.iterate(ctx, lower, upper, func(key, value []byte) error {
@@ -157,6 +159,7 @@ func (r *objectReader) readPage(ctx context.Context, section keySection, lower, 
 		page = append(page, rawRecord{key: k, pos: pos, value: cloneValue(value), epoch: raised.forPosition(pos)})
 		return nil
 	})
+
 	if errors.Is(err, ErrCorrupt) {
 		r.retireUnreadActors(r.affectedActorSeq(err), lower, upper, page)
 	}

@@ -67,6 +67,8 @@ func (l *writeController) updateSublevels() {
 		l.engine.gate.leave()
 		return
 	}
+
+	// Repeat until no request has arrived during the last update.
 	l.engine.workers.Go(func() {
 		defer l.engine.gate.leave()
 		for served := int32(1); served != 0; served = l.pendingUpdates.Add(-served) {
@@ -91,12 +93,17 @@ func (l *writeController) l0Depth(sublevels int32) int32 {
 		l.engine.log.Warn("cannot list L0 sstables", err)
 		return sublevels
 	}
+
+	// Sweep over the sstables' bounds. The depth at a start key is the number of sstables that have started but not
+	// ended.
 	var starts, ends []string
 	for _, table := range levels[0] {
-		starts, ends = append(starts, string(table.Smallest.UserKey)), append(ends, string(table.Largest.UserKey))
+		starts = append(starts, string(table.Smallest.UserKey))
+		ends = append(ends, string(table.Largest.UserKey))
 	}
 	slices.Sort(starts)
 	slices.Sort(ends)
+
 	depth := 0
 	for i, start := range starts {
 		ended, _ := slices.BinarySearch(ends, start)
@@ -121,7 +128,12 @@ func (l *writeController) waitIfStalled(ctx context.Context) error {
 
 // waitForSublevels is like waitIfStalled, with the given threshold.
 func (l *writeController) waitForSublevels(ctx context.Context, threshold int32) error {
-	for stalled := false; l.sublevels.Load() >= threshold && !l.compactionFailing.Load() && l.engine.space.State().Level == disk.SpaceOK; stalled = true {
+	isStalled := func() bool {
+		return l.sublevels.Load() >= threshold && !l.compactionFailing.Load() && l.engine.space.State().Level == disk.SpaceOK
+	}
+
+	for stalled := false; isStalled(); stalled = true {
+		// Count each stalled write once. An ingestion, which backs off at a lower threshold, is not a write stall.
 		if !stalled && threshold == l0StallThreshold {
 			l.engine.counters.Stalls.Add(1)
 		}
@@ -172,5 +184,11 @@ func (l *writeController) admit(kind WriteKind, grown int, newCopy bool) error {
 
 // isAllowedAt reports whether a write is accepted at the given space level.
 func isAllowedAt(l disk.SpaceLevel, kind WriteKind, grown int, newCopy bool) bool {
-	return l == disk.SpaceOK || kind != KindPut && (grown <= 0 || l == disk.SpaceLow && !newCopy)
+	switch {
+	case l == disk.SpaceOK:
+		return true
+	case kind == KindPut:
+		return false
+	}
+	return grown <= 0 || l == disk.SpaceLow && !newCopy
 }

@@ -12,7 +12,9 @@ const maxReadGap = 10 * time.Millisecond
 // Slept returns the time spent in suspend: CLOCK_BOOTTIME, which includes it, minus CLOCK_MONOTONIC, which does not.
 func (System) Slept() time.Duration {
 	for {
-		before, all, after := readClock(unix.CLOCK_MONOTONIC), readClock(unix.CLOCK_BOOTTIME), readClock(unix.CLOCK_MONOTONIC)
+		before := readClock(unix.CLOCK_MONOTONIC)
+		all := readClock(unix.CLOCK_BOOTTIME)
+		after := readClock(unix.CLOCK_MONOTONIC)
 		if after-before < maxReadGap { // otherwise the process was paused between the readings; retry
 			return all - before
 		}

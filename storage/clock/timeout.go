@@ -42,7 +42,8 @@ func (l *timeoutCtx) Done() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.inner == nil {
-		if l.cancelIfDoneLocked(); l.inner != nil {
+		l.cancelIfDoneLocked()
+		if l.inner != nil {
 			return l.inner.Done()
 		}
 		l.inner, l.cancelInner = context.WithCancelCause(l.Context)
@@ -168,7 +169,8 @@ func (l *timeoutCtx) cancel() {
 	if l.canceled {
 		return
 	}
-	if l.canceled = true; l.timer == nil {
+	l.canceled = true
+	if l.timer == nil {
 		return
 	}
 	l.timer.Stop()

@@ -105,7 +105,8 @@ func (d *Directory) Level() int {
 func (d *Directory) createAndResolve() (err error) {
 	isOS := d.isOSFileSystem()
 	if isOS {
-		if d.Path, err = filepath.Abs(d.Path); err != nil {
+		d.Path, err = filepath.Abs(d.Path)
+		if err != nil {
 			return err
 		}
 	}
@@ -126,7 +127,8 @@ func (d *Directory) isOSFileSystem() bool { return vfs.Root(d.FS) == vfs.Default
 // the lock file. flock has neither weakness.
 func (d *Directory) lockDir() (err error) {
 	if d.isOSFileSystem() {
-		if d.flock, err = flock(filepath.Join(d.Path, lockFile)); err != nil {
+		d.flock, err = flock(filepath.Join(d.Path, lockFile))
+		if err != nil {
 			return err
 		}
 	}
@@ -258,7 +260,8 @@ func writeFileAtomic(fs vfs.FS, dir, path, text string) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return err
 	}
 	if err := fs.Rename(temporary, path); err != nil {

@@ -21,7 +21,8 @@ func (e *latencyEstimate) begin(now time.Time) time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.inFlight == 0 {
-		e.average, e.progress = e.valueLocked(now), now
+		e.average = e.valueLocked(now)
+		e.progress = now
 	}
 	e.inFlight++
 	return now
@@ -31,7 +32,8 @@ func (e *latencyEstimate) end(began, now time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.inFlight--
-	e.average, e.progress = e.average+(now.Sub(began)-e.average)/8, now
+	e.average += (now.Sub(began) - e.average) / 8
+	e.progress = now
 }
 
 // value returns the average or, if that is longer, the time for which no operation in flight has ended.

@@ -53,7 +53,8 @@ func (l *ThrottledLog) allow(message string) (suppressed int, ok bool) {
 		return 0, false
 	}
 	suppressed = l.suppressed[message]
-	l.next[message], l.suppressed[message] = now.Add(logInterval), 0
+	l.next[message] = now.Add(logInterval)
+	l.suppressed[message] = 0
 	return suppressed, true
 }
 

@@ -29,10 +29,12 @@ type pacedFile struct {
 func (f *pacedFile) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), chunkBytes-len(f.buffer))
-		f.buffer, rest = append(f.buffer, rest[:n]...), rest[n:]
+		f.buffer = append(f.buffer, rest[:n]...)
+		rest = rest[n:]
 		if len(f.buffer) < chunkBytes {
 			break
 		}
+
 		if err := f.flush(); err != nil {
 			return 0, err
 		}
@@ -40,6 +42,7 @@ func (f *pacedFile) Write(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	AwaitHeap(int64(len(p))) // the next block may be as large
 	return len(p), nil
 }
@@ -66,12 +69,14 @@ func (f *pacedFile) maybePause() (err error) {
 		return nil
 	}
 	if !f.syncsFully {
-		if f.syncsFully, err = f.File.SyncTo(f.written); err != nil {
+		f.syncsFully, err = f.File.SyncTo(f.written)
+		if err != nil {
 			return err
 		}
 	}
 	f.fs.sleep(pause - f.fs.clock.Now().Sub(now))
-	f.resumed, f.sinceResume = f.fs.clock.Now(), 0
+	f.resumed = f.fs.clock.Now()
+	f.sinceResume = 0
 	return nil
 }
 

@@ -14,9 +14,12 @@ const removeChunkBytes = 512 << 10
 // delete scheduler. The file is unlinked first, so a truncated sstable is never visible under its name.
 func (d *ErrorFS) Remove(name string) error {
 	remove := func() error { return d.FS.Remove(name) }
-	if !canShrink || !d.onOS || !strings.HasSuffix(name, ".sst") || !d.opened.Load() || onStoreGoroutine() {
+	canPace := canShrink && d.onOS && d.opened.Load()
+	if !canPace || !strings.HasSuffix(name, ".sst") || onStoreGoroutine() {
 		return d.runRetryableOp(remove)
 	}
+
+	// The open descriptor keeps the file's space allocated after the unlink.
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
 		return d.runRetryableOp(remove)
@@ -25,6 +28,7 @@ func (d *ErrorFS) Remove(name string) error {
 	if err := d.runRetryableOp(remove); err != nil {
 		return err
 	}
+
 	for size := exclusiveSize(f) - removeChunkBytes; size > 0 && !d.isClosingOrFailed(); size -= removeChunkBytes {
 		pause := d.pacer.pauseAfterFreeing(removeChunkBytes, d.clock.Now())
 		if pause == 0 || f.Truncate(size) != nil {

@@ -105,6 +105,8 @@ func NewSpace(d *Directory, o SpaceOptions, log *ThrottledLog, c clock.Clock) (*
 			return usage.AvailBytes, usage.TotalBytes, err
 		}
 	}
+
+	// The default size of the ballast depends on the size of the disk.
 	free, total, err := w.usage()
 	size := o.Ballast
 	if size == 0 && o.Usage == nil {
@@ -114,6 +116,7 @@ func NewSpace(d *Directory, o SpaceOptions, log *ThrottledLog, c clock.Clock) (*
 		w.ballast = &ballastManager{fs: d.FS, path: d.FS.PathJoin(d.Path, ballastFile), size: size, log: log}
 		w.ballast.adoptExisting()
 	}
+
 	if errors.Is(err, vfs.ErrUnsupported) {
 		return w, nil
 	}
@@ -184,15 +187,18 @@ func (w *Space) Refresh() bool {
 	if w.stopped {
 		return false
 	}
+
 	w.written.Store(0)
 	free, total, err := w.usage()
 	if err != nil {
 		w.log.Warn("cannot read free disk space", err)
 		return true
 	}
+
 	st := w.classify(free, total)
 	w.trend = w.trend.add(w.clock.Now(), free)
 	st.Loss = w.trend.fillRate()
+	// Log only changes of the level.
 	if st.Level != SpaceOK && st.Level != w.lastLevel {
 		w.log.Warn("low disk space", fmt.Errorf("%w: %d bytes free, watermarks at %d and %d", errBelowWatermark, free, st.Low, st.Full))
 	}
@@ -287,6 +293,7 @@ func (b *ballastManager) create() (err error) {
 	if err != nil {
 		return err
 	}
+
 	noise := rand.NewChaCha8([32]byte{})
 	_, err = io.CopyN(writerOnly{f}, noise, b.size)
 	if err == nil {
@@ -295,6 +302,7 @@ func (b *ballastManager) create() (err error) {
 	if closeErr := f.Close(); err == nil {
 		err = closeErr
 	}
+
 	if err != nil {
 		_ = b.fs.Remove(b.path) // a partial ballast would only waste space
 		return fmt.Errorf("%s: %w", b.path, err)
