@@ -110,18 +110,22 @@ func newScan(sc *scanner, bucket string, o request.ScanOptions, maxValueBytes in
 	if o.Limit < 0 {
 		return nil, fmt.Errorf("%w: limit %d; want 0 or more", request.ErrBadParam, o.Limit)
 	}
+
 	b, ok := sc.peers.ClusterState().Bucket(bucket)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", request.ErrNoBucket, bucket)
 	}
+
 	s := &scanRequest{requestState: requestState{key: bucketKey{bucket: bucket}, keyLocation: keyLocation{bucket: b}}, scanner: sc, options: o, maxValueBytes: maxValueBytes, remaining: o.Limit}
 	if o.Limit == 0 {
 		s.remaining = -1
 	}
 	s.page = cmp.Or(o.Page, new(request.ScanPage))
 	*s.page = request.ScanPage{Cursor: o.Cursor, More: true}
+
 	var err error
-	if s.order, err = s.orderForCursor(o.Cursor); err != nil {
+	s.order, err = s.orderForCursor(o.Cursor)
+	if err != nil {
 		return nil, err
 	}
 	return s, s.order.locate()
@@ -171,19 +175,26 @@ func (s *scanRequest) nextPage(ctx context.Context) ([]message.Row, error) {
 		return nil, err
 	}
 	defer permit.Release()
+
 	if err := s.order.locate(); err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.scanner.lifecycle.WithTimeout(ctx, s.params.timeout-permit.Waited)
 	defer cancel()
-	s.staleRetries, s.backoff, s.quorumErr = 0, 0, nil
+	// Each page has its own retry budget.
+	s.staleRetries = 0
+	s.backoff = 0
+	s.quorumErr = nil
 	rows, err := s.order.readPage(ctx)
 	if errors.Is(err, errUseRingOrder) {
 		s.order = &ringOrder{scanRequest: s}
-		if err = s.order.locate(); err == nil {
+		err = s.order.locate()
+		if err == nil {
 			rows, err = s.order.readPage(ctx)
 		}
 	}
+
+	// Fail if the bucket was dropped during the read, because the page may then be incomplete.
 	if err == nil { // fail if the bucket was dropped during the read, because the page may then be incomplete
 		_, err = lookupBucket(s.scanner.peers.ClusterState(), s.bucket.Name, s.bucket.Generation)
 	}
@@ -202,12 +213,14 @@ func (s *scanRequest) yieldRows(ctx context.Context, rows []message.Row, yield f
 			yield(request.Entry{}, err)
 			return false
 		}
+		// A key without a live value is deleted or has expired.
 		if len(value.Siblings) == 0 {
 			if !s.skipRow(row) {
 				return false
 			}
 			continue
 		}
+
 		s.remaining--
 		s.page.Cursor = s.order.cursorAfter(row.Pos.Key)
 		if !yield(request.Entry{Key: key.key, Value: value, Cursor: s.page.Cursor}, nil) {
@@ -220,7 +233,8 @@ func (s *scanRequest) yieldRows(ctx context.Context, rows []message.Row, yield f
 // skipRow counts a deleted or expired key, and reports whether the scan should continue.
 func (s *scanRequest) skipRow(row message.Row) bool {
 	s.scanner.dispatcher.counters.ListingSkipped.Add(1)
-	if s.page.Skipped++; s.options.Page == nil || s.options.Limit == 0 || s.page.Skipped < max(s.options.Limit, minSkippedKeys) {
+	s.page.Skipped++
+	if s.options.Page == nil || s.options.Limit == 0 || s.page.Skipped < max(s.options.Limit, minSkippedKeys) {
 		return true
 	}
 	s.page.Cursor = s.order.cursorAfter(row.Pos.Key)
@@ -262,7 +276,8 @@ func (s *ringOrder) locate() (err error) {
 	state := s.scanner.peers.ClusterState()
 	_, last := s.partition.Range(state.Partitions)
 	s.placement = s.scanner.locator.placementFor(state, last)
-	if s.bucket, err = lookupBucket(state, s.bucket.Name, s.bucket.Generation); err != nil {
+	s.bucket, err = lookupBucket(state, s.bucket.Name, s.bucket.Generation)
+	if err != nil {
 		return err
 	}
 	s.params, err = s.resolveParams(state, len(s.placement.replicas))
@@ -328,31 +343,41 @@ func (s *ringOrder) fetchPages(ctx context.Context, spec message.ScanRequest) ([
 	if err != nil {
 		return nil, err
 	}
+
 	pr := &ringPageRound{spec: spec, placement: s.placement, encoded: s.scanner.peers.AppendEpochs(body, s.placement.partition), round: round{
 		dispatcher: s.scanner.dispatcher, ctx: ctx, method: message.MethodScan, class: rpc.Bulk, expectSlow: true,
 		plan:     quorum.Round{Serving: quorum.Need{Quorum: s.params.quorum, Target: s.params.quorum}, Strict: true, ReplicaTimeout: s.params.timeout / 3},
 		deadline: s.scanner.clock.Now().Add(s.params.timeout),
 	}}
-	r, pl := &pr.round, &pr.placement
-	r.handler, r.placement = pr, pl
+
+	r := &pr.round
+	pl := &pr.placement
+	r.handler = pr
+	r.placement = pl
 	r.prepare()
 	r.offerReplicas()
+
+	// Read the local page here, and record it as a call that has already completed.
 	if pl.isReplica {
 		local := r.addCall(pl.memberFor(s.scanner.self), nil)
 		page, err := s.scanner.replica.ScanLocal(ctx, spec)
 		if s.scanner.peers.LayoutChangedSince(pl.state, pl.partition) {
 			return nil, errStaleLayout
 		}
-		if local.State = quorum.Failed; err == nil {
+		local.State = quorum.Failed
+		if err == nil {
 			local.State = quorum.OK
 			pr.pages = append(pr.pages, page)
 		}
 	}
+
 	r.sendRequests()
 	err = r.awaitQuorum(ctx, &s.requestState)
 	if errors.Is(err, errStaleLayout) {
 		return nil, err
 	}
+
+	// The local page must not count if the partition has been quarantined since it was read.
 	if err == nil && r.localCounts() && s.scanner.peers.IsQuarantined(pl.partition) {
 		err = message.ToClientError(storage.ErrQuarantined)
 	}

@@ -53,20 +53,24 @@ type phaseDriver struct {
 }
 
 func (d *phaseDriver) runOnce(background.Event) (time.Duration, error) {
-	rb, state := d.rb, d.rb.opts.Cluster.ClusterState()
+	rb := d.rb
+	state := rb.opts.Cluster.ClusterState()
 	if state == nil || state.Change == nil || state.Change.Paused {
 		clear(d.unresponsive)
 		d.version = 0
 		return rb.reinstateVoters(state, d.responsive)
 	}
+
 	now := rb.opts.Clock.Now()
 	if state.Version != d.version {
-		d.version, d.lastProgress = state.Version, now
+		d.version = state.Version
+		d.lastProgress = now
 	}
 	if !rb.shouldDrive(state, now.Sub(d.lastProgress)) {
 		clear(d.unresponsive)
 		return pollInterval, nil
 	}
+
 	err := rb.proposeStep(state, d.unresponsive)
 	// Do not count our own cluster state change as progress by another node. A member that has taken over a stalled
 	// rebalance would otherwise stop again after each of its own proposals.
@@ -97,6 +101,7 @@ func (rb *Rebalancer) shouldDrive(state *ring.State, stalled time.Duration) bool
 // allow.
 func (rb *Rebalancer) proposeStep(state *ring.State, unresponsive sinceByNode) error {
 	v := clusterView{state: state, up: rb.opts.Cluster.Up, reports: rb.collectReports(rb.Context(), activeMemberIDs(state.Members), requestHeader{Kind: kindReport})}
+
 	// Only the live member with the lowest ID may remove an unresponsive joining node from the rebalance. Another
 	// member drives the rebalance only after it has stalled, and may be the only one that cannot reach the joining
 	// node.
@@ -106,6 +111,7 @@ func (rb *Rebalancer) proposeStep(state *ring.State, unresponsive sinceByNode) e
 	if id, ok := v.findReplaceableExpelled(); ok {
 		return rb.propose(func(d *ring.State) (*ring.State, error) { return d.Amended(id, nil) })
 	}
+
 	moves := v.readyMoves()
 	switch {
 	case len(moves) > 0:
@@ -140,7 +146,8 @@ func (rb *Rebalancer) propose(edit func(*ring.State) (*ring.State, error)) error
 // findUnresponsiveJoiner returns a joining node that has blocked the rebalance, by sending no progress report, for
 // longer than ring.Settings.Silence.
 func (rb *Rebalancer) findUnresponsiveJoiner(v clusterView, unresponsive sinceByNode) (ring.NodeID, bool) {
-	limit, now := v.state.Settings.Silence(), rb.opts.Clock.Now()
+	limit := v.state.Settings.Silence()
+	now := rb.opts.Clock.Now()
 	for _, m := range v.state.Members {
 		awaited := v.reports[m.ID] == nil && m.Going == "" && v.isJoining(m.ID)
 		if unresponsive.observe(m.ID, awaited, now) >= limit {
@@ -200,6 +207,7 @@ func (v clusterView) findReplaceableExpelled() (ring.NodeID, bool) {
 // readyMoves returns the partitions that may enter their next rebalance phase (copy, switch, drop), because the
 // members' progress reports show that the current phase is complete (rule R4 in docs/protocol.md).
 func (v clusterView) readyMoves() []ring.Move {
+	// Count the copies in progress on each node, to limit how many more may start.
 	copying := map[ring.NodeID]int{}
 	for i, e := range v.state.Layout {
 		if e.Phase == ring.PhaseCopy && !v.isCopyComplete(ring.Partition(i), e) {
@@ -208,6 +216,7 @@ func (v clusterView) readyMoves() []ring.Move {
 			}
 		}
 	}
+
 	var moves []ring.Move
 	for i, e := range v.state.Layout {
 		p := ring.Partition(i)
@@ -269,7 +278,8 @@ func EstimatePhaseOverhead(partitions int, bytes int64) time.Duration {
 		return 0
 	}
 	const phases = 4 // poll intervals that the rebalance phases after the last copy take
-	rest, each := max(0, partitions-maxCopiesPerNode), maxCopiesPerNode
+	rest := max(0, partitions-maxCopiesPerNode)
+	each := maxCopiesPerNode
 	if bytes/int64(partitions) < smallPartitionBytes {
 		each = maxSmallCopiesPerNode
 	}
@@ -329,7 +339,10 @@ func (v clusterView) isChangeComplete() bool {
 			continue
 		}
 		r := v.reports[m.ID]
-		if r == nil || r.StateVersion < v.state.Version || r.Hints > 0 || r.Leftovers > 0 || r.RunningJobs > 0 {
+		if r == nil || r.StateVersion < v.state.Version {
+			return false
+		}
+		if r.Hints > 0 || r.Leftovers > 0 || r.RunningJobs > 0 {
 			return false
 		}
 	}
@@ -363,15 +376,19 @@ func (rb *Rebalancer) reinstateVoters(state *ring.State, responsive sinceByNode)
 		clear(responsive)
 		return background.UntilEvent, nil
 	}
+	// Only the primary driver polls them.
 	if !rb.shouldDrive(state, 0) {
 		clear(responsive)
 		return reinstateInterval, nil
 	}
-	reports, now := rb.collectReports(rb.Context(), lost, requestHeader{Kind: kindReport}), rb.opts.Clock.Now()
+
+	reports := rb.collectReports(rb.Context(), lost, requestHeader{Kind: kindReport})
+	now := rb.opts.Clock.Now()
 	var ready []ring.NodeID
 	for _, id := range lost {
 		r := reports[id]
-		if responsive.observe(id, r != nil && !r.Quarantined && r.StateVersion >= state.Version, now) >= reinstateDelay {
+		isCurrent := r != nil && !r.Quarantined && r.StateVersion >= state.Version
+		if responsive.observe(id, isCurrent, now) >= reinstateDelay {
 			ready = append(ready, id)
 		}
 	}

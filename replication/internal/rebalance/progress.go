@@ -78,18 +78,21 @@ func (rb *Rebalancer) progressLocked(state *ring.State) Progress {
 	if state.Change != nil && rb.baseline.applied != state.Change.Applied {
 		rb.baseline = sentBaseline{state.Change.Applied, sent}
 	}
+
 	// Report on the last layout change even if it has completed, because the requester may not know that yet. The
 	// change is identified by the cluster state version that began it.
 	since := rb.baseline.applied
 	if since == 0 {
 		return progress
 	}
+
 	progress.Sent = sent - rb.baseline.sent
 	for i, e := range state.Layout {
 		p := ring.Partition(i)
 		if rb.drops[p] >= since && !e.StoresWrites(rb.self) && !slices.Contains(e.Former, rb.self) {
 			progress.HandedOver++
 		}
+
 		c := rb.copies[p]
 		if c == nil || c.Version < since {
 			continue
@@ -147,11 +150,13 @@ func (m *rateMeter) Load() int64 { return m.total.Load() }
 // Rate returns the bytes per second since the first active second in the window, or 0 if the window is empty.
 func (m *rateMeter) Rate() int64 {
 	now := m.clock.Now()
-	first, sum := now.Unix(), int64(0)
+	first := now.Unix()
+	sum := int64(0)
 	m.mu.Lock()
 	for _, s := range m.slots {
 		if s.bytes > 0 && now.Unix()-s.second < rateWindowSeconds {
-			first, sum = min(first, s.second), sum+s.bytes
+			first = min(first, s.second)
+			sum += s.bytes
 		}
 	}
 	m.mu.Unlock()

@@ -61,6 +61,7 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 	if state == nil {
 		return &Report{Node: rb.self}, nil
 	}
+
 	// Wait until the store has applied all writes that began under an older cluster state. Otherwise the report could
 	// miss hints and objects that those writes are about to store.
 	if err := rb.opts.Cluster.WaitInstalled(ctx); err != nil {
@@ -70,6 +71,7 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// A leaving node may be shut down once it reports no hints, so confirm a zero count against the store itself.
 	if me, _ := state.Member(rb.self); me.Going != "" && r.Hints == 0 {
 		if none, err := rb.opts.Store.Hints.Empty(); err != nil {
@@ -78,12 +80,16 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 			r.Hints = 1
 		}
 	}
-	r.StateVersion, r.Quarantined = state.Version, len(rb.opts.Store.Epochs.Quarantined()) > 0
+
+	r.StateVersion = state.Version
+	r.Quarantined = len(rb.opts.Store.Epochs.Quarantined()) > 0
 	rb.mu.Lock()
 	for i, e := range state.Layout {
 		rb.reportPartitionLocked(r, ring.Partition(i), e)
 	}
 	rb.mu.Unlock()
+
+	// The fsync must follow the collection, so that all that we report is durable.
 	return r, rb.opts.Store.Commits.Barrier(ctx)
 }
 
@@ -91,12 +97,14 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 func (rb *Rebalancer) baseReport(ctx context.Context, state *ring.State, leftovers int) (*Report, error) {
 	r := &Report{Node: rb.self, Hints: rb.opts.Store.Hints.Count(), Space: rb.diskSpace()}
 	var err error
-	if _, r.Leftovers, err = rb.opts.Store.Partitions.Leftovers(ctx, leftovers); err != nil {
+	_, r.Leftovers, err = rb.opts.Store.Partitions.Leftovers(ctx, leftovers)
+	if err != nil {
 		return nil, err
 	}
 	rb.mu.Lock()
 	defer rb.mu.Unlock()
-	r.RunningJobs, r.ProposalError = len(rb.running), rb.lastProposalErr
+	r.RunningJobs = len(rb.running)
+	r.ProposalError = rb.lastProposalErr
 	if rb.hasRecentFailureLocked() {
 		r.Error = rb.lastFailure.err.Error()
 	}
@@ -150,7 +158,8 @@ func (rb *Rebalancer) collectReports(ctx context.Context, ids []ring.NodeID, hea
 			return nil
 		}
 		r, err := rb.fetchReport(ctx, id, header)
-		if rb.recordResponse(id, err == nil); err == nil {
+		rb.recordResponse(id, err == nil)
+		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 			reports[id] = r
