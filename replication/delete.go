@@ -56,37 +56,19 @@ func (wp *writePath) readBeforeWrite(ctx context.Context, w *writeRequest) (isNo
 		err = wp.fetchSeenVersions(ctx, w, res)
 	}
 	if quorumErr, ok := errors.AsType[*request.QuorumError](err); ok {
-		quorumErr.Op = w.op
+		quorumErr.Op = w.op // the client did not send a get
 	}
 	if err != nil {
 		return false, request.Receipt{}, err
 	}
-	responses, blind := wp.reads.summarizeResponses(q, res), w.options.Context == ""
-	if _, known := res.object.Find(w.opID); blind && responses.Primary == 0 && !known && !w.isLWW() {
-		return false, request.Receipt{}, noReplicaError(w.key, "a delete without a causal context")
-	}
+
+	responses := wp.reads.summarizeResponses(q, res)
 	live := res.object.Live(wp.clusterTime.Time())
-	if w.op == opRenew {
-		if len(live) == 0 && responses.Primary == 0 {
-			return false, request.Receipt{}, noReplicaError(w.key, "a TTL renewal")
-		}
-		w.preRead = res.object
-		return false, request.Receipt{}, nil
+	if mustWrite, err := w.decideAfterRead(res.object, len(live) > 0, responses); mustWrite || err != nil {
+		return false, request.Receipt{}, err
 	}
-	if w.update != nil && (len(live) > 0 || !w.update.OnlyRemoves()) {
-		w.preRead = res.object
-		return false, request.Receipt{}, nil
-	}
-	if blind && (res.object != nil || responses.Primary < responses.Need && w.isLWW()) {
-		w.preRead = res.object
-		if w.bucket.Generation == 0 {
-			// The key may exist, but our cluster state does not list its bucket yet. Retry with a newer state, because
-			// the tombstone must record the bucket's generation, which distinguishes it from dropped buckets of the
-			// same name.
-			return false, request.Receipt{}, errStaleLayout
-		}
-		return false, request.Receipt{}, nil
-	}
+
+	// There is nothing to remove, so the replicas that responded to the read stand for the acks.
 	if err := w.checkPreconditions(live); err != nil {
 		return false, request.Receipt{}, err
 	}
@@ -94,6 +76,34 @@ func (wp *writePath) readBeforeWrite(ctx context.Context, w *writeRequest) (isNo
 		Replicas: len(w.placement.replicas), Need: w.params.quorum, Acks: responses.Got, Primary: responses.Primary,
 		Durable: responses.Got, Siblings: len(live), OpID: w.clientOpID, Results: responses.Replicas,
 	}, nil
+}
+
+// decideAfterRead reports whether w has anything to write, given the result of its quorum read. If so, it keeps that
+// result in w.preRead.
+func (w *writeRequest) decideAfterRead(read *causal.Object, hasValue bool, responses request.Answers) (mustWrite bool, err error) {
+	hasContext := w.options.Context != ""
+	_, isRetry := read.Find(w.opID)
+	if responses.Primary == 0 && !hasContext && !isRetry && !w.isLWW() {
+		return false, noReplicaError(w.key, "a delete without a causal context")
+	}
+
+	// In an lww bucket, a tombstone also removes a value that only the missing primaries have.
+	mayExist := read != nil || responses.Primary < responses.Need && w.isLWW()
+	switch {
+	case w.op == opRenew && !hasValue && responses.Primary == 0:
+		return false, noReplicaError(w.key, "a TTL renewal")
+	case w.op == opRenew:
+	case w.update != nil && (hasValue || !w.update.OnlyRemoves()):
+	case hasContext || !mayExist:
+		return false, nil
+	case w.bucket.Generation == 0:
+		// The key may exist, but our cluster state does not list its bucket yet. Retry with a newer state, because the
+		// tombstone must record the bucket's generation.
+		err = errStaleLayout
+	}
+
+	w.preRead = read
+	return true, err
 }
 
 // checkRenewal rejects a TTL renewal unless the bucket exists and has the last-write-wins policy.

@@ -2,6 +2,19 @@
 // and writes on N replicas per key with sloppy quorums, hinted handoff and read repair, as in Dynamo (DeCandia et al.,
 // 2007, sections 4.5 and 4.6). Comments cite the replication rules R1 to R5, which docs/protocol.md defines.
 //
+// # Terms
+//
+//   - An object is everything stored for a key: its sibling versions and their version vector. A replica joins the
+//     object that it receives with its own, as in a CRDT, so sending it twice is harmless. The operation Merge is
+//     unrelated: it is a client's partial update of a JSON document.
+//   - A renewal changes only the TTL of a value, so a dot does not tell whether a replica has seen it. A revision does:
+//     it is a value's dot plus the state of its expiry.
+//   - A bucket's generation distinguishes it from dropped buckets of the same name.
+//   - GC epochs number the rounds in which a partition's tombstones are collected. A node keeps two (storage.Epochs):
+//     of the latest round that has begun, and of the latest that has committed. Messages between replicas carry both.
+//     Every replica takes part in every round, so one that is behind a committed epoch must have been rolled back. Its
+//     copy of the partition is then quarantined: it counts towards no quorum until it is rebuilt.
+//
 // # The path of a put
 //
 //	client ── put ──▶ any node

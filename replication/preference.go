@@ -42,6 +42,7 @@ type locator struct {
 func (loc *locator) placementFor(state *ring.State, position ring.Position) placement {
 	p := placement{state: state, partition: position.Partition(state.Partitions)}
 	p.replicas = state.Primaries(p.partition)
+
 	p.up = make([]ring.NodeID, 0, len(p.replicas))
 	at := max(slices.Index(p.replicas, loc.self), 0)
 	for i := range p.replicas {
@@ -51,12 +52,14 @@ func (loc *locator) placementFor(state *ring.State, position ring.Position) plac
 		p.up = slices.DeleteFunc(slices.Clone(p.down), func(id ring.NodeID) bool { return !loc.health.IsBrieflyUnresponsive(id) })
 		p.down = slices.DeleteFunc(p.down, func(id ring.NodeID) bool { return slices.Contains(p.up, id) })
 	}
+
 	serves := slices.Contains(p.replicas, loc.self)
 	if serves { // order the live replicas by ID, starting at this node, so that reads go to few peers and batch well
 		slices.SortFunc(p.up, func(a, b ring.NodeID) int { return cmp.Compare(a-loc.self, b-loc.self) })
 	}
 	p.isReplica = serves && !loc.peers.IsQuarantined(p.partition)
 	p.secondSetOnly = !serves && slices.Contains(state.Entry(p.partition).Second(), loc.self)
+
 	loc.peers.SortByProximity(p.up)
 	p.distant = loc.peers.Distant(p.up)
 	p.nearby = len(p.up) - len(p.distant)
@@ -164,11 +167,14 @@ func (r *round) spareNodes() []quorum.Member {
 			timedOut = append(timedOut, id)
 		}
 	}
+
+	// Primaries come first, because they may have recovered since the request began.
 	for _, id := range p.down {
 		if id != d.self { // skip this node, which is listed as down only if its copy of the partition is out of service
 			classify(id)
 		}
 	}
+
 	if !r.plan.Strict {
 		if p.memberFor(d.self).Role == request.Fallback {
 			live = append(live, d.self)
@@ -183,6 +189,7 @@ func (r *round) spareNodes() []quorum.Member {
 		}
 		live = append(live, d.locator.secondSetSpares(p)...)
 	}
+
 	return p.membersFor(append(live, timedOut...))
 }
 

@@ -30,8 +30,10 @@ func (wp *writePath) readReplicas(ctx context.Context, w *writeRequest, others [
 		return nil, err
 	}
 	if len(others) > 0 {
-		q.placement.up, q.params.quorum = others, len(others)+boolToInt(q.placement.isReplica)
+		q.placement.up = others
+		q.params.quorum = len(others) + boolToInt(q.placement.isReplica)
 	}
+
 	ctx, cancel := clock.WithTimeout(ctx, wp.clock, q.params.timeout)
 	defer cancel()
 	res, err := wp.reads.coordinateRead(ctx, q)
@@ -52,6 +54,7 @@ type localWrite struct {
 // is a fallback. That takes one commit and at most one read, under the key lock. It returns without waiting for the
 // fsync.
 func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWrite, error) {
+	// Check everything that can reject the write before taking the key lock.
 	if err := wp.clusterTime.checkSkew(); err != nil {
 		return nil, err
 	}
@@ -64,10 +67,12 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 	if request.HungUp(ctx) {
 		return nil, errClientDisconnected
 	}
+
 	local := &localWrite{}
 	if wp.dispatcher.tracer.Wants(w.options.Trace) {
 		defer wp.traceDiskWrite(w.options.Trace, local, wp.clock.Now())
 	}
+
 	kind := storage.KindPut
 	if w.isDelete {
 		kind = storage.KindDelete
@@ -76,15 +81,19 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 	if !w.placement.isReplica {
 		change = func(tx *storage.Tx) error { return wp.writeLocalHint(tx, w, local) }
 	}
+
 	commit, err := wp.store.WriteThen(ctx, w.key.storageKey(), kind, change, local.fsync.resolve)
 	if err == nil && w.params.skipFsync { // without an fsync to wait for, the write counts once it is visible to reads
 		err = commit.Applied(ctx)
 	}
+
+	// Turn the errors after which another attempt can succeed into errStaleLayout.
 	if errors.Is(err, storage.ErrNotHeld) {
 		return nil, errStaleLayout // the store has not yet installed the cluster state that makes this node a replica
 	}
 	if errors.Is(err, storage.ErrEpoch) { // tombstone GC began after we read the key, so retry with a fresh read
-		w.preRead, w.priorAttempt = nil, nil
+		w.preRead = nil
+		w.priorAttempt = nil
 		if err := wp.store.Epochs.Await(ctx); err != nil {
 			return nil, message.ToClientError(err)
 		}
@@ -93,6 +102,7 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 	if err != nil {
 		return nil, message.ToClientError(err)
 	}
+
 	local.commit = commit
 	return local, nil
 }
@@ -116,18 +126,21 @@ func (wp *writePath) writeLocalObject(tx *storage.Tx, w *writeRequest, local *lo
 	if tx.Partition().Entry.Changed > w.placement.state.Version {
 		return errStaleLayout
 	}
+
+	// The stored metadata is usually enough to apply a write. Load the values only to merge with a copy of the object from
+	// another read or attempt, to edit a JSON document, or to compute an ETag when some siblings may be identical.
 	stored := tx.Metadata()
-	// The stored metadata is usually enough to apply a write, so load the stored values only in three cases: to merge
-	// with a copy of the object from another read or attempt, to edit a JSON document, or to compute an ETag when some
-	// siblings may have identical values.
-	if w.priorAttempt != nil || w.preRead != nil || w.isMergeBucket() || w.hasETagCondition() && stored.NeedsValues(wp.clusterTime.Time()) {
+	hasOtherCopy := w.priorAttempt != nil || w.preRead != nil
+	if hasOtherCopy || w.isMergeBucket() || w.hasETagCondition() && stored.NeedsValues(wp.clusterTime.Time()) {
 		stored = tx.Object()
 	}
+
 	w.actor = tx.Actor()
 	next, err := wp.applyWithBallot(w, stored, tx.Partition().Epochs.Raised, tx.NextDot)
 	if err != nil {
 		return err
 	}
+
 	local.object = tx.Whole(next)
 	tx.SetObject(local.object)
 	if len(w.referenceHintsFor) > 0 {
@@ -148,6 +161,7 @@ func (wp *writePath) writeLocalHint(tx *storage.Tx, w *writeRequest, local *loca
 	if wp.replica.IsLeaving() {
 		return fmt.Errorf("%w: this node is leaving the cluster or has left it, and does not store hints", request.ErrNotReady)
 	}
+
 	stored := tx.Hint()
 	var object *causal.Object
 	if stored != nil {
@@ -157,6 +171,7 @@ func (wp *writePath) writeLocalHint(tx *storage.Tx, w *writeRequest, local *loca
 	if err != nil {
 		return err
 	}
+
 	local.object = next
 	tx.SetHint(replica.MergeIntoHint(stored, next, w.hintedFor, w.params.quorum, wp.store.Clock.Now(), wp.rand()))
 	return nil
@@ -165,6 +180,7 @@ func (wp *writePath) writeLocalHint(tx *storage.Tx, w *writeRequest, local *loca
 // applyWrite returns the object that results from applying the write w to the stored object. It is idempotent: if the
 // write's operation ID is already known, it creates no version and does not evaluate the preconditions again.
 func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch causal.Epoch, nextDot dotSource) (*causal.Object, error) {
+	// The bucket may have been dropped, and even recreated, since the request or the stored object began.
 	if current, _ := wp.agent.ClusterState().Bucket(w.key.bucket); current.Generation != w.bucket.Generation {
 		return nil, fmt.Errorf("%w: bucket %q was dropped", request.ErrNoBucket, w.key.bucket)
 	}
@@ -174,9 +190,12 @@ func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch ca
 	if stored != nil && stored.Generation < w.bucket.Generation {
 		stored = nil
 	}
+
 	if w.restores != nil {
 		return wp.applyRestored(w, stored)
 	}
+
+	// If any copy has the operation, this is a retry.
 	if w.priorAttempt != nil && w.priorAttempt.Generation == w.bucket.Generation {
 		stored = causal.Join(stored, w.priorAttempt)
 		// Check whether an earlier attempt already applied this write. Search that attempt's object rather than the
@@ -191,9 +210,12 @@ func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch ca
 	if _, known := w.preRead.Find(w.opID); known { // another coordinator applied this write; our copy lacks it, and perhaps later writes
 		return causal.Join(stored, w.preRead), nil
 	}
+
 	if w.overwrites > 0 && stored != nil && !w.preRead.Context.Includes(stored.Context) {
 		return stored, nil // a put that replaceMissedVersions repeats must not overwrite a newer write
 	}
+
+	// The write is new, so it must still be wanted.
 	if wp.clusterTime.isPastDeadline(w) {
 		return nil, errDeadlinePassed
 	}
@@ -208,6 +230,8 @@ func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch
 	if w.isMergeBucket() && w.clientContext != nil {
 		w.clientContext = &causal.Seen{Context: document.Knows(stored, w.clientContext.Context), Ops: w.clientContext.Ops}
 	}
+
+	// Evaluate the preconditions. A fallback cannot conclude from its hint that the key has no value.
 	live := stored.Live(wp.clusterTime.Time())
 	if !w.placement.isReplica && w.preRead == nil && len(live) == 0 && w.conditionNeedsReplica() {
 		return nil, noReplicaError(w.key, "a fallback node")
@@ -218,6 +242,8 @@ func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch
 	if err := w.checkPreconditions(live); err != nil {
 		return nil, err
 	}
+
+	// Only a plain put or delete creates exactly one version.
 	if w.op == opRenew {
 		if len(live) == 0 {
 			return nil, fmt.Errorf("%w: %q in bucket %q", request.ErrNotFound, w.key.key, w.key.bucket)
@@ -228,6 +254,7 @@ func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch
 	if w.isMergeBucket() && !w.isDelete {
 		return wp.editDocument(w, stored, epoch, nextDot)
 	}
+
 	dot, timestamp, err := nextDot(w.seenContext())
 	if err != nil {
 		return nil, fmt.Errorf("create version: %w", err)
@@ -236,6 +263,7 @@ func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch
 	if err := checkSiblingLimits(stored, next); err != nil {
 		return nil, err
 	}
+
 	if w.keepsExpiry() {
 		wp.expiryLineage.add(dot, stored.Revision())
 	}
@@ -381,21 +409,26 @@ func (wp *writePath) replaceMissedVersions(ctx context.Context, w *writeRequest,
 	if err != nil || written.IsReplaced(w.opID, merged) {
 		return receipt
 	}
+
 	rewrite := *w
 	rewrite.overwrites++
-	rewrite.preRead, rewrite.priorAttempt = causal.Join(written, merged), nil
+	rewrite.preRead = causal.Join(written, merged)
+	rewrite.priorAttempt = nil
+
 	// Give the repeated write a different operation ID. Otherwise reads would treat the version that it creates as a
 	// duplicate of the first write's version. The stored object still records the original ID, so client retries are
 	// recognized.
 	rewrite.opID[0]++
+
 	wp.counters.Overwrites.Add(1)
 	second, err := wp.coordinateWrite(ctx, &rewrite)
 	if err != nil {
 		return receipt
 	}
-	isOther := func(wr causal.Sibling) bool { return wr.Op != w.opID }
+
 	// Report the key as newly created unless a different write had given it a value. The repeated write always finds
 	// the version from our own first write, which must not count as a previous value.
+	isOther := func(s causal.Sibling) bool { return s.Op != w.opID }
 	second.Created = receipt.Created && !slices.ContainsFunc(merged.Live(wp.clusterTime.Time()), isOther)
 	return second
 }

@@ -33,9 +33,12 @@ func (wp *writePath) awaitSingleReplica(ctx context.Context, w *writeRequest, lo
 			return request.Receipt{}, false
 		}
 	}
+
+	// A lease that this node granted under an earlier layout may still be valid.
 	if wp.leaseGrantor.WaitBeforeAck(ctx, w.placement.partition, w.key.bucket, wp.self) != nil || !wp.stillHasWrite(ctx, w, epochs) {
 		return request.Receipt{}, false
 	}
+
 	call := replicaCall{
 		Call:    quorum.Call{Member: w.placement.memberFor(wp.self), State: quorum.OK},
 		elapsed: wp.clock.Now().Sub(started),

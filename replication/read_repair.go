@@ -19,11 +19,13 @@ func (rp *readPath) readRepair(q *readRequest, res *readResult) {
 	if res.object == nil || res.allMatch() {
 		return
 	}
+
 	mergedDigest := q.digestOf(res.object)
 	for _, call := range res.calls {
 		if call.State != quorum.OK || call.Role != request.Primary {
 			continue
 		}
+
 		if rp.replicaDigest(q, res, call) != mergedDigest {
 			res.repairing = true
 			node := call.Node

@@ -57,6 +57,9 @@ func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring
 	if len(coordinators) == 0 || p.state.Format < relayLevel {
 		return coordinators
 	}
+
+	// Prefer a coordinator that only this node considers down. Otherwise the relay is a second route to the first
+	// candidate.
 	route := relayRoute{at: 1, to: coordinators[0]}
 	for _, id := range p.replicas[:p.preferenceRank(route.to)] {
 		if slices.Contains(p.down, id) && loc.mayBeAlive(id, w) {
@@ -67,12 +70,13 @@ func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring
 	if route.to == loc.self || route.at == 1 && !w.waitsForCoordinator() {
 		return coordinators
 	}
+
 	via := slices.IndexFunc(p.up, func(id ring.NodeID) bool { return id != loc.self && id != route.to })
 	switch {
 	case via >= 0:
 		w.relay = route
 		return slices.Insert(coordinators, route.at, p.up[via])
-	case route.at == 0 && w.waitsForCoordinator() && loc.health.IsBrieflyUnresponsive(route.to):
+	case route.at == 0 && w.waitsForCoordinator() && loc.health.IsBrieflyUnresponsive(route.to): // no relay, so try it directly
 		return slices.Insert(coordinators, 0, route.to)
 	}
 	return coordinators
@@ -89,13 +93,15 @@ func (loc *locator) mayBeAlive(id ring.NodeID, w *writeRequest) bool {
 // relay sends a forwarded write on to the coordinator that its sender has named, and returns the encoded reply. If that
 // node is unreachable from here too, the reply makes the sender fail over. now is the cluster time.
 func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message.Forward, value []byte, now time.Time) ([]byte, error) {
-	to, encoding := header.RelayTo, message.EncodingOf(req.Body)
+	to := header.RelayTo
+	encoding := message.EncodingOf(req.Body)
 	header.RelayTo = 0
 	waits := header.Write != nil && waitsForCoordinator(header.Op, header.Write.IfMatch, header.Write.IfNoneMatch)
 	unreachable := fmt.Errorf("%w: cannot relay the write to its coordinator %s", request.ErrNotReady, to)
 	if !d.health.Up(to) && (!waits || !d.health.IsBrieflyUnresponsive(to)) {
 		return message.Reply{Err: unreachable}.Encode(encoding)
 	}
+
 	timeout := d.health.Timeout(to) + transferTime(len(value))
 	if !waits { // the sender fails over as soon as we give up, and our copy must not replace a later write
 		header.Deadline = min(header.Deadline, causal.StampOf(now.Add(timeout)))
@@ -104,6 +110,8 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 	if err != nil {
 		return nil, err
 	}
+
+	// Mark the coordinator down if it sends neither a receipt nor a response in time.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var receipts atomic.Int32
@@ -115,11 +123,13 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 			}
 		}
 	}).Stop()
+
 	d.counters.Relays.Add(1)
 	reply, err := d.peers.Call(ctx, to, rpc.Call{
 		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
 		Within: header.Timeout, Trace: req.Trace, Document: req.Document, Pieces: &receipts,
 	})
+
 	switch {
 	case err == nil:
 		return reply, nil

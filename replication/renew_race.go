@@ -131,9 +131,11 @@ func (wp *writePath) restoreRenewal(ctx context.Context, w *writeRequest, writte
 	if missed == nil || missed.Expiry == w.expiry {
 		return
 	}
+
 	renewal := &writeRequest{requestState: w.requestState, writeIntent: writeIntent{op: opRenew, expiry: missed.Expiry, deadline: w.deadline}}
 	renewal.options = request.WriteOptions{IfMatch: "*", Trace: w.options.Trace}
-	renewal.restores, renewal.preRead = missed, written // with preRead set, the renewal skips its quorum read
+	renewal.restores = missed
+	renewal.preRead = written // so that the renewal skips its quorum read
 	if _, err := wp.coordinateWrite(ctx, renewal); err != nil && !errors.Is(err, errExpiryChanged) {
 		wp.log.Warn("cannot apply a concurrent TTL renewal to an updated value; the key may keep its earlier expiry", attrKey(w.key), attrErr(err))
 	}
@@ -153,28 +155,33 @@ func (wp *writePath) applyRestored(w *writeRequest, stored *causal.Object) (*cau
 // value that was renewed. The replacing write is concurrent with the renewal, so it is valid to order the renewal
 // second and apply it to the new value.
 func (wp *writePath) repeatRenewal(ctx context.Context, w *writeRequest, written *causal.Object, priors []priorRevision) error {
+	// Find the replicas that held another coordinator's value, with another expiry.
 	var replicas []ring.NodeID
 	for _, p := range priors {
 		if !written.Context.Covers(p.Dot) && p.Dot.Actor != w.actor && p.Expiry != w.expiry {
 			replicas = append(replicas, p.node)
 		}
 	}
-	if len(replicas) == 0 || w.hasETagCondition() && w.options.IfExpires == nil { // a renewal conditional on an ETag alone applies only to the value with that ETag
+	isForOneValue := w.hasETagCondition() && w.options.IfExpires == nil
+	if len(replicas) == 0 || isForOneValue {
 		return nil
 	}
 	if w.repeats == maxRenewalRepeats {
 		return &ambiguousError{fmt.Errorf("%w: concurrent writes replaced the value %d times during its renewal; retry", request.ErrTimeout, w.repeats)}
 	}
+
 	merged, err := wp.readReplicas(ctx, w, replicas)
 	if err == nil {
 		again := *w
 		again.repeats++
-		again.preRead, again.priorAttempt = merged, nil
+		again.preRead = merged
+		again.priorAttempt = nil
 		if again.options.IfExpires != nil {
 			again.options.IfMatch = "*" // let the renewal apply to the new value, if that has the expiry that the client expects
 		}
 		_, err = wp.coordinateWrite(ctx, &again)
 	}
+
 	if err == nil || errors.Is(err, request.ErrPrecondition) || errors.Is(err, request.ErrNotFound) {
 		return nil // the new value was renewed, or cannot be; then the renewal counts as preceding the other write
 	}

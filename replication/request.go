@@ -80,10 +80,15 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 	if err := key.validate(); err != nil {
 		return nil, err
 	}
-	w := &writeRequest{requestState: requestState{key: key, slot: slot, atCoordinator: isAtCoordinator(ctx)}, writeIntent: writeIntent{op: op, options: o, value: value, isDelete: op == opDelete}}
+	w := &writeRequest{
+		requestState: requestState{key: key, slot: slot, atCoordinator: isAtCoordinator(ctx)},
+		writeIntent:  writeIntent{op: op, options: o, value: value, isDelete: op == opDelete},
+	}
 	if w.isDelete && (o.TTL != 0 || !o.ExpiresAt.IsZero()) {
 		return nil, fmt.Errorf("%w: a delete cannot have a TTL or expiry", request.ErrBadValue)
 	}
+
+	// Check the write against the bucket's settings and the cluster's.
 	if err := c.locator.locateWrite(w); err != nil {
 		return nil, err
 	}
@@ -99,6 +104,7 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 	if len(value) > request.WarnValue {
 		c.log.Warn("large value", attrKey(key), slog.Int("bytes", len(value)))
 	}
+
 	var err error
 	if w.deadline, err = c.clusterTime.newDeadline(ctx, w.params.timeout); err != nil {
 		return nil, err
@@ -113,6 +119,8 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 			return nil, err
 		}
 	}
+
+	// The expiry and the causal context depend on the bucket, which exists from here on.
 	if !w.isDelete {
 		if w.expiry, err = c.clusterTime.expiryOf(o, w.bucket); err != nil {
 			return nil, err
@@ -161,6 +169,8 @@ func (c *Coordinator) autoCreateBucket(ctx context.Context, w *writeRequest) err
 	case request.HungUp(ctx):
 		return errClientDisconnected
 	}
+
+	// A write that is about to be rejected must not leave a bucket behind.
 	expiry, err := c.clusterTime.expiryOf(w.options, w.bucket)
 	if err == nil {
 		err = c.clusterTime.checkNotExpired(expiry)
@@ -168,6 +178,8 @@ func (c *Coordinator) autoCreateBucket(ctx context.Context, w *writeRequest) err
 	if err != nil {
 		return err
 	}
+
+	// Creating a bucket takes consensus, which must not use up a timeout that the client did not choose.
 	canExtend := w.slot != nil && w.slot.defaultTimeout
 	if err := c.bucketCreator.create(ctx, w.key.bucket, w.params.timeout, canExtend); err != nil {
 		return err
@@ -186,7 +198,9 @@ func (c *Coordinator) autoCreateBucket(ctx context.Context, w *writeRequest) err
 func (c *Coordinator) probeUnknownBucket(ctx context.Context, w *writeRequest) error {
 	ctx, cancel := c.lifecycle.WithTimeout(ctx, w.params.timeout)
 	defer cancel()
-	q := &readRequest{requestState: requestState{key: w.key}, options: request.ReadOptions{NoValue: true, Strict: request.SwitchOf(w.params.strict), Timeout: w.params.timeout, Trace: w.options.Trace}}
+
+	options := request.ReadOptions{NoValue: true, Strict: request.SwitchOf(w.params.strict), Timeout: w.params.timeout, Trace: w.options.Trace}
+	q := &readRequest{requestState: requestState{key: w.key}, options: options}
 	if err := c.locator.locateRead(q); err != nil {
 		return err
 	}
@@ -197,6 +211,8 @@ func (c *Coordinator) probeUnknownBucket(ctx context.Context, w *writeRequest) e
 	case err != nil:
 		return err
 	}
+
+	// The key has a value, so the bucket exists.
 	if err := c.locator.locateWrite(w); err != nil || w.bucket.Generation != 0 {
 		return err
 	}
@@ -213,6 +229,7 @@ func (w *writeRequest) parseContext() error {
 		}
 		return nil
 	}
+
 	seen, err := w.parseToken(w.bucket.Generation)
 	switch {
 	case err == nil:
@@ -221,6 +238,7 @@ func (w *writeRequest) parseContext() error {
 	default:
 		return fmt.Errorf("%w: %w", request.ErrBadContext, err)
 	}
+
 	if !w.isDelete || seen.Context.Len() > 0 { // a delete with an empty causal context is handled like one without; see readBeforeWrite
 		w.clientContext = &seen
 	}
@@ -526,6 +544,7 @@ func (c *Coordinator) traceSlow(op string, key bucketKey, traceparent string, el
 	if tracer == nil || tracer.Wants(traceparent) {
 		return
 	}
+
 	if quorumErr, is := errors.AsType[*request.QuorumError](err); is {
 		results = quorumErr.Replicas
 	}
@@ -533,7 +552,9 @@ func (c *Coordinator) traceSlow(op string, key bucketKey, traceparent string, el
 	for i := range results {
 		longest = max(longest, results[i].Elapsed)
 	}
-	spanID, ended := trace.Sampled(traceparent), c.clock.Now()
+
+	spanID := trace.Sampled(traceparent)
+	ended := c.clock.Now()
 	tracer.Record("", spanID, requestSpan(op, key, ended.Add(-elapsed), ended, err))
 	for i := range results {
 		tracer.Record(spanID, "", replicaSpan(&results[i], ended.Add(-longest)))

@@ -42,11 +42,16 @@ func (b *replyInbox) deliver(reply rpc.Reply) {
 // notifyAndUnlock releases b.mu. If enough replies or a failure are queued, it then wakes the waiting goroutine, or
 // runs the callback that was registered with detach.
 func (b *replyInbox) notifyAndUnlock() {
-	ready, onReady, all, wake := b.readyLocked(), b.onReady, b.queued, b.wake
+	// Copy what the notification needs, because the callback must not run under the lock.
+	ready := b.readyLocked()
+	onReady := b.onReady
+	all := b.queued
+	wake := b.wake
 	if ready {
 		b.onReady = nil
 	}
 	b.mu.Unlock()
+
 	switch {
 	case !ready:
 	case onReady != nil:
@@ -86,6 +91,7 @@ func (b *replyInbox) nextReply(needed int) (reply rpc.Reply, ok bool) {
 		}
 		return reply, false
 	}
+
 	reply = b.queued[0]
 	b.queued = b.queued[1:]
 	if reply.Err != nil {
@@ -110,7 +116,8 @@ func (b *replyInbox) takeSuccesses() []rpc.Reply {
 // stopWaiting is called. It may be called immediately, or on the goroutine that delivers a reply.
 func (b *replyInbox) detach(outstanding int, onReady func(all []rpc.Reply)) {
 	b.mu.Lock()
-	b.needed, b.onReady = outstanding, onReady
+	b.needed = outstanding
+	b.onReady = onReady
 	b.notifyAndUnlock()
 }
 
@@ -180,7 +187,8 @@ type roundTimer struct {
 // reset makes the timer fire after d, replacing any earlier setting.
 func (t *roundTimer) reset(d time.Duration) {
 	t.stop()
-	t.due, t.inGrace = t.clock.Now().Add(d), false
+	t.due = t.clock.Now().Add(d)
+	t.inGrace = false
 	if t.fired == nil {
 		t.fired = make(chan struct{}, 1)
 	}
@@ -224,10 +232,13 @@ const (
 func (t *roundTimer) extendIfPremature(queued int) bool {
 	late := !t.inGrace && t.clock.Now().Sub(t.due) >= timerLateThreshold
 	by := t.deadline
-	if t.deadline = (time.Time{}); queued == 0 && !late {
+	t.deadline = time.Time{}
+	if queued == 0 && !late {
 		return false
 	}
+
 	t.reset(timerGracePeriod)
-	t.inGrace, t.deadline = true, by
+	t.inGrace = true
+	t.deadline = by
 	return true
 }

@@ -24,9 +24,11 @@ func (d *dispatcher) candidates(p *placement, strict bool) iter.Seq[ring.NodeID]
 		if strict {
 			return
 		}
+
 		remaining := peers.MaxFallbacks(len(p.replicas))
 		for id := range p.state.Fallbacks(p.partition) {
-			if remaining -= boolToInt(d.health.Up(id)); !yield(id) || remaining == 0 {
+			remaining -= boolToInt(d.health.Up(id))
+			if !yield(id) || remaining == 0 {
 				return
 			}
 		}
@@ -88,7 +90,9 @@ func (r *round) tryDownNodesLast() {
 // fallback calls it, so that its next step does not wait for the same nodes again.
 func (loc *locator) skipDownReplicas(p *placement) {
 	up := p.up
-	p.up, p.down, p.fallbacks = nil, slices.Clone(p.down), nil
+	p.up = nil
+	p.down = slices.Clone(p.down)
+	p.fallbacks = nil
 	for _, id := range up {
 		loc.addByHealth(p, id)
 	}

@@ -105,7 +105,8 @@ func (c *Cover) CountExisting(id ring.NodeID, partitions ring.PartitionSet) {
 }
 
 func (c *Cover) countResponse(p ring.Partition) {
-	if c.missing[p]--; c.missing[p] == 0 {
+	c.missing[p]--
+	if c.missing[p] == 0 {
 		c.unmet--
 	}
 }

@@ -183,6 +183,8 @@ func (r *Round) Next(asOf time.Time) Step {
 		r.Calls[at].State = Unresponsive
 		return Step{Action: Suspect, CallIndex: at}
 	}
+
+	// Contact another node if the quorum or the target needs one.
 	t := r.currentTally()
 	if replaced, needed := r.needsAnotherNode(t); needed && len(r.Calls) < r.MaxCalls {
 		at := slices.IndexFunc(r.Spares, func(m Member) bool { return t.isUseful(m.In) })
@@ -194,6 +196,8 @@ func (r *Round) Next(asOf time.Time) Step {
 			return Step{Action: FindSpares}
 		}
 	}
+
+	// No further node is available or needed.
 	r.wantsExtra = false
 	if t.shortfall() > 0 && r.MergeSets() {
 		return r.Next(asOf)
@@ -201,6 +205,7 @@ func (r *Round) Next(asOf time.Time) Step {
 	if !t.isMet() && r.shouldHedge(asOf) {
 		return Step{Action: Hedge}
 	}
+
 	step := Step{Stalled: t.shortfall() > 0, Deadline: r.nextDeadline(t)}
 	local := r.LocalCall()
 	switch {
@@ -249,12 +254,14 @@ func (r *Round) firstUnreplaced(state State) *Call {
 func (r *Round) sendToSpare(at int, replaced *Call) Step {
 	step := Step{Action: Send, Member: r.Spares[at]}
 	r.Spares = slices.Delete(r.Spares, at, at+1)
+	// Determine the primary that the node stands in for, which decides the hint of a fallback.
 	if replaced != nil {
 		replaced.Replaced = true
 	} else {
 		r.wantsExtra = false
 		replaced = r.firstMissingPrimary()
 	}
+
 	switch {
 	case step.Member.Role == request.Primary: // a primary needs no hint
 	case replaced == nil && len(r.Down) > 0:
@@ -297,6 +304,7 @@ func (r *Round) nextDeadline(t tally) time.Time {
 			at = other
 		}
 	}
+
 	for _, a := range r.Calls {
 		if a.State == Pending {
 			sooner(r.timeoutAt(a))

@@ -36,16 +36,20 @@ func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow r
 	if err != nil || m.Unsynced || m.Repair || len(m.Targets) > 0 {
 		return slow
 	}
+
 	change := func(tx *storage.Tx) error { return r.joinTx(tx, m, req.Document) }
-	if r.opts.Store.TryWrite(m.Key, storage.KindJoin, change, func(err error) {
+	onDurable := func(err error) {
 		if err != nil {
 			respond(nil, message.Rejection{Err: message.ToClientError(err)})
 			return
 		}
 		r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, req.From.ID, func() { respond(r.appendEpochs(m.Ack(), p, req.From.ID), nil) })
-	}) {
+	}
+	if r.opts.Store.TryWrite(m.Key, storage.KindJoin, change, onDurable) {
 		return nil
 	}
+
+	// The write would block, so continue on a goroutine, without decoding it again.
 	return r.WithEpochCheck(func(ctx context.Context, req *rpc.Request) ([]byte, error) { return r.applyJoin(ctx, req, m) })
 }
 
@@ -84,6 +88,7 @@ func (r *Replica) FastRead(req *rpc.Request, respond func([]byte, error), slow r
 	if err != nil || !r.opts.Store.Same(m.Key, m.Digest) {
 		return slow
 	}
+
 	// Check that this node is a replica after comparing the digest, because a rebalance may have deleted the local copy
 	// meanwhile.
 	state := r.opts.Peers.ClusterState()

@@ -19,7 +19,10 @@ func (r *Replica) HandleJoinBatch(ctx context.Context, req *rpc.Request) ([]byte
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}
-	handle, errs := r.WithEpochCheck(r.HandleJoin), make([]error, len(joins))
+
+	// Concurrent joins share their fsyncs.
+	handle := r.WithEpochCheck(r.HandleJoin)
+	errs := make([]error, len(joins))
 	var workers sync.WaitGroup
 	for first := range min(len(joins), maxConcurrentJoins) {
 		workers.Go(func() {
@@ -29,6 +32,7 @@ func (r *Replica) HandleJoinBatch(ctx context.Context, req *rpc.Request) ([]byte
 		})
 	}
 	workers.Wait()
+
 	stored := make([]byte, (len(joins)+7)/8)
 	for i, err := range errs {
 		if err == nil {

@@ -27,12 +27,15 @@ func (r *Replica) HandleRead(ctx context.Context, req *rpc.Request) ([]byte, err
 func (r *Replica) serveRead(ctx context.Context, req *rpc.Request, m *message.ReadRequest) ([]byte, error) {
 	ctx, release := r.WithMemoryBudget(ctx, nil, memoryTimeout)
 	defer release()
+
 	state := r.opts.Peers.ClusterState()
 	partition := m.Key.Position().Partition(state.Partitions)
 	resp, err := r.readAndCompare(ctx, m, state, state.Entry(partition).StoresWrites(r.self))
 	if err != nil {
 		return nil, message.Rejection{Err: message.ToClientError(err)}
 	}
+
+	// Check the layout after the read, because a rebalance may have deleted our copy meanwhile (protocol rule R3).
 	if entry := r.opts.Peers.ClusterState().Entry(partition); entry.Changed > req.Document {
 		return nil, message.Rejection{Err: message.ErrStale}
 	}
@@ -45,6 +48,7 @@ func (r *Replica) readAndCompare(ctx context.Context, m *message.ReadRequest, st
 	if primary && r.opts.Store.Same(m.Key, m.Digest) {
 		return &message.ReadResponse{DigestMatches: true}, nil
 	}
+
 	object, fromHint, err := r.ReadLocal(ctx, m.Key, primary)
 	if err != nil {
 		return nil, err
@@ -52,6 +56,7 @@ func (r *Replica) readAndCompare(ctx context.Context, m *message.ReadRequest, st
 	if bucket, ok := state.Bucket(m.Key.Bucket); object != nil && (!ok || object.Generation < bucket.Generation) {
 		object = nil
 	}
+
 	resp := &message.ReadResponse{FromHint: fromHint, Object: object}
 	resp.DigestMatches = object.Digest(state.Secret, m.Key.Bucket, m.Key.Key) == m.Digest
 	if m.NoValue {

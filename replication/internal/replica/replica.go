@@ -69,6 +69,7 @@ func (r *Replica) WithEpochCheck(handler rpc.Handler) rpc.Handler {
 		if err != nil {
 			return nil, message.Rejection{Err: err}
 		}
+
 		req.Body = body
 		resp, err := handler(ctx, req)
 		if err != nil {

@@ -32,12 +32,15 @@ func (r *Replica) HandleScan(ctx context.Context, req *rpc.Request) ([]byte, err
 	if err := r.opts.Peers.PullNewerState(ctx, req); err != nil {
 		return nil, message.Rejection{Err: err}
 	}
+
 	page, err := r.ScanLocal(ctx, query)
 	if err != nil {
 		return nil, message.Rejection{Err: message.ToClientError(err)}
 	}
+
+	// Check the cluster state after the scan, because a purge or a rebalance may have deleted keys meanwhile.
 	state := r.opts.Peers.ClusterState()
-	if b, _ := state.Bucket(query.Bucket); b.Generation != query.Generation { // the bucket was dropped, and its keys are being purged
+	if b, _ := state.Bucket(query.Bucket); b.Generation != query.Generation {
 		return nil, message.Rejection{Err: message.ErrStale}
 	}
 	if entry := state.Entry(query.Last.Partition(state.Partitions)); entry.Changed > req.Document || !slices.Contains(entry.Serving, r.self) {
@@ -49,15 +52,19 @@ func (r *Replica) HandleScan(ctx context.Context, req *rpc.Request) ([]byte, err
 // ScanLocal reads a page in ring order from the local store.
 func (r *Replica) ScanLocal(ctx context.Context, query message.ScanRequest) (message.ScanPage, error) {
 	var page message.ScanPage
-	examined, size, read := 0, 0, 0
+	var examined, size, read int
 	from := storage.ScanFrom{Position: query.From.Position, Key: storage.Key{Bucket: query.From.Bucket, Key: string(query.From.Key)}}
 	checkIntact := r.opts.Store.Partitions.Watch(query.Last)
+
 	for record, err := range r.opts.Store.Scan(ctx, from, query.Last) {
 		if err != nil {
 			return message.ScanPage{}, err
 		}
 		pos := message.ScanPosition{Position: record.Key.Position(), Bucket: record.Key.Bucket, Key: []byte(record.Key.Key)}
-		examined, read = examined+1, read+record.Object.Size()
+		examined++
+		read += record.Object.Size()
+
+		// All buckets share the ring, so most records belong to others.
 		if pos.Bucket == query.Bucket && bytes.HasPrefix(pos.Key, query.Prefix) && record.Object.Generation >= query.Generation {
 			object := record.Object
 			if !query.Values || query.MaxValueBytes > 0 && object.Size() > query.MaxValueBytes {
@@ -66,6 +73,7 @@ func (r *Replica) ScanLocal(ctx context.Context, query message.ScanRequest) (mes
 			page.Rows = append(page.Rows, message.Row{Pos: pos, Object: object})
 			size += object.Size()
 		}
+
 		if examined >= maxPageKeys || size >= maxPageBytes || read >= maxPageReadBytes {
 			page.End = &pos
 			break
@@ -90,6 +98,7 @@ func (r *Replica) HandleKeyScan(ctx context.Context, req *rpc.Request) ([]byte, 
 	if err := r.opts.Peers.PullNewerState(ctx, req); err != nil {
 		return nil, message.Rejection{Err: err}
 	}
+
 	page, err := r.ScanKeysLocal(ctx, query, req.Document)
 	if err != nil {
 		return nil, message.Rejection{Err: message.ToClientError(err)}
@@ -110,15 +119,22 @@ func (r *Replica) ScanKeysLocal(ctx context.Context, query message.KeyScanReques
 	if query.Partitions.Len() == 0 {
 		return page, nil
 	}
+
 	mismatched, err := r.epochMismatches(query)
 	if err != nil {
 		return page, err
 	}
+
+	// Watch for quarantines while the page is read, because they make its rows incomplete.
 	quarantined := r.opts.Store.Partitions.WatchAll(query.Partitions)
-	l := keyPageBuilder{r: r, query: query, deadline: r.opts.Clock.Now().Add(maxPageDuration), partitions: r.opts.Peers.ClusterState().Partitions, corrupt: make(ring.PartitionSet, len(query.Partitions))}
+	l := keyPageBuilder{
+		r: r, query: query, deadline: r.opts.Clock.Now().Add(maxPageDuration),
+		partitions: r.opts.Peers.ClusterState().Partitions, corrupt: make(ring.PartitionSet, len(query.Partitions)),
+	}
 	if err := l.fillPage(ctx); err != nil {
 		return page, err
 	}
+
 	page = message.KeyPage{End: l.end, Rows: l.rows, EpochMismatch: mismatched, Unreadable: quarantined(), Stale: r.stalePartitions(query.Partitions, stateVersion)}
 	for p := range l.corrupt.All() {
 		page.Unreadable.Add(p)
@@ -129,9 +145,11 @@ func (r *Replica) ScanKeysLocal(ctx context.Context, query message.KeyScanReques
 // epochMismatches returns the requested partitions for which this node and the sender are in different rounds (epochs)
 // of tombstone GC.
 func (r *Replica) epochMismatches(query message.KeyScanRequest) (ring.PartitionSet, error) {
-	mismatched, marks, q := make(ring.PartitionSet, len(query.Partitions)), query.Epochs, r.opts.Peers.ClusterState().Partitions
+	mismatched := make(ring.PartitionSet, len(query.Partitions))
+	marks := query.Epochs
+	partitions := r.opts.Peers.ClusterState().Partitions
 	for p := range query.Partitions.All() {
-		if int(p) >= q || len(marks) < 4 {
+		if int(p) >= partitions || len(marks) < 4 {
 			return nil, message.ErrMalformed
 		}
 		if !message.EpochDigest(marks).Matches(message.EpochDigestOf(r.opts.Store.Epochs.Of(p))) {
@@ -146,7 +164,8 @@ func (r *Replica) epochMismatches(query message.KeyScanRequest) (ring.PartitionS
 // cluster state version stateVersion. It must be called after the read, because a rebalance may delete the data during
 // it (protocol rule R3).
 func (r *Replica) stalePartitions(partitions ring.PartitionSet, stateVersion uint64) ring.PartitionSet {
-	stale, state := make(ring.PartitionSet, len(partitions)), r.opts.Peers.ClusterState()
+	stale := make(ring.PartitionSet, len(partitions))
+	state := r.opts.Peers.ClusterState()
 	for p := range partitions.All() {
 		if entry := &state.Layout[p]; entry.Changed > stateVersion || !slices.Contains(entry.Serving, r.self) {
 			stale.Add(p)
@@ -205,11 +224,13 @@ func (l *keyPageBuilder) fillPage(ctx context.Context) error {
 		if keys, more, err = l.r.opts.Store.Index.Range(ctx, q.Bucket, rest, limit); err != nil {
 			return err
 		}
+
 		for i, key := range keys {
 			if err := l.addKey(ctx, storage.Key{Bucket: l.query.Bucket, Key: key}); err != nil {
 				return err
 			}
-			if rest.After = key; l.isFull() && (more || i+1 < len(keys)) {
+			rest.After = key
+			if l.isFull() && (more || i+1 < len(keys)) {
 				l.end = []byte(key)
 				return nil
 			}
@@ -219,7 +240,9 @@ func (l *keyPageBuilder) fillPage(ctx context.Context) error {
 }
 
 func (l *keyPageBuilder) isFull() bool {
-	return len(l.rows) >= l.query.Limit || l.keysExamined >= maxPageKeys || l.rowBytes >= maxPageBytes || l.bytesRead >= maxPageReadBytes || !l.r.opts.Clock.Now().Before(l.deadline)
+	hasEnough := len(l.rows) >= l.query.Limit || l.rowBytes >= maxPageBytes
+	hasWorkedEnough := l.keysExamined >= maxPageKeys || l.bytesRead >= maxPageReadBytes
+	return hasEnough || hasWorkedEnough || !l.r.opts.Clock.Now().Before(l.deadline)
 }
 
 // addKey adds a row for key, if it is in one of the requested partitions.
@@ -229,6 +252,7 @@ func (l *keyPageBuilder) addKey(ctx context.Context, key storage.Key) error {
 	if p := position.Partition(l.partitions); !l.query.Partitions.Has(p) {
 		return nil
 	}
+
 	object, err := l.readObject(ctx, key)
 	switch {
 	// The key's partition is being rebuilt after a rollback: skip the key, because the page reports the whole partition
@@ -246,6 +270,7 @@ func (l *keyPageBuilder) addKey(ctx context.Context, key storage.Key) error {
 	case object.Generation < l.query.Generation: // left over from a dropped bucket of the same name
 		return nil
 	}
+
 	for i := range object.Siblings {
 		l.bytesRead += int64(object.Siblings[i].Size)
 	}

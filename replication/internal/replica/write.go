@@ -28,6 +28,7 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 	if err := r.opts.Peers.PullNewerState(ctx, req); err != nil {
 		return nil, message.Rejection{Err: err}
 	}
+
 	kind := storage.KindJoin
 	switch {
 	case m.Repair:
@@ -51,6 +52,7 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 		}
 		return r.opts.Store.WriteSynced(ctx, m.Key, kind, change)
 	}
+
 	err := write()
 	if errors.Is(err, message.ErrStale) || errors.Is(err, storage.ErrNoClusterState) { // the store may not have installed the newest cluster state yet
 		if err := r.opts.Peers.WaitInstalled(ctx); err != nil {
@@ -58,6 +60,7 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 		}
 		err = write()
 	}
+
 	// A client write must wait for other nodes' read leases to expire; a repair need not, because its ack counts
 	// towards no write quorum.
 	if err == nil && !m.Repair {
@@ -77,15 +80,19 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 	if partition.Entry.Changed > senderVersion {
 		return message.ErrStale
 	}
+	// Checked under the key lock, so that no write lands after a dropped bucket has been purged.
 	if m.Object != nil {
 		if err := r.checkGeneration(m.Key.Bucket, m.Object.Generation); err != nil {
 			return err
 		}
 	}
+
 	primary := partition.Entry.StoresWrites(r.self)
 	switch {
 	case primary:
-		m.HasConcurrent, m.Prior = m.Object.Misses(tx.Metadata()), tx.Metadata().Revision()
+		// Compare before merging, because the ack reports what the coordinator had missed.
+		m.HasConcurrent = m.Object.Misses(tx.Metadata())
+		m.Prior = tx.Metadata().Revision()
 		m.HasConflict = r.votesAgainst(m, tx.Metadata())
 		tx.Join(m.Object)
 		if len(m.Targets) > 0 {
@@ -95,6 +102,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 		if r.IsLeaving() {
 			return fmt.Errorf("%w: this node is leaving or has left the cluster, and cannot store hints", request.ErrNotReady)
 		}
+
 		existing := tx.Hint()
 		m.HasConcurrent = existing != nil && m.Object.Misses(existing.Object)
 		if existing != nil {
