@@ -266,7 +266,7 @@ func (s *connStream) assignIDLocked(firstWrite []byte) {
 // transitTimeLocked returns the delay for a segment sent now, including retransmissions.
 func (s *connStream) transitTimeLocked() time.Duration {
 	now := nowNanos()
-	d := baseLatency + s.state.delay + durationBelow(hashParts(s.id, now), latencyJitter)
+	d := baseLatency + s.state.distance + s.state.delay + durationBelow(hashParts(s.id, now), latencyJitter)
 	if s.state.loss > 0 {
 		draw := hashParts(s.id, now, 1)
 		for backoff := retransmitTimeout; float64(draw%1000) < 1000*s.state.loss; backoff *= 2 {

@@ -58,6 +58,18 @@ func (n *Node) restoreDisk() error {
 	return nil
 }
 
+// GetDiskUsage implements vfs.FS. It reports the usage that FaultFull has set, whatever the files hold, and writes
+// succeed even on a full disk.
+func (f *ingestionFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	total := f.node.lab.opts.DiskBytes
+	if total == 0 {
+		return vfs.DiskUsage{}, vfs.ErrUnsupported
+	}
+
+	used := total * uint64(f.node.usedPercent.Load()) / 100
+	return vfs.DiskUsage{TotalBytes: total, UsedBytes: used, AvailBytes: total - used}, nil
+}
+
 // isImpaired reports whether the node is exempt from the availability guarantee. That is the case if its disk was
 // rolled back, which makes it unavailable until its partitions are rebuilt, if it was expelled, or if its clock is
 // skewed so far that it rejects writes.

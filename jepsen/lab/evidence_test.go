@@ -1,13 +1,9 @@
 package lab
 
 import (
-	"bytes"
 	"encoding/json"
-	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -16,80 +12,8 @@ import (
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/capture"
 )
-
-// Environment variables through which cmd/jepsen controls the simulations.
-const (
-	envEvidenceDir = "HENGE_EVIDENCE"     // output directory: full results for failed runs, a summary for the others
-	envEvidenceAll = "HENGE_EVIDENCE_ALL" // if set, save full results for every run
-	envPlanFile    = "HENGE_PLAN"         // plan file that replaces the seed's faults
-)
-
-// planOrOverride returns the plan in the file named by HENGE_PLAN, or plan if that variable is unset.
-func planOrOverride(t *testing.T, plan Plan) Plan {
-	t.Helper()
-	path := os.Getenv(envPlanFile)
-	if path == "" {
-		return plan
-	}
-	raw := must.Get(os.ReadFile(path))(t)
-	plan = nil
-	if err := json.Unmarshal(raw, &plan); err != nil {
-		t.Fatalf("%s: %v", path, err)
-	}
-	return plan
-}
-
-// captureEvidence configures s to capture the nodes' logs, and returns a function that saves them with the run's
-// results in $HENGE_EVIDENCE/TEST-SEED. It does nothing if that variable is unset.
-func captureEvidence(t *testing.T, s *Scenario) (keep func(evidence.Run)) {
-	t.Helper()
-	dir := os.Getenv(envEvidenceDir)
-	if dir == "" {
-		return func(evidence.Run) {}
-	}
-	var log bytes.Buffer
-	s.Options.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: relativeLogTime}))
-	return func(out evidence.Run) {
-		t.Helper()
-		r := out
-		r.Test, r.Name = t.Name(), fmt.Sprintf("%s, seed %d", t.Name(), s.Options.Seed)
-		r.Replay = fmt.Sprintf("go run ./cmd/jepsen replay --test %s %d", t.Name(), s.Options.Seed)
-		into := filepath.Join(dir, fmt.Sprintf("%s-%d", t.Name(), s.Options.Seed))
-		if os.Getenv(envPlanFile) != "" {
-			r.Replay = "go run ./cmd/jepsen replay " + filepath.Join(into, evidence.PlanFile)
-		}
-		save := evidence.SaveSummary
-		if out.Report.Valid() != checker.Valid || os.Getenv(envEvidenceAll) != "" {
-			r.Logs, save = splitLogByNode(log.Bytes()), evidence.Save
-		}
-		must.Do(t, save(into, r))
-	}
-}
-
-// relativeLogTime logs times relative to the start of the run, as in the history. A synctest bubble starts at
-// 2000-01-01.
-func relativeLogTime(_ []string, a slog.Attr) slog.Attr {
-	if a.Key == slog.TimeKey {
-		return slog.Duration("t", a.Value.Time().Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)))
-	}
-	return a
-}
-
-var nodeAttrPattern = regexp.MustCompile(` node=(\w+)`)
-
-// splitLogByNode groups log lines by their node attribute.
-func splitLogByNode(log []byte) map[string][]byte {
-	logs := make(map[string][]byte)
-	for line := range bytes.Lines(log) {
-		name := "other"
-		if found := nodeAttrPattern.FindSubmatch(line); found != nil {
-			name = string(found[1])
-		}
-		logs[name] = append(logs[name], line...)
-	}
-	return logs
-}
 
 func TestEvidence_SavedWithPlanOverride(t *testing.T) {
 	dir := t.TempDir()
@@ -97,9 +21,9 @@ func TestEvidence_SavedWithPlanOverride(t *testing.T) {
 	raw := must.Get(json.Marshal(plan))(t)
 	file := filepath.Join(dir, "plan.json")
 	must.Do(t, os.WriteFile(file, raw, 0o600))
-	t.Setenv(envEvidenceDir, dir)
-	t.Setenv(envEvidenceAll, "1")
-	t.Setenv(envPlanFile, file)
+	t.Setenv(capture.EnvDir, dir)
+	t.Setenv(capture.EnvAll, "1")
+	t.Setenv(capture.EnvPlan, file)
 	out := checkScenario(t, Scenario{Options: Options{Nodes: 3, Seed: 5}, Length: 15 * time.Second})
 	got := must.Get(evidence.Load(filepath.Join(dir, t.Name()+"-5")))(t)
 	var kept Plan

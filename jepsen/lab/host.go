@@ -164,7 +164,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 func (d *pendingDial) sendSYNLocked(after time.Duration) {
 	d.attempts++
 	state := d.host.net.linkLocked(d.host.name, d.to)
-	time.AfterFunc(after+state.delay+durationBelow(hashParts(d.id, d.attempts), latencyJitter), d.receiveSYN)
+	time.AfterFunc(after+state.distance+state.delay+durationBelow(hashParts(d.id, d.attempts), latencyJitter), d.receiveSYN)
 }
 
 // receiveSYN handles a connection request at the target host. It accepts or refuses the connection or, if the target is

@@ -29,11 +29,18 @@ type Options struct {
 
 	// CrashIngestions is how long after the start of the workload nodes may crash while they ingest an sstable.
 	CrashIngestions time.Duration
+
+	Partitions int // default: the minimum for all nodes, including the spares
+	Zones      int // number of zones, which are assigned to the nodes in turn; 0 leaves them without a zone
+	// DiskBytes is the size that each disk reports, which FaultFull requires. If it is 0, disks report no size, and
+	// nodes do not monitor their free space.
+	DiskBytes uint64
 }
 
 // EnsureDefaults sets unset fields to their defaults.
 func (o *Options) EnsureDefaults() {
 	o.Nodes, o.Replicas = cmp.Or(o.Nodes, 5), cmp.Or(o.Replicas, 3)
+	o.Partitions = cmp.Or(o.Partitions, minPartitions(o.Nodes+o.Spares))
 	o.Detect = cmp.Or(o.Detect, 5*time.Second)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -241,7 +242,7 @@ func TestMerge_CartsUnderFaults(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := must.Get(Open(t.Context(), o))(t)
 			m := &cartModel{lab: l, seed: seed, sums: map[string]int64{}, items: map[string][]string{}, removed: map[string][]string{}}
-			m.run(t, planOrOverride(t, plan), length)
+			m.run(t, capture.PlanOrOverride(t, plan), length)
 			done, tries = done+m.acked, tries+m.attempts
 			if err := l.Close(); err != nil {
 				t.Error(err)

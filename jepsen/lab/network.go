@@ -31,11 +31,12 @@ type directedLink struct{ from, to string }
 
 // linkState holds the faults and the open streams of a link.
 type linkState struct {
-	cut     bool
-	since   time.Time     // when the link was last cut or restored
-	delay   time.Duration // added to baseLatency
-	loss    float64       // probability that a segment needs a retransmission
-	streams map[*connStream]bool
+	cut      bool
+	since    time.Time     // when the link was last cut or restored
+	delay    time.Duration // added to baseLatency
+	distance time.Duration // like delay, but not a fault, so Heal keeps it
+	loss     float64       // probability that a segment needs a retransmission
+	streams  map[*connStream]bool
 }
 
 // The latency of a healthy link, typical of a rack. The jitter keeps deliveries from coinciding.
@@ -116,6 +117,14 @@ func (n *Network) Slow(from, to string, delay time.Duration, loss float64) {
 	defer n.mu.Unlock()
 	l := n.linkLocked(from, to)
 	l.delay, l.loss = delay, loss
+}
+
+// SetDistance adds the given time to each round trip between two hosts. Unlike the delay of Slow, it outlasts Heal.
+func (n *Network) SetDistance(a, b string, roundTrip time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.linkLocked(a, b).distance = roundTrip / 2
+	n.linkLocked(b, a).distance = roundTrip / 2
 }
 
 // Reset immediately resets both ends of every connection between two hosts.

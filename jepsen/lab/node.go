@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -21,6 +22,7 @@ var (
 type Node struct {
 	lab  *Lab
 	name string
+	zone string
 	id   uint64 // seeds the node's random choices; derived from the run's seed and the name
 
 	mu          sync.Mutex // guards the fields below
@@ -35,6 +37,8 @@ type Node struct {
 	diskCopy    *memDisk
 	rolledBack  bool          // the node's disk has been replaced by the older snapshot in diskCopy
 	clockOffset time.Duration // set by FaultClock
+
+	usedPercent atomic.Int64 // how full the disk is reported to be; set by FaultFull
 }
 
 // nodeProcess is one incarnation of a node.
@@ -52,14 +56,22 @@ const (
 	portHTTP   = "7420"
 	portRPC    = "7421"
 	portGossip = "7422"
+	portRedis  = "7424"
 )
 
 const dataDir = "/henge"
 
 func newNode(l *Lab, i int) *Node {
 	name := fmt.Sprintf("n%d", i+1)
-	return &Node{lab: l, name: name, id: hashParts(l.opts.Seed, hashString(name)), disk: newMemDisk(), member: i < l.opts.Nodes}
+	n := &Node{lab: l, name: name, id: hashParts(l.opts.Seed, hashString(name)), disk: newMemDisk(), member: i < l.opts.Nodes}
+	if l.opts.Zones > 0 {
+		n.zone = fmt.Sprintf("z%d", i%l.opts.Zones+1)
+	}
+	return n
 }
+
+// RedisAddr returns the address on the lab's network at which the node accepts Redis clients.
+func (n *Node) RedisAddr() string { return n.name + ":" + portRedis }
 
 // Name returns the node's name: n1, n2, and so on.
 func (n *Node) Name() string { return n.name }
@@ -97,7 +109,8 @@ func (n *Node) processOptions(p *nodeProcess, seed uint64) henge.Options {
 	l := n.lab
 	o := henge.Options{
 		Name: n.name, HTTP: n.name + ":" + portHTTP, RPC: n.name + ":" + portRPC, Gossip: n.name + ":" + portGossip,
-		Replicas: l.opts.Replicas, Partitions: minPartitions(l.opts.Nodes + l.opts.Spares), CacheBytes: 1 << 20, Logger: l.opts.Logger,
+		Zone: n.zone, Redis: n.RedisAddr(),
+		Replicas: l.opts.Replicas, Partitions: l.opts.Partitions, CacheBytes: 1 << 20, Logger: l.opts.Logger,
 		Seams: henge.Seams{
 			FS: &ingestionFS{memDisk: n.disk, node: n, seed: seed}, Network: p.host, Clock: p.clock, Seed: seed | 1, Grace: l.opts.Forget.Grace,
 			Membership: func(self ring.Peer) (replication.Membership, error) { return l.Table.Join(p.host, self), nil },

@@ -80,6 +80,46 @@ func (l *Lab) runLayoutChange(s Step) {
 	returning.Wait()
 }
 
+// changeMembers performs a ChangeMembers step. It omits the nodes that an earlier, reverted change has left in another
+// state than the plan expected, and keeps as many members as a key has replicas, because the cluster rejects fewer.
+func (l *Lab) changeMembers(s Step) {
+	ctx := l.ctx
+	select {
+	case l.changeSem <- struct{}{}:
+		defer func() { <-l.changeSem }()
+	case <-ctx.Done():
+		return
+	}
+
+	leaving := slices.DeleteFunc(slices.Clone(s.Leaving), func(name string) bool { return !l.Node(name).isMember() })
+	members := len(l.Members())
+	leaving = leaving[:min(len(leaving), members+len(s.Joining)-min(members, l.opts.Replicas))]
+
+	// Each joining node replaces a leaving one, while there are any.
+	var steps []henge.LayoutStep
+	for _, name := range s.Joining {
+		l.Node(name).setMembership(true, false)
+		if err := l.Node(name).Start(ctx); err != nil {
+			l.recordAsyncError(fmt.Errorf("%v: %w", s, err))
+			return
+		}
+
+		step := henge.LayoutStep{Verb: ring.VerbAdd, Node: name}
+		if len(leaving) > 0 {
+			step = henge.LayoutStep{Verb: ring.VerbReplace, Node: leaving[0], With: name}
+			leaving = leaving[1:]
+		}
+		steps = append(steps, step)
+	}
+	for _, name := range leaving {
+		steps = append(steps, henge.LayoutStep{Verb: ring.VerbRemove, Node: name})
+	}
+
+	if len(steps) > 0 && l.applyWithRetry(ctx, steps...) && l.applyTwist(ctx, s) && l.finishChange(ctx, amendDelay) {
+		l.Sometimes.Saw("a layout change completed: " + string(s.Do))
+	}
+}
+
 // canApplyChange reports whether the layout change s is possible with the current members.
 func (l *Lab) canApplyChange(s Step) bool {
 	node := l.Node(s.Node)
@@ -171,10 +211,10 @@ func (l *Lab) isInLayout(n *Node) bool {
 	return n.isMember() // no running member can be queried for the layout, so use the lab's record of n's membership
 }
 
-// applyWithRetry starts a layout change that consists of the given step, retrying until a member accepts it. It returns
+// applyWithRetry starts a layout change that consists of the given steps, retrying until a member accepts it. It returns
 // false if the lab was closed.
-func (l *Lab) applyWithRetry(ctx context.Context, step henge.LayoutStep) bool {
-	return l.retryOnAnyNode(ctx, func(ctx context.Context, p *henge.Node) bool { return l.applyLayoutStep(ctx, p, step) == nil })
+func (l *Lab) applyWithRetry(ctx context.Context, steps ...henge.LayoutStep) bool {
+	return l.retryOnAnyNode(ctx, func(ctx context.Context, p *henge.Node) bool { return l.applyLayoutStep(ctx, p, steps...) == nil })
 }
 
 // retryOnAnyNode calls the given function on each serving node in turn until it returns true. It returns false if ctx
@@ -194,20 +234,27 @@ func (l *Lab) retryOnAnyNode(ctx context.Context, do func(context.Context, *heng
 	}
 }
 
-// applyLayoutStep starts the layout change step through node, by staging it and applying the resulting plan. If an
-// earlier attempt left a step staged, it applies that one.
-func (l *Lab) applyLayoutStep(ctx context.Context, node *henge.Node, step henge.LayoutStep) error {
+// applyLayoutStep starts a layout change through node, by staging its steps and applying the resulting plan. If an
+// earlier attempt left steps staged, it applies those.
+func (l *Lab) applyLayoutStep(ctx context.Context, node *henge.Node, steps ...henge.LayoutStep) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	layout := node.Layout()
+	layout, step := node.Layout(), steps[0]
 	if layout.Change != nil {
 		if slices.ContainsFunc(layout.Change.Steps, func(s henge.LayoutStep) bool { return s.Verb == step.Verb }) {
 			return nil // only one layout change runs at a time, so the change in progress was started by our earlier attempt
 		}
 		return errors.New("another layout change is in progress")
 	}
+
+	// An attempt that timed out may have started the change, which may be complete by now.
+	isListed := slices.ContainsFunc(layout.Nodes, func(n request.LayoutNode) bool { return n.Name == step.Node })
+	if len(layout.Nodes) > 0 && isListed == (step.Verb == ring.VerbAdd) {
+		return nil
+	}
+
 	if len(layout.Staged) == 0 {
-		if err := node.Stage(ctx, step); err != nil {
+		if err := node.Stage(ctx, steps...); err != nil {
 			return err
 		}
 	}
@@ -236,8 +283,8 @@ func (l *Lab) isLayoutStable() bool {
 	return true
 }
 
-// waitForStableLayout waits until all requested layout changes are complete.
-func (l *Lab) waitForStableLayout(ctx context.Context) error {
+// AwaitStableLayout waits until all requested layout changes are complete.
+func (l *Lab) AwaitStableLayout(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, layoutChangeTimeout)
 	defer cancel()
 	select {

@@ -36,6 +36,11 @@ const (
 	ChangeSwap   Kind = "swap"    // expel Step.Node as dead and replace it with the new node Step.To
 	FaultReturn  Kind = "return"  // bring the expelled node Step.Node back with its old data
 	EndHeal      Kind = "heal"    // remove all network faults
+
+	FaultStall    Kind = "stall"    // give Node's process no CPU for Step.Delay
+	FaultSlowDisk Kind = "slowdisk" // add Step.Delay to each fsync of Node; 0 ends the fault
+	FaultFull     Kind = "full"     // fill the disk of Node to Step.Used percent; 0 ends the fault
+	ChangeMembers Kind = "members"  // add the nodes Step.Joining and decommission Step.Leaving, in one layout change
 )
 
 // Step is one scheduled action of a Plan. See Kind for the fields that each action uses.
@@ -52,6 +57,10 @@ type Step struct {
 	Offset time.Duration `json:"offset,omitempty"`
 	Twist  Twist         `json:"twist,omitempty"`  // for a layout change: how it is interrupted, if at all
 	Return Return        `json:"return,omitempty"` // for ChangeSwap: how the expelled node comes back, if at all
+
+	Used    int      `json:"used,omitempty"`
+	Joining []string `json:"joining,omitempty"`
+	Leaving []string `json:"leaving,omitempty"`
 }
 
 // String returns a human-readable description of the step.
@@ -79,6 +88,14 @@ func (s Step) String() string {
 		return fmt.Sprintf("the disk of %s is rolled back to its copy", s.Node)
 	case ChangeSwap:
 		return fmt.Sprintf("%s replaces %s%s", s.To, s.Node, s.Twist.descriptionSuffix())
+	case FaultStall:
+		return fmt.Sprintf("%s stalls for %v", s.Node, s.Delay)
+	case FaultSlowDisk:
+		return fmt.Sprintf("an fsync of %s takes %v", s.Node, s.Delay)
+	case FaultFull:
+		return fmt.Sprintf("the disk of %s is %d%% full", s.Node, s.Used)
+	case ChangeMembers:
+		return fmt.Sprintf("add %v, remove %v%s", s.Joining, s.Leaving, s.Twist.descriptionSuffix())
 	case FaultReturn:
 		return s.Node + " comes back with its old data"
 	case FaultReset, FaultKill, EndStart, ChangeAdd, ChangeGo:
@@ -129,7 +146,6 @@ func Draw(seed uint64, nodes []string, d time.Duration, faults Faults) Plan {
 			step.Node, step.Kept = pickNode(r, nodes), 100*r.IntN(2)
 			restartAt = at + duration
 			plan = append(plan, Step{At: restartAt, Do: EndStart, Node: step.Node})
-		case EndStart, EndHeal, FaultWipe, FaultClock, FaultCopy, FaultRestore, FaultReturn, ChangeAdd, ChangeGo, ChangeSwap:
 		}
 		plan = append(plan, step)
 		if step.Do == FaultSplit || step.Do == FaultOneWay || step.Do == FaultSlow {
@@ -249,6 +265,12 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 		return node.wipeDisk()
 	case FaultClock:
 		node.setClock(s.Offset)
+	case FaultStall:
+		node.Stall(s.Delay)
+	case FaultSlowDisk:
+		node.SlowDisk(s.Delay)
+	case FaultFull:
+		node.usedPercent.Store(int64(s.Used))
 	case FaultCopy:
 		return node.copyDisk()
 	case FaultRestore:
@@ -261,6 +283,8 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 		return node.reviveExpelled(ctx)
 	case ChangeAdd, ChangeGo, ChangeSwap:
 		l.background.Go(func() { l.runLayoutChange(s) })
+	case ChangeMembers:
+		l.background.Go(func() { l.changeMembers(s) })
 	case EndHeal:
 		l.setLinksDegraded(false)
 		l.Net.Heal()

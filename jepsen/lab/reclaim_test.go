@@ -10,6 +10,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -31,7 +32,7 @@ func TestSimulation_ReclaimExpired(t *testing.T) {
 	nodes := []string{"n1", "n2", "n3", "n4"}
 	all := requireEvents("expired values reclaimed during faults", "a renewal was acknowledged", "a delete was acknowledged", "a live value was checked")
 	all.overSeeds(t, 2*time.Second, 1, func(t *testing.T, seed uint64) {
-		plan := planOrOverride(t, Draw(seed, nodes, length, AllFaults()).With(DrawClocks(seed, nodes, length).withClocksAhead()))
+		plan := capture.PlanOrOverride(t, Draw(seed, nodes, length, AllFaults()).With(DrawClocks(seed, nodes, length).withClocksAhead()))
 		withLab(t, Options{Nodes: len(nodes), Seed: seed, Forget: ForgetSoon()}, func(t *testing.T, l *Lab) {
 			must.Get(l.Nodes()[0].Process().CreateBucket(t.Context(), "sessions", henge.BucketChange{Policy: new("lww")}))(t)
 			planErr := make(chan error, 1)

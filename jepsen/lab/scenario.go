@@ -36,7 +36,7 @@ func (l *Lab) Recover(ctx context.Context) error {
 			}
 		}
 	}
-	if err := l.waitForStableLayout(ctx); err != nil {
+	if err := l.AwaitStableLayout(ctx); err != nil {
 		return err
 	}
 	ready, cancel := context.WithTimeout(ctx, drainTimeout)
@@ -181,19 +181,28 @@ func (l *Lab) checkAfterRepair(ctx context.Context, w Workload) (checker.Report,
 func (l *Lab) buildEvidence(s Scenario, h history.History, report checker.Report, dumps []checker.Dump) (evidence.Run, error) {
 	s.Workload.EnsureDefaults()
 	plan, err := json.MarshalIndent(s.Plan, "", "\t")
+
+	run := l.Evidence()
+	run.Need, run.Plan = s.quorumSize(), plan
+	run.History, run.Report, run.Dumps = h, report, dumps
+	run.Facts = map[string]string{
+		"cluster":  fmt.Sprintf("%d nodes, replication factor %d, %d spare nodes, simulated in one process under virtual time", s.Options.Nodes, s.Options.Replicas, s.Options.Spares),
+		"plan":     fmt.Sprintf("times in plan.json are relative to %v into the run, when the cluster has formed", workloadStart),
+		"workload": fmt.Sprintf("%d clients on %d keys for %v, issuing reads, read-modify-writes and deletes", s.Workload.Clients, s.Workload.Keys, s.Length),
+	}
+	return run, err
+}
+
+// Evidence returns what the lab has recorded so far: the faults, the events and the nodes' counters.
+func (l *Lab) Evidence() evidence.Run {
 	counters := l.countersByNode()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return evidence.Run{
-		Seed: s.Options.Seed, Nodes: l.Names(), Need: s.quorumSize(),
-		Facts: map[string]string{
-			"cluster":  fmt.Sprintf("%d nodes, replication factor %d, %d spare nodes, simulated in one process under virtual time", s.Options.Nodes, s.Options.Replicas, s.Options.Spares),
-			"plan":     fmt.Sprintf("times in plan.json are relative to %v into the run, when the cluster has formed", workloadStart),
-			"workload": fmt.Sprintf("%d clients on %d keys for %v, issuing reads, read-modify-writes and deletes", s.Workload.Clients, s.Workload.Keys, s.Length),
-		},
-		Report: report, Faults: faultIntervals(l.steps, l.Now()), Events: l.Sometimes.Counts(), Counters: counters,
-		Series: l.hintSeries, Dumps: dumps, History: h, Plan: plan,
-	}, err
+		Seed: l.opts.Seed, Nodes: l.Names(), Faults: faultIntervals(l.steps, l.Now()), Events: l.Sometimes.Counts(),
+		Counters: counters, Series: l.hintSeries,
+	}
 }
 
 // executedStep is a step and the time at which it ran.
@@ -227,13 +236,15 @@ func faultIntervals(steps []executedStep, end time.Duration) []evidence.Fault {
 		case FaultKill, FaultPower, ChangeSwap:
 			f.Down = true
 			open[s.Node] = append(open[s.Node], len(list))
-		case FaultClock:
-			finish("clock of "+s.Node, s.at)
-			if s.Offset == 0 {
+		case FaultClock, FaultSlowDisk, FaultFull:
+			name := f.Kind + " of " + s.Node
+			finish(name, s.at)
+			if s.Offset == 0 && s.Delay == 0 && s.Used == 0 {
 				continue
 			}
-			open["clock of "+s.Node] = append(open["clock of "+s.Node], len(list))
-		case FaultReset, FaultWipe, FaultCopy, FaultRestore, FaultReturn, ChangeAdd, ChangeGo:
+			open[name] = append(open[name], len(list))
+		case FaultStall:
+			f.To += s.Delay
 		}
 		list = append(list, f)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -32,16 +33,17 @@ func runScenario(t *testing.T, s Scenario) evidence.Run {
 }
 
 // checkScenario runs s and fails the test unless every checker's verdict is valid. It saves the results as described at
-// captureEvidence.
+// capture.Log.Save.
 func checkScenario(t *testing.T, s Scenario) evidence.Run {
 	t.Helper()
-	s.Plan = planOrOverride(t, s.Plan)
-	keep := captureEvidence(t, &s)
+	s.Plan = capture.PlanOrOverride(t, s.Plan)
+	var log capture.Log
+	s.Options.Logger = cmp.Or(debugLogger(), log.Logger())
 	out := runScenario(t, s)
 	if out.Report.Valid() != checker.Valid {
 		t.Errorf("seed %d, %d operations:\n%v\n%s", s.Options.Seed, len(out.History), out.Report, describeAnomalies(out))
 	}
-	keep(out)
+	log.Save(t, out)
 	return out
 }
 

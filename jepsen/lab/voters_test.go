@@ -109,7 +109,7 @@ func TestVoters_ThreeLostAtOnce(t *testing.T) {
 		}
 		must.Do(t, p.Stage(ctx, expel...))
 		must.Do(t, p.Apply(ctx, must.Get(p.Plan(ctx))(t).Hash))
-		must.Do(t, l.waitForStableLayout(ctx))
+		must.Do(t, l.AwaitStableLayout(ctx))
 		for i := range 100 {
 			must.Get(p.Bucket("default").Get(ctx, fmt.Sprint(i), henge.ReadOptions{}))(t)
 		}

@@ -30,6 +30,11 @@ func (l *Lab) Dump(ctx context.Context, w Workload) []checker.Dump {
 	return l.workloadWorld().Dump(ctx, w, workloadNodes(l.Members()))
 }
 
+// DumpKeys returns what each replica stores for the given keys.
+func (l *Lab) DumpKeys(ctx context.Context, bucket string, keys []string) []checker.Dump {
+	return workload.DumpKeys(ctx, bucket, keys, workloadNodes(l.Members()))
+}
+
 // workloadWorld adapts the lab to package workload.
 func (l *Lab) workloadWorld() *workload.World {
 	return &workload.World{

@@ -11,15 +11,20 @@ import (
 
 // Dump returns the state of every key on each of its primaries, for checker.Converged. It sends the requests to nodes
 // in round-robin order.
-func (w *World) Dump(ctx context.Context, o Options, nodes []Node) (list []checker.Dump) {
+func (w *World) Dump(ctx context.Context, o Options, nodes []Node) []checker.Dump {
 	o.EnsureDefaults()
-	for i, key := range o.AllKeys() {
+	return DumpKeys(ctx, o.Bucket, o.AllKeys(), nodes)
+}
+
+// DumpKeys is like World.Dump, for the given keys.
+func DumpKeys(ctx context.Context, bucket string, keys []string, nodes []Node) (list []checker.Dump) {
+	for i, key := range keys {
 		n := nodes[i%len(nodes)]
-		e, err := n.Process().Explain(ctx, o.Bucket, key)
+		e, err := n.Process().Explain(ctx, bucket, key)
 		if err != nil {
-			list = append(list, checker.Dump{Bucket: o.Bucket, Key: key, Node: n.Name(), Err: err.Error()})
+			list = append(list, checker.Dump{Bucket: bucket, Key: key, Node: n.Name(), Err: err.Error()})
 		}
-		list = append(list, primaryDumps(o.Bucket, key, e)...)
+		list = append(list, primaryDumps(bucket, key, e)...)
 	}
 	return list
 }
