@@ -34,7 +34,7 @@ type simOptions struct {
 // addFlags registers the flags that sim and replay share.
 func (o *simOptions) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.test, "test", "swarm", "simulation to run: "+strings.Join(sortedKeys(simulate.Tests()), ", "))
-	c.Flags().StringVar(&o.binary, "binary", "", "test binary of ./jepsen/lab, from go test -c (default: build it from the current module)")
+	c.Flags().StringVar(&o.binary, "binary", "", "test binary of the simulation's package, from go test -c (default: build it from the current module)")
 	c.Flags().StringVar(&o.out, "out", "jepsen-runs", "directory for reports")
 	c.Flags().DurationVar(&o.timeout, "patience", 5*time.Minute, "timeout for one seed")
 }
@@ -72,7 +72,7 @@ func (a *app) newSimulator(ctx context.Context, o simOptions) (s *simulate.Simul
 	if s.Binary == "" {
 		a.logf("building the simulation")
 		s.Binary = filepath.Join(dir, "lab.test")
-		if err := simulate.Build(ctx, s.Binary); err != nil {
+		if err := simulate.Build(ctx, test, s.Binary); err != nil {
 			return nil, nil, errors.Join(err, os.RemoveAll(dir))
 		}
 	}
@@ -123,7 +123,7 @@ func (a *app) printSummary(o simOptions, t simulate.Tally, took time.Duration) e
 		e := t.Events[name]
 		fmt.Fprintf(w, "%s\t%d\t%d of %d\n", name, e.Times, e.Seeds, t.Seeds) //nolint:errcheck // Flush returns the error
 	}
-	if err := w.Flush(); err != nil {
+	if err := errors.Join(w.Flush(), a.printPairs(o, t)); err != nil {
 		return err
 	}
 	slices.SortFunc(t.Failed, func(a, b simulate.Outcome) int { return int(int64(a.Seed) - int64(b.Seed)) })
@@ -134,6 +134,34 @@ func (a *app) printSummary(o simOptions, t simulate.Tally, took time.Duration) e
 	}
 	_, err := fmt.Fprintf(a.std.out, "\n%d seeds of %s from %d, %d operations, in %v: %d failed\n",
 		t.Seeds, o.test, o.from, t.Operations, took.Round(time.Second), len(t.Failed))
+	return err
+}
+
+// maxPrintedPairs is the number of pairs in the summary. There are more than a thousand.
+const maxPrintedPairs = 15
+
+// printPairs prints the pairs of features and faults that overlapped in the fewest seeds, and saves all of them.
+func (a *app) printPairs(o simOptions, t simulate.Tally) error {
+	if len(t.Pairs) == 0 {
+		return nil
+	}
+
+	var lines []string
+	missed := 0
+	for _, pair := range t.PairNames() {
+		lines = append(lines, fmt.Sprintf("%d\t%s\n", t.Pairs[pair], pair))
+		if t.Pairs[pair] == 0 {
+			missed++
+		}
+	}
+
+	path := filepath.Join(o.out, "pairs.tsv")
+	if err := os.WriteFile(path, []byte(strings.Join(lines, "")), 0o644); err != nil {
+		return fmt.Errorf("save the coverage of pairs: %w", err)
+	}
+
+	_, err := fmt.Fprintf(a.std.out, "\nseeds\tpair (rarest first)\n%s%d of %d pairs never overlapped; %s lists all\n",
+		strings.Join(lines[:min(len(lines), maxPrintedPairs)], ""), missed, len(lines), path)
 	return err
 }
 

@@ -23,6 +23,7 @@ type Run struct {
 	Report   checker.Report    `json:"report"`
 	Faults   []Fault           `json:"faults,omitempty"`
 	Events   map[string]int    `json:"events,omitempty"`   // how often each situation that the test aims to reach occurred
+	Pairs    map[string]bool   `json:"pairs,omitempty"`    // for each pair of features and faults that can overlap, whether it did
 	Counters map[string]Counts `json:"counters,omitempty"` // final metric values, by node
 	Series   []Series          `json:"series,omitempty"`   // measurements over time
 	Dumps    []checker.Dump    `json:"dumps,omitempty"`    // final replica states

@@ -26,6 +26,11 @@ const (
 	Put    F = "put"
 	Delete F = "delete"
 	Fault  F = "fault"
+
+	Renew  F = "renew"  // changes the TTL of a value
+	Update F = "update" // edits a document or increments a counter
+	Lock   F = "lock"   // acquires a lock
+	Admin  F = "admin"  // an operator's command, such as a backup
 )
 
 // Final is the session of the final reads, which query all replicas after all faults have been healed.
@@ -85,6 +90,8 @@ type Op struct {
 	// whether the write may have been applied.
 	Err     string `json:"err,omitempty"`
 	Outcome string `json:"outcome,omitempty"`
+	// Detail is free-form text for the reader, such as the request's options or the error message.
+	Detail string `json:"detail,omitempty"`
 }
 
 // Writes reports whether the operation is a put or a delete.
@@ -95,7 +102,7 @@ func (o *Op) Check() error {
 	switch {
 	case !slices.Contains([]Type{Invoke, OK, Fail, Info}, o.Type):
 		return fmt.Errorf("operation %d: unknown type %q", o.Index, o.Type)
-	case !slices.Contains([]F{Get, Put, Delete, Fault}, o.F):
+	case !slices.Contains([]F{Get, Put, Delete, Fault, Renew, Update, Lock, Admin}, o.F):
 		return fmt.Errorf("operation %d: unknown function %q", o.Index, o.F)
 	case (o.F == Fault) != (o.Process == NoProcess):
 		return fmt.Errorf("operation %d: %s by process %d is not allowed: faults, and only faults, have process -1", o.Index, o.F, o.Process)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -158,12 +159,19 @@ func (wal *memWAL) bufferWrite(write func() (int, error)) {
 
 // Sync makes all previous writes durable.
 func (wal *memWAL) Sync() error {
-	time.Sleep(time.Duration(wal.disk.syncDelay.Load())) //nolint:forbidigo // an fsync cannot be interrupted
+	if delay := time.Duration(wal.disk.syncDelay.Load()); delay > 0 && !isRotatingWAL() {
+		time.Sleep(delay) //nolint:forbidigo // an fsync cannot be interrupted
+	}
+
 	wal.disk.mu.Lock()
 	defer wal.disk.mu.Unlock()
 	wal.syncDeferred = true
 	return wal.flushLocked()
 }
+
+// isRotatingWAL reports whether Pebble is closing a WAL on this goroutine. It then holds a mutex for which other writers
+// wait, and virtual time cannot pass while a goroutine waits for a mutex, so a delay would hang the simulation.
+func isRotatingWAL() bool { return bytes.Contains(debug.Stack(), []byte(".rotateWAL(")) }
 
 // SyncData is equivalent to Sync.
 func (wal *memWAL) SyncData() error { return wal.Sync() }

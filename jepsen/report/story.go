@@ -206,6 +206,8 @@ func describeOperation(p history.Pair) string {
 		fmt.Fprintf(&b, "client %d puts %q%s at %s", o.Process, o.Value, strict, o.Node)
 	case history.Delete:
 		fmt.Fprintf(&b, "client %d deletes (as %q)%s at %s", o.Process, o.Value, strict, o.Node)
+	case history.Renew, history.Update, history.Lock, history.Admin:
+		fmt.Fprintf(&b, "client %d: %s %q%s at %s", o.Process, o.F, o.Value, strict, o.Node)
 	case history.Get, history.Fault:
 		what := "reads"
 		if o.Session == history.Final {
@@ -223,6 +225,9 @@ func describeOperation(p history.Pair) string {
 	}
 	if o.Expires > 0 {
 		fmt.Fprintf(&b, ", expiring at %s", formatSeconds(o.Expires))
+	}
+	if o.Detail != "" {
+		fmt.Fprintf(&b, " (%s)", o.Detail)
 	}
 	b.WriteString("; ")
 	b.WriteString(describeCompletion(p))

@@ -46,6 +46,7 @@ type Tally struct {
 	Operations int
 	Failed     []Outcome
 	Events     map[string]Event
+	Pairs      map[string]int // for each possible pair of features and faults, the seeds in which the two overlapped
 }
 
 // Event counts how often one kind of event occurred across the simulated runs.
@@ -62,7 +63,17 @@ func (t *Tally) Add(o Outcome) {
 	}
 	if t.Events == nil {
 		t.Events = make(map[string]Event)
+		t.Pairs = make(map[string]int)
 	}
+
+	for pair, overlapped := range o.Run.Pairs {
+		seeds := t.Pairs[pair]
+		if overlapped {
+			seeds++
+		}
+		t.Pairs[pair] = seeds
+	}
+
 	for name, n := range o.Run.Events {
 		if n > 0 {
 			e := t.Events[name]
@@ -82,5 +93,12 @@ func (t *Tally) Add(o Outcome) {
 func (t *Tally) Names() []string {
 	return slices.SortedFunc(maps.Keys(t.Events), func(a, b string) int {
 		return cmp.Or(cmp.Compare(t.Events[a].Seeds, t.Events[b].Seeds), cmp.Compare(a, b))
+	})
+}
+
+// PairNames returns the names of the pairs, rarest first.
+func (t *Tally) PairNames() []string {
+	return slices.SortedFunc(maps.Keys(t.Pairs), func(a, b string) int {
+		return cmp.Or(cmp.Compare(t.Pairs[a], t.Pairs[b]), cmp.Compare(a, b))
 	})
 }

@@ -133,6 +133,7 @@ func TestResolveTest_KnownNames(t *testing.T) {
 	}
 	source := ""
 	files := must.Get(filepath.Glob("../../../../jepsen/lab/*_test.go"))(t)
+	files = append(files, must.Get(filepath.Glob("../../../../jepsen/internal/combined/*_test.go"))(t)...)
 	for _, file := range files {
 		raw := must.Get(os.ReadFile(file))(t)
 		source += string(raw)

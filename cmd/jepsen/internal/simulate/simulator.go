@@ -17,17 +17,23 @@ import (
 	"github.com/hengedb/henge/jepsen/evidence"
 )
 
-// labPackage is the package whose tests are the simulations.
-const labPackage = "github.com/hengedb/henge/jepsen/lab"
+// packageOf returns the package that has a simulation's test function.
+func packageOf(test string) string {
+	if test == Tests()["combined"] {
+		return "github.com/hengedb/henge/jepsen/internal/combined"
+	}
+	return "github.com/hengedb/henge/jepsen/lab"
+}
 
 // Tests maps the short name of each simulation to its test function.
 func Tests() map[string]string {
 	return map[string]string{
-		"brief":   "TestSimulation_Brief",         // three nodes for ten seconds, to cover many seeds
-		"swarm":   "TestSimulation_Swarm",         // five nodes, with a subset of the faults per seed
-		"changes": "TestSimulation_LayoutChanges", // with joins, removals and replacements
-		"forgets": "TestSimulation_GC",            // with garbage collection of deleted keys
-		"feeds":   "TestSimulation_ChangeFeed",    // with change feed consumers, one of which loses its access token
+		"combined": "TestSimulation_Combined",      // a subset of all features, settings and faults per seed
+		"brief":    "TestSimulation_Brief",         // three nodes for ten seconds, to cover many seeds
+		"swarm":    "TestSimulation_Swarm",         // five nodes, with a subset of the faults per seed
+		"changes":  "TestSimulation_LayoutChanges", // with joins, removals and replacements
+		"forgets":  "TestSimulation_GC",            // with garbage collection of deleted keys
+		"feeds":    "TestSimulation_ChangeFeed",    // with change feed consumers, one of which loses its access token
 	}
 }
 
@@ -44,18 +50,18 @@ var legacyTests = map[string]string{
 // ResolveTest returns the test function for a simulation's short, full or legacy name.
 func ResolveTest(name string) (test string, err error) {
 	for short, test := range Tests() {
-		if name == short || name == test || name == legacyTests[short] {
+		if name == short || name == test || name != "" && name == legacyTests[short] {
 			return test, nil
 		}
 	}
 	return "", fmt.Errorf("unknown simulation %q", name)
 }
 
-// Build compiles the simulations into binary. The working directory must be inside the module.
-func Build(ctx context.Context, binary string) error {
-	output, err := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, labPackage).CombinedOutput()
+// Build compiles the simulation with the given test function into binary. The working directory must be inside the module.
+func Build(ctx context.Context, test, binary string) error {
+	output, err := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, packageOf(test)).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("build %s: %w\n%s", labPackage, err, output)
+		return fmt.Errorf("build %s: %w\n%s", packageOf(test), err, output)
 	}
 	return nil
 }

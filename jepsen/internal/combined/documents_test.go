@@ -1,0 +1,87 @@
+package combined
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// document is a value in the merge bucket. Each update adds its ID to the set and increments the counter.
+type document struct {
+	Count    int64    `json:"count"`
+	Elements []string `json:"elements"`
+}
+
+// editDocument sends an update. Every third one also removes an element that it has read.
+func editDocument(c *session) {
+	c.bucket = documentBucket
+	var removes string
+	if c.r.IntN(3) == 0 {
+		if _, ok := c.readAndThink(); ok && len(c.last.shown) > 0 {
+			removes = pick(c.r, c.last.shown...).id
+		}
+	}
+
+	o := c.start(history.Update, c.key)
+	edits := []henge.Edit{henge.Inc("count", 1), henge.Add("elements", o.id)}
+	if o.removes = removes; removes != "" {
+		edits = append(edits, henge.Remove("elements", removes))
+		o.seen = []version{{id: removes}}
+	}
+
+	var receipt henge.Receipt
+	err := c.call(func(n *henge.Node) (err error) {
+		receipt, err = n.Bucket(c.bucket).MergeWith(c.ctx, c.key, c.writeOptions(henge.WriteOptions{}), edits...)
+		return err
+	})
+	c.finishWrite(o, receipt, err)
+}
+
+// checkDocuments checks that every increment counts once, and that a set has what was added and not removed.
+func checkDocuments(m *model, result *checker.Result) {
+	for _, k := range m.keysOf(documentBucket) {
+		for _, read := range k.reads {
+			result.Stats["reads"]++
+			var required, possible int64
+			for _, o := range k.updates {
+				if o.mayHaveEffect() && o.began <= read.ended {
+					possible++
+				}
+				if mustSee(read, o) {
+					required++
+				}
+				checkElement(result, k, read, o)
+			}
+
+			if read.number < required || read.number > possible {
+				report(result, fmt.Sprintf("%v returned the count %d, but %d to %d increments took effect", read, read.number, required, possible), read)
+			}
+		}
+	}
+}
+
+// checkElement checks whether a read is right about the element that one update has added.
+func checkElement(result *checker.Result, k *keyHistory, read, add *operation) {
+	isShown := slices.ContainsFunc(read.shown, func(v version) bool { return v.id == add.id })
+	if isShown && !add.mayHaveEffect() {
+		report(result, fmt.Sprintf("%v returned the element of %v, which was rejected", read, add), add, read)
+	}
+
+	mayBeRemoved := false
+	for _, o := range k.updates {
+		if o.removes != add.id {
+			continue
+		}
+		mayBeRemoved = mayBeRemoved || o.mayHaveEffect()
+		if isShown && mustSee(o, add) && mustSee(read, o) {
+			report(result, fmt.Sprintf("%v returned an element that %v had removed", read, o), add, o, read)
+		}
+	}
+
+	if !isShown && !mayBeRemoved && mustSee(read, add) {
+		report(result, fmt.Sprintf("%v lacks the element of %v", read, add), add, read)
+	}
+}

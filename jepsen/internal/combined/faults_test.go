@@ -1,0 +1,320 @@
+package combined
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/lab"
+)
+
+// faultKind is a fault or a layout change that a plan may contain.
+type faultKind struct {
+	name   string
+	chance float64 // the share of the seeds that may use it
+	// draw adds the fault to the plan, or does nothing if the cluster cannot tolerate it.
+	draw     func(*planner, incident)
+	isChange bool
+}
+
+func faultKinds() []faultKind {
+	return []faultKind{
+		{name: "split", chance: 0.7, draw: (*planner).split},
+		{name: "isolation", chance: 0.6, draw: (*planner).isolate},
+		{name: "oneway", chance: 0.4, draw: (*planner).cutLinks},
+		{name: "slow", chance: 0.25, draw: (*planner).slowLinks},
+		{name: "reset", chance: 0.25, draw: (*planner).reset},
+		{name: "kill", chance: 0.35, draw: (*planner).kill},
+		{name: "power", chance: 0.35, draw: (*planner).powerOff},
+		{name: "zone loss", chance: 0.3, draw: (*planner).loseZone},
+		{name: "stall", chance: 0.25, draw: (*planner).stall},
+		{name: "slowdisk", chance: 0.25, draw: (*planner).slowDisk},
+		{name: "full", chance: 0.2, draw: (*planner).fillDisk},
+		{name: "clock", chance: 0.4, draw: (*planner).stepClock},
+		{name: "wipe", chance: 0.2, draw: (*planner).wipeDisk},
+		{name: "restore", chance: 0.15, draw: (*planner).rollBackDisk},
+		{name: "growth", chance: 0.4, draw: (*planner).grow, isChange: true},
+		{name: "shrinkage", chance: 0.3, draw: (*planner).shrink, isChange: true},
+		{name: "replacement", chance: 0.25, draw: (*planner).replaceOne, isChange: true},
+		{name: "replacement of all", chance: 0.25, draw: (*planner).replaceAll, isChange: true},
+		{name: "expulsion", chance: 0.15, draw: (*planner).expel, isChange: true},
+	}
+}
+
+type drawnFault struct {
+	name string
+	from time.Duration // relative to the start of the plan
+}
+
+// incident is a period in which one or more faults strike the same node.
+type incident struct {
+	from, to time.Duration
+	victim   string
+}
+
+// planner draws a plan. It tracks the members that the cluster will have if no layout change is reverted.
+type planner struct {
+	*config
+	r       *rand.Rand
+	members []string
+	named   int // the number of nodes that the plan has used
+
+	lostDisk     bool          // at most one disk is lost, because one of two acknowledging replicas must survive
+	isFixed      bool          // no further layout change is possible
+	wasSmall     bool          // keys have had fewer than three replicas, or a change may have been reverted
+	clockRightAt time.Duration // from then on, no node remembers a wrong clock
+}
+
+// drawPlan draws a series of incidents. Layout changes begin near an incident, because they take only seconds.
+func (c *config) drawPlan(r *rand.Rand) {
+	p := &planner{config: c, r: r}
+	p.members = p.newNodes(c.options.Nodes)
+
+	var faults, changes []faultKind
+	for _, k := range faultKinds() {
+		switch {
+		case c.enabled[k.name] && k.isChange:
+			changes = append(changes, k)
+		case c.enabled[k.name]:
+			faults = append(faults, k)
+		}
+	}
+
+	// A bad machine suffers most incidents, and its clock may be wrong from the start.
+	badMachine := pick(r, p.members...)
+	if c.enabled[withBadMachine] && c.enabled["clock"] {
+		p.stepClock(incident{time.Second, runLength, badMachine})
+	}
+
+	// The run begins without faults, because some guarantees hold only then.
+	for at := between(r, 3*time.Second, 9*time.Second); at < runLength-2*time.Second; {
+		length := pick(r, between(r, 100*time.Millisecond, time.Second), between(r, time.Second, 5*time.Second), between(r, 5*time.Second, 15*time.Second), between(r, 8*time.Second, 15*time.Second))
+		in := incident{from: at, to: min(at+length, runLength), victim: pick(r, p.members...)}
+		if c.enabled[withBadMachine] && slices.Contains(p.members, badMachine) {
+			in.victim = badMachine
+		}
+		p.wasSmall = p.wasSmall || min(len(p.members), c.options.Replicas) < 3
+
+		for _, i := range r.Perm(len(faults))[:min(len(faults), 1+r.IntN(3))] {
+			steps := len(c.plan)
+			faults[i].draw(p, in)
+			if len(c.plan) > steps {
+				c.drawnFaults = append(c.drawnFaults, drawnFault{faults[i].name, in.from})
+			}
+		}
+		if len(changes) > 0 && !p.isFixed && r.IntN(3) > 0 {
+			change := in
+			change.from += between(r, -1000*time.Millisecond, time.Second)
+			pick(r, changes...).draw(p, change)
+		}
+		at = in.to + between(r, 1600*time.Millisecond, 5*time.Second)
+	}
+
+	c.options.Spares = p.named - c.options.Nodes
+	c.plan = c.plan.With(nil)
+
+	// The nodes that join later are not known when a split is drawn, so assign them to its sides now.
+	for _, s := range c.plan {
+		for i := 1; s.Do == lab.FaultSplit && i <= p.named; i++ {
+			if name := nodeName(i); !slices.Contains(slices.Concat(s.Groups...), name) {
+				side := r.IntN(2)
+				if len(s.Groups[0]) == 1 {
+					side = 1
+				}
+				s.Groups[side] = append(s.Groups[side], name)
+			}
+		}
+	}
+}
+
+func nodeName(i int) string { return fmt.Sprintf("n%d", i) }
+
+func (p *planner) newNodes(count int) (names []string) {
+	for range count {
+		p.named++
+		names = append(names, nodeName(p.named))
+	}
+	return names
+}
+
+func (p *planner) add(at time.Duration, s lab.Step) {
+	s.At = at
+	p.plan = append(p.plan, s)
+}
+
+// during adds a fault and the step that ends it.
+func (p *planner) during(in incident, fault, end lab.Step) {
+	p.add(in.from, fault)
+	p.add(in.to, end)
+}
+
+func (p *planner) shuffledMembers() []string {
+	names := slices.Clone(p.members)
+	p.r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	return names
+}
+
+func without(names []string, omit ...string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(omit, name) })
+}
+
+func (p *planner) cutOff(in incident, side ...string) {
+	p.during(in, lab.Step{Do: lab.FaultSplit, Groups: [][]string{slices.Clone(side), without(p.members, side...)}}, lab.Step{Do: lab.EndHeal})
+}
+
+func (p *planner) split(in incident) {
+	others := without(p.shuffledMembers(), in.victim)
+	p.cutOff(in, append([]string{in.victim}, others[:max(0, len(p.members)/2-1)]...)...)
+}
+
+func (p *planner) isolate(in incident) { p.cutOff(in, in.victim) }
+
+func (p *planner) cutLinks(in incident) {
+	others := without(p.shuffledMembers(), in.victim)
+	for _, other := range others[:min(len(others), 1+p.r.IntN(2))] {
+		cut := pick(p.r, lab.Step{From: in.victim, To: other}, lab.Step{From: other, To: in.victim})
+		cut.Do = lab.FaultOneWay
+		p.during(in, cut, lab.Step{Do: lab.EndHeal})
+	}
+}
+
+func (p *planner) slowLinks(in incident) {
+	slow := lab.Step{Do: lab.FaultSlow, Node: in.victim, Delay: between(p.r, time.Millisecond, 80*time.Millisecond), Loss: 0.3 * p.r.Float64()}
+	p.during(in, slow, lab.Step{Do: lab.EndHeal})
+}
+
+func (p *planner) reset(in incident) {
+	p.add(pick(p.r, in.from, in.to-1), lab.Step{Do: lab.FaultReset, Node: in.victim})
+}
+
+func (p *planner) kill(in incident) {
+	p.during(in, lab.Step{Do: lab.FaultKill, Node: in.victim}, lab.Step{Do: lab.EndStart, Node: in.victim})
+}
+
+func (p *planner) powerOff(in incident) {
+	p.during(in, lab.Step{Do: lab.FaultPower, Node: in.victim}, lab.Step{Do: lab.EndStart, Node: in.victim})
+}
+
+// loseZone cuts off all members of one zone, or their power. Without zones, all members lose power.
+func (p *planner) loseZone(in incident) {
+	zones := max(1, p.options.Zones)
+	var lost []string
+	for i := 1 + p.r.IntN(zones); i <= p.named; i += zones {
+		lost = append(lost, nodeName(i))
+	}
+
+	if len(lost) > 0 && zones > 1 && p.r.IntN(2) == 0 {
+		p.cutOff(in, lost...)
+		return
+	}
+	if zones == 1 {
+		in.to = min(in.to, in.from+time.Second)
+	}
+	for i, name := range lost {
+		p.powerOff(incident{in.from, in.to + time.Duration(i)*time.Millisecond, name})
+	}
+}
+
+func (p *planner) stall(in incident) {
+	p.add(in.from, lab.Step{Do: lab.FaultStall, Node: in.victim, Delay: min(in.to-in.from, 5*time.Second)})
+}
+
+func (p *planner) slowDisk(in incident) {
+	slow := lab.Step{Do: lab.FaultSlowDisk, Node: in.victim, Delay: pick(p.r, 20*time.Millisecond, 200*time.Millisecond, maxSyncDelay)}
+	p.during(in, slow, lab.Step{Do: lab.FaultSlowDisk, Node: in.victim})
+}
+
+const maxSyncDelay = 1500 * time.Millisecond
+
+func (p *planner) fillDisk(in incident) {
+	p.options.DiskBytes = 64 << 20
+	p.during(in, lab.Step{Do: lab.FaultFull, Node: in.victim, Used: pick(p.r, 95, 100)}, lab.Step{Do: lab.FaultFull, Node: in.victim})
+}
+
+// stepClock makes one clock wrong, mostly by less than the skew that the cluster tolerates.
+func (p *planner) stepClock(in incident) {
+	if in.from < p.clockRightAt {
+		return
+	}
+	p.clockRightAt = in.to + 20*time.Second
+
+	offset := pick(p.r, 3*time.Second, 50*time.Second, 50*time.Second, 50*time.Second, -3*time.Second, -50*time.Second, 3*time.Minute, -3*time.Minute)
+	in.from -= burstLead + time.Millisecond // so that the burst of requests before the incident's other faults sees the wrong clock
+	p.during(in, lab.Step{Do: lab.FaultClock, Node: in.victim, Offset: offset}, lab.Step{Do: lab.FaultClock, Node: in.victim})
+}
+
+// mayLoseDisk reports whether every acknowledged write has a second copy, and if so, rules out further losses.
+func (p *planner) mayLoseDisk() bool {
+	if p.lostDisk || p.wasSmall {
+		return false
+	}
+	p.lostDisk = true
+	return true
+}
+
+// wipeDisk relies on auto_join to replace the node, which would also add the spares of a layout change.
+func (p *planner) wipeDisk(in incident) {
+	if p.hasChanges() || !p.mayLoseDisk() {
+		return
+	}
+	p.isFixed = true
+	p.options.Forget.Silent = 10 * time.Second
+
+	p.kill(in)
+	p.add(in.from+time.Millisecond, lab.Step{Do: lab.FaultWipe, Node: in.victim})
+}
+
+func (p *planner) rollBackDisk(in incident) {
+	if p.hasChanges() || !p.mayLoseDisk() {
+		return
+	}
+	p.isFixed = true
+
+	p.add(between(p.r, 0, in.from), lab.Step{Do: lab.FaultCopy, Node: in.victim})
+	p.kill(in)
+	p.add(in.from+time.Millisecond, lab.Step{Do: lab.FaultRestore, Node: in.victim})
+}
+
+func (p *planner) hasChanges() bool { return slices.ContainsFunc(p.plan, isLayoutChange) }
+
+func isLayoutChange(s lab.Step) bool { return s.Do == lab.ChangeMembers || s.Do == lab.ChangeSwap }
+
+// changeMembers adds a layout change, unless there are too few spares for it. The cluster rejects a change that
+// would lower the number of replicas, so only a revert does that.
+func (p *planner) changeMembers(in incident, joining int, leaving []string) {
+	size := len(p.members) + joining - len(leaving)
+	if p.named+joining > maxNodes || size < min(len(p.members), p.options.Replicas) || size > 7 {
+		return
+	}
+
+	step := lab.Step{Do: lab.ChangeMembers, Joining: p.newNodes(joining), Leaving: leaving, Twist: pick(p.r, "", "", "", "", lab.TwistPause, lab.TwistRevert)}
+	if step.Twist == lab.TwistRevert && p.lostDisk {
+		step.Twist = ""
+	}
+	p.wasSmall = p.wasSmall || step.Twist == lab.TwistRevert
+	p.members = append(without(p.members, leaving...), step.Joining...)
+	p.add(in.from, step)
+}
+
+func (p *planner) grow(in incident) { p.changeMembers(in, pick(p.r, 1, 2, 2), nil) }
+
+func (p *planner) shrink(in incident) {
+	p.changeMembers(in, 0, p.shuffledMembers()[:min(len(p.members), pick(p.r, 1, 2, 2))])
+}
+
+func (p *planner) replaceOne(in incident) { p.changeMembers(in, 1, p.shuffledMembers()[:1]) }
+
+func (p *planner) replaceAll(in incident) { p.changeMembers(in, len(p.members), p.members) }
+
+// expel replaces a member that has died, and may bring it back later. It comes first, because the member could
+// otherwise die while an earlier change still needs it.
+func (p *planner) expel(in incident) {
+	if p.hasChanges() || !p.mayLoseDisk() {
+		return
+	}
+
+	dead, spare := pick(p.r, p.members...), p.newNodes(1)[0]
+	p.members = append(without(p.members, dead), spare)
+	p.add(in.from, lab.Step{Do: lab.ChangeSwap, Node: dead, To: spare, Return: pick(p.r, "", lab.ReturnStart, lab.ReturnLink)})
+}

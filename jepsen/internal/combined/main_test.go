@@ -1,0 +1,53 @@
+package combined
+
+import (
+	"os"
+	"runtime"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/capture"
+	"github.com/hengedb/henge/jepsen/seeds"
+)
+
+// TestMain uses one CPU, because a simulation's goroutines mostly wait for each other.
+func TestMain(m *testing.M) {
+	if os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(1)
+	}
+	must.RaiseGOGC()
+	os.Exit(m.Run())
+}
+
+// Every guarantee of the manual holds for any combination of features, settings and faults.
+func TestSimulation_Combined(t *testing.T) {
+	must.SkipIfShort(t)
+	// Expired values still hold a quota, which docs/buckets.md describes.
+	seeds.Over(t, 0, 3, func(t *testing.T, seed uint64) { checkSeed(t, seed, preset{"quotas": false}) })
+}
+
+func checkSeed(t *testing.T, seed uint64, forced preset) {
+	t.Helper()
+	c := drawConfig(seed, forced)
+	c.plan = capture.PlanOrOverride(t, c.plan)
+
+	var log capture.Log
+	var out evidence.Run
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var err error
+		if out, err = simulate(t.Context(), c, dir, log.Logger()); err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
+
+		// Save inside the bubble, because it panics if a goroutine is left.
+		log.Save(t, out)
+	})
+
+	if out.Report.Valid() != checker.Valid {
+		t.Errorf("seed %d, %s:\n%v", seed, out.Facts["cluster"], out.Report)
+	}
+}

@@ -1,0 +1,216 @@
+package combined
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// never is the expiry of a value without a TTL. It leaves room for adding to it.
+const never = time.Duration(math.MaxInt64 / 2)
+
+// version is one value of a key, as a read returned it.
+type version struct {
+	id      string        // of the write
+	dot     string        // tells apart the copies of a write that was applied twice; empty if unknown
+	expires time.Duration // 0 if unknown
+}
+
+// operation is one request. All times are true times since the start of the run.
+type operation struct {
+	feature      string
+	f            history.F
+	bucket, key  string
+	node         string
+	began, ended time.Duration
+	outcome      history.Type
+	code         string // of the error
+	detail       string
+	replicas     []henge.ReplicaResult
+	side         int // see history.Op.Side; 0 if it changed during the request
+
+	id      string    // identifies a write, and begins its value
+	seen    []version // what a write's context or condition covers
+	isBlind bool      // a write that replaces whatever its coordinator finds
+	// isConditional marks a write that requires the key's versions to be exactly those in seen.
+	isConditional bool
+	hasContext    bool
+
+	// The expiry that a put or renewal sets: after ttl if that is not 0, and otherwise at expiresAt.
+	ttl, expiresAt time.Duration
+	keepsExpiry    bool // a put that inherits the expiry of the value that it replaces
+
+	shown   []version     // what a read returned
+	asOf    time.Duration // when a read judged expiry, if later than it ended
+	isFinal bool          // a read of the converged state
+	isCache bool          // a read that may miss the expiry of a value, and TTL renewals
+
+	number  int64         // a counter's value, or a fencing token
+	removes string        // the element that an update removes from its document
+	heldTo  time.Duration // when the holder of a lock stopped relying on it
+
+	quorums         quorums // in effect, with the bucket's defaults applied
+	usedNoFallbacks bool
+
+	// Set by the model. See the package comment.
+	isDurable, isStrong, isExclusive bool
+	index                            int           // of the invocation in the history
+	earliestExpiry                   time.Duration // caches model.earliestExpiry
+}
+
+func (o *operation) isOK() bool { return o.outcome == history.OK }
+
+func (o *operation) mayHaveEffect() bool { return o.outcome != history.Fail }
+
+func (o *operation) isWrite() bool { return o.f == history.Put || o.f == history.Delete }
+
+func (o *operation) String() string {
+	return fmt.Sprintf("%s %s (%s) at %.3fs", o.f, o.id, o.feature, o.began.Seconds())
+}
+
+// anomaly is a violation that a client noticed by itself.
+type anomaly struct {
+	checker string
+	op      *operation // may be nil
+	text    string
+}
+
+// layoutSample is the cluster's layout from some time on.
+type layoutSample struct {
+	from time.Duration
+	henge.Layout
+}
+
+// recorder collects what happens in a run. An operation belongs to its client until the run ends.
+type recorder struct {
+	opened time.Time
+
+	mu        sync.Mutex // guards the fields below
+	ops       []*operation
+	anomalies []anomaly
+	changes   []evidence.Fault // layout changes, for as long as they were in progress
+	removals  []time.Duration  // when those that remove a member began
+	layouts   []layoutSample
+	written   map[string][]string // by bucket: the keys that a client has tried to write
+}
+
+func (r *recorder) now() time.Duration { return time.Since(r.opened) }
+
+// expiryOf converts an expiry to the time since the start of the run.
+func (r *recorder) expiryOf(t time.Time) time.Duration {
+	if t.IsZero() {
+		return never
+	}
+	return t.Sub(r.opened)
+}
+
+// begin records the invocation of o. Its outcome is unknown until the client sets it.
+func (r *recorder) begin(o *operation) *operation {
+	o.began, o.ended, o.outcome = r.now(), r.now(), history.Info
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ops = append(r.ops, o)
+	if r.written == nil {
+		r.written = make(map[string][]string)
+	}
+	if o.f != history.Get && o.key != "" && !slices.Contains(r.written[o.bucket], o.key) {
+		r.written[o.bucket] = append(r.written[o.bucket], o.key)
+	}
+	return o
+}
+
+func (r *recorder) usedKeys(bucket string) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Sorted(slices.Values(r.written[bucket]))
+}
+
+func (r *recorder) addAnomaly(checker string, o *operation, format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.anomalies = append(r.anomalies, anomaly{checker, o, fmt.Sprintf(format, args...)})
+}
+
+// buildHistory merges the operations into a history of the faults, and sets their indexes.
+func (r *recorder) buildHistory(faults history.History) history.History {
+	type entry struct {
+		history.Op
+		source *operation
+	}
+	var entries []entry
+	for _, fault := range faults {
+		entries = append(entries, entry{Op: fault})
+	}
+
+	// Each operation is assigned to the first client that is idle.
+	slices.SortStableFunc(r.ops, func(a, b *operation) int { return cmp.Compare(a.began, b.began) })
+	var busyUntil []time.Duration
+	for _, o := range r.ops {
+		client := slices.IndexFunc(busyUntil, func(t time.Duration) bool { return t < o.began })
+		if client < 0 {
+			client = len(busyUntil)
+			busyUntil = append(busyUntil, 0)
+		}
+		busyUntil[client] = o.ended
+
+		invocation, completion := o.historyOps(client)
+		entries = append(entries, entry{invocation, o}, entry{Op: completion})
+	}
+
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.T, b.T) })
+	h := make(history.History, len(entries))
+	for i, e := range entries {
+		h[i] = e.Op
+		h[i].Index = i
+		if e.source != nil {
+			e.source.index = i
+		}
+	}
+	return h
+}
+
+func (o *operation) historyOps(client int) (invocation, completion history.Op) {
+	invocation = history.Op{
+		Process: client, Type: history.Invoke, F: o.f, Bucket: o.bucket, Key: o.key, Value: o.id, Node: o.node, T: o.began,
+		Blind: o.isBlind, Tagged: o.isConditional, Strict: o.quorums.strict == henge.On, Side: o.side,
+		Detail: fmt.Sprintf("%s, r=%v w=%v", o.feature, o.quorums.r, o.quorums.w),
+	}
+	if o.quorums.unsynced == henge.On {
+		invocation.Detail += " unsynced"
+	}
+	if o.isFinal {
+		invocation.Session = history.Final
+	}
+	if o.ttl > 0 {
+		invocation.Expires = o.began + o.ttl
+	} else if o.expiresAt != never {
+		invocation.Expires = o.expiresAt
+	}
+	for _, v := range o.seen {
+		invocation.Saw = append(invocation.Saw, v.id)
+	}
+
+	completion = history.Op{
+		Process: client, Type: o.outcome, F: o.f, Bucket: o.bucket, Key: o.key, Value: o.id, Node: o.node, T: o.ended,
+		Err: o.code, Detail: o.detail,
+	}
+	for _, v := range o.shown {
+		completion.Values = append(completion.Values, v.id)
+		completion.Dots = append(completion.Dots, v.dot)
+		if v.expires != 0 && v.expires != never {
+			completion.Detail += fmt.Sprintf(" %s expires at %v", v.id, v.expires)
+		}
+	}
+	for _, r := range o.replicas {
+		completion.Parts = append(completion.Parts, fmt.Sprint(r.Name, " ", r.Role, " ", r.Result, " ", r.Detail))
+	}
+	return invocation, completion
+}

@@ -1,0 +1,194 @@
+package combined
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// redisTimeout is how long a client waits for a reply.
+const redisTimeout = 3 * time.Second
+
+// errNotApplied is the outcome of a command whose reply says that it changed nothing.
+var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPrecondition)
+
+// redis sends one command over a new connection. The reply is nil if it was the null reply.
+func (c *session) redis(args ...string) (reply []byte, err error) {
+	ctx, cancel := context.WithTimeout(c.ctx, redisTimeout)
+	defer cancel()
+	conn, err := c.clients.Dial(ctx, c.node.RedisAddr())
+	if err != nil {
+		return nil, errNodeDown
+	}
+	defer conn.Close() //nolint:errcheck // the outcome is known by then
+
+	var pipeline []byte
+	for _, command := range [][]string{{"AUTH", c.bucket, "x"}, args} {
+		pipeline = fmt.Appendf(pipeline, "*%d\r\n", len(command))
+		for _, arg := range command {
+			pipeline = fmt.Appendf(pipeline, "$%d\r\n%s\r\n", len(arg), arg)
+		}
+	}
+	if err := conn.SetDeadline(time.Now().Add(redisTimeout)); err != nil {
+		return nil, err
+	}
+	if _, err := conn.Write(pipeline); err != nil {
+		return nil, err
+	}
+
+	replies := bufio.NewReader(conn)
+	if _, err := readReply(replies); err != nil {
+		return nil, fmt.Errorf("AUTH: %v", err) //nolint:errorlint // it says nothing about the outcome of the command
+	}
+	return readReply(replies)
+}
+
+// readReply reads a RESP2 reply that is not an array. An error reply matches henge.ErrNotReady if it promises that
+// nothing was stored.
+func readReply(r *bufio.Reader) ([]byte, error) {
+	line, err := r.ReadString('\n')
+	if err != nil {
+		return nil, err
+	}
+
+	kind, text := line[0], strings.TrimSpace(line[1:])
+	switch {
+	case kind == '-' && strings.HasSuffix(text, "not stored"):
+		return nil, fmt.Errorf("%w: %s", henge.ErrNotReady, text)
+	case kind == '-':
+		return nil, errors.New(text)
+	case kind != '$':
+		return []byte(text), nil
+	}
+
+	size, err := strconv.Atoi(text)
+	if err != nil || size < 0 {
+		return nil, err
+	}
+	bulk := make([]byte, size+len("\r\n"))
+	_, err = io.ReadFull(r, bulk)
+	return bulk[:size], err
+}
+
+// sendRedisCommand sends a command on the keys that the other workloads use through the Go API.
+func sendRedisCommand(c *session) {
+	c.bucket, c.quorums = lwwBucket, quorums{}
+	pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete)(c)
+}
+
+func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+
+func redisGet(c *session) {
+	o := c.start(history.Get, c.key)
+	reply, err := c.redis("GET", c.key)
+	c.finish(o, err)
+	if err == nil && reply != nil {
+		o.shown = []version{{id: idOf(reply)}}
+	}
+}
+
+func redisSet(c *session) {
+	value, options := c.newValue(), henge.WriteOptions{TTL: drawTTL(c.r)}
+	args := []string{"SET", c.key, string(value), "PX", milliseconds(options.TTL)}
+	if c.r.IntN(2) == 0 {
+		args, options.IfNoneMatch = append(args, "NX"), "*"
+	}
+
+	o := c.startWrite(history.Put, c.key, value, options)
+	reply, err := c.redis(args...)
+	if err == nil && reply == nil {
+		err = errNotApplied
+	}
+	c.finish(o, err)
+}
+
+// redisSwap is a read-modify-write like INCR, but with unique values. Its reply names the value that it replaced.
+func redisSwap(c *session) {
+	value := c.newValue()
+	o := c.startWrite(history.Put, c.key, value, henge.WriteOptions{})
+	o.keepsExpiry = true
+
+	reply, err := c.redis("SET", c.key, string(value), "KEEPTTL", "GET")
+	c.finish(o, err)
+	if err != nil {
+		return
+	}
+
+	o.isBlind, o.isConditional, o.keepsExpiry = false, true, reply != nil
+	if reply != nil {
+		o.seen = []version{{id: idOf(reply)}}
+	}
+}
+
+func redisExpire(c *session) {
+	o := c.start(history.Renew, c.key)
+	o.ttl = drawTTL(c.r)
+
+	reply, err := c.redis("PEXPIRE", c.key, milliseconds(o.ttl))
+	if err == nil && string(reply) == "0" {
+		err = errNotApplied
+	}
+	c.finish(o, err)
+}
+
+func redisDelete(c *session) {
+	o := c.startWrite(history.Delete, c.key, nil, henge.WriteOptions{})
+	reply, err := c.redis("DEL", c.key)
+	if err == nil && string(reply) == "0" {
+		err = errors.New("the count is 0, which may be wrong after a failover")
+	}
+	c.finish(o, err)
+}
+
+func increment(c *session) {
+	c.bucket, c.quorums = counterBucket, quorums{}
+	o := c.start(history.Update, c.key)
+
+	reply, err := c.redis("INCR", c.key)
+	if err == nil {
+		if o.number, err = strconv.ParseInt(string(reply), 10, 64); err != nil {
+			c.addAnomaly("counters", o, "INCR replied %q", reply)
+		}
+		o.detail = string(reply)
+	}
+	c.finish(o, err)
+}
+
+// checkCounters checks that INCR is atomic: no result repeats, and the final value counts each acknowledged command
+// and no rejected one.
+func checkCounters(m *model, result *checker.Result) {
+	for _, k := range m.keysOf(counterBucket) {
+		var acknowledged, possible int64
+		byResult := make(map[int64]*operation)
+		for _, o := range k.updates {
+			if o.mayHaveEffect() {
+				possible++
+			}
+			if !o.isOK() || !o.isExclusive {
+				continue
+			}
+
+			acknowledged++
+			result.Stats["increments"]++
+			if other := byResult[o.number]; other != nil {
+				report(result, fmt.Sprintf("two INCRs returned %d", o.number), other, o)
+			}
+			byResult[o.number] = o
+		}
+
+		for _, read := range k.reads {
+			if read.isFinal && (read.number < acknowledged || read.number > possible) {
+				report(result, fmt.Sprintf("%v returned %d, but %d to %d INCRs took effect", read, read.number, acknowledged, possible), read)
+			}
+		}
+	}
+}

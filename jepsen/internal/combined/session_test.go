@@ -1,0 +1,296 @@
+package combined
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// session is one client action. It records the requests that it sends, and has the methods of a bucket, so that
+// library code such as Update and DeleteRange can run on it.
+type session struct {
+	*simulation
+	r           *rand.Rand
+	feature     string
+	node        *lab.Node
+	bucket, key string
+	quorums     quorums
+
+	last  *operation            // the latest get or put
+	reads map[string][]version  // by key: what the latest read returned
+	puts  map[string]*operation // by ID, to recognize retries
+}
+
+func (s *simulation) newSession(r *rand.Rand, feature string, node *lab.Node, bucket, key string) *session {
+	return &session{
+		simulation: s, r: r, feature: feature, node: node, bucket: bucket, key: key,
+		reads: make(map[string][]version), puts: make(map[string]*operation),
+	}
+}
+
+// errNodeDown means that a request was not sent.
+var errNodeDown = fmt.Errorf("%w: the node is down", henge.ErrNotReady)
+
+// errNodeDied replaces the response of a process that was killed, which no real client would receive.
+var errNodeDied = fmt.Errorf("%w: the node died", henge.ErrTimeout)
+
+// call runs a request on the session's node.
+func (c *session) call(send func(*henge.Node) error) error {
+	process := c.node.Process()
+	if process == nil {
+		return errNodeDown
+	}
+
+	err := send(process)
+	if !c.node.Alive(process) {
+		return errNodeDied
+	}
+	return err
+}
+
+// start records the invocation of an operation.
+func (c *session) start(f history.F, key string) *operation {
+	o := &operation{feature: c.feature, f: f, bucket: c.bucket, key: key, node: c.node.Name(), side: c.lab.Side(c.node)}
+	if f != history.Get && f != history.Put {
+		o.id = c.newID(string(f[:1]))
+	}
+	return c.begin(o)
+}
+
+// finish records the completion of an operation.
+func (c *session) finish(o *operation, err error) {
+	o.ended = c.now()
+	if o.side != c.lab.Side(c.node) {
+		o.side = 0
+	}
+
+	defaults := c.config.quorums[c.bucket]
+	if c.hasNewQuorums.Load() && (c.bucket == siblingsBucket || c.bucket == lwwBucket) {
+		defaults = quorums{r: 1, w: 1, unsynced: henge.On} // the weakest that may be in effect
+	}
+	o.quorums = quorums{
+		r: cmp.Or(c.quorums.r, defaults.r, henge.Quorum), w: cmp.Or(c.quorums.w, defaults.w, henge.Quorum),
+		strict: cmp.Or(c.quorums.strict, defaults.strict), unsynced: cmp.Or(c.quorums.unsynced, defaults.unsynced),
+	}
+
+	isAbsent := errors.Is(err, henge.ErrNotFound) && !errors.Is(err, henge.ErrNoReplica)
+	switch {
+	case err == nil, o.f == history.Get && isAbsent:
+		o.outcome = history.OK
+		return
+	case o.f == history.Get, henge.OutcomeOf(err) == henge.None:
+		o.outcome = history.Fail
+	default:
+		o.outcome = history.Info
+	}
+
+	o.code, o.detail = request.CodeOf(err), err.Error()
+	if errors.Is(err, errNodeDied) {
+		o.code = "died"
+	}
+	if quorumErr, ok := errors.AsType[*henge.QuorumError](err); ok {
+		o.replicas = quorumErr.Replicas
+	}
+}
+
+func (s *simulation) newID(prefix string) string {
+	return prefix + strconv.FormatInt(s.lastID.Add(1), 10)
+}
+
+// largeValueSizes are the thresholds at which the product sends, stores or caches a value differently.
+var largeValueSizes = []int{16 << 10, 32 << 10, 64 << 10, 256 << 10, 1 << 20}
+
+// newValue returns a unique value: its ID, its size, and padding.
+func (c *session) newValue() []byte {
+	size := pick(c.r, c.valueSizes...)
+	if c.enabled[withLargeValues] && c.r.IntN(30) == 0 {
+		size = pick(c.r, largeValueSizes...) + pick(c.r, -512, 1)
+	}
+
+	value := fmt.Appendf(nil, "%s %d ", c.newID("v"), size)
+	return append(value, bytes.Repeat([]byte{'.'}, size-len(value))...)
+}
+
+// idOf returns the ID of a value. A damaged value has an ID that no write has.
+func idOf(value []byte) string {
+	fields := bytes.SplitN(value, []byte{' '}, 3)
+	if len(fields) < 3 || string(fields[1]) != strconv.Itoa(len(value)) || len(bytes.Trim(fields[2], ".")) > 0 {
+		return fmt.Sprintf("damaged value %.40q", value)
+	}
+	return string(fields[0])
+}
+
+// observe records a value as the result of a read.
+func (s *simulation) observe(o *operation, v henge.Value) {
+	o.replicas = v.Answers.Replicas
+	o.usedNoFallbacks = v.Answers.Got > 0 && v.Answers.Primary == v.Answers.Got
+
+	for _, sibling := range v.Siblings {
+		var err error
+		switch original := originalBucket(o.bucket); original {
+		case counterBucket:
+			o.number, err = strconv.ParseInt(string(sibling.Data), 10, 64)
+		case documentBucket:
+			var d document
+			err = json.Unmarshal(sibling.Data, &d)
+			o.number = d.Count
+			for _, element := range d.Elements {
+				o.shown = append(o.shown, version{id: element})
+			}
+		default:
+			o.shown = append(o.shown, version{idOf(sibling.Data), sibling.ID, s.expiryOf(sibling.Expires)})
+		}
+		if err != nil {
+			s.addAnomaly("phantom", o, "a read returned %.40q: %v", sibling.Data, err)
+		}
+	}
+}
+
+// Get implements kv.Bucket.
+func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions) (value henge.Value, err error) {
+	options.R, options.Strict = c.quorums.r, c.quorums.strict
+	o := c.start(history.Get, key)
+	err = c.call(func(n *henge.Node) (err error) {
+		value, err = n.Bucket(c.bucket).Get(ctx, key, options)
+		return err
+	})
+	c.finish(o, err)
+
+	if o.isOK() {
+		c.observe(o, value)
+	}
+	c.last, c.reads[key] = o, o.shown
+	return value, err
+}
+
+// startWrite records the invocation of a put or delete. A context or ETag must come from the session's latest read.
+func (c *session) startWrite(f history.F, key string, value []byte, options henge.WriteOptions) *operation {
+	o := c.start(f, key)
+	o.hasContext = options.Context != ""
+	o.isConditional = options.IfMatch != "" || options.IfNoneMatch != ""
+	o.isBlind = !o.hasContext && !o.isConditional
+	if !o.isBlind {
+		o.seen = c.reads[key]
+	}
+	if f == history.Delete {
+		return o
+	}
+
+	o.id, o.expiresAt = idOf(value), c.expiryOf(options.ExpiresAt)
+	if options.ExpiresAt.IsZero() && options.TTL != henge.NoTTL {
+		o.ttl = cmp.Or(options.TTL, c.defaultTTL)
+	}
+	o.keepsExpiry = options.IfExpires != nil || c.feature == "updates" && len(o.seen) > 0
+	return o
+}
+
+func (c *session) finishWrite(o *operation, receipt henge.Receipt, err error) {
+	c.finish(o, err)
+	if err == nil {
+		o.replicas = receipt.Results
+		o.usedNoFallbacks = receipt.Primary >= receipt.Need
+	}
+}
+
+func (c *session) writeOptions(options henge.WriteOptions) henge.WriteOptions {
+	options.W, options.Strict, options.Unsynced = c.quorums.w, c.quorums.strict, c.quorums.unsynced
+	return options
+}
+
+// Put implements kv.Bucket. A retry extends the operation of its first attempt.
+func (c *session) Put(ctx context.Context, key string, value []byte, options henge.WriteOptions) (receipt henge.Receipt, err error) {
+	o, isRetry := c.puts[idOf(value)]
+	if !isRetry {
+		o = c.startWrite(history.Put, key, value, options)
+		c.puts[o.id] = o
+	}
+
+	err = c.call(func(n *henge.Node) (err error) {
+		receipt, err = n.Bucket(c.bucket).Put(ctx, key, value, c.writeOptions(options))
+		return err
+	})
+	c.finishWrite(o, receipt, err)
+
+	if isRetry && !o.isOK() {
+		o.outcome, o.side = history.Info, 0 // the first attempt may have been stored
+	}
+	c.last = o
+	return receipt, err
+}
+
+// Delete implements kv.Bucket. Unlike the other methods, it may be called concurrently.
+func (c *session) Delete(ctx context.Context, key string, options henge.WriteOptions) (receipt henge.Receipt, err error) {
+	o := c.startWrite(history.Delete, key, nil, options)
+	err = c.call(func(n *henge.Node) (err error) {
+		receipt, err = n.Bucket(c.bucket).Delete(ctx, key, c.writeOptions(options))
+		return err
+	})
+	c.finishWrite(o, receipt, err)
+	return receipt, err
+}
+
+// Scan implements kv.Bucket. It reads each page through another node, and records a read of every key in the range.
+func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2[henge.Entry, error] {
+	options.Values, options.Sorted, options.R = true, true, c.quorums.r
+	reads := make(map[string]*operation)
+	for _, key := range c.usedKeys(c.bucket) {
+		if key >= options.From && key < options.Before {
+			reads[key] = c.start(history.Get, key)
+		}
+	}
+
+	var entries []henge.Entry
+	var err error
+	for page := (henge.ScanPage{More: true}); page.More && err == nil; {
+		options.Cursor, options.Limit, options.Page = page.Cursor, 1+c.r.IntN(6), &page
+		err = c.call(func(n *henge.Node) error {
+			for entry, err := range n.Bucket(c.bucket).Scan(ctx, options) {
+				if err != nil {
+					return err
+				}
+				entries = append(entries, entry)
+			}
+			return nil
+		})
+		c.node = c.drawNode(c.r)
+	}
+
+	for _, o := range reads {
+		c.finish(o, err)
+		o.quorums.strict, o.side = henge.On, 0 // scans read only primaries
+	}
+	for i, e := range entries {
+		isOutOfOrder := i > 0 && (e.Key == entries[i-1].Key || (e.Key < entries[i-1].Key) != options.Reverse)
+		if isOutOfOrder || e.Key < options.From || e.Key >= options.Before {
+			c.addAnomaly("scan order", reads[e.Key], "a scan of [%s, %s) listed %s as entry %d", options.From, options.Before, e.Key, i)
+		}
+
+		o := cmp.Or(reads[e.Key], &operation{bucket: c.bucket}) // the key may be newer than the scan
+		c.observe(o, e.Value)
+		c.reads[e.Key] = o.shown
+	}
+
+	return func(yield func(henge.Entry, error) bool) {
+		for _, e := range entries {
+			time.Sleep(between(c.r, 1, time.Millisecond)) // so that the caller's requests do not share an instant
+			if !yield(e, nil) {
+				return
+			}
+		}
+		if err != nil {
+			yield(henge.Entry{}, err)
+		}
+	}
+}
