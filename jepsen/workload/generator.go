@@ -84,6 +84,12 @@ func (c *Client) runCausalOp(ctx context.Context, opts Options, n Node, key stri
 		o.Context, o.IfMatch = "", saw.etag // write only if the key is unchanged since this client last saw it
 		op.Tagged = true
 	}
+
+	// By default a condition needs a majority of the primaries. Opt out, so that law 4 applies to these writes too.
+	if o.Context == "" && o.Strict == request.Unset {
+		o.Strict = request.Off
+	}
+
 	if opts.Mortal && op.F == history.Put && key != strictKey {
 		c.maybeDeleteOrExpire(&op, &o)
 	}
