@@ -89,6 +89,7 @@ func decodeChange(key, value []byte) (Change, error) {
 	if len(key) != changeKeySize || len(value) < 2 {
 		return Change{}, errMalformedChange
 	}
+
 	flags := value[0]
 	c := Change{At: causal.Stamp(binary.BigEndian.Uint64(key[9:])), Copied: flags&changeFlagCopied != 0}
 	n, used := binary.Uvarint(value[1:])
@@ -104,15 +105,21 @@ func decodeChange(key, value []byte) (Change, error) {
 		c.Dots[i] = causal.Dot{Actor: causal.Actor(binary.BigEndian.Uint64(value)), Counter: binary.BigEndian.Uint64(value[8:])}
 		value = value[16:]
 	}
+
+	// A renewal record has no dots of its own, but the revision of the renewed value.
 	if flags&changeFlagRenewal != 0 {
 		if len(value) <= causal.RevisionSize {
 			return Change{}, errMalformedChange
 		}
 		revision, _ := causal.DecodeRevision(value[:causal.RevisionSize])
-		c.Renewal, c.Dots, value = &revision, []causal.Dot{revision.Dot}, value[causal.RevisionSize:]
+		c.Renewal = &revision
+		c.Dots = []causal.Dot{revision.Dot}
+		value = value[causal.RevisionSize:]
 	}
+
 	bucket := int(value[0])
-	if value = value[1:]; len(value) < bucket {
+	value = value[1:]
+	if len(value) < bucket {
 		return Change{}, errMalformedChange
 	}
 	c.Key = Key{Bucket: string(value[:bucket]), Key: string(value[bucket:])}
@@ -205,15 +212,22 @@ func (cs *Changes) Read(ctx context.Context, from ChangesFrom, limit int) (chang
 		return nil, from, err
 	}
 	defer cs.engine.gate.leave()
+
+	// Find the time below which no further record can appear. Spin while a concurrent write has not read the clock yet.
 	now := cs.clock.hybrid.Next(0)
 	watermark := cs.lowWatermark(now)
-	for ; watermark == timestampPending; watermark = cs.lowWatermark(now) { // spin until a concurrent write has its timestamp
+	for ; watermark == timestampPending; watermark = cs.lowWatermark(now) {
 		runtime.Gosched()
 	}
+
 	next = from
-	if next.At, next.Copies = watermark, watermark; from.Copies < watermark {
+	next.At = watermark
+	next.Copies = watermark
+	if from.Copies < watermark {
 		changes, next, err = cs.readRange(ctx, from, next, limit)
 	}
+
+	// Checked after the scan, because Truncate may delete records during it.
 	if incomplete := cs.checkComplete(from, now); incomplete != nil { // checked after the scan, because Truncate may delete records during it
 		err = incomplete
 	}
@@ -228,7 +242,8 @@ func (cs *Changes) checkComplete(from ChangesFrom, now causal.Stamp) error {
 	start, known := cs.logStart(from.Number, now)
 	if from.Renewals {
 		since := cs.RenewalsSince()
-		start, known = max(start, since), known && since != 0
+		start = max(start, since)
+		known = known && since != 0
 	}
 	switch {
 	case !known:
@@ -253,26 +268,35 @@ func (cs *Changes) readRange(ctx context.Context, from, to ChangesFrom, limit in
 	if err != nil {
 		return nil, from, cs.db.iterError(err)
 	}
+
 	next = to
-	scanned, last := 0, causal.Stamp(0)
+	scanned := 0
+	last := causal.Stamp(0)
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
 		var value []byte
 		var c Change
-		if value, err = it.ValueAndErr(); err == nil {
+		value, err = it.ValueAndErr()
+		if err == nil {
 			c, err = decodeChange(it.Key(), value)
 		}
 		if err != nil {
 			break
 		}
+
+		// A cursor cannot point between records with the same timestamp.
 		if (len(changes) >= limit || scanned >= maxChangesScanned) && c.At > last { // a cursor cannot point between records with the same timestamp
-			next.Copies, next.At = c.At, max(c.At, from.At)
+			next.Copies = c.At
+			next.At = max(c.At, from.At)
 			break
 		}
-		scanned, last = scanned+1, c.At
-		if c.Key.Bucket == from.Bucket && (c.Copied || c.At >= from.At) && (c.Renewal == nil || from.Renewals) {
+		scanned++
+		last = c.At
+		isUnread := c.Copied || c.At >= from.At
+		if c.Key.Bucket == from.Bucket && isUnread && (c.Renewal == nil || from.Renewals) {
 			changes = append(changes, c)
 		}
 	}
+
 	if err == nil {
 		err = it.Error()
 	}

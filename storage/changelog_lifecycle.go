@@ -22,8 +22,10 @@ func (cs *Changes) install(d *ring.State) error {
 	if !cs.isInstalled(d) {
 		return nil // a newer cluster state has been installed meanwhile
 	}
+
 	isFirst := cs.retentionNanos.Swap(int64(d.Settings.FeedKeep())) == 0 // first cluster state since Open
-	before, after := map[string]uint64{}, logNumbers(d)
+	before := map[string]uint64{}
+	after := logNumbers(d)
 	if old := cs.numbers.Load(); old != nil {
 		before = *old
 	}
@@ -36,6 +38,8 @@ func (cs *Changes) install(d *ring.State) error {
 	if maps.Equal(before, after) {
 		return nil
 	}
+
+	// Switch the set of logs, and wait for the writes that may have seen the old set.
 	cs.noObsoleteLogs.Store(false)
 	if len(after) == 0 {
 		cs.numbers.Store(nil)
@@ -45,6 +49,8 @@ func (cs *Changes) install(d *ring.State) error {
 	if err := cs.partitions.locks.waitForHolders(cs.engine.fault); err != nil {
 		return err
 	}
+
+	// Only from now on does a new log have every change, so its start time is determined last.
 	completeSince := map[uint64]causal.Stamp{}
 	for _, b := range d.Buckets {
 		if b.Changes == 0 {
@@ -114,6 +120,7 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 		return err
 	}
 	defer cs.engine.gate.leave()
+
 	if err := cs.installSem.acquire(ctx, cs.engine.fault); err != nil {
 		return err
 	}
@@ -124,7 +131,10 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 	saved := cs.meta.snapshotLocked()
 	cs.meta.recordSem.release()
 
-	b, records := cs.db.pebble.NewBatch(), map[string][]byte{}
+	b := cs.db.pebble.NewBatch()
+	records := map[string][]byte{}
+
+	// Advance the start of each log before deleting its records, so that a concurrent Read reports the gap.
 	oldest := causal.StampOf(cs.clock.Now().Time().Add(-cs.retention()))
 	cs.mu.Lock()
 	kept := maps.Clone(cs.completeSince)
@@ -134,6 +144,7 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 		}
 	}
 	cs.mu.Unlock()
+
 	var errs []error
 	for number, from := range kept {
 		if from < oldest {
@@ -141,6 +152,8 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 			records[logStartName(number)] = binary.BigEndian.AppendUint64(nil, uint64(oldest))
 		}
 	}
+
+	// Delete the logs that have been disabled, and their start times.
 	obsolete, err := cs.obsoleteLogs(kept)
 	for _, number := range obsolete {
 		errs = append(errs, b.DeleteRange(changeKey(number, 0, 0), changeKey(number+1, 0, 0), nil))
@@ -152,6 +165,7 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 			}
 		}
 	}
+
 	if err := errors.Join(append(errs, err)...); err != nil || b.Empty() && len(records) == 0 {
 		cs.noObsoleteLogs.Store(err == nil)
 		return errors.Join(err, b.Close())

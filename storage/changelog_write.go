@@ -33,7 +33,8 @@ func (t *Tx) beginLog(segment ring.Segment) {
 	if numbers == nil {
 		return
 	}
-	if t.log.number = (*numbers)[t.key.Bucket]; t.log.number == 0 {
+	t.log.number = (*numbers)[t.key.Bucket]
+	if t.log.number == 0 {
 		return
 	}
 	inFlight := &t.store.Changes.inFlight[segment]
@@ -61,8 +62,10 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	if t.log.number == 0 {
 		return 0, nil
 	}
+
 	var few [4]causal.Dot
-	dots, newest := few[:0], causal.Stamp(0)
+	dots := few[:0]
+	newest := causal.Stamp(0)
 	if !t.keepActor {
 		dots, newest = appendNewDots(dots, newest, t.prevObject, t.object)
 	}
@@ -72,14 +75,20 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	if len(dots) == 0 {
 		return 0, nil
 	}
-	at, count := t.log.at, t.store.Changes.seq.Add(1)
+
+	at := t.log.at
+	count := t.store.Changes.seq.Add(1)
+	// Backdate the record of a copy; see Tx.Copied. Its count is derived from the object instead of a sequence number.
 	if t.log.copied && newest < at {
 		if newest.Time().Before(at.Time().Add(-t.store.Changes.retention() - retentionSlack)) {
 			return 0, nil
 		}
-		at, count = newest, uint32(t.pos)^uint32(dots[0].Actor)
+		at = newest
+		count = uint32(t.pos) ^ uint32(dots[0].Actor)
 	}
-	key, value := changeKey(t.log.number, at, count), encodeChange(t.key, dots, t.log.copied)
+
+	key := changeKey(t.log.number, at, count)
+	value := encodeChange(t.key, dots, t.log.copied)
 	return len(key) + len(value), b.Set(key, value, nil)
 }
 
@@ -97,18 +106,23 @@ func appendNewDots(dots []causal.Dot, newest causal.Stamp, prev, next *causal.Ob
 	known := func(d causal.Dot) bool {
 		return prev != nil && prev.Generation == next.Generation && prev.Context.Covers(d)
 	}
+
+	// A CRDT update that only removes fields adds no sibling, so find its dot in the version vector.
 	if next.Policy == causal.Merge { // a CRDT update that only removes fields adds no sibling, so find its dot in the version vector
 		for _, d := range next.Context.Dots() {
 			if !known(d) {
-				dots, newest = append(dots, d), max(newest, next.Context.Stamp())
+				dots = append(dots, d)
+				newest = max(newest, next.Context.Stamp())
 			}
 		}
 		return dots, newest
 	}
+
 	for i := range next.Siblings {
 		s := &next.Siblings[i]
 		if !known(s.Dot) {
-			dots, newest = append(dots, s.Dot), max(newest, s.Stamp)
+			dots = append(dots, s.Dot)
+			newest = max(newest, s.Stamp)
 		}
 	}
 	return dots, newest
@@ -126,6 +140,7 @@ func (cs *Changes) installRenewals(d *ring.State, hadLogs bool) error {
 	if cs.RenewalsSince() != 0 {
 		return nil
 	}
+
 	// If this store logged TTL renewals before its last restart, keep logging them even if the cluster's format level
 	// is now too low for that. The level can decrease when an operator recovers from the loss of a majority, which may
 	// reinstate an older cluster state.
@@ -136,13 +151,17 @@ func (cs *Changes) installRenewals(d *ring.State, hadLogs bool) error {
 	if saved == 0 && !d.LogsRenewals() {
 		return nil
 	}
+
 	cs.logsRenewals.Store(true)
+	// Wait for writes in flight, which may have seen logsRenewals unset.
 	if err := cs.partitions.locks.waitForHolders(cs.engine.fault); err != nil { // wait for writes in flight, which may have seen logsRenewals unset
 		return err
 	}
+
 	since := causal.Stamp(saved)
 	if since == 0 {
-		if since = 1; hadLogs && !cs.isStoreEmpty() {
+		since = 1
+		if hadLogs && !cs.isStoreEmpty() {
 			since = cs.clock.hybrid.Next(0)
 		}
 		if err := cs.meta.putUint64(context.Background(), metaRenewals, uint64(since)); err != nil {

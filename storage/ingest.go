@@ -38,6 +38,8 @@ func (s *Store) Merge(ctx context.Context, records []Record, opts MergeOptions) 
 	if err := in.run(ctx, records); err != nil {
 		return 0, fmt.Errorf("ingest %d objects: %w", len(records), err)
 	}
+
+	// Whatever the ingestion has left is merged by ordinary writes.
 	changed = len(in.rows)
 	for _, r := range in.rest {
 		c, err := s.Write(ctx, r.Key, opts.Kind, func(tx *Tx) error {
@@ -88,7 +90,9 @@ func (in *ingestion) run(ctx context.Context, records []Record) error {
 		return err
 	}
 	defer s.engine.gate.leave()
-	if size := in.selectRows(records); int64(size) < s.engine.opts.MemTableBytes/minIngestFraction || s.writeCtl.admit(in.opts.Kind, size, false) != nil {
+
+	size := in.selectRows(records)
+	if int64(size) < s.engine.opts.MemTableBytes/minIngestFraction || s.writeCtl.admit(in.opts.Kind, size, false) != nil {
 		in.abandon()
 		return nil
 	}
@@ -102,24 +106,31 @@ func (in *ingestion) run(ctx context.Context, records []Record) error {
 func (in *ingestion) selectRows(records []Record) (size int) {
 	s := in.store
 	if len(records) > 0 {
-		in.state, in.logs = s.Partitions.stateOf(records[0].Position), s.Changes.logNumbers()
+		in.state = s.Partitions.stateOf(records[0].Position)
+		in.logs = s.Changes.logNumbers()
 	}
 	if in.state == nil || in.state.tree == nil {
 		in.rest = records
 		return 0
 	}
+
 	q := len(s.Partitions.layout.Load().states)
 	in.rows = make([]ingestRow, 0, len(records))
 	var previous []byte
 	for _, r := range records {
-		o, key := s.Partitions.adoptOrphan(r.Key.Bucket, r.Object), appendKey(make([]byte, 0, keyHeaderSize+len(r.Key.Bucket)+len(r.Key.Key)), sectionObject, r.Position, r.Key)
-		if r.Position.Partition(q) != in.state.Partition || bytes.Compare(key, previous) <= 0 || r.Key.validate() != nil || checkObject(o) != nil ||
-			in.opts.IsDropped(r.Key.Bucket, r.Object.Generation) || in.needsChangeRecord(r) {
+		o := s.Partitions.adoptOrphan(r.Key.Bucket, r.Object)
+		key := appendKey(make([]byte, 0, keyHeaderSize+len(r.Key.Bucket)+len(r.Key.Key)), sectionObject, r.Position, r.Key)
+
+		// An sstable needs its keys in ascending order, and the ingestion covers one partition.
+		isInOrder := r.Position.Partition(q) == in.state.Partition && bytes.Compare(key, previous) > 0
+		isValid := isInOrder && r.Key.validate() == nil && checkObject(o) == nil
+		if !isValid || in.opts.IsDropped(r.Key.Bucket, r.Object.Generation) || in.needsChangeRecord(r) {
 			in.rest = append(in.rest, r)
 			continue
 		}
 		in.rows = append(in.rows, ingestRow{r, key, leafFor(o, o.Digest(in.state.tree.secret, r.Key.Bucket, r.Key.Key))})
-		previous, size = key, size+len(key)+o.Size()
+		previous = key
+		size += len(key) + o.Size()
 	}
 	return size
 }
@@ -156,6 +167,7 @@ func (in *ingestion) ingest(ctx context.Context) error {
 	if err := s.writeCtl.waitForSublevels(ctx, l0StallThreshold/2); err != nil { // back off long before client writes stall
 		return err
 	}
+
 	flushed := s.Commits.flushes.nextFlush()
 	overlapped, err := in.ingestReserved(ctx)
 	if err != nil || len(in.rows) == 0 {
@@ -163,6 +175,7 @@ func (in *ingestion) ingest(ctx context.Context) error {
 	}
 	s.engine.counters.Ingested.Add(int64(len(in.rows)))
 	s.writeCtl.updateSublevels()
+
 	// An sstable that overlaps a memtable is queued behind it. If that queue filled up, the next ingestion would block
 	// all writers until a flush.
 	if overlapped {
@@ -180,11 +193,14 @@ func (in *ingestion) ingest(ctx context.Context) error {
 // memtable.
 func (in *ingestion) ingestReserved(ctx context.Context) (overlapped bool, err error) {
 	s := in.store
+
+	// Reserve the keys and wait for the writes in flight, so that a key that is absent now stays absent.
 	in.reserve()
 	defer in.release()
 	if err := s.Partitions.locks.waitForHolders(s.engine.fault); err != nil {
 		return false, err
 	}
+
 	if err := in.removePresent(ctx); err != nil || len(in.rows) == 0 {
 		return false, err
 	}
@@ -192,6 +208,7 @@ func (in *ingestion) ingestReserved(ctx context.Context) (overlapped bool, err e
 	if err := in.prepare(ctx); err != nil {
 		return false, err
 	}
+
 	// Install and EpochTable.Change wait for every key lock, so holding any one of them ensures that the sstable is
 	// ingested under the state that we check (protocol rules R3 and R5).
 	err = s.Partitions.locks.withRange(ctx, 0, 0, s.engine.fault, func() error {
@@ -216,6 +233,8 @@ func (in *ingestion) removePresent(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// The rows are sorted, so one iterator advances through them.
 	var encoded []byte
 	valid := it.First()
 	in.rows = slices.DeleteFunc(in.rows, func(r ingestRow) bool {
@@ -254,6 +273,7 @@ func (in *ingestion) prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b := s.db.pebble.NewBatch()
 	if err := s.Trees.apply(b, s.Commits.leafLog.addReset(b, in.state.Partition)); err != nil {
 		return err
@@ -278,8 +298,11 @@ func (in *ingestion) isAllowed() bool {
 func (in *ingestion) updateTree() error {
 	ps := in.store.Partitions
 	q := len(ps.layout.Load().states)
+
+	// Lock each segment once, for all of its rows.
 	for rows := in.rows; len(rows) > 0; {
-		segment, delta := rows[0].Position.Segment(q), merkleLeaf{}
+		segment := rows[0].Position.Segment(q)
+		delta := merkleLeaf{}
 		for ; len(rows) > 0 && rows[0].Position.Segment(q) == segment; rows = rows[1:] {
 			delta = delta.plus(rows[0].leaf)
 		}
@@ -289,6 +312,7 @@ func (in *ingestion) updateTree() error {
 		in.state.tree.applyDelta(segment, delta)
 		ps.locks[segment].release()
 	}
+
 	for _, r := range in.rows {
 		ps.spaceOf(in.state.Partition).noteObject(r.Object)
 		in.store.Usage.add(in.state.tree.id.Load(), r.Position.Segment(q), r.Key, ps.adoptOrphan(r.Key.Bucket, r.Object), 1)

@@ -49,13 +49,16 @@ func (t *Tx) Whole(o *causal.Object) *causal.Object {
 	if !o.Stripped() || t.err != nil {
 		return o
 	}
+
+	// Read the stored object from disk, unless an earlier call has.
 	stored := t.prevObject
 	if stored.Stripped() {
 		if t.nonBlocking {
 			t.err = errWouldBlock
 			return o
 		}
-		if t.err = t.loadFromDisk(t.store.reader.get); t.prevObject == nil { // the object is unreadable or no longer on disk
+		t.err = t.loadFromDisk(t.store.reader.get)
+		if t.prevObject == nil { // the object is unreadable or no longer on disk
 			t.store.metaCache.remove(t.state.tree, t.key)
 			return o
 		}
@@ -63,6 +66,7 @@ func (t *Tx) Whole(o *causal.Object) *causal.Object {
 			t.object = t.prevObject
 		}
 	}
+
 	if o == stored {
 		return t.prevObject
 	}
@@ -80,17 +84,26 @@ func (t *Tx) Join(o *causal.Object) {
 }
 
 // SetObject replaces the key's object with o, or deletes it if o is nil. Passing the result of Object is a no-op.
-func (t *Tx) SetObject(o *causal.Object) { t.object, t.keepActor = o, false }
+func (t *Tx) SetObject(o *causal.Object) {
+	t.object = o
+	t.keepActor = false
+}
 
 // Discard deletes an object of a dropped bucket. Unlike SetObject(nil), it keeps the partition's version vector actor
 // ID, since a new ID would add an entry to the version vectors of all other buckets. Keeping it is safe, because
 // versions in a recreated bucket never claim to supersede those of the dropped one.
-func (t *Tx) Discard() { t.object, t.keepActor = nil, true }
+func (t *Tx) Discard() {
+	t.object = nil
+	t.keepActor = true
+}
 
 // Purge replaces the object with o, whose version vector has been pruned, or deletes it if o is nil. Unlike SetObject,
 // it keeps the partition's actor ID although history is lost, so the caller must have proved by a tombstone GC round
 // that no copy of the discarded versions exists anywhere (protocol rule R5).
-func (t *Tx) Purge(o *causal.Object) { t.object, t.keepActor = o, true }
+func (t *Tx) Purge(o *causal.Object) {
+	t.object = o
+	t.keepActor = true
+}
 
 // Hint returns the transaction's current hint: the stored one, or the one last passed to SetHint. It may be nil, and
 // must not be modified. The first call reads from disk. If that fails, Write fails regardless of what the callback
@@ -144,6 +157,7 @@ func (t *Tx) nextVersion(clientCtx causal.Context, object *causal.Object, curren
 	if t.err != nil {
 		return causal.Dot{}, 0, t.err
 	}
+
 	s := t.store
 	s.Partitions.checkClockJump()
 	h := current()
@@ -151,15 +165,18 @@ func (t *Tx) nextVersion(clientCtx causal.Context, object *causal.Object, curren
 		return causal.Dot{}, 0, ErrNotHeld
 	}
 	dot := h.nextDot()
+
 	if clientCtx.Covers(dot) || object != nil && object.Context.Covers(dot) {
 		s.engine.counters.ActorAlarms.Add(1)
 		s.engine.log.Warn("next dot is already in use; replacing the actor ID", fmt.Errorf("dot %x:%d", uint64(dot.Actor), dot.Counter))
 		retire(h)
-		if h = current(); h == nil {
+		h = current()
+		if h == nil {
 			return causal.Dot{}, 0, ErrNotHeld
 		}
 		dot = h.nextDot()
 	}
+
 	return dot, s.Clock.hybrid.Next(max(clientCtx.Stamp(), t.object.MaxStamp(), object.MaxStamp())), nil
 }
 
@@ -168,11 +185,13 @@ func (t *Tx) loadHint() {
 	if t.hintLoaded || t.err != nil {
 		return
 	}
+
 	t.hintLoaded = true
 	if t.nonBlocking {
 		t.err = errWouldBlock
 		return
 	}
+
 	raw, err := t.store.reader.getLikelyAbsent(sectionHint, t.pos, t.key)
 	if err != nil || raw == nil {
 		t.err = err
@@ -183,19 +202,23 @@ func (t *Tx) loadHint() {
 		t.err = t.store.reader.handleCorruption(t.pos, t.key, err)
 		return
 	}
-	t.hint, t.prevHint, t.prevHintBytes = h, h, len(raw)
+	t.hint = h
+	t.prevHint = h
+	t.prevHintBytes = len(raw)
 }
 
 // buildBatch returns the transaction's changes as a batch, or nil if there are none, and the net change in stored
 // bytes.
 func (t *Tx) buildBatch() (b *pebble.Batch, grown int, err error) {
-	objectChanged, hintChanged := t.object != t.prevObject, t.hint != t.prevHint
+	objectChanged := t.object != t.prevObject
+	hintChanged := t.hint != t.prevHint
 	if !objectChanged && !hintChanged {
 		return nil, 0, nil
 	}
 	if err := errors.Join(t.checkEpochs(), t.checkGeneration()); err != nil {
 		return nil, 0, err
 	}
+
 	b = t.store.db.newBatch(t.object)
 	if objectChanged {
 		err = checkObject(t.object)
@@ -204,6 +227,7 @@ func (t *Tx) buildBatch() (b *pebble.Batch, grown int, err error) {
 		err = errors.Join(err, stepErr, t.updateIndex(b))
 		grown += t.newObjectBytes - t.prevObjectBytes
 	}
+
 	if hintChanged {
 		var value []byte
 		if t.hint != nil {
@@ -213,8 +237,11 @@ func (t *Tx) buildBatch() (b *pebble.Batch, grown int, err error) {
 		grown += len(value) - t.prevHintBytes
 		err = errors.Join(err, setOrDelete(b, appendKey(nil, sectionHint, t.pos, t.key), value))
 	}
+
+	// The change log records are in the same batch, so they are durable if and only if the write is.
 	record, stepErr := t.logChange(b)
-	grown, err = grown+record, errors.Join(err, stepErr)
+	grown += record
+	err = errors.Join(err, stepErr)
 	record, stepErr = t.logRenewals(b)
 	return b, grown + record, errors.Join(err, stepErr)
 }

@@ -56,32 +56,39 @@ func (s *Store) startWrite(ctx context.Context, k Key, kind WriteKind, change fu
 	if l == nil {
 		return nil, ErrNoClusterState
 	}
+
+	// Wait for the clock and for write stalls before taking the key lock, which other keys share.
 	if err := s.Clock.ensureHeadroom(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.writeCtl.waitIfStalled(ctx); err != nil {
 		return nil, err
 	}
+
 	pos := k.Position()
 	segment := pos.Segment(len(l.states))
 	if err := s.Partitions.lockKey(ctx, segment, pos); err != nil {
 		return nil, err
 	}
+
 	t := &Tx{store: s, key: k, pos: pos, state: l.stateAt(pos)}
 	t.beginLog(segment)
 	release := func() {
 		t.endLog(segment)
 		s.Partitions.locks[segment].release()
 	}
+	// Release the lock on every path, including a panic in the callback, unless the commit pipeline has taken it over.
 	defer func() {
 		if release != nil {
 			release()
 		}
 	}()
+
 	b, err := t.run(kind, change)
 	if err != nil || b == nil {
 		return &Commit{commits: s.Commits}, err
 	}
+
 	s.engine.counters.Writes.Add(1)
 	handedOver := release
 	release = nil
@@ -94,12 +101,15 @@ func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) 
 	if err := t.state.Epochs.checkWritable(kind); err != nil && (!t.state.excluded || t.state.Epochs.Fenced) {
 		return nil, err
 	}
+
 	if err := t.loadObject(); err != nil {
 		return nil, err
 	}
 	if err := change(t); err != nil {
 		return nil, err
 	}
+
+	// The callback may have worked on metadata alone, so restore the values before storing the object.
 	if t.object != t.prevObject {
 		t.object = t.store.Partitions.adoptOrphan(t.key.Bucket, t.Whole(t.object))
 	}
@@ -109,6 +119,7 @@ func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) 
 	if err := t.checkPreferenceList(); err != nil {
 		return nil, err
 	}
+
 	t.computeDigests()
 	b, grown, err := t.buildBatch()
 	if err == nil && b != nil {
@@ -125,7 +136,9 @@ func (t *Tx) loadObject() error {
 	cached, ok := t.store.metaCache.get(t.state.tree, t.key)
 	if ok {
 		t.store.engine.counters.Heads.Add(1)
-		t.prevObject, t.prevDigest, t.prevObjectBytes = t.store.Partitions.adoptOrphan(t.key.Bucket, cached.object).At(t.state.Epochs.Raised), cached.digest, cached.diskSize
+		t.prevObject = t.store.Partitions.adoptOrphan(t.key.Bucket, cached.object).At(t.state.Epochs.Raised)
+		t.prevDigest = cached.digest
+		t.prevObjectBytes = cached.diskSize
 	} else if t.nonBlocking {
 		return errWouldBlock
 	} else if err := t.loadFromDisk(t.store.reader.getLikelyAbsent); err != nil {
@@ -137,7 +150,9 @@ func (t *Tx) loadObject() error {
 
 // loadFromDisk reads the stored object with the given lookup function, objectReader.get or getLikelyAbsent.
 func (t *Tx) loadFromDisk(get func(keySection, ring.Position, Key) ([]byte, error)) error {
-	t.prevObject, t.prevDigest, t.prevObjectBytes = nil, causal.Digest{}, 0
+	t.prevObject = nil
+	t.prevDigest = causal.Digest{}
+	t.prevObjectBytes = 0
 	raw, err := get(sectionObject, t.pos, t.key)
 	if err != nil || raw == nil {
 		return err
@@ -146,7 +161,8 @@ func (t *Tx) loadFromDisk(get func(keySection, ring.Position, Key) ([]byte, erro
 	if err != nil {
 		return t.store.reader.handleCorruption(t.pos, t.key, err)
 	}
-	t.prevObject, t.prevObjectBytes = o, len(raw)
+	t.prevObject = o
+	t.prevObjectBytes = len(raw)
 	return nil
 }
 
@@ -174,10 +190,13 @@ func (t *Tx) onApplied() {
 		t.store.Usage.add(tree.id.Load(), segment, t.key, t.object, 1)
 		t.store.metaCache.put(tree, t.key, t.object, t.digest, t.newObjectBytes)
 	}
+
 	t.trackSpace()
+	// An actor must not outlive the knowledge of its writes (protocol rule R1).
 	if !t.keepActor && losesHistory(t.prevObject, t.object) {
 		t.store.Partitions.retireActorsIn(t.pos, t.pos)
 	}
+
 	if t.hint == t.prevHint {
 		return
 	}
@@ -214,15 +233,19 @@ func (s *Store) TryWrite(k Key, kind WriteKind, change func(*Tx) error, onDone f
 		return false
 	}
 	defer s.engine.gate.leave()
+
 	l := s.Partitions.layout.Load()
+	// Give up wherever startWrite would wait.
 	if _, short := s.Clock.hybrid.NeedsExtension(); l == nil || short || s.writeCtl.sublevels.Load() >= l0StallThreshold {
 		return false
 	}
+
 	pos := k.Position()
 	segment := pos.Segment(len(l.states))
 	if !s.Partitions.tryLockKey(segment, pos) {
 		return false
 	}
+
 	t := &Tx{store: s, key: k, pos: pos, state: l.stateAt(pos), nonBlocking: true}
 	t.beginLog(segment)
 	release := func() {
@@ -234,6 +257,7 @@ func (s *Store) TryWrite(k Key, kind WriteKind, change func(*Tx) error, onDone f
 		release()
 		return false
 	}
+
 	s.engine.counters.Writes.Add(1)
 	s.Commits.submitLogged(b, t.leafEntry(segment), release, t.onApplied, onDone)
 	return true
