@@ -51,8 +51,8 @@ type ownership struct {
 // maxActorSeq is an upper bound on ownership.seq. Pass it to select every actor, however recently created.
 const maxActorSeq = math.MaxUint64
 
-func (h *ownership) nextDot() causal.Dot {
-	return causal.Dot{Actor: h.actor, Counter: h.counter.Add(1)}
+func (o *ownership) nextDot() causal.Dot {
+	return causal.Dot{Actor: o.actor, Counter: o.counter.Add(1)}
 }
 
 // newOwnership generates an actor ID. The store's restart count and a sequence number are mixed in, so that IDs are
@@ -98,46 +98,46 @@ type hintActorEntry struct {
 }
 
 // getOrCreate returns the version vector actor ID for writes to k's hint, calling create on a cache miss.
-func (a *hintActorCache) getOrCreate(k Key, create func() *ownership) *ownership {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if e, ok := a.byKey[k]; ok {
-		a.order.MoveToFront(e)
+func (c *hintActorCache) getOrCreate(k Key, create func() *ownership) *ownership {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e, ok := c.byKey[k]; ok {
+		c.order.MoveToFront(e)
 		return e.Value.(*hintActorEntry).ownership //nolint:errcheck // the list has only this type
 	}
 	h := create()
-	a.byKey[k] = a.order.PushFront(&hintActorEntry{key: k, ownership: h})
-	if a.order.Len() > maxHintActors {
-		a.removeLocked(a.order.Back())
+	c.byKey[k] = c.order.PushFront(&hintActorEntry{key: k, ownership: h})
+	if c.order.Len() > maxHintActors {
+		c.removeLocked(c.order.Back())
 	}
 	return h
 }
 
 // retire forgets the version vector actor ID of k's hint, so that the next write to the hint gets a new ID.
-func (a *hintActorCache) retire(k Key) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if e, ok := a.byKey[k]; ok {
-		a.removeLocked(e)
+func (c *hintActorCache) retire(k Key) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e, ok := c.byKey[k]; ok {
+		c.removeLocked(e)
 	}
 }
 
-func (a *hintActorCache) retireAll() { a.retireUpTo(maxActorSeq) }
+func (c *hintActorCache) retireAll() { c.retireUpTo(maxActorSeq) }
 
 // retireUpTo forgets the hints' version vector actor IDs whose creation sequence number is at most seq, so that the
 // next write to each such hint gets a new ID.
-func (a *hintActorCache) retireUpTo(seq uint64) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, e := range a.byKey {
+func (c *hintActorCache) retireUpTo(seq uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, e := range c.byKey {
 		if e.Value.(*hintActorEntry).ownership.seq <= seq { //nolint:errcheck // the list has only this type
-			a.removeLocked(e)
+			c.removeLocked(e)
 		}
 	}
 }
 
-func (a *hintActorCache) removeLocked(e *list.Element) {
-	delete(a.byKey, a.order.Remove(e).(*hintActorEntry).key) //nolint:errcheck // the list has only this type
+func (c *hintActorCache) removeLocked(e *list.Element) {
+	delete(c.byKey, c.order.Remove(e).(*hintActorEntry).key) //nolint:errcheck // the list has only this type
 }
 
 // driftDetector detects jumps of the wall clock relative to the monotonic clock.

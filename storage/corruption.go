@@ -22,10 +22,10 @@ type Corruption struct {
 }
 
 // span returns the key range that may be corrupt.
-func (d Corruption) span() Span { return Span{lower: d.first, upper: successor(d.last)} }
+func (c Corruption) span() Span { return Span{lower: c.first, upper: successor(c.last)} }
 
-func (d Corruption) equal(other Corruption) bool {
-	return d.Table == other.Table && bytes.Equal(d.first, other.first) && bytes.Equal(d.last, other.last)
+func (c Corruption) equal(other Corruption) bool {
+	return c.Table == other.Table && bytes.Equal(c.first, other.first) && bytes.Equal(c.last, other.last)
 }
 
 // maxCorruptions bounds the corruption list. Reports beyond it are dropped, and are detected again after the listed
@@ -41,33 +41,33 @@ type corruptionList struct {
 	list []Corruption
 }
 
-func (ds *corruptionList) add(d Corruption) {
-	ds.mu.Lock()
-	known := len(ds.list) >= maxCorruptions || slices.ContainsFunc(ds.list, d.equal)
+func (l *corruptionList) add(c Corruption) {
+	l.mu.Lock()
+	known := len(l.list) >= maxCorruptions || slices.ContainsFunc(l.list, c.equal)
 	if !known {
-		ds.list = append(ds.list, d)
+		l.list = append(l.list, c)
 	}
-	ds.mu.Unlock()
+	l.mu.Unlock()
 	if !known {
-		ds.found.tryAcquire()
-		ds.onAdd()
+		l.found.tryAcquire()
+		l.onAdd()
 	}
 }
 
-func (ds *corruptionList) any() bool {
-	ds.mu.Lock()
-	defer ds.mu.Unlock()
-	return len(ds.list) > 0
+func (l *corruptionList) any() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.list) > 0
 }
 
 // actorSeqFor returns the sequence number of the newest version vector actor that can have written to a corrupt
 // sstable, and so may have lost writes. Since sstables are immutable, an actor that was created after the corruption
 // was first detected has no versions there.
-func (ds *corruptionList) actorSeqFor(table string) uint64 {
-	ds.mu.Lock()
-	defer ds.mu.Unlock()
+func (l *corruptionList) actorSeqFor(table string) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	first := uint64(maxActorSeq)
-	for _, d := range ds.list {
+	for _, d := range l.list {
 		if d.Table == table {
 			first = min(first, d.actorSeq)
 		}

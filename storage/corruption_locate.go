@@ -39,15 +39,15 @@ func (rp *Repair) Corruptions() []Corruption {
 // Found returns a channel that receives a value when new corruption is detected. It supports one receiver.
 func (rp *Repair) Found() <-chan struct{} { return rp.corruptions.found }
 
-// MarkRepaired removes d from the list of known corruptions, after its key range was rebuilt or turned out to be
-// readable. If the range could contain hints, it then recounts the stored hints. d is removed first, so that any
+// MarkRepaired removes c from the list of known corruptions, after its key range was rebuilt or turned out to be
+// readable. If the range could contain hints, it then recounts the stored hints. c is removed first, so that any
 // corruption that the recount finds is listed again.
-func (rp *Repair) MarkRepaired(ctx context.Context, d Corruption) error {
+func (rp *Repair) MarkRepaired(ctx context.Context, c Corruption) error {
 	rp.corruptions.mu.Lock()
-	rp.corruptions.list = slices.DeleteFunc(rp.corruptions.list, d.equal)
+	rp.corruptions.list = slices.DeleteFunc(rp.corruptions.list, c.equal)
 	rp.corruptions.mu.Unlock()
 	rp.commits.leafLog.truncateSoon() // makes the leaf log valid again
-	if !d.span().overlapsSection(sectionHint) {
+	if !c.span().overlapsSection(sectionHint) {
 		return nil
 	}
 	if err := rp.engine.enter(); err != nil {
@@ -64,7 +64,7 @@ type liveTable struct {
 	first, last []byte // inclusive bounds
 }
 
-func (p liveTable) span() Span { return Span{bytes.Clone(p.first), successor(p.last), p.name} }
+func (t liveTable) span() Span { return Span{bytes.Clone(t.first), successor(t.last), t.name} }
 
 // tablesOverlapping lists the sstables that overlap a span. A compaction may delete them before the caller opens them.
 func (rp *Repair) tablesOverlapping(sp Span) ([]liveTable, error) {
@@ -88,7 +88,7 @@ func (rp *Repair) tablesOverlapping(sp Span) ([]liveTable, error) {
 // Locate scans the live part of a corrupt sstable block by block, and returns the key ranges that must be rebuilt. It
 // returns none if the sstable has been compacted away or has become readable. If only the Bloom filter is corrupt,
 // Locate repairs it locally. It periodically calls pace with the bytes read, so that the caller can throttle the scan.
-func (rp *Repair) Locate(ctx context.Context, d Corruption, pace func(ctx context.Context, read int) error) ([]Span, error) {
+func (rp *Repair) Locate(ctx context.Context, c Corruption, pace func(ctx context.Context, read int) error) ([]Span, error) {
 	if err := rp.engine.enter(); err != nil {
 		return nil, err
 	}
@@ -106,31 +106,31 @@ func (rp *Repair) Locate(ctx context.Context, d Corruption, pace func(ctx contex
 	}
 
 	// Each gap must reach readable data on both sides in every sstable, or it could not be excised.
-	gaps, err := rp.findGaps(ctx, d, visit)
+	gaps, err := rp.findGaps(ctx, c, visit)
 	for i := range gaps {
 		if err == nil {
 			gaps[i], err = rp.widenSpan(ctx, gaps[i], visit)
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("locate corruption in %q: %w", d.Table, err)
+		return nil, fmt.Errorf("locate corruption in %q: %w", c.Table, err)
 	}
 	return gaps, nil
 }
 
-// findGaps returns the key ranges that the corruption d makes unreadable.
-func (rp *Repair) findGaps(ctx context.Context, d Corruption, visit func(key []byte, size int) error) (gaps []Span, err error) {
-	if d.Table == "" {
-		return []Span{d.span()}, nil
+// findGaps returns the key ranges that the corruption c makes unreadable.
+func (rp *Repair) findGaps(ctx context.Context, c Corruption, visit func(key []byte, size int) error) (gaps []Span, err error) {
+	if c.Table == "" {
+		return []Span{c.span()}, nil
 	}
-	tables, err := rp.tablesOverlapping(d.span())
+	tables, err := rp.tablesOverlapping(c.span())
 	if err != nil {
 		return nil, err
 	}
 
 	// After an excise, the file can back several virtual sstables.
 	for _, p := range tables {
-		if p.name != d.Table {
+		if p.name != c.Table {
 			continue
 		}
 		found, err := rp.walkTable(ctx, p, p.span(), visit)
@@ -149,11 +149,11 @@ func (rp *Repair) findGaps(ctx context.Context, d Corruption, visit func(key []b
 // walkTable visits an sstable's keys within a span, and returns the gaps that unreadable blocks leave. A gap starts at
 // the last readable key before the corruption and ends just before the next readable key, so that the sstable can be
 // excised at both ends.
-func (rp *Repair) walkTable(ctx context.Context, p liveTable, within Span, visit func(key []byte, size int) error) (gaps []Span, err error) {
-	r, it, err := rp.openTable(ctx, p)
+func (rp *Repair) walkTable(ctx context.Context, t liveTable, within Span, visit func(key []byte, size int) error) (gaps []Span, err error) {
+	r, it, err := rp.openTable(ctx, t)
 	if err != nil {
 		if isCorruption(err) {
-			return []Span{p.span()}, nil
+			return []Span{t.span()}, nil
 		}
 		return nil, err
 	}
@@ -161,12 +161,12 @@ func (rp *Repair) walkTable(ctx context.Context, p liveTable, within Span, visit
 	defer it.Close() //nolint:errcheck // repeats it.Error
 
 	// Limit the walk to the live part of the sstable.
-	w := &tableWalker{it: it, table: p, visit: visit}
-	at := p.first
+	w := &tableWalker{it: it, table: t, visit: visit}
+	at := t.first
 	if bytes.Compare(within.lower, at) > 0 {
 		at = within.lower
 	}
-	end := successor(p.last)
+	end := successor(t.last)
 	if bytes.Compare(within.upper, end) < 0 {
 		end = within.upper
 	}
@@ -189,8 +189,8 @@ func (rp *Repair) walkTable(ctx context.Context, p liveTable, within Span, visit
 
 // openTable opens an sstable directly, bypassing the block cache, which could serve blocks that were read before they
 // became corrupt.
-func (rp *Repair) openTable(ctx context.Context, p liveTable) (*sstable.Reader, sstable.Iterator, error) {
-	f, err := rp.engine.fs.Open(p.path)
+func (rp *Repair) openTable(ctx context.Context, t liveTable) (*sstable.Reader, sstable.Iterator, error) {
+	f, err := rp.engine.fs.Open(t.path)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -315,14 +315,14 @@ func probeKey(from []byte, step uint64) []byte {
 
 // checkExcisable verifies that an sstable is readable just outside both ends of a span. When Pebble excises the span,
 // it treats a side that it cannot read as empty, and would drop that data.
-func (rp *Repair) checkExcisable(ctx context.Context, p liveTable, sp Span) error {
-	left := bytes.Compare(p.first, sp.lower) < 0
-	right := bytes.Compare(p.last, sp.upper) >= 0
+func (rp *Repair) checkExcisable(ctx context.Context, t liveTable, sp Span) error {
+	left := bytes.Compare(t.first, sp.lower) < 0
+	right := bytes.Compare(t.last, sp.upper) >= 0
 	if !left && !right {
 		return nil
 	}
 
-	r, it, err := rp.openTable(ctx, p)
+	r, it, err := rp.openTable(ctx, t)
 	if err == nil {
 		defer r.Close()  //nolint:errcheck // read-only
 		defer it.Close() //nolint:errcheck // repeats it.Error
@@ -336,7 +336,7 @@ func (rp *Repair) checkExcisable(ctx context.Context, p liveTable, sp Span) erro
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("check excise bounds in %s: %w", p.name, rp.db.iterError(err))
+		return fmt.Errorf("check excise bounds in %s: %w", t.name, rp.db.iterError(err))
 	}
 	return nil
 }
@@ -379,8 +379,8 @@ func (rp *Repair) widenSpan(ctx context.Context, sp Span, visit func(key []byte,
 
 // repairFilter checks the Bloom filter of an sstable whose keys are readable, and rewrites the sstable by a manual
 // compaction if the filter is corrupt.
-func (rp *Repair) repairFilter(ctx context.Context, p liveTable) error {
-	r, it, err := rp.openTable(ctx, p)
+func (rp *Repair) repairFilter(ctx context.Context, t liveTable) error {
+	r, it, err := rp.openTable(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -388,7 +388,7 @@ func (rp *Repair) repairFilter(ctx context.Context, p liveTable) error {
 	defer it.Close() //nolint:errcheck // repeats it.Error
 
 	// Only a prefix seek reads the filter.
-	it.SeekPrefixGE(p.first, p.first, 0)
+	it.SeekPrefixGE(t.first, t.first, 0)
 	if err := it.Error(); !isCorruption(err) {
 		return err
 	}
@@ -396,15 +396,15 @@ func (rp *Repair) repairFilter(ctx context.Context, p liveTable) error {
 	// Pebble rewrites a bottom-level sstable only if something above overlaps it. A range key deletion provides that
 	// overlap and has no other effect, because the store uses no range keys.
 	b := rp.db.pebble.NewBatch()
-	end := successor(p.first)
-	if err := b.RangeKeyDelete(p.first, end, nil); err != nil {
+	end := successor(t.first)
+	if err := b.RangeKeyDelete(t.first, end, nil); err != nil {
 		return err
 	}
 	if err := rp.commits.submit(b, func() {}, func() {}).Wait(ctx); err != nil {
 		return err
 	}
-	if err := rp.db.pebble.Compact(ctx, p.first, end, false); err != nil {
-		return fmt.Errorf("rewrite Bloom filter of %s: %w", p.name, err)
+	if err := rp.db.pebble.Compact(ctx, t.first, end, false); err != nil {
+		return fmt.Errorf("rewrite Bloom filter of %s: %w", t.name, err)
 	}
 	return nil
 }

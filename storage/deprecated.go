@@ -30,13 +30,13 @@ type AsideRecord = QuarantinedRecord
 type AsideAt = QuarantineCursor
 
 // Deprecated: Use [Quarantine.Lift].
-func (as *Quarantine) Unfence(ctx context.Context, set uint32) error { return as.Lift(ctx, set) }
+func (q *Quarantine) Unfence(ctx context.Context, set uint32) error { return q.Lift(ctx, set) }
 
 // Deprecated: Use [ErrQuarantined].
 var ErrFenced = ErrQuarantined
 
 // Deprecated: Use [EpochTable.Quarantined].
-func (es *EpochTable) Fenced() []ring.Partition { return es.Quarantined() }
+func (et *EpochTable) Fenced() []ring.Partition { return et.Quarantined() }
 
 // Deprecated: Use [ErrNoClusterState].
 var ErrNoDocument = ErrNoClusterState

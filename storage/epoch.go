@@ -24,17 +24,17 @@ type EpochTable struct {
 }
 
 // Of returns the tombstone GC epochs of partition p, or the zero value if no cluster state is installed.
-func (es *EpochTable) Of(p ring.Partition) Epochs {
-	if l := es.partitions.layout.Load(); l != nil && int(p) < len(l.states) {
+func (et *EpochTable) Of(p ring.Partition) Epochs {
+	if l := et.partitions.layout.Load(); l != nil && int(p) < len(l.states) {
 		return l.states[p].Load().Epochs
 	}
 	return Epochs{}
 }
 
 // Quarantined returns the partitions that are out of service because this node's copy was rolled back.
-func (es *EpochTable) Quarantined() []ring.Partition {
+func (et *EpochTable) Quarantined() []ring.Partition {
 	var quarantined []ring.Partition
-	if l := es.partitions.layout.Load(); l != nil {
+	if l := et.partitions.layout.Load(); l != nil {
 		for i := range l.states {
 			if l.states[i].Load().Epochs.Fenced {
 				quarantined = append(quarantined, ring.Partition(i))
@@ -48,24 +48,24 @@ func (es *EpochTable) Quarantined() []ring.Partition {
 // if the callback returns true. It returns nil once the new epochs are durable and all writes admitted under the old
 // ones have been applied. From then on, a write is rejected with ErrEpoch if its object was read before the latest
 // round began. Calls are serialized, so the callback must not block.
-func (es *EpochTable) Change(ctx context.Context, partitions []ring.Partition, change func(ring.Partition, Epochs) (Epochs, bool)) error {
-	return es.changeWith(ctx, partitions, change, nil)
+func (et *EpochTable) Change(ctx context.Context, partitions []ring.Partition, change func(ring.Partition, Epochs) (Epochs, bool)) error {
+	return et.changeWith(ctx, partitions, change, nil)
 }
 
 // changeWith is like Change, but also writes the given meta records in the same batch.
-func (es *EpochTable) changeWith(ctx context.Context, partitions []ring.Partition, change func(ring.Partition, Epochs) (Epochs, bool), extra map[string][]byte) error {
-	if err := es.engine.enter(); err != nil {
+func (et *EpochTable) changeWith(ctx context.Context, partitions []ring.Partition, change func(ring.Partition, Epochs) (Epochs, bool), extra map[string][]byte) error {
+	if err := et.engine.enter(); err != nil {
 		return err
 	}
-	defer es.engine.gate.leave()
-	l := es.partitions.layout.Load()
+	defer et.engine.gate.leave()
+	l := et.partitions.layout.Load()
 	if l == nil {
 		return ErrNoClusterState
 	}
-	if err := es.changeSem.acquire(ctx, es.engine.fault); err != nil {
+	if err := et.changeSem.acquire(ctx, et.engine.fault); err != nil {
 		return err
 	}
-	defer es.changeSem.release()
+	defer et.changeSem.release()
 
 	// Compute the new epochs and their meta records.
 	next := map[ring.Partition]Epochs{}
@@ -101,31 +101,31 @@ func (es *EpochTable) changeWith(ctx context.Context, partitions []ring.Partitio
 
 	// A store that was rolled back (hence the quarantine) has also lost change log records.
 	if quarantined { // a store that was rolled back (hence the quarantine) has also lost change log records
-		maps.Copy(records, es.changes.markGap())
+		maps.Copy(records, et.changes.markGap())
 	}
-	if err := es.meta.putAll(ctx, es.db.pebble.NewBatch(), records, func() {}); err != nil {
+	if err := et.meta.putAll(ctx, et.db.pebble.NewBatch(), records, func() {}); err != nil {
 		return fmt.Errorf("persist GC epochs: %w", err)
 	}
 
 	// Enforce the new epochs on writes, wait for the writes that began under the old ones, and only then tag reads with
 	// them.
-	es.partitions.swapEpochs(l, next)
-	if err := es.partitions.locks.waitForHolders(es.engine.fault); err != nil {
+	et.partitions.swapEpochs(l, next)
+	if err := et.partitions.locks.waitForHolders(et.engine.fault); err != nil {
 		return err
 	}
-	es.partitions.layoutMu.Lock()
-	defer es.partitions.layoutMu.Unlock()
-	es.partitions.publishEpochsLocked(l)
+	et.partitions.layoutMu.Lock()
+	defer et.partitions.layoutMu.Unlock()
+	et.partitions.publishEpochsLocked(l)
 	return nil
 }
 
 // Await waits for any update of the GC epochs that is in progress. During an update, EpochTable.Of already returns the
 // new epoch, while objects that are read may still be tagged with the old one. After Await returns, they are tagged
 // with the new one.
-func (es *EpochTable) Await(ctx context.Context) error {
-	err := es.changeSem.acquire(ctx, es.engine.fault)
+func (et *EpochTable) Await(ctx context.Context) error {
+	err := et.changeSem.acquire(ctx, et.engine.fault)
 	if err == nil {
-		es.changeSem.release()
+		et.changeSem.release()
 	}
 	return err
 }
@@ -134,19 +134,19 @@ func (es *EpochTable) Await(ctx context.Context) error {
 // GC rounds proceed without it, so it must fetch the epochs again (Epochs.Awaited) if it returns to a preference list.
 // ForgetExcluded returns the number of such partitions that keep their epochs, because they still have objects or hints
 // or are quarantined.
-func (es *EpochTable) ForgetExcluded(ctx context.Context) (remaining int, err error) {
-	if err := es.engine.enter(); err != nil {
+func (et *EpochTable) ForgetExcluded(ctx context.Context) (remaining int, err error) {
+	if err := et.engine.enter(); err != nil {
 		return 0, err
 	}
-	defer es.engine.gate.leave()
+	defer et.engine.gate.leave()
 
 	// Keep the cluster state from changing, so that an excluded partition that is found empty stays empty.
-	if err := es.partitions.installSem.acquire(ctx, es.engine.fault); err != nil {
+	if err := et.partitions.installSem.acquire(ctx, et.engine.fault); err != nil {
 		return 0, err
 	}
-	defer es.partitions.installSem.release()
+	defer et.partitions.installSem.release()
 
-	l := es.partitions.layout.Load()
+	l := et.partitions.layout.Load()
 	if l == nil {
 		return 0, ErrNoClusterState
 	}
@@ -161,12 +161,12 @@ func (es *EpochTable) ForgetExcluded(ctx context.Context) (remaining int, err er
 	}
 
 	// Wait for the writes that began under an earlier cluster state, because they could still add data.
-	if err := es.partitions.locks.waitForHolders(es.engine.fault); err != nil {
+	if err := et.partitions.locks.waitForHolders(et.engine.fault); err != nil {
 		return 0, err
 	}
 	var readErr error
-	err = es.Change(ctx, excluded, func(p ring.Partition, e Epochs) (Epochs, bool) {
-		hasData, err := es.hasData(p, len(l.states))
+	err = et.Change(ctx, excluded, func(p ring.Partition, e Epochs) (Epochs, bool) {
+		hasData, err := et.hasData(p, len(l.states))
 		readErr = errors.Join(readErr, err)
 		if err != nil || hasData || e.Fenced {
 			remaining++
@@ -178,11 +178,11 @@ func (es *EpochTable) ForgetExcluded(ctx context.Context) (remaining int, err er
 }
 
 // hasData reports whether the store has objects or hints in partition p of q.
-func (es *EpochTable) hasData(p ring.Partition, q int) (bool, error) {
-	if hasObjects, err := es.partitions.hasKeys(sectionObject, p, q); err != nil || hasObjects {
+func (et *EpochTable) hasData(p ring.Partition, q int) (bool, error) {
+	if hasObjects, err := et.partitions.hasKeys(sectionObject, p, q); err != nil || hasObjects {
 		return hasObjects, err
 	}
-	return es.partitions.hasKeys(sectionHint, p, q)
+	return et.partitions.hasKeys(sectionHint, p, q)
 }
 
 // checkPreferenceList rejects a write that adds data to a partition whose preference list excludes this node (protocol
@@ -201,14 +201,14 @@ func (t *Tx) checkPreferenceList() error {
 // that no GC round has run yet, because from then on a missing record means that the store is new and may have missed
 // rounds. It covers only the partitions in whose preference lists this node already was as a member, since it may have
 // missed a round of any other.
-func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
-	l := es.partitions.layout.Load()
+func (et *EpochTable) persistZeroEpochs(d *ring.State) error {
+	l := et.partitions.layout.Load()
 	if l == nil || !d.Reaping {
 		return nil
 	}
-	es.partitions.layoutMu.Lock()
+	et.partitions.layoutMu.Lock()
 	member := l.isMember
-	es.partitions.layoutMu.Unlock()
+	et.partitions.layoutMu.Unlock()
 	if !member {
 		return nil
 	}
@@ -219,7 +219,7 @@ func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
 			unknown = append(unknown, ring.Partition(i))
 		}
 	}
-	return es.Change(context.Background(), unknown, func(_ ring.Partition, e Epochs) (Epochs, bool) {
+	return et.Change(context.Background(), unknown, func(_ ring.Partition, e Epochs) (Epochs, bool) {
 		return e, !e.Known && !e.Awaited
 	})
 }
@@ -233,16 +233,16 @@ func (es *EpochTable) persistZeroEpochs(d *ring.State) error {
 //     that was rolled back.
 //
 // A store that has data in the partition keeps its epochs, even if they are zero.
-func (es *EpochTable) epochsUnder(d *ring.State, state *PartitionState) (Epochs, error) {
+func (et *EpochTable) epochsUnder(d *ring.State, state *PartitionState) (Epochs, error) {
 	e := state.Epochs
 	if e.Awaited && (d.Reaping || state.excluded) { // still empty, because it has accepted no writes
 		return e, nil
 	}
 	e.Awaited = false
-	if !d.Reaping || e.Fenced || e.Known && es.partitions.isMember(d) {
+	if !d.Reaping || e.Fenced || e.Known && et.partitions.isMember(d) {
 		return e, nil
 	}
-	if hasData, err := es.hasData(state.Partition, len(d.Layout)); err != nil || hasData {
+	if hasData, err := et.hasData(state.Partition, len(d.Layout)); err != nil || hasData {
 		return e, err
 	}
 	return Epochs{Awaited: true}, nil
@@ -251,24 +251,24 @@ func (es *EpochTable) epochsUnder(d *ring.State, state *PartitionState) (Epochs,
 // deleteAwaited durably deletes the stored GC epochs of the partitions whose epochs must be fetched from a member.
 // Otherwise a restart would load the stale epochs, and conclude from the GC rounds that ran without this node that its
 // disk was rolled back.
-func (es *EpochTable) deleteAwaited(ctx context.Context) error {
-	if l := es.partitions.layout.Load(); !l.hasAwaitedEpochs() { // the common case
+func (et *EpochTable) deleteAwaited(ctx context.Context) error {
+	if l := et.partitions.layout.Load(); !l.hasAwaitedEpochs() { // the common case
 		return nil
 	}
-	if err := es.changeSem.acquire(ctx, es.engine.fault); err != nil {
+	if err := et.changeSem.acquire(ctx, et.engine.fault); err != nil {
 		return err
 	}
-	defer es.changeSem.release()
+	defer et.changeSem.release()
 
 	// Only partitions that have a stored record need a deletion.
-	if err := es.meta.recordSem.acquire(ctx, es.engine.fault); err != nil {
+	if err := et.meta.recordSem.acquire(ctx, et.engine.fault); err != nil {
 		return err
 	}
-	saved := es.meta.snapshotLocked()
-	es.meta.recordSem.release()
+	saved := et.meta.snapshotLocked()
+	et.meta.recordSem.release()
 
 	old := map[string][]byte{}
-	l := es.partitions.layout.Load()
+	l := et.partitions.layout.Load()
 	for i := range l.states {
 		name := epochRecordName(ring.Partition(i))
 		if saved[name] != nil && l.states[i].Load().Epochs.Awaited {
@@ -278,7 +278,7 @@ func (es *EpochTable) deleteAwaited(ctx context.Context) error {
 	if len(old) == 0 {
 		return nil
 	}
-	if err := es.meta.putAll(ctx, es.db.pebble.NewBatch(), old, func() {}); err != nil {
+	if err := et.meta.putAll(ctx, et.db.pebble.NewBatch(), old, func() {}); err != nil {
 		return fmt.Errorf("delete stale GC epochs: %w", err)
 	}
 	return nil
@@ -290,10 +290,10 @@ func epochRecordName(p ring.Partition) string {
 }
 
 // loadAll reads the persisted GC epochs of every partition.
-func (es *EpochTable) loadAll(partitions int) ([]Epochs, error) {
+func (et *EpochTable) loadAll(partitions int) ([]Epochs, error) {
 	loaded := make([]Epochs, partitions)
 	for i := range loaded {
-		raw, err := es.db.get(metaKey(epochRecordName(ring.Partition(i))))
+		raw, err := et.db.get(metaKey(epochRecordName(ring.Partition(i))))
 		if err == nil && raw != nil {
 			loaded[i], err = decodeEpochs(raw)
 		}

@@ -14,9 +14,9 @@ type semaphore chan struct{}
 
 func newSemaphore() semaphore { return make(semaphore, 1) }
 
-func (t semaphore) tryAcquire() bool {
+func (s semaphore) tryAcquire() bool {
 	select {
-	case t <- struct{}{}:
+	case s <- struct{}{}:
 		return true
 	default:
 		return false
@@ -25,12 +25,12 @@ func (t semaphore) tryAcquire() bool {
 
 // acquire blocks until the semaphore is free. It returns the context's cause if ctx ends first, and the disk error if
 // the store fails, because the holder may then be stuck in Pebble forever.
-func (t semaphore) acquire(ctx context.Context, f *disk.Fault) error {
-	if t.tryAcquire() {
+func (s semaphore) acquire(ctx context.Context, f *disk.Fault) error {
+	if s.tryAcquire() {
 		return nil
 	}
 	select {
-	case t <- struct{}{}:
+	case s <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -39,7 +39,7 @@ func (t semaphore) acquire(ctx context.Context, f *disk.Fault) error {
 	}
 }
 
-func (t semaphore) release() { <-t }
+func (s semaphore) release() { <-s }
 
 // segmentLocks are the striped key locks that guard objects and hints. Each partition is divided into equal key ranges
 // (segments), and lock i covers segment i of every partition. The table therefore has a fixed size, and locking a whole

@@ -50,14 +50,14 @@ var ErrNoSet = errors.New("no such quarantine set")
 var quarantinePageLimits = pageLimits{records: pageRecords, bytes: pageBytes}
 
 // List returns all quarantine sets, oldest first.
-func (as *Quarantine) List() ([]QuarantineSet, error) {
-	if err := as.engine.enter(); err != nil {
+func (q *Quarantine) List() ([]QuarantineSet, error) {
+	if err := q.engine.enter(); err != nil {
 		return nil, err
 	}
-	defer as.engine.gate.leave()
+	defer q.engine.gate.leave()
 	prefix := metaKey(metaQuarantine)
 	var sets []QuarantineSet
-	err := as.db.iterate(context.Background(), prefix, prefixEnd(prefix), func(_, raw []byte) error {
+	err := q.db.iterate(context.Background(), prefix, prefixEnd(prefix), func(_, raw []byte) error {
 		var a QuarantineSet
 		err := json.Unmarshal(raw, &a)
 		sets = append(sets, a)
@@ -70,39 +70,39 @@ func (as *Quarantine) List() ([]QuarantineSet, error) {
 }
 
 // Open returns the quarantine set that is still receiving partition p's data, and creates one if there is none.
-func (as *Quarantine) Open(ctx context.Context, p ring.Partition, why string) (QuarantineSet, error) {
-	if err := as.lock(ctx); err != nil {
+func (q *Quarantine) Open(ctx context.Context, p ring.Partition, why string) (QuarantineSet, error) {
+	if err := q.lock(ctx); err != nil {
 		return QuarantineSet{}, err
 	}
-	defer as.unlock()
-	sets, err := as.List()
+	defer q.unlock()
+	sets, err := q.List()
 	if err != nil {
 		return QuarantineSet{}, err
 	}
-	next := QuarantineSet{Set: 1, Partition: p, Since: as.engine.opts.Clock.Now(), Why: why}
+	next := QuarantineSet{Set: 1, Partition: p, Since: q.engine.opts.Clock.Now(), Why: why}
 	for _, a := range sets {
 		if a.Partition == p && !a.Ended {
 			return a, nil
 		}
 		next.Set = max(next.Set, a.Set+1)
 	}
-	return next, as.saveSet(ctx, next, nil, func() {})
+	return next, q.saveSet(ctx, next, nil, func() {})
 }
 
 // Move moves one page of a quarantined partition's data, objects before hints, into the given quarantine set, where it
 // is kept for the operator. It returns the updated set after a WAL fsync. Callers repeat it until QuarantineSet.Moved
 // is true.
-func (as *Quarantine) Move(ctx context.Context, set uint32) (QuarantineSet, error) {
-	if err := as.lock(ctx); err != nil {
+func (q *Quarantine) Move(ctx context.Context, set uint32) (QuarantineSet, error) {
+	if err := q.lock(ctx); err != nil {
 		return QuarantineSet{}, err
 	}
-	defer as.unlock()
-	a, err := as.loadSet(set)
+	defer q.unlock()
+	a, err := q.loadSet(set)
 	if err != nil || a.Moved {
 		return a, err
 	}
 
-	l := as.partitions.layout.Load()
+	l := q.partitions.layout.Load()
 	if l == nil || int(a.Partition) >= len(l.states) || !l.states[a.Partition].Load().isQuarantined() {
 		return a, fmt.Errorf("move partition %d to a quarantine set: the partition is not quarantined", a.Partition)
 	}
@@ -110,25 +110,25 @@ func (as *Quarantine) Move(ctx context.Context, set uint32) (QuarantineSet, erro
 	// Move the first page that is left. The set is complete when both sections are empty.
 	for _, section := range []keySection{sectionObject, sectionHint} {
 		first, last := a.Partition.Range(len(l.states))
-		page, _, err := as.reader.readPage(ctx, section, appendPosition(nil, section, first), positionEnd(section, last), quarantinePageLimits)
+		page, _, err := q.reader.readPage(ctx, section, appendPosition(nil, section, first), positionEnd(section, last), quarantinePageLimits)
 		if err != nil {
 			return a, fmt.Errorf("move partition %d to a quarantine set: %w", a.Partition, err)
 		}
 		if len(page) > 0 {
-			return as.movePage(ctx, a, section, page)
+			return q.movePage(ctx, a, section, page)
 		}
 	}
 
 	a.Moved = true
-	return a, as.saveSet(ctx, a, nil, func() {})
+	return a, q.saveSet(ctx, a, nil, func() {})
 }
 
 // movePage moves one page of objects or hints into a quarantine set. It needs no key locks, because a quarantined
 // partition rejects writes and those admitted earlier have been applied.
-func (as *Quarantine) movePage(ctx context.Context, a QuarantineSet, section keySection, page []rawRecord) (QuarantineSet, error) {
-	b := as.db.pebble.NewBatch()
+func (q *Quarantine) movePage(ctx context.Context, a QuarantineSet, section keySection, page []rawRecord) (QuarantineSet, error) {
+	b := q.db.pebble.NewBatch()
 	var hints []*Hint
-	err := as.partitions.commits.leafLog.addReset(b, a.Partition)
+	err := q.partitions.commits.leafLog.addReset(b, a.Partition)
 	for _, p := range page {
 		if section == sectionHint {
 			h, _, decodeErr := decodeHintHeader(p.value)
@@ -151,43 +151,43 @@ func (as *Quarantine) movePage(ctx context.Context, a QuarantineSet, section key
 	a.Objects += int64(len(page) - len(hints))
 	a.Hints += int64(len(hints))
 	// The hints' counts and actors follow only once the batch has been applied.
-	return a, as.saveSet(ctx, a, b, func() {
+	return a, q.saveSet(ctx, a, b, func() {
 		for i, h := range hints {
-			as.hints.updateCounts(h, nil)
-			as.actors.hintActors.retire(page[i].key)
+			q.hints.updateCounts(h, nil)
+			q.actors.hintActors.retire(page[i].key)
 		}
 	})
 }
 
 // End seals a quarantine set, so that nothing more is added to it. The partition stays quarantined, and the next
 // Quarantine.Open starts a new set for whatever it holds then.
-func (as *Quarantine) End(ctx context.Context, set uint32) error {
-	if err := as.lock(ctx); err != nil {
+func (q *Quarantine) End(ctx context.Context, set uint32) error {
+	if err := q.lock(ctx); err != nil {
 		return err
 	}
-	defer as.unlock()
-	a, err := as.loadSet(set)
+	defer q.unlock()
+	a, err := q.loadSet(set)
 	if err != nil {
 		return err
 	}
 	a.Ended = true
-	if err := as.saveSet(ctx, a, nil, func() {}); err != nil {
+	if err := q.saveSet(ctx, a, nil, func() {}); err != nil {
 		return err
 	}
 	// Give the partition a new Merkle tree, which also invalidates its cached metadata. The cache would otherwise still
 	// describe objects that the next quarantine set moves out of the partition.
-	as.partitions.resetTrees(a.Partition.Range(len(as.partitions.layout.Load().states)))
+	q.partitions.resetTrees(a.Partition.Range(len(q.partitions.layout.Load().states)))
 	return nil
 }
 
 // Lift ends the quarantine of a set's partition after it has been refilled from the other replicas, and returns after a
 // WAL fsync. The quarantine set is sealed and kept for the operator, or deleted if it is empty.
-func (as *Quarantine) Lift(ctx context.Context, set uint32) error {
-	if err := as.lock(ctx); err != nil {
+func (q *Quarantine) Lift(ctx context.Context, set uint32) error {
+	if err := q.lock(ctx); err != nil {
 		return err
 	}
-	defer as.unlock()
-	a, err := as.loadSet(set)
+	defer q.unlock()
+	a, err := q.loadSet(set)
 	switch {
 	case err != nil:
 		return err
@@ -205,7 +205,7 @@ func (as *Quarantine) Lift(ctx context.Context, set uint32) error {
 			return err
 		}
 	}
-	return as.epochs.changeWith(ctx, []ring.Partition{a.Partition}, func(_ ring.Partition, e Epochs) (Epochs, bool) {
+	return q.epochs.changeWith(ctx, []ring.Partition{a.Partition}, func(_ ring.Partition, e Epochs) (Epochs, bool) {
 		changed := e.Fenced
 		e.Fenced = false
 		return e, changed
@@ -213,12 +213,12 @@ func (as *Quarantine) Lift(ctx context.Context, set uint32) error {
 }
 
 // Drop deletes a set and all its data. It returns ErrQuarantined if the set has not been sealed by End or Lift.
-func (as *Quarantine) Drop(ctx context.Context, set uint32) error {
-	if err := as.lock(ctx); err != nil {
+func (q *Quarantine) Drop(ctx context.Context, set uint32) error {
+	if err := q.lock(ctx); err != nil {
 		return err
 	}
-	defer as.unlock()
-	a, err := as.loadSet(set)
+	defer q.unlock()
+	a, err := q.loadSet(set)
 	switch {
 	case err != nil:
 		return err
@@ -226,35 +226,35 @@ func (as *Quarantine) Drop(ctx context.Context, set uint32) error {
 		return fmt.Errorf("discard quarantine set %d: %w", set, ErrQuarantined)
 	}
 
-	b := as.db.pebble.NewBatch()
+	b := q.db.pebble.NewBatch()
 	key := quarantinePrefix(set)
 	if err := b.DeleteRange(key, prefixEnd(key), nil); err != nil {
 		return errors.Join(err, b.Close())
 	}
-	return as.meta.putAll(ctx, b, map[string][]byte{quarantineRecordName(set): nil}, func() {})
+	return q.meta.putAll(ctx, b, map[string][]byte{quarantineRecordName(set): nil}, func() {})
 }
 
 // saveSet writes the description of a quarantine set atomically with batch b, which may be nil, and waits for the WAL
 // fsync.
-func (as *Quarantine) saveSet(ctx context.Context, a QuarantineSet, b *pebble.Batch, onApplied func()) error {
+func (q *Quarantine) saveSet(ctx context.Context, a QuarantineSet, b *pebble.Batch, onApplied func()) error {
 	if b == nil {
-		b = as.db.pebble.NewBatch()
+		b = q.db.pebble.NewBatch()
 	}
 	record, err := json.Marshal(a)
 	if err == nil {
-		err = as.writeCtl.admit(KindRepair, b.Len()+len(record), false)
+		err = q.writeCtl.admit(KindRepair, b.Len()+len(record), false)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("move partition %d to a quarantine set: %w", a.Partition, err), b.Close())
 	}
-	if err := as.meta.putAll(ctx, b, map[string][]byte{quarantineRecordName(a.Set): record}, onApplied); err != nil {
+	if err := q.meta.putAll(ctx, b, map[string][]byte{quarantineRecordName(a.Set): record}, onApplied); err != nil {
 		return fmt.Errorf("move partition %d to a quarantine set: %w", a.Partition, err)
 	}
 	return nil
 }
 
-func (as *Quarantine) loadSet(set uint32) (QuarantineSet, error) {
-	raw, err := as.meta.get(quarantineRecordName(set))
+func (q *Quarantine) loadSet(set uint32) (QuarantineSet, error) {
+	raw, err := q.meta.get(quarantineRecordName(set))
 	if err != nil {
 		return QuarantineSet{}, err
 	}
@@ -270,20 +270,20 @@ func (as *Quarantine) loadSet(set uint32) (QuarantineSet, error) {
 
 // lock registers the call as in flight (see engine.enter) and acquires setSem. The caller must call unlock if it
 // succeeds.
-func (as *Quarantine) lock(ctx context.Context) error {
-	if err := as.engine.enter(); err != nil {
+func (q *Quarantine) lock(ctx context.Context) error {
+	if err := q.engine.enter(); err != nil {
 		return err
 	}
-	err := as.setSem.acquire(ctx, as.engine.fault)
+	err := q.setSem.acquire(ctx, q.engine.fault)
 	if err != nil {
-		as.engine.gate.leave()
+		q.engine.gate.leave()
 	}
 	return err
 }
 
-func (as *Quarantine) unlock() {
-	as.setSem.release()
-	as.engine.gate.leave()
+func (q *Quarantine) unlock() {
+	q.setSem.release()
+	q.engine.gate.leave()
 }
 
 // quarantinePrefix returns the common prefix of a set's Pebble keys.
@@ -336,12 +336,12 @@ func (r QuarantinedRecord) At() QuarantineCursor {
 // Page returns the next page of a quarantine set after the given cursor: hints first, then objects, each in ring order.
 // It also reports whether further records follow. Objects are returned exactly as they were quarantined, with the zero
 // GC epoch.
-func (as *Quarantine) Page(ctx context.Context, set uint32, after QuarantineCursor) (page []QuarantinedRecord, more bool, err error) {
-	if err := as.engine.enter(); err != nil {
+func (q *Quarantine) Page(ctx context.Context, set uint32, after QuarantineCursor) (page []QuarantinedRecord, more bool, err error) {
+	if err := q.engine.enter(); err != nil {
 		return nil, false, err
 	}
-	defer as.engine.gate.leave()
-	if _, err := as.loadSet(set); err != nil {
+	defer q.engine.gate.leave()
+	if _, err := q.loadSet(set); err != nil {
 		return nil, false, err
 	}
 
@@ -356,7 +356,7 @@ func (as *Quarantine) Page(ctx context.Context, set uint32, after QuarantineCurs
 	}
 
 	size := 0
-	err = as.db.iterate(ctx, lower, prefixEnd(prefix), func(key, value []byte) error {
+	err = q.db.iterate(ctx, lower, prefixEnd(prefix), func(key, value []byte) error {
 		more = quarantinePageLimits.isFull(len(page), size, len(value))
 		if more {
 			return errStopIteration

@@ -59,26 +59,26 @@ var errTooManySublevels = errors.New("too many L0 sublevels")
 
 // updateSublevels refreshes the L0 sublevel count. It runs asynchronously because Pebble calls event listeners with its
 // mutex held, and DB.Metrics takes the same mutex. Concurrent requests are coalesced.
-func (l *writeController) updateSublevels() {
-	if !l.engine.fs.IsOpen() || !l.engine.gate.enter() {
+func (wc *writeController) updateSublevels() {
+	if !wc.engine.fs.IsOpen() || !wc.engine.gate.enter() {
 		return
 	}
-	if l.pendingUpdates.Add(1) > 1 {
-		l.engine.gate.leave()
+	if wc.pendingUpdates.Add(1) > 1 {
+		wc.engine.gate.leave()
 		return
 	}
 
 	// Repeat until no request has arrived during the last update.
-	l.engine.workers.Go(func() {
-		defer l.engine.gate.leave()
-		for served := int32(1); served != 0; served = l.pendingUpdates.Add(-served) {
-			n := l.db.pebble.Metrics().Levels[0].Sublevels
+	wc.engine.workers.Go(func() {
+		defer wc.engine.gate.leave()
+		for served := int32(1); served != 0; served = wc.pendingUpdates.Add(-served) {
+			n := wc.db.pebble.Metrics().Levels[0].Sublevels
 			if n >= l0StallThreshold {
-				n = l.l0Depth(n)
+				n = wc.l0Depth(n)
 			}
-			l.sublevels.Store(n)
+			wc.sublevels.Store(n)
 			if n >= l0StallThreshold {
-				l.engine.log.Warn("write stall: too many L0 sublevels", fmt.Errorf("%w: %d; writes wait for compactions, or are rejected if a corrupt sstable blocks them", errTooManySublevels, n))
+				wc.engine.log.Warn("write stall: too many L0 sublevels", fmt.Errorf("%w: %d; writes wait for compactions, or are rejected if a corrupt sstable blocks them", errTooManySublevels, n))
 			}
 		}
 	})
@@ -87,10 +87,10 @@ func (l *writeController) updateSublevels() {
 // l0Depth returns the largest number of L0 sstables that overlap at one key, which is at most the number of sublevels.
 // Pebble compacts L0 by this measure. Narrow sstables that each overlap only the previous one add any number of sublevels
 // without starting a compaction, so a stall on their account would never end.
-func (l *writeController) l0Depth(sublevels int32) int32 {
-	levels, err := l.db.pebble.SSTables()
+func (wc *writeController) l0Depth(sublevels int32) int32 {
+	levels, err := wc.db.pebble.SSTables()
 	if err != nil {
-		l.engine.log.Warn("cannot list L0 sstables", err)
+		wc.engine.log.Warn("cannot list L0 sstables", err)
 		return sublevels
 	}
 
@@ -112,37 +112,37 @@ func (l *writeController) l0Depth(sublevels int32) int32 {
 	return min(int32(depth), sublevels)
 }
 
-func (l *writeController) onCompactionEnd(info pebble.CompactionInfo) {
+func (wc *writeController) onCompactionEnd(info pebble.CompactionInfo) {
 	fromL0 := slices.ContainsFunc(info.Input, func(from pebble.LevelInfo) bool { return from.Level == 0 })
 	if fromL0 && !errors.Is(info.Err, pebble.ErrCancelledCompaction) {
-		l.compactionFailing.Store(info.Err != nil)
+		wc.compactionFailing.Store(info.Err != nil)
 	}
-	l.updateSublevels()
+	wc.updateSublevels()
 }
 
 // waitIfStalled blocks while L0 has too many sublevels and compactions are able to reduce them. It does not block when
 // disk space is low, so that the write can fail over to another replica immediately.
-func (l *writeController) waitIfStalled(ctx context.Context) error {
-	return l.waitForSublevels(ctx, l0StallThreshold)
+func (wc *writeController) waitIfStalled(ctx context.Context) error {
+	return wc.waitForSublevels(ctx, l0StallThreshold)
 }
 
 // waitForSublevels is like waitIfStalled, with the given threshold.
-func (l *writeController) waitForSublevels(ctx context.Context, threshold int32) error {
+func (wc *writeController) waitForSublevels(ctx context.Context, threshold int32) error {
 	isStalled := func() bool {
-		return l.sublevels.Load() >= threshold && !l.compactionFailing.Load() && l.engine.space.State().Level == disk.SpaceOK
+		return wc.sublevels.Load() >= threshold && !wc.compactionFailing.Load() && wc.engine.space.State().Level == disk.SpaceOK
 	}
 
 	for stalled := false; isStalled(); stalled = true {
 		// Count each stalled write once. An ingestion, which backs off at a lower threshold, is not a write stall.
 		if !stalled && threshold == l0StallThreshold {
-			l.engine.counters.Stalls.Add(1)
+			wc.engine.counters.Stalls.Add(1)
 		}
 		select {
 		case <-time.After(stallPollInterval):
-		case <-l.engine.closing:
+		case <-wc.engine.closing:
 			return ErrClosed
-		case <-l.engine.fault.Done():
-			return l.engine.fault.Err()
+		case <-wc.engine.fault.Done():
+			return wc.engine.fault.Err()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -152,9 +152,9 @@ func (l *writeController) waitForSublevels(ctx context.Context, threshold int32)
 
 // l0Pressure expresses the number of L0 sublevels as a disk space level, so that a compaction backlog rejects writes by
 // the same rules as low disk space. It is SpaceOK as long as compactions succeed.
-func (l *writeController) l0Pressure() disk.SpaceLevel {
-	switch n := l.sublevels.Load(); {
-	case n < l0StallThreshold, !l.compactionFailing.Load():
+func (wc *writeController) l0Pressure() disk.SpaceLevel {
+	switch n := wc.sublevels.Load(); {
+	case n < l0StallThreshold, !wc.compactionFailing.Load():
 		return disk.SpaceOK
 	case n >= l0RejectThreshold:
 		return disk.SpaceFull
@@ -167,18 +167,18 @@ func (l *writeController) l0Pressure() disk.SpaceLevel {
 //
 // A write that does not grow the store is accepted unless it is a client's put. Puts are the exception because even an
 // overwrite takes space until the old value is compacted away, and a client can repeat it indefinitely.
-func (l *writeController) admit(kind WriteKind, grown int, newCopy bool) error {
-	st := l.engine.space.State()
+func (wc *writeController) admit(kind WriteKind, grown int, newCopy bool) error {
+	st := wc.engine.space.State()
 	var err error
 	switch note := kind == KindNote; { // recording a hint's delivery rewrites the whole hint, so it needs some space too
 	case !isAllowedAt(st.Level, kind, grown, newCopy) && (!note || st.Free <= st.Full/2):
 		err = fmt.Errorf("%w: %d bytes free, low watermark is %d", ErrFull, st.Free, st.Low)
-	case !isAllowedAt(l.l0Pressure(), kind, grown, newCopy) && !note:
+	case !isAllowedAt(wc.l0Pressure(), kind, grown, newCopy) && !note:
 		err = fmt.Errorf("%w: %w", ErrFull, errTooManySublevels)
 	default:
 		return nil
 	}
-	l.engine.counters.Refused.Add(1)
+	wc.engine.counters.Refused.Add(1)
 	return err
 }
 

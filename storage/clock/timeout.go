@@ -38,76 +38,76 @@ type timeoutCtx struct {
 }
 
 // Done starts the timer on its first call.
-func (l *timeoutCtx) Done() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.inner == nil {
-		l.cancelIfDoneLocked()
-		if l.inner != nil {
-			return l.inner.Done()
+func (t *timeoutCtx) Done() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.inner == nil {
+		t.cancelIfDoneLocked()
+		if t.inner != nil {
+			return t.inner.Done()
 		}
-		l.inner, l.cancelInner = context.WithCancelCause(l.Context)
-		end := l.cancelInner
-		l.timer = l.clock.AfterFunc(l.expiresAt.Sub(l.clock.Now()), func() { end(context.DeadlineExceeded) })
-		if l.lifetime != nil {
-			l.stopLifetime = context.AfterFunc(l.lifetime, func() { end(context.Canceled) })
+		t.inner, t.cancelInner = context.WithCancelCause(t.Context)
+		end := t.cancelInner
+		t.timer = t.clock.AfterFunc(t.expiresAt.Sub(t.clock.Now()), func() { end(context.DeadlineExceeded) })
+		if t.lifetime != nil {
+			t.stopLifetime = context.AfterFunc(t.lifetime, func() { end(context.Canceled) })
 		}
 	}
-	return l.inner.Done()
+	return t.inner.Done()
 }
 
 // cancelIfDoneLocked checks whether the context has been canceled or has expired, for use before Done has started the
-// timer. If so, it creates l.inner already canceled, which makes the result permanent.
-func (l *timeoutCtx) cancelIfDoneLocked() {
+// timer. If so, it creates t.inner already canceled, which makes the result permanent.
+func (t *timeoutCtx) cancelIfDoneLocked() {
 	cause := context.Canceled
 	switch {
-	case l.canceled, l.Context.Err() != nil, l.lifetime != nil && l.lifetime.Err() != nil:
-	case !l.clock.Now().Before(l.expiresAt):
+	case t.canceled, t.Context.Err() != nil, t.lifetime != nil && t.lifetime.Err() != nil:
+	case !t.clock.Now().Before(t.expiresAt):
 		cause = context.DeadlineExceeded
 	default:
 		return
 	}
-	l.inner, l.cancelInner = context.WithCancelCause(l.Context) // if the parent is done, its cause takes precedence
-	l.cancelInner(cause)
+	t.inner, t.cancelInner = context.WithCancelCause(t.Context) // if the parent is done, its cause takes precedence
+	t.cancelInner(cause)
 }
 
 // Err implements context.Context without starting the timer.
-func (l *timeoutCtx) Err() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.inner == nil {
-		l.cancelIfDoneLocked()
+func (t *timeoutCtx) Err() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.inner == nil {
+		t.cancelIfDoneLocked()
 	}
 	switch {
-	case l.inner == nil || l.inner.Err() == nil:
+	case t.inner == nil || t.inner.Err() == nil:
 		return nil
-	case errors.Is(context.Cause(l.inner), context.DeadlineExceeded):
+	case errors.Is(context.Cause(t.inner), context.DeadlineExceeded):
 		return context.DeadlineExceeded
 	}
-	return l.inner.Err()
+	return t.inner.Err()
 }
 
 // Deadline converts the deadline to the system clock, because that is what other packages compare it with.
-func (l *timeoutCtx) Deadline() (time.Time, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.deadline.IsZero() {
-		l.deadline = time.Now().Add(l.expiresAt.Sub(l.clock.Now()))
-		if parents, ok := l.Context.Deadline(); ok && parents.Before(l.deadline) {
-			l.deadline = parents
+func (t *timeoutCtx) Deadline() (time.Time, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.deadline.IsZero() {
+		t.deadline = time.Now().Add(t.expiresAt.Sub(t.clock.Now()))
+		if parents, ok := t.Context.Deadline(); ok && parents.Before(t.deadline) {
+			t.deadline = parents
 		}
 	}
-	return l.deadline, true
+	return t.deadline, true
 }
 
 // Value delegates to the lazily created cancelable context once that exists, because context.Cause and child contexts
 // find the cancellation state through Value.
-func (l *timeoutCtx) Value(key any) any {
-	l.mu.Lock()
-	ctx := l.inner
-	l.mu.Unlock()
+func (t *timeoutCtx) Value(key any) any {
+	t.mu.Lock()
+	ctx := t.inner
+	t.mu.Unlock()
 	if ctx == nil {
-		ctx = l.Context
+		ctx = t.Context
 	}
 	return ctx.Value(key)
 }
@@ -163,19 +163,19 @@ func EndOf(ctx context.Context) (end End) {
 	}
 }
 
-func (l *timeoutCtx) cancel() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.canceled {
+func (t *timeoutCtx) cancel() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.canceled {
 		return
 	}
-	l.canceled = true
-	if l.timer == nil {
+	t.canceled = true
+	if t.timer == nil {
 		return
 	}
-	l.timer.Stop()
-	if l.stopLifetime != nil {
-		l.stopLifetime()
+	t.timer.Stop()
+	if t.stopLifetime != nil {
+		t.stopLifetime()
 	}
-	l.cancelInner(context.Canceled)
+	t.cancelInner(context.Canceled)
 }

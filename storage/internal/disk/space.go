@@ -96,43 +96,43 @@ var errBelowWatermark = errors.New("free space is below a watermark")
 // NewSpace runs a first free space check, which also determines whether the file system can report its usage. Call
 // Start to begin polling.
 func NewSpace(d *Directory, o SpaceOptions, log *ThrottledLog, c clock.Clock) (*Space, error) {
-	w := &Space{opts: o, clock: c, log: log, mu: make(chan struct{}, 1)}
-	w.state.Store(&SpaceState{})
-	w.usage = func() (uint64, uint64, error) { return o.Usage(d.Path) }
+	s := &Space{opts: o, clock: c, log: log, mu: make(chan struct{}, 1)}
+	s.state.Store(&SpaceState{})
+	s.usage = func() (uint64, uint64, error) { return o.Usage(d.Path) }
 	if o.Usage == nil {
-		w.usage = func() (uint64, uint64, error) {
+		s.usage = func() (uint64, uint64, error) {
 			usage, err := d.FS.GetDiskUsage(d.Path)
 			return usage.AvailBytes, usage.TotalBytes, err
 		}
 	}
 
 	// The default size of the ballast depends on the size of the disk.
-	free, total, err := w.usage()
+	free, total, err := s.usage()
 	size := o.Ballast
 	if size == 0 && o.Usage == nil {
 		size = int64(min(DefaultBallast, total/ballastDivisor))
 	}
 	if size > 0 {
-		w.ballast = &ballastManager{fs: d.FS, path: d.FS.PathJoin(d.Path, ballastFile), size: size, log: log}
-		w.ballast.adoptExisting()
+		s.ballast = &ballastManager{fs: d.FS, path: d.FS.PathJoin(d.Path, ballastFile), size: size, log: log}
+		s.ballast.adoptExisting()
 	}
 
 	if errors.Is(err, vfs.ErrUnsupported) {
-		return w, nil
+		return s, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read free disk space of %s: %w", d.Path, err)
 	}
-	w.state.Store(w.classify(free, total))
-	return w, nil
+	s.state.Store(s.classify(free, total))
+	return s, nil
 }
 
 // State returns the result of the latest free space check.
-func (w *Space) State() SpaceState { return *w.state.Load() }
+func (s *Space) State() SpaceState { return *s.state.Load() }
 
 // classify compares the free space with the watermarks.
-func (w *Space) classify(free, total uint64) *SpaceState {
-	st := &SpaceState{Known: true, Free: free, Total: total, Low: w.opts.Low, Full: w.opts.Full}
+func (s *Space) classify(free, total uint64) *SpaceState {
+	st := &SpaceState{Known: true, Free: free, Total: total, Low: s.opts.Low, Full: s.opts.Full}
 	if st.Low == 0 {
 		st.Low = min(DefaultLowWater, total/lowWaterDivisor)
 		st.Low = max(st.Low, st.Full)
@@ -150,91 +150,91 @@ func (w *Space) classify(free, total uint64) *SpaceState {
 }
 
 // Start begins polling, unless the file system cannot report its usage.
-func (w *Space) Start() {
-	if w.state.Load().Known {
-		w.scheduleCheck(0)
+func (s *Space) Start() {
+	if s.state.Load().Known {
+		s.scheduleCheck(0)
 	}
 }
 
 // scheduleCheck arranges for a free space check after d, unless Stop has been called.
-func (w *Space) scheduleCheck(d time.Duration) {
-	w.mu <- struct{}{}
-	defer func() { <-w.mu }()
-	w.scheduleCheckLocked(d)
+func (s *Space) scheduleCheck(d time.Duration) {
+	s.mu <- struct{}{}
+	defer func() { <-s.mu }()
+	s.scheduleCheckLocked(d)
 }
 
-func (w *Space) scheduleCheckLocked(d time.Duration) {
-	if w.stopped {
+func (s *Space) scheduleCheckLocked(d time.Duration) {
+	if s.stopped {
 		return
 	}
-	if w.timer != nil {
-		w.timer.Stop()
+	if s.timer != nil {
+		s.timer.Stop()
 	}
-	w.timer = w.clock.AfterFunc(d, w.poll)
+	s.timer = s.clock.AfterFunc(d, s.poll)
 }
 
 // poll checks the free space and schedules the next check.
-func (w *Space) poll() {
-	if w.Refresh() {
-		w.scheduleCheck(spacePollInterval)
+func (s *Space) poll() {
+	if s.Refresh() {
+		s.scheduleCheck(spacePollInterval)
 	}
 }
 
 // Refresh checks the free space now, and creates or deletes the ballast as needed. It returns false after Stop.
-func (w *Space) Refresh() bool {
-	w.mu <- struct{}{}
-	defer func() { <-w.mu }()
-	if w.stopped {
+func (s *Space) Refresh() bool {
+	s.mu <- struct{}{}
+	defer func() { <-s.mu }()
+	if s.stopped {
 		return false
 	}
 
-	w.written.Store(0)
-	free, total, err := w.usage()
+	s.written.Store(0)
+	free, total, err := s.usage()
 	if err != nil {
-		w.log.Warn("cannot read free disk space", err)
+		s.log.Warn("cannot read free disk space", err)
 		return true
 	}
 
-	st := w.classify(free, total)
-	w.trend = w.trend.add(w.clock.Now(), free)
-	st.Loss = w.trend.fillRate()
+	st := s.classify(free, total)
+	s.trend = s.trend.add(s.clock.Now(), free)
+	st.Loss = s.trend.fillRate()
 	// Log only changes of the level.
-	if st.Level != SpaceOK && st.Level != w.lastLevel {
-		w.log.Warn("low disk space", fmt.Errorf("%w: %d bytes free, watermarks at %d and %d", errBelowWatermark, free, st.Low, st.Full))
+	if st.Level != SpaceOK && st.Level != s.lastLevel {
+		s.log.Warn("low disk space", fmt.Errorf("%w: %d bytes free, watermarks at %d and %d", errBelowWatermark, free, st.Low, st.Full))
 	}
-	w.lastLevel = st.Level
-	w.state.Store(st)
-	w.ballast.reconcile(st)
+	s.lastLevel = st.Level
+	s.state.Store(st)
+	s.ballast.reconcile(st)
 	return true
 }
 
 // Wrote records that n bytes are being written, and triggers an early free space check after a burst.
-func (w *Space) Wrote(n int) {
-	st := w.state.Load()
+func (s *Space) Wrote(n int) {
+	st := s.state.Load()
 	if !st.Known {
 		return
 	}
 	// Check more often on a small disk: its low and full watermarks are close together, and a burst must not cross both
 	// between two checks.
 	threshold := min(spacePollBytes, int64(st.Low/4))
-	if total := w.written.Add(int64(n)); total < threshold || total-int64(n) >= threshold {
+	if total := s.written.Add(int64(n)); total < threshold || total-int64(n) >= threshold {
 		return
 	}
 	select {
-	case w.mu <- struct{}{}:
-		w.scheduleCheckLocked(0)
-		<-w.mu
+	case s.mu <- struct{}{}:
+		s.scheduleCheckLocked(0)
+		<-s.mu
 	default: // a check is already running
 	}
 }
 
 // Stop ends polling. No check is running when it returns.
-func (w *Space) Stop() {
-	w.mu <- struct{}{}
-	defer func() { <-w.mu }()
-	w.stopped = true
-	if w.timer != nil {
-		w.timer.Stop()
+func (s *Space) Stop() {
+	s.mu <- struct{}{}
+	defer func() { <-s.mu }()
+	s.stopped = true
+	if s.timer != nil {
+		s.timer.Stop()
 	}
 }
 
