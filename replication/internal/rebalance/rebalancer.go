@@ -115,14 +115,16 @@ func New(opts Options) *Rebalancer {
 	rb.Driver = background.NewWorker(background.WorkerOptions{
 		Name: "layout-change", Clock: opts.Clock, Logger: opts.Logger, Work: driver.runOnce, WakeOn: background.StateChanged, ShareLifetimeWith: rb.Worker,
 	})
-	rb.bytesIn.clock, rb.bytesOut.clock = opts.Clock, opts.Clock
+	rb.bytesIn.clock = opts.Clock
+	rb.bytesOut.clock = opts.Clock
 	return rb
 }
 
 // Stats returns a snapshot of the counters.
 func (rb *Rebalancer) Stats() Stats {
 	s := rb.Counters.Stats()
-	s.BytesIn, s.BytesOut = rb.bytesIn.Load(), rb.bytesOut.Load()
+	s.BytesIn = rb.bytesIn.Load()
+	s.BytesOut = rb.bytesOut.Load()
 	return s
 }
 
@@ -143,6 +145,7 @@ func (rb *Rebalancer) scheduleJobs(events background.Event) (time.Duration, erro
 	now := rb.opts.Clock.Now()
 	rb.mu.Lock()
 	defer rb.mu.Unlock()
+
 	// A new cluster state or a repair of local data may have unblocked failed partition transfers, so cancel their
 	// retry delays.
 	if events&^background.Kick != 0 {
@@ -152,6 +155,7 @@ func (rb *Rebalancer) scheduleJobs(events background.Event) (time.Duration, erro
 			}
 		}
 	}
+
 	slices.SortStableFunc(jobs, func(a, b transferJob) int { return rb.retryAt[a.partition].Compare(rb.retryAt[b.partition]) })
 	for _, j := range jobs {
 		if len(rb.running) < maxConcurrentJobs && !rb.running[j.partition] && !now.Before(rb.retryAt[j.partition]) {
@@ -159,6 +163,7 @@ func (rb *Rebalancer) scheduleJobs(events background.Event) (time.Duration, erro
 			rb.Go(func() { rb.runJob(j) })
 		}
 	}
+
 	pause := background.UntilEvent
 	if len(jobs) > 0 || waiting {
 		pause = pollInterval
@@ -226,6 +231,7 @@ func (rb *Rebalancer) pendingJobs() (jobs []transferJob, waiting bool) {
 	if state.Change != nil && state.Change.Paused {
 		return nil, false
 	}
+
 	leftovers, _, err := rb.opts.Store.Partitions.Leftovers(rb.Context(), 0)
 	if errors.Is(err, storage.ErrNoClusterState) {
 		// The store has not installed a cluster state yet, so it cannot tell which partitions this node must hand over.
@@ -238,6 +244,7 @@ func (rb *Rebalancer) pendingJobs() (jobs []transferJob, waiting bool) {
 		}
 		return nil, !errors.Is(err, storage.ErrClosed)
 	}
+
 	for i, entry := range state.Layout {
 		p := ring.Partition(i)
 		switch {

@@ -26,6 +26,7 @@ func (rb *Rebalancer) Handle(ctx context.Context, stateVersion uint64, body []by
 	if err != nil {
 		return nil, err
 	}
+
 	var resp responseHeader
 	var respRows []streaming.Row
 	switch header.Kind {
@@ -74,6 +75,7 @@ func (rb *Rebalancer) serveMissing(ctx context.Context, stateVersion uint64, hea
 	if err := background.CheckOwnership(rb.opts.Cluster.ClusterState(), p, stateVersion, isReplica); err != nil {
 		return resp, err
 	}
+
 	if err := rb.opts.Budget.Wait(ctx); err != nil {
 		return resp, err
 	}
@@ -81,6 +83,7 @@ func (rb *Rebalancer) serveMissing(ctx context.Context, stateVersion uint64, hea
 		local, _ := rb.opts.Store.Trees.Leaves(p)
 		resp.Differing = streaming.DiffLeaves(local, header.Leaves)
 	}
+
 	secret := rb.opts.Cluster.ClusterState().Secret
 	total := 0
 	for i, r := range rows {
@@ -94,6 +97,7 @@ func (rb *Rebalancer) serveMissing(ctx context.Context, stateVersion uint64, hea
 		}
 	}
 	rb.opts.Budget.Pay(int(streaming.CompareCost * float64(total)))
+
 	if err := rb.opts.Store.Commits.Barrier(ctx); err != nil {
 		return resp, err
 	}
@@ -184,22 +188,27 @@ func (rb *Rebalancer) ReadPage(ctx context.Context, from ring.NodeID, req *strea
 	if err := rb.opts.Budget.Wait(ctx); err != nil {
 		return streaming.Page{}, err
 	}
+
 	header := requestHeader{Kind: kindPage, Partition: req.Partition, After: streaming.NewJSONKey(req.After), Digests: req.Digests, Leaves: req.Leaves}
 	if req.Keys != nil {
 		header.Kind = kindFetch
 	} else if !req.Digests {
 		header.Scale = max(1, min(int(rb.pageScale.Load()), rb.opts.Store.MergeBytes()/streaming.MaxPageBytes))
 	}
+
 	began := rb.opts.Clock.Now()
 	resp, rows, err := rb.call(ctx, from, rpcTimeout, header, rowsOf(req.Keys))
 	rb.adaptPageScale(header.Scale, rb.opts.Clock.Now().Sub(began), resp)
 	if err != nil {
 		return streaming.Page{}, err
 	}
+
 	page := streaming.Page{Rows: rows, More: resp.More, PartitionBytes: resp.Bytes}
 	if err := req.ValidatePage(&page, state.Partitions); err != nil {
 		return streaming.Page{}, err
 	}
+
+	// Only objects count as transferred data. The source has charged its own budget for computing digests.
 	if !req.Digests {
 		n := page.Size()
 		rb.opts.Budget.Pay(n)

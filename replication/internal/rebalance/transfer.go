@@ -144,10 +144,13 @@ func (rb *Rebalancer) pushPartition(j transferJob) error {
 	if err := rb.opts.Cluster.WaitInstalled(rb.Context()); err != nil {
 		return err
 	}
+
 	_, e, err := rb.currentEntry(j)
 	if err != nil {
 		return err
 	}
+
+	// Send every replica the objects that it lacks.
 	replicas := slices.Compact(slices.Sorted(slices.Values(slices.Concat(e.Serving, e.Second()))))
 	differing, err := rb.differingSegments(j, replicas)
 	if err != nil {
@@ -156,9 +159,12 @@ func (rb *Rebalancer) pushPartition(j transferJob) error {
 	if err := rb.scanDigests(j, differing, func(rows []streaming.Row) error { return rb.pushPage(j, replicas, rows) }); err != nil {
 		return err
 	}
+
+	// All replicas now have all objects durably, so the local copy can go.
 	if err := rb.opts.Store.Partitions.Drop(rb.Context(), j.partition, j.changed); err != nil {
 		return err
 	}
+
 	rb.mu.Lock()
 	defer rb.mu.Unlock()
 	rb.drops[j.partition] = j.changed
@@ -168,7 +174,8 @@ func (rb *Rebalancer) pushPartition(j transferJob) error {
 
 // scanDigests calls visit with each page of the local digests in the given segments, or in all if segments is nil.
 func (rb *Rebalancer) scanDigests(j transferJob, segments *streaming.Segments, visit func([]streaming.Row) error) error {
-	for after, more := (storage.Key{}), true; more; {
+	var after storage.Key
+	for more := true; more; {
 		if _, _, err := rb.currentEntry(j); err != nil {
 			return err
 		}
@@ -176,7 +183,8 @@ func (rb *Rebalancer) scanDigests(j transferJob, segments *streaming.Segments, v
 		if err != nil || len(page.Rows) == 0 {
 			return err
 		}
-		after, more = page.Rows[len(page.Rows)-1].Key, page.More
+		after = page.Rows[len(page.Rows)-1].Key
+		more = page.More
 		if err := visit(page.Rows); err != nil {
 			return err
 		}
@@ -187,7 +195,8 @@ func (rb *Rebalancer) scanDigests(j transferJob, segments *streaming.Segments, v
 // differingSegments returns the segments in which any of the replicas may lack one of this node's objects, or nil for
 // all. A former replica has no Merkle tree, so it computes the leaves by a scan.
 func (rb *Rebalancer) differingSegments(j transferJob, replicas []ring.NodeID) (*streaming.Segments, error) {
-	leaves, partitions := make([]uint64, ring.SegmentsPerPartition), rb.opts.Cluster.ClusterState().Partitions
+	leaves := make([]uint64, ring.SegmentsPerPartition)
+	partitions := rb.opts.Cluster.ClusterState().Partitions
 	objects := 0
 	err := rb.scanDigests(j, nil, func(rows []streaming.Row) error {
 		for _, r := range rows {
@@ -196,15 +205,18 @@ func (rb *Rebalancer) differingSegments(j transferJob, replicas []ring.NodeID) (
 		objects += len(rows)
 		return nil
 	})
+	// One page of digests is as cheap to compare as the leaves.
 	if err != nil || objects <= streaming.MaxPageRows { // one page of digests is as cheap to compare as the leaves
 		return nil, err
 	}
+
 	differing := &streaming.Segments{}
 	for _, id := range replicas {
 		resp, _, err := rb.call(rb.Context(), id, rpcTimeout, requestHeader{Kind: kindMissing, Partition: j.partition, Leaves: leaves}, nil)
 		if err != nil {
 			return nil, fmt.Errorf("compare with %s: %w", rb.opts.Cluster.ClusterState().NameOf(id), err)
 		}
+		// A release before 0.4.0 ignores the leaves, so all segments must be compared.
 		if resp.Differing == nil {
 			return nil, nil
 		}
@@ -256,11 +268,13 @@ func (rb *Rebalancer) pushObject(to ring.NodeID, k storage.Key) error {
 	if err != nil || o == nil || rb.opts.Cluster.ClusterState().Discarded(k.Bucket, o.Generation) {
 		return err
 	}
+
 	ctx, cancel := clock.WithTimeout(rb.Context(), rb.opts.Clock, rpcTimeout)
 	defer cancel()
 	if err := rb.opts.Cluster.Deliver(ctx, to, k.Bucket, k.Key, o); err != nil {
 		return err
 	}
+
 	n := streaming.Row{Key: k, Object: o}.Size()
 	rb.opts.Budget.Pay(n)
 	rb.bytesOut.Add(int64(n))
