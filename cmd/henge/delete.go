@@ -54,9 +54,6 @@ after confirmation. That is not atomic, and keeps keys that are written after th
 }
 
 func (a *app) runDelete(cmd *cobra.Command, f *deleteFlags, key string) error {
-	if err := rejectEmptyFlags(cmd, "context", "if-match"); err != nil {
-		return err
-	}
 	opts := f.writeOptions()
 	opts.Context, opts.IfMatch = request.Context(f.context), parseETag(f.ifMatch)
 	return a.runWrite(&f.bucketTarget, "delete", key, func(b *client.Bucket) (request.Receipt, error) {
@@ -68,11 +65,6 @@ func (a *app) runDeleteRange(cmd *cobra.Command, f *deleteFlags) error {
 	for _, name := range []string{"context", "if-match", "strict", "sync"} {
 		if cmd.Flags().Changed(name) {
 			return usageErrorf("delete: --%s applies only to a single key", name)
-		}
-	}
-	for _, name := range []string{"prefix", "from", "before"} { // an unset shell variable must not widen the range
-		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
-			return usageErrorf("delete: --%s is empty: omit it to leave the range open", name)
 		}
 	}
 	if err := a.checkCanPrompt(f.yes, "delete"); err != nil {

@@ -84,21 +84,7 @@ Put -- before a key or value that starts with a dash: henge put balance -- -5`,
 	return cmd
 }
 
-// rejectEmptyFlags rejects condition flags that are set to the empty string, which usually means that a command
-// substitution failed. Ignoring them could overwrite values that the caller has not read.
-func rejectEmptyFlags(cmd *cobra.Command, flags ...string) error {
-	for _, name := range flags {
-		if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
-			return usageErrorf("%s: --%s is empty: omit it to write unconditionally", cmd.Name(), name)
-		}
-	}
-	return nil
-}
-
 func (a *app) runPut(cmd *cobra.Command, f *putFlags, args []string) error {
-	if err := rejectEmptyFlags(cmd, "context", "if-match", "if-none-match"); err != nil {
-		return err
-	}
 	opts := f.writeOptions()
 	if err := f.applyExpiry(&opts); err != nil {
 		return err

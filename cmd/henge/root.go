@@ -165,7 +165,7 @@ func (a *app) loadConfig(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	a.parsed = true
-	return nil
+	return a.checkEmptyFlags(cmd)
 }
 
 func (a *app) printer() output.Printer {
