@@ -51,7 +51,8 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 	flags := cmd.Flags()
 	flags.StringSliceVarP(&f.options.Buckets, "bucket", "b", nil, "back up only this bucket; may be repeated (default: all)")
 	durationVar(flags, &f.every, "every", 0, "repeat the backup at this interval until interrupted")
-	durationVar(flags, &f.options.Keep, "keep", 0, "delete restore points older than this, such as 30d (default: keep all)")
+	durationVar(flags, &f.options.Keep, "keep", 0, "delete the selected buckets' restore points that are older than this, such as 30d (default: keep all)")
+	flags.BoolVar(&f.options.ConfirmKeep, "yes", false, "apply --keep even if it is less than a tenth of the previous one")
 	flags.BoolVar(&f.options.Force, "force", false, "allow a directory that holds backups of another cluster")
 	flags.Var(quorumFlag{&f.options.R}, "r", "take a full backup with this read quorum; below a majority, it may lack writes (default: at least a majority)")
 	cmd.AddCommand(a.backupListCommand(), a.backupVerifyCommand())
@@ -62,6 +63,10 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	if f.every < 0 || f.options.Keep < 0 {
 		return usageErrorf("backup: --every and --keep need a positive duration, such as 15m")
 	}
+	if keep := f.options.Keep; keep > 0 && keep < time.Hour && keep%time.Minute == 0 {
+		a.warn(fmt.Sprintf("--keep %dm means minutes; for as many months, write %dd", keep/time.Minute, 30*keep/time.Minute))
+	}
+
 	cluster, err := f.connectCluster()
 	if err != nil {
 		return err
@@ -138,15 +143,21 @@ func describeBackup(r backup.Result) string {
 
 func formatMiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/mib) }
 
-// readBackups calls read with a directory that contains at least one backup.
-func readBackups(path string, read func(*backup.Directory) error) error {
+// readBackups calls read with a directory that contains at least one backup, and one of each given bucket.
+func readBackups(path string, buckets []string, read func(*backup.Directory) error) error {
 	dir, err := backup.Open(path)
 	if err != nil {
 		return exit.With(exit.Data, err)
 	}
 	defer dir.Close() //nolint:errcheck // read-only
+
 	if len(dir.Buckets) == 0 {
 		return exit.With(exit.Data, fmt.Errorf("%s contains no backup", path))
+	}
+	for _, name := range buckets {
+		if dir.Buckets[name] == nil {
+			return exit.With(exit.NotFound, fmt.Errorf("bucket %q is not in the backup", name))
+		}
 	}
 	return read(dir)
 }
@@ -162,7 +173,7 @@ func (a *app) backupListCommand() *cobra.Command {
 		Aliases: []string{"ls"},
 		Args:    exactArgs("a directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return readBackups(args[0], func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
+			return readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
 		},
 	}
 	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "list only this bucket; may be repeated (default: all)")
@@ -170,11 +181,6 @@ func (a *app) backupListCommand() *cobra.Command {
 }
 
 func (a *app) listBackups(dir *backup.Directory, buckets []string) error {
-	for _, name := range buckets {
-		if dir.Buckets[name] == nil {
-			return exit.With(exit.NotFound, fmt.Errorf("backup list: bucket %q is not in the backup", name))
-		}
-	}
 	listings := dir.List(buckets)
 	rows := [][]string{{"RESTORE POINT", "BUCKETS", "FULL", "INCREMENTAL", "KEYS", "SIZE", "NOTES"}}
 	for _, l := range listings {
@@ -193,6 +199,7 @@ func (a *app) listBackups(dir *backup.Directory, buckets []string) error {
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
+	var buckets []string
 	var maxAge time.Duration
 	cmd := &cobra.Command{
 		Use:     "verify DIR",
@@ -200,17 +207,21 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Example: "  henge backup verify /backups/shop --newest 1h",
 		Args:    exactArgs("a directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return readBackups(args[0], func(dir *backup.Directory) error { return a.verifyBackups(dir, maxAge) })
+			return readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.verifyBackups(dir, buckets, maxAge) })
 		},
 	}
+	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "verify only this bucket; may be repeated (default: all)")
 	durationVar(cmd.Flags(), &maxAge, "newest", 0, "fail if the last complete backup is older than this, by this machine's clock")
 	return cmd
 }
 
-func (a *app) verifyBackups(dir *backup.Directory, maxAge time.Duration) error {
+func (a *app) verifyBackups(dir *backup.Directory, buckets []string, maxAge time.Duration) error {
 	var problems []string
 	files := 0
-	for _, history := range dir.Buckets {
+	for name, history := range dir.Buckets {
+		if len(buckets) > 0 && !slices.Contains(buckets, name) {
+			continue
+		}
 		for _, f := range history.Files {
 			files++
 			if err := dir.Verify(f); err != nil {
@@ -222,17 +233,30 @@ func (a *app) verifyBackups(dir *backup.Directory, maxAge time.Duration) error {
 		slices.Sort(problems)
 		return exit.With(exit.Data, errors.New(strings.Join(problems, "\n")))
 	}
-	newest := "there is no complete backup of all buckets yet"
-	if !dir.Complete.IsZero() {
-		newest = "the last complete backup is " + backup.FormatTime(dir.Complete)
-	}
-	switch age := time.Since(dir.Complete); {
+
+	complete, newest := lastCompleteBackup(dir, buckets)
+	switch age := time.Since(complete); {
 	case maxAge > 0 && age > maxAge:
 		return exit.With(exit.Incomplete, fmt.Errorf("no complete backup within %v: %s", maxAge, newest))
 	case maxAge > 0 && age < -time.Minute:
 		a.notef("warning: this machine's clock is at least %v behind the cluster's, so --newest underestimates the age", -age.Round(time.Second))
 	}
+
 	manifest := dir.Manifest
 	manifest.Tokens = nil // keep the token hashes out of the output, which often ends up in logs
 	return a.printResult(manifest, fmt.Sprintf("%s verified; %s", humanize.Count(files, "file"), newest))
+}
+
+// lastCompleteBackup returns the time up to which the given buckets, or else all of the cluster's, are backed up, and a
+// phrase that reports it.
+func lastCompleteBackup(dir *backup.Directory, buckets []string) (time.Time, string) {
+	if len(buckets) > 0 {
+		stalest := slices.MinFunc(buckets, func(a, b string) int { return dir.LastBackupOf(a).Compare(dir.LastBackupOf(b)) })
+		at := dir.LastBackupOf(stalest)
+		return at, fmt.Sprintf("the last backup of %s is %s", stalest, backup.FormatTime(at))
+	}
+	if dir.Complete.IsZero() {
+		return time.Time{}, "there is no complete backup of all buckets yet; use --bucket to check only some"
+	}
+	return dir.Complete, "the last complete backup is " + backup.FormatTime(dir.Complete)
 }

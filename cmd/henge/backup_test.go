@@ -78,6 +78,22 @@ func backupFiles(t *testing.T, dir, bucket string) []string {
 	return must.Get(filepath.Glob(filepath.Join(dir, bucket, "*")))(t)
 }
 
+// With --bucket, verify judges only the files and the age of those buckets.
+func TestBackup_VerifySubset(t *testing.T) {
+	s := shopNode(t)
+	dir := t.TempDir()
+	s.run(exit.OK, "backup", dir, "--bucket", "carts")
+	wantContains(t, "minutes", s.run(exit.OK, "backup", dir, "--bucket", "notes", "--keep", "6m").err, "6m means minutes", "180d")
+
+	s.run(exit.OK, "backup", "verify", dir, "--bucket", "notes,carts", "--newest", "1h")
+	wantContains(t, "too old", s.run(exit.Incomplete, "backup", "verify", dir, "--bucket", "notes,carts", "--newest", "1ns").err, "last backup of carts")
+	s.run(exit.NotFound, "backup", "verify", dir, "--bucket", "orders")
+
+	must.Do(t, os.Remove(backupFiles(t, dir, "carts")[0]))
+	wantContains(t, "intact bucket", s.run(exit.OK, "backup", "verify", dir, "--bucket", "notes").out, "1 file verified")
+	s.run(exit.Data, "backup", "verify", dir, "--bucket", "carts")
+}
+
 func TestBackup_RestoreIntoAnotherCluster(t *testing.T) {
 	s, dir := shopNode(t), filepath.Join(t.TempDir(), "backup")
 	wantContains(t, "first backup", s.run(exit.OK, "backup", dir).out, "carts: full backup, 20 keys", "notes: full backup, 2 keys", "henge bucket set notes --changes", "restore point 2")

@@ -32,9 +32,11 @@ var errStalled = errors.New("too few nodes responded for five minutes")
 // Options configure Backup. The callbacks may be nil.
 type Options struct {
 	Buckets []string      // empty means all
-	Keep    time.Duration // delete restore points older than this; 0 keeps all
+	Keep    time.Duration // delete these buckets' restore points that are older than this; 0 keeps all
 	Force   bool          // allow a directory that holds backups of another cluster
 	R       request.Count // if set, take full backups with this read quorum, even if it is below a majority
+
+	ConfirmKeep bool // apply Keep even if it is far shorter than the previous retention
 
 	CommandFlags string              // connection flags for the commands that messages suggest
 	Notify       func(string)        // receives warnings and notices, one at a time
@@ -107,7 +109,14 @@ func Backup(ctx context.Context, c Cluster, path string, o Options) (_ RestorePo
 	if failures == nil && len(o.Buckets) == 0 {
 		r.dir.Complete = r.began
 	}
-	switch err := errors.Join(failures, r.applyRetention(), r.dir.save()); {
+
+	unconfirmed, pruneErr := r.applyRetention()
+	if len(unconfirmed) > 0 {
+		r.Notify(fmt.Sprintf("warning: --keep %v was not applied to %s, because it is far shorter than the retention so far; add --yes to confirm it",
+			r.Keep, humanize.List(unconfirmed)))
+	}
+
+	switch err := errors.Join(failures, pruneErr, r.dir.save()); {
 	case errors.Is(err, errStalled):
 		return point, exit.With(exit.Quorum, fmt.Errorf("%w; see henge status", err))
 	case failures != nil:
@@ -182,24 +191,9 @@ func (r *backupRun) freeSpace(live []wire.Bucket) {
 	} else if n > 0 {
 		r.Notify(fmt.Sprintf("removed %s left by interrupted backups", humanize.Count(n, "file")))
 	}
-	if err := r.applyRetention(); err != nil {
+	if _, err := r.applyRetention(); err != nil {
 		r.Notify("warning: " + err.Error())
 	}
-}
-
-func (r *backupRun) applyRetention() error {
-	if r.Keep == 0 {
-		return nil
-	}
-	switch n, err := r.dir.prune(r.clock.start().Add(-r.Keep)); {
-	case errors.Is(err, errInUse):
-		r.Notify("--keep postponed: " + err.Error())
-	case err != nil:
-		return fmt.Errorf("apply --keep: %w", err)
-	case n > 0:
-		r.Notify(fmt.Sprintf("deleted %s of expired restore points", humanize.Count(n, "file")))
-	}
-	return nil
 }
 
 // beginRestorePoint adds this backup to the manifest and lists all its buckets as not yet backed up, so that a crash
@@ -264,24 +258,35 @@ func (r *backupRun) backUpBucket(ctx context.Context, settings wire.Bucket) erro
 func (r *backupRun) commit(b *bucketBackup, file *File) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	name, point := b.settings.Name, r.point()
 	oldHistory, oldPoint := r.dir.Buckets[name], *point
 	point.Ended = later(point.Ended, r.clock.now())
 	point.Buckets++
 	point.Missing = slices.DeleteFunc(slices.Clone(point.Missing), func(n string) bool { return n == name })
-	h := &History{Settings: b.settings, Cursor: b.cursor, Reread: b.reread, Files: slices.Clone(b.history.Files)}
+
+	history := b.history
+	history.Settings = b.settings
+	history.Cursor = b.cursor
+	history.Reread = b.reread
 	if file != nil {
 		file.Ended = point.Ended
-		h.Files = append(h.Files, *file)
+		history.Files = append(slices.Clone(history.Files), *file)
 	}
-	r.dir.Buckets[name] = h
+
+	r.dir.Buckets[name] = &history
 	if err := r.dir.save(); err != nil {
-		if *point, r.dir.Buckets[name] = oldPoint, oldHistory; oldHistory == nil {
+		// Undo the change in memory, or the next bucket's commit would save it.
+		*point = oldPoint
+		r.dir.Buckets[name] = oldHistory
+		if oldHistory == nil {
 			delete(r.dir.Buckets, name)
 		}
 		return err
 	}
-	if last := len(h.Files) - 1; file != nil && last > 0 && !file.sameGeneration(h.Files[last-1]) {
+
+	last := len(history.Files) - 1
+	if file != nil && last > 0 && !file.sameGeneration(history.Files[last-1]) {
 		r.Notify(r.dir.describeRecreation(name, last, r.CommandFlags))
 	}
 	return r.Report(b.result(file))

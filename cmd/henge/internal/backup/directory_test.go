@@ -90,7 +90,7 @@ func TestPrune_FullDisk(t *testing.T) {
 		takeFullBackups(t, c, dir, 3)
 		d := must.Get(openExclusive(dir))(t)
 		must.Do(t, os.Symlink("/dev/full", d.pathOf(manifestName+partialSuffix))) // the next save gets ENOSPC
-		if n, err := d.prune(time.Now()); n != 2 || err != nil || len(dataFiles(t, dir)) != 1 {
+		if n, err := d.prune(time.Now(), d.bucketNames()); n != 2 || err != nil || len(dataFiles(t, dir)) != 1 {
 			t.Errorf("deleted %d files with error %v, leaving %q", n, err, dataFiles(t, dir))
 		}
 		must.Do(t, d.Close())
@@ -110,7 +110,7 @@ func TestPrune_SparesNeededFiles(t *testing.T) {
 		must.Do(t, os.Truncate(dataFiles(t, dir)[1], 1))
 		d := must.Get(openExclusive(dir))(t)
 		defer d.Close() //nolint:errcheck // test cleanup
-		if n, err := d.prune(time.Now()); n != 0 || err != nil || len(dataFiles(t, dir)) != 2 {
+		if n, err := d.prune(time.Now(), d.bucketNames()); n != 0 || err != nil || len(dataFiles(t, dir)) != 2 {
 			t.Errorf("deleted %d files with error %v, leaving %q", n, err, dataFiles(t, dir))
 		}
 	})
@@ -127,6 +127,71 @@ func TestRestore_PrunedPoint(t *testing.T) {
 			t.Errorf("got %v, want an incomplete restore", err)
 		}
 	})
+}
+
+// A backup of one bucket prunes only that bucket. The others keep their files and restore points.
+func TestPrune_OnlyNamedBuckets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := startCluster(t, 0), t.TempDir()
+		var points []RestorePoint
+		for i := range 3 {
+			c.put(t, "carts", "k", fmt.Sprint(i))
+			c.put(t, "orders", "k", fmt.Sprint(i))
+			points = append(points, mustBackup(t, c, dir).point)
+			time.Sleep(time.Minute)
+		}
+
+		log := tryBackup(t, c, dir, Options{Buckets: []string{"carts"}, Keep: time.Second})
+		must.Do(t, log.err)
+		wantContains(t, log.notices, "deleted 2 files")
+
+		first := SelectTime(points[0].Began)
+		must.Do(t, Restore(t.Context(), c, dir, RestoreOptions{At: first, Buckets: []string{"orders"}, As: "old"}))
+		if got := c.contents(t, "old")["k"]; got != "0" {
+			t.Errorf("restored %q from the first point, want 0", got)
+		}
+
+		// The pruned bucket is reported as missing, not as created later.
+		if err := Restore(t.Context(), c, dir, RestoreOptions{At: first, DryRun: true}); exit.Of(err) != exit.Incomplete {
+			t.Errorf("restore of all buckets: got %v, want an incomplete restore", err)
+		}
+
+		d := must.Get(Open(dir))(t)
+		defer d.Close() //nolint:errcheck // read-only
+		if got := len(d.List([]string{"orders"})); got != len(points) {
+			t.Errorf("orders has %d restore points, want %d", got, len(points))
+		}
+	})
+}
+
+// A far shorter retention deletes nothing until it is confirmed, but the backup is still taken.
+func TestPrune_FarShorterKeep(t *testing.T) {
+	for name, previous := range map[string]time.Duration{"after a long one": 365 * 24 * time.Hour, "after none": 0} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, dir := startCluster(t, 0), t.TempDir()
+				takeFullBackups(t, c, dir, 2)
+				must.Do(t, tryBackup(t, c, dir, Options{Keep: previous}).err)
+				mustBackup(t, c, dir) // a run without Keep does not erase the record of it
+
+				// The cluster returns after days.
+				must.Do(t, c.Close())
+				time.Sleep(48 * time.Hour)
+				c = startCluster(t, 0)
+
+				log := tryBackup(t, c, dir, Options{Keep: 6 * time.Minute, Force: true})
+				must.Do(t, log.err)
+				wantContains(t, log.notices, "--keep 6m0s was not applied to default", "--yes")
+				if files := dataFiles(t, dir); len(files) != 3 {
+					t.Errorf("got the files %q, want all three", files)
+				}
+
+				wantContains(t, tryBackup(t, c, dir, Options{Keep: 6 * time.Minute, ConfirmKeep: true}).notices, "deleted 1 file")
+				time.Sleep(10 * time.Minute)
+				wantContains(t, tryBackup(t, c, dir, Options{Keep: 6 * time.Minute}).notices, "deleted 1 file")
+			})
+		})
+	}
 }
 
 // A recorded time selects its backup. Any other time never selects a backup that was still running.

@@ -42,6 +42,11 @@ type History struct {
 	// value. Re-read records have no timestamp, and restore orders them by file position, so a change of this flag
 	// forces a full backup.
 	Reread bool `json:"reread,omitempty"`
+
+	// Keep is the retention that was last applied to this bucket, or 0.
+	Keep time.Duration `json:"keep_ns,omitempty"`
+	// PrunedBefore is like Manifest.PrunedBefore, for pruning that was limited to some buckets.
+	PrunedBefore time.Time `json:"pruned_before,omitzero"`
 }
 
 // File is a full or incremental backup of one bucket.
@@ -147,6 +152,11 @@ func (m *Manifest) currentAsOf(bucket string, i int, at time.Time) time.Time {
 		}
 	}
 	return files[i].Began
+}
+
+// LastBackupOf returns the start of the last backup that completed for a bucket, which must be in the manifest.
+func (m *Manifest) LastBackupOf(bucket string) time.Time {
+	return m.currentAsOf(bucket, len(m.Buckets[bucket].Files)-1, time.Time{})
 }
 
 // endOfBackupAt finds the backup or backup file that began or ended at t, to the millisecond, and returns the time at

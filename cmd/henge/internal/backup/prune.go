@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path"
@@ -10,24 +11,69 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/humanize"
 )
 
 // errInUse reports that pruning was skipped because another command is reading the directory.
 var errInUse = errors.New("another command is reading the directory")
 
-// prune deletes the files that no restore point at or after cutoff needs, and returns their number. The last restore
-// point before cutoff is kept too, because it is the state as of cutoff.
-func (d *Directory) prune(cutoff time.Time) (int, error) {
+// applyRetention prunes the buckets of this backup. It leaves out those for which Options.Keep needs confirmation, and
+// returns their names.
+func (r *backupRun) applyRetention() (unconfirmed []string, err error) {
+	if r.Keep == 0 {
+		return nil, nil
+	}
+
+	var buckets []string
+	for _, name := range r.dir.bucketNames() {
+		h := r.dir.Buckets[name]
+		switch {
+		case len(r.Buckets) > 0 && !slices.Contains(r.Buckets, name): // another job may retain it for longer
+		case !r.ConfirmKeep && h.isFarShorter(r.Keep, r.clock.start()):
+			unconfirmed = append(unconfirmed, name)
+		default:
+			h.Keep = r.Keep
+			buckets = append(buckets, name)
+		}
+	}
+
+	n, err := r.dir.prune(r.clock.start().Add(-r.Keep), buckets)
+	switch {
+	case errors.Is(err, errInUse):
+		r.Notify("--keep postponed: " + err.Error())
+	case err != nil:
+		return unconfirmed, fmt.Errorf("apply --keep: %w", err)
+	case n > 0:
+		r.Notify(fmt.Sprintf("deleted %s of expired restore points", humanize.Count(n, "file")))
+	}
+	return unconfirmed, nil
+}
+
+// isFarShorter reports whether a retention is probably a mistake, such as 6m for six months: it is less than a tenth of
+// the last one or, if none is recorded, would cut days of history to minutes.
+func (h *History) isFarShorter(keep time.Duration, now time.Time) bool {
+	if h.Keep == 0 {
+		return keep < time.Hour && now.Sub(h.Files[0].Began) > 24*time.Hour
+	}
+	return keep < h.Keep/10
+}
+
+// prune deletes the files of the given buckets that no restore point at or after cutoff needs, and returns their
+// number. The last restore point before cutoff is kept too, because it is the state as of cutoff.
+func (d *Directory) prune(cutoff time.Time, buckets []string) (int, error) {
 	oldest, ok := d.pointAt(cutoff)
 	if !ok {
 		return 0, nil
 	}
+
 	expired := map[string]int{} // the number of leading files to delete, by bucket
-	for name, h := range d.Buckets {
-		if n := d.countExpired(h, oldest.Ended); n > 0 {
+	for _, name := range buckets {
+		if n := d.countExpired(d.Buckets[name], oldest.Ended); n > 0 {
 			expired[name] = n
 		}
 	}
+
+	// A running restore may be about to read these files.
 	if len(expired) > 0 {
 		readers, err := acquireLock(d.pathOf(readerLockName))
 		if errors.Is(err, ErrLocked) {
@@ -37,18 +83,30 @@ func (d *Directory) prune(cutoff time.Time) (int, error) {
 			return 0, err
 		}
 		defer releaseLock(readers) //nolint:errcheck // nothing was written to it
-		d.PrunedBefore = later(d.PrunedBefore, oldest.Began)
 	}
-	d.Points = slices.DeleteFunc(d.Points, func(p RestorePoint) bool { return p.Began.Before(oldest.Began) })
-	d.pruneTokens(oldest.Began)
+
+	// Restore points and tokens are shared, so they stay as long as they serve a bucket that is not being pruned.
+	others := slices.DeleteFunc(d.bucketNames(), func(name string) bool { return slices.Contains(buckets, name) })
+	d.Points = slices.DeleteFunc(d.Points, func(p RestorePoint) bool {
+		return p.Began.Before(oldest.Began) && !slices.ContainsFunc(others, p.covers)
+	})
+	if len(others) == 0 {
+		d.pruneTokens(oldest.Began)
+	}
+
 	var names []string
 	for name, n := range expired {
 		h := d.Buckets[name]
 		for _, f := range h.Files[:n] {
 			names = append(names, f.Name)
 		}
-		if h.Files = h.Files[n:]; len(h.Files) == 0 {
+		h.Files = h.Files[n:]
+		h.PrunedBefore = later(h.PrunedBefore, oldest.Began)
+		if len(h.Files) == 0 {
 			delete(d.Buckets, name)
+		}
+		if len(others) == 0 || len(h.Files) == 0 {
+			d.PrunedBefore = later(d.PrunedBefore, oldest.Began)
 		}
 	}
 	return len(names), d.saveAndRemove(names)

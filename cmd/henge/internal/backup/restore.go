@@ -165,7 +165,7 @@ func (r *restoreRun) bucketsAtRestorePoint() (names []string) {
 		h := r.dir.Buckets[name]
 		switch i := h.lastEndedBy(r.at); {
 		case slices.Contains(point.Missing, name):
-		case i < 0 && hasPoint && !isPruned:
+		case i < 0 && hasPoint && !isPruned && !r.at.Before(h.PrunedBefore):
 			r.Notify(fmt.Sprintf("skipping bucket %s: its first backup is the later %s", name, FormatTime(h.Files[0].Began)))
 		case i >= 0 && h.Files[i].isDroppedAt(r.at):
 			r.Notify(fmt.Sprintf("skipping bucket %s, which had been dropped; restore its last backup with: %s",
