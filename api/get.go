@@ -62,7 +62,7 @@ func (c *call) handleGet() int {
 // sent.
 func valueSize(value request.Value) (n int64) {
 	for _, s := range value.Siblings {
-		n += int64(len(s.Data))
+		n += int64(len(s.Data) + len(s.FieldExpiry))
 	}
 	return n
 }

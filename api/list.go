@@ -178,7 +178,7 @@ func (l *listStream) writeEntry(e request.Entry) error {
 			s.Size = &e.Value.Siblings[i].Size
 		}
 		if !params.values {
-			s.Value, s.Base64 = nil, nil
+			s.Value, s.Base64, s.FieldExpiry = nil, nil, nil
 		}
 	}
 	if err := l.writeLine(line); err != nil {

@@ -1735,6 +1735,14 @@ components:
       type: object
       additionalProperties: false
       properties:
+        restore:
+          description: Replaces the whole document, as `henge restore` does. It may be up to eight times the size limits, which merges can exceed.
+          type: object
+          additionalProperties: false
+          required: [document]
+          properties:
+            document: {type: object}
+            field_expiry: {$ref: "#/components/schemas/FieldExpiry"}
         patch: {type: object, description: A JSON merge patch (RFC 7396).}
         drop: {type: array, items: {type: string}, description: "Fields to remove, including their nested fields."}
         set: {type: object, description: "Fields to set, with their values."}
@@ -1742,6 +1750,20 @@ components:
         add: {type: object, additionalProperties: {type: array}, description: "Elements to add to sets, which are arrays without duplicates."}
         inc: {type: object, additionalProperties: {type: integer}, description: Integers to add to counters.}
         ttl: {type: object, additionalProperties: {type: string}, description: "TTLs, such as `1h`, for fields that this update writes."}
+    FieldExpiry:
+      description: |
+        The fields of a document that expire, wholly or in part, before it does, in listings and feeds with
+        values from format level 4. Each item is a field's value, an element of its set or a share of its counter.
+      type: array
+      items:
+        type: object
+        required: [path]
+        properties:
+          path: {type: string, description: A JSON Pointer.}
+          set: {}
+          add: {}
+          inc: {type: integer}
+          expires_at: {type: string, format: date-time, description: Omitted if the item lives as long as the document.}
     Count:
       description: "`one`, `quorum`, `all`, or a number from 1 to 64."
       type: string
@@ -1937,6 +1959,7 @@ components:
         meta: {type: object, additionalProperties: {type: string}}
         size: {description: "The length of the value in bytes, in listings with `metadata` and in feeds without values.", type: integer}
         value: {description: "The value as text, in listings. Values that are not valid UTF-8 or need many escapes are sent in `base64` instead.", type: string}
+        field_expiry: {$ref: "#/components/schemas/FieldExpiry"}
         base64: {type: string, contentEncoding: base64}
       unevaluatedProperties: false
     Set:
@@ -1988,6 +2011,7 @@ components:
         meta: {type: object, additionalProperties: {type: string}}
         size: {description: "The length of the value in bytes, unless the value is included.", type: integer}
         value: {description: "The value, if it is text.", type: string}
+        field_expiry: {$ref: "#/components/schemas/FieldExpiry"}
         base64: {type: string, contentEncoding: base64}
         values: {description: "All values, if the key has siblings.", type: array, items: {$ref: "#/components/schemas/Sibling"}}
       unevaluatedProperties: false

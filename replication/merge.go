@@ -172,6 +172,25 @@ func renderDocument(live []causal.Sibling) (request.Sibling, error) {
 	return sibling, nil
 }
 
+// fieldExpiryLevel is the first format level at which scans and change feeds report the expiry of a document's fields.
+// Below it a cluster can still be rolled back, to a release that could not read backups with that information.
+const fieldExpiryLevel = 4
+
+// toListedValue is toValue for scans and change feeds. It also reports the expiry of a document's fields.
+func (t *clusterClock) toListedValue(state *ring.State, bucket ring.Bucket, key bucketKey, o *causal.Object) (request.Value, error) {
+	if bucket.Policy != ring.PolicyMerge || state.Format < fieldExpiryLevel {
+		return t.toValue(state, bucket, key, o)
+	}
+
+	// Take the entries first, so that every field that toValue finds unexpired is among them.
+	live := o.Live(t.Time())
+	value, err := t.toValue(state, bucket, key, o)
+	if err == nil && len(value.Siblings) > 0 {
+		value.Siblings[0].FieldExpiry, err = document.FieldExpiry(live)
+	}
+	return value, err
+}
+
 // renderConflicts replaces the document in value with the list of its conflicting fields.
 func renderConflicts(value *request.Value, bucket ring.Bucket, live []causal.Sibling) error {
 	if bucket.Policy != ring.PolicyMerge {

@@ -248,7 +248,7 @@ func (s *scanRequest) skipRow(row message.Row) bool {
 // omitted values that must be compared for that, rowValue reads the key again with a get.
 func (s *scanRequest) rowValue(ctx context.Context, key bucketKey, o *causal.Object) (request.Value, error) {
 	if !o.NeedsValues(s.scanner.clusterTime.Time()) {
-		return s.scanner.clusterTime.toValue(s.placement.state, s.bucket, key, o)
+		return s.scanner.clusterTime.toListedValue(s.placement.state, s.bucket, key, o)
 	}
 	value, err := s.scanner.get(ctx, key.bucket, key.key, request.ReadOptions{R: s.options.R, NoValue: true, Timeout: s.options.Timeout})
 	if errors.Is(err, request.ErrNotFound) { // deleted since the page was read

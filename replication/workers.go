@@ -335,7 +335,7 @@ func (f feedEnv) Scan(ctx context.Context, bucket string, o request.ScanOptions)
 func (f feedEnv) Value(k storage.Key, o *causal.Object) request.Value {
 	state := f.ClusterState()
 	bucket, _ := state.Bucket(k.Bucket)
-	value, err := f.reads.clusterTime.toValue(state, bucket, bucketKey{k.Bucket, k.Key}, o)
+	value, err := f.reads.clusterTime.toListedValue(state, bucket, bucketKey{k.Bucket, k.Key}, o)
 	if err != nil {
 		f.reads.log.Error("cannot render value for change feed", attrKey(bucketKey{k.Bucket, k.Key}), attrErr(err))
 	}

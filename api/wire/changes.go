@@ -55,7 +55,8 @@ func ChangeOf(c request.Event, values bool) Change {
 	for _, s := range c.Value.Siblings {
 		one := TextOf(s)
 		if !values {
-			one.Value, one.Base64, one.Size = nil, nil, &s.Size
+			one.Value, one.Base64, one.FieldExpiry = nil, nil, nil
+			one.Size = &s.Size
 		}
 		out.Values = append(out.Values, one)
 	}

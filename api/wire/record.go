@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"time"
 	"unicode/utf8"
 
@@ -20,6 +21,7 @@ type Sibling struct {
 	Size        *int              `json:"size,omitempty"` // only in a listing with metadata
 	Value       *string           `json:"value,omitempty"`
 	Base64      *[]byte           `json:"base64,omitempty"`
+	FieldExpiry json.RawMessage   `json:"field_expiry,omitempty"` // only in listings and feeds with values
 }
 
 // SiblingOf converts a sibling to its JSON form, with the value in base64.
@@ -28,7 +30,10 @@ func SiblingOf(s request.Sibling) Sibling {
 	if data == nil {
 		data = []byte{} // null would decode as an absent value
 	}
-	return Sibling{ID: s.ID, ContentType: TypeOr(s.ContentType), Modified: s.Modified.UTC(), Expires: s.Expires, Meta: s.Meta, Base64: &data}
+	return Sibling{
+		ID: s.ID, ContentType: TypeOr(s.ContentType), Modified: s.Modified.UTC(), Expires: s.Expires, Meta: s.Meta,
+		Base64: &data, FieldExpiry: s.FieldExpiry,
+	}
 }
 
 // TextOf is like SiblingOf, but sends the value as a string if IsText allows it.
@@ -43,7 +48,7 @@ func TextOf(s request.Sibling) Sibling {
 
 // Request is the inverse of SiblingOf and TextOf.
 func (s Sibling) Request() request.Sibling {
-	out := request.Sibling{ID: s.ID, ContentType: s.ContentType, Meta: s.Meta, Modified: s.Modified, Expires: s.Expires}
+	out := request.Sibling{ID: s.ID, ContentType: s.ContentType, Meta: s.Meta, Modified: s.Modified, Expires: s.Expires, FieldExpiry: s.FieldExpiry}
 	switch {
 	case s.Value != nil:
 		out.Data = []byte(*s.Value)

@@ -22,6 +22,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/records"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 type importFlags struct {
@@ -139,6 +140,11 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	tally := &records.Tally{Started: time.Now()}
 	keys := &records.KeyCounter{}
 	opts := records.ImportOptions{Keys: keys, Concurrency: f.inFlight, RetryTimeout: f.retryTimeout, Write: write, RunID: rand.Text(), Failed: failures.add}
+	if f.input.Format == records.Export {
+		// If the policy is unknown, the puts report the cause, or reject the documents that they cannot store.
+		policy, _ := bucket.Policy(cmd.Context())
+		opts.Documents = policy == ring.PolicyMerge
+	}
 	if f.verify {
 		opts.Ledger = &records.Ledger{}
 	}

@@ -49,6 +49,7 @@ func (v Value) Clone() Value {
 		s := &v.Siblings[i]
 		s.Data = bytes.Clone(s.Data)
 		s.Meta = maps.Clone(s.Meta)
+		s.FieldExpiry = bytes.Clone(s.FieldExpiry)
 	}
 	v.Answers.Replicas = slices.Clone(v.Answers.Replicas)
 	return v
@@ -63,6 +64,10 @@ type Sibling struct {
 	Expires     time.Time         // the expiry time, with millisecond precision; zero means never
 	Size        int               // the length of the data in bytes, even if Data was not requested
 	Data        []byte            // the value itself; nil if it was not requested
+
+	// FieldExpiry lists the fields of a document that expire before it does, as a JSON array. Only scans and change feeds
+	// with values set it, from format level 4, so that backups can restore these times.
+	FieldExpiry []byte `json:",omitempty"`
 }
 
 // Compare orders siblings by Modified, breaking ties by ID. It returns -1, 0 or +1, like cmp.Compare.

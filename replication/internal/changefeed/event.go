@@ -191,7 +191,7 @@ const (
 func (e *event) stripLargeValue() {
 	bytes, incomplete := 0, false
 	for _, s := range e.value.Siblings {
-		bytes, incomplete = bytes+max(s.Size, len(s.Data)), incomplete || s.Size > len(s.Data)
+		bytes, incomplete = bytes+max(s.Size, len(s.Data))+len(s.FieldExpiry), incomplete || s.Size > len(s.Data)
 	}
 	if bytes <= MaxSharedValueBytes && !incomplete {
 		return
@@ -199,6 +199,7 @@ func (e *event) stripLargeValue() {
 	e.largeBytes, e.size = bytes, max(e.size-bytes, 256)
 	for i := range e.value.Siblings {
 		e.value.Siblings[i].Data = nil
+		e.value.Siblings[i].FieldExpiry = nil
 	}
 }
 

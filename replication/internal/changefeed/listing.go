@@ -81,7 +81,7 @@ func (c *Consumer) scanKeys(ctx context.Context) (entries []listedKey, done bool
 		}
 		next := listedKey{event{key: entry.Key, value: entry.Value, logNode: c.feed.opts.Self}, entry.Cursor}
 		for _, s := range entry.Value.Siblings {
-			if next.size += len(s.Data); s.Modified.After(next.at) {
+			if next.size += len(s.Data) + len(s.FieldExpiry); s.Modified.After(next.at) {
 				next.at = s.Modified
 			}
 		}

@@ -149,7 +149,7 @@ func Edit(o *causal.Object, write causal.Write, w *Writer, change func(*Document
 		}
 	}
 	siblings := d.Siblings()
-	if err := checkGrowth(live, siblings); err != nil {
+	if err := w.checkGrowth(live, siblings); err != nil {
 		return nil, err
 	}
 	return o.Edit(write, siblings), nil
@@ -157,12 +157,18 @@ func Edit(o *causal.Object, write causal.Write, w *Writer, change func(*Document
 
 // checkGrowth rejects a write that grows a document beyond the limits. Merging can exceed them, so an oversized
 // document must be allowed to shrink.
-func checkGrowth(before, after []causal.Sibling) error {
-	if len(after) > MaxEntries && len(after) > len(before) {
-		return fmt.Errorf("%w: the update would leave %d entries; the limit is %d", ErrTooLarge, len(after), MaxEntries)
+func (w *Writer) checkGrowth(before, after []causal.Sibling) error {
+	maxEntries, maxBytes := MaxEntries, MaxBytes
+	if w.isRestore {
+		maxEntries *= maxRestoreFactor
+		maxBytes *= maxRestoreFactor
 	}
-	if size := sizeOf(after); size > MaxBytes && size > sizeOf(before) {
-		return fmt.Errorf("%w: the update would leave %d bytes; the limit is %d", ErrTooLarge, size, MaxBytes)
+
+	if len(after) > maxEntries && len(after) > len(before) {
+		return fmt.Errorf("%w: the update would leave %d entries; the limit is %d", ErrTooLarge, len(after), maxEntries)
+	}
+	if size := sizeOf(after); size > maxBytes && size > sizeOf(before) {
+		return fmt.Errorf("%w: the update would leave %d bytes; the limit is %d", ErrTooLarge, size, maxBytes)
 	}
 	return nil
 }

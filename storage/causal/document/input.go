@@ -50,12 +50,31 @@ func (s *inputSize) addValue(at path, value []byte) error {
 	return nil
 }
 
+// addSnapshotField counts the entries in a field of a Snapshot: the document, or the array of its expiring parts.
+func (s *inputSize) addSnapshotField(value []byte) error {
+	if value[0] != '[' {
+		return s.addValue("", value)
+	}
+	for _, element := range children(value) {
+		if err := s.addEntry(len(element)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // checkUpdateSize rejects the JSON of an Update that is too wide, too large or too deep.
 func checkUpdateSize(update []byte) (err error) {
 	s := inputSize{maxEntries: maxUpdateEntries, maxBytes: maxInputBytes}
+
+	// A snapshot can name each entry twice, in the document and with its expiry.
+	snapshot := inputSize{maxEntries: 2 * maxRestoreFactor * MaxEntries, maxBytes: maxRestoreFactor * maxInputBytes}
+
 	for part, changes := range children(update) {
 		for name, value := range children(changes) {
 			switch strings.ToLower(part) { // encoding/json ignores the case of field names
+			case "restore":
+				err = snapshot.addSnapshotField(value)
 			case "patch":
 				err = s.addValue(path("").childPath(name), value)
 			case "add", "remove":

@@ -23,6 +23,9 @@ var ErrNotDocument = errors.New("not a JSON object")
 // Update is a partial update of a document. Map keys are slash-separated paths. The parts are applied in the order in
 // which the fields are declared.
 type Update struct {
+	// Restore replaces the whole document, which may then exceed the size limits. It needs release 0.5.0.
+	Restore *Snapshot `json:"restore,omitempty"`
+
 	Patch  json.RawMessage              `json:"patch,omitempty"`  // a JSON merge patch (RFC 7396)
 	Drop   []string                     `json:"drop,omitempty"`   // paths to remove, with their subtrees
 	Set    map[string]json.RawMessage   `json:"set,omitempty"`    // values to overwrite
@@ -53,7 +56,7 @@ func ParseUpdate(body []byte) (*Update, error) {
 // Removes reports whether the update may remove anything. Such an update must first read the other replicas, because it
 // removes only the entries that it has seen.
 func (u *Update) Removes() bool {
-	return len(u.Drop) > 0 || len(u.Remove) > 0 || u.Patch != nil && bytes.Contains(u.Patch, []byte("null"))
+	return u.Restore != nil || len(u.Drop) > 0 || len(u.Remove) > 0 || u.Patch != nil && bytes.Contains(u.Patch, []byte("null"))
 }
 
 // Replaces reports whether the update may remove or overwrite anything. It can overwrite only entries that its
@@ -63,7 +66,7 @@ func (u *Update) Replaces() bool { return u.Removes() || u.Patch != nil || len(u
 
 // OnlyRemoves reports whether the update has no part that could add an entry.
 func (u *Update) OnlyRemoves() bool {
-	return u.Patch == nil && len(u.Set) == 0 && len(u.Add) == 0 && len(u.Inc) == 0
+	return u.Restore == nil && u.Patch == nil && len(u.Set) == 0 && len(u.Add) == 0 && len(u.Inc) == 0
 }
 
 // Empty reports whether the update can change nothing except the expiry.
@@ -130,7 +133,8 @@ type Writer struct {
 	Now    int64           // Unix milliseconds
 	Expiry int64           // expiry of new entries in Unix milliseconds; 0 means never
 
-	err error // first error from Mint
+	err       error // first error from Mint
+	isRestore bool  // the write restores a Snapshot, so higher size limits apply
 }
 
 // mayReplace reports whether the write may overwrite or remove entry e, because the client had read it. Concurrently
@@ -170,6 +174,12 @@ func (d *Document) Apply(u *Update, w *Writer) error {
 }
 
 func (d *Document) apply(u *Update, w *Writer) error {
+	if u.Restore != nil {
+		if err := d.restore(u.Restore, w); err != nil {
+			return err
+		}
+	}
+
 	if u.Patch != nil {
 		if err := Check(u.Patch); err != nil {
 			return err

@@ -22,6 +22,9 @@ import (
 // renewalsLevel is the first cluster format level at which the nodes' change logs record TTL renewals.
 const renewalsLevel = 3
 
+// fieldExpiryLevel is the first cluster format level at which scans and feeds report the expiry of documents' fields.
+const fieldExpiryLevel = 4
+
 // maxAttempts bounds how often the backup of a bucket starts over, in case its change feed keeps resetting (reporting
 // that it cannot continue from our cursor).
 const maxAttempts = 5
@@ -79,6 +82,11 @@ func (b *bucketBackup) plan() {
 	b.useFeed = b.settings.Changes && !unreachable
 	b.renewals = b.settings.Policy == ring.PolicyLWW
 
+	// A get does not report the expiry of fields. A feed with renewals does, and also reads from a majority.
+	if b.reread && b.hasFieldExpiry() {
+		b.reread, b.renewals = false, true
+	}
+
 	chain := b.history.chainTo(len(b.history.Files) - 1)
 	if len(chain) == 0 {
 		return
@@ -92,6 +100,8 @@ func (b *bucketBackup) plan() {
 	case unreachable:
 		b.reason = "too few nodes are up for the bucket's r"
 	case b.history.Cursor == "":
+	case b.hasFieldExpiry() && !chain[0].HasFieldExpiry:
+		b.reason = "the earlier backups lack the expiry of fields"
 	case b.history.Reread != b.reread:
 		b.reason = "the bucket's r requires another read method"
 	case isOutgrown(chain):
@@ -99,6 +109,10 @@ func (b *bucketBackup) plan() {
 	default:
 		b.cursor = b.history.Cursor
 	}
+}
+
+func (b *bucketBackup) hasFieldExpiry() bool {
+	return b.settings.Policy == ring.PolicyMerge && b.view.status().Level >= fieldExpiryLevel
 }
 
 func (b *bucketBackup) effectiveR() request.Count {
@@ -122,13 +136,19 @@ func (b *bucketBackup) newFile() File {
 	full := b.cursor == ""
 	return File{
 		Name: dataFileName(b.settings.Name, b.began, full), Full: full, Began: b.began,
-		Cluster: b.view.status().Cluster, Settings: b.settings,
+		Cluster: b.view.status().Cluster, Settings: b.settings, HasFieldExpiry: b.hasFieldExpiry(),
 	}
 }
 
 // run writes the bucket's data file, falling back to a full backup if the change feed cannot deliver all changes. It
 // returns nil if nothing has changed since the last backup.
 func (b *bucketBackup) run(ctx context.Context) (*File, error) {
+	if b.settings.Policy == ring.PolicyMerge && !b.hasFieldExpiry() {
+		b.mu.Lock()
+		b.Notify(fmt.Sprintf("warning: bucket %s: the expiry of single fields is not backed up below format level %d", b.settings.Name, fieldExpiryLevel))
+		b.mu.Unlock()
+	}
+
 	for attempt := 1; ; attempt++ {
 		incremental := b.cursor != ""
 		file, err := b.writeFile(ctx)
@@ -211,7 +231,7 @@ func (b *bucketBackup) isRedundant(file File) bool {
 		return false
 	}
 	last := b.history.Files[len(b.history.Files)-1]
-	if last.Cluster != file.Cluster || last.Settings != file.Settings {
+	if last.Cluster != file.Cluster || last.Settings != file.Settings || last.HasFieldExpiry != file.HasFieldExpiry {
 		return false
 	}
 	if !file.Full {

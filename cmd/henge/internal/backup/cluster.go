@@ -21,6 +21,7 @@ import (
 // Keys gives access to the keys and the change feed of one bucket.
 type Keys interface {
 	kv.Bucket
+	MergeWith(ctx context.Context, key string, o request.WriteOptions, edits ...request.Edit) (request.Receipt, error)
 	Changes(ctx context.Context, o request.ChangeOptions) iter.Seq2[request.Event, error]
 }
 

@@ -64,6 +64,8 @@ type File struct {
 	// SettingsAssumed means that Settings is a guess. Release 0.3.0 recorded only a bucket's latest settings, and the
 	// bucket may have been dropped and recreated since this file was written.
 	SettingsAssumed bool `json:"settings_assumed,omitempty"`
+	// HasFieldExpiry means that the file's documents have the expiry of their fields, which needs format level 4.
+	HasFieldExpiry bool `json:"field_expiry,omitempty"`
 	// Dropped is the start time of the first later backup that found the bucket dropped, or zero.
 	Dropped time.Time `json:"dropped,omitzero"`
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/records"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 // retryTimeout is how long the put of one key is retried.
@@ -244,8 +245,9 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	done := r.Track(p.Bucket, tally, keys.expectedKeys)
 	err = records.Import(ctx, keys, r.cluster.Keys(p.As), tally, records.ImportOptions{
 		Concurrency: r.InFlight, RetryTimeout: retryTimeout, KeepExisting: !r.Replace, RunID: rand.Text(), Now: r.clock.now,
-		Write:  request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none
-		Failed: func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
+		Documents: p.settings.Policy == ring.PolicyMerge,
+		Write:     request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none
+		Failed:    func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
 	})
 	done()
 	p.Counts = tally.Counts()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -61,9 +62,10 @@ type Line struct {
 	ContentType string            `json:"content_type,omitempty"`
 	Meta        map[string]string `json:"meta,omitempty"`
 	Expires     time.Time         `json:"expires_at,omitzero"`
-	Siblings    []SiblingLine     `json:"siblings,omitempty"` // set instead of a single value if the key has concurrent versions
-	Deleted     bool              `json:"deleted,omitempty"`  // set instead of a value if the key was deleted; backups only
-	At          time.Time         `json:"at,omitzero"`        // time of the change; backups only
+	FieldExpiry json.RawMessage   `json:"field_expiry,omitempty"` // the fields of a document that expire before it
+	Siblings    []SiblingLine     `json:"siblings,omitempty"`     // set instead of a single value if the key has concurrent versions
+	Deleted     bool              `json:"deleted,omitempty"`      // set instead of a value if the key was deleted; backups only
+	At          time.Time         `json:"at,omitzero"`            // time of the change; backups only
 }
 
 // SiblingLine is one sibling in a Line.
@@ -82,7 +84,7 @@ func LineOf(e request.Entry) Line {
 	if data, ok := e.Value.Bytes(); ok {
 		s := e.Value.Siblings[0]
 		line.Blob, line.ContentType, line.Meta = BlobOf(data, s.ContentType), s.ContentType, s.Meta
-		line.Expires = s.Expires
+		line.Expires, line.FieldExpiry = s.Expires, s.FieldExpiry
 		return line
 	}
 	for _, s := range e.Value.Siblings {
@@ -130,7 +132,7 @@ func decodeLine(raw []byte) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	return Record{Key: key, Value: value, ContentType: line.ContentType, Meta: line.Meta, Expires: line.Expires, At: line.At}, nil
+	return Record{Key: key, Value: value, ContentType: line.ContentType, Meta: line.Meta, Expires: line.Expires, FieldExpiry: line.FieldExpiry, At: line.At}, nil
 }
 
 func (l *Line) toSiblingRecord(key string) (Record, error) {
@@ -153,7 +155,7 @@ func parseLineStrict(raw []byte) (Line, error) {
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&line); err != nil {
 		if json.Unmarshal(raw, &line) == nil {
-			return line, fmt.Errorf("%s: the export format has key, key_base64, json, value, base64, content_type, meta, expires_at, siblings, deleted and at",
+			return line, fmt.Errorf("%s: the export format has key, key_base64, json, value, base64, content_type, meta, expires_at, field_expiry, siblings, deleted and at",
 				strings.TrimPrefix(err.Error(), "json: "))
 		}
 		return line, fmt.Errorf("invalid export line: %w", humanize.JSONError(err))
@@ -166,7 +168,8 @@ func parseLineStrict(raw []byte) (Line, error) {
 		return line, err
 	}
 	for name, text := range fields {
-		if !strings.EqualFold(name, "json") && !strings.EqualFold(name, "siblings") && hasLoneSurrogate(text) {
+		isVerbatim := slices.Contains([]string{"json", "field_expiry", "siblings"}, strings.ToLower(name))
+		if !isVerbatim && hasLoneSurrogate(text) {
 			return line, fmt.Errorf("the %s cannot be stored: %w", name, errLoneSurrogate)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/causal/document"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -25,6 +26,7 @@ type Bucket interface {
 	Getter
 	Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error)
 	Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error)
+	MergeWith(ctx context.Context, key string, o request.WriteOptions, edits ...request.Edit) (request.Receipt, error)
 }
 
 // ImportOptions configures Import.
@@ -36,6 +38,7 @@ type ImportOptions struct {
 	Ledger       *Ledger              // records acknowledged values for Verify; optional
 	Keys         *KeyCounter          // detects duplicate keys; optional
 	KeepExisting bool                 // skip keys that already have a value
+	Documents    bool                 // the records were exported, and the bucket has the merge policy; see restoreDocument
 	Failed       func(Failure)        // called for each record that was not stored; never concurrently
 	Now          func() time.Time     // clock for deciding whether a record has expired; defaults to time.Now
 }
@@ -181,7 +184,7 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 		case im.expiredInFlight(record, err):
 			im.tally.expired.Add(1)
 			return
-		case err == nil && (record.Deleted || record.Siblings != nil): // not added to the ledger, because Verify cannot check deletes or siblings
+		case err == nil && (record.Deleted || record.Siblings != nil || record.FieldExpiry != nil): // Verify cannot check these
 			im.tally.acked.Add(1)
 			return
 		case err == nil:
@@ -225,6 +228,12 @@ func (im *importer) writeOptions(r Record, id string) request.WriteOptions {
 // writeOnce makes one attempt to write r. For a record with siblings, the last argument keeps the key's causal context
 // from one attempt to the next.
 func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOptions, seen *request.Context) error {
+	if (im.opts.Documents || r.FieldExpiry != nil) && document.Check(r.Value) == nil {
+		if err := im.restoreDocument(ctx, r, o); !errors.Is(err, errNeedsPut) {
+			return err
+		}
+	}
+
 	switch {
 	case r.Deleted:
 		if _, err := im.readUnlessLock(ctx, r, o); err != nil && !errors.Is(err, request.ErrNotFound) {
@@ -256,6 +265,32 @@ func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOpti
 	}
 	if im.opts.KeepExisting && errors.Is(err, request.ErrPrecondition) {
 		err = errKept
+	}
+	return err
+}
+
+// errNeedsPut means that a record cannot be written as a document, and that a put stores all that the bucket can keep.
+var errNeedsPut = errors.New("the bucket does not restore documents")
+
+// restoreDocument writes r as a whole document. A put would lose the expiry of its fields, and would be rejected if
+// merges have grown the document past its size limits.
+func (im *importer) restoreDocument(ctx context.Context, r Record, o request.WriteOptions) error {
+	if im.opts.KeepExisting {
+		o.IfNoneMatch = "*"
+	}
+	_, err := im.bucket.MergeWith(ctx, r.Key, o, func(u *document.Update) error {
+		u.Restore = &document.Snapshot{Document: r.Value, FieldExpiry: r.FieldExpiry}
+		return nil
+	})
+
+	// Nodes before release 0.5.0 reject the update as malformed.
+	switch {
+	case errors.Is(err, request.ErrPrecondition):
+		return errKept
+	case errors.Is(err, request.ErrBadUpdate) && r.FieldExpiry != nil:
+		return fmt.Errorf("cannot restore the expiry of fields, which needs release 0.5.0 on all nodes: %w", err)
+	case errors.Is(err, request.ErrBadUpdate), errors.Is(err, request.ErrNotMergeable), errors.Is(err, request.ErrNoBucket):
+		return errNeedsPut
 	}
 	return err
 }

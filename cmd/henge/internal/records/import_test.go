@@ -33,6 +33,10 @@ func newFakeBucket(put func(key string, try int) error) *fakeBucket {
 	return &fakeBucket{values: map[string][]byte{}, ops: map[string][]string{}, put: put}
 }
 
+func (*fakeBucket) MergeWith(context.Context, string, request.WriteOptions, ...request.Edit) (request.Receipt, error) {
+	return request.Receipt{}, request.ErrNotMergeable
+}
+
 func (s *fakeBucket) Put(_ context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
 	if err := request.CheckWrite(o); err != nil {
 		return request.Receipt{}, err

@@ -27,6 +27,7 @@ type Record struct {
 	ContentType string
 	Meta        map[string]string
 	Expires     time.Time // zero if the record specifies no expiry
+	FieldExpiry []byte    // see request.Sibling.FieldExpiry
 	Deleted     bool      // the record deletes the key
 	At          time.Time // time of the change; backups only
 	Siblings    []Record  // set instead of Value if there are several; their Key is empty

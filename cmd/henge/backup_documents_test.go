@@ -1,0 +1,74 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/ring"
+)
+
+// awaitFormatLevel waits until a new node's cluster has reached the newest format level.
+func (s testShell) awaitFormatLevel() {
+	s.t.Helper()
+	for range 600 {
+		if strings.Contains(s.tryRun("", "status", "--output", "json").out, fmt.Sprintf(`"level":%d`, ring.Level)) {
+			return
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	s.t.Fatal("the format level did not rise")
+}
+
+// Over HTTP, both an export and a backup bring back the expiry of a field, with its value unchanged.
+func TestBackup_FieldExpiryOverHTTP(t *testing.T) {
+	s := startNode(t)
+	s.awaitFormatLevel()
+	dir := t.TempDir()
+	s.run(exit.OK, "bucket", "create", "carts", "--policy", "merge", "--changes")
+	s.run(exit.OK, "bucket", "create", "imported", "--policy", "merge")
+	s.run(exit.OK, "merge", "alice", "--bucket", "carts", "--inc", "n=1", "--set", "code=<X>", "--expire", "code=1h")
+
+	exported := s.run(exit.OK, "export", "--bucket", "carts").out
+	wantContains(t, "export", exported, `"field_expiry":[{"path":"/code","set":"<X>","expires_at":`)
+	s.runStdin(exit.OK, exported, "import", "-", "--format", "export", "--bucket", "imported", "--verify")
+	s.run(exit.OK, "backup", dir, "--bucket", "carts")
+	s.run(exit.OK, "restore", dir, "--bucket", "carts", "--as", "restored")
+
+	for _, bucket := range []string{"imported", "restored"} {
+		if got := s.run(exit.OK, "export", "--bucket", bucket).out; got != exported {
+			t.Errorf("bucket %s has %s, want %s", bucket, got, exported)
+		}
+	}
+
+	// A bucket with another policy stores the document as a plain value.
+	s.runStdin(exit.OK, exported, "import", "-", "--format", "export", "--bucket", "plain")
+	s.wantValue("plain", "alice", `{"code":"<X>","n":1}`)
+}
+
+// A document above both size limits, as merges can leave it, is restored. It then accepts updates that shrink it, and
+// the limits still apply to other writes.
+func TestRestore_OversizedDocument(t *testing.T) {
+	s := startNode(t)
+	dir := t.TempDir()
+	var fields []string
+	for i := range 12_000 {
+		fields = append(fields, fmt.Sprintf(`"f%05d":"%0100d"`, i, i))
+	}
+	oversized := "{" + strings.Join(fields, ",") + "}"
+
+	// One node cannot merge, so take the backup from a bucket without these limits. Its record is the same.
+	s.runStdin(exit.OK, oversized, "put", "k", "-", "--bucket", "source", "--type", "application/json")
+	s.run(exit.OK, "backup", dir, "--bucket", "source")
+	s.run(exit.OK, "bucket", "create", "carts", "--policy", "merge")
+	wantContains(t, "put", s.tryRun(oversized, "put", "k", "-", "--bucket", "carts").err, "too large")
+
+	s.run(exit.OK, "restore", dir, "--bucket", "source", "--as", "carts", "--ignore-policy")
+	if got := s.run(exit.OK, "get", "k", "--bucket", "carts").out; got != oversized {
+		t.Errorf("restored %d bytes, want %d", len(got), len(oversized))
+	}
+	wantContains(t, "growth", s.tryRun("", "merge", "k", "--bucket", "carts", "--set", "more=1").err, "too large")
+	s.run(exit.OK, "merge", "k", "--bucket", "carts", "--drop", "f00000")
+}

@@ -1,0 +1,193 @@
+package document
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"math/big"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// Snapshot is a document as a backup keeps it.
+type Snapshot struct {
+	Document    json.RawMessage `json:"document"`               // the JSON object that a read returned
+	FieldExpiry json.RawMessage `json:"field_expiry,omitempty"` // the result of FieldExpiry
+}
+
+// maxRestoreFactor is the multiple of MaxEntries and MaxBytes up to which a Snapshot is accepted. Each side of a network
+// partition can fill a document to the limits, so their merge exceeds them. Some bound is still needed, because a field
+// costs hundreds of bytes of memory.
+const maxRestoreFactor = 8
+
+// part is one entry of a field, with its expiry. Exactly one of Set, Add and Inc is set.
+type part struct {
+	Path      path            `json:"path"` // a JSON Pointer
+	Set       json.RawMessage `json:"set,omitempty"`
+	Add       json.RawMessage `json:"add,omitempty"`
+	Inc       json.Number     `json:"inc,omitempty"`
+	ExpiresAt time.Time       `json:"expires_at,omitzero"` // zero if the part lives as long as the document
+}
+
+// FieldExpiry describes the fields that expire, wholly or in part, before their document does. The result is a JSON
+// array with all parts of these fields, because each element of a set and each node's share of a counter has its own
+// expiry. It is nil if there are no such fields.
+func FieldExpiry(live []causal.Sibling) ([]byte, error) {
+	if !slices.ContainsFunc(live, func(s causal.Sibling) bool { return s.Expiry != live[0].Expiry }) {
+		return nil, nil
+	}
+
+	d, err := Of(live)
+	if err != nil {
+		return nil, err
+	}
+	parts := d.root.appendExpiring(nil, d.latestExpiry())
+	if parts == nil {
+		return nil, nil
+	}
+
+	var encoded strings.Builder
+	encoder := json.NewEncoder(&encoded)
+	encoder.SetEscapeHTML(false) // values must keep their bytes
+	err = encoder.Encode(parts)
+	return []byte(strings.TrimSpace(encoded.String())), err
+}
+
+// appendExpiring appends the parts of the fields in the subtree at n that differ from the document's expiry.
+func (n *node) appendExpiring(parts []part, documentExpiry int64) []part {
+	typ, _ := n.visibleType()
+	own := n.visibleParts(typ, documentExpiry)
+
+	// The placeholder of an empty object is listed once the object has fields, since the rendered JSON no longer shows it.
+	expiresEarly := slices.ContainsFunc(own, func(p part) bool { return !p.ExpiresAt.IsZero() })
+	if expiresEarly || typ == typeObject && n.hasFields() {
+		parts = append(parts, own...)
+	}
+
+	if typ == typeObject {
+		for _, sub := range n.children {
+			parts = sub.appendExpiring(parts, documentExpiry)
+		}
+	}
+	return parts
+}
+
+// visibleParts returns the entries of n itself that contribute to its value of the given type. Values that have lost to
+// a concurrent write are omitted, as they are from a read.
+func (n *node) visibleParts(typ valueType, documentExpiry int64) []part {
+	var parts []part
+	add := func(p part, expiry int64) {
+		p.Path = n.path
+		if expiry != documentExpiry {
+			p.ExpiresAt = time.UnixMilli(expiry).UTC()
+		}
+		parts = append(parts, p)
+	}
+
+	if r := n.latestRegister(); r != nil && typeOf(r.json) == typ {
+		add(part{Set: r.json}, r.Expiry)
+	}
+
+	var counters []entry
+	for _, e := range n.entries {
+		switch {
+		case typ == typeArray && e.ContentType == kindMember:
+			add(part{Add: e.json}, e.Expiry)
+		case typ == typeInteger && e.isCounter():
+			counters = append(counters, e)
+		}
+	}
+
+	// An increment that several counters list lasts as long as the last of them. So sort them by descending expiry, in
+	// which 0 wraps around to come first, and record what each adds to those before it.
+	slices.SortStableFunc(counters, func(a, b entry) int { return cmp.Compare(uint64(b.Expiry-1), uint64(a.Expiry-1)) })
+	previous := new(big.Int)
+	for i, e := range counters {
+		total := (&node{entries: counters[:i+1]}).counterTotal()
+		add(part{Inc: json.Number(new(big.Int).Sub(total, previous).String())}, e.Expiry)
+		previous = total
+	}
+	return parts
+}
+
+// restore replaces the document with a snapshot. Unlike Replace, it rewrites unchanged fields too, because their expiry
+// may differ.
+func (d *Document) restore(s *Snapshot, w *Writer) error {
+	if err := Check(s.Document); err != nil {
+		return err
+	}
+	var parts []part
+	if s.FieldExpiry != nil {
+		if err := json.Unmarshal(s.FieldExpiry, &parts); err != nil {
+			return fmt.Errorf("%w: field_expiry: %w", ErrInvalid, err)
+		}
+	}
+
+	w.isRestore = true
+	d.root.dropSubtree(w.mayReplace)
+	d.root.writeValue(w, compactJSON(s.Document))
+
+	// The listed fields consist of their parts instead of the value that was just written.
+	for _, p := range parts {
+		if err := p.validate(); err != nil {
+			return err
+		}
+		d.nodeAt(p.Path).dropEntries(func(e *entry) bool { return e.Op == w.Op })
+	}
+	for i, p := range parts {
+		w.addPart(d.nodeAt(p.Path), p, i)
+	}
+	return nil
+}
+
+// validate rejects a part that no document can have.
+func (p *part) validate() error {
+	var isValid bool
+	switch {
+	case p.Set != nil:
+		isValid = p.Add == nil && p.Inc == "" && isLeaf(compactJSON(p.Set))
+	case p.Add != nil:
+		isValid = p.Inc == ""
+	default:
+		_, err := p.Inc.Int64()
+		isValid = err == nil
+	}
+
+	isEmptyRoot := p.Path == "" && string(compactJSON(p.Set)) == "{}"
+	if !isValid || !isEmptyRoot && !strings.HasPrefix(string(p.Path), "/") {
+		return fmt.Errorf("%w: field_expiry of %.100q: want a path that begins with a slash, and one of set (without nested fields), add and inc", ErrInvalid, string(p.Path))
+	}
+	return p.Path.validate()
+}
+
+// addPart adds the entry for p to n, unless it has expired. index is unique among the parts of the write.
+func (w *Writer) addPart(n *node, p part, index int) {
+	e := entry{Sibling: causal.Sibling{Expiry: w.Expiry}, path: n.path}
+	if !p.ExpiresAt.IsZero() {
+		e.Expiry = p.ExpiresAt.UnixMilli()
+		if e.Expiry <= w.Now {
+			return
+		}
+	}
+
+	switch {
+	case p.Set != nil:
+		e.ContentType, e.json = kindRegister, compactJSON(p.Set)
+	case p.Add != nil:
+		e.ContentType, e.json = kindMember, compactJSON(p.Add)
+	default:
+		// Each counter of a field lists its own operation, so that it counts once if two nodes apply this write.
+		op := counterOp{id: shortOpID(w.Op)}
+		op.delta, _ = p.Inc.Int64() // checked by validate
+		binary.BigEndian.PutUint64(op.id[:], binary.BigEndian.Uint64(op.id[:])+uint64(index))
+		e.ContentType, e.sum, e.ops = kindCounter, op.delta, []counterOp{op}
+	}
+
+	e = w.newEntry(e)
+	e.encode()
+	n.entries = append(n.entries, e)
+}
