@@ -1790,7 +1790,7 @@ components:
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {description: Enables the bucket's change feed., type: boolean}
         reclaim_early: {description: Free the space of expired values promptly even if they have only one replica., type: boolean}
-        quota_bytes: {description: "Size from which puts and merges fail with `quota_exceeded`. Absent if there is no quota.", type: integer, format: int64}
+        quota_bytes: {description: "Size from which writes that would grow the bucket fail with `quota_exceeded`. Absent if there is no quota.", type: integer, format: int64}
         coordinator: {description: "The replica that coordinates writes: `zone:NAME` or `nearest`. Omitted for the default, which spreads the role evenly.", type: string}
       unevaluatedProperties: false
     Grant:

@@ -17,7 +17,7 @@ func TestUsage_Quota(t *testing.T) {
 	if want := (request.BucketUsage{Name: "default", Keys: 1, Bytes: 4, Requests: 1, QuotaBytes: 4}); len(usage.Buckets) != 1 || usage.Buckets[0] != want || usage.Estimated {
 		t.Errorf("usage is %+v", usage)
 	}
-	requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/default/keys/k", "v")), 409)
+	requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/default/keys/k", "abcd")), 409)
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/cluster/usage?who=me", "")), 400)
 	must.Do(t, node.Drain(t.Context()))
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/cluster/usage", "")), 503)

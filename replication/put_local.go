@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/internal/replica"
@@ -85,6 +86,9 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 	commit, err := wp.store.WriteThen(ctx, w.key.storageKey(), kind, change, local.fsync.resolve)
 	if err == nil && w.params.skipFsync { // without an fsync to wait for, the write counts once it is visible to reads
 		err = commit.Applied(ctx)
+	}
+	if errors.Is(err, request.ErrQuotaExceeded) {
+		return nil, errors.Unwrap(err) // without the store's prefix, because the error concerns the bucket and not the key
 	}
 
 	// Turn the errors after which another attempt can succeed into errStaleLayout.
@@ -222,7 +226,30 @@ func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch ca
 	if err := wp.clusterTime.checkNotExpired(w.expiry); err != nil {
 		return nil, err
 	}
-	return wp.applyNewWrite(w, causal.Join(stored, w.preRead), epoch, nextDot)
+
+	stored = causal.Join(stored, w.preRead)
+	next, err := wp.applyNewWrite(w, stored, epoch, nextDot)
+	if err != nil {
+		return nil, err
+	}
+	if err := wp.checkQuota(w, stored, next); err != nil {
+		return nil, err
+	}
+	return next, nil
+}
+
+// checkQuota rejects a write that would grow a full bucket. Expired values do not count, so to replace one is to grow.
+func (wp *writePath) checkQuota(w *writeRequest, stored, next *causal.Object) error {
+	err := admin.CheckQuota(wp.store.Usage, w.bucket)
+	if err == nil || w.isDelete || w.op == opRenew {
+		return nil
+	}
+
+	key, now := w.key.storageKey(), wp.clusterTime.Time()
+	if storage.LiveSize(key, next, now).Bytes <= storage.LiveSize(key, stored, now).Bytes {
+		return nil
+	}
+	return err
 }
 
 // applyNewWrite checks the preconditions of a write that has not been applied before, and creates its version.

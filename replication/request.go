@@ -98,9 +98,6 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 	if limit := MaxValue(w.placement.state.Settings); int64(len(value)) > limit {
 		return nil, fmt.Errorf("%w: %d bytes; the limit is %d", request.ErrTooLarge, len(value), limit)
 	}
-	if err := c.Operator.CheckQuota(w.bucket); err != nil && (op == opPut || op == opMerge) {
-		return nil, err
-	}
 	if len(value) > request.WarnValue {
 		c.log.Warn("large value", attrKey(key), slog.Int("bytes", len(value)))
 	}

@@ -41,6 +41,7 @@ const (
 	blockKindTree  = 'l' // one Merkle tree; see writeTreeBlocks
 	blockKindMeta  = 'h' // metadata cache entries, as length-prefixed names and values
 	blockKindUsage = 'u' // a tree ID, then the BucketID and BucketSize of each bucket in that tree's partition
+	blockKindMixed = 'x' // a tree ID, then segment numbers; see segmentExpiry.hasMixed
 )
 
 // metaBlockBytes is the size at which a block of metadata cache entries is closed.
@@ -201,6 +202,8 @@ func (s *Store) readCheckpoint(r *checkpointReader) error {
 			s.readMetaBlock(raw[1:], treeIDs)
 		case blockKindUsage:
 			s.Usage.readBlock(raw[1:], treeIDs)
+		case blockKindMixed:
+			s.Usage.readMixedBlock(raw[1:])
 		}
 	}
 }

@@ -25,6 +25,8 @@ type Usage struct {
 	byTree map[uint64]*partitionUsage
 	totals map[BucketID]BucketSize // the sum over the partitions with inTotals set
 	served float64                 // the share of the ring that this node serves
+	// watched holds the buckets whose values stop counting soon after they have expired; see usage_expiry.go.
+	watched map[BucketID]bool
 }
 
 // BucketID identifies a bucket, and distinguishes it from dropped buckets of the same name.
@@ -45,21 +47,33 @@ type partitionUsage struct {
 	buckets            map[unique.Handle[BucketID]]BucketSize // interned, because most buckets are in most partitions
 	started            atomic.Uint32                          // the segments whose scan has started, and in which writes therefore count
 	complete, inTotals bool
+
+	expired  map[unique.Handle[BucketID]]BucketSize // what the buckets store in addition to their counts
+	segments []segmentExpiry                        // nil until segmentAt is called
 }
 
-// objectSize needs only the metadata of o, which may be nil.
-func objectSize(k Key, o *causal.Object) BucketSize {
+// LiveSize returns the size of an object without the values that have expired by now, in Unix milliseconds. It needs
+// only the metadata of o, which may be nil.
+func LiveSize(k Key, o *causal.Object, now int64) BucketSize {
 	var keys, bytes int64
 	for i := 0; o != nil && i < len(o.Siblings); i++ {
-		if s := &o.Siblings[i]; !s.Tombstone {
-			keys, bytes = 1, bytes+int64(s.Size)
-			for _, pair := range s.Meta {
-				bytes += int64(len(pair.Name) + len(pair.Value))
-			}
+		s := &o.Siblings[i]
+		if s.Tombstone || s.Expiry != 0 && s.Expiry <= now {
+			continue
+		}
+		keys = 1
+		bytes += int64(s.Size)
+		for _, pair := range s.Meta {
+			bytes += int64(len(pair.Name) + len(pair.Value))
 		}
 	}
+
 	bytes += keys * int64(len(k.Key))
 	return BucketSize{keys, bytes, bytes * bytes / squareUnit}
+}
+
+func (s BucketSize) minus(t BucketSize) BucketSize {
+	return BucketSize{s.Keys - t.Keys, s.Bytes - t.Bytes, s.squares - t.squares}
 }
 
 // addSize adds sign times d to a bucket's entry, and removes the entry once it is zero.
@@ -74,17 +88,33 @@ func addSize[K comparable](sizes map[K]BucketSize, bucket K, d BucketSize, sign 
 // add counts an object, or with a sign of -1 its removal. The caller holds the key lock or a reservation of k, or has
 // read o from the snapshot of Count.
 func (u *Usage) add(treeID uint64, segment ring.Segment, k Key, o *causal.Object, sign int64) {
-	size := objectSize(k, o)
+	size := LiveSize(k, o, 0)
 	if size.Keys == 0 {
 		return
 	}
+
 	bucket := unique.Make(BucketID{k.Bucket, o.Generation})
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if part := u.byTree[treeID]; part != nil && uint32(segment) < part.started.Load() {
-		if addSize(part.buckets, bucket, size, sign); part.inTotals {
-			addSize(u.totals, bucket.Value(), size, sign)
-		}
+	part := u.byTree[treeID]
+	isCounted := part != nil && uint32(segment) < part.started.Load()
+	if !isCounted {
+		return
+	}
+
+	u.addLocked(part, bucket, size, sign)
+	if part.segments != nil {
+		u.addExpiredLocked(part, bucket, size.minus(LiveSize(k, o, part.segments[segment].asOf)), sign)
+	}
+	if sign > 0 {
+		u.noteExpiriesLocked(part, segment, bucket, o)
+	}
+}
+
+func (u *Usage) addLocked(part *partitionUsage, bucket unique.Handle[BucketID], size BucketSize, sign int64) {
+	addSize(part.buckets, bucket, size, sign)
+	if part.inTotals {
+		addSize(u.totals, bucket.Value(), size, sign)
 	}
 }
 
@@ -93,7 +123,11 @@ func (u *Usage) track(treeID uint64, empty uint32) *partitionUsage {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if part := u.byTree[treeID]; part == nil || !part.complete {
-		u.byTree[treeID] = &partitionUsage{buckets: map[unique.Handle[BucketID]]BucketSize{}, complete: empty == ring.SegmentsPerPartition}
+		u.byTree[treeID] = &partitionUsage{
+			buckets:  map[unique.Handle[BucketID]]BucketSize{},
+			expired:  map[unique.Handle[BucketID]]BucketSize{},
+			complete: empty == ring.SegmentsPerPartition,
+		}
 		u.byTree[treeID].started.Store(empty)
 	}
 	return u.byTree[treeID]
@@ -162,7 +196,11 @@ func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx conte
 	}
 	step := ring.Segment(u.trees.segmentsPerStep(p))
 	for first := ring.Segment(0); first < ring.SegmentsPerPartition; first += step {
-		read, err := u.countSegments(ctx, id, part, segmentRange{p, first, min(first+step, ring.SegmentsPerPartition) - 1})
+		// Writes to the range count from the instant of the snapshot, so none is missed or counted twice.
+		r := segmentRange{p, first, min(first+step, ring.SegmentsPerPartition) - 1}
+		read, err := u.scanSegments(ctx, r, func() { part.started.Store(uint32(r.last) + 1) }, func(segment ring.Segment, record Record) {
+			u.add(id, segment, record.Key, record.Object, 1)
+		})
 		if err == nil && read > 0 {
 			err = pace(ctx, read)
 		}
@@ -177,39 +215,52 @@ func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx conte
 	return nil
 }
 
-// countSegments adds the objects in r, and returns the bytes read. Writes to r count from the instant of the snapshot, so
-// none is missed or counted twice.
-func (u *Usage) countSegments(ctx context.Context, treeID uint64, part *partitionUsage, r segmentRange) (read int, err error) {
+// scanSegments calls atSnapshot while no write to r is in progress, and then visit for each object that r had at that
+// instant. It returns the bytes read.
+func (u *Usage) scanSegments(ctx context.Context, r segmentRange, atSnapshot func(), visit func(ring.Segment, Record)) (read int, err error) {
 	if err := u.trees.engine.enter(); err != nil {
 		return 0, err
 	}
 	defer u.trees.engine.gate.leave()
-	it, err := u.trees.snapshotSegments(ctx, r, func() { part.started.Store(uint32(r.last) + 1) })
+
+	it, err := u.trees.snapshotSegments(ctx, r, atSnapshot)
 	if err != nil {
 		return 0, err
 	}
+
+	partitions := len(u.trees.partitions.layout.Load().states)
 	err = u.trees.db.drainIter(ctx, it, func(key, value []byte) error {
 		pos, k, err := parseKey(key, sectionObject)
 		record, err := u.trees.reader.decodeRecord(rawRecord{key: k, pos: pos, value: value, err: err})
-		u.add(treeID, r.first, k, record.Object, 1)
+		if err != nil {
+			return err
+		}
+		visit(pos.Segment(partitions), record)
 		read += len(value) + RecordCost
-		return err
+		return nil
 	})
 	return read, err
 }
 
-// writeBlocks adds a block for each counted partition to a checkpoint. Older releases skip these blocks.
+// writeBlocks adds a block for each counted partition to a checkpoint. The sizes include expired values, because the
+// next run does not know which ones were subtracted.
 func (u *Usage) writeBlocks(w *checkpointWriter) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for id, part := range u.byTree {
+		stored := maps.Clone(part.buckets)
+		for bucket, s := range part.expired {
+			addSize(stored, bucket, s, 1)
+		}
+
 		raw := binary.AppendUvarint([]byte{blockKindUsage}, id)
-		for bucket, s := range part.buckets {
+		for bucket, s := range stored {
 			raw = binary.AppendUvarint(appendString(raw, bucket.Value().Name), bucket.Value().Generation)
 			raw = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(raw, uint64(s.Keys)), uint64(s.Bytes)), uint64(s.squares))
 		}
 		if part.complete && len(raw) <= maxCheckpointBlock {
 			w.writeBlock(raw)
+			w.writeBlock(part.appendMixedSegments(binary.AppendUvarint([]byte{blockKindMixed}, id)))
 		}
 	}
 }

@@ -26,10 +26,16 @@ func countUsage(t *testing.T, s *Store, pace func()) {
 // checkUsage compares the counts with a scan of the partitions below served.
 func checkUsage(t *testing.T, s *Store, served ring.Partition) {
 	t.Helper()
+	checkUsageAt(t, s, served, 0)
+}
+
+// checkUsageAt is like checkUsage, but omits the values that have expired by now.
+func checkUsageAt(t *testing.T, s *Store, served ring.Partition, now int64) {
+	t.Helper()
 	want := map[BucketID]BucketSize{}
 	for r, err := range s.Scan(t.Context(), ScanFrom{}, ^ring.Position(0)) {
 		if must.Do(t, err); r.Position.Partition(testPartitions) < served {
-			addSize(want, BucketID{r.Key.Bucket, r.Object.Generation}, objectSize(r.Key, r.Object), 1)
+			addSize(want, BucketID{r.Key.Bucket, r.Object.Generation}, LiveSize(r.Key, r.Object, now), 1)
 		}
 	}
 	if got, share := s.Usage.Sizes(); !maps.Equal(got, want) || share != float64(served)/testPartitions {
@@ -38,11 +44,13 @@ func checkUsage(t *testing.T, s *Store, served ring.Partition) {
 }
 
 // writeRandomly overwrites, deletes or removes one of 200 keys, or recreates it in a new generation of its bucket.
+// Most values expire in the first milliseconds of 1970.
 func writeRandomly(t *testing.T, s *Store, r *rand.Rand) {
 	t.Helper()
 	_, err := s.Write(t.Context(), testKey(r.IntN(200)), KindPut, func(tx *Tx) error {
 		dot, stamp, err := tx.NextDot(causal.Context{})
 		w := causal.Write{Dot: dot, Stamp: stamp, Policy: causal.Siblings, Generation: 1, Value: make([]byte, r.IntN(300))}
+		w.Expiry = r.Int64N(10)
 		switch r.IntN(8) {
 		case 0:
 			tx.Discard()
@@ -51,8 +59,10 @@ func writeRandomly(t *testing.T, s *Store, r *rand.Rand) {
 			w.Tombstone, w.Value = true, nil
 		case 2:
 			w.Generation = 2
+		case 3:
+			w.Seen = &causal.Seen{} // adds a sibling
 		}
-		tx.SetObject(tx.Metadata().Put(w))
+		tx.SetObject(tx.Object().Put(w))
 		return err
 	})
 	if err != nil {
@@ -60,10 +70,10 @@ func writeRandomly(t *testing.T, s *Store, r *rand.Rand) {
 	}
 }
 
-func TestObjectSize_Cases(t *testing.T) {
+func TestLiveSize_Cases(t *testing.T) {
 	value, tombstone := causal.Sibling{Size: 100, Stripped: true, Meta: []causal.Pair{{Name: "a", Value: "bc"}}}, causal.Sibling{Tombstone: true}
 	for bytes, siblings := range map[int64][]causal.Sibling{0: {tombstone}, 5: {{}}, 108: {value, tombstone}, 211: {value, value}} {
-		if got := objectSize(testKey(1), &causal.Object{Siblings: siblings}); got.Bytes != bytes || got.Keys != min(bytes, 1) {
+		if got := LiveSize(testKey(1), &causal.Object{Siblings: siblings}, 0); got.Bytes != bytes || got.Keys != min(bytes, 1) {
 			t.Errorf("size of %+v is %+v, want %d bytes", siblings, got, bytes)
 		}
 	}
@@ -120,6 +130,44 @@ func TestUsage_Checkpoint(t *testing.T) {
 		must.Do(t, fs.Rename("stale", s.checkpointPath()))
 		s = openTestStore(t, fs, smallMemTable)
 		checkUsage(t, s, 0)
+	})
+}
+
+// The counts follow the clock in both directions, while writes race with the scans and across a restart.
+func TestUsage_ExpireDuringWrites(t *testing.T) {
+	runWithStore(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
+		installState(t, s, 2, s.NodeID())
+		r := rand.New(rand.NewPCG(1, 1))
+		expire := func(now int64, pace func()) {
+			for p := range ring.Partition(testPartitions) {
+				must.Do(t, s.Usage.Expire(t.Context(), p, now, func(context.Context, int) error { pace(); return nil }))
+			}
+		}
+
+		s.Usage.Watch(map[BucketID]bool{fruit: true, {"fruit", 2}: true})
+		for range 300 {
+			writeRandomly(t, s, r)
+		}
+		for _, now := range []int64{3, 5, 9, 2, 7} {
+			var writers sync.WaitGroup
+			expire(now, func() {
+				seed := r.Uint64()
+				writers.Go(func() { writeRandomly(t, s, rand.New(rand.NewPCG(seed, 1))) })
+			})
+			writers.Wait()
+			expire(now, func() {}) // for the values that had already expired when they were written
+			checkUsageAt(t, s, testPartitions, now)
+		}
+		expire(7, func() { t.Error("scanned a segment in which nothing has expired") })
+
+		must.Do(t, s.Close())
+		s = must.Get(Open("store", Options{FS: fs}))(t)
+		defer s.Close() //nolint:errcheck // the test has ended
+		installState(t, s, 2, s.NodeID())
+		checkUsage(t, s, testPartitions)
+		s.Usage.Watch(map[BucketID]bool{fruit: true, {"fruit", 2}: true})
+		expire(9, func() {})
+		checkUsageAt(t, s, testPartitions, 9)
 	})
 }
 

@@ -3,11 +3,14 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -124,7 +127,7 @@ func TestQuota_AllowsRepair(t *testing.T) {
 			must.Get(n.Bucket("docs").Merge(ctx, usageKey(i), henge.Inc("n", 1)))(t)
 		}
 		must.Get(n.SetBucket(ctx, "docs", henge.BucketChange{QuotaBytes: new(int64(1))}))(t)
-		if _, err := n.Bucket("docs").Merge(ctx, usageKey(0), henge.Inc("n", 1)); !errors.Is(err, henge.ErrQuotaExceeded) {
+		if _, err := n.Bucket("docs").Merge(ctx, usageKey(0), henge.Inc("m", 1)); !errors.Is(err, henge.ErrQuotaExceeded) {
 			t.Errorf("merge returned %v", err)
 		}
 		c.open(2)
@@ -154,6 +157,98 @@ func TestUsage_BoundedReports(t *testing.T) {
 		}
 		if largest := n.Status(t.Context()).LargestBuckets; len(largest) != 3 || largest[0].Name != usageKey(109) || largest[2].Bytes != 108 {
 			t.Errorf("the largest buckets are %+v", largest)
+		}
+	})
+}
+
+// fillBucket puts small values until the bucket rejects one, and returns the number of keys.
+func fillBucket(t *testing.T, b *henge.Bucket, o henge.WriteOptions) int {
+	t.Helper()
+	for i := range 1000 {
+		_, err := b.Put(t.Context(), usageKey(i), []byte(`{"a":"some text","b":1}`), o)
+		if errors.Is(err, henge.ErrQuotaExceeded) {
+			return i
+		}
+		must.Do(t, err)
+		time.Sleep(time.Millisecond) // so that no replica falls behind
+	}
+	t.Fatal("the bucket accepted values far beyond its quota")
+	return 0
+}
+
+// Expired values stop counting even if their space cannot be reclaimed: they are small, documents, or on a lone replica.
+func TestQuota_ExpiredValuesDoNotCount(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		withCluster(t, nodes, func(t *testing.T, c *testCluster) {
+			time.Sleep(time.Minute) // the cluster reaches the format level for quotas
+			for _, policy := range []string{"lww", "siblings", "merge"} {
+				must.Get(c.nodes[0].CreateBucket(t.Context(), policy, henge.BucketChange{Policy: &policy, QuotaBytes: new(int64(1000))}))(t)
+				fill := func() int { return fillBucket(t, c.nodes[0].Bucket(policy), henge.WriteOptions{TTL: 30 * time.Second}) }
+				capacity := fill()
+
+				time.Sleep(25 * time.Second)
+				if _, err := c.nodes[0].Bucket(policy).Put(t.Context(), "new", []byte(`{"a":1}`), henge.WriteOptions{}); !errors.Is(err, henge.ErrQuotaExceeded) {
+					t.Errorf("%d nodes, %s: before the expiry, a put returned %v", nodes, policy, err)
+				}
+
+				for _, restart := range []bool{false, true} {
+					if restart {
+						c.close(0)
+						c.open(0)
+						c.waitReady()
+						time.Sleep(25 * time.Second)
+					}
+					time.Sleep(7 * time.Second)
+					if got, _ := usageOf(t, c.nodes[0], policy); got.Keys != 0 || got.Bytes != 0 {
+						t.Errorf("%d nodes, %s: after the expiry, usage is %+v", nodes, policy, got)
+					}
+					if got := fill(); got != capacity {
+						t.Errorf("%d nodes, %s: after the expiry, the bucket took %d keys, want %d", nodes, policy, got, capacity)
+					}
+				}
+			}
+		})
+	}
+}
+
+// A full bucket accepts the writes that do not grow it, through any node, and the status and the log name it.
+func TestQuota_FullBucket(t *testing.T) {
+	var log strings.Builder
+	logger := slog.New(slog.NewTextHandler(&log, nil))
+	withClusterOptions(t, 3, func(o *henge.Options) { o.Logger = logger }, func(t *testing.T, c *testCluster) {
+		ctx := t.Context()
+		time.Sleep(time.Minute)
+		for _, policy := range []string{"lww", "siblings", "merge"} {
+			must.Get(c.nodes[0].CreateBucket(ctx, policy, henge.BucketChange{Policy: &policy, QuotaBytes: new(int64(1000))}))(t)
+			fillBucket(t, c.nodes[0].Bucket(policy), henge.WriteOptions{})
+			must.Get(c.nodes[0].SetBucket(ctx, policy, henge.BucketChange{QuotaBytes: new(int64(100))}))(t)
+
+			for i, n := range c.nodes {
+				b := n.Bucket(policy)
+				if _, err := b.Put(ctx, usageKey(i), []byte(`{"a":"a longer text","b":1}`), henge.WriteOptions{}); !errors.Is(err, henge.ErrQuotaExceeded) {
+					t.Errorf("%s: a larger value returned %v", policy, err)
+				}
+				must.Get(b.Put(ctx, usageKey(i), []byte(`{"a":"same size","b":2}`), henge.WriteOptions{}))(t)
+				must.Get(b.Update(ctx, usageKey(i), func([]henge.Sibling) ([]byte, error) { return []byte(`{"a":"less","b":3}`), nil }))(t)
+				if policy == "merge" {
+					must.Get(b.Merge(ctx, usageKey(i), henge.Drop("a")))(t)
+				}
+			}
+
+			time.Sleep(5 * time.Second)
+			want := fmt.Sprintf("bucket %q has reached its quota", policy)
+			if todo := fmt.Sprint(must.Get(c.nodes[0].View(ctx))(t).Verdict.Todo); !strings.Contains(todo, want) {
+				t.Errorf("the advice lacks %q: %s", want, todo)
+			}
+			synctest.Wait()
+			if n := len(regexp.MustCompile(`bucket is full.* bucket=`+policy).FindAllString(log.String(), -1)); n != len(c.nodes) {
+				t.Errorf("%d warnings name the bucket %s, want one from each node", n, policy)
+			}
+
+			must.Get(c.nodes[0].SetBucket(ctx, policy, henge.BucketChange{QuotaBytes: new(int64(0))}))(t)
+			if alarms := c.nodes[0].Status(ctx).Alarms; len(alarms) > 0 {
+				t.Errorf("alarms without a quota: %q", alarms)
+			}
 		}
 	})
 }

@@ -36,7 +36,7 @@ var (
 	ErrWriteConflict   = errors.New("write conflict")                      // a conditional write may be stored, but may have lost a race
 	ErrContextRequired = errors.New("context required")                    // the bucket rejects writes without a causal context
 	ErrSiblingLimit    = errors.New("too many siblings")                   // the client must merge the key's concurrent versions
-	ErrQuotaExceeded   = errors.New("quota exceeded")                      // the bucket has reached its quota, and accepts no puts or merges
+	ErrQuotaExceeded   = errors.New("quota exceeded")                      // the bucket has reached its quota, and the write would grow it
 	ErrPolicy          = errors.New("the bucket has a different policy")   // the bucket's conflict policy forbids the operation
 	ErrNotMergeable    = errors.New("the bucket does not merge values")    // a merge requires the merge policy
 	ErrNotDocument     = document.ErrNotDocument                           // the value is not a JSON object

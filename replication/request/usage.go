@@ -8,7 +8,8 @@ type Usage struct {
 	Buckets   []BucketUsage `json:"buckets"`  // sorted by name
 }
 
-// BucketUsage is the size and traffic of one bucket. Expired values count until their space is reclaimed.
+// BucketUsage is the size and traffic of one bucket. Without a quota, expired values may count until their space is
+// reclaimed.
 type BucketUsage struct {
 	Name       string `json:"name"`                  // the bucket's name
 	Keys       int64  `json:"keys"`                  // the keys that have a value

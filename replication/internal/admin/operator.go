@@ -90,6 +90,8 @@ type Operator struct {
 	// (ForceLayout). It is nil until the keys have been counted.
 	orphanedKeys atomic.Pointer[map[string]int]
 	countedFork  ring.Name // the cluster state that this recovery replaced; only UsageCounter accesses it
+	// loggedFull holds when each full bucket was last logged. Only UsageCounter accesses it.
+	loggedFull map[string]time.Time
 
 	// LinkProber is the worker that pings other members to find slow nodes and long links.
 	LinkProber *background.Worker
@@ -123,6 +125,7 @@ type Operator struct {
 // New returns an Operator. It makes no requests, so the node need not be serving yet.
 func New(opts Options) *Operator {
 	op := &Operator{opts: opts, self: opts.Store.NodeID(), requests: map[storage.BucketID]bucketRequests{}, started: opts.Clock.Now(), historyCache: historyCache{busy: make(chan struct{}, 1)}}
+	op.loggedFull = map[string]time.Time{}
 	op.UsageCounter = background.NewWorker(background.WorkerOptions{
 		Name: "bucket-usage", Clock: opts.Clock, Logger: opts.Logger, Work: op.countUsage, WakeOn: background.StateChanged | background.DataRepaired,
 	})

@@ -43,7 +43,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	if state == nil {
 		return s
 	}
-	s.Alarms = slices.Concat(s.Alarms, op.opts.Skew.Alarms(), op.quarantineAlarms(state), singleVoterAlarm(state))
+	s.Alarms = slices.Concat(s.Alarms, op.opts.Skew.Alarms(), op.quarantineAlarms(state), singleVoterAlarm(state), op.quotaAlarms(state))
 	var err error
 	if s.SetAside, err = op.quarantineTotals(); err != nil {
 		s.Alarms = append(s.Alarms, "cannot list quarantined data: "+err.Error())

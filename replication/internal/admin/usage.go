@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -43,15 +42,6 @@ func (op *Operator) RecordRequest(bucket string, err error) {
 	}
 }
 
-// CheckQuota returns request.ErrQuotaExceeded if a bucket has reached its quota. It sends no message.
-func (op *Operator) CheckQuota(b ring.Bucket) error {
-	if b.QuotaBytes == 0 || op.opts.Store.Usage.MinClusterBytes(storage.BucketID{Name: b.Name, Generation: b.Generation}) < b.QuotaBytes {
-		return nil
-	}
-	return fmt.Errorf("%w: %s has reached its quota of %s; delete keys, or raise it with \"henge bucket set %s --quota SIZE\"",
-		request.ErrQuotaExceeded, DescribeBucket(b), request.Size(b.QuotaBytes), b.Name)
-}
-
 // countUsage is the work of UsageCounter. A partition that cannot be read does not keep the others from being counted.
 func (op *Operator) countUsage(background.Event) (_ time.Duration, err error) {
 	state := op.opts.Agent.ClusterState()
@@ -62,11 +52,19 @@ func (op *Operator) countUsage(background.Event) (_ time.Duration, err error) {
 	maps.DeleteFunc(op.requests, func(id storage.BucketID, _ bucketRequests) bool { return state.Discarded(id.Name, id.Generation) })
 	op.requestsMu.Unlock()
 	op.opts.Store.Usage.Sizes() // so that quotas follow the new layout
+	limited := bucketsWithQuota(state)
+	op.opts.Store.Usage.Watch(limited)
+
 	err = op.updateOrphanCounts(state)
 	for p := ring.Partition(0); int(p) < state.Partitions && !op.UsageCounter.IsClosed(); p++ {
 		err = cmp.Or(err, op.opts.Store.Usage.Count(op.UsageCounter.Context(), p, background.Throttle(op.opts.Governor.For(background.Rebuilds))))
 	}
-	return recountInterval, err
+	if len(limited) == 0 {
+		return recountInterval, err
+	}
+
+	pause, expireErr := op.subtractExpired(state)
+	return pause, cmp.Or(err, expireErr)
 }
 
 // LocalUsage returns this node's own counts, without unused buckets. Coverage is the share of the ring that they cover.

@@ -1,0 +1,82 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"maps"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+const (
+	// expireInterval is the least time between two searches for expired values in buckets that have a quota.
+	expireInterval = time.Second
+	// While no bucket is full, those searches are idleExpireFactor times their own duration apart.
+	idleExpireFactor = 20
+	// fullBucketLogInterval limits the warnings for each full bucket.
+	fullBucketLogInterval = 10 * time.Minute
+)
+
+// CheckQuota returns request.ErrQuotaExceeded if a bucket has reached its quota. It sends no message.
+func CheckQuota(usage *storage.Usage, b ring.Bucket) error {
+	if b.QuotaBytes == 0 || usage.MinClusterBytes(storage.BucketID{Name: b.Name, Generation: b.Generation}) < b.QuotaBytes {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has reached its quota of %s; delete keys, or raise it with \"henge bucket set %s --quota SIZE\"",
+		request.ErrQuotaExceeded, DescribeBucket(b), request.Size(b.QuotaBytes), b.Name)
+}
+
+// CheckQuota is like the function CheckQuota, for this node's store.
+func (op *Operator) CheckQuota(b ring.Bucket) error { return CheckQuota(op.opts.Store.Usage, b) }
+
+func bucketsWithQuota(state *ring.State) map[storage.BucketID]bool {
+	limited := map[storage.BucketID]bool{}
+	for _, b := range state.Buckets {
+		if b.QuotaBytes > 0 {
+			limited[storage.BucketID{Name: b.Name, Generation: b.Generation}] = true
+		}
+	}
+	return limited
+}
+
+// subtractExpired removes the expired values from the sizes of buckets that have a quota, and logs the buckets that are
+// still full. It returns the delay before the next call.
+func (op *Operator) subtractExpired(state *ring.State) (pause time.Duration, err error) {
+	started := op.opts.Clock.Now()
+	pace := background.Throttle(op.opts.Governor.For(background.Rebuilds))
+	for p := ring.Partition(0); int(p) < state.Partitions && !op.UsageCounter.IsClosed(); p++ {
+		now := op.opts.Skew.Now().UnixMilli()
+		err = cmp.Or(err, op.opts.Store.Usage.Expire(op.UsageCounter.Context(), p, now, pace))
+	}
+
+	finished := op.opts.Clock.Now()
+	maps.DeleteFunc(op.loggedFull, func(_ string, at time.Time) bool { return finished.Sub(at) >= fullBucketLogInterval })
+	pause = min(max(expireInterval, idleExpireFactor*finished.Sub(started)), recountInterval)
+	for _, b := range state.Buckets {
+		quotaErr := op.CheckQuota(b)
+		if quotaErr == nil {
+			continue
+		}
+		pause = expireInterval
+		if _, logged := op.loggedFull[b.Name]; !logged {
+			op.loggedFull[b.Name] = finished
+			op.opts.Logger.Warn("bucket is full; rejecting writes that would grow it", slog.String("bucket", b.Name), slog.String("error", quotaErr.Error()))
+		}
+	}
+	return pause, err
+}
+
+// quotaAlarms returns an alarm for each bucket in which this node rejects writes.
+func (op *Operator) quotaAlarms(state *ring.State) (alarms []string) {
+	for _, b := range state.Buckets {
+		if err := op.CheckQuota(b); err != nil {
+			alarms = append(alarms, err.Error())
+		}
+	}
+	return alarms
+}
