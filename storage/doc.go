@@ -72,6 +72,7 @@
 //	Counters         activity counters
 //	database         point lookups and iterators on Pebble
 //	engine           opens and closes Pebble, and tracks calls in flight
+//	WALMonitor       notices if another program removes the WAL
 //	Committer        commit pipeline: batching and group commit
 //	writeController  write stalls, and rejection when disk space is low
 //	Meta             meta records

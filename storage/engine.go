@@ -28,6 +28,7 @@ type engine struct {
 	counters        *Counters
 	workers         workerpool.Pool // runs the Pebble calls that may never return
 	onFail          func(error)     // called when the store fails; set before Pebble is opened
+	beforeClose     func() error    // called by Close before the clean shutdown record is written
 	onCleanShutdown func()          // called by Close once the clean shutdown record is durable
 
 	dir           string          // the store's path, for use in messages
@@ -183,7 +184,10 @@ func (e *engine) closePebble() (err error) {
 		}
 	}()
 	if e.startCount > 0 && !e.fault.Failed() {
-		err = e.db.pebble.Set(metaKey(metaStopped), binary.BigEndian.AppendUint64(nil, e.startCount), pebble.Sync)
+		err = e.beforeClose()
+		if err == nil {
+			err = e.db.pebble.Set(metaKey(metaStopped), binary.BigEndian.AppendUint64(nil, e.startCount), pebble.Sync)
+		}
 		if err == nil && !e.fault.Failed() {
 			e.onCleanShutdown()
 		}

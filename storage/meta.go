@@ -76,7 +76,22 @@ func (m *Meta) Document() ([]byte, error) { return m.enterAndGet(metaClusterStat
 
 // SaveDocument saves the encoded cluster state, and returns nil once it is durable.
 func (m *Meta) SaveDocument(ctx context.Context, raw []byte) error {
-	return m.enterAndPut(ctx, metaClusterState, raw)
+	if err := m.engine.enter(); err != nil {
+		return err
+	}
+	defer m.engine.gate.leave()
+
+	previous, readErr := m.get(metaClusterState)
+	if err := m.put(ctx, metaClusterState, raw); err != nil || previous != nil && readErr == nil {
+		return err
+	}
+
+	// A small store may not flush for months. Start a flush now, so that the node keeps its ID and its cluster even if its
+	// WAL is deleted, and can be repaired without an operator.
+	return m.engine.runDetached(func() {}, func() error {
+		_, err := m.db.pebble.AsyncFlush()
+		return err
+	})
 }
 
 // Read returns a copy of the record that Save stored under name, or nil if there is none.

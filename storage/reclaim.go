@@ -212,11 +212,15 @@ func (ps *Partitions) flush(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return ps.engine.awaitFlush(ctx, flushed)
+}
+
+func (e *engine) awaitFlush(ctx context.Context, flushed <-chan struct{}) error {
 	select {
 	case <-flushed:
 		return nil
-	case <-ps.engine.fault.Done():
-		return ps.engine.fault.Err()
+	case <-e.fault.Done():
+		return e.fault.Err()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

@@ -221,6 +221,7 @@ func TestSpace_CheckedPeriodicallyAndAfterBurst(t *testing.T) {
 	r.free.Store(1000)
 	c := &manualClock{manualTimers: manualTimers{mu: make(chan struct{}, 1)}}
 	s := openTestStore(t, vfs.NewMem(), Options{Clock: c, Space: r.usage, LowWater: 100, FullWater: 20})
+	s.WAL.stop() // leaves only the timers of the space checks
 	r.free.Store(50)
 	if after := c.fireNext(); after != 0 {
 		t.Errorf("the first check is %v after Open, want immediately", after)

@@ -23,6 +23,7 @@ type Store struct {
 	Fault     *disk.Fault
 	Counters  *Counters
 
+	WAL        *WALMonitor
 	Commits    *Committer
 	Meta       *Meta
 	Clock      *Clock
@@ -61,6 +62,7 @@ func (s *Store) Close() error {
 	if !s.engine.gate.close() {
 		return ErrClosed
 	}
+	s.WAL.stop()
 	err := s.engine.close()
 	s.metaCache.cache.release()
 	if err != nil {
@@ -89,6 +91,7 @@ func Open(dir string, opts Options) (*Store, error) {
 		return nil, fmt.Errorf("open store in %s: %w", dir, errors.Join(err, e.close()))
 	}
 	e.space.Start()
+	s.WAL.scheduleCheck()
 	return s, nil
 }
 
@@ -149,7 +152,10 @@ func (s *Store) recoverState() error {
 	for id == 0 {
 		id = s.engine.opts.Rand()
 	}
-	if s.unclean = stopped != starts; s.unclean {
+	s.unclean = stopped != starts || s.WAL.WasMissing()
+	if s.WAL.WasMissing() {
+		s.engine.opts.Logger.Error("WAL is missing; recent writes will be recovered from other replicas. Exclude the data directory from log cleanup", "dir", s.engine.dir)
+	} else if s.unclean {
 		s.engine.opts.Logger.Warn("unclean shutdown; unsynced writes will be recovered from other replicas", "dir", s.engine.dir)
 	}
 	s.loadCheckpoint(starts)
@@ -185,6 +191,8 @@ func (s *Store) recordStart(ctx context.Context, id uint64) error {
 // newStore creates the store's components and wires them together.
 func newStore(e *engine) *Store {
 	s := &Store{Directory: e.directory, Space: e.space, Fault: e.fault, Counters: e.counters, db: e.db, engine: e}
+	s.WAL = &WALMonitor{engine: e}
+	e.beforeClose = s.WAL.flushIfLost
 	e.onCleanShutdown = s.writeCheckpoint
 	s.Commits = newCommitter(e)
 	s.writeCtl = &writeController{db: e.db, engine: e}

@@ -12,7 +12,7 @@ import (
 	"github.com/hengedb/henge/storage"
 )
 
-// diskAlarms returns the alarms for disk failure, unclean shutdown, low disk space and corruption.
+// diskAlarms returns the alarms for disk failure, unclean shutdown, a lost WAL, low disk space and corruption.
 func (op *Operator) diskAlarms() (alarms []string) {
 	if err := op.opts.Store.Fault.Err(); err != nil {
 		return []string{fmt.Sprintf("%v: this node can no longer serve data from its disk; "+
@@ -30,7 +30,22 @@ func (op *Operator) diskAlarms() (alarms []string) {
 		alarms = append(alarms, fmt.Sprintf("disk full: %d of %d MiB free (critical watermark %d MiB); accepting only writes that free space, "+
 			"and resuming automatically once there is enough", st.Free/mib, st.Total/mib, st.Full/mib))
 	}
-	return append(alarms, op.opts.Repairer.Alarms()...)
+	return slices.Concat(alarms, op.walAlarms(), op.opts.Repairer.Alarms())
+}
+
+// walAlarmPeriod is how long the loss of the WAL is reported. It spans a night, when cleanup jobs usually run.
+const walAlarmPeriod = 24 * time.Hour
+
+func (op *Operator) walAlarms() (alarms []string) {
+	const remedy = "; the *.log files in the data directory hold data, so exclude it from jobs that clean up or rotate logs. " +
+		"This alarm ends after a day or a restart"
+	if op.opts.Store.WAL.WasMissing() && op.timeSince(op.started) < walAlarmPeriod {
+		alarms = append(alarms, "the WAL was missing at startup: this node lost its recent writes, and recovers those that another replica has"+remedy)
+	}
+	if at := op.opts.Store.WAL.LostAt(); !at.IsZero() && op.timeSince(at) < walAlarmPeriod {
+		alarms = append(alarms, "the WAL was deleted or truncated while in use, so its writes were flushed from memory"+remedy)
+	}
+	return alarms
 }
 
 // quarantineAlarms returns alarms for the partitions that this node has quarantined after a disk rollback. It groups

@@ -190,6 +190,8 @@ func (s *Syncer) updateSchedule(state *ring.State, now time.Time) {
 			}
 			due, known := old[p]
 			switch {
+			case old == nil && s.opts.Store.WAL.WasMissing(): // acknowledged writes are missing, and no hint has them
+				due = now
 			case slices.Contains(returned, id):
 				due = now.Add(nodeUpDelay + s.jitter.upTo(nodeUpDelay))
 			case !known:

@@ -31,6 +31,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Open implements vfs.FS.
 func (d *ErrorFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if !d.opened.Load() {
+		d.noteOpened(name)
+	}
 	f, err := d.FS.Open(name, opts...)
 	if err != nil || !strings.HasSuffix(name, ".sst") {
 		return f, err

@@ -1,0 +1,100 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hengedb/henge/storage/clock"
+)
+
+const (
+	// walCheckInterval bounds how long writes go to a WAL file that has been deleted.
+	walCheckInterval = time.Second
+	// closeFlushTimeout is how long Close waits for a flush, which cannot finish on a full disk.
+	closeFlushTimeout = 30 * time.Second
+)
+
+// WALMonitor notices if another program, usually a job that cleans up logs, removes the WAL. The store carries on in any
+// case, because such a job tends to run on every machine.
+type WALMonitor struct {
+	engine *engine
+
+	mu      sync.Mutex // guards the fields below
+	timer   clock.Timer
+	stopped bool
+	lostAt  time.Time
+	flushed <-chan struct{} // closed once the writes in the lost WAL are in sstables; nil if none was lost
+}
+
+// WasMissing reports whether Open found no WAL. The store then lacks the writes that had not been flushed.
+func (m *WALMonitor) WasMissing() bool { return m.engine.fs.WALWasMissing() }
+
+// LostAt returns when the WAL was last removed while the store was open, or the zero time.
+func (m *WALMonitor) LostAt() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lostAt
+}
+
+// scheduleCheck checks the WAL periodically until stop is called.
+func (m *WALMonitor) scheduleCheck() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stopped {
+		return
+	}
+
+	m.timer = m.engine.opts.Clock.AfterFunc(walCheckInterval, func() {
+		if m.engine.enter() == nil {
+			defer m.engine.gate.leave()
+			m.check()
+			m.scheduleCheck()
+		}
+	})
+}
+
+// check starts a flush if the WAL is gone. That makes its writes durable again, and gives later writes a new WAL.
+func (m *WALMonitor) check() {
+	name := m.engine.fs.LostWAL()
+	if name == "" {
+		return
+	}
+
+	m.engine.opts.Logger.Error("WAL file was deleted or truncated; flushing its writes. Exclude the data directory from log cleanup", "file", name)
+	flushed, err := m.engine.db.pebble.AsyncFlush()
+	if err != nil {
+		m.engine.fault.Fail(err)
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lostAt = m.engine.opts.Clock.Now()
+	m.flushed = flushed
+}
+
+// stop ends the periodic checks.
+func (m *WALMonitor) stop() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stopped = true
+	if m.timer != nil {
+		m.timer.Stop()
+	}
+}
+
+// flushIfLost is the last check before Pebble is closed, which discards the memtables. No call may be in flight.
+func (m *WALMonitor) flushIfLost() error {
+	m.check()
+	if m.flushed == nil {
+		return nil
+	}
+
+	ctx, cancel := clock.WithTimeout(context.Background(), m.engine.opts.Clock, closeFlushTimeout)
+	defer cancel()
+	if err := m.engine.awaitFlush(ctx, m.flushed); err != nil {
+		return fmt.Errorf("flush the writes of a deleted WAL: %w", err)
+	}
+	return nil
+}
