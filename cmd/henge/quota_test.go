@@ -31,6 +31,7 @@ func TestBucket_Quota(t *testing.T) {
 	wantContains(t, "put", s.run(exit.Conflict, "put", "c", "v", "-b", "logs").err, remedy)
 	wantContains(t, "list", strings.Join(strings.Fields(s.run(exit.OK, "bucket", "list").out), " "), "QUOTA SIZE KEYS REQUESTS ERRORS", "1.0 KiB 2.0 KiB 2 ")
 	exported := s.run(exit.OK, "export", "-b", "logs").out
+	s.run(exit.OK, "delete", "a", "-b", "logs") // so that the import would grow the bucket
 	wantContains(t, "import", s.runStdin(exit.Failure, exported, "import", "-", "--format", "export", "-b", "logs").err, remedy)
 
 	s.run(exit.OK, "backup", dir)
