@@ -8,6 +8,7 @@ import (
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/buckets"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -162,14 +163,15 @@ func (n *Node) BucketProperties(_ context.Context, name string) (BucketPropertie
 	return propertiesOf(n.coord.Operator.Bucket(name))
 }
 
-// CreateBucket creates a bucket and returns its properties. It succeeds if the bucket already exists with the same
-// properties, and returns [ErrBucketExists] if they differ. It requires a majority of the voters.
+// CreateBucket creates a bucket and returns its properties. If the bucket exists, it changes nothing, and returns
+// [ErrBucketExists] only if a property that is set in p differs. It requires a majority of the voters.
 func (n *Node) CreateBucket(ctx context.Context, name string, p BucketChange) (BucketProperties, error) {
-	b, err := p.Apply(ring.Bucket{Name: name})
-	if err != nil {
-		return BucketProperties{}, err
-	}
-	return propertiesOf(n.coord.Operator.CreateBucket(ctx, b))
+	return propertiesOf(buckets.Create(ctx, n.coord.Operator, name, p))
+}
+
+// EnsureBucket is like [Node.CreateBucket], but updates a bucket that exists, as [Node.SetBucket] does.
+func (n *Node) EnsureBucket(ctx context.Context, name string, p BucketChange) (BucketProperties, error) {
+	return propertiesOf(buckets.Ensure(ctx, n.coord.Operator, name, p))
 }
 
 // SetBucket updates a bucket's properties and returns the result. It returns [ErrNoBucket] if the bucket does not

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/buckets"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -69,17 +70,13 @@ var errWildcardOnly = fmt.Errorf("%w: this resource has no entity tag: want *", 
 
 func (c *call) createOrUpdateBucket(change wire.BucketChange, conds preconditions) (ring.Bucket, error) {
 	ctx, name := c.r.Context(), c.route.bucket
-	if !conds.noneMatch.wildcard {
-		b, err := c.server.admin.SetBucket(ctx, name, change.Apply)
-		if conds.match.wildcard || !errors.Is(err, request.ErrNoBucket) {
-			return b, err
-		}
+	switch {
+	case conds.match.wildcard:
+		return c.server.admin.SetBucket(ctx, name, change.Apply)
+	case conds.noneMatch.wildcard:
+		return buckets.Create(ctx, c.server.admin, name, change)
 	}
-	b, err := change.Apply(ring.Bucket{Name: name})
-	if err != nil {
-		return b, err
-	}
-	return c.server.admin.CreateBucket(ctx, b)
+	return buckets.Ensure(ctx, c.server.admin, name, change)
 }
 
 // handleDropBucket drops a bucket and all its keys.

@@ -88,7 +88,7 @@ paths:
         takes the default in a new bucket. The conflict policy of a bucket is immutable.
 
         With `If-None-Match: *` the request only creates: if the bucket already exists, it succeeds when
-        the settings are the same and fails otherwise. With `If-Match: *` it only updates.
+        the settings in the body are the same, and otherwise fails and names them. With `If-Match: *` it only updates.
       parameters:
         - {name: If-Match, in: header, description: "`*`: the bucket must exist.", schema: {type: string}}
         - {name: If-None-Match, in: header, description: "`*`: do not update an existing bucket.", schema: {type: string}}

@@ -79,16 +79,21 @@ func (c *Client) BucketProperties(ctx context.Context, name string) (BucketPrope
 	return getJSON[BucketProperties](ctx, c, op)
 }
 
-// CreateBucket creates a bucket and returns its properties. It succeeds if the bucket already exists with the same
-// properties, and returns [request.ErrBucketExists] if they differ.
+// CreateBucket creates a bucket and returns its properties. If the bucket exists, it changes nothing, and returns
+// [request.ErrBucketExists] only if a property that is set in p differs.
 func (c *Client) CreateBucket(ctx context.Context, name string, p BucketChange) (BucketProperties, error) {
-	return c.putBucket(ctx, "create bucket", name, "If-None-Match", p)
+	return c.putBucket(ctx, "create bucket", name, http.Header{"If-None-Match": {"*"}}, p)
+}
+
+// EnsureBucket is like [Client.CreateBucket], but updates a bucket that exists, as [Client.SetBucket] does.
+func (c *Client) EnsureBucket(ctx context.Context, name string, p BucketChange) (BucketProperties, error) {
+	return c.putBucket(ctx, "ensure bucket", name, nil, p)
 }
 
 // SetBucket updates a bucket's properties and returns the result. It returns [request.ErrNoBucket] if the bucket does
 // not exist, and [request.ErrBucketExists] on an attempt to change the policy, which is immutable.
 func (c *Client) SetBucket(ctx context.Context, name string, p BucketChange) (BucketProperties, error) {
-	return c.putBucket(ctx, "set bucket", name, "If-Match", p)
+	return c.putBucket(ctx, "set bucket", name, http.Header{"If-Match": {"*"}}, p)
 }
 
 // DropBucket deletes a bucket and all its data, or returns [request.ErrNoBucket] if it does not exist. If the bucket is
@@ -106,12 +111,12 @@ func (c *Client) DropBucket(ctx context.Context, name string) error {
 	return c.doAdminWrite(ctx, op, nil, nil)
 }
 
-func (c *Client) putBucket(ctx context.Context, opName, name, condition string, p BucketChange) (BucketProperties, error) {
+func (c *Client) putBucket(ctx context.Context, opName, name string, condition http.Header, p BucketChange) (BucketProperties, error) {
 	op, err := bucketOperation(opName, http.MethodPut, name)
 	if err != nil {
 		return BucketProperties{}, err
 	}
-	op.header = http.Header{condition: {"*"}}
+	op.header = condition
 	return sendJSON[BucketProperties](ctx, c, op, p)
 }
 

@@ -97,16 +97,21 @@ func assignIfSet[T any](isSet bool, to **T, value *T) {
 
 func (a *app) bucketCreate() *cobra.Command {
 	var f bucketFlags
+	var update bool
 	cmd := f.withClient(&cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a bucket",
 		Long: `Creates a bucket, which requires a majority of the voters. If the bucket already exists, the
-command succeeds if its settings are the same and fails otherwise.`,
+command changes nothing, and fails if one of the given settings differs.`,
 		Example: `  henge bucket create carts --owner shop
   henge bucket create views --policy lww --w one --sync=false`,
 		Args: exactArgs("a bucket name"),
 	}, func(ctx context.Context, c *client.Client, args []string) error {
-		b, err := c.CreateBucket(ctx, args[0], f.toChange())
+		create := c.CreateBucket
+		if update {
+			create = c.EnsureBucket
+		}
+		b, err := create(ctx, args[0], f.toChange())
 		if err != nil {
 			return wrapError("bucket create", args[0], err)
 		}
@@ -115,6 +120,7 @@ command succeeds if its settings are the same and fails otherwise.`,
 	f.addMutable(cmd)
 	cmd.Flags().StringVar(&f.policy, "policy", ring.PolicySiblings, "conflict policy: siblings (keep all concurrent values), lww (last write wins) or merge (JSON CRDT); cannot be changed later")
 	completeFlag(cmd, "policy", ring.PolicySiblings, ring.PolicyLWW, ring.PolicyMerge)
+	cmd.Flags().BoolVar(&update, "update", false, "if the bucket exists, change the given settings instead of failing")
 	return cmd
 }
 
