@@ -2116,6 +2116,7 @@ components:
           properties:
             text: {description: "A one-sentence summary, such as `All keys can be read and written.`", type: string}
             all_served: {description: All keys can be read and written., type: boolean}
+            partitions_without_majority: {description: "Partitions in which conditional writes, locks and listings fail.", type: integer}
             why: {description: The reasons for the verdict., type: string}
             todo:
               description: Recommended operator actions. Omitted if none are needed.
@@ -2162,6 +2163,7 @@ components:
                   errors_total: {description: Reads and writes that have failed with a 5xx error since the node started., type: integer}
                 unevaluatedProperties: false
               error: {description: Why the node's status is missing., type: string}
+              network_fault: {description: "The RPC traffic that fails, if the node has no status but answers gossip.", type: string, enum: [connect, messages]}
               reached_by: {description: "A node that can reach this one, if the responding node cannot.", type: string}
             unevaluatedProperties: false
       unevaluatedProperties: false

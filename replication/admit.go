@@ -21,7 +21,6 @@ import (
 // Gate is the node's admission control. It queues or rejects requests under overload, and reports whether the node is
 // ready to serve.
 type Gate struct {
-	name      string // this node's name
 	self      ring.NodeID
 	store     *storage.Store
 	agent     *consensus.Agent
@@ -40,9 +39,10 @@ type Gate struct {
 	forwarded   *admission.Admission
 	longRunning *admission.Admission // scans and administrative requests, which are few but slow
 
-	leaving    atomic.Bool           // shutdown has begun: readiness checks fail, but requests are still served
-	draining   atomic.Bool           // new requests are rejected
-	shutReason atomic.Pointer[error] // the reason passed to Shut, or nil
+	leaving    atomic.Bool            // shutdown has begun: readiness checks fail, but requests are still served
+	draining   atomic.Bool            // new requests are rejected
+	shutReason atomic.Pointer[error]  // the reason passed to Shut, or nil
+	joinAdvice atomic.Pointer[string] // the text passed to SetJoinAdvice, or nil
 }
 
 func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *startupWait, overloads *atomic.Int64) *Gate {
@@ -50,7 +50,7 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 		return admission.New(admission.Options{Clock: o.Clock, Most: o.MaxInFlight})
 	}
 	return &Gate{
-		name: o.Name, self: o.Store.NodeID(), store: o.Store, agent: o.Agent, forming: o.Forming, clock: o.Clock,
+		self: o.Store.NodeID(), store: o.Store, agent: o.Agent, forming: o.Forming, clock: o.Clock,
 		lifecycle: l, governor: g, startup: s, overloads: overloads, clients: admit(), forwarded: admit(), longRunning: admit(),
 		bulk: newBulkPacer(o, g, s.peers, l),
 	}
@@ -204,12 +204,16 @@ func (d *Gate) checkMembership(state *ring.State) error {
 	if slices.Contains(state.Left, d.self) {
 		return fmt.Errorf("%w: %w", request.ErrNotReady, request.ErrLeft)
 	}
-	if i := slices.IndexFunc(state.Members, func(m ring.Member) bool { return d.name != "" && m.Name == d.name }); i >= 0 {
-		return fmt.Errorf("%w: another member is named %s. If this is the same node after it lost its disk: "+
-			"henge layout stage replace %s %s --expel && henge layout apply", request.ErrNotReady, d.name, state.Members[i].ID, d.self)
+
+	advice := "henge status shows what to do"
+	if published := d.joinAdvice.Load(); published != nil {
+		advice = cmp.Or(*published, advice)
 	}
-	return fmt.Errorf("%w: this node is not a member of the cluster yet: henge layout stage add %s && henge layout apply", request.ErrNotReady, cmp.Or(d.name, d.self.String()))
+	return fmt.Errorf("%w: this node is not a member of the cluster yet: %s", request.ErrNotReady, advice)
 }
+
+// SetJoinAdvice sets the remedy that Ready includes while the node is not a member.
+func (d *Gate) SetJoinAdvice(advice string) { d.joinAdvice.Store(&advice) }
 
 // Started returns a channel that is closed when the node has finished starting: it can reach a quorum for each of its
 // partitions, or has waited 10 seconds for that.

@@ -41,9 +41,6 @@ func asReadError(err error) error {
 	return exit.With(exit.OfRead(err), err)
 }
 
-const lostTokenAdvice = "If the cluster has no secret and its admin token is lost, restart one node with a temporary --secret-file (henge secret new), " +
-	"use that file to create an admin token through that node over HTTPS (henge token create NAME --can admin), and restart the node without it"
-
 // explainConnError adds a remedy to TLS, authentication and connection errors. If no node responded, the message lists
 // each URL once with its cause.
 func explainConnError(err error) error {
@@ -51,10 +48,10 @@ func explainConnError(err error) error {
 		return fmt.Errorf("%w; replace the files of --tls-cert and --tls-key on the nodes, which reload them within 10 seconds", err)
 	}
 	if _, unknown := errors.AsType[*tls.CertificateVerificationError](err); unknown && exit.Of(err) == exit.Unavailable {
-		return exit.With(exit.Usage, fmt.Errorf("%w; specify the CA to trust with --ca or --secret-file", err))
+		return exit.With(exit.Usage, fmt.Errorf("%w; specify the CA to trust with --ca; --secret-file suffices only if the nodes have no --tls-cert", err))
 	}
 	if errors.Is(err, request.ErrUnauthenticated) {
-		return fmt.Errorf("%w; pass a valid token with --token-file, or use --secret-file. %s", err, lostTokenAdvice)
+		return fmt.Errorf("%w; set HENGE_TOKEN_FILE or --token-file (if the token is lost, see henge token --help)", err)
 	}
 	call, ok := errors.AsType[*client.Error](err)
 	if !ok || exit.Of(err) != exit.Unavailable {

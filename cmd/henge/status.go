@@ -28,7 +28,7 @@ const memberStatusTimeout = time.Second
 
 func (a *app) statusCommand() *cobra.Command {
 	var f clusterFlags
-	var deletes, check bool
+	var deletes, check, majority bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether all keys are available and which nodes are up",
@@ -56,19 +56,28 @@ default) and no node has an older version of the key.`, exit.OK, exit.Quorum, ex
 					s = other
 				}
 			}
+
 			s.Flags = f.connectionArgs(a.environ)
 			render := s.WriteText
 			if deletes {
 				render = s.WriteDeletes
 			}
-			if err := a.printer().Result(s, render); err != nil || !check || s.All {
+			if err := a.printer().Result(s, render); err != nil {
 				return err
 			}
-			return exit.With(s.ExitCode(), errors.New("status: not all keys can be read and written"))
+
+			switch {
+			case (check || majority) && !s.All:
+				return exit.With(s.ExitCode(), errors.New("status: not all keys can be read and written"))
+			case majority && s.WithoutMajority > 0:
+				return exit.With(exit.Quorum, errors.New("status: some partitions lack a majority of their replicas"))
+			}
+			return nil
 		},
 	}
 	f.addFlags(cmd)
 	cmd.Flags().BoolVar(&check, "check", false, "exit with 0 only if all keys can be read and written")
+	cmd.Flags().BoolVar(&majority, "check-majority", false, "like --check, but conditional writes, locks and listings must work too")
 	cmd.Flags().BoolVar(&deletes, "deletes", false, "show deleted keys and what is blocking their garbage collection")
 	return cmd
 }

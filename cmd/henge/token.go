@@ -31,7 +31,12 @@ func (a *app) tokenCommand() *cobra.Command {
 The cluster-wide rights are
   metrics  read the metrics
   admin    everything
-The setting anonymous defines the rights of clients without a token.`,
+The setting anonymous defines the rights of clients without a token.
+
+If the admin token is lost, use the cluster's --secret-file instead. If there is no secret,
+restart one node with a temporary --secret-file (henge secret new), use that file to create a
+token through that node over HTTPS (henge token create NAME --can admin), and restart the node
+without it.`,
 	}, a.tokenCreate(), a.tokenList(), a.tokenRotate(), a.tokenRevoke())
 }
 

@@ -22,33 +22,64 @@ type unavailability struct{ reads, writes int }
 
 // describeAvailability returns the headline of the verdict, and whether all keys are available. It assumes each
 // bucket's default quorums; a request that overrides them may fare differently.
-func (vb *verdictBuilder) describeAvailability() (text string, all bool) {
-	bySpec, nodes := make(map[quorumSpec]unavailability), vb.nodeCapabilities()
-	failed := make(map[unavailability][]string) // bucket names, grouped by how many partitions are unavailable
-	for _, b := range vb.Buckets {
-		n := quorumSpec{b.R, b.W, b.Strict}
-		if _, known := bySpec[n]; !known {
-			bySpec[n] = nodes.countUnavailable(n, vb.Layout)
-		}
-		failed[bySpec[n]] = append(failed[bySpec[n]], b.Name)
-	}
-	delete(failed, unavailability{})
-	if len(failed) == 0 {
+func (vb *verdictBuilder) describeAvailability(withoutMajority int) (text string, all bool) {
+	failed := vb.groupByUnavailability(vb.nodeCapabilities())
+	if len(failed) == 0 && withoutMajority == 0 {
 		return "All keys can be read and written.", true
 	}
-	var parts []string
-	for _, what := range sortBySeverity(failed) {
-		text := what.describe(vb.Layout.Partitions)
-		if len(failed[what]) < len(vb.Buckets) {
-			text = "in " + humanize.Plural(len(failed[what]), "bucket ", "buckets ") + humanize.List(failed[what]) + ", " + humanize.LowerFirst(text)
-		}
-		parts = append(parts, text)
+	if len(failed) == 0 {
+		return "All keys can be read and written, but " + vb.describeLostMajority(withoutMajority) + ".", true
 	}
-	text = humanize.UpperFirst(strings.Join(parts, "; "))
+
+	text = humanize.UpperFirst(vb.describeUnavailability(failed, withoutMajority))
 	if reasons := append(vb.outages.describe(vb), vb.describeFullDisks()...); reasons != nil {
 		text += ": " + strings.Join(reasons, ", and ")
 	}
 	return text + ".", false
+}
+
+// groupByUnavailability groups the names of the buckets that have unavailable partitions by the number of those.
+func (vb *verdictBuilder) groupByUnavailability(nodes nodeCapabilities) map[unavailability][]string {
+	bySpec := make(map[quorumSpec]unavailability)
+	failed := make(map[unavailability][]string)
+	for _, b := range vb.Buckets {
+		spec := quorumSpec{b.R, b.W, b.Strict}
+		if _, known := bySpec[spec]; !known {
+			bySpec[spec] = nodes.countUnavailable(spec, vb.Layout)
+		}
+		failed[bySpec[spec]] = append(failed[bySpec[spec]], b.Name)
+	}
+	delete(failed, unavailability{})
+	return failed
+}
+
+// describeUnavailability returns one clause for each group of buckets, and one for the partitions without a majority.
+func (vb *verdictBuilder) describeUnavailability(failed map[unavailability][]string, withoutMajority int) string {
+	var parts []string
+	for _, what := range sortBySeverity(failed) {
+		text := humanize.LowerFirst(what.describe(vb.Layout.Partitions))
+		if names := failed[what]; len(names) < len(vb.Buckets) {
+			text = "in " + humanize.Plural(len(names), "bucket ", "buckets ") + humanize.List(names) + ", " + text
+		} else if what.writes >= withoutMajority {
+			withoutMajority = 0 // it goes without saying
+		}
+		parts = append(parts, text)
+	}
+
+	if withoutMajority > 0 {
+		parts = append(parts, vb.describeLostMajority(withoutMajority))
+	}
+	return strings.Join(parts, "; ")
+}
+
+func (vb *verdictBuilder) describeLostMajority(partitions int) string {
+	return fmt.Sprintf("conditional writes, locks and listings fail in %d of %d partitions", partitions, vb.Layout.Partitions)
+}
+
+// countWithoutMajority counts the partitions that lack a majority of their primaries. Fallbacks cannot replace those in
+// a conditional write, a lock or a scan.
+func (a nodeCapabilities) countWithoutMajority(l request.Layout) int {
+	return a.countUnavailable(quorumSpec{r: request.Quorum, w: request.Quorum, strict: true}, l).reads
 }
 
 // nodeCounts counts nodes by the operations that they can currently perform.
@@ -127,45 +158,6 @@ func requiredReplicas(c request.Count, replicas int) int {
 		return replicas + 1
 	}
 	return n
-}
-
-// nextFailureImpact describes the keys that would be unavailable after the worst single additional node failure, or
-// returns "" if all would remain available.
-func (vb *verdictBuilder) nextFailureImpact() string {
-	var worst unavailability
-	affected := make(map[quorumSpec]bool)
-	current := vb.nodeCapabilities()
-	for i := range current.asPrimary {
-		if current.asPrimary[i] == (nodeCounts{}) {
-			continue
-		}
-		without := nodeCapabilities{slices.Clone(current.asPrimary), slices.Clone(current.asFallback)}
-		without.asPrimary[i], without.asFallback[i] = nodeCounts{}, nodeCounts{}
-		seen := make(map[quorumSpec]bool)
-		for _, b := range vb.Buckets {
-			if n := (quorumSpec{b.R, b.W, b.Strict}); !seen[n] {
-				seen[n] = true
-				f := without.countUnavailable(n, vb.Layout)
-				if affected[n] = affected[n] || f != (unavailability{}); f.reads+f.writes > worst.reads+worst.writes {
-					worst = f
-				}
-			}
-		}
-	}
-	if worst == (unavailability{}) {
-		return ""
-	}
-	text := humanize.LowerFirst(worst.describe(vb.Layout.Partitions))
-	var names []string
-	for _, b := range vb.Buckets {
-		if affected[quorumSpec{b.R, b.W, b.Strict}] {
-			names = append(names, b.Name)
-		}
-	}
-	if len(names) < len(vb.Buckets) {
-		text += " in " + humanize.Plural(len(names), "bucket ", "buckets ") + humanize.List(names)
-	}
-	return text
 }
 
 // describe states the unavailability as a sentence without a final period.

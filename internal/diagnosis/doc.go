@@ -4,5 +4,7 @@
 //
 //	availability.go   which partitions have a read or write quorum
 //	outages.go        unreachable members, classified by cause
+//	network.go        running members that some traffic does not reach
+//	tolerance.go      what the failure of another node, or of a zone, would cost
 //	remedies.go       advice, with commands that can be run as printed
 package diagnosis

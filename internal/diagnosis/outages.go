@@ -19,24 +19,25 @@ type outages struct {
 	unresponsive []request.MemberStatus // the host is off or partitioned
 	wrongSecret  []request.MemberStatus // running with a different cluster secret
 	wiped        []request.MemberStatus // running with an empty data directory after losing its disk
+	blocked      []blockedMember
 	links        []brokenLink
 	gray         []grayFailure
 }
 
-// brokenLink is a connectivity failure between two nodes that are both up.
-type brokenLink struct {
-	from, to string
-	via      string // a node that reaches both ends of the link, if known
-	mutual   bool   // the link is broken in both directions
-}
-
 func (vb *verdictBuilder) classifyOutages() (a outages) {
 	a.gray = vb.findGrayFailures()
+	faults := make(map[ring.NodeID]request.NetworkFault)
+	for _, n := range vb.Nodes {
+		faults[n.ID] = n.NetworkFault
+	}
+
 	for _, m := range vb.local.Members {
 		switch {
+		case faults[m.ID] != "" && !a.isSlow(m.ID):
+			a.blocked = append(a.blocked, blockedMember{m, faults[m.ID]})
 		// Not an outage: the member is up, was expelled, is only slow, or has supplied a status. In the last case only a
 		// link to it is broken, which findBrokenLinks reports.
-		case isUp(m), m.Going == ring.Expelled, a.isSlow(m.ID), vb.statusOf(m.ID) != nil:
+		case !vb.hasFailed(m), m.Going == ring.Expelled, a.isSlow(m.ID):
 		case slices.ContainsFunc(vb.local.Strangers, func(s request.Stranger) bool { return s.Former == m.ID }):
 			a.wiped = append(a.wiped, m)
 		case m.Cause == request.CauseSecret:
@@ -47,6 +48,7 @@ func (vb *verdictBuilder) classifyOutages() (a outages) {
 			a.down = append(a.down, m)
 		}
 	}
+
 	for _, members := range [][]request.MemberStatus{a.down, a.unresponsive} {
 		slices.SortStableFunc(members, func(a, b request.MemberStatus) int {
 			return cmp.Or(a.Since.Truncate(time.Minute).Compare(b.Since.Truncate(time.Minute)), strings.Compare(a.Name, b.Name))
@@ -55,57 +57,11 @@ func (vb *verdictBuilder) classifyOutages() (a outages) {
 	for _, members := range [][]request.MemberStatus{a.wrongSecret, a.wiped} {
 		slices.SortFunc(members, func(a, b request.MemberStatus) int { return strings.Compare(a.Name, b.Name) })
 	}
+	slices.SortFunc(a.blocked, func(a, b blockedMember) int { return strings.Compare(a.Name, b.Name) })
+
 	a.links = vb.findBrokenLinks(a)
 	return a
 }
-
-// findBrokenLinks finds partial network partitions: pairs of nodes in which one reports the other as down, although
-// both responded to the status request.
-func (vb *verdictBuilder) findBrokenLinks(a outages) (links []brokenLink) {
-	at := make(map[ring.NodeID]request.NodeView)
-	for _, n := range vb.Nodes {
-		at[n.ID] = n
-	}
-	for _, n := range vb.Nodes {
-		if n.Status == nil {
-			continue
-		}
-		for _, m := range n.Status.Members {
-			to := at[m.ID]
-			if m.Health != request.HealthDown || to.Status == nil || m.ID == n.ID || a.isSlow(m.ID) || a.isSlow(n.ID) {
-				continue
-			}
-			if i := slices.IndexFunc(links, func(l brokenLink) bool { return l.from == to.Name && l.to == n.Name }); i >= 0 {
-				links[i].mutual = true
-				continue
-			}
-			links = append(links, brokenLink{from: n.Name, to: to.Name, via: cmp.Or(to.ReachedBy, n.ReachedBy, witnessName(n.Name, vb.local.Name))})
-		}
-	}
-	return links
-}
-
-// witnessName returns a node that can reach both sides of a partial network partition, in which the node named from
-// cannot reach a peer. That is the local node, unless from is the local node itself, in which case it returns "".
-func witnessName(from, local string) string {
-	if from == local {
-		return ""
-	}
-	return local
-}
-
-// String describes the link as a clause.
-func (l brokenLink) String() string {
-	switch {
-	case l.via == "": // no node is known to reach both, as when the CLI queried each directly
-		return fmt.Sprintf("%s does not reach %s, which is running", l.from, l.to)
-	case l.mutual:
-		return fmt.Sprintf("%s and %s do not reach each other; %s reaches both", l.from, l.to, l.via)
-	}
-	return fmt.Sprintf("%s does not reach %s; %s does", l.from, l.to, l.via)
-}
-
-const maxReportedLinks = 3
 
 // describe returns one clause for each kind of outage.
 func (a outages) describe(vb *verdictBuilder) (clauses []string) {
@@ -124,6 +80,10 @@ func (a outages) describe(vb *verdictBuilder) (clauses []string) {
 		clauses = append(clauses, fmt.Sprintf("%s has a different secret than %s", vb.local.Name, humanize.List(names)))
 	default:
 		clauses = append(clauses, humanize.List(names)+humanize.Plural(len(names), " has", " have")+" a different secret")
+	}
+
+	for _, m := range a.blocked {
+		clauses = append(clauses, m.describe(vb.local.Name))
 	}
 	for _, l := range a.links[:min(maxReportedLinks, len(a.links))] {
 		clauses = append(clauses, l.String())
@@ -178,44 +138,6 @@ func DownSince(m request.MemberStatus, now time.Time) string {
 	return since.Format(" since 2006-01-02 15:04")
 }
 
-// explainFaultTolerance describes the outages, and whether the cluster can tolerate another failure.
-func (vb *verdictBuilder) explainFaultTolerance(allAvailable bool) {
-	if !allAvailable { // the verdict's first sentence already names the outages
-		if n := len(vb.outages.unresponsive); n > 0 && n == len(vb.local.Members)-1 {
-			vb.addReason("If %s, %s is cut off from the others.", humanize.Plural(len(vb.outages.unresponsive), "it is running", "they are running"), vb.local.Name)
-		}
-		return
-	}
-	for _, reason := range vb.outages.describe(vb) {
-		vb.addReason("%s.", reason) // not capitalized, because it may begin with a node name
-	}
-	allUp, voters := len(vb.outages.down)+len(vb.outages.unresponsive)+len(vb.outages.wrongSecret)+len(vb.outages.wiped) == 0, 0
-	for _, m := range vb.local.Members {
-		voters += boolToInt(m.Votes)
-	}
-	switch impact := vb.nextFailureImpact(); {
-	case impact == "" && voters == 1: // say nothing: a separate alarm reports that "layout force" left only one Paxos voter
-	case impact == "" && len(vb.outages.gray) > 0: // without one of the healthy nodes, quorums would depend on the degraded one
-		vb.addReason("Do not switch off a healthy node until that is fixed.")
-	case impact == "" && vb.local.Changing:
-		vb.addReason("%s may fail.", map[bool]string{true: "Any node", false: "A further node"}[allUp])
-	case impact == "" && len(vb.outages.links) > 0: // two nodes with a broken link between them may depend on a third that reaches both
-		vb.addReason("Do not switch off any node until that is fixed.")
-	case impact == "" && vb.quarantinedNode() != "":
-		vb.addReason("Do not switch off any node yet: %s is still rebuilding quarantined partitions.", vb.quarantinedNode())
-	case impact == "" && len(vb.groupBySecrets()) > 1: // the restarted node might be the one whose secret is no longer trusted
-		vb.addReason("Do not restart any node while the secret files differ.")
-	case impact == "" && allUp:
-		vb.addReason("Any node may be switched off.")
-	case impact == "":
-		vb.addReason("A further node may fail, or be switched off.")
-	case allUp:
-		vb.addReason("If a node fails, %s.", impact)
-	default:
-		vb.addReason("If one more fails, %s.", impact)
-	}
-}
-
 // A hint backlog is reported only above these thresholds, because healthy nodes also miss a few writes.
 const (
 	minReportedHandoffTime = 10 * time.Second
@@ -238,17 +160,6 @@ func (vb *verdictBuilder) explainHintBacklog() {
 			vb.addReason("%s is catching up on missed writes and will be done in about %s.", m.Name, humanize.ApproxDuration(left[m.ID]))
 		}
 	}
-}
-
-// quarantinedNode returns the name of a node that has quarantined partitions (taken out of service to be rebuilt from
-// other replicas), or "" if there is none.
-func (vb *verdictBuilder) quarantinedNode() string {
-	for _, n := range vb.Nodes {
-		if n.Status != nil && n.Status.SetAside.Fenced > 0 {
-			return n.Name
-		}
-	}
-	return ""
 }
 
 // reachableNames returns the sorted names of the members that the local node reaches, including itself.

@@ -9,16 +9,11 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// addRemedies adds the operator's options, quickest first.
+// addRemedies adds the operator's options. Harmless ones come before those that cannot be undone.
 func (vb *verdictBuilder) addRemedies() {
-	gone := slices.Concat(vb.outages.down, vb.outages.unresponsive)
-	if len(gone) > 0 {
-		vb.addTodo("", "Start %s again: %s.", humanize.List(memberNames(gone)), humanize.Plural(len(gone), "it will catch up on missed writes", "they will catch up on missed writes"))
-	}
-	if names := memberNames(vb.outages.unresponsive); len(names) > 0 {
-		vb.addTodo("", "If %s, fix the network between %s and %s.", humanize.Plural(len(names), "the machine of "+names[0]+" is on", "the machines of "+humanize.List(names)+" are on"),
-			humanize.Plural(len(names), "it", "them"), humanize.List(vb.reachableNames()))
-	}
+	vb.adviseRestarts()
+	vb.adviseNetwork()
+
 	switch names := memberNames(vb.outages.wrongSecret); {
 	case len(names) == 0:
 	case vb.hasOutlierSecret():
@@ -26,17 +21,45 @@ func (vb *verdictBuilder) addRemedies() {
 	default:
 		vb.addTodo("", "Copy the secret file of %s to the %s of %s: nodes reload it within 10 seconds.", vb.local.Name, humanize.Plural(len(names), "machine", "machines"), humanize.List(names))
 	}
-	for _, l := range vb.outages.links[:min(maxReportedLinks, len(vb.outages.links))] {
-		vb.addTodo("", "Leave %s and %s on: both are running. Fix the network between their machines.", l.from, l.to)
-	}
 	vb.adviseGrayFailures()
 	vb.adviseSecretMismatch()
+
+	vb.adviseLayoutChanges()
+	vb.adviseLowDisks()
+}
+
+// adviseRestarts names the ways in which missing members can return with their data.
+func (vb *verdictBuilder) adviseRestarts() {
+	// A node with a new ID and the name of a missing member has started on an empty directory, possibly at a new address.
+	var emptied, stopped []string
+	for _, m := range slices.Concat(vb.outages.down, vb.outages.unresponsive, vb.outages.wiped) {
+		if slices.ContainsFunc(vb.local.Strangers, func(s request.Stranger) bool { return s.Name == m.Name }) {
+			emptied = append(emptied, m.Name)
+		} else {
+			stopped = append(stopped, m.Name)
+		}
+	}
+
+	if len(stopped) > 0 {
+		vb.addTodo("", "Start %s again: %s will catch up on missed writes.", humanize.List(stopped), humanize.Plural(len(stopped), "it", "they"))
+	}
+	if names := memberNames(vb.outages.unresponsive); len(names) > 0 {
+		vb.addTodo("", "If %s, fix the network between %s and %s.", humanize.Plural(len(names), "the machine of "+names[0]+" is on", "the machines of "+humanize.List(names)+" are on"),
+			humanize.Plural(len(names), "it", "them"), humanize.List(vb.reachableNames()))
+	}
+	for _, name := range emptied {
+		vb.addTodo("", "Check that the data volume of %s is mounted and that --data is right. A restart on its old directory recovers it.", name)
+	}
+}
+
+// adviseLayoutChanges explains how to replace or remove lost members, and how to add the nodes that wait.
+func (vb *verdictBuilder) adviseLayoutChanges() {
+	gone := slices.Concat(vb.outages.down, vb.outages.unresponsive)
 	waiting := vb.checkNonMembers()
 	if len(gone)+len(vb.outages.wiped) > 0 {
 		waiting = vb.adviseLostNodes(gone, waiting)
 	}
 	vb.adviseAddNodes(waiting)
-	vb.adviseLowDisks()
 }
 
 // groupBySecrets groups the names of the responding nodes by which cluster secrets they have.
@@ -88,13 +111,17 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 	lost := slices.Concat(gone, vb.outages.wiped)
 	voters, liveVoters := 0, 0
 	for _, m := range vb.local.Members {
-		voters, liveVoters = voters+boolToInt(m.Votes), liveVoters+boolToInt(m.Votes && isUp(m))
+		voters += boolToInt(m.Votes)
+		liveVoters += boolToInt(m.Votes && isUp(m))
 	}
+
 	var refs []string
 	for _, m := range lost {
 		refs = append(refs, vb.nodeArg(m.ID, m.Name))
 	}
 	ifLost := "If " + humanize.List(memberNames(lost)) + humanize.Plural(len(lost), " is", " are") + " permanently lost, "
+	isExpulsionStaged := slices.ContainsFunc(vb.Layout.Staged, func(s request.LayoutStep) bool { return s.Expel })
+
 	switch {
 	case voters == 0: // older versions do not report which members are Paxos voters
 	case 2*liveVoters <= voters:
@@ -104,14 +131,15 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 	case vb.local.Changing:
 		for i, m := range lost {
 			if m.Awaited {
-				vb.addTodo(humanize.ShellCommand("henge", "layout", "amend", refs[i]), "The layout change waits for %s. If it is permanently lost, continue without it:", m.Name)
+				vb.addTodo(vb.amendCommand(m, refs[i]), "The layout change waits for %s. If it is permanently lost, continue without it:", m.Name)
 			}
 		}
+	case len(vb.outages.wiped) > 0 && !isExpulsionStaged: // suggest rebuilding nodes with lost disks before replacing other nodes
+		vb.adviseRebuild()
 	case len(vb.Layout.Staged) > 0:
 		vb.addTodo(withApply(vb.restageWithExpel(lost)), "Layout steps are staged but not applied. To review and apply them:")
-	case len(vb.outages.wiped) > 0: // suggest rebuilding nodes with lost disks before replacing other nodes
-		vb.adviseRebuild()
 	case len(waiting) >= len(gone):
+		waiting = pairByName(gone, waiting)
 		for i, ref := range refs {
 			refs[i] = humanize.ShellCommand("henge", "layout", "stage", "replace", ref, vb.nodeArg(waiting[i].ID, waiting[i].Name), "--expel")
 		}
@@ -126,6 +154,30 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 		vb.addTodo("", "%sstart %s the others, then check the status again.", ifLost, humanize.Plural(len(gone), "a new node that joins", "new nodes that join"))
 	}
 	return nil
+}
+
+// pairByName reorders the waiting nodes so that one with the name of the member gone[i] is at index i.
+func pairByName(gone []request.MemberStatus, waiting []request.Stranger) []request.Stranger {
+	for i, m := range gone {
+		if j := slices.IndexFunc(waiting, func(s request.Stranger) bool { return s.Name == m.Name }); j >= 0 {
+			waiting[i], waiting[j] = waiting[j], waiting[i]
+		}
+	}
+	return waiting
+}
+
+// amendCommand returns the command that continues a layout change without a lost member, or with its new disk.
+func (vb *verdictBuilder) amendCommand(lost request.MemberStatus, ref string) string {
+	args := []string{"henge", "layout", "amend", ref}
+	if i := slices.IndexFunc(vb.local.Strangers, func(s request.Stranger) bool { return s.Former == lost.ID }); i >= 0 {
+		args = append(args, "--with", vb.local.Strangers[i].ID.String())
+	}
+	return humanize.ShellCommand(args...)
+}
+
+// ReplaceCommand returns the command that stages the replacement of a permanently lost member.
+func ReplaceCommand(lost, with ring.NodeID) string {
+	return humanize.ShellCommand("henge", "layout", "stage", "replace", lost.String(), with.String(), "--expel")
 }
 
 // restageWithExpel returns the commands that add --expel to the staged removals and replacements of lost nodes. Without
@@ -151,10 +203,10 @@ func (vb *verdictBuilder) adviseRebuild() {
 	for _, s := range vb.local.Strangers {
 		if s.State == request.StrangerEmpty {
 			names = append(names, s.Name)
-			commands = append(commands, humanize.ShellCommand("henge", "layout", "stage", "replace", s.Former.String(), s.ID.String(), "--expel"))
+			commands = append(commands, ReplaceCommand(s.Former, s.ID))
 		}
 	}
-	vb.addTodo(withApply(commands), "Rebuild the new %s of %s from the other replicas:", humanize.Plural(len(names), "disk", "disks"), humanize.List(names))
+	vb.addTodo(withApply(commands), "If the data is permanently lost, rebuild the new %s of %s from the other replicas:", humanize.Plural(len(names), "disk", "disks"), humanize.List(names))
 }
 
 func (vb *verdictBuilder) adviseAddNodes(waiting []request.Stranger) {
@@ -215,8 +267,12 @@ func (vb *verdictBuilder) adviseLowDisks() {
 			soon = " At the current growth rate, that is in about " + humanize.ApproxDuration(d.FullIn) + "."
 		}
 		if soon != "" || d.Free < max(min(d.Total/minFreeDivisor, maxFreeThreshold), 2*d.Mark) {
+			condition := "is nearly full"
+			if soon != "" {
+				condition = "is filling up"
+			}
 			vb.addTodo("", "The disk of %s %s: %s of %s are free, and below %s it rejects puts.%s Add a node, or delete data.",
-				n.Name, map[bool]string{true: "is filling up", false: "is nearly full"}[soon != ""], request.Size(d.Free), request.Size(d.Total), request.Size(d.Mark), soon)
+				n.Name, condition, request.Size(d.Free), request.Size(d.Total), request.Size(d.Mark), soon)
 			vb.adviseReclaim(n.Name, n.Status)
 		}
 	}

@@ -47,11 +47,29 @@ func NeedsAttention(f Facts) bool {
 	return !v.All || len(v.Todo) > 0
 }
 
-func (vb *verdictBuilder) diagnose() request.Verdict {
-	vb.local, vb.statuses = vb.Nodes[0].Status, make(map[ring.NodeID]*request.Status, len(vb.Nodes))
+// MembershipAdvice returns the part of the verdict's advice that concerns missing members and nodes that are not
+// members, for the log and for errors. The local node must have a cluster state.
+func MembershipAdvice(f Facts) []request.Todo {
+	vb := &verdictBuilder{Facts: f}
+	vb.indexStatuses()
+	vb.outages = vb.classifyOutages()
+
+	vb.adviseRestarts()
+	vb.adviseLayoutChanges()
+	return vb.todo
+}
+
+func (vb *verdictBuilder) indexStatuses() {
+	vb.local = vb.Nodes[0].Status
+	vb.statuses = make(map[ring.NodeID]*request.Status, len(vb.Nodes))
 	for _, n := range vb.Nodes {
 		vb.statuses[n.ID] = n.Status
 	}
+}
+
+func (vb *verdictBuilder) diagnose() request.Verdict {
+	vb.indexStatuses()
+
 	var v request.Verdict
 	switch {
 	case vb.local.Document.IsZero():
@@ -62,9 +80,11 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		vb.addAlarms()
 	default:
 		vb.outages = vb.classifyOutages()
-		v.Text, v.All = vb.describeAvailability()
+		v.WithoutMajority = vb.nodeCapabilities().countWithoutMajority(vb.Layout)
+		v.Text, v.All = vb.describeAvailability(v.WithoutMajority)
 		if !vb.skipTolerance {
-			vb.explainFaultTolerance(v.All)
+			vb.explainFaultTolerance(v)
+			vb.explainZones(v)
 		}
 		vb.explainHintBacklog()
 		vb.addRemedies()
@@ -74,7 +94,10 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		}
 		vb.addAlarms()
 	}
-	v.Text, v.Why, v.Todo = humanize.EscapeUnprintable(v.Text), humanize.EscapeUnprintable(strings.Join(vb.why, " ")), vb.todo
+
+	v.Text = humanize.EscapeUnprintable(v.Text)
+	v.Why = humanize.EscapeUnprintable(strings.Join(vb.why, " "))
+	v.Todo = vb.todo
 	for i := range v.Todo {
 		v.Todo[i].Text = humanize.EscapeUnprintable(v.Todo[i].Text)
 	}
@@ -131,5 +154,10 @@ func GroupByMessage(nodes []request.NodeView, extract func(*request.Status) []st
 
 // statusOf returns a node's own status, or nil if it was not queried or did not respond.
 func (vb *verdictBuilder) statusOf(id ring.NodeID) *request.Status { return vb.statuses[id] }
+
+// hasFailed reports whether the member is down for every purpose. One that has supplied a status is only cut off.
+func (vb *verdictBuilder) hasFailed(m request.MemberStatus) bool {
+	return !isUp(m) && vb.statusOf(m.ID) == nil
+}
 
 func isUp(m request.MemberStatus) bool { return m.Health == request.HealthUp }

@@ -25,7 +25,7 @@ func (c testCluster) facts() Facts {
 	f := Facts{Now: downSince.Add(time.Hour), Layout: request.Layout{Partitions: 4}, Buckets: c.buckets}
 	for i := range c.nodes {
 		id, name := ring.NodeID(i+1), fmt.Sprintf("n%d", i+1)
-		m := request.MemberStatus{ID: id, Name: name, Health: "up"}
+		m := request.MemberStatus{ID: id, Name: name, RPC: name + ":7421", Health: "up"}
 		if since, down := c.down[i+1]; down {
 			m.Health, m.Since = "down", since
 		}
@@ -65,9 +65,13 @@ func TestVerdict_Availability(t *testing.T) {
 		"older version reports no outage time": {
 			testCluster{nodes: 3, down: map[int]time.Time{2: {}, 3: {}}}, "No key can be read or written: n2 and n3 are down.",
 		},
-		"fallbacks cover two of five": {testCluster{nodes: 5, down: map[int]time.Time{2: at, 3: at}}, ""},
+		"fallbacks cover two of five": {
+			testCluster{nodes: 5, down: map[int]time.Time{2: at, 3: at}},
+			"All keys can be read and written, but conditional writes, locks and listings fail in 2 of 4 partitions.",
+		},
 		"all replicas of some keys are down": {
-			testCluster{nodes: 5, down: map[int]time.Time{2: at, 3: at, 4: at}}, "1 of 4 partitions cannot be read: n2, n3 and n4 have been down since 03:04.",
+			testCluster{nodes: 5, down: map[int]time.Time{2: at, 3: at, 4: at}},
+			"1 of 4 partitions cannot be read; conditional writes, locks and listings fail in 3 of 4 partitions: n2, n3 and n4 have been down since 03:04.",
 		},
 		"W=all is met with a fallback": {testCluster{nodes: 4, down: map[int]time.Time{3: at}, buckets: []Bucket{careful, usual}}, ""},
 		"W=all with too few nodes": {
@@ -76,7 +80,7 @@ func TestVerdict_Availability(t *testing.T) {
 		},
 		"a strict bucket": {
 			testCluster{nodes: 5, down: map[int]time.Time{2: at, 3: at}, buckets: []Bucket{usual, strict}},
-			"In bucket money, 2 of 4 partitions cannot be read or written: n2 and n3 have been down since 03:04.",
+			"In bucket money, 2 of 4 partitions cannot be read or written; conditional writes, locks and listings fail in 2 of 4 partitions: n2 and n3 have been down since 03:04.",
 		},
 		"one disk is full":   {testCluster{nodes: 3, room: map[int]request.Room{1: request.RoomNone}}, ""},
 		"all disks are low":  {testCluster{nodes: 3, room: map[int]request.Room{1: request.RoomLow, 2: request.RoomLow, 3: request.RoomLow}}, "No key can be written: the disks of n1, n2 and n3 are full."},
@@ -92,7 +96,7 @@ func TestVerdict_Availability(t *testing.T) {
 			if want == "" {
 				want = "All keys can be read and written."
 			}
-			if got := Diagnose(c.facts()); got.Text != want || got.All != (c.want == "") {
+			if got := Diagnose(c.facts()); got.Text != want || got.All != strings.HasPrefix(want, "All keys") {
 				t.Errorf("got  %+v\nwant %s", got, want)
 			}
 		})
@@ -128,9 +132,11 @@ func markDown(first *request.Status, nodes []request.NodeView, i int, cause requ
 // This test pins the exact verdict, explanation and advice that an operator gets for each common incident.
 func TestVerdict_Incidents(t *testing.T) {
 	const (
-		served   = "All keys can be read and written."
-		again    = "Start n3 again: it will catch up on missed writes."
-		replaced = "If n3 is permanently lost, start a new node that joins the others, then check the status again."
+		served     = "All keys can be read and written."
+		noMajority = "conditional writes, locks and listings fail in 2 of 4 partitions."
+		mount      = "Check that the data volume of n3 is mounted and that --data is right. A restart on its old directory recovers it."
+		again      = "Start n3 again: it will catch up on missed writes."
+		replaced   = "If n3 is permanently lost, start a new node that joins the others, then check the status again."
 	)
 	down := func(which ...int) map[int]time.Time {
 		since := make(map[int]time.Time)
@@ -158,11 +164,11 @@ func TestVerdict_Incidents(t *testing.T) {
 			[]string{"Start n3 again: it will catch up on missed writes.", "If n3 is permanently lost, replace it with a waiting node: henge layout stage replace n3 n4 --expel && henge layout apply"},
 		},
 		"a node of four dies": {
-			incident{testCluster: testCluster{nodes: 4, down: down(3)}}, served, "n3 has been down since 03:04. A further node may fail, or be switched off.",
+			incident{testCluster: testCluster{nodes: 4, down: down(3)}}, served, "n3 has been down since 03:04. If one more fails, " + noMajority,
 			[]string{again, "If n3 is permanently lost, move the data to the remaining nodes: henge layout stage remove n3 --expel && henge layout apply"},
 		},
 		"two of four nodes are down": {
-			incident{testCluster: testCluster{nodes: 4, down: down(2, 3)}}, served,
+			incident{testCluster: testCluster{nodes: 4, down: down(2, 3)}}, "All keys can be read and written, but " + noMajority,
 			"n2 and n3 have been down since 03:04. If one more fails, no key can be read or written. Layout, buckets, tokens and settings cannot be changed: 3 of 4 voters must agree.",
 			[]string{
 				"Start n2 and n3 again: they will catch up on missed writes.",
@@ -200,7 +206,7 @@ func TestVerdict_Incidents(t *testing.T) {
 		},
 		"one bucket needs all replicas": {
 			incident{testCluster{nodes: 3, buckets: []Bucket{{Name: "carts", R: request.Quorum, W: request.All}, {Name: "default", R: request.Quorum, W: request.Quorum}}}, nil},
-			served, "If a node fails, no key can be written in bucket carts.", nil,
+			served, "If a node fails, in bucket carts, no key can be written.", nil,
 		},
 		"local node has an old secret": {
 			incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
@@ -214,18 +220,43 @@ func TestVerdict_Incidents(t *testing.T) {
 				first.Members[1].Health, first.Members[1].Cause, nodes[1].ReachedBy = "down", request.CauseSilent, "n3"
 				nodes[1].Status.Members = []request.MemberStatus{{ID: 1, Name: "n1", Health: "down"}}
 			}}, served, "n1 and n2 do not reach each other; n3 reaches both. If a node fails, no key can be read or written.",
-			[]string{"Leave n1 and n2 on: both are running. Fix the network between their machines."},
+			[]string{"Leave n1 and n2 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n1 to n2:7421."},
 		},
 		"a link between two others is cut": {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
-				nodes[1].Status.Members = []request.MemberStatus{{ID: 3, Name: "n3", Health: "down"}}
+				nodes[1].Status.Members = []request.MemberStatus{{ID: 3, Name: "n3", RPC: "n3:7421", Health: "down"}}
 			}}, served, "n2 does not reach n3; n1 does. Do not switch off any node until that is fixed.",
-			[]string{"Leave n2 and n3 on: both are running. Fix the network between their machines."},
+			[]string{"Leave n2 and n3 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n2 to n3:7421."},
+		},
+		"the RPC port of another node is blocked": {
+			incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
+				markDown(first, nodes, 2, request.CauseSilent)
+				nodes[2].NetworkFault = request.FaultConnect
+			}}, served, "n3 answers gossip, but n1 cannot connect to its RPC port at n3:7421. If one more fails, no key can be read or written.",
+			[]string{"Leave n3 on: it is running. Allow TCP from n1 to n3:7421 in the firewalls."},
+		},
+		"the local RPC port is blocked": {
+			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
+				nodes[1].Status.Members = []request.MemberStatus{{ID: 1, Name: "n1", RPC: "n1:7421", Health: "down"}}
+			}}, served, "n2 does not reach n1, which is running. Do not switch off any node until that is fixed.",
+			[]string{"Leave n2 and n1 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n2 to n1:7421."},
+		},
+		"members are up but have no status": {
+			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
+				nodes[1].Status, nodes[2].Status = nil, nil
+			}}, served, "Do not switch off any node while the status of n2 and n3 is missing.", nil,
+		},
+		"a layout change waits for a node that lost its disk": {
+			incident{testCluster{nodes: 3, down: down(3)}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) {
+				first.Changing, first.Members[2].Awaited = true, true
+				first.Strangers = []request.Stranger{{ID: 0xab, Name: "n3", State: request.StrangerEmpty, Former: 3}}
+			}}, served, "n3 has lost its disk. If one more fails, no key can be read or written.",
+			[]string{mount, "The layout change waits for n3. If it is permanently lost, continue without it: henge layout amend 0000000000000003 --with 00000000000000ab"},
 		},
 		"a layout change waits for a dead node": {
 			incident{testCluster{nodes: 4, down: down(4)}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) {
 				first.Changing, first.Members[3].Awaited = true, true
-			}}, served, "n4 has been down since 03:04. A further node may fail.",
+			}}, served, "n4 has been down since 03:04. If one more fails, " + noMajority,
 			[]string{"Start n4 again: it will catch up on missed writes.", "The layout change waits for n4. If it is permanently lost, continue without it: henge layout amend n4"},
 		},
 		"staged steps were never applied": {
@@ -237,7 +268,7 @@ func TestVerdict_Incidents(t *testing.T) {
 		"staged removal lacks --expel": {
 			incident{testCluster{nodes: 4, down: down(3)}, func(_ *request.Status, _ []request.NodeView, l *request.Layout) {
 				l.Staged = []request.LayoutStep{{Verb: ring.VerbRemove, Node: "n3"}, {Verb: ring.VerbRemove, Node: "n2"}}
-			}}, served, "n3 has been down since 03:04. A further node may fail, or be switched off.",
+			}}, served, "n3 has been down since 03:04. If one more fails, " + noMajority,
 			[]string{again, "Layout steps are staged but not applied. To review and apply them: henge layout stage remove n3 --expel && henge layout apply"},
 		},
 		"an expelled machine is switched on": {
@@ -268,7 +299,7 @@ func TestVerdict_Incidents(t *testing.T) {
 			incident{testCluster{nodes: 3, down: down(3)}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) {
 				first.Strangers = []request.Stranger{{ID: 0xab, Name: "n3", State: request.StrangerEmpty, Former: 3}}
 			}}, served, "n3 has lost its disk. If one more fails, no key can be read or written.",
-			[]string{"Rebuild the new disk of n3 from the other replicas: henge layout stage replace 0000000000000003 00000000000000ab --expel && henge layout apply"},
+			[]string{mount, "If the data is permanently lost, rebuild the new disk of n3 from the other replicas: henge layout stage replace 0000000000000003 00000000000000ab --expel && henge layout apply"},
 		},
 		"a disk is lost, and the others are down": {
 			incident{testCluster{nodes: 3, down: down(2, 3)}, func(first *request.Status, _ []request.NodeView, _ *request.Layout) {
@@ -276,7 +307,7 @@ func TestVerdict_Incidents(t *testing.T) {
 			}}, "No key can be read or written: n2 has been down since 03:04, and n3 has lost its disk.",
 			"Layout, buckets, tokens and settings cannot be changed: 2 of 3 voters must agree.",
 			[]string{
-				"Start n2 again: it will catch up on missed writes.",
+				"Start n2 again: it will catch up on missed writes.", mount,
 				"If n2 and n3 are permanently lost, force a layout without them. This can lose data; the command shows what is at risk and asks for confirmation. henge layout force --lost n2,0000000000000003",
 			},
 		},
@@ -329,5 +360,35 @@ func TestVerdict_Incidents(t *testing.T) {
 				t.Errorf("the steps are\n%s\nwant\n%s", got, want)
 			}
 		})
+	}
+}
+
+func TestVerdict_Zones(t *testing.T) {
+	const anyNode = "Any node may be switched off."
+	for name, tc := range map[string]struct {
+		zones           string // one letter for each node
+		down            map[int]time.Time
+		want            string
+		withoutMajority int
+	}{
+		"one zone":          {zones: "aaaa", want: anyNode},
+		"one node per zone": {zones: "abc", want: anyNode},
+		"three zones":       {zones: "abcabc", want: anyNode + " The loss of any one zone leaves a majority of every key's replicas."},
+		"two zones":         {zones: "abab", want: anyNode + " If zone a fails, conditional writes, locks and listings fail in 2 of 4 partitions."},
+		"a large zone":      {zones: "abb", want: anyNode + " If zone b fails, no key can be read or written."},
+		"a zone has failed": {
+			zones: "abab", down: map[int]time.Time{2: downSince, 4: downSince}, withoutMajority: 2,
+			want: "n2 and n4 have been down since 03:04. If one more fails, no key can be read or written. No node of zone b responds.",
+		},
+	} {
+		f := testCluster{nodes: len(tc.zones), down: tc.down}.facts()
+		for i, zone := range strings.Split(tc.zones, "") {
+			f.Layout.Nodes[i].Zone = zone
+			f.Nodes[0].Status.Members[i].Zone = zone
+		}
+
+		if v := Diagnose(f); v.Why != tc.want || v.WithoutMajority != tc.withoutMajority {
+			t.Errorf("%s: got %q and %d partitions without a majority, want %q and %d", name, v.Why, v.WithoutMajority, tc.want, tc.withoutMajority)
+		}
 	}
 }

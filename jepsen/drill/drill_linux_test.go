@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -23,16 +24,38 @@ func TestDisk_OtherNodesUnaffected(t *testing.T) {
 	}
 }
 
-// The command that the status suggests for replacing a lost node works as printed. The other incidents are not tested
-// here, because they take longer and some need root.
+// The advice for a lost node, a lost disk and network faults is right, and its commands work as printed. The other
+// incidents are not tested here, because they take longer.
 func TestNight_SuggestedCommandWorks(t *testing.T) {
 	must.SkipIfShort(t)
 	t.Parallel()
-	replaced := slices.DeleteFunc(allIncidents(), func(n incident) bool { return !strings.Contains(n.wantCommand, "replace n3 n4") })
-	var output strings.Builder
-	passed, err := runNight(t.Context(), Options{Dir: t.TempDir(), Out: &output}, nil, replaced)
-	if err != nil || !passed || len(replaced) != 1 {
-		t.Errorf("passed: %v, error %v; output:\n%s", passed, err, &output)
+	for name, pattern := range map[string]string{
+		"lost node": "replacement is waiting",
+		"lost disk": "is not mounted|disk of n3 is lost",
+		"network":   "blocks the RPC port|drops large packets",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			selected := regexp.MustCompile(pattern)
+			incidents := slices.DeleteFunc(allIncidents(), func(n incident) bool { return !selected.MatchString(n.name) })
+			if want := strings.Count(pattern, "|") + 1; len(incidents) != want {
+				t.Fatalf("%d incidents match, want %d", len(incidents), want)
+			}
+
+			var host nemesis.Findings
+			if incidents[0].needs != "" {
+				host = nemesis.Look(t.Context(), t.TempDir())
+				if f := host.Find(incidents[0].needs); !f.Able {
+					t.Skipf("this host cannot inject network faults: %s", f.Why)
+				}
+			}
+
+			var output strings.Builder
+			passed, err := runNight(t.Context(), Options{Dir: t.TempDir(), Out: &output}, host, incidents)
+			if err != nil || !passed {
+				t.Errorf("passed: %v, error %v", passed, err)
+			}
+			t.Logf("output:\n%s", &output)
+		})
 	}
-	t.Logf("output:\n%s", &output)
 }

@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"regexp"
+	"strings"
 	"time"
 
+	"github.com/hengedb/henge/internal/subprocess"
+	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/nemesis"
 	"github.com/hengedb/henge/jepsen/nemesis/link"
 	"github.com/hengedb/henge/ring/secret"
@@ -20,6 +24,7 @@ type incident struct {
 	drained     []int           // indexes of the nodes that are taken out of rotation
 	inject      clusterAction
 	wantStatus  map[int]string // by node index: a regexp that the node's "henge status" output must match
+	wrongStatus string         // a regexp that this output must not match, if any
 	wantCommand string         // regexp for the command that "henge status" must suggest as the remedy, if any
 	manualFix   clusterAction  // the part of the remedy that is not a command, if any
 }
@@ -42,6 +47,25 @@ func nemesisSteps(steps ...nemesis.Step) clusterAction {
 // cutLink returns a step that drops all traffic between a and b.
 func cutLink(a, b string) nemesis.Step {
 	return nemesis.Step{Do: nemesis.Links, Edges: []nemesis.Edge{{From: a, To: b}, {From: b, To: a}}, State: link.State{Cut: true}}
+}
+
+// adviceForDeadNode matches what the status must not say while all nodes are running but some traffic fails.
+const adviceForDeadNode = "Start n|--expel|layout force|may be switched off"
+
+// faultAroundN3 returns a step that applies a fault to all traffic to and from n3.
+func faultAroundN3(state link.State) nemesis.Step {
+	edges := []nemesis.Edge{{From: "n1", To: "n3"}, {From: "n2", To: "n3"}, {From: "n3", To: "n1"}, {From: "n3", To: "n2"}}
+	return nemesis.Step{Do: nemesis.Links, Edges: edges, State: state}
+}
+
+// blockRPCPort drops the TCP segments to the RPC port of n3.
+func blockRPCPort(ctx context.Context, v *nightDrill) error {
+	address, err := netip.ParseAddrPort(v.operator.network.Address(2, cluster.RPC))
+	if err != nil {
+		return err
+	}
+	inbound := []nemesis.Edge{{From: "n1", To: "n3"}, {From: "n2", To: "n3"}}
+	return v.field.Do(ctx, nemesis.Step{Do: nemesis.Links, Edges: inbound, State: link.State{BlockedPort: int(address.Port())}})
 }
 
 func killStep(node string) nemesis.Step  { return nemesis.Step{Do: nemesis.Kill, Node: node} }
@@ -78,7 +102,23 @@ func allIncidents() []incident {
 			manualFix:  nemesisSteps(nemesis.Step{Do: nemesis.Heal}),
 		},
 		{
-			name: "The disk of n3 is lost", drained: third, inject: restartWithEmptyDisk,
+			name: "A firewall blocks the RPC port of n3", needs: nemesis.Network, drained: third, inject: blockRPCPort,
+			wantStatus: map[int]string{
+				0: `n3 answers gossip, but n1 cannot connect to its RPC port at \S+:\d+`, 2: `n\d does not reach n3, which is running(?s).*TCP from n\d to \S+:\d+`,
+			},
+			wrongStatus: adviceForDeadNode, manualFix: nemesisSteps(nemesis.Step{Do: nemesis.Heal}),
+		},
+		{
+			name: "The switch port of n3 drops large packets", needs: nemesis.Network, drained: third, inject: nemesisSteps(faultAroundN3(link.State{MTU: 1400})),
+			wantStatus:  map[int]string{0: `n3 answers gossip and accepts connections at \S+:\d+(?s).*MTU`, 2: "n1 answers gossip(?s).*n2 answers gossip.*MTU"},
+			wrongStatus: adviceForDeadNode, manualFix: nemesisSteps(nemesis.Step{Do: nemesis.Heal}),
+		},
+		{
+			name: "The data volume of n3 is not mounted", drained: third, inject: restartWithoutVolume,
+			wantStatus: map[int]string{0: "Check that the data volume of n3 is mounted(?s).*--expel"}, manualFix: restartWithVolume,
+		},
+		{
+			name: "The disk of n3 is lost", drained: third, inject: addWipedNode,
 			wantStatus: map[int]string{0: "n3 has lost its disk"}, wantCommand: "^henge layout stage replace .* --expel && henge layout apply$",
 		},
 		{
@@ -116,6 +156,48 @@ func restartWithWrongSecret(ctx context.Context, v *nightDrill) error {
 func restartWithEmptyDisk(ctx context.Context, v *nightDrill) error {
 	n := v.cluster.Nodes()[2]
 	return errors.Join(n.Kill(), os.RemoveAll(n.Data), os.MkdirAll(n.Data, 0o700), n.Launch(ctx))
+}
+
+// restartWithoutVolume restarts n3 on an empty directory, and keeps its data aside.
+func restartWithoutVolume(ctx context.Context, v *nightDrill) error {
+	n := v.cluster.Nodes()[2]
+	return errors.Join(n.Kill(), os.Rename(n.Data, n.Data+".volume"), os.Mkdir(n.Data, 0o700), n.Launch(ctx))
+}
+
+// restartWithVolume undoes restartWithoutVolume.
+func restartWithVolume(ctx context.Context, v *nightDrill) error {
+	n := v.cluster.Nodes()[2]
+	return errors.Join(n.Stop(ctx), os.RemoveAll(n.Data), os.Rename(n.Data+".volume", n.Data), n.Launch(ctx))
+}
+
+// addWipedNode simulates an operator's mistake: it wipes n3 and tries to add it as a new node. The rejection, the node's
+// readiness error and the logs must all print the command that the status prints.
+func addWipedNode(ctx context.Context, v *nightDrill) error {
+	if err := restartWithEmptyDisk(ctx, v); err != nil {
+		return err
+	}
+
+	// Wait for the command in the node's own readiness error, which follows its log.
+	wiped := v.cluster.Nodes()[2]
+	replaceCommand := regexp.MustCompile(`henge layout stage replace \S+ \S+ --expel`)
+	var command string
+	a, advised, err := v.operator.waitForStatus(ctx, 0, func(a statusAdvice) bool {
+		command = replaceCommand.FindString(a.String())
+		status, err := wiped.Status(ctx)
+		return command != "" && err == nil && strings.Contains(status.Waiting, command) && isLogged(wiped, command) && isLogged(v.cluster.Nodes()[0], command)
+	})
+	if err != nil || !advised {
+		return errors.Join(fmt.Errorf("the logs or the readiness error lack the command of the status: %v", a), err)
+	}
+	v.recordCheck(!isLogged(wiped, "stage add"), "the log does not advise adding n3")
+
+	_, err = v.operator.runLine(ctx, 0, "henge layout stage add n3", "")
+	v.recordCheck(err != nil && strings.Contains(err.Error(), command), "adding n3 is rejected with the command of the status")
+	return nil
+}
+
+func isLogged(n *cluster.Node, text string) bool {
+	return strings.Contains(subprocess.LastLines(n.Log, 100), text)
 }
 
 // removeWithoutExpel simulates an operator's mistake: it kills node n4 and tries to remove it gracefully, which works

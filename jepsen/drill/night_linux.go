@@ -140,7 +140,11 @@ func (v *nightDrill) runIncident(ctx context.Context, n incident) error {
 			return err
 		}
 		v.recordCheck(matched, "the status on n%d diagnoses it after %s:\n%s", at+1, formatDuration(time.Since(began)), indent(a.String()))
+		if n.wrongStatus != "" {
+			v.recordCheck(!regexp.MustCompile(n.wrongStatus).MatchString(a.String()), "it gives no wrong advice")
+		}
 	}
+
 	if n.wantCommand != "" && command != "" {
 		if err := v.followAdvice(ctx, command); err != nil {
 			return err

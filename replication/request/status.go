@@ -202,6 +202,10 @@ type Verdict struct {
 	Why  string `json:"why,omitempty"`  // the reasons for the health summary, in full sentences
 	Todo []Todo `json:"todo,omitempty"` // the actions recommended to the operator; empty if none is needed
 
+	// WithoutMajority counts the partitions that lack a majority of their primaries. Conditional writes, locks and
+	// listings fail there, even if All is true.
+	WithoutMajority int `json:"partitions_without_majority,omitempty"`
+
 	Degraded []Degraded `json:"degraded,omitempty"` // the gray failures: slow nodes and disks, crashing nodes and long links
 }
 
@@ -220,7 +224,18 @@ type NodeView struct {
 	Error   string      `json:"error,omitempty"`   // why the member's status could not be fetched
 	// ReachedBy names a node that can reach this member, if the reporting node cannot.
 	ReachedBy string `json:"reached_by,omitempty"`
+	// NetworkFault is set if the member has no status although it answers gossip.
+	NetworkFault NetworkFault `json:"network_fault,omitempty"`
 }
+
+// NetworkFault is the kind of RPC traffic that does not reach a running member.
+type NetworkFault string
+
+// Values of NetworkFault.
+const (
+	FaultConnect  NetworkFault = "connect"  // no connection can be opened, as behind a firewall
+	FaultMessages NetworkFault = "messages" // connections open but stall, as in an MTU black hole
+)
 
 // Figures are a node's load over the last 10 to 20 seconds, and its use of resources.
 type Figures struct {

@@ -310,6 +310,16 @@ func (e *Endpoint) logConnError(what, addr string, err error) {
 	e.opts.Logger.Warn("RPC connection error", slog.String("what", what), slog.String("peer_addr", addr), slog.String("error", err.Error()))
 }
 
+// CanConnect reports whether a connection to addr can be opened. It sends nothing, so that it tells a blocked port from
+// a path that drops large packets.
+func (e *Endpoint) CanConnect(ctx context.Context, addr string) bool {
+	conn, err := e.opts.Network.Dial(ctx, addr)
+	if err == nil {
+		_ = conn.Close() // nothing was written
+	}
+	return err == nil
+}
+
 // Network abstracts dialing and listening, so that simulations can replace TCP.
 type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)

@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+
+	"github.com/hengedb/henge/ring"
 )
 
 // advertiseAddr chooses the address to advertise when listening on all interfaces: the source address of this machine's
@@ -88,13 +90,18 @@ func isLoopbackAlias(at, self string) bool {
 	return err == nil && a.Addr().IsLoopback() && !o.Addr().IsLoopback() && a.Port() == o.Port()
 }
 
+// Ping reports whether a peer's process answers a gossip ping over UDP. It may block until the ping times out.
+func (g *Gossip) Ping(p ring.Peer) bool { return g.ping(memberNameOf(p), p.Gossip) }
+
 // pingSelf reports whether an address leads to this process, which may have several interfaces or be behind NAT. A
 // memberlist ping names its target, and only that process responds.
-func (g *Gossip) pingSelf(at string) bool {
+func (g *Gossip) pingSelf(at string) bool { return g.ping(g.memberName(), at) }
+
+func (g *Gossip) ping(name, at string) bool {
 	to, err := netip.ParseAddrPort(at)
 	if err != nil {
 		return false
 	}
-	_, err = g.list.Ping(g.memberName(), net.UDPAddrFromAddrPort(to))
+	_, err = g.list.Ping(name, net.UDPAddrFromAddrPort(to))
 	return err == nil
 }

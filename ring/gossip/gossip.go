@@ -255,9 +255,9 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 }
 
 // memberName returns this process's name in memberlist, which differs on every start.
-func (g *Gossip) memberName() string {
-	return fmt.Sprintf("%s-%016x", g.opts.Self.ID, g.opts.Self.Nonce)
-}
+func (g *Gossip) memberName() string { return memberNameOf(g.opts.Self) }
+
+func memberNameOf(p ring.Peer) string { return fmt.Sprintf("%s-%016x", p.ID, p.Nonce) }
 
 // listenError recovers the underlying error after memberlist failed to start, by trying to listen again. Memberlist
 // does not wrap the error, so callers could not otherwise detect that the port is in use.

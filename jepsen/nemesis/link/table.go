@@ -15,12 +15,14 @@ func (p Pair) Back() Pair { return Pair{From: p.To, To: p.From} }
 
 // State describes the faults of a link. The zero value is a healthy link.
 type State struct {
-	Cut       bool          // drop all packets
-	Deaf      bool          // drop UDP, which carries gossip, but not TCP
-	Delay     time.Duration // added to every packet
-	Jitter    time.Duration // upper bound of an additional random delay per packet
-	Loss      float64       // probability that a packet is dropped
-	Duplicate float64       // probability that a packet is delivered twice
+	Cut         bool          // drop all packets
+	Deaf        bool          // drop UDP, which carries gossip, but not TCP
+	MTU         int           // drop larger IP packets without notifying the sender; 0 means no limit
+	BlockedPort int           // drop TCP segments to this port
+	Delay       time.Duration // added to every packet
+	Jitter      time.Duration // upper bound of an additional random delay per packet
+	Loss        float64       // probability that a packet is dropped
+	Duplicate   float64       // probability that a packet is delivered twice
 }
 
 // Rough reports whether the link is degraded, meaning faulty but not cut. Requests over such a link may time out.
@@ -106,6 +108,14 @@ func (t *Table) Fate(p Pair, datagram bool) []time.Duration {
 		copies = append(copies, randomDelay(s, rng))
 	}
 	return copies
+}
+
+// IsFiltered reports whether link p drops an IP packet for its size or its destination. tcpPort is 0 for other protocols.
+func (t *Table) IsFiltered(p Pair, size, tcpPort int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.states[p]
+	return (s.MTU != 0 && size > s.MTU) || (s.BlockedPort != 0 && tcpPort == s.BlockedPort)
 }
 
 // noDelay is the result of Fate for a healthy link. It is shared to avoid an allocation per packet.

@@ -19,7 +19,9 @@ const (
 	typeARP        = 0x0806
 	protocolOffset = headerBytes + 9
 	protocolUDP    = 17
-	destNodeOffset = headerBytes + 19 // last byte of the destination IP address
+	protocolTCP    = 6
+	destPortOffset = headerBytes + 20 + 2 // the kernel sends no IP options
+	destNodeOffset = headerBytes + 19     // last byte of the destination IP address
 	maxFrame       = 1514
 )
 
@@ -80,6 +82,14 @@ func (e *softSwitch) forward(from int, frame []byte) {
 // sendWithFaults delivers, delays, duplicates or drops an Ethernet frame, according to the faults of link p in the
 // link.Table.
 func (e *softSwitch) sendWithFaults(p link.Pair, frame []byte) {
+	tcpPort := 0
+	if len(frame) > destPortOffset+1 && frame[protocolOffset] == protocolTCP {
+		tcpPort = int(binary.BigEndian.Uint16(frame[destPortOffset:]))
+	}
+	if e.table.IsFiltered(p, len(frame)-headerBytes, tcpPort) {
+		return
+	}
+
 	datagram := len(frame) > protocolOffset && frame[protocolOffset] == protocolUDP
 	for _, wait := range e.table.Fate(p, datagram) {
 		switch {

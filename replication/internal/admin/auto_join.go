@@ -2,11 +2,8 @@ package admin
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
 	"slices"
 
-	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -29,7 +26,6 @@ func (op *Operator) AutoJoin(ctx context.Context, seen []ring.Peer) error {
 	if state == nil {
 		return nil
 	}
-	op.logWipedNodes(state)
 	if !state.Settings.AutoJoin || state.Change != nil || len(state.Staged) > 0 || op.layoutLeader(state) != op.self {
 		return nil
 	}
@@ -54,9 +50,9 @@ func (op *Operator) autoJoinSteps(state *ring.State, seen []ring.Peer) (steps []
 		m := MemberFromPeer(p)
 		old, lost := findMemberAtSameAddress(state, p)
 		switch {
-		case !lost:
+		case !lost && !op.displacesMember(state, p):
 			steps = append(steps, ring.Step{Verb: ring.VerbAdd, Node: m.ID, Member: &m})
-		case op.canAutoReplace(state, old):
+		case lost && op.canAutoReplace(state, old):
 			// This peer is a member that has restarted with an empty disk, so replace its old node ID. Replace only one
 			// such member per layout change, because expelling two could leave a partition without a majority of its
 			// replicas.
@@ -87,13 +83,6 @@ func (op *Operator) canAutoReplace(state *ring.State, old ring.Member) bool {
 	return true
 }
 
-// findWipedMember returns the member that the gossip peer p was before it lost its disk, provided that the member is
-// down. The peer and the member differ in ID because a new store generates a new node ID.
-func (op *Operator) findWipedMember(state *ring.State, p ring.Peer) (ring.Member, bool) {
-	old, lost := findMemberAtSameAddress(state, p)
-	return old, lost && !op.opts.Health.Up(old.ID)
-}
-
 // findMemberAtSameAddress returns a member with p's name and RPC address but a different ID. That member may still
 // count as up, because failure detection takes time.
 func findMemberAtSameAddress(state *ring.State, p ring.Peer) (ring.Member, bool) {
@@ -104,22 +93,6 @@ func findMemberAtSameAddress(state *ring.State, p ring.Peer) (ring.Member, bool)
 		return ring.Member{}, false
 	}
 	return state.Members[i], true
-}
-
-// logWipedNodes logs, for each node that is running with an empty store after losing its disk, the command that
-// rebuilds it. It does so once per new store. Only AutoJoin calls it.
-func (op *Operator) logWipedNodes(state *ring.State) {
-	var logged []ring.NodeID
-	for _, s := range op.nonMembers(state) {
-		if s.State != request.StrangerEmpty {
-			continue
-		}
-		if logged = append(logged, s.ID); !slices.Contains(op.loggedWiped, s.ID) {
-			op.opts.Logger.Warn("node lost its disk and is running with an empty one; rebuild it from the other replicas", slog.String("node", s.Name),
-				slog.String("command", fmt.Sprintf("henge layout stage replace %s %s --expel && henge layout apply", s.Former, s.ID)))
-		}
-	}
-	op.loggedWiped = logged
 }
 
 func canAutoJoin(state *ring.State, p ring.Peer) bool {

@@ -40,7 +40,7 @@ func (op *Operator) ForceLayout(ctx context.Context, lost []string, yes string) 
 		}
 		ids := make([]ring.NodeID, len(lost))
 		for i, name := range lost {
-			m, err := findMember(state, name)
+			m, err := op.findMember(state, name)
 			if err != nil {
 				return nil, err
 			}

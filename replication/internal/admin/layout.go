@@ -310,7 +310,11 @@ func (v *changeView) describeUnresponsive(m ring.Member) string {
 	if p := v.transfers[m.ID]; p.incoming+p.outgoing > 0 || m.Going == ring.Leaves {
 		text += ", and the change is waiting for it"
 		if downtime > amendAdviceDelay {
-			text += "; if it is permanently lost, run henge layout amend " + m.Name
+			ref := m.Name
+			if _, err := v.op.findMember(v.state, ref); err != nil {
+				ref = m.ID.String() // the name is ambiguous
+			}
+			text += "; if it is permanently lost, run " + humanize.ShellCommand("henge", "layout", "amend", ref) + "; henge status says what to check first"
 		}
 	}
 	return text

@@ -28,18 +28,27 @@ func (op *Operator) Stage(ctx context.Context, steps []request.LayoutStep) error
 				return nil, err
 			}
 		}
-		return withoutObsoleteSteps(state, resolved).WithStaged(resolved...)
+
+		pruned := withoutObsoleteSteps(state, resolved)
+		if err := op.checkJoiningNodes(state, slices.Concat(pruned.Staged, resolved)); err != nil {
+			return nil, err
+		}
+		return pruned.WithStaged(resolved...)
 	})
 }
 
 // withoutObsoleteSteps returns the cluster state without the staged layout steps that no longer apply because the
 // membership has changed. It also drops the staged graceful removal or replacement of a node if a step in added expels
-// that node instead, as when the node has died since the first step was staged.
+// that node instead, as when the node has died since the first step was staged, and the staged addition of
+// a node that is now to replace another.
 func withoutObsoleteSteps(state *ring.State, added []ring.Step) *ring.State {
 	left := slices.DeleteFunc(slices.Clone(state.Staged), func(s ring.Step) bool {
 		_, member := state.Member(s.Node)
 		supersedes := func(n ring.Step) bool {
-			return n.Node == s.Node && n.Verb == s.Verb && n.Going == ring.Expelled && s.Going == ring.Leaves
+			if s.Verb == ring.VerbAdd {
+				return n.Verb == ring.VerbReplace && n.Member.ID == s.Node
+			}
+			return n.Node == s.Node && n.Going == ring.Expelled && s.Going == ring.Leaves
 		}
 		taken := s.Verb == ring.VerbReplace && s.Member != nil && state.IsMember(s.Member.ID)
 		return member == (s.Verb == ring.VerbAdd) || taken || slices.ContainsFunc(added, supersedes)
@@ -93,7 +102,7 @@ func (op *Operator) resolveStep(state *ring.State, s request.LayoutStep) (ring.S
 	var old ring.Member
 	if s.Verb != ring.VerbAdd {
 		var err error
-		if old, err = findMember(state, s.Node); err != nil {
+		if old, err = op.findMember(state, s.Node); err != nil {
 			return step, err
 		}
 		step.Node = old.ID
@@ -145,7 +154,7 @@ func MemberFromPeer(p ring.Peer) ring.Member {
 }
 
 // findMember looks up a member by ID or name.
-func findMember(state *ring.State, name string) (ring.Member, error) {
+func (op *Operator) findMember(state *ring.State, name string) (ring.Member, error) {
 	var found []ring.Member
 	for _, m := range state.Members {
 		if m.ID.String() == name {
@@ -155,13 +164,19 @@ func findMember(state *ring.State, name string) (ring.Member, error) {
 			found = append(found, m)
 		}
 	}
+
 	switch len(found) {
 	case 1:
 		return found[0], nil
 	case 0:
 		return ring.Member{}, fmt.Errorf("%w: no member is named %q; the members are %s", request.ErrNoNode, name, ring.NamesOf(state.Members))
 	}
-	return ring.Member{}, fmt.Errorf("%w: %d members are named %q; specify one by its id, such as %s", request.ErrBadValue, len(found), name, found[0].ID)
+
+	var choices []string
+	for _, m := range found {
+		choices = append(choices, fmt.Sprintf("%s (%s)", m.ID, op.opts.Health.State(m.ID)))
+	}
+	return ring.Member{}, fmt.Errorf("%w: %d members are named %q; specify one by its id: %s", request.ErrBadValue, len(found), name, strings.Join(choices, " or "))
 }
 
 // findNonMember looks up a live peer that is not a member, by ID or name.
@@ -177,11 +192,15 @@ func (op *Operator) findNonMember(state *ring.State, name string) (ring.Peer, er
 	}
 	switch {
 	case len(found) > 1:
-		return ring.Peer{}, fmt.Errorf("%w: %d nodes are named %q; specify one by its id, such as %s", request.ErrBadValue, len(found), name, found[0].ID)
+		var choices []string
+		for _, p := range found {
+			choices = append(choices, fmt.Sprintf("%s (at %s)", p.ID, p.RPC))
+		}
+		return ring.Peer{}, fmt.Errorf("%w: %d nodes are named %q; specify one by its id: %s", request.ErrBadValue, len(found), name, strings.Join(choices, " or "))
 	case len(found) == 1:
 		return found[0], nil
 	}
-	if m, err := findMember(state, name); err == nil {
+	if m, err := op.findMember(state, name); err == nil {
 		return ring.Peer{}, fmt.Errorf("%w: %q is already a member (id %s)", request.ErrUnsafe, name, m.ID)
 	}
 	return ring.Peer{}, fmt.Errorf("%w: no running node named %q has found the cluster; start it with --join and the address of a member, and with an empty directory if it was in another cluster", request.ErrNoNode, name)
@@ -226,7 +245,7 @@ func (op *Operator) AmendChange(ctx context.Context, gone, with string) error {
 		if state.Change == nil {
 			return nil, ring.ErrNoChange
 		}
-		m, err := findMember(state, gone)
+		m, err := op.findMember(state, gone)
 		if err != nil {
 			return nil, err
 		}

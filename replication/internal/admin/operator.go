@@ -33,6 +33,8 @@ type Gate interface {
 	Begin(ctx context.Context) (end func(), err error)
 	// Ready returns nil if the node is ready to serve, and otherwise the reason.
 	Ready() error
+	// SetJoinAdvice sets the remedy that Ready includes while the node is not a member.
+	SetJoinAdvice(advice string)
 }
 
 // Options configure an Operator. All fields are required, except CertificateExpiry.
@@ -48,6 +50,9 @@ type Options struct {
 		Call(ctx context.Context, to ring.NodeID, call rpc.Call) ([]byte, error)
 		RoundTrip(id ring.NodeID) (smoothed, deviation time.Duration)
 	}
+	// CanConnect reports whether a connection to an RPC address can be opened.
+	CanConnect func(ctx context.Context, addr string) bool
+
 	Clock  clock.Clock
 	Rand   func() uint64
 	Logger *slog.Logger
@@ -110,9 +115,7 @@ type Operator struct {
 
 	viewCache viewCache
 
-	// loggedWiped lists the nodes that we have already logged as having restarted with an empty disk. Only AutoJoin
-	// accesses it.
-	loggedWiped []ring.NodeID
+	joinAdvice joinAdvice // only AdviseNonMembers accesses it
 	// holdLevel is a copy of the hold_level setting, which caps the version of the cluster's wire and disk formats. We
 	// keep the copy to restore the setting if a node on release 0.1.0 drops it from the cluster state. Only
 	// UpdateFormatLevel accesses this field.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -96,6 +97,9 @@ func (p *planBuilder) build() request.Plan {
 	plan.After = computeBalance(remainingMembers(p.staged.Members), p.nodes, func(n *request.PlanNode) int { return n.After })
 	plan.Survives = len(remainingMembers(p.staged.Members)) > 2
 	plan.Refusals = append(plan.Refusals, p.checkLeavingNodes()...)
+	if err := p.op.checkJoiningNodes(p.state, p.steps); err != nil { // the member may have failed after the steps were staged
+		plan.Refusals = append(plan.Refusals, strings.TrimPrefix(err.Error(), request.ErrUnsafe.Error()+": "))
+	}
 	plan.Warnings = p.collectWarnings(plan)
 	return plan
 }

@@ -164,7 +164,7 @@ func (op *Operator) nonMembers(state *ring.State) (found []request.Stranger) {
 			continue
 		}
 		s := request.Stranger{ID: p.ID, Name: p.Name, State: request.StrangerWaits}
-		switch old, lost := op.findWipedMember(state, p); {
+		switch old, lost := findMemberAtSameAddress(state, p); {
 		case slices.Contains(state.Expelled, p.ID):
 			if slices.ContainsFunc(peers, func(next ring.Peer) bool { return next.ID != p.ID && next.RPC == p.RPC }) {
 				continue // skip the stale gossip entry of an expelled node whose address another process now uses
@@ -172,9 +172,11 @@ func (op *Operator) nonMembers(state *ring.State) (found []request.Stranger) {
 			s.State = request.StrangerExpelled
 		case checkFormatLevel(state, p) != nil:
 			s.State = request.StrangerOld
+		case lost && op.opts.Health.Up(old.ID):
+			continue // either the member is back on its old directory and gossip is stale, or we will soon find it down
 		case lost:
 			s.State, s.Former = request.StrangerEmpty, old.ID
-		case state.Settings.AutoJoin:
+		case state.Settings.AutoJoin && !op.displacesMember(state, p):
 			continue
 		}
 		found = append(found, s)
@@ -192,8 +194,22 @@ func (op *Operator) countTokensEnding(expiring []request.Expiry) (n int) {
 	return n
 }
 
-// diskForecastHorizon limits how far the growth of the last few hours is extrapolated to predict a full disk.
-const diskForecastHorizon = 3 * 24 * time.Hour
+const (
+	// diskForecastHorizon limits how far the growth of the last few hours is extrapolated to predict a full disk.
+	diskForecastHorizon = 3 * 24 * time.Hour
+	// maxExtrapolation limits that to a multiple of the uptime, because growth just after a start says little.
+	maxExtrapolation = 24
+)
+
+// forecastFull returns the time until free bytes are used up at a rate in bytes per second, or 0 if that is beyond the
+// horizon.
+func forecastFull(free, rate float64, uptime time.Duration) time.Duration {
+	horizon := min(diskForecastHorizon.Seconds(), maxExtrapolation*uptime.Seconds())
+	if free <= 0 || free >= rate*horizon {
+		return 0
+	}
+	return time.Duration(free / rate * float64(time.Second))
+}
 
 // diskStatus returns this node's disk space, or nil if the file system does not report it.
 func (op *Operator) diskStatus() *request.Disk {
@@ -202,8 +218,6 @@ func (op *Operator) diskStatus() *request.Disk {
 		return nil
 	}
 	disk := &request.Disk{Free: int64(s.Free), Total: int64(s.Total), Mark: int64(s.Low)}
-	if left := float64(disk.Free - disk.Mark); left > 0 && left < s.Loss*diskForecastHorizon.Seconds() {
-		disk.FullIn = time.Duration(left / s.Loss * float64(time.Second))
-	}
+	disk.FullIn = forecastFull(float64(disk.Free-disk.Mark), s.Loss, op.timeSince(op.started))
 	return disk
 }

@@ -8,8 +8,8 @@ import (
 func TestStatus_ForecastsFullDisk(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.nodes[0]
-		for minute := range 31 {
-			if disk := n.Status(t.Context()).Disk; minute < 5 && disk.FullIn != 0 {
+		for minute := range 45 {
+			if disk := n.Status(t.Context()).Disk; minute < 30 && disk.FullIn != 0 {
 				t.Fatalf("after only %d minutes the disk is forecast to be full in %s", minute, disk.FullIn)
 			}
 			n.Free.Store(n.Free.Load() - 1<<30)

@@ -40,6 +40,8 @@ const (
 	abridgedLevel = 3
 )
 
+const reasonOldVersion = "it runs an older version that does not report its status"
+
 // viewCache holds the latest collection of all members' status, which may still be in progress.
 type viewCache struct {
 	mu   sync.Mutex // guards last
@@ -111,6 +113,7 @@ func (op *Operator) collectView(ctx context.Context) request.View {
 				nodes = append(nodes, request.NodeView{ID: m.ID, Name: m.Name})
 			}
 		}
+
 		others := nodes[1:]
 		slices.SortFunc(others, func(a, b request.NodeView) int {
 			return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
@@ -119,12 +122,16 @@ func (op *Operator) collectView(ctx context.Context) request.View {
 		for i := range others {
 			each[i] = &others[i]
 		}
+
+		// Each round needs the results of the one before.
 		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.fetchMemberStatus(ctx, n); return nil })
 		responders := slices.Clone(others)
 		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.fetchViaRelay(ctx, n, responders); return nil })
+		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.findNetworkFault(ctx, n); return nil })
 		responded := respondersOf(others)
 		_ = background.RunParallel(maxStatusConcurrency, each, func(n *request.NodeView) error { op.reprobeDownMembers(ctx, n, responded); return nil })
 	}
+
 	nodes[0] = op.localView(ctx)
 	for i, m := range nodes[0].Status.Members {
 		if m.Health == request.HealthDown && slices.ContainsFunc(nodes[1:], func(n request.NodeView) bool { return n.ID == m.ID && n.Status != nil && n.ReachedBy == "" }) {
@@ -176,7 +183,7 @@ func (op *Operator) fetchMemberStatus(ctx context.Context, n *request.NodeView) 
 			return
 		}
 		if remote := (*rpc.RemoteError)(nil); errors.As(err, &remote) && remote.Code != health.CodeStoreFailed {
-			n.Error = "it runs an older version that does not report its status"
+			n.Error = reasonOldVersion
 			return
 		}
 		if op.opts.Health.ProbeNow(ctx, n.ID) {
@@ -211,6 +218,25 @@ func (op *Operator) fetchViaRelay(ctx context.Context, n *request.NodeView, othe
 		if tries++; tries == maxStatusRelays {
 			return
 		}
+	}
+}
+
+// findNetworkFault checks whether a member that has supplied no status is running nevertheless and, if so, which RPC
+// traffic fails. It pings the member, because gossip goes on listing a dead one for several seconds.
+func (op *Operator) findNetworkFault(ctx context.Context, n *request.NodeView) {
+	known := op.opts.Health.Node(n.ID)
+	gossip, canPing := op.opts.Members.(interface{ Ping(ring.Peer) bool })
+	hasResponded := n.Status != nil || n.Error == reasonOldVersion || known.Cause == request.CauseSecret || known.Cause == request.CauseRefused
+	isListed := known.InGossip && !known.Peer.Leaving
+	if hasResponded || !isListed || !canPing || !gossip.Ping(known.Peer) {
+		return
+	}
+
+	ctx, cancel := clock.WithTimeout(ctx, op.opts.Clock, statusTimeout)
+	defer cancel()
+	n.NetworkFault = request.FaultConnect
+	if op.opts.CanConnect(ctx, known.Peer.RPC) {
+		n.NetworkFault = request.FaultMessages
 	}
 }
 

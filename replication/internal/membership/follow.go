@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
 )
@@ -30,8 +29,6 @@ func (n *Node) onStateAdopted(state *ring.State) {
 	}
 	if _, member := state.Member(n.opts.Store.NodeID()); member {
 		n.markJoined()
-	} else if n.formatLevel == 0 && !state.Settings.AutoJoin {
-		n.opts.Logger.Warn("waiting for an operator to add this node to the cluster", slog.String("command", humanize.ShellCommand("henge", "layout", "stage", "add", cmp.Or(n.opts.Name, n.opts.Store.NodeID().String()))+" && henge layout apply"))
 	}
 	if n.formatLevel != 0 && state.Format > n.formatLevel {
 		n.opts.Logger.Warn("cluster format level raised; older versions that do not support it can no longer join", slog.Int("level", state.Format))
@@ -66,6 +63,7 @@ func (n *Node) Follow() {
 		n.pullNewerState(peers)
 		n.pollState(peers)
 		n.autoJoin(peers)
+		n.parts.Operator.AdviseNonMembers(n.opts.Ctx)
 		n.updateFormatLevel(peers)
 		n.updateVoters()
 		tick := make(chan struct{})

@@ -19,6 +19,7 @@ import (
 type Status struct {
 	Text            string             `json:"verdict"` // one-sentence summary of the cluster's health
 	All             bool               `json:"all_served"`
+	WithoutMajority int                `json:"partitions_without_majority,omitempty"`
 	Why             string             `json:"why,omitempty"`
 	Todo            []request.Todo     `json:"todo,omitempty"`
 	Degraded        []request.Degraded `json:"degraded,omitempty"`
@@ -107,6 +108,8 @@ func (s *Status) memberState(m request.MemberStatus) string {
 	switch {
 	case gray >= 0:
 		return "up, " + string(s.Degraded[gray].Condition)
+	case slices.ContainsFunc(s.Views, func(v View) bool { return v.ID == m.ID && v.NetworkFault != "" }):
+		return "up, not reached"
 	case m.Health == healthUp && i >= 0 && !s.Views[i].Status.Ready:
 		return "up, not ready"
 	case m.Health == healthUp:
@@ -159,6 +162,7 @@ func (s *Status) footerLines() []string {
 // SetVerdict records the diagnosis of the cluster.
 func (s *Status) SetVerdict(v request.Verdict) {
 	s.Text, s.All, s.Why, s.Todo, s.Degraded = v.Text, v.All, v.Why, v.Todo, v.Degraded
+	s.WithoutMajority = v.WithoutMajority
 }
 
 // ExitCode returns the exit code for "henge status --check".
