@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/internal/must"
 )
 
 const deployDir = "../../docs/deploy"
@@ -96,5 +98,34 @@ func TestDeploy_EveryAlertHasRunbook(t *testing.T) {
 		if !strings.Contains(rule, "/docs/troubleshooting.md#"+strings.ToLower(name)+"\n") || !strings.Contains(runbooks, "\n### "+name+"\n") {
 			t.Errorf("alert %s does not link to its section of troubleshooting.md", name)
 		}
+	}
+}
+
+// A rate needs several samples. At Prometheus's default interval of a minute, $__rate_interval has them only if the
+// query's minimum step is a minute too, because Grafana otherwise assumes 15 seconds.
+func TestDeploy_DashboardRates(t *testing.T) {
+	var dashboard struct {
+		Panels []struct {
+			Title   string
+			Targets []struct{ Expr, Interval string }
+		}
+	}
+	must.Do(t, json.Unmarshal([]byte(readManualPage(t, "deploy/grafana.json")), &dashboard))
+
+	shortWindow := regexp.MustCompile(`\[(\d+s|[123]m)\]`)
+	for _, panel := range dashboard.Panels {
+		for _, query := range panel.Targets {
+			if shortWindow.MatchString(query.Expr) || strings.Contains(query.Expr, "$__rate_interval") && query.Interval != "1m" {
+				t.Errorf("panel %q is empty with one sample a minute: %+v", panel.Title, query)
+			}
+		}
+	}
+}
+
+// Without a startup probe, the liveness probe would kill a pod whose recovery is slow, at every attempt.
+func TestDeploy_StartupProbe(t *testing.T) {
+	manifest := readManualPage(t, "deploy/kubernetes.yaml")
+	if strings.Count(manifest, "startupProbe:") != strings.Count(manifest, "livenessProbe:") {
+		t.Error("a container has a liveness probe but no startup probe")
 	}
 }

@@ -146,10 +146,11 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 	}
 	if unknown := findUnknownHosts(ctx, net.DefaultResolver, f.opts.Join); len(unknown) > 0 {
 		err := errors.Join(unknown...)
-		if f.fresh && len(unknown) == len(f.opts.Join) {
+		// With --expect, nodes start together, and their names may not resolve until they have.
+		if f.fresh && f.opts.Expect < 2 && len(unknown) == len(f.opts.Join) {
 			return exit.With(exit.Peer, fmt.Errorf("--join: %w", err))
 		}
-		logger.Warn("cannot resolve a --join address; trying the others", slog.String("error", err.Error()))
+		logger.Warn("cannot resolve a --join address; will keep trying", slog.String("error", err.Error()))
 	}
 	if os.Getenv("GOGC") == "" {
 		defer runtime.KeepAlive(make([]byte, ballastBytes))

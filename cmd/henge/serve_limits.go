@@ -39,7 +39,7 @@ func bodyBudget(memory int64) int64 { return min((memory-fixedMemory)/4, api.Def
 
 // limitHeap sets Go's soft memory limit to the budget minus what is allocated off the heap, unless GOMEMLIMIT is set.
 func limitHeap(memory int64) {
-	if debug.SetMemoryLimit(-1) != math.MaxInt64 {
+	if debug.SetMemoryLimit(-1) != math.MaxInt64 || os.Getenv("GOMEMLIMIT") == "off" {
 		return
 	}
 	cache := cacheBudget(memory)

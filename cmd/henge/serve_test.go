@@ -265,16 +265,18 @@ func TestServe_UnresponsiveDNS(t *testing.T) {
 	}
 }
 
-// A new node starts as long as one seed address resolves.
-func TestServe_OneUnresolvableSeed(t *testing.T) {
-	ctx, cancel := context.WithCancelCause(t.Context())
-	defer cancel(nil)
-	seeds := []string{"--join", "no-such-host..invalid:1", "--join", "127.0.0.1:1"}
-	logs, done := startServe(ctx, strings.NewReader(""), append(loopbackFlags(t.TempDir()), seeds...)...)
-	waitForLog(t, logs, "node is open", "id")
-	cancel(exit.ErrInterrupted)
-	if code := <-done; code != exit.OK {
-		t.Errorf("exit code %d", code)
+// A new node starts as long as one seed address resolves, or if it expects its seeds to start with it.
+func TestServe_UnresolvableSeed(t *testing.T) {
+	for _, flags := range []string{"--join 127.0.0.1:1", "--expect 3"} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		args := append(loopbackFlags(t.TempDir()), strings.Fields("--join no-such-host..invalid:1 "+flags)...)
+		logs, done := startServe(ctx, strings.NewReader(""), args...)
+		waitForLog(t, logs, "node is open", "id")
+
+		cancel(exit.ErrInterrupted)
+		if code := <-done; code != exit.OK {
+			t.Errorf("%s: exit code %d", flags, code)
+		}
 	}
 }
 

@@ -78,6 +78,10 @@ spec:
             - {name: rpc, containerPort: 7421}
             - {name: gossip, containerPort: 7422}
             - {name: gossip-udp, containerPort: 7422, protocol: UDP}
+          startupProbe: # the port opens only after crash recovery, which a restart would begin again; allow a day
+            httpGet: {path: /livez, port: https, scheme: HTTPS}
+            periodSeconds: 2
+            failureThreshold: 43200
           readinessProbe:
             httpGet: {path: /readyz, port: https, scheme: HTTPS}
             periodSeconds: 2

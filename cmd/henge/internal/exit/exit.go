@@ -54,7 +54,7 @@ func Table() []Row {
 		{Unavailable, "unavailable", "no node is reachable, or the node is not ready, overloaded or out of disk space"},
 		{Incomplete, "incomplete", "a listing or export ended before the last key, or a verified record is missing; backup, restore: some keys are missing"},
 		{Address, "address", "serve, dev: cannot listen on an address, for example because the port is in use"},
-		{Peer, "peer", "serve: no --join address can be resolved"},
+		{Peer, "peer", "serve: no --join address can be resolved, and --expect is not set"},
 		{Data, "data", "serve: the data directory is locked, or belongs to another cluster or a newer version; backup, restore: a file is missing or corrupt"},
 		{Node, "node", "serve: the node had to stop: its disk failed, its address disappeared, another process has its id, or it was expelled from the cluster"},
 		{Interrupted, "interrupted", "the command was interrupted by a signal"},
