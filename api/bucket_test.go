@@ -58,7 +58,7 @@ func TestBucket_InvalidRequests(t *testing.T) {
 	}{
 		"change of policy":             {`{"policy":"siblings"}`, nil, 409, "cannot be changed"},
 		"create with another policy":   {`{"policy":"siblings"}`, []string{"If-None-Match", "*"}, 409, "owner shop"},
-		"create with other properties": {`{"policy":"lww"}`, []string{"If-None-Match", "*"}, 409, "henge bucket set carts"},
+		"create with other properties": {`{"owner":"other"}`, []string{"If-None-Match", "*"}, 409, "henge bucket set carts"},
 		"create with equal properties": {`{"policy":"lww","owner":"shop"}`, []string{"If-None-Match", "*"}, 200, ""},
 		"same policy":                  {`{"policy":"lww"}`, nil, 200, ""},
 		"nothing":                      {``, nil, 200, ""},

@@ -10,7 +10,7 @@ func TestBucket_CreateSetList(t *testing.T) {
 	s := startNode(t)
 	wantContains(t, "create", s.run(exit.OK, "bucket", "create", "carts", "--owner", "shop", "--policy", "lww").out, "carts", "shop", "lww")
 	s.run(exit.OK, "bucket", "create", "carts", "--owner", "shop", "--policy", "lww")
-	s.run(exit.Conflict, "bucket", "create", "carts")
+	s.run(exit.Conflict, "bucket", "create", "carts", "--policy", "siblings")
 	wantContains(t, "set", s.run(exit.OK, "bucket", "set", "carts", "--w", "one", "--sync=false", "--require-context", "--ttl", "90s").out, "shop", "required", "1m30s")
 	var b struct {
 		Name, Owner, Policy, R, W string

@@ -23,7 +23,7 @@ type unavailability struct{ reads, writes int }
 // describeAvailability returns the headline of the verdict, and whether all keys are available. It assumes each
 // bucket's default quorums; a request that overrides them may fare differently.
 func (vb *verdictBuilder) describeAvailability(withoutMajority int) (text string, all bool) {
-	failed := vb.groupByUnavailability(vb.nodeCapabilities())
+	failed := vb.groupByUnavailability(vb.nodeCapabilities(isUp))
 	if len(failed) == 0 && withoutMajority == 0 {
 		return "All keys can be read and written.", true
 	}
@@ -103,7 +103,8 @@ type nodeCapabilities struct {
 	asFallback []nodeCounts // each node's contribution, as a fallback, to the sloppy quorums of other partitions
 }
 
-func (vb *verdictBuilder) nodeCapabilities() nodeCapabilities {
+// nodeCapabilities returns the contributions of the members for which isAvailable is true.
+func (vb *verdictBuilder) nodeCapabilities(isAvailable func(request.MemberStatus) bool) nodeCapabilities {
 	a := nodeCapabilities{make([]nodeCounts, len(vb.Layout.Nodes)), make([]nodeCounts, len(vb.Layout.Nodes))}
 	members := make(map[ring.NodeID]request.MemberStatus, len(vb.local.Members))
 	for _, m := range vb.local.Members {
@@ -111,7 +112,7 @@ func (vb *verdictBuilder) nodeCapabilities() nodeCapabilities {
 	}
 	for i, n := range vb.Layout.Nodes {
 		m, known := members[n.ID]
-		if !known || !isUp(m) {
+		if !known || !isAvailable(m) {
 			continue
 		}
 		var diskState request.Room // empty if the disk has space or the node's status is unknown

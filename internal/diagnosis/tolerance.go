@@ -122,7 +122,7 @@ func (vb *verdictBuilder) explainZones(v request.Verdict) {
 // worstImpact finds the group of nodes whose failure would make the most partitions unavailable, and describes the
 // result. Nodes are indexes into Layout.Nodes. The text is empty if no group's failure would have an effect.
 func (vb *verdictBuilder) worstImpact(groups [][]int) (text string, worst int) {
-	current := vb.nodeCapabilities()
+	current := vb.nodeCapabilities(isUp)
 	highest := 0
 	for g, group := range groups {
 		remaining := nodeCapabilities{slices.Clone(current.asPrimary), slices.Clone(current.asFallback)}

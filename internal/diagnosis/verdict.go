@@ -80,7 +80,10 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		vb.addAlarms()
 	default:
 		vb.outages = vb.classifyOutages()
-		v.WithoutMajority = vb.nodeCapabilities().countWithoutMajority(vb.Layout)
+
+		// A member that only this node cannot reach still takes part in the majorities of other coordinators.
+		running := vb.nodeCapabilities(func(m request.MemberStatus) bool { return !vb.hasFailed(m) })
+		v.WithoutMajority = running.countWithoutMajority(vb.Layout)
 		v.Text, v.All = vb.describeAvailability(v.WithoutMajority)
 		if !vb.skipTolerance {
 			vb.explainFaultTolerance(v)

@@ -42,7 +42,7 @@ func runBucketScript(ctx context.Context, k bucketAdmin) (results []string) {
 	record(k.SetBucket(ctx, "carts", shop))
 	record(k.CreateBucket(ctx, "carts", shop))
 	record(k.CreateBucket(ctx, "carts", shop))
-	record(k.CreateBucket(ctx, "carts", henge.BucketChange{Policy: new("lww")}))
+	record(k.CreateBucket(ctx, "carts", henge.BucketChange{Owner: new("other")}))
 	record(k.CreateBucket(ctx, "other", henge.BucketChange{Policy: new("newest")}))
 	record(k.CreateBucket(ctx, "No.Way", henge.BucketChange{}))
 	record(k.SetBucket(ctx, "carts", henge.BucketChange{Policy: new("siblings")}))

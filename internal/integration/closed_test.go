@@ -22,6 +22,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 		"Node.Buckets":          func() error { return second(n.Buckets(ctx)) },
 		"Node.Close":            n.Close,
 		"Node.CreateBucket":     func() error { return second(n.CreateBucket(ctx, "carts", henge.BucketChange{})) },
+		"Node.EnsureBucket":     func() error { return second(n.EnsureBucket(ctx, "carts", henge.BucketChange{})) },
 		"Node.Drain":            func() error { return n.Drain(ctx) },
 		"Node.DropBucket":       func() error { return n.DropBucket(ctx, "default") },
 		"Node.Err":              n.Err,
