@@ -67,13 +67,14 @@ const (
 	withAllFallbacks = "unlimited fallbacks"
 	withBadMachine   = "bad machine"
 	withSweeps       = "sweeps" // see simulation.sweep
+	withLateChange = "late change" // a layout change after the load, once its deletes have been collected
 	withFeedExpiry   = "short feed retention"
 )
 
 var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.1,
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
-	withBadMachine: 0.5, withSweeps: 0.6, withFeedExpiry: 0.03,
+	withBadMachine: 0.5, withSweeps: 0.6, withLateChange: 0.3, withFeedExpiry: 0.03,
 }
 
 // The buckets. Most features share the first two.
@@ -91,6 +92,8 @@ var sharedBuckets = []string{siblingsBucket, lwwBucket}
 const (
 	// runLength is how long clients and faults run.
 	runLength = 40 * time.Second
+	// minGrace is the shortest grace period that an operator can set.
+	minGrace = time.Minute
 	// maxNodes bounds the members and spares together, and with them the cost of a seed.
 	maxNodes = 8
 )
@@ -161,7 +164,16 @@ func drawConfig(seed uint64, forced preset) config {
 	}
 
 	c.drawPlan(newRand(seed, "plan"))
+
+	// Only a test can set a grace period below minGrace, and change feeds rely on that during a rebalance.
+	if c.enabled[withGC] && c.mayHaveChangeLog() && slices.ContainsFunc(c.plan, isLayoutChange) {
+		c.options.Forget.Grace = minGrace
+	}
 	return c
+}
+
+func (c *config) mayHaveChangeLog() bool {
+	return c.enabled["feeds"] || c.enabled["near caches"] || c.enabled["backups"]
 }
 
 func (c *config) drawBucketQuorums(r *rand.Rand) quorums {

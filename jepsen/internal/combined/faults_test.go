@@ -111,6 +111,11 @@ func (c *config) drawPlan(r *rand.Rand) {
 		at = in.to + between(r, 1600*time.Millisecond, 5*time.Second)
 	}
 
+	if c.enabled[withLateChange] && !p.isFixed {
+		late := incident{from: runLength + minGrace + between(r, 0, 10*time.Second)}
+		pick(r, p.replaceAll, p.replaceAll, p.grow)(late)
+	}
+
 	c.options.Spares = p.named - c.options.Nodes
 	c.plan = c.plan.With(nil)
 

@@ -35,8 +35,8 @@ func followFeeds(s *simulation, r *rand.Rand) {
 		}
 		s.consumers = append(s.consumers, c)
 
-		maxStay := pick(r, 3*time.Second, 15*time.Second, 10*runLength)
-		maxAbsence := pick(r, time.Second, time.Second, 3*runLength)
+		maxStay := pick(r, 3*time.Second, 30*time.Second, 10*runLength)
+		maxAbsence := pick(r, time.Second, time.Second, 20*runLength)
 		running.Go(func() {
 			for wait := between(c.r, 0, time.Second); sleep(s.recovered, wait); wait = between(c.r, 0, maxAbsence) {
 				ctx, cancel := context.WithTimeout(s.recovered, between(c.r, maxStay/3, maxStay))
