@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -133,17 +134,12 @@ func (m *model) checkResurrected(k *keyHistory, result *checker.Result) {
 			}
 			result.Stats["values"]++
 
-			// A write that was applied twice may survive the replacement of its other copy (docs/limits.md, Consistency).
-			isSame := func(seen version) bool {
-				if seen.dot == "" || v.dot == "" {
-					return seen.id == v.id && put.ended < m.firstFault && !m.enabled[withDistance]
-				}
-				return seen.id == v.id && seen.dot == v.dot
-			}
+			isSame := func(seen version) bool { return m.isSameVersion(k, seen, v) }
 			for _, w := range k.writes {
 				deletesNothing := w.f == history.Delete && w.hasContext && len(w.seen) == 0
 				isNewer := k.bucket == lwwBucket && !deletesNothing && mustSee(w, put) && !m.mayBeNewer(put, w)
-				isReplaced := isNewer || slices.ContainsFunc(w.seen, isSame)
+				isOverwritten := w.isBlind && m.isUndisturbed(w) && mustSee(w, put) && k.bucket == siblingsBucket
+				isReplaced := isNewer || isOverwritten || slices.ContainsFunc(w.seen, isSame)
 				if isReplaced && w != put && (mustSee(read, w) || !read.isCache && hasID(read.shown, w.id) && hasID(w.seen, v.id)) {
 					report(result, fmt.Sprintf("%v returned %s, which %v had replaced", read, v.id, w), put, w, read)
 					break
@@ -157,6 +153,21 @@ func (m *model) checkResurrected(k *keyHistory, result *checker.Result) {
 			}
 		}
 	}
+}
+
+// isSameVersion reports whether two reads have certainly returned the same version. A write that failed over or was
+// retried may have two, and one may survive the replacement of the other (docs/limits.md, Consistency).
+func (m *model) isSameVersion(k *keyHistory, a, b version) bool {
+	put := k.byID[a.id]
+	switch {
+	case a.id != b.id || put == nil:
+		return false
+	case a.dot != "" && b.dot != "":
+		return a.dot == b.dot
+	}
+
+	anyFault := func(evidence.Fault) bool { return true }
+	return !m.enabled[withDistance] && !m.isDisturbed(put.began, put.ended, anyFault)
 }
 
 // checkWinners checks that of the exclusive writes on one version at most one succeeds, and that in an lww bucket no
@@ -193,7 +204,7 @@ func (m *model) checkWinners(k *keyHistory, result *checker.Result) {
 // haveSameCondition reports whether two conditional writes require the same version. Two that require the key to be
 // absent do so only if neither can have been removed before the other.
 func (m *model) haveSameCondition(k *keyHistory, a, b *operation) bool {
-	if !slices.Equal(idsOf(a.seen), idsOf(b.seen)) {
+	if !slices.EqualFunc(a.seen, b.seen, func(v, w version) bool { return m.isSameVersion(k, v, w) }) {
 		return false
 	}
 	if len(a.seen) > 0 {

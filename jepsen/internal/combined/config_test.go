@@ -54,27 +54,29 @@ func features() []feature {
 
 // The traits of the cluster and its settings. Like features, they are drawn independently.
 const (
-	withZones        = "zones"
-	withDistance     = "distance"
-	withGC           = "short grace"
-	withTTLs         = "TTLs"
-	withDefaultTTL   = "default TTL"
-	withLargeValues  = "large values"
-	withStrict       = "strict buckets"
-	withWeakQuorums  = "weak quorums"
-	withCoordinators = "coordinator setting"
-	withReclaimEarly = "reclaim early"
-	withAllFallbacks = "unlimited fallbacks"
-	withBadMachine   = "bad machine"
-	withSweeps       = "sweeps" // see simulation.sweep
-	withLateChange = "late change" // a layout change after the load, once its deletes have been collected
-	withFeedExpiry   = "short feed retention"
+	withZones            = "zones"
+	withDistance         = "distance"
+	withGC               = "short grace"
+	withTTLs             = "TTLs"
+	withDefaultTTL       = "default TTL"
+	withLargeValues      = "large values"
+	withStrict           = "strict buckets"
+	withWeakQuorums      = "weak quorums"
+	withCoordinators     = "coordinator setting"
+	withReclaimEarly     = "reclaim early"
+	withAllFallbacks     = "unlimited fallbacks"
+	withBadMachine       = "bad machine"
+	withSweeps           = "sweeps"      // see simulation.sweep
+	withLateChange       = "late change" // a layout change after the load, once its deletes have been collected
+	withIngestionCrashes = "ingestion crashes"
+	withFeedExpiry       = "short feed retention"
 )
 
 var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.1,
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
-	withBadMachine: 0.5, withSweeps: 0.6, withLateChange: 0.3, withFeedExpiry: 0.03,
+	withBadMachine: 0.5, withSweeps: 0.6, withLateChange: 0.3,
+	withIngestionCrashes: 0.2, withFeedExpiry: 0.03,
 }
 
 // The buckets. Most features share the first two.
@@ -150,6 +152,9 @@ func drawConfig(seed uint64, forced preset) config {
 	if c.enabled[withGC] {
 		c.options.Forget = lab.ForgetSoon()
 	}
+	if !c.enabled[withIngestionCrashes] {
+		c.options.CrashIngestions = -time.Hour // by default they occur in the first half minute, in which a lab forms
+	}
 	if c.enabled[withZones] {
 		c.options.Zones = pick(r, 2, 3, 3)
 	}
@@ -165,9 +170,14 @@ func drawConfig(seed uint64, forced preset) config {
 
 	c.drawPlan(newRand(seed, "plan"))
 
-	// Only a test can set a grace period below minGrace, and change feeds rely on that during a rebalance.
-	if c.enabled[withGC] && c.mayHaveChangeLog() && slices.ContainsFunc(c.plan, isLayoutChange) {
-		c.options.Forget.Grace = minGrace
+	// Change feeds rely on a grace period that an operator could set, and that is twice the error of any clock
+	// (docs/limits.md, Clocks). A shorter one is safe only if nothing but the network fails.
+	if c.enabled[withGC] && c.mayHaveChangeLog() {
+		for _, step := range c.plan {
+			if !isNetworkFault(string(step.Do)) {
+				c.options.Forget.Grace = max(c.options.Forget.Grace, minGrace, 2*step.Offset.Abs())
+			}
+		}
 	}
 	return c
 }

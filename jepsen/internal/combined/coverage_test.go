@@ -29,7 +29,7 @@ func (a activity) overlaps(b activity) bool {
 // coverPairs returns, for each pair of features, and each feature and fault, whether they overlapped on a partition.
 // Traits and the replication factor count as features that are always in use.
 func (m *model) coverPairs() map[string]bool {
-	if len(m.layouts) == 0 {
+	if len(m.ops) == 0 {
 		return nil
 	}
 
@@ -44,6 +44,9 @@ func (m *model) coverPairs() map[string]bool {
 		if m.enabled[name] {
 			used[name] = always
 		}
+	}
+	if m.options.Forget.Grace > m.ops[len(m.ops)-1].ended {
+		delete(used, withGC) // the grace period has not elapsed
 	}
 	used[fmt.Sprint("N=", m.options.Replicas)] = always
 	for _, f := range m.faults {

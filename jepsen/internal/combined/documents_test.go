@@ -32,12 +32,22 @@ func editDocument(c *session) {
 		o.seen = []version{{id: removes}}
 	}
 
-	var receipt henge.Receipt
-	err := c.call(func(n *henge.Node) (err error) {
-		receipt, err = n.Bucket(c.bucket).MergeWith(c.ctx, c.key, c.writeOptions(henge.WriteOptions{}), edits...)
-		return err
-	})
-	c.finishWrite(o, receipt, err)
+	// Retry on other nodes with the same idempotency key, under which the update must count once.
+	for attempt, mayBeStored := 0, false; attempt < 4 && !o.isOK(); attempt++ {
+		var receipt henge.Receipt
+		err := c.call(func(n *henge.Node) (err error) {
+			receipt, err = n.Bucket(c.bucket).MergeWith(c.ctx, c.key, c.writeOptions(henge.WriteOptions{OpID: o.id}), edits...)
+			return err
+		})
+		c.finishWrite(o, receipt, err)
+
+		c.lab.Sometimes.SawIf(mayBeStored && o.isOK(), "a document update was retried")
+		if mayBeStored && !o.isOK() {
+			o.outcome = history.Info
+		}
+		mayBeStored = o.mayHaveEffect()
+		c.node = c.drawNode(c.r)
+	}
 }
 
 // checkDocuments checks that every increment counts once, and that a set has what was added and not removed.

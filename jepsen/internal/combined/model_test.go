@@ -115,12 +115,19 @@ func (m *model) isDisturbed(from, to time.Duration, filter func(evidence.Fault) 
 	return slices.ContainsFunc(m.faults, func(f evidence.Fault) bool { return f.From <= to && from <= f.To+settleTime && filter(f) })
 }
 
-// isNetworkOrCrash selects the faults that only make nodes unreachable.
-func isNetworkOrCrash(f evidence.Fault) bool {
-	return slices.Contains([]string{"split", "oneway", "slow", "reset", "kill", "power", "copy"}, f.Kind)
+func isNetworkFault(kind string) bool {
+	return slices.Contains([]string{"split", "oneway", "slow", "reset", "heal"}, kind)
 }
 
-func isOtherFault(f evidence.Fault) bool { return !isNetworkOrCrash(f) }
+// isOtherFault selects the faults that do more than make nodes unreachable.
+func isOtherFault(f evidence.Fault) bool {
+	return !isNetworkFault(f.Kind) && f.Kind != "kill" && f.Kind != "power"
+}
+
+// isUndisturbed reports whether a request ended before any key can have had a second coordinator.
+func (m *model) isUndisturbed(o *operation) bool {
+	return o.ended < m.firstFault && !m.enabled[withDistance]
+}
 
 // isRolledBack reports whether a disk had been rolled back by the given time, which suspends the guarantees of strict
 // quorums, conditional writes and locks (docs/limits.md, Consistency).
@@ -149,8 +156,7 @@ func (m *model) classify(o *operation, drops []*operation) {
 	o.isExclusive = o.isConditional && !isSloppy || o.bucket == counterBucket
 
 	// A sloppy quorum is as good as a strict one if only primaries took part. That is certain before the first fault.
-	hasOnlyPrimaries := o.usedNoFallbacks && !m.isDisturbed(o.began, o.ended, isOtherFault) ||
-		o.ended < m.firstFault && !m.enabled[withDistance]
+	hasOnlyPrimaries := o.usedNoFallbacks && !m.isDisturbed(o.began, o.ended, isOtherFault) || m.isUndisturbed(o)
 	o.isStrong = q.strict == henge.On || o.isExclusive || hasOnlyPrimaries
 }
 
@@ -178,7 +184,7 @@ func (m *model) clockError(at time.Duration) time.Duration {
 // latestEffect returns the time after which no coordinator can apply a write. One that failed over, or has no response,
 // may be applied until its deadline, by the clock of that coordinator.
 func (m *model) latestEffect(o *operation) time.Duration {
-	if o.f == history.Get || o.isOK() && o.ended < m.firstFault && !m.enabled[withDistance] {
+	if o.f == history.Get || o.isOK() && m.isUndisturbed(o) {
 		return o.ended
 	}
 	end := o.ended + 2*time.Second + maxSyncDelay

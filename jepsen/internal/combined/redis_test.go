@@ -158,9 +158,9 @@ func increment(c *session) {
 		if o.number, err = strconv.ParseInt(string(reply), 10, 64); err != nil {
 			c.addAnomaly("counters", o, "INCR replied %q", reply)
 		}
-		o.detail = string(reply)
 	}
 	c.finish(o, err)
+	o.detail += string(reply)
 }
 
 // checkCounters checks that INCR is atomic: no result repeats, and the final value counts each acknowledged command

@@ -88,7 +88,7 @@ func (c *session) finish(o *operation, err error) {
 	isAbsent := errors.Is(err, henge.ErrNotFound) && !errors.Is(err, henge.ErrNoReplica)
 	switch {
 	case err == nil, o.f == history.Get && isAbsent:
-		o.outcome = history.OK
+		o.outcome, o.code, o.detail = history.OK, "", ""
 		return
 	case o.f == history.Get, henge.OutcomeOf(err) == henge.None:
 		o.outcome = history.Fail
