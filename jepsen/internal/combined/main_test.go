@@ -25,8 +25,7 @@ func TestMain(m *testing.M) {
 // Every guarantee of the manual holds for any combination of features, settings and faults.
 func TestSimulation_Combined(t *testing.T) {
 	must.SkipIfShort(t)
-	// Expired values still hold a quota, which docs/buckets.md describes.
-	seeds.Over(t, 0, 3, func(t *testing.T, seed uint64) { checkSeed(t, seed, preset{"quotas": false}) })
+	seeds.Over(t, 0, 3, func(t *testing.T, seed uint64) { checkSeed(t, seed, nil) })
 }
 
 func checkSeed(t *testing.T, seed uint64, forced preset) {
