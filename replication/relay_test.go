@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -186,4 +187,42 @@ func TestRelay_CopyExpiresAtFailover(t *testing.T) {
 			t.Errorf("the coordinator stores %d bytes, want only the newer value", len(got))
 		}
 	})
+}
+
+// A caller may cancel a write with the error of another request as the cause, as errgroup does. The outcome of that
+// request must not be reported for the write, which its coordinator may still store.
+func TestForward_CanceledWithForeignCause(t *testing.T) {
+	causes := []error{&request.QuorumError{Outcome: request.None}, request.ErrPrecondition}
+	for _, cause := range causes {
+		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+			// The relay to the first replica fails, so that the write is forwarded to the second.
+			c.disconnect(p[0], p[1:]...)
+			for _, n := range p[1:] {
+				n.Health.MarkDown(p[0].self, "gone")
+			}
+
+			// Cancel writes at every stage.
+			stored := 0
+			for delay := time.Duration(0); delay < 20*time.Millisecond; delay += 250 * time.Microsecond {
+				ctx, cancel := context.WithCancelCause(t.Context())
+				time.AfterFunc(delay, func() { cancel(cause) })
+				_, err := p[2].Put(ctx, key.bucket, key.key, []byte(delay.String()), request.WriteOptions{})
+				<-ctx.Done()
+
+				time.Sleep(20 * time.Millisecond)
+				value, _ := p[1].Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+				if err == nil || string(value.Latest()) != delay.String() {
+					continue
+				}
+
+				stored++
+				if request.OutcomeOf(err) != request.Unknown {
+					t.Errorf("a put that was canceled after %v is stored, but its outcome is %s: %v", delay, request.OutcomeOf(err), err)
+				}
+			}
+			if stored == 0 {
+				t.Error("no canceled put was stored")
+			}
+		})
+	}
 }
