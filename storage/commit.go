@@ -396,11 +396,14 @@ func (q *syncQueue) hasWaiters() bool {
 // waitMinInterval enforces minSyncInterval, unless the store is closing. It uses the system's monotonic clock, because
 // Options.Clock may be stepped.
 func (q *syncQueue) waitMinInterval(closing <-chan struct{}) {
-	if left := minSyncInterval - time.Since(q.lastStart); left > 0 && q.lastWaiters > 1 {
-		select {
-		case <-time.After(left):
-		case <-closing:
-		}
+	elapsed := time.Since(q.lastStart)
+	if elapsed == 0 || elapsed >= minSyncInterval || q.lastWaiters <= 1 { // see startGroup for 0
+		return
+	}
+
+	select {
+	case <-time.After(minSyncInterval - elapsed):
+	case <-closing:
 	}
 }
 
@@ -410,7 +413,14 @@ func (q *syncQueue) startGroup() *syncGroup {
 	defer q.mu.Unlock()
 	group := q.next
 	q.next = nil
-	q.lastStart, q.lastWaiters = time.Now(), group.waiters
+
+	// Fsyncs that start at the same instant, as they can in virtual time, count as one. Otherwise the next delay would
+	// depend on how the scheduler divided the waiters into groups, and a simulation would not replay.
+	if now := time.Now(); !now.Equal(q.lastStart) {
+		q.lastStart = now
+		q.lastWaiters = 0
+	}
+	q.lastWaiters += group.waiters
 	return group
 }
 

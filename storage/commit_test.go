@@ -233,6 +233,7 @@ func TestGroupCommit_MinSyncInterval(t *testing.T) {
 				writers.Go(func() {
 					for range 50 {
 						mustPut(t, s, testKey(w), nil)
+						time.Sleep(time.Nanosecond) // fsyncs at one instant count as one
 					}
 				})
 			}
@@ -316,7 +317,7 @@ func TestClose_SkipsMinSyncInterval(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		s.Commits.syncs.lastStart, s.Commits.syncs.lastWaiters = time.Now(), 2
+		s.Commits.syncs.lastStart, s.Commits.syncs.lastWaiters = time.Now().Add(-time.Nanosecond), 2
 		done := runAsync(t, func() error { return s.Commits.Barrier(t.Context()) })
 		synctest.Wait()
 		if done.Load() {
