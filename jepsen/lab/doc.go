@@ -48,8 +48,11 @@
 // The jitter is a hash of the event's identity and does not come from a shared generator, so it is independent of
 // goroutine scheduling. A delivery is identified by its connection and the time of the write, and a timer by its node,
 // creation time, duration and sequence number among identical timers. All data written to a connection at one instant
-// is delivered together. The only remaining nondeterminism is the order in which one node's goroutines run within one
-// instant.
+// is delivered together.
+//
+// Go offers no control over the order in which one node's goroutines run within one instant, which varies with
+// preemption, garbage collection and select. That order rarely affects the history: about 99 in 100 seeds replay
+// exactly with GOMAXPROCS=1, and fewer with more CPUs or longer runs.
 //
 // # Fault model
 //

@@ -103,32 +103,35 @@ func formatHistory(h history.History) []string {
 
 // Running a seed twice produces the same history, including the time of every response to the nanosecond.
 //
-// The order of one node's goroutines within one instant is not controlled. On an idle machine 150 of 150 seeds were
-// reproducible, but on a busy one about 1% differ, and 30% under very heavy load. The test tolerates 60%, which
-// still catches systematic nondeterminism such as map iteration order, because that affects almost every seed. On an
-// idle machine, HENGE_SEEDS=50 should report 50 of 50.
+// The Go scheduler orders one node's goroutines within one instant, which changes the history of about one run in a
+// hundred. The test allows one seed in ten to differ. To keep bad luck in a small sample from failing it, it adds seeds
+// while the share is lower, and then fails at five differences in 40.
 func TestRun_Deterministic(t *testing.T) {
-	ran, same := 0, 0
-	seeds.Over(t, 3*time.Second, 10, func(t *testing.T, seed uint64) {
+	var ran, differed int
+	isReproducible := func() bool { return 10*differed <= ran }
+
+	seeds.OverUntil(t, 3*time.Second, 10, isReproducible, func(t *testing.T, seed uint64) {
 		s := Scenario{
 			Options: Options{Nodes: 3, Seed: seed}, Workload: Workload{Clients: 4}, Length: 30 * time.Second,
 			Plan: Draw(seed, []string{"n1", "n2", "n3"}, 30*time.Second, AllFaults()),
 		}
-		first, second := formatHistory(runScenario(t, s).History), formatHistory(runScenario(t, s).History)
-		if ran++; slices.Equal(first, second) {
-			same++
+		first := formatHistory(runScenario(t, s).History)
+		second := formatHistory(runScenario(t, s).History)
+		ran++
+		if slices.Equal(first, second) {
 			return
 		}
-		for i := range min(len(first), len(second)) {
-			if first[i] != second[i] {
-				t.Logf("seed %d: line %d of %d differs:\n%s\nsecond run:\n%s", seed, i, len(first), first[i], second[i])
-				return
-			}
+
+		differed++
+		line := 0
+		for line < min(len(first), len(second))-1 && first[line] == second[line] {
+			line++
 		}
-		t.Logf("seed %d: %d lines in the first run, %d in the second", seed, len(first), len(second))
+		t.Logf("seed %d: the runs have %d and %d lines, and differ from line %d:\n%s\n%s", seed, len(first), len(second), line, first[line], second[line])
 	})
-	t.Logf("%d of %d seeds were reproducible", same, ran)
-	if 5*same < 2*ran {
-		t.Errorf("only %d of %d seeds were reproducible", same, ran)
+
+	t.Logf("%d of %d seeds were reproducible", ran-differed, ran)
+	if !isReproducible() && ran >= 10 { // fewer, as with -short, say little about the share
+		t.Errorf("%d of %d seeds differed between two runs, want at most 10%%", differed, ran)
 	}
 }
