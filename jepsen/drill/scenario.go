@@ -27,9 +27,8 @@ type Options struct {
 	Dir    string        // for data and logs; must be empty or not exist
 	Phase  time.Duration // duration of each phase; default 6 s
 	Out    io.Writer     // receives the report; may be nil
-	// Counted restricts the verdict to checks that do not depend on timing, such as the number of failed requests.
-	// Timing checks are printed but cannot fail the drill, because on a busy host they measure the host. For the same
-	// reason, requests get a long timeout.
+	// Counted restricts the verdict to checks that a busy host cannot violate. The others are printed but cannot fail
+	// the drill, and requests get a long timeout.
 	Counted bool
 	// Restarts is the number of restarts. The default is 20 for Rolling and one per minute for Steady.
 	Restarts int
@@ -78,8 +77,8 @@ func runScenario(ctx context.Context, o Options, body func(*scenario, context.Co
 	return s.printVerdict(), nil
 }
 
-// startScenario starts the cluster. The caller must close the scenario even if there is an error.
-func startScenario(ctx context.Context, o Options) (*scenario, error) {
+// newScenario returns a scenario that has no nodes yet.
+func newScenario(ctx context.Context, o Options) *scenario {
 	if o.Phase == 0 {
 		o.Phase = 6 * time.Second
 	}
@@ -89,37 +88,56 @@ func startScenario(ctx context.Context, o Options) (*scenario, error) {
 	if o.Counted {
 		o.requestTimeout = relaxedTimeout
 	}
+
 	s := &scenario{opts: o, world: &workload.World{
 		History: &history.Recorder{}, Began: time.Now(), Limit: client.DefaultTimeout, Logger: slog.New(slog.DiscardHandler),
 		Rand: func(process int) *rand.Rand { return rand.New(rand.NewPCG(1, uint64(process))) },
 		Saw:  func(string, int) {},
 	}}
 	s.loadCtx, s.stopLoad = context.WithCancel(ctx)
+	return s
+}
+
+// startScenario starts the cluster. The caller must close the scenario even if there is an error.
+func startScenario(ctx context.Context, o Options) (*scenario, error) {
+	s := newScenario(ctx, o)
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return s, err
 	}
+
 	s.printf("Starting three nodes on this host.")
 	var err error
-	o.clusterOpts.Binary, o.clusterOpts.Nodes, o.clusterOpts.Dir = o.Binary, clusterSize, o.Dir
+	o.clusterOpts.Binary = o.Binary
+	o.clusterOpts.Nodes = clusterSize
+	o.clusterOpts.Dir = o.Dir
 	if s.cluster, err = cluster.Start(ctx, o.clusterOpts); err != nil {
 		return s, err
 	}
+
+	timeout := s.opts.requestTimeout
 	for _, n := range s.cluster.Nodes() {
 		transport := n.Transport()
 		transport.MaxIdleConnsPerHost = 32
-		c, err := n.Client(client.Options{Attempts: 1, Timeout: o.requestTimeout, HTTP: &http.Client{Transport: transport}})
+		c, err := n.Client(client.Options{Attempts: 1, Timeout: timeout, HTTP: &http.Client{Transport: transport}})
 		if err != nil {
 			return s, err
 		}
-		s.clients, s.nodes = append(s.clients, c), append(s.nodes, &balancedNode{Remote: workload.Remote{Client: c}, name: n.Name})
+		s.addNode(n.Name, c)
 	}
-	for i, d := range s.nodes {
-		d.next = s.nodes[(i+1)%clusterSize]
-	}
-	if o.requestTimeout != 0 {
-		_, err = s.clients[0].SetSettings(ctx, client.SettingsChange{TimeoutMillis: new(o.requestTimeout.Milliseconds())})
+
+	if timeout != 0 {
+		_, err = s.clients[0].SetSettings(ctx, client.SettingsChange{TimeoutMillis: new(timeout.Milliseconds())})
 	}
 	return s, err
+}
+
+// addNode adds a node and its client to the load balancer's rotation.
+func (s *scenario) addNode(name string, c *client.Client) {
+	s.clients = append(s.clients, c)
+	s.nodes = append(s.nodes, &balancedNode{Remote: workload.Remote{Client: c}, name: name})
+	for i, n := range s.nodes {
+		n.next = s.nodes[(i+1)%len(s.nodes)]
+	}
 }
 
 // close stops the workloads and kills the cluster.

@@ -34,15 +34,21 @@ const (
 // excess requests must be shed quickly, and another bucket must be unaffected. It reports whether all checks passed,
 // and returns an error only if the drill could not run.
 func Surge(ctx context.Context, o Options) (passed bool, err error) {
-	return runScenario(ctx, o, (*scenario).runSurge)
+	return runScenario(ctx, o, func(s *scenario, ctx context.Context) error {
+		return s.runSurge(ctx, s.runBenchPhase)
+	})
 }
 
-func (s *scenario) runSurge(ctx context.Context) error {
+// loadPhaseFunc runs one phase while the given number of clients send closed-loop puts to dealsBucket.
+type loadPhaseFunc func(ctx context.Context, phase string, clients int) (benchResult, error)
+
+func (s *scenario) runSurge(ctx context.Context, runLoadPhase loadPhaseFunc) error {
 	for _, name := range []string{checkoutBucket, dealsBucket} {
 		if _, err := s.clients[0].CreateBucket(ctx, name, client.BucketChange{}); err != nil {
 			return err
 		}
 	}
+
 	s.startLoad(shopWorkload(checkoutBucket), s.nodes...)
 	s.printf("A shop has two buckets. A few clients use %q throughout.", checkoutBucket)
 	if err := s.runPhase(ctx, "warm up"); err != nil {
@@ -50,15 +56,17 @@ func (s *scenario) runSurge(ctx context.Context) error {
 	}
 
 	s.printf("\n%q gets %d clients, which saturate the cluster:", dealsBucket, saturatingClients)
-	best, err := s.runBenchPhase(ctx, "best", saturatingClients)
+	best, err := runLoadPhase(ctx, "best", saturatingClients)
 	if err != nil {
 		return err
 	}
+
 	s.printf("\nA sale starts, and the number of clients rises to %d:", surgeClients)
-	surge, err := s.runBenchPhase(ctx, "surge", surgeClients)
+	surge, err := runLoadPhase(ctx, "surge", surgeClients)
 	if err != nil {
 		return err
 	}
+
 	s.printf("\nThe sale is over:")
 	if err := s.runPhase(ctx, "after", checkoutBucket); err != nil {
 		return err
@@ -69,17 +77,20 @@ func (s *scenario) runSurge(ctx context.Context) error {
 
 // benchResult is the JSON output of "henge bench".
 type benchResult struct {
-	Rate  float64 `json:"per_second"`
-	Verbs []struct {
-		P50    float64          `json:"p50_us"`
-		P99    float64          `json:"p99_us"`
-		Errors map[string]int64 `json:"errors"`
-		Failed float64          `json:"failed_p99_us"`
-	} `json:"verbs"`
+	Rate  float64         `json:"per_second"`
+	Verbs []benchOpResult `json:"verbs"`
 }
 
-// runBenchPhase runs one phase while "henge bench" sends closed-loop puts to dealsBucket. The benchmark is a separate
-// process, because in this one its goroutines would delay the checkout clients and distort their latency.
+// benchOpResult is the part of a benchResult for one type of operation.
+type benchOpResult struct {
+	P50    float64          `json:"p50_us"`
+	P99    float64          `json:"p99_us"`
+	Errors map[string]int64 `json:"errors"`
+	Failed float64          `json:"failed_p99_us"`
+}
+
+// runBenchPhase is a loadPhaseFunc that runs "henge bench". The benchmark is a separate process, because in this one
+// its goroutines would delay the checkout clients and distort their latency.
 func (s *scenario) runBenchPhase(ctx context.Context, phase string, clients int) (benchResult, error) {
 	cmd := s.cluster.Command(ctx, "bench", "--target", "http", "--mix", "put", "--bucket", dealsBucket, "--size", "16",
 		"--keys", strconv.Itoa(keysPerBucket), "--clients", strconv.Itoa(clients), "--duration", s.opts.Phase.String(), "--output", "json")
