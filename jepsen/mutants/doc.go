@@ -14,6 +14,10 @@
 // never modified. The catcher runs in a scratch directory with a copy of its package's testdata, and any files that it
 // writes, such as failing seeds, are discarded.
 //
+// Building takes much longer than most catchers, so the suite builds each test binary only once, with all selected
+// mutants. Each mutated function then has both bodies, and an environment variable selects the one that runs. Only a
+// mutant outside any function body needs its own build.
+//
 // # Conditions
 //
 // The suite fails unless all of the following hold for each mutant:
@@ -22,7 +26,7 @@
 //   - The mutant compiles.
 //   - The catcher fails, and its output contains Want: the name of the failing test, or a checker's verdict such as
 //     "lost: invalid". A panic or a timeout does not count.
-//   - The catcher passes on the unmodified source.
+//   - The catcher passes without the mutant.
 //
 // # Running
 //
@@ -30,8 +34,9 @@
 //	HENGE_MUTANTS=all go test -v ./jepsen/mutants   run all mutants and print a table of results
 //	HENGE_MUTANTS=hint go test -v ./jepsen/mutants  run those whose names contain "hint"; a|b matches either
 //
-// CI runs HENGE_MUTANTS=rotate: four mutants, chosen by a hash of the Go sources. It prints the rotate:N that selects
-// them again. Mutants whose catcher is a simulation, or has random input or racing goroutines, are left out.
+// CI runs HENGE_MUTANTS=rotate: six mutants, chosen by a hash of the Go sources, two of which need a simulation. It
+// prints the rotate:N that selects them again. Mutants whose catcher has random input or racing goroutines are left to
+// ".ci/run release", which runs all.
 //
 // # File format
 //

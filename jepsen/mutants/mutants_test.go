@@ -134,6 +134,8 @@ func TestMutants_AreCaught(t *testing.T) {
 	if len(rows) == 0 {
 		t.Fatal("HENGE_MUTANTS matches no mutant")
 	}
+	batch := must.Get(newBatch(root, t.TempDir(), rows))(t)
+
 	slots := make(chan struct{}, maxParallel)
 	inSlot := func(t *testing.T, name string, f func(t *testing.T)) {
 		t.Helper()
@@ -153,7 +155,7 @@ func TestMutants_AreCaught(t *testing.T) {
 		}
 		for _, c := range controls {
 			inSlot(t, "control of "+c.Package+" "+strings.Join(c.Env, " "), func(t *testing.T) {
-				if err := c.Check(t.Context(), root, t.TempDir()); err != nil {
+				if err := batch.check(t.Context(), c, t.TempDir()); err != nil {
 					t.Error(err)
 				}
 			})
@@ -161,7 +163,7 @@ func TestMutants_AreCaught(t *testing.T) {
 		for _, m := range rows {
 			inSlot(t, m.Name, func(t *testing.T) {
 				began, by := time.Now(), strings.TrimSpace(m.Run+" "+m.Want)
-				if err := m.Try(t.Context(), root, t.TempDir()); err != nil {
+				if err := batch.try(t.Context(), m, t.TempDir()); err != nil {
 					by = "NOT CAUGHT"
 					t.Error(err)
 				}

@@ -12,24 +12,44 @@ import (
 	"github.com/hengedb/henge/internal/must"
 )
 
-// rotationSize is the number of mutants that HENGE_MUTANTS=rotate runs. Each takes up to a minute of CPU time.
-const rotationSize = 4
+// The number of mutants that HENGE_MUTANTS=rotate runs with ordinary tests and with simulations. Each takes up to a
+// minute of CPU time.
+const (
+	rotationSize           = 4
+	simulationRotationSize = 2
+)
+
+func isCaughtBySimulation(m Mutant) bool { return m.Package == "./jepsen/lab" }
 
 // usesChance matches the source of a test that draws random input or lets goroutines race.
 var usesChance = regexp.MustCompile(`\b(rapid|seeds|rand)\.|\.Go\(`)
 
 // eligibleForRotation leaves out the quick mutants, which run anyway, and those that could survive by chance.
+// Simulations stay in, because their input comes from fixed seeds.
 func eligibleForRotation(t *testing.T, root string, rows []Mutant) []Mutant {
 	t.Helper()
 	return slices.DeleteFunc(slices.Clone(rows), func(m Mutant) bool {
-		return m.Quick || m.Package == "./jepsen/lab" || usesChance.MatchString(catcherSource(t, root, m))
+		return m.Quick || !isCaughtBySimulation(m) && usesChance.MatchString(catcherSource(t, root, m))
 	})
 }
 
-// rotate returns the mutants of one turn. They are evenly spaced, because neighbours tend to be equally slow to build.
-func rotate(rows []Mutant, turn int) (selected []Mutant) {
-	turns := (len(rows) + rotationSize - 1) / rotationSize
-	for i := range rotationSize {
+// rotate returns the mutants of one turn, which always includes some that need a simulation.
+func rotate(rows []Mutant, turn int) []Mutant {
+	var ordinary, simulated []Mutant
+	for _, m := range rows {
+		if isCaughtBySimulation(m) {
+			simulated = append(simulated, m)
+		} else {
+			ordinary = append(ordinary, m)
+		}
+	}
+	return append(pickEvenly(ordinary, rotationSize, turn), pickEvenly(simulated, simulationRotationSize, turn)...)
+}
+
+// pickEvenly returns count rows for a turn. They are evenly spaced, because neighbours tend to be equally slow to build.
+func pickEvenly(rows []Mutant, count, turn int) (selected []Mutant) {
+	turns := (len(rows) + count - 1) / count
+	for i := range count {
 		selected = append(selected, rows[(turn%turns+i*turns)%len(rows)])
 	}
 	return selected
@@ -66,7 +86,7 @@ func TestRotation_ReachesEveryEligibleMutant(t *testing.T) {
 			for _, m := range rotate(rows, 1000+turn) {
 				names[m.Name], reached[m.Name] = true, true
 			}
-			if len(names) != rotationSize {
+			if len(names) != rotationSize+simulationRotationSize {
 				t.Errorf("turn %d of %d mutants selects %v", turn, len(rows), names)
 			}
 		}
@@ -84,7 +104,7 @@ func TestRotation_LeavesOutRandomizedCatchers(t *testing.T) {
 		{Package: "./storage", Run: "TestRecall_NeverStale"},
 		{Package: "./jepsen/mutants", Run: "TestLoad_ParsesAllFields"},
 	})
-	if len(got) != 1 || got[0].Package != "./jepsen/mutants" {
+	if len(got) != 2 || got[0].Package != "./jepsen/lab" || got[1].Package != "./jepsen/mutants" {
 		t.Errorf("eligible: %+v", got)
 	}
 }

@@ -20,37 +20,48 @@ const catcherTimeout = 3 * time.Minute
 // mutant was caught, and otherwise an error that wraps ErrText, ErrBuild, ErrSurvived or ErrMissed. An ErrMissed error
 // includes the test's output.
 func (m Mutant) Try(ctx context.Context, root, work string) error {
-	overlay, err := m.writeOverlay(root, work)
+	source, err := m.Source(root)
 	if err != nil {
 		return err
 	}
+	overlay, err := writeOverlay(root, work, map[string][]byte{m.File: source})
+	if err != nil {
+		return err
+	}
+
 	binary, err := buildTests(ctx, root, work, m.Package, "-overlay="+overlay)
 	if err != nil {
 		return err
 	}
+	return m.runCatcher(ctx, root, work, binary)
+}
+
+// runCatcher runs the catcher in a test binary that contains the mutant. It returns nil, ErrSurvived or ErrMissed.
+func (m Mutant) runCatcher(ctx context.Context, root, work, binary string) error {
 	output, err := runTests(ctx, root, work, binary, m.Package, m.Run, m.Env)
+	crashed := strings.Contains(output, "\npanic: ") || strings.Contains(output, "\nfatal error: ")
 	switch {
 	case err == nil:
 		return fmt.Errorf("%w %s in %s: %s", ErrSurvived, m.Run, m.Package, m.Rule)
-	case !strings.Contains(output, m.expectedOutput()) || strings.Contains(output, "\npanic: ") || strings.Contains(output, "\nfatal error: "):
+	case !strings.Contains(output, m.expectedOutput()) || crashed:
 		return fmt.Errorf("%w: want %q: %w\n%s", ErrMissed, m.expectedOutput(), err, output)
 	}
 	return nil
 }
 
-// writeOverlay writes the mutated source and an overlay file for go build, and returns the path of the overlay file.
-func (m Mutant) writeOverlay(root, work string) (string, error) {
-	source, err := m.Source(root)
-	if err != nil {
-		return "", err
+// writeOverlay writes an overlay file for go build that replaces or adds the given files, whose names are relative to
+// root, and returns its path.
+func writeOverlay(root, work string, sources map[string][]byte) (string, error) {
+	replace := make(map[string]string)
+	for name, source := range sources {
+		mutated := filepath.Join(work, fmt.Sprintf("mutated%d.go", len(replace)))
+		if err := os.WriteFile(mutated, source, 0o600); err != nil {
+			return "", err
+		}
+		replace[filepath.Join(root, filepath.FromSlash(name))] = mutated
 	}
-	mutated := filepath.Join(work, "mutated.go")
-	if err := os.WriteFile(mutated, source, 0o600); err != nil {
-		return "", err
-	}
-	raw, err := json.Marshal(map[string]map[string]string{
-		"Replace": {filepath.Join(root, filepath.FromSlash(m.File)): mutated},
-	})
+
+	raw, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		return "", err
 	}
@@ -86,8 +97,12 @@ func runTests(ctx context.Context, root, work, binary, pkg, tests string, env []
 			return "", err
 		}
 	}
+
+	// A caught mutant needs neither the smallest failing input nor evidence that outlives the scratch directory.
+	defaults := []string{"HENGE_LONG=1", "RAPID_SHRINKTIME=1ms", "HENGE_EVIDENCE=" + filepath.Join(work, "evidence")}
 	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.run=^("+tests+")$", "-test.timeout="+catcherTimeout.String())
-	cmd.Dir, cmd.Env = runDir, slices.Concat(os.Environ(), []string{"HENGE_LONG=1"}, env)
+	cmd.Dir = runDir
+	cmd.Env = slices.Concat(os.Environ(), defaults, env)
 	raw, err := cmd.CombinedOutput()
 	if err == nil && !strings.Contains(string(raw), "--- PASS: ") {
 		err = fmt.Errorf("no test of %s is named %s", pkg, tests)
@@ -110,7 +125,8 @@ func Controls(rows []Mutant) []Control {
 	for _, m := range rows {
 		i := slices.IndexFunc(controls, func(c Control) bool { return c.Package == m.Package && slices.Equal(c.Env, m.Env) })
 		if i < 0 {
-			i, controls = len(controls), append(controls, Control{Package: m.Package, Env: m.Env})
+			i = len(controls)
+			controls = append(controls, Control{Package: m.Package, Env: m.Env})
 		}
 		if c := &controls[i]; !slices.Contains(c.Run, m.Run) {
 			c.Run = append(c.Run, m.Run)
@@ -126,6 +142,11 @@ func (c Control) Check(ctx context.Context, root, work string) error {
 	if err != nil {
 		return err
 	}
+	return c.run(ctx, root, work, binary)
+}
+
+// run is Check with a test binary that has already been built.
+func (c Control) run(ctx context.Context, root, work, binary string) error {
 	output, err := runTests(ctx, root, work, binary, c.Package, strings.Join(c.Run, "|"), c.Env)
 	if err != nil {
 		return fmt.Errorf("%s fails without a mutant: %w\n%s", c.Package, err, output)
