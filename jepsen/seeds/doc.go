@@ -7,5 +7,7 @@
 //	HENGE_SEED=17      run only this seed, with as much detail as the test can give
 //
 // Regression seeds are stored in testdata/seeds/NAME, where NAME is the name of the test. Each line has one seed and a
-// # comment that says why it is kept. A seed that fails is appended automatically.
+// # comment that says why it is kept. A seed that fails is appended automatically, so that it runs again while the
+// bug is being fixed. It stops reproducing the bug when timers or messages change, so replace it with a directed test,
+// and commit it only if you cannot write one.
 package seeds

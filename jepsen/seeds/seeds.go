@@ -61,23 +61,33 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 		try(t, seed)
 		return
 	}
-	if testing.Short() {
-		budget, minSeeds = budget/10, max(1, minSeeds/10)
+
+	began := time.Now()
+	exactCount := envUint(t, "HENGE_SEEDS", 0)
+	from := envUint(t, "HENGE_FROM", 1)
+	switch {
+	case exactCount > 0:
+		budget = math.MaxInt64
+		minSeeds = exactCount
+	case testing.Short():
+		budget /= 10
+		minSeeds = max(1, minSeeds/10)
 	}
-	began, exactCount, from := time.Now(), envUint(t, "HENGE_SEEDS", 0), envUint(t, "HENGE_FROM", 1)
-	if exactCount > 0 {
-		budget, minSeeds = math.MaxInt64, exactCount
-	}
+
+	// HENGE_SEEDS runs all regression seeds, HENGE_LONG only the newest, and a plain test run none.
 	regressions := loadRegressionSeeds(t)
 	if !IsLong() {
-		budget, regressions = budget/4, nil
+		budget /= 4
+		regressions = nil
 	} else if exactCount == 0 {
 		regressions = regressions[max(0, len(regressions)-defaultRegressionSeeds):]
 	}
+
 	var done uint64
 	run := func(seed uint64) {
 		if exactCount == 0 && isNearTimeout(t) {
-			t.Skipf("stopped after %d seeds, because this machine is too slow for the timeout; raise it with -timeout", done)
+			// .ci/run lists these lines in its summary.
+			t.Skipf("skipped: %s ran out of time after %d seeds (its minimum is %d); raise -timeout", t.Name(), done, minSeeds)
 		}
 		try(t, seed)
 		if t.Failed() {
@@ -85,13 +95,22 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 			t.Fatalf("seed %d failed; rerun it with HENGE_SEED=%d", seed, seed)
 		}
 	}
+	wantsMore := func() bool {
+		switch {
+		case done < minSeeds:
+			return true
+		case exactCount > 0:
+			return false
+		case time.Since(began) < budget:
+			return true
+		}
+		return !testing.Short() && done < minSeeds+maxExtraSeeds && !covered()
+	}
+
 	for _, seed := range regressions {
 		run(seed)
 	}
-	wantsExtra := func() bool {
-		return time.Since(began) < budget || (!testing.Short() && done < minSeeds+maxExtraSeeds && !covered())
-	}
-	for ; done < minSeeds || exactCount == 0 && wantsExtra(); done++ {
+	for ; wantsMore(); done++ {
 		run(from + done)
 	}
 	t.Logf("%d seeds from %d and %d regression seeds in %v", done, from, len(regressions), time.Since(began).Round(time.Millisecond))
@@ -157,10 +176,11 @@ func saveRegressionSeed(t *testing.T, seed uint64) {
 	if slices.Contains(loadRegressionSeeds(t), seed) {
 		return
 	}
+
 	path := seedFile(t)
 	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err == nil {
-		_, err = fmt.Fprintf(f, "%d # describe the failure here, and commit this line\n", seed)
+		_, err = fmt.Fprintf(f, "%d # describe the failure, or delete this line once a directed test covers it\n", seed)
 		if closeErr := f.Close(); err == nil {
 			err = closeErr
 		}
