@@ -25,10 +25,17 @@ func (n *Node) watchAddress(isMissing func(ctx context.Context, host string) boo
 	if err != nil || isMissing(n.ctx, host) {
 		return // the node does not gossip, or advertises an address that is translated to one of this machine
 	}
+
 	for misses := 0; clock.Sleep(n.ctx, n.opts.Seams.Clock, addressCheckInterval) == nil; {
-		if state := n.clusterState(); state != nil && len(state.Members) == 1 || !isMissing(n.ctx, host) {
+		state := n.clusterState()
+		isAlone := state != nil && len(state.Members) == 1
+		if isAlone || !isMissing(n.ctx, host) {
 			misses = 0
-		} else if misses++; misses == maxAddressMisses {
+			continue
+		}
+
+		misses++
+		if misses == maxAddressMisses {
 			n.fail(fmt.Errorf("address %s is no longer assigned to this machine, so other nodes cannot reach this one; restart the node to use the new address", host))
 			return
 		}

@@ -51,13 +51,21 @@ func NewMemory(size int) *Memory {
 // layout change.
 func (m *Memory) Open(ctx context.Context, name string, o Options) (*Node, error) {
 	machine, first := m.machineFor(name)
-	o.Name, o.RPC, o.Gossip = name, machine.host+":7421", machine.host+":7422"
-	o.Init, o.Expect, o.Join = first, 0, []string{firstHost + ":7422"}
+
+	// The first node that is opened bootstraps the cluster, and the others join it.
+	o.Name = name
+	o.RPC = machine.host + ":7421"
+	o.Gossip = machine.host + ":7422"
+	o.Init = first
+	o.Expect = 0
+	o.Join = []string{firstHost + ":7422"}
 	if first {
 		o.Expect = m.size
 	}
 	o.Partitions = cmp.Or(o.Partitions, minPartitions(m.size))
-	o.Seams.FS, o.Seams.Network = machine.disk, hybridNetwork{m.network.Host(machine.host), o.RPC}
+
+	o.Seams.FS = machine.disk
+	o.Seams.Network = hybridNetwork{m.network.Host(machine.host), o.RPC}
 	o.Seams.Membership = func(self ring.Peer) (replication.Membership, error) { return m.roster.Join(self), nil }
 	return Open(ctx, "", o)
 }

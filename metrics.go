@@ -46,10 +46,12 @@ func (n *Node) registerMetrics() error {
 		n.opts.Registry = prometheus.NewRegistry()
 		err = n.opts.Registry.Register(n.openGauge)
 	}
+
 	if err != nil {
 		n.openGauge = nil
 		return fmt.Errorf("the Registry is in use by another open node; give each node its own: %w", err)
 	}
+
 	if err := n.opts.Registry.Register(n.exporter); err != nil || n.opts.Registerer == nil {
 		return err
 	}
@@ -118,7 +120,8 @@ type nodeMetrics struct {
 
 func (c nodeCollector) nodeMetrics(s request.Status) nodeMetrics {
 	n := c.n
-	trees, timeout := n.store.Trees.Stats(), request.DefaultTimeout
+	trees := n.store.Trees.Stats()
+	timeout := request.DefaultTimeout
 	if state := n.clusterState(); state != nil {
 		timeout = cmp.Or(time.Duration(state.Settings.TimeoutMillis)*time.Millisecond, timeout)
 	}
@@ -176,7 +179,8 @@ func (c nodeCollector) collectGovernor(out chan<- prometheus.Metric) {
 		desc := prometheus.NewDesc("henge_governor_"+name, help, []string{label}, nil)
 		out <- prometheus.MustNewConstMetric(desc, kind, value, labelValue)
 	}
-	count, gauge := prometheus.CounterValue, prometheus.GaugeValue
+	count := prometheus.CounterValue
+	gauge := prometheus.GaugeValue
 	s := c.n.coord.Operator.GovernorStatus()
 	for _, r := range s.Requests {
 		send(gauge, "normal_seconds", "Baseline 99th percentile latency of client requests, by verb.", "verb", r.Verb, r.Normal.Seconds())
@@ -264,13 +268,17 @@ func (c nodeCollector) collectBuckets(out chan<- prometheus.Metric) {
 	type bucket = request.BucketUsage
 	emit := func(kind prometheus.ValueType, name, help string, value func(bucket) float64) {
 		desc := prometheus.NewDesc("henge_bucket_"+name, fmt.Sprintf("%s Only the %d highest buckets.", help, maxBucketSeries), []string{"bucket"}, nil)
+
+		// A ratio is not finite for a bucket without a quota.
 		top := slices.DeleteFunc(slices.Clone(usage.Buckets), func(b bucket) bool { return math.IsNaN(value(b)) || math.IsInf(value(b), 0) })
 		slices.SortStableFunc(top, func(a, b bucket) int { return cmp.Compare(value(b), value(a)) })
 		for _, b := range top[:min(len(top), maxBucketSeries)] {
 			out <- prometheus.MustNewConstMetric(desc, kind, value(b), b.Name)
 		}
 	}
-	count, gauge := prometheus.CounterValue, prometheus.GaugeValue
+
+	count := prometheus.CounterValue
+	gauge := prometheus.GaugeValue
 	emit(gauge, "keys", "Keys with a value in the partitions that this node serves and has counted.", func(b bucket) float64 { return float64(b.Keys) })
 	emit(gauge, "bytes", "Uncompressed size of those keys with their values and metadata.", func(b bucket) float64 { return float64(b.Bytes) })
 	emit(count, "requests_total", "Reads and writes that clients sent to this node.", func(b bucket) float64 { return float64(b.Requests) })
@@ -294,7 +302,8 @@ func (c nodeCollector) collectStore(out chan<- prometheus.Metric) {
 }
 
 func walSyncHistogram(l storage.SyncLatencies) prometheus.Metric {
-	buckets, below := map[float64]uint64{}, uint64(0)
+	buckets := map[float64]uint64{}
+	below := uint64(0)
 	for i, n := range l.Counts[:len(l.Counts)-1] {
 		below += n
 		buckets[l.UpperBound(i).Seconds()] = below

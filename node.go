@@ -70,17 +70,23 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 	if err := errors.Join(err, o.Validate()); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadOptions, err)
 	}
+
 	n := &Node{opts: o, rand: newRand(o.Seams.Seed), logs: logqueue.New(o.Logger.Handler()), exporter: &exporter{}, done: make(chan struct{})}
+
+	// Every component logs through the queue, so that a blocked log writer cannot stall a request.
 	n.opts.Logger = slog.New(n.logs)
 	if !o.LogKeys {
 		redactor := redact.Redactor(n.loggedState)
-		n.opts.Logger, n.opts.Tracer = slog.New(redactor.Handler(n.logs)), redactor.Tracer(o.Tracer)
+		n.opts.Logger = slog.New(redactor.Handler(n.logs))
+		n.opts.Tracer = redactor.Tracer(o.Tracer)
 	}
+
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	if err := n.open(ctx, dir); err != nil {
 		return nil, errors.Join(err, n.release())
 	}
 	n.warnIfIgnored(partitions, replicas)
+
 	n.tasks.Go(n.member.Follow)
 	if o.Seams.Membership == nil {
 		n.tasks.Go(func() { n.watchAddress(isAddressMissing) })
@@ -129,7 +135,9 @@ func (n *Node) open(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	if n.opts.Name, n.opts.Zone, err = replication.Identify(n.store, n.opts.Name, n.opts.Zone, n.opts.Logger); err != nil {
+
+	n.opts.Name, n.opts.Zone, err = replication.Identify(n.store, n.opts.Name, n.opts.Zone, n.opts.Logger)
+	if err != nil {
 		return err
 	}
 	n.log = n.opts.Logger.With(slog.String("node", n.opts.Name))
@@ -137,6 +145,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 	if err := n.tls.load(n.store.NodeID()); err != nil {
 		return err
 	}
+
 	n.member, err = replication.NewMember(replication.MemberOptions{
 		Name: n.opts.Name, Zone: n.opts.Zone, Join: n.opts.Join, Init: n.opts.Init, Expect: n.opts.Expect, AutoJoin: n.opts.AutoJoin,
 		Partitions: n.opts.Partitions, Replicas: n.opts.Replicas, Grace: n.opts.Seams.Grace,
@@ -151,6 +160,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 	if err := n.tls.checkSecretPresent(); err != nil {
 		return err
 	}
+
 	if err := context.Cause(ctx); err != nil {
 		return fmt.Errorf("open %s: %w", dir, err)
 	}
@@ -177,6 +187,7 @@ func (n *Node) listen() error {
 	if err != nil {
 		return errors.Join(err, closeListener(httpListener), closeListener(redisListener), closeListener(rpcListener))
 	}
+
 	n.coord.Start()
 	if rpcListener != nil {
 		n.member.RPC.Serve(rpcListener)
@@ -193,9 +204,11 @@ func (n *Node) listen() error {
 
 // buildServices creates the gossip layer, the coordinator and the HTTP API, and joins the cluster.
 func (n *Node) buildServices() (err error) {
-	if n.gossip, n.addrs.Gossip, err = n.joinGossip(); err != nil {
+	n.gossip, n.addrs.Gossip, err = n.joinGossip()
+	if err != nil {
 		return err
 	}
+
 	n.coord, err = replication.New(replication.Options{
 		Name: n.opts.Name, Version: n.opts.Version, Zone: n.opts.Zone, Store: n.store, RPC: n.member.RPC, Agent: n.member.Agent,
 		Members: n.gossip, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Tracer: n.opts.Tracer, MaxInFlight: n.opts.MaxInFlight, MaxBodies: n.opts.MaxBodies,
@@ -205,6 +218,7 @@ func (n *Node) buildServices() (err error) {
 	if err != nil {
 		return err
 	}
+
 	if err := n.registerMetrics(); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
@@ -215,6 +229,7 @@ func (n *Node) buildServices() (err error) {
 	if err != nil {
 		return err
 	}
+
 	err = n.member.Join(n.addrs.Gossip, replication.MemberParts{
 		Members: n.gossip, Gate: n.coord.Door, Operator: n.coord.Operator, Target: n.coord.Health.Target, Adopted: n.coord.Adopted,
 	})
@@ -350,8 +365,10 @@ func (n *Node) release() error {
 		defer cancel()
 		n.logs.Wait(ctx)
 	}()
+
 	n.cancel()
 	n.unregisterMetrics()
+
 	var errs []error
 	for _, server := range n.servers {
 		errs = append(errs, server.Close())
@@ -368,6 +385,8 @@ func (n *Node) release() error {
 	if n.member != nil {
 		errs = append(errs, n.member.Close())
 	}
+
+	// The store is closed last, because the tasks and all other components use it.
 	n.tasks.Wait()
 	if n.store != nil {
 		errs = append(errs, n.store.Close())

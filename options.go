@@ -176,8 +176,11 @@ func (o *Options) EnsureDefaults() {
 
 // cloneRefs copies the slices and maps in o, so that the caller cannot modify them later.
 func (o *Options) cloneRefs() {
-	o.Join, o.WebHosts, o.Seams.Routes = slices.Clone(o.Join), slices.Clone(o.WebHosts), maps.Clone(o.Seams.Routes)
-	o.Secret, o.TLSNames = bytes.Clone(o.Secret), slices.Clone(o.TLSNames)
+	o.Join = slices.Clone(o.Join)
+	o.WebHosts = slices.Clone(o.WebHosts)
+	o.Seams.Routes = maps.Clone(o.Seams.Routes)
+	o.Secret = bytes.Clone(o.Secret)
+	o.TLSNames = slices.Clone(o.TLSNames)
 }
 
 // resolveDir returns the node's data directory. An empty name is allowed only on an injected file system, where it
@@ -200,6 +203,7 @@ func (o *Options) Validate() error {
 			errs = append(errs, fmt.Errorf("invalid %s of %d bytes: want at most %d bytes of UTF-8", field.what, len(field.text), maxNameLen))
 		}
 	}
+
 	for _, listen := range []struct{ name, addr string }{{"HTTP", o.HTTP}, {"Redis", o.Redis}, {"RPC", o.RPC}, {"Gossip", o.Gossip}} {
 		if listen.addr == "" {
 			continue
@@ -208,17 +212,23 @@ func (o *Options) Validate() error {
 			errs = append(errs, fmt.Errorf("%s address %q: want host:port", listen.name, listen.addr))
 		}
 	}
+
+	// Clients dial this address, so unlike a listen address it needs both a host and a port.
 	if host, port, err := net.SplitHostPort(o.ClientAddr); o.ClientAddr != "" {
-		if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 || host == "" {
+		n, portErr := strconv.ParseUint(port, 10, 16)
+		hasPort := portErr == nil && n != 0
+		if err != nil || host == "" || !hasPort {
 			errs = append(errs, fmt.Errorf("client address %q: want the host and the port that clients can reach", o.ClientAddr))
 		}
 	}
+
 	if o.Registerer != nil && o.Registry != nil && o.Registry != o.defaultRegistry {
 		errs = append(errs, errors.New("both Registry and Registerer are given: want one of them"))
 	}
 	for _, host := range o.WebHosts {
 		errs = append(errs, api.CheckWebHost(host))
 	}
+
 	if q := o.Partitions; q < 8 || q > maxPartitions || bits.OnesCount(uint(q)) != 1 {
 		errs = append(errs, fmt.Errorf("partitions %d: want a power of two from 8 to %d", q, maxPartitions))
 	} else if o.Expect < 1 || o.Expect*8 > q {
@@ -227,6 +237,7 @@ func (o *Options) Validate() error {
 	if o.Replicas < 1 || o.Replicas > 64 {
 		errs = append(errs, fmt.Errorf("replicas %d: want 1 to 64", o.Replicas))
 	}
+
 	for _, size := range []struct {
 		what string
 		n    int64
@@ -235,15 +246,18 @@ func (o *Options) Validate() error {
 			errs = append(errs, fmt.Errorf("%s: %d; want 0 or more", size.what, size.n))
 		}
 	}
+
 	if o.Expect > 1 && !o.Init && len(o.Join) == 0 {
 		errs = append(errs, errors.New("expect above 1 bootstraps a cluster of several nodes: list them in Join, or set Init on one of them"))
 	}
-	if (len(o.Join) > 0 || o.Expect > 1) && (o.RPC == "" || o.Gossip == "") {
+	isClustered := len(o.Join) > 0 || o.Expect > 1
+	if isClustered && (o.RPC == "" || o.Gossip == "") {
 		errs = append(errs, errors.New("a cluster node needs an RPC and a Gossip address"))
 	}
 	if (o.RPC == "") != (o.Gossip == "") {
 		errs = append(errs, errors.New("RPC and Gossip addresses must be set together"))
 	}
+
 	return errors.Join(append(errs, o.validateSecurity())...)
 }
 

@@ -64,8 +64,10 @@ func (s *tlsManager) load(node ring.NodeID) error {
 			return fmt.Errorf("%w: secret: %w", ErrBadOptions, err)
 		}
 	}
+
 	if s.opts.TLSCert != "" {
-		if s.userCert, err = newCertLoader(s.opts.TLSCert, s.opts.TLSKey); err != nil {
+		s.userCert, err = newCertLoader(s.opts.TLSCert, s.opts.TLSKey)
+		if err != nil {
 			return fmt.Errorf("%w: %w", ErrBadOptions, err)
 		}
 		s.checkIssuer()
@@ -120,7 +122,8 @@ func (o *Options) validateSecurity() error {
 // reject its connections.
 func (s *tlsManager) checkSecretPresent() error {
 	state := s.clusterState()
-	if s.guard == nil && state != nil && state.Settings.Secured && s.opts.RPC != "" {
+	needsSecret := state != nil && state.Settings.Secured && s.opts.RPC != ""
+	if needsSecret && s.guard == nil {
 		return fmt.Errorf("%w: this cluster requires a secret: configure this node with the same secret as the others", ErrBadOptions)
 	}
 	return nil
@@ -228,10 +231,13 @@ func (s *tlsManager) reloadSecret() error {
 	if s.guard == nil {
 		return nil
 	}
+
 	text, err := s.opts.secretText()
 	if err != nil {
 		return err
 	}
+
+	// An unchanged secret is renewed too, once renewInterval has passed or the clock has been set back.
 	current := s.guard.Secret()
 	if text != s.secretText {
 		if current, err = secret.Parse([]byte(text)); err != nil {
@@ -240,6 +246,7 @@ func (s *tlsManager) reloadSecret() error {
 	} else if age := s.opts.Seams.Clock.Now().Sub(s.guard.Renewed()); age >= 0 && age < renewInterval {
 		return nil
 	}
+
 	if err := s.guard.Renew(current); err != nil {
 		return err
 	}
@@ -264,7 +271,8 @@ func (s *tlsManager) reloadUserCert() error {
 
 // warnIfExposed records and logs the addresses at which other machines can reach a node without a secret.
 func (s *tlsManager) warnIfExposed() {
-	if s.exposedAddrs = s.opts.exposedAddrs(); len(s.exposedAddrs) > 0 {
+	s.exposedAddrs = s.opts.exposedAddrs()
+	if len(s.exposedAddrs) > 0 {
 		s.log.Warn("node is reachable from other machines and has no secret; anyone who can connect can read and change all data",
 			slog.String("addresses", strings.Join(s.exposedAddrs, ", ")))
 	}
@@ -352,10 +360,12 @@ func (p *certLoader) reload() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read TLS certificate: %w", err)
 	}
+
 	key, err := humanize.ReadFile(p.keyFile)
 	if err != nil {
 		return false, fmt.Errorf("read TLS key: %w", err)
 	}
+
 	if bytes.Equal(cert, p.cert) && bytes.Equal(key, p.key) {
 		return false, nil
 	}
@@ -363,7 +373,9 @@ func (p *certLoader) reload() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("certificate %s and key %s: %w", p.certFile, p.keyFile, cmp.Or(diagnoseKeyPair(cert, key), err))
 	}
-	p.cert, p.key = cert, key
+
+	p.cert = cert
+	p.key = key
 	p.current.Store(&pair)
 	return true, nil
 }
@@ -380,13 +392,15 @@ func (p *certLoader) notAfter() time.Time { return p.current.Load().Leaf.NotAfte
 func diagnoseKeyPair(cert, key []byte) error {
 	for rest := key; ; {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			break
 		}
 		if block.Type == "ENCRYPTED PRIVATE KEY" || strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED") {
 			return errors.New("the key is encrypted, which is not supported: decrypt it with \"openssl pkey\"")
 		}
 	}
+
 	for first, rest := pem.Decode(cert); first != nil && len(rest) > 0; first, rest = pem.Decode(rest) {
 		if _, err := tls.X509KeyPair(rest, key); err == nil {
 			return errors.New("the certificate that matches the key is not the first in the file: put it first, followed by its issuer's")

@@ -101,9 +101,11 @@ func (c *Caller) Need(r Right, bucket string) error {
 	case c.err != nil:
 		return c.err
 	}
+
 	d := &Denial{Why: c.why, Right: r, reason: c.reason, hasToken: bearerToken(c.header) != ""}
 	if c.why == "" {
-		d.Why, d.Token = Forbidden, c.token.Name
+		d.Why = Forbidden
+		d.Token = c.token.Name
 	}
 	if r != AnyToken && r != Metrics && r != Admin {
 		d.Bucket = bucket
@@ -151,6 +153,7 @@ func (c *Caller) identify() {
 		return
 	}
 	c.identified = true
+
 	token := bearerToken(c.header)
 	h, wellFormed := hashToken(token)
 	var e secretEntry
@@ -158,11 +161,13 @@ func (c *Caller) identify() {
 	if wellFormed {
 		e, known = c.authorizer.lookup(c.tokens, h)
 	}
+
 	switch {
 	case known && e.expires != 0 && e.expires <= time.Now().UnixMilli():
 		c.why = Expired
 	case known:
-		c.token, c.expiry = e.token, e.expires
+		c.token = e.token
+		c.expiry = e.expires
 	case wellFormed:
 		c.why = Unknown
 	case len(c.header) == 0:
@@ -183,7 +188,8 @@ func (c *Caller) diagnoseAdminToken(token string) bool {
 	case !ok:
 		return false
 	case age < secret.TokenTime:
-		c.why, c.reason = Unknown, "the token was not signed with the secret of this cluster"
+		c.why = Unknown
+		c.reason = "the token was not signed with the secret of this cluster"
 	default:
 		c.why = Expired
 		c.reason = fmt.Sprintf("the token was signed %v ago by this node's clock, but is valid for only %v: compare the clocks of both machines", age, secret.TokenTime)

@@ -45,9 +45,11 @@ func CheckRights(rights []ring.Grant) error {
 		return fmt.Errorf("%w: a token needs at least one right", request.ErrBadValue)
 	}
 	for _, g := range rights {
-		valid, scope := clusterRights, "the cluster"
+		valid := clusterRights
+		scope := "the cluster"
 		if g.Bucket != "" {
-			valid, scope = bucketRights, fmt.Sprintf("the bucket %.80q", g.Bucket)
+			valid = bucketRights
+			scope = fmt.Sprintf("the bucket %.80q", g.Bucket)
 		}
 		if len(g.Can) == 0 {
 			return fmt.Errorf("%w: no rights given for %s: want %s", request.ErrBadValue, scope, joinRights(valid))

@@ -41,7 +41,8 @@ func (c *Client) Layout(ctx context.Context) (request.Layout, error) {
 // the change is waiting for. The serving node queries all members.
 func (c *Client) LayoutProgress(ctx context.Context) (request.Layout, error) {
 	op := newAdminOp("layout", http.MethodGet, wire.Layout)
-	op.query, op.hedgeDelay = wire.Progress, c.timeout/2
+	op.query = wire.Progress
+	op.hedgeDelay = c.timeout / 2
 	return getJSON[request.Layout](ctx, c, op)
 }
 

@@ -50,7 +50,8 @@ func (b *Bucket) Get(ctx context.Context, key string, o request.ReadOptions) (re
 	}
 	value, malformed := decodeValue(r)
 	if err == nil {
-		err, value.ETag = malformed, cmp.Or(value.ETag, missingETag)
+		err = malformed
+		value.ETag = cmp.Or(value.ETag, missingETag)
 	}
 	return value, err
 }
@@ -156,17 +157,21 @@ func (b *Bucket) write(ctx context.Context, opName, method, key string, value []
 	if method == http.MethodDelete && (o.TTL != 0 || !o.ExpiresAt.IsZero()) {
 		return request.Receipt{}, fmt.Errorf("%w: a delete cannot have an expiry", request.ErrBadValue)
 	}
+
 	op, err := b.newKeyOp(opName, method, key, o.Timeout)
 	if err != nil {
 		return request.Receipt{}, err
 	}
+	// All attempts carry the same operation ID, so that a retried write is applied only once.
 	if o.OpID == "" {
 		o.OpID = b.c.newOpID()
 	}
-	op.write, op.body.bytes = true, value
+	op.write = true
+	op.body.bytes = value
 	op.hedgeDelay += request.Allowance(len(value))
 	op.addQuorumParams("w", o.W, o.Strict, o.Unsynced)
 	op.header = writeHeader(o, len(value))
+
 	r, err := b.c.do(ctx, op)
 	if err != nil {
 		return request.Receipt{OpID: o.OpID}, err
@@ -228,12 +233,14 @@ func writeHeader(o request.WriteOptions, size int) http.Header {
 			h[name] = []string{value}
 		}
 	}
+
 	set("Content-Type", o.ContentType)
 	set(wire.Context, string(o.Context))
 	set(wire.Trace, o.Trace)
 	set("If-Match", quoteETag(o.IfMatch))
 	set("If-None-Match", quoteETag(o.IfNoneMatch))
 	set(wire.IfExpiresAt, request.FormatIfExpires(o.IfExpires))
+
 	if o.TTL != 0 {
 		set(wire.TTL, request.FormatTTL(o.TTL))
 	}
@@ -243,9 +250,11 @@ func writeHeader(o request.WriteOptions, size int) http.Header {
 	if o.Return {
 		set("Prefer", "return=representation")
 	}
+	// Let the node reject a large value before it is sent.
 	if size >= expectContinueSize {
 		set("Expect", "100-continue")
 	}
+
 	for name, value := range o.Meta {
 		h.Set(wire.MetaPrefix+name, value)
 	}

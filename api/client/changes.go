@@ -47,6 +47,7 @@ func (f *feedReader) run(ctx context.Context) error {
 	if err := request.CheckBucket(f.b.name); err != nil {
 		return err
 	}
+
 	for {
 		err := f.readStream(ctx)
 		if cause := context.Cause(ctx); cause != nil {
@@ -60,7 +61,10 @@ func (f *feedReader) run(ctx context.Context) error {
 		if err != nil && (errors.Is(err, errStopped) || !isTransient(err)) {
 			return err
 		}
-		if f.failures++; !f.connected && f.failures >= maxRejections {
+
+		// A feed that has never connected gives up. One that has keeps retrying.
+		f.failures++
+		if !f.connected && f.failures >= maxRejections {
 			return err
 		}
 		if err := f.b.c.sleep(ctx, f.b.c.jitter(min(initialBackoff<<min(f.failures, 10), maxFeedBackoff))); err != nil {
@@ -83,13 +87,15 @@ func (f *feedReader) readStream(ctx context.Context) error {
 
 // handleLine decodes one line of the stream and yields its event.
 func (f *feedReader) handleLine(line []byte) (done bool, err error) {
-	if f.failures = 0; len(bytes.TrimSpace(line)) == 0 {
+	f.failures = 0
+	if len(bytes.TrimSpace(line)) == 0 {
 		return false, nil // heartbeat
 	}
 	var change wire.Change
 	if err := json.Unmarshal(line, &change); err != nil {
 		return false, fmt.Errorf("%w: change event: %w", errMalformedResponse, err)
 	}
+
 	f.opts.Since = change.Cursor
 	event := change.Request()
 	if change.Event == "" && change.More {
@@ -99,6 +105,7 @@ func (f *feedReader) handleLine(line []byte) (done bool, err error) {
 		f.yield(request.Event{Current: true, Cursor: change.Cursor}, nil)
 		return true, errStopped
 	}
+
 	if !f.yield(event, nil) {
 		return false, errStopped
 	}

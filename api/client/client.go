@@ -50,6 +50,7 @@ func New(o Options) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, fmt.Errorf("client options: %w", err)
 	}
+
 	c := &Client{http: o.HTTP, timeout: o.Timeout, explicitTimeout: explicitTimeout, maxAttempts: o.Attempts, pinned: o.Pinned, bulk: o.Bulk, rand: o.Rand, created: time.Now(), token: o.TokenNow}
 	if c.http == nil {
 		secure := newTLSConfig(o.Roots)
@@ -59,8 +60,10 @@ func New(o Options) (*Client, error) {
 			c.pool = newConnPool(framed)
 			c.pool.tlsConfig = secure
 		}
-		c.http, c.ownsHTTP = newHTTPClient(o.MaxConns-framed, secure), true
+		c.http = newHTTPClient(o.MaxConns-framed, secure)
+		c.ownsHTTP = true
 	}
+
 	for _, raw := range o.URLs {
 		base, err := parseBaseURL(raw)
 		if err != nil {
@@ -68,12 +71,15 @@ func New(o Options) (*Client, error) {
 		}
 		c.seeds = append(c.seeds, &node{base: base, up: true, isSeed: true, nodeHealth: &nodeHealth{}})
 	}
+
 	if o.Token != "" {
 		c.token = func() string { return o.Token }
 	}
 	if o.Cluster != "" {
 		c.cluster.Store(&[]string{o.Cluster})
 	}
+
+	// Only the seeds are known until the first refresh of the layout, which is due immediately.
 	c.topo.Store(&topology{nodes: c.seeds})
 	c.lastRefresh.Store(-int64(refreshInterval))
 	c.ctx, c.cancel = context.WithCancel(context.Background())

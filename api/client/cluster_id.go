@@ -53,11 +53,15 @@ func (c *Client) learnClusterID(n *node, header http.Header) {
 // A response from an address discovered through the layout, rather than from a seed node, must carry our cluster ID or
 // a write receipt, which a node issues only after checking the ID in the request.
 func (c *Client) verifyCluster(n *node, o *operation, status int, header http.Header, err error) error {
-	expected := c.cluster.Load()
-	if n.isSeed || status >= http.StatusInternalServerError || errors.Is(err, request.ErrWrongCluster) ||
-		header[wire.Acks] != nil || expected != nil && slices.Equal(header[wire.ClusterID], *expected) {
+	if n.isSeed || status >= http.StatusInternalServerError || errors.Is(err, request.ErrWrongCluster) {
 		return err
 	}
+	expected := c.cluster.Load()
+	hasExpectedID := expected != nil && slices.Equal(header[wire.ClusterID], *expected)
+	if hasExpectedID || header[wire.Acks] != nil {
+		return err
+	}
+
 	p := problem.Of(fmt.Errorf("%w, or runs version 0.1, or is not a Henge node", request.ErrWrongCluster))
 	if o.write && err == nil {
 		p.Outcome = request.Unknown

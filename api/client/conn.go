@@ -53,10 +53,13 @@ func (fc *frameConn) flush() {
 	if fc.flushing {
 		return
 	}
+
 	fc.flushing = true
 	fc.mu.Unlock()
 	runtime.Gosched() // yield, so that other callers can add their requests to this write
 	fc.mu.Lock()
+
+	// Swap the buffers, so that callers can append to one while the other is written without the lock.
 	for len(fc.out) > 0 && !fc.closed {
 		out := fc.out
 		fc.out = fc.spare[:0]
@@ -67,7 +70,8 @@ func (fc *frameConn) flush() {
 		fc.mu.Unlock()
 		_, err := fc.Write(out)
 		fc.mu.Lock()
-		if fc.spare = out; err != nil {
+		fc.spare = out
+		if err != nil {
 			fc.closed = true
 			_ = fc.Close() // stops readLoop, which wakes the callers
 		}
@@ -99,9 +103,12 @@ func (fc *frameConn) readFrames(handle func(wire.Frame) error) error {
 		fc.buf = append(make([]byte, 0, 2*cap(fc.buf)), fc.buf...)
 	}
 	n, err := fc.Read(fc.buf[len(fc.buf):cap(fc.buf)])
-	if fc.buf = fc.buf[:len(fc.buf)+n]; err != nil {
+	fc.buf = fc.buf[:len(fc.buf)+n]
+	if err != nil {
 		return err
 	}
+
+	// Handle the complete frames, and keep a partial one for the next read.
 	used := 0
 	for {
 		f, size, err := wire.ReadFrame(fc.buf[used:])
@@ -116,6 +123,7 @@ func (fc *frameConn) readFrames(handle func(wire.Frame) error) error {
 		}
 		used += size
 	}
+
 	if used > 0 {
 		fc.reads.Add(1)
 	}
@@ -173,13 +181,19 @@ const maxFramedBody = 16 << 10
 // attempt must use net/http instead.
 func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, left time.Duration) *frameCall {
 	ep := endpointOf(n.base)
-	if c.pool == nil || ctx.Err() != nil || ep.addr == "" || n.base.Path != "" || o.key == "" || o.seedsOnly || len(o.body.bytes) > maxFramedBody {
+	if c.pool == nil || ctx.Err() != nil {
+		return nil
+	}
+	isSmallKeyOp := o.key != "" && len(o.body.bytes) <= maxFramedBody
+	isDirect := ep.addr != "" && n.base.Path == "" && !o.seedsOnly
+	if !isSmallKeyOp || !isDirect {
 		return nil
 	}
 	fc, dedicated := c.pool.acquire(c, ep, n.id != 0 && !c.pinned, o.isConditional())
 	if fc == nil {
 		return nil
 	}
+
 	x := &frameCall{conn: fc, client: c, method: o.method, readsAtStart: fc.reads.Load()}
 	fc.mu.Lock()
 	ok := !fc.closed
@@ -192,15 +206,18 @@ func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, left t
 			return out
 		})
 		if !ok || len(fc.out)-before > wire.MaxHead+len(o.body.bytes) {
-			fc.out, ok = fc.out[:before], false
+			fc.out = fc.out[:before]
+			ok = false
 		} else if !dedicated {
 			// Count the queued request as sent already, because any other caller that flushes the shared connection may
 			// now write it.
-			x.done, x.sent = make(chan struct{}, 1), true
+			x.done = make(chan struct{}, 1)
+			x.sent = true
 			fc.pending[x.id] = x
 		}
 	}
 	fc.mu.Unlock()
+
 	switch {
 	case ok:
 		return x
@@ -215,7 +232,8 @@ func (x *frameCall) appendFrame(f wire.Frame) error {
 	if f.ID != x.id || x.complete || len(x.raw)+len(f.Data) > maxResponseSize {
 		return errUnexpectedFrame
 	}
-	if x.raw = append(x.raw, f.Data...); f.Flag {
+	x.raw = append(x.raw, f.Data...)
+	if f.Flag {
 		x.lastRead.Store(int64(x.client.now()))
 	}
 	x.complete = !f.Flag
@@ -251,6 +269,7 @@ func (x *frameCall) waitShared(ctx context.Context, until time.Time) {
 		defer timer.Stop()
 		late = timer.C
 	}
+
 	select {
 	case <-x.done:
 		x.signaled = true
@@ -294,6 +313,7 @@ func (x *frameCall) roundTrip(r *http.Request, progress *attemptProgress) (*http
 	if x.sent {
 		progress.wrote.Store(true)
 	}
+
 	switch {
 	case x.hasResponse() || !x.sent:
 	case x.done != nil:
@@ -301,6 +321,7 @@ func (x *frameCall) roundTrip(r *http.Request, progress *attemptProgress) (*http
 	case !x.tainted && x.conn.SetDeadline(time.Time{}) == nil:
 		x.runDedicated(ctx)
 	}
+
 	if !x.hasResponse() {
 		x.finish(false)
 		if ctx.Err() != nil {
@@ -308,8 +329,10 @@ func (x *frameCall) roundTrip(r *http.Request, progress *attemptProgress) (*http
 		}
 		return nil, errFrameDropped
 	}
+
 	response, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(x.raw)), r)
 	x.finish(err == nil && !response.Close)
+	// The node has rejected the request without running it, so it counts as unsent and can go through net/http.
 	if err == nil && response.StatusCode == http.StatusBadRequest && bytes.HasSuffix(x.raw, []byte(wire.NotPlain)) {
 		x.sent = false
 		progress.wrote.Store(false)
@@ -321,7 +344,8 @@ func (x *frameCall) roundTrip(r *http.Request, progress *attemptProgress) (*http
 // finish ends the call's use of its connection, which later requests reuse only if the argument keep is true.
 // Abandoning a write closes the connection, so that the node sees the disconnect and does not apply the write later.
 func (x *frameCall) finish(keep bool) {
-	fc, isRead := x.conn, x.method == http.MethodGet || x.method == http.MethodHead
+	fc := x.conn
+	isRead := x.method == http.MethodGet || x.method == http.MethodHead
 	switch {
 	case x.done == nil && keep && !x.tainted:
 		fc.pool.release(fc)

@@ -91,15 +91,21 @@ func (p *connPool) pickConn(c *Client, ep endpoint, canShare, exclusive bool) (f
 			p.sweepTimer = time.AfterFunc(idleTimeout, p.closeIdle)
 		}
 	}
+
 	np.canShare = np.canShare || canShare
 	busy := len(np.open) - len(np.idle)
 	if np.shared != nil {
 		busy--
 	}
-	last, multiplex := len(np.idle)-1, np.canShare && !exclusive && busy >= maxDedicatedConns
-	if (multiplex && np.shared == nil || !multiplex && last < 0) && len(np.open) < p.maxConns {
+
+	// Dial in the background if the preferred kind of connection is missing. This request does not wait for it.
+	last := len(np.idle) - 1
+	multiplex := np.canShare && !exclusive && busy >= maxDedicatedConns
+	isMissing := multiplex && np.shared == nil || !multiplex && last < 0
+	if isMissing && len(np.open) < p.maxConns {
 		p.dialLocked(c, np, multiplex)
 	}
+
 	switch {
 	case np.shared != nil && !exclusive && (multiplex || last < 0 || np.shared.hasPending()):
 		return np.shared, false
@@ -116,16 +122,22 @@ func (p *connPool) pickConn(c *Client, ep endpoint, canShare, exclusive bool) (f
 func (p *connPool) dialLocked(c *Client, np *nodePool, shared bool) {
 	first := !np.used
 	np.used = true
-	if first || np.dialing || p.closed || time.Now().Before(np.nextDial) {
+	if first || p.closed {
 		return
 	}
+	if np.dialing || time.Now().Before(np.nextDial) {
+		return
+	}
+
 	np.dialing = c.goTracked(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, dialTimeout)
 		defer cancel()
 		conn, err := p.connect(ctx, np.endpoint)
+
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		switch np.dialing = false; {
+		np.dialing = false
+		switch {
 		case errors.Is(err, errNoFrames):
 			np.nextDial = time.Now().Add(noFramesRetryDelay)
 			return
@@ -136,6 +148,7 @@ func (p *connPool) dialLocked(c *Client, np *nodePool, shared bool) {
 			_ = conn.Close() // no request has used the connection, so a close error is irrelevant
 			return
 		}
+
 		fc := &frameConn{Conn: conn, pool: p, node: np, idleSince: time.Now()}
 		np.open[fc] = struct{}{}
 		if !shared {
@@ -143,7 +156,9 @@ func (p *connPool) dialLocked(c *Client, np *nodePool, shared bool) {
 			np.idle = append(np.idle, fc)
 			return
 		}
-		fc.buf, fc.pending, np.shared = make([]byte, 0, sharedBufSize), make(map[uint32]*frameCall), fc
+		fc.buf = make([]byte, 0, sharedBufSize)
+		fc.pending = make(map[uint32]*frameCall)
+		np.shared = fc
 		if !c.goTracked(fc.readLoop) {
 			p.discardLocked(fc)
 		}
@@ -163,6 +178,7 @@ func (p *connPool) connect(ctx context.Context, ep endpoint) (conn net.Conn, err
 	if err != nil {
 		return nil, err
 	}
+
 	opened := conn
 	stop := context.AfterFunc(ctx, func() { _ = opened.Close() }) // unblocks the read below
 	resp := make([]byte, len(wire.Upgraded))
@@ -241,12 +257,15 @@ func (p *connPool) discardLocked(fc *frameConn) bool {
 func (p *connPool) closeIdle() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.sweepTimer = nil; p.closed {
+	p.sweepTimer = nil
+	if p.closed {
 		return
 	}
+
 	now := time.Now()
 	for ep, np := range p.nodes {
 		np.idle = slices.DeleteFunc(np.idle, func(fc *frameConn) bool { return now.Sub(fc.idleSince) >= idleTimeout && p.discardLocked(fc) })
+		// The shared connection is idle if no response has arrived since the previous sweep.
 		if fc := np.shared; fc != nil && !fc.hasPending() && fc.readsAtSweep == fc.reads.Load() {
 			p.discardLocked(fc)
 		} else if fc != nil {
@@ -256,6 +275,7 @@ func (p *connPool) closeIdle() {
 			delete(p.nodes, ep)
 		}
 	}
+
 	if len(p.nodes) > 0 {
 		p.sweepTimer = time.AfterFunc(idleTimeout, p.closeIdle)
 	}

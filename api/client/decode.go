@@ -21,16 +21,20 @@ func decodeValue(r *reply) (request.Value, error) {
 	v := request.Value{Context: request.Context(r.header.Get(wire.Context)), ETag: decodeETag(r.header)}
 	var err error
 	if answers := r.header.Get(wire.Answers); answers != "" {
-		if v.Answers, err = wire.ParseAnswers(answers); err != nil {
+		v.Answers, err = wire.ParseAnswers(answers)
+		if err != nil {
 			return request.Value{}, fmt.Errorf("%w: %w", errMalformedResponse, err)
 		}
 	}
 	if !r.isSuccess() {
 		return v, nil
 	}
+
 	if encoding := r.header.Get("Content-Encoding"); encoding != "" && encoding != identityEncoding {
 		return request.Value{}, fmt.Errorf("%w: a proxy applied content encoding %q, which was not requested", errMalformedResponse, encoding)
 	}
+
+	// A single value is the body itself, and siblings are a JSON document.
 	if count := r.header.Get(wire.Siblings); count == "1" {
 		v.Siblings = []request.Sibling{decodeSibling(r)}
 		return v, nil
@@ -64,7 +68,8 @@ func decodeSibling(r *reply) request.Sibling {
 		ID: r.header.Get(wire.SiblingID), ContentType: r.header.Get("Content-Type"), Size: len(r.body), Data: r.body,
 	}
 	if len(r.body) == 0 && r.size > 0 { // a HEAD response declares a size but has no body
-		s.Size, s.Data = int(r.size), nil
+		s.Size = int(r.size)
+		s.Data = nil
 	}
 	// Unparsable times are treated as absent.
 	if modified, err := http.ParseTime(r.header.Get("Last-Modified")); err == nil {
@@ -75,6 +80,7 @@ func decodeSibling(r *reply) request.Sibling {
 			s.Expires = expires
 		}
 	}
+
 	for name, values := range r.header {
 		if meta, ok := strings.CutPrefix(name, wire.MetaPrefix); ok {
 			if s.Meta == nil {
@@ -98,16 +104,20 @@ func decodeReceipt(r *reply, o request.WriteOptions) (request.Receipt, error) {
 	if err != nil {
 		return request.Receipt{}, fmt.Errorf("%w: %w", errMalformedResponse, err)
 	}
-	if receipt.Need, err = strconv.Atoi(r.header.Get(wire.Need)); err != nil {
+	receipt.Need, err = strconv.Atoi(r.header.Get(wire.Need))
+	if err != nil {
 		return request.Receipt{}, fmt.Errorf("%w: %s: %w", errMalformedResponse, wire.Need, err)
 	}
-	if receipt.Siblings, err = strconv.Atoi(r.header.Get(wire.Siblings)); err != nil {
+	receipt.Siblings, err = strconv.Atoi(r.header.Get(wire.Siblings))
+	if err != nil {
 		return request.Receipt{}, fmt.Errorf("%w: %s: %w", errMalformedResponse, wire.Siblings, err)
 	}
+
 	receipt.Context = request.Context(r.header.Get(wire.Context))
 	receipt.ETag = decodeETag(r.header)
 	receipt.OpID = o.OpID
 	receipt.Created = r.status == http.StatusCreated || r.header.Get(wire.Created) == "true"
+
 	if o.Return && r.header.Get("Preference-Applied") != "" {
 		value, err := decodeValue(r)
 		if err != nil {

@@ -41,7 +41,9 @@ func (e *Error) Error() string {
 		fmt.Fprintf(&b, ": %v", e.Cause)
 	}
 	fmt.Fprintf(&b, ", outcome %s, %d tries", e.Outcome, len(e.Tries))
-	sep, seen := ": ", make(map[string]bool)
+
+	sep := ": "
+	seen := make(map[string]bool)
 	for _, t := range e.Tries {
 		reason := t.URL + ": no response"
 		if t.Err != nil {
@@ -52,7 +54,8 @@ func (e *Error) Error() string {
 		}
 		seen[reason] = true
 		b.WriteString(sep + reason)
-		if sep = "; "; t.Err == nil {
+		sep = "; "
+		if t.Err == nil {
 			fmt.Fprintf(&b, " after %v", t.Elapsed.Round(time.Millisecond))
 		}
 	}

@@ -44,6 +44,7 @@ func (c *Client) appendRequest(dst []byte, o *operation, n *node, left time.Dura
 	}
 	dst = append(append(dst, " HTTP/1.1\r\nHost: "...), n.base.Host...)
 	dst = append(dst, "\r\n"...)
+
 	ok := true
 	line := func(name, value string) {
 		ok = ok && isCanonicalName(name) && isSimpleValue(value)
@@ -61,6 +62,7 @@ func (c *Client) appendRequest(dst []byte, o *operation, n *node, left time.Dura
 	if o.method == http.MethodPut || len(o.body.bytes) > 0 {
 		line("Content-Length", strconv.Itoa(len(o.body.bytes)))
 	}
+
 	return append(append(dst, "\r\n"...), o.body.bytes...), ok
 }
 
@@ -72,7 +74,9 @@ func parseResponse(b []byte, method string) *reply {
 	if end < len(status) {
 		return nil
 	}
-	rawHeader, body := string(b[:end+2]), b[end+4:]
+
+	rawHeader := string(b[:end+2])
+	body := b[end+4:]
 	if rawHeader[:9] != status[:9] || rawHeader[12] != ' ' {
 		return nil
 	}
@@ -80,19 +84,23 @@ func parseResponse(b []byte, method string) *reply {
 	if err != nil || code < http.StatusOK || code >= http.StatusMultipleChoices {
 		return nil
 	}
+
 	line, rest, _ := strings.Cut(rawHeader, "\r\n")
 	if !isSimpleValue(line) {
 		return nil
 	}
+
 	header, size := parseHeader(rest)
 	r := &reply{status: int(code), header: header, body: body, size: size}
+	// The body must have exactly the length that the method, the status and the header imply.
 	switch {
 	case header == nil, code == http.StatusNoContent && size >= 0: // leave a 204 with a Content-Length to net/http
 		return nil
 	case method == http.MethodHead:
 		size = 0
 	case code == http.StatusNoContent:
-		r.size, size = 0, 0
+		r.size = 0
+		size = 0
 	}
 	if int64(len(body)) != size {
 		return nil
@@ -104,15 +112,19 @@ func parseResponse(b []byte, method string) *reply {
 // header is repeated, is not in canonical "Name: value" form, or has a special meaning to net/http.
 func parseHeader(lines string) (header http.Header, size int64) {
 	count := strings.Count(lines, "\r\n")
-	header, size = make(http.Header, count), -1
+	header = make(http.Header, count)
+	size = -1
 	values := make([]string, 0, count)
+
 	for lines != "" {
 		line, rest, _ := strings.Cut(lines, "\r\n")
 		lines = rest
 		name, value, colon := strings.Cut(line, ": ")
-		if !colon || !isCanonicalName(name) || !isSimpleValue(value) || header[name] != nil {
+		isPlain := colon && isCanonicalName(name) && isSimpleValue(value)
+		if !isPlain || header[name] != nil {
 			return nil, 0
 		}
+
 		switch name {
 		case "Connection", "Transfer-Encoding", "Trailer", "Pragma": // net/http interprets these
 			return nil, 0
@@ -123,6 +135,8 @@ func parseHeader(lines string) (header http.Header, size int64) {
 			}
 			size = int64(n)
 		}
+
+		// The values share one array. Each has a capacity of one, so that appending to it cannot overwrite the next.
 		values = append(values, value)
 		header[name] = values[len(values)-1 : len(values) : len(values)]
 	}

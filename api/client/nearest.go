@@ -67,7 +67,8 @@ func (h *nodeHealth) recordPing(roundTrip time.Duration) {
 func (c *Client) ping(n *node) time.Duration {
 	ctx, cancel := context.WithTimeout(c.ctx, pingsPerMeasurement*probeTimeout)
 	defer cancel()
-	op, fastest := &operation{name: "ping", method: http.MethodGet, path: pathLive, rawPath: pathLive}, probeTimeout
+	op := &operation{name: "ping", method: http.MethodGet, path: pathLive, rawPath: pathLive}
+	fastest := probeTimeout
 	for range pingsPerMeasurement {
 		began := c.now()
 		if _, err := c.attempt(ctx, op, n, probeTimeout, &attemptProgress{c: c}, nil); err != nil {

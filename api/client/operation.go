@@ -72,7 +72,8 @@ func (o *operation) newRequest(ctx context.Context, n *node, left time.Duration)
 	maps.Copy(r.Header, o.header)
 	r.Header["Accept-Encoding"] = []string{identityEncoding}
 	if size := len(o.body.bytes); size > 0 {
-		r.ContentLength, r.Body = int64(size), o.body.newReader()
+		r.ContentLength = int64(size)
+		r.Body = o.body.newReader()
 		r.GetBody = func() (io.ReadCloser, error) { return o.body.newReader(), nil }
 	}
 	return r.WithContext(ctx)
@@ -89,7 +90,8 @@ func (o *operation) queryFor(left time.Duration) string {
 // defaultTimeout returns the value of the Henge-Default-Timeout header, given the attempt's remaining time. The node
 // uses that timeout if the cluster settings have none. The result is "" if the node's built-in default suffices.
 func (o *operation) defaultTimeout(left time.Duration) string {
-	if !o.hasDeadline || o.timeout != 0 || o.key == "" || left <= request.DefaultTimeout {
+	isKeyOpWithDeadline := o.key != "" && o.hasDeadline
+	if !isKeyOpWithDeadline || o.timeout != 0 || left <= request.DefaultTimeout {
 		return ""
 	}
 	return min(left, request.MaxTimeout).String()
@@ -142,13 +144,16 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, left time.
 	if extended {
 		c.addExtendedHeaders(o, left, r.Header.Set)
 	}
+
 	response, err := c.roundTrip(r, progress, x)
 	if err != nil {
-		if err = unwrapURL(err); progress.wrote.Load() {
+		err = unwrapURL(err)
+		if progress.wrote.Load() {
 			err = fmt.Errorf("%w: %w", errRequestSent, err)
 		}
 		return nil, err
 	}
+
 	response.Body = progress.trackBody(response.Body)
 	body, err := readBody(response)
 	if closed := response.Body.Close(); err == nil {
@@ -157,6 +162,7 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, left time.
 	if err != nil {
 		return nil, fmt.Errorf("read response: %w", err)
 	}
+
 	resp := &reply{response.StatusCode, response.Header, body, response.ContentLength}
 	if resp.isSuccess() {
 		return resp, nil
@@ -204,7 +210,9 @@ func (o *operation) decodeError(r *reply) *problem.Error {
 		e.RetryAfter = time.Duration(seconds) * time.Second
 	}
 	if quorumErr := (*request.QuorumError)(nil); errors.As(e, &quorumErr) {
-		quorumErr.Op, quorumErr.Bucket, quorumErr.Key = o.name, o.bucket, o.key
+		quorumErr.Op = o.name
+		quorumErr.Bucket = o.bucket
+		quorumErr.Key = o.key
 	}
 	return e
 }

@@ -84,12 +84,14 @@ func (o *Options) Validate() error {
 			errs = append(errs, err)
 		}
 	}
+
 	if !isSimpleValue(o.Token) || strings.Contains(o.Token, " ") {
 		errs = append(errs, errors.New("client.Options: Token has spaces or control characters"))
 	}
 	if o.Token != "" && o.TokenNow != nil {
 		errs = append(errs, errors.New("client.Options: Token and TokenNow are given: want one of them"))
 	}
+
 	if o.MaxConns < 0 {
 		errs = append(errs, fmt.Errorf("client.Options: MaxConns is %d; want 0 or more", o.MaxConns))
 	}
@@ -115,7 +117,8 @@ func parseBaseURL(raw string) (*url.URL, error) {
 	if u.RawQuery != "" || u.Fragment != "" || u.User != nil {
 		return nil, fmt.Errorf("URL %q: want no user, query or fragment", u.Redacted())
 	}
-	u.Path, u.RawPath = strings.TrimRight(u.Path, "/"), strings.TrimRight(u.EscapedPath(), "/")
+	u.RawPath = strings.TrimRight(u.EscapedPath(), "/") // first, because EscapedPath reads u.Path
+	u.Path = strings.TrimRight(u.Path, "/")
 	return u, nil
 }
 
@@ -133,7 +136,8 @@ func (c *Client) callTimeout(timeout time.Duration) time.Duration {
 func (c *Client) callDeadline(o *operation, deadline time.Time) time.Time {
 	now := time.Now()
 	end := now.Add(c.callTimeout(o.timeout))
-	if !o.hasDeadline || o.timeout != 0 || c.explicitTimeout || deadline.Before(end) {
+	hasOwnTimeout := o.timeout != 0 || c.explicitTimeout
+	if hasOwnTimeout || !o.hasDeadline || deadline.Before(end) {
 		return end
 	}
 	if longest := now.Add(request.MaxTimeout + responseGrace); longest.Before(deadline) {

@@ -74,20 +74,26 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	if o.hasDeadline && ctxDeadline.Before(end) {
 		cl.deadline = ctxDeadline
 	}
+
 	cl.loadTopology()
 	n := cl.pickNode()
 	defer cl.measureReplicas(cl.attempts[0].began)
+
+	// Most calls end with their first attempt, which runs on this goroutine and needs no context or channel.
 	x := c.newFrameCall(ctx, o, n, cl.timeLeft())
 	if r := cl.tryInline(ctx, n, x); r != nil {
 		return r, nil
 	}
+
 	callCtx, cancel := context.WithDeadlineCause(ctx, end, request.ErrTimeout)
 	defer o.body.release()
 	defer cancel() // cancels attempts that are still in flight
-	cl.ctx, cl.results = callCtx, make(chan attemptResult, maxAttempts)
+	cl.ctx = callCtx
+	cl.results = make(chan attemptResult, maxAttempts)
 	if err := cl.startAttempt(n, x); err != nil {
 		return nil, err
 	}
+
 	r, err := cl.run()
 	o.ambiguous = cl.mayHaveWritten()
 	return r, request.WithContextErr(ctx, err)
@@ -134,6 +140,7 @@ func (cl *call) run() (*reply, error) {
 			if final {
 				return reply, err
 			}
+
 			if err := cl.retry(a.err); err != nil {
 				return nil, err
 			}
@@ -141,7 +148,7 @@ func (cl *call) run() (*reply, error) {
 		case <-timer.C:
 			if wait := cl.markUnresponsive(); wait > 0 {
 				timer.Reset(wait)
-			} else if !cl.op.atMostOnce && (cl.inFlight < normalInFlight || len(cl.tried) < len(cl.topo.nodes)) && len(cl.attempts) < cl.c.maxAttempts {
+			} else if cl.canHedge() {
 				if err := cl.startNext(); err != nil {
 					return nil, err
 				}
@@ -159,7 +166,8 @@ func (cl *call) run() (*reply, error) {
 func (cl *call) loadTopology() {
 	cl.topo = cl.c.topo.Load()
 	if cl.op.seedsOnly {
-		cl.topo, cl.offset = &topology{nodes: cl.c.seeds}, 0
+		cl.topo = &topology{nodes: cl.c.seeds}
+		cl.offset = 0
 	}
 	if cl.op.routingKey != "" {
 		cl.offset = 0
@@ -192,7 +200,9 @@ func (cl *call) pickNode() *node {
 // startAttempt runs the last entry of cl.attempts in a new goroutine. If x is not nil, tryInline has already started
 // that attempt on a wire.Frame connection, and startAttempt continues it.
 func (cl *call) startAttempt(n *node, x *frameCall) error {
-	i, progress, left := len(cl.attempts)-1, &attemptProgress{c: cl.c, x: x}, cl.timeLeft()
+	i := len(cl.attempts) - 1
+	progress := &attemptProgress{c: cl.c, x: x}
+	left := cl.timeLeft()
 	cl.attempts[i].progress = progress
 	cl.inFlight++
 	started := cl.c.goTracked(func() {
@@ -247,12 +257,15 @@ func (cl *call) markUnresponsive() (wait time.Duration) {
 // retryable.
 func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) {
 	t := &cl.attempts[a.index]
-	t.done, t.err = true, a.err
+	t.done = true
+	t.err = a.err
 	cl.outcomeUnknown = cl.outcomeUnknown || cl.op.write && t.progress.dropped
+
 	if a.reply == nil {
 		cl.handleNoResponse(t)
 		return nil, false, nil
 	}
+
 	cl.c.maybeRefresh()
 	var p *problem.Error
 	if !errors.As(a.err, &p) {
@@ -264,6 +277,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		cl.c.markFailed(t.node, t.began)
 		return nil, false, nil
 	}
+
 	if !errors.Is(p, request.ErrOverload) {
 		cl.rejections++
 	}
@@ -271,9 +285,11 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	if cl.op.write && p.WriteOutcome() == request.Unknown {
 		cl.outcomeUnknown = true
 	}
+
 	if p.Retryable {
 		return nil, false, nil
 	}
+	// If another attempt may have been applied, a rejection that wrote nothing is not the outcome of the call.
 	if cl.mayHaveWritten() && p.WriteOutcome() != request.Unknown {
 		return a.reply, true, cl.finalError(nil)
 	}
@@ -342,7 +358,8 @@ func (cl *call) retry(last error) error {
 	if cl.inFlight > 0 {
 		return nil // a hedged attempt is still in flight, so wait for it instead of retrying
 	}
-	if cl.rejections >= maxRejections || len(cl.attempts) >= cl.attemptLimit() || cl.op.atMostOnce && cl.outcomeUnknown {
+	isExhausted := cl.rejections >= maxRejections || len(cl.attempts) >= cl.attemptLimit()
+	if isExhausted || cl.op.atMostOnce && cl.outcomeUnknown {
 		return cl.finalError(nil)
 	}
 	if errors.Is(last, request.ErrOverload) && cl.c.maxAttempts == maxAttempts { // forget earlier attempts, so that overload errors do not count toward the attempt limit
@@ -448,4 +465,12 @@ func (w *attemptProgress) remainingWait(hedgeDelay time.Duration) time.Duration 
 		return 0
 	}
 	return max(0, time.Duration(lastRead)+hedgeDelay*3/2-w.c.now())
+}
+
+// canHedge reports whether another attempt may start while the earlier ones are still in flight.
+func (cl *call) canHedge() bool {
+	if cl.op.atMostOnce || len(cl.attempts) >= cl.c.maxAttempts {
+		return false
+	}
+	return cl.inFlight < normalInFlight || len(cl.tried) < len(cl.topo.nodes)
 }

@@ -52,6 +52,7 @@ func (s *scanReader) run(ctx context.Context) error {
 	if err := cmp.Or(request.CheckBucket(s.b.name), checkTimeout(s.opts.Timeout)); err != nil {
 		return err
 	}
+
 	for {
 		began := s.page.Cursor
 		err := s.readStream(ctx)
@@ -68,14 +69,18 @@ func (s *scanReader) run(ctx context.Context) error {
 		case isProblem && slices.Contains(rangeParams, p.Field): // the values that we send are always valid
 			return fmt.Errorf("%w: a scan with %s requires release 0.4.0, and the node runs an older one", request.ErrLevel, p.Field)
 		}
+
 		if errors.Is(err, request.ErrWrongCluster) && s.wrongCluster < len(s.b.c.topo.Load().nodes) {
 			s.wrongCluster++
 			continue
 		}
+
+		// Only failures without progress count towards the limit.
 		if s.page.Cursor != began {
 			s.failures = 0
 		}
-		if s.failures++; s.failures >= maxRejections || !isTransient(err) {
+		s.failures++
+		if s.failures >= maxRejections || !isTransient(err) {
 			return err
 		}
 		if err := s.b.c.sleep(ctx, s.b.c.jitter(initialBackoff<<s.failures)); err != nil {
@@ -96,6 +101,7 @@ func (s *scanReader) newOp() *operation {
 	op := &operation{name: "scan", bucket: s.b.name, method: http.MethodGet, timeout: s.opts.Timeout}
 	op.header = http.Header{"User-Agent": {"henge-go"}} // nodes send no short pages to the clients of older releases, which lack this
 	op.path, op.rawPath = wire.ListPath(s.b.name)
+
 	op.addParam("prefix", s.opts.Prefix)
 	op.addParam("from", s.opts.From)
 	op.addParam("before", s.opts.Before)
@@ -119,6 +125,7 @@ func (s *scanReader) handleLine(raw []byte) (done bool, err error) {
 	if len(bytes.TrimSpace(raw)) == 0 {
 		return false, nil // heartbeat
 	}
+
 	var line wire.Line
 	if err := json.Unmarshal(raw, &line); err != nil {
 		return true, fmt.Errorf("%w: scan record: %w", errMalformedResponse, err)
@@ -126,6 +133,7 @@ func (s *scanReader) handleLine(raw []byte) (done bool, err error) {
 	if line.Complete != nil {
 		return true, s.finish(&line)
 	}
+
 	s.page.Cursor = line.Cursor
 	if !s.yield(line.Entry(), nil) {
 		return true, errStopped
@@ -142,7 +150,9 @@ func (s *scanReader) finish(line *wire.Line) error {
 	if line.Error != nil {
 		return problem.As(*line.Error)
 	}
-	s.page.Cursor, s.page.More, s.page.Unsorted = line.Cursor, !*line.Complete, line.Sorted != nil && !*line.Sorted
+	s.page.Cursor = line.Cursor
+	s.page.More = !*line.Complete
+	s.page.Unsorted = line.Sorted != nil && !*line.Sorted
 	if line.Skipped != nil {
 		s.page.Skipped = *line.Skipped
 	}

@@ -26,6 +26,7 @@ func (c *Client) streamLines(ctx context.Context, op *operation, readTimeout tim
 	defer context.AfterFunc(c.ctx, func() { cancel(request.ErrClosed) })()
 	timer := time.AfterFunc(readTimeout, func() { cancel(request.ErrTimeout) })
 	defer timer.Stop()
+
 	n := c.topo.Load().pickNode(nil, nil, c.callCount.Add(1), c.now())
 	began := c.now()
 	r := op.newRequest(ctx, n, op.timeout)
@@ -36,6 +37,8 @@ func (c *Client) streamLines(ctx context.Context, op *operation, readTimeout tim
 		return c.streamError(ctx, op, n, began, unwrapURL(err))
 	}
 	defer response.Body.Close() //nolint:errcheck // everything needed has been read
+
+	// Check the response's status and origin before passing on any line.
 	c.learnClusterID(n, response.Header)
 	if response.StatusCode != http.StatusOK {
 		err = op.readError(response)
@@ -46,9 +49,11 @@ func (c *Client) streamLines(ctx context.Context, op *operation, readTimeout tim
 		}
 		return err
 	}
+
 	n.recordSuccess()
 	c.maybeRefresh()
 	onHeader(response.Header)
+
 	lines := bufio.NewReaderSize(timeoutReader{response.Body, timer, readTimeout}, 64<<10)
 	for {
 		line, err := readLine(lines)

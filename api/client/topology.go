@@ -51,6 +51,7 @@ func (v *topology) pickNode(replicas, tried []*node, offset uint32, now time.Dur
 			return n
 		}
 	}
+
 	var earliest *node
 	for _, n := range v.nodes {
 		if !slices.Contains(tried, n) && (earliest == nil || n.backoffUntil.Load() < earliest.backoffUntil.Load()) {
@@ -84,7 +85,8 @@ func (c *Client) maybeRefresh() {
 	if c.pinned {
 		return
 	}
-	now, last := c.now(), time.Duration(c.lastRefresh.Load())
+	now := c.now()
+	last := time.Duration(c.lastRefresh.Load())
 	due := now-last >= refreshInterval || c.sawFailure.Load() && now-last >= refreshAfterFailure
 	if !due || !c.refreshing.CompareAndSwap(false, true) {
 		return
@@ -114,12 +116,14 @@ func (c *Client) fetchLayout() bool {
 	if err != nil || json.Unmarshal(r.body, &layout) != nil {
 		return false
 	}
+
 	if layout.Cluster == "" {
 		return true // keep using only the seed nodes: version 0.1 sends no cluster ID, so discovered addresses could not be verified
 	}
 	if expected := c.cluster.Load(); expected == nil || layout.Cluster != (*expected)[0] {
 		return false
 	}
+
 	next, err := c.newTopology(&layout)
 	if err != nil {
 		return false
@@ -135,14 +139,17 @@ func (c *Client) newTopology(l *request.Layout) (*topology, error) {
 	if q < 1 || q&(q-1) != 0 || len(l.Replicas) != q {
 		return nil, fmt.Errorf("invalid layout: %d partitions, but %d replica lists", q, len(l.Replicas))
 	}
+
 	known := c.topo.Load().nodes
 	v := &topology{replicas: make([][]*node, q), coordinators: l.Coordinators}
 	members := make([]*node, len(l.Nodes))
 	for i, m := range l.Nodes {
-		if members[i] = c.nodeFor(m, known); members[i] != nil {
+		members[i] = c.nodeFor(m, known)
+		if members[i] != nil {
 			v.nodes = append(v.nodes, members[i])
 		}
 	}
+
 	for p, row := range l.Replicas {
 		for _, i := range row {
 			if i < 0 || i >= len(members) {
@@ -153,6 +160,8 @@ func (c *Client) newTopology(l *request.Layout) (*topology, error) {
 			}
 		}
 	}
+
+	// The seeds stay usable, because the addresses that members advertise may be unreachable from this client.
 	for _, seed := range c.seeds {
 		if !slices.ContainsFunc(v.nodes, func(n *node) bool { return n.base.Host == seed.base.Host }) {
 			v.nodes = append(v.nodes, seed)

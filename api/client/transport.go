@@ -57,7 +57,8 @@ func dialTLS(ctx context.Context, dial func(ctx context.Context, network, addr s
 		return nil, err
 	}
 	config = config.Clone()
-	if config.ServerName, _, err = net.SplitHostPort(addr); err == nil {
+	config.ServerName, _, err = net.SplitHostPort(addr)
+	if err == nil {
 		t := tls.Client(conn, config)
 		if err = t.HandshakeContext(ctx); err == nil {
 			return tlsConn{t}, nil

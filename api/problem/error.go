@@ -51,7 +51,8 @@ func (e *Error) WriteOutcome() request.Outcome {
 func Decode(status int, contentType string, body []byte) *Error {
 	e := &Error{}
 	media, _, err := mime.ParseMediaType(contentType)
-	if err != nil || media != ContentType || json.Unmarshal(body, &e.Problem) != nil || e.Code == "" {
+	isProblem := err == nil && media == ContentType && json.Unmarshal(body, &e.Problem) == nil
+	if !isProblem || e.Code == "" {
 		return &Error{Problem: Problem{
 			Title: http.StatusText(status), Status: status, Outcome: request.Unknown,
 			Retryable: status >= http.StatusInternalServerError && status != http.StatusNotImplemented, Detail: plainTextDetail(status, media, body),
@@ -68,7 +69,8 @@ const maxPlainTextDetail = 200
 // TLS port sends to a plaintext client. It returns "" for other responses.
 func plainTextDetail(status int, media string, body []byte) string {
 	line, _, _ := strings.Cut(string(body[:min(len(body), maxPlainTextDetail)]), "\n")
-	if line = strings.TrimSpace(line); media != "text/plain" || line == "" || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsPrint(r) }) {
+	line = strings.TrimSpace(line)
+	if media != "text/plain" || line == "" || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return ""
 	}
 	return fmt.Sprintf("HTTP status %d %s: %s", status, http.StatusText(status), line)
@@ -100,7 +102,8 @@ func Bare(status int, code string) *Error {
 		e.Retryable = status >= http.StatusInternalServerError
 		return e
 	}
-	e.Detail, e.Retryable = e.cause.Error(), request.Retryable(e.cause)
+	e.Detail = e.cause.Error()
+	e.Retryable = request.Retryable(e.cause)
 	if code == codeQuorum {
 		e.cause = e.quorumError()
 	}
@@ -111,7 +114,8 @@ func Bare(status int, code string) *Error {
 func (e *Error) quorumError() *request.QuorumError {
 	quorumErr := &request.QuorumError{Outcome: e.WriteOutcome()}
 	if e.Required != nil && e.Acks != nil {
-		quorumErr.Need, quorumErr.Got = *e.Required, *e.Acks
+		quorumErr.Need = *e.Required
+		quorumErr.Got = *e.Acks
 	}
 	for _, r := range e.Replicas {
 		quorumErr.Replicas = append(quorumErr.Replicas, request.ReplicaResult{

@@ -71,15 +71,21 @@ func Of(err error) Problem {
 		Outcome: request.OutcomeOf(err), Retryable: request.Retryable(errors.Join(err, r.Err)), Field: fieldOf(err, r), retryAfter: r.After,
 		NoReplica: errors.Is(err, request.ErrNoReplica), NotFound: errors.Is(err, request.ErrPrecondition) && errors.Is(err, request.ErrNotFound),
 	}
+
 	fault, _ := request.FaultOf(err)
-	if p.Status < http.StatusInternalServerError && p.Status != statusCanceled && !fault.Asked && request.ExplicitOutcome(err) == "" {
+	isRejection := p.Status < http.StatusInternalServerError && p.Status != statusCanceled
+	if isRejection && !fault.Asked && request.ExplicitOutcome(err) == "" {
 		p.Outcome = request.None // a request rejected with 4xx has written nothing, unless err or its kind says otherwise
 	}
+
 	if undecided, ok := errors.AsType[*request.UndecidedError](err); ok {
 		p.Voters = &Voters{Total: undecided.Voters, Answered: undecided.Answered, Needed: undecided.Needed}
 	}
 	if quorumErr := (*request.QuorumError)(nil); errors.As(err, &quorumErr) {
-		p.Acks, p.Required, p.Causes, p.Replicas = &quorumErr.Got, &quorumErr.Need, causesOf(quorumErr), ReplicasOf(quorumErr.Replicas)
+		p.Acks = &quorumErr.Got
+		p.Required = &quorumErr.Need
+		p.Causes = causesOf(quorumErr)
+		p.Replicas = ReplicasOf(quorumErr.Replicas)
 	}
 	return p
 }
