@@ -35,6 +35,7 @@ func (c *canvas) drawText(x, y float64, anchor, text string) {
 func (c *canvas) drawFrame(p Chart) {
 	c.printf(`<svg xmlns="http://www.w3.org/2000/svg" width="%dpt" height="%dpt" viewBox="0 0 %[1]d %[2]d" font-family="Arial,Helvetica,sans-serif" font-size="12">`+"\n", width, height)
 	c.printf(`<rect width="%d" height="%d" fill="#fff"/>`+"\n", width, height)
+
 	for _, b := range p.Bands {
 		if b.To < c.x.low || b.From > c.x.high {
 			continue
@@ -46,6 +47,7 @@ func (c *canvas) drawFrame(p Chart) {
 		}
 		c.printf(`<rect x="%.1f" y="%d" width="%.1f" height="%d" fill="%s" fill-opacity=".25"/>`+"\n", from, top, to-from, bottom-top, b.Colour)
 	}
+
 	for _, t := range c.x.ticks(12) {
 		c.printf(`<path d="M%.1f %dV%d" stroke="#e1e1e1"/>`, t.at, top, bottom)
 		c.drawText(t.at, bottom+16, "middle", t.label)
@@ -54,6 +56,7 @@ func (c *canvas) drawFrame(p Chart) {
 		c.printf(`<path d="M%d %.1fH%d" stroke="#e1e1e1"/>`, left, t.at, right)
 		c.drawText(left-6, t.at+4, "end", t.label)
 	}
+
 	c.printf(`<path d="M%d %dV%dH%d" fill="none" stroke="#222"/>`+"\n", left, top, bottom, right)
 	c.drawText((left+right)/2, top-12, "middle", p.Title)
 	c.drawText((left+right)/2, bottom+36, "middle", p.XLabel)
@@ -70,6 +73,7 @@ func (c *canvas) drawSeries(i int, s Series) {
 	if s.Colour == "" {
 		s.Colour = Colour(i)
 	}
+
 	x, y := c.addLegendEntry(s.Name)
 	if s.Mark > 0 {
 		mark := markerPaths[(s.Mark-1)%len(markerPaths)]
@@ -80,10 +84,13 @@ func (c *canvas) drawSeries(i int, s Series) {
 		c.printf("</g>\n")
 		return
 	}
+
+	// The palette repeats after this many series, so dashes tell the later ones apart.
 	dashes := ""
 	if i >= len(palette) {
 		dashes = ` stroke-dasharray="4 2"`
 	}
+
 	c.printf(`<path fill="none" stroke="%s" stroke-width="1.4"%s d="M%d %dh14`, s.Colour, dashes, x, y)
 	command := "M"
 	for _, p := range s.Points {

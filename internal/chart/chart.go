@@ -48,15 +48,18 @@ var markerPaths = [...]string{
 // SVG renders the chart, escaping all text. It returns "" if there are no points, because an empty chart would look
 // like an uneventful run.
 func (p Chart) SVG() template.HTML {
-	xs, ys := []float64{p.From, p.To}, []float64(nil)
+	xs := []float64{p.From, p.To}
+	ys := []float64(nil)
 	for _, s := range p.Series {
 		for _, at := range s.Points {
-			xs, ys = append(xs, at.X), append(ys, at.Y)
+			xs = append(xs, at.X)
+			ys = append(ys, at.Y)
 		}
 	}
 	if len(ys) == 0 {
 		return ""
 	}
+
 	if p.XLabel == "" {
 		p.XLabel = "seconds since the run began"
 	}

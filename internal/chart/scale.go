@@ -48,6 +48,7 @@ func fitAxis(s Scale, values []float64, from, to float64) axis {
 			low, high = min(low, p), max(high, p)
 		}
 	}
+
 	const exact = 1e-9 // tolerance for rounding errors at exact powers of ten
 	switch s {
 	case Linear:

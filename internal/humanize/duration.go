@@ -16,7 +16,8 @@ var longUnits = []struct {
 // ParseDuration is like time.ParseDuration, but also accepts leading weeks and days, as in 30d or 1w2d12h. A day is 24
 // hours.
 func ParseDuration(text string) (time.Duration, error) {
-	sum, rest := time.Duration(0), text
+	sum := time.Duration(0)
+	rest := text
 	for _, unit := range longUnits {
 		number, after, found := strings.Cut(rest, unit.name)
 		if !found || strings.Trim(number, "0123456789.") != "" {
@@ -26,13 +27,17 @@ func ParseDuration(text string) (time.Duration, error) {
 		if err != nil || part > (math.MaxInt64-sum)/time.Duration(unit.hours) {
 			return 0, badDuration(text)
 		}
-		sum, rest = sum+time.Duration(unit.hours)*part, after
+		sum += time.Duration(unit.hours) * part
+		rest = after
 	}
 	if rest == "" && text != "" {
 		return sum, nil
 	}
+
+	// The rest has the standard units. After days or weeks it may neither be negative nor overflow the sum.
 	part, err := time.ParseDuration(rest)
-	if err != nil || sum > 0 && (part < 0 || part > math.MaxInt64-sum) {
+	isOutOfRange := sum > 0 && (part < 0 || part > math.MaxInt64-sum)
+	if err != nil || isOutOfRange {
 		return 0, badDuration(text)
 	}
 	return sum + part, nil

@@ -20,6 +20,7 @@ func JSONError(err error) error {
 		moment *time.ParseError
 		coded  base64.CorruptInputError
 	)
+
 	switch {
 	case errors.As(err, &syntax):
 		return fmt.Errorf("not valid JSON at byte %d: %w", syntax.Offset, syntax)
@@ -34,6 +35,7 @@ func JSONError(err error) error {
 		return errors.New("a field contains invalid base64")
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("unexpected end of JSON")
+		// The remaining errors have no type of their own, and can be recognized only by their text.
 	case err != nil && strings.HasPrefix(err.Error(), "Time.UnmarshalJSON: "):
 		return errors.New("a time must be a string such as \"2026-01-02T15:04:05Z\"")
 	case err != nil && strings.HasPrefix(err.Error(), "json: "):

@@ -132,12 +132,15 @@ func (q *recordQueue) dequeue() (queuedRecord, bool) {
 	defer q.mu.Unlock()
 	if len(q.records) == 0 {
 		close(q.idle)
-		q.records, q.idle = nil, nil
+		q.records = nil
+		q.idle = nil
 		return queuedRecord{}, false
 	}
+
 	l := q.records[0]
-	q.records[0] = queuedRecord{}
+	q.records[0] = queuedRecord{} // or the slice's array would keep the record alive
 	q.records = q.records[1:]
+
 	if ctx := context.Background(); q.unreported > 0 && q.inner.Enabled(ctx, slog.LevelWarn) {
 		r := slog.NewRecord(time.Now(), slog.LevelWarn, "log lines dropped: the log destination is too slow", 0)
 		r.AddAttrs(slog.Uint64("lines", q.unreported))

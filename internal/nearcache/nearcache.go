@@ -88,20 +88,26 @@ func (c *Cache) lookupOrBeginRead(key string) (value request.Value, since int64,
 func (c *Cache) finishRead(key string, since int64, value request.Value, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// Invalidations of a key are tracked only while reads of it are in flight.
 	fresh := c.enabled && c.invalidatedAt[key] <= since
-	if c.inFlight[key]--; c.inFlight[key] == 0 {
+	c.inFlight[key]--
+	if c.inFlight[key] == 0 {
 		delete(c.inFlight, key)
 		delete(c.invalidatedAt, key)
 	}
 	if err != nil || !fresh {
 		return
 	}
+
 	c.evictLocked(key)
 	k := &cacheEntry{key: key, value: value.Clone(), expiresAt: c.expiryTime(value)}
 	for _, s := range value.Siblings {
 		k.bytes += s.Size
 	}
-	c.entries[key], c.bytes = c.lru.PushFront(k), c.bytes+k.bytes
+	c.entries[key] = c.lru.PushFront(k)
+	c.bytes += k.bytes
+
 	for c.lru.Len() > c.maxKeys || c.bytes > maxBytes {
 		oldest, _ := c.lru.Back().Value.(*cacheEntry)
 		c.evictLocked(oldest.key)
@@ -136,7 +142,8 @@ func (c *Cache) Invalidate(key string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.evictLocked(key); c.inFlight[key] > 0 {
+	c.evictLocked(key)
+	if c.inFlight[key] > 0 {
 		c.generation++
 		c.invalidatedAt[key] = c.generation
 	}

@@ -64,6 +64,7 @@ func (e *Embedded) start(ctx context.Context, o EmbedOptions) error {
 	if err != nil {
 		return err
 	}
+
 	dead := make(chan error, others)
 	for i := range others {
 		name := fmt.Sprintf("n%d", i+2)
@@ -81,6 +82,8 @@ func (e *Embedded) start(ctx context.Context, o EmbedOptions) error {
 		e.children = append(e.children, n)
 		go func() { dead <- n.exitError(n.Err()) }() // the goroutine ends when the child process exits, which Close waits for
 	}
+
+	// A child that has exited would leave the cluster waiting for it forever.
 	ready := make(chan error, 1)
 	waiting, stop := context.WithCancel(ctx)
 	defer stop()

@@ -105,7 +105,10 @@ func encodeQuery(count string, n request.Count, strict, unsynced request.Switch,
 func (p *HTTPBucket) roundTrip(ctx context.Context, method, key, query string, header http.Header, body []byte) (http.Header, []byte, error) {
 	u := *p.urls[p.nextURL.Add(1)%uint64(len(p.urls))]
 	path, raw := wire.KeyPath(p.name, key)
-	u.Path, u.RawPath, u.RawQuery = u.Path+path, u.EscapedPath()+raw, query
+	u.RawPath = u.EscapedPath() + raw // first, because EscapedPath reads u.Path
+	u.Path += path
+	u.RawQuery = query
+
 	r, err := http.NewRequestWithContext(ctx, method, u.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, nil, err
@@ -116,6 +119,7 @@ func (p *HTTPBucket) roundTrip(ctx context.Context, method, key, query string, h
 	} else if p.opts.Token != "" {
 		r.Header.Set("Authorization", "Bearer "+p.opts.Token)
 	}
+
 	resp, err := p.http.Do(r)
 	if err != nil {
 		return nil, nil, err

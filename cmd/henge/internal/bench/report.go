@@ -76,11 +76,15 @@ func newReport(o Options, m loadgen.Result) Report {
 		r.Workload = o.Workload.Name
 	}
 	if o.Rate > 0 {
-		r.Loop, r.Offered = "open", o.Rate
+		r.Loop = "open"
+		r.Offered = o.Rate
 	}
+
 	for _, op := range m.Ops {
 		r.Verbs = append(r.Verbs, newOpStats(op, m.Elapsed))
 	}
+
+	// A total that lacked one of the processes would be misleading.
 	if !slices.ContainsFunc(m.Use, func(u loadgen.Usage) bool { return u.Error != "" }) {
 		for _, u := range m.Use {
 			r.CPU += u.CPU

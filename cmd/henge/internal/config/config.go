@@ -33,6 +33,7 @@ func Apply(fs *pflag.FlagSet, environ []string) error {
 			variables[flagName(name)] = value
 		}
 	}
+
 	err := applySource(fs, EnvVar, func(f *pflag.Flag) error {
 		if value, given := variables[f.Name]; given {
 			return fs.Set(f.Name, value)
@@ -42,6 +43,8 @@ func Apply(fs *pflag.FlagSet, environ []string) error {
 	if err != nil {
 		return err
 	}
+
+	// The file is applied last, because the environment may name it and takes precedence over it.
 	path, err := fs.GetString(FileFlag)
 	if err != nil || path == "" {
 		return err
@@ -55,6 +58,7 @@ func applyFile(fs *pflag.FlagSet, path string) error {
 	if err != nil {
 		return fmt.Errorf("configuration file: %w", err)
 	}
+
 	var settings map[string]yaml.Node
 	if err := yaml.Unmarshal(raw, &settings); err != nil {
 		if kind := (*yaml.TypeError)(nil); errors.As(err, &kind) && strings.Contains(err.Error(), "cannot unmarshal") {
@@ -62,6 +66,8 @@ func applyFile(fs *pflag.FlagSet, path string) error {
 		}
 		return fmt.Errorf("configuration file %s: %w", path, err)
 	}
+
+	// Reject unknown keys, or a misspelled setting would be ignored silently.
 	var problems []error
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		if fs.Lookup(key) == nil || key == FileFlag {
@@ -71,6 +77,7 @@ func applyFile(fs *pflag.FlagSet, path string) error {
 	if err := errors.Join(problems...); err != nil {
 		return err
 	}
+
 	return applySource(fs, func(flag string) string { return path + ": " + flag }, func(f *pflag.Flag) error {
 		node, given := settings[f.Name]
 		if !given || isBlank(&node) {
@@ -103,7 +110,8 @@ func ExplainFlagError(err error) error {
 	if !isInvalid || !ok {
 		return err
 	}
-	flag, wanted := bad.GetFlag(), "an integer"
+	flag := bad.GetFlag()
+	wanted := "an integer"
 	switch {
 	case flag.Value.Type() == "bool":
 		wanted = "true or false"

@@ -33,8 +33,11 @@ const maxPut = 64 << 10
 // ServeHTTP serves control requests and the web console. Checking the Host header prevents DNS rebinding, and requiring
 // controlHeader on writes prevents CSRF.
 func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	reads, posts, path := r.Method == http.MethodGet || r.Method == http.MethodHead, r.Method == http.MethodPost, r.URL.Path
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	posts := r.Method == http.MethodPost
+	path := r.URL.Path
 	name := path[strings.LastIndexByte(path, '/')+1:]
+
 	switch {
 	case !isIPOrLocalhost(r.Host):
 		http.Error(w, "host must be an IP address or localhost, to prevent DNS rebinding", http.StatusForbidden)
@@ -94,11 +97,14 @@ func (c *cluster) listProcesses(w http.ResponseWriter, r *http.Request) {
 				at = one
 			}
 		}
+
+		// The page shows commands that connect to this node.
 		p.Flags = humanize.ShellCommand("--url", at.node.URL())
 		if file := at.node.secretFile; file != "" {
 			p.Flags += " " + humanize.ShellCommand("--secret-file", file)
 		}
 	})
+
 	if !listed {
 		http.Error(w, errStopping.Error(), http.StatusServiceUnavailable)
 		return
@@ -133,6 +139,7 @@ func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !c.runInLoop(r.Context(), func() { nodes = c.nodeInfos() }) {
 		return nil, errStopping
 	}
+
 	err := errors.New("no node is reachable")
 	for range nodes {
 		target := c.proxyTarget.Load()
@@ -142,10 +149,13 @@ func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 		if c.secret != nil {
 			out.Header.Set("Authorization", "Bearer "+c.secret.AdminToken(time.Now()))
 		}
+
 		var resp *http.Response
 		if resp, err = c.http.Transport.RoundTrip(out); err == nil {
 			return resp, nil
 		}
+
+		// Move on to the next node, unless a concurrent request has already done so.
 		c.proxyTarget.CompareAndSwap(target, target+1)
 		if r.Context().Err() != nil {
 			break

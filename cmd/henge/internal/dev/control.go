@@ -107,10 +107,12 @@ func awaitServing(ctx context.Context, info NodeInfo) (NodeInfo, error) {
 	defer cancel()
 	ticker := time.NewTicker(probeInterval / 5)
 	defer ticker.Stop()
+
 	s, err := readSecret(info.SecretFile)
 	if err != nil {
 		return info, err
 	}
+
 	for {
 		err := probeReady(ctx, newHTTPClient(s), info.URL)
 		if err == nil {
@@ -146,12 +148,14 @@ func sendControl(ctx context.Context, basePort int, query url.Values) (controlRe
 	if err != nil {
 		return controlResponse{}, err
 	}
+
 	r.Header.Set(controlHeader, "1")
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		return controlResponse{}, exit.With(exit.Unavailable, fmt.Errorf("no henge dev is reachable at %s: is one running? (--base-port selects the cluster): %w", u.Host, errors.Unwrap(err)))
 	}
 	defer response.Body.Close() //nolint:errcheck // read-only
+
 	var a controlResponse
 	if err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&a); err != nil {
 		return controlResponse{}, fmt.Errorf("%s is not a henge dev control port: %w", u.Host, err)
@@ -186,6 +190,7 @@ func (c *cluster) applyChange(ctx context.Context, query url.Values) (a controlR
 	default:
 		a.Node, err = c.addNode(ctx)
 	}
+
 	if err != nil {
 		a.Error = err.Error()
 	}
@@ -194,11 +199,13 @@ func (c *cluster) applyChange(ctx context.Context, query url.Values) (a controlR
 
 // addNode starts a new node under a name that has never been used in this cluster.
 func (c *cluster) addNode(ctx context.Context) (NodeInfo, error) {
-	o, i := c.opts, len(c.nodes)
+	o := c.opts
+	i := len(c.nodes)
 	o.Nodes = i + 1
 	if err := o.Validate(); err != nil {
 		return NodeInfo{}, err
 	}
+
 	node := planNode(o, i)
 	var seeds []Node
 	for j, n := range c.nodes {
@@ -213,7 +220,12 @@ func (c *cluster) addNode(ctx context.Context) (NodeInfo, error) {
 	if err := os.MkdirAll(node.Data(), 0o700); err != nil {
 		return NodeInfo{}, fmt.Errorf("create the directory of %s: %w", node.Name, err)
 	}
-	c.opts, c.nodes, c.removed = o, append(c.nodes, node), append(c.removed, false)
+
+	// The name is recorded before the process starts, so that it is never reused, even if the start fails. c.procs gets
+	// an entry in either case, because it is indexed like c.nodes.
+	c.opts = o
+	c.nodes = append(c.nodes, node)
+	c.removed = append(c.removed, false)
 	err := c.saveManifest()
 	if err == nil {
 		err = c.appendProcess(i)
@@ -224,6 +236,7 @@ func (c *cluster) addNode(ctx context.Context) (NodeInfo, error) {
 		c.removed[i] = true
 		return NodeInfo{}, err
 	}
+
 	info := c.nodeInfo(c.procs[i])
 	c.emit(Event{Event: Added, Node: node.Name, PID: info.PID, Detail: "was started and is joining the cluster"})
 	return info, nil

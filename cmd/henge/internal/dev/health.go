@@ -52,7 +52,8 @@ func (w *nodeHealth) recordProbe(probeErr error, now time.Time) (EventKind, stri
 		}
 		return "", ""
 	}
-	if w.misses++; w.health != up || w.misses < maxMissedProbes {
+	w.misses++
+	if w.health != up || w.misses < maxMissedProbes {
 		return "", ""
 	}
 	*w = nodeHealth{health: unresponsive, since: now}
@@ -71,6 +72,7 @@ func probeReady(ctx context.Context, c *http.Client, url string) error {
 	if err != nil {
 		return err
 	}
+
 	resp, err := c.Do(req)
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
@@ -79,6 +81,7 @@ func probeReady(ctx context.Context, c *http.Client, url string) error {
 		return err
 	}
 	defer resp.Body.Close() //nolint:errcheck // read-only
+
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
 	if err != nil || resp.StatusCode == http.StatusOK {
 		return err

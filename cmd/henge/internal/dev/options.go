@@ -117,7 +117,9 @@ func planNode(o Options, i int) Node {
 		HTTP: o.loopbackAddr(i, 0), RPC: o.loopbackAddr(i, rpcOffset), Gossip: o.loopbackAddr(i, gossipOffset),
 	}
 	if o.Secure {
-		n.secretFile, n.ca, n.tokenFile = o.secretPath(), o.caPath(), o.tokenPath()
+		n.secretFile = o.secretPath()
+		n.ca = o.caPath()
+		n.tokenFile = o.tokenPath()
 	}
 	return n
 }

@@ -88,6 +88,7 @@ func (e Event) formatText() string {
 		fmt.Fprintln(&b, e.Detail)
 		return b.String()
 	}
+
 	fmt.Fprintf(&b, "%s  %s", e.Time.Format(time.TimeOnly), e.Node)
 	if e.PID != 0 {
 		fmt.Fprintf(&b, " (pid %d)", e.PID)
@@ -143,6 +144,7 @@ func exampleCommands(nodes []NodeInfo, base int) []string {
 		}
 		return line
 	}
+
 	curl := "curl -i"
 	if first.CA != "" {
 		curl += fmt.Sprintf(" %s -H \"Authorization: Bearer $(cat %s)\"", humanize.ShellCommand("--cacert", first.CA), humanize.ShellCommand(first.TokenFile))
@@ -155,6 +157,7 @@ func exampleCommands(nodes []NodeInfo, base int) []string {
 		at(first, "status"),
 		at(first, "explain color"),
 	}
+
 	note := func(command, kind string) { lines = append(lines, fmt.Sprintf("%-36s # %s", command, kind)) }
 	if len(nodes) > 2 { // suggest killing a node only if the others still form a quorum
 		note(fmt.Sprintf("kill -9 %d", last.PID), "then put and get through the others")

@@ -62,6 +62,8 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
+
+	// A directory from an earlier run determines the number of nodes.
 	if o.Nodes == 0 {
 		o.Nodes = cmp.Or(previous.Nodes, 3) // the smallest cluster that tolerates a failure
 	}
@@ -74,12 +76,14 @@ func Run(ctx context.Context, o Options) error {
 	if _, err := os.Stat(o.secretPath()); err == nil {
 		o.Secure = true // an earlier run created a secure cluster
 	}
+
 	printer := &eventPrinter{out: o.Out, json: o.JSON}
 	build, _ := debug.ReadBuildInfo()
 	c := &cluster{
 		program: invocation(o.Executable, o.DisplayName, build),
 		opts:    o, emit: printer.print, nodes: planCluster(o), exited: make(chan int, 2*MaxNodes), loopTasks: make(chan func()),
 	}
+
 	var remaining []Node // the ports of removed nodes need not be free
 	for _, n := range c.nodes {
 		removed := slices.Contains(previous.Removed, n.Name)
@@ -91,6 +95,7 @@ func Run(ctx context.Context, o Options) error {
 	if err := checkPorts(ctx, remaining); err != nil {
 		return err
 	}
+
 	listener, err := c.listenControl(ctx)
 	if err != nil {
 		return err
@@ -104,6 +109,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	defer c.client.Close() //nolint:errcheck // no requests are in flight by then
 	defer c.serveControl(ctx, listener)()
+
 	c.emit(Event{Event: Starting, Detail: fmt.Sprintf("starting %s in %s", humanize.Count(o.Nodes, "node"), c.describeDir())})
 	err = c.startAll(ctx)
 	if err == nil && c.secret != nil {
@@ -130,6 +136,7 @@ func (c *cluster) startAll(ctx context.Context) error {
 			return err
 		}
 	}
+
 	timeout := fmt.Errorf("the cluster was not ready within %s", startTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, timeout)
 	defer cancel()
@@ -176,6 +183,7 @@ func (c *cluster) startProcess(i int) error {
 func (c *cluster) awaitReady(ctx context.Context, n Node) error {
 	ticker := time.NewTicker(probeInterval / 5)
 	defer ticker.Stop()
+
 	for {
 		err := probeReady(ctx, c.http, n.URL())
 		if err == nil || errors.Is(err, request.ErrLeft) {
@@ -235,6 +243,7 @@ func (c *cluster) monitorLoop(ctx context.Context) {
 	for range c.nodes {
 		states = append(states, nodeHealth{health: up})
 	}
+
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
 	for {
@@ -287,6 +296,7 @@ func (c *cluster) probeAll(ctx context.Context, states []nodeHealth) {
 	if ctx.Err() != nil {
 		return // the probes failed because we canceled them
 	}
+
 	for i, n := range c.nodes {
 		if c.removed[i] {
 			continue
@@ -309,6 +319,7 @@ func (c *cluster) stopAll(ctx context.Context, cause error) error {
 	c.emit(Event{Event: Stopping, Detail: "\nstopping"})
 	var problems []error
 	keep := !c.opts.Temporary
+
 	for i, p := range slices.Backward(c.procs) {
 		if p == nil || c.removed[i] {
 			continue
@@ -323,6 +334,7 @@ func (c *cluster) stopAll(ctx context.Context, cause error) error {
 		}
 		c.emit(Event{Event: Stopped, Node: p.node.Name, PID: p.PID(), Detail: describeExit(err)})
 	}
+
 	c.wg.Wait()
 	c.http.CloseIdleConnections()
 	return errors.Join(append(problems, c.cleanUpDir(keep))...)

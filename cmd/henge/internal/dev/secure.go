@@ -72,10 +72,14 @@ const tokenName = "dev"
 
 // createClients creates the clients that talk to the nodes. In a secure cluster they authenticate as an administrator.
 func (c *cluster) createClients() (err error) {
-	if c.secret, err = c.opts.loadOrCreateSecret(); err != nil {
+	c.secret, err = c.opts.loadOrCreateSecret()
+	if err != nil {
 		return err
 	}
-	c.http, c.page, c.proxy = newHTTPClient(c.secret), page.NewDev(), c.newProxy()
+	c.http = newHTTPClient(c.secret)
+	c.page = page.NewDev()
+	c.proxy = c.newProxy()
+
 	var o client.Options
 	for i, n := range c.nodes {
 		if !c.removed[i] {
@@ -83,7 +87,8 @@ func (c *cluster) createClients() (err error) {
 		}
 	}
 	if c.secret != nil {
-		o.Roots, o.TokenNow = c.secret.Roots(), func() string { return c.secret.AdminToken(time.Now()) }
+		o.Roots = c.secret.Roots()
+		o.TokenNow = func() string { return c.secret.AdminToken(time.Now()) }
 	}
 	c.client, err = client.New(o)
 	return err

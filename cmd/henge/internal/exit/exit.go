@@ -108,6 +108,7 @@ func Of(err error) Code {
 	if known, ok := errors.AsType[*codedError](err); ok {
 		return known.code
 	}
+
 	switch {
 	case errors.Is(err, ErrInterrupted), errors.Is(err, context.Canceled):
 		return Interrupted
@@ -118,9 +119,11 @@ func Of(err error) Code {
 	case errors.Is(err, request.ErrQuorum):
 		return Quorum
 	}
+
 	if kind, ok := request.FaultOf(err); ok {
 		return codeForStatus(kind.Status)
 	}
+
 	if errors.Is(err, context.DeadlineExceeded) {
 		return Unknown
 	}

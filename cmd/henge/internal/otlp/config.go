@@ -34,7 +34,8 @@ func (env environment) option(name string) string {
 // collector returns the URL to export to: explicit if it is not nil, or else the endpoint in the environment. It
 // returns nil if tracing is off.
 func (env environment) collector(explicit *url.URL) (*url.URL, error) {
-	exporters, protocol := cmp.Or(env.get("OTEL_TRACES_EXPORTER"), "otlp"), cmp.Or(env.option("PROTOCOL"), "http/protobuf")
+	exporters := cmp.Or(env.get("OTEL_TRACES_EXPORTER"), "otlp")
+	protocol := cmp.Or(env.option("PROTOCOL"), "http/protobuf")
 	switch {
 	case explicit != nil:
 		return explicit, nil
@@ -43,6 +44,7 @@ func (env environment) collector(explicit *url.URL) (*url.URL, error) {
 	case protocol != "http/protobuf":
 		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_PROTOCOL is %q: only http/protobuf is supported", protocol)
 	}
+
 	to, err := Parse(env.option("ENDPOINT"))
 	if err != nil {
 		return nil, fmt.Errorf("OTEL_EXPORTER_OTLP_ENDPOINT: %w", err)
@@ -55,13 +57,16 @@ func (env environment) collector(explicit *url.URL) (*url.URL, error) {
 
 // configure applies the environment to e, and to the TLS configuration of its transport.
 func (env environment) configure(e *Exporter, config *tls.Config) (err error) {
-	if e.headers, err = parsePairs(env.option("HEADERS")); err != nil {
+	e.headers, err = parsePairs(env.option("HEADERS"))
+	if err != nil {
 		return fmt.Errorf("OTEL_EXPORTER_OTLP_HEADERS: %w", err)
 	}
-	if e.attributes, err = parsePairs(env.get("OTEL_RESOURCE_ATTRIBUTES")); err != nil {
+	e.attributes, err = parsePairs(env.get("OTEL_RESOURCE_ATTRIBUTES"))
+	if err != nil {
 		return fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
 	e.attributes["service.name"] = cmp.Or(env.get("OTEL_SERVICE_NAME"), e.attributes["service.name"], "henge")
+
 	e.compress = strings.EqualFold(env.option("COMPRESSION"), "gzip")
 	if text := env.option("TIMEOUT"); text != "" {
 		millis, err := strconv.ParseUint(text, 10, 31)
@@ -70,13 +75,18 @@ func (env environment) configure(e *Exporter, config *tls.Config) (err error) {
 		}
 		e.client.Timeout = time.Duration(millis) * time.Millisecond
 	}
+
 	if path := env.option("CERTIFICATE"); path != "" {
 		pem, err := os.ReadFile(path)
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(pem) {
 			return fmt.Errorf("OTEL_EXPORTER_OTLP_CERTIFICATE: %w", cmp.Or(err, errors.New("no PEM certificate found")))
 		}
 	}
-	if cert, key := env.option("CLIENT_CERTIFICATE"), env.option("CLIENT_KEY"); cert != "" || key != "" {
+
+	cert := env.option("CLIENT_CERTIFICATE")
+	key := env.option("CLIENT_KEY")
+	if cert != "" || key != "" {
 		pair, err := tls.LoadX509KeyPair(cert, key)
 		if err != nil {
 			return fmt.Errorf("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY: %w", err)
@@ -93,7 +103,8 @@ func parsePairs(list string) (map[string]string, error) {
 	for i, item := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' }) {
 		name, encoded, found := strings.Cut(item, "=")
 		value, err := url.PathUnescape(strings.TrimSpace(encoded))
-		if name = strings.TrimSpace(name); !found || name == "" || err != nil {
+		name = strings.TrimSpace(name)
+		if !found || name == "" || err != nil {
 			return nil, fmt.Errorf("item %d is invalid: want NAME=VALUE with a percent-encoded value", i+1)
 		}
 		pairs[name] = value

@@ -56,7 +56,8 @@ type Exporter struct {
 // Parse parses a collector URL and appends /v1/traces if it is missing.
 func Parse(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
+	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
+	if !isHTTP || u.Hostname() == "" {
 		// Do not echo the URL: it may contain a password.
 		return nil, errors.New("want the URL of a collector, such as http://127.0.0.1:4318")
 	}
@@ -137,6 +138,7 @@ func (e *Exporter) nextBatch() (spans []trace.Span) {
 		spans = append(spans, s)
 	case <-e.closing:
 	}
+
 	for over := time.After(batchDelay); len(spans) < maxBatchSpans; {
 		select {
 		case s := <-e.queue:
@@ -163,6 +165,7 @@ func (e *Exporter) export(spans []trace.Span) (dropped int64) {
 		_ = w.Close()
 		message = compressed.Bytes()
 	}
+
 	for backoff := minRetryDelay; ; backoff = min(2*backoff, maxRetryDelay) {
 		response, retryAfter, err := e.send(message)
 		if err == nil { // a partial success must not be retried
@@ -172,7 +175,9 @@ func (e *Exporter) export(spans []trace.Span) (dropped int64) {
 			}
 			return int64(min(rejected, uint64(len(spans))))
 		}
-		if e.warn(err.Error()); retryAfter == noRetry {
+
+		e.warn(err.Error())
+		if retryAfter == noRetry {
 			return int64(len(spans))
 		}
 		select {
@@ -202,9 +207,11 @@ func (e *Exporter) send(message []byte) (body []byte, retryAfter time.Duration, 
 	for name, value := range e.headers {
 		r.Header.Set(name, value)
 	}
-	if r.Header.Set("Content-Type", "application/x-protobuf"); e.compress {
+	r.Header.Set("Content-Type", "application/x-protobuf")
+	if e.compress {
 		r.Header.Set("Content-Encoding", "gzip")
 	}
+
 	response, err := e.client.Do(r)
 	if failed, is := errors.AsType[*url.Error](err); is {
 		err = failed.Err // strip the URL, which may contain credentials
@@ -216,6 +223,7 @@ func (e *Exporter) send(message []byte) (body []byte, retryAfter time.Duration, 
 	if body, err = io.ReadAll(io.LimitReader(response.Body, maxResponseBytes)); err != nil {
 		return nil, 0, fmt.Errorf("read response: %w", err)
 	}
+
 	switch code := response.StatusCode; code {
 	case http.StatusOK, http.StatusAccepted, http.StatusNoContent:
 		return body, 0, nil
