@@ -47,7 +47,8 @@ type Cluster struct {
 func Start(ctx context.Context, o Options) (*Cluster, error) {
 	if o.Binary == "" {
 		var err error
-		if o.Binary, err = Build(ctx, o.Dir); err != nil {
+		o.Binary, err = Build(ctx, o.Dir)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -79,17 +80,21 @@ func newCluster(ctx context.Context, o Options) (*Cluster, error) {
 	}
 	if o.Network == nil {
 		var err error
-		if o.Network, err = Loopback(ctx, o.Nodes+o.Room); err != nil {
+		o.Network, err = Loopback(ctx, o.Nodes+o.Room)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	c := &Cluster{opts: o}
 	if o.Secret {
 		var err error
-		if c.secret, err = newSecret(o.Dir); err != nil {
+		c.secret, err = newSecret(o.Dir)
+		if err != nil {
 			return nil, err
 		}
 	}
+
 	for i := range o.Nodes {
 		n, err := c.configureNode(i)
 		if err != nil {

@@ -117,6 +117,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	defer cancel()
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
+
 	for {
 		err := n.probeReady(ctx)
 		if err == nil {
@@ -152,7 +153,8 @@ func (n *Node) probeReady(ctx context.Context) error {
 // Client returns a client that is pinned to this node. It overrides the URLs in o, and the token if the cluster has a
 // secret.
 func (n *Node) Client(o client.Options) (*client.Client, error) {
-	o.URLs, o.Pinned = []string{n.URL}, true
+	o.URLs = []string{n.URL}
+	o.Pinned = true
 	if o.HTTP == nil {
 		o.HTTP = n.http
 	}
@@ -231,6 +233,7 @@ func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 	if n.secret != nil {
 		r.Header.Set("Authorization", "Bearer "+n.secret.adminToken())
 	}
+
 	response, err := n.http.Do(r)
 	if err != nil {
 		return nil, err
@@ -240,6 +243,7 @@ func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, err
 	}
+
 	values := make(map[string]float64)
 	for name, f := range families {
 		if m := f.GetMetric(); len(m) == 1 && len(m[0].GetLabel()) == 0 && m[0].GetHistogram() == nil {

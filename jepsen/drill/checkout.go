@@ -36,7 +36,8 @@ type restartable interface {
 
 // runCheckout runs the drill. The node to kill must be the scenario's third.
 func (s *scenario) runCheckout(ctx context.Context, dead restartable) error {
-	all, strict := "all", true
+	all := "all"
+	strict := true
 	if _, err := s.clients[0].CreateBucket(ctx, checkoutBucket, client.BucketChange{}); err != nil {
 		return err
 	}
@@ -87,7 +88,8 @@ func (s *scenario) runCheckout(ctx context.Context, dead restartable) error {
 
 func (s *scenario) checkCheckout() {
 	duringOutage := s.phaseStats("dead", recommendationsBucket)
-	baseline, dead := s.phaseStats("well", checkoutBucket), s.phaseStats("dead", checkoutBucket)
+	baseline := s.phaseStats("well", checkoutBucket)
+	dead := s.phaseStats("dead", checkoutBucket)
 	s.printf("\nChecks:")
 	s.checkCheckoutAvailable("dead")
 	s.recordTimingCheck(!s.isSlower(baseline, dead), "checkout did not slow down while a node was dead: p99 %s, baseline %s", formatDuration(dead.p99), formatDuration(baseline.p99))

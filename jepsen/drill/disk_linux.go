@@ -31,6 +31,7 @@ func Disk(ctx context.Context, o Options) (passed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	all := "all"
 	if _, err := s.clients[0].CreateBucket(ctx, checkoutBucket, client.BucketChange{}); err != nil {
 		return false, err
@@ -38,6 +39,7 @@ func Disk(ctx context.Context, o Options) (passed bool, err error) {
 	if _, err := s.clients[0].CreateBucket(ctx, recommendationsBucket, client.BucketChange{W: &all}); err != nil {
 		return false, err
 	}
+
 	s.printf("A shop has two buckets. %q uses the default majority quorums. Puts to %q\nwait for every replica.", checkoutBucket, recommendationsBucket)
 	for _, bucket := range []string{checkoutBucket, recommendationsBucket} {
 		s.startLoad(shopWorkload(bucket), s.nodes[:2]...) // no client uses the node whose disk will be throttled
@@ -45,10 +47,12 @@ func Disk(ctx context.Context, o Options) (passed bool, err error) {
 	if err := s.runPhase(ctx, "warm up"); err != nil {
 		return false, err
 	}
+
 	s.printf("\nBaseline:")
 	if err := s.runPhase(ctx, "well", checkoutBucket, recommendationsBucket); err != nil {
 		return false, err
 	}
+
 	field := nemesis.NewField(s.cluster, nil, equip, nil)
 	s.printf("\nThe disk of %s is limited to %d IOPS:", slow, throttledIOPS)
 	if err := field.Do(ctx, throttle); err != nil {
@@ -57,6 +61,7 @@ func Disk(ctx context.Context, o Options) (passed bool, err error) {
 	if err := s.runPhase(ctx, "slow", checkoutBucket, recommendationsBucket); err != nil {
 		return false, err
 	}
+
 	throttle.Ops = 0
 	if err := field.Do(ctx, throttle); err != nil {
 		return false, err
@@ -65,11 +70,16 @@ func Disk(ctx context.Context, o Options) (passed bool, err error) {
 	if err := s.runPhase(ctx, "after", checkoutBucket, recommendationsBucket); err != nil {
 		return false, err
 	}
-	baseline, slowed := s.phaseStats("well", checkoutBucket), s.phaseStats("slow", checkoutBucket)
+
+	baseline := s.phaseStats("well", checkoutBucket)
+	slowed := s.phaseStats("slow", checkoutBucket)
 	s.printf("\nChecks:")
 	s.checkCheckoutAvailable("slow")
 	s.recordTimingCheck(!s.isSlower(baseline, slowed), "checkout did not slow down while a disk was throttled: p99 %s, baseline %s", formatDuration(slowed.p99), formatDuration(baseline.p99))
-	usual, late := s.filteredStats("well", recommendationsBucket, isPut).median, s.filteredStats("slow", recommendationsBucket, isPut).median
+
+	// Without this check, a throttle that had no effect would pass the drill.
+	usual := s.filteredStats("well", recommendationsBucket, isPut).median
+	late := s.filteredStats("slow", recommendationsBucket, isPut).median
 	s.recordTimingCheck(late > 2*usual, "the throttling took effect: puts with w=all had a median of %s, baseline %s", formatDuration(late), formatDuration(usual))
 	return s.printVerdict(), nil
 }

@@ -42,6 +42,7 @@ func Night(ctx context.Context, o Options) (passed bool, err error) {
 func runNight(ctx context.Context, o Options, host nemesis.Findings, incidents []incident) (passed bool, err error) {
 	v := &nightDrill{}
 	var links *link.Table
+	// Without network namespaces, the nodes run on loopback and the incidents that cut links are skipped.
 	if host.Find(nemesis.Network).Able {
 		links = link.NewTable(1, clusterSize+1)
 		network, tapErr := tap.New(links)
@@ -50,14 +51,20 @@ func runNight(ctx context.Context, o Options, host nemesis.Findings, incidents [
 		}
 		defer func() { err = errors.Join(err, network.Close()) }()
 		v.operator.network = network
-	} else if v.operator.network, err = cluster.Loopback(ctx, clusterSize+1); err != nil {
-		return false, err
+	} else {
+		v.operator.network, err = cluster.Loopback(ctx, clusterSize+1)
+		if err != nil {
+			return false, err
+		}
 	}
+
 	names := []string{"n1", "n2", "n3", "n4"}
 	equip, err := nemesis.Equip(ctx, o.Dir, "night", names, nemesis.Plan{{Do: nemesis.Clock}})
 	if err != nil {
 		return false, err
 	}
+
+	// Each node gets its own copy of the secret, so that an incident can change one node's.
 	var copyErr error
 	o.requestTimeout = relaxedTimeout
 	o.clusterOpts = cluster.Options{Network: v.operator.network, Secret: true, Each: func(node int) []string {
@@ -73,8 +80,10 @@ func runNight(ctx context.Context, o Options, host nemesis.Findings, incidents [
 	if err := errors.Join(err, copyErr); err != nil {
 		return false, err
 	}
+
 	v.operator.secret = func(at int) string { return secretPath(o.Dir, names[at]) }
-	v.operator.cluster, v.field = v.cluster, nemesis.NewField(v.cluster, links, equip, v.spare)
+	v.operator.cluster = v.cluster
+	v.field = nemesis.NewField(v.cluster, links, equip, v.spare)
 	if err := v.runIncidents(ctx, host, incidents); err != nil {
 		return false, err
 	}
@@ -98,6 +107,7 @@ func (v *nightDrill) runIncidents(ctx context.Context, host nemesis.Findings, in
 	if _, err := v.clients[0].CreateBucket(ctx, checkoutBucket, client.BucketChange{}); err != nil {
 		return err
 	}
+
 	load := shopWorkload(checkoutBucket)
 	v.startLoad(load, v.nodes...)
 	for _, n := range incidents {
@@ -109,6 +119,7 @@ func (v *nightDrill) runIncidents(ctx context.Context, host nemesis.Findings, in
 			return fmt.Errorf("%s: %w", n.name, err)
 		}
 	}
+
 	v.stopLoad()
 	v.loadWG.Wait()
 	v.printf("\nChecks across all incidents:")
@@ -129,7 +140,10 @@ func (v *nightDrill) runIncident(ctx context.Context, n incident) error {
 	if err := n.inject(ctx, v); err != nil {
 		return err
 	}
-	commandPattern, command := regexp.MustCompile(n.wantCommand), ""
+
+	// The status must name the fault on each of the given nodes. The command to follow is the last one's.
+	commandPattern := regexp.MustCompile(n.wantCommand)
+	command := ""
 	for _, at := range slices.Sorted(maps.Keys(n.wantStatus)) {
 		statusPattern := regexp.MustCompile(n.wantStatus[at])
 		a, matched, err := v.operator.waitForStatus(ctx, at, func(a statusAdvice) bool {
@@ -155,6 +169,7 @@ func (v *nightDrill) runIncident(ctx context.Context, n incident) error {
 			return err
 		}
 	}
+
 	a, healthy, err := v.operator.waitForStatus(ctx, 0, statusAdvice.isHealthy)
 	if err != nil {
 		return err

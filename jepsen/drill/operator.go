@@ -68,7 +68,9 @@ func (p *operatorShell) runLine(ctx context.Context, at int, line, confirmation 
 	shell := exec.CommandContext(ctx, "sh", "-c", "henge() { "+humanize.ShellCommand(henge.Path)+` "$@"; }; `+line)
 	var printed bytes.Buffer
 	shell.Env = append(henge.Env, "HENGE_SECRET_FILE="+p.secret(at))
-	shell.Stdin, shell.Stdout, shell.Stderr = strings.NewReader(confirmation+"\n"), &printed, &printed
+	shell.Stdin = strings.NewReader(confirmation + "\n")
+	shell.Stdout = &printed
+	shell.Stderr = &printed
 	if err = p.network.Start(at, shell); err == nil {
 		err = shell.Wait()
 	}

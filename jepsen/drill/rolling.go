@@ -65,14 +65,17 @@ func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps [
 		return err
 	}
 	all := shopWorkload(checkoutBucket)
-	all.Clients, all.Pause = rollingClients, 5*defaultThinkTime
+	all.Clients = rollingClients
+	all.Pause = 5 * defaultThinkTime
 	if err := s.startMixedLoad(all); err != nil {
 		return err
 	}
+
 	s.printf("%d clients run puts and gets. Half of them use the Go client; the others use\nindividual ready nodes, as behind a load balancer.", rollingClients)
 	if err := s.runPhase(ctx, "well"); err != nil {
 		return err
 	}
+
 	s.printf("\n%s", heading)
 	s.startPhase("restarts")
 	for _, t := range steps {
@@ -83,6 +86,7 @@ func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps [
 	if err := s.runPhase(ctx, "after"); err != nil {
 		return err
 	}
+
 	s.stopLoad()
 	s.loadWG.Wait()
 	s.checkRestarts(ctx, all)
@@ -112,12 +116,14 @@ func (s *scenario) startMixedLoad(o workload.Options) error {
 
 // restartNode takes a node out of rotation, restarts it gracefully and puts it back once it is ready.
 func (s *scenario) restartNode(ctx context.Context, t restartStep) error {
-	n, begun := s.cluster.Nodes()[t.node], time.Now()
+	n := s.cluster.Nodes()[t.node]
+	begun := time.Now()
 	s.nodes[t.node].drains.Add(1)
 	if err := n.Stop(ctx); err != nil {
 		return err
 	}
 	ended := time.Now()
+
 	if t.binary != "" {
 		n.Use(t.binary)
 	}
@@ -134,7 +140,8 @@ func (s *scenario) checkRestarts(ctx context.Context, load workload.Options) {
 	s.printf("\nChecks:")
 	for _, what := range []string{goClient, "plain client"} {
 		by := func(p history.Pair) bool { return (p.Invoke.Node == goClient) == (what == goClient) }
-		all, during := s.filteredStats("", checkoutBucket, by), s.filteredStats("restarts", checkoutBucket, by)
+		all := s.filteredStats("", checkoutBucket, by)
+		during := s.filteredStats("restarts", checkoutBucket, by)
 		s.recordCheck(all.failed == 0 && during.ok > 0, "no request of a %s failed: %d of %d; during the restarts p99 %s, max %s",
 			what, all.failed, all.ok+all.failed, formatDuration(during.p99), formatDuration(during.longest))
 		if all.failed > 0 {
@@ -165,6 +172,7 @@ func Upgrade(ctx context.Context, o Options) (passed bool, err error) {
 	if o.Old == "" {
 		return false, errors.New("the upgrade drill needs the binary of the previous release: set --old")
 	}
+
 	this := o.Binary
 	if this == "" {
 		dir, err := os.MkdirTemp("", "jepsen-upgrade-")
@@ -176,15 +184,18 @@ func Upgrade(ctx context.Context, o Options) (passed bool, err error) {
 			return false, err
 		}
 	}
+
 	o.Binary = o.Old
-	up, back := ", running this version", ", running the previous release"
+	up := ", running this version"
+	back := ", running the previous release"
 	steps := []restartStep{{0, this, up}, {0, o.Old, back}, {0, this, up}, {1, this, up}, {2, this, up}}
 	return runRestartDrill(ctx, o, "The nodes are upgraded one at a time, and the first is rolled back once:", steps, (*scenario).checkFormatLevel)
 }
 
 // checkFormatLevel checks that the cluster reaches this version's format level.
 func (s *scenario) checkFormatLevel(ctx context.Context) error {
-	level, began := 0, time.Now()
+	level := 0
+	began := time.Now()
 	for level < ring.Level && time.Since(began) < formatLevelTimeout {
 		sleep(ctx, 100*time.Millisecond)
 		status, err := s.clients[0].Status(ctx)

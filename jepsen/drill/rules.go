@@ -38,6 +38,7 @@ func (s *scenario) runRules(ctx context.Context) error {
 			return err
 		}
 	}
+
 	s.printf("Three teams have one bucket each: %s, %s and %s. Many writes carry no causal context.", pricingBucket, ordersBucket, cartsBucket)
 	for _, bucket := range []string{pricingBucket, ordersBucket, cartsBucket} {
 		o := shopWorkload(bucket)
@@ -47,10 +48,12 @@ func (s *scenario) runRules(ctx context.Context) error {
 	if err := s.runPhase(ctx, "warm up"); err != nil {
 		return err
 	}
+
 	s.printf("\nBaseline, with blind writes allowed:")
 	if err := s.runPhase(ctx, "without", pricingBucket, ordersBucket, cartsBucket); err != nil {
 		return err
 	}
+
 	before, err := s.otherBucketSettings(ctx)
 	if err != nil {
 		return err
@@ -66,6 +69,7 @@ func (s *scenario) runRules(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	off, err := s.setRequireContext(ctx, false)
 	if err != nil {
 		return err
@@ -86,6 +90,8 @@ func (s *scenario) setRequireContext(ctx context.Context, on bool) (time.Duratio
 		return 0, err
 	}
 	decided := time.Since(began)
+
+	// Probe one node after the other with a blind write, until it is rejected or accepted as the setting requires.
 	ticker := time.NewTicker(2 * time.Millisecond)
 	defer ticker.Stop()
 	for i := 0; i < len(s.clients); {
@@ -103,7 +109,11 @@ func (s *scenario) setRequireContext(ctx context.Context, on bool) (time.Duratio
 			return 0, fmt.Errorf("node %d does not enforce the new setting: %w", i+1, err)
 		}
 	}
-	word := map[bool]string{true: "now require a context", false: "no longer require a context"}[on]
+
+	word := "no longer require a context"
+	if on {
+		word = "now require a context"
+	}
 	s.printf("\nWrites to %s %s. The change was committed after %s,\nand enforced by every node after %s:", pricingBucket, word, formatDuration(decided), formatDuration(time.Since(began)))
 	return time.Since(began), nil
 }
@@ -126,18 +136,24 @@ func (s *scenario) otherBucketSettings(ctx context.Context) (rules []client.Buck
 func (s *scenario) checkRules(on, off time.Duration, same bool) {
 	s.printf("\nChecks:")
 	s.recordTimingCheck(on <= maxPropagationDelay && off <= maxPropagationDelay, "every node enforces a change promptly: %s to enable, %s to disable", formatDuration(on), formatDuration(off))
+
 	puts := func(name string) requestStats {
 		return s.filteredStats(name, pricingBucket, func(p history.Pair) bool { return isPut(p) && p.Invoke.Blind })
 	}
 	with := puts("with")
 	s.recordCheck(with.ok == 0 && with.failed > 0 && with.codes["context_required"] == with.failed, "with the setting on, all blind writes to %s were rejected: %d rejected, %d accepted", pricingBucket, with.failed, with.ok)
-	without, again := puts("without"), puts("again without")
+
+	without := puts("without")
+	again := puts("again without")
 	s.recordCheck(without.failed+again.failed == 0 && again.ok > 0, "with the setting off, all were accepted: %d before and %d after", without.ok, again.ok)
+
 	gets := s.filteredStats("", pricingBucket, func(p history.Pair) bool { return p.Invoke.F == history.Get })
 	s.recordCheck(gets.failed == 0 && gets.ok > 0, "reads of %s had no failures: %d of %d failed", pricingBucket, gets.failed, gets.ok+gets.failed)
+
 	for _, bucket := range []string{ordersBucket, cartsBucket} {
 		all := s.phaseStats("", bucket)
-		baseline, with := s.phaseStats("without", bucket), s.phaseStats("with", bucket)
+		baseline := s.phaseStats("without", bucket)
+		with := s.phaseStats("with", bucket)
 		s.recordCheck(all.failed == 0 && all.ok > 0, "%s had no failures, even during the change: %d of %d requests failed", bucket, all.failed, all.ok+all.failed)
 		s.recordTimingCheck(!s.isSlower(baseline, with), "%s did not slow down: p99 %s, baseline %s", bucket, formatDuration(with.p99), formatDuration(baseline.p99))
 	}

@@ -110,7 +110,8 @@ func startScenario(ctx context.Context, o Options) (*scenario, error) {
 	o.clusterOpts.Binary = o.Binary
 	o.clusterOpts.Nodes = clusterSize
 	o.clusterOpts.Dir = o.Dir
-	if s.cluster, err = cluster.Start(ctx, o.clusterOpts); err != nil {
+	s.cluster, err = cluster.Start(ctx, o.clusterOpts)
+	if err != nil {
 		return s, err
 	}
 
@@ -199,15 +200,19 @@ const (
 func (s *scenario) runPhase(ctx context.Context, name string, buckets ...string) error {
 	s.startPhase(name)
 	sleep(ctx, s.opts.Phase)
+
 	await := func(isDone func(requestStats) bool) {
 		isWaiting := func(b string) bool { return !isDone(s.phaseStats(name, b)) }
 		for began := time.Now(); slices.ContainsFunc(buckets, isWaiting) && time.Since(began) < maxPhaseExtension && ctx.Err() == nil; {
 			sleep(ctx, defaultThinkTime)
 		}
 	}
+
+	// End the phase only once it has enough requests, and then wait for those that began within it.
 	await(func(r requestStats) bool { return r.ok+r.failed >= minPhaseRequests })
 	s.startPhase("after " + name)
 	await(func(r requestStats) bool { return r.inFlight == 0 })
+
 	for _, b := range buckets {
 		s.printf("  %-16s %v", b+":", s.phaseStats(name, b))
 	}
@@ -249,7 +254,8 @@ func (s *scenario) startLoad(o workload.Options, through ...*balancedNode) {
 	for _, d := range through {
 		w.Nodes = append(w.Nodes, d)
 	}
-	o.First, o.Usual = s.clientCount, true
+	o.First = s.clientCount
+	o.Usual = true
 	o.EnsureDefaults()
 	s.clientCount += o.Clients
 	s.loadWG.Go(func() {

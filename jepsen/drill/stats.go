@@ -35,7 +35,7 @@ func computeStats(h history.History, keep func(history.Pair) bool) requestStats 
 	for _, p := range h.Pairs() {
 		switch took := p.End.T - p.Invoke.T; {
 		case !keep(p):
-		case p.End.Index == p.Invoke.Index:
+		case p.End.Index == p.Invoke.Index: // an operation without a completion is paired with itself
 			f.inFlight++
 		case p.End.Type == history.OK || slices.Contains(lostRaceCodes, p.End.Err):
 			good = append(good, took)
@@ -44,9 +44,15 @@ func computeStats(h history.History, keep func(history.Pair) bool) requestStats 
 			f.codes[p.End.Err]++
 		}
 	}
-	f.ok, f.failed = len(good), len(bad)
-	f.median, f.p99, f.longest = percentile(good, 50), percentile(good, 99), percentile(good, 100)
-	f.failedP90, f.failedP99, f.longestFailed = percentile(bad, 90), percentile(bad, 99), percentile(bad, 100)
+
+	f.ok = len(good)
+	f.failed = len(bad)
+	f.median = percentile(good, 50)
+	f.p99 = percentile(good, 99)
+	f.longest = percentile(good, 100)
+	f.failedP90 = percentile(bad, 90)
+	f.failedP99 = percentile(bad, 99)
+	f.longestFailed = percentile(bad, 100)
 	return f
 }
 

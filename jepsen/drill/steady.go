@@ -91,12 +91,15 @@ func Steady(ctx context.Context, o Options) (passed bool, err error) {
 }
 
 func runSoak(ctx context.Context, o Options) (used []*usageSamples, err error) {
-	o.requestTimeout, o.clusterOpts.Args = relaxedTimeout, []string{"--memory-mib", steadyMemory}
+	o.requestTimeout = relaxedTimeout
+	o.clusterOpts.Args = []string{"--memory-mib", steadyMemory}
 	s, err := startScenario(ctx, o)
 	defer func() { err = errors.Join(err, s.close()) }()
 	if err != nil {
 		return nil, err
 	}
+
+	// A short grace period lets tombstones be collected during the run, so that disk usage can level off.
 	grace := steadyGrace.Milliseconds()
 	if _, err := s.clients[0].SetSettings(ctx, client.SettingsChange{GraceMillis: &grace}); err != nil {
 		return nil, err
@@ -104,6 +107,7 @@ func runSoak(ctx context.Context, o Options) (used []*usageSamples, err error) {
 	if _, err := s.clients[0].CreateBucket(ctx, checkoutBucket, client.BucketChange{}); err != nil {
 		return nil, err
 	}
+
 	if err := s.startMixedLoad(steadyLoad); err != nil {
 		return nil, err
 	}
@@ -119,12 +123,14 @@ func (s *scenario) restartAndSample(ctx context.Context, length time.Duration) (
 			used = append(used, &usageSamples{node: n.Name, resourceGauge: g})
 		}
 	}
+
 	restarts := s.opts.Restarts
 	if restarts == 0 {
 		restarts = int(length / time.Minute)
 	}
-	served, failed, done := 0, 0, 0
+	var served, failed, done int
 	quarter := -1 // the current quarter of the run; advances by at most one per sample, so that each quarter has samples
+
 	for began := time.Now(); ; sleep(ctx, length/steadySamples) {
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -133,20 +139,27 @@ func (s *scenario) restartAndSample(ctx context.Context, length time.Duration) (
 		if elapsed >= length && quarter == 3 {
 			break
 		}
+
+		// The restarts are spread evenly over the run.
 		if done < restarts && elapsed > length*time.Duration(done+1)/time.Duration(restarts+1) {
 			if err := s.restartNode(ctx, restartStep{node: 1 + done%2}); err != nil {
 				return nil, err
 			}
 			done++
 		}
+
 		quarter = min(int(4*elapsed/length), quarter+1, 3)
 		for i, n := range s.cluster.Nodes() {
 			if err := s.sampleUsage(ctx, n, quarter, used[i*len(resourceGauges):(i+1)*len(resourceGauges)]); err != nil {
 				return nil, fmt.Errorf("%s: %w", n.Name, err)
 			}
 		}
+
+		// Count the requests and then drop them, because the history of a long run would not fit in memory.
 		f := s.filteredStats("", "", anyOp)
-		if served, failed = served+f.ok, failed+f.failed; f.failed > 0 {
+		served += f.ok
+		failed += f.failed
+		if f.failed > 0 {
 			s.printf("  failed: %v", f.codes)
 		}
 		s.world.History.Forget()
@@ -161,7 +174,9 @@ func (s *scenario) sampleUsage(ctx context.Context, n *cluster.Node, quarter int
 	if err != nil {
 		return err
 	}
-	bytes, keys := 0, steadyLoad.AllKeys()
+
+	bytes := 0
+	keys := steadyLoad.AllKeys()
 	for range sampledKeys {
 		v, err := s.clients[n.Index()].Bucket(checkoutBucket).Get(ctx, keys[rand.IntN(len(keys))], request.ReadOptions{R: 1, Timeout: relaxedTimeout})
 		if err != nil && !errors.Is(err, request.ErrNotFound) {
@@ -169,6 +184,7 @@ func (s *scenario) sampleUsage(ctx context.Context, n *cluster.Node, quarter int
 		}
 		bytes += len(v.Context)
 	}
+
 	for _, u := range used {
 		value, found := values[u.metric]
 		switch {

@@ -99,11 +99,13 @@ func (s *scenario) runBenchPhase(ctx context.Context, phase string, clients int)
 	if err := cmd.Start(); err != nil {
 		return benchResult{}, err
 	}
+
 	err := s.runPhase(ctx, phase, checkoutBucket)
 	ended := cmd.Wait()
 	if failed := (*exec.ExitError)(nil); errors.As(ended, &failed) && out.Len() > 0 {
 		ended = nil // bench exits with an error if any request failed, but still prints its result
 	}
+
 	var p benchResult
 	if err = errors.Join(err, ended); err == nil {
 		err = json.Unmarshal(out.Bytes(), &p)
@@ -123,21 +125,27 @@ func formatMicros(us float64) string {
 }
 
 func (s *scenario) checkSurge(best, surge benchResult) {
-	rejected, others := surge.Verbs[0].Errors["unavailable"], int64(0)
+	rejected := surge.Verbs[0].Errors["unavailable"]
+	others := int64(0)
 	for kind, n := range surge.Verbs[0].Errors {
 		if kind != "unavailable" {
 			others += n
 		}
 	}
+
 	s.printf("\nChecks:")
 	s.recordTimingCheck(surge.Rate >= minThroughputRatio*best.Rate, "throughput did not collapse: %.0f requests per second during the surge, peak %.0f", surge.Rate, best.Rate)
 	s.recordTimingCheck(others == 0, "all failures were retryable overload rejections: %d, and %d other errors", rejected, others)
 	longest := maxRejectLatency + latencySlack
 	s.recordTimingCheck(surge.Verbs[0].Failed <= float64(longest/time.Microsecond), "excess requests were shed quickly: p99 %s", formatMicros(surge.Verbs[0].Failed))
+
 	checkout := s.phaseStats("", checkoutBucket) // on a host that is slow enough, checkout alone is an overload
 	s.recordCheck(s.phaseStats("surge", checkoutBucket).ok > 0, "checkout was served during the surge")
 	s.recordTimingCheck(checkout.failed == 0, "checkout had no failures: %d of %d requests failed", checkout.failed, checkout.failed+checkout.ok)
-	baseline, during, after := s.phaseStats("best", checkoutBucket), s.phaseStats("surge", checkoutBucket), s.phaseStats("after", checkoutBucket)
+
+	baseline := s.phaseStats("best", checkoutBucket)
+	during := s.phaseStats("surge", checkoutBucket)
+	after := s.phaseStats("after", checkoutBucket)
 	s.recordTimingCheck(!s.isSlower(baseline, during), "checkout did not slow down during the surge: p99 %s, %s at saturation", formatDuration(during.p99), formatDuration(baseline.p99))
 	s.recordTimingCheck(after.p99 <= max(baseline.p99, latencySlack), "latency recovered without intervention: p99 %s", formatDuration(after.p99))
 }

@@ -32,6 +32,7 @@ func Load(files fs.FS) ([]Mutant, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []Mutant
 	for _, name := range names {
 		raw, err := fs.ReadFile(files, name)
@@ -42,6 +43,7 @@ func Load(files fs.FS) ([]Mutant, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for _, m := range rows {
 			if i := slices.IndexFunc(all, func(other Mutant) bool { return other.Name == m.Name }); i >= 0 {
 				return nil, fmt.Errorf("%s: %w: the mutant at %s is also named %q", m.At, ErrFormat, all[i].At, m.Name)

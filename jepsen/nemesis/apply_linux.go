@@ -21,6 +21,7 @@ func (f *Field) Apply(ctx, stop context.Context, plan Plan, onStep func(Step)) e
 	began := time.Now()
 	stop, cancel := context.WithCancel(stop)
 	defer cancel()
+
 	var tracks sync.WaitGroup
 	errs := make([]error, 2)
 	for i := range errs {
@@ -61,6 +62,7 @@ func (f *Field) Do(ctx context.Context, s Step) error {
 	if s.isNetworkStep() {
 		return f.applyLinkStep(s)
 	}
+
 	n, err := f.nodeByName(s.Node)
 	if err != nil {
 		return err
@@ -68,6 +70,7 @@ func (f *Field) Do(ctx context.Context, s Step) error {
 	markDown := func(p *nodeState) { p.up = false }
 	markImpaired := func(p *nodeState) { p.impaired = true }
 	markHealthy := func(p *nodeState) { p.impaired = false }
+
 	switch s.Do {
 	case Kill:
 		f.updateNode(n, markDown)
@@ -103,7 +106,8 @@ func (f *Field) Do(ctx context.Context, s Step) error {
 			defer f.updateNode(n, markHealthy)
 		} else {
 			f.updateNode(n, func(p *nodeState) {
-				p.impaired, p.clockJumpedAhead = true, p.clockJumpedAhead || s.Offset > maxClockSkew
+				p.impaired = true
+				p.clockJumpedAhead = p.clockJumpedAhead || s.Offset > maxClockSkew
 			})
 		}
 		return setClockOffset(f.equipment.clockFiles[n.Name], s.Offset)
@@ -125,9 +129,11 @@ func (f *Field) applyLinkStep(s Step) error {
 		f.setDegraded(false)
 		return nil
 	}
+
 	if s.State.Rough() {
 		f.setDegraded(true)
 	}
+
 	for _, e := range s.Edges {
 		from, err := f.nodeByName(e.From)
 		if err != nil {
@@ -189,11 +195,14 @@ func (f *Field) Recover(ctx context.Context) error {
 		f.links.Heal()
 		f.setDegraded(false)
 	}
+
 	for _, n := range f.Members() {
 		if err := f.recoverNode(ctx, n); err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
 	}
+
+	// Wait only after all nodes have been started, because one may need the others to become ready.
 	for _, n := range f.Members() {
 		if err := n.Ready(ctx); err != nil {
 			return err
@@ -218,9 +227,11 @@ func (f *Field) recoverNode(ctx context.Context, n *cluster.Node) error {
 			return err
 		}
 	}
+
 	if !n.Running() {
 		return f.startNode(ctx, n)
 	}
+
 	for _, g := range []*cgroup{f.equipment.cpuGroups[n.Name], f.equipment.ioGroups[n.Name]} {
 		if g == nil {
 			continue
@@ -256,7 +267,8 @@ func setClockOffset(file string, offset time.Duration) error {
 func (f *Field) Releases(last, this string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.oldBinary, f.newBinary = last, this
+	f.oldBinary = last
+	f.newBinary = this
 	for _, p := range f.nodes {
 		p.old = p.member
 	}

@@ -36,6 +36,7 @@ func cgroupRoot(controller cgroupController) (dir string, isV2 bool, err error) 
 	if err != nil {
 		return "", false, err
 	}
+
 	unified := ""
 	for line := range strings.Lines(string(mounts)) {
 		fields := strings.Fields(line)
@@ -47,6 +48,8 @@ func cgroupRoot(controller cgroupController) (dir string, isV2 bool, err error) 
 			unified = fields[1]
 		}
 	}
+
+	// With v2, a child group has only the controllers that its parent enables.
 	if unified == "" {
 		return "", false, errors.New("no cgroup file system is mounted")
 	}
@@ -83,7 +86,9 @@ func currentCgroup(controller cgroupController, isV2 bool) (string, error) {
 	for line := range strings.Lines(string(raw)) {
 		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, path, _ := strings.Cut(rest, ":")
-		if isV2 && controllers == "" || !isV2 && slices.Contains(strings.Split(controllers, ","), controller.v1) {
+		isUnified := controllers == ""
+		hasController := slices.Contains(strings.Split(controllers, ","), controller.v1)
+		if isV2 && isUnified || !isV2 && hasController {
 			return path, nil
 		}
 	}
@@ -114,7 +119,8 @@ func (g *cgroup) limitIOPS(pid int, d *testDisk, ops int) error {
 
 // limitCPU limits a process to the given percentage of one CPU.
 func (g *cgroup) limitCPU(pid, percent int) error {
-	quota, period := (cpuPeriod * time.Duration(percent) / 100).Microseconds(), cpuPeriod.Microseconds()
+	quota := (cpuPeriod * time.Duration(percent) / 100).Microseconds()
+	period := cpuPeriod.Microseconds()
 	if g.isV2 {
 		return g.configureAndAdd(pid, map[string]string{"cpu.max": fmt.Sprintf("%d %d", quota, period)})
 	}

@@ -44,6 +44,7 @@ func newLoopDisk(ctx context.Context, mountPoint string) (*testDisk, error) {
 	if err := os.MkdirAll(mountPoint, 0o700); err != nil {
 		return nil, err
 	}
+
 	d := &testDisk{mountPoint: mountPoint, image: mountPoint + ".0.img"}
 	f, err := os.Create(d.image)
 	if err != nil {
@@ -52,12 +53,14 @@ func newLoopDisk(ctx context.Context, mountPoint string) (*testDisk, error) {
 	if err := errors.Join(f.Truncate(diskBytes), f.Close()); err != nil {
 		return nil, err
 	}
+
 	if err := runTool(ctx, "mkfs.ext4", "-q", "-F", "-m", "0", d.image); err != nil {
 		return nil, err
 	}
 	if err := d.mount(ctx); err != nil {
 		return nil, err
 	}
+
 	// Remove what mkfs created, because a new store requires an empty directory.
 	return d, os.RemoveAll(filepath.Join(mountPoint, "lost+found"))
 }
@@ -113,7 +116,8 @@ func (d *testDisk) restore(ctx context.Context, image string) error {
 		return err
 	}
 	old := d.image
-	d.image, d.generation = image, d.generation+1
+	d.image = image
+	d.generation = d.generation + 1
 	return errors.Join(d.mount(ctx), os.Remove(old))
 }
 

@@ -51,6 +51,7 @@ func (e *Equipment) prepareNode(ctx context.Context, name string, needs map[Abil
 	if e.disks[name] == nil {
 		delete(e.disks, name)
 	}
+
 	if err == nil && needs[CPUQuota] {
 		e.cpuGroups[name], err = newCgroup(cpuController, "henge-jepsen-"+e.Tag+"-"+name)
 	}
@@ -197,12 +198,16 @@ func (f *Field) Side(n *cluster.Node) int {
 	if !self.member || !self.up || !self.isHealthy() {
 		return 0
 	}
+
 	var side []*nodeState
 	for _, p := range f.nodes {
-		if p == self || p.member && p.up && p.isHealthy() && time.Since(p.updatedAt) >= reconnectDelay && f.isConnected(self, p) {
+		isSettled := p.member && p.up && p.isHealthy() && time.Since(p.updatedAt) >= reconnectDelay
+		if p == self || isSettled && f.isConnected(self, p) {
 			side = append(side, p)
 		}
 	}
+
+	// The side has a size only if its nodes are also connected to each other, which a ring or a bridge prevents.
 	for i, a := range side {
 		for _, b := range side[i+1:] {
 			if !f.isConnected(a, b) {

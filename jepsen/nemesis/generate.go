@@ -74,6 +74,8 @@ func Draw(seed uint64, names, nodes []string, spare string, length time.Duration
 		}
 		tracks[track] = append(tracks[track], n)
 	}
+
+	// The tracks cover the same period, so each starts with the original members, whatever the other has replaced.
 	for _, track := range tracks {
 		d.nodes = nodes
 		d.fillTrack(track, length)
@@ -86,6 +88,7 @@ func (d *planBuilder) fillTrack(track []nemesisSpec, length time.Duration) {
 	if len(track) == 0 {
 		return
 	}
+
 	var round []nemesisSpec
 	for at := d.randomDuration(maxInitialDelay/2, maxInitialDelay); at < length; at += d.randomDuration(minFaultGap, maxFaultGap) {
 		if len(round) == 0 {
@@ -135,7 +138,9 @@ func (d *planBuilder) addLinkFault(at, duration time.Duration, description strin
 // addNodeFault adds two steps for one node to the fault plan: the first injects a fault and the second ends it. It
 // returns the time of the second.
 func (d *planBuilder) addNodeFault(at, duration time.Duration, do, undo Step) time.Duration {
-	do.At, undo.At, undo.Node = at, at+duration, do.Node
+	do.At = at
+	undo.At = at + duration
+	undo.Node = do.Node
 	d.addStep(do)
 	d.addStep(undo)
 	return at + duration

@@ -63,7 +63,8 @@ func drawBridge(d *planBuilder, at, duration time.Duration) time.Duration {
 
 func drawOneWay(d *planBuilder, at, duration time.Duration) time.Duration {
 	o := d.shuffledNodes()
-	shape, description := link.OneWay(o, o[0]), d.nodeNames(o[:1])+" receives no packets"
+	shape := link.OneWay(o, o[0])
+	description := d.nodeNames(o[:1]) + " receives no packets"
 	if d.rand.IntN(2) == 0 {
 		description = "no packets arrive from " + d.nodeNames(o[:1])
 		for i := range shape {
@@ -141,9 +142,11 @@ var (
 // the second step.
 func onRandomNode(do, undo Step) func(d *planBuilder, at, duration time.Duration) time.Duration {
 	return func(d *planBuilder, at, duration time.Duration) time.Duration {
-		do, undo := do, undo
+		do := do
+		undo := undo
 		do.Node = d.randomNode()
-		do.Words, undo.Words = strings.ReplaceAll(do.Words, "NODE", do.Node), strings.ReplaceAll(undo.Words, "NODE", do.Node)
+		do.Words = strings.ReplaceAll(do.Words, "NODE", do.Node)
+		undo.Words = strings.ReplaceAll(undo.Words, "NODE", do.Node)
 		return d.addNodeFault(at, duration, do, undo)
 	}
 }
@@ -164,9 +167,12 @@ func drawReplace(d *planBuilder, at, duration time.Duration) time.Duration {
 		return drawKill(d, at, duration)
 	}
 	i := d.rand.IntN(len(d.nodes))
-	n, with := d.nodes[i], d.spare
+	n := d.nodes[i]
+	with := d.spare
 	d.addStep(Step{At: at, Do: Swap, Node: n, With: with, Words: with + " replaces " + n + ", which is killed permanently"})
-	d.spare, d.replacedAt, d.nodesAfterReplace = "", at, slices.Clone(d.nodes)
+	d.spare = ""
+	d.replacedAt = at
+	d.nodesAfterReplace = slices.Clone(d.nodes)
 	d.nodesAfterReplace[i] = with
 	return at + duration
 }

@@ -77,6 +77,7 @@ func (p Plan) Check(nodes []string) error {
 		if _, known := abilityByKind[s.Do]; !known {
 			errs = append(errs, fmt.Errorf("step %d: unknown kind %q", i, s.Do))
 		}
+
 		named := []string{s.Node}
 		if s.isNetworkStep() {
 			named = nil
@@ -136,18 +137,22 @@ func (p Plan) Upgraded(nodes []string, length time.Duration) Plan {
 	for _, n := range nodes {
 		pending = append(pending, Step{Node: n})
 	}
+
 	for _, at := range p.upgradeSlots(length) {
 		if len(pending) == 0 {
 			break
 		}
 		s := pending[0]
 		pending = pending[1:]
-		s.At, s.Do, s.Words = at, Release, s.Node+" is upgraded"
+		s.At = at
+		s.Do = Release
+		s.Words = s.Node + " is upgraded"
 		if s.Old {
 			s.Words = s.Node + " is rolled back to the previous release"
 		}
 		p = append(p, s)
 	}
+
 	slices.SortStableFunc(p, func(a, b Step) int { return cmp.Compare(a.At, b.At) })
 	return p
 }
@@ -161,6 +166,7 @@ func (p Plan) upgradeSlots(length time.Duration) (slots []time.Duration) {
 			slots = append(slots, at)
 		}
 	}
+
 	for _, s := range p {
 		if s.isNetworkStep() || s.Do == Swap {
 			continue

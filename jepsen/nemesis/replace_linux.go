@@ -25,13 +25,18 @@ func (f *Field) replaceNode(ctx context.Context, n *cluster.Node, with string) e
 	if f.spare == nil || f.spare.Name != with || f.spare.Running() {
 		return fmt.Errorf("%s is not an unused spare node", with)
 	}
-	f.updateNode(n, func(p *nodeState) { p.up, p.member = false, false })
+
+	f.updateNode(n, func(p *nodeState) {
+		p.up = false
+		p.member = false
+	})
 	if err := n.Kill(); err != nil {
 		return err
 	}
 	if err := f.spare.Launch(ctx); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, layoutChangeTimeout)
 	defer cancel()
 	step := request.LayoutStep{Verb: ring.VerbReplace, Node: n.Name, With: with, Expel: true}
@@ -39,6 +44,8 @@ func (f *Field) replaceNode(ctx context.Context, n *cluster.Node, with string) e
 	if err != nil {
 		return err
 	}
+
+	// The rebalance is complete once no change is in progress and the layout has the new node instead of the old one.
 	err = f.retryOnMembers(ctx, func(ctx context.Context, c *client.Client) (bool, error) {
 		layout, err := c.Layout(ctx)
 		return err == nil && layout.Change == nil && layoutHasNode(layout, with) && !layoutHasNode(layout, n.Name), err
@@ -46,10 +53,14 @@ func (f *Field) replaceNode(ctx context.Context, n *cluster.Node, with string) e
 	if err != nil {
 		return err
 	}
+
 	if err := f.spare.Ready(ctx); err != nil {
 		return err
 	}
-	f.updateNode(f.spare, func(p *nodeState) { p.member, p.up = true, true })
+	f.updateNode(f.spare, func(p *nodeState) {
+		p.member = true
+		p.up = true
+	})
 	return nil
 }
 

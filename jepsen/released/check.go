@@ -23,11 +23,14 @@ func Check(t testing.TB, list string, current []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	// Only a release may create a list.
 	raw, err := os.ReadFile(path)
 	if err != nil && (!*release || !errors.Is(err, os.ErrNotExist)) {
 		t.Fatal(err)
 	}
 	listed := strings.Split(strings.TrimSpace(string(raw)), "\n")
+
 	if *release {
 		all := slices.Concat(listed, current)
 		slices.Sort(all)
@@ -37,6 +40,7 @@ func Check(t testing.TB, list string, current []string) {
 		}
 		return
 	}
+
 	for _, line := range Missing(listed, current) {
 		t.Errorf("released interface was removed or changed: %s", line)
 	}

@@ -40,7 +40,8 @@ func renderPlots(run evidence.Run) (list []plot) {
 
 // faultBands returns one shaded band per fault, in the same order, coloured by kind.
 func faultBands(faults []evidence.Fault) []chart.Band {
-	list, colours := make([]chart.Band, len(faults)), make(map[string]string)
+	list := make([]chart.Band, len(faults))
+	colours := make(map[string]string)
 	for i, f := range faults {
 		if colours[f.Kind] == "" {
 			colours[f.Kind] = chart.Colour(len(colours) + 3) // skip the palette's first three colours, which the plotted series use
@@ -58,7 +59,8 @@ func stepSeries(all []evidence.Series) (list []chart.Series, unit string) {
 			at := s.Times[i].Seconds() // draw a step: the previous sample's value holds until this sample's time
 			line.Points = append(line.Points, chart.Point{X: at, Y: s.Values[max(i-1, 0)]}, chart.Point{X: at, Y: s.Values[i]})
 		}
-		list, unit = append(list, line), s.Unit
+		list = append(list, line)
+		unit = s.Unit
 	}
 	return list, unit
 }
@@ -101,7 +103,8 @@ const maxPoints = 1500
 // latencySeries returns a scatter series for each function and completion type, evenly downsampled to maxPoints. The
 // marker shows the function and the colour shows the completion type.
 func (o completedOps) latencySeries() (list []chart.Series) {
-	named, kinds := groupBy(o.all, functionAndType), sortedKeys(groupBy(o.all, functionOf))
+	named := groupBy(o.all, functionAndType)
+	kinds := sortedKeys(groupBy(o.all, functionOf))
 	for _, outcome := range []struct {
 		end    history.Type
 		colour string

@@ -47,7 +47,8 @@ func buildResult(run evidence.Run) Result {
 	if len(run.Report) == 0 {
 		r.Verdict = checker.Unknown // no checker ran
 	}
-	descriptions, builder := checkerDescriptions(), newStoryBuilder(run)
+	descriptions := checkerDescriptions()
+	builder := newStoryBuilder(run)
 	for _, c := range run.Report {
 		p := Property{Checker: c.Checker, Claim: descriptions[c.Checker], Verdict: c.Valid, Meaning: describeVerdict(c), Anomalies: len(c.Anomalies), Stats: c.Stats}
 		if len(c.Anomalies) > 0 {
@@ -88,7 +89,9 @@ func renderPage(r Result, run evidence.Run) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	done, counters := make(map[string]int), make(map[string]bool)
+
+	done := make(map[string]int)
+	counters := make(map[string]bool)
 	for _, p := range run.History.Pairs() {
 		done[functionAndType(p)]++
 	}
@@ -99,6 +102,7 @@ func renderPage(r Result, run evidence.Run) ([]byte, error) {
 			}
 		}
 	}
+
 	var html bytes.Buffer
 	err = t.Execute(&html, struct {
 		Result

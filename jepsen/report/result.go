@@ -55,6 +55,7 @@ func Print(w io.Writer, r Result) error {
 	for _, p := range r.Properties {
 		fmt.Fprintf(&b, "  %-16s %-8s %s\n", p.Checker, p.Verdict, p.Meaning)
 	}
+
 	for _, p := range r.Properties {
 		if p.Story == nil {
 			continue
@@ -68,6 +69,7 @@ func Print(w io.Writer, r Result) error {
 			fmt.Fprintf(&b, " %s %10s  %s\n", mark, formatSeconds(row.T), row.Text)
 		}
 	}
+
 	for _, name := range r.Skipped {
 		fmt.Fprintf(&b, "\nskipped: %s\n", name)
 	}
@@ -130,6 +132,7 @@ func describeVerdict(r checker.Result) string {
 		return "inconclusive: " + r.Reason
 	case checker.Valid:
 	}
+
 	switch {
 	case sumStats(r) == 0:
 		return "holds vacuously: this run did not exercise it"

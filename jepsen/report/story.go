@@ -32,7 +32,8 @@ type storyBuilder struct {
 func newStoryBuilder(run evidence.Run) *storyBuilder {
 	sb := &storyBuilder{run: run, pairs: run.History.Pairs(), pairByOp: make(map[int]int), explainedBy: make(map[int]string)}
 	for i, p := range sb.pairs {
-		sb.pairByOp[p.Invoke.Index], sb.pairByOp[p.End.Index] = i, i
+		sb.pairByOp[p.Invoke.Index] = i
+		sb.pairByOp[p.End.Index] = i
 	}
 	return sb
 }
@@ -44,6 +45,7 @@ func (sb *storyBuilder) buildStory(c checker.Result) *Story {
 	if first.Key != "" {
 		s.Headline = fmt.Sprintf("key %s/%s: %s", first.Bucket, first.Key, first.Text)
 	}
+
 	marked := make(map[int]bool)
 	var values []string // values returned by the anomaly's operations
 	for _, i := range first.Ops {
@@ -52,6 +54,8 @@ func (sb *storyBuilder) buildStory(c checker.Result) *Story {
 			values = append(values, sb.pairs[at].End.Values...)
 		}
 	}
+
+	// Several checkers often report the same operation, which is explained only once.
 	shown := maps.Clone(marked)
 	if subject, ok := sb.subjectPair(marked); ok {
 		if earlier := sb.explainedBy[subject]; earlier != "" {
@@ -63,6 +67,7 @@ func (sb *storyBuilder) buildStory(c checker.Result) *Story {
 			shown[at] = true
 		}
 	}
+
 	sb.addOperationRows(s, shown, marked)
 	sb.addFaultRows(s)
 	return s
@@ -100,6 +105,7 @@ func (sb *storyBuilder) relatedPairs(subject int, values []string) (list []int) 
 		}
 	}
 	slices.SortStableFunc(onKey, func(a, b int) int { return cmp.Compare(sb.pairs[a].End.Index, sb.pairs[b].End.Index) })
+
 	addWrites := func(limit int, match func(history.Pair) bool) {
 		var found []int
 		for _, at := range onKey {
@@ -109,8 +115,11 @@ func (sb *storyBuilder) relatedPairs(subject int, values []string) (list []int) 
 		}
 		list = append(list, found[max(0, len(found)-limit):]...)
 	}
+
 	addWrites(maxPrecedingWrites, func(p history.Pair) bool { return p.End.Type == history.OK && p.End.T < o.Invoke.T })
 	addWrites(maxConcurrentWrites, func(p history.Pair) bool { return slices.Contains(values, p.Invoke.Value) })
+
+	// The operation itself counts as a change, so that the writes concurrent with it are included.
 	changes := []visibilityChange{{subject, subject}}
 	if o.Invoke.Writes() {
 		changes = append(changes, sb.visibilityChanges(subject, onKey)...)
@@ -131,7 +140,10 @@ type visibilityChange struct{ last, first int }
 // from, the responses to reads and writes.
 func (sb *storyBuilder) visibilityChanges(subject int, onKey []int) (list []visibilityChange) {
 	w := sb.pairs[subject].Invoke
-	last, shown, begun := subject, false, false
+	last := subject
+	shown := false
+	begun := false
+
 	for _, at := range onKey {
 		p := sb.pairs[at]
 		acknowledged := at == subject && p.End.Type == history.OK && w.F == history.Put
@@ -145,7 +157,9 @@ func (sb *storyBuilder) visibilityChanges(subject int, onKey []int) (list []visi
 		} else if !begun && !shows && at != subject {
 			continue // no response has shown the written value yet
 		}
-		last, shown, begun = at, shows, begun || shows
+		last = at
+		shown = shows
+		begun = begun || shows
 	}
 	return list
 }
@@ -173,6 +187,7 @@ func (sb *storyBuilder) addFaultRows(s *Story) {
 	if len(s.Rows) == 0 {
 		return
 	}
+
 	var rows []Row
 	for _, f := range sb.run.Faults {
 		if f.From >= s.from && f.From <= s.to {
@@ -182,6 +197,7 @@ func (sb *storyBuilder) addFaultRows(s *Story) {
 			rows = append(rows, Row{T: f.To, Text: "ended: " + f.Text, Fault: true, Index: -1})
 		}
 	}
+
 	slices.SortStableFunc(rows, byTime)
 	if more := len(rows) - maxFaultRows; more > 0 {
 		rows = rows[more:]
@@ -215,6 +231,7 @@ func describeOperation(p history.Pair) string {
 		}
 		fmt.Fprintf(&b, "client %d %s%s at %s", o.Process, what, strict, o.Node)
 	}
+
 	switch {
 	case o.Blind:
 		b.WriteString(", without a context")
@@ -229,6 +246,7 @@ func describeOperation(p history.Pair) string {
 	if o.Detail != "" {
 		fmt.Fprintf(&b, " (%s)", o.Detail)
 	}
+
 	b.WriteString("; ")
 	b.WriteString(describeCompletion(p))
 	if len(p.End.Parts) > 0 {

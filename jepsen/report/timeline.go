@@ -60,17 +60,22 @@ func newTimeline(run evidence.Run, s *Story) *timeline {
 	}
 	margin := max((s.to-s.from)/10, 20*time.Millisecond)
 	t := &timeline{Width: timelineWidth, Left: laneLabel, from: max(s.from-margin, 0), to: s.to + margin}
+
 	var pairs []history.Pair
 	clients := make(map[int]bool)
 	for _, p := range run.History.Pairs() {
-		if p.Invoke.Bucket == s.bucket && p.Invoke.Key == s.key && p.End.T >= t.from && p.Invoke.T <= t.to {
+		isOnKey := p.Invoke.Bucket == s.bucket && p.Invoke.Key == s.key
+		if isOnKey && p.End.T >= t.from && p.Invoke.T <= t.to {
 			pairs = append(pairs, p)
 			clients[p.Invoke.Process] = true
 		}
 	}
+
+	// Create the lanes first, so that they are ordered by client and not by first operation.
 	for _, process := range sortedKeys(clients) {
 		t.laneY(clientName(process))
 	}
+
 	for _, p := range pairs {
 		marked := slices.ContainsFunc(s.Rows, func(r Row) bool { return r.Marked && r.Index == p.Invoke.Index })
 		if !marked && len(t.Bars) >= maxBars {
@@ -78,13 +83,17 @@ func newTimeline(run evidence.Run, s *Story) *timeline {
 			continue
 		}
 		b := t.newBar(p.Invoke.T, p.End.T, t.laneY(clientName(p.Invoke.Process)))
-		b.Class, b.Text, b.Marked = string(p.End.Type), formatSeconds(p.Invoke.T)+" "+describeOperation(p), marked
+		b.Class = string(p.End.Type)
+		b.Text = formatSeconds(p.Invoke.T) + " " + describeOperation(p)
+		b.Marked = marked
 		if marked {
 			b.Label = string(p.Invoke.F) + " " + p.Invoke.Value
 		}
 		t.Bars = append(t.Bars, b)
 	}
+
 	t.addFaults(run.Faults)
+
 	for i := range 7 {
 		at := t.from + (t.to-t.from)*time.Duration(i)/6
 		t.Ticks = append(t.Ticks, axisTick{t.timeToX(at), fmt.Sprintf("%.3f s", at.Seconds())})
@@ -123,7 +132,9 @@ func (t *timeline) addFaults(faults []evidence.Fault) {
 		}
 		for _, node := range f.Nodes {
 			b := t.newBar(f.From, f.To, t.laneY("node "+node))
-			b.Class, b.Text, b.Label = "degraded", f.Text, f.Kind
+			b.Class = "degraded"
+			b.Text = f.Text
+			b.Label = f.Kind
 			if f.Down {
 				b.Class = "down"
 			}
@@ -131,9 +142,12 @@ func (t *timeline) addFaults(faults []evidence.Fault) {
 		}
 		t.Bands = append(t.Bands, timelineBar{X: t.timeToX(f.From), W: max(t.timeToX(f.To)-t.timeToX(f.From), 1), Colour: colours[i].Colour, Text: f.Text})
 	}
+
+	// The height of the bands is known only now, because the faults may have added lanes.
 	t.Bottom = headerHeight + len(t.Lanes)*laneHeight
 	t.Height = t.Bottom + 20
 	for i := range t.Bands {
-		t.Bands[i].Y, t.Bands[i].H = headerHeight, t.Bottom-headerHeight
+		t.Bands[i].Y = headerHeight
+		t.Bands[i].H = t.Bottom - headerHeight
 	}
 }

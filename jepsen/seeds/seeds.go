@@ -158,7 +158,8 @@ func parseSeeds(text string) ([]uint64, error) {
 	var seeds []uint64
 	for line := range strings.Lines(text) {
 		word, _, _ := strings.Cut(line, "#")
-		if word = strings.TrimSpace(word); word == "" {
+		word = strings.TrimSpace(word)
+		if word == "" {
 			continue
 		}
 		seed, err := strconv.ParseUint(word, 10, 64)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +31,7 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 	if err := plan.Write(&raw); err != nil {
 		return evidence.Run{}, err
 	}
+
 	h := t.world.History.History()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -45,9 +47,15 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 		Faults: faultIntervals(t.steps, t.healedAt), Events: t.events, Counters: t.finalMetrics, Series: t.hintSeries, Dumps: t.dumps,
 		History: h, Plan: raw.Bytes(), Logs: make(map[string][]byte),
 	}
+
 	for _, f := range t.host {
-		r.Facts["machine: "+string(f.Ability)] = map[bool]string{true: "yes: ", false: "no: "}[f.Able] + f.Why
+		answer := "no: "
+		if f.Able {
+			answer = "yes: "
+		}
+		r.Facts["machine: "+string(f.Ability)] = answer + f.Why
 	}
+
 	for _, remote := range t.testbed.remotes {
 		log, err := os.ReadFile(remote.node.Log)
 		if errors.Is(err, os.ErrNotExist) {
@@ -100,9 +108,11 @@ func faultIntervals(steps []executedStep, end time.Duration) (list []evidence.Fa
 				ended = true
 			}
 		}
-		if ended || s.Do == nemesis.Heal || s.Do == nemesis.Start || s.Do == nemesis.Resume || s.Do == nemesis.Room {
+		startsNoFault := slices.Contains([]nemesis.Kind{nemesis.Heal, nemesis.Start, nemesis.Resume, nemesis.Room}, s.Do)
+		if ended || startsNoFault {
 			continue
 		}
+
 		f := evidence.Fault{Kind: string(s.Do), Text: s.Words, From: s.at, To: end}
 		if s.Node != "" {
 			f.Nodes = []string{s.Node}

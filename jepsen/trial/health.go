@@ -100,7 +100,8 @@ func (t *testRun) measureIdleUsage(ctx context.Context) (used []checker.Gauge, e
 	if !sleep(ctx, idleDelay) {
 		return nil, context.Cause(ctx)
 	}
-	if t.finalMetrics, err = t.scrapeMetrics(ctx); err != nil {
+	t.finalMetrics, err = t.scrapeMetrics(ctx)
+	if err != nil {
 		return nil, err
 	}
 	for _, n := range t.testbed.field.Members() {

@@ -21,14 +21,16 @@ const lockScript = `echo $HENGE_LOCK_TOKEN >>"$0"; sleep 0.2; echo $HENGE_LOCK_T
 
 // runLocks runs "henge lock" in a loop on every node until load is done, and checks the tokens that the commands wrote.
 func (t *testRun) runLocks(ctx, load context.Context) (checker.Result, error) {
-	file, errs := filepath.Join(t.opts.Dir, "lock-tokens"), make([]error, t.opts.Nodes)
+	file := filepath.Join(t.opts.Dir, "lock-tokens")
+	errs := make([]error, t.opts.Nodes)
 	var contenders sync.WaitGroup
 	for i, r := range t.testbed.remotes[:t.opts.Nodes] {
 		contenders.Go(func() {
 			for errs[i] == nil && sleep(load, 500*time.Millisecond) {
 				cmd := t.testbed.cluster.Command(ctx, "lock", "job", "-u", r.node.URL, "--pinned", "--ttl=3s", "--wait=5s", "--", "sh", "-c", lockScript, file)
 				cmd.Path = t.testbed.binary // the nodes may start with an older release
-				if errs[i] = t.testbed.network.Start(i, cmd); errs[i] == nil {
+				errs[i] = t.testbed.network.Start(i, cmd)
+				if errs[i] == nil {
 					_ = cmd.Wait() // failures are expected during faults
 					t.world.Saw(fmt.Sprint("henge lock exited with ", cmd.ProcessState.ExitCode()), 1)
 				}
@@ -36,6 +38,7 @@ func (t *testRun) runLocks(ctx, load context.Context) (checker.Result, error) {
 		})
 	}
 	contenders.Wait()
+
 	tokens, err := os.ReadFile(file)
 	return checkLockTokens(strings.Fields(string(tokens))), errors.Join(errors.Join(errs...), err)
 }
@@ -46,8 +49,10 @@ func checkLockTokens(tokens []string) checker.Result {
 	var highest int64
 	for i, text := range tokens {
 		token, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || token < highest || i >= 2 && text == tokens[i-2] {
-			r.Valid, r.Anomalies = checker.Invalid, append(r.Anomalies, checker.Anomaly{Text: fmt.Sprintf("line %d has token %s after %d", i+1, text, highest)})
+		isRepeated := i >= 2 && text == tokens[i-2]
+		if err != nil || token < highest || isRepeated {
+			r.Valid = checker.Invalid
+			r.Anomalies = append(r.Anomalies, checker.Anomaly{Text: fmt.Sprintf("line %d has token %s after %d", i+1, text, highest)})
 		}
 		highest = max(highest, token)
 	}

@@ -51,7 +51,8 @@ func WorkloadWords(name string) string { return workloadsByName[name].descriptio
 
 // EnsureDefaults sets unset fields to their defaults.
 func (o *Options) EnsureDefaults() {
-	o.Nodes, o.Length = cmp.Or(o.Nodes, 5), cmp.Or(o.Length, time.Minute)
+	o.Nodes = cmp.Or(o.Nodes, 5)
+	o.Length = cmp.Or(o.Length, time.Minute)
 	o.Workload = cmp.Or(o.Workload, "causal")
 	if o.Progress == nil {
 		o.Progress = func(string) {}
@@ -73,6 +74,7 @@ func (o *Options) Validate() error {
 	if o.Length < time.Second || o.Length > time.Hour {
 		errs = append(errs, fmt.Errorf("run length %v: want 1s to 1h", o.Length))
 	}
+
 	if _, found := workloadsByName[o.Workload]; !found {
 		errs = append(errs, fmt.Errorf("unknown workload %q; choose from %s", o.Workload, strings.Join(Workloads(), ", ")))
 	}

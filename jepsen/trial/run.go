@@ -51,11 +51,13 @@ func Run(ctx context.Context, o Options) (out evidence.Run, err error) {
 	if err := o.Validate(); err != nil {
 		return evidence.Run{}, err
 	}
+
 	host := nemesis.Look(ctx, o.Dir)
 	supported, skipped, err := host.Choose(o.Nemeses)
 	if err != nil {
 		return evidence.Run{}, err
 	}
+
 	plan := o.Plan
 	names := nodeNames(o.Nodes + 1)
 	if plan == nil {
@@ -69,16 +71,22 @@ func Run(ctx context.Context, o Options) (out evidence.Run, err error) {
 	if err := plan.Check(names); err != nil {
 		return evidence.Run{}, err
 	}
+
 	t := &testRun{opts: o, host: host, load: o.workloadOptions(), events: make(map[string]int)}
 	t.startPhase("start")
-	if t.testbed, err = newTestbed(ctx, o, host, plan); err != nil {
+	t.testbed, err = newTestbed(ctx, o, host, plan)
+	if err != nil {
 		return evidence.Run{}, err
 	}
 	defer func() {
-		if err = errors.Join(err, t.testbed.close()); err == nil && out.Report.Valid() == checker.Valid {
+		// The nodes' data is kept unless the run passed.
+		err = errors.Join(err, t.testbed.close())
+		if err == nil && out.Report.Valid() == checker.Valid {
 			err = removeNodeDirs(o.Dir, names)
 		}
 	}()
+
+	// The evidence is saved even if the run fails, because its logs show why.
 	t.world = t.newWorld()
 	atEnd, err := t.run(ctx, plan)
 	out, saveErr := t.buildEvidence(atEnd, plan, skipped)
@@ -113,10 +121,13 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 	tasks.Go(func() { t.detectStalls(reporting) })
 	defer tasks.Wait()
 	defer stop()
+
 	var err error
-	if t.initialMetrics, err = t.scrapeMetrics(ctx); err != nil {
+	t.initialMetrics, err = t.scrapeMetrics(ctx)
+	if err != nil {
 		return nil, err
 	}
+
 	t.startPhase("load")
 	load, cancel := context.WithTimeout(ctx, t.opts.Length)
 	defer cancel()
@@ -129,6 +140,7 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 			cancel()
 		}
 	})
+
 	served := make(chan error, 1)
 	tasks.Go(func() { served <- t.world.Serve(ctx, load, t.load) })
 	var locks checker.Report
@@ -136,6 +148,7 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 		locks = make(checker.Report, 1)
 		locks[0], err = t.runLocks(ctx, load)
 	}
+
 	<-load.Done()
 	<-applied
 	if err := errors.Join(err, <-served, nemesisErr, context.Cause(ctx)); err != nil {
@@ -159,6 +172,7 @@ func (t *testRun) recordFault(s nemesis.Step) {
 // replicas and processes.
 func (t *testRun) recoverAndCheck(ctx context.Context) (checker.Report, error) {
 	t.startPhase("recover")
+	// Recover restarts the nodes that have exited, so they must be listed first.
 	exits := t.unexpectedExits()
 	if err := t.testbed.field.Recover(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
@@ -166,32 +180,38 @@ func (t *testRun) recoverAndCheck(ctx context.Context) (checker.Report, error) {
 	t.mu.Lock()
 	t.healedAt = t.world.Now()
 	t.mu.Unlock()
+
 	t.startPhase("drain")
 	pending, err := t.waitForHints(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	var members []workload.Node
 	for _, n := range t.testbed.field.Members() {
 		members = append(members, t.testbed.remotes[n.Index()])
 	}
 	t.startPhase("read")
+	// The first pass triggers read repair, after which the replicas must be identical.
 	t.world.ReadAll(ctx, t.load, "repair", members)
 	if !sleep(ctx, readRepairDelay) {
 		return nil, context.Cause(ctx)
 	}
 	t.dumps = t.world.Dump(ctx, t.load, members)
 	t.world.ReadAll(ctx, t.load, history.Final, members)
+
 	alive := checker.Result{Checker: "processes", Valid: checker.Valid, Stats: map[string]int{"nodes": len(t.testbed.remotes)}}
 	for _, text := range slices.Concat(exits, t.loggedPanics()) {
 		alive.Valid = checker.Invalid
 		alive.Anomalies = append(alive.Anomalies, checker.Anomaly{Text: text})
 	}
+
 	t.startPhase("rest")
 	used, err := t.measureIdleUsage(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	report := checker.Report{checker.Converged(t.dumps, pending), alive, checker.Baseline(used)}
 	if t.opts.Old != "" {
 		report = append(report, t.checkFormatLevel(ctx))
@@ -210,7 +230,8 @@ func (t *testRun) reportPeriodically(ctx context.Context) {
 
 func (t *testRun) startPhase(phase string) {
 	t.mu.Lock()
-	t.phase, t.phaseStart = phase, time.Now()
+	t.phase = phase
+	t.phaseStart = time.Now()
 	t.mu.Unlock()
 	t.reportProgress("")
 }

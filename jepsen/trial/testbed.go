@@ -42,26 +42,32 @@ func newTestbed(ctx context.Context, o Options, host nemesis.Findings, plan neme
 			s = nil
 		}
 	}()
+
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return s, err
 	}
 	if o.Binary == "" {
-		if o.Binary, err = cluster.Build(ctx, o.Dir); err != nil {
+		o.Binary, err = cluster.Build(ctx, o.Dir)
+		if err != nil {
 			return s, err
 		}
 	}
+
 	names := nodeNames(o.Nodes + 1)
 	network, links, err := s.setUpNetwork(ctx, o.Seed, host, len(names))
 	if err != nil {
 		return s, err
 	}
-	s.network, s.binary = network, o.Binary
+	s.network = network
+	s.binary = o.Binary
+
 	tag := strconv.FormatUint(rand.Uint64(), 36)
 	equipment, err := nemesis.Equip(ctx, o.Dir, tag, names, plan)
 	if err != nil {
 		return s, err
 	}
 	s.cleanups = append(s.cleanups, equipment.Close)
+
 	s.cluster, err = cluster.Start(ctx, cluster.Options{
 		Binary: cmp.Or(o.Old, o.Binary), Nodes: o.Nodes, Room: 1, Dir: o.Dir, Network: network,
 		Each: equipment.Args,
@@ -71,6 +77,8 @@ func newTestbed(ctx context.Context, o Options, host nemesis.Findings, plan neme
 		return s, err
 	}
 	s.cleanups = append(s.cleanups, s.cluster.Close)
+
+	// The spare joins late, so it runs the current version even if the others start with the previous release.
 	spare, err := s.cluster.Another()
 	if err != nil {
 		return s, err
@@ -80,12 +88,14 @@ func newTestbed(ctx context.Context, o Options, host nemesis.Findings, plan neme
 	if o.Old != "" {
 		s.field.Releases(o.Old, o.Binary)
 	}
+
 	for _, n := range append(slices.Clone(s.cluster.Nodes()), spare) {
 		r, err := newRemoteNode(s.field, n)
 		if err != nil {
 			return s, err
 		}
-		s.remotes, s.cleanups = append(s.remotes, r), append(s.cleanups, r.close)
+		s.remotes = append(s.remotes, r)
+		s.cleanups = append(s.cleanups, r.close)
 	}
 	return s, nil
 }

@@ -70,7 +70,8 @@ func (n *keyAllocator) allocate() (number int, ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if last := len(n.retry) - 1; last >= 0 {
-		number, n.retry = n.retry[last], n.retry[:last]
+		number = n.retry[last]
+		n.retry = n.retry[:last]
 		return number, true
 	}
 	if n.limit > 0 && n.next >= n.limit {

@@ -55,6 +55,7 @@ func (l Load) Validate() error {
 	if l.Size < 0 || l.Size > MaxSize {
 		problems = append(problems, fmt.Errorf("values of %d bytes: want 0 to %d", l.Size, MaxSize))
 	}
+
 	if l.Duration < 0 || l.Duration == 0 && !l.Workload.Fills() {
 		problems = append(problems, fmt.Errorf("invalid duration %s: want more than 0", l.Duration))
 	}
@@ -64,6 +65,7 @@ func (l Load) Validate() error {
 	if l.WarmUp < 0 {
 		problems = append(problems, fmt.Errorf("invalid warm-up %s: want 0 or more", l.WarmUp))
 	}
+
 	if l.Rate < 0 || l.Rate > maxRate {
 		problems = append(problems, fmt.Errorf("invalid rate %g per second: want 0 (closed loop) to %g", l.Rate, float64(maxRate)))
 	}

@@ -112,6 +112,7 @@ func (c *clientStats) recordResponse(op Op, elapsed time.Duration, err error, me
 	} else {
 		recordLatency(c.sample, elapsed)
 	}
+
 	if !measured {
 		return
 	}
@@ -158,12 +159,14 @@ const sampleInterval = time.Second
 func (r *loadRun) sampleLoop(done <-chan struct{}) Result {
 	ticker := time.NewTicker(sampleInterval)
 	defer ticker.Stop()
+	// The measurement begins with a snapshot, which is taken when the warm-up ends.
 	var warm <-chan time.Time
 	if r.WarmUp > 0 {
 		warm = time.After(time.Until(r.measureStart))
 	} else {
 		r.usage.takeSnapshot()
 	}
+
 	for {
 		select {
 		case now := <-ticker.C:
@@ -194,8 +197,12 @@ func (r *loadRun) takeSample(now time.Time) {
 	if took := now.Sub(r.lastSample); took > 0 {
 		s.Rate = float64(hist.TotalCount()) / took.Seconds()
 	}
+
 	at := func(percentile float64) float64 { return toMicros(time.Duration(hist.ValueAtPercentile(percentile))) }
-	s.P50, s.P99, s.Max = at(50), at(99), at(100)
+	s.P50 = at(50)
+	s.P99 = at(99)
+	s.Max = at(100)
+
 	r.lastSample = now
 	if !s.WarmUp {
 		r.samples = append(r.samples, s)

@@ -49,10 +49,13 @@ func Run(ctx context.Context, target Target, l Load) (Result, error) {
 	if l.Workload.Shares[Modify] > 0 && r.modifier == nil {
 		return Result{}, fmt.Errorf("workload %s: %w", l.Workload.Name, errNoModify)
 	}
+
 	var clients sync.WaitGroup
 	for i := range l.Clients {
 		clients.Go(func() { r.runClient(i, r.stats[i%len(r.stats)]) })
 	}
+
+	// Sampling continues until the last response has arrived.
 	done := make(chan struct{})
 	watched := make(chan Result, 1)
 	go func() { watched <- r.sampleLoop(done) }()
@@ -72,9 +75,12 @@ func newRun(ctx context.Context, target Target, l Load) *loadRun {
 	} else if l.Workload.Choice != Uniform {
 		r.zipf = newZipf(l.Keys)
 	}
+
+	// Clients share one set of statistics per CPU, which bounds both lock contention and the histograms' memory.
 	for range min(l.Clients, runtime.GOMAXPROCS(0)) {
 		r.stats = append(r.stats, newClientStats())
 	}
+
 	r.begin = time.Now()
 	r.lastSample = r.begin
 	r.measureStart = r.begin.Add(l.WarmUp)
@@ -142,6 +148,7 @@ func (w *worker) runOpenLoop() {
 	}
 	timer := newTimer(w.loadRun.ctx)
 	defer timer.close()
+
 	for {
 		due := w.begin.Add(time.Duration(float64(w.nextRequest.Add(1)-1) / w.Rate * float64(time.Second)))
 		if w.isPastDeadline(due) {
@@ -153,7 +160,8 @@ func (w *worker) runOpenLoop() {
 			}
 		} else if w.loadRun.ctx.Err() != nil {
 			return
-		} else if w.isPastDeadline(due.Add(-wait - drainTimeout)) {
+		} else if now := due.Add(-wait); w.isPastDeadline(now.Add(-drainTimeout)) {
+			// The backlog was not sent within drainTimeout of the end, so the rest of it is only counted.
 			w.unsent.Add(1)
 			continue
 		}
@@ -183,6 +191,7 @@ func (w *worker) sendOne(begun time.Time) (more bool) {
 		err = w.target.Put(w.ctx, Key(i), w.values.randomSlice(w.rng, w.Size))
 		w.allocator.complete(i, err)
 	}
+
 	w.stats.recordResponse(op, time.Since(begun), err, !begun.Before(w.measureStart), w.errorKind)
 	return true
 }
@@ -191,7 +200,9 @@ func (w *worker) sendOne(begun time.Time) (more bool) {
 func Fill(ctx context.Context, target Target, l Load) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	names, values := newKeyAllocator(0, l.Keys), newValueSource(l.Seed, l.Size)
+	names := newKeyAllocator(0, l.Keys)
+	values := newValueSource(l.Seed, l.Size)
+
 	var clients sync.WaitGroup
 	for i := range l.Clients {
 		clients.Go(func() {

@@ -61,8 +61,11 @@ func (u *usageTracker) summarize(took time.Duration, requests int64) (all []Usag
 		case u.first == nil:
 			use.Error = "the run ended before the measurement began"
 		default:
+
 			cpu := u.last[i].cpu - u.first[i].cpu
-			use.Resident, use.Peak, use.Cores = u.last[i].resident, u.last[i].peak, cpu.Seconds()/took.Seconds()
+			use.Resident = u.last[i].resident
+			use.Peak = u.last[i].peak
+			use.Cores = cpu.Seconds() / took.Seconds()
 			if requests > 0 {
 				use.CPU = toMicros(cpu) / float64(requests)
 			}

@@ -38,6 +38,8 @@ func ListenerPID(port int) (pid int, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("port %d: %w", port, err)
 	}
+
+	// The kernel's socket table has no PIDs, so search every process for a descriptor of one of the sockets.
 	all, err := procfs.AllProcs()
 	if err != nil {
 		return 0, fmt.Errorf("port %d: %w", port, err)
@@ -72,6 +74,7 @@ func listeningInodes(port int) (map[string]bool, error) {
 	if err != nil {
 		six = nil // the file does not exist without IPv6
 	}
+
 	inodes := make(map[string]bool)
 	for _, line := range append(four, six...) {
 		if line.St == listen && line.LocalPort == uint64(port) {

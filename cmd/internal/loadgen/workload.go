@@ -121,7 +121,8 @@ func (w Workload) Validate() error {
 func (w *Workload) pickOp(rng *rand.Rand) Op {
 	n := int(rng.Uint32N(100))
 	for op := range Modify {
-		if n -= w.Shares[op]; n < 0 {
+		n -= w.Shares[op]
+		if n < 0 {
 			return op
 		}
 	}

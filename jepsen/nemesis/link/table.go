@@ -55,10 +55,12 @@ func (t *Table) Nodes() int { return t.nodes }
 
 // Set changes the state of a link. It returns an error if the link or the state is invalid.
 func (t *Table) Set(p Pair, s State) error {
-	if p.From < 0 || p.To < 0 || p.From >= t.nodes || p.To >= t.nodes || p.From == p.To {
+	exists := func(node int) bool { return 0 <= node && node < t.nodes }
+	if !exists(p.From) || !exists(p.To) || p.From == p.To {
 		return fmt.Errorf("no link from %d to %d in a network of %d nodes", p.From, p.To, t.nodes)
 	}
-	if s.Delay < 0 || s.Jitter < 0 || s.Loss < 0 || s.Loss > 1 || s.Duplicate < 0 || s.Duplicate > 1 {
+	isOutOfRange := func(probability float64) bool { return probability < 0 || probability > 1 }
+	if min(s.Delay, s.Jitter) < 0 || isOutOfRange(s.Loss) || isOutOfRange(s.Duplicate) {
 		return fmt.Errorf("invalid link state %+v", s)
 	}
 	t.mu.Lock()
@@ -71,7 +73,8 @@ func (t *Table) setLocked(p Pair, s State) {
 	if t.states[p] == s {
 		return
 	}
-	t.states[p], t.since[p] = s, time.Now()
+	t.states[p] = s
+	t.since[p] = time.Now()
 }
 
 // Heal makes all links healthy.
@@ -100,7 +103,10 @@ func (t *Table) Fate(p Pair, datagram bool) []time.Duration {
 		return noDelay
 	}
 	rng := t.rngs[p.From*t.nodes+p.To]
-	if s.Cut || (s.Deaf && datagram) || (s.Loss > 0 && rng.Float64() < s.Loss) {
+	if s.Cut || s.Deaf && datagram {
+		return nil
+	}
+	if s.Loss > 0 && rng.Float64() < s.Loss {
 		return nil
 	}
 	copies := []time.Duration{randomDelay(s, rng)}

@@ -23,12 +23,15 @@ func newNamespace(addr net.IP) (*namespace, error) {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("create network namespace: %w", err)
 		}
+
+		// The open file keeps the namespace alive after this thread has exited.
 		file, err := os.Open("/proc/thread-self/ns/net")
 		if err != nil {
 			return err
 		}
 		n.file = file
-		if n.tap, err = openTAP(); err != nil {
+		n.tap, err = openTAP()
+		if err != nil {
 			return err
 		}
 		return configureInterfaces(addr)
@@ -105,6 +108,7 @@ func configureInterfaces(addr net.IP) error {
 		return err
 	}
 	defer unix.Close(fd) //nolint:errcheck // the socket is used only for ioctls
+
 	for _, step := range []struct {
 		request uint
 		ip      net.IP
@@ -120,6 +124,7 @@ func configureInterfaces(addr net.IP) error {
 			return fmt.Errorf("configure %s with address %s: %w", tapInterface, step.ip, err)
 		}
 	}
+
 	for _, device := range []string{loopbackInterface, tapInterface} {
 		ifreq, err := unix.NewIfreq(device)
 		if err == nil {

@@ -34,7 +34,8 @@ func New(table *link.Table) (*Network, error) {
 		if err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
-		n.namespaces, ports = append(n.namespaces, space), append(ports, space.tap)
+		n.namespaces = append(n.namespaces, space)
+		ports = append(ports, space.tap)
 	}
 	n.netSwitch = newSoftSwitch(table, ports)
 	return n, nil
