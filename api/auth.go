@@ -51,7 +51,8 @@ func (c *call) recordDenial(err error) error {
 	c.server.metrics.denied.WithLabelValues(string(d.Why)).Inc()
 	r := &c.server.denials
 	r.pending.Add(1)
-	now, last := time.Now().UnixNano(), r.lastLogged.Load()
+	now := time.Now().UnixNano()
+	last := r.lastLogged.Load()
 	if last == 0 || now-last >= int64(time.Second) {
 		if r.lastLogged.CompareAndSwap(last, now) {
 			c.writeAuditLog("request denied", slog.String("why", string(d.Why)), slog.String("right", string(d.Right)), slog.Int64("refusals", r.pending.Swap(0)))

@@ -22,6 +22,7 @@ func (c *call) handleBatch() int {
 	if err := readSingleHeader(c.r.Header, wire.Idempotency, &batchID); err != nil {
 		return c.fail(err)
 	}
+
 	body, release, err := c.readBody()
 	if err != nil {
 		return c.fail(err)
@@ -31,15 +32,19 @@ func (c *call) handleBatch() int {
 	if err != nil {
 		return c.fail(problem.Field("body", err))
 	}
+
 	rights := rightsFor(items)
 	if err := c.requireRights(rights...); err != nil {
 		return c.fail(err)
 	}
+
+	// Derive an operation ID for each write, so that a retried batch is applied only once.
 	for i := range items {
 		if writeOpts := &items[i].Write; writeOpts.OpID == "" && batchID != "" && items[i].Get == "" {
 			writeOpts.OpID = wire.BatchOperation(batchID, i)
 		}
 	}
+
 	params := &c.params
 	return c.runBatch(c.newStream(wire.NDJSON, rights...), keys, items, request.BatchOptions{
 		R: params.r, W: params.w, Strict: params.strict, Unsynced: params.unsynced, Timeout: params.timeout, Trace: c.traceparent,
@@ -79,18 +84,24 @@ func (c *call) runBatch(out *responseStream, keys request.BatchKeys, items []req
 			lines <- batchLine{wire.ResultOf(n, &items[n], r), reservation}
 		})
 	}()
+
 	out.writeHeader()
-	failed, disconnected := 0, false
+	failed := 0
+	disconnected := false
 	send := func(line wire.BatchResult, last bool) {
 		if disconnected {
 			return // the remaining items still run, but their results are dropped
 		}
+
+		// Flush early if no further result is ready, so that a finished item does not wait for a slow one.
 		err := out.records.Encode(line)
-		if err == nil && (last || out.buffer.Len() >= streamBufferSize || len(lines) == 0) {
+		isDue := last || out.buffer.Len() >= streamBufferSize || len(lines) == 0
+		if err == nil && isDue {
 			err = out.flush()
 		}
 		disconnected = err != nil
 	}
+
 	for line := range lines {
 		if p := line.result.Problem; p != nil {
 			p.Instance = c.traceID

@@ -30,15 +30,18 @@ func (c *call) readBody() (value []byte, release func(), err error) {
 	if length == 0 {
 		return []byte{}, releaseNothing, nil
 	}
+
 	read := c.readChunked
 	if length > 0 {
-		read, limit = c.readFixedLength, length
+		read = c.readFixedLength
+		limit = length
 	}
 	value, releaseBuffer, err := read(limit)
 	if err != nil {
 		return nil, releaseNothing, err
 	}
 	c.bodyRead = true
+
 	writeReservation := c.server.newReservation(c.server.storeBudget)
 	if err := writeReservation.Await(c.r.Context(), int64(len(value))); err != nil {
 		releaseBuffer()
@@ -72,8 +75,10 @@ func (c *call) readFixedLength(length int64) ([]byte, func(), error) {
 
 // readChunked reads a body of unknown length. It reserves memory before each growth of the buffer.
 func (c *call) readChunked(limit int64) ([]byte, func(), error) {
-	body, reservation := http.MaxBytesReader(c.w, c.r.Body, limit), c.server.newReservation(c.server.receiveBudget)
+	body := http.MaxBytesReader(c.w, c.r.Body, limit)
+	reservation := c.server.newReservation(c.server.receiveBudget)
 	value := []byte{}
+
 	for {
 		if len(value) == cap(value) {
 			size := max(2*int64(cap(value)), initialBodyBuffer)
@@ -84,6 +89,7 @@ func (c *call) readChunked(limit int64) ([]byte, func(), error) {
 			c.extendDeadlines(size)
 			value = append(make([]byte, 0, size), value...)
 		}
+
 		n, err := body.Read(value[len(value):cap(value)])
 		value = value[:len(value)+n]
 		if errors.Is(err, io.EOF) {

@@ -28,11 +28,14 @@ func (c *call) handleChanges(w Watcher) int {
 	if c.r.ContentLength != 0 {
 		return c.fail(problem.Field("body", fmt.Errorf("%w: a feed request cannot have a body", request.ErrBadParam)))
 	}
-	params, isSSE := &c.params, strings.Contains(c.r.Header.Get("Accept"), wire.EventStream)
+
+	params := &c.params
+	isSSE := strings.Contains(c.r.Header.Get("Accept"), wire.EventStream)
 	opts := request.ChangeOptions{Since: params.since, Prefix: params.prefix, Values: params.values, UntilNow: params.seen&paramWait != 0, Renewals: params.renewals}
 	if last := c.r.Header.Get(wire.LastEventID); last != "" {
 		opts.Since = last // a reconnecting EventSource repeats its original URL, whose cursor is stale
 	}
+
 	release, err := c.acquireStreamSlot((*Front).feedLimiter)
 	var feed request.Feed
 	if err == nil {
@@ -46,6 +49,7 @@ func (c *call) handleChanges(w Watcher) int {
 		return c.fail(blameParam("since", err))
 	}
 	defer feed.Close()
+
 	contentType := wire.NDJSON
 	if isSSE {
 		contentType = wire.EventStream
@@ -107,10 +111,12 @@ func (s *feedStream) run(limit int, longPoll bool, wait time.Duration) {
 			timeout = 0
 		}
 		if longPoll {
-			if timeout = min(timeout, time.Until(deadline)); s.count > 0 {
+			timeout = min(timeout, time.Until(deadline))
+			if s.count > 0 {
 				timeout = 0
 			}
 		}
+
 		changes, err := s.nextChanges(max(timeout, 0))
 		for _, change := range changes {
 			if s.writeEvent(change) != nil || limit > 0 && s.count == limit {
@@ -118,6 +124,7 @@ func (s *feedStream) run(limit int, longPoll bool, wait time.Duration) {
 				return
 			}
 		}
+
 		pollDone := longPoll && len(changes) == 0 && (s.count > 0 || !time.Now().Before(deadline))
 		if pollDone || err != nil && !errors.Is(err, request.ErrQuorum) { // keep the feed open after ErrQuorum, because more replicas may respond later
 			s.finish(s.feed.Cursor(), longPoll, err != nil)
@@ -126,6 +133,7 @@ func (s *feedStream) run(limit int, longPoll bool, wait time.Duration) {
 		if len(changes) == 0 {
 			s.writeHeartbeat()
 		}
+
 		if s.flush() != nil {
 			return // the client has disconnected or stopped reading
 		}
@@ -151,6 +159,7 @@ func (s *feedStream) nextChanges(timeout time.Duration) (changes []request.Event
 		defer close(done)
 		changes, err = s.feed.Next(ctx, timeout)
 	}()
+
 	ticker := time.NewTicker(s.heartbeatInterval() + timeout)
 	defer ticker.Stop()
 	for {
@@ -158,7 +167,11 @@ func (s *feedStream) nextChanges(timeout time.Duration) (changes []request.Event
 		case <-done:
 			return changes, err
 		case <-ticker.C:
-			s.buffer.WriteString(map[bool]string{true: ":\n\n", false: "\n"}[s.isSSE])
+			heartbeat := "\n"
+			if s.isSSE {
+				heartbeat = ":\n\n" // an SSE comment
+			}
+			s.buffer.WriteString(heartbeat)
 			if s.flush() != nil {
 				cancel()
 				<-done
@@ -174,7 +187,8 @@ func (s *feedStream) writeEvent(change request.Event) error {
 	event := wire.ChangeOf(change, s.withValues)
 	if s.isSSE {
 		fmt.Fprintf(&s.buffer, "id: %s\nevent: %s\ndata: ", event.Cursor, event.Event)
-		event.Event, event.Cursor = "", ""
+		event.Event = ""
+		event.Cursor = ""
 	}
 	if err := s.records.Encode(event); err != nil {
 		return fmt.Errorf("encode event: %w", err)

@@ -47,11 +47,13 @@ func (p *originPolicy) handleCORS(h http.Header, r *http.Request) (handled bool)
 	if !p.isAllowedHost(originHost(r)) {
 		return false
 	}
+
 	h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 	h.Set("Access-Control-Expose-Headers", "*")
 	if !isPreflight(r) {
 		return false
 	}
+
 	h.Set("Access-Control-Allow-Methods", "GET, HEAD, PUT, PATCH, POST, DELETE")
 	h.Set("Access-Control-Allow-Headers", "Authorization, *") // the wildcard does not cover Authorization
 	h.Set("Access-Control-Max-Age", "7200")
@@ -81,17 +83,21 @@ func (p *originPolicy) isAllowedHost(host string) bool {
 
 // check rejects a request from a web page that may not call the API.
 func (p *originPolicy) check(r *http.Request) error {
-	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
+	origin := r.Header.Get("Origin")
+	site := r.Header.Get("Sec-Fetch-Site")
 	if origin == "" && (site == "" || site == "none") {
 		return nil // not from a page: a program, or a URL typed into the address bar
 	}
+
 	from := originHost(r)
 	if p.isAllowedHost(from) {
 		return nil
 	}
+	// After DNS rebinding, a foreign page has the same origin as the node, so only the Host header reveals it.
 	if host := normalizeHost(r.Host); !p.isRebindSafe(host) {
 		return fmt.Errorf("%w: the page addressed the node as %q, which is not an IP address, localhost, a name in its certificate or one given with --web-host%s", problem.ErrOrigin, r.Host, webHostHint(cmp.Or(from, host)))
 	}
+
 	if isPreflight(r) || p.crossOrigin.Check(r) != nil {
 		if origin == "null" {
 			return fmt.Errorf("%w: the page comes from a file or a sandbox and has no host; serve it from a web server", problem.ErrOrigin)

@@ -21,6 +21,7 @@ func (c *call) handleDeleteRange() int {
 	if c.r.ContentLength != 0 {
 		return c.fail(problem.Field("body", fmt.Errorf("%w: a delete cannot have a body", request.ErrBadValue)))
 	}
+
 	p := &c.params
 	for param, value := range map[paramSet]string{paramPrefix: p.prefix, paramFrom: p.from, paramBefore: p.before} {
 		if p.prefix+p.from+p.before == "" || p.seen&param != 0 && value == "" { // an unset variable must not widen the range
@@ -30,6 +31,7 @@ func (c *call) handleDeleteRange() int {
 	if err := c.requireRights(access.List, access.Write); err != nil {
 		return c.fail(err)
 	}
+
 	opts := p.scanOptions()
 	opts.Limit = min(cmp.Or(opts.Limit, maxRangeDeletes), maxRangeDeletes)
 	n, err := kv.DeleteRange(c.r.Context(), callBucket{c}, opts)
@@ -58,6 +60,8 @@ func (b callBucket) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[r
 
 // Delete implements kv.ScanDeleter.
 func (b callBucket) Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error) {
-	o.W, o.Strict, o.Unsynced = b.params.w, b.params.strict, b.params.unsynced
+	o.W = b.params.w
+	o.Strict = b.params.strict
+	o.Unsynced = b.params.unsynced
 	return b.server.keys.Delete(ctx, b.route.bucket, key, o)
 }

@@ -17,6 +17,7 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 	if err != nil {
 		return opts, conds, err
 	}
+
 	params := &c.params
 	opts = request.WriteOptions{W: params.w, Strict: params.strict, Unsynced: params.unsynced, Timeout: timeout, Trace: c.traceparent}
 	if conds, err = parseWritePreconditions(c.r); err != nil {
@@ -25,9 +26,11 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 	if err := parseHengeHeaders(c.r.Header, &opts); err != nil {
 		return opts, conds, err
 	}
-	if opts.IfExpires, err = parseExpiryCondition(c.r.Header); err != nil {
+	opts.IfExpires, err = parseExpiryCondition(c.r.Header)
+	if err != nil {
 		return opts, conds, err
 	}
+
 	if err := readSingleHeader(c.r.Header, wire.Idempotency, &opts.OpID); err != nil {
 		return opts, conds, err
 	}
@@ -62,6 +65,7 @@ func parseHengeHeaders(h http.Header, opts *request.WriteOptions) error {
 		if !strings.HasPrefix(name, "Henge-") {
 			continue
 		}
+
 		meta, isMeta := strings.CutPrefix(name, wire.MetaPrefix)
 		switch {
 		case isMeta:
@@ -85,6 +89,7 @@ func parseHengeHeaders(h http.Header, opts *request.WriteOptions) error {
 			return problem.Field(name, fmt.Errorf("%w: unknown header", request.ErrBadValue))
 		}
 	}
+
 	if err := parseMetaHeader(h, opts); err != nil {
 		return problem.Field(wire.Meta, err)
 	}

@@ -93,7 +93,8 @@ func connLimitFor(files int) int {
 // from net/http go to log. The caller must call Serve, then Close, then Wait.
 func NewServer(h http.Handler, log *slog.Logger) *Front {
 	f := &Front{slots: make(chan struct{}, connLimitFor(openFileLimit())), idle: &idleConns{}, waitOnce: &sync.Once{}, tlsRequiredReply: httpsRequiredResponse}
-	f.feeds, f.listings = &streamLimiter{kind: "change feeds", divisor: 2}, &streamLimiter{kind: "key listings", divisor: 4}
+	f.feeds = &streamLimiter{kind: "change feeds", divisor: 2}
+	f.listings = &streamLimiter{kind: "key listings", divisor: 4}
 	f.drain = &drainContext{}
 	f.drain.Context, f.drain.begin = context.WithCancel(context.Background())
 	f.Server = &http.Server{
@@ -234,16 +235,19 @@ func (ll *limitListener) Accept() (net.Conn, error) {
 			}
 			return nil, err
 		}
+
 		if len(ll.front.slots) > cap(ll.front.slots)*3/4 {
 			ll.front.evictIdleConn()
 		}
 		if !reflect.ValueOf(conn).Comparable() { // wrap an unhashable connection, because idleConns uses connections as map keys
 			conn = &struct{ net.Conn }{conn}
 		}
+
 		_, isTCP := conn.(*net.TCPConn)
 		if ll.front.tlsSettings != nil {
 			conn = ll.front.tlsSettings.wrapConn(conn)
 		}
+		// Package quick takes only plain TCP sockets on which it can detect a hang-up.
 		if !ll.front.nonHTTP && (!isTCP || !canDetectHangup) {
 			return conn, nil
 		}
@@ -259,6 +263,7 @@ func (ll *limitListener) acquireSlot() bool {
 		return true
 	default:
 	}
+
 	ticker := time.NewTicker(minIdleBeforeEviction)
 	defer ticker.Stop()
 	for {

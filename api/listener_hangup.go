@@ -19,7 +19,8 @@ func ConnContext(ctx context.Context, conn net.Conn) context.Context {
 	l := &hangupDetector{}
 	if socket, ok := conn.(syscall.Conn); ok {
 		if raw, err := socket.SyscallConn(); err == nil {
-			l.raw, l.probeFunc = raw, l.probe
+			l.raw = raw
+			l.probeFunc = l.probe
 		}
 	}
 	return request.WithConnection(ctx, l.hungUp)

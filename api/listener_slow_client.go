@@ -21,7 +21,8 @@ func (c *call) extendDeadlines(length int64) {
 	if needed <= readTimeout {
 		return
 	}
-	now, conn := time.Now(), http.NewResponseController(c.w)
+	now := time.Now()
+	conn := http.NewResponseController(c.w)
 	_ = conn.SetReadDeadline(now.Add(needed)) // fails only if the writer does not support deadlines
 	_ = conn.SetWriteDeadline(now.Add(needed + writeTimeout))
 }
@@ -69,10 +70,14 @@ func (c *call) sendBodyTo(w io.Writer, body []byte) (err error) {
 		_, err = w.Write(body)
 		return err
 	}
+
 	var sent atomic.Int64 // bytes written to the client; monitorReader makes it negative if the client is too slow
 	var monitor sync.WaitGroup
-	conn, done := http.NewResponseController(c.w), make(chan struct{})
+	conn := http.NewResponseController(c.w)
+	done := make(chan struct{})
 	monitor.Go(func() { c.monitorReader(&sent, done) })
+
+	// Send in pieces, so that each gets a new deadline and the monitor sees the progress.
 	for len(body) > 0 && err == nil {
 		_ = conn.SetWriteDeadline(time.Now().Add(writeTimeout)) // fails only if the writer does not support deadlines
 		if sent.Load() < 0 {
@@ -84,6 +89,7 @@ func (c *call) sendBodyTo(w io.Writer, body []byte) (err error) {
 		sent.Add(int64(n))
 		body = body[n:]
 	}
+
 	close(done)
 	monitor.Wait()
 	return err
@@ -94,17 +100,23 @@ func (c *call) sendBodyTo(w io.Writer, body []byte) (err error) {
 func (c *call) monitorReader(sent *atomic.Int64, done <-chan struct{}) {
 	ticker := time.NewTicker(rateCheckInterval)
 	defer ticker.Stop()
-	for prevSent, prevShortages := int64(0), c.server.sendBudget.Shortages(); ; {
+
+	var prevSent int64
+	prevShortages := c.server.sendBudget.Shortages()
+	for {
 		select {
 		case <-done:
 			return
 		case <-ticker.C:
 		}
-		totalSent, shortages := sent.Load(), c.server.sendBudget.Shortages()
+
+		totalSent := sent.Load()
+		shortages := c.server.sendBudget.Shortages()
 		if shortages > prevShortages && totalSent-prevSent < minTransferRate*int64(rateCheckInterval/time.Second) {
 			sent.Store(math.MinInt64)                                        // stops sendBodyTo from renewing the deadline
 			_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now()) // fails only if the writer does not support deadlines
 		}
-		prevSent, prevShortages = totalSent, shortages
+		prevSent = totalSent
+		prevShortages = shortages
 	}
 }

@@ -81,6 +81,7 @@ func (c *autoTLSConn) negotiate() error {
 		}
 		return c.rejectPlaintext()
 	}
+
 	timer := time.AfterFunc(handshakeTimeout, func() { _ = c.Conn.Close() })
 	defer timer.Stop()
 	t := tls.Server(&c.peeked, c.settings.config)

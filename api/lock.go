@@ -22,7 +22,10 @@ func (c *call) handleLock() int {
 	}{c.params.holder, lock.DefaultTTL.String(), c.params.token}
 	err := cmp.Or(c.requireRight(access.Read), c.decodeJSONBody(&body))
 	ttl, ttlErr := humanize.ParseDuration(body.TTL)
-	switch l, ctx := c.lockOf(body.Holder, ttl), c.r.Context(); {
+
+	l := c.lockOf(body.Holder, ttl)
+	ctx := c.r.Context()
+	switch {
 	case err != nil:
 		return c.fail(err)
 	case ttlErr != nil:
@@ -42,7 +45,8 @@ func (c *call) handleLock() int {
 
 // lockOf returns the lock in the request's path. It uses the cluster time if the server's Keys provide it.
 func (c *call) lockOf(holder string, ttl time.Duration) lock.Lock {
-	keys, bucket := c.server.keys, c.route.bucket
+	keys := c.server.keys
+	bucket := c.route.bucket
 	l := lock.Lock{Name: c.route.key, Holder: holder, TTL: ttl, Now: time.Now}
 	if cluster, ok := keys.(interface{ Now() time.Time }); ok {
 		l.Now = cluster.Now

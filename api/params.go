@@ -96,6 +96,7 @@ func parseQuery(query string, allowed paramSet, method string) (queryParams, err
 		if pair == "" {
 			continue
 		}
+
 		escapedName, escapedValue, _ := strings.Cut(pair, "=")
 		name, err := url.QueryUnescape(escapedName)
 		if err != nil {
@@ -165,7 +166,8 @@ func (p *queryParams) parseValue(param paramSet, value string) (err error) {
 	case paramProgress:
 		p.progress, err = parseBool(value)
 	case paramGeneration:
-		if p.generation, err = strconv.ParseUint(value, 10, 64); err != nil || p.generation == 0 {
+		p.generation, err = strconv.ParseUint(value, 10, 64)
+		if err != nil || p.generation == 0 {
 			err = fmt.Errorf("invalid generation %q: want a positive integer", value)
 		}
 	default:
@@ -226,7 +228,8 @@ func parseBool(s string) (bool, error) {
 func parseTimeout(s string) (time.Duration, error) {
 	d, err := humanize.ParseDuration(s)
 	if ms, numeric := strconv.ParseUint(s, 10, 32); numeric == nil {
-		d, err = time.Duration(ms)*time.Millisecond, nil
+		d = time.Duration(ms) * time.Millisecond
+		err = nil
 	}
 	if err != nil || d < time.Millisecond || d > request.MaxTimeout {
 		return 0, fmt.Errorf("%q is not a timeout from 1ms to %v: write 250ms, or a number of milliseconds", s, request.MaxTimeout)

@@ -133,10 +133,12 @@ func parseETags(lines []string, acceptWeak bool) etagList {
 	items := 0
 	for rest := strings.Join(lines, ","); rest != ""; {
 		var item string
-		if item, rest = cutItem(rest); item == "" {
+		item, rest = cutItem(rest)
+		if item == "" {
 			continue // HTTP lists may contain empty items
 		}
 		items++
+
 		opaque, weak := strings.CutPrefix(item, "W/")
 		tag, quoted := wire.Unquote(opaque)
 		switch {
@@ -144,10 +146,13 @@ func parseETags(lines []string, acceptWeak bool) etagList {
 			list.wildcard = true
 		case !quoted:
 			list.malformed = true
-		case (!weak || acceptWeak) && tag != "" && tag != "*" && isVisibleASCII(tag):
+		case weak && !acceptWeak:
+		case tag != "" && tag != "*" && isVisibleASCII(tag):
 			list.tags = append(list.tags, tag)
 		}
 	}
+
+	// A list must have an item, and * must be its only one (RFC 9110, section 13.1).
 	list.malformed = list.malformed || list.present && items == 0 || list.wildcard && items > 1
 	return list
 }
@@ -205,7 +210,9 @@ func (c *call) conditionalWrite(conds preconditions, opts request.WriteOptions, 
 	if !conds.match.present && !conds.noneMatch.present && conds.unmodifiedSince.IsZero() {
 		return write(opts)
 	}
-	header, reason := conds.firstHeader(), ""
+
+	header := conds.firstHeader()
+	reason := ""
 	if !conds.applyIfSimple(&opts) {
 		value, err := c.readBeforeWrite(&opts)
 		if err != nil {
@@ -215,14 +222,18 @@ func (c *call) conditionalWrite(conds preconditions, opts request.WriteOptions, 
 		modified := lastModified(value.Siblings...)
 		switch unmet := conds.firstUnmet(value.ETag, modified); {
 		case unmet != "":
-			header, reason = unmet, describeUnmet(unmet, value.ETag, modified)
-			opts.IfMatch, opts.IfNoneMatch = "*", "*" // If-Match: * and If-None-Match: * can never both hold, so nothing new is written
+			header = unmet
+			reason = describeUnmet(unmet, value.ETag, modified)
+			// If-Match: * and If-None-Match: * can never both hold, so nothing new is written.
+			opts.IfMatch = "*"
+			opts.IfNoneMatch = "*"
 		case value.ETag == "":
 			opts.IfNoneMatch = "*"
 		default:
 			opts.IfMatch = value.ETag
 		}
 	}
+
 	receipt, err := write(opts)
 	if err == nil || problem.Of(err).Status != http.StatusPreconditionFailed {
 		return receipt, err

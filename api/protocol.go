@@ -32,8 +32,11 @@ func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), t
 	f.slots = make(chan struct{}, max(1, cap(f.slots)/2))
 	h := &protocolHandler{server: s, protocol: protocol, serve: serve, setConnState: f.trackConnState, guests: make(map[*ProtocolConn]struct{}), workers: workerpool.Pool{MaxIdle: 128}}
 	shutdown, cancel := context.WithCancel(context.Background())
-	h.shutdown, h.beginShutdown = shutdown, sync.OnceFunc(func() { cancel(); h.workers.Stop() })
-	f.handler, f.nonHTTP, f.tlsRequiredReply = h, true, tlsRequiredReply
+	h.shutdown = shutdown
+	h.beginShutdown = sync.OnceFunc(func() { cancel(); h.workers.Stop() })
+	f.handler = h
+	f.nonHTTP = true
+	f.tlsRequiredReply = tlsRequiredReply
 	return f
 }
 

@@ -153,7 +153,8 @@ func groupByPath(table []operation) []*endpoint {
 		p := byPath[op.path]
 		if p == nil {
 			p = newEndpoint(op.path)
-			byPath[op.path], all = p, append(all, p)
+			byPath[op.path] = p
+			all = append(all, p)
 		}
 		p.addOperation(op)
 	}
@@ -177,7 +178,8 @@ func (p *endpoint) addOperation(op operation) {
 		return
 	}
 	p.operations = append(p.operations, op)
-	if p.allow += ", " + op.method; len(p.operations) == 1 {
+	p.allow += ", " + op.method
+	if len(p.operations) == 1 {
 		p.allow = op.method
 	}
 	if op.method == http.MethodGet {
@@ -204,7 +206,8 @@ func (p *endpoint) match(path string) (name, key string, ok bool) {
 		if end < 0 {
 			end = len(key)
 		}
-		name, key = key[:end], key[end:]
+		name = key[:end]
+		key = key[end:]
 		if name == "" && key == "" {
 			return "", "", false
 		}
@@ -228,6 +231,7 @@ func parseRoute(escaped string) (route, error) {
 		if !ok {
 			continue
 		}
+
 		r := route{endpoint: p}
 		var err error
 		if name, err = url.PathUnescape(name); err != nil {

@@ -72,15 +72,22 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if isBulk(r) {
 		r = r.WithContext(request.WithBulk(r.Context()))
 	}
+
 	c := &call{server: s, w: w, r: r}
-	if c.route, c.routeErr = parseRoute(rawPath(r.URL)); c.route.endpoint != nil {
+	c.route, c.routeErr = parseRoute(rawPath(r.URL))
+	if c.route.endpoint != nil {
 		c.operation = c.route.endpoint.operationFor(r.Method)
 	}
-	if c.routeErr == nil && !c.isReadOnly() && !c.writesKey() && request.HungUp(r.Context()) { // for key writes, the coordinator checks this just before it writes
+
+	// A change whose client has hung up is not made. For key writes, the coordinator checks this just before it writes.
+	isOtherChange := c.routeErr == nil && !c.isReadOnly() && !c.writesKey()
+	if isOtherChange && request.HungUp(r.Context()) {
 		c.routeErr = fmt.Errorf("%w: client closed or half-closed the connection before the request was read; keep it open until the response arrives", problem.ErrCanceled)
 	}
+
 	traceparent := s.traceparentOf(r)
-	c.traceparent, c.traceID = s.tracer.ChildOf(traceparent), trace.ID(traceparent)
+	c.traceparent = s.tracer.ChildOf(traceparent)
+	c.traceID = trace.ID(traceparent)
 	kind, status := c.serve()
 	s.metrics.observe(kind, status, time.Since(started))
 	if s.tracer.Wants(traceparent) {

@@ -103,6 +103,7 @@ func (s *responseStream) flush() error {
 		}
 		return err
 	}
+
 	if s.buffer.Len() > 0 {
 		if err := s.call.sendBodyTo(deadlineWriter{s}, s.buffer.Bytes()); err != nil {
 			return err

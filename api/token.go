@@ -59,8 +59,10 @@ func (c *call) handlePutToken() int {
 	if err != nil {
 		return c.fail(err)
 	}
+
 	secret, hash := access.NewSecret()
-	issuer, capped := c.issuer(), false
+	issuer := c.issuer()
+	capped := false
 	s, err := c.changeSettings(func(s ring.Settings) (ring.Settings, error) {
 		old, exists := s.Token(c.route.token)
 		if exists && bytes.Equal(old.Hash, hash) {
@@ -77,6 +79,7 @@ func (c *call) handlePutToken() int {
 		case !exists && change.Rights == nil:
 			return s, problem.Field("rights", access.CheckRights(nil))
 		}
+
 		old.Name = c.route.token
 		t, err := change.Apply(old, hash, time.Now())
 		// Issuing a token must not give the caller access beyond the expiry of its own token. The caller learns the new
@@ -91,6 +94,7 @@ func (c *call) handlePutToken() int {
 		}
 		return s.WithToken(t), err
 	})
+
 	t, _ := s.Token(c.route.token)
 	return c.writeResult(wire.NewToken{Token: wire.TokenOf(t), Secret: secret, Capped: capped}, err)
 }
@@ -125,6 +129,7 @@ func (c *call) handleImportToken() int {
 	if err != nil {
 		return c.fail(err)
 	}
+
 	c.route.token = record.Name // for the audit log
 	requested := record.Stored()
 	imported, _ := requested.CapExpiry(c.issuer().Expiry())
@@ -138,6 +143,7 @@ func (c *call) handleImportToken() int {
 		proposed = true
 		return s.WithToken(imported), checkTokenConflicts(s, imported)
 	})
+
 	stored, _ := s.Token(record.Name)
 	capped := stored.Expires != 0 && (requested.Expires == 0 || stored.Expires < requested.Expires)
 	return c.writeResult(wire.ImportedToken{Token: wire.TokenOf(stored), Existed: !proposed, Capped: capped}, err)
@@ -150,7 +156,9 @@ func checkTokenRecord(r wire.TokenRecord) error {
 	if len(r.Hash) != sha256.Size {
 		return problem.Field("hash", badValue(fmt.Errorf("the hash has %d bytes, want %d", len(r.Hash), sha256.Size)))
 	}
-	if hasFormer := !r.FormerExpires.IsZero(); hasFormer && len(r.FormerHash) != sha256.Size || !hasFormer && len(r.FormerHash) > 0 {
+	hasFormer := !r.FormerExpires.IsZero()
+	isHashValid := hasFormer && len(r.FormerHash) == sha256.Size || !hasFormer && len(r.FormerHash) == 0
+	if !isHashValid {
 		return problem.Field("former_hash", badValue(fmt.Errorf("a former secret needs both former_expires_at and a hash of %d bytes", sha256.Size)))
 	}
 	return problem.Field("rights", access.CheckRights(r.Rights))

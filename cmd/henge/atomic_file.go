@@ -29,6 +29,8 @@ func createAtomic(path string) (*atomicFile, error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	}
+
+	// Replace the target of a symbolic link, and not the link itself.
 	if linked, err := filepath.EvalSymlinks(path); err == nil {
 		path = linked
 	}
@@ -42,16 +44,20 @@ func (f *atomicFile) finish(err error) error {
 	if f.path == "" {
 		return errors.Join(err, f.Close())
 	}
+
+	// Sync before renaming, or a crash could leave an incomplete file under the final name.
 	if err == nil {
 		err = f.Sync()
 	}
 	info, serr := f.Stat()
-	if err = errors.Join(err, serr, f.Close()); err == nil && f.backupPath != "" {
+	err = errors.Join(err, serr, f.Close())
+	if err == nil && f.backupPath != "" {
 		err = linkOrRename(f.path, f.backupPath)
 	}
 	if err == nil {
 		err = os.Rename(f.Name(), f.path)
 	}
+
 	switch {
 	case err == nil:
 		return nil

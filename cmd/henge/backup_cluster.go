@@ -29,7 +29,8 @@ func (c *backupCluster) View(ctx context.Context) (request.View, error) {
 	view, err := c.Client.View(ctx)
 	if errors.Is(err, problem.ErrNoRoute) {
 		statuses, statusErr := c.target.fetchViews(ctx, c.Client)
-		view, err = request.View{At: time.Now()}, statusErr
+		view = request.View{At: time.Now()}
+		err = statusErr
 		for _, s := range statuses {
 			view.Nodes = append(view.Nodes, s.NodeView)
 		}

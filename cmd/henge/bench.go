@@ -80,9 +80,11 @@ Workloads that read first write every key once. The exit code is 1 if any reques
 
 func (f *benchFlags) addBenchFlags(cmd *cobra.Command) {
 	f.addFlags(cmd, "bucket to use")
-	cmd.Flags().Lookup("bucket").DefValue, f.bucket = "bench", "bench"
+	cmd.Flags().Lookup("bucket").DefValue = "bench"
+	f.bucket = "bench"
 	f.addWrite(cmd)
 	f.addReadQuorum(cmd)
+
 	flags := cmd.Flags()
 	flags.IntVarP(&f.opts.Clients, "clients", "c", 16, "number of concurrent clients; with --rate, the maximum")
 	durationVar(flags, &f.opts.Duration, "duration", 10*time.Second, "how long to measure; workload load runs until all keys are written, unless this is set")
@@ -101,6 +103,7 @@ func (f *benchFlags) addBenchFlags(cmd *cobra.Command) {
 	flags.Uint64Var(&f.opts.Seed, "seed", 0, "seed for keys and values; 0 picks a random seed")
 	flags.BoolVar(&f.noFill, "no-fill", false, "do not write the keys before measuring")
 	flags.StringVar(&f.html, "html", "", "also write an HTML report with charts to this file")
+
 	completeFlag(cmd, "mix", loadgen.Mixes.Names()...)
 	completeFlag(cmd, "workload", loadgen.Known.Names()...)
 	completeFlag(cmd, "keys-by", loadgen.Distributions()...)
@@ -110,7 +113,9 @@ func (f *benchFlags) addBenchFlags(cmd *cobra.Command) {
 // validateArgs rejects --embedded together with flags that select another cluster. It runs before the environment is
 // applied, because a HENGE_URL that is set for other commands is not a conflict.
 func (f *benchFlags) validateArgs(cmd *cobra.Command, args []string) error {
-	if isSet := cmd.Flags().Changed; f.embedded && (isSet("url") || isSet("target") || isSet("pid")) {
+	isSet := cmd.Flags().Changed
+	namesCluster := isSet("url") || isSet("target") || isSet("pid")
+	if f.embedded && namesCluster {
 		return usageErrorf("bench: --embedded starts its own cluster; omit --url, --target and --pid")
 	}
 	return noArgs(cmd, args)
@@ -118,9 +123,14 @@ func (f *benchFlags) validateArgs(cmd *cobra.Command, args []string) error {
 
 // buildOptions converts the flags to benchmark options and rejects conflicting flags.
 func (f *benchFlags) buildOptions(cmd *cobra.Command) (bench.Options, error) {
-	isSet, opts := cmd.Flags().Changed, f.opts
-	opts.Read, opts.Write = f.readOptions(), f.writeOptions()
-	if isSet("mix") && (f.catalogue || f.workload != "") || f.catalogue && f.workload != "" {
+	isSet := cmd.Flags().Changed
+	opts := f.opts
+	opts.Read = f.readOptions()
+	opts.Write = f.writeOptions()
+
+	hasWorkload := f.workload != ""
+	isAmbiguous := f.catalogue && hasWorkload || isSet("mix") && (f.catalogue || hasWorkload)
+	if isAmbiguous {
 		return opts, usageErrorf("bench: use only one of --mix, --workload and --catalogue")
 	}
 	if f.dir != "" && !f.embedded {
@@ -129,6 +139,7 @@ func (f *benchFlags) buildOptions(cmd *cobra.Command) (bench.Options, error) {
 	if f.targetKind != targetClient && f.targetKind != targetHTTP {
 		return opts, usageErrorf("bench: --target %s: want %s or %s", f.targetKind, targetClient, targetHTTP)
 	}
+
 	name := f.workload
 	if f.catalogue {
 		name = loadgen.Catalogue
@@ -142,6 +153,8 @@ func (f *benchFlags) buildOptions(cmd *cobra.Command) (bench.Options, error) {
 	if err != nil {
 		return opts, usageErrorf("bench: workload %s", err)
 	}
+
+	// Some workloads have defaults of their own, which explicit flags override.
 	if f.distribution != "" {
 		opts.Workload.Choice = loadgen.Distribution(f.distribution)
 	}
@@ -151,6 +164,7 @@ func (f *benchFlags) buildOptions(cmd *cobra.Command) (bench.Options, error) {
 	if opts.Workload.Fills() && !isSet("duration") {
 		opts.Duration = 0
 	}
+
 	opts.PreciseTimers = true
 	if opts.Seed == 0 {
 		opts.Seed = rand.Uint64()
@@ -163,6 +177,7 @@ func (a *app) runBench(cmd *cobra.Command, f *benchFlags) error {
 	if err != nil {
 		return err
 	}
+
 	t, err := a.openBenchTarget(cmd.Context(), f, &opts)
 	if err != nil {
 		return err
@@ -171,6 +186,7 @@ func (a *app) runBench(cmd *cobra.Command, f *benchFlags) error {
 	if err := errors.Join(err, t.close()); err != nil {
 		return err
 	}
+
 	if err := a.printer().Result(report, report.Human); err != nil {
 		return err
 	}
@@ -179,6 +195,7 @@ func (a *app) runBench(cmd *cobra.Command, f *benchFlags) error {
 			return err
 		}
 	}
+
 	if errors.Is(context.Cause(cmd.Context()), exit.ErrInterrupted) {
 		return exit.With(exit.Interrupted, errors.New("bench: interrupted; the report covers the run so far"))
 	}
@@ -232,10 +249,13 @@ func (a *app) openBenchTarget(ctx context.Context, f *benchFlags, opts *bench.Op
 		return benchTarget{}, err
 	}
 	opts.Processes, opts.Local = findProcesses(ctx, c, f)
+
 	if f.targetKind == targetClient {
 		opts.Target = "Go client"
 		return benchTarget{c.Bucket(f.bucket), c.Close}, nil
 	}
+
+	// The Go client was needed only to find the node processes.
 	httpOpts := client.Options{URLs: f.seedURLs(), MaxConns: opts.Clients}
 	credentialsErr := f.applyCredentials(&httpOpts)
 	httpBucket, err := bench.NewHTTPBucket(httpOpts, f.bucket)
@@ -252,7 +272,9 @@ func (a *app) startEmbedded(ctx context.Context, f *benchFlags, opts *bench.Opti
 	if err != nil {
 		return benchTarget{}, fmt.Errorf("cannot find the henge executable to start the other nodes: %w", err)
 	}
-	dir, remove := f.dir, func() error { return nil }
+
+	dir := f.dir
+	remove := func() error { return nil }
 	if dir == "" {
 		if dir, err = os.MkdirTemp("", "henge-bench-"); err != nil {
 			return benchTarget{}, err
@@ -261,12 +283,15 @@ func (a *app) startEmbedded(ctx context.Context, f *benchFlags, opts *bench.Opti
 	} else if err := os.MkdirAll(dir, 0o700); err != nil {
 		return benchTarget{}, exit.With(exit.Data, err)
 	}
+
 	a.notef("starting three nodes in %s, one of them embedded in this process", filepath.Clean(dir))
 	e, err := bench.Embed(ctx, bench.EmbedOptions{Executable: executable, Environ: withoutHengeVars(a.environ), Dir: dir})
 	if err != nil {
 		return benchTarget{}, errors.Join(err, remove())
 	}
-	opts.Processes, opts.Local, opts.Target = e.Processes(), true, "embedded in one of three nodes"
+	opts.Processes = e.Processes()
+	opts.Local = true
+	opts.Target = "embedded in one of three nodes"
 	return benchTarget{e.Bucket(f.bucket), func() error { return errors.Join(e.Close(), remove()) }}, nil
 }
 
@@ -280,11 +305,14 @@ func findProcesses(ctx context.Context, c *client.Client, f *benchFlags) (all []
 		}
 		return all, true
 	}
+
 	local = true
 	for _, n := range f.discoverNodes(ctx, c) {
 		p := loadgen.Process{Name: n.name}
-		if p.PID, p.Err = listenerPID(n.addr); n.foreign {
-			p.PID, p.Err = 0, errRemoteNode
+		p.PID, p.Err = listenerPID(n.addr)
+		if n.foreign {
+			p.PID = 0
+			p.Err = errRemoteNode
 		}
 		local = local && p.Err == nil
 		if p.PID == all[0].PID {
@@ -370,6 +398,7 @@ func (a *app) showSamples(opts *bench.Options) (stop func()) {
 			}
 		}
 	}
+
 	next := 0.0
 	opts.Progress = func(s loadgen.Sample) {
 		if s.At >= next {

@@ -195,6 +195,7 @@ func (t *tlsFlags) applyTo(opts *client.Options) error {
 			return fmt.Errorf("--ca %s: no PEM certificate found", t.ca)
 		}
 	}
+
 	if t.secretFile == "" {
 		return nil
 	}
@@ -225,7 +226,8 @@ func (t *clusterFlags) applyCredentials(opts *client.Options) error {
 	token, err := t.readToken()
 	err = errors.Join(err, t.tls.applyTo(opts))
 	if token != "" { // a token overrides the cluster secret's admin rights, since it may be meant to restrict them
-		opts.Token, opts.TokenNow = token, nil
+		opts.Token = token
+		opts.TokenNow = nil
 	}
 	return exit.With(exit.Usage, err)
 }
@@ -269,6 +271,7 @@ func (c *tokenFlags) readToken() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("token file: %w", err)
 	}
+
 	switch words := bytes.Fields(raw); {
 	case len(words) == 0:
 		err = errors.New("the file is empty")

@@ -72,7 +72,8 @@ func (a *app) runDev(cmd *cobra.Command, f *devFlags) error {
 		Executable: executable, DisplayName: displayName(executable), Nodes: f.nodes, BasePort: f.basePort, Secure: f.secure,
 		ExtraArgs: []string{"--log-level", f.level.String(), "--local-gossip", "--web-host", "localhost"}, Environ: withoutHengeVars(a.environ), Out: a.std.out, JSON: a.format == output.JSON,
 	}
-	if opts.Dir, opts.Temporary, err = resolveDevDir(f.dir); err != nil {
+	opts.Dir, opts.Temporary, err = resolveDevDir(f.dir)
+	if err != nil {
 		return err
 	}
 	err = dev.Run(cmd.Context(), opts)
@@ -218,6 +219,8 @@ func (a *app) removeDevNode(ctx context.Context, basePort int, auth tokenFlags, 
 	if err != nil {
 		return fmt.Errorf("dev remove: %w", err)
 	}
+
+	// Use only the other nodes, because the departing one stops serving before the change is complete.
 	t := clusterFlags{tokenFlags: auth}
 	if len(nodes) > 0 {
 		t.tls.secretFile = nodes[0].SecretFile
@@ -236,6 +239,7 @@ func (a *app) removeDevNode(ctx context.Context, basePort int, auth tokenFlags, 
 	case t.urls == nil:
 		return usageErrorf("dev remove: cannot remove %s: it is the only node", name)
 	}
+
 	c, err := t.connect()
 	if err != nil {
 		return err
@@ -260,6 +264,7 @@ func (a *app) decommission(ctx context.Context, c *client.Client, name string) e
 	if err != nil {
 		return err
 	}
+
 	hasName := func(n request.LayoutNode) bool { return n.Name == name }
 	if !slices.ContainsFunc(layout.Nodes, hasName) {
 		return nil // the node has already left the layout; only its process remains to be stopped
@@ -267,6 +272,7 @@ func (a *app) decommission(ctx context.Context, c *client.Client, name string) e
 	if len(layout.Staged) > 0 {
 		return exit.With(exit.Conflict, errors.New("other steps are staged: run henge layout apply or henge layout unstage first"))
 	}
+
 	plan, err := a.applyRemoval(ctx, c, name)
 	if err != nil {
 		return err

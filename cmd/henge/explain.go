@@ -29,6 +29,7 @@ one replica has it, and leaves out node IDs, dots and digests.`,
 			if err != nil {
 				return asReadError(wrapError("explain", output.Key(args[0]), err))
 			}
+
 			return a.printer().Result(wire.ExplanationOf(e), func(w io.Writer) error {
 				if !isTerminal(a.std.out) {
 					return output.Explanation(w, e)
@@ -42,6 +43,7 @@ one replica has it, and leaves out node IDs, dots and digests.`,
 			})
 		},
 	}
+
 	f.addFlags(cmd, "bucket of the key")
 	return cmd
 }

@@ -65,11 +65,14 @@ func (a *app) runExport(cmd *cobra.Command, f *exportFlags) error {
 	if !slices.Contains(records.OutFormats(), f.format) {
 		return usageErrorf("export: --format %s: want one of %v", f.format, records.OutFormats())
 	}
+
 	if f.out == "" {
 		flat, err := a.exportTo(cmd, f, a.std.out)
 		return errors.Join(err, flat.exitError())
 	}
-	if _, err := os.Stat(f.out); err == nil && (f.options.Cursor != "" || hasRange(f.options) || f.options.Limit != 0) {
+
+	isPartial := f.options.Cursor != "" || hasRange(f.options) || f.options.Limit != 0
+	if _, err := os.Stat(f.out); err == nil && isPartial {
 		return usageErrorf("export: will not overwrite %s with a partial export: use another file", f.out)
 	}
 	file, err := createAtomic(f.out)
@@ -80,6 +83,7 @@ func (a *app) runExport(cmd *cobra.Command, f *exportFlags) error {
 		file.backupPath = kept
 		a.notef("%s may be the source of an import; if the export succeeds, the old file is kept as %s", f.out, kept)
 	}
+
 	flat, err := a.exportTo(cmd, f, file)
 	return errors.Join(file.finish(err), flat.exitError())
 }
@@ -111,6 +115,7 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 	if err != nil {
 		return nil, err
 	}
+
 	if records.Format(f.format) != records.Export {
 		flat, err := a.newFlatWriter(records.Format(f.format), to)
 		if err != nil {
@@ -121,6 +126,7 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 		l.Keys -= flat.skipped
 		return flat, errors.Join(err, a.reportExport(&f.scanFlags, l))
 	}
+
 	w := bufio.NewWriterSize(to, 1<<20)
 	l, err := f.scanKeys(cmd, bucket, true, func(e request.Entry) error { return records.Encode(w, records.LineOf(e)) })
 	if ferr := w.Flush(); ferr != nil {
@@ -166,12 +172,14 @@ func (a *app) newFlatWriter(format records.Format, to io.Writer) (*flatWriter, e
 	if err != nil {
 		return nil, fmt.Errorf("cannot create a temporary file for the export: %w", err)
 	}
-	o.spool, o.to = spool, bufio.NewWriterSize(spool, 1<<20)
+	o.spool = spool
+	o.to = bufio.NewWriterSize(spool, 1<<20)
 	return o, nil
 }
 
 func (o *flatWriter) add(e request.Entry) error {
 	line := records.LineOf(e)
+
 	switch {
 	case line.Siblings != nil && !line.CollapseSiblings():
 		o.skipKey(e.Key, fmt.Sprintf("has %d siblings: merge them first", len(line.Siblings)))
@@ -191,7 +199,8 @@ func (o *flatWriter) add(e request.Entry) error {
 }
 
 func (o *flatWriter) skipKey(key, reason string) {
-	if o.skipped++; o.skipped <= maxListed && o.a.format != output.JSON {
+	o.skipped++
+	if o.skipped <= maxListed && o.a.format != output.JSON {
 		o.a.notef("skipped: %s %s", output.Key(key), reason)
 	}
 }

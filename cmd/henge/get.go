@@ -51,22 +51,27 @@ func (a *app) runGet(cmd *cobra.Command, f *getFlags, key string) error {
 	if err != nil {
 		return err
 	}
+
 	options := f.readOptions()
 	options.Conflicts = f.conflicts
 	value, err := bucket.Get(cmd.Context(), key, options)
 	if err != nil {
 		return asReadError(wrapKeyError("get", output.Key(key), err))
 	}
+
 	if f.sibling != "" {
 		i := slices.IndexFunc(value.Siblings, func(s request.Sibling) bool { return s.ID == f.sibling })
 		if i < 0 {
 			return exit.With(exit.NotFound, fmt.Errorf("get %s: the key has no sibling %q", output.Key(key), f.sibling))
 		}
 		if len(value.Siblings) > 1 {
-			value.Context, value.ETag = "", "" // a write with this causal context or ETag would overwrite the siblings not shown
+			// A write with this causal context or ETag would overwrite the siblings not shown.
+			value.Context = ""
+			value.ETag = ""
 		}
 		value.Siblings = value.Siblings[i : i+1]
 	}
+
 	if f.all {
 		for _, s := range value.Siblings {
 			if err := records.Encode(a.std.out, records.SiblingOf(s)); err != nil {

@@ -38,6 +38,7 @@ func (a *app) runKeys(cmd *cobra.Command, f *scanFlags) error {
 	if err != nil {
 		return err
 	}
+
 	w := bufio.NewWriter(a.std.out)
 	l, err := f.scanKeys(cmd, bucket, false, func(e request.Entry) error {
 		if a.format == output.JSON {
@@ -46,6 +47,8 @@ func (a *app) runKeys(cmd *cobra.Command, f *scanFlags) error {
 		_, err := fmt.Fprintln(w, output.Key(e.Key))
 		return err
 	})
+
+	// The output so far and its cursor are written even after an error, so that the listing can be resumed.
 	if a.format == output.JSON {
 		if eerr := records.Encode(w, map[string]scanResult{"end": l}); eerr != nil {
 			return eerr

@@ -109,6 +109,8 @@ func (a *app) runLayoutApply(ctx context.Context, c *client.Client, f *applyFlag
 	if err != nil {
 		return asReadError(fmt.Errorf("layout plan: %w", err))
 	}
+
+	// If --plan names another plan than the current one, nothing is shown, and Apply rejects it.
 	hash := cmp.Or(f.plan, plan.Hash)
 	if hash == plan.Hash && a.format != output.JSON {
 		if err := output.Plan(a.std.out, plan); err != nil {
@@ -118,12 +120,14 @@ func (a *app) runLayoutApply(ctx context.Context, c *client.Client, f *applyFlag
 	if hash == plan.Hash && len(plan.Refusals) > 0 {
 		return fmt.Errorf("layout apply: %w: %s", request.ErrUnsafe, strings.Join(plan.Refusals, "; "))
 	}
+
 	if err := a.confirm(f.yes, "layout apply", "apply this plan? [y/N] ", "yes", "y"); err != nil {
 		return err
 	}
 	if err := c.Apply(ctx, hash); err != nil {
 		return fmt.Errorf("layout apply: %w", err)
 	}
+
 	if f.wait {
 		_, done, err := a.waitForChange(ctx, c, plan.Document, plan.Steps)
 		if done != "" {
@@ -196,7 +200,8 @@ func (s *stageCommand) run(ctx context.Context, a *app, c *client.Client, args [
 	if len(args) > 1 {
 		step.With = args[1]
 	}
-	if s.canSetPlacement && s.isSet("weight") && (s.weight < 1 || s.weight > 1000) {
+	isWeightValid := 1 <= s.weight && s.weight <= 1000
+	if s.canSetPlacement && s.isSet("weight") && !isWeightValid {
 		return usageErrorf("--weight %d: want 1 to 1000", s.weight)
 	}
 	if s.canSetPlacement && s.isSet("zone") {
@@ -274,6 +279,7 @@ func (a *app) runLayoutForce(ctx context.Context, c *client.Client, f *forceFlag
 	if a.format == output.JSON && f.yes == "" {
 		return usageErrorf("layout force requires confirmation: with --output json, pass --yes-i-lost with the cluster ID")
 	}
+
 	if f.yes == "" {
 		s, err := c.Status(ctx)
 		if err != nil {
@@ -285,6 +291,7 @@ func (a *app) runLayoutForce(ctx context.Context, c *client.Client, f *forceFlag
 		}
 		f.yes = s.Cluster
 	}
+
 	if err := c.ForceLayout(ctx, f.lost, f.yes); err != nil {
 		return fmt.Errorf("layout force: %w", err)
 	}

@@ -57,6 +57,7 @@ func (a *app) waitForChange(ctx context.Context, c *client.Client, from ring.Nam
 	var latest atomic.Pointer[request.ChangeStatus]
 	display := a.startProgress(func() []progressLine { return changeProgress(latest.Load()) })
 	defer display.finish()
+
 	ticker := time.NewTicker(layoutPollInterval)
 	defer ticker.Stop()
 	lastWarning := time.Now()
@@ -71,8 +72,9 @@ func (a *app) waitForChange(ctx context.Context, c *client.Client, from ring.Nam
 			}
 			return layout, text, revertErr
 		case err == nil:
-			steps, departing = layout.Change.Steps, departingNodes(layout.Change) // an operator may have amended the change
-			from = previousState(layout.Document)                                 // from now on, ignore responses with an older cluster state
+			steps = layout.Change.Steps // an operator may have amended the change
+			departing = departingNodes(layout.Change)
+			from = previousState(layout.Document) // from now on, ignore responses with an older cluster state
 			if latest.Swap(layout.Change) == nil {
 				display.refresh()
 			}
@@ -82,6 +84,7 @@ func (a *app) waitForChange(ctx context.Context, c *client.Client, from ring.Nam
 			display.printAbove(fmt.Sprintf("cannot get the progress of the layout change: %v; retrying", err))
 			lastWarning = time.Now()
 		}
+
 		select {
 		case <-ctx.Done():
 			return layout, "", fmt.Errorf("the layout change continues in the background: %w", context.Cause(ctx))
@@ -114,6 +117,7 @@ func summarizeChange(l request.Layout, steps []request.LayoutStep, departing []r
 			return (n.Name == name || n.ID.String() == name) && (!seen || departed(n.ID) == wantDeparted)
 		})
 	}
+
 	var results []string
 	recordFailure := func(result string) {
 		results = append(results, result)
@@ -126,6 +130,7 @@ func summarizeChange(l request.Layout, steps []request.LayoutStep, departing []r
 			recordFailure(name + " did not become a member")
 		}
 	}
+
 	for _, s := range steps {
 		switch s.Verb {
 		case ring.VerbAdd:
@@ -145,6 +150,7 @@ func summarizeChange(l request.Layout, steps []request.LayoutStep, departing []r
 		case ring.VerbSet:
 		}
 	}
+
 	text = fmt.Sprintf("complete: cluster state version %d", l.Document.Version)
 	if len(results) > 0 {
 		text += "; " + strings.Join(results, ", ")
@@ -162,7 +168,8 @@ func changeProgress(c *request.ChangeStatus) []progressLine {
 	for _, n := range c.Nodes {
 		s := progressLine{n.Name, int64(n.Done), int64(n.Partitions), output.NodeText(n)}
 		if n.Bytes > 0 {
-			s.done, s.total = n.Moved, n.Bytes
+			s.done = n.Moved
+			s.total = n.Bytes
 		}
 		if n.Partitions > 0 || n.Silent {
 			lines = append(lines, s)

@@ -23,6 +23,7 @@ func (t *clusterFlags) useLocalNode(path string) error {
 	if err != nil {
 		return nil //nolint:nilerr // this machine has no node, or the user may not administer it
 	}
+
 	var node struct {
 		HTTP       string `yaml:"http"`
 		SecretFile string `yaml:"secret-file"`
@@ -32,15 +33,19 @@ func (t *clusterFlags) useLocalNode(path string) error {
 	if err := cmp.Or(err, addrErr); err != nil {
 		return usageErrorf("cannot find the local node in %s: %v; correct the file, or set --url", path, err)
 	}
+
+	// A node that listens on all interfaces is reachable on loopback.
 	if host == "" || net.ParseIP(host).IsUnspecified() {
 		host = "127.0.0.1"
 	}
+
 	scheme := "http://"
 	if node.SecretFile != "" {
 		if _, err := os.ReadFile(node.SecretFile); errors.Is(err, os.ErrPermission) {
 			return usageErrorf("cannot read the local node's secret: %v; use sudo, or set --ca and --token-file", err)
 		}
-		scheme, t.tls.secretFile = "https://", node.SecretFile
+		scheme = "https://"
+		t.tls.secretFile = node.SecretFile
 	}
 	return t.cmd.Flags().Set("url", scheme+net.JoinHostPort(host, port))
 }

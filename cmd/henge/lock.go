@@ -89,7 +89,9 @@ func (a *app) runLock(ctx context.Context, f *lockFlags, name string, argv []str
 	disableShutdownSignals(ctx)
 
 	cmd := exec.Command(argv[0], argv[1:]...) //nolint:noctx // lockedJob ends it
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.std.in, a.std.out, a.std.err
+	cmd.Stdin = a.std.in
+	cmd.Stdout = a.std.out
+	cmd.Stderr = a.std.err
 	cmd.Env = append(slices.Clip(a.environ), fmt.Sprint("HENGE_LOCK_TOKEN=", lease.Token()))
 	locked := &lockedJob{app: a, lease: lease, flags: f}
 	runErr := locked.run(ctx, cmd, signals)
@@ -145,14 +147,16 @@ func (j *lockedJob) run(ctx context.Context, cmd *exec.Cmd, signals <-chan os.Si
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if j.Job, err = job.Start(cmd, j.lease.Expiry().Add(j.flags.killAfter)); err != nil {
+	j.Job, err = job.Start(cmd, j.lease.Expiry().Add(j.flags.killAfter))
+	if err != nil {
 		return err
 	}
 
 	// Renewals move the job's deadline. It is enforced even while this process is stopped.
 	ticker := time.NewTicker(j.flags.ttl / 40)
 	defer ticker.Stop()
-	canceled, lost := ctx.Done(), j.lease.Context().Done()
+	canceled := ctx.Done()
+	lost := j.lease.Context().Done()
 	var done <-chan struct{} // nil until the command has exited
 	for {
 		select {

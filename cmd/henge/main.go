@@ -79,6 +79,7 @@ func waitForExit(signals <-chan os.Signal, done <-chan exit.Code, errs io.Writer
 		case code := <-done:
 			return code
 		case sig := <-signals:
+
 			if firstSignal.IsZero() {
 				firstSignal = time.Now()
 				cancel()

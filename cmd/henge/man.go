@@ -36,16 +36,19 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 	add := func(request, text string) { // a paragraph with indented lines is a table or an example, and is not refilled
 		page.WriteString(request)
 		for i, paragraph := range strings.Split(strings.TrimRight(text, "\n"), "\n\n") {
-			if paragraph = escape("\n" + paragraph); strings.Contains(paragraph, "\n ") {
+			paragraph = escape("\n" + paragraph)
+			if strings.Contains(paragraph, "\n ") {
 				paragraph = "\n.nf" + paragraph + "\n.fi"
 			}
 			page.WriteString(strings.Repeat("\n.PP", min(i, 1)) + paragraph)
 		}
 		page.WriteString("\n")
 	}
+
 	add(".SH NAME", manName(cmd)+" - "+cmd.Short)
 	add(".SH SYNOPSIS", cmd.UseLine())
 	add(".SH DESCRIPTION", cmp.Or(cmd.Long, cmd.Short))
+
 	page.WriteString(".SH OPTIONS\n")
 	cmd.InitDefaultHelpFlag() // also merges the inherited flags
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -56,6 +59,7 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 	if cmd.Example != "" {
 		add(".SH EXAMPLES", cmd.Example)
 	}
+
 	if cmd.HasAvailableSubCommands() {
 		page.WriteString(".SH COMMANDS\n")
 	}
@@ -67,6 +71,7 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 			}
 		}
 	}
+
 	if cmd.HasParent() {
 		add(".SH SEE ALSO", manName(cmd.Parent())+"(1)")
 	} else {
@@ -82,10 +87,12 @@ func writeManPages(cmd *cobra.Command, dir string) error {
 // describeFlag returns a flag's syntax, default and description. As in the help, a zero default is omitted.
 func describeFlag(f *pflag.Flag) (syntax, defaultValue, usage string) {
 	valueName, usage := pflag.UnquoteUsage(f)
-	if syntax = strings.TrimSpace("--" + f.Name + " " + valueName); f.Shorthand != "" {
+	syntax = strings.TrimSpace("--" + f.Name + " " + valueName)
+	if f.Shorthand != "" {
 		syntax = "-" + f.Shorthand + ", " + syntax
 	}
-	if defaultValue = strings.Trim(f.DefValue, "[]"); slices.Contains([]string{"false", "0", "0s"}, defaultValue) {
+	defaultValue = strings.Trim(f.DefValue, "[]")
+	if slices.Contains([]string{"false", "0", "0s"}, defaultValue) {
 		defaultValue = ""
 	}
 	return syntax, defaultValue, usage

@@ -71,6 +71,7 @@ func (f *mergeFlags) parseEdits() (all []request.Edit, err error) {
 	if len(f.drop) > 0 {
 		all = append(all, request.Drop(f.drop...))
 	}
+
 	for _, flag := range []struct {
 		name   string
 		values []string

@@ -52,7 +52,8 @@ func (a *app) startProgress(lines func() []progressLine) *progressDisplay {
 	interval := logInterval
 	if a.supportsEscapes(a.std.err) {
 		p.terminal, _ = a.std.err.(*os.File)
-		p.refresh, interval = func() { p.draw("") }, drawInterval
+		p.refresh = func() { p.draw("") }
+		interval = drawInterval
 	}
 	p.stop = runPeriodically(interval, p.refresh)
 	return p
@@ -60,7 +61,8 @@ func (a *app) startProgress(lines func() []progressLine) *progressDisplay {
 
 // finish stops the updates. On a terminal, it leaves the final state on the screen.
 func (p *progressDisplay) finish() {
-	if p.stop(); p.terminal != nil {
+	p.stop()
+	if p.terminal != nil {
 		p.refresh()
 	}
 }
@@ -96,7 +98,8 @@ func (p *progressDisplay) logLines() {
 	}
 	if text := strings.Join(lines, "\n  "); text != p.lastText || time.Since(p.lastPrinted) > time.Minute {
 		p.a.notef("%s", text)
-		p.lastText, p.lastPrinted = text, time.Now()
+		p.lastText = text
+		p.lastPrinted = time.Now()
 	}
 }
 
@@ -122,16 +125,24 @@ const (
 func (p *progressDisplay) draw(above string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	lines, nameWidth, barWidth := p.lines(), 0, 30
+
+	// Fit the lines to the terminal, because lines that have scrolled out of view cannot be erased.
+	lines := p.lines()
+	nameWidth := 0
+	barWidth := 30
 	if width, height, err := term.GetSize(int(p.terminal.Fd())); err == nil {
-		lines, barWidth = lines[:min(len(lines), max(height-1, 1))], min(barWidth, max(10, width-70))
+		lines = lines[:min(len(lines), max(height-1, 1))]
+		barWidth = min(barWidth, max(10, width-70))
 	}
+
 	if len(lines) == 1 { // the parts of a layout change have estimates of their own
 		lines[0].text = p.formatRemaining(lines[0], time.Now()) + lines[0].text
 	}
 	for _, s := range lines {
 		nameWidth = max(nameWidth, utf8.RuneCountInString(s.name))
 	}
+
+	// Write everything at once, to avoid flicker.
 	var b strings.Builder
 	if p.drawn > 0 {
 		fmt.Fprintf(&b, eraseBelow, p.drawn)
@@ -149,7 +160,8 @@ func (p *progressDisplay) draw(above string) {
 // during the first second, when the rate says little.
 func (p *progressDisplay) formatRemaining(s progressLine, now time.Time) string {
 	if p.firstDone == 0 {
-		p.firstDrawn, p.firstDone = now, s.done
+		p.firstDrawn = now
+		p.firstDone = s.done
 	}
 	elapsed := now.Sub(p.firstDrawn)
 	if elapsed < time.Second || s.done <= p.firstDone || s.done >= s.total {
@@ -183,6 +195,7 @@ func runPeriodically(interval time.Duration, f func()) (stop func()) {
 			}
 		}
 	})
+
 	return func() {
 		close(end)
 		loop.Wait()

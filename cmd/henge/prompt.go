@@ -56,6 +56,7 @@ func (a *app) confirm(yes bool, command, question string, words ...string) error
 	if _, err := fmt.Fprint(a.std.err, question); err != nil {
 		return err
 	}
+
 	reply, err := bufio.NewReader(io.LimitReader(a.in, 1<<10)).ReadString('\n')
 	if err != nil {
 		a.notef("") // end the prompt's line
@@ -63,7 +64,9 @@ func (a *app) confirm(yes bool, command, question string, words ...string) error
 	if errors.Is(err, exit.ErrInterrupted) {
 		return err
 	}
-	if reply = strings.TrimSpace(reply); reply != "" && slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, reply) }) {
+
+	reply = strings.TrimSpace(reply)
+	if reply != "" && slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, reply) }) {
 		return nil
 	}
 	return exit.With(exit.Failure, fmt.Errorf("aborted: the reply was not %s", words[0]))

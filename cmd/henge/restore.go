@@ -38,7 +38,8 @@ command that applies them.`,
 	}
 	f.addFlags(cmd)
 	f.markBulk(cmd)
-	flags, o := cmd.Flags(), &f.options
+	flags := cmd.Flags()
+	o := &f.options
 	flags.StringSliceVarP(&o.Buckets, "bucket", "b", nil, "restore only this bucket; may be repeated (default: all)")
 	flags.StringVar(&o.As, "as", "", "restore the bucket given by --bucket under this name")
 	flags.StringVar(&o.Prefix, "prefix", "", "restore only keys with this prefix")
@@ -54,7 +55,8 @@ command that applies them.`,
 func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err error) {
 	o := f.options
 	if f.at != "" {
-		if o.At, err = backup.ParseSelector(f.at); err != nil {
+		o.At, err = backup.ParseSelector(f.at)
+		if err != nil {
 			return usageErrorf("restore: --at: %w", err)
 		}
 	}
@@ -64,11 +66,13 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 	if o.As != "" && len(o.Buckets) != 1 {
 		return usageErrorf("restore: --as needs exactly one --bucket")
 	}
+
 	cluster, err := f.connectCluster()
 	if err != nil {
 		return err
 	}
 	defer cluster.Close() //nolint:errcheck // no requests are in flight
+
 	o.CommandFlags = f.connectionArgs(a.environ)
 	o.Notify = func(message string) { a.notef("%s", message) }
 	o.Report = func(r backup.RestoreResult) error { return a.printResult(r, describeRestore(r, o)) }
@@ -78,6 +82,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 			return []progressLine{{"restore " + bucket, tally.Counts().Done(), total(), formatImportProgress(tally.Counts())}}
 		}).finish
 	}
+
 	fitHeapToCgroup(os.DirFS("/"))
 	if err := backup.Restore(ctx, cluster, dir, o); err != nil {
 		return fmt.Errorf("restore: %w", err)

@@ -130,6 +130,7 @@ func (a *app) runSalvageOpen(ctx context.Context, c *client.Client, yes bool) er
 	if err != nil {
 		return asReadError(fmt.Errorf("salvage: %w", err))
 	}
+
 	var orphaned []request.FencedPartition
 	for _, p := range list.Fenced {
 		if p.Alone {
@@ -139,9 +140,11 @@ func (a *app) runSalvageOpen(ctx context.Context, c *client.Client, yes bool) er
 	if len(orphaned) == 0 {
 		return exit.With(exit.Failure, errors.New("no partition on this node is waiting for a lost replica"))
 	}
+
 	if err := a.confirm(yes, "salvage open", fmt.Sprintf("this gives up the data in %d partitions that only the lost replicas had; to continue, type open: ", len(orphaned)), "open"); err != nil {
 		return err
 	}
+
 	for _, p := range orphaned {
 		if err := c.OpenFenced(ctx, p.Partition); err != nil {
 			return fmt.Errorf("salvage open: partition %d: %w", p.Partition, err)
@@ -174,11 +177,14 @@ func (a *app) runSalvage(ctx context.Context, c *client.Client, f *salvageFlags,
 	if err != nil {
 		return asReadError(fmt.Errorf("salvage: %w", err))
 	}
+
 	report := &salvageReport{Sets: list.Sets, Fenced: list.Fenced, Lacking: []wire.LackingValue{}, verb: verb}
 	display := a.startProgress(func() []progressLine { return []progressLine{{name: "salvage", text: report.formatTotals()}} })
 	known := false
 	for _, set := range list.Sets {
-		if f.set != 0 && set.Set != f.set || f.set == 0 && !set.Complete {
+		// Without --set, all complete sets are scanned.
+		isSelected := f.set == 0 && set.Complete || f.set != 0 && set.Set == f.set
+		if !isSelected {
 			continue
 		}
 		known = true
@@ -187,6 +193,7 @@ func (a *app) runSalvage(ctx context.Context, c *client.Client, f *salvageFlags,
 		}
 	}
 	display.finish()
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("salvage: %w", err)
@@ -208,10 +215,12 @@ func (s *salvageReport) scanSet(ctx context.Context, c *client.Client, f *salvag
 			return err
 		}
 		s.mu.Lock()
-		s.Looked, s.Restored = s.Looked+part.Looked, s.Restored+part.Restored
+		s.Looked = s.Looked + part.Looked
+		s.Restored = s.Restored + part.Restored
 		s.Lacking = append(s.Lacking, wire.SalvagedOf(part).Lacking...)
 		s.mu.Unlock()
-		if opts.After = part.Next; opts.After == "" {
+		opts.After = part.Next
+		if opts.After == "" {
 			return nil
 		}
 	}
@@ -240,6 +249,7 @@ func (s *salvageReport) print(w io.Writer) error {
 			fmt.Sprint(set.Objects), fmt.Sprint(set.Hints), fmt.Sprint(set.Bytes), state,
 		})
 	}
+
 	lines := output.Align(rows)
 	for _, p := range s.Fenced {
 		line := fmt.Sprintf("partition %d is quarantined: %s, %d objects moved to quarantine, %d copied from replicas", p.Partition, p.Step, p.Aside, p.Refilled)
@@ -248,6 +258,7 @@ func (s *salvageReport) print(w io.Writer) error {
 		}
 		lines = append(lines, line)
 	}
+
 	for i, v := range s.Lacking {
 		if i == maxListed {
 			lines = append(lines, fmt.Sprintf("and %d more (use --output json to see all)", len(s.Lacking)-i))
@@ -271,7 +282,8 @@ func (s *salvageReport) exitError() error {
 	first := ""
 	for _, v := range s.Lacking {
 		if v.Error != "" {
-			if failed++; first == "" {
+			failed++
+			if first == "" {
 				first = v.Error
 			}
 		}

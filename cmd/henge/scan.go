@@ -42,7 +42,8 @@ func hasRange(o request.ScanOptions) bool { return o.Prefix != "" || o.From != "
 
 func (f *scanFlags) scanOptions(values bool) request.ScanOptions {
 	opts := f.options
-	if opts.Values = values; values && opts.Timeout == 0 {
+	opts.Values = values
+	if values && opts.Timeout == 0 {
 		opts.Timeout = backup.PageTimeout
 	}
 	return opts

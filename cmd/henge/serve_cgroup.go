@@ -40,15 +40,19 @@ func cgroupMemoryLimit(root fs.FS) int64 {
 	if err != nil {
 		return lowest
 	}
+
 	for line := range strings.Lines(string(groups)) { // hierarchy ID:controllers:path
 		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, group, _ := strings.Cut(rest, ":")
-		mount, file := "sys/fs/cgroup", "memory.max"
+		mount := "sys/fs/cgroup"
+		file := "memory.max"
 		if slices.Contains(strings.Split(controllers, ","), "memory") {
-			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+			mount = "sys/fs/cgroup/memory"
+			file = "memory.limit_in_bytes"
 		} else if controllers != "" {
 			continue
 		}
+
 		for dir := path.Join(mount, group); strings.HasPrefix(dir, mount); dir = path.Dir(dir) {
 			text, err := fs.ReadFile(root, path.Join(dir, file))
 			if err != nil {

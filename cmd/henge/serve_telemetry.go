@@ -22,7 +22,8 @@ type logFlags struct {
 }
 
 func (f *logFlags) addFlags(cmd *cobra.Command) {
-	f.level, f.format = logLevel(slog.LevelInfo), logText
+	f.level = logLevel(slog.LevelInfo)
+	f.format = logText
 	cmd.Flags().Var(&f.level, "log-level", "minimum log level: debug, info, warn or error")
 	cmd.Flags().Var(&f.format, "log-format", "text or json")
 	completeFlag(cmd, "log-level", "debug", "info", "warn", "error")

@@ -81,11 +81,15 @@ func (a *app) printSettings(s client.Settings) error {
 	resolved := effectiveSettings(s)
 	return a.printer().Result(resolved, func(w io.Writer) error {
 		rows := [][]string{{"SETTING", "VALUE"}}
-		set, v := reflect.ValueOf(s), reflect.ValueOf(resolved)
+		set := reflect.ValueOf(s)
+		v := reflect.ValueOf(resolved)
 		for i := range v.NumField() {
 			text := fmt.Sprint(v.Field(i).Interface())
 			if on, ok := reflect.TypeAssert[bool](v.Field(i)); ok {
-				text = map[bool]string{true: "on", false: "off"}[on]
+				text = "off"
+				if on {
+					text = "on"
+				}
 			} else if !v.Field(i).Equal(set.Field(i)) {
 				text = "default (" + text + ")"
 			}
@@ -152,6 +156,8 @@ func parseSettings(args []string) (client.SettingsChange, error) {
 		}
 		seen[name] = raw
 	}
+
+	// Decode the settings as the server would, so that their JSON names need no table here.
 	body, err := json.Marshal(seen)
 	if err == nil {
 		err = json.Unmarshal(body, &change)
@@ -177,6 +183,7 @@ func settingValue(name string, kind reflect.Kind, value string) (json.RawMessage
 	case reflect.String:
 		return json.Marshal(value)
 	}
+
 	if value == "default" {
 		return json.RawMessage("0"), nil
 	}
@@ -186,6 +193,7 @@ func settingValue(name string, kind reflect.Kind, value string) (json.RawMessage
 		}
 		value = strconv.FormatInt(d.Milliseconds(), 10)
 	}
+
 	n := int64(-1) // JSON's null leaves it unchanged
 	if err := json.Unmarshal([]byte(value), &n); err != nil || n < 0 {
 		return nil, fmt.Errorf("%q: want a number of 0 or more, or default", value)

@@ -76,12 +76,15 @@ func (a *app) runVerify(ctx context.Context, c *client.Client, f *verifyFlags) e
 	if err := checkBucketExists(ctx, c, f.bucket); err != nil {
 		return asReadError(fmt.Errorf("verify: %w", err))
 	}
+
 	from, to := 0, layout.Partitions
 	if f.partition >= 0 {
-		if from, to = f.partition, f.partition+1; to > layout.Partitions {
+		from, to = f.partition, f.partition+1
+		if to > layout.Partitions {
 			return usageErrorf("--partition %d: want 0 to %d", f.partition, layout.Partitions-1)
 		}
 	}
+
 	report := &verifyReport{Differing: []wire.DifferingKey{}}
 	display := a.startProgress(func() []progressLine { return []progressLine{report.currentProgress(to - from)} })
 	slots := make(chan struct{}, verifyConcurrency)
@@ -101,6 +104,7 @@ func (a *app) runVerify(ctx context.Context, c *client.Client, f *verifyFlags) e
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
 	if err := a.printer().Result(report, report.print); err != nil {
 		return err
 	}
@@ -114,8 +118,10 @@ func (v *verifyReport) verifyPartition(ctx context.Context, c *client.Client, op
 		if err != nil {
 			return err
 		}
+
 		v.mu.Lock()
-		v.Keys, v.Repaired = v.Keys+part.Keys, v.Repaired+part.Repaired
+		v.Keys += part.Keys
+		v.Repaired += part.Repaired
 		v.Differing = append(v.Differing, wire.VerificationOf(part).Differing...)
 		for _, name := range part.Away {
 			if !slices.Contains(v.Away, name) {
@@ -126,7 +132,9 @@ func (v *verifyReport) verifyPartition(ctx context.Context, c *client.Client, op
 			v.Partitions++
 		}
 		v.mu.Unlock()
-		if opts.After = part.Next; opts.After == "" {
+
+		opts.After = part.Next
+		if opts.After == "" {
 			return nil
 		}
 	}

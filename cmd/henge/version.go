@@ -27,6 +27,7 @@ func readBuildInfo() buildInfo {
 	if !ok {
 		return b
 	}
+
 	if info.Main.Version != "" {
 		b.Version = info.Main.Version
 	}

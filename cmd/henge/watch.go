@@ -59,7 +59,9 @@ func (a *app) runWatch(cmd *cobra.Command, f *watchFlags, bucket string) error {
 	if err != nil {
 		return err
 	}
-	printed, cursor := 0, ""
+
+	printed := 0
+	cursor := ""
 	for change, err := range c.Bucket(bucket).Changes(cmd.Context(), request.ChangeOptions{Since: f.since, Prefix: f.prefix, Values: f.values}) {
 		interrupted := err != nil && errors.Is(context.Cause(cmd.Context()), exit.ErrInterrupted)
 		if interrupted && cursor != "" {
@@ -71,11 +73,13 @@ func (a *app) runWatch(cmd *cobra.Command, f *watchFlags, bucket string) error {
 		if err != nil {
 			return asReadError(fmt.Errorf("watch %s: %w", bucket, err))
 		}
+
 		if err := a.printChange(change, f.values); err != nil {
 			return err
 		}
 		cursor = change.Cursor
-		if printed++; printed == f.limit {
+		printed++
+		if printed == f.limit {
 			return nil
 		}
 	}
@@ -93,6 +97,7 @@ func (a *app) printChange(change request.Event, values bool) error {
 		a.notef("all existing keys listed; new changes follow")
 		return nil
 	}
+
 	description := "changed"
 	data, single := change.Value.Bytes()
 	switch {

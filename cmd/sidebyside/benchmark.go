@@ -92,11 +92,13 @@ func (b *benchmark) measureSystem(ctx context.Context, sys system, round int) (e
 			err = os.RemoveAll(dir)
 		}
 	}()
+
 	for i, d := range sys.accessPaths {
 		t, err := d.open(ctx, c.config)
 		if err != nil {
 			return fmt.Errorf("%s: %w", d.name, err)
 		}
+		// All access paths lead to the same data, so the keys are stored only once.
 		if i == 0 {
 			b.logf("round %d, %s: storing %d keys", round+1, sys.name, b.keys)
 			err = loadgen.Fill(ctx, t, b.newLoad(puts, fillClients))
@@ -134,7 +136,10 @@ func (b *benchmark) measureLoad(ctx context.Context, c *cluster, path string, t 
 		return err
 	}
 	p := newMeasurement(r)
-	p.System, p.Load, p.Clients, p.Round = path, l.Workload.Name, l.Clients, round+1
+	p.System = path
+	p.Load = l.Workload.Name
+	p.Clients = l.Clients
+	p.Round = round + 1
 	b.points = append(b.points, p)
 	b.logf("round %d, %s, %d clients, %s: %.0f/s, p50 %.2f ms, p99 %.2f ms, %d failed %s", p.Round, p.System, p.Clients, p.Load, p.Rate, p.P50/1e3, p.P99/1e3, p.Failed, p.Failure)
 	return nil
@@ -172,6 +177,8 @@ const dominantShare = 0.9
 func newMeasurement(r loadgen.Result) measurement {
 	times := r.Latencies()
 	p := measurement{Rate: r.Rate(), Failed: r.Failed() + r.Unsent}
+
+	// Report the most frequent failure. If one operation dominates the mix, report its latency alone.
 	maxCount := r.Unsent
 	if r.Unsent > 0 {
 		p.Failure = "not sent, because all clients were waiting for responses"
@@ -179,15 +186,19 @@ func newMeasurement(r loadgen.Result) measurement {
 	for _, op := range r.Ops {
 		for text, n := range op.Errors {
 			if n > maxCount {
-				p.Failure, maxCount = text, n
+				p.Failure = text
+				maxCount = n
 			}
 		}
 		if float64(op.Latencies.TotalCount()) > dominantShare*float64(r.Count()) {
 			times = op.Latencies
 		}
 	}
+
 	at := func(percentile float64) float64 { return float64(times.ValueAtPercentile(percentile)) / 1e3 }
-	p.P50, p.P99, p.P999 = at(50), at(99), at(99.9)
+	p.P50 = at(50)
+	p.P99 = at(99)
+	p.P999 = at(99.9)
 	for _, u := range r.Use {
 		switch {
 		case u.Error != "":

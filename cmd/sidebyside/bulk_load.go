@@ -50,6 +50,7 @@ func fillInBatches(ctx context.Context, l loadgen.Load, store func(ctx context.C
 	began := time.Now()
 	var next atomic.Int64
 	var clients sync.WaitGroup
+
 	for i := range batchClients {
 		clients.Go(func() {
 			v := newValueSource(l, i)
@@ -58,6 +59,7 @@ func fillInBatches(ctx context.Context, l loadgen.Load, store func(ctx context.C
 				if from >= l.Keys {
 					return
 				}
+
 				err := store(ctx, from, min(from+batchKeys, l.Keys), v)
 				if err == nil {
 					err = checkForecast(ctx, began, float64(l.Keys)/float64(from+batchKeys))

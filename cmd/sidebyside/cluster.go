@@ -61,7 +61,8 @@ func (c *cluster) start(ctx context.Context) error {
 // startNode starts node i, which must be the next index of c.nodes.
 func (c *cluster) startNode(i int) error {
 	s := c.config
-	s.Index, s.Dir = i, c.nodeDir(i)
+	s.Index = i
+	s.Dir = c.nodeDir(i)
 	p, err := startNode(s, s.Dir+".log")
 	if err == nil {
 		c.nodes = append(c.nodes, p)
@@ -180,6 +181,8 @@ func freePorts(ctx context.Context, n int) ([]int, error) {
 			ports = append(ports, at.Port)
 		}
 	}
+
+	// The listeners are closed only now, so that the ports are distinct.
 	for _, l := range listeners {
 		problems = append(problems, l.Close())
 	}

@@ -58,14 +58,21 @@ const etcdQuota = 8 << 30
 func serveEtcd(s nodeConfig) (func() error, error) {
 	at := func(port int) []url.URL { return []url.URL{{Scheme: "http", Host: s.addr(s.Index, port)}} }
 	c := embed.NewConfig()
-	c.Name, c.Dir, c.LogLevel, c.QuotaBackendBytes = s.name(s.Index), s.Dir, "error", etcdQuota
-	c.ListenClientUrls, c.AdvertiseClientUrls = at(clientPort), at(clientPort)
-	c.ListenPeerUrls, c.AdvertisePeerUrls = at(peerPort), at(peerPort)
+	c.Name = s.name(s.Index)
+	c.Dir = s.Dir
+	c.LogLevel = "error"
+	c.QuotaBackendBytes = etcdQuota
+	c.ListenClientUrls = at(clientPort)
+	c.AdvertiseClientUrls = at(clientPort)
+	c.ListenPeerUrls = at(peerPort)
+	c.AdvertisePeerUrls = at(peerPort)
+
 	var members []string
 	for i := range nodes {
 		members = append(members, fmt.Sprintf("%s=http://%s", s.name(i), s.addr(i, peerPort)))
 	}
 	c.InitialCluster = strings.Join(members, ",")
+
 	e, err := embed.StartEtcd(c)
 	if err != nil {
 		return nil, err

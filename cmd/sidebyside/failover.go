@@ -31,6 +31,7 @@ func (b *benchmark) measureFailover(ctx context.Context, c *cluster, round int) 
 		b.logf("skipping failover: node processes can be identified only on Linux")
 		return nil
 	}
+
 	i, err := c.sys.pickVictim(ctx, c.config)
 	if err != nil {
 		return fmt.Errorf("choose the node to kill: %w", err)
@@ -40,13 +41,20 @@ func (b *benchmark) measureFailover(ctx context.Context, c *cluster, round int) 
 	if err != nil {
 		return err
 	}
+
+	// Offer half of the measured throughput, so that the surviving nodes can carry it.
 	l := b.newLoad(failoverLoad, spareClients*b.maxClients())
-	l.WarmUp, l.Duration, l.Rate = 0, (secondsBefore+secondsAfter)*time.Second, b.measuredRate(d.name, mixed, b.maxClients(), round)/2
+	l.WarmUp = 0
+	l.Duration = (secondsBefore + secondsAfter) * time.Second
+	l.Rate = b.measuredRate(d.name, mixed, b.maxClients(), round) / 2
+
+	// Progress is called once per second, which times the kill.
 	w := &gapTracker{target: t}
 	var failed error
 	seconds := 0
 	l.Progress = func(loadgen.Sample) {
-		if seconds++; seconds == secondsBefore {
+		seconds++
+		if seconds == secondsBefore {
 			failed = c.killNode(i)
 			w.startTracking()
 		}
@@ -55,8 +63,14 @@ func (b *benchmark) measureFailover(ctx context.Context, c *cluster, round int) 
 	if err := errors.Join(err, failed, context.Cause(ctx), t.Close()); err != nil {
 		return err
 	}
+
 	p := newMeasurement(r)
-	p.System, p.Load, p.Clients, p.Round, p.Rate, p.Gap = d.name, failoverLoad.Name, b.maxClients(), round+1, l.Rate, w.longestGap().Seconds()*1e3
+	p.System = d.name
+	p.Load = failoverLoad.Name
+	p.Clients = b.maxClients()
+	p.Round = round + 1
+	p.Rate = l.Rate
+	p.Gap = w.longestGap().Seconds() * 1e3
 	if len(r.Samples) > secondsBefore {
 		p.P99 = r.Samples[secondsBefore].P99
 	}
@@ -92,7 +106,8 @@ func (w *gapTracker) startTracking() {
 
 func (w *gapTracker) recordLocked() {
 	if now := time.Now(); !w.last.IsZero() {
-		w.gap, w.last = max(w.gap, now.Sub(w.last)), now
+		w.gap = max(w.gap, now.Sub(w.last))
+		w.last = now
 	}
 }
 

@@ -40,6 +40,7 @@ const (
 
 func serveFloor(s nodeConfig) (func() error, error) {
 	var put func(value []byte) error
+	// The first node forwards each put to the second, which syncs it to disk.
 	switch s.Index {
 	case 0:
 		next := newFloorClient(s.addr(1, clientPort))
@@ -55,10 +56,12 @@ func serveFloor(s nodeConfig) (func() error, error) {
 			return errors.Join(err, file.SyncData())
 		}
 	}
+
 	l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", s.addr(s.Index, clientPort))
 	if err != nil {
 		return nil, err
 	}
+
 	// The goroutines, connections and file end with the node's process.
 	go func() {
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
@@ -96,6 +99,7 @@ func serveFloorConn(c net.Conn, put func(value []byte) error) error {
 		if size > loadgen.MaxSize {
 			return fmt.Errorf("value of %d bytes exceeds the limit of %d", size, loadgen.MaxSize)
 		}
+
 		value := make([]byte, size)
 		_, err := io.ReadFull(in, value)
 		if err == nil && size > 0 {
@@ -133,10 +137,13 @@ func (f floorClient) Put(ctx context.Context, _ string, value []byte) (err error
 			return err
 		}
 	}
+
 	message := append(binary.BigEndian.AppendUint32(nil, uint32(len(value))), value...)
 	if _, err = c.Write(message); err == nil {
 		_, err = io.ReadFull(c, message[:1])
 	}
+
+	// Keep the connection for the next put, unless enough are idle.
 	if err == nil {
 		select {
 		case f.idle <- c:

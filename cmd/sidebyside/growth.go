@@ -26,7 +26,8 @@ func parseDatasetSizes(list string, defaultSize int) (all []datasetSize, err err
 	for word := range strings.SplitSeq(list, ",") {
 		keys, size, sized := strings.Cut(word, "x")
 		a := datasetSize{Size: defaultSize}
-		if a.Keys, err = strconv.Atoi(keys); err == nil && sized {
+		a.Keys, err = strconv.Atoi(keys)
+		if err == nil && sized {
 			a.Size, err = strconv.Atoi(size)
 		}
 		if err != nil || a.Keys < 1 || a.Size < 0 {
@@ -93,6 +94,8 @@ func (b *benchmark) measureGrowth(ctx context.Context, chosen []system) error {
 			if sys.growth == nil {
 				continue
 			}
+
+			// A failure is noted in the results, and the other systems are still measured.
 			g := growthResult{System: sys.accessPaths[0].name, datasetSize: a, Figures: make(map[string]float64)}
 			if err := b.measureDataset(ctx, sys, &g); err != nil {
 				if !errors.Is(err, errSkipped) {
@@ -107,6 +110,7 @@ func (b *benchmark) measureGrowth(ctx context.Context, chosen []system) error {
 			}
 		}
 	}
+
 	for _, sys := range chosen {
 		if sys.growth != nil && context.Cause(ctx) == nil {
 			problems = append(problems, b.measureIdle(ctx, sys))
@@ -126,7 +130,10 @@ type growthRun struct {
 // measureDataset runs all growth measurements for sys at the dataset size of g, and stores the results in g.
 func (b *benchmark) measureDataset(ctx context.Context, sys system, g *growthResult) (err error) {
 	one := &benchmark{options: b.options, log: b.log}
-	one.keys, one.size, one.clients = g.Keys, g.Size, []int{b.maxClients()}
+	one.keys = g.Keys
+	one.size = g.Size
+	one.clients = []int{b.maxClients()}
+
 	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%d", sys.name, g.Keys))
 	c, err := startCluster(ctx, sys, dir)
 	if err != nil {
@@ -138,6 +145,7 @@ func (b *benchmark) measureDataset(ctx context.Context, sys system, g *growthRes
 			err = errors.Join(err, os.RemoveAll(dir))
 		}
 	}()
+
 	m := &growthRun{benchmark: one, c: c, g: g}
 	for _, step := range []func(context.Context) error{m.fillKeys, m.measureRestart, m.openClient, m.measureListings, m.measureLoads, m.measureListingFailover, m.measureReplacement} {
 		if err = step(ctx); err != nil {
@@ -178,6 +186,7 @@ func (m *growthRun) measureRestart(ctx context.Context) error {
 		return err
 	}
 	m.recordFigure(startReady, time.Since(began).Seconds())
+
 	if m.c.sys.growth.settled == nil {
 		return nil
 	}
@@ -219,7 +228,8 @@ func (m *growthRun) openClient(ctx context.Context) error {
 		return err
 	}
 	var ok bool
-	if m.t, ok = t.(bucketTarget); !ok {
+	m.t, ok = t.(bucketTarget)
+	if !ok {
 		return errors.Join(fmt.Errorf("%s does not support multiple buckets", m.g.System), t.Close())
 	}
 	for _, l := range listedBuckets {
@@ -265,6 +275,7 @@ func (m *growthRun) measureLoads(ctx context.Context) error {
 	if err := m.measureAccessPath(ctx, m.c, m.c.sys.accessPaths[0], m.t, 0); err != nil {
 		return err
 	}
+
 	memory := int64(0)
 	for _, p := range m.points {
 		for figure, value := range pointFigures(p) {
@@ -273,8 +284,10 @@ func (m *growthRun) measureLoads(ctx context.Context) error {
 		memory = max(memory, p.Memory)
 	}
 	m.recordFigure(memoryOfNode, float64(memory)/nodes/(1<<20))
+
 	l := m.newLoad(puts, spareClients*m.maxClients())
-	l.Rate, l.Processes = lowPutRate, m.c.processes()
+	l.Rate = lowPutRate
+	l.Processes = m.c.processes()
 	r, err := loadgen.Run(ctx, m.t, l)
 	if err := errors.Join(err, context.Cause(ctx)); err != nil {
 		return err
@@ -303,12 +316,14 @@ func (m *growthRun) measureListingFailover(ctx context.Context) error {
 			longest = max(longest, millisSince(began))
 		}
 	})
+
 	err := m.measureFailover(ctx, m.c, 0)
 	close(stopped)
 	listing.Wait()
 	if err != nil || len(m.failovers) == 0 {
 		return err
 	}
+
 	d := m.failovers[0]
 	m.recordFigure(failoverGap, d.Gap)
 	m.recordFigure(failoverErrors, float64(d.Failed))
@@ -387,6 +402,7 @@ func (b *benchmark) measureIdleCluster(ctx context.Context, sys system, name str
 	if err := errors.Join(err, context.Cause(ctx), t.Close()); err != nil {
 		return err
 	}
+
 	cores := 0.0
 	for _, u := range r.Use {
 		if u.Error != "" {

@@ -43,9 +43,11 @@ func pointFigures(p measurement) map[string]float64 {
 	of := make(map[string]float64)
 	switch p.Load {
 	case puts.Name:
-		of[putRate], of[cpuPut] = p.Rate, p.CPUNodes
+		of[putRate] = p.Rate
+		of[cpuPut] = p.CPUNodes
 	case reads.Name:
-		of[readRate], of[cpuRead] = p.Rate, p.CPUNodes
+		of[readRate] = p.Rate
+		of[cpuRead] = p.CPUNodes
 	case mixed.Name:
 		of[mixedRate] = p.Rate
 	}
@@ -85,9 +87,11 @@ func (b *benchmark) growthTables() string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Three nodes and the load generator on one machine with %d cores (%s/%s), %d clients, %g s per workload. CPU covers the nodes only.\n",
 		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.maxClients(), b.seconds)
+
 	var notes []string
 	for _, name := range b.growthSystems() {
-		heading, rule := "| "+name+" |", "| --- |"
+		heading := "| " + name + " |"
+		rule := "| --- |"
 		var columns []growthResult
 		for _, g := range b.growthResults {
 			if g.System != name {
@@ -100,6 +104,7 @@ func (b *benchmark) growthTables() string {
 				notes = append(notes, fmt.Sprintf("- %s, %s: %s\n", name, g.datasetSize, strings.ReplaceAll(g.Note, "\n", ": ")))
 			}
 		}
+
 		fmt.Fprintf(&text, "\n%s\n%s\n", heading, rule)
 		for _, figure := range growthFigures {
 			if line, some := figureLine(figure, columns); some {
@@ -107,6 +112,7 @@ func (b *benchmark) growthTables() string {
 			}
 		}
 	}
+
 	if len(b.idleResults) > 0 {
 		text.WriteString("\nCPU use per node when nearly idle:\n\n")
 	}
@@ -126,7 +132,8 @@ func figureLine(figure string, columns []growthResult) (line string, some bool) 
 	for _, g := range columns {
 		cell := ""
 		if value, ok := g.Figures[figure]; ok {
-			cell, some = " "+formatFigure(value), true
+			cell = " " + formatFigure(value)
+			some = true
 		}
 		line += cell + " |"
 	}

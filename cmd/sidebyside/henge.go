@@ -118,6 +118,7 @@ const unlimitedMiBps = 1 << 20
 // rather than stopping them, because a clean shutdown may persist state derived from the keys, which the ingestion
 // would make stale.
 func fillHenge(ctx context.Context, c *cluster, l loadgen.Load, logf func(string, ...any)) error {
+	// Lift the limit on background transfers for the indexing after the restart, and restore it at the end.
 	original, err := setTransferLimit(ctx, c.config, unlimitedMiBps)
 	for i := range nodes {
 		err = errors.Join(err, c.killNode(i))
@@ -125,6 +126,7 @@ func fillHenge(ctx context.Context, c *cluster, l loadgen.Load, logf func(string
 	if err := errors.Join(err, c.stop()); err != nil {
 		return err
 	}
+
 	if err := c.ingestKeys(ctx, l, logf); err != nil {
 		return err
 	}
@@ -206,11 +208,13 @@ func replaceHenge(ctx context.Context, s *cluster) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+
 	step := request.LayoutStep{Verb: ring.VerbReplace, Node: s.config.name(s.config.Dead), With: s.config.name(nodes), Expel: true}
 	// Retry staging the replacement until the existing members have learned of the new node through gossip.
 	if err := poll(ctx, func() error { return c.Stage(ctx, []request.LayoutStep{step}) }); err != nil {
 		return err
 	}
+
 	plan, err := c.Plan(ctx)
 	if err != nil {
 		return err
@@ -218,6 +222,7 @@ func replaceHenge(ctx context.Context, s *cluster) (err error) {
 	if err := c.Apply(ctx, plan.Hash); err != nil {
 		return err
 	}
+
 	return poll(ctx, func() error {
 		layout, err := c.Layout(ctx)
 		if err == nil && layout.Change != nil {

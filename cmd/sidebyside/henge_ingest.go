@@ -36,6 +36,7 @@ func (c *cluster) ingestKeys(ctx context.Context, l loadgen.Load, logf func(stri
 	if err != nil {
 		return err
 	}
+
 	tables := filepath.Join(c.dir, "tables")
 	if err := os.MkdirAll(tables, 0o700); err != nil {
 		return err
@@ -44,6 +45,7 @@ func (c *cluster) ingestKeys(ctx context.Context, l loadgen.Load, logf func(stri
 	if err := writeTables(tables, format, put, l); err != nil {
 		return err
 	}
+
 	for i := range nodes {
 		logf("Henge: ingesting tables into node %d of %d", i+1, nodes)
 		if err := ingestAt(ctx, c.nodeDir(i), tables); err != nil {
@@ -74,7 +76,8 @@ func storeOptions() *pebble.Options {
 		FormatMajorVersion: pebble.FormatNewest, CacheSize: 128 * mib, MemTableSize: 16 * mib, MemTableStopWritesThreshold: 4,
 		L0CompactionThreshold: 4, L0StopWritesThreshold: 20, LBaseMaxBytes: 64 * mib,
 	}
-	o.Levels[0].BlockSize, o.Levels[0].FilterPolicy = 4<<10, bloom.FilterPolicy(10)
+	o.Levels[0].BlockSize = 4 << 10
+	o.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
 	o.Levels[0].IndexBlockSize = 128 << 10
 	o.Logger = discardLogger{}
 	o.EnsureDefaults()
@@ -124,6 +127,7 @@ const tableBytes = 64 << 20
 func writeTables(dir string, format sstable.TableFormat, put *causal.Object, l loadgen.Load) error {
 	keys := inRingOrder(l.Keys)
 	count := len(keys)*(l.Size+len(objectKey(loadgen.Key(0))))/tableBytes + 1
+
 	writers := runtime.GOMAXPROCS(0)
 	problems := make([]error, writers)
 	var writing sync.WaitGroup
@@ -206,7 +210,8 @@ func newObjectEncoder(first *causal.Object, v *valueSource) *objectEncoder {
 // 256 partitions, so that the first byte of the ring position is the partition.
 func (p *objectEncoder) encodeNext(key []byte) []byte {
 	if at := int(key[1]); at != p.partition {
-		p.partition, p.write.Dot = at, causal.Dot{Actor: causal.Actor(p.rng.Uint64())}
+		p.partition = at
+		p.write.Dot = causal.Dot{Actor: causal.Actor(p.rng.Uint64())}
 	}
 	p.write.Dot.Counter++
 	for i := range len(p.write.Op) / 8 {

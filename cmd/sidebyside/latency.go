@@ -37,10 +37,12 @@ func parseOpenLoops(list string, defaultSeconds float64) (all []openLoop, err er
 		op, rest, _ := strings.Cut(word, ":")
 		rate, seconds, hasSeconds := strings.Cut(rest, ":")
 		l := openLoop{seconds: defaultSeconds}
-		if l.workload, err = loadgen.Mixes[:2].Find(op); err != nil {
+		l.workload, err = loadgen.Mixes[:2].Find(op)
+		if err != nil {
 			return nil, err
 		}
-		if l.rate, err = strconv.ParseFloat(rate, 64); err == nil && hasSeconds {
+		l.rate, err = strconv.ParseFloat(rate, 64)
+		if err == nil && hasSeconds {
 			l.seconds, err = strconv.ParseFloat(seconds, 64)
 		}
 		if err != nil || !(l.rate > 0 && l.seconds > 0) {
@@ -61,6 +63,7 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 			err = errors.Join(err, c.stop())
 		}
 	}()
+
 	for _, sys := range chosen {
 		if err := b.preload(ctx, sys); err != nil {
 			return fmt.Errorf("preload %s: %w", sys.name, err)
@@ -74,6 +77,7 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 			}
 			running[sys.name] = c
 		}
+
 		c := running[sys.name]
 		if err := fillPageCache(c.dir); err != nil {
 			return err
@@ -121,14 +125,18 @@ func (b *benchmark) preload(ctx context.Context, sys system) error {
 	if sys.name == floorName {
 		return nil
 	}
+
+	// The marker is written last, and records the settings that the stored data depends on.
 	c := b.latencyCluster(sys)
-	marker, contents := filepath.Join(c.dir, "preloaded"), fmt.Sprintln(b.keys, b.size, b.port)
+	marker := filepath.Join(c.dir, "preloaded")
+	contents := fmt.Sprintln(b.keys, b.size, b.port)
 	if found, err := os.ReadFile(marker); err == nil && string(found) == contents {
 		return nil
 	}
 	if err := os.RemoveAll(c.dir); err != nil {
 		return err
 	}
+
 	b.logf("%s: storing %d keys", sys.name, b.keys)
 	if err := c.start(ctx); err != nil {
 		return err
@@ -162,9 +170,13 @@ func (b *benchmark) measureOpenLoops(ctx context.Context, c *cluster, round int)
 		return err
 	}
 	defer func() { err = errors.Join(err, t.Close()) }()
+
 	for i, loop := range b.openLoops {
 		l := b.newLoad(loop.workload, spareClients*b.maxClients())
-		l.Workload.Name, l.Rate, l.Duration = loop.String(), loop.rate, time.Duration(loop.seconds*float64(time.Second))
+		l.Workload.Name = loop.String()
+		l.Rate = loop.rate
+		l.Duration = time.Duration(loop.seconds * float64(time.Second))
+		// Each loop of each round gets its own seed, or it would find the previous one's keys in the caches.
 		l.Seed += uint64(round*len(b.openLoops) + i)
 		if err := b.measureLoad(ctx, c, d.name, t, l, round); err != nil {
 			return err
@@ -176,12 +188,14 @@ func (b *benchmark) measureOpenLoops(ctx context.Context, c *cluster, round int)
 func (b *benchmark) writeLatencyResults(skipped []string) error {
 	var names, durations []string
 	for _, l := range b.openLoops {
-		names, durations = append(names, l.String()), append(durations, fmt.Sprintf("%s for %g s", l, l.seconds))
+		names = append(names, l.String())
+		durations = append(durations, fmt.Sprintf("%s for %g s", l, l.seconds))
 	}
 	all := medianRows(b.points, names, []int{spareClients * b.maxClients()})
 	if len(all) == 0 {
 		return errors.New("nothing was measured")
 	}
+
 	setup := fmt.Sprintf("Three nodes and the load generator on one machine with %d cores (%s/%s), %d uniformly chosen keys, values of %d bytes, "+
 		"open loop: %s, each after %g s of warm-up. Latency counts from the time that a request was due. Medians of %s.",
 		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.keys, b.size, strings.Join(durations, ", "), b.warmUp, b.describeRounds())
@@ -189,6 +203,7 @@ func (b *benchmark) writeLatencyResults(skipped []string) error {
 	if err != nil {
 		return err
 	}
+
 	files := map[string][]byte{"latency.json": raw}
 	for _, l := range b.openLoops {
 		files["latency-"+l.workload.Name+".svg"] = []byte(b.latencyChart(all, l.workload.Name).SVG())
@@ -207,6 +222,7 @@ func (b *benchmark) latencyChart(all []medianRow, op string) chart.Chart {
 				s.Points = append(s.Points, chart.Point{X: l.rate, Y: all[i].P99 / 1e6})
 			}
 		}
+
 		if len(s.Points) == 1 { // a line needs two points
 			s.Mark = len(c.Series) + 1
 		}

@@ -85,6 +85,7 @@ func parseFlags(args []string) (o options, err error) {
 			all = append(all, s.name)
 		}
 	}
+
 	flags := flag.NewFlagSet("sidebyside", flag.ContinueOnError)
 	o.defineFlags(flags)
 	growth := flags.String("growth", "", "measure scaling at these numbers of keys instead, such as 10000,1000000,10000000x100 (x100: values of 100 bytes)")
@@ -92,6 +93,7 @@ func parseFlags(args []string) (o options, err error) {
 	rates := flags.String("rates", "put:500,put:2000,get:5000", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
 	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
 	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
+
 	if err = flags.Parse(args); err == nil && *latency {
 		err = flags.Parse(slices.Concat(latencyDefaults, args)) // the last value of a flag applies
 	}
@@ -101,6 +103,7 @@ func parseFlags(args []string) (o options, err error) {
 	if flags.NArg() > 0 {
 		return o, fmt.Errorf("unexpected arguments %q: only flags are accepted", flags.Args())
 	}
+
 	o.systems = strings.Split(*chosen, ",")
 	if o.before != "" {
 		o.systems = append(o.systems, hengeBefore)
@@ -112,13 +115,16 @@ func parseFlags(args []string) (o options, err error) {
 		}
 		o.clients = append(o.clients, n)
 	}
+
 	if *growth != "" {
-		if o.datasets, err = parseDatasetSizes(*growth, o.size); err != nil {
+		o.datasets, err = parseDatasetSizes(*growth, o.size)
+		if err != nil {
 			return o, fmt.Errorf("-growth: %w", err)
 		}
 	}
 	if *latency {
-		if o.openLoops, err = parseOpenLoops(*rates, o.seconds); err != nil {
+		o.openLoops, err = parseOpenLoops(*rates, o.seconds)
+		if err != nil {
 			return o, fmt.Errorf("-rates: %w", err)
 		}
 	}
@@ -135,6 +141,7 @@ func (o options) validate() error {
 	case len(o.datasets) > 0 && len(o.openLoops) > 0:
 		return errors.New("-growth and -latency cannot be combined")
 	}
+
 	for _, name := range o.systems {
 		if _, err := findSystem(name); err != nil {
 			return err
@@ -154,8 +161,11 @@ func run(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
+
+	// After a failure the directory is kept, because it has the nodes' logs.
 	if o.dir == "" {
-		if o.dir, err = os.MkdirTemp("", "sidebyside-"); err != nil {
+		o.dir, err = os.MkdirTemp("", "sidebyside-")
+		if err != nil {
 			return err
 		}
 		defer func() {
@@ -164,11 +174,13 @@ func run(ctx context.Context, args []string) (err error) {
 			}
 		}()
 	}
+
 	b := &benchmark{options: o, log: os.Stderr}
 	chosen, skipped, err := b.selectSystems(ctx)
 	if err != nil {
 		return err
 	}
+
 	if len(b.datasets) > 0 {
 		failed := b.measureGrowth(ctx, chosen)
 		return errors.Join(failed, b.writeGrowthResults())
@@ -191,6 +203,7 @@ func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, skipped
 		if b.primaryOnly {
 			sys.accessPaths = sys.accessPaths[:1]
 		}
+
 		sys.path, err = b.findBinary(ctx, sys.name)
 		switch {
 		case err == nil:

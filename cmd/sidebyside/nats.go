@@ -17,16 +17,20 @@ import (
 )
 
 func natsSystem(synced bool) system {
-	name, guarantee := "nats", "a put is in the page cache on two of three nodes, and is fsynced every two minutes"
+	name := "nats"
+	title := "NATS KV"
+	guarantee := "a put is in the page cache on two of three nodes, and is fsynced every two minutes"
 	if synced {
-		name, guarantee = "nats-sync", "a put is on disk on two of three nodes (sync always)"
+		name = "nats-sync"
+		title = "NATS KV, synced"
+		guarantee = "a put is on disk on two of three nodes (sync always)"
 	}
 	sys := system{
 		name:       name,
 		serve:      func(s nodeConfig) (func() error, error) { return serveNATS(s, synced) },
 		pickVictim: natsLeader,
 		accessPaths: []accessPath{{
-			map[bool]string{false: "NATS KV", true: "NATS KV, synced"}[synced],
+			title,
 			guarantee + "; reads are served by any replica and may be stale", openNATS,
 		}},
 	}
@@ -43,6 +47,7 @@ func natsLeader(ctx context.Context, s nodeConfig) (int, error) {
 		return 0, err
 	}
 	defer c.Close()
+
 	js, err := jetstream.New(c)
 	if err != nil {
 		return 0, err
@@ -156,6 +161,7 @@ func fillNATS(ctx context.Context, s *cluster, l loadgen.Load, _ func(string, ..
 	if err := errors.Join(s.stop(), s.start(ctx)); err != nil {
 		return err
 	}
+
 	c, js, err := dialJetStream(s.config)
 	if err != nil {
 		return err
@@ -170,6 +176,7 @@ func fillNATS(ctx context.Context, s *cluster, l loadgen.Load, _ func(string, ..
 			}
 			all = append(all, f)
 		}
+
 		for _, f := range all {
 			select {
 			case <-f.Ok():
@@ -202,6 +209,7 @@ func replaceNATS(ctx context.Context, s *cluster) error {
 		return err
 	}
 	defer c.Close()
+
 	body, err := json.Marshal(server.JSApiStreamRemovePeerRequest{Peer: s.config.name(s.config.Dead)})
 	if err != nil {
 		return err
@@ -225,6 +233,7 @@ func replaceNATS(ctx context.Context, s *cluster) error {
 	if err != nil {
 		return err
 	}
+
 	return poll(ctx, func() error {
 		found, err := js.Stream(ctx, stream)
 		if err != nil {

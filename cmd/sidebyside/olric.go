@@ -25,22 +25,35 @@ const olricQuorum = 2
 // serveOlric starts an embedded Olric node with three replicas and read and write quorums of two.
 func serveOlric(s nodeConfig) (func() error, error) {
 	c := config.New("local")
-	c.BindAddr, c.BindPort = "127.0.0.1", s.port(s.Index, clientPort)
-	c.MemberlistConfig.BindAddr, c.MemberlistConfig.BindPort = "127.0.0.1", s.port(s.Index, peerPort)
-	c.MemberlistConfig.AdvertiseAddr, c.MemberlistConfig.AdvertisePort = "127.0.0.1", s.port(s.Index, peerPort)
-	c.ReplicaCount, c.WriteQuorum, c.ReadQuorum, c.MemberCountQuorum = nodes, olricQuorum, olricQuorum, olricQuorum
-	c.ReplicationMode, c.LogLevel, c.LogVerbosity, c.LogOutput = config.SyncReplicationMode, config.LogLevelError, 1, os.Stderr
+	c.BindAddr = "127.0.0.1"
+	c.BindPort = s.port(s.Index, clientPort)
+	c.MemberlistConfig.BindAddr = "127.0.0.1"
+	c.MemberlistConfig.BindPort = s.port(s.Index, peerPort)
+	c.MemberlistConfig.AdvertiseAddr = "127.0.0.1"
+	c.MemberlistConfig.AdvertisePort = s.port(s.Index, peerPort)
+
+	c.ReplicaCount = nodes
+	c.WriteQuorum = olricQuorum
+	c.ReadQuorum = olricQuorum
+	c.MemberCountQuorum = olricQuorum
+	c.ReplicationMode = config.SyncReplicationMode
+	c.LogLevel = config.LogLevelError
+	c.LogVerbosity = 1
+	c.LogOutput = os.Stderr
 	for i, addr := range s.addrs(peerPort) {
 		if i != s.Index {
 			c.Peers = append(c.Peers, addr)
 		}
 	}
+
 	started := make(chan struct{})
 	c.Started = func() { close(started) }
 	o, err := olric.New(c)
 	if err != nil {
 		return nil, err
 	}
+
+	// Start blocks for as long as the node runs.
 	ended := make(chan error, 1)
 	go func() { ended <- o.Start() }()
 	select {
@@ -48,6 +61,7 @@ func serveOlric(s nodeConfig) (func() error, error) {
 	case err := <-ended:
 		return nil, fmt.Errorf("start: %w", err)
 	}
+
 	return func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 		defer cancel()

@@ -54,6 +54,7 @@ func newMedianRow(of []measurement) medianRow {
 		}
 		return median(all)
 	}
+
 	r := medianRow{measurement: measurement{System: of[0].System, Load: of[0].Load, Clients: of[0].Clients}, Rounds: len(of)}
 	r.Rate = medianOf(func(p measurement) float64 { return p.Rate })
 	r.P50 = medianOf(func(p measurement) float64 { return p.P50 })
@@ -63,9 +64,11 @@ func newMedianRow(of []measurement) medianRow {
 	r.CPUNodes = medianOf(func(p measurement) float64 { return p.CPUNodes })
 	r.CPULoad = medianOf(func(p measurement) float64 { return p.CPULoad })
 	r.Memory = int64(medianOf(func(p measurement) float64 { return float64(p.Memory) }))
+
 	for _, p := range of {
 		r.Failed += p.Failed
-		r.Failure, r.Unmeasured = cmp.Or(r.Failure, p.Failure), cmp.Or(r.Unmeasured, p.Unmeasured)
+		r.Failure = cmp.Or(r.Failure, p.Failure)
+		r.Unmeasured = cmp.Or(r.Unmeasured, p.Unmeasured)
 	}
 	return r
 }
@@ -75,9 +78,13 @@ var heading = []string{
 }
 
 func (r medianRow) cells() []string {
-	cpu, load, memory := fmt.Sprintf("%.0f", r.CPUNodes), fmt.Sprintf("%.0f", r.CPULoad), fmt.Sprintf("%.0f", float64(r.Memory)/(1<<20))
+	cpu := fmt.Sprintf("%.0f", r.CPUNodes)
+	load := fmt.Sprintf("%.0f", r.CPULoad)
+	memory := fmt.Sprintf("%.0f", float64(r.Memory)/(1<<20))
 	if r.Unmeasured != "" {
-		cpu, load, memory = "-", "-", "-"
+		cpu = "-"
+		load = "-"
+		memory = "-"
 	}
 	return []string{
 		r.System, r.Load, fmt.Sprint(r.Clients), fmt.Sprintf("%.0f", r.Rate), formatMillis(r.P50), formatMillis(r.P99), formatMillis(r.P999),
@@ -141,11 +148,13 @@ func (b *benchmark) formatMarkdown(setup string, all []medianRow, skipped []stri
 			fmt.Fprintf(&text, "| %s |\n", strings.Join(line, " | "))
 		}
 	}
+
 	table(heading, all, medianRow.cells)
 	if deaths := medianRows(b.failovers, []string{failoverLoad.Name}, b.clients); len(deaths) > 0 {
 		fmt.Fprintf(&text, "\n%s\n\n", failoverCaption)
 		table(failoverHeading, deaths, medianRow.failoverCells)
 	}
+
 	fmt.Fprint(&text, "\nWhat a successful response guarantees:\n\n")
 	for _, p := range append(guaranteeLines(all), footnotes(all, skipped)...) {
 		fmt.Fprintf(&text, "- %s\n", p)
