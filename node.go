@@ -136,6 +136,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 		return err
 	}
 
+	// The name and zone may come from the store, so everything that uses them is built after it.
 	n.opts.Name, n.opts.Zone, err = replication.Identify(n.store, n.opts.Name, n.opts.Zone, n.opts.Logger)
 	if err != nil {
 		return err
@@ -171,6 +172,8 @@ func (n *Node) open(ctx context.Context, dir string) error {
 // store rejects writes until the cluster state is installed.
 func (n *Node) listen() error {
 	n.tls.warnIfExposed()
+
+	// Bind all ports first, because the components advertise the addresses, which may have been given with port 0.
 	httpListener, err := n.listenOn("HTTP", n.opts.HTTP)
 	if err != nil {
 		return err

@@ -401,6 +401,7 @@ func diagnoseKeyPair(cert, key []byte) error {
 		}
 	}
 
+	// If the key matches once leading certificates are dropped, the chain is in the wrong order.
 	for first, rest := pem.Decode(cert); first != nil && len(rest) > 0; first, rest = pem.Decode(rest) {
 		if _, err := tls.X509KeyPair(rest, key); err == nil {
 			return errors.New("the certificate that matches the key is not the first in the file: put it first, followed by its issuer's")

@@ -42,6 +42,7 @@ func (c *call) readBody() (value []byte, release func(), err error) {
 	}
 	c.bodyRead = true
 
+	// The body has been received. It now also counts against the budget for values that are being stored.
 	writeReservation := c.server.newReservation(c.server.storeBudget)
 	if err := writeReservation.Await(c.r.Context(), int64(len(value))); err != nil {
 		releaseBuffer()

@@ -43,6 +43,7 @@ func (c *call) handleChanges(w Watcher) int {
 		feed, err = w.Watch(c.route.bucket, opts)
 	}
 	switch {
+	// An EventSource does not reconnect after an error status, so a temporary failure is sent as a stream.
 	case err != nil && isSSE && problem.Of(err).Status == http.StatusServiceUnavailable:
 		return c.writeSSERetry(err)
 	case err != nil:
@@ -125,6 +126,7 @@ func (s *feedStream) run(limit int, longPoll bool, wait time.Duration) {
 			}
 		}
 
+		// A long poll ends when no change is ready, if it has sent some or its wait time is over.
 		pollDone := longPoll && len(changes) == 0 && (s.count > 0 || !time.Now().Before(deadline))
 		if pollDone || err != nil && !errors.Is(err, request.ErrQuorum) { // keep the feed open after ErrQuorum, because more replicas may respond later
 			s.finish(s.feed.Cursor(), longPoll, err != nil)

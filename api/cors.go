@@ -43,6 +43,8 @@ func (p *originPolicy) handleCORS(h http.Header, r *http.Request) (handled bool)
 	if len(p.hosts) == 0 {
 		return false
 	}
+
+	// Even a response without CORS headers depends on the origin, which caches must know.
 	h.Add("Vary", "Origin")
 	if !p.isAllowedHost(originHost(r)) {
 		return false

@@ -258,6 +258,7 @@ func (ll *limitListener) Accept() (net.Conn, error) {
 // acquireSlot waits until the server is below its connection limit, periodically trying to evict an idle connection. It
 // returns false if the listener is closed.
 func (ll *limitListener) acquireSlot() bool {
+	// Most connections find a free slot, and need no ticker.
 	select {
 	case ll.front.slots <- struct{}{}:
 		return true

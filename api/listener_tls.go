@@ -82,6 +82,7 @@ func (c *autoTLSConn) negotiate() error {
 		return c.rejectPlaintext()
 	}
 
+	// A client that stalls in the handshake must not keep its connection slot.
 	timer := time.AfterFunc(handshakeTimeout, func() { _ = c.Conn.Close() })
 	defer timer.Stop()
 	t := tls.Server(&c.peeked, c.settings.config)

@@ -15,6 +15,7 @@ import (
 
 // handleLock acquires (POST), renews (PUT) or releases (DELETE) a lock.
 func (c *call) handleLock() int {
+	// The query parameters are the defaults, and the body overrides them.
 	body := struct {
 		Holder string `json:"holder"`
 		TTL    string `json:"ttl"`

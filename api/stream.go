@@ -97,6 +97,8 @@ func (s *responseStream) flush() error {
 	if !s.headerSent {
 		s.writeHeader()
 	}
+
+	// The rights are checked for every chunk, because a stream can outlive its token.
 	if err := s.call.requireRights(s.rights...); err != nil {
 		if !s.endless {
 			_ = s.controller.SetWriteDeadline(time.Now()) // if the writer does not support deadlines, the stream just ends without its final record

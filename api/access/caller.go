@@ -107,6 +107,8 @@ func (c *Caller) Need(r Right, bucket string) error {
 		d.Why = Forbidden
 		d.Token = c.token.Name
 	}
+
+	// Only the rights that apply to a bucket name it in the denial.
 	if r != AnyToken && r != Metrics && r != Admin {
 		d.Bucket = bucket
 	}
@@ -155,6 +157,8 @@ func (c *Caller) identify() {
 	c.identified = true
 
 	token := bearerToken(c.header)
+
+	// Issued tokens are looked up by their hash. Anything of another form can only be an administrator's token.
 	h, wellFormed := hashToken(token)
 	var e secretEntry
 	known := false

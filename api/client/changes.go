@@ -96,6 +96,7 @@ func (f *feedReader) handleLine(line []byte) (done bool, err error) {
 		return false, fmt.Errorf("%w: change event: %w", errMalformedResponse, err)
 	}
 
+	// Record the cursor before yielding, so that a reconnection resumes after this event.
 	f.opts.Since = change.Cursor
 	event := change.Request()
 	if change.Event == "" && change.More {

@@ -149,6 +149,7 @@ func (p *connPool) dialLocked(c *Client, np *nodePool, shared bool) {
 			return
 		}
 
+		// A dedicated connection is read by the caller that holds it, so only the shared one needs a read loop.
 		fc := &frameConn{Conn: conn, pool: p, node: np, idleSince: time.Now()}
 		np.open[fc] = struct{}{}
 		if !shared {

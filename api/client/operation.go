@@ -138,6 +138,7 @@ func (c *Client) attempt(ctx context.Context, o *operation, n *node, left time.D
 // sendOnce sends one HTTP request of an attempt. If extended is true, it includes the headers that version 0.1 nodes
 // reject (extendedHeaders).
 func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, left time.Duration, progress *attemptProgress, extended bool, x *frameCall) (*reply, error) {
+	// Once the headers are written the node may run the request, so a later failure has an unknown outcome.
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { progress.wrote.Store(true) }})
 	r := o.newRequest(ctx, n, left)
 	c.addAuthHeader(r.Header.Set)

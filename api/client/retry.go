@@ -152,6 +152,8 @@ func (cl *call) run() (*reply, error) {
 				if err := cl.startNext(); err != nil {
 					return nil, err
 				}
+
+				// Each attempt beyond the normal number doubles the delay before the next.
 				timer.Reset(cl.hedgeDelay() << max(0, cl.inFlight-normalInFlight))
 			}
 		case <-cl.ctx.Done():

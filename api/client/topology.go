@@ -41,6 +41,7 @@ func (v *topology) replicasOf(bucket, key string) []*node {
 // pickNode returns the best untried node, or nil if all were tried. It prefers healthy replicas, then any healthy node,
 // then the node whose backoff ends first.
 func (v *topology) pickNode(replicas, tried []*node, offset uint32, now time.Duration) *node {
+	// Nodes that the layout reports as down are left to the second pass.
 	for _, candidates := range [][]*node{replicas, v.nodes} {
 		if n := firstUsable(candidates, tried, offset, func(n *node) bool { return n.up && n.allowRequest(now) }); n != nil {
 			return n
@@ -120,6 +121,8 @@ func (c *Client) fetchLayout() bool {
 	if layout.Cluster == "" {
 		return true // keep using only the seed nodes: version 0.1 sends no cluster ID, so discovered addresses could not be verified
 	}
+
+	// A layout from another cluster would send requests to the wrong nodes.
 	if expected := c.cluster.Load(); expected == nil || layout.Cluster != (*expected)[0] {
 		return false
 	}

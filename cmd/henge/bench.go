@@ -196,6 +196,7 @@ func (a *app) runBench(cmd *cobra.Command, f *benchFlags) error {
 		}
 	}
 
+	// The report is printed in any case, but the exit code must not claim a clean run.
 	if errors.Is(context.Cause(cmd.Context()), exit.ErrInterrupted) {
 		return exit.With(exit.Interrupted, errors.New("bench: interrupted; the report covers the run so far"))
 	}
@@ -315,6 +316,8 @@ func findProcesses(ctx context.Context, c *client.Client, f *benchFlags) (all []
 			p.Err = errRemoteNode
 		}
 		local = local && p.Err == nil
+
+		// A node in this process must not be counted twice.
 		if p.PID == all[0].PID {
 			all[0].Name = "load generator and " + n.name
 			continue

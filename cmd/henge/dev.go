@@ -269,6 +269,8 @@ func (a *app) decommission(ctx context.Context, c *client.Client, name string) e
 	if !slices.ContainsFunc(layout.Nodes, hasName) {
 		return nil // the node has already left the layout; only its process remains to be stopped
 	}
+
+	// Applying the removal would also apply the steps that somebody else has staged.
 	if len(layout.Staged) > 0 {
 		return exit.With(exit.Conflict, errors.New("other steps are staged: run henge layout apply or henge layout unstage first"))
 	}

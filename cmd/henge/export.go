@@ -129,6 +129,8 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 
 	w := bufio.NewWriterSize(to, 1<<20)
 	l, err := f.scanKeys(cmd, bucket, true, func(e request.Entry) error { return records.Encode(w, records.LineOf(e)) })
+
+	// Report the export only once its output has been written.
 	if ferr := w.Flush(); ferr != nil {
 		return nil, errors.Join(ferr, err)
 	}

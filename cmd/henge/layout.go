@@ -280,6 +280,7 @@ func (a *app) runLayoutForce(ctx context.Context, c *client.Client, f *forceFlag
 		return usageErrorf("layout force requires confirmation: with --output json, pass --yes-i-lost with the cluster ID")
 	}
 
+	// The confirmation is the cluster ID, so that the command cannot be run on the wrong cluster by habit.
 	if f.yes == "" {
 		s, err := c.Status(ctx)
 		if err != nil {

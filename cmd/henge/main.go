@@ -80,6 +80,7 @@ func waitForExit(signals <-chan os.Signal, done <-chan exit.Code, errs io.Writer
 			return code
 		case sig := <-signals:
 
+			// A signal that follows the first within signalDebounce counts as the same request to stop.
 			if firstSignal.IsZero() {
 				firstSignal = time.Now()
 				cancel()

@@ -32,6 +32,8 @@ func manName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandP
 func writeManPages(cmd *cobra.Command, dir string) error {
 	var page strings.Builder
 	fmt.Fprintf(&page, ".TH %s 1 \"\" Henge \"Henge Manual\"\n.nh\n.ad l\n", strings.ToUpper(manName(cmd)))
+
+	// Escape what roff would interpret or typeset differently, including a dot at the start of a line.
 	escape := strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "\n.", "\n\\&.").Replace
 	add := func(request, text string) { // a paragraph with indented lines is a table or an example, and is not refilled
 		page.WriteString(request)

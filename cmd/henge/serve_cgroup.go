@@ -44,6 +44,8 @@ func cgroupMemoryLimit(root fs.FS) int64 {
 	for line := range strings.Lines(string(groups)) { // hierarchy ID:controllers:path
 		_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
 		controllers, group, _ := strings.Cut(rest, ":")
+
+		// The v2 hierarchy lists no controllers. Of the v1 hierarchies, only the memory controller's matters.
 		mount := "sys/fs/cgroup"
 		file := "memory.max"
 		if slices.Contains(strings.Split(controllers, ","), "memory") {

@@ -87,6 +87,8 @@ func (a *app) runVerify(ctx context.Context, c *client.Client, f *verifyFlags) e
 
 	report := &verifyReport{Differing: []wire.DifferingKey{}}
 	display := a.startProgress(func() []progressLine { return []progressLine{report.currentProgress(to - from)} })
+
+	// A partition that fails is recorded in the report, and the others are still verified.
 	slots := make(chan struct{}, verifyConcurrency)
 	var wg sync.WaitGroup
 	for p := from; p < to && ctx.Err() == nil; p++ {

@@ -77,6 +77,8 @@ func (a *app) runWatch(cmd *cobra.Command, f *watchFlags, bucket string) error {
 		if err := a.printChange(change, f.values); err != nil {
 			return err
 		}
+
+		// Advance the cursor only after printing, so that resuming from it skips nothing.
 		cursor = change.Cursor
 		printed++
 		if printed == f.limit {

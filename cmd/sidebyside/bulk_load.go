@@ -48,6 +48,8 @@ func fillInBatches(ctx context.Context, l loadgen.Load, store func(ctx context.C
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	began := time.Now()
+
+	// Each client claims the next range of keys when it is free, so a slow one does not hold up the rest.
 	var next atomic.Int64
 	var clients sync.WaitGroup
 

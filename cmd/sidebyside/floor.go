@@ -92,6 +92,7 @@ func createFloorFile(path string) (vfs.File, error) {
 func serveFloorConn(c net.Conn, put func(value []byte) error) error {
 	in := bufio.NewReader(c)
 	for {
+		// A request is a length and a value, which is empty for a get. The response is one byte.
 		var size uint32
 		if err := binary.Read(in, binary.BigEndian, &size); err != nil {
 			return err

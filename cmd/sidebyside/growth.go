@@ -129,6 +129,7 @@ type growthRun struct {
 
 // measureDataset runs all growth measurements for sys at the dataset size of g, and stores the results in g.
 func (b *benchmark) measureDataset(ctx context.Context, sys system, g *growthResult) (err error) {
+	// A separate benchmark keeps this dataset's settings and measurements apart from the others.
 	one := &benchmark{options: b.options, log: b.log}
 	one.keys = g.Keys
 	one.size = g.Size
@@ -146,6 +147,7 @@ func (b *benchmark) measureDataset(ctx context.Context, sys system, g *growthRes
 		}
 	}()
 
+	// The steps share one cluster, so those that kill or replace a node come last.
 	m := &growthRun{benchmark: one, c: c, g: g}
 	for _, step := range []func(context.Context) error{m.fillKeys, m.measureRestart, m.openClient, m.measureListings, m.measureLoads, m.measureListingFailover, m.measureReplacement} {
 		if err = step(ctx); err != nil {
@@ -190,6 +192,8 @@ func (m *growthRun) measureRestart(ctx context.Context) error {
 	if m.c.sys.growth.settled == nil {
 		return nil
 	}
+
+	// A cluster that does not settle can still be measured, so this is only a note.
 	if err := m.c.waitSettled(ctx); err != nil {
 		m.g.Note = fmt.Sprintf("after the restart: %v. ", err)
 		return context.Cause(ctx)

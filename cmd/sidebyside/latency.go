@@ -64,6 +64,7 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 		}
 	}()
 
+	// Preload all systems before the first round, so that no bulk load disturbs a measurement.
 	for _, sys := range chosen {
 		if err := b.preload(ctx, sys); err != nil {
 			return fmt.Errorf("preload %s: %w", sys.name, err)

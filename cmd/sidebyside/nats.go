@@ -168,6 +168,7 @@ func fillNATS(ctx context.Context, s *cluster, l loadgen.Load, _ func(string, ..
 	}
 	defer c.Close()
 	return fillInBatches(ctx, l, func(ctx context.Context, from, to int, v *valueSource) error {
+		// Publish the whole batch before waiting for any acknowledgement.
 		var all []jetstream.PubAckFuture
 		for i := from; i < to; i++ {
 			f, err := js.PublishAsync("$KV."+bucketName+"."+loadgen.Key(i), v.next())

@@ -36,6 +36,7 @@ func (c *canvas) drawFrame(p Chart) {
 	c.printf(`<svg xmlns="http://www.w3.org/2000/svg" width="%dpt" height="%dpt" viewBox="0 0 %[1]d %[2]d" font-family="Arial,Helvetica,sans-serif" font-size="12">`+"\n", width, height)
 	c.printf(`<rect width="%d" height="%d" fill="#fff"/>`+"\n", width, height)
 
+	// SVG paints in document order, so the bands come before the grid and the labels.
 	for _, b := range p.Bands {
 		if b.To < c.x.low || b.From > c.x.high {
 			continue
@@ -60,6 +61,8 @@ func (c *canvas) drawFrame(p Chart) {
 	c.printf(`<path d="M%d %dV%dH%d" fill="none" stroke="#222"/>`+"\n", left, top, bottom, right)
 	c.drawText((left+right)/2, top-12, "middle", p.Title)
 	c.drawText((left+right)/2, bottom+36, "middle", p.XLabel)
+
+	// The rotation also applies to the label's coordinates.
 	c.printf(`<g transform="rotate(-90)">`)
 	c.drawText(-(top+bottom)/2, 16, "middle", p.YLabel)
 	c.printf("</g>\n")

@@ -42,6 +42,7 @@ type axis struct {
 
 // fitAxis returns an axis whose range covers values.
 func fitAxis(s Scale, values []float64, from, to float64) axis {
+	// A logarithmic scale maps some values to infinity, and they cannot be part of the range.
 	low, high := math.Inf(1), math.Inf(-1)
 	for _, v := range values {
 		if p := s.transform(v); !math.IsInf(p, 0) {
@@ -85,6 +86,8 @@ func (a axis) ticks(maxSteps float64) (list []tick) {
 	add := func(position float64, label string) { list = append(list, tick{a.toCoordinate(position), label}) }
 	switch a.scale {
 	case Duration:
+
+		// Positions on this scale are powers of ten.
 		for n := a.low; n <= a.high; n++ {
 			add(n, durationLabel(n))
 		}

@@ -131,6 +131,7 @@ func (q *recordQueue) dequeue() (queuedRecord, bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.records) == 0 {
+		// The queue is drained: wake the callers of Wait, and free the array.
 		close(q.idle)
 		q.records = nil
 		q.idle = nil

@@ -78,6 +78,8 @@ func newCluster(ctx context.Context, o Options) (*Cluster, error) {
 	if o.Room == 0 {
 		o.Room = 1
 	}
+
+	// The network also needs addresses for the nodes that are added later.
 	if o.Network == nil {
 		var err error
 		o.Network, err = Loopback(ctx, o.Nodes+o.Room)

@@ -244,6 +244,7 @@ func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 		return nil, err
 	}
 
+	// A metric is either a counter or a gauge, and the other getter returns zero.
 	values := make(map[string]float64)
 	for name, f := range families {
 		if m := f.GetMetric(); len(m) == 1 && len(m[0].GetLabel()) == 0 && m[0].GetHistogram() == nil {

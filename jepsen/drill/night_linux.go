@@ -120,6 +120,7 @@ func (v *nightDrill) runIncidents(ctx context.Context, host nemesis.Findings, in
 		}
 	}
 
+	// Stop the load first, so that the final reads see every acknowledged write.
 	v.stopLoad()
 	v.loadWG.Wait()
 	v.printf("\nChecks across all incidents:")

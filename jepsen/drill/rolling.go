@@ -87,6 +87,7 @@ func (s *scenario) restartUnderLoad(ctx context.Context, heading string, steps [
 		return err
 	}
 
+	// The checks need a history without requests in flight.
 	s.stopLoad()
 	s.loadWG.Wait()
 	s.checkRestarts(ctx, all)
@@ -118,6 +119,8 @@ func (s *scenario) startMixedLoad(o workload.Options) error {
 func (s *scenario) restartNode(ctx context.Context, t restartStep) error {
 	n := s.cluster.Nodes()[t.node]
 	begun := time.Now()
+
+	// An odd count takes the node out of rotation, until the second increment below.
 	s.nodes[t.node].drains.Add(1)
 	if err := n.Stop(ctx); err != nil {
 		return err
@@ -185,6 +188,7 @@ func Upgrade(ctx context.Context, o Options) (passed bool, err error) {
 		}
 	}
 
+	// The cluster starts on the previous release, and each step names the binary to restart with.
 	o.Binary = o.Old
 	up := ", running this version"
 	back := ", running the previous release"

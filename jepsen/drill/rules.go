@@ -54,6 +54,7 @@ func (s *scenario) runRules(ctx context.Context) error {
 		return err
 	}
 
+	// Compare the other buckets' settings before and after the change, which must not affect them.
 	before, err := s.otherBucketSettings(ctx)
 	if err != nil {
 		return err

@@ -175,6 +175,7 @@ func (s *scenario) sampleUsage(ctx context.Context, n *cluster.Node, quarter int
 		return err
 	}
 
+	// No metric reports the size of causal contexts, so measure it on a sample of the keys.
 	bytes := 0
 	keys := steadyLoad.AllKeys()
 	for range sampledKeys {

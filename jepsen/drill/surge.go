@@ -139,6 +139,7 @@ func (s *scenario) checkSurge(best, surge benchResult) {
 	longest := maxRejectLatency + latencySlack
 	s.recordTimingCheck(surge.Verbs[0].Failed <= float64(longest/time.Microsecond), "excess requests were shed quickly: p99 %s", formatMicros(surge.Verbs[0].Failed))
 
+	// With real processes this is only a timing check. TestSurge_Simulated asserts it in virtual time.
 	checkout := s.phaseStats("", checkoutBucket) // on a host that is slow enough, checkout alone is an overload
 	s.recordCheck(s.phaseStats("surge", checkoutBucket).ok > 0, "checkout was served during the surge")
 	s.recordTimingCheck(checkout.failed == 0, "checkout had no failures: %d of %d requests failed", checkout.failed, checkout.failed+checkout.ok)

@@ -44,6 +44,7 @@ func Load(files fs.FS) ([]Mutant, error) {
 			return nil, err
 		}
 
+		// Names must be unique across all files, because they select mutants and identify their results.
 		for _, m := range rows {
 			if i := slices.IndexFunc(all, func(other Mutant) bool { return other.Name == m.Name }); i >= 0 {
 				return nil, fmt.Errorf("%s: %w: the mutant at %s is also named %q", m.At, ErrFormat, all[i].At, m.Name)

@@ -102,6 +102,8 @@ func (f *Field) Do(ctx context.Context, s Step) error {
 		g := f.equipment.ioGroups[n.Name]
 		return f.applyLimit(n, g, s.Ops, func() error { return g.limitIOPS(n.PID(), f.equipment.disks[n.Name], s.Ops) })
 	case Clock:
+
+		// An offset of zero ends the fault.
 		if s.Offset == 0 {
 			defer f.updateNode(n, markHealthy)
 		} else {
@@ -130,6 +132,7 @@ func (f *Field) applyLinkStep(s Step) error {
 		return nil
 	}
 
+	// Availability is not checked on slow or lossy links, so record that before degrading them.
 	if s.State.Rough() {
 		f.setDegraded(true)
 	}
@@ -228,6 +231,7 @@ func (f *Field) recoverNode(ctx context.Context, n *cluster.Node) error {
 		}
 	}
 
+	// The remaining faults apply to a process, so a new one has none of them.
 	if !n.Running() {
 		return f.startNode(ctx, n)
 	}

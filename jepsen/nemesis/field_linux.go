@@ -48,6 +48,8 @@ func (e *Equipment) prepareNode(ctx context.Context, name string, needs map[Abil
 	case needs[Mounts]:
 		e.disks[name], err = newTmpfsDisk(data)
 	}
+
+	// A disk that could not be created must not be left in the map as nil.
 	if e.disks[name] == nil {
 		delete(e.disks, name)
 	}

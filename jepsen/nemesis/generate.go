@@ -89,6 +89,7 @@ func (d *planBuilder) fillTrack(track []nemesisSpec, length time.Duration) {
 		return
 	}
 
+	// Each round is a permutation of the track, so that every nemesis occurs before any is repeated.
 	var round []nemesisSpec
 	for at := d.randomDuration(maxInitialDelay/2, maxInitialDelay); at < length; at += d.randomDuration(minFaultGap, maxFaultGap) {
 		if len(round) == 0 {

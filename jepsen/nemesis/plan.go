@@ -78,6 +78,7 @@ func (p Plan) Check(nodes []string) error {
 			errs = append(errs, fmt.Errorf("step %d: unknown kind %q", i, s.Do))
 		}
 
+		// A step names nodes in different fields, depending on its kind.
 		named := []string{s.Node}
 		if s.isNetworkStep() {
 			named = nil
@@ -133,6 +134,7 @@ const (
 // time between node faults, and the first one is also rolled back once. Field.Recover upgrades any node for which the
 // plan has no time.
 func (p Plan) Upgraded(nodes []string, length time.Duration) Plan {
+	// The first node is upgraded and rolled back, before all are upgraded in turn.
 	pending := []Step{{Node: nodes[0]}, {Node: nodes[0], Old: true}}
 	for _, n := range nodes {
 		pending = append(pending, Step{Node: n})

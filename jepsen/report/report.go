@@ -95,6 +95,8 @@ func renderPage(r Result, run evidence.Run) ([]byte, error) {
 	for _, p := range run.History.Pairs() {
 		done[functionAndType(p)]++
 	}
+
+	// Leave out the counters that are zero on all nodes.
 	for _, counts := range run.Counters {
 		for name, n := range counts {
 			if n != 0 {

@@ -146,6 +146,8 @@ func (sb *storyBuilder) visibilityChanges(subject int, onKey []int) (list []visi
 
 	for _, at := range onKey {
 		p := sb.pairs[at]
+
+		// The put's own acknowledgement counts as a response that shows its value.
 		acknowledged := at == subject && p.End.Type == history.OK && w.F == history.Put
 		read := p.End.Type == history.OK && (p.End.F == history.Get || len(p.End.Values) > 0)
 		if !read && !acknowledged || p.Invoke.T < w.T {
@@ -198,6 +200,7 @@ func (sb *storyBuilder) addFaultRows(s *Story) {
 		}
 	}
 
+	// Keep the latest events, which are the closest to the anomaly.
 	slices.SortStableFunc(rows, byTime)
 	if more := len(rows) - maxFaultRows; more > 0 {
 		rows = rows[more:]

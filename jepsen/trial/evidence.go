@@ -100,6 +100,7 @@ var faultsEndedBy = map[nemesis.Kind][]nemesis.Kind{
 func faultIntervals(steps []executedStep, end time.Duration) (list []evidence.Fault) {
 	active := make(map[string]int) // maps the kind and node of each active fault to its index in the result
 	for _, s := range steps {
+		// Some kinds of step both start and end a fault. Such a step ends the node's fault, if it has one.
 		ended := false
 		for _, kind := range faultsEndedBy[s.Do] {
 			if i, found := active[string(kind)+s.Node]; found {

@@ -149,6 +149,7 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 		locks[0], err = t.runLocks(ctx, load)
 	}
 
+	// Recovery starts only when the fault in progress and the requests in flight have completed.
 	<-load.Done()
 	<-applied
 	if err := errors.Join(err, <-served, nemesisErr, context.Cause(ctx)); err != nil {

@@ -194,6 +194,8 @@ func (r *loadRun) takeSample(now time.Time) {
 	for _, c := range r.stats {
 		s.Failed += c.drainSample(hist)
 	}
+
+	// Divide by the measured interval, because ticks can be late and the last interval is partial.
 	if took := now.Sub(r.lastSample); took > 0 {
 		s.Rate = float64(hist.TotalCount()) / took.Seconds()
 	}

@@ -192,6 +192,7 @@ func (w *worker) sendOne(begun time.Time) (more bool) {
 		w.allocator.complete(i, err)
 	}
 
+	// A request belongs to the warm-up if it began there, even if it ends later.
 	w.stats.recordResponse(op, time.Since(begun), err, !begun.Before(w.measureStart), w.errorKind)
 	return true
 }
@@ -200,6 +201,8 @@ func (w *worker) sendOne(begun time.Time) (more bool) {
 func Fill(ctx context.Context, target Target, l Load) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
+	// The clients draw from one allocator, so that each key is written exactly once.
 	names := newKeyAllocator(0, l.Keys)
 	values := newValueSource(l.Seed, l.Size)
 

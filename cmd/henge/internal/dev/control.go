@@ -118,6 +118,8 @@ func awaitServing(ctx context.Context, info NodeInfo) (NodeInfo, error) {
 		if err == nil {
 			return info, nil
 		}
+
+		// Any other error may be temporary, but a node that has left never becomes ready.
 		if errors.Is(err, request.ErrLeft) {
 			return info, fmt.Errorf("%s is no longer a cluster member; see its log, %s", info.Name, info.Log)
 		}
@@ -149,6 +151,7 @@ func sendControl(ctx context.Context, basePort int, query url.Values) (controlRe
 		return controlResponse{}, err
 	}
 
+	// The control port rejects writes without this header, which a foreign web page cannot set.
 	r.Header.Set(controlHeader, "1")
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {

@@ -86,6 +86,8 @@ func probeReady(ctx context.Context, c *http.Client, url string) error {
 	if err != nil || resp.StatusCode == http.StatusOK {
 		return err
 	}
+
+	// The endpoint responds in plain text, so the errors can be recognized only by their messages.
 	if text := string(body); strings.Contains(text, request.ErrLeft.Error()) || strings.Contains(text, request.ErrExpelled.Error()) {
 		return request.ErrLeft // expelled or left: either way the node is no longer a member
 	}

@@ -145,6 +145,7 @@ func exampleCommands(nodes []NodeInfo, base int) []string {
 		return line
 	}
 
+	// In a secure cluster, curl needs the CA and a token.
 	curl := "curl -i"
 	if first.CA != "" {
 		curl += fmt.Sprintf(" %s -H \"Authorization: Bearer $(cat %s)\"", humanize.ShellCommand("--cacert", first.CA), humanize.ShellCommand(first.TokenFile))

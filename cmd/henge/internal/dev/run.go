@@ -137,6 +137,7 @@ func (c *cluster) startAll(ctx context.Context) error {
 		}
 	}
 
+	// Wait only after all nodes have been started, because none is ready until the cluster has formed.
 	timeout := fmt.Errorf("the cluster was not ready within %s", startTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, timeout)
 	defer cancel()
@@ -257,6 +258,8 @@ func (c *cluster) monitorLoop(ctx context.Context) {
 			}
 		case change := <-c.loopTasks:
 			change()
+
+			// The control request may have added or restarted nodes.
 			for len(states) < len(c.nodes) {
 				states = append(states, nodeHealth{})
 			}
@@ -287,6 +290,8 @@ func (c *cluster) reportExit(p *nodeProcess) {
 func (c *cluster) probeAll(ctx context.Context, states []nodeHealth) {
 	results := make([]error, len(c.nodes))
 	var wg sync.WaitGroup
+
+	// A hung node takes the whole probe timeout, which must not delay the others.
 	for i, n := range c.nodes {
 		if !c.removed[i] {
 			wg.Go(func() { results[i] = probeReady(ctx, c.http, n.URL()) })
@@ -328,6 +333,8 @@ func (c *cluster) stopAll(ctx context.Context, cause error) error {
 			keep = c.reportUnmanaged(ctx, p) || keep
 			continue
 		}
+
+		// After a failed start, errors in stopping would only distract from its cause.
 		err := p.Stop(stopTimeout)
 		if err != nil && cause == nil {
 			problems = append(problems, fmt.Errorf("%s (pid %d) %w", p.node.Name, p.PID(), err))

@@ -120,6 +120,7 @@ func Of(err error) Code {
 		return Quorum
 	}
 
+	// Henge's other errors get the code of their HTTP status. What remains comes from the standard library.
 	if kind, ok := request.FaultOf(err); ok {
 		return codeForStatus(kind.Status)
 	}

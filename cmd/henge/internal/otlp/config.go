@@ -65,6 +65,8 @@ func (env environment) configure(e *Exporter, config *tls.Config) (err error) {
 	if err != nil {
 		return fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)
 	}
+
+	// OTEL_SERVICE_NAME takes precedence over the resource attribute, as OpenTelemetry specifies.
 	e.attributes["service.name"] = cmp.Or(env.get("OTEL_SERVICE_NAME"), e.attributes["service.name"], "henge")
 
 	e.compress = strings.EqualFold(env.option("COMPRESSION"), "gzip")

@@ -139,6 +139,7 @@ func (e *Exporter) nextBatch() (spans []trace.Span) {
 	case <-e.closing:
 	}
 
+	// The delay counts from the first span, so that an idle exporter has no timer running.
 	for over := time.After(batchDelay); len(spans) < maxBatchSpans; {
 		select {
 		case s := <-e.queue:
@@ -224,6 +225,7 @@ func (e *Exporter) send(message []byte) (body []byte, retryAfter time.Duration, 
 		return nil, 0, fmt.Errorf("read response: %w", err)
 	}
 
+	// OTLP allows a retry only after these four statuses.
 	switch code := response.StatusCode; code {
 	case http.StatusOK, http.StatusAccepted, http.StatusNoContent:
 		return body, 0, nil
