@@ -45,7 +45,7 @@ func TestOver_SkipsNearTimeout(t *testing.T) {
 	defer func(actual time.Time) { processStart = actual }(processStart)
 	ran, returned := 0, false
 	t.Run("slow", func(t *testing.T) {
-		Over(t, 0, 5, func(*testing.T, uint64) { ran, processStart = ran+1, deadline.Add(-4*time.Until(deadline)) })
+		Over(t, 0, 50, func(*testing.T, uint64) { ran, processStart = ran+1, deadline.Add(-4*time.Until(deadline)) })
 		returned = true
 	})
 	if ran != 1 || returned {
