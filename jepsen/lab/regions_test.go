@@ -214,8 +214,7 @@ func TestRegions_LocalQuorum(t *testing.T) {
 	})
 }
 
-// Reads that wait for another region do not count against the concurrency limit, even after local reads have set a low
-// latency baseline.
+// Reads that wait for another region do not count against the concurrency limit, even after fast local reads.
 func TestRegions_Admission(t *testing.T) {
 	inRegions(t, 3, farRegions, func(t *testing.T, r regions) {
 		r.createBucket("b", "default", "quorum")
@@ -232,6 +231,24 @@ func TestRegions_Admission(t *testing.T) {
 				t.Errorf("%d keys: p99 is %v, want at most 1.2 times the round trip", keys, took.p99())
 			}
 		}
+	})
+}
+
+// A node that has served fast reads admits a surge of slow ones, even before it has measured that its peers are distant.
+func TestRegions_AdmissionBeforeDistanceIsKnown(t *testing.T) {
+	inRegions(t, 3, [3][3]time.Duration{}, func(t *testing.T, r regions) {
+		r.createBucket("b", "default", "quorum")
+		get := func(o henge.ReadOptions) func(int) error {
+			return func(i int) error {
+				_, err := r.bucket(0, "b").Get(t.Context(), strconv.Itoa(i%(3*regionKeys)), o)
+				return err
+			}
+		}
+		openLoop(t, 200, 200, get(henge.ReadOptions{R: 1}))
+
+		r.roundTrip[0] = [3]time.Duration{0, 40 * ms, 40 * ms}
+		r.place(r.Names()[0], 0)
+		openLoop(t, 4500, 1500, get(henge.ReadOptions{Strict: henge.On})) // fails the test if a get is rejected
 	})
 }
 

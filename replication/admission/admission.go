@@ -104,7 +104,7 @@ func (s *Slot) Release() {
 func New(o Options) *Admission {
 	a := &Admission{clock: o.Clock, maxLimit: int64(cmp.Or(o.Most, DefaultMost)), queues: make(map[string]*bucketQueue)}
 	a.limit.Store(min(initialLimit, a.maxLimit))
-	a.startWindow(o.Clock.Now())
+	a.windowStart.Store(o.Clock.Now().UnixNano())
 	return a
 }
 

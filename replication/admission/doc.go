@@ -9,9 +9,10 @@
 //	             ▼
 //	          ErrOverload
 //
-// Beyond a certain point, more concurrency only adds latency, so the limit is adaptive. It grows while it is reached
-// and latency stays within a small multiple of the unloaded latency, and otherwise shrinks by a fraction. This is AIMD
-// (Chiu and Jain, 1989) with delay as the congestion signal, as in TCP Vegas (Brakmo and Peterson, 1995).
+// Beyond a certain point, more concurrency only adds time spent queueing for CPUs, disks and replicas, so the limit is
+// adaptive. While requests wait for a slot, it moves one step at a time, and each step is an experiment: if latency
+// follows the concurrency, the node is saturated and the limit falls; otherwise it rises. No latency counts as too high
+// in itself, so slow requests, such as those to another region, are not mistaken for overload.
 //
 // Because the queues are served round-robin, a busy bucket delays mostly itself: a request for another bucket waits for
 // at most one of its requests. A request whose estimated wait exceeds half of its timeout is rejected immediately, when

@@ -1,121 +1,152 @@
 package admission
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	// sampleWindow is the period over which latency is averaged before the concurrency limit is adjusted.
-	sampleWindow = 250 * time.Millisecond
-	// minSamples is the number of reads, or of writes, that a sampling window needs for a meaningful mean latency.
+	// sampleWindow is the period over which latency is averaged before the concurrency limit is adjusted. Slow requests
+	// extend it up to maxSampleWindow, because otherwise only the fast ones would fit in it.
+	sampleWindow    = 250 * time.Millisecond
+	maxSampleWindow = 2 * time.Second
+	// minSamples is the number of requests that a sampling window needs for a meaningful mean latency.
 	minSamples = 20
-	// maxSlowdown is the ratio of observed latency to that of an unloaded node above which the concurrency limit is
-	// decreased.
-	maxSlowdown = 2.5
-	// After each sampling window, the concurrency limit may decrease by a tenth, or increase by a sixteenth and at
-	// least 1.
-	decreaseFactor  = 0.9
-	increaseDivisor = 16
-	// baselineDrift is the factor by which the baseline, the estimated latency of an unloaded node, grows per busy
-	// sampling window, up to maxBaselineDrift times its last measurement. The baseline cannot be measured under load,
-	// so without this growth a disk that has become slower would look overloaded and keep the concurrency limit low
-	// indefinitely.
-	baselineDrift    = 1.002
-	maxBaselineDrift = 4
+	// limitStep is the factor by which the limit rises or falls after a window. The effect of a smaller step would be
+	// lost in the noise of a busy machine, and a larger one wastes capacity while the limit is below the optimum.
+	limitStep = 1.5
+	// slowStartStep replaces limitStep until the first decrease, so that the limit catches up with a surge before the
+	// queue has filled.
+	slowStartStep = 2
+	// maxQueueingShare decides whether the higher of two concurrencies was too high. Latency grows in proportion to
+	// concurrency (a share of 1) if the additional requests only queue for a CPU, a disk or a replica, and not at all
+	// (a share of 0) if the node has capacity for them.
+	maxQueueingShare = 2.0 / 3
 )
-
-// requestKinds is 2 because reads and writes are tracked separately: their latencies can differ widely.
-const requestKinds = 2
 
 // latencyTracker holds the latency statistics from which the concurrency limit is adjusted.
 type latencyTracker struct {
-	peak      atomic.Int64 // most requests in flight at once during the current sampling window
-	samples   [requestKinds]struct{ count, sum atomic.Int64 }
-	windowEnd atomic.Int64 // end of the current sampling window, in Unix nanoseconds
+	// The current sampling window.
+	windowStart atomic.Int64 // in Unix nanoseconds
+	peak        atomic.Int64 // most requests in flight at once
+	longest     atomic.Int64 // highest latency of a request that ended in the window
+	count, sum  atomic.Int64 // number and total latency of the requests that began and ended in the window
 
-	windowMu    sync.Mutex // held while ending a window; guards the fields below
-	windowStart time.Time
-	baseline    [requestKinds]float64 // estimated latency of an unloaded node in nanoseconds; 0 if unknown
-	measured    [requestKinds]float64 // the latency last measured on an unloaded node, in nanoseconds
-	prevMean    int64                 // mean latency of the previous window in nanoseconds
+	windowMu sync.Mutex // held while ending a window; guards the fields below
+	search   limitSearch
+	prevMean time.Duration
 
 	// mean is the lower of the last two windows' mean latencies in nanoseconds, or 0 if unknown. Taking the lower keeps
 	// a brief process pause, which distorts one window, from inflating wait estimates.
 	mean atomic.Int64
 }
 
-func (p *latencyTracker) startWindow(now time.Time) {
-	p.windowStart = now
-	p.windowEnd.Store(now.Add(sampleWindow).UnixNano())
-}
-
-// Observe records the latency of a successful read or write that finished at the given time.
-func (a *Admission) Observe(write bool, now time.Time, took time.Duration) {
-	k := 0
-	if write {
-		k = 1
+// Observe records the latency of a successful request that finished at the given time. Reads and writes are treated
+// alike, so the first argument is ignored.
+func (a *Admission) Observe(_ bool, now time.Time, took time.Duration) {
+	age := time.Duration(now.UnixNano() - a.windowStart.Load())
+	if age < 0 { // the clock was set back
+		a.windowStart.Store(now.UnixNano())
 	}
-	s := &a.samples[k]
-	s.count.Add(1)
-	s.sum.Add(int64(took))
-	if now.UnixNano() >= a.windowEnd.Load() && a.windowMu.TryLock() {
+	if int64(took) > a.longest.Load() {
+		a.longest.Store(int64(took))
+	}
+
+	// A request that began in an earlier window ran under another limit.
+	if took > age {
+		return
+	}
+	a.sum.Add(int64(took))
+	count := a.count.Add(1)
+
+	// The first requests after an increase do not meet the whole backlog that it causes, so wait until every slot has
+	// been used once.
+	length := min(max(2*time.Duration(a.longest.Load()), sampleWindow), maxSampleWindow)
+	isComplete := age >= length && count >= max(minSamples, a.peak.Load())
+	if isComplete && a.windowMu.TryLock() {
 		defer a.windowMu.Unlock()
 		a.endWindow(now)
 	}
 }
 
-// endWindow adjusts the concurrency limit from the latencies of the sampling window that has ended, and starts the
-// next.
+// endWindow adjusts the concurrency limit from the sampling window that has ended, and starts the next.
 func (a *Admission) endWindow(now time.Time) {
-	if now.Sub(a.windowStart) < sampleWindow {
+	if now.UnixNano()-a.windowStart.Load() < int64(sampleWindow) {
 		return // another goroutine has just ended this window
 	}
-	a.startWindow(now)
-	limit, peak := a.limit.Load(), a.peak.Swap(a.active.Load())
-	busy := peak >= limit || a.waiting.Load() > 0
-	worst, requests, took := 0.0, int64(0), int64(0)
-	for k := range a.samples {
-		count, sum := a.samples[k].count.Swap(0), a.samples[k].sum.Swap(0)
-		requests, took = requests+count, took+sum
-		if count < minSamples {
-			continue
-		}
-		mean := float64(sum) / float64(count)
-		a.updateBaseline(k, mean, peak <= limit/4)
-		worst = max(worst, mean/a.baseline[k])
-	}
-	mean := took / max(requests, 1)
-	a.mean.Store(min(mean, a.prevMean))
-	a.prevMean = mean
-	switch {
-	case worst == 0:
-	case worst > maxSlowdown && busy:
-		a.limit.Store(max(int64(float64(limit)*decreaseFactor), min(minLimit, a.maxLimit)))
-	case busy:
-		a.limit.Store(min(limit+max(1, limit/increaseDivisor), a.maxLimit))
-		a.wakeWaiters()
-	}
-}
+	a.windowStart.Store(now.UnixNano())
+	a.longest.Store(0)
 
-// updateBaseline updates the estimate of an unloaded node's latency for request kind k (read or write) from one
-// sampling window's mean latency. Under light load the estimate is a moving average of the means. Under heavy load a
-// mean includes queueing, so it only lowers the estimate, which otherwise grows by baselineDrift.
-func (p *latencyTracker) updateBaseline(k int, mean float64, lightLoad bool) {
-	switch q := &p.baseline[k]; {
-	case *q == 0 || mean < *q:
-		*q, p.measured[k] = mean, mean
-	case lightLoad:
-		*q += (mean - *q) / 8
-		p.measured[k] = *q
-	default:
-		*q = min(*q*baselineDrift, p.measured[k]*maxBaselineDrift)
+	limit, peak := a.limit.Load(), a.peak.Swap(0)
+	w := window{
+		concurrency: min(peak, limit),
+		latency:     time.Duration(a.sum.Swap(0) / max(a.count.Swap(0), 1)),
+		hasQueue:    peak >= limit && a.waiting.Load() > 0,
 	}
+	a.mean.Store(int64(min(w.latency, a.prevMean)))
+	a.prevMean = w.latency
+
+	a.limit.Store(min(a.search.nextLimit(limit, a.maxLimit, w), a.maxLimit))
+	a.wakeWaiters()
 }
 
 // estimateWait returns the time needed to admit the given number of requests while the node runs at its concurrency
 // limit, by Little's law.
 func (a *Admission) estimateWait(requests int) time.Duration {
 	return time.Duration(int64(requests) * a.mean.Load() / a.limit.Load())
+}
+
+// window summarizes one sampling window.
+type window struct {
+	concurrency int64 // most requests in flight at once
+	latency     time.Duration
+	hasQueue    bool // the limit was reached, and requests were waiting for a slot at its end
+}
+
+// limitSearch finds the concurrency limit by hill climbing. It compares a window only with the one before it, and keeps
+// no estimate of an unloaded node's latency, because that depends on the mix of requests. A change of the mix therefore
+// causes at most one wrong step.
+type limitSearch struct {
+	prev         window // the previous window, if the search is under way; otherwise zero
+	hasDecreased bool   // the limit has fallen since requests began to queue, which ends the slow start
+}
+
+// nextLimit returns the concurrency limit for the window after w. The caller caps it at maxLimit.
+func (s *limitSearch) nextLimit(limit, maxLimit int64, w window) int64 {
+	prev := s.prev
+	s.prev = w
+
+	// At the maximum, only a step down can show whether the limit is too high.
+	isStuck := w.hasQueue && w.concurrency == maxLimit && prev.concurrency == maxLimit
+
+	switch {
+	case isStuck, prev.concurrency > 0 && addsOnlyQueueing(prev, w):
+		s.hasDecreased = true
+		return max(int64(float64(w.concurrency)/limitStep), minLimit)
+	case w.hasQueue && s.hasDecreased:
+		return int64(float64(limit) * limitStep)
+	case w.hasQueue:
+		return limit * slowStartStep
+	}
+
+	// The limit holds nobody back. Give up what is far from being used, so that a later overload does not begin with a
+	// limit that suited other requests.
+	*s = limitSearch{}
+	return max(min(limit, 2*w.concurrency), initialLimit)
+}
+
+// addsOnlyQueueing reports whether the higher concurrency of two windows raised latency rather than throughput. It
+// returns false if their concurrency is the same.
+func addsOnlyQueueing(a, b window) bool {
+	if a.concurrency == b.concurrency {
+		return false
+	}
+	low, high := a, b
+	if low.concurrency > high.concurrency {
+		low, high = high, low
+	}
+	growth := float64(high.concurrency) / float64(low.concurrency)
+	return float64(high.latency) > float64(low.latency)*math.Pow(growth, maxQueueingShare)
 }

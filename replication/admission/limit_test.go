@@ -77,7 +77,7 @@ func TestLimit_AdaptsToCapacity(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a := New(Options{Clock: clock.System{}})
-				runLoad(t, a, 4, tc.floor, tc.capacity, 2*time.Second) // establishes the baseline
+				runLoad(t, a, 4, tc.floor, tc.capacity, 2*time.Second)
 				runLoad(t, a, 600, tc.floor, tc.capacity, 20*time.Second)
 				if s := a.Stats(); s.Limit < tc.least || s.Limit > tc.highest {
 					t.Errorf("%+v, want a limit from %d to %d", s, tc.least, tc.highest)
@@ -103,7 +103,7 @@ func TestLimit_SurgeServedOrRejectedEarly(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a := New(Options{Clock: clock.System{}})
-				runLoad(t, a, 4, time.Millisecond, tc.capacity, 2*time.Second) // establishes the baseline
+				runLoad(t, a, 4, time.Millisecond, tc.capacity, 2*time.Second)
 				m := &fakeServer{capacity: tc.capacity}
 				var stalls, clients sync.WaitGroup
 				stalls.Go(func() {
@@ -140,4 +140,60 @@ func TestLimit_SurgeServedOrRejectedEarly(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node with spare capacity admits a surge of slow requests, whichever requests it served before.
+func TestLimit_AdmitsSlowRequestsAfterFastOnes(t *testing.T) {
+	for name, tc := range map[string]struct {
+		rate    int // slow requests per second
+		latency time.Duration
+	}{
+		"120 in flight": {3000, 40 * time.Millisecond},
+		"150 in flight": {1500, 100 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a := New(Options{Clock: clock.System{}})
+				runLoad(t, a, 1, time.Millisecond, 1_000_000, time.Second)
+
+				var clients sync.WaitGroup
+				var rejected atomic.Int64
+				for range 4 * tc.rate {
+					time.Sleep(time.Second / time.Duration(tc.rate))
+					clients.Go(func() {
+						slot, err := a.Enter(t.Context(), "b", time.Second)
+						if err != nil {
+							rejected.Add(1)
+							return
+						}
+						defer slot.Release()
+						time.Sleep(tc.latency)
+						a.Observe(true, time.Now(), tc.latency)
+					})
+				}
+				stats := a.Stats()
+				clients.Wait()
+
+				if rejected.Load() > 0 || stats.Waiting > 0 {
+					t.Errorf("%d requests were rejected; at the end of the surge: %+v", rejected.Load(), stats)
+				}
+			})
+		})
+	}
+}
+
+// The limit that slow requests needed does not outlast them: it falls again when requests overload the CPUs.
+func TestLimit_FallsAfterSlowRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := New(Options{Clock: clock.System{}})
+		runLoad(t, a, 600, 50*time.Millisecond, 1_000_000, 2*time.Second)
+		if s := a.Stats(); s.Limit < 600 {
+			t.Fatalf("with 600 clients and spare capacity: %+v", s)
+		}
+
+		runLoad(t, a, 1500, time.Millisecond, 8000, 5*time.Second)
+		if s := a.Stats(); s.Limit > 80 {
+			t.Errorf("under overload: %+v, want a limit of at most 80", s)
+		}
+	})
 }
