@@ -19,9 +19,16 @@ type roundTrips struct {
 type roundTripEstimate struct {
 	smoothed, deviation, minimum atomic.Int64
 
-	windowMin time.Duration // the lowest sample of the current window; guarded by roundTrips.mu, like windowEnd
-	windowEnd time.Time
-	outlierAt time.Time // when the current run of outliers began, or zero; guarded by roundTrips.mu
+	// The fields below are guarded by roundTrips.mu.
+	samples   int               // the number of samples so far
+	lowest    []roundTripSample // the recent samples that no later one undercuts, oldest and therefore lowest first
+	outlierAt time.Time         // when the current run of outliers began, or zero
+}
+
+type roundTripSample struct {
+	roundTrip time.Duration
+	at        time.Time
+	number    int // the value of roundTripEstimate.samples that it raised
 }
 
 // minOutlierMargin is the least by which a sample must exceed the smoothed round trip to be an outlier. It equals the
@@ -44,11 +51,16 @@ func (e *roundTripEstimate) filterOutlier(sample time.Duration, now time.Time) (
 	return sample, !now.Add(-sample).Before(e.outlierAt)
 }
 
-// minimumWindow is long enough to contain several samples even on an idle link, which is pinged every five seconds.
-const minimumWindow = 15 * time.Second
+// A sample counts towards the minimum until it is minimumWindow old and minLaterSamples have followed it. The second
+// condition keeps the first message after an outage, which may have been held up, from becoming the minimum.
+const (
+	minimumWindow   = 10 * time.Second
+	minLaterSamples = 3
+)
 
-// MinRoundTrip returns the lowest round-trip time to a peer in the current and the previous minimumWindow, or zero if
-// there is no sample yet. As in BBR, the minimum filters out queueing, so it does not rise when either node is busy.
+// MinRoundTrip returns the lowest recent round-trip time to a peer, or zero if there is no sample yet. As in BBR, the
+// minimum filters out queueing, so it does not rise when either node is busy. Idle links are pinged every five seconds,
+// so it follows a route that has become longer within about 15 seconds.
 func (e *Endpoint) MinRoundTrip(id ring.NodeID) time.Duration {
 	if estimate := e.roundTrips.find(id); estimate != nil {
 		return time.Duration(estimate.minimum.Load())
@@ -57,13 +69,17 @@ func (e *Endpoint) MinRoundTrip(id ring.NodeID) time.Duration {
 }
 
 func (e *roundTripEstimate) updateMinimum(sample time.Duration, now time.Time) {
-	if now.After(e.windowEnd) {
-		e.minimum.Store(int64(e.windowMin))
-		e.windowMin = sample
-		e.windowEnd = now.Add(minimumWindow)
+	// An older sample that is no lower than this one can never be the minimum again.
+	for len(e.lowest) > 0 && e.lowest[len(e.lowest)-1].roundTrip >= sample {
+		e.lowest = e.lowest[:len(e.lowest)-1]
 	}
-	e.windowMin = min(e.windowMin, sample)
-	e.minimum.Store(min(e.minimum.Load(), int64(sample)))
+	e.samples++
+	e.lowest = append(e.lowest, roundTripSample{sample, now, e.samples})
+
+	for now.Sub(e.lowest[0].at) >= minimumWindow && e.samples-e.lowest[0].number >= minLaterSamples {
+		e.lowest = e.lowest[1:]
+	}
+	e.minimum.Store(int64(e.lowest[0].roundTrip))
 }
 
 // RoundTrip returns the smoothed round-trip time to a peer and its mean deviation, or zeros if there is no sample yet.
@@ -101,7 +117,7 @@ func (r *roundTrips) observe(id ring.NodeID, sample time.Duration, now time.Time
 	}
 
 	// The first sample initializes the estimate as in RFC 6298.
-	first := &roundTripEstimate{windowMin: sample}
+	first := &roundTripEstimate{}
 	first.updateMinimum(sample, now)
 	first.smoothed.Store(int64(sample))
 	first.deviation.Store(int64(sample) / 2)
