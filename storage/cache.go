@@ -10,6 +10,7 @@ import (
 
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/internal/arena"
 )
 
 // metaCache caches object metadata: objects without their values. That is all that a write or a digest read needs.
@@ -20,7 +21,7 @@ import (
 // be interpreted differently, the partition gets a new tree ID. That invalidates all its entries at once, and they are
 // eventually evicted.
 type metaCache struct {
-	cache *arenaCache
+	cache *arena.Cache
 	now   func() time.Time
 }
 
@@ -28,12 +29,12 @@ type metaCache struct {
 // as large as the block cache, because an entry takes only 80 to 250 bytes, whereas a 4 KiB block covers a few keys.
 // Beyond 512 MiB it grows half as fast. offHeap reports whether the memory is outside the Go heap.
 func MetaCacheBytes(cacheBytes int64) (bytes int64, offHeap bool) {
-	return min(cacheBytes, 256<<20+cacheBytes/2), arenaOffHeap
+	return min(cacheBytes, 256<<20+cacheBytes/2), arena.OffHeap
 }
 
 func newMetaCache(cacheBytes int64, now func() time.Time) metaCache {
 	bytes, _ := MetaCacheBytes(cacheBytes)
-	return metaCache{newArenaCache(bytes), now}
+	return metaCache{arena.New(bytes), now}
 }
 
 // objectMeta is an entry of the metadata cache.
@@ -59,7 +60,7 @@ func (h metaCache) getDigest(t *merkleTree, k Key) (digest causal.Digest, ok boo
 	}
 	var name [128]byte
 	var stack metaBuf
-	raw, ok := h.cache.get(stack[:0], appendMetaCacheKey(name[:0], t, k))
+	raw, ok := h.cache.Get(stack[:0], appendMetaCacheKey(name[:0], t, k))
 	copy(digest[:], raw)
 	return digest, ok
 }
@@ -71,7 +72,7 @@ func (h metaCache) get(t *merkleTree, k Key) (found objectMeta, ok bool) {
 	}
 	var name [128]byte
 	var stack metaBuf
-	raw, hit := h.cache.get(stack[:0], appendMetaCacheKey(name[:0], t, k))
+	raw, hit := h.cache.Get(stack[:0], appendMetaCacheKey(name[:0], t, k))
 	if !hit {
 		return objectMeta{}, false
 	}
@@ -95,14 +96,14 @@ func (f *objectMeta) encode(t *merkleTree, k Key) encodedMeta {
 
 // fits reports whether an entry is small enough to be cached.
 func (h metaCache) fits(f encodedMeta) bool {
-	return h.cache.shards[0].fits(entrySize(f.name, f.value))
+	return h.cache.Fits(f.name, f.value)
 }
 
 // warm adds entries to the metadata cache, skipping any that would cause an eviction. The caller holds the key lock of
 // the objects that they describe.
 func (h metaCache) warm(all []encodedMeta) {
 	for _, f := range all {
-		h.cache.addIfRoom(f.name, f.value)
+		h.cache.AddIfRoom(f.name, f.value)
 	}
 }
 
@@ -112,11 +113,11 @@ func (h metaCache) put(t *merkleTree, k Key, o *causal.Object, digest causal.Dig
 	var name [128]byte
 	key := appendMetaCacheKey(name[:0], t, k)
 	if o == nil {
-		h.cache.remove(key)
+		h.cache.Remove(key)
 		return
 	}
 	var stack metaBuf
-	h.cache.set(key, (&objectMeta{o, digest, diskSize}).appendTo(stack[:0]))
+	h.cache.Set(key, (&objectMeta{o, digest, diskSize}).appendTo(stack[:0]))
 }
 
 func (h metaCache) remove(t *merkleTree, k Key) { h.put(t, k, nil, causal.Digest{}, 0) }
@@ -129,10 +130,10 @@ func (h metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {
 	var name [128]byte
 	var stack metaBuf
 	key := appendMetaCacheKey(name[:0], t, k)
-	raw, hit := h.cache.get(stack[:0], key)
+	raw, hit := h.cache.Get(stack[:0], key)
 	if hit {
 		raw = raw[len(causal.Digest{}):]
-	} else if raw, hit = h.cache.get(stack[:0], sizeHintKey(key)); hit {
+	} else if raw, hit = h.cache.Get(stack[:0], sizeHintKey(key)); hit {
 		until, n := binary.Uvarint(raw)
 		if raw = raw[n:]; until < uint64(h.now().Unix()) {
 			return 0
@@ -153,7 +154,7 @@ func (h metaCache) putSizeHint(t *merkleTree, k Key, bytes int64) {
 	}
 	var name [128]byte
 	until := binary.AppendUvarint(nil, uint64(h.now().Unix()+sizeHintSeconds))
-	h.cache.set(sizeHintKey(appendMetaCacheKey(name[:0], t, k)), binary.AppendUvarint(until, uint64(bytes)))
+	h.cache.Set(sizeHintKey(appendMetaCacheKey(name[:0], t, k)), binary.AppendUvarint(until, uint64(bytes)))
 }
 
 // sizeHintKey returns the cache key under which putSizeHint stores an object's size. The leading zero keeps it apart

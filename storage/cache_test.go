@@ -81,7 +81,7 @@ func (m *metaCacheModel) step(t *testing.T, k Key, policy causal.Policy) (what s
 	}
 	switch m.rng.IntN(8) {
 	case 0:
-		m.store.metaCache.cache.clear()
+		m.store.metaCache.cache.Clear()
 		return "a cache flush"
 	case 1:
 		m.store.Partitions.resetTrees(k.Position(), k.Position())
@@ -157,7 +157,7 @@ func TestMetaCache_OversizedEntryRemovesOld(t *testing.T) {
 // cached anyway.
 func TestMetaCache_BuildSkipsOversizedEntries(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
-	for i, size := range []int{10, maxPageBytes} {
+	for i, size := range []int{10, 16 << 10} {
 		o := (*causal.Object)(nil).Put(causal.Write{Dot: causal.Dot{Actor: 1, Counter: 1}, Stamp: 1, Policy: causal.Merge, Generation: 1, Value: make([]byte, size)})
 		mustWrite(t, s, testKey(i), func(tx *Tx) { tx.SetObject(o) })
 		p := testKey(i).Position().Partition(testPartitions)
@@ -281,7 +281,7 @@ func TestRecall_NeverStale(t *testing.T) {
 				mustPut(t, s, k, encodeUint(n))
 				applied[i].Store(n)
 				if n%10 == 0 {
-					s.metaCache.cache.clear() // simulates eviction
+					s.metaCache.cache.Clear() // simulates eviction
 				}
 			}
 		})

@@ -106,7 +106,7 @@ func (s *Store) writeCheckpoint() {
 	if len(s.Repair.Corruptions()) > 0 {
 		return // without a checkpoint, the next start scans all objects and finds the corruption again
 	}
-	size := len(l.states)*ring.SegmentsPerPartition*encodedLeafSize + s.metaCache.cache.usedBytes()
+	size := len(l.states)*ring.SegmentsPerPartition*encodedLeafSize + s.metaCache.cache.UsedBytes()
 	if space := s.Space.State(); space.Known && space.Free < space.Low+uint64(size) {
 		return
 	}
@@ -149,7 +149,7 @@ func (s *Store) writeTreeBlocks(w *checkpointWriter, l *partitionTable) map[uint
 // writeMetaBlocks writes the metadata cache entries that belong to the given trees.
 func (s *Store) writeMetaBlocks(w *checkpointWriter, treeIDs map[uint64]bool) {
 	raw := []byte{blockKindMeta}
-	s.metaCache.cache.forEach(func(name, value []byte) {
+	s.metaCache.cache.ForEach(func(name, value []byte) {
 		if tree, _ := binary.Uvarint(name); !treeIDs[tree] {
 			return
 		}
@@ -249,7 +249,7 @@ func (s *Store) readMetaBlock(raw []byte, treeIDs map[uint64]bool) {
 	for len(raw) >= 2 {
 		name, value := next(), next()
 		if tree, _ := binary.Uvarint(name); treeIDs[tree] {
-			s.metaCache.cache.set(name, value)
+			s.metaCache.cache.Set(name, value)
 		}
 	}
 }

@@ -64,7 +64,7 @@ func (s *Store) Close() error {
 	}
 	s.WAL.stop()
 	err := s.engine.close()
-	s.metaCache.cache.release()
+	s.metaCache.cache.Release()
 	if err != nil {
 		return fmt.Errorf("close store in %s: %w", s.engine.dir, err)
 	}
@@ -106,7 +106,7 @@ func openStore(e *engine) (*Store, error) {
 	}
 	s.metaCache, s.valueCache = newMetaCache(e.opts.CacheBytes, e.opts.Clock.Now), newValueCache(e.opts.CacheBytes)
 	if err := s.recoverState(); err != nil {
-		s.metaCache.cache.release()
+		s.metaCache.cache.Release()
 		return nil, err
 	}
 	return s, nil

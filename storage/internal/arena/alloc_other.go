@@ -1,9 +1,9 @@
 //go:build !darwin && !dragonfly && !freebsd && !linux && !netbsd && !openbsd
 
-package storage
+package arena
 
-// arenaOffHeap reports whether allocArena allocates outside the Go heap.
-const arenaOffHeap = false
+// OffHeap reports whether allocArena allocates outside the Go heap.
+const OffHeap = false
 
 func allocArena(size int) []byte { return make([]byte, size) }
 

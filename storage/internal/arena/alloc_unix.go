@@ -1,11 +1,11 @@
 //go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
 
-package storage
+package arena
 
 import "syscall"
 
-// arenaOffHeap reports whether allocArena allocates outside the Go heap.
-const arenaOffHeap = true
+// OffHeap reports whether allocArena allocates outside the Go heap.
+const OffHeap = true
 
 // allocArena returns zeroed memory from an anonymous mapping, whose pages become resident on first use.
 func allocArena(size int) []byte {

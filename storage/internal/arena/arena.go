@@ -1,4 +1,6 @@
-package storage
+// Package arena implements a cache of small byte strings outside the Go heap, where the garbage collector's pacing would
+// double its footprint. The store keeps object metadata in it.
+package arena
 
 import (
 	"bytes"
@@ -7,17 +9,16 @@ import (
 	"sync"
 )
 
-// arenaCache is a sharded cache of small byte strings. Its memory is allocated outside the Go heap, where the garbage
-// collector's pacing would double its footprint. See cacheShard for the eviction policy.
-type arenaCache struct {
+// Cache is safe for concurrent use. See shard for the eviction policy.
+type Cache struct {
 	seed   maphash.Seed
 	memory []byte
-	shards []cacheShard
+	shards []shard
 }
 
 const (
-	// numCacheShards is the number of shards, unless they would exceed maxShardBytes.
-	numCacheShards = 64
+	// numShards is the number of shards, unless they would exceed maxShardBytes.
+	numShards = 64
 	// maxShardBytes keeps the offsets within a shard below 24 bits.
 	maxShardBytes = 15 << 20
 	// maxPageBytes is the largest size of a cache page. Entries are evicted a page at a time.
@@ -25,16 +26,18 @@ const (
 	// minShardPages is the fewest pages in a cache shard. One page is always kept empty, so fewer would waste too much.
 	minShardPages = 8
 	// minCacheBytes is the smallest cache that is allocated. At this size, its pages have 512 bytes.
-	minCacheBytes = numCacheShards * minShardPages * 512 * (dataBytesPerSlot + slotBytes) / dataBytesPerSlot
+	minCacheBytes = numShards * minShardPages * 512 * (dataBytesPerSlot + slotBytes) / dataBytesPerSlot
 )
 
-// newArenaCache returns a cache that uses at most the given number of bytes, or minCacheBytes if that is more.
-func newArenaCache(bytes int64) *arenaCache {
-	c := &arenaCache{seed: maphash.MakeSeed(), shards: make([]cacheShard, max(numCacheShards, bytes/maxShardBytes+1))}
+// New returns a cache that uses at most the given number of bytes, or minCacheBytes if that is more.
+func New(bytes int64) *Cache {
+	c := &Cache{seed: maphash.MakeSeed(), shards: make([]shard, max(numShards, bytes/maxShardBytes+1))}
 	size := int(max(bytes, minCacheBytes)) / len(c.shards) * dataBytesPerSlot / (dataBytesPerSlot + slotBytes)
 	page := min(maxPageBytes, size/minShardPages)
 	size -= size % page
 	slots := size / dataBytesPerSlot * slotBytes
+
+	// Cut each shard's pages and index from one allocation.
 	c.memory = allocArena(len(c.shards) * (size + slots))
 	rest := c.memory
 	for i := range c.shards {
@@ -46,9 +49,9 @@ func newArenaCache(bytes int64) *arenaCache {
 	return c
 }
 
-// release frees the cache's memory. Afterwards every lookup misses and every insert is ignored. If a shard is locked,
+// Release frees the cache's memory. Afterwards every lookup misses and every insert is ignored. If a shard is locked,
 // for example by a goroutine that hangs on a failed disk, the memory is leaked instead.
-func (c *arenaCache) release() {
+func (c *Cache) Release() {
 	leak := false
 	for i := range c.shards {
 		s := &c.shards[i]
@@ -64,8 +67,8 @@ func (c *arenaCache) release() {
 	}
 }
 
-// usedBytes returns the total size of the entries, including deleted ones that have not been reclaimed.
-func (c *arenaCache) usedBytes() (bytes int) {
+// UsedBytes returns the total size of the entries, including deleted ones that have not been reclaimed.
+func (c *Cache) UsedBytes() (bytes int) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
@@ -77,7 +80,8 @@ func (c *arenaCache) usedBytes() (bytes int) {
 	return bytes
 }
 
-func (c *arenaCache) clear() {
+// Clear removes all entries.
+func (c *Cache) Clear() {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
@@ -88,16 +92,19 @@ func (c *arenaCache) clear() {
 	}
 }
 
+// Fits reports whether an entry is small enough to be cached.
+func (c *Cache) Fits(name, value []byte) bool { return c.shards[0].fits(entrySize(name, value)) }
+
 // lockShard locks and returns the shard for name. The caller must unlock it.
-func (c *arenaCache) lockShard(name []byte) (s *cacheShard, hash uint64) {
+func (c *Cache) lockShard(name []byte) (s *shard, hash uint64) {
 	hash = maphash.Bytes(c.seed, name)
 	s = &c.shards[(hash>>16&0xffff)*uint64(len(c.shards))>>16] // bits that neither homeSlot nor makeSlot uses
 	s.mu.Lock()
 	return s, hash
 }
 
-// get appends the cached value of name to dst and marks the entry as referenced.
-func (c *arenaCache) get(dst, name []byte) (value []byte, ok bool) {
+// Get appends the cached value of name to dst and marks the entry as referenced.
+func (c *Cache) Get(dst, name []byte) (value []byte, ok bool) {
 	s, hash := c.lockShard(name)
 	defer s.mu.Unlock()
 	e := s.entryInSlot(s.findSlot(hash, name))
@@ -108,10 +115,11 @@ func (c *arenaCache) get(dst, name []byte) (value []byte, ok bool) {
 	return append(dst, e.value()...), true
 }
 
-// set caches a value. If the value is too large to cache, any previous value of name is still removed.
-func (c *arenaCache) set(name, value []byte) {
+// Set caches a value. If the value is too large to cache, any previous value of name is still removed.
+func (c *Cache) Set(name, value []byte) {
 	s, hash := c.lockShard(name)
 	defer s.mu.Unlock()
+
 	state := byte(0)
 	slot := s.findSlot(hash, name)
 	if e := s.entryInSlot(slot); e != nil {
@@ -125,8 +133,8 @@ func (c *arenaCache) set(name, value []byte) {
 	s.insert(hash, name, value, state)
 }
 
-// addIfRoom caches a value only if name is absent and nothing has to be evicted. It reports whether there was room.
-func (c *arenaCache) addIfRoom(name, value []byte) (room bool) {
+// AddIfRoom caches a value only if name is absent and nothing has to be evicted. It reports whether there was room.
+func (c *Cache) AddIfRoom(name, value []byte) (room bool) {
 	s, hash := c.lockShard(name)
 	defer s.mu.Unlock()
 	if !s.hasRoom(entrySize(name, value)) {
@@ -138,8 +146,8 @@ func (c *arenaCache) addIfRoom(name, value []byte) (room bool) {
 	return true
 }
 
-// forEach calls fn for every entry, oldest first within each shard. fn must not retain its arguments.
-func (c *arenaCache) forEach(fn func(name, value []byte)) {
+// ForEach calls fn for every entry, oldest first within each shard. fn must not retain its arguments.
+func (c *Cache) ForEach(fn func(name, value []byte)) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
@@ -156,7 +164,8 @@ func (c *arenaCache) forEach(fn func(name, value []byte)) {
 	}
 }
 
-func (c *arenaCache) remove(name []byte) {
+// Remove removes the entry of name, if there is one.
+func (c *Cache) Remove(name []byte) {
 	s, hash := c.lockShard(name)
 	defer s.mu.Unlock()
 	if slot := s.findSlot(hash, name); slot >= 0 {
@@ -164,14 +173,14 @@ func (c *arenaCache) remove(name []byte) {
 	}
 }
 
-// cacheShard is one shard of an arenaCache: a circular log of pages with second-chance (CLOCK) eviction. Entries are
+// shard is one shard of a Cache: a circular log of pages with second-chance (CLOCK) eviction. Entries are
 // appended to the active page, which is followed by an empty page and then by the oldest one:
 //
 //	| full | full | active > | empty | oldest | full |
 //
 // When the active page is full, the empty page becomes active and the oldest page is reclaimed. Entries that are worth
 // keeping are copied from there to the new active page.
-type cacheShard struct {
+type shard struct {
 	mu        sync.Mutex
 	seed      maphash.Seed
 	data      []byte // all pages, contiguously
@@ -182,12 +191,12 @@ type cacheShard struct {
 	deadBytes int    // bytes of deleted entries that have not been reclaimed
 }
 
-// cacheEntry is an entry in a page:
+// entry is an entry in a page:
 //
 //	+---------+--------------+-------------+-------+------+-------+---------+
 //	| size: 2 | value len: 2 | name len: 2 | state | name | value | padding |
 //	+---------+--------------+-------------+-------+------+-------+---------+
-type cacheEntry []byte
+type entry []byte
 
 const (
 	entryHeaderSize = 7
@@ -203,16 +212,16 @@ func entrySize(name, value []byte) int {
 	return max(minEntrySize, (entryHeaderSize+len(name)+len(value)+entryAlign-1)/entryAlign*entryAlign)
 }
 
-func (e cacheEntry) size() int    { return int(binary.LittleEndian.Uint16(e)) }
-func (e cacheEntry) name() []byte { return e[entryHeaderSize:][:binary.LittleEndian.Uint16(e[4:])] }
-func (e cacheEntry) value() []byte {
+func (e entry) size() int    { return int(binary.LittleEndian.Uint16(e)) }
+func (e entry) name() []byte { return e[entryHeaderSize:][:binary.LittleEndian.Uint16(e[4:])] }
+func (e entry) value() []byte {
 	return e[entryHeaderSize+len(e.name()):][:binary.LittleEndian.Uint16(e[2:])]
 }
-func (e cacheEntry) state() byte     { return e[6] }
-func (e cacheEntry) setState(s byte) { e[6] = s }
+func (e entry) state() byte     { return e[6] }
+func (e entry) setState(s byte) { e[6] = s }
 
 // write stores a name, value and state in the entry. The entry's size field must already be set and be large enough.
-func (e cacheEntry) write(name, value []byte, state byte) {
+func (e entry) write(name, value []byte, state byte) {
 	binary.LittleEndian.PutUint16(e[2:], uint16(len(value)))
 	binary.LittleEndian.PutUint16(e[4:], uint16(len(name)))
 	e.setState(state)
@@ -220,8 +229,8 @@ func (e cacheEntry) write(name, value []byte, state byte) {
 }
 
 // entryAt returns the entry at an offset in s.data.
-func (s *cacheShard) entryAt(offset int) cacheEntry {
-	e := cacheEntry(s.data[offset:])
+func (s *shard) entryAt(offset int) entry {
+	e := entry(s.data[offset:])
 	return e[:e.size():e.size()]
 }
 
@@ -233,18 +242,18 @@ const (
 	dataBytesPerSlot = minEntrySize * 7 / 8 // a shard's hash table has one slot per this many bytes of cached data
 )
 
-func (s *cacheShard) numSlots() int       { return len(s.index) / slotBytes }
-func (s *cacheShard) slotAt(i int) uint32 { return binary.LittleEndian.Uint32(s.index[i*slotBytes:]) }
-func (s *cacheShard) setSlot(i int, to uint32) {
+func (s *shard) numSlots() int       { return len(s.index) / slotBytes }
+func (s *shard) slotAt(i int) uint32 { return binary.LittleEndian.Uint32(s.index[i*slotBytes:]) }
+func (s *shard) setSlot(i int, to uint32) {
 	binary.LittleEndian.PutUint32(s.index[i*slotBytes:], to)
 }
-func (s *cacheShard) homeSlot(hash uint64) int { return int((hash >> 32) * uint64(s.numSlots()) >> 32) }
-func (s *cacheShard) nextSlot(i int) int       { return (i + 1) % s.numSlots() }
+func (s *shard) homeSlot(hash uint64) int { return int((hash >> 32) * uint64(s.numSlots()) >> 32) }
+func (s *shard) nextSlot(i int) int       { return (i + 1) % s.numSlots() }
 func makeSlot(offset int, hash uint64) uint32  { return uint32(offset+1)<<8 | uint32(hash>>8&0xff) }
 func slotOffset(slot uint32) int               { return int(slot>>8) - 1 }
 
 // findSlot returns the index of name's slot, or -1. It and the methods below require s.mu.
-func (s *cacheShard) findSlot(hash uint64, name []byte) int {
+func (s *shard) findSlot(hash uint64, name []byte) int {
 	if len(s.index) == 0 {
 		return -1
 	}
@@ -259,7 +268,7 @@ func (s *cacheShard) findSlot(hash uint64, name []byte) int {
 }
 
 // entryInSlot returns the entry that a slot points to, or nil if slot is -1.
-func (s *cacheShard) entryInSlot(slot int) cacheEntry {
+func (s *shard) entryInSlot(slot int) entry {
 	if slot < 0 {
 		return nil
 	}
@@ -268,34 +277,39 @@ func (s *cacheShard) entryInSlot(slot int) cacheEntry {
 
 // isFragmented reports whether deleted entries take enough space that compacting pages, without evicting anything, is
 // worthwhile. With less dead space, too many entries would have to be moved for each insert.
-func (s *cacheShard) isFragmented() bool { return s.deadBytes > len(s.data)/16 }
+func (s *shard) isFragmented() bool { return s.deadBytes > len(s.data)/16 }
 
 // hasRoom reports whether an entry of the given size can be inserted without an eviction.
-func (s *cacheShard) hasRoom(size int) bool {
+func (s *shard) hasRoom(size int) bool {
 	return len(s.data) > 0 && (s.filled[s.active]+size <= s.pageSize || s.filled[s.nextPage(s.nextPage(s.active))] == 0 || s.isFragmented())
 }
 
-func (s *cacheShard) nextPage(page int) int { return (page + 1) % len(s.filled) }
+func (s *shard) nextPage(page int) int { return (page + 1) % len(s.filled) }
 
 // fits reports whether an entry of the given size can be cached at all. It does not require s.mu.
-func (s *cacheShard) fits(size int) bool { return size <= s.pageSize/4 }
+func (s *shard) fits(size int) bool { return size <= s.pageSize/4 }
 
 // insert adds an entry whose name is not in the shard. It ignores an entry that is too large.
-func (s *cacheShard) insert(hash uint64, name, value []byte, state byte) {
+func (s *shard) insert(hash uint64, name, value []byte, state byte) {
 	size := entrySize(name, value)
 	if !s.fits(size) || len(s.data) == 0 {
 		return
 	}
+
+	// Make room in the active page.
 	for maxKeepBytes, rotations := s.pageSize, 0; s.filled[s.active]+size > s.pageSize; rotations++ {
 		if rotations == maxFullRotations {
 			maxKeepBytes /= 2
 		}
 		s.rotatePage(maxKeepBytes)
 	}
+
 	offset := s.active*s.pageSize + s.filled[s.active]
 	binary.LittleEndian.PutUint16(s.data[offset:], uint16(size))
 	s.entryAt(offset).write(name, value, state)
 	s.filled[s.active] += size
+
+	// Point the first free slot of the probe sequence at the entry.
 	i := s.homeSlot(hash)
 	for s.slotAt(i) != 0 {
 		i = s.nextSlot(i)
@@ -305,10 +319,12 @@ func (s *cacheShard) insert(hash uint64, name, value []byte, state byte) {
 
 // deleteSlot marks a slot's entry as deleted and frees the slot. It uses backward-shift deletion, so the index needs no
 // tombstones.
-func (s *cacheShard) deleteSlot(free int) {
+func (s *shard) deleteSlot(free int) {
 	e := s.entryInSlot(free)
 	e.setState(entryDeleted)
 	s.deadBytes += e.size()
+
+	// Move back each following slot whose probe sequence passes through the free one.
 	n := s.numSlots()
 	for i := s.nextSlot(free); s.slotAt(i) != 0; i = s.nextSlot(i) {
 		home := s.homeSlot(maphash.Bytes(s.seed, s.entryInSlot(i).name()))
@@ -327,7 +343,7 @@ const maxFullRotations = 4
 // rotatePage frees space in the shard's circular log: it starts appending to the spare empty page, and empties the
 // oldest page. Recently used entries of the oldest page are copied to the new one, up to maxKeepBytes, and the rest are
 // evicted. If deleted entries waste enough space in the shard, all live entries are copied instead.
-func (s *cacheShard) rotatePage(maxKeepBytes int) {
+func (s *shard) rotatePage(maxKeepBytes int) {
 	s.active = s.nextPage(s.active)
 	oldest, keepAll := s.nextPage(s.active), s.isFragmented()
 	to := s.active * s.pageSize
@@ -338,6 +354,7 @@ func (s *cacheShard) rotatePage(maxKeepBytes int) {
 			s.deadBytes -= len(e)
 			continue
 		}
+
 		hash := maphash.Bytes(s.seed, e.name())
 		slot := s.findSlot(hash, e.name())
 		if !keepAll && (e.state() != entryReferenced || s.filled[s.active]+len(e) > maxKeepBytes) {
@@ -345,6 +362,8 @@ func (s *cacheShard) rotatePage(maxKeepBytes int) {
 			s.deadBytes -= len(e)
 			continue
 		}
+
+		// Keep the entry, which has now used its second chance.
 		e.setState(0)
 		s.setSlot(slot, makeSlot(to+s.filled[s.active], hash))
 		s.filled[s.active] += copy(s.data[to+s.filled[s.active]:], e)
