@@ -93,7 +93,7 @@
 //	locator       preference.go  preference lists
 //	dispatcher    round.go       quorum rounds
 //	Work          workers.go     background workers
-//	Gate          admit.go       admission control and readiness
+//	Gate          admit.go       admission control and readiness (startup_wait.go)
 //	readPath      get.go         coordinates reads
 //	writePath     put.go         coordinates writes
 //	scanner       scan.go        scans, in ring order or key order (scan_keys.go)
