@@ -336,8 +336,14 @@ func (rp *readPath) newReadRound(ctx context.Context, q *readRequest, res *readR
 			// wait.
 			ReplicaTimeout: max(q.params.replicaTimeout(0)-res.batched.waited, q.params.replicaTimeout(0)/5),
 		},
-		deadline: rp.clock.Now().Add(q.params.timeout), slot: q.slot, hedgeDelay: rp.hedgeDelay(&q.placement, q.params.quorum),
+		deadline: rp.clock.Now().Add(q.params.timeout), slot: q.slot,
 	}}
+
+	// A read that bypasses the disk is not hedged, because the hedge could choose the local copy and block on the disk.
+	if !q.bypassDisk {
+		r.hedgeDelay = rp.hedgeDelay(&q.placement, q.params.quorum)
+	}
+
 	r.handler = r
 	r.prepare()
 	r.offerReplicas()
@@ -351,7 +357,7 @@ func (rp *readPath) hedgeDelay(p *placement, replicas int) time.Duration {
 	for _, id := range p.up[:min(replicas, len(p.up))] {
 		farthest = max(farthest, rp.peers.Distance(id))
 	}
-	return farthest + rp.peers.Hedging.Delay()
+	return farthest + rp.peers.Hedging.StartRead()
 }
 
 func (r *readRound) encodeRequest(*replicaCall) []byte {

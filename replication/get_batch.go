@@ -431,7 +431,7 @@ func (queue *digestQueue) sendNext() {
 	queue.mu.Lock()
 	defer queue.mu.Unlock()
 	if queue.inFlight == b {
-		b.timer = queue.batcher.clock.AfterFunc(queue.batcher.peers.Distance(queue.to)+queue.batcher.peers.Hedging.Delay(), func() { queue.hedgeBatch(b) })
+		b.timer = queue.batcher.clock.AfterFunc(queue.batcher.peers.Distance(queue.to)+queue.batcher.peers.Hedging.StartRead(), func() { queue.hedgeBatch(b) })
 	}
 }
 

@@ -35,7 +35,7 @@ func (rp *readPath) collectBypassingDisk(ctx context.Context, q *readRequest, re
 	rp.store.Counters.ReadsBypassed.Add(1)
 	rp.probeDisk(q.key.storageKey())
 	r := rp.newReadRound(ctx, q, res)
-	res.round, r.hedgeDelay = r, 0 // a hedge could choose the local copy, and block on the disk
+	res.round = r
 	r.readLocal = func() error { return rp.readLocal(ctx, q, res) }
 	r.plan.Spares = append(r.plan.Spares, q.placement.memberFor(rp.self))
 	switch err := r.awaitQuorum(ctx, &q.requestState); {

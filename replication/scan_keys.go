@@ -302,7 +302,7 @@ func (s *keyPageRound) run(ctx context.Context) error {
 		}
 		if s.cover.NeedsMoreNodes() {
 			if part := s.cover.Next(s.candidateNodes()...); part != nil {
-				s.parts = append(s.parts, &keyPageCall{Assignment: part, hedgeAt: s.dispatcher.clock.Now().Add(s.order.scanner.hedging.Delay())})
+				s.parts = append(s.parts, &keyPageCall{Assignment: part, hedgeAt: s.dispatcher.clock.Now().Add(s.order.scanner.hedging.StartRead())})
 				s.sendTo(quorum.Member{Node: part.Node, Role: request.Primary, In: quorum.InServing}, nil)
 				continue
 			}

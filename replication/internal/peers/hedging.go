@@ -31,12 +31,16 @@ type Hedging struct {
 	credit   atomic.Int64  // the token bucket's balance, in hundredths of a hedged read
 }
 
-// Delay returns how long a read should wait before it is hedged. Call it once per read, because each call also refills
-// the token bucket that limits hedged reads.
-func (h *Hedging) Delay() time.Duration {
+// StartRead records a read that may be hedged, which refills the token bucket, and returns its Delay.
+func (h *Hedging) StartRead() time.Duration {
 	if h.credit.Load() < hedgeBurst*100 {
 		h.credit.Add(hedgePercent)
 	}
+	return h.Delay()
+}
+
+// Delay returns how long a read should wait before it is hedged.
+func (h *Hedging) Delay() time.Duration {
 	estimate := time.Duration(math.Float64frombits(h.quantile.Load()))
 	if estimate == 0 {
 		return maxHedgeDelay

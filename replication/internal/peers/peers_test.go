@@ -14,7 +14,7 @@ func TestHedging_Budget(t *testing.T) {
 	granted := 0
 	const reads = 10_000
 	for range reads {
-		h.Delay()
+		h.StartRead()
 		if h.TryAcquire() {
 			granted++
 		}
@@ -23,7 +23,7 @@ func TestHedging_Budget(t *testing.T) {
 		t.Errorf("%d of %d reads were hedged, want %d %% of them", granted, reads, hedgePercent)
 	}
 	for range reads {
-		h.Delay()
+		h.StartRead()
 	}
 	burst := 0
 	for burst <= hedgeBurst && h.TryAcquire() {
@@ -31,6 +31,17 @@ func TestHedging_Budget(t *testing.T) {
 	}
 	if burst != hedgeBurst {
 		t.Errorf("burst of %d hedges, want %d", burst, hedgeBurst)
+	}
+}
+
+// Only reads that may be hedged earn hedges. A node with a slow disk queries the delay for each of its other reads.
+func TestHedging_DelayDoesNotRefillBudget(t *testing.T) {
+	var h Hedging
+	for range 1000 {
+		h.Delay()
+	}
+	if h.TryAcquire() {
+		t.Error("a hedge was granted although no read has started")
 	}
 }
 
