@@ -98,11 +98,14 @@ type Options struct {
 	// MaxInFlight is the upper bound on concurrent client requests. Admission control adapts the actual limit to the
 	// machine. The default is 1,024.
 	MaxInFlight int
-	// CacheBytes is the size of the storage cache. A quarter of it (at most 256 MiB) holds recently read objects, and
+	// CacheBytes is the size of the storage cache. Half of it holds recently read objects of up to 64 KiB, and
 	// the rest is Pebble's block cache. The default is 64 MiB. In addition, the object metadata cache uses up to
 	// CacheBytes (half as much for each byte beyond 512 MiB), and memtables use up to 64 MiB or half of CacheBytes,
 	// whichever is more, but at most 512 MiB.
 	CacheBytes int64
+	// GrowCache lets the cache of recently read objects grow into whatever the rest of the process leaves of Go's soft
+	// memory limit (GOMEMLIMIT), and shrink again when the process needs that memory. It has no effect without a limit.
+	GrowCache bool
 	// MaxBodies is the memory budget, in bytes, for values being received from clients. The same limit applies to
 	// values being sent to clients and to messages from other nodes. The default is 256 MiB.
 	MaxBodies int64

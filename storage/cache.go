@@ -6,8 +6,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/coocood/freecache"
-
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/internal/arena"
@@ -161,28 +159,6 @@ func (h metaCache) putSizeHint(t *merkleTree, k Key, bytes int64) {
 // from the keys of metadata entries.
 func sizeHintKey(key []byte) []byte { return append([]byte{0}, key...) }
 
-// valueCache caches recently read objects, encoded and keyed by digest. It is denser than the block cache, where one
-// hot object pins a block of about thirty small ones.
-//
-// Writes do not have to invalidate it, because readers get a key's current digest from the metadata cache.
-type valueCache struct{ cache *freecache.Cache }
-
-func newValueCache(cacheBytes int64) valueCache {
-	return valueCache{freecache.NewCache(int(valueCacheBytes(cacheBytes)))}
-}
-
-// get returns a copy of the encoded object with the given digest, or nil on a miss.
-func (r valueCache) get(digest causal.Digest) []byte {
-	raw, err := r.cache.Get(digest[:])
-	if err != nil {
-		return nil
-	}
-	return raw
-}
-
-// put caches an encoded object. freecache rejects entries above about a thousandth of its size, which is fine.
-func (r valueCache) put(digest causal.Digest, raw []byte) { _ = r.cache.Set(digest[:], raw, 0) }
-
 // DigestLookup is the result of looking up a key in the metadata cache.
 type DigestLookup struct {
 	Digest causal.Digest
@@ -190,6 +166,7 @@ type DigestLookup struct {
 
 	at      causal.Epoch // the partition's tombstone GC round at lookup; recorded in the object that ReadCached returns
 	tree    *merkleTree  // nil if the partition has no Merkle tree
+	pos     ring.Position
 	segment ring.Segment
 	leaf    uint64 // hash of the key's Merkle leaf, used to detect concurrent writes
 }
@@ -197,19 +174,24 @@ type DigestLookup struct {
 // CachedDigest returns the digest of k's object from the metadata cache, without I/O. A later ReadCached returns that
 // version or a descendant of it.
 func (s *Store) CachedDigest(k Key) (m DigestLookup) {
-	m.at = s.Partitions.raisedEpochs().forPosition(k.Position())
+	m.pos = k.Position()
+	m.at = s.Partitions.raisedEpochs().forPosition(m.pos)
 	l := s.Partitions.layout.Load()
 	if l == nil || s.engine.enter() != nil {
 		return m
 	}
 	defer s.engine.gate.leave()
-	pos := k.Position()
-	if m.tree = s.Partitions.treeOf(pos.Partition(len(l.states))); m.tree == nil {
+
+	m.tree = s.Partitions.treeOf(m.pos.Partition(len(l.states)))
+	if m.tree == nil {
 		return m
 	}
-	m.segment = pos.Segment(len(l.states))
+
+	// Load the leaf before the digest, so that populateCaches notices every write that the digest may lack.
+	m.segment = m.pos.Segment(len(l.states))
 	m.leaf = m.tree.leaves[m.segment].Load()
-	if m.Digest, m.Known = s.metaCache.getDigest(m.tree, k); m.Known {
+	m.Digest, m.Known = s.metaCache.getDigest(m.tree, k)
+	if m.Known {
 		s.engine.counters.Heads.Add(1)
 	}
 	return m
@@ -217,9 +199,11 @@ func (s *Store) CachedDigest(k Key) (m DigestLookup) {
 
 // ReadCached is like Read, but goes through the value cache and populates it and the metadata cache. m must come from
 // CachedDigest(k). On a cache hit it does not read the disk, and so does not detect corruption there.
+//
+// A hit saves the whole lookup in Pebble, which opens an iterator on every sorted run even if the blocks are cached.
 func (s *Store) ReadCached(ctx context.Context, k Key, m DigestLookup) (*causal.Object, error) {
 	if m.Known {
-		if raw := s.valueCache.get(m.Digest); raw != nil {
+		if raw := s.valueCache.Get(uint64(m.pos), m.Digest); raw != nil {
 			return s.Partitions.decodeObject(k.Bucket, raw, m.at)
 		}
 	}
@@ -247,5 +231,5 @@ func (s *Store) populateCaches(k Key, m *DigestLookup, o *causal.Object, raw []b
 	if !m.Known {
 		s.metaCache.put(m.tree, k, o, m.Digest, len(raw))
 	}
-	s.valueCache.put(m.Digest, raw)
+	s.valueCache.Put(uint64(m.pos), m.Digest, raw)
 }

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -314,7 +315,7 @@ func TestRecall_NotCachedUnderOldDigest(t *testing.T) {
 	if o, err := s.ReadCached(t.Context(), testKey(1), before); err != nil || decodeUint(o.Siblings[0].Value) != 2 {
 		t.Fatalf("%v, %v", o, err)
 	}
-	if s.valueCache.get(before.Digest) != nil {
+	if s.valueCache.Get(uint64(before.pos), before.Digest) != nil {
 		t.Error("the second value is cached under the digest of the first")
 	}
 }
@@ -352,5 +353,27 @@ func TestRecall_CarriesEarlierEpoch(t *testing.T) {
 	o, err := s.ReadCached(t.Context(), testKey(1), m)
 	if err != nil || o.Epoch != (causal.Epoch{}) || s.Counters.Reads.Load() != reads {
 		t.Errorf("%v, epoch %v, after %d reads", err, o.Epoch, s.Counters.Reads.Load()-reads)
+	}
+}
+
+// After an overwrite, the value cache still holds the old version, and must not serve it.
+func TestValueCache_ServesOnlyCurrentVersion(t *testing.T) {
+	s := openTestStore(t, vfs.NewMem(), Options{CacheBytes: 16 << 20})
+	k := testKey(1)
+
+	for version := range byte(3) {
+		want := bytes.Repeat([]byte{version}, 10<<10)
+		mustPut(t, s, k, want)
+
+		before := s.Counters.Reads.Load()
+		for range 3 {
+			o := must.Get(s.ReadCached(t.Context(), k, s.CachedDigest(k)))(t)
+			if got := o.Siblings[0].Value; !bytes.Equal(got, want) {
+				t.Fatalf("read version %d after writing version %d", got[0], version)
+			}
+		}
+		if reads := s.Counters.Reads.Load() - before; reads != 1 {
+			t.Errorf("three gets of version %d read Pebble %d times, want once", version, reads)
+		}
 	}
 }

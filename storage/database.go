@@ -17,7 +17,7 @@ import (
 type database struct {
 	pebble     *pebble.DB
 	fault      *disk.Fault // the store's fatal disk error, if any; checked after Pebble returns
-	cacheBytes int64
+	cacheBytes int64       // size of the block cache
 	bloom      bloomHeuristic
 	loads      loadLimiter
 }

@@ -14,5 +14,5 @@ func (s *Store) DiskLatency() time.Duration {
 // IsValueCached reports whether ReadCached would return k's object without reading the disk.
 func (s *Store) IsValueCached(k Key) bool {
 	m := s.CachedDigest(k)
-	return m.Known && s.valueCache.get(m.Digest) != nil
+	return m.Known && s.valueCache.Get(uint64(m.pos), m.Digest) != nil
 }

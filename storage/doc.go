@@ -90,7 +90,6 @@
 //	Index            key index, ordered by bucket and key
 //	Quarantine       quarantine sets
 //	Repair           locates and rebuilds corrupt key ranges
-//	valueCache       cache of recently read objects
 //
 // A test enforces this order. Tx, which represents one write, uses the whole store.
 //

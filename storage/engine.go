@@ -47,7 +47,7 @@ func newEngine(dir string, opts Options) *engine {
 		counters: &Counters{}, gate: newCallGate(), workers: workerpool.Pool{MaxIdle: maxIdleWorkers}, closing: make(chan struct{}),
 	}
 	e.fault = disk.NewFault(e.handleFailure)
-	e.db = &database{fault: e.fault, cacheBytes: opts.CacheBytes, loads: loadLimiter{largeSem: newSemaphore()}}
+	e.db = &database{fault: e.fault, cacheBytes: blockCacheBytes(opts.CacheBytes), loads: loadLimiter{largeSem: newSemaphore()}}
 	return e
 }
 
@@ -69,7 +69,7 @@ func (e *engine) open(events *pebble.EventListener) error {
 		e.opts.setMemTableBytes(limit)
 	}
 	e.fs = disk.NewErrorFS(e.directory, e.space, e.fault, e.log, e.opts.Clock, e.pacing(), e.closing)
-	e.cache = pebble.NewCache(e.opts.CacheBytes - valueCacheBytes(e.opts.CacheBytes) + steadyMemTables*e.opts.MemTableBytes) // Pebble charges memtables to the block cache
+	e.cache = pebble.NewCache(blockCacheBytes(e.opts.CacheBytes) + steadyMemTables*e.opts.MemTableBytes) // Pebble charges memtables to the block cache
 	o := e.pebbleOptions()
 	o.EventListener = events
 	opened := make(chan struct{})

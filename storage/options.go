@@ -55,6 +55,9 @@ type Options struct {
 	// CacheBytes is the combined size of the block cache and the value cache. It is exceeded briefly while more than
 	// two memtables exist. The default is DefaultCacheBytes.
 	CacheBytes int64
+	// GrowCache lets the value cache grow beyond its share of CacheBytes, into whatever the rest of the process leaves
+	// of Go's soft memory limit. It has no effect without such a limit.
+	GrowCache bool
 	// MemTableBytes is the size of one memtable, of which up to four may exist. The default is
 	// MemTableBytes(CacheBytes), reduced at random by up to an eighth if that is at least DefaultMemTableBytes. Open
 	// limits it to 1/128 of the disk.
@@ -159,9 +162,8 @@ var pebbleFormats = [ring.Level]pebble.FormatMajorVersion{
 	pebble.FormatValueSeparation, pebble.FormatValueSeparation, pebble.FormatValueSeparation, pebble.FormatValueSeparation,
 }
 
-// valueCacheBytes returns the value cache's share of Options.CacheBytes; the block cache gets the rest. The value cache
-// is on the Go heap, so garbage collection pacing can double its footprint.
-func valueCacheBytes(cacheBytes int64) int64 { return min(cacheBytes/4, 256<<20) }
+// blockCacheBytes returns the block cache's share of Options.CacheBytes; the value cache gets the rest.
+func blockCacheBytes(cacheBytes int64) int64 { return cacheBytes / 2 }
 
 // l0StallDisabled is an L0StopWritesThreshold that is never reached. writeController stalls writes instead.
 const l0StallDisabled = math.MaxInt32

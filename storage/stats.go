@@ -33,20 +33,21 @@ type Counters struct {
 // Stats is a selection of Pebble's metrics, with the store's WAL fsync latency and the time that flushes and
 // compactions were throttled.
 type Stats struct {
-	DiskBytes      uint64         `metric:"store_disk_bytes" help:"Size of all files of the store."`
-	TableBytes     uint64         `metric:"store_table_bytes" help:"Size of the live sstables."`
-	LogBytes       uint64         `metric:"store_log_bytes" help:"Size of the write-ahead log."`
-	MemTableBytes  uint64         `metric:"store_memtable_bytes" help:"Size of the memtables."`
-	L0Files        int64          `metric:"store_level0_files" help:"Sstables in L0; many of them slow down reads."`
-	ReadAmp        int            `metric:"store_read_amplification" help:"Read amplification: the number of sstables that a read may have to consult."`
-	CompactionDebt uint64         `metric:"store_compaction_debt_bytes" help:"Estimated bytes that still have to be compacted."`
-	Compactions    int64          `metric:"store_compactions_total" help:"Compactions finished."`
-	Flushes        int64          `metric:"store_flushes_total" help:"Memtable flushes."`
-	CacheBytes     int64          `metric:"store_cache_bytes" help:"Size of the block cache."`
-	CacheHits      int64          `metric:"store_cache_hits_total" help:"Block cache hits."`
-	CacheMisses    int64          `metric:"store_cache_misses_total" help:"Block cache misses."`
-	LogSync        disk.Latencies // WAL fsync latency
-	Rested         time.Duration  `metric:"store_rest_seconds_total" help:"Time that flushes and compactions were paused to give priority to requests."`
+	DiskBytes       uint64         `metric:"store_disk_bytes" help:"Size of all files of the store."`
+	TableBytes      uint64         `metric:"store_table_bytes" help:"Size of the live sstables."`
+	LogBytes        uint64         `metric:"store_log_bytes" help:"Size of the write-ahead log."`
+	MemTableBytes   uint64         `metric:"store_memtable_bytes" help:"Size of the memtables."`
+	L0Files         int64          `metric:"store_level0_files" help:"Sstables in L0; many of them slow down reads."`
+	ReadAmp         int            `metric:"store_read_amplification" help:"Read amplification: the number of sstables that a read may have to consult."`
+	CompactionDebt  uint64         `metric:"store_compaction_debt_bytes" help:"Estimated bytes that still have to be compacted."`
+	Compactions     int64          `metric:"store_compactions_total" help:"Compactions finished."`
+	Flushes         int64          `metric:"store_flushes_total" help:"Memtable flushes."`
+	CacheBytes      int64          `metric:"store_cache_bytes" help:"Size of the block cache."`
+	ValueCacheBytes int64          `metric:"store_value_cache_bytes" help:"Size of the cache of recently read values."`
+	CacheHits       int64          `metric:"store_cache_hits_total" help:"Block cache hits."`
+	CacheMisses     int64          `metric:"store_cache_misses_total" help:"Block cache misses."`
+	LogSync         disk.Latencies // WAL fsync latency
+	Rested          time.Duration  `metric:"store_rest_seconds_total" help:"Time that flushes and compactions were paused to give priority to requests."`
 }
 
 // Stats returns the current metrics. It takes Pebble's DB mutex, so it is meant for metrics scrapes and not for the
@@ -73,20 +74,21 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 func (s *Store) collectStats() Stats {
 	m := s.db.pebble.Metrics()
 	return Stats{
-		DiskBytes:      m.DiskSpaceUsage(),
-		TableBytes:     uint64(max(m.Total().TablesSize, 0)),
-		LogBytes:       m.WAL.Size,
-		MemTableBytes:  m.MemTable.Size,
-		L0Files:        m.Levels[0].TablesCount,
-		ReadAmp:        m.ReadAmp(),
-		CompactionDebt: m.Compact.EstimatedDebt,
-		Compactions:    m.Compact.Count,
-		Flushes:        m.Flush.Count,
-		CacheBytes:     m.BlockCache.Size,
-		CacheHits:      m.BlockCache.Hits,
-		CacheMisses:    m.BlockCache.Misses,
-		LogSync:        s.engine.fs.WALSyncLatencies(),
-		Rested:         s.engine.fs.PacingDelay(),
+		DiskBytes:       m.DiskSpaceUsage(),
+		TableBytes:      uint64(max(m.Total().TablesSize, 0)),
+		LogBytes:        m.WAL.Size,
+		MemTableBytes:   m.MemTable.Size,
+		L0Files:         m.Levels[0].TablesCount,
+		ReadAmp:         m.ReadAmp(),
+		CompactionDebt:  m.Compact.EstimatedDebt,
+		Compactions:     m.Compact.Count,
+		Flushes:         m.Flush.Count,
+		CacheBytes:      m.BlockCache.Size,
+		ValueCacheBytes: s.valueCache.Bytes(),
+		CacheHits:       m.BlockCache.Hits,
+		CacheMisses:     m.BlockCache.Misses,
+		LogSync:         s.engine.fs.WALSyncLatencies(),
+		Rested:          s.engine.fs.PacingDelay(),
 	}
 }
 

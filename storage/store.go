@@ -10,6 +10,7 @@ import (
 
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/internal/disk"
+	"github.com/hengedb/henge/storage/internal/valuecache"
 )
 
 // Store holds one node's objects, hints and meta records. Its own methods write, read and scan objects. Everything else
@@ -43,7 +44,7 @@ type Store struct {
 	actors     *actorSource
 	reader     *objectReader
 	metaCache  metaCache
-	valueCache valueCache
+	valueCache *valuecache.Cache
 
 	nodeID  ring.NodeID
 	unclean bool // the previous run did not end with a successful Close
@@ -104,7 +105,13 @@ func openStore(e *engine) (*Store, error) {
 	if err := s.openPebble(); err != nil {
 		return nil, err
 	}
-	s.metaCache, s.valueCache = newMetaCache(e.opts.CacheBytes, e.opts.Clock.Now), newValueCache(e.opts.CacheBytes)
+
+	s.metaCache = newMetaCache(e.opts.CacheBytes, e.opts.Clock.Now)
+	s.valueCache = valuecache.New(e.opts.CacheBytes - blockCacheBytes(e.opts.CacheBytes))
+	if e.opts.GrowCache {
+		s.valueCache.GrowWithinMemoryLimit(e.closing)
+	}
+
 	if err := s.recoverState(); err != nil {
 		s.metaCache.cache.Release()
 		return nil, err

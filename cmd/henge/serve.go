@@ -160,7 +160,7 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 	}
 	opts := f.opts
 	opts.Logger, opts.Version, opts.CacheBytes, opts.MaxBodies = logger, readBuildInfo().Version, cacheBudget(f.memory*mib), bodyBudget(f.memory*mib)
-	limitHeap(f.memory * mib)
+	opts.GrowCache = limitHeap(f.memory * mib) // a limit from the environment may exceed --memory-mib
 	checkCgroupMemory(os.DirFS("/"), f.memory*mib, logger)
 	opts.Registry = prometheus.NewRegistry() // the node owns this process, so /metrics includes process metrics
 	opts.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -27,7 +27,7 @@ const nonHeapMemory = 32 * mib
 // cacheBudget returns the store's cache size for a node's memory budget. The cache gets only a quarter of the memory
 // beyond fixedMemory, to leave room for what grows with it: the metadata cache, the memtables, the request buffers and
 // the garbage collector's headroom. The buffers and memtables are capped, so on a large node the cache and the metadata
-// cache together approach two thirds.
+// cache together approach two thirds. The value cache also grows into whatever the others do not use.
 func cacheBudget(memory int64) int64 {
 	rest := memory - fixedMemory
 	return max(rest/4, rest*4/9-400*mib)
@@ -37,11 +37,13 @@ func cacheBudget(memory int64) int64 {
 // result is capped, because more buffering does not increase disk throughput.
 func bodyBudget(memory int64) int64 { return min((memory-fixedMemory)/4, api.DefaultMaxBodies) }
 
-// limitHeap sets Go's soft memory limit to the budget minus what is allocated off the heap, unless GOMEMLIMIT is set.
-func limitHeap(memory int64) {
+// limitHeap sets Go's soft memory limit to the budget minus what is allocated off the heap. It returns false, and does
+// nothing, if GOMEMLIMIT is set.
+func limitHeap(memory int64) bool {
 	if debug.SetMemoryLimit(-1) != math.MaxInt64 || os.Getenv("GOMEMLIMIT") == "off" {
-		return
+		return false
 	}
+
 	cache := cacheBudget(memory)
 	memtables := 4 * storage.MemTableBytes(cache)
 	metaCache, offHeap := storage.MetaCacheBytes(cache)
@@ -49,6 +51,7 @@ func limitHeap(memory int64) {
 		metaCache = 0
 	}
 	debug.SetMemoryLimit(memory - nonHeapMemory - metaCache - cacheOffHeap*(cache+memtables))
+	return true
 }
 
 // localNodes is the usual size of a cluster that runs on one machine.

@@ -247,10 +247,10 @@ func (s *shard) slotAt(i int) uint32 { return binary.LittleEndian.Uint32(s.index
 func (s *shard) setSlot(i int, to uint32) {
 	binary.LittleEndian.PutUint32(s.index[i*slotBytes:], to)
 }
-func (s *shard) homeSlot(hash uint64) int { return int((hash >> 32) * uint64(s.numSlots()) >> 32) }
-func (s *shard) nextSlot(i int) int       { return (i + 1) % s.numSlots() }
-func makeSlot(offset int, hash uint64) uint32  { return uint32(offset+1)<<8 | uint32(hash>>8&0xff) }
-func slotOffset(slot uint32) int               { return int(slot>>8) - 1 }
+func (s *shard) homeSlot(hash uint64) int     { return int((hash >> 32) * uint64(s.numSlots()) >> 32) }
+func (s *shard) nextSlot(i int) int           { return (i + 1) % s.numSlots() }
+func makeSlot(offset int, hash uint64) uint32 { return uint32(offset+1)<<8 | uint32(hash>>8&0xff) }
+func slotOffset(slot uint32) int              { return int(slot>>8) - 1 }
 
 // findSlot returns the index of name's slot, or -1. It and the methods below require s.mu.
 func (s *shard) findSlot(hash uint64, name []byte) int {
