@@ -377,3 +377,45 @@ func TestValueCache_ServesOnlyCurrentVersion(t *testing.T) {
 		}
 	}
 }
+
+// After a crash, the scan that counts the buckets' sizes also fills the metadata cache.
+func TestMetaCache_WarmedAfterCrash(t *testing.T) {
+	runWithStore(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
+		const keys = 100
+		digests := make([]causal.Digest, keys)
+		for i := range keys {
+			mustPut(t, s, testKey(i), encodeUint(uint64(i)))
+			digests[i] = s.CachedDigest(testKey(i)).Digest
+		}
+
+		s = crashed(t, s, fs)
+		if s.CachedDigest(testKey(0)).Known {
+			t.Fatal("the metadata cache survived the crash")
+		}
+		countUsage(t, s, func() {})
+
+		for i := range keys {
+			if m := s.CachedDigest(testKey(i)); !m.Known || m.Digest != digests[i] {
+				t.Errorf("key %d: cached %v with digest %x, want %x", i, m.Known, m.Digest, digests[i])
+			}
+		}
+	})
+}
+
+// Metadata from a scan is not cached if the key was written after the scan's snapshot.
+func TestMetaCache_WarmingSkipsWrittenSegments(t *testing.T) {
+	s := openTestStore(t, vfs.NewMem(), Options{})
+	k := testKey(1)
+	mustPut(t, s, k, encodeUint(1))
+	segment := k.Position().Segment(testPartitions)
+	warmer := s.Trees.newCacheWarmer(segmentRange{k.Position().Partition(testPartitions), segment, segment})
+	warmer.add(segment, Record{k, k.Position(), must.Get(s.Read(t.Context(), k))(t)}, 100)
+
+	mustPut(t, s, k, encodeUint(2))
+	s.metaCache.cache.Clear() // as if the new version's metadata had been evicted
+	warmer.finish()
+
+	if s.CachedDigest(k).Known {
+		t.Error("the metadata of the old version was cached")
+	}
+}

@@ -196,11 +196,18 @@ func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx conte
 	}
 	step := ring.Segment(u.trees.segmentsPerStep(p))
 	for first := ring.Segment(0); first < ring.SegmentsPerPartition; first += step {
-		// Writes to the range count from the instant of the snapshot, so none is missed or counted twice.
 		r := segmentRange{p, first, min(first+step, ring.SegmentsPerPartition) - 1}
-		read, err := u.scanSegments(ctx, r, func() { part.started.Store(uint32(r.last) + 1) }, func(segment ring.Segment, record Record) {
+		var warmer *cacheWarmer
+		atSnapshot := func() {
+			part.started.Store(uint32(r.last) + 1) // writes count from this instant, so none is missed or counted twice
+			warmer = u.trees.newCacheWarmer(r)
+		}
+		read, err := u.scanSegments(ctx, r, atSnapshot, func(segment ring.Segment, record Record, diskSize int) {
 			u.add(id, segment, record.Key, record.Object, 1)
+			warmer.add(segment, record, diskSize)
 		})
+		warmer.finish()
+
 		if err == nil && read > 0 {
 			err = pace(ctx, read)
 		}
@@ -217,7 +224,7 @@ func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx conte
 
 // scanSegments calls atSnapshot while no write to r is in progress, and then visit for each object that r had at that
 // instant. It returns the bytes read.
-func (u *Usage) scanSegments(ctx context.Context, r segmentRange, atSnapshot func(), visit func(ring.Segment, Record)) (read int, err error) {
+func (u *Usage) scanSegments(ctx context.Context, r segmentRange, atSnapshot func(), visit func(s ring.Segment, r Record, diskSize int)) (read int, err error) {
 	if err := u.trees.engine.enter(); err != nil {
 		return 0, err
 	}
@@ -235,7 +242,7 @@ func (u *Usage) scanSegments(ctx context.Context, r segmentRange, atSnapshot fun
 		if err != nil {
 			return err
 		}
-		visit(pos.Segment(partitions), record)
+		visit(pos.Segment(partitions), record, len(value))
 		read += len(value) + RecordCost
 		return nil
 	})

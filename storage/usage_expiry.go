@@ -165,7 +165,7 @@ func (u *Usage) expireSegment(ctx context.Context, part *partitionUsage, r segme
 		began = true
 	}
 
-	read, err = u.scanSegments(ctx, r, begin, func(segment ring.Segment, record Record) {
+	read, err = u.scanSegments(ctx, r, begin, func(segment ring.Segment, record Record, _ int) {
 		bucket := unique.Make(BucketID{record.Key.Bucket, record.Object.Generation})
 		expired := LiveSize(record.Key, record.Object, previous).minus(LiveSize(record.Key, record.Object, now))
 		u.mu.Lock()
