@@ -11,6 +11,7 @@ import (
 
 	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/trace"
@@ -26,7 +27,7 @@ type call struct {
 	routeErr      error      // set if the path is invalid, or if the client has already hung up
 	params        queryParams
 	caller        *access.Caller
-	clusterHeader []string // Henge-Cluster response header (the cluster ID), held back here because a key write sends it only on failure
+	clusterHeader string // Henge-Cluster response header (the cluster ID), held back here because a key write sends it only on failure
 	traceparent   string
 	traceID       string
 	lockHolder    string // the holder of the lock that the request tried to acquire
@@ -96,8 +97,8 @@ func (c *call) parseParams() (err error) {
 // fail responds with the problem document for err and returns its status.
 func (c *call) fail(err error) int {
 	p := c.problemFor(err)
-	if c.clusterHeader != nil {
-		c.w.Header()[wire.ClusterID] = c.clusterHeader
+	if c.clusterHeader != "" {
+		c.setHeader(wire.ClusterID, c.clusterHeader)
 	}
 	if d, denied := errors.AsType[*access.Denial](err); denied {
 		c.w.Header().Set("WWW-Authenticate", d.Challenge())
@@ -166,16 +167,14 @@ func (c *call) writeJSON(status int, value any) int {
 	if err != nil {
 		return c.fail(fmt.Errorf("encode response: %w", err))
 	}
-	h := c.w.Header()
-	h.Set("Content-Type", "application/json")
+	c.setHeader("Content-Type", "application/json")
 	return c.writeBody(status, append(body, '\n'))
 }
 
 // writeBody responds with body. The caller has set the content type. Write errors are ignored, because they only mean
 // that the client has disconnected.
 func (c *call) writeBody(status int, body []byte) int {
-	h := c.w.Header()
-	h.Set("Content-Length", strconv.Itoa(len(body)))
+	c.setHeader("Content-Length", strconv.Itoa(len(body)))
 	c.setCommonHeaders()
 	c.w.WriteHeader(status)
 	c.sendBody(body)
@@ -185,9 +184,17 @@ func (c *call) writeBody(status int, body []byte) int {
 // setCommonHeaders stops browsers from sniffing the content type, and makes caches revalidate with the node before they
 // reuse a response.
 func (c *call) setCommonHeaders() {
-	h := c.w.Header()
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Cache-Control", "no-cache")
+	c.setHeader("X-Content-Type-Options", "nosniff")
+	c.setHeader("Cache-Control", "no-cache")
+}
+
+// setHeader sets a response header, whose name must be in canonical form.
+func (c *call) setHeader(name, value string) {
+	if w, ok := c.w.(quick.HeaderSetter); ok {
+		w.SetHeader(name, value)
+		return
+	}
+	c.w.Header()[name] = []string{value}
 }
 
 // asNotReady wraps the reason why the node is not ready, so that it matches request.ErrNotReady or request.ErrClosed

@@ -50,24 +50,23 @@ func (g *requestFilter) check(c *call) error {
 }
 
 // checkCluster rejects a request whose cluster ID header names another cluster. It also sets that header on the
-// response, so that clients learn the ID. As an optimization, the header is omitted from the response to a successful
-// key write whose request already had the ID: that response has eight other headers, and a Go map is cheapest with up
-// to eight entries.
+// response, so that clients learn the ID. The header is omitted from the response to a successful key write whose
+// request already had the ID: that response has eight other headers, and the Go client's map of them is cheapest with
+// up to eight entries.
 func (g *requestFilter) checkCluster(c *call) error {
 	local, intended := g.clusterID(), c.r.Header[wire.ClusterID]
 	switch {
 	case local == "":
 		return nil // the cluster ID is not known yet; requests that need the cluster state fail later with 503
 	case intended == nil:
-		intended = []string{local}
 	case len(intended) != 1 || intended[0] != local:
 		return problem.Field(wire.ClusterID, fmt.Errorf("%w: this node belongs to cluster %s, but the request is for %s",
 			request.ErrWrongCluster, local, strings.Join(intended, ", ")))
 	case c.writesKey():
-		c.clusterHeader = intended // send the cluster ID header only if the write fails
+		c.clusterHeader = local // send the cluster ID header only if the write fails
 		return nil
 	}
-	c.w.Header()[wire.ClusterID] = intended
+	c.setHeader(wire.ClusterID, local)
 	return nil
 }
 

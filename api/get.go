@@ -23,6 +23,8 @@ func (c *call) handleGet() int {
 	if err != nil {
 		return c.fail(err)
 	}
+
+	// The reservation covers the value from before it is read until it has been sent.
 	reservation := c.server.sendBudget.Share()
 	defer reservation.Leave()
 	value, err := c.server.keys.Get(admission.WithShare(c.r.Context(), reservation), c.route.bucket, c.route.key, request.ReadOptions{
@@ -33,18 +35,21 @@ func (c *call) handleGet() int {
 			return c.fail(err)
 		}
 	}
-	h := c.w.Header()
+
 	if err == nil || errors.Is(err, request.ErrNotFound) {
-		h[wire.Answers] = []string{wire.FormatAnswers(value.Answers)}
+		c.setHeader(wire.Answers, wire.FormatAnswers(value.Answers))
 	}
+
+	// A response with only one of the siblings must not carry the causal context.
 	if params.seen&paramSibling != 0 && err == nil {
 		return c.writeSiblingByID(value, params.sibling)
 	}
 	if params.seen&paramSiblings != 0 && len(value.Siblings) > 1 {
 		return c.writeLatestSibling(value.Siblings)
 	}
+
 	if value.Context != "" {
-		h[wire.Context] = []string{string(value.Context)}
+		c.setHeader(wire.Context, string(value.Context))
 	}
 	if err != nil {
 		field := "r"
@@ -70,7 +75,7 @@ func valueSize(value request.Value) (n int64) {
 // writeReadResult responds with the key's value, or with 300 and all siblings. Preconditions do not apply to a 300
 // response (RFC 9110, 13.2.1).
 func (c *call) writeReadResult(value request.Value) int {
-	c.w.Header()["Etag"] = []string{wire.Quote(value.ETag)}
+	c.setHeader("Etag", wire.Quote(value.ETag))
 	if len(value.Siblings) != 1 {
 		return c.writeValue(http.StatusOK, http.StatusMultipleChoices, value)
 	}
@@ -90,7 +95,7 @@ func (c *call) writeConditionally(tag string, s request.Sibling, siblings int) i
 	conds, modified := parsePreconditions(c.r), lastModified(s)
 	switch unmet := conds.firstUnmet(tag, modified); unmet {
 	case "":
-		c.w.Header()[wire.Siblings] = []string{strconv.Itoa(siblings)}
+		c.setHeader(wire.Siblings, strconv.Itoa(siblings))
 		return c.writeSibling(http.StatusOK, s)
 	case ifMatch, ifUnmodifiedSince:
 		return c.fail(problem.Field(unmet, fmt.Errorf("%w: %s", request.ErrPrecondition, describeUnmet(unmet, tag, modified))))
@@ -103,7 +108,7 @@ func (c *call) writeConditionally(tag string, s request.Sibling, siblings int) i
 // writeValue responds with singleStatus and the raw bytes if value has one sibling, and otherwise with siblingsStatus
 // and a JSON list.
 func (c *call) writeValue(singleStatus, siblingsStatus int, value request.Value) int {
-	c.w.Header()[wire.Siblings] = []string{strconv.Itoa(len(value.Siblings))}
+	c.setHeader(wire.Siblings, strconv.Itoa(len(value.Siblings)))
 	if len(value.Siblings) == 1 {
 		return c.writeSibling(singleStatus, value.Siblings[0])
 	}
@@ -122,28 +127,29 @@ func (c *call) writeValue(singleStatus, siblingsStatus int, value request.Value)
 
 // sandboxPolicy is the Content-Security-Policy of stored values. It stops a browser from running a stored page's
 // scripts in the node's origin, from which they could use the whole API.
-var sandboxPolicy = []string{"sandbox"}
+const sandboxPolicy = "sandbox"
 
 // writeSibling responds with one sibling's data, and its metadata in headers.
 func (c *call) writeSibling(status int, s request.Sibling) int {
-	h := c.w.Header()
-	h["Content-Type"] = []string{wire.TypeOr(s.ContentType)}
-	h["Content-Security-Policy"] = sandboxPolicy
-	h["Last-Modified"] = []string{lastModified(s).Format(http.TimeFormat)}
-	h[wire.SiblingID] = []string{s.ID}
+	c.setHeader("Content-Type", wire.TypeOr(s.ContentType))
+	c.setHeader("Content-Security-Policy", sandboxPolicy)
+	c.setHeader("Last-Modified", lastModified(s).Format(http.TimeFormat))
+	c.setHeader(wire.SiblingID, s.ID)
 	if !s.Expires.IsZero() {
-		h[wire.ExpiresAt] = []string{request.FormatExpiresAt(s.Expires)}
+		c.setHeader(wire.ExpiresAt, request.FormatExpiresAt(s.Expires))
 	}
+
 	for name, text := range s.Meta {
-		h.Set(wire.MetaPrefix+name, text)
+		c.w.Header().Set(wire.MetaPrefix+name, text)
 	}
 	if repeated := wire.FormatMeta(s.Meta); repeated != "" {
-		h[wire.Meta] = []string{repeated}
+		c.setHeader(wire.Meta, repeated)
 	}
+
 	if c.r.Method != http.MethodHead {
 		return c.writeBody(status, s.Data)
 	}
-	h["Content-Length"] = []string{strconv.Itoa(s.Size)}
+	c.setHeader("Content-Length", strconv.Itoa(s.Size))
 	c.setCommonHeaders()
 	c.w.WriteHeader(status)
 	return status

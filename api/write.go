@@ -74,22 +74,22 @@ func blameExpiry(err error, opts request.WriteOptions) error {
 // writeReceipt responds to a successful write. It includes the resulting value if the client requested it and the
 // memory budget for responses has space for it.
 func (c *call) writeReceipt(status int, receipt request.Receipt) int {
-	h := c.w.Header()
-	h[wire.Acks] = []string{wire.FormatReceipt(receipt)}
-	h[wire.Need] = []string{strconv.Itoa(receipt.Need)}
-	h[wire.Siblings] = []string{strconv.Itoa(receipt.Siblings)}
+	c.setHeader(wire.Acks, wire.FormatReceipt(receipt))
+	c.setHeader(wire.Need, strconv.Itoa(receipt.Need))
+	c.setHeader(wire.Siblings, strconv.Itoa(receipt.Siblings))
 	if receipt.Created {
-		h[wire.Created] = []string{"true"}
+		c.setHeader(wire.Created, "true")
 	}
 	if receipt.Context != "" {
-		h[wire.Context] = []string{string(receipt.Context)}
+		c.setHeader(wire.Context, string(receipt.Context))
 	}
 	if receipt.ETag != "" {
-		h["Etag"] = []string{wire.Quote(receipt.ETag)}
+		c.setHeader("Etag", wire.Quote(receipt.ETag))
 	}
 	if receipt.OpID != "" {
-		h[wire.Operation] = []string{receipt.OpID}
+		c.setHeader(wire.Operation, receipt.OpID)
 	}
+
 	var size int64
 	if receipt.Value != nil {
 		size = valueSize(*receipt.Value)
@@ -101,7 +101,8 @@ func (c *call) writeReceipt(status int, receipt request.Receipt) int {
 		c.w.WriteHeader(status)
 		return status
 	}
-	h["Preference-Applied"] = []string{"return=representation"}
+
+	c.setHeader("Preference-Applied", "return=representation")
 	if status == http.StatusNoContent {
 		status = http.StatusOK
 	}

@@ -100,24 +100,31 @@ func (f *framedConn) dispatchFrames() error {
 			break
 		}
 		used += size
+
 		r, length, v := parseRequest(frame.Data, f.template, f.fastPath.Takes)
 		if v != parseComplete || length != len(frame.Data) {
 			r = nil
 		}
+
 		// With wire.Frame.Flag, the client promises to send nothing more until it has the response, so the goroutine
 		// that reads the socket can serve the request itself.
 		if frame.Flag {
 			f.serveFrame(frame.ID, r, size)
 			continue
 		}
-		if r != nil && r.ContentLength > 0 { // copy the body, because the next socket read overwrites the input buffer
-			r.Body = io.NopCloser(bytes.NewReader(bytes.Clone(frame.Data[length-int(r.ContentLength):])))
+		if r != nil {
+			if body, ok := r.Body.(*requestBody); ok { // copy it, because the next socket read overwrites the input buffer
+				body.Reset(bytes.Clone(frame.Data[length-body.Len():]))
+			}
 		}
 		f.fastPath.workers.Go(func() { f.serveFrame(frame.ID, r, size) })
 	}
+
 	if f.idleSince.Load() == stateBusy {
 		runtime.Gosched() // yield to the handlers, while more requests accumulate in the socket
 	}
+
+	// Resize the input buffer, and keep the start of the next frame.
 	capacity, remaining := cap(f.in), f.in[used:]
 	switch {
 	case len(f.in) == capacity && (capacity < maxBufferSize || used == 0):
@@ -151,17 +158,23 @@ func (f *framedConn) beginRequest(size int) error {
 // serveFrame serves the request in one wire.Frame. r is nil if the payload was not exactly one request that this
 // package can parse.
 func (f *framedConn) serveFrame(id uint32, r *http.Request, size int) {
-	w := &responseWriter{conn: f.conn, framed: f, id: id}
+	w := f.newResponseWriter()
+	defer w.release()
+	w.framed = f
+	w.id = id
+
 	var keepAlive bool
 	if r != nil {
 		keepAlive = f.runHandler(w, r)
 	} else {
-		w.header = http.Header{"Content-Type": {"text/plain; charset=utf-8"}}
+		w.SetHeader("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(http.StatusBadRequest)
 		_, _ = io.WriteString(w, wire.NotPlain) // a write error is reported by w.finish
 		keepAlive = w.finish() == nil
 	}
-	if f.used.Store(true); !f.endRequest(size) || !keepAlive {
+
+	f.used.Store(true)
+	if !f.endRequest(size) || !keepAlive {
 		f.fail(errConnEnded)
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/http"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -132,17 +132,33 @@ func TestFrames_OutOfOrderResponses(t *testing.T) {
 }
 
 // Headers are sanitized as by net/http, so that user input cannot inject a header.
-func TestFrames_HeadersMatchNetHTTP(t *testing.T) {
-	header := http.Header{
-		"Plain": {"a b"}, "Spaced": {" a\t"}, "Empty": {""}, "Twice": {"a", "b"}, "None": {},
-		"Broken": {"a\r\nInjected: b"}, "Bad\r\nName": {"a"}, "Utf8": {"é"},
-	}
-	var got, want bytes.Buffer
-	must.Do(t, header.Write(&want))
-	header.Set("Cache-Control", "no-store")
-	writeFrameHeaders(&got, header)
-	if lines := slices.Sorted(strings.Lines(got.String())); strings.Join(lines, "") != want.String() {
-		t.Errorf("got headers %q, want %q", lines, &want)
+func TestHeader_MatchesNetHTTP(t *testing.T) {
+	for name, tc := range map[string]struct {
+		set   []headerField // set first, with SetHeader
+		asMap http.Header   // set afterwards, through the map
+	}{
+		"fields":     {set: []headerField{{"Spaced", " a\t"}, {"Plain", "old"}, {"Empty", ""}, {"Utf8", "é"}, {"Plain", "a b"}}},
+		"line break": {set: []headerField{{"Plain", "a"}, {"Broken", "a\r\nInjected: b"}}},
+		"map": {
+			set:   []headerField{{"Plain", "a"}, {"Twice", "old"}},
+			asMap: http.Header{"Twice": {"a", "b"}, "None": {}, "Broken": {"a\r\nInjected: b"}, "Bad\r\nName": {"a"}},
+		},
+	} {
+		w, header := &responseWriter{framed: &framedConn{}}, http.Header{}
+		early := w.Header()                      // a handler may keep the map from before SetHeader
+		w.SetHeader("Cache-Control", "no-store") // omitted from frames
+		for _, f := range tc.set {
+			w.SetHeader(f.name, f.value)
+			header.Set(f.name, f.value)
+		}
+		maps.Copy(early, tc.asMap)
+		maps.Copy(header, tc.asMap)
+
+		var want bytes.Buffer
+		must.Do(t, header.Write(&want))
+		if got := string(w.header.appendTo(nil, w.omitsHeader)); got != want.String() {
+			t.Errorf("%s: got header %q, want %q", name, got, &want)
+		}
 	}
 }
 

@@ -2,11 +2,11 @@ package quick
 
 import (
 	"bytes"
-	"io"
 	"net/http"
 	"net/textproto"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/hengedb/henge/api/wire"
 )
@@ -29,9 +29,23 @@ const (
 	parseComplete
 )
 
+// parsedRequest holds a request together with what it points to, so that all of it takes one allocation.
+type parsedRequest struct {
+	http.Request
+	url    url.URL
+	body   requestBody
+	values [6]string // backs the first entries of Header
+}
+
+// requestBody is a request body that has been received in full.
+type requestBody struct{ bytes.Reader }
+
+// Close does nothing.
+func (*requestBody) Close() error { return nil }
+
 // parseRequest parses the request at the start of b, and returns the number of bytes that it occupies. The request is a
 // copy of template, and its body aliases b.
-func parseRequest(b []byte, template *http.Request, acceptsTarget func(target string) bool) (r *http.Request, used int, result parseResult) {
+func parseRequest(b []byte, template *http.Request, acceptsTarget func(target string) bool) (_ *http.Request, used int, result parseResult) {
 	end := bytes.Index(b, []byte("\r\n\r\n"))
 	if end < 0 {
 		hasBareLF := bytes.Count(b, []byte("\n")) > bytes.Count(b, []byte("\r\n")) // a bare LF may end the header too, so waiting for CRLF could hang
@@ -40,73 +54,75 @@ func parseRequest(b []byte, template *http.Request, acceptsTarget func(target st
 		}
 		return nil, 0, parseIncomplete
 	}
-	line, fields, _ := bytes.Cut(b[:end+2], []byte("\r\n"))
-	r = new(http.Request)
-	*r = *template
-	if end > maxHeaderSize || !parseRequestLine(r, line, acceptsTarget) || !parseHeaders(r, fields) {
+	if end > maxHeaderSize {
 		return nil, 0, parseUnsupported
 	}
+
+	// Copy the header once. The target and all values are substrings of that copy.
+	line, fields, _ := strings.Cut(string(b[:end+2]), "\r\n")
+	r := &parsedRequest{Request: *template}
+	if !r.parseRequestLine(line, acceptsTarget) || !r.parseHeaders(fields) {
+		return nil, 0, parseUnsupported
+	}
+
 	used = end + 4 + int(r.ContentLength)
 	if used > len(b) {
 		return nil, 0, parseIncomplete
 	}
 	r.Body = http.NoBody
 	if r.ContentLength > 0 {
-		r.Body = io.NopCloser(bytes.NewReader(b[end+4 : used]))
+		r.body.Reset(b[end+4 : used])
+		r.Body = &r.body
 	}
-	return r, used, parseComplete
+	return &r.Request, used, parseComplete
 }
 
 // parseRequestLine parses the method, target and version. It returns false if the request must be left to net/http.
-func parseRequestLine(r *http.Request, line []byte, acceptsTarget func(target string) bool) bool {
-	method, rest, _ := bytes.Cut(line, []byte(" "))
-	target, version, _ := bytes.Cut(rest, []byte(" "))
-	switch string(method) {
-	case http.MethodGet:
-		r.Method = http.MethodGet
-	case http.MethodHead:
-		r.Method = http.MethodHead
-	case http.MethodPut:
-		r.Method = http.MethodPut
-	case http.MethodDelete:
-		r.Method = http.MethodDelete
-	case http.MethodPatch:
-		r.Method = http.MethodPatch
+func (r *parsedRequest) parseRequestLine(line string, acceptsTarget func(target string) bool) bool {
+	method, rest, _ := strings.Cut(line, " ")
+	target, version, _ := strings.Cut(rest, " ")
+	switch method {
+	case http.MethodGet, http.MethodHead, http.MethodPut, http.MethodDelete, http.MethodPatch:
 	default:
 		return false
 	}
-	if string(version) != "HTTP/1.1" || !isVisibleASCII(target) {
+	if version != "HTTP/1.1" || !isVisibleASCII(target) || !acceptsTarget(target) {
 		return false
 	}
-	r.RequestURI = string(target)
-	if !acceptsTarget(r.RequestURI) {
-		return false
+	r.Method = method
+	r.RequestURI = target
+
+	if isPlainPath(target) {
+		r.url.Path = target
+		r.URL = &r.url
+		return true
 	}
 	var err error
-	r.URL, err = url.ParseRequestURI(r.RequestURI)
+	r.URL, err = url.ParseRequestURI(target)
 	return err == nil
 }
 
 // parseHeaders parses header lines that end in "\r\n". It returns false if the request must be left to net/http.
-func parseHeaders(r *http.Request, fields []byte) bool {
-	r.Header = make(http.Header, bytes.Count(fields, []byte("\n")))
-	for len(fields) > 0 {
-		var line []byte
-		line, fields, _ = bytes.Cut(fields, []byte("\r\n"))
-		at := bytes.IndexByte(line, ':')
-		if at <= 0 {
+func (r *parsedRequest) parseHeaders(fields string) bool {
+	r.Header = make(http.Header, strings.Count(fields, "\n"))
+	for fields != "" {
+		var line string
+		line, fields, _ = strings.Cut(fields, "\r\n")
+		name, value, hasColon := strings.Cut(line, ":")
+		if !hasColon || !isSimpleHeaderName(name) || !isPrintable(value) {
 			return false
 		}
-		name, value := canonicalHeaderName(line[:at]), string(bytes.Trim(line[at+1:], " \t"))
-		if name == "" || !isPrintable(value) || !addHeader(r, name, value) {
+		if !r.addHeader(textproto.CanonicalMIMEHeaderKey(name), textproto.TrimString(value)) {
 			return false
 		}
 	}
-	return r.Host != "" && (r.Method == http.MethodPut || r.Method == http.MethodPatch || r.ContentLength == 0)
+
+	mayHaveBody := r.Method == http.MethodPut || r.Method == http.MethodPatch
+	return r.Host != "" && (mayHaveBody || r.ContentLength == 0)
 }
 
 // addHeader adds one header to r. It returns false if the header requires a feature that only net/http implements.
-func addHeader(r *http.Request, name, value string) bool {
+func (r *parsedRequest) addHeader(name, value string) bool {
 	switch name {
 	case "Transfer-Encoding", "Expect", "Upgrade", "Trailer", "Te", "Keep-Alive", "Proxy-Connection", "Pragma":
 		return false
@@ -127,40 +143,31 @@ func addHeader(r *http.Request, name, value string) bool {
 		}
 		r.ContentLength = int64(length)
 	}
-	r.Header[name] = append(r.Header[name], value)
+
+	values := r.Header[name]
+	if n := len(r.Header); values == nil && n < len(r.values) {
+		values = r.values[n : n : n+1]
+	}
+	r.Header[name] = append(values, value)
 	return true
 }
 
-// commonHeaders maps the canonical and lowercase spellings of frequent header names to the canonical one, which saves
-// an allocation per header.
-var commonHeaders = func() map[string]string {
-	names := make(map[string]string)
-	for _, name := range []string{
-		"Accept", "Accept-Encoding", "Authorization", "Connection", "Content-Length", "Content-Type", "Henge-Cluster", "Henge-Context", "Henge-Key",
-		"Henge-Timeout", "Host", "Idempotency-Key", "If-Match", "If-None-Match", "Traceparent", "User-Agent",
-	} {
-		names[name] = name
-		names[string(bytes.ToLower([]byte(name)))] = name
+// isPlainPath reports whether a request target is a path without a query, in which nothing is or should be escaped.
+func isPlainPath(target string) bool {
+	for _, b := range []byte(target) {
+		if !isAlphanumeric(b) && b != '/' && b != '-' && b != '_' && b != '.' && b != ':' {
+			return false
+		}
 	}
-	return names
-}()
-
-// canonicalHeaderName returns the canonical form of a header name, or "" if the name is unusual and must be validated
-// by net/http.
-func canonicalHeaderName(raw []byte) string {
-	if name := commonHeaders[string(raw)]; name != "" {
-		return name
-	}
-	if name := string(raw); isSimpleHeaderName(name) {
-		return textproto.CanonicalMIMEHeaderKey(name)
-	}
-	return ""
+	return strings.HasPrefix(target, "/")
 }
+
+func isAlphanumeric(b byte) bool { return 'a' <= b|0x20 && b|0x20 <= 'z' || '0' <= b && b <= '9' }
 
 // isSimpleHeaderName reports whether name consists of letters, digits and hyphens.
 func isSimpleHeaderName(name string) bool {
 	for _, b := range []byte(name) {
-		if letter := b|0x20 >= 'a' && b|0x20 <= 'z'; !letter && (b < '0' || b > '9') && b != '-' {
+		if !isAlphanumeric(b) && b != '-' {
 			return false
 		}
 	}
@@ -169,8 +176,8 @@ func isSimpleHeaderName(name string) bool {
 
 // isVisibleASCII reports whether target is not empty and consists of ASCII characters other than spaces and control
 // characters.
-func isVisibleASCII(target []byte) bool {
-	for _, b := range target {
+func isVisibleASCII(target string) bool {
+	for _, b := range []byte(target) {
 		if b <= ' ' || b >= 0x7f {
 			return false
 		}

@@ -86,8 +86,14 @@ func (c *conn) servePipelined(requests []*http.Request) (keepAlive bool) {
 	serveOne := func(i int) {
 		slot := &slots[i]
 		defer close(slot.done)
-		keepAlive := c.runHandler(&responseWriter{conn: c, slot: slot}, requests[i])
-		if slot.waitForPrev(); !keepAlive && !c.ended {
+
+		w := c.newResponseWriter()
+		defer w.release()
+		w.slot = slot
+		keepAlive := c.runHandler(w, requests[i])
+
+		slot.waitForPrev()
+		if !keepAlive && !c.ended {
 			_ = c.flush() // ignore a write error, because the connection is about to be closed
 			c.ended = true
 		}

@@ -1,11 +1,10 @@
 package quick
 
 import (
-	"bytes"
 	"errors"
 	"net/http"
-	"net/textproto"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -20,7 +19,7 @@ type responseWriter struct {
 	slot       *pipelineSlot // nil unless the request is one of several pipelined gets
 	framed     *framedConn   // nil on a plain HTTP connection
 	id         uint32        // wire.Frame.ID of the request
-	header     http.Header
+	header     responseHeader
 	body       []byte // buffered until the header is sent
 	status     int    // 0 until WriteHeader is called
 	length     int64  // the declared Content-Length, or -1
@@ -31,17 +30,38 @@ type responseWriter struct {
 	err        error // the error, if any, from writing to the connection
 }
 
+// writerPool saves the allocation of a response's header and body buffer.
+var writerPool = sync.Pool{New: func() any { return new(responseWriter) }}
+
+// newResponseWriter returns a writer that the caller must release once the handler has returned.
+func (c *conn) newResponseWriter() *responseWriter {
+	w := writerPool.Get().(*responseWriter) //nolint:errcheck,forcetypeassert // the pool contains only this type
+	w.conn = c
+	return w
+}
+
+func (w *responseWriter) release() {
+	clear(w.header.asMap)
+	*w = responseWriter{header: responseHeader{w.header.fields[:0], w.header.asMap}, body: w.body[:0]}
+	writerPool.Put(w)
+}
+
 // Header implements http.ResponseWriter.
-func (w *responseWriter) Header() http.Header { return w.header }
+func (w *responseWriter) Header() http.Header { return w.header.toMap() }
+
+// SetHeader implements HeaderSetter.
+func (w *responseWriter) SetHeader(name, value string) { w.header.set(name, value) }
 
 // WriteHeader implements http.ResponseWriter. Informational (1xx) statuses are dropped.
 func (w *responseWriter) WriteHeader(status int) {
 	if w.status != 0 || status < http.StatusOK {
 		return
 	}
-	w.status, w.length = status, -1
-	if declared := w.header["Content-Length"]; len(declared) > 0 {
-		if length, err := strconv.ParseInt(declared[0], 10, 64); err == nil {
+	w.status = status
+
+	w.length = -1
+	if declared, ok := w.header.get("Content-Length"); ok {
+		if length, err := strconv.ParseInt(declared, 10, 64); err == nil {
 			w.length = length
 		}
 	}
@@ -58,6 +78,7 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 	if !w.hasBody() {
 		return 0, http.ErrBodyNotAllowed
 	}
+
 	w.written += int64(len(p))
 	switch {
 	case w.length >= 0 && w.written > w.length:
@@ -66,6 +87,8 @@ func (w *responseWriter) Write(p []byte) (int, error) {
 		w.body = append(w.body, p...)
 		return len(p), nil
 	}
+
+	// The body is too large to buffer, so send it as it is written.
 	if err := w.FlushError(); err != nil || w.headOnly {
 		return len(p), err
 	}
@@ -95,10 +118,12 @@ func (w *responseWriter) FlushError() error {
 	if w.headerSent {
 		return w.err
 	}
-	if w.header["Content-Length"] == nil && w.hasBody() && w.framed == nil {
-		w.header.Set("Connection", "close")
+
+	if !w.header.has("Content-Length") && w.hasBody() && w.framed == nil {
+		w.header.set("Connection", "close")
 	}
-	if w.sendHeader(true); w.err == nil && w.framed == nil {
+	w.sendHeader(true)
+	if w.err == nil && w.framed == nil {
 		w.err = w.conn.flush()
 	}
 	return w.err
@@ -118,10 +143,19 @@ func (w *responseWriter) finish() error {
 	case w.headerSent:
 		return w.err
 	}
-	if w.header["Content-Length"] == nil && w.hasBody() && (!w.headOnly || len(w.body) > 0) {
-		w.header["Content-Length"] = []string{strconv.Itoa(len(w.body))}
+
+	// Nothing has been sent yet, so the whole body is in the buffer.
+	isLengthKnown := !w.headOnly || len(w.body) > 0
+	if w.hasBody() && isLengthKnown && !w.header.has("Content-Length") {
+		w.header.set("Content-Length", strconv.Itoa(len(w.body)))
 	}
-	if w.sendHeader(false); w.err == nil && w.framed == nil && (len(w.conn.out) >= maxBufferedBody || !w.slot.isNextReady()) {
+	w.sendHeader(false)
+	if w.err != nil || w.framed != nil {
+		return w.err
+	}
+
+	// Leave a small response to be written together with the next pipelined one.
+	if len(w.conn.out) >= maxBufferedBody || !w.slot.isNextReady() {
 		w.err = w.conn.flush()
 	}
 	return w.err
@@ -134,14 +168,17 @@ var errShortBody = errors.New("response body does not match its Content-Length")
 // plain HTTP connection the bytes are only appended to conn.out, and the caller must flush.
 func (w *responseWriter) sendHeader(more bool) {
 	w.headerSent = true
-	if w.header["Content-Type"] == nil && len(w.body) > 0 {
-		w.header.Set("Content-Type", http.DetectContentType(w.body))
+	if len(w.body) > 0 && !w.header.has("Content-Type") {
+		w.header.set("Content-Type", http.DetectContentType(w.body))
 	}
+
 	if w.framed != nil {
 		w.err = w.framed.sendFrame(w.id, more, w.appendResponse)
 		return
 	}
-	if w.slot.waitForPrev(); w.conn.ended {
+
+	w.slot.waitForPrev()
+	if w.conn.ended {
 		w.err = errConnEnded
 		return
 	}
@@ -149,54 +186,40 @@ func (w *responseWriter) sendHeader(more bool) {
 }
 
 // appendResponse appends the status line, the header and the buffered body.
-func (w *responseWriter) appendResponse(to []byte) []byte {
+func (w *responseWriter) appendResponse(dst []byte) []byte {
 	if w.conn.fastPath.shuttingDown.Load() && w.slot.isLast() {
-		w.header.Set("Connection", "close")
+		w.header.set("Connection", "close")
 	}
-	if w.closeAfter = w.header.Get("Connection") == "close"; w.closeAfter && w.framed != nil {
-		w.closeAfter, w.framed.closing = false, true // keep the multiplexed connection open until its other requests in flight have their responses
+	if value, _ := w.header.get("Connection"); value == "close" {
+		if w.framed != nil {
+			w.framed.closing = true // it stays open until its other requests in flight have their responses
+		} else {
+			w.closeAfter = true
+		}
 	}
-	if w.status == http.StatusNoContent {
-		delete(w.header, "Content-Length")
+	if w.framed == nil && !w.header.has("Date") {
+		w.header.set("Date", currentDate())
 	}
-	if w.header["Date"] == nil && w.framed == nil {
-		w.header["Date"] = currentDate()
+
+	dst = strconv.AppendInt(append(dst, "HTTP/1.1 "...), int64(w.status), 10)
+	dst = append(append(dst, ' '), http.StatusText(w.status)...)
+	dst = w.header.appendTo(append(dst, "\r\n"...), w.omitsHeader)
+	dst = append(dst, "\r\n"...)
+	if w.headOnly {
+		return dst
 	}
-	out := bytes.NewBuffer(to)
-	out.WriteString("HTTP/1.1 ")
-	out.WriteString(strconv.Itoa(w.status))
-	out.WriteByte(' ')
-	out.WriteString(http.StatusText(w.status))
-	out.WriteString("\r\n")
-	if w.framed != nil {
-		writeFrameHeaders(out, w.header)
-	} else {
-		_ = w.header.Write(out) // writing to a bytes.Buffer cannot fail
-	}
-	out.WriteString("\r\n")
-	if !w.headOnly {
-		out.Write(w.body)
-	}
-	return out.Bytes()
+	return append(dst, w.body...)
 }
 
-// writeFrameHeaders writes the HTTP header of a response on a multiplexed (wire.Frame) connection. Only programs read
-// it, so it skips the sorting that http.Header.Write does.
-func writeFrameHeaders(out *bytes.Buffer, header http.Header) {
-	for name, values := range header {
-		switch name {
-		case "Cache-Control", "Content-Security-Policy", "Date", "X-Content-Type-Options": // relevant only to browsers and caches
-			continue
-		}
-		if len(values) != 1 || !isSimpleHeaderName(name) || !isPrintable(values[0]) {
-			_ = http.Header{name: values}.Write(out) // replaces line breaks and drops invalid names; cannot fail on a bytes.Buffer
-			continue
-		}
-		out.WriteString(name)
-		out.WriteString(": ")
-		out.WriteString(textproto.TrimString(values[0]))
-		out.WriteString("\r\n")
+// omitsHeader reports whether a header field is left out of the response.
+func (w *responseWriter) omitsHeader(name string) bool {
+	switch name {
+	case "Content-Length":
+		return w.status == http.StatusNoContent
+	case "Cache-Control", "Content-Security-Policy", "Date", "X-Content-Type-Options":
+		return w.framed != nil // only browsers and caches need these, and they do not use wire.Frame
 	}
+	return false
 }
 
 // SetReadDeadline does nothing, because the whole request has already been read.
@@ -221,18 +244,18 @@ var _ http.ResponseWriter = (*responseWriter)(nil)
 // cachedDate is a formatted Date header, which is valid for one second.
 type cachedDate struct {
 	second int64
-	field  []string
+	field  string
 }
 
 var lastDate atomic.Pointer[cachedDate]
 
 // currentDate returns the value of the Date header, formatting it at most once per second.
-func currentDate() []string {
+func currentDate() string {
 	now := time.Now()
 	if d := lastDate.Load(); d != nil && d.second == now.Unix() {
 		return d.field
 	}
-	d := &cachedDate{now.Unix(), []string{now.UTC().Format(http.TimeFormat)}}
+	d := &cachedDate{now.Unix(), now.UTC().Format(http.TimeFormat)}
 	lastDate.Store(d)
 	return d.field
 }
