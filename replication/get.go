@@ -162,15 +162,16 @@ func (rp *readPath) readValue(ctx context.Context, q *readRequest) (request.Valu
 // readResult is the state and outcome of one read attempt. Its object is the merge of exactly those responses that
 // counted towards the quorum.
 type readResult struct {
-	object    *causal.Object
-	calls     []*replicaCall // includes the local read, and calls that have not completed
-	round     *readRound     // the read RPCs; nil if the local copy, read leases or batched digests made the quorum
-	local     *causal.Object
-	cached    storage.DigestLookup // the local copy's cached digest and metadata, looked up before contacting any replica
-	digest    causal.Digest        // the digest that was sent to the other replicas, if hasDigest
-	hasDigest bool
-	batched   batchedChecks // batched digest checks, which are tried before a readRound
-	repairing bool          // read repair is sending the merged object to a replica in the background
+	object        *causal.Object
+	calls         []*replicaCall // includes the local read, and calls that have not completed
+	isLocalQuorum bool           // the local copy and read leases made the quorum, so there are no calls
+	round         *readRound     // the read RPCs; nil if the local copy, read leases or batched digests made the quorum
+	local         *causal.Object
+	cached        storage.DigestLookup // the local copy's cached digest and metadata, looked up before contacting any replica
+	digest        causal.Digest        // the digest that was sent to the other replicas, if hasDigest
+	hasDigest     bool
+	batched       batchedChecks // batched digest checks, which are tried before a readRound
+	repairing     bool          // read repair is sending the merged object to a replica in the background
 }
 
 // coordinateRead runs one attempt of a quorum read. It reads the local copy and sends its digest to R-1 other replicas,
@@ -204,11 +205,13 @@ func (rp *readPath) collectResponses(ctx context.Context, q *readRequest, res *r
 	if q.placement.isReplica {
 		res.cached = rp.store.CachedDigest(q.key.storageKey())
 	}
+
 	// Contact the other replicas first, so that the round trip overlaps the local read. Traced reads are not batched,
 	// so that each call has a span.
 	if !q.isLocalQuorum() && (rp.dispatcher.tracer.Wants(q.options.Trace) || !rp.sendDigestChecks(q, res)) {
 		rp.startRoundEarly(ctx, q, res)
 	}
+
 	err := rp.readLocal(ctx, q, res)
 	if errors.Is(err, request.ErrOverload) {
 		return err // the memory budget cannot hold the local value, so it cannot hold a replica's copy either
@@ -216,13 +219,17 @@ func (rp *readPath) collectResponses(ctx context.Context, q *readRequest, res *r
 	if rp.peers.LayoutChangedSince(q.placement.state, q.placement.partition) {
 		return errStaleLayout // this node may no longer be a replica, so its copy must not count towards R
 	}
+
+	// Complete the quorum in the cheapest way that applies.
 	if err == nil && rp.canServeLocally(q) {
-		res.calls = q.matchingCalls(rp.self, q.grantors)
+		res.isLocalQuorum = true
 		rp.counters.ReadsLeased.Add(int64(boolToInt(len(q.grantors) > 0)))
-	} else if !rp.awaitDigestChecks(q, res) {
-		return rp.awaitReadQuorum(ctx, q, res, err)
+		return nil
 	}
-	return nil
+	if rp.awaitDigestChecks(q, res) {
+		return nil
+	}
+	return rp.awaitReadQuorum(ctx, q, res, err)
 }
 
 // startRoundEarly sends the local copy's digest to the other replicas before reading that copy from disk, so that the
@@ -506,6 +513,10 @@ func (rp *readPath) fetchUnknownBucket(ctx context.Context, q *readRequest, res 
 }
 
 func (rp *readPath) summarizeResponses(q *readRequest, res *readResult) request.Answers {
+	if res.isLocalQuorum {
+		return rp.summarizeLocalQuorum(q)
+	}
+
 	responses := request.Answers{Need: q.params.quorum, Replicas: rp.locator.replicaResults(&q.placement, res.calls)}
 	for _, call := range res.calls {
 		if call.State == quorum.OK {
@@ -514,6 +525,25 @@ func (rp *readPath) summarizeResponses(q *readRequest, res *readResult) request.
 		}
 	}
 	return responses
+}
+
+// summarizeLocalQuorum reports this node, and each replica that granted it a read lease, as having the same object.
+func (rp *readPath) summarizeLocalQuorum(q *readRequest) request.Answers {
+	same := func(id ring.NodeID) request.ReplicaResult {
+		return request.ReplicaResult{Node: id, Name: q.placement.state.NameOf(id), Role: request.Primary, Result: request.ResultSame}
+	}
+	n := q.params.quorum
+	results := append(make([]request.ReplicaResult, 0, n), same(rp.self))
+	for _, id := range q.grantors {
+		results = append(results, same(id))
+	}
+
+	for _, down := range rp.locator.replicaResults(&q.placement, nil) {
+		if down.Node != rp.self {
+			results = append(results, down)
+		}
+	}
+	return request.Answers{Need: n, Got: n, Primary: n, Replicas: results}
 }
 
 // notFoundError returns the error for a read that found no live value. If only fallbacks responded, the error also
@@ -529,17 +559,24 @@ func notFoundError(key bucketKey, responses request.Answers) error {
 // toValue converts an object to what a client sees: the live siblings, and the causal context of the whole object.
 func (t *clusterClock) toValue(state *ring.State, bucket ring.Bucket, key bucketKey, o *causal.Object) (request.Value, error) {
 	live := o.Live(t.Time())
-	value := request.Value{ETag: etagOf(live), Context: contextToken(state, bucket, key, o)}
-	if bucket.Policy == ring.PolicyMerge && len(live) > 0 {
+	value := request.Value{Context: contextToken(state, bucket, key, o)}
+	if len(live) == 0 {
+		return value, nil
+	}
+	if bucket.Policy == ring.PolicyMerge {
 		rendered, err := renderDocument(live)
+		value.ETag = etagOf(live)
 		value.Siblings = []request.Sibling{rendered}
 		return value, err
 	}
-	if len(live) > 0 {
-		value.Siblings = make([]request.Sibling, len(live))
-	}
+
+	value.Siblings = make([]request.Sibling, len(live))
 	for i := range live {
 		value.Siblings[i] = toSibling(&live[i])
+	}
+	value.ETag = value.Siblings[0].ID // the same as etagOf, without formatting the dot again
+	if len(live) > 1 {
+		value.ETag = etagOf(live)
 	}
 	return value, nil
 }

@@ -268,7 +268,7 @@ func (rp *readPath) awaitDigestChecks(q *readRequest, res *readResult) bool {
 }
 
 // matchingCalls synthesizes a "digest matches" result for this node and for each of the given replicas. It is for a
-// read whose quorum came from read leases or batched digest checks, and so has no per-replica RPCs to report.
+// read whose quorum came from batched digest checks, and so has no per-replica RPCs to report.
 func (q *readRequest) matchingCalls(self ring.NodeID, others []ring.NodeID) []*replicaCall {
 	calls, all := make([]replicaCall, 1+len(others)), make([]*replicaCall, 1+len(others))
 	for i := range calls {
