@@ -96,7 +96,9 @@ func (s *Committer) applyBatch(b *pebble.Batch, opts *pebble.WriteOptions) (err 
 	if err := s.engine.fault.Err(); err != nil {
 		return err
 	}
+
 	s.engine.space.Wrote(b.Len())
+	s.engine.counters.KeysWritten.Add(int64(b.Count()))
 	err = s.db.pebble.Apply(b, opts)
 	if failed := s.engine.fault.Err(); failed != nil {
 		return failed

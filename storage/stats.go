@@ -22,6 +22,7 @@ type Counters struct {
 	Refused          atomic.Int64 `metric:"store_refused_total" help:"Writes rejected because disk space is low or a corrupt sstable blocks compactions."`
 	ActorAlarms      atomic.Int64 `metric:"actor_alarms_total" help:"Writes whose next dot was already in use, which indicates a rolled-back or cloned node."`
 	ActorsEnded      atomic.Int64 `metric:"actors_ended_total" help:"Times that all actor IDs were replaced after a clock jump, as when a VM is suspended or cloned."`
+	KeysWritten      atomic.Int64 `metric:"store_keys_written_total" help:"Pebble keys set or deleted, including index entries and log records."`
 	Corruptions      atomic.Int64 `metric:"store_corruptions_total" help:"Corrupt sstable blocks detected."`
 	CorruptReads     atomic.Int64 `metric:"store_corrupt_reads_total" help:"Reads that hit corruption and must be served by other replicas."`
 	BackgroundErrors atomic.Int64 `metric:"store_background_errors_total" help:"Errors in flushes and compactions."`

@@ -253,7 +253,7 @@ func TestCost_BatchedPuts(t *testing.T) {
 		})[:10]
 		for i, key := range keys {
 			puts = wire.AppendFrame(puts, uint32(i), false, func(b []byte) []byte {
-				return fmt.Appendf(b, "PUT /v1/buckets/default/keys/%s HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\nv", strings.ReplaceAll(key, " ", "%20"))
+				return fmt.Appendf(b, "PUT /v1/buckets/default/keys/%s HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\nv", key)
 			})
 		}
 		// Expect one write to each other replica, one response from each, and one fsync per node.

@@ -129,7 +129,7 @@ func hostOf(i int) string { return fmt.Sprintf("n%d", i+1) }
 func keysCoordinatedBy(n *henge.Node, prefix string, count int) (keys []string) {
 	layout := n.Layout()
 	for i := 0; len(keys) < count; i++ {
-		key := fmt.Sprint(prefix, " ", i)
+		key := fmt.Sprint(prefix, "-", i)
 		partition := ring.PositionOf("default", key).Partition(layout.Partitions)
 		if layout.Nodes[layout.Replicas[partition][0]].ID == n.ID() {
 			keys = append(keys, key)

@@ -1,0 +1,135 @@
+package integration
+
+import (
+	"bytes"
+	"io"
+	"log/slog"
+	"math"
+	"net"
+	"runtime"
+	"runtime/debug"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api"
+	"github.com/hengedb/henge/api/quick"
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// requestCost is the cost of one request, summed over all nodes.
+type requestCost struct {
+	allocations float64 // including those of the in-memory network and disks
+	messages    float64 // requests between nodes
+	keysWritten float64 // in Pebble
+	keysRead    float64
+}
+
+// The budget of the most common requests, as the Go client sends them to the key's coordinator in a cluster of three.
+// Messages and keys are exact. Allocations are upper bounds, a little above the measured counts, which -v prints. Lower
+// a bound after an optimization, and raise one only for a feature that is worth its cost on every request.
+func TestCost_Budget(t *testing.T) {
+	must.SkipIfShort(t)                             // under the race detector, sync.Pool drops items at random
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // sync.Pool has a cache for each processor
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+
+	noAntiEntropy := func(o *henge.Options) { o.ExchangeEvery = -1 }
+	withClusterOptions(t, 3, noAntiEntropy, func(t *testing.T, c *testCluster) {
+		send := dialFrames(t, c.nodes[0])
+		path := "/v1/buckets/default/keys/" + keysCoordinatedBy(c.nodes[0], "key", 1)[0]
+		const header = " HTTP/1.1\r\nHost: n1\r\n"
+		put := "PUT " + path + header + "Content-Length: 1024\r\n\r\n" + strings.Repeat("v", 1024)
+
+		for _, tc := range []struct {
+			name, request string
+			want          requestCost
+		}{
+			// Each replica writes the object and a record of the leaf log.
+			{"put", put, requestCost{allocations: 165, messages: 2, keysWritten: 6}},
+			{"get under a lease", "GET " + path + header + "\r\n", requestCost{allocations: 35}},
+			{"quorum get", "GET " + path + "?strict=true" + header + "\r\n", requestCost{allocations: 62, messages: 1}},
+		} {
+			time.Sleep(time.Second) // leases are granted only some time after a start or a write
+			frame := wire.AppendFrame(nil, 1, true, func(b []byte) []byte { return append(b, tc.request...) })
+			got := measureCost(t, c, func() { send(frame) })
+			t.Logf("%s: %+v", tc.name, got)
+
+			got.allocations = max(got.allocations, tc.want.allocations)
+			if got != tc.want {
+				t.Errorf("a %s costs %+v, want %+v", tc.name, got, tc.want)
+			}
+		}
+	})
+}
+
+// measureCost returns the cost of a request that runs alone. Each count is the lowest of several rounds, because the
+// first round fills caches and pools, and background work can add to any other.
+func measureCost(t *testing.T, c *testCluster, do func()) requestCost {
+	t.Helper()
+	const rounds, requests = 5, 20
+	sumMetrics := func() map[string]float64 {
+		sum := make(map[string]float64)
+		for _, n := range c.nodes {
+			for name, value := range gatherMetrics(t, n) {
+				sum[name] += value
+			}
+		}
+		return sum
+	}
+
+	lowest := requestCost{math.Inf(1), math.Inf(1), math.Inf(1), math.Inf(1)}
+	for range rounds {
+		var start, end runtime.MemStats
+		before := sumMetrics()
+		runtime.ReadMemStats(&start)
+		for range requests {
+			do()
+			synctest.Wait() // for the third replica
+		}
+		runtime.ReadMemStats(&end)
+		after := sumMetrics()
+
+		perRequest := func(metric string) float64 { return (after[metric] - before[metric]) / requests }
+		lowest = requestCost{
+			allocations: min(lowest.allocations, float64(end.Mallocs-start.Mallocs)/requests),
+			messages:    min(lowest.messages, perRequest("henge_messages_total")),
+			keysWritten: min(lowest.keysWritten, perRequest("henge_store_keys_written_total")),
+			keysRead:    min(lowest.keysRead, perRequest("henge_store_reads_total")),
+		}
+	}
+	return lowest
+}
+
+// dialFrames connects to a node with the multiplexing protocol. The result sends one frame and waits for a successful
+// response, without allocating.
+func dialFrames(t *testing.T, node *henge.Node) (send func(frame []byte)) {
+	t.Helper()
+	lane := &quick.Lane{
+		Server: api.NewServer(node.Handler(), slog.New(slog.DiscardHandler)).Server,
+		Takes:  func(string) bool { return true }, HungUp: request.HungUp, Ended: func() {},
+	}
+	conn, served := net.Pipe()
+	lane.Take(served)
+	t.Cleanup(func() {
+		must.Do(t, lane.Close())
+		time.Sleep(time.Second) // let the lane's disconnect check finish
+	})
+	must.Get(io.WriteString(conn, wire.Upgrade))(t)
+	must.Get(io.ReadFull(conn, make([]byte, len(wire.Upgraded))))(t)
+
+	response := make([]byte, 1<<16)
+	return func(frame []byte) {
+		_, err := conn.Write(frame)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n, err := conn.Read(response)
+		if err != nil || !bytes.Contains(response[:n], []byte("HTTP/1.1 20")) {
+			t.Fatalf("response %q, error %v", response[:n], err)
+		}
+	}
+}
