@@ -37,7 +37,7 @@ func (c *call) handleDeleteRange() int {
 	n, err := kv.DeleteRange(c.r.Context(), callBucket{c}, opts)
 
 	// Some keys have been deleted, so the error must not say that nothing was written.
-	if err != nil && n > 0 {
+	if err != nil && n > 0 && !p.dryRun {
 		err = partialError{err}
 	}
 	return c.writeResult(wire.Line{Complete: new(!opts.Page.More), Count: &n, Cursor: opts.Page.Cursor}, p.blameScan(err))
@@ -62,6 +62,10 @@ func (b callBucket) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[r
 
 // Delete implements kv.ScanDeleter.
 func (b callBucket) Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error) {
+	if b.params.dryRun {
+		return request.Receipt{}, nil
+	}
+
 	o.W = b.params.w
 	o.Strict = b.params.strict
 	o.Unsynced = b.params.unsynced

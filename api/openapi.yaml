@@ -739,6 +739,7 @@ paths:
         - *keyFrom
         - *keyBefore
         - *keyCursor
+        - {name: dry_run, in: query, description: "Count the keys, but delete none.", schema: {type: boolean}}
         - {name: limit, in: query, description: "Maximum number of keys to delete. The default is 1,000, and higher values are lowered to that.", schema: {type: integer, minimum: 1}}
         - {$ref: "#/components/parameters/r", description: Read quorum of the listing.}
         - $ref: "#/components/parameters/w"

@@ -41,6 +41,7 @@ const (
 	paramReverse
 	paramSorted
 	paramMetadata
+	paramDryRun
 
 	readParams  = paramR | paramStrict | paramTimeout | paramSibling | paramSiblings | paramConflicts
 	writeParams = paramW | paramStrict | paramSync | paramTimeout
@@ -76,6 +77,7 @@ type queryParams struct {
 	token      int64
 	wait       time.Duration
 	renewals   bool
+	dryRun     bool
 }
 
 var paramsByName = map[string]paramSet{
@@ -84,7 +86,7 @@ var paramsByName = map[string]paramSet{
 	"prefix": paramPrefix, "cursor": paramCursor, "limit": paramLimit, "values": paramValues,
 	"progress": paramProgress, "generation": paramGeneration, "since": paramSince, "wait": paramWait,
 	"renewals": paramRenewals, "holder": paramHolder, "token": paramToken, "from": paramFrom, "before": paramBefore, "reverse": paramReverse, "sorted": paramSorted,
-	"metadata": paramMetadata,
+	"metadata": paramMetadata, "dry_run": paramDryRun,
 }
 
 // parseQuery parses a raw query string. It rejects parameters that are unknown, not in allowed, or repeated.
@@ -159,6 +161,8 @@ func (p *queryParams) parseValue(param paramSet, value string) (err error) {
 		p.wait, err = parseTimeout(value)
 	case paramRenewals:
 		p.renewals, err = parseBool(value)
+	case paramDryRun:
+		p.dryRun, err = parseBool(value)
 	case paramHolder:
 		p.holder = value
 	case paramToken:

@@ -21,6 +21,10 @@ func TestDeleteRange_Pages(t *testing.T) {
 		requireStatus(t, doRequest(t, h, newRequest("DELETE", defaultKeys+query, "")), 400)
 	}
 	requireStatus(t, doRequest(t, h, newRequest("DELETE", defaultKeys+"?prefix=b", `{"before":"b2"}`)), 400)
+	dry := decodeJSON[wire.Line](t, requireStatus(t, doRequest(t, h, newRequest("DELETE", defaultKeys+"?prefix=b&dry_run=true", "")), 200))
+	if *dry.Count != 3 {
+		t.Errorf("a dry run counted %d keys, want 3", *dry.Count)
+	}
 	page := decodeJSON[wire.Line](t, requireStatus(t, doRequest(t, h, newRequest("DELETE", defaultKeys+"?from=b&before=c&limit=2", "")), 200))
 	if *page.Count != 2 || *page.Complete {
 		t.Errorf("first page: deleted %d, complete %v", *page.Count, *page.Complete)

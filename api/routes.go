@@ -52,7 +52,7 @@ func routeTable() []operation {
 		{del, pathKey, writeParams, access.Write, kindDelete, (*call).handleDelete},
 		{patch, pathKey, writeParams, access.Write, kindMerge, (*call).handlePatch},
 		{get, pathKeys, listParams, access.List, kindScan, (*call).handleList},
-		{del, pathKeys, rangeParams | writeParams, access.Write, kindBatch, (*call).handleDeleteRange},
+		{del, pathKeys, rangeParams | writeParams | paramDryRun, access.Write, kindBatch, (*call).handleDeleteRange},
 		{post, pathBatch, batchParams, access.AnyToken, kindBatch, (*call).handleBatch}, // the handler checks the rights of the items
 		{post, pathLock, noParams, access.Write, kindLock, (*call).handleLock},          // the handler also requires the right to read
 		{put, pathLock, noParams, access.Write, kindLock, (*call).handleLock},

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/cmd/henge/internal/output"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -18,6 +22,7 @@ type deleteFlags struct {
 	ifMatch string
 	keys    request.ScanOptions
 	yes     bool
+	dryRun  bool
 }
 
 func (a *app) deleteCommand() *cobra.Command {
@@ -50,15 +55,47 @@ after confirmation. That is not atomic, and keeps keys that are written after th
 	cmd.Flags().StringVar(&f.ifMatch, "if-match", "", "delete only if the current ETag matches; * matches any value")
 	addRangeFlags(cmd, &f.keys)
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "delete a range without confirmation")
+	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "list the keys that would be deleted, but change nothing")
 	return cmd
 }
 
 func (a *app) runDelete(cmd *cobra.Command, f *deleteFlags, key string) error {
+	if f.dryRun {
+		return usageErrorf("delete: --dry-run applies only to a range; use henge get for a single key")
+	}
+	bucket, err := f.connectBucket()
+	if err != nil {
+		return err
+	}
+
+	// The receipt does not show whether there was a value. This read affects only the message, so it may fail.
+	probe, cancel := context.WithTimeout(cmd.Context(), probeTimeout)
+	defer cancel()
+	_, readErr := bucket.Get(probe, key, request.ReadOptions{NoValue: true})
+
 	opts := f.writeOptions()
-	opts.Context, opts.IfMatch = request.Context(f.context), parseETag(f.ifMatch)
-	return a.runWrite(&f.bucketTarget, "delete", key, func(b *client.Bucket) (request.Receipt, error) {
-		return b.Delete(cmd.Context(), key, opts)
-	})
+	opts.Context = request.Context(f.context)
+	opts.IfMatch = parseETag(f.ifMatch)
+	receipt, err := bucket.Delete(cmd.Context(), key, opts)
+	if err != nil {
+		return wrapKeyError("delete", output.Key(key), err)
+	}
+
+	r := output.ReceiptOf("delete", f.bucket, key, receipt)
+	r.NotFound = errors.Is(readErr, request.ErrNotFound) && !errors.Is(readErr, request.ErrNoReplica)
+	r.NoBucket = r.NotFound && isMissingBucket(cmd.Context(), bucket)
+	return a.printer().Result(r, r.WriteText)
+}
+
+// probeTimeout bounds a request that only improves a message.
+const probeTimeout = 2 * time.Second
+
+// isMissingBucket reports whether a bucket is known not to exist.
+func isMissingBucket(ctx context.Context, bucket *client.Bucket) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err := bucket.Policy(ctx)
+	return errors.Is(err, request.ErrNoBucket)
 }
 
 func (a *app) runDeleteRange(cmd *cobra.Command, f *deleteFlags) error {
@@ -67,22 +104,35 @@ func (a *app) runDeleteRange(cmd *cobra.Command, f *deleteFlags) error {
 			return usageErrorf("delete: --%s applies only to a single key", name)
 		}
 	}
-	if err := a.checkCanPrompt(f.yes, "delete"); err != nil {
+	if err := a.checkCanPrompt(f.yes || f.dryRun, "delete"); err != nil {
 		return err
 	}
+
+	f.keys.Timeout = f.timeout
+	listing := &scanFlags{f.bucketTarget, f.keys}
+	if f.dryRun {
+		listed, err := a.listKeys(cmd, &keysFlags{scanFlags: *listing})
+		if err == nil && a.format != output.JSON {
+			a.notef("dry run: would delete %s from %s", humanize.Count(listed.Keys, "key"), f.bucket)
+		}
+		return err
+	}
+
 	bucket, err := f.connectBucket()
 	if err != nil {
 		return err
 	}
-	if f.keys.Timeout = f.timeout; !f.yes {
-		listed, err := (&scanFlags{f.bucketTarget, f.keys}).scanKeys(cmd, bucket, false, func(request.Entry) error { return nil })
-		if err == nil {
-			err = a.confirm(listed.Keys == 0, "delete", fmt.Sprintf("delete %s from %s? [y/N] ", humanize.Count(listed.Keys, "key"), f.bucket), "yes", "y")
-		}
+	if !f.yes {
+		listed, err := listing.scanKeys(cmd, bucket, false, func(request.Entry) error { return nil })
 		if err != nil {
 			return err
 		}
+		question := fmt.Sprintf("delete %s from %s? [y/N] ", humanize.Count(listed.Keys, "key"), f.bucket)
+		if err := a.confirm(listed.Keys == 0, "delete", question, "yes", "y"); err != nil {
+			return err
+		}
 	}
+
 	n, err := kv.DeleteRange(cmd.Context(), kv.Handle{Bucket: bucket, W: f.w}, f.keys)
 	summary := fmt.Sprintf("deleted %s from %s", humanize.Count(n, "key"), f.bucket)
 	if err != nil {

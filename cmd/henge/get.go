@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -55,6 +56,9 @@ func (a *app) runGet(cmd *cobra.Command, f *getFlags, key string) error {
 	options := f.readOptions()
 	options.Conflicts = f.conflicts
 	value, err := bucket.Get(cmd.Context(), key, options)
+	if errors.Is(err, request.ErrNotFound) && isMissingBucket(cmd.Context(), bucket) {
+		return output.WithMessage(fmt.Sprintf("get %s: not found: bucket %q does not exist (see henge bucket list)", output.Key(key), f.bucket), err)
+	}
 	if err != nil {
 		return asReadError(wrapKeyError("get", output.Key(key), err))
 	}

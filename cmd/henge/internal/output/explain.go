@@ -17,8 +17,8 @@ import (
 func Explanation(w io.Writer, e request.Explanation) error {
 	return Lines(w, slices.Concat(explanationHeader(e),
 		[]string{"", "preference list:"}, Align(preferenceTable(e)),
-		[]string{"", "stored versions:"}, Align(replicaTable(e)),
-		[]string{"", "what a read would return now:"}, Align(readTable(e, func(dot string) string { return dot }))))
+		[]string{"", "stored versions:"}, Align(replicaTable(e)), wrapLines(replicaErrors(e)),
+		[]string{"", "what a read would return now:"}, Align(readTable(e, func(dot string) string { return dot })), wrapLines(readErrors(e))))
 }
 
 func explanationHeader(e request.Explanation) []string {
@@ -57,11 +57,7 @@ func roleChange(e request.Explanation, n request.PreferenceNode) string {
 func replicaTable(e request.Explanation) [][]string {
 	rows := [][]string{{"NAME", "ROLE", "RESULT", "VALUE", "TIMESTAMP", "DOT", "DIGEST", "HINT"}}
 	for _, r := range e.Replicas {
-		result := string(r.Result)
-		if r.Detail != "" {
-			result += " (" + r.Detail + ")"
-		}
-		first := []string{r.Name, string(r.Role), result}
+		first := []string{r.Name, string(r.Role), string(r.Result)}
 		last := []string{orDash(r.Digest), describeHint(e, r.Hint)}
 		if r.Result != request.ResultOK && r.Result != request.ResultSame {
 			rows = append(rows, slices.Concat(first, []string{"unknown", "-", "-"}, last))
@@ -73,6 +69,26 @@ func replicaTable(e request.Explanation) [][]string {
 		}
 	}
 	return rows
+}
+
+// replicaErrors returns the details that would make replicaTable too wide.
+func replicaErrors(e request.Explanation) (lines []string) {
+	for _, r := range e.Replicas {
+		if r.Detail != "" {
+			lines = append(lines, r.Name+": "+r.Detail)
+		}
+	}
+	return lines
+}
+
+// readErrors returns the details that would make readTable too wide.
+func readErrors(e request.Explanation) (lines []string) {
+	for _, a := range e.Answers {
+		if a.Error != "" {
+			lines = append(lines, fmt.Sprintf("r=%d: %s", a.R, a.Error))
+		}
+	}
+	return lines
 }
 
 // siblingRows returns one table row for each sibling that a node stores. The leading and trailing cells describe the
@@ -140,7 +156,7 @@ func readTable(e request.Explanation, label func(dot string) string) [][]string 
 		}
 		switch {
 		case a.Error != "":
-			finds = a.Error
+			finds = "an error"
 		case !a.Found:
 			finds = "nothing"
 		}
@@ -208,7 +224,7 @@ func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sib
 	reads := readTable(e, func(dot string) string { return cmp.Or(versions.labels[dot], dot) })
 	return Lines(w, slices.Concat(
 		clipLines(lines), []string{"", "preference list:"}, paintStates(w, clipLines(Align(nodes)), "HEALTH"), clipLines(wrapLines(notes)),
-		[]string{"", "what a read would return now:"}, paintStates(w, clipLines(Align(reads)), "COMPLETE")))
+		[]string{"", "what a read would return now:"}, paintStates(w, clipLines(Align(reads)), "COMPLETE"), clipLines(wrapLines(readErrors(e)))))
 }
 
 // clipLines splits texts into lines, and truncates those to explanationWidth.

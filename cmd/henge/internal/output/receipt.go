@@ -3,6 +3,7 @@ package output
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
@@ -22,6 +23,8 @@ type Receipt struct {
 	Durable  int               `json:"durable"`
 	Hinted   int               `json:"hinted"`
 	Created  bool              `json:"created,omitempty"`
+	NotFound bool              `json:"not_found,omitempty"` // a delete found no value
+	NoBucket bool              `json:"no_bucket,omitempty"` // a delete found no such bucket
 	Siblings int               `json:"siblings"`
 	ETag     string            `json:"etag,omitempty"`
 	Context  string            `json:"context,omitempty"`
@@ -40,13 +43,38 @@ func ReceiptOf(verb, bucket, key string, r request.Receipt) Receipt {
 
 // WriteText writes the receipt as one line, plus a second if the key now has siblings.
 func (r Receipt) WriteText(w io.Writer) error {
-	done := map[string]string{"put": "stored", "merge": "changed", "delete": "deleted"}[r.Verb]
-	_, err := fmt.Fprintf(w, "%s %s in %s: %s\n", done, Key(r.String()), r.Bucket, r.durability())
-	if err != nil || r.Siblings < 2 {
-		return err
+	if r.NotFound && r.Siblings == 0 {
+		return Lines(w, []string{r.describeNothingDeleted()})
 	}
-	_, err = fmt.Fprintf(w, "the key now has %d siblings: see henge get %s --bucket %s\n", r.Siblings, humanize.ShellCommand(r.String()), r.Bucket)
-	return err
+
+	done := "stored"
+	switch r.Verb {
+	case "merge":
+		done = "changed"
+	case "delete":
+		done = "deleted"
+	}
+
+	lines := []string{fmt.Sprintf("%s %s in %s: %s", done, Key(r.String()), r.Bucket, r.durability())}
+	if r.Siblings > 1 {
+		lines = append(lines, fmt.Sprintf("the key now has %d siblings: see henge get %s --bucket %s", r.Siblings, humanize.ShellCommand(r.String()), r.Bucket))
+	}
+	return Lines(w, lines)
+}
+
+// describeNothingDeleted reports a delete that had no effect, with its likely cause.
+func (r *Receipt) describeNothingDeleted() string {
+	if r.NoBucket {
+		return fmt.Sprintf("nothing deleted: bucket %q does not exist (see henge bucket list)", r.Bucket)
+	}
+
+	text := fmt.Sprintf("nothing deleted: %s has no value in %s", Key(r.String()), r.Bucket)
+	prefix := strings.TrimRight(r.String(), "*")
+	isPattern := prefix != r.String() || strings.HasSuffix(prefix, "/")
+	if isPattern && prefix != "" {
+		text += "; to delete all keys that begin with it, use " + humanize.ShellCommand("--prefix", prefix)
+	}
+	return text
 }
 
 // durability describes where the write is stored, and how the remaining replicas will get it.
