@@ -85,7 +85,7 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 	flags.StringVar(&f.input.Delimiter, "delimiter", "", "CSV field separator: one character, or tab (default: detected from the first row)")
 	flags.StringVar(&f.input.Encoding, "encoding", "", "character encoding, such as windows-1252 (default: detected from the first bytes, otherwise UTF-8)")
 	flags.BoolVar(&f.input.Backslashes, "backslash-escapes", false, "in CSV, a backslash escapes the next character, as in exports of cqlsh and MySQL")
-	flags.StringVar(&f.input.ExpiresField, "expires-field", "", "field that contains each record's expiry: Unix seconds or milliseconds, or a time with a zone")
+	flags.StringVar(&f.input.ExpiresField, "expires-field", "", "field that contains each record's expiry: Unix seconds or milliseconds, a time with a zone, or never")
 	flags.IntVar(&f.inFlight, "in-flight", 64, "number of concurrent puts")
 	durationVar(flags, &f.retryTimeout, "patience", time.Minute, "how long to retry a record after transient failures")
 	flags.StringVar(&f.failed, "failed", "", "write failed records to this file")
@@ -184,6 +184,9 @@ func (s importSummary) writeText(w io.Writer) error {
 		formatRecords(s.Records), s.Acked, s.Failed, s.Bad, s.Retried, s.Elapsed.Round(time.Millisecond), s.PerSecond)}
 	if s.Expired > 0 {
 		lines = append(lines, "skipped because expired: "+formatRecords(s.Expired))
+	}
+	if s.Never > 0 {
+		lines = append(lines, "no expiry, because the field means never or DynamoDB would ignore it: "+formatRecords(s.Never))
 	}
 	if s.Kept > 0 {
 		lines = append(lines, "skipped because the key is a lock, which is kept: "+formatRecords(s.Kept))

@@ -8,9 +8,11 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
@@ -133,7 +135,8 @@ func TestImport_VerifyPinsEachNode(t *testing.T) {
 
 func TestImport_ExpiryFromField(t *testing.T) {
 	s := startNode(t)
-	const page = `{"Items":[{"id":{"S":"old"},"end":{"N":"1500000000"}},{"id":{"S":"new"},"end":{"N":"4000000000"}}],"LastEvaluatedKey":{"id":{"S":"new"}}}`
+	anHourAgo := strconv.FormatInt(time.Now().Add(-time.Hour).Unix(), 10)
+	page := `{"Items":[{"id":{"S":"old"},"end":{"N":"` + anHourAgo + `"}},{"id":{"S":"new"},"end":{"N":"4000000000"}}],"LastEvaluatedKey":{"id":{"S":"new"}}}`
 	r := s.runStdin(exit.OK, page, "import", "--records", "Items", "--key", "id", "--expires-field", "end")
 	wantContains(t, "the summary", r.out, "1 acknowledged", "skipped because expired: 1 record")
 	wantContains(t, "the warning", r.err, "more pages")

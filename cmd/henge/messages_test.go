@@ -69,3 +69,18 @@ func TestKeys_SurvivePipe(t *testing.T) {
 		t.Errorf("left %q", left)
 	}
 }
+
+// "Never" overrides the bucket's TTL, and the summary counts such records.
+func TestImport_NeverExpires(t *testing.T) {
+	s := startNode(t)
+	s.run(exit.OK, "bucket", "create", "sessions", "--ttl", "1h")
+	result := s.runStdin(exit.OK, "id,end\nkept,0\ndefault,NULL\n", "import", "-", "--bucket", "sessions", "--key", "id", "--expires-field", "end", "--verify")
+	wantContains(t, "summary", result.out, "2 acknowledged", "would ignore it: 1 record")
+
+	for key, want := range map[string]bool{"kept": false, "default": true} {
+		value := s.run(exit.OK, "get", key, "--bucket", "sessions", "--output", "json").out
+		if strings.Contains(value, "expires_at") != want {
+			t.Errorf("%s is %s, want an expiry: %t", key, value, want)
+		}
+	}
+}

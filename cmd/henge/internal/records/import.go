@@ -129,6 +129,9 @@ func (im *importer) dispatch(ctx context.Context, dec Decoder, queues []chan imp
 			return err
 		}
 		im.opts.Keys.add(record)
+		if record.NeverExpires {
+			im.tally.never.Add(1)
+		}
 		t := importTask{Record: record, number: im.tally.records.Add(1)}
 		if im.budget.Acquire(ctx, size) != nil {
 			im.recordFailure(record, context.Cause(ctx))
@@ -221,6 +224,9 @@ func (im *importer) writeOptions(r Record, id string) request.WriteOptions {
 	o.ContentType, o.Meta, o.OpID = r.ContentType, r.Meta, id
 	if !r.Expires.IsZero() {
 		o.TTL, o.ExpiresAt = 0, r.Expires
+	}
+	if r.NeverExpires {
+		o.TTL, o.ExpiresAt = request.NoTTL, time.Time{}
 	}
 	return o
 }

@@ -18,6 +18,15 @@ import (
 // precedence over a nested one. Type wrappers from other databases, such as {"$oid":"65a1"} or {"S":"A-1"}, are
 // unwrapped.
 func lookupField(object []byte, path string) (json.RawMessage, error) {
+	raw, err := findField(object, path)
+	if err != nil {
+		return nil, err
+	}
+	return unwrapTyped(raw), nil
+}
+
+// findField is like lookupField, but keeps a type wrapper.
+func findField(object []byte, path string) (json.RawMessage, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(object, &fields); err != nil {
 		if _, malformed := errors.AsType[*json.SyntaxError](err); malformed {
@@ -26,7 +35,7 @@ func lookupField(object []byte, path string) (json.RawMessage, error) {
 		return nil, errNoObject
 	}
 	if raw, ok := fields[path]; ok {
-		return unwrapTyped(raw), nil
+		return raw, nil
 	}
 	for at, c := range path {
 		inside, ok := fields[path[:at]]
@@ -34,9 +43,9 @@ func lookupField(object []byte, path string) (json.RawMessage, error) {
 			continue
 		}
 		if at+1 == len(path) { // accept a trailing dot, because a shell expands an unquoted _id.$oid to "_id."
-			return unwrapTyped(inside), nil
+			return inside, nil
 		}
-		if raw, err := lookupField(inside, path[at+1:]); err == nil {
+		if raw, err := findField(inside, path[at+1:]); err == nil {
 			return raw, nil
 		}
 	}

@@ -69,7 +69,7 @@ func TestJSON_KeyAndRecordPaths(t *testing.T) {
 
 func TestJSON_RejectsBase64Exports(t *testing.T) {
 	for name, tc := range map[string]struct{ input, records, want string }{
-		"etcd":   {`{"header":{"revision":5},"kvs":[{"key":"Zm9v","create_revision":2,"mod_revision":2,"version":1,"value":"YmFy"}],"count":1}`, "kvs", ".kvs[] |"},
+		"etcd":   {`{"header":{"revision":5},"kvs":[{"key":"Zm9v","create_revision":2,"mod_revision":2,"version":1,"value":"YmFy"}],"count":1}`, "kvs", ".kvs[] | select((.lease // 0) == 0) |"},
 		"Consul": {`[{"key":"foo","flags":0,"value":"YmFy"}]`, "", ".[] |"},
 	} {
 		got := describeRecords(t, tc.input, Options{Key: "key", Records: tc.records})

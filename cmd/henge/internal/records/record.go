@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -20,17 +19,18 @@ const keySeparator = "/"
 
 // Record is one key and value to be stored.
 type Record struct {
-	Line        int    // first line in the input, starting at 1
-	Raw         []byte // original input, without the final newline
-	Key         string
-	Value       []byte
-	ContentType string
-	Meta        map[string]string
-	Expires     time.Time // zero if the record specifies no expiry
-	FieldExpiry []byte    // see request.Sibling.FieldExpiry
-	Deleted     bool      // the record deletes the key
-	At          time.Time // time of the change; backups only
-	Siblings    []Record  // set instead of Value if there are several; their Key is empty
+	Line         int    // first line in the input, starting at 1
+	Raw          []byte // original input, without the final newline
+	Key          string
+	Value        []byte
+	ContentType  string
+	Meta         map[string]string
+	Expires      time.Time // zero if the record specifies no expiry
+	NeverExpires bool      // the record overrides the default TTL with no expiry
+	FieldExpiry  []byte    // see request.Sibling.FieldExpiry
+	Deleted      bool      // the record deletes the key
+	At           time.Time // time of the change; backups only
+	Siblings     []Record  // set instead of Value if there are several; their Key is empty
 }
 
 // BadRecord is the error for a malformed record. Decoding can continue after it.
@@ -95,6 +95,8 @@ func (o Options) notifyf(format string, args ...any) {
 type Input struct {
 	Decoder
 	Preamble []byte // BOM and CSV header, which must precede Record.Raw to import it again
+
+	warnRoundedKey func(format string, args ...any) // nil in the export format, and after the first warning
 }
 
 // Open returns a decoder for r. In NDJSON and CSV, the key of each record comes from the field o.Key; if only o.Records
@@ -126,7 +128,10 @@ func Open(r io.Reader, o Options) (*Input, error) {
 		in.Preamble = slices.Concat([]byte(byteOrderMark), in.Preamble)
 	}
 	if err == nil && o.ExpiresField != "" {
-		in.Decoder = &expiryDecoder{Decoder: in.Decoder, field: o.ExpiresField}
+		in.Decoder = &expiryDecoder{Decoder: in.Decoder, field: o.ExpiresField, notifyf: o.notifyf}
+	}
+	if err == nil && o.Format != Export {
+		in.warnRoundedKey = o.notifyf
 	}
 	return in, err
 }
@@ -174,53 +179,16 @@ func hasTableExtension(name string) bool {
 	return slices.Contains([]string{".csv", ".tsv", ".tab"}, filepath.Ext(name))
 }
 
-// expiryDecoder sets each record's expiry from a field of its JSON value.
-type expiryDecoder struct {
-	Decoder
-	field            string
-	present, missing bool // some record had the field, or lacked it
-}
+// roundedNumber matches a long number as a spreadsheet saves it, with only its first few digits. A part of a composite
+// key matches too.
+var roundedNumber = regexp.MustCompile(`(^|/)\d([.,]\d{1,8})?E\+\d\d($|/)`)
 
-// Next returns the next record. At the end, it fails if no record had the field, whose name is then probably misspelled.
-func (d *expiryDecoder) Next() (Record, error) {
-	r, err := d.Decoder.Next()
-	if errors.Is(err, io.EOF) && d.missing && !d.present {
-		return r, fmt.Errorf("no record has the expiry field %q: correct --expires-field and import the file again", d.field)
+// Next returns the next record. It warns about the first key that a spreadsheet has rounded.
+func (in *Input) Next() (Record, error) {
+	r, err := in.Decoder.Next()
+	if in.warnRoundedKey != nil && strings.Contains(r.Key, "E+") && roundedNumber.MatchString(r.Key) {
+		in.warnRoundedKey("warning: line %d: a spreadsheet seems to have rounded the key %.40q; format the column as text and save the file again", r.Line, r.Key)
+		in.warnRoundedKey = nil
 	}
-	if err != nil {
-		return r, err
-	}
-	raw, absent := lookupField(r.Value, d.field)
-	if absent != nil {
-		d.missing = true
-		return r, nil //nolint:nilerr // as in DynamoDB, a record need not have an expiry
-	}
-	if date, err := lookupField(raw, "$date"); err == nil { // MongoDB's canonical form has two type wrappers
-		raw = date
-	}
-	d.present = true
-	if r.Expires, err = parseExpiry(strings.TrimSpace(cellText(raw))); err != nil {
-		return Record{}, &BadRecord{Line: r.Line, Raw: r.Raw, Reason: fmt.Errorf("expiry field %q: %w", d.field, err)}
-	}
-	return r, nil
-}
-
-// parseExpiry parses Unix time in seconds or milliseconds, or a timestamp with a zone. It returns the zero time for an
-// empty or null field. It rejects numbers before the year 2001, which are probably TTLs, and times without a zone,
-// because a wrong guess would silently drop records as expired.
-func parseExpiry(text string) (time.Time, error) {
-	switch n, _ := strconv.ParseFloat(text, 64); {
-	case text == "", strings.HasPrefix(strings.Join(strings.Fields(text), ""), `{"NULL":`): // DynamoDB's null
-		return time.Time{}, nil
-	case n >= 1e9 && n < 1e11:
-		return time.UnixMilli(int64(n * 1000)).UTC(), nil
-	case n >= 1e12 && n < 1e14:
-		return time.UnixMilli(int64(n)).UTC(), nil
-	}
-	for _, zone := range []string{"Z07:00", "Z0700", "Z07"} { // RFC 3339, cqlsh, psql
-		if t, err := time.Parse("2006-01-02T15:04:05"+zone, strings.Replace(text, " ", "T", 1)); err == nil && t.Unix() > 0 {
-			return t, nil
-		}
-	}
-	return time.Time{}, fmt.Errorf("invalid time %.40q: want Unix seconds or milliseconds, or a time with a zone, such as 2026-01-02T15:04:05Z", text)
+	return r, err
 }

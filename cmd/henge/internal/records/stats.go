@@ -15,6 +15,7 @@ type Tally struct {
 	failed  atomic.Int64 // valid records that could not be stored
 	bad     atomic.Int64 // malformed records
 	expired atomic.Int64 // records skipped because they had already expired
+	never   atomic.Int64 // records whose expiry field means that they never expire
 	kept    atomic.Int64 // records skipped because the key already had a value
 	retried atomic.Int64 // number of retried put attempts
 	waiting atomic.Int64 // records currently waiting for a retry
@@ -27,6 +28,7 @@ type Counts struct {
 	Failed  int64         `json:"failed"`
 	Bad     int64         `json:"bad"`
 	Expired int64         `json:"expired"`
+	Never   int64         `json:"never_expire,omitempty"`
 	Kept    int64         `json:"kept,omitempty"`
 	Retried int64         `json:"retries"`
 	Waiting int64         `json:"-"`
@@ -37,7 +39,7 @@ type Counts struct {
 func (t *Tally) Counts() Counts {
 	return Counts{
 		Records: t.records.Load(), Acked: t.acked.Load(), Failed: t.failed.Load(), Bad: t.bad.Load(), Expired: t.expired.Load(), Kept: t.kept.Load(),
-		Retried: t.retried.Load(), Waiting: t.waiting.Load(), Elapsed: time.Since(t.Started),
+		Never: t.never.Load(), Retried: t.retried.Load(), Waiting: t.waiting.Load(), Elapsed: time.Since(t.Started),
 	}
 }
 

@@ -24,9 +24,11 @@ var base64Exports = []struct {
 	store  string
 	fields []string // fields that identify the format
 	jq     string
+	note   string
 }{
-	{"etcdctl", []string{"key", "create_revision", "mod_revision", "version"}, `.kvs[] | {key_base64: .key, base64: (.value // "")}`},
-	{"consul kv export", []string{"key", "flags", "value"}, `.[] | {key, base64: (.value // "")}`},
+	{"etcdctl", []string{"key", "create_revision", "mod_revision", "version"}, `.kvs[] | select((.lease // 0) == 0) | {key_base64: .key, base64: (.value // "")}`,
+		"; this omits keys that have a lease, which would otherwise become permanent"},
+	{"consul kv export", []string{"key", "flags", "value"}, `.[] | {key, base64: (.value // "")}`, ""},
 }
 
 // rejectBase64Export returns an error if a JSON object looks like an entry of an etcd or Consul dump (see
@@ -45,7 +47,7 @@ func rejectBase64Export(object []byte) error {
 		}
 		missing := func(name string) bool { return fields[name] == nil }
 		if !slices.ContainsFunc(e.fields, missing) && len(fields) <= len(e.fields)+2 {
-			return fmt.Errorf("its value is in base64, as %s writes it: convert the file with jq -c '%s', and import that with --format export", e.store, e.jq)
+			return fmt.Errorf("its value is in base64, as %s writes it: convert the file with jq -c '%s', and import that with --format export%s", e.store, e.jq, e.note)
 		}
 	}
 	return nil
