@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,7 +38,9 @@ Without a key, it counts the keys that --prefix, --from and --before select, and
 after confirmation. That is not atomic, and keeps keys that are written after they were listed.`,
 		Aliases: []string{"rm"},
 		Args: func(cmd *cobra.Command, args []string) error {
-			if hasRange(f.keys) {
+			// An empty bound counts too, so that checkEmptyFlags can name it.
+			hasBound := slices.ContainsFunc([]string{"prefix", "from", "before"}, cmd.Flags().Changed)
+			if hasRange(f.keys) || hasBound && len(args) == 0 {
 				return exactArgs("either a key or a range")(cmd, append(args, "range"))
 			}
 			return exactArgs("a key")(cmd, args)

@@ -20,6 +20,7 @@ func TestEmptyFlags_Rejected(t *testing.T) {
 		{"restore", dir, "--replace", "--at"},
 		{"restore", dir, "--replace", "--bucket", "default", "--as"},
 		{"backup", dir, "--keep", "1ms", "--bucket"},
+		{"delete", "--prefix"},
 		{"delete", "k", "--prefix"},
 		{"delete", "--yes", "--from", "a", "--before"},
 		{"import", "-", "--key", "id", "--records"},
