@@ -49,6 +49,7 @@ func (f *Feed) Watch(bucket string, opts request.ChangeOptions) (*Consumer, erro
 			return nil, err
 		}
 	}
+
 	c := &Consumer{feed: f, opts: opts, bucket: bucket, state: state, retryAt: make(map[ring.NodeID]time.Time), reachedEnd: make(map[ring.NodeID]bool)}
 	if err := c.resolveStart(state, b); err != nil {
 		return nil, err
@@ -85,6 +86,7 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 		c.startListing(state, false)
 		return nil
 	}
+
 	if at, err := time.Parse(time.RFC3339Nano, c.opts.Since); err == nil {
 		if now := c.feed.opts.Clock.Now(); at.After(now) {
 			at = now
@@ -93,6 +95,7 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 		c.positions = uniformPositions(state, logPosition{at: begin, copies: begin})
 		return nil
 	}
+
 	cur, err := parseCursor(c.opts.Since)
 	if err != nil {
 		return fmt.Errorf("%w: since %.80q: want now, start, a time such as 2026-12-20T01:00:00Z, or a cursor: %w", request.ErrBadParam, c.opts.Since, err)
@@ -100,18 +103,21 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 	if err := cur.checkScope(state, c.bucket); err != nil {
 		return err
 	}
+
 	// The change log was disabled or the bucket recreated since the cursor was issued, so the feed must list all of the
 	// bucket's keys again.
 	if cur.logNumber != b.Changes {
 		c.startListing(state, true)
 		return nil
 	}
+
 	// This feed includes TTL renewals, but the cursor is from a feed that skipped them, so all of the bucket's keys
 	// must be listed again.
 	if c.opts.Renewals && !cur.renewals {
 		c.startListing(state, true)
 		return nil
 	}
+
 	c.resumeFrom(cur)
 	if cur.listing {
 		c.listing = &keyListing{after: cur.after}
@@ -127,14 +133,16 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 // of a key that was already listed.
 func (c *Consumer) startNow(state *ring.State) {
 	begin := causal.StampOf(c.feed.opts.Clock.Now().Add(-c.feed.skewMargin(state)))
-	c.positions, c.needsAlign = uniformPositions(state, logPosition{at: begin, copies: begin, maySkipToStart: !c.opts.Renewals}), true
+	c.positions = uniformPositions(state, logPosition{at: begin, copies: begin, maySkipToStart: !c.opts.Renewals})
+	c.needsAlign = true
 }
 
 // startListing makes the feed list all keys of the bucket, and then follow the changes made since the listing began. If
 // the reset argument is true, a Reset event first tells the consumer to discard its state.
 func (c *Consumer) startListing(state *ring.State, reset bool) {
 	c.startNow(state)
-	c.listing, c.delivered = &keyListing{resetPending: reset}, deliveredSet{}
+	c.listing = &keyListing{resetPending: reset}
+	c.delivered = deliveredSet{}
 	if reset {
 		c.feed.resets.Add(1)
 	}
@@ -184,15 +192,20 @@ func (c *Consumer) Next(ctx context.Context, wait time.Duration) ([]request.Even
 	expired := make(chan struct{})
 	timer := c.feed.opts.Clock.AfterFunc(wait, func() { close(expired) })
 	defer timer.Stop()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.feed.Context(), func() { cancel(request.ErrClosed) })()
+
 	for last := false; ; {
+		// Take the channel before polling, so that an event in between is not missed.
 		newEvents := c.stream.newEventsChan()
 		changes, needsRetry, err := c.poll(ctx)
 		if len(changes) > 0 || err != nil {
 			return changes, err
 		}
+
+		// Wait for an event, the next poll or the end of the wait.
 		pause := stateCheckInterval
 		if needsRetry {
 			pause = retryInterval
@@ -210,6 +223,8 @@ func (c *Consumer) Next(ctx context.Context, wait time.Duration) ([]request.Even
 				}
 				return nil, nil
 			}
+
+			// The last poll failed, so allow one more.
 			last = true
 			select {
 			case <-retryDue:
@@ -217,7 +232,8 @@ func (c *Consumer) Next(ctx context.Context, wait time.Duration) ([]request.Even
 			}
 		case <-ctx.Done():
 		}
-		if retry.Stop(); ctx.Err() != nil {
+		retry.Stop()
+		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -230,11 +246,13 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 	if c.feed.opts.Cluster.Leaving() {
 		return nil, false, fmt.Errorf("%w: shutting down; resume the feed on another node", request.ErrNotReady)
 	}
+
 	state := c.feed.opts.Cluster.ClusterState()
 	if err := c.adoptState(state); err != nil {
 		return c.resetIfDropped(err)
 	}
 	c.stream.observeState(state)
+
 	if c.needsAlign {
 		c.needsAlign = false
 		c.alignToLogStarts(ctx)
@@ -242,6 +260,8 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 	if c.listing != nil {
 		return c.nextListingBatch(ctx)
 	}
+
+	// Read the logs round-robin, so that a busy member cannot starve the others.
 	unresponsive := 0
 	for range state.Members {
 		c.lastMember++
@@ -257,14 +277,17 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 			if c.listing != nil { // the member's change log was truncated past our position, so the feed now lists all keys again
 				return c.nextListingBatch(ctx)
 			}
+
 			if changes, err = c.consumePage(ctx, id, p); len(changes) > 0 || err != nil {
 				return changes, err != nil, nil //nolint:nilerr // out of memory budget, or a read failed: the next poll retries
 			}
-			if more = status == statusMore; status == statusUnavailable {
+			more = status == statusMore
+			if status == statusUnavailable {
 				unresponsive++
 			}
 		}
 	}
+
 	c.caughtUp = c.feed.opts.Cluster.ToleratesUnresponsive(c.bucket, unresponsive)
 	return nil, unresponsive > 0, nil
 }
@@ -274,7 +297,9 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 // enabled log. A feed that resumed from such a position would wrongly conclude that the log was truncated, and
 // needlessly list all of the bucket's keys again.
 func (c *Consumer) alignToLogStarts(ctx context.Context) {
-	updates, pending := make(chan func(), len(c.positions)), 0
+	// The members are queried in parallel, but only this goroutine may modify the consumer.
+	updates := make(chan func(), len(c.positions))
+	pending := 0
 	for id, p := range c.positions {
 		if !c.isUp(id) {
 			continue
@@ -284,12 +309,18 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 			resp, err := c.feed.fetchLog(ctx, id, logRequest{Bucket: c.bucket, LogNumber: c.stream.key.logNumber, At: p.at, Copies: p.copies, Renewals: c.opts.Renewals})
 			var logStart causal.Stamp
 			if resp.Truncated {
-				p, logStart = p.advanceTo(resp.At), resp.At
+				p = p.advanceTo(resp.At)
+				logStart = resp.At
 			}
 			p.maySkipToStart = p.maySkipToStart && err != nil
-			updates <- func() { c.positions[id], c.exactUntil = p, max(c.exactUntil, logStart) }
+
+			updates <- func() {
+				c.positions[id] = p
+				c.exactUntil = max(c.exactUntil, logStart)
+			}
 		}()
 	}
+
 	for range pending {
 		(<-updates)()
 	}
@@ -299,28 +330,36 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 // advances the consumer's position in that log past them. It stops early at maxBatchBytes, and before an event with a
 // large value unless that event is the first.
 func (c *Consumer) consumePage(ctx context.Context, id ring.NodeID, p eventPage) (changes []request.Event, err error) {
-	from, size := c.positions[id], 0
+	from := c.positions[id]
+	size := 0
 	for i, e := range p.events {
 		if !strings.HasPrefix(e.key, c.opts.Prefix) || c.delivered.contains(e) {
 			continue
 		}
-		if size += e.size; len(changes) > 0 && (e.largeBytes > 0 || size > maxBatchBytes) {
+
+		size += e.size
+		if len(changes) > 0 && (e.largeBytes > 0 || size > maxBatchBytes) {
 			return changes, nil
 		}
 		change, err := c.materializeEvent(ctx, e, size)
 		if err != nil {
 			return changes, err
 		}
+
+		// The event's cursor resumes at the next record, not at the end of the page.
 		c.delivered.add(e)
 		c.positions[id] = p.to
 		if i+1 < len(p.times) {
 			c.positions[id] = from.advanceTo(p.times[i+1])
 		}
 		change.Cursor = c.Cursor()
-		if changes = append(changes, change); e.largeBytes > 0 {
+
+		changes = append(changes, change)
+		if e.largeBytes > 0 {
 			return changes, nil
 		}
 	}
+
 	c.positions[id] = p.to
 	return changes, nil
 }
@@ -335,12 +374,14 @@ func (c *Consumer) adoptState(state *ring.State) error {
 	if err != nil {
 		return err
 	}
+
 	c.state = state
 	if key := c.streamKeyOf(b); key != c.stream.key {
 		c.stream = c.feed.switchStream(c.stream, key)
 		c.startListing(state, true)
 		return nil
 	}
+
 	c.positions.updateMembers(state.Members, c.feed.skewMargin(state))
 	clear(c.reachedEnd) // a removed member's writes may have been copied to others, so every change log must be read to the end again
 	return nil
@@ -379,6 +420,8 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 			return eventPage{to: next.advanceTo(end)}, statusAtEnd
 		}
 	}
+
+	// Read the log itself, unless the member is down or has just failed.
 	now := c.feed.opts.Clock.Now()
 	if now.Before(c.retryAt[id]) || !c.isUp(id) {
 		return eventPage{to: next}, statusUnavailable
@@ -395,6 +438,7 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 		begin := max(resp.At, next.at)
 		return eventPage{to: logPosition{at: begin, copies: begin, maySkipToStart: true}}, statusMore
 	}
+
 	if p.to.copies < p.to.at || len(p.events) > 0 {
 		return *p, statusMore
 	}

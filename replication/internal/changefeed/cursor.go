@@ -59,6 +59,7 @@ func (c *cursor) String() string {
 	if c.renewals {
 		flags |= cursorRenewals
 	}
+
 	b := make([]byte, 0, 40+12*len(c.positions)+len(c.after))
 	version := byte(cursorVersion)
 	if c.times != nil {
@@ -66,6 +67,7 @@ func (c *cursor) String() string {
 	}
 	b = binary.BigEndian.AppendUint32(append(b, version, flags), c.cluster)
 	b = binary.AppendUvarint(binary.BigEndian.AppendUint32(b, c.bucket), c.logNumber)
+
 	lowest := c.positions.minTimestamp()
 	b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(lowest)), uint64(len(c.positions)))
 	if c.times != nil {
@@ -87,6 +89,7 @@ func parseCursor(text string) (*cursor, error) {
 	if err != nil {
 		return nil, errBadCursor
 	}
+
 	r := codec.NewReader(raw, errBadCursor)
 	version, flags := r.Byte(), r.Byte()
 	r.Check(version == cursorVersion || version == compactCursorVersion)
@@ -94,6 +97,7 @@ func parseCursor(text string) (*cursor, error) {
 	c := &cursor{listing: flags&cursorListing != 0, renewals: flags&cursorRenewals != 0, positions: memberPositions{}}
 	c.cluster, c.bucket = readUint32(&r), readUint32(&r)
 	c.logNumber = r.Uvarint(^uint64(0))
+
 	lowest := r.Uint64()
 	n := r.Uvarint(maxCursorNodes)
 	r.Check(n > 0)
@@ -107,6 +111,7 @@ func parseCursor(text string) (*cursor, error) {
 			c.positions[id] = logPosition{at: at, copies: at}
 		}
 	}
+
 	c.after = string(r.Rest())
 	r.Check(c.listing || c.after == "")
 	return c, r.Err()
@@ -122,7 +127,8 @@ func UnreadLogs(text string, until time.Time) (logs int, fingerprint uint64, err
 	}
 	for id, p := range c.positions {
 		if c.listing || p.at.Time().Before(until) {
-			logs, fingerprint = logs+1, fingerprint+(uint64(id)^uint64(p.at))
+			logs++
+			fingerprint += uint64(id) ^ uint64(p.at)
 		}
 	}
 	return logs, fingerprint, nil
@@ -194,13 +200,15 @@ func (ps memberPositions) minTimestamp() causal.Stamp {
 // writes to other nodes, which logged them as copies, under the original write time. The feed therefore reads the
 // records of copies in all logs again, from the position that it had reached in the removed member's log.
 func (ps memberPositions) updateMembers(members []ring.Member, maxSkew time.Duration) {
-	lowest, departedAt := ps.minTimestamp(), ^causal.Stamp(0)
+	lowest := ps.minTimestamp()
+	departedAt := ^causal.Stamp(0)
 	for id, p := range ps {
 		if !slices.ContainsFunc(members, func(m ring.Member) bool { return m.ID == id }) {
 			departedAt = min(departedAt, p.copies)
 			delete(ps, id)
 		}
 	}
+
 	for _, m := range members {
 		p, known := ps[m.ID]
 		if !known {

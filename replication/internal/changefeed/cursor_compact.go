@@ -36,18 +36,24 @@ const (
 func (ps memberPositions) roundingTimes(isUp func(ring.NodeID) bool) []causal.Stamp {
 	var all, live []causal.Stamp
 	for id, p := range ps {
-		if all = append(all, p.copies); isUp(id) {
+		all = append(all, p.copies)
+		if isUp(id) {
 			live = append(live, p.copies)
 		}
 	}
 	slices.Sort(all)
 	slices.Sort(live)
-	all, live = slices.Compact(all), slices.Compact(live)
+	all = slices.Compact(all)
+	live = slices.Compact(live)
+
+	// Order the positions by their distance from the one before, largest first.
 	byGap := make([]int, len(all)-1)
 	for i := range byGap {
 		byGap[i] = i + 1
 	}
 	slices.SortStableFunc(byGap, func(i, j int) int { return cmp.Compare(all[j]-all[j-1], all[i]-all[i-1]) })
+
+	// The lowest position comes first, because nothing could be rounded down to a later one.
 	times := slices.Compact(append([]causal.Stamp{all[0]}, live[:min(2, len(live))]...))
 	for _, i := range byGap {
 		if len(times) < maxCursorTimes && !slices.Contains(times, all[i]) {
@@ -65,6 +71,7 @@ func (ps memberPositions) appendCompact(b []byte, times []causal.Stamp) []byte {
 	for i := 1; i < len(times); i++ {
 		b = binary.AppendUvarint(b, uint64(times[i]-times[i-1]))
 	}
+
 	var indexes big.Int
 	for i, id := range ids {
 		index, exact := slices.BinarySearch(times, ps[id].copies)
@@ -84,18 +91,21 @@ const indexBits = 3
 // readCompact is the inverse of appendCompact, for n members. It keys the positions by each member's rank in the order
 // of node IDs, until resolveMembers replaces the ranks.
 func (c *cursor) readCompact(r *codec.Reader, lowest uint64, n int) {
-	c.members, c.times = r.Uint64(), []causal.Stamp{causal.Stamp(lowest)}
+	c.members = r.Uint64()
+	c.times = []causal.Stamp{causal.Stamp(lowest)}
 	for range r.Uvarint(maxCursorTimes - 1) {
 		lowest += r.Uvarint(^lowest)
 		c.times = append(c.times, causal.Stamp(lowest))
 	}
+
 	indexes := new(big.Int).SetBytes(r.Take((n*indexBits + 7) / 8))
 	for rank := range n {
 		index := uint(0)
 		for bit := range indexBits {
 			index |= indexes.Bit(rank*indexBits+bit) << bit
 		}
-		if r.Check(index < uint(len(c.times))); r.Err() == nil {
+		r.Check(index < uint(len(c.times)))
+		if r.Err() == nil {
 			c.positions[ring.NodeID(rank)] = logPosition{at: c.times[index], copies: c.times[index]}
 		}
 	}
@@ -125,7 +135,11 @@ func hashMembers(sorted []ring.NodeID) uint64 {
 // canCompactCursor reports whether the consumer's cursor may round its positions down. A position that is rounded to
 // before the start of a change log would reset the feed, so all live members must have been read past exactUntil.
 func (c *Consumer) canCompactCursor() bool {
-	if n := len(c.positions); n <= maxExactMembers || c.opts.UntilNow && n <= maxExactUntilNowMembers || c.state.Format < compactCursorLevel {
+	maxExact := maxExactMembers
+	if c.opts.UntilNow {
+		maxExact = maxExactUntilNowMembers
+	}
+	if len(c.positions) <= maxExact || c.state.Format < compactCursorLevel {
 		return false
 	}
 	return c.positions[c.state.Members[c.furthestBehind()].ID].copies > c.exactUntil

@@ -82,6 +82,7 @@ func (s *stream) readSharedEvent(ctx context.Context, member ring.NodeID, c stor
 func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Change) (*event, error) {
 	ctx, cancel := clock.WithTimeout(ctx, s.feed.opts.Clock, eventReadTimeout)
 	defer cancel()
+
 	cluster := s.feed.opts.Cluster
 	read := cluster.Read
 	// A feed that includes TTL renewals reads the key from a majority of its replicas. A renewal does not change an
@@ -90,16 +91,20 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		read = cluster.ReadQuorum
 	}
 	o, err := read(ctx, c.Key, s.key.values)
+
+	// A quorum may not have the change yet, if the write is still in flight or only a hint has it.
 	if err != nil || !objectReflects(o, c) {
 		errs := []error{err}
 		found := err == nil
 		for _, id := range s.candidateNodes(member, c.Key) {
 			remote, err := cluster.ReadAt(ctx, id, c.Key, s.key.values)
-			if errs = append(errs, err); err != nil {
+			errs = append(errs, err)
+			if err != nil {
 				continue
 			}
 			found = true
-			if o = causal.Join(o, remote); objectReflects(o, c) {
+			o = causal.Join(o, remote)
+			if objectReflects(o, c) {
 				break
 			}
 		}
@@ -107,11 +112,13 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 			return nil, fmt.Errorf("read changed key: %w", errors.Join(errs...))
 		}
 	}
+
 	e := &event{key: c.Key.Key, at: o.MaxStamp().Time(), value: cluster.Value(c.Key, o), size: 256 + len(c.Key.Key), logRecord: c, logNode: member}
 	if o == nil {
 		e.at = c.At.Time()
 	} else {
-		e.seen, e.size = o.Context, e.size+o.Size()
+		e.seen = o.Context
+		e.size += o.Size()
 	}
 	if s.key.renewals {
 		e.revision = o.LastRevision()
@@ -191,12 +198,15 @@ const (
 func (e *event) stripLargeValue() {
 	bytes, incomplete := 0, false
 	for _, s := range e.value.Siblings {
-		bytes, incomplete = bytes+max(s.Size, len(s.Data))+len(s.FieldExpiry), incomplete || s.Size > len(s.Data)
+		bytes += max(s.Size, len(s.Data)) + len(s.FieldExpiry)
+		incomplete = incomplete || s.Size > len(s.Data)
 	}
 	if bytes <= MaxSharedValueBytes && !incomplete {
 		return
 	}
-	e.largeBytes, e.size = bytes, max(e.size-bytes, 256)
+
+	e.largeBytes = bytes
+	e.size = max(e.size-bytes, 256)
 	for i := range e.value.Siblings {
 		e.value.Siblings[i].Data = nil
 		e.value.Siblings[i].FieldExpiry = nil

@@ -162,7 +162,8 @@ func (f *Feed) acquireStreamLocked(key streamKey) *stream {
 }
 
 func (f *Feed) releaseStreamLocked(s *stream) {
-	if s.consumers--; s.consumers == 0 {
+	s.consumers--
+	if s.consumers == 0 {
 		s.cancel()
 		delete(f.streams, s.key)
 	}

@@ -29,10 +29,12 @@ func (c *Consumer) nextListingBatch(ctx context.Context) (changes []request.Even
 		c.listing.resetPending = false
 		return []request.Event{{Reset: true, Cursor: c.Cursor()}}, false, nil
 	}
+
 	entries, done := c.listing.deferred, false
 	if entries == nil {
 		entries, done, err = c.scanKeys(ctx)
 	}
+
 	size := 0
 	for _, entry := range entries {
 		size += entry.size
@@ -45,13 +47,15 @@ func (c *Consumer) nextListingBatch(ctx context.Context) (changes []request.Even
 			}
 			return changes, true, nil // the value could not be read; the consumer's next poll retries it
 		}
-		c.listing.after, c.listing.deferred = entry.cursor, nil
+		c.listing.after = entry.cursor
+		c.listing.deferred = nil
 		change.Cursor = c.Cursor()
 		changes = append(changes, change)
 	}
 	if err != nil {
 		return changes, true, nil //nolint:nilerr // the listing resumes here once the replicas respond
 	}
+
 	if done {
 		c.listing = nil
 		changes = append(changes, request.Event{Current: true, Cursor: c.Cursor()})
@@ -74,14 +78,18 @@ func (c *Consumer) scanKeys(ctx context.Context) (entries []listedKey, done bool
 	if err := reservation.Await(ctx, readBudgetBytes/4); err != nil {
 		return nil, false, err
 	}
+
 	size := 0
 	for entry, err := range c.feed.opts.Cluster.Scan(ctx, c.bucket, request.ScanOptions{Prefix: c.opts.Prefix, Cursor: c.listing.after, Limit: maxListKeys, Values: c.opts.Values}) {
 		if err != nil {
 			return entries, false, err
 		}
+
+		// A listed key has no log record, so make up one with which a large value can be read later.
 		next := listedKey{event{key: entry.Key, value: entry.Value, logNode: c.feed.opts.Self}, entry.Cursor}
 		for _, s := range entry.Value.Siblings {
-			if next.size += len(s.Data) + len(s.FieldExpiry); s.Modified.After(next.at) {
+			next.size += len(s.Data) + len(s.FieldExpiry)
+			if s.Modified.After(next.at) {
 				next.at = s.Modified
 			}
 		}
@@ -89,10 +97,14 @@ func (c *Consumer) scanKeys(ctx context.Context) (entries []listedKey, done bool
 		if c.opts.Values {
 			next.stripLargeValue()
 		}
-		if size += next.size; len(entries) > 0 && (next.largeBytes > 0 || size > maxBatchBytes) {
+
+		// End the batch before and after a large value.
+		size += next.size
+		if len(entries) > 0 && (next.largeBytes > 0 || size > maxBatchBytes) {
 			return entries, false, nil
 		}
-		if entries = append(entries, next); next.largeBytes > 0 || len(entries) == maxListKeys {
+		entries = append(entries, next)
+		if next.largeBytes > 0 || len(entries) == maxListKeys {
 			return entries, false, nil
 		}
 	}

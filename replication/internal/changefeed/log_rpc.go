@@ -81,7 +81,8 @@ var errWriteInFlight = fmt.Errorf("%w: an earlier write is still in flight", req
 // writes that began before the request.
 func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, error) {
 	from := storage.ChangesFrom{Bucket: req.Bucket, Number: req.LogNumber, At: req.At, Copies: min(req.Copies, req.At), Renewals: req.Renewals}
-	receivedAt, wait := f.opts.Store.Clock.Now(), min(time.Duration(req.WaitMillis)*time.Millisecond, maxPollWait)
+	receivedAt := f.opts.Store.Clock.Now()
+	wait := min(time.Duration(req.WaitMillis)*time.Millisecond, maxPollWait)
 	ctx, cancel := clock.WithTimeout(ctx, f.opts.Clock, cmp.Or(wait, maxPollWait))
 	defer cancel()
 
@@ -98,21 +99,28 @@ func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, e
 		if state := f.opts.Cluster.ClusterState(); state != nil {
 			resp.StateVersion = state.Version
 		}
+
 		changes, next, err := f.opts.Store.Changes.Read(context.WithoutCancel(ctx), from, maxPageChanges)
 		if errors.Is(err, storage.ErrForgotten) {
-			resp.Truncated, resp.At = true, f.opts.Store.Changes.CompleteSince(req.LogNumber)
+			resp.Truncated = true
+			resp.At = f.opts.Store.Changes.CompleteSince(req.LogNumber)
 			if req.Renewals {
 				resp.At = max(resp.At, f.opts.Store.Changes.RenewalsSince())
 			}
 			return resp, nil
 		}
-		resp.changes, resp.At, resp.Copies = changes, next.At, next.Copies
+
+		resp.changes = changes
+		resp.At, resp.Copies = next.At, next.Copies
+		hasProgress := len(changes) > 0 || next.Copies < next.At
+		isEmptyPageFinal := wait > 0 && last || wait <= 0 && next.At >= receivedAt
 		switch {
-		case err != nil, len(changes) > 0, next.Copies < next.At, wait > 0 && last, wait <= 0 && next.At >= receivedAt:
+		case err != nil, hasProgress, isEmptyPageFinal:
 			return resp, err
 		case last:
 			return resp, errWriteInFlight
 		}
+
 		select {
 		case <-changed:
 			_ = clock.Sleep(ctx, f.opts.Clock, batchDelay) // ignore cancellation, because the change log is read once more in any case
@@ -150,6 +158,7 @@ func decodeLogResponse(raw []byte, bucket string) (logResponse, error) {
 	if err != nil {
 		return a, err
 	}
+
 	r := codec.NewReader(body, message.ErrMalformed)
 	for r.More() {
 		c := storage.Change{Key: storage.Key{Bucket: bucket, Key: string(r.Bytes(storage.MaxKey))}, At: causal.Stamp(r.Uint64())}
@@ -160,6 +169,7 @@ func decodeLogResponse(raw []byte, bucket string) (logResponse, error) {
 			d.Counter = r.Uint64()
 			c.Dots = append(c.Dots, d)
 		}
+
 		if flags&flagRenewal != 0 {
 			revision, ok := causal.DecodeRevision(r.Take(causal.RevisionSize))
 			r.Check(ok)
@@ -175,6 +185,7 @@ func (f *Feed) fetchLog(ctx context.Context, member ring.NodeID, req logRequest)
 	if member == f.opts.Self {
 		return f.readLocalLog(ctx, req)
 	}
+
 	body, err := json.Marshal(req)
 	if err != nil {
 		return logResponse{}, err
@@ -185,6 +196,7 @@ func (f *Feed) fetchLog(ctx context.Context, member ring.NodeID, req logRequest)
 	if err != nil {
 		return logResponse{}, err
 	}
+
 	resp, err := decodeLogResponse(raw, req.Bucket)
 	if state := f.opts.Cluster.ClusterState(); err == nil && state.Version < resp.StateVersion {
 		// The member that sent this page of its change log has a newer cluster state, so fetch that state before the

@@ -154,30 +154,39 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 	var inFlight sync.WaitGroup
 	var size atomic.Int64
 	slots := make(chan struct{}, readConcurrency)
-	events, errs := make([]*event, len(changes)), make([]error, len(changes))
+	events := make([]*event, len(changes))
+	errs := make([]error, len(changes))
+
 	for i, c := range changes {
 		if size.Load() >= targetPageBytes && c.At > changes[i-1].At { // log positions are timestamps, so a page must not end between records with the same one
 			events = events[:i]
 			break
 		}
-		if events[i] = s.cache.lookup(c); events[i] != nil {
+
+		// Another member's log may have had the same change.
+		events[i] = s.cache.lookup(c)
+		if events[i] != nil {
 			size.Add(int64(events[i].size))
 			continue
 		}
 		if i > 0 && slices.ContainsFunc(changes[max(0, i-readConcurrency):i], func(d storage.Change) bool { return d.Key == c.Key }) {
 			inFlight.Wait() // wait for an earlier read of the same key, whose event may already include this change
-			if events[i] = s.cache.lookup(c); events[i] != nil {
+			events[i] = s.cache.lookup(c)
+			if events[i] != nil {
 				continue
 			}
 		}
+
 		slots <- struct{}{} // cannot block forever, because the key reads that hold the slots time out
 		inFlight.Go(func() {
 			defer func() { <-slots }()
-			if events[i], errs[i] = s.readSharedEvent(ctx, member, c); errs[i] == nil {
+			events[i], errs[i] = s.readSharedEvent(ctx, member, c)
+			if errs[i] == nil {
 				size.Add(int64(events[i].size))
 			}
 		})
 	}
+
 	inFlight.Wait()
 	return events, cmp.Or(errs...)
 }
@@ -212,6 +221,8 @@ func (t *logTailer) run() {
 	logEnd := logPosition{at: ^causal.Stamp(0), copies: ^causal.Stamp(0)}
 	from := logEnd
 	backoff := minBackoff
+
+	// The first read does not wait, because it only finds the end of the log.
 	for wait := time.Duration(0); t.stream.ctx.Err() == nil; {
 		if state := t.stream.feed.opts.Cluster.ClusterState(); state != nil {
 			t.stream.observeState(state)
@@ -220,19 +231,23 @@ func (t *logTailer) run() {
 				return
 			}
 		}
+
 		p, resp, err := t.stream.readPage(t.stream.ctx, t.node, from, wait)
 		delay := batchDelay
 		switch {
 		case err != nil:
 			t.markUnresponsive()
-			delay, backoff = backoff, min(2*backoff, maxBackoff)
+			delay = backoff
+			backoff = min(2*backoff, maxBackoff)
 		case resp.Truncated: // restart at the end of the change log; consumers detect the gap when they read the log themselves
 			from, wait = logEnd, 0
 			t.resetBuffer()
 		default:
 			t.addPage(p)
-			from, wait, backoff = p.to, maxPollWait, minBackoff
+			from, wait = p.to, maxPollWait
+			backoff = minBackoff
 		}
+
 		// Ignore cancellation of the backoff, because the enclosing loop checks for it.
 		_ = clock.Sleep(t.stream.ctx, t.stream.feed.opts.Clock, delay)
 	}
@@ -258,18 +273,24 @@ func (t *logTailer) addPage(p *eventPage) {
 	notify := len(p.events) > 0 || !t.started
 	t.unresponsive = false
 	if !t.started {
-		t.started, t.start = true, p.to.at
+		t.started = true
+		t.start = p.to.at
 	}
 	t.end = p.to.at
+
 	if len(p.events) > 0 {
-		t.pages, t.bytes = append(t.pages, p), t.bytes+p.size()
+		t.pages = append(t.pages, p)
+		t.bytes += p.size()
 		for len(t.pages) > 1 && t.bytes > maxBufferBytes {
-			t.start, t.bytes = t.pages[0].to.at, t.bytes-t.pages[0].size()
+			t.start = t.pages[0].to.at
+			t.bytes -= t.pages[0].size()
 			t.pages[0] = nil
 			t.pages = t.pages[1:]
 		}
 	}
 	t.mu.Unlock()
+
+	// Wake the consumers without t.mu, because observeState takes the two locks in the other order.
 	if notify {
 		t.stream.notifyConsumers()
 	}
