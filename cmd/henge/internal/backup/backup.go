@@ -84,7 +84,9 @@ type backupRun struct {
 func Backup(ctx context.Context, c Cluster, path string, o Options) (_ RestorePoint, err error) {
 	o.EnsureDefaults()
 	r := &backupRun{Options: o, cluster: c}
-	switch r.dir, err = openExclusive(path); {
+
+	r.dir, err = openExclusive(path)
+	switch {
 	case errors.Is(err, ErrLocked):
 		return RestorePoint{}, exit.With(exit.Incomplete, fmt.Errorf("%s is locked: %w", path, err))
 	case err != nil && isUnreadableManifest(path):
@@ -93,6 +95,7 @@ func Backup(ctx context.Context, c Cluster, path string, o Options) (_ RestorePo
 		return RestorePoint{}, exit.With(exit.Incomplete, err)
 	}
 	defer func() { err = errors.Join(err, r.dir.Close()) }()
+
 	live, selected, err := r.inspectCluster(ctx)
 	if err != nil {
 		return RestorePoint{}, err
@@ -101,6 +104,8 @@ func Backup(ctx context.Context, c Cluster, path string, o Options) (_ RestorePo
 	if err := r.beginRestorePoint(live, selected); err != nil {
 		return RestorePoint{}, exit.With(exit.Incomplete, fmt.Errorf("write manifest: %w", err))
 	}
+
+	// Each bucket is committed on its own, so an interrupted backup keeps those that it has finished.
 	failures := errors.Join(r.backUpTokens(ctx), r.backUpBuckets(ctx, selected))
 	point := *r.point()
 	if ctx.Err() != nil {
@@ -136,26 +141,33 @@ func isUnreadableManifest(path string) bool {
 // inspectCluster fixes the backup's start time, then returns all of the cluster's buckets and those selected for
 // backup. No data is read before the start time, so the backup includes the writes that were acknowledged by then.
 func (r *backupRun) inspectCluster(ctx context.Context) (live, selected []wire.Bucket, err error) {
-	if r.view, err = awaitHandoff(ctx, r.cluster, r.Notify); err != nil {
+	r.view, err = awaitHandoff(ctx, r.cluster, r.Notify)
+	if err != nil {
 		return nil, nil, err
 	}
 	if id := r.dir.Cluster; id != "" && id != r.view.status().Cluster && !r.Force {
 		return nil, nil, exit.With(exit.Usage, fmt.Errorf("%s holds backups of another cluster; use another directory, or --force", r.dir.path))
 	}
+
+	// Warn where the guarantee of a backup does not hold.
 	if n, err := r.R.Resolve(r.view.replicas()); r.R != request.Default && err == nil && n < r.view.majority() {
 		r.Notify("warning: --r is below a majority, so this backup may lack acknowledged writes and contain deleted keys")
 	}
 	if cause := r.view.degradation(); cause != "" {
 		r.Notify("warning: " + cause + "; writes that fewer than a majority of their replicas acknowledged may be missing from this backup")
 	}
+
 	r.clock = readClusterClock(ctx, r.cluster, r.view)
 	r.began = r.nextRestorePoint()
-	if r.clusterSettings, err = r.cluster.Settings(ctx); err != nil {
+
+	r.clusterSettings, err = r.cluster.Settings(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	if live, err = r.cluster.Buckets(ctx); err != nil {
 		return nil, nil, err
 	}
+
 	for _, name := range r.Buckets {
 		if !slices.ContainsFunc(live, func(b wire.Bucket) bool { return b.Name == name }) {
 			return nil, nil, exit.With(exit.Usage, fmt.Errorf("bucket %q does not exist", name))
@@ -234,16 +246,20 @@ func (r *backupRun) backUpBuckets(ctx context.Context, buckets []wire.Bucket) er
 func (r *backupRun) backUpBucket(ctx context.Context, settings wire.Bucket) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	b := newBucketBackup(r, settings)
-	if b.plan(); b.cursor != "" && r.Incremental != nil {
+	b.plan()
+	if b.cursor != "" && r.Incremental != nil {
 		r.Incremental(settings.Name)
 	}
+
 	stall := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
 	defer stall.Stop()
 	b.progress = func(keys int) {
 		stall.Reset(stallTimeout)
 		r.Progress(keys)
 	}
+
 	file, err := b.run(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
 		return errStalled

@@ -164,7 +164,8 @@ func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 		case errors.Is(err, errFeedReset):
 			b.reason = cmp.Or(b.reason, "the change log no longer covers the time since the last backup")
 		case errors.Is(err, request.ErrLevel) && b.renewals:
-			b.renewals, b.reason = false, fmt.Sprintf("the change log lacks TTL renewals below format level %d", renewalsLevel)
+			b.renewals = false
+			b.reason = fmt.Sprintf("the change log lacks TTL renewals below format level %d", renewalsLevel)
 		case errors.Is(err, request.ErrBadParam) && incremental:
 			b.reason = "the cluster rejected the change feed cursor"
 		case errors.Is(err, request.ErrForbidden) && incremental && b.reread:
@@ -172,6 +173,8 @@ func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 		default:
 			return nil, err
 		}
+
+		// The next attempt is a full backup.
 		b.cursor = ""
 	}
 }
@@ -183,6 +186,7 @@ func (b *bucketBackup) writeFile(ctx context.Context) (File, error) {
 		counter := &countingWriter{w: io.MultiWriter(w, hash)}
 		compressed := gzip.NewWriter(counter)
 		buffered := bufio.NewWriterSize(compressed, 1<<20)
+
 		b.out, b.written = buffered, 0
 		if err := b.read(ctx); err != nil {
 			return err
@@ -190,7 +194,11 @@ func (b *bucketBackup) writeFile(ctx context.Context) (File, error) {
 		if err := cmp.Or(buffered.Flush(), compressed.Close()); err != nil {
 			return err
 		}
-		file.Keys, file.Bytes, file.Hash = b.written, counter.n, hex.EncodeToString(hash.Sum(nil))
+
+		// Returning an error discards the file.
+		file.Keys = b.written
+		file.Bytes = counter.n
+		file.Hash = hex.EncodeToString(hash.Sum(nil))
 		if b.isRedundant(file) {
 			return errUnchanged
 		}
@@ -199,6 +207,7 @@ func (b *bucketBackup) writeFile(ctx context.Context) (File, error) {
 	if err != nil {
 		return file, err
 	}
+
 	b.dir.verified.Store(file.Name, true)
 	return file, syncDirectory(filepath.Dir(b.dir.pathOf(file.Name)))
 }

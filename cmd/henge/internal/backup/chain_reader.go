@@ -69,6 +69,7 @@ func (r *chainReader) indexFile(i int) error {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // read-only
+
 	for {
 		record, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -77,7 +78,9 @@ func (r *chainReader) indexFile(i int) error {
 		if err != nil {
 			return err
 		}
-		key, this := digestOf(record.Key), recordPosition{int32(i), in.line, record.At.UnixMicro()}
+
+		key := digestOf(record.Key)
+		this := recordPosition{int32(i), in.line, record.At.UnixMicro()}
 		// Pick a key's newest record by timestamp, because the change feed may repeat an older change. On a tie the
 		// record that was written later wins, because a TTL renewal has the same timestamp as the value that it renews.
 		if previous, ok := r.newest[key]; !ok || previous.at <= this.at {
@@ -104,6 +107,7 @@ func (r *chainReader) Next() (records.Record, error) {
 			r.skipped.Add(1)
 		}
 	}
+
 	return records.Record{}, io.EOF
 }
 
@@ -124,7 +128,8 @@ func (r *chainReader) isNewest(key string) bool {
 // Close closes the current file.
 func (r *chainReader) Close() error {
 	in := r.in
-	if r.in = nil; in == nil {
+	r.in = nil
+	if in == nil {
 		return nil
 	}
 	return in.Close()

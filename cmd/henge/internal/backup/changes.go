@@ -48,6 +48,7 @@ func (b *bucketBackup) readFeedFromStart(ctx context.Context) error {
 			b.cursor = event.Cursor
 			return nil
 		}
+
 		line := lineOf(event)
 		if b.reread && hasLargeValue(event) { // the feed fetched this value from fewer than a majority, so it may be stale
 			if line, err = readFromMajority(ctx, b.keys, event.Key); err != nil {
@@ -81,6 +82,7 @@ func (b *bucketBackup) readChanges(ctx context.Context) error {
 		}
 		return b.write(line)
 	}
+
 	reader := majorityReader{keys: b.keys, emit: emit}
 	for event, err := range b.keys.Changes(ctx, request.ChangeOptions{Since: b.cursor, Values: true, UntilNow: true, Renewals: b.renewals}) {
 		switch {
@@ -93,6 +95,8 @@ func (b *bucketBackup) readChanges(ctx context.Context) error {
 		default:
 			err = emit(lineOf(event))
 		}
+
+		// Under continuous writes the feed never becomes current, so the cutoff ends the backup.
 		done := event.Current
 		if err == nil && !done {
 			done, err = cutoff.isReached(event)
@@ -133,10 +137,13 @@ func (c *feedCutoff) isReached(event request.Event) (bool, error) {
 	if elapsed-c.correctedAt < c.skewBound {
 		return false, nil
 	}
+
 	unreadLogs, positions, err := replication.CursorLag(event.Cursor, c.start.Add(c.skewBound))
 	if err != nil || unreadLogs == 0 {
 		return err == nil, err
 	}
+
+	// Some logs are unfinished. Once none of them advances any more, their nodes count as down.
 	if positions != c.positions || c.movedAt.IsZero() {
 		c.positions, c.movedAt = positions, time.Now()
 	}
@@ -171,11 +178,13 @@ func (f *replayFilter) isReplay(line records.Line) bool {
 	if f.recent == nil {
 		f.load()
 	}
+
 	key := digestOf(line.String())
 	known, ok := f.recent[key]
 	if !ok {
 		return false
 	}
+
 	var text strings.Builder
 	isOlder := !line.At.IsZero() && line.At.Before(known.at)
 	if isOlder || records.Encode(&text, line) == nil && contentDigest(text.String()) == known.content {

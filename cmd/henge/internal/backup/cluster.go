@@ -153,11 +153,15 @@ func awaitHandoff(ctx context.Context, c Cluster, notify func(string)) (clusterV
 		if err != nil {
 			return v, err
 		}
+
+		// Fix the target once, or a stream of changes to the cluster state would keep the node behind.
 		if first {
 			wantVersion = v.newestStateVersion()
 		}
+
 		_, hints := v.pendingHints()
-		stale, timedOut := v.status().Document.Version < wantVersion, time.Since(start) > handoffTimeout
+		stale := v.status().Document.Version < wantVersion
+		timedOut := time.Since(start) > handoffTimeout
 		switch {
 		case stale && timedOut:
 			return v, exit.With(exit.Unavailable, fmt.Errorf("node %s has an outdated cluster state; choose another with --url", v.Nodes[0].Name))
@@ -166,6 +170,7 @@ func awaitHandoff(ctx context.Context, c Cluster, notify func(string)) (clusterV
 		case first && hints > 0:
 			notify(fmt.Sprintf("waiting up to %v for the handoff of %s", handoffTimeout, humanize.Count(hints, "hint")))
 		}
+
 		if err := clock.Sleep(ctx, clock.System{}, viewCacheAge); err != nil {
 			return v, err
 		}
@@ -201,6 +206,7 @@ func (c clusterClock) now() time.Time { return c.start().Add(c.elapsed()).Trunca
 func readClusterClock(ctx context.Context, c Cluster, v clusterView) clusterClock {
 	ctx, cancel := context.WithTimeout(ctx, clockSampleTimeout)
 	defer cancel()
+
 	others := slices.DeleteFunc(slices.Clone(v.status().Members), func(m request.MemberStatus) bool {
 		return m.ID == v.status().Node || !v.isUp(m)
 	})
@@ -222,6 +228,7 @@ func readClusterClock(ctx context.Context, c Cluster, v clusterView) clusterCloc
 		})
 	}
 	wg.Wait()
+
 	unconfirmed := len(offsets) == 1 && len(v.status().Members) > 1
 	if len(offsets)%2 == 0 {
 		offsets = append(offsets, 0) // the local clock breaks the tie between an even number of samples

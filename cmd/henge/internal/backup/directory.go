@@ -144,6 +144,7 @@ func (d *Directory) save() error {
 	if !bytes.Equal(current, d.saved) {
 		return fmt.Errorf("%w: it has changed %s", ErrLocked, d.pathOf(manifestName))
 	}
+
 	raw, err := json.MarshalIndent(d.Manifest, "", "  ")
 	if err != nil {
 		return err
@@ -156,6 +157,7 @@ func (d *Directory) save() error {
 	if err != nil {
 		return err
 	}
+
 	d.saved = raw
 	return syncDirectory(d.path)
 }
@@ -170,10 +172,14 @@ func (d *Directory) writeAtomically(name string, fill func(io.Writer) error) err
 	if err != nil {
 		return err
 	}
-	if err = fill(f); err == nil {
+
+	// The file is closed even after a failure, but renamed only if every step succeeded.
+	err = fill(f)
+	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err == nil {
+	err = errors.Join(err, f.Close())
+	if err == nil {
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
@@ -217,11 +223,13 @@ func (d *Directory) Verify(f File) error {
 	if err := d.checkSize(f); err != nil {
 		return err
 	}
+
 	in, err := os.Open(d.pathOf(f.Name))
 	if err != nil {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // read-only
+
 	hash := sha256.New()
 	if _, err := io.Copy(hash, in); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -229,6 +237,7 @@ func (d *Directory) Verify(f File) error {
 	if hex.EncodeToString(hash.Sum(nil)) != f.Hash {
 		return fmt.Errorf("%w: %s has the wrong checksum", ErrDamaged, f.Name)
 	}
+
 	d.verified.Store(f.Name, true)
 	return nil
 }

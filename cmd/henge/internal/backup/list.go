@@ -42,8 +42,11 @@ func (d *Directory) listBucket(name string, listings []Listing) {
 	files, next := d.Buckets[name].Files, 0
 	var chainErr error // first missing or truncated file in the current full backup and its increments
 	var previousEnd time.Time
+
 	for i := range listings {
 		l := &listings[i]
+
+		// Take the files that had ended by this point. It wrote only those that ended after it began.
 		for ; next < len(files) && !files[next].Ended.After(l.Ended); next++ {
 			f := files[next]
 			if f.Full || chainErr == nil {
@@ -56,6 +59,8 @@ func (d *Directory) listBucket(name string, listings []Listing) {
 				}
 			}
 		}
+
+		// The last of them is what this point restores.
 		switch {
 		case next == 0:
 		case files[next-1].isDroppedAt(l.Ended):
@@ -63,7 +68,8 @@ func (d *Directory) listBucket(name string, listings []Listing) {
 				l.Notes = append(l.Notes, name+" dropped")
 			}
 		case l.covers(name):
-			if l.Buckets++; chainErr != nil {
+			l.Buckets++
+			if chainErr != nil {
 				l.Notes = append(l.Notes, chainErr.Error())
 			}
 		}

@@ -214,9 +214,11 @@ func decodeManifest(raw []byte) (Manifest, error) {
 	if m.Version != manifestVersion {
 		return m, fmt.Errorf("manifest has format %d, but this release reads format %d; upgrade henge", m.Version, manifestVersion)
 	}
+
 	if m.Buckets == nil {
 		m.Buckets = map[string]*History{}
 	}
+	// A manifest may have been edited, and pruning deletes the files that it names.
 	for name, h := range m.Buckets {
 		if h == nil || len(h.Files) == 0 || !h.Files[0].Full {
 			return m, fmt.Errorf("%w: bucket %q has no full backup", ErrDamaged, name)
@@ -227,6 +229,7 @@ func decodeManifest(raw []byte) (Manifest, error) {
 			}
 		}
 	}
+
 	if m.Created.IsZero() {
 		m.upgrade()
 	}
@@ -241,7 +244,9 @@ func (m *Manifest) upgrade() {
 		lastFull := h.chainStart(len(h.Files) - 1)
 		for i := range h.Files {
 			f := &h.Files[i]
-			f.Cluster, f.Settings, f.SettingsAssumed = m.Cluster, h.Settings, i < lastFull
+			f.Cluster = m.Cluster
+			f.Settings = h.Settings
+			f.SettingsAssumed = i < lastFull
 			runs = append(runs, RestorePoint{Began: f.Began, Ended: f.Ended, Only: []string{name}})
 		}
 		h.Files[len(h.Files)-1].Dropped = h.Gone
@@ -249,6 +254,8 @@ func (m *Manifest) upgrade() {
 	if !m.Complete.IsZero() {
 		runs = append(runs, RestorePoint{Began: m.Complete, Ended: m.Complete})
 	}
+
+	// Only the last complete backup is known to have covered the buckets that it found unchanged.
 	m.Points = mergeLegacyRuns(runs)
 	for i := range m.Points {
 		p := &m.Points[i]
@@ -257,6 +264,7 @@ func (m *Manifest) upgrade() {
 			p.Only, p.Buckets = nil, len(m.Buckets)
 		}
 	}
+
 	if len(m.Points) > 0 {
 		m.Created = m.Points[0].Began.Truncate(time.Millisecond)
 	}
@@ -279,7 +287,8 @@ func mergeLegacyRuns(entries []RestorePoint) (points []RestorePoint) {
 			continue
 		}
 		last := &points[n-1]
-		last.Only, last.Ended = append(last.Only, e.Only[0]), later(last.Ended, e.Ended)
+		last.Only = append(last.Only, e.Only[0])
+		last.Ended = later(last.Ended, e.Ended)
 	}
 	return points
 }

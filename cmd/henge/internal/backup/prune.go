@@ -170,6 +170,8 @@ func (d *Directory) removeLeftovers(live []wire.Bucket) (int, error) {
 			listed[f.Name] = true
 		}
 	}
+
+	// A leftover is a temporary file, or a finished one in a bucket's directory that the manifest lacks.
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return 0, err
@@ -182,6 +184,7 @@ func (d *Directory) removeLeftovers(live []wire.Bucket) (int, error) {
 		if !entry.IsDir() {
 			continue
 		}
+
 		files, err := os.ReadDir(d.pathOf(entry.Name()))
 		if err != nil && bucketDirs[entry.Name()] { // ignore unreadable directories that belong to no bucket, such as lost+found
 			return 0, err
@@ -193,6 +196,7 @@ func (d *Directory) removeLeftovers(live []wire.Bucket) (int, error) {
 			}
 		}
 	}
+
 	return len(names), d.remove(names)
 }
 

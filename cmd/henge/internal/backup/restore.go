@@ -97,18 +97,23 @@ func Restore(ctx context.Context, c Cluster, path string, o RestoreOptions) erro
 	if len(dir.Buckets) == 0 {
 		return exit.With(exit.Data, fmt.Errorf("%s contains no backup", path))
 	}
+
 	r := &restoreRun{RestoreOptions: o, cluster: c, dir: dir, at: o.At.resolve(&dir.Manifest)}
 	if _, ok := dir.tokensAt(r.at); o.Tokens && !ok {
 		return exit.With(exit.Usage, errors.New("--tokens: the backup has no tokens, because it was taken without the admin right or from release 0.3.0 or earlier"))
 	}
-	if r.view, err = fetchView(ctx, c); err != nil {
+
+	r.view, err = fetchView(ctx, c)
+	if err != nil {
 		return exit.With(exit.Incomplete, err)
 	}
 	r.clock = readClusterClock(ctx, c, r.view)
+
 	plans := r.planBuckets()
 	if err := r.checkPolicies(ctx, plans); err != nil {
 		return err
 	}
+
 	// Create all buckets before filling any, to shorten the window in which a running application's put could
 	// auto-create one with default settings.
 	plans = slices.DeleteFunc(plans, func(p *bucketRestore) bool { return r.recordFailure(p.Bucket, r.prepareBucket(ctx, p)) })
@@ -120,6 +125,7 @@ func Restore(ctx context.Context, c Cluster, path string, o RestoreOptions) erro
 	if ctx.Err() != nil {
 		return exit.With(exit.Interrupted, errors.New("interrupted; run it again to complete the restore"))
 	}
+
 	// Restore the access tokens last, so that applications cannot authenticate while buckets are half filled.
 	switch err := errors.Join(append(r.failures, r.restoreTokens(ctx), r.compareClusterSettings(ctx))...); {
 	case errors.Is(err, ErrDamaged):
@@ -161,6 +167,7 @@ func (r *restoreRun) bucketsAtRestorePoint() (names []string) {
 	if isPruned {
 		r.Notify("warning: --keep has deleted restore points before " + FormatTime(r.dir.PrunedBefore) + "; buckets may be missing")
 	}
+
 	names = slices.Clone(point.Missing)
 	for _, name := range r.dir.bucketNames() {
 		h := r.dir.Buckets[name]
@@ -188,11 +195,16 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 	if i < 0 {
 		return nil, fmt.Errorf("no backup had ended by then; the oldest is %s", FormatTime(h.Files[0].Began))
 	}
+
 	p := &bucketRestore{chain: h.chainTo(i), settings: h.Files[i].Settings}
-	p.Bucket, p.As, p.Of = name, cmp.Or(r.As, name), r.dir.currentAsOf(name, i, r.at)
+	p.Bucket = name
+	p.As = cmp.Or(r.As, name)
+	p.Of = r.dir.currentAsOf(name, i, r.at)
 	if err := r.dir.verifyChain(p.chain); err != nil {
 		return nil, err
 	}
+
+	// Say where the result may not be what the user expects of this restore point.
 	if point, _ := r.dir.pointAt(r.at); slices.Contains(point.Missing, name) {
 		r.Notify(fmt.Sprintf("warning: the backup %s did not complete for bucket %s; using %s", FormatTime(point.Began), name, FormatTime(p.Of)))
 	}
@@ -202,6 +214,7 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 	if h.Files[i].SettingsAssumed {
 		r.Notify(fmt.Sprintf("warning: release 0.3.0 did not record the settings of bucket %s at that time; using later ones", name))
 	}
+
 	r.lowerQuorums("bucket "+p.As, &p.settings.R, &p.settings.W)
 	r.dropUnusableCoordinator(p)
 	return p, nil
@@ -231,6 +244,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 		return err
 	}
 	defer keys.Close() //nolint:errcheck // read-only
+
 	if r.DryRun {
 		for _, err = keys.Next(); err == nil; _, err = keys.Next() {
 			p.Records++
@@ -240,6 +254,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 		}
 		return r.Report(p.RestoreResult)
 	}
+
 	var lastFailure error
 	tally := &records.Tally{Started: time.Now()}
 	done := r.Track(p.Bucket, tally, keys.expectedKeys)
@@ -250,6 +265,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 		Failed:    func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
 	})
 	done()
+
 	p.Counts = tally.Counts()
 	if err := errors.Join(err, r.Report(p.RestoreResult)); err != nil {
 		return err
@@ -257,6 +273,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	if failed := p.Failed + p.Bad; failed > 0 {
 		return fmt.Errorf("%s not restored; last failure: %w", humanize.Count(failed, "key"), lastFailure)
 	}
+
 	// Check that the bucket was not dropped during the restore. The puts would not have failed, because they
 	// auto-create the bucket, but its generation would have changed.
 	current, err := r.cluster.BucketProperties(ctx, p.As)

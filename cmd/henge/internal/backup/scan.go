@@ -47,6 +47,7 @@ func (b *bucketBackup) scanEachMember(ctx context.Context) error {
 		}
 		return b.write(line)
 	}}
+
 	var failures []error
 	for _, m := range b.view.status().Members {
 		var readErr error
@@ -65,6 +66,8 @@ func (b *bucketBackup) scanEachMember(ctx context.Context) error {
 			}
 			return nil
 		})
+
+		// A failed scan is tolerated for a minority of the members, but a failed read of a key is not.
 		if readErr != nil {
 			return readErr
 		}
@@ -86,7 +89,8 @@ type majorityReader struct {
 }
 
 func (r *majorityReader) add(ctx context.Context, key string) error {
-	if r.pending = append(r.pending, key); len(r.pending) < rereadBatchSize {
+	r.pending = append(r.pending, key)
+	if len(r.pending) < rereadBatchSize {
 		return nil
 	}
 	return r.flush(ctx)
@@ -104,6 +108,7 @@ func (r *majorityReader) flush(ctx context.Context) error {
 	if err := group.Wait(); err != nil {
 		return err
 	}
+
 	r.pending = r.pending[:0]
 	for _, line := range lines {
 		if err := r.emit(line); err != nil {

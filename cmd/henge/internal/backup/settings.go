@@ -73,6 +73,7 @@ func (r *restoreRun) policyRemedy(ctx context.Context, conflicts []*bucketRestor
 	command := func(args ...string) string {
 		return "  " + humanize.ShellCommand(append([]string{"henge"}, args...)...) + r.CommandFlags
 	}
+
 	// The suggested commands turn auto_buckets off while they drop and restore a bucket, because an application's next
 	// put would otherwise recreate the bucket with the default conflict policy.
 	settings, err := r.cluster.Settings(ctx)
@@ -88,6 +89,7 @@ func (r *restoreRun) policyRemedy(ctx context.Context, conflicts []*bucketRestor
 	if pauseAutoCreate {
 		lines = append(lines, command("settings", "set", "auto_buckets=on"))
 	}
+
 	lines = append(lines, "Or restore under another name:")
 	for _, p := range conflicts {
 		lines = append(lines, command("restore", r.dir.path, "--bucket", p.Bucket, "--at", FormatTime(p.Of), "--as", p.As+"-restored"))
@@ -107,6 +109,7 @@ func (r *restoreRun) commandLine() []string {
 	if !at.IsZero() {
 		args = append(args, "--at", FormatTime(at))
 	}
+
 	for _, flag := range [][2]string{{"--bucket", strings.Join(r.Buckets, ",")}, {"--as", r.As}, {"--prefix", r.Prefix}} {
 		if flag[1] != "" {
 			args = append(args, flag[:]...)
@@ -135,11 +138,15 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 	if err != nil {
 		return err
 	}
+
+	// checkPolicies has passed, but an application may have created the bucket since.
 	if live.Policy != p.settings.Policy && !r.IgnorePolicy {
 		return fmt.Errorf("%w: the bucket was just created with policy %s, but its backup has %s.\n%s",
 			errPolicyConflict, live.Policy, p.settings.Policy, r.policyRemedy(ctx, []*bucketRestore{p}))
 	}
-	p.generation, p.settings.Policy = live.Generation, live.Policy
+
+	p.generation = live.Generation
+	p.settings.Policy = live.Policy
 	r.dropUnusableCoordinator(p)
 	return r.reconcileSettings(ctx, p, live)
 }
@@ -151,11 +158,14 @@ func (r *restoreRun) reconcileSettings(ctx context.Context, p *bucketRestore, li
 		r.Notify(fmt.Sprintf("bucket %s had a quota; set it after the restore with: henge bucket set %s --quota=%d%s", p.As, p.As, quota, r.CommandFlags))
 		p.settings.QuotaBytes = live.QuotaBytes
 	}
+
 	flags := settingsFlags(live, p.settings)
 	if len(flags) == 0 {
 		return nil
 	}
 	command := humanize.ShellCommand(append([]string{"henge", "bucket", "set", p.As}, flags...)...) + r.CommandFlags
+
+	// Default settings were chosen on purpose if this is the very bucket that was backed up.
 	isOriginal := p.chain[0].sameGeneration(File{Cluster: r.view.status().Cluster, Settings: live})
 	isDefault := len(settingsFlags(live, wire.BucketOf(ring.Bucket{}))) == 0
 	if isDefault && !isOriginal && r.Prefix == "" {
@@ -171,6 +181,7 @@ func (r *restoreRun) reconcileSettings(ctx context.Context, p *bucketRestore, li
 			return err
 		}
 	}
+
 	r.Notify(fmt.Sprintf("warning: bucket %s keeps settings that differ from the backup; apply the backup's with: %s", p.As, command))
 	return nil
 }
@@ -206,16 +217,22 @@ func (r *restoreRun) compareClusterSettings(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read cluster settings: %w", err)
 	}
+
+	// Leave out what this cluster could not or should not take over.
 	backedUp := r.dir.Settings
 	r.lowerQuorums("suggested cluster settings", &backedUp.R, &backedUp.W)
 	if backedUp.HoldLevel < r.view.status().Level {
 		backedUp.HoldLevel = live.HoldLevel // do not suggest pinning the cluster to an older wire and disk format than it already uses
 	}
 	backedUp.LimitFallbacks = backedUp.LimitFallbacks || live.LimitFallbacks // backups of older releases lack the setting
+
 	var args []string
 	for _, d := range diffFields(live, backedUp) {
 		if on, isBool := d.value.(bool); isBool {
-			d.value = map[bool]string{true: "on", false: "off"}[on]
+			d.value = "off"
+			if on {
+				d.value = "on"
+			}
 		}
 		args = append(args, fmt.Sprintf("%s=%v", d.name, d.value))
 	}

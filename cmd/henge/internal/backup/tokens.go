@@ -42,6 +42,7 @@ func (r *backupRun) backUpTokens(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("export tokens: %w", err)
 	}
+
 	sets := r.dir.Tokens
 	if n := len(sets); n > 0 && reflect.DeepEqual(sets[n-1].Tokens, tokens) {
 		sets[n-1].Last = r.began
@@ -78,6 +79,7 @@ func (r *restoreRun) restoreTokens(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	result := TokensResult{Of: set.Last, Tokens: len(set.Tokens)}
 	if len(set.Tokens) > 0 {
 		r.Notify(fmt.Sprintf("warning: tokens revoked since %s become valid again; review henge token list", FormatTime(set.Last)))
@@ -85,6 +87,8 @@ func (r *restoreRun) restoreTokens(ctx context.Context) error {
 	if r.DryRun {
 		return r.ReportTokens(result)
 	}
+
+	// One token that fails does not stop the others.
 	var errs []error
 	for _, record := range set.Tokens {
 		imported, err := r.cluster.ImportToken(ctx, record)
@@ -103,6 +107,7 @@ func (r *restoreRun) restoreTokens(ctx context.Context) error {
 			r.Notify(fmt.Sprintf("warning: token %s now expires with the token that restored it; to undo that, run %s and restore with --secret-file", record.Name, revoke))
 		}
 	}
+
 	result.Failed = len(errs)
 	return errors.Join(append(errs, r.ReportTokens(result))...)
 }
