@@ -26,6 +26,7 @@ func Convert(w io.Writer, export io.ReadSeeker, format Format) error {
 		return err
 	}
 	c.addKeyColumn()
+
 	if _, err := export.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -102,16 +103,19 @@ func splitJSON(raw []byte) ([]jsonMember, json.Delim) {
 	if err != nil || !isGroup {
 		return nil, 0
 	}
+
 	members := []jsonMember{}
 	for dec.More() {
 		var m jsonMember
 		if kind == '{' {
 			name, err := dec.Token()
 			text, isText := name.(string)
-			if m.name = text; err != nil || !isText {
+			if err != nil || !isText {
 				return nil, 0
 			}
+			m.name = text
 		}
+
 		if dec.Decode(&m.json) != nil {
 			return nil, 0
 		}
@@ -156,6 +160,7 @@ func (c *tableSchema) writeJSONRecord(w io.Writer, r Record) error {
 	if c.key != "" {
 		members = slices.Insert(members, 0, jsonMember{name: c.key, json: quoteJSON(r.Key)})
 	}
+
 	line := []byte{'{'}
 	for i, m := range members {
 		if i > 0 {
@@ -164,6 +169,8 @@ func (c *tableSchema) writeJSONRecord(w io.Writer, r Record) error {
 		line = append(append(line, quoteJSON(m.name)...), ':')
 		line = append(line, m.json...)
 	}
+
+	// Stored values may span several lines, which NDJSON does not allow.
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, append(line, '}')); err != nil {
 		return err

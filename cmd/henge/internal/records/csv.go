@@ -46,9 +46,14 @@ func newCSVDecoder(text *lookaheadBuffer, o Options) (*csvDecoder, error) {
 	if err := d.findHeader(delimiters, o.Key); err != nil {
 		return nil, err
 	}
+
+	// A rule below the header marks a table from a database shell, whose fields are padded.
 	if end, err := text.lineEnd(0); err == nil && string(d.delimiter) == "|" && tableRule.Match(text.unread()[:end]) {
-		d.aligned, d.preamble = true, append(d.preamble, text.consume(end)...)
+		d.aligned = true
+		d.preamble = append(d.preamble, text.consume(end)...)
 	}
+
+	// Give each column a name that is unique, because the names become the fields of an object.
 	named := len(d.names)
 	d.names = append(d.names, make([]string, d.width-len(d.names))...)
 	names := withDefaultNames(d.names)
@@ -63,8 +68,10 @@ func newCSVDecoder(text *lookaheadBuffer, o Options) (*csvDecoder, error) {
 			}
 			o.notifyf("warning: the header repeats the name %.100q; column %d is stored as %q", names[i], i+1, name)
 		}
-		used[name], d.header = true, append(d.header, quoteJSON(name))
+		used[name] = true
+		d.header = append(d.header, quoteJSON(name))
 	}
+
 	d.detectLiteralQuotes()
 	return d, nil
 }
@@ -99,16 +106,23 @@ func (d *csvDecoder) findHeader(delimiters []string, key string) error {
 				failed = err
 				continue // the row may parse with another delimiter
 			}
+
 			size = max(size, n)
 			names := r.headerNames()
 			if titles == 0 && len(names) > len(first) {
 				first = names
 			}
 			if at := findKeyColumns(withDefaultNames(names), key); at != nil && len(names) > len(d.names) {
-				d.delimiter, d.names, d.keyColumns, d.width, d.padded = []byte(comma), names, at, len(r.fields), r.isPadded()
+				d.delimiter = []byte(comma)
+				d.names = names
+				d.keyColumns = at
+				d.width = len(r.fields)
+				d.padded = r.isPadded()
 				d.usesQuoting = slices.ContainsFunc(r.fields, func(f csvField) bool { return f.quoted })
 			}
 		}
+
+		// Give up if no delimiter could parse the row.
 		switch {
 		case size > 0:
 		case titles > 0:
@@ -118,7 +132,9 @@ func (d *csvDecoder) findHeader(delimiters []string, key string) error {
 		default:
 			return fmt.Errorf("read the header in the first row: %w", failed)
 		}
-		if from += size; d.names != nil {
+
+		from += size
+		if d.names != nil {
 			d.preamble = append(d.preamble, d.text.consume(from)...)
 			return nil
 		}
@@ -170,6 +186,7 @@ func (d *csvDecoder) candidateDelimiters(explicit string) ([]string, error) {
 		if err != nil {
 			break // ignore the error, because the next read of the input returns it again
 		}
+
 		line := bytes.Trim(bytes.TrimLeft(trimNewline(d.text.unread()[:end]), " "), `"`)
 		sep, found := bytes.CutPrefix(bytes.ToLower(line[:min(len(line), 16)]), []byte("sep="))
 		if found && utf8.RuneCount(sep) == 1 {
@@ -184,6 +201,7 @@ func (d *csvDecoder) candidateDelimiters(explicit string) ([]string, error) {
 		}
 		d.text.discard(end)
 	}
+
 	switch {
 	case explicit == "":
 		return []string{",", ";", "\t", "|"}, nil
@@ -202,6 +220,8 @@ func (d *csvDecoder) peekRow(comma []byte, from int) (csvRow, int, error) {
 	first, end := 0, from
 	var lines []bool // for each continuation line, whether it looks like a complete row
 	column := 0      // column of the multi-line field
+
+	// Add lines for as long as a quoted field is open.
 	for r.lines == 0 || r.open {
 		next, err := d.text.lineEnd(end)
 		switch {
@@ -212,6 +232,7 @@ func (d *csvDecoder) peekRow(comma []byte, from int) (csvRow, int, error) {
 		case err != nil:
 			return r, 0, err
 		}
+
 		line := d.text.unread()[end:next]
 		if r.lines == 0 {
 			first = next - from
@@ -221,10 +242,12 @@ func (d *csvDecoder) peekRow(comma []byte, from int) (csvRow, int, error) {
 		if err := r.addLine(line); err != nil {
 			return r, first, err
 		}
-		if end = next; r.lines == 1 {
+		end = next
+		if r.lines == 1 {
 			column = len(r.fields)
 		}
 	}
+
 	if d.width > 0 && len(lines) > 0 && d.isUnclosedQuote(len(r.fields), column, lines) {
 		return r, first, errOpenQuote
 	}
@@ -252,13 +275,24 @@ func (d *csvDecoder) isUnclosedQuote(fields, column int, lines []bool) bool {
 // detectLiteralQuotes scans the rows that are already buffered to decide whether quotes are ordinary characters, so
 // that the decision also applies to the first rows.
 func (d *csvDecoder) detectLiteralQuotes() {
-	for from, read := 0, len(d.text.unread()); from < read && string(d.delimiter) == "\t" && !d.literalQuotes && !d.usesQuoting && !d.opts.Backslashes && bytes.IndexByte(d.text.unread()[from:], d.text.newline) >= 0; {
+	buffered := len(d.text.unread())
+	for from := 0; from < buffered && d.isQuotingUndecided(); {
+		if bytes.IndexByte(d.text.unread()[from:], d.text.newline) < 0 {
+			return // reading the rest of the line could block on a pipe
+		}
+
 		r, n, err := d.peekRow(d.delimiter, from)
-		if d.literalQuotes = d.impliesLiteralQuotes(r, err); n == 0 {
+		d.literalQuotes = d.impliesLiteralQuotes(r, err)
+		if n == 0 {
 			return
 		}
 		from += n
 	}
+}
+
+// isQuotingUndecided reports whether the file is tab-separated, and has not yet shown whether its quotes are syntax.
+func (d *csvDecoder) isQuotingUndecided() bool {
+	return string(d.delimiter) == "\t" && !d.literalQuotes && !d.usesQuoting && !d.opts.Backslashes
 }
 
 // impliesLiteralQuotes reports whether r, or its parse error, shows that quotes are ordinary characters in this file.
@@ -267,7 +301,7 @@ func (d *csvDecoder) detectLiteralQuotes() {
 func (d *csvDecoder) impliesLiteralQuotes(r csvRow, err error) bool {
 	needed := func(f csvField) bool { return f.quoted && bytes.ContainsAny(f.text, "\t\r\n\"") }
 	switch {
-	case d.literalQuotes || d.usesQuoting || d.opts.Backslashes || string(d.delimiter) != "\t":
+	case !d.isQuotingUndecided():
 		return false
 	case err != nil:
 		return errors.Is(err, errOpenQuote) || errors.Is(err, errStrayQuote)
@@ -297,7 +331,8 @@ func (d *csvDecoder) Next() (Record, error) {
 			d.text.discardLine()
 			return Record{}, &BadRecord{Line: line, Reason: err}
 		case errors.Is(err, errOpenQuote), errors.Is(err, errStrayQuote), errors.Is(err, errBackslash):
-			d.openQuoteLine, d.searchedLine = line, max(d.searchedLine, line+r.lines-1)
+			d.openQuoteLine = line
+			d.searchedLine = max(d.searchedLine, line+r.lines-1)
 			return Record{}, &BadRecord{Line: line, Raw: trimNewline(d.text.consume(n)), Reason: err}
 		case err != nil:
 			return Record{}, err
@@ -313,6 +348,8 @@ func (d *csvDecoder) Next() (Record, error) {
 			d.text.discard(n)
 			continue
 		}
+
+		// This is a row of data.
 		d.trimFields(r)
 		record := Record{Line: line, Raw: trimNewline(d.text.consume(n)), ContentType: JSONType}
 		if d.literalQuotes {
@@ -344,6 +381,8 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 		return fmt.Errorf("probably part of the unclosed quote on line %d", d.openQuoteLine)
 	}
 	d.openQuoteLine = 0
+
+	// Fit the row to the header. Only blank fields may be dropped.
 	for len(r.fields) > len(d.names) && len(bytes.TrimSpace(r.fields[len(r.fields)-1].text)) == 0 {
 		r.fields = r.fields[:len(r.fields)-1]
 	}
@@ -353,6 +392,7 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 	for len(r.fields) < len(d.names) {
 		r.fields = append(r.fields, csvField{})
 	}
+
 	if err := d.text.checkText(record.Raw); err != nil {
 		return err // reject invalid text, which JSON encoding would silently replace
 	}
@@ -362,6 +402,7 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 		}
 		r.fields[i].text = unescapeFormula(f.text)
 	}
+
 	for i, at := range d.keyColumns {
 		if len(r.fields[at].text) == 0 {
 			return errors.New("the key is empty")
@@ -371,7 +412,9 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 		}
 		record.Key += string(r.fields[at].text)
 	}
-	if record.Value = d.encodeObject(r.fields, len(record.Raw)); record.Value == nil {
+
+	record.Value = d.encodeObject(r.fields, len(record.Raw))
+	if record.Value == nil {
 		return fmt.Errorf("%w as JSON", tooLongError(maxRecordBytes))
 	}
 	return nil
@@ -385,10 +428,12 @@ func (d *csvDecoder) encodeObject(fields []csvField, rowBytes int) []byte {
 		if d.names[i] == "" && string(d.header[i]) != `""` && len(bytes.TrimSpace(f.text)) == 0 {
 			continue
 		}
+
 		if len(object) > 1 {
 			object = append(object, ',')
 		}
 		object = append(append(object, d.header[i]...), ':', '"')
+
 		for rest := f.text; len(rest) > 0; { // in pieces, because quoteJSON makes three copies
 			n := min(len(rest), pageSize)
 			for n < len(rest) && !utf8.RuneStart(rest[n]) {
@@ -398,7 +443,8 @@ func (d *csvDecoder) encodeObject(fields []csvField, rowBytes int) []byte {
 			if len(object)+len(quoted) > maxRecordBytes {
 				return nil
 			}
-			object, rest = append(object, quoted[1:len(quoted)-1]...), rest[n:]
+			object = append(object, quoted[1:len(quoted)-1]...)
+			rest = rest[n:]
 		}
 		object = append(object, '"')
 	}

@@ -40,7 +40,8 @@ type csvField struct {
 func (r *csvRow) encodeQuoted() []byte {
 	all := make([][]byte, len(r.fields))
 	for i, f := range r.fields {
-		if all[i] = f.text; bytes.IndexByte(f.text, '"') >= 0 {
+		all[i] = f.text
+		if bytes.IndexByte(f.text, '"') >= 0 {
 			all[i] = slices.Concat([]byte{'"'}, bytes.ReplaceAll(f.text, []byte(`"`), []byte(`""`)), []byte{'"'})
 		}
 	}
@@ -49,11 +50,13 @@ func (r *csvRow) encodeQuoted() []byte {
 
 // addLine parses the next line, including its line ending. The row is complete unless r.open is set afterwards.
 func (r *csvRow) addLine(line []byte) error {
-	if r.lines++; r.lines == 1 {
+	r.lines++
+	if r.lines == 1 {
 		line = bytes.TrimPrefix(line, []byte(byteOrderMark)) // concatenated files have a BOM in the middle
 	}
 	body := trimNewline(line)
 	end := line[len(body):]
+
 	for {
 		rest, more, err := r.parseField(body)
 		switch {
@@ -75,26 +78,33 @@ func (r *csvRow) addLine(line []byte) error {
 
 // parseField parses one field. If a delimiter follows, it returns the text after it and more is true.
 func (r *csvRow) parseField(body []byte) (rest []byte, more bool, err error) {
+	// An unquoted field ends at the next delimiter.
 	if !r.open {
 		start := bytes.TrimLeft(body, " ")
 		if len(start) == 0 || start[0] != '"' || r.literalQuotes {
 			text, rest, more := r.cut(body, r.delimiter)
 			if before, _, found := r.cut(text, []byte{'"'}); found && !r.literalQuotes {
-				if r.stray = true; r.endsWithEscape(before) {
+				r.stray = true
+				if r.endsWithEscape(before) {
 					return nil, false, errBackslash
 				}
 			}
 			r.fields = append(r.fields, csvField{text: text})
 			return rest, more, nil
 		}
-		r.open, r.text, body = true, nil, start[1:]
+		r.open = true
+		r.text = nil
+		body = start[1:]
 	}
+
+	// A quoted field ends at a quote that precedes a delimiter or the end of the line.
 	for {
 		text, rest, found := r.cut(body, []byte{'"'})
 		r.text = append(r.text, text...)
 		if !found {
 			return nil, false, nil
 		}
+
 		after := bytes.TrimLeft(rest, " ")
 		switch {
 		case len(rest) > 0 && rest[0] == '"':

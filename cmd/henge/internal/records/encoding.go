@@ -67,10 +67,13 @@ func newTextReader(r io.Reader, name string) (*textReader, error) {
 	if err := rejectNonText(prefix); err != nil {
 		return nil, err
 	}
+
+	// A byte order mark takes precedence over the encoding that the user named.
 	if bytes.HasPrefix(prefix, []byte(byteOrderMark)) {
 		_, err := in.Discard(len(byteOrderMark))
 		return &textReader{Reader: in, needsBOM: true}, err
 	}
+
 	enc, err := detectEncoding(prefix, name)
 	if err != nil {
 		return nil, err
@@ -98,6 +101,7 @@ func detectEncoding(prefix []byte, name string) (encoding.Encoding, error) {
 			return m.enc, nil
 		}
 	}
+
 	if name != "" {
 		if enc, err := htmlindex.Get(name); err == nil {
 			return enc, nil
@@ -107,6 +111,7 @@ func detectEncoding(prefix []byte, name string) (encoding.Encoding, error) {
 		}
 		return nil, fmt.Errorf("unknown encoding %q: want a name such as utf-8, utf-16, windows-1252, ibm850 or shift_jis", name)
 	}
+
 	if len(prefix) >= 4 {
 		switch zero := [4]bool{prefix[0] == 0, prefix[1] == 0, prefix[2] == 0, prefix[3] == 0}; zero {
 		case [4]bool{false, true, false, true}:
@@ -125,12 +130,15 @@ func Check(r io.Reader, o Options) error {
 	if err != nil {
 		return err
 	}
+
 	for lines := (lineCount{}); ; {
 		chunk, readErr := t.Peek(t.Size())
 		n, err := len(chunk), error(nil)
 		if o.Encoding == "" {
 			n, err = t.checkChunk(chunk, &lines)
 		}
+
+		// A character that is cut off at the end of a chunk stays in the buffer for the next one.
 		switch atEnd := errors.Is(readErr, io.EOF); {
 		case atEnd && n < len(chunk):
 			return encodingError(lines.currentLine(), t.converted)

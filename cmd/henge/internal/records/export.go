@@ -116,6 +116,7 @@ func decodeLine(raw []byte) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
+
 	key := line.String()
 	switch {
 	case key == "", line.Text != nil && line.Key.Base64 != nil:
@@ -128,6 +129,7 @@ func decodeLine(raw []byte) (Record, error) {
 	case line.Siblings != nil && !line.CollapseSiblings():
 		return line.toSiblingRecord(key)
 	}
+
 	value, err := line.Bytes()
 	if err != nil {
 		return Record{}, err
@@ -160,6 +162,8 @@ func parseLineStrict(raw []byte) (Line, error) {
 		}
 		return line, fmt.Errorf("invalid export line: %w", humanize.JSONError(err))
 	}
+
+	// Look for unpaired surrogates, except in JSON that is stored without being decoded.
 	if !bytes.Contains(raw, []byte(`\u`)) {
 		return line, nil
 	}
@@ -182,6 +186,7 @@ func (l *Line) CollapseSiblings() bool {
 	if len(l.Siblings) == 0 {
 		return false
 	}
+
 	first := l.Siblings[0]
 	data, err := first.Bytes()
 	for _, s := range l.Siblings {
@@ -191,6 +196,7 @@ func (l *Line) CollapseSiblings() bool {
 			return false
 		}
 	}
+
 	l.Siblings = nil
 	l.Blob, l.ContentType, l.Meta, l.Expires = first.Blob, first.ContentType, first.Meta, first.Expires
 	return true

@@ -91,12 +91,15 @@ func Import(ctx context.Context, dec Decoder, to Bucket, tally *Tally, o ImportO
 	if im.opts.Now == nil {
 		im.opts.Now = time.Now
 	}
+
 	queues := make([]chan importTask, max(1, o.Concurrency))
 	var wg sync.WaitGroup
 	for i := range queues {
 		queues[i] = make(chan importTask, workerQueueSize)
 		wg.Go(func() { im.runWorker(ctx, queues[i]) })
 	}
+
+	// The workers drain their queues even after an error, so that every record is counted.
 	err := im.dispatch(ctx, dec, queues)
 	for _, queue := range queues {
 		close(queue)
@@ -114,9 +117,11 @@ func (im *importer) dispatch(ctx context.Context, dec Decoder, queues []chan imp
 			im.budget.Release(maxBufferedBytes)
 			runtime.GC()
 		}
+
 		record, err := dec.Next()
 		var bad *BadRecord
-		switch size = bufferedSize(record); {
+		size = bufferedSize(record)
+		switch {
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.As(err, &bad):
@@ -128,10 +133,12 @@ func (im *importer) dispatch(ctx context.Context, dec Decoder, queues []chan imp
 		case err != nil:
 			return err
 		}
+
 		im.opts.Keys.add(record)
 		if record.NeverExpires {
 			im.tally.never.Add(1)
 		}
+
 		t := importTask{Record: record, number: im.tally.records.Add(1)}
 		if im.budget.Acquire(ctx, size) != nil {
 			im.recordFailure(record, context.Cause(ctx))
@@ -176,6 +183,7 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 		im.tally.expired.Add(1)
 		return
 	}
+
 	var seen request.Context
 	begun, backoff := time.Now(), initialBackoff
 	for try := 0; ; try++ {
@@ -199,6 +207,7 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 			im.recordFailure(record, err)
 			return
 		}
+
 		im.tally.retried.Add(1)
 		backoff = min(2*backoff, maxBackoff)
 	}
@@ -304,6 +313,7 @@ func (im *importer) restoreDocument(ctx context.Context, r Record, o request.Wri
 // putSiblings writes each sibling of r as a separate put. All puts carry the same causal context, from one read of the
 // key, so that they supersede the stored value but remain concurrent with each other.
 func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOptions, seen *request.Context) error {
+	// A retry reuses the first read, or it would supersede the siblings that were already written.
 	if *seen == "" {
 		current, err := im.readUnlessLock(ctx, r, o)
 		switch {
@@ -314,6 +324,7 @@ func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOp
 		}
 		*seen = current.Context
 	}
+
 	for i, sibling := range r.Siblings {
 		if im.expiresWithin(sibling, 0) {
 			continue

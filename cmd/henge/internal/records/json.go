@@ -59,6 +59,7 @@ func extractKey(object []byte, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var key string
 	if hasLoneSurrogate(raw) {
 		return "", fmt.Errorf("field %q cannot be used as the key: %w", path, errLoneSurrogate)
@@ -69,6 +70,7 @@ func extractKey(object []byte, path string) (string, error) {
 		}
 		return key, nil
 	}
+
 	var number json.Number
 	if err := json.Unmarshal(raw, &number); err != nil || string(raw) == "null" {
 		return "", fmt.Errorf("field %q is neither a string nor a number%s", path, nestedKeyHint(raw, path))
@@ -100,6 +102,7 @@ type jsonObject struct {
 
 // next returns the next object, whose bytes the caller owns. It returns a *BadRecord for input that is not an object.
 func (v *valueReader) next() (jsonObject, error) {
+	// Descend into the arrays that enclose the records.
 	first, err := v.skipSeparators()
 	for err == nil && first == '[' && (!v.begun || v.inList && v.opensNestedList()) {
 		v.begun, v.inList = true, true
@@ -113,7 +116,10 @@ func (v *valueReader) next() (jsonObject, error) {
 	if err != nil {
 		return jsonObject{}, err
 	}
-	v.begun, v.line = true, v.text.line
+
+	// Find the end of the object, or of the malformed text in its place.
+	v.begun = true
+	v.line = v.text.line
 	var n int
 	if first == '{' || first == '[' && v.inList {
 		n, err = v.scanObject()
@@ -131,6 +137,8 @@ func (v *valueReader) next() (jsonObject, error) {
 	case err != nil && !errors.Is(err, errNoObject):
 		return jsonObject{}, err
 	}
+
+	// Consume it even if it is invalid, so that the next call continues after it.
 	raw := bytes.TrimRight(v.text.consume(n), " \t\r\n")
 	if err == nil {
 		err = v.text.checkText(raw)
@@ -144,6 +152,7 @@ func (v *valueReader) next() (jsonObject, error) {
 		v.closeLists(bytes.Count(raw, []byte("]")) - bytes.Count(raw, []byte("["))) // the skipped text may end the array
 		return jsonObject{}, &BadRecord{Line: v.line, Raw: raw, Reason: err}
 	}
+
 	v.onePerLine = v.onePerLine || !v.sawObject && !bytes.ContainsAny(raw, "\r\n")
 	v.sawObject = true
 	return o, nil
@@ -205,7 +214,10 @@ text:
 				return c, nil
 			}
 		}
-		if v.text.discard(len(v.text.unread())); !v.text.fill() {
+
+		// The buffer held only separators.
+		v.text.discard(len(v.text.unread()))
+		if !v.text.fill() {
 			return 0, v.text.err
 		}
 	}
@@ -235,6 +247,8 @@ func (v *valueReader) scanObject() (int, error) {
 				}
 			}
 		}
+
+		// The object continues beyond the buffer.
 		at = len(v.text.unread())
 		switch {
 		case at > v.text.limit:
@@ -258,6 +272,7 @@ func (v *valueReader) checkTrailer(n int) (int, error) {
 				return n, nil
 			}
 		}
+
 		switch c := v.text.unread()[at]; c {
 		case ' ', '\t':
 		case '\r', '\n', '{', ',':
@@ -317,7 +332,8 @@ func (n *objectScanner) step(c byte, offset int) scanResult {
 	case n.escaped:
 		n.escaped = false
 	case n.quoted:
-		n.escaped, n.quoted = c == '\\', c != '"'
+		n.escaped = c == '\\'
+		n.quoted = c != '"'
 	case c == ' ', c == '\t':
 		if n.column >= 0 {
 			n.column++
@@ -326,21 +342,25 @@ func (n *objectScanner) step(c byte, offset int) scanResult {
 		if c == '{' && n.startsNextObject() {
 			return scanNextObject
 		}
+
 		n.last, n.column = c, -1
 		switch c {
 		case '"':
 			n.quoted = true
 		case ',':
 			inner := &n.open[len(n.open)-1]
-			if inner.commas++; inner.commas == maxMembers {
+			inner.commas++
+			if inner.commas == maxMembers {
 				return scanTooWide
 			}
 		case '{', '[':
-			if n.open = append(n.open, openBracket{bracket: c, offset: offset}); len(n.open) > maxDepth {
+			n.open = append(n.open, openBracket{bracket: c, offset: offset})
+			if len(n.open) > maxDepth {
 				return scanTooDeep
 			}
 		case '}', ']':
-			if n.open = n.open[:len(n.open)-1]; len(n.open) == 0 {
+			n.open = n.open[:len(n.open)-1]
+			if len(n.open) == 0 {
 				return scanEnd
 			}
 		}

@@ -34,6 +34,8 @@ func findField(object []byte, path string) (json.RawMessage, error) {
 		}
 		return nil, errNoObject
 	}
+
+	// A field name may itself contain dots, so try the whole path first and then each split.
 	if raw, ok := fields[path]; ok {
 		return raw, nil
 	}
@@ -116,7 +118,12 @@ func (d *pathDecoder) Next() (Record, error) {
 		if err != nil {
 			return Record{}, err
 		}
-		d.object, d.line, d.countedBytes, d.overLimit, d.nextPage = o.raw, d.values.line, 0, nil, ""
+
+		d.object = o.raw
+		d.line = d.values.line
+		d.countedBytes = 0
+		d.overLimit = nil
+		d.nextPage = ""
 		switch found := d.collectRecords(o.raw, 0, 0, d.path); {
 		case d.overLimit != nil:
 			d.pending = nil
@@ -129,11 +136,15 @@ func (d *pathDecoder) Next() (Record, error) {
 			return Record{}, &BadRecord{Line: d.line, Raw: o.raw, Reason: fmt.Errorf("no field %q with records%s", d.path, recordsFlagHint(o.raw))}
 		}
 	}
+
 	m := d.pending[0]
 	d.pending = d.pending[1:]
 	record, err := d.toRecord(m)
+
+	// Count only the lines since the previous record, or a large object would take quadratic time.
 	d.line += bytes.Count(d.object[d.countedBytes:m.offset], []byte{d.values.text.newline})
-	d.countedBytes, record.Line = m.offset, d.line
+	d.countedBytes = m.offset
+	record.Line = d.line
 	record.Raw = d.wrapAsInput(m)
 	if err != nil {
 		return Record{}, &BadRecord{Line: record.Line, Raw: record.Raw, Reason: err}
@@ -158,12 +169,16 @@ func (d *pathDecoder) collectRecords(value json.RawMessage, at, depth int, path 
 		d.pending = append(d.pending, jsonMember{json: value, offset: at})
 		return true
 	}
+
+	// The path must exist in every element of an array, but in only one field of an object.
 	members, kind := splitJSON(value)
 	found := kind == '[' || path == "" && kind == '{'
 	for _, m := range members {
-		if depth == 0 && path != "" && nextPageField.MatchString(m.name) && !slices.Contains([]string{"null", "false", `""`, "{}", "0"}, string(m.json)) {
+		isBesideRecords := depth == 0 && path != ""
+		if isBesideRecords && nextPageField.MatchString(m.name) && !slices.Contains([]string{"null", "false", `""`, "{}", "0"}, string(m.json)) {
 			d.nextPage = m.name
 		}
+
 		rest, inside := strings.CutPrefix(path, m.name+".")
 		switch {
 		case kind == '[':

@@ -146,7 +146,8 @@ func (w *lookaheadBuffer) discardLine() {
 			w.discard(i + 1)
 			return
 		}
-		if w.discard(len(w.unread())); !w.fill() {
+		w.discard(len(w.unread()))
+		if !w.fill() {
 			return
 		}
 	}

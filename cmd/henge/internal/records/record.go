@@ -115,6 +115,8 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	case o.Format != Export && o.Key == "" && o.Records == "":
 		return nil, errors.New("name the field that holds the key with --key; if the names in a JSON object are the keys, leave --key out and add --records . instead; read a file of henge export with --format export")
 	}
+
+	// Reject a wrong encoding before any record is read.
 	t, err := newTextReader(r, o.Encoding)
 	if err == nil && o.Encoding == "" {
 		prefix, _ := t.Peek(max(1, t.Buffered())) // a pipe may not have more yet; the next read reports any error
@@ -123,6 +125,7 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	in, err := newInput(t, &o)
 	if err == nil && t.needsBOM {
 		in.Preamble = slices.Concat([]byte(byteOrderMark), in.Preamble)
@@ -143,12 +146,15 @@ func newInput(t *textReader, o *Options) (*Input, error) {
 	if o.Format == Export || o.Records != "" {
 		text.limit = MaxLine
 	}
+
 	if o.Format == Export {
 		return &Input{Decoder: &jsonDecoder{values: &valueReader{text: text, isExport: true}, decode: decodeLine}}, nil
 	}
 	if o.Records != "" {
 		return &Input{Decoder: &pathDecoder{values: &valueReader{text: text}, path: strings.TrimPrefix(o.Records, "."), key: o.Key, notifyf: o.notifyf}}, nil
 	}
+
+	// Try CSV first. Unless the input is known to be a table, a failure falls back to JSON.
 	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes)
 	if sure || o.Format == "" && !looksLikeJSON(text.unread()) {
 		d, err := newCSVDecoder(text, *o)

@@ -89,16 +89,20 @@ func (k *KeyCounter) add(r Record) {
 	if k.lines == nil {
 		k.lines, k.seed = make(map[[2]uint32]uint32), maphash.MakeSeed()
 	}
+
 	sum := maphash.String(k.seed, r.Key)
 	hash := [2]uint32{uint32(sum >> 32), uint32(sum)}
 	first, repeated := k.lines[hash]
 	if !repeated {
-		if k.Distinct++; k.Distinct <= MaxTrackedKeys {
+		k.Distinct++
+		if k.Distinct <= MaxTrackedKeys {
 			k.lines[hash] = uint32(min(r.Line, math.MaxUint32))
 		}
 		return
 	}
-	if k.Repeats++; len(k.Examples) < maxReportedRepeats {
+
+	k.Repeats++
+	if len(k.Examples) < maxReportedRepeats {
 		k.Examples = append(k.Examples, Repeat{Key: r.Key, First: int(first), Line: r.Line})
 	}
 }

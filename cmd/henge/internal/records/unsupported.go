@@ -35,6 +35,7 @@ var base64Exports = []struct {
 // base64Exports), because importing it unchanged would store the value still encoded in base64.
 func rejectBase64Export(object []byte) error {
 	for _, e := range base64Exports {
+		// Spare most records the cost of decoding.
 		if !bytes.Contains(object, []byte(`"`+e.fields[1]+`"`)) {
 			continue
 		}
@@ -42,6 +43,7 @@ func rejectBase64Export(object []byte) error {
 		if err := json.Unmarshal(object, &fields); err != nil {
 			return err
 		}
+
 		if v := fields["value"]; v != nil && json.Unmarshal(v, new([]byte)) != nil {
 			continue // the value is not base64, so this is not such a dump
 		}

@@ -49,15 +49,18 @@ func Verify(ctx context.Context, l *Ledger, nodes []Getter, r VerifyOptions) (Ve
 		readers errgroup.Group
 	)
 	readers.SetLimit(max(1, r.Concurrency))
+
 	for i, key := range l.Keys() {
 		if ctx.Err() != nil {
 			break
 		}
 		readers.Go(func() error {
 			err := r.verifyKey(ctx, l, nodes, i, key)
+
 			mu.Lock()
 			defer mu.Unlock()
-			if result.Checked++; errors.Is(err, errValueMismatch) || errors.Is(err, request.ErrNotFound) {
+			result.Checked++
+			if errors.Is(err, errValueMismatch) || errors.Is(err, request.ErrNotFound) {
 				result.Missing++
 			} else if err != nil {
 				result.Unread++
@@ -68,6 +71,7 @@ func Verify(ctx context.Context, l *Ledger, nodes []Getter, r VerifyOptions) (Ve
 			return nil
 		})
 	}
+
 	_ = readers.Wait() // failed reads are in result
 	return result, context.Cause(ctx)
 }
@@ -87,6 +91,7 @@ func (r VerifyOptions) verifyKey(ctx context.Context, l *Ledger, nodes []Getter,
 		case !exit.OfRead(err).IsTransient(), time.Since(begun)+backoff > r.RetryTimeout:
 			return err
 		}
+
 		if err := clock.Sleep(ctx, clock.System{}, backoff); err != nil {
 			return err
 		}
