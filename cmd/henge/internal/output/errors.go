@@ -65,6 +65,7 @@ func ExplainQuorum(verb string, quorum *request.QuorumError, err error) error {
 			text += fmt.Sprintf("only %d did; ", quorum.Got)
 		}
 	}
+
 	down, others := classifyReplicas(quorum.Replicas)
 	reasons := others
 	if down != nil {
@@ -99,6 +100,8 @@ func classifyReplicas(replicas []request.ReplicaResult) (down, others []string) 
 		case request.ResultOK, request.ResultSame:
 		}
 	}
+
+	// Results are in the order of the key's preference list, which means nothing to the reader.
 	slices.Sort(down)
 	slices.Sort(late)
 	if late != nil {
@@ -124,6 +127,7 @@ func quorumRemedy(verb string, need, down int) string {
 	default:
 		start = fmt.Sprintf("Start %d of them", n)
 	}
+
 	switch {
 	case need < 2:
 		return start + "."

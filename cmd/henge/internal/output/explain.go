@@ -194,13 +194,18 @@ func (t *versionTable) add(siblings []request.SiblingState) string {
 // the key instead of node IDs, dots and digests.
 func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sibling) error {
 	versions := versionTable{rows: [][]string{{"VERSION", "MODIFIED", "CONTENT"}}, labels: map[string]string{}}
-	nodes, notes := [][]string{{"NAME", "ZONE", "ROLE", "HEALTH", "STORES"}}, []string(nil)
+	nodes := [][]string{{"NAME", "ZONE", "ROLE", "HEALTH", "STORES"}}
+	var notes []string
+
+	// Describe the nodes first, because that numbers the versions to which the other parts refer.
 	for _, n := range e.Preference {
 		stores := "-"
 		if i := slices.IndexFunc(e.Replicas, func(r request.ReplicaState) bool { return r.Node == n.Node }); i >= 0 {
 			r := e.Replicas[i]
-			if stores = versions.add(r.Siblings); r.Result != request.ResultOK && r.Result != request.ResultSame {
-				stores, notes = "unknown", append(notes, strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", n.Name, r.Result, shortReason(r.Detail)), ": "))
+			stores = versions.add(r.Siblings)
+			if r.Result != request.ResultOK && r.Result != request.ResultSame {
+				stores = "unknown"
+				notes = append(notes, strings.TrimSuffix(fmt.Sprintf("%s: %s: %s", n.Name, r.Result, shortReason(r.Detail)), ": "))
 			}
 			if r.Hint != nil {
 				notes = append(notes, n.Name+": hint "+describeHint(e, r.Hint))
@@ -209,11 +214,13 @@ func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sib
 				stores = strings.TrimPrefix(stores+"; ", "nothing; ") + versions.add(r.Hint.Siblings) + " in a hint"
 			}
 		}
+
 		if change := roleChange(e, n); change != "" {
 			notes = append(notes, n.Name+": "+change)
 		}
 		nodes = append(nodes, []string{n.Name, orDash(n.Zone), string(n.Role), n.Health, stores})
 	}
+
 	lines := wrapLines(explanationHeader(e))
 	for _, s := range values {
 		lines = append(lines, strings.TrimSpace("value "+versions.labels[s.ID])+": "+previewValue(s.Data, explanationWidth))
@@ -221,6 +228,7 @@ func CompactExplanation(w io.Writer, e request.Explanation, values []request.Sib
 	if len(versions.rows) > 1 {
 		lines = append(append(lines, ""), Align(versions.rows)...)
 	}
+
 	reads := readTable(e, func(dot string) string { return cmp.Or(versions.labels[dot], dot) })
 	return Lines(w, slices.Concat(
 		clipLines(lines), []string{"", "preference list:"}, paintStates(w, clipLines(Align(nodes)), "HEALTH"), clipLines(wrapLines(notes)),

@@ -23,12 +23,14 @@ func Layout(w io.Writer, l request.Layout) error {
 			}
 		}
 	}
+
 	rows := [][]string{{"NAME", "UP", "PARTITIONS", "HTTP", "ID"}}
 	for i, n := range l.Nodes {
 		rows = append(rows, []string{n.Name, yesNo(n.Up), fmt.Sprint(partitions[i]), orDash(n.HTTP), n.ID.String()})
 	}
 	lines := []string{fmt.Sprintf("cluster state %s, %d partitions", formatStateName(l.Document), l.Partitions), ""}
 	lines = append(lines, paintStates(w, Align(rows), "UP")...)
+
 	switch {
 	case l.Change != nil:
 		lines = append(lines, "", "layout change in progress since cluster state version "+fmt.Sprint(l.Change.Applied)+":")
@@ -125,6 +127,7 @@ func sizeOrUnknown(n int64) string {
 // changeLines describes a layout change: its progress per node, what it is waiting for, and which nodes must stay up.
 func changeLines(c *request.ChangeStatus) []string {
 	lines := append([]string{"", ChangeText(c)}, c.Waiting...)
+
 	rows := [][]string{{"NAME", "DONE", "TOTAL", "RECEIVED", "EXPECTED", "SENT", "RATE", "ETA", ""}}
 	for _, n := range c.Nodes {
 		received, expected := "-", "-"
@@ -139,6 +142,7 @@ func changeLines(c *request.ChangeStatus) []string {
 	if len(c.Nodes) > 0 {
 		lines = append(append(lines, ""), Align(rows)...)
 	}
+
 	var stay []string
 	for _, n := range c.Nodes {
 		if n.Going == ring.Leaves {
@@ -171,6 +175,8 @@ func NodeText(n request.ChangeNode) string {
 	if n.Silent {
 		return "unresponsive"
 	}
+
+	// Omit the figures that are zero or not known yet.
 	parts := []string{fmt.Sprintf("%d of %d partitions", n.Done, n.Partitions)}
 	if n.Moved > 0 || n.Bytes > 0 {
 		text := request.Size(n.Moved).String()

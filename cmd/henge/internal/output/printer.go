@@ -114,14 +114,17 @@ var unbreakable = regexp.MustCompile(`\(?henge [a-z].*?(?:[,;:)]+(?:\s|$)|$)|\S+
 
 // wrapText wraps text to terminalWidth and indents the continuation lines.
 func wrapText(text string) string {
+	// A command counts as one word, unless it is too long for any line.
 	var words []string
 	for _, part := range unbreakable.FindAllString(text, -1) {
-		if part = strings.TrimSpace(part); utf8.RuneCountInString(part) > terminalWidth-2 {
+		part = strings.TrimSpace(part)
+		if utf8.RuneCountInString(part) > terminalWidth-2 {
 			words = append(words, strings.Fields(part)...)
 		} else {
 			words = append(words, part)
 		}
 	}
+
 	var b strings.Builder
 	at := 0
 	for _, word := range words {

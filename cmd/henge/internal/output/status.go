@@ -71,6 +71,7 @@ func (s *Status) memberTable() [][]string {
 	members := slices.SortedStableFunc(slices.Values(s.Views[0].Status.Members), func(a, b request.MemberStatus) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})
+
 	varies := func(field func(request.MemberStatus) any) bool {
 		return slices.ContainsFunc(members, func(m request.MemberStatus) bool { return field(m) != field(members[0]) })
 	}
@@ -88,6 +89,7 @@ func (s *Status) memberTable() [][]string {
 		{"PARTITIONS", true, func(m request.MemberStatus) string { return fmt.Sprint(m.Partitions) }},
 		{"ID", s.duplicateNameNotes() != nil, func(m request.MemberStatus) string { return m.ID.String() }},
 	}
+
 	rows := make([][]string, 1+len(members))
 	for _, c := range columns {
 		if !c.shown {
@@ -105,6 +107,8 @@ func (s *Status) memberTable() [][]string {
 func (s *Status) memberState(m request.MemberStatus) string {
 	i := slices.IndexFunc(s.Views, func(v View) bool { return v.ID == m.ID && v.Status != nil })
 	gray := slices.IndexFunc(s.Degraded, func(d request.Degraded) bool { return d.Node == m.ID && d.Condition != request.ConditionLongLink })
+
+	// The first state that applies is the most specific one.
 	switch {
 	case gray >= 0:
 		return "up, " + string(s.Degraded[gray].Condition)
@@ -206,12 +210,15 @@ func (s Status) WriteDeletes(w io.Writer) error {
 			notes = append(notes, fmt.Sprintf("no response from %s: %s", v.Name, v.Error))
 			continue
 		}
+
 		d := v.Status.Deletes
 		oldest := "-"
 		if d.Oldest > 0 {
 			oldest = d.Oldest.Round(time.Second).String()
 		}
 		rows = append(rows, []string{v.Name, fmt.Sprint(d.Keys), oldest, fmt.Sprint(d.Wide), fmt.Sprint(d.Reaped), fmt.Sprint(d.Narrowed)})
+
+		// Explain below the table why space may not have been freed.
 		if d.ReclaimableBytes+d.ExpiredBytes >= 1<<20 { // smaller amounts are always present, and need no action
 			notes = append(notes, fmt.Sprintf("%s has about %s waiting to be reclaimed, and keeps %s of expired values",
 				v.Name, request.Size(d.ReclaimableBytes), request.Size(d.ExpiredBytes)))
@@ -223,6 +230,7 @@ func (s Status) WriteDeletes(w io.Writer) error {
 			notes = append(notes, fmt.Sprintf("garbage collection is blocked on %s: %s", v.Name, strings.Join(d.Waiting, "; ")))
 		}
 	}
+
 	lines := Align(rows)
 	if notes != nil {
 		lines = append(lines, "")

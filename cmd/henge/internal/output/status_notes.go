@@ -92,6 +92,7 @@ func (s *Status) hintNotes() []string {
 		if h.Count == 0 {
 			continue
 		}
+
 		var pending []string
 		for _, t := range h.Targets {
 			pending = append(pending, fmt.Sprintf("%d for %s", t.Count, cmp.Or(t.Name, t.Node.String())))
@@ -99,6 +100,8 @@ func (s *Status) hintNotes() []string {
 		lines = append(lines, fmt.Sprintf("hints: pending on %s: %s, oldest %s",
 			v.Name, humanize.List(pending), h.Oldest.Round(time.Second)))
 	}
+
+	// "None" is claimed only if every node has responded.
 	if lines == nil && unresponsive == nil {
 		return []string{"hints: none pending"}
 	}
@@ -183,6 +186,7 @@ func (s *Status) problemNotes() []string {
 	for _, m := range first.Members {
 		health[m.ID] = m
 	}
+
 	for _, v := range s.sortedViews() {
 		switch m := health[v.ID]; {
 		case v.Error == "":
@@ -194,6 +198,7 @@ func (s *Status) problemNotes() []string {
 			lines = append(lines, fmt.Sprintf("%s is %s: %s", v.Name, m.Health, shortReason(m.Reason)))
 		}
 	}
+
 	waiting := s.groupedNotes("not ready", func(v *request.Status) []string { return []string{diagnosis.NotReadyReason(v.Waiting)} })
 	if first.Document.IsZero() || first.Expelled {
 		waiting = nil // the diagnosis or an alarm already says why the node is not ready
