@@ -99,7 +99,7 @@ func (m *model) explain(k *keyHistory, read *operation) map[*operation]bool {
 		}
 
 		isDropped := slices.ContainsFunc(k.drops, func(d *operation) bool { return w.began <= d.ended && d.began <= read.ended })
-		isInvisible := w.f == history.Delete || isDropped || m.earliestExpiry(k, w) <= max(read.ended, read.asOf)
+		isInvisible := w.f == history.Delete || isDropped || m.mayHaveExpired(k, w, read)
 		if hasID(read.shown, w.id) || isInvisible {
 			explained[w] = true
 			queue = append(queue, w)
@@ -241,24 +241,35 @@ func (m *model) expirySources(k *keyHistory, put *operation) []*operation {
 	return sources
 }
 
-// earliestExpiry returns the first true time at which a put's value may be invisible.
-func (m *model) earliestExpiry(k *keyHistory, put *operation) time.Duration {
-	if put.earliestExpiry != 0 || put.f != history.Put {
-		return put.earliestExpiry
+// mayHaveExpired reports whether a put's value may have expired for a read.
+func (m *model) mayHaveExpired(k *keyHistory, put, read *operation) bool {
+	// A backup lacks the renewals that followed it.
+	if read.asOf != 0 {
+		return m.earliestExpiry(k, put, read.began) <= read.asOf
 	}
 
-	put.earliestExpiry = never
+	if put.earliestExpiry == 0 {
+		put.earliestExpiry = m.earliestExpiry(k, put, never)
+	}
+	return put.earliestExpiry <= read.ended
+}
+
+// earliestExpiry returns the first true time at which a put's value may be invisible. Only renewals that ended before
+// the given time can postpone that.
+func (m *model) earliestExpiry(k *keyHistory, put *operation, before time.Duration) time.Duration {
+	first := never
 	for _, source := range m.expirySources(k, put) {
 		earliest, _ := m.expiryRange(source)
 		earliest -= m.clockError(earliest + m.maxClockOffset)
+
 		isExtended := slices.ContainsFunc(k.renewals, func(r *operation) bool {
-			return m.overrides(r, source) && r.ended < earliest && put.isStrong && put.ended < r.began
+			return m.overrides(r, source) && mustSee(r, put) && r.ended < min(earliest, before)
 		})
 		if !isExtended {
-			put.earliestExpiry = min(put.earliestExpiry, earliest)
+			first = min(first, earliest)
 		}
 	}
-	return put.earliestExpiry
+	return first
 }
 
 // overrides reports whether a renewal has certainly replaced the expiry that an earlier operation set.

@@ -3,6 +3,7 @@ package combined
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/checker"
@@ -15,28 +16,35 @@ type document struct {
 	Elements []string `json:"elements"`
 }
 
+const maxUpdateAttempts = 8
+
 // editDocument sends an update. Every third one also removes an element that it has read.
 func editDocument(c *session) {
 	c.bucket = documentBucket
 	var removes string
+	var options henge.WriteOptions
 	if c.r.IntN(3) == 0 {
-		if _, ok := c.readAndThink(); ok && len(c.last.shown) > 0 {
+		if value, ok := c.readAndThink(); ok && len(c.last.shown) > 0 {
 			removes = pick(c.r, c.last.shown...).id
+			options.Context = pick(c.r, "", value.Context)
 		}
 	}
 
 	o := c.start(history.Update, c.key)
 	edits := []henge.Edit{henge.Inc("count", 1), henge.Add("elements", o.id)}
-	if o.removes = removes; removes != "" {
+	options.OpID = o.id
+	if removes != "" {
+		o.removes, o.hasContext = removes, options.Context != ""
 		edits = append(edits, henge.Remove("elements", removes))
 		o.seen = []version{{id: removes}}
 	}
 
-	// Retry on other nodes with the same idempotency key, under which the update must count once.
-	for attempt, mayBeStored := 0, false; attempt < 4 && !o.isOK(); attempt++ {
+	// Retry on other nodes with the same idempotency key, under which the update must count once. Few outcomes then
+	// remain unknown, so the checker's bounds on the counter are tight.
+	for attempt, mayBeStored := 0, false; attempt < maxUpdateAttempts; attempt++ {
 		var receipt henge.Receipt
 		err := c.call(func(n *henge.Node) (err error) {
-			receipt, err = n.Bucket(c.bucket).MergeWith(c.ctx, c.key, c.writeOptions(henge.WriteOptions{OpID: o.id}), edits...)
+			receipt, err = n.Bucket(c.bucket).MergeWith(c.ctx, c.key, c.writeOptions(options), edits...)
 			return err
 		})
 		c.finishWrite(o, receipt, err)
@@ -46,6 +54,11 @@ func editDocument(c *session) {
 			o.outcome = history.Info
 		}
 		mayBeStored = o.mayHaveEffect()
+		if o.isOK() || !mayBeStored {
+			return
+		}
+
+		time.Sleep(between(c.r, 0, time.Duration(attempt+1)*time.Second))
 		c.node = c.drawNode(c.r)
 	}
 }
@@ -86,7 +99,7 @@ func checkElement(result *checker.Result, k *keyHistory, read, add *operation) {
 			continue
 		}
 		mayBeRemoved = mayBeRemoved || o.mayHaveEffect()
-		if isShown && mustSee(o, add) && mustSee(read, o) {
+		if isShown && (o.hasContext || mustSee(o, add)) && mustSee(read, o) {
 			report(result, fmt.Sprintf("%v returned an element that %v had removed", read, o), add, o, read)
 		}
 	}

@@ -28,6 +28,35 @@ func TestSimulation_Combined(t *testing.T) {
 	seeds.Over(t, 0, 3, func(t *testing.T, seed uint64) { checkSeed(t, seed, nil) })
 }
 
+// Documents are updated through all nodes, with retries, during faults, layout changes and garbage collection.
+func TestSimulation_Documents(t *testing.T) {
+	must.SkipIfShort(t)
+	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("documents")) })
+}
+
+// Puts are sent just after network partitions that strike during layout changes, and must succeed on any side with
+// enough nodes.
+func TestSimulation_Partitions(t *testing.T) {
+	must.SkipIfShort(t)
+	forced := only("puts")
+	for _, f := range faultKinds() {
+		forced[f.name] = f.isChange || f.name == "split"
+	}
+	for _, trait := range []string{withStrict, withWeakQuorums, withLateChange, withLargeValues} {
+		forced[trait] = false
+	}
+	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
+}
+
+// only returns the preset with just one feature.
+func only(name string) preset {
+	forced := make(preset)
+	for _, f := range features() {
+		forced[f.name] = f.name == name
+	}
+	return forced
+}
+
 func checkSeed(t *testing.T, seed uint64, forced preset) {
 	t.Helper()
 	c := drawConfig(seed, forced)

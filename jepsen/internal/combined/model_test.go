@@ -309,7 +309,7 @@ func (m *model) checkProgress(result *checker.Result) {
 	for _, o := range m.ops {
 		result.Stats[o.feature+" "+string(o.outcome)]++
 	}
-	if !slices.ContainsFunc(m.ops, func(o *operation) bool { return o.f == history.Put && o.isOK() }) {
-		result.Valid, result.Reason = checker.Unknown, "no put succeeded"
+	if !slices.ContainsFunc(m.ops, func(o *operation) bool { return (o.f == history.Put || o.f == history.Update) && o.isOK() }) {
+		result.Valid, result.Reason = checker.Unknown, "no write succeeded"
 	}
 }

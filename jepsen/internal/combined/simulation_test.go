@@ -282,6 +282,12 @@ func (s *simulation) applyPlan() error {
 		if err := s.lab.Do(s.ctx, step); err != nil {
 			return fmt.Errorf("%v: %w", step, err)
 		}
+		if step.Do == lab.FaultSplit {
+			// No node has noticed the partition yet, so these puts must find the live nodes within their timeout.
+			for range 8 {
+				s.startAction(r, feature{name: "puts", act: putBlindly}, s.drawNode(r), s.drawBucket(r), s.drawKey(r))
+			}
+		}
 		if isLayoutChange(step) || step.Do == lab.FaultWipe {
 			s.tasks.Go(func() { s.trackChange(step) })
 		}
