@@ -76,7 +76,8 @@ func possiblePairs() (pairs [][2]string) {
 	for i, a := range names {
 		for _, b := range slices.Concat(names[max(i+1, replicationFactors):], faults) {
 			losesOnlyCopy := a == "N=1" && slices.Contains([]string{"wipe", "restore", "expulsion"}, b)
-			if !losesOnlyCopy {
+			wouldHang := a == withLargeValues && b == "slowdisk" // see planner.slowDisk
+			if !losesOnlyCopy && !wouldHang {
 				pairs = append(pairs, [2]string{a, b})
 			}
 		}

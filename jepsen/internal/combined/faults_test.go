@@ -225,7 +225,13 @@ func (p *planner) stall(in incident) {
 	p.add(in.from, lab.Step{Do: lab.FaultStall, Node: in.victim, Delay: min(in.to-in.from, 5*time.Second)})
 }
 
+// slowDisk is not combined with large values. Those rotate the WAL while other writers wait for a mutex in Pebble, during
+// which virtual time cannot pass, so a delayed fsync would hang the simulation.
 func (p *planner) slowDisk(in incident) {
+	if p.enabled[withLargeValues] {
+		return
+	}
+
 	slow := lab.Step{Do: lab.FaultSlowDisk, Node: in.victim, Delay: pick(p.r, 20*time.Millisecond, 200*time.Millisecond, maxSyncDelay)}
 	p.during(in, slow, lab.Step{Do: lab.FaultSlowDisk, Node: in.victim})
 }
