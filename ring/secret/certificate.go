@@ -132,6 +132,7 @@ func (g *Guard) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error
 	machine, _ := os.Hostname() // if it is unknown, the certificate has only the other names
 	cacheKey := dialed + " " + machineAlias(hello.ServerName, machine)
 
+	// The cache belongs to the current state, so Renew discards it with the old key.
 	h := g.state.Load()
 	h.mu.Lock()
 	defer h.mu.Unlock()

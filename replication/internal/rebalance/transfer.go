@@ -183,6 +183,7 @@ func (rb *Rebalancer) scanDigests(j transferJob, segments *streaming.Segments, v
 		if err != nil || len(page.Rows) == 0 {
 			return err
 		}
+
 		after = page.Rows[len(page.Rows)-1].Key
 		more = page.More
 		if err := visit(page.Rows); err != nil {
