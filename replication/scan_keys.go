@@ -116,7 +116,8 @@ func (k *keyOrder) hasMore() bool { return !k.exhausted }
 func (k *keyOrder) locate() (err error) {
 	state := k.scanner.peers.ClusterState()
 	k.placement = placement{state: state}
-	if k.bucket, err = lookupBucket(state, k.bucket.Name, k.bucket.Generation); err != nil {
+	k.bucket, err = lookupBucket(state, k.bucket.Name, k.bucket.Generation)
+	if err != nil {
 		return err
 	}
 	if k.isRange() {
@@ -139,6 +140,8 @@ func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 		}
 		return nil, errUseRingOrder
 	}
+
+	// Start with a small page, unless the limit says how many keys the caller wants.
 	if k.pageSize == 0 {
 		k.pageSize = firstPageKeys
 		if k.remaining > 0 {
@@ -148,14 +151,17 @@ func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 	if k.scanner.gate.bulk.isThrottling(ctx) {
 		k.pageSize = min(k.pageSize, bulkPageKeys)
 	}
+
 	k.pages = nil
+	// Repeat the read for as long as a node that the page needs is building its key index.
 	for waited := false; ; waited = true {
 		_, err := withRetries(ctx, k.scanner.locator, &k.requestState, k.locate, func() (struct{}, error) { return struct{}{}, k.fetchPages(ctx) })
 		switch {
 		case err == nil:
 			k.pageSize = min(2*k.pageSize, maxPageKeys)
 			rows := k.mergePages()
-			if canSwitch && !k.exhausted && k.options.Limit == 0 && k.options.Prefix == "" && k.scanner.replica.PrefersRingOrder(ctx, k.bucket.Name) {
+			isUnrestricted := k.options.Limit == 0 && k.options.Prefix == ""
+			if canSwitch && isUnrestricted && !k.exhausted && k.scanner.replica.PrefersRingOrder(ctx, k.bucket.Name) {
 				return nil, errUseRingOrder
 			}
 			return rows, nil
@@ -181,6 +187,8 @@ func (k *keyOrder) mergePages() []message.Row {
 			end = e
 		}
 	}
+
+	// Use a node's row only if its response counts for the row's partition.
 	var rows []message.Row
 	for _, np := range k.pages {
 		for _, row := range np.page.Rows {
@@ -189,7 +197,10 @@ func (k *keyOrder) mergePages() []message.Row {
 			}
 		}
 	}
-	k.after, k.exhausted, k.pages = end, end == nil, nil
+
+	k.after = end
+	k.exhausted = end == nil
+	k.pages = nil
 	return joinRows(rows, func(a, b message.ScanPosition) int { return k.compareKeys(a.Key, b.Key) })
 }
 
@@ -206,16 +217,22 @@ func (k *keyOrder) fetchPages(ctx context.Context) error {
 	}, round: round{
 		dispatcher: sc.dispatcher, ctx: ctx, method: message.MethodKeyScan, class: rpc.Bulk, deadline: sc.clock.Now().Add(k.params.timeout), placement: &k.placement,
 	}}
+
+	// A small page without values is latency-sensitive, and too small to delay other calls.
 	if k.pageSize <= firstPageKeys && !k.options.Values {
 		s.class = rpc.Small
 	}
+
 	var err error
-	if s.cover, err = k.newCover(); err != nil {
+	s.cover, err = k.newCover()
+	if err != nil {
 		return err
 	}
-	k.indexBuilding, s.handler = false, s
+	k.indexBuilding = false
+	s.handler = s
 	s.prepare()
 	defer s.timer.stop()
+
 	err = s.run(ctx)
 	cancelCalls(s.calls, context.Canceled)
 	if err == nil {
@@ -231,13 +248,17 @@ func (k *keyOrder) fetchPages(ctx context.Context) error {
 // newCover returns a tracker that counts, for each partition, how many of the R required replicas have returned the
 // current page. Responses from earlier attempts at this page are counted if they are still valid.
 func (k *keyOrder) newCover() (*quorum.Cover, error) {
-	state, sc := k.placement.state, k.scanner
-	needs, errs := map[int]int{}, error(nil) // needs caches the read quorum R for each replica count
+	state := k.placement.state
+	sc := k.scanner
+	needs := map[int]int{} // caches the read quorum R for each replica count
+	var errs error
+
 	cover := quorum.NewCover(state.Partitions, func(p ring.Partition) (int, []ring.NodeID) {
 		replicas := state.Entry(p).Serving
 		if _, known := needs[len(replicas)]; !known {
 			params, err := k.resolveParams(state, len(replicas))
-			needs[len(replicas)], errs = params.quorum, errors.Join(errs, err)
+			needs[len(replicas)] = params.quorum
+			errs = errors.Join(errs, err)
 		}
 		need := needs[len(replicas)]
 		if sc.peers.IsQuarantined(p) {
@@ -245,6 +266,9 @@ func (k *keyOrder) newCover() (*quorum.Cover, error) {
 		}
 		return need, replicas
 	})
+
+	// An earlier response no longer counts for a partition that has moved since, or whose local copy has been
+	// quarantined.
 	for i := range k.pages {
 		np := &k.pages[i]
 		for p := range np.partitions.All() {
@@ -300,6 +324,8 @@ func (s *keyPageRound) run(ctx context.Context) error {
 			s.markUnfinished(err)
 			return err
 		}
+
+		// Send every request that is due before waiting for replies.
 		if s.cover.NeedsMoreNodes() {
 			if part := s.cover.Next(s.candidateNodes()...); part != nil {
 				s.parts = append(s.parts, &keyPageCall{Assignment: part, hedgeAt: s.dispatcher.clock.Now().Add(s.order.scanner.hedging.StartRead())})
@@ -307,12 +333,14 @@ func (s *keyPageRound) run(ctx context.Context) error {
 				continue
 			}
 		}
+
 		if reply, ok := s.inbox.nextReply(1); ok {
 			if err := s.processPage(ctx, reply); err != nil {
 				return err
 			}
 			continue
 		}
+
 		if !slices.ContainsFunc(s.calls, func(call *replicaCall) bool { return call.State == quorum.Pending }) {
 			return request.ErrQuorum
 		}
@@ -324,7 +352,8 @@ func (s *keyPageRound) run(ctx context.Context) error {
 // candidateNodes returns the nodes from which a scan page can be read, in tiers of decreasing preference: this node,
 // live nodes, live but slow nodes, and nodes that were marked down only for a timeout.
 func (s *keyPageRound) candidateNodes() [][]ring.NodeID {
-	p, now := s.dispatcher.peers, s.dispatcher.clock.Now()
+	p := s.dispatcher.peers
+	now := s.dispatcher.clock.Now()
 	var up, slow, timedOut []ring.NodeID
 	for _, m := range s.placement.state.Members {
 		switch {
@@ -341,11 +370,12 @@ func (s *keyPageRound) candidateNodes() [][]ring.NodeID {
 	return [][]ring.NodeID{{s.dispatcher.self}, up, slow, timedOut}
 }
 
-// keysRequest returns the scan request for a set of partitions. For each it includes our GC epoch, the number of the
-// latest tombstone garbage collection. The receiver skips any partition for which it has a different epoch.
+// keysRequest returns the scan request for a set of partitions, with our GC epoch for each. The receiver skips any
+// partition for which it has a different epoch.
 func (s *keyPageRound) keysRequest(partitions ring.PartitionSet) message.KeyScanRequest {
 	spec := s.spec
-	spec.Partitions, spec.Epochs = partitions, make([]byte, 0, 4*partitions.Len())
+	spec.Partitions = partitions
+	spec.Epochs = make([]byte, 0, 4*partitions.Len())
 	for p := range partitions.All() {
 		mark := message.EpochDigestOf(s.dispatcher.peers.Epochs(p))
 		spec.Epochs = append(spec.Epochs, mark[:]...)
@@ -376,7 +406,9 @@ func (s *keyPageRound) handleResponse(call *replicaCall, body []byte) (err error
 
 // serveLocal reads the local page on a new goroutine, so that the round can process other responses in the meantime.
 func (s *keyPageRound) serveLocal(tag int) {
-	part, sc, stateVersion := s.parts[tag], s.order.scanner, s.placement.state.Version
+	part := s.parts[tag]
+	sc := s.order.scanner
+	stateVersion := s.placement.state.Version
 	spec := s.keysRequest(part.Partitions)
 	sc.lifecycle.Go(func() {
 		page, err := sc.replica.ScanKeysLocal(s.ctx, spec, stateVersion)
@@ -390,7 +422,8 @@ func (s *keyPageRound) reportUnresponsive(call *replicaCall) { s.dispatcher.heal
 
 // processPage records a node's response. It returns errStaleLayout if the layout has changed.
 func (s *keyPageRound) processPage(ctx context.Context, reply rpc.Reply) error {
-	call, part := s.calls[reply.Tag], s.parts[reply.Tag]
+	call := s.calls[reply.Tag]
+	part := s.parts[reply.Tag]
 	s.processReply(reply)
 	switch call.State {
 	case quorum.Failed:
@@ -404,6 +437,8 @@ func (s *keyPageRound) processPage(ctx context.Context, reply rpc.Reply) error {
 	default:
 		return nil // the request was resent to the node, so wait for its new reply
 	}
+
+	// The response counts for all requested partitions, except those that the node had to leave out.
 	page := &part.page
 	except := page.Stale.With(page.EpochMismatch).With(page.Unreadable)
 	s.cover.RecordResponse(part.Assignment, except)
@@ -418,13 +453,13 @@ func (s *keyPageRound) processPage(ctx context.Context, reply rpc.Reply) error {
 	return nil
 }
 
-// reconcileEpochs handles a node that left some partitions out of its page because its GC epochs, which number the
-// tombstone garbage collections, differed from ours. It synchronizes the epochs with that node, so that the scan can
-// request those partitions again. If that reveals that our own disk was rolled back, the other nodes' responses still
-// count.
+// reconcileEpochs handles a node that left some partitions out of its page because its GC epochs differed from ours. It
+// synchronizes the epochs with that node, so that the scan can request those partitions again. If that reveals that our
+// own disk was rolled back, the other nodes' responses still count.
 func (s *keyPageRound) reconcileEpochs(ctx context.Context, with *keyPageCall) {
 	mismatched := with.page.EpochMismatch
-	if s.epochMismatches += mismatched.Len(); s.epochMismatches > maxStaleRetries*s.placement.state.Partitions {
+	s.epochMismatches += mismatched.Len()
+	if s.epochMismatches > maxStaleRetries*s.placement.state.Partitions {
 		return // too many GC epoch mismatches, so do not request the omitted partitions from this node again
 	}
 	for p := range with.Partitions.All() {
@@ -450,6 +485,7 @@ func (s *keyPageRound) awaitPage(ctx context.Context) {
 		}
 	}
 	s.timer.fireBy(end.By)
+
 	select {
 	case <-s.inbox.wake:
 	case <-s.timer.fired:
@@ -477,7 +513,8 @@ func (s *keyPageRound) hedgeSlowNodes() {
 			continue
 		}
 		s.cover.MarkUnresponsive(part.Assignment)
-		if s.dispatcher.counters.Hedges.Add(1); isUnresponsive {
+		s.dispatcher.counters.Hedges.Add(1)
+		if isUnresponsive {
 			s.reportUnresponsive(call)
 		}
 	}
@@ -490,6 +527,8 @@ func (s *keyPageRound) coverageError(cause error) error {
 	p, missing := s.cover.FirstUnmet()
 	_, last := p.Range(s.placement.state.Partitions)
 	k.placement = s.dispatcher.locator.placementFor(s.placement.state, last)
+
+	// Reduce the round's calls to those that concern this partition, so that the error reads like that of a single key.
 	var calls []*replicaCall
 	for _, np := range k.pages {
 		if np.partitions.Has(p) {
@@ -503,11 +542,14 @@ func (s *keyPageRound) coverageError(cause error) error {
 			continue
 		}
 		if call.State == quorum.OK { // the node responded, but skipped this partition
-			call.State, call.result = quorum.Failed, request.ResultRefused
+			call.State = quorum.Failed
+			call.result = request.ResultRefused
 		}
 		calls = append(calls, call)
 	}
-	s.calls, s.plan.Calls = calls, nil
+
+	s.calls = calls
+	s.plan.Calls = nil
 	for _, call := range calls {
 		s.plan.Calls = append(s.plan.Calls, &call.Call)
 	}
@@ -544,6 +586,7 @@ func (o *keyOrderSupport) allSupport(ctx context.Context, sc *scanner, state *ri
 		}
 	}
 	o.mu.Unlock()
+
 	if !ordered || len(unknown) == 0 {
 		return ordered
 	}
@@ -559,6 +602,7 @@ func (o *keyOrderSupport) probePeers(ctx context.Context, sc *scanner, targets [
 	if err != nil {
 		return false
 	}
+
 	errs := make([]error, len(targets))
 	var wg sync.WaitGroup
 	for i, peer := range targets {
@@ -567,6 +611,8 @@ func (o *keyOrderSupport) probePeers(ctx context.Context, sc *scanner, targets [
 		})
 	}
 	wg.Wait()
+
+	// Any response proves support, except the error for an unknown method.
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	all := true

@@ -125,17 +125,25 @@ func (h metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {
 	if t == nil {
 		return 0
 	}
+
 	var name [128]byte
 	var stack metaBuf
 	key := appendMetaCacheKey(name[:0], t, k)
+
+	// A metadata entry has the size after the digest. A size hint has it after the hint's expiry.
 	raw, hit := h.cache.Get(stack[:0], key)
 	if hit {
 		raw = raw[len(causal.Digest{}):]
-	} else if raw, hit = h.cache.Get(stack[:0], sizeHintKey(key)); hit {
-		until, n := binary.Uvarint(raw)
-		if raw = raw[n:]; until < uint64(h.now().Unix()) {
+	} else {
+		raw, hit = h.cache.Get(stack[:0], sizeHintKey(key))
+		if !hit {
 			return 0
 		}
+		until, n := binary.Uvarint(raw)
+		if until < uint64(h.now().Unix()) {
+			return 0
+		}
+		raw = raw[n:]
 	}
 	size, _ := binary.Uvarint(raw)
 	return int64(min(size, math.MaxInt64))

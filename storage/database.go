@@ -113,12 +113,15 @@ func (d *database) getLikelyAbsentUpTo(key []byte, limit int64) (raw []byte, ove
 			return nil, 0, err
 		}
 	}
+
 	hits := d.bloom.counterFor(key)
 	if d.bloom.tooLarge.Load() || hits.balance.Load() > 0 {
 		raw, oversize, err = d.getUpTo(key, limit)
 		hits.record(raw != nil || oversize > 0)
 		return raw, oversize, err
 	}
+
+	// Unlike Get, an iterator can use the Bloom filters of the last level.
 	it, err := d.pebble.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
 		return nil, 0, errors.Join(err, d.fault.Err())
@@ -126,7 +129,8 @@ func (d *database) getLikelyAbsentUpTo(key []byte, limit int64) (raw []byte, ove
 	found := it.SeekPrefixGE(key) // with the default comparer, the prefix is the whole key
 	if found {
 		var value []byte
-		if value, err = it.ValueAndErr(); int64(len(value)) > limit {
+		value, err = it.ValueAndErr()
+		if int64(len(value)) > limit {
 			oversize = int64(len(value))
 		} else {
 			raw = cloneValue(value)
@@ -137,6 +141,7 @@ func (d *database) getLikelyAbsentUpTo(key []byte, limit int64) (raw []byte, ove
 		// Get can succeed if only an older level is corrupt.
 		return d.getUpTo(key, limit)
 	}
+
 	hits.record(found)
 	if !found {
 		return nil, 0, d.fault.Err()
@@ -241,10 +246,14 @@ func (d *database) walkIter(ctx context.Context, it *pebble.Iterator, start, ste
 		var value []byte
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
-		} else if value, err = it.ValueAndErr(); err == nil {
-			err = fn(it.Key(), value)
+		} else {
+			value, err = it.ValueAndErr()
+			if err == nil {
+				err = fn(it.Key(), value)
+			}
 		}
 	}
+
 	if errors.Is(err, errStopIteration) {
 		err = nil
 	}

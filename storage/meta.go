@@ -62,7 +62,8 @@ func (m *Meta) putAll(ctx context.Context, b *pebble.Batch, values map[string][]
 	}
 	applied := func() {
 		for name, value := range values {
-			if m.byName[name] = value; value == nil {
+			m.byName[name] = value
+			if value == nil {
 				delete(m.byName, name)
 			}
 		}

@@ -57,6 +57,8 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 	if err := s.engine.enter(); err != nil {
 		return Stats{}, err
 	}
+
+	// Collect on another goroutine, because Pebble may hold its mutex forever after a disk failure.
 	got := make(chan Stats, 1)
 	go func() {
 		defer s.engine.gate.leave()

@@ -57,6 +57,8 @@ func (f *sstableFile) ReadAt(p []byte, off int64) (int, error) {
 	if err != nil || off+int64(n) >= f.size || n < blockTrailerSize {
 		return n, err
 	}
+
+	// Pebble stores the checksum masked as in LevelDB: rotated, plus a constant.
 	body, sum := p[:n-4], binary.LittleEndian.Uint32(p[n-4:n])
 	crc := crc32.Checksum(body, castagnoli)
 	if masked := crc>>15 | crc<<17; masked+0xa282ead8 != sum {
