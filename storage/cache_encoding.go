@@ -42,6 +42,7 @@ func appendCompact(dst []byte, o *causal.Object) []byte {
 	if len(o.Ops) == 0 || len(dots) != o.Context.Len() {
 		return o.Strip().At(causal.Epoch{}).Append(append(dst, 0))
 	}
+
 	newest := &o.Ops[0]
 	dst = binary.AppendUvarint(append(dst, byte(o.Policy)), o.Generation)
 	dst = binary.AppendUvarint(dst, uint64(len(o.Ops)))
@@ -56,6 +57,8 @@ func appendCompact(dst []byte, o *causal.Object) []byte {
 		dst = append(appendDot(dst, prev.Dot.Actor, op.Dot), op.Op[:]...)
 		prev = *op
 	}
+
+	// A count of zero stands for a context that has only the newest operation.
 	if len(dots) == 1 && dots[0] == newest.Dot && o.Context.Stamp() == newest.Stamp {
 		dst = append(dst, 0)
 	} else {
@@ -65,6 +68,7 @@ func appendCompact(dst []byte, o *causal.Object) []byte {
 			dst = appendDot(dst, newest.Dot.Actor, d)
 		}
 	}
+
 	dst = binary.AppendUvarint(dst, uint64(len(o.Siblings)))
 	for i := range o.Siblings {
 		dst = appendSibling(dst, o.Ops, &o.Siblings[i])
@@ -82,13 +86,18 @@ func appendDot(dst []byte, implied causal.Actor, d causal.Dot) []byte {
 }
 
 func appendSibling(dst []byte, ops []causal.Operation, s *causal.Sibling) []byte {
+	// An index of zero means that the sibling's operation is not in the list, and follows in full.
 	op := causal.Operation{Stamp: s.Stamp, Dot: s.Dot, Op: s.Op}
 	i := slices.Index(ops, op) + 1
-	if dst = append(dst, byte(i)); i == 0 {
+	dst = append(dst, byte(i))
+	if i == 0 {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(s.Stamp))
 		dst = append(appendDot(dst, ops[0].Dot.Actor, s.Dot), s.Op[:]...)
 	}
-	flags, at := byte(0), len(dst)
+
+	// Reserve a byte for the flags, which are known once the optional fields have been written.
+	flags := byte(0)
+	at := len(dst)
 	dst = binary.AppendUvarint(append(dst, 0), uint64(s.Size))
 	if s.Tombstone {
 		flags |= flagTombstone
@@ -128,6 +137,7 @@ func decodeCompact(raw []byte) *causal.Object {
 		}
 		return o
 	}
+
 	r := compactDecoder{rest: raw[1:]}
 	o := &causal.Object{Policy: causal.Policy(raw[0]), Generation: r.readUvarint()}
 	o.Ops = make([]causal.Operation, r.readCount())
@@ -146,6 +156,7 @@ func decodeCompact(raw []byte) *causal.Object {
 	if len(o.Ops) == 0 {
 		return nil
 	}
+
 	newest := &o.Ops[0]
 	if n := r.readCount(); n == 0 {
 		o.Context = causal.NewContext(newest.Stamp, newest.Dot)
@@ -158,10 +169,13 @@ func decodeCompact(raw []byte) *causal.Object {
 		}
 		o.Context = causal.NewContext(ts, dots...)
 	}
+
 	o.Siblings = make([]causal.Sibling, r.readCount())
 	for i := range o.Siblings {
 		r.readSibling(o.Ops, &o.Siblings[i])
 	}
+
+	// Errors of the decoder are sticky, so one check covers all the fields above.
 	if r.failed || len(r.rest) > 0 {
 		return nil
 	}
@@ -176,7 +190,8 @@ type compactDecoder struct {
 
 func (r *compactDecoder) readBytes(n int) []byte {
 	if n < 0 || n > len(r.rest) {
-		r.rest, r.failed = nil, true
+		r.rest = nil
+		r.failed = true
 		return nil
 	}
 	b := r.rest[:n]
@@ -231,14 +246,17 @@ func (r *compactDecoder) readDot(actor causal.Actor) causal.Dot {
 
 func (r *compactDecoder) readSibling(ops []causal.Operation, s *causal.Sibling) {
 	var op causal.Operation
+	// The first byte is the 1-based index of the sibling's operation, or zero if the operation follows in full.
 	if i := int(r.readByte()); i > len(ops) {
 		r.readBytes(-1)
 	} else if i > 0 {
 		op = ops[i-1]
 	} else {
-		op.Stamp, op.Dot = causal.Stamp(r.readUint64()), r.readDot(ops[0].Dot.Actor)
+		op.Stamp = causal.Stamp(r.readUint64())
+		op.Dot = r.readDot(ops[0].Dot.Actor)
 		copy(op.Op[:], r.readBytes(len(op.Op)))
 	}
+
 	flags := r.readByte()
 	*s = causal.Sibling{Dot: op.Dot, Op: op.Op, Stamp: op.Stamp, Stripped: true, Tombstone: flags&flagTombstone != 0, Size: int(r.readUvarint())}
 	r.failed = r.failed || s.Size < 0 || s.Size > math.MaxInt32

@@ -38,7 +38,8 @@ func (part *partitionUsage) segmentAt(segment ring.Segment) *segmentExpiry {
 
 // noteExpiriesLocked records when the counted values of an object expire.
 func (u *Usage) noteExpiriesLocked(part *partitionUsage, segment ring.Segment, bucket unique.Handle[BucketID], o *causal.Object) {
-	isWatched, isMixed := u.watched[bucket.Value()], !o.IsDeletedOrExpiring()
+	isWatched := u.watched[bucket.Value()]
+	isMixed := !o.IsDeletedOrExpiring()
 	for i := range o.Siblings {
 		s := &o.Siblings[i]
 		if s.Tombstone || s.Expiry == 0 {

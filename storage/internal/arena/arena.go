@@ -42,7 +42,9 @@ func New(bytes int64) *Cache {
 	rest := c.memory
 	for i := range c.shards {
 		s := &c.shards[i]
-		s.seed, s.pageSize, s.filled = c.seed, page, make([]int, size/page)
+		s.seed = c.seed
+		s.pageSize = page
+		s.filled = make([]int, size/page)
 		s.data, rest = rest[:size], rest[size:]
 		s.index, rest = rest[:slots], rest[slots:]
 	}
@@ -59,7 +61,8 @@ func (c *Cache) Release() {
 			leak = true
 			continue
 		}
-		s.data, s.index = nil, nil
+		s.data = nil
+		s.index = nil
 		s.mu.Unlock()
 	}
 	if !leak {
@@ -87,7 +90,8 @@ func (c *Cache) Clear() {
 		s.mu.Lock()
 		clear(s.index)
 		clear(s.filled)
-		s.active, s.deadBytes = 0, 0
+		s.active = 0
+		s.deadBytes = 0
 		s.mu.Unlock()
 	}
 }
@@ -151,6 +155,7 @@ func (c *Cache) ForEach(fn func(name, value []byte)) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
+		// The oldest page follows the active one.
 		for page, n := s.nextPage(s.active), len(s.filled); n > 0; page, n = s.nextPage(page), n-1 {
 			for from, end := page*s.pageSize, page*s.pageSize+s.filled[page]; from < end && len(s.data) > 0; {
 				e := s.entryAt(from)
@@ -345,7 +350,8 @@ const maxFullRotations = 4
 // evicted. If deleted entries waste enough space in the shard, all live entries are copied instead.
 func (s *shard) rotatePage(maxKeepBytes int) {
 	s.active = s.nextPage(s.active)
-	oldest, keepAll := s.nextPage(s.active), s.isFragmented()
+	oldest := s.nextPage(s.active)
+	keepAll := s.isFragmented()
 	to := s.active * s.pageSize
 	for from, end := oldest*s.pageSize, oldest*s.pageSize+s.filled[oldest]; from < end; {
 		e := s.entryAt(from)
