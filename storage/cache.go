@@ -52,25 +52,25 @@ func appendMetaCacheKey(dst []byte, t *merkleTree, k Key) []byte {
 type metaBuf [384]byte
 
 // getDigest returns the cached digest of k's object.
-func (h metaCache) getDigest(t *merkleTree, k Key) (digest causal.Digest, ok bool) {
+func (c metaCache) getDigest(t *merkleTree, k Key) (digest causal.Digest, ok bool) {
 	if t == nil {
 		return digest, false
 	}
 	var name [128]byte
 	var stack metaBuf
-	raw, ok := h.cache.Get(stack[:0], appendMetaCacheKey(name[:0], t, k))
+	raw, ok := c.cache.Get(stack[:0], appendMetaCacheKey(name[:0], t, k))
 	copy(digest[:], raw)
 	return digest, ok
 }
 
 // get returns the cached metadata of k's object. The absence of an object is not cached.
-func (h metaCache) get(t *merkleTree, k Key) (found objectMeta, ok bool) {
+func (c metaCache) get(t *merkleTree, k Key) (found objectMeta, ok bool) {
 	if t == nil {
 		return objectMeta{}, false
 	}
 	var name [128]byte
 	var stack metaBuf
-	raw, hit := h.cache.Get(stack[:0], appendMetaCacheKey(name[:0], t, k))
+	raw, hit := c.cache.Get(stack[:0], appendMetaCacheKey(name[:0], t, k))
 	if !hit {
 		return objectMeta{}, false
 	}
@@ -81,47 +81,47 @@ func (h metaCache) get(t *merkleTree, k Key) (found objectMeta, ok bool) {
 	return found, found.object != nil
 }
 
-func (f *objectMeta) appendTo(dst []byte) []byte {
-	return appendCompact(binary.AppendUvarint(append(dst, f.digest[:]...), uint64(f.diskSize)), f.object)
+func (m *objectMeta) appendTo(dst []byte) []byte {
+	return appendCompact(binary.AppendUvarint(append(dst, m.digest[:]...), uint64(m.diskSize)), m.object)
 }
 
 // encodedMeta is an encoded cache key and value.
 type encodedMeta struct{ name, value []byte }
 
-func (f *objectMeta) encode(t *merkleTree, k Key) encodedMeta {
-	return encodedMeta{appendMetaCacheKey(nil, t, k), f.appendTo(nil)}
+func (m *objectMeta) encode(t *merkleTree, k Key) encodedMeta {
+	return encodedMeta{appendMetaCacheKey(nil, t, k), m.appendTo(nil)}
 }
 
 // fits reports whether an entry is small enough to be cached.
-func (h metaCache) fits(f encodedMeta) bool {
-	return h.cache.Fits(f.name, f.value)
+func (c metaCache) fits(f encodedMeta) bool {
+	return c.cache.Fits(f.name, f.value)
 }
 
 // warm adds entries to the metadata cache, skipping any that would cause an eviction. The caller holds the key lock of
 // the objects that they describe.
-func (h metaCache) warm(all []encodedMeta) {
+func (c metaCache) warm(all []encodedMeta) {
 	for _, f := range all {
-		h.cache.AddIfRoom(f.name, f.value)
+		c.cache.AddIfRoom(f.name, f.value)
 	}
 }
 
 // put caches the metadata of an object that is now the stored version of k, or removes the entry if o is nil. The
 // caller holds the key lock.
-func (h metaCache) put(t *merkleTree, k Key, o *causal.Object, digest causal.Digest, diskSize int) {
+func (c metaCache) put(t *merkleTree, k Key, o *causal.Object, digest causal.Digest, diskSize int) {
 	var name [128]byte
 	key := appendMetaCacheKey(name[:0], t, k)
 	if o == nil {
-		h.cache.Remove(key)
+		c.cache.Remove(key)
 		return
 	}
 	var stack metaBuf
-	h.cache.Set(key, (&objectMeta{o, digest, diskSize}).appendTo(stack[:0]))
+	c.cache.Set(key, (&objectMeta{o, digest, diskSize}).appendTo(stack[:0]))
 }
 
-func (h metaCache) remove(t *merkleTree, k Key) { h.put(t, k, nil, causal.Digest{}, 0) }
+func (c metaCache) remove(t *merkleTree, k Key) { c.put(t, k, nil, causal.Digest{}, 0) }
 
 // objectSize returns the encoded size of k's object, or 0 if it is not cached.
-func (h metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {
+func (c metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {
 	if t == nil {
 		return 0
 	}
@@ -131,16 +131,16 @@ func (h metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {
 	key := appendMetaCacheKey(name[:0], t, k)
 
 	// A metadata entry has the size after the digest. A size hint has it after the hint's expiry.
-	raw, hit := h.cache.Get(stack[:0], key)
+	raw, hit := c.cache.Get(stack[:0], key)
 	if hit {
 		raw = raw[len(causal.Digest{}):]
 	} else {
-		raw, hit = h.cache.Get(stack[:0], sizeHintKey(key))
+		raw, hit = c.cache.Get(stack[:0], sizeHintKey(key))
 		if !hit {
 			return 0
 		}
 		until, n := binary.Uvarint(raw)
-		if until < uint64(h.now().Unix()) {
+		if until < uint64(c.now().Unix()) {
 			return 0
 		}
 		raw = raw[n:]
@@ -154,13 +154,13 @@ func (h metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {
 const sizeHintSeconds = 60
 
 // putSizeHint caches only the size of a large object whose metadata is not cached.
-func (h metaCache) putSizeHint(t *merkleTree, k Key, bytes int64) {
+func (c metaCache) putSizeHint(t *merkleTree, k Key, bytes int64) {
 	if t == nil {
 		return
 	}
 	var name [128]byte
-	until := binary.AppendUvarint(nil, uint64(h.now().Unix()+sizeHintSeconds))
-	h.cache.Set(sizeHintKey(appendMetaCacheKey(name[:0], t, k)), binary.AppendUvarint(until, uint64(bytes)))
+	until := binary.AppendUvarint(nil, uint64(c.now().Unix()+sizeHintSeconds))
+	c.cache.Set(sizeHintKey(appendMetaCacheKey(name[:0], t, k)), binary.AppendUvarint(until, uint64(bytes)))
 }
 
 // sizeHintKey returns the cache key under which putSizeHint stores an object's size. The leading zero keeps it apart

@@ -70,11 +70,11 @@ type hitCounter struct{ balance atomic.Int32 }
 // adapt to a new workload.
 const maxHitBalance = 64
 
-func (k *hitCounter) record(found bool) {
-	if n := k.balance.Load(); found && n < maxHitBalance {
-		k.balance.Store(n + 1)
+func (c *hitCounter) record(found bool) {
+	if n := c.balance.Load(); found && n < maxHitBalance {
+		c.balance.Store(n + 1)
 	} else if !found && n > -maxHitBalance {
-		k.balance.Store(n - 1)
+		c.balance.Store(n - 1)
 	}
 }
 
