@@ -13,7 +13,7 @@ func TestDelete_NothingFound(t *testing.T) {
 	s.run(exit.OK, "put", "alice/1", "v")
 
 	wantContains(t, "pattern", s.run(exit.OK, "delete", "alice/*").out, "nothing deleted", "--prefix alice/")
-	wantContains(t, "bucket", s.run(exit.OK, "delete", "alice/1", "--bucket", "defualt").out, `bucket "defualt" does not exist`)
+	wantContains(t, "bucket", s.run(exit.OK, "delete", "alice/1", "--bucket", "cart").out, `bucket "cart" does not exist`)
 	wantContains(t, "value", s.run(exit.OK, "delete", "alice/1").out, "deleted alice/1 in default")
 	wantContains(t, "tombstone", s.run(exit.OK, "delete", "alice/1", "--output", "json").out, `"not_found":true`)
 }
