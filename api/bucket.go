@@ -69,7 +69,8 @@ func parseExistenceCondition(r *http.Request) (preconditions, error) {
 var errWildcardOnly = fmt.Errorf("%w: this resource has no entity tag: want *", request.ErrBadValue)
 
 func (c *call) createOrUpdateBucket(change wire.BucketChange, conds preconditions) (ring.Bucket, error) {
-	ctx, name := c.r.Context(), c.route.bucket
+	ctx := c.r.Context()
+	name := c.route.bucket
 	switch {
 	case conds.match.wildcard:
 		return c.server.admin.SetBucket(ctx, name, change.Apply)

@@ -23,18 +23,21 @@ const listFlushInterval = 50 * time.Millisecond
 
 // handleList streams a bucket's keys as NDJSON.
 func (c *call) handleList() int {
-	params, rights := &c.params, []access.Right{access.List}
+	params := &c.params
+	rights := []access.Right{access.List}
 	if params.values || params.metadata {
 		rights = append(rights, access.Read)
 	}
 	if err := c.requireRights(rights...); err != nil {
 		return c.fail(err)
 	}
+
 	// Reject a request body: net/http would wait for it, possibly forever, because a streaming response has no read
 	// deadline.
 	if c.r.ContentLength != 0 {
 		return c.fail(problem.Field("body", fmt.Errorf("%w: a listing request cannot have a body", request.ErrBadParam)))
 	}
+
 	release, err := c.acquireStreamSlot((*Front).listingLimiter)
 	if err != nil {
 		return c.fail(err)
@@ -43,10 +46,12 @@ func (c *call) handleList() int {
 	l := &listStream{responseStream: c.newStream(wire.NDJSON, rights...), cursor: params.cursor, heartbeat: time.NewTimer(wire.Pulse), reservation: c.server.sendBudget.Share()}
 	defer l.heartbeat.Stop()
 	defer l.reservation.Leave()
+
 	opts := params.scanOptions()
 	if isOldGoClient(c.r.Header) {
 		opts.Page = nil
 	}
+
 	// Clear the write deadline, because a scan for a rare prefix may find nothing for longer than the write timeout.
 	// Clearing fails only if the writer does not support deadlines.
 	_ = l.controller.SetWriteDeadline(time.Time{})
@@ -55,6 +60,7 @@ func (c *call) handleList() int {
 	if c.r.Method == http.MethodHead {
 		return l.serveHead(entries)
 	}
+
 	for {
 		var err error
 		select {
@@ -126,7 +132,8 @@ type scanResult struct {
 // cancels the scan and waits for it.
 func (c *call) startScan(opts request.ScanOptions) (entries <-chan scanResult, stop func()) {
 	ctx, cancel := context.WithCancel(c.r.Context())
-	results, stopped := make(chan scanResult), make(chan struct{})
+	results := make(chan scanResult)
+	stopped := make(chan struct{})
 	var scan sync.WaitGroup
 	scan.Go(func() {
 		defer close(results)
@@ -138,6 +145,7 @@ func (c *call) startScan(opts request.ScanOptions) (entries <-chan scanResult, s
 			}
 		}
 	})
+
 	return results, func() {
 		close(stopped)
 		cancel()
@@ -165,10 +173,13 @@ func (l *listStream) writeEntry(e request.Entry) error {
 	if !params.values && !params.metadata {
 		e.Value = request.Value{}
 	}
+
+	// The buffered values count against the node's memory budget until they are flushed.
 	l.valueBytes += valueSize(e.Value)
 	if err := l.reservation.Take(l.valueBytes); err != nil {
 		return err
 	}
+
 	l.count++
 	l.cursor = e.Cursor
 	line := wire.LineOf(e)
@@ -178,9 +189,12 @@ func (l *listStream) writeEntry(e request.Entry) error {
 			s.Size = &e.Value.Siblings[i].Size
 		}
 		if !params.values {
-			s.Value, s.Base64, s.FieldExpiry = nil, nil, nil
+			s.Value = nil
+			s.Base64 = nil
+			s.FieldExpiry = nil
 		}
 	}
+
 	if err := l.writeLine(line); err != nil {
 		return err
 	}
@@ -221,8 +235,10 @@ func (l *listStream) flush() error {
 func (l *listStream) finish(limit int, page *request.ScanPage) int {
 	line := wire.Line{Complete: new(limit == 0 || l.count < limit), Count: &l.count, Cursor: l.cursor}
 	if page != nil {
-		line.Complete, line.Cursor = new(*line.Complete && !page.More), cmp.Or(page.Cursor, l.cursor)
-		line.Skipped, line.Sorted = &page.Skipped, new(!page.Unsorted)
+		line.Complete = new(*line.Complete && !page.More)
+		line.Cursor = cmp.Or(page.Cursor, l.cursor)
+		line.Skipped = &page.Skipped
+		line.Sorted = new(!page.Unsorted)
 	}
 	return l.sendLastLine(line)
 }
@@ -237,7 +253,8 @@ func (l *listStream) finishWithError(err error) int {
 		_ = l.controller.SetWriteDeadline(time.Now().Add(streamWriteTimeout))
 		return l.call.fail(l.call.params.blameScan(err))
 	}
-	complete, p := false, l.call.problemFor(err)
+	complete := false
+	p := l.call.problemFor(err)
 	return l.sendLastLine(wire.Line{Complete: &complete, Count: &l.count, Error: &p, Cursor: l.cursor})
 }
 

@@ -75,7 +75,8 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	for {
 		start := time.Now()
 		err := a.backupOnce(ctx, f, cluster, dir)
-		if f.every == 0 || exit.Of(err) == exit.Usage || exit.Of(err) == exit.Data || ctx.Err() != nil {
+		isPermanent := exit.Of(err) == exit.Usage || exit.Of(err) == exit.Data
+		if f.every == 0 || isPermanent || ctx.Err() != nil {
 			return err
 		}
 		if err != nil {
@@ -92,6 +93,8 @@ func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupClu
 	meter := a.startProgress(func() []progressLine {
 		return []progressLine{{"backup", keys.Load(), total.Load(), humanize.Count(keys.Load(), "key")}}
 	})
+
+	// Only a terminal shows a progress bar, which needs the buckets' sizes.
 	sizes := make(map[string]int64)
 	if meter.terminal != nil {
 		usage, _ := cluster.Usage(ctx) // without it, as from older nodes, there is no progress bar
@@ -102,13 +105,16 @@ func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupClu
 			}
 		}
 	}
+
 	o := f.options
 	o.Incremental = func(bucket string) { total.Add(-sizes[bucket]) }
-	o.CommandFlags, o.Notify = f.connectionArgs(a.environ), meter.printAbove
+	o.CommandFlags = f.connectionArgs(a.environ)
+	o.Notify = meter.printAbove
 	o.Progress = func(n int) { keys.Add(int64(n)) }
 	o.Report = func(r backup.Result) error {
 		return meter.suspend(func() error { return a.printResult(r, describeBackup(r)) })
 	}
+
 	point, err := backup.Backup(ctx, cluster, dir, o)
 	if err == nil {
 		total.Store(keys.Load()) // keys may have been added, deleted or have expired since they were counted
@@ -117,6 +123,7 @@ func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupClu
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
+
 	if a.format == output.JSON { // scripts expect exactly one JSON object per bucket, so print no summary line
 		return nil
 	}
@@ -184,9 +191,13 @@ func (a *app) listBackups(dir *backup.Directory, buckets []string) error {
 	listings := dir.List(buckets)
 	rows := [][]string{{"RESTORE POINT", "BUCKETS", "FULL", "INCREMENTAL", "KEYS", "SIZE", "NOTES"}}
 	for _, l := range listings {
-		full, keys, size := 0, 0, int64(0)
+		full := 0
+		keys := 0
+		size := int64(0)
 		for _, f := range l.Files {
-			if keys, size = keys+f.Keys, size+f.Bytes; f.Full {
+			keys = keys + f.Keys
+			size = size + f.Bytes
+			if f.Full {
 				full++
 			}
 		}

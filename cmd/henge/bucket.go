@@ -54,6 +54,7 @@ func (f *bucketFlags) addMutable(cmd *cobra.Command) {
 	flags.BoolVar(&f.reclaimEarly, "reclaim-early", false, "free the space of expired values promptly even on a single node, where a wrong clock could then destroy live values")
 	flags.Func("quota", "reject puts once the bucket holds about this `size`, such as 500MiB or 2GB, or none", f.parseQuota)
 	flags.StringVar(&f.coordinator, "coordinator", "default", "replica that coordinates writes: zone:NAME (one in that zone), nearest (for lww and merge buckets), or default (spread evenly)")
+
 	completeFlag(cmd, "coordinator", "default", ring.CoordinatorNearest, ring.CoordinatorZonePrefix)
 	completeFlag(cmd, "r", "default", "one", "quorum", "all")
 	completeFlag(cmd, "w", "default", "one", "quorum", "all")
@@ -117,6 +118,7 @@ command changes nothing, and fails if one of the given settings differs.`,
 		}
 		return a.showBucket(b)
 	})
+
 	f.addMutable(cmd)
 	cmd.Flags().StringVar(&f.policy, "policy", ring.PolicySiblings, "conflict policy: siblings (keep all concurrent values), lww (last write wins) or merge (JSON CRDT); cannot be changed later")
 	completeFlag(cmd, "policy", ring.PolicySiblings, ring.PolicyLWW, ring.PolicyMerge)
@@ -206,6 +208,7 @@ empties it and keeps its settings.`,
 		if err := a.checkCanPrompt(yes, "bucket drop"); err != nil {
 			return err
 		}
+
 		b, err := c.BucketProperties(ctx, args[0])
 		if err != nil {
 			return asReadError(wrapError("bucket drop", args[0], err))
@@ -214,11 +217,13 @@ empties it and keeps its settings.`,
 		if err := a.confirm(yes, "bucket drop", question, "yes", "y"); err != nil {
 			return err
 		}
+
 		if err := c.DropBucket(ctx, args[0]); err != nil {
 			return wrapError("bucket drop", args[0], err)
 		}
 		return a.printResult(map[string]any{"dropped": b.Name, "generation": b.Generation}, "dropped "+b.Name+"; disk space is reclaimed in the background")
 	})
+
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }

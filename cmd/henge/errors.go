@@ -53,10 +53,13 @@ func explainConnError(err error) error {
 	if errors.Is(err, request.ErrUnauthenticated) {
 		return fmt.Errorf("%w; set HENGE_TOKEN_FILE or --token-file (if the token is lost, see henge token --help)", err)
 	}
+
 	call, ok := errors.AsType[*client.Error](err)
 	if !ok || exit.Of(err) != exit.Unavailable {
 		return err
 	}
+
+	// Retries repeat the same failure, which is listed only once.
 	var failures []string
 	for _, try := range call.Tries {
 		reason := "timed out"
@@ -73,6 +76,7 @@ func explainConnError(err error) error {
 	if failures == nil {
 		return err
 	}
+
 	text := fmt.Sprintf("%s: no node is reachable at %s; set --url or HENGE_URL to one or more running nodes", call.Op, strings.Join(failures, ", "))
 	if !slices.ContainsFunc(call.Tries, func(try client.Try) bool { return try.URL != defaultURL && try.URL != defaultSecureURL }) {
 		text += `. To start a local cluster, run "henge dev"`

@@ -38,12 +38,14 @@ func (f *expiryFlags) addExpiry(cmd *cobra.Command) {
 
 func (f *expiryFlags) applyExpiry(opts *request.WriteOptions) (err error) {
 	if f.ttl != "" {
-		if opts.TTL, err = request.ParseTTL(f.ttl); err != nil {
+		opts.TTL, err = request.ParseTTL(f.ttl)
+		if err != nil {
 			return usageErrorf("--ttl: %w", err)
 		}
 	}
 	if f.expiresAt != "" {
-		if opts.ExpiresAt, err = request.ParseExpiresAt(f.expiresAt); err != nil {
+		opts.ExpiresAt, err = request.ParseExpiresAt(f.expiresAt)
+		if err != nil {
 			return usageErrorf("--expires-at: %w", err)
 		}
 	}
@@ -93,8 +95,11 @@ func (a *app) runPut(cmd *cobra.Command, f *putFlags, args []string) error {
 	if err != nil {
 		return err
 	}
-	opts.ContentType, opts.Meta, opts.Context = contentType, f.meta, request.Context(f.context)
-	opts.IfMatch, opts.IfNoneMatch = parseETag(f.ifMatch), parseETag(f.ifNoneMatch)
+	opts.ContentType = contentType
+	opts.Meta = f.meta
+	opts.Context = request.Context(f.context)
+	opts.IfMatch = parseETag(f.ifMatch)
+	opts.IfNoneMatch = parseETag(f.ifNoneMatch)
 	return a.runWrite(&f.bucketTarget, "put", args[0], func(b *client.Bucket) (request.Receipt, error) {
 		return b.Put(cmd.Context(), args[0], value, opts)
 	})
@@ -125,6 +130,8 @@ func (a *app) readValue(f *putFlags, args []string) (value []byte, contentType s
 	default:
 		value = []byte(args[0])
 	}
+
+	// --content-type takes precedence over the file's extension, and that over a guess from the value.
 	if f.contentType != "" {
 		contentType = f.contentType
 	} else if contentType == "" && utf8.Valid(value) {

@@ -38,6 +38,8 @@ func run(ctx context.Context, args []string, std stdio, environ []string) exit.C
 	if err == nil {
 		return exit.OK
 	}
+
+	// An error before the flags were parsed is a usage error, and must still be printed in the requested format.
 	if !a.parsed {
 		a.detectFormat(args)
 		err = exit.With(exit.Usage, err)
@@ -45,6 +47,7 @@ func run(ctx context.Context, args []string, std stdio, environ []string) exit.C
 	if exit.Of(err) == exit.Usage && !a.parsed {
 		err = exit.With(exit.Usage, fmt.Errorf("%w (see %s --help)", err, cmd.CommandPath()))
 	}
+
 	err = explainNoMajority(explainConnError(err))
 	werr := writeWithTimeout(a.stderrTimeout, func() error { return output.WriteError(std.err, a.format, err) })
 	if werr != nil && a.stderrTimeout == 0 {
@@ -122,6 +125,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 func rejectUnknownTopics(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
+
 	for _, c := range root.Commands() {
 		switch c.Name() {
 		case "help":

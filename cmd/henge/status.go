@@ -106,6 +106,7 @@ func (t *clusterFlags) fetchStatus(ctx context.Context) (*output.Status, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	s := &output.Status{Now: time.Now()}
 	view, err := c.View(ctx)
 	if err == nil {
@@ -117,14 +118,18 @@ func (t *clusterFlags) fetchStatus(ctx context.Context) (*output.Status, error) 
 		s.Views = t.viewsWithURLs(view)
 		return s, nil
 	}
+
+	// An earlier release: query each member, and diagnose here.
 	if !errors.Is(err, problem.ErrNoRoute) {
 		return nil, err
 	}
-	if s.Views, err = t.fetchViews(ctx, c); err != nil {
+	s.Views, err = t.fetchViews(ctx, c)
+	if err != nil {
 		return nil, err
 	}
 	facts, err := fetchFacts(ctx, c, s)
-	if s.DiagnosisFailed = err != nil; s.DiagnosisFailed {
+	s.DiagnosisFailed = err != nil
+	if s.DiagnosisFailed {
 		s.SetVerdict(diagnosis.UnknownVerdict(err))
 	} else {
 		s.SetVerdict(diagnosis.Diagnose(facts))
@@ -134,7 +139,8 @@ func (t *clusterFlags) fetchStatus(ctx context.Context) (*output.Status, error) 
 
 // viewsWithURLs pairs each node's status with its URL.
 func (t *clusterFlags) viewsWithURLs(v request.View) []output.View {
-	views, urls := make([]output.View, len(v.Nodes)), make(map[ring.NodeID]string)
+	views := make([]output.View, len(v.Nodes))
+	urls := make(map[ring.NodeID]string)
 	for _, m := range v.Nodes[0].Status.Members {
 		if m.HTTP != "" { // an embedded node may have no HTTP listener
 			urls[m.ID] = t.memberURL(m)
@@ -156,7 +162,9 @@ func fetchFacts(ctx context.Context, c *client.Client, s *output.Status) (f diag
 	if s.Views[0].Status.Document.IsZero() {
 		return f, nil
 	}
-	if f.Layout, err = c.Layout(ctx); err != nil {
+
+	f.Layout, err = c.Layout(ctx)
+	if err != nil {
 		return f, err
 	}
 	settings, err := c.Settings(ctx)
@@ -194,6 +202,7 @@ func (t *clusterFlags) fetchViews(ctx context.Context, c *client.Client) ([]outp
 	if t.pinned || first.Expelled {
 		return views, nil
 	}
+
 	for _, m := range first.Members {
 		switch {
 		case m.HTTP == "": // an embedded node without an HTTP listener
@@ -203,6 +212,8 @@ func (t *clusterFlags) fetchViews(ctx context.Context, c *client.Client) ([]outp
 			views = append(views, output.View{NodeView: request.NodeView{ID: m.ID, Name: m.Name}, URL: t.memberURL(m)})
 		}
 	}
+
+	// Query the others concurrently, so that unreachable members do not add up their timeouts.
 	var wg sync.WaitGroup
 	for i := range views[1:] {
 		wg.Go(func() { t.fetchMemberStatus(ctx, &views[1+i], first.Cluster) })

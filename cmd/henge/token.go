@@ -56,9 +56,11 @@ outlive the token that creates it.`,
 		Args: exactArgs("a token name"),
 	}, func(ctx context.Context, c *client.Client, args []string) error {
 		var err error
-		if t.Rights, err = r.parseGrants(); err != nil {
+		t.Rights, err = r.parseGrants()
+		if err != nil {
 			return err
 		}
+
 		created, err := c.CreateToken(ctx, args[0], t)
 		if errors.Is(err, request.ErrPrecondition) {
 			err = fmt.Errorf("%w: henge token rotate %s gives it a new secret", err, humanize.ShellCommand(args[0]))
@@ -68,6 +70,7 @@ outlive the token that creates it.`,
 		}
 		return a.printNewToken(created)
 	})
+
 	cmd.Flags().StringSliceVarP(&r.buckets, "bucket", "b", nil, "bucket to grant the rights on, or a prefix followed by *; may be repeated")
 	cmd.Flags().StringSliceVar(&r.can, "can", nil, "rights: read, write, list, watch, own; without --bucket: metrics, admin")
 	cmd.Flags().StringArrayVar(&r.grants, "grant", nil, "rights on one bucket, as in carts=read,write; may be repeated")
@@ -170,7 +173,8 @@ func printTokens(w io.Writer, tokens []client.Token) error {
 	for _, t := range tokens {
 		rights := make([]string, len(t.Rights))
 		for i, g := range t.Rights {
-			if rights[i] = strings.Join(g.Can, ","); g.Bucket != "" {
+			rights[i] = strings.Join(g.Can, ",")
+			if g.Bucket != "" {
 				rights[i] = g.Bucket + ": " + rights[i]
 			}
 		}
