@@ -78,7 +78,8 @@ func (c *call) writesKey() bool {
 // parseParams parses the query string and validates the bucket name and key in the path.
 func (c *call) parseParams() (err error) {
 	if c.operation.params != anyParams {
-		if c.params, err = parseQuery(c.r.URL.RawQuery, c.operation.params, c.r.Method); err != nil {
+		c.params, err = parseQuery(c.r.URL.RawQuery, c.operation.params, c.r.Method)
+		if err != nil {
 			return err
 		}
 	}
@@ -110,7 +111,8 @@ func (c *call) fail(err error) int {
 // problemFor converts err into a problem document for this request. It logs errors that map to status 500.
 func (c *call) problemFor(err error) problem.Problem {
 	p := problem.Of(err)
-	p.Instance, p.Holder = c.traceID, c.lockHolder
+	p.Instance = c.traceID
+	p.Holder = c.lockHolder
 	if c.isReadOnly() {
 		p.Outcome = request.None
 	}

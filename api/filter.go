@@ -54,7 +54,8 @@ func (g *requestFilter) check(c *call) error {
 // request already had the ID: that response has eight other headers, and the Go client's map of them is cheapest with
 // up to eight entries.
 func (g *requestFilter) checkCluster(c *call) error {
-	local, intended := g.clusterID(), c.r.Header[wire.ClusterID]
+	local := g.clusterID()
+	intended := c.r.Header[wire.ClusterID]
 	switch {
 	case local == "":
 		return nil // the cluster ID is not known yet; requests that need the cluster state fail later with 503

@@ -92,7 +92,8 @@ func (c *call) writeLatestSibling(siblings []request.Sibling) int {
 
 // writeConditionally responds with s if the request's preconditions hold, and otherwise with 304 or 412.
 func (c *call) writeConditionally(tag string, s request.Sibling, siblings int) int {
-	conds, modified := parsePreconditions(c.r), lastModified(s)
+	conds := parsePreconditions(c.r)
+	modified := lastModified(s)
 	switch unmet := conds.firstUnmet(tag, modified); unmet {
 	case "":
 		c.setHeader(wire.Siblings, strconv.Itoa(siblings))

@@ -26,18 +26,22 @@ func (c *call) handlePut() int {
 	if err != nil {
 		return c.fail(err)
 	}
+
+	// The response may include the stored value only if the caller may also read it.
 	opts.Return = prefersValue(c.r.Header) && c.caller.Need(access.Read, c.route.bucket) == nil
 	value, release, err := c.readBody()
 	if err != nil {
 		return c.fail(err)
 	}
 	defer release()
+
 	receipt, err := c.conditionalWrite(conds, opts, func(opts request.WriteOptions) (request.Receipt, error) {
 		return c.server.keys.Put(c.r.Context(), c.route.bucket, c.route.key, value, opts)
 	})
 	if err != nil {
 		return c.fail(blameParam("w", blameExpiry(err, opts)))
 	}
+
 	status := http.StatusNoContent
 	if conds.noneMatch.wildcard {
 		status = http.StatusCreated
@@ -47,7 +51,8 @@ func (c *call) handlePut() int {
 
 func (c *call) handleDelete() int {
 	opts, conds, err := c.parseWriteOptions()
-	if err == nil && (c.r.ContentLength != 0 || opts.Meta != nil || opts.TTL != 0 || !opts.ExpiresAt.IsZero()) {
+	describesValue := c.r.ContentLength != 0 || opts.Meta != nil || opts.TTL != 0 || !opts.ExpiresAt.IsZero()
+	if err == nil && describesValue {
 		err = problem.Field("body", fmt.Errorf("%w: a delete cannot have a body, metadata or an expiry", request.ErrBadValue))
 	}
 	if err != nil {
@@ -151,28 +156,35 @@ func (c *call) handlePatch() int {
 	if !merges {
 		return c.failPatch(request.ErrNotMergeable)
 	}
+
 	opts, conds, err := c.parseWriteOptions()
 	if err == nil {
 		err = parseContentHeaders(c.r.Header, &opts)
 	}
 	kind, _, malformed := mime.ParseMediaType(opts.ContentType)
-	if err == nil && (malformed != nil || kind != wire.MergePatch && kind != wire.Update) {
+	isSupported := malformed == nil && (kind == wire.MergePatch || kind == wire.Update)
+	if err == nil && !isSupported {
 		err = problem.Field("Content-Type", fmt.Errorf("%w: %.80q: want %s or %s", problem.ErrType, opts.ContentType, wire.MergePatch, wire.Update))
 	}
 	if err != nil {
 		return c.failPatch(err)
 	}
-	opts.ContentType, opts.Return = "", prefersValue(c.r.Header) && c.caller.Need(access.Read, c.route.bucket) == nil
+
+	// The content type describes the patch, and not the stored document.
+	opts.ContentType = ""
+	opts.Return = prefersValue(c.r.Header) && c.caller.Need(access.Read, c.route.bucket) == nil
 	update, release, err := c.readBody()
 	if err != nil {
 		return c.fail(err)
 	}
 	defer release()
+
 	if kind == wire.MergePatch {
 		if update, err = request.EncodeEdits(request.Patch(update)); err != nil {
 			return c.fail(problem.Field("body", err))
 		}
 	}
+
 	receipt, err := c.conditionalWrite(conds, opts, func(opts request.WriteOptions) (request.Receipt, error) {
 		return keys.Merge(c.r.Context(), c.route.bucket, c.route.key, update, opts)
 	})

@@ -113,18 +113,22 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	if err := f.applyExpiry(&write); err != nil {
 		return err
 	}
+
 	fitHeapToCgroup(os.DirFS("/"))
 	in, err := a.openInput(args)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
+
 	report := func(line string) { a.notef("%s", line) } // goes through the progress display once that has started
-	f.input.Name, f.input.Notify = in.name, func(line string) { report(line) }
+	f.input.Name = in.name
+	f.input.Notify = func(line string) { report(line) }
 	dec, err := in.openRecords(cmd.Context(), f.input)
 	if err != nil {
 		return in.wrapOpenError(err)
 	}
+
 	bucket, err := f.connectBucket()
 	if err != nil {
 		return err
@@ -134,6 +138,7 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		return err
 	}
 	defer func() { err = errors.Join(err, failures.close()) }()
+
 	if f.input.Format == records.Export && write.TTL == 0 && write.ExpiresAt.IsZero() {
 		write.TTL = request.NoTTL // a record without an expiry must not get the bucket's default TTL
 	}
@@ -148,17 +153,21 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	if f.verify {
 		opts.Ledger = &records.Ledger{}
 	}
+
 	display := a.startProgress(func() []progressLine {
 		return []progressLine{{"import", tally.Counts().Done(), in.total.Load(), formatImportProgress(tally.Counts())}}
 	})
-	failures.report, report = display.printAbove, display.printAbove
+	failures.report = display.printAbove
+	report = display.printAbove
 	var counter sync.WaitGroup
 	if display.terminal != nil && in.content != nil { // only the progress bar needs the total
 		counter.Go(func() { in.countRecords(cmd.Context(), f.input) })
 	}
+
 	err = records.Import(cmd.Context(), dec, bucket, tally, opts)
 	counter.Wait()
 	display.finish()
+
 	s := importSummary{Counts: tally.Counts(), PerSecond: tally.Counts().Rate(), Complete: err == nil, Replaced: keys.Repeats, Repeats: keys.Examples}
 	if keys.Exact() {
 		s.Keys = keys.Distinct
@@ -166,7 +175,8 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	if f.verify && (err == nil || errors.Is(err, exit.ErrInterrupted)) {
 		// Read back the records that were acknowledged, even if the import was interrupted.
 		v, verr := a.readBack(context.WithoutCancel(cmd.Context()), f, opts.Ledger)
-		s.Verified, err = &v, errors.Join(err, verr)
+		s.Verified = &v
+		err = errors.Join(err, verr)
 	}
 	return errors.Join(a.printer().Result(s, s.writeText), s.exitError(err))
 }
@@ -191,6 +201,7 @@ func (s importSummary) writeText(w io.Writer) error {
 	if s.Kept > 0 {
 		lines = append(lines, "skipped because the key is a lock, which is kept: "+formatRecords(s.Kept))
 	}
+
 	if s.Replaced > 0 {
 		text := fmt.Sprintf("%s: %s overwrote", humanize.Count(s.Keys, "key"), formatRecords(s.Replaced))
 		if s.Keys == 0 {
@@ -205,6 +216,7 @@ func (s importSummary) writeText(w io.Writer) error {
 			lines = append(lines, fmt.Sprintf("  %s on line %d, first seen on line %d", output.Key(r.Key), r.Line, r.First))
 		}
 	}
+
 	if v := s.Verified; v != nil {
 		text := fmt.Sprintf("%d acknowledged keys read back: %d missing, %d unreadable", v.Checked, v.Missing, v.Unread)
 		if s.Replaced > 0 {
@@ -349,7 +361,8 @@ func (a *app) openFailureLog(path string, in *importInput, preamble []byte) (*fa
 	if err != nil {
 		return nil, exit.With(exit.Usage, fmt.Errorf("cannot create the --failed file: %w", err))
 	}
-	l.file, l.w = f, bufio.NewWriter(f)
+	l.file = f
+	l.w = bufio.NewWriter(f)
 	return l, nil
 }
 
@@ -371,7 +384,8 @@ func (l *failureLog) add(f records.Failure) {
 		return
 	}
 	_, err := l.w.Write(slices.Concat(l.preamble, f.Raw, []byte{'\n'}))
-	l.preamble, l.err = nil, err
+	l.preamble = nil
+	l.err = err
 }
 
 func (l *failureLog) close() error {
@@ -395,7 +409,8 @@ func (a *app) readBack(ctx context.Context, f *importFlags, l *records.Ledger) (
 	return records.Verify(ctx, l, nodes, records.VerifyOptions{
 		Concurrency: f.inFlight, RetryTimeout: f.retryTimeout, Read: f.readOptions(),
 		Missing: func(key, why string) {
-			if listed++; listed <= maxListed {
+			listed++
+			if listed <= maxListed {
 				a.notef("acknowledged but missing: %s: %s", output.Key(key), why)
 			}
 		},
@@ -412,6 +427,7 @@ func (t *bucketTarget) pinnedBuckets(ctx context.Context) ([]records.Getter, err
 	if err != nil {
 		return nil, err
 	}
+
 	var nodes []records.Getter
 	for i, v := range views {
 		if v.Status == nil || !v.Status.Ready {
@@ -427,6 +443,7 @@ func (t *bucketTarget) pinnedBuckets(ctx context.Context) ([]records.Getter, err
 		}
 		nodes = append(nodes, c.Bucket(t.bucket))
 	}
+
 	if nodes == nil {
 		return nil, request.ErrNotReady
 	}

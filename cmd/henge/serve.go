@@ -109,6 +109,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.stopAtEOF, "stop-at-eof", false, "exit when standard input is closed")
 	flags.StringVar(&f.offsetFile, "clock-offset", "", "file with an offset to add to the clock: 8 bytes of big-endian nanoseconds, re-read on every use (for tests)")
 	flags.StringToStringVar(&f.opts.Seams.Routes, "route", nil, "redirect traffic for a peer address, as ADDR=VIA; may be repeated (for tests)")
+
 	for _, hidden := range []string{"stop-at-eof", "clock-offset", "route"} {
 		if err := flags.MarkHidden(hidden); err != nil {
 			panic("serve: " + err.Error())
@@ -137,6 +138,7 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 	if unknownVars := config.UnknownVariables(a.environ, allFlagSets(cmd.Root())...); len(unknownVars) > 0 {
 		logger.Warn("ignoring unknown environment variables", slog.Any("names", unknownVars))
 	}
+
 	ctx := cmd.Context()
 	if f.stopAtEOF {
 		var cancel context.CancelCauseFunc
@@ -144,6 +146,7 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		defer cancel(nil)
 		go cancelAtEOF(a.std.in, cancel)
 	}
+
 	if unknown := findUnknownHosts(ctx, net.DefaultResolver, f.opts.Join); len(unknown) > 0 {
 		err := errors.Join(unknown...)
 		// With --expect, nodes start together, and their names may not resolve until they have.
@@ -152,18 +155,25 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		}
 		logger.Warn("cannot resolve a --join address; will keep trying", slog.String("error", err.Error()))
 	}
+
+	// The ballast is never touched, so it takes no memory, but it makes collections of a small heap less frequent.
 	if os.Getenv("GOGC") == "" {
 		defer runtime.KeepAlive(make([]byte, ballastBytes))
 	}
 	if f.opts.LocalGossip {
 		limitProcs()
 	}
+
 	opts := f.opts
-	opts.Logger, opts.Version, opts.CacheBytes, opts.MaxBodies = logger, readBuildInfo().Version, cacheBudget(f.memory*mib), bodyBudget(f.memory*mib)
+	opts.Logger = logger
+	opts.Version = readBuildInfo().Version
+	opts.CacheBytes = cacheBudget(f.memory * mib)
+	opts.MaxBodies = bodyBudget(f.memory * mib)
 	opts.GrowCache = limitHeap(f.memory * mib) // a limit from the environment may exceed --memory-mib
 	checkCgroupMemory(os.DirFS("/"), f.memory*mib, logger)
 	opts.Registry = prometheus.NewRegistry() // the node owns this process, so /metrics includes process metrics
 	opts.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+
 	if f.offsetFile != "" {
 		offset, err := openOffsetClock(f.offsetFile)
 		if err != nil {
@@ -173,6 +183,7 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		logger.Warn("clock offset file is in use", slog.String("file", f.offsetFile))
 		opts.Seams.Clock = offset
 	}
+
 	exporter := newTracer(f.collector, &opts, a.environ...)
 	node, err := henge.Open(ctx, f.data, opts)
 	if err != nil {
@@ -201,6 +212,7 @@ func (f *serveFlags) validate() error {
 	if f.data == "" {
 		return usageErrorf("serve needs --data DIR, the node's data directory")
 	}
+
 	exists, err := storage.Exists(f.data)
 	if err != nil {
 		return exit.With(exit.Data, err)
@@ -214,23 +226,30 @@ func (f *serveFlags) validate() error {
 			return usageErrorf("--join %s: want the gossip address of a node, as host:port", addr)
 		}
 	}
+
 	if f.memory < minMemory {
 		return usageErrorf("--memory-mib %d: want %d or more", f.memory, minMemory)
 	}
 	if f.otlp != "" {
-		if f.collector, err = otlp.Parse(f.otlp); err != nil {
+		f.collector, err = otlp.Parse(f.otlp)
+		if err != nil {
 			return usageErrorf("--otlp: %v", err)
 		}
 	}
 	if f.opts.Name == "" {
-		if f.opts.Name, err = os.Hostname(); err != nil {
+		f.opts.Name, err = os.Hostname()
+		if err != nil {
 			return fmt.Errorf("cannot get the hostname (set --name instead): %w", err)
 		}
 	}
-	partitions, replicas := f.opts.Partitions, f.opts.Replicas
+
+	// Validate with the defaults, but keep these two zero if unset, so that Open does not warn that it ignores them.
+	partitions := f.opts.Partitions
+	replicas := f.opts.Replicas
 	f.opts.EnsureDefaults()
 	err = f.opts.Validate()
-	f.opts.Partitions, f.opts.Replicas = partitions, replicas // keep them zero if unset, so that Open does not warn that it ignores them
+	f.opts.Partitions = partitions
+	f.opts.Replicas = replicas
 	return exit.With(exit.Usage, err)
 }
 
@@ -246,6 +265,7 @@ func serveUntilDone(ctx context.Context, node *henge.Node, logger *slog.Logger) 
 	addrs := node.Addrs()
 	logger.Info("node is open", slog.String("id", node.ID().String()),
 		slog.String("http", addrs.HTTP), slog.String("rpc", addrs.RPC), slog.String("gossip", addrs.Gossip))
+
 	waiting, stop := context.WithCancel(ctx)
 	var announced sync.WaitGroup
 	announced.Go(func() {
@@ -254,6 +274,7 @@ func serveUntilDone(ctx context.Context, node *henge.Node, logger *slog.Logger) 
 		}
 	})
 	announced.Go(func() { notifySystemd(waiting, node, logger) })
+
 	var err error
 	select {
 	case <-ctx.Done():
@@ -264,6 +285,7 @@ func serveUntilDone(ctx context.Context, node *henge.Node, logger *slog.Logger) 
 			<-ctx.Done() // an expelled node stays up to tell clients why; exiting would cause a restart loop
 		}
 	}
+
 	stop()
 	announced.Wait()
 	if cerr := node.Close(); cerr != nil && !errors.Is(cerr, henge.ErrClosed) {
@@ -358,7 +380,9 @@ func notifySystemd(ctx context.Context, node *henge.Node, logger *slog.Logger) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return
 	}
-	began, lastState := time.Now(), ""
+
+	began := time.Now()
+	lastState := ""
 	for {
 		status := node.Status(ctx)
 		state := "STATUS=" + status.Waiting
@@ -368,6 +392,7 @@ func notifySystemd(ctx context.Context, node *henge.Node, logger *slog.Logger) {
 		case !isClusterMember(status) && time.Since(began) > joinGracePeriod:
 			state += "\n" + daemon.SdNotifyReady
 		}
+
 		if state != lastState {
 			if _, err := daemon.SdNotify(false, state); err != nil {
 				logger.Warn("cannot notify systemd", slog.String("error", err.Error()))
@@ -375,6 +400,7 @@ func notifySystemd(ctx context.Context, node *henge.Node, logger *slog.Logger) {
 			}
 			lastState = state
 		}
+
 		if status.Ready {
 			return
 		}
