@@ -26,7 +26,8 @@ type Repair struct {
 	hints       *Hints
 	index       *Index
 	trees       *Trees
-	rebuildSem  semaphore // serializes Rebuild and ingestions
+	rebuildSem  semaphore // serializes Rebuild; flushes and compactions are not paced while it is held
+	ingestSem   semaphore // serializes ingestions with each other and with Rebuild, which all write to rebuildPath
 }
 
 // Corruptions returns the corruption that has been detected but not repaired, oldest first.

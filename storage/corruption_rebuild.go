@@ -116,7 +116,12 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 	if err := rp.rebuildSem.acquire(ctx, rp.engine.fault); err != nil {
 		return err
 	}
+	if err := rp.ingestSem.acquire(ctx, rp.engine.fault); err != nil {
+		rp.rebuildSem.release()
+		return err
+	}
 	if err := rp.trees.checkpointSem.acquire(ctx, rp.engine.fault); err != nil {
+		rp.ingestSem.release()
 		rp.rebuildSem.release()
 		return err
 	}
@@ -181,6 +186,7 @@ func (r *spanRebuild) unlockSpan() {
 		r.repair.index.buildSem.release()
 	}
 	r.repair.trees.checkpointSem.release()
+	r.repair.ingestSem.release()
 	r.repair.rebuildSem.release()
 }
 
@@ -339,7 +345,7 @@ func (r *spanRebuild) addKey(key []byte, size int) error {
 	return nil
 }
 
-// writeTable creates the sstable at rebuildPath. The caller holds rebuildSem.
+// writeTable creates the sstable at rebuildPath. The caller holds ingestSem.
 func (rp *Repair) writeTable(fill func(*sstable.Writer) error) error {
 	f, err := rp.engine.fs.Create(rp.rebuildPath(), "henge-rebuild")
 	if err != nil {

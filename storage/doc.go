@@ -132,7 +132,7 @@
 // Code that holds several locks acquires them in this order:
 //
 //  1. the semaphore that serializes the operation, such as Repair.rebuildSem or Partitions.installSem
-//     (Quarantine.setSem before EpochTable.changeSem, Repair.rebuildSem before Trees.checkpointSem)
+//     (Quarantine.setSem before EpochTable.changeSem, Repair.rebuildSem before ingestSem before Trees.checkpointSem)
 //  2. key locks, in ascending order of segment
 //  3. Index.buildSem
 //  4. Meta.recordSem

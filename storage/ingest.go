@@ -96,10 +96,10 @@ func (in *ingestion) run(ctx context.Context, records []Record) error {
 		in.abandon()
 		return nil
 	}
-	if err := s.Repair.rebuildSem.acquire(ctx, s.engine.fault); err != nil {
+	if err := s.Repair.ingestSem.acquire(ctx, s.engine.fault); err != nil {
 		return err
 	}
-	return s.engine.runDetached(s.Repair.rebuildSem.release, func() error { return in.ingest(ctx) })
+	return s.engine.runDetached(s.Repair.ingestSem.release, func() error { return in.ingest(ctx) })
 }
 
 // selectRows selects the records that can be ingested, and returns their size.
@@ -161,7 +161,7 @@ func (in *ingestion) abandon() {
 	in.rows = nil
 }
 
-// ingest stores the rows. The caller holds Repair.rebuildSem.
+// ingest stores the rows. The caller holds Repair.ingestSem.
 func (in *ingestion) ingest(ctx context.Context) error {
 	s := in.store
 	if err := s.writeCtl.waitForSublevels(ctx, l0StallThreshold/2); err != nil { // back off long before client writes stall

@@ -216,3 +216,18 @@ func TestMerge_LogsRecentChanges(t *testing.T) {
 		}
 	})
 }
+
+// A rebalance ingests sstables for minutes on end, and must not keep compactions from yielding to clients.
+func TestIngest_KeepsCompactionPacing(t *testing.T) {
+	s := openTestStore(t, vfs.NewMem(), smallMemTable)
+	opts, urgency := mergeAll, 1.0
+	opts.Check = func(PartitionState) error { // called during the ingestion
+		urgency = s.compactionUrgency()
+		return nil
+	}
+
+	must.Get(s.Merge(t.Context(), remoteRecords(3, 1000, 5), opts))(t)
+	if ingested := s.Counters.Ingested.Load(); ingested == 0 || urgency >= 1 {
+		t.Errorf("the urgency was %v while %d objects were ingested, want less than 1", urgency, ingested)
+	}
+}

@@ -221,7 +221,8 @@ func newStore(e *engine) *Store {
 	}
 	s.Repair = &Repair{
 		db: e.db, engine: e, commits: s.Commits, meta: s.Meta, actors: s.actors, partitions: s.Partitions,
-		changes: s.Changes, corruptions: s.reader.corruptions, hints: s.Hints, index: s.Index, trees: s.Trees, rebuildSem: newSemaphore(),
+		changes: s.Changes, corruptions: s.reader.corruptions, hints: s.Hints, index: s.Index, trees: s.Trees,
+		rebuildSem: newSemaphore(), ingestSem: newSemaphore(),
 	}
 	return s
 }
