@@ -92,6 +92,7 @@
 //	clusterClock  request.go     cluster time, for expiry and deadlines
 //	locator       preference.go  preference lists
 //	dispatcher    round.go       quorum rounds
+//	slowLog       slow_log.go    summarizes slow requests
 //	Work          workers.go     background workers
 //	Gate          admit.go       admission control and readiness (startup_wait.go)
 //	readPath      get.go         coordinates reads

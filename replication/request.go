@@ -515,7 +515,7 @@ func (c *Coordinator) logSlow(op string, key bucketKey, trace string, elapsed ti
 		return
 	}
 	c.Counters.Slow.Add(1)
-	c.log.Warn("slow request", slowAttributes(op, key, trace, elapsed, results, err)...)
+	c.slowLog.record(elapsed, func() []any { return slowAttributes(op, key, trace, elapsed, results, err) })
 	c.traceSlow(op, key, trace, elapsed, results, err)
 }
 

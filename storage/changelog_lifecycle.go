@@ -113,13 +113,18 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 	if cs.numbers.Load() == nil && cs.noObsoleteLogs.Load() {
 		return nil
 	}
-	if err := cs.clock.Await(ctx); err != nil {
-		return err
-	}
 	if err := cs.engine.enter(); err != nil {
 		return err
 	}
 	defer cs.engine.gate.leave()
+
+	// Check first whether there is work, because on an idle node even reading the hybrid clock takes an fsync.
+	if cs.noObsoleteLogs.Load() && !cs.mayHaveOldRecords() {
+		return nil
+	}
+	if err := cs.clock.Await(ctx); err != nil {
+		return err
+	}
 
 	if err := cs.installSem.acquire(ctx, cs.engine.fault); err != nil {
 		return err
@@ -175,6 +180,17 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 	}
 	cs.noObsoleteLogs.Store(true)
 	return nil
+}
+
+// mayHaveOldRecords reports whether a change log has a record that is older than the retention period, or is unreadable.
+func (cs *Changes) mayHaveOldRecords() bool {
+	oldest := causal.StampOf(cs.engine.opts.Clock.Now().Add(-cs.retention()))
+	for _, number := range cs.logNumbers() {
+		if found, err := cs.db.hasKeyIn(changeKey(number, 0, 0), changeKey(number, oldest, 0)); found || err != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // obsoleteLogs returns the IDs of the change logs that still have records on disk but are no longer enabled. The keys

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -99,6 +100,10 @@ func (s *Committer) applyBatch(b *pebble.Batch, opts *pebble.WriteOptions) (err 
 
 	s.engine.space.Wrote(b.Len())
 	s.engine.counters.KeysWritten.Add(int64(b.Count()))
+	if !opts.Sync {
+		s.appliesBegun.Add(1) // before readers can see the batch
+		defer s.appliesEnded.Add(1)
+	}
 	err = s.db.pebble.Apply(b, opts)
 	if failed := s.engine.fault.Err(); failed != nil {
 		return failed
@@ -130,6 +135,9 @@ type Committer struct {
 	leafLog leafLog
 
 	callbacks commitCallbacks
+
+	// These count the unsynced batches. appliesSynced is what appliesEnded was when the last successful fsync began.
+	appliesBegun, appliesEnded, appliesSynced atomic.Uint64
 }
 
 func newCommitter(e *engine) *Committer {
@@ -326,15 +334,21 @@ type syncQueue struct {
 	lastWaiters int
 }
 
-// Barrier returns nil after a WAL fsync that began after the call, so that everything applied or read before the call
-// is durable. A node must call it between reading its state and reporting that state to a peer (protocol rule R2). It fails like
-// Commit.Wait.
+// Barrier returns nil once everything applied or read before the call is durable, which takes a WAL fsync unless the
+// last one has covered all writes. A node must call it between reading its state and reporting that state to a peer
+// (protocol rule R2). It fails like Commit.Wait.
 func (s *Committer) Barrier(ctx context.Context) error {
 	if err := s.engine.enter(); err != nil {
 		return err
 	}
 	defer s.engine.gate.leave()
 	s.engine.counters.Barriers.Add(1)
+
+	// Anti-entropy calls Barrier every few seconds, which must not keep an idle disk busy. The counts are equal only if
+	// every batch that has begun had ended before an fsync that is now complete.
+	if synced := s.appliesSynced.Load(); synced == s.appliesBegun.Load() {
+		return context.Cause(ctx)
+	}
 	return s.waitForSync(ctx, s.joinNextSync())
 }
 
@@ -378,7 +392,11 @@ func (s *Committer) syncLoop() {
 	for s.syncs.hasWaiters() {
 		s.syncs.waitMinInterval(s.engine.closing)
 		group := s.syncs.startGroup()
+		ended := s.appliesEnded.Load()
 		group.err = s.syncWAL()
+		if group.err == nil {
+			s.appliesSynced.Store(ended)
+		}
 		close(group.done)
 		for _, c := range group.callbacks {
 			s.callbacks.notify(c, group.err)

@@ -10,9 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -125,6 +127,7 @@ func TestCommit_NothingAcknowledgedBeforeSync(t *testing.T) {
 			t.Errorf("bind: %v", err)
 		}
 		release = d.blockSyncs()
+		applyUnsynced(t, s) // the binding that it reads could be such a write
 		bound := runAsync(t, func() error { return s.Meta.BindCluster(t.Context(), "aa") })
 		synctest.Wait()
 		if bound.Load() {
@@ -173,24 +176,38 @@ func TestBarrier_WaitsForNewSync(t *testing.T) {
 
 func walSyncCount(s *Store) uint64 { return s.engine.fs.WALSyncLatencies().Count() }
 
-// Every barrier causes a real WAL fsync, which committing an empty batch would not.
+// applyUnsynced applies a batch that, unlike a commit, schedules no fsync of its own.
+func applyUnsynced(t *testing.T, s *Store) {
+	t.Helper()
+	b := s.db.pebble.NewBatch()
+	must.Do(t, b.Set(metaKey(metaUserPrefix+"k"), []byte("v"), nil))
+	must.Do(t, s.Commits.applyBatch(b, pebble.NoSync))
+}
+
+// A barrier after a write causes a real WAL fsync, which committing an empty batch would not. Without a write it causes
+// none.
 func TestBarrier_SyncsWAL(t *testing.T) {
-	faulty := newFaultyFS(vfs.NewMem())
-	s := openTestStore(t, faulty, Options{})
-	for range 3 {
-		before := walSyncCount(s)
-		if err := s.Commits.Barrier(t.Context()); err != nil {
-			t.Fatalf("barrier: %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		faulty := newFaultyFS(vfs.NewMem())
+		s := openTestStore(t, faulty, Options{})
+		time.Sleep(time.Second) // the fsyncs of Open end
+		for range 3 {
+			before := walSyncCount(s)
+			applyUnsynced(t, s)
+			must.Do(t, s.Commits.Barrier(t.Context()))
+			must.Do(t, s.Commits.Barrier(t.Context()))
+			if n := walSyncCount(s) - before; n != 1 {
+				t.Errorf("a write and two barriers took %d fsyncs, want 1", n)
+			}
 		}
-		if walSyncCount(s) == before {
-			t.Error("a barrier synced nothing")
+
+		boom := errors.New("boom")
+		faulty.inject(failOps(boom, ".log", errorfs.OpFileSync, errorfs.OpFileSyncData))
+		applyUnsynced(t, s)
+		if err := s.Commits.Barrier(t.Context()); !errors.Is(err, ErrFailed) || !errors.Is(err, boom) {
+			t.Errorf("a barrier whose sync failed: %v, want ErrFailed and the cause", err)
 		}
-	}
-	boom := errors.New("boom")
-	faulty.inject(failOps(boom, ".log", errorfs.OpFileSync, errorfs.OpFileSyncData))
-	if err := s.Commits.Barrier(t.Context()); !errors.Is(err, ErrFailed) || !errors.Is(err, boom) {
-		t.Errorf("a barrier whose sync failed: %v, want ErrFailed and the cause", err)
-	}
+	})
 }
 
 // All writes and barriers that arrive during a slow fsync share the next one.

@@ -53,6 +53,7 @@ func TestWrite_OneCommitAndAtMostOneRead(t *testing.T) {
 func TestWrite_NoOpActsAsBarrier(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	mustPut(t, s, testKey(1), encodeUint(1))
+	applyUnsynced(t, s)
 	before, syncs := snapshotCounters(s), walSyncCount(s)
 	c, err := s.Write(t.Context(), testKey(1), KindJoin, func(tx *Tx) error {
 		tx.SetObject(tx.Object())

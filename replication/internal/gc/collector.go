@@ -92,6 +92,8 @@ type Collector struct {
 	// is its last persisted value. Only the worker goroutine accesses them.
 	horizon, savedHorizon expiryHorizon
 	horizonUpdated        time.Time // when updateHorizon last read the clock; worker goroutine only
+	horizonSaved          time.Time // when horizon was last persisted or loaded; worker goroutine only
+	writesAtSave          int64     // the store's count of writes when it was last persisted; worker goroutine only
 
 	roundKeyLimit int // current limit on the keys per GC round (see adjustRoundSize); worker goroutine only
 }

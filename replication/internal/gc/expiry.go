@@ -57,6 +57,8 @@ const (
 	// horizonSaveInterval is how often we persist the expiryHorizon, which counts the uptime that must pass before
 	// expired values are collected. It bounds how much of that count a crash can lose.
 	horizonSaveInterval = time.Minute
+	// idleHorizonSaveInterval replaces it while nothing is written.
+	idleHorizonSaveInterval = time.Hour
 )
 
 // updateHorizon feeds the current cluster time to the expiryHorizon, which tracks the values that have been expired for
@@ -65,13 +67,29 @@ func (gc *Collector) updateHorizon(grace time.Duration) {
 	now := gc.opts.Clock.Now()
 	if gc.horizonUpdated.IsZero() {
 		gc.loadHorizon()
-		gc.horizonUpdated = now
+		gc.horizonUpdated, gc.horizonSaved = now, now
 	}
+
 	gc.horizon.observe(gc.opts.Cluster.Time(), now.Sub(gc.horizonUpdated), grace)
 	gc.horizonUpdated = now
-	if e, saved := gc.horizon, gc.savedHorizon; e.Before != saved.Before || e.Lowest != saved.Lowest || e.Ran-saved.Ran >= horizonSaveInterval {
+
+	if gc.needsHorizonSave(now) {
 		gc.saveHorizon()
 	}
+}
+
+// needsHorizonSave reports whether the expiryHorizon should be persisted. A lower clock reading always is, because it
+// protects live values. Progress only brings their collection nearer, which is rarely worth an fsync on an idle node.
+func (gc *Collector) needsHorizonSave(now time.Time) bool {
+	if gc.horizon.Before < gc.savedHorizon.Before || gc.horizon.Lowest < gc.savedHorizon.Lowest {
+		return true
+	}
+
+	unsaved := now.Sub(gc.horizonSaved)
+	if gc.opts.Store.Counters.Writes.Load() != gc.writesAtSave {
+		return unsaved >= horizonSaveInterval
+	}
+	return unsaved >= idleHorizonSaveInterval && gc.Report().DeletedOrExpiring > 0
 }
 
 // loadHorizon restores the expiryHorizon, so that uptime before the last restart still counts towards the grace period
@@ -96,6 +114,8 @@ func (gc *Collector) saveHorizon() {
 	switch {
 	case err == nil:
 		gc.savedHorizon = gc.horizon
+		gc.horizonSaved = gc.horizonUpdated
+		gc.writesAtSave = gc.opts.Store.Counters.Writes.Load()
 	case !gc.IsClosed():
 		gc.opts.Logger.Warn("cannot persist expiry horizon; a restart will delay collection of expired values", slog.String("error", err.Error()))
 	}
