@@ -26,7 +26,7 @@ func checkCgroupMemory(root fs.FS, memory int64, logger *slog.Logger) {
 // fitHeapToCgroup sets Go's soft memory limit below that of the cgroup, unless GOMEMLIMIT is set. Otherwise the garbage
 // from decoding one very long record can get the process killed.
 func fitHeapToCgroup(root fs.FS) {
-	if limit := cgroupMemoryLimit(root); limit != math.MaxInt64 && debug.SetMemoryLimit(-1) == math.MaxInt64 {
+	if limit := cgroupMemoryLimit(root); limit != math.MaxInt64 && !isMemoryLimitSet() {
 		debug.SetMemoryLimit(limit / 4 * 3)
 	}
 }

@@ -51,4 +51,12 @@ func TestCgroup_LimitsHeap(t *testing.T) {
 			t.Errorf("the limit changed from %d to %d, want %d", before, got, want)
 		}
 	}
+
+	t.Setenv("GOMEMLIMIT", "off")
+	debug.SetMemoryLimit(math.MaxInt64)
+	fitHeapToCgroup(root)
+	limitHeap(1 << 30)
+	if got := debug.SetMemoryLimit(-1); got != math.MaxInt64 {
+		t.Errorf("the limit is %d with GOMEMLIMIT=off", got)
+	}
 }

@@ -40,7 +40,7 @@ func bodyBudget(memory int64) int64 { return min((memory-fixedMemory)/4, api.Def
 // limitHeap sets Go's soft memory limit to the budget minus what is allocated off the heap. It returns false, and does
 // nothing, if GOMEMLIMIT is set.
 func limitHeap(memory int64) bool {
-	if debug.SetMemoryLimit(-1) != math.MaxInt64 || os.Getenv("GOMEMLIMIT") == "off" {
+	if isMemoryLimitSet() {
 		return false
 	}
 
@@ -52,6 +52,12 @@ func limitHeap(memory int64) bool {
 	}
 	debug.SetMemoryLimit(memory - nonHeapMemory - metaCache - cacheOffHeap*(cache+memtables))
 	return true
+}
+
+// isMemoryLimitSet reports whether Go's soft memory limit has been chosen already. That includes GOMEMLIMIT=off, which
+// the runtime reports like no setting.
+func isMemoryLimitSet() bool {
+	return os.Getenv("GOMEMLIMIT") != "" || debug.SetMemoryLimit(-1) != math.MaxInt64
 }
 
 // localNodes is the usual size of a cluster that runs on one machine.
