@@ -59,6 +59,7 @@ func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *clusterClock) *W
 	})
 	w.Transfer = rebalance.New(rebalance.Options{
 		Store: o.Store, Cluster: rebalanceEnv{p, voters}, Acceptor: r, Budget: w.Governor.For(background.Transfers), Clock: o.Clock, Logger: o.Logger,
+		HasClients: w.Governor.HasClients,
 	})
 	w.Exchange = antientropy.New(antientropy.Options{
 		Store: o.Store, Cluster: antiEntropyEnv{p}, Clock: o.Clock, Logger: o.Logger, Interval: o.ExchangeEvery,

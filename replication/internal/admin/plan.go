@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/humanize"
+	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/rebalance"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -82,14 +83,14 @@ func (p *planBuilder) build() request.Plan {
 		p.addPartition(&plan, ring.Partition(i), entry.Serving, p.staged.Sets[i])
 	}
 	var slowest, steps time.Duration
-	keys, rate := p.op.averageKeys(p.state), p.state.Settings.TransferRate()
+	keys := p.op.averageKeys(p.state)
 	for _, m := range p.staged.Members {
 		n := p.nodes[m.ID]
 		if refusal := p.checkDiskSpace(n); refusal != "" {
 			plan.Refusals = append(plan.Refusals, refusal)
 		}
 		plan.Nodes = append(plan.Nodes, *n)
-		slowest = max(slowest, rebalance.EstimateTransfer(int64(n.Gains)*keys, n.BytesIn, rate), rebalance.EstimateTransfer(0, n.BytesOut, rate))
+		slowest = max(slowest, p.estimateTransfers(n, keys))
 		steps = max(steps, rebalance.EstimatePhaseOverhead(n.Gains, n.BytesIn))
 	}
 	plan.Time = steps + slowest
@@ -102,6 +103,19 @@ func (p *planBuilder) build() request.Plan {
 	}
 	plan.Warnings = p.collectWarnings(plan)
 	return plan
+}
+
+// estimateTransfers estimates how long a node takes to send and receive its partitions, each with the given number of
+// keys, under the current client load. Any member's clients count, because a transfer runs at the rate of its slower end.
+func (p *planBuilder) estimateTransfers(n *request.PlanNode, keys int64) time.Duration {
+	rate, objects := p.state.Settings.TransferRate(), int64(n.Gains)*keys
+	unthrottled := max(rebalance.EstimateTransfer(objects, n.BytesIn, rate), rebalance.EstimateTransfer(0, n.BytesOut, rate))
+	for _, report := range p.reports {
+		if report != nil && report.HasClients {
+			return background.EstimateThrottled(unthrottled, rate)
+		}
+	}
+	return unthrottled
 }
 
 // addPartition adds one partition's move from its old replica set to its new one to the totals of the rebalance plan.

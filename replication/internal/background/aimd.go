@@ -1,6 +1,9 @@
 package background
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // Parameters of the AIMD (additive increase, multiplicative decrease) controller that throttles background work when
 // client latency rises.
@@ -33,6 +36,27 @@ const (
 	longTransfer      = 30 * time.Second
 	minTransferFactor = 1.0 / 4
 )
+
+// EstimateThrottled estimates how long a transfer that takes the given time at the full rate, in bytes per second, takes
+// while clients are active. A transfer usually raises their latency enough to be held at minFactor for longTransfer.
+// After that it gets between minTransferFactor and the full rate, and we take the geometric mean.
+func EstimateThrottled(unthrottled time.Duration, rate int64) time.Duration {
+	floor := min(1, max(minFactor, minRate/float64(rate)))
+	remaining := float64(unthrottled) - floor*float64(longTransfer)
+	if remaining <= 0 {
+		return time.Duration(float64(unthrottled) / floor)
+	}
+	return longTransfer + time.Duration(remaining/math.Sqrt(max(floor, minTransferFactor)))
+}
+
+// HasClients reports whether this node serves enough client requests for them to throttle background work.
+func (g *Governor) HasClients() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := g.opts.Clock.Now()
+	g.maybeCloseWindow(now)
+	return g.aimd.hasTraffic && now.Sub(g.created)-time.Duration(g.lastRequest.Load()) < maxWindow
+}
 
 // aimdController holds the fraction of the background I/O budget that is currently allowed, and the client latency
 // measurements that determine it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -357,5 +358,46 @@ func TestParseClass_RoundTrip(t *testing.T) {
 	}
 	if _, err := ParseClass("all"); !errors.Is(err, ErrUnknownClass) {
 		t.Errorf("%v", err)
+	}
+}
+
+// The estimate is within a factor of two of a transfer that keeps doubling the latency of clients.
+func TestEstimateThrottled_MatchesGovernor(t *testing.T) {
+	const rate, page = 64 << 20, 256 << 10
+	for _, unthrottled := range []time.Duration{time.Second, 5 * time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			g := NewGovernor(GovernorOptions{Clock: clock.System{}, Budget: func() float64 { return rate }})
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if g.HasClients() {
+				t.Error("an idle node has clients")
+			}
+
+			var lastPage atomic.Int64
+			go func() {
+				for clock.Sleep(ctx, clock.System{}, 5*time.Millisecond) == nil {
+					latency := time.Millisecond
+					if pages := lastPage.Load(); pages > 0 {
+						latency *= time.Duration(3 + pages) // outruns the baseline
+					}
+					g.Observe(Write, time.Now(), latency)
+				}
+			}()
+			time.Sleep(10 * time.Second)
+
+			started := time.Now()
+			for range int(unthrottled.Seconds() * rate / page) {
+				if err := g.For(Transfers).Wait(ctx); err != nil {
+					t.Fatal(err)
+				}
+				g.For(Transfers).Pay(page)
+				lastPage.Add(1)
+			}
+
+			took, estimate := time.Since(started), EstimateThrottled(unthrottled, rate)
+			if !g.HasClients() || took > 2*estimate || estimate > 2*took {
+				t.Errorf("a transfer of %v took %v, and the estimate is %v; has clients: %t", unthrottled, took, estimate, g.HasClients())
+			}
+		})
 	}
 }

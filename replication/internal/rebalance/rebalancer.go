@@ -47,6 +47,8 @@ type Options struct {
 	Budget   background.Budget
 	Clock    clock.Clock
 	Logger   *slog.Logger
+	// HasClients, if set, reports whether client requests would throttle this node's transfers.
+	HasClients func() bool
 }
 
 const (

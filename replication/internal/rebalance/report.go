@@ -29,6 +29,8 @@ type Report struct {
 	// Quarantined is true if the node is recovering a partition from a disk rollback, and therefore abstains from Paxos
 	// votes.
 	Quarantined bool `json:"fenced,omitempty"`
+	// HasClients is true if client requests would throttle the node's transfers.
+	HasClients bool `json:"clients,omitempty"`
 	Progress
 	Space Space  `json:"space,omitzero"`
 	Error string `json:"error,omitempty"` // the error of a recently failed transfer
@@ -96,6 +98,7 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 // baseReport collects the fields that Report and QuickReport have in common.
 func (rb *Rebalancer) baseReport(ctx context.Context, state *ring.State, leftovers int) (*Report, error) {
 	r := &Report{Node: rb.self, Hints: rb.opts.Store.Hints.Count(), Space: rb.diskSpace()}
+	r.HasClients = rb.opts.HasClients != nil && rb.opts.HasClients()
 	var err error
 	_, r.Leftovers, err = rb.opts.Store.Partitions.Leftovers(ctx, leftovers)
 	if err != nil {
