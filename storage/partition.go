@@ -14,16 +14,18 @@ import (
 // layoutMu and read without a lock. Writes read it under their key lock, so once a swap has been followed by acquiring
 // and releasing every key lock, no write is still using the old state.
 type Partitions struct {
-	engine      *engine
-	db          *database
-	commits     *Committer
-	actors      *actorSource
-	locks       *segmentLocks
-	installSem  semaphore // serializes Install with each batch of deletions in Drop
-	lastTreeID  atomic.Uint64
-	reclaims    atomic.Int32                       // calls of Reclaim in progress
-	checkpoints map[ring.Partition]*treeCheckpoint // Merkle trees saved at the last shutdown; consumed by the first Install
-	self        ring.NodeID
+	engine     *engine
+	db         *database
+	commits    *Committer
+	actors     *actorSource
+	locks      *segmentLocks
+	installSem semaphore // serializes Install with each batch of deletions in Drop
+	lastTreeID atomic.Uint64
+	reclaims   atomic.Int32 // calls of Reclaim in progress
+	// hasDiscardedSets is set while a dropped quarantine set awaits ReclaimDiscarded.
+	hasDiscardedSets atomic.Bool
+	checkpoints      map[ring.Partition]*treeCheckpoint // Merkle trees saved at the last shutdown; consumed by the first Install
+	self             ring.NodeID
 
 	layoutMu sync.Mutex
 	layout   atomic.Pointer[partitionTable]

@@ -87,6 +87,9 @@ func (ps *Partitions) Drop(ctx context.Context, p ring.Partition, changed uint64
 	for lower != nil && err == nil {
 		lower, err = ps.dropPage(ctx, p, changed, lower, upper)
 	}
+	if err == nil {
+		err = ps.CountDropped(p)
+	}
 	if err != nil {
 		return fmt.Errorf("drop partition %d: %w", p, err)
 	}

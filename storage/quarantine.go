@@ -152,6 +152,9 @@ func (q *Quarantine) movePage(ctx context.Context, a QuarantineSet, section keyS
 	a.Hints += int64(len(hints))
 	// The hints' counts and actors follow only once the batch has been applied.
 	return a, q.saveSet(ctx, a, b, func() {
+		for _, moved := range page {
+			q.partitions.spaceOf(a.Partition).addGarbage(int64(len(moved.value)))
+		}
 		for i, h := range hints {
 			q.hints.updateCounts(h, nil)
 			q.actors.hintActors.retire(page[i].key)
@@ -231,7 +234,7 @@ func (q *Quarantine) Drop(ctx context.Context, set uint32) error {
 	if err := b.DeleteRange(key, prefixEnd(key), nil); err != nil {
 		return errors.Join(err, b.Close())
 	}
-	return q.meta.putAll(ctx, b, map[string][]byte{quarantineRecordName(set): nil}, func() {})
+	return q.meta.putAll(ctx, b, map[string][]byte{quarantineRecordName(set): nil}, func() { q.partitions.hasDiscardedSets.Store(true) })
 }
 
 // saveSet writes the description of a quarantine set atomically with batch b, which may be nil, and waits for the WAL

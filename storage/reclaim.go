@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -20,6 +19,8 @@ const (
 	// MinReclaimBytes is the size from which an expired value is replaced by a tombstone ahead of garbage collection. A
 	// tombstone takes about half as much, so a smaller value is not worth the write.
 	MinReclaimBytes = 256
+	// minDroppedBytes is above the estimated size of an empty range, which is up to one block in each level.
+	minDroppedBytes = 32 << 10
 	// shortOfSpaceBytes is the free space below which a single compaction, which can write ten of the largest sstables
 	// before it deletes any, may fill the disk.
 	shortOfSpaceBytes = 1 << 30
@@ -60,22 +61,18 @@ func (s *partitionSpace) noteObject(o *causal.Object) {
 
 // trackSpace records the bytes that an applied write has removed, and when the values that it has stored expire.
 //
-// Pebble compacts in proportion to the bytes that it receives, so it frees overwritten values by itself, and deleted ones
-// as new data arrives. Overwrites therefore do not count, and new values cancel as much garbage as they add. What remains
-// is the amount by which the partition has shrunk.
+// Pebble compacts in proportion to the bytes that it receives, so it frees old values by itself as new data arrives. New
+// values therefore cancel as much garbage as they add. What remains is the amount by which the partition has shrunk.
 func (t *Tx) trackSpace() {
-	space := t.store.Partitions.spaceOf(t.state.Partition)
 	freed := valueBytes(t.prevHint.objectOrNil()) - valueBytes(t.hint.objectOrNil())
-	if isOverwrite := hasValue(t.prevObject) && hasValue(t.object); t.object != t.prevObject && !isOverwrite {
+	if t.object != t.prevObject {
 		freed += t.prevObjectBytes - t.newObjectBytes
 	}
+
+	space := t.store.Partitions.spaceOf(t.state.Partition)
 	space.addGarbage(int64(freed))
 	space.noteObject(t.object)
 	space.noteObject(t.hint.objectOrNil())
-}
-
-func hasValue(o *causal.Object) bool {
-	return o != nil && slices.ContainsFunc(o.Siblings, func(s causal.Sibling) bool { return !s.Tombstone })
 }
 
 // spaceOf returns a placeholder if partition p does not exist or no cluster state is installed.
@@ -86,8 +83,23 @@ func (ps *Partitions) spaceOf(p ring.Partition) *partitionSpace {
 	return &partitionSpace{}
 }
 
-// Garbage estimates how many bytes in partition p only Reclaim would free. It counts only writes since Open.
+// Garbage estimates how many bytes in partition p only Reclaim would free. It counts only changes since Open.
 func (ps *Partitions) Garbage(p ring.Partition) int64 { return ps.spaceOf(p).garbage.Load() }
+
+// CountDropped counts all that partition p still takes on disk as garbage, if it has moved to other nodes and its objects
+// have been deleted. Drop calls it, but the count does not survive a restart.
+func (ps *Partitions) CountDropped(p ring.Partition) error {
+	size, err := ps.Bytes(p)
+	if err != nil || size < minDroppedBytes || ps.layout.Load().states[p].Load().Held {
+		return err
+	}
+
+	hasObjects, err := ps.Holds(p)
+	if err == nil && !hasObjects {
+		ps.spaceOf(p).garbage.Store(int64(size))
+	}
+	return err
+}
 
 // TakeExpiry reports whether a value of MinReclaimBytes or more in partition p may have expired by now, in Unix
 // milliseconds. If so, the store forgets the expiries of all values written so far, and the caller must scan the
@@ -132,37 +144,52 @@ func (ps *Partitions) Reclaim(ctx context.Context, first, last ring.Partition) (
 	if _, _, err := ps.objectBounds(max(first, last)); err != nil {
 		return 0, err
 	}
-	if err := ps.engine.enter(); err != nil {
-		return 0, err
-	}
-	defer ps.engine.gate.leave()
-	ps.reclaims.Add(1)
-	defer ps.reclaims.Add(-1)
+
+	// Only the garbage so far is subtracted, because the compaction may miss later deletes.
 	space := ps.layout.Load().space
 	garbage := make([]int64, len(space))
 	for p := first; p <= last; p++ {
 		garbage[p] = space[p].garbage.Load()
 	}
+
 	from, _ := first.Range(len(space))
 	_, to := last.Range(len(space))
-	err = ps.engine.runDetached(func() {}, func() error { // an excise writes the manifest on the calling goroutine
+	var left uint64
+	err = ps.runReclaim(func() (err error) {
 		if err := ps.compactInSteps(ctx, sectionObject, from, to); err != nil {
 			return err
 		}
-		return ps.compactInSteps(ctx, sectionHint, from, to)
-	})
-	var left uint64
-	if err == nil {
+		if err := ps.compactInSteps(ctx, sectionHint, from, to); err != nil {
+			return err
+		}
 		left, err = ps.db.pebble.EstimateDiskUsage(appendPosition(nil, sectionObject, from), positionEnd(sectionObject, to))
-	}
+		return err
+	})
 	if err != nil {
-		return 0, fmt.Errorf("compact partitions %d to %d: %w", first, last, errors.Join(err, ps.engine.fault.Err()))
+		return 0, fmt.Errorf("compact partitions %d to %d: %w", first, last, err)
 	}
+
 	for p := first; p <= last; p++ {
 		space[p].addGarbage(-garbage[p])
 	}
-	ps.engine.space.Refresh()
 	return int64(left), nil
+}
+
+// runReclaim runs manual compactions, and then checks the free space.
+func (ps *Partitions) runReclaim(compact func() error) error {
+	if err := ps.engine.enter(); err != nil {
+		return err
+	}
+	defer ps.engine.gate.leave()
+	ps.reclaims.Add(1)
+	defer ps.reclaims.Add(-1)
+
+	// An excise writes the manifest on the calling goroutine, which a disk failure can block forever.
+	if err := ps.engine.runDetached(func() {}, compact); err != nil {
+		return errors.Join(err, ps.engine.fault.Err())
+	}
+	ps.engine.space.Refresh()
+	return nil
 }
 
 // compactInSteps compacts the ring positions [from, to] of a section. A compaction frees its inputs only when it ends,

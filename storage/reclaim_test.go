@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -116,7 +117,7 @@ func TestGarbage_CountsOnlyShrinkage(t *testing.T) {
 			t.Errorf("%d bytes of garbage after %s, want those of %d values", got, after, values)
 		}
 	}
-	for _, n := range []int{size, 2 * size, 1, 3 * size, size} {
+	for _, n := range []int{size, 1, size, size} {
 		for _, r := range records[:3] {
 			mustPut(t, s, r.Key, make([]byte, n))
 		}
@@ -135,6 +136,8 @@ func TestGarbage_CountsOnlyShrinkage(t *testing.T) {
 	check("new values", 2)
 	mustPut(t, s, records[5].Key, make([]byte, 5*size))
 	check("growth", 0)
+	mustPut(t, s, records[5].Key, make([]byte, size-100))
+	check("a smaller value", 4)
 }
 
 func TestTakeExpiry_IngestedValues(t *testing.T) {
@@ -166,4 +169,37 @@ func TestExcluded_ReclaimsOldHint(t *testing.T) {
 		tx.SetHint(&hint)
 		return nil
 	}))
+}
+
+// The files of a quarantine set are deleted without further writes once it has been discarded.
+func TestReclaimDiscarded_FreesFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		s, value := openTestStore(t, fs, Options{MemTableBytes: 4 << 20}), make([]byte, 16<<10)
+		must.Get(rand.NewChaCha8([32]byte{}).Read(value))(t)
+		for _, r := range remoteRecords(3, 60*testPartitions, 5) {
+			mustPut(t, s, r.Key, value)
+		}
+		quarantinePartition(t, s, 3)
+		set := moveToQuarantine(t, s, 3)
+		must.Do(t, s.Asides.Lift(t.Context(), set.Set))
+		must.Do(t, s.Partitions.flush(t.Context()))
+		if garbage := s.Partitions.Garbage(3); garbage != set.Bytes {
+			t.Errorf("%d bytes of garbage after %d were moved", garbage, set.Bytes)
+		}
+
+		must.Do(t, s.Asides.Drop(t.Context(), set.Set))
+		must.Do(t, s.Partitions.ReclaimDiscarded(t.Context()))
+		synctest.Wait()
+
+		var left int64
+		for _, name := range must.Get(fs.List("store/db"))(t) {
+			if strings.HasSuffix(name, ".sst") {
+				left += must.Get(fs.Stat("store/db/" + name))(t).Size()
+			}
+		}
+		if left > set.Bytes/10 {
+			t.Errorf("%d bytes of sstables are left of a set of %d", left, set.Bytes)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -11,7 +12,7 @@ import (
 
 const (
 	// A span of partitions is compacted once 1/compactRatio of it is garbage, which limits the cost to a few bytes
-	// written per byte freed. eagerCompactRatio applies after a bucket was dropped, and while disk space is short.
+	// written per byte freed. eagerCompactRatio applies after a bucket or partition was dropped, and while disk space is short.
 	compactRatio      = 4
 	eagerCompactRatio = 32
 	// compactInterval is the time between two compactions while disk space is plentiful. Each flushes the memtable.
@@ -32,6 +33,7 @@ const (
 type partitionSpan struct {
 	first, last   ring.Partition
 	garbage, live int64 // estimated bytes
+	hasDropped    bool  // some of the garbage is a partition that has moved to other nodes
 }
 
 // Expedite makes the next run compact even a small fraction of garbage. It is called after a bucket has been purged.
@@ -40,36 +42,88 @@ func (r *Reclaimer) Expedite() {
 	r.Compactor.Kick()
 }
 
-// compactGarbage compacts the partitions in which much data has been deleted or has expired. Otherwise their disk space
+// compactGarbage compacts the partitions that have shrunk much or have moved away. Otherwise their disk space
 // would not be freed until new writes triggered a compaction there.
 func (r *Reclaimer) compactGarbage(state *ring.State) error {
 	if state == nil {
 		return nil
 	}
-	opts := &r.gc.opts
-	space, garbage, idle := opts.Store.Space.State(), r.garbage(state), opts.Clock.Now().Sub(r.lastCompaction)
-	maxLive, free := int64(maxSpanBytes), int64(space.Free)
-	if space.Known {
-		maxLive = min(maxLive, free/freeDivisor)
-	}
+
+	// A failure of one kind of work must not keep the others from freeing space.
+	return errors.Join(r.countDropped(state), r.gc.opts.Store.Partitions.ReclaimDiscarded(r.Context()), r.compactSpans(state))
+}
+
+// compactSpans compacts the spans in which a large enough fraction is garbage, if a compaction is due.
+func (r *Reclaimer) compactSpans(state *ring.State) error {
+	partitions := r.gc.opts.Store.Partitions
 	expedited := r.expedited.Swap(false)
-	isUrgent := space.Level != storage.SpaceOK || opts.Store.Partitions.IsShortOfSpace() && garbage >= free/urgentDivisor
-	isDue := garbage >= minCompactBytes && (isUrgent || idle >= compactInterval) || garbage > 0 && (expedited || idle >= idleCompactDelay)
-	if !isDue {
+	if !r.isCompactionDue(r.garbage(state), expedited) {
 		return nil
 	}
-	r.lastCompaction = opts.Clock.Now()
-	ratio := int64(compactRatio)
-	if expedited || opts.Store.Partitions.IsShortOfSpace() {
-		ratio = eagerCompactRatio
+	r.lastCompaction = r.gc.opts.Clock.Now()
+
+	maxLive := int64(maxSpanBytes)
+	if space := r.gc.opts.Store.Space.State(); space.Known {
+		maxLive = min(maxLive, int64(space.Free)/freeDivisor)
 	}
 	spans, err := r.splitIntoSpans(state, maxLive)
+	if err != nil {
+		return err
+	}
+
+	isEager := expedited || partitions.IsShortOfSpace()
+	compacted := false
 	for _, s := range spans {
-		if err == nil && s.garbage > 0 && s.garbage*ratio >= s.garbage+s.live {
-			err = r.compactSpan(s)
+		ratio := int64(compactRatio)
+		if isEager || s.hasDropped {
+			ratio = eagerCompactRatio
+		}
+		if s.garbage == 0 || s.garbage*ratio < s.garbage+s.live {
+			continue
+		}
+		if err := r.compactSpan(s); err != nil {
+			return err
+		}
+		compacted = true
+	}
+
+	if !compacted {
+		return nil
+	}
+	return partitions.ReclaimUnreferenced(r.Context())
+}
+
+// countDropped finds the partitions that were dropped, but not yet compacted, before the node started.
+func (r *Reclaimer) countDropped(state *ring.State) error {
+	for p := 0; !r.countedDropped && p < len(state.Layout); p++ {
+		err := r.gc.opts.Store.Partitions.CountDropped(ring.Partition(p))
+		if errors.Is(err, storage.ErrNoClusterState) { // the store has yet to install the state
+			return nil
+		}
+		if err != nil {
+			return err
 		}
 	}
-	return err
+
+	r.countedDropped = true
+	return nil
+}
+
+// isCompactionDue reports whether the given bytes of garbage in the whole store are worth a search for spans.
+func (r *Reclaimer) isCompactionDue(garbage int64, expedited bool) bool {
+	space := r.gc.opts.Store.Space.State()
+	idle := r.gc.opts.Clock.Now().Sub(r.lastCompaction)
+	switch {
+	case garbage == 0:
+		return false
+	case expedited || idle >= idleCompactDelay:
+		return true
+	case garbage < minCompactBytes:
+		return false
+	case idle >= compactInterval || space.Level != storage.SpaceOK:
+		return true
+	}
+	return r.gc.opts.Store.Partitions.IsShortOfSpace() && garbage >= int64(space.Free)/urgentDivisor
 }
 
 func (r *Reclaimer) compactSpan(s partitionSpan) error {
@@ -97,11 +151,16 @@ func (r *Reclaimer) splitIntoSpans(state *ring.State, maxLive int64) ([]partitio
 		}
 		garbage := r.gc.opts.Store.Partitions.Garbage(p)
 		live := max(int64(size)-garbage, 0)
-		if s := &spans[len(spans)-1]; i == 0 || s.live+live <= maxLive {
-			s.last, s.garbage, s.live = p, s.garbage+garbage, s.live+live
-		} else {
-			spans = append(spans, partitionSpan{first: p, last: p, garbage: garbage, live: live})
+		isDropped := garbage > 0 && live == 0 && !state.Entry(p).StoresWrites(r.gc.opts.Self)
+
+		if i > 0 && spans[len(spans)-1].live+live > maxLive {
+			spans = append(spans, partitionSpan{first: p})
 		}
+		s := &spans[len(spans)-1]
+		s.last = p
+		s.garbage += garbage
+		s.live += live
+		s.hasDropped = s.hasDropped || isDropped
 	}
 	return spans, nil
 }

@@ -75,7 +75,7 @@
 // renewal that the majority has missed wins against it. Only a majority of wrong clocks can destroy
 // a live value.
 //
-// The store counts the bytes by which deletes have shrunk each partition, and the Reclaimer compacts the
+// The store counts the bytes by which each partition has shrunk, and the Reclaimer compacts the
 // ranges in which they are a large enough fraction.
 //
 // # Causal contexts and counters

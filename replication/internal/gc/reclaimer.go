@@ -41,6 +41,7 @@ type Reclaimer struct {
 
 	nextScan       time.Time // only Worker accesses it
 	lastCompaction time.Time // when compactGarbage last looked for spans, initially the start time; only Compactor accesses it
+	countedDropped bool      // countDropped has succeeded; only Compactor accesses it
 }
 
 // expiredValue is an object or hint whose values have expired by this node's clock.
