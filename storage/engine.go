@@ -72,6 +72,8 @@ func (e *engine) open(events *pebble.EventListener) error {
 	e.cache = pebble.NewCache(blockCacheBytes(e.opts.CacheBytes) + steadyMemTables*e.opts.MemTableBytes) // Pebble charges memtables to the block cache
 	o := e.pebbleOptions()
 	o.EventListener = events
+
+	// Open on another goroutine, which a disk failure can block forever.
 	opened := make(chan struct{})
 	var db *pebble.DB
 	var failure error
@@ -84,6 +86,7 @@ func (e *engine) open(events *pebble.EventListener) error {
 		e.fs.Abandon()
 		return e.fault.Err()
 	}
+
 	e.db.pebble = db
 	return failure
 }
@@ -122,11 +125,14 @@ func (e *engine) close() error {
 	if e.space != nil {
 		e.space.Stop()
 	}
+
 	stopped := !e.openAbandoned
 	var errs []error
 	if e.db.pebble != nil {
 		stopped = e.releasePebble(&errs)
 	}
+
+	// If Pebble hangs, so do some workers, and it may still use the cache.
 	if stopped {
 		e.workers.Close()
 	} else {
@@ -135,6 +141,7 @@ func (e *engine) close() error {
 	if e.cache != nil && stopped {
 		e.cache.Unref()
 	}
+
 	if e.directory != nil {
 		errs = append(errs, e.releaseDir(stopped))
 	}
@@ -203,6 +210,8 @@ func (e *engine) awaitUnlessStuck(done <-chan struct{}) bool {
 		return true
 	case <-e.fault.Done():
 	}
+
+	// The store has failed, so Pebble may never return.
 	limit, stop := e.newTimer(failedCloseTimeout)
 	defer stop()
 	select {

@@ -106,10 +106,12 @@ func (s *Store) writeCheckpoint() {
 	if len(s.Repair.Corruptions()) > 0 {
 		return // without a checkpoint, the next start scans all objects and finds the corruption again
 	}
+
 	size := len(l.states)*ring.SegmentsPerPartition*encodedLeafSize + s.metaCache.cache.UsedBytes()
 	if space := s.Space.State(); space.Known && space.Free < space.Low+uint64(size) {
 		return
 	}
+
 	f, err := s.engine.fs.Create(s.checkpointPath(), "henge-trees")
 	if err == nil {
 		w := &checkpointWriter{file: bufio.NewWriterSize(f, 1<<20), start: s.engine.startCount}
@@ -192,6 +194,8 @@ func (s *Store) readCheckpoint(r *checkpointReader) error {
 			}
 			return err
 		}
+
+		// The trees come first, and the other blocks apply only to those that were accepted. Unknown kinds are skipped.
 		switch raw[0] {
 		case blockKindTree:
 			if tree := s.readTreeBlock(raw[1:]); tree != nil {
@@ -220,6 +224,8 @@ func (s *Store) readTreeBlock(raw []byte) *treeCheckpoint {
 	if len(raw) < all {
 		return nil
 	}
+
+	// The block ends with the partition's epoch record as it was at shutdown.
 	p := ring.Partition(binary.BigEndian.Uint32(raw))
 	epochs := s.Meta.byName[epochRecordName(p)]
 	if string(raw[all:]) != string(epochs) {
@@ -228,6 +234,7 @@ func (s *Store) readTreeBlock(raw []byte) *treeCheckpoint {
 	if e, err := decodeEpochs(epochs); err == nil && e.Fenced {
 		return nil
 	}
+
 	t := &treeCheckpoint{id: binary.BigEndian.Uint64(raw[4:]), changed: binary.BigEndian.Uint64(raw[12:]), secret: [sha256.Size]byte(raw[20:])}
 	for leaf := range slices.Chunk(raw[header:all], encodedLeafSize) {
 		count := func(n int) int32 { return int32(binary.BigEndian.Uint32(leaf[10+4*n:])) }

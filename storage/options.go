@@ -225,11 +225,13 @@ func (e *engine) pebbleOptions() *pebble.Options {
 		// The manifest grows with every flush and compaction until it is rotated, by default at 128 MiB.
 		MaxManifestFileSize: min(128<<20, e.memTableLimit()),
 	}
+
 	o.Experimental.CompactionScheduler = newCompactionScheduler()
 	o.Experimental.SpanPolicyFunc = e.splitIfShortOfSpace
 	o.Experimental.L0CompactionConcurrency = l0StallThreshold / compactions // all of them run before writes stall
 	o.TargetFileSizes[0] = min(4<<20, e.memTableLimit()/4)                  // a flush of a 16 MiB memtable produces a few sstables
-	level := &o.Levels[0]                                                   // the other levels inherit these options
+
+	level := &o.Levels[0] // the other levels inherit these options
 	// Compactions invalidate cached blocks that are read again soon, and small blocks are cheaper to reload. Over
 	// 100,000 keys of 1 KiB, a put took 4% less CPU with 4 KiB blocks than with 16 KiB.
 	level.BlockSize = 4 << 10

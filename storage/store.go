@@ -201,20 +201,25 @@ func newStore(e *engine) *Store {
 	s.WAL = &WALMonitor{engine: e}
 	e.beforeClose = s.WAL.flushIfLost
 	e.onCleanShutdown = s.writeCheckpoint
+
+	// The order is that of the list in doc.go: each component refers only to earlier ones.
 	s.Commits = newCommitter(e)
 	s.writeCtl = &writeController{db: e.db, engine: e}
 	s.Meta = &Meta{db: e.db, engine: e, commits: s.Commits, bindSem: newSemaphore(), recordSem: newSemaphore(), byName: map[string][]byte{}}
 	s.Clock = &Clock{engine: e, meta: s.Meta}
 	s.actors = newActorSource(e)
+
 	s.Partitions = &Partitions{db: e.db, engine: e, commits: s.Commits, actors: s.actors, locks: newSegmentLocks(), installSem: newSemaphore()}
 	s.Changes = &Changes{db: e.db, engine: e, meta: s.Meta, clock: s.Clock, partitions: s.Partitions, installSem: newSemaphore()}
 	s.Epochs = &EpochTable{db: e.db, engine: e, meta: s.Meta, partitions: s.Partitions, changes: s.Changes, changeSem: newSemaphore()}
+
 	s.reader = &objectReader{db: e.db, engine: e, actors: s.actors, partitions: s.Partitions, corruptions: &corruptionList{found: newSemaphore(), onAdd: s.Commits.leafLog.truncateSoon}}
 	s.Hints = &Hints{db: e.db, engine: e, partitions: s.Partitions, reader: s.reader}
 	s.Trees = &Trees{db: e.db, engine: e, partitions: s.Partitions, reader: s.reader, metaCache: &s.metaCache, commits: s.Commits, buildSem: newSemaphore(), checkpointSem: newSemaphore()}
 	s.Commits.leafLog.onFull = s.Trees.requestCheckpoint
 	s.Usage = &Usage{trees: s.Trees, byTree: map[uint64]*partitionUsage{}, totals: map[BucketID]BucketSize{}}
 	s.Index = &Index{db: e.db, engine: e, commits: s.Commits, writeCtl: s.writeCtl, partitions: s.Partitions, reader: s.reader, buildSem: newSemaphore()}
+
 	s.Asides = &Quarantine{
 		db: e.db, engine: e, writeCtl: s.writeCtl, meta: s.Meta, actors: s.actors, partitions: s.Partitions,
 		epochs: s.Epochs, reader: s.reader, hints: s.Hints, setSem: newSemaphore(),

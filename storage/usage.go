@@ -80,7 +80,8 @@ func (s BucketSize) minus(t BucketSize) BucketSize {
 func addSize[K comparable](sizes map[K]BucketSize, bucket K, d BucketSize, sign int64) {
 	s := sizes[bucket]
 	s = BucketSize{s.Keys + sign*d.Keys, s.Bytes + sign*d.Bytes, s.squares + sign*d.squares}
-	if sizes[bucket] = s; s == (BucketSize{}) {
+	sizes[bucket] = s
+	if s == (BucketSize{}) {
 		delete(sizes, bucket)
 	}
 }
@@ -152,23 +153,32 @@ func (u *Usage) Sizes() (sizes map[BucketID]BucketSize, share float64) {
 	if l == nil {
 		return nil, 0
 	}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	shares := make(map[uint64]float64, len(u.byTree)) // by tree ID; 0 for a partition that is being moved here or away
 	u.served = 0
 	for i := range l.states {
-		if state := l.states[i].Load(); state.tree != nil && !state.isQuarantined() {
-			id := state.tree.id.Load()
-			if shares[id] = 0; state.ownership != nil {
-				shares[id] = 1 / float64(len(l.states))
-			}
-			u.served += shares[id]
+		state := l.states[i].Load()
+		if state.tree == nil || state.isQuarantined() {
+			continue
 		}
+		id := state.tree.id.Load()
+		shares[id] = 0
+		if state.ownership != nil {
+			shares[id] = 1 / float64(len(l.states))
+		}
+		u.served += shares[id]
 	}
+
+	// Add partitions to the totals or take them out, and forget the counts of trees that no longer exist.
 	for id, part := range u.byTree {
 		if include := shares[id] > 0 && part.complete; include != part.inTotals {
 			part.inTotals = include
-			sign := map[bool]int64{true: 1, false: -1}[include]
+			sign := int64(-1)
+			if include {
+				sign = 1
+			}
 			for bucket, size := range part.buckets {
 				addSize(u.totals, bucket.Value(), size, sign)
 			}
@@ -194,6 +204,7 @@ func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx conte
 	if part.complete {
 		return nil
 	}
+
 	step := ring.Segment(u.trees.segmentsPerStep(p))
 	for first := ring.Segment(0); first < ring.SegmentsPerPartition; first += step {
 		r := segmentRange{p, first, min(first+step, ring.SegmentsPerPartition) - 1}
@@ -215,6 +226,8 @@ func (u *Usage) Count(ctx context.Context, p ring.Partition, pace func(ctx conte
 			return fmt.Errorf("count bucket sizes in partition %d: %w", p, err)
 		}
 	}
+
+	// Sizes adds the partition to the totals.
 	u.mu.Lock()
 	part.complete = true
 	u.mu.Unlock()

@@ -64,16 +64,24 @@ func (bp *BucketPurger) purgeDropped() error {
 	if state == nil || state.Dropped == 0 {
 		return nil
 	}
+
 	raw, err := bp.opts.Store.Meta.Read(purgedMetaKey)
-	if err != nil || len(raw) == 8 && binary.BigEndian.Uint64(raw) >= state.Dropped {
+	if err != nil {
 		return err
 	}
+	if len(raw) == 8 && binary.BigEndian.Uint64(raw) >= state.Dropped {
+		return nil
+	}
+
+	// Once the store has installed the state, no write can put a dropped key behind the scan.
 	if err := bp.opts.Cluster.WaitInstalled(bp.Context()); err != nil {
 		return err
 	}
+
 	bp.Update(func(st *PurgeStats) { st.Running = true })
 	defer bp.Update(func(st *PurgeStats) { st.Running, st.Progress = false, 0 })
-	before, quarantined := bp.Stats(), len(bp.opts.Store.Epochs.Quarantined())
+	before := bp.Stats()
+	quarantined := len(bp.opts.Store.Epochs.Quarantined())
 	for r, err := range background.ScanHintsAndObjects(bp.Context(), bp.opts.Store) {
 		if err == nil {
 			err = bp.visitRecord(state, r)
@@ -83,11 +91,13 @@ func (bp *BucketPurger) purgeDropped() error {
 		}
 	}
 	bp.opts.OnPurged()
+
 	if quarantined+len(bp.opts.Store.Epochs.Quarantined()) > 0 {
 		// Do not record the purge of dropped buckets as complete, because its scan skipped the partitions that are
 		// quarantined after a disk rollback. The purge runs again once they are back in service.
 		return nil
 	}
+
 	now := bp.Stats()
 	bp.opts.Logger.Info("purged dropped buckets", slog.Uint64("document", state.Dropped),
 		slog.Int64("objects", now.Objects-before.Objects), slog.Int64("hints", now.Hints-before.Hints))
@@ -100,10 +110,12 @@ func (bp *BucketPurger) purgeDropped() error {
 func (bp *BucketPurger) visitRecord(state *ring.State, r storage.Record) (err error) {
 	bp.Update(func(st *PurgeStats) { st.Progress = float64(r.Position) / (1 << 64) })
 	if r.Object == nil {
-		if r.Object, err = bp.opts.Store.Read(bp.Context(), r.Key); err != nil {
+		r.Object, err = bp.opts.Store.Read(bp.Context(), r.Key)
+		if err != nil {
 			return err
 		}
 	}
+
 	dropped := r.Object != nil && state.Discarded(r.Key.Bucket, r.Object.Generation)
 	if dropped {
 		if err := bp.removeKey(r.Key); err != nil {
@@ -123,15 +135,26 @@ func (bp *BucketPurger) removeKey(key storage.Key) error {
 			tx.Discard()
 			objects++
 		}
+
+		// A hint without an object refers to the stored one, and is useless once that is gone.
 		h := tx.Hint()
-		if h != nil && (h.Object == nil && tx.Object() == nil || h.Object != nil && state.Discarded(key.Bucket, h.Object.Generation)) {
+		if h == nil {
+			return nil
+		}
+		isDangling := h.Object == nil && tx.Object() == nil
+		isDropped := h.Object != nil && state.Discarded(key.Bucket, h.Object.Generation)
+		if isDangling || isDropped {
 			tx.SetHint(nil)
 			hints++
 		}
 		return nil
 	})
+
 	if err == nil {
-		bp.Update(func(st *PurgeStats) { st.Objects, st.Hints = st.Objects+objects, st.Hints+hints })
+		bp.Update(func(st *PurgeStats) {
+			st.Objects += objects
+			st.Hints += hints
+		})
 	}
 	return err
 }

@@ -147,6 +147,8 @@ func (gc *Collector) Report() Report {
 		}
 		gc.Reclaimer.addBacklog(state, &report)
 	}
+
+	// The rest is what the last pass found in the partitions that this node leads.
 	gc.mu.Lock()
 	defer gc.mu.Unlock()
 	for _, oldest := range []map[ring.Partition]time.Time{gc.oldestPending, gc.oldestEligible} {
@@ -171,6 +173,8 @@ func (gc *Collector) runOnce(background.Event) (time.Duration, error) {
 	if state == nil {
 		return pause, nil
 	}
+
+	// Epochs are maintained from the start, because writes wait for them. Only the scans are delayed.
 	if !gc.fetchAwaitedEpochs(state) {
 		pause = min(pause, epochRetryDelay)
 	}
@@ -186,16 +190,19 @@ func (gc *Collector) callMember(ctx context.Context, to ring.NodeID, req roundRe
 	if to == gc.opts.Self {
 		return gc.serveRequest(ctx, req)
 	}
+
 	body, err := json.Marshal(req)
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := clock.WithTimeout(ctx, gc.opts.Clock, rpcTimeout)
 	defer cancel()
 	raw, err := gc.opts.Cluster.SendRequest(ctx, to, body)
 	if err != nil {
 		return nil, err
 	}
+
 	var resp roundResponse
 	return &resp, decode(raw, &resp)
 }

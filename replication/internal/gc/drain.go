@@ -22,6 +22,7 @@ func (gc *Collector) confirmDrained(state *ring.State) error {
 	if len(state.Draining) == 0 || first < 0 || state.Members[first].ID != gc.opts.Self {
 		return nil
 	}
+
 	var mu sync.Mutex // guards drained
 	var drained []ring.NodeID
 	// Errors are ignored: the member stays in State.Draining, where Report shows it, and the next run asks it again.
@@ -40,6 +41,8 @@ func (gc *Collector) confirmDrained(state *ring.State) error {
 	if len(drained) == 0 {
 		return nil
 	}
+
+	// The edit names the version under which the members answered, because a later layout may exclude them elsewhere.
 	ctx, cancel := clock.WithTimeout(gc.Context(), gc.opts.Clock, proposeTimeout)
 	defer cancel()
 	if err := gc.opts.Cluster.Propose(ctx, func(d *ring.State) (*ring.State, error) { return d.WithDrained(state.Version, drained) }); err != nil {

@@ -34,6 +34,7 @@ func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
 	if !state.Reaping || !state.IsMember(gc.opts.Self) {
 		return true
 	}
+
 	// awaited maps each partition to the other members that do not know its epochs either.
 	awaited := map[ring.Partition][]ring.NodeID{}
 	for i := range state.Layout {
@@ -41,6 +42,7 @@ func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
 			awaited[p] = nil
 		}
 	}
+
 	others := slices.DeleteFunc(slices.Clone(state.Members), func(m ring.Member) bool { return m.ID == gc.opts.Self || m.Going == ring.Expelled })
 	// If fallbacks are limited, most members do not know a partition's epochs, so ask its replicas first.
 	for _, replicasOnly := range []bool{state.LimitsFallbacks(), false} {
@@ -60,6 +62,8 @@ func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
 			}
 		}
 	}
+
+	// The remaining partitions start at zero, but only if every other member has confirmed that it has no epochs.
 	for p, unaware := range awaited {
 		if len(unaware) < len(others) || !gc.adoptEpochs(p, epochPair{}) {
 			return false
@@ -73,6 +77,7 @@ func (gc *Collector) fetchEpochs(state *ring.State, from ring.NodeID, partitions
 	if len(partitions) == 0 || !gc.opts.Cluster.Up(from) {
 		return nil
 	}
+
 	req := roundRequest{Kind: kindEpochTable}
 	if state.LimitsFallbacks() {
 		req.Partitions = partitions
@@ -84,6 +89,8 @@ func (gc *Collector) fetchEpochs(state *ring.State, from ring.NodeID, partitions
 	case err != nil || len(resp.Epochs) != len(state.Layout):
 		return nil
 	}
+
+	// The member has sent its whole table.
 	epochs := make([]epochPair, len(partitions))
 	for i, p := range partitions {
 		epochs[i] = resp.Epochs[p]

@@ -34,7 +34,10 @@ func (h *expiryHorizon) observe(now int64, ran, grace time.Duration) {
 	if h.Lowest == 0 {
 		h.Lowest = now
 	}
-	h.Before, h.Lowest, h.Ran = min(h.Before, now), min(h.Lowest, now), h.Ran+ran
+	h.Before = min(h.Before, now)
+	h.Lowest = min(h.Lowest, now)
+	h.Ran += ran
+
 	if h.Ran >= grace {
 		h.Before, h.Lowest, h.Ran = h.Lowest, now, 0
 	}

@@ -71,8 +71,11 @@ func (r *Reclaimer) runOnce(background.Event) (time.Duration, error) {
 	if state == nil {
 		return reclaimInterval, nil
 	}
+
 	var err error
-	if start := opts.Clock.Now(); state.ReclaimsExpired() && (!start.Before(r.nextScan) || opts.Store.Partitions.IsShortOfSpace()) {
+	start := opts.Clock.Now()
+	isDue := !start.Before(r.nextScan) || opts.Store.Partitions.IsShortOfSpace()
+	if state.ReclaimsExpired() && isDue {
 		err = r.reclaimExpired(state)
 		r.nextScan = start.Add(idleScanFactor * opts.Clock.Now().Sub(start))
 	}
@@ -98,15 +101,19 @@ func (gc *Collector) expiryTime() int64 {
 func (r *Reclaimer) reclaimExpired(state *ring.State) error {
 	var expired []expiredValue
 	var errs []error
-	partitions, now := r.gc.opts.Store.Partitions, r.gc.expiryTime()
+	partitions := r.gc.opts.Store.Partitions
+	now := r.gc.expiryTime()
 	for i := range state.Layout {
 		p := ring.Partition(i)
 		if !partitions.TakeExpiry(p, now) {
 			continue
 		}
+
+		// The store has forgotten the partition's expiries, so the scan must note every value that it leaves.
 		r.mu.Lock()
 		delete(r.retained, p)
 		r.mu.Unlock()
+
 		err := r.scanPartition(state, p, func(k storage.Key, o *causal.Object) {
 			size, expiry := o.ExpiringBytes()
 			switch {
@@ -117,8 +124,10 @@ func (r *Reclaimer) reclaimExpired(state *ring.State) error {
 				digest := o.Reclaimed().Digest(state.Secret, k.Bucket, k.Key)
 				expired = append(expired, expiredValue{p, candidateKey{Bucket: k.Bucket, Key: []byte(k.Key), Digest: digest[:]}, size})
 			}
+
 			if len(expired) == maxRoundKeys {
-				errs, expired = append(errs, r.reclaimAgreed(state, expired)), nil
+				errs = append(errs, r.reclaimAgreed(state, expired))
+				expired = nil
 			}
 		})
 		if err != nil {
@@ -126,6 +135,7 @@ func (r *Reclaimer) reclaimExpired(state *ring.State) error {
 			errs = append(errs, fmt.Errorf("scan partition %d for expired values: %w", p, err))
 		}
 	}
+
 	return errors.Join(append(errs, r.reclaimAgreed(state, expired))...)
 }
 
@@ -136,6 +146,7 @@ func (r *Reclaimer) scanPartition(state *ring.State, p ring.Partition, visit fun
 	if !known && state.Entry(p).StoresWrites(r.gc.opts.Self) { // the Merkle tree is not built yet
 		store.Partitions.NoteExpiry(p, r.gc.expiryTime()+retryExpiredDelay.Milliseconds())
 	}
+
 	// A seek costs more than a few records, so read through the gaps between ranges if most objects have a TTL.
 	if residue, _ := store.Trees.Residue(p); len(ranges) > 1 && 2*residue.Mortal > residue.Objects {
 		ranges = []storage.PositionRange{{First: ranges[0].First, Last: ranges[len(ranges)-1].Last}}
@@ -148,6 +159,8 @@ func (r *Reclaimer) scanPartition(state *ring.State, p ring.Partition, visit fun
 			visit(record.Key, record.Object)
 		}
 	}
+
+	// Hints have no Merkle tree, so all of the partition's are read.
 	if store.Hints.Count() == 0 {
 		return nil
 	}
@@ -180,6 +193,8 @@ func (r *Reclaimer) reclaimAgreed(state *ring.State, expired []expiredValue) (er
 			}
 			err = cmp.Or(err, keyErr) // one unwritable key must not hold up the others
 		}
+
+		// The value stays. Consider it again later, and report it meanwhile.
 		r.gc.opts.Store.Partitions.NoteExpiry(v.partition, r.gc.expiryTime()+retryExpiredDelay.Milliseconds())
 		r.mu.Lock()
 		if r.retained[v.partition] == nil {
@@ -188,6 +203,8 @@ func (r *Reclaimer) reclaimAgreed(state *ring.State, expired []expiredValue) (er
 		r.retained[v.partition][v.key.Bucket] += int64(v.size)
 		r.mu.Unlock()
 	}
+
+	// Wait only now, so that the writes share group commits.
 	for _, commit := range commits {
 		err = cmp.Or(err, commit.Applied(r.Context()))
 	}
@@ -201,16 +218,21 @@ func (r *Reclaimer) countVotes(state *ring.State, expired []expiredValue) []int 
 	offset := map[ring.Partition]int{}
 	for i, v := range expired {
 		if _, seen := offset[v.partition]; !seen {
-			offset[v.partition], parts = i, append(parts, partitionRound{Partition: v.partition})
+			offset[v.partition] = i
+			parts = append(parts, partitionRound{Partition: v.partition})
 		}
 		parts[len(parts)-1].Keys = append(parts[len(parts)-1].Keys, v.key)
 	}
+
+	// Ask the replicas. Once a majority has responded for every partition, the others get only lateVoteTimeout.
 	liveReplicas := func(p ring.Partition) []ring.NodeID {
 		return slices.DeleteFunc(slices.Clone(state.Entry(p).Serving), func(id ring.NodeID) bool { return !r.gc.isUp(id) })
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	votes, voters, undecided := make([]int, len(expired)), map[ring.Partition]int{}, len(parts)
+	votes := make([]int, len(expired))
+	voters := map[ring.Partition]int{}
+	undecided := len(parts) // the partitions for which no majority has responded yet
 	r.gc.newBatch(state).broadcast(ctx, kindExpired, parts, liveReplicas, func(sent []partitionRound, resp *roundResponse) {
 		for i, p := range sent {
 			for j := range p.Keys {
@@ -218,10 +240,14 @@ func (r *Reclaimer) countVotes(state *ring.State, expired []expiredValue) []int 
 					votes[offset[p.Partition]+j]++
 				}
 			}
-			if voters[p.Partition]++; voters[p.Partition] == len(state.Entry(p.Partition).Serving)/2+1 {
-				if undecided--; undecided == 0 {
-					r.gc.opts.Clock.AfterFunc(lateVoteTimeout, cancel)
-				}
+
+			voters[p.Partition]++
+			if voters[p.Partition] != len(state.Entry(p.Partition).Serving)/2+1 {
+				continue
+			}
+			undecided--
+			if undecided == 0 {
+				r.gc.opts.Clock.AfterFunc(lateVoteTimeout, cancel)
 			}
 		}
 	})
@@ -231,7 +257,8 @@ func (r *Reclaimer) countVotes(state *ring.State, expired []expiredValue) []int 
 // serveExpired lists the keys for which this replica has other versions or expiries than the sender, or whose values have
 // not expired by its clock. A value that it has reclaimed already has the same digest, and counts as agreement.
 func (gc *Collector) serveExpired(ctx context.Context, state *ring.State, parts []partitionRound) (*roundResponse, error) {
-	resp, now := &roundResponse{Differ: map[int][]int{}}, gc.expiryTime()
+	resp := &roundResponse{Differ: map[int][]int{}}
+	now := gc.expiryTime()
 	for i, p := range parts {
 		for j, c := range p.Keys {
 			o, err := gc.opts.Store.ReadMetadata(ctx, c.storageKey())
@@ -254,6 +281,8 @@ func (r *Reclaimer) reclaimKey(state *ring.State, c candidateKey) (*storage.Comm
 		size, _ := o.ExpiringBytes()
 		return size > 0 && c.hasDigest(o.Reclaimed().Digest(state.Secret, c.Bucket, string(c.Key)))
 	}
+
+	// The digests are checked under the key lock, so that a concurrent put or renewal survives.
 	store := r.gc.opts.Store
 	commit, err := store.WriteThen(r.Context(), c.storageKey(), storage.KindDelete, func(tx *storage.Tx) error {
 		if o := tx.Metadata(); isAgreed(o) {
@@ -269,6 +298,7 @@ func (r *Reclaimer) reclaimKey(state *ring.State, c candidateKey) (*storage.Comm
 	if err != nil {
 		return nil, fmt.Errorf("reclaim expired value: %w", err)
 	}
+
 	if commit.Changed() {
 		r.gc.Update(func(s *Report) { s.Reclaimed++ })
 	}
@@ -278,6 +308,7 @@ func (r *Reclaimer) reclaimKey(state *ring.State, c candidateKey) (*storage.Comm
 // addBacklog adds the space that waits to be reclaimed to a report.
 func (r *Reclaimer) addBacklog(state *ring.State, report *Report) {
 	report.GarbageBytes = r.garbage(state)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	optIn := map[string]int64{}
@@ -289,6 +320,8 @@ func (r *Reclaimer) addBacklog(state *ring.State, report *Report) {
 			}
 		}
 	}
+
+	// Ties are broken by name, so that the advice is stable.
 	for name, size := range optIn {
 		if largest := optIn[report.ExpiredBucket]; size > largest || size == largest && name < report.ExpiredBucket {
 			report.ExpiredBucket = name

@@ -26,6 +26,8 @@ func (gc *Collector) runPass() error {
 		return nil
 	}
 	gc.updateHorizon(state.Settings.Grace())
+
+	// Scan. The batch runs a round whenever it is full, and flush runs one for the rest.
 	b := gc.newBatch(state)
 	due := slices.DeleteFunc(gc.duePartitions(state), b.isBlocked)
 	var errs []error
@@ -44,6 +46,7 @@ func (gc *Collector) runPass() error {
 	if err := b.flush(); err != nil {
 		errs = append(errs, err)
 	}
+
 	if gc.IsClosed() {
 		return nil
 	}
@@ -99,7 +102,9 @@ func (b *candidateBatch) add(p ring.Partition, c candidateKey, size int) error {
 	}
 	last := &b.parts[len(b.parts)-1]
 	last.Keys = append(last.Keys, c)
-	b.keys, b.bytes = b.keys+1, b.bytes+size
+	b.keys++
+	b.bytes += size
+
 	if b.keys < b.gc.roundKeyLimit && b.bytes < maxRoundBytes {
 		return nil
 	}
@@ -110,11 +115,13 @@ func (b *candidateBatch) add(p ring.Partition, c candidateKey, size int) error {
 // individual partitions are recorded in b.failed.
 func (b *candidateBatch) flush() error {
 	// Check again that the GC rounds can complete, because a member may have gone down since the scan began.
-	parts, keys := slices.DeleteFunc(b.parts, func(p partitionRound) bool { return b.isBlocked(p.Partition) }), b.keys
+	parts := slices.DeleteFunc(b.parts, func(p partitionRound) bool { return b.isBlocked(p.Partition) })
+	keys := b.keys
 	b.parts, b.keys, b.bytes = nil, 0, 0
 	if len(parts) == 0 {
 		return nil
 	}
+
 	if b.aborted == nil && !b.state.Reaping {
 		b.aborted = b.enableGC()
 	}
@@ -124,7 +131,10 @@ func (b *candidateBatch) flush() error {
 		}
 		return b.aborted
 	}
-	started, longest := len(parts), time.Duration(0)
+
+	// Each step returns the partitions that are still in the round.
+	started := len(parts)
+	var longest time.Duration
 	for _, step := range []func([]partitionRound) []partitionRound{b.prepare, b.raiseEpochs, b.commitEpochs, b.recheckFolds, b.purge} {
 		start := b.gc.opts.Clock.Now()
 		parts = step(parts)
@@ -133,8 +143,12 @@ func (b *candidateBatch) flush() error {
 			break
 		}
 	}
+
 	b.gc.adjustRoundSize(keys, longest)
-	b.gc.Update(func(s *Report) { s.Rounds, s.Aborted = s.Rounds+int64(len(parts)), s.Aborted+int64(started-len(parts)) })
+	b.gc.Update(func(s *Report) {
+		s.Rounds += int64(len(parts))
+		s.Aborted += int64(started - len(parts))
+	})
 	return b.gc.Context().Err()
 }
 
@@ -159,7 +173,9 @@ func (b *candidateBatch) enableGC() error {
 	if err := b.gc.opts.Cluster.Propose(ctx, (*ring.State).WithGC); err != nil {
 		return fmt.Errorf("enable garbage collection: %w", err)
 	}
-	if b.state = b.gc.opts.Cluster.ClusterState(); !b.state.Reaping || b.state.Change != nil || len(b.state.Draining) > 0 {
+
+	b.state = b.gc.opts.Cluster.ClusterState()
+	if !b.state.Reaping || b.state.Change != nil || len(b.state.Draining) > 0 {
 		return fmt.Errorf("%w: the cluster state has changed", errDeclined)
 	}
 	return nil
@@ -173,12 +189,15 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 		partition ring.Partition
 		key       int // index of the key in partitionRound.Keys
 	}
-	differ := map[candidateIndex]bool{}
-	highestEpochs := map[ring.Partition]epochPair{}
+
 	for i := range parts {
 		e := b.gc.opts.Store.Epochs.Of(parts[i].Partition)
 		parts[i].LeaderEpochs = epochPair{Raised: e.Raised, Committed: e.Committed}
 	}
+
+	// Combine the members' responses.
+	differ := map[candidateIndex]bool{}
+	highestEpochs := map[ring.Partition]epochPair{}
 	liveActors := map[ring.Partition][]causal.Actor{}
 	parts = b.broadcast(b.gc.Context(), kindPrepare, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
 		for i, actor := range resp.LiveActors {
@@ -203,6 +222,8 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 			}
 		}
 	})
+
+	// Adopt the highest epochs, which quarantines our own copy if it was rolled back, and keep the keys on which all agree.
 	var remaining []partitionRound
 	for _, p := range parts {
 		remote := highestEpochs[p.Partition]
@@ -210,6 +231,7 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 			b.markFailed(p.Partition, err.Error())
 			continue
 		}
+
 		var keys []candidateKey
 		for j, c := range p.Keys {
 			if !differ[candidateIndex{p.Partition, j}] {
@@ -219,7 +241,9 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 		if len(keys) < len(p.Keys) {
 			b.markFailed(p.Partition, "replicas have not converged yet")
 		}
-		if p.Keys, p.LiveActors = keys, liveActors[p.Partition]; len(keys) > 0 {
+		if len(keys) > 0 {
+			p.Keys = keys
+			p.LiveActors = liveActors[p.Partition]
 			remaining = append(remaining, p)
 		}
 	}
@@ -234,6 +258,7 @@ func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
 		raised := b.gc.opts.Store.Epochs.Of(parts[i].Partition).Raised
 		parts[i].Epoch = causal.Epoch{Number: raised.Number + 1, Round: b.gc.opts.Rand()}
 	}
+
 	above := map[ring.Partition]causal.Epoch{}
 	parts = b.broadcast(b.gc.Context(), kindRaise, parts, b.state.PreferenceList, func(sent []partitionRound, resp *roundResponse) {
 		for i, raised := range resp.Raised {
@@ -242,6 +267,7 @@ func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
 			}
 		}
 	})
+
 	// Some members rejected the GC epoch (round number) that we proposed, because theirs was at least as high. Adopt
 	// the highest, so that our next round proposes a greater one.
 	for p, raised := range above {
@@ -285,6 +311,7 @@ func (b *candidateBatch) replicasOf(p ring.Partition) []ring.NodeID { return b.s
 // broadcast runs one step of the partitions' GC rounds on all their recipients concurrently, with one message per node
 // and a direct call for this one. It returns the partitions for which every recipient succeeded.
 func (b *candidateBatch) broadcast(ctx context.Context, k messageKind, parts []partitionRound, recipients func(ring.Partition) []ring.NodeID, onResponse func([]partitionRound, *roundResponse)) []partitionRound {
+	// Build each node's message. Only replicas get the keys, and only in the steps that need them.
 	partsByNode := map[ring.NodeID][]partitionRound{}
 	for _, p := range parts {
 		sent := p
@@ -299,6 +326,8 @@ func (b *candidateBatch) broadcast(ctx context.Context, k messageKind, parts []p
 			partsByNode[id] = append(partsByNode[id], one)
 		}
 	}
+
+	// A failed call fails all of its partitions, whereas a member declines them one by one.
 	var mu sync.Mutex // guards failed and b.reasons, and serializes onResponse
 	failed := map[ring.Partition]bool{}
 	var wg sync.WaitGroup
@@ -317,6 +346,7 @@ func (b *candidateBatch) broadcast(ctx context.Context, k messageKind, parts []p
 				b.reasons[fmt.Sprintf("%s: %v", b.state.NameOf(id), err)] = true
 				return
 			}
+
 			for i, reason := range resp.Declined {
 				failed[sent[i].Partition] = true
 				b.reasons[fmt.Sprintf("%s: %s", b.state.NameOf(id), reason)] = true
@@ -327,6 +357,7 @@ func (b *candidateBatch) broadcast(ctx context.Context, k messageKind, parts []p
 		})
 	}
 	wg.Wait()
+
 	return slices.DeleteFunc(parts, func(p partitionRound) bool {
 		if failed[p.Partition] {
 			b.markFailed(p.Partition, "")

@@ -45,9 +45,12 @@ func (gc *Collector) serveRequest(ctx context.Context, req roundRequest) (*round
 	case slices.ContainsFunc(req.Parts, func(p partitionRound) bool { return int(p.Partition) >= len(state.Layout) }):
 		return nil, errMalformed
 	}
+
+	// The remaining kinds report on the store, so no write under an older cluster state may still be in flight.
 	if err := gc.opts.Cluster.WaitInstalled(ctx); err != nil {
 		return nil, err
 	}
+
 	switch req.Kind {
 	case kindPrepare:
 		return gc.servePrepare(ctx, state, req.Parts)
@@ -78,6 +81,8 @@ func (gc *Collector) servePrepare(ctx context.Context, state *ring.State, parts 
 		e := gc.opts.Store.Epochs.Of(p.Partition)
 		resp.MemberEpochs[i] = epochPair{Raised: e.Raised, Committed: e.Committed}
 		resp.LiveActors[i] = gc.opts.Store.Partitions.Actor(p.Partition)
+
+		// A request with an epoch is the second comparison before a fold, which follows the commit.
 		reason := gc.declineReason(state, e, p)
 		if reason == "" && p.Epoch != (causal.Epoch{}) && !gc.hasCommitted(p) {
 			reason = "round not committed"
@@ -86,6 +91,7 @@ func (gc *Collector) servePrepare(ctx context.Context, state *ring.State, parts 
 			resp.Declined[i] = reason
 			continue
 		}
+
 		for j, c := range p.Keys {
 			if err := gc.opts.Budget.Wait(ctx); err != nil {
 				return nil, err
@@ -95,11 +101,13 @@ func (gc *Collector) servePrepare(ctx context.Context, state *ring.State, parts 
 				return nil, err
 			}
 			gc.opts.Budget.Pay(len(c.Key))
-			if !c.hasDigest(o.Digest(state.Secret, c.Bucket, string(c.Key))) || !c.Prune && !isDead(o, gc.opts.Cluster.Time()) {
+			isSame := c.hasDigest(o.Digest(state.Secret, c.Bucket, string(c.Key)))
+			if !isSame || !c.Prune && !isDead(o, gc.opts.Cluster.Time()) {
 				resp.Differ[i] = append(resp.Differ[i], j)
 			}
 		}
 	}
+
 	return resp, gc.opts.Store.Commits.Barrier(ctx)
 }
 
@@ -128,6 +136,8 @@ func (gc *Collector) serveRaise(ctx context.Context, state *ring.State, parts []
 		index[p.Partition] = i
 		partitions = append(partitions, p.Partition)
 	}
+
+	// Raise the epochs.
 	err := gc.opts.Store.Epochs.Change(ctx, partitions, func(p ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 		i := index[p]
 		switch reason := gc.declineReason(state, e, parts[i]); {
@@ -147,6 +157,8 @@ func (gc *Collector) serveRaise(ctx context.Context, state *ring.State, parts []
 	if err != nil {
 		return nil, err
 	}
+
+	// Look for data that the round would miss, now that no more can arrive.
 	undecided, err := gc.opts.Cluster.Undecided(ctx)
 	if err != nil {
 		return nil, err
@@ -166,11 +178,14 @@ func (gc *Collector) serveRaise(ctx context.Context, state *ring.State, parts []
 			resp.Declined[i] = reason
 		}
 	}
+
 	// Fsync before telling the GC round's leader that no stale hints or objects remain here, so that a crash cannot
 	// bring them back (rule R2 in docs/protocol.md).
 	if err := gc.opts.Store.Commits.Barrier(ctx); err != nil {
 		return nil, err
 	}
+
+	// Only this process may commit what it has checked, so the record is in memory.
 	gc.mu.Lock()
 	defer gc.mu.Unlock()
 	for i, p := range parts {
@@ -202,6 +217,8 @@ func (gc *Collector) leftoverReason(state *ring.State, p ring.Partition) (string
 func (gc *Collector) serveCommit(ctx context.Context, state *ring.State, parts []partitionRound) (*roundResponse, error) {
 	resp := &roundResponse{Declined: map[int]string{}}
 	epoch := make(map[ring.Partition]causal.Epoch, len(parts))
+
+	// Select the rounds whose raise step this process has acknowledged.
 	gc.mu.Lock()
 	for i, p := range parts {
 		if gc.raised[p.Partition] != p.Epoch {
@@ -211,6 +228,8 @@ func (gc *Collector) serveCommit(ctx context.Context, state *ring.State, parts [
 		epoch[p.Partition] = p.Epoch
 	}
 	gc.mu.Unlock()
+
+	// Persist them, unless a later round or a quarantine has intervened.
 	written := map[ring.Partition]bool{}
 	err := gc.opts.Store.Epochs.Change(ctx, slices.Sorted(maps.Keys(epoch)), func(p ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 		if e.Raised != epoch[p] || e.Fenced {
@@ -223,10 +242,13 @@ func (gc *Collector) serveCommit(ctx context.Context, state *ring.State, parts [
 	if err != nil {
 		return nil, err
 	}
+
 	// Under a newer state, we may already have reported the epoch as uncommitted to a node that is not a participant.
 	if gc.opts.Cluster.ClusterState().Version != state.Version {
 		return nil, fmt.Errorf("%w: the cluster state has changed", errDeclined)
 	}
+
+	// Allow the purge step.
 	gc.mu.Lock()
 	defer gc.mu.Unlock()
 	for i, p := range parts {
@@ -249,6 +271,7 @@ func (gc *Collector) servePurge(ctx context.Context, state *ring.State, parts []
 			resp.Declined[i] = "round not committed"
 			continue
 		}
+
 		for _, c := range p.Keys {
 			if err := gc.opts.Budget.Wait(ctx); err != nil {
 				return nil, err
@@ -287,18 +310,24 @@ func (gc *Collector) purgeKey(ctx context.Context, state *ring.State, p partitio
 		case !c.hasDigest(o.Digest(state.Secret, c.Bucket, string(c.Key))):
 			return nil
 		}
+
 		next, err := afterCollection(o, p, c)
-		if done = err == nil && next != o; done {
+		done = err == nil && next != o
+		if done {
 			tx.Purge(next)
 		}
 		return err
 	})
-	if err == nil && done && c.Prune {
+	if err != nil || !done {
+		return false, err
+	}
+
+	if c.Prune {
 		gc.Update(func(s *Report) { s.Pruned++ })
-	} else if err == nil && done {
+	} else {
 		gc.Update(func(s *Report) { s.Purged++ })
 	}
-	return done && err == nil, err
+	return true, nil
 }
 
 // afterCollection returns what remains of an object after a GC round, or nil if it is deleted entirely.

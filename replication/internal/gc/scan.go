@@ -28,13 +28,17 @@ const (
 // duePartitions returns the partitions whose GC rounds this node leads, as their first replica, and that may contain
 // objects old enough to collect.
 func (gc *Collector) duePartitions(state *ring.State) []ring.Partition {
-	now, grace := gc.opts.Clock.Now(), state.Settings.Grace()
+	now := gc.opts.Clock.Now()
+	grace := state.Settings.Grace()
 	gc.mu.Lock()
 	defer gc.mu.Unlock()
+
+	// The scans were scheduled for the old grace period.
 	if grace != gc.grace {
 		clear(gc.nextScan)
 		gc.grace = grace
 	}
+
 	var due []ring.Partition
 	for i, e := range state.Layout {
 		p := ring.Partition(i)
@@ -63,6 +67,7 @@ func (b *candidateBatch) isBlocked(p ring.Partition) bool {
 			reasons = append(reasons, b.state.NameOf(id)+" is unreachable")
 		}
 	}
+
 	for _, reason := range reasons {
 		b.markFailed(p, reason)
 	}
@@ -77,6 +82,7 @@ func (b *candidateBatch) scanPartition(p ring.Partition) (next time.Duration, er
 	if b.aborted != nil {
 		return grace, b.aborted
 	}
+
 	b.gc.updateHorizon(grace)
 	result := scanResult{next: grace, now: time.UnixMilli(b.gc.opts.Cluster.Time())}
 	spans, known := b.gc.opts.Store.Trees.Remains(p)
@@ -88,9 +94,12 @@ func (b *candidateBatch) scanPartition(p ring.Partition) (next time.Duration, er
 			return result.next, err
 		}
 	}
+
+	// Report shows these times until the next scan.
 	b.gc.mu.Lock()
 	defer b.gc.mu.Unlock()
-	b.gc.oldestPending[p], b.gc.oldestEligible[p] = result.oldestPending, result.oldestEligible
+	b.gc.oldestPending[p] = result.oldestPending
+	b.gc.oldestEligible[p] = result.oldestEligible
 	return result.next, nil
 }
 
@@ -112,6 +121,7 @@ func (b *candidateBatch) scanRange(p ring.Partition, span storage.PositionRange,
 		if err != nil {
 			return err
 		}
+
 		read := storage.RecordCost // a page has a minimum cost in the background I/O budget, even if it is empty
 		for _, record := range page {
 			after = record.Key
@@ -124,6 +134,7 @@ func (b *candidateBatch) scanRange(p ring.Partition, span storage.PositionRange,
 				return err
 			}
 		}
+
 		b.gc.opts.Budget.Pay(read)
 		more = hasMore
 	}
@@ -139,6 +150,8 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 	if !collectable && !fold || b.state.Discarded(record.Key.Bucket, record.Object.Generation) {
 		return nil
 	}
+
+	// The grace period runs from the last write, and for an expired value also from its expiry.
 	wait := record.Object.MaxStamp().Time().Add(grace).Sub(result.now)
 	if !prune {
 		wait = max(wait, b.gc.horizon.remainingWait(lastExpiry(record.Object), grace))
@@ -146,10 +159,14 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 	if prune || deadSince.After(result.now) {
 		deadSince = time.Time{}
 	}
+
+	// Pruning waits only for pruneDelay.
 	if wait > 0 && (!prune || wait > grace-pruneDelay) {
-		result.oldestPending, result.next = earliestNonZero(result.oldestPending, deadSince), min(result.next, wait)
+		result.oldestPending = earliestNonZero(result.oldestPending, deadSince)
+		result.next = min(result.next, wait)
 		return nil
 	}
+
 	result.oldestEligible = earliestNonZero(result.oldestEligible, deadSince)
 	digest := record.Object.Digest(b.state.Secret, record.Key.Bucket, record.Key.Key)
 	return b.add(p, candidateKey{record.Key.Bucket, []byte(record.Key.Key), digest[:], prune, prune && fold}, size)
