@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -24,8 +25,6 @@ const (
 	bulkPollInterval = 50 * time.Millisecond
 	// bulkPollTimeout bounds one such call. After a pause in bulk work of this length, all responses are outdated.
 	bulkPollTimeout = time.Second
-	// bulkPollLevel is the format level that introduced message.MethodBulkRate.
-	bulkPollLevel = 3
 	// A bulk request counts as its value plus bulkOverheadBytes. A write counts bulkWriteFactor times, for its replicas.
 	bulkOverheadBytes = 4 << 10
 	bulkWriteFactor   = 3
@@ -87,7 +86,7 @@ func (p *bulkPacer) lowestPeerRate() float64 {
 	now, state := p.clock.Now(), p.peers.ClusterState()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if since := now.Sub(p.lastPoll); since >= bulkPollInterval && state != nil && state.Format >= bulkPollLevel {
+	if since := now.Sub(p.lastPoll); since >= bulkPollInterval && state != nil && state.Format >= formatlevel.BulkRatePolling {
 		if since > bulkPollTimeout {
 			p.peerRates = make(map[ring.NodeID]float64)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
@@ -17,9 +18,6 @@ import (
 
 // This file evaluates the conditions of writes on current data, and performs the I/O of the protocol that gives them
 // at most one winner. The protocol's decisions and its proof are in package ballot.
-
-// ballotLevel is the cluster format level from which every node prepares and votes on conditional writes.
-const ballotLevel = 3
 
 // errOutranked is ballot.ErrOutranked as a client sees it if the write runs out of time.
 var errOutranked = fmt.Errorf("%w: %w", request.ErrNotReady, ballot.ErrOutranked)
@@ -33,7 +31,7 @@ func (i *writeIntent) isConditional() bool {
 // has chosen latency over the guarantee.
 func (w *writeRequest) needsVotes() bool {
 	namesVersion := w.options.IfMatch != "" && w.options.IfMatch != "*" || w.options.IfNoneMatch == "*"
-	if !namesVersion || w.op == opRenew || w.placement.state.Format < ballotLevel {
+	if !namesVersion || w.op == opRenew || w.placement.state.Format < formatlevel.Ballots {
 		return false
 	}
 	return w.params.quorum >= ballot.Majority(w.placement.replicas)

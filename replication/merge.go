@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -172,13 +173,9 @@ func renderDocument(live []causal.Sibling) (request.Sibling, error) {
 	return sibling, nil
 }
 
-// fieldExpiryLevel is the first format level at which scans and change feeds report the expiry of a document's fields.
-// Below it a cluster can still be rolled back, to a release that could not read backups with that information.
-const fieldExpiryLevel = 4
-
 // toListedValue is toValue for scans and change feeds. It also reports the expiry of a document's fields.
 func (t *clusterClock) toListedValue(state *ring.State, bucket ring.Bucket, key bucketKey, o *causal.Object) (request.Value, error) {
-	if bucket.Policy != ring.PolicyMerge || state.Format < fieldExpiryLevel {
+	if bucket.Policy != ring.PolicyMerge || state.Format < formatlevel.FieldExpiry {
 		return t.toValue(state, bucket, key, o)
 	}
 

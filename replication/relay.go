@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
@@ -22,8 +23,6 @@ import (
 // node that the sender has named, without a relay of its own, so a write travels at most two hops.
 
 const (
-	// relayLevel is the cluster format level from which every node sends receipts and relays writes.
-	relayLevel = 3
 	// receiptDelay is how long a coordinator works on a forwarded request before it sends a receipt. Even under full
 	// load most requests end sooner and need none, and most of health.MinTimeout is left for the receipt to arrive.
 	receiptDelay = health.MinTimeout / 5
@@ -54,7 +53,7 @@ func (w *writeRequest) waitsForCoordinator() bool {
 func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring.NodeID {
 	p := &w.placement
 	w.relay = relayRoute{}
-	if len(coordinators) == 0 || p.state.Format < relayLevel {
+	if len(coordinators) == 0 || p.state.Format < formatlevel.Relays {
 		return coordinators
 	}
 

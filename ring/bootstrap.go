@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // FirstOptions describe a new cluster.
@@ -38,7 +40,7 @@ func First(o FirstOptions) (*State, error) {
 		st.Voters = append(st.Voters, m.ID)
 		st.Format = min(st.Format, st.LevelOf(m.ID))
 	}
-	st.Settings.LimitFallbacks = st.Settings.LimitFallbacks && st.Format >= limitFallbacksLevel
+	st.Settings.LimitFallbacks = st.Settings.LimitFallbacks && st.Format >= formatlevel.LimitedFallbacks
 
 	if err := st.validateShape(); err != nil {
 		return nil, fmt.Errorf("initial cluster state: %w", err)

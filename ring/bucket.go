@@ -5,10 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-)
 
-// mergeLevel is the first format level with PolicyMerge.
-const mergeLevel = 2
+	"github.com/hengedb/henge/internal/formatlevel"
+)
 
 // WithBucket returns the next cluster state, with a new bucket. That state's version becomes the bucket's generation,
 // which distinguishes it from dropped buckets of the same name. It fails if the name is taken or invalid, the conflict
@@ -27,7 +26,7 @@ func (st *State) WithBuckets(buckets ...Bucket) (*State, error) {
 			return nil, err
 		}
 		if b.Policy == PolicyMerge {
-			if err := st.checkLevel(mergeLevel, "the merge policy"); err != nil {
+			if err := st.checkLevel(formatlevel.MergeBuckets, "the merge policy"); err != nil {
 				return nil, err
 			}
 		}

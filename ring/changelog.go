@@ -3,10 +3,9 @@ package ring
 import (
 	"fmt"
 	"time"
-)
 
-// changeLogLevel is the first format level with change logs.
-const changeLogLevel = 2
+	"github.com/hengedb/henge/internal/formatlevel"
+)
 
 // LogChanges is the value of Bucket.Changes that enables the change log. WithBucket and WithBucketSet replace it with
 // the log's ID.
@@ -36,19 +35,16 @@ func (st *State) assignChangeLogID(b *Bucket, current Bucket) error {
 		return nil
 	}
 	b.Changes = st.Version + 1
-	return st.checkLevel(changeLogLevel, "a change log")
+	return st.checkLevel(formatlevel.ChangeLogs, "a change log")
 }
 
-// renewalsLevel is the format level from which change logs include TTL renewals, which change only a value's expiry.
-const renewalsLevel = 3
-
 // LogsRenewals reports whether change logs include TTL renewals.
-func (st *State) LogsRenewals() bool { return st.Format >= renewalsLevel }
+func (st *State) LogsRenewals() bool { return st.Format >= formatlevel.LoggedRenewals }
 
 // CheckRenewalFeed returns ErrLevel, with the reason, if the cluster's format level is too low for change feeds to
 // report TTL renewals.
 func (st *State) CheckRenewalFeed() error {
-	return st.checkLevel(renewalsLevel, "a change feed with renewals")
+	return st.checkLevel(formatlevel.LoggedRenewals, "a change feed with renewals")
 }
 
 // checkFeedKeep rejects a retention that is out of range, or that the format level does not support.
@@ -60,5 +56,5 @@ func (st *State) checkFeedKeep(s Settings) error {
 	if n < minFeedKeepMillis || n > maxFeedKeepMillis {
 		return fmt.Errorf("feed_keep_ms %d: want 0 for the default, or %d to %d", n, minFeedKeepMillis, maxFeedKeepMillis)
 	}
-	return st.checkLevel(changeLogLevel, "the setting feed_keep_ms")
+	return st.checkLevel(formatlevel.ChangeLogs, "the setting feed_keep_ms")
 }

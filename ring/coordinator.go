@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // Values of Bucket.Coordinator. The empty string spreads the role evenly over the replicas, in the order of
@@ -14,9 +16,6 @@ const (
 	// CoordinatorZonePrefix, followed by the name of a zone, prefers the replicas in that zone.
 	CoordinatorZonePrefix = "zone:"
 )
-
-// coordinatorLevel is the format level from which all nodes follow Bucket.Coordinator.
-const coordinatorLevel = 3
 
 // PreferZone returns a key's replicas with those in the given zone first, and otherwise in the same order. Nodes and
 // clients both use it, so that they agree on the coordinator. It does not modify replicas.
@@ -50,5 +49,5 @@ func (st *State) checkCoordinator(b Bucket, previous string) error {
 	case !slices.ContainsFunc(st.Members, func(m Member) bool { return m.Zone == zone }):
 		return fmt.Errorf("coordinator %q: no member is in zone %q; henge status lists the zones", b.Coordinator, zone)
 	}
-	return st.checkLevel(coordinatorLevel, "the bucket setting coordinator")
+	return st.checkLevel(formatlevel.BucketCoordinators, "the bucket setting coordinator")
 }

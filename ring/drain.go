@@ -2,9 +2,6 @@ package ring
 
 import "slices"
 
-// limitFallbacksLevel is the first format level with Settings.LimitFallbacks and State.Draining.
-const limitFallbacksLevel = 3
-
 // fallbacksPerReplica is the number of fallbacks that a partition has for each of its replicas while
 // Settings.LimitFallbacks applies.
 const fallbacksPerReplica = 2

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 )
 
@@ -47,7 +48,7 @@ func TestPreferenceList_Size(t *testing.T) {
 }
 
 func TestLimitFallbacks_NeedsLevel(t *testing.T) {
-	d := limitedState(t, 10, limitFallbacksLevel-1)
+	d := limitedState(t, 10, formatlevel.LimitedFallbacks-1)
 	if d.Settings.LimitFallbacks {
 		t.Error("a cluster with older members was created with the limit")
 	}
@@ -87,14 +88,14 @@ func TestDraining_Edits(t *testing.T) {
 }
 
 func TestQuota_NeedsLevel(t *testing.T) {
-	d := limitedState(t, 1, reclaimLevel-1)
+	d := limitedState(t, 1, formatlevel.Reclaiming-1)
 	if _, err := d.WithBucket(Bucket{Name: "logs", Policy: PolicySiblings, QuotaBytes: 1}); !errors.Is(err, ErrLevel) {
 		t.Errorf("creating a bucket with a quota returned %v, want ErrLevel", err)
 	}
 }
 
 func TestReclaimEarly_NeedsLevel(t *testing.T) {
-	d, b := limitedState(t, 1, reclaimLevel-1), Bucket{Name: DefaultBucket, Policy: PolicySiblings, ReclaimEarly: true}
+	d, b := limitedState(t, 1, formatlevel.Reclaiming-1), Bucket{Name: DefaultBucket, Policy: PolicySiblings, ReclaimEarly: true}
 	if _, err := d.WithBucketSet(b); !errors.Is(err, ErrLevel) || d.ReclaimsExpired() {
 		t.Errorf("setting reclaim_early returned %v, want ErrLevel", err)
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // WithSettings returns the next cluster state, with the given settings.
@@ -36,19 +38,19 @@ func (st *State) WithSettings(s Settings) (*State, error) {
 
 	// Some settings require all members to support them.
 	if s.Secured && !st.Settings.Secured {
-		if err := st.checkLevel(securedLevel, "the setting plain_peers=off"); err != nil {
+		if err := st.checkLevel(formatlevel.Secured, "the setting plain_peers=off"); err != nil {
 			return nil, err
 		}
 	}
 	if s.LimitFallbacks {
-		if err := st.checkLevel(limitFallbacksLevel, "the setting limit_fallbacks=on"); err != nil {
+		if err := st.checkLevel(formatlevel.LimitedFallbacks, "the setting limit_fallbacks=on"); err != nil {
 			return nil, err
 		}
 	}
 
 	// Members of older releases cannot store who issued a token, and when. These fields are only informational, so omit
 	// them instead of failing.
-	if st.Format < creatorLevel {
+	if st.Format < formatlevel.TokenCreators {
 		s = s.withoutProvenance()
 	}
 	return st.nextVersion(func(next *State) { next.Settings = s })
@@ -61,9 +63,6 @@ func (st *State) WithGC() (*State, error) {
 	}
 	return st.nextVersion(func(next *State) { next.Reaping = true })
 }
-
-// securedLevel is the first format level with Settings.Secured.
-const securedLevel = 2
 
 // maxTimeoutMillis limits the cluster's default request timeout, and mirrors request.MaxTimeout. With a larger default,
 // every request without a timeout of its own would be rejected.

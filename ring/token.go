@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // Limits on access tokens, which are part of the cluster state and so are held in memory by every node.
@@ -17,12 +19,6 @@ const (
 
 	maxCreator = 128 // bytes in Token.Creator, which is the name of the issuing token with a short prefix
 )
-
-// tokenLevel is the first format level with tokens. Older nodes would drop them when they edit the cluster state.
-const tokenLevel = 2
-
-// creatorLevel is the first format level whose nodes keep Token.Creator and Token.Issued.
-const creatorLevel = 3
 
 // Tokens are the tokens of a cluster, sorted by name. The slice is copied on write, so that Settings can hold a pointer
 // to it and remain comparable.
@@ -154,7 +150,7 @@ func (st *State) checkAccess(s Settings) error {
 	if s.Tokens == nil && s.Anonymous == "" {
 		return nil
 	}
-	if err := st.checkLevel(tokenLevel, "a token or the setting anonymous"); err != nil {
+	if err := st.checkLevel(formatlevel.Tokens, "a token or the setting anonymous"); err != nil {
 		return err
 	}
 	if valid := []string{"", AnonymousNone, AnonymousMetrics, AnonymousRead, AnonymousAll}; !slices.Contains(valid, s.Anonymous) {

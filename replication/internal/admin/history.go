@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/health"
@@ -25,7 +26,6 @@ const (
 	maxSamples     = int(time.Hour / sampleInterval)
 	sampleDelay    = time.Second // how long after its end a sample is withheld, so that all members have recorded it
 	maxEvents      = 100
-	historyLevel   = 3 // the first format level at which all members serve message.MethodHistory
 )
 
 // historyLog holds this node's recent traffic and events.
@@ -215,7 +215,7 @@ func (op *Operator) collectHistories(ctx context.Context, state *ring.State, own
 	ctx, cancel := clock.WithTimeout(ctx, op.opts.Clock, statusTimeout)
 	defer cancel()
 	for i, err := range background.RunParallel(maxStatusConcurrency, ids, func(id ring.NodeID) error {
-		if state.Format < historyLevel || !op.opts.Health.Up(id) {
+		if state.Format < formatlevel.TrafficHistory || !op.opts.Health.Up(id) {
 			return request.ErrNotReady
 		}
 		raw, err := op.opts.Peers.Call(ctx, id, rpc.Call{Method: message.MethodHistory, Class: rpc.Bulk, Within: statusTimeout})

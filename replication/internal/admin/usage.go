@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
@@ -19,7 +20,6 @@ import (
 )
 
 const (
-	usageLevel         = 3           // the first format level with message.MethodUsage
 	recountInterval    = time.Minute // how often we look for counts that the store has discarded without an event
 	largestBucketCount = 3           // how many buckets a node's status names
 )
@@ -135,7 +135,7 @@ func (op *Operator) fetchUsage(ctx context.Context, state *ring.State, id ring.N
 	if id == op.self {
 		return op.LocalUsage(), nil
 	}
-	if state.Format < usageLevel || !op.opts.Health.Up(id) {
+	if state.Format < formatlevel.BucketUsage || !op.opts.Health.Up(id) {
 		return usage, nil
 	}
 	ctx, cancel := op.withTimeout(ctx, statusTimeout)

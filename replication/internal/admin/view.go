@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/diagnosis"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -36,8 +37,6 @@ const (
 	// maxFullViewMembers is the size of the largest cluster whose view has every member's full status. Each status lists
 	// all members, so that such a view grows with the square of their number.
 	maxFullViewMembers = 12
-	// abridgedLevel is the first format level at which all members understand an abridged status.
-	abridgedLevel = 3
 )
 
 const reasonOldVersion = "it runs an older version that does not report its status"
@@ -305,7 +304,7 @@ func (op *Operator) ServeStatus(ctx context.Context, req *rpc.Request) ([]byte, 
 	defer cancel()
 	if len(req.Body) == 0 {
 		n := op.localView(ctx)
-		if len(n.Status.Members) > maxFullViewMembers && n.Status.Level >= abridgedLevel {
+		if len(n.Status.Members) > maxFullViewMembers && n.Status.Level >= formatlevel.AbridgedStatus {
 			abridge(n.Status)
 		}
 		return json.Marshal(n)

@@ -8,6 +8,7 @@ import (
 	"math/big"
 	"slices"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
@@ -15,8 +16,6 @@ import (
 
 const (
 	compactCursorVersion = 2
-	// compactCursorLevel is the first format level at which every member can parse a compact cursor.
-	compactCursorLevel = 3
 	// maxExactMembers is the size of the largest cluster whose cursors are always exact, at 16 characters per member.
 	maxExactMembers = 12
 	// maxExactUntilNowMembers replaces maxExactMembers for a feed with UntilNow. The incremental backup of release 0.3.0
@@ -139,7 +138,7 @@ func (c *Consumer) canCompactCursor() bool {
 	if c.opts.UntilNow {
 		maxExact = maxExactUntilNowMembers
 	}
-	if len(c.positions) <= maxExact || c.state.Format < compactCursorLevel {
+	if len(c.positions) <= maxExact || c.state.Format < formatlevel.CompactCursors {
 		return false
 	}
 	return c.positions[c.state.Members[c.furthestBehind()].ID].copies > c.exactUntil

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -54,11 +55,11 @@ func TestCompactCursor_WhenIssued(t *testing.T) {
 			members, format   int
 			untilNow, compact bool
 		}{
-			{maxExactMembers, compactCursorLevel, false, false},
-			{maxExactMembers + 1, compactCursorLevel, false, true},
-			{maxExactMembers + 1, compactCursorLevel - 1, false, false},
-			{maxExactUntilNowMembers, compactCursorLevel, true, false},
-			{maxExactUntilNowMembers + 1, compactCursorLevel, true, true},
+			{maxExactMembers, formatlevel.CompactCursors, false, false},
+			{maxExactMembers + 1, formatlevel.CompactCursors, false, true},
+			{maxExactMembers + 1, formatlevel.CompactCursors - 1, false, false},
+			{maxExactUntilNowMembers, formatlevel.CompactCursors, true, false},
+			{maxExactUntilNowMembers + 1, formatlevel.CompactCursors, true, true},
 		} {
 			state := &ring.State{Format: tc.format}
 			for id := range ring.NodeID(tc.members) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
 )
@@ -77,8 +78,6 @@ type PendingBuckets interface {
 }
 
 const (
-	// delegationLevel is the first format level with KindCreate.
-	delegationLevel = 3
 	// delegationAckTimeout bounds the wait for a voter to acknowledge a KindCreate, which needs no lock or fsync.
 	delegationAckTimeout = 500 * time.Millisecond
 	// delegationTimeout is how long that voter then has for a decision. It is generous because the next voter's
@@ -87,10 +86,10 @@ const (
 )
 
 // ExpectsDecision reports whether a proposal is worth waiting for even if the voters are slow, because this node may
-// propose and a majority of them is alive. It is false below delegationLevel.
+// propose and a majority of them is alive. It is false below formatlevel.DelegatedCreation.
 func (a *Agent) ExpectsDecision() bool {
 	state := a.ClusterState()
-	if state == nil || state.Format < delegationLevel {
+	if state == nil || state.Format < formatlevel.DelegatedCreation {
 		return false
 	}
 	canPropose := state.IsMember(a.opts.Self) && a.Alarm() == ""

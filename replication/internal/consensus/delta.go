@@ -10,12 +10,11 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 )
 
 const (
-	// deltaLevel is the first format level at which messages may carry deltas.
-	deltaLevel = 3
 	// maxHistoryStates and maxHistoryBytes limit the cluster states that are kept as bases for deltas. The latest two
 	// are kept whatever their size.
 	maxHistoryStates = 16
@@ -23,7 +22,7 @@ const (
 )
 
 // history holds this node's most recent cluster states, so that it can exchange deltas with nodes that have one of
-// them. It omits states below deltaLevel, so a node of an older release never receives a delta. The zero value is ready
+// them. It omits states below formatlevel.StateDeltas, so a node of an older release never receives a delta. The zero value is ready
 // for concurrent use.
 type history struct {
 	mu     sync.Mutex
@@ -36,7 +35,7 @@ type encodedState struct {
 }
 
 func (h *history) add(state *ring.State) {
-	if state == nil || state.Format < deltaLevel {
+	if state == nil || state.Format < formatlevel.StateDeltas {
 		return
 	}
 	h.mu.Lock()

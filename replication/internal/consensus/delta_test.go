@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/ring"
 )
@@ -20,7 +21,7 @@ func largeState(t testing.TB, count, partitions int) *ring.State {
 	small := firstState(t, count)
 	levels := map[ring.NodeID]int{}
 	for _, m := range small.Members {
-		levels[m.ID] = deltaLevel
+		levels[m.ID] = formatlevel.StateDeltas
 	}
 	return must.Get(ring.First(ring.FirstOptions{
 		Cluster: small.Cluster, Secret: small.Secret, Partitions: partitions, Replicas: 3, Members: small.Members, Levels: levels,

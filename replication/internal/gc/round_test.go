@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -311,11 +312,11 @@ func incrementedBy(t *testing.T, o *causal.Object, dot causal.Dot) *causal.Objec
 	return must.Get(document.Edit(o, causal.Write{Op: op, Policy: causal.Merge, Generation: 1}, w, func(d *document.Document) error { return d.Apply(u, w) }))(t)
 }
 
-// newFoldCluster returns a cluster at foldFormatLevel, and a key in it.
+// newFoldCluster returns a cluster at formatlevel.CounterFolding, and a key in it.
 func newFoldCluster(t *testing.T) (*testCluster, placedKey) {
 	t.Helper()
 	c := newCluster(t)
-	c.Install(c.Next(func(d *ring.State) { d.Format = foldFormatLevel }))
+	c.Install(c.Next(func(d *ring.State) { d.Format = formatlevel.CounterFolding }))
 	return c, c.defaultKey()
 }
 

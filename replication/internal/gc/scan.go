@@ -3,6 +3,7 @@ package gc
 import (
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
@@ -14,10 +15,6 @@ import (
 // pruned, and would keep the ID of every actor that ever wrote it. An object that reaches pruneDelay does not trigger a
 // scan; it is pruned when its partition is next scanned anyway.
 const pruneDelay = time.Minute
-
-// foldFormatLevel is the first cluster format level at which GC may fold CRDT counters, that is, merge the entries of
-// actor IDs that no longer write.
-const foldFormatLevel = 2
 
 // The limits on the keys and bytes that a GC scan reads at a time.
 const (
@@ -145,7 +142,7 @@ func (b *candidateBatch) scanRange(p ring.Partition, span storage.PositionRange,
 // may.
 func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record, size int, result *scanResult) error {
 	grace := b.state.Settings.Grace()
-	fold := b.state.Format >= foldFormatLevel && document.Foldable(record.Object, len(b.state.Entry(p).Serving)+2)
+	fold := b.state.Format >= formatlevel.CounterFolding && document.Foldable(record.Object, len(b.state.Entry(p).Serving)+2)
 	deadSince, prune, collectable := classifyObject(record.Object)
 	if !collectable && !fold || b.state.Discarded(record.Key.Bucket, record.Object.Generation) {
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -109,7 +110,7 @@ func (s *batchSender) add(d delivery) {
 	s.batch = append(s.batch, d)
 	s.bytes += d.object.Size()
 	isFull := len(s.batch) == message.MaxBatchJoins || s.bytes >= maxBatchBytes
-	if isFull || s.h.opts.Cluster.ClusterState().Format < message.JoinBatchLevel {
+	if isFull || s.h.opts.Cluster.ClusterState().Format < formatlevel.JoinBatches {
 		s.flush()
 	}
 }

@@ -12,8 +12,6 @@ const (
 	// MaxDuration is the longest lease. It bounds how long writes wait when a distant holder fails, and it must not
 	// grow, because nodes that run this release wait only this long after a restart.
 	MaxDuration = 250 * time.Millisecond
-	// longLeaseLevel is the cluster format level from which a holder may ask for more than GrantDuration.
-	longLeaseLevel = 3
 	// longLeaseRecord names the record in the store that is set while this node may grant more than GrantDuration.
 	longLeaseRecord = "long_leases"
 	// longLeaseIdleTimeout is how long after the last long lease that record is cleared.

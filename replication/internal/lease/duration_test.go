@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
 )
@@ -26,7 +27,7 @@ func (f *fixture) request(duration time.Duration) bool {
 	f.holder.DiscardLeases()
 	f.holder.distance = func(ring.NodeID) time.Duration { return duration / 3 }
 	state := *f.holderNode.ClusterState()
-	state.Format = longLeaseLevel
+	state.Format = formatlevel.LongLeases
 	grantor, now := f.holder.grantorState(f.grantorNode.ID), time.Now()
 	f.holder.requestLeases(f.grantorNode.ID, grantor, &state, now)
 	return grantor.leases.Load().byPartition[f.partition].expiry.Sub(now) == duration*5/6

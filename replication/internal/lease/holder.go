@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
@@ -129,7 +130,7 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 	}
 	roots, actors := h.collectRoots(id, grantor, state)
 	duration := DurationFor(h.distance(id))
-	if duration > GrantDuration && state.Format >= longLeaseLevel {
+	if duration > GrantDuration && state.Format >= formatlevel.LongLeases {
 		roots, actors = slices.Insert(roots, 0, partitionRoot{durationEntry, uint64(duration)}), slices.Insert(actors, 0, 0)
 	}
 	call := rpc.Call{Method: message.MethodLease, Class: rpc.Small, Body: encodeRequest(roots), Document: state.Version}

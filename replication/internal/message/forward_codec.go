@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -16,13 +17,12 @@ type Encoding int
 const (
 	// JSON is understood by every release.
 	JSON Encoding = iota
-	// Binary requires cluster format level 3 (binaryLevel). Its fields are positional, so adding one requires a new
+	// Binary requires formatlevel.BinaryForwarding. Its fields are positional, so adding one requires a new
 	// format level.
 	Binary
 )
 
 const (
-	binaryLevel = 3
 	// binaryMarker starts a Binary message. A JSON message starts with the length of its header, which is never 0.
 	binaryMarker = 0
 	// maxResults bounds the per-replica results in a decoded write receipt, so that a malformed one cannot cause a huge
@@ -32,7 +32,7 @@ const (
 
 // EncodingAt returns the encoding for a cluster at the given format level.
 func EncodingAt(level int) Encoding {
-	if level >= binaryLevel {
+	if level >= formatlevel.BinaryForwarding {
 		return Binary
 	}
 	return JSON

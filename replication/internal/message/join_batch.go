@@ -5,8 +5,6 @@ import (
 )
 
 const (
-	// JoinBatchLevel is the format level from which every node accepts MethodJoinBatch.
-	JoinBatchLevel = 3
 	// MaxBatchJoins is the maximum number of writes in a request of MethodJoinBatch.
 	MaxBatchJoins = 256
 )

@@ -117,11 +117,8 @@ const (
 	kindMissing messageKind = "lack"   // return which of the listed key digests the receiver does not store durably
 	kindReport  messageKind = "report" // return the receiver's Report
 
-	kindPromises messageKind = "promises" // return the receiver's promises for a partition; requires promisesLevel
+	kindPromises messageKind = "promises" // return the receiver's promises for a partition; requires formatlevel.PromiseTransfer
 )
-
-// promisesLevel is the cluster format level from which every node serves kindPromises.
-const promisesLevel = 4
 
 // requestHeader is the JSON header of a request.
 type requestHeader struct {

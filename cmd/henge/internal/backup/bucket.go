@@ -14,16 +14,11 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
-
-// renewalsLevel is the first cluster format level at which the nodes' change logs record TTL renewals.
-const renewalsLevel = 3
-
-// fieldExpiryLevel is the first cluster format level at which scans and feeds report the expiry of documents' fields.
-const fieldExpiryLevel = 4
 
 // maxAttempts bounds how often the backup of a bucket starts over, in case its change feed keeps resetting (reporting
 // that it cannot continue from our cursor).
@@ -112,7 +107,7 @@ func (b *bucketBackup) plan() {
 }
 
 func (b *bucketBackup) hasFieldExpiry() bool {
-	return b.settings.Policy == ring.PolicyMerge && b.view.status().Level >= fieldExpiryLevel
+	return b.settings.Policy == ring.PolicyMerge && b.view.status().Level >= formatlevel.FieldExpiry
 }
 
 func (b *bucketBackup) effectiveR() request.Count {
@@ -145,7 +140,7 @@ func (b *bucketBackup) newFile() File {
 func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 	if b.settings.Policy == ring.PolicyMerge && !b.hasFieldExpiry() {
 		b.mu.Lock()
-		b.Notify(fmt.Sprintf("warning: bucket %s: the expiry of single fields is not backed up below format level %d", b.settings.Name, fieldExpiryLevel))
+		b.Notify(fmt.Sprintf("warning: bucket %s: the expiry of single fields is not backed up below format level %d", b.settings.Name, formatlevel.FieldExpiry))
 		b.mu.Unlock()
 	}
 
@@ -165,7 +160,7 @@ func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 			b.reason = cmp.Or(b.reason, "the change log no longer covers the time since the last backup")
 		case errors.Is(err, request.ErrLevel) && b.renewals:
 			b.renewals = false
-			b.reason = fmt.Sprintf("the change log lacks TTL renewals below format level %d", renewalsLevel)
+			b.reason = fmt.Sprintf("the change log lacks TTL renewals below format level %d", formatlevel.LoggedRenewals)
 		case errors.Is(err, request.ErrBadParam) && incremental:
 			b.reason = "the cluster rejected the change feed cursor"
 		case errors.Is(err, request.ErrForbidden) && incremental && b.reread:
@@ -260,7 +255,7 @@ func (b *bucketBackup) result(file *File) Result {
 	if file != nil && file.Full {
 		result.Reason = b.reason
 	}
-	if !b.settings.Changes && (b.settings.Policy != ring.PolicyLWW || b.view.status().Level >= renewalsLevel) {
+	if !b.settings.Changes && (b.settings.Policy != ring.PolicyLWW || b.view.status().Level >= formatlevel.LoggedRenewals) {
 		result.Hint = humanize.ShellCommand("henge", "bucket", "set", b.settings.Name, "--changes")
 	}
 	return result

@@ -1,0 +1,74 @@
+// Package formatlevel lists what each format level enables. A node may use a stored field or a message only once the
+// cluster's level (ring.State.Format) has reached the constant for it, because until then a member may run a release
+// that would reject it, or drop it when it edits the cluster state.
+//
+// Level 1 is release 0.1.0. ring.Level is the highest level of this release, and docs/upgrade.md describes the upgrade.
+package formatlevel
+
+// Level 2 is that of 0.2.0 and 0.3.0.
+const (
+	// MergeBuckets allows the conflict policy merge.
+	MergeBuckets = 2
+	// ChangeLogs allows buckets to have a change log.
+	ChangeLogs = 2
+	// Tokens allows tokens in the cluster state.
+	Tokens = 2
+	// Secured allows the setting that requires TLS between nodes.
+	Secured = 2
+	// SizeFirstReads lets a coordinator respond to a forwarded read with only the value's size.
+	SizeFirstReads = 2
+	// CounterFolding lets GC merge the CRDT counter entries of actors that no longer write.
+	CounterFolding = 2
+)
+
+// Level 3 is that of 0.4.0.
+const (
+	// Ballots makes replicas prepare and vote on conditional writes.
+	Ballots = 3
+	// Relays lets nodes relay writes, and coordinators send keep-alives.
+	Relays = 3
+	// BinaryForwarding allows the binary encoding of forwarded requests.
+	BinaryForwarding = 3
+	// JoinBatches allows hints to be delivered in batches.
+	JoinBatches = 3
+	// LongLeases lets read leases follow the round-trip time.
+	LongLeases = 3
+	// BulkRatePolling lets a node request its peers' rate limits for bulk requests.
+	BulkRatePolling = 3
+	// RangeScans allows bounds and a direction in scans. An older replica would ignore them, and respond to a reverse
+	// scan with its lowest keys.
+	RangeScans = 3
+	// LoggedRenewals makes change logs record TTL renewals.
+	LoggedRenewals = 3
+	// CompactCursors allows the compact encoding of change feed cursors.
+	CompactCursors = 3
+	// Reclaiming replaces expired values by tombstones, and allows the bucket settings reclaim_early and quota_bytes.
+	Reclaiming = 3
+	// BucketCoordinators allows the bucket setting coordinator.
+	BucketCoordinators = 3
+	// LimitedFallbacks allows the setting limit_fallbacks, and members that are draining.
+	LimitedFallbacks = 3
+	// TokenCreators records each token's creator and time of issue.
+	TokenCreators = 3
+	// VoterSubset lets the voters be a subset of the members. Older releases treat a member without a vote as still
+	// joining.
+	VoterSubset = 3
+	// StateDeltas lets consensus messages carry differences between cluster states.
+	StateDeltas = 3
+	// DelegatedCreation lets nodes delegate the creation of buckets to one voter.
+	DelegatedCreation = 3
+	// TrafficHistory lets a node request its peers' traffic history.
+	TrafficHistory = 3
+	// BucketUsage lets a node request its peers' bucket sizes.
+	BucketUsage = 3
+	// AbridgedStatus allows the abridged status in large clusters.
+	AbridgedStatus = 3
+)
+
+// Level 4 is that of 0.5.0.
+const (
+	// PromiseTransfer moves the promises to conditional writes with their partition.
+	PromiseTransfer = 4
+	// FieldExpiry lets reads return the expiry of a document's fields, and restores write it.
+	FieldExpiry = 4
+)
