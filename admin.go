@@ -67,20 +67,20 @@ type adminBackend struct {
 }
 
 func (n *Node) adminBackend() adminBackend {
-	return adminBackend{n.coord.Operator, n.coord.Explainer, n.coord.Door, n}
+	return adminBackend{n.coord.Operator, n.coord.Explainer, n.coord.Gate, n}
 }
 
 var (
-	_ api.Admin     = adminBackend{}
-	_ api.Member    = adminBackend{}
-	_ api.Changer   = adminBackend{}
-	_ api.Governed  = adminBackend{}
-	_ api.Salvager  = adminBackend{}
-	_ api.Watcher   = adminBackend{}
-	_ api.Historian = adminBackend{}
-	_ api.Viewer    = adminBackend{}
-	_ api.Merger    = (*replication.Coordinator)(nil)
-	_ api.Renewer   = (*replication.Coordinator)(nil)
+	_ api.Admin           = adminBackend{}
+	_ api.Member          = adminBackend{}
+	_ api.Changer         = adminBackend{}
+	_ api.Governed        = adminBackend{}
+	_ api.Salvager        = adminBackend{}
+	_ api.Watcher         = adminBackend{}
+	_ api.HistoryReporter = adminBackend{}
+	_ api.Viewer          = adminBackend{}
+	_ api.Merger          = (*replication.Coordinator)(nil)
+	_ api.Renewer         = (*replication.Coordinator)(nil)
 )
 
 // Watch opens a change feed on the bucket.

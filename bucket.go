@@ -168,7 +168,7 @@ func withContextErr[T any](ctx context.Context, seq iter.Seq2[T, error]) iter.Se
 
 // Policy returns the bucket's conflict policy, or [ErrNoBucket] if the bucket does not exist yet.
 func (b *Bucket) Policy(context.Context) (string, error) {
-	if errors.Is(b.coord.Door.Ready(), ErrClosed) {
+	if errors.Is(b.coord.Gate.Ready(), ErrClosed) {
 		return "", ErrClosed
 	}
 	properties, err := b.coord.Operator.Bucket(b.name)

@@ -4,3 +4,9 @@ package henge
 
 // Deprecated: Use [ErrBadParam].
 var ErrBadKnob = ErrBadParam
+
+// Deprecated: Use [ErrClonedNode].
+var ErrTwin = ErrClonedNode
+
+// Deprecated: Use [ErrConsensusRecord].
+var ErrRecord = ErrConsensusRecord

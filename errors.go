@@ -11,10 +11,10 @@ import (
 // Errors returned by [Open]. If Open cannot listen on an address or create a file, it wraps the operating system's
 // error instead, such as syscall.EADDRINUSE or fs.ErrPermission.
 var (
-	ErrBadOptions = errors.New("henge options")    // the options are invalid, or the directory name is empty
-	ErrLocked     = storage.ErrLocked              // the directory is in use by another node, in this or another process
-	ErrFormat     = storage.ErrFormat              // the directory was written by a newer version, or is not a data directory
-	ErrRecord     = replication.ErrConsensusRecord // the node's Paxos record is unreadable; replace the node with an empty one
+	ErrBadOptions      = errors.New("henge options")    // the options are invalid, or the directory name is empty
+	ErrLocked          = storage.ErrLocked              // the directory is in use by another node, in this or another process
+	ErrFormat          = storage.ErrFormat              // the directory was written by a newer version, or is not a data directory
+	ErrConsensusRecord = replication.ErrConsensusRecord // the node's Paxos record is unreadable; replace the node with an empty one
 )
 
 // errNoDirectory rejects an empty name, which would otherwise select the working directory.
@@ -22,8 +22,8 @@ var errNoDirectory = errors.New("directory name is empty")
 
 // Errors that make a node stop by itself. They are returned by [Node.Err].
 var (
-	// ErrTwin means that another process is running with a copy of this node's directory.
-	ErrTwin = replication.ErrClonedNode
+	// ErrClonedNode means that another process is running with a copy of this node's directory.
+	ErrClonedNode = replication.ErrClonedNode
 	// ErrExpelled means that the cluster has permanently removed this node. It can rejoin as a new node with an empty
 	// directory.
 	ErrExpelled = request.ErrExpelled

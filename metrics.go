@@ -83,8 +83,8 @@ func (c nodeCollector) collect(out chan<- prometheus.Metric) {
 	coord := c.n.coord
 	status := c.n.Status(c.n.ctx)
 	for _, stats := range []any{
-		c.nodeMetrics(status), &coord.Counters, coord.Door.Admission(), c.n.member.RPC.Counters(), coord.Work.Governor.Stats(), coord.Work.Handoff.Stats(), coord.Work.Transfer.Stats(),
-		coord.Work.Reap.Report(), coord.Work.Fence.Stats(), coord.Work.Exchange.Stats(), coord.Work.Sweep.Stats(), coord.Work.Heal.Stats(), coord.Feed.Stats(), c.n.store.Counters, c.n.store.Space.State(),
+		c.nodeMetrics(status), &coord.Counters, coord.Gate.Admission(), c.n.member.RPC.Counters(), coord.Work.Governor.Stats(), coord.Work.Handoff.Stats(), coord.Work.Transfer.Stats(),
+		coord.Work.GC.Report(), coord.Work.Quarantine.Stats(), coord.Work.AntiEntropy.Stats(), coord.Work.BucketPurge.Stats(), coord.Work.TableRepair.Stats(), coord.Feed.Stats(), c.n.store.Counters, c.n.store.Space.State(),
 	} {
 		emitTagged(out, stats)
 	}
@@ -322,7 +322,7 @@ func boolToFloat(yes bool) float64 {
 // quarantinedObjects returns the number of objects and hints that the store has taken out of service, or NaN if the
 // store has failed.
 func (n *Node) quarantinedObjects() float64 {
-	sets, err := n.store.Asides.List()
+	sets, err := n.store.Quarantine.List()
 	if err != nil {
 		return math.NaN()
 	}

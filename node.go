@@ -215,7 +215,7 @@ func (n *Node) buildServices() (err error) {
 	n.coord, err = replication.New(replication.Options{
 		Name: n.opts.Name, Version: n.opts.Version, Zone: n.opts.Zone, Store: n.store, RPC: n.member.RPC, Agent: n.member.Agent,
 		Members: n.gossip, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Tracer: n.opts.Tracer, MaxInFlight: n.opts.MaxInFlight, MaxBodies: n.opts.MaxBodies,
-		ExchangeEvery: n.opts.ExchangeEvery, ReapEvery: n.opts.ReapEvery, Forming: n.member.WaitReason, Exposed: n.tls.exposureReason, Secrets: n.tls.secretNames, Stray: n.member.ForeignSeedAlarm,
+		AntiEntropyInterval: n.opts.AntiEntropyInterval, GCInterval: n.opts.GCInterval, Forming: n.member.WaitReason, Exposed: n.tls.exposureReason, Secrets: n.tls.secretNames, Stray: n.member.ForeignSeedAlarm,
 		CertificateExpiry: n.tls.userCertExpiry,
 	})
 	if err != nil {
@@ -234,7 +234,7 @@ func (n *Node) buildServices() (err error) {
 	}
 
 	err = n.member.Join(n.addrs.Gossip, replication.MemberParts{
-		Members: n.gossip, Gate: n.coord.Door, Operator: n.coord.Operator, Target: n.coord.Health.Target, Adopted: n.coord.Adopted,
+		Members: n.gossip, Gate: n.coord.Gate, Operator: n.coord.Operator, Target: n.coord.Health.Target, Adopted: n.coord.Adopted,
 	})
 	if err != nil {
 		return err
@@ -255,13 +255,13 @@ func (n *Node) checkOpen() error {
 // that cannot reach its peers becomes ready after 10 seconds. Ready returns an error if ctx is done or the node stops
 // first.
 func (n *Node) Ready(ctx context.Context) error {
-	for _, step := range []<-chan struct{}{n.member.Joined(), n.coord.Door.Started()} {
+	for _, step := range []<-chan struct{}{n.member.Joined(), n.coord.Gate.Started()} {
 		select {
 		case <-step:
 		case <-n.done:
 			return n.Err()
 		case <-ctx.Done():
-			if err := n.coord.Door.Ready(); err != nil {
+			if err := n.coord.Gate.Ready(); err != nil {
 				return fmt.Errorf("%w: %w", err, context.Cause(ctx))
 			}
 			return context.Cause(ctx)
@@ -306,8 +306,8 @@ func (n *Node) fail(err error) {
 		n.fatalErr = err
 		close(n.done)
 		if !errors.Is(err, ErrClosed) {
-			n.coord.Door.Shut(err)
-			n.coord.Door.Leave() // ends the change feeds
+			n.coord.Gate.Shut(err)
+			n.coord.Gate.Leave() // ends the change feeds
 			n.log.Error("node stopped by a fatal error", slog.String("error", err.Error()))
 			n.tasks.Go(n.stopServing)
 		}
@@ -318,7 +318,7 @@ func (n *Node) fail(err error) {
 func (n *Node) stopServing() {
 	ctx, cancel := clock.WithTimeout(n.ctx, n.opts.Seams.Clock, request.MaxTimeout) // bound the drain, because a scan could run indefinitely
 	defer cancel()
-	err := n.coord.Door.Drain(ctx)
+	err := n.coord.Gate.Drain(ctx)
 	n.coord.Health.Close() // stop the failure detector first, or it would report all peers as down after the disconnect
 	err = errors.Join(err, n.member.Disconnect())
 	if err != nil && n.ctx.Err() == nil {
@@ -336,7 +336,7 @@ func (n *Node) Drain(ctx context.Context) error {
 	if err := n.checkOpen(); err != nil {
 		return err
 	}
-	n.coord.Door.Leave()
+	n.coord.Gate.Leave()
 	n.member.Announce()
 	if err := clock.Sleep(ctx, n.opts.Seams.Clock, lameDuckDelay); err != nil {
 		return fmt.Errorf("drain: %w", err)
@@ -344,7 +344,7 @@ func (n *Node) Drain(ctx context.Context) error {
 	if err := n.shutdownServers(ctx); err != nil {
 		return fmt.Errorf("drain clients: %w", err)
 	}
-	return n.coord.Door.Drain(ctx)
+	return n.coord.Gate.Drain(ctx)
 }
 
 // Close stops the node and waits for its goroutines to exit. Requests in flight fail; call [Node.Drain] first to let

@@ -88,11 +88,15 @@ type Options struct {
 	// covers localhost, the machine's host name and the address that the client dialed.
 	TLSNames []string
 
-	// ExchangeEvery is the approximate interval between anti-entropy rounds for a partition, which make replicas
+	// AntiEntropyInterval is the approximate interval between anti-entropy rounds for a partition, which make replicas
 	// converge without client traffic. The default is one minute. A negative value disables anti-entropy.
-	ExchangeEvery time.Duration
-	// ReapEvery is the interval between garbage collection rounds, which purge tombstones older than the grace_ms
+	AntiEntropyInterval time.Duration
+	// GCInterval is the interval between garbage collection rounds, which purge tombstones older than the grace_ms
 	// setting. The default is 10 seconds.
+	GCInterval time.Duration
+	// Deprecated: Use AntiEntropyInterval.
+	ExchangeEvery time.Duration
+	// Deprecated: Use GCInterval.
 	ReapEvery time.Duration
 
 	// MaxInFlight is the upper bound on concurrent client requests. Admission control adapts the actual limit to the
@@ -165,6 +169,8 @@ const maxNameLen = 64
 
 // EnsureDefaults replaces zero fields with their defaults.
 func (o *Options) EnsureDefaults() {
+	o.AntiEntropyInterval = cmp.Or(o.AntiEntropyInterval, o.ExchangeEvery)
+	o.GCInterval = cmp.Or(o.GCInterval, o.ReapEvery)
 	o.Expect = cmp.Or(o.Expect, 1)
 	o.Partitions = cmp.Or(o.Partitions, defaultPartitions)
 	o.Replicas = cmp.Or(o.Replicas, defaultReplicas)

@@ -92,7 +92,7 @@ func (c *call) delegateTo(h http.Handler) int {
 func (c *call) handleView(viewer Viewer) int { return c.writeResult(viewer.View(c.r.Context())) }
 
 // handleHistory returns the cluster's recent traffic and events.
-func (c *call) handleHistory(h Historian) int { return c.writeResult(h.History(c.r.Context())) }
+func (c *call) handleHistory(h HistoryReporter) int { return c.writeResult(h.History(c.r.Context())) }
 
 // handlePlan previews the layout change (rebalance) that the staged steps would make.
 func (c *call) handlePlan(changer Changer) int {

@@ -360,10 +360,10 @@ func TestView_Verdict(t *testing.T) {
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/cluster/view?who=me", "")), 400)
 }
 
-// notReadyHistorian is the Admin of a node that has no cluster state yet.
-type notReadyHistorian struct{ *fakeNode }
+// notReadyHistoryReporter is the Admin of a node that has no cluster state yet.
+type notReadyHistoryReporter struct{ *fakeNode }
 
-func (notReadyHistorian) History(context.Context) (request.History, error) {
+func (notReadyHistoryReporter) History(context.Context) (request.History, error) {
 	return request.History{}, request.ErrNotReady
 }
 
@@ -374,7 +374,7 @@ func TestHistory_Responses(t *testing.T) {
 		t.Errorf("the history is %+v", history)
 	}
 	requireStatus(t, doRequest(t, h, newRequest("GET", wire.ClusterHistory+"?since=now", "")), 400)
-	notReady := must.Get(api.New(api.Options{Keys: &fakeNode{}, Admin: notReadyHistorian{&fakeNode{}}}))(t)
+	notReady := must.Get(api.New(api.Options{Keys: &fakeNode{}, Admin: notReadyHistoryReporter{&fakeNode{}}}))(t)
 	requireStatus(t, doRequest(t, notReady, newRequest("GET", wire.ClusterHistory, "")), 503)
 }
 

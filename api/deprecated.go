@@ -11,3 +11,6 @@ type Guest = ProtocolConn
 func (s *Server) NewForeign(protocol string, serve func(*ProtocolConn), tlsRequiredReply string, log *slog.Logger) *Front {
 	return s.NewProtocolServer(protocol, serve, tlsRequiredReply, log)
 }
+
+// Deprecated: Use [HistoryReporter].
+type Historian = HistoryReporter

@@ -56,9 +56,9 @@ type Viewer interface {
 	View(ctx context.Context) (request.View, error)
 }
 
-// Historian is an optional interface of an Admin that reports the cluster's recent traffic and events. Without it,
+// HistoryReporter is an optional interface of an Admin that reports the cluster's recent traffic and events. Without it,
 // /v1/cluster/history responds with 404.
-type Historian interface {
+type HistoryReporter interface {
 	History(ctx context.Context) (request.History, error)
 }
 

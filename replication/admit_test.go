@@ -26,8 +26,8 @@ func TestAdmission_QueueTimeCountsAgainstTimeout(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		var permits []*admission.Slot
-		for range n.Door.clients.Stats().Limit {
-			permit, err := n.Door.clients.Enter(t.Context(), "default", time.Second)
+		for range n.Gate.clients.Stats().Limit {
+			permit, err := n.Gate.clients.Enter(t.Context(), "default", time.Second)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -45,7 +45,7 @@ func TestAdmission_QueueTimeCountsAgainstTimeout(t *testing.T) {
 		for named, want := range map[time.Duration]time.Duration{0: 950 * time.Millisecond, 80 * time.Millisecond: 30 * time.Millisecond} {
 			waits.Go(func() {
 				left := named
-				slot, err := n.Door.admit(t.Context(), n.Door.clients, "default", &left, 0)
+				slot, err := n.Gate.admit(t.Context(), n.Gate.clients, "default", &left, 0)
 				if err != nil {
 					t.Error(err)
 					return
@@ -97,7 +97,7 @@ func TestAdmission_SurgeDoesNotStarveOtherBuckets(t *testing.T) {
 		if n := atOnce.Load(); n < surge-2*DefaultMaxInFlight {
 			t.Errorf("%d were rejected immediately; want all that do not fit in the queue", n)
 		}
-		if s := p[0].Door.Admission(); s.AtWork != 0 || s.Waiting != 0 {
+		if s := p[0].Gate.Admission(); s.AtWork != 0 || s.Waiting != 0 {
 			t.Errorf("%+v", s)
 		}
 	})
@@ -107,8 +107,8 @@ func TestAdmission_SurgeDoesNotStarveOtherBuckets(t *testing.T) {
 func TestAdmission_InvalidBucketIsNotQueued(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
-		for range n.Door.Admission().Limit {
-			permit := must.Get(n.Door.clients.Enter(t.Context(), "default", time.Second))(t)
+		for range n.Gate.Admission().Limit {
+			permit := must.Get(n.Gate.clients.Enter(t.Context(), "default", time.Second))(t)
 			defer permit.Release()
 		}
 		began := time.Now()
@@ -116,7 +116,7 @@ func TestAdmission_InvalidBucketIsNotQueued(t *testing.T) {
 		if elapsed := time.Since(began); !errors.Is(err, request.ErrBadBucket) || elapsed > 0 {
 			t.Errorf("%v after %v", err, elapsed)
 		}
-		if waited := n.Door.Admission().Waited; waited > 0 {
+		if waited := n.Gate.Admission().Waited; waited > 0 {
 			t.Errorf("%d waited", waited)
 		}
 	})
@@ -127,8 +127,8 @@ func TestAdmission_InvalidBucketIsNotQueued(t *testing.T) {
 func TestAdmission_QueueingKeepsTimeoutSemantics(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
-		for range n.Door.Admission().Limit {
-			permit := must.Get(n.Door.clients.Enter(t.Context(), "default", time.Second))(t)
+		for range n.Gate.Admission().Limit {
+			permit := must.Get(n.Gate.clients.Enter(t.Context(), "default", time.Second))(t)
 			time.AfterFunc(100*time.Millisecond, permit.Release)
 		}
 		for _, timeout := range []time.Duration{-time.Second, 2 * request.MaxTimeout} {
@@ -137,7 +137,7 @@ func TestAdmission_QueueingKeepsTimeoutSemantics(t *testing.T) {
 			}
 		}
 		var left time.Duration
-		slot := must.Get(n.Door.admit(t.Context(), n.Door.clients, "default", &left, 0))(t)
+		slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "default", &left, 0))(t)
 		defer slot.release()
 		if want := request.DefaultTimeout - 100*time.Millisecond; left != want || !slot.defaultTimeout {
 			t.Errorf("after queueing, %v is left and defaultTimeout is %v; want %v and true", left, slot.defaultTimeout, want)
@@ -156,7 +156,7 @@ func TestStartup_ReadyOnceQuorumReachable(t *testing.T) {
 	inClusterWithEnv(t, 3, slowStart(0, 3*time.Second, time.Hour), func(t *testing.T, c *cluster) {
 		time.Sleep(time.Second)
 		first := c.nodes[0]
-		err := first.Door.Ready()
+		err := first.Gate.Ready()
 		if !errors.Is(err, request.ErrNotReady) || !strings.Contains(err.Error(), "n1 (") || !strings.Contains(err.Error(), "n2 (") {
 			t.Errorf("with no other replica: %v; want the names of the missing ones", err)
 		}
@@ -164,11 +164,11 @@ func TestStartup_ReadyOnceQuorumReachable(t *testing.T) {
 			t.Errorf("status: ready %v, waiting %q", s.Ready, s.Waiting)
 		}
 		time.Sleep(2*time.Second + 50*time.Millisecond + health.ProbeTimeout)
-		if err := first.Door.Ready(); err != nil {
+		if err := first.Gate.Ready(); err != nil {
 			t.Errorf("with two of three replicas: %v", err)
 		}
 		select {
-		case <-first.Door.Started():
+		case <-first.Gate.Started():
 		default:
 			t.Error("Started is not closed")
 		}
@@ -181,12 +181,12 @@ func TestStartup_AloneReadyAfterTimeout(t *testing.T) {
 	inClusterWithEnv(t, 3, slowStart(0, time.Hour, time.Hour), func(t *testing.T, c *cluster) {
 		first := c.nodes[0]
 		time.Sleep(startupTimeout - time.Second)
-		if err := first.Door.Ready(); err == nil {
+		if err := first.Gate.Ready(); err == nil {
 			t.Error("the node is ready too early")
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if err := first.Door.Ready(); err != nil {
+		if err := first.Gate.Ready(); err != nil {
 			t.Errorf("after %s: %v", startupTimeout, err)
 		}
 	})
@@ -198,7 +198,7 @@ func TestStartup_StaysReadyWithoutPeers(t *testing.T) {
 		first := c.nodes[0]
 		c.disconnect(first, c.nodes[1:]...)
 		for range 20 {
-			if err := first.Door.Ready(); err != nil {
+			if err := first.Gate.Ready(); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)

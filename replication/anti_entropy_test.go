@@ -29,14 +29,14 @@ func TestAntiEntropy_ConvergesWithoutClients(t *testing.T) {
 				t.Errorf("%s, which is no replica, stores %q", n.host, got)
 			}
 		}
-		before := p[0].Work.Exchange.Stats()
+		before := p[0].Work.AntiEntropy.Stats()
 		time.Sleep(10 * antientropy.DefaultInterval)
 		for _, n := range c.nodes {
-			if s := n.Work.Exchange.Stats(); s.Failed != 0 || s.Unknown != 0 {
+			if s := n.Work.AntiEntropy.Stats(); s.Failed != 0 || s.Unknown != 0 {
 				t.Errorf("%s: %+v", n.host, s)
 			}
 		}
-		after := p[0].Work.Exchange.Stats()
+		after := p[0].Work.AntiEntropy.Stats()
 		if after.Pulled != before.Pulled || after.Pushed != before.Pushed || after.Segments != before.Segments || after.Equal == before.Equal {
 			t.Errorf("statistics of an idle cluster: %+v, previously %+v", after, before)
 		}
@@ -63,7 +63,7 @@ func TestAntiEntropy_SyncsDirtyKeysFirst(t *testing.T) {
 		}
 		must.Do(t, p[0].agent.Adopt(t.Context(), next.Raw()))
 		time.Sleep(2 * time.Second)
-		if s := p[0].Work.Exchange.Stats(); p[1].storedValues(t, key) != "v" || s.Dirty != 0 || s.DirtySynced != 1 {
+		if s := p[0].Work.AntiEntropy.Stats(); p[1].storedValues(t, key) != "v" || s.Dirty != 0 || s.DirtySynced != 1 {
 			t.Errorf("the rejecting primary stores %q: %+v", p[1].storedValues(t, key), s)
 		}
 	})
@@ -85,13 +85,13 @@ func TestAntiEntropy_CoversRejectedHints(t *testing.T) {
 				t.Fatalf("%s stores %+v", n.host, h)
 			}
 		}
-		if d := p[0].Work.Exchange.Stats().Dirty; d != 1 {
+		if d := p[0].Work.AntiEntropy.Stats().Dirty; d != 1 {
 			t.Fatalf("%d segments are dirty", d)
 		}
 		time.Sleep(time.Minute)
 		c.reconnect(p[2], c.nodes...)
 		time.Sleep(10 * time.Second)
-		if s := p[0].Work.Exchange.Stats(); p[2].storedValues(t, key) != "v" || s.DirtySynced != 1 {
+		if s := p[0].Work.AntiEntropy.Stats(); p[2].storedValues(t, key) != "v" || s.DirtySynced != 1 {
 			t.Errorf("the primary that was down stores %q: %+v", p[2].storedValues(t, key), s)
 		}
 	})

@@ -99,7 +99,7 @@ func TestDropBucket_RemovesData(t *testing.T) {
 			if got := n.countCarts(t); len(got) > 0 {
 				t.Errorf("%s still stores %v", n.host, got)
 			}
-			if s := n.Work.Sweep.Stats(); s.Objects != dropKeys || s.Running {
+			if s := n.Work.BucketPurge.Stats(); s.Objects != dropKeys || s.Running {
 				t.Errorf("purge statistics at %s: %+v", n.host, s)
 			}
 			n.mustGet(t, "bystander", "stays", request.ReadOptions{R: 1})

@@ -57,7 +57,7 @@ func newBulkPacer(o *Options, g *background.Governor, cluster *peers.Peers, l *b
 }
 
 // PaceBulk waits until a bulk stream, such as a scan, may send another n bytes. It fails only if ctx is done.
-func (c *Coordinator) PaceBulk(ctx context.Context, n int) error { return c.Door.bulk.wait(ctx, n) }
+func (c *Coordinator) PaceBulk(ctx context.Context, n int) error { return c.Gate.bulk.wait(ctx, n) }
 
 // waitForRequest waits until a bulk get or write may start. size is the length of a write's value.
 func (p *bulkPacer) waitForRequest(ctx context.Context, size int) error {

@@ -4,3 +4,11 @@ package replication
 
 // Deprecated: Use [Gate].
 type Door = Gate
+
+func (w *Work) setDeprecatedFields() {
+	w.Exchange = w.AntiEntropy
+	w.Sweep = w.BucketPurge
+	w.Reap = w.GC
+	w.Heal = w.TableRepair
+	w.Fence = w.Quarantine
+}

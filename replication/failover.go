@@ -7,14 +7,14 @@ type silentCoordinator struct {
 	isWrite       bool
 	isConditional bool // see waitsForCoordinator
 	isLarge       bool // it may still be in transit
-	isRelayed     bool // it was sent through another replica, so receipts and liveness are that node's
+	isRelayed     bool // it was sent through another replica, so keep-alives and liveness are that node's
 	canWait       bool // the call is still open, and the write has not waited for maxCoordinatorWait
 
 	// The coordinator and the network.
-	sendsReceipts bool // the cluster's format level has them
-	hasReceipt    bool
-	isUp          bool // according to the failure detector
-	isPartitioned bool // see forwardRound.isPartitioned
+	sendsKeepAlives bool // the cluster's format level has them
+	hasKeepAlive    bool
+	isUp            bool // according to the failure detector
+	isPartitioned   bool // see forwardRound.isPartitioned
 }
 
 // failoverAction is what a node does about a silent coordinator.
@@ -30,11 +30,11 @@ const (
 	failOverEarly
 )
 
-// owesReceipt reports whether the silence is evidence that the coordinator is down. Otherwise it may only be waiting for
+// owesKeepAlive reports whether the silence is evidence that the coordinator is down. Otherwise it may only be waiting for
 // disks or other replicas.
-func (s silentCoordinator) owesReceipt() bool {
-	expectsReceipt := s.isWrite && s.sendsReceipts && !s.isLarge
-	return expectsReceipt && !s.hasReceipt
+func (s silentCoordinator) owesKeepAlive() bool {
+	expectsKeepAlive := s.isWrite && s.sendsKeepAlives && !s.isLarge
+	return expectsKeepAlive && !s.hasKeepAlive
 }
 
 func (s silentCoordinator) decide() failoverAction {
@@ -50,7 +50,7 @@ func (s silentCoordinator) decide() failoverAction {
 		return failOver
 	case s.isConditional: // under a second coordinator, it could lose a race against the writes of the first
 		return keepWaiting
-	case s.isWrite && s.hasReceipt && s.isUp: // a second coordinator would create siblings
+	case s.isWrite && s.hasKeepAlive && s.isUp: // a second coordinator would create siblings
 		return keepWaiting
 	}
 	return failOver

@@ -182,18 +182,18 @@ func TestFailover_Decision(t *testing.T) {
 		facts facts
 		want  failoverAction
 	}{
-		"read":                              {facts{canWait: true, isUp: true}, failOver},
-		"read with a partial response":      {facts{canWait: true, isUp: true, hasReceipt: true}, failOver},
-		"put without a receipt":             {facts{isWrite: true, canWait: true, isUp: true}, failOver},
-		"put after a receipt":               {facts{isWrite: true, canWait: true, isUp: true, hasReceipt: true}, keepWaiting},
-		"put after a receipt, node down":    {facts{isWrite: true, canWait: true, hasReceipt: true}, failOver},
-		"put after a receipt, out of time":  {facts{isWrite: true, isUp: true, hasReceipt: true}, failOver},
-		"put in a partition":                {facts{isWrite: true, canWait: true, isPartitioned: true}, failOver},
-		"condition, node down":              {facts{isWrite: true, isConditional: true, canWait: true}, keepWaiting},
-		"condition, out of time":            {facts{isWrite: true, isConditional: true}, failOver},
-		"condition in a partition":          {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true}, failOverEarly},
-		"condition in a partition, node up": {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true}, keepWaiting},
-		"condition in a partition, relayed": {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true, isRelayed: true}, failOverEarly},
+		"read":                                {facts{canWait: true, isUp: true}, failOver},
+		"read with a partial response":        {facts{canWait: true, isUp: true, hasKeepAlive: true}, failOver},
+		"put without a keep-alive":            {facts{isWrite: true, canWait: true, isUp: true}, failOver},
+		"put after a keep-alive":              {facts{isWrite: true, canWait: true, isUp: true, hasKeepAlive: true}, keepWaiting},
+		"put after a keep-alive, node down":   {facts{isWrite: true, canWait: true, hasKeepAlive: true}, failOver},
+		"put after a keep-alive, out of time": {facts{isWrite: true, isUp: true, hasKeepAlive: true}, failOver},
+		"put in a partition":                  {facts{isWrite: true, canWait: true, isPartitioned: true}, failOver},
+		"condition, node down":                {facts{isWrite: true, isConditional: true, canWait: true}, keepWaiting},
+		"condition, out of time":              {facts{isWrite: true, isConditional: true}, failOver},
+		"condition in a partition":            {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true}, failOverEarly},
+		"condition in a partition, node up":   {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true}, keepWaiting},
+		"condition in a partition, relayed":   {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true, isRelayed: true}, failOverEarly},
 	} {
 		if got := tc.facts.decide(); got != tc.want {
 			t.Errorf("%s: got action %d, want %d", name, got, tc.want)
@@ -202,19 +202,19 @@ func TestFailover_Decision(t *testing.T) {
 }
 
 // A silent coordinator is marked down only if a live one would have responded by now.
-func TestFailover_OwesReceipt(t *testing.T) {
+func TestFailover_OwesKeepAlive(t *testing.T) {
 	type facts = silentCoordinator
 	for name, tc := range map[string]struct {
 		facts facts
 		want  bool
 	}{
-		"put":                 {facts{isWrite: true, sendsReceipts: true}, true},
-		"put after a receipt": {facts{isWrite: true, sendsReceipts: true, hasReceipt: true}, false},
-		"large put":           {facts{isWrite: true, sendsReceipts: true, isLarge: true}, false},
-		"older format level":  {facts{isWrite: true}, false},
-		"read":                {facts{sendsReceipts: true}, false},
+		"put":                    {facts{isWrite: true, sendsKeepAlives: true}, true},
+		"put after a keep-alive": {facts{isWrite: true, sendsKeepAlives: true, hasKeepAlive: true}, false},
+		"large put":              {facts{isWrite: true, sendsKeepAlives: true, isLarge: true}, false},
+		"older format level":     {facts{isWrite: true}, false},
+		"read":                   {facts{sendsKeepAlives: true}, false},
 	} {
-		if got := tc.facts.owesReceipt(); got != tc.want {
+		if got := tc.facts.owesKeepAlive(); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}

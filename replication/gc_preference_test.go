@@ -84,7 +84,7 @@ func TestLimitedFallbacks_CollectsWhileMemberIsDown(t *testing.T) {
 		for i := range keys {
 			key, p, _ := c.nthKey(i)
 			if purged := p[0].storedValues(t, key) == ""; purged != p[0].agent.ClusterState().Excludes(partitionOf(c, key), down.self) {
-				t.Errorf("%s: purged = %v; blocked by %q", key, purged, p[0].Work.Reap.Report().Blockers)
+				t.Errorf("%s: purged = %v; blocked by %q", key, purged, p[0].Work.GC.Report().Blockers)
 			}
 		}
 		c.setFallbackLimit(t, p[0], false)
@@ -179,7 +179,7 @@ func TestLimitedFallbacks_RolledBackHint(t *testing.T) {
 		c.awaitPurged(t, key)
 		c.reconnect(excluded, p[2])
 		time.Sleep(2 * gcScanWait)
-		sets := must.Get(excluded.store.Asides.List())(t)
+		sets := must.Get(excluded.store.Quarantine.List())(t)
 		if got := p[2].storedValues(t, key); got != "" || len(sets) != 1 || sets[0].Hints != 1 {
 			t.Errorf("the replica stores %q, and the quarantine has %+v; want the hint there", got, sets)
 		}

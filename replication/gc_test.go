@@ -37,7 +37,7 @@ func (n *testNode) countObjects(t *testing.T) (count int) {
 // totalPurged returns the number of keys that GC has purged, summed over all nodes.
 func (c *cluster) totalPurged() (keys int64) {
 	for _, n := range c.nodes {
-		keys += n.Work.Reap.Report().Purged
+		keys += n.Work.GC.Report().Purged
 	}
 	return keys
 }
@@ -79,13 +79,13 @@ func TestGC_PurgesTombstonesAndPrunesContexts(t *testing.T) {
 			}
 		}
 		for _, n := range c.nodes {
-			if r := n.Work.Reap.Report(); r.DeletedOrExpiring != 0 || r.Prunable != 0 || len(r.Blockers) > 0 {
+			if r := n.Work.GC.Report(); r.DeletedOrExpiring != 0 || r.Prunable != 0 || len(r.Blockers) > 0 {
 				t.Errorf("%s has GC work left: %+v", n.host, r)
 			}
 		}
 		rounds := func() (n int64) {
 			for _, node := range c.nodes {
-				n += node.Work.Reap.Report().Rounds
+				n += node.Work.GC.Report().Rounds
 			}
 			return n
 		}
@@ -145,7 +145,7 @@ func TestGC_SmallBudget(t *testing.T) {
 		time.Sleep(15 * time.Minute)
 		for _, n := range c.nodes {
 			if got := n.countObjects(t); got != 0 {
-				t.Errorf("%s has %d objects: %+v", n.host, got, n.Work.Reap.Report())
+				t.Errorf("%s has %d objects: %+v", n.host, got, n.Work.GC.Report())
 			}
 		}
 	})
@@ -171,7 +171,7 @@ func TestGC_AbandonedProposal(t *testing.T) {
 		remove()
 		for _, n := range c.nodes {
 			if _, err := n.Bucket("carts"); err != nil || n.countObjects(t) != 0 {
-				t.Errorf("%s has %d objects; proposed bucket: %v; GC blocked by %v", n.host, n.countObjects(t), err, n.Work.Reap.Report().Blockers)
+				t.Errorf("%s has %d objects; proposed bucket: %v; GC blocked by %v", n.host, n.countObjects(t), err, n.Work.GC.Report().Blockers)
 			}
 		}
 	})

@@ -46,7 +46,7 @@ import (
 // ErrClosed. If fewer than R nodes respond in time, it returns a *request.QuorumError.
 func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (_ request.Value, err error) {
 	defer func() { c.Operator.RecordRequest(bucket, err) }()
-	slot, err := c.Door.admit(ctx, c.Door.clients, bucket, &o.Timeout, 0)
+	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &o.Timeout, 0)
 	if err != nil {
 		return request.Value{}, err
 	}
@@ -61,7 +61,7 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 	ctx, cancel := c.lifecycle.WithTimeout(ctx, q.params.timeout)
 	defer cancel()
 	value, err := readWithRetries(ctx, &c.locator, q, c.routeRead)
-	elapsed := c.Door.recordLatency(slot, background.Read, started, err)
+	elapsed := c.Gate.recordLatency(slot, background.Read, started, err)
 	c.logSlow(opGet, q.key, o.Trace, elapsed, value.Answers.Replicas, err)
 	return value, err
 }

@@ -55,7 +55,7 @@ func TestQuarantine_RolledBackDiskIsRefilled(t *testing.T) {
 		if differing, down := n.verifyAll(t); len(differing)+len(down) != 0 {
 			t.Errorf("differing keys: %v; nodes down: %v", differing, down)
 		}
-		sets, err := n.store.Asides.List()
+		sets, err := n.store.Quarantine.List()
 		objects := int64(0)
 		for _, set := range sets {
 			objects += set.Objects
@@ -63,7 +63,7 @@ func TestQuarantine_RolledBackDiskIsRefilled(t *testing.T) {
 		if err != nil || objects != int64(len(gone)+len(stay)+1) {
 			t.Errorf("%d objects are quarantined, %v; want all %d of the old disk image", objects, err, len(gone)+len(stay)+1)
 		}
-		if s := n.Work.Fence.Stats(); s.Moved != objects || s.Refilled < int64(len(stay)) || s.Released == 0 {
+		if s := n.Work.Quarantine.Stats(); s.Moved != objects || s.Refilled < int64(len(stay)) || s.Released == 0 {
 			t.Errorf("statistics %+v; want %d quarantined and at least %d refilled", s, objects, len(stay))
 		}
 		// GC continues to work afterwards.
@@ -231,7 +231,7 @@ func TestQuarantine_ResumesAfterCrash(t *testing.T) {
 		n.Work.Governor.SetBudget(20 << 10)
 		for range 3000 {
 			time.Sleep(100 * time.Millisecond)
-			for _, s := range n.Work.Fence.States() {
+			for _, s := range n.Work.Quarantine.States() {
 				was := s.Step
 				if s.Partition != p || crashes[was] || s.Step == "" || s.Aside+s.Refilled == 0 || s.Step == "refill" && s.Refilled == 0 {
 					continue
@@ -249,7 +249,7 @@ func TestQuarantine_ResumesAfterCrash(t *testing.T) {
 		}
 		n.Work.Governor.SetBudget(64 << 20)
 		time.Sleep(3 * time.Minute)
-		sets, err := n.store.Asides.List()
+		sets, err := n.store.Quarantine.List()
 		if err != nil || len(sets) != 1 || sets[0].Objects != pages {
 			t.Errorf("quarantined: %+v, %v; want %d objects in one set", sets, err, pages)
 		}
@@ -316,7 +316,7 @@ func TestQuarantine_RolledBackHint(t *testing.T) {
 				t.Errorf("%s stores %q", n.host, got)
 			}
 		}
-		sets, err := holder.store.Asides.List()
+		sets, err := holder.store.Quarantine.List()
 		if err != nil || len(sets) != 1 || sets[0].Hints != 1 || !sets[0].Ended {
 			t.Errorf("quarantined: %+v, %v; want the hint", sets, err)
 		}
@@ -448,11 +448,11 @@ func (n *testNode) setEpochs(t *testing.T, p ring.Partition, edit func(*storage.
 func (n *testNode) quarantineAndReopen(t *testing.T, p ring.Partition) {
 	t.Helper()
 	n.setEpochs(t, p, func(e *storage.Epochs) { e.Fenced, e.Raised.Number = true, 1 })
-	set := must.Get(n.store.Asides.Open(t.Context(), p, "test"))(t)
+	set := must.Get(n.store.Quarantine.Open(t.Context(), p, "test"))(t)
 	for !set.Moved {
-		set = must.Get(n.store.Asides.Move(t.Context(), set.Set))(t)
+		set = must.Get(n.store.Quarantine.Move(t.Context(), set.Set))(t)
 	}
-	must.Do(t, n.store.Asides.Lift(t.Context(), set.Set))
+	must.Do(t, n.store.Quarantine.Lift(t.Context(), set.Set))
 }
 
 // crashableDisks holds the disks of a cluster by node index, so that tests can take images of them.
@@ -479,7 +479,7 @@ func (c *cluster) awaitPurged(t *testing.T, keys ...string) {
 		}
 	}
 	for _, n := range c.nodes {
-		t.Logf("%s: %+v", n.host, n.Work.Reap.Report())
+		t.Logf("%s: %+v", n.host, n.Work.GC.Report())
 	}
 	t.Fatalf("%v have not been purged after ten minutes", keys)
 }
@@ -518,7 +518,7 @@ func (n *testNode) awaitRefilled(t *testing.T) {
 			return
 		}
 	}
-	t.Fatalf("%s was quarantined %d times, and partitions %v still are after five minutes: %+v", n.host, n.Counters.Fenced.Load(), n.store.Epochs.Quarantined(), n.Work.Fence.States())
+	t.Fatalf("%s was quarantined %d times, and partitions %v still are after five minutes: %+v", n.host, n.Counters.Fenced.Load(), n.store.Epochs.Quarantined(), n.Work.Quarantine.States())
 }
 
 // setMinimalGrace makes tombstones eligible for GC immediately.

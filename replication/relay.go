@@ -18,14 +18,14 @@ import (
 )
 
 // This file keeps a key's writes with its coordinator while that node is alive, even if it is slow or some node cannot
-// reach it. A coordinator sends a receipt for a request that takes long, so that the sender can tell it from a dead
+// reach it. A coordinator sends a keep-alive for a request that takes long, so that the sender can tell it from a dead
 // one. A node that cannot reach it asks another replica to relay the write. A relay only ever sends the write to the
 // node that the sender has named, without a relay of its own, so a write travels at most two hops.
 
 const (
-	// receiptDelay is how long a coordinator works on a forwarded request before it sends a receipt. Even under full
-	// load most requests end sooner and need none, and most of health.MinTimeout is left for the receipt to arrive.
-	receiptDelay = health.MinTimeout / 5
+	// keepAliveDelay is how long a coordinator works on a forwarded request before it sends a keep-alive. Even under full
+	// load most requests end sooner and need none, and most of health.MinTimeout is left for the keep-alive to arrive.
+	keepAliveDelay = health.MinTimeout / 5
 )
 
 // relayRoute marks one of a write's candidate coordinators as a relay. The zero value marks none.
@@ -110,12 +110,12 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 		return nil, err
 	}
 
-	// Mark the coordinator down if it sends neither a receipt nor a response in time.
+	// Mark the coordinator down if it sends neither a keep-alive nor a response in time.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var receipts atomic.Int32
+	var keepAlives atomic.Int32
 	defer d.clock.AfterFunc(timeout, func() {
-		if receipts.Load() == 0 {
+		if keepAlives.Load() == 0 {
 			d.health.MarkDown(to, health.ReasonUnresponsive)
 			if !waits {
 				cancel()
@@ -126,7 +126,7 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 	d.counters.Relays.Add(1)
 	reply, err := d.peers.Call(ctx, to, rpc.Call{
 		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
-		Within: header.Timeout, Trace: req.Trace, Document: req.Document, Pieces: &receipts,
+		Within: header.Timeout, Trace: req.Trace, Document: req.Document, Pieces: &keepAlives,
 	})
 
 	switch {

@@ -82,8 +82,8 @@ func TestForward_DeleteIfExistsFailsOver(t *testing.T) {
 	})
 }
 
-// A coordinator that has sent a receipt keeps a write for which it needs several replica timeouts.
-func TestForward_ReceiptPreventsFailover(t *testing.T) {
+// A coordinator that has sent a keep-alive keeps a write for which it needs several replica timeouts.
+func TestForward_KeepAlivePreventsFailover(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
 		for _, n := range p[1:] { // hold the key locks, so that the replicas are late with their acks
 			go func() {
@@ -116,7 +116,7 @@ func TestForward_ReadLeavesSlowCoordinator(t *testing.T) {
 	})
 }
 
-// A coordinator cannot send a receipt before a large write has arrived, so it is not marked down in the meantime.
+// A coordinator cannot send a keep-alive before a large write has arrived, so it is not marked down in the meantime.
 func TestForward_LargeWriteInTransit(t *testing.T) {
 	const size = 1 << 20
 	var stall atomic.Bool

@@ -180,7 +180,7 @@ func TestRenew_ValueReplacedInFlight(t *testing.T) {
 				if o.IfExpires != nil {
 					o.IfMatch = etagOf(old.Siblings)
 				}
-				slot := must.Get(n.Door.admit(t.Context(), n.Door.clients, key.bucket, &o.Timeout, 0))(t)
+				slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, key.bucket, &o.Timeout, 0))(t)
 				defer slot.release()
 				w := must.Get(n.newWriteRequest(t.Context(), slot, opRenew, key, nil, o))(t)
 				w.preRead = old // as its read has found it

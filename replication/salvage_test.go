@@ -148,7 +148,7 @@ func TestSalvage_ForceOpen(t *testing.T) {
 		must.Do(t, n.OpenFenced(t.Context(), p))
 		time.Sleep(10 * time.Second)
 		if n.peers.IsQuarantined(p) {
-			t.Fatalf("the partition is still quarantined: %+v", n.Work.Fence.States())
+			t.Fatalf("the partition is still quarantined: %+v", n.Work.Quarantine.States())
 		}
 		if got := n.storedValues(t, key); got != "" {
 			t.Errorf("it stores %q", got)
@@ -163,7 +163,7 @@ func TestSalvage_ForceOpen(t *testing.T) {
 func TestSalvage_RejectedRequestDoesNotBlockClose(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
-		must.Do(t, n.Door.Drain(t.Context()))
+		must.Do(t, n.Gate.Drain(t.Context()))
 		if _, err := n.Lacking(t.Context(), request.SalvageOptions{Set: 1}); !errors.Is(err, request.ErrNotReady) {
 			t.Errorf("salvage request while the node drains: %v", err)
 		}
@@ -177,8 +177,8 @@ func TestSalvage_RejectedRequestDoesNotBlockClose(t *testing.T) {
 func TestSalvage_NeedsAdmissionSlot(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
-		for range n.Door.longRunning.Stats().Limit {
-			permit := must.Get(n.Door.longRunning.Enter(t.Context(), "", time.Second))(t)
+		for range n.Gate.longRunning.Stats().Limit {
+			permit := must.Get(n.Gate.longRunning.Enter(t.Context(), "", time.Second))(t)
 			defer permit.Release()
 		}
 		if _, err := n.Lacking(t.Context(), request.SalvageOptions{Set: 1}); !errors.Is(err, request.ErrOverload) {

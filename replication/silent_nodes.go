@@ -51,7 +51,7 @@ func (f *forwardRound) avoidSilentNodes(silent *replicaCall) {
 	if silent.Node == f.dispatcher.self {
 		return
 	}
-	if !silent.Receiving || f.isRelay(silent) { // a relay's receipt says nothing about the coordinator
+	if !silent.Receiving || f.isRelay(silent) { // a relay's keep-alive says nothing about the coordinator
 		f.probeCandidates()
 	}
 	f.dropUnreachableRelay()

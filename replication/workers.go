@@ -31,16 +31,27 @@ import (
 
 // Work holds the node's background workers.
 type Work struct {
-	Governor *background.Governor // throttles the workers in favor of client requests
-	Handoff  *handoff.Handoff
-	Transfer *rebalance.Rebalancer
+	Governor    *background.Governor // throttles the workers in favor of client requests
+	Handoff     *handoff.Handoff
+	Transfer    *rebalance.Rebalancer
+	AntiEntropy *antientropy.Syncer
+	Index       *repair.IndexBuilder
+	BucketPurge *gc.BucketPurger
+	GC          *gc.Collector
+	TableRepair *repair.TableRepairer
+	Quarantine  *repair.Quarantiner
+	Workers     background.Workers // every worker of the node, to start, wake and stop them together
+
+	// Deprecated: Use AntiEntropy.
 	Exchange *antientropy.Syncer
-	Index    *repair.IndexBuilder
-	Sweep    *gc.BucketPurger
-	Reap     *gc.Collector
-	Heal     *repair.TableRepairer
-	Fence    *repair.Quarantiner
-	Workers  background.Workers // every worker of the node, to start, wake and stop them together
+	// Deprecated: Use BucketPurge.
+	Sweep *gc.BucketPurger
+	// Deprecated: Use GC.
+	Reap *gc.Collector
+	// Deprecated: Use TableRepair.
+	Heal *repair.TableRepairer
+	// Deprecated: Use Quarantine.
+	Fence *repair.Quarantiner
 }
 
 func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *clusterClock) *Work {
@@ -54,6 +65,7 @@ func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *clusterClock) *W
 	}})}
 	wake := func(e background.Event) { w.Workers.Wake(e) }
 	voters := stateProposer{o.Agent}
+
 	w.Handoff = handoff.New(handoff.Options{
 		Store: o.Store, Cluster: p, Budget: w.Governor.For(background.Hints), Clock: o.Clock, Rand: o.Rand, Logger: o.Logger,
 	})
@@ -61,24 +73,28 @@ func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *clusterClock) *W
 		Store: o.Store, Cluster: rebalanceEnv{p, voters}, Acceptor: r, Budget: w.Governor.For(background.Transfers), Clock: o.Clock, Logger: o.Logger,
 		HasClients: w.Governor.HasClients,
 	})
-	w.Exchange = antientropy.New(antientropy.Options{
-		Store: o.Store, Cluster: antiEntropyEnv{p}, Clock: o.Clock, Logger: o.Logger, Interval: o.ExchangeEvery,
+	w.AntiEntropy = antientropy.New(antientropy.Options{
+		Store: o.Store, Cluster: antiEntropyEnv{p}, Clock: o.Clock, Logger: o.Logger, Interval: o.AntiEntropyInterval,
 		SyncBudget: w.Governor.For(background.AntiEntropy), TreeBudget: w.Governor.For(background.Rebuilds),
 	})
 	w.Index = repair.NewIndexBuilder(repair.IndexOptions{Store: o.Store, Clock: o.Clock, Logger: o.Logger, Budget: w.Governor.For(background.Rebuilds)})
-	w.Sweep = gc.NewBucketPurger(gc.PurgeOptions{
-		Store: o.Store, Cluster: p, Clock: o.Clock, Logger: o.Logger, OnPurged: func() { w.Reap.Reclaimer.Expedite() },
+
+	w.BucketPurge = gc.NewBucketPurger(gc.PurgeOptions{
+		Store: o.Store, Cluster: p, Clock: o.Clock, Logger: o.Logger, OnPurged: func() { w.GC.Reclaimer.Expedite() },
 	})
-	w.Reap = gc.NewCollector(gc.Options{
+	w.GC = gc.NewCollector(gc.Options{
 		Self: o.Store.NodeID(), Store: o.Store, Cluster: gcEnv{p, voters, t, o.Store}, Budget: w.Governor.For(background.GarbageCollection),
-		Clock: o.Clock, Rand: o.Rand, Logger: o.Logger, Interval: o.ReapEvery,
+		Clock: o.Clock, Rand: o.Rand, Logger: o.Logger, Interval: o.GCInterval,
 	})
-	w.Heal = repair.NewTableRepairer(repair.TableOptions{
+
+	w.TableRepair = repair.NewTableRepairer(repair.TableOptions{
 		Store: o.Store, Cluster: repairEnv{p}, Clock: o.Clock, Logger: o.Logger, Budget: w.Governor.For(background.Rebuilds), OnRepaired: func() { wake(background.DataRepaired) },
 	})
-	w.Fence = repair.NewQuarantiner(repair.QuarantineOptions{
+	w.Quarantine = repair.NewQuarantiner(repair.QuarantineOptions{
 		Store: o.Store, Cluster: quarantineEnv{p, w.Transfer, wake}, Budget: w.Governor.For(background.Transfers), Clock: o.Clock, Logger: o.Logger,
 	})
+
+	w.setDeprecatedFields()
 	return w
 }
 
@@ -236,7 +252,7 @@ var _ changefeed.Cluster = feedEnv{}
 
 // Watch opens a change feed for a bucket. The caller must close it.
 func (c *Coordinator) Watch(bucket string, o request.ChangeOptions) (request.Feed, error) {
-	if err := c.Door.checkServing(); err != nil {
+	if err := c.Gate.checkServing(); err != nil {
 		return nil, err
 	}
 	if err := request.CheckBucket(bucket); err != nil {

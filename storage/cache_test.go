@@ -196,7 +196,7 @@ func TestMetaCache_InvalidatedByQuarantine(t *testing.T) {
 	}
 	quarantinePartition(t, s, p)
 	set := moveToQuarantine(t, s, p)
-	must.Do(t, s.Asides.Lift(t.Context(), set.Set))
+	must.Do(t, s.Quarantine.Lift(t.Context(), set.Set))
 	if s.Same(testKey(1), digest) {
 		t.Error("Same matches a quarantined object")
 	}

@@ -127,13 +127,13 @@ func (m *indexModel) quarantine(r *rapid.T) {
 	})
 	var a QuarantineSet
 	if err == nil {
-		a, err = m.store.Asides.Open(m.ctx, p, "a test")
+		a, err = m.store.Quarantine.Open(m.ctx, p, "a test")
 	}
 	for err == nil && !a.Moved {
-		a, err = m.store.Asides.Move(m.ctx, a.Set)
+		a, err = m.store.Quarantine.Move(m.ctx, a.Set)
 	}
 	if err == nil {
-		err = m.store.Asides.Lift(m.ctx, a.Set)
+		err = m.store.Quarantine.Lift(m.ctx, a.Set)
 	}
 	if err != nil {
 		r.Fatalf("quarantine: %v", err)

@@ -79,11 +79,11 @@ func dropAndReturn(t *testing.T, s *Store, p ring.Partition, version uint64) {
 func quarantineAndLift(t *testing.T, s *Store, p ring.Partition) {
 	t.Helper()
 	quarantinePartition(t, s, p)
-	set := must.Get(s.Asides.Open(t.Context(), p, "test"))(t)
+	set := must.Get(s.Quarantine.Open(t.Context(), p, "test"))(t)
 	for !set.Moved {
-		set = must.Get(s.Asides.Move(t.Context(), set.Set))(t)
+		set = must.Get(s.Quarantine.Move(t.Context(), set.Set))(t)
 	}
-	must.Do(t, s.Asides.Lift(t.Context(), set.Set))
+	must.Do(t, s.Quarantine.Lift(t.Context(), set.Set))
 }
 
 // A change that bypasses a built tree invalidates that partition's checkpoint, also after the record of the change has

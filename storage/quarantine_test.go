@@ -24,9 +24,9 @@ func quarantinePartition(t testing.TB, s *Store, p ring.Partition) {
 // moveToQuarantine moves all data of a quarantined partition into a set.
 func moveToQuarantine(t testing.TB, s *Store, p ring.Partition) QuarantineSet {
 	t.Helper()
-	a, err := s.Asides.Open(t.Context(), p, "a test")
+	a, err := s.Quarantine.Open(t.Context(), p, "a test")
 	for err == nil && !a.Moved {
-		a, err = s.Asides.Move(t.Context(), a.Set)
+		a, err = s.Quarantine.Move(t.Context(), a.Set)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +46,7 @@ func readQuarantineSet(t testing.TB, s *Store, set uint32) (objects, hints map[K
 	objects, hints = map[Key]string{}, map[Key]string{}
 	var after QuarantineCursor
 	for more := true; more; {
-		page, next, err := s.Asides.Page(t.Context(), set, after)
+		page, next, err := s.Quarantine.Page(t.Context(), set, after)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func TestQuarantine_RejectsOverlappingRead(t *testing.T) {
 	before := s.Partitions.stateOf(pos)
 	p := pos.Partition(testPartitions)
 	quarantinePartition(t, s, p)
-	must.Do(t, s.Asides.Lift(t.Context(), moveToQuarantine(t, s, p).Set))
+	must.Do(t, s.Quarantine.Lift(t.Context(), moveToQuarantine(t, s, p).Set))
 	if err := s.Partitions.checkNotQuarantined(before); !errors.Is(err, ErrQuarantined) {
 		t.Errorf("read across the quarantine: %v, want ErrFenced", err)
 	}
@@ -151,17 +151,17 @@ func TestQuarantine_MovesAllData(t *testing.T) {
 			hinted += (i + 1) % 2
 		}
 	}
-	must.Get(s.Asides.Open(t.Context(), p, ""))(t)
-	if _, err := s.Asides.Move(t.Context(), 1); err == nil {
+	must.Get(s.Quarantine.Open(t.Context(), p, ""))(t)
+	if _, err := s.Quarantine.Move(t.Context(), 1); err == nil {
 		t.Fatal("Move succeeded on a partition that is not quarantined")
 	}
 	quarantinePartition(t, s, p)
 	// After a crash halfway, the move resumes in the same set, and nothing is lost or counted twice.
 	for range 2 {
-		must.Get(s.Asides.Move(t.Context(), 1))(t)
+		must.Get(s.Quarantine.Move(t.Context(), 1))(t)
 	}
 	s = openTestStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), Options{})
-	if err := s.Asides.Lift(t.Context(), 1); err == nil {
+	if err := s.Quarantine.Lift(t.Context(), 1); err == nil {
 		t.Fatal("Unfence succeeded before the move was complete")
 	}
 	a := moveToQuarantine(t, s, p)
@@ -185,7 +185,7 @@ func TestQuarantine_MovesAllData(t *testing.T) {
 			t.Errorf("section %c is not empty: %v, %v", section, holds, err)
 		}
 	}
-	if err := s.Asides.Drop(t.Context(), 1); !errors.Is(err, ErrQuarantined) {
+	if err := s.Quarantine.Drop(t.Context(), 1); !errors.Is(err, ErrQuarantined) {
 		t.Errorf("Drop before the partition is refilled: %v, want ErrFenced", err)
 	}
 }
@@ -221,7 +221,7 @@ func TestQuarantine_TreeMatchesAfterRefill(t *testing.T) {
 			return nil
 		}))(t)
 	}
-	must.Do(t, s.Asides.Lift(t.Context(), 1))
+	must.Do(t, s.Quarantine.Lift(t.Context(), 1))
 	if _, known := s.Trees.Root(p); known {
 		t.Error("the root is known before the tree is built")
 	}
@@ -239,32 +239,32 @@ func TestQuarantine_SetsListedUntilDropped(t *testing.T) {
 	for range 2 {
 		mustPut(t, s, testKey(0), []byte("v"))
 		quarantinePartition(t, s, p)
-		must.Do(t, s.Asides.Lift(t.Context(), moveToQuarantine(t, s, p).Set))
+		must.Do(t, s.Quarantine.Lift(t.Context(), moveToQuarantine(t, s, p).Set))
 	}
 	quarantinePartition(t, s, p)
-	if err := s.Asides.Lift(t.Context(), moveToQuarantine(t, s, p).Set); err != nil { // an empty set
+	if err := s.Quarantine.Lift(t.Context(), moveToQuarantine(t, s, p).Set); err != nil { // an empty set
 		t.Fatal(err)
 	}
 	s = openTestStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), Options{})
 	if len(s.Epochs.Quarantined()) != 0 {
 		t.Errorf("quarantined after a crash: %v", s.Epochs.Quarantined())
 	}
-	sets, err := s.Asides.List()
+	sets, err := s.Quarantine.List()
 	if err != nil || len(sets) != 2 || sets[0].Set != 1 || sets[1].Set != 2 || !sets[1].Ended || sets[1].Objects != 1 || sets[1].Partition != p {
 		t.Fatalf("sets: %+v, %v", sets, err)
 	}
-	must.Do(t, s.Asides.Drop(t.Context(), 1))
-	sets, err = s.Asides.List()
+	must.Do(t, s.Quarantine.Drop(t.Context(), 1))
+	sets, err = s.Quarantine.List()
 	if err != nil || len(sets) != 1 || sets[0].Set != 2 {
 		t.Errorf("after Drop: %+v, %v", sets, err)
 	}
-	if _, _, err := s.Asides.Page(t.Context(), 1, QuarantineCursor{}); !errors.Is(err, ErrNoSet) {
+	if _, _, err := s.Quarantine.Page(t.Context(), 1, QuarantineCursor{}); !errors.Is(err, ErrNoSet) {
 		t.Errorf("Page of a dropped set: %v, want ErrNoSet", err)
 	}
 	if objects, _ := readQuarantineSet(t, s, 2); objects[testKey(0)] != "v" {
 		t.Errorf("the remaining set has %v", objects)
 	}
-	if err := s.Asides.Drop(t.Context(), 1); !errors.Is(err, ErrNoSet) {
+	if err := s.Quarantine.Drop(t.Context(), 1); !errors.Is(err, ErrNoSet) {
 		t.Errorf("second Drop: %v, want ErrNoSet", err)
 	}
 }

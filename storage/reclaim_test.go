@@ -182,13 +182,13 @@ func TestReclaimDiscarded_FreesFiles(t *testing.T) {
 		}
 		quarantinePartition(t, s, 3)
 		set := moveToQuarantine(t, s, 3)
-		must.Do(t, s.Asides.Lift(t.Context(), set.Set))
+		must.Do(t, s.Quarantine.Lift(t.Context(), set.Set))
 		must.Do(t, s.Partitions.flush(t.Context()))
 		if garbage := s.Partitions.Garbage(3); garbage != set.Bytes {
 			t.Errorf("%d bytes of garbage after %d were moved", garbage, set.Bytes)
 		}
 
-		must.Do(t, s.Asides.Drop(t.Context(), set.Set))
+		must.Do(t, s.Quarantine.Drop(t.Context(), set.Set))
 		must.Do(t, s.Partitions.ReclaimDiscarded(t.Context()))
 		synctest.Wait()
 

@@ -35,8 +35,11 @@ type Store struct {
 	Trees      *Trees
 	Usage      *Usage
 	Index      *Index
-	Asides     *Quarantine
+	Quarantine *Quarantine
 	Repair     *Repair
+
+	// Deprecated: Use Quarantine.
+	Asides *Quarantine
 
 	db         *database
 	engine     *engine
@@ -220,10 +223,11 @@ func newStore(e *engine) *Store {
 	s.Usage = &Usage{trees: s.Trees, byTree: map[uint64]*partitionUsage{}, totals: map[BucketID]BucketSize{}}
 	s.Index = &Index{db: e.db, engine: e, commits: s.Commits, writeCtl: s.writeCtl, partitions: s.Partitions, reader: s.reader, buildSem: newSemaphore()}
 
-	s.Asides = &Quarantine{
+	s.Quarantine = &Quarantine{
 		db: e.db, engine: e, writeCtl: s.writeCtl, meta: s.Meta, actors: s.actors, partitions: s.Partitions,
 		epochs: s.Epochs, reader: s.reader, hints: s.Hints, setSem: newSemaphore(),
 	}
+	s.Asides = s.Quarantine
 	s.Repair = &Repair{
 		db: e.db, engine: e, commits: s.Commits, meta: s.Meta, actors: s.actors, partitions: s.Partitions,
 		changes: s.Changes, corruptions: s.reader.corruptions, hints: s.Hints, index: s.Index, trees: s.Trees,

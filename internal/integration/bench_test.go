@@ -18,7 +18,7 @@ func benchCluster(b *testing.B) *henge.Bucket {
 	memory := henge.NewMemory(3)
 	var nodes []*henge.Node
 	for i := range 3 {
-		n := must.Get(memory.Open(b.Context(), fmt.Sprintf("n%d", i+1), henge.Options{Partitions: 256, ExchangeEvery: -1}))(b)
+		n := must.Get(memory.Open(b.Context(), fmt.Sprintf("n%d", i+1), henge.Options{Partitions: 256, AntiEntropyInterval: -1}))(b)
 		b.Cleanup(func() {
 			if err := n.Close(); err != nil {
 				b.Error(err)

@@ -37,7 +37,7 @@ func TestCost_Budget(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // sync.Pool has a cache for each processor
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 
-	noAntiEntropy := func(o *henge.Options) { o.ExchangeEvery = -1 }
+	noAntiEntropy := func(o *henge.Options) { o.AntiEntropyInterval = -1 }
 	withClusterOptions(t, 3, noAntiEntropy, func(t *testing.T, c *testCluster) {
 		send := dialFrames(t, c.nodes[0])
 		path := "/v1/buckets/default/keys/" + keysCoordinatedBy(c.nodes[0], "key", 1)[0]

@@ -109,7 +109,7 @@ func TestCost_ConcurrentLoad(t *testing.T) {
 	}
 	var bytes atomic.Int64
 	configure := func(o *henge.Options) {
-		o.ExchangeEvery = -1
+		o.AntiEntropyInterval = -1
 		o.Seams.Network = countingNetwork(o.Seams.Network, &bytes)
 	}
 	withClusterOptions(t, 3, configure, func(t *testing.T, c *testCluster) {
@@ -228,7 +228,7 @@ func TestCost_BatchedPuts(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a second processor would start on the first put immediately
 	var writes atomic.Int64
 	configure := func(o *henge.Options) {
-		o.ExchangeEvery = -1
+		o.AntiEntropyInterval = -1
 		o.Seams.Network = testnet.Watched{Network: o.Seams.Network, Write: func(int) { writes.Add(1) }}
 	}
 	withClusterOptions(t, 3, configure, func(t *testing.T, c *testCluster) {

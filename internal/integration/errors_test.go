@@ -91,7 +91,7 @@ func TestErrors_Open(t *testing.T) {
 			if err := errors.Join(store.Meta.Save(t.Context(), "acceptor", []byte("{")), store.Close()); err != nil {
 				t.Fatal(err)
 			}
-		}, henge.Options{}, henge.ErrRecord},
+		}, henge.Options{}, henge.ErrConsensusRecord},
 		"a failing disk": {nil, henge.Options{Seams: henge.Seams{FS: errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".log") {
 				return syscall.EIO

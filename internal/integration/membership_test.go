@@ -74,7 +74,7 @@ func TestCloneDetection_CopiedDirectory(t *testing.T) {
 				if later == 0 && gone.Err() == nil {
 					gone, stays = stays, gone
 				}
-				if err := gone.Err(); !errors.Is(err, henge.ErrTwin) || !strings.Contains(err.Error(), "another live process has this node's id") || !strings.Contains(err.Error(), "empty directory") {
+				if err := gone.Err(); !errors.Is(err, henge.ErrClonedNode) || !strings.Contains(err.Error(), "another live process has this node's id") || !strings.Contains(err.Error(), "empty directory") {
 					t.Errorf("the clone stopped with %v", err)
 				}
 				if r, err := gone.Bucket("default").Put(t.Context(), "k", []byte("v"), henge.WriteOptions{}); err == nil {

@@ -117,7 +117,7 @@ func (n *Node) processOptions(p *nodeProcess, seed uint64) henge.Options {
 		},
 	}
 	if l.opts.Forget.Grace > 0 {
-		o.ReapEvery, o.ExchangeEvery = l.opts.Forget.ReapEvery, l.opts.Forget.ExchangeEvery
+		o.GCInterval, o.AntiEntropyInterval = l.opts.Forget.ReapEvery, l.opts.Forget.ExchangeEvery
 	}
 	if n == l.nodes[0] && !n.wiped {
 		o.Init, o.Expect = true, l.opts.Nodes

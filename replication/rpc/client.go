@@ -236,14 +236,14 @@ func (c *peerClient) readResponses(fc *framedConn) error {
 	fc.onChunk = c.countChunk
 
 	for {
-		f, err := fc.readMessage(kindResponse, kindError, kindReceipt)
+		f, err := fc.readMessage(kindResponse, kindError, kindKeepAlive)
 		if err != nil {
 			return err
 		}
 
 		c.mu.Lock()
 		s := c.calls[f.id]
-		if f.kind != kindReceipt {
+		if f.kind != kindKeepAlive {
 			delete(c.calls, f.id)
 		}
 		c.mu.Unlock()
@@ -252,13 +252,13 @@ func (c *peerClient) readResponses(fc *framedConn) error {
 			continue // the call was cancelled
 		}
 
-		// A large call spends most of its time in transfer, so its receipt does not measure the round trip.
-		if s.call.Immediate || f.kind == kindReceipt && len(s.call.Body) <= chunkSize {
+		// A large call spends most of its time in transfer, so its keep-alive does not measure the round trip.
+		if s.call.Immediate || f.kind == kindKeepAlive && len(s.call.Body) <= chunkSize {
 			now := c.e.opts.Clock.Now()
 			c.e.roundTrips.observe(c.to.ID, now.Sub(s.queued)-f.timeout, now)
 		}
 
-		if f.kind == kindReceipt {
+		if f.kind == kindKeepAlive {
 			c.countChunk(f.id)
 			continue
 		}
@@ -270,7 +270,7 @@ func (c *peerClient) readResponses(fc *framedConn) error {
 	}
 }
 
-// countChunk increments the caller's progress counter (Call.Pieces) when a receipt or a chunk of a large response
+// countChunk increments the caller's progress counter (Call.Pieces) when a keep-alive or a chunk of a large response
 // arrives, so that the caller can tell a slow call from an unresponsive peer.
 func (c *peerClient) countChunk(id uint64) {
 	c.mu.Lock()

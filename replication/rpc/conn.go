@@ -11,7 +11,7 @@ import (
 )
 
 // framedConn sends and receives RPC messages on one connection, as the length-prefixed frames that the package comment
-// describes. It batches writes, splits large messages into chunks, and reassembles them on receipt.
+// describes. It batches writes, splits large messages into chunks, and reassembles them on arrival.
 type framedConn struct {
 	conn    net.Conn
 	in      *bufio.Reader

@@ -46,7 +46,7 @@ type Call struct {
 	// that was routed by an outdated layout (rule R3). If it is 0, the version that is current when the call is queued
 	// on the connection is sent.
 	Document uint64
-	// Pieces, if not nil, is incremented for a receipt and for each chunk of a large response, so that the caller can
+	// Pieces, if not nil, is incremented for a keep-alive and for each chunk of a large response, so that the caller can
 	// tell a slow call from an unresponsive peer.
 	Pieces *atomic.Int32
 	// Immediate declares that the handler responds without blocking, which makes the call a sample for RoundTrip.

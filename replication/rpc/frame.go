@@ -14,11 +14,11 @@ import (
 type frameKind byte
 
 const (
-	kindCall     frameKind = 1
-	kindResponse frameKind = 2
-	kindError    frameKind = 3
-	kindChunk    frameKind = 4
-	kindReceipt  frameKind = 5
+	kindCall      frameKind = 1
+	kindResponse  frameKind = 2
+	kindError     frameKind = 3
+	kindChunk     frameKind = 4
+	kindKeepAlive frameKind = 5
 )
 
 // A message body larger than chunkSize is split into chunks. Sending one chunk takes half a millisecond on a 1 Gbit/s
@@ -29,13 +29,13 @@ const (
 	maxTrace  = 256
 )
 
-// frame is the decoded form of one length-prefixed unit of the RPC protocol: a call, a response, an error, a receipt, or
+// frame is the decoded form of one length-prefixed unit of the RPC protocol: a call, a response, an error, a keep-alive, or
 // a chunk of a large message. The package comment has the wire format.
 type frame struct {
 	kind         frameKind
 	id           uint64
 	method       Method
-	timeout      time.Duration // in a call, the handler's timeout, or 0 for none; in a receipt, how long it was delayed
+	timeout      time.Duration // in a call, the handler's timeout, or 0 for none; in a keep-alive, how long it was delayed
 	stateVersion uint64
 	trace        string
 	code         uint16
@@ -56,7 +56,7 @@ func appendFrame(dst []byte, f *frame) []byte {
 		dst = appendMicros(dst, f.timeout)
 		dst = binary.AppendUvarint(dst, f.stateVersion)
 		dst = codec.Append(dst, f.trace)
-	case kindReceipt:
+	case kindKeepAlive:
 		dst = appendMicros(dst, f.timeout)
 	case kindError:
 		dst = binary.AppendUvarint(dst, uint64(f.code))
@@ -102,7 +102,7 @@ func decodeFrame(b []byte) (frame, error) {
 		f.timeout = readMicros(&r)
 		f.stateVersion = r.Uvarint(math.MaxUint64)
 		f.trace = string(r.Bytes(maxTrace))
-	case kindReceipt:
+	case kindKeepAlive:
 		f.timeout = readMicros(&r)
 	case kindError:
 		f.code = uint16(r.Uvarint(math.MaxUint16))

@@ -83,7 +83,7 @@ func (e *roundTripEstimate) updateMinimum(sample time.Duration, now time.Time) {
 }
 
 // RoundTrip returns the smoothed round-trip time to a peer and its mean deviation, or zeros if there is no sample yet.
-// It is TCP's estimator (RFC 6298). The samples are handshakes, receipts and calls that set Call.Immediate. None of them waits
+// It is TCP's estimator (RFC 6298). The samples are handshakes, keep-alives and calls that set Call.Immediate. None of them waits
 // for a disk, so the estimate covers only the link and the scheduling of the two processes.
 func (e *Endpoint) RoundTrip(id ring.NodeID) (smoothed, deviation time.Duration) {
 	estimate := e.roundTrips.find(id)

@@ -33,16 +33,16 @@ type Request struct {
 	id   uint64
 }
 
-// SendReceiptAfter notifies the caller that its call has arrived, unless the returned timer is stopped within the
-// delay. The caller sees the receipt in Call.Pieces. It is for handlers registered with Handle, and requires format
-// level 3, because older nodes close the connection when they receive a receipt.
-func (r *Request) SendReceiptAfter(delay time.Duration) clock.Timer {
+// SendKeepAliveAfter notifies the caller that its call has arrived, unless the returned timer is stopped within the
+// delay. The caller sees the keep-alive in Call.Pieces. It is for handlers registered with Handle, and requires format
+// level 3, because older nodes close the connection when they receive a keep-alive.
+func (r *Request) SendKeepAliveAfter(delay time.Duration) clock.Timer {
 	c := r.conn.e.opts.Clock
 	id := r.id
 	fc := r.conn.fc
 	arrived := c.Now()
 	return c.AfterFunc(delay, func() {
-		_ = fc.send(&frame{kind: kindReceipt, id: id, timeout: c.Now().Sub(arrived)}) // a lost receipt only hastens a failover
+		_ = fc.send(&frame{kind: kindKeepAlive, id: id, timeout: c.Now().Sub(arrived)}) // a lost keep-alive only hastens a failover
 	})
 }
 

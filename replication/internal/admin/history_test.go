@@ -78,7 +78,7 @@ func TestHistory_CountsRequestsAndErrors(t *testing.T) {
 func TestHistory_CountsRejections(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, c *testCluster) {
 		n := c.nodes[0]
-		n.Door.Shut(request.ErrExpelled)
+		n.Gate.Shut(request.ErrExpelled)
 		if _, err := n.Get(t.Context(), "default", "k", request.ReadOptions{}); err == nil {
 			t.Fatal("the get was admitted")
 		}

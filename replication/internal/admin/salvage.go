@@ -28,7 +28,7 @@ const (
 // Salvage lists this node's quarantine sets, each holding a partition's data from before a disk rollback was detected,
 // and the rebuild progress of the partitions that are still quarantined.
 func (op *Operator) Salvage() (request.Salvage, error) {
-	sets, err := op.opts.Store.Asides.List()
+	sets, err := op.opts.Store.Quarantine.List()
 	if err != nil {
 		return request.Salvage{}, message.ToClientError(err)
 	}
@@ -44,7 +44,7 @@ func (op *Operator) Salvage() (request.Salvage, error) {
 // quarantineTotals sums up, for the node status, the data that was quarantined after disk rollbacks.
 func (op *Operator) quarantineTotals() (request.SetAside, error) {
 	sum := request.SetAside{Fenced: len(op.opts.Store.Epochs.Quarantined())}
-	sets, err := op.opts.Store.Asides.List()
+	sets, err := op.opts.Store.Quarantine.List()
 	for _, a := range sets {
 		sum.Sets, sum.Objects, sum.Hints, sum.Bytes = sum.Sets+1, sum.Objects+a.Objects, sum.Hints+a.Hints, sum.Bytes+a.Bytes
 	}
@@ -66,7 +66,7 @@ func (op *Operator) RestoreSet(ctx context.Context, opts request.SalvageOptions)
 // DiscardSet deletes a quarantine set (a partition's data from a rolled-back disk). It returns request.ErrBadValue for
 // an unknown set, and request.ErrNotReady while the set's partition is still being rebuilt.
 func (op *Operator) DiscardSet(ctx context.Context, set uint32) error {
-	return op.salvageError(op.opts.Store.Asides.Drop(ctx, set))
+	return op.salvageError(op.opts.Store.Quarantine.Drop(ctx, set))
 }
 
 // OpenFenced returns a quarantined partition to service without a complete rebuild, with whatever data the node has
@@ -110,7 +110,7 @@ func (op *Operator) scanQuarantineSet(ctx context.Context, opts request.SalvageO
 	}
 	budget, until := op.opts.Governor.For(background.Transfers), op.opts.Clock.Now().Add(maxSalvageDuration)
 	for {
-		page, more, err := op.opts.Store.Asides.Page(ctx, opts.Set, after)
+		page, more, err := op.opts.Store.Quarantine.Page(ctx, opts.Set, after)
 		if err != nil {
 			return result, op.salvageError(err)
 		}

@@ -200,7 +200,7 @@ func (q *Quarantiner) recoverPartition(p ring.Partition) error {
 	// copied data may contain deleted values. Close the current quarantine set, so that the next attempt moves the
 	// copied data into a new set and starts over.
 	if errors.Is(err, errStaleCopy) {
-		return errors.Join(err, q.opts.Store.Asides.End(q.Context(), set))
+		return errors.Join(err, q.opts.Store.Quarantine.End(q.Context(), set))
 	}
 	if err != nil {
 		return err
@@ -211,7 +211,7 @@ func (q *Quarantiner) recoverPartition(p ring.Partition) error {
 	if err := q.opts.Store.Meta.Save(q.Context(), progressKey(p), nil); err != nil {
 		return err
 	}
-	if err := q.opts.Store.Asides.Lift(q.Context(), set); err != nil {
+	if err := q.opts.Store.Quarantine.Lift(q.Context(), set); err != nil {
 		return err
 	}
 
@@ -226,7 +226,7 @@ func (q *Quarantiner) recoverPartition(p ring.Partition) error {
 // moveToQuarantine moves a rolled-back partition's objects and hints, in throttled batches, into a quarantine set,
 // where they are kept for salvage but not served. It returns the set's number.
 func (q *Quarantiner) moveToQuarantine(p ring.Partition) (set uint32, err error) {
-	a, err := q.opts.Store.Asides.Open(q.Context(), p, quarantineReason)
+	a, err := q.opts.Store.Quarantine.Open(q.Context(), p, quarantineReason)
 	if err != nil {
 		return a.Set, err
 	}
@@ -236,7 +236,7 @@ func (q *Quarantiner) moveToQuarantine(p ring.Partition) (set uint32, err error)
 			return a.Set, err
 		}
 		before := a
-		a, err = q.opts.Store.Asides.Move(q.Context(), a.Set)
+		a, err = q.opts.Store.Quarantine.Move(q.Context(), a.Set)
 		if err != nil {
 			return a.Set, err
 		}
