@@ -1,6 +1,8 @@
 package client
 
 import (
+	"time"
+
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -72,6 +74,12 @@ const (
 	SinceStart = request.SinceStart // list all existing keys, then follow changes
 )
 
+// Results of [OutcomeOf].
+const (
+	None    = request.None    // no node stored the write; it is safe to retry on any node
+	Unknown = request.Unknown // the write may have been stored; retry with the same idempotency key (OpID)
+)
+
 // The most commonly handled errors. Test for them with [errors.Is]. Package [request] has the full list.
 var (
 	ErrNotFound      = request.ErrNotFound      // the key has no value
@@ -105,3 +113,10 @@ func Add(path string, members ...any) Edit { return request.Add(path, members...
 
 // Remove returns an edit that removes members from an array that is treated as a set.
 func Remove(path string, members ...any) Edit { return request.Remove(path, members...) }
+
+// Expire returns an edit that sets a TTL on a field that is written by the same Merge call.
+func Expire(path string, after time.Duration) Edit { return request.Expire(path, after) }
+
+// Patch returns an edit that applies a JSON merge patch (RFC 7396): an object with the fields to set, in which null
+// removes a field.
+func Patch(patch []byte) Edit { return request.Patch(patch) }
