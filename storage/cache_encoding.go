@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/hengedb/henge/internal/bytereader"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -138,19 +139,19 @@ func decodeCompact(raw []byte) *causal.Object {
 		return o
 	}
 
-	r := compactDecoder{rest: raw[1:]}
-	o := &causal.Object{Policy: causal.Policy(raw[0]), Generation: r.readUvarint()}
+	r := newCompactDecoder(raw[1:])
+	o := &causal.Object{Policy: causal.Policy(raw[0]), Generation: r.Uint()}
 	o.Ops = make([]causal.Operation, r.readCount())
 	prev := causal.Operation{}
 	for i := range o.Ops {
 		op := &o.Ops[i]
 		if i == 0 {
-			op.Stamp = causal.Stamp(r.readUint64())
+			op.Stamp = causal.Stamp(r.Uint64())
 		} else {
-			op.Stamp = prev.Stamp - causal.Stamp(r.readUvarint())
+			op.Stamp = prev.Stamp - causal.Stamp(r.Uint())
 		}
 		op.Dot = r.readDot(prev.Dot.Actor)
-		copy(op.Op[:], r.readBytes(len(op.Op)))
+		copy(op.Op[:], r.Take(len(op.Op)))
 		prev = *op
 	}
 	if len(o.Ops) == 0 {
@@ -161,11 +162,11 @@ func decodeCompact(raw []byte) *causal.Object {
 	if n := r.readCount(); n == 0 {
 		o.Context = causal.NewContext(newest.Stamp, newest.Dot)
 	} else {
-		ts := newest.Stamp + causal.Stamp(r.readUvarint())
+		ts := newest.Stamp + causal.Stamp(r.Uint())
 		dots := make([]causal.Dot, n)
 		for i := range dots {
 			dots[i] = r.readDot(newest.Dot.Actor)
-			r.failed = r.failed || dots[i].Counter == 0
+			r.Check(dots[i].Counter != 0)
 		}
 		o.Context = causal.NewContext(ts, dots...)
 	}
@@ -176,70 +177,37 @@ func decodeCompact(raw []byte) *causal.Object {
 	}
 
 	// Errors of the decoder are sticky, so one check covers all the fields above.
-	if r.failed || len(r.rest) > 0 {
+	if r.End() != nil {
 		return nil
 	}
 	return o
 }
 
-// compactDecoder consumes fields from a byte slice. After an error, failed is set. Fields beyond the end decode as zero.
+func newCompactDecoder(b []byte) compactDecoder { return compactDecoder{bytereader.New(b, ErrCorrupt)} }
+
+// compactDecoder reads the parts of the compact encoding.
 type compactDecoder struct {
-	rest   []byte
-	failed bool
-}
-
-func (r *compactDecoder) readBytes(n int) []byte {
-	if n < 0 || n > len(r.rest) {
-		r.rest = nil
-		r.failed = true
-		return nil
-	}
-	b := r.rest[:n]
-	r.rest = r.rest[n:]
-	return b
-}
-
-func (r *compactDecoder) readByte() byte {
-	if b := r.readBytes(1); len(b) == 1 {
-		return b[0]
-	}
-	return 0
-}
-
-func (r *compactDecoder) readUint64() uint64 {
-	if b := r.readBytes(8); len(b) == 8 {
-		return binary.BigEndian.Uint64(b)
-	}
-	return 0
-}
-
-func (r *compactDecoder) readUvarint() uint64 {
-	v, n := binary.Uvarint(r.rest)
-	if n <= 0 {
-		n = -1
-	}
-	r.readBytes(n)
-	return v
+	bytereader.Reader
 }
 
 // readCount reads an element count. Every element takes at least one byte, so a count above the remaining length is an
 // error.
 func (r *compactDecoder) readCount() int {
-	n := r.readUvarint()
-	if n > uint64(len(r.rest)) {
-		r.readBytes(-1)
+	n := r.Uint()
+	if n > uint64(r.Len()) {
+		r.Check(false)
 		return 0
 	}
 	return int(n)
 }
 
-func (r *compactDecoder) readString() string { return string(r.readBytes(r.readCount())) }
+func (r *compactDecoder) readString() string { return string(r.Take(r.readCount())) }
 
 func (r *compactDecoder) readDot(actor causal.Actor) causal.Dot {
-	counter := r.readUvarint()
+	counter := r.Uint()
 	if counter == 0 {
-		actor = causal.Actor(r.readUint64())
-		counter = r.readUvarint()
+		actor = causal.Actor(r.Uint64())
+		counter = r.Uint()
 	}
 	return causal.Dot{Actor: actor, Counter: counter}
 }
@@ -247,21 +215,20 @@ func (r *compactDecoder) readDot(actor causal.Actor) causal.Dot {
 func (r *compactDecoder) readSibling(ops []causal.Operation, s *causal.Sibling) {
 	var op causal.Operation
 	// The first byte is the 1-based index of the sibling's operation, or zero if the operation follows in full.
-	if i := int(r.readByte()); i > len(ops) {
-		r.readBytes(-1)
+	if i := int(r.Byte()); i > len(ops) {
+		r.Check(false)
 	} else if i > 0 {
 		op = ops[i-1]
 	} else {
-		op.Stamp = causal.Stamp(r.readUint64())
+		op.Stamp = causal.Stamp(r.Uint64())
 		op.Dot = r.readDot(ops[0].Dot.Actor)
-		copy(op.Op[:], r.readBytes(len(op.Op)))
+		copy(op.Op[:], r.Take(len(op.Op)))
 	}
 
-	flags := r.readByte()
-	*s = causal.Sibling{Dot: op.Dot, Op: op.Op, Stamp: op.Stamp, Stripped: true, Tombstone: flags&flagTombstone != 0, Size: int(r.readUvarint())}
-	r.failed = r.failed || s.Size < 0 || s.Size > math.MaxInt32
+	flags := r.Byte()
+	*s = causal.Sibling{Dot: op.Dot, Op: op.Op, Stamp: op.Stamp, Stripped: true, Tombstone: flags&flagTombstone != 0, Size: int(r.Uvarint(math.MaxInt32))}
 	if flags&flagExpiry != 0 {
-		s.Expiry = int64(r.readUvarint())
+		s.Expiry = int64(r.Uint())
 	}
 	if flags&flagContentType != 0 {
 		s.ContentType = r.readString()

@@ -287,11 +287,11 @@ func (u *Usage) writeBlocks(w *checkpointWriter) {
 
 // readBlock restores a partition's counts from a checkpoint, if they belong to one of the given trees.
 func (u *Usage) readBlock(raw []byte, treeIDs map[uint64]bool) {
-	r := compactDecoder{rest: raw}
-	if id := r.readUvarint(); treeIDs[id] {
-		for part := u.track(id, ring.SegmentsPerPartition); len(r.rest) > 0; {
-			bucket := unique.Make(BucketID{r.readString(), r.readUvarint()})
-			part.buckets[bucket] = BucketSize{int64(r.readUvarint()), int64(r.readUvarint()), int64(r.readUvarint())}
+	r := newCompactDecoder(raw)
+	if id := r.Uint(); treeIDs[id] {
+		for part := u.track(id, ring.SegmentsPerPartition); r.More(); {
+			bucket := unique.Make(BucketID{r.readString(), r.Uint()})
+			part.buckets[bucket] = BucketSize{int64(r.Uint()), int64(r.Uint()), int64(r.Uint())}
 		}
 	}
 }

@@ -66,9 +66,9 @@ func (part *partitionUsage) appendMixedSegments(dst []byte) []byte {
 
 // readMixedBlock restores hasMixed from a checkpoint, for a partition whose counts have been restored.
 func (u *Usage) readMixedBlock(raw []byte) {
-	r := compactDecoder{rest: raw}
-	for part := u.byTree[r.readUvarint()]; part != nil && len(r.rest) > 0; {
-		part.segmentAt(ring.Segment(r.readUvarint() % ring.SegmentsPerPartition)).hasMixed = true
+	r := newCompactDecoder(raw)
+	for part := u.byTree[r.Uint()]; part != nil && r.More(); {
+		part.segmentAt(ring.Segment(r.Uint() % ring.SegmentsPerPartition)).hasMixed = true
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/hengedb/henge/internal/bytereader"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -70,26 +71,26 @@ func isValidClusterID(id []byte) bool { return len(id) == 0 || len(id) == cluste
 // decodeMeta is the inverse of encodeMeta. It ignores trailing bytes, which later releases may use for new fields.
 func decodeMeta(b []byte) (ring.Peer, error) {
 	// A read past the end returns nothing, so truncation is checked once, after the last field.
-	d := metaDecoder{rest: b}
-	header := d.readBytes(2)
-	p := ring.Peer{ID: ring.NodeID(d.readUint64()), Nonce: d.readUint64()}
-	cluster := d.readString()
+	d := bytereader.New(b, errMeta)
+	header := d.Take(2)
+	p := ring.Peer{ID: ring.NodeID(d.Uint64()), Nonce: d.Uint64()}
+	cluster := d.Take(int(d.Byte()))
 	p.Cluster = hex.EncodeToString(cluster)
-	p.Doc.Era = ring.Era{Number: d.readUint64(), Random: d.readUint64()}
-	p.Doc.Version = d.readUint64()
-	copy(p.Doc.Hash[:], d.readBytes(len(p.Doc.Hash)))
+	p.Doc.Era = ring.Era{Number: d.Uint64(), Random: d.Uint64()}
+	p.Doc.Version = d.Uint64()
+	copy(p.Doc.Hash[:], d.Take(len(p.Doc.Hash)))
 
 	valid := true
 	for _, field := range []*string{&p.Name, &p.Zone, &p.HTTP, &p.RPC} {
-		*field = string(d.readString())
+		*field = string(d.Take(int(d.Byte())))
 		valid = valid && utf8.ValidString(*field)
 	}
-	if len(d.rest) > 0 { // the format level, which release 0.1.0 does not send
-		p.Level = int(d.readBytes(1)[0])
+	if d.More() { // the format level, which release 0.1.0 does not send
+		p.Level = int(d.Byte())
 	}
 
 	switch {
-	case d.truncated:
+	case d.Err() != nil:
 		return ring.Peer{}, fmt.Errorf("%w: truncated at %d bytes", errMeta, len(b))
 	case header[0] != metaVersion:
 		return ring.Peer{}, fmt.Errorf("%w: version %d", errMeta, header[0])
@@ -101,35 +102,4 @@ func decodeMeta(b []byte) (ring.Peer, error) {
 	p.Secured = header[1]&flagSecured != 0
 	p.Salted = header[1]&flagSalted != 0
 	return p, nil
-}
-
-// metaDecoder consumes fields from the front of a buffer. A read past the end sets truncated.
-type metaDecoder struct {
-	rest      []byte
-	truncated bool
-}
-
-func (d *metaDecoder) readBytes(n int) []byte {
-	if n > len(d.rest) {
-		d.truncated = true
-		d.rest = nil
-		return nil
-	}
-	b := d.rest[:n]
-	d.rest = d.rest[n:]
-	return b
-}
-
-func (d *metaDecoder) readUint64() uint64 {
-	if b := d.readBytes(8); len(b) == 8 {
-		return binary.BigEndian.Uint64(b)
-	}
-	return 0
-}
-
-func (d *metaDecoder) readString() []byte {
-	if b := d.readBytes(1); len(b) == 1 {
-		return d.readBytes(int(b[0]))
-	}
-	return nil
 }

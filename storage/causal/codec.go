@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/hengedb/henge/internal/bytereader"
 )
 
 // ErrObject means that the input is not a valid encoded object.
@@ -136,27 +138,25 @@ func appendString(dst []byte, s string) []byte {
 // Decode is the inverse of Append. The values in the returned object alias b, so the caller must not modify b while the
 // object is in use. Decode returns ErrObject unless b is the canonical encoding of an object that satisfies Invariant.
 func Decode(b []byte) (*Object, error) {
-	d := decoder{rest: b}
+	d := newDecoder(b)
 	var epoch Epoch
-	switch v := d.readByte(); {
-	case d.err != nil || v == encodingV1:
+	switch v := d.Byte(); {
+	case d.Err() != nil || v == encodingV1:
 	case v == encodingV2:
 		epoch = d.readEpoch()
-		if epoch == (Epoch{}) {
-			d.fail()
-		}
+		d.Check(epoch != Epoch{})
 	case v == 0: // no release writes version 0, so this is corruption and not ErrNewer
-		d.fail()
+		d.Check(false)
 	default:
 		return nil, fmt.Errorf("%w: %w: version %d", ErrObject, ErrNewer, v)
 	}
 
-	policy := Policy(d.readByte())
-	if d.err == nil && policy > Merge {
+	policy := Policy(d.Byte())
+	if d.Err() == nil && policy > Merge {
 		return nil, fmt.Errorf("%w: %w: policy %d", ErrObject, ErrNewer, policy)
 	}
 
-	o := &Object{Policy: policy, Generation: d.readUvarint(), Epoch: epoch}
+	o := &Object{Policy: policy, Generation: d.Uint(), Epoch: epoch}
 	o.Context = d.readContext()
 	o.Ops = d.readOps()
 	if n := d.readCount(minSiblingSize, math.MaxInt); n > 0 {
@@ -167,11 +167,11 @@ func Decode(b []byte) (*Object, error) {
 	}
 
 	// Errors of the decoder are sticky, so one check covers all the fields above.
-	if d.err == nil && len(d.rest) > 0 {
-		d.err = fmt.Errorf("%w: %d trailing bytes", ErrObject, len(d.rest))
+	if d.Err() == nil && d.More() {
+		d.Fail(fmt.Errorf("%w: %d trailing bytes", ErrObject, d.Len()))
 	}
-	if d.err != nil {
-		return nil, d.err
+	if d.Err() != nil {
+		return nil, d.Err()
 	}
 	if err := o.Invariant(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrObject, err)
@@ -179,84 +179,38 @@ func Decode(b []byte) (*Object, error) {
 	return o, nil
 }
 
-// decoder consumes fields from the front of a buffer. The first error is sticky, and later reads return zero values.
+var errTruncated = fmt.Errorf("%w: truncated or out of range", ErrObject)
+
+func newDecoder(b []byte) decoder { return decoder{bytereader.New(b, errTruncated)} }
+
+// decoder reads the parts of an object.
 type decoder struct {
-	rest []byte
-	err  error
-}
-
-func (d *decoder) fail() {
-	if d.err == nil {
-		d.err = fmt.Errorf("%w: truncated or out of range", ErrObject)
-	}
-	d.rest = nil
-}
-
-func (d *decoder) readByte() byte {
-	if b := d.readBytes(1); len(b) == 1 {
-		return b[0]
-	}
-	return 0
-}
-
-func (d *decoder) readBytes(n int) []byte {
-	if n > len(d.rest) {
-		d.fail()
-		return nil
-	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	return b
-}
-
-// readUvarint rejects overlong varints, so that every object has exactly one encoding.
-func (d *decoder) readUvarint() uint64 {
-	v, n := binary.Uvarint(d.rest)
-	if n <= 0 || (n > 1 && d.rest[n-1] == 0) {
-		d.fail()
-		return 0
-	}
-	d.rest = d.rest[n:]
-	return v
-}
-
-func (d *decoder) readUint64() uint64 {
-	if b := d.readBytes(8); len(b) == 8 {
-		return binary.BigEndian.Uint64(b)
-	}
-	return 0
+	bytereader.Reader
 }
 
 func (d *decoder) readEpoch() Epoch {
-	return Epoch{Number: d.readUint64(), Round: d.readUint64()}
+	return Epoch{Number: d.Uint64(), Round: d.Uint64()}
 }
 
 // readCount reads the length of a list. It fails if the length exceeds maxCount, or if the remaining input cannot hold
 // that many elements of minSize bytes.
 func (d *decoder) readCount(minSize, maxCount int) int {
-	n := d.readUvarint()
-	if n > uint64(min(maxCount, len(d.rest)/minSize)) {
-		d.fail()
+	n := d.Uint()
+	if n > uint64(min(maxCount, d.Len()/minSize)) {
+		d.Check(false)
 		return 0
 	}
 	return int(n)
 }
 
-func (d *decoder) readSize() int {
-	n := d.readUvarint()
-	if n > math.MaxInt32 {
-		d.fail()
-		return 0
-	}
-	return int(n)
-}
+func (d *decoder) readSize() int { return int(d.Uvarint(math.MaxInt32)) }
 
-func (d *decoder) readString() string { return string(d.readBytes(d.readSize())) }
+func (d *decoder) readString() string { return string(d.Take(d.readSize())) }
 
-func (d *decoder) readDot() Dot { return Dot{Actor: Actor(d.readUint64()), Counter: d.readUvarint()} }
+func (d *decoder) readDot() Dot { return Dot{Actor: Actor(d.Uint64()), Counter: d.Uint()} }
 
 func (d *decoder) readContext() Context {
-	c := Context{timestamp: Stamp(d.readUint64())}
+	c := Context{timestamp: Stamp(d.Uint64())}
 	n := d.readCount(minDotSize, math.MaxInt)
 	if n == 0 {
 		return c
@@ -265,16 +219,16 @@ func (d *decoder) readContext() Context {
 	for i := range c.dots {
 		c.dots[i] = d.readDot()
 		if c.dots[i].Counter == 0 || (i > 0 && c.dots[i-1].Actor >= c.dots[i].Actor) {
-			d.fail()
+			d.Check(false)
 		}
 	}
 	return c
 }
 
 func (d *decoder) readOperation(o *Operation) {
-	o.Stamp = Stamp(d.readUint64())
+	o.Stamp = Stamp(d.Uint64())
 	o.Dot = d.readDot()
-	copy(o.Op[:], d.readBytes(len(o.Op)))
+	copy(o.Op[:], d.Take(len(o.Op)))
 }
 
 func (d *decoder) readOps() []Operation {
@@ -290,17 +244,17 @@ func (d *decoder) readOps() []Operation {
 }
 
 func (d *decoder) readSibling(s *Sibling) {
-	flags := d.readByte()
+	flags := d.Byte()
 	if flags&^(flagTombstone|flagStripped) != 0 {
-		d.fail()
+		d.Check(false)
 	}
 
 	s.Tombstone = flags&flagTombstone != 0
 	s.Stripped = flags&flagStripped != 0
 	s.Dot = d.readDot()
-	copy(s.Op[:], d.readBytes(len(s.Op)))
-	s.Stamp = Stamp(d.readUint64())
-	s.Expiry = int64(d.readUvarint())
+	copy(s.Op[:], d.Take(len(s.Op)))
+	s.Stamp = Stamp(d.Uint64())
+	s.Expiry = int64(d.Uint())
 	s.ContentType = d.readString()
 	if n := d.readCount(minPairSize, math.MaxInt); n > 0 {
 		s.Meta = make([]Pair, n)
@@ -311,6 +265,6 @@ func (d *decoder) readSibling(s *Sibling) {
 
 	s.Size = d.readSize()
 	if !s.Stripped {
-		s.Value = d.readBytes(s.Size)
+		s.Value = d.Take(s.Size)
 	}
 }

@@ -74,9 +74,9 @@ func ParseToken(token string, secret []byte, bucket string, generation uint64, k
 		return Seen{}, fmt.Errorf("%w: the token is corrupt, or belongs to another key or bucket", ErrToken)
 	}
 
-	d := decoder{rest: body[1:]}
+	d := newDecoder(body[1:])
 	seen := Seen{d.readContext(), d.readOps()}
-	if d.err != nil || len(d.rest) > 0 {
+	if d.End() != nil {
 		return Seen{}, fmt.Errorf("%w: malformed token", ErrToken)
 	}
 	return seen, nil
