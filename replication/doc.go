@@ -25,7 +25,7 @@
 //	                    ▼
 //	                coordinator (put.go)
 //	                    │ put_local.go   create the version and commit it locally
-//	                    │ round.go       send the whole object, in parallel with the local fsync
+//	                    │ put_round.go   send the whole object, in parallel with the local fsync
 //	       ┌────────────┼────────────┐
 //	       ▼            ▼            ▼
 //	    replica      replica      fallback   package replica: merge, fsync, acknowledge (protocol rule R2)
@@ -89,13 +89,13 @@
 // A Coordinator consists of these components. Each calls only those listed above it, and none refers to the
 // Coordinator, which a test enforces. The Coordinator itself only routes requests.
 //
-//	clusterClock  request.go     cluster time, for expiry and deadlines
-//	locator       preference.go  preference lists
-//	dispatcher    round.go       quorum rounds
-//	slowLog       slow_log.go    summarizes slow requests
-//	Work          workers.go     background workers
-//	Gate          admit.go       admission control and readiness (startup_wait.go)
-//	readPath      get.go         coordinates reads
-//	writePath     put.go         coordinates writes
-//	scanner       scan.go        scans, in ring order or key order (scan_keys.go)
+//	clusterClock  cluster_clock.go  cluster time, for expiry and deadlines
+//	locator       preference.go     preference lists
+//	dispatcher    round.go          quorum rounds
+//	slowLog       slow_log.go       summarizes slow requests
+//	Work          workers.go        background workers
+//	Gate          admit.go          admission control and readiness (startup_wait.go)
+//	readPath      get.go            coordinates reads
+//	writePath     put.go            coordinates writes
+//	scanner       scan.go           scans, in ring order or key order (scan_keys.go)
 package replication

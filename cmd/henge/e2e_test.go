@@ -20,6 +20,7 @@ import (
 
 	"github.com/hengedb/henge/cmd/henge/internal/dev"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/cmd/henge/internal/process"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 )
@@ -128,7 +129,7 @@ func TestDev_SurvivesNodeFailure(t *testing.T) {
 	wantContains(t, "keys", second.run(exit.OK, "keys").out, "color\n")
 	wantContains(t, "explain", first.run(exit.OK, "explain", "color").out, "n1", "n2", "n3", "4 bytes")
 	wantContains(t, "status", first.run(exit.OK, "status").out, "3 members", "n1", "n2", "n3", "hints: none pending")
-	wantContains(t, "GOMAXPROCS of a node", httpGet(t, first.url+"/metrics"), fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", procsPerNode(runtime.GOMAXPROCS(0))))
+	wantContains(t, "GOMAXPROCS of a node", httpGet(t, first.url+"/metrics"), fmt.Sprintf("\ngo_sched_gomaxprocs_threads %d\n", process.ProcsPerNode(runtime.GOMAXPROCS(0))))
 
 	byHand := d.killAndRestart(t, first, second)
 	for i := range 20 {

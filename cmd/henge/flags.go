@@ -12,6 +12,8 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
+const mib = 1 << 20
+
 // quorumFlag is a flag that accepts one, quorum, all or a number.
 type quorumFlag struct{ n *request.Count }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
+	"github.com/hengedb/henge/cmd/henge/internal/process"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
@@ -114,7 +115,7 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		return err
 	}
 
-	fitHeapToCgroup(os.DirFS("/"))
+	process.FitHeapToCgroup(os.DirFS("/"))
 	in, err := a.openInput(args)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hengedb/henge/cmd/henge/internal/backup"
+	"github.com/hengedb/henge/cmd/henge/internal/process"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
 	"github.com/hengedb/henge/internal/humanize"
 )
@@ -83,7 +84,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 		}).finish
 	}
 
-	fitHeapToCgroup(os.DirFS("/"))
+	process.FitHeapToCgroup(os.DirFS("/"))
 	if err := backup.Restore(ctx, cluster, dir, o); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}

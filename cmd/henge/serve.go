@@ -27,6 +27,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/config"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/otlp"
+	"github.com/hengedb/henge/cmd/henge/internal/process"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 )
@@ -101,7 +102,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&f.opts.Partitions, "partitions", 0, "new cluster: number of partitions, a power of two; cannot be changed later (default 256)")
 	flags.IntVar(&f.opts.Replicas, "replicas", 0, "new cluster: number of replicas per key (default 3)")
 	flags.IntVar(&f.opts.MaxInFlight, "max-in-flight", 0, "maximum number of concurrent client requests; admission control lowers it under load (default 1024)")
-	flags.Int64Var(&f.memory, "memory-mib", defaultMemory, "approximate memory budget in MiB")
+	flags.Int64Var(&f.memory, "memory-mib", process.DefaultMemory, "approximate memory budget in MiB")
 	flags.StringVar(&f.otlp, "otlp", "", "URL of an OpenTelemetry collector (OTLP/HTTP) for traces of sampled and slow requests")
 	flags.BoolVar(&f.opts.LogKeys, "log-keys", false, "show keys in logs and traces in plain text instead of as hashes")
 	flags.BoolVar(&f.opts.Pprof, "pprof", false, "serve profiles under /debug/pprof")
@@ -161,16 +162,16 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		defer runtime.KeepAlive(make([]byte, ballastBytes))
 	}
 	if f.opts.LocalGossip {
-		limitProcs()
+		process.LimitProcs()
 	}
 
 	opts := f.opts
 	opts.Logger = logger
 	opts.Version = readBuildInfo().Version
-	opts.CacheBytes = cacheBudget(f.memory * mib)
-	opts.MaxBodies = bodyBudget(f.memory * mib)
-	opts.GrowCache = limitHeap(f.memory * mib) // a limit from the environment may exceed --memory-mib
-	checkCgroupMemory(os.DirFS("/"), f.memory*mib, logger)
+	opts.CacheBytes = process.CacheBudget(f.memory * mib)
+	opts.MaxBodies = process.BodyBudget(f.memory * mib)
+	opts.GrowCache = process.LimitHeap(f.memory * mib) // a limit from the environment may exceed --memory-mib
+	process.CheckCgroupMemory(os.DirFS("/"), f.memory*mib, logger)
 	opts.Registry = prometheus.NewRegistry() // the node owns this process, so /metrics includes process metrics
 	opts.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
@@ -227,8 +228,8 @@ func (f *serveFlags) validate() error {
 		}
 	}
 
-	if f.memory < minMemory {
-		return usageErrorf("--memory-mib %d: want %d or more", f.memory, minMemory)
+	if f.memory < process.MinMemory {
+		return usageErrorf("--memory-mib %d: want %d or more", f.memory, process.MinMemory)
 	}
 	if f.otlp != "" {
 		f.collector, err = otlp.Parse(f.otlp)

@@ -28,7 +28,6 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/storage"
 )
 
 // waitForLog waits for the first log line with the given message and returns one of its attributes.
@@ -347,19 +346,6 @@ func TestServe_LogReaderExits(t *testing.T) {
 	must.Do(t, node.Process.Signal(syscall.SIGTERM))
 	if err := node.Wait(); err != nil && !errors.Is(err, os.ErrClosed) {
 		t.Errorf("the node exited with %v", err)
-	}
-}
-
-// For every memory budget, the caches, body buffers and fixed overhead fit within it.
-func TestMemory_BudgetsFit(t *testing.T) {
-	last := int64(0)
-	for memory := int64(minMemory * mib); memory <= 1<<40; memory += memory / 8 {
-		cache := cacheBudget(memory)
-		metaCache, _ := storage.MetaCacheBytes(cache)
-		if all := cache + metaCache + 2*bodyBudget(memory) + fixedMemory; all > memory || cache < max(last, mib) {
-			t.Errorf("budget %d MiB: cache %d MiB, total %d MiB", memory/mib, cache/mib, all/mib)
-		}
-		last = cache
 	}
 }
 

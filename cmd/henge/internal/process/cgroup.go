@@ -1,4 +1,4 @@
-package main
+package process
 
 import (
 	"io/fs"
@@ -11,21 +11,21 @@ import (
 	"strings"
 )
 
-// peakMemory returns the most memory that a node with the given budget is expected to use.
-func peakMemory(memory int64) int64 { return memory + memory/4 }
+// PeakMemory returns the most memory that a node with the given budget is expected to use.
+func PeakMemory(memory int64) int64 { return memory + memory/4 }
 
-// checkCgroupMemory warns if the kernel could kill the process for using its memory budget. root is the root of the
+// CheckCgroupMemory warns if the kernel could kill the process for using its memory budget. root is the root of the
 // file system.
-func checkCgroupMemory(root fs.FS, memory int64, logger *slog.Logger) {
-	if limit := cgroupMemoryLimit(root); limit < peakMemory(memory) {
+func CheckCgroupMemory(root fs.FS, memory int64, logger *slog.Logger) {
+	if limit := cgroupMemoryLimit(root); limit < PeakMemory(memory) {
 		logger.Warn("cgroup memory limit is too low and the node may be OOM-killed; raise the limit or lower --memory-mib",
-			slog.Int64("limit_mib", limit/mib), slog.Int64("memory_mib", memory/mib), slog.Int64("needed_mib", peakMemory(memory)/mib))
+			slog.Int64("limit_mib", limit/mib), slog.Int64("memory_mib", memory/mib), slog.Int64("needed_mib", PeakMemory(memory)/mib))
 	}
 }
 
-// fitHeapToCgroup sets Go's soft memory limit below that of the cgroup, unless GOMEMLIMIT is set. Otherwise the garbage
+// FitHeapToCgroup sets Go's soft memory limit below that of the cgroup, unless GOMEMLIMIT is set. Otherwise the garbage
 // from decoding one very long record can get the process killed.
-func fitHeapToCgroup(root fs.FS) {
+func FitHeapToCgroup(root fs.FS) {
 	if limit := cgroupMemoryLimit(root); limit != math.MaxInt64 && !isMemoryLimitSet() {
 		debug.SetMemoryLimit(limit / 4 * 3)
 	}

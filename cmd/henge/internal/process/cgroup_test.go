@@ -1,4 +1,4 @@
-package main
+package process
 
 import (
 	"log/slog"
@@ -33,7 +33,7 @@ func TestCgroup_WarnsAboutLowMemoryLimit(t *testing.T) {
 			root["sys/fs/cgroup/"+file] = &fstest.MapFile{Data: []byte(limit)}
 		}
 		var log strings.Builder
-		checkCgroupMemory(root, 512*mib, slog.New(slog.NewTextHandler(&log, nil)))
+		CheckCgroupMemory(root, 512*mib, slog.New(slog.NewTextHandler(&log, nil)))
 		if warned := strings.Contains(log.String(), "limit_mib=512 memory_mib=512 needed_mib=640"); warned != test.warns || !warned && log.Len() > 0 {
 			t.Errorf("%s: logged %q, want a warning: %v", name, log.String(), test.warns)
 		}
@@ -46,7 +46,7 @@ func TestCgroup_LimitsHeap(t *testing.T) {
 	root := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("8589934592\n")}}
 	for before, want := range map[int64]int64{math.MaxInt64: 6 << 30, 7 << 30: 7 << 30} {
 		debug.SetMemoryLimit(before)
-		fitHeapToCgroup(root)
+		FitHeapToCgroup(root)
 		if got := debug.SetMemoryLimit(-1); got != want {
 			t.Errorf("the limit changed from %d to %d, want %d", before, got, want)
 		}
@@ -54,8 +54,8 @@ func TestCgroup_LimitsHeap(t *testing.T) {
 
 	t.Setenv("GOMEMLIMIT", "off")
 	debug.SetMemoryLimit(math.MaxInt64)
-	fitHeapToCgroup(root)
-	limitHeap(1 << 30)
+	FitHeapToCgroup(root)
+	LimitHeap(1 << 30)
 	if got := debug.SetMemoryLimit(-1); got != math.MaxInt64 {
 		t.Errorf("the limit is %d with GOMEMLIMIT=off", got)
 	}

@@ -1,6 +1,6 @@
 //go:build cgo
 
-package main
+package process
 
 // cacheOffHeap is 1 because, with cgo, Pebble allocates its cache outside the Go heap.
 const cacheOffHeap = 1

@@ -1,4 +1,6 @@
-package main
+// Package process fits the henge process to its machine. It divides the memory budget, sets the limits of the Go runtime,
+// and compares them with those of the cgroup.
+package process
 
 import (
 	"math"
@@ -12,8 +14,8 @@ import (
 
 // The default and minimum of --memory-mib.
 const (
-	defaultMemory = 512
-	minMemory     = 192
+	DefaultMemory = 512
+	MinMemory     = 192
 )
 
 const mib = 1 << 20
@@ -24,27 +26,27 @@ const fixedMemory = 128 * mib
 // nonHeapMemory is the part of fixedMemory outside the Go heap: code and C stacks.
 const nonHeapMemory = 32 * mib
 
-// cacheBudget returns the store's cache size for a node's memory budget. The cache gets only a quarter of the memory
+// CacheBudget returns the store's cache size for a node's memory budget. The cache gets only a quarter of the memory
 // beyond fixedMemory, to leave room for what grows with it: the metadata cache, the memtables, the request buffers and
 // the garbage collector's headroom. The buffers and memtables are capped, so on a large node the cache and the metadata
 // cache together approach two thirds. The value cache also grows into whatever the others do not use.
-func cacheBudget(memory int64) int64 {
+func CacheBudget(memory int64) int64 {
 	rest := memory - fixedMemory
 	return max(rest/4, rest*4/9-400*mib)
 }
 
-// bodyBudget returns the memory for request bodies in flight. Responses have a separate budget of the same size. The
+// BodyBudget returns the memory for request bodies in flight. Responses have a separate budget of the same size. The
 // result is capped, because more buffering does not increase disk throughput.
-func bodyBudget(memory int64) int64 { return min((memory-fixedMemory)/4, api.DefaultMaxBodies) }
+func BodyBudget(memory int64) int64 { return min((memory-fixedMemory)/4, api.DefaultMaxBodies) }
 
-// limitHeap sets Go's soft memory limit to the budget minus what is allocated off the heap. It returns false, and does
+// LimitHeap sets Go's soft memory limit to the budget minus what is allocated off the heap. It returns false, and does
 // nothing, if GOMEMLIMIT is set.
-func limitHeap(memory int64) bool {
+func LimitHeap(memory int64) bool {
 	if isMemoryLimitSet() {
 		return false
 	}
 
-	cache := cacheBudget(memory)
+	cache := CacheBudget(memory)
 	memtables := 4 * storage.MemTableBytes(cache)
 	metaCache, offHeap := storage.MetaCacheBytes(cache)
 	if !offHeap {
@@ -63,13 +65,13 @@ func isMemoryLimitSet() bool {
 // localNodes is the usual size of a cluster that runs on one machine.
 const localNodes = 3
 
-// limitProcs lowers GOMAXPROCS to this node's share of a machine that runs a whole cluster, unless the environment sets
+// LimitProcs lowers GOMAXPROCS to this node's share of a machine that runs a whole cluster, unless the environment sets
 // it. Otherwise the nodes together wake more threads than there are cores: on 2 cores, a put cost a sixth more CPU.
-func limitProcs() {
+func LimitProcs() {
 	if os.Getenv("GOMAXPROCS") == "" {
-		runtime.GOMAXPROCS(procsPerNode(runtime.GOMAXPROCS(0)))
+		runtime.GOMAXPROCS(ProcsPerNode(runtime.GOMAXPROCS(0)))
 	}
 }
 
-// procsPerNode returns one node's share of the processors, rounded up.
-func procsPerNode(processors int) int { return (processors + localNodes - 1) / localNodes }
+// ProcsPerNode returns one node's share of the processors, rounded up.
+func ProcsPerNode(processors int) int { return (processors + localNodes - 1) / localNodes }

@@ -1,6 +1,6 @@
 //go:build !cgo
 
-package main
+package process
 
 // cacheOffHeap is 0 because, without cgo, Pebble allocates its cache on the Go heap.
 const cacheOffHeap = 0

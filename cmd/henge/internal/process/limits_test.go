@@ -1,0 +1,20 @@
+package process
+
+import (
+	"testing"
+
+	"github.com/hengedb/henge/storage"
+)
+
+// For every memory budget, the caches, body buffers and fixed overhead fit within it.
+func TestMemory_BudgetsFit(t *testing.T) {
+	last := int64(0)
+	for memory := int64(MinMemory * mib); memory <= 1<<40; memory += memory / 8 {
+		cache := CacheBudget(memory)
+		metaCache, _ := storage.MetaCacheBytes(cache)
+		if all := cache + metaCache + 2*BodyBudget(memory) + fixedMemory; all > memory || cache < max(last, mib) {
+			t.Errorf("budget %d MiB: cache %d MiB, total %d MiB", memory/mib, cache/mib, all/mib)
+		}
+		last = cache
+	}
+}
