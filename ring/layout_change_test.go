@@ -16,12 +16,12 @@ func replaceStep(id NodeID, m Member) Step {
 	return Step{Verb: VerbReplace, Node: id, Going: Expelled, Member: &m}
 }
 func weightStep(id NodeID, weight int) Step { return Step{Verb: VerbSet, Node: id, Weight: weight} }
-func (d *State) allOf(p Phase) []Move       { return d.movesFrom(p, nil) }
+func (st *State) allOf(p Phase) []Move      { return st.movesFrom(p, nil) }
 
 // movesFrom returns a move for every partition that is in the given phase.
-func (d *State) movesFrom(phase Phase, dropped []NodeID) []Move {
+func (st *State) movesFrom(phase Phase, dropped []NodeID) []Move {
 	var moves []Move
-	for p, e := range d.Layout {
+	for p, e := range st.Layout {
 		if e.Phase == phase && phase != PhaseSteady {
 			moves = append(moves, Move{Partition: Partition(p), From: phase, Changed: e.Changed, Dropped: dropped})
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // replyError is a Redis error reply. Its first word is the error code, on which clients depend.
@@ -103,8 +104,8 @@ func (inv *invocation) preventUnsafeRetry() {
 
 	message := strings.TrimPrefix(fmt.Sprint(inv.reply), codeTryAgain)
 	if !strings.HasSuffix(message, mayBeStored) && inv.lastReceived.Load() == inv {
-		time.Sleep(pipelineDelay)
-		if inv.lastReceived.Load() == inv {
+		err := clock.Sleep(inv.Context, clock.System{}, pipelineDelay)
+		if err == nil && inv.lastReceived.Load() == inv {
 			return
 		}
 	}

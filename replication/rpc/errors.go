@@ -58,7 +58,7 @@ func (e *RemoteError) Error() string { return e.Message }
 // Is makes errors.Is match the peer's overload rejection to ErrBusy, and its unknown-method error to ErrNoMethod. The
 // unknown-method error is recognized by its text, because older releases send it without a code.
 func (e *RemoteError) Is(target error) bool {
-	switch target { //nolint:errorlint // an Is method compares its target directly
+	switch target {
 	case ErrBusy:
 		return e.Code == CodeOverload
 	case ErrNoMethod:
