@@ -63,7 +63,8 @@ func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 	if state := d.agent.ClusterState(); state != nil {
 		s = state.Settings
 	}
-	total, isDefault := requestTimeout(*timeout, size, s), *timeout == 0
+	total := requestTimeout(*timeout, size, s)
+	isDefault := *timeout == 0
 	if err := checkTimeout(total); err != nil {
 		return nil, err
 	}

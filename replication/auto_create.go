@@ -54,7 +54,9 @@ const maxBucketWait = 5 * time.Second
 // proposal times out. If canExtend is set, the wait may exceed the given timeout, up to maxBucketWait, as long as
 // consensus can make progress: a quorum of voters is alive or responds, or the cluster state has changed.
 func (b *bucketCreator) create(ctx context.Context, name string, timeout time.Duration, canExtend bool) error {
-	started, maxWait, before := b.clock.Now(), timeout, b.agent.ClusterState()
+	started := b.clock.Now()
+	maxWait := timeout
+	before := b.agent.ClusterState()
 	if canExtend {
 		maxWait = max(timeout, maxBucketWait)
 	}
@@ -120,7 +122,8 @@ func (b *bucketCreator) proposeLoop() {
 
 // proposeOnce waits for one decision, proposed by a voter on this node's behalf or else by this node.
 func (b *bucketCreator) proposeOnce() error {
-	timeout, canWait := bucketProposalTimeout, b.agent.ExpectsDecision()
+	timeout := bucketProposalTimeout
+	canWait := b.agent.ExpectsDecision()
 	if canWait {
 		timeout = slowProposalTimeout
 	}
@@ -221,7 +224,8 @@ func (b *bucketCreator) finishProposal(state *ring.State, err error) bool {
 	defer b.mu.Unlock()
 	b.notifyLocked(state, err)
 	b.delegated = b.delegated && err == nil && len(b.remote) > 0
-	if b.proposing = len(b.pending) > 0 || b.delegated; !b.proposing {
+	b.proposing = len(b.pending) > 0 || b.delegated
+	if !b.proposing {
 		b.remote = nil
 	}
 	return b.proposing

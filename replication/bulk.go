@@ -83,7 +83,8 @@ func (p *bulkPacer) wait(ctx context.Context, n int) error {
 
 // lowestPeerRate returns the lowest rate that another member has reported, and polls the next member if that is due.
 func (p *bulkPacer) lowestPeerRate() float64 {
-	now, state := p.clock.Now(), p.peers.ClusterState()
+	now := p.clock.Now()
+	state := p.peers.ClusterState()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if since := now.Sub(p.lastPoll); since >= bulkPollInterval && state != nil && state.Format >= formatlevel.BulkRatePolling {

@@ -240,7 +240,8 @@ func (rp *readPath) startRoundEarly(ctx context.Context, q *readRequest, res *re
 	if !q.placement.isReplica || q.params.quorum < 2 {
 		return false
 	}
-	if res.digest, res.hasDigest = res.cached.Digest, res.cached.Known; !res.hasDigest {
+	res.digest, res.hasDigest = res.cached.Digest, res.cached.Known
+	if !res.hasDigest {
 		return false
 	}
 	res.round = rp.newReadRound(ctx, q, res)
@@ -435,7 +436,9 @@ func (rp *readPath) countLocalCopy(r *readRound, err error) {
 	}
 	local := r.calls[0]
 	if err != nil {
-		local.State, local.result, local.detail = quorum.Failed, request.ResultRefused, err.Error()
+		local.State = quorum.Failed
+		local.result = request.ResultRefused
+		local.detail = err.Error()
 		if r.ctx.Err() != nil {
 			local.result = request.ResultTimeout
 		}
@@ -448,7 +451,8 @@ func (rp *readPath) countLocalCopy(r *readRound, err error) {
 // sentDigest returns the digest to send to the other replicas, computing it on first use.
 func (res *readResult) sentDigest(q *readRequest) causal.Digest {
 	if !res.hasDigest {
-		res.digest, res.hasDigest = q.digestOf(res.local), true
+		res.digest = q.digestOf(res.local)
+		res.hasDigest = true
 	}
 	return res.digest
 }

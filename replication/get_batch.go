@@ -270,7 +270,8 @@ func (rp *readPath) awaitDigestChecks(q *readRequest, res *readResult) bool {
 // matchingCalls synthesizes a "digest matches" result for this node and for each of the given replicas. It is for a
 // read whose quorum came from batched digest checks, and so has no per-replica RPCs to report.
 func (q *readRequest) matchingCalls(self ring.NodeID, others []ring.NodeID) []*replicaCall {
-	calls, all := make([]replicaCall, 1+len(others)), make([]*replicaCall, 1+len(others))
+	calls := make([]replicaCall, 1+len(others))
+	all := make([]*replicaCall, 1+len(others))
 	for i := range calls {
 		id := self
 		if i > 0 {
@@ -410,7 +411,8 @@ func (queue *digestQueue) addCheck(stateVersion uint64, m message.DigestCheck) (
 		return check, false, false
 	}
 	check = digestCheck{queue.to, b, b.count}
-	b.body, b.count = m.Append(b.body), b.count+1
+	b.body = m.Append(b.body)
+	b.count = b.count + 1
 	return check, isFirst, true
 }
 
@@ -461,7 +463,8 @@ func (queue *digestQueue) handleReply(b *digestBatch, reply rpc.Reply) {
 		b.timer.Stop()
 	}
 	if !b.completed {
-		b.response, b.elapsed = reply.Body, reply.Elapsed
+		b.response = reply.Body
+		b.elapsed = reply.Elapsed
 	}
 	queue.completeLocked(b, false)
 	if reply.Err != nil {
@@ -479,7 +482,8 @@ func (queue *digestQueue) handleReply(b *digestBatch, reply rpc.Reply) {
 // completeLocked wakes the gets that are waiting for b, which may be nil.
 func (queue *digestQueue) completeLocked(b *digestBatch, timedOut bool) {
 	if b != nil && !b.completed {
-		b.completed, b.timedOut = true, timedOut
+		b.completed = true
+		b.timedOut = timedOut
 		close(b.done)
 	}
 }

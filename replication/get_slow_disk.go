@@ -20,7 +20,8 @@ const slowDiskLatency = 10 * time.Millisecond
 //
 // Large values are always read locally, because only a local read can wait for memory before it loads the value.
 func (rp *readPath) shouldBypassDisk(q *readRequest) bool {
-	p, key := &q.placement, q.key.storageKey()
+	p := &q.placement
+	key := q.key.storageKey()
 	if !p.isReplica || len(p.up) <= q.params.quorum {
 		return false
 	}

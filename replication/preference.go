@@ -213,7 +213,8 @@ func (p *placement) memberFor(id ring.NodeID) quorum.Member {
 		m.In |= quorum.InSecond
 	}
 	if m.In == 0 {
-		m.Role, m.In = request.Fallback, quorum.InBoth
+		m.Role = request.Fallback
+		m.In = quorum.InBoth
 	}
 	return m
 }

@@ -245,7 +245,8 @@ func (wp *writePath) checkQuota(w *writeRequest, stored, next *causal.Object) er
 		return nil
 	}
 
-	key, now := w.key.storageKey(), wp.clusterTime.Time()
+	key := w.key.storageKey()
+	now := wp.clusterTime.Time()
 	if storage.LiveSize(key, next, now).Bytes <= storage.LiveSize(key, stored, now).Bytes {
 		return nil
 	}

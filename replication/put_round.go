@@ -206,7 +206,8 @@ func (wr *writeRound) awaitPrimaries(ctx context.Context) error {
 // missingPrimaryAcks returns how many more acks from primaries the write needs to reach W without fallbacks. During a
 // rebalance, it is the larger of the numbers for the old and the new replica set.
 func (wr *writeRound) missingPrimaryAcks() int {
-	serving, second := wr.plan.Serving.Quorum, wr.plan.Second.Quorum
+	serving := wr.plan.Serving.Quorum
+	second := wr.plan.Second.Quorum
 	for _, call := range wr.calls {
 		if call.State == quorum.OK {
 			serving -= boolToInt(slices.Contains(wr.placement.replicas, call.Node))

@@ -84,7 +84,8 @@ func (wp *writePath) writeLocalRecheckingExpiry(ctx context.Context, w *writeReq
 	if !errors.Is(err, errExpiryChanged) || w.preRead != nil {
 		return local, err
 	}
-	if w.preRead, _ = wp.readReplicas(ctx, w, nil); w.preRead == nil { // the quorum read failed, so return the local error
+	w.preRead, _ = wp.readReplicas(ctx, w, nil)
+	if w.preRead == nil { // the quorum read failed, so return the local error
 		return nil, err
 	}
 	return wp.writeLocal(ctx, w)

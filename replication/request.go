@@ -288,7 +288,8 @@ func (loc *locator) newReadRequest(key bucketKey, o request.ReadOptions) (*readR
 
 // newReadForWrite returns a read of w's key that runs as part of the write w and shares its admission slot.
 func (loc *locator) newReadForWrite(w *writeRequest, o request.ReadOptions) (*readRequest, error) {
-	o.Strict, o.Trace = request.SwitchOf(w.params.strict), w.options.Trace
+	o.Strict = request.SwitchOf(w.params.strict)
+	o.Trace = w.options.Trace
 	q := &readRequest{requestState: requestState{key: w.key, slot: w.slot, keyLocation: keyLocation{bucket: w.bucket}, staleRetries: w.staleRetries}, options: o}
 	return q, loc.locateRead(q)
 }

@@ -51,7 +51,9 @@ func (l *slowLog) summarize() {
 
 		l.mu.Lock()
 		count, attrs := l.count, l.attrs
-		l.count, l.longest, l.attrs = 0, 0, nil
+		l.count = 0
+		l.longest = 0
+		l.attrs = nil
 		more = count > 0 && err == nil
 		l.summarizing = more
 		l.mu.Unlock()

@@ -231,7 +231,8 @@ func (q *commitQueue) drain(spare []pendingCommit) []pendingCommit {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	batches := q.queue
-	q.queue, q.running = spare[:0], len(batches) > 0
+	q.queue = spare[:0]
+	q.running = len(batches) > 0
 	return batches
 }
 

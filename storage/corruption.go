@@ -174,7 +174,8 @@ func (sp Span) lockSet(partitions int) *[ring.SegmentsPerPartition]bool {
 		}
 		// A key's lock stripe is given by its offset within its partition, so the stripe numbers wrap around to 0 at
 		// each partition boundary.
-		at, end := first.Segment(partitions), last.Segment(partitions)
+		at := first.Segment(partitions)
+		end := last.Segment(partitions)
 		span := uint64(last.Partition(partitions)-first.Partition(partitions))*ring.SegmentsPerPartition + uint64(end) - uint64(at)
 		for range min(span+1, ring.SegmentsPerPartition) {
 			needed[at] = true

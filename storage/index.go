@@ -87,7 +87,8 @@ func (ix *Index) Range(ctx context.Context, bucket string, r KeyRange, limit int
 		return nil, false, err
 	}
 
-	start, step := (*pebble.Iterator).First, (*pebble.Iterator).Next
+	start := (*pebble.Iterator).First
+	step := (*pebble.Iterator).Next
 	if r.Reverse {
 		start, step = (*pebble.Iterator).Last, (*pebble.Iterator).Prev
 	}

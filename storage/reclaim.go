@@ -128,7 +128,8 @@ func (e *engine) splitIfShortOfSpace(start []byte) (policy pebble.SpanPolicy, en
 	if len(start) == 0 || !e.isShortOfSpace() {
 		return policy, nil, nil
 	}
-	section, last := keySection(start[0]), ^ring.Position(0)
+	section := keySection(start[0])
+	last := ^ring.Position(0)
 	if section == sectionObject || section == sectionHint {
 		var position [8]byte
 		copy(position[:], start[1:])

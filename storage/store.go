@@ -171,7 +171,9 @@ func (s *Store) recoverState() error {
 	s.loadCheckpoint(starts)
 	starts++
 	s.engine.startCount = starts
-	s.nodeID, s.Partitions.self, s.actors.salt = ring.NodeID(id), ring.NodeID(id), splitMix64(id)^splitMix64(starts)
+	s.nodeID = ring.NodeID(id)
+	s.Partitions.self = ring.NodeID(id)
+	s.actors.salt = splitMix64(id) ^ splitMix64(starts)
 
 	ctx := context.Background()
 	if err := s.recordStart(ctx, id); err != nil {

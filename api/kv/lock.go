@@ -137,7 +137,8 @@ func (l *Lease) keepAlive(started time.Time) {
 	timer := time.AfterFunc(l.extend(started), l.checkExpiry)
 	defer timer.Stop()
 	for delay := l.lock.TTL/3 - time.Since(started); clock.Sleep(l.Context(), clock.System{}, delay) == nil; {
-		started, delay = time.Now(), l.lock.TTL/20
+		started = time.Now()
+		delay = l.lock.TTL / 20
 		if _, err := l.lock.Renew(l.ctx, l.token); err == nil {
 			timer.Reset(l.extend(started))
 			delay = l.lock.TTL/3 - time.Since(started)

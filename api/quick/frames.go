@@ -125,7 +125,8 @@ func (f *framedConn) dispatchFrames() error {
 	}
 
 	// Resize the input buffer, and keep the start of the next frame.
-	capacity, remaining := cap(f.in), f.in[used:]
+	capacity := cap(f.in)
+	remaining := f.in[used:]
 	switch {
 	case len(f.in) == capacity && (capacity < maxBufferSize || used == 0):
 		capacity *= 2
@@ -217,7 +218,8 @@ func (f *framedConn) sendFrame(id uint32, more bool, add func([]byte) []byte) er
 	if f.err != nil {
 		return f.err
 	}
-	if f.out = wire.AppendFrame(f.out, id, more, add); f.writing {
+	f.out = wire.AppendFrame(f.out, id, more, add)
+	if f.writing {
 		return nil
 	}
 	f.writing = true

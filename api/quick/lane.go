@@ -92,7 +92,8 @@ type oneConnListener struct{ conn net.Conn }
 // Accept returns the connection on the first call, and io.EOF afterwards.
 func (s *oneConnListener) Accept() (net.Conn, error) {
 	conn := s.conn
-	if s.conn = nil; conn == nil {
+	s.conn = nil
+	if conn == nil {
 		return nil, io.EOF
 	}
 	return conn, nil

@@ -69,7 +69,8 @@ func (c *conn) collectPipelined(r *http.Request, used int) (requests []*http.Req
 		if v != parseComplete || next.Method != http.MethodGet {
 			break
 		}
-		requests, used = append(requests, next), used+n
+		requests = append(requests, next)
+		used = used + n
 	}
 	return requests, used
 }
@@ -80,7 +81,8 @@ func (c *conn) servePipelined(requests []*http.Request) (keepAlive bool) {
 	for i := range slots {
 		slots[i].done = make(chan struct{})
 		if i > 0 {
-			slots[i].prev, slots[i-1].next = &slots[i-1], &slots[i]
+			slots[i].prev = &slots[i-1]
+			slots[i-1].next = &slots[i]
 		}
 	}
 	serveOne := func(i int) {

@@ -52,7 +52,10 @@ type command struct {
 // commandTable returns all commands, keyed by their uppercase names.
 func commandTable() map[string]*command {
 	type rights = []access.Right
-	read, write, both, list := rights{access.Read}, rights{access.Write}, rights{access.Read, access.Write}, rights{access.List}
+	read := rights{access.Read}
+	write := rights{access.Write}
+	both := rights{access.Read, access.Write}
+	list := rights{access.List}
 	all := make(map[string]*command)
 	for names, c := range map[string]command{
 		"GET":                             {1, 1, 0, modeRead, read, replyFromValue(nil, dataOf)},
@@ -131,7 +134,8 @@ func unsupported(name string) error {
 
 // lookupCommand sets inv.command from the first argument. It rejects an unknown command or a wrong number of arguments.
 func (inv *invocation) lookupCommand() error {
-	lower, args := strings.ToLower(string(inv.args[0])), inv.args[1:]
+	lower := strings.ToLower(string(inv.args[0]))
+	args := inv.args[1:]
 	c := inv.commands[strings.ToUpper(lower)]
 	if c == nil {
 		return unsupported(lower)
@@ -140,7 +144,8 @@ func (inv *invocation) lookupCommand() error {
 	if len(args) < c.minArgs || c.maxArgs >= 0 && len(args) > c.maxArgs || c.argsPerKey > 1 && len(args)%c.argsPerKey != 0 {
 		return errorf("wrong number of arguments for '%s' command", lower)
 	}
-	if inv.command, inv.args = c, args; len(args) > 0 {
+	inv.command, inv.args = c, args
+	if len(args) > 0 {
 		inv.key = args[0]
 	}
 	if strings.HasPrefix(inv.name, "EVAL") {
@@ -154,7 +159,8 @@ func (inv *invocation) lookupCommand() error {
 			inv.command = inv.commands["GETSET"]
 		} else if len(given) > 1 || len(given) == 1 && given["EX"] == nil && given["PX"] == nil {
 			with := *c
-			with.mode, inv.command = modeUpdate, &with
+			with.mode = modeUpdate
+			inv.command = &with
 		}
 	}
 	return inv.checkNewValues()

@@ -117,7 +117,8 @@ func (s *Server) Serve(g *api.ProtocolConn) {
 	c := &conn{ProtocolConn: g, Server: s}
 	socket := newSocket(c)
 	defer socket.close()
-	c.in, c.out = resp.Reader{Reader: bufio.NewReaderSize(socket, resp.BufferSize), Take: c.reserveInput}, bufio.NewWriterSize(socket, resp.BufferSize/2)
+	c.in = resp.Reader{Reader: bufio.NewReaderSize(socket, resp.BufferSize), Take: c.reserveInput}
+	c.out = bufio.NewWriterSize(socket, resp.BufferSize/2)
 	c.replySent = sync.NewCond(&c.mu)
 	c.login(defaultBucket, "")
 	for c.Context.Err() == nil && c.readCommand() {
@@ -144,7 +145,8 @@ func (c *conn) readCommand() bool {
 	c.Receive()
 	args, rejected, err := c.in.Command()
 	inv := &invocation{conn: c, args: args, argsMem: c.inputMem, closeAfter: err != nil}
-	if c.inputMem = nil; errors.Is(err, resp.ErrProtocol) {
+	c.inputMem = nil
+	if errors.Is(err, resp.ErrProtocol) {
 		rejected = replyError(err.Error())
 	}
 	if rejected == nil && (err != nil || len(args) == 0) {
@@ -161,7 +163,8 @@ func (c *conn) readCommand() bool {
 // reserveInput is called before each argument is buffered, with the size that the command will then have. A large
 // command is authorized first, so that a client cannot occupy memory with a command that it may not run.
 func (c *conn) reserveInput(size int64) error {
-	if c.inputSize = size; size < resp.FirstPiece {
+	c.inputSize = size
+	if size < resp.FirstPiece {
 		return nil
 	}
 	if c.inputMem == nil {
@@ -184,7 +187,8 @@ func (c *conn) reserveInput(size int64) error {
 // Commands such as ECHO normally need no right, but a large one occupies memory, so it needs a valid token unless
 // anonymous clients are allowed.
 func (c *conn) authorizeLargeCommand() error {
-	name, bucket := strings.ToUpper(string(c.in.Name())), c.bucket
+	name := strings.ToUpper(string(c.in.Name()))
+	bucket := c.bucket
 	if c.tx != nil {
 		bucket = c.tx.bucket
 	}
@@ -291,7 +295,8 @@ func (inv *invocation) dispatch(rejected error) {
 		rejected = replyError(abortPrefix + strings.TrimPrefix(rejected.Error(), "ERR "))
 	}
 	if rejected != nil {
-		if inv.command = constantCommand(rejected); inv.tx != nil {
+		inv.command = constantCommand(rejected)
+		if inv.tx != nil {
 			inv.tx.abort(errExecAbort)
 		}
 	}
@@ -421,10 +426,12 @@ func (inv *invocation) run() {
 	defer func() {
 		if reason := recover(); reason != nil {
 			inv.Logger.Error("Redis command panicked", slog.String("command", inv.name), slog.Any("reason", reason), slog.String("stack", string(debug.Stack())))
-			inv.reply, inv.closeAfter = errorf("internal error"), true
+			inv.reply = errorf("internal error")
+			inv.closeAfter = true
 		}
 	}()
-	old, err := request.Value{}, inv.authorize(inv.name, inv.bucket, inv.command)
+	old := request.Value{}
+	err := inv.authorize(inv.name, inv.bucket, inv.command)
 	switch mode := inv.command.mode; {
 	case err != nil:
 	case inv.command.argsPerKey > 0 && !inv.isSubcommand:
@@ -437,7 +444,8 @@ func (inv *invocation) run() {
 		}
 		fallthrough
 	default:
-		inv.reply, err = inv.command.run(inv, old.Siblings), nil
+		inv.reply = inv.command.run(inv, old.Siblings)
+		err = nil
 	}
 	if failed, is := inv.reply.(error); is {
 		err = failed
@@ -459,7 +467,9 @@ func (inv *invocation) run() {
 // runPerKey runs a multi-key command as one subcommand per key, and combines the replies. Different keys run
 // concurrently, and repeated keys in argument order.
 func (inv *invocation) runPerKey() any {
-	parts, seen, group := []*invocation{}, make(map[string]bool), errgroup.Group{}
+	parts := []*invocation{}
+	seen := make(map[string]bool)
+	group := errgroup.Group{}
 	group.SetLimit(maxParallelKeys)
 	for args := range slices.Chunk(inv.args, inv.command.argsPerKey) {
 		if key := string(args[0]); seen[key] {
@@ -475,11 +485,16 @@ func (inv *invocation) runPerKey() any {
 			return err
 		})
 	}
-	replies, sum, err := []any{}, 0, group.Wait()
+	replies := []any{}
+	sum := 0
+	err := group.Wait()
 	for _, p := range parts {
 		n, _ := p.reply.(int)
-		replies, sum, inv.replyMem = append(replies, p.reply), sum+n, append(inv.replyMem, p.replyMem...)
-		inv.replyBytes, inv.closeAfter = inv.replyBytes+p.replyBytes, inv.closeAfter || p.closeAfter
+		replies = append(replies, p.reply)
+		sum = sum + n
+		inv.replyMem = append(inv.replyMem, p.replyMem...)
+		inv.replyBytes = inv.replyBytes + p.replyBytes
+		inv.closeAfter = inv.closeAfter || p.closeAfter
 	}
 	switch {
 	case err != nil && slices.ContainsFunc(parts, (*invocation).mayHaveWritten):

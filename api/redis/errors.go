@@ -31,15 +31,18 @@ func toReplyError(err error) replyError {
 	case isReplyErr:
 		return replyErr
 	case denied && denial.Why == access.Forbidden:
-		code, message = "NOPERM", fmt.Sprintf("the token lacks the right %s on the bucket %s", denial.Right, denial.Bucket)
+		code = "NOPERM"
+		message = fmt.Sprintf("the token lacks the right %s on the bucket %s", denial.Right, denial.Bucket)
 	case denied && denial.Why == access.Missing:
-		code, message = "NOAUTH", "Authentication required: the user name is the bucket, and the password is a token"
+		code = "NOAUTH"
+		message = "Authentication required: the user name is the bucket, and the password is a token"
 	case denied:
 		code = "WRONGPASS"
 	case errors.Is(err, request.ErrOverload), errors.Is(err, request.ErrFull), errors.Is(err, request.ErrQuotaExceeded):
 		code = "OOM"
 	case noQuorum:
-		code, message = codeTryAgain, quorumErr.Reason("answered")
+		code = codeTryAgain
+		message = quorumErr.Reason("answered")
 	case request.Retryable(err), errors.Is(err, request.ErrNoReplica):
 		code = codeTryAgain
 	}

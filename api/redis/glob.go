@@ -11,7 +11,9 @@ func matchGlob(pattern, key string) bool {
 	starPattern, starKey := "", "" // what follows the last star, and the part of the key that it has not consumed
 	for key != "" {
 		if rest, isStar := strings.CutPrefix(pattern, "*"); isStar {
-			pattern, starPattern, starKey = rest, rest, key
+			pattern = rest
+			starPattern = rest
+			starKey = key
 		} else if rest, matches := matchByte(pattern, key[0]); matches {
 			pattern, key = rest, key[1:]
 		} else if starKey != "" {
@@ -37,13 +39,18 @@ func matchByte(pattern string, c byte) (rest string, matches bool) {
 	}
 	rest, negated := strings.CutPrefix(pattern[1:], "^")
 	for rest != "" && rest[0] != ']' {
-		from, to, size := rest[0], rest[0], 1
+		from := rest[0]
+		to := rest[0]
+		size := 1
 		if from == '\\' && len(rest) > 1 {
-			from, to, size = rest[1], rest[1], 2
+			from = rest[1]
+			to = rest[1]
+			size = 2
 		} else if len(rest) > 2 && rest[1] == '-' {
 			to, size = rest[2], 3
 		}
-		rest, matches = rest[size:], matches || min(from, to) <= c && c <= max(from, to)
+		rest = rest[size:]
+		matches = matches || min(from, to) <= c && c <= max(from, to)
 	}
 	return strings.TrimPrefix(rest, "]"), matches != negated
 }

@@ -65,7 +65,8 @@ func (s *socket) Read(p []byte) (int, error) {
 	}
 	defer s.mu.Unlock()
 	n := copy(p, s.chunks[0])
-	if s.chunks[0] = s.chunks[0][n:]; len(s.chunks[0]) == 0 {
+	s.chunks[0] = s.chunks[0][n:]
+	if len(s.chunks[0]) == 0 {
 		s.chunks[0], s.chunks = nil, s.chunks[1:]
 	}
 	if len(s.chunks) == 0 && !s.reserving {
@@ -93,7 +94,8 @@ func (s *socket) readAhead() {
 			err = s.reserve(int64(n) + commandOverhead)
 		}
 		s.update(func() {
-			if s.reading, s.reserving, s.full = false, false, err != nil; n > 0 {
+			s.reading, s.reserving, s.full = false, false, err != nil
+			if n > 0 {
 				s.chunks = append(s.chunks, bytes.Clone(buffer[:n]))
 			}
 		})
@@ -122,7 +124,8 @@ func (s *socket) reserve(n int64) error {
 		}
 		s.mem = c.newReservation()
 	}
-	if s.reserved += n; s.reserved > c.budget.memory.Capacity()/2 {
+	s.reserved += n
+	if s.reserved > c.budget.memory.Capacity()/2 {
 		return errorf("too much unread input")
 	}
 	return s.mem.grow(c.Context, s.reserved)

@@ -199,7 +199,11 @@ func (inv *invocation) cmdScan([]request.Sibling) any {
 
 // cmdKeys implements KEYS, DBSIZE and FLUSHDB, which all scan the whole bucket.
 func (inv *invocation) cmdKeys([]request.Sibling) any {
-	all, pattern, size, reservation, at := [][]byte{}, "*", 0, inv.newReplyReservation(), uint64(0)
+	all := [][]byte{}
+	pattern := "*"
+	size := 0
+	reservation := inv.newReplyReservation()
+	at := uint64(0)
 	if inv.name == "KEYS" {
 		pattern = string(inv.args[0])
 	} else if _, rest := parseOptions(inv.args, "SYNC ASYNC"); len(rest) > 0 || len(inv.args) > 1 {
@@ -212,7 +216,8 @@ func (inv *invocation) cmdKeys([]request.Sibling) any {
 			for _, key := range page {
 				size += len(key) + resp.ArgumentSize
 			}
-			all, err = append(all, page...), cmp.Or(err, reservation.Take(int64(size)))
+			all = append(all, page...)
+			err = cmp.Or(err, reservation.Take(int64(size)))
 		case "FLUSHDB":
 			if failed, is := (&invocation{conn: inv.conn, command: inv.commands["DEL"], args: page}).runPerKey().(error); is {
 				err = failed

@@ -47,7 +47,8 @@ func (inv *invocation) cmdGetRange(old []request.Sibling) any {
 	if err := cmp.Or(err1, err2); err != nil || len(old) == 0 || from < 0 && to < from {
 		return replyOrError("", err)
 	}
-	data, size := old[0].Data, int64(old[0].Size)
+	data := old[0].Data
+	size := int64(old[0].Size)
 	at := func(i int64) int64 {
 		if i < 0 {
 			i += size
@@ -79,7 +80,10 @@ func (inv *invocation) cmdAppend(old []request.Sibling) any {
 
 // cmdIncr implements INCR, DECR, INCRBY and DECRBY.
 func (inv *invocation) cmdIncr(old []request.Sibling) any {
-	by, was, err1, err2 := int64(1), int64(0), error(nil), error(nil)
+	by := int64(1)
+	was := int64(0)
+	err1 := error(nil)
+	err2 := error(nil)
 	if len(inv.args) == 2 {
 		by, err1 = parseInteger(inv.args[1])
 	}
@@ -108,10 +112,14 @@ const setOptions = "NX XX GET KEEPTTL EX PX EXAT PXAT"
 var setAliases = map[string]string{"SETNX": "NX", "GETSET": "GET", "SETEX": "EX", "PSETEX": "PX"}
 
 func (inv *invocation) cmdSet(old []request.Sibling) any {
-	value, rest, applied, notApplied := inv.args[1], inv.args[2:], any(ok), any(nil)
+	value := inv.args[1]
+	rest := inv.args[2:]
+	applied := any(ok)
+	notApplied := any(nil)
 	if option := setAliases[inv.name]; option != "" {
 		last := len(inv.args) - 1
-		value, rest = inv.args[last], append([][]byte{[]byte(option)}, inv.args[1:last]...)
+		value = inv.args[last]
+		rest = append([][]byte{[]byte(option)}, inv.args[1:last]...)
 	}
 	given, rest := parseOptions(rest, setOptions)
 	opts, hasExpiry, err := inv.parseExpiryOptions(given)
@@ -189,7 +197,9 @@ func (inv *invocation) parseExpiryOptions(given map[string][][]byte) (opts reque
 func (inv *invocation) parseExpireTime(name string, number []byte) (opts request.WriteOptions, err error) {
 	n, err := parseInteger(number)
 	unit, absolute := timeUnitOf(name)
-	left, limit, now := max(0, n), math.MaxInt64/int64(unit/time.Millisecond), time.Now().UnixNano()/int64(unit)
+	left := max(0, n)
+	limit := math.MaxInt64 / int64(unit/time.Millisecond)
+	now := time.Now().UnixNano() / int64(unit)
 	if absolute {
 		left -= now
 	}
@@ -244,7 +254,8 @@ func (inv *invocation) cmdExpire(old []request.Sibling) any {
 	case len(old) == 0:
 		return 0
 	}
-	at, was := opts.ExpiresAt, old[0].Expires
+	at := opts.ExpiresAt
+	was := old[0].Expires
 	if opts.TTL == request.NoTTL { // the requested time exceeds MaxTTL, so treat it as later than any stored expiry
 		at = time.Now().Add(2 * request.MaxTTL)
 	} else if at.IsZero() {

@@ -77,7 +77,8 @@ func (tx *transaction) add(inv *invocation, size int64) {
 		return
 	}
 	inv.argsMem.pin()
-	tx.queued, tx.bytes = append(tx.queued, queuedCommand{inv.command, inv.name, inv.args, tx.bucket, inv.argsMem}), tx.bytes+size
+	tx.queued = append(tx.queued, queuedCommand{inv.command, inv.name, inv.args, tx.bucket, inv.argsMem})
+	tx.bytes = tx.bytes + size
 	tx.budget.track(&tx.preemptible, tx.bytes)
 }
 
@@ -133,8 +134,10 @@ func (inv *invocation) enqueue() error {
 		if err := inv.checkQueueLimit(size); err != nil {
 			return err
 		}
-		if inv.tx.spare -= size; inv.tx.spare < 0 {
-			inv.argsMem, inv.tx.spare = inv.newReservation(), min(queued/8, maxSpareBytes)
+		inv.tx.spare -= size
+		if inv.tx.spare < 0 {
+			inv.argsMem = inv.newReservation()
+			inv.tx.spare = min(queued/8, maxSpareBytes)
 			if err := inv.argsMem.grow(inv.Context, size+inv.tx.spare+commandOverhead); err != nil {
 				return err
 			}
@@ -194,7 +197,8 @@ func (inv *invocation) cmdExec([]request.Sibling) any {
 
 // runQueued runs the commands of a transaction in order, and returns the reply to EXEC.
 func (inv *invocation) runQueued(queued []queuedCommand) any {
-	replies, failed := make([]any, 0, len(queued)), replyError("")
+	replies := make([]any, 0, len(queued))
+	failed := replyError("")
 	mayHaveWritten := false
 	for i, command := range queued {
 		q := &invocation{conn: inv.conn, command: command.command, name: command.name, args: command.args, argsMem: command.argsMem}
@@ -206,7 +210,9 @@ func (inv *invocation) runQueued(queued []queuedCommand) any {
 			failed = err
 		}
 		mayHaveWritten = mayHaveWritten || q.mayHaveWritten()
-		replies, inv.replyMem, inv.closeAfter = append(replies, q.reply), append(inv.replyMem, q.replyMem...), inv.closeAfter || q.closeAfter
+		replies = append(replies, q.reply)
+		inv.replyMem = append(inv.replyMem, q.replyMem...)
+		inv.closeAfter = inv.closeAfter || q.closeAfter
 	}
 
 	switch {

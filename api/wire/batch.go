@@ -112,7 +112,8 @@ func (b *BatchItem) Request() (i request.Item, err error) {
 			return i, err
 		}
 	}
-	if i.Value = b.Base64; b.Value != nil {
+	i.Value = b.Base64
+	if b.Value != nil {
 		i.Value = []byte(*b.Value)
 	}
 	ops := 0
@@ -121,7 +122,8 @@ func (b *BatchItem) Request() (i request.Item, err error) {
 			continue
 		}
 		ops++
-		if *field.to = *field.from; b.KeyBase64 != nil {
+		*field.to = *field.from
+		if b.KeyBase64 != nil {
 			*field.to = string(b.KeyBase64)
 		}
 	}
@@ -195,10 +197,14 @@ func ResultOf(n int, i *request.Item, r request.BatchResult) BatchResult {
 		}
 		out.Status, out.Problem = p.Status, &p
 	case i.Get == "":
-		out.Status, out.Acks = http.StatusNoContent, FormatReceipt(r.Receipt)
-		out.Need, out.Count, out.Created = r.Receipt.Need, r.Receipt.Siblings, r.Receipt.Created
+		out.Status = http.StatusNoContent
+		out.Acks = FormatReceipt(r.Receipt)
+		out.Need = r.Receipt.Need
+		out.Count = r.Receipt.Siblings
+		out.Created = r.Receipt.Created
 	case len(r.Value.Siblings) == 1:
-		out.Status, out.Sibling = http.StatusOK, new(TextOf(r.Value.Siblings[0]))
+		out.Status = http.StatusOK
+		out.Sibling = new(TextOf(r.Value.Siblings[0]))
 	default:
 		out.Status = http.StatusMultipleChoices
 		for _, s := range r.Value.Siblings {
@@ -219,11 +225,16 @@ func (b *BatchResult) Request(i *request.Item) (r request.BatchResult) {
 			r.Receipt, err = ParseReceipt(b.Acks)
 			r.Err = errors.Join(r.Err, err)
 		}
-		r.Receipt.Context, r.Receipt.ETag, r.Receipt.OpID = request.Context(b.Context), b.ETag, b.Operation
-		r.Receipt.Need, r.Receipt.Siblings, r.Receipt.Created = b.Need, b.Count, b.Created
+		r.Receipt.Context = request.Context(b.Context)
+		r.Receipt.ETag = b.ETag
+		r.Receipt.OpID = b.Operation
+		r.Receipt.Need = b.Need
+		r.Receipt.Siblings = b.Count
+		r.Receipt.Created = b.Created
 		return r
 	}
-	r.Value.Context, r.Value.ETag = request.Context(b.Context), b.ETag
+	r.Value.Context = request.Context(b.Context)
+	r.Value.ETag = b.ETag
 	r.Value.Answers, _ = ParseAnswers(b.Answers) // zero after a failed read, and from nodes before 0.4.0
 	if b.Sibling != nil && b.Status == http.StatusOK {
 		r.Value.Siblings = []request.Sibling{b.Sibling.Request()}

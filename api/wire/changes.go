@@ -55,13 +55,16 @@ func ChangeOf(c request.Event, values bool) Change {
 	for _, s := range c.Value.Siblings {
 		one := TextOf(s)
 		if !values {
-			one.Value, one.Base64, one.FieldExpiry = nil, nil, nil
+			one.Value = nil
+			one.Base64 = nil
+			one.FieldExpiry = nil
 			one.Size = &s.Size
 		}
 		out.Values = append(out.Values, one)
 	}
 	if len(out.Values) == 1 {
-		out.Sibling, out.Values = &out.Values[0], nil
+		out.Sibling = &out.Values[0]
+		out.Values = nil
 	}
 	return out
 }

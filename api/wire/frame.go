@@ -63,7 +63,8 @@ func ReadFrame(b []byte) (f Frame, size int, err error) {
 	if len(b) < frameHeaderSize {
 		return f, 0, nil
 	}
-	dataSize, flagAndID := binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])
+	dataSize := binary.BigEndian.Uint32(b)
+	flagAndID := binary.BigEndian.Uint32(b[4:])
 	if dataSize > MaxFrame-frameHeaderSize {
 		return f, 0, ErrFrame
 	}

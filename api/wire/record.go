@@ -55,7 +55,8 @@ func (s Sibling) Request() request.Sibling {
 	case s.Base64 != nil:
 		out.Data = *s.Base64
 	}
-	if out.Size = len(out.Data); s.Size != nil {
+	out.Size = len(out.Data)
+	if s.Size != nil {
 		out.Size = *s.Size
 	}
 	return out
@@ -126,7 +127,8 @@ func LineOf(e request.Entry) Line {
 // Entry is the inverse of LineOf.
 func (l Line) Entry() request.Entry {
 	e := request.Entry{Key: l.String(), Cursor: l.Cursor}
-	e.Value.Context, e.Value.ETag = request.Context(l.Context), l.ETag
+	e.Value.Context = request.Context(l.Context)
+	e.Value.ETag = l.ETag
 	for _, s := range l.Siblings {
 		e.Value.Siblings = append(e.Value.Siblings, s.Request())
 	}

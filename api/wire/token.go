@@ -103,7 +103,9 @@ type TokenChange struct {
 // if the token has expired and TTL is empty.
 func (c TokenChange) Apply(t ring.Token, hash []byte, now time.Time) (ring.Token, error) {
 	old := t
-	t.Hash, t.Former, t.FormerExpires = hash, nil, 0
+	t.Hash = hash
+	t.Former = nil
+	t.FormerExpires = 0
 	if c.Rights != nil {
 		t.Rights = c.Rights
 	}
@@ -112,7 +114,8 @@ func (c TokenChange) Apply(t ring.Token, hash []byte, now time.Time) (ring.Token
 		if err != nil {
 			return t, err
 		}
-		if t.Expires = 0; ttl > 0 {
+		t.Expires = 0
+		if ttl > 0 {
 			t.Expires = now.Add(ttl).UnixMilli()
 		}
 	}
@@ -124,7 +127,8 @@ func (c TokenChange) Apply(t ring.Token, hash []byte, now time.Time) (ring.Token
 	}
 	overlap, err := request.ParseTTL(c.Overlap)
 	if err == nil && overlap > 0 {
-		t.Former, t.FormerExpires = old.Hash, now.Add(overlap).UnixMilli()
+		t.Former = old.Hash
+		t.FormerExpires = now.Add(overlap).UnixMilli()
 		if old.Expires != 0 {
 			t.FormerExpires = min(t.FormerExpires, old.Expires)
 		}

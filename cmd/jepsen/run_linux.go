@@ -151,7 +151,9 @@ func inPrivateMounts(cmd *cobra.Command, f func() error) error {
 		return f()
 	}
 	child := exec.CommandContext(cmd.Context(), "/proc/self/exe", os.Args[1:]...)
-	child.Stdin, child.Stdout, child.Stderr = os.Stdin, os.Stdout, os.Stderr
+	child.Stdin = os.Stdin
+	child.Stdout = os.Stdout
+	child.Stderr = os.Stderr
 	child.Env = append(os.Environ(), privateMountsEnv+"=1")
 	child.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) } // let the child shut down its cluster

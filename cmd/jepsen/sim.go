@@ -260,7 +260,8 @@ func (a *app) runReplay(ctx context.Context, o simOptions, seed uint64, plan str
 		return err
 	}
 	defer func() { err = errors.Join(err, done()) }()
-	if s.Plan = plan; plan != "" {
+	s.Plan = plan
+	if plan != "" {
 		s.Dir = filepath.Join(s.Dir, "replayed") // keep the original results for comparison
 	}
 	out := s.Run(ctx, seed)

@@ -62,7 +62,8 @@ func fitAxis(s Scale, values []float64, from, to float64) axis {
 		low = math.Floor(low + exact)
 		high = max(math.Ceil(high-exact), low+1)
 	case Quantile:
-		low, high = 0, max(math.Ceil(high-exact), 1)
+		low = 0
+		high = max(math.Ceil(high-exact), 1)
 	}
 	return axis{s, low, high, from, to}
 }

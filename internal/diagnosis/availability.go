@@ -139,7 +139,8 @@ func (a nodeCapabilities) countUnavailable(n quorumSpec, l request.Layout) (f un
 		others := all
 		for _, i := range row {
 			if i >= 0 && i < len(a.asPrimary) { // bounds check, because the node index came over the network
-				replicas, others = replicas.plus(a.asPrimary[i]), others.minus(a.asFallback[i])
+				replicas = replicas.plus(a.asPrimary[i])
+				others = others.minus(a.asFallback[i])
 			}
 		}
 		usable := replicas.plus(others)

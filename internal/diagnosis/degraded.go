@@ -32,7 +32,8 @@ type grayFailure struct {
 
 // findGrayFailures returns the slow nodes, slow disks, crashing nodes and long links.
 func (vb *verdictBuilder) findGrayFailures() (found []grayFailure) {
-	watchers, slowBy := make(map[ring.NodeID]int), make(map[ring.NodeID][]time.Duration)
+	watchers := make(map[ring.NodeID]int)
+	slowBy := make(map[ring.NodeID][]time.Duration)
 	var disks []time.Duration
 	for _, n := range vb.Nodes {
 		if n.Status == nil {

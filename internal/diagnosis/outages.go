@@ -146,7 +146,8 @@ const (
 
 // explainHintBacklog estimates when hinted handoff to each live member will finish.
 func (vb *verdictBuilder) explainHintBacklog() {
-	left, missed := make(map[ring.NodeID]time.Duration), make(map[ring.NodeID]int64)
+	left := make(map[ring.NodeID]time.Duration)
+	missed := make(map[ring.NodeID]int64)
 	for _, n := range vb.Nodes {
 		if n.Status == nil {
 			continue

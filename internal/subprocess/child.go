@@ -30,7 +30,10 @@ type Child struct {
 // Start starts a child process.
 func Start(o Options) (*Child, error) {
 	cmd := exec.Command(o.Path, o.Args...) //nolint:noctx // the caller chooses the executable and stops it with Stop or Kill
-	cmd.Stdout, cmd.Stderr, cmd.Env, cmd.SysProcAttr = os.Stdout, os.Stderr, o.Environ, newProcessGroup()
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	cmd.Env = o.Environ
+	cmd.SysProcAttr = newProcessGroup()
 	if o.Log != "" {
 		log, err := os.OpenFile(o.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 		if err != nil {

@@ -19,9 +19,11 @@ func Set(t time.Time, offset time.Duration) time.Time {
 	offset -= offset % time.Second
 	switch {
 	case nanos < 0:
-		nanos, offset = nanos+time.Second, offset-time.Second
+		nanos = nanos + time.Second
+		offset = offset - time.Second
 	case nanos >= time.Second:
-		nanos, offset = nanos-time.Second, offset+time.Second
+		nanos = nanos - time.Second
+		offset = offset + time.Second
 	}
 	*word = *word&^nanosMask + uint64(offset/time.Second)<<30 + uint64(nanos)
 	return t

@@ -140,7 +140,8 @@ type registerHistory struct {
 // checked, because it lacks writes or strict-quorum reads, or has a write that used a sloppy quorum, had no causal
 // context or expires.
 func newRegisterHistory(h history.History, k *keyHistory) (reg registerHistory, ok bool) {
-	reg.key, reg.maxSteps = k, maxSearchSteps
+	reg.key = k
+	reg.maxSteps = maxSearchSteps
 	shown := k.observedValues()
 	for _, w := range k.writesInOrder {
 		if !w.Invoke.Strict || w.Invoke.Blind || w.Invoke.Expires > 0 {
@@ -181,7 +182,8 @@ func (k *keyHistory) observedValues() map[string]bool {
 // applied twice after a coordinator failover. It also reports whether there were any.
 func (reg *registerHistory) withoutDuplicates(read history.Pair) (without history.Pair, hasDuplicates bool) {
 	without = read
-	without.End.Values, without.End.Dots = nil, nil
+	without.End.Values = nil
+	without.End.Dots = nil
 	for i, value := range read.End.Values {
 		v := reg.key.writes[value]
 		isDuplicate := v != nil && slices.ContainsFunc(reg.key.writesInOrder, func(w *writeOp) bool {

@@ -136,7 +136,8 @@ func Ordered(h history.History, isLWW func(bucket string) bool, coordinatorChang
 		}
 		last := k.writesInOrder[i]
 		r.Stats["keys"]++
-		present, alone := slices.Contains(k.finalRead.Values, last.value), len(k.finalRead.Values) == 1
+		present := slices.Contains(k.finalRead.Values, last.value)
+		alone := len(k.finalRead.Values) == 1
 		ops := []int{last.Invoke.Index, last.End.Index, k.finalRead.Index}
 		switch {
 		case present && alone:

@@ -56,14 +56,16 @@ type Series struct {
 
 // Add appends a sample.
 func (s *Series) Add(at time.Duration, value float64) {
-	s.Times, s.Values = append(s.Times, at), append(s.Values, value)
+	s.Times = append(s.Times, at)
+	s.Values = append(s.Values, value)
 }
 
 // Owe appends a sample of a node's pending hint count to its series in list, creating the series if necessary.
 func Owe(list []Series, node string, at time.Duration, hints int64) []Series {
 	i := slices.IndexFunc(list, func(s Series) bool { return s.Name == node })
 	if i < 0 {
-		i, list = len(list), append(list, Series{Name: node, Unit: "pending hints"})
+		i = len(list)
+		list = append(list, Series{Name: node, Unit: "pending hints"})
 	}
 	list[i].Add(at, float64(hints))
 	return list

@@ -49,25 +49,42 @@ func (c *Client) nextUniqueValue() (name, value string) {
 
 // recordInvocation adds the invocation to the history and returns it as a template for the completion.
 func (c *Client) recordInvocation(n Node, op history.Op) history.Op {
-	op.Process, op.Type, op.Bucket, op.Session = c.process, history.Invoke, c.bucket, c.session
-	op.Node, op.Side, op.T, op.Limit = n.Name(), n.Side(), c.world.Now(), c.world.Limit
+	op.Process = c.process
+	op.Type = history.Invoke
+	op.Bucket = c.bucket
+	op.Session = c.session
+	op.Node = n.Name()
+	op.Side = n.Side()
+	op.T = c.world.Now()
+	op.Limit = c.world.Limit
 	return c.world.History.Add(op)
 }
 
 // recordCompletion adds the completion to the history and reports whether its type is ok. If the target process died in
 // the meantime, the response is discarded and the operation is indeterminate.
 func (c *Client) recordCompletion(n Node, target Process, op history.Op, err error) bool {
-	op.T, op.Side, op.Type = c.world.Now(), n.Side(), history.OK
+	op.T = c.world.Now()
+	op.Side = n.Side()
+	op.Type = history.OK
 	if err != nil {
 		c.world.Logger.Debug("request failed", slog.String("node", n.Name()), slog.String("key", op.Key), slog.String("error", err.Error()))
-		op.Err, op.Outcome, op.Type = errorCode(err), string(request.OutcomeOf(err)), history.Info
+		op.Err = errorCode(err)
+		op.Outcome = string(request.OutcomeOf(err))
+		op.Type = history.Info
 		if op.Outcome == string(request.None) {
 			op.Type = history.Fail
 		}
 	}
 	if !target.Alive() {
-		op.Err, op.Outcome, op.Type, op.Side = "killed", "", history.Info, 0
-		op.Values, op.Dots, op.Dot, op.Covers, op.Parts = nil, nil, "", nil, nil
+		op.Err = "killed"
+		op.Outcome = ""
+		op.Type = history.Info
+		op.Side = 0
+		op.Values = nil
+		op.Dots = nil
+		op.Dot = ""
+		op.Covers = nil
+		op.Parts = nil
 	}
 	c.world.History.Add(op)
 	return op.Type == history.OK
@@ -118,7 +135,8 @@ func valuesAndDots(v request.Value) (values, dots []string) {
 	siblings := slices.Clone(v.Siblings)
 	slices.SortFunc(siblings, func(a, b request.Sibling) int { return slices.Compare(a.Data, b.Data) })
 	for _, s := range siblings {
-		values, dots = append(values, string(s.Data)), append(dots, s.ID)
+		values = append(values, string(s.Data))
+		dots = append(dots, s.ID)
 	}
 	return values, dots
 }
@@ -128,7 +146,8 @@ func valuesAndDots(v request.Value) (values, dots []string) {
 func (c *Client) sendWrite(ctx context.Context, n Node, op history.Op, o request.WriteOptions) bool {
 	node := n.Process()
 	o.OpID, op.Value = c.nextUniqueValue()
-	o.Return, op.Strict = true, o.Strict == request.On
+	o.Return = true
+	op.Strict = o.Strict == request.On
 	op = c.recordInvocation(n, op)
 	var receipt request.Receipt
 	var err error

@@ -26,7 +26,8 @@ func (c *Client) runRandomOp(ctx context.Context, opts Options, causalKeys, blin
 		c.runCausalOp(ctx, opts, n, key)
 		return
 	}
-	op, o := history.Op{F: history.Put, Key: key, Blind: true}, request.WriteOptions{}
+	op := history.Op{F: history.Put, Key: key, Blind: true}
+	o := request.WriteOptions{}
 	if c.rand.IntN(5) == 0 {
 		op.F = history.Delete
 	} else if opts.Mortal {
@@ -105,7 +106,8 @@ func (c *Client) maybeDeleteOrExpire(op *history.Op, o *request.WriteOptions) {
 		op.F = history.Delete
 	case choice < 6:
 		at := time.Now().Add(time.Second + time.Duration(c.rand.Int64N(int64(maxExtraTTL)))).Truncate(time.Millisecond)
-		o.ExpiresAt, op.Expires = at, at.Sub(c.world.Began)
+		o.ExpiresAt = at
+		op.Expires = at.Sub(c.world.Began)
 	}
 }
 

@@ -79,7 +79,8 @@ func (a *Admission) endWindow(now time.Time) {
 	a.windowStart.Store(now.UnixNano())
 	a.longest.Store(0)
 
-	limit, peak := a.limit.Load(), a.peak.Swap(0)
+	limit := a.limit.Load()
+	peak := a.peak.Swap(0)
 	w := window{
 		concurrency: min(peak, limit),
 		latency:     time.Duration(a.sum.Swap(0) / max(a.count.Swap(0), 1)),

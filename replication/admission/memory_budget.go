@@ -71,7 +71,9 @@ func (r *MemoryBudget) Share() *Reservation { return &Reservation{budget: r} }
 // Await gives up that slot while it waits, so that another request can run.
 func (s *Reservation) SetWait(slot *Slot, c clock.Clock, maxWait time.Duration) {
 	if s != nil {
-		s.slot, s.clock, s.maxWait = slot, c, maxWait
+		s.slot = slot
+		s.clock = c
+		s.maxWait = maxWait
 	}
 }
 
@@ -143,7 +145,8 @@ func (s *Reservation) enqueue(bytes int64) error {
 	if len(r.queue) >= maxBudgetWaiters {
 		return r.rejectLocked(bytes)
 	}
-	s.requested, s.granted = bytes, make(chan struct{})
+	s.requested = bytes
+	s.granted = make(chan struct{})
 	r.queue = append(r.queue, s)
 	r.dispatchLocked() // memory may have been released since Take failed
 	return nil

@@ -73,7 +73,8 @@ func Valid(s string) bool {
 	if len(s) > traceparentLen && (s[:2] == "00" || s[traceparentLen] != '-') || len(s) > 2*traceparentLen {
 		return false
 	}
-	trace, span := ID(s), s[traceIDEnd+1:spanIDEnd]
+	trace := ID(s)
+	span := s[traceIDEnd+1 : spanIDEnd]
 	return isLowerHex(s[:2]) && isLowerHex(trace) && isLowerHex(span) && isLowerHex(s[spanIDEnd+1:traceparentLen]) &&
 		strings.Trim(trace, "0") != "" && strings.Trim(span, "0") != "" && !strings.ContainsFunc(s[traceparentLen:], isNotVisibleASCII)
 }

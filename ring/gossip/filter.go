@@ -138,7 +138,8 @@ func (d delegate) NotifyMerge(nodes []*memberlist.Node) error {
 			votes[peer.Cluster] += len(nodes)
 		}
 		if votes[peer.Cluster] > votes[winner] {
-			winner, addr = peer.Cluster, n.Address()
+			winner = peer.Cluster
+			addr = n.Address()
 		}
 		_, known := g.members[n.Name]
 		hasNewMember = hasNewMember || !known && peer.Cluster == g.cluster

@@ -159,7 +159,8 @@ func (l Lock) read(ctx context.Context) (s snapshot, err error) {
 		if json.Unmarshal(sibling.Data, &c) != nil || c.Holder == "" || c.Token <= 0 || c.Token >= 1<<53 { // exact in JavaScript
 			return snapshot{}, fmt.Errorf("%w: it has another kind of value; choose another name", request.ErrNotLock)
 		}
-		if s.claims, s.highest = append(s.claims, c), max(s.highest, c.Token); c.Until.IsZero() {
+		s.claims, s.highest = append(s.claims, c), max(s.highest, c.Token)
+		if c.Until.IsZero() {
 			s.released = max(s.released, c.Token)
 		}
 		if c.Holder == l.Holder && cmp.Or(cmp.Compare(c.Token, s.own.Token), c.Until.Compare(s.own.Until)) > 0 {
@@ -174,7 +175,8 @@ func (l Lock) readIfFree(ctx context.Context) (snapshot, error) {
 	s, err := l.read(ctx)
 	for _, c := range s.claims {
 		if c.Holder != l.Holder && c.Token > s.released && c.Until.After(l.Now()) {
-			s.rival, err = c, fmt.Errorf("%w by %q", request.ErrLockHeld, c.Holder)
+			s.rival = c
+			err = fmt.Errorf("%w by %q", request.ErrLockHeld, c.Holder)
 		}
 	}
 	return s, err

@@ -43,7 +43,8 @@ func appendUnquoted(dst, line []byte) (text, rest []byte, err error) {
 				size += 2 * n
 			}
 		}
-		dst, rest = append(dst, c[0]), rest[size:]
+		dst = append(dst, c[0])
+		rest = rest[size:]
 	}
 	if len(rest) == 0 || len(rest) > 1 && strings.IndexByte(whitespace, rest[1]) < 0 {
 		return nil, nil, fmt.Errorf("%w: unbalanced quotes in request", ErrProtocol)

@@ -97,7 +97,8 @@ func (op *Operator) displacesMember(state *ring.State, p ring.Peer) bool {
 // hasDisplaced reports whether a joining node has taken the place of a member. If both name and address are the same,
 // we need not wait for the failure detector.
 func (op *Operator) hasDisplaced(joining, member ring.Member) bool {
-	sameName, sameAddress := joining.Name == member.Name, joining.RPC == member.RPC
+	sameName := joining.Name == member.Name
+	sameAddress := joining.RPC == member.RPC
 	if op.opts.Health.Up(member.ID) {
 		return sameName && sameAddress
 	}

@@ -64,7 +64,8 @@ func (op *Operator) quarantineAlarms(state *ring.State) (alarms []string) {
 				}
 			}
 		case s.Waits != "":
-			waiting, reason = append(waiting, text), s.Waits
+			waiting = append(waiting, text)
+			reason = s.Waits
 		default:
 			rebuilding = append(rebuilding, text)
 		}

@@ -22,6 +22,7 @@ func (d *diskLatency) recordSample(average time.Duration) {
 	if average == d.last {
 		sample = 0 // the disk has been idle since the last sample, so the average is outdated
 	}
-	d.last, d.samples = average, [3]time.Duration{d.samples[1], d.samples[2], sample}
+	d.last = average
+	d.samples = [3]time.Duration{d.samples[1], d.samples[2], sample}
 	d.sustained.Store(int64(slices.Min(d.samples[:])))
 }

@@ -36,10 +36,13 @@ func (op *Operator) expiring() (found []request.Expiry) {
 
 // logExpiring logs each certificate and token that expires soon: at first sight, then daily, and on expiry.
 func (op *Operator) logExpiring() {
-	now, logged := op.opts.Clock.Now(), make(map[request.Expiry]time.Time)
+	now := op.opts.Clock.Now()
+	logged := make(map[request.Expiry]time.Time)
 	for _, e := range op.expiring() {
-		last, expired := op.loggedExpiries[e], !now.Before(e.At)
-		if logged[e] = last; now.Sub(last) < expiryLogInterval && expired == !last.Before(e.At) {
+		last := op.loggedExpiries[e]
+		expired := !now.Before(e.At)
+		logged[e] = last
+		if now.Sub(last) < expiryLogInterval && expired == !last.Before(e.At) {
 			continue
 		}
 		logged[e] = now

@@ -136,7 +136,8 @@ func (e *Explainer) inspectAll(ctx context.Context, k storage.Key, timeout time.
 func (e *Explainer) replicaState(k keyPlacement, id ring.NodeID, seen inspectionResult) request.ReplicaState {
 	state := request.ReplicaState{Node: id, Name: k.state.NameOf(id), Role: k.roleOf(id), Result: request.ResultOK}
 	if seen.err != nil {
-		state.Result, state.Detail = request.ResultUnreachable, seen.err.Error()
+		state.Result = request.ResultUnreachable
+		state.Detail = seen.err.Error()
 		return state
 	}
 	now := e.node.Time()

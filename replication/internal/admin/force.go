@@ -97,7 +97,8 @@ const orphanScanChunkBytes = 1 << 20
 // keys for such a bucket afterwards. The usage counts cannot replace it, because they omit hints.
 func (op *Operator) countOrphanedKeys(state *ring.State) (map[string]int, error) {
 	keys := make(map[string]int)
-	budget, read := op.opts.Governor.For(background.Rebuilds), 0
+	budget := op.opts.Governor.For(background.Rebuilds)
+	read := 0
 	if err := budget.Wait(op.UsageCounter.Context()); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,8 @@ func (op *Operator) UpdateFormatLevel(ctx context.Context, seen []ring.Peer) err
 		op.holdLevel = state.Settings.HoldLevel
 	}
 	if notice := formatLevelNotice(state, seen); notice != op.lastLevelNotice {
-		if op.lastLevelNotice = notice; notice != "" {
+		op.lastLevelNotice = notice
+		if notice != "" {
 			op.opts.Logger.Warn("cluster format level is lower than this version supports", slog.String("notice", notice))
 		}
 	}

@@ -86,8 +86,11 @@ func (op *Operator) RecordOutage(n health.Node) {
 
 // recordHistory is the work of Recorder. It runs at the end of each sample, and after each change of the cluster state.
 func (op *Operator) recordHistory(background.Event) (time.Duration, error) {
-	l, now, state := &op.history, op.opts.Clock.Now(), op.opts.Agent.ClusterState()
-	end, served := now.Truncate(sampleInterval).Add(sampleInterval), op.opts.Governor.Stats().Requests
+	l := &op.history
+	now := op.opts.Clock.Now()
+	state := op.opts.Agent.ClusterState()
+	end := now.Truncate(sampleInterval).Add(sampleInterval)
+	served := op.opts.Governor.Stats().Requests
 	l.mu.Lock()
 	if start := l.counts[1].at.Truncate(sampleInterval); end.Sub(start) != sampleInterval {
 		l.own.Samples = latest(maxSamples, l.own.Samples, []request.Sample{op.opts.Traffic.Drain(start)})
@@ -108,7 +111,8 @@ func (op *Operator) recordHistory(background.Event) (time.Duration, error) {
 			l.addEvent(c.to, request.ClusterEvent{At: now, Text: op.opts.Name + c.end})
 		}
 	}
-	l.state, l.conditions = state, conditions
+	l.state = state
+	l.conditions = conditions
 	return end.Sub(now), nil
 }
 
@@ -192,7 +196,10 @@ func (op *Operator) History(ctx context.Context) (request.History, error) {
 		return request.History{}, context.Cause(ctx)
 	}
 	op.history.mu.Lock()
-	own, observed, eventCount, now := op.history.own, op.history.observed, op.history.eventCount, op.opts.Clock.Now()
+	own := op.history.own
+	observed := op.history.observed
+	eventCount := op.history.eventCount
+	now := op.opts.Clock.Now()
 	op.history.mu.Unlock()
 	end := now.Add(-sampleDelay).Truncate(sampleInterval)
 	if end.Equal(c.at.Add(-sampleDelay).Truncate(sampleInterval)) && (eventCount == c.eventCount || now.Sub(c.at) < viewTTL) {
@@ -206,7 +213,8 @@ func (op *Operator) History(ctx context.Context) (request.History, error) {
 
 // collectHistories extends the cached history of each member by what it reports now.
 func (op *Operator) collectHistories(ctx context.Context, state *ring.State, own request.History) (all map[ring.NodeID]request.History, missing []string) {
-	fetched, ids := map[ring.NodeID]*request.History{op.self: &own}, []ring.NodeID(nil)
+	fetched := map[ring.NodeID]*request.History{op.self: &own}
+	ids := []ring.NodeID(nil)
 	for _, m := range state.Members {
 		if m.ID != op.self && m.Going != ring.Expelled {
 			fetched[m.ID], ids = new(request.History), append(ids, m.ID)

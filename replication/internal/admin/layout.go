@@ -60,7 +60,8 @@ func (op *Operator) buildLayout(state *ring.State) request.Layout {
 			l.Left = append(l.Left, p.Name)
 		}
 	}
-	l.Staged, l.Change = describeSteps(state, state.Staged), changeStatus(state)
+	l.Staged = describeSteps(state, state.Staged)
+	l.Change = changeStatus(state)
 	return l
 }
 
@@ -91,9 +92,13 @@ func describeSteps(state *ring.State, steps []ring.Step) []request.LayoutStep {
 		step := request.LayoutStep{Verb: s.Verb, Node: state.NameOf(s.Node), Expel: s.Going == ring.Expelled, Weight: s.Weight, Zone: s.Zone}
 		switch {
 		case s.Member != nil && s.Verb == ring.VerbAdd:
-			step.Node, step.Weight, step.Zone = s.Member.Name, s.Member.Weight, &s.Member.Zone
+			step.Node = s.Member.Name
+			step.Weight = s.Member.Weight
+			step.Zone = &s.Member.Zone
 		case s.Member != nil:
-			step.With, step.Weight, step.Zone = s.Member.Name, s.Member.Weight, &s.Member.Zone
+			step.With = s.Member.Name
+			step.Weight = s.Member.Weight
+			step.Zone = &s.Member.Zone
 		}
 		converted = append(converted, step)
 	}
@@ -173,7 +178,8 @@ func countTransfers(state *ring.State) map[ring.NodeID]transferCounts {
 func (v *changeView) typicalBytes() int64 {
 	bytes, partitions := int64(0), 0
 	for _, r := range v.reports {
-		bytes, partitions = bytes+r.Fetched+r.Remaining, partitions+r.Received+r.Copying
+		bytes = bytes + r.Fetched + r.Remaining
+		partitions = partitions + r.Received + r.Copying
 	}
 	if partitions == 0 {
 		return v.op.averageBytes(v.state)
@@ -188,13 +194,20 @@ func (v *changeView) memberProgress(m ring.Member) request.ChangeNode {
 		taken = part.serving // it has received all of them in this rebalance
 	}
 	r := v.reports[m.ID]
-	if n.Silent = r == nil && m.Going != ring.Expelled; r == nil {
+	n.Silent = r == nil && m.Going != ring.Expelled
+	if r == nil {
 		r = &rebalance.Report{}
 	}
 	taken = max(taken, r.Received)
-	n.Partitions, n.Done = part.incoming+part.outgoing+taken+r.HandedOver, taken+r.HandedOver
-	n.Moved, n.Sent, n.Holds, n.Leftovers, n.Hints = r.Fetched, r.Sent, part.outgoing, r.Leftovers, r.Hints
-	if n.Rate = r.RateIn; part.incoming+taken == 0 {
+	n.Partitions = part.incoming + part.outgoing + taken + r.HandedOver
+	n.Done = taken + r.HandedOver
+	n.Moved = r.Fetched
+	n.Sent = r.Sent
+	n.Holds = part.outgoing
+	n.Leftovers = r.Leftovers
+	n.Hints = r.Hints
+	n.Rate = r.RateIn
+	if part.incoming+taken == 0 {
 		n.Rate = r.RateOut
 	}
 	unbegun := max(0, part.incoming-r.Copying)

@@ -109,10 +109,12 @@ func (op *Operator) resolveStep(state *ring.State, s request.LayoutStep) (ring.S
 	}
 	switch s.Verb {
 	case ring.VerbSet:
-		step.Weight, step.Zone = s.Weight, s.Zone
+		step.Weight = s.Weight
+		step.Zone = s.Zone
 		return step, nil
 	case ring.VerbRemove, ring.VerbReplace:
-		if step.Going = ring.Leaves; s.Expel {
+		step.Going = ring.Leaves
+		if s.Expel {
 			step.Going = ring.Expelled
 		}
 	case ring.VerbAdd:
@@ -140,7 +142,8 @@ func (op *Operator) resolveStep(state *ring.State, s request.LayoutStep) (ring.S
 	if s.Zone != nil {
 		m.Zone = *s.Zone
 	}
-	if step.Member = &m; s.Verb == ring.VerbAdd {
+	step.Member = &m
+	if s.Verb == ring.VerbAdd {
 		step.Node = m.ID
 	}
 	return step, nil

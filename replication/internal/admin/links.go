@@ -77,7 +77,8 @@ func (h pingHistory) roundTrip() time.Duration {
 func (h pingHistory) latePings() (n int, longest time.Duration) {
 	for _, s := range h {
 		if s.late {
-			n, longest = n+1, max(longest, s.response)
+			n = n + 1
+			longest = max(longest, s.response)
 		}
 	}
 	return n, longest
@@ -85,14 +86,16 @@ func (h pingHistory) latePings() (n int, longest time.Duration) {
 
 // probeLinks pings the watched members. It is the work of Operator.LinkProber.
 func (op *Operator) probeLinks(background.Event) (time.Duration, error) {
-	ids, before := op.watchedMembers(), op.links.load()
+	ids := op.watchedMembers()
+	before := op.links.load()
 	histories := make([]pingHistory, len(ids))
 	var wg sync.WaitGroup
 	for i, id := range ids {
 		wg.Go(func() { histories[i] = op.probeLink(id, before[id]) })
 	}
 	wg.Wait()
-	after, interval := make(map[ring.NodeID]pingHistory, len(ids)), linkProbeInterval
+	after := make(map[ring.NodeID]pingHistory, len(ids))
+	interval := linkProbeInterval
 	for i, id := range ids {
 		after[id] = histories[i]
 		late, longest := after[id].latePings()
@@ -118,7 +121,8 @@ func (op *Operator) watchedMembers() (ids []ring.NodeID) {
 		return nil
 	}
 	self := slices.IndexFunc(state.Members, func(m ring.Member) bool { return m.ID == op.self })
-	farthest, longest := op.self, lateMargin
+	farthest := op.self
+	longest := lateMargin
 	for _, m := range slices.Concat(state.Members[self+1:], state.Members[:max(self, 0)]) {
 		roundTrip, _ := op.opts.Peers.RoundTrip(m.ID)
 		switch {

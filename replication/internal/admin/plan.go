@@ -47,7 +47,8 @@ func (op *Operator) findRunningLeavers(ctx context.Context, steps []ring.Step) (
 	var pings sync.WaitGroup
 	for i, s := range steps {
 		health := op.opts.Health.State(s.Node)
-		if responds[i] = health == request.HealthUp; s.Going != "" && health == request.HealthDown {
+		responds[i] = health == request.HealthUp
+		if s.Going != "" && health == request.HealthDown {
 			pings.Go(func() { _, responds[i] = op.ping(ctx, s.Node) })
 		}
 	}
@@ -78,7 +79,8 @@ func (p *planBuilder) build() request.Plan {
 	for _, m := range p.staged.Members {
 		p.nodes[m.ID] = &request.PlanNode{ID: m.ID, Name: m.Name, Zone: m.Zone, Weight: m.Weight, Going: m.Going}
 	}
-	plan.LowestReplicas, plan.LowestZones = p.state.Replicas, p.state.Replicas
+	plan.LowestReplicas = p.state.Replicas
+	plan.LowestZones = p.state.Replicas
 	for i, entry := range p.state.Layout {
 		p.addPartition(&plan, ring.Partition(i), entry.Serving, p.staged.Sets[i])
 	}
@@ -108,7 +110,8 @@ func (p *planBuilder) build() request.Plan {
 // estimateTransfers estimates how long a node takes to send and receive its partitions, each with the given number of
 // keys, under the current client load. Any member's clients count, because a transfer runs at the rate of its slower end.
 func (p *planBuilder) estimateTransfers(n *request.PlanNode, keys int64) time.Duration {
-	rate, objects := p.state.Settings.TransferRate(), int64(n.Gains)*keys
+	rate := p.state.Settings.TransferRate()
+	objects := int64(n.Gains) * keys
 	unthrottled := max(rebalance.EstimateTransfer(objects, n.BytesIn, rate), rebalance.EstimateTransfer(0, n.BytesOut, rate))
 	for _, report := range p.reports {
 		if report != nil && report.HasClients {
@@ -154,7 +157,8 @@ func (p *planBuilder) addPartition(plan *request.Plan, at ring.Partition, before
 		for _, id := range up {
 			zones[cmp.Or(p.nodes[id].Zone, id.String())] = true
 		}
-		plan.LowestReplicas, plan.LowestZones = min(plan.LowestReplicas, len(up)), min(plan.LowestZones, len(zones))
+		plan.LowestReplicas = min(plan.LowestReplicas, len(up))
+		plan.LowestZones = min(plan.LowestZones, len(zones))
 	}
 }
 
@@ -176,7 +180,8 @@ func (p *planBuilder) checkDiskSpace(n *request.PlanNode) string {
 	if r == nil || !r.Space.Known {
 		return ""
 	}
-	n.Free, n.Mark = r.Space.Free, r.Space.Watermark
+	n.Free = r.Space.Free
+	n.Mark = r.Space.Watermark
 	shortfall := n.BytesIn + n.Mark - n.Free
 	if n.Gains == 0 || shortfall <= 0 {
 		return ""
@@ -198,7 +203,8 @@ func computeBalance(members []ring.Member, nodes map[ring.NodeID]*request.PlanNo
 		if i == 0 {
 			b = request.Balance{Low: off, High: off}
 		}
-		b.Low, b.High = min(b.Low, off), max(b.High, off)
+		b.Low = min(b.Low, off)
+		b.High = max(b.High, off)
 	}
 	return b
 }
@@ -265,7 +271,9 @@ func (p *planBuilder) collectWarnings(plan request.Plan) []string {
 // partitionBytes estimates the size of each partition. It uses the size on disk for local partitions, and their average
 // for the rest.
 func (op *Operator) partitionBytes(state *ring.State) []int64 {
-	sizes, served, sum := make([]int64, len(state.Layout)), int64(0), int64(0)
+	sizes := make([]int64, len(state.Layout))
+	served := int64(0)
+	sum := int64(0)
 	for i := range state.Layout {
 		at := ring.Partition(i)
 		if !state.IsPrimary(at, op.self) {
@@ -292,7 +300,8 @@ func (op *Operator) averageKeys(state *ring.State) int64 {
 	var partitions, sum int64
 	for i := range state.Layout {
 		if counts, known := op.opts.Store.Trees.Residue(ring.Partition(i)); known {
-			partitions, sum = partitions+1, sum+int64(counts.Objects)
+			partitions = partitions + 1
+			sum = sum + int64(counts.Objects)
 		}
 	}
 	return sum / max(partitions, 1)

@@ -46,7 +46,10 @@ func (op *Operator) quarantineTotals() (request.SetAside, error) {
 	sum := request.SetAside{Fenced: len(op.opts.Store.Epochs.Quarantined())}
 	sets, err := op.opts.Store.Quarantine.List()
 	for _, a := range sets {
-		sum.Sets, sum.Objects, sum.Hints, sum.Bytes = sum.Sets+1, sum.Objects+a.Objects, sum.Hints+a.Hints, sum.Bytes+a.Bytes
+		sum.Sets = sum.Sets + 1
+		sum.Objects = sum.Objects + a.Objects
+		sum.Hints = sum.Hints + a.Hints
+		sum.Bytes = sum.Bytes + a.Bytes
 	}
 	return sum, err
 }
@@ -108,7 +111,8 @@ func (op *Operator) scanQuarantineSet(ctx context.Context, opts request.SalvageO
 	if err != nil {
 		return result, err
 	}
-	budget, until := op.opts.Governor.For(background.Transfers), op.opts.Clock.Now().Add(maxSalvageDuration)
+	budget := op.opts.Governor.For(background.Transfers)
+	until := op.opts.Clock.Now().Add(maxSalvageDuration)
 	for {
 		page, more, err := op.opts.Store.Quarantine.Page(ctx, opts.Set, after)
 		if err != nil {
@@ -220,7 +224,8 @@ func (op *Operator) restoreValue(ctx context.Context, v quarantinedValue) error 
 	}
 	o := request.WriteOptions{Context: request.Context(emptyContext), ContentType: s.ContentType, Meta: meta, OpID: restoreName(v), TTL: request.NoTTL}
 	if s.Expiry != 0 {
-		o.TTL, o.ExpiresAt = 0, time.UnixMilli(s.Expiry)
+		o.TTL = 0
+		o.ExpiresAt = time.UnixMilli(s.Expiry)
 	}
 	_, err := op.opts.Put(ctx, v.key.Bucket, v.key.Key, s.Value, o)
 	return err

@@ -18,15 +18,21 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Work = op.opts.Workers.States()
 	if err := op.opts.Gate.Ready(); err != nil {
 		s.Waiting = err.Error()
-		if s.Expelled = errors.Is(err, request.ErrExpelled); s.Expelled {
+		s.Expelled = errors.Is(err, request.ErrExpelled)
+		if s.Expelled {
 			s.Alarms = append(s.Alarms, request.ErrExpelled.Error())
 		}
 	} else {
 		s.Ready = true
 	}
 	dirty := op.opts.AntiEntropy.Stats()
-	s.Hints, s.Dirty, s.Room = op.hintStatus(), request.DirtyStatus{Segments: dirty.Dirty, Oldest: op.timeSince(dirty.DirtyOldest)}, op.diskSpaceLevel()
-	s.LargestBuckets, s.Disk, s.Crashes, s.Expiring = op.largestBuckets(), op.diskStatus(), op.recentCrashes(), op.expiring()
+	s.Hints = op.hintStatus()
+	s.Dirty = request.DirtyStatus{Segments: dirty.Dirty, Oldest: op.timeSince(dirty.DirtyOldest)}
+	s.Room = op.diskSpaceLevel()
+	s.LargestBuckets = op.largestBuckets()
+	s.Disk = op.diskStatus()
+	s.Crashes = op.recentCrashes()
+	s.Expiring = op.expiring()
 	s.DiskLatency = time.Duration(op.diskLatency.sustained.Load())
 	governor := op.GovernorStatus()
 	s.Governor = &governor
@@ -48,9 +54,16 @@ func (op *Operator) Status(context.Context) request.Status {
 	if s.SetAside, err = op.quarantineTotals(); err != nil {
 		s.Alarms = append(s.Alarms, "cannot list quarantined data: "+err.Error())
 	}
-	s.Cluster, s.Document, s.Replicas, s.Parts = state.Cluster, state.Name(), state.Replicas, state.Partitions
-	s.Level, s.HeldBack = state.Format, formatLevelNotice(state, op.opts.Members.Peers())
-	s.Changing, s.Forced, s.Aside, s.Kept = state.Change != nil, state.Forced, op.opts.Agent.DiscardedStates(), op.orphanedBuckets(state)
+	s.Cluster = state.Cluster
+	s.Document = state.Name()
+	s.Replicas = state.Replicas
+	s.Parts = state.Partitions
+	s.Level = state.Format
+	s.HeldBack = formatLevelNotice(state, op.opts.Members.Peers())
+	s.Changing = state.Change != nil
+	s.Forced = state.Forced
+	s.Aside = op.opts.Agent.DiscardedStates()
+	s.Kept = op.orphanedBuckets(state)
 	partitionCounts := make(map[ring.NodeID]int, len(state.Members))
 	for _, entry := range state.Layout {
 		for _, id := range entry.Serving {
@@ -102,10 +115,14 @@ func (op *Operator) memberStatus(state *ring.State, m ring.Member, partitions in
 			}
 		}
 	} else if known.InGossip {
-		status.HTTP, status.RPC, status.Document = known.Peer.HTTP, known.Peer.RPC, known.Peer.Doc
+		status.HTTP = known.Peer.HTTP
+		status.RPC = known.Peer.RPC
+		status.Document = known.Peer.Doc
 	}
 	if status.Health != request.HealthUp {
-		status.Reason, status.Cause, status.Since = known.DownReason(), known.Cause, known.Since
+		status.Reason = known.DownReason()
+		status.Cause = known.Cause
+		status.Since = known.Since
 	}
 	return status
 }
@@ -134,7 +151,8 @@ func (op *Operator) hintStatus() request.HintStatus {
 	if oldest, ok := op.opts.Handoff.Oldest(); ok {
 		status.Oldest = max(0, op.opts.Store.Clock.Now().Time().Sub(oldest.Time()))
 	}
-	state, due := op.opts.Agent.ClusterState(), int64(0)
+	state := op.opts.Agent.ClusterState()
+	due := int64(0)
 	for id, n := range stats.ByTarget {
 		if op.opts.Health.Up(id) {
 			due += n
@@ -175,7 +193,8 @@ func (op *Operator) nonMembers(state *ring.State) (found []request.Stranger) {
 		case lost && op.opts.Health.Up(old.ID):
 			continue // either the member is back on its old directory and gossip is stale, or we will soon find it down
 		case lost:
-			s.State, s.Former = request.StrangerEmpty, old.ID
+			s.State = request.StrangerEmpty
+			s.Former = old.ID
 		case state.Settings.AutoJoin && !op.displacesMember(state, p):
 			continue
 		}

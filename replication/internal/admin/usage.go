@@ -106,7 +106,10 @@ func (op *Operator) Usage(ctx context.Context) (request.Usage, error) {
 	}
 	defer end()
 	var mu sync.Mutex
-	state, sums, copies, wanted := op.opts.Agent.ClusterState(), map[string]request.BucketUsage{}, 0.0, 0.0
+	state := op.opts.Agent.ClusterState()
+	sums := map[string]request.BucketUsage{}
+	copies := 0.0
+	wanted := 0.0
 	_ = background.RunParallel(maxStatusConcurrency, state.Members, func(m ring.Member) error { // a failure lowers Coverage
 		report, err := op.fetchUsage(ctx, state, m.ID)
 		mu.Lock()

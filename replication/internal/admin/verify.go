@@ -51,11 +51,13 @@ func (op *Operator) Verify(ctx context.Context, opts request.VerifyOptions) (req
 		return v.result, err
 	}
 	began := op.opts.Clock.Now()
-	v.deadline, v.prevKey = began.Add(maxVerifyDuration), after
+	v.deadline = began.Add(maxVerifyDuration)
+	v.prevKey = after
 	for _, id := range v.state.Primaries(opts.Partition) {
 		v.openCursor(ctx, id, after)
 	}
-	if v.result.Replicas = len(v.replicas); v.result.Replicas < 2 && len(v.state.Primaries(opts.Partition)) > 1 {
+	v.result.Replicas = len(v.replicas)
+	if v.result.Replicas < 2 && len(v.state.Primaries(opts.Partition)) > 1 {
 		return v.result, fmt.Errorf("%w: only %d replicas of partition %d responded, and at least two are needed for a comparison; unreachable: %q",
 			request.ErrNotReady, v.result.Replicas, opts.Partition, v.result.Away)
 	}
@@ -88,7 +90,8 @@ func (v *verifier) openCursor(ctx context.Context, id ring.NodeID, after storage
 			return
 		}
 	}
-	v.replicas, v.cursors = append(v.replicas, id), append(v.cursors, cursor)
+	v.replicas = append(v.replicas, id)
+	v.cursors = append(v.cursors, cursor)
 }
 
 // readDigests reads one page of key digests from a replica.
@@ -157,7 +160,8 @@ func (v *verifier) recheckKey(ctx context.Context, key storage.Key) error {
 
 // readKeyDigests returns each compared replica's current digest of a key, and whether they all match.
 func (v *verifier) readKeyDigests(ctx context.Context, key storage.Key) (byNode map[string]string, same bool) {
-	byNode, same = make(map[string]string, len(v.replicas)), true
+	byNode = make(map[string]string, len(v.replicas))
+	same = true
 	digests := make([]causal.Digest, len(v.replicas))
 	for i, id := range v.replicas {
 		page, err := v.readDigests(ctx, id, v.prevKey)
@@ -167,7 +171,8 @@ func (v *verifier) readKeyDigests(ctx context.Context, key storage.Key) (byNode 
 			text = fmt.Sprintf("%x", digests[i][:8])
 		}
 		if err != nil {
-			text, same = "no response: "+err.Error(), false
+			text = "no response: " + err.Error()
+			same = false
 		}
 		byNode[v.state.NameOf(id)] = text
 	}

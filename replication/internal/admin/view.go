@@ -62,7 +62,8 @@ func (op *Operator) View(ctx context.Context) (request.View, error) {
 	if errors.Is(op.opts.Gate.Ready(), request.ErrClosed) {
 		return request.View{}, request.ErrClosed
 	}
-	now, state := op.opts.Clock.Now(), op.opts.Agent.ClusterState()
+	now := op.opts.Clock.Now()
+	state := op.opts.Agent.ClusterState()
 	op.viewCache.mu.Lock()
 	l := op.viewCache.last
 	first := l == nil || l.isDone() && (l.state != state || now.Sub(l.start) >= viewTTL || op.healthChangedSince(state, l.start))
@@ -147,7 +148,9 @@ func (op *Operator) collectView(ctx context.Context) request.View {
 
 // abridge removes from a status what every member reports alike, and the workers that are not failing.
 func abridge(s *request.Status) {
-	s.Abridged, s.Buckets, s.Strangers = true, nil, nil
+	s.Abridged = true
+	s.Buckets = nil
+	s.Strangers = nil
 	s.Members = slices.DeleteFunc(s.Members, func(m request.MemberStatus) bool { return m.Health == request.HealthUp })
 	s.Expiring = slices.DeleteFunc(s.Expiring, func(e request.Expiry) bool { return e.Kind == request.ExpiryToken })
 	s.Work = slices.DeleteFunc(s.Work, func(w request.Work) bool { return w.Error == "" })
@@ -178,7 +181,8 @@ func (op *Operator) fetchMemberStatus(ctx context.Context, n *request.NodeView) 
 	if op.opts.Health.Up(n.ID) {
 		resp, err := op.requestStatus(ctx, n.ID, nil)
 		if err == nil {
-			n.Status, n.Figures = resp.Status, resp.Figures
+			n.Status = resp.Status
+			n.Figures = resp.Figures
 			return
 		}
 		if remote := (*rpc.RemoteError)(nil); errors.As(err, &remote) && remote.Code != health.CodeStoreFailed {
@@ -206,7 +210,9 @@ func (op *Operator) fetchViaRelay(ctx context.Context, n *request.NodeView, othe
 		}
 		resp, err := op.requestStatus(ctx, other.ID, []byte(n.ID.String()))
 		if err == nil {
-			n.Status, n.Figures, n.Error = resp.Status, resp.Figures, ""
+			n.Status = resp.Status
+			n.Figures = resp.Figures
+			n.Error = ""
 			// We have reached the member only through a relay. Report a broken link if a direct request still fails;
 			// otherwise the member has just come back up.
 			if _, err := op.requestStatus(ctx, n.ID, nil); err != nil {
@@ -265,7 +271,10 @@ func (op *Operator) reprobeDownMembers(ctx context.Context, n *request.NodeView,
 
 // markedUp returns m with its health reset to up.
 func markedUp(m request.MemberStatus) request.MemberStatus {
-	m.Health, m.Reason, m.Cause, m.Since = request.HealthUp, "", "", time.Time{}
+	m.Health = request.HealthUp
+	m.Reason = ""
+	m.Cause = ""
+	m.Since = time.Time{}
 	return m
 }
 
@@ -332,7 +341,8 @@ func (op *Operator) diagnosisFacts(state *ring.State, nodes []request.NodeView) 
 	if state == nil {
 		return f
 	}
-	f.Layout, f.Timeout = op.buildLayout(state), time.Duration(state.Settings.TimeoutMillis)*time.Millisecond
+	f.Layout = op.buildLayout(state)
+	f.Timeout = time.Duration(state.Settings.TimeoutMillis) * time.Millisecond
 	for _, b := range state.Buckets {
 		f.Buckets = append(f.Buckets, diagnosis.Bucket{
 			Name: b.Name, R: request.Count(cmp.Or(b.R, state.Settings.R)), W: request.Count(cmp.Or(b.W, state.Settings.W)), Strict: b.Strict || state.Settings.Strict,
@@ -345,12 +355,15 @@ func (op *Operator) diagnosisFacts(state *ring.State, nodes []request.NodeView) 
 func (op *Operator) localFigures(ctx context.Context) *request.Figures {
 	g := op.opts.Governor.Stats()
 	f := &request.Figures{P99Millis: float64(max(g.Recent[background.Read], g.Recent[background.Write])) / float64(time.Millisecond)}
-	f.Errors, f.Uptime, f.MemoryBytes = op.opts.Traffic.Errors.Load(), op.timeSince(op.started), residentBytes()
+	f.Errors = op.opts.Traffic.Errors.Load()
+	f.Uptime = op.timeSince(op.started)
+	f.MemoryBytes = residentBytes()
 	op.history.mu.Lock()
 	base := op.history.counts[0]
 	op.history.mu.Unlock()
 	if seconds := op.timeSince(base.at).Seconds(); seconds > 0 {
-		f.Reads, f.Writes = float64(g.Requests[background.Read]-base.reads)/seconds, float64(g.Requests[background.Write]-base.writes)/seconds
+		f.Reads = float64(g.Requests[background.Read]-base.reads) / seconds
+		f.Writes = float64(g.Requests[background.Write]-base.writes) / seconds
 	}
 	if disk := op.diskStatus(); disk != nil {
 		f.DiskFree = disk.Free

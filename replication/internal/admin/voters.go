@@ -14,7 +14,8 @@ const voterReplaceDelay = 30 * time.Second
 // UpdateVoters replaces the voters that are leaving or have been down for voterReplaceDelay, and keeps the voters
 // spread over the zones. Only the layout leader acts, and only while a majority of the current voters is up.
 func (op *Operator) UpdateVoters(ctx context.Context) error {
-	state, health := op.opts.Agent.ClusterState(), op.opts.Health
+	state := op.opts.Agent.ClusterState()
+	health := op.opts.Health
 	if state == nil || op.layoutLeader(state) != op.self || !state.HasVoterMajority(health.Up) || op.opts.Agent.Alarm() != "" {
 		return nil
 	}

@@ -61,7 +61,8 @@ func (ss *syncSession) compareKeys() error {
 		if err != nil {
 			return err
 		}
-		localDigest, remoteDigest := key.Digests[0], key.Digests[1]
+		localDigest := key.Digests[0]
+		remoteDigest := key.Digests[1]
 		switch {
 		case remoteDigest == causal.Digest{}:
 			ss.toPush = append(ss.toPush, key.Key)

@@ -478,7 +478,8 @@ func (t *deliveredSet) contains(e *event) bool {
 
 func (t *deliveredSet) add(e *event) {
 	if t.current == nil || len(t.current) >= maxDeliveredKeys {
-		t.previous, t.current = t.current, make(map[string]keyState)
+		t.previous = t.current
+		t.current = make(map[string]keyState)
 	}
 	t.current[e.key] = keyState{e.seen, e.revision}
 }

@@ -95,7 +95,8 @@ func parseCursor(text string) (*cursor, error) {
 	r.Check(version == cursorVersion || version == compactCursorVersion)
 	r.Check(flags&^(cursorListing|cursorRenewals) == 0)
 	c := &cursor{listing: flags&cursorListing != 0, renewals: flags&cursorRenewals != 0, positions: memberPositions{}}
-	c.cluster, c.bucket = readUint32(&r), readUint32(&r)
+	c.cluster = readUint32(&r)
+	c.bucket = readUint32(&r)
 	c.logNumber = r.Uvarint(^uint64(0))
 
 	lowest := r.Uint64()

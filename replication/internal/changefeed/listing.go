@@ -30,7 +30,8 @@ func (c *Consumer) nextListingBatch(ctx context.Context) (changes []request.Even
 		return []request.Event{{Reset: true, Cursor: c.Cursor()}}, false, nil
 	}
 
-	entries, done := c.listing.deferred, false
+	entries := c.listing.deferred
+	done := false
 	if entries == nil {
 		entries, done, err = c.scanKeys(ctx)
 	}

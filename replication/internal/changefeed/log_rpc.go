@@ -111,7 +111,8 @@ func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, e
 		}
 
 		resp.changes = changes
-		resp.At, resp.Copies = next.At, next.Copies
+		resp.At = next.At
+		resp.Copies = next.Copies
 		hasProgress := len(changes) > 0 || next.Copies < next.At
 		isEmptyPageFinal := wait > 0 && last || wait <= 0 && next.At >= receivedAt
 		switch {

@@ -262,7 +262,9 @@ func (t *logTailer) markUnresponsive() {
 func (t *logTailer) resetBuffer() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.started, t.pages, t.bytes = false, nil, 0
+	t.started = false
+	t.pages = nil
+	t.bytes = 0
 }
 
 // addPage buffers a page of a member's change log for the consumers, and evicts the oldest pages beyond maxBufferBytes.

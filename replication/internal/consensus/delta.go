@@ -151,7 +151,9 @@ func applyDelta(base, delta []byte) ([]byte, error) {
 			ops = ops[size:]
 		}
 
-		start, copied, literal := fields[0], fields[1], fields[2]
+		start := fields[0]
+		copied := fields[1]
+		literal := fields[2]
 		if start+copied > len(base) || literal > len(ops) || len(target)+copied+literal > MaxMessage {
 			return nil, errBadInstruction
 		}

@@ -169,7 +169,8 @@ const (
 )
 
 func (gc *Collector) runOnce(background.Event) (time.Duration, error) {
-	pause, state := gc.opts.Interval, gc.opts.Cluster.ClusterState()
+	pause := gc.opts.Interval
+	state := gc.opts.Cluster.ClusterState()
 	if state == nil {
 		return pause, nil
 	}

@@ -70,7 +70,8 @@ func (gc *Collector) updateHorizon(grace time.Duration) {
 	now := gc.opts.Clock.Now()
 	if gc.horizonUpdated.IsZero() {
 		gc.loadHorizon()
-		gc.horizonUpdated, gc.horizonSaved = now, now
+		gc.horizonUpdated = now
+		gc.horizonSaved = now
 	}
 
 	gc.horizon.observe(gc.opts.Cluster.Time(), now.Sub(gc.horizonUpdated), grace)

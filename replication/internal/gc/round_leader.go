@@ -117,7 +117,9 @@ func (b *candidateBatch) flush() error {
 	// Check again that the GC rounds can complete, because a member may have gone down since the scan began.
 	parts := slices.DeleteFunc(b.parts, func(p partitionRound) bool { return b.isBlocked(p.Partition) })
 	keys := b.keys
-	b.parts, b.keys, b.bytes = nil, 0, 0
+	b.parts = nil
+	b.keys = 0
+	b.bytes = 0
 	if len(parts) == 0 {
 		return nil
 	}

@@ -301,7 +301,8 @@ func (gc *Collector) hasCommitted(p partitionRound) bool {
 func (gc *Collector) purgeKey(ctx context.Context, state *ring.State, p partitionRound, c candidateKey) (done bool, err error) {
 	_, err = gc.opts.Store.Write(ctx, c.storageKey(), storage.KindDelete, func(tx *storage.Tx) error {
 		done = false
-		partition, o := tx.Partition(), tx.Object()
+		partition := tx.Partition()
+		o := tx.Object()
 		switch {
 		case partition.Partition != p.Partition:
 			return errMalformed

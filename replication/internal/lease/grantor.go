@@ -121,7 +121,8 @@ func (g *Grantor) Grant(_ context.Context, req *rpc.Request) ([]byte, error) {
 		partitions := make([]partitionGrants, state.Partitions)
 		g.partitions.Store(&partitions)
 	}
-	partitions, next := *g.partitions.Load(), &grant{holder: req.From.ID, stateVersion: req.Document, expiry: now.Add(GrantDuration)}
+	partitions := *g.partitions.Load()
+	next := &grant{holder: req.From.ID, stateVersion: req.Document, expiry: now.Add(GrantDuration)}
 	granted := make([]byte, (len(roots)+7)/8)
 	if duration := requestedDuration(roots); g.longLeases.allows(duration, now) && duration > GrantDuration {
 		next.expiry, granted[0] = now.Add(duration), 1
@@ -157,7 +158,8 @@ func (g *Grantor) canGrant(grants *partitionGrants, holder ring.NodeID, now time
 func (g *Grantor) grantIfInSync(grants *partitionGrants, next *grant, requested partitionRoot) bool {
 	if latest := grants.latest.Load(); latest != nil && latest.expiry.After(next.expiry) {
 		longer := *next // the holder keeps relying on its longer lease if our response is lost
-		longer.expiry, next = latest.expiry, &longer
+		longer.expiry = latest.expiry
+		next = &longer
 	}
 	previous := grants.latest.Swap(next)
 	if root, known := g.merkleRoot(requested.partition); known && root == requested.root {

@@ -86,7 +86,8 @@ func (h *Holder) ValidGrantors(state *ring.State, p ring.Partition, bucket strin
 	if state.Primaries(p)[0] != self || !coversBucket(state, bucket) {
 		return nil
 	}
-	now, actor := h.clock.Now(), h.store.Partitions.Actor(p)
+	now := h.clock.Now()
+	actor := h.store.Partitions.Actor(p)
 	valid := make([]ring.NodeID, 0, want)
 	for _, id := range replicas {
 		if id == self {
@@ -131,7 +132,8 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 	roots, actors := h.collectRoots(id, grantor, state)
 	duration := DurationFor(h.distance(id))
 	if duration > GrantDuration && state.Format >= formatlevel.LongLeases {
-		roots, actors = slices.Insert(roots, 0, partitionRoot{durationEntry, uint64(duration)}), slices.Insert(actors, 0, 0)
+		roots = slices.Insert(roots, 0, partitionRoot{durationEntry, uint64(duration)})
+		actors = slices.Insert(actors, 0, 0)
 	}
 	call := rpc.Call{Method: message.MethodLease, Class: rpc.Small, Body: encodeRequest(roots), Document: state.Version}
 	h.send(id, call, func(reply rpc.Reply) {
@@ -158,7 +160,8 @@ func (h *Holder) requestLeases(id ring.NodeID, grantor *grantorState, state *rin
 // node. It covers the partitions that this node shares with that node and is the first replica of. If they do not fit
 // into one request, successive requests rotate through them.
 func (h *Holder) collectRoots(id ring.NodeID, grantor *grantorState, state *ring.State) (roots []partitionRoot, actors []causal.Actor) {
-	partitions, start := h.leasablePartitions(state), grantor.cursor
+	partitions := h.leasablePartitions(state)
+	start := grantor.cursor
 	for i := 0; i < len(partitions) && len(roots) < maxRootsPerRequest; i++ {
 		at := (start + i) % len(partitions)
 		p := partitions[at]
@@ -167,7 +170,9 @@ func (h *Holder) collectRoots(id ring.NodeID, grantor *grantorState, state *ring
 		}
 		actor := h.store.Partitions.Actor(p) // read the actor ID before the Merkle root: data loss in between changes the ID, which voids the lease
 		if root, known := h.store.Trees.Root(p); known && actor != 0 {
-			roots, actors, grantor.cursor = append(roots, partitionRoot{p, root}), append(actors, actor), at+1
+			roots = append(roots, partitionRoot{p, root})
+			actors = append(actors, actor)
+			grantor.cursor = at + 1
 		}
 	}
 	return roots, actors

@@ -41,7 +41,8 @@ func (n *Node) maybeBootstrap(peers []ring.Peer) {
 		return
 	}
 	members = slices.DeleteFunc(members, n.isInvalidMember)
-	found, waitReason := fmt.Sprintf("%d of %d nodes found", len(members), n.opts.Expect), ""
+	found := fmt.Sprintf("%d of %d nodes found", len(members), n.opts.Expect)
+	waitReason := ""
 	if !designated {
 		waitReason = n.firstSeedWaitReason(peers)
 	}
@@ -156,7 +157,8 @@ func (n *Node) serveReservation(_ context.Context, req *rpc.Request) ([]byte, er
 // handleReservation reserves this node for the cluster that candidate is about to bootstrap, or releases candidate's
 // reservation. It returns the reason for a rejection, or "".
 func (n *Node) handleReservation(candidate ring.NodeID, body string) (rejection string) {
-	c, now := &n.reservation, n.opts.Clock.Now()
+	c := &n.reservation
+	now := n.opts.Clock.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reserved := now.Before(c.expiry)
@@ -171,7 +173,8 @@ func (n *Node) handleReservation(candidate ring.NodeID, body string) (rejection 
 	case reserved && c.holder != candidate:
 		return fmt.Sprintf("node %s is already bootstrapping one", c.holder)
 	}
-	c.holder, c.expiry = candidate, now.Add(reservationTTL)
+	c.holder = candidate
+	c.expiry = now.Add(reservationTTL)
 	return ""
 }
 
@@ -218,7 +221,8 @@ func reserveMembers(members []ring.Member, expect int, send reservationSender) (
 			if err == nil {
 				reserved = append(reserved, batch[i])
 			} else if !rejected {
-				reason, rejected = err.Error(), errors.Is(err, errReservationRejected)
+				reason = err.Error()
+				rejected = errors.Is(err, errReservationRejected)
 			}
 		}
 	}
@@ -267,7 +271,8 @@ func (n *Node) setWaitReason(reason string) {
 	if since := now.Sub(n.wait.lastLogged); since < minWaitLogInterval || n.wait.logged == reason && since < waitLogInterval {
 		return
 	}
-	n.wait.logged, n.wait.lastLogged = reason, now
+	n.wait.logged = reason
+	n.wait.lastLogged = now
 	n.opts.Logger.Info("node is not ready", slog.String("reason", reason))
 }
 

@@ -112,7 +112,8 @@ const pollInterval = 2 * time.Second
 // pollState fetches the cluster state of a random peer if it is newer. In a cluster that does not gossip versions (see
 // shouldAnnounce), this is how a node that missed a broadcast catches up without client traffic.
 func (n *Node) pollState(peers []ring.Peer) {
-	state, now := n.Agent.ClusterState(), n.opts.Clock.Now()
+	state := n.Agent.ClusterState()
+	now := n.opts.Clock.Now()
 	if state == nil || !state.LimitsVoters() || now.Sub(n.lastPoll) < pollInterval {
 		return
 	}

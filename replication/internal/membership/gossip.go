@@ -28,7 +28,8 @@ const maxKnownPeers = 1000
 func (n *Node) GossipEntry(http, rpc string) ring.Peer {
 	n.entry.mu.Lock()
 	defer n.entry.mu.Unlock()
-	n.entry.self.HTTP, n.entry.self.RPC = http, rpc
+	n.entry.self.HTTP = http
+	n.entry.self.RPC = rpc
 	n.refreshEntryLocked()
 	return n.entry.self
 }
@@ -36,7 +37,8 @@ func (n *Node) GossipEntry(http, rpc string) ring.Peer {
 // refreshEntryLocked copies the cluster ID and state version into the gossip entry. The caller holds n.entry.mu.
 func (n *Node) refreshEntryLocked() {
 	if state := n.Agent.ClusterState(); state != nil {
-		n.entry.self.Cluster, n.entry.self.Doc = state.Cluster, state.Name()
+		n.entry.self.Cluster = state.Cluster
+		n.entry.self.Doc = state.Name()
 		n.entry.isLarge = state.LimitsVoters()
 	}
 }
@@ -109,7 +111,8 @@ func (n *Node) saveKnownPeers(peers []ring.Peer) {
 // one that is no longer listed, or is dropped if there is none.
 func mergeKnownPeers(known, listed []string) []string {
 	next := slices.Clone(known)
-	stored, live := make(map[string]bool, len(known)), make(map[string]bool, len(listed))
+	stored := make(map[string]bool, len(known))
+	live := make(map[string]bool, len(listed))
 	for _, addr := range known {
 		stored[addr] = true
 	}

@@ -187,7 +187,8 @@ func Nonce(now time.Time, entropy uint64) uint64 {
 func (n *Node) newHello() rpc.Hello {
 	hello := rpc.Hello{Node: n.opts.Store.NodeID(), Nonce: n.opts.Nonce, Name: n.opts.Name, Level: ring.Level}
 	if state := n.ClusterState(); state != nil {
-		hello.Cluster, hello.Document = state.Cluster, state.Version
+		hello.Cluster = state.Cluster
+		hello.Document = state.Version
 	}
 	return hello
 }

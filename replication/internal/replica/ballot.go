@@ -72,7 +72,8 @@ func (r *Replica) votesAgainst(m *message.Join, stored *causal.Object) bool {
 // ExportPromises returns this node's promises for a partition, for a node that copies it. They are complete once this
 // node has the cluster state that began the copy, because it rejects earlier prepare requests from then on.
 func (r *Replica) ExportPromises(p ring.Partition) ballot.Promises {
-	partitions, horizon := r.opts.Peers.ClusterState().Partitions, r.ballotHorizon()
+	partitions := r.opts.Peers.ClusterState().Partitions
+	horizon := r.ballotHorizon()
 
 	r.acceptorMu.Lock()
 	defer r.acceptorMu.Unlock()

@@ -67,7 +67,8 @@ func (r *Replica) HandleDigestChecks(_ context.Context, req *rpc.Request) ([]byt
 		// copy meanwhile.
 		state := r.opts.Peers.ClusterState()
 		p := m.Key.Position().Partition(state.Partitions)
-		entry, epochs := state.Entry(p), r.opts.Store.Epochs.Of(p)
+		entry := state.Entry(p)
+		epochs := r.opts.Store.Epochs.Of(p)
 		return entry.StoresWrites(r.self) && entry.Changed <= req.Document && epochs.Raised == m.Epoch && !epochs.Fenced
 	})
 	if err != nil {

@@ -373,7 +373,8 @@ func (m *Monitor) forEachOffset(visit func(id ring.NodeID, ahead time.Duration))
 func median(offsets []time.Duration) time.Duration {
 	slices.Sort(offsets)
 	n := len(offsets)
-	low, high := offsets[(n-1)/2], offsets[n/2]
+	low := offsets[(n-1)/2]
+	high := offsets[n/2]
 	if cmp.Compare(low.Abs(), high.Abs()) <= 0 {
 		return low
 	}

@@ -118,7 +118,8 @@ func (s *Source) readKeys(ctx context.Context, keys []storage.Key) (page Page, r
 // readSpans reads the next page of the requested ranges, as objects or as digests.
 func (s *Source) readSpans(ctx context.Context, req *Request) (page Page, read int, err error) {
 	scale := max(1, min(req.Scale, MaxPageScale, s.Store.MergeBytes()/MaxPageBytes)) // a node with little memory sends small pages
-	maxRows, maxBytes := scale*MaxPageRows, scale*MaxPageBytes
+	maxRows := scale * MaxPageRows
+	maxBytes := scale * MaxPageBytes
 	if req.Digests {
 		maxBytes = s.DigestBytes
 	}

@@ -74,7 +74,8 @@ func New(t testing.TB, opts Options) *Cluster {
 	for i := range opts.Nodes {
 		n := &Node{cluster: c}
 		n.initStore(t, i, opts.Disk)
-		c.Nodes, machines = append(c.Nodes, n), append(machines, &n.Machine)
+		c.Nodes = append(c.Nodes, n)
+		machines = append(machines, &n.Machine)
 	}
 	c.Install(initialState(t, cmp.Or(opts.Replicas, 3), cmp.Or(opts.Partitions, 8), machines...))
 	return c

@@ -40,7 +40,10 @@ const (
 // initStore names the i-th machine and opens its store.
 func (m *Machine) initStore(t testing.TB, i int, disk func(i int) vfs.FS) {
 	t.Helper()
-	m.t, m.Name, m.Disk, m.rand = t, fmt.Sprintf("n%d", i), vfs.NewMem(), rand.New(rand.NewPCG(uint64(i), 0))
+	m.t = t
+	m.Name = fmt.Sprintf("n%d", i)
+	m.Disk = vfs.NewMem()
+	m.rand = rand.New(rand.NewPCG(uint64(i), 0))
 	if disk != nil {
 		m.Disk = disk(i)
 	}

@@ -150,7 +150,10 @@ func (n *Network) Start(h *Host) {
 	l, err := network.Listen(h.Name + ":1")
 	must.Do(n.t, err)
 	h.RPC.Serve(l)
-	coordinator, agent, endpoint, store := h.coordinator, h.Agent, h.RPC, h.Store
+	coordinator := h.coordinator
+	agent := h.Agent
+	endpoint := h.RPC
+	store := h.Store
 	h.Stop = sync.OnceFunc(func() {
 		_ = coordinator.Close() // ignore the error, because the test may have closed the coordinator already
 		err := errors.Join(agent.Close(), endpoint.Close())

@@ -31,14 +31,17 @@ func (n *node) increment(w *Writer, by json.RawMessage) error {
 	e := w.newEntry(entry{Sibling: causal.Sibling{ContentType: kindCounter}, path: n.path})
 	prev := slices.IndexFunc(n.entries, func(other entry) bool { return other.ContentType == kindCounter && other.Dot.Actor == e.Dot.Actor })
 	if prev >= 0 {
-		e.sum, e.ops, e.Expiry = n.entries[prev].sum, n.entries[prev].ops, n.entries[prev].Expiry
+		e.sum = n.entries[prev].sum
+		e.ops = n.entries[prev].ops
+		e.Expiry = n.entries[prev].Expiry
 		n.entries = slices.Delete(n.entries, prev, prev+1)
 	}
 	if w.Expiry != 0 {
 		e.Expiry = w.Expiry
 	}
 	e.dropDuplicateOps(n.entries)
-	e.sum, e.ops = e.sum+add, append(e.ops, counterOp{shortOpID(w.Op), add})
+	e.sum = e.sum + add
+	e.ops = append(e.ops, counterOp{shortOpID(w.Op), add})
 	e.trimOps(n.entries)
 	e.encode()
 	n.entries = append(n.entries, e)
@@ -146,7 +149,8 @@ func Shrink(o *causal.Object, liveActors []causal.Actor, epoch causal.Epoch) (*c
 // same entry. Folding is safe only in a GC round, because a counter that was still in flight would be counted in
 // addition to the fold.
 func foldCounters(o *causal.Object, liveActors []causal.Actor, epoch causal.Epoch) (*causal.Object, error) {
-	retired, rest := make(map[path][]entry), make(map[path][]entry)
+	retired := make(map[path][]entry)
+	rest := make(map[path][]entry)
 	next := *o
 	next.Siblings = nil
 	for _, s := range o.Siblings {

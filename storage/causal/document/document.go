@@ -113,7 +113,8 @@ func (n *node) dropSubtree(replaced func(*entry) bool) {
 	for _, sub := range n.children {
 		sub.dropSubtree(replaced)
 	}
-	n.children, n.byName = slices.DeleteFunc(n.children, (*node).isEmpty), nil
+	n.children = slices.DeleteFunc(n.children, (*node).isEmpty)
+	n.byName = nil
 }
 
 // ErrTooLarge means that an update would grow a document beyond MaxEntries or MaxBytes.
@@ -158,7 +159,8 @@ func Edit(o *causal.Object, write causal.Write, w *Writer, change func(*Document
 // checkGrowth rejects a write that grows a document beyond the limits. Merging can exceed them, so an oversized
 // document must be allowed to shrink.
 func (w *Writer) checkGrowth(before, after []causal.Sibling) error {
-	maxEntries, maxBytes := MaxEntries, MaxBytes
+	maxEntries := MaxEntries
+	maxBytes := MaxBytes
 	if w.isRestore {
 		maxEntries *= maxRestoreFactor
 		maxBytes *= maxRestoreFactor

@@ -60,7 +60,8 @@ func decodeEntry(s causal.Sibling) (entry, error) {
 	}
 	switch s.ContentType {
 	case kindRegister, kindMember:
-		if e.json = rest; len(rest) == 0 {
+		e.json = rest
+		if len(rest) == 0 {
 			return e, fmt.Errorf("%w: empty value", ErrEntry)
 		}
 		return e, nil
@@ -101,7 +102,8 @@ func (e *entry) decodeSum(b []byte) error {
 		b = b[used:]
 		return n
 	}
-	if e.sum = number(); b == nil {
+	e.sum = number()
+	if b == nil {
 		return fmt.Errorf("%w: truncated sum", ErrEntry)
 	}
 	for len(b) > 0 {
@@ -110,7 +112,8 @@ func (e *entry) decodeSum(b []byte) error {
 			return fmt.Errorf("%w: truncated operation", ErrEntry)
 		}
 		b = b[copy(op.id[:], b):]
-		if op.delta = number(); b == nil {
+		op.delta = number()
+		if b == nil {
 			return fmt.Errorf("%w: truncated operation", ErrEntry)
 		}
 		e.ops = append(e.ops, op)

@@ -37,7 +37,8 @@ func (d *Document) renewAll(w *Writer) {
 		}
 	}
 	for _, e := range old {
-		n, same := d.nodeAt(e.path), counters[e.path]
+		n := d.nodeAt(e.path)
+		same := counters[e.path]
 		switch {
 		case !e.isCounter():
 			w.addEntry(n, e.ContentType, e.json)

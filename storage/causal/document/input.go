@@ -25,7 +25,8 @@ func (s *inputSize) addEntry(size int) error {
 	if s.entries++; s.entries > s.maxEntries {
 		return fmt.Errorf("%w: the request has more than %d fields and set elements; a document is limited to %d", ErrTooLarge, s.maxEntries, MaxEntries)
 	}
-	if s.bytes += size; s.bytes > s.maxBytes {
+	s.bytes += size
+	if s.bytes > s.maxBytes {
 		return fmt.Errorf("%w: the request has more than %d bytes of paths and values; a document is limited to %d", ErrTooLarge, s.maxBytes, MaxBytes)
 	}
 	return nil

@@ -266,7 +266,8 @@ func (n *node) collectConflicts(found map[string][]json.RawMessage) {
 			values = append(values, value)
 		}
 	}
-	registers, last := slices.Clone(n.entries), n.latestRegister()
+	registers := slices.Clone(n.entries)
+	last := n.latestRegister()
 	slices.SortFunc(registers, func(a, b entry) int { return cmp.Or(cmp.Compare(b.Stamp, a.Stamp), b.Dot.Compare(a.Dot)) })
 	for i := range registers {
 		r := &registers[i]

@@ -14,7 +14,9 @@ func (d *Document) Replace(value []byte, w *Writer) error {
 	if err := Check(value); err != nil {
 		return err
 	}
-	seen, entries, size := &Document{}, 0, 0
+	seen := &Document{}
+	entries := 0
+	size := 0
 	d.root.forEachEntry(func(e *entry) {
 		entries, size = entries+1, size+e.Size
 		if w.mayReplace(e) {
@@ -46,7 +48,9 @@ func (n *node) replaceObject(seen *node, object []byte, w *Writer) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		value, sub, had := fields[name], n.child(name), cmp.Or(seen.find(name), &node{})
+		value := fields[name]
+		sub := n.child(name)
+		had := cmp.Or(seen.find(name), &node{})
 		if equalJSON(had.appendJSON(nil), value) || typeOf(value) == typeInteger && sub.hasUnseenCounter(w) {
 			continue
 		}

@@ -176,15 +176,19 @@ func (w *Writer) addPart(n *node, p part, index int) {
 
 	switch {
 	case p.Set != nil:
-		e.ContentType, e.json = kindRegister, compactJSON(p.Set)
+		e.ContentType = kindRegister
+		e.json = compactJSON(p.Set)
 	case p.Add != nil:
-		e.ContentType, e.json = kindMember, compactJSON(p.Add)
+		e.ContentType = kindMember
+		e.json = compactJSON(p.Add)
 	default:
 		// Each counter of a field lists its own operation, so that it counts once if two nodes apply this write.
 		op := counterOp{id: shortOpID(w.Op)}
 		op.delta, _ = p.Inc.Int64() // checked by validate
 		binary.BigEndian.PutUint64(op.id[:], binary.BigEndian.Uint64(op.id[:])+uint64(index))
-		e.ContentType, e.sum, e.ops = kindCounter, op.delta, []counterOp{op}
+		e.ContentType = kindCounter
+		e.sum = op.delta
+		e.ops = []counterOp{op}
 	}
 
 	e = w.newEntry(e)

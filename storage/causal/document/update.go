@@ -147,7 +147,9 @@ func (w *Writer) newEntry(e entry) entry {
 	if w.err == nil {
 		w.err = err
 	}
-	e.Dot, e.Stamp, e.Op = dot, ts, w.Op
+	e.Dot = dot
+	e.Stamp = ts
+	e.Op = w.Op
 	return e
 }
 
@@ -314,7 +316,8 @@ func (n *node) removeMembers(w *Writer, members []json.RawMessage) error {
 	if typ, _ := n.visibleType(); typ != typeArray && typ != typeNone {
 		return fmt.Errorf("%w: remove %q: found %s, want an array", ErrInvalid, n.path, n.describeValue(typ))
 	}
-	removed, elements := newJSONSet(members), n.registerElements()
+	removed := newJSONSet(members)
+	elements := n.registerElements()
 	kept := slices.DeleteFunc(slices.Clone(elements), removed.has)
 	n.dropEntries(func(e *entry) bool {
 		return w.mayReplace(e) && (e.ContentType == kindMember && removed.has(e.json) || e.ContentType == kindRegister && len(kept) < len(elements))

@@ -46,7 +46,8 @@ func New(bytes int64) *Cache {
 		s.pageSize = page
 		s.filled = make([]int, size/page)
 		s.data, rest = rest[:size], rest[size:]
-		s.index, rest = rest[:slots], rest[slots:]
+		s.index = rest[:slots]
+		rest = rest[slots:]
 	}
 	return c
 }

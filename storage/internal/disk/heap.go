@@ -22,7 +22,8 @@ func AwaitHeap(blockBytes int64) {
 	}
 	samples := []metrics.Sample{{Name: "/gc/gomemlimit:bytes"}, {Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(samples)
-	limit, used := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+	limit := samples[0].Value.Uint64()
+	used := samples[1].Value.Uint64()
 	if used+blockCopies*uint64(blockBytes) > limit {
 		runtime.GC()
 	}

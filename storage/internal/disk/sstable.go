@@ -59,7 +59,8 @@ func (f *sstableFile) ReadAt(p []byte, off int64) (int, error) {
 	}
 
 	// Pebble stores the checksum masked as in LevelDB: rotated, plus a constant.
-	body, sum := p[:n-4], binary.LittleEndian.Uint32(p[n-4:n])
+	body := p[:n-4]
+	sum := binary.LittleEndian.Uint32(p[n-4 : n])
 	crc := crc32.Checksum(body, castagnoli)
 	if masked := crc>>15 | crc<<17; masked+0xa282ead8 != sum {
 		return n, fmt.Errorf("%w: sstable %s: checksum mismatch in block at offset %d", pebble.ErrCorruption, f.name, off)

@@ -41,7 +41,9 @@ func (c *Cache) spareMemory() (bytes int64, isLimited bool) {
 	}
 	metrics.Read(samples)
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
-	limit, live, total := value(0), value(1), value(2)
+	limit := value(0)
+	live := value(1)
+	total := value(2)
 	if limit == math.MaxInt64 {
 		return 0, false
 	}

@@ -181,7 +181,8 @@ func (r *backupRun) inspectCluster(ctx context.Context) (live, selected []wire.B
 // nextRestorePoint returns the start time for this backup: the cluster's current time or, if that is not after the end
 // of the previous backup, a millisecond past that end, so that restore points stay in order.
 func (r *backupRun) nextRestorePoint() time.Time {
-	now, n := r.clock.now(), len(r.dir.Points)
+	now := r.clock.now()
+	n := len(r.dir.Points)
 	if n == 0 {
 		return now
 	}
@@ -212,7 +213,8 @@ func (r *backupRun) freeSpace(live []wire.Bucket) {
 // leaves the backup marked as incomplete.
 func (r *backupRun) beginRestorePoint(live, selected []wire.Bucket) error {
 	m := &r.dir.Manifest
-	m.Cluster, m.Settings = r.view.status().Cluster, r.clusterSettings
+	m.Cluster = r.view.status().Cluster
+	m.Settings = r.clusterSettings
 	if m.Created.IsZero() {
 		m.Created = r.began
 	}
@@ -275,8 +277,10 @@ func (r *backupRun) commit(b *bucketBackup, file *File) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	name, point := b.settings.Name, r.point()
-	oldHistory, oldPoint := r.dir.Buckets[name], *point
+	name := b.settings.Name
+	point := r.point()
+	oldHistory := r.dir.Buckets[name]
+	oldPoint := *point
 	point.Ended = later(point.Ended, r.clock.now())
 	point.Buckets++
 	point.Missing = slices.DeleteFunc(slices.Clone(point.Missing), func(n string) bool { return n == name })

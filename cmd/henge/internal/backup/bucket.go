@@ -62,7 +62,8 @@ func newBucketBackup(r *backupRun, settings wire.Bucket) *bucketBackup {
 // incremental.
 func (b *bucketBackup) plan() {
 	if b.R != request.Default { // the change feed has no read quorum option
-		b.readQuorum, b.reason = b.R, "--r is set"
+		b.readQuorum = b.R
+		b.reason = "--r is set"
 		return
 	}
 	r, err := b.effectiveR().Resolve(b.view.replicas())

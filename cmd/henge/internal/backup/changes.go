@@ -29,7 +29,8 @@ var (
 
 func lineOf(event request.Event) records.Line {
 	line := records.LineOf(request.Entry{Key: event.Key, Value: event.Value})
-	line.Deleted, line.At = event.Deleted, event.At.UTC()
+	line.Deleted = event.Deleted
+	line.At = event.At.UTC()
 	return line
 }
 
@@ -145,7 +146,8 @@ func (c *feedCutoff) isReached(event request.Event) (bool, error) {
 
 	// Some logs are unfinished. Once none of them advances any more, their nodes count as down.
 	if positions != c.positions || c.movedAt.IsZero() {
-		c.positions, c.movedAt = positions, time.Now()
+		c.positions = positions
+		c.movedAt = time.Now()
 	}
 	switch {
 	case time.Since(c.movedAt) < unresponsiveTimeout:

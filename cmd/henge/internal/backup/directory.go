@@ -115,7 +115,8 @@ func loadDirectory(path string, lock *os.File) (*Directory, error) {
 	var err error
 	switch d.saved, err = os.ReadFile(d.pathOf(manifestName)); {
 	case errors.Is(err, fs.ErrNotExist):
-		d.Manifest, err = Manifest{Version: manifestVersion, Buckets: map[string]*History{}}, nil
+		d.Manifest = Manifest{Version: manifestVersion, Buckets: map[string]*History{}}
+		err = nil
 	case err == nil:
 		if d.Manifest, err = decodeManifest(d.saved); err != nil {
 			err = fmt.Errorf("read %s: %w", d.pathOf(manifestName), err)

@@ -160,7 +160,8 @@ var dataFilePattern = regexp.MustCompile(`^(\d{8}T\d{6}\.\d{3}Z)-(?:all|new)\.gz
 // cluster's current buckets. The caller must hold the directory lock, because the temporary files of a running backup
 // look the same.
 func (d *Directory) removeLeftovers(live []wire.Bucket) (int, error) {
-	listed, bucketDirs := map[string]bool{}, map[string]bool{}
+	listed := map[string]bool{}
+	bucketDirs := map[string]bool{}
 	for _, b := range live {
 		bucketDirs[subdirectoryOf(b.Name)] = true
 	}

@@ -249,7 +249,8 @@ type fieldValue struct {
 
 // diffFields compares two structs, and returns the fields that differ with their values in the second.
 func diffFields[T any](from, to T) (fields []fieldValue) {
-	old, wanted := reflect.ValueOf(from), reflect.ValueOf(to)
+	old := reflect.ValueOf(from)
+	wanted := reflect.ValueOf(to)
 	for i := range wanted.NumField() {
 		if !wanted.Field(i).Equal(old.Field(i)) {
 			name, _, _ := strings.Cut(wanted.Type().Field(i).Tag.Get("json"), ",")

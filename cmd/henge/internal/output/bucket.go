@@ -11,7 +11,8 @@ import (
 // Buckets writes a table of buckets and their settings, with their usage if that is known. A tilde marks estimates.
 func Buckets(w io.Writer, buckets []wire.Bucket, usage request.Usage) error {
 	rows := [][]string{{"NAME", "OWNER", "POLICY", "R", "W", "STRICT", "SYNC", "CONTEXT", "TTL", "CHANGES", "COORDINATOR", "QUOTA"}}
-	about, used := map[bool]string{true: "~"}[usage.Estimated], map[string][]string{}
+	about := map[bool]string{true: "~"}[usage.Estimated]
+	used := map[string][]string{}
 	if usage.Coverage > 0 {
 		rows[0] = append(rows[0], "SIZE", "KEYS", "REQUESTS", "ERRORS")
 		for _, u := range usage.Buckets {

@@ -34,7 +34,9 @@ func WriteError(w io.Writer, format Format, err error) error {
 	code := exit.Of(err)
 	f := Failure{Error: err.Error(), Code: code.Word(), Exit: int(code), Outcome: string(request.ExplicitOutcome(err))}
 	if quorum, ok := errors.AsType[*request.QuorumError](err); ok {
-		f.Required, f.Acks, f.Answers = quorum.Need, quorum.Got, problem.ReplicasOf(quorum.Replicas)
+		f.Required = quorum.Need
+		f.Acks = quorum.Got
+		f.Answers = problem.ReplicasOf(quorum.Replicas)
 	}
 	return records.Encode(w, map[string]Failure{"failure": f})
 }

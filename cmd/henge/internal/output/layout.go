@@ -132,7 +132,8 @@ func changeLines(c *request.ChangeStatus) []string {
 	for _, n := range c.Nodes {
 		received, expected := "-", "-"
 		if !receivesNothing(n) {
-			received, expected = request.Size(n.Moved).String(), sizeOrUnknown(n.Bytes)
+			received = request.Size(n.Moved).String()
+			expected = sizeOrUnknown(n.Bytes)
 		}
 		rows = append(rows, []string{
 			n.Name, fmt.Sprint(n.Done), fmt.Sprint(n.Partitions), received, expected,

@@ -165,7 +165,11 @@ func (s *Status) footerLines() []string {
 
 // SetVerdict records the diagnosis of the cluster.
 func (s *Status) SetVerdict(v request.Verdict) {
-	s.Text, s.All, s.Why, s.Todo, s.Degraded = v.Text, v.All, v.Why, v.Todo, v.Degraded
+	s.Text = v.Text
+	s.All = v.All
+	s.Why = v.Why
+	s.Todo = v.Todo
+	s.Degraded = v.Degraded
 	s.WithoutMajority = v.WithoutMajority
 }
 

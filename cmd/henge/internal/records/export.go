@@ -83,8 +83,11 @@ func LineOf(e request.Entry) Line {
 	line := Line{Key: wire.KeyOf(e.Key)}
 	if data, ok := e.Value.Bytes(); ok {
 		s := e.Value.Siblings[0]
-		line.Blob, line.ContentType, line.Meta = BlobOf(data, s.ContentType), s.ContentType, s.Meta
-		line.Expires, line.FieldExpiry = s.Expires, s.FieldExpiry
+		line.Blob = BlobOf(data, s.ContentType)
+		line.ContentType = s.ContentType
+		line.Meta = s.Meta
+		line.Expires = s.Expires
+		line.FieldExpiry = s.FieldExpiry
 		return line
 	}
 	for _, s := range e.Value.Siblings {
@@ -198,6 +201,9 @@ func (l *Line) CollapseSiblings() bool {
 	}
 
 	l.Siblings = nil
-	l.Blob, l.ContentType, l.Meta, l.Expires = first.Blob, first.ContentType, first.Meta, first.Expires
+	l.Blob = first.Blob
+	l.ContentType = first.ContentType
+	l.Meta = first.Meta
+	l.Expires = first.Expires
 	return true
 }

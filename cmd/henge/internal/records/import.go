@@ -185,7 +185,8 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 	}
 
 	var seen request.Context
-	begun, backoff := time.Now(), initialBackoff
+	begun := time.Now()
+	backoff := initialBackoff
 	for try := 0; ; try++ {
 		err := im.writeOnce(context.WithoutCancel(ctx), record, o, &seen)
 		switch {
@@ -230,12 +231,15 @@ var errKept = errors.New("key already has a value")
 
 func (im *importer) writeOptions(r Record, id string) request.WriteOptions {
 	o := im.opts.Write
-	o.ContentType, o.Meta, o.OpID = r.ContentType, r.Meta, id
+	o.ContentType = r.ContentType
+	o.Meta = r.Meta
+	o.OpID = id
 	if !r.Expires.IsZero() {
 		o.TTL, o.ExpiresAt = 0, r.Expires
 	}
 	if r.NeverExpires {
-		o.TTL, o.ExpiresAt = request.NoTTL, time.Time{}
+		o.TTL = request.NoTTL
+		o.ExpiresAt = time.Time{}
 	}
 	return o
 }

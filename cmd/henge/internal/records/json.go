@@ -32,7 +32,8 @@ func (d *jsonDecoder) Next() (Record, error) {
 	if err != nil {
 		return Record{}, &BadRecord{Line: d.values.line, Raw: o.raw, Reason: err}
 	}
-	record.Line, record.Raw = d.values.line, o.raw
+	record.Line = d.values.line
+	record.Raw = o.raw
 	return record, nil
 }
 
@@ -328,7 +329,9 @@ const (
 func (n *objectScanner) step(c byte, offset int) scanResult {
 	switch {
 	case c == '\n', c == '\r': // JSON strings cannot span lines
-		n.quoted, n.escaped, n.column = false, false, 0
+		n.quoted = false
+		n.escaped = false
+		n.column = 0
 	case n.escaped:
 		n.escaped = false
 	case n.quoted:

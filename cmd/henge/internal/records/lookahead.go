@@ -86,7 +86,8 @@ func (w *lookaheadBuffer) fill() bool {
 		w.from = 0
 	}
 	n, err := w.r.Read(w.buf[len(w.buf):cap(w.buf)])
-	w.buf, w.err = w.buf[:len(w.buf)+n], err
+	w.buf = w.buf[:len(w.buf)+n]
+	w.err = err
 	return n > 0 || err == nil
 }
 

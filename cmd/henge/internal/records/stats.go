@@ -87,7 +87,8 @@ func (k *KeyCounter) add(r Record) {
 		return
 	}
 	if k.lines == nil {
-		k.lines, k.seed = make(map[[2]uint32]uint32), maphash.MakeSeed()
+		k.lines = make(map[[2]uint32]uint32)
+		k.seed = maphash.MakeSeed()
 	}
 
 	sum := maphash.String(k.seed, r.Key)

@@ -80,7 +80,8 @@ func Verify(ctx context.Context, l *Ledger, nodes []Getter, r VerifyOptions) (Ve
 // index attempt, modulo the number of nodes, and retries transient errors on the following nodes for up to
 // r.RetryTimeout.
 func (r VerifyOptions) verifyKey(ctx context.Context, l *Ledger, nodes []Getter, attempt int, key string) error {
-	begun, backoff := time.Now(), initialBackoff
+	begun := time.Now()
+	backoff := initialBackoff
 	for ; ; attempt++ {
 		value, err := nodes[attempt%len(nodes)].Get(ctx, key, r.Read)
 		switch {

@@ -152,7 +152,8 @@ func (s *Simulator) runProcess(ctx context.Context, seed uint64) (output []byte,
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(empty)) }()
 	cmd := exec.CommandContext(ctx, binary, "-test.run=^"+s.Test+"$", "-test.timeout="+s.Timeout.String())
-	cmd.Dir, cmd.Env = empty, s.childEnv(dir, seed)
+	cmd.Dir = empty
+	cmd.Env = s.childEnv(dir, seed)
 	return cmd.CombinedOutput()
 }
 
