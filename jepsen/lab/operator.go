@@ -208,7 +208,7 @@ func (l *Lab) isInLayout(n *Node) bool {
 			return slices.ContainsFunc(p.Layout().Nodes, func(node request.LayoutNode) bool { return node.Name == n.name })
 		}
 	}
-	return n.isMember() // no running member can be queried for the layout, so use the lab's record of n's membership
+	return n.isMember() || n.isLost() // no running member can be queried for the layout, so use the lab's record of n's membership
 }
 
 // applyWithRetry starts a layout change that consists of the given steps, retrying until a member accepts it. It returns

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -166,8 +165,7 @@ func (m *model) isSameVersion(k *keyHistory, a, b version) bool {
 		return a.dot == b.dot
 	}
 
-	anyFault := func(evidence.Fault) bool { return true }
-	return !m.enabled[withDistance] && !m.isDisturbed(put.began, put.ended, anyFault)
+	return !m.enabled[withDistance] && !m.isDisturbed(put.began, put.ended, isAnyFault)
 }
 
 // checkWinners checks that of the exclusive writes on one version at most one succeeds, and that in an lww bucket no
@@ -312,14 +310,14 @@ func (m *model) checkExpiry(k *keyHistory, result *checker.Result) {
 
 // isUndone reports whether a renewal is lost, given the operations that may have set the expiry of put's value.
 func (m *model) isUndone(k *keyHistory, renewal, put *operation, sources []*operation) bool {
-	// A read-modify-write may miss a renewal during a fault (docs/limits.md, Consistency).
-	if put.keepsExpiry && (m.latestEffect(put) >= m.firstFault || !put.isExclusive) {
+	// A read-modify-write may miss a renewal that races with it during a fault (docs/limits.md, Consistency).
+	if put.keepsExpiry && m.isDisturbed(renewal.began, m.latestEffect(renewal), isAnyFault) {
 		return false
 	}
 
 	// A source that only passed on an expiry counts through the one that set it.
 	return !slices.ContainsFunc(sources, func(o *operation) bool {
-		isInherited := o.keepsExpiry && o.isOK() && len(k.drops) == 0
+		isInherited := o.keepsExpiry && o.isOK() && o.isExclusive && len(k.drops) == 0
 		return !isInherited && !m.overrides(renewal, o)
 	})
 }

@@ -75,7 +75,7 @@ const (
 var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.1,
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
-	withBadMachine: 0.5, withSweeps: 0.6, withLateChange: 0.3,
+	withBadMachine: 0.7, withSweeps: 0.7, withLateChange: 0.3,
 	withIngestionCrashes: 0.2, withFeedExpiry: 0.03,
 }
 
@@ -159,7 +159,10 @@ func drawConfig(seed uint64, forced preset) config {
 		c.options.Zones = pick(r, 2, 3, 3)
 	}
 
-	c.keys = pick(r, 4, 12, 24, 24)
+	c.keys = pick(r, 4, 4, 12, 24)
+	if c.enabled[withSweeps] {
+		c.keys = 32
+	}
 	c.valueSizes = pick(r, []int{16}, []int{300}, []int{16, 255, 256, 1000}, []int{1000})
 	if c.enabled[withDefaultTTL] {
 		c.defaultTTL = pick(r, 5*time.Second, longTTL)

@@ -31,7 +31,7 @@ func faultKinds() []faultKind {
 		{name: "stall", chance: 0.25, draw: (*planner).stall},
 		{name: "slowdisk", chance: 0.25, draw: (*planner).slowDisk},
 		{name: "full", chance: 0.2, draw: (*planner).fillDisk},
-		{name: "clock", chance: 0.4, draw: (*planner).stepClock},
+		{name: "clock", chance: 0.5, draw: (*planner).stepClock},
 		{name: "wipe", chance: 0.2, draw: (*planner).wipeDisk},
 		{name: "restore", chance: 0.15, draw: (*planner).rollBackDisk},
 		{name: "growth", chance: 0.4, draw: (*planner).grow, isChange: true},
@@ -105,7 +105,7 @@ func (c *config) drawPlan(r *rand.Rand) {
 		}
 		if len(changes) > 0 && !p.isFixed && r.IntN(3) > 0 {
 			change := in
-			change.from += between(r, -1000*time.Millisecond, time.Second)
+			change.from += pick(r, between(r, -time.Second, 0), between(r, 0, time.Second), between(r, 0, time.Second))
 			pick(r, changes...).draw(p, change)
 		}
 		at = in.to + between(r, 1600*time.Millisecond, 5*time.Second)
@@ -250,7 +250,10 @@ func (p *planner) stepClock(in incident) {
 	}
 	p.clockRightAt = in.to + 20*time.Second
 
-	offset := pick(p.r, 3*time.Second, 50*time.Second, 50*time.Second, 50*time.Second, -3*time.Second, -50*time.Second, 3*time.Minute, -3*time.Minute)
+	offset := pick(p.r, 3*time.Second, -3*time.Second, -50*time.Second, 3*time.Minute, -3*time.Minute)
+	if p.r.IntN(5) < 3 {
+		offset = 50 * time.Second // the worst case, in which the node's writes are accepted and win
+	}
 	in.from -= burstLead + time.Millisecond // so that the burst of requests before the incident's other faults sees the wrong clock
 	p.during(in, lab.Step{Do: lab.FaultClock, Node: in.victim, Offset: offset}, lab.Step{Do: lab.FaultClock, Node: in.victim})
 }

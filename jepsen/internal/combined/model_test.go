@@ -115,6 +115,8 @@ func (m *model) isDisturbed(from, to time.Duration, filter func(evidence.Fault) 
 	return slices.ContainsFunc(m.faults, func(f evidence.Fault) bool { return f.From <= to && from <= f.To+settleTime && filter(f) })
 }
 
+func isAnyFault(evidence.Fault) bool { return true }
+
 func isNetworkFault(kind string) bool {
 	return slices.Contains([]string{"split", "oneway", "slow", "reset", "heal"}, kind)
 }

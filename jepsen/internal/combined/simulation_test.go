@@ -209,7 +209,7 @@ func (s *simulation) sweep(r *rand.Rand, node func() *lab.Node) {
 		weighted = append(weighted, slices.Repeat([]feature{f}, f.sweeps)...)
 	}
 	choice := newRand(s.seed, "sweeps")
-	f, bucket := pick(choice, weighted...), s.drawBucket(choice)
+	f, bucket := pick(choice, weighted...), pick(choice, siblingsBucket, lwwBucket, lwwBucket, lwwBucket)
 
 	for i := range s.keys {
 		s.startAction(r, f, node(), bucket, keyName(i))
