@@ -221,8 +221,12 @@ func (l *Lab) applyWithRetry(ctx context.Context, steps ...henge.LayoutStep) boo
 // is done first.
 func (l *Lab) retryOnAnyNode(ctx context.Context, do func(context.Context, *henge.Node) bool) bool {
 	for try := 0; ; try++ {
-		for i := range l.nodes {
-			n := l.nodes[(i+try)%len(l.nodes)]
+		// Like an operator, prefer the nodes that can reach most others.
+		first := try % len(l.nodes)
+		nodes := slices.Concat(l.nodes[first:], l.nodes[:first])
+		slices.SortStableFunc(nodes, func(a, b *Node) int { return l.countCutLinks(a) - l.countCutLinks(b) })
+
+		for _, n := range nodes {
 			if p := n.Process(); p != nil && n.Serving() && do(ctx, p) {
 				return true
 			}
@@ -232,6 +236,15 @@ func (l *Lab) retryOnAnyNode(ctx context.Context, do func(context.Context, *heng
 		}
 		l.Sometimes.Saw("a layout change was retried")
 	}
+}
+
+func (l *Lab) countCutLinks(n *Node) (count int) {
+	for _, other := range l.Members() {
+		if _, isUp := l.Net.Good(n.name, other.name); !isUp {
+			count++
+		}
+	}
+	return count
 }
 
 // applyLayoutStep starts a layout change through node, by staging its steps and applying the resulting plan. If an

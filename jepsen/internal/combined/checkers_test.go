@@ -171,6 +171,7 @@ func (m *model) isSameVersion(k *keyHistory, a, b version) bool {
 // checkWinners checks that of the exclusive writes on one version at most one succeeds, and that in an lww bucket no
 // other replaces it.
 func (m *model) checkWinners(k *keyHistory, result *checker.Result) {
+	reads := k.observations()
 	for _, winner := range k.writes {
 		if !winner.isOK() || !winner.isExclusive {
 			continue
@@ -178,18 +179,23 @@ func (m *model) checkWinners(k *keyHistory, result *checker.Result) {
 		result.Stats["winners"]++
 
 		for _, rival := range k.writes {
-			if rival == winner || !rival.isExclusive || !rival.mayHaveEffect() || !m.haveSameCondition(k, winner, rival) {
+			if rival == winner || !rival.isExclusive || !rival.mayHaveEffect() {
 				continue
 			}
-			if rival.isOK() && winner.index < rival.index {
+
+			isSame := m.haveSameCondition(k, winner, rival)
+			if isSame && rival.isOK() && winner.index < rival.index {
 				report(result, fmt.Sprintf("both %v and %v succeeded on %v", winner, rival, idsOf(winner.seen)), winner, rival)
 			}
-			if rival.isOK() || k.bucket != lwwBucket {
+
+			// A winner outranks every ballot that was prepared before it, whatever the clocks and conditions were.
+			isEarlier := rival.ended+maxLateness < winner.began && !m.losesDisk
+			if rival.isOK() || k.bucket != lwwBucket || !isSame && !isEarlier {
 				continue
 			}
 
 			result.Stats["losers"]++
-			for _, read := range k.observations() {
+			for _, read := range reads {
 				if mustSee(read, winner) && hasID(read.shown, rival.id) {
 					report(result, fmt.Sprintf("%v returned %v, which had lost to %v", read, rival, winner), winner, rival, read)
 					break

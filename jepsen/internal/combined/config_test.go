@@ -33,8 +33,8 @@ func features() []feature {
 		{name: "gets", chance: 1, act: get},
 		{name: "contexts", chance: 0.5, act: putWithContext},
 		{name: "deletes", chance: 0.7, sweeps: 2, act: deleteKey},
-		{name: "conditions", chance: 0.7, sweeps: 3, act: writeConditionally},
-		{name: "updates", chance: 0.5, sweeps: 2, act: update},
+		{name: "conditions", chance: 0.8, sweeps: 8, act: writeConditionally},
+		{name: "updates", chance: 0.5, sweeps: 3, act: update},
 		{name: "renewals", chance: 0.6, sweeps: 2, act: renew},
 		{name: "batches", chance: 0.3, act: sendBatch},
 		{name: "scans", chance: 0.3, act: scan},
@@ -142,7 +142,7 @@ func drawConfig(seed uint64, forced preset) config {
 	maps.Copy(c.enabled, forced)
 
 	c.options = lab.Options{
-		Seed: seed, Nodes: pick(r, 1, 1, 2, 3, 3, 3, 3, 4, 4, 5, 5, 5, 7), Replicas: pick(r, 1, 3, 3, 3, 3, 3, 5, 5),
+		Seed: seed, Nodes: pick(r, 1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 7), Replicas: pick(r, 1, 3, 3, 3, 3, 3, 5, 5),
 		Detect: pick(r, time.Second, 2*time.Second, 5*time.Second),
 		Forget: lab.Forget{Grace: 24 * time.Hour, ReapEvery: 10 * time.Second, ExchangeEvery: 20 * time.Second},
 	}

@@ -21,22 +21,22 @@ type faultKind struct {
 func faultKinds() []faultKind {
 	return []faultKind{
 		{name: "split", chance: 0.7, draw: (*planner).split},
-		{name: "isolation", chance: 0.6, draw: (*planner).isolate},
+		{name: "isolation", chance: 0.8, draw: (*planner).isolate},
 		{name: "oneway", chance: 0.4, draw: (*planner).cutLinks},
 		{name: "slow", chance: 0.25, draw: (*planner).slowLinks},
 		{name: "reset", chance: 0.25, draw: (*planner).reset},
-		{name: "kill", chance: 0.35, draw: (*planner).kill},
-		{name: "power", chance: 0.35, draw: (*planner).powerOff},
-		{name: "zone loss", chance: 0.3, draw: (*planner).loseZone},
+		{name: "kill", chance: 0.3, draw: (*planner).kill},
+		{name: "power", chance: 0.3, draw: (*planner).powerOff},
+		{name: "zone loss", chance: 0.2, draw: (*planner).loseZone},
 		{name: "stall", chance: 0.25, draw: (*planner).stall},
 		{name: "slowdisk", chance: 0.25, draw: (*planner).slowDisk},
 		{name: "full", chance: 0.2, draw: (*planner).fillDisk},
 		{name: "clock", chance: 0.5, draw: (*planner).stepClock},
 		{name: "wipe", chance: 0.2, draw: (*planner).wipeDisk},
 		{name: "restore", chance: 0.15, draw: (*planner).rollBackDisk},
-		{name: "growth", chance: 0.4, draw: (*planner).grow, isChange: true},
+		{name: "growth", chance: 0.5, draw: (*planner).grow, isChange: true},
 		{name: "shrinkage", chance: 0.3, draw: (*planner).shrink, isChange: true},
-		{name: "replacement", chance: 0.25, draw: (*planner).replaceOne, isChange: true},
+		{name: "replacement", chance: 0.5, draw: (*planner).replaceOne, isChange: true},
 		{name: "replacement of all", chance: 0.25, draw: (*planner).replaceAll, isChange: true},
 		{name: "expulsion", chance: 0.15, draw: (*planner).expel, isChange: true},
 	}
@@ -96,17 +96,14 @@ func (c *config) drawPlan(r *rand.Rand) {
 		}
 		p.wasSmall = p.wasSmall || min(len(p.members), c.options.Replicas) < 3
 
-		for _, i := range r.Perm(len(faults))[:min(len(faults), 1+r.IntN(3))] {
-			steps := len(c.plan)
-			faults[i].draw(p, in)
-			if len(c.plan) > steps {
-				c.drawnFaults = append(c.drawnFaults, drawnFault{faults[i].name, in.from})
-			}
+		// Most incidents have one fault, because a crash hides the effects of the others.
+		for _, name := range p.drawSome(faults, pick(r, 1, 1, 1, 2, 3), in) {
+			c.drawnFaults = append(c.drawnFaults, drawnFault{name, in.from})
 		}
-		if len(changes) > 0 && !p.isFixed && r.IntN(3) > 0 {
+		if !p.isFixed && r.IntN(4) > 0 {
 			change := in
 			change.from += pick(r, between(r, -time.Second, 0), between(r, 0, time.Second), between(r, 0, time.Second))
-			pick(r, changes...).draw(p, change)
+			p.drawSome(changes, 1, change)
 		}
 		at = in.to + between(r, 1600*time.Millisecond, 5*time.Second)
 	}
@@ -131,6 +128,22 @@ func (c *config) drawPlan(r *rand.Rand) {
 			}
 		}
 	}
+}
+
+// drawSome adds up to count of the given kinds to the plan, skipping those that are impossible now, and returns their
+// names.
+func (p *planner) drawSome(kinds []faultKind, count int, in incident) (names []string) {
+	for _, i := range p.r.Perm(len(kinds)) {
+		steps := len(p.plan)
+		kinds[i].draw(p, in)
+		if len(p.plan) > steps {
+			names = append(names, kinds[i].name)
+		}
+		if len(names) == count {
+			break
+		}
+	}
+	return names
 }
 
 func nodeName(i int) string { return fmt.Sprintf("n%d", i) }
@@ -302,7 +315,10 @@ func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 		return
 	}
 
-	step := lab.Step{Do: lab.ChangeMembers, Joining: p.newNodes(joining), Leaving: leaving, Twist: pick(p.r, "", "", "", "", lab.TwistPause, lab.TwistRevert)}
+	step := lab.Step{Do: lab.ChangeMembers, Joining: p.newNodes(joining), Leaving: leaving}
+	if p.r.IntN(5) == 0 {
+		step.Twist = pick(p.r, lab.TwistPause, lab.TwistRevert)
+	}
 	if step.Twist == lab.TwistRevert && p.lostDisk {
 		step.Twist = ""
 	}
@@ -317,7 +333,10 @@ func (p *planner) shrink(in incident) {
 	p.changeMembers(in, 0, p.shuffledMembers()[:min(len(p.members), pick(p.r, 1, 2, 2))])
 }
 
-func (p *planner) replaceOne(in incident) { p.changeMembers(in, 1, p.shuffledMembers()[:1]) }
+// replaceOne spares the incident's victim if it can, because the cluster does not decommission a node that is down.
+func (p *planner) replaceOne(in incident) {
+	p.changeMembers(in, 1, append(without(p.shuffledMembers(), in.victim), in.victim)[:1])
+}
 
 func (p *planner) replaceAll(in incident) { p.changeMembers(in, len(p.members), p.members) }
 

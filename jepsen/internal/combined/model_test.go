@@ -183,13 +183,16 @@ func (m *model) clockError(at time.Duration) time.Duration {
 	return m.clockOffset(at) + 250*time.Millisecond
 }
 
+// maxLateness is how long after its end a request may still be applied: its timeout, with a margin, and one slow fsync.
+const maxLateness = 2*time.Second + maxSyncDelay
+
 // latestEffect returns the time after which no coordinator can apply a write. One that failed over, or has no response,
 // may be applied until its deadline, by the clock of that coordinator.
 func (m *model) latestEffect(o *operation) time.Duration {
 	if o.f == history.Get || o.isOK() && m.isUndisturbed(o) {
 		return o.ended
 	}
-	end := o.ended + 2*time.Second + maxSyncDelay
+	end := o.ended + maxLateness
 	return end + m.clockError(end)
 }
 

@@ -208,7 +208,7 @@ func (s *simulation) sweep(r *rand.Rand, node func() *lab.Node) {
 	for _, f := range s.features {
 		weighted = append(weighted, slices.Repeat([]feature{f}, f.sweeps)...)
 	}
-	choice := newRand(s.seed, "sweeps")
+	choice := newRand(s.seed, "sweeping feature")
 	f, bucket := pick(choice, weighted...), pick(choice, siblingsBucket, lwwBucket, lwwBucket, lwwBucket)
 
 	for i := range s.keys {
