@@ -87,7 +87,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.opts.Zone, "zone", "", "failure domain, such as a rack; a key's replicas are placed in different zones")
 	flags.StringVar(&f.opts.HTTP, "http", "127.0.0.1:7420", "listen address for HTTP clients")
 	flags.StringVar(&f.opts.Redis, "redis", "", "listen address for Redis clients (sessions and caches), such as 127.0.0.1:6379 (default: disabled)")
-	flags.StringSliceVar(&f.opts.WebHosts, "web-host", nil, "host whose web pages may access the node, on any port; may be repeated (see docs/browser.md)")
+	flags.StringSliceVar(&f.opts.WebHosts, "web-host", nil, "host whose web pages may access the node, on any port; may be repeated (see docs/http.md#browsers)")
 	flags.StringVar(&f.opts.SecretFile, "secret-file", "", "file with the cluster secret; enables TLS between nodes and for clients (see henge secret new)")
 	flags.BoolVar(&f.opts.RequireSecret, "require-secret", false, "fail to start without a secret if the node is reachable from other machines")
 	flags.StringVar(&f.opts.TLSCert, "tls-cert", "", "file with your own TLS certificate to present to clients; requires --tls-key")
