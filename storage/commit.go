@@ -56,6 +56,7 @@ func (s *Committer) submitLogged(b *pebble.Batch, leaf leafEntry, release, onApp
 		s.callbacks.add(c, onDone)
 	}
 	s.enqueue(pendingCommit{commit: c, batch: b, leaf: leaf, release: release, onApplied: onApplied, hasCallback: onDone != nil})
+	// A disk failure just before onDone was registered would otherwise never reach it.
 	if err := s.engine.fault.Err(); err != nil { // a disk failure just before onDone was registered would otherwise never reach it
 		s.callbacks.notify(c, err)
 	}
@@ -67,11 +68,13 @@ func (c *Commit) Applied(ctx context.Context) error {
 	if c.applied == nil {
 		return nil
 	}
+	// Fast path that avoids ctx.Done, which may have to start a timer.
 	select { // fast path that avoids ctx.Done, which may have to start a timer
 	case <-c.applied:
 		return c.err
 	default:
 	}
+
 	select {
 	case <-c.applied:
 		return c.err
@@ -94,6 +97,7 @@ func (s *Committer) applyBatch(b *pebble.Batch, opts *pebble.WriteOptions) (err 
 			err = s.engine.fault.Err()
 		}
 	}()
+
 	if err := s.engine.fault.Err(); err != nil {
 		return err
 	}
@@ -241,7 +245,8 @@ func (s *Committer) applyLoop() {
 	var group []pendingCommit
 	for {
 		runtime.Gosched() // let runnable writers join this group
-		if group = s.commits.drain(group); len(group) == 0 {
+		group = s.commits.drain(group)
+		if len(group) == 0 {
 			return
 		}
 		for rest := group; len(rest) > 0; {
@@ -257,7 +262,8 @@ func (s *Committer) applyLoop() {
 func groupSize(group []pendingCommit) int {
 	size := 0
 	for i := range group {
-		if size += group[i].batch.Len(); size > maxMergedBytes {
+		size += group[i].batch.Len()
+		if size > maxMergedBytes {
 			return max(i, 1)
 		}
 	}
@@ -273,19 +279,24 @@ func (s *Committer) applyGroup(group []pendingCommit) {
 	if err == nil {
 		err = s.applyBatch(b, pebble.NoSync)
 	}
+
+	// Update the in-memory state before releasing each key lock, so that the next write to the key sees it.
 	for i := range group {
 		if err == nil {
 			group[i].onApplied()
 		}
 		group[i].release()
 	}
+
+	// The writes are visible now. They become durable with the next fsync.
 	var next *syncGroup
 	if err == nil {
 		next = s.joinNextSync(group...)
 	}
 	for i := range group {
 		c := group[i].commit
-		c.err, c.sync = err, next
+		c.err = err
+		c.sync = next
 		close(c.applied)
 		if err != nil && group[i].hasCallback {
 			s.callbacks.notify(c, err)
