@@ -195,7 +195,7 @@ func (s *scanRequest) nextPage(ctx context.Context) ([]message.Row, error) {
 	}
 
 	// Fail if the bucket was dropped during the read, because the page may then be incomplete.
-	if err == nil { // fail if the bucket was dropped during the read, because the page may then be incomplete
+	if err == nil {
 		_, err = lookupBucket(s.scanner.peers.ClusterState(), s.bucket.Name, s.bucket.Generation)
 	}
 	return rows, err

@@ -228,7 +228,7 @@ func (cs *Changes) Read(ctx context.Context, from ChangesFrom, limit int) (chang
 	}
 
 	// Checked after the scan, because Truncate may delete records during it.
-	if incomplete := cs.checkComplete(from, now); incomplete != nil { // checked after the scan, because Truncate may delete records during it
+	if incomplete := cs.checkComplete(from, now); incomplete != nil {
 		err = incomplete
 	}
 	if err != nil {
@@ -284,7 +284,7 @@ func (cs *Changes) readRange(ctx context.Context, from, to ChangesFrom, limit in
 		}
 
 		// A cursor cannot point between records with the same timestamp.
-		if (len(changes) >= limit || scanned >= maxChangesScanned) && c.At > last { // a cursor cannot point between records with the same timestamp
+		if (len(changes) >= limit || scanned >= maxChangesScanned) && c.At > last {
 			next.Copies = c.At
 			next.At = max(c.At, from.At)
 			break

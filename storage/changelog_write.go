@@ -108,7 +108,7 @@ func appendNewDots(dots []causal.Dot, newest causal.Stamp, prev, next *causal.Ob
 	}
 
 	// A CRDT update that only removes fields adds no sibling, so find its dot in the version vector.
-	if next.Policy == causal.Merge { // a CRDT update that only removes fields adds no sibling, so find its dot in the version vector
+	if next.Policy == causal.Merge {
 		for _, d := range next.Context.Dots() {
 			if !known(d) {
 				dots = append(dots, d)
@@ -154,7 +154,7 @@ func (cs *Changes) installRenewals(d *ring.State, hadLogs bool) error {
 
 	cs.logsRenewals.Store(true)
 	// Wait for writes in flight, which may have seen logsRenewals unset.
-	if err := cs.partitions.locks.waitForHolders(cs.engine.fault); err != nil { // wait for writes in flight, which may have seen logsRenewals unset
+	if err := cs.partitions.locks.waitForHolders(cs.engine.fault); err != nil {
 		return err
 	}
 

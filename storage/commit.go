@@ -57,7 +57,7 @@ func (s *Committer) submitLogged(b *pebble.Batch, leaf leafEntry, release, onApp
 	}
 	s.enqueue(pendingCommit{commit: c, batch: b, leaf: leaf, release: release, onApplied: onApplied, hasCallback: onDone != nil})
 	// A disk failure just before onDone was registered would otherwise never reach it.
-	if err := s.engine.fault.Err(); err != nil { // a disk failure just before onDone was registered would otherwise never reach it
+	if err := s.engine.fault.Err(); err != nil {
 		s.callbacks.notify(c, err)
 	}
 	return c
@@ -69,7 +69,7 @@ func (c *Commit) Applied(ctx context.Context) error {
 		return nil
 	}
 	// Fast path that avoids ctx.Done, which may have to start a timer.
-	select { // fast path that avoids ctx.Done, which may have to start a timer
+	select {
 	case <-c.applied:
 		return c.err
 	default:

@@ -160,7 +160,7 @@ func keyPosition(key []byte) uint64 {
 func (sp Span) lockSet(partitions int) *[ring.SegmentsPerPartition]bool {
 	var needed [ring.SegmentsPerPartition]bool
 	// A write to any key can add a change record or an index entry.
-	if sp.overlapsSection(sectionChange) || sp.overlapsSection(sectionIndex) { // a write to any key can add a change record or an index entry
+	if sp.overlapsSection(sectionChange) || sp.overlapsSection(sectionIndex) {
 		for i := range needed {
 			needed[i] = true
 		}

@@ -251,8 +251,8 @@ func (w *tableWalker) scanToGap(at, end []byte) (gap *Span, next []byte, err err
 	if err := w.it.Error(); err == nil || !isCorruption(err) {
 		return nil, nil, err
 	}
-	// The seek itself hit corruption, so the unreadable range may start earlier.
-	if bytes.Compare(from, at) < 0 { // the seek itself hit corruption, so the unreadable range may start earlier
+	// If the seek itself hit corruption, the unreadable range may start earlier.
+	if bytes.Compare(from, at) < 0 {
 		from, err = w.lastKeyBefore(at)
 		if err != nil {
 			return nil, nil, err
@@ -353,7 +353,7 @@ func (rp *Repair) widenSpan(ctx context.Context, sp Span, visit func(key []byte,
 	for _, p := range tables {
 		err := rp.checkExcisable(ctx, p, sp)
 		// An sstable that is gone needs no check: a compaction has read all of it.
-		if err == nil || errors.Is(err, fs.ErrNotExist) { // an sstable that is gone needs no check: a compaction has read all of it
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if !errors.Is(err, ErrCorrupt) {
@@ -369,8 +369,8 @@ func (rp *Repair) widenSpan(ctx context.Context, sp Span, visit func(key []byte,
 		for _, gap := range gaps {
 			wider = wider.union(gap)
 		}
-		// The scan found no adjacent corruption, so the read error is intermittent.
-		if bytes.Equal(wider.lower, sp.lower) && bytes.Equal(wider.upper, sp.upper) { // the scan found no adjacent corruption, so the read error is intermittent
+		// If the scan found no adjacent corruption, the read error is intermittent.
+		if bytes.Equal(wider.lower, sp.lower) && bytes.Equal(wider.upper, sp.upper) {
 			return Span{}, err
 		}
 		return rp.widenSpan(ctx, wider, visit)

@@ -142,7 +142,7 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 	}
 
 	// Change records cannot be restored from other nodes, so mark the logs incomplete.
-	if r.span.overlapsSection(sectionChange) { // change records cannot be restored from other nodes, so mark the logs incomplete
+	if r.span.overlapsSection(sectionChange) {
 		if err := rp.changes.persistGap(ctx); err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func (r *spanRebuild) lockSpan(ctx context.Context, version uint64) (err error) 
 	}
 
 	// Some index entries may be unreadable.
-	if r.span.overlapsSection(sectionIndex) { // some index entries may be unreadable
+	if r.span.overlapsSection(sectionIndex) {
 		if err := rp.index.invalidate(ctx); err != nil {
 			return err
 		}
@@ -276,7 +276,7 @@ func (r *spanRebuild) flush() error {
 func (r *spanRebuild) collectKeys(ctx context.Context) error {
 	var err error
 	// Retry if a compaction deletes an sstable after we listed it.
-	for range 3 { // retry if a compaction deletes an sstable after we listed it
+	for range 3 {
 		r.keys = nil
 		r.bytesRead = 0
 		err = r.collectTableKeys(ctx)
@@ -319,7 +319,7 @@ func (r *spanRebuild) collectTableKeys(ctx context.Context) error {
 			return err
 		}
 		// In the corrupt sstable, only the range's first key is readable, so skip the slow scan.
-		if p.name == r.span.table { // in the corrupt sstable, only the range's first key is readable, so skip the slow scan
+		if p.name == r.span.table {
 			r.keys = append(r.keys, bytes.Clone(r.span.lower))
 			continue
 		}
@@ -394,8 +394,8 @@ func (r *spanRebuild) rebuiltValue(key []byte) ([]byte, error) {
 		return nil, err
 	}
 
-	// Not replicated, so keep whatever is readable.
-	if key[0] == byte(sectionQuarantine) || key[0] == byte(sectionIndex) { // not replicated, so keep whatever is readable
+	// Quarantined data and the index are not replicated, so keep whatever is readable.
+	if key[0] == byte(sectionQuarantine) || key[0] == byte(sectionIndex) {
 		return raw, nil
 	}
 
@@ -435,7 +435,7 @@ func (r *spanRebuild) joinReplicas(key, raw []byte, unreadable bool) ([]byte, er
 
 	other := r.others[string(key)]
 	// A copy read before the latest tombstone GC round could resurrect deleted data.
-	if other != nil && other.Epoch.Less(raised) { // a copy read before the latest tombstone GC round could resurrect deleted data
+	if other != nil && other.Epoch.Less(raised) {
 		return nil, fmt.Errorf("%q in bucket %q: %w", k.Key, k.Bucket, ErrEpoch)
 	}
 
@@ -443,7 +443,7 @@ func (r *spanRebuild) joinReplicas(key, raw []byte, unreadable bool) ([]byte, er
 	switch joined {
 	case nil:
 		// Count an unreadable object as lost only if this node is a replica of its partition.
-		if unreadable && state.Held { // count an unreadable object as lost only if this node is a replica of its partition
+		if unreadable && state.Held {
 			r.rebuilt.Unread++
 		}
 		return nil, nil

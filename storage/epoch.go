@@ -100,7 +100,7 @@ func (et *EpochTable) changeWith(ctx context.Context, partitions []ring.Partitio
 	}
 
 	// A store that was rolled back (hence the quarantine) has also lost change log records.
-	if quarantined { // a store that was rolled back (hence the quarantine) has also lost change log records
+	if quarantined {
 		maps.Copy(records, et.changes.markGap())
 	}
 	if err := et.meta.putAll(ctx, et.db.pebble.NewBatch(), records, func() {}); err != nil {

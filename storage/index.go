@@ -102,7 +102,7 @@ func (ix *Index) Range(ctx context.Context, bucket string, r KeyRange, limit int
 	})
 
 	// Checked after the scan, because a concurrent corruption repair may have removed entries.
-	if generation == 0 || ix.generation.Load() != generation { // checked after the scan, because a concurrent corruption repair may have removed entries
+	if generation == 0 || ix.generation.Load() != generation {
 		err = ErrIndexing
 	}
 	if err != nil {
@@ -278,7 +278,7 @@ func (ix *Index) invalidate(ctx context.Context) error {
 func (ix *Index) addEntries(ctx context.Context, objects [][]byte) error {
 	slices.SortFunc(objects, func(a, b []byte) int { return bytes.Compare(a[keyHeaderSize-1:], b[keyHeaderSize-1:]) })
 	// Other writes wait for at most one batch.
-	for keys := range slices.Chunk(objects, 4*pageRecords) { // other writes wait for at most one batch
+	for keys := range slices.Chunk(objects, 4*pageRecords) {
 		b := ix.db.pebble.NewBatch()
 		for _, key := range keys {
 			if err := b.Set(indexKeyOf(key), nil, nil); err != nil {

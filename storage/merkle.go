@@ -329,13 +329,13 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 		if err := ts.partitions.locks[segment].acquire(ctx, ts.engine.fault); err != nil {
 			return read, err
 		}
-		// The tree is obsolete: the partition was quarantined or moved away meanwhile.
-		if ts.partitions.treeOf(r.partition) != t { // the tree is obsolete: the partition was quarantined or moved away meanwhile
+		// Stop if the partition was quarantined or moved away meanwhile.
+		if ts.partitions.treeOf(r.partition) != t {
 			ts.partitions.locks[segment].release()
 			return read, nil
 		}
 		// Cache the scanned metadata only if no write has changed this Merkle leaf since.
-		if t.leafAt(segment) == copied[i] { // cache the scanned metadata only if no write has changed this Merkle leaf since
+		if t.leafAt(segment) == copied[i] {
 			ts.metaCache.warm(metas[i])
 		}
 		t.applyDelta(segment, scanned[i].minus(copied[i]))
@@ -403,7 +403,7 @@ func (ts *Trees) scanLeaves(ctx context.Context, t *merkleTree, r segmentRange, 
 		leaves[i] = leaves[i].plus(leafFor(o, h.digest))
 		if !t.built.Load() {
 			// A JSON CRDT document is cached with its value, so it may not fit.
-			if entry := h.encode(t, k); ts.metaCache.fits(entry) { // a JSON CRDT document is cached with its value, so it may not fit
+			if entry := h.encode(t, k); ts.metaCache.fits(entry) {
 				metas[i] = append(metas[i], entry)
 			}
 		}

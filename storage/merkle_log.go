@@ -227,7 +227,7 @@ func (ts *Trees) replayLog(log *leafLog) error {
 
 	for p, t := range trees {
 		// A tree from checkpointFile comes with cached metadata.
-		if err == nil && ts.partitions.checkpoints[p] == nil { // a tree from checkpointFile comes with cached metadata
+		if err == nil && ts.partitions.checkpoints[p] == nil {
 			ts.partitions.checkpoints[p] = t
 		}
 	}

@@ -129,7 +129,7 @@ func (fc *framedConn) nextBatch(buffer []byte) []byte {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	// Common case, no chunked messages: swap buffers instead of copying.
-	if len(fc.large) == 0 { // common case, no chunked messages: swap buffers instead of copying
+	if len(fc.large) == 0 {
 		batch := fc.small
 		fc.small = buffer
 		fc.addQueuedLocked(-int64(len(batch)))

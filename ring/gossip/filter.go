@@ -175,7 +175,7 @@ func (g *Gossip) rejectLocked(addr, cluster string) error {
 func (g *Gossip) hasCapacityLocked() bool {
 	full := func() bool { return len(g.members)+len(g.deadSince) >= maxProcesses }
 	// Prune dead processes at most once a second, because one gossip stream can list a million nodes.
-	if full() && time.Since(g.lastPrune) > time.Second { // prune dead processes at most once a second, because one gossip stream can list a million nodes
+	if full() && time.Since(g.lastPrune) > time.Second {
 		g.lastPrune = time.Now()
 		retention := deadRetention + time.Duration(len(g.members))*time.Second
 		maps.DeleteFunc(g.deadSince, func(_ string, since time.Time) bool { return time.Since(since) > retention })
@@ -240,7 +240,7 @@ func (g *Gossip) Stray() (seed, cluster string) {
 		}
 	}
 	// A seed that was admitted before it had a cluster ID may since have joined another cluster.
-	for _, m := range g.members { // a seed that was admitted before it had a cluster ID may since have joined another cluster
+	for _, m := range g.members {
 		cluster := m.peer.Cluster
 		isForeign := cluster != "" && g.cluster != "" && cluster != g.cluster
 		if isForeign && slices.Contains(g.seeds, m.addr) {

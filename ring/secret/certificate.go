@@ -99,8 +99,8 @@ type certSubject struct {
 
 // issueCert signs a certificate for key.
 func (a certAuthority) issueCert(s certSubject, key *ecdsa.PrivateKey, now time.Time) (*tls.Certificate, error) {
-	// The system clock must have been reset; do not issue a certificate that predates the CA.
-	if earliest := caNotBefore.Add(certBackdate); now.Before(earliest) { // the system clock must have been reset; do not issue a certificate that predates the CA
+	// If the system clock has been reset, do not issue a certificate that predates the CA.
+	if earliest := caNotBefore.Add(certBackdate); now.Before(earliest) {
 		now = earliest
 	}
 	template := &x509.Certificate{

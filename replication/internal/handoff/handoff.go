@@ -170,7 +170,7 @@ func (h *Handoff) deliverAll() (attempted bool, err error) {
 		recipients := h.pickRecipients(record.Hint, primaries)
 		if len(recipients) == 0 {
 			// After a rebalance, all of the key's current replicas may already have acknowledged the hint.
-			if h.canDelete(record.Hint, primaries) { // after a rebalance, all of the key's current replicas may already have acknowledged the hint
+			if h.canDelete(record.Hint, primaries) {
 				if err := h.recordAcks(record, nil); err != nil {
 					h.reportFailure("delete hint", err)
 				}

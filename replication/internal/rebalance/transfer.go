@@ -208,7 +208,7 @@ func (rb *Rebalancer) differingSegments(j transferJob, replicas []ring.NodeID) (
 		return nil
 	})
 	// One page of digests is as cheap to compare as the leaves.
-	if err != nil || objects <= streaming.MaxPageRows { // one page of digests is as cheap to compare as the leaves
+	if err != nil || objects <= streaming.MaxPageRows {
 		return nil, err
 	}
 
