@@ -33,10 +33,28 @@ func TestIdle_NoFsync(t *testing.T) {
 			t.Fatal("the fsyncs of the put were not counted")
 		}
 
-		time.Sleep(3 * time.Minute)
-		must.Get(n.View(ctx))(t)
-		if got := syncs.Load(); got != 0 {
-			t.Errorf("%d fsyncs in three idle minutes", got)
+		// The weekly scrub of each partition falls at a random time, and takes an fsync. Wait for a period without one.
+		scrubs := func() (total float64) {
+			for _, n := range c.nodes {
+				total += gatherMetrics(t, n)["henge_exchange_trees_built_total"]
+			}
+			return total
 		}
+		for range 10 {
+			before := scrubs()
+			time.Sleep(2 * time.Minute) // anti-entropy syncs what an earlier scrub wrote
+			syncs.Store(0)
+
+			time.Sleep(3 * time.Minute)
+			must.Get(n.View(ctx))(t)
+			if scrubs() != before {
+				continue
+			}
+			if got := syncs.Load(); got != 0 {
+				t.Errorf("%d fsyncs in three idle minutes", got)
+			}
+			return
+		}
+		t.Error("partitions are scrubbed all the time")
 	})
 }
