@@ -115,11 +115,21 @@ func (a *Admission) Enter(ctx context.Context, bucket string, timeout time.Durat
 	if a.waiting.Load() == 0 && a.tryAcquire() {
 		return &Slot{a: a}, nil
 	}
+
 	began := a.clock.Now()
 	if err := a.waitForSlot(ctx, bucket, timeout); err != nil {
 		return nil, err
 	}
-	return &Slot{a: a, Waited: a.clock.Now().Sub(began)}, nil
+	slot := &Slot{a: a, Waited: a.clock.Now().Sub(began)}
+
+	// At the start of an overload, the estimated wait is too low, because it uses an earlier latency. If the
+	// request ran now, it would use the node's capacity and then time out, with an unknown outcome.
+	latency := time.Duration(max(a.longest.Load(), a.mean.Load()))
+	if slot.Waited > timeout/2 && timeout-slot.Waited < 2*latency {
+		slot.Release()
+		return nil, fmt.Errorf("%w: too little time is left after waiting %v", ErrOverload, slot.Waited.Round(time.Millisecond))
+	}
+	return slot, nil
 }
 
 // waitForSlot queues the request, and returns nil once it has a slot.

@@ -182,6 +182,27 @@ func TestEnter_QueueTimeout(t *testing.T) {
 	})
 }
 
+// A request that gets its slot too late to finish, at the latency observed meanwhile, is rejected and passes the slot on.
+func TestEnter_RejectsWhenLatencyHasRisen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newSaturated(t, 1, time.Millisecond)
+		early, late := make(chan error, 1), make(chan error, 1)
+		go func() { early <- tryEnter(t.Context(), a, "b") }()
+		time.Sleep(700 * time.Millisecond)
+		go func() { late <- tryEnter(t.Context(), a, "b") }()
+		time.Sleep(100 * time.Millisecond)
+
+		a.Observe(true, time.Now(), 300*time.Millisecond)
+		leaveOne(a)
+		if err := <-early; !errors.Is(err, ErrOverload) {
+			t.Errorf("with 200 ms left: %v", err)
+		}
+		if err := <-late; err != nil {
+			t.Errorf("with 900 ms left: %v", err)
+		}
+	})
+}
+
 // Stall releases the slot exactly once, and the request counts as admitted until it leaves.
 func TestStall_ReleasesSlotOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

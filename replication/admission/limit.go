@@ -17,8 +17,8 @@ const (
 	// limitStep is the factor by which the limit rises or falls after a window. The effect of a smaller step would be
 	// lost in the noise of a busy machine, and a larger one wastes capacity while the limit is below the optimum.
 	limitStep = 1.5
-	// slowStartStep replaces limitStep until the first decrease, so that the limit catches up with a surge before the
-	// queue has filled.
+	// slowStartStep replaces limitStep from the second increase until the first decrease, so that the limit catches up
+	// with a surge before the queue has filled. The first increase is small, because the surge may be an overload.
 	slowStartStep = 2
 	// maxQueueingShare decides whether the higher of two concurrencies was too high. Latency grows in proportion to
 	// concurrency (a share of 1) if the additional requests only queue for a CPU, a disk or a replica, and not at all
@@ -126,7 +126,7 @@ func (s *limitSearch) nextLimit(limit, maxLimit int64, w window) int64 {
 	case isStuck, prev.concurrency > 0 && addsOnlyQueueing(prev, w):
 		s.hasDecreased = true
 		return max(int64(float64(w.concurrency)/limitStep), minLimit)
-	case w.hasQueue && s.hasDecreased:
+	case w.hasQueue && (s.hasDecreased || prev.concurrency == 0):
 		return int64(float64(limit) * limitStep)
 	case w.hasQueue:
 		return limit * slowStartStep

@@ -78,7 +78,7 @@ func TestLimit_AdaptsToCapacity(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a := New(Options{Clock: clock.System{}})
 				runLoad(t, a, 4, tc.floor, tc.capacity, 2*time.Second)
-				runLoad(t, a, 600, tc.floor, tc.capacity, 20*time.Second)
+				runLoad(t, a, 600, tc.floor, tc.capacity, 5*time.Second)
 				if s := a.Stats(); s.Limit < tc.least || s.Limit > tc.highest {
 					t.Errorf("%+v, want a limit from %d to %d", s, tc.least, tc.highest)
 				}
