@@ -278,7 +278,7 @@ func (m *model) earliestExpiry(k *keyHistory, put *operation, before time.Durati
 
 // overrides reports whether a renewal has certainly replaced the expiry that an earlier operation set.
 func (m *model) overrides(renewal, earlier *operation) bool {
-	return renewal.isDurable && mustSee(renewal, earlier) && !m.mayBeNewer(earlier, renewal)
+	return renewal.isOK() && renewal.isDurable && mustSee(renewal, earlier) && !m.mayBeNewer(earlier, renewal)
 }
 
 // checkExpiry checks that a read returns no expired value, that some request has set each expiry, and that a
