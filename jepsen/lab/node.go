@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,7 @@ type Node struct {
 	mu          sync.Mutex // guards the fields below
 	disk        *memDisk
 	starts      uint64
+	isStarting  bool         // Start is opening the store, which takes time on a slow disk
 	proc        *nodeProcess // nil while the node is down
 	member      bool         // the node is a cluster member, or is being added
 	leaving     bool         // the node is being removed, and receives no client requests
@@ -61,6 +63,8 @@ const (
 
 const dataDir = "/henge"
 
+var errRunning = errors.New("already running")
+
 func newNode(l *Lab, i int) *Node {
 	name := fmt.Sprintf("n%d", i+1)
 	n := &Node{lab: l, name: name, id: hashParts(l.opts.Seed, hashString(name)), disk: newMemDisk(), member: i < l.opts.Nodes}
@@ -80,10 +84,17 @@ func (n *Node) Name() string { return n.name }
 // requests.
 func (n *Node) Start(ctx context.Context) error {
 	n.mu.Lock()
-	if n.proc != nil {
+	if n.proc != nil || n.isStarting {
 		n.mu.Unlock()
-		return fmt.Errorf("%s is already running", n.name)
+		return fmt.Errorf("%s is %w", n.name, errRunning)
 	}
+	n.isStarting = true
+	defer func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.isStarting = false
+	}()
+
 	n.starts++
 	start := hashParts(n.id, n.starts)
 	off := n.clockOffset

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -276,8 +277,11 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 	case FaultRestore:
 		return node.restoreDisk()
 	case EndStart:
-		if node.Process() == nil && node.isMember() {
-			return node.Start(ctx)
+		if !node.isMember() {
+			return nil
+		}
+		if err := node.Start(ctx); !errors.Is(err, errRunning) {
+			return err
 		}
 	case FaultReturn:
 		return node.reviveExpelled(ctx)

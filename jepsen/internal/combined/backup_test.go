@@ -72,7 +72,7 @@ func (s *simulation) backUp(r *rand.Rand) *operation {
 	})
 
 	if o.isOK() {
-		o.detail = fmt.Sprint("backup, incremental: ", isIncremental)
+		o.detail = fmt.Sprintf("restore point %v, incremental: %v", s.expiryOf(at), isIncremental)
 		s.restorePoints = append(s.restorePoints, restorePoint{at, o})
 		s.lab.Sometimes.SawIf(isIncremental, "an incremental backup was taken")
 	}

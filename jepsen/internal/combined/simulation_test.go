@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -84,6 +86,9 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	out.History = s.buildHistory(l.History.History())
 	out.Dumps = dumps
 	out.Facts = s.describe()
+	if manifest, err := os.ReadFile(filepath.Join(dir, "backup.json")); err == nil {
+		log.Info("backup manifest", "node", "backups", "json", string(manifest))
+	}
 
 	m := newModel(&s.config, &s.recorder, out.Faults)
 	out.Report = m.check(s.features)
