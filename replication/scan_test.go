@@ -152,3 +152,35 @@ func TestScan_IdleConsumerHoldsNoSlot(t *testing.T) {
 		}
 	})
 }
+
+// A feed that starts on a node whose clock is far ahead must not begin in the future of the other nodes' change logs.
+// Its cursor would skip the writes until then, and so would the incremental backup that resumes from it.
+func TestFeed_StartsOnFastClock(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
+		time.Sleep(time.Second)
+		c.nodes[0].setClockOffset(10 * time.Minute)
+
+		var cursor string
+		for change, err := range c.nodes[0].Changes(t.Context(), "b", request.ChangeOptions{Since: request.SinceStart}) {
+			must.Do(t, err)
+			if change.Current {
+				cursor = change.Cursor
+				break
+			}
+		}
+
+		// Only the nodes with the right time log the write.
+		c.disconnect(c.nodes[0], c.nodes[1:]...)
+		must.Get(c.nodes[1].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{}))(t)
+
+		for change, err := range c.nodes[1].Changes(t.Context(), "b", request.ChangeOptions{Since: cursor, UntilNow: true}) {
+			must.Do(t, err)
+			if change.Key != "k" {
+				t.Errorf("the first event is %+v, want the put", change)
+			}
+			break
+		}
+	})
+}

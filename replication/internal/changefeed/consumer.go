@@ -1,9 +1,11 @@
 package changefeed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sort"
 	"strings"
 	"time"
@@ -296,7 +298,12 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 // feed that starts at the present backdates its positions to allow for clock skew, so they may precede a recently
 // enabled log. A feed that resumed from such a position would wrongly conclude that the log was truncated, and
 // needlessly list all of the bucket's keys again.
+//
+// It also moves a position back if it lies beyond the end of the log, because this node's clock is ahead by more than the
+// margin. The feed would otherwise skip every change until that time.
 func (c *Consumer) alignToLogStarts(ctx context.Context) {
+	reached := make(map[ring.NodeID]causal.Stamp)
+
 	// The members are queried in parallel, but only this goroutine may modify the consumer.
 	updates := make(chan func(), len(c.positions))
 	pending := 0
@@ -317,12 +324,34 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 			updates <- func() {
 				c.positions[id] = p
 				c.exactUntil = max(c.exactUntil, logStart)
+				if err == nil {
+					reached[id] = resp.At
+				}
 			}
 		}()
 	}
 
 	for range pending {
 		(<-updates)()
+	}
+	c.rewindTo(reached)
+}
+
+// rewindTo moves each position back that is later than the time up to which its member has served its log. If there is
+// one, the members that have not responded are assumed to have a clock like the earliest of the others.
+func (c *Consumer) rewindTo(reached map[ring.NodeID]causal.Stamp) {
+	fallback := causal.Stamp(math.MaxUint64)
+	for id, at := range reached {
+		if at < c.positions[id].at {
+			fallback = min(fallback, causal.StampOf(at.Time().Add(-c.feed.skewMargin(c.state))))
+		}
+	}
+
+	for id, p := range c.positions {
+		limit := cmp.Or(reached[id], fallback)
+		p.at = min(p.at, limit)
+		p.copies = min(p.copies, limit)
+		c.positions[id] = p
 	}
 }
 
