@@ -53,7 +53,8 @@ func newEngine(dir string, opts Options) *engine {
 
 // openDir creates and locks the directory and checks its format, without modifying any data.
 func (e *engine) openDir() (err error) {
-	if e.directory, err = disk.OpenDirectory(e.dir, e.opts.FS, e.handleSlowDisk); err != nil {
+	e.directory, err = disk.OpenDirectory(e.dir, e.opts.FS, e.handleSlowDisk)
+	if err != nil {
 		return err
 	}
 	e.dir = e.directory.Path

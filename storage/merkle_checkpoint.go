@@ -117,7 +117,8 @@ func (s *Store) writeCheckpoint() {
 		w := &checkpointWriter{file: bufio.NewWriterSize(f, 1<<20), start: s.engine.startCount}
 		s.writeMetaBlocks(w, s.writeTreeBlocks(w, l))
 		s.Usage.writeBlocks(w)
-		if err = errors.Join(w.file.Flush(), f.Close()); err != nil {
+		err = errors.Join(w.file.Flush(), f.Close())
+		if err != nil {
 			err = errors.Join(err, s.engine.fs.Remove(s.checkpointPath()))
 		}
 	}
