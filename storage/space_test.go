@@ -230,8 +230,8 @@ func TestSpace_CheckedPeriodicallyAndAfterBurst(t *testing.T) {
 		t.Errorf("level %v after the first check, want low", s.Space.State().Level)
 	}
 	r.free.Store(1000)
-	if after := c.fireNext(); after != time.Second || s.Space.State().Level != disk.SpaceOK {
-		t.Errorf("the next check is after %v and finds %v; want %v and ok", after, s.Space.State().Level, time.Second)
+	if after := c.fireNext(); after <= 0 || after > time.Second || s.Space.State().Level != disk.SpaceOK {
+		t.Errorf("the next check is after %v and finds %v; want at most %v and ok", after, s.Space.State().Level, time.Second)
 	}
 	for range 5 {
 		mustPut(t, s, testKey(1), make([]byte, 8<<20))

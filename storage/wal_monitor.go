@@ -46,7 +46,7 @@ func (m *WALMonitor) scheduleCheck() {
 		return
 	}
 
-	m.timer = m.engine.opts.Clock.AfterFunc(walCheckInterval, func() {
+	m.timer = m.engine.opts.Clock.AfterFunc(clock.UntilTick(m.engine.opts.Clock, walCheckInterval), func() {
 		if m.engine.enter() == nil {
 			defer m.engine.gate.leave()
 			m.check()

@@ -43,6 +43,13 @@ func Sleep(ctx context.Context, c Clock, d time.Duration) error {
 	return context.Cause(ctx) // checked in both cases, because select picks at random if both are ready
 }
 
+// UntilTick returns the time until c next shows a multiple of interval. Periodic tasks that wait for it run together,
+// so that an idle process wakes once for all of them, as with round_jiffies in Linux.
+func UntilTick(c Clock, interval time.Duration) time.Duration {
+	now := c.Now()
+	return now.Truncate(interval).Add(interval).Sub(now)
+}
+
 // Slept returns the total time that the machine has been suspended since boot, if c can measure it. During a suspend
 // the wall clock advances while the monotonic clock stops, which is otherwise indistinguishable from somebody setting
 // the clock.

@@ -219,3 +219,16 @@ func TestSleep_ReportsCancellation(t *testing.T) {
 		}
 	}
 }
+
+// Tasks that start at different times reach the same tick, and never wait for more than their interval.
+func TestUntilTick_AlignsTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tick := time.Now().Add(time.Second)
+		for range 4 {
+			if got := time.Now().Add(UntilTick(System{}, time.Second)); !got.Equal(tick) {
+				t.Errorf("at %v the next tick is %v, want %v", time.Now(), got, tick)
+			}
+			time.Sleep(333 * time.Millisecond)
+		}
+	})
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 const (
@@ -59,7 +60,8 @@ func newReclaimer(gc *Collector) *Reclaimer {
 	r.Compactor = background.NewWorker(background.WorkerOptions{
 		Name: "disk-space", Clock: gc.opts.Clock, Logger: gc.opts.Logger, ShareLifetimeWith: gc.Worker,
 		Work: func(background.Event) (time.Duration, error) {
-			return reclaimInterval, r.compactGarbage(gc.opts.Cluster.ClusterState())
+			err := r.compactGarbage(gc.opts.Cluster.ClusterState())
+			return clock.UntilTick(gc.opts.Clock, reclaimInterval), err
 		},
 	})
 	return r
@@ -79,7 +81,7 @@ func (r *Reclaimer) runOnce(background.Event) (time.Duration, error) {
 		err = r.reclaimExpired(state)
 		r.nextScan = start.Add(idleScanFactor * opts.Clock.Now().Sub(start))
 	}
-	return reclaimInterval, err
+	return clock.UntilTick(opts.Clock, reclaimInterval), err
 }
 
 // throttle charges the given bytes to the background budget and waits for it, unless disk space is short.

@@ -73,7 +73,7 @@ func (d *PauseDetector) tick(background.Event) (time.Duration, error) {
 		d.lastOnTime.Store(&now)
 	}
 	d.lastTick = now
-	return pauseCheckInterval, nil
+	return clock.UntilTick(d.clock, pauseCheckInterval), nil
 }
 
 // PauseDuration returns the longest that a request which is read at the given time may have been queued because the

@@ -176,7 +176,7 @@ func (s *Space) scheduleCheckLocked(d time.Duration) {
 // poll checks the free space and schedules the next check.
 func (s *Space) poll() {
 	if s.Refresh() {
-		s.scheduleCheck(spacePollInterval)
+		s.scheduleCheck(clock.UntilTick(s.clock, spacePollInterval))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"os"
 	"strings"
 )
 
@@ -27,7 +28,16 @@ func (d *ErrorFS) LostWAL() string {
 
 	// A record's header is never all zeros. After a truncation, the next write leaves a hole there.
 	var header [8]byte
-	f, err := d.FS.Open(wal.name)
+	var f interface {
+		io.ReaderAt
+		io.Closer
+	}
+	var err error
+	if d.onOS {
+		f, err = os.Open(wal.name) // vfs would probe for sync_file_range each time
+	} else {
+		f, err = d.FS.Open(wal.name)
+	}
 	if err == nil {
 		_, err = f.ReadAt(header[:], 0)
 		err = errors.Join(err, f.Close())
