@@ -50,7 +50,7 @@ func startOnSmallDisks(t *testing.T, nodes int) *smallDisks {
 		t.Cleanup(func() { must.Do(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
 		d.dirs = append(d.dirs, dir)
 	}
-	d.Cluster = cluster.Run(t, cluster.Options{Binary: cluster.Built(t), Dir: root, Nodes: nodes})
+	d.Cluster = cluster.Run(t, cluster.Options{Binary: cluster.Built(t), Dir: root, Nodes: nodes, Room: 1})
 	d.client = must.Get(d.Nodes()[0].Client(client.Options{Timeout: time.Minute}))(t)
 	t.Cleanup(func() { must.Do(t, d.client.Close()) })
 	must.Get(d.client.SetSettings(t.Context(), client.SettingsChange{TimeoutMillis: new(int64(30_000))}))(t)
@@ -154,6 +154,35 @@ func TestSpace_DeletedKeys(t *testing.T) {
 				must.Get(d.client.Bucket("old").Delete(t.Context(), fmt.Sprint(key), request.WriteOptions{W: request.All}))(t)
 			}
 		}
+	})
+}
+
+// Adding a node frees the full disks from which it takes partitions, without further writes.
+func TestSpace_AddedNode(t *testing.T) {
+	d := startOnSmallDisks(t, clusterSize)
+	keys := d.fill(t, 0, "delete keys")
+	totalFree := func() (bytes int64) {
+		for i := range d.dirs {
+			bytes += d.free(t, i)
+		}
+		return bytes
+	}
+	before := totalFree()
+
+	added := must.Get(d.Another())(t)
+	must.Do(t, added.Launch(t.Context()))
+	for _, command := range []string{"layout stage add n4", "layout apply --yes"} {
+		cluster.Eventually(t, spaceTimeout, command, func() (bool, string) {
+			out, err := d.Command(t.Context(), strings.Fields(command)...).CombinedOutput()
+			return err == nil, string(out)
+		})
+	}
+
+	// Each old node hands over a quarter of its keys.
+	moved := int64(keys) * 3 / 4 * spaceValueBytes
+	cluster.Eventually(t, spaceTimeout, "most of the moved bytes are free", func() (bool, string) {
+		freed := totalFree() - before
+		return freed >= moved*3/4, fmt.Sprintf("%d of %d KiB", freed>>10, moved>>10)
 	})
 }
 
