@@ -184,3 +184,37 @@ func TestFeed_StartsOnFastClock(t *testing.T) {
 		}
 	})
 }
+
+// A former replica still has a key's change log record, but not the key. While it cannot reach the new replicas, it must
+// not conclude that the key was deleted, because that event would be later than the value's, and hide it for good.
+func TestFeed_IsolatedFormerReplica(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		former := p[1]
+		must.Get(p[0].SetBucket(t.Context(), key.bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.Changes = ring.LogChanges
+			return b, nil
+		}))(t)
+		time.Sleep(time.Second)
+
+		feed := must.Get(former.Watch(key.bucket, request.ChangeOptions{}))(t)
+		must.Get(feed.Next(t.Context(), time.Second))(t)
+		cursor := feed.Cursor()
+		feed.Close()
+		time.Sleep(time.Minute) // until the node has discarded what it shares between consumers
+
+		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{W: request.All}))(t)
+		partition := key.storageKey().Position().Partition(former.agent.ClusterState().Partitions)
+		c.moveReplica(t, p[0], partition, former, p[3])
+		c.disconnect(former, p[0], p[2], p[3])
+		time.AfterFunc(20*time.Second, func() { c.reconnect(former, p[0], p[2], p[3]) })
+
+		for change, err := range former.Changes(t.Context(), key.bucket, request.ChangeOptions{Since: cursor}) {
+			must.Do(t, err)
+			if change.Key != key.key || change.Deleted {
+				t.Errorf("the first event has the key %q and deleted=%v, want the put", change.Key, change.Deleted)
+			}
+			break
+		}
+		time.Sleep(20 * time.Second)
+	})
+}

@@ -94,22 +94,8 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 
 	// A quorum may not have the change yet, if the write is still in flight or only a hint has it.
 	if err != nil || !objectReflects(o, c) {
-		errs := []error{err}
-		found := err == nil
-		for _, id := range s.candidateNodes(member, c.Key) {
-			remote, err := cluster.ReadAt(ctx, id, c.Key, s.key.values)
-			errs = append(errs, err)
-			if err != nil {
-				continue
-			}
-			found = true
-			o = causal.Join(o, remote)
-			if objectReflects(o, c) {
-				break
-			}
-		}
-		if !found {
-			return nil, fmt.Errorf("read changed key: %w", errors.Join(errs...))
+		if o, err = s.findChange(ctx, member, c, o); err != nil {
+			return nil, fmt.Errorf("read changed key: %w", err)
 		}
 	}
 
@@ -126,17 +112,44 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 	return e, nil
 }
 
-// candidateNodes returns the nodes that may have a version of k: the member that logged it, and then the live
-// primaries.
-func (s *stream) candidateNodes(member ring.NodeID, k storage.Key) []ring.NodeID {
-	ids := []ring.NodeID{member}
-	state := s.feed.opts.Cluster.ClusterState()
-	for _, id := range state.Primaries(k.Position().Partition(state.Partitions)) {
-		if id != member && (id == s.feed.opts.Self || s.feed.opts.Cluster.Up(id)) {
-			ids = append(ids, id)
+// findChange merges into o the copy of the member that logged c, and then those of the live primaries, until o includes
+// the change. If none has it, that means that it was collected only if a primary has responded: a former replica or a
+// fallback keeps its log records after it has handed off the key. A primary that logged the change must respond too,
+// because it may have the only copy.
+func (s *stream) findChange(ctx context.Context, member ring.NodeID, c storage.Change, o *causal.Object) (*causal.Object, error) {
+	cluster := s.feed.opts.Cluster
+	state := cluster.ClusterState()
+	primaries := state.Primaries(c.Key.Position().Partition(state.Partitions))
+	candidates := []ring.NodeID{member}
+	for _, id := range primaries {
+		if id != member && (id == s.feed.opts.Self || cluster.Up(id)) {
+			candidates = append(candidates, id)
 		}
 	}
-	return ids
+
+	errs := []error{request.ErrNoReplica}
+	var responded []ring.NodeID
+	for _, id := range candidates {
+		remote, err := cluster.ReadAt(ctx, id, c.Key, s.key.values)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+
+		o = causal.Join(o, remote)
+		if objectReflects(o, c) {
+			return o, nil
+		}
+		if slices.Contains(primaries, id) {
+			responded = append(responded, id)
+		}
+	}
+
+	isLoggerMissing := slices.Contains(primaries, member) && !slices.Contains(responded, member)
+	if len(responded) == 0 || isLoggerMissing {
+		return nil, errors.Join(errs...)
+	}
+	return o, nil
 }
 
 // objectReflects reports whether o includes the change c.
