@@ -115,6 +115,8 @@ func (m *model) isDisturbed(from, to time.Duration, filter func(evidence.Fault) 
 	return slices.ContainsFunc(m.faults, func(f evidence.Fault) bool { return f.From <= to && from <= f.To+settleTime && filter(f) })
 }
 
+func (m *model) removesMember(f evidence.Fault) bool { return slices.Contains(m.removals, f.From) }
+
 func isAnyFault(evidence.Fault) bool { return true }
 
 func isNetworkFault(kind string) bool {
@@ -263,6 +265,10 @@ func report(result *checker.Result, text string, ops ...*operation) {
 func (m *model) checkAvailability(result *checker.Result) {
 	replicas := m.options.Replicas
 	need := replicas/2 + 1 + max(0, m.options.Nodes+m.options.Spares-3*replicas)
+	maxLeaving := 0
+	for _, step := range m.plan {
+		maxLeaving = max(maxLeaving, len(step.Leaving))
+	}
 
 	for _, o := range m.ops {
 		isPlain := o.feature == "puts" || o.feature == "gets"
@@ -270,7 +276,13 @@ func (m *model) checkAvailability(result *checker.Result) {
 		isSlow := func(f evidence.Fault) bool {
 			return slices.Contains([]string{"stall", "slowdisk", "full", "clock", "wipe"}, f.Kind)
 		}
-		if !isPlain || !isSloppy || o.side < need || m.isRolledBack(o.ended) || m.isDisturbed(o.began, o.ended, isSlow) {
+
+		// A member that is being removed counts towards its side, although it is no fallback.
+		side := o.side
+		if m.isDisturbed(o.began, o.ended, m.removesMember) {
+			side -= maxLeaving
+		}
+		if !isPlain || !isSloppy || side < need || m.isRolledBack(o.ended) || m.isDisturbed(o.began, o.ended, isSlow) {
 			continue
 		}
 
@@ -285,10 +297,9 @@ func (m *model) checkAvailability(result *checker.Result) {
 // receipt lists the larger replica set, which needs its own majority (rule R4). If a member leaves, the receipt lists
 // the union of both sets, which does not show their sizes.
 func (m *model) checkReceipts(result *checker.Result) {
-	removesMember := func(f evidence.Fault) bool { return slices.Contains(m.removals, f.From) }
 	for _, o := range m.ops {
 		isStrictMajority := o.isExclusive || o.quorums.strict == henge.On && o.quorums.w != 1
-		if !o.isOK() || o.f != history.Put || !isStrictMajority || len(o.replicas) == 0 || m.isDisturbed(o.began, o.ended, removesMember) {
+		if !o.isOK() || o.f != history.Put || !isStrictMajority || len(o.replicas) == 0 || m.isDisturbed(o.began, o.ended, m.removesMember) {
 			continue
 		}
 		result.Stats["writes"]++
