@@ -4,11 +4,11 @@ package replication
 // timeout. Its methods are the rules of failover in docs/protocol.md, and perform no I/O.
 type silentCoordinator struct {
 	// The request.
-	isWrite       bool
-	isConditional bool // see waitsForCoordinator
-	isLarge       bool // it may still be in transit
-	isRelayed     bool // it was sent through another replica, so keep-alives and liveness are that node's
-	canWait       bool // the call is still open, and the write has not waited for maxCoordinatorWait
+	isWrite             bool
+	waitsForCoordinator bool // see the function of that name
+	isLarge             bool // it may still be in transit
+	isRelayed           bool // it was sent through another replica, so keep-alives and liveness are that node's
+	canWait             bool // the call is still open, and the write has not waited for maxCoordinatorWait
 
 	// The coordinator and the network.
 	sendsKeepAlives bool // the cluster's format level has them
@@ -41,14 +41,14 @@ func (s silentCoordinator) decide() failoverAction {
 	// In a network partition the coordinator is more likely cut off than stalled, and its successor needs the time to
 	// find the live nodes.
 	mayBeCutOff := s.isRelayed || !s.isUp
-	if s.isConditional && s.isPartitioned && mayBeCutOff {
+	if s.waitsForCoordinator && s.isPartitioned && mayBeCutOff {
 		return failOverEarly
 	}
 
 	switch {
 	case !s.canWait:
 		return failOver
-	case s.isConditional: // under a second coordinator, it could lose a race against the writes of the first
+	case s.waitsForCoordinator: // under a second coordinator, it could lose a race against the writes of the first
 		return keepWaiting
 	case s.isWrite && s.hasKeepAlive && s.isUp: // a second coordinator would create siblings
 		return keepWaiting

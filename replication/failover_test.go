@@ -189,11 +189,11 @@ func TestFailover_Decision(t *testing.T) {
 		"put after a keep-alive, node down":   {facts{isWrite: true, canWait: true, hasKeepAlive: true}, failOver},
 		"put after a keep-alive, out of time": {facts{isWrite: true, isUp: true, hasKeepAlive: true}, failOver},
 		"put in a partition":                  {facts{isWrite: true, canWait: true, isPartitioned: true}, failOver},
-		"condition, node down":                {facts{isWrite: true, isConditional: true, canWait: true}, keepWaiting},
-		"condition, out of time":              {facts{isWrite: true, isConditional: true}, failOver},
-		"condition in a partition":            {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true}, failOverEarly},
-		"condition in a partition, node up":   {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true}, keepWaiting},
-		"condition in a partition, relayed":   {facts{isWrite: true, isConditional: true, canWait: true, isPartitioned: true, isUp: true, isRelayed: true}, failOverEarly},
+		"condition, node down":                {facts{isWrite: true, waitsForCoordinator: true, canWait: true}, keepWaiting},
+		"condition, out of time":              {facts{isWrite: true, waitsForCoordinator: true}, failOver},
+		"condition in a partition":            {facts{isWrite: true, waitsForCoordinator: true, canWait: true, isPartitioned: true}, failOverEarly},
+		"condition in a partition, node up":   {facts{isWrite: true, waitsForCoordinator: true, canWait: true, isPartitioned: true, isUp: true}, keepWaiting},
+		"condition in a partition, relayed":   {facts{isWrite: true, waitsForCoordinator: true, canWait: true, isPartitioned: true, isUp: true, isRelayed: true}, failOverEarly},
 	} {
 		if got := tc.facts.decide(); got != tc.want {
 			t.Errorf("%s: got action %d, want %d", name, got, tc.want)

@@ -37,8 +37,9 @@ type relayRoute struct {
 // maxCoordinatorWait returns how long a write waits for a slow coordinator. The rest of its timeout is for failover.
 func (params requestParams) maxCoordinatorWait() time.Duration { return params.timeout * 3 / 4 }
 
-// waitsForCoordinator reports whether a write waits for a silent coordinator instead of failing over early. That is true
-// of conditional writes, except for a delete with If-Match: *, whose effect is that of an unconditional delete.
+// waitsForCoordinator reports whether a write gives a silent coordinator maxCoordinatorWait rather than one replica
+// timeout. That is true of conditional writes, except for a delete with If-Match: *, whose effect is that of an
+// unconditional delete. In a network partition such a write may still move on sooner; see failOverEarly.
 func waitsForCoordinator(op, ifMatch, ifNoneMatch string) bool {
 	return ifNoneMatch != "" || ifMatch != "" && (ifMatch != "*" || op != opDelete)
 }
