@@ -48,7 +48,8 @@ func explainConnError(err error) error {
 		return fmt.Errorf("%w; replace the files of --tls-cert and --tls-key on the nodes, which reload them within 10 seconds", err)
 	}
 	if _, unknown := errors.AsType[*tls.CertificateVerificationError](err); unknown && exit.Of(err) == exit.Unavailable {
-		return exit.With(exit.Usage, fmt.Errorf("%w; specify the CA to trust with --ca; --secret-file suffices only if the nodes have no --tls-cert", err))
+		return exit.With(exit.Usage, fmt.Errorf("%w; specify the cluster secret with --secret-file, or the CA to trust with --ca; "+
+			"if you did, the node probably has a different secret, or a --tls-cert whose CA must be given with --ca", err))
 	}
 	if errors.Is(err, request.ErrUnauthenticated) {
 		return fmt.Errorf("%w; set HENGE_TOKEN_FILE or --token-file (if the token is lost, see henge token --help)", err)

@@ -232,6 +232,15 @@ minutes (the setting silent_ms).`,
 		if err := c.AmendChange(ctx, args[0], with); err != nil {
 			return fmt.Errorf("layout amend %s: %w", args[0], err)
 		}
+
+		// Amending does not resume a paused change.
+		layout, err := c.Layout(ctx)
+		switch {
+		case err != nil: // the amendment has been decided, so the command must not fail
+			return a.printDecision(fmt.Sprintf("the layout change no longer waits for %s; cannot check whether it is paused: %v", args[0], err))
+		case layout.Change != nil && layout.Change.Paused:
+			return a.printDecision("the layout change no longer waits for " + args[0] + ", but it is paused: to continue, run henge layout resume")
+		}
 		return a.printDecision("the layout change continues without " + args[0])
 	})
 	cmd.Flags().StringVar(&with, "with", "", "name or ID of a new node that replaces the lost one")

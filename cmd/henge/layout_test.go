@@ -30,6 +30,7 @@ type fakeLayoutNode struct {
 	sentEarly    bool       // a mutating request arrived while a change was in progress
 	removesNode  bool       // n4 is no longer a member after an apply
 	reverted     bool       // the change ends up reverted
+	paused       bool       // the change is paused
 }
 
 func (c *fakeLayoutNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -63,6 +64,7 @@ func (c *fakeLayoutNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if c.pendingPolls > 0 {
 			c.pendingPolls--
 			layout.Change = &request.ChangeStatus{Applied: 9, Steps: replaceSteps(), Partitions: 8, Phases: map[ring.Phase]int{ring.PhaseCopy: 3, ring.PhaseSteady: 5}}
+			layout.Change.Paused = c.paused
 		}
 		if layout.Change != nil && r.URL.RawQuery == "progress=true" {
 			layout.Change.Waiting = []string{"waiting for a majority of voters: 1 of 3 are reachable"}
@@ -107,6 +109,14 @@ func TestLayout_Requests(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLayoutAmend_PausedChange(t *testing.T) {
+	running := startFakeNode(t, &fakeLayoutNode{pendingPolls: 9}).run(exit.OK, "layout", "amend", "n4")
+	wantContains(t, "amending a running change", running.out, "continues without n4")
+
+	paused := startFakeNode(t, &fakeLayoutNode{pendingPolls: 9, paused: true}).run(exit.OK, "layout", "amend", "n4")
+	wantContains(t, "amending a paused change", paused.out, "no longer waits for n4", "is paused", "henge layout resume")
 }
 
 func TestLayoutApply_NeedsConfirmation(t *testing.T) {

@@ -83,6 +83,8 @@ func TestDev_SecureCluster(t *testing.T) {
 	wantContains(t, "get", s.run(exit.OK, "get", "color", "--secret-file", first.SecretFile, "--url", last.URL).out, "blue")
 	wantContains(t, "get without the CA", s.run(exit.Usage, "get", "color").err, "--ca")
 	s.run(exit.Usage, "put", "color", "red")
+	otherSecret := writeSecretFile(t, s.run(exit.OK, "secret", "new").out)
+	wantContains(t, "get with another secret", s.run(exit.Usage, "get", "color", "--secret-file", otherSecret).err, "has a different secret")
 	status := s.run(exit.OK, "status", "--secret-file", first.SecretFile).out
 	if wantContains(t, "status", status, "All keys can be read and written."); strings.Contains(status, "INSECURE") || strings.Contains(status, "no status from") {
 		t.Errorf("status of a cluster with a secret:\n%s", status)

@@ -16,7 +16,7 @@ import (
 // of the outage.
 type outages struct {
 	down         []request.MemberStatus // the host is reachable, but the process is not running
-	unresponsive []request.MemberStatus // the host is off or partitioned
+	unresponsive []request.MemberStatus // the host is off or partitioned, or the process is frozen
 	wrongSecret  []request.MemberStatus // running with a different cluster secret
 	wiped        []request.MemberStatus // running with an empty data directory after losing its disk
 	blocked      []blockedMember

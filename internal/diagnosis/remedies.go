@@ -30,12 +30,16 @@ func (vb *verdictBuilder) addRemedies() {
 
 // adviseRestarts names the ways in which missing members can return with their data.
 func (vb *verdictBuilder) adviseRestarts() {
-	// A node with a new ID and the name of a missing member has started on an empty directory, possibly at a new address.
-	var emptied, stopped []string
+	var emptied, silent, stopped []string
 	for _, m := range slices.Concat(vb.outages.down, vb.outages.unresponsive, vb.outages.wiped) {
-		if slices.ContainsFunc(vb.local.Strangers, func(s request.Stranger) bool { return s.Name == m.Name }) {
+		hasName := func(s request.Stranger) bool { return s.Name == m.Name }
+		switch {
+		case vb.isDeclaredLost(m): // adviseLostNodes explains how to replace it
+		case slices.ContainsFunc(vb.local.Strangers, hasName): // it has started on an empty directory, possibly at a new address
 			emptied = append(emptied, m.Name)
-		} else {
+		case slices.Contains(vb.outages.unresponsive, m):
+			silent = append(silent, m.Name)
+		default:
 			stopped = append(stopped, m.Name)
 		}
 	}
@@ -43,13 +47,28 @@ func (vb *verdictBuilder) adviseRestarts() {
 	if len(stopped) > 0 {
 		vb.addTodo("", "Start %s again: %s will catch up on missed writes.", humanize.List(stopped), humanize.Plural(len(stopped), "it", "they"))
 	}
-	if names := memberNames(vb.outages.unresponsive); len(names) > 0 {
-		vb.addTodo("", "If %s, fix the network between %s and %s.", humanize.Plural(len(names), "the machine of "+names[0]+" is on", "the machines of "+humanize.List(names)+" are on"),
-			humanize.Plural(len(names), "it", "them"), humanize.List(vb.reachableNames()))
+
+	// A silent node may still have a process, which holds the lock on its directory, so that another cannot start.
+	if n := len(silent); n > 0 {
+		vb.addTodo("", "Check the %s of %s. Start a machine that is off. If the node's process is frozen or hung (state T or D in ps), "+
+			"resume it, or kill it and start it again.", humanize.Plural(n, "machine", "machines"), humanize.List(silent))
+		vb.addTodo("", "If %s %s running normally, fix the network between %s and %s.",
+			humanize.List(silent), humanize.Plural(n, "is", "are"), humanize.Plural(n, "it", "them"), humanize.List(vb.reachableNames()))
 	}
+
 	for _, name := range emptied {
 		vb.addTodo("", "Check that the data volume of %s is mounted and that --data is right. A restart on its old directory recovers it.", name)
 	}
+}
+
+// isDeclaredLost reports whether "henge layout force" declared the member lost, and it has not been reinstated since.
+// It is ring.State.IsLost for a status.
+func (vb *verdictBuilder) isDeclaredLost(m request.MemberStatus) bool {
+	f := vb.local.Forced
+	if f == nil || m.Votes {
+		return false
+	}
+	return slices.Contains(f.Lost, m.ID) && !slices.Contains(f.Returned, m.ID)
 }
 
 // adviseLayoutChanges explains how to replace or remove lost members, and how to add the nodes that wait.
@@ -120,6 +139,10 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 		refs = append(refs, vb.nodeArg(m.ID, m.Name))
 	}
 	ifLost := "If " + humanize.List(memberNames(lost)) + humanize.Plural(len(lost), " is", " are") + " permanently lost, "
+	areDeclaredLost := !slices.ContainsFunc(lost, func(m request.MemberStatus) bool { return !vb.isDeclaredLost(m) })
+	if areDeclaredLost {
+		ifLost = humanize.List(memberNames(lost)) + humanize.Plural(len(lost), " was", " were") + " declared lost, so "
+	}
 	isExpulsionStaged := slices.ContainsFunc(vb.Layout.Staged, func(s request.LayoutStep) bool { return s.Expel })
 
 	switch {
@@ -150,6 +173,9 @@ func (vb *verdictBuilder) adviseLostNodes(gone []request.MemberStatus, waiting [
 			refs[i] = humanize.ShellCommand("henge", "layout", "stage", "remove", ref, "--expel")
 		}
 		vb.addTodo(withApply(refs), "%smove the data to the remaining nodes:", ifLost)
+	case areDeclaredLost:
+		vb.addTodo("", "%sreplace %s the others, then check the status again.", ifLost,
+			humanize.Plural(len(gone), "it: start a new node that joins", "them: start new nodes that join"))
 	default:
 		vb.addTodo("", "%sstart %s the others, then check the status again.", ifLost, humanize.Plural(len(gone), "a new node that joins", "new nodes that join"))
 	}

@@ -90,6 +90,9 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 			vb.explainZones(v)
 		}
 		vb.explainHintBacklog()
+		if change := vb.Layout.Change; change != nil && change.Paused { // not a todo, because the operator chose it
+			vb.addReason("The layout change is paused: to continue, run henge layout resume.")
+		}
 		vb.addRemedies()
 		vb.adviseExpiries()
 		for _, g := range vb.outages.gray {

@@ -136,6 +136,7 @@ func TestVerdict_Incidents(t *testing.T) {
 		noMajority = "conditional writes, locks and listings fail in 2 of 4 partitions."
 		mount      = "Check that the data volume of n3 is mounted and that --data is right. A restart on its old directory recovers it."
 		again      = "Start n3 again: it will catch up on missed writes."
+		frozen     = "Start a machine that is off. If the node's process is frozen or hung (state T or D in ps), resume it, or kill it and start it again."
 		replaced   = "If n3 is permanently lost, start a new node that joins the others, then check the status again."
 	)
 	down := func(which ...int) map[int]time.Time {
@@ -175,11 +176,11 @@ func TestVerdict_Incidents(t *testing.T) {
 				"If n2 and n3 are permanently lost, force a layout without them. This can lose data; the command shows what is at risk and asks for confirmation. henge layout force --lost n2,n3",
 			},
 		},
-		"a machine is off, or cut off": {
+		"a node is off, frozen or cut off": {
 			incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
 				markDown(first, nodes, 2, request.CauseSilent)
 			}}, served, "n3 has not answered since 03:04. If one more fails, no key can be read or written.",
-			[]string{again, "If the machine of n3 is on, fix the network between it and n1 and n2.", replaced},
+			[]string{"Check the machine of n3. " + frozen, "If n3 is running normally, fix the network between it and n1 and n2.", replaced},
 		},
 		"local node is partitioned": {
 			incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
@@ -188,7 +189,7 @@ func TestVerdict_Incidents(t *testing.T) {
 			}}, "No key can be read or written: n2 and n3 have not answered since 03:04.",
 			"If they are running, n1 is cut off from the others. Layout, buckets, tokens and settings cannot be changed: 2 of 3 voters must agree.",
 			[]string{
-				"Start n2 and n3 again: they will catch up on missed writes.", "If the machines of n2 and n3 are on, fix the network between them and n1.",
+				"Check the machines of n2 and n3. " + frozen, "If n2 and n3 are running normally, fix the network between them and n1.",
 				"If n2 and n3 are permanently lost, force a layout without them. This can lose data; the command shows what is at risk and asks for confirmation. henge layout force --lost n2,n3",
 			},
 		},
@@ -258,6 +259,12 @@ func TestVerdict_Incidents(t *testing.T) {
 				first.Changing, first.Members[3].Awaited = true, true
 			}}, served, "n4 has been down since 03:04. If one more fails, " + noMajority,
 			[]string{"Start n4 again: it will catch up on missed writes.", "The layout change waits for n4. If it is permanently lost, continue without it: henge layout amend n4"},
+		},
+		"a layout change is paused": {
+			incident{testCluster{nodes: 3}, func(first *request.Status, _ []request.NodeView, l *request.Layout) {
+				first.Changing = true
+				l.Change = &request.ChangeStatus{Paused: true}
+			}}, served, "Any node may fail. The layout change is paused: to continue, run henge layout resume.", nil,
 		},
 		"staged steps were never applied": {
 			incident{testCluster{nodes: 3, down: down(3)}, func(_ *request.Status, _ []request.NodeView, l *request.Layout) {
@@ -360,6 +367,37 @@ func TestVerdict_Incidents(t *testing.T) {
 				t.Errorf("the steps are\n%s\nwant\n%s", got, want)
 			}
 		})
+	}
+}
+
+// Members that "layout force" declared lost are to be replaced, not restarted, unless they have been reinstated since.
+func TestVerdict_AfterForcedLayout(t *testing.T) {
+	for name, tc := range map[string]struct {
+		returned []ring.NodeID
+		waiting  []request.Stranger
+		want     string // the first step
+	}{
+		"no node waits": {
+			want: "n2 and n3 were declared lost, so replace them: start new nodes that join the others, then check the status again.",
+		},
+		"nodes with their names wait": {
+			waiting: []request.Stranger{{ID: 0xa, Name: "n2", State: request.StrangerWaits}, {ID: 0xb, Name: "n3", State: request.StrangerWaits}},
+			want:    "n2 and n3 were declared lost, so replace them with waiting nodes:",
+		},
+		"one had returned": {returned: []ring.NodeID{2}, want: "Start n2 again: it will catch up on missed writes."},
+	} {
+		v := incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
+			markDown(first, nodes, 1, request.CauseStopped)
+			markDown(first, nodes, 2, request.CauseSilent)
+			first.Members[1].Votes = false
+			first.Members[2].Votes = false
+			first.Forced = &ring.Forced{Lost: []ring.NodeID{2, 3}, Returned: tc.returned}
+			first.Strangers = tc.waiting
+		}}.verdict()
+
+		if len(v.Todo) == 0 || v.Todo[0].Text != tc.want {
+			t.Errorf("%s: the steps are %q, want first %q", name, v.Todo, tc.want)
+		}
 	}
 }
 

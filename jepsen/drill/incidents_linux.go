@@ -50,7 +50,7 @@ func cutLink(a, b string) nemesis.Step {
 }
 
 // adviceForDeadNode matches what the status must not say while all nodes are running but some traffic fails.
-const adviceForDeadNode = "Start n|--expel|layout force|may be switched off"
+const adviceForDeadNode = "Start n|frozen or hung|--expel|layout force|may be switched off"
 
 // faultAroundN3 returns a step that applies a fault to all traffic to and from n3.
 func faultAroundN3(state link.State) nemesis.Step {

@@ -140,7 +140,7 @@ func (d *Directory) lockDir() (err error) {
 	case errors.As(err, &pathErr):
 		return err
 	case err != nil:
-		return lockedError(err)
+		return lockedError(filepath.Join(d.Pebble(), lockFile), err)
 	}
 	return nil
 }
@@ -158,8 +158,10 @@ func (l *lockCapturingFS) Lock(name string) (file io.Closer, err error) {
 	return l.file, err
 }
 
-func lockedError(cause error) error {
-	return fmt.Errorf("%w: another store has it open, in this process or another: %w", ErrLocked, cause)
+// lockedError returns the error for a lock file that another store holds.
+func lockedError(path string, cause error) error {
+	return fmt.Errorf("%w: another store has it open, in this process or another (%w); to find the process, which may be frozen, run lsof %q",
+		ErrLocked, cause, path)
 }
 
 // The files in a store's directory.

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -51,8 +52,8 @@ func TestDirectory_LockSurvivesFileReads(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if lock, err := flock(path); !errors.Is(err, ErrLocked) {
-		t.Errorf("second flock: %v, %v; want ErrLocked", lock, err)
+	if lock, err := flock(path); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), `lsof "`+path+`"`) {
+		t.Errorf("second flock: %v, %v; want ErrLocked, with a command that finds the holder", lock, err)
 	}
 	must.Do(t, errors.Join(d.Unlock(), d.Close()))
 	lock, err := flock(path)

@@ -22,7 +22,7 @@ func flock(path string) (io.Closer, error) {
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	switch {
 	case errors.Is(err, syscall.EWOULDBLOCK):
-		return nil, errors.Join(lockedError(err), f.Close())
+		return nil, errors.Join(lockedError(path, err), f.Close())
 	case err != nil:
 		return nil, errors.Join(&os.PathError{Op: "flock", Path: path, Err: err}, f.Close())
 	}
