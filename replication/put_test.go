@@ -40,6 +40,19 @@ func TestPut_RetryIsIdempotent(t *testing.T) {
 	})
 }
 
+// The late retry of a plain put, which reads no other replica, does not replace the put that followed it.
+func TestPut_LateRetryReplacesNothing(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p, _ := c.nthKey(0)
+		first := request.WriteOptions{W: request.All, OpID: "first"}
+		p[0].mustPut(t, key, "1", first)
+		p[0].mustPut(t, key, "2", request.WriteOptions{W: request.All})
+
+		p[1].mustPut(t, key, "1", first)
+		p[2].mustGet(t, key, "2", request.ReadOptions{R: request.All})
+	})
+}
+
 // A canceled put stores nothing, because its client may since have written a newer value through another node.
 func TestPut_CanceledContext(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {

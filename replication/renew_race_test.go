@@ -104,6 +104,28 @@ func TestUpdate_ConcurrentRenewal(t *testing.T) {
 	}
 }
 
+// Another coordinator's renewal reaches the replicas after an update has been prepared. The update's coordinator learns
+// of it only from their acks, and applies it to the new value.
+func TestUpdate_RenewalBetweenPhases(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		p[0].putEverywhere(t, key, "1", 5*time.Minute)
+		old := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+		expires := old.Siblings[0].Expires
+
+		ctx, cancel := p[0].lifecycle.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		update := request.WriteOptions{IfMatch: old.ETag, IfExpires: &expires, ExpiresAt: expires}
+		w := must.Get(p[0].newWriteRequest(ctx, nil, opPut, key, []byte("2"), update))(t)
+		must.Do(t, p[0].writes.readForCondition(ctx, w))
+		renewAt(t, key, time.Hour, p[1], p[2])
+		must.Get(p[0].writes.commitWrite(ctx, w))(t)
+
+		if value, left := p[2].valueAndTTL(t, key.bucket, key.key); value != "2" || left < 59*time.Minute {
+			t.Errorf("got %q with the TTL %v, want the new value with the renewed hour", value, left)
+		}
+	})
+}
+
 // The value's old expiry passes between the read and the write. The update starts from nothing, unless a renewal
 // has kept the value alive; and it does not revive a value that a renewal has let expire.
 func TestUpdate_ValueExpiresMeanwhile(t *testing.T) {
