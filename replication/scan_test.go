@@ -218,3 +218,46 @@ func TestFeed_IsolatedFormerReplica(t *testing.T) {
 		time.Sleep(20 * time.Second)
 	})
 }
+
+// A consumer on the side of a fallback sees only the sibling that was written there. Once the hint has been handed off,
+// it must receive the key again, with both siblings.
+func TestFeed_SiblingsMergedAfterPartition(t *testing.T) {
+	inCluster(t, 5, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
+		must.Get(p[0].SetBucket(t.Context(), key.bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.Changes = ring.LogChanges
+			return b, nil
+		}))(t)
+		time.Sleep(time.Second)
+
+		feed := must.Get(p[4].Watch(key.bucket, request.ChangeOptions{}))(t)
+		defer feed.Close()
+		siblings := 0
+		follow := func(d time.Duration) {
+			for began := time.Now(); time.Since(began) < d; {
+				for _, event := range must.Get(feed.Next(t.Context(), time.Second))(t) {
+					siblings = len(event.Value.Siblings)
+				}
+			}
+		}
+
+		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("a"), request.WriteOptions{W: request.All}))(t)
+		follow(3 * time.Second)
+
+		for _, fallback := range p[3:] {
+			c.disconnect(fallback, p[:3]...)
+		}
+		follow(10 * time.Second)
+		must.Get(p[4].Put(t.Context(), key.bucket, key.key, []byte("b"), request.WriteOptions{}))(t)
+		follow(10 * time.Second)
+
+		for _, fallback := range p[3:] {
+			c.reconnect(fallback, p[:3]...)
+		}
+		follow(time.Minute)
+		if siblings != 2 {
+			t.Errorf("the last event has %d siblings, want 2", siblings)
+		}
+	})
+}

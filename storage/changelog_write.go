@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -68,6 +69,7 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	newest := causal.Stamp(0)
 	if !t.keepActor {
 		dots, newest = appendNewDots(dots, newest, t.prevObject, t.object)
+		dots = appendConcurrentDots(dots, t.object)
 	}
 	if t.hint != t.prevHint {
 		dots, newest = appendNewDots(dots, newest, t.prevHint.objectOrNil(), t.hint.objectOrNil())
@@ -126,6 +128,28 @@ func appendNewDots(dots []causal.Dot, newest causal.Stamp, prev, next *causal.Ob
 		}
 	}
 	return dots, newest
+}
+
+// appendConcurrentDots appends the dots of the versions that remain in o beside the new ones in dots, if there are any
+// new ones. A feed may have built its event for a new version from a hint, which lacks the others. It reads the key
+// again only if a record names a version that the event did not include.
+func appendConcurrentDots(dots []causal.Dot, o *causal.Object) []causal.Dot {
+	if len(dots) == 0 || len(o.Siblings) < 2 {
+		return dots
+	}
+
+	// A version vector covers all earlier dots of an actor, so each needs only its latest, however large a document is.
+	added := len(dots)
+	for i := range o.Siblings {
+		dot := o.Siblings[i].Dot
+		switch at := slices.IndexFunc(dots, func(d causal.Dot) bool { return d.Actor == dot.Actor }); {
+		case at < 0:
+			dots = append(dots, dot)
+		case at >= added:
+			dots[at].Counter = max(dots[at].Counter, dot.Counter)
+		}
+	}
+	return dots
 }
 
 // A TTL renewal creates no new version, so it has its own kind of change log record, which Read returns only on
