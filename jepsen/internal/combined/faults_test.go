@@ -81,6 +81,11 @@ func (c *config) drawPlan(r *rand.Rand) {
 		}
 	}
 
+	// Often leave all spares to the late change.
+	if c.enabled[withLateChange] && r.IntN(3) > 0 {
+		changes = nil
+	}
+
 	// A bad machine suffers most incidents, and its clock may be wrong from the start.
 	badMachine := pick(r, p.members...)
 	if c.enabled[withBadMachine] && c.enabled["clock"] {
