@@ -13,11 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/cmd/internal/loadgen"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
-
-	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
 func etcdSystem() system {

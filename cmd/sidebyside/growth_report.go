@@ -90,22 +90,20 @@ func (b *benchmark) growthTables() string {
 
 	var notes []string
 	for _, name := range b.growthSystems() {
-		heading := "| " + name + " |"
-		rule := "| --- |"
+		headings := []string{name}
 		var columns []growthResult
 		for _, g := range b.growthResults {
 			if g.System != name {
 				continue
 			}
 			columns = append(columns, g)
-			heading += " " + g.String() + " |"
-			rule += " --- |"
+			headings = append(headings, g.String())
 			if g.Note != "" {
 				notes = append(notes, fmt.Sprintf("- %s, %s: %s\n", name, g.datasetSize, strings.ReplaceAll(g.Note, "\n", ": ")))
 			}
 		}
 
-		fmt.Fprintf(&text, "\n%s\n%s\n", heading, rule)
+		fmt.Fprintf(&text, "\n| %s |\n|%s\n", strings.Join(headings, " | "), strings.Repeat(" --- |", len(headings)))
 		for _, figure := range growthFigures {
 			if line, some := figureLine(figure, columns); some {
 				text.WriteString(line)

@@ -18,7 +18,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"

@@ -10,11 +10,10 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/hengedb/henge/cmd/internal/loadgen"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
 func natsSystem(synced bool) system {
