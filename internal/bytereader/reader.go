@@ -9,14 +9,16 @@ import (
 // Reader decodes the fields of a message in order. Its error is sticky: from the first malformed field on, all methods
 // return zero values, so the caller can decode everything and check Err once. Returned byte slices alias the message.
 type Reader struct {
-	rest      []byte // the unread bytes; nil after an error
-	malformed error
-	err       error
+	rest   []byte // the unread bytes; nil after an error
+	failed bool
+	// err is the error to report once failed is set. Copying it from another field at the first failure would make the
+	// compiler move every caller's message to the heap.
+	err error
 }
 
 // New returns a Reader for an encoded message. Its decoding errors wrap the given sentinel error.
 func New(message []byte, malformed error) Reader {
-	return Reader{rest: message, malformed: malformed}
+	return Reader{rest: message, err: malformed}
 }
 
 // Take reads the next n bytes.
@@ -88,19 +90,28 @@ func (r *Reader) Len() int { return len(r.rest) }
 func (r *Reader) More() bool { return len(r.rest) > 0 }
 
 // Err returns the first error, or nil.
-func (r *Reader) Err() error { return r.err }
+func (r *Reader) Err() error {
+	if !r.failed {
+		return nil
+	}
+	return r.err
+}
 
 // End is like Err, but also fails if unread bytes remain.
 func (r *Reader) End() error {
 	r.Check(len(r.rest) == 0)
-	return r.err
+	return r.Err()
 }
 
-func (r *Reader) fail() { r.Fail(r.malformed) }
+func (r *Reader) fail() {
+	r.rest = nil
+	r.failed = true
+}
 
 // Fail records err unless there is an earlier error.
 func (r *Reader) Fail(err error) {
-	if r.err == nil {
-		r.rest, r.err = nil, err
+	if !r.failed {
+		r.err = err
 	}
+	r.fail()
 }
