@@ -55,24 +55,36 @@ func (s *supervisor) run(path string, argv []string) error {
 	childExited := make(chan os.Signal, 1)
 	signal.Notify(childExited, syscall.SIGCHLD)
 
-	err := setSubreaper(1)
-	if err != nil {
+	if err := setSubreaper(1); err != nil {
 		return err
 	}
-	s.command, err = syscall.ForkExec(path, argv, &syscall.ProcAttr{
-		Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL},
-	})
-	if err != nil {
+	if err := s.startCommand(path, argv); err != nil {
 		return err
 	}
 
-	// Leave the caller's process group to the command, so that we outlast a SIGKILL or Ctrl-Z for the group.
-	_ = unix.Setpgid(0, 0) // fails only for a session leader
 	if s.serve(childExited) {
 		killDescendants(s.recordExit)
 	}
 	s.reportExit(false)
 	return nil
+}
+
+// startCommand starts the command in the caller's process group, which the supervisor leaves so that it outlasts a
+// SIGKILL or Ctrl-Z for that group. It leaves first, or such a signal could end it while the job is already running.
+func (s *supervisor) startCommand(path string, argv []string) (err error) {
+	leaveGroup := func() { _ = unix.Setpgid(0, 0) } // fails only for a session leader
+	attributes := &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+
+	if group := unix.Getpgrp(); group != 0 {
+		attributes.Setpgid = true
+		attributes.Pgid = group
+		leaveGroup()
+	} else { // the group has no ID in this PID namespace, so the command can only inherit it
+		defer leaveGroup()
+	}
+
+	s.command, err = syscall.ForkExec(path, argv, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attributes})
+	return err
 }
 
 // serve handles the caller's requests and reaps children. It reports whether the job must be killed.
