@@ -133,6 +133,24 @@ func TestLock_JobDiesWithWrapper(t *testing.T) {
 	}
 }
 
+// A SIGKILL for the process group ends the whole job even if it arrives as the job starts. The window is short, so
+// the test makes many attempts.
+func TestLock_GroupKilledAtStart(t *testing.T) {
+	binary, s := hengeBinary(t), startNode(t)
+	const job = `set -m; (sleep 5; echo survived) & kill -9 0` // with -m, the subshell gets a process group of its own
+
+	for i := range 40 {
+		cmd := exec.CommandContext(t.Context(), binary, "lock", fmt.Sprint("job", i), "--url", s.url, "--", "bash", "-c", job)
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
+		// Output returns once no process has the pipe open any more.
+		output, err := cmd.Output()
+		if cmd.ProcessState.ExitCode() != -1 || len(output) > 0 {
+			t.Fatalf("attempt %d: henge lock ended with %v, and the job printed %q; want both killed", i, err, output)
+		}
+	}
+}
+
 // A lost lease is reported while the job still runs, and a job that ignores SIGTERM is killed.
 func TestLock_LostLeaseKillsJob(t *testing.T) {
 	t.Parallel()
