@@ -38,9 +38,14 @@ func dropBucket(s *simulation, r *rand.Rand) {
 		return n.Serving() && (err != nil || properties.Owner != *settings.Owner)
 	}
 
+	// After a power failure no node may be serving, and then none is outdated although the bucket was not dropped.
+	isRecreated := func() bool {
+		return slices.ContainsFunc(s.lab.Nodes(), (*lab.Node).Serving) && !slices.ContainsFunc(s.lab.Nodes(), isOutdated)
+	}
+
 	// A command with an unknown outcome may still take effect, so each attempt first looks at what exists.
 	var err error
-	for began := s.now(); slices.ContainsFunc(s.lab.Nodes(), isOutdated); time.Sleep(between(r, 100*time.Millisecond, 500*time.Millisecond)) {
+	for began := s.now(); !isRecreated(); time.Sleep(between(r, 100*time.Millisecond, 500*time.Millisecond)) {
 		if s.ctx.Err() != nil || s.now()-began > repairTimeout {
 			s.addAnomaly("recovers", o, "the bucket cannot be recreated: %v", err)
 			break
