@@ -135,6 +135,13 @@ func (m *model) checkResurrected(k *keyHistory, result *checker.Result) {
 
 			isSame := func(seen version) bool { return m.isSameVersion(k, seen, v) }
 			for _, w := range k.writes {
+				// Deleting an expired value produces no event, and a consumer that ignores renewals is recorded with
+				// its expired values (see catchUpFeeds).
+				hadExpired := v.expires != 0 && v.expires < w.began
+				if hadExpired && w.f == history.Delete && read.isCache && read.feature == "feeds" {
+					continue
+				}
+
 				deletesNothing := w.f == history.Delete && w.hasContext && len(w.seen) == 0
 				isNewer := k.bucket == lwwBucket && !deletesNothing && mustSee(w, put) && !m.mayBeNewer(put, w)
 				isOverwritten := w.isBlind && m.isUndisturbed(w) && mustSee(w, put) && k.bucket == siblingsBucket
