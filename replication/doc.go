@@ -7,7 +7,7 @@
 //   - An object is everything stored for a key: its sibling versions and their version vector. A replica joins the
 //     object that it receives with its own, as in a CRDT, so sending it twice is harmless. The operation Merge is
 //     unrelated: it is a client's partial update of a JSON document.
-//   - A renewal changes only the TTL of a value, so a dot does not tell whether a replica has seen it. A revision does:
+//   - A renewal changes only the TTL of a value, so a dot does not show whether a replica has seen it. A revision does:
 //     it is a value's dot plus the state of its expiry.
 //   - A bucket's generation distinguishes it from dropped buckets of the same name.
 //   - GC epochs number the rounds in which a partition's tombstones are collected. A node keeps two (storage.Epochs):

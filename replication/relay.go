@@ -18,8 +18,8 @@ import (
 )
 
 // This file keeps a key's writes with its coordinator while that node is alive, even if it is slow or some node cannot
-// reach it. A coordinator sends a keep-alive for a request that takes long, so that the sender can tell it from a dead
-// one. A node that cannot reach it asks another replica to relay the write. A relay only ever sends the write to the
+// reach it. A coordinator sends a keep-alive for a request that takes long, so that the sender can distinguish it from
+// a dead one. A node that cannot reach it asks another replica to relay the write. A relay only ever sends the write to the
 // node that the sender has named, without a relay of its own, so a write travels at most two hops.
 
 const (

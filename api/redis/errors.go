@@ -99,7 +99,7 @@ func isTryAgain(reply any) bool {
 
 // preventUnsafeRetry replaces codeTryAgain in the reply by codeUnavailable, unless a retry cannot repeat any write. That
 // requires the command to be the last of its pipeline. Checking that the later commands are reads would not do, because
-// we cannot tell whether all of them have arrived.
+// some of them may not have arrived yet.
 func (inv *invocation) preventUnsafeRetry() {
 	if !isTryAgain(inv.reply) {
 		return

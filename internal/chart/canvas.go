@@ -88,7 +88,7 @@ func (c *canvas) drawSeries(i int, s Series) {
 		return
 	}
 
-	// The palette repeats after this many series, so dashes tell the later ones apart.
+	// The palette repeats after this many series, so dashes distinguish the later ones.
 	dashes := ""
 	if i >= len(palette) {
 		dashes = ` stroke-dasharray="4 2"`

@@ -12,7 +12,7 @@ import (
 // maxReportedLinks keeps the verdict short when many links are broken.
 const maxReportedLinks = 3
 
-// blockedMember is a member that answers gossip, and so is running, but did not supply its status over RPC.
+// blockedMember is a member that responds to gossip, and so is running, but did not supply its status over RPC.
 type blockedMember struct {
 	request.MemberStatus
 	fault request.NetworkFault

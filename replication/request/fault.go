@@ -23,7 +23,7 @@ type Fault struct {
 const retryAfter = time.Second
 
 // faults has one row per sentinel. The order matters because the first row that an error matches wins. The errors of
-// the first group are answers to the request, which another node would give too. Those of the second are conditions of
+// the first group are results of the request, which another node would give too. Those of the second are conditions of
 // this node, and those of the third are failures that can leave a write's outcome unknown, as ErrWriteConflict can too.
 var faults = []Fault{
 	{Err: ErrPrecondition, Code: "precondition_failed", Status: http.StatusPreconditionFailed, Title: "A precondition failed"}, // may also match ErrNotFound

@@ -224,7 +224,7 @@ type NodeView struct {
 	Error   string      `json:"error,omitempty"`   // why the member's status could not be fetched
 	// ReachedBy names a node that can reach this member, if the reporting node cannot.
 	ReachedBy string `json:"reached_by,omitempty"`
-	// NetworkFault is set if the member has no status although it answers gossip.
+	// NetworkFault is set if the member has no status although it responds to gossip.
 	NetworkFault NetworkFault `json:"network_fault,omitempty"`
 }
 

@@ -310,7 +310,7 @@ func (e *Endpoint) logConnError(what, addr string, err error) {
 	e.opts.Logger.Warn("RPC connection error", slog.String("what", what), slog.String("peer_addr", addr), slog.String("error", err.Error()))
 }
 
-// CanConnect reports whether a connection to addr can be opened. It sends nothing, so that it tells a blocked port from
+// CanConnect reports whether a connection to addr can be opened. It sends nothing, so that it distinguishes a blocked port from
 // a path that drops large packets.
 func (e *Endpoint) CanConnect(ctx context.Context, addr string) bool {
 	conn, err := e.opts.Network.Dial(ctx, addr)

@@ -90,7 +90,7 @@ func isLoopbackAlias(at, self string) bool {
 	return err == nil && a.Addr().IsLoopback() && !o.Addr().IsLoopback() && a.Port() == o.Port()
 }
 
-// Ping reports whether a peer's process answers a gossip ping over UDP. It may block until the ping times out.
+// Ping reports whether a peer's process responds to a gossip ping over UDP. It may block until the ping times out.
 func (g *Gossip) Ping(p ring.Peer) bool { return g.ping(memberNameOf(p), p.Gossip) }
 
 // pingSelf reports whether an address leads to this process, which may have several interfaces or be behind NAT. A

@@ -126,7 +126,7 @@ func (p *Proposer) adoptVersion(own causal.Operation) {
 }
 
 // ResendHidesRival reports whether the object that was re-read and resent to a replica has merged another actor's write
-// since the condition was evaluated. The replica cannot tell that the write had not seen that one, so its ack is no
+// since the condition was evaluated. The replica cannot detect that the write had not seen that one, so its ack is no
 // vote for it.
 func (p *Proposer) ResendHidesRival(resent, written *causal.Object) bool {
 	return resent != nil && !p.ballot.IsZero() && hasUnseenWrite(resent, written, p.ballot.Actor)

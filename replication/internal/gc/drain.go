@@ -42,7 +42,7 @@ func (gc *Collector) confirmDrained(state *ring.State) error {
 		return nil
 	}
 
-	// The edit names the version under which the members answered, because a later layout may exclude them elsewhere.
+	// The edit names the version under which the members responded, because a later layout may exclude them elsewhere.
 	ctx, cancel := clock.WithTimeout(gc.Context(), gc.opts.Clock, proposeTimeout)
 	defer cancel()
 	if err := gc.opts.Cluster.Propose(ctx, func(d *ring.State) (*ring.State, error) { return d.WithDrained(state.Version, drained) }); err != nil {
