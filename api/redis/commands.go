@@ -2,7 +2,6 @@ package redis
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -40,54 +39,86 @@ const (
 	modeControl   // the command runs alone on its connection, and MULTI does not queue it
 )
 
-// command is a row of the command table.
+// command is a row of the command table. It has either eval or run.
 type command struct {
 	minArgs, maxArgs int // a negative maxArgs means no limit
 	argsPerKey       int // nonzero for a multi-key command
 	mode             int
 	rights           []access.Right // required on the bucket
-	run              func(inv *invocation, old []request.Sibling) any
+
+	eval func(*operation) any  // computes the reply and the new state of one key
+	run  func(*invocation) any // uses the connection, or the whole bucket
+}
+
+// commandRow is a command as the tables list it. F is the type of its eval or run function.
+type commandRow[F any] struct {
+	minArgs, maxArgs, argsPerKey, mode int
+	rights                             []access.Right
+	function                           F
 }
 
 // commandTable returns all commands, keyed by their uppercase names.
 func commandTable() map[string]*command {
-	type rights = []access.Right
+	all := make(map[string]*command)
+	add := func(names string, c *command) {
+		for name := range strings.FieldsSeq(names) {
+			all[name] = c
+		}
+	}
+
+	for names, row := range keyCommands() {
+		add(names, &command{row.minArgs, row.maxArgs, row.argsPerKey, row.mode, row.rights, row.function, nil})
+	}
+	for names, row := range connectionCommands() {
+		add(names, &command{row.minArgs, row.maxArgs, row.argsPerKey, row.mode, row.rights, nil, row.function})
+	}
+	return all
+}
+
+type rights = []access.Right
+
+// keyCommands returns the commands that are evaluated on the state of a key, or of each of their keys in turn.
+func keyCommands() map[string]commandRow[func(*operation) any] {
 	read := rights{access.Read}
 	write := rights{access.Write}
 	both := rights{access.Read, access.Write}
+	return map[string]commandRow[func(*operation) any]{
+		"GET":                             {1, 1, 0, modeRead, read, (*operation).cmdGet},
+		"MGET":                            {1, -1, 1, modeRead, read, (*operation).cmdGet},
+		"GETRANGE":                        {3, 3, 0, modeRead, read, (*operation).cmdGetRange},
+		"STRLEN":                          {1, 1, 0, modeReadMeta, read, replyFromValue(0, func(s *request.Sibling) any { return s.Size })},
+		"TYPE":                            {1, 1, 0, modeReadMeta, read, replyFromValue(status("none"), func(*request.Sibling) any { return status("string") })},
+		"EXISTS TOUCH":                    {1, -1, 1, modeReadMeta, read, replyFromValue(0, func(*request.Sibling) any { return 1 })},
+		"TTL PTTL EXPIRETIME PEXPIRETIME": {1, 1, 0, modeReadMeta, read, (*operation).cmdTTL},
+
+		"SET":                               {2, -1, 0, modeWrite, write, (*operation).cmdSet},
+		"SETEX PSETEX":                      {3, 3, 0, modeWrite, write, (*operation).cmdSet},
+		"MSET":                              {2, -1, 2, modeWrite, write, (*operation).cmdSet},
+		"DEL UNLINK":                        {1, -1, 1, modeWrite, write, (*operation).cmdDel},
+		"EXPIRE PEXPIRE EXPIREAT PEXPIREAT": {2, -1, 0, modeWrite, write, (*operation).cmdExpire},
+		"PERSIST":                           {1, 1, 0, modeUpdate, write, (*operation).cmdPersist},
+		"SETNX":                             {2, 2, 0, modeUpdate, write, (*operation).cmdSet},
+		"APPEND":                            {2, 2, 0, modeUpdate, write, (*operation).cmdAppend},
+		"INCR DECR":                         {1, 1, 0, modeUpdate, both, (*operation).cmdIncr},
+		"INCRBY DECRBY":                     {2, 2, 0, modeUpdate, both, (*operation).cmdIncr},
+		"GETSET":                            {2, 2, 0, modeSwap, both, (*operation).cmdSet},
+		"GETDEL":                            {1, 1, 0, modeSwap, both, (*operation).cmdGetDel},
+		"GETEX":                             {1, -1, 0, modeSwap, both, (*operation).cmdGetEx},
+		"EVAL EVALSHA":                      {2, -1, 0, modeUpdate, both, (*operation).cmdCompareAndDelete},
+	}
+}
+
+// connectionCommands returns the commands that run on the client's connection.
+func connectionCommands() map[string]commandRow[func(*invocation) any] {
 	list := rights{access.List}
-	all := make(map[string]*command)
-	for names, c := range map[string]command{
-		"GET":                             {1, 1, 0, modeRead, read, replyFromValue(nil, dataOf)},
-		"MGET":                            {1, -1, 1, modeRead, read, replyFromValue(nil, dataOf)},
-		"GETRANGE":                        {3, 3, 0, modeRead, read, (*invocation).cmdGetRange},
-		"STRLEN":                          {1, 1, 0, modeReadMeta, read, replyFromValue(0, func(s request.Sibling) any { return s.Size })},
-		"TYPE":                            {1, 1, 0, modeReadMeta, read, replyFromValue(status("none"), func(request.Sibling) any { return status("string") })},
-		"EXISTS TOUCH":                    {1, -1, 1, modeReadMeta, read, replyFromValue(0, func(request.Sibling) any { return 1 })},
-		"TTL PTTL EXPIRETIME PEXPIRETIME": {1, 1, 0, modeReadMeta, read, (*invocation).cmdTTL},
-
-		"SET":                               {2, -1, 0, modeWrite, write, (*invocation).cmdSet},
-		"SETEX PSETEX":                      {3, 3, 0, modeWrite, write, (*invocation).cmdSet},
-		"MSET":                              {2, -1, 2, modeWrite, write, (*invocation).cmdSet},
-		"DEL UNLINK":                        {1, -1, 1, modeWrite, write, (*invocation).cmdDel},
-		"EXPIRE PEXPIRE EXPIREAT PEXPIREAT": {2, -1, 0, modeWrite, write, (*invocation).cmdExpire},
-		"PERSIST":                           {1, 1, 0, modeUpdate, write, (*invocation).cmdPersist},
-		"SETNX":                             {2, 2, 0, modeUpdate, write, (*invocation).cmdSet},
-		"APPEND":                            {2, 2, 0, modeUpdate, write, (*invocation).cmdAppend},
-		"INCR DECR":                         {1, 1, 0, modeUpdate, both, (*invocation).cmdIncr},
-		"INCRBY DECRBY":                     {2, 2, 0, modeUpdate, both, (*invocation).cmdIncr},
-		"GETSET":                            {2, 2, 0, modeSwap, both, (*invocation).cmdSet},
-		"GETDEL":                            {1, 1, 0, modeSwap, both, (*invocation).cmdGetDel},
-		"GETEX":                             {1, -1, 0, modeSwap, both, (*invocation).cmdGetEx},
-		"EVAL EVALSHA":                      {2, -1, 0, modeUpdate, both, (*invocation).cmdCompareAndDelete},
-
+	return map[string]commandRow[func(*invocation) any]{
 		"SCAN":      {1, 7, 0, modeExclusive, list, (*invocation).cmdScan},
 		"KEYS":      {1, 1, 0, modeExclusive, list, (*invocation).cmdKeys},
 		"DBSIZE":    {0, 0, 0, modeExclusive, list, (*invocation).cmdKeys},
 		"FLUSHDB":   {0, -1, 0, modeExclusive, rights{access.List, access.Write}, (*invocation).cmdKeys},
 		"RANDOMKEY": {0, 0, 0, modeExclusive, list, (*invocation).cmdRandomKey},
 
-		"WAIT":          {2, 2, 0, modeExclusive, nil, func(inv *invocation, _ []request.Sibling) any { return int(inv.lastReplicaAcks.Load()) }},
+		"WAIT":          {2, 2, 0, modeExclusive, nil, func(inv *invocation) any { return int(inv.lastReplicaAcks.Load()) }},
 		"HELLO":         {0, -1, 0, modeExclusive, nil, (*invocation).cmdHello},
 		"AUTH":          {1, 2, 0, modeExclusive, nil, (*invocation).cmdAuth},
 		"SELECT":        {1, 1, 0, modeExclusive, nil, (*invocation).cmdSelect},
@@ -101,17 +132,12 @@ func commandTable() map[string]*command {
 		"EXEC DISCARD":  {0, 0, 0, modeControl, nil, (*invocation).cmdExec},
 		"QUIT":          {0, -1, 0, modeControl, nil, (*invocation).cmdQuit},
 		"RESET":         {0, 0, 0, modeControl, nil, (*invocation).cmdReset},
-	} {
-		for name := range strings.FieldsSeq(names) {
-			all[name] = &c
-		}
 	}
-	return all
 }
 
 // constantCommand returns a command that always has the given reply.
 func constantCommand(reply any) *command {
-	return &command{mode: modeControl, run: func(*invocation, []request.Sibling) any { return reply }}
+	return &command{mode: modeControl, run: func(*invocation) any { return reply }}
 }
 
 const docsURL = "https://github.com/hengedb/henge/blob/main/docs/redis.md"
@@ -132,19 +158,34 @@ func unsupported(name string) error {
 	return errorf("unsupported command '%.40s': %s; see %s", name, reason, docsURL)
 }
 
-// lookupCommand sets inv.command from the first argument. It rejects an unknown command or a wrong number of arguments.
-func (inv *invocation) lookupCommand() error {
-	lower := strings.ToLower(string(inv.args[0]))
-	args := inv.args[1:]
-	c := inv.commands[strings.ToUpper(lower)]
+// resolveCommand returns the command whose name is args[0], and that name in uppercase. It rejects an unknown command,
+// for which the name is empty, and a wrong number of arguments.
+func (s *Server) resolveCommand(args [][]byte) (string, *command, error) {
+	lower := strings.ToLower(string(args[0]))
+	name := strings.ToUpper(lower)
+	c := s.commands[name]
 	if c == nil {
-		return unsupported(lower)
+		return "", nil, unsupported(lower)
 	}
-	inv.name = strings.ToUpper(lower)
-	if len(args) < c.minArgs || c.maxArgs >= 0 && len(args) > c.maxArgs || c.argsPerKey > 1 && len(args)%c.argsPerKey != 0 {
-		return errorf("wrong number of arguments for '%s' command", lower)
+
+	count := len(args) - 1
+	if count < c.minArgs || c.maxArgs >= 0 && count > c.maxArgs || c.argsPerKey > 1 && count%c.argsPerKey != 0 {
+		return name, nil, errorf("wrong number of arguments for '%s' command", lower)
 	}
-	inv.command, inv.args = c, args
+	return name, c, nil
+}
+
+// lookupCommand sets inv.command from the first argument, which it removes, and checks the other arguments.
+func (inv *invocation) lookupCommand() error {
+	name, c, err := inv.resolveCommand(inv.args)
+	inv.name = name
+	if err != nil {
+		return err
+	}
+
+	args := inv.args[1:]
+	inv.command = c
+	inv.args = args
 	if len(args) > 0 {
 		inv.key = args[0]
 	}
@@ -177,8 +218,8 @@ func (inv *invocation) checkNewValues() error {
 		if err := request.CheckKey(string(inv.args[i])); err != nil {
 			return err
 		}
-		if size, limit := int64(len(inv.args[i+at])), inv.MaxValue(); at > 0 && size > limit {
-			return fmt.Errorf("%w: %d bytes; the limit is %d", request.ErrTooLarge, size, limit)
+		if err := checkValueSize(len(inv.args[i+at]), inv.MaxValue()); at > 0 && err != nil {
+			return err
 		}
 	}
 	return nil
@@ -231,13 +272,13 @@ func (c *conn) login(user, token string) any {
 	return ok
 }
 
-func (inv *invocation) cmdAuth([]request.Sibling) any {
+func (inv *invocation) cmdAuth() any {
 	credentials := slices.Insert(inv.args, 0, []byte("default"))[len(inv.args)-1:]
 	return inv.login(string(credentials[0]), string(credentials[1]))
 }
 
 // cmdHello negotiates the protocol version, and optionally logs in and sets the client name.
-func (inv *invocation) cmdHello([]request.Sibling) any {
+func (inv *invocation) cmdHello() any {
 	proto := 2
 	if inv.resp3 {
 		proto = 3
@@ -265,7 +306,7 @@ func (inv *invocation) cmdHello([]request.Sibling) any {
 }
 
 // cmdSelect maps database 0 to the user's bucket NAME, and database n to the bucket NAME-n.
-func (inv *invocation) cmdSelect([]request.Sibling) any {
+func (inv *invocation) cmdSelect() any {
 	bucket, err := inv.bucketForDB(inv.args[0])
 	if err != nil {
 		return err
@@ -288,7 +329,7 @@ func (c *conn) bucketForDB(index []byte) (string, error) {
 	return c.user + "-" + strconv.FormatInt(n, 10), nil
 }
 
-func (inv *invocation) cmdPing([]request.Sibling) any {
+func (inv *invocation) cmdPing() any {
 	if len(inv.args) == 0 {
 		return status("PONG")
 	}
@@ -296,7 +337,7 @@ func (inv *invocation) cmdPing([]request.Sibling) any {
 }
 
 // cmdClientOrConfig implements the CLIENT and CONFIG subcommands that client libraries send when they connect.
-func (inv *invocation) cmdClientOrConfig([]request.Sibling) any {
+func (inv *invocation) cmdClientOrConfig() any {
 	subcommand := strings.ToUpper(inv.name + " " + string(inv.args[0]))
 	if subcommand == "CLIENT SETNAME" && len(inv.args) == 2 {
 		inv.clientName = string(inv.args[1][:min(len(inv.args[1]), maxClientStringLen)])
@@ -308,14 +349,14 @@ func (inv *invocation) cmdClientOrConfig([]request.Sibling) any {
 	return errorf("unsupported subcommand or arguments: %.40s; see %s", subcommand, docsURL)
 }
 
-func (inv *invocation) cmdReset([]request.Sibling) any {
+func (inv *invocation) cmdReset() any {
 	inv.discardTransaction()
 	inv.resp3, inv.clientName = false, nil
 	inv.login(defaultBucket, "")
 	return status("RESET")
 }
 
-func (inv *invocation) cmdQuit([]request.Sibling) any {
+func (inv *invocation) cmdQuit() any {
 	inv.closeAfter = true
 	return ok
 }

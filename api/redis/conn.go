@@ -23,6 +23,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -34,7 +35,7 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// Options configure a Server. All fields except MaxBodies must be set.
+// Options configure a Server. All fields except Now and MaxBodies must be set.
 type Options struct {
 	Keys interface {
 		api.Keys
@@ -43,6 +44,7 @@ type Options struct {
 	Admin    api.Admin
 	MaxValue func() int64
 	Logger   *slog.Logger
+	Now      func() time.Time // the cluster time, by which values expire; the default is time.Now
 	// MaxBodies is the node's memory budget in bytes for values being received, and must equal api.Options.MaxBodies. 0
 	// means api.DefaultMaxBodies.
 	MaxBodies int64
@@ -59,6 +61,10 @@ type Server struct {
 
 // New returns a Server.
 func New(opts Options) *Server {
+	if opts.Now == nil {
+		opts.Now = time.Now
+	}
+
 	s := &Server{Options: opts, commands: commandTable(), budget: newInputBudget(cmp.Or(opts.MaxBodies, api.DefaultMaxBodies))}
 	for i := range s.keyLocks {
 		s.keyLocks[i] = make(chan struct{}, 1)
@@ -266,17 +272,13 @@ type invocation struct {
 	args         [][]byte
 	isSubcommand bool                     // handles one key of a multi-key command
 	argsMem      *reservation             // memory reserved for args
-	newValue     *request.Merged          // set by read-modify-write commands; a TTL of expiredTTL deletes the key
+	hasRead      bool                     // the latest attempt of a conditional write has read the key
 	replyBytes   int64                    // size of the values that the command has read
 	reply        any                      // any type that resp.Encode accepts
 	replyMem     []*admission.Reservation // memory reserved for the values in reply
 	mustRerun    bool                     // the reply was dropped to save memory, and must be recomputed
 	closeAfter   bool                     // close the connection after this reply
 	done         bool                     // guarded by conn.mu
-
-	// The store rejects a write whose expiry passes before it is stored. The command then runs again with an expiry in the
-	// past, which deletes the key.
-	hasShortTTL, expiredInFlight bool
 }
 
 // dispatch starts the command, or queues it if a transaction is open. If rejected is not nil, it sends that error as
@@ -420,8 +422,7 @@ func (inv *invocation) releaseValues() {
 	inv.replyMem, inv.replyBytes = nil, 0
 }
 
-// run authorizes and executes the command, first reading the key if its mode requires that, and sets inv.reply. A panic
-// closes only this connection.
+// run executes the command and sets inv.reply. A panic closes only this connection.
 func (inv *invocation) run() {
 	defer func() {
 		if reason := recover(); reason != nil {
@@ -430,30 +431,9 @@ func (inv *invocation) run() {
 			inv.closeAfter = true
 		}
 	}()
-	old := request.Value{}
-	err := inv.authorize(inv.name, inv.bucket, inv.command)
-	switch mode := inv.command.mode; {
-	case err != nil:
-	case inv.command.argsPerKey > 0 && !inv.isSubcommand:
-		inv.reply = inv.runPerKey()
-	case (mode == modeUpdate || mode == modeSwap) && request.CheckKey(string(inv.args[0])) == nil:
-		inv.reply = inv.readModifyWrite()
-	case mode <= modeRead:
-		if old, err = inv.Get(inv.Context, string(inv.args[0]), request.ReadOptions{NoValue: mode == modeReadMeta}); err != nil && !isMissing(err) {
-			break
-		}
-		fallthrough
-	default:
-		inv.reply = inv.command.run(inv, old.Siblings)
-		err = nil
-	}
-	if failed, is := inv.reply.(error); is {
-		err = failed
-	}
-	if errors.Is(err, request.ErrBadValue) && inv.hasShortTTL && !inv.expiredInFlight {
-		inv.expiredInFlight = true
-		inv.run()
-	} else if err != nil {
+
+	inv.reply = inv.execute()
+	if err, failed := inv.reply.(error); failed {
 		inv.reply = toReplyError(err)
 	}
 
@@ -462,6 +442,25 @@ func (inv *invocation) run() {
 		// The reply contains no value, and may wait long for the other keys of EXISTS or the other commands of MULTI.
 		inv.releaseValues()
 	}
+}
+
+// execute authorizes the command, and runs it in the way that its mode requires.
+func (inv *invocation) execute() any {
+	if err := inv.authorize(inv.name, inv.bucket, inv.command); err != nil {
+		return err
+	}
+
+	switch c := inv.command; {
+	case c.argsPerKey > 0 && !inv.isSubcommand:
+		return inv.runPerKey()
+	case c.run != nil:
+		return c.run(inv)
+	case c.mode <= modeRead:
+		return inv.readKey()
+	case c.mode == modeWrite:
+		return inv.writeBlind()
+	}
+	return inv.readModifyWrite()
 }
 
 // runPerKey runs a multi-key command as one subcommand per key, and combines the replies. Different keys run
@@ -486,12 +485,9 @@ func (inv *invocation) runPerKey() any {
 		})
 	}
 	replies := []any{}
-	sum := 0
 	err := group.Wait()
 	for _, p := range parts {
-		n, _ := p.reply.(int)
 		replies = append(replies, p.reply)
-		sum = sum + n
 		inv.replyMem = append(inv.replyMem, p.replyMem...)
 		inv.replyBytes = inv.replyBytes + p.replyBytes
 		inv.closeAfter = inv.closeAfter || p.closeAfter
@@ -501,10 +497,6 @@ func (inv *invocation) runPerKey() any {
 		return afterPartialWrite(toReplyError(err))
 	case err != nil:
 		return err
-	case inv.name == "MGET":
-		return replies
-	case inv.name == "MSET":
-		return ok
 	}
-	return sum
+	return combineReplies(inv.name, replies)
 }

@@ -7,14 +7,13 @@ import (
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/access"
-	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
 func TestRun_PanicClosesOnlyItsConn(t *testing.T) {
 	c := &conn{Server: New(Options{Logger: slog.New(slog.DiscardHandler)})}
 	for name, command := range map[string]*command{"one key": {mode: modeExclusive}, "one of many keys": {mode: modeExclusive, argsPerKey: 1}} {
-		command.run = func(*invocation, []request.Sibling) any { panic("test panic") }
+		command.run = func(*invocation) any { panic("test panic") }
 		p := &invocation{conn: c, command: command, args: [][]byte{[]byte("k")}}
 		if p.run(); !p.closeAfter || fmt.Sprint(p.reply) != "ERR internal error" {
 			t.Errorf("%s: closeAfter is %t, reply is %v", name, p.closeAfter, p.reply)
@@ -35,7 +34,7 @@ func TestMSet_PartialFailure(t *testing.T) {
 	c := &conn{Server: New(Options{Admin: lwwAdmin{}, Logger: slog.New(slog.DiscardHandler)})}
 	c.judge = func(string, string, ...access.Right) error { return nil }
 	lost := replyError("TRYAGAIN 1 of 2 needed replicas answered; not stored")
-	set := &command{mode: modeWrite, argsPerKey: 2, rights: []access.Right{access.Write}, run: func(t *invocation, _ []request.Sibling) any {
+	set := &command{mode: modeWrite, argsPerKey: 2, rights: []access.Right{access.Write}, run: func(t *invocation) any {
 		if string(t.args[1]) == "lost" {
 			return lost
 		}

@@ -61,7 +61,7 @@ func writeReply(applied, notApplied any, err error) any {
 // writeError appends the outcome of a write to its error, which may be nil.
 func writeError(err error) error {
 	switch {
-	case err == nil, errors.Is(err, request.ErrBadValue): // invocation.run examines the latter
+	case err == nil, errors.Is(err, request.ErrBadValue): // see expiredInFlight for the latter
 		return err
 	case request.OutcomeOf(err) == request.None:
 		return toReplyError(err) + notStored

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"testing"
+	"time"
 
+	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -25,13 +27,17 @@ func FuzzSetOptions(f *testing.F) {
 		if words > len(args) {
 			t.Errorf("parsed %d of %d words", words, len(args))
 		}
-		opts, _, err := (&invocation{name: "SET"}).parseExpiryOptions(given)
+		op := &operation{name: "SET", State: &update.State{Now: time.UnixMilli(1_800_000_000_000)}}
+		expiry, _, err := op.parseExpiryOptions(given)
 		if _, isReply := errors.AsType[replyError](err); err != nil && !isReply {
 			t.Errorf("%v is not a Redis error", err)
 		}
-		if err == nil && opts.TTL != expiredTTL {
-			if err := request.CheckExpiry(opts); err != nil {
-				t.Errorf("%+v: %v", opts, err)
+
+		op.Set(nil)
+		op.SetExpiry(expiry)
+		if op.Value != nil && !op.Value.Expires.IsZero() {
+			if ttl := op.Value.Expires.Sub(op.Now); ttl <= 0 || ttl > request.MaxTTL {
+				t.Errorf("the value has the TTL %v", ttl)
 			}
 		}
 	})

@@ -5,8 +5,6 @@ import (
 	"crypto/sha1"
 	"fmt"
 	"strings"
-
-	"github.com/hengedb/henge/replication/request"
 )
 
 // There is no Lua interpreter. Clients that take a lock with SET NX release it with a script, however, and could
@@ -43,16 +41,15 @@ func (inv *invocation) resolveScript() error {
 	return nil
 }
 
-func (inv *invocation) cmdCompareAndDelete(old []request.Sibling) any {
-	if len(old) == 0 || !bytes.Equal(old[0].Data, inv.args[1]) {
+func (op *operation) cmdCompareAndDelete() any {
+	if op.Value == nil || !bytes.Equal(op.Value.Data, op.args[1]) {
 		return 0
 	}
-	inv.newValue = &request.Merged{TTL: expiredTTL}
-	return 1
+	return op.cmdDel()
 }
 
 // cmdScript implements SCRIPT LOAD for the scripts that EVALSHA knows already.
-func (inv *invocation) cmdScript([]request.Sibling) any {
+func (inv *invocation) cmdScript() any {
 	if digest := scriptDigest(inv.args[len(inv.args)-1]); len(inv.args) == 2 && bytes.EqualFold(inv.args[0], []byte("LOAD")) && isUnlockDigest(digest) {
 		return digest
 	}

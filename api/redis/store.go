@@ -1,16 +1,16 @@
 package redis
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
-	"strconv"
+	"maps"
 	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api"
-	"github.com/hengedb/henge/api/redis/resp"
+	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -23,10 +23,10 @@ func (inv *invocation) newReplyReservation() *admission.Reservation {
 	return reservation
 }
 
-// Get reads a key in the selected bucket, and discards what an earlier attempt of the command has read and computed. The
-// value counts against the memory budget for responses.
+// Get reads a key in the selected bucket, and discards what an earlier attempt of the command has read. The value
+// counts against the memory budget for responses.
 func (inv *invocation) Get(ctx context.Context, key string, opts request.ReadOptions) (request.Value, error) {
-	inv.newValue = nil
+	inv.hasRead = false
 	inv.releaseValues()
 
 	reservation := inv.newReplyReservation()
@@ -63,10 +63,106 @@ func (inv *invocation) Delete(ctx context.Context, key string, opts request.Writ
 	return inv.Keys.Delete(ctx, inv.bucket, key, opts)
 }
 
+// newOperation returns the command's evaluation on a key that has the given versions, of which there is at most one.
+func (inv *invocation) newOperation(versions []request.Sibling) *operation {
+	b, _ := inv.Admin.Bucket(inv.bucket) // a bucket that does not exist yet has no default TTL
+	state := &update.State{
+		Bucket: inv.bucket, Key: string(inv.args[0]), Now: inv.Now().Truncate(time.Millisecond),
+		DefaultTTL: time.Duration(b.TTLMillis) * time.Millisecond, MaxValue: inv.MaxValue(),
+	}
+	if len(versions) > 0 {
+		state.Value = &versions[0]
+	}
+	return &operation{State: state, ctx: inv.Context, server: inv.Server, command: inv.command, name: inv.name, args: inv.args}
+}
+
+// readKey runs a command that only reads its key.
+func (inv *invocation) readKey() any {
+	value, err := inv.Get(inv.Context, string(inv.args[0]), request.ReadOptions{NoValue: inv.command.mode == modeReadMeta})
+	if err != nil && !isMissing(err) {
+		return err
+	}
+	reply := inv.newOperation(value.Siblings).evaluate()
+
+	part, isString := reply.([]byte)
+	if !isString || int64(len(part)) >= inv.replyBytes {
+		return reply
+	}
+
+	// Copy a part of the value, so that the reply retains neither the whole value nor its reservation.
+	part = bytes.Clone(part)
+	inv.releaseValues()
+	inv.replyBytes = int64(len(part))
+	return replyOrError(part, inv.newReplyReservation().Await(inv.Context, inv.replyBytes))
+}
+
+// writeBlind runs a command whose effect does not depend on the old value, such as a plain SET, DEL or EXPIRE. It
+// evaluates the command on a placeholder instead of reading the key, and sends the resulting put, delete or TTL renewal.
+func (inv *invocation) writeBlind() any {
+	op := inv.newOperation([]request.Sibling{{ID: "placeholder"}})
+	reply := op.evaluate()
+	if _, failed := reply.(error); failed {
+		return reply
+	}
+
+	// SET succeeds on a missing key too. The others then reply 0.
+	replyIfMissing := any(0)
+	if reply == ok {
+		replyIfMissing = ok
+	}
+
+	if next := op.Value; next != nil {
+		var err error
+		if next.ID == "" {
+			_, err = inv.Put(inv.Context, op.Key, next.Data, expiryOptions(next))
+		} else {
+			_, err = inv.Keys.Renew(inv.Context, inv.bucket, op.Key, expiryOptions(next))
+		}
+
+		switch {
+		case inv.expiredInFlight(next, err): // the write has become a delete
+		case next.ID == "":
+			return replyOrError(reply, writeError(err))
+		default:
+			return writeReply(reply, replyIfMissing, err)
+		}
+	}
+
+	_, err := inv.Delete(inv.Context, op.Key, request.WriteOptions{IfMatch: "*"})
+	if errors.Is(err, request.ErrWriteConflict) { // after a failover the key has no value, whether or not our first attempt deleted it
+		return replyIfMissing
+	}
+	return writeReply(reply, replyIfMissing, err)
+}
+
+// expiryOptions returns the options of a write that stores the given value's expiry.
+func expiryOptions(value *request.Sibling) request.WriteOptions {
+	if value.Expires.IsZero() {
+		return request.WriteOptions{TTL: request.NoTTL}
+	}
+	return request.WriteOptions{ExpiresAt: value.Expires}
+}
+
+// expiredInFlight reports whether err rejects the write of a value, which may be nil, because it expired before it was
+// stored. Clocks differ, so the coordinator may reach the expiry before this node does.
+func (inv *invocation) expiredInFlight(value *request.Sibling, err error) bool {
+	hasExpiry := value != nil && !value.Expires.IsZero()
+	return errors.Is(err, request.ErrBadValue) && hasExpiry && value.Expires.Sub(inv.Now()) < time.Minute
+}
+
 // readModifyWrite runs a command that derives the new value from the old one. Such commands take a node-local lock on
 // the key, so that they do not keep invalidating each other's conditional writes.
 func (inv *invocation) readModifyWrite() (reply any) {
 	key := string(inv.args[0])
+	if err := request.CheckKey(key); err != nil { // such a key reads as missing, and cannot be created
+		op := inv.newOperation(nil)
+		reply = op.evaluate()
+		if op.Value != nil {
+			return err
+		}
+		return reply
+	}
+
 	if lock := inv.keyLocks[ring.PositionOf(inv.bucket, key)%ring.Position(len(inv.keyLocks))]; inv.lockKey(lock) {
 		defer func() { <-lock }()
 	}
@@ -85,35 +181,82 @@ func (inv *invocation) readModifyWrite() (reply any) {
 // cluster's request timeout is longer. It is below the read timeout of go-redis, which would then send the command again.
 const minContentionTimeout = 2 * time.Second
 
+// errChangedSinceRead makes readModifyWrite retry the command, and is the reply if it runs out of time.
+const errChangedSinceRead = replyError(codeTryAgain + " concurrent commands keep changing the key" + notStored)
+
 // tryUpdate runs the command on the key's current value, and stores the result if the key has not changed. It begins no
 // retry after the deadline, but does not interrupt a write, whose outcome would then be unknown.
 func (inv *invocation) tryUpdate(key string, deadline time.Time) (reply any) {
-	isRetry := false
-	_, err := request.UpdateWith(inv.Context, inv, key, func(old []request.Sibling) (request.Merged, error) {
-		if isRetry && !time.Now().Before(deadline) {
+	var op *operation           // the latest evaluation
+	var lapsedTTL time.Duration // a value with this TTL has expired before it could be stored
+	merge := func(versions []request.Sibling) (request.Merged, error) {
+		if op != nil && !time.Now().Before(deadline) {
 			reply = errChangedSinceRead
 			return request.Merged{}, request.ErrUnchanged
 		}
-		isRetry = true
 
-		reply = inv.command.run(inv, old)
-		switch {
-		case inv.newValue == nil:
+		inv.hasRead = true
+		op = inv.newOperation(versions)
+		old := op.Value
+		reply = op.evaluate()
+
+		switch next := op.Value; {
+		case next == old:
 			return request.Merged{}, request.ErrUnchanged
-		case inv.newValue.TTL == expiredTTL:
+		case next == nil, !next.Expires.IsZero() && next.Expires.Sub(op.Now) <= lapsedTTL:
 			return request.Merged{}, request.ErrDelete
+		case inv.isRenewal():
+			return request.Merged{}, cmp.Or(inv.renewIfUnchanged(old, next), request.ErrUnchanged)
 		}
-		return *inv.newValue, nil
-	})
+		return mergedValue(old, op.Value), nil
+	}
+
+	_, err := request.UpdateWith(inv.Context, inv, key, merge)
+	if op != nil && inv.expiredInFlight(op.Value, err) && request.OutcomeOf(err) == request.None {
+		lapsedTTL = op.Value.Expires.Sub(op.Now)
+		_, err = request.UpdateWith(inv.Context, inv, key, merge)
+	}
 
 	// The command has no condition that the client has asked for, so no error may turn into the reply "not applied".
+	renewalErr, isReply := errors.AsType[replyError](err)
 	switch {
-	case err != nil && inv.newValue == nil: // the read has failed
+	case isReply: // from renewIfUnchanged
+		return renewalErr
+	case err != nil && !inv.hasRead:
 		return toReplyError(err) + notStored
 	case errors.Is(err, request.ErrPrecondition) && request.OutcomeOf(err) == request.None:
 		return errChangedSinceRead
 	}
 	return replyOrError(reply, writeError(err))
+}
+
+// mergedValue returns the write that replaces the value old, which may be nil, by next.
+func mergedValue(old, next *request.Sibling) request.Merged {
+	expiry := expiryOptions(next)
+	merged := request.Merged{Data: next.Data, Meta: map[string]string{}, TTL: expiry.TTL, ExpiresAt: expiry.ExpiresAt}
+	maps.Copy(merged.Meta, next.Meta)
+
+	// An empty content type keeps the old one, and saves the space that the default would take.
+	if next.ContentType != request.DefaultContentType || old != nil && old.ContentType != next.ContentType {
+		merged.ContentType = next.ContentType
+	}
+	return merged
+}
+
+// isRenewal reports whether the command can only change its key's expiry, or delete the key. It is then stored as a TTL
+// renewal, which keeps the ETag, needs no majority, and never supersedes a concurrent SET.
+func (inv *invocation) isRenewal() bool {
+	return inv.name == "GETEX" || inv.name == "PERSIST" || strings.Contains(inv.name, "EXPIRE")
+}
+
+// renewIfUnchanged gives a key the expiry of next, but only if it still has the value and the expiry of old. Otherwise
+// it returns errChangedSinceRead.
+func (inv *invocation) renewIfUnchanged(old, next *request.Sibling) error {
+	opts := expiryOptions(next)
+	opts.IfMatch, opts.IfExpires = old.ID, &old.Expires // without siblings, a key's ETag is the ID of its only version
+	_, err := inv.Keys.Renew(inv.Context, inv.bucket, string(inv.args[0]), opts)
+	err, _ = writeReply(nil, errChangedSinceRead, err).(error)
+	return err
 }
 
 // hangupCheckInterval is how often a command that waits for a key lock checks its connection.
@@ -132,114 +275,4 @@ func (inv *invocation) lockKey(lock chan<- struct{}) bool {
 		}
 	}
 	return false
-}
-
-// minScanPage and maxScanPage clamp the COUNT of a SCAN. The minimum is high because a scan has a large fixed cost, so
-// a small page is no cheaper.
-const minScanPage, maxScanPage = 1000, 10_000
-
-// scanPage examines up to page keys and a bounded number of deleted ones in ring order, starting at cursor, and returns
-// those that match pattern. next is the following page's cursor, or 0 at the end. With cursor 0 it first tries the whole
-// bucket in key order, which is cheaper for a small bucket because a ring-order scan queries every partition.
-func (inv *invocation) scanPage(cursor uint64, pattern string, page int) (keys [][]byte, next uint64, err error) {
-	if len(pattern) > maxPatternLen {
-		return nil, 0, errorf("the pattern has %d bytes; the limit is %d", len(pattern), maxPatternLen)
-	}
-	opts := request.ScanOptions{Limit: page + 1, Page: new(request.ScanPage), Prefix: pattern[:min(request.MaxKey, strings.IndexAny(pattern+"*", `*?[\`))]}
-	if cursor > 0 {
-		opts.Cursor = request.CursorAt(ring.Position((cursor - 1) << 11))
-	}
-	n := 0
-	for entry, err := range inv.Keys.Scan(inv.Context, inv.bucket, opts) {
-		switch n++; {
-		case isMissing(err):
-			return nil, 0, nil
-		case err != nil:
-			return nil, 0, err
-		case inv.Leaves():
-			return nil, 0, request.ErrClosed
-		case n > page:
-			opts.Page.Cursor = request.CursorAt(ring.PositionOf(inv.bucket, entry.Key))
-		case matchGlob(pattern, entry.Key):
-			keys = append(keys, []byte(entry.Key))
-		}
-	}
-	if opts.Page.More && cursor == 0 {
-		return inv.scanPage(1, pattern, page)
-	}
-	if at, _ := request.CursorPosition(opts.Page.Cursor); opts.Page.More {
-		next = uint64(at)>>11 + 1
-	}
-	return keys, next, nil
-}
-
-func (inv *invocation) cmdScan([]request.Sibling) any {
-	given, rest := parseOptions(inv.args[1:], "MATCH COUNT TYPE")
-	for name, fallback := range map[string]string{"MATCH": "*", "COUNT": "10", "TYPE": "string"} {
-		if given[name] == nil {
-			given[name] = [][]byte{[]byte(fallback)}
-		}
-	}
-	at, bad := strconv.ParseUint(string(inv.args[0]), 10, 64)
-	count, err := parseInteger(given["COUNT"][0])
-	switch {
-	case bad != nil:
-		return errorf("invalid cursor")
-	case err != nil:
-		return err
-	case len(rest) > 0 || count < 1:
-		return errSyntax
-	}
-	keys, next, err := inv.scanPage(at, string(given["MATCH"][0]), int(min(max(count, minScanPage), maxScanPage)))
-	if !strings.EqualFold(string(given["TYPE"][0]), "string") {
-		keys = nil
-	}
-	return replyOrError([]any{strconv.FormatUint(next, 10), keys}, err)
-}
-
-// cmdKeys implements KEYS, DBSIZE and FLUSHDB, which all scan the whole bucket.
-func (inv *invocation) cmdKeys([]request.Sibling) any {
-	all := [][]byte{}
-	pattern := "*"
-	size := 0
-	reservation := inv.newReplyReservation()
-	at := uint64(0)
-	if inv.name == "KEYS" {
-		pattern = string(inv.args[0])
-	} else if _, rest := parseOptions(inv.args, "SYNC ASYNC"); len(rest) > 0 || len(inv.args) > 1 {
-		return errSyntax
-	}
-	for count := 0; ; {
-		page, next, err := inv.scanPage(at, pattern, maxScanPage)
-		switch at, count = next, count+len(page); inv.name {
-		case "KEYS":
-			for _, key := range page {
-				size += len(key) + resp.ArgumentSize
-			}
-			all = append(all, page...)
-			err = cmp.Or(err, reservation.Take(int64(size)))
-		case "FLUSHDB":
-			if failed, is := (&invocation{conn: inv.conn, command: inv.commands["DEL"], args: page}).runPerKey().(error); is {
-				err = failed
-			}
-		}
-		if err != nil && inv.name == "FLUSHDB" && count > len(page) { // earlier pages have been deleted
-			return afterPartialWrite(toReplyError(err))
-		}
-		if err != nil || at == 0 {
-			return replyOrError(map[string]any{"KEYS": all, "DBSIZE": count, "FLUSHDB": ok}[inv.name], err)
-		}
-	}
-}
-
-func (inv *invocation) cmdRandomKey([]request.Sibling) any {
-	for _, at := range []uint64{rand.Uint64()>>11 + 1, 0} {
-		for more := true; more; {
-			keys, next, err := inv.scanPage(at, "*", 1)
-			if at, more = next, next != 0; err != nil || len(keys) > 0 {
-				return replyOrError(append(keys, nil)[0], err)
-			}
-		}
-	}
-	return nil
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/access"
-	"github.com/hengedb/henge/replication/request"
 )
 
 // transactionTimeout is the longest time from MULTI to EXEC. It leaves a person at redis-cli time to type.
@@ -161,7 +160,7 @@ func (c *conn) discardTransaction() {
 	}
 }
 
-func (inv *invocation) cmdMulti([]request.Sibling) any {
+func (inv *invocation) cmdMulti() any {
 	if inv.tx != nil {
 		return errorf("MULTI calls can not be nested")
 	}
@@ -175,7 +174,7 @@ func (inv *invocation) cmdMulti([]request.Sibling) any {
 // cmdExec implements EXEC and DISCARD. EXEC checks the rights of all queued commands again before it runs the first,
 // because the token may have changed since they were queued. If the cluster could not serve one of the commands, EXEC
 // replies with that error instead of the array of results, because many clients ignore errors inside the array.
-func (inv *invocation) cmdExec([]request.Sibling) any {
+func (inv *invocation) cmdExec() any {
 	if inv.tx == nil {
 		return errorf("%s without MULTI", inv.name)
 	}

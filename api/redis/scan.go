@@ -1,0 +1,122 @@
+package redis
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"strconv"
+	"strings"
+
+	"github.com/hengedb/henge/api/redis/resp"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// minScanPage and maxScanPage clamp the COUNT of a SCAN. The minimum is high because a scan has a large fixed cost, so
+// a small page is no cheaper.
+const minScanPage, maxScanPage = 1000, 10_000
+
+// scanPage examines up to page keys and a bounded number of deleted ones in ring order, starting at cursor, and returns
+// those that match pattern. next is the following page's cursor, or 0 at the end. With cursor 0 it first tries the whole
+// bucket in key order, which is cheaper for a small bucket because a ring-order scan queries every partition.
+func (inv *invocation) scanPage(cursor uint64, pattern string, page int) (keys [][]byte, next uint64, err error) {
+	if len(pattern) > maxPatternLen {
+		return nil, 0, errorf("the pattern has %d bytes; the limit is %d", len(pattern), maxPatternLen)
+	}
+	opts := request.ScanOptions{Limit: page + 1, Page: new(request.ScanPage), Prefix: pattern[:min(request.MaxKey, strings.IndexAny(pattern+"*", `*?[\`))]}
+	if cursor > 0 {
+		opts.Cursor = request.CursorAt(ring.Position((cursor - 1) << 11))
+	}
+	n := 0
+	for entry, err := range inv.Keys.Scan(inv.Context, inv.bucket, opts) {
+		switch n++; {
+		case isMissing(err):
+			return nil, 0, nil
+		case err != nil:
+			return nil, 0, err
+		case inv.Leaves():
+			return nil, 0, request.ErrClosed
+		case n > page:
+			opts.Page.Cursor = request.CursorAt(ring.PositionOf(inv.bucket, entry.Key))
+		case matchGlob(pattern, entry.Key):
+			keys = append(keys, []byte(entry.Key))
+		}
+	}
+	if opts.Page.More && cursor == 0 {
+		return inv.scanPage(1, pattern, page)
+	}
+	if at, _ := request.CursorPosition(opts.Page.Cursor); opts.Page.More {
+		next = uint64(at)>>11 + 1
+	}
+	return keys, next, nil
+}
+
+func (inv *invocation) cmdScan() any {
+	given, rest := parseOptions(inv.args[1:], "MATCH COUNT TYPE")
+	for name, fallback := range map[string]string{"MATCH": "*", "COUNT": "10", "TYPE": "string"} {
+		if given[name] == nil {
+			given[name] = [][]byte{[]byte(fallback)}
+		}
+	}
+	at, bad := strconv.ParseUint(string(inv.args[0]), 10, 64)
+	count, err := parseInteger(given["COUNT"][0])
+	switch {
+	case bad != nil:
+		return errorf("invalid cursor")
+	case err != nil:
+		return err
+	case len(rest) > 0 || count < 1:
+		return errSyntax
+	}
+	keys, next, err := inv.scanPage(at, string(given["MATCH"][0]), int(min(max(count, minScanPage), maxScanPage)))
+	if !strings.EqualFold(string(given["TYPE"][0]), "string") {
+		keys = nil
+	}
+	return replyOrError([]any{strconv.FormatUint(next, 10), keys}, err)
+}
+
+// cmdKeys implements KEYS, DBSIZE and FLUSHDB, which all scan the whole bucket.
+func (inv *invocation) cmdKeys() any {
+	all := [][]byte{}
+	pattern := "*"
+	size := 0
+	reservation := inv.newReplyReservation()
+	at := uint64(0)
+	if inv.name == "KEYS" {
+		pattern = string(inv.args[0])
+	} else if _, rest := parseOptions(inv.args, "SYNC ASYNC"); len(rest) > 0 || len(inv.args) > 1 {
+		return errSyntax
+	}
+	for count := 0; ; {
+		page, next, err := inv.scanPage(at, pattern, maxScanPage)
+		switch at, count = next, count+len(page); inv.name {
+		case "KEYS":
+			for _, key := range page {
+				size += len(key) + resp.ArgumentSize
+			}
+			all = append(all, page...)
+			err = cmp.Or(err, reservation.Take(int64(size)))
+		case "FLUSHDB":
+			if failed, is := (&invocation{conn: inv.conn, command: inv.commands["DEL"], args: page}).runPerKey().(error); is {
+				err = failed
+			}
+		}
+		if err != nil && inv.name == "FLUSHDB" && count > len(page) { // earlier pages have been deleted
+			return afterPartialWrite(toReplyError(err))
+		}
+		if err != nil || at == 0 {
+			return replyOrError(map[string]any{"KEYS": all, "DBSIZE": count, "FLUSHDB": ok}[inv.name], err)
+		}
+	}
+}
+
+func (inv *invocation) cmdRandomKey() any {
+	for _, at := range []uint64{rand.Uint64()>>11 + 1, 0} {
+		for more := true; more; {
+			keys, next, err := inv.scanPage(at, "*", 1)
+			if at, more = next, next != 0; err != nil || len(keys) > 0 {
+				return replyOrError(append(keys, nil)[0], err)
+			}
+		}
+	}
+	return nil
+}
