@@ -17,8 +17,8 @@ const (
 	// limitStep is the factor by which the limit rises or falls after a window. The effect of a smaller step would be
 	// lost in the noise of a busy machine, and a larger one wastes capacity while the limit is below the optimum.
 	limitStep = 1.5
-	// slowStartStep replaces limitStep from the second increase until the first decrease, so that the limit catches up
-	// with a surge before the queue has filled. The first increase is small, because the surge may be an overload.
+	// slowStartStep replaces limitStep from the third increase until the first decrease, so that the limit catches up
+	// with a surge before the queue has filled. The first two are small, because the surge may be an overload.
 	slowStartStep = 2
 	// maxQueueingShare decides whether the higher of two concurrencies was too high. Latency grows in proportion to
 	// concurrency (a share of 1) if the additional requests only queue for a CPU, a disk or a replica, and not at all
@@ -110,7 +110,8 @@ type window struct {
 // no estimate of an unloaded node's latency, because that depends on the mix of requests. A change of the mix therefore
 // causes at most one wrong step.
 type limitSearch struct {
-	prev         window // the previous window, if the search is under way; otherwise zero
+	windows      int    // consecutive windows in which requests have queued or the limit has fallen
+	prev         window // the last of them
 	hasDecreased bool   // the limit has fallen since requests began to queue, which ends the slow start
 }
 
@@ -118,15 +119,19 @@ type limitSearch struct {
 func (s *limitSearch) nextLimit(limit, maxLimit int64, w window) int64 {
 	prev := s.prev
 	s.prev = w
+	s.windows++
+
+	// The first window of a surge also contains the requests that preceded it, so it is no basis for a comparison.
+	isComparable := s.windows > 2
 
 	// At the maximum, only a step down can show whether the limit is too high.
 	isStuck := w.hasQueue && w.concurrency == maxLimit && prev.concurrency == maxLimit
 
 	switch {
-	case isStuck, prev.concurrency > 0 && addsOnlyQueueing(prev, w):
+	case isStuck, isComparable && addsOnlyQueueing(prev, w):
 		s.hasDecreased = true
 		return max(int64(float64(w.concurrency)/limitStep), minLimit)
-	case w.hasQueue && (s.hasDecreased || prev.concurrency == 0):
+	case w.hasQueue && (s.hasDecreased || !isComparable):
 		return int64(float64(limit) * limitStep)
 	case w.hasQueue:
 		return limit * slowStartStep

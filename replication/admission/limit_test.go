@@ -142,7 +142,8 @@ func TestLimit_SurgeServedOrRejectedEarly(t *testing.T) {
 	}
 }
 
-// A node with spare capacity admits a surge of slow requests, whichever requests it served before.
+// A node with spare capacity admits a surge of slow requests, whichever requests it served before, and wherever in a
+// sampling window the surge begins.
 func TestLimit_AdmitsSlowRequestsAfterFastOnes(t *testing.T) {
 	for name, tc := range map[string]struct {
 		rate    int // slow requests per second
@@ -150,36 +151,47 @@ func TestLimit_AdmitsSlowRequestsAfterFastOnes(t *testing.T) {
 	}{
 		"120 in flight": {3000, 40 * time.Millisecond},
 		"150 in flight": {1500, 100 * time.Millisecond},
+		"180 in flight": {2000, 90 * time.Millisecond},
 	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				a := New(Options{Clock: clock.System{}})
-				runLoad(t, a, 1, time.Millisecond, 1_000_000, time.Second)
+		for offset := time.Duration(0); offset < sampleWindow; offset += sampleWindow / 5 {
+			t.Run(fmt.Sprintf("%s after %v", name, offset), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					a := New(Options{Clock: clock.System{}})
+					runLoad(t, a, 1, time.Millisecond, 1_000_000, time.Second+offset)
 
-				var clients sync.WaitGroup
-				var rejected atomic.Int64
-				for range 4 * tc.rate {
-					time.Sleep(time.Second / time.Duration(tc.rate))
-					clients.Go(func() {
-						slot, err := a.Enter(t.Context(), "b", time.Second)
-						if err != nil {
-							rejected.Add(1)
-							return
-						}
-						defer slot.Release()
-						time.Sleep(tc.latency)
-						a.Observe(true, time.Now(), tc.latency)
-					})
-				}
-				stats := a.Stats()
-				clients.Wait()
-
-				if rejected.Load() > 0 || stats.Waiting > 0 {
-					t.Errorf("%d requests were rejected; at the end of the surge: %+v", rejected.Load(), stats)
-				}
+					rejected, stats := runSurge(t, a, tc.rate, tc.latency)
+					if rejected > 0 || stats.Waiting > 0 {
+						t.Errorf("%d requests were rejected; at the end of the surge: %+v", rejected, stats)
+					}
+				})
 			})
+		}
+	}
+}
+
+// runSurge starts requests of a fixed latency at the given rate for four seconds. It returns how many were rejected, and
+// the statistics when the last one had started.
+func runSurge(t *testing.T, a *Admission, rate int, latency time.Duration) (int64, Stats) {
+	var clients sync.WaitGroup
+	var rejected atomic.Int64
+	for range 4 * rate {
+		time.Sleep(time.Second / time.Duration(rate))
+		clients.Go(func() {
+			slot, err := a.Enter(t.Context(), "b", time.Second)
+			if err != nil {
+				rejected.Add(1)
+				return
+			}
+			defer slot.Release()
+
+			time.Sleep(latency)
+			a.Observe(true, time.Now(), latency)
 		})
 	}
+
+	stats := a.Stats()
+	clients.Wait()
+	return rejected.Load(), stats
 }
 
 // The limit that slow requests needed does not outlast them: it falls again when requests overload the CPUs.
