@@ -90,6 +90,7 @@ func (c nodeCollector) collect(out chan<- prometheus.Metric) {
 	}
 	c.collectMembers(out)
 	collectWarnings(out, status)
+	collectUnsupportedCommands(out, status)
 	c.collectPhases(out)
 	c.collectGovernor(out)
 	c.collectWorkers(out)
@@ -249,6 +250,15 @@ func collectWarnings(out chan<- prometheus.Metric, s request.Status) {
 		if e.Kind == request.ExpiryToken {
 			out <- prometheus.MustNewConstMetric(expiry, prometheus.GaugeValue, float64(e.At.Unix()), e.Name)
 		}
+	}
+}
+
+// collectUnsupportedCommands emits a gauge, because rate() would miss the first increment of a counter that appears
+// with it.
+func collectUnsupportedCommands(out chan<- prometheus.Metric, s request.Status) {
+	desc := prometheus.NewDesc("henge_redis_unsupported_commands", "Unsupported Redis commands received. A series ends an hour after the last one.", []string{"bucket", "command"}, nil)
+	for _, u := range s.UnsupportedCommands {
+		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(u.Count), u.Bucket, u.Command)
 	}
 }
 

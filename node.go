@@ -36,6 +36,8 @@ type Node struct {
 	servers []*api.Front // the client-facing HTTP and Redis servers
 	addrs   Addrs
 
+	unsupported redis.UnsupportedCommands // recorded by the Redis server, and reported in the status
+
 	rand func() uint64
 	log  *slog.Logger
 	logs *logqueue.Handler // shared by all loggers, so that a slow log never blocks a request
@@ -199,7 +201,7 @@ func (n *Node) listen() error {
 		n.serveClients("HTTP", api.NewServer(n.api, n.log), httpListener)
 	}
 	if redisListener != nil {
-		redisServer := redis.New(redis.Options{Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies})
+		redisServer := redis.New(redis.Options{Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies, Unsupported: &n.unsupported})
 		n.serveClients("Redis", n.api.NewProtocolServer("redis", redisServer.Serve, redis.Refusal, n.log), redisListener)
 	}
 	return nil
@@ -216,7 +218,7 @@ func (n *Node) buildServices() (err error) {
 		Name: n.opts.Name, Version: n.opts.Version, Zone: n.opts.Zone, Store: n.store, RPC: n.member.RPC, Agent: n.member.Agent,
 		Members: n.gossip, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Tracer: n.opts.Tracer, MaxInFlight: n.opts.MaxInFlight, MaxBodies: n.opts.MaxBodies,
 		AntiEntropyInterval: n.opts.AntiEntropyInterval, GCInterval: n.opts.GCInterval, Forming: n.member.WaitReason, Exposed: n.tls.exposureReason, Secrets: n.tls.secretNames, Stray: n.member.ForeignSeedAlarm,
-		CertificateExpiry: n.tls.userCertExpiry,
+		CertificateExpiry: n.tls.userCertExpiry, UnsupportedCommands: n.unsupported.Recent,
 	})
 	if err != nil {
 		return err

@@ -2264,6 +2264,18 @@ components:
               name: {description: "The token's name, or the certificate's file.", type: string}
               at: {type: string, format: date-time}
             unevaluatedProperties: false
+        unsupported_commands:
+          description: The unsupported Redis commands that the node has received within the last hour; at most 32.
+          type: array
+          items:
+            type: object
+            required: [bucket, command, count, last]
+            properties:
+              bucket: {type: string}
+              command: {description: "The command's name in lowercase, or `other` if it is not a well-known one.", type: string}
+              count: {type: integer}
+              last: {type: string, format: date-time}
+            unevaluatedProperties: false
         tokens_ending: {description: Number of tokens that expire within a week., type: integer}
         largest_buckets: {description: "The three buckets with the most data on this node, with this node's counts only.", type: array, items: {$ref: "#/components/schemas/BucketUsage"}}
         governor: {$ref: "#/components/schemas/Governor"}

@@ -35,7 +35,7 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// Options configure a Server. All fields except Now and MaxBodies must be set.
+// Options configure a Server. All fields except Now, MaxBodies and Unsupported must be set.
 type Options struct {
 	Keys interface {
 		api.Keys
@@ -48,6 +48,8 @@ type Options struct {
 	// MaxBodies is the node's memory budget in bytes for values being received, and must equal api.Options.MaxBodies. 0
 	// means api.DefaultMaxBodies.
 	MaxBodies int64
+	// Unsupported receives the commands that the server rejects as unsupported.
+	Unsupported *UnsupportedCommands
 }
 
 // Server serves the Redis connections accepted by a server from api.Server.NewProtocolServer.
@@ -64,6 +66,7 @@ func New(opts Options) *Server {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
+	opts.Unsupported = cmp.Or(opts.Unsupported, new(UnsupportedCommands))
 
 	s := &Server{Options: opts, commands: commandTable(), budget: newInputBudget(cmp.Or(opts.MaxBodies, api.DefaultMaxBodies))}
 	for i := range s.keyLocks {
@@ -277,6 +280,7 @@ type invocation struct {
 	reply        any                      // any type that resp.Encode accepts
 	replyMem     []*admission.Reservation // memory reserved for the values in reply
 	mustRerun    bool                     // the reply was dropped to save memory, and must be recomputed
+	isProbe      bool                     // the client expects that the command may be unsupported
 	closeAfter   bool                     // close the connection after this reply
 	done         bool                     // guarded by conn.mu
 }
@@ -298,6 +302,7 @@ func (inv *invocation) dispatch(rejected error) {
 	}
 	if rejected != nil {
 		inv.command = constantCommand(rejected)
+		inv.isProbe = isProbe(inv.args)
 		if inv.tx != nil {
 			inv.tx.abort(errExecAbort)
 		}
@@ -404,6 +409,7 @@ func (inv *invocation) recordMetrics() {
 	result := "ok"
 	if err, failed := inv.reply.(replyError); failed {
 		result, _, _ = strings.Cut(string(err), " ")
+		inv.reportIfUnsupported(err)
 	}
 	inv.Answered(cmp.Or(strings.ToLower(inv.name), "other"), result)
 }

@@ -77,7 +77,7 @@ func TestDeploy_MetricsExist(t *testing.T) {
 		"\nhenge_token_expiry_timestamp_seconds " + // only with a token that expires soon
 		"\nhenge_bucket_quota_used_ratio " + // only with a quota
 		"\nhenge_spans_dropped_total " + // only with --otlp
-		"\nhenge_redis_commands_total " // only with --redis
+		"\nhenge_redis_commands_total \nhenge_redis_unsupported_commands " // only with --redis
 	for _, name := range []string{"deploy/alerts.yml", "deploy/grafana.json", "operations.md"} {
 		metrics := regexp.MustCompile(`\bhenge_[a-z0-9_]+`).FindAllString(readManualPage(t, name), -1)
 		if len(metrics) < 8 {

@@ -268,13 +268,11 @@ func busyNodeMetrics(t *testing.T) prometheus.Gatherer {
 	t.Cleanup(server.Close)
 	newTracer(must.Get(url.Parse(server.URL))(t), &opts) // registers its counter; the exporter is never started
 
-	// The second reply proves that the first command has been counted.
+	// A command is counted before its reply is sent.
 	conn := must.Get(new(net.Dialer).DialContext(t.Context(), "tcp", node.Addrs().Redis))(t)
 	t.Cleanup(func() { must.Do(t, conn.Close()) })
-	for range 2 {
-		must.Get(io.WriteString(conn, "*1\r\n$4\r\nPING\r\n"))(t)
-		must.Get(io.ReadFull(conn, make([]byte, len("+PONG\r\n"))))(t)
-	}
+	must.Get(io.WriteString(conn, "LPOP list\r\n"))(t)
+	must.Get(io.ReadFull(conn, make([]byte, len("-ERR"))))(t)
 
 	// The feed has a lag metric for as long as this response stays open.
 	must.Get(node.CreateBucket(t.Context(), "watched", henge.BucketChange{Changes: new(true), QuotaBytes: new(int64(1 << 20))}))(t)

@@ -50,10 +50,23 @@ type Status struct {
 	Crashes        int           `json:"recent_crashes,omitempty"`  // starts after an unclean shutdown within CrashWindow
 	Expiring       []Expiry      `json:"expiring,omitempty"`        // this node's certificate and the cluster's tokens, if they expire soon
 	LargestBuckets []BucketUsage `json:"largest_buckets,omitempty"` // the three buckets with the most data on this node, with this node's counts only
+	// The unsupported Redis commands that this node has received within UnsupportedWindow.
+	UnsupportedCommands []UnsupportedCommand `json:"unsupported_commands,omitempty"`
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists
 	// only running members that the node does not reach, and Work only failing workers. Buckets, Strangers and expiring
 	// tokens are omitted; the first status of the View has them.
 	Abridged bool `json:"abridged,omitempty"`
+}
+
+// UnsupportedWindow is how long a node reports an unsupported command after it last received it.
+const UnsupportedWindow = time.Hour
+
+// UnsupportedCommand counts how often the Redis clients of a bucket have sent a command that Henge does not support.
+type UnsupportedCommand struct {
+	Bucket  string    `json:"bucket"`  // the bucket that the clients had selected
+	Command string    `json:"command"` // the command's name in lowercase, or "other" if it is not a well-known one
+	Count   int64     `json:"count"`   // how often it was received since the node began to report it
+	Last    time.Time `json:"last"`    // when it was last received
 }
 
 // Work is the state of one background worker.

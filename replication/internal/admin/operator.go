@@ -68,6 +68,8 @@ type Options struct {
 	Secrets          func() string // identifies the cluster secrets that the node trusts
 	// CertificateExpiry, if set, returns the name and expiry of the operator-supplied TLS certificate, or zeros.
 	CertificateExpiry func() (name string, expires time.Time)
+	// UnsupportedCommands, if set, returns the unsupported Redis commands that the node has recently received.
+	UnsupportedCommands func() []request.UnsupportedCommand
 
 	Workers *background.Workers // all background workers; must be set before the first Status call
 	// The subsystems that the commands report on and control.

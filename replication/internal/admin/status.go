@@ -33,6 +33,9 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Disk = op.diskStatus()
 	s.Crashes = op.recentCrashes()
 	s.Expiring = op.expiring()
+	if op.opts.UnsupportedCommands != nil {
+		s.UnsupportedCommands = op.opts.UnsupportedCommands()
+	}
 	s.DiskLatency = time.Duration(op.diskLatency.sustained.Load())
 	governor := op.GovernorStatus()
 	s.Governor = &governor
