@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -59,8 +60,15 @@ func (n *Node) restoreDisk() error {
 	return nil
 }
 
-// GetDiskUsage implements vfs.FS. It reports the usage that FaultFull has set, whatever the files hold, and writes
-// succeed even on a full disk.
+// fillDisk sets the usage that the disk reports. At 100 percent, the WAL writes of the running process fail with ENOSPC.
+func (n *Node) fillDisk(percent int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.usedPercent.Store(int64(percent))
+	n.disk.isFull.Store(percent >= 100 && n.proc != nil)
+}
+
+// GetDiskUsage implements vfs.FS. It reports the usage that FaultFull has set, whatever the files hold.
 func (f *ingestionFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	total := f.node.lab.opts.DiskBytes
 	if total == 0 {
@@ -89,6 +97,7 @@ type memDisk struct {
 	wals map[*memWAL]struct{}
 
 	syncDelay atomic.Int64 // the duration of a WAL sync, in nanoseconds
+	isFull    atomic.Bool  // WAL writes fail with ENOSPC
 }
 
 func newMemDisk() *memDisk { return wrapMemFS(vfs.NewCrashableMem()) }
@@ -139,6 +148,10 @@ type memWAL struct {
 
 // Write buffers p until the next Sync.
 func (wal *memWAL) Write(p []byte) (int, error) {
+	if wal.disk.isFull.Load() && !isRotatingWAL() {
+		return 0, syscall.ENOSPC
+	}
+
 	p = bytes.Clone(p)
 	wal.bufferWrite(func() (int, error) { return wal.File.Write(p) })
 	return len(p), nil

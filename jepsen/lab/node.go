@@ -77,6 +77,9 @@ func newNode(l *Lab, i int) *Node {
 // RedisAddr returns the address on the lab's network at which the node accepts Redis clients.
 func (n *Node) RedisAddr() string { return n.name + ":" + portRedis }
 
+// URL returns the address on the lab's network at which the node accepts HTTP clients.
+func (n *Node) URL() string { return "http://" + n.name + ":" + portHTTP }
+
 // Name returns the node's name: n1, n2, and so on.
 func (n *Node) Name() string { return n.name }
 
@@ -275,7 +278,9 @@ func (n *Node) crash(keptPercent int, power bool) {
 		p.host.Kill()
 	}
 	n.mu.Lock()
+	crashed := n.disk
 	n.disk = n.crashCloneLocked(keptPercent)
+	crashed.isFull.Store(false) // only the old process still uses it, which must be able to close its store
 	n.mu.Unlock()
 	n.closeAsync(p)
 }
@@ -294,6 +299,7 @@ func (n *Node) stop() {
 	n.mu.Lock()
 	p := n.proc
 	n.proc = nil
+	n.disk.isFull.Store(false)
 	n.mu.Unlock()
 	if p != nil {
 		n.closeAsync(p)

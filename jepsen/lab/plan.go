@@ -40,7 +40,7 @@ const (
 
 	FaultStall    Kind = "stall"    // give Node's process no CPU for Step.Delay
 	FaultSlowDisk Kind = "slowdisk" // add Step.Delay to each fsync of Node; 0 ends the fault
-	FaultFull     Kind = "full"     // fill the disk of Node to Step.Used percent; 0 ends the fault
+	FaultFull     Kind = "full"     // fill the disk of Node to Step.Used percent; at 100, WAL writes fail; 0 ends the fault
 	ChangeMembers Kind = "members"  // add the nodes Step.Joining and decommission Step.Leaving, in one layout change
 )
 
@@ -271,7 +271,7 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 	case FaultSlowDisk:
 		node.SlowDisk(s.Delay)
 	case FaultFull:
-		node.usedPercent.Store(int64(s.Used))
+		node.fillDisk(s.Used)
 	case FaultCopy:
 		return node.copyDisk()
 	case FaultRestore:

@@ -22,7 +22,12 @@ func (c *session) administer(command func(context.Context, *henge.Node) error) e
 
 // dropBucket drops a shared bucket and creates it again. The operation lasts until every node has the new bucket.
 func dropBucket(s *simulation, r *rand.Rand) {
-	time.Sleep(between(r, time.Second, runLength*3/4))
+	at := between(r, time.Second, runLength*3/4)
+	if len(s.drawnFaults) > 0 && r.IntN(4) > 0 {
+		at = min(at, pick(r, s.drawnFaults...).from+between(r, -200*time.Millisecond, time.Second))
+	}
+	time.Sleep(at)
+
 	c := s.newSession(r, "bucket drops", s.drawNode(r), pick(r, sharedBuckets...), "")
 	o := c.start(history.Admin, "")
 

@@ -18,7 +18,7 @@ type feature struct {
 	name   string
 	chance float64 // the share of the seeds that use the feature
 
-	sweeps int // the feature's weight when a seed chooses the one that sweeps over all keys
+	sweeps int // the feature's weight when a seed chooses which feature sweeps over a key
 
 	act    func(*session)                // one short action of a client
 	run    func(*simulation, *rand.Rand) // a long-running client, which returns some time after the faults end
@@ -40,6 +40,7 @@ func features() []feature {
 		{name: "scans", chance: 0.3, act: scan},
 		{name: "range deletes", chance: 0.25, act: deleteRange},
 		{name: "redis", chance: 0.5, sweeps: 1, act: sendRedisCommand},
+		{name: "transactions", chance: 0.25, act: sendTransaction},
 		{name: "counters", chance: 0.3, sweeps: 1, act: increment, check: checkCounters},
 		{name: "documents", chance: 0.3, sweeps: 1, act: editDocument, check: checkDocuments},
 		{name: "locks", chance: 0.4, act: holdLock, check: checkLocks},
@@ -47,7 +48,7 @@ func features() []feature {
 		{name: "near caches", chance: 0.2, act: readNearCache, finish: readNearCachesFinally},
 		{name: "feeds", chance: 0.5, run: followFeeds, finish: catchUpFeeds, check: checkFeeds},
 		{name: "backups", chance: 0.4, run: takeBackups, finish: restoreBackups, check: checkBackups},
-		{name: "bucket drops", chance: 0.12, run: dropBucket},
+		{name: "bucket drops", chance: 0.2, run: dropBucket},
 		{name: "setting changes", chance: 0.2, run: changeSettings},
 	}
 }
@@ -70,13 +71,15 @@ const (
 	withLateChange       = "late change" // a layout change after the load, once its deletes have been collected
 	withIngestionCrashes = "ingestion crashes"
 	withFeedExpiry       = "short feed retention"
+	withHTTP             = "HTTP client" // half of the actions use the Go client, with its routing and retries
+	withFieldTTLs        = "field TTLs"
 )
 
 var traitChances = map[string]float64{
-	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.1,
+	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.15,
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
 	withBadMachine: 0.7, withSweeps: 0.7, withLateChange: 0.3,
-	withIngestionCrashes: 0.2, withFeedExpiry: 0.03,
+	withIngestionCrashes: 0.2, withFeedExpiry: 0.12, withHTTP: 0.3, withFieldTTLs: 0.6,
 }
 
 // The buckets. Most features share the first two.
@@ -140,6 +143,8 @@ func drawConfig(seed uint64, forced preset) config {
 		c.enabled[name] = newRand(seed, name).Float64() < chance
 	}
 	maps.Copy(c.enabled, forced)
+	c.enabled[withGC] = c.enabled[withGC] || c.enabled[withLateChange]
+	c.enabled[withFieldTTLs] = c.enabled[withFieldTTLs] && c.enabled["documents"]
 
 	c.options = lab.Options{
 		Seed: seed, Nodes: pick(r, 1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 7), Replicas: pick(r, 1, 3, 3, 3, 3, 3, 5, 5),

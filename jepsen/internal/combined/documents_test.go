@@ -6,14 +6,17 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
-// document is a value in the merge bucket. Each update adds its ID to the set and increments the counter.
+// document is a value in the merge bucket. Each update adds its ID to the set and increments the counter. It may
+// also set a field with a TTL, which is named after the ID.
 type document struct {
-	Count    int64    `json:"count"`
-	Elements []string `json:"elements"`
+	Count    int64           `json:"count"`
+	Elements []string        `json:"elements"`
+	Fields   map[string]bool `json:"fields"`
 }
 
 const maxUpdateAttempts = 8
@@ -39,12 +42,17 @@ func editDocument(c *session) {
 		o.seen = []version{{id: removes}}
 	}
 
+	if c.enabled[withFieldTTLs] && c.r.IntN(2) == 0 {
+		o.ttl = drawTTL(c.r)
+		edits = append(edits, henge.Set("fields/"+o.id, true), henge.Expire("fields/"+o.id, o.ttl))
+	}
+
 	// Retry on other nodes with the same idempotency key, under which the update must count once. Few outcomes then
 	// remain unknown, so the checker's bounds on the counter are tight.
 	for attempt, mayBeStored := 0, false; attempt < maxUpdateAttempts; attempt++ {
 		var receipt henge.Receipt
-		err := c.call(func(n *henge.Node) (err error) {
-			receipt, err = n.Bucket(c.bucket).MergeWith(c.ctx, c.key, c.writeOptions(options), edits...)
+		err := c.callBucket(func(b kv.ExtendedBucket) (err error) {
+			receipt, err = b.MergeWith(c.ctx, c.key, c.writeOptions(options), edits...)
 			return err
 		})
 		c.finishWrite(o, receipt, err)
@@ -77,6 +85,9 @@ func checkDocuments(m *model, result *checker.Result) {
 					required++
 				}
 				checkElement(result, k, read, o)
+				if o.ttl > 0 {
+					m.checkField(result, read, o)
+				}
 			}
 
 			if read.number < required || read.number > possible {
@@ -106,5 +117,22 @@ func checkElement(result *checker.Result, k *keyHistory, read, add *operation) {
 
 	if !isShown && !mayBeRemoved && mustSee(read, add) {
 		report(result, fmt.Sprintf("%v lacks the element of %v", read, add), add, read)
+	}
+}
+
+// checkField checks that a read returns the field of an update until its TTL ends, and no longer.
+func (m *model) checkField(result *checker.Result, read, set *operation) {
+	result.Stats["fields"]++
+	earliest, latest := m.expiryRange(set)
+	judgedAt := max(read.ended, read.asOf)
+
+	// A feed consumer keeps a document as its last event had it, because expiry produces no event.
+	hasExpired := latest+m.clockError(judgedAt) < read.began && read.feature != "feeds"
+	isLive := judgedAt < earliest-m.clockError(judgedAt)
+	switch isShown := read.fields[set.id]; {
+	case isShown && hasExpired:
+		report(result, fmt.Sprintf("%v returned the field of %v, which had expired by %v", read, set, latest), set, read)
+	case !isShown && isLive && mustSee(read, set):
+		report(result, fmt.Sprintf("%v lacks the field of %v, which expires after %v", read, set, earliest), set, read)
 	}
 }

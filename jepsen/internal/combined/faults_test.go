@@ -14,8 +14,9 @@ type faultKind struct {
 	name   string
 	chance float64 // the share of the seeds that may use it
 	// draw adds the fault to the plan, or does nothing if the cluster cannot tolerate it.
-	draw     func(*planner, incident)
-	isChange bool
+	draw      func(*planner, incident)
+	isChange  bool
+	losesDisk bool // possible only before the first layout change
 }
 
 func faultKinds() []faultKind {
@@ -30,15 +31,15 @@ func faultKinds() []faultKind {
 		{name: "zone loss", chance: 0.2, draw: (*planner).loseZone},
 		{name: "stall", chance: 0.25, draw: (*planner).stall},
 		{name: "slowdisk", chance: 0.25, draw: (*planner).slowDisk},
-		{name: "full", chance: 0.2, draw: (*planner).fillDisk},
-		{name: "clock", chance: 0.5, draw: (*planner).stepClock},
-		{name: "wipe", chance: 0.2, draw: (*planner).wipeDisk},
-		{name: "restore", chance: 0.15, draw: (*planner).rollBackDisk},
+		{name: "full", chance: 0.25, draw: (*planner).fillDisk},
+		{name: "clock", chance: 0.6, draw: (*planner).stepClock},
+		{name: "wipe", chance: 0.14, draw: (*planner).wipeDisk, losesDisk: true},
+		{name: "restore", chance: 0.14, draw: (*planner).rollBackDisk, losesDisk: true},
 		{name: "growth", chance: 0.5, draw: (*planner).grow, isChange: true},
-		{name: "shrinkage", chance: 0.3, draw: (*planner).shrink, isChange: true},
-		{name: "replacement", chance: 0.5, draw: (*planner).replaceOne, isChange: true},
-		{name: "replacement of all", chance: 0.25, draw: (*planner).replaceAll, isChange: true},
-		{name: "expulsion", chance: 0.15, draw: (*planner).expel, isChange: true},
+		{name: "shrinkage", chance: 0.5, draw: (*planner).shrink, isChange: true},
+		{name: "replacement", chance: 0.4, draw: (*planner).replaceOne, isChange: true},
+		{name: "replacement of many", chance: 0.6, draw: (*planner).replaceMany, isChange: true},
+		{name: "expulsion", chance: 0.2, draw: (*planner).expel, isChange: true, losesDisk: true},
 	}
 }
 
@@ -100,21 +101,11 @@ func (c *config) drawPlan(r *rand.Rand) {
 			in.victim = badMachine
 		}
 		p.wasSmall = p.wasSmall || min(len(p.members), c.options.Replicas) < 3
-
-		// Most incidents have one fault, because a crash hides the effects of the others.
-		for _, name := range p.drawSome(faults, pick(r, 1, 1, 1, 2, 3), in) {
-			c.drawnFaults = append(c.drawnFaults, drawnFault{name, in.from})
-		}
-		if !p.isFixed && r.IntN(4) > 0 {
-			change := in
-			change.from += pick(r, between(r, -time.Second, 0), between(r, 0, time.Second), between(r, 0, time.Second))
-			p.drawSome(changes, 1, change)
-		}
-		at = in.to + between(r, 1600*time.Millisecond, 5*time.Second)
+		at = p.drawIncident(in, faults, changes) + between(r, 1600*time.Millisecond, 5*time.Second)
 	}
 
 	if c.enabled[withLateChange] && !p.isFixed {
-		late := incident{from: runLength + minGrace + between(r, 0, 10*time.Second)}
+		late := incident{from: runLength + between(r, time.Second, 2*time.Second)} // see simulation.awaitCollection
 		pick(r, p.replaceAll, p.replaceAll, p.grow)(late)
 	}
 
@@ -135,10 +126,45 @@ func (c *config) drawPlan(r *rand.Rand) {
 	}
 }
 
+// minRebalanceTime is about how long a cluster takes to declare a node down and move its partitions without it.
+const minRebalanceTime = 9 * time.Second
+
+// drawIncident adds the faults of an incident, mostly with a layout change, and returns when it ends.
+func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Duration {
+	hasChange := len(changes) > 0 && p.r.IntN(4) > 0
+	changeDelay := pick(p.r, between(p.r, -time.Second, 0), between(p.r, 0, time.Second), between(p.r, 0, time.Second))
+	count := pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
+
+	// Half of the changes happen entirely behind a network partition. The victim then keeps acting on replica sets that
+	// no longer exist, and returns with state that none of the new replicas has seen.
+	partitions := slices.DeleteFunc(slices.Clone(faults), func(k faultKind) bool { return k.name != "split" && k.name != "isolation" })
+	if hasChange && len(partitions) > 0 && !p.isFixed && p.r.IntN(2) == 0 {
+		faults, changeDelay, count = partitions, changeDelay.Abs(), 1
+		in.to = min(max(in.to, in.from+minRebalanceTime), runLength)
+	}
+
+	for _, name := range p.drawSome(faults, count, in) {
+		p.drawnFaults = append(p.drawnFaults, drawnFault{name, in.from})
+	}
+	if hasChange && !p.isFixed {
+		p.drawSome(changes, 1, incident{in.from + changeDelay, in.to, in.victim})
+	}
+	return in.to
+}
+
 // drawSome adds up to count of the given kinds to the plan, skipping those that are impossible now, and returns their
-// names.
+// names. It tries those that lose a disk first, because they would otherwise be rare.
 func (p *planner) drawSome(kinds []faultKind, count int, in incident) (names []string) {
+	var first, others []int
 	for _, i := range p.r.Perm(len(kinds)) {
+		if kinds[i].losesDisk {
+			first = append(first, i)
+		} else {
+			others = append(others, i)
+		}
+	}
+
+	for _, i := range append(first, others...) {
 		steps := len(p.plan)
 		kinds[i].draw(p, in)
 		if len(p.plan) > steps {
@@ -256,9 +282,16 @@ func (p *planner) slowDisk(in incident) {
 
 const maxSyncDelay = 1500 * time.Millisecond
 
+// fillDisk fills a disk to one of its watermarks, or so far that writes fail. The node then retries its WAL write, which
+// like a slow fsync cannot be combined with large values.
 func (p *planner) fillDisk(in incident) {
+	used := pick(p.r, 95, 99, 100, 100)
+	if p.enabled[withLargeValues] {
+		used = min(used, 99)
+	}
+
 	p.options.DiskBytes = 64 << 20
-	p.during(in, lab.Step{Do: lab.FaultFull, Node: in.victim, Used: pick(p.r, 95, 100)}, lab.Step{Do: lab.FaultFull, Node: in.victim})
+	p.during(in, lab.Step{Do: lab.FaultFull, Node: in.victim, Used: used}, lab.Step{Do: lab.FaultFull, Node: in.victim})
 }
 
 // stepClock makes one clock wrong, mostly by less than the skew that the cluster tolerates.
@@ -269,7 +302,7 @@ func (p *planner) stepClock(in incident) {
 	p.clockRightAt = in.to + 20*time.Second
 
 	offset := pick(p.r, 3*time.Second, -3*time.Second, -50*time.Second, 3*time.Minute, -3*time.Minute)
-	if p.r.IntN(5) < 3 {
+	if p.r.IntN(4) < 3 {
 		offset = 50 * time.Second // the worst case, in which the node's writes are accepted and win
 	}
 	in.from -= burstLead + time.Millisecond // so that the burst of requests before the incident's other faults sees the wrong clock
@@ -321,7 +354,7 @@ func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 	}
 
 	step := lab.Step{Do: lab.ChangeMembers, Joining: p.newNodes(joining), Leaving: leaving}
-	if p.r.IntN(5) == 0 {
+	if p.r.IntN(4) == 0 {
 		step.Twist = pick(p.r, lab.TwistPause, lab.TwistRevert)
 	}
 	if step.Twist == lab.TwistRevert && p.lostDisk {
@@ -341,6 +374,17 @@ func (p *planner) shrink(in incident) {
 // replaceOne spares the incident's victim if it can, because the cluster does not decommission a node that is down.
 func (p *planner) replaceOne(in incident) {
 	p.changeMembers(in, 1, append(without(p.shuffledMembers(), in.victim), in.victim)[:1])
+}
+
+// replaceMany mostly spares the victim too, and replaces as many of the others as there are spares.
+func (p *planner) replaceMany(in incident) {
+	others := without(p.shuffledMembers(), in.victim)
+	others = others[:min(len(others), maxNodes-p.named)]
+	if len(others) < 2 || p.r.IntN(5) == 0 {
+		p.replaceAll(in)
+		return
+	}
+	p.changeMembers(in, len(others), others)
 }
 
 func (p *planner) replaceAll(in incident) { p.changeMembers(in, len(p.members), p.members) }

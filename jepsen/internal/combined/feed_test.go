@@ -3,7 +3,9 @@ package combined
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +23,11 @@ type consumer struct {
 	renewals bool
 	cursor   string
 	copied   map[string]henge.Change
+
+	// checkpoint is the consumer's state from checkpointAt. It resumes only at the end of the run, like a consumer that
+	// was down for all that time.
+	checkpoint   *consumer
+	checkpointAt time.Duration
 }
 
 // followFeeds runs consumers that switch between nodes, and may be away for most of the run.
@@ -33,6 +40,7 @@ func followFeeds(s *simulation, r *rand.Rand) {
 			session:  s.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), "feeds", nil, bucket, ""),
 			renewals: bucket == lwwBucket && r.IntN(4) > 0, cursor: henge.SinceStart, copied: make(map[string]henge.Change),
 		}
+		c.checkpointAt = s.now() + between(r, 0, runLength*3/4)
 		s.consumers = append(s.consumers, c)
 
 		maxStay := pick(r, 3*time.Second, 30*time.Second, 10*runLength)
@@ -87,6 +95,10 @@ func (c *consumer) apply(subscription *operation, change henge.Change) {
 	case !change.Current && !change.At.Before(c.copied[change.Key].At):
 		c.copied[change.Key] = change
 	}
+
+	if c.checkpoint == nil && c.now() >= c.checkpointAt {
+		c.checkpoint = &consumer{session: c.session, renewals: c.renewals, cursor: c.cursor, copied: maps.Clone(c.copied), checkpointAt: never}
+	}
 }
 
 // catchUpFeeds lets each consumer catch up, and records its copy as final reads.
@@ -95,7 +107,14 @@ func catchUpFeeds(s *simulation, _ *rand.Rand) {
 		time.Sleep(feedRetention + time.Minute)
 	}
 
+	consumers := slices.Clone(s.consumers)
 	for _, c := range s.consumers {
+		if c.checkpoint != nil {
+			consumers = append(consumers, c.checkpoint)
+		}
+	}
+
+	for _, c := range consumers {
 		ctx, cancel := context.WithTimeout(s.ctx, repairTimeout)
 		err := c.follow(ctx, henge.ChangeOptions{UntilNow: true})
 		if errors.Is(err, henge.ErrBadParam) {

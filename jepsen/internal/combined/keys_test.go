@@ -115,8 +115,8 @@ func renew(c *session) {
 	o.ttl = drawTTL(c.r)
 
 	var receipt henge.Receipt
-	err := c.call(func(n *henge.Node) (err error) {
-		receipt, err = n.Bucket(c.bucket).Renew(c.ctx, c.key, o.ttl)
+	err := c.callBucket(func(b kv.ExtendedBucket) (err error) {
+		receipt, err = b.Renew(c.ctx, c.key, o.ttl)
 		return err
 	})
 	c.finishWrite(o, receipt, err)
@@ -130,9 +130,9 @@ func sendBatch(c *session) {
 	del := c.startWrite(history.Delete, items[2].Delete, nil, items[2].Write)
 
 	results := make([]henge.BatchResult, len(items))
-	err := c.call(func(n *henge.Node) error {
+	err := c.callBucket(func(b kv.ExtendedBucket) error {
 		q := c.quorums
-		results = n.Bucket(c.bucket).Batch(c.ctx, items, henge.BatchOptions{R: q.r, W: q.w, Strict: q.strict, Unsynced: q.unsynced, Patience: time.Second})
+		results = b.Batch(c.ctx, items, henge.BatchOptions{R: q.r, W: q.w, Strict: q.strict, Unsynced: q.unsynced, Patience: time.Second})
 		return nil
 	})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"runtime"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 
 	"github.com/hengedb/henge/internal/must"
@@ -61,6 +62,8 @@ func checkSeed(t *testing.T, seed uint64, forced preset) {
 	t.Helper()
 	c := drawConfig(seed, forced)
 	c.plan = capture.PlanOrOverride(t, c.plan)
+
+	cryptotest.SetGlobalRandom(t, seed) // lock holders and backups draw their IDs from crypto/rand
 
 	var log capture.Log
 	var out evidence.Run

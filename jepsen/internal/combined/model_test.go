@@ -166,7 +166,7 @@ func (m *model) classify(o *operation, drops []*operation) {
 
 // mustSee reports whether a read must reflect a write, or a later one.
 func mustSee(read, write *operation) bool {
-	if !write.isOK() || write.ended >= read.began {
+	if !write.isOK() || write.ended >= read.began && read.follows != write {
 		return false
 	}
 	return read.isFinal && write.isDurable || read.isStrong && write.isStrong

@@ -43,18 +43,20 @@ type operation struct {
 	isConditional bool
 	hasContext    bool
 
-	// The expiry that a put or renewal sets: after ttl if that is not 0, and otherwise at expiresAt.
+	// The expiry that a put or renewal sets, or an update on its field: after ttl if that is not 0, and otherwise at expiresAt.
 	ttl, expiresAt time.Duration
 	keepsExpiry    bool // a put that inherits the expiry of the value that it replaces
 
 	shown   []version     // what a read returned
+	follows *operation    // a write of the same transaction that a read must see, although their intervals overlap
 	asOf    time.Duration // when a read judged expiry, if later than it ended
 	isFinal bool          // a read of the converged state
 	isCache bool          // a read that may miss the expiry of a value, and TTL renewals
 
-	number  int64         // a counter's value, or a fencing token
-	removes string        // the element that an update removes from its document
-	heldTo  time.Duration // when the holder of a lock stopped relying on it
+	number  int64           // a counter's value, or a fencing token
+	removes string          // the element that an update removes from its document
+	fields  map[string]bool // the expiring fields of a document that a read returned
+	heldTo  time.Duration   // when the holder of a lock stopped relying on it
 
 	quorums         quorums // in effect, with the bucket's defaults applied
 	usedNoFallbacks bool

@@ -21,39 +21,48 @@ const redisTimeout = 3 * time.Second
 // errNotApplied is the outcome of a command whose reply says that it changed nothing.
 var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPrecondition)
 
-// redis sends one command over a new connection. The reply is nil if it was the null reply.
+// redis sends one command. The reply is nil if it was the null reply.
 func (c *session) redis(args ...string) (reply []byte, err error) {
+	err = c.pipeline([][]string{args}, func(replies *bufio.Reader) (err error) {
+		reply, err = readReply(replies)
+		return err
+	})
+	return reply, err
+}
+
+// pipeline sends commands over a new connection, and passes their replies to read.
+func (c *session) pipeline(commands [][]string, read func(*bufio.Reader) error) error {
 	ctx, cancel := context.WithTimeout(c.ctx, redisTimeout)
 	defer cancel()
 	conn, err := c.clients.Dial(ctx, c.node.RedisAddr())
 	if err != nil {
-		return nil, errNodeDown
+		return errNodeDown
 	}
 	defer conn.Close() //nolint:errcheck // the outcome is known by then
 
 	var pipeline []byte
-	for _, command := range [][]string{{"AUTH", c.bucket, "x"}, args} {
+	for _, command := range append([][]string{{"AUTH", c.bucket, "x"}}, commands...) {
 		pipeline = fmt.Appendf(pipeline, "*%d\r\n", len(command))
 		for _, arg := range command {
 			pipeline = fmt.Appendf(pipeline, "$%d\r\n%s\r\n", len(arg), arg)
 		}
 	}
 	if err := conn.SetDeadline(time.Now().Add(redisTimeout)); err != nil {
-		return nil, err
+		return err
 	}
 	if _, err := conn.Write(pipeline); err != nil {
-		return nil, err
+		return err
 	}
 
 	replies := bufio.NewReader(conn)
 	if _, err := readReply(replies); err != nil {
-		return nil, fmt.Errorf("AUTH: %v", err) //nolint:errorlint // it says nothing about the outcome of the command
+		return fmt.Errorf("AUTH: %v", err) //nolint:errorlint // it says nothing about the outcome of the command
 	}
-	return readReply(replies)
+	return read(replies)
 }
 
-// readReply reads a RESP2 reply that is not an array. An error reply matches henge.ErrNotReady if it promises that
-// nothing was stored.
+// readReply reads a RESP2 reply, or only the length of an array. An error reply matches henge.ErrNotReady if it promises
+// that nothing was stored.
 func readReply(r *bufio.Reader) ([]byte, error) {
 	line, err := r.ReadString('\n')
 	if err != nil {
@@ -147,6 +156,36 @@ func redisDelete(c *session) {
 		err = errors.New("the count is 0, which may be wrong after a failover")
 	}
 	c.finish(o, err)
+}
+
+// sendTransaction sends MULTI with a SET and a GET of one key, and a GET of another. A transaction is not atomic, so
+// its commands are checked like separate ones, except that they must run in order.
+func sendTransaction(c *session) {
+	c.bucket, c.quorums = lwwBucket, quorums{}
+	value, options, otherKey := c.newValue(), henge.WriteOptions{TTL: drawTTL(c.r)}, c.drawKey(c.r)
+	commands := [][]string{{"MULTI"}, {"SET", c.key, string(value), "PX", milliseconds(options.TTL)}, {"GET", c.key}, {"GET", otherKey}, {"EXEC"}}
+	ops := []*operation{c.startWrite(history.Put, c.key, value, options), c.start(history.Get, c.key), c.start(history.Get, otherKey)}
+	ops[1].follows = ops[0]
+
+	// Each command has a reply, and that of EXEC is an array with one element per queued command.
+	var replies [][]byte
+	err := c.pipeline(commands, func(r *bufio.Reader) error {
+		for range len(commands) + len(ops) {
+			reply, err := readReply(r)
+			if err != nil {
+				return fmt.Errorf("MULTI: %v", err) //nolint:errorlint // other commands than the failed one may have been applied
+			}
+			replies = append(replies, reply)
+		}
+		return nil
+	})
+
+	for i, o := range ops {
+		c.finish(o, err)
+		if err == nil && o.f == history.Get && replies[len(commands)+i] != nil {
+			o.shown = []version{{id: idOf(replies[len(commands)+i])}}
+		}
+	}
 }
 
 func increment(c *session) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/replication/request"
@@ -27,6 +28,7 @@ type session struct {
 	node        *lab.Node
 	bucket, key string
 	quorums     quorums
+	usesHTTP    bool
 
 	last  *operation            // the latest get or put
 	reads map[string][]version  // by key: what the latest read returned
@@ -60,9 +62,20 @@ func (c *session) call(send func(*henge.Node) error) error {
 	return err
 }
 
+// callBucket runs a request on the session's bucket: on its node, or through the Go client, which chooses the nodes.
+func (c *session) callBucket(send func(kv.ExtendedBucket) error) error {
+	if c.usesHTTP {
+		return send(c.goClient.Bucket(c.bucket))
+	}
+	return c.call(func(n *henge.Node) error { return send(n.Bucket(c.bucket)) })
+}
+
 // start records the invocation of an operation.
 func (c *session) start(f history.F, key string) *operation {
 	o := &operation{feature: c.feature, f: f, bucket: c.bucket, key: key, node: c.node.Name(), side: c.lab.Side(c.node)}
+	if c.usesHTTP {
+		o.node, o.side = "client", 0
+	}
 	if f != history.Get && f != history.Put {
 		o.id = c.newID(string(f[:1]))
 	}
@@ -145,7 +158,7 @@ func (s *simulation) observe(o *operation, v henge.Value) {
 		case documentBucket:
 			var d document
 			err = json.Unmarshal(sibling.Data, &d)
-			o.number = d.Count
+			o.number, o.fields = d.Count, d.Fields
 			for _, element := range d.Elements {
 				o.shown = append(o.shown, version{id: element})
 			}
@@ -162,8 +175,8 @@ func (s *simulation) observe(o *operation, v henge.Value) {
 func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions) (value henge.Value, err error) {
 	options.R, options.Strict = c.quorums.r, c.quorums.strict
 	o := c.start(history.Get, key)
-	err = c.call(func(n *henge.Node) (err error) {
-		value, err = n.Bucket(c.bucket).Get(ctx, key, options)
+	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
+		value, err = b.Get(ctx, key, options)
 		return err
 	})
 	c.finish(o, err)
@@ -200,7 +213,7 @@ func (c *session) finishWrite(o *operation, receipt henge.Receipt, err error) {
 	c.finish(o, err)
 	if err == nil {
 		o.replicas = receipt.Results
-		o.usedNoFallbacks = receipt.Primary >= receipt.Need
+		o.usedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need
 	}
 }
 
@@ -217,8 +230,8 @@ func (c *session) Put(ctx context.Context, key string, value []byte, options hen
 		c.puts[o.id] = o
 	}
 
-	err = c.call(func(n *henge.Node) (err error) {
-		receipt, err = n.Bucket(c.bucket).Put(ctx, key, value, c.writeOptions(options))
+	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
+		receipt, err = b.Put(ctx, key, value, c.writeOptions(options))
 		return err
 	})
 	c.finishWrite(o, receipt, err)
@@ -233,8 +246,8 @@ func (c *session) Put(ctx context.Context, key string, value []byte, options hen
 // Delete implements kv.Bucket. Unlike the other methods, it may be called concurrently.
 func (c *session) Delete(ctx context.Context, key string, options henge.WriteOptions) (receipt henge.Receipt, err error) {
 	o := c.startWrite(history.Delete, key, nil, options)
-	err = c.call(func(n *henge.Node) (err error) {
-		receipt, err = n.Bucket(c.bucket).Delete(ctx, key, c.writeOptions(options))
+	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
+		receipt, err = b.Delete(ctx, key, c.writeOptions(options))
 		return err
 	})
 	c.finishWrite(o, receipt, err)
@@ -255,8 +268,8 @@ func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2
 	var err error
 	for page := (henge.ScanPage{More: true}); page.More && err == nil; {
 		options.Cursor, options.Limit, options.Page = page.Cursor, 1+c.r.IntN(6), &page
-		err = c.call(func(n *henge.Node) error {
-			for entry, err := range n.Bucket(c.bucket).Scan(ctx, options) {
+		err = c.callBucket(func(b kv.ExtendedBucket) error {
+			for entry, err := range b.Scan(ctx, options) {
 				if err != nil {
 					return err
 				}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/lab"
@@ -31,7 +32,8 @@ type simulation struct {
 	load      context.Context // ends when clients stop sending requests
 	recovered context.Context // ends when all faults have ended
 	lab       *lab.Lab
-	clients   *lab.Host // the network endpoint of Redis clients, which no fault affects
+	clients   *lab.Host // the network endpoint of Redis and HTTP clients, which no fault affects
+	goClient  *client.Client
 	log       *slog.Logger
 	dir       string // for backups
 
@@ -105,6 +107,11 @@ func (s *simulation) run() ([]checker.Dump, error) {
 	if err := s.setUp(); err != nil {
 		return nil, fmt.Errorf("set up the cluster: %w", err)
 	}
+	closeClient, err := s.connectGoClient()
+	if err != nil {
+		return nil, err
+	}
+	defer closeClient()
 
 	var stopLoad, markRecovered context.CancelFunc
 	s.startsAt = s.now()
@@ -120,7 +127,7 @@ func (s *simulation) run() ([]checker.Dump, error) {
 		}
 	}
 	s.actions.Go(s.generateLoad)
-	err := s.applyPlan()
+	err = s.applyPlan()
 	<-s.load.Done()
 	s.actions.Wait()
 	if err != nil {
@@ -206,17 +213,17 @@ func (s *simulation) generateLoad() {
 	}
 }
 
-// sweep runs the action of one feature, the same throughout a run, on all keys at once. A fault that begins at that
-// moment finds some request in every phase.
+// sweep runs an action on all keys at once. A fault that begins at that moment finds some request in every phase. Each
+// key has the same feature and bucket throughout a run, so that its requests before and after a fault compete.
 func (s *simulation) sweep(r *rand.Rand, node func() *lab.Node) {
 	var weighted []feature
 	for _, f := range s.features {
 		weighted = append(weighted, slices.Repeat([]feature{f}, f.sweeps)...)
 	}
-	choice := newRand(s.seed, "sweeping feature")
-	f, bucket := pick(choice, weighted...), pick(choice, siblingsBucket, lwwBucket, lwwBucket, lwwBucket)
 
+	choice := newRand(s.seed, "sweeping features")
 	for i := range s.keys {
+		f, bucket := pick(choice, weighted...), pick(choice, siblingsBucket, lwwBucket, lwwBucket, lwwBucket)
 		s.startAction(r, f, node(), bucket, keyName(i))
 	}
 }
@@ -233,6 +240,7 @@ func (s *simulation) drawFeature(r *rand.Rand) feature {
 func (s *simulation) startAction(r *rand.Rand, f feature, node *lab.Node, bucket, key string) {
 	c := s.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), f.name, node, bucket, key)
 	c.quorums = s.drawRequestQuorums(r)
+	c.usesHTTP = s.enabled[withHTTP] && r.IntN(2) == 0
 	s.actions.Go(func() {
 		time.Sleep(between(c.r, 0, burstLead))
 		f.act(c)
@@ -284,6 +292,9 @@ func (s *simulation) applyPlan() error {
 		}
 
 		time.Sleep(s.startsAt + step.At - s.now())
+		if isLayoutChange(step) && step.At > runLength+time.Second {
+			s.awaitCollection()
+		}
 		if err := s.lab.Do(s.ctx, step); err != nil {
 			return fmt.Errorf("%v: %w", step, err)
 		}
@@ -298,6 +309,24 @@ func (s *simulation) applyPlan() error {
 		}
 	}
 	return nil
+}
+
+// awaitCollection waits until garbage collection has removed all tombstones. It gives up after a while, because a run
+// with a wrong clock may need a long grace period.
+func (s *simulation) awaitCollection() {
+	hasTombstones := func(n *lab.Node) bool {
+		p := n.Process()
+		if p == nil {
+			return false
+		}
+		deletes := p.Status(s.ctx).Deletes
+		return deletes != nil && deletes.Keys > 0
+	}
+
+	time.Sleep(minGrace)
+	for began := s.now(); s.now()-began < minGrace && slices.ContainsFunc(s.lab.Members(), hasTombstones); {
+		time.Sleep(5 * time.Second)
+	}
 }
 
 // sendBurst sends requests just before a step: to its victim, or to any node before a partition heals.
@@ -352,7 +381,7 @@ func changeKind(step lab.Step) string {
 	case len(step.Joining) == 1:
 		return "replacement"
 	}
-	return "replacement of all"
+	return "replacement of many"
 }
 
 // sampleLayout records which partitions each node stores from now on.
