@@ -1,6 +1,10 @@
 package checker
 
-import "github.com/hengedb/henge/jepsen/history"
+import (
+	"slices"
+
+	"github.com/hengedb/henge/jepsen/history"
+)
 
 // Antichain checks that the siblings in every read are concurrent, that is, none of them supersedes another. It uses
 // only the causal dependencies that clients recorded, so it needs no final read and does not trust the version vectors
@@ -94,8 +98,12 @@ func Available(h history.History, need int) Result {
 }
 
 // Check runs all checkers whose only input is a history. The second argument is the number of connected nodes with
-// which every operation must succeed; see Available.
+// which every operation must succeed; see Available. A history of a linearizable bucket needs only Linearizable,
+// because the other checkers assume siblings and sloppy quorums.
 func Check(h history.History, need int) Report {
+	if slices.ContainsFunc(h, func(op history.Op) bool { return op.Linearizable }) {
+		return Report{Linearizable(h), Progress(h)}
+	}
 	return Report{
 		Lost(h), Resurrected(h), Phantom(h), OneValueADot(h), Antichain(h), Expired(h), Recent(h), Stale(h),
 		SetFull(h), Sessions(h), Available(h, need), Progress(h),

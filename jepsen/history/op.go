@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -39,6 +40,9 @@ const Final = "final"
 // Absent is the Condition of a write that creates a key which is never deleted and created again.
 const Absent = "absent"
 
+// Never is the expiry that a read reports for a value without a TTL. It leaves room for adding to it.
+const Never = time.Duration(math.MaxInt64 / 2)
+
 // NoProcess is the process number of nemesis operations.
 const NoProcess = -1
 
@@ -62,8 +66,12 @@ type Op struct {
 	// Condition names the version that a conditional write replaces: its ETag, or Absent. It is set only if the write is
 	// acknowledged by a majority of the key's primaries or not at all, so that it must exclude all others on that version.
 	Condition string `json:"condition,omitempty"`
-	// Expires is the value's expiry time, relative to the start of the run. Zero means no expiry.
-	Expires time.Duration `json:"expires,omitempty"`
+	// Expires is the value's expiry time, relative to the start of the run. Zero means no expiry or, in the response to
+	// a read, that it was not recorded. ClockError is how much sooner or later the nodes' clocks may let it expire.
+	Expires    time.Duration `json:"expires,omitempty"`
+	ClockError time.Duration `json:"clock_error,omitempty"`
+	// KeepsExpiry marks a put that inherits the expiry of the value that it replaces, if there is one.
+	KeepsExpiry bool `json:"keeps_expiry,omitempty"`
 	// Values lists the values in the response to a read or a write.
 	Values []string `json:"values,omitempty"`
 	// Dot is the dot of the written value, Dots are the dots of Values in the same order, and Covers is the version
@@ -75,6 +83,9 @@ type Op struct {
 
 	// Strict marks an operation that requires a strict quorum: a majority of the key's primaries.
 	Strict bool `json:"strict,omitempty"`
+	// Linearizable marks an operation that must be linearizable with the other marked ones on its key. If such a write
+	// is Tagged, it requires the key to have exactly the values in Saw. An Update adds 1, and returns the sum in Values.
+	Linearizable bool `json:"linearizable,omitempty"`
 
 	Node    string `json:"node,omitempty"`    // the node that received the request
 	Session string `json:"session,omitempty"` // groups the causally related operations of one client

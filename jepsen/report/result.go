@@ -93,6 +93,7 @@ func checkerDescriptions() map[string]string {
 		"expired":         "No read returns an expired value.",
 		"recent":          "A strict read returns every strict write acknowledged before its invocation, or a successor of that write.",
 		"stale":           "Each strict read is consistent with some linearization of the strict writes.",
+		"linearizable":    "The operations on each key of a linearizable bucket take effect in one order, which agrees with real time.",
 		"set-full":        "The final read returns every acknowledged value that was not superseded. The staleness of earlier reads is measured.",
 		"sessions":        "Strict operations provide read-your-writes. For other operations, violations of the session guarantees are counted.",
 		"available":       "Reads and writes succeed on any node that can reach enough live nodes, because fallbacks replace unreachable replicas.",

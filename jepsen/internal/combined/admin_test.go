@@ -73,7 +73,7 @@ func changeSettings(s *simulation, r *rand.Rand) {
 	for sleep(s.load, between(r, time.Second, 10*time.Second)) {
 		c := s.newSession(r, "setting changes", s.drawNode(r), pick(r, sharedBuckets...), "")
 		change := henge.BucketChange{Coordinator: new(s.drawCoordinator(r, c.bucket)), ReclaimEarly: new(r.IntN(2) == 0)}
-		if changesQuorums {
+		if changesQuorums && !s.isLinearizable(c.bucket) {
 			s.hasNewQuorums.Store(true)
 			change.R, change.W = new(pick(r, "one", "quorum")), new(pick(r, "one", "quorum"))
 			change.Strict, change.Sync, change.RequireContext = new(r.IntN(2) == 0), new(r.IntN(2) == 0), new(r.IntN(5) == 0)

@@ -73,12 +73,14 @@ const (
 	withFeedExpiry       = "short feed retention"
 	withHTTP             = "HTTP client" // half of the actions use the Go client, with its routing and retries
 	withFieldTTLs        = "field TTLs"
+	withLinearizable     = "linearizable buckets"           // the lww bucket and the counters
+	withStrictInstead    = "strict instead of linearizable" // only for the test that the checker can fail
 )
 
 var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.15,
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
-	withBadMachine: 0.7, withSweeps: 0.7, withLateChange: 0.3,
+	withBadMachine: 0.7, withSweeps: 0.8, withLateChange: 0.3,
 	withIngestionCrashes: 0.2, withFeedExpiry: 0.12, withHTTP: 0.3, withFieldTTLs: 0.6,
 }
 
@@ -174,6 +176,10 @@ func drawConfig(seed uint64, forced preset) config {
 	}
 	for _, bucket := range []string{siblingsBucket, lwwBucket, documentBucket} {
 		c.quorums[bucket] = c.drawBucketQuorums(r)
+	}
+
+	if c.isLinearizable(lwwBucket) {
+		c.quorums[lwwBucket], c.quorums[counterBucket] = strongQuorums, strongQuorums
 	}
 
 	c.drawPlan(newRand(seed, "plan"))

@@ -38,7 +38,7 @@ func faultKinds() []faultKind {
 		{name: "growth", chance: 0.5, draw: (*planner).grow, isChange: true},
 		{name: "shrinkage", chance: 0.5, draw: (*planner).shrink, isChange: true},
 		{name: "replacement", chance: 0.4, draw: (*planner).replaceOne, isChange: true},
-		{name: "replacement of many", chance: 0.6, draw: (*planner).replaceMany, isChange: true},
+		{name: "replacement of many", chance: 0.75, draw: (*planner).replaceMany, isChange: true},
 		{name: "expulsion", chance: 0.2, draw: (*planner).expel, isChange: true, losesDisk: true},
 	}
 }
@@ -135,12 +135,15 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 	changeDelay := pick(p.r, between(p.r, -time.Second, 0), between(p.r, 0, time.Second), between(p.r, 0, time.Second))
 	count := pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
 
-	// Half of the changes happen entirely behind a network partition. The victim then keeps acting on replica sets that
+	// Most changes happen entirely behind a network partition. The victim then keeps acting on replica sets that
 	// no longer exist, and returns with state that none of the new replicas has seen.
 	partitions := slices.DeleteFunc(slices.Clone(faults), func(k faultKind) bool { return k.name != "split" && k.name != "isolation" })
-	if hasChange && len(partitions) > 0 && !p.isFixed && p.r.IntN(2) == 0 {
+	if hasChange && len(partitions) > 0 && !p.isFixed && p.r.IntN(3) > 0 {
 		faults, changeDelay, count = partitions, changeDelay.Abs(), 1
 		in.to = min(max(in.to, in.from+minRebalanceTime), runLength)
+		if i := slices.IndexFunc(changes, func(k faultKind) bool { return k.name == "replacement of many" }); i >= 0 && p.r.IntN(4) > 0 {
+			changes = changes[i : i+1]
+		}
 	}
 
 	for _, name := range p.drawSome(faults, count, in) {

@@ -131,7 +131,7 @@ func sendBatch(c *session) {
 
 	results := make([]henge.BatchResult, len(items))
 	err := c.callBucket(func(b kv.ExtendedBucket) error {
-		q := c.quorums
+		q := c.requestQuorums()
 		results = b.Batch(c.ctx, items, henge.BatchOptions{R: q.r, W: q.w, Strict: q.strict, Unsynced: q.unsynced, Patience: time.Second})
 		return nil
 	})

@@ -63,22 +63,28 @@ func checkSeed(t *testing.T, seed uint64, forced preset) {
 	c := drawConfig(seed, forced)
 	c.plan = capture.PlanOrOverride(t, c.plan)
 
-	cryptotest.SetGlobalRandom(t, seed) // lock holders and backups draw their IDs from crypto/rand
+	if out := runSeed(t, c, (*capture.Log).Save); out.Report.Valid() != checker.Valid {
+		t.Errorf("seed %d, %s:\n%v", seed, out.Facts["cluster"], out.Report)
+	}
+}
+
+// runSeed simulates a configuration. It passes the results to save, unless that is nil.
+func runSeed(t *testing.T, c config, save func(*capture.Log, *testing.T, evidence.Run)) (out evidence.Run) {
+	t.Helper()
+	cryptotest.SetGlobalRandom(t, c.seed) // lock holders and backups draw their IDs from crypto/rand
 
 	var log capture.Log
-	var out evidence.Run
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		var err error
 		if out, err = simulate(t.Context(), c, dir, log.Logger()); err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
+			t.Fatalf("seed %d: %v", c.seed, err)
 		}
 
 		// Save inside the bubble, because it panics if a goroutine is left.
-		log.Save(t, out)
+		if save != nil {
+			save(&log, t, out)
+		}
 	})
-
-	if out.Report.Valid() != checker.Valid {
-		t.Errorf("seed %d, %s:\n%v", seed, out.Facts["cluster"], out.Report)
-	}
+	return out
 }

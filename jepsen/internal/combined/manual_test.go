@@ -23,6 +23,7 @@ func TestManual_GuaranteesNameCheckers(t *testing.T) {
 	for _, result := range newModel(&config{}, &recorder{}, nil).check(features()) {
 		known[result.Checker] = true
 	}
+	known[checker.Linearizable(nil).Checker] = true
 	known[checker.Ordered(nil, nil, false).Checker] = true // only the other simulations run it
 
 	table := regexp.MustCompile(`(?m)^\|.*Checked by.*\n.*\n((?:\|.*\n)+)`)

@@ -68,6 +68,7 @@ func newModel(c *config, r *recorder, faults []evidence.Fault) *model {
 			byName[name] = &keyHistory{bucket: o.bucket, key: o.key, drops: drops[o.bucket], byID: make(map[string]*operation)}
 		}
 		m.classify(o, drops[o.bucket])
+		m.markLinearizable(o)
 		byName[name].add(o)
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {

@@ -3,8 +3,8 @@ package combined
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -13,8 +13,8 @@ import (
 	"github.com/hengedb/henge/jepsen/history"
 )
 
-// never is the expiry of a value without a TTL. It leaves room for adding to it.
-const never = time.Duration(math.MaxInt64 / 2)
+// never is the expiry of a value without a TTL.
+const never = history.Never
 
 // version is one value of a key, as a read returned it.
 type version struct {
@@ -50,8 +50,9 @@ type operation struct {
 	shown   []version     // what a read returned
 	follows *operation    // a write of the same transaction that a read must see, although their intervals overlap
 	asOf    time.Duration // when a read judged expiry, if later than it ended
-	isFinal bool          // a read of the converged state
-	isCache bool          // a read that may miss the expiry of a value, and TTL renewals
+	isScan  bool
+	isFinal bool // a read of the converged state
+	isCache bool // a read that may miss the expiry of a value, and TTL renewals
 
 	number  int64           // a counter's value, or a fencing token
 	removes string          // the element that an update removes from its document
@@ -63,6 +64,8 @@ type operation struct {
 
 	// Set by the model. See the package comment.
 	isDurable, isStrong, isExclusive bool
+	isLinearizable                   bool
+	clockError                       time.Duration // of the expiry that it sets
 	index                            int           // of the invocation in the history
 	earliestExpiry                   time.Duration // caches model.earliestExpiry
 }
@@ -183,6 +186,7 @@ func (o *operation) historyOps(client int) (invocation, completion history.Op) {
 	invocation = history.Op{
 		Process: client, Type: history.Invoke, F: o.f, Bucket: o.bucket, Key: o.key, Value: o.id, Node: o.node, T: o.began,
 		Blind: o.isBlind, Tagged: o.isConditional, Strict: o.quorums.strict == henge.On, Side: o.side,
+		Linearizable: o.isLinearizable, KeepsExpiry: o.keepsExpiry, ClockError: o.clockError,
 		Detail: fmt.Sprintf("%s, r=%v w=%v", o.feature, o.quorums.r, o.quorums.w),
 	}
 	if o.quorums.unsynced == henge.On {
@@ -207,9 +211,13 @@ func (o *operation) historyOps(client int) (invocation, completion history.Op) {
 	for _, v := range o.shown {
 		completion.Values = append(completion.Values, v.id)
 		completion.Dots = append(completion.Dots, v.dot)
+		completion.Expires = v.expires
 		if v.expires != 0 && v.expires != never {
 			completion.Detail += fmt.Sprintf(" %s expires at %v", v.id, v.expires)
 		}
+	}
+	if o.bucket == counterBucket && o.number != 0 {
+		completion.Values = []string{strconv.FormatInt(o.number, 10)}
 	}
 	for _, r := range o.replicas {
 		completion.Parts = append(completion.Parts, fmt.Sprint(r.Name, " ", r.Role, " ", r.Result, " ", r.Detail))

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"time"
 
@@ -82,6 +83,14 @@ func (c *session) start(f history.F, key string) *operation {
 	return c.begin(o)
 }
 
+// requestQuorums returns the options to send. A linearizable bucket rejects weaker ones than its own.
+func (c *session) requestQuorums() quorums {
+	if c.isLinearizable(originalBucket(c.bucket)) && c.feature != finalRead {
+		return quorums{}
+	}
+	return c.quorums
+}
+
 // finish records the completion of an operation.
 func (c *session) finish(o *operation, err error) {
 	o.ended = c.now()
@@ -89,13 +98,13 @@ func (c *session) finish(o *operation, err error) {
 		o.side = 0
 	}
 
-	defaults := c.config.quorums[c.bucket]
-	if c.hasNewQuorums.Load() && (c.bucket == siblingsBucket || c.bucket == lwwBucket) {
+	defaults, q := c.config.quorums[c.bucket], c.requestQuorums()
+	if c.hasNewQuorums.Load() && slices.Contains(sharedBuckets, c.bucket) && !c.isLinearizable(c.bucket) {
 		defaults = quorums{r: 1, w: 1, unsynced: henge.On} // the weakest that may be in effect
 	}
 	o.quorums = quorums{
-		r: cmp.Or(c.quorums.r, defaults.r, henge.Quorum), w: cmp.Or(c.quorums.w, defaults.w, henge.Quorum),
-		strict: cmp.Or(c.quorums.strict, defaults.strict), unsynced: cmp.Or(c.quorums.unsynced, defaults.unsynced),
+		r: cmp.Or(q.r, defaults.r, henge.Quorum), w: cmp.Or(q.w, defaults.w, henge.Quorum),
+		strict: cmp.Or(q.strict, defaults.strict), unsynced: cmp.Or(q.unsynced, defaults.unsynced),
 	}
 
 	isAbsent := errors.Is(err, henge.ErrNotFound) && !errors.Is(err, henge.ErrNoReplica)
@@ -173,7 +182,8 @@ func (s *simulation) observe(o *operation, v henge.Value) {
 
 // Get implements kv.Bucket.
 func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions) (value henge.Value, err error) {
-	options.R, options.Strict = c.quorums.r, c.quorums.strict
+	q := c.requestQuorums()
+	options.R, options.Strict = q.r, q.strict
 	o := c.start(history.Get, key)
 	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
 		value, err = b.Get(ctx, key, options)
@@ -218,7 +228,8 @@ func (c *session) finishWrite(o *operation, receipt henge.Receipt, err error) {
 }
 
 func (c *session) writeOptions(options henge.WriteOptions) henge.WriteOptions {
-	options.W, options.Strict, options.Unsynced = c.quorums.w, c.quorums.strict, c.quorums.unsynced
+	q := c.requestQuorums()
+	options.W, options.Strict, options.Unsynced = q.w, q.strict, q.unsynced
 	return options
 }
 
@@ -256,11 +267,12 @@ func (c *session) Delete(ctx context.Context, key string, options henge.WriteOpt
 
 // Scan implements kv.Bucket. It reads each page through another node, and records a read of every key in the range.
 func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2[henge.Entry, error] {
-	options.Values, options.Sorted, options.R = true, true, c.quorums.r
+	options.Values, options.Sorted, options.R = true, true, c.requestQuorums().r
 	reads := make(map[string]*operation)
 	for _, key := range c.usedKeys(c.bucket) {
 		if key >= options.From && key < options.Before {
 			reads[key] = c.start(history.Get, key)
+			reads[key].isScan = true
 		}
 	}
 

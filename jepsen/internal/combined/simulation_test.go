@@ -56,6 +56,9 @@ const (
 	// burstLead is how long before a fault its victim receives a burst of requests. They are then in different phases
 	// when the fault strikes, which would otherwise be rare, because a request takes about as long as this.
 	burstLead = 6 * time.Millisecond
+	// sweepSpread is how far apart the requests of a sweep begin, which is less than a message takes. Many of them are
+	// then in the same phase when the fault strikes, and the seed chooses which phase that is.
+	sweepSpread = 300 * time.Microsecond
 	// repairTimeout limits the time that the cluster may take to converge, or a client to finish, without faults.
 	repairTimeout = 6 * time.Minute
 )
@@ -85,6 +88,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	time.Sleep(time.Minute) // let outstanding timers fire before the bubble ends
 
 	out.Faults = append(out.Faults, s.changes...)
+	m := newModel(&s.config, &s.recorder, out.Faults)
 	out.History = s.buildHistory(l.History.History())
 	out.Dumps = dumps
 	out.Facts = s.describe()
@@ -92,8 +96,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 		log.Info("backup manifest", "node", "backups", "json", string(manifest))
 	}
 
-	m := newModel(&s.config, &s.recorder, out.Faults)
-	out.Report = m.check(s.features)
+	out.Report = append(m.check(s.features), m.checkLinearizable(out.History))
 	if runErr == nil {
 		out.Report = append(out.Report, checker.Converged(dumps, nil))
 	}
@@ -213,8 +216,8 @@ func (s *simulation) generateLoad() {
 	}
 }
 
-// sweep runs an action on all keys at once. A fault that begins at that moment finds some request in every phase. Each
-// key has the same feature and bucket throughout a run, so that its requests before and after a fault compete.
+// sweep runs an action on all keys at once. Each key has the same feature and bucket throughout a run, so that its
+// requests before and after a fault compete.
 func (s *simulation) sweep(r *rand.Rand, node func() *lab.Node) {
 	var weighted []feature
 	for _, f := range s.features {
@@ -222,9 +225,11 @@ func (s *simulation) sweep(r *rand.Rand, node func() *lab.Node) {
 	}
 
 	choice := newRand(s.seed, "sweeping features")
+	afterTwoRoundTrips := between(r, 2*time.Millisecond, 3*time.Millisecond) // when a conditional write is replicated
+	delay := pick(r, between(r, 0, burstLead), afterTwoRoundTrips, afterTwoRoundTrips)
 	for i := range s.keys {
 		f, bucket := pick(choice, weighted...), pick(choice, siblingsBucket, lwwBucket, lwwBucket, lwwBucket)
-		s.startAction(r, f, node(), bucket, keyName(i))
+		s.startActionAfter(delay+between(r, 0, sweepSpread), r, f, node(), bucket, keyName(i))
 	}
 }
 
@@ -238,11 +243,15 @@ func (s *simulation) drawFeature(r *rand.Rand) feature {
 
 // startAction starts the action of a feature within burstLead.
 func (s *simulation) startAction(r *rand.Rand, f feature, node *lab.Node, bucket, key string) {
+	s.startActionAfter(between(r, 0, burstLead), r, f, node, bucket, key)
+}
+
+func (s *simulation) startActionAfter(delay time.Duration, r *rand.Rand, f feature, node *lab.Node, bucket, key string) {
 	c := s.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), f.name, node, bucket, key)
 	c.quorums = s.drawRequestQuorums(r)
 	c.usesHTTP = s.enabled[withHTTP] && r.IntN(2) == 0
 	s.actions.Go(func() {
-		time.Sleep(between(c.r, 0, burstLead))
+		time.Sleep(delay)
 		f.act(c)
 	})
 }
