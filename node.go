@@ -201,7 +201,7 @@ func (n *Node) listen() error {
 		n.serveClients("HTTP", api.NewServer(n.api, n.log), httpListener)
 	}
 	if redisListener != nil {
-		redisServer := redis.New(redis.Options{Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies, Unsupported: &n.unsupported})
+		redisServer := redis.New(redis.Options{Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies, FormatLevel: n.formatLevel, Unsupported: &n.unsupported})
 		n.serveClients("Redis", n.api.NewProtocolServer("redis", redisServer.Serve, redis.Refusal, n.log), redisListener)
 	}
 	return nil

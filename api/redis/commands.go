@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/api/redis/resp"
@@ -83,13 +84,25 @@ func keyCommands() map[string]commandRow[func(*operation) any] {
 	write := rights{access.Write}
 	both := rights{access.Read, access.Write}
 	return map[string]commandRow[func(*operation) any]{
-		"GET":                             {1, 1, 0, modeRead, read, (*operation).cmdGet},
+		"GET":                             {1, 1, 0, modeRead, read, onString((*operation).cmdGet)},
 		"MGET":                            {1, -1, 1, modeRead, read, (*operation).cmdGet},
 		"GETRANGE":                        {3, 3, 0, modeRead, read, (*operation).cmdGetRange},
-		"STRLEN":                          {1, 1, 0, modeReadMeta, read, replyFromValue(0, func(s *request.Sibling) any { return s.Size })},
-		"TYPE":                            {1, 1, 0, modeReadMeta, read, replyFromValue(status("none"), func(*request.Sibling) any { return status("string") })},
+		"STRLEN":                          {1, 1, 0, modeReadMeta, read, onString(replyFromValue(0, func(s *request.Sibling) any { return s.Size }))},
+		"TYPE":                            {1, 1, 0, modeReadMeta, read, replyFromValue(status("none"), func(s *request.Sibling) any { return status(typeOf(s)) })},
 		"EXISTS TOUCH":                    {1, -1, 1, modeReadMeta, read, replyFromValue(0, func(*request.Sibling) any { return 1 })},
 		"TTL PTTL EXPIRETIME PEXPIRETIME": {1, 1, 0, modeReadMeta, read, (*operation).cmdTTL},
+
+		"HGET":                {2, 2, 0, modeRead, read, onHash((*operation).cmdHGet)},
+		"HMGET":               {2, -1, 0, modeRead, read, onHash((*operation).cmdHMGet)},
+		"HGETALL HKEYS HVALS": {1, 1, 0, modeRead, read, onHash((*operation).cmdHGetAll)},
+		"HEXISTS":             {2, 2, 0, modeRead, read, onHash((*operation).cmdHExists)},
+		"HLEN":                {1, 1, 0, modeRead, read, onHash((*operation).cmdHLen)},
+		"HSTRLEN":             {2, 2, 0, modeRead, read, onHash((*operation).cmdHStrLen)},
+		"HSET HMSET":          {3, -1, 0, modeUpdate, write, (*operation).cmdHSet},
+		"HSETNX":              {3, 3, 0, modeUpdate, write, onHash((*operation).cmdHSetNX)},
+		"HDEL":                {2, -1, 0, modeUpdate, write, onHash((*operation).cmdHDel)},
+		"HINCRBY":             {3, 3, 0, modeUpdate, both, (*operation).cmdHIncrBy},
+		"HINCRBYFLOAT":        {3, 3, 0, modeUpdate, both, (*operation).cmdHIncrByFloat},
 
 		"SET":                               {2, -1, 0, modeWrite, write, (*operation).cmdSet},
 		"SETEX PSETEX":                      {3, 3, 0, modeWrite, write, (*operation).cmdSet},
@@ -98,11 +111,14 @@ func keyCommands() map[string]commandRow[func(*operation) any] {
 		"EXPIRE PEXPIRE EXPIREAT PEXPIREAT": {2, -1, 0, modeWrite, write, (*operation).cmdExpire},
 		"PERSIST":                           {1, 1, 0, modeUpdate, write, (*operation).cmdPersist},
 		"SETNX":                             {2, 2, 0, modeUpdate, write, (*operation).cmdSet},
-		"APPEND":                            {2, 2, 0, modeUpdate, write, (*operation).cmdAppend},
+		"APPEND":                            {2, 2, 0, modeUpdate, write, onString((*operation).cmdAppend)},
 		"INCR DECR":                         {1, 1, 0, modeUpdate, both, (*operation).cmdIncr},
 		"INCRBY DECRBY":                     {2, 2, 0, modeUpdate, both, (*operation).cmdIncr},
+		"INCRBYFLOAT":                       {2, 2, 0, modeUpdate, both, onString((*operation).cmdIncrByFloat)},
+		"MSETNX":                            {2, -1, 0, modeUpdate, write, (*operation).cmdMSetNX},
+		"DELIFEQ":                           {2, 2, 0, modeUpdate, both, onString((*operation).cmdDelIfEq)},
 		"GETSET":                            {2, 2, 0, modeSwap, both, (*operation).cmdSet},
-		"GETDEL":                            {1, 1, 0, modeSwap, both, (*operation).cmdGetDel},
+		"GETDEL":                            {1, 1, 0, modeSwap, both, onString((*operation).cmdGetDel)},
 		"GETEX":                             {1, -1, 0, modeSwap, both, (*operation).cmdGetEx},
 		"EVAL EVALSHA":                      {2, -1, 0, modeUpdate, both, (*operation).cmdCompareAndDelete},
 	}
@@ -117,6 +133,7 @@ func connectionCommands() map[string]commandRow[func(*invocation) any] {
 		"DBSIZE":    {0, 0, 0, modeExclusive, list, (*invocation).cmdKeys},
 		"FLUSHDB":   {0, -1, 0, modeExclusive, rights{access.List, access.Write}, (*invocation).cmdKeys},
 		"RANDOMKEY": {0, 0, 0, modeExclusive, list, (*invocation).cmdRandomKey},
+		"RENAME":    {2, 2, 0, modeExclusive, rights{access.Read, access.Write}, (*invocation).cmdRename},
 
 		"WAIT":          {2, 2, 0, modeExclusive, nil, func(inv *invocation) any { return int(inv.lastReplicaAcks.Load()) }},
 		"HELLO":         {0, -1, 0, modeExclusive, nil, (*invocation).cmdHello},
@@ -124,6 +141,7 @@ func connectionCommands() map[string]commandRow[func(*invocation) any] {
 		"SELECT":        {1, 1, 0, modeExclusive, nil, (*invocation).cmdSelect},
 		"PING":          {0, 1, 0, modeExclusive, nil, (*invocation).cmdPing},
 		"ECHO":          {1, 1, 0, modeExclusive, nil, (*invocation).cmdPing},
+		"TIME":          {0, 0, 0, modeExclusive, nil, func(inv *invocation) any { return timeReply(inv.Now()) }},
 		"INFO":          {0, -1, 0, modeExclusive, nil, constantCommand(info).run},
 		"COMMAND":       {0, -1, 0, modeExclusive, nil, constantCommand([]any{}).run},
 		"CLIENT CONFIG": {1, -1, 0, modeExclusive, nil, (*invocation).cmdClientOrConfig},
@@ -144,13 +162,13 @@ const docsURL = "https://github.com/hengedb/henge/blob/main/docs/redis.md"
 
 // unsupported returns the error for a command that is not implemented, with the reason.
 func unsupported(name string) error {
-	reason := "Henge implements only a subset of the commands for strings and connections"
+	reason := "Henge implements only a subset of the commands for strings, hashes and connections"
 	switch name = strings.ToLower(name); name {
 	case "eval", "script", "fcall", "function":
 		reason = "there is no Lua interpreter; only the compare-and-delete script that releases a lock is recognized"
 	case "subscribe", "psubscribe", "publish":
 		reason = "there is no pub/sub; use the bucket's change feed over HTTP"
-	case "watch", "msetnx", "rename", "renamenx", "copy", "move":
+	case "watch", "msetnx", "renamenx", "copy", "move":
 		reason = "there are no atomic operations on several keys; for one key, use SET NX, or If-Match over HTTP"
 	case "flushall":
 		reason = "databases are separate buckets with their own rights; use FLUSHDB on each"
@@ -201,6 +219,9 @@ func (inv *invocation) lookupCommand() error {
 		} else if len(given) > 1 || len(given) == 1 && given["EX"] == nil && given["PX"] == nil {
 			with := *c
 			with.mode = modeUpdate
+			if given["IFEQ"] != nil { // the reply reveals whether a guess of the value is right
+				with.rights = rights{access.Read, access.Write}
+			}
 			inv.command = &with
 		}
 	}
@@ -208,7 +229,10 @@ func (inv *invocation) lookupCommand() error {
 }
 
 // valueIndex lists the commands that can create a key, with the position of the value after the key, or else 0.
-var valueIndex = map[string]int{"SET": 1, "SETNX": 1, "GETSET": 1, "APPEND": 1, "MSET": 1, "SETEX": 2, "PSETEX": 2, "INCR": 0, "DECR": 0, "INCRBY": 0, "DECRBY": 0}
+var valueIndex = map[string]int{
+	"SET": 1, "SETNX": 1, "MSETNX": 1, "GETSET": 1, "APPEND": 1, "MSET": 1, "SETEX": 2, "PSETEX": 2, "INCR": 0, "DECR": 0, "INCRBY": 0, "DECRBY": 0,
+	"INCRBYFLOAT": 0, "HSET": 0, "HMSET": 0, "HSETNX": 0, "HINCRBY": 0, "HINCRBYFLOAT": 0,
+}
 
 // checkNewValues rejects a command with a key or value that cannot be stored, so that MSET and MULTI fail before their
 // first write. All other commands treat such a key as missing.
@@ -226,7 +250,7 @@ func (inv *invocation) checkNewValues() error {
 }
 
 // optionArity is the number of words in an option, including its name. The default is 1.
-var optionArity = map[string]int{"EX": 2, "PX": 2, "EXAT": 2, "PXAT": 2, "MATCH": 2, "COUNT": 2, "TYPE": 2, "SETNAME": 2, "AUTH": 3}
+var optionArity = map[string]int{"EX": 2, "PX": 2, "EXAT": 2, "PXAT": 2, "IFEQ": 2, "MATCH": 2, "COUNT": 2, "TYPE": 2, "SETNAME": 2, "AUTH": 3}
 
 // parseOptions parses the options at the start of a command's arguments, accepting those in a space-separated list of
 // names. It returns each option's arguments, and the remaining arguments from the first one that is not an accepted
@@ -334,6 +358,11 @@ func (inv *invocation) cmdPing() any {
 		return status("PONG")
 	}
 	return inv.args[0]
+}
+
+// timeReply returns the reply to TIME: the Unix time in seconds, and the microseconds within that second.
+func timeReply(now time.Time) any {
+	return []any{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / int(time.Microsecond))}
 }
 
 // cmdClientOrConfig implements the CLIENT and CONFIG subcommands that client libraries send when they connect.

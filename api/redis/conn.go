@@ -1,5 +1,5 @@
 // Package redis (not needed by applications) implements the subset of Redis that web frameworks use for sessions
-// and caches. It supports only strings. Other commands, such as those for hashes or lists, fail with an
+// and caches. It supports strings and hashes. Other commands, such as those for lists or sets, fail with an
 // error that links to the manual.
 //
 //	client ──▶ SET a ──▶ node ─┐
@@ -35,7 +35,7 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// Options configure a Server. All fields except Now, MaxBodies and Unsupported must be set.
+// Options configure a Server. All fields except Now, FormatLevel, MaxBodies and Unsupported must be set.
 type Options struct {
 	Keys interface {
 		api.Keys
@@ -48,6 +48,8 @@ type Options struct {
 	// MaxBodies is the node's memory budget in bytes for values being received, and must equal api.Options.MaxBodies. 0
 	// means api.DefaultMaxBodies.
 	MaxBodies int64
+	// FormatLevel returns the cluster's format level. The default is ring.Level.
+	FormatLevel func() int
 	// Unsupported receives the commands that the server rejects as unsupported.
 	Unsupported *UnsupportedCommands
 }
@@ -65,6 +67,9 @@ type Server struct {
 func New(opts Options) *Server {
 	if opts.Now == nil {
 		opts.Now = time.Now
+	}
+	if opts.FormatLevel == nil {
+		opts.FormatLevel = func() int { return ring.Level }
 	}
 	opts.Unsupported = cmp.Or(opts.Unsupported, new(UnsupportedCommands))
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -54,6 +55,7 @@ func TestDifferential_MatchesRedis(t *testing.T) {
 // Every command is either generated or documented as different.
 func TestDifferential_CoversCommandTable(t *testing.T) {
 	covered := strings.Fields("AUTH CLIENT COMMAND CONFIG INFO QUIT RESET WAIT")
+	covered = append(covered, "DELIFEQ") // Redis lacks it
 	for _, template := range templates {
 		covered = append(covered, strings.Fields(template)[0])
 	}
@@ -134,7 +136,13 @@ func isSameReply(name string, queued []string, got, want reply) bool {
 		return gotN == wantN
 	case wantN > 0 && (strings.HasSuffix(name, "TTL") || strings.HasSuffix(name, "EXPIRETIME") && wantN < firstAbsoluteExpiry*perSecond):
 		return max(gotN-wantN, wantN-gotN) < 600*perSecond // the two ran the command at different times
-	case name == "KEYS":
+	case strings.HasPrefix(name, "EVAL") && strings.HasPrefix(want.text, "-WRONGTYPE "): // Redis appends the script's line
+		return strings.HasPrefix(got.text, "-WRONGTYPE ")
+	case name == "TIME" && want.elements != nil:
+		return true // the two ran the command at different times
+	case name == "HGETALL" && want.elements != nil: // the order of fields is unspecified
+		return slices.Equal(sortedPairs(got.elements), sortedPairs(want.elements))
+	case name == "KEYS", name == "HKEYS", name == "HVALS":
 		for _, keys := range [][]reply{got.elements, want.elements} {
 			slices.SortFunc(keys, func(a, b reply) int { return strings.Compare(a.text, b.text) })
 		}
@@ -151,6 +159,15 @@ func isSameReply(name string, queued []string, got, want reply) bool {
 	return got.text == want.text
 }
 
+func sortedPairs(elements []reply) []string {
+	var pairs []string
+	for pair := range slices.Chunk(elements, 2) {
+		pairs = append(pairs, fmt.Sprintf("%q %q", pair[0].text, pair[1].text))
+	}
+	slices.Sort(pairs)
+	return pairs
+}
+
 // templates are the commands to generate. A lowercase word is replaced by generator.expand. A "+" after the
 // name means that the command is never malformed.
 var templates = []string{
@@ -161,6 +178,10 @@ var templates = []string{
 	"APPEND key value", "INCR key", "DECR key", "INCRBY key value", "DECRBY key value",
 	"DEL key key", "UNLINK key", "GETDEL key", "GETEX key", "GETEX key getex", "GETEX key getex getex", "PERSIST key",
 	"EXPIRE key s", "EXPIRE key s if", "PEXPIRE key ms if if", "EXPIREAT key at if", "PEXPIREAT key msat", "PEXPIREAT key msat if",
+	"HSET key field value", "HSET key field value field value", "HMSET key field value field value field value", "HSETNX key field value",
+	"HGET key field", "HMGET key field field field", "HGETALL key", "HKEYS key", "HVALS key", "HEXISTS key field", "HLEN key", "HSTRLEN key field",
+	"HDEL key field", "HDEL key field field field", "HINCRBY key field value", "HINCRBYFLOAT key field float", "INCRBYFLOAT key float",
+	"RENAME key key", "MSETNX + key value", "TIME",
 	"KEYS pattern", "KEYS pattern", "KEYS pattern", "SCAN + cursor COUNT 1000 scan scan", "SCAN + 0 COUNT count",
 	"DBSIZE", "RANDOMKEY", "FLUSHDB flush",
 	"EVAL + script 1 key value", "EVALSHA + digest 1 key value", "SCRIPT + LOAD script",
@@ -188,10 +209,17 @@ func (g *generator) join(maxParts int, choices ...string) (text string) {
 	return text
 }
 
+func canCompare(name string, inMulti bool) bool {
+	if strings.HasSuffix(name, "FLOAT") {
+		return runtime.GOARCH == "amd64" // elsewhere, Redis has another precision
+	}
+	return !inMulti || name != "HELLO" // Redis would switch protocols in the middle of the reply to EXEC
+}
+
 // command returns a random command and its encoding.
 func (g *generator) command(inMulti bool) (args []string, wire string) {
 	words := strings.Fields(g.pick(templates...))
-	for inMulti && words[0] == "HELLO" { // Redis would switch protocols in the middle of the reply to EXEC
+	for !canCompare(words[0], inMulti) {
 		words = strings.Fields(g.pick(templates...))
 	}
 	if g.dbsizeIsNext {
@@ -272,6 +300,11 @@ func (g *generator) argument(word string) string {
 		return g.pick(keyNames...)
 	case "value":
 		return g.pick("", "0", "1", "1", "-7", "42", "007", "+1", " 1", "1.5", "text", "a\r\nb\xff", `\'`, "9223372036854775807", "-9223372036854775808")
+	case "field":
+		return g.pick("f", "f", "g", "g", "", "é", "\xff\x00", `<"\>`, "base64:", "base64:Zg==")
+	case "float":
+		return g.pick("1", "0.1", "0.2", "-0.3", "1.5", "-1.5", ".5", "5.", "+1", "-0", "1e3", "1E-5", "-1e-30", "3.0e20", "123456789.123456789",
+			"1e4932", "1e4933", "1e-4950", "1e-4960", "1e9999999", "inf", "-Infinity", "nan", "", " 1", "1 ", "1e", ".", "1_0", "x")
 	case "index":
 		return g.pick("0", "1", "2", "-1", "-2", "-100", "-200", "100", "x", "9223372036854775807", "-9223372036854775808")
 	case "pattern":

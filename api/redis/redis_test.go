@@ -138,6 +138,22 @@ func TestCommands_Replies(t *testing.T) {
 			"SET c 1 XX|nil", "SET c 1 NX|+OK", "SET c 2 NX|nil", "SET c 2 XX|+OK", "GET c|2", "SETNX c 3|:0", "SETNX d 3|:1",
 			"SET c 4 GET|2", "SET c 5 NX GET|4", "GET c|4", "SET e 1 GET|nil", "SET e 1 NX XX|-ERR syntax error",
 		},
+		"compare and set": {
+			"SET c 1 IFEQ $|nil", "SET c 1|+OK", "SET c 2 IFEQ 0|nil", "SET c 2 ifeq 1 EX 100|+OK", "TTL c|:100", "SET c 3 IFEQ 0 GET|2", "SET c 3 IFEQ 2 GET|2", "TTL c|:-1",
+			"SET c 4 IFEQ 3 NX|-ERR syntax error", "SET c 4 XX IFEQ 3|-ERR syntax error", "SET c 4 IFEQ|-ERR syntax error",
+			"DELIFEQ c 2|:0", "DELIFEQ c 3|:1", "DELIFEQ c $|:0", "HSET h f 1|:1", "DELIFEQ h 1|" + wrongType, "SET h 1 IFEQ 1|" + wrongType,
+			"MSETNX m 1|:1", "MSETNX m 2|:0", "GET m|1", "MSETNX n 1 o|-ERR wrong number of arguments for 'msetnx' command",
+		},
+		"hashes": {
+			"HSET h b 1 a 2|:2", "HGETALL h|[a 2 b 1]", "TYPE h|+hash", "GET h|" + wrongType, "MGET h|[nil]", "EXPIRE h 100|:1", "HINCRBY h a 3|:5", "TTL h|:100",
+			"SET s v|+OK", "SCAN 0 TYPE hash|[0 [h]]", "SCAN 0 TYPE string|[0 [s]]", "HGET s f|" + wrongType,
+			"RENAME h s|+OK", "EXISTS h|:0", "HVALS s|[5 1]", "TTL s|:100", "RENAME h s|-ERR no such key", "RENAME s s|+OK",
+			"SET s v KEEPTTL|+OK", "TYPE s|+string", "TTL s|:100", "HSET h f 1|:1", "HDEL h f|:1", "EXISTS h|:0",
+		},
+		"floats": {
+			"INCRBYFLOAT f 0.1|0.1", "INCRBYFLOAT f 0.2|0.3", "INCRBYFLOAT f -0.3|0", "INCRBYFLOAT f 5e3|5000", "HINCRBYFLOAT h f 10.5|10.5",
+			"INCRBYFLOAT f inf|-ERR increment would produce NaN or Infinity", "INCRBYFLOAT f 0x10|-ERR value is not a valid float",
+		},
 		"counters": {
 			"INCR n|:1", "INCRBY n 10|:11", "DECR n|:10", "DECRBY n 20|:-10", "SET s x|+OK", "INCR s|-ERR value is not an integer or out of range",
 			"SET m 9223372036854775807|+OK", "INCR m|-ERR increment or decrement would overflow", "INCRBY n x|-ERR value is not an integer or out of range",
@@ -155,7 +171,7 @@ func TestCommands_Replies(t *testing.T) {
 		"errors": {
 			"GET|-ERR wrong number of arguments for 'get' command", "MSET a 1 b|-ERR wrong number of arguments for 'mset' command", "GET .|nil", "SET . v|-ERR bad key: \".\" cannot be used in a URL, even if escaped; choose another key",
 			"SET lock theirs|+OK", "EXPIRE lock 9 GET|-ERR Unsupported option GET", "SET lock mine NX PXAT 1000|nil", "GET lock|theirs", "SET lock mine XX PXAT 1000|+OK", "GET lock|nil", "GETEX k FOO 10|-ERR syntax error",
-			"HSET h a 1|-ERR unsupported command 'hset': Henge implements only a subset of the commands for strings and connections; see https://github.com/hengedb/henge/blob/main/docs/redis.md",
+			"SADD s a|-ERR unsupported command 'sadd': Henge implements only a subset of the commands for strings, hashes and connections; see https://github.com/hengedb/henge/blob/main/docs/redis.md",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -242,7 +258,7 @@ func TestPipeline_Ordering(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	c.send("MULTI", "HSET h", "SET a 9", "EXEC", "MULTI", "SET a 9", "DISCARD", "GET a")
+	c.send("MULTI", "SADD h", "SET a 9", "EXEC", "MULTI", "SET a 9", "DISCARD", "GET a")
 	for _, want := range []string{"+OK", "-ERR unsupported", "+QUEUED", "-EXECABORT", "+OK", "+QUEUED", "+OK", "2"} {
 		if got := c.readReply(); !strings.HasPrefix(got, want) {
 			t.Errorf("%q, want %q", got, want)

@@ -101,20 +101,23 @@ func (c *client) expect(command, prefix string) {
 var requiredRights = map[string][]string{
 	"read": {
 		"GET k", "MGET k l", "GETRANGE k 0 1", "STRLEN k", "TYPE k", "EXISTS k", "TOUCH k", "TTL k", "PTTL k", "EXPIRETIME k", "PEXPIRETIME k",
+		"HGET h f", "HMGET h f", "HGETALL h", "HKEYS h", "HVALS h", "HEXISTS h f", "HLEN h", "HSTRLEN h f",
 	},
 	"write": {
 		"SET k 1", "SET k 1 EX 99", "SET k 1 NX", "SET k 1 KEEPTTL", "SETEX k 99 1", "PSETEX k 99000 1", "SETNX k 1", "MSET k 1 l 2", "APPEND k 1",
 		"DEL k", "UNLINK k", "EXPIRE k 99", "EXPIRE k 99 GT", "PEXPIRE k 99000", "EXPIREAT k 1", "PEXPIREAT k 1", "PERSIST k",
+		"MSETNX k 1", "HSET h f 1", "HMSET h f 1", "HSETNX h f 1", "HDEL h f",
 	},
 	"read write": {
 		"SET k 1 GET", "SET k 1 EX 99 NX get", "GETSET k 1", "GETDEL k", "GETEX k", "INCR k", "DECR k", "INCRBY k 2", "DECRBY k 2",
+		"INCRBYFLOAT k 1", "SET k 1 IFEQ 2", "SET k 1 EX 99 IFEQ 2", "DELIFEQ k 1", "RENAME k l", "HINCRBY h f 1", "HINCRBYFLOAT h f 1",
 		"EVAL " + strings.ReplaceAll(unlockScript, " ", "\t") + " 1 k v", "EVALSHA " + unlockDigest + " 1 k v",
 	},
 	"list":       {"SCAN 0", "KEYS *", "DBSIZE", "RANDOMKEY"},
 	"list write": {"FLUSHDB"},
 	"login":      {"MULTI"},
 	"": {
-		"PING", "ECHO x", "HELLO 2", "AUTH b $", "SELECT 0", "INFO", "COMMAND", "CLIENT ID", "CONFIG GET save", "WAIT 0 0", "SCRIPT LOAD x", "EXEC", "DISCARD", "RESET", "QUIT",
+		"PING", "TIME", "ECHO x", "HELLO 2", "AUTH b $", "SELECT 0", "INFO", "COMMAND", "CLIENT ID", "CONFIG GET save", "WAIT 0 0", "SCRIPT LOAD x", "EXEC", "DISCARD", "RESET", "QUIT",
 	},
 }
 

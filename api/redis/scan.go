@@ -15,14 +15,29 @@ import (
 // a small page is no cheaper.
 const minScanPage, maxScanPage = 1000, 10_000
 
+// keyFilter selects the keys of a scan.
+type keyFilter struct {
+	pattern  string
+	typeName *string // nil selects all types
+}
+
+func (f keyFilter) matches(entry request.Entry) bool {
+	if f.typeName != nil && !strings.EqualFold(*f.typeName, typeOf(&entry.Value.Siblings[0])) {
+		return false
+	}
+	return matchGlob(f.pattern, entry.Key)
+}
+
 // scanPage examines up to page keys and a bounded number of deleted ones in ring order, starting at cursor, and returns
-// those that match pattern. next is the following page's cursor, or 0 at the end. With cursor 0 it first tries the whole
+// those that match filter. next is the following page's cursor, or 0 at the end. With cursor 0 it first tries the whole
 // bucket in key order, which is cheaper for a small bucket because a ring-order scan queries every partition.
-func (inv *invocation) scanPage(cursor uint64, pattern string, page int) (keys [][]byte, next uint64, err error) {
+func (inv *invocation) scanPage(cursor uint64, filter keyFilter, page int) (keys [][]byte, next uint64, err error) {
+	pattern := filter.pattern
 	if len(pattern) > maxPatternLen {
 		return nil, 0, errorf("the pattern has %d bytes; the limit is %d", len(pattern), maxPatternLen)
 	}
 	opts := request.ScanOptions{Limit: page + 1, Page: new(request.ScanPage), Prefix: pattern[:min(request.MaxKey, strings.IndexAny(pattern+"*", `*?[\`))]}
+	opts.Metadata = filter.typeName != nil
 	if cursor > 0 {
 		opts.Cursor = request.CursorAt(ring.Position((cursor - 1) << 11))
 	}
@@ -37,12 +52,12 @@ func (inv *invocation) scanPage(cursor uint64, pattern string, page int) (keys [
 			return nil, 0, request.ErrClosed
 		case n > page:
 			opts.Page.Cursor = request.CursorAt(ring.PositionOf(inv.bucket, entry.Key))
-		case matchGlob(pattern, entry.Key):
+		case filter.matches(entry):
 			keys = append(keys, []byte(entry.Key))
 		}
 	}
 	if opts.Page.More && cursor == 0 {
-		return inv.scanPage(1, pattern, page)
+		return inv.scanPage(1, filter, page)
 	}
 	if at, _ := request.CursorPosition(opts.Page.Cursor); opts.Page.More {
 		next = uint64(at)>>11 + 1
@@ -52,7 +67,7 @@ func (inv *invocation) scanPage(cursor uint64, pattern string, page int) (keys [
 
 func (inv *invocation) cmdScan() any {
 	given, rest := parseOptions(inv.args[1:], "MATCH COUNT TYPE")
-	for name, fallback := range map[string]string{"MATCH": "*", "COUNT": "10", "TYPE": "string"} {
+	for name, fallback := range map[string]string{"MATCH": "*", "COUNT": "10"} {
 		if given[name] == nil {
 			given[name] = [][]byte{[]byte(fallback)}
 		}
@@ -67,10 +82,12 @@ func (inv *invocation) cmdScan() any {
 	case len(rest) > 0 || count < 1:
 		return errSyntax
 	}
-	keys, next, err := inv.scanPage(at, string(given["MATCH"][0]), int(min(max(count, minScanPage), maxScanPage)))
-	if !strings.EqualFold(string(given["TYPE"][0]), "string") {
-		keys = nil
+
+	filter := keyFilter{pattern: string(given["MATCH"][0])}
+	if given["TYPE"] != nil {
+		filter.typeName = new(string(given["TYPE"][0]))
 	}
+	keys, next, err := inv.scanPage(at, filter, int(min(max(count, minScanPage), maxScanPage)))
 	return replyOrError([]any{strconv.FormatUint(next, 10), keys}, err)
 }
 
@@ -87,7 +104,7 @@ func (inv *invocation) cmdKeys() any {
 		return errSyntax
 	}
 	for count := 0; ; {
-		page, next, err := inv.scanPage(at, pattern, maxScanPage)
+		page, next, err := inv.scanPage(at, keyFilter{pattern: pattern}, maxScanPage)
 		switch at, count = next, count+len(page); inv.name {
 		case "KEYS":
 			for _, key := range page {
@@ -112,7 +129,7 @@ func (inv *invocation) cmdKeys() any {
 func (inv *invocation) cmdRandomKey() any {
 	for _, at := range []uint64{rand.Uint64()>>11 + 1, 0} {
 		for more := true; more; {
-			keys, next, err := inv.scanPage(at, "*", 1)
+			keys, next, err := inv.scanPage(at, keyFilter{pattern: "*"}, 1)
 			if at, more = next, next != 0; err != nil || len(keys) > 0 {
 				return replyOrError(append(keys, nil)[0], err)
 			}

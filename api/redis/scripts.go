@@ -42,6 +42,9 @@ func (inv *invocation) resolveScript() error {
 }
 
 func (op *operation) cmdCompareAndDelete() any {
+	if isHash(op.Value) {
+		return errWrongType
+	}
 	if op.Value == nil || !bytes.Equal(op.Value.Data, op.args[1]) {
 		return 0
 	}

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"math"
@@ -12,20 +13,8 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// These errors have the exact text of Redis, which some clients compare.
-const (
-	errSyntax  = replyError("ERR syntax error")
-	errInteger = replyError("ERR value is not an integer or out of range")
-)
-
-// parseInteger accepts only the canonical decimal form, as Redis does.
-func parseInteger(arg []byte) (int64, error) {
-	n, err := strconv.ParseInt(string(arg), 10, 64)
-	if err != nil || strconv.FormatInt(n, 10) != string(arg) {
-		return 0, errInteger
-	}
-	return n, nil
-}
+// errSyntax has the exact text of Redis, which some clients compare.
+const errSyntax = replyError("ERR syntax error")
 
 // replyFromValue returns a command implementation that computes its reply from the key's value with the given function,
 // or replies with ifMissing if the key has no value.
@@ -38,8 +27,9 @@ func replyFromValue(ifMissing any, replyFor func(*request.Sibling) any) func(*op
 	}
 }
 
+// cmdGet returns the key's string, or nil if it has none.
 func (op *operation) cmdGet() any {
-	if op.Value == nil {
+	if op.Value == nil || isHash(op.Value) {
 		return nil
 	}
 	return op.Value.Data
@@ -48,8 +38,13 @@ func (op *operation) cmdGet() any {
 func (op *operation) cmdGetRange() any {
 	from, err1 := parseInteger(op.args[1])
 	to, err2 := parseInteger(op.args[2])
-	if err := cmp.Or(err1, err2); err != nil || op.Value == nil || from < 0 && to < from {
-		return replyOrError("", err)
+	switch err := cmp.Or(err1, err2); {
+	case err != nil:
+		return err
+	case isHash(op.Value):
+		return errWrongType
+	case op.Value == nil, from < 0 && to < from:
+		return ""
 	}
 
 	size := int64(op.Value.Size)
@@ -92,21 +87,42 @@ func (op *operation) cmdIncr() any {
 		by = -by
 	}
 
-	sum := was + by
+	sum, err := addIntegers(was, by)
 	switch {
 	case by == math.MinInt64 && op.name == "DECRBY":
 		return errorf("decrement would overflow")
+	case argErr == nil && isHash(op.Value):
+		return errWrongType
 	case argErr != nil || valueErr != nil:
 		return errInteger
-	case by > 0 && sum < was || by < 0 && sum > was:
-		return errorf("increment or decrement would overflow")
+	case err != nil:
+		return err
 	}
 
 	op.Set(strconv.AppendInt(nil, sum, 10))
 	return int(sum)
 }
 
-const setOptions = "NX XX GET KEEPTTL EX PX EXAT PXAT"
+func (op *operation) cmdIncrByFloat() any {
+	text := []byte("0")
+	if op.Value != nil {
+		text = op.Value.Data
+	}
+	was, valueErr := parseFloat(text)
+	by, argErr := parseFloat(op.args[1])
+	if err := cmp.Or(valueErr, argErr); err != nil {
+		return err
+	}
+
+	sum, err := addFloats(was, by)
+	if err != nil {
+		return err
+	}
+	op.Set([]byte(sum))
+	return sum
+}
+
+const setOptions = "NX XX IFEQ GET KEEPTTL EX PX EXAT PXAT"
 
 // setAliases maps each command that is shorthand for SET to the option that it implies.
 var setAliases = map[string]string{"SETNX": "NX", "GETSET": "GET", "SETEX": "EX", "PSETEX": "PX"}
@@ -131,22 +147,55 @@ func (op *operation) cmdSet() any {
 		notApplied = applied
 	}
 
+	ifMissing, ifExists, ifEqual := given["NX"] != nil, given["XX"] != nil, given["IFEQ"] != nil
+	conditionsConflict := ifMissing && ifExists || ifEqual && (ifMissing || ifExists)
 	switch {
-	case len(rest) > 0 || given["NX"] != nil && given["XX"] != nil:
+	case len(rest) > 0 || conditionsConflict:
 		return errSyntax
 	case err != nil:
 		return err
-	case op.Value != nil && given["NX"] != nil, op.Value == nil && given["XX"] != nil:
+	case isHash(op.Value) && (ifEqual || given["GET"] != nil):
+		return errWrongType
+	case ifMissing && op.Value != nil, ifExists && op.Value == nil, ifEqual && !op.hasData(given["IFEQ"][0]):
 		return notApplied
 	case !hasExpiry:
 		expiry = op.DefaultExpiry()
 	}
 
 	op.Set(value)
+	if isHash(op.Value) {
+		op.SetContentType(request.DefaultContentType)
+	}
 	if given["KEEPTTL"] == nil {
 		op.SetExpiry(expiry)
 	}
 	return applied
+}
+
+// hasData reports whether the key exists and has this value.
+func (op *operation) hasData(data []byte) bool {
+	return op.Value != nil && bytes.Equal(op.Value.Data, data)
+}
+
+// cmdMSetNX implements MSETNX for one key. Several would need an atomic operation on all of them.
+func (op *operation) cmdMSetNX() any {
+	switch {
+	case len(op.args)%2 != 0:
+		return errorf("wrong number of arguments for 'msetnx' command")
+	case len(op.args) > 2:
+		return unsupported(op.name)
+	case op.Value != nil:
+		return 0
+	}
+	op.Set(op.args[1])
+	return 1
+}
+
+func (op *operation) cmdDelIfEq() any {
+	if !op.hasData(op.args[1]) {
+		return 0
+	}
+	return op.cmdDel()
 }
 
 func (op *operation) cmdDel() any {
@@ -263,6 +312,8 @@ func (op *operation) cmdGetEx() any {
 		return errSyntax
 	case op.Value == nil: // Redis checks the expiry time only if the key exists
 		return nil
+	case isHash(op.Value):
+		return errWrongType
 	case err != nil:
 		return err
 	}

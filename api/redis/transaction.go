@@ -205,7 +205,7 @@ func (inv *invocation) runQueued(queued []queuedCommand) any {
 		q.run()
 		q.argsMem.Leave()
 		q.recordMetrics()
-		if err, is := q.reply.(replyError); is && !strings.HasPrefix(string(err), "ERR ") {
+		if err, is := q.reply.(replyError); is && !strings.HasPrefix(string(err), "ERR ") && !strings.HasPrefix(string(err), "WRONGTYPE ") {
 			failed = err
 		}
 		mayHaveWritten = mayHaveWritten || q.mayHaveWritten()

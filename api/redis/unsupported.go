@@ -25,7 +25,7 @@ const (
 // of a malformed command can be anything, including a password or part of a value.
 const reportedNames = ` eval evalsha eval_ro evalsha_ro script fcall fcall_ro function watch unwatch
  subscribe psubscribe ssubscribe unsubscribe punsubscribe publish spublish pubsub
- copy move rename renamenx msetnx dump restore object sort flushall swapdb
+ copy move renamenx msetnx dump restore object sort flushall swapdb
  setrange setbit getbit bitcount bitfield bitop bitpos pfadd pfcount pfmerge geoadd geosearch
  hset hsetnx hmset hincrby hincrbyfloat hdel hrandfield hscan hexpire hpexpire hpersist httl hgetdel hgetex hsetex
  lpush rpush lpop rpop blpop brpop lmove blmove rpoplpush brpoplpush lrange lindex llen lrem lset ltrim linsert lpos

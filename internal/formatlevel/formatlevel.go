@@ -71,4 +71,6 @@ const (
 	PromiseTransfer = 4
 	// FieldExpiry lets reads return the expiry of a document's fields, and restores write it.
 	FieldExpiry = 4
+	// Hashes allows Redis commands to write hashes, which older nodes would treat as strings.
+	Hashes = 4
 )
