@@ -6,9 +6,13 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"runtime/pprof"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/google/pprof/profile"
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
 
@@ -148,7 +152,8 @@ func TestPprof_Profiles(t *testing.T) {
 		{"profile?seconds=0.01", 200, gzipMagic},
 		{"trace?seconds=0.01", 200, "trace"},
 		{"profile?seconds=soon", 400, "seconds"},
-		{"heap?seconds=1", 400, "net/http/pprof"},
+		{"heap?seconds=0.01", 200, gzipMagic},
+		{"heap?seconds=-1", 400, "seconds"},
 		{"missing", 404, "no such profile"},
 	} {
 		w := httptest.NewRecorder()
@@ -157,4 +162,31 @@ func TestPprof_Profiles(t *testing.T) {
 			t.Errorf("%s: status %d and %.60q, want %d and %q", tc.path, w.Code, w.Body, tc.status, tc.want)
 		}
 	}
+}
+
+var connectionsProfile = pprof.NewProfile("henge.test.connections")
+
+// A delta profile counts only the samples that were added while it was recorded.
+func TestPprof_DeltaProfile(t *testing.T) {
+	node := &fakeNode{}
+	h := must.Get(api.New(api.Options{Keys: node, Admin: node, Pprof: true}))(t)
+	synctest.Test(t, func(t *testing.T) {
+		addSamples := func(count int) {
+			for range count {
+				connectionsProfile.Add(new(int), 0)
+			}
+		}
+		addSamples(5)
+		time.AfterFunc(time.Second, func() { addSamples(3) })
+
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, newRequest("GET", "/debug/pprof/"+connectionsProfile.Name()+"?seconds=2", ""))
+		var total int64
+		for _, sample := range must.Get(profile.Parse(w.Body))(t).Sample {
+			total += sample.Value[0]
+		}
+		if total != 3 {
+			t.Errorf("the profile has %d samples, want 3", total)
+		}
+	})
 }

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"html"
 	"io"
@@ -14,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/pprof/profile"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -49,14 +52,11 @@ func serveProfile(w http.ResponseWriter, r *http.Request) {
 
 // serveRecording records a CPU profile or an execution trace for the requested number of seconds.
 func serveRecording(w http.ResponseWriter, r *http.Request, defaultSeconds string, start func(io.Writer) error, stop func()) {
-	duration, err := time.ParseDuration(cmp.Or(r.FormValue("seconds"), defaultSeconds) + "s")
-	if err != nil || duration <= 0 {
-		http.Error(w, "invalid seconds: want a positive number", http.StatusBadRequest)
+	duration, ok := prepareRecording(w, cmp.Or(r.FormValue("seconds"), defaultSeconds))
+	if !ok {
 		return
 	}
 
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the recording may outlast the write timeout
-	w.Header().Set("Content-Type", "application/octet-stream")
 	if err := start(w); err != nil {
 		http.Error(w, "cannot start recording: "+err.Error(), http.StatusInternalServerError)
 		return
@@ -65,13 +65,27 @@ func serveRecording(w http.ResponseWriter, r *http.Request, defaultSeconds strin
 	_ = clock.Sleep(r.Context(), clock.System{}, duration)
 }
 
-func serveSnapshot(w http.ResponseWriter, r *http.Request, profile *pprof.Profile) {
-	if profile == nil {
+// prepareRecording prepares w for a binary response after the given number of seconds, and returns them. If they are
+// invalid, it responds with an error and returns false.
+func prepareRecording(w http.ResponseWriter, seconds string) (time.Duration, bool) {
+	duration, err := time.ParseDuration(seconds + "s")
+	if err != nil || duration <= 0 {
+		http.Error(w, "invalid seconds: want a positive number", http.StatusBadRequest)
+		return 0, false
+	}
+
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // the recording may outlast the write timeout
+	w.Header().Set("Content-Type", "application/octet-stream")
+	return duration, true
+}
+
+func serveSnapshot(w http.ResponseWriter, r *http.Request, source *pprof.Profile) {
+	if source == nil {
 		http.Error(w, "no such profile; "+pathPprof+" lists them", http.StatusNotFound)
 		return
 	}
 	if r.FormValue("seconds") != "" {
-		http.Error(w, "delta profiles require a program that imports net/http/pprof; compare two profiles with -diff_base", http.StatusBadRequest)
+		serveDelta(w, r, source)
 		return
 	}
 
@@ -79,5 +93,51 @@ func serveSnapshot(w http.ResponseWriter, r *http.Request, profile *pprof.Profil
 		runtime.GC()
 	}
 	debug, _ := strconv.Atoi(r.FormValue("debug")) // 0, the binary format, if absent
-	_ = profile.WriteTo(w, debug)
+	_ = source.WriteTo(w, debug)
+}
+
+// serveDelta serves the change of a profile during the requested number of seconds.
+func serveDelta(w http.ResponseWriter, r *http.Request, source *pprof.Profile) {
+	duration, ok := prepareRecording(w, r.FormValue("seconds"))
+	if !ok {
+		return
+	}
+
+	delta, err := recordDelta(r.Context(), source, duration)
+	if err != nil {
+		http.Error(w, "cannot record delta profile: "+err.Error(), http.StatusInternalServerError)
+		return
+	}
+	_ = delta.Write(w)
+}
+
+func recordDelta(ctx context.Context, source *pprof.Profile, duration time.Duration) (*profile.Profile, error) {
+	before, err := takeSnapshot(source)
+	if err != nil {
+		return nil, err
+	}
+	if err := clock.Sleep(ctx, clock.System{}, duration); err != nil {
+		return nil, err
+	}
+	after, err := takeSnapshot(source)
+	if err != nil {
+		return nil, err
+	}
+
+	// Merging adds the samples, so negate the earlier ones.
+	before.Scale(-1)
+	delta, err := profile.Merge([]*profile.Profile{before, after})
+	if err != nil {
+		return nil, err
+	}
+	delta.DurationNanos = after.TimeNanos - before.TimeNanos
+	return delta, nil
+}
+
+func takeSnapshot(source *pprof.Profile) (*profile.Profile, error) {
+	var encoded bytes.Buffer
+	if err := source.WriteTo(&encoded, 0); err != nil {
+		return nil, err
+	}
+	return profile.Parse(&encoded)
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	_ "net/http/pprof" // adds delta profiles to --pprof; nothing serves http.DefaultServeMux itself
+	_ "net/http/pprof" // adds symbol lookups to --pprof; nothing serves http.DefaultServeMux itself
 	"os"
 	"os/signal"
 	"slices"
