@@ -286,7 +286,7 @@ func newRemoteError(f frame) error {
 
 // onDisconnect fails the calls that were in flight on a closed connection, and redials if others are waiting.
 func (c *peerClient) onDisconnect(fc *framedConn, err error) {
-	c.e.countMalformed(err, "answers", c.to.Addr)
+	c.e.countMalformed(err, "responses", c.to.Addr)
 	fc.closeWithError(err)
 
 	c.mu.Lock()
