@@ -49,19 +49,9 @@ func (l *Lab) applyTwist(ctx context.Context, s Step) bool {
 			return err == nil || errors.Is(err, request.ErrNoChange) // ErrNoChange: the layout change has already completed
 		})
 	}
-
-	// A node that was partitioned during the whole change does not know of it, so its ErrNoChange is not final.
-	resume := func(p *henge.Node, callCtx context.Context) error {
-		err := p.ResumeChange(callCtx)
-		if errors.Is(err, request.ErrNoChange) && !l.isLayoutStable() {
-			return request.ErrNotReady
-		}
-		return err
-	}
-
 	switch s.Twist {
 	case TwistPause:
-		return edit((*henge.Node).PauseChange) && sleep(ctx, 10*time.Second) && edit(resume)
+		return edit((*henge.Node).PauseChange) && sleep(ctx, 10*time.Second) && edit((*henge.Node).ResumeChange)
 	case TwistRevert:
 		if !edit((*henge.Node).RevertChange) {
 			return false

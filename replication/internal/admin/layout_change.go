@@ -223,18 +223,18 @@ func (op *Operator) Apply(ctx context.Context, hash string) error {
 
 // PauseChange suspends the layout change in progress until ResumeChange is called.
 func (op *Operator) PauseChange(ctx context.Context) error {
-	return op.editLayout(ctx, "pause", func(state *ring.State) (*ring.State, error) { return state.WithPaused(true) })
+	return op.editChange(ctx, "pause", func(state *ring.State) (*ring.State, error) { return state.WithPaused(true) })
 }
 
 // ResumeChange resumes a paused layout change.
 func (op *Operator) ResumeChange(ctx context.Context) error {
-	return op.editLayout(ctx, "resume", func(state *ring.State) (*ring.State, error) { return state.WithPaused(false) })
+	return op.editChange(ctx, "resume", func(state *ring.State) (*ring.State, error) { return state.WithPaused(false) })
 }
 
 // RevertChange moves partitions back to the nodes that served them before the layout change in progress. Partitions
 // that are already served only by their new replicas stay there.
 func (op *Operator) RevertChange(ctx context.Context) error {
-	return op.editLayout(ctx, "revert", (*ring.State).Reverted)
+	return op.editChange(ctx, "revert", (*ring.State).Reverted)
 }
 
 // AmendChange continues the layout change in progress without a member that has failed permanently. It expels the
@@ -244,7 +244,7 @@ func (op *Operator) RevertChange(ctx context.Context) error {
 // It returns request.ErrNoChange if no change is in progress, request.ErrNoNode for an unknown name, and
 // request.ErrUnsafe if the member is up or too few nodes would remain.
 func (op *Operator) AmendChange(ctx context.Context, gone, with string) error {
-	return op.editLayout(ctx, "amend", func(state *ring.State) (*ring.State, error) {
+	return op.editChange(ctx, "amend", func(state *ring.State) (*ring.State, error) {
 		if state.Change == nil {
 			return nil, ring.ErrNoChange
 		}
@@ -269,6 +269,15 @@ func (op *Operator) AmendChange(ctx context.Context, gone, with string) error {
 		other.Weight, other.Zone = m.Weight, cmp.Or(other.Zone, m.Zone)
 		return state.Amended(m.ID, &other)
 	})
+}
+
+// editChange is editLayout for a command that acts on the layout change in progress. It requires the current cluster
+// state, because a node that has missed the start or the pause of a change would report that there is nothing to do.
+func (op *Operator) editChange(ctx context.Context, verb string, edit func(*ring.State) (*ring.State, error)) error {
+	if err := op.catchUpWithMajority(ctx); err != nil {
+		return err
+	}
+	return op.editLayout(ctx, verb, edit)
 }
 
 // editLayout proposes an edit of the cluster layout to consensus, and logs it with the given verb.

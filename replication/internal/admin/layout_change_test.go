@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -146,6 +147,37 @@ func TestStage_WaitsForDiscovery(t *testing.T) {
 		}()
 		if err := c.nodes[0].Stage(t.Context(), []request.LayoutStep{{Verb: ring.VerbAdd, Node: "new"}}); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// A node that has missed the start of a layout change does not claim that none is in progress.
+func TestLayout_CommandsOnStaleNode(t *testing.T) {
+	withCluster(t, 4, func(t *testing.T, c *testCluster) {
+		ctx, stale := t.Context(), c.nodes[2]
+		c.cut(stale, c.nodes[0], c.nodes[1], c.nodes[3])
+		c.startMove(func(next *ring.State) { next.Change.Paused = true })
+
+		for name, command := range map[string]func(context.Context) error{
+			"pause": stale.PauseChange, "resume": stale.ResumeChange, "revert": stale.RevertChange,
+		} {
+			if err := command(ctx); !errors.Is(err, request.ErrNotReady) || request.OutcomeOf(err) != request.None {
+				t.Errorf("%s without a majority: %v, want ErrNotReady and no effect", name, err)
+			}
+		}
+	})
+}
+
+// A setting that only a stale cluster state already has is changed, not skipped.
+func TestSettings_UnchangedOnlyOnStaleNode(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		stale := c.nodes[2]
+		original := must.Get(stale.Settings())(t)
+		c.adoptSettings(t, func(s *ring.Settings) { s.TimeoutMillis = 4321 }, c.nodes[0], c.nodes[1])
+
+		must.Get(stale.SetSettings(t.Context(), func(ring.Settings) (ring.Settings, error) { return original, nil }))(t)
+		if got := must.Get(c.nodes[0].Settings())(t); got != original {
+			t.Errorf("the settings are %+v, want %+v", got, original)
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -184,7 +185,8 @@ func (op *Operator) proposeEdit(ctx context.Context, edit consensus.Edit) (*ring
 	defer end()
 	ctx, cancel := op.withTimeout(ctx, editTimeout)
 	defer cancel()
-	rejected := false
+
+	madeNoChange := false
 	propose := func(state *ring.State) (*ring.State, error) {
 		if err := state.Editable(); err != nil {
 			return nil, fmt.Errorf("%w: %w", request.ErrNotReady, err)
@@ -193,11 +195,13 @@ func (op *Operator) proposeEdit(ctx context.Context, edit consensus.Edit) (*ring
 		if err != nil && request.CodeOf(err) == codeInternal {
 			err = fmt.Errorf("%w: %w", request.ErrBadValue, err)
 		}
-		rejected = err != nil
+		madeNoChange = err != nil || next == nil
 		return next, err
 	}
+
+	// Only an edit that changes something reaches the voters, who would reveal that our state is stale.
 	state, err := op.opts.Agent.Propose(ctx, propose)
-	if rejected && op.catchUpWithMembers(ctx) {
+	if madeNoChange && op.catchUpWithMembers(ctx) {
 		state, err = op.opts.Agent.Propose(ctx, propose)
 	}
 	if err == nil { // wait until the other members have the new cluster state, because the operator's next command may go to any node
@@ -205,6 +209,7 @@ func (op *Operator) proposeEdit(ctx context.Context, edit consensus.Edit) (*ring
 		defer cancel()
 		op.opts.Agent.WaitForBroadcast(broadcastCtx)
 	}
+
 	if errors.Is(err, consensus.ErrConflict) || errors.Is(err, consensus.ErrNoState) || errors.Is(err, consensus.ErrNotMember) {
 		err = fmt.Errorf("%w: %w", request.ErrNotReady, err)
 	}
@@ -218,25 +223,55 @@ func (op *Operator) proposeEdit(ctx context.Context, edit consensus.Edit) (*ring
 	return state, err
 }
 
-// catchUpWithMembers pulls the cluster state from all live members and reports whether it found a newer one. An edit
-// that fails on a stale state may succeed on the current one.
+// catchUpWithMembers pulls the cluster state from all live members and reports whether it found a newer one.
 func (op *Operator) catchUpWithMembers(ctx context.Context) bool {
 	before := op.opts.Agent.ClusterState()
+	op.pullFromLiveMembers(ctx, before)
+	return op.opts.Agent.ClusterState().Version > before.Version
+}
+
+// catchUpWithMajority pulls the cluster state from all live members, and fails unless they include a majority of the
+// voters.
+func (op *Operator) catchUpWithMajority(ctx context.Context) error {
+	state, err := op.clusterState()
+	if err != nil {
+		return err
+	}
+
+	responded := op.pullFromLiveMembers(ctx, state)
+	voters := op.opts.Agent.ClusterState().Voters
+	responded = slices.DeleteFunc(responded, func(id ring.NodeID) bool { return !slices.Contains(voters, id) })
+	if needed := len(voters)/2 + 1; len(responded) < needed {
+		return &request.UndecidedError{Voters: len(voters), Answered: len(responded), Needed: needed, Outcome: request.None}
+	}
+	return nil
+}
+
+// pullFromLiveMembers adopts the newest cluster state among the live members of state. It returns those that responded,
+// including this node.
+func (op *Operator) pullFromLiveMembers(ctx context.Context, state *ring.State) []ring.NodeID {
 	ctx, cancel := op.withTimeout(ctx, request.DefaultTimeout)
 	defer cancel()
+
+	responded := []ring.NodeID{op.self}
+	var mu sync.Mutex // guards responded
 	var pulls sync.WaitGroup
-	for _, m := range before.Members {
+	for _, m := range state.Members {
 		if m.ID == op.self || !op.opts.Health.Up(m.ID) {
 			continue
 		}
 		pulls.Go(func() {
 			if err := op.opts.Agent.Pull(ctx, m.ID); err != nil {
 				op.opts.Logger.Warn("cannot fetch cluster state", slog.String("from", m.Name), slog.String("error", err.Error()))
+				return
 			}
+			mu.Lock()
+			defer mu.Unlock()
+			responded = append(responded, m.ID)
 		})
 	}
 	pulls.Wait()
-	return op.opts.Agent.ClusterState().Version > before.Version
+	return responded
 }
 
 // Settings returns the settings of the cluster.
