@@ -33,6 +33,7 @@ type Node struct {
 	gossip  replication.Membership // liveness and addresses of peers
 	coord   *replication.Coordinator
 	api     *api.Server
+	redis   *redis.Server
 	servers []*api.Front // the client-facing HTTP and Redis servers
 	addrs   Addrs
 
@@ -201,8 +202,7 @@ func (n *Node) listen() error {
 		n.serveClients("HTTP", api.NewServer(n.api, n.log), httpListener)
 	}
 	if redisListener != nil {
-		redisServer := redis.New(redis.Options{Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies, FormatLevel: n.formatLevel, Unsupported: &n.unsupported})
-		n.serveClients("Redis", n.api.NewProtocolServer("redis", redisServer.Serve, redis.Refusal, n.log), redisListener)
+		n.serveClients("Redis", n.api.NewProtocolServer("redis", n.redis.Serve, redis.Refusal, n.log), redisListener)
 	}
 	return nil
 }
@@ -219,10 +219,16 @@ func (n *Node) buildServices() (err error) {
 		Members: n.gossip, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Tracer: n.opts.Tracer, MaxInFlight: n.opts.MaxInFlight, MaxBodies: n.opts.MaxBodies,
 		AntiEntropyInterval: n.opts.AntiEntropyInterval, GCInterval: n.opts.GCInterval, Forming: n.member.WaitReason, Exposed: n.tls.exposureReason, Secrets: n.tls.secretNames, Stray: n.member.ForeignSeedAlarm,
 		CertificateExpiry: n.tls.userCertExpiry, UnsupportedCommands: n.unsupported.Recent,
+		HandleBroadcast: func(message []byte) []byte { return n.redis.HandlePeerMessage(message) },
 	})
 	if err != nil {
 		return err
 	}
+
+	n.redis = redis.New(redis.Options{
+		Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies, FormatLevel: n.formatLevel, Unsupported: &n.unsupported,
+		Peers: n.coord, DisableScripts: n.opts.DisableScripts,
+	})
 
 	if err := n.registerMetrics(); err != nil {
 		return fmt.Errorf("register metrics: %w", err)

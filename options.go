@@ -113,6 +113,9 @@ type Options struct {
 	// MaxBodies is the memory budget, in bytes, for values being received from clients. The same limit applies to
 	// values being sent to clients and to messages from other nodes. The default is 256 MiB.
 	MaxBodies int64
+	// DisableScripts rejects the Lua scripts of Redis clients. Set it on every node, because a script also runs on its
+	// key's coordinator.
+	DisableScripts bool
 	// Pprof enables the /debug/pprof endpoints.
 	Pprof bool
 	// LocalGossip tunes gossip for nodes on one machine: failures are detected in about two seconds, at the cost of

@@ -40,7 +40,7 @@ const (
 	modeControl   // the command runs alone on its connection, and MULTI does not queue it
 )
 
-// command is a row of the command table. It has either eval or run.
+// command is a row of the command table. It has either eval or run, except that scripts have both.
 type command struct {
 	minArgs, maxArgs int // a negative maxArgs means no limit
 	argsPerKey       int // nonzero for a multi-key command
@@ -73,6 +73,8 @@ func commandTable() map[string]*command {
 	for names, row := range connectionCommands() {
 		add(names, &command{row.minArgs, row.maxArgs, row.argsPerKey, row.mode, row.rights, nil, row.function})
 	}
+	add("EVAL EVALSHA", &command{2, -1, 0, modeUpdate, rights{access.Read, access.Write}, (*operation).cmdEval, (*invocation).runScript})
+	add("EVAL_RO EVALSHA_RO", &command{2, -1, 0, modeRead, rights{access.Read}, (*operation).cmdEval, (*invocation).runScript})
 	return all
 }
 
@@ -120,7 +122,6 @@ func keyCommands() map[string]commandRow[func(*operation) any] {
 		"GETSET":                            {2, 2, 0, modeSwap, both, (*operation).cmdSet},
 		"GETDEL":                            {1, 1, 0, modeSwap, both, onString((*operation).cmdGetDel)},
 		"GETEX":                             {1, -1, 0, modeSwap, both, (*operation).cmdGetEx},
-		"EVAL EVALSHA":                      {2, -1, 0, modeUpdate, both, (*operation).cmdCompareAndDelete},
 	}
 }
 
@@ -145,7 +146,7 @@ func connectionCommands() map[string]commandRow[func(*invocation) any] {
 		"INFO":          {0, -1, 0, modeExclusive, nil, constantCommand(info).run},
 		"COMMAND":       {0, -1, 0, modeExclusive, nil, constantCommand([]any{}).run},
 		"CLIENT CONFIG": {1, -1, 0, modeExclusive, nil, (*invocation).cmdClientOrConfig},
-		"SCRIPT":        {1, -1, 0, modeExclusive, nil, (*invocation).cmdScript},
+		"SCRIPT":        {1, -1, 0, modeExclusive, rights{access.Read}, (*invocation).cmdScript},
 		"MULTI":         {0, 0, 0, modeControl, nil, (*invocation).cmdMulti},
 		"EXEC DISCARD":  {0, 0, 0, modeControl, nil, (*invocation).cmdExec},
 		"QUIT":          {0, -1, 0, modeControl, nil, (*invocation).cmdQuit},
@@ -164,8 +165,8 @@ const docsURL = "https://github.com/hengedb/henge/blob/main/docs/redis.md"
 func unsupported(name string) error {
 	reason := "Henge implements only a subset of the commands for strings, hashes and connections"
 	switch name = strings.ToLower(name); name {
-	case "eval", "script", "fcall", "function":
-		reason = "there is no Lua interpreter; only the compare-and-delete script that releases a lock is recognized"
+	case "fcall", "fcall_ro", "function":
+		reason = "there are no stored functions; use EVAL"
 	case "subscribe", "psubscribe", "publish":
 		reason = "there is no pub/sub; use the bucket's change feed over HTTP"
 	case "watch", "msetnx", "renamenx", "copy", "move":
@@ -207,8 +208,8 @@ func (inv *invocation) lookupCommand() error {
 	if len(args) > 0 {
 		inv.key = args[0]
 	}
-	if strings.HasPrefix(inv.name, "EVAL") {
-		return inv.resolveScript()
+	if strings.HasPrefix(inv.name, "EVAL") && len(args) > 2 {
+		inv.key = args[2]
 	}
 	// SET and EXPIRE are the write commands that take options. Some options depend on the old value, and turn the
 	// command into a read-modify-write.

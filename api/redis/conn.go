@@ -29,13 +29,14 @@ import (
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/redis/internal/script"
 	"github.com/hengedb/henge/api/redis/resp"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
-// Options configure a Server. All fields except Now, FormatLevel, MaxBodies and Unsupported must be set.
+// Options configure a Server. Keys, Admin, MaxValue and Logger must be set.
 type Options struct {
 	Keys interface {
 		api.Keys
@@ -52,6 +53,10 @@ type Options struct {
 	FormatLevel func() int
 	// Unsupported receives the commands that the server rejects as unsupported.
 	Unsupported *UnsupportedCommands
+	// Peers shares the script cache with other nodes. It may be nil.
+	Peers Peers
+	// DisableScripts makes the server reject EVAL, EVALSHA and SCRIPT.
+	DisableScripts bool
 }
 
 // Server serves the Redis connections accepted by a server from api.Server.NewProtocolServer.
@@ -61,6 +66,9 @@ type Server struct {
 	budget   *inputBudget
 	keyLocks [256]chan struct{} // striped locks that serialize read-modify-write commands such as INCR
 	running  atomic.Int64       // commands running on all connections
+
+	scriptEngine *script.Engine
+	scripts      scriptCache
 }
 
 // New returns a Server.
@@ -74,6 +82,7 @@ func New(opts Options) *Server {
 	opts.Unsupported = cmp.Or(opts.Unsupported, new(UnsupportedCommands))
 
 	s := &Server{Options: opts, commands: commandTable(), budget: newInputBudget(cmp.Or(opts.MaxBodies, api.DefaultMaxBodies))}
+	s.scriptEngine = script.NewEngine()
 	for i := range s.keyLocks {
 		s.keyLocks[i] = make(chan struct{}, 1)
 	}
@@ -413,7 +422,7 @@ func (inv *invocation) sendReply() {
 func (inv *invocation) recordMetrics() {
 	result := "ok"
 	if err, failed := inv.reply.(replyError); failed {
-		result, _, _ = strings.Cut(string(err), " ")
+		result = errorCode(err)
 		inv.reportIfUnsupported(err)
 	}
 	inv.Answered(cmp.Or(strings.ToLower(inv.name), "other"), result)

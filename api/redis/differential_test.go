@@ -136,8 +136,6 @@ func isSameReply(name string, queued []string, got, want reply) bool {
 		return gotN == wantN
 	case wantN > 0 && (strings.HasSuffix(name, "TTL") || strings.HasSuffix(name, "EXPIRETIME") && wantN < firstAbsoluteExpiry*perSecond):
 		return max(gotN-wantN, wantN-gotN) < 600*perSecond // the two ran the command at different times
-	case strings.HasPrefix(name, "EVAL") && strings.HasPrefix(want.text, "-WRONGTYPE "): // Redis appends the script's line
-		return strings.HasPrefix(got.text, "-WRONGTYPE ")
 	case name == "TIME" && want.elements != nil:
 		return true // the two ran the command at different times
 	case name == "HGETALL" && want.elements != nil: // the order of fields is unspecified
@@ -185,6 +183,7 @@ var templates = []string{
 	"KEYS pattern", "KEYS pattern", "KEYS pattern", "SCAN + cursor COUNT 1000 scan scan", "SCAN + 0 COUNT count",
 	"DBSIZE", "RANDOMKEY", "FLUSHDB flush",
 	"EVAL + script 1 key value", "EVALSHA + digest 1 key value", "SCRIPT + LOAD script",
+	"EVAL_RO + script 1 key value", "EVALSHA_RO + digest 1 key value", "SCRIPT + EXISTS digest digest",
 	"MULTI", "EXEC", "EXEC", "EXEC", "DISCARD", "SELECT + db", "HELLO + proto", "PING", "ECHO value",
 }
 
@@ -228,9 +227,7 @@ func (g *generator) command(inMulti bool) (args []string, wire string) {
 		args, g.dbsizeIsNext = append([]string{"EXISTS"}, keyNames...), true
 		return args, encodeArray(args)
 	}
-	if args = []string{words[0]}; inMulti && words[0] == "EVALSHA" { // a node rejects an unknown script when it is queued
-		words[2] = unlockDigest
-	}
+	args = []string{words[0]}
 	for _, word := range words[1:] {
 		args = append(args, g.expand(word)...)
 	}

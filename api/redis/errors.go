@@ -21,6 +21,22 @@ func errorf(format string, args ...any) error {
 	return replyError("ERR " + fmt.Sprintf(format, args...))
 }
 
+// errorCode returns the first word of an error reply. For a code that a script has made up it returns ERR, so that
+// clients cannot create metric series.
+func errorCode(err replyError) string {
+	switch code, _, _ := strings.Cut(string(err), " "); code {
+	case codeTryAgain, codeUnavailable, "OOM", "NOAUTH", "NOPERM", "WRONGPASS", "NOPROTO", "EXECABORT", "WRONGTYPE", "NOSCRIPT":
+		return code
+	}
+	return "ERR"
+}
+
+// isCommandError reports whether an error is the result of a command that has run, rather than a failure to run it.
+func isCommandError(err replyError) bool {
+	code := errorCode(err)
+	return code == "ERR" || code == "WRONGTYPE" || code == "NOSCRIPT"
+}
+
 // toReplyError maps err to the Redis error code that clients expect for it.
 func toReplyError(err error) replyError {
 	code, message := "ERR", err.Error()

@@ -45,15 +45,12 @@ func checkValueSize(size int, limit int64) error {
 	return nil
 }
 
-// call evaluates another command, whose name is args[0], on the same state. It rejects a command that uses any other
-// key, or needs a connection.
+// call evaluates another command, whose name is args[0], on the same state for a script. The command must have an eval
+// function, and is rejected if it uses any other key.
 func (op *operation) call(args [][]byte) any {
 	name, command, err := op.server.resolveCommand(args)
 	if err != nil {
 		return err
-	}
-	if command.eval == nil {
-		return errorf("%s is not a command on a single key", name)
 	}
 
 	// A multi-key command may repeat the key. Check all of its keys before the first part changes the state.
@@ -62,7 +59,7 @@ func (op *operation) call(args [][]byte) any {
 		parts = slices.Collect(slices.Chunk(args[1:], command.argsPerKey))
 	}
 	if slices.ContainsFunc(parts, func(part [][]byte) bool { return string(part[0]) != op.Key }) {
-		return errorf("%s uses another key; there are no atomic operations on several keys", name)
+		return errorf("unsupported command 'eval': %s uses an undeclared key, but a script may use only the one key in KEYS", name)
 	}
 
 	var replies []any

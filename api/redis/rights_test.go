@@ -102,6 +102,7 @@ var requiredRights = map[string][]string{
 	"read": {
 		"GET k", "MGET k l", "GETRANGE k 0 1", "STRLEN k", "TYPE k", "EXISTS k", "TOUCH k", "TTL k", "PTTL k", "EXPIRETIME k", "PEXPIRETIME k",
 		"HGET h f", "HMGET h f", "HGETALL h", "HKEYS h", "HVALS h", "HEXISTS h f", "HLEN h", "HSTRLEN h f",
+		"EVAL_RO return 1 k", "EVALSHA_RO " + unlockDigest + " 1 k v", "SCRIPT LOAD return", "SCRIPT EXISTS x",
 	},
 	"write": {
 		"SET k 1", "SET k 1 EX 99", "SET k 1 NX", "SET k 1 KEEPTTL", "SETEX k 99 1", "PSETEX k 99000 1", "SETNX k 1", "MSET k 1 l 2", "APPEND k 1",
@@ -117,7 +118,7 @@ var requiredRights = map[string][]string{
 	"list write": {"FLUSHDB"},
 	"login":      {"MULTI"},
 	"": {
-		"PING", "TIME", "ECHO x", "HELLO 2", "AUTH b $", "SELECT 0", "INFO", "COMMAND", "CLIENT ID", "CONFIG GET save", "WAIT 0 0", "SCRIPT LOAD x", "EXEC", "DISCARD", "RESET", "QUIT",
+		"PING", "TIME", "ECHO x", "HELLO 2", "AUTH b $", "SELECT 0", "INFO", "COMMAND", "CLIENT ID", "CONFIG GET save", "WAIT 0 0", "EXEC", "DISCARD", "RESET", "QUIT",
 	},
 }
 

@@ -2,59 +2,218 @@ package redis
 
 import (
 	"bytes"
-	"crypto/sha1"
-	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/redis/internal/script"
+	"github.com/hengedb/henge/api/redis/resp"
 )
 
-// There is no Lua interpreter. Clients that take a lock with SET NX release it with a script, however, and could
-// otherwise never release it. That one script, a compare-and-delete, is recognized and runs as a conditional write.
+// A script is one operation on its key. The node that receives it replaces a digest by the source, so the key's
+// coordinator can run it without a lookup.
 
-// unlockScript is the usual form of the script, as normalized by isUnlockScript.
-const unlockScript = `ifredis.call("get",keys[1])==argv[1]thenreturnredis.call("del",keys[1])elsereturn0end`
+const errNoScript = replyError("NOSCRIPT No matching script. Please use EVAL.")
 
-// isUnlockDigest reports whether digest is the SHA-1 of the script in phpredis or redis-py. The list is fixed because a
-// script cache would have to be shared by all nodes behind a load balancer.
-func isUnlockDigest(digest string) bool {
-	return digest == "b70c2384248f88e6b75b9f89241a180f856ad852" || digest == "c3f8721cbb97f72bc19e972846bd7aaf91901658"
+func errScriptsDisabled(name string) error {
+	return errorf("unsupported command '%s': the operator has disabled scripts", strings.ToLower(name))
 }
 
-func scriptDigest(script []byte) string { return fmt.Sprintf("%x", sha1.Sum(script)) }
+// runScript implements EVAL, EVALSHA and their read-only forms on the node that receives them.
+func (inv *invocation) runScript() any {
+	if inv.DisableScripts {
+		return errScriptsDisabled(inv.name)
+	}
+	key, err := inv.scriptKey()
+	if err != nil {
+		return err
+	}
 
-func isUnlockScript(script []byte) bool {
-	const maxLen = 1024
-	normalize := strings.NewReplacer(" ", "", "\t", "", "\r", "", "\n", "", ";", "", "'", `"`).Replace
-	return len(script) <= maxLen && (isUnlockDigest(scriptDigest(script)) || strings.EqualFold(normalize(string(script)), unlockScript))
+	var program *script.Program
+	if strings.HasPrefix(inv.name, "EVALSHA") {
+		program, err = inv.findScript(inv.args[0])
+	} else {
+		program, err = inv.compileScript(inv.Context, inv.bucket, inv.args[0])
+	}
+	if err != nil {
+		return err
+	}
+
+	// Restore the arguments afterwards, because a read-only command may run again.
+	original := inv.args
+	defer func() { inv.args = original }()
+	inv.args = slices.Concat([][]byte{key, []byte(program.Source)}, original[1:])
+
+	if inv.command.mode == modeRead {
+		return inv.reserveScriptReply(inv.readKey())
+	}
+	return inv.reserveScriptReply(inv.readModifyWrite())
 }
 
-// resolveScript reduces the arguments of EVAL or EVALSHA to the key and its expected value, or rejects the script.
-func (inv *invocation) resolveScript() error {
+// scriptKey returns the key that the script declares. If there is none, it returns the empty key, which cannot exist.
+func (inv *invocation) scriptKey() ([]byte, error) {
+	count, err := parseInteger(inv.args[1])
 	switch {
-	case inv.name == "EVALSHA" && !isUnlockDigest(string(bytes.ToLower(inv.args[0]))):
-		return replyError("NOSCRIPT No matching script. Please use EVAL.")
-	case inv.name == "EVAL" && !isUnlockScript(inv.args[0]):
-		return unsupported(inv.name)
-	case len(inv.args) != 4 || string(inv.args[1]) != "1":
-		return errorf("the compare-and-delete script takes one key and one argument")
+	case err != nil:
+		return nil, err
+	case count < 0:
+		return nil, errorf("Number of keys can't be negative")
+	case count > int64(len(inv.args)-2):
+		return nil, errorf("Number of keys can't be greater than number of args")
+	case count > 1:
+		return nil, errorf("unsupported command '%s': the script has %d keys, but a script may use only one key; see %s", strings.ToLower(inv.name), count, docsURL)
+	case count == 0:
+		return []byte{}, nil
 	}
-	inv.args, inv.key = inv.args[2:], inv.args[2]
-	return nil
+	return inv.args[2], nil
 }
 
-func (op *operation) cmdCompareAndDelete() any {
-	if isHash(op.Value) {
-		return errWrongType
+// reserveScriptReply charges a reply to the memory budget for responses, since a script can return more than it reads.
+func (inv *invocation) reserveScriptReply(reply any) any {
+	size := replySize(reply)
+	if size <= max(inv.replyBytes, resp.FirstPiece) {
+		return reply
 	}
-	if op.Value == nil || !bytes.Equal(op.Value.Data, op.args[1]) {
+
+	inv.releaseValues()
+	if err := inv.newReplyReservation().Take(size); err != nil {
+		if inv.command.mode == modeRead {
+			return err
+		}
+		return toReplyError(err) + mayBeStored
+	}
+	inv.replyBytes = size
+	return reply
+}
+
+// replySize estimates the memory of a script's reply.
+func replySize(reply any) int64 {
+	size := int64(resp.ArgumentSize)
+	switch reply := reply.(type) {
+	case []byte:
+		size += int64(len(reply))
+	case status:
+		size += int64(len(reply))
+	case error:
+		size += int64(len(reply.Error()))
+	case []any:
+		for _, element := range reply {
+			size += replySize(element)
+		}
+	}
+	return size
+}
+
+// cmdEval evaluates a script. The arguments are those that runScript has prepared: the key, the source, the number of
+// keys, the keys, and ARGV. Unlike in Redis, a script that fails changes nothing.
+func (op *operation) cmdEval() any {
+	if op.server.DisableScripts {
+		return errScriptsDisabled(op.name)
+	}
+	program, err := op.server.compileScript(op.ctx, op.Bucket, op.args[1])
+	if err != nil {
+		return err
+	}
+
+	keyCount := 1
+	if string(op.args[2]) == "0" {
+		keyCount = 0
+	}
+	old := op.Value
+	reply, err := op.server.scriptEngine.Run(op.ctx, program, script.Input{
+		Keys: op.args[3 : 3+keyCount],
+		Args: op.args[3+keyCount:],
+		Call: func(args [][]byte) (any, int) { return op.callFromScript(program, args), op.commandWork() },
+	})
+	if err != nil {
+		op.Value = old
+		return replyError(err.Error())
+	}
+
+	if size, limit := replySize(reply), op.MaxValue+maxNonValueBytes; size > limit {
+		op.Value = old
+		return errorf("the script's reply has %d bytes; the limit is %d", size, limit)
+	}
+	if returned, isError := reply.(error); isError {
+		return replyError(returned.Error())
+	}
+	return reply
+}
+
+// callFromScript implements redis.call. It needs no check of rights, because the script's own command requires all
+// those that it allows.
+func (op *operation) callFromScript(program *script.Program, args [][]byte) any {
+	name, command, err := op.server.resolveCommand(args)
+	switch {
+	case name == "":
+		return err
+	case err != nil:
+		return errorf("Wrong number of args calling Redis command from script")
+	case name == "TIME":
+		return timeReply(op.Now)
+	case name == "PING" && len(args) == 1:
+		return status("PONG")
+	case name == "PING" || name == "ECHO":
+		return args[1]
+	case command.run != nil:
+		return errorf("This Redis command is not allowed from script")
+	case command.mode > modeRead && (op.command.mode == modeRead || program.ReadOnly):
+		return errorf("Write commands are not allowed from read-only scripts.")
+	}
+	return op.call(args)
+}
+
+// commandWork estimates the cost of a command on the current value, as the number of bytes that take as long to copy.
+func (op *operation) commandWork() int {
+	const hashFactor = 32 // every command parses the hash
+	switch {
+	case op.Value == nil:
 		return 0
+	case isHash(op.Value):
+		return hashFactor * len(op.Value.Data)
 	}
-	return op.cmdDel()
+	return len(op.Value.Data)
 }
 
-// cmdScript implements SCRIPT LOAD for the scripts that EVALSHA knows already.
+// cmdScript implements SCRIPT LOAD, EXISTS and FLUSH.
 func (inv *invocation) cmdScript() any {
-	if digest := scriptDigest(inv.args[len(inv.args)-1]); len(inv.args) == 2 && bytes.EqualFold(inv.args[0], []byte("LOAD")) && isUnlockDigest(digest) {
-		return digest
+	subcommand := string(bytes.ToLower(inv.args[0]))
+	args := inv.args[1:]
+	switch {
+	case inv.DisableScripts:
+		return errScriptsDisabled(inv.name)
+	case subcommand == "load" && len(args) == 1:
+		_, err := inv.compileScript(inv.Context, inv.bucket, args[0])
+		return replyOrError(script.Digest(args[0]), err)
+	case subcommand == "exists" && len(args) > 0:
+		return inv.scriptsExist(args)
+	case subcommand == "load" || subcommand == "exists":
+		return errorf("wrong number of arguments for 'script|%s' command", subcommand)
+	case subcommand != "flush":
+		return errorf("unsupported command 'script': the subcommands are LOAD, EXISTS and FLUSH; see %s", docsURL)
 	}
-	return unsupported(inv.name)
+
+	if _, rest := parseOptions(args, "SYNC ASYNC"); len(rest) > 0 || len(args) > 1 {
+		return errorf("SCRIPT FLUSH only support SYNC|ASYNC option")
+	}
+	if err := inv.judge(inv.name, inv.bucket, access.Write); err != nil {
+		return err
+	}
+	return replyOrError(ok, inv.flushScripts())
+}
+
+func (inv *invocation) scriptsExist(digests [][]byte) any {
+	const maxDigests = 1000 // each may cost a request to every node
+	if len(digests) > maxDigests {
+		return errorf("SCRIPT EXISTS has %d digests; the limit is %d", len(digests), maxDigests)
+	}
+
+	replies := make([]any, len(digests))
+	for i, digest := range digests {
+		replies[i] = 0
+		if _, err := inv.findScript(digest); err == nil {
+			replies[i] = 1
+		}
+	}
+	return replies
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/hengedb/henge"
 )
 
 // The script with which phpredis releases a session lock, and its SHA-1.
@@ -12,21 +14,91 @@ const (
 	unlockDigest = "b70c2384248f88e6b75b9f89241a180f856ad852"
 )
 
-// Only the holder of a lock releases it, and no other script is mistaken for the one that does.
-func TestEval_CompareAndDelete(t *testing.T) {
+// eval sends a script with the given further arguments, and checks the beginning of the reply.
+func (c *client) eval(command, source, rest, prefix string) {
+	c.t.Helper()
+	c.expect(command+" "+strings.ReplaceAll(source, " ", "\t")+" "+rest, prefix)
+}
+
+// The unlock scripts of phpredis and redis-py need no SCRIPT LOAD, even after a flush.
+func TestEvalSHA_PreloadedDigests(t *testing.T) {
 	n := openWithLongTimeout(t)
 	c := n.login(n.root)
-	respelled := strings.NewReplacer(" ", "\n\t", `"get"`, "'GET'").Replace(unlockScript)
-	for _, step := range []string{
-		"SET lock mine NX EX 9999|+OK", "EVALSHA " + unlockDigest + " 1 lock theirs|:0", "GET lock|mine",
-		"EVAL " + strings.Replace(respelled, "==", "~=", 1) + " 1 lock theirs|-ERR unsupported command 'eval': there is no Lua interpreter",
-		"EVALSHA 0123 1 lock mine|-NOSCRIPT", "EVALSHA " + unlockDigest + " 2 lock mine|-ERR the compare-and-delete script takes one key",
-		"SCRIPT LOAD return|-ERR unsupported", "GET lock|mine",
-		"EVAL " + respelled + " 1 lock mine|:1", "GET lock|nil", "EVALSHA " + unlockDigest + " 1 lock mine|:0",
-	} {
-		command, want, _ := strings.Cut(step, "|")
-		c.expect(command, want)
+	for _, digest := range []string{unlockDigest, "C3F8721CBB97F72BC19E972846BD7AAF91901658"} {
+		c.expect("SCRIPT FLUSH", "+OK")
+		c.expect("SET lock mine NX EX 9999", "+OK")
+		c.expect("EVALSHA "+digest+" 1 lock theirs", ":0")
+		c.expect("GET lock", "mine")
+		c.expect("EVALSHA "+digest+" 1 lock mine", ":1")
+		c.expect("GET lock", "nil")
 	}
+}
+
+// A script that raises an error or exceeds a limit stores nothing. One that returns an error has not failed.
+func TestEval_FailureStoresNothing(t *testing.T) {
+	n := openWithLongTimeout(t)
+	c := n.login(n.root)
+	const write = "redis.call('set', KEYS[1], 'new', 'px', 99999) "
+	c.expect("SET k old", "+OK")
+	for _, test := range []struct{ source, want string }{
+		{"error('oops')", "-ERR user_script:1: oops script: "},
+		{"redis.call('incr', KEYS[1])", "-ERR value is not an integer"},
+		{"redis.call('get', 'other')", "-ERR unsupported command 'eval': GET uses an undeclared key"},
+		{"redis.call('del', KEYS[1], 'other')", "-ERR unsupported command 'eval': DEL uses an undeclared key"},
+		{"redis.call('lpush', KEYS[1], 1)", "-ERR unsupported command 'lpush'"},
+		{"redis.call('eval', 'return 1', 0)", "-ERR This Redis command is not allowed"},
+		{"redis.call('keys', '*')", "-ERR This Redis command is not allowed"},
+		{"pcall(string.rep, 'x', 1e9)", "-ERR the script exceeded the memory limit"},
+		{"return string.rep('x', 20e6)", "-ERR the script exceeded the memory limit"},
+		{"local s = string.rep('x', 7e6) return {s, s, s}", "-ERR the script's reply has"},
+	} {
+		c.eval("EVAL", write+test.source, "1 k", test.want)
+		c.expect("GET k", "old")
+		c.expect("TTL k", ":-1")
+	}
+
+	c.eval("EVAL", write, "2 k other", "-ERR unsupported command 'eval': the script has 2 keys")
+	c.eval("EVAL", "redis.call('set', 'k', 'new')", "0", "-ERR unsupported command 'eval': SET uses an undeclared key")
+	c.eval("EVAL_RO", write, "1 k", "-ERR Write commands are not allowed")
+	c.expect("GET k", "old")
+
+	c.eval("EVAL", write+"return {err = 'LIMITED'}", "1 k", "-LIMITED")
+	c.expect("GET k", "new")
+}
+
+// A node finds a script that another node has loaded, but only in the same bucket, and a flush reaches all nodes.
+func TestScriptLoad_SharedByNodes(t *testing.T) {
+	nodes := openCluster(t)
+	a, b, c := dial(t, nodes[0]), dial(t, nodes[1]), dial(t, nodes[2])
+	digest := a.do("SCRIPT LOAD return(ARGV[1])")
+	b.expect("EVALSHA "+digest+" 0 hello", "hello")
+
+	c.expect("SELECT 1", "+OK")
+	c.expect("EVALSHA "+digest+" 0 hello", "-NOSCRIPT")
+	c.expect("SCRIPT FLUSH", "+OK")
+	c.expect("SELECT 0", "+OK")
+	c.expect("SCRIPT EXISTS "+digest+" "+strings.Repeat("0", 40), "[:1 :0]")
+
+	c.expect("SCRIPT FLUSH", "+OK")
+	for _, client := range []*client{a, b, c} {
+		client.expect("EVALSHA "+digest+" 0 hello", "-NOSCRIPT")
+	}
+}
+
+func TestScriptFlush_NeedsWriteRight(t *testing.T) {
+	n := openSecured(t, henge.Options{})
+	c := n.login(n.putToken("reader", `{"rights":[{"bucket":"b","can":["read"]}]}`))
+	digest := c.do("SCRIPT LOAD return(1)")
+	c.expect("SCRIPT FLUSH", "-NOPERM")
+	c.expect("EVALSHA_RO "+digest+" 0", ":1")
+}
+
+func TestEval_Disabled(t *testing.T) {
+	n := openSecured(t, henge.Options{DisableScripts: true})
+	c := n.login(n.root)
+	c.expect("EVAL return 0", "-ERR unsupported command 'eval': the operator has disabled scripts")
+	c.expect("EVALSHA "+unlockDigest+" 1 k v", "-ERR unsupported command 'evalsha'")
+	c.expect("SCRIPT LOAD return", "-ERR unsupported command 'script'")
 }
 
 // A release that races with a takeover never deletes the new holder's lock.

@@ -2,7 +2,6 @@ package redis
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -205,7 +204,7 @@ func (inv *invocation) runQueued(queued []queuedCommand) any {
 		q.run()
 		q.argsMem.Leave()
 		q.recordMetrics()
-		if err, is := q.reply.(replyError); is && !strings.HasPrefix(string(err), "ERR ") && !strings.HasPrefix(string(err), "WRONGTYPE ") {
+		if err, is := q.reply.(replyError); is && !isCommandError(err) {
 			failed = err
 		}
 		mayHaveWritten = mayHaveWritten || q.mayHaveWritten()

@@ -105,6 +105,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.Int64Var(&f.memory, "memory-mib", process.DefaultMemory, "approximate memory budget in MiB")
 	flags.StringVar(&f.otlp, "otlp", "", "URL of an OpenTelemetry collector (OTLP/HTTP) for traces of sampled and slow requests")
 	flags.BoolVar(&f.opts.LogKeys, "log-keys", false, "show keys in logs and traces in plain text instead of as hashes")
+	flags.BoolVar(&f.opts.DisableScripts, "disable-scripts", false, "reject the Lua scripts of Redis clients; set it on every node")
 	flags.BoolVar(&f.opts.Pprof, "pprof", false, "serve profiles under /debug/pprof")
 	flags.BoolVar(&f.opts.LocalGossip, "local-gossip", false, "for nodes on one machine: detect failures within about two seconds, and use a third of the CPUs")
 	flags.BoolVar(&f.stopAtEOF, "stop-at-eof", false, "exit when standard input is closed")

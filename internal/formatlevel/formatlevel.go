@@ -73,4 +73,6 @@ const (
 	FieldExpiry = 4
 	// Hashes allows Redis commands to write hashes, which older nodes would treat as strings.
 	Hashes = 4
+	// Broadcasts lets a node send a message to all others, as it does to find a Redis script by its digest.
+	Broadcasts = 4
 )
