@@ -120,7 +120,7 @@ func (r *run) tryCall(l *lua.LState, function lua.LValue, args ...lua.LValue) (r
 		r.abort(r.exceeded)
 	}
 	if raised != nil {
-		const unwindSteps = 200
+		const unwindSteps = 1000
 		r.step(unwindSteps)
 		r.allocate(len(describe(raised)), 1) // the interpreter's messages may quote a long key
 	}

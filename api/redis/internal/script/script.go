@@ -226,17 +226,24 @@ func (r *run) annotateError(l *lua.LState) {
 		return
 	}
 
-	// Functions that are written in Go have no line, so use that of the innermost one in Lua.
-	for level := range 3 {
-		if _, err := fmt.Sscanf(l.Where(level), chunkName+":%d:", &r.errorLine); err == nil {
-			break
-		}
-	}
-
 	failure, isLuaError := reason.(*lua.ApiError)
 	if !isLuaError {
 		failure = &lua.ApiError{Object: lua.LString(fmt.Sprint(reason))}
 	}
+
+	// Functions that are written in Go have no line, so use that of the innermost one in Lua. If that has not started,
+	// a tail call has overflowed the stack, and gopher-lua has failed to report it.
+	r.errorLine = -1
+	for level := 0; level < maxCallDepth && r.errorLine < 0; level++ {
+		if frame, exists := l.GetStack(level); exists {
+			_, _ = l.GetInfo("l", frame, lua.LNil) // fails only for an unknown option
+			r.errorLine = frame.CurrentLine
+		}
+	}
+	if r.errorLine == 0 {
+		failure.Object = lua.LString("stack overflow")
+	}
+
 	failure.StackTrace = "omitted"
 	panic(failure)
 }
