@@ -51,6 +51,7 @@ type benchmark struct {
 	log           io.Writer
 	points        []measurement
 	failovers     []measurement // results of failoverLoad; P99 covers the second after the kill
+	blocks        []block       // results of -latency
 	growthResults []growthResult
 	idleResults   []idleResult
 }

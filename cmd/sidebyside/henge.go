@@ -14,10 +14,12 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// System names of Henge from this source tree, and of a baseline version to compare it with.
+// System names of Henge.
 const (
-	hengeCommand = "henge"
-	hengeBefore  = "before"
+	hengeCommand = "henge"  // from this source tree
+	hengeBefore  = "before" // a baseline version to compare it with
+	// hengeControl is a second cluster of the baseline version. Its difference from the first is the noise of the run.
+	hengeControl = "control"
 )
 
 func hengeSystem(command, title string) system {

@@ -1,23 +1,18 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
-	"github.com/hengedb/henge/internal/chart"
 )
 
 // openLoop is a load of -latency: one operation at a fixed rate.
@@ -53,42 +48,39 @@ func parseOpenLoops(list string, defaultSeconds float64) (all []openLoop, err er
 	return all, nil
 }
 
-// measureLatency runs the open loops against each system in turn, for all rounds. A cluster keeps running from its
-// first round to its last, because a restart would empty its memtables and caches, and a short round would then end
-// before the first flush.
+// measureLatency runs the open loops against the chosen systems in interleaved blocks. All clusters keep running
+// throughout, because a restart would empty their memtables and caches, and a short slice would then end before the
+// first flush.
 func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err error) {
+	// Preload all systems before any is started, so that they do not compete with a bulk load.
+	for _, sys := range chosen {
+		if err := b.preload(ctx, sys); err != nil {
+			return fmt.Errorf("preload %s: %w", sys.name, err)
+		}
+	}
+
 	running := make(map[string]*cluster)
 	defer func() {
 		for _, c := range running {
 			err = errors.Join(err, c.stop())
 		}
 	}()
+	for _, sys := range append([]system{floorSystem()}, chosen...) { // the probes need the floor, whether or not it was chosen
+		if running[sys.name] != nil {
+			continue
+		}
+		c := b.latencyCluster(sys)
+		if err := c.start(ctx); err != nil {
+			return err
+		}
+		running[sys.name] = c
 
-	// Preload all systems before the first round, so that no bulk load disturbs a measurement.
-	for _, sys := range chosen {
-		if err := b.preload(ctx, sys); err != nil {
-			return fmt.Errorf("preload %s: %w", sys.name, err)
+		if _, err := waitIdle(ctx, c.nodePIDs()); err != nil {
+			return err
 		}
 	}
-	return b.runRounds(chosen, func(sys system, round int) error {
-		if round == 0 {
-			c := b.latencyCluster(sys)
-			if err := c.start(ctx); err != nil {
-				return err
-			}
-			running[sys.name] = c
-		}
 
-		c := running[sys.name]
-		if err := fillPageCache(c.dir); err != nil {
-			return err
-		}
-		if err := b.measureOpenLoops(ctx, c, round); err != nil || round < b.roundsOf(sys)-1 {
-			return err
-		}
-		delete(running, sys.name)
-		return c.stop()
-	})
+	return b.runBlocks(chosen, func(order []system) (block, error) { return b.measureBlock(ctx, order, running) })
 }
 
 // fillPageCache reads every file under dir, because the kernel may have evicted them while other systems had their
@@ -130,7 +122,7 @@ func (b *benchmark) preload(ctx context.Context, sys system) error {
 	// The marker is written last, and records the settings that the stored data depends on.
 	c := b.latencyCluster(sys)
 	marker := filepath.Join(c.dir, "preloaded")
-	contents := fmt.Sprintln(b.keys, b.size, b.port)
+	contents := fmt.Sprintln(b.keys, b.size, c.config.Ports[0])
 	if found, err := os.ReadFile(marker); err == nil && string(found) == contents {
 		return nil
 	}
@@ -161,75 +153,4 @@ func (b *benchmark) fillCluster(ctx context.Context, c *cluster) error {
 		return err
 	}
 	return errors.Join(loadgen.Fill(ctx, t, l), t.Close())
-}
-
-// measureOpenLoops runs one round of all open loops through the system's primary client.
-func (b *benchmark) measureOpenLoops(ctx context.Context, c *cluster, round int) (err error) {
-	d := c.sys.accessPaths[0]
-	t, err := d.open(ctx, c.config)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, t.Close()) }()
-
-	for i, loop := range b.openLoops {
-		l := b.newLoad(loop.workload, spareClients*b.maxClients())
-		l.Workload.Name = loop.String()
-		l.Rate = loop.rate
-		l.Duration = time.Duration(loop.seconds * float64(time.Second))
-		// Each loop of each round gets its own seed, or it would find the previous one's keys in the caches.
-		l.Seed += uint64(round*len(b.openLoops) + i)
-		if err := b.measureLoad(ctx, c, d.name, t, l, round); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (b *benchmark) writeLatencyResults(skipped []string) error {
-	var names, durations []string
-	for _, l := range b.openLoops {
-		names = append(names, l.String())
-		durations = append(durations, fmt.Sprintf("%s for %g s", l, l.seconds))
-	}
-	all := medianRows(b.points, names, []int{spareClients * b.maxClients()})
-	if len(all) == 0 {
-		return errors.New("nothing was measured")
-	}
-
-	setup := fmt.Sprintf("Three nodes and the load generator on one machine with %d cores (%s/%s), %d uniformly chosen keys, values of %d bytes, "+
-		"open loop: %s, each after %g s of warm-up. Latency counts from the time that a request was due. Medians of %s.",
-		runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, b.keys, b.size, strings.Join(durations, ", "), b.warmUp, b.describeRounds())
-	raw, err := json.MarshalIndent(map[string]any{"conditions": setup, "medians": all, "rounds": b.points}, "", "  ")
-	if err != nil {
-		return err
-	}
-
-	files := map[string][]byte{"latency.json": raw}
-	for _, l := range b.openLoops {
-		files["latency-"+l.workload.Name+".svg"] = []byte(b.latencyChart(all, l.workload.Name).SVG())
-	}
-	return b.writeFiles(b.formatMarkdown(setup, all, skipped), files, "latency.md")
-}
-
-// latencyChart plots each system's p99 latency of one operation against the offered load.
-func (b *benchmark) latencyChart(all []medianRow, op string) chart.Chart {
-	c := chart.Chart{Title: "p99 latency of " + op + "s", XLabel: "offered load, " + op + "s per second", X: chart.Amount, Y: chart.Duration}
-	loops := slices.SortedFunc(slices.Values(b.openLoops), func(a, b openLoop) int { return cmp.Compare(a.rate, b.rate) })
-	for _, d := range allAccessPaths() {
-		s := chart.Series{Name: d.name}
-		for _, l := range loops {
-			if i := slices.IndexFunc(all, func(r medianRow) bool { return r.System == d.name && r.Load == l.String() }); i >= 0 && l.workload.Name == op {
-				s.Points = append(s.Points, chart.Point{X: l.rate, Y: all[i].P99 / 1e6})
-			}
-		}
-
-		if len(s.Points) == 1 { // a line needs two points
-			s.Mark = len(c.Series) + 1
-		}
-		if len(s.Points) > 0 {
-			c.Series = append(c.Series, s)
-		}
-	}
-	return c
 }

@@ -13,7 +13,7 @@ import (
 func TestRounds_AlternateAndLimitPeers(t *testing.T) {
 	b := benchmark{options: options{rounds: 3, peerRounds: 1}}
 	var order []string
-	err := b.runRounds(allSystems()[:3], func(sys system, _ int) error { order = append(order, sys.name); return nil })
+	err := b.runRounds([]system{{name: hengeCommand}, {name: hengeBefore}, {name: "etcd"}}, func(sys system, _ int) error { order = append(order, sys.name); return nil })
 	if want := strings.Fields("henge before etcd before henge henge before"); err != nil || !slices.Equal(order, want) {
 		t.Errorf("order %v, %v; want %v", order, err, want)
 	}
@@ -26,12 +26,12 @@ func TestLatency_ExplicitFlagsOverrideDefaults(t *testing.T) {
 	}
 }
 
-// Every request of every round succeeds, and a second invocation finds the keys of the first.
+// Every request of every block succeeds, and a second invocation finds the keys of the first.
 func TestLatency_ReusesPreloadedKeys(t *testing.T) {
 	must.SkipIfShort(t)
 	o, err := parseFlags([]string{
-		"-latency", "-systems", "henge,floor", "-keys", "200", "-clients", "1", "-warm-up", "0", "-seconds", "0.2", "-rates", "put:50,put:100,get:100",
-		"-rounds", "2", "-peer-rounds", "1", "-port", "23400", "-dir", t.TempDir(), "-out", t.TempDir(), "-henge", hengeBinary(t),
+		"-latency", "-systems", "henge,floor", "-keys", "200", "-clients", "1", "-warm-up", "0", "-seconds", "0.2", "-rates", "put:50,get:100",
+		"-rounds", "2", "-void=false", "-port", "23400", "-dir", t.TempDir(), "-out", t.TempDir(), "-henge", hengeBinary(t),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -46,12 +46,12 @@ func TestLatency_ReusesPreloadedKeys(t *testing.T) {
 		if err == nil {
 			err = b.writeLatencyResults(nil)
 		}
-		if err != nil || len(b.points) != 3*len(o.openLoops) {
-			t.Fatalf("%d points, %v; want two rounds of Henge and one of the floor", len(b.points), err)
+		if err != nil || len(b.blocks) != 2 {
+			t.Fatalf("%d blocks, %v; want 2", len(b.blocks), err)
 		}
-		for _, p := range b.points {
-			if p.Failed > 0 || p.P99 <= 0 {
-				t.Errorf("%+v: want requests, and none failed", p)
+		for _, r := range b.latencyRows() {
+			if r.Rounds != 2 || r.Failed > 0 || r.PooledP99.Value <= 0 {
+				t.Errorf("%+v: want two slices with requests, and none failed", r)
 			}
 		}
 		if stored := strings.Contains(log.String(), "storing"); stored != (invocation == 0) {

@@ -43,6 +43,7 @@ type options struct {
 	rounds      int
 	peerRounds  int // rounds of the systems other than Henge; 0 means the same as rounds
 	primaryOnly bool
+	void        bool // whether -latency voids noisy blocks
 	seconds     float64
 	warmUp      float64
 	keys        int
@@ -59,11 +60,12 @@ type options struct {
 }
 
 // latencyDefaults replace the defaults of other flags when -latency is set.
-var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "500000"}
+var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "500000", "-rounds", "20", "-warm-up", "0.5"}
 
 func (o *options) defineFlags(flags *flag.FlagSet) {
-	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems; the table shows medians")
-	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default: in all)")
+	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems, whose medians the table shows; with -latency, of valid blocks")
+	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default, and always with -latency: in all)")
+	flags.BoolVar(&o.void, "void", true, "with -latency, probe the machine between slices, and repeat the blocks in which it was noisy")
 	flags.BoolVar(&o.primaryOnly, "primary-only", false, "measure each system only through its first client and consistency level")
 	flags.Float64Var(&o.seconds, "seconds", 10, "duration of each workload")
 	flags.Float64Var(&o.warmUp, "warm-up", 2, "seconds of warm-up before each workload")
@@ -81,7 +83,7 @@ func (o *options) defineFlags(flags *flag.FlagSet) {
 func parseFlags(args []string) (o options, err error) {
 	var all []string
 	for _, s := range allSystems() {
-		if s.name != hengeBefore && s.name != floorName {
+		if s.name != hengeBefore && s.name != hengeControl && s.name != floorName {
 			all = append(all, s.name)
 		}
 	}
@@ -90,7 +92,7 @@ func parseFlags(args []string) (o options, err error) {
 	o.defineFlags(flags)
 	growth := flags.String("growth", "", "measure scaling at these numbers of keys instead, such as 10000,1000000,10000000x100 (x100: values of 100 bytes)")
 	latency := flags.Bool("latency", false, "measure latency at fixed rates instead, with the defaults "+strings.Join(latencyDefaults, " "))
-	rates := flags.String("rates", "put:500,put:2000,get:5000", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
+	rates := flags.String("rates", "put:500:30,get:3500:3", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
 	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
 	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
 
@@ -107,6 +109,9 @@ func parseFlags(args []string) (o options, err error) {
 	o.systems = strings.Split(*chosen, ",")
 	if o.before != "" {
 		o.systems = append(o.systems, hengeBefore)
+	}
+	if o.before != "" && *latency {
+		o.systems = append(o.systems, hengeControl)
 	}
 	for word := range strings.SplitSeq(*clients, ",") {
 		n, err := strconv.Atoi(word)
@@ -221,7 +226,7 @@ func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, skipped
 // findBinary returns the path of a system's binary, or "" for a system that runs as a library. Henge is built from
 // source unless -henge is set.
 func (b *benchmark) findBinary(ctx context.Context, name string) (string, error) {
-	given := map[string]string{hengeCommand: b.henge, hengeBefore: b.before, "redis": b.redis}[name]
+	given := map[string]string{hengeCommand: b.henge, hengeBefore: b.before, hengeControl: b.before, "redis": b.redis}[name]
 	switch {
 	case given != "":
 		return exec.LookPath(given)
@@ -231,7 +236,8 @@ func (b *benchmark) findBinary(ctx context.Context, name string) (string, error)
 	return "", nil
 }
 
-// buildHenge builds cmd/henge in the enclosing source tree.
+// buildHenge builds cmd/henge in the enclosing source tree. Like a release, it uses no cgo, which changes where Pebble
+// allocates its block cache.
 func (b *benchmark) buildHenge(ctx context.Context) (string, error) {
 	found, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/hengedb/henge").Output()
 	if err != nil {
@@ -239,6 +245,7 @@ func (b *benchmark) buildHenge(ctx context.Context) (string, error) {
 	}
 	path := filepath.Join(b.dir, hengeCommand)
 	build := exec.CommandContext(ctx, "go", "build", "-o", path, "./cmd/henge")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	build.Dir = strings.TrimSpace(string(found))
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build henge: %w\n%s", err, out)

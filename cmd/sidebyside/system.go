@@ -78,8 +78,8 @@ type target interface {
 // allSystems returns the supported systems in table order.
 func allSystems() []system {
 	return []system{
-		hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), etcdSystem(), natsSystem(false), natsSystem(true),
-		redisSystem(), olricSystem(), floorSystem(),
+		hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), hengeSystem(hengeControl, "Henge before, control"),
+		etcdSystem(), natsSystem(false), natsSystem(true), redisSystem(), olricSystem(), floorSystem(),
 	}
 }
 

@@ -137,27 +137,32 @@ func footnotes(all []medianRow, skipped []string) []string {
 
 // formatMarkdown returns the tables with their captions and footnotes.
 func (b *benchmark) formatMarkdown(setup string, all []medianRow, skipped []string) string {
-	var text strings.Builder
-	fmt.Fprintf(&text, "%s\n\n", setup)
-	table := func(heading []string, all []medianRow, cells func(medianRow) []string) {
-		lines := [][]string{heading, slices.Repeat([]string{"---"}, len(heading))}
-		for _, r := range all {
-			lines = append(lines, cells(r))
-		}
-		for _, line := range lines {
-			fmt.Fprintf(&text, "| %s |\n", strings.Join(line, " | "))
-		}
-	}
-
-	table(heading, all, medianRow.cells)
+	text := setup + "\n\n" + formatTable(heading, all, medianRow.cells)
 	if deaths := medianRows(b.failovers, []string{failoverLoad.Name}, b.clients); len(deaths) > 0 {
-		fmt.Fprintf(&text, "\n%s\n\n", failoverCaption)
-		table(failoverHeading, deaths, medianRow.failoverCells)
+		text += "\n" + failoverCaption + "\n\n" + formatTable(failoverHeading, deaths, medianRow.failoverCells)
+	}
+	return text + formatNotes(all, skipped)
+}
+
+func formatTable[Row any](heading []string, rows []Row, cells func(Row) []string) string {
+	lines := [][]string{heading, slices.Repeat([]string{"---"}, len(heading))}
+	for _, r := range rows {
+		lines = append(lines, cells(r))
 	}
 
-	fmt.Fprint(&text, "\nWhat a successful response guarantees:\n\n")
-	for _, p := range append(guaranteeLines(all), footnotes(all, skipped)...) {
-		fmt.Fprintf(&text, "- %s\n", p)
+	var text strings.Builder
+	for _, line := range lines {
+		fmt.Fprintf(&text, "| %s |\n", strings.Join(line, " | "))
+	}
+	return text.String()
+}
+
+// formatNotes lists the guarantees of the systems that were measured, and the footnotes.
+func formatNotes(all []medianRow, skipped []string) string {
+	var text strings.Builder
+	text.WriteString("\nWhat a successful response guarantees:\n\n")
+	for _, note := range append(guaranteeLines(all), footnotes(all, skipped)...) {
+		fmt.Fprintf(&text, "- %s\n", note)
 	}
 	return text.String()
 }

@@ -80,7 +80,7 @@ func TestParseFlags_Validation(t *testing.T) {
 		t.Errorf("with another version of Henge: %+v, %v", o.systems, err)
 	}
 	o, err := parseFlags(nil)
-	if err != nil || len(o.systems) != len(allSystems())-2 || !slices.Equal(o.clients, []int{16, 64}) {
-		t.Errorf("without flags: %+v, %v; want all systems but the floor and another version of Henge, 16 and 64 clients", o, err)
+	if err != nil || len(o.systems) != len(allSystems())-3 || !slices.Equal(o.clients, []int{16, 64}) {
+		t.Errorf("without flags: %+v, %v; want all systems but the floor and the other version of Henge with its control, 16 and 64 clients", o, err)
 	}
 }

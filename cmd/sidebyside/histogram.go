@@ -1,0 +1,104 @@
+package main
+
+import (
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/hengedb/henge/cmd/internal/loadgen"
+)
+
+// histogram counts requests by their latency in microseconds, rounded up to two significant digits so that the
+// histogram of every slice can be published.
+type histogram map[int64]int64
+
+// failedMicros is the latency of a request that failed or was never sent. Leaving those out would lower the percentiles
+// of a system that sheds load.
+const failedMicros = 1_000_000_000
+
+func newHistogram(r loadgen.Result) histogram {
+	h := histogram{}
+	for _, bar := range r.Latencies().Distribution() {
+		if bar.Count > 0 {
+			h[roundUp((bar.To+999)/1000)] += bar.Count
+		}
+	}
+	if failed := r.Failed() + r.Unsent; failed > 0 {
+		h[failedMicros] = failed
+	}
+	return h
+}
+
+// roundUp rounds n up to two significant digits.
+func roundUp(n int64) int64 {
+	unit := int64(1)
+	for n/unit >= 100 {
+		unit *= 10
+	}
+	return (n + unit - 1) / unit * unit
+}
+
+// pool returns the histogram of all requests in the given ones.
+func pool(all []histogram) histogram {
+	pooled := histogram{}
+	for _, h := range all {
+		for micros, count := range h {
+			pooled[micros] += count
+		}
+	}
+	return pooled
+}
+
+func (h histogram) countWithin(limit int64) (count int64) {
+	for micros, n := range h {
+		if micros <= limit {
+			count += n
+		}
+	}
+	return count
+}
+
+// percentWithin returns the percentage of the requests that took at most the given number of microseconds.
+func (h histogram) percentWithin(limit int64) float64 {
+	return 100 * float64(h.countWithin(limit)) / float64(max(h.countWithin(failedMicros), 1))
+}
+
+// percentile returns the lowest latency that the given percentage of the requests did not exceed, or 0 without requests.
+func (h histogram) percentile(percent float64) float64 {
+	remaining := int64(math.Ceil(percent * float64(h.countWithin(failedMicros)) / 100))
+	for _, micros := range slices.Sorted(maps.Keys(h)) {
+		remaining -= h[micros]
+		if remaining <= 0 {
+			return float64(micros)
+		}
+	}
+	return 0
+}
+
+// estimate is a statistic with its 95% confidence interval.
+type estimate struct {
+	Value float64 `json:"value"`
+	Low   float64 `json:"low"`
+	High  float64 `json:"high"`
+}
+
+const bootstrapSamples = 1000
+
+// bootstrap applies statistic to the pooled histograms, and finds its interval by resampling whole histograms. Resampling
+// single requests would give far too narrow an interval, because one stall delays many consecutive requests.
+func bootstrap(all []histogram, statistic func(histogram) float64) estimate {
+	random := rand.New(rand.NewPCG(1, 1))
+	values := make([]float64, bootstrapSamples)
+	sample := make([]histogram, len(all))
+	for i := range values {
+		for j := range sample {
+			sample[j] = all[random.IntN(len(all))]
+		}
+		values[i] = statistic(pool(sample))
+	}
+
+	slices.Sort(values)
+	const tail = bootstrapSamples / 40 // 2.5% on each side
+	return estimate{Value: statistic(pool(all)), Low: values[tail], High: values[bootstrapSamples-1-tail]}
+}
