@@ -15,6 +15,7 @@ import (
 	"github.com/hengedb/henge/api/redis"
 	"github.com/hengedb/henge/internal/logqueue"
 	"github.com/hengedb/henge/internal/redact"
+	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -220,14 +221,18 @@ func (n *Node) buildServices() (err error) {
 		AntiEntropyInterval: n.opts.AntiEntropyInterval, GCInterval: n.opts.GCInterval, Forming: n.member.WaitReason, Exposed: n.tls.exposureReason, Secrets: n.tls.secretNames, Stray: n.member.ForeignSeedAlarm,
 		CertificateExpiry: n.tls.userCertExpiry, UnsupportedCommands: n.unsupported.Recent,
 		HandleBroadcast: func(message []byte) []byte { return n.redis.HandlePeerMessage(message) },
+		Update: func(ctx context.Context, state *update.State, command []byte) []byte {
+			return n.redis.Evaluate(ctx, state, command)
+		},
 	})
 	if err != nil {
 		return err
 	}
 
+	// Even a node without a Redis listener evaluates the commands on the keys that it coordinates.
 	n.redis = redis.New(redis.Options{
 		Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies, FormatLevel: n.formatLevel, Unsupported: &n.unsupported,
-		Peers: n.coord, DisableScripts: n.opts.DisableScripts,
+		Updater: n.coord, Peers: n.coord, DisableScripts: n.opts.DisableScripts,
 	})
 
 	if err := n.registerMetrics(); err != nil {

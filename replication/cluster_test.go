@@ -102,7 +102,7 @@ func (c *cluster) newCoordinator(net *testcluster.Network, h *testcluster.Host) 
 	n := c.nodes[i]
 	n.store, n.agent = h.Store, h.Agent
 	var err error
-	if n.Coordinator, err = New(Options{Name: h.Name, Store: h.Store, RPC: h.RPC, Agent: h.Agent, Members: net, Rand: h.Rand, Clock: &h.Clock}); err != nil {
+	if n.Coordinator, err = New(Options{Name: h.Name, Store: h.Store, RPC: h.RPC, Agent: h.Agent, Members: net, Rand: h.Rand, Clock: &h.Clock, Update: applyTestCommand}); err != nil {
 		return nil, err
 	}
 	n.Operator, h.Target = n.Coordinator.Operator, n.Health.Target

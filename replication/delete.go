@@ -106,13 +106,13 @@ func (w *writeRequest) decideAfterRead(read *causal.Object, hasValue bool, respo
 	return true, err
 }
 
-// checkRenewal rejects a TTL renewal unless the bucket exists and has the last-write-wins policy.
-func (w *writeRequest) checkRenewal() error {
+// requireLWW rejects the named operation unless the bucket exists and has the last-write-wins policy.
+func (w *writeRequest) requireLWW(operation string) error {
 	switch {
 	case w.bucket.Generation == 0:
 		return fmt.Errorf("%w: %q", request.ErrNoBucket, w.key.bucket)
 	case w.bucket.Policy != ring.PolicyLWW:
-		return fmt.Errorf("%w: bucket %q has the policy %s; TTL renewal requires %s", request.ErrPolicy, w.key.bucket, w.bucket.Policy, ring.PolicyLWW)
+		return fmt.Errorf("%w: bucket %q has the policy %s; %s requires %s", request.ErrPolicy, w.key.bucket, w.bucket.Policy, operation, ring.PolicyLWW)
 	}
 	return nil
 }

@@ -97,5 +97,6 @@
 //	Gate          admit.go          admission control and readiness (startup_wait.go)
 //	readPath      get.go            coordinates reads
 //	writePath     put.go            coordinates writes
+//	updateQueues  update_queue.go   queues atomic updates (update.go), and commits them in batches
 //	scanner       scan.go           scans, in ring order or key order (scan_keys.go)
 package replication

@@ -57,7 +57,7 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 }
 
 func (c *Coordinator) runForwarded(ctx context.Context, slot *requestSlot, header message.Forward, body []byte) message.Reply {
-	isWrite := header.Op == opPut || header.Op == opDelete || header.Op == opMerge || header.Op == opRenew
+	isWrite := header.Op == opPut || header.Op == opDelete || header.Op == opMerge || header.Op == opRenew || header.Op == opUpdate
 	switch {
 	case header.Op == opGet && header.Read != nil:
 		return c.runForwardedRead(ctx, slot, header)
@@ -109,7 +109,7 @@ func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *requestSlot, 
 	w.forwardDeadline = header.Deadline
 	w.hasNextCoordinator = header.Deadline < causal.StampOf(c.clusterTime.now().Add(header.Timeout/2))
 
-	receipt, err := c.writeWithRetries(ctx, w, c.writes.coordinateWrite)
+	receipt, err := c.writeWithRetries(ctx, w, c.coordinate)
 	if err != nil { // return any version that we have created, so that the next coordinator does not create a second
 		return message.Reply{Receipt: receipt, Err: err, Attached: w.priorAttempt, Created: w.created}
 	}

@@ -38,7 +38,9 @@ func (w *writeRequest) isMergeBucket() bool { return w.bucket.Policy == ring.Pol
 func (w *writeRequest) checkPolicy() (err error) {
 	switch {
 	case w.op == opRenew:
-		return w.checkRenewal()
+		return w.requireLWW("TTL renewal")
+	case w.op == opUpdate:
+		return w.requireLWW("an atomic update")
 	case w.op == opMerge && w.bucket.Generation == 0:
 		return fmt.Errorf("%w: %q; create it first, with the policy %s", request.ErrNoBucket, w.key.bucket, ring.PolicyMerge)
 	case w.op == opMerge && !w.isMergeBucket():

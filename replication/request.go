@@ -32,6 +32,7 @@ const (
 	opDelete = "delete"
 	opMerge  = "merge"
 	opRenew  = "renew"
+	opUpdate = "update"
 )
 
 // requestState is the state that reads, writes and scan pages have in common.
@@ -93,7 +94,7 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 	if err := w.checkPolicy(); err != nil {
 		return nil, err
 	}
-	if limit := MaxValue(w.placement.state.Settings); int64(len(value)) > limit {
+	if limit := MaxValue(w.placement.state.Settings); int64(len(value)) > limit && op != opUpdate { // a command is no value
 		return nil, fmt.Errorf("%w: %d bytes; the limit is %d", request.ErrTooLarge, len(value), limit)
 	}
 	if len(value) > request.WarnValue {
@@ -263,10 +264,15 @@ func (w *writeRequest) assignOpID(rand func() uint64) {
 		w.clientOpID = string(appendHex64(appendHex64(text[:0], rand()), rand()))
 	}
 	w.opID = causal.NewOpID(string(w.placement.state.Secret), w.clientOpID, w.op, w.value)
-	for name, value := range w.options.Meta {
-		w.meta = append(w.meta, causal.Pair{Name: name, Value: value})
+	w.meta = sortedMeta(w.options.Meta)
+}
+
+func sortedMeta(meta map[string]string) (pairs []causal.Pair) {
+	for name, value := range meta {
+		pairs = append(pairs, causal.Pair{Name: name, Value: value})
 	}
-	slices.SortFunc(w.meta, func(a, b causal.Pair) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(pairs, func(a, b causal.Pair) int { return strings.Compare(a.Name, b.Name) })
+	return pairs
 }
 
 // appendHex64 appends n as 16 hexadecimal digits.

@@ -42,6 +42,7 @@ type Options struct {
 		api.Keys
 		api.Renewer
 	}
+	Updater  Updater // if nil, read-modify-write commands are conditional writes
 	Admin    api.Admin
 	MaxValue func() int64
 	Logger   *slog.Logger
@@ -64,7 +65,7 @@ type Server struct {
 	Options
 	commands map[string]*command
 	budget   *inputBudget
-	keyLocks [256]chan struct{} // striped locks that serialize read-modify-write commands such as INCR
+	keyLocks [256]chan struct{} // striped locks that serialize the commands in updateConditionally
 	running  atomic.Int64       // commands running on all connections
 
 	scriptEngine *script.Engine

@@ -8,14 +8,12 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/redis/resp"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// replyError is a Redis error reply. Its first word is the error code, on which clients depend.
-type replyError string
-
-func (r replyError) Error() string { return string(r) }
+type replyError = resp.Error
 
 func errorf(format string, args ...any) error {
 	return replyError("ERR " + fmt.Sprintf(format, args...))

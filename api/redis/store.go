@@ -150,19 +150,9 @@ func (inv *invocation) expiredInFlight(value *request.Sibling, err error) bool {
 	return errors.Is(err, request.ErrBadValue) && hasExpiry && value.Expires.Sub(inv.Now()) < time.Minute
 }
 
-// readModifyWrite runs a command that derives the new value from the old one. Such commands take a node-local lock on
-// the key, so that they do not keep invalidating each other's conditional writes.
-func (inv *invocation) readModifyWrite() (reply any) {
-	key := string(inv.args[0])
-	if err := request.CheckKey(key); err != nil { // such a key reads as missing, and cannot be created
-		op := inv.newOperation(nil)
-		reply = op.evaluate()
-		if op.Value != nil {
-			return err
-		}
-		return reply
-	}
-
+// updateConditionally runs a read-modify-write command on this node, as a read and a conditional write. It takes a
+// node-local lock on the key, so that such commands do not keep invalidating each other's writes.
+func (inv *invocation) updateConditionally(key string) (reply any) {
 	if lock := inv.keyLocks[ring.PositionOf(inv.bucket, key)%ring.Position(len(inv.keyLocks))]; inv.lockKey(lock) {
 		defer func() { <-lock }()
 	}
@@ -181,7 +171,7 @@ func (inv *invocation) readModifyWrite() (reply any) {
 // cluster's request timeout is longer. It is below the read timeout of go-redis, which would then send the command again.
 const minContentionTimeout = 2 * time.Second
 
-// errChangedSinceRead makes readModifyWrite retry the command, and is the reply if it runs out of time.
+// errChangedSinceRead makes updateConditionally retry the command, and is the reply if it runs out of time.
 const errChangedSinceRead = replyError(codeTryAgain + " concurrent commands keep changing the key" + notStored)
 
 // tryUpdate runs the command on the key's current value, and stores the result if the key has not changed. It begins no

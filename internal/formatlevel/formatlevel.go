@@ -75,4 +75,6 @@ const (
 	Hashes = 4
 	// Broadcasts lets a node send a message to all others, as it does to find a Redis script by its digest.
 	Broadcasts = 4
+	// QueuedUpdates lets nodes forward atomic updates to their key's coordinator.
+	QueuedUpdates = 4
 )

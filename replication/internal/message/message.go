@@ -298,6 +298,7 @@ const (
 	MethodJoinBatch   rpc.Method = 20 // batched hint delivery; format level 3
 	MethodHistory     rpc.Method = 21 // the response is a request.History as JSON; format level 3
 	MethodUsage       rpc.Method = 22 // the response is the node's own request.Usage as JSON; format level 3
+	MethodOffer       rpc.Method = 25 // the results of atomic updates, before they are committed; format level 4
 )
 
 // bulkThreshold is the size above which a message is bulk traffic. Sending it takes half a millisecond at 1 Gbit/s.

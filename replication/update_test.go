@@ -1,0 +1,478 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/update"
+	"github.com/hengedb/henge/replication/admission"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// applyTestCommand is the update function of test clusters. A command is a verb and an argument, and its result is the
+// key's value afterwards. "add" appends a word to the value, "set" replaces the value, "sleep" takes the given number of
+// milliseconds, and "expire" sets a TTL of as many. Any other verb changes nothing.
+func applyTestCommand(_ context.Context, state *update.State, command []byte) []byte {
+	verb, arg, _ := strings.Cut(string(command), " ")
+	millis, _ := strconv.Atoi(arg)
+	value := func() []byte {
+		if state.Value == nil {
+			return nil
+		}
+		return state.Value.Data
+	}
+
+	switch verb {
+	case "add":
+		state.Set(slices.Concat(value(), []byte(arg+" ")))
+	case "set":
+		state.Set([]byte(arg))
+	case "sleep":
+		time.Sleep(time.Duration(millis) * time.Millisecond)
+	case "expire":
+		state.SetExpiry(state.Now.Add(time.Duration(millis) * time.Millisecond))
+	}
+	return value()
+}
+
+// inUpdateCluster runs f on a slow network with an lww bucket. The key exists, and the nodes are connected.
+func inUpdateCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+	t.Helper()
+	inSlowCluster(t, size, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		for _, n := range p {
+			n.mustUpdate(t, key, "set ")
+		}
+		time.Sleep(time.Second)
+		f(t, c, key, p)
+	})
+}
+
+func (n *testNode) update(ctx context.Context, key bucketKey, command string) (string, error) {
+	result, _, err := n.Update(ctx, key.bucket, key.key, []byte(command))
+	return string(result), err
+}
+
+func (n *testNode) mustUpdate(t *testing.T, key bucketKey, command string) string {
+	t.Helper()
+	return must.Get(n.update(t.Context(), key, command))(t)
+}
+
+func (n *testNode) readValue(t *testing.T, key bucketKey) string {
+	t.Helper()
+	return string(must.Get(n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{Strict: request.On}))(t).Latest())
+}
+
+// occupyQueue keeps the key's queue on its coordinator n busy for the given number of milliseconds.
+func (n *testNode) occupyQueue(t *testing.T, wg *sync.WaitGroup, key bucketKey, millis int) {
+	wg.Go(func() { n.mustUpdate(t, key, fmt.Sprint("sleep ", millis)) })
+	time.Sleep(10 * time.Millisecond)
+}
+
+// updateHistory records "add" commands with distinct words.
+type updateHistory struct {
+	mu      sync.Mutex
+	results map[string]string
+	errs    map[string]error
+}
+
+func (h *updateHistory) add(ctx context.Context, n *testNode, key bucketKey, word string) {
+	result, err := n.update(ctx, key, "add "+word)
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.errs == nil {
+		h.results = make(map[string]string)
+		h.errs = make(map[string]error)
+	}
+	h.results[word] = result
+	h.errs[word] = err
+}
+
+// runClients has three clients on each node add words to a key, and calls disturb while they do.
+func (h *updateHistory) runClients(t *testing.T, nodes []*testNode, key bucketKey, disturb func()) {
+	var wg sync.WaitGroup
+	for client, n := range slices.Repeat(nodes, 3) {
+		wg.Go(func() {
+			for i := range 6 {
+				h.add(t.Context(), n, key, fmt.Sprintf("%d.%d", client, i))
+			}
+		})
+	}
+	disturb()
+	wg.Wait()
+}
+
+// check compares the outcomes and results with the key's final value, and returns how often each outcome occurred.
+func (h *updateHistory) check(t *testing.T, final string) map[request.Outcome]int {
+	t.Helper()
+	counts := make(map[string]int)
+	for word := range strings.FieldsSeq(final) {
+		counts[word]++
+	}
+
+	outcomes := make(map[request.Outcome]int)
+	for word, err := range h.errs {
+		outcome := request.OutcomeOf(err)
+		outcomes[outcome]++
+		result := h.results[word]
+
+		switch {
+		case counts[word] > 1:
+			t.Errorf("%s was applied %d times: %q", word, counts[word], final)
+		case outcome == request.None && counts[word] > 0:
+			t.Errorf("%s was applied, but failed with the outcome none: %v", word, err)
+		case outcome == request.Done && !(strings.HasPrefix(final, result) && strings.HasSuffix(result, word+" ")):
+			t.Errorf("%s returned %q, but the final value is %q", word, result, final)
+		}
+	}
+	return outcomes
+}
+
+// Updates that arrive during a commit are applied in the order of their arrival, under one ballot and in one write.
+func TestUpdate_BatchSharesBallotAndWrite(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		var wg sync.WaitGroup
+		p[0].occupyQueue(t, &wg, key, 300)
+		messages := p[0].Counters.Messages.Load()
+		batches := p[0].Counters.UpdateBatches.Load()
+		writes := p[0].store.Counters.Writes.Load()
+
+		var history updateHistory
+		want := ""
+		for i := range 30 {
+			wg.Go(func() { history.add(t.Context(), p[i%3], key, strconv.Itoa(i)) })
+			want += strconv.Itoa(i) + " "
+			time.Sleep(5 * time.Millisecond)
+		}
+		wg.Wait()
+
+		if got := p[0].Counters.Messages.Load() - messages; got != 3 {
+			t.Errorf("the coordinator sent %d messages to replicas; want one prepare and two writes", got)
+		}
+		if got := p[0].Counters.UpdateBatches.Load() - batches; got != 2 {
+			t.Errorf("%d batches; want the slow update and one more", got)
+		}
+		if got := p[0].store.Counters.Writes.Load() - writes; got != 1 {
+			t.Errorf("the coordinator's store committed %d writes; want 1", got)
+		}
+		if final := p[1].readValue(t, key); final != want || history.check(t, final)[request.Done] != 30 {
+			t.Errorf("the value is %q, with the errors %v; want %q", final, history.errs, want)
+		}
+	})
+}
+
+// The coordinator is cut off at every step of a batch. No update is applied twice or reported wrongly, and some of those
+// in flight are resolved.
+func TestUpdate_CoordinatorFails(t *testing.T) {
+	for name, fail := range map[string]func(*cluster, []*testNode){
+		"stops":      func(_ *cluster, p []*testNode) { p[0].stop() },
+		"is cut off": func(c *cluster, p []*testNode) { c.disconnect(p[0], p[1:]...) },
+	} {
+		for delay := 8 * time.Millisecond; delay < 17*time.Millisecond; delay += 1100 * time.Microsecond {
+			t.Run(fmt.Sprint(name, " after ", delay), func(t *testing.T) {
+				inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+					var history updateHistory
+					history.runClients(t, p[1:], key, func() {
+						time.Sleep(delay)
+						fail(c, p)
+					})
+
+					c.reconnect(p[0], p[1:]...)
+					time.Sleep(5 * time.Second)
+					if outcomes := history.check(t, p[1].readValue(t, key)); outcomes[request.Unknown] > 6 {
+						t.Errorf("outcomes: %v; want at most one unknown for each of the 6 clients", outcomes)
+					}
+				})
+			})
+		}
+	}
+}
+
+// An update that a failed coordinator has only queued is applied by the next one.
+func TestUpdate_QueuedUpdateFailsOver(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		var wg sync.WaitGroup
+		wg.Go(func() { _, _ = p[0].update(t.Context(), key, "sleep 100") }) // fails when the node stops
+		time.Sleep(10 * time.Millisecond)
+
+		var history updateHistory
+		history.runClients(t, p[1:], key, func() {
+			time.Sleep(10 * time.Millisecond)
+			p[0].stop()
+		})
+		wg.Wait()
+
+		if outcomes := history.check(t, p[1].readValue(t, key)); outcomes[request.Done] != len(history.errs) {
+			t.Errorf("outcomes: %v; errors: %v", outcomes, history.errs)
+		}
+	})
+}
+
+// A batch is committed, but its coordinator's response is lost. The origin retries the batch's write, and returns the
+// result that it was offered.
+func TestUpdate_ResponseIsLost(t *testing.T) {
+	inUpdateCluster(t, 4, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		origin := p[3]
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			for p[0].localValue(t, key) == "" {
+				time.Sleep(100 * time.Microsecond)
+			}
+			c.disconnect(origin, p[0])
+		})
+
+		result, err := origin.update(t.Context(), key, "add once")
+		wg.Wait()
+		if final := p[1].readValue(t, key); err != nil || result != "once " || final != "once " {
+			t.Errorf("the update returned %q, %v, and the value is %q", result, err, final)
+		}
+	})
+}
+
+func (n *testNode) localValue(t *testing.T, key bucketKey) string {
+	t.Helper()
+	return joinValues(must.Get(n.store.Read(t.Context(), key.storageKey()))(t))
+}
+
+// An origin holds one offer at a time, which only the same copy of the update can replace or retract.
+func TestUpdate_OriginHoldsOneOffer(t *testing.T) {
+	var pending pendingUpdates
+	pending.add(t.Context(), "u")
+	for i, step := range []struct {
+		offer message.Offer
+		want  bool
+	}{
+		{message.Offer{Update: "other", Copy: 1}, false},
+		{message.Offer{Update: "u", Copy: 1, Batch: "a"}, true},
+		{message.Offer{Update: "u", Copy: 2, Batch: "b"}, false},
+		{message.Offer{Update: "u", Copy: 2, Retract: true}, false},
+		{message.Offer{Update: "u", Copy: 2, Batch: "b"}, false},
+		{message.Offer{Update: "u", Copy: 1, Batch: "c"}, true},
+		{message.Offer{Update: "u", Copy: 1, Retract: true}, false},
+		{message.Offer{Update: "u", Copy: 2, Batch: "d"}, true},
+	} {
+		if got := pending.accept(step.offer); got != step.want {
+			t.Errorf("step %d: accept(%+v) = %t", i, step.offer, got)
+		}
+	}
+
+	if p := pending.remove("u"); p.offer.Batch != "d" {
+		t.Errorf("the final offer is %+v", p.offer)
+	}
+	if pending.accept(message.Offer{Update: "u", Copy: 2}) {
+		t.Error("an offer was accepted after the response to the client")
+	}
+}
+
+// An update whose client has gone, or has no memory for the result, is left out of its batch.
+func TestUpdate_RejectedOfferIsNotApplied(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		var hungUp atomic.Bool
+		canceled, cancel := context.WithCancel(t.Context())
+		budget := admission.NewMemoryBudget(1, nil)
+		must.Do(t, budget.Share().Take(1))
+
+		var wg sync.WaitGroup
+		var history updateHistory
+		p[0].occupyQueue(t, &wg, key, 50)
+		for word, ctx := range map[string]context.Context{
+			"hung-up":   request.WithConnection(t.Context(), hungUp.Load),
+			"canceled":  canceled,
+			"no-memory": admission.WithShare(t.Context(), budget.Share()),
+			"kept":      t.Context(),
+		} {
+			wg.Go(func() { history.add(ctx, p[1], key, word) })
+		}
+		time.Sleep(10 * time.Millisecond)
+		hungUp.Store(true)
+		cancel()
+		wg.Wait()
+
+		final := p[2].readValue(t, key)
+		if outcomes := history.check(t, final); final != "kept " || outcomes[request.None] != 3 {
+			t.Errorf("the value is %q, with the errors %v", final, history.errs)
+		}
+		if err := history.errs["no-memory"]; !errors.Is(err, request.ErrOverload) {
+			t.Errorf("without memory for the result: %v", err)
+		}
+	})
+}
+
+// A result that writes nothing reflects a write that the coordinator has missed.
+func TestUpdate_ReadOnlyResultIsCurrent(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		c.splitNetwork(p[:1], p[1:2])
+		must.Get(p[1].coordinateHere(t, key, "missed", request.WriteOptions{}))(t)
+		if got := p[0].mustUpdate(t, key, "get"); got != "missed" {
+			t.Errorf("the update read %q", got)
+		}
+
+		c.splitNetwork(p[:1], p[2:])
+		if result, err := p[0].update(t.Context(), key, "get"); request.OutcomeOf(err) != request.None {
+			t.Errorf("without a majority, the update returned %q, %v", result, err)
+		}
+	})
+}
+
+// A put that lands between a batch's evaluation and its commit makes the batch run again on the new value.
+func TestUpdate_ConcurrentPut(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		var wg sync.WaitGroup
+		p[0].occupyQueue(t, &wg, key, 50) // ends at 52 ms
+		wg.Go(func() { p[0].mustUpdate(t, key, "add a") })
+		synctest.Wait()
+		wg.Go(func() { p[0].mustUpdate(t, key, "sleep 100") })
+
+		time.Sleep(90 * time.Millisecond)
+		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("put "), request.WriteOptions{}))(t)
+		wg.Wait()
+
+		if got := p[1].readValue(t, key); got != "put a " {
+			t.Errorf("the value is %q", got)
+		}
+	})
+}
+
+// The key moves to other replicas, and with that to another coordinator, while it is being updated.
+func TestUpdate_Rebalance(t *testing.T) {
+	inUpdateCluster(t, 4, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		old := []ring.NodeID{p[0].self, p[1].self, p[2].self}
+		next := []ring.NodeID{p[3].self, p[1].self, p[2].self}
+		move := func(e ring.Entry) {
+			time.Sleep(13 * time.Millisecond)
+			state := p[0].agent.ClusterState().Clone()
+			state.Version += 10 // beyond any phase that the layout worker has begun meanwhile
+			e.Changed = state.Version
+			state.Layout[key.storageKey().Position().Partition(state.Partitions)] = e
+			state = must.Get(state.Seal())(t)
+			for _, n := range p {
+				must.Do(t, n.agent.Adopt(t.Context(), state.Raw()))
+			}
+		}
+
+		var history updateHistory
+		history.runClients(t, p, key, func() {
+			move(ring.Entry{Serving: old, Next: next, Phase: ring.PhaseCopy})
+			move(ring.Entry{Serving: next, Former: old, Phase: ring.PhaseSwitch})
+		})
+
+		time.Sleep(5 * time.Second)
+		if outcomes := history.check(t, p[1].readValue(t, key)); outcomes[request.Done] < len(history.errs)/2 {
+			t.Errorf("outcomes: %v; errors: %v", outcomes, history.errs)
+		}
+	})
+}
+
+// A stalled key rejects the updates beyond its limits, and delays no other key.
+func TestUpdate_QueueIsBounded(t *testing.T) {
+	for name, tc := range map[string]struct{ maxBytes, want int }{
+		"by count": {DefaultMaxBodies, maxQueuedUpdates - 1},
+		"by bytes": {2 * (len("sleep 200") + 10*len("get")), 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+				p[0].updates.maxBytes = tc.maxBytes
+				var wg sync.WaitGroup
+				p[0].occupyQueue(t, &wg, key, 200)
+
+				var applied, rejected atomic.Int64
+				for i := range tc.want + 5 {
+					wg.Go(func() {
+						time.Sleep(time.Duration(i) * 10 * time.Microsecond)
+						_, err := p[0].update(t.Context(), key, "get")
+						applied.Add(int64(boolToInt(err == nil)))
+						rejected.Add(int64(boolToInt(errors.Is(err, request.ErrOverload) && request.OutcomeOf(err) == request.None)))
+					})
+				}
+				time.Sleep(20 * time.Millisecond)
+
+				for i := range 10 {
+					p[0].mustUpdate(t, bucketKey{key.bucket, fmt.Sprint("other-", i)}, "add a")
+				}
+				if applied.Load() > 0 {
+					t.Error("the other keys waited for the stalled one")
+				}
+
+				wg.Wait()
+				if applied.Load() != int64(tc.want) || rejected.Load() != 5 {
+					t.Errorf("%d updates were applied and %d rejected; want %d and 5", applied.Load(), rejected.Load(), tc.want)
+				}
+			})
+		})
+	}
+}
+
+// A value that expires before its batch is stored still replaces the old one.
+func TestUpdate_ExpiresBeforeCommit(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		p[1].mustUpdate(t, key, "expire 1") // the offer takes 2 ms
+		if v, err := p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}); !errors.Is(err, request.ErrNotFound) {
+			t.Errorf("the key has %+v, %v", v.Siblings, err)
+		}
+	})
+}
+
+// In a full bucket, an update that grows its value fails alone, without the others of its batch.
+func TestUpdate_QuotaRejectsOnlyGrowth(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		p[0].mustUpdate(t, key, "set "+strings.Repeat("x", 1000))
+		state := p[0].agent.ClusterState().Clone()
+		state.Version++
+		at := slices.IndexFunc(state.Buckets, func(b ring.Bucket) bool { return b.Name == key.bucket })
+		state.Buckets[at].QuotaBytes = 1
+		state = must.Get(state.Seal())(t)
+		for _, n := range p {
+			must.Do(t, n.agent.Adopt(t.Context(), state.Raw()))
+		}
+		time.Sleep(time.Minute)
+
+		var wg sync.WaitGroup
+		p[0].occupyQueue(t, &wg, key, 50)
+		wg.Go(func() { p[1].mustUpdate(t, key, "set "+strings.Repeat("x", 500)) })
+		time.Sleep(5 * time.Millisecond)
+		_, err := p[1].update(t.Context(), key, "set "+strings.Repeat("x", 2000))
+		wg.Wait()
+
+		if !errors.Is(err, request.ErrQuotaExceeded) || request.OutcomeOf(err) != request.None {
+			t.Errorf("the growing update returned %v", err)
+		}
+		if size := len(p[2].readValue(t, key)); size != 500 {
+			t.Errorf("the value has %d bytes; want 500", size)
+		}
+	})
+}
+
+// Updates are not queued while a member may not know them, in a missing bucket, or through a relay.
+func TestUpdate_NoQueue(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		wantNoQueue := func(reason string, key bucketKey) {
+			if _, err := p[1].update(t.Context(), key, "add a"); !errors.Is(err, update.ErrNoQueue) {
+				t.Errorf("%s: %v", reason, err)
+			}
+		}
+
+		wantNoQueue("below the format level", key)
+		c.raiseLevel(t)
+		p[1].mustUpdate(t, key, "add a")
+		wantNoQueue("missing bucket", bucketKey{"missing", "k"})
+
+		c.disconnect(p[1], p[0])
+		p[1].markTimedOut(p[0])
+		wantNoQueue("cut link", key)
+		if got := p[2].readValue(t, key); got != "a " {
+			t.Errorf("the value is %q", got)
+		}
+	})
+}
