@@ -63,6 +63,19 @@ func (h *nodeHealth) recordPing(roundTrip time.Duration) {
 	h.roundTrip.Store(min(int64(roundTrip), cmp.Or(previous, int64(roundTrip))))
 }
 
+// recordResponse lowers the round-trip time to the duration of a request, which is an upper bound of it. A loaded node
+// can delay all pings of a measurement, but rarely all requests. Without this, a fifth of the gets of a saturating
+// client often avoided their coordinator and its lease, until the next measurement.
+func (h *nodeHealth) recordResponse(elapsed time.Duration) {
+	bound := int64(max(elapsed, 1)) // zero would mean unknown
+	if last := h.lastPing.Load(); last == 0 || bound < last {
+		h.lastPing.Store(bound)
+	}
+	if bound < h.roundTrip.Load() {
+		h.roundTrip.Store(bound)
+	}
+}
+
 // ping returns a node's round-trip time, or probeTimeout if it does not respond.
 func (c *Client) ping(n *node) time.Duration {
 	ctx, cancel := context.WithTimeout(c.ctx, pingsPerMeasurement*probeTimeout)

@@ -27,3 +27,30 @@ func TestNearestFirst_FollowsOnlyLargeAndLastingDifferences(t *testing.T) {
 		}
 	}
 }
+
+// A fast response proves that the coordinator is near, however long its pings have queued, but only until it has been
+// slow in two measurements.
+func TestNearestFirst_TrustsFastResponses(t *testing.T) {
+	coordinator := &node{nodeHealth: &nodeHealth{}}
+	other := &node{nodeHealth: &nodeHealth{}}
+	other.recordPing(time.Millisecond)
+	const slow, fast = 30 * time.Millisecond, 2 * time.Millisecond
+
+	for _, step := range []struct {
+		name        string
+		record      func(time.Duration)
+		elapsed     time.Duration
+		wantAvoided bool
+	}{
+		{"fast request", coordinator.recordResponse, fast, false},
+		{"slow request", coordinator.recordResponse, slow, false},
+		{"first slow measurement", coordinator.recordPing, slow, false},
+		{"second slow measurement", coordinator.recordPing, slow, true},
+		{"another fast request", coordinator.recordResponse, fast, false},
+	} {
+		step.record(step.elapsed)
+		if _, avoided := nearestFirst([]*node{coordinator, other}); avoided != step.wantAvoided {
+			t.Errorf("after the %s, avoids the coordinator: %v, want %v", step.name, avoided, step.wantAvoided)
+		}
+	}
+}

@@ -114,6 +114,7 @@ func (cl *call) tryInline(ctx context.Context, n *node, x *frameCall) *reply {
 		return nil // startAttempt continues the attempt in the background, and reports any error
 	}
 	x.finish(true)
+	n.recordResponse(cl.c.now() - cl.attempts[0].began)
 	return r
 }
 

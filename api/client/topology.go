@@ -214,7 +214,7 @@ type nodeHealth struct {
 	lastFailure  atomic.Int64 // time of the last failure; see Client.now
 	backoffUntil atomic.Int64 // end of the backoff; 0 if healthy
 	roundTrip    atomic.Int64 // see recordPing; 0 if there was no ping
-	lastPing     atomic.Int64 // the result of the last measurement
+	lastPing     atomic.Int64 // the result of the last measurement, or the duration of a faster request since
 	pingDue      atomic.Int64 // the earliest time of the next ping
 
 	// legacy is set if the node runs version 0.1, which rejects newer request headers (extendedHeaders). A failure
