@@ -37,7 +37,7 @@ type call struct {
 // serve validates, authorizes and handles the request. It returns the request kind and the response status for the
 // metrics.
 func (c *call) serve() (requestKind, int) {
-	if c.server.filter.origins.handleCORS(c.w.Header(), c.r) {
+	if c.server.filter.origins.handleCORS(c.w, c.r) {
 		c.w.WriteHeader(http.StatusNoContent)
 		return kindNone, http.StatusNoContent
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/ring/secret"
 )
 
@@ -39,17 +40,23 @@ func newOriginPolicy(opts *Options) originPolicy {
 // handleCORS sets the CORS headers that let a page from an allowed host read the response, including an error response.
 // It returns true if the request is a preflight from such a page, which needs no further handling. Browsers send one
 // before a cross-origin write or a request with a token (Fetch standard, "CORS protocol").
-func (p *originPolicy) handleCORS(h http.Header, r *http.Request) (handled bool) {
+func (p *originPolicy) handleCORS(w http.ResponseWriter, r *http.Request) (handled bool) {
 	if len(p.hosts) == 0 {
 		return false
 	}
 
-	// Even a response without CORS headers depends on the origin, which caches must know.
-	h.Add("Vary", "Origin")
-	if !p.isAllowedHost(originHost(r)) {
+	// Even a response without CORS headers depends on the origin, which caches must know. Avoid the header map if
+	// possible, because it adds an eighth to the CPU of a get. No other handler precedes ours on such a writer.
+	if setter, ok := w.(quick.HeaderSetter); ok {
+		setter.SetHeader("Vary", "Origin")
+	} else {
+		w.Header().Add("Vary", "Origin")
+	}
+	if r.Header["Origin"] == nil || !p.isAllowedHost(originHost(r)) {
 		return false
 	}
 
+	h := w.Header()
 	h.Set("Access-Control-Allow-Origin", r.Header.Get("Origin"))
 	h.Set("Access-Control-Expose-Headers", "*")
 	if !isPreflight(r) {
