@@ -241,3 +241,18 @@ func (s *Store) populateCaches(k Key, m *DigestLookup, o *causal.Object, raw []b
 	}
 	s.valueCache.Put(uint64(m.pos), m.Digest, raw)
 }
+
+// refreshValueCache replaces a cached version of the key by the one that the transaction has stored. Otherwise the first
+// get after each write would read Pebble, which is every other get if a key is written as often as it is read. Keys that
+// nobody reads stay uncached. The caller holds the key lock.
+func (t *Tx) refreshValueCache() {
+	cache := t.store.valueCache
+	if t.object == nil || !cache.CanReplace(uint64(t.pos), t.newObjectBytes) {
+		return
+	}
+
+	scratch := encodeBufPool.Get().(*[]byte) //nolint:errcheck,forcetypeassert // the pool has only this type
+	defer encodeBufPool.Put(scratch)
+	*scratch = t.object.At(causal.Epoch{}).Append((*scratch)[:0])
+	cache.Put(uint64(t.pos), t.digest, *scratch)
+}

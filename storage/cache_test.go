@@ -356,13 +356,23 @@ func TestRecall_CarriesEarlierEpoch(t *testing.T) {
 	}
 }
 
-// After an overwrite, the value cache still holds the old version, and must not serve it.
+// An overwrite replaces the cached value. If it cannot, the cache still holds the old version, and must not serve it.
 func TestValueCache_ServesOnlyCurrentVersion(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{CacheBytes: 16 << 20})
 	k := testKey(1)
 
-	for version := range byte(3) {
-		want := bytes.Repeat([]byte{version}, 10<<10)
+	for version, tc := range []struct {
+		name  string
+		size  int
+		reads int64
+	}{
+		{"new key", 10 << 10, 1},
+		{"larger value", 11 << 10, 0},
+		{"smaller value", 9 << 10, 0},
+		{"value too large to cache", 100 << 10, 3},
+		{"small value again", 10 << 10, 0},
+	} {
+		want := bytes.Repeat([]byte{byte(version)}, tc.size)
 		mustPut(t, s, k, want)
 
 		before := s.Counters.Reads.Load()
@@ -372,8 +382,8 @@ func TestValueCache_ServesOnlyCurrentVersion(t *testing.T) {
 				t.Fatalf("read version %d after writing version %d", got[0], version)
 			}
 		}
-		if reads := s.Counters.Reads.Load() - before; reads != 1 {
-			t.Errorf("three gets of version %d read Pebble %d times, want once", version, reads)
+		if reads := s.Counters.Reads.Load() - before; reads != tc.reads {
+			t.Errorf("%s: three gets read Pebble %d times, want %d", tc.name, reads, tc.reads)
 		}
 	}
 }

@@ -179,7 +179,7 @@ func (t *Tx) computeDigests() {
 	t.digest = t.object.Digest(tree.secret, t.key.Bucket, t.key.Key)
 }
 
-// onApplied updates the in-memory state that is derived from objects and hints: the Merkle tree, the metadata cache,
+// onApplied updates the in-memory state that is derived from objects and hints: the Merkle tree, the caches,
 // the actors and the hint counts. It runs under the key lock, after the batch has been applied.
 func (t *Tx) onApplied() {
 	if tree := t.state.tree; tree != nil && t.object != t.prevObject {
@@ -189,6 +189,7 @@ func (t *Tx) onApplied() {
 		t.store.Usage.add(tree.id.Load(), segment, t.key, t.prevObject, -1)
 		t.store.Usage.add(tree.id.Load(), segment, t.key, t.object, 1)
 		t.store.metaCache.put(tree, t.key, t.object, t.digest, t.newObjectBytes)
+		t.refreshValueCache()
 	}
 
 	t.trackSpace()

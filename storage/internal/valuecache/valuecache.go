@@ -99,7 +99,7 @@ func (c *Cache) Get(key uint64, digest causal.Digest) []byte {
 
 // Put caches a copy of value in place of any other version of key. It ignores a value that is too large.
 func (c *Cache) Put(key uint64, digest causal.Digest, value []byte) {
-	if len(value) > c.chunkBytes/4 {
+	if len(value) > c.maxValueBytes() {
 		return
 	}
 	s := &c.shards[key%numShards]
@@ -113,6 +113,17 @@ func (c *Cache) Put(key uint64, digest causal.Digest, value []byte) {
 	}
 	c.appendEntry(s, key, digest, value)
 }
+
+// CanReplace reports whether any version of key is cached, and a value of the given size could take its place.
+func (c *Cache) CanReplace(key uint64, size int) bool {
+	s := &c.shards[key%numShards]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, isCached := s.index[key]
+	return isCached && size <= c.maxValueBytes()
+}
+
+func (c *Cache) maxValueBytes() int { return c.chunkBytes / 4 }
 
 // Bytes returns the memory that the cached values occupy.
 func (c *Cache) Bytes() int64 {
