@@ -172,6 +172,9 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 	opts.CacheBytes = process.CacheBudget(f.memory * mib)
 	opts.MaxBodies = process.BodyBudget(f.memory * mib)
 	opts.GrowCache = process.LimitHeap(f.memory * mib) // a limit from the environment may exceed --memory-mib
+	if opts.GrowCache {
+		process.UseHugePages()
+	}
 	process.CheckCgroupMemory(os.DirFS("/"), f.memory*mib, logger)
 	opts.Registry = prometheus.NewRegistry() // the node owns this process, so /metrics includes process metrics
 	opts.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
