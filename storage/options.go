@@ -190,9 +190,10 @@ func (e *engine) pacing() disk.Pacing {
 
 // pebbleOptions returns the options for pebble.Open.
 //
-// Value separation is off, although it would save a quarter of the bytes written for values of 10 KiB and more. Repair
-// finds the keys of a corrupt block in its sstable's index, and a blob file has no such index. Blob files also keep
-// deleted values until they are rewritten, which no compaction of a key range can force.
+// Value separation is off, although it would save a quarter of the bytes written for values of 10 KiB and more, because
+// repair could not always find the keys of a corrupt blob file. Pebble reports that file without key bounds and by its
+// number on disk, whereas sstables refer to it by an ID, and the two differ once the file has been rewritten. Blob files
+// also keep deleted values until they are rewritten, which no compaction of a key range can force.
 func (e *engine) pebbleOptions() *pebble.Options {
 	comparer := *pebble.DefaultComparer // same name and order; only the keys in Pebble's messages differ
 	comparer.FormatKey = func(key []byte) fmt.Formatter { return redactedKey(key) }
