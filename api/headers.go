@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,6 +28,11 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 		return opts, conds, err
 	}
 	opts.IfExpires, err = parseExpiryCondition(c.r.Header)
+	if err != nil {
+		return opts, conds, err
+	}
+
+	opts.RetryAge, err = parseRetryAge(c.r.Header)
 	if err != nil {
 		return opts, conds, err
 	}
@@ -173,6 +179,20 @@ func parseExpiryCondition(h http.Header) (*time.Time, error) {
 		err = request.CheckWrite(request.WriteOptions{IfMatch: h.Get(ifMatch), IfExpires: at})
 	}
 	return at, problem.Field(wire.IfExpiresAt, err)
+}
+
+// parseRetryAge returns the value of the Retry-Age header, which is positive, or 0 if there is none.
+func parseRetryAge(h http.Header) (time.Duration, error) {
+	var text string
+	if err := readSingleHeader(h, wire.RetryAge, &text); err != nil || text == "" {
+		return 0, err
+	}
+
+	millis, err := strconv.ParseUint(text, 10, 32)
+	if err != nil {
+		return 0, problem.Field(wire.RetryAge, fmt.Errorf("%w: %s %.20q: want the milliseconds since the first attempt", request.ErrBadValue, wire.RetryAge, text))
+	}
+	return time.Duration(max(millis, 1)) * time.Millisecond, nil
 }
 
 // readSingleHeader reads an optional header, and rejects it if it is repeated or empty.

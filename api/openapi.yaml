@@ -521,6 +521,7 @@ paths:
         - $ref: "#/components/parameters/defaultTimeout"
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
+        - $ref: "#/components/parameters/retryAge"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -577,6 +578,7 @@ paths:
         - $ref: "#/components/parameters/defaultTimeout"
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
+        - $ref: "#/components/parameters/retryAge"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -623,6 +625,7 @@ paths:
         - $ref: "#/components/parameters/defaultTimeout"
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
+        - $ref: "#/components/parameters/retryAge"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -1329,8 +1332,17 @@ components:
         Identifies the write, so that a retry is not applied twice. It is scoped to the method, key and
         body: reusing it with a different method or body is a new write, not an error. Other headers are
         not compared, so a retry keeps the content type, metadata and expiry of the first attempt. A key
-        remembers its last 8 writes, and a later retry counts as a new write.
+        remembers its last 8 writes, and a later retry counts as a new write. In a linearizable bucket it
+        remembers 30 seconds of writes, up to 1,024; see `Retry-Age`.
       schema: {type: string, minLength: 1, maxLength: 128}
+    retryAge:
+      name: Retry-Age
+      in: header
+      description: |
+        The milliseconds since the first attempt with this `Idempotency-Key` was sent. If a linearizable
+        bucket may have forgotten that attempt, the retry fails with `write_conflict` instead of counting
+        as a new write. Other buckets ignore it.
+      schema: {type: integer, minimum: 0}
     ifMatch:
       name: If-Match
       in: header
@@ -1787,6 +1799,7 @@ components:
         w: {$ref: "#/components/schemas/DefaultCount"}
         strict: {type: boolean}
         sync: {type: boolean}
+        linearizable: {description: "Every request to a key is linearizable, and needs a majority of its primaries. Immutable. Omitted if false.", type: boolean}
         require_context: {description: Reject puts that have no causal context., type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {description: Enables the bucket's change feed., type: boolean}
@@ -1833,6 +1846,7 @@ components:
         w: {$ref: "#/components/schemas/DefaultCount"}
         strict: {type: boolean}
         sync: {type: boolean}
+        linearizable: {description: "Only at creation. Implies the policy `lww` and `strict`. Requires format level 4.", type: boolean}
         require_context: {type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {type: boolean}
@@ -1922,6 +1936,7 @@ components:
         retryable: {description: The same request may succeed later or on another node., type: boolean}
         field: {description: The part of the request to correct., type: string}
         no_replica: {description: "Only fallbacks responded, no primary, so the key may still exist.", type: boolean}
+        final: {description: "A linearizable bucket has rejected the write, so no attempt with its `Idempotency-Key` has taken effect or will.", type: boolean}
         not_found: {description: A precondition failed because the key has no value., type: boolean}
         acks: {description: "Number of nodes that responded, in a quorum failure.", type: integer}
         required: {type: integer}

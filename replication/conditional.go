@@ -30,6 +30,10 @@ func (i *writeIntent) isConditional() bool {
 // ETag name no version to replace, and a TTL renewal creates none. A client that asks for fewer acks than a majority
 // has chosen latency over the guarantee.
 func (w *writeRequest) needsVotes() bool {
+	if w.bucket.Linearizable {
+		return true
+	}
+
 	namesVersion := w.options.IfMatch != "" && w.options.IfMatch != "*" || w.options.IfNoneMatch == "*"
 	if !namesVersion || w.op == opRenew || w.placement.state.Format < formatlevel.Ballots {
 		return false
@@ -62,6 +66,8 @@ func (wp *writePath) readForCondition(ctx context.Context, w *writeRequest) erro
 	w.proposer.Reset()
 	isSoleReplica := p.isReplica && len(p.replicas)+len(p.second) == 1
 	switch {
+	case w.bucket.Linearizable:
+		return wp.prepareRegister(ctx, w)
 	case w.bucket.Generation == 0, isSoleReplica: // the key lock suffices for a sole replica
 		return nil
 	case w.needsVotes():
@@ -94,6 +100,9 @@ type prepareRound struct {
 	round
 	req  *writeRequest
 	body []byte
+
+	readsVotes bool           // the round is a linearizable read, which prepares no ballot
+	votes      []causal.Stamp // the other replicas' responses to such a read
 }
 
 // prepare announces a new ballot for w to a majority of the replicas, and merges their copies into w.preRead. With a
@@ -192,6 +201,11 @@ func (r *prepareRound) handleResponse(call *replicaCall, raw []byte) error {
 		return err
 	}
 
+	if r.readsVotes {
+		r.votes = append(r.votes, rival)
+		return nil
+	}
+
 	r.req.proposer.ObserveRival(rival)
 	if resp.Object != nil && resp.Object.Generation == r.req.bucket.Generation {
 		r.req.preRead = causal.Join(r.req.preRead, resp.Object)
@@ -235,7 +249,7 @@ func (wp *writePath) applyWithBallot(w *writeRequest, stored *causal.Object, epo
 // Otherwise either a majority already has, or the write is sloppy, fallbacks have made up its quorum, and nothing is
 // known against it.
 func (wr *writeRound) awaitVotes(ctx context.Context) error {
-	if !slices.ContainsFunc(wr.calls, func(call *replicaCall) bool { return wr.acks.of(call).votedAgainst }) {
+	if !wr.hasVoteAgainst() {
 		return nil
 	}
 
@@ -250,6 +264,10 @@ func (wr *writeRound) awaitVotes(ctx context.Context) error {
 		}
 		wr.awaitResponse(ctx, quorum.Step{Stalled: true}, wakeOnEveryReply)
 	}
+}
+
+func (wr *writeRound) hasVoteAgainst() bool {
+	return slices.ContainsFunc(wr.calls, func(call *replicaCall) bool { return wr.acks.of(call).votedAgainst })
 }
 
 func (wr *writeRound) voteOf(id ring.NodeID) ballot.Vote {

@@ -35,7 +35,7 @@
 //	                 receipt             late acks are handled in the background
 //
 // Deletes and TTL renewals (delete.go) and document updates (merge.go) take the same path, some of them after a quorum
-// read.
+// read. In a linearizable bucket, writes and reads are rounds of Paxos instead (linearizable.go).
 //
 // # The path of a get
 //

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,6 +102,8 @@ func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *requestSlot, 
 	}
 	w.expiry = opts.Expiry
 	w.forwarded = true
+	w.start = cmp.Or(header.Start, w.start)
+	w.isRetry = header.IsRetry
 	w.adoptAttempt(priorAttempt, created)
 
 	// Honor the forwarding node's deadline. If the message was delayed beyond it, for example on a broken connection,

@@ -16,6 +16,7 @@ import (
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/antientropy"
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/internal/lease"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -63,7 +64,7 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 	value, err := readWithRetries(ctx, &c.locator, q, c.routeRead)
 	elapsed := c.Gate.recordLatency(slot, background.Read, started, err)
 	c.logSlow(opGet, q.key, o.Trace, elapsed, value.Answers.Replicas, err)
-	return value, err
+	return value, q.explainQuorumError(err)
 }
 
 // readWithRetries calls run until the read succeeds, fails permanently or times out.
@@ -76,8 +77,9 @@ func readWithRetries[T any](ctx context.Context, loc *locator, q *readRequest, r
 type readRequest struct {
 	requestState
 	options    request.ReadOptions
-	grantors   []ring.NodeID // replicas that granted us a read lease, and so count towards R without being contacted
-	bypassDisk bool          // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
+	grantors   []ring.NodeID   // replicas that granted us a read lease, and so count towards R without being contacted
+	bypassDisk bool            // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
+	proposer   ballot.Proposer // for a linearizable read that has to propose
 }
 
 // readPath coordinates reads, including read repair.
@@ -99,6 +101,9 @@ type readPath struct {
 	log         *slog.Logger
 	coalescers  [coalescerShards]coalescer[coalesceKey, request.Value] // sharded by partition
 	probingDisk atomic.Bool                                            // see probeDisk
+
+	// readRegister reads a key of a linearizable bucket. The write path supplies it, because such a read may write.
+	readRegister func(context.Context, *readRequest) (request.Value, error)
 }
 
 // serveRead serves a read that this node coordinates. If read leases supply the rest of the quorum, it needs only the
@@ -127,6 +132,10 @@ func (q *readRequest) isLocalQuorum() bool {
 
 // readValue runs a quorum read and converts the object, which may be nil, to a Value.
 func (rp *readPath) readValue(ctx context.Context, q *readRequest) (request.Value, error) {
+	if q.bucket.Linearizable && !q.options.Conflicts { // renderConflicts rejects that option below
+		return rp.readLinearizable(ctx, q)
+	}
+
 	noValue := q.options.NoValue
 	res, err := rp.coordinateRead(ctx, q)
 	// Siblings with identical values are returned to the client as one. A metadata-only read cannot compare the values,

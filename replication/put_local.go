@@ -75,7 +75,7 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 	}
 
 	kind := storage.KindPut
-	if w.isDelete {
+	if w.isDelete || w.op == opGet { // a linearizable read must work on a disk that is nearly full
 		kind = storage.KindDelete
 	}
 	change := func(tx *storage.Tx) error { return wp.writeLocalObject(tx, w, local) }
@@ -83,7 +83,13 @@ func (wp *writePath) writeLocal(ctx context.Context, w *writeRequest) (*localWri
 		change = func(tx *storage.Tx) error { return wp.writeLocalHint(tx, w, local) }
 	}
 
-	commit, err := wp.store.WriteThen(ctx, w.key.storageKey(), kind, change, local.fsync.resolve)
+	var commit *storage.Commit
+	var err error
+	if w.bucket.Linearizable {
+		commit, err = wp.acceptLocally(ctx, w, kind, local)
+	} else {
+		commit, err = wp.store.WriteThen(ctx, w.key.storageKey(), kind, change, local.fsync.resolve)
+	}
 	if err == nil && w.params.skipFsync { // without an fsync to wait for, the write counts once it is visible to reads
 		err = commit.Applied(ctx)
 	}

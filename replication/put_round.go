@@ -257,6 +257,10 @@ func (wr *writeRound) retryCall(call *replicaCall, err error) bool {
 		wr.sendCall(call)
 		return true
 	}
+	if wr.req.bucket.Linearizable { // our copy may be another proposal by now, so the write must be prepared again
+		ack.votedAgainst = message.IsStaleEpoch(err)
+		return false
+	}
 	if !message.IsStaleEpoch(err) || ack.rereads == maxRereads || !wr.writes.lifecycle.Enter() {
 		return false
 	}

@@ -45,6 +45,9 @@ func waitsForCoordinator(op, ifMatch, ifNoneMatch string) bool {
 }
 
 func (w *writeRequest) waitsForCoordinator() bool {
+	if w.bucket.Linearizable { // a second coordinator can only delay such a write
+		return false
+	}
 	return waitsForCoordinator(w.op, w.options.IfMatch, w.options.IfNoneMatch)
 }
 

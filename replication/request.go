@@ -129,6 +129,9 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 		return nil, err
 	}
 	w.assignOpID(c.rand)
+	if w.bucket.Linearizable {
+		w.setStart(c.clusterTime.now())
+	}
 	return w, nil
 }
 
@@ -337,11 +340,18 @@ type requestParams struct {
 
 func resolveRead(b ring.Bucket, s ring.Settings, replicas int, o request.ReadOptions) (requestParams, error) {
 	params := requestParams{strict: o.Strict.Or(b.Strict || s.Strict)}
+	if b.Linearizable { // the cluster's default quorum does not apply
+		return params.withLinearizableQuorum(b.Name, cmp.Or(o.R, request.Count(b.R)), replicas, requestTimeout(o.Timeout, 0, s))
+	}
 	return params.withQuorum(cmp.Or(o.R, request.Count(b.R), request.Count(s.R)), replicas, requestTimeout(o.Timeout, 0, s))
 }
 
 func resolveWrite(b ring.Bucket, s ring.Settings, replicas, size int, o request.WriteOptions) (requestParams, error) {
 	params := requestParams{strict: o.Strict.Or(b.Strict || s.Strict), skipFsync: o.Unsynced.Or(b.Unsynced || s.Unsynced)}
+	if b.Linearizable { // the cluster's defaults for the quorum and for fsync do not apply
+		params.skipFsync = o.Unsynced.Or(false)
+		return params.withLinearizableQuorum(b.Name, cmp.Or(o.W, request.Count(b.W)), replicas, requestTimeout(o.Timeout, size, s))
+	}
 	return params.withQuorum(cmp.Or(o.W, request.Count(b.W), request.Count(s.W)), replicas, requestTimeout(o.Timeout, size, s))
 }
 

@@ -22,7 +22,7 @@ func (st *State) WithBuckets(buckets ...Bucket) (*State, error) {
 		if _, exists := st.Bucket(b.Name); exists {
 			return nil, fmt.Errorf("bucket %q exists", b.Name)
 		}
-		if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(*b, ""), st.checkSpaceSettings(*b)); err != nil {
+		if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(*b, ""), st.checkSpaceSettings(*b), st.checkLinearizable(*b)); err != nil {
 			return nil, err
 		}
 		if b.Policy == PolicyMerge {
@@ -55,7 +55,10 @@ func (st *State) WithBucketSet(b Bucket) (*State, error) {
 	if b.Policy != current.Policy {
 		return nil, fmt.Errorf("bucket %q has the policy %s, which cannot be changed", b.Name, current.Policy)
 	}
-	if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(b, current.Coordinator), st.checkSpaceSettings(b)); err != nil {
+	if b.Linearizable != current.Linearizable {
+		return nil, fmt.Errorf("bucket %q has linearizable=%t, which cannot be changed", b.Name, current.Linearizable)
+	}
+	if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(b, current.Coordinator), st.checkSpaceSettings(b), st.checkLinearizable(b)); err != nil {
 		return nil, err
 	}
 
@@ -64,6 +67,30 @@ func (st *State) WithBucketSet(b Bucket) (*State, error) {
 		return nil, err
 	}
 	return st.nextVersion(func(next *State) { next.Buckets[i] = b })
+}
+
+// checkLinearizable rejects the settings that would weaken a linearizable bucket.
+func (st *State) checkLinearizable(b Bucket) error {
+	isMinority := func(count int) bool { return count > 0 && count <= st.Replicas/2 }
+
+	var weakening string
+	switch {
+	case !b.Linearizable:
+		return nil
+	case b.Policy != PolicyLWW:
+		weakening = "the policy " + b.Policy
+	case !b.Strict:
+		weakening = "strict=false"
+	case b.Unsynced:
+		weakening = "sync=false"
+	case isMinority(b.R), isMinority(b.W):
+		weakening = fmt.Sprintf("an r or w below a majority of %d replicas", st.Replicas)
+	case b.Coordinator == CoordinatorNearest:
+		weakening = "the coordinator " + CoordinatorNearest
+	default:
+		return st.checkLevel(formatlevel.Linearizable, "a linearizable bucket")
+	}
+	return fmt.Errorf("bucket %q is linearizable, so it cannot have %s", b.Name, weakening)
 }
 
 // WithoutBucket returns the next cluster state, with a bucket dropped, after which all of its data is Discarded. A

@@ -191,6 +191,9 @@ type Bucket struct {
 	// replica can check.
 	ReclaimEarly bool  `json:"reclaim_early,omitempty"`
 	QuotaBytes   int64 `json:"quota_bytes,omitempty"` // the size from which the bucket rejects puts; 0 means no limit
+	// Linearizable makes every request to a key a decision of a majority of its replicas. It is immutable, and requires
+	// PolicyLWW and Strict.
+	Linearizable bool `json:"linearizable,omitempty"`
 }
 
 // Limits of a value's time to live. A shorter TTL could elapse before a slow put is acknowledged, and a longer one

@@ -40,7 +40,7 @@ func appendCompact(dst []byte, o *causal.Object) []byte {
 	if o.Policy == causal.Merge {
 		return o.At(causal.Epoch{}).Append(append(dst, 0))
 	}
-	if len(o.Ops) == 0 || len(dots) != o.Context.Len() {
+	if len(o.Ops) == 0 || len(dots) != o.Context.Len() || o.Register != nil {
 		return o.Strip().At(causal.Epoch{}).Append(append(dst, 0))
 	}
 

@@ -171,6 +171,7 @@ func (b *Bucket) write(ctx context.Context, opName, method, key string, value []
 	op.hedgeDelay += request.Allowance(len(value))
 	op.addQuorumParams("w", o.W, o.Strict, o.Unsynced)
 	op.header = writeHeader(o, len(value))
+	op.firstSent = time.Now().Add(-o.RetryAge)
 
 	r, err := b.c.do(ctx, op)
 	if err != nil {
@@ -241,6 +242,9 @@ func writeHeader(o request.WriteOptions, size int) http.Header {
 	set("If-None-Match", quoteETag(o.IfNoneMatch))
 	set(wire.IfExpiresAt, request.FormatIfExpires(o.IfExpires))
 
+	if o.RetryAge > 0 {
+		set(wire.RetryAge, fmt.Sprint(o.RetryAge.Milliseconds()))
+	}
 	if o.TTL != 0 {
 		set(wire.TTL, request.FormatTTL(o.TTL))
 	}

@@ -15,11 +15,14 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // operation describes a request independently of the node that it is sent to. All attempts share it.
 type operation struct {
+	firstSent time.Time // when the first attempt of a write to one key was sent; otherwise zero
+
 	name          string // operation name, for error messages
 	bucket, key   string
 	routingKey    string // routes a request that has no key of its own, such as a batch
@@ -70,6 +73,9 @@ func (o *operation) newRequest(ctx context.Context, n *node, left time.Duration)
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 	}
 	maps.Copy(r.Header, o.header)
+	if age := time.Since(o.firstSent); !o.firstSent.IsZero() && age >= minRetryAge {
+		r.Header.Set(wire.RetryAge, fmt.Sprint(age.Milliseconds()))
+	}
 	r.Header["Accept-Encoding"] = []string{identityEncoding}
 	if size := len(o.body.bytes); size > 0 {
 		r.ContentLength = int64(size)
@@ -279,3 +285,7 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	r.offset += n
 	return n, nil
 }
+
+// minRetryAge is the age from which an attempt reports how long ago its write was first sent. Nodes allow for a longer
+// time anyway, so a first attempt need not be told from a prompt retry.
+const minRetryAge = 100 * time.Millisecond

@@ -293,7 +293,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		return nil, false, nil
 	}
 	// If another attempt may have been applied, a rejection that wrote nothing is not the outcome of the call.
-	if cl.mayHaveWritten() && p.WriteOutcome() != request.Unknown {
+	if cl.mayHaveWritten() && p.WriteOutcome() != request.Unknown && !p.Final {
 		return a.reply, true, cl.finalError(nil)
 	}
 	return a.reply, true, a.err

@@ -85,6 +85,9 @@ func As(p Problem) *Error {
 	if p.NotFound {
 		e.cause = errors.Join(e.cause, request.ErrNotFound)
 	}
+	if p.Final && e.cause != nil {
+		e.cause = &request.FinalError{Err: e.cause}
+	}
 	if p.Code == codeQuorum {
 		e.cause = e.quorumError()
 	}

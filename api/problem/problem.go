@@ -34,6 +34,7 @@ type Problem struct {
 	Field     string          `json:"field,omitempty"`
 	NoReplica bool            `json:"no_replica,omitempty"` // only fallbacks responded, so the key may exist
 	NotFound  bool            `json:"not_found,omitempty"`  // a precondition failed because the key has no value
+	Final     bool            `json:"final,omitempty"`      // no attempt with this idempotency key has taken effect or ever will
 	Acks      *int            `json:"acks,omitempty"`       // set only for quorum failures
 	Required  *int            `json:"required,omitempty"`
 	Causes    []string        `json:"causes,omitempty"` // problem codes of the replicas' errors
@@ -70,6 +71,7 @@ func Of(err error) Problem {
 		// context.DeadlineExceeded, which maps to a timeout, would not count as retryable.
 		Outcome: request.OutcomeOf(err), Retryable: request.Retryable(errors.Join(err, r.Err)), Field: fieldOf(err, r), retryAfter: r.After,
 		NoReplica: errors.Is(err, request.ErrNoReplica), NotFound: errors.Is(err, request.ErrPrecondition) && errors.Is(err, request.ErrNotFound),
+		Final: request.IsFinal(err),
 	}
 
 	fault, _ := request.FaultOf(err)

@@ -28,6 +28,8 @@ type Bucket struct {
 	// ReclaimEarly frees the space of expired values promptly even if they have only one replica.
 	ReclaimEarly bool  `json:"reclaim_early,omitempty"`
 	QuotaBytes   int64 `json:"quota_bytes,omitempty"` // the size from which the bucket rejects puts; 0 means no limit
+	// Linearizable makes every request to a key take effect at one instant, and need a majority of its replicas.
+	Linearizable bool `json:"linearizable,omitempty"`
 }
 
 // Buckets lists all buckets, sorted by name.
@@ -42,6 +44,7 @@ func BucketOf(b ring.Bucket) Bucket {
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
 		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext, Coordinator: b.Coordinator, QuotaBytes: b.QuotaBytes,
 		TTL: request.FormatTTL(cmp.Or(time.Duration(b.TTLMillis)*time.Millisecond, request.NoTTL)), Changes: b.Changes != 0, ReclaimEarly: b.ReclaimEarly,
+		Linearizable: b.Linearizable,
 	}
 }
 
@@ -58,13 +61,20 @@ type BucketChange struct {
 	TTL            *string `json:"ttl,omitempty"`
 	Changes        *bool   `json:"changes,omitempty"`
 	ReclaimEarly   *bool   `json:"reclaim_early,omitempty"`
-	Coordinator    *string `json:"coordinator,omitempty"` // "nearest", "zone:NAME", or "default" or empty for the default
-	QuotaBytes     *int64  `json:"quota_bytes,omitempty"` // 0 removes the quota
+	Coordinator    *string `json:"coordinator,omitempty"`  // "nearest", "zone:NAME", or "default" or empty for the default
+	QuotaBytes     *int64  `json:"quota_bytes,omitempty"`  // 0 removes the quota
+	Linearizable   *bool   `json:"linearizable,omitempty"` // immutable; implies the policy lww and strict
 }
 
 // Apply returns b with the change applied. It fails with request.ErrBadValue if the policy, a quorum or the TTL is
 // invalid.
 func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
+	setIfPresent(&b.Linearizable, c.Linearizable)
+	if b.Linearizable && b.Generation == 0 { // defaults for a new bucket
+		b.Policy = ring.PolicyLWW
+		b.Strict = true
+	}
+
 	if c.Policy != nil {
 		if err := ring.CheckPolicy(*c.Policy); err != nil {
 			return b, fmt.Errorf("%w: %w", request.ErrBadValue, err)

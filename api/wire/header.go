@@ -30,6 +30,9 @@ const (
 	// prefix Henge- because older nodes reject unknown headers with that prefix, and an update must still work against
 	// them.
 	IfExpiresAt = "If-Expires-At"
+	// RetryAge is the time since the first attempt of a write was sent, in milliseconds (request.WriteOptions.RetryAge).
+	// Like IfExpiresAt, it lacks the prefix so that older nodes ignore it.
+	RetryAge = "Retry-Age"
 	// DefaultTimeout carries a client's fallback timeout, which the node applies if neither the query string nor the
 	// cluster settings specify one.
 	DefaultTimeout = "Henge-Default-Timeout"

@@ -26,7 +26,8 @@ func (a *app) bucketCommand() *cobra.Command {
 		Long: `A bucket is a namespace of keys with its own settings. Its conflict policy decides what
 happens to concurrent writes of a key: siblings keeps all values until a client merges them,
 lww keeps the last write, and merge treats values as JSON CRDTs and merges them field by
-field. The conflict policy is fixed at creation; all other settings can be changed.`,
+field. The conflict policy, and whether the bucket is linearizable, are fixed at creation;
+all other settings can be changed.`,
 	}, a.bucketCreate(), a.bucketSet(), a.bucketShow(), a.bucketList(), a.bucketDrop())
 }
 
@@ -37,6 +38,7 @@ type bucketFlags struct {
 	strict, sync, requireContext bool
 	policy, ttl, coordinator     string
 	changes, reclaimEarly        bool
+	linearizable                 bool
 	quota                        int64
 }
 
@@ -76,6 +78,7 @@ func (f *bucketFlags) parseQuota(text string) error {
 func (f *bucketFlags) toChange() client.BucketChange {
 	var c client.BucketChange
 	assignIfSet(f.isSet("policy"), &c.Policy, &f.policy)
+	assignIfSet(f.isSet("linearizable"), &c.Linearizable, &f.linearizable)
 	assignIfSet(f.isSet("owner"), &c.Owner, &f.owner)
 	assignIfSet(f.isSet("r"), &c.R, &f.r)
 	assignIfSet(f.isSet("w"), &c.W, &f.w)
@@ -105,6 +108,7 @@ func (a *app) bucketCreate() *cobra.Command {
 		Long: `Creates a bucket, which requires a majority of the voters. If the bucket already exists, the
 command changes nothing, and fails if one of the given settings differs.`,
 		Example: `  henge bucket create carts --owner shop
+  henge bucket create stock --linearizable
   henge bucket create views --policy lww --w one --sync=false`,
 		Args: exactArgs("a bucket name"),
 	}, func(ctx context.Context, c *client.Client, args []string) error {
@@ -122,6 +126,7 @@ command changes nothing, and fails if one of the given settings differs.`,
 	f.addMutable(cmd)
 	cmd.Flags().StringVar(&f.policy, "policy", ring.PolicySiblings, "conflict policy: siblings (keep all concurrent values), lww (last write wins) or merge (JSON CRDT); cannot be changed later")
 	completeFlag(cmd, "policy", ring.PolicySiblings, ring.PolicyLWW, ring.PolicyMerge)
+	cmd.Flags().BoolVar(&f.linearizable, "linearizable", false, "make every request to a key linearizable, and need a majority of its replicas; implies the policy lww; cannot be changed later")
 	cmd.Flags().BoolVar(&update, "update", false, "if the bucket exists, change the given settings instead of failing")
 	return cmd
 }

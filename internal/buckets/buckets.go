@@ -26,8 +26,8 @@ type Admin interface {
 func Create(ctx context.Context, admin Admin, name string, change wire.BucketChange) (ring.Bucket, error) {
 	return createOrEdit(ctx, admin, name, change, func(existing ring.Bucket) (ring.Bucket, error) {
 		wanted, err := change.Apply(existing)
-		if err != nil || wanted == existing || wanted.Policy != existing.Policy {
-			return wanted, err // SetBucket rejects another policy
+		if err != nil || wanted == existing || wanted.Policy != existing.Policy || wanted.Linearizable != existing.Linearizable {
+			return wanted, err // SetBucket rejects a change of an immutable property
 		}
 		return existing, fmt.Errorf("%w: bucket %q has %s; change that with \"henge bucket set %s\", or use EnsureBucket",
 			request.ErrBucketExists, name, describeDifferences(wire.BucketOf(existing), wire.BucketOf(wanted)), name)

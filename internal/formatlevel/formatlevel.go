@@ -71,6 +71,8 @@ const (
 	PromiseTransfer = 4
 	// FieldExpiry lets reads return the expiry of a document's fields, and restores write it.
 	FieldExpiry = 4
+	// Linearizable allows linearizable buckets, and the ballots in their objects.
+	Linearizable = 4
 	// Hashes allows Redis commands to write hashes, which older nodes would treat as strings.
 	Hashes = 4
 	// Broadcasts lets a node send a message to all others, as it does to find a Redis script by its digest.

@@ -242,3 +242,16 @@ func WithContextErr(ctx context.Context, err error) error {
 	}
 	return fmt.Errorf("%w: %w", err, ctxErr)
 }
+
+// FinalError is the rejection of a write by a linearizable bucket. Unlike other rejections, it also proves that no
+// earlier attempt with the same operation ID has taken effect or ever will.
+type FinalError struct{ Err error }
+
+func (e *FinalError) Error() string { return e.Err.Error() }
+func (e *FinalError) Unwrap() error { return e.Err }
+
+// IsFinal reports whether err is a FinalError.
+func IsFinal(err error) bool {
+	_, isFinal := errors.AsType[*FinalError](err)
+	return isFinal
+}

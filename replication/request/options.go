@@ -150,7 +150,12 @@ type WriteOptions struct {
 
 	// OpID is an idempotency key: a write that is retried with the same OpID is applied only once. If it is empty, a
 	// new ID is generated and returned in Receipt.OpID.
-	OpID   string
+	OpID string
+	// RetryAge marks the retry of a write whose outcome is unknown: it is the time since the first attempt with this
+	// OpID was sent. A linearizable bucket then fails with ErrWriteConflict if it may have forgotten that attempt,
+	// instead of treating the retry as a new write. Other buckets ignore it.
+	RetryAge time.Duration
+
 	Return bool   // return the key's value after the write in Receipt.Value
 	Trace  string // a W3C traceparent, whose trace ID appears in logs and errors
 }

@@ -71,7 +71,7 @@ func Change(ctx context.Context, keys Keys, key string, merge func([]Sibling) (M
 // In a strict or lww bucket, one of two concurrent updates wins, and both need a majority of the key's primaries. In
 // other buckets, both sides of a network partition accept updates, which become siblings for the next merge. An update
 // that may have lost a race after it was stored fails with ErrWriteConflict, and is not repeated because it may also
-// have taken effect.
+// have taken effect. In a linearizable bucket, UpdateWith finds out whether it has, as long as a majority is reachable.
 func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, err error) {
 	for range maxUpdateAttempts {
 		var retry bool
@@ -133,18 +133,23 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 }
 
 // writeUntilKnown performs a write, and repeats it with the same operation ID while its outcome is unknown. If no
-// repetition succeeds, it returns the first error, because a later rejection does not prove that the first attempt was
-// not stored.
+// repetition succeeds or is rejected with a FinalError, it returns the first error, because any other rejection does
+// not prove that the first attempt was not stored.
 func writeUntilKnown(ctx context.Context, o WriteOptions, write func(WriteOptions) (Receipt, error)) (Receipt, error) {
+	began := time.Now()
 	receipt, err := write(o)
 	for range maxUpdateSends - 1 {
 		if err == nil || OutcomeOf(err) != Unknown || errors.Is(err, ErrWriteConflict) || receipt.OpID == "" || ctx.Err() != nil {
 			break
 		}
+
 		o.OpID = receipt.OpID
-		if retried, retryErr := write(o); retryErr == nil {
-			return retried, nil
-		} else if errors.Is(retryErr, ErrWriteConflict) {
+		o.RetryAge = max(time.Since(began), time.Millisecond)
+		retried, retryErr := write(o)
+		if retryErr == nil || IsFinal(retryErr) {
+			return retried, retryErr
+		}
+		if errors.Is(retryErr, ErrWriteConflict) {
 			return receipt, retryErr
 		}
 	}

@@ -18,10 +18,11 @@ var ErrObject = errors.New("invalid object encoding")
 var ErrNewer = errors.New("written by a newer version of Henge")
 
 const (
-	encodingV1    = 1
-	encodingV2    = 2 // encodingV1 plus the GC epoch in which the object was read; used between nodes
-	flagTombstone = 1 << 0
-	flagStripped  = 1 << 1
+	encodingV1     = 1
+	encodingV2     = 2          // encodingV1 plus the GC epoch in which the object was read; used between nodes
+	policyRegister = 0x80 | LWW // in place of the policy: an LWW object, preceded by its RegisterState
+	flagTombstone  = 1 << 0
+	flagStripped   = 1 << 1
 	// Minimum encoded sizes of list elements. The decoder uses them to reject a count that the remaining input cannot
 	// hold, before it allocates.
 	minDotSize     = 9
@@ -40,7 +41,11 @@ func (o *Object) Append(dst []byte) []byte {
 	} else {
 		dst = o.Epoch.Append(append(dst, encodingV2))
 	}
-	dst = append(dst, byte(o.Policy))
+	if o.Register == nil {
+		dst = append(dst, byte(o.Policy))
+	} else {
+		dst = o.Register.appendTo(append(dst, byte(policyRegister)))
+	}
 	dst = binary.AppendUvarint(dst, o.Generation)
 	dst = o.Context.appendTo(dst)
 	dst = appendOps(dst, o.Ops)
@@ -58,6 +63,9 @@ func (o *Object) Size() int {
 		return 0
 	}
 	size := 64 + 32*len(o.Ops)
+	if o.Register != nil {
+		size += outcomeSize * (1 + len(o.Register.History))
+	}
 	for i := range o.Siblings {
 		size += 96 + len(o.Siblings[i].Value) + len(o.Siblings[i].ContentType)
 	}
@@ -152,11 +160,16 @@ func Decode(b []byte) (*Object, error) {
 	}
 
 	policy := Policy(d.Byte())
+	var register *RegisterState
+	if policy == policyRegister {
+		policy = LWW
+		register = d.readRegister()
+	}
 	if d.Err() == nil && policy > Merge {
 		return nil, fmt.Errorf("%w: %w: policy %d", ErrObject, ErrNewer, policy)
 	}
 
-	o := &Object{Policy: policy, Generation: d.Uint(), Epoch: epoch}
+	o := &Object{Policy: policy, Generation: d.Uint(), Epoch: epoch, Register: register}
 	o.Context = d.readContext()
 	o.Ops = d.readOps()
 	if n := d.readCount(minSiblingSize, math.MaxInt); n > 0 {

@@ -36,6 +36,9 @@ func (o *Object) Digest(secret []byte, bucket, key string) Digest {
 	// Hash the secret, the key and the fields that belong to the whole object.
 	b := h.scratch[:0]
 	b = appendString(append(appendString(appendString(b, string(secret)), bucket), 0), key)
+	if o.Register != nil { // a ballot has only one proposal, so it stands for the history too
+		b = binary.BigEndian.AppendUint64(append(b, byte(policyRegister)), uint64(o.Register.Ballot))
+	}
 	b = append(b, byte(o.Policy))
 	b = binary.BigEndian.AppendUint64(b, o.Generation)
 	b = o.Context.appendTo(b)

@@ -38,4 +38,10 @@
 // Bit 0 of the flags marks a tombstone, and bit 1 a stripped value. An object with a nonzero GC epoch has v=2, followed
 // by the 16-byte epoch and then the same fields. The encoding is canonical: every object has exactly one. The context
 // of a JSON document also contains removal markers; see duplicates.go.
+//
+// An object of a linearizable bucket (format level 4) has the policy byte 0x82, followed by its [RegisterState]:
+//
+//	┌────────────┬──────────────┬───────────────┬───────┬─ count times ───────┐
+//	│ ballot 8 B │ acceptor 8 B │ forgotten 8 B │ count │ start 8 B │ op 16 B │
+//	└────────────┴──────────────┴───────────────┴───────┴─────────────────────┘
 package causal

@@ -9,7 +9,8 @@ import (
 
 // Join merges two replicas' objects. It is commutative, associative and idempotent. If one argument already contains
 // the other, Join returns that pointer, preferring a, so that callers can detect an unchanged object. If the bucket was
-// dropped and recreated between the two objects, the one of the newer generation wins outright.
+// dropped and recreated between the two objects, the one of the newer generation wins outright, and so does the
+// higher ballot in a linearizable bucket.
 func Join(a, b *Object) *Object {
 	switch {
 	case a == b || b == nil:
@@ -21,11 +22,15 @@ func Join(a, b *Object) *Object {
 			return a
 		}
 		return b
+	case a.Ballot() > b.Ballot():
+		return a
+	case a.Ballot() < b.Ballot():
+		return b
 	}
 
 	joined := &Object{
 		Policy: min(a.Policy, b.Policy), Generation: a.Generation, Epoch: minEpoch(a.Epoch, b.Epoch),
-		Siblings: joinSiblings(a, b), Context: a.Context.Join(b.Context), Ops: joinOps(a.Ops, b.Ops),
+		Siblings: joinSiblings(a, b), Context: a.Context.Join(b.Context), Ops: joinOps(a.Ops, b.Ops), Register: a.Register,
 	}
 	joined.keepLWWWinner()
 	if joined.Policy == Merge {
@@ -97,6 +102,9 @@ func (o *Object) Renewed(p Policy, generation uint64) *Object {
 	renewed := *o
 	renewed.Policy = p
 	renewed.Generation = generation
+	if p != LWW {
+		renewed.Register = nil
+	}
 	renewed.keepLWWWinner()
 	return &renewed
 }

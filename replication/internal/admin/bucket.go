@@ -53,6 +53,8 @@ func (op *Operator) CreateBucket(ctx context.Context, b ring.Bucket) (ring.Bucke
 		switch {
 		case existing == b:
 			return nil, nil
+		case existing.Linearizable != b.Linearizable:
+			return nil, linearizableMismatchError(existing)
 		case existing.Policy != b.Policy:
 			return nil, policyMismatchError(existing, b.Policy)
 		}
@@ -72,6 +74,8 @@ func (op *Operator) SetBucket(ctx context.Context, name string, change func(ring
 		switch {
 		case err != nil || b == existing:
 			return nil, err
+		case b.Linearizable != existing.Linearizable:
+			return nil, linearizableMismatchError(existing)
 		case b.Policy != existing.Policy:
 			return nil, policyMismatchError(existing, b.Policy)
 		}
@@ -103,6 +107,11 @@ func (op *Operator) DropBucket(ctx context.Context, name string, generation uint
 func policyMismatchError(existing ring.Bucket, policy string) error {
 	return fmt.Errorf("%w: %s has policy %s, which cannot be changed; create another bucket for %q",
 		request.ErrBucketExists, DescribeBucket(existing), existing.Policy, policy)
+}
+
+func linearizableMismatchError(existing ring.Bucket) error {
+	return fmt.Errorf("%w: %s has linearizable=%t, which cannot be changed; create another bucket",
+		request.ErrBucketExists, DescribeBucket(existing), existing.Linearizable)
 }
 
 func (op *Operator) editBucket(ctx context.Context, name string, edit consensus.Edit) (ring.Bucket, error) {

@@ -18,6 +18,7 @@ const keysPerGeneration = 1 << 16
 type Acceptor struct {
 	current, previous map[ring.Position][]actorPromise
 	floor             causal.Stamp // bounds the promises that were forgotten, and competes with every ballot
+	registers         registerPromises
 }
 
 // actorPromise summarizes one actor's ballots for a key. A later attempt of an operation is prepared with a higher

@@ -44,4 +44,26 @@
 //   - A node that copies a partition imports the promises of every source. The sources are a majority of the old
 //     replicas, so one of them has promised Y or has stored it, and the new replica learns of Y as it learns of any
 //     acknowledged write. A ballot that is prepared during the copy reaches a majority of the new replicas anyway.
+//
+// # Linearizable buckets
+//
+// In a linearizable bucket, every request takes the same two phases, and three changes make them CASPaxos in full. The
+// ballot is stored apart from the version (causal.RegisterState), so that a value can be proposed again. All ballots
+// compete, and none is promised twice ([Acceptor.PromiseRegister]). And a replica does not store what it votes against
+// ([Acceptor.Accept]).
+//
+// Call a proposal chosen once a majority has accepted it. Every proposal with a higher ballot derives from it: the
+// majority that prepared the next higher one includes a replica that had accepted the chosen one before it promised, so
+// the highest copy returned is the chosen proposal or, by induction, derives from it. The chosen proposals therefore
+// form one chain, and a request takes effect when the first proposal that includes it is chosen.
+//
+// Repair keeps the highest ballot and ignores promises. That cannot break the induction, which holds for any proposal
+// that a replica returns. It could make a proposal look chosen, however, so a repaired copy is no vote ([VoteIn]).
+//
+// A read needs no ballot if a majority's latest durable votes are for the same proposal. That one is chosen, and
+// nothing higher was chosen before the read began, or a member of the majority would have it.
+//
+// Promises are only ever raised, by a restart, a partition copy or a shared slot, and no horizon applies to them. A
+// majority thus refuses every ballot below that of a collected tombstone. A proposal that was prepared earlier carries
+// an old GC epoch, and is rejected for that (protocol rule R5).
 package ballot

@@ -13,8 +13,9 @@ const maxExportedPromises = 1024
 
 // Promises is an acceptor's state for one partition, as it is sent to a node that copies the partition.
 type Promises struct {
-	Floor   causal.Stamp `json:"floor,omitempty"`
-	Ballots []KeyBallot  `json:"ballots,omitempty"` // in the order of their timestamps
+	Floor         causal.Stamp `json:"floor,omitempty"`
+	Ballots       []KeyBallot  `json:"ballots,omitempty"`        // in the order of their timestamps
+	RegisterFloor causal.Stamp `json:"register_floor,omitempty"` // bounds all promises for linearizable keys
 }
 
 // KeyBallot is one promise.
@@ -53,7 +54,7 @@ func (a *Acceptor) Export(selects func(ring.Position) bool, horizon causal.Stamp
 	// Replace the oldest promises by the floor.
 	excess := max(0, len(ballots)-maxExportedPromises)
 	oldest := Promises{Floor: a.floor, Ballots: ballots[:excess]}
-	return Promises{Floor: oldest.Bound(horizon), Ballots: ballots[excess:]}
+	return Promises{Floor: oldest.Bound(horizon), Ballots: ballots[excess:], RegisterFloor: a.registers.highest}
 }
 
 // Bound returns the highest timestamp in p, ignoring the ballots above horizon.
@@ -70,6 +71,7 @@ func (p Promises) Bound(horizon causal.Stamp) causal.Stamp {
 // Import makes another acceptor's promises this one's too.
 func (a *Acceptor) Import(p Promises, horizon causal.Stamp) {
 	a.RaiseFloor(p.Floor)
+	a.RaiseRegisterFloor(p.RegisterFloor)
 	for _, b := range p.Ballots {
 		a.Promise(b.Key, b.Ballot, horizon)
 	}

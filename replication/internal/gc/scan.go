@@ -151,7 +151,7 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 	// The grace period runs from the last write, and for an expired value also from its expiry.
 	wait := record.Object.MaxStamp().Time().Add(grace).Sub(result.now)
 	if !prune {
-		wait = max(wait, b.gc.horizon.remainingWait(lastExpiry(record.Object), grace))
+		wait = max(wait, b.gc.horizon.remainingWait(lastExpiry(record.Object), grace), record.Object.HistoryExpiry().Sub(result.now))
 	}
 	if prune || deadSince.After(result.now) {
 		deadSince = time.Time{}

@@ -26,6 +26,10 @@ type Forward struct {
 	Trace    string           `json:"trace,omitempty"`
 	// RelayTo asks the receiver to send the write on to this node instead of coordinating it. It requires format level 3.
 	RelayTo ring.NodeID `json:"relay_to,omitempty"`
+
+	// In a linearizable bucket, when the write's first attempt was received, and whether the client has sent it before.
+	Start   causal.Stamp `json:"start,omitempty"`
+	IsRetry bool         `json:"is_retry,omitempty"`
 }
 
 // ReadOptions is the wire form of request.ReadOptions.

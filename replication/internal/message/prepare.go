@@ -58,3 +58,6 @@ func DecodePrepared(body []byte) (resp *ReadResponse, rival causal.Stamp, err er
 
 // AckHasConflict reports whether the flags of an ack indicate that the replica votes against a conditional write.
 func AckHasConflict(b []byte) bool { return len(b) == 1 && b[0]&ackHasConflict != 0 }
+
+// IsProposal reports whether m is the second phase for a linearizable key, and not a repair of one.
+func (m *Join) IsProposal() bool { return !m.Ballot.IsZero() && m.Object.Ballot() != 0 }

@@ -13,13 +13,22 @@ import (
 
 // This file connects the node's ballot.Acceptor to its RPCs and its store.
 
-// HandlePrepare promises the ballot of a conditional write, and then reads the key.
+// HandlePrepare promises the ballot of a conditional or linearizable write, and then reads the key. A request without a
+// ballot is a linearizable read, and promises nothing.
 func (r *Replica) HandlePrepare(ctx context.Context, req *rpc.Request) ([]byte, error) {
 	b, read, err := message.DecodePrepare(req.Body)
 	if err == nil {
 		err = r.opts.Peers.PullNewerState(ctx, req)
 	}
-	if err == nil {
+
+	var rival causal.Stamp
+	switch {
+	case err != nil:
+	case b.IsZero():
+		return r.serveVote(ctx, req, read.Key)
+	case b.IsLinearizable():
+		rival, err = r.PromiseRegister(ctx, read.Key, b.Stamp)
+	default:
 		err = r.promise(ctx, read.Key, b)
 	}
 	if err != nil {
@@ -30,7 +39,10 @@ func (r *Replica) HandlePrepare(ctx context.Context, req *rpc.Request) ([]byte, 
 	if err != nil {
 		return nil, err
 	}
-	return message.AppendRival(resp, r.RivalBallot(read.Key, b)), nil
+	if !b.IsLinearizable() {
+		rival = r.RivalBallot(read.Key, b)
+	}
+	return message.AppendRival(resp, rival), nil
 }
 
 func (r *Replica) promise(ctx context.Context, key storage.Key, b ballot.Ballot) error {
@@ -84,6 +96,9 @@ func (r *Replica) ExportPromises(p ring.Partition) ballot.Promises {
 func (r *Replica) ImportPromises(ctx context.Context, promises ballot.Promises) error {
 	horizon := r.ballotHorizon()
 	if err := r.CoverBallot(ctx, min(promises.Bound(horizon), horizon)); err != nil {
+		return err
+	}
+	if err := r.registerBound.cover(ctx, promises.RegisterFloor); err != nil {
 		return err
 	}
 

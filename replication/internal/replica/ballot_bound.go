@@ -14,6 +14,8 @@ import (
 const (
 	// ballotBoundRecord is the name of the metadata record that holds the ballotBound, as 8 big-endian bytes.
 	ballotBoundRecord = "ballot-bound"
+	// registerBoundRecord is the same for linearizable keys.
+	registerBoundRecord = "register-bound"
 	// ballotBoundLead is how far the bound is set past the ballot that exceeds it, and so the shortest time between two
 	// fsyncs of it. After a quicker restart, conditional writes get timestamps up to this far in the future.
 	ballotBoundLead = time.Second
@@ -23,16 +25,18 @@ const (
 // after a restart, every key counts as prepared at the bound.
 type ballotBound struct {
 	meta   *storage.Meta
+	record string
 	stamp  atomic.Uint64
 	saving chan struct{} // a semaphore that serializes saves
 }
 
 // load reads the bound that the previous process persisted, or 0 if there is none.
-func (b *ballotBound) load(meta *storage.Meta) (causal.Stamp, error) {
+func (b *ballotBound) load(meta *storage.Meta, record string) (causal.Stamp, error) {
 	b.meta = meta
+	b.record = record
 	b.saving = make(chan struct{}, 1)
 
-	switch raw, err := meta.Read(ballotBoundRecord); {
+	switch raw, err := meta.Read(record); {
 	case err != nil:
 		return 0, fmt.Errorf("read ballot bound: %w", err)
 	case len(raw) == 8:
@@ -49,8 +53,15 @@ func (b *ballotBound) covers(stamp causal.Stamp) bool { return uint64(stamp) <= 
 // must call it before it counts towards the majority that prepares the ballot. It ignores a ballot above
 // the horizon; see ballot.Acceptor.Promise.
 func (r *Replica) CoverBallot(ctx context.Context, stamp causal.Stamp) error {
-	b := &r.ballotBound
-	if b.covers(stamp) || stamp > r.ballotHorizon() {
+	if r.ballotBound.covers(stamp) || stamp > r.ballotHorizon() {
+		return nil
+	}
+	return r.ballotBound.cover(ctx, stamp)
+}
+
+// cover returns once the durable bound is at least stamp.
+func (b *ballotBound) cover(ctx context.Context, stamp causal.Stamp) error {
+	if b.covers(stamp) {
 		return nil
 	}
 
@@ -65,7 +76,7 @@ func (r *Replica) CoverBallot(ctx context.Context, stamp causal.Stamp) error {
 	}
 
 	next := uint64(causal.StampOf(stamp.Time().Add(ballotBoundLead)))
-	if err := b.meta.Save(ctx, ballotBoundRecord, binary.BigEndian.AppendUint64(nil, next)); err != nil {
+	if err := b.meta.Save(ctx, b.record, binary.BigEndian.AppendUint64(nil, next)); err != nil {
 		return fmt.Errorf("persist ballot bound: %w", err)
 	}
 	b.stamp.Store(next)

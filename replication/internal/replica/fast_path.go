@@ -45,7 +45,7 @@ func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow r
 		}
 		r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, req.From.ID, func() { respond(r.appendEpochs(m.Ack(), p, req.From.ID), nil) })
 	}
-	if r.opts.Store.TryWrite(m.Key, storage.KindJoin, change, onDurable) {
+	if !m.IsProposal() && r.opts.Store.TryWrite(m.Key, storage.KindJoin, change, onDurable) {
 		return nil
 	}
 

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/admission"
@@ -37,9 +38,11 @@ type Options struct {
 
 // Replica serves the requests that coordinators send to this node. It is safe for concurrent use.
 type Replica struct {
-	opts        Options
-	self        ring.NodeID
-	ballotBound ballotBound
+	opts          Options
+	self          ring.NodeID
+	ballotBound   ballotBound
+	registerBound ballotBound        // for linearizable keys, whose ballots must not spread to the timestamps of other buckets
+	unsyncedVotes [4096]atomic.Int32 // the accepted proposals that await their fsync, by a hash of the key
 
 	acceptorMu sync.Mutex // guards acceptor; acquired after a key lock
 	acceptor   ballot.Acceptor
@@ -48,11 +51,17 @@ type Replica struct {
 // New returns a Replica. The caller registers the methods that take an rpc.Request as RPC handlers.
 func New(opts Options) (*Replica, error) {
 	r := &Replica{opts: opts, self: opts.Store.NodeID()}
-	bound, err := r.ballotBound.load(opts.Store.Meta)
+	bound, err := r.ballotBound.load(opts.Store.Meta, ballotBoundRecord)
 	if err != nil {
 		return nil, err
 	}
 	r.acceptor.RaiseFloor(bound)
+
+	registerBound, err := r.registerBound.load(opts.Store.Meta, registerBoundRecord)
+	if err != nil {
+		return nil, err
+	}
+	r.acceptor.RaiseRegisterFloor(registerBound)
 	return r, nil
 }
 

@@ -37,6 +37,10 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 		kind = storage.KindHint
 	}
 	write := func() (err error) {
+		if m.IsProposal() {
+			return r.acceptProposal(ctx, req, m)
+		}
+
 		change := func(tx *storage.Tx) error { return r.joinTx(tx, m, req.Document) }
 		if m.Unsynced {
 			_, err = r.opts.Store.Write(ctx, m.Key, kind, change)

@@ -55,9 +55,9 @@ func (r *restoreRun) checkPolicies(ctx context.Context, plans []*bucketRestore) 
 	var details []string
 	for _, p := range plans {
 		for _, b := range live {
-			if b.Name == p.As && b.Policy != p.settings.Policy && !r.IgnorePolicy {
+			if b.Name == p.As && r.hasPolicyConflict(b, p.settings) {
 				conflicts = append(conflicts, p)
-				details = append(details, fmt.Sprintf("bucket %s has policy %s, but its backup has %s", b.Name, b.Policy, p.settings.Policy))
+				details = append(details, fmt.Sprintf("bucket %s has policy %s, but its backup has %s", b.Name, describePolicy(b), describePolicy(p.settings)))
 			}
 		}
 	}
@@ -66,6 +66,19 @@ func (r *restoreRun) checkPolicies(ctx context.Context, plans []*bucketRestore) 
 	}
 	err = fmt.Errorf("%w: %s; nothing was restored.\n%s", errPolicyConflict, strings.Join(details, "; "), r.policyRemedy(ctx, conflicts))
 	return exit.With(exit.Conflict, errors.Join(append(r.failures, err)...))
+}
+
+// hasPolicyConflict reports whether a backup must not be restored into a live bucket. IgnorePolicy does not let a
+// restore lose linearizability, on which applications rely without any sign in their requests.
+func (r *restoreRun) hasPolicyConflict(live, backedUp wire.Bucket) bool {
+	return backedUp.Linearizable && !live.Linearizable || live.Policy != backedUp.Policy && !r.IgnorePolicy
+}
+
+func describePolicy(b wire.Bucket) string {
+	if b.Linearizable {
+		return b.Policy + " (linearizable)"
+	}
+	return b.Policy
 }
 
 // policyRemedy lists the commands that let the user restore buckets that already exist with another conflict policy.
@@ -140,13 +153,14 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 	}
 
 	// checkPolicies has passed, but an application may have created the bucket since.
-	if live.Policy != p.settings.Policy && !r.IgnorePolicy {
+	if r.hasPolicyConflict(live, p.settings) {
 		return fmt.Errorf("%w: the bucket was just created with policy %s, but its backup has %s.\n%s",
-			errPolicyConflict, live.Policy, p.settings.Policy, r.policyRemedy(ctx, []*bucketRestore{p}))
+			errPolicyConflict, describePolicy(live), describePolicy(p.settings), r.policyRemedy(ctx, []*bucketRestore{p}))
 	}
 
 	p.generation = live.Generation
 	p.settings.Policy = live.Policy
+	p.settings.Linearizable = live.Linearizable
 	r.dropUnusableCoordinator(p)
 	return r.reconcileSettings(ctx, p, live)
 }
@@ -194,6 +208,9 @@ func changeTo(b wire.Bucket) wire.BucketChange {
 	if b.Coordinator != "" { // nodes before release 0.4.0 reject the field
 		change.Coordinator = &b.Coordinator
 	}
+	if b.Linearizable {
+		change.Linearizable = &b.Linearizable
+	}
 	if b.ReclaimEarly {
 		change.ReclaimEarly = &b.ReclaimEarly
 	}
@@ -204,6 +221,7 @@ func changeTo(b wire.Bucket) wire.BucketChange {
 // second.
 func settingsFlags(from, to wire.Bucket) (flags []string) {
 	to.Name, to.Generation, to.Policy = from.Name, from.Generation, from.Policy // "henge bucket set" cannot change these fields
+	to.Linearizable = from.Linearizable
 	for _, d := range diffFields(from, to) {
 		flags = append(flags, fmt.Sprintf("--%s=%v", strings.ReplaceAll(strings.TrimSuffix(d.name, "_bytes"), "_", "-"), d.value))
 	}

@@ -22,7 +22,11 @@ func Buckets(w io.Writer, buckets []wire.Bucket, usage request.Usage) error {
 	for _, b := range buckets {
 		context := map[bool]string{true: "required", false: "optional"}[b.RequireContext]
 		quota := map[bool]string{true: request.Size(b.QuotaBytes).String(), false: "-"}[b.QuotaBytes > 0]
-		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, yesNo(b.Strict), yesNo(b.Sync), context, orDash(b.TTL), yesNo(b.Changes), orDash(b.Coordinator), quota}, used[b.Name]...))
+		strict := yesNo(b.Strict)
+		if b.Linearizable {
+			strict = "linearizable"
+		}
+		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, strict, yesNo(b.Sync), context, orDash(b.TTL), yesNo(b.Changes), orDash(b.Coordinator), quota}, used[b.Name]...))
 	}
 	return Table(w, rows)
 }

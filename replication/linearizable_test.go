@@ -1,0 +1,437 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+var (
+	linearizableBucket = ring.Bucket{Name: "b", Policy: ring.PolicyLWW, Strict: true, Linearizable: true}
+	registerKey        = bucketKey{"b", "k"}
+)
+
+// inLinearizableCluster runs f on a cluster with a linearizable bucket. p has the primaries of registerKey in
+// preference order.
+func inLinearizableCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, p []*testNode)) {
+	t.Helper()
+	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
+		time.Sleep(time.Second)
+		f(t, c, c.registerPrimaries())
+	})
+}
+
+func (c *cluster) registerPrimaries() (primaries []*testNode) {
+	state := c.nodes[0].agent.ClusterState()
+	for _, id := range state.Primaries(registerKey.storageKey().Position().Partition(state.Partitions)) {
+		for _, n := range c.nodes {
+			if n.self == id {
+				primaries = append(primaries, n)
+			}
+		}
+	}
+	return primaries
+}
+
+func (n *testNode) putRegister(t *testing.T, value string, o request.WriteOptions) (request.Receipt, error) {
+	return n.Put(t.Context(), registerKey.bucket, registerKey.key, []byte(value), o)
+}
+
+// expectRegister fails the test unless a read returns want, or finds nothing if want is empty.
+func (n *testNode) expectRegister(t *testing.T, want string) {
+	t.Helper()
+	v, err := n.Get(t.Context(), registerKey.bucket, registerKey.key, request.ReadOptions{})
+	if want == "" && errors.Is(err, request.ErrNotFound) {
+		return
+	}
+	if data, _ := v.Bytes(); err != nil || string(data) != want {
+		t.Fatalf("read at %s returned %q, %v; want %q", n.host, data, err, want)
+	}
+}
+
+func (n *testNode) storedRegister(t *testing.T) *causal.Object {
+	t.Helper()
+	return must.Get(n.store.Read(t.Context(), registerKey.storageKey()))(t)
+}
+
+// prepareRegisterPut runs the first phase of a put with n as its coordinator.
+func (n *testNode) prepareRegisterPut(t *testing.T, value string, o request.WriteOptions) *writeRequest {
+	t.Helper()
+	o.Timeout = request.MaxTimeout
+	w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, registerKey, []byte(value), o))(t)
+	err := n.writes.prepareRegister(t.Context(), w)
+	if errors.Is(err, errOutranked) {
+		err = n.writes.prepareRegister(t.Context(), w)
+	}
+	must.Do(t, err)
+	return w
+}
+
+// acceptOnlyHere leaves a put accepted by n alone, as if n had crashed before sending it.
+func (n *testNode) acceptOnlyHere(t *testing.T, value string, o request.WriteOptions) {
+	t.Helper()
+	local := must.Get(n.writes.writeLocal(t.Context(), n.prepareRegisterPut(t, value, o)))(t)
+	must.Do(t, local.commit.Wait(t.Context()))
+}
+
+func (c *cluster) healAround(n *testNode, others ...*testNode) {
+	c.reconnect(n, others...)
+	time.Sleep(3 * time.Second)
+}
+
+func TestLinearizable_Operations(t *testing.T) {
+	for _, size := range []int{1, 5} {
+		inLinearizableCluster(t, size, func(t *testing.T, c *cluster, _ []*testNode) {
+			for _, n := range c.nodes {
+				n.expectRegister(t, "")
+				if _, err := n.Renew(t.Context(), "b", "k", request.WriteOptions{TTL: time.Hour}); !errors.Is(err, request.ErrNotFound) {
+					t.Errorf("renewal of an absent key: %v", err)
+				}
+
+				first := must.Get(n.putRegister(t, "1", request.WriteOptions{IfNoneMatch: "*", TTL: time.Second}))(t)
+				must.Get(n.Renew(t.Context(), "b", "k", request.WriteOptions{TTL: time.Hour}))(t)
+				time.Sleep(2 * time.Second)
+				n.expectRegister(t, "1")
+
+				must.Get(n.putRegister(t, "2", request.WriteOptions{IfMatch: first.ETag}))(t)
+				_, err := n.putRegister(t, "3", request.WriteOptions{IfMatch: first.ETag})
+				if !errors.Is(err, request.ErrPrecondition) || request.OutcomeOf(err) != request.None {
+					t.Errorf("put with an old ETag: %v, outcome %s", err, request.OutcomeOf(err))
+				}
+				n.expectRegister(t, "2")
+
+				must.Get(n.Delete(t.Context(), "b", "k", request.WriteOptions{}))(t)
+			}
+		})
+	}
+}
+
+func TestLinearizable_RejectsWeakening(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		for _, o := range []request.WriteOptions{{W: 1}, {Strict: request.Off}, {Unsynced: request.On}} {
+			if _, err := p[0].putRegister(t, "v", o); !errors.Is(err, request.ErrBadParam) {
+				t.Errorf("put with %+v: %v", o, err)
+			}
+		}
+		for _, o := range []request.ReadOptions{{R: 1}, {Strict: request.Off}} {
+			if _, err := p[0].Get(t.Context(), "b", "k", o); !errors.Is(err, request.ErrBadParam) {
+				t.Errorf("get with %+v: %v", o, err)
+			}
+		}
+
+		for name, weaken := range map[string]func(*ring.Bucket){
+			"r":            func(b *ring.Bucket) { b.R = 1 },
+			"w":            func(b *ring.Bucket) { b.W = 1 },
+			"strict":       func(b *ring.Bucket) { b.Strict = false },
+			"sync":         func(b *ring.Bucket) { b.Unsynced = true },
+			"coordinator":  func(b *ring.Bucket) { b.Coordinator = ring.CoordinatorNearest },
+			"linearizable": func(b *ring.Bucket) { b.Linearizable = false },
+		} {
+			_, err := p[0].SetBucket(t.Context(), "b", func(b ring.Bucket) (ring.Bucket, error) {
+				weaken(&b)
+				return b, nil
+			})
+			if err == nil || !strings.Contains(err.Error(), "linearizable") {
+				t.Errorf("weakening %s: %v", name, err)
+			}
+		}
+
+		// Weaker cluster defaults are ignored.
+		c.updateSettings(t, func(s *ring.Settings) { s.R, s.W, s.Unsynced = 1, 1, true }, c.nodes...)
+		if receipt := must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t); receipt.Durable < 2 {
+			t.Errorf("put has %d durable acks", receipt.Durable)
+		}
+		p[0].expectRegister(t, "v")
+	})
+}
+
+func TestLinearizable_RequiresFormatLevel(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		state := c.nodes[0].agent.ClusterState().Clone()
+		state.Format = 3
+		if _, err := state.WithBucket(linearizableBucket); !errors.Is(err, ring.ErrLevel) {
+			t.Errorf("creation at level 3: %v", err)
+		}
+	})
+}
+
+// The minority side serves nothing although it has fallbacks, and the majority side goes on.
+func TestLinearizable_NetworkPartition(t *testing.T) {
+	inLinearizableCluster(t, 5, func(t *testing.T, c *cluster, p []*testNode) {
+		must.Get(p[0].putRegister(t, "old", request.WriteOptions{W: request.All}))(t)
+		c.splitNetwork(p[:1], p[1:])
+		must.Get(p[1].putRegister(t, "new", request.WriteOptions{}))(t)
+
+		_, readErr := p[0].Get(t.Context(), "b", "k", request.ReadOptions{})
+		_, writeErr := p[0].putRegister(t, "lost", request.WriteOptions{})
+		for _, err := range []error{readErr, writeErr} {
+			if !errors.Is(err, request.ErrQuorum) || !strings.Contains(err.Error(), "is linearizable") {
+				t.Errorf("request on the minority side: %v", err)
+			}
+		}
+
+		c.healAround(p[0], p[1:]...)
+		p[0].expectRegister(t, "new")
+	})
+}
+
+// A read whose majority agrees writes nothing.
+func TestLinearizable_ReadCost(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		must.Get(p[0].putRegister(t, "v", request.WriteOptions{W: request.All}))(t)
+		ballot := p[0].storedRegister(t).Ballot()
+		messages := p[0].Counters.Messages.Load()
+
+		p[0].expectRegister(t, "v")
+		if sent := p[0].Counters.Messages.Load() - messages; sent != 1 || p[0].storedRegister(t).Ballot() != ballot {
+			t.Errorf("the read sent %d messages, or proposed a new ballot", sent)
+		}
+	})
+}
+
+// A value that only one replica has accepted is chosen by the read that returns it.
+func TestLinearizable_ReadWritesBack(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		must.Get(p[0].putRegister(t, "old", request.WriteOptions{W: request.All}))(t)
+		p[0].acceptOnlyHere(t, "new", request.WriteOptions{})
+		p[0].expectRegister(t, "new")
+
+		c.splitNetwork(p[:1], p[1:])
+		p[1].expectRegister(t, "new")
+	})
+}
+
+// Repair gives a majority a proposal that a later ballot has not seen. A read must not return it and then lose it.
+func TestLinearizable_RepairIsNoVote(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		old := must.Get(p[0].putRegister(t, "old", request.WriteOptions{W: request.All}))(t)
+		p[0].acceptOnlyHere(t, "first", request.WriteOptions{IfMatch: old.ETag})
+		c.splitNetwork(p[:1], p[2:])
+		second := p[2].prepareRegisterPut(t, "second", request.WriteOptions{IfMatch: old.ETag})
+
+		must.Get(p[1].replica.JoinLocal(t.Context(), registerKey.storageKey(), p[0].storedRegister(t), storage.KindRepair))(t)
+		p[0].expectRegister(t, "first")
+
+		if _, err := p[2].writes.commitRegister(t.Context(), second); !errors.Is(err, errOutranked) {
+			t.Errorf("second write on the same version: %v", err)
+		}
+		p[2].expectRegister(t, "first")
+	})
+}
+
+// A replica keeps its promise across a restart, whatever its clock shows.
+func TestLinearizable_PromiseSurvivesRestart(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		key := registerKey.storageKey()
+		future := causal.StampOf(time.Now().Add(24 * time.Hour))
+		must.Get(p[1].replica.PromiseRegister(t.Context(), key, future))(t)
+
+		state := p[1].agent.ClusterState()
+		p[1].stop()
+		p[1].openStore(t, p[1].machine.Disk)
+		c.startNode(p[1])
+		must.Do(t, p[1].agent.Adopt(t.Context(), state.Raw()))
+		if promised := p[1].replica.PromisedBallot(key); promised < future {
+			t.Errorf("promise is %v after the restart, want %v", promised.Time(), future.Time())
+		}
+
+		// Such a promise blocks nothing.
+		c.splitNetwork(p[:2], p[2:])
+		time.Sleep(3 * time.Second)
+		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+		p[1].expectRegister(t, "v")
+	})
+}
+
+// Once a read has found a value expired, a coordinator with a slower clock cannot return it.
+func TestLinearizable_ExpiryIsChosen(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		must.Get(p[0].putRegister(t, "v", request.WriteOptions{W: request.All, TTL: time.Second}))(t)
+		time.Sleep(1100 * time.Millisecond)
+		p[0].expectRegister(t, "")
+
+		for _, n := range c.nodes {
+			n.setClockOffset(-time.Minute)
+		}
+		time.Sleep(3 * time.Second)
+		p[0].expectRegister(t, "")
+	})
+}
+
+// A proposal that was prepared before a delete cannot bring the key back after its tombstone is collected, even on a
+// replica that never promised the delete's ballot.
+func TestLinearizable_NoResurrectionAfterGC(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		c.setOneSecondGrace(t)
+		delayed := p[2].prepareRegisterPut(t, "delayed", request.WriteOptions{})
+
+		c.splitNetwork(p[:2], p[2:])
+		must.Get(p[0].Delete(t.Context(), "b", "k", request.WriteOptions{}))(t)
+		c.healAround(p[2], p[:2]...)
+
+		// The tombstone has the delete's outcome, so it outlasts the grace period.
+		time.Sleep(causal.HistoryWindow / 2)
+		if p[0].storedRegister(t) == nil {
+			t.Fatal("the tombstone was collected while the delete could be retried")
+		}
+		time.Sleep(causal.HistoryWindow + 2*gcScanWait)
+		if o := p[2].storedRegister(t); o != nil {
+			t.Fatalf("the tombstone was not collected: %+v", o)
+		}
+
+		// Make the request seem recent, as a wrong clock could.
+		delayed.setStart(time.Now())
+		delayed.deadline.at = time.Now().Add(time.Minute)
+		if _, err := p[2].writes.commitRegister(t.Context(), delayed); err == nil || p[2].storedRegister(t) != nil {
+			t.Errorf("the delayed proposal was stored: %v", err)
+		}
+	})
+}
+
+// A retry reports what happened to the first attempt, even after many other writes, until the history is full.
+func TestLinearizable_RetryOutcome(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		began := time.Now()
+		must.Get(p[0].putRegister(t, "first", createOnce("op")))(t)
+		overwrite := func(times int) {
+			for range times {
+				must.Get(p[0].putRegister(t, "later", request.WriteOptions{}))(t)
+			}
+		}
+		retry := func() error {
+			_, err := p[1].putRegister(t, "first", request.WriteOptions{IfNoneMatch: "*", OpID: "op", RetryAge: time.Since(began)})
+			return err
+		}
+
+		overwrite(20)
+		must.Do(t, retry())
+
+		time.Sleep(causal.HistoryWindow)
+		overwrite(1)
+		if err := retry(); !errors.Is(err, request.ErrWriteConflict) || request.OutcomeOf(err) != request.Unknown {
+			t.Errorf("retry after the window: %v", err)
+		}
+		p[2].expectRegister(t, "later")
+	})
+}
+
+// After a retry has been rejected, neither an attempt that one replica has accepted nor a delayed one takes effect.
+func TestLinearizable_RejectionIsFinal(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		p[0].acceptOnlyHere(t, "ours", createOnce("op"))
+		c.splitNetwork(p[:1], p[1:])
+		must.Get(p[1].putRegister(t, "theirs", createOnce("other")))(t)
+		if _, err := p[1].putRegister(t, "ours", createOnce("op")); !request.IsFinal(err) {
+			t.Fatalf("retry: %v", err)
+		}
+
+		c.healAround(p[0], p[1:]...)
+		p[0].expectRegister(t, "theirs")
+		must.Get(p[0].Delete(t.Context(), "b", "k", request.WriteOptions{}))(t)
+		if _, err := p[0].putRegister(t, "ours", createOnce("op")); !errors.Is(err, request.ErrPrecondition) {
+			t.Errorf("delayed attempt: %v", err)
+		}
+	})
+}
+
+// incrementHere adds one to the register with n as the coordinator, and resolves unknown outcomes by retrying.
+func (n *testNode) incrementHere(ctx context.Context, opID string) error {
+	v, err := n.Get(ctx, "b", "k", request.ReadOptions{})
+	if err != nil {
+		return notWrittenError{err}
+	}
+	data, _ := v.Bytes()
+	count, _ := strconv.Atoi(string(data))
+
+	began := time.Now()
+	put := func() error {
+		_, err := n.coordinateOp(ctx, opPut, registerKey, strconv.Itoa(count+1), request.WriteOptions{IfMatch: v.ETag, OpID: opID, RetryAge: time.Since(began)})
+		return err
+	}
+	err = put()
+	if request.OutcomeOf(err) != request.Unknown {
+		return err
+	}
+	for request.Retryable(err) {
+		err = put()
+	}
+	return err
+}
+
+// All replicas coordinate increments at once, with skewed clocks. The counter equals the number of successes.
+func TestLinearizable_DuelingCoordinators(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		must.Get(p[0].putRegister(t, "0", request.WriteOptions{}))(t)
+
+		var successes atomic.Int64
+		var wg sync.WaitGroup
+		for i, n := range p {
+			n.setClockOffset(time.Duration(i) * 50 * time.Millisecond)
+			wg.Go(func() {
+				for round := range 40 {
+					err := n.incrementHere(t.Context(), fmt.Sprint(i, "-", round))
+					if err == nil {
+						successes.Add(1)
+					} else if request.OutcomeOf(err) == request.Unknown {
+						t.Errorf("unknown outcome: %v", err)
+					}
+				}
+			})
+		}
+		wg.Wait()
+
+		if successes.Load() == 0 {
+			t.Error("no increment succeeded")
+		}
+		p[0].expectRegister(t, fmt.Sprint(successes.Load()))
+	})
+}
+
+// Values and promises move with their partitions, and writes go on meanwhile.
+func TestLinearizable_Rebalance(t *testing.T) {
+	inLinearizableCluster(t, 4, func(t *testing.T, c *cluster, p []*testNode) {
+		// Replace the coordinator by the node that is no replica.
+		joiner := c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return !slices.Contains(p, n) })]
+		key := registerKey.storageKey()
+		promised := causal.StampOf(time.Now().Add(time.Hour))
+		must.Get(p[1].replica.PromiseRegister(t.Context(), storage.Key{Bucket: "b", Key: "other"}, promised))(t)
+		must.Get(p[0].agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
+			next := state.Clone()
+			next.Version++
+			next.Change = &ring.Change{Applied: next.Version}
+			e := &next.Layout[key.Position().Partition(next.Partitions)]
+			e.Next = []ring.NodeID{joiner.self, p[1].self, p[2].self}
+			e.Phase = ring.PhaseWait
+			e.Changed = next.Version
+			return next.Seal()
+		}))(t)
+
+		for i := 0; p[0].agent.ClusterState().Change != nil; i++ {
+			if i == 600 {
+				t.Fatal("the layout change has not finished")
+			}
+			must.Get(c.nodes[i%4].putRegister(t, fmt.Sprint(i), request.WriteOptions{}))(t)
+			time.Sleep(100 * time.Millisecond)
+			c.nodes[(i+1)%4].expectRegister(t, fmt.Sprint(i))
+		}
+
+		if got := joiner.replica.PromisedBallot(storage.Key{Bucket: "b", Key: "other"}); got < promised {
+			t.Errorf("the new replica has promised %v, want %v", got.Time(), promised.Time())
+		}
+	})
+}

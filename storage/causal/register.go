@@ -1,0 +1,117 @@
+package causal
+
+import (
+	"encoding/binary"
+	"slices"
+	"time"
+)
+
+// Limits of a RegisterState's history. Every write carries the whole history, which takes 24 bytes per entry.
+const (
+	HistoryWindow = 30 * time.Second
+	MaxHistory    = 1024
+)
+
+// A RegisterState is the Paxos state of an object in a linearizable bucket. Of two such objects, the one with the higher
+// ballot wins outright. The protocol is in package replication/internal/ballot. A RegisterState is immutable.
+type RegisterState struct {
+	Ballot Stamp // under which the object was proposed; unrelated to the timestamp of its value
+	// Acceptor is the ID of the node that accepted this copy. A copy that a node has received by repair names another
+	// node, and does not count as its vote. Acceptor is not part of the digest.
+	Acceptor  uint64
+	Forgotten Stamp     // the latest start of any request that has been evicted from History
+	History   []Outcome // the recent requests, earliest start first
+}
+
+// Outcome records that a request has been decided, so that no other attempt of it takes effect.
+type Outcome struct {
+	Start Stamp // when the request was first received
+	Op    OpID
+}
+
+// Ballot returns the ballot of a linearizable object, or 0 for any other.
+func (o *Object) Ballot() Stamp {
+	if o == nil || o.Register == nil {
+		return 0
+	}
+	return o.Register.Ballot
+}
+
+// HistoryExpiry returns the time until which a linearizable object must not be garbage collected, because a request in
+// its history may still be retried. It is the zero time if there is none.
+func (o *Object) HistoryExpiry() time.Time {
+	if o.Register == nil || len(o.Register.History) == 0 {
+		return time.Time{}
+	}
+	return o.Register.History[len(o.Register.History)-1].Start.Time().Add(HistoryWindow)
+}
+
+// WithRegister returns a copy of o with the given Paxos state.
+func (o *Object) WithRegister(r RegisterState) *Object {
+	next := *o
+	next.Register = &r
+	return &next
+}
+
+// Has reports whether op is in the history.
+func (r *RegisterState) Has(op OpID) bool {
+	return slices.ContainsFunc(r.History, func(known Outcome) bool { return known.Op == op })
+}
+
+// Remembers reports whether a request that began at start would be in the history if it had been decided.
+func (r *RegisterState) Remembers(start Stamp, now time.Time) bool {
+	return start > r.forgottenAt(now) && start >= StampOf(now.Add(-HistoryWindow))
+}
+
+// forgottenAt returns Forgotten, unless a majority of wrong clocks has left it so far in the future that it would block
+// all writes to the key.
+func (r *RegisterState) forgottenAt(now time.Time) Stamp {
+	if r.Forgotten > StampOf(now.Add(HistoryWindow)) {
+		return 0
+	}
+	return r.Forgotten
+}
+
+// Record returns r with an outcome added to its history, and with the entries beyond the limits evicted.
+func (r *RegisterState) Record(outcome Outcome, now time.Time) RegisterState {
+	at := len(r.History)
+	for at > 0 && r.History[at-1].Start > outcome.Start {
+		at--
+	}
+
+	next := *r
+	next.Forgotten = r.forgottenAt(now)
+	next.History = slices.Concat(r.History[:at], []Outcome{outcome}, r.History[at:])
+
+	oldest := StampOf(now.Add(-HistoryWindow))
+	for len(next.History) > MaxHistory || len(next.History) > 0 && next.History[0].Start < oldest {
+		next.Forgotten = max(next.Forgotten, next.History[0].Start)
+		next.History = next.History[1:]
+	}
+	return next
+}
+
+const outcomeSize = 8 + len(OpID{})
+
+func (r *RegisterState) appendTo(dst []byte) []byte {
+	dst = binary.BigEndian.AppendUint64(dst, uint64(r.Ballot))
+	dst = binary.BigEndian.AppendUint64(dst, r.Acceptor)
+	dst = binary.BigEndian.AppendUint64(dst, uint64(r.Forgotten))
+	dst = binary.AppendUvarint(dst, uint64(len(r.History)))
+	for _, outcome := range r.History {
+		dst = append(binary.BigEndian.AppendUint64(dst, uint64(outcome.Start)), outcome.Op[:]...)
+	}
+	return dst
+}
+
+func (d *decoder) readRegister() *RegisterState {
+	r := &RegisterState{Ballot: Stamp(d.Uint64()), Acceptor: d.Uint64(), Forgotten: Stamp(d.Uint64())}
+	d.Check(r.Ballot != 0)
+
+	r.History = make([]Outcome, d.readCount(outcomeSize, MaxHistory))
+	for i := range r.History {
+		r.History[i].Start = Stamp(d.Uint64())
+		copy(r.History[i].Op[:], d.Take(len(OpID{})))
+	}
+	return r
+}
