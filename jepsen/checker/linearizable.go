@@ -43,7 +43,7 @@ func Linearizable(h history.History) Result {
 }
 
 // linearize searches for a linearization of one key's operations, which have history indexes below end. If there is
-// none, it also returns the first operation that no attempt has reached.
+// none, it also returns the first operation that no order explains.
 func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) {
 	// A final marker follows all known outcomes. The unknown writes that are ordered after it never took effect.
 	operations := []porcupine.Operation{{Input: (*registerOp)(nil), Call: int64(end), Return: int64(end)}}
@@ -61,33 +61,38 @@ func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) 
 	}
 
 	steps := 0
-	reached := make(map[*registerOp]bool)
 	model := porcupine.NondeterministicModel{
 		Init: func() []any { return []any{searchState{}} },
 		Step: func(state, input, _ any) []any {
 			if steps++; steps > maxSearchSteps {
 				return nil // rejecting every further step makes Porcupine give up
 			}
-			op := input.(*registerOp)              //nolint:errcheck // the only type of input
-			next := state.(searchState).follow(op) //nolint:errcheck // the only type of state
-			reached[op] = reached[op] || len(next) > 0
-			return next
+			return state.(searchState).follow(input.(*registerOp)) //nolint:errcheck // the only types in this model
 		},
 	}
 
+	verdict, info := porcupine.CheckOperationsVerbose(model.ToModel(), operations, 0)
 	switch {
-	case porcupine.CheckOperations(model.ToModel(), operations):
+	case verdict == porcupine.Ok:
 		return porcupine.Ok, nil
 	case steps > maxSearchSteps:
 		return porcupine.Unknown, nil
 	}
 
-	// If each operation fits some order, but no order fits all, blame the last one.
-	i := slices.IndexFunc(ops, func(op *registerOp) bool { return !op.isUnknown() && !reached[op] })
-	if i < 0 {
-		i = len(ops) - 1
+	// Every partial linearization stops at the response of some operation. The latest of those is the anomaly.
+	var anomaly *registerOp
+	for _, partial := range append(info.PartialLinearizations()[0], nil) {
+		var first *registerOp
+		for i, op := range ops {
+			if !op.isUnknown() && (first == nil || op.End.Index < first.End.Index) && !slices.Contains(partial, i+1) {
+				first = op
+			}
+		}
+		if anomaly == nil || first != nil && first.End.Index > anomaly.End.Index {
+			anomaly = first
+		}
 	}
-	return porcupine.Illegal, ops[i]
+	return porcupine.Illegal, anomaly
 }
 
 // register is the state of a key. The zero value is an absent key.

@@ -41,7 +41,7 @@ func features() []feature {
 		{name: "range deletes", chance: 0.25, act: deleteRange},
 		{name: "redis", chance: 0.5, sweeps: 1, act: sendRedisCommand},
 		{name: "transactions", chance: 0.25, act: sendTransaction},
-		{name: "counters", chance: 0.3, sweeps: 1, act: increment, check: checkCounters},
+		{name: "counters", chance: 0.3, sweeps: 1, act: useCounter, check: checkCounters},
 		{name: "documents", chance: 0.3, sweeps: 1, act: editDocument, check: checkDocuments},
 		{name: "locks", chance: 0.4, act: holdLock, check: checkLocks},
 		{name: "quotas", chance: 0.25, act: fillQuota, finish: probeQuota, check: checkQuota},

@@ -135,14 +135,13 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 	changeDelay := pick(p.r, between(p.r, -time.Second, 0), between(p.r, 0, time.Second), between(p.r, 0, time.Second))
 	count := pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
 
-	// Most changes happen entirely behind a network partition. The victim then keeps acting on replica sets that
+	// Half of the changes happen entirely while the victim is isolated. It then keeps acting on replica sets that
 	// no longer exist, and returns with state that none of the new replicas has seen.
-	partitions := slices.DeleteFunc(slices.Clone(faults), func(k faultKind) bool { return k.name != "split" && k.name != "isolation" })
-	if hasChange && len(partitions) > 0 && !p.isFixed && p.r.IntN(3) > 0 {
-		faults, changeDelay, count = partitions, changeDelay.Abs(), 1
+	if isolation := kindsNamed(faults, "isolation"); hasChange && len(isolation) > 0 && !p.isFixed && p.r.IntN(2) == 0 {
+		faults, changeDelay, count = isolation, changeDelay.Abs(), 1
 		in.to = min(max(in.to, in.from+minRebalanceTime), runLength)
-		if i := slices.IndexFunc(changes, func(k faultKind) bool { return k.name == "replacement of many" }); i >= 0 && p.r.IntN(4) > 0 {
-			changes = changes[i : i+1]
+		if many := kindsNamed(changes, "replacement of many"); len(many) > 0 && p.r.IntN(4) > 0 {
+			changes = many
 		}
 	}
 
@@ -153,6 +152,10 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 		p.drawSome(changes, 1, incident{in.from + changeDelay, in.to, in.victim})
 	}
 	return in.to
+}
+
+func kindsNamed(kinds []faultKind, name string) []faultKind {
+	return slices.DeleteFunc(slices.Clone(kinds), func(k faultKind) bool { return k.name != name })
 }
 
 // drawSome adds up to count of the given kinds to the plan, skipping those that are impossible now, and returns their

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -20,6 +19,11 @@ const redisTimeout = 3 * time.Second
 
 // errNotApplied is the outcome of a command whose reply says that it changed nothing.
 var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPrecondition)
+
+// useRedis prepares the session for Redis commands, which have no options and go to the session's node.
+func (c *session) useRedis(bucket string) {
+	c.bucket, c.quorums, c.usesHTTP = bucket, quorums{}, false
+}
 
 // redis sends one command. The reply is nil if it was the null reply.
 func (c *session) redis(args ...string) (reply []byte, err error) {
@@ -90,7 +94,7 @@ func readReply(r *bufio.Reader) ([]byte, error) {
 
 // sendRedisCommand sends a command on the keys that the other workloads use through the Go API.
 func sendRedisCommand(c *session) {
-	c.bucket, c.quorums = lwwBucket, quorums{}
+	c.useRedis(lwwBucket)
 	pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete)(c)
 }
 
@@ -161,7 +165,7 @@ func redisDelete(c *session) {
 // sendTransaction sends MULTI with a SET and a GET of one key, and a GET of another. A transaction is not atomic, so
 // its commands are checked like separate ones, except that they must run in order.
 func sendTransaction(c *session) {
-	c.bucket, c.quorums = lwwBucket, quorums{}
+	c.useRedis(lwwBucket)
 	value, options, otherKey := c.newValue(), henge.WriteOptions{TTL: drawTTL(c.r)}, c.drawKey(c.r)
 	commands := [][]string{{"MULTI"}, {"SET", c.key, string(value), "PX", milliseconds(options.TTL)}, {"GET", c.key}, {"GET", otherKey}, {"EXEC"}}
 	ops := []*operation{c.startWrite(history.Put, c.key, value, options), c.start(history.Get, c.key), c.start(history.Get, otherKey)}
@@ -184,50 +188,6 @@ func sendTransaction(c *session) {
 		c.finish(o, err)
 		if err == nil && o.f == history.Get && replies[len(commands)+i] != nil {
 			o.shown = []version{{id: idOf(replies[len(commands)+i])}}
-		}
-	}
-}
-
-func increment(c *session) {
-	c.bucket, c.quorums = counterBucket, quorums{}
-	o := c.start(history.Update, c.key)
-
-	reply, err := c.redis("INCR", c.key)
-	if err == nil {
-		if o.number, err = strconv.ParseInt(string(reply), 10, 64); err != nil {
-			c.addAnomaly("counters", o, "INCR replied %q", reply)
-		}
-	}
-	c.finish(o, err)
-	o.detail += string(reply)
-}
-
-// checkCounters checks that INCR is atomic: no result repeats, and the final value counts each acknowledged command
-// and no rejected one.
-func checkCounters(m *model, result *checker.Result) {
-	for _, k := range m.keysOf(counterBucket) {
-		var acknowledged, possible int64
-		byResult := make(map[int64]*operation)
-		for _, o := range k.updates {
-			if o.mayHaveEffect() {
-				possible++
-			}
-			if !o.isOK() || !o.isExclusive {
-				continue
-			}
-
-			acknowledged++
-			result.Stats["increments"]++
-			if other := byResult[o.number]; other != nil {
-				report(result, fmt.Sprintf("two INCRs returned %d", o.number), other, o)
-			}
-			byResult[o.number] = o
-		}
-
-		for _, read := range k.reads {
-			if read.isFinal && (read.number < acknowledged || read.number > possible) {
-				report(result, fmt.Sprintf("%v returned %d, but %d to %d INCRs took effect", read, read.number, acknowledged, possible), read)
-			}
 		}
 	}
 }

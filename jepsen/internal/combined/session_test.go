@@ -163,7 +163,7 @@ func (s *simulation) observe(o *operation, v henge.Value) {
 		var err error
 		switch original := originalBucket(o.bucket); original {
 		case counterBucket:
-			o.number, err = strconv.ParseInt(string(sibling.Data), 10, 64)
+			err = observeCounter(o, sibling.Data)
 		case documentBucket:
 			var d document
 			err = json.Unmarshal(sibling.Data, &d)

@@ -56,9 +56,6 @@ const (
 	// burstLead is how long before a fault its victim receives a burst of requests. They are then in different phases
 	// when the fault strikes, which would otherwise be rare, because a request takes about as long as this.
 	burstLead = 6 * time.Millisecond
-	// sweepSpread is how far apart the requests of a sweep begin, which is less than a message takes. Many of them are
-	// then in the same phase when the fault strikes, and the seed chooses which phase that is.
-	sweepSpread = 300 * time.Microsecond
 	// repairTimeout limits the time that the cluster may take to converge, or a client to finish, without faults.
 	repairTimeout = 6 * time.Minute
 )
@@ -225,11 +222,15 @@ func (s *simulation) sweep(r *rand.Rand, node func() *lab.Node) {
 	}
 
 	choice := newRand(s.seed, "sweeping features")
-	afterTwoRoundTrips := between(r, 2*time.Millisecond, 3*time.Millisecond) // when a conditional write is replicated
-	delay := pick(r, between(r, 0, burstLead), afterTwoRoundTrips, afterTwoRoundTrips)
 	for i := range s.keys {
 		f, bucket := pick(choice, weighted...), pick(choice, siblingsBucket, lwwBucket, lwwBucket, lwwBucket)
-		s.startActionAfter(delay+between(r, 0, sweepSpread), r, f, node(), bucket, keyName(i))
+
+		// Most actions begin two round trips before the fault, when it finds a conditional write on only some replicas.
+		delay := between(r, time.Millisecond, 3*time.Millisecond)
+		if r.IntN(4) == 0 {
+			delay = between(r, 0, burstLead)
+		}
+		s.startActionAfter(delay, r, f, node(), bucket, keyName(i))
 	}
 }
 
