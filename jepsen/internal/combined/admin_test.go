@@ -23,8 +23,8 @@ func (c *session) administer(command func(context.Context, *henge.Node) error) e
 // dropBucket drops a shared bucket and creates it again. The operation lasts until every node has the new bucket.
 func dropBucket(s *simulation, r *rand.Rand) {
 	at := between(r, time.Second, runLength*3/4)
-	if len(s.drawnFaults) > 0 && r.IntN(4) > 0 {
-		at = min(at, pick(r, s.drawnFaults...).from+between(r, -200*time.Millisecond, time.Second))
+	if len(s.plan) > 0 && r.IntN(4) > 0 {
+		at = min(runLength-time.Second, pick(r, s.plan...).At+between(r, -200*time.Millisecond, 200*time.Millisecond))
 	}
 	time.Sleep(at)
 

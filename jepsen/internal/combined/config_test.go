@@ -41,7 +41,8 @@ func features() []feature {
 		{name: "range deletes", chance: 0.25, act: deleteRange},
 		{name: "redis", chance: 0.5, sweeps: 1, act: sendRedisCommand},
 		{name: "transactions", chance: 0.25, act: sendTransaction},
-		{name: "counters", chance: 0.3, sweeps: 1, act: useCounter, check: checkCounters},
+		{name: "counters", chance: 0.2, sweeps: 1, act: useCounter, check: checkCounters},
+		{name: "hashes", chance: 0.25, sweeps: 1, act: useHash, check: checkHashes},
 		{name: "documents", chance: 0.3, sweeps: 1, act: editDocument, check: checkDocuments},
 		{name: "locks", chance: 0.4, act: holdLock, check: checkLocks},
 		{name: "quotas", chance: 0.25, act: fillQuota, finish: probeQuota, check: checkQuota},
@@ -80,7 +81,7 @@ const (
 var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.15,
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
-	withBadMachine: 0.7, withSweeps: 0.8, withLateChange: 0.3,
+	withBadMachine: 0.8, withSweeps: 0.8, withLateChange: 0.3,
 	withIngestionCrashes: 0.2, withFeedExpiry: 0.12, withHTTP: 0.3, withFieldTTLs: 0.6,
 }
 
@@ -146,6 +147,7 @@ func drawConfig(seed uint64, forced preset) config {
 	}
 	maps.Copy(c.enabled, forced)
 	c.enabled[withGC] = c.enabled[withGC] || c.enabled[withLateChange]
+	c.enabled["counters"] = c.enabled["counters"] || c.enabled["hashes"] // they share a bucket and a checker
 	c.enabled[withFieldTTLs] = c.enabled[withFieldTTLs] && c.enabled["documents"]
 
 	c.options = lab.Options{

@@ -58,11 +58,14 @@ func (c *session) incrementOnce(command []string) {
 
 // observeCounter records the value of a counter as the result of a read.
 func observeCounter(o *operation, data []byte) (err error) {
-	if strings.HasPrefix(o.key, appendPrefix) {
+	switch {
+	case strings.HasPrefix(o.key, appendPrefix):
 		o.number = int64(len(data))
-		return nil
+	case strings.HasPrefix(o.key, hashPrefix):
+		err = observeHash(o, data)
+	default:
+		o.number, err = strconv.ParseInt(string(data), 10, 64)
 	}
-	o.number, err = strconv.ParseInt(string(data), 10, 64)
 	return err
 }
 
@@ -73,6 +76,9 @@ func checkCounters(m *model, result *checker.Result) {
 		var acknowledged, possible int64
 		byResult := make(map[int64]*operation)
 		for _, o := range k.updates {
+			if o.editsField {
+				continue
+			}
 			if o.mayHaveEffect() {
 				possible++
 			}

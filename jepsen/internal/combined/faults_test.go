@@ -32,7 +32,7 @@ func faultKinds() []faultKind {
 		{name: "stall", chance: 0.25, draw: (*planner).stall},
 		{name: "slowdisk", chance: 0.25, draw: (*planner).slowDisk},
 		{name: "full", chance: 0.25, draw: (*planner).fillDisk},
-		{name: "clock", chance: 0.6, draw: (*planner).stepClock},
+		{name: "clock", chance: 0.65, draw: (*planner).stepClock},
 		{name: "wipe", chance: 0.14, draw: (*planner).wipeDisk, losesDisk: true},
 		{name: "restore", chance: 0.14, draw: (*planner).rollBackDisk, losesDisk: true},
 		{name: "growth", chance: 0.5, draw: (*planner).grow, isChange: true},
@@ -135,9 +135,9 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 	changeDelay := pick(p.r, between(p.r, -time.Second, 0), between(p.r, 0, time.Second), between(p.r, 0, time.Second))
 	count := pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
 
-	// Half of the changes happen entirely while the victim is isolated. It then keeps acting on replica sets that
+	// Most changes happen entirely while the victim is isolated. It then keeps acting on replica sets that
 	// no longer exist, and returns with state that none of the new replicas has seen.
-	if isolation := kindsNamed(faults, "isolation"); hasChange && len(isolation) > 0 && !p.isFixed && p.r.IntN(2) == 0 {
+	if isolation := kindsNamed(faults, "isolation"); hasChange && len(isolation) > 0 && !p.isFixed && p.r.IntN(3) > 0 {
 		faults, changeDelay, count = isolation, changeDelay.Abs(), 1
 		in.to = min(max(in.to, in.from+minRebalanceTime), runLength)
 		if many := kindsNamed(changes, "replacement of many"); len(many) > 0 && p.r.IntN(4) > 0 {

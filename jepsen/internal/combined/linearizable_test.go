@@ -17,7 +17,7 @@ func (c *config) isLinearizable(bucket string) bool {
 // guarantees that they have in other buckets, and the other checkers hold them to those.
 func (m *model) markLinearizable(o *operation) {
 	isCopy := o.isScan || slices.Contains([]string{"feeds", "near caches", "backups"}, o.feature)
-	o.isLinearizable = m.isLinearizable(o.bucket) && !isCopy
+	o.isLinearizable = m.isLinearizable(o.bucket) && !isCopy && !o.editsField
 	if o.isLinearizable && o.f != history.Get {
 		o.clockError = 2 * m.clockError(never) // one clock starts a TTL, and another ends it
 	}

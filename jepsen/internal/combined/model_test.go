@@ -158,7 +158,7 @@ func (m *model) classify(o *operation, drops []*operation) {
 	// A condition needs no majority of the primaries if the request says so, or if a loser is kept as a sibling.
 	keepsLoser := o.bucket == siblingsBucket && o.hasContext
 	isSloppy := q.strict == henge.Off || keepsLoser && q.strict != henge.On
-	o.isExclusive = o.isConditional && !isSloppy || o.bucket == counterBucket
+	o.isExclusive = o.isConditional && !isSloppy || o.bucket == counterBucket && o.f == history.Update
 
 	// A sloppy quorum is as good as a strict one if only primaries took part. That is certain before the first fault.
 	hasOnlyPrimaries := o.usedNoFallbacks && !m.isDisturbed(o.began, o.ended, isOtherFault) || m.isUndisturbed(o)

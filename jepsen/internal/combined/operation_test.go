@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -54,10 +55,11 @@ type operation struct {
 	isFinal bool // a read of the converged state
 	isCache bool // a read that may miss the expiry of a value, and TTL renewals
 
-	number  int64           // a counter's value, or a fencing token
-	removes string          // the element that an update removes from its document
-	fields  map[string]bool // the expiring fields of a document that a read returned
-	heldTo  time.Duration   // when the holder of a lock stopped relying on it
+	number     int64           // a counter's value, or a fencing token
+	editsField bool            // an update of a hash that leaves its counter unchanged
+	removes    string          // the element that an update removes from its document
+	fields     map[string]bool // the expiring fields of a document that a read returned
+	heldTo     time.Duration   // when the holder of a lock stopped relying on it
 
 	quorums         quorums // in effect, with the bucket's defaults applied
 	usedNoFallbacks bool
@@ -216,8 +218,13 @@ func (o *operation) historyOps(client int) (invocation, completion history.Op) {
 			completion.Detail += fmt.Sprintf(" %s expires at %v", v.id, v.expires)
 		}
 	}
-	if o.bucket == counterBucket && o.number != 0 {
-		completion.Values = []string{strconv.FormatInt(o.number, 10)}
+	if o.bucket == counterBucket {
+		// The checker of linearizability sees only the counter of a hash.
+		completion.Detail += strings.Join(completion.Values, " ")
+		completion.Values, completion.Dots = nil, nil
+		if o.number != 0 {
+			completion.Values = []string{strconv.FormatInt(o.number, 10)}
+		}
 	}
 	for _, r := range o.replicas {
 		completion.Parts = append(completion.Parts, fmt.Sprint(r.Name, " ", r.Role, " ", r.Result, " ", r.Detail))
