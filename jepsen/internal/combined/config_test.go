@@ -43,6 +43,7 @@ func features() []feature {
 		{name: "transactions", chance: 0.25, act: sendTransaction},
 		{name: "counters", chance: 0.2, sweeps: 1, act: useCounter, check: checkCounters},
 		{name: "hashes", chance: 0.25, sweeps: 1, act: useHash, check: checkHashes},
+		{name: "scripts", chance: 0.3, sweeps: 1, act: runScript},
 		{name: "documents", chance: 0.3, sweeps: 1, act: editDocument, check: checkDocuments},
 		{name: "locks", chance: 0.4, act: holdLock, check: checkLocks},
 		{name: "quotas", chance: 0.25, act: fillQuota, finish: probeQuota, check: checkQuota},

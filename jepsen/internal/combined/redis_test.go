@@ -126,11 +126,15 @@ func redisSet(c *session) {
 
 // redisSwap is a read-modify-write like INCR, but with unique values. Its reply names the value that it replaced.
 func redisSwap(c *session) {
+	c.swap(func(value string) []string { return []string{"SET", c.key, value, "KEEPTTL", "GET"} })
+}
+
+func (c *session) swap(command func(value string) []string) {
 	value := c.newValue()
 	o := c.startWrite(history.Put, c.key, value, henge.WriteOptions{})
 	o.keepsExpiry = true
 
-	reply, err := c.redis("SET", c.key, string(value), "KEEPTTL", "GET")
+	reply, err := c.redis(command(string(value))...)
 	c.finish(o, err)
 	if err != nil {
 		return

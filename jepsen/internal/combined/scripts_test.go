@@ -1,0 +1,39 @@
+package combined
+
+import (
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// The scripts read and write in separate commands, so they are correct only if a script is atomic.
+const (
+	incrementScript = `local n = tonumber(redis.call('GET', KEYS[1]) or '0') + 1; redis.call('SET', KEYS[1], n); return n`
+	swapScript      = `local old = redis.call('GET', KEYS[1]); redis.call('SET', KEYS[1], ARGV[1], 'KEEPTTL'); return old`
+	failingScript   = `redis.call('SET', KEYS[1], ARGV[1]); error('rolled back')`
+)
+
+// runScript runs a script on a key that other workloads use too, whose checkers then check it.
+func runScript(c *session) {
+	switch n := c.r.IntN(8); {
+	case n < 3 && c.enabled["counters"]:
+		c.useRedis(counterBucket)
+		c.increment("EVAL", incrementScript, "1", c.key)
+	case n == 3:
+		runFailingScript(c)
+	default:
+		c.useRedis(lwwBucket)
+		c.swap(func(value string) []string { return []string{"EVAL", swapScript, "1", c.key, value} })
+	}
+}
+
+// runFailingScript records a put that must never take effect, whatever the reply is.
+func runFailingScript(c *session) {
+	c.useRedis(lwwBucket)
+	value := c.newValue()
+	o := c.startWrite(history.Put, c.key, value, henge.WriteOptions{})
+
+	if reply, err := c.redis("EVAL", failingScript, "1", c.key, string(value)); err == nil {
+		c.addAnomaly("phantom", o, "a script that raises an error replied %q", reply)
+	}
+	c.finish(o, errNotApplied)
+}
