@@ -17,7 +17,6 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/ring"
 )
 
 const (
@@ -182,24 +181,6 @@ func (w *lockWorkload) contend(stop context.Context, r *rand.Rand, home int, nam
 	}
 }
 
-// leaveTombstones deletes keys in a lock's partition until stop is done, so that GC rounds run there.
-func (w *lockWorkload) leaveTombstones(stop context.Context, r *rand.Rand, name string) {
-	partition := func(key string) ring.Partition {
-		return ring.PositionOf("default", key).Partition(minPartitions(len(w.lab.nodes)))
-	}
-	for sleep(stop, randomDuration(r, 200, 1000)) {
-		key := ""
-		for key == "" || partition(key) != partition(name) {
-			key = fmt.Sprint(r.Uint64())
-		}
-		_ = (&lockClient{lab: w.lab}).call(func(b *henge.Bucket) error { // failures are expected during faults
-			_, putErr := b.Put(stop, key, nil, henge.WriteOptions{})
-			_, err := b.Delete(stop, key, henge.WriteOptions{})
-			return errors.Join(putErr, err)
-		})
-	}
-}
-
 // simulateLocks runs the lock workload under the plan of each seed, and checks all grants, including one after the
 // faults have ended.
 func simulateLocks(t *testing.T, draw func(seed uint64) (Options, Plan), events ...string) {
@@ -212,15 +193,11 @@ func simulateLocks(t *testing.T, draw func(seed uint64) (Options, Plan), events 
 		o.Seed = seed
 		hasWrongClocks := slices.ContainsFunc(plan, func(s Step) bool { return s.Do == FaultClock })
 		withLab(t, o, func(t *testing.T, l *Lab) {
-			must.Do(t, l.enableAutoReplace(t.Context()))
 			w := &lockWorkload{t: t, lab: l, grants: make(map[string][]lockGrant)}
 			stop, cancel := context.WithTimeout(t.Context(), lockRunLength)
 			defer cancel()
 			var contenders sync.WaitGroup
 			for _, name := range lockNames {
-				if o.Forget.Grace > 0 {
-					contenders.Go(func() { w.leaveTombstones(stop, rand.New(rand.NewPCG(seed, hashString(name))), name) })
-				}
 				for home := range l.nodes {
 					r := rand.New(rand.NewPCG(seed, hashString(name+l.nodes[home].name)))
 					contenders.Go(func() { w.contend(stop, r, home, name) })
@@ -228,7 +205,6 @@ func simulateLocks(t *testing.T, draw func(seed uint64) (Options, Plan), events 
 			}
 			err := l.Apply(t.Context(), slices.DeleteFunc(plan, func(s Step) bool { return s.At > lockRunLength }))
 			contenders.Wait()
-			l.countGCEvents()
 			must.Do(t, errors.Join(err, l.Recover(t.Context())))
 			for _, name := range lockNames {
 				last := &lockClient{lab: l, home: slices.Index(l.nodes, l.Members()[0])}
@@ -247,29 +223,6 @@ func simulateLocks(t *testing.T, draw func(seed uint64) (Options, Plan), events 
 			all.Add(l.Sometimes.Counts())
 		})
 	})
-}
-
-func TestLockSimulation_Swarm(t *testing.T) {
-	simulateLocks(t, func(seed uint64) (Options, Plan) {
-		return Options{}, Draw(seed, nodeNames(1, 5), lockRunLength, AllFaults())
-	})
-}
-
-func TestLockSimulation_LayoutChanges(t *testing.T) {
-	simulateLocks(t, func(seed uint64) (Options, Plan) {
-		members, spares := nodeNames(1, 5), nodeNames(6, 7)
-		return Options{Spares: len(spares)}, DrawChanges(seed, members, spares, lockRunLength).With(Draw(seed, members, lockRunLength, AllFaults()))
-	}, "a layout change completed: add")
-}
-
-// A disk may be lost but is not rolled back, because a rollback can undo a grant until it is detected.
-func TestLockSimulation_GC(t *testing.T) {
-	simulateLocks(t, func(seed uint64) (Options, Plan) {
-		pace := ForgetSoon()
-		pace.Silent = 10 * time.Second
-		plan := DrawForgets(seed, nodeNames(1, 5), lockRunLength)
-		return Options{Forget: pace}, slices.DeleteFunc(plan, func(s Step) bool { return s.Do == FaultCopy || s.Do == FaultRestore })
-	}, "keys garbage-collected during faults")
 }
 
 // Links are cut in turn, for too short a time to be detected, which often gives a key two coordinators.

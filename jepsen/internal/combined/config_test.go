@@ -45,7 +45,7 @@ func features() []feature {
 		{name: "hashes", chance: 0.25, sweeps: 1, act: useHash, check: checkHashes},
 		{name: "scripts", chance: 0.3, sweeps: 1, act: runScript},
 		{name: "documents", chance: 0.3, sweeps: 1, act: editDocument, check: checkDocuments},
-		{name: "locks", chance: 0.4, act: holdLock, check: checkLocks},
+		{name: "locks", chance: 0.4, act: holdLock, finish: acquireLocksFinally, check: checkLocks},
 		{name: "quotas", chance: 0.25, act: fillQuota, finish: probeQuota, check: checkQuota},
 		{name: "near caches", chance: 0.2, act: readNearCache, finish: readNearCachesFinally},
 		{name: "feeds", chance: 0.5, run: followFeeds, finish: catchUpFeeds, check: checkFeeds},

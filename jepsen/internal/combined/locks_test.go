@@ -3,6 +3,7 @@ package combined
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
 )
+
+const lockCount = 4
 
 // lockClient is a contender's connection to its node. Locks need only Get and Put.
 type lockClient struct {
@@ -41,7 +44,7 @@ func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.
 // holdLock tries to acquire a lock, and then releases it at once, renews it for a while, or dies.
 func holdLock(c *session) {
 	c.bucket, c.quorums = lockBucket, strongQuorums
-	client, name := &lockClient{session: c}, keyName(c.r.IntN(4))
+	client, name := &lockClient{session: c}, keyName(c.r.IntN(lockCount))
 
 	o := c.start(history.Lock, name)
 	lease, err := kv.TryLock(c.ctx, client, name, kv.LockOptions{TTL: pick(c.r, 2*time.Second, 5*time.Second), Holder: o.id})
@@ -58,6 +61,27 @@ func holdLock(c *session) {
 
 	o.number, o.heldTo = lease.Token(), c.now()
 	o.detail = fmt.Sprintf("token %d, held until %v, released with the error %v", o.number, o.heldTo, lease.Unlock(c.ctx))
+}
+
+// acquireLocksFinally acquires every lock once more, which no fault may have made impossible.
+func acquireLocksFinally(s *simulation, r *rand.Rand) {
+	for i := range lockCount {
+		c := s.newSession(r, "locks", s.drawNode(r), lockBucket, keyName(i))
+		o := c.start(history.Lock, c.key)
+
+		ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
+		lease, err := kv.Lock(ctx, &lockClient{session: c}, c.key, kv.LockOptions{TTL: 2 * time.Second, Holder: o.id})
+		c.finish(o, err)
+		if err == nil {
+			o.number, o.heldTo = lease.Token(), c.now()
+			err = lease.Unlock(ctx)
+		}
+		cancel()
+
+		if err != nil {
+			s.addAnomaly("locks", o, "a lock is unavailable after the faults have ended: %v", err)
+		}
+	}
 }
 
 // checkLocks checks that fencing tokens grow and that leases do not overlap. The contenders' clocks are right.

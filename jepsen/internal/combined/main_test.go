@@ -3,6 +3,7 @@ package combined
 import (
 	"os"
 	"runtime"
+	"slices"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -49,11 +50,17 @@ func TestSimulation_Partitions(t *testing.T) {
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
 }
 
-// only returns the preset with just one feature.
-func only(name string) preset {
+// Locks are contended, and ranges scanned, during faults, layout changes and garbage collection.
+func TestSimulation_LocksAndScans(t *testing.T) {
+	must.SkipIfShort(t)
+	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("locks", "scans", "puts", "deletes")) })
+}
+
+// only returns the preset with just the given features.
+func only(names ...string) preset {
 	forced := make(preset)
 	for _, f := range features() {
-		forced[f.name] = f.name == name
+		forced[f.name] = slices.Contains(names, f.name)
 	}
 	return forced
 }

@@ -265,6 +265,8 @@ func (c *session) Delete(ctx context.Context, key string, options henge.WriteOpt
 	return receipt, err
 }
 
+const maxPageRetries = 3
+
 // Scan implements kv.Bucket. It reads each page through another node, and records a read of every key in the range.
 func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2[henge.Entry, error] {
 	options.Values, options.Sorted, options.R = true, true, c.requestQuorums().r
@@ -278,7 +280,8 @@ func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2
 
 	var entries []henge.Entry
 	var err error
-	for page := (henge.ScanPage{More: true}); page.More && err == nil; {
+	for page, retries := (henge.ScanPage{More: true}), 0; page.More && err == nil; {
+		listed := len(entries)
 		options.Cursor, options.Limit, options.Page = page.Cursor, 1+c.r.IntN(6), &page
 		err = c.callBucket(func(b kv.ExtendedBucket) error {
 			for entry, err := range b.Scan(ctx, options) {
@@ -290,6 +293,13 @@ func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2
 			return nil
 		})
 		c.node = c.drawNode(c.r)
+
+		// The cursor remains valid after an error.
+		if err != nil && retries < maxPageRetries {
+			retries++
+			entries, page, err = entries[:listed], henge.ScanPage{Cursor: options.Cursor, More: true}, nil
+			time.Sleep(between(c.r, 0, time.Second))
+		}
 	}
 
 	for _, o := range reads {
