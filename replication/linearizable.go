@@ -125,7 +125,7 @@ func (wp *writePath) runRegister(ctx context.Context, w *writeRequest) (request.
 	if err := wp.prepareRegister(ctx, w); err != nil {
 		return request.Receipt{}, err
 	}
-	return wp.commitRegister(ctx, w)
+	return wp.commitWrite(ctx, w)
 }
 
 // prepareRegister gets a majority of the replicas to promise a new ballot, and sets w.preRead to the copy with the

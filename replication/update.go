@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
+	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/update"
@@ -37,14 +39,27 @@ import (
 // It fails with update.ErrNoQueue if the caller must use a conditional write instead. Other errors are as for Put, and
 // request.OutcomeOf reports whether the command may have been applied. It is never applied twice.
 func (c *Coordinator) Update(ctx context.Context, bucket, key string, command []byte) ([]byte, request.Receipt, error) {
-	target := bucketKey{bucket, key}
 	if !canQueueUpdates(c.agent.ClusterState(), bucket) {
 		return nil, request.Receipt{}, errNoQueue
 	}
 
+	body := message.EncodeUpdate(c.self, command)
+	result, receipt, err := c.sendUpdate(ctx, bucketKey{bucket, key}, body)
+	if errors.Is(err, errBatchRejected) {
+		return c.sendUpdate(ctx, bucketKey{bucket, key}, body)
+	}
+	return result, receipt, err
+}
+
+// errBatchRejected means that an update's batch has been decided against in a linearizable bucket.
+var errBatchRejected = fmt.Errorf("%w: the key's coordinator failed before it committed the update", request.ErrNotReady)
+
+// sendUpdate submits an update under a new ID, and returns its outcome.
+func (c *Coordinator) sendUpdate(ctx context.Context, key bucketKey, body []byte) ([]byte, request.Receipt, error) {
+	started := c.clock.Now()
 	id := string(appendHex64(appendHex64(nil, c.rand()), c.rand()))
 	c.pending.add(ctx, id)
-	receipt, err := c.serveWrite(ctx, opUpdate, target, message.EncodeUpdate(c.self, command), request.WriteOptions{IfNoneMatch: "*", OpID: id})
+	receipt, err := c.serveWrite(ctx, opUpdate, key, body, request.WriteOptions{IfNoneMatch: "*", OpID: id})
 	p := c.pending.remove(id)
 
 	switch {
@@ -56,18 +71,36 @@ func (c *Coordinator) Update(ctx context.Context, bucket, key string, command []
 		return p.offer.Result, receipt, nil
 	}
 
-	// Find out what became of the batch by retrying its write. Only a key that has the batch's operation ID already
-	// can pass these conditions.
-	receipt, retryErr := c.Put(ctx, bucket, key, nil, request.WriteOptions{OpID: p.offer.Batch, IfMatch: "none", IfNoneMatch: "*"})
-	switch {
-	case retryErr == nil:
-		return p.offer.Result, receipt, nil
-	case errors.Is(retryErr, request.ErrPrecondition): // a node that has not responded may have stored the batch
-		return nil, receipt, conflictError(target)
-	case request.OutcomeOf(retryErr) == request.None:
-		return nil, receipt, &ambiguousError{retryErr}
+	receipt, err = c.resolveBatch(ctx, key, p.offer.Batch, started)
+	if err != nil {
+		return nil, receipt, err
 	}
-	return nil, receipt, retryErr
+	return p.offer.Result, receipt, nil
+}
+
+// maxResolveAttempts limits the retries of a batch's write. The first may use up its timeout on the failed coordinator.
+const maxResolveAttempts = 3
+
+// resolveBatch finds out whether a batch that began after the given time was committed, by retrying its write. The
+// retry's conditions are never true, so it succeeds only if the key has the batch's operation ID already.
+func (c *Coordinator) resolveBatch(ctx context.Context, key bucketKey, opID string, after time.Time) (receipt request.Receipt, err error) {
+	for range maxResolveAttempts {
+		age := max(c.clock.Now().Sub(after), time.Millisecond)
+		receipt, err = c.Put(ctx, key.bucket, key.key, nil, request.WriteOptions{OpID: opID, RetryAge: age, IfMatch: "none", IfNoneMatch: "*"})
+		if !request.Retryable(err) {
+			break
+		}
+	}
+
+	switch {
+	case request.IsFinal(err):
+		return receipt, errBatchRejected
+	case errors.Is(err, request.ErrPrecondition): // a node that has not responded may have stored the batch
+		return receipt, conflictError(key)
+	case request.OutcomeOf(err) == request.None:
+		return receipt, &ambiguousError{err}
+	}
+	return receipt, err
 }
 
 // notAppliedError returns the error of an update that is known not to have been applied, whatever its forwarding has

@@ -69,7 +69,7 @@ func (b *updateBatch) commit() (request.Receipt, error) {
 	}
 
 	switch {
-	case errors.Is(err, errNothingToCommit):
+	case errors.Is(err, errNothingToCommit), err == nil && w.op == opGet:
 		_ = b.offerResults(ctx, "") // finishes the rejected updates, on which the other results do not depend
 		b.updates = slices.DeleteFunc(b.updates, func(u *queuedUpdate) bool { return u.isDone })
 	case errors.Is(err, request.ErrPrecondition) && request.OutcomeOf(err) == request.Unknown:
@@ -98,20 +98,27 @@ func (b *updateBatch) computeValue(ctx context.Context, w *writeRequest) error {
 	}
 	if len(live) > 0 {
 		state.Value = new(toSibling(&live[0]))
-		w.options.IfMatch = etagOf(live)
-		w.options.IfExpires = &state.Value.Expires
-		w.options.IfNoneMatch = ""
 	}
 
 	old := state.Value
 	b.evaluate(state)
-	if state.Value == old {
+	switch {
+	case state.Value == old && w.bucket.Linearizable:
+		w.op = opGet // the results depend on a value that may not be chosen yet, so propose it again
+		return nil
+	case state.Value == old:
 		return errNothingToCommit
+	}
+
+	w.setValue(state.Value)
+	if old != nil {
+		w.options.IfMatch = etagOf(live)
+		w.options.IfExpires = &old.Expires
+		w.options.IfNoneMatch = ""
 	}
 
 	// Further attempts are retries of this value, which must not be stored after any of its clients has given up.
 	w.computeValue = nil
-	w.setValue(state.Value)
 	for _, u := range b.updates {
 		if wp.clusterTime.deadlineTimestamp(u.deadline) < wp.clusterTime.deadlineTimestamp(w.deadline) {
 			w.deadline = u.deadline
@@ -120,8 +127,12 @@ func (b *updateBatch) computeValue(ctx context.Context, w *writeRequest) error {
 	return b.offerResults(ctx, w.clientOpID)
 }
 
-// currentVersions returns the live version, if any, in the merge of this node's copy and those that w has read.
+// currentVersions returns the key's live version, if any, after the first phase of w.
 func (wp *writePath) currentVersions(ctx context.Context, w *writeRequest, now time.Time) ([]causal.Sibling, error) {
+	if w.bucket.Linearizable { // the first phase has read this node's copy too
+		return w.preRead.Live(now.UnixMilli()), nil
+	}
+
 	local, _, err := wp.replica.ReadLocal(ctx, w.key.storageKey(), w.placement.isReplica)
 	if err != nil {
 		return nil, notWrittenError{message.ToClientError(err)}
@@ -142,6 +153,7 @@ func (b *updateBatch) evaluate(state *update.State) {
 	clock := b.queues.writes.clock
 	started := clock.Now()
 	bytes := 0
+	b.results = nil
 
 	for _, u := range b.updates {
 		result := b.queues.apply(u.ctx, state, u.command)
@@ -161,6 +173,7 @@ func (b *updateBatch) evaluate(state *update.State) {
 
 // setValue makes w a put of the given value, or a delete if that is nil. It keeps w's operation ID.
 func (w *writeRequest) setValue(value *request.Sibling) {
+	w.op = opPut
 	if value == nil {
 		w.op = opDelete
 		w.isDelete = true

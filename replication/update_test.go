@@ -47,16 +47,40 @@ func applyTestCommand(_ context.Context, state *update.State, command []byte) []
 	return value()
 }
 
-// inUpdateCluster runs f on a slow network with an lww bucket. The key exists, and the nodes are connected.
+var lwwBucket = ring.Bucket{Name: "b", Policy: ring.PolicyLWW}
+
+// inUpdateCluster runs f once with each kind of bucket.
 func inUpdateCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
 	t.Helper()
-	inSlowCluster(t, size, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	t.Run("lww", func(t *testing.T) { inUpdateBucket(t, size, lwwBucket, f) })
+	t.Run("linearizable", func(t *testing.T) { inUpdateBucket(t, size, linearizableBucket, f) })
+}
+
+// inUpdateBucket runs f on a slow network whose nodes are connected. The key has an empty value, and p has the nodes in
+// its preference order.
+func inUpdateBucket(t *testing.T, size int, bucket ring.Bucket, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+	t.Helper()
+	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		must.Get(c.nodes[0].CreateBucket(t.Context(), bucket))(t)
+		time.Sleep(time.Second)
+
+		key := bucketKey{bucket.Name, "k"}
+		placement := c.nodes[0].locator.writePlacementFor(c.nodes[0].agent.ClusterState(), key.storageKey().Position())
+		p := slices.Clone(c.nodes)
+		slices.SortStableFunc(p, func(a, b *testNode) int { return placement.preferenceRank(a.self) - placement.preferenceRank(b.self) })
+
 		for _, n := range p {
 			n.mustUpdate(t, key, "set ")
 		}
 		time.Sleep(time.Second)
 		f(t, c, key, p)
 	})
+}
+
+func (n *testNode) isLinearizable(key bucketKey) bool {
+	b, _ := n.agent.ClusterState().Bucket(key.bucket)
+	return b.Linearizable
 }
 
 func (n *testNode) update(ctx context.Context, key bucketKey, command string) (string, error) {
@@ -142,7 +166,7 @@ func (h *updateHistory) check(t *testing.T, final string) map[request.Outcome]in
 
 // Updates that arrive during a commit are applied in the order of their arrival, under one ballot and in one write.
 func TestUpdate_BatchSharesBallotAndWrite(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
 		var wg sync.WaitGroup
 		p[0].occupyQueue(t, &wg, key, 300)
 		messages := p[0].Counters.Messages.Load()
@@ -173,14 +197,14 @@ func TestUpdate_BatchSharesBallotAndWrite(t *testing.T) {
 	})
 }
 
-// The coordinator is cut off at every step of a batch. No update is applied twice or reported wrongly, and some of those
-// in flight are resolved.
+// The coordinator is cut off at every step of a batch. No update is applied twice or reported wrongly. In a
+// linearizable bucket all succeed, and otherwise only those in that batch may have an unknown outcome.
 func TestUpdate_CoordinatorFails(t *testing.T) {
 	for name, fail := range map[string]func(*cluster, []*testNode){
 		"stops":      func(_ *cluster, p []*testNode) { p[0].stop() },
 		"is cut off": func(c *cluster, p []*testNode) { c.disconnect(p[0], p[1:]...) },
 	} {
-		for delay := 8 * time.Millisecond; delay < 17*time.Millisecond; delay += 1100 * time.Microsecond {
+		for delay := 8 * time.Millisecond; delay < 17*time.Millisecond; delay += 1300 * time.Microsecond {
 			t.Run(fmt.Sprint(name, " after ", delay), func(t *testing.T) {
 				inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
 					var history updateHistory
@@ -191,8 +215,9 @@ func TestUpdate_CoordinatorFails(t *testing.T) {
 
 					c.reconnect(p[0], p[1:]...)
 					time.Sleep(5 * time.Second)
-					if outcomes := history.check(t, p[1].readValue(t, key)); outcomes[request.Unknown] > 6 {
-						t.Errorf("outcomes: %v; want at most one unknown for each of the 6 clients", outcomes)
+					outcomes := history.check(t, p[1].readValue(t, key))
+					if outcomes[request.Unknown] > 6 || p[1].isLinearizable(key) && outcomes[request.Done] < len(history.errs) {
+						t.Errorf("outcomes of 6 clients: %v; errors: %v", outcomes, history.errs)
 					}
 				})
 			})
@@ -326,9 +351,27 @@ func TestUpdate_ReadOnlyResultIsCurrent(t *testing.T) {
 	})
 }
 
+// In a linearizable bucket, a result that writes nothing is returned only once the value that it read is chosen.
+func TestUpdate_ReadOnlyResultIsChosen(t *testing.T) {
+	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		// Leave a proposal on the coordinator alone.
+		ctx, cancel := p[0].lifecycle.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		w := must.Get(p[0].newWriteRequest(ctx, nil, opPut, key, []byte("proposed"), request.WriteOptions{}))(t)
+		must.Do(t, p[0].writes.prepareRegister(ctx, w))
+		must.Do(t, must.Get(p[0].writes.writeLocal(ctx, w))(t).commit.Wait(ctx))
+
+		seen := p[0].mustUpdate(t, key, "get")
+		p[0].stop()
+		if later := p[1].readValue(t, key); seen != "proposed" || later != seen {
+			t.Errorf("the update read %q, and a later get %q", seen, later)
+		}
+	})
+}
+
 // A put that lands between a batch's evaluation and its commit makes the batch run again on the new value.
 func TestUpdate_ConcurrentPut(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
 		var wg sync.WaitGroup
 		p[0].occupyQueue(t, &wg, key, 50) // ends at 52 ms
 		wg.Go(func() { p[0].mustUpdate(t, key, "add a") })
