@@ -29,7 +29,7 @@ func TestDifferential_Scripts(t *testing.T) {
 		sources = append(sources, g.expandLua("<script>", 0))
 	}
 
-	differences := 0
+	differences, luaErrors := 0, 0
 	for _, source := range sources {
 		for _, args := range [][]string{{"EVAL", source, "1", "k", "7", "a\x00\xff"}, {"MGET", "k"}, {"HGET", "k", "f"}, {"PEXPIRETIME", "k"}} {
 			got, want := node.exchange(encodeArray(args)), reference.exchange(encodeArray(args))
@@ -37,22 +37,28 @@ func TestDifferential_Scripts(t *testing.T) {
 				t.Errorf("seed %d: %s after\n%s\nHenge: %q\nRedis: %q", seed, args[0], source, got, want)
 				differences++
 			}
+			if isLuaError(want) {
+				luaErrors++
+			}
 		}
 		if differences >= 20 {
 			t.FailNow()
 		}
 	}
-	t.Logf("%d scripts were compared with Redis, seed %d", len(sources), seed)
+
+	t.Logf("%d scripts were compared with Redis, of which %d end with a Lua error; seed %d", len(sources), luaErrors, seed)
+	if luaErrors > len(sources)/2 {
+		t.Error("most scripts end with a Lua error, so they compare little")
+	}
 }
 
-// isSameScriptReply ignores the wording of the interpreter's errors, which docs/redis.md lists as a difference.
+// isLuaError reports whether a reply is an error of the interpreter, whose wording docs/redis.md lists as a difference.
+func isLuaError(r reply) bool {
+	return strings.HasPrefix(r.text, "-ERR user_script:") || strings.HasPrefix(r.text, "-ERR Error compiling script")
+}
+
 func isSameScriptReply(got, want reply) bool {
-	for _, prefix := range []string{"-ERR user_script:", "-ERR Error compiling script"} {
-		if strings.HasPrefix(want.text, prefix) {
-			return strings.HasPrefix(got.text, prefix)
-		}
-	}
-	return isSameReply("EVAL", nil, got, want)
+	return isLuaError(got) && isLuaError(want) || isSameReply("EVAL", nil, got, want)
 }
 
 // luaGrammar lists the alternatives of each nonterminal. The first never leads back to it, and ends deep recursion.

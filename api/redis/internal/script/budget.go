@@ -25,6 +25,8 @@ const (
 	// maxCheckGap is the most that counts as running time between two checks, so that a process pause fails no script.
 	maxCheckGap   = 100 * time.Millisecond
 	stepsPerCheck = 8
+	// slowStepMemory fits strings on which a single instruction takes many milliseconds. Beyond it, every step is checked.
+	slowStepMemory = 4 << 20
 )
 
 // A script within the free allowance, as those of limiters and locks are, never waits for one of the Engine's slots.
@@ -97,6 +99,9 @@ func (r *run) checkLimits() {
 	r.lastCheck = r.lastCheck.Add(gap)
 	r.elapsed += min(gap, maxCheckGap)
 	r.nextCheck = r.steps + stepsPerCheck
+	if r.memory > slowStepMemory {
+		r.nextCheck = r.steps + 1
+	}
 
 	switch {
 	case r.steps > maxSteps:
