@@ -37,6 +37,10 @@ const (
 
 	maxSlots    = 4
 	slotTimeout = 400 * time.Millisecond
+
+	// A script that holds a slot sleeps for yieldDelay after every yieldInterval. The sleep counts as running time.
+	yieldInterval = time.Millisecond
+	yieldDelay    = 200 * time.Microsecond
 )
 
 // Upper estimates of what gopher-lua allocates, in bytes.
@@ -63,7 +67,8 @@ type budget struct {
 	steps, memory int
 	elapsed       time.Duration
 	lastCheck     time.Time
-	nextCheck     int // the value of steps at which checkLimits runs again
+	lastYield     time.Duration // the value of elapsed after the latest sleep
+	nextCheck     int           // the value of steps at which checkLimits runs again
 	hasSlot       bool
 	exceeded      error // once it is set, pcall catches no error
 }
@@ -111,6 +116,7 @@ func (r *run) checkLimits() {
 	case r.Err() != nil:
 		r.abort(fmt.Errorf("ERR the script was interrupted: %w", r.Err()))
 	case r.hasSlot:
+		r.yieldIfDue()
 		return
 	}
 
@@ -121,6 +127,16 @@ func (r *run) checkLimits() {
 		r.hasSlot = true
 		r.lastCheck = time.Now()
 	}
+}
+
+// yieldIfDue lets other requests run. The Go scheduler polls the network only when it has nothing to run, or every
+// 10 ms, so runtime.Gosched would still delay each of their messages by that much on a node with one core.
+func (r *run) yieldIfDue() {
+	if r.elapsed < r.lastYield+yieldInterval {
+		return
+	}
+	<-time.After(yieldDelay)
+	r.lastYield = r.elapsed + min(time.Since(r.lastCheck), maxCheckGap)
 }
 
 // abort ends the script with an error that it cannot catch.
