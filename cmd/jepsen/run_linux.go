@@ -66,7 +66,7 @@ Nemeses ("all" selects every one that the workload supports):
 func formatList(names []string, describe func(string) string) string {
 	var b strings.Builder
 	for _, name := range names {
-		fmt.Fprintf(&b, "  %-9s %s\n", name, describe(name))
+		fmt.Fprintf(&b, "  %-12s %s\n", name, describe(name))
 	}
 	return b.String()
 }

@@ -39,6 +39,10 @@ var workloadsByName = map[string]struct {
 }{
 	"causal": {"reads, writes with a causal context, and some blind writes", workload.Options{Clients: 6, Keys: 12}},
 	"strict": {"half of the operations use a strict quorum", workload.Options{Clients: 5, Keys: 8, Careful: true, Strict: true}},
+	"linearizable": {
+		"reads, conditions, deletes and TTLs in a linearizable bucket",
+		workload.Options{Bucket: "stock", Clients: 8, Careful: true, Linearizable: true, Pause: 50 * time.Millisecond},
+	},
 	"locks":  {"henge lock on every node, beside a few other clients", workload.Options{Clients: 2, Keys: 4, Careful: true}},
 	"mortal": {"many deletes and expiring values", workload.Options{Clients: 6, Keys: 24, Careful: true, Mortal: true}},
 }
@@ -71,6 +75,9 @@ func (o *Options) Validate() error {
 	if o.Secret && o.Old != "" {
 		errs = append(errs, errors.New("a secret cannot be combined with an upgrade, because the previous release does not support one: omit one of the two"))
 	}
+	if o.Old != "" && o.workloadOptions().Linearizable {
+		errs = append(errs, errors.New("workload linearizable cannot be combined with an upgrade, because the previous release has no linearizable buckets"))
+	}
 	if o.Length < time.Second || o.Length > time.Hour {
 		errs = append(errs, fmt.Errorf("run length %v: want 1s to 1h", o.Length))
 	}
@@ -83,13 +90,16 @@ func (o *Options) Validate() error {
 		errs = append(errs, err)
 	}
 	if slices.Contains(o.Nemeses, "replace") && !o.workloadOptions().Careful {
-		errs = append(errs, fmt.Errorf("nemesis replace changes the replicas of a key, which workload %s does not support: use strict or mortal", o.Workload))
+		errs = append(errs, fmt.Errorf("nemesis replace changes the replicas of a key, which workload %s does not support: use strict, mortal or linearizable", o.Workload))
 	}
 	return errors.Join(errs...)
 }
 
 func (o *Options) workloadOptions() workload.Options {
 	w := workloadsByName[o.Workload].opts
+	if w.Linearizable {
+		w.Keys = workload.LinearizableKeys(o.Length)
+	}
 	w.EnsureDefaults()
 	return w
 }

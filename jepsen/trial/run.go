@@ -86,6 +86,12 @@ func Run(ctx context.Context, o Options) (out evidence.Run, err error) {
 		}
 	}()
 
+	if t.load.Linearizable {
+		if err := t.prepareLinearizable(ctx, plan); err != nil {
+			return evidence.Run{}, err
+		}
+	}
+
 	// The evidence is saved even if the run fails, because its logs show why.
 	t.world = t.newWorld()
 	atEnd, err := t.run(ctx, plan)

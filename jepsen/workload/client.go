@@ -16,14 +16,15 @@ import (
 
 // Client is one process in a history. It has at most one request in flight and is not safe for concurrent use.
 type Client struct {
-	world        *World
-	process      int
-	session      string
-	bucket       string
-	rand         *rand.Rand
-	lastWriteID  int
-	minValueSize int
-	views        map[string]keyView
+	world          *World
+	process        int
+	session        string
+	bucket         string
+	rand           *rand.Rand
+	lastWriteID    int
+	minValueSize   int
+	isLinearizable bool
+	views          map[string]keyView
 }
 
 // keyView is what a client last observed of a key. A later write sends the context or ETag and records the values as
@@ -57,6 +58,7 @@ func (c *Client) recordInvocation(n Node, op history.Op) history.Op {
 	op.Side = n.Side()
 	op.T = c.world.Now()
 	op.Limit = c.world.Limit
+	op.Linearizable = c.isLinearizable
 	return c.world.History.Add(op)
 }
 

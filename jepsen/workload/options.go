@@ -21,6 +21,10 @@ type Options struct {
 	Mortal  bool          // issue many deletes and expiring puts
 	Size    int           // minimum value size in bytes
 	Pause   time.Duration // typical think time between a client's operations; default 200 ms
+
+	// Linearizable replaces the operations by those for a linearizable bucket, which must exist. It requires Careful.
+	Linearizable bool
+	ClockError   time.Duration // see history.Op.ClockError
 }
 
 // EnsureDefaults sets unset fields to their defaults.

@@ -69,9 +69,14 @@ func (w *World) Serve(ctx, stop context.Context, o Options) error {
 	for i := range o.Clients {
 		c := w.NewClient(o.First+i, o.Bucket, fmt.Sprintf("s%d", o.First+i))
 		c.minValueSize = o.Size
+		c.isLinearizable = o.Linearizable
 		clients.Go(func() {
 			for c.sleepThinkTime(stop, o.Pause) {
-				c.runRandomOp(ctx, o, causalKeys, blindKeys, replicas)
+				if o.Linearizable {
+					c.runLinearizableOp(ctx, o, causalKeys)
+				} else {
+					c.runRandomOp(ctx, o, causalKeys, blindKeys, replicas)
+				}
 			}
 		})
 	}
@@ -108,6 +113,7 @@ const (
 func (w *World) ReadAll(ctx context.Context, o Options, session string, nodes []Node) {
 	o.EnsureDefaults()
 	c := w.NewClient(o.First+o.Clients, o.Bucket, session)
+	c.isLinearizable = o.Linearizable
 	for i, key := range o.AllKeys() {
 		for try := range maxFinalReadAttempts {
 			n := nodes[(i+try)%len(nodes)]
