@@ -94,6 +94,8 @@ func checkerDescriptions() map[string]string {
 		"recent":          "A strict read returns every strict write acknowledged before its invocation, or a successor of that write.",
 		"stale":           "Each strict read is consistent with some linearization of the strict writes.",
 		"linearizable":    "The operations on each key of a linearizable bucket take effect in one order, which agrees with real time.",
+		"definite":        "A write to a linearizable bucket, or its retry, has a known outcome while a majority is reachable.",
+		"hashes":          "A Redis hash has the fields that were set and not deleted.",
 		"set-full":        "The final read returns every acknowledged value that was not superseded. The staleness of earlier reads is measured.",
 		"sessions":        "Strict operations provide read-your-writes. For other operations, violations of the session guarantees are counted.",
 		"available":       "Reads and writes succeed on any node that can reach enough live nodes, because fallbacks replace unreachable replicas.",

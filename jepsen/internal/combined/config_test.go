@@ -84,6 +84,7 @@ var traitChances = map[string]float64{
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
 	withBadMachine: 0.8, withSweeps: 0.8, withLateChange: 0.3,
 	withIngestionCrashes: 0.2, withFeedExpiry: 0.12, withHTTP: 0.3, withFieldTTLs: 0.6,
+	withLinearizable: 0.35,
 }
 
 // The buckets. Most features share the first two.
@@ -248,6 +249,11 @@ func (c *config) bucketSettings(name string) (henge.BucketChange, bool) {
 		b.TTL = new(c.defaultTTL.String())
 	}
 
+	if c.isLinearizable(name) && !c.enabled[withStrictInstead] {
+		b.Linearizable = new(true)
+		b.R, b.W, b.Strict, b.Sync = nil, nil, nil, nil
+	}
+
 	switch name {
 	case lwwBucket:
 		b.Policy = new(ring.PolicyLWW)
@@ -273,7 +279,7 @@ func (c *config) drawCoordinator(r *rand.Rand, bucket string) string {
 	if c.options.Zones > 0 {
 		choices = append(choices, "zone:z1")
 	}
-	if bucket == lwwBucket || bucket == documentBucket || bucket == counterBucket {
+	if slices.Contains([]string{lwwBucket, documentBucket, counterBucket}, bucket) && !c.isLinearizable(bucket) {
 		choices = append(choices, "nearest", "nearest")
 	}
 	return pick(r, choices...)

@@ -96,6 +96,11 @@ func writeConditionally(c *session) {
 		_, _ = c.Delete(c.ctx, c.key, henge.WriteOptions{IfMatch: value.ETag})
 		return
 	}
+
+	if c.isLinearizable(c.bucket) {
+		c.putUntilDefinite(c.newValue(), options)
+		return
+	}
 	_, _ = c.Put(c.ctx, c.key, c.newValue(), options)
 }
 

@@ -1,16 +1,53 @@
 package combined
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
 func (c *config) isLinearizable(bucket string) bool {
 	return c.enabled[withLinearizable] && (bucket == lwwBucket || bucket == counterBucket)
+}
+
+const maxResolveAttempts = 5
+
+// putUntilDefinite repeats a put on other nodes while its outcome is unknown.
+func (c *session) putUntilDefinite(value []byte, options henge.WriteOptions) {
+	options.OpID = idOf(value)
+	for range maxResolveAttempts {
+		if _, _ = c.Put(c.ctx, c.key, value, options); c.last.outcome != history.Info {
+			return
+		}
+		time.Sleep(between(c.r, 0, 500*time.Millisecond))
+		c.node = c.drawNode(c.r)
+	}
+}
+
+// checkDefinite checks that a write to a linearizable bucket has a known outcome: at once if there is no fault, and
+// after retries while a minority of its replicas is killed.
+func (m *model) checkDefinite(result *checker.Result) {
+	toleratesKill := min(m.options.Nodes, m.options.Replicas) >= 3
+	isOtherThanKill := func(f evidence.Fault) bool { return f.Kind != "kill" || !toleratesKill }
+
+	for _, o := range m.ops {
+		if !o.isLinearizable || o.f == history.Get || !o.isStrong || m.enabled[withDistance] {
+			continue
+		}
+		result.Stats["writes"]++
+
+		isRetried := o.attempts >= maxResolveAttempts && !m.isDisturbed(o.began, o.ended, isOtherThanKill)
+		if o.outcome == history.Info && (isRetried || !m.isDisturbed(o.began, o.ended, isAnyFault)) {
+			report(result, fmt.Sprintf("%v has an unknown outcome although a majority was reachable: %s", o, o.detail), o)
+		}
+	}
 }
 
 // markLinearizable selects the operations for checker.Linearizable. Scans, feeds, near caches and backups have only the

@@ -44,7 +44,7 @@ func TestSimulation_Partitions(t *testing.T) {
 	for _, f := range faultKinds() {
 		forced[f.name] = f.isChange || f.name == "split"
 	}
-	for _, trait := range []string{withStrict, withWeakQuorums, withLateChange, withLargeValues} {
+	for _, trait := range []string{withStrict, withWeakQuorums, withLateChange, withLargeValues, withLinearizable, withHTTP} {
 		forced[trait] = false
 	}
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
@@ -54,6 +54,13 @@ func TestSimulation_Partitions(t *testing.T) {
 func TestSimulation_LocksAndScans(t *testing.T) {
 	must.SkipIfShort(t)
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("locks", "scans", "puts", "deletes")) })
+}
+
+// Linearizable buckets, with any of the other features.
+func TestSimulation_Linearizable(t *testing.T) {
+	must.SkipIfShort(t)
+	forced := preset{withLinearizable: true, "conditions": true, "counters": true, "redis": true}
+	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
 }
 
 // only returns the preset with just the given features.

@@ -231,6 +231,7 @@ func (m *model) check(features []feature) checker.Report {
 		}
 	}
 	m.checkAvailability(resultOf("available"))
+	m.checkDefinite(resultOf("definite"))
 	m.checkReceipts(resultOf("receipts"))
 	m.checkProgress(resultOf("progress"))
 

@@ -43,6 +43,7 @@ type operation struct {
 	// isConditional marks a write that requires the key's versions to be exactly those in seen.
 	isConditional bool
 	hasContext    bool
+	attempts      int
 
 	// The expiry that a put or renewal sets, or an update on its field: after ttl if that is not 0, and otherwise at expiresAt.
 	ttl, expiresAt time.Duration

@@ -160,7 +160,11 @@ func redisExpire(c *session) {
 func redisDelete(c *session) {
 	o := c.startWrite(history.Delete, c.key, nil, henge.WriteOptions{})
 	reply, err := c.redis("DEL", c.key)
-	if err == nil && string(reply) == "0" {
+	switch {
+	case err != nil || string(reply) != "0":
+	case c.isLinearizable(c.bucket):
+		o.isBlind, o.isConditional = false, true // the count says that the key was absent
+	default:
 		err = errors.New("the count is 0, which may be wrong after a failover")
 	}
 	c.finish(o, err)

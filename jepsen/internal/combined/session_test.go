@@ -239,6 +239,8 @@ func (c *session) Put(ctx context.Context, key string, value []byte, options hen
 	if !isRetry {
 		o = c.startWrite(history.Put, key, value, options)
 		c.puts[o.id] = o
+	} else if c.isLinearizable(c.bucket) {
+		options.RetryAge = max(c.now()-o.began, time.Millisecond)
 	}
 
 	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
@@ -247,7 +249,10 @@ func (c *session) Put(ctx context.Context, key string, value []byte, options hen
 	})
 	c.finishWrite(o, receipt, err)
 
-	if isRetry && !o.isOK() {
+	// In a linearizable bucket, a final rejection of a retry proves that no attempt takes effect.
+	o.attempts++
+	isDefinite := request.IsFinal(err)
+	if isRetry && !o.isOK() && !isDefinite {
 		o.outcome, o.side = history.Info, 0 // the first attempt may have been stored
 	}
 	c.last = o

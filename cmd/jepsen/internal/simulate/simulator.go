@@ -19,8 +19,10 @@ import (
 
 // packageOf returns the package that has a simulation's test function.
 func packageOf(test string) string {
-	if tests := Tests(); test == tests["combined"] || test == tests["documents"] || test == tests["partitions"] {
-		return "github.com/hengedb/henge/jepsen/internal/combined"
+	for _, name := range []string{"combined", "documents", "partitions", "linearizable"} {
+		if test == Tests()[name] {
+			return "github.com/hengedb/henge/jepsen/internal/combined"
+		}
 	}
 	return "github.com/hengedb/henge/jepsen/lab"
 }
@@ -28,14 +30,15 @@ func packageOf(test string) string {
 // Tests maps the short name of each simulation to its test function.
 func Tests() map[string]string {
 	return map[string]string{
-		"combined":   "TestSimulation_Combined",      // a subset of all features, settings and faults per seed
-		"documents":  "TestSimulation_Documents",     // a preset of combined
-		"partitions": "TestSimulation_Partitions",    // a preset of combined
-		"brief":      "TestSimulation_Brief",         // three nodes for ten seconds, to cover many seeds
-		"swarm":      "TestSimulation_Swarm",         // five nodes, with a subset of the faults per seed
-		"changes":    "TestSimulation_LayoutChanges", // with joins, removals and replacements
-		"forgets":    "TestSimulation_GC",            // with garbage collection of deleted keys
-		"feeds":      "TestSimulation_ChangeFeed",    // with change feed consumers, one of which loses its access token
+		"combined":     "TestSimulation_Combined",      // a subset of all features, settings and faults per seed
+		"documents":    "TestSimulation_Documents",     // a preset of combined
+		"partitions":   "TestSimulation_Partitions",    // a preset of combined
+		"linearizable": "TestSimulation_Linearizable",  // a preset of combined
+		"brief":        "TestSimulation_Brief",         // three nodes for ten seconds, to cover many seeds
+		"swarm":        "TestSimulation_Swarm",         // five nodes, with a subset of the faults per seed
+		"changes":      "TestSimulation_LayoutChanges", // with joins, removals and replacements
+		"forgets":      "TestSimulation_GC",            // with garbage collection of deleted keys
+		"feeds":        "TestSimulation_ChangeFeed",    // with change feed consumers, one of which loses its access token
 	}
 }
 
