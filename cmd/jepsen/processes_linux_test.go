@@ -39,7 +39,7 @@ func TestRunCommand_RejectsInvalidOptions(t *testing.T) {
 	}{
 		"unknown nemesis":                    {[]string{"--nemesis", "melt"}, `unknown nemesis "melt"`},
 		"unknown workload":                   {[]string{"--workload", "rest"}, `unknown workload "rest"`},
-		"node replacement with blind writes": {[]string{"--nemesis", "replace"}, "use strict or mortal"},
+		"node replacement with blind writes": {[]string{"--nemesis", "replace"}, "use strict, mortal or linearizable"},
 		"plan with an unknown node":          {[]string{"--plan", bad, "--dir", filepath.Join(t.TempDir(), "run")}, `unknown node "n9"`},
 		"missing plan file":                  {[]string{"--plan", bad + ".none"}, "no such file"},
 	} {
