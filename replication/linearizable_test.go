@@ -285,7 +285,7 @@ func TestLinearizable_NoResurrectionAfterGC(t *testing.T) {
 		c.healAround(p[2], p[:2]...)
 
 		// The tombstone has the delete's outcome, so it outlasts the grace period.
-		time.Sleep(causal.HistoryWindow / 2)
+		time.Sleep(causal.HistoryWindow - 5*time.Second)
 		if p[0].storedRegister(t) == nil {
 			t.Fatal("the tombstone was collected while the delete could be retried")
 		}
@@ -433,5 +433,57 @@ func TestLinearizable_Rebalance(t *testing.T) {
 		if got := joiner.replica.PromisedBallot(storage.Key{Bucket: "b", Key: "other"}); got < promised {
 			t.Errorf("the new replica has promised %v, want %v", got.Time(), promised.Time())
 		}
+	})
+}
+
+// A feed that has sent a proposal sends the key again when that proposal loses.
+func TestLinearizable_FeedAfterLostProposal(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		must.Get(p[0].SetBucket(t.Context(), "b", func(b ring.Bucket) (ring.Bucket, error) {
+			b.Changes = ring.LogChanges
+			return b, nil
+		}))(t)
+		time.Sleep(time.Second)
+		feed := must.Get(p[0].Watch("b", request.ChangeOptions{Values: true}))(t)
+		defer feed.Close()
+		awaitValue := func(want string) {
+			t.Helper()
+			for range 20 {
+				for _, event := range must.Get(feed.Next(t.Context(), time.Second))(t) {
+					if data, _ := event.Value.Bytes(); string(data) == want {
+						return
+					}
+				}
+			}
+			t.Fatalf("the feed has not sent %q", want)
+		}
+
+		must.Get(p[0].putRegister(t, "kept", request.WriteOptions{W: request.All}))(t)
+		awaitValue("kept")
+		p[0].acceptOnlyHere(t, "lost", request.WriteOptions{})
+		awaitValue("lost")
+
+		// A failed condition on the other side proposes the old value again.
+		c.splitNetwork(p[:1], p[1:])
+		if _, err := p[1].putRegister(t, "other", createOnce("op")); !request.IsFinal(err) {
+			t.Fatalf("creation of an existing key: %v", err)
+		}
+		c.healAround(p[0], p[1:]...)
+		p[0].expectRegister(t, "kept")
+		awaitValue("kept")
+	})
+}
+
+// A proposal that only its coordinator accepts is not acknowledged, although the other replicas respond.
+func TestLinearizable_OutrankedProposal(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		first := p[0].prepareRegisterPut(t, "first", createOnce("first"))
+		c.splitNetwork(p[:1], p[2:])
+		must.Get(p[2].coordinateHere(t, registerKey, "second", createOnce("second")))(t)
+
+		if _, err := p[0].writes.commitRegister(t.Context(), first); !errors.Is(err, errOutranked) {
+			t.Errorf("outranked proposal: %v", err)
+		}
+		p[0].expectRegister(t, "second")
 	})
 }

@@ -129,7 +129,7 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 		return nil, err
 	}
 	w.assignOpID(c.rand)
-	if w.bucket.Linearizable {
+	if w.bucket.Linearizable || w.bucket.Generation == 0 { // a delete may yet learn that its bucket is linearizable
 		w.setStart(c.clusterTime.now())
 	}
 	return w, nil

@@ -70,6 +70,7 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	if !t.keepActor {
 		dots, newest = appendNewDots(dots, newest, t.prevObject, t.object)
 		dots = appendConcurrentDots(dots, t.object)
+		dots = appendReversalDot(dots, t.prevObject, t.object)
 	}
 	if t.hint != t.prevHint {
 		dots, newest = appendNewDots(dots, newest, t.prevHint.objectOrNil(), t.hint.objectOrNil())
@@ -128,6 +129,22 @@ func appendNewDots(dots []causal.Dot, newest causal.Stamp, prev, next *causal.Ob
 		}
 	}
 	return dots, newest
+}
+
+// appendReversalDot appends a dot if a proposal in a linearizable bucket replaces one that has lost. A feed may have
+// sent the loser, whose version vector covers the value that returns. No object covers this dot, so the feed reads and
+// sends the key again.
+func appendReversalDot(dots []causal.Dot, prev, next *causal.Object) []causal.Dot {
+	if prev.Ballot() == 0 || next.Ballot() <= prev.Ballot() {
+		return dots
+	}
+
+	lostVersion := !next.Context.Covers(prev.Siblings[0].Dot)
+	lostRenewal := prev.LastRevision().Renews(next.LastRevision())
+	if !lostVersion && !lostRenewal {
+		return dots
+	}
+	return append(dots, causal.Dot{Actor: causal.Actor(next.Ballot()), Counter: 1})
 }
 
 // appendConcurrentDots appends the dots of the versions that remain in o beside the new ones in dots, if there are any

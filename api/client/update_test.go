@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -247,5 +248,51 @@ func TestUpdate_OlderNode(t *testing.T) {
 	must.Get(b.Update(t.Context(), "k", func([]request.Sibling) ([]byte, error) { return []byte("2"), nil }))(t)
 	if got := must.Get(b.Get(t.Context(), "k", request.ReadOptions{}))(t).Siblings[0]; time.Until(got.Expires) < time.Hour {
 		t.Errorf("the value expires at %v, want its earlier expiry", got.Expires)
+	}
+}
+
+// In a linearizable bucket, an update whose response is lost finds out what happened, although other writes follow.
+func TestUpdate_DefiniteOutcome(t *testing.T) {
+	for name, isApplied := range map[string]bool{"applied": true, "not applied": false} {
+		t.Run(name, inBubble(func(t *testing.T) {
+			node := openNode(t)
+			must.Get(node.CreateBucket(t.Context(), "b", henge.BucketChange{Linearizable: new(true)}))(t)
+			appendText := func(b bucket, text string) {
+				_, err := b.Update(t.Context(), "k", func(old []henge.Sibling) ([]byte, error) {
+					joined, err := joinSiblings(old)
+					return append(joined, text...), err
+				})
+				if err != nil {
+					t.Errorf("append %s: %v", text, err)
+				}
+			}
+			appendText(node.Bucket("b"), "a")
+
+			// A proxy fails the first put, after another client has written more than an ordinary key remembers.
+			puts := 0
+			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodPut {
+					puts++
+				}
+				if r.Method != http.MethodPut || puts > 1 {
+					node.Handler().ServeHTTP(w, r)
+					return
+				}
+
+				if isApplied {
+					node.Handler().ServeHTTP(httptest.NewRecorder(), r)
+				}
+				for range 10 {
+					appendText(node.Bucket("b"), "-")
+				}
+				w.WriteHeader(http.StatusBadGateway)
+			})
+			appendText(dialInBubble(t, proxy).Bucket("b"), "X")
+
+			value := must.Get(node.Bucket("b").Get(t.Context(), "k", request.ReadOptions{}))(t)
+			if got := string(value.Siblings[0].Data); strings.Count(got, "X") != 1 || strings.HasPrefix(got, "aX") != isApplied {
+				t.Errorf("the value is %q", got)
+			}
+		}))
 	}
 }

@@ -72,7 +72,7 @@ func (d *devProcess) loadTutorial(t *testing.T, name, executable string) *tutori
 	if err := r.newCommand("go", "work", "init", module).Run(); err != nil { // resolve imports as if the directory were inside the repository
 		t.Fatal(err)
 	}
-	manual := strings.NewReplacer("http://127.0.0.1:7420", d.nodes[0].URL, "PID", fmt.Sprint(d.nodes[2].PID)).Replace(readManualPage(t, name))
+	manual := strings.NewReplacer("http://127.0.0.1:7420", d.nodes[0].URL, "PID2", fmt.Sprint(d.nodes[1].PID), "PID", fmt.Sprint(d.nodes[2].PID)).Replace(readManualPage(t, name))
 	for _, block := range regexp.MustCompile("(?s)```(?:sh|go)\n(.*?)```").FindAllStringSubmatch(manual, -1) {
 		r.blocks = append(r.blocks, block[1])
 	}
@@ -184,5 +184,11 @@ func TestManual_ShopExample(t *testing.T) {
 	removal := fmt.Sprintf("henge dev remove n1 --base-port %d --token-file till.token 2>&1 || true", port)
 	if got := r.runScript(removal); !strings.Contains(got, `the token "till" lacks the right admin`) {
 		t.Errorf("henge dev remove does not use its token: %s", got)
+	}
+
+	// The script stops at an error, so the basket was written if it reaches the stock.
+	defer func() { must.Do(t, syscall.Kill(d.nodes[1].PID, syscall.SIGCONT)) }()
+	if got := r.runScript(r.nextBlock()); !strings.HasSuffix(got, "not confirmed\n") {
+		t.Errorf("the minority side has confirmed a change of the stock: %s", got)
 	}
 }

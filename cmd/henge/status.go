@@ -189,6 +189,9 @@ func bucketQuorums(b wire.Bucket, s wire.Settings) diagnosis.Bucket {
 		}
 		return request.Quorum
 	}
+	if b.Linearizable { // it ignores the cluster's quorums
+		return diagnosis.Bucket{Name: b.Name, R: count(b.R), W: count(b.W), Strict: true, Linearizable: true}
+	}
 	return diagnosis.Bucket{Name: b.Name, R: count(b.R, s.R), W: count(b.W, s.W), Strict: b.Strict || s.Strict}
 }
 

@@ -73,7 +73,11 @@ func (vb *verdictBuilder) describeUnavailability(failed map[unavailability][]str
 }
 
 func (vb *verdictBuilder) describeLostMajority(partitions int) string {
-	return fmt.Sprintf("conditional writes, locks and listings fail in %d of %d partitions", partitions, vb.Layout.Partitions)
+	what := "conditional writes, locks and listings"
+	if slices.ContainsFunc(vb.Buckets, func(b Bucket) bool { return b.Linearizable }) {
+		what = "linearizable buckets, " + what
+	}
+	return fmt.Sprintf("%s fail in %d of %d partitions", what, partitions, vb.Layout.Partitions)
 }
 
 // countWithoutMajority counts the partitions that lack a majority of their primaries. Fallbacks cannot replace those in

@@ -22,9 +22,10 @@ type Facts struct {
 
 // Bucket holds a bucket's effective default quorums.
 type Bucket struct {
-	Name   string
-	R, W   request.Count
-	Strict bool
+	Name         string
+	R, W         request.Count
+	Strict       bool
+	Linearizable bool
 }
 
 // verdictBuilder accumulates the explanation and the advice of a verdict.

@@ -401,6 +401,19 @@ func TestVerdict_AfterForcedLayout(t *testing.T) {
 	}
 }
 
+func TestVerdict_ZonesWithLinearizableBucket(t *testing.T) {
+	f := testCluster{nodes: 4}.facts()
+	f.Buckets = append(f.Buckets, Bucket{Name: "stock", Strict: true, Linearizable: true})
+	for i, zone := range []string{"a", "b", "a", "b"} {
+		f.Layout.Nodes[i].Zone = zone
+		f.Nodes[0].Status.Members[i].Zone = zone
+	}
+
+	if v := Diagnose(f); !strings.Contains(v.Why, "linearizable buckets, conditional writes, locks and listings fail in 2 of 4") {
+		t.Errorf("got %q", v.Why)
+	}
+}
+
 func TestVerdict_Zones(t *testing.T) {
 	const anyNode = "Any node may be switched off."
 	for name, tc := range map[string]struct {

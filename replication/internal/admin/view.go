@@ -344,6 +344,10 @@ func (op *Operator) diagnosisFacts(state *ring.State, nodes []request.NodeView) 
 	f.Layout = op.buildLayout(state)
 	f.Timeout = time.Duration(state.Settings.TimeoutMillis) * time.Millisecond
 	for _, b := range state.Buckets {
+		if b.Linearizable { // it ignores the cluster's quorums
+			f.Buckets = append(f.Buckets, diagnosis.Bucket{Name: b.Name, R: request.Count(b.R), W: request.Count(b.W), Strict: true, Linearizable: true})
+			continue
+		}
 		f.Buckets = append(f.Buckets, diagnosis.Bucket{
 			Name: b.Name, R: request.Count(cmp.Or(b.R, state.Settings.R)), W: request.Count(cmp.Or(b.W, state.Settings.W)), Strict: b.Strict || state.Settings.Strict,
 		})

@@ -31,6 +31,11 @@ func TestProtocol_Scripts(t *testing.T) {
 	for _, path := range must.Get(filepath.Glob("testdata/*.txt"))(t) {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".txt"), func(t *testing.T) {
 			s := &script{t: t, nodes: map[string]*node{}, writes: map[string]*write{}}
+			run := s.run
+			if strings.HasPrefix(filepath.Base(path), "register") {
+				run = s.runRegister
+			}
+
 			for i, line := range strings.Split(string(must.Get(os.ReadFile(path))(t)), "\n") {
 				if line == "" || strings.HasPrefix(line, "#") {
 					continue
@@ -38,7 +43,7 @@ func TestProtocol_Scripts(t *testing.T) {
 
 				command, want, hasResult := strings.Cut(line, " -> ")
 				words := strings.Fields(command)
-				got := s.run(words[0], words[1], words[2:])
+				got := run(words[0], words[1], words[2:])
 				if !hasResult && words[1] == "begin" {
 					continue
 				}

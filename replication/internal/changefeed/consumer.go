@@ -497,6 +497,9 @@ const maxDeliveredKeys = 4 * maxPageChanges
 
 // contains reports whether the consumer has already received an event for the version in e, or for a later one.
 func (t *deliveredSet) contains(e *event) bool {
+	if e.isReversal {
+		return false
+	}
 	for _, half := range []map[string]keyState{t.current, t.previous} {
 		if last, ok := half[e.key]; ok && e.seen.Len() > 0 && last.seen.Includes(e.seen) && !e.revision.Renews(last.revision) {
 			return true

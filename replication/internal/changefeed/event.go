@@ -26,6 +26,9 @@ type event struct {
 
 	revision causal.Revision // identifies the value and its expiry; zero unless the feed includes TTL renewals
 
+	// isReversal means that a proposal in a linearizable bucket has lost, so the value may be older than the last event's.
+	isReversal bool
+
 	// largeBytes is the size of the key's value if it was omitted because it is too large to buffer for all consumers,
 	// or else 0. Each consumer then reads the value itself, using the change log record and node in logRecord and
 	// logNode.
@@ -105,6 +108,10 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 	} else {
 		e.seen = o.Context
 		e.size += o.Size()
+	}
+	if o.Ballot() != 0 && !objectReflects(o, c) {
+		e.isReversal = true
+		e.at = max(o.MaxStamp(), c.At).Time() // backups order the events of a key by time
 	}
 	if s.key.renewals {
 		e.revision = o.LastRevision()
