@@ -19,6 +19,8 @@ const (
 	nearestRatio = 4
 	// pingInterval is the minimum time between two measurements of a node's round-trip time.
 	pingInterval = 2 * time.Second
+	// firstPingInterval replaces pingInterval until the round-trip time is known, which takes two measurements.
+	firstPingInterval = pingInterval / 4
 	// pingsPerMeasurement is the number of pings of which the fastest counts. The first may have to open a connection.
 	pingsPerMeasurement = 5
 	pathLive            = "/livez"
@@ -50,22 +52,28 @@ func (cl *call) measureReplicas(began time.Duration) {
 		return
 	}
 	for _, n := range cl.replicas {
-		if due := n.pingDue.Load(); due <= int64(now) && n.pingDue.CompareAndSwap(due, int64(now+pingInterval)) {
+		interval := pingInterval
+		if !n.wasPinged.Load() {
+			interval = firstPingInterval
+		}
+		if due := n.pingDue.Load(); due <= int64(now) && n.pingDue.CompareAndSwap(due, int64(now+interval)) {
 			cl.c.goTracked(func() { n.recordPing(cl.c.ping(n)) })
 		}
 	}
 }
 
 // recordPing sets the round-trip time to the lower of the last two measurements, so that one pause does not divert
-// requests from a node.
+// requests from a node. The first alone does not count, because it competes with a new client's opening of connections.
 func (h *nodeHealth) recordPing(roundTrip time.Duration) {
 	previous := h.lastPing.Swap(int64(roundTrip))
-	h.roundTrip.Store(min(int64(roundTrip), cmp.Or(previous, int64(roundTrip))))
+	if h.wasPinged.Swap(true) {
+		h.roundTrip.Store(min(int64(roundTrip), previous))
+	}
 }
 
 // recordResponse lowers the round-trip time to the duration of a request, which is an upper bound of it. A loaded node
-// can delay all pings of a measurement, but rarely all requests. Without this, a fifth of the gets of a saturating
-// client often avoided their coordinator and its lease, until the next measurement.
+// can delay all pings of a measurement, but rarely all requests. Otherwise a saturating client would send gets past
+// their coordinator and its lease until the next measurement.
 func (h *nodeHealth) recordResponse(elapsed time.Duration) {
 	bound := int64(max(elapsed, 1)) // zero would mean unknown
 	if last := h.lastPing.Load(); last == 0 || bound < last {

@@ -10,10 +10,11 @@ func TestNearestFirst_FollowsOnlyLargeAndLastingDifferences(t *testing.T) {
 		coordinator, other []int // successive measurements, in milliseconds
 		want               bool
 	}{
-		"idle, one region":       {[]int{3}, []int{1}, false},
+		"idle, one region":       {[]int{3, 3}, []int{1, 1}, false},
 		"queueing under load":    {[]int{30, 25}, []int{9, 8}, false},
 		"one pause":              {[]int{1, 200}, []int{1, 1}, false},
-		"another region":         {[]int{30}, []int{1}, true},
+		"another region":         {[]int{30, 30}, []int{1, 1}, true},
+		"pause at the start":     {[]int{30}, []int{1}, false},
 		"coordinator stays slow": {[]int{1, 50, 50}, []int{1, 1, 1}, true},
 		"coordinator recovers":   {[]int{50, 50, 1}, []int{1, 1, 1}, false},
 	} {
@@ -34,6 +35,7 @@ func TestNearestFirst_TrustsFastResponses(t *testing.T) {
 	coordinator := &node{nodeHealth: &nodeHealth{}}
 	other := &node{nodeHealth: &nodeHealth{}}
 	other.recordPing(time.Millisecond)
+	other.recordPing(time.Millisecond)
 	const slow, fast = 30 * time.Millisecond, 2 * time.Millisecond
 
 	for _, step := range []struct {
@@ -42,6 +44,7 @@ func TestNearestFirst_TrustsFastResponses(t *testing.T) {
 		elapsed     time.Duration
 		wantAvoided bool
 	}{
+		{"initial measurement", coordinator.recordPing, slow, false},
 		{"fast request", coordinator.recordResponse, fast, false},
 		{"slow request", coordinator.recordResponse, slow, false},
 		{"first slow measurement", coordinator.recordPing, slow, false},

@@ -213,7 +213,8 @@ type nodeHealth struct {
 	failures     atomic.Int32 // consecutive failures
 	lastFailure  atomic.Int64 // time of the last failure; see Client.now
 	backoffUntil atomic.Int64 // end of the backoff; 0 if healthy
-	roundTrip    atomic.Int64 // see recordPing; 0 if there was no ping
+	roundTrip    atomic.Int64 // see recordPing; 0 until there were two measurements
+	wasPinged    atomic.Bool
 	lastPing     atomic.Int64 // the result of the last measurement, or the duration of a faster request since
 	pingDue      atomic.Int64 // the earliest time of the next ping
 
