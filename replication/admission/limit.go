@@ -20,6 +20,9 @@ const (
 	// slowStartStep replaces limitStep from the third increase until the first decrease, so that the limit catches up
 	// with a surge before the queue has filled. The first two are small, because the surge may be an overload.
 	slowStartStep = 2
+	// maxHeadroomLatency is the mean latency below which the limit may rise on weak evidence, or by slowStartStep. If
+	// latency then doubles, the slowest requests still complete within the default timeout of one second.
+	maxHeadroomLatency = 125 * time.Millisecond
 	// maxQueueingShare decides whether the higher of two concurrencies was too high. Latency grows in proportion to
 	// concurrency (a share of 1) if the additional requests only queue for a CPU, a disk or a replica, and not at all
 	// (a share of 0) if the node has capacity for them.
@@ -121,8 +124,10 @@ func (s *limitSearch) nextLimit(limit, maxLimit int64, w window) int64 {
 	s.prev = w
 	s.windows++
 
-	// The first window of a surge also contains the requests that preceded it, so it is no basis for a comparison.
-	isComparable := s.windows > 2
+	// The first window of a surge also contains the requests that preceded it, so a comparison with it suggests an
+	// overload even if there is none. We ignore it while a step too far would be harmless.
+	hasHeadroom := w.latency < maxHeadroomLatency
+	isComparable := s.windows > 2 || s.windows == 2 && !hasHeadroom
 
 	// At the maximum, only a step down can show whether the limit is too high.
 	isStuck := w.hasQueue && w.concurrency == maxLimit && prev.concurrency == maxLimit
@@ -131,10 +136,10 @@ func (s *limitSearch) nextLimit(limit, maxLimit int64, w window) int64 {
 	case isStuck, isComparable && addsOnlyQueueing(prev, w):
 		s.hasDecreased = true
 		return max(int64(float64(w.concurrency)/limitStep), minLimit)
-	case w.hasQueue && (s.hasDecreased || !isComparable):
-		return int64(float64(limit) * limitStep)
-	case w.hasQueue:
+	case w.hasQueue && isComparable && hasHeadroom && !s.hasDecreased:
 		return limit * slowStartStep
+	case w.hasQueue:
+		return int64(float64(limit) * limitStep)
 	}
 
 	// The limit holds nobody back. Give up what is far from being used, so that a later overload does not begin with a

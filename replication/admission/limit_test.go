@@ -169,6 +169,16 @@ func TestLimit_AdmitsSlowRequestsAfterFastOnes(t *testing.T) {
 	}
 }
 
+// If a surge makes requests so slow that more concurrency would risk timeouts, the first step up is the last.
+func TestLimit_FallsAtOnceNearTimeout(t *testing.T) {
+	var search limitSearch
+	limit := search.nextLimit(initialLimit, DefaultMost, window{initialLimit, 20 * time.Millisecond, true})
+	limit = search.nextLimit(limit, DefaultMost, window{limit, 220 * time.Millisecond, true})
+	if limit != initialLimit {
+		t.Errorf("the limit is %d, want %d again", limit, initialLimit)
+	}
+}
+
 // runSurge starts requests of a fixed latency at the given rate for four seconds. It returns how many were rejected, and
 // the statistics when the last one had started.
 func runSurge(t *testing.T, a *Admission, rate int, latency time.Duration) (int64, Stats) {
