@@ -63,11 +63,11 @@ func TestSurge_Simulated(t *testing.T) {
 }
 
 const (
-	// simulatedPutCost is the CPU time that a put takes on each replica. It is low enough that the admitted
-	// requests together need a small part of the timeout.
-	simulatedPutCost = 400 * time.Microsecond
+	// simulatedPutCost is the CPU time that a put takes on each replica. It allows 5,000 puts per second, about what
+	// two cores serve. With twice the cost, a conditional write can time out before the concurrency limit has fallen.
+	simulatedPutCost = 200 * time.Microsecond
 	// simulatedClientFactor multiplies the surge's clients, so that one put from each would need most of it.
-	simulatedClientFactor = 8
+	simulatedClientFactor = 14
 )
 
 // simulate runs a drill on a simulated cluster, and fails the test unless all of its checks pass.
