@@ -33,14 +33,10 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Disk = op.diskStatus()
 	s.Crashes = op.recentCrashes()
 	s.Expiring = op.expiring()
-	if op.opts.UnsupportedCommands != nil {
-		s.UnsupportedCommands = op.opts.UnsupportedCommands()
-	}
+	s.UnsupportedCommands = op.unsupportedCommands()
 	s.DiskLatency = time.Duration(op.diskLatency.sustained.Load())
-	governor := op.GovernorStatus()
-	s.Governor = &governor
-	deletes := op.gcStatus()
-	s.Deletes = &deletes
+	s.Governor = new(op.GovernorStatus())
+	s.Deletes = new(op.gcStatus())
 	if alarm := op.opts.Agent.Alarm(); alarm != "" {
 		s.Alarms = append(s.Alarms, alarm)
 	}
@@ -88,6 +84,13 @@ func (op *Operator) Status(context.Context) request.Status {
 		s.Buckets = append(s.Buckets, b.Name)
 	}
 	return s
+}
+
+func (op *Operator) unsupportedCommands() []request.UnsupportedCommand {
+	if op.opts.UnsupportedCommands == nil {
+		return nil
+	}
+	return op.opts.UnsupportedCommands()
 }
 
 func (op *Operator) diskSpaceLevel() request.Room {
