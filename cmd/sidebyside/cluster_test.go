@@ -58,14 +58,14 @@ func runTestRound(t *testing.T, sys system, flags ...string) *benchmark {
 func TestCluster_StartServeStop(t *testing.T) {
 	must.SkipIfShort(t)
 	henge := hengeBinary(t)
-	for _, name := range []string{"henge", "etcd", "nats-sync", "olric"} {
+	for _, name := range []string{"henge", "linearizable", "etcd", "nats-sync", "olric"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // the failover measurement mostly waits
 			sys, err := findSystem(name)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if name == hengeCommand {
+			if name == hengeCommand || name == hengeLinearizable {
 				sys.path = henge
 			}
 			b := runTestRound(t, sys, "-seconds", "0.2", "-warm-up", "0", "-keys", "50", "-clients", "2")

@@ -20,6 +20,8 @@ const (
 	hengeBefore  = "before" // a baseline version to compare it with
 	// hengeControl is a second cluster of the baseline version. Its difference from the first is the noise of the run.
 	hengeControl = "control"
+	// hengeLinearizable is hengeCommand with a linearizable bucket.
+	hengeLinearizable = "linearizable"
 )
 
 func hengeSystem(command, title string) system {
@@ -30,6 +32,25 @@ func hengeSystem(command, title string) system {
 			{title, guarantee + "; reads see every acknowledged put as long as no node fails", openHenge(request.Default)},
 			{title + ", r=1", guarantee + "; reads are served by one replica and may be stale", openHenge(1)},
 		},
+	}
+}
+
+func linearizableSystem() system {
+	open := func(ctx context.Context, s nodeConfig) (target, error) {
+		c, err := dialHenge(s)
+		if err != nil {
+			return nil, err
+		}
+		if _, err := c.CreateBucket(ctx, bucketName, client.BucketChange{Linearizable: new(true)}); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
+		return &hengeClient{c: c, keys: c.Bucket(bucketName)}, nil
+	}
+
+	const guarantee = "a put is on disk on two of three nodes; reads and writes of a key are linearizable"
+	return system{
+		name: hengeLinearizable, serve: serveHenge, ready: hengeReady, pickVictim: anyNode,
+		accessPaths: []accessPath{{"Henge, linearizable", guarantee, open}},
 	}
 }
 

@@ -226,11 +226,11 @@ func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, skipped
 // findBinary returns the path of a system's binary, or "" for a system that runs as a library. Henge is built from
 // source unless -henge is set.
 func (b *benchmark) findBinary(ctx context.Context, name string) (string, error) {
-	given := map[string]string{hengeCommand: b.henge, hengeBefore: b.before, hengeControl: b.before, "redis": b.redis}[name]
+	given := map[string]string{hengeCommand: b.henge, hengeLinearizable: b.henge, hengeBefore: b.before, hengeControl: b.before, "redis": b.redis}[name]
 	switch {
 	case given != "":
 		return exec.LookPath(given)
-	case name == hengeCommand:
+	case name == hengeCommand, name == hengeLinearizable:
 		return b.buildHenge(ctx)
 	}
 	return "", nil

@@ -79,7 +79,7 @@ type target interface {
 func allSystems() []system {
 	return []system{
 		hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), hengeSystem(hengeControl, "Henge before, control"),
-		etcdSystem(), natsSystem(false), natsSystem(true), redisSystem(), olricSystem(), floorSystem(),
+		linearizableSystem(), etcdSystem(), natsSystem(false), natsSystem(true), redisSystem(), olricSystem(), floorSystem(),
 	}
 }
 
