@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/google/pprof/profile"
+
 	"github.com/hengedb/henge/storage/clock"
 )
 
