@@ -191,7 +191,8 @@ func (qs *updateQueues) sendOffers(ctx context.Context, origin ring.NodeID, offe
 		return qs.pending.acceptAll(offers), nil
 	}
 
-	if !wp.health.Up(origin) { // the update has come through a relay
+	// The update has probably come through a relay. A node that had stopped, however, must have restarted to send it.
+	if !wp.health.Up(origin) && wp.health.Node(origin).Cause != request.CauseStopped {
 		return nil, rpc.ErrUnreachable
 	}
 

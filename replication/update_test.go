@@ -157,7 +157,7 @@ func (h *updateHistory) check(t *testing.T, final string) map[request.Outcome]in
 			t.Errorf("%s was applied %d times: %q", word, counts[word], final)
 		case outcome == request.None && counts[word] > 0:
 			t.Errorf("%s was applied, but failed with the outcome none: %v", word, err)
-		case outcome == request.Done && !(strings.HasPrefix(final, result) && strings.HasSuffix(result, word+" ")):
+		case outcome == request.Done && (!strings.HasPrefix(final, result) || !strings.HasSuffix(result, word+" ")):
 			t.Errorf("%s returned %q, but the final value is %q", word, result, final)
 		}
 	}
@@ -369,21 +369,39 @@ func TestUpdate_ReadOnlyResultIsChosen(t *testing.T) {
 	})
 }
 
-// A put that lands between a batch's evaluation and its commit makes the batch run again on the new value.
+// interruptBatch adds the word "a" to a key, and calls write between the evaluation and the commit of that batch.
+func (n *testNode) interruptBatch(t *testing.T, key bucketKey, write func()) {
+	var wg sync.WaitGroup
+	n.occupyQueue(t, &wg, key, 50) // ends at 52 ms
+	wg.Go(func() { n.mustUpdate(t, key, "add a") })
+	synctest.Wait()
+	wg.Go(func() { n.mustUpdate(t, key, "sleep 100") })
+
+	time.Sleep(90 * time.Millisecond)
+	write()
+	wg.Wait()
+}
+
+// A put that overtakes a batch makes it run again on the new value.
 func TestUpdate_ConcurrentPut(t *testing.T) {
 	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-		var wg sync.WaitGroup
-		p[0].occupyQueue(t, &wg, key, 50) // ends at 52 ms
-		wg.Go(func() { p[0].mustUpdate(t, key, "add a") })
-		synctest.Wait()
-		wg.Go(func() { p[0].mustUpdate(t, key, "sleep 100") })
-
-		time.Sleep(90 * time.Millisecond)
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("put "), request.WriteOptions{}))(t)
-		wg.Wait()
-
+		p[0].interruptBatch(t, key, func() {
+			must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("put "), request.WriteOptions{}))(t)
+		})
 		if got := p[1].readValue(t, key); got != "put a " {
 			t.Errorf("the value is %q", got)
+		}
+	})
+}
+
+// A batch does not undo a TTL renewal that overtakes it.
+func TestUpdate_RenewalDuringBatch(t *testing.T) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		p[0].interruptBatch(t, key, func() { p[0].mustRenew(t, key, time.Hour) })
+
+		value := must.Get(p[1].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t).Siblings[0]
+		if string(value.Data) != "a " || value.Expires.IsZero() {
+			t.Errorf("the value is %q, and expires at %v", value.Data, value.Expires)
 		}
 	})
 }
