@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -485,5 +488,42 @@ func TestLinearizable_OutrankedProposal(t *testing.T) {
 			t.Errorf("outranked proposal: %v", err)
 		}
 		p[0].expectRegister(t, "second")
+	})
+}
+
+// A read does not return a value that all replicas have stored but a crash could still undo.
+func TestLinearizable_ReadWaitsForFsync(t *testing.T) {
+	var isSlow atomic.Bool
+	delayFsync := func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSyncData && strings.HasSuffix(op.Path, ".log") {
+			time.Sleep(60 * time.Millisecond)
+		}
+		return nil
+	}
+
+	inClusterWithDisks(t, 3, func(int) vfs.FS { return faultyFS(&isSlow, delayFsync) }, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
+		time.Sleep(time.Second)
+		coordinator := c.registerPrimaries()[0]
+		must.Get(coordinator.putRegister(t, "old", request.WriteOptions{W: request.All}))(t)
+
+		isSlow.Store(true)
+		defer isSlow.Store(false)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			if _, err := coordinator.putRegister(t, "new", request.WriteOptions{}); err != nil {
+				t.Errorf("put: %v", err)
+			}
+		})
+		time.Sleep(10 * time.Millisecond)
+
+		// Virtual time passes only while the read waits for the disks.
+		began := time.Now()
+		v := must.Get(coordinator.Get(t.Context(), "b", "k", request.ReadOptions{}))(t)
+		if data, _ := v.Bytes(); string(data) == "new" && time.Since(began) == 0 {
+			t.Error("the read returned a value that no replica had fsynced")
+		}
 	})
 }
