@@ -212,6 +212,9 @@ func (wp *writePath) commitRegister(ctx context.Context, w *writeRequest) (reque
 	wr := wp.replicate(w, local, targets)
 	err = wr.awaitQuorum(ctx, &wr.req.requestState)
 	wr.bulk.release()
+	if err == nil {
+		wr.awaitDecision(ctx)
+	}
 
 	switch {
 	case errors.Is(err, errStaleLayout):
@@ -228,6 +231,19 @@ func (wp *writePath) commitRegister(ctx context.Context, w *writeRequest) (reque
 	receipt := wp.buildReceipt(w, local.object, wr.calls, &wr.acks)
 	wr.finishAsync()
 	return receipt, err
+}
+
+// awaitDecision waits for the remaining votes if one of the first W was against the proposal, as that of a replica is
+// for a while after its restart. It gives up after a replica timeout, because preparing again is always safe.
+func (wr *writeRound) awaitDecision(ctx context.Context) {
+	defer wr.timer.stop()
+	until := wr.writes.clock.Now().Add(wr.plan.ReplicaTimeout)
+	for ballot.Decide(wr.voteOf, wr.placement.replicas, wr.placement.second) == ballot.Undecided {
+		if ctx.Err() != nil || wr.writes.lifecycle.Context().Err() != nil || !wr.writes.clock.Now().Before(until) {
+			return
+		}
+		wr.awaitResponse(ctx, quorum.Step{Deadline: until}, wakeOnEveryReply)
+	}
 }
 
 // acceptLocally is the coordinator's own vote on the proposal for w, which it creates under the key lock.
@@ -292,6 +308,7 @@ func (wp *writePath) propose(w *writeRequest, nextDot dotSource) (*causal.Object
 	// Replicas must reject the proposal if a GC round has begun since the first phase, because they may have purged a
 	// tombstone with a higher ballot (protocol rule R5).
 	register.Ballot = w.proposer.Ballot().Stamp
+	register.Acceptor = 0
 	return next.WithRegister(register).At(w.epoch), nil
 }
 

@@ -527,3 +527,22 @@ func TestLinearizable_ReadWaitsForFsync(t *testing.T) {
 		}
 	})
 }
+
+// A replica whose promises are far ahead, as after a restart, votes against proposals that were prepared without it.
+// It blocks no write, and still stores those that need all replicas.
+func TestLinearizable_OneReplicaVotesAgainst(t *testing.T) {
+	for ahead := 1; ahead <= 2; ahead++ {
+		inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+			future := causal.StampOf(time.Now().Add(time.Hour))
+			must.Get(p[ahead].replica.PromiseRegister(t.Context(), registerKey.storageKey(), future))(t)
+
+			for range 10 {
+				must.Get(p[0].putRegister(t, "majority", request.WriteOptions{}))(t)
+			}
+			must.Get(p[0].putRegister(t, "all", request.WriteOptions{W: request.All}))(t)
+			if got := joinValues(p[ahead].storedRegister(t)); got != "all" {
+				t.Errorf("the replica that is ahead stores %q", got)
+			}
+		})
+	}
+}

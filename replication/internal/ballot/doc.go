@@ -49,8 +49,8 @@
 //
 // In a linearizable bucket, every request takes the same two phases, and three changes make them CASPaxos in full. The
 // ballot is stored apart from the version (causal.RegisterState), so that a value can be proposed again. All ballots
-// compete, and none is promised twice ([Acceptor.PromiseRegister]). And a replica does not store what it votes against
-// ([Acceptor.Accept]).
+// compete, and none is promised twice ([Acceptor.PromiseRegister]). And a stored copy records whether its replica
+// voted for it ([Acceptor.Accept]).
 //
 // Call a proposal chosen once a majority has accepted it. Every proposal with a higher ballot derives from it: the
 // majority that prepared the next higher one includes a replica that had accepted the chosen one before it promised, so

@@ -61,7 +61,7 @@ func (a *Acceptor) PromiseRegister(key ring.Position, b causal.Stamp) (rival cau
 	return 0
 }
 
-// Accept returns the object that the node self must store for a proposal, or nil if it votes against it. The caller
+// Accept returns the object that the node self must store as its vote for a proposal, or nil if it votes against it. The caller
 // must hold the key lock.
 func (a *Acceptor) Accept(key ring.Position, self ring.NodeID, proposal, stored *causal.Object) *causal.Object {
 	if proposal.Ballot() < a.Promised(key) {

@@ -71,7 +71,7 @@ func (r *Replica) Accept(ctx context.Context, key storage.Key, kind storage.Writ
 	return commit, err
 }
 
-// acceptProposal handles the second phase for another coordinator. A rejected proposal is not stored.
+// acceptProposal handles the second phase for another coordinator.
 func (r *Replica) acceptProposal(ctx context.Context, req *rpc.Request, m *message.Join) error {
 	propose := func(tx *storage.Tx) (*causal.Object, error) {
 		if entry := tx.Partition().Entry; entry.Changed > req.Document || !entry.StoresWrites(r.self) {
@@ -83,8 +83,15 @@ func (r *Replica) acceptProposal(ctx context.Context, req *rpc.Request, m *messa
 	durable := make(chan error, 1)
 	_, err := r.Accept(ctx, m.Key, storage.KindJoin, propose, func(err error) { durable <- err })
 	if errors.Is(err, ballot.ErrOutranked) {
+		// Merge the proposal as repair would. It may be chosen without this node, and w=all must then be true.
 		m.HasConflict = true
-		return nil
+		return r.opts.Store.WriteSynced(ctx, m.Key, storage.KindJoin, func(tx *storage.Tx) error {
+			proposal, err := propose(tx)
+			if err == nil {
+				tx.Join(proposal)
+			}
+			return err
+		})
 	}
 	if err != nil {
 		return err
