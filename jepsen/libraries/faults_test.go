@@ -13,13 +13,12 @@ import (
 
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
-	"github.com/ulule/limiter/v3"
-
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/nemesis"
 	"github.com/hengedb/henge/jepsen/nemesis/link"
 	"github.com/hengedb/henge/jepsen/nemesis/tap"
+	"github.com/ulule/limiter/v3"
 )
 
 // runClients calls step repeatedly on each of count goroutines, until the returned function is called or the test ends.

@@ -17,11 +17,10 @@ import (
 	"github.com/go-redis/redis_rate/v10"
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/redis/go-redis/v9"
 	"github.com/ulule/limiter/v3"
 	limiterstore "github.com/ulule/limiter/v3/drivers/store/redis"
-
-	"github.com/hengedb/henge/internal/must"
 )
 
 // testdata is relative to the working directory that TestMain sets.
