@@ -266,7 +266,14 @@ func (wp *writePath) acceptLocally(ctx context.Context, w *writeRequest, kind st
 // propose returns the next state of a register, whose current one is w.preRead. If w changes nothing, because it is a
 // read, has been applied before, or has a condition that fails, that is the current value under the new ballot. An
 // outcome may be reported only once the value that it depends on is chosen.
-func (wp *writePath) propose(w *writeRequest, nextDot dotSource) (*causal.Object, error) {
+func (wp *writePath) propose(w *writeRequest, source dotSource) (*causal.Object, error) {
+	// A version is no later than its ballot, because a change feed lists keys with the former time and sends their
+	// changes with the latter.
+	nextDot := func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
+		dot, stamp, err := source(seen)
+		return dot, min(stamp, w.proposer.Ballot().Stamp), err
+	}
+
 	now := wp.clusterTime.now()
 	next := withoutExpiredValue(w.preRead, now)
 	var register causal.RegisterState

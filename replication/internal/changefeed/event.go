@@ -109,9 +109,12 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		e.seen = o.Context
 		e.size += o.Size()
 	}
-	if o.Ballot() != 0 && !objectReflects(o, c) {
-		e.isReversal = true
-		e.at = max(o.MaxStamp(), c.At).Time() // backups order the events of a key by time
+
+	// Consumers order the events of a key by time. In a linearizable bucket only ballots have that order, because a
+	// proposal that loses can have a later timestamp than the values that follow it.
+	if o.Ballot() != 0 {
+		e.at = o.Ballot().Time()
+		e.isReversal = !objectReflects(o, c)
 	}
 	if s.key.renewals {
 		e.revision = o.LastRevision()
