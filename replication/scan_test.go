@@ -185,6 +185,40 @@ func TestFeed_StartsOnFastClock(t *testing.T) {
 	})
 }
 
+// A feed that starts while its node is isolated learns only later that the node's clock is ahead.
+func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
+		time.Sleep(time.Second)
+		c.nodes[0].setClockOffset(10 * time.Minute)
+		c.disconnect(c.nodes[0], c.nodes[1:]...)
+
+		feed := must.Get(c.nodes[0].Watch("b", request.ChangeOptions{Since: request.SinceStart}))(t)
+		defer feed.Close()
+		if events := must.Get(feed.Next(t.Context(), 10*time.Second))(t); len(events) > 0 {
+			t.Fatalf("an isolated node sent %+v", events)
+		}
+
+		c.reconnect(c.nodes[0], c.nodes[1:]...)
+		time.Sleep(5 * time.Second)
+		events := must.Get(feed.Next(t.Context(), 10*time.Second))(t)
+		if len(events) != 1 || !events[0].Current {
+			t.Fatalf("the listing of an empty bucket sent %+v", events)
+		}
+
+		// Only the nodes with the right time log the write.
+		c.disconnect(c.nodes[0], c.nodes[1:]...)
+		must.Get(c.nodes[1].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{}))(t)
+
+		resumed := must.Get(c.nodes[1].Watch("b", request.ChangeOptions{Since: events[0].Cursor}))(t)
+		defer resumed.Close()
+		if events := must.Get(resumed.Next(t.Context(), 10*time.Second))(t); len(events) == 0 || events[0].Key != "k" {
+			t.Errorf("the feed sent %+v, want the put", events)
+		}
+	})
+}
+
 // A former replica still has a key's change log record, but not the key. While it cannot reach the new replicas, it must
 // not conclude that the key was deleted, because that event would be later than the value's, and hide it for good.
 func TestFeed_IsolatedFormerReplica(t *testing.T) {

@@ -17,22 +17,23 @@ import (
 
 // Consumer is one subscription to a bucket's change feed. It is not safe for concurrent use.
 type Consumer struct {
-	feed       *Feed
-	opts       request.ChangeOptions
-	bucket     string
-	stream     *stream
-	state      *ring.State // the cluster state that lists the members whose change logs are read
-	positions  memberPositions
-	exactUntil causal.Stamp // the latest known start of a member's change log; see canCompactCursor
-	listing    *keyListing  // the progress of a full listing of the bucket's keys; nil if none is in progress
-	delivered  deliveredSet
-	retryAt    map[ring.NodeID]time.Time // when to retry members whose change log could not be read
-	reachedEnd map[ring.NodeID]bool      // members whose change logs have been read to the end at least once
-	lastMember int                       // round-robin counter that selects the member whose change log is read next
-	caughtUp   bool                      // the last poll read enough members' change logs to the end to have seen every acknowledged write
-	needsAlign bool                      // the initial read positions must still be advanced to the start of each member's change log
-	closed     bool
-	dropped    bool // the bucket was dropped, and Next has returned the final Reset event
+	feed           *Feed
+	opts           request.ChangeOptions
+	bucket         string
+	stream         *stream
+	state          *ring.State // the cluster state that lists the members whose change logs are read
+	positions      memberPositions
+	exactUntil     causal.Stamp // the latest known start of a member's change log; see canCompactCursor
+	listing        *keyListing  // the progress of a full listing of the bucket's keys; nil if none is in progress
+	delivered      deliveredSet
+	retryAt        map[ring.NodeID]time.Time // when to retry members whose change log could not be read
+	reachedEnd     map[ring.NodeID]bool      // members whose change logs have been read to the end at least once
+	lastMember     int                       // round-robin counter that selects the member whose change log is read next
+	caughtUp       bool                      // the last poll read enough members' change logs to the end to have seen every acknowledged write
+	needsAlign     bool                      // the initial read positions must still be advanced to the start of each member's change log
+	isAlignedAlone bool                      // no other member responded when the initial read positions were last checked
+	closed         bool
+	dropped        bool // the bucket was dropped, and Next has returned the final Reset event
 }
 
 var _ request.Feed = (*Consumer)(nil)
@@ -255,6 +256,10 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 	}
 	c.stream.observeState(state)
 
+	// An isolated node cannot tell that its clock is ahead, so it tries again for as long as it has listed nothing.
+	if c.isAlignedAlone && c.listing != nil && c.listing.after == "" {
+		c.needsAlign = true
+	}
 	if c.needsAlign {
 		c.needsAlign = false
 		c.alignToLogStarts(ctx)
@@ -335,6 +340,7 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 		(<-updates)()
 	}
 	c.rewindTo(reached)
+	c.isAlignedAlone = len(reached) < min(2, len(c.positions))
 }
 
 // rewindTo moves each position back that is later than the time up to which its member has served its log. If there is
