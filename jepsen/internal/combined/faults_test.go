@@ -135,9 +135,18 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 	changeDelay := pick(p.r, between(p.r, -time.Second, 0), between(p.r, 0, time.Second), between(p.r, 0, time.Second))
 	count := pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
 
-	// Most changes happen entirely while the victim is isolated. It then keeps acting on replica sets that
+	// A cluster with fewer nodes than replicas grows first, because only then do the sizes of its quorums change.
+	growth := kindsNamed(changes, "growth")
+	isGrowing := len(growth) > 0 && len(p.members) < p.options.Replicas
+	if isGrowing {
+		changes = growth
+	}
+
+	// Most other changes happen entirely while the victim is isolated. It then keeps acting on replica sets that
 	// no longer exist, and returns with state that none of the new replicas has seen.
-	if isolation := kindsNamed(faults, "isolation"); hasChange && len(isolation) > 0 && !p.isFixed && p.r.IntN(3) > 0 {
+	isolation := kindsNamed(faults, "isolation")
+	mayIsolate := hasChange && len(isolation) > 0 && !isGrowing
+	if mayIsolate && !p.isFixed && p.r.IntN(3) > 0 {
 		faults, changeDelay, count = isolation, changeDelay.Abs(), 1
 		in.to = min(max(in.to, in.from+minRebalanceTime), runLength)
 		if many := kindsNamed(changes, "replacement of many"); len(many) > 0 && p.r.IntN(4) > 0 {
