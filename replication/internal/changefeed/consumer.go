@@ -495,6 +495,8 @@ type deliveredSet struct{ current, previous map[string]keyState }
 type keyState struct {
 	seen     causal.Context
 	revision causal.Revision
+
+	isLinearizableDelete bool
 }
 
 // maxDeliveredKeys bounds each of the two maps with which a consumer remembers recent keys to suppress duplicate
@@ -506,6 +508,10 @@ func (t *deliveredSet) contains(e *event) bool {
 	if e.isReversal {
 		return false
 	}
+	if e.isLinearizableDelete && !t.current[e.key].isLinearizableDelete {
+		return false
+	}
+
 	for _, half := range []map[string]keyState{t.current, t.previous} {
 		if last, ok := half[e.key]; ok && e.seen.Len() > 0 && last.seen.Includes(e.seen) && !e.revision.Renews(last.revision) {
 			return true
@@ -519,5 +525,5 @@ func (t *deliveredSet) add(e *event) {
 		t.previous = t.current
 		t.current = make(map[string]keyState)
 	}
-	t.current[e.key] = keyState{e.seen, e.revision}
+	t.current[e.key] = keyState{e.seen, e.revision, e.isLinearizableDelete}
 }

@@ -28,6 +28,9 @@ type event struct {
 
 	// isReversal means that a proposal in a linearizable bucket has lost, so the value may be older than the last event's.
 	isReversal bool
+	// isLinearizableDelete means that the key is absent in a linearizable bucket. Expiry there leaves a tombstone with
+	// the value's dot but without its last renewal, so neither seen nor revision shows that the event is new.
+	isLinearizableDelete bool
 
 	// largeBytes is the size of the key's value if it was omitted because it is too large to buffer for all consumers,
 	// or else 0. Each consumer then reads the value itself, using the change log record and node in logRecord and
@@ -115,6 +118,7 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 	if o.Ballot() != 0 {
 		e.at = o.Ballot().Time()
 		e.isReversal = !objectReflects(o, c)
+		e.isLinearizableDelete = len(e.value.Siblings) == 0
 	}
 	if s.key.renewals {
 		e.revision = o.LastRevision()
