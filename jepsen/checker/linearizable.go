@@ -106,8 +106,9 @@ type register struct {
 // Without that, its cost would be exponential in their number.
 type searchState struct {
 	register
-	lastUnknown    history.F // the function of the previous operation, if its outcome is unknown
-	unknownUpdates int       // how many have taken effect
+	lastUnknown    history.F     // the function of the previous operation, if its outcome is unknown
+	replacedExpiry time.Duration // the latestExpiry before that operation, if it is a renewal
+	unknownUpdates int           // how many have taken effect
 	hasEnded       bool
 }
 
@@ -117,9 +118,11 @@ func (s searchState) follow(op *registerOp) (states []any) {
 		return []any{searchState{hasEnded: true}}
 	}
 
-	// An unknown write that is overwritten at once might as well not have happened, and increments are interchangeable.
+	// An unknown write that is overwritten at once might as well not have happened, unless it is a renewal without which
+	// the value would have expired. Increments are interchangeable.
 	isUnknownUpdate := op.isUnknown() && op.Invoke.F == history.Update
-	overwritesRenewal := s.lastUnknown == history.Renew && op.Invoke.F == history.Renew && op.End.Type != history.Fail
+	overwritesRenewal := s.lastUnknown == history.Renew && op.Invoke.F == history.Renew && op.End.Type != history.Fail &&
+		op.Invoke.T <= s.replacedExpiry
 	if s.lastUnknown != "" && op.isOverwrite() || overwritesRenewal || isUnknownUpdate && op.rank != s.unknownUpdates {
 		return nil
 	}
@@ -142,6 +145,9 @@ func (s searchState) follow(op *registerOp) (states []any) {
 		next := searchState{register: after, unknownUpdates: s.unknownUpdates}
 		if op.isUnknown() {
 			next.lastUnknown = op.Invoke.F
+		}
+		if next.lastUnknown == history.Renew {
+			next.replacedExpiry = current.latestExpiry
 		}
 		if isUnknownUpdate {
 			next.unknownUpdates++
