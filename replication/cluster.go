@@ -8,7 +8,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/changefeed"
 	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/internal/membership"
-	"github.com/hengedb/henge/replication/internal/skew"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -28,7 +28,7 @@ type (
 )
 
 // DefaultMaxSkew is the default of the cluster setting skew_ms, the clock offset beyond which a node rejects writes.
-const DefaultMaxSkew = skew.DefaultBound
+const DefaultMaxSkew = ring.DefaultMaxSkew
 
 var (
 	// ErrConsensusRecord means that the node's persisted Paxos state cannot be read.

@@ -17,6 +17,12 @@ const defaultFeedKeep = 24 * time.Hour
 // again.
 func (s Settings) FeedKeep() time.Duration { return durationOr(s.FeedKeepMillis, defaultFeedKeep) }
 
+// FeedSkew returns the difference between two members' clocks that change feeds allow for. That is the maximum clock
+// skew, but at most half of the retention of change logs.
+func (s Settings) FeedSkew() time.Duration {
+	return min(durationOr(s.SkewMillis, DefaultMaxSkew), s.FeedKeep()/2)
+}
+
 // Limits of the setting feed_keep_ms. The minimum covers the few minutes that a new consumer reads back to allow for
 // clock skew; a retention of more than a month would fill the disks.
 const (

@@ -72,6 +72,10 @@ const maxTimeoutMillis = 60_000
 // message, because the replicas of a key that does not fit into a message could never converge.
 const maxValueBytes = 64 << 20
 
+// DefaultMaxSkew is the default of the setting skew_ms. It is far above the error of NTP-synchronized clocks, and far
+// below that of a misconfigured clock that goes unnoticed.
+const DefaultMaxSkew = time.Minute
+
 // minSkewMillis is the lowest clock skew limit that can be configured. It exceeds the 10 s by which the hybrid clock
 // may lead the wall clock after a restart; otherwise every restart would look like clock skew.
 const minSkewMillis = 15_000

@@ -33,6 +33,7 @@ type Changes struct {
 	inFlight       [ring.SegmentsPerPartition]atomic.Uint64 // per key lock, start time of the write that holds it, or 0
 	seq            atomic.Uint32                            // distinguishes records with the same timestamp
 	retentionNanos atomic.Int64                             // a time.Duration
+	skewNanos      atomic.Int64                             // a time.Duration; see ring.Settings.FeedSkew
 	changed        atomic.Pointer[chan struct{}]            // closed when a logged write finishes; nil if no reader is waiting
 	installSem     semaphore                                // serializes enabling, disabling and truncating change logs
 	noObsoleteLogs atomic.Bool                              // no records of disabled change logs remain on disk
@@ -130,6 +131,12 @@ func decodeChange(key, value []byte) (Change, error) {
 }
 
 func (cs *Changes) retention() time.Duration { return time.Duration(cs.retentionNanos.Load()) }
+
+// latestWriteTime returns the latest time that the local clock can have shown when another node wrote a version with
+// the given timestamp.
+func (cs *Changes) latestWriteTime(written causal.Stamp) time.Time {
+	return written.Time().Add(time.Duration(cs.skewNanos.Load()))
+}
 
 // lowWatermark returns a timestamp below which no further change record can appear, except for the backdated records of
 // versions that a rebalance copies here. now must be a fresh timestamp from the hybrid clock.

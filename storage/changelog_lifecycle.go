@@ -23,6 +23,7 @@ func (cs *Changes) install(d *ring.State) error {
 		return nil // a newer cluster state has been installed meanwhile
 	}
 
+	cs.skewNanos.Store(int64(d.Settings.FeedSkew()))
 	isFirst := cs.retentionNanos.Swap(int64(d.Settings.FeedKeep())) == 0 // first cluster state since Open
 	before := map[string]uint64{}
 	after := logNumbers(d)

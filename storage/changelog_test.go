@@ -264,6 +264,46 @@ func TestChangeLog_CopyIsBackdated(t *testing.T) {
 	})
 }
 
+// A member with a slower clock joins, writes and leaves after a cursor was issued. The cursor does not list that member,
+// so nothing rewinds it, and the record of the copy must follow it although the version's timestamp does not.
+func TestChangeLog_CopyFromSlowerClock(t *testing.T) {
+	for name, c := range map[string]struct {
+		skewMillis int64
+		behind     time.Duration
+	}{
+		"default skew": {0, 59 * time.Second},
+		"raised skew":  {600_000, 9 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := openTestStore(t, vfs.NewMem(), tinyMemTable)
+				state := stateWithChangeLog(2, 2, s.NodeID())
+				state.Settings.SkewMillis = c.skewMillis
+				must.Do(t, s.Install(state))
+				consumer := newLogConsumer(2, s.Clock.Now())
+
+				dot := causal.Dot{Actor: 7, Counter: 1}
+				o := (*causal.Object)(nil).Put(causal.Write{
+					Dot: dot, Stamp: causal.StampOf(time.Now().Add(-c.behind)), Policy: causal.Siblings, Generation: 1, Value: encodeUint(1),
+				})
+
+				time.Sleep(time.Hour)
+				must.Get(s.Write(t.Context(), testKey(1), KindRepair, func(tx *Tx) error {
+					tx.Copied()
+					tx.Join(o)
+					return nil
+				}))(t)
+
+				consumer.catchUp(t, s)
+				if consumer.received[dot] != 1 {
+					t.Errorf("the consumer received %v, want the copy", consumer.received)
+				}
+				must.Do(t, s.Close())
+			})
+		})
+	}
+}
+
 func TestChangeLog_WriteWakesReader(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), tinyMemTable)
 	enableChangeLog(t, s, 2)

@@ -25,6 +25,9 @@ type txLogState struct {
 // While the node that created a version is a member, its own change log has the change. Once that node has left,
 // consumers read the backdated records on the other nodes, starting at the time that they had reached in its log. Keys
 // that were garbage collected have no copies; see turnover.
+//
+// A cursor is not rewound for a member that joined and left after it was issued. The write time therefore includes the
+// maximum clock skew, or the record of a write by a slower clock could precede that cursor.
 func (t *Tx) Copied() { t.log.copied = true }
 
 // beginLog timestamps the write and registers it as in flight, if its bucket has a change log. The caller holds the key
@@ -82,11 +85,11 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	at := t.log.at
 	count := t.store.Changes.seq.Add(1)
 	// Backdate the record of a copy; see Tx.Copied. Its count is derived from the object instead of a sequence number.
-	if t.log.copied && newest < at {
-		if newest.Time().Before(at.Time().Add(-t.store.Changes.retention() - retentionSlack)) {
+	if written := t.store.Changes.latestWriteTime(newest); t.log.copied && written.Before(at.Time()) {
+		if written.Before(at.Time().Add(-t.store.Changes.retention() - retentionSlack)) {
 			return 0, nil
 		}
-		at = newest
+		at = causal.StampOf(written)
 		count = uint32(t.pos) ^ uint32(dots[0].Actor)
 	}
 

@@ -82,8 +82,8 @@ func (c *testCluster) createSessions(grace time.Duration) ([]string, *feedMirror
 		must.Get(n.Bucket("sessions").Put(t.Context(), keys[i], make([]byte, 1000), henge.WriteOptions{TTL: 12 * time.Hour}))(t)
 	}
 
-	// Let the puts fall out of the margin by which a new cursor is backdated.
-	time.Sleep(70 * time.Second)
+	// Let the puts fall out of both margins for clock skew: that of a new cursor, and that of the record of a copy.
+	time.Sleep(130 * time.Second)
 	mirror := &feedMirror{cursor: "start", keys: map[string]bool{}}
 	mirror.catchUp(t, n)
 	return keys, mirror
@@ -249,7 +249,9 @@ func TestFeedGap_SharedBuffer(t *testing.T) {
 		for _, key := range keys[:30] {
 			must.Get(c.nodes[0].Bucket("sessions").Delete(t.Context(), key, henge.WriteOptions{}))(t)
 		}
-		time.Sleep(5 * time.Second)
+
+		// Wait for longer than the maximum clock skew, or the copies would not be backdated.
+		time.Sleep(70 * time.Second)
 		c.changeMembers(0, 3, 4, 5)
 
 		resumed.follow(t, c.nodes[0])

@@ -94,7 +94,7 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 		if now := c.feed.opts.Clock.Now(); at.After(now) {
 			at = now
 		}
-		begin := causal.StampOf(at.Add(-c.feed.skewMargin(state)))
+		begin := causal.StampOf(at.Add(-state.Settings.FeedSkew()))
 		c.positions = uniformPositions(state, logPosition{at: begin, copies: begin})
 		return nil
 	}
@@ -135,7 +135,7 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 // that point may still be acknowledging renewals without logging them, so skipping ahead later could miss the renewal
 // of a key that was already listed.
 func (c *Consumer) startNow(state *ring.State) {
-	begin := causal.StampOf(c.feed.opts.Clock.Now().Add(-c.feed.skewMargin(state)))
+	begin := causal.StampOf(c.feed.opts.Clock.Now().Add(-state.Settings.FeedSkew()))
 	c.positions = uniformPositions(state, logPosition{at: begin, copies: begin, maySkipToStart: !c.opts.Renewals})
 	c.needsAlign = true
 }
@@ -349,7 +349,7 @@ func (c *Consumer) rewindTo(reached map[ring.NodeID]causal.Stamp) {
 	fallback := causal.Stamp(math.MaxUint64)
 	for id, at := range reached {
 		if at < c.positions[id].at {
-			fallback = min(fallback, causal.StampOf(at.Time().Add(-c.feed.skewMargin(c.state))))
+			fallback = min(fallback, causal.StampOf(at.Time().Add(-c.state.Settings.FeedSkew())))
 		}
 	}
 
@@ -417,7 +417,7 @@ func (c *Consumer) adoptState(state *ring.State) error {
 		return nil
 	}
 
-	c.positions.updateMembers(state.Members, c.feed.skewMargin(state))
+	c.positions.updateMembers(state.Members, state.Settings.FeedSkew())
 	clear(c.reachedEnd) // a removed member's writes may have been copied to others, so every change log must be read to the end again
 	return nil
 }

@@ -161,7 +161,7 @@ func (c *Consumer) isUp(id ring.NodeID) bool {
 
 // resumeFrom sets the consumer's positions from a cursor.
 func (c *Consumer) resumeFrom(cur *cursor) {
-	margin := c.feed.skewMargin(c.state)
+	margin := c.state.Settings.FeedSkew()
 	if cur.times != nil {
 		c.positions = cur.resolveMembers(c.state, causal.StampOf(cur.times[0].Time().Add(-margin)))
 	} else {

@@ -46,13 +46,12 @@ type Cluster interface {
 
 // Options configure a Feed. All fields are required.
 type Options struct {
-	Self         ring.NodeID
-	Store        *storage.Store
-	Cluster      Cluster
-	MaxClockSkew func() time.Duration  // the maximum clock skew between nodes
-	Lifecycle    *background.Lifecycle // owns the goroutines that tail the logs
-	Clock        clock.Clock
-	Logger       *slog.Logger
+	Self      ring.NodeID
+	Store     *storage.Store
+	Cluster   Cluster
+	Lifecycle *background.Lifecycle // owns the goroutines that tail the logs
+	Clock     clock.Clock
+	Logger    *slog.Logger
 }
 
 const (
@@ -167,10 +166,4 @@ func (f *Feed) releaseStreamLocked(s *stream) {
 		s.cancel()
 		delete(f.streams, s.key)
 	}
-}
-
-// skewMargin returns how far the start of a change feed is backdated, so that it misses no write from a node whose
-// clock is behind. That is the maximum clock skew, but at most half of the change log's retention time.
-func (f *Feed) skewMargin(state *ring.State) time.Duration {
-	return min(f.opts.MaxClockSkew(), state.Settings.FeedKeep()/2)
 }

@@ -88,7 +88,7 @@ func withFeed(t *testing.T, f func(t *testing.T, feed *Feed, a *singleNode)) {
 		}
 		c.Install(state)
 		feed := New(Options{
-			Self: a.ID, Store: a.Store, Cluster: a, MaxClockSkew: func() time.Duration { return time.Minute }, Lifecycle: node, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
+			Self: a.ID, Store: a.Store, Cluster: a, Lifecycle: node, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		})
 		feed.Start()
 		f(t, feed, a)

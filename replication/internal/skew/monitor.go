@@ -46,10 +46,6 @@ const (
 	maxProbesPerRound = 16
 )
 
-// DefaultBound is the default limit on clock skew. It is far above the error of NTP-synchronized clocks, and far below
-// that of a misconfigured clock that goes unnoticed.
-const DefaultBound = time.Minute
-
 // Monitor measures the offsets between this node's wall clock and those of its peers.
 type Monitor struct {
 	*background.Worker
@@ -204,7 +200,7 @@ func (m *Monitor) Bound() time.Duration {
 	if state := m.opts.Cluster.ClusterState(); state != nil && state.Settings.SkewMillis > 0 {
 		return time.Duration(state.Settings.SkewMillis) * time.Millisecond
 	}
-	return DefaultBound
+	return ring.DefaultMaxSkew
 }
 
 // Ahead returns how far this node's clock is ahead of the median of the members' clocks. It is negative if the clock is
