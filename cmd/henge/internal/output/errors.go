@@ -76,7 +76,13 @@ func ExplainQuorum(verb string, quorum *request.QuorumError, err error) error {
 	if reasons == nil {
 		reasons = []string{"too few replicas are reachable"}
 	}
-	return WithMessage(text+strings.Join(reasons, "; ")+". "+quorumRemedy(verb, quorum.Need, len(down)), err)
+	text += strings.Join(reasons, "; ") + ". "
+
+	// A linearizable bucket would reject a lower quorum. Only the node's message says that the bucket is one.
+	if strings.Contains(err.Error(), "is linearizable") {
+		return WithMessage(text+"The bucket is linearizable, so it needs a majority. "+startRemedy(quorum.Need, len(down))+".", err)
+	}
+	return WithMessage(text+quorumRemedy(verb, quorum.Need, len(down)), err)
 }
 
 // outcomeHeadline distinguishes a definite failure from a write whose outcome is unknown.
@@ -112,24 +118,26 @@ func classifyReplicas(replicas []request.ReplicaResult) (down, others []string) 
 	return down, others
 }
 
-// quorumRemedy suggests how to recover from a missed quorum, given the quorum size and the number of replicas that are
-// down. It assumes that the node that returned the error counts toward the quorum, so it suggests starting at most one
-// node fewer than the quorum size.
-func quorumRemedy(verb string, need, down int) string {
-	var start string
+// startRemedy suggests how many nodes to start, given the quorum size and the number of replicas that are down. It
+// assumes that the node that returned the error counts toward the quorum.
+func startRemedy(need, down int) string {
 	switch n := min(max(need-1, 1), down); {
 	case down == 0:
-		start = "Retry"
+		return "Retry"
 	case down == 1:
-		start = "Start it"
+		return "Start it"
 	case n == down:
-		start = "Start them"
+		return "Start them"
 	case n == 1:
-		start = "Start one"
+		return "Start one"
 	default:
-		start = fmt.Sprintf("Start %d of them", n)
+		return fmt.Sprintf("Start %d of them", n)
 	}
+}
 
+// quorumRemedy is startRemedy, with the flag that lowers the quorum as an alternative.
+func quorumRemedy(verb string, need, down int) string {
+	start := startRemedy(need, down)
 	switch {
 	case need < 2:
 		return start + "."

@@ -71,3 +71,13 @@ func TestExplainQuorum_Messages(t *testing.T) {
 		})
 	}
 }
+
+func TestExplainQuorum_LinearizableBucket(t *testing.T) {
+	quorum := &request.QuorumError{Outcome: request.None, Need: 2, Replicas: []request.ReplicaResult{{Name: "n2", Result: request.ResultDown}}}
+	err := ExplainQuorum("put", quorum, fmt.Errorf(`%w; bucket "stock" is linearizable, so it needs a majority`, quorum))
+
+	const want = "Not stored: 2 replicas must confirm, but n2 is down. The bucket is linearizable, so it needs a majority. Start it."
+	if err.Error() != want {
+		t.Errorf("got %q, want %q", err, want)
+	}
+}
