@@ -185,6 +185,38 @@ func TestFeed_StartsOnFastClock(t *testing.T) {
 	})
 }
 
+// A node whose clock is ahead rejoins the others at any point of its feed's start, including during the first scan.
+func TestFeed_RejoinsDuringListingOnFastClock(t *testing.T) {
+	for isolation := 250 * time.Millisecond; isolation < 6*time.Second; isolation += 500 * time.Millisecond {
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
+			c.raiseLevel(t)
+			must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
+			time.Sleep(time.Second)
+			c.nodes[0].setClockOffset(10 * time.Minute)
+			c.disconnect(c.nodes[0], c.nodes[1:]...)
+			time.AfterFunc(isolation, func() { c.reconnect(c.nodes[0], c.nodes[1:]...) })
+
+			feed := must.Get(c.nodes[0].Watch("b", request.ChangeOptions{Since: request.SinceStart}))(t)
+			defer feed.Close()
+			events := must.Get(feed.Next(t.Context(), time.Minute))(t)
+			if len(events) != 1 || !events[0].Current {
+				t.Fatalf("isolated for %v: the listing of an empty bucket sent %+v", isolation, events)
+			}
+
+			// Only the nodes with the right time log the write.
+			time.Sleep(10 * time.Second)
+			c.disconnect(c.nodes[0], c.nodes[1:]...)
+			must.Get(c.nodes[1].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{}))(t)
+
+			resumed := must.Get(c.nodes[1].Watch("b", request.ChangeOptions{Since: events[0].Cursor}))(t)
+			defer resumed.Close()
+			if events := must.Get(resumed.Next(t.Context(), 10*time.Second))(t); len(events) == 0 || events[0].Key != "k" {
+				t.Errorf("isolated for %v: the feed sent %+v, want the put", isolation, events)
+			}
+		})
+	}
+}
+
 // A feed that starts while its node is isolated learns only later that the node's clock is ahead.
 func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {

@@ -313,7 +313,8 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 	updates := make(chan func(), len(c.positions))
 	pending := 0
 	for id, p := range c.positions {
-		if !c.isUp(id) {
+		// A node that was isolated also tries the members that are marked down, as its scan does.
+		if !c.isUp(id) && !c.isAlignedAlone {
 			continue
 		}
 		pending++
