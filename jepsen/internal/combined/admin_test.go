@@ -22,11 +22,7 @@ func (c *session) administer(command func(context.Context, *henge.Node) error) e
 
 // dropBucket drops a shared bucket and creates it again. The operation lasts until every node has the new bucket.
 func dropBucket(s *simulation, r *rand.Rand) {
-	at := between(r, time.Second, runLength*3/4)
-	if len(s.plan) > 0 && r.IntN(4) > 0 {
-		at = min(runLength-time.Second, pick(r, s.plan...).At+between(r, -200*time.Millisecond, 200*time.Millisecond))
-	}
-	time.Sleep(at)
+	time.Sleep(s.drawDropTime(r))
 
 	c := s.newSession(r, "bucket drops", s.drawNode(r), pick(r, sharedBuckets...), "")
 	o := c.start(history.Admin, "")
@@ -65,6 +61,30 @@ func dropBucket(s *simulation, r *rand.Rand) {
 		})
 	}
 	c.finish(o, nil)
+}
+
+// drawDropTime mostly returns a time near the start of a fault or layout change. A run has only one drop, so it prefers
+// the kinds that few runs have; the others last long enough to overlap with it anyway.
+func (c *config) drawDropTime(r *rand.Rand) time.Duration {
+	var common, rare []time.Duration
+	for _, step := range c.plan {
+		switch {
+		case step.At >= runLength, step.Do == lab.EndHeal, step.Do == lab.EndStart, step.Do == lab.FaultCopy:
+		case slices.Contains([]string{"split", "clock", "replacement of many"}, kindOf(step)):
+			common = append(common, step.At)
+		default:
+			rare = append(rare, step.At)
+		}
+	}
+
+	starts := common
+	if len(rare) > 0 && r.IntN(5) > 0 {
+		starts = rare
+	}
+	if len(starts) == 0 || r.IntN(8) == 0 {
+		return between(r, time.Second, runLength*3/4)
+	}
+	return min(runLength-time.Second, pick(r, starts...)+between(r, -200*time.Millisecond, 200*time.Millisecond))
 }
 
 // changeSettings changes the settings of the cluster and of the shared buckets under load.

@@ -50,7 +50,7 @@ func features() []feature {
 		{name: "near caches", chance: 0.2, act: readNearCache, finish: readNearCachesFinally},
 		{name: "feeds", chance: 0.5, run: followFeeds, finish: catchUpFeeds, check: checkFeeds},
 		{name: "backups", chance: 0.4, run: takeBackups, finish: restoreBackups, check: checkBackups},
-		{name: "bucket drops", chance: 0.2, run: dropBucket},
+		{name: "bucket drops", chance: 0.25, run: dropBucket},
 		{name: "setting changes", chance: 0.2, run: changeSettings},
 	}
 }
@@ -83,7 +83,7 @@ var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, withTTLs: 0.7, withDefaultTTL: 0.15, withLargeValues: 0.15,
 	withStrict: 0.5, withWeakQuorums: 0.25, withCoordinators: 0.25, withReclaimEarly: 0.3, withAllFallbacks: 0.2,
 	withBadMachine: 0.8, withSweeps: 0.8, withLateChange: 0.3,
-	withIngestionCrashes: 0.2, withFeedExpiry: 0.12, withHTTP: 0.3, withFieldTTLs: 0.6,
+	withIngestionCrashes: 0.2, withFeedExpiry: 0.15, withHTTP: 0.3, withFieldTTLs: 0.6,
 	withLinearizable: 0.35,
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"testing"
 	"time"
 
 	"github.com/hengedb/henge/jepsen/evidence"
@@ -75,14 +76,75 @@ func possiblePairs() (pairs [][2]string) {
 
 	for i, a := range names {
 		for _, b := range slices.Concat(names[max(i+1, replicationFactors):], faults) {
-			losesOnlyCopy := a == "N=1" && slices.Contains([]string{"wipe", "restore", "expulsion"}, b)
-			wouldHang := a == withLargeValues && b == "slowdisk" // see planner.slowDisk
-			if !losesOnlyCopy && !wouldHang {
-				pairs = append(pairs, [2]string{a, b})
+			if pair := [2]string{a, b}; impossiblePairs[pair] == "" {
+				pairs = append(pairs, pair)
 			}
 		}
 	}
 	return pairs
+}
+
+// impossiblePairs has the pairs that no seed draws, with the reasons.
+var impossiblePairs = map[[2]string]string{
+	{"N=1", "wipe"}:               "it would lose the only copy of a key",
+	{"N=1", "restore"}:            "it would roll back the only copy of a key",
+	{"N=1", "expulsion"}:          "it would lose the only copy of a key",
+	{withLargeValues, "slowdisk"}: "the simulation would hang; see planner.slowDisk",
+}
+
+// The generator draws every possible pair often enough that a thousand seeds are unlikely to miss it, and no other.
+func TestPairs_AllAreDrawn(t *testing.T) {
+	const seeds, minSeeds = 3000, 15
+	seedsByName := make(map[string][]bool)
+	for seed := range seeds {
+		for name, isDrawn := range namesInConfig(drawConfig(uint64(seed), nil)) {
+			if seedsByName[name] == nil {
+				seedsByName[name] = make([]bool, seeds)
+			}
+			seedsByName[name][seed] = isDrawn
+		}
+	}
+
+	seedsWith := func(pair [2]string) (count int) {
+		first, second := seedsByName[pair[0]], seedsByName[pair[1]]
+		for seed := range min(len(first), len(second)) {
+			if first[seed] && second[seed] {
+				count++
+			}
+		}
+		return count
+	}
+
+	for _, pair := range possiblePairs() {
+		if count := seedsWith(pair); count < minSeeds {
+			t.Errorf("only %d of %d seeds draw %q; raise a chance, or add the pair to impossiblePairs", count, seeds, pair)
+		}
+	}
+	for pair, reason := range impossiblePairs {
+		if count := seedsWith(pair); count > 0 {
+			t.Errorf("%d seeds draw %q, although %s", count, pair, reason)
+		}
+	}
+}
+
+// namesInConfig returns the features and traits of a configuration, and the faults that its plan has during the load.
+func namesInConfig(c config) map[string]bool {
+	names := maps.Clone(c.enabled)
+	names[fmt.Sprint("N=", c.options.Replicas)] = true
+
+	// A plan need not contain all the faults that it may use.
+	for _, f := range faultKinds() {
+		delete(names, f.name)
+	}
+	for _, f := range c.drawnFaults {
+		names[f.name] = true
+	}
+	for _, step := range c.plan {
+		if step.At < runLength {
+			names[kindOf(step)] = true
+		}
+	}
+	return names
 }
 
 // namesOfFault returns the names in faultKinds that describe a fault.

@@ -39,7 +39,7 @@ func faultKinds() []faultKind {
 		{name: "shrinkage", chance: 0.5, draw: (*planner).shrink, isChange: true},
 		{name: "replacement", chance: 0.4, draw: (*planner).replaceOne, isChange: true},
 		{name: "replacement of many", chance: 0.75, draw: (*planner).replaceMany, isChange: true},
-		{name: "expulsion", chance: 0.2, draw: (*planner).expel, isChange: true, losesDisk: true},
+		{name: "expulsion", chance: 0.26, draw: (*planner).expel, isChange: true, losesDisk: true},
 	}
 }
 

@@ -355,7 +355,7 @@ func (s *simulation) sendBurst(r *rand.Rand, step lab.Step, victim *lab.Node) {
 
 // trackChange records how long a layout change takes, which only the cluster decides.
 func (s *simulation) trackChange(step lab.Step) {
-	change := evidence.Fault{Kind: changeKind(step), Text: "in progress: " + step.String(), From: s.now()}
+	change := evidence.Fault{Kind: kindOf(step), Text: "in progress: " + step.String(), From: s.now()}
 	if step.Do == lab.FaultWipe {
 		<-s.recovered.Done()
 	}
@@ -375,11 +375,11 @@ func (s *simulation) trackChange(step lab.Step) {
 	}
 }
 
-// changeKind returns the name of the faultKind that drew a step.
-func changeKind(step lab.Step) string {
+// kindOf returns the name under which the coverage of pairs counts a step.
+func kindOf(step lab.Step) string {
 	switch {
-	case step.Do == lab.FaultWipe:
-		return "wipe"
+	case !isLayoutChange(step):
+		return string(step.Do)
 	case step.Do == lab.ChangeSwap:
 		return "expulsion"
 	case step.Twist != "":
