@@ -34,7 +34,7 @@ type simOptions struct {
 // addFlags registers the flags that sim and replay share.
 func (o *simOptions) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.test, "test", "swarm", "simulation to run: "+strings.Join(sortedKeys(simulate.Tests()), ", "))
-	c.Flags().StringVar(&o.binary, "binary", "", "test binary of the simulation's package, from go test -c (default: build it from the current module)")
+	c.Flags().StringVar(&o.binary, "binary", "", "test binary of the simulation's package, from go test -c (default: build it from the current module, with a deterministic scheduler)")
 	c.Flags().StringVar(&o.out, "out", "jepsen-runs", "directory for reports")
 	c.Flags().DurationVar(&o.timeout, "patience", 5*time.Minute, "timeout for one seed")
 }
@@ -72,7 +72,8 @@ func (a *app) newSimulator(ctx context.Context, o simOptions) (s *simulate.Simul
 	if s.Binary == "" {
 		a.logf("building the simulation")
 		s.Binary = filepath.Join(dir, "lab.test")
-		if err := simulate.Build(ctx, test, s.Binary); err != nil {
+		warn := func(err error) { a.logf("seeds may not replay to the same history: %v", err) }
+		if err := simulate.Build(ctx, test, s.Binary, warn); err != nil {
 			return nil, nil, errors.Join(err, os.RemoveAll(dir))
 		}
 	}

@@ -52,7 +52,8 @@
 //
 // Go offers no control over the order in which one node's goroutines run within one instant, which varies with
 // preemption, garbage collection and select. That order rarely affects the history: about 99 in 100 seeds replay
-// exactly with GOMAXPROCS=1, and fewer with more CPUs or longer runs.
+// exactly with GOMAXPROCS=1, and fewer with more CPUs or more requests in flight. The command "jepsen sim" fixes that
+// order too, with a patched runtime.
 //
 // # Fault model
 //

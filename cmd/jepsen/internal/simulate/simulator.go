@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
@@ -62,11 +63,31 @@ func ResolveTest(name string) (test string, err error) {
 	return "", fmt.Errorf("unknown simulation %q", name)
 }
 
-// Build compiles the simulation with the given test function into binary. The working directory must be inside the module.
-func Build(ctx context.Context, test, binary string) error {
-	output, err := exec.CommandContext(ctx, "go", "test", "-c", "-o", binary, packageOf(test)).CombinedOutput()
+// Build compiles the simulation with the given test function into binary, with a deterministic scheduler. If the
+// toolchain does not allow that, it passes the reason to warn and uses the ordinary scheduler. The working directory
+// must be inside the module.
+func Build(ctx context.Context, test, binary string, warn func(error)) (err error) {
+	dir, err := os.MkdirTemp("", "jepsen-overlay-")
 	if err != nil {
-		return fmt.Errorf("build %s: %w\n%s", packageOf(test), err, output)
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
+	overlay, err := writeRuntimeOverlay(ctx, dir)
+	if errors.Is(err, errUnsupportedToolchain) {
+		warn(err)
+	} else if err != nil {
+		return err
+	}
+
+	return compileTest(ctx, packageOf(test), overlay, binary)
+}
+
+// compileTest builds the test binary of a package. The overlay file may be empty.
+func compileTest(ctx context.Context, pkg, overlay, binary string) error {
+	output, err := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-overlay="+overlay, "-o", binary, pkg).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("build %s: %w\n%s", pkg, err, output)
 	}
 	return nil
 }
@@ -135,6 +156,9 @@ func (s *Simulator) saveOutput(dir string, output []byte) error {
 	return os.WriteFile(filepath.Join(dir, outputFile), output, 0o644)
 }
 
+// killDelay is the time that a simulation gets to print its stacks after a timeout.
+const killDelay = 5 * time.Second
+
 // runProcess runs the test binary in an empty directory, so that the test does not also run the regression seeds in its
 // testdata.
 func (s *Simulator) runProcess(ctx context.Context, seed uint64) (output []byte, err error) {
@@ -154,7 +178,14 @@ func (s *Simulator) runProcess(ctx context.Context, seed uint64) (output []byte,
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(empty)) }()
+
+	// Without preemption, a goroutine that spins would keep the test's own timeout from firing.
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout+killDelay)
+	defer cancel()
+
 	cmd := exec.CommandContext(ctx, binary, "-test.run=^"+s.Test+"$", "-test.timeout="+s.Timeout.String())
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks
+	cmd.WaitDelay = killDelay
 	cmd.Dir = empty
 	cmd.Env = s.childEnv(dir, seed)
 	return cmd.CombinedOutput()
@@ -163,7 +194,7 @@ func (s *Simulator) runProcess(ctx context.Context, seed uint64) (output []byte,
 // childEnv returns the environment for a seed's process. Inherited HENGE_ variables are removed.
 func (s *Simulator) childEnv(dir string, seed uint64) []string {
 	env := slices.DeleteFunc(os.Environ(), func(line string) bool { return strings.HasPrefix(line, "HENGE_") })
-	env = append(env, "HENGE_SEED="+strconv.FormatUint(seed, 10), "HENGE_EVIDENCE="+dir)
+	env = append(env, "HENGE_SEED="+strconv.FormatUint(seed, 10), "HENGE_EVIDENCE="+dir, "GOMAXPROCS=1")
 	if s.All {
 		env = append(env, "HENGE_EVIDENCE_ALL=1")
 	}
