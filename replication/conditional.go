@@ -230,7 +230,7 @@ func (wp *writePath) applyWithBallot(w *writeRequest, stored *causal.Object, epo
 		if err != nil {
 			return dot, 0, err
 		}
-		stamp, err := w.proposer.Timestamp(merged, seen.Stamp(), dot.Actor)
+		stamp, err := w.proposer.Timestamp(merged, max(seen.Stamp(), epoch.Floor()), dot.Actor)
 		last = max(stamp, last.Next())
 		return dot, last, w.ballotError(err)
 	})

@@ -38,6 +38,7 @@ type Changes struct {
 	installSem     semaphore                                // serializes enabling, disabling and truncating change logs
 	noObsoleteLogs atomic.Bool                              // no records of disabled change logs remain on disk
 
+	logsVersions  atomic.Bool   // records include Change.Version
 	logsRenewals  atomic.Bool   // TTL renewals are logged as changes
 	renewalsSince atomic.Uint64 // time since which every TTL renewal is logged; 0 if not yet
 
@@ -68,18 +69,30 @@ const changeFlagCopied = 1
 // version.
 const changeFlagRenewal = 2
 
-// encodeChange returns the value of a change record, as drawn in doc.go.
-func encodeChange(k Key, dots []causal.Dot, copied bool) []byte {
-	value := make([]byte, 0, 1+2+16*len(dots)+1+len(k.Bucket)+len(k.Key))
-	flags := byte(0)
-	if copied {
-		flags = changeFlagCopied
+// changeFlagVersion marks a change log record that includes Change.Version.
+const changeFlagVersion = 4
+
+// encodeChange returns the value of a change record, as drawn in doc.go. The record of a renewal has no Dots.
+func encodeChange(c Change) []byte {
+	value := make([]byte, 1, 1+2+16*len(c.Dots)+8+1+len(c.Key.Bucket)+len(c.Key.Key))
+	if c.Copied {
+		value[0] |= changeFlagCopied
 	}
-	value = binary.AppendUvarint(append(value, flags), uint64(len(dots)))
-	for _, d := range dots {
+
+	value = binary.AppendUvarint(value, uint64(len(c.Dots)))
+	for _, d := range c.Dots {
 		value = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(value, uint64(d.Actor)), d.Counter)
 	}
-	return append(append(append(value, byte(len(k.Bucket))), k.Bucket...), k.Key...)
+	if c.Renewal != nil {
+		value[0] |= changeFlagRenewal
+		value = c.Renewal.Append(value)
+	}
+	if c.Version != 0 {
+		value[0] |= changeFlagVersion
+		value = binary.BigEndian.AppendUint64(value, uint64(c.Version))
+	}
+
+	return append(append(append(value, byte(len(c.Key.Bucket))), c.Key.Bucket...), c.Key.Key...)
 }
 
 // errMalformedChange reports a record that cannot be decoded although its block checksum is valid.
@@ -116,6 +129,14 @@ func decodeChange(key, value []byte) (Change, error) {
 		c.Renewal = &revision
 		c.Dots = []causal.Dot{revision.Dot}
 		value = value[causal.RevisionSize:]
+	}
+
+	if flags&changeFlagVersion != 0 {
+		if len(value) <= 8 {
+			return Change{}, errMalformedChange
+		}
+		c.Version = causal.Stamp(binary.BigEndian.Uint64(value))
+		value = value[8:]
 	}
 
 	bucket := int(value[0])
@@ -179,6 +200,11 @@ type Change struct {
 	At     causal.Stamp // when the versions were stored here, by the local hybrid clock
 	Dots   []causal.Dot // identify the new versions
 	Copied bool         // a rebalance copied the versions here, and the record is backdated to their original write
+
+	// Version is the key's causal.Object.VersionStamp after the change. It orders the change among the key's others
+	// once the key has been collected, which At cannot, because it comes from another clock. It is 0 in a record from
+	// before format level 4.
+	Version causal.Stamp
 
 	// Renewal is set if the record is of a TTL renewal. Dots then has the dot of the renewed value.
 	Renewal *causal.Revision

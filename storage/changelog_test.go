@@ -335,8 +335,9 @@ func TestChangeLog_RecordRoundTrip(t *testing.T) {
 	for _, want := range []Change{
 		{Key: Key{"b", "\x00\xff"}, At: 99, Dots: []causal.Dot{{Actor: 1, Counter: 2}}},
 		{Key: Key{"bucket", "k"}, At: ^causal.Stamp(0), Dots: []causal.Dot{{Actor: 1, Counter: 2}, {Actor: 3, Counter: 1 << 60}}, Copied: true},
+		{Key: Key{"b", "k"}, At: 99, Dots: []causal.Dot{{Actor: 1, Counter: 2}}, Version: 1 << 60},
 	} {
-		key, value := changeKey(7, want.At, 3), encodeChange(want.Key, want.Dots, want.Copied)
+		key, value := changeKey(7, want.At, 3), encodeChange(want)
 		got, err := decodeChange(key, value)
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("%+v, %v; want %+v", got, err, want)
@@ -349,9 +350,27 @@ func TestChangeLog_RecordRoundTrip(t *testing.T) {
 	}
 }
 
+// Older releases cannot decode a record with a version, so none is written until they can no longer be members.
+func TestChangeLog_VersionsSinceLevel4(t *testing.T) {
+	s := openTestStore(t, vfs.NewMem(), tinyMemTable)
+	for level := 3; level <= 4; level++ {
+		state := stateWithChangeLog(uint64(level), 2, s.NodeID())
+		state.Format = level
+		must.Do(t, s.Install(state))
+		mustPut(t, s, testKey(level), encodeUint(1))
+	}
+
+	changes, _, err := s.Changes.Read(t.Context(), newLogConsumer(2, minuteAgo(s)).cursor, 10)
+	must.Do(t, err)
+	written := must.Get(s.Read(t.Context(), testKey(4)))(t).MaxStamp()
+	if len(changes) != 2 || changes[0].Version != 0 || changes[1].Version != written {
+		t.Errorf("the log has %+v, want the versions 0 and %d", changes, written)
+	}
+}
+
 // FuzzDecodeChange checks that decodeChange never panics or returns an invalid key.
 func FuzzDecodeChange(f *testing.F) {
-	f.Add(changeKey(1, 2, 3), encodeChange(testKey(1), []causal.Dot{{Actor: 1, Counter: 1}}, true))
+	f.Add(changeKey(1, 2, 3), encodeChange(Change{Key: testKey(1), Dots: []causal.Dot{{Actor: 1, Counter: 1}}, Copied: true, Version: 4}))
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		c, err := decodeChange(key, value)
 		if err == nil && c.Key.validate() != nil {
@@ -517,7 +536,7 @@ func TestChangeLog_RenewalsSinceLevel3(t *testing.T) {
 
 // A truncated renewal record is never decoded as a record of the same key.
 func TestChangeLog_TruncatedRenewalRecord(t *testing.T) {
-	value := encodeRenewal(testKey(1), causal.Revision{Dot: causal.Dot{Actor: 1, Counter: 2}, Op: causal.OpID{3}, Expiry: 4})
+	value := encodeChange(Change{Key: testKey(1), Version: 5, Renewal: &causal.Revision{Dot: causal.Dot{Actor: 1, Counter: 2}, Op: causal.OpID{3}, Expiry: 4}})
 	for n := range value {
 		if got, err := decodeChange(changeKey(2, 1, 0), value[:n]); err == nil && got.Key == testKey(1) {
 			t.Errorf("%d of %d bytes decode as %+v", n, len(value), got)

@@ -94,8 +94,17 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 	}
 
 	key := changeKey(t.log.number, at, count)
-	value := encodeChange(t.key, dots, t.log.copied)
+	value := encodeChange(Change{Key: t.key, Dots: dots, Copied: t.log.copied, Version: t.loggedVersion()})
 	return len(key) + len(value), b.Set(key, value, nil)
+}
+
+// loggedVersion returns Change.Version for the transaction's records. It covers the whole object, not only the new
+// versions, because a consumer may have seen a concurrent one with a later timestamp.
+func (t *Tx) loggedVersion() causal.Stamp {
+	if !t.store.Changes.logsVersions.Load() {
+		return 0
+	}
+	return max(t.object.VersionStamp(), t.hint.objectOrNil().VersionStamp())
 }
 
 // retentionSlack is a margin on the change log's retention period. Data that a rebalance copies here is logged under
@@ -238,17 +247,11 @@ func (t *Tx) logRenewals(b *pebble.Batch) (size int, err error) {
 		}
 
 		key := changeKey(t.log.number, t.log.at, t.store.Changes.seq.Add(1))
-		value := encodeRenewal(t.key, revision)
+		value := encodeChange(Change{Key: t.key, Renewal: new(revision), Version: t.loggedVersion()})
 		if err := b.Set(key, value, nil); err != nil {
 			return size, err
 		}
 		size += len(key) + len(value)
 	}
 	return size, nil
-}
-
-// encodeRenewal returns the value of the change log record for a TTL renewal, as drawn in doc.go.
-func encodeRenewal(k Key, r causal.Revision) []byte {
-	value := append(make([]byte, 0, 2+causal.RevisionSize+1+len(k.Bucket)+len(k.Key)), changeFlagRenewal, 0)
-	return append(append(append(r.Append(value), byte(len(k.Bucket))), k.Bucket...), k.Key...)
 }

@@ -177,7 +177,7 @@ func (t *Tx) nextVersion(clientCtx causal.Context, object *causal.Object, curren
 		dot = h.nextDot()
 	}
 
-	return dot, s.Clock.hybrid.Next(max(clientCtx.Stamp(), t.object.MaxStamp(), object.MaxStamp())), nil
+	return dot, s.Clock.hybrid.Next(max(clientCtx.Stamp(), t.object.MaxStamp(), object.MaxStamp(), t.state.Epochs.Raised.Floor())), nil
 }
 
 // loadHint reads the key's hint, unless it has been read already.

@@ -71,6 +71,9 @@ const (
 	PromiseTransfer = 4
 	// FieldExpiry lets reads return the expiry of a document's fields, and restores write it.
 	FieldExpiry = 4
+	// LoggedVersions makes change log records include the timestamp of the key's version, and gives the times of
+	// change events the full precision of that timestamp.
+	LoggedVersions = 4
 	// Linearizable allows linearizable buckets, and the ballots in their objects.
 	Linearizable = 4
 	// Hashes allows Redis commands to write hashes, which older nodes would treat as strings.

@@ -52,6 +52,10 @@ func (s Stamp) Time() time.Time {
 	return time.UnixMilli(int64(s >> logicalBits))
 }
 
+// PreciseTime is like Time, but adds the logical component as nanoseconds, so that it preserves the order of
+// timestamps within a millisecond.
+func (s Stamp) PreciseTime() time.Time { return s.Time().Add(time.Duration(s % (1 << logicalBits))) }
+
 // Next returns the smallest timestamp above s. It saturates at the maximum.
 func (s Stamp) Next() Stamp {
 	if s == ^Stamp(0) {

@@ -11,7 +11,7 @@ import (
 // epoch in which it was read, so that stores can reject objects that were read before a GC round and could resurrect
 // deleted data (protocol rule R5). The epoch is not part of the object's state or digest. The zero Epoch precedes all others.
 type Epoch struct {
-	Number uint64 // one above the latest GC round known to the node that starts this one
+	Number uint64 // above that of the latest GC round known to the node that starts this one; see also Floor
 	Round  uint64 // random, so that no two rounds share an epoch
 }
 
@@ -22,6 +22,11 @@ func (e Epoch) Compare(f Epoch) int {
 
 // Less reports whether e precedes f.
 func (e Epoch) Less(f Epoch) bool { return e.Compare(f) < 0 }
+
+// Floor returns a timestamp that new versions in the partition must exceed. A round's Number is above the timestamps
+// of the objects that it collects, so a key's timestamps keep rising after it has been collected, however slow the
+// clock of its next coordinator is.
+func (e Epoch) Floor() Stamp { return Stamp(e.Number) }
 
 // String formats the epoch for logs and errors.
 func (e Epoch) String() string { return fmt.Sprintf("%d-%016x", e.Number, e.Round) }

@@ -1,6 +1,7 @@
 package changefeed
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -105,18 +107,12 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		}
 	}
 
-	e := &event{key: c.Key.Key, at: o.MaxStamp().Time(), value: cluster.Value(c.Key, o), size: 256 + len(c.Key.Key), logRecord: c, logNode: member}
-	if o == nil {
-		e.at = c.At.Time()
-	} else {
+	e := &event{key: c.Key.Key, at: s.eventTime(o, c), value: cluster.Value(c.Key, o), size: 256 + len(c.Key.Key), logRecord: c, logNode: member}
+	if o != nil {
 		e.seen = o.Context
 		e.size += o.Size()
 	}
-
-	// Consumers order the events of a key by time. In a linearizable bucket only ballots have that order, because a
-	// proposal that loses can have a later timestamp than the values that follow it.
 	if o.Ballot() != 0 {
-		e.at = o.Ballot().Time()
 		e.isReversal = !objectReflects(o, c)
 		e.isLinearizableDelete = len(e.value.Siblings) == 0
 	}
@@ -124,6 +120,19 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		e.revision = o.LastRevision()
 	}
 	return e, nil
+}
+
+// eventTime returns the time by which consumers order the events of a key. If the key has been collected, only the log
+// record c still has its timestamp. A record from before format level 4 lacks it, and has only its node's clock.
+//
+// Milliseconds cannot order the versions that follow one from a fast clock, because they differ only in the logical
+// component. That is left out while older nodes may be members, whose events would seem older than they are.
+func (s *stream) eventTime(o *causal.Object, c storage.Change) time.Time {
+	version := cmp.Or(o.VersionStamp(), c.Version, c.At)
+	if s.feed.opts.Cluster.ClusterState().Format < formatlevel.LoggedVersions {
+		return version.Time()
+	}
+	return version.PreciseTime()
 }
 
 // findChange merges into o the copy of the member that logged c, and then those of the live primaries, until o includes

@@ -24,7 +24,8 @@ import (
 //	         │ JSON │             │ n|JSON │ n|key │ time 8 B │ flags │ n x (actor 8, counter 8) │ …
 //	         └──────┘             └────────┴────────────────────────────────────────────────────┘
 //
-// A change with flagRenewal has a causal.Revision after its dots.
+// A change with flagRenewal has a causal.Revision after its dots. One with flagVersion, which exists from format level
+// 4, ends with the 8 bytes of storage.Change.Version.
 type logRequest struct {
 	Bucket     string       `json:"bucket"`
 	LogNumber  uint64       `json:"number"`
@@ -51,6 +52,7 @@ const (
 	maxDots        = 1 << 12
 	flagCopied     = 1
 	flagRenewal    = 2
+	flagVersion    = 4
 
 	// maxPollWait bounds a long poll of a change log. While nothing changes, a reader's position in the log lags behind
 	// the present by up to this much.
@@ -141,12 +143,19 @@ func (a *logResponse) encode() ([]byte, error) {
 		if c.Renewal != nil {
 			flags |= flagRenewal
 		}
+		if c.Version != 0 {
+			flags |= flagVersion
+		}
+
 		b = binary.AppendUvarint(append(b, flags), uint64(len(c.Dots)))
 		for _, d := range c.Dots {
 			b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(d.Actor)), d.Counter)
 		}
 		if c.Renewal != nil {
 			b = c.Renewal.Append(b)
+		}
+		if c.Version != 0 {
+			b = binary.BigEndian.AppendUint64(b, uint64(c.Version))
 		}
 	}
 	return message.Pack(a, b)
@@ -175,6 +184,9 @@ func decodeLogResponse(raw []byte, bucket string) (logResponse, error) {
 			revision, ok := causal.DecodeRevision(r.Take(causal.RevisionSize))
 			r.Check(ok)
 			c.Renewal = &revision
+		}
+		if flags&flagVersion != 0 {
+			c.Version = causal.Stamp(r.Uint64())
 		}
 		a.changes = append(a.changes, c)
 	}

@@ -13,7 +13,7 @@ import (
 func FuzzDecodeLogResponse(f *testing.F) {
 	seed := logResponse{At: 9, changes: []storage.Change{
 		{Key: storage.Key{Key: "a"}, At: 7, Copied: true, Dots: []causal.Dot{{Actor: 1, Counter: 2}}},
-		{Key: storage.Key{Key: "b"}, At: 8, Renewal: &causal.Revision{}},
+		{Key: storage.Key{Key: "b"}, At: 8, Version: 6, Renewal: &causal.Revision{}},
 	}}
 	f.Add(must.Get(seed.encode())(f))
 	f.Fuzz(func(t *testing.T, raw []byte) {

@@ -30,6 +30,9 @@
 // (see package repair). That happens in the next prepare step at the latest, before a raise could
 // hide the difference.
 //
+// An epoch's number is also above the timestamps of the round's candidates, and new versions get timestamps above it
+// (causal.Epoch.Floor). A key that is written again thus follows its collected versions, whatever the clocks show.
+//
 // A negative or missing response aborts the round for that partition, which is harmless except
 // that objects in flight may have to be read again. Rounds for many partitions share one message per
 // member and step. No round runs during a layout change, and a single unreachable participant stops

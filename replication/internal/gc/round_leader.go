@@ -85,14 +85,15 @@ type candidateBatch struct {
 	state   *ring.State
 	parts   []partitionRound
 	keys    int
-	bytes   int   // total size of the values of the keys in the batch
-	aborted error // why a GC round could not start; once set, the batch's keys are not collected
+	bytes   int                             // total size of the values of the keys in the batch
+	aborted error                           // why a GC round could not start; once set, the batch's keys are not collected
+	newest  map[ring.Partition]causal.Stamp // the highest timestamp of each partition's candidates
 	failed  map[ring.Partition]bool
 	reasons map[string]bool // why rounds were aborted
 }
 
 func (gc *Collector) newBatch(state *ring.State) *candidateBatch {
-	return &candidateBatch{gc: gc, state: state, failed: map[ring.Partition]bool{}, reasons: map[string]bool{}}
+	return &candidateBatch{gc: gc, state: state, newest: map[ring.Partition]causal.Stamp{}, failed: map[ring.Partition]bool{}, reasons: map[string]bool{}}
 }
 
 // add appends a collectable key whose object has the given size, and runs a GC round if the batch is then full.
@@ -258,7 +259,8 @@ func (b *candidateBatch) prepare(parts []partitionRound) []partitionRound {
 func (b *candidateBatch) raiseEpochs(parts []partitionRound) []partitionRound {
 	for i := range parts {
 		raised := b.gc.opts.Store.Epochs.Of(parts[i].Partition).Raised
-		parts[i].Epoch = causal.Epoch{Number: raised.Number + 1, Round: b.gc.opts.Rand()}
+		floor := max(raised.Floor(), b.newest[parts[i].Partition])
+		parts[i].Epoch = causal.Epoch{Number: uint64(floor.Next()), Round: b.gc.opts.Rand()}
 	}
 
 	above := map[ring.Partition]causal.Epoch{}

@@ -58,10 +58,10 @@ func TestRound_AbortsOnAnyFailure(t *testing.T) {
 			c.onFirst(kindCommit, func(to ring.NodeID) error { c.members[to].restart(); return nil })
 		}},
 		"member raises higher before commit": {wantReason: "superseded by a later round", inject: func(t *testing.T, c *testCluster, k placedKey) {
-			c.onFirst(kindCommit, func(to ring.NodeID) error { return c.members[to].raiseTo(t, k, causal.Epoch{Number: 99}) })
+			c.onFirst(kindCommit, func(to ring.NodeID) error { return c.members[to].raiseTo(t, k, causal.Epoch{Number: 1 << 62}) })
 		}},
 		"member already has a higher epoch": {wantReason: "another round has started", inject: func(t *testing.T, _ *testCluster, k placedKey) {
-			must.Do(t, k.other.raiseTo(t, k, causal.Epoch{Number: 99}))
+			must.Do(t, k.other.raiseTo(t, k, causal.Epoch{Number: 1 << 62}))
 		}},
 		"member has a new store": {wantReason: "epochs not known", inject: func(t *testing.T, c *testCluster, k placedKey) {
 			k.other.Disk = vfs.NewMem()

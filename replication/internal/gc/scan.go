@@ -165,6 +165,7 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 	}
 
 	result.oldestEligible = earliestNonZero(result.oldestEligible, deadSince)
+	b.newest[p] = max(b.newest[p], record.Object.MaxStamp())
 	digest := record.Object.Digest(b.state.Secret, record.Key.Bucket, record.Key.Key)
 	return b.add(p, candidateKey{record.Key.Bucket, []byte(record.Key.Key), digest[:], prune, prune && fold}, size)
 }

@@ -427,3 +427,39 @@ func TestRestore_ApplicationCreatesBucket(t *testing.T) {
 		})
 	}
 }
+
+// An incremental backup has the deletes that were collected since the previous backup, although the deleted values came
+// from a faster clock than the log records. The previous backup may be full or incremental.
+func TestBackup_CollectedDeletesFromFastClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := startCluster(t, 0, 0, 50*time.Second), t.TempDir()
+		must.Get(c.SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
+			s.GraceMillis = time.Minute.Milliseconds()
+			return s, nil
+		}))(t)
+		c.create(t, "b", wire.BucketChange{Changes: new(true)})
+
+		// The node with the fast clock coordinates about a third of the keys.
+		var keys []string
+		for range 2 {
+			for range 20 {
+				keys = append(keys, fmt.Sprint("k", len(keys)))
+				c.put(t, "b", keys[len(keys)-1], "v")
+			}
+			mustBackup(t, c, dir)
+		}
+
+		for _, key := range keys {
+			must.Get(c.Bucket("b").Delete(t.Context(), key, henge.WriteOptions{}))(t)
+		}
+		time.Sleep(5 * time.Minute) // until the tombstones have been collected
+
+		// Only the logs of the nodes with the right time are left.
+		must.Do(t, c.members[2].Close())
+		c.members = c.members[:2]
+		if file := mustBackup(t, c, dir).results["b"].File; file == nil || file.Full {
+			t.Fatalf("the backup wrote %+v, want an incremental file", file)
+		}
+		wantRestored(t, c, dir, "b", map[string]string{})
+	})
+}

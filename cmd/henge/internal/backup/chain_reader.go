@@ -80,7 +80,7 @@ func (r *chainReader) indexFile(i int) error {
 		}
 
 		key := digestOf(record.Key)
-		this := recordPosition{int32(i), in.line, record.At.UnixMicro()}
+		this := recordPosition{int32(i), in.line, record.At.UnixNano()}
 		// Pick a key's newest record by timestamp, because the change feed may repeat an older change. On a tie the
 		// record that was written later wins, because a TTL renewal has the same timestamp as the value that it renews.
 		if previous, ok := r.newest[key]; !ok || previous.at <= this.at {
