@@ -190,7 +190,11 @@ func (r *round) spareNodes() []quorum.Member {
 		live = append(live, d.locator.secondSetSpares(p)...)
 	}
 
-	return p.membersFor(append(live, timedOut...))
+	spares := p.membersFor(append(live, timedOut...))
+	for i := len(live); i < len(spares); i++ {
+		spares[i].IsDown = true
+	}
+	return spares
 }
 
 // secondSetSpares returns extra nodes for a read during a rebalance, when the partition has an old and a new replica

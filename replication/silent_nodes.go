@@ -77,10 +77,11 @@ func (r *round) probeCandidates() {
 func (r *round) tryDownNodesLast() {
 	var live, down []quorum.Member
 	for _, m := range r.plan.Spares {
-		if r.dispatcher.health.Up(m.Node) {
-			live = append(live, m)
-		} else {
+		m.IsDown = !r.dispatcher.health.Up(m.Node)
+		if m.IsDown {
 			down = append(down, m)
+		} else {
+			live = append(live, m)
 		}
 	}
 	r.plan.Spares = slices.Concat(live, down)

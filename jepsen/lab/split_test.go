@@ -3,10 +3,13 @@ package lab
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 )
 
 // afterSplit runs an operation on n1 for each of several keys, each time just after a new network partition that leaves
@@ -39,6 +42,42 @@ func TestSplit_FirstWriteSucceeds(t *testing.T) {
 			})
 		})
 	}
+}
+
+// If a side of a network partition has W nodes only in the old and the new replica set together, a write must count
+// them in both sets, without first waiting for each of the other side's nodes in turn.
+func TestSplit_FirstWriteSucceedsDuringRebalance(t *testing.T) {
+	withLab(t, Options{Nodes: 8, Spares: 1, Seed: 7, CrashIngestions: -time.Hour}, func(t *testing.T, l *Lab) {
+		ctx := t.Context()
+		time.Sleep(settleTime)
+		must.Do(t, l.Do(ctx, Step{Do: ChangeAdd, Node: "n9"}))
+
+		// Cut off n1 and the new node while it copies partitions. They have no majority, so they stay in that phase.
+		isCopying := func(name string) bool {
+			node := l.Node(name).Process()
+			return node != nil && node.Layout().Change != nil && node.Layout().Change.Phases[ring.PhaseCopy] > 0
+		}
+		for began := time.Now(); !isCopying("n1") || !isCopying("n9"); time.Sleep(time.Millisecond) {
+			if time.Since(began) > time.Minute {
+				t.Fatal("n9 does not begin to copy partitions")
+			}
+		}
+		l.Net.Split([]string{"n1", "n9"}, nodeNames(2, 8))
+
+		// Write enough keys to reach the partitions that are moving.
+		bucket := l.Node("n1").Process().Bucket("default")
+		var puts sync.WaitGroup
+		for name, opts := range map[string]henge.WriteOptions{"plain": {}, "conditional": {IfNoneMatch: "*", Strict: henge.Off}} {
+			for i := range 32 {
+				puts.Go(func() {
+					if _, err := bucket.Put(ctx, fmt.Sprint(name, i), []byte("v"), opts); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+		}
+		puts.Wait()
+	})
 }
 
 // Unresponsive nodes that gossip still lists must not use up a read's limit on fallbacks.

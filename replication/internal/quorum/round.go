@@ -16,6 +16,8 @@ type Member struct {
 	Node ring.NodeID
 	Role request.Role
 	In   Sets
+	// IsDown marks a spare that the failure detector considers down. It is tried only after MergeSets.
+	IsDown bool
 }
 
 // A Call is the request to one node within a Round.
@@ -123,7 +125,7 @@ func (r *Round) LocalCall() *Call {
 }
 
 // MergeSets lets every node count in both the old and the new replica set of a rebalance, as a last resort when one set
-// cannot reach its quorum. This is safe for a sloppy quorum: W nodes still store the write, the missing replicas get
+// has too few live nodes. This is safe for a sloppy quorum: W nodes still store the write, the missing replicas get
 // hints, and the old replicas send the new ones any missing data before they delete their copies (protocol rule R4). MergeSets
 // reports whether it changed anything.
 func (r *Round) MergeSets() bool {
@@ -188,6 +190,13 @@ func (r *Round) Next(asOf time.Time) Step {
 	t := r.currentTally()
 	if replaced, needed := r.needsAnotherNode(t); needed && len(r.Calls) < r.MaxCalls {
 		at := slices.IndexFunc(r.Spares, func(m Member) bool { return t.isUseful(m.In) })
+
+		// Each node that is down costs a replica timeout, and a network partition can leave enough of them to use up
+		// the request's timeout. So prefer the live nodes of the other replica set, as we do fallbacks.
+		needsDownNode := at >= 0 && r.Spares[at].IsDown && t.shortfall() > 0
+		if needsDownNode && r.MergeSets() {
+			return r.Next(asOf)
+		}
 		if at >= 0 {
 			return r.sendToSpare(at, replaced)
 		}

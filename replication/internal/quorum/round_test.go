@@ -165,6 +165,16 @@ func TestRound_NextStep(t *testing.T) {
 			round: put(newCall(primaryNode(1), ok), newCall(primaryNode(2), ok), newCall(Member{Node: 4, Role: request.Primary, In: InSecond}, failed)),
 			with:  func(r *Round) { r.Second = Need{1, 1} }, want: "search; done",
 		},
+		"layout change merges the sets before it tries a node that is down": {
+			round: put(newCall(primaryNode(1), ok), newCall(primaryNode(2), ok), newCall(Member{Node: 4, Role: request.Primary, In: InSecond}, failed)),
+			with:  func(r *Round) { r.Second = Need{1, 1} }, spares: []Member{{Node: 5, Role: request.Primary, In: InSecond, IsDown: true}},
+			want: "search; send n5; done",
+		},
+		"strict put tries a node that is down": {
+			round: put(newCall(primaryNode(1), ok), newCall(primaryNode(2), ok), newCall(Member{Node: 4, Role: request.Primary, In: InSecond}, failed)),
+			with:  func(r *Round) { r.Second, r.Strict = Need{1, 1}, true }, spares: []Member{{Node: 5, Role: request.Primary, In: InSecond, IsDown: true}},
+			want: "search; send n5; wait until 100",
+		},
 		"layout change does not merge the sets of a strict put": {
 			round: put(newCall(primaryNode(1), ok), newCall(primaryNode(2), ok), newCall(Member{Node: 4, Role: request.Primary, In: InSecond}, failed)),
 			with:  func(r *Round) { r.Second, r.Strict = Need{1, 1}, true }, want: "search; lost",
