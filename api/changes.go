@@ -51,6 +51,10 @@ func (c *call) handleChanges(w Watcher) int {
 	}
 	defer feed.Close()
 
+	if opts.Since == "" || opts.Since == request.SinceNow {
+		c.w.Header().Set(wire.StartCursor, feed.Cursor())
+	}
+
 	contentType := wire.NDJSON
 	if isSSE {
 		contentType = wire.EventStream

@@ -807,6 +807,7 @@ paths:
             A stream of events. An idle NDJSON feed sends a blank line every two seconds, and an idle
             server-sent event stream sends a `cursor` event every 15 seconds.
           headers:
+            Henge-Cursor: {description: "With `since=now`, the cursor to resume from until the first event.", schema: {type: string}}
             X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {const: "no"}}
           content:
             application/x-ndjson:

@@ -160,3 +160,108 @@ func TestFeed_VersionsInOneMillisecond(t *testing.T) {
 		consumer.want(t, "new")
 	})
 }
+
+// A feed that starts on a node whose clock is far ahead must not begin in the future of the other nodes' change logs.
+// Its cursor would skip the writes until then, and so would the incremental backup that resumes from it.
+func TestFeed_StartsOnFastClock(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
+		time.Sleep(time.Second)
+		c.nodes[0].setClockOffset(10 * time.Minute)
+
+		var cursor string
+		for change, err := range c.nodes[0].Changes(t.Context(), "b", request.ChangeOptions{Since: request.SinceStart}) {
+			must.Do(t, err)
+			if change.Current {
+				cursor = change.Cursor
+				break
+			}
+		}
+
+		// Only the nodes with the right time log the write.
+		c.disconnect(c.nodes[0], c.nodes[1:]...)
+		must.Get(c.nodes[1].Put(t.Context(), "b", "k", []byte("v"), request.WriteOptions{}))(t)
+
+		for change, err := range c.nodes[1].Changes(t.Context(), "b", request.ChangeOptions{Since: cursor, UntilNow: true}) {
+			must.Do(t, err)
+			if change.Key != "k" {
+				t.Errorf("the first event is %+v, want the put", change)
+			}
+			break
+		}
+	})
+}
+
+// A write that is acknowledged between Watch and the first read is delivered, from the first cursor too.
+func TestFeed_WriteBeforeFirstReadOnFastClock(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createLoggedKey(t, ring.PolicyLWW)
+		p[0].setClockOffset(10 * time.Minute)
+
+		feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Renewals: true}))(t)
+		consumer := keyFollower{cursor: feed.Cursor()}
+		feed.Close()
+
+		// Only the nodes with the right time log the write.
+		c.isolateAndMarkDown(p[0], p[1:]...)
+		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+
+		consumer.follow(t, p[1])
+		consumer.want(t, "v")
+	})
+}
+
+// An isolated node cannot tell that its clock is ahead. Its cursor must not skip the writes of the other nodes, whenever
+// it rejoins them: while the feed starts, during its first scan, or later.
+func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
+	for _, since := range []string{request.SinceNow, request.SinceStart} {
+		for _, isolation := range []time.Duration{time.Second, 4 * time.Second, 15 * time.Second} {
+			inCluster(t, 3, func(t *testing.T, c *cluster) {
+				key, p := c.createLoggedKey(t, ring.PolicyLWW)
+				p[0].setClockOffset(10 * time.Minute)
+				c.disconnect(p[0], p[1:]...)
+				time.AfterFunc(isolation, func() { c.reconnect(p[0], p[1:]...) })
+
+				// A listing ends only once the node has rejoined.
+				feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: since}))(t)
+				defer feed.Close()
+				if since == request.SinceStart {
+					must.Get(feed.Next(t.Context(), time.Minute))(t)
+				}
+				cursor := feed.Cursor()
+
+				// Only the nodes with the right time log the write.
+				time.Sleep(20 * time.Second)
+				c.isolateAndMarkDown(p[0], p[1:]...)
+				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+
+				isDelivered := false
+				for event, err := range p[1].Changes(t.Context(), key.bucket, request.ChangeOptions{Since: cursor, UntilNow: true}) {
+					must.Do(t, err)
+					isDelivered = isDelivered || event.Key == key.key
+				}
+				if !isDelivered {
+					t.Errorf("since=%s, isolated for %v: the feed missed the put", since, isolation)
+				}
+			})
+		}
+	}
+}
+
+// A feed that starts while a minority of the replicas is down does not reset when they return.
+func TestFeed_StartsWithMinorityDown(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createLoggedKey(t, ring.PolicyLWW)
+		time.Sleep(2 * time.Minute) // until the log is older than the margin for clock skew
+		c.isolateAndMarkDown(p[2], p[:2]...)
+
+		var consumer keyFollower
+		consumer.follow(t, p[0])
+
+		c.reconnect(p[2], p[:2]...)
+		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+		consumer.follow(t, p[2])
+		consumer.want(t, "v")
+	})
+}

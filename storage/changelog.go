@@ -42,7 +42,8 @@ type Changes struct {
 	logsRenewals  atomic.Bool   // TTL renewals are logged as changes
 	renewalsSince atomic.Uint64 // time since which every TTL renewal is logged; 0 if not yet
 
-	turnover atomic.Pointer[turnover] // nil until a bucket has a change log
+	turnover       atomic.Pointer[turnover] // nil until a bucket has a change log
+	lastCollection atomic.Uint64            // time of this process's latest GC round; see NoteCollection
 
 	mu            sync.Mutex
 	completeSince map[uint64]causal.Stamp // by change log ID, the time since which that log has every change

@@ -23,20 +23,25 @@ type turnover struct {
 	Members  []ring.NodeID `json:"members"`
 	Replicas int           `json:"replicas"` // the size of the smallest serving replica set
 
-	// Events has the times at which a member was removed or the replica sets grew, newest first. Either adds one
-	// replica that may never have seen a collected key.
+	// Events has an entry for each time that a member was removed or the replica sets grew, newest first. Either adds
+	// one replica that may never have seen a collected key. The entry is a time after the records of all such keys.
 	Events []causal.Stamp `json:"events,omitempty"`
 	// CompleteSince is the time before which the members' logs may lack changes.
 	CompleteSince causal.Stamp `json:"complete_since,omitempty"`
 }
 
-// maxTurnoverLag is how far a reader may be behind when a majority of the replicas has changed, without having missed
-// anything. A key is collected no sooner than a minute after its last change, whatever grace_ms is or has been; half of
-// that is left as a margin for clock skew.
+// maxTurnoverLag is how far a reader may be behind when a majority of the replicas has changed, in a store that has
+// seen no later GC round. It covers the rounds in which the store took no part. A key is collected no sooner than a
+// minute after its last change, whatever grace_ms is or has been; half of that is left as a margin for clock skew.
 const maxTurnoverLag = 30 * time.Second
 
-// next returns the turnover after the store has installed cluster state d at the given time.
-func (t turnover) next(d *ring.State, now causal.Stamp) turnover {
+// NoteCollection records that a GC round may now purge keys. A reader that is behind this point resets once a majority
+// of the replicas has changed, even if wrong clocks have cut the grace period short.
+func (cs *Changes) NoteCollection() { cs.lastCollection.Store(uint64(cs.clock.hybrid.Next(0))) }
+
+// next returns the turnover after the store has installed cluster state d. The changes of all keys that have been
+// collected so far were logged before collectedBefore.
+func (t turnover) next(d *ring.State, collectedBefore causal.Stamp) turnover {
 	next := turnover{Replicas: d.Replicas, Events: t.Events, CompleteSince: t.CompleteSince}
 	for _, m := range d.Members {
 		next.Members = append(next.Members, m.ID)
@@ -56,13 +61,12 @@ func (t turnover) next(d *ring.State, now causal.Stamp) turnover {
 			events++
 		}
 	}
-	next.Events = append(slices.Repeat([]causal.Stamp{now}, events), t.Events...)
+	next.Events = append(slices.Repeat([]causal.Stamp{collectedBefore}, events), t.Events...)
 	next.Events = next.Events[:min(len(next.Events), d.Replicas)]
 
 	// A majority of the replicas may be new for any key that was collected before the event at this index.
 	if i := next.Replicas / 2; events > 0 && i < len(next.Events) {
-		since := causal.StampOf(next.Events[i].Time().Add(-maxTurnoverLag))
-		next.CompleteSince = max(next.CompleteSince, since)
+		next.CompleteSince = max(next.CompleteSince, next.Events[i])
 	}
 	return next
 }
@@ -71,10 +75,14 @@ func (t turnover) next(d *ring.State, now causal.Stamp) turnover {
 func (cs *Changes) installTurnover(d *ring.State) {
 	if cs.turnover.Load() == nil {
 		cs.turnover.Store(cs.loadTurnover())
+		if cs.turnover.Load().Members != nil {
+			cs.NoteCollection() // the time of the previous process's last GC round is not saved
+		}
 	}
 
 	previous := cs.turnover.Load()
-	next := previous.next(d, cs.clock.Now())
+	graceStart := causal.StampOf(cs.clock.Now().Time().Add(-maxTurnoverLag))
+	next := previous.next(d, max(graceStart, causal.Stamp(cs.lastCollection.Load())))
 	if next.Replicas == previous.Replicas && slices.Equal(next.Members, previous.Members) {
 		return
 	}

@@ -77,8 +77,11 @@ func (f *feedReader) run(ctx context.Context) error {
 func (f *feedReader) readStream(ctx context.Context) error {
 	defer f.onConnected(false)
 	return f.b.c.streamLines(ctx, f.newOp(), 4*wire.Pulse, func(h http.Header) {
-		if at, err := http.ParseTime(h.Get("Date")); err == nil && (f.opts.Since == "" || f.opts.Since == request.SinceNow) {
-			f.opts.Since = at.Format(time.RFC3339) // if the stream breaks before its first cursor, resume from the response's Date header
+		// The stream may break before its first event. An older node sends no cursor to resume from, only its clock.
+		if cursor := h.Get(wire.StartCursor); cursor != "" {
+			f.opts.Since = cursor
+		} else if at, err := http.ParseTime(h.Get("Date")); err == nil && (f.opts.Since == "" || f.opts.Since == request.SinceNow) {
+			f.opts.Since = at.Format(time.RFC3339)
 		}
 		f.connected = true
 		f.onConnected(true)

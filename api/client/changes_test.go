@@ -67,7 +67,8 @@ func TestChanges_ResumesAfterDisconnect(t *testing.T) {
 	}
 }
 
-// A feed that is disconnected for minutes before its first event still delivers the changes made in the meantime.
+// A feed that is disconnected for minutes before its first event still delivers the changes made in the meantime,
+// even if the node's clock is ahead.
 func TestChanges_ResumesWithoutCursor(t *testing.T) {
 	inBubble(func(t *testing.T) {
 		node := openNode(t)
@@ -79,6 +80,7 @@ func TestChanges_ResumesWithoutCursor(t *testing.T) {
 				ctx, cancel := context.WithTimeout(r.Context(), time.Second)
 				defer cancel()
 				r = r.WithContext(ctx)
+				w.Header().Set("Date", began.Add(time.Hour).UTC().Format(http.TimeFormat))
 			case away < 10*time.Minute:
 				panic(http.ErrAbortHandler)
 			}

@@ -22,6 +22,9 @@ const ChangesPulse = 15 * time.Second
 // LastEventID is the header that a browser's EventSource sends to resume a feed.
 const LastEventID = "Last-Event-Id"
 
+// StartCursor is the response header with the cursor at which a feed with since=now starts.
+const StartCursor = "Henge-Cursor"
+
 // ChangesPath returns the path of a bucket's change feed, unescaped and escaped.
 func ChangesPath(bucket string) (path, raw string) { return bucketSubpath(bucket, "/changes", "") }
 

@@ -96,8 +96,8 @@ func (c *testCluster) deleteAndCollect(keys []string) {
 		must.Get(c.nodes[0].Bucket("sessions").Delete(t.Context(), key, henge.WriteOptions{}))(t)
 	}
 
-	for range 60 {
-		time.Sleep(10 * time.Second)
+	for range 200 {
+		time.Sleep(3 * time.Second)
 		collected := 0
 		for _, n := range c.nodes {
 			collected += int(gatherMetrics(t, n)["henge_reaped_keys_total"])
@@ -195,6 +195,32 @@ func TestFeedGap_ReplicasAdded(t *testing.T) {
 		c.close(0)
 		mirror.catchUp(t, member)
 		mirror.wantKeys(t, keys[20:])
+	})
+}
+
+// A delete from a slow clock is collected long before the grace period has passed; a short one has the same effect. A
+// consumer that missed it is then only seconds behind when a majority of the replicas changes.
+func TestFeedGap_CollectedEarly(t *testing.T) {
+	withClusterOptions(t, 5, func(o *henge.Options) { o.Seams.Grace = time.Second }, func(t *testing.T, c *testCluster) {
+		time.Sleep(5 * time.Second) // until the format level has risen
+		must.Get(c.nodes[0].CreateBucket(t.Context(), "sessions", henge.BucketChange{Policy: new("lww"), Changes: new(true)}))(t)
+		must.Get(c.nodes[0].Bucket("sessions").Put(t.Context(), "k", nil, henge.WriteOptions{}))(t)
+
+		mirror := &feedMirror{cursor: "start", keys: map[string]bool{}}
+		mirror.catchUp(t, c.nodes[0])
+		readAt := time.Now()
+
+		c.deleteAndCollect([]string{"k"})
+		member := c.changeMembers(0, 0, 1)
+		if behind := time.Since(readAt); behind >= 28*time.Second {
+			t.Fatalf("the consumer is %v behind, so it would reset in any case", behind)
+		}
+
+		mirror.catchUp(t, member)
+		mirror.wantKeys(t, nil)
+		if mirror.resets == 0 {
+			t.Error("the feed did not reset, although a majority of the logs may lack the delete")
+		}
 	})
 }
 

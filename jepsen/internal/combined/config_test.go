@@ -188,12 +188,12 @@ func drawConfig(seed uint64, forced preset) config {
 
 	c.drawPlan(newRand(seed, "plan"))
 
-	// Change feeds rely on a grace period that an operator could set, and that is twice the error of any clock
-	// (docs/limits.md, Clocks). A shorter one is safe only if nothing but the network fails.
+	// Change feeds rely on a grace period that an operator could set. A shorter one is safe only if nothing but the
+	// network fails.
 	if c.enabled[withGC] && c.mayHaveChangeLog() {
 		for _, step := range c.plan {
 			if !isNetworkFault(string(step.Do)) {
-				c.options.Forget.Grace = max(c.options.Forget.Grace, minGrace, 2*step.Offset.Abs())
+				c.options.Forget.Grace = max(c.options.Forget.Grace, minGrace)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -17,23 +18,21 @@ import (
 
 // Consumer is one subscription to a bucket's change feed. It is not safe for concurrent use.
 type Consumer struct {
-	feed           *Feed
-	opts           request.ChangeOptions
-	bucket         string
-	stream         *stream
-	state          *ring.State // the cluster state that lists the members whose change logs are read
-	positions      memberPositions
-	exactUntil     causal.Stamp // the latest known start of a member's change log; see canCompactCursor
-	listing        *keyListing  // the progress of a full listing of the bucket's keys; nil if none is in progress
-	delivered      deliveredSet
-	retryAt        map[ring.NodeID]time.Time // when to retry members whose change log could not be read
-	reachedEnd     map[ring.NodeID]bool      // members whose change logs have been read to the end at least once
-	lastMember     int                       // round-robin counter that selects the member whose change log is read next
-	caughtUp       bool                      // the last poll read enough members' change logs to the end to have seen every acknowledged write
-	needsAlign     bool                      // the initial read positions must still be advanced to the start of each member's change log
-	isAlignedAlone bool                      // no other member responded when the initial read positions were last checked
-	closed         bool
-	dropped        bool // the bucket was dropped, and Next has returned the final Reset event
+	feed       *Feed
+	opts       request.ChangeOptions
+	bucket     string
+	stream     *stream
+	state      *ring.State // the cluster state that lists the members whose change logs are read
+	positions  memberPositions
+	exactUntil causal.Stamp // the latest known start of a member's change log; see canCompactCursor
+	listing    *keyListing  // the progress of a full listing of the bucket's keys; nil if none is in progress
+	delivered  deliveredSet
+	retryAt    map[ring.NodeID]time.Time // when to retry members whose change log could not be read
+	reachedEnd map[ring.NodeID]bool      // members whose change logs have been read to the end at least once
+	lastMember int                       // round-robin counter that selects the member whose change log is read next
+	caughtUp   bool                      // the last poll read enough members' change logs to the end to have seen every acknowledged write
+	closed     bool
+	dropped    bool // the bucket was dropped, and Next has returned the final Reset event
 }
 
 var _ request.Feed = (*Consumer)(nil)
@@ -41,6 +40,8 @@ var _ request.Feed = (*Consumer)(nil)
 // Watch subscribes to the changes of a bucket. It returns request.ErrNoBucket if the bucket does not exist,
 // request.ErrNoChanges if its change log is disabled, request.ErrBadParam for a cursor of another bucket or cluster,
 // and request.ErrLevel if events for TTL renewals are requested below cluster format level 3.
+//
+// A feed that starts now, or with a listing, first queries the live members, which takes seconds if one has just failed.
 func (f *Feed) Watch(bucket string, opts request.ChangeOptions) (*Consumer, error) {
 	state := f.opts.Cluster.ClusterState()
 	b, err := bucketWithLog(state, bucket)
@@ -54,10 +55,11 @@ func (f *Feed) Watch(bucket string, opts request.ChangeOptions) (*Consumer, erro
 	}
 
 	c := &Consumer{feed: f, opts: opts, bucket: bucket, state: state, retryAt: make(map[ring.NodeID]time.Time), reachedEnd: make(map[ring.NodeID]bool)}
-	if err := c.resolveStart(state, b); err != nil {
+	if c.stream, err = f.addConsumer(c.streamKeyOf(b)); err != nil {
 		return nil, err
 	}
-	if c.stream, err = f.addConsumer(c.streamKeyOf(b)); err != nil {
+	if err := c.resolveStart(state, b); err != nil {
+		c.Close()
 		return nil, err
 	}
 	return c, nil
@@ -137,7 +139,7 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 func (c *Consumer) startNow(state *ring.State) {
 	begin := causal.StampOf(c.feed.opts.Clock.Now().Add(-state.Settings.FeedSkew()))
 	c.positions = uniformPositions(state, logPosition{at: begin, copies: begin, maySkipToStart: !c.opts.Renewals})
-	c.needsAlign = true
+	c.alignToLogStarts(c.feed.Context())
 }
 
 // startListing makes the feed list all keys of the bucket, and then follow the changes made since the listing began. If
@@ -256,14 +258,6 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 	}
 	c.stream.observeState(state)
 
-	// An isolated node cannot tell that its clock is ahead, so it tries again for as long as it has listed nothing.
-	if c.isAlignedAlone && c.listing != nil && c.listing.after == "" {
-		c.needsAlign = true
-	}
-	if c.needsAlign {
-		c.needsAlign = false
-		c.alignToLogStarts(ctx)
-	}
 	if c.listing != nil {
 		return c.nextListingBatch(ctx)
 	}
@@ -313,8 +307,7 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 	updates := make(chan func(), len(c.positions))
 	pending := 0
 	for id, p := range c.positions {
-		// A node that was isolated also tries the members that are marked down, as its scan does.
-		if !c.isUp(id) && !c.isAlignedAlone {
+		if !c.isUp(id) {
 			continue
 		}
 		pending++
@@ -330,8 +323,11 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 			updates <- func() {
 				c.positions[id] = p
 				c.exactUntil = max(c.exactUntil, logStart)
-				if err == nil {
+				switch {
+				case err == nil:
 					reached[id] = resp.At
+				case id == c.feed.opts.Self:
+					reached[id] = p.at // it came from the clock of this log
 				}
 			}
 		}()
@@ -341,11 +337,13 @@ func (c *Consumer) alignToLogStarts(ctx context.Context) {
 		(<-updates)()
 	}
 	c.rewindTo(reached)
-	c.isAlignedAlone = len(reached) < min(2, len(c.positions))
 }
 
-// rewindTo moves each position back that is later than the time up to which its member has served its log. If there is
-// one, the members that have not responded are assumed to have a clock like the earliest of the others.
+// rewindTo moves each position back that is later than the time up to which its member has served its log.
+//
+// The position of a member that has not responded is only an estimate, from the earliest clock of the others. That is
+// harmless if a majority of every partition has responded, because their logs then get every write too. Otherwise the
+// position is put before the start of the log, so that the feed resets when the member returns.
 func (c *Consumer) rewindTo(reached map[ring.NodeID]causal.Stamp) {
 	fallback := causal.Stamp(math.MaxUint64)
 	for id, at := range reached {
@@ -354,12 +352,27 @@ func (c *Consumer) rewindTo(reached map[ring.NodeID]causal.Stamp) {
 		}
 	}
 
+	mayEstimate := hasEveryMajority(c.state, reached)
 	for id, p := range c.positions {
 		limit := cmp.Or(reached[id], fallback)
 		p.at = min(p.at, limit)
 		p.copies = min(p.copies, limit)
+		if reached[id] == 0 && !mayEstimate {
+			p = logPosition{}
+		}
 		c.positions[id] = p
 	}
+}
+
+// hasEveryMajority reports whether the given members include a majority of the replicas of every partition.
+func hasEveryMajority(state *ring.State, members map[ring.NodeID]causal.Stamp) bool {
+	for _, entry := range state.Layout {
+		missing := slices.DeleteFunc(slices.Clone(entry.Serving), func(id ring.NodeID) bool { return members[id] != 0 })
+		if 2*len(missing) >= len(entry.Serving) {
+			return false
+		}
+	}
+	return true
 }
 
 // consumePage returns the events in a page of a member's change log that the consumer has not received yet, and

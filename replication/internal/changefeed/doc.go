@@ -30,7 +30,8 @@
 //	└───────────────────────┴───┴──────────────────────────────────┴──────────────────────────────┘
 //
 // A feed that starts now backdates its positions by the maximum clock skew, which may put them before the start of a
-// recently enabled log. It therefore first moves each position up to the time from which that log is complete.
+// recently enabled log. It therefore first moves each position up to the time from which that log is complete,
+// or back to the member's own clock. If too few members respond, the feed resets when the others return.
 //
 // Delivery is at least once. The state for deduplication is not part of the cursor, so a resumed feed may repeat recent
 // changes when it finds them in another replica's log.

@@ -36,17 +36,6 @@ func (c *Consumer) nextListingBatch(ctx context.Context) (changes []request.Even
 		entries, done, err = c.scanKeys(ctx)
 	}
 
-	// The node may have rejoined the others during its first scan. This is the last chance to correct positions that came
-	// from its clock alone, and the scan must then be repeated, because it has to follow them.
-	hasScanned := err == nil || len(entries) > 0
-	if c.isAlignedAlone && c.listing.after == "" && hasScanned {
-		c.alignToLogStarts(ctx)
-		if !c.isAlignedAlone {
-			c.listing.deferred = nil
-			return nil, true, nil
-		}
-	}
-
 	size := 0
 	for _, entry := range entries {
 		size += entry.size

@@ -243,6 +243,8 @@ func (gc *Collector) serveCommit(ctx context.Context, state *ring.State, parts [
 		return nil, err
 	}
 
+	gc.opts.Store.Changes.NoteCollection()
+
 	// Under a newer state, we may already have reported the epoch as uncommitted to a node that is not a participant.
 	if gc.opts.Cluster.ClusterState().Version != state.Version {
 		return nil, fmt.Errorf("%w: the cluster state has changed", errDeclined)
