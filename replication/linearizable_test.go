@@ -588,3 +588,45 @@ func TestLinearizable_OneReplicaVotesAgainst(t *testing.T) {
 		})
 	}
 }
+
+// A conditional write is prepared on a value that then expires unread. Its proposal reaches a replica during a GC
+// round, after the replicas were compared and before that one has raised its epoch. It may take effect or not, but not
+// after a read has found the key absent.
+func TestLinearizable_ProposalArrivesDuringGC(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		c.setOneSecondGrace(t)
+		old := must.Get(p[0].putRegister(t, "old", request.WriteOptions{W: request.All, TTL: time.Second}))(t)
+
+		// The coordinator sends its proposal, and loses its own copy in a crash.
+		w := p[1].prepareRegisterPut(t, "delayed", request.WriteOptions{IfMatch: old.ETag})
+		delayed := must.Get(p[1].writes.propose(w, func(causal.Context) (causal.Dot, causal.Stamp, error) {
+			return causal.Dot{Actor: 7, Counter: 1}, w.proposer.Ballot().Stamp, nil
+		}))(t)
+
+		// The expired value is reclaimed, so that the next round can purge it.
+		time.Sleep(causal.HistoryWindow - time.Second)
+		for _, n := range p {
+			must.Get(n.replica.JoinLocal(t.Context(), registerKey.storageKey(), n.storedRegister(t).Reclaimed(), storage.KindJoin))(t)
+		}
+
+		// The round's leader raises its epoch one message delay before the others.
+		for deadline := time.Now().Add(2 * gcScanWait); p[0].store.Epochs.Of(w.placement.partition).Raised == w.epoch; {
+			if time.Now().After(deadline) {
+				t.Fatal("no GC round has begun")
+			}
+			time.Sleep(500 * time.Microsecond)
+		}
+		must.Get(p[2].replica.JoinLocal(t.Context(), registerKey.storageKey(), delayed, storage.KindJoin))(t)
+		time.Sleep(50 * time.Millisecond)
+
+		// Read without that replica, and then through it.
+		c.splitNetwork(p[:2], p[2:])
+		first, err := p[0].Get(t.Context(), registerKey.bucket, registerKey.key, request.ReadOptions{})
+		if !errors.Is(err, request.ErrNotFound) {
+			must.Do(t, err)
+		}
+		c.healAround(p[2], p[:2]...)
+		c.splitNetwork(p[:1], p[1:])
+		p[2].expectRegister(t, string(first.Latest()))
+	})
+}

@@ -65,5 +65,6 @@
 //
 // Promises are only ever raised, by a restart, a partition copy or a shared slot, and no horizon applies to them. A
 // majority thus refuses every ballot below that of a collected tombstone. A proposal that was prepared earlier carries
-// an old GC epoch, and is rejected for that (protocol rule R5).
+// an old GC epoch, and is rejected for that (protocol rule R5), or has arrived in time to prevent the purge (see package
+// gc).
 package ballot

@@ -68,6 +68,15 @@
 // expired throughout a full grace period of uptime (see expiryHorizon), and the value must also have
 // expired by the clock of every other replica.
 //
+// # Linearizable keys
+//
+// A read takes an absent key as chosen, although the purged object may never have been. A proposal
+// with a higher ballot that derives from an older value must therefore not outlive it. Step 2
+// invalidates those in flight, and the prepare step is repeated after step 3 to find any that has
+// arrived before. Every later proposal has read the object. So that it reads no value whatever its
+// coordinator's clock shows, only tombstones are purged: a round reclaims an expired value, and
+// leaves its tombstone to the next.
+//
 // # Disk space
 //
 // A tombstone must wait for a round, but the bytes of a value need not. Each node's Reclaimer finds

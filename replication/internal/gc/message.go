@@ -56,6 +56,8 @@ type candidateKey struct {
 	// Fold makes GC compact the object's CRDT counters, by merging the entries of actor IDs that no longer write. The
 	// object's causal context is then pruned only if there were no such entries. Fold requires Prune.
 	Fold bool `json:"fold,omitempty"`
+
+	needsRecheck bool // the leader compares the replicas again after the commit; see recheck
 }
 
 func (c candidateKey) storageKey() storage.Key {

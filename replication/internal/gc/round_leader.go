@@ -138,7 +138,7 @@ func (b *candidateBatch) flush() error {
 	// Each step returns the partitions that are still in the round.
 	started := len(parts)
 	var longest time.Duration
-	for _, step := range []func([]partitionRound) []partitionRound{b.prepare, b.raiseEpochs, b.commitEpochs, b.recheckFolds, b.purge} {
+	for _, step := range []func([]partitionRound) []partitionRound{b.prepare, b.raiseEpochs, b.commitEpochs, b.recheck, b.purge} {
 		start := b.gc.opts.Clock.Now()
 		parts = step(parts)
 		longest = max(longest, b.gc.opts.Clock.Now().Sub(start))
@@ -286,24 +286,23 @@ func (b *candidateBatch) commitEpochs(parts []partitionRound) []partitionRound {
 	return b.broadcast(b.gc.Context(), kindCommit, parts, b.state.PreferenceList, nil)
 }
 
-// recheckFolds compares the replicas' digests a second time for partitions in which the GC round will fold CRDT
-// counters, that is, merge the entries of actor IDs that no longer write. After the first comparison a replica may have
-// received a newer entry of such an actor, which folding would count twice. No further entry can arrive after the
-// second comparison, because all members have raised their GC epochs by then, and so reject objects that were in flight
-// when the round began.
-func (b *candidateBatch) recheckFolds(parts []partitionRound) []partitionRound {
-	var folds, others []partitionRound
+// recheck compares the replicas' digests a second time in the partitions that need it. After the first comparison, a
+// replica may have received a newer CRDT counter entry, which folding would count twice, or a linearizable proposal,
+// which purging would not exclude. Neither can arrive after the second, because all members have raised their GC epochs
+// by then, and so reject objects that were in flight when the round began.
+func (b *candidateBatch) recheck(parts []partitionRound) []partitionRound {
+	var rechecked, others []partitionRound
 	for _, p := range parts {
-		if slices.ContainsFunc(p.Keys, func(c candidateKey) bool { return c.Fold }) {
-			folds = append(folds, p)
+		if slices.ContainsFunc(p.Keys, func(c candidateKey) bool { return c.needsRecheck }) {
+			rechecked = append(rechecked, p)
 		} else {
 			others = append(others, p)
 		}
 	}
-	if len(folds) == 0 {
+	if len(rechecked) == 0 {
 		return parts
 	}
-	return append(others, b.prepare(folds)...)
+	return append(others, b.prepare(rechecked)...)
 }
 
 func (b *candidateBatch) purge(parts []partitionRound) []partitionRound {

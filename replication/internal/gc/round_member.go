@@ -82,7 +82,7 @@ func (gc *Collector) servePrepare(ctx context.Context, state *ring.State, parts 
 		resp.MemberEpochs[i] = epochPair{Raised: e.Raised, Committed: e.Committed}
 		resp.LiveActors[i] = gc.opts.Store.Partitions.Actor(p.Partition)
 
-		// A request with an epoch is the second comparison before a fold, which follows the commit.
+		// A request with an epoch is the second comparison, which follows the commit.
 		reason := gc.declineReason(state, e, p)
 		if reason == "" && p.Epoch != (causal.Epoch{}) && !gc.hasCommitted(p) {
 			reason = "round not committed"
@@ -301,7 +301,8 @@ func (gc *Collector) hasCommitted(p partitionRound) bool {
 // purgeKey deletes one key or prunes its causal context. It first checks, under the key lock, that the object's digest
 // is unchanged and that the GC round is still the last one committed. done reports whether it changed the key.
 func (gc *Collector) purgeKey(ctx context.Context, state *ring.State, p partitionRound, c candidateKey) (done bool, err error) {
-	_, err = gc.opts.Store.Write(ctx, c.storageKey(), storage.KindDelete, func(tx *storage.Tx) error {
+	var next *causal.Object
+	_, err = gc.opts.Store.Write(ctx, c.storageKey(), storage.KindDelete, func(tx *storage.Tx) (err error) {
 		done = false
 		partition := tx.Partition()
 		o := tx.Object()
@@ -314,7 +315,7 @@ func (gc *Collector) purgeKey(ctx context.Context, state *ring.State, p partitio
 			return nil
 		}
 
-		next, err := afterCollection(o, p, c)
+		next, err = afterCollection(o, p, c)
 		done = err == nil && next != o
 		if done {
 			tx.Purge(next)
@@ -325,9 +326,12 @@ func (gc *Collector) purgeKey(ctx context.Context, state *ring.State, p partitio
 		return false, err
 	}
 
-	if c.Prune {
+	switch {
+	case c.Prune:
 		gc.Update(func(s *Report) { s.Pruned++ })
-	} else {
+	case next != nil:
+		gc.Update(func(s *Report) { s.Reclaimed++ })
+	default:
 		gc.Update(func(s *Report) { s.Purged++ })
 	}
 	return true, nil
@@ -336,6 +340,8 @@ func (gc *Collector) purgeKey(ctx context.Context, state *ring.State, p partitio
 // afterCollection returns what remains of an object after a GC round, or nil if it is deleted entirely.
 func afterCollection(o *causal.Object, p partitionRound, c candidateKey) (*causal.Object, error) {
 	switch {
+	case !c.Prune && hasLinearizableValue(o):
+		return o.Reclaimed(), nil
 	case !c.Prune:
 		return nil, nil
 	case !c.Fold:

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
@@ -361,6 +362,42 @@ func TestFold_LateCounterNotCountedTwice(t *testing.T) {
 	for i, m := range k.replicas {
 		if entries, _, _ := m.readCounters(t, k); entries != 6 {
 			t.Errorf("replica %d has %d counters, want 6", i, entries)
+		}
+	}
+}
+
+// No replica purges an expired linearizable value while another still has it, because a clock that steps back would
+// make it visible again after a read had found the key absent.
+func TestRound_LinearizableValueIsReclaimedFirst(t *testing.T) {
+	c := newCluster(t)
+	k := c.defaultKey()
+	w := testcluster.Write(7, 1, "value")
+	w.Policy = causal.LWW
+	w.Stamp = longAgo
+	w.Expiry = longAgo.Time().UnixMilli() + 1
+	k.storeOnReplicas(t, testcluster.Object(w).WithRegister(causal.RegisterState{Ballot: longAgo}))
+
+	// One replica misses the last step.
+	leader, straggler := k.replicas[0], k.replicas[2]
+	leader.updateHorizon(0)
+	c.intercept(func(to ring.NodeID, req roundRequest) error {
+		if to == straggler.ID && req.Kind == kindPurge {
+			return errors.New("no response")
+		}
+		return nil
+	})
+	must.Do(t, leader.runPass())
+	if o := leader.Read(k.key); o == nil || !o.Siblings[0].Tombstone {
+		t.Fatalf("the leader has %+v while a replica has the value; want a tombstone", o)
+	}
+
+	// Once repair has spread the tombstone, the next pass purges it.
+	c.intercept(func(ring.NodeID, roundRequest) error { return nil })
+	straggler.storeObject(t, k, leader.Read(k.key), false)
+	must.Do(t, leader.runPass())
+	for i, m := range k.replicas {
+		if m.hasKey(t, k) {
+			t.Errorf("replica %d still has the key", i)
 		}
 	}
 }

@@ -166,8 +166,19 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 
 	result.oldestEligible = earliestNonZero(result.oldestEligible, deadSince)
 	b.newest[p] = max(b.newest[p], record.Object.MaxStamp())
+	if !prune && hasLinearizableValue(record.Object) {
+		result.next = 0 // this round leaves a tombstone for the next
+	}
+
 	digest := record.Object.Digest(b.state.Secret, record.Key.Bucket, record.Key.Key)
-	return b.add(p, candidateKey{record.Key.Bucket, []byte(record.Key.Key), digest[:], prune, prune && fold}, size)
+	return b.add(p, candidateKey{
+		Bucket: record.Key.Bucket, Key: []byte(record.Key.Key), Digest: digest[:], Prune: prune, Fold: prune && fold,
+		needsRecheck: prune && fold || !prune && record.Object.Register != nil,
+	}, size)
+}
+
+func hasLinearizableValue(o *causal.Object) bool {
+	return o.Register != nil && !o.Siblings[0].Tombstone
 }
 
 // isDead reports whether all of an object's values are deleted or expired at now, in Unix milliseconds.
