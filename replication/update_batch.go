@@ -70,7 +70,9 @@ func (b *updateBatch) commit() (request.Receipt, error) {
 
 	switch {
 	case errors.Is(err, errNothingToCommit), err == nil && w.op == opGet:
-		_ = b.offerResults(ctx, "") // finishes the rejected updates, on which the other results do not depend
+		// offerResults finishes the rejected updates with its error. No update has changed the value, so the others'
+		// results do not depend on them.
+		_ = b.offerResults(ctx, "")
 		b.updates = slices.DeleteFunc(b.updates, func(u *queuedUpdate) bool { return u.isDone })
 	case errors.Is(err, request.ErrPrecondition) && request.OutcomeOf(err) == request.Unknown:
 		return receipt, conflictError(b.key)
@@ -101,12 +103,12 @@ func (b *updateBatch) computeValue(ctx context.Context, w *writeRequest) error {
 	}
 
 	old := state.Value
-	b.evaluate(state)
+	hasChanged := b.evaluate(state)
 	switch {
-	case state.Value == old && w.bucket.Linearizable:
+	case !hasChanged && w.bucket.Linearizable:
 		w.op = opGet // the results depend on a value that may not be chosen yet, so propose it again
 		return nil
-	case state.Value == old:
+	case !hasChanged:
 		return errNothingToCommit
 	}
 
@@ -148,8 +150,11 @@ func (wp *writePath) currentVersions(ctx context.Context, w *writeRequest, now t
 	return live, nil
 }
 
-// evaluate applies the updates to the state in order, and leaves those beyond the limits to the next batch.
-func (b *updateBatch) evaluate(state *update.State) {
+// evaluate applies the updates to the state in order, and leaves those beyond the limits to the next batch. It
+// reports whether any has changed the value. That includes a key that one creates and another deletes, because the
+// second result depends on the first update, so that neither may be applied without the other.
+func (b *updateBatch) evaluate(state *update.State) (hasChanged bool) {
+	old := state.Value
 	clock := b.queues.writes.clock
 	started := clock.Now()
 	bytes := 0
@@ -159,6 +164,7 @@ func (b *updateBatch) evaluate(state *update.State) {
 		result := b.queues.apply(u.ctx, state, u.command)
 		b.results = append(b.results, result)
 		bytes += len(result)
+		hasChanged = hasChanged || state.Value != old
 
 		if clock.Now().Sub(started) >= maxBatchEvaluation {
 			u.slot.yieldSlot() // or admission control would take the command's latency for overload
@@ -168,7 +174,9 @@ func (b *updateBatch) evaluate(state *update.State) {
 			break
 		}
 	}
+
 	b.updates = b.updates[:len(b.results)]
+	return hasChanged
 }
 
 // setValue makes w a put of the given value, or a delete if that is nil. It keeps w's operation ID.
@@ -201,6 +209,8 @@ func (b *updateBatch) offerResults(ctx context.Context, opID string) error {
 	}
 
 	offerTo := func(origin ring.NodeID) {
+		// A failed call counts as a rejection, whatever its cause. If the origin has accepted the offers nevertheless, it
+		// learns that they were not committed from their retraction, or by retrying the batch's write.
 		accepted, err := b.queues.sendOffers(ctx, origin, offers[origin])
 		for i, u := range updates[origin] {
 			if err != nil || accepted[i] == 0 {

@@ -90,8 +90,8 @@ func (qs *updateQueues) submit(ctx context.Context, w *writeRequest) (request.Re
 		return request.Receipt{}, qs.writes.lifecycle.ContextErr(ctx)
 	}
 
-	// Free the origin to accept another coordinator's offer. If this message is lost, the origin resolves the batch as it
-	// would after a crash of this node.
+	// Free the origin to accept another coordinator's offer. A failure needs no handling, because the origin then
+	// resolves the batch as it would after a crash of this node.
 	if u.wasOffered.Load() && request.OutcomeOf(u.err) == request.None {
 		_, _ = qs.sendOffers(ctx, origin, []message.Offer{{Update: u.id, Copy: u.copyID, Retract: true}})
 	}

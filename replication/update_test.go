@@ -23,7 +23,8 @@ import (
 
 // applyTestCommand is the update function of test clusters. A command is a verb and an argument, and its result is the
 // key's value afterwards. "add" appends a word to the value, "set" replaces the value, "sleep" takes the given number of
-// milliseconds, and "expire" sets a TTL of as many. Any other verb changes nothing.
+// milliseconds, and "expire" sets a TTL of as many. "take" deletes the value and returns it. Any other verb changes
+// nothing.
 func applyTestCommand(_ context.Context, state *update.State, command []byte) []byte {
 	verb, arg, _ := strings.Cut(string(command), " ")
 	millis, _ := strconv.Atoi(arg)
@@ -39,6 +40,8 @@ func applyTestCommand(_ context.Context, state *update.State, command []byte) []
 		state.Set(slices.Concat(value(), []byte(arg+" ")))
 	case "set":
 		state.Set([]byte(arg))
+	case "take":
+		defer state.Delete()
 	case "sleep":
 		time.Sleep(time.Duration(millis) * time.Millisecond)
 	case "expire":
@@ -331,6 +334,60 @@ func TestUpdate_RejectedOfferIsNotApplied(t *testing.T) {
 		}
 		if err := history.errs["no-memory"]; !errors.Is(err, request.ErrOverload) {
 			t.Errorf("without memory for the result: %v", err)
+		}
+	})
+}
+
+// Two updates of a batch create a key and delete it again. The first is rejected, so the second must not have seen it.
+func TestUpdate_RejectedOfferInBatchWithoutNetChange(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		p[0].mustUpdate(t, key, "take")
+
+		var hungUp atomic.Bool
+		var wg sync.WaitGroup
+		p[0].occupyQueue(t, &wg, key, 50)
+		wg.Go(func() {
+			_, err := p[1].update(request.WithConnection(t.Context(), hungUp.Load), key, "set rejected")
+			if request.OutcomeOf(err) != request.None {
+				t.Errorf("the update of a disconnected client returned %v", err)
+			}
+		})
+		time.Sleep(10 * time.Millisecond)
+		hungUp.Store(true)
+
+		if got := p[2].mustUpdate(t, key, "take"); got != "" {
+			t.Errorf("the next update read %q", got)
+		}
+		wg.Wait()
+
+		// Without a rejection, both succeed.
+		p[0].occupyQueue(t, &wg, key, 50)
+		wg.Go(func() { p[1].mustUpdate(t, key, "set accepted") })
+		time.Sleep(10 * time.Millisecond)
+		if got := p[2].mustUpdate(t, key, "take"); got != "accepted" {
+			t.Errorf("the next update read %q", got)
+		}
+		wg.Wait()
+	})
+}
+
+// Closing the coordinator ends the updates that it is evaluating or has queued, without applying them.
+func TestUpdate_Close(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		var wg sync.WaitGroup
+		for _, command := range []string{"add a", "sleep 100", "add b"} {
+			wg.Go(func() {
+				if _, err := p[0].update(t.Context(), key, command); request.OutcomeOf(err) != request.None {
+					t.Errorf("%s: %v", command, err)
+				}
+			})
+		}
+		time.Sleep(500 * time.Microsecond)
+		p[0].stop()
+		wg.Wait()
+
+		if got := p[1].readValue(t, key); got != "" {
+			t.Errorf("the value is %q", got)
 		}
 	})
 }
