@@ -22,6 +22,10 @@ func (c *call) handleBatch() int {
 	if err := readSingleHeader(c.r.Header, wire.Idempotency, &batchID); err != nil {
 		return c.fail(err)
 	}
+	retryAge, err := parseRetryAge(c.r.Header)
+	if err != nil {
+		return c.fail(err)
+	}
 
 	body, release, err := c.readBody()
 	if err != nil {
@@ -48,6 +52,7 @@ func (c *call) handleBatch() int {
 	params := &c.params
 	return c.runBatch(c.newStream(wire.NDJSON, rights...), keys, items, request.BatchOptions{
 		R: params.r, W: params.w, Strict: params.strict, Unsynced: params.unsynced, Timeout: params.timeout, Trace: c.traceparent,
+		RetryAge: retryAge,
 	})
 }
 

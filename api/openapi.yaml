@@ -666,6 +666,7 @@ paths:
         - $ref: "#/components/parameters/sync"
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/idempotencyKey"
+        - $ref: "#/components/parameters/retryAge"
       requestBody:
         required: true
         content:

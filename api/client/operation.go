@@ -21,7 +21,7 @@ import (
 
 // operation describes a request independently of the node that it is sent to. All attempts share it.
 type operation struct {
-	firstSent time.Time // when the first attempt of a write to one key was sent; otherwise zero
+	firstSent time.Time // when the first attempt of a write or batch was sent; otherwise zero
 
 	name          string // operation name, for error messages
 	bucket, key   string

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // Update behaves identically on embedded and client buckets.
@@ -292,6 +294,48 @@ func TestUpdate_DefiniteOutcome(t *testing.T) {
 			value := must.Get(node.Bucket("b").Get(t.Context(), "k", request.ReadOptions{}))(t)
 			if got := string(value.Siblings[0].Data); strings.Count(got, "X") != 1 || strings.HasPrefix(got, "aX") != isApplied {
 				t.Errorf("the value is %q", got)
+			}
+		}))
+	}
+}
+
+// A batch whose response is lost is retried after other writes. A linearizable bucket never applies it twice, and
+// reports its outcome for as long as the key remembers it.
+func TestBatch_RetryInLinearizableBucket(t *testing.T) {
+	for name, tc := range map[string]struct {
+		item   request.Item
+		writes int
+		want   request.Outcome
+	}{
+		"applied":   {request.Item{Put: "k", Value: []byte("batch")}, 1, request.Done},
+		"rejected":  {request.Item{Put: "k", Write: request.WriteOptions{IfMatch: "*"}}, 1, request.None},
+		"forgotten": {request.Item{Put: "k", Value: []byte("batch")}, causal.MaxHistory, request.Unknown},
+	} {
+		t.Run(name, inBubble(func(t *testing.T) {
+			node := openNode(t)
+			must.Get(node.CreateBucket(t.Context(), "b", henge.BucketChange{Linearizable: new(true)}))(t)
+
+			var isRetry atomic.Bool
+			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.Method != http.MethodPost || isRetry.Swap(true) {
+					node.Handler().ServeHTTP(w, r)
+					return
+				}
+
+				node.Handler().ServeHTTP(httptest.NewRecorder(), r)
+				time.Sleep(time.Second)
+				for range tc.writes {
+					if _, err := node.Bucket("b").Put(t.Context(), "k", []byte("later"), request.WriteOptions{}); err != nil {
+						t.Error(err)
+					}
+				}
+				w.WriteHeader(http.StatusBadGateway)
+			})
+
+			result := dialInBubble(t, proxy).Bucket("b").Batch(t.Context(), []request.Item{tc.item}, request.BatchOptions{Timeout: time.Minute})[0]
+			value := must.Get(node.Bucket("b").Get(t.Context(), "k", request.ReadOptions{}))(t)
+			if got := string(value.Latest()); got != "later" || request.OutcomeOf(result.Err) != tc.want {
+				t.Errorf("the value is %q, and the batch returned %v; want the outcome %s", got, result.Err, tc.want)
 			}
 		}))
 	}
