@@ -1942,6 +1942,7 @@ components:
         not_found: {description: A precondition failed because the key has no value., type: boolean}
         acks: {description: "Number of nodes that responded, in a quorum failure.", type: integer}
         required: {type: integer}
+        linearizable: {description: "In a quorum failure: the bucket is linearizable, so it would reject a lower quorum.", type: boolean}
         causes: {type: array, items: {type: string}}
         holder: {description: "With `held`, the lock's holder, if it is known.", type: string}
         replicas: {type: array, items: {$ref: "#/components/schemas/Replica"}}

@@ -62,7 +62,7 @@ func (params requestParams) withLinearizableQuorum(bucket string, count request.
 // explainQuorumError adds to a failed quorum why a linearizable bucket has not used fallbacks.
 func (t *requestState) explainQuorumError(err error) error {
 	if t.bucket.Linearizable && errors.Is(err, request.ErrQuorum) {
-		return fmt.Errorf("%w; bucket %q is linearizable, so it needs a majority of the key's primaries", err, t.key.bucket)
+		return fmt.Errorf("%w; %w", err, request.ErrLinearizable)
 	}
 	return err
 }

@@ -183,7 +183,7 @@ func TestLinearizable_NetworkPartition(t *testing.T) {
 		_, readErr := p[0].Get(t.Context(), "b", "k", request.ReadOptions{})
 		_, writeErr := p[0].putRegister(t, "lost", request.WriteOptions{})
 		for _, err := range []error{readErr, writeErr} {
-			if !errors.Is(err, request.ErrQuorum) || !strings.Contains(err.Error(), "is linearizable") {
+			if !errors.Is(err, request.ErrQuorum) || !errors.Is(err, request.ErrLinearizable) {
 				t.Errorf("request on the minority side: %v", err)
 			}
 		}

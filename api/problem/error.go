@@ -91,6 +91,9 @@ func As(p Problem) *Error {
 	if p.Code == codeQuorum {
 		e.cause = e.quorumError()
 	}
+	if p.Linearizable {
+		e.cause = errors.Join(e.cause, request.ErrLinearizable)
+	}
 	if v := p.Voters; v != nil && errors.Is(e.cause, request.ErrNotReady) {
 		e.cause = &request.UndecidedError{Voters: v.Total, Answered: v.Answered, Needed: v.Needed, Outcome: e.WriteOutcome()}
 	}

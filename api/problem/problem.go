@@ -42,6 +42,8 @@ type Problem struct {
 	Holder    string          `json:"holder,omitempty"` // set only if a lock is held
 	Voters    *Voters         `json:"voters,omitempty"` // set only if a cluster change did not reach a majority
 
+	Linearizable bool `json:"linearizable,omitempty"` // the quorum that failed cannot be lowered
+
 	retryAfter time.Duration // sent as the Retry-After header
 }
 
@@ -71,7 +73,7 @@ func Of(err error) Problem {
 		// context.DeadlineExceeded, which maps to a timeout, would not count as retryable.
 		Outcome: request.OutcomeOf(err), Retryable: request.Retryable(errors.Join(err, r.Err)), Field: fieldOf(err, r), retryAfter: r.After,
 		NoReplica: errors.Is(err, request.ErrNoReplica), NotFound: errors.Is(err, request.ErrPrecondition) && errors.Is(err, request.ErrNotFound),
-		Final: request.IsFinal(err),
+		Final: request.IsFinal(err), Linearizable: errors.Is(err, request.ErrLinearizable),
 	}
 
 	fault, _ := request.FaultOf(err)

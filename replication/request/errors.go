@@ -68,6 +68,9 @@ var ErrLeft = errors.New("this node has left the cluster and may be switched off
 // permanently lost. The condition is permanent.
 var ErrExpelled = errors.New("this node was expelled from the cluster: start it with an empty data directory, and add it as a new one")
 
+// ErrLinearizable is returned, together with ErrQuorum, by a linearizable bucket, which would reject a lower quorum.
+var ErrLinearizable = errors.New("the bucket is linearizable, so it needs a majority of the key's primaries")
+
 // Outcome states whether a write was stored. A write that returned an error may have been stored nevertheless; see
 // [OutcomeOf].
 type Outcome string

@@ -78,8 +78,7 @@ func ExplainQuorum(verb string, quorum *request.QuorumError, err error) error {
 	}
 	text += strings.Join(reasons, "; ") + ". "
 
-	// A linearizable bucket would reject a lower quorum. Only the node's message says that the bucket is one.
-	if strings.Contains(err.Error(), "is linearizable") {
+	if errors.Is(err, request.ErrLinearizable) {
 		return WithMessage(text+"The bucket is linearizable, so it needs a majority. "+startRemedy(quorum.Need, len(down))+".", err)
 	}
 	return WithMessage(text+quorumRemedy(verb, quorum.Need, len(down)), err)

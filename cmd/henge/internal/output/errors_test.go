@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -74,7 +75,11 @@ func TestExplainQuorum_Messages(t *testing.T) {
 
 func TestExplainQuorum_LinearizableBucket(t *testing.T) {
 	quorum := &request.QuorumError{Outcome: request.None, Need: 2, Replicas: []request.ReplicaResult{{Name: "n2", Result: request.ResultDown}}}
-	err := ExplainQuorum("put", quorum, fmt.Errorf(`%w; bucket "stock" is linearizable, so it needs a majority`, quorum))
+
+	// The command receives the error as a problem document.
+	document := problem.Of(errors.Join(quorum, request.ErrLinearizable))
+	document.Detail = "any wording"
+	err := ExplainQuorum("put", quorum, problem.As(document))
 
 	const want = "Not stored: 2 replicas must confirm, but n2 is down. The bucket is linearizable, so it needs a majority. Start it."
 	if err.Error() != want {
