@@ -64,6 +64,7 @@ func (w *writeRequest) isStrictOnlyForCondition() bool {
 func (wp *writePath) readForCondition(ctx context.Context, w *writeRequest) error {
 	p := &w.placement
 	w.proposer.Reset()
+	w.hasWon = false
 	isSoleReplica := p.isReplica && len(p.replicas)+len(p.second) == 1
 	switch {
 	case w.bucket.Linearizable:
@@ -223,7 +224,19 @@ func (wp *writePath) applyWithBallot(w *writeRequest, stored *causal.Object, epo
 		return wp.applyWrite(w, stored, epoch, nextDot)
 	}
 
+	// A write that has built on an earlier attempt of w decides for both.
 	merged := causal.Join(stored, w.preRead)
+	switch wp.takeovers.decisionFor(w, merged) {
+	case ballot.Undecided:
+		w.maybeStored = true
+		return nil, errOutranked
+	case ballot.Won:
+		w.hasWon = true
+		w.proposer.Reset()
+		return wp.applyWrite(w, merged, epoch, nextDot)
+	case ballot.Lost:
+	}
+
 	var last causal.Stamp // the timestamp of the last dot created; a write to a JSON document can create several
 	next, err := wp.applyWrite(w, merged, epoch, func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
 		dot, _, err := nextDot(seen)
@@ -242,7 +255,13 @@ func (wp *writePath) applyWithBallot(w *writeRequest, stored *causal.Object, epo
 	if last == 0 { // no dot was created, so an earlier attempt has applied the write
 		return next, w.ballotError(w.proposer.ConfirmRetry(next, w.priorAttempt, w.preRead, localRival))
 	}
-	return next, w.ballotError(w.proposer.ConfirmNew(next, localRival))
+	if err := w.proposer.ConfirmNew(next, localRival); err != nil {
+		return nil, w.ballotError(err)
+	}
+	if w.isAppliedIn(next) { // an update can leave its JSON document unchanged
+		wp.takeovers.begin(w, merged)
+	}
+	return next, nil
 }
 
 // awaitVotes runs once a write has W acks. If a replica has voted against it, it waits for a majority to vote for it.

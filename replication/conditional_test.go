@@ -262,6 +262,13 @@ func TestConditional_LoserIsRetried(t *testing.T) {
 				t.Errorf("retry through %s: %v, want %v", n.host, err, request.ErrWriteConflict)
 			}
 		}
+
+		// A later write that replaces both vouches only for the winner.
+		etag := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t).ETag
+		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("next"), request.WriteOptions{IfMatch: etag}))(t)
+		if _, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
+			t.Errorf("retry after the next write: %v, want %v", err, request.ErrWriteConflict)
+		}
 	})
 }
 
@@ -369,6 +376,63 @@ func TestConditional_WinnerIsRetried(t *testing.T) {
 		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{IfMatch: first.ETag}))(t)
 		if _, err := p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), createOnce("1")); err != nil {
 			t.Errorf("retry after the next write: %v", err)
+		}
+	})
+}
+
+// A write's coordinator fails before it responds, and the next one builds on that write. Its retry succeeds without
+// changing the key, also while the next write is in flight, and after the object has evicted its operation.
+func TestConditional_RetryAfterTakeover(t *testing.T) {
+	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
+		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+			etag := must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("first"), createOnce("first")))(t).ETag
+			p[0].stop()
+			time.Sleep(2 * time.Second)
+
+			var wg sync.WaitGroup
+			wg.Go(func() {
+				for i := range 10 {
+					etag = must.Get(p[1].coordinateHere(t, key, fmt.Sprint(i), request.WriteOptions{IfMatch: etag}))(t).ETag
+				}
+			})
+			time.Sleep(500 * time.Microsecond)
+			for _, when := range []string{"during the next write", "after ten writes"} {
+				if _, err := p[1].coordinateHere(t, key, "first", createOnce("first")); err != nil {
+					t.Errorf("%s: retry %s: %v", policy, when, err)
+				}
+				wg.Wait()
+			}
+
+			if got := p[2].readValue(t, key); got != "9" {
+				t.Errorf("%s: the value is %q", policy, got)
+			}
+		})
+	}
+}
+
+// A write builds on a stored loser without having seen the winner, and loses too. That proves nothing about the first.
+func TestConditional_RetryAfterFailedTakeover(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+		name, p, _ := c.nthKey(0)
+		key := bucketKey{"default", name}
+		p[0].mustPut(t, "creates the bucket", "", request.WriteOptions{})
+		prepare := func(n *testNode, value string, o request.WriteOptions) *writeRequest {
+			w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, key, []byte(value), o))(t)
+			must.Do(t, n.writes.prepare(t.Context(), w))
+			return w
+		}
+		loser := must.Get(p[0].writes.writeLocal(t.Context(), prepare(p[0], "loser", createOnce("loser"))))(t).object
+		must.Get(p[1].replica.JoinLocal(t.Context(), key.storageKey(), loser, storage.KindJoin))(t)
+
+		time.Sleep(5 * time.Millisecond)
+		next := prepare(p[1], "next", request.WriteOptions{IfMatch: etagOf(loser.Siblings)})
+		storeVersion(t, name, "rival", 7, p[0], p[2])
+		if _, err := p[1].writes.commitWrite(t.Context(), next); !errors.Is(err, request.ErrWriteConflict) {
+			t.Fatalf("the next write: %v, want %v", err, request.ErrWriteConflict)
+		}
+
+		if _, err := p[1].coordinateHere(t, key, "loser", createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
+			t.Errorf("retry: %v, want %v", err, request.ErrWriteConflict)
 		}
 	})
 }

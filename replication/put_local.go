@@ -214,7 +214,7 @@ func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch ca
 			return stored, nil
 		}
 	}
-	if _, known := stored.Find(w.opID); known {
+	if _, known := stored.Find(w.opID); known || w.hasWon {
 		return stored, nil
 	}
 	if _, known := w.preRead.Find(w.opID); known { // another coordinator applied this write; our copy lacks it, and perhaps later writes

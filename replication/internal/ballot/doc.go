@@ -34,6 +34,10 @@
 // fails if the key has a later operation by another actor. An object that is re-read for a resend (protocol rule R5) can
 // hide the winner in the same way; see [Proposer.ResendHidesRival].
 //
+// A retry of X needs no votes once a write Z has won that had seen X, and no later operation by an actor other than X's
+// ([Inherited]). Suppose that Y succeeds. If Z had seen Y, Y would have been such an operation. Otherwise Y has seen Z,
+// because their majorities share a replica, and so it has seen X and is not concurrent with it.
+//
 // # Keeping promises
 //
 // The second claim needs a replica to know every ballot that it has promised, but promises are kept in memory. Where

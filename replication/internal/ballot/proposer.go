@@ -119,6 +119,21 @@ func (p *Proposer) ConfirmRetry(next, attempt, read *causal.Object, localRival R
 	return nil
 }
 
+// Inherited returns the latest operations of an object that actor is about to replace, as far as they are all by one
+// other actor. If the new write wins, so have they.
+func Inherited(replaced *causal.Object, actor causal.Actor) []causal.Operation {
+	if replaced == nil || len(replaced.Ops) == 0 || replaced.Ops[0].Dot.Actor == actor {
+		return nil
+	}
+
+	for i, op := range replaced.Ops {
+		if op.Dot.Actor != replaced.Ops[0].Dot.Actor {
+			return replaced.Ops[:i]
+		}
+	}
+	return replaced.Ops
+}
+
 // adoptVersion makes the ballot that of the write's version, on which the replicas vote.
 func (p *Proposer) adoptVersion(own causal.Operation) {
 	p.ballot.Stamp = own.Stamp
