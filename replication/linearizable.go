@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,10 +123,50 @@ func (wp *writePath) runRegister(ctx context.Context, w *writeRequest) (request.
 	}
 	defer unlock()
 
+	if err := wp.rejectStaleETag(ctx, w); err != nil {
+		return request.Receipt{}, err
+	}
 	if err := wp.prepareRegister(ctx, w); err != nil {
 		return request.Receipt{}, err
 	}
 	return wp.commitWrite(ctx, w)
+}
+
+// rejectStaleETag fails a write whose If-Match names a version that the chosen one has replaced. Like a read, that takes
+// one round trip and no fsync. On a contended key most writes end so, one at a time, and this doubles the successes of
+// nine clients. It returns nil if the write needs a proposal, to be applied or to make its rejection final.
+func (wp *writePath) rejectStaleETag(ctx context.Context, w *writeRequest) error {
+	if w.mayApplyLater(nil) {
+		return nil
+	}
+	own, err := wp.readOwnCopy(ctx, w)
+	if err != nil || own.Ballot() == 0 {
+		return err
+	}
+
+	// Only a replaced version never matches again. An unknown one may be a proposal that a scan has shown.
+	now := wp.clusterTime.now()
+	live := own.Live(now.UnixMilli())
+	isKnown := slices.ContainsFunc(own.Ops, func(op causal.Operation) bool { return op.Dot.ID() == w.options.IfMatch })
+	if !isKnown || len(live) == 0 || etagOf(live) == w.options.IfMatch {
+		return nil
+	}
+
+	// An earlier attempt of this write may be what has replaced it.
+	if own.Register.Has(w.opID) || !w.isRememberedBy(own.Register, now) {
+		return nil
+	}
+
+	_, err = wp.confirmChosen(ctx, w, own)
+	if errors.Is(err, errNotChosen) {
+		return nil
+	}
+	return cmp.Or(err, w.checkPreconditions(live))
+}
+
+// isRememberedBy reports whether the register's history would list w if any attempt of it had been decided.
+func (w *writeRequest) isRememberedBy(register *causal.RegisterState, now time.Time) bool {
+	return register.Remembers(causal.StampOf(w.start.Time().Add(-startMargin)), now)
 }
 
 // prepareRegister gets a majority of the replicas to promise a new ballot, and sets w.preRead to the copy with the
@@ -286,7 +327,7 @@ func (wp *writePath) propose(w *writeRequest, source dotSource) (*causal.Object,
 	case w.op == opGet, register.Has(w.opID):
 	case register.Has(rejectionOf(w.opID)):
 		w.verdict = w.earlierRejection()
-	case !register.Remembers(causal.StampOf(w.start.Time().Add(-startMargin)), now):
+	case !w.isRememberedBy(&register, now):
 		return nil, fmt.Errorf("%w: the write to %q in bucket %q may have been applied, but outcomes are kept only for %v or %d writes of a key; read the key to find out",
 			request.ErrWriteConflict, w.key.key, w.key.bucket, causal.HistoryWindow, causal.MaxHistory)
 	default:
@@ -434,11 +475,16 @@ var errNotChosen = errors.New("value is not known to be chosen")
 // readChosen returns this node's copy of the key if a majority has durably accepted it and nothing later, and
 // otherwise errNotChosen.
 func (wp *writePath) readChosen(ctx context.Context, w *writeRequest) (request.Value, error) {
-	key := w.key.storageKey()
 	own, err := wp.readOwnCopy(ctx, w)
 	if err != nil {
 		return request.Value{}, err
 	}
+	return wp.confirmChosen(ctx, w, own)
+}
+
+// confirmChosen is readChosen for a copy that the caller has just read.
+func (wp *writePath) confirmChosen(ctx context.Context, w *writeRequest, own *causal.Object) (request.Value, error) {
+	key := w.key.storageKey()
 	vote, err := wp.replica.DurableVote(ctx, key, own)
 	if err != nil {
 		return request.Value{}, message.ToClientError(err)

@@ -207,6 +207,36 @@ func TestLinearizable_ReadCost(t *testing.T) {
 	})
 }
 
+// A write on a replaced version is rejected at the cost of a read, unless it is the write that has replaced it, or the
+// coordinator's copy is not the chosen one.
+func TestLinearizable_StaleETag(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		old := must.Get(p[0].putRegister(t, "old", request.WriteOptions{}))(t)
+		replace := request.WriteOptions{IfMatch: old.ETag, OpID: "op", W: request.All}
+		current := must.Get(p[0].putRegister(t, "new", replace))(t)
+		ballot := p[0].storedRegister(t).Ballot()
+		messages := p[0].Counters.Messages.Load()
+
+		if _, err := p[0].putRegister(t, "late", request.WriteOptions{IfMatch: old.ETag}); !request.IsFinal(err) {
+			t.Errorf("write on the old version: %v", err)
+		}
+		if sent := p[0].Counters.Messages.Load() - messages; sent != 1 || p[0].storedRegister(t).Ballot() != ballot {
+			t.Errorf("the rejection sent %d messages, or proposed a new ballot", sent)
+		}
+		if _, err := p[0].putRegister(t, "new", replace); err != nil {
+			t.Errorf("retry of the applied write: %v", err)
+		}
+
+		// A rejection that depends on a proposal chooses it.
+		p[0].acceptOnlyHere(t, "proposed", request.WriteOptions{})
+		if _, err := p[0].putRegister(t, "late", request.WriteOptions{IfMatch: current.ETag}); !request.IsFinal(err) {
+			t.Errorf("write on the version that a proposal replaces: %v", err)
+		}
+		c.splitNetwork(p[:1], p[1:])
+		p[1].expectRegister(t, "proposed")
+	})
+}
+
 // A value that only one replica has accepted is chosen by the read that returns it.
 func TestLinearizable_ReadWritesBack(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
