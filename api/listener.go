@@ -16,6 +16,7 @@ import (
 
 	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/rawio"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -244,6 +245,7 @@ func (ll *limitListener) Accept() (net.Conn, error) {
 		}
 
 		_, isTCP := conn.(*net.TCPConn)
+		conn = rawio.Wrap(conn)
 		if ll.front.tlsSettings != nil {
 			conn = ll.front.tlsSettings.wrapConn(conn)
 		}

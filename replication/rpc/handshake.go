@@ -11,6 +11,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/hengedb/henge/internal/rawio"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
 )
@@ -129,7 +130,7 @@ func (e *Endpoint) dial(ctx context.Context, to Target) (*framedConn, Hello, err
 	defer stop()
 
 	// Both sides must accept the other, and the node at this address must be the one that we want.
-	m, rejection, err := e.clientHandshake(conn)
+	m, rejection, err := e.clientHandshake(rawio.Wrap(conn))
 	switch {
 	case errors.Is(err, errVersion):
 		e.rejected.Add(1)

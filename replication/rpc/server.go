@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/rawio"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
 )
@@ -123,7 +124,7 @@ func (e *Endpoint) handleConn(conn net.Conn) {
 	ctx, cancel := clock.WithTimeout(e.ctx, e.opts.Clock, e.setupTimeout())
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // interrupts the handshake
-	m, accepted := e.serverHandshake(conn)
+	m, accepted := e.serverHandshake(rawio.Wrap(conn))
 	if !accepted || !stop() {
 		_ = conn.Close() // the handshake was rejected, was interrupted or timed out
 		return

@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hengedb/henge/internal/rawio"
 )
 
 // sstableFile is an sstable that is open for reading and verifies block checksums itself, at about 1 µs per block. On a
@@ -75,6 +77,10 @@ func (f *sstableFile) timedRead(p []byte, off int64) (int, error) {
 	if len(p) <= maxTimedReadBytes {
 		began := f.fs.recentReads.begin(f.fs.clock.Now())
 		defer func() { f.fs.recentReads.end(began, f.fs.clock.Now()) }()
+	}
+
+	if f.fs.onOS && rawio.ReadCached(f.Fd(), p, off) {
+		return len(p), nil
 	}
 	return f.File.ReadAt(p, off)
 }
