@@ -48,7 +48,7 @@ func (d *database) getUpTo(key []byte, limit int64) (raw []byte, oversize int64,
 }
 
 // cloneValue copies value. The result is never nil, because nil means that a key is missing.
-func cloneValue(value []byte) []byte { return append(make([]byte, 0, len(value)), value...) }
+func cloneValue(value []byte) []byte { return append([]byte{}, value...) } // unlike make, append does not clear the memory first
 
 // bloomHeuristic decides whether to use last-level Bloom filters for keys that are probably absent, that is, keys
 // that are not in the metadata cache. Most data is in the last level, and DB.Get skips the filters there, so a miss reads and

@@ -29,14 +29,16 @@ import (
 // A tree takes 20 KiB regardless of the amount of data, or 5 MiB for 256 partitions. A leaf is written under its
 // segment's key lock and read without a lock.
 type merkleTree struct {
-	id       atomic.Uint64 // prefix of the partition's metaCache keys; changed to invalidate them
-	secret   []byte
-	root     atomic.Uint64 // XOR of the leaves; cached because granting a read lease compares replicas' roots
+	id     atomic.Uint64 // prefix of the partition's metaCache keys; changed to invalidate them
+	secret []byte
+	root   atomic.Uint64 // XOR of the leaves; cached because granting a read lease compares replicas' roots
+	built  atomic.Bool   // the initial scan is done; before that, the leaves reflect only recent writes
+
+	// The fields above share a cache line, because each renewal of read leases reads them for many partitions.
 	leaves   [ring.SegmentsPerPartition]atomic.Uint64
 	objects  [ring.SegmentsPerPartition]atomic.Int32
 	expiring [ring.SegmentsPerPartition]atomic.Int32 // per leaf, objects that are deleted or have a TTL
 	prunable [ring.SegmentsPerPartition]atomic.Int32 // per leaf, objects with version vectors or counters that GC can shrink
-	built    atomic.Bool                             // the initial scan is done; before that, the leaves reflect only recent writes
 
 	checkpointed atomic.Bool // no new checkpoint is needed before the next truncation of the leaf log
 

@@ -38,7 +38,7 @@ func leafCheckpointKey(p ring.Partition) []byte {
 }
 
 func leafRecordKey(seq uint64) []byte {
-	return binary.BigEndian.AppendUint64(leafRecordPrefix[:2:2], seq)
+	return binary.BigEndian.AppendUint64(append(make([]byte, 0, 2+8), leafRecordPrefix...), seq)
 }
 
 // leafEntry is one entry of the leaf log. The zero value stands for no entry.

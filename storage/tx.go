@@ -222,8 +222,9 @@ func (t *Tx) buildBatch() (b *pebble.Batch, grown int, err error) {
 	b = t.store.db.newBatch(t.object)
 	if objectChanged {
 		err = checkObject(t.object)
+		var stack [128]byte
 		var stepErr error
-		t.newObjectBytes, stepErr = encodeObject(b, appendKey(nil, sectionObject, t.pos, t.key), t.object)
+		t.newObjectBytes, stepErr = encodeObject(b, appendKey(stack[:0], sectionObject, t.pos, t.key), t.object)
 		err = errors.Join(err, stepErr, t.updateIndex(b))
 		grown += t.newObjectBytes - t.prevObjectBytes
 	}

@@ -25,6 +25,7 @@ type Usage struct {
 	byTree map[uint64]*partitionUsage
 	totals map[BucketID]BucketSize // the sum over the partitions with inTotals set
 	served float64                 // the share of the ring that this node serves
+	latest unique.Handle[BucketID] // see internLocked
 	// watched holds the buckets whose values stop counting soon after they have expired; see usage_expiry.go.
 	watched map[BucketID]bool
 }
@@ -94,7 +95,6 @@ func (u *Usage) add(treeID uint64, segment ring.Segment, k Key, o *causal.Object
 		return
 	}
 
-	bucket := unique.Make(BucketID{k.Bucket, o.Generation})
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	part := u.byTree[treeID]
@@ -103,6 +103,7 @@ func (u *Usage) add(treeID uint64, segment ring.Segment, k Key, o *causal.Object
 		return
 	}
 
+	bucket := u.internLocked(BucketID{k.Bucket, o.Generation})
 	u.addLocked(part, bucket, size, sign)
 	if part.segments != nil {
 		u.addExpiredLocked(part, bucket, size.minus(LiveSize(k, o, part.segments[segment].asOf)), sign)
@@ -110,6 +111,14 @@ func (u *Usage) add(treeID uint64, segment ring.Segment, k Key, o *causal.Object
 	if sign > 0 {
 		u.noteExpiriesLocked(part, segment, bucket, o)
 	}
+}
+
+// internLocked is unique.Make with a cache of one entry, because an overwrite counts two objects of the same bucket.
+func (u *Usage) internLocked(id BucketID) unique.Handle[BucketID] {
+	if u.latest == (unique.Handle[BucketID]{}) || u.latest.Value() != id {
+		u.latest = unique.Make(id)
+	}
+	return u.latest
 }
 
 func (u *Usage) addLocked(part *partitionUsage, bucket unique.Handle[BucketID], size BucketSize, sign int64) {

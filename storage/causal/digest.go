@@ -59,7 +59,6 @@ func (o *Object) Digest(secret []byte, bucket, key string) Digest {
 	}
 
 	h.sum.Write(b)
-	h.scratch = b[:0]
-	var sum [sha256.Size]byte
-	return Digest(h.sum.Sum(sum[:0])[:16])
+	h.scratch = h.sum.Sum(b[:0])
+	return Digest(h.scratch[:16])
 }

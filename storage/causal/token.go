@@ -50,11 +50,11 @@ func (o *Object) Seen() Seen {
 //	│ v=1 │ context, as in objects │ ops, as in objects │ first 16 bytes of an HMAC │
 //	└─────┴────────────────────────┴────────────────────┴───────────────────────────┘
 func (s Seen) Token(secret []byte, bucket string, generation uint64, key string) string {
-	const fixed, perDot, perOp = 64, 12, 40 // approximate sizes in bytes
-	b := append(make([]byte, 0, fixed+perDot*s.Context.Len()+perOp*len(s.Ops)), encodingV1)
+	const usualBytes = 192 // buffers of a constant size stay on the stack
+	b := append(make([]byte, 0, usualBytes), encodingV1)
 	b = appendOps(s.Context.appendTo(b), s.Ops)
 	b = appendMAC(b, b, secret, bucket, generation, key)
-	return base64.RawURLEncoding.EncodeToString(b)
+	return string(base64.RawURLEncoding.AppendEncode(make([]byte, 0, usualBytes*4/3), b))
 }
 
 // ParseToken verifies and decodes a token. It returns ErrToken unless Token created it with the same secret, bucket,
@@ -94,8 +94,8 @@ func appendMAC(dst, body, secret []byte, bucket string, generation uint64, key s
 	b = appendString(append(b, body...), bucket)
 	b = appendString(binary.BigEndian.AppendUint64(b, generation), key)
 	s.mac.Write(b)
-	s.scratch = b
-	return s.mac.Sum(dst)[:len(dst)+macSize]
+	s.scratch = s.mac.Sum(b[:0])
+	return append(dst, s.scratch[:macSize]...)
 }
 
 // tokenSignerPool caches HMAC states, because initializing one costs as much as signing a token.
