@@ -9,6 +9,22 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
+// Every field of a record reaches the other node, whichever of the optional ones it has.
+func TestLogResponse_RoundTrip(t *testing.T) {
+	key := storage.Key{Bucket: "b", Key: "k"}
+	dots := []causal.Dot{{Actor: 1, Counter: 2}}
+	want := logResponse{At: 9, changes: []storage.Change{
+		{Key: key, At: 6, Dots: dots, Version: 3},
+		{Key: key, At: 7, Dots: dots, Copied: true},
+		{Key: key, At: 8, Dots: dots, Version: 4, Renewal: &causal.Revision{Dot: dots[0], Expiry: 5}},
+	}}
+
+	got, err := decodeLogResponse(must.Get(want.encode())(t), key.Bucket)
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v, %v; want %+v", got, err, want)
+	}
+}
+
 // Any response that decodes survives a round trip.
 func FuzzDecodeLogResponse(f *testing.F) {
 	seed := logResponse{At: 9, changes: []storage.Change{
