@@ -563,17 +563,17 @@ func TestLinearizable_OutrankedProposal(t *testing.T) {
 	})
 }
 
+func delayWALFsync(op errorfs.Op) error {
+	if op.Kind == errorfs.OpFileSyncData && strings.HasSuffix(op.Path, ".log") {
+		time.Sleep(60 * time.Millisecond)
+	}
+	return nil
+}
+
 // A read does not return a value that all replicas have stored but a crash could still undo.
 func TestLinearizable_ReadWaitsForFsync(t *testing.T) {
 	var isSlow atomic.Bool
-	delayFsync := func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileSyncData && strings.HasSuffix(op.Path, ".log") {
-			time.Sleep(60 * time.Millisecond)
-		}
-		return nil
-	}
-
-	inClusterWithDisks(t, 3, func(int) vfs.FS { return faultyFS(&isSlow, delayFsync) }, func(t *testing.T, c *cluster) {
+	inClusterWithDisks(t, 3, func(int) vfs.FS { return faultyFS(&isSlow, delayWALFsync) }, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
 		time.Sleep(time.Second)
@@ -658,5 +658,61 @@ func TestLinearizable_ProposalArrivesDuringGC(t *testing.T) {
 		c.healAround(p[2], p[:2]...)
 		c.splitNetwork(p[:1], p[1:])
 		p[2].expectRegister(t, string(first.Latest()))
+	})
+}
+
+// A replica votes only after its fsync, so a write cannot succeed on its coordinator's disk alone.
+func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
+	var isSlow [3]atomic.Bool
+	inClusterWithDisks(t, 3, func(i int) vfs.FS { return faultyFS(&isSlow[i], delayWALFsync) }, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
+		time.Sleep(time.Second)
+		w := c.nodes[0].prepareRegisterPut(t, "v", request.WriteOptions{})
+
+		for i := 1; i < len(isSlow); i++ {
+			isSlow[i].Store(true)
+			defer isSlow[i].Store(false)
+		}
+
+		// Virtual time passes only while the write waits for the disks.
+		began := time.Now()
+		must.Get(c.nodes[0].writes.commitRegister(t.Context(), w))(t)
+		if time.Since(began) == 0 {
+			t.Error("the write succeeded before a second replica had fsynced it")
+		}
+	})
+}
+
+// While a partition moves, its old replicas can neither choose a proposal nor confirm a read without the new ones.
+func TestLinearizable_RebalanceNeedsBothMajorities(t *testing.T) {
+	inLinearizableCluster(t, 6, func(t *testing.T, c *cluster, p []*testNode) {
+		joiners := slices.DeleteFunc(slices.Clone(c.nodes), func(n *testNode) bool { return slices.Contains(p, n) })
+		key := registerKey.storageKey()
+		state := p[0].agent.ClusterState().Clone()
+		state.Version++
+		e := &state.Layout[key.Position().Partition(state.Partitions)]
+		e.Next = []ring.NodeID{joiners[0].self, joiners[1].self, joiners[2].self}
+		e.Phase = ring.PhaseCopy
+		e.Changed = state.Version
+		state = must.Get(state.Seal())(t)
+		for _, n := range c.nodes {
+			must.Do(t, n.agent.Adopt(t.Context(), state.Raw()))
+			must.Do(t, n.peers.WaitInstalled(t.Context()))
+		}
+
+		// The new replicas promise a higher ballot between the phases.
+		w := p[0].prepareRegisterPut(t, "v", request.WriteOptions{})
+		for _, n := range joiners {
+			must.Get(n.replica.PromiseRegister(t.Context(), key, w.proposer.Ballot().Stamp.Next()))(t)
+		}
+		if _, err := p[0].writes.commitRegister(t.Context(), w); !errors.Is(err, errOutranked) {
+			t.Errorf("proposal that only the old replicas accept: %v", err)
+		}
+
+		c.splitNetwork(p, joiners)
+		if _, err := p[0].Get(t.Context(), registerKey.bucket, registerKey.key, request.ReadOptions{}); !errors.Is(err, request.ErrQuorum) {
+			t.Errorf("read without the new replicas: %v", err)
+		}
 	})
 }
