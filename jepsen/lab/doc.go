@@ -15,8 +15,8 @@
 //		})
 //	}
 //
-// Henge's own simulations use [Run], which executes a [Scenario]: built-in clients run against the cluster during a
-// [Plan] of faults, and the recorded history is checked against the laws in docs/protocol.md.
+// [Run] executes a [Scenario]: built-in clients run against the cluster during a [Plan] of faults, and the recorded
+// history is checked against the laws in docs/protocol.md.
 //
 // # What is simulated
 //

@@ -163,9 +163,9 @@ func (l *Lab) countGCEvents() {
 	}
 }
 
-// checkQuiescence checks that the replicas converge without client traffic (law 2), and that the cluster then stays
-// idle.
-func (l *Lab) checkQuiescence(ctx context.Context, w Workload) (checker.Report, []checker.Dump) {
+// CheckQuiescence checks that the replicas converge without client traffic (law 2), and that the cluster then stays
+// idle. It sends the final reads of the workload, and requires a grace period as short as that of ForgetSoon.
+func (l *Lab) CheckQuiescence(ctx context.Context, w Workload) (checker.Report, []checker.Dump) {
 	left := l.ComeToRest(ctx)
 	sleep(ctx, readRepairDelay) // let the metrics catch up: a tombstone GC round is counted only after all nodes have responded
 	before := l.Efforts()

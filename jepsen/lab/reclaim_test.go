@@ -24,7 +24,7 @@ type session struct {
 
 // Expired values are reclaimed during crashes and network faults, while one clock at a time is up to five minutes ahead
 // and clients renew and delete keys. No value is lost before its expiry, and no deleted value returns. The other
-// simulations cannot show the former, because all their TTLs end before the final read.
+// simulations cannot show the former, because their TTLs end either before the final read or long after any clock error.
 func TestSimulation_ReclaimExpired(t *testing.T) {
 	must.SkipIfShort(t)
 	t.Parallel()

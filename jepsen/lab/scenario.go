@@ -135,7 +135,7 @@ func (l *Lab) run(ctx context.Context, s Scenario) (evidence.Run, error) {
 	}
 	checkFinalState := l.checkAfterRepair
 	if s.Options.Forget.Grace > 0 {
-		checkFinalState = l.checkQuiescence
+		checkFinalState = l.CheckQuiescence
 	}
 	finalReport, dumps := checkFinalState(ctx, s.Workload)
 	h := l.History.History()

@@ -90,6 +90,23 @@ func TestRun_BriefEndsWithoutValues(t *testing.T) {
 	}
 }
 
+// With a short grace period, Run also checks that the cluster collects its tombstones and then stays idle.
+func TestRun_ChecksQuiescence(t *testing.T) {
+	pace := ForgetSoon()
+	pace.Silent = 10 * time.Second
+	out := checkScenario(t, Scenario{
+		Options: Options{Nodes: 3, Seed: 1, Forget: pace}, Length: 20 * time.Second, Brief: true,
+		Workload: Workload{Clients: 3, Keys: 24, Pause: 700 * time.Millisecond, Mortal: true},
+	})
+
+	if !slices.ContainsFunc(out.Report, func(r checker.Result) bool { return r.Checker == "rest" }) {
+		t.Errorf("the report has no verdict on quiescence:\n%v", out.Report)
+	}
+	if out.Events["keys garbage-collected during faults"] == 0 {
+		t.Errorf("no key was collected during the workload: %v", out.Events)
+	}
+}
+
 // formatHistory formats the operations in order of time, omitting the cluster's internal identifiers such as dots.
 func formatHistory(h history.History) []string {
 	h = slices.Clone(h)

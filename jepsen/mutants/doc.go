@@ -47,7 +47,7 @@
 //	file: storage/causal/object.go
 //	-!seen.Context.Covers(o.Siblings[i].Dot)
 //	+!o.Context.Covers(o.Siblings[i].Dot)
-//	catcher: ./jepsen/lab TestSimulation_Swarm HENGE_SEED=1
+//	catcher: ./jepsen/internal/combined TestSimulation_Swarm HENGE_SEED=1
 //	says: lost: invalid
 //	quick: yes
 //

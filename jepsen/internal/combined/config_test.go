@@ -1,6 +1,7 @@
 package combined
 
 import (
+	"cmp"
 	"maps"
 	"math/bits"
 	"math/rand/v2"
@@ -76,6 +77,7 @@ const (
 	withHTTP             = "HTTP client" // half of the actions use the Go client, with its routing and retries
 	withFieldTTLs        = "field TTLs"
 	withLinearizable     = "linearizable buckets"           // the lww bucket and the counters
+	withInterruptions    = "interruptions"                  // only for presets: most layout changes are interrupted, some by a death
 	withStrictInstead    = "strict instead of linearizable" // only for the test that the checker can fail
 )
 
@@ -104,7 +106,8 @@ const (
 	runLength = 40 * time.Second
 	// minGrace is the shortest grace period that an operator can set.
 	minGrace = time.Minute
-	// maxNodes bounds the members and spares together, and with them the cost of a seed.
+	// maxNodes bounds the members and spares together, and with them the cost of a seed. A preset with that many members
+	// gets one spare.
 	maxNodes = 8
 )
 
@@ -121,6 +124,7 @@ type config struct {
 	valueSizes []int              // the sizes to choose from
 	quorums    map[string]quorums // the defaults of each bucket
 	defaultTTL time.Duration      // of the shared buckets
+	causal     *lab.Workload      // see causalClients; nil except in some presets
 }
 
 // quorums are the options of a request, or the defaults of a bucket.
@@ -132,7 +136,12 @@ type quorums struct {
 // preset narrows the draw: it forces the features, traits and faults that it lists on or off.
 type preset map[string]bool
 
-func drawConfig(seed uint64, forced preset) config {
+// shape fixes the size of a preset's cluster. Fields that are zero are drawn.
+type shape struct{ nodes, replicas int }
+
+func drawConfig(seed uint64, forced preset) config { return drawShapedConfig(seed, shape{}, forced) }
+
+func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	r := newRand(seed, "config")
 	c := config{seed: seed, enabled: make(map[string]bool), quorums: make(map[string]quorums)}
 
@@ -157,6 +166,9 @@ func drawConfig(seed uint64, forced preset) config {
 		Detect: pick(r, time.Second, 2*time.Second, 5*time.Second),
 		Forget: lab.Forget{Grace: 24 * time.Hour, ReapEvery: 10 * time.Second, ExchangeEvery: 20 * time.Second},
 	}
+
+	c.options.Nodes = cmp.Or(cluster.nodes, c.options.Nodes)
+	c.options.Replicas = cmp.Or(cluster.replicas, c.options.Replicas)
 
 	// The cost of a layout change grows with the square of the partitions, so use as few as the first nodes allow.
 	c.options.Partitions = 8 << bits.Len(uint(c.options.Nodes-1))

@@ -22,6 +22,11 @@
 // Whatever reports the state of a key is then checked as a read: a get, an entry of a scan, the condition of a
 // successful write, the copy that a feed consumer has built, a near cache, and a restored backup.
 //
+// # Presets
+//
+// A preset forces features, traits and faults on or off, and may fix the size of the cluster. Some add the clients of
+// package workload, whose checkers are stricter than the model but tolerate fewer faults.
+//
 // # Adding a feature
 //
 // Add a row to features. Its workload sends requests through a session, which records them. A feature that reads and

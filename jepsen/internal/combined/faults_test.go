@@ -63,7 +63,7 @@ type planner struct {
 
 	lostDisk     bool          // at most one disk is lost, because one of two acknowledging replicas must survive
 	isFixed      bool          // no further layout change is possible
-	wasSmall     bool          // keys have had fewer than three replicas, or a change may have been reverted
+	wasSmall     bool          // writes may have had only one copy, or a change may have been reverted
 	clockRightAt time.Duration // from then on, no node remembers a wrong clock
 }
 
@@ -100,7 +100,7 @@ func (c *config) drawPlan(r *rand.Rand) {
 		if c.enabled[withBadMachine] && slices.Contains(p.members, badMachine) {
 			in.victim = badMachine
 		}
-		p.wasSmall = p.wasSmall || min(len(p.members), c.options.Replicas) < 3
+		p.wasSmall = p.wasSmall || !p.hasSecondCopy()
 		at = p.drawIncident(in, faults, changes) + between(r, 1600*time.Millisecond, 5*time.Second)
 	}
 
@@ -324,6 +324,10 @@ func (p *planner) stepClock(in incident) {
 	p.during(in, lab.Step{Do: lab.FaultClock, Node: in.victim, Offset: offset}, lab.Step{Do: lab.FaultClock, Node: in.victim})
 }
 
+// hasSecondCopy reports whether a write with a majority is stored twice. Only presets have two replicas, in clusters
+// large enough to have them from the start.
+func (p *planner) hasSecondCopy() bool { return len(p.members) >= 3 && p.options.Replicas >= 2 }
+
 // mayLoseDisk reports whether every acknowledged write has a second copy, and if so, rules out further losses.
 func (p *planner) mayLoseDisk() bool {
 	if p.lostDisk || p.wasSmall {
@@ -364,20 +368,50 @@ func isLayoutChange(s lab.Step) bool { return s.Do == lab.ChangeMembers || s.Do 
 // would lower the number of replicas, so only a revert does that.
 func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 	size := len(p.members) + joining - len(leaving)
-	if p.named+joining > maxNodes || size < min(len(p.members), p.options.Replicas) || size > 7 {
+	isTooLarge := p.named+joining > max(maxNodes, p.options.Nodes+1) || size > max(maxNodes-1, p.options.Nodes)
+	if isTooLarge || size < min(len(p.members), p.options.Replicas) {
 		return
 	}
 
 	step := lab.Step{Do: lab.ChangeMembers, Joining: p.newNodes(joining), Leaving: leaving}
-	if p.r.IntN(4) == 0 {
+	p.members = append(without(p.members, leaving...), step.Joining...)
+
+	// Only the node of a plain addition or removal dies here. For a replacement, see expel.
+	mayLoseNode := len(leaving) == 0 || joining == 0 && len(leaving) == 1
+	if mayLoseNode && p.drawDeath() && p.mayLoseDisk() {
+		step.Node = slices.Concat(step.Joining, leaving)[0]
+		p.addFatalChange(in, step, step.Node)
+		return
+	}
+
+	if p.r.IntN(4) == 0 || p.enabled[withInterruptions] && p.r.IntN(2) == 0 {
 		step.Twist = pick(p.r, lab.TwistPause, lab.TwistRevert)
 	}
 	if step.Twist == lab.TwistRevert && p.lostDisk {
 		step.Twist = ""
 	}
 	p.wasSmall = p.wasSmall || step.Twist == lab.TwistRevert
-	p.members = append(without(p.members, leaving...), step.Joining...)
 	p.add(in.from, step)
+}
+
+// drawDeath decides whether a node of a layout change dies, if enough members would be left.
+func (p *planner) drawDeath() bool {
+	return p.enabled[withInterruptions] && len(p.members) > p.options.Replicas && p.r.IntN(2) == 0
+}
+
+// addFatalChange adds a last layout change, during which a node fails permanently. Either the operator amends the
+// change, or the cluster must give up the joining node by itself.
+func (p *planner) addFatalChange(in incident, step lab.Step, victim string) {
+	step.Twist = lab.TwistAmend
+	if len(step.Leaving) == 0 && p.r.IntN(3) == 0 {
+		step.Twist = lab.TwistSilent
+	}
+	p.members = without(p.members, victim)
+	p.isFixed = true
+
+	// The lab delays a twist by the step's time modulo this period. After a long delay, the change would be complete.
+	const twistPeriod = 3 * time.Second
+	p.add(in.from.Truncate(twistPeriod)+twistPeriod+between(p.r, 0, 200*time.Millisecond), step)
 }
 
 func (p *planner) grow(in incident) { p.changeMembers(in, pick(p.r, 1, 2, 2), nil) }
@@ -413,5 +447,10 @@ func (p *planner) expel(in incident) {
 
 	dead, spare := pick(p.r, p.members...), p.newNodes(1)[0]
 	p.members = append(without(p.members, dead), spare)
-	p.add(in.from, lab.Step{Do: lab.ChangeSwap, Node: dead, To: spare, Return: pick(p.r, "", lab.ReturnStart, lab.ReturnLink)})
+	step := lab.Step{Do: lab.ChangeSwap, Node: dead, To: spare, Return: pick(p.r, "", lab.ReturnStart, lab.ReturnLink)}
+	if p.drawDeath() {
+		p.addFatalChange(in, step, spare)
+		return
+	}
+	p.add(in.from, step)
 }

@@ -46,7 +46,7 @@ func newModel(c *config, r *recorder, faults []evidence.Fault) *model {
 	m.firstCrash = m.firstOf("kill", "power", "swap", "slowdisk")
 	m.firstWrongClock = m.firstOf("clock")
 	m.firstRollback = m.firstOf("restore")
-	m.losesDisk = m.firstOf("wipe", "restore", "swap") != never
+	m.losesDisk = m.firstOf("wipe", "restore", "swap", "amend", "silent") != never
 	for _, step := range c.plan {
 		m.maxClockOffset = max(m.maxClockOffset, step.Offset.Abs())
 	}
@@ -265,13 +265,6 @@ func report(result *checker.Result, text string, ops ...*operation) {
 
 // checkAvailability checks law 4: a request with a sloppy quorum succeeds on any side with enough nodes.
 func (m *model) checkAvailability(result *checker.Result) {
-	replicas := m.options.Replicas
-	need := replicas/2 + 1 + max(0, m.options.Nodes+m.options.Spares-3*replicas)
-	maxLeaving := 0
-	for _, step := range m.plan {
-		maxLeaving = max(maxLeaving, len(step.Leaving))
-	}
-
 	for _, o := range m.ops {
 		isPlain := o.feature == "puts" || o.feature == "gets"
 		isSloppy := o.quorums.strict != henge.On && o.quorums.r == henge.Quorum && o.quorums.w == henge.Quorum
@@ -279,12 +272,8 @@ func (m *model) checkAvailability(result *checker.Result) {
 			return slices.Contains([]string{"stall", "slowdisk", "full", "clock", "wipe"}, f.Kind)
 		}
 
-		// A member that is being removed counts towards its side, although it is no fallback.
-		side := o.side
-		if m.isDisturbed(o.began, o.ended, m.removesMember) {
-			side -= maxLeaving
-		}
-		if !isPlain || !isSloppy || side < need || m.isRolledBack(o.ended) || m.isDisturbed(o.began, o.ended, isSlow) {
+		hasEnoughNodes := m.usableNodes(o.side, o.began, o.ended) >= m.minSide()
+		if !isPlain || !isSloppy || !hasEnoughNodes || m.isRolledBack(o.ended) || m.isDisturbed(o.began, o.ended, isSlow) {
 			continue
 		}
 
@@ -293,6 +282,25 @@ func (m *model) checkAvailability(result *checker.Result) {
 			report(result, o.String()+" failed although its side of the network had enough nodes: "+o.detail, o)
 		}
 	}
+}
+
+// minSide returns how many nodes a side needs: a majority of the replicas, plus those that a preference list may omit.
+func (m *model) minSide() int {
+	return m.options.Replicas/2 + 1 + max(0, m.options.Nodes+m.options.Spares-3*m.options.Replicas)
+}
+
+// usableNodes returns how many nodes of a side a request can rely on. A member that is being removed counts towards its
+// side, although it is no fallback.
+func (m *model) usableNodes(side int, from, to time.Duration) int {
+	if !m.isDisturbed(from, to, m.removesMember) {
+		return side
+	}
+
+	maxLeaving := 0
+	for _, step := range m.plan {
+		maxLeaving = max(maxLeaving, len(step.Leaving))
+	}
+	return side - maxLeaving
 }
 
 // checkReceipts checks that a majority of the key's primaries has acknowledged a strict put. While a cluster grows, a

@@ -100,13 +100,14 @@ type layoutSample struct {
 type recorder struct {
 	opened time.Time
 
-	mu        sync.Mutex // guards the fields below
-	ops       []*operation
-	anomalies []anomaly
-	changes   []evidence.Fault // layout changes, for as long as they were in progress
-	removals  []time.Duration  // when those that remove a member began
-	layouts   []layoutSample
-	written   map[string][]string // by bucket: the keys that a client has tried to write
+	mu         sync.Mutex // guards the fields below
+	ops        []*operation
+	anomalies  []anomaly
+	changes    []evidence.Fault // layout changes, for as long as they were in progress
+	removals   []time.Duration  // when those that remove a member began
+	layouts    []layoutSample
+	written    map[string][]string // by bucket: the keys that a client has tried to write
+	labIndexes []int               // for each entry of the lab's history, its index in the merged one
 }
 
 func (r *recorder) now() time.Duration { return time.Since(r.opened) }
@@ -147,15 +148,19 @@ func (r *recorder) addAnomaly(checker string, o *operation, format string, args 
 	r.anomalies = append(r.anomalies, anomaly{checker, o, fmt.Sprintf(format, args...)})
 }
 
-// buildHistory merges the operations into a history of the faults, and sets their indexes.
-func (r *recorder) buildHistory(faults history.History) history.History {
+// buildHistory merges the operations into the lab's history, which has the faults and any causal clients, and sets
+// their indexes.
+func (r *recorder) buildHistory(labHistory history.History) history.History {
 	type entry struct {
 		history.Op
-		source *operation
+		index *int // receives the position in the merged history; may be nil
 	}
 	var entries []entry
-	for _, fault := range faults {
-		entries = append(entries, entry{Op: fault})
+	firstClient := 0
+	r.labIndexes = make([]int, len(labHistory))
+	for i, op := range labHistory {
+		entries = append(entries, entry{op, &r.labIndexes[i]})
+		firstClient = max(firstClient, op.Process+1)
 	}
 
 	// Each operation is assigned to the first client that is idle.
@@ -169,8 +174,8 @@ func (r *recorder) buildHistory(faults history.History) history.History {
 		}
 		busyUntil[client] = o.ended
 
-		invocation, completion := o.historyOps(client)
-		entries = append(entries, entry{invocation, o}, entry{Op: completion})
+		invocation, completion := o.historyOps(firstClient + client)
+		entries = append(entries, entry{invocation, &o.index}, entry{Op: completion})
 	}
 
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.T, b.T) })
@@ -178,8 +183,8 @@ func (r *recorder) buildHistory(faults history.History) history.History {
 	for i, e := range entries {
 		h[i] = e.Op
 		h[i].Index = i
-		if e.source != nil {
-			e.source.index = i
+		if e.index != nil {
+			*e.index = i
 		}
 	}
 	return h

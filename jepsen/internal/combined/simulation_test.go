@@ -46,6 +46,7 @@ type simulation struct {
 	// The state of single features.
 	consumers     []*consumer
 	restorePoints []restorePoint
+	quiescence    checker.Report
 	nearCaches    sync.Map    // *henge.Near by nearCacheKey
 	hasNewQuorums atomic.Bool // the defaults in config.quorums no longer apply to the shared buckets
 }
@@ -74,6 +75,9 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	s := &simulation{config: c, ctx: ctx, lab: l, clients: l.Net.Host("clients"), log: log, dir: dir}
 	s.opened = opened
 	s.features = slices.DeleteFunc(features(), func(f feature) bool { return !c.enabled[f.name] })
+	if c.causal != nil {
+		s.features = append(s.features, causalClients)
+	}
 	dumps, runErr := s.run()
 	out := l.Evidence()
 
@@ -96,6 +100,9 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	out.Report = append(m.check(s.features), m.checkLinearizable(out.History))
 	if runErr == nil {
 		out.Report = append(out.Report, checker.Converged(dumps, nil))
+	}
+	if c.causal != nil {
+		out.Report = mergeResults(out.Report, append(m.checkCausal(l.History.History()), s.quiescence...)...)
 	}
 	out.Pairs = m.coverPairs()
 
@@ -426,6 +433,9 @@ func (s *simulation) awaitConvergence() (dumps []checker.Dump, err error) {
 		dumps = nil
 		for _, bucket := range s.checkedBuckets() {
 			dumps = append(dumps, s.lab.DumpKeys(s.ctx, bucket, s.usedKeys(bucket))...)
+		}
+		if s.causal != nil {
+			dumps = append(dumps, s.lab.Dump(s.ctx, *s.causal)...)
 		}
 
 		result := checker.Converged(dumps, pending)

@@ -20,12 +20,10 @@ import (
 
 // packageOf returns the package that has a simulation's test function.
 func packageOf(test string) string {
-	for _, name := range []string{"combined", "documents", "partitions", "linearizable"} {
-		if test == Tests()[name] {
-			return "github.com/hengedb/henge/jepsen/internal/combined"
-		}
+	if test == Tests()["brief"] || test == Tests()["feeds"] {
+		return "github.com/hengedb/henge/jepsen/lab"
 	}
-	return "github.com/hengedb/henge/jepsen/lab"
+	return "github.com/hengedb/henge/jepsen/internal/combined"
 }
 
 // Tests maps the short name of each simulation to its test function.
@@ -36,9 +34,9 @@ func Tests() map[string]string {
 		"partitions":   "TestSimulation_Partitions",    // a preset of combined
 		"linearizable": "TestSimulation_Linearizable",  // a preset of combined
 		"brief":        "TestSimulation_Brief",         // three nodes for ten seconds, to cover many seeds
-		"swarm":        "TestSimulation_Swarm",         // five nodes, with a subset of the faults per seed
-		"changes":      "TestSimulation_LayoutChanges", // with joins, removals and replacements
-		"forgets":      "TestSimulation_GC",            // with garbage collection of deleted keys
+		"swarm":        "TestSimulation_Swarm",         // a preset: five nodes, with a subset of the basic faults
+		"changes":      "TestSimulation_LayoutChanges", // a preset: joins, removals and replacements
+		"forgets":      "TestSimulation_GC",            // a preset: garbage collection of deleted keys
 		"feeds":        "TestSimulation_ChangeFeed",    // with change feed consumers, one of which loses its access token
 	}
 }
