@@ -185,10 +185,16 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 	}
 
 	var seen request.Context
+	var unknownSince time.Time // the start of the first attempt that may have been stored
 	begun := time.Now()
 	backoff := initialBackoff
 	for try := 0; ; try++ {
+		sent := time.Now()
 		err := im.writeOnce(context.WithoutCancel(ctx), record, o, &seen)
+		if unknownSince.IsZero() && request.OutcomeOf(err) == request.Unknown {
+			unknownSince = sent
+		}
+
 		switch {
 		case errors.Is(err, errKept):
 			im.tally.kept.Add(1)
@@ -209,6 +215,9 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 			return
 		}
 
+		if !unknownSince.IsZero() {
+			o.RetryAge = time.Since(unknownSince)
+		}
 		im.tally.retried.Add(1)
 		backoff = min(2*backoff, maxBackoff)
 	}
@@ -258,7 +267,7 @@ func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOpti
 		if _, err := im.readUnlessLock(ctx, r, o); err != nil && !errors.Is(err, request.ErrNotFound) {
 			return err
 		}
-		_, err := im.bucket.Delete(ctx, r.Key, request.WriteOptions{Timeout: o.Timeout, OpID: o.OpID})
+		_, err := im.bucket.Delete(ctx, r.Key, request.WriteOptions{Timeout: o.Timeout, OpID: o.OpID, RetryAge: o.RetryAge})
 		if errors.Is(err, request.ErrNotFound) {
 			err = nil
 		}
@@ -335,6 +344,7 @@ func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOp
 		}
 		one := im.writeOptions(sibling, fmt.Sprintf("%s-%d", o.OpID, i))
 		one.Context = *seen
+		one.RetryAge = o.RetryAge
 		if _, err := im.bucket.Put(ctx, r.Key, sibling.Value, one); err != nil && !im.expiredInFlight(sibling, err) {
 			return err
 		}

@@ -24,6 +24,7 @@ type fakeBucket struct {
 	mu          sync.Mutex
 	values      map[string][]byte
 	ops         map[string][]string // operation ID of each attempt, by key
+	retryAges   []time.Duration     // of all attempts
 	inFlight    int
 	maxInFlight int
 	put         func(key string, try int) error // returns the error to inject; optional
@@ -46,6 +47,7 @@ func (s *fakeBucket) Put(_ context.Context, key string, value []byte, o request.
 	s.maxInFlight = max(s.maxInFlight, s.inFlight)
 	try := len(s.ops[key])
 	s.ops[key] = append(s.ops[key], o.OpID)
+	s.retryAges = append(s.retryAges, o.RetryAge)
 	s.mu.Unlock()
 	time.Sleep(time.Millisecond) // simulated time; lets puts overlap
 	s.mu.Lock()
@@ -185,6 +187,20 @@ func TestImport_RetryKeepsOperationID(t *testing.T) {
 		checkCounts(t, tally, Counts{Records: 2, Acked: 2, Retried: 6})
 		if diff := cmp.Diff([]string{"r-2", "r-2", "r-2", "r-2"}, s.ops["key1"]); diff != "" {
 			t.Errorf("operation ids (-want +got):\n%s", diff)
+		}
+	})
+}
+
+// A retry reports the age of the first attempt that may have been stored, so that a linearizable bucket that has
+// forgotten that attempt does not apply the record again.
+func TestImport_RetryAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		errs := []error{&request.QuorumError{Outcome: request.None}, &request.QuorumError{Outcome: request.Unknown}, request.ErrOverload, nil}
+		s := newFakeBucket(func(_ string, try int) error { return errs[try] })
+		must.Do(t, Import(t.Context(), openNDJSON(t, generateRecords(1, 1)), s, &Tally{}, ImportOptions{RetryTimeout: time.Minute}))
+
+		if ages := s.retryAges; len(ages) != 4 || ages[1] != 0 || ages[2] == 0 || ages[3] <= ages[2] {
+			t.Errorf("the attempts have the ages %v", ages)
 		}
 	})
 }
