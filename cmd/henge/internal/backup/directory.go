@@ -146,6 +146,7 @@ func (d *Directory) save() error {
 		return fmt.Errorf("%w: it has changed %s", ErrLocked, d.pathOf(manifestName))
 	}
 
+	d.Version = d.requiredVersion()
 	raw, err := json.MarshalIndent(d.Manifest, "", "  ")
 	if err != nil {
 		return err

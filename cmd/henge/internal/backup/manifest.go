@@ -11,9 +11,15 @@ import (
 	"github.com/hengedb/henge/api/wire"
 )
 
-// manifestVersion is the format of the manifest. Fields added since release 0.3.0 are optional, so that
-// release can still restore from our directories.
-const manifestVersion = 1
+// The formats of the manifest.
+const (
+	// manifestVersion is the format of release 0.3.0. Fields added since then are optional, so that older releases can
+	// still restore from our directories.
+	manifestVersion = 1
+	// linearizableManifestVersion marks a directory with a linearizable bucket. Older releases must reject it, because
+	// they would restore an ordinary bucket in its place.
+	linearizableManifestVersion = 2
+)
 
 // Manifest describes the contents of a backup directory.
 type Manifest struct {
@@ -206,13 +212,24 @@ func (m *Manifest) recordDrops(live []wire.Bucket, now time.Time) {
 	}
 }
 
+// requiredVersion returns the oldest format that can describe m.
+func (m *Manifest) requiredVersion() int {
+	isLinearizable := func(f File) bool { return f.Settings.Linearizable }
+	for _, h := range m.Buckets {
+		if slices.ContainsFunc(h.Files, isLinearizable) {
+			return linearizableManifestVersion
+		}
+	}
+	return manifestVersion
+}
+
 func decodeManifest(raw []byte) (Manifest, error) {
 	var m Manifest
 	if err := json.Unmarshal(raw, &m); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if m.Version != manifestVersion {
-		return m, fmt.Errorf("manifest has format %d, but this release reads format %d; upgrade henge", m.Version, manifestVersion)
+	if m.Version < manifestVersion || m.Version > linearizableManifestVersion {
+		return m, fmt.Errorf("manifest has format %d, but this release reads formats %d to %d; upgrade henge", m.Version, manifestVersion, linearizableManifestVersion)
 	}
 
 	if m.Buckets == nil {
