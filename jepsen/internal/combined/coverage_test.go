@@ -30,7 +30,7 @@ func (a activity) overlaps(b activity) bool {
 // coverPairs returns, for each pair of features, and each feature and fault, whether they overlapped on a partition.
 // Traits and the replication factor count as features that are always in use.
 func (m *model) coverPairs() map[string]bool {
-	if len(m.ops) == 0 {
+	if len(m.ops) == 0 || m.causal != nil { // the presets with causal clients leave out most features
 		return nil
 	}
 
