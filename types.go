@@ -153,6 +153,7 @@ var (
 	ErrOverflow        = request.ErrOverflow        // a counter would overflow 64 bits
 	ErrDocumentFull    = request.ErrDocumentFull    // the edits would exceed the document's size limit
 	ErrQuorum          = request.ErrQuorum          // too few replicas responded; the error is a *QuorumError
+	ErrLinearizable    = request.ErrLinearizable    // accompanies ErrQuorum in a linearizable bucket, which allows no lower quorum
 	ErrTimeout         = request.ErrTimeout         // the request timed out
 	ErrOverload        = request.ErrOverload        // the node is overloaded
 	ErrNotReady        = request.ErrNotReady        // the node is starting or stopping, or too few consensus voters responded
