@@ -75,6 +75,9 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 		}
 		running[sys.name] = c
 
+		if err := b.warmCaches(ctx, c); err != nil {
+			return fmt.Errorf("warm the caches of %s: %w", sys.name, err)
+		}
 		if _, err := waitIdle(ctx, c.nodePIDs()); err != nil {
 			return err
 		}
@@ -82,6 +85,25 @@ func (b *benchmark) measureLatency(ctx context.Context, chosen []system) (err er
 
 	return b.runBlocks(chosen, func(order []system) (block, error) { return b.measureBlock(ctx, order, running) })
 }
+
+// warmCaches reads every key once, because all slices of a run together read too few keys to fill the caches.
+func (b *benchmark) warmCaches(ctx context.Context, c *cluster) error {
+	if c.sys.name == floorName {
+		return nil
+	}
+
+	b.logf("%s: reading %d keys", c.sys.name, b.keys)
+	t, err := c.sys.accessPaths[0].open(ctx, c.config)
+	if err != nil {
+		return err
+	}
+	return errors.Join(loadgen.Fill(ctx, readOnlyTarget{t}, b.newLoad(puts, fillClients)), t.Close())
+}
+
+// readOnlyTarget reads the key of each put instead of writing it.
+type readOnlyTarget struct{ target }
+
+func (t readOnlyTarget) Put(ctx context.Context, key string, _ []byte) error { return t.Get(ctx, key) }
 
 // fillPageCache reads every file under dir, because the kernel may have evicted them while other systems had their
 // turn. The nodes are running, so files may disappear.
