@@ -115,6 +115,22 @@ func restoreBackups(s *simulation, r *rand.Rand) {
 			})
 		}
 	}
+
+	if s.enabled["locks"] && len(points) > 0 {
+		s.recoverLocks(r, points[0])
+	}
+}
+
+// recoverLocks restores an earlier backup of the locks into a new bucket, as after the loss of a cluster, and uses them.
+func (s *simulation) recoverLocks(r *rand.Rand, point restorePoint) {
+	target := lockBucket + restoredSuffix + "0"
+	if o := s.restore(r, point, lockBucket, target); !o.isOK() {
+		s.addAnomaly("backups", o, "a restore fails after the faults have ended: %s", o.detail)
+		return
+	}
+
+	time.Sleep(time.Second) // until every node has the bucket
+	s.acquireAllLocks(r, target)
 }
 
 // checkBackups checks that the final backup restores the final state. The model checks the earlier one as a strong read.

@@ -19,6 +19,7 @@ const lockCount = 4
 type lockClient struct {
 	kv.Bucket
 	session *session
+	bucket  string // lockBucket, or a restored copy of it
 	isDead  atomic.Bool
 }
 
@@ -27,7 +28,7 @@ func (l *lockClient) Get(ctx context.Context, key string, o henge.ReadOptions) (
 		return value, errNodeDown
 	}
 	err = l.session.call(func(n *henge.Node) (err error) {
-		value, err = n.Bucket(lockBucket).Get(ctx, key, o)
+		value, err = n.Bucket(l.bucket).Get(ctx, key, o)
 		return err
 	})
 	return value, err
@@ -35,7 +36,7 @@ func (l *lockClient) Get(ctx context.Context, key string, o henge.ReadOptions) (
 
 func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.WriteOptions) (receipt henge.Receipt, err error) {
 	err = l.session.call(func(n *henge.Node) (err error) {
-		receipt, err = n.Bucket(lockBucket).Put(ctx, key, value, o)
+		receipt, err = n.Bucket(l.bucket).Put(ctx, key, value, o)
 		return err
 	})
 	return receipt, err
@@ -44,7 +45,7 @@ func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.
 // holdLock tries to acquire a lock, and then releases it at once, renews it for a while, or dies.
 func holdLock(c *session) {
 	c.bucket, c.quorums = lockBucket, strongQuorums
-	client, name := &lockClient{session: c}, keyName(c.r.IntN(lockCount))
+	client, name := &lockClient{session: c, bucket: lockBucket}, keyName(c.r.IntN(lockCount))
 
 	o := c.start(history.Lock, name)
 	lease, err := kv.TryLock(c.ctx, client, name, kv.LockOptions{TTL: pick(c.r, 2*time.Second, 5*time.Second), Holder: o.id})
@@ -64,13 +65,17 @@ func holdLock(c *session) {
 }
 
 // acquireLocksFinally acquires every lock once more, which no fault may have made impossible.
-func acquireLocksFinally(s *simulation, r *rand.Rand) {
+func acquireLocksFinally(s *simulation, r *rand.Rand) { s.acquireAllLocks(r, lockBucket) }
+
+// acquireAllLocks acquires and releases every lock in a bucket. The grants are recorded as those of lockBucket, because
+// the tokens in a restored copy must exceed those that the original has granted since the backup.
+func (s *simulation) acquireAllLocks(r *rand.Rand, bucket string) {
 	for i := range lockCount {
 		c := s.newSession(r, "locks", s.drawNode(r), lockBucket, keyName(i))
 		o := c.start(history.Lock, c.key)
 
 		ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
-		lease, err := kv.Lock(ctx, &lockClient{session: c}, c.key, kv.LockOptions{TTL: 2 * time.Second, Holder: o.id})
+		lease, err := kv.Lock(ctx, &lockClient{session: c, bucket: bucket}, c.key, kv.LockOptions{TTL: 2 * time.Second, Holder: o.id})
 		c.finish(o, err)
 		if err == nil {
 			o.number, o.heldTo = lease.Token(), c.now()
