@@ -265,7 +265,11 @@ func readForeignCPU(ours []int) (float64, error) {
 		return 0, err
 	}
 
+	// The kernel measures idle time, but only samples busy time at its ticks. A load at a fixed rate stays in phase with
+	// those, so the sampled time of the probe itself was off by up to 0.5 cores.
+	available := float64(len(stat.CPU)) * float64(time.Now().UnixNano()) / 1e9
+	busy := available - stat.CPUTotal.Idle - stat.CPUTotal.Iowait
+
 	own, err := readUsage(ours)
-	cpu := stat.CPUTotal
-	return cpu.User + cpu.Nice + cpu.System + cpu.Steal - own.cpuSeconds, err
+	return busy - own.cpuSeconds, err
 }
