@@ -7,6 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -36,6 +39,9 @@ type operation struct {
 	detail       string
 	replicas     []henge.ReplicaResult
 	side         int // see history.Op.Side; 0 if it changed during the request
+
+	// The order of the invocation and the completion among all others, because many can share an instant.
+	beganSeq, endedSeq int64
 
 	id      string    // identifies a write, and begins its value
 	seen    []version // what a write's context or condition covers
@@ -98,7 +104,8 @@ type layoutSample struct {
 
 // recorder collects what happens in a run. An operation belongs to its client until the run ends.
 type recorder struct {
-	opened time.Time
+	opened  time.Time
+	lastSeq atomic.Int64 // see operation.beganSeq
 
 	mu         sync.Mutex // guards the fields below
 	ops        []*operation
@@ -123,6 +130,8 @@ func (r *recorder) expiryOf(t time.Time) time.Duration {
 // begin records the invocation of o. Its outcome is unknown until the client sets it.
 func (r *recorder) begin(o *operation) *operation {
 	o.began, o.ended, o.outcome = r.now(), r.now(), history.Info
+	o.beganSeq = r.lastSeq.Add(1)
+	o.endedSeq = o.beganSeq
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -134,6 +143,12 @@ func (r *recorder) begin(o *operation) *operation {
 		r.written[o.bucket] = append(r.written[o.bucket], o.key)
 	}
 	return o
+}
+
+// end records the completion of o.
+func (r *recorder) end(o *operation) {
+	o.ended = r.now()
+	o.endedSeq = r.lastSeq.Add(1)
 }
 
 func (r *recorder) usedKeys(bucket string) []string {
@@ -153,13 +168,14 @@ func (r *recorder) addAnomaly(checker string, o *operation, format string, args 
 func (r *recorder) buildHistory(labHistory history.History) history.History {
 	type entry struct {
 		history.Op
+		seq   int64
 		index *int // receives the position in the merged history; may be nil
 	}
 	var entries []entry
 	firstClient := 0
 	r.labIndexes = make([]int, len(labHistory))
 	for i, op := range labHistory {
-		entries = append(entries, entry{op, &r.labIndexes[i]})
+		entries = append(entries, entry{Op: op, index: &r.labIndexes[i]})
 		firstClient = max(firstClient, op.Process+1)
 	}
 
@@ -175,10 +191,10 @@ func (r *recorder) buildHistory(labHistory history.History) history.History {
 		busyUntil[client] = o.ended
 
 		invocation, completion := o.historyOps(firstClient + client)
-		entries = append(entries, entry{invocation, &o.index}, entry{Op: completion})
+		entries = append(entries, entry{invocation, o.beganSeq, &o.index}, entry{completion, o.endedSeq, nil})
 	}
 
-	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.T, b.T) })
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.T, b.T), cmp.Compare(a.seq, b.seq)) })
 	h := make(history.History, len(entries))
 	for i, e := range entries {
 		h[i] = e.Op
@@ -236,4 +252,23 @@ func (o *operation) historyOps(client int) (invocation, completion history.Op) {
 		completion.Parts = append(completion.Parts, fmt.Sprint(r.Name, " ", r.Role, " ", r.Result, " ", r.Detail))
 	}
 	return invocation, completion
+}
+
+// A get that completes just before a slow put, at the same instant, must not seem to have begun after it.
+func TestHistory_OrderWithinInstant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := recorder{opened: time.Now()}
+		put := r.begin(&operation{f: history.Put})
+		time.Sleep(time.Second)
+		r.end(r.begin(&operation{f: history.Get}))
+		r.end(put)
+
+		var order []history.F
+		for _, op := range r.buildHistory(nil) {
+			order = append(order, op.F)
+		}
+		if want := []history.F{history.Put, history.Get, history.Get, history.Put}; !slices.Equal(order, want) {
+			t.Errorf("the history has %v, want %v", order, want)
+		}
+	})
 }

@@ -93,7 +93,7 @@ func (c *session) requestQuorums() quorums {
 
 // finish records the completion of an operation.
 func (c *session) finish(o *operation, err error) {
-	o.ended = c.now()
+	c.end(o)
 	if o.side != c.lab.Side(c.node) {
 		o.side = 0
 	}
