@@ -212,8 +212,8 @@ func TestFeed_WriteBeforeFirstReadOnFastClock(t *testing.T) {
 	})
 }
 
-// An isolated node cannot tell that its clock is ahead. Its cursor must not skip the writes of the other nodes, whenever
-// it rejoins them: while the feed starts, during its first scan, or later.
+// An isolated node cannot detect that its clock is ahead. Its cursor must not skip the writes of the other nodes,
+// whenever it rejoins them: while the feed starts, during its first scan, or later.
 func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
 	for _, since := range []string{request.SinceNow, request.SinceStart} {
 		for _, isolation := range []time.Duration{time.Second, 4 * time.Second, 15 * time.Second} {

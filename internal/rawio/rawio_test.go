@@ -59,8 +59,8 @@ func TestWrap_PartialWrites(t *testing.T) {
 	all.Wait()
 }
 
-// A wrapped connection fails with the same errors as a plain one, because net/http and the failure detector tell them
-// apart.
+// A wrapped connection fails with the same errors as a plain one, because net/http and the failure detector
+// distinguish them.
 func TestWrap_Errors(t *testing.T) {
 	read := func(c net.Conn) error {
 		_, err := c.Read(make([]byte, 1))

@@ -32,7 +32,7 @@ func runCausalClients(s *simulation, _ *rand.Rand) {
 // tombstones, prunes all contexts, and then stays idle.
 func readCausalKeysFinally(s *simulation, _ *rand.Rand) {
 	if s.enabled[withGC] {
-		s.quiescence, _ = s.lab.CheckQuiescence(s.ctx, *s.causal)
+		s.quiescence, _ = s.lab.CheckQuiescence(s.ctx, *s.causal) // the report has checked the dumps
 		return
 	}
 	s.lab.ReadAll(s.ctx, *s.causal, history.Final)
