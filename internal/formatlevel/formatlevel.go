@@ -74,6 +74,8 @@ const (
 	// LoggedVersions makes change log records include the timestamp of the key's version, and gives the times of
 	// change events the full precision of that timestamp.
 	LoggedVersions = 4
+	// UnreplicatedCursors lets a change feed cursor record that its consumer has seen a write that no majority stored.
+	UnreplicatedCursors = 4
 	// Linearizable allows linearizable buckets, and the ballots in their objects.
 	Linearizable = 4
 	// Hashes allows Redis commands to write hashes, which older nodes would treat as strings.

@@ -22,7 +22,7 @@ type ChangeOptions struct {
 	Prefix string // report only keys with this prefix
 	Values bool   // include each changed key's data in its event, not only the metadata
 	// UntilNow ends the feed once it has caught up, with a final Event that has Current set. If too few nodes respond
-	// to establish that it has caught up, the feed waits for them.
+	// to establish that it has caught up, or to read a changed key from a majority, the feed waits for them.
 	UntilNow bool
 	// Renewals adds an event each time that a value's TTL is renewed. Such an event has the new expiry but the
 	// timestamp (Event.At) of the original write, so among events with equal timestamps the last to arrive is current.

@@ -33,6 +33,10 @@ type Consumer struct {
 	caughtUp   bool                      // the last poll read enough members' change logs to the end to have seen every acknowledged write
 	closed     bool
 	dropped    bool // the bucket was dropped, and Next has returned the final Reset event
+
+	// sawUnreplicated means that an event since the last reset had event.isUnreplicated. If that write is lost with its
+	// node, no later event corrects the consumer's copy, so the removal of any member resets the feed.
+	sawUnreplicated bool
 }
 
 var _ request.Feed = (*Consumer)(nil)
@@ -123,6 +127,12 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 		return nil
 	}
 
+	if cur.sawUnreplicated && cur.hasRemovedMember(state) {
+		c.startListing(state, true)
+		return nil
+	}
+
+	c.sawUnreplicated = cur.sawUnreplicated
 	c.resumeFrom(cur)
 	if cur.listing {
 		c.listing = &keyListing{after: cur.after}
@@ -148,6 +158,7 @@ func (c *Consumer) startListing(state *ring.State, reset bool) {
 	c.startNow(state)
 	c.listing = &keyListing{resetPending: reset}
 	c.delivered = deliveredSet{}
+	c.sawUnreplicated = false
 	if reset {
 		c.feed.resets.Add(1)
 	}
@@ -163,7 +174,10 @@ func (c *Consumer) Close() {
 
 // Cursor returns a cursor that resumes the feed after all events that Next has returned.
 func (c *Consumer) Cursor() string {
-	cur := cursor{cluster: hashName(c.state.Cluster), bucket: hashName(c.bucket), logNumber: c.stream.key.logNumber, positions: c.positions, renewals: c.opts.Renewals}
+	cur := cursor{
+		cluster: hashName(c.state.Cluster), bucket: hashName(c.bucket), logNumber: c.stream.key.logNumber,
+		positions: c.positions, renewals: c.opts.Renewals, sawUnreplicated: c.sawUnreplicated,
+	}
 	switch {
 	case c.listing == nil:
 	case c.listing.resetPending:
@@ -427,6 +441,10 @@ func (c *Consumer) adoptState(state *ring.State) error {
 	c.state = state
 	if key := c.streamKeyOf(b); key != c.stream.key {
 		c.stream = c.feed.switchStream(c.stream, key)
+		c.startListing(state, true)
+		return nil
+	}
+	if c.sawUnreplicated && c.positions.hasRemovedMember(state) {
 		c.startListing(state, true)
 		return nil
 	}

@@ -24,6 +24,7 @@ type cursor struct {
 	listing         bool   // the feed is still listing the bucket's existing keys, before it follows changes
 	after           string // where the listing of existing keys resumes; empty at its start
 	renewals        bool   // the cursor was issued by a feed that includes TTL renewals
+	sawUnreplicated bool   // see Consumer.sawUnreplicated
 
 	times   []causal.Stamp // the timestamps to which a compact cursor rounds the positions down; nil in an exact cursor
 	members uint64         // in a parsed compact cursor, the hash of the members' IDs
@@ -32,10 +33,11 @@ type cursor struct {
 const (
 	// noLog is never the number of a change log, so a feed that resumes from a cursor with it sends a Reset event and
 	// lists all keys again.
-	noLog          = 0
-	cursorVersion  = 1
-	cursorListing  = 1 // cursor flag: the feed is still listing the bucket's existing keys
-	cursorRenewals = 2 // cursor flag: the feed includes TTL renewals
+	noLog              = 0
+	cursorVersion      = 1
+	cursorListing      = 1 // cursor flag: the feed is still listing the bucket's existing keys
+	cursorRenewals     = 2 // cursor flag: the feed includes TTL renewals
+	cursorUnreplicated = 4 // cursor flag: see Consumer.sawUnreplicated
 	// maxCursorLen bounds the length of an encoded cursor. Even a cluster of a thousand members needs far less.
 	maxCursorLen   = 64 << 10
 	maxCursorNodes = 1 << 12
@@ -58,6 +60,9 @@ func (c *cursor) String() string {
 	}
 	if c.renewals {
 		flags |= cursorRenewals
+	}
+	if c.sawUnreplicated {
+		flags |= cursorUnreplicated
 	}
 
 	b := make([]byte, 0, 40+12*len(c.positions)+len(c.after))
@@ -93,8 +98,11 @@ func parseCursor(text string) (*cursor, error) {
 	r := codec.NewReader(raw, errBadCursor)
 	version, flags := r.Byte(), r.Byte()
 	r.Check(version == cursorVersion || version == compactCursorVersion)
-	r.Check(flags&^(cursorListing|cursorRenewals) == 0)
-	c := &cursor{listing: flags&cursorListing != 0, renewals: flags&cursorRenewals != 0, positions: memberPositions{}}
+	r.Check(flags&^(cursorListing|cursorRenewals|cursorUnreplicated) == 0)
+	c := &cursor{
+		listing: flags&cursorListing != 0, renewals: flags&cursorRenewals != 0, sawUnreplicated: flags&cursorUnreplicated != 0,
+		positions: memberPositions{},
+	}
 	c.cluster = readUint32(&r)
 	c.bucket = readUint32(&r)
 	c.logNumber = r.Uvarint(^uint64(0))
@@ -154,6 +162,16 @@ func (c *cursor) checkScope(state *ring.State, bucket string) error {
 	return nil
 }
 
+// hasRemovedMember reports whether a member may have been removed since the cursor was issued. A compact cursor shows
+// only that the members have changed.
+func (c *cursor) hasRemovedMember(state *ring.State) bool {
+	if c.times == nil {
+		return c.positions.hasRemovedMember(state)
+	}
+	ids := slices.Sorted(maps.Keys(uniformPositions(state, logPosition{})))
+	return hashMembers(ids) != c.members
+}
+
 // logPosition is how far one member's change log has been read. It has two timestamps: the field "at" for ordinary
 // records, and the field "copies" for records of versions that the member received in a rebalance. The second never
 // exceeds the first, and is rewound when a member is removed, so that writes copied from that member are not missed.
@@ -179,6 +197,10 @@ func uniformPositions(state *ring.State, p logPosition) memberPositions {
 		ps[m.ID] = p
 	}
 	return ps
+}
+
+func (ps memberPositions) hasRemovedMember(state *ring.State) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(ps)), func(id ring.NodeID) bool { return !state.IsMember(id) })
 }
 
 // minTimestamp returns the earliest read position in any member's change log.

@@ -45,6 +45,10 @@
 // A key that was garbage collected has no copies. Once a majority of the replicas may be new, the stores therefore
 // report their logs as truncated, and a feed that is behind resets.
 //
+// An event can have a write that no majority stores, for example on the smaller side of a network partition. If the
+// write is lost with its node, the key's remaining versions look older to the consumer. A flag in the cursor records
+// such an event, and makes the next removal of a member reset the feed.
+//
 // # Renewals
 //
 // From format level 3 the logs include TTL renewals, which only consumers that opt in read. A renewal keeps the value's

@@ -34,6 +34,11 @@ type event struct {
 	// the value's dot but without its last renewal, so neither seen nor revision shows that the event is new.
 	isLinearizableDelete bool
 
+	// isPartial means that no majority of the key's replicas responded, so the value may lack acknowledged writes.
+	isPartial bool
+	// isUnreplicated means that the value may have a write that no majority stores, and that is lost if its node is.
+	isUnreplicated bool
+
 	// largeBytes is the size of the key's value if it was omitted because it is too large to buffer for all consumers,
 	// or else 0. Each consumer then reads the value itself, using the change log record and node in logRecord and
 	// logNode.
@@ -77,7 +82,9 @@ func (s *stream) readSharedEvent(ctx context.Context, member ring.NodeID, c stor
 	if s.key.values {
 		e.stripLargeValue()
 	}
-	s.cache.add(e)
+	if !e.isUnreplicated { // otherwise the cache could deliver the write again after it has been lost
+		s.cache.add(e)
+	}
 	return e, nil
 }
 
@@ -101,13 +108,21 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 	o, err := read(ctx, c.Key, s.key.values)
 
 	// A quorum may not have the change yet, if the write is still in flight or only a hint has it.
+	e := &event{key: c.Key.Key, size: 256 + len(c.Key.Key), logRecord: c, logNode: member}
 	if err != nil || !objectReflects(o, c) {
 		if o, err = s.findChange(ctx, member, c, o); err != nil {
 			return nil, fmt.Errorf("read changed key: %w", err)
 		}
+
+		// Find out whether the write was merely in flight, or the bucket's read quorum exceeds a majority.
+		majority, err := cluster.ReadQuorum(ctx, c.Key, s.key.values)
+		o = causal.Join(o, majority)
+		e.isPartial = err != nil
+		e.isUnreplicated = e.isPartial || objectReflects(o, c) && !objectReflects(majority, c)
 	}
 
-	e := &event{key: c.Key.Key, at: s.eventTime(o, c), value: cluster.Value(c.Key, o), size: 256 + len(c.Key.Key), logRecord: c, logNode: member}
+	e.at = s.eventTime(o, c)
+	e.value = cluster.Value(c.Key, o)
 	if o != nil {
 		e.seen = o.Context
 		e.size += o.Size()
@@ -251,24 +266,43 @@ func (e *event) stripLargeValue() {
 
 // materializeEvent returns a consumer's private copy of an event, reading the value if it was too large to be buffered
 // with the event. It first waits until the memory budget has room for that value plus the given number of bytes.
+//
+// A listing and a feed with UntilNow are the sources of backups, so they return an error in place of a partial value.
 func (c *Consumer) materializeEvent(ctx context.Context, e *event, size int) (request.Event, error) {
-	if !c.opts.Values {
+	if c.opts.Values {
+		if err := admission.ShareOf(ctx).Await(ctx, int64(size+encodingOverhead*e.largeBytes)); err != nil {
+			return request.Event{}, err
+		}
+	}
+
+	needsMajority := c.opts.UntilNow || c.listing != nil
+	if e.largeBytes == 0 && (!e.isPartial || !needsMajority) {
+		c.noteDelivery(e)
 		return e.toPublic(), nil
 	}
-	if err := admission.ShareOf(ctx).Await(ctx, int64(size+encodingOverhead*e.largeBytes)); err != nil {
-		return request.Event{}, err
-	}
-	if e.largeBytes == 0 {
-		return e.toPublic(), nil
-	}
-	full, err := c.stream.readEvent(ctx, e.logNode, e.logRecord)
+
+	// The shared event does not suffice, so read the key again.
+	fresh, err := c.stream.readEvent(ctx, e.logNode, e.logRecord)
 	if err != nil {
 		return request.Event{}, err
 	}
+	if fresh.isPartial && needsMajority {
+		return request.Event{}, request.ErrQuorum
+	}
+	c.noteDelivery(fresh)
+
 	if admission.ShareOf(ctx) == nil {
-		return full.toPublic(), nil
+		return fresh.toPublic(), nil
 	}
 	// Return the value without a defensive copy. Only the node's own API servers pass a context with a memory
 	// reservation, and they do not modify values.
-	return full.toPublicWithValue(full.value), nil
+	return fresh.toPublicWithValue(fresh.value), nil
+}
+
+// noteDelivery records whether the consumer's copy may now have a write that the cluster can lose. That sets a flag in
+// its cursors, which older nodes would reject, and so would older backup programs, which use UntilNow.
+func (c *Consumer) noteDelivery(e *event) {
+	if e.isUnreplicated && !c.opts.UntilNow && c.state.Format >= formatlevel.UnreplicatedCursors {
+		c.sawUnreplicated = true
+	}
 }
