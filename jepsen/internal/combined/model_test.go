@@ -278,10 +278,24 @@ func (m *model) checkAvailability(result *checker.Result) {
 		}
 
 		result.Stats["judged"]++
-		if o.code == "quorum" || o.code == "timeout" {
+		if o.code == "quorum" && !m.lackedCoordinator(o) || o.code == "timeout" {
 			report(result, o.String()+" failed although its side of the network had enough nodes: "+o.detail, o)
 		}
 	}
+}
+
+// lackedCoordinator reports whether a request's side may have had only replicas that do not serve the key, because its
+// partition was moving (docs/limits.md, Consistency).
+func (m *model) lackedCoordinator(o *operation) bool {
+	isMoving := slices.ContainsFunc(m.changes, func(f evidence.Fault) bool { return f.From <= o.ended && o.began <= f.To })
+	if !isMoving || o.side > m.options.Replicas {
+		return false
+	}
+
+	// A request that reached a coordinator lists that node, or a fallback.
+	return len(o.replicas) > 0 && !slices.ContainsFunc(o.replicas, func(r henge.ReplicaResult) bool {
+		return r.Role != request.Primary || r.Result != request.ResultDown
+	})
 }
 
 // minSide returns how many nodes a side needs: a majority of the replicas, plus those that a preference list may omit.
