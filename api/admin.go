@@ -19,7 +19,7 @@ var openAPISpec []byte
 
 // handleStatus returns the cluster status as this node sees it.
 func (c *call) handleStatus() int {
-	return c.writeJSON(http.StatusOK, c.server.admin.Status(c.r.Context()))
+	return c.writeJSON(http.StatusOK, c.server.admin.Status(c.r.Context))
 }
 
 // handleLayout returns the replicas of each partition and, if requested, the progress of a layout change. It responds
@@ -27,7 +27,7 @@ func (c *call) handleStatus() int {
 func (c *call) handleLayout() int {
 	layout := c.server.admin.Layout()
 	if changer, ok := c.server.admin.(Changer); ok && c.params.progress && layout.Change != nil {
-		layout = changer.LayoutProgress(c.r.Context())
+		layout = changer.LayoutProgress(c.r.Context)
 	}
 	if layout.Document.IsZero() {
 		return c.fail(asNotReady(c.server.admin.Ready()))
@@ -37,13 +37,13 @@ func (c *call) handleLayout() int {
 
 // handleExplain returns the replicas of a key and the versions that each of them stores.
 func (c *call) handleExplain() int {
-	explanation, err := c.server.admin.Explain(c.r.Context(), c.route.bucket, c.route.key)
+	explanation, err := c.server.admin.Explain(c.r.Context, c.route.bucket, c.route.key)
 	return c.writeResult(wire.ExplanationOf(explanation), err)
 }
 
 // handleVerify compares the replicas of a partition, and repairs differences if requested.
 func (c *call) handleVerify(admin Admin, opts request.VerifyOptions) int {
-	v, err := admin.Verify(c.r.Context(), opts)
+	v, err := admin.Verify(c.r.Context, opts)
 	return c.writeResult(wire.VerificationOf(v), err)
 }
 
@@ -73,7 +73,7 @@ func (c *call) handleConsole() int { return c.delegateTo(c.server.console) }
 // handlePprof serves runtime profiles if Options.Pprof is set.
 func (c *call) handlePprof() int {
 	if c.server.profiler == nil {
-		return c.fail(noRouteError(c.r.URL.EscapedPath()))
+		return c.fail(noRouteError(c.r.HTTP().URL.EscapedPath()))
 	}
 	// The caller chooses the duration of a profile or trace, which may exceed the read timeout.
 	_ = http.NewResponseController(c.w).SetReadDeadline(time.Time{})
@@ -84,26 +84,26 @@ func (c *call) handleMetrics() int { return c.delegateTo(c.server.exporter) }
 
 // delegateTo lets h write the response. It returns 200 for the request metrics, whatever status h sends.
 func (c *call) delegateTo(h http.Handler) int {
-	h.ServeHTTP(c.w, c.r)
+	h.ServeHTTP(c.w, c.r.HTTP())
 	return http.StatusOK
 }
 
 // handleView returns the combined status of all nodes, with a verdict on the cluster's health.
-func (c *call) handleView(viewer Viewer) int { return c.writeResult(viewer.View(c.r.Context())) }
+func (c *call) handleView(viewer Viewer) int { return c.writeResult(viewer.View(c.r.Context)) }
 
 // handleHistory returns the cluster's recent traffic and events.
-func (c *call) handleHistory(h HistoryReporter) int { return c.writeResult(h.History(c.r.Context())) }
+func (c *call) handleHistory(h HistoryReporter) int { return c.writeResult(h.History(c.r.Context)) }
 
 // handlePlan previews the layout change (rebalance) that the staged steps would make.
 func (c *call) handlePlan(changer Changer) int {
-	return c.writeResult(changer.Plan(c.r.Context()))
+	return c.writeResult(changer.Plan(c.r.Context))
 }
 
 // layoutHandler returns a handler for a layout operation. Its 204 response means that the new cluster state is
 // committed, not that any data has moved.
 func layoutHandler[Body any](change func(context.Context, Changer, Body) error) func(*call) int {
 	return withBody(func(c *call, changer Changer, body Body) int {
-		return c.writeNoContent(change(c.r.Context(), changer, body))
+		return c.writeNoContent(change(c.r.Context, changer, body))
 	})
 }
 
@@ -172,7 +172,7 @@ func (c *call) writeSalvageOrError(s Salvager, err error) int {
 // out of service) for values that the replicas lack.
 func salvageSearchHandler(search func(Salvager, context.Context, request.SalvageOptions) (request.Salvaged, error)) func(*call) int {
 	return withBody(func(c *call, s Salvager, opts request.SalvageOptions) int {
-		found, err := search(s, c.r.Context(), opts)
+		found, err := search(s, c.r.Context, opts)
 		return c.writeResult(wire.SalvagedOf(found), err)
 	})
 }
@@ -180,11 +180,11 @@ func salvageSearchHandler(search func(Salvager, context.Context, request.Salvage
 // handleDiscardSet deletes a quarantine set (a partition's data that was taken out of service) and lists the remaining
 // sets.
 func (c *call) handleDiscardSet(s Salvager, body wire.Discarded) int {
-	return c.writeSalvageOrError(s, s.DiscardSet(c.r.Context(), body.Set))
+	return c.writeSalvageOrError(s, s.DiscardSet(c.r.Context, body.Set))
 }
 
 // handleOpenQuarantined returns a quarantined partition to service without rebuilding it, for when no other replica is
 // left to copy it from.
 func (c *call) handleOpenQuarantined(s Salvager, body wire.Opened) int {
-	return c.writeSalvageOrError(s, s.OpenFenced(c.r.Context(), body.Partition))
+	return c.writeSalvageOrError(s, s.OpenFenced(c.r.Context, body.Partition))
 }

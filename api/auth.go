@@ -22,7 +22,7 @@ func (c *call) authorize() error {
 // requireRights authenticates the request against the current tokens and checks that it has all the given rights.
 // Streaming responses call it repeatedly, so that they notice a revocation.
 func (c *call) requireRights(rights ...access.Right) error {
-	c.caller = c.server.authorizer.Caller(c.r.Header["Authorization"])
+	c.caller = c.server.authorizer.Caller(c.r.Header.Values("Authorization"))
 	for _, right := range rights {
 		if err := c.requireRight(right); err != nil {
 			return err
@@ -75,5 +75,5 @@ func (c *call) writeAuditLog(message string, attrs ...slog.Attr) {
 	if name := cmp.Or(c.route.bucket, c.route.token); name != "" {
 		attrs = append(attrs, slog.String("name", name[:min(len(name), 80)]))
 	}
-	c.server.log.LogAttrs(c.r.Context(), slog.LevelInfo, message, attrs...) //nolint:sloglint // all callers pass constant messages
+	c.server.log.LogAttrs(c.r.Context, slog.LevelInfo, message, attrs...) //nolint:sloglint // all callers pass constant messages
 }

@@ -16,13 +16,13 @@ import (
 func (c *call) handleBatch() int {
 	keys, ok := c.server.keys.(request.BatchKeys)
 	if !ok {
-		return c.fail(noRouteError(c.r.URL.EscapedPath()))
+		return c.fail(noRouteError(c.r.HTTP().URL.EscapedPath()))
 	}
 	var batchID string
-	if err := readSingleHeader(c.r.Header, wire.Idempotency, &batchID); err != nil {
+	if err := readSingleHeader(&c.r.Header, wire.Idempotency, &batchID); err != nil {
 		return c.fail(err)
 	}
-	retryAge, err := parseRetryAge(c.r.Header)
+	retryAge, err := parseRetryAge(&c.r.Header)
 	if err != nil {
 		return c.fail(err)
 	}
@@ -81,9 +81,9 @@ func (c *call) runBatch(out *responseStream, keys request.BatchKeys, items []req
 	lines := make(chan batchLine, 1)
 	go func() {
 		defer close(lines)
-		request.RunBatch(c.r.Context(), keys, c.route.bucket, items, opts, func(n int, r request.BatchResult) {
+		request.RunBatch(c.r.Context, keys, c.route.bucket, items, opts, func(n int, r request.BatchResult) {
 			reservation := c.server.newReservation(c.server.sendBudget)
-			if err := reservation.Await(c.r.Context(), valueSize(r.Value)); err != nil {
+			if err := reservation.Await(c.r.Context, valueSize(r.Value)); err != nil {
 				r = request.BatchResult{Err: err}
 			}
 			lines <- batchLine{wire.ResultOf(n, &items[n], r), reservation}

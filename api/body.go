@@ -44,7 +44,7 @@ func (c *call) readBody() (value []byte, release func(), err error) {
 
 	// The body has been received. It now also counts against the budget for values that are being stored.
 	writeReservation := c.server.newReservation(c.server.storeBudget)
-	if err := writeReservation.Await(c.r.Context(), int64(len(value))); err != nil {
+	if err := writeReservation.Await(c.r.Context, int64(len(value))); err != nil {
 		releaseBuffer()
 		return nil, releaseNothing, err
 	}
@@ -62,7 +62,7 @@ func bodyTooLargeError(limit int64) error {
 
 func (c *call) readFixedLength(length int64) ([]byte, func(), error) {
 	reservation := c.server.newReservation(c.server.receiveBudget)
-	if err := reservation.Await(c.r.Context(), length); err != nil {
+	if err := reservation.Await(c.r.Context, length); err != nil {
 		return nil, releaseNothing, err
 	}
 	c.extendDeadlines(length)
@@ -83,7 +83,7 @@ func (c *call) readChunked(limit int64) ([]byte, func(), error) {
 	for {
 		if len(value) == cap(value) {
 			size := max(2*int64(cap(value)), initialBodyBuffer)
-			if err := reservation.Await(c.r.Context(), size); err != nil {
+			if err := reservation.Await(c.r.Context, size); err != nil {
 				reservation.Leave()
 				return nil, releaseNothing, err
 			}

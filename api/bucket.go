@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/buckets"
@@ -24,7 +25,7 @@ func (c *call) handleListBuckets() int {
 	return c.writeResult(listing, err)
 }
 
-func (c *call) handleUsage(r UsageReporter) int { return c.writeResult(r.Usage(c.r.Context())) }
+func (c *call) handleUsage(r UsageReporter) int { return c.writeResult(r.Usage(c.r.Context)) }
 
 func (c *call) handleGetBucket() int {
 	b, err := c.server.admin.Bucket(c.route.bucket)
@@ -51,7 +52,7 @@ func (c *call) handlePutBucket() int {
 
 // parseExistenceCondition parses the preconditions of a PUT of a bucket or token. These resources have no entity tags,
 // so only If-Match: * or If-None-Match: * is valid, and not both.
-func parseExistenceCondition(r *http.Request) (preconditions, error) {
+func parseExistenceCondition(r *inbound.Request) (preconditions, error) {
 	conds, err := parseWritePreconditions(r)
 	switch {
 	case err != nil:
@@ -69,7 +70,7 @@ func parseExistenceCondition(r *http.Request) (preconditions, error) {
 var errWildcardOnly = fmt.Errorf("%w: this resource has no entity tag: want *", request.ErrBadValue)
 
 func (c *call) createOrUpdateBucket(change wire.BucketChange, conds preconditions) (ring.Bucket, error) {
-	ctx := c.r.Context()
+	ctx := c.r.Context
 	name := c.route.bucket
 	switch {
 	case conds.match.wildcard:
@@ -85,7 +86,7 @@ func (c *call) handleDropBucket() int {
 	if c.r.ContentLength != 0 {
 		return c.fail(problem.Field("body", fmt.Errorf("%w: a request to drop a bucket cannot have a body", request.ErrBadValue)))
 	}
-	return c.writeNoContent(c.server.admin.DropBucket(c.r.Context(), c.route.bucket, c.params.generation))
+	return c.writeNoContent(c.server.admin.DropBucket(c.r.Context, c.route.bucket, c.params.generation))
 }
 
 func (c *call) handleGetSettings() int {

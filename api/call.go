@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/api/wire"
@@ -21,7 +22,7 @@ import (
 type call struct {
 	server        *Server
 	w             http.ResponseWriter
-	r             *http.Request
+	r             *inbound.Request
 	route         route
 	operation     *operation // nil if the path does not support the method
 	routeErr      error      // set if the path is invalid, or if the client has already hung up
@@ -78,7 +79,7 @@ func (c *call) writesKey() bool {
 // parseParams parses the query string and validates the bucket name and key in the path.
 func (c *call) parseParams() (err error) {
 	if c.operation.params != anyParams {
-		c.params, err = parseQuery(c.r.URL.RawQuery, c.operation.params, c.r.Method)
+		c.params, err = parseQuery(c.r.RawQuery, c.operation.params, c.r.Method)
 		if err != nil {
 			return err
 		}
@@ -129,7 +130,7 @@ func (c *call) pathAttr() slog.Attr {
 	if p := c.route.endpoint; p != nil && p.hasKey {
 		return slog.String("path", p.prefix+c.route.bucket+p.suffix+"{key}")
 	}
-	return slog.String("path", c.r.URL.EscapedPath())
+	return slog.String("path", c.r.HTTP().URL.EscapedPath())
 }
 
 // keyAttr returns the request's bucket and key in the form that package redact recognizes. If the request names
@@ -213,8 +214,8 @@ func asNotReady(err error) error {
 
 // traceparentOf returns the request's traceparent header. If the header is absent or malformed, it starts a new trace,
 // as W3C Trace Context requires.
-func (s *Server) traceparentOf(r *http.Request) string {
-	if values := r.Header[wire.Trace]; len(values) == 1 && trace.Valid(values[0]) {
+func (s *Server) traceparentOf(r *inbound.Request) string {
+	if values := r.Header.Values(wire.Trace); len(values) == 1 && trace.Valid(values[0]) {
 		return values[0]
 	}
 	return trace.Begin(s.rand)

@@ -158,7 +158,7 @@ func (s *feedStream) heartbeatInterval() time.Duration {
 // nextChanges waits up to timeout for changes. Feed.Next can take much longer if it must read many keys first, so
 // heartbeats are sent in the meantime.
 func (s *feedStream) nextChanges(timeout time.Duration) (changes []request.Event, err error) {
-	ctx, cancel := context.WithCancel(admission.WithShare(s.call.r.Context(), s.reservation))
+	ctx, cancel := context.WithCancel(admission.WithShare(s.call.r.Context, s.reservation))
 	defer cancel()
 	done := make(chan struct{})
 	go func() {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/ring/secret"
@@ -40,7 +41,7 @@ func newOriginPolicy(opts *Options) originPolicy {
 // handleCORS sets the CORS headers that let a page from an allowed host read the response, including an error response.
 // It returns true if the request is a preflight from such a page, which needs no further handling. Browsers send one
 // before a cross-origin write or a request with a token (Fetch standard, "CORS protocol").
-func (p *originPolicy) handleCORS(w http.ResponseWriter, r *http.Request) (handled bool) {
+func (p *originPolicy) handleCORS(w http.ResponseWriter, r *inbound.Request) (handled bool) {
 	if len(p.hosts) == 0 {
 		return false
 	}
@@ -52,7 +53,7 @@ func (p *originPolicy) handleCORS(w http.ResponseWriter, r *http.Request) (handl
 	} else {
 		w.Header().Add("Vary", "Origin")
 	}
-	if r.Header["Origin"] == nil || !p.isAllowedHost(originHost(r)) {
+	if r.Header.Values("Origin") == nil || !p.isAllowedHost(originHost(r)) {
 		return false
 	}
 
@@ -73,12 +74,12 @@ func (p *originPolicy) handleCORS(w http.ResponseWriter, r *http.Request) (handl
 }
 
 // isPreflight reports whether r is a CORS preflight request.
-func isPreflight(r *http.Request) bool {
+func isPreflight(r *inbound.Request) bool {
 	return r.Method == http.MethodOptions && r.Header.Get("Access-Control-Request-Method") != ""
 }
 
 // originHost returns the normalized host name in the Origin header, or "" if there is none.
-func originHost(r *http.Request) string {
+func originHost(r *inbound.Request) string {
 	u, err := url.Parse(r.Header.Get("Origin"))
 	if err != nil {
 		return ""
@@ -91,7 +92,7 @@ func (p *originPolicy) isAllowedHost(host string) bool {
 }
 
 // check rejects a request from a web page that may not call the API.
-func (p *originPolicy) check(r *http.Request) error {
+func (p *originPolicy) check(r *inbound.Request) error {
 	origin := r.Header.Get("Origin")
 	site := r.Header.Get("Sec-Fetch-Site")
 	if origin == "" && (site == "" || site == "none") {
@@ -107,7 +108,7 @@ func (p *originPolicy) check(r *http.Request) error {
 		return fmt.Errorf("%w: the page addressed the node as %q, which is not an IP address, localhost, a name in its certificate or one given with --web-host%s", problem.ErrOrigin, r.Host, webHostHint(cmp.Or(from, host)))
 	}
 
-	if isPreflight(r) || p.crossOrigin.Check(r) != nil {
+	if isPreflight(r) || p.crossOrigin.Check(r.HTTP()) != nil {
 		if origin == "null" {
 			return fmt.Errorf("%w: the page comes from a file or a sandbox and has no host; serve it from a web server", problem.ErrOrigin)
 		}

@@ -34,7 +34,7 @@ func (c *call) handleDeleteRange() int {
 
 	opts := p.scanOptions()
 	opts.Limit = min(cmp.Or(opts.Limit, maxRangeDeletes), maxRangeDeletes)
-	n, err := kv.DeleteRange(c.r.Context(), callBucket{c}, opts)
+	n, err := kv.DeleteRange(c.r.Context, callBucket{c}, opts)
 
 	// Some keys have been deleted, so the error must not say that nothing was written.
 	if err != nil && n > 0 && !p.dryRun {

@@ -40,8 +40,8 @@ func (g *requestFilter) check(c *call) error {
 	if err := g.origins.check(c.r); err != nil {
 		return err
 	}
-	if c.r.Pattern != "" {
-		g.warnRouter(c.r.Pattern)
+	if pattern := c.r.Pattern(); pattern != "" {
+		g.warnRouter(pattern)
 	}
 	if err := g.checkCluster(c); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (g *requestFilter) check(c *call) error {
 // up to eight entries.
 func (g *requestFilter) checkCluster(c *call) error {
 	local := g.clusterID()
-	intended := c.r.Header[wire.ClusterID]
+	intended := c.r.Header.Values(wire.ClusterID)
 	switch {
 	case local == "":
 		return nil // the cluster ID is not known yet; requests that need the cluster state fail later with 503
@@ -74,7 +74,7 @@ func (g *requestFilter) checkCluster(c *call) error {
 // checkKeyHeader compares the key in the path with the copy in the Henge-Key header, to detect proxies that clean
 // paths. Such a proxy turns "a//b" into a different key, and "../../b" into the path of a bucket.
 func checkKeyHeader(c *call) error {
-	sent := c.r.Header[wire.KeySent]
+	sent := c.r.Header.Values(wire.KeySent)
 	if sent == nil {
 		return nil
 	}

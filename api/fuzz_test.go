@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
@@ -116,10 +117,10 @@ func checkHeaderParsers(t *testing.T, text string) {
 		h.Add(name, value)
 	}
 	h.Del(wire.DefaultTimeout) // needs a server, and has the syntax of the timeout parameter
-	c := &call{r: &http.Request{Method: http.MethodPut, Header: h}}
+	c := &call{r: inbound.FromHTTP(&http.Request{Method: http.MethodPut, URL: &url.URL{}, Header: h})}
 	opts, conds, err := c.parseWriteOptions()
 	if err == nil {
-		err = parseContentHeaders(h, &opts)
+		err = parseContentHeaders(&c.r.Header, &opts)
 	}
 	if err != nil {
 		checkClientError(t, err)

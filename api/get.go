@@ -27,7 +27,7 @@ func (c *call) handleGet() int {
 	// The reservation covers the value from before it is read until it has been sent.
 	reservation := c.server.sendBudget.Share()
 	defer reservation.Leave()
-	value, err := c.server.keys.Get(admission.WithShare(c.r.Context(), reservation), c.route.bucket, c.route.key, request.ReadOptions{
+	value, err := c.server.keys.Get(admission.WithShare(c.r.Context, reservation), c.route.bucket, c.route.key, request.ReadOptions{
 		R: params.r, Strict: params.strict, Timeout: timeout, NoValue: c.r.Method == http.MethodHead, Trace: c.traceparent, Conflicts: params.conflicts,
 	})
 	if err == nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
@@ -24,20 +25,20 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 	if conds, err = parseWritePreconditions(c.r); err != nil {
 		return opts, conds, err
 	}
-	if err := parseHengeHeaders(c.r.Header, &opts); err != nil {
+	if err := parseHengeHeaders(&c.r.Header, &opts); err != nil {
 		return opts, conds, err
 	}
-	opts.IfExpires, err = parseExpiryCondition(c.r.Header)
+	opts.IfExpires, err = parseExpiryCondition(&c.r.Header)
 	if err != nil {
 		return opts, conds, err
 	}
 
-	opts.RetryAge, err = parseRetryAge(c.r.Header)
+	opts.RetryAge, err = parseRetryAge(&c.r.Header)
 	if err != nil {
 		return opts, conds, err
 	}
 
-	if err := readSingleHeader(c.r.Header, wire.Idempotency, &opts.OpID); err != nil {
+	if err := readSingleHeader(&c.r.Header, wire.Idempotency, &opts.OpID); err != nil {
 		return opts, conds, err
 	}
 	return opts, conds, problem.Field(wire.Idempotency, request.CheckWrite(request.WriteOptions{OpID: opts.OpID}))
@@ -47,7 +48,7 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 // parameter, the cluster settings or the Henge-Default-Timeout header. A result of 0 makes the coordinator use the
 // cluster setting or its built-in default.
 func (c *call) requestTimeout() (time.Duration, error) {
-	sent := c.r.Header[wire.DefaultTimeout]
+	sent := c.r.Header.Values(wire.DefaultTimeout)
 	if sent == nil {
 		return c.params.timeout, nil
 	}
@@ -66,8 +67,8 @@ func (c *call) requestTimeout() (time.Duration, error) {
 
 // parseHengeHeaders parses the headers that begin with "Henge-". It rejects unknown ones, because a write whose context
 // header was misspelled and ignored would replace values that the client has not seen.
-func parseHengeHeaders(h http.Header, opts *request.WriteOptions) error {
-	for name, values := range h {
+func parseHengeHeaders(h *inbound.Header, opts *request.WriteOptions) error {
+	for name, value := range h.All {
 		if !strings.HasPrefix(name, "Henge-") {
 			continue
 		}
@@ -78,7 +79,11 @@ func parseHengeHeaders(h http.Header, opts *request.WriteOptions) error {
 			if opts.Meta == nil {
 				opts.Meta = make(map[string]string)
 			}
-			opts.Meta[strings.ToLower(meta)] = strings.Join(values, ", ")
+			meta = strings.ToLower(meta)
+			if earlier, isRepeated := opts.Meta[meta]; isRepeated {
+				value = earlier + ", " + value
+			}
+			opts.Meta[meta] = value
 		case name == wire.Context:
 			var context string
 			if err := readSingleHeader(h, name, &context); err != nil {
@@ -117,11 +122,11 @@ func (c *call) rejectIgnoredHeaders() error {
 	// and a DELETE fails anyway if there is nothing to drop.
 	isResource := c.operation.path == pathBucket || c.operation.path == pathToken
 	isResourcePut := isResource && c.r.Method == http.MethodPut
-	for name, values := range c.r.Header {
+	for name := range c.r.Header.All {
 		isIgnored := false
 		switch name {
 		case ifMatch:
-			isIgnored = !isResourcePut && (!isResource || strings.Join(values, ",") != "*")
+			isIgnored = !isResourcePut && (!isResource || strings.Join(c.r.Header.Values(name), ",") != "*")
 		case ifNoneMatch:
 			isIgnored = !isResourcePut
 		case ifUnmodifiedSince, wire.IfExpiresAt:
@@ -140,7 +145,7 @@ func (c *call) rejectIgnoredHeaders() error {
 
 // parseMetaHeader parses the X-Henge-Meta header. It carries a second, URL-encoded copy of the user metadata entries
 // whose own headers a proxy might drop, such as those with an underscore in the name.
-func parseMetaHeader(h http.Header, opts *request.WriteOptions) error {
+func parseMetaHeader(h *inbound.Header, opts *request.WriteOptions) error {
 	var text string
 	if err := readSingleHeader(h, wire.Meta, &text); err != nil || text == "" {
 		return err
@@ -155,7 +160,7 @@ func parseMetaHeader(h http.Header, opts *request.WriteOptions) error {
 }
 
 // parseExpiryHeader parses the TTL header or the expiry time header.
-func parseExpiryHeader(h http.Header, name string, opts *request.WriteOptions) error {
+func parseExpiryHeader(h *inbound.Header, name string, opts *request.WriteOptions) error {
 	var text string
 	err := readSingleHeader(h, name, &text)
 	switch {
@@ -169,7 +174,7 @@ func parseExpiryHeader(h http.Header, name string, opts *request.WriteOptions) e
 }
 
 // parseExpiryCondition parses If-Expires-At. It returns nil if the header is absent.
-func parseExpiryCondition(h http.Header) (*time.Time, error) {
+func parseExpiryCondition(h *inbound.Header) (*time.Time, error) {
 	var text string
 	if err := readSingleHeader(h, wire.IfExpiresAt, &text); err != nil || text == "" {
 		return nil, err
@@ -182,7 +187,7 @@ func parseExpiryCondition(h http.Header) (*time.Time, error) {
 }
 
 // parseRetryAge returns the value of the Retry-Age header, which is positive, or 0 if there is none.
-func parseRetryAge(h http.Header) (time.Duration, error) {
+func parseRetryAge(h *inbound.Header) (time.Duration, error) {
 	var text string
 	if err := readSingleHeader(h, wire.RetryAge, &text); err != nil || text == "" {
 		return 0, err
@@ -196,8 +201,8 @@ func parseRetryAge(h http.Header) (time.Duration, error) {
 }
 
 // readSingleHeader reads an optional header, and rejects it if it is repeated or empty.
-func readSingleHeader(h http.Header, name string, into *string) error {
-	values := h[name]
+func readSingleHeader(h *inbound.Header, name string, into *string) error {
+	values := h.Values(name)
 	switch {
 	case len(values) > 1:
 		return problem.Field(name, fmt.Errorf("%w: header appears %d times", request.ErrBadValue, len(values)))
@@ -210,7 +215,7 @@ func readSingleHeader(h http.Header, name string, into *string) error {
 }
 
 // parseContentHeaders parses the Content-* headers of a write.
-func parseContentHeaders(h http.Header, opts *request.WriteOptions) error {
+func parseContentHeaders(h *inbound.Header, opts *request.WriteOptions) error {
 	if encoding := h.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
 		return problem.Field("Content-Encoding", fmt.Errorf("%w: %q: send the value without a content encoding", problem.ErrEncoding, encoding))
 	}
@@ -224,8 +229,8 @@ func parseContentHeaders(h http.Header, opts *request.WriteOptions) error {
 }
 
 // prefersValue reports whether a write requests the resulting value with "Prefer: return=representation" (RFC 7240).
-func prefersValue(h http.Header) bool {
-	for _, value := range h["Prefer"] {
+func prefersValue(h *inbound.Header) bool {
+	for _, value := range h.Values("Prefer") {
 		for preference := range strings.SplitSeq(value, ",") {
 			name, _, _ := strings.Cut(preference, ";")
 			if strings.EqualFold(strings.ReplaceAll(strings.TrimSpace(name), `"`, ""), "return=representation") {

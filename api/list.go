@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/admission"
@@ -48,7 +49,7 @@ func (c *call) handleList() int {
 	defer l.reservation.Leave()
 
 	opts := params.scanOptions()
-	if isOldGoClient(c.r.Header) {
+	if isOldGoClient(&c.r.Header) {
 		opts.Page = nil
 	}
 
@@ -101,7 +102,7 @@ func (p *queryParams) blameScan(err error) error {
 // isOldGoClient recognizes the Go client of release 0.3.0 or older, which would mistake a short page for the end of the
 // listing. It sends Henge's own headers, which survive a proxy, and the User-Agent of net/http without accepting gzip.
 // A false positive is harmless, because it only makes a page take longer.
-func isOldGoClient(h http.Header) bool {
+func isOldGoClient(h *inbound.Header) bool {
 	agent := h.Get("User-Agent")
 	hasHengeHeader := h.Get(wire.ClusterID) != "" || h.Get(wire.DefaultTimeout) != ""
 	return hasHengeHeader && agent != "henge-go" || strings.HasPrefix(agent, "Go-http-client/") && h.Get("Accept-Encoding") != "gzip"
@@ -131,7 +132,7 @@ type scanResult struct {
 // startScan runs the scan in a separate goroutine, so that the handler can send heartbeats while no key matches. stop
 // cancels the scan and waits for it.
 func (c *call) startScan(opts request.ScanOptions) (entries <-chan scanResult, stop func()) {
-	ctx, cancel := context.WithCancel(c.r.Context())
+	ctx, cancel := context.WithCancel(c.r.Context)
 	results := make(chan scanResult)
 	stopped := make(chan struct{})
 	var scan sync.WaitGroup

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/quick"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/rawio"
@@ -139,11 +140,15 @@ func (f *Front) trackConnState(conn net.Conn, state http.ConnState) {
 // closeWhenFull sets "Connection: close" while the server is at its connection limit, because under such load no
 // connection stays idle long enough to be evicted.
 func (f *Front) closeWhenFull(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	if s, ok := h.(*Server); ok {
+		h = inbound.Handler(s.serveRequest)
+	}
+
+	return inbound.Handler(func(w http.ResponseWriter, r *inbound.Request) {
 		if len(f.slots) == cap(f.slots) {
 			w.Header().Set("Connection", "close")
 		}
-		h.ServeHTTP(w, r)
+		inbound.Serve(h, w, r)
 	})
 }
 
@@ -354,7 +359,7 @@ func (f *Front) baseContext(net.Listener) context.Context {
 // acquireStreamSlot counts a streaming response until the caller calls release, or fails with request.ErrOverload if
 // the limit is reached. There is no limit if the application serves the handler from an http.Server of its own.
 func (c *call) acquireStreamSlot(limiterOf func(*Front) *streamLimiter) (release func(), err error) {
-	f, ok := c.r.Context().Value(frontContextKey{}).(*Front)
+	f, ok := c.r.Context.Value(frontContextKey{}).(*Front)
 	if !ok {
 		return func() {}, nil
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/admission"
 )
@@ -37,7 +38,7 @@ func TestSlowClient_ReadDeadlineScalesWithBody(t *testing.T) {
 					receiveBudget: newMemoryBudget(1<<30, prometheus.NewGauge(prometheus.GaugeOpts{Name: "x"})), storeBudget: admission.NewMemoryBudget(maxBytesBeingStored, nil),
 				}
 				f := NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					c := &call{server: s, w: w, r: r}
+					c := &call{server: s, w: w, r: inbound.FromHTTP(r)}
 					_, release, err := c.readBody()
 					if err != nil {
 						c.fail(err)
@@ -87,7 +88,7 @@ func TestSlowClient_ReceivesLargeValue(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &Server{log: slog.New(slog.DiscardHandler), sendBudget: admission.NewMemoryBudget(size, nil)}
 				f := NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					c := &call{server: s, w: w, r: r}
+					c := &call{server: s, w: w, r: inbound.FromHTTP(r)}
 					c.writeBody(http.StatusOK, make([]byte, size))
 				}), s.log)
 				ours, theirs := net.Pipe()
@@ -148,7 +149,7 @@ func TestSlowClient_DisconnectedUnderMemoryPressure(t *testing.T) {
 					if err := reservation.Take(1 << 20); err != nil {
 						t.Error(err)
 					}
-					c := &call{server: s, w: w, r: r}
+					c := &call{server: s, w: w, r: inbound.FromHTTP(r)}
 					c.writeBody(http.StatusOK, make([]byte, 1<<20))
 				}), s.log)
 				l, stop := servePipes(t, f)

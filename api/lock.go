@@ -25,7 +25,7 @@ func (c *call) handleLock() int {
 	ttl, ttlErr := humanize.ParseDuration(body.TTL)
 
 	l := c.lockOf(body.Holder, ttl)
-	ctx := c.r.Context()
+	ctx := c.r.Context
 	switch {
 	case err != nil:
 		return c.fail(err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
@@ -30,13 +31,13 @@ type preconditions struct {
 
 // parsePreconditions parses the precondition headers. It ignores a time that is not a valid HTTP date (RFC 9110, 13.1.3
 // and 13.1.4).
-func parsePreconditions(r *http.Request) preconditions {
-	conds := preconditions{match: parseETags(r.Header[ifMatch], strongComparison), noneMatch: parseETags(r.Header[ifNoneMatch], weakComparison)}
+func parsePreconditions(r *inbound.Request) preconditions {
+	conds := preconditions{match: parseETags(r.Header.Values(ifMatch), strongComparison), noneMatch: parseETags(r.Header.Values(ifNoneMatch), weakComparison)}
 	if !conds.match.present {
-		conds.unmodifiedSince = parseDateHeader(r.Header[ifUnmodifiedSince])
+		conds.unmodifiedSince = parseDateHeader(r.Header.Values(ifUnmodifiedSince))
 	}
 	if !conds.noneMatch.present && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-		conds.modifiedSince = parseDateHeader(r.Header[ifModifiedSince])
+		conds.modifiedSince = parseDateHeader(r.Header.Values(ifModifiedSince))
 	}
 	return conds
 }
@@ -54,7 +55,7 @@ func parseDateHeader(values []string) time.Time {
 
 // parseWritePreconditions is like parsePreconditions, but rejects malformed entity tags, because ignoring them could
 // overwrite the value that the client meant to protect.
-func parseWritePreconditions(r *http.Request) (preconditions, error) {
+func parseWritePreconditions(r *inbound.Request) (preconditions, error) {
 	conds := parsePreconditions(r)
 	switch {
 	case conds.match.malformed:
@@ -272,7 +273,7 @@ func (conds *preconditions) applyIfSimple(opts *request.WriteOptions) bool {
 // write's timeout.
 func (c *call) readBeforeWrite(opts *request.WriteOptions) (request.Value, error) {
 	start := time.Now()
-	value, err := c.server.keys.Get(c.r.Context(), c.route.bucket, c.route.key, request.ReadOptions{
+	value, err := c.server.keys.Get(c.r.Context, c.route.bucket, c.route.key, request.ReadOptions{
 		Strict: opts.Strict, Timeout: opts.Timeout, NoValue: true, Trace: opts.Trace,
 	})
 	if errors.Is(err, request.ErrNotFound) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/replication/admission"
 )
@@ -43,11 +44,10 @@ func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), t
 // Judge returns a function that authorizes requests made with token, which is empty for an anonymous client. Each call
 // checks the token's current rights on the bucket, so a revocation also affects open connections.
 func (g *ProtocolConn) Judge(token string) func(request, bucket string, rights ...access.Right) error {
-	// Authorization and the audit log expect an HTTP request, so build one and reuse it for every check on this
-	// connection.
-	r := &http.Request{Method: g.handler.protocol, RemoteAddr: g.RemoteAddr().String()}
+	// Authorization and the audit log read the request, so all checks on this connection share one.
+	r := &inbound.Request{Context: context.Background(), Method: g.handler.protocol, RemoteAddr: g.RemoteAddr().String()}
 	if token != "" {
-		r.Header = http.Header{"Authorization": {"Bearer " + token}}
+		r.Header.Add("Authorization", "Bearer "+token)
 	}
 	return func(request, bucket string, rights ...access.Right) error {
 		return (&call{server: g.handler.server, r: r, operation: &operation{path: request}, route: route{bucket: bucket}}).requireRights(rights...)

@@ -116,7 +116,7 @@ func withCapability[Part any](handle func(*call, Part) int) func(*call) int {
 	return func(c *call) int {
 		part, ok := c.server.admin.(Part)
 		if !ok {
-			return c.fail(noRouteError(c.r.URL.EscapedPath()))
+			return c.fail(noRouteError(c.r.HTTP().URL.EscapedPath()))
 		}
 		return handle(c, part)
 	}

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/hengedb/henge/api/access"
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/page"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
@@ -68,20 +68,25 @@ func New(opts Options) (*Server, error) {
 
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.serveRequest(w, inbound.FromHTTP(r))
+}
+
+// serveRequest is the inbound.Handler behind all three transports.
+func (s *Server) serveRequest(w http.ResponseWriter, r *inbound.Request) {
 	started := time.Now()
 	if isBulk(r) {
-		r = r.WithContext(request.WithBulk(r.Context()))
+		r.Context = request.WithBulk(r.Context)
 	}
 
 	c := &call{server: s, w: w, r: r}
-	c.route, c.routeErr = parseRoute(rawPath(r.URL))
+	c.route, c.routeErr = parseRoute(r.Path)
 	if c.route.endpoint != nil {
 		c.operation = c.route.endpoint.operationFor(r.Method)
 	}
 
 	// A change whose client has hung up is not made. For key writes, the coordinator checks this just before it writes.
 	isOtherChange := c.routeErr == nil && !c.isReadOnly() && !c.writesKey()
-	if isOtherChange && request.HungUp(r.Context()) {
+	if isOtherChange && request.HungUp(r.Context) {
 		c.routeErr = fmt.Errorf("%w: client closed or half-closed the connection before the request was read; keep it open until the response arrives", problem.ErrCanceled)
 	}
 
@@ -96,8 +101,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // isBulk reports whether the request's Priority header has the lowest urgency, possibly among other parameters.
-func isBulk(r *http.Request) bool {
-	for _, value := range r.Header[wire.Priority] {
+func isBulk(r *inbound.Request) bool {
+	for _, value := range r.Header.Values(wire.Priority) {
 		for param := range strings.SplitSeq(value, ",") {
 			if strings.TrimSpace(param) == wire.PriorityBulk {
 				return true
@@ -105,13 +110,4 @@ func isBulk(r *http.Request) bool {
 		}
 	}
 	return false
-}
-
-// rawPath returns the escaped path exactly as the client sent it. URL.EscapedPath alone is not enough: if the path
-// contains a byte that should have been escaped, it re-encodes the whole path and loses the escaped slashes.
-func rawPath(u *url.URL) string {
-	if u.RawPath != "" {
-		return u.RawPath
-	}
-	return u.EscapedPath()
 }

@@ -76,8 +76,8 @@ type bulkPacer interface {
 type deadlineWriter struct{ *responseStream }
 
 func (p deadlineWriter) Write(chunk []byte) (int, error) {
-	if pacer, ok := p.call.server.keys.(bulkPacer); ok && request.IsBulk(p.call.r.Context()) {
-		if err := pacer.PaceBulk(p.call.r.Context(), len(chunk)); err != nil {
+	if pacer, ok := p.call.server.keys.(bulkPacer); ok && request.IsBulk(p.call.r.Context) {
+		if err := pacer.PaceBulk(p.call.r.Context, len(chunk)); err != nil {
 			return 0, err
 		}
 	}

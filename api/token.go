@@ -106,7 +106,7 @@ func (c *call) issuer() *access.Caller {
 	if c.caller != nil {
 		return c.caller
 	}
-	return c.server.authorizer.Identify(c.r.Header["Authorization"])
+	return c.server.authorizer.Identify(c.r.Header.Values("Authorization"))
 }
 
 // handleExportTokens lists all tokens with their hashes.
@@ -210,7 +210,7 @@ func (c *call) handleDropToken() int {
 // changeSettings updates the cluster settings, which include the tokens. It rejects a change that would lock out all
 // administrators.
 func (c *call) changeSettings(change func(ring.Settings) (ring.Settings, error)) (ring.Settings, error) {
-	return c.server.admin.SetSettings(c.r.Context(), func(s ring.Settings) (ring.Settings, error) {
+	return c.server.admin.SetSettings(c.r.Context, func(s ring.Settings) (ring.Settings, error) {
 		next, err := change(s)
 		// Skip the check for locking out all administrators if the Secured setting changes, because anonymous clients
 		// keep their current rights across that change.

@@ -18,7 +18,7 @@ import (
 func (c *call) handlePut() int {
 	opts, conds, err := c.parseWriteOptions()
 	if err == nil {
-		err = parseContentHeaders(c.r.Header, &opts)
+		err = parseContentHeaders(&c.r.Header, &opts)
 	}
 	if errors.Is(err, problem.ErrEncoding) {
 		c.w.Header()["Accept-Encoding"] = []string{"identity"} // the only supported encoding (RFC 9110, 12.5.3)
@@ -28,7 +28,7 @@ func (c *call) handlePut() int {
 	}
 
 	// The response may include the stored value only if the caller may also read it.
-	opts.Return = prefersValue(c.r.Header) && c.caller.Need(access.Read, c.route.bucket) == nil
+	opts.Return = prefersValue(&c.r.Header) && c.caller.Need(access.Read, c.route.bucket) == nil
 	value, release, err := c.readBody()
 	if err != nil {
 		return c.fail(err)
@@ -36,7 +36,7 @@ func (c *call) handlePut() int {
 	defer release()
 
 	receipt, err := c.conditionalWrite(conds, opts, func(opts request.WriteOptions) (request.Receipt, error) {
-		return c.server.keys.Put(c.r.Context(), c.route.bucket, c.route.key, value, opts)
+		return c.server.keys.Put(c.r.Context, c.route.bucket, c.route.key, value, opts)
 	})
 	if err != nil {
 		return c.fail(blameParam("w", blameExpiry(err, opts)))
@@ -59,7 +59,7 @@ func (c *call) handleDelete() int {
 		return c.fail(err)
 	}
 	receipt, err := c.conditionalWrite(conds, opts, func(opts request.WriteOptions) (request.Receipt, error) {
-		return c.server.keys.Delete(c.r.Context(), c.route.bucket, c.route.key, opts)
+		return c.server.keys.Delete(c.r.Context, c.route.bucket, c.route.key, opts)
 	})
 	if err != nil {
 		return c.fail(blameParam("w", err))
@@ -133,13 +133,13 @@ func (c *call) handleRenew() int {
 	}
 	opts, conds, err := c.parseWriteOptions()
 	if err == nil {
-		err = parseContentHeaders(c.r.Header, &opts)
+		err = parseContentHeaders(&c.r.Header, &opts)
 	}
 	if err != nil {
 		return c.fail(err)
 	}
 	receipt, err := c.conditionalWrite(conds, opts, func(opts request.WriteOptions) (request.Receipt, error) {
-		return keys.Renew(c.r.Context(), c.route.bucket, c.route.key, opts)
+		return keys.Renew(c.r.Context, c.route.bucket, c.route.key, opts)
 	})
 	if err != nil {
 		return c.fail(blameParam("w", blameExpiry(err, opts)))
@@ -159,7 +159,7 @@ func (c *call) handlePatch() int {
 
 	opts, conds, err := c.parseWriteOptions()
 	if err == nil {
-		err = parseContentHeaders(c.r.Header, &opts)
+		err = parseContentHeaders(&c.r.Header, &opts)
 	}
 	kind, _, malformed := mime.ParseMediaType(opts.ContentType)
 	isSupported := malformed == nil && (kind == wire.MergePatch || kind == wire.Update)
@@ -172,7 +172,7 @@ func (c *call) handlePatch() int {
 
 	// The content type describes the patch, and not the stored document.
 	opts.ContentType = ""
-	opts.Return = prefersValue(c.r.Header) && c.caller.Need(access.Read, c.route.bucket) == nil
+	opts.Return = prefersValue(&c.r.Header) && c.caller.Need(access.Read, c.route.bucket) == nil
 	update, release, err := c.readBody()
 	if err != nil {
 		return c.fail(err)
@@ -186,7 +186,7 @@ func (c *call) handlePatch() int {
 	}
 
 	receipt, err := c.conditionalWrite(conds, opts, func(opts request.WriteOptions) (request.Receipt, error) {
-		return keys.Merge(c.r.Context(), c.route.bucket, c.route.key, update, opts)
+		return keys.Merge(c.r.Context, c.route.bucket, c.route.key, update, opts)
 	})
 	if err != nil {
 		return c.failPatch(blameParam("w", blameExpiry(err, opts)))

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/wire"
 )
 
@@ -158,7 +159,7 @@ func (f *framedConn) beginRequest(size int) error {
 
 // serveFrame serves the request in one wire.Frame. r is nil if the payload was not exactly one request that this
 // package can parse.
-func (f *framedConn) serveFrame(id uint32, r *http.Request, size int) {
+func (f *framedConn) serveFrame(id uint32, r *inbound.Request, size int) {
 	w := f.newResponseWriter()
 	defer w.release()
 	w.framed = f

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/internal/workerpool"
 )
 
@@ -45,8 +46,8 @@ func (l *Lane) Take(raw net.Conn) {
 		ctx = l.Server.ConnContext(ctx, raw)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	template := &http.Request{Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, RemoteAddr: raw.RemoteAddr().String()}
-	c := &conn{Conn: raw, fastPath: l, template: template.WithContext(ctx), cancel: cancel, in: make([]byte, 0, initialBufferSize)}
+	template := &inbound.Request{Context: ctx, RemoteAddr: raw.RemoteAddr().String()}
+	c := &conn{Conn: raw, fastPath: l, template: template, cancel: cancel, in: make([]byte, 0, initialBufferSize)}
 	c.idleSince.Store(time.Now().UnixNano())
 	l.mu.Lock()
 	if l.conns == nil {
@@ -149,7 +150,7 @@ func (l *Lane) checkHangups() {
 		if c.idleSince.Load() != stateBusy {
 			continue
 		}
-		if l.HungUp(c.template.Context()) {
+		if l.HungUp(c.template.Context) {
 			c.cancel()
 		}
 		l.scheduleHangupCheck()

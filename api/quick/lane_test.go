@@ -18,6 +18,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hengedb/henge/api/internal/inbound"
 )
 
 // transcript records the requests that the handler saw on a connection, and the bytes that the client received.
@@ -198,7 +200,7 @@ func TestParseRequest_CommonClients(t *testing.T) {
 		"Python requests": "DELETE /keys/a HTTP/1.1\r\nHost: n1\r\nUser-Agent: python-requests/2.32.3\r\nAccept-Encoding: gzip, deflate\r\nAccept: */*\r\nConnection: keep-alive\r\nContent-Length: 0\r\n\r\n",
 		"Node fetch":      "GET /keys/a HTTP/1.1\r\nhost: n1:7480\r\nconnection: keep-alive\r\naccept: */*\r\naccept-language: *\r\nsec-fetch-mode: cors\r\nuser-agent: node\r\naccept-encoding: gzip, deflate\r\n\r\n",
 	} {
-		if _, used, v := parseRequest([]byte(input), &http.Request{}, func(string) bool { return true }); v != parseComplete || used != len(input) {
+		if _, used, v := parseRequest([]byte(input), &inbound.Request{}, func(string) bool { return true }); v != parseComplete || used != len(input) {
 			t.Errorf("%s: %v, %d of %d bytes used", client, v, used, len(input))
 		}
 	}
@@ -208,7 +210,7 @@ func TestParseRequest_CommonClients(t *testing.T) {
 func TestParseRequest_Partial(t *testing.T) {
 	input := []byte(seedRequests[2])
 	for size := 1; size <= len(input); size += 7 {
-		blank, takes := &http.Request{}, func(string) bool { return true }
+		blank, takes := &inbound.Request{}, func(string) bool { return true }
 		for n := 0; n < len(input); n += size {
 			r, used, v := parseRequest(input[:n], blank, takes)
 			if v == parseUnsupported || v == parseComplete && (used > n || r.Method != http.MethodPut) {
@@ -225,7 +227,7 @@ func TestParseRequest_BareLF(t *testing.T) {
 		"GET /keys/a HTTP/1.1\nHost: x\n\n": parseUnsupported, "GET /keys/a HTTP/1.1\r\nHost: x\n": parseUnsupported, "\n": parseUnsupported,
 		"GET /keys/a HTTP/1.1\r\nHost: x\r": parseIncomplete, "GET /keys/a HTTP/1.1\r\n": parseIncomplete,
 	} {
-		if _, _, v := parseRequest([]byte(input), &http.Request{}, func(string) bool { return true }); v != want {
+		if _, _, v := parseRequest([]byte(input), &inbound.Request{}, func(string) bool { return true }); v != want {
 			t.Errorf("%q: %v, want %v", input, v, want)
 		}
 	}

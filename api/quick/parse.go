@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/hengedb/henge/api/internal/inbound"
 	"github.com/hengedb/henge/api/wire"
 )
 
@@ -31,10 +32,9 @@ const (
 
 // parsedRequest holds a request together with what it points to, so that all of it takes one allocation.
 type parsedRequest struct {
-	http.Request
-	url    url.URL
+	inbound.Request
 	body   requestBody
-	values [6]string // backs the first entries of Header
+	fields [12]string // backs the first six fields of Header
 }
 
 // requestBody is a request body that has been received in full.
@@ -45,7 +45,7 @@ func (*requestBody) Close() error { return nil }
 
 // parseRequest parses the request at the start of b, and returns the number of bytes that it occupies. The request is a
 // copy of template, and its body aliases b.
-func parseRequest(b []byte, template *http.Request, acceptsTarget func(target string) bool) (_ *http.Request, used int, result parseResult) {
+func parseRequest(b []byte, template *inbound.Request, acceptsTarget func(target string) bool) (_ *inbound.Request, used int, result parseResult) {
 	end := bytes.Index(b, []byte("\r\n\r\n"))
 	if end < 0 {
 		hasBareLF := bytes.Count(b, []byte("\n")) > bytes.Count(b, []byte("\r\n")) // a bare LF may end the header too, so waiting for CRLF could hang
@@ -92,19 +92,23 @@ func (r *parsedRequest) parseRequestLine(line string, acceptsTarget func(target 
 	r.Method = method
 	r.RequestURI = target
 
-	if isPlainPath(target) {
-		r.url.Path = target
-		r.URL = &r.url
+	r.Path, r.RawQuery, _ = strings.Cut(target, "?")
+	if isPlainPath(r.Path) {
 		return true
 	}
-	var err error
-	r.URL, err = url.ParseRequestURI(target)
-	return err == nil
+
+	// Only net/url knows which escapes are valid.
+	parsed, err := url.ParseRequestURI(target)
+	if err != nil {
+		return false
+	}
+	r.Path = inbound.RawPath(parsed)
+	return true
 }
 
 // parseHeaders parses header lines that end in "\r\n". It returns false if the request must be left to net/http.
 func (r *parsedRequest) parseHeaders(fields string) bool {
-	r.Header = make(http.Header, strings.Count(fields, "\n"))
+	r.Header = inbound.NewHeader(r.fields[:])
 	for fields != "" {
 		var line string
 		line, fields, _ = strings.Cut(fields, "\r\n")
@@ -138,28 +142,24 @@ func (r *parsedRequest) addHeader(name, value string) bool {
 		return true
 	case "Content-Length":
 		length, err := strconv.ParseUint(value, 10, 31)
-		if err != nil || length > maxBodySize || value[0] == '+' || r.Header[name] != nil {
+		if err != nil || length > maxBodySize || value[0] == '+' || r.Header.Values(name) != nil {
 			return false
 		}
 		r.ContentLength = int64(length)
 	}
 
-	values := r.Header[name]
-	if n := len(r.Header); values == nil && n < len(r.values) {
-		values = r.values[n : n : n+1]
-	}
-	r.Header[name] = append(values, value)
+	r.Header.Add(name, value)
 	return true
 }
 
-// isPlainPath reports whether a request target is a path without a query, in which nothing is or should be escaped.
-func isPlainPath(target string) bool {
-	for _, b := range []byte(target) {
+// isPlainPath reports whether path is absolute, and nothing in it is or should be escaped.
+func isPlainPath(path string) bool {
+	for _, b := range []byte(path) {
 		if !isAlphanumeric(b) && b != '/' && b != '-' && b != '_' && b != '.' && b != ':' {
 			return false
 		}
 	}
-	return strings.HasPrefix(target, "/")
+	return strings.HasPrefix(path, "/")
 }
 
 func isAlphanumeric(b byte) bool { return 'a' <= b|0x20 && b|0x20 <= 'z' || '0' <= b && b <= '9' }

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"github.com/hengedb/henge/api/internal/inbound"
 )
 
 // HTTP/1.1 pipelining. Consecutive gets that arrive together run concurrently. Their responses are sent in request
@@ -62,7 +64,7 @@ var errConnEnded = errors.New("connection closed after an earlier response")
 // collectPipelined returns the given request and, if it is a GET, the complete GET requests that directly follow it in
 // the input buffer. It takes the buffer offset at which the first request ends, and returns the offset at which the
 // last one ends.
-func (c *conn) collectPipelined(r *http.Request, used int) (requests []*http.Request, end int) {
+func (c *conn) collectPipelined(r *inbound.Request, used int) (requests []*inbound.Request, end int) {
 	requests = append(requests, r)
 	for r.Method == http.MethodGet && used < len(c.in) && len(requests) < maxPipelined {
 		next, n, v := parseRequest(c.in[used:], c.template, c.fastPath.Takes)
@@ -76,7 +78,7 @@ func (c *conn) collectPipelined(r *http.Request, used int) (requests []*http.Req
 }
 
 // servePipelined serves several gets concurrently, and reports whether the connection stays open.
-func (c *conn) servePipelined(requests []*http.Request) (keepAlive bool) {
+func (c *conn) servePipelined(requests []*inbound.Request) (keepAlive bool) {
 	slots := make([]pipelineSlot, len(requests))
 	for i := range slots {
 		slots[i].done = make(chan struct{})
