@@ -14,7 +14,7 @@ import (
 
 // Request is a client's request. Its fields mean the same as those of http.Request.
 type Request struct {
-	Context       context.Context //nolint:containedctx // scoped to the request, as in http.Request
+	Context       context.Context
 	Method        string
 	RequestURI    string
 	Path          string // escaped exactly as the client sent it
