@@ -49,9 +49,9 @@ func TestCost_Budget(t *testing.T) {
 			want          requestCost
 		}{
 			// Each replica writes the object and a record of the leaf log.
-			{"put", put, requestCost{allocations: 151, messages: 2, keysWritten: 6}},
-			{"get under a lease", "GET " + path + header + "\r\n", requestCost{allocations: 33}},
-			{"quorum get", "GET " + path + "?strict=true" + header + "\r\n", requestCost{allocations: 57, messages: 1}},
+			{"put", put, requestCost{allocations: 149, messages: 2, keysWritten: 6}},
+			{"get under a lease", "GET " + path + header + "\r\n", requestCost{allocations: 32}},
+			{"quorum get", "GET " + path + "?strict=true" + header + "\r\n", requestCost{allocations: 55, messages: 1}},
 		} {
 			time.Sleep(time.Second) // leases are granted only some time after a start or a write
 			frame := wire.AppendFrame(nil, 1, true, func(b []byte) []byte { return append(b, tc.request...) })
