@@ -136,10 +136,12 @@ func (m *model) checkResurrected(k *keyHistory, result *checker.Result) {
 			isSame := func(seen version) bool { return m.isSameVersion(k, seen, v) }
 			for _, w := range k.writes {
 				// Deleting an expired value produces no event, and a consumer that ignores renewals is recorded with
-				// its expired values (see catchUpFeeds).
-				hadExpired := v.expires != 0 && v.expires < w.began
-				if hadExpired && w.f == history.Delete && read.isCache && read.feature == "feeds" {
-					continue
+				// its expired values (see catchUpFeeds). It does not know of a renewal that has shortened the TTL.
+				ignoresRenewals := read.isCache && read.feature == "feeds"
+				if ignoresRenewals && w.f == history.Delete {
+					if v.expires != 0 && v.expires < w.began || m.earliestExpiry(k, put, never) < w.began {
+						continue
+					}
 				}
 
 				deletesNothing := w.f == history.Delete && w.hasContext && len(w.seen) == 0
