@@ -219,7 +219,7 @@ func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
 		for _, isolation := range []time.Duration{time.Second, 4 * time.Second, 15 * time.Second} {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
 				key, p := c.createLoggedKey(t, ring.PolicyLWW)
-				p[0].setClockOffset(10 * time.Minute)
+				p[0].setClockOffset(3 * time.Minute)
 				c.disconnect(p[0], p[1:]...)
 				time.AfterFunc(isolation, func() { c.reconnect(p[0], p[1:]...) })
 
@@ -236,6 +236,9 @@ func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
 				c.isolateAndMarkDown(p[0], p[1:]...)
 				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
 
+				// Once their clocks have caught up, the nodes cannot detect a position from the future.
+				time.Sleep(3 * time.Minute)
+
 				isDelivered := false
 				for event, err := range p[1].Changes(t.Context(), key.bucket, request.ChangeOptions{Since: cursor, UntilNow: true}) {
 					must.Do(t, err)
@@ -246,6 +249,42 @@ func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A position that was estimated from a fast clock lies beyond the end of the other members' logs. That happens to an
+// explicit time, and to the position of a member that replaces the fast one. The feed must not skip their writes.
+func TestFeed_PositionBeyondEndOfLog(t *testing.T) {
+	for _, untilNow := range []bool{true, false} {
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
+			key, p := c.createLoggedKey(t, ring.PolicyLWW)
+			p[0].setClockOffset(10 * time.Minute)
+			since := time.Now().Add(10 * time.Minute).Format(time.RFC3339)
+			first := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: since}))(t)
+			cursor := first.Cursor()
+			first.Close()
+
+			// Only the nodes with the right time log the write.
+			c.isolateAndMarkDown(p[0], p[1:]...)
+			must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+
+			// Another consumer starts the buffer, which the resumed one must not trust.
+			other := must.Get(p[1].Watch(key.bucket, request.ChangeOptions{}))(t)
+			defer other.Close()
+			for range 3 {
+				must.Get(other.Next(t.Context(), 2*time.Second))(t)
+			}
+
+			resumed := must.Get(p[1].Watch(key.bucket, request.ChangeOptions{Since: cursor, UntilNow: untilNow}))(t)
+			defer resumed.Close()
+			var events []request.Event
+			for range 3 {
+				events = append(events, must.Get(resumed.Next(t.Context(), 8*time.Second))(t)...)
+			}
+			if len(events) < 2 || !events[0].Reset || events[1].Key != key.key {
+				t.Errorf("UntilNow=%v: the events are %+v, want a reset and the put", untilNow, events)
+			}
+		})
 	}
 }
 

@@ -289,7 +289,7 @@ func (c *Consumer) poll(ctx context.Context) (changes []request.Event, retry boo
 				// before they are known.
 				return nil, true, nil
 			}
-			if c.listing != nil { // the member's change log was truncated past our position, so the feed now lists all keys again
+			if c.listing != nil { // our position is outside the member's change log, so the feed now lists all keys again
 				return c.nextListingBatch(ctx)
 			}
 
@@ -475,16 +475,18 @@ const (
 
 // nextPage returns the consumer's next page of a member's change log, from the buffer that all consumers share if
 // possible, and otherwise from the member. The buffer may lack the latest changes, so a feed that ends once it has
-// caught up (UntilNow) uses it only after it has read the log itself to the end once.
+// caught up (UntilNow) uses it only after it has read the log itself to the end once. So does a feed that is ahead of
+// the buffer, because only the member can tell whether the position is valid.
 func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, readStatus) {
 	next := c.positions[id]
 	t := c.stream.tailerFor(id)
 	if next.copies == next.at && (c.reachedEnd[id] || !c.opts.UntilNow) {
-		if p, end, ok := t.pageAfter(next.at); ok {
-			if p != nil {
-				return p.sliceFrom(next.at), statusMore
-			}
-			return eventPage{to: next.advanceTo(end)}, statusAtEnd
+		p, end, ok := t.pageAfter(next.at)
+		switch {
+		case p != nil:
+			return p.sliceFrom(next.at), statusMore
+		case ok && (end >= next.at || c.reachedEnd[id]):
+			return eventPage{to: next.advanceTo(max(end, next.at))}, statusAtEnd
 		}
 	}
 
@@ -494,11 +496,15 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 		return eventPage{to: next}, statusUnavailable
 	}
 	p, resp, err := c.stream.readPage(ctx, id, next, 0)
+
+	// A member's clock never goes back, so a position beyond it was estimated from a clock that is ahead by more than
+	// the maximum skew. The member's changes up to that position would be skipped.
+	isBeyondEnd := !resp.Truncated && resp.At < next.at
 	switch {
 	case err != nil:
 		c.retryAt[id] = now.Add(retryInterval)
 		return eventPage{to: next}, statusUnavailable
-	case resp.Truncated && !next.maySkipToStart:
+	case (resp.Truncated || isBeyondEnd) && !next.maySkipToStart:
 		c.startListing(c.state, true)
 		return eventPage{to: next}, statusAtEnd
 	case resp.Truncated:

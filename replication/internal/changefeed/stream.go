@@ -310,5 +310,5 @@ func (t *logTailer) pageAfter(from causal.Stamp) (p *eventPage, end causal.Stamp
 	if i := sort.Search(len(t.pages), func(i int) bool { return t.pages[i].to.at > from }); i < len(t.pages) {
 		return t.pages[i], t.pages[i].to.at, true
 	}
-	return nil, max(from, t.end), true
+	return nil, t.end, true
 }
