@@ -476,7 +476,7 @@ const (
 // nextPage returns the consumer's next page of a member's change log, from the buffer that all consumers share if
 // possible, and otherwise from the member. The buffer may lack the latest changes, so a feed that ends once it has
 // caught up (UntilNow) uses it only after it has read the log itself to the end once. So does a feed that is ahead of
-// the buffer, because only the member can tell whether the position is valid.
+// the buffer, because the position must be checked against the member's clock.
 func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, readStatus) {
 	next := c.positions[id]
 	t := c.stream.tailerFor(id)
