@@ -100,6 +100,10 @@ func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *requestSlot, 
 	if err != nil {
 		return message.Reply{Err: err}
 	}
+	if _, err := lookupBucket(w.placement.state, header.Bucket, header.Generation); err != nil {
+		return message.Reply{Err: err}
+	}
+
 	w.expiry = opts.Expiry
 	w.forwarded = true
 	w.start = cmp.Or(header.Start, w.start)

@@ -68,10 +68,22 @@ func (t *requestState) explainQuorumError(err error) error {
 	return err
 }
 
-// isDefinite reports whether err is a verdict that a majority has accepted. It then applies to all attempts of the
+// isVerdict reports whether err is a rejection that depends on the register's value.
+func isVerdict(err error) bool {
+	return errors.Is(err, request.ErrPrecondition) || errors.Is(err, request.ErrNotFound)
+}
+
+// isDefinite reports whether err is a verdict that a majority has accepted and that applies to all attempts of the
 // write, even those that are still in flight.
 func (w *writeRequest) isDefinite(err error) bool {
-	return w.bucket.Linearizable && (errors.Is(err, request.ErrPrecondition) || errors.Is(err, request.ErrNotFound))
+	return w.bucket.Linearizable && isVerdict(err) && !w.mayPredateBucket()
+}
+
+// mayPredateBucket reports whether an earlier attempt of w may have reached a dropped bucket of the same name, whose
+// outcomes were deleted with it. A creation time far in the future comes from wrong clocks, and is ignored.
+func (w *writeRequest) mayPredateBucket() bool {
+	bucketAge := w.start.Time().Sub(time.UnixMilli(w.bucket.RecreatedMillis))
+	return -causal.HistoryWindow < bucketAge && bucketAge < startMargin
 }
 
 // registerLocks lets one request at a time propose for a key on this node, so that they do not preempt each other.
@@ -336,7 +348,7 @@ func (wp *writePath) propose(w *writeRequest, source dotSource) (*causal.Object,
 		case err == nil:
 			next = written
 			register = register.Record(causal.Outcome{Start: w.start, Op: w.opID}, now)
-		case !w.isDefinite(err):
+		case !isVerdict(err):
 			return nil, err
 		case w.mayApplyLater(err):
 			register = register.Record(causal.Outcome{Start: w.start, Op: rejectionOf(w.opID)}, now)

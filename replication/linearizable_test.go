@@ -382,6 +382,61 @@ func TestLinearizable_RejectionIsFinal(t *testing.T) {
 	})
 }
 
+// recreateRegisterBucket drops the linearizable bucket and creates it again.
+func (n *testNode) recreateRegisterBucket(t *testing.T) {
+	t.Helper()
+	must.Do(t, n.Operator.DropBucket(t.Context(), linearizableBucket.Name, 0))
+	must.Get(n.CreateBucket(t.Context(), linearizableBucket))(t)
+}
+
+// A recreated bucket does not know what its predecessor stored, so it cannot reject an older write with finality.
+func TestLinearizable_RetryAfterBucketDrop(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		created := must.Get(p[0].putRegister(t, "old", request.WriteOptions{}))(t)
+		began := time.Now()
+		options := request.WriteOptions{IfMatch: created.ETag, OpID: "op"}
+		must.Get(p[0].putRegister(t, "ours", options))(t)
+		p[0].recreateRegisterBucket(t)
+
+		// A prompt retry does not report its age.
+		if _, err := p[0].putRegister(t, "ours", options); !errors.Is(err, request.ErrPrecondition) || request.IsFinal(err) {
+			t.Errorf("prompt retry: %v, final=%t", err, request.IsFinal(err))
+		}
+
+		// Neither creating the bucket again nor changing it may lose the creation time.
+		time.Sleep(time.Second)
+		must.Get(p[0].CreateBucket(t.Context(), linearizableBucket))(t)
+		must.Get(p[0].Operator.SetBucket(t.Context(), "b", func(ring.Bucket) (ring.Bucket, error) {
+			changed := linearizableBucket
+			changed.Owner = "checkout"
+			return changed, nil
+		}))(t)
+
+		for _, n := range p {
+			options.RetryAge = time.Since(began)
+			if _, err := n.putRegister(t, "ours", options); !errors.Is(err, request.ErrPrecondition) || request.IsFinal(err) {
+				t.Errorf("retry at %s: %v, final=%t", n.host, err, request.IsFinal(err))
+			}
+		}
+		if _, err := p[1].putRegister(t, "new", request.WriteOptions{IfMatch: created.ETag}); !request.IsFinal(err) {
+			t.Errorf("write that began after the bucket was recreated: %v", err)
+		}
+	})
+}
+
+// A forwarded write belongs to the bucket in which it began, even if it reaches a coordinator after that was dropped.
+func TestLinearizable_FailoverAfterBucketDrop(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		options := request.WriteOptions{IfMatch: "*", Timeout: request.MaxTimeout}
+		w := must.Get(p[1].newWriteRequest(t.Context(), nil, opPut, registerKey, []byte("ours"), options))(t)
+		p[0].recreateRegisterBucket(t)
+
+		if _, err := p[1].routeWrite(t.Context(), w); !errors.Is(err, request.ErrNoBucket) {
+			t.Errorf("forwarded write: %v", err)
+		}
+	})
+}
+
 // incrementHere adds one to the register with n as the coordinator, and resolves unknown outcomes by retrying.
 func (n *testNode) incrementHere(ctx context.Context, opID string) error {
 	v, err := n.Get(ctx, "b", "k", request.ReadOptions{})

@@ -63,6 +63,7 @@ func (st *State) WithBucketSet(b Bucket) (*State, error) {
 	}
 
 	b.Generation = current.Generation
+	b.RecreatedMillis = current.RecreatedMillis
 	if err := st.assignChangeLogID(&b, current); err != nil {
 		return nil, err
 	}

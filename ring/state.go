@@ -194,6 +194,9 @@ type Bucket struct {
 	// Linearizable makes every request to a key a decision of a majority of its replicas. It is immutable, and requires
 	// PolicyLWW and Strict.
 	Linearizable bool `json:"linearizable,omitempty"`
+	// RecreatedMillis is the cluster time at which a linearizable bucket was created, if a dropped bucket may have had its
+	// name, and otherwise 0. A write that began earlier may have been stored in that bucket.
+	RecreatedMillis int64 `json:"recreated_ms,omitempty"`
 }
 
 // Limits of a value's time to live. A shorter TTL could elapse before a slow put is acknowledged, and a longer one

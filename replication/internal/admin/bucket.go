@@ -44,9 +44,16 @@ func (op *Operator) CreateBucket(ctx context.Context, b ring.Bucket) (ring.Bucke
 	return op.editBucket(ctx, b.Name, func(state *ring.State) (*ring.State, error) {
 		existing, exists := state.Bucket(b.Name)
 		if !exists {
+			b.RecreatedMillis = 0
+			if b.Linearizable && state.Dropped != 0 {
+				b.RecreatedMillis = op.opts.Skew.Now().UnixMilli()
+			}
 			return state.WithBucket(b)
 		}
+
+		// Compare only the properties that the caller chooses.
 		b.Generation = existing.Generation
+		b.RecreatedMillis = existing.RecreatedMillis
 		if b.Changes != 0 && existing.Changes != 0 {
 			b.Changes = existing.Changes
 		}

@@ -30,6 +30,8 @@ type Forward struct {
 	// In a linearizable bucket, when the write's first attempt was received, and whether the client has sent it before.
 	Start   causal.Stamp `json:"start,omitempty"`
 	IsRetry bool         `json:"is_retry,omitempty"`
+	// Generation is that of the linearizable bucket in which the write began. No other one knows the write's outcome.
+	Generation uint64 `json:"generation,omitempty"`
 }
 
 // ReadOptions is the wire form of request.ReadOptions.

@@ -49,7 +49,8 @@ func EncodingOf(b []byte) Encoding {
 // Encode returns the request followed by body. Reads, and writes with rarely used fields, are always sent as JSON.
 func (f *Forward) Encode(e Encoding, body []byte) ([]byte, error) {
 	w := f.Write
-	isPlainWrite := w != nil && f.Read == nil && len(w.Meta) == 0 && w.IfExpires == nil && f.Start == 0 && !f.IsRetry
+	isLinearizable := f.Start != 0 || f.IsRetry || f.Generation != 0
+	isPlainWrite := w != nil && f.Read == nil && len(w.Meta) == 0 && w.IfExpires == nil && !isLinearizable
 	if e == JSON || !isPlainWrite || f.Attached != nil || f.RelayTo != 0 {
 		return Pack(f, body)
 	}
