@@ -60,23 +60,14 @@ func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) 
 		operations = append(operations, porcupine.Operation{Input: op, Call: int64(op.Invoke.Index), Return: int64(returned)})
 	}
 
-	steps := 0
-	model := porcupine.NondeterministicModel{
-		Init: func() []any { return []any{searchState{}} },
-		Step: func(state, input, _ any) []any {
-			if steps++; steps > maxSearchSteps {
-				return nil // rejecting every further step makes Porcupine give up
-			}
-			return state.(searchState).follow(input.(*registerOp)) //nolint:errcheck // the only types in this model
-		},
+	verdict, info := searchOrders(operations, countObservers(ops))
+	if verdict != porcupine.Illegal {
+		return verdict, nil
 	}
 
-	verdict, info := porcupine.CheckOperationsVerbose(model.ToModel(), operations, 0)
-	switch {
-	case verdict == porcupine.Ok:
-		return porcupine.Ok, nil
-	case steps > maxSearchSteps:
-		return porcupine.Unknown, nil
+	// That search stops at the write that replaces a value too early. Without the observers it reaches the stale read.
+	if verdict, longer := searchOrders(operations, nil); verdict == porcupine.Illegal {
+		info = longer
 	}
 
 	// Every partial linearization stops at the response of some operation. The latest of those is the anomaly.
@@ -95,6 +86,45 @@ func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) 
 	return porcupine.Illegal, anomaly
 }
 
+// searchOrders runs Porcupine for at most maxSearchSteps. observers is the result of countObservers, or nil.
+func searchOrders(operations []porcupine.Operation, observers map[string]int) (porcupine.CheckResult, porcupine.LinearizationInfo) {
+	steps := 0
+	model := porcupine.NondeterministicModel{
+		Init: func() []any { return []any{searchState{}} },
+		Step: func(state, input, _ any) []any {
+			if steps++; steps > maxSearchSteps {
+				return nil // rejecting every further step makes Porcupine give up
+			}
+			return state.(searchState).follow(input.(*registerOp), observers) //nolint:errcheck // the only types in this model
+		},
+	}
+
+	verdict, info := porcupine.CheckOperationsVerbose(model.ToModel(), operations, 0)
+	if verdict != porcupine.Ok && steps > maxSearchSteps {
+		return porcupine.Unknown, info
+	}
+	return verdict, info
+}
+
+// countObservers returns how many operations have found each value in the register. It omits the values that the
+// register can take more than once.
+func countObservers(ops []*registerOp) map[string]int {
+	writers := make(map[string]int)
+	observers := make(map[string]int)
+	for _, op := range ops {
+		switch {
+		case op.Invoke.F == history.Update:
+			return nil
+		case op.Invoke.F == history.Put:
+			writers[op.Invoke.Value]++
+		}
+		observers[op.observedValue()]++
+	}
+
+	maps.DeleteFunc(observers, func(value string, _ int) bool { return value == "" || writers[value] != 1 })
+	return observers
+}
+
 // register is the state of a key. The zero value is an absent key.
 type register struct {
 	value string
@@ -102,52 +132,57 @@ type register struct {
 	earliestExpiry, latestExpiry time.Duration
 }
 
-// searchState is a register, and what the search needs to skip equivalent orders of the writes with unknown outcomes.
-// Without that, its cost would be exponential in their number.
+// searchState is a register, and what the search needs to skip orders that are equivalent or cannot succeed. Without
+// that, its cost would be exponential in the number of concurrent writes, which include all with unknown outcomes.
 type searchState struct {
 	register
-	lastUnknown    history.F     // the function of the previous operation, if its outcome is unknown
-	replacedExpiry time.Duration // the latestExpiry before that operation, if it is a renewal
-	unknownUpdates int           // how many have taken effect
+	observersLeft  int      // the operations that have found the value, and are not ordered yet
+	followsUnknown bool     // the outcome of the previous operation is unknown
+	beforeUnknown  register // the register before that operation
+	unknownUpdates int      // how many have taken effect
 	hasEnded       bool
 }
 
 // follow returns the states in which op, or the final marker if it is nil, can leave the key.
-func (s searchState) follow(op *registerOp) (states []any) {
+func (s searchState) follow(op *registerOp, observers map[string]int) (states []any) {
 	if op == nil || s.hasEnded {
 		return []any{searchState{hasEnded: true}}
 	}
 
-	// An unknown write that is overwritten at once might as well not have happened, unless it is a renewal without which
-	// the value would have expired. Increments are interchangeable.
+	// Increments are interchangeable, so one order of them suffices.
 	isUnknownUpdate := op.isUnknown() && op.Invoke.F == history.Update
-	overwritesRenewal := s.lastUnknown == history.Renew && op.Invoke.F == history.Renew && op.End.Type != history.Fail &&
-		op.Invoke.T <= s.replacedExpiry
-	if s.lastUnknown != "" && op.isOverwrite() || overwritesRenewal || isUnknownUpdate && op.rank != s.unknownUpdates {
+	if isUnknownUpdate && op.rank != s.unknownUpdates {
 		return nil
 	}
 
-	// Expiry is a step like a delete, so that a value cannot return once an operation has found it expired.
-	var before []register
-	if s.value == "" || op.Invoke.T <= s.latestExpiry {
-		before = append(before, s.register)
+	// A write with an unknown outcome can take effect later or never, so it needs to precede op only if op depends on it.
+	var withoutUnknown []register
+	if s.followsUnknown {
+		withoutUnknown = op.results(s.beforeUnknown)
 	}
-	if s.value != "" && s.earliestExpiry != history.Never && (op.isUnknown() || s.earliestExpiry <= op.End.T) {
-		before = append(before, register{})
+	canPostponeUnknown := !op.isUnknown() && slices.Contains(withoutUnknown, s.beforeUnknown)
+
+	observersLeft := s.observersLeft
+	if observersLeft > 0 && op.observedValue() == s.value {
+		observersLeft--
 	}
 
-	for _, current := range before {
-		after, isPossible := op.apply(current)
-		if !isPossible || op.isUnknown() && after == current {
+	for _, after := range op.results(s.register) {
+		isUnchanged := after == s.register
+		if slices.Contains(withoutUnknown, after) || isUnchanged && (op.isUnknown() || canPostponeUnknown) {
 			continue
 		}
 
-		next := searchState{register: after, unknownUpdates: s.unknownUpdates}
-		if op.isUnknown() {
-			next.lastUnknown = op.Invoke.F
+		next := searchState{register: after, observersLeft: observersLeft, unknownUpdates: s.unknownUpdates}
+		if after.value != s.value {
+			if observersLeft > 0 { // a value never returns
+				continue
+			}
+			next.observersLeft = observers[after.value]
 		}
-		if next.lastUnknown == history.Renew {
-			next.replacedExpiry = current.latestExpiry
+		if op.isUnknown() {
+			next.followsUnknown = true
+			next.beforeUnknown = s.register
 		}
 		if isUnknownUpdate {
 			next.unknownUpdates++
@@ -178,9 +213,36 @@ func (op *registerOp) isRelevant() bool {
 	return op.End.Err == "precondition_failed" && op.Invoke.Tagged && !op.Invoke.KeepsExpiry
 }
 
-// isOverwrite reports whether the operation is a write that does not depend on the key's state.
-func (op *registerOp) isOverwrite() bool {
-	return op.Invoke.Writes() && !op.Invoke.Tagged && !op.Invoke.KeepsExpiry
+// observedValue returns the value that the operation proves to have been in the register, or "" if there is none.
+func (op *registerOp) observedValue() string {
+	switch {
+	case op.End.Type != history.OK:
+		return ""
+	case op.Invoke.F == history.Get:
+		return encodeState(op.End.Values)
+	case op.Invoke.Writes() && op.Invoke.Tagged:
+		return encodeState(op.Invoke.Saw)
+	}
+	return ""
+}
+
+// results returns the registers that the operation can leave. Expiry is a step like a delete, so that a value cannot
+// return once an operation has found it expired.
+func (op *registerOp) results(current register) (results []register) {
+	var before []register
+	if current.value == "" || op.Invoke.T <= current.latestExpiry {
+		before = append(before, current)
+	}
+	if current.value != "" && current.earliestExpiry != history.Never && (op.isUnknown() || current.earliestExpiry <= op.End.T) {
+		before = append(before, register{})
+	}
+
+	for _, r := range before {
+		if after, isPossible := op.apply(r); isPossible {
+			results = append(results, after)
+		}
+	}
+	return results
 }
 
 // apply returns the register after the operation, or false if its result contradicts the current one.

@@ -2,8 +2,13 @@ package checker
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/anishathalye/porcupine"
 
 	"github.com/hengedb/henge/jepsen/history"
 )
@@ -12,6 +17,12 @@ func TestLinearizable_Verdicts(t *testing.T) {
 	var manyUnknown strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&manyUnknown, "put u%d info\nupdate key=counter info\n", i)
+	}
+
+	// No read depends on these renewals, so the search must not try each subset of them before it finds the stale read.
+	unknownRenewals := "put a\n"
+	for i := range 30 {
+		unknownRenewals += fmt.Sprintf("renew expires=%d info\nget a\n", 10_000+i)
 	}
 
 	checkAll := func(h history.History) Result {
@@ -49,5 +60,111 @@ func TestLinearizable_Verdicts(t *testing.T) {
 		"increment applied twice":       {"update info\n update shows=3", Invalid},
 		"many unknown, one applied":     {manyUnknown.String() + "get u20\n get u20\n get 7 key=counter", Valid},
 		"many unknown, one repeated":    {manyUnknown.String() + "get u20\n get u3\n get u20", Invalid},
+		"many unknown renewals":         {unknownRenewals + "put b\n get a", Invalid},
 	})
+}
+
+// The anomaly is the stale read, not the write that it has missed.
+func TestLinearizable_NamesStaleRead(t *testing.T) {
+	h := parseScript(t, "put a\n put b\n get b\n get a\n get b")
+	var ops []*registerOp
+	for _, pair := range h.Pairs() {
+		ops = append(ops, &registerOp{Pair: pair})
+	}
+
+	if verdict, op := linearize(ops, len(h)); verdict != porcupine.Illegal || op != ops[3] {
+		t.Errorf("the verdict is %s, for %+v", verdict, op)
+	}
+}
+
+// Writes pile up while a key has no majority. The search must not try each subset of them before the one that was read.
+func TestLinearizable_ManyConcurrentWrites(t *testing.T) {
+	const puts = 30
+	newOp := func(f history.F, value string, invoked, returned int) *registerOp {
+		return &registerOp{Pair: history.Pair{
+			Invoke: history.Op{F: f, Value: value, Index: invoked},
+			End:    history.Op{Type: history.OK, Values: []string{value}, Index: returned},
+		}}
+	}
+
+	var ops []*registerOp
+	for i := range puts {
+		ops = append(ops, newOp(history.Put, fmt.Sprint(i), i, 2*puts+i))
+	}
+	ops = append(ops, newOp(history.Get, "0", puts, puts+1))
+
+	if verdict, _ := linearize(ops, 3*puts); verdict != porcupine.Ok {
+		t.Errorf("the verdict is %s", verdict)
+	}
+}
+
+// The orders that the search skips never change its verdict.
+func TestLinearizable_AgreesWithExhaustiveSearch(t *testing.T) {
+	const seeds = 20_000
+	valid := 0
+	for seed := range uint64(seeds) {
+		ops, end := drawRegisterOps(rand.New(rand.NewPCG(seed, 0)))
+		want := hasLinearization(register{}, ops)
+		if got, _ := linearize(ops, end); (got == porcupine.Ok) != want {
+			t.Fatalf("seed %d: the verdict is %s, but the exhaustive search returned %t", seed, got, want)
+		}
+		if want {
+			valid++
+		}
+	}
+
+	if valid < seeds/10 || valid > seeds*9/10 {
+		t.Errorf("%d of %d histories are valid, so one verdict is hardly tested", valid, seeds)
+	}
+}
+
+// drawRegisterOps returns overlapping operations with arbitrary results, and the end of their history.
+func drawRegisterOps(r *rand.Rand) (ops []*registerOp, end int) {
+	const count = 7
+	kinds := []history.F{history.Get, history.Put, history.Delete, history.Renew, history.Update}
+	outcomes := []history.Type{history.OK, history.Info, history.Info, history.Fail}
+	values := [][]string{nil, {"1"}, {"2"}}
+
+	for i := range count {
+		invoke := history.Op{F: kinds[r.IntN(len(kinds))], Index: 100 * i, T: time.Duration(100 * i)}
+		invoke.Value = values[1+r.IntN(2)][0]
+		invoke.Saw = values[r.IntN(len(values))]
+		invoke.Tagged = r.IntN(2) == 0
+		invoke.KeepsExpiry = r.IntN(4) == 0
+		if r.IntN(2) == 0 {
+			invoke.Expires = invoke.T + time.Duration(1+r.IntN(300))
+		}
+
+		returned := invoke.Index + 100*r.IntN(3) + 1 + i
+		response := history.Op{Type: outcomes[r.IntN(len(outcomes))], Index: returned, T: time.Duration(returned)}
+		response.Values = values[r.IntN(len(values))]
+		if response.Type == history.Fail && invoke.F != history.Get && invoke.F != history.Update {
+			response.Err = "precondition_failed"
+		}
+
+		if op := (&registerOp{Pair: history.Pair{Invoke: invoke, End: response}}); op.isRelevant() {
+			ops = append(ops, op)
+		}
+	}
+	return ops, 100 * (count + 3)
+}
+
+// hasLinearization tries every order of ops that agrees with real time, with every subset of the unknown ones.
+func hasLinearization(current register, ops []*registerOp) bool {
+	if !slices.ContainsFunc(ops, func(op *registerOp) bool { return !op.isUnknown() }) {
+		return true
+	}
+
+	for i, op := range ops {
+		mustPrecede := func(other *registerOp) bool { return !other.isUnknown() && other.End.Index < op.Invoke.Index }
+		if slices.ContainsFunc(ops, mustPrecede) {
+			continue
+		}
+		for _, after := range op.results(current) {
+			if hasLinearization(after, slices.Concat(ops[:i], ops[i+1:])) {
+				return true
+			}
+		}
+	}
+	return false
 }
