@@ -24,6 +24,8 @@ func TestModel_FindsAnomalies(t *testing.T) {
 	remove := operation{f: history.Delete, id: "d", hasContext: true, seen: []version{a}}
 	expiring := operation{f: history.Put, id: "a", isBlind: true, ttl: 2 * time.Second}
 	renew := operation{f: history.Renew, id: "r", ttl: longTTL}
+	shorten := operation{f: history.Renew, id: "r", ttl: time.Second}
+	consumed := operation{f: history.Get, feature: "feeds", isCache: true, isFinal: true, shown: []version{a}}
 
 	for name, tc := range map[string]struct {
 		ops  []operation // one per second
@@ -42,6 +44,8 @@ func TestModel_FindsAnomalies(t *testing.T) {
 		"expired":                {[]operation{expiring, get(a), get(), get()}, ""},
 		"renewed but missing":    {[]operation{expiring, renew, get(a), get()}, "lost"},
 		"renewal undone":         {[]operation{put("a"), renew, get(version{"a", "1", never})}, "expiry"},
+		"feed misses a delete":   {[]operation{put("a"), renew, get(), get(), remove, consumed}, "resurrected"},
+		"deleted once expired":   {[]operation{put("a"), shorten, get(), get(), remove, consumed}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var r recorder

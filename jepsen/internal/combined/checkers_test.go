@@ -1,6 +1,7 @@
 package combined
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -133,15 +134,17 @@ func (m *model) checkResurrected(k *keyHistory, result *checker.Result) {
 			}
 			result.Stats["values"]++
 
+			// Deleting an expired value produces no event, and a consumer that ignores renewals is recorded with its
+			// expired values (see catchUpFeeds). It does not know of a renewal that has shortened the TTL.
+			silentDeletesFrom := never
+			if read.isCache && read.feature == "feeds" {
+				silentDeletesFrom = min(cmp.Or(v.expires, never), m.earliestExpiry(k, put, never))
+			}
+
 			isSame := func(seen version) bool { return m.isSameVersion(k, seen, v) }
 			for _, w := range k.writes {
-				// Deleting an expired value produces no event, and a consumer that ignores renewals is recorded with
-				// its expired values (see catchUpFeeds). It does not know of a renewal that has shortened the TTL.
-				ignoresRenewals := read.isCache && read.feature == "feeds"
-				if ignoresRenewals && w.f == history.Delete {
-					if v.expires != 0 && v.expires < w.began || m.earliestExpiry(k, put, never) < w.began {
-						continue
-					}
+				if w.f == history.Delete && w.began > silentDeletesFrom {
+					continue
 				}
 
 				deletesNothing := w.f == history.Delete && w.hasContext && len(w.seen) == 0
