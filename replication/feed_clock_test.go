@@ -288,6 +288,54 @@ func TestFeed_PositionBeyondEndOfLog(t *testing.T) {
 	}
 }
 
+// The position of a new member is estimated from the other members' clocks. If those are ahead, it follows the member's
+// first writes, so the feed must reset, even when it resumes after the member's clock has passed that position.
+func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
+	for name, tc := range map[string]struct {
+		ahead     time.Duration // of the original members' clocks
+		reissued  bool          // the cursor is issued again after the join, before the new member's log has been read
+		wantReset bool
+	}{
+		"beyond the maximum skew":  {ahead: 3 * time.Minute, wantReset: true},
+		"estimate in the cursor":   {ahead: 3 * time.Minute, reissued: true, wantReset: true},
+		"within the maximum skew":  {ahead: 50 * time.Second},
+		"valid estimate in cursor": {ahead: 50 * time.Second, reissued: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 3, func(t *testing.T, c *cluster) {
+				for _, n := range c.nodes {
+					n.setClockOffset(tc.ahead)
+				}
+				key, p := c.createLoggedKey(t, ring.PolicyLWW)
+				var consumer keyFollower
+				consumer.follow(t, p[0])
+
+				joining := c.net.Add()
+				c.net.Peers()[len(p)].Level = ring.Level
+				c.net.Start(joining)
+				p[0].applyLayoutStep(t, request.LayoutStep{Verb: ring.VerbAdd, Node: joining.Name})
+				if tc.reissued {
+					feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: consumer.cursor}))(t)
+					consumer.cursor = feed.Cursor()
+					feed.Close()
+				}
+
+				// Another consumer fills the shared buffer, which must not hide the estimate.
+				other := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{}))(t)
+				defer other.Close()
+				must.Get(other.Next(t.Context(), 5*time.Minute))(t)
+
+				feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: consumer.cursor}))(t)
+				defer feed.Close()
+				events := must.Get(feed.Next(t.Context(), 8*time.Second))(t)
+				if isReset := len(events) > 0 && events[0].Reset; isReset != tc.wantReset {
+					t.Errorf("events %+v, want a reset: %v", events, tc.wantReset)
+				}
+			})
+		})
+	}
+}
+
 // A feed that starts while a minority of the replicas is down does not reset when they return.
 func TestFeed_StartsWithMinorityDown(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {

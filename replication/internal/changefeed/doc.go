@@ -38,9 +38,13 @@
 //
 // # Layout changes
 //
-// A new member's log is read from a time before the first write to it. When a member is removed, the unread writes in
-// its log may survive as copies on other nodes, which log them under the original write time (storage.Tx.Copied). The
-// other logs are therefore read again, for copies only, from the removed member's position.
+// A new member's log is read from a time before the first write to it. That time is an estimate from the other members'
+// clocks, so the feed resets if the member had joined earlier by its own. An exact cursor preserves estimates as such
+// (estimateMark).
+//
+// When a member is removed, the unread writes in its log may survive as copies on other nodes, which log them under the
+// original write time (storage.Tx.Copied). The other logs are therefore read again, for copies only, from the removed
+// member's position.
 //
 // A key that was garbage collected has no copies. Once a majority of the replicas may be new, the stores therefore
 // report their logs as truncated, and a feed that is behind resets.
