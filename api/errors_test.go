@@ -196,9 +196,17 @@ func TestParams_DefaultTimeoutPrecedence(t *testing.T) {
 
 func TestParams_RejectedByCoordinator(t *testing.T) {
 	h := newServer(t, &fakeNode{err: request.ErrBadParam})
-	for query, want := range map[string]string{"?r=3": "r", "?conflicts=true": "conflicts", "?conflicts=true&r=3": "r"} {
-		if p := decodeProblem(t, doRequest(t, h, newRequest("GET", key+query, ""))); p.Field != want {
-			t.Errorf("%s: the field is %q, want %q", query, p.Field, want)
+	for _, tc := range []struct{ method, query, want string }{
+		{"GET", "?r=3", "r"},
+		{"GET", "?conflicts=true", "conflicts"},
+		{"GET", "?conflicts=true&r=3", "r"},
+		{"GET", "?strict=false", "strict"},
+		{"PUT", "?w=3&sync=false", "w"},
+		{"PUT", "?sync=false", "sync"},
+		{"DELETE", "?strict=false", "strict"},
+	} {
+		if p := decodeProblem(t, doRequest(t, h, newRequest(tc.method, key+tc.query, ""))); p.Field != tc.want {
+			t.Errorf("%s %s: the field is %q, want %q", tc.method, tc.query, p.Field, tc.want)
 		}
 	}
 }

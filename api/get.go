@@ -52,15 +52,20 @@ func (c *call) handleGet() int {
 		c.setHeader(wire.Context, string(value.Context))
 	}
 	if err != nil {
-		field := "r"
-		// Without an r parameter, an invalid-option error must be about the conflicts parameter, which is valid only
-		// for JSON documents.
-		if params.conflicts && params.seen&paramR == 0 {
-			field = "conflicts"
-		}
-		return c.fail(blameParam(field, err))
+		return c.fail(params.blameRead(err))
 	}
 	return c.writeReadResult(value)
+}
+
+// blameRead is blameParam for the likeliest of a read's parameters.
+func (p *queryParams) blameRead(err error) error {
+	switch {
+	case p.seen&paramR == 0 && p.conflicts: // valid only for JSON documents
+		return blameParam("conflicts", err)
+	case p.seen&paramR == 0 && p.strict == request.Off: // invalid in a linearizable bucket
+		return blameParam("strict", err)
+	}
+	return blameParam("r", err)
 }
 
 // valueSize returns the total size of the siblings' data, which is the memory that a response must reserve until it is

@@ -39,7 +39,7 @@ func (c *call) handlePut() int {
 		return c.server.keys.Put(c.r.Context, c.route.bucket, c.route.key, value, opts)
 	})
 	if err != nil {
-		return c.fail(blameParam("w", blameExpiry(err, opts)))
+		return c.fail(blameWrite(err, opts))
 	}
 
 	status := http.StatusNoContent
@@ -62,18 +62,23 @@ func (c *call) handleDelete() int {
 		return c.server.keys.Delete(c.r.Context, c.route.bucket, c.route.key, opts)
 	})
 	if err != nil {
-		return c.fail(blameParam("w", err))
+		return c.fail(blameWrite(err, opts))
 	}
 	return c.writeReceipt(http.StatusNoContent, receipt)
 }
 
-// blameExpiry attributes an ErrBadValue from the coordinator to the expiry time header, because every other part of the
-// value has been validated already.
-func blameExpiry(err error, opts request.WriteOptions) error {
-	if opts.ExpiresAt.IsZero() || !errors.Is(err, request.ErrBadValue) {
-		return err
+// blameWrite attributes an error from the coordinator to the likeliest of a write's options. An ErrBadValue is about the
+// expiry time header, because every other part of the value has been validated already.
+func blameWrite(err error, opts request.WriteOptions) error {
+	switch {
+	case !opts.ExpiresAt.IsZero() && errors.Is(err, request.ErrBadValue):
+		return problem.Field(wire.ExpiresAt, err)
+	case opts.W == request.Default && opts.Strict == request.Off:
+		return blameParam("strict", err)
+	case opts.W == request.Default && opts.Unsynced == request.On:
+		return blameParam("sync", err)
 	}
-	return problem.Field(wire.ExpiresAt, err)
+	return blameParam("w", err)
 }
 
 // writeReceipt responds to a successful write. It includes the resulting value if the client requested it and the
@@ -142,7 +147,7 @@ func (c *call) handleRenew() int {
 		return keys.Renew(c.r.Context, c.route.bucket, c.route.key, opts)
 	})
 	if err != nil {
-		return c.fail(blameParam("w", blameExpiry(err, opts)))
+		return c.fail(blameWrite(err, opts))
 	}
 	return c.writeReceipt(http.StatusNoContent, receipt)
 }
@@ -189,7 +194,7 @@ func (c *call) handlePatch() int {
 		return keys.Merge(c.r.Context, c.route.bucket, c.route.key, update, opts)
 	})
 	if err != nil {
-		return c.failPatch(blameParam("w", blameExpiry(err, opts)))
+		return c.failPatch(blameWrite(err, opts))
 	}
 	return c.writeReceipt(http.StatusNoContent, receipt)
 }
