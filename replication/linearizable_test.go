@@ -385,7 +385,7 @@ func TestLinearizable_RejectionIsFinal(t *testing.T) {
 // recreateRegisterBucket drops the linearizable bucket and creates it again.
 func (n *testNode) recreateRegisterBucket(t *testing.T) {
 	t.Helper()
-	must.Do(t, n.Operator.DropBucket(t.Context(), linearizableBucket.Name, 0))
+	must.Do(t, n.DropBucket(t.Context(), linearizableBucket.Name, 0))
 	must.Get(n.CreateBucket(t.Context(), linearizableBucket))(t)
 }
 
@@ -406,7 +406,7 @@ func TestLinearizable_RetryAfterBucketDrop(t *testing.T) {
 		// Neither creating the bucket again nor changing it may lose the creation time.
 		time.Sleep(time.Second)
 		must.Get(p[0].CreateBucket(t.Context(), linearizableBucket))(t)
-		must.Get(p[0].Operator.SetBucket(t.Context(), "b", func(ring.Bucket) (ring.Bucket, error) {
+		must.Get(p[0].SetBucket(t.Context(), "b", func(ring.Bucket) (ring.Bucket, error) {
 			changed := linearizableBucket
 			changed.Owner = "checkout"
 			return changed, nil

@@ -112,10 +112,10 @@ func countObservers(ops []*registerOp) map[string]int {
 	writers := make(map[string]int)
 	observers := make(map[string]int)
 	for _, op := range ops {
-		switch {
-		case op.Invoke.F == history.Update:
+		if op.Invoke.F == history.Update { // a counter returns to its values after a delete
 			return nil
-		case op.Invoke.F == history.Put:
+		}
+		if op.Invoke.F == history.Put {
 			writers[op.Invoke.Value]++
 		}
 		observers[op.observedValue()]++
