@@ -289,17 +289,20 @@ func TestFeed_PositionBeyondEndOfLog(t *testing.T) {
 }
 
 // The position of a new member is estimated from the other members' clocks. If those are ahead, it follows the member's
-// first writes, so the feed must reset, even when it resumes after the member's clock has passed that position.
+// first writes. The feed must reset, even when it resumes after that member has left and its clock has caught up.
 func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 	for name, tc := range map[string]struct {
-		ahead     time.Duration // of the original members' clocks
-		reissued  bool          // the cursor is issued again after the join, before the new member's log has been read
-		wantReset bool
+		ahead         time.Duration // of the original members' clocks
+		isCorrected   bool          // their wall clocks are right again before the join
+		isUnreachable bool          // the new member's clock cannot be read before the join
+		leavesAgain   bool
+		wantReset     bool
 	}{
-		"beyond the maximum skew":  {ahead: 3 * time.Minute, wantReset: true},
-		"estimate in the cursor":   {ahead: 3 * time.Minute, reissued: true, wantReset: true},
-		"within the maximum skew":  {ahead: 50 * time.Second},
-		"valid estimate in cursor": {ahead: 50 * time.Second, reissued: true},
+		"beyond the maximum skew": {ahead: 3 * time.Minute, wantReset: true},
+		"transient member":        {ahead: 3 * time.Minute, leavesAgain: true, wantReset: true},
+		"corrected clocks":        {ahead: 3 * time.Minute, isCorrected: true, wantReset: true},
+		"unknown clock":           {isUnreachable: true, wantReset: true},
+		"within the maximum skew": {ahead: 50 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
@@ -309,21 +312,23 @@ func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 				key, p := c.createLoggedKey(t, ring.PolicyLWW)
 				var consumer keyFollower
 				consumer.follow(t, p[0])
+				if tc.isCorrected {
+					for _, n := range c.nodes {
+						n.setClockOffset(0)
+					}
+				}
 
 				joining := c.net.Add()
 				c.net.Peers()[len(p)].Level = ring.Level
 				c.net.Start(joining)
-				p[0].applyLayoutStep(t, request.LayoutStep{Verb: ring.VerbAdd, Node: joining.Name})
-				if tc.reissued {
-					feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: consumer.cursor}))(t)
-					consumer.cursor = feed.Cursor()
-					feed.Close()
+				if !tc.isUnreachable {
+					p[0].Health.Start() // gossip would report the node's address
 				}
-
-				// Another consumer fills the shared buffer, which must not hide the estimate.
-				other := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{}))(t)
-				defer other.Close()
-				must.Get(other.Next(t.Context(), 5*time.Minute))(t)
+				p[0].applyLayoutStep(t, request.LayoutStep{Verb: ring.VerbAdd, Node: joining.Name})
+				if tc.leavesAgain {
+					p[0].applyLayoutStep(t, request.LayoutStep{Verb: ring.VerbRemove, Node: joining.Name})
+				}
+				time.Sleep(tc.ahead)
 
 				feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: consumer.cursor}))(t)
 				defer feed.Close()

@@ -28,8 +28,6 @@ type turnover struct {
 	Events []causal.Stamp `json:"events,omitempty"`
 	// CompleteSince is the time before which the members' logs may lack changes.
 	CompleteSince causal.Stamp `json:"complete_since,omitempty"`
-	// Joined is the time at which this node first found itself among the Members, or 0 if that is unknown.
-	Joined causal.Stamp `json:"joined,omitempty"`
 }
 
 // maxTurnoverLag is how far a reader may be behind when a majority of the replicas has changed, in a store that has
@@ -41,19 +39,10 @@ const maxTurnoverLag = 30 * time.Second
 // of the replicas has changed, even if wrong clocks have cut the grace period short.
 func (cs *Changes) NoteCollection() { cs.lastCollection.Store(uint64(cs.clock.hybrid.Next(0))) }
 
-// JoinedAt returns the time, by the store's clock, since which it has kept change logs as a member of the cluster, or 0
-// if that is unknown.
-func (cs *Changes) JoinedAt() causal.Stamp {
-	if t := cs.turnover.Load(); t != nil {
-		return t.Joined
-	}
-	return 0
-}
-
 // next returns the turnover after the store has installed cluster state d. The changes of all keys that have been
 // collected so far were logged before collectedBefore.
 func (t turnover) next(d *ring.State, collectedBefore causal.Stamp) turnover {
-	next := turnover{Replicas: d.Replicas, Events: t.Events, CompleteSince: t.CompleteSince, Joined: t.Joined}
+	next := turnover{Replicas: d.Replicas, Events: t.Events, CompleteSince: t.CompleteSince}
 	for _, m := range d.Members {
 		next.Members = append(next.Members, m.ID)
 	}
@@ -96,9 +85,6 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	next := previous.next(d, max(graceStart, causal.Stamp(cs.lastCollection.Load())))
 	if next.Replicas == previous.Replicas && slices.Equal(next.Members, previous.Members) {
 		return
-	}
-	if cs.partitions.isMember(d) && !slices.Contains(previous.Members, cs.partitions.self) {
-		next.Joined = cs.clock.Now()
 	}
 	cs.turnover.Store(&next)
 

@@ -282,10 +282,17 @@ func (op *Operator) editChange(ctx context.Context, verb string, edit func(*ring
 
 // editLayout proposes an edit of the cluster layout to consensus, and logs it with the given verb.
 func (op *Operator) editLayout(ctx context.Context, verb string, edit func(*ring.State) (*ring.State, error)) error {
-	state, err := op.proposeEdit(ctx, edit)
+	state, err := op.proposeEdit(ctx, func(state *ring.State) (*ring.State, error) {
+		next, err := edit(state)
+		if err != nil || next == nil {
+			return nil, err
+		}
+		return op.restartLogsIfSkewed(ctx, state, next)
+	})
 	if err != nil {
 		return err
 	}
+
 	op.opts.Logger.Info("layout edited", slog.String("verb", verb), slog.String("document", state.Name().String()))
 	return nil
 }

@@ -49,6 +49,7 @@ type Options struct {
 	Health  *health.Health
 	Peers   interface { // RPC to other members
 		Call(ctx context.Context, to ring.NodeID, call rpc.Call) ([]byte, error)
+		FetchWallTime(ctx context.Context, id ring.NodeID) (millis int64, err error)
 		RoundTrip(id ring.NodeID) (smoothed, deviation time.Duration)
 	}
 	// CanConnect reports whether a connection to an RPC address can be opened.

@@ -476,11 +476,11 @@ const (
 // nextPage returns the consumer's next page of a member's change log, from the buffer that all consumers share if
 // possible, and otherwise from the member. The buffer may lack the latest changes, so a feed that ends once it has
 // caught up (UntilNow) uses it only after it has read the log itself to the end once. So does a feed that is ahead of
-// the buffer or has estimated its position, because that must be checked against the member's clock.
+// the buffer, because the position must be checked against the member's clock.
 func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, readStatus) {
 	next := c.positions[id]
 	t := c.stream.tailerFor(id)
-	if next.copies == next.at && !next.isEstimate && (c.reachedEnd[id] || !c.opts.UntilNow) {
+	if next.copies == next.at && (c.reachedEnd[id] || !c.opts.UntilNow) {
 		p, end, ok := t.pageAfter(next.at)
 		switch {
 		case p != nil:
@@ -498,14 +498,13 @@ func (c *Consumer) nextPage(ctx context.Context, id ring.NodeID) (eventPage, rea
 	p, resp, err := c.stream.readPage(ctx, id, next, 0)
 
 	// A member's clock never goes back, so a position beyond it was estimated from a clock that is ahead by more than
-	// the maximum skew. So was that of a new member if it follows the join. The changes before it would be skipped.
+	// the maximum skew. The member's changes up to that position would be skipped.
 	isBeyondEnd := !resp.Truncated && resp.At < next.at
-	followsJoin := next.isEstimate && resp.Joined != 0 && resp.Joined < next.at
 	switch {
 	case err != nil:
 		c.retryAt[id] = now.Add(retryInterval)
 		return eventPage{to: next}, statusUnavailable
-	case (resp.Truncated || isBeyondEnd || followsJoin) && !next.maySkipToStart:
+	case (resp.Truncated || isBeyondEnd) && !next.maySkipToStart:
 		c.startListing(c.state, true)
 		return eventPage{to: next}, statusAtEnd
 	case resp.Truncated:

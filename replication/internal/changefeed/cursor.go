@@ -41,9 +41,6 @@ const (
 	// maxCursorLen bounds the length of an encoded cursor. Even a cluster of a thousand members needs far less.
 	maxCursorLen   = 64 << 10
 	maxCursorNodes = 1 << 12
-	// estimateMark is the logical component of an encoded position that has logPosition.isEstimate. Unlike a flag, older
-	// releases accept it. A position that has this component by chance causes a needless reset.
-	estimateMark = 1<<16 - 1
 )
 
 var errBadCursor = errors.New("malformed cursor")
@@ -82,11 +79,7 @@ func (c *cursor) String() string {
 		b = c.positions.appendCompact(b, c.times)
 	} else {
 		for _, id := range slices.Sorted(maps.Keys(c.positions)) {
-			at := c.positions[id].copies
-			if c.positions[id].isEstimate {
-				at |= estimateMark
-			}
-			b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(id)), uint64(at-lowest))
+			b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, uint64(id)), uint64(c.positions[id].copies-lowest))
 		}
 	}
 	return base64.RawURLEncoding.EncodeToString(append(b, c.after...))
@@ -124,11 +117,7 @@ func parseCursor(text string) (*cursor, error) {
 		for range n {
 			id := ring.NodeID(r.Uint64())
 			at := causal.Stamp(lowest + r.Uvarint(^lowest))
-			isEstimate := at&estimateMark == estimateMark
-			if isEstimate {
-				at &^= estimateMark
-			}
-			c.positions[id] = logPosition{at: at, copies: at, isEstimate: isEstimate}
+			c.positions[id] = logPosition{at: at, copies: at}
 		}
 	}
 
@@ -191,8 +180,6 @@ type logPosition struct {
 	// The feed has read nothing from this change log yet. If the log starts later than this position, the feed may
 	// therefore skip ahead to its start instead of treating it as truncated.
 	maySkipToStart bool
-	// The member is new, and its position was derived from the other members' clocks; see updateMembers.
-	isEstimate bool
 }
 
 // advanceTo returns the read position that results from reading all change log records older than the given timestamp.
@@ -249,7 +236,7 @@ func (ps memberPositions) updateMembers(members []ring.Member, maxSkew time.Dura
 		p, known := ps[m.ID]
 		if !known {
 			begin := causal.StampOf(lowest.Time().Add(-maxSkew))
-			p = logPosition{at: begin, copies: begin, isEstimate: true}
+			p = logPosition{at: begin, copies: begin}
 		}
 		p.copies = min(p.copies, departedAt)
 		ps[m.ID] = p

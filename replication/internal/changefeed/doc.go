@@ -38,9 +38,8 @@
 //
 // # Layout changes
 //
-// A new member's log is read from a time before the first write to it. That time is an estimate from the other members'
-// clocks, so the feed resets if the member had joined earlier by its own. An exact cursor preserves estimates as such
-// (estimateMark).
+// A new member's log is read from a time before the first write to it. That time is estimated from the other members'
+// clocks, so a layout change that adds a member whose clock is too far behind gives all logs new numbers.
 //
 // When a member is removed, the unread writes in its log may survive as copies on other nodes, which log them under the
 // original write time (storage.Tx.Copied). The other logs are therefore read again, for copies only, from the removed

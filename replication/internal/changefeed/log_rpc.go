@@ -44,7 +44,6 @@ type logResponse struct {
 	At        causal.Stamp `json:"at"`
 	Copies    causal.Stamp `json:"copies"`
 	Truncated bool         `json:"forgotten,omitempty"` // changes after the requested position may be missing
-	Joined    causal.Stamp `json:"joined,omitempty"`    // see storage.Changes.JoinedAt
 	changes   []storage.Change
 }
 
@@ -96,7 +95,7 @@ func (f *Feed) readLocalLog(ctx context.Context, req logRequest) (logResponse, e
 
 	for last := false; ; last = ctx.Err() != nil {
 		changed := f.opts.Store.Changes.News()
-		resp := logResponse{Joined: f.opts.Store.Changes.JoinedAt()}
+		resp := logResponse{}
 		// The cluster state version is read before the change log, so the page may include writes that were made under
 		// a newer state than the one it reports.
 		if state := f.opts.Cluster.ClusterState(); state != nil {
