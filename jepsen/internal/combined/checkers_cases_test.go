@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -69,5 +70,26 @@ func TestModel_FindsAnomalies(t *testing.T) {
 				t.Errorf("the checkers %q report anomalies, want %q", invalid, tc.want)
 			}
 		})
+	}
+}
+
+// Only a stall that overlaps a request of the Go client excuses a late write.
+func TestModel_LatestArrival(t *testing.T) {
+	const ended = 2 * time.Second
+	for name, tc := range map[string]struct {
+		node  string
+		fault evidence.Fault
+		want  time.Duration
+	}{
+		"overlapping stall": {goClientName, evidence.Fault{Kind: "stall", To: 5 * time.Second}, 5 * time.Second},
+		"past the timeout":  {goClientName, evidence.Fault{Kind: "stall", To: time.Minute}, 10 * time.Second},
+		"later stall":       {goClientName, evidence.Fault{Kind: "stall", From: 3 * time.Second, To: 5 * time.Second}, ended},
+		"other fault":       {goClientName, evidence.Fault{Kind: "split", To: 5 * time.Second}, ended},
+		"embedded request":  {"n1", evidence.Fault{Kind: "stall", To: 5 * time.Second}, ended},
+	} {
+		m := newModel(&config{}, &recorder{}, []evidence.Fault{tc.fault})
+		if got := m.latestArrival(&operation{node: tc.node, ended: ended}); got != tc.want {
+			t.Errorf("%s: the latest arrival is %v, want %v", name, got, tc.want)
+		}
 	}
 }

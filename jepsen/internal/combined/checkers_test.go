@@ -201,7 +201,7 @@ func (m *model) checkWinners(k *keyHistory, result *checker.Result) {
 			}
 
 			// A winner outranks every ballot that was prepared before it, whatever the clocks and conditions were.
-			isEarlier := rival.ended+maxLateness < winner.began && !m.losesDisk
+			isEarlier := m.latestArrival(rival)+maxLateness < winner.began && !m.losesDisk
 			if rival.isOK() || k.bucket != lwwBucket || !isSame && !isEarlier {
 				continue
 			}

@@ -9,6 +9,9 @@ import (
 	"github.com/hengedb/henge/api/client"
 )
 
+// goClientName stands for the node of a request that the Go client has sent, because it chooses the nodes itself.
+const goClientName = "client"
+
 // connectGoClient creates the client that all HTTP sessions share, and returns a function that closes it.
 func (s *simulation) connectGoClient() (closeClient func(), err error) {
 	transport := &http.Transport{

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
@@ -195,8 +196,21 @@ func (m *model) latestEffect(o *operation) time.Duration {
 	if o.f == history.Get || o.isOK() && m.isUndisturbed(o) {
 		return o.ended
 	}
-	end := o.ended + maxLateness
+	end := m.latestArrival(o) + maxLateness
 	return end + m.clockError(end)
+}
+
+// latestArrival returns the time by which every attempt of a request has reached its node. The Go client abandons an
+// attempt at a stalled node, which reads it before the disconnect and within the client's longer timeout
+// (docs/limits.md, Clocks and suspended machines).
+func (m *model) latestArrival(o *operation) time.Duration {
+	arrival := o.ended
+	for _, f := range m.faults {
+		if o.node == goClientName && f.Kind == "stall" && f.From <= o.ended {
+			arrival = max(arrival, min(f.To, o.began+client.DefaultTimeout))
+		}
+	}
+	return arrival
 }
 
 // mayBeNewer reports whether a may have a later timestamp than b. Timestamps follow true time, except that a clock

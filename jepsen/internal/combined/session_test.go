@@ -75,7 +75,7 @@ func (c *session) callBucket(send func(kv.ExtendedBucket) error) error {
 func (c *session) start(f history.F, key string) *operation {
 	o := &operation{feature: c.feature, f: f, bucket: c.bucket, key: key, node: c.node.Name(), side: c.lab.Side(c.node)}
 	if c.usesHTTP {
-		o.node, o.side = "client", 0
+		o.node, o.side = goClientName, 0
 	}
 	if f != history.Get && f != history.Put {
 		o.id = c.newID(string(f[:1]))
