@@ -370,7 +370,7 @@ func TestFormat_LevelRecordedInFile(t *testing.T) {
 	for _, step := range []struct {
 		raise int
 		want  string
-	}{{ring.FirstLevel, "henge store format 1\n"}, {ring.Level, "henge store format 4\n"}, {ring.FirstLevel, "henge store format 4\n"}} {
+	}{{ring.FirstLevel, "henge store format 1\n"}, {ring.Level, "henge store format 5\n"}, {ring.FirstLevel, "henge store format 5\n"}} {
 		must.Do(t, s.Directory.RaiseLevel(step.raise))
 		if text, err := readText(fs, fs.PathJoin("store", "FORMAT")); err != nil || text != step.want {
 			t.Errorf("after raising to %d, the file contains %q: %v", step.raise, text, err)
@@ -386,7 +386,9 @@ func TestFormat_LevelRecordedInFile(t *testing.T) {
 // Pebble's format is upgraded only at the first Open after the store's format level has been raised.
 func TestFormat_PebbleVersionFollowsLevel(t *testing.T) {
 	fs := vfs.NewMem()
-	o := Options{formats: [ring.Level]pebble.FormatMajorVersion{pebble.FormatNewest - 1, pebble.FormatNewest - 1, pebble.FormatNewest - 1, pebble.FormatNewest}}
+	var o Options
+	o.formats[0] = pebble.FormatNewest - 1
+	o.formats[ring.Level-ring.FirstLevel] = pebble.FormatNewest
 	for _, step := range []struct {
 		raise int
 		want  pebble.FormatMajorVersion

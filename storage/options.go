@@ -159,7 +159,11 @@ func newSystemRand() func() uint64 {
 // irreversible, so a release that adopts a newer Pebble format must tie it to a new format level. Until the cluster's
 // format level is raised, a node can then still be rolled back to the previous release.
 var pebbleFormats = [ring.Level]pebble.FormatMajorVersion{
-	pebble.FormatValueSeparation, pebble.FormatValueSeparation, pebble.FormatValueSeparation, pebble.FormatValueSeparation,
+	pebble.FormatValueSeparation, // level 1
+	pebble.FormatValueSeparation, // level 2
+	pebble.FormatValueSeparation, // level 3
+	pebble.FormatValueSeparation, // level 4
+	pebble.FormatValueSeparation, // level 5
 }
 
 // blockCacheBytes returns the block cache's share of Options.CacheBytes; the value cache gets the rest.

@@ -85,3 +85,6 @@ const (
 	// QueuedUpdates lets nodes forward atomic updates to their key's coordinator.
 	QueuedUpdates = 4
 )
+
+// Level 5 is that of 0.6.0.
+const ()
