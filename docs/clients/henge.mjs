@@ -24,11 +24,19 @@ export class Bucket {
     await this.#send(`/keys/${encodeURIComponent(key)}`, { method: 'PUT', body: JSON.stringify(value), headers })
   }
 
-  // update reads the key and stores change(value), passing null if the key is absent. Concurrent updates become
-  // siblings, which the next read merges.
+  // update reads the key and stores change(value), passing null if the key is absent. The write is conditional, so
+  // change runs again if the key was written in the meantime.
   async update(key, change) {
-    const { value, context } = await this.#read(key)
-    await this.put(key, await change(value), context)
+    for (let attempt = 0; attempt < 1000; attempt++) {
+      const { value, context, etag } = await this.#read(key)
+      const condition = etag ? { 'If-Match': etag } : { 'If-None-Match': '*' }
+      const headers = { 'Content-Type': 'application/json', 'Henge-Context': context, ...condition }
+      const body = JSON.stringify(await change(value))
+      const response = await this.#send(`/keys/${encodeURIComponent(key)}`, { method: 'PUT', body, headers })
+      await response.arrayBuffer()
+      if (response.status !== 412) return
+    }
+    throw new Error(`update ${key}: too many concurrent writes`)
   }
 
   async delete(key) { await this.#send(`/keys/${encodeURIComponent(key)}`, { method: 'DELETE' }) }
@@ -61,12 +69,12 @@ export class Bucket {
       if (!this.merge) throw new Conflict(`${key} has ${values.length} siblings`, { cause: values })
       value = this.merge(values)
     }
-    return { value, context }
+    return { value, context, etag: response.headers.get('ETag') }
   }
 
   async #send(path, { headers, ...options } = {}) {
     const response = await fetch(this.url + path, { ...options, headers: { ...this.headers, ...headers } })
-    if (response.ok || response.status === 300 || response.headers.get('Henge-Problem') === 'not_found') return response
+    if (response.ok || [300, 412].includes(response.status) || response.headers.get('Henge-Problem') === 'not_found') return response
     throw new Error(`${options.method ?? 'GET'} ${path}: ${response.status} ${await response.text()}`)
   }
 }

@@ -34,10 +34,16 @@ class Bucket:
     def update(self, key, change):
         """Reads the key and stores change(value), passing None if the key is absent.
 
-        Concurrent updates become siblings, which the next read merges.
+        The write is conditional, so change runs again if the key was written in the meantime.
         """
-        value, context = self._read(key)
-        self.put(key, change(value), context)
+        for _ in range(1000):
+            value, read = self._read(key)
+            headers = {"Content-Type": "application/json", "Henge-Context": read["Henge-Context"]}
+            headers.update({"If-Match": read["ETag"]} if read["ETag"] else {"If-None-Match": "*"})
+            status, _, _ = self._send("PUT", key, json.dumps(change(value)).encode(), headers)
+            if status != 412:
+                return
+        raise OSError(f"update {key}: too many concurrent writes")
 
     def delete(self, key):
         """Deletes a key."""
@@ -46,11 +52,11 @@ class Bucket:
     def _read(self, key):
         status, headers, body = self._send("GET", key)
         if status != 300:
-            return None if status == 404 else json.loads(body), headers["Henge-Context"]
+            return None if status == 404 else json.loads(body), headers
         values = [json.loads(base64.b64decode(s["base64"])) for s in json.loads(body)["siblings"]]
         if not self.merge:
             raise Conflict(f"{key} has {len(values)} siblings", values)
-        return self.merge(values), headers["Henge-Context"]
+        return self.merge(values), headers
 
     def _send(self, method, key, body=None, headers={}):
         request = Request(self.keys + quote(key, safe=""), body, {**self.headers, **headers}, method=method)
@@ -59,6 +65,6 @@ class Bucket:
                 return response.status, response.headers, response.read()
         except HTTPError as response:  # urllib also raises for 300 Multiple Choices
             body = response.read()
-            if response.code == 300 or response.headers["Henge-Problem"] == "not_found":
+            if response.code in (300, 412) or response.headers["Henge-Problem"] == "not_found":
                 return response.code, response.headers, body
             raise OSError(f"{method} {key}: {response.code} {body.decode(errors='replace')}") from None

@@ -1,0 +1,2 @@
+// Package clients tests the client libraries against real processes.
+package clients
