@@ -148,7 +148,8 @@ func (l *Lab) Names() []string {
 // Now returns the virtual time since the lab was opened.
 func (l *Lab) Now() time.Duration { return time.Since(l.openedAt) }
 
-// Close stops all nodes and waits for background work. It returns any errors that occurred in the background.
+// Close stops all nodes and waits for background work. It returns any errors that occurred in the background, and
+// one for each network fault that named an unknown host or cut no link.
 func (l *Lab) Close() error {
 	l.cancel()
 	for _, n := range l.nodes {
@@ -157,7 +158,7 @@ func (l *Lab) Close() error {
 	l.background.Wait()
 	l.errMu.Lock()
 	defer l.errMu.Unlock()
-	return errors.Join(l.asyncErrs...)
+	return errors.Join(append(l.asyncErrs, l.Net.checkFaults(l.Names()))...)
 }
 
 // settleTime is how long two nodes must have been connected before a run expects them to cooperate. Stalled data may

@@ -3,7 +3,9 @@ package lab
 import (
 	"log/slog"
 	"os"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -110,5 +112,36 @@ func TestOpen_RejectsInvalidOptions(t *testing.T) {
 		if _, err := Open(t.Context(), o); err == nil {
 			t.Errorf("%s: no error", name)
 		}
+	}
+}
+
+// A test must not pass because its fault was never injected.
+func TestClose_ReportsIneffectiveFaults(t *testing.T) {
+	for name, tc := range map[string]struct {
+		inject func(*Network)
+		want   string // in the error; if empty, there must be none
+	}{
+		"misspelt split":    {func(n *Network) { n.Split([]string{"n1"}, []string{"n2", "node3"}) }, `unknown host "node3"`},
+		"one group":         {func(n *Network) { n.Split([]string{"n1"}) }, "cuts no link"},
+		"empty group":       {func(n *Network) { n.Split([]string{"n1", "n2"}, nil) }, "cuts no link"},
+		"misspelt cut":      {func(n *Network) { n.Cut("n1", "N2") }, `unknown host "N2"`},
+		"misspelt mend":     {func(n *Network) { n.Mend("n1", "N2") }, `unknown host "N2"`},
+		"misspelt delay":    {func(n *Network) { n.Slow("N1", "n2", time.Second, 0) }, `unknown host "N1"`},
+		"misspelt distance": {func(n *Network) { n.SetDistance("n1", "N2", time.Second) }, `unknown host "N2"`},
+		"misspelt reset":    {func(n *Network) { n.Reset("n1", "N2") }, `unknown host "N2"`},
+		"spare":             {func(n *Network) { n.Split([]string{"n1"}, []string{"n2"}) }, ""},
+		"later host":        {func(n *Network) { n.Cut("app", "n1"); n.Host("app") }, ""},
+		"rejoined":          {func(n *Network) { n.Cut("n1", "n2"); n.Split([]string{"n1", "n2"}) }, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := must.Get(Open(t.Context(), Options{Nodes: 1, Replicas: 1, Spares: 1}))(t)
+			tc.inject(l.Net)
+
+			err := l.Close()
+			if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+				t.Errorf("%s: Close returned %v, want %q", name, err, tc.want)
+			}
+			time.Sleep(time.Minute) // let outstanding timers fire
+		})
 	}
 }

@@ -1,6 +1,8 @@
 package lab
 
 import (
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -24,6 +26,10 @@ type Network struct {
 	links       map[directedLink]*linkState
 	parkedDials []*pendingDial // blocked by a cut link or a powered-off machine
 	onChange    func()         // called after a link or host changes state; set by OnChange
+
+	// For checkFaults.
+	faultTargets map[string]bool // the hosts that faults have named
+	faultErrs    []error
 }
 
 // directedLink identifies one direction between two hosts.
@@ -60,7 +66,7 @@ const sendWindow = 1 << 20
 // NewNetwork returns an empty network.
 func NewNetwork(seed uint64) *Network {
 	return &Network{
-		seed: seed, hosts: make(map[string]*Host), links: make(map[directedLink]*linkState),
+		seed: seed, hosts: make(map[string]*Host), links: make(map[directedLink]*linkState), faultTargets: make(map[string]bool),
 	}
 }
 
@@ -84,11 +90,32 @@ func (n *Network) linkLocked(from, to string) *linkState {
 	return l
 }
 
+// faultLinkLocked is like linkLocked, and remembers the names for checkFaults.
+func (n *Network) faultLinkLocked(from, to string) *linkState {
+	n.faultTargets[from], n.faultTargets[to] = true, true
+	return n.linkLocked(from, to)
+}
+
+// checkFaults returns an error for each fault that cannot have had its effect, because a test would pass without it.
+// It runs at the end, since a fault may precede the start of its host. The given nodes need never have started.
+func (n *Network) checkFaults(nodes []string) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	errs := slices.Clone(n.faultErrs)
+	for _, name := range slices.Sorted(maps.Keys(n.faultTargets)) {
+		if n.hosts[name] == nil && !slices.Contains(nodes, name) {
+			errs = append(errs, fmt.Errorf("a network fault names the unknown host %q; the nodes are %v", name, nodes))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // Cut blocks the link from one host to another. Data sent over it is delayed until Mend. The opposite direction is not
 // affected.
 func (n *Network) Cut(from, to string) {
 	n.mu.Lock()
-	if l := n.linkLocked(from, to); !l.cut {
+	if l := n.faultLinkLocked(from, to); !l.cut {
 		l.cut, l.since = true, time.Now()
 	}
 	n.mu.Unlock()
@@ -98,7 +125,7 @@ func (n *Network) Cut(from, to string) {
 // Mend restores a link after Cut. Stalled data resumes after a retransmission delay, as in TCP.
 func (n *Network) Mend(from, to string) {
 	n.mu.Lock()
-	if l := n.linkLocked(from, to); l.cut {
+	if l := n.faultLinkLocked(from, to); l.cut {
 		outage := time.Since(l.since)
 		l.cut, l.since = false, time.Now()
 		for _, s := range l.sortedStreams() {
@@ -115,7 +142,7 @@ func (n *Network) Mend(from, to string) {
 func (n *Network) Slow(from, to string, delay time.Duration, loss float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	l := n.linkLocked(from, to)
+	l := n.faultLinkLocked(from, to)
 	l.delay, l.loss = delay, loss
 }
 
@@ -123,8 +150,8 @@ func (n *Network) Slow(from, to string, delay time.Duration, loss float64) {
 func (n *Network) SetDistance(a, b string, roundTrip time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.linkLocked(a, b).distance = roundTrip / 2
-	n.linkLocked(b, a).distance = roundTrip / 2
+	n.faultLinkLocked(a, b).distance = roundTrip / 2
+	n.faultLinkLocked(b, a).distance = roundTrip / 2
 }
 
 // Reset immediately resets both ends of every connection between two hosts.
@@ -132,7 +159,7 @@ func (n *Network) Reset(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range []directedLink{{a, b}, {b, a}} {
-		for _, s := range n.linkLocked(l.from, l.to).sortedStreams() {
+		for _, s := range n.faultLinkLocked(l.from, l.to).sortedStreams() {
 			s.from.breakLocked(errReset)
 			s.to.breakLocked(errReset)
 		}
@@ -140,21 +167,31 @@ func (n *Network) Reset(a, b string) {
 }
 
 // Split partitions the network: it cuts all links between groups in both directions, and restores all links within each
-// group.
+// group. Hosts that are in no group keep their links. If it neither cuts nor restores a link, Lab.Close returns an error.
 func (n *Network) Split(groups ...[]string) {
+	hasEffect := false
 	for i, group := range groups {
 		for _, from := range group {
 			for j, others := range groups {
 				for _, to := range others {
 					switch {
 					case i != j:
+						hasEffect = hasEffect || from != to
 						n.Cut(from, to)
 					case from != to:
+						_, wasUp := n.Good(from, to)
+						hasEffect = hasEffect || !wasUp
 						n.Mend(from, to)
 					}
 				}
 			}
 		}
+	}
+
+	if !hasEffect {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.faultErrs = append(n.faultErrs, fmt.Errorf("the split %v cuts no link; list the hosts of both sides", groups))
 	}
 }
 
@@ -165,6 +202,8 @@ func (n *Network) Heal() {
 	for _, state := range n.links {
 		state.delay, state.loss = 0, 0
 	}
+	// A dial can create a link to a host that does not exist, which Mend would take for a mistake.
+	links = slices.DeleteFunc(links, func(l directedLink) bool { return !n.links[l].cut })
 	n.mu.Unlock()
 	for _, l := range links {
 		n.Mend(l.from, l.to)

@@ -124,6 +124,9 @@ func (c *config) drawPlan(r *rand.Rand) {
 			}
 		}
 	}
+
+	// A cluster can be too small to have two sides.
+	c.plan = slices.DeleteFunc(c.plan, func(s lab.Step) bool { return s.Do == lab.FaultSplit && len(s.Groups[1]) == 0 })
 }
 
 // minRebalanceTime is about how long a cluster takes to declare a node down and move its partitions without it.
