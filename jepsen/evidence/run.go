@@ -44,6 +44,8 @@ type Fault struct {
 	From  time.Duration `json:"from"`
 	To    time.Duration `json:"to"`             // equal to From for an instantaneous event
 	Down  bool          `json:"down,omitempty"` // the nodes are not running during the fault
+
+	Offset time.Duration `json:"offset,omitempty"` // of a wrong clock, from true time
 }
 
 // Series is a time series.

@@ -223,7 +223,7 @@ func faultIntervals(steps []executedStep, end time.Duration) []evidence.Fault {
 		delete(open, name)
 	}
 	for _, s := range steps {
-		f := evidence.Fault{Kind: string(s.Do), Text: s.String(), From: s.at, To: s.at, Nodes: s.affectedNodes()}
+		f := evidence.Fault{Kind: string(s.Do), Text: s.String(), From: s.at, To: s.at, Nodes: s.affectedNodes(), Offset: s.Offset}
 		switch s.Do {
 		case EndHeal:
 			finish("", s.at)

@@ -8,7 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/features"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -29,30 +32,31 @@ func (a activity) overlaps(b activity) bool {
 
 // coverPairs returns, for each pair of features, and each feature and fault, whether they overlapped on a partition.
 // Traits and the replication factor count as features that are always in use.
-func (m *model) coverPairs() map[string]bool {
-	if len(m.ops) == 0 || m.causal != nil { // the presets with causal clients leave out most features
+func (s *simulation) coverPairs(faults []evidence.Fault) map[string]bool {
+	ops := s.Operations()
+	if len(ops) == 0 || s.causal != nil { // the presets with causal clients leave out most features
 		return nil
 	}
 
 	used := make(map[string][]activity)
-	for _, o := range m.ops {
-		if o.isOK() && !o.isFinal {
-			used[o.feature] = append(used[o.feature], activity{m.partitionsOfKey(o), o.began, o.ended})
+	for _, o := range ops {
+		if o.IsOK() && !o.IsFinal {
+			used[o.Feature] = append(used[o.Feature], activity{s.partitionsOfKey(o), o.Began, o.Ended})
 		}
 	}
-	always := []activity{{allPartitions, 0, never}}
+	always := []activity{{allPartitions, 0, model.Never}}
 	for name := range traitChances {
-		if m.enabled[name] {
+		if s.Enabled[name] {
 			used[name] = always
 		}
 	}
-	if m.options.Forget.Grace > m.ops[len(m.ops)-1].ended {
+	if s.options.Forget.Grace > ops[len(ops)-1].Ended {
 		delete(used, withGC) // the grace period has not elapsed
 	}
-	used[fmt.Sprint("N=", m.options.Replicas)] = always
-	for _, f := range m.faults {
-		for _, name := range m.namesOfFault(f) {
-			used[name] = append(used[name], activity{m.partitionsOfNodes(f), f.From, f.To})
+	used[fmt.Sprint("N=", s.options.Replicas)] = always
+	for _, f := range faults {
+		for _, name := range s.namesOfFault(f) {
+			used[name] = append(used[name], activity{s.partitionsOfNodes(f), f.From, f.To})
 		}
 	}
 
@@ -66,8 +70,8 @@ func (m *model) coverPairs() map[string]bool {
 func possiblePairs() (pairs [][2]string) {
 	names := append([]string{"N=1", "N=3", "N=5"}, slices.Sorted(maps.Keys(traitChances))...)
 	const replicationFactors = 3 // which exclude each other
-	for _, f := range features() {
-		names = append(names, f.name)
+	for _, f := range features.All() {
+		names = append(names, f.Name)
 	}
 	faults := []string{"pause", "revert"}
 	for _, f := range faultKinds() {
@@ -86,10 +90,10 @@ func possiblePairs() (pairs [][2]string) {
 
 // impossiblePairs has the pairs that no seed draws, with the reasons.
 var impossiblePairs = map[[2]string]string{
-	{"N=1", "wipe"}:               "it would lose the only copy of a key",
-	{"N=1", "restore"}:            "it would roll back the only copy of a key",
-	{"N=1", "expulsion"}:          "it would lose the only copy of a key",
-	{withLargeValues, "slowdisk"}: "the simulation would hang; see planner.slowDisk",
+	{"N=1", "wipe"}:                        "it would lose the only copy of a key",
+	{"N=1", "restore"}:                     "it would roll back the only copy of a key",
+	{"N=1", "expulsion"}:                   "it would lose the only copy of a key",
+	{features.WithLargeValues, "slowdisk"}: "the simulation would hang; see planner.slowDisk",
 }
 
 // The generator draws every possible pair often enough that a thousand seeds are unlikely to miss it, and no other.
@@ -129,7 +133,7 @@ func TestPairs_AllAreDrawn(t *testing.T) {
 
 // namesInConfig returns the features and traits of a configuration, and the faults that its plan has during the load.
 func namesInConfig(c config) map[string]bool {
-	names := maps.Clone(c.enabled)
+	names := maps.Clone(c.Enabled)
 	names[fmt.Sprint("N=", c.options.Replicas)] = true
 
 	// A plan need not contain all the faults that it may use.
@@ -148,32 +152,32 @@ func namesInConfig(c config) map[string]bool {
 }
 
 // namesOfFault returns the names in faultKinds that describe a fault.
-func (m *model) namesOfFault(f evidence.Fault) []string {
+func (s *simulation) namesOfFault(f evidence.Fault) []string {
 	names := []string{f.Kind}
-	for _, drawn := range m.drawnFaults {
+	for _, drawn := range s.drawnFaults {
 		isComposite := drawn.name == "isolation" && f.Kind == "split" || drawn.name == "zone loss" && (f.Kind == "split" || f.Kind == "power")
-		if isComposite && (m.layouts[0].from+drawn.from-f.From).Abs() < overlapMargin {
+		if isComposite && (s.layouts[0].from+drawn.from-f.From).Abs() < overlapMargin {
 			names = append(names, drawn.name)
 		}
 	}
 	return names
 }
 
-func (m *model) partitionsOfKey(o *operation) uint64 {
-	if o.key == "" {
+func (s *simulation) partitionsOfKey(o *model.Operation) uint64 {
+	if o.Key == "" {
 		return allPartitions
 	}
-	return 1 << ring.PositionOf(o.bucket, o.key).Partition(m.layouts[0].Partitions)
+	return 1 << ring.PositionOf(o.Bucket, o.Key).Partition(s.layouts[0].Partitions)
 }
 
 // partitionsOfNodes returns the partitions that had a replica on a node of the fault.
-func (m *model) partitionsOfNodes(f evidence.Fault) (partitions uint64) {
+func (s *simulation) partitionsOfNodes(f evidence.Fault) (partitions uint64) {
 	if len(f.Nodes) == 0 {
 		return allPartitions
 	}
 
-	layout := m.layouts[0]
-	for _, sample := range m.layouts {
+	layout := s.layouts[0]
+	for _, sample := range s.layouts {
 		if sample.from <= f.From {
 			layout = sample
 		}
@@ -184,4 +188,10 @@ func (m *model) partitionsOfNodes(f evidence.Fault) (partitions uint64) {
 		}
 	}
 	return partitions
+}
+
+// layoutSample is the cluster's layout from some time on.
+type layoutSample struct {
+	from time.Duration
+	henge.Layout
 }

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/features"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/lab"
 )
 
@@ -75,38 +78,38 @@ func (c *config) drawPlan(r *rand.Rand) {
 	var faults, changes []faultKind
 	for _, k := range faultKinds() {
 		switch {
-		case c.enabled[k.name] && k.isChange:
+		case c.Enabled[k.name] && k.isChange:
 			changes = append(changes, k)
-		case c.enabled[k.name]:
+		case c.Enabled[k.name]:
 			faults = append(faults, k)
 		}
 	}
 
 	// Often leave all spares to the late change.
-	if c.enabled[withLateChange] && r.IntN(3) > 0 {
+	if c.Enabled[withLateChange] && r.IntN(3) > 0 {
 		changes = nil
 	}
 
 	// A bad machine suffers most incidents, and its clock may be wrong from the start.
-	badMachine := pick(r, p.members...)
-	if c.enabled[withBadMachine] && c.enabled["clock"] {
+	badMachine := draw.Pick(r, p.members...)
+	if c.Enabled[withBadMachine] && c.Enabled["clock"] {
 		p.stepClock(incident{time.Second, runLength, badMachine})
 	}
 
 	// The run begins without faults, because some guarantees hold only then.
-	for at := between(r, 3*time.Second, 9*time.Second); at < runLength-2*time.Second; {
-		length := pick(r, between(r, 100*time.Millisecond, time.Second), between(r, time.Second, 5*time.Second), between(r, 5*time.Second, 15*time.Second), between(r, 8*time.Second, 15*time.Second))
-		in := incident{from: at, to: min(at+length, runLength), victim: pick(r, p.members...)}
-		if c.enabled[withBadMachine] && slices.Contains(p.members, badMachine) {
+	for at := draw.Between(r, 3*time.Second, 9*time.Second); at < runLength-2*time.Second; {
+		length := draw.Pick(r, draw.Between(r, 100*time.Millisecond, time.Second), draw.Between(r, time.Second, 5*time.Second), draw.Between(r, 5*time.Second, 15*time.Second), draw.Between(r, 8*time.Second, 15*time.Second))
+		in := incident{from: at, to: min(at+length, runLength), victim: draw.Pick(r, p.members...)}
+		if c.Enabled[withBadMachine] && slices.Contains(p.members, badMachine) {
 			in.victim = badMachine
 		}
 		p.wasSmall = p.wasSmall || !p.hasSecondCopy()
-		at = p.drawIncident(in, faults, changes) + between(r, 1600*time.Millisecond, 5*time.Second)
+		at = p.drawIncident(in, faults, changes) + draw.Between(r, 1600*time.Millisecond, 5*time.Second)
 	}
 
-	if c.enabled[withLateChange] && !p.isFixed {
-		late := incident{from: runLength + between(r, time.Second, 2*time.Second)} // see simulation.awaitCollection
-		pick(r, p.replaceAll, p.replaceAll, p.grow)(late)
+	if c.Enabled[withLateChange] && !p.isFixed {
+		late := incident{from: runLength + draw.Between(r, time.Second, 2*time.Second)} // see simulation.awaitCollection
+		draw.Pick(r, p.replaceAll, p.replaceAll, p.grow)(late)
 	}
 
 	c.options.Spares = p.named - c.options.Nodes
@@ -135,8 +138,8 @@ const minRebalanceTime = 9 * time.Second
 // drawIncident adds the faults of an incident, mostly with a layout change, and returns when it ends.
 func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Duration {
 	hasChange := len(changes) > 0 && p.r.IntN(4) > 0
-	changeDelay := pick(p.r, between(p.r, -time.Second, 0), between(p.r, 0, time.Second), between(p.r, 0, time.Second))
-	count := pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
+	changeDelay := draw.Pick(p.r, draw.Between(p.r, -time.Second, 0), draw.Between(p.r, 0, time.Second), draw.Between(p.r, 0, time.Second))
+	count := draw.Pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
 
 	// A cluster with fewer nodes than replicas grows first, because only then do the sizes of its quorums change.
 	growth := kindsNamed(changes, "growth")
@@ -240,19 +243,19 @@ func (p *planner) isolate(in incident) { p.cutOff(in, in.victim) }
 func (p *planner) cutLinks(in incident) {
 	others := without(p.shuffledMembers(), in.victim)
 	for _, other := range others[:min(len(others), 1+p.r.IntN(2))] {
-		cut := pick(p.r, lab.Step{From: in.victim, To: other}, lab.Step{From: other, To: in.victim})
+		cut := draw.Pick(p.r, lab.Step{From: in.victim, To: other}, lab.Step{From: other, To: in.victim})
 		cut.Do = lab.FaultOneWay
 		p.during(in, cut, lab.Step{Do: lab.EndHeal})
 	}
 }
 
 func (p *planner) slowLinks(in incident) {
-	slow := lab.Step{Do: lab.FaultSlow, Node: in.victim, Delay: between(p.r, time.Millisecond, 80*time.Millisecond), Loss: 0.3 * p.r.Float64()}
+	slow := lab.Step{Do: lab.FaultSlow, Node: in.victim, Delay: draw.Between(p.r, time.Millisecond, 80*time.Millisecond), Loss: 0.3 * p.r.Float64()}
 	p.during(in, slow, lab.Step{Do: lab.EndHeal})
 }
 
 func (p *planner) reset(in incident) {
-	p.add(pick(p.r, in.from, in.to-1), lab.Step{Do: lab.FaultReset, Node: in.victim})
+	p.add(draw.Pick(p.r, in.from, in.to-1), lab.Step{Do: lab.FaultReset, Node: in.victim})
 }
 
 func (p *planner) kill(in incident) {
@@ -290,21 +293,19 @@ func (p *planner) stall(in incident) {
 // slowDisk is not combined with large values. Those rotate the WAL while other writers wait for a mutex in Pebble, during
 // which virtual time cannot pass, so a delayed fsync would hang the simulation.
 func (p *planner) slowDisk(in incident) {
-	if p.enabled[withLargeValues] {
+	if p.Enabled[features.WithLargeValues] {
 		return
 	}
 
-	slow := lab.Step{Do: lab.FaultSlowDisk, Node: in.victim, Delay: pick(p.r, 20*time.Millisecond, 200*time.Millisecond, maxSyncDelay)}
+	slow := lab.Step{Do: lab.FaultSlowDisk, Node: in.victim, Delay: draw.Pick(p.r, 20*time.Millisecond, 200*time.Millisecond, model.MaxSyncDelay)}
 	p.during(in, slow, lab.Step{Do: lab.FaultSlowDisk, Node: in.victim})
 }
-
-const maxSyncDelay = 1500 * time.Millisecond
 
 // fillDisk fills a disk to one of its watermarks, or so far that writes fail. The node then retries its WAL write, which
 // like a slow fsync cannot be combined with large values.
 func (p *planner) fillDisk(in incident) {
-	used := pick(p.r, 95, 99, 100, 100)
-	if p.enabled[withLargeValues] {
+	used := draw.Pick(p.r, 95, 99, 100, 100)
+	if p.Enabled[features.WithLargeValues] {
 		used = min(used, 99)
 	}
 
@@ -319,11 +320,11 @@ func (p *planner) stepClock(in incident) {
 	}
 	p.clockRightAt = in.to + 20*time.Second
 
-	offset := pick(p.r, 3*time.Second, -3*time.Second, -50*time.Second, 3*time.Minute, -3*time.Minute)
+	offset := draw.Pick(p.r, 3*time.Second, -3*time.Second, -50*time.Second, 3*time.Minute, -3*time.Minute)
 	if p.r.IntN(4) < 3 {
 		offset = 50 * time.Second // the worst case, in which the node's writes are accepted and win
 	}
-	in.from -= burstLead + time.Millisecond // so that the burst of requests before the incident's other faults sees the wrong clock
+	in.from -= features.BurstLead + time.Millisecond // so that the burst of requests before the incident's other faults sees the wrong clock
 	p.during(in, lab.Step{Do: lab.FaultClock, Node: in.victim, Offset: offset}, lab.Step{Do: lab.FaultClock, Node: in.victim})
 }
 
@@ -358,7 +359,7 @@ func (p *planner) rollBackDisk(in incident) {
 	}
 	p.isFixed = true
 
-	p.add(between(p.r, 0, in.from), lab.Step{Do: lab.FaultCopy, Node: in.victim})
+	p.add(draw.Between(p.r, 0, in.from), lab.Step{Do: lab.FaultCopy, Node: in.victim})
 	p.kill(in)
 	p.add(in.from+time.Millisecond, lab.Step{Do: lab.FaultRestore, Node: in.victim})
 }
@@ -387,8 +388,8 @@ func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 		return
 	}
 
-	if p.r.IntN(4) == 0 || p.enabled[withInterruptions] && p.r.IntN(2) == 0 {
-		step.Twist = pick(p.r, lab.TwistPause, lab.TwistRevert)
+	if p.r.IntN(4) == 0 || p.Enabled[withInterruptions] && p.r.IntN(2) == 0 {
+		step.Twist = draw.Pick(p.r, lab.TwistPause, lab.TwistRevert)
 	}
 	if step.Twist == lab.TwistRevert && p.lostDisk {
 		step.Twist = ""
@@ -399,7 +400,7 @@ func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 
 // drawDeath decides whether a node of a layout change dies, if enough members would be left.
 func (p *planner) drawDeath() bool {
-	return p.enabled[withInterruptions] && len(p.members) > p.options.Replicas && p.r.IntN(2) == 0
+	return p.Enabled[withInterruptions] && len(p.members) > p.options.Replicas && p.r.IntN(2) == 0
 }
 
 // addFatalChange adds a last layout change, during which a node fails permanently. Either the operator amends the
@@ -414,13 +415,13 @@ func (p *planner) addFatalChange(in incident, step lab.Step, victim string) {
 
 	// The lab delays a twist by the step's time modulo this period. After a long delay, the change would be complete.
 	const twistPeriod = 3 * time.Second
-	p.add(in.from.Truncate(twistPeriod)+twistPeriod+between(p.r, 0, 200*time.Millisecond), step)
+	p.add(in.from.Truncate(twistPeriod)+twistPeriod+draw.Between(p.r, 0, 200*time.Millisecond), step)
 }
 
-func (p *planner) grow(in incident) { p.changeMembers(in, pick(p.r, 1, 2, 2), nil) }
+func (p *planner) grow(in incident) { p.changeMembers(in, draw.Pick(p.r, 1, 2, 2), nil) }
 
 func (p *planner) shrink(in incident) {
-	p.changeMembers(in, 0, p.shuffledMembers()[:min(len(p.members), pick(p.r, 1, 2, 2))])
+	p.changeMembers(in, 0, p.shuffledMembers()[:min(len(p.members), draw.Pick(p.r, 1, 2, 2))])
 }
 
 // replaceOne spares the incident's victim if it can, because the cluster does not decommission a node that is down.
@@ -448,12 +449,36 @@ func (p *planner) expel(in incident) {
 		return
 	}
 
-	dead, spare := pick(p.r, p.members...), p.newNodes(1)[0]
+	dead, spare := draw.Pick(p.r, p.members...), p.newNodes(1)[0]
 	p.members = append(without(p.members, dead), spare)
-	step := lab.Step{Do: lab.ChangeSwap, Node: dead, To: spare, Return: pick(p.r, "", lab.ReturnStart, lab.ReturnLink)}
+	step := lab.Step{Do: lab.ChangeSwap, Node: dead, To: spare, Return: draw.Pick(p.r, "", lab.ReturnStart, lab.ReturnLink)}
 	if p.drawDeath() {
 		p.addFatalChange(in, step, spare)
 		return
 	}
 	p.add(in.from, step)
+}
+
+// drawDropTime mostly returns a time near the start of a fault or layout change. A run has only one drop, so it prefers
+// the kinds that few runs have; the others last long enough to overlap with it anyway.
+func (c *config) drawDropTime(r *rand.Rand) time.Duration {
+	var common, rare []time.Duration
+	for _, step := range c.plan {
+		switch {
+		case step.At >= runLength, step.Do == lab.EndHeal, step.Do == lab.EndStart, step.Do == lab.FaultCopy:
+		case slices.Contains([]string{"split", "clock", "replacement of many"}, kindOf(step)):
+			common = append(common, step.At)
+		default:
+			rare = append(rare, step.At)
+		}
+	}
+
+	starts := common
+	if len(rare) > 0 && r.IntN(5) > 0 {
+		starts = rare
+	}
+	if len(starts) == 0 || r.IntN(8) == 0 {
+		return draw.Between(r, time.Second, runLength*3/4)
+	}
+	return min(runLength-time.Second, draw.Pick(r, starts...)+draw.Between(r, -200*time.Millisecond, 200*time.Millisecond))
 }

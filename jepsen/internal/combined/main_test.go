@@ -12,6 +12,7 @@ import (
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/internal/capture"
+	"github.com/hengedb/henge/jepsen/internal/features"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -44,7 +45,7 @@ func TestSimulation_Partitions(t *testing.T) {
 	for _, f := range faultKinds() {
 		forced[f.name] = f.isChange || f.name == "split"
 	}
-	for _, trait := range []string{withStrict, withWeakQuorums, withLateChange, withLargeValues, withLinearizable, withHTTP} {
+	for _, trait := range []string{features.WithStrict, features.WithWeakQuorums, withLateChange, features.WithLargeValues, features.WithLinearizable, features.WithHTTP} {
 		forced[trait] = false
 	}
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
@@ -59,15 +60,15 @@ func TestSimulation_LocksAndScans(t *testing.T) {
 // Linearizable buckets, with any of the other features.
 func TestSimulation_Linearizable(t *testing.T) {
 	must.SkipIfShort(t)
-	forced := preset{withLinearizable: true, "conditions": true, "counters": true, "redis": true}
+	forced := preset{features.WithLinearizable: true, "conditions": true, "counters": true, "redis": true}
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
 }
 
 // only returns the preset with just the given features.
 func only(names ...string) preset {
 	forced := make(preset)
-	for _, f := range features() {
-		forced[f.name] = slices.Contains(names, f.name)
+	for _, f := range features.All() {
+		forced[f.Name] = slices.Contains(names, f.Name)
 	}
 	return forced
 }
@@ -85,14 +86,14 @@ func checkSeed(t *testing.T, seed uint64, forced preset) {
 // runSeed simulates a configuration. It passes the results to save, unless that is nil.
 func runSeed(t *testing.T, c config, save func(*capture.Log, *testing.T, evidence.Run)) (out evidence.Run) {
 	t.Helper()
-	cryptotest.SetGlobalRandom(t, c.seed) // lock holders and backups draw their IDs from crypto/rand
+	cryptotest.SetGlobalRandom(t, c.Seed) // lock holders and backups draw their IDs from crypto/rand
 
 	var log capture.Log
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		var err error
 		if out, err = simulate(t.Context(), c, dir, log.Logger()); err != nil {
-			t.Fatalf("seed %d: %v", c.seed, err)
+			t.Fatalf("seed %d: %v", c.Seed, err)
 		}
 
 		// Save inside the bubble, because it panics if a goroutine is left.

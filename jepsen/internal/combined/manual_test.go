@@ -10,6 +10,7 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
 const repositoryRoot = "../../.."
@@ -17,13 +18,10 @@ const repositoryRoot = "../../.."
 // Every row of the manual's guarantee tables names a checker or a test, and only ones that exist.
 func TestManual_GuaranteesNameCheckers(t *testing.T) {
 	known := declaredTests(t)
-	for name := range keyCheckers() {
-		known[name] = true
-	}
-	for _, result := range newModel(&config{}, &recorder{}, nil).check(features()) {
+	_, report := model.New(&model.Recorder{}, model.Options{}).Check(nil)
+	for _, result := range report {
 		known[result.Checker] = true
 	}
-	known[checker.Linearizable(nil).Checker] = true
 	known[checker.Ordered(nil, nil, false).Checker] = true // only the other simulations run it
 
 	table := regexp.MustCompile(`(?m)^\|.*Checked by.*\n.*\n((?:\|.*\n)+)`)

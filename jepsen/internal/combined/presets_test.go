@@ -9,12 +9,14 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/internal/capture"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/features"
 	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/storage"
 )
 
-// This file has the presets that add causalClients.
+// This file has the presets that add causal clients; see runCausalClients.
 
 // The events that the presets share. Those about background work are named after its metrics.
 const (
@@ -75,7 +77,7 @@ func TestSimulation_LayoutChanges(t *testing.T) {
 		}
 
 		clients.Careful = true
-		nodes := pick(newRand(seed, "nodes"), 4, 4, 5, 7)
+		nodes := draw.Pick(draw.NewRand(seed, "nodes"), 4, 4, 5, 7)
 		c := drawCausalConfig(seed, shape{nodes: nodes, replicas: 3}, forced, clients)
 
 		// Take the ways in which an expelled node returns in turn, so that a few seeds cover them.
@@ -129,9 +131,9 @@ func drawCausalConfig(seed uint64, cluster shape, forced preset, clients lab.Wor
 		}
 	}
 
-	// In particular, leave out the model's TTLs: a value with longTTL is pending work, which rules out quiescence.
+	// In particular, leave out the model's TTLs: a value with LongTTL is pending work, which rules out quiescence.
 	for trait := range traitChances {
-		if trait != withStrict && trait != withBadMachine {
+		if trait != features.WithStrict && trait != withBadMachine {
 			all[trait] = false
 		}
 	}

@@ -1,8 +1,9 @@
-package combined
+package features
 
 import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
 // The scripts read and write in separate commands, so they are correct only if a script is atomic.
@@ -15,25 +16,25 @@ const (
 // runScript runs a script on a key that other workloads use too, whose checkers then check it.
 func runScript(c *session) {
 	switch n := c.r.IntN(8); {
-	case n < 3 && c.enabled["counters"]:
-		c.useRedis(counterBucket)
+	case n < 3 && c.Enabled["counters"]:
+		c.useRedis(model.CounterBucket)
 		c.increment("EVAL", incrementScript, "1", c.key)
 	case n == 3:
 		runFailingScript(c)
 	default:
-		c.useRedis(lwwBucket)
+		c.useRedis(model.LWWBucket)
 		c.swap(func(value string) []string { return []string{"EVAL", swapScript, "1", c.key, value} })
 	}
 }
 
 // runFailingScript records a put that must never take effect, whatever the reply is.
 func runFailingScript(c *session) {
-	c.useRedis(lwwBucket)
+	c.useRedis(model.LWWBucket)
 	value := c.newValue()
 	o := c.startWrite(history.Put, c.key, value, henge.WriteOptions{})
 
 	if reply, err := c.redis("EVAL", failingScript, "1", c.key, string(value)); err == nil {
-		c.addAnomaly("phantom", o, "a script that raises an error replied %q", reply)
+		c.AddAnomaly("phantom", o, "a script that raises an error replied %q", reply)
 	}
 	c.finish(o, errNotApplied)
 }

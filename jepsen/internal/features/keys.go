@@ -1,4 +1,4 @@
-package combined
+package features
 
 import (
 	"fmt"
@@ -8,13 +8,12 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // This file has the workloads on plain keys. They ignore the errors of requests, which the session records.
-
-// longTTL outlasts every run, even by a wrong clock.
-const longTTL = 10 * time.Hour
 
 // drawTTL returns a TTL that ends within seconds or after the run. Long TTLs differ by enough for the model to tell
 // which request set an expiry.
@@ -22,7 +21,7 @@ func drawTTL(r *rand.Rand) time.Duration {
 	if r.IntN(2) == 0 {
 		return time.Duration(1+r.IntN(6)) * time.Second
 	}
-	return longTTL * time.Duration(1+r.IntN(1000))
+	return model.LongTTL * time.Duration(1+r.IntN(1000))
 }
 
 // drawExpiry returns the options of a put, with an expiry in any of its forms.
@@ -30,7 +29,7 @@ func (c *session) drawExpiry() henge.WriteOptions {
 	switch n := c.r.IntN(6); {
 	case n == 0:
 		return henge.WriteOptions{TTL: henge.NoTTL}
-	case n == 1 || !c.enabled[withTTLs]:
+	case n == 1 || !c.Enabled[WithTTLs]:
 		return henge.WriteOptions{}
 	case n == 2:
 		return henge.WriteOptions{ExpiresAt: time.Now().Add(drawTTL(c.r)).Truncate(time.Millisecond)}
@@ -40,7 +39,7 @@ func (c *session) drawExpiry() henge.WriteOptions {
 
 func get(c *session) {
 	if c.r.IntN(2) == 0 {
-		c.key = keyName(c.r.IntN(c.keys))
+		c.key = keyName(c.r.IntN(c.Keys))
 	}
 	_, _ = c.Get(c.ctx, c.key, henge.ReadOptions{})
 }
@@ -50,7 +49,7 @@ func putBlindly(c *session) {
 	value, options := c.newValue(), c.drawExpiry()
 	options.OpID = idOf(value)
 	if _, err := c.Put(c.ctx, c.key, value, options); henge.OutcomeOf(err) == henge.Unknown && c.r.IntN(2) == 0 {
-		c.node, c.last.side = c.drawNode(c.r), 0
+		c.node, c.last.Side = c.DrawNode(c.r), 0
 		_, _ = c.Put(c.ctx, c.key, value, options)
 	}
 }
@@ -59,10 +58,10 @@ func putBlindly(c *session) {
 func (c *session) readAndThink() (henge.Value, bool) {
 	value, _ := c.Get(c.ctx, c.key, henge.ReadOptions{})
 	if c.r.IntN(4) == 0 {
-		time.Sleep(between(c.r, 0, time.Second))
-		c.node = c.drawNode(c.r)
+		c.pause(draw.Between(c.r, 0, time.Second))
+		c.node = c.DrawNode(c.r)
 	}
-	return value, c.last.isOK()
+	return value, c.last.IsOK()
 }
 
 func putWithContext(c *session) {
@@ -115,13 +114,13 @@ func update(c *session) {
 }
 
 func renew(c *session) {
-	c.bucket, c.quorums = lwwBucket, quorums{} // Renew has no options
+	c.bucket, c.quorums = model.LWWBucket, model.Quorums{} // Renew has no options
 	o := c.start(history.Renew, c.key)
-	o.ttl = drawTTL(c.r)
+	o.TTL = drawTTL(c.r)
 
 	var receipt henge.Receipt
 	err := c.callBucket(func(b kv.ExtendedBucket) (err error) {
-		receipt, err = b.Renew(c.ctx, c.key, o.ttl)
+		receipt, err = b.Renew(c.ctx, c.key, o.TTL)
 		return err
 	})
 	c.finishWrite(o, receipt, err)
@@ -137,7 +136,7 @@ func sendBatch(c *session) {
 	results := make([]henge.BatchResult, len(items))
 	err := c.callBucket(func(b kv.ExtendedBucket) error {
 		q := c.requestQuorums()
-		results = b.Batch(c.ctx, items, henge.BatchOptions{R: q.r, W: q.w, Strict: q.strict, Unsynced: q.unsynced, Patience: time.Second})
+		results = b.Batch(c.ctx, items, henge.BatchOptions{R: q.R, W: q.W, Strict: q.Strict, Unsynced: q.Unsynced, Patience: time.Second})
 		return nil
 	})
 	if err != nil {
@@ -147,7 +146,7 @@ func sendBatch(c *session) {
 	c.finishWrite(put, results[0].Receipt, results[0].Err)
 	c.finish(get, results[1].Err)
 	c.finishWrite(del, results[2].Receipt, results[2].Err)
-	if get.isOK() {
+	if get.IsOK() {
 		c.observe(get, results[1].Value)
 	}
 }
@@ -167,50 +166,62 @@ func deleteRange(c *session) { _, _ = kv.DeleteRange(c.ctx, c, c.drawRange(1+c.r
 
 // nearCacheKey identifies the near cache of one bucket in one process.
 type nearCacheKey struct {
-	process *henge.Node
+	process Process
 	bucket  string
 }
 
 func readNearCache(c *session) {
-	c.quorums = quorums{r: 1} // the guarantee of a cached read
+	c.quorums = model.Quorums{R: 1} // the guarantee of a cached read
 	c.readCached()
 }
 
 // readCached reads through the near cache of the session's node. MaxAge is long, so only the feed can invalidate it.
-func (c *session) readCached() *operation {
+func (c *session) readCached() *model.Operation {
 	o := c.start(history.Get, c.key)
-	o.isCache, o.side = true, 0
+	o.IsCache, o.Side = true, 0
 
 	var value henge.Value
-	err := c.call(func(n *henge.Node) (err error) {
+	err := c.call(func(n Process) (err error) {
 		key := nearCacheKey{n, c.bucket}
 		cache, ok := c.nearCaches.Load(key)
 		if !ok {
-			cache = n.Bucket(c.bucket).Near(henge.NearOptions{MaxAge: time.Hour}) // closed with its node
+			cache = n.NearCache(c.bucket, time.Hour)
 			c.nearCaches.Store(key, cache)
 		}
-		value, err = cache.(*henge.Near).Get(c.ctx, c.key, henge.ReadOptions{}) //nolint:errcheck // the map has one type
+		value, err = cache.(kv.Bucket).Get(c.ctx, c.key, henge.ReadOptions{}) //nolint:errcheck // the map has one type
 		return err
 	})
 	c.finish(o, err)
 
-	if o.isOK() {
+	if o.IsOK() {
 		c.observe(o, value)
 	}
 	return o
 }
 
 // readNearCachesFinally reads every key from the caches that are left, which must have been invalidated by now.
-func readNearCachesFinally(s *simulation, r *rand.Rand) {
-	time.Sleep(10 * time.Second)
-	for _, node := range s.lab.Members() {
-		for _, bucket := range sharedBuckets {
-			if _, ok := s.nearCaches.Load(nearCacheKey{node.Process(), bucket}); !ok {
+func readNearCachesFinally(w *Workload, r *rand.Rand) {
+	w.pause(10 * time.Second)
+	for _, node := range w.cluster.Members() {
+		for _, bucket := range model.SharedBuckets {
+			if _, ok := w.nearCaches.Load(nearCacheKey{node.Process(), bucket}); !ok {
 				continue
 			}
-			for _, key := range s.usedKeys(bucket) {
-				s.newSession(r, "near caches", node, bucket, key).readCached().isFinal = true
+			for _, key := range w.UsedKeys(bucket) {
+				w.newSession(r, "near caches", node, bucket, key).readCached().IsFinal = true
 			}
 		}
+	}
+}
+
+// putUntilDefinite repeats a put on other nodes while its outcome is unknown.
+func (c *session) putUntilDefinite(value []byte, options henge.WriteOptions) {
+	options.OpID = idOf(value)
+	for range model.MaxResolveAttempts {
+		if _, _ = c.Put(c.ctx, c.key, value, options); c.last.Outcome != history.Info {
+			return
+		}
+		c.pause(draw.Between(c.r, 0, 500*time.Millisecond))
+		c.node = c.DrawNode(c.r)
 	}
 }

@@ -1,4 +1,4 @@
-package combined
+package features
 
 import (
 	"bytes"
@@ -16,30 +16,31 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/jepsen/history"
-	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // session is one client action. It records the requests that it sends, and has the methods of a bucket, so that
 // library code such as Update and DeleteRange can run on it.
 type session struct {
-	*simulation
+	*Workload
 	r           *rand.Rand
 	feature     string
-	node        *lab.Node
+	node        Node
 	bucket, key string
-	quorums     quorums
+	quorums     model.Quorums
 	usesHTTP    bool
 
-	last  *operation            // the latest get or put
-	reads map[string][]version  // by key: what the latest read returned
-	puts  map[string]*operation // by ID, to recognize retries
+	last  *model.Operation            // the latest get or put
+	reads map[string][]model.Version  // by key: what the latest read returned
+	puts  map[string]*model.Operation // by ID, to recognize retries
 }
 
-func (s *simulation) newSession(r *rand.Rand, feature string, node *lab.Node, bucket, key string) *session {
+func (w *Workload) newSession(r *rand.Rand, feature string, node Node, bucket, key string) *session {
 	return &session{
-		simulation: s, r: r, feature: feature, node: node, bucket: bucket, key: key,
-		reads: make(map[string][]version), puts: make(map[string]*operation),
+		Workload: w, r: r, feature: feature, node: node, bucket: bucket, key: key,
+		reads: make(map[string][]model.Version), puts: make(map[string]*model.Operation),
 	}
 }
 
@@ -50,14 +51,14 @@ var errNodeDown = fmt.Errorf("%w: the node is down", henge.ErrNotReady)
 var errNodeDied = fmt.Errorf("%w: the node died", henge.ErrTimeout)
 
 // call runs a request on the session's node.
-func (c *session) call(send func(*henge.Node) error) error {
+func (c *session) call(send func(Process) error) error {
 	process := c.node.Process()
 	if process == nil {
 		return errNodeDown
 	}
 
 	err := send(process)
-	if !c.node.Alive(process) {
+	if c.node.Process() != process {
 		return errNodeDied
 	}
 	return err
@@ -68,67 +69,67 @@ func (c *session) callBucket(send func(kv.ExtendedBucket) error) error {
 	if c.usesHTTP {
 		return send(c.goClient.Bucket(c.bucket))
 	}
-	return c.call(func(n *henge.Node) error { return send(n.Bucket(c.bucket)) })
+	return c.call(func(n Process) error { return send(n.Bucket(c.bucket)) })
 }
 
 // start records the invocation of an operation.
-func (c *session) start(f history.F, key string) *operation {
-	o := &operation{feature: c.feature, f: f, bucket: c.bucket, key: key, node: c.node.Name(), side: c.lab.Side(c.node)}
+func (c *session) start(f history.F, key string) *model.Operation {
+	o := &model.Operation{Feature: c.feature, F: f, Bucket: c.bucket, Key: key, Node: c.node.Name(), Side: c.node.Side()}
 	if c.usesHTTP {
-		o.node, o.side = goClientName, 0
+		o.Node, o.Side = model.GoClientName, 0
 	}
 	if f != history.Get && f != history.Put {
-		o.id = c.newID(string(f[:1]))
+		o.ID = c.newID(string(f[:1]))
 	}
-	return c.begin(o)
+	return c.Begin(o)
 }
 
 // requestQuorums returns the options to send. A linearizable bucket rejects weaker ones than its own.
-func (c *session) requestQuorums() quorums {
-	if c.isLinearizable(originalBucket(c.bucket)) && c.feature != finalRead {
-		return quorums{}
+func (c *session) requestQuorums() model.Quorums {
+	if c.isLinearizable(originalBucket(c.bucket)) && c.feature != model.FinalRead {
+		return model.Quorums{}
 	}
 	return c.quorums
 }
 
 // finish records the completion of an operation.
-func (c *session) finish(o *operation, err error) {
-	c.end(o)
-	if o.side != c.lab.Side(c.node) {
-		o.side = 0
+func (c *session) finish(o *model.Operation, err error) {
+	c.End(o)
+	if o.Side != c.node.Side() {
+		o.Side = 0
 	}
 
-	defaults, q := c.config.quorums[c.bucket], c.requestQuorums()
-	if c.hasNewQuorums.Load() && slices.Contains(sharedBuckets, c.bucket) && !c.isLinearizable(c.bucket) {
-		defaults = quorums{r: 1, w: 1, unsynced: henge.On} // the weakest that may be in effect
+	defaults, q := c.Config.quorums[c.bucket], c.requestQuorums()
+	if c.hasNewQuorums.Load() && slices.Contains(model.SharedBuckets, c.bucket) && !c.isLinearizable(c.bucket) {
+		defaults = model.Quorums{R: 1, W: 1, Unsynced: henge.On} // the weakest that may be in effect
 	}
-	o.quorums = quorums{
-		r: cmp.Or(q.r, defaults.r, henge.Quorum), w: cmp.Or(q.w, defaults.w, henge.Quorum),
-		strict: cmp.Or(q.strict, defaults.strict), unsynced: cmp.Or(q.unsynced, defaults.unsynced),
+	o.Quorums = model.Quorums{
+		R: cmp.Or(q.R, defaults.R, henge.Quorum), W: cmp.Or(q.W, defaults.W, henge.Quorum),
+		Strict: cmp.Or(q.Strict, defaults.Strict), Unsynced: cmp.Or(q.Unsynced, defaults.Unsynced),
 	}
 
 	isAbsent := errors.Is(err, henge.ErrNotFound) && !errors.Is(err, henge.ErrNoReplica)
 	switch {
-	case err == nil, o.f == history.Get && isAbsent:
-		o.outcome, o.code, o.detail = history.OK, "", ""
+	case err == nil, o.F == history.Get && isAbsent:
+		o.Outcome, o.Code, o.Detail = history.OK, "", ""
 		return
-	case o.f == history.Get, henge.OutcomeOf(err) == henge.None:
-		o.outcome = history.Fail
+	case o.F == history.Get, henge.OutcomeOf(err) == henge.None:
+		o.Outcome = history.Fail
 	default:
-		o.outcome = history.Info
+		o.Outcome = history.Info
 	}
 
-	o.code, o.detail = request.CodeOf(err), err.Error()
+	o.Code, o.Detail = request.CodeOf(err), err.Error()
 	if errors.Is(err, errNodeDied) {
-		o.code = "died"
+		o.Code = "died"
 	}
 	if quorumErr, ok := errors.AsType[*henge.QuorumError](err); ok {
-		o.replicas = quorumErr.Replicas
+		o.Replicas = quorumErr.Replicas
 	}
 }
 
-func (s *simulation) newID(prefix string) string {
-	return prefix + strconv.FormatInt(s.lastID.Add(1), 10)
+func (w *Workload) newID(prefix string) string {
+	return prefix + strconv.FormatInt(w.lastID.Add(1), 10)
 }
 
 // largeValueSizes are the thresholds at which the product sends, stores or caches a value differently.
@@ -136,9 +137,9 @@ var largeValueSizes = []int{16 << 10, 32 << 10, 64 << 10, 256 << 10, 1 << 20}
 
 // newValue returns a unique value: its ID, its size, and padding.
 func (c *session) newValue() []byte {
-	size := pick(c.r, c.valueSizes...)
-	if c.enabled[withLargeValues] && c.r.IntN(30) == 0 {
-		size = pick(c.r, largeValueSizes...) + pick(c.r, -512, 1)
+	size := draw.Pick(c.r, c.valueSizes...)
+	if c.Enabled[WithLargeValues] && c.r.IntN(30) == 0 {
+		size = draw.Pick(c.r, largeValueSizes...) + draw.Pick(c.r, -512, 1)
 	}
 
 	value := fmt.Appendf(nil, "%s %d ", c.newID("v"), size)
@@ -155,27 +156,27 @@ func idOf(value []byte) string {
 }
 
 // observe records a value as the result of a read.
-func (s *simulation) observe(o *operation, v henge.Value) {
-	o.replicas = v.Answers.Replicas
-	o.usedNoFallbacks = v.Answers.Got > 0 && v.Answers.Primary == v.Answers.Got
+func (w *Workload) observe(o *model.Operation, v henge.Value) {
+	o.Replicas = v.Answers.Replicas
+	o.UsedNoFallbacks = v.Answers.Got > 0 && v.Answers.Primary == v.Answers.Got
 
 	for _, sibling := range v.Siblings {
 		var err error
-		switch original := originalBucket(o.bucket); original {
-		case counterBucket:
+		switch original := originalBucket(o.Bucket); original {
+		case model.CounterBucket:
 			err = observeCounter(o, sibling.Data)
-		case documentBucket:
+		case model.DocumentBucket:
 			var d document
 			err = json.Unmarshal(sibling.Data, &d)
-			o.number, o.fields = d.Count, d.Fields
+			o.Number, o.Fields = d.Count, d.Fields
 			for _, element := range d.Elements {
-				o.shown = append(o.shown, version{id: element})
+				o.Shown = append(o.Shown, model.Version{ID: element})
 			}
 		default:
-			o.shown = append(o.shown, version{idOf(sibling.Data), sibling.ID, s.expiryOf(sibling.Expires)})
+			o.Shown = append(o.Shown, model.Version{ID: idOf(sibling.Data), Dot: sibling.ID, Expires: w.ExpiryOf(sibling.Expires)})
 		}
 		if err != nil {
-			s.addAnomaly("phantom", o, "a read returned %.40q: %v", sibling.Data, err)
+			w.AddAnomaly("phantom", o, "a read returned %.40q: %v", sibling.Data, err)
 		}
 	}
 }
@@ -183,7 +184,7 @@ func (s *simulation) observe(o *operation, v henge.Value) {
 // Get implements kv.Bucket.
 func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions) (value henge.Value, err error) {
 	q := c.requestQuorums()
-	options.R, options.Strict = q.r, q.strict
+	options.R, options.Strict = q.R, q.Strict
 	o := c.start(history.Get, key)
 	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
 		value, err = b.Get(ctx, key, options)
@@ -191,45 +192,45 @@ func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions
 	})
 	c.finish(o, err)
 
-	if o.isOK() {
+	if o.IsOK() {
 		c.observe(o, value)
 	}
-	c.last, c.reads[key] = o, o.shown
+	c.last, c.reads[key] = o, o.Shown
 	return value, err
 }
 
 // startWrite records the invocation of a put or delete. A context or ETag must come from the session's latest read.
-func (c *session) startWrite(f history.F, key string, value []byte, options henge.WriteOptions) *operation {
+func (c *session) startWrite(f history.F, key string, value []byte, options henge.WriteOptions) *model.Operation {
 	o := c.start(f, key)
-	o.hasContext = options.Context != ""
-	o.isConditional = options.IfMatch != "" || options.IfNoneMatch != ""
-	o.isBlind = !o.hasContext && !o.isConditional
-	if !o.isBlind {
-		o.seen = c.reads[key]
+	o.HasContext = options.Context != ""
+	o.IsConditional = options.IfMatch != "" || options.IfNoneMatch != ""
+	o.IsBlind = !o.HasContext && !o.IsConditional
+	if !o.IsBlind {
+		o.Seen = c.reads[key]
 	}
 	if f == history.Delete {
 		return o
 	}
 
-	o.id, o.expiresAt = idOf(value), c.expiryOf(options.ExpiresAt)
+	o.ID, o.ExpiresAt = idOf(value), c.ExpiryOf(options.ExpiresAt)
 	if options.ExpiresAt.IsZero() && options.TTL != henge.NoTTL {
-		o.ttl = cmp.Or(options.TTL, c.defaultTTL)
+		o.TTL = cmp.Or(options.TTL, c.defaultTTL)
 	}
-	o.keepsExpiry = options.IfExpires != nil || c.feature == "updates" && len(o.seen) > 0
+	o.KeepsExpiry = options.IfExpires != nil || c.feature == "updates" && len(o.Seen) > 0
 	return o
 }
 
-func (c *session) finishWrite(o *operation, receipt henge.Receipt, err error) {
+func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err error) {
 	c.finish(o, err)
 	if err == nil {
-		o.replicas = receipt.Results
-		o.usedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need
+		o.Replicas = receipt.Results
+		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need
 	}
 }
 
 func (c *session) writeOptions(options henge.WriteOptions) henge.WriteOptions {
 	q := c.requestQuorums()
-	options.W, options.Strict, options.Unsynced = q.w, q.strict, q.unsynced
+	options.W, options.Strict, options.Unsynced = q.W, q.Strict, q.Unsynced
 	return options
 }
 
@@ -238,9 +239,9 @@ func (c *session) Put(ctx context.Context, key string, value []byte, options hen
 	o, isRetry := c.puts[idOf(value)]
 	if !isRetry {
 		o = c.startWrite(history.Put, key, value, options)
-		c.puts[o.id] = o
+		c.puts[o.ID] = o
 	} else if c.isLinearizable(c.bucket) {
-		options.RetryAge = max(c.now()-o.began, time.Millisecond)
+		options.RetryAge = max(c.Now()-o.Began, time.Millisecond)
 	}
 
 	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
@@ -250,10 +251,10 @@ func (c *session) Put(ctx context.Context, key string, value []byte, options hen
 	c.finishWrite(o, receipt, err)
 
 	// In a linearizable bucket, a final rejection of a retry proves that no attempt takes effect.
-	o.attempts++
+	o.Attempts++
 	isDefinite := request.IsFinal(err)
-	if isRetry && !o.isOK() && !isDefinite {
-		o.outcome, o.side = history.Info, 0 // the first attempt may have been stored
+	if isRetry && !o.IsOK() && !isDefinite {
+		o.Outcome, o.Side = history.Info, 0 // the first attempt may have been stored
 	}
 	c.last = o
 	return receipt, err
@@ -274,12 +275,12 @@ const maxPageRetries = 3
 
 // Scan implements kv.Bucket. It reads each page through another node, and records a read of every key in the range.
 func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2[henge.Entry, error] {
-	options.Values, options.Sorted, options.R = true, true, c.requestQuorums().r
-	reads := make(map[string]*operation)
-	for _, key := range c.usedKeys(c.bucket) {
+	options.Values, options.Sorted, options.R = true, true, c.requestQuorums().R
+	reads := make(map[string]*model.Operation)
+	for _, key := range c.UsedKeys(c.bucket) {
 		if key >= options.From && key < options.Before {
 			reads[key] = c.start(history.Get, key)
-			reads[key].isScan = true
+			reads[key].IsScan = true
 		}
 	}
 
@@ -297,34 +298,34 @@ func (c *session) Scan(ctx context.Context, options henge.ScanOptions) iter.Seq2
 			}
 			return nil
 		})
-		c.node = c.drawNode(c.r)
+		c.node = c.DrawNode(c.r)
 
 		// The cursor remains valid after an error.
 		if err != nil && retries < maxPageRetries {
 			retries++
 			entries, page, err = entries[:listed], henge.ScanPage{Cursor: options.Cursor, More: true}, nil
-			time.Sleep(between(c.r, 0, time.Second))
+			c.pause(draw.Between(c.r, 0, time.Second))
 		}
 	}
 
 	for _, o := range reads {
 		c.finish(o, err)
-		o.quorums.strict, o.side = henge.On, 0 // scans read only primaries
+		o.Quorums.Strict, o.Side = henge.On, 0 // scans read only primaries
 	}
 	for i, e := range entries {
 		isOutOfOrder := i > 0 && (e.Key == entries[i-1].Key || (e.Key < entries[i-1].Key) != options.Reverse)
 		if isOutOfOrder || e.Key < options.From || e.Key >= options.Before {
-			c.addAnomaly("scan order", reads[e.Key], "a scan of [%s, %s) listed %s as entry %d", options.From, options.Before, e.Key, i)
+			c.AddAnomaly("scan order", reads[e.Key], "a scan of [%s, %s) listed %s as entry %d", options.From, options.Before, e.Key, i)
 		}
 
-		o := cmp.Or(reads[e.Key], &operation{bucket: c.bucket}) // the key may be newer than the scan
+		o := cmp.Or(reads[e.Key], &model.Operation{Bucket: c.bucket}) // the key may be newer than the scan
 		c.observe(o, e.Value)
-		c.reads[e.Key] = o.shown
+		c.reads[e.Key] = o.Shown
 	}
 
 	return func(yield func(henge.Entry, error) bool) {
 		for _, e := range entries {
-			time.Sleep(between(c.r, 1, time.Millisecond)) // so that the caller's requests do not share an instant
+			c.pause(draw.Between(c.r, 1, time.Millisecond)) // so that the caller's requests do not share an instant
 			if !yield(e, nil) {
 				return
 			}

@@ -1,4 +1,4 @@
-package combined
+package features
 
 import (
 	"bufio"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
 // redisTimeout is how long a client waits for a reply.
@@ -22,7 +24,7 @@ var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPreconditi
 
 // useRedis prepares the session for Redis commands, which have no options and go to the session's node.
 func (c *session) useRedis(bucket string) {
-	c.bucket, c.quorums, c.usesHTTP = bucket, quorums{}, false
+	c.bucket, c.quorums, c.usesHTTP = bucket, model.Quorums{}, false
 }
 
 // redis sends one command. The reply is nil if it was the null reply.
@@ -38,7 +40,7 @@ func (c *session) redis(args ...string) (reply []byte, err error) {
 func (c *session) pipeline(commands [][]string, read func(*bufio.Reader) error) error {
 	ctx, cancel := context.WithTimeout(c.ctx, redisTimeout)
 	defer cancel()
-	conn, err := c.clients.Dial(ctx, c.node.RedisAddr())
+	conn, err := c.cluster.Dial(ctx, c.node.RedisAddr())
 	if err != nil {
 		return errNodeDown
 	}
@@ -94,8 +96,8 @@ func readReply(r *bufio.Reader) ([]byte, error) {
 
 // sendRedisCommand sends a command on the keys that the other workloads use through the Go API.
 func sendRedisCommand(c *session) {
-	c.useRedis(lwwBucket)
-	pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete)(c)
+	c.useRedis(model.LWWBucket)
+	draw.Pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete)(c)
 }
 
 func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
@@ -105,7 +107,7 @@ func redisGet(c *session) {
 	reply, err := c.redis("GET", c.key)
 	c.finish(o, err)
 	if err == nil && reply != nil {
-		o.shown = []version{{id: idOf(reply)}}
+		o.Shown = []model.Version{{ID: idOf(reply)}}
 	}
 }
 
@@ -132,7 +134,7 @@ func redisSwap(c *session) {
 func (c *session) swap(command func(value string) []string) {
 	value := c.newValue()
 	o := c.startWrite(history.Put, c.key, value, henge.WriteOptions{})
-	o.keepsExpiry = true
+	o.KeepsExpiry = true
 
 	reply, err := c.redis(command(string(value))...)
 	c.finish(o, err)
@@ -140,17 +142,17 @@ func (c *session) swap(command func(value string) []string) {
 		return
 	}
 
-	o.isBlind, o.isConditional, o.keepsExpiry = false, true, reply != nil
+	o.IsBlind, o.IsConditional, o.KeepsExpiry = false, true, reply != nil
 	if reply != nil {
-		o.seen = []version{{id: idOf(reply)}}
+		o.Seen = []model.Version{{ID: idOf(reply)}}
 	}
 }
 
 func redisExpire(c *session) {
 	o := c.start(history.Renew, c.key)
-	o.ttl = drawTTL(c.r)
+	o.TTL = drawTTL(c.r)
 
-	reply, err := c.redis("PEXPIRE", c.key, milliseconds(o.ttl))
+	reply, err := c.redis("PEXPIRE", c.key, milliseconds(o.TTL))
 	if err == nil && string(reply) == "0" {
 		err = errNotApplied
 	}
@@ -163,7 +165,7 @@ func redisDelete(c *session) {
 	switch {
 	case err != nil || string(reply) != "0":
 	case c.isLinearizable(c.bucket):
-		o.isBlind, o.isConditional = false, true // the count says that the key was absent
+		o.IsBlind, o.IsConditional = false, true // the count says that the key was absent
 	default:
 		err = errors.New("the count is 0, which may be wrong after a failover")
 	}
@@ -173,11 +175,11 @@ func redisDelete(c *session) {
 // sendTransaction sends MULTI with a SET and a GET of one key, and a GET of another. A transaction is not atomic, so
 // its commands are checked like separate ones, except that they must run in order.
 func sendTransaction(c *session) {
-	c.useRedis(lwwBucket)
+	c.useRedis(model.LWWBucket)
 	value, options, otherKey := c.newValue(), henge.WriteOptions{TTL: drawTTL(c.r)}, c.drawKey(c.r)
 	commands := [][]string{{"MULTI"}, {"SET", c.key, string(value), "PX", milliseconds(options.TTL)}, {"GET", c.key}, {"GET", otherKey}, {"EXEC"}}
-	ops := []*operation{c.startWrite(history.Put, c.key, value, options), c.start(history.Get, c.key), c.start(history.Get, otherKey)}
-	ops[1].follows = ops[0]
+	ops := []*model.Operation{c.startWrite(history.Put, c.key, value, options), c.start(history.Get, c.key), c.start(history.Get, otherKey)}
+	ops[1].Follows = ops[0]
 
 	// Each command has a reply, and that of EXEC is an array with one element per queued command.
 	var replies [][]byte
@@ -194,8 +196,8 @@ func sendTransaction(c *session) {
 
 	for i, o := range ops {
 		c.finish(o, err)
-		if err == nil && o.f == history.Get && replies[len(commands)+i] != nil {
-			o.shown = []version{{id: idOf(replies[len(commands)+i])}}
+		if err == nil && o.F == history.Get && replies[len(commands)+i] != nil {
+			o.Shown = []model.Version{{ID: idOf(replies[len(commands)+i])}}
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package combined
+package features
 
 import (
 	"fmt"
@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
 const (
@@ -19,18 +19,18 @@ const (
 
 // fillQuota puts values that expire within seconds under new keys.
 func fillQuota(c *session) {
-	c.bucket = quotaBucket
+	c.bucket = model.QuotaBucket
 	for range 2 {
 		c.putExpiring(c.valueSizes[0] + 100)
 	}
 }
 
-func (c *session) putExpiring(size int) *operation {
+func (c *session) putExpiring(size int) *model.Operation {
 	key := c.newID("q")
 	o := c.start(history.Update, key)
 	value := fmt.Appendf(nil, `{"padding":%q}`, strings.Repeat(".", size))
 
-	c.finish(o, c.call(func(n *henge.Node) error {
+	c.finish(o, c.call(func(n Process) error {
 		_, err := n.Bucket(c.bucket).Put(c.ctx, key, value, c.writeOptions(henge.WriteOptions{ExpiresAt: time.Now().Add(3 * time.Second)}))
 		return err
 	}))
@@ -38,27 +38,13 @@ func (c *session) putExpiring(size int) *operation {
 }
 
 // probeQuota puts a small value through each member, long after all others have expired.
-func probeQuota(s *simulation, r *rand.Rand) {
-	for _, node := range s.lab.Members() {
-		c := s.newSession(r, "quotas", node, quotaBucket, "")
+func probeQuota(w *Workload, r *rand.Rand) {
+	for _, node := range w.cluster.Members() {
+		c := w.newSession(r, "quotas", node, model.QuotaBucket, "")
 		o := c.putExpiring(0)
-		for began := s.now(); !o.isOK() && s.now()-began < reclaimTimeout; o = c.putExpiring(0) {
-			time.Sleep(5 * time.Second)
+		for began := w.Now(); !o.IsOK() && w.Now()-began < reclaimTimeout; o = c.putExpiring(0) {
+			w.pause(5 * time.Second)
 		}
-		o.isFinal = true
-	}
-}
-
-// checkQuota checks that expired values do not hold a quota.
-func checkQuota(m *model, result *checker.Result) {
-	for _, k := range m.keysOf(quotaBucket) {
-		for _, o := range k.updates {
-			if o.code == "quota_exceeded" {
-				result.Stats["rejected"]++
-			}
-			if o.isFinal && !o.isOK() {
-				report(result, "a bucket whose values have all expired rejects a put: "+o.detail, o)
-			}
-		}
+		o.IsFinal = true
 	}
 }

@@ -1,0 +1,88 @@
+package combined
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/cmd/henge/backuptest"
+	"github.com/hengedb/henge/jepsen/internal/features"
+	"github.com/hengedb/henge/jepsen/lab"
+)
+
+// clientHost is the network endpoint of the Redis and HTTP clients.
+const clientHost = "clients"
+
+// labCluster implements features.Cluster.
+type labCluster struct {
+	*lab.Sometimes
+	*lab.Host // of the clients
+	lab       *lab.Lab
+	backupDir string
+	log       *slog.Logger
+}
+
+func (c *labCluster) Nodes() []features.Node { return c.wrap(c.lab.Nodes()) }
+
+func (c *labCluster) Members() []features.Node { return c.wrap(c.lab.Members()) }
+
+func (c *labCluster) wrap(nodes []*lab.Node) (wrapped []features.Node) {
+	for _, n := range nodes {
+		wrapped = append(wrapped, labNode{n, c})
+	}
+	return wrapped
+}
+
+// labNode implements features.Node.
+type labNode struct {
+	*lab.Node
+	cluster *labCluster
+}
+
+func (n labNode) Side() int { return n.cluster.lab.Side(n.Node) }
+
+func (n labNode) Process() features.Process {
+	if p := n.Node.Process(); p != nil {
+		return labProcess{p, n.cluster}
+	}
+	return nil
+}
+
+// labProcess implements features.Process with the embedded API.
+type labProcess struct {
+	*henge.Node
+	cluster *labCluster
+}
+
+func (p labProcess) Bucket(name string) kv.ExtendedBucket { return p.Node.Bucket(name) }
+
+func (p labProcess) NearCache(bucket string, maxAge time.Duration) kv.Bucket {
+	return p.Node.Bucket(bucket).Near(henge.NearOptions{MaxAge: maxAge}) // closed with its node
+}
+
+func (p labProcess) ChangeSettings(ctx context.Context, change wire.SettingsChange) error {
+	_, err := p.SetSettings(ctx, change.Apply)
+	return err
+}
+
+func (p labProcess) Backup(ctx context.Context, buckets []string) (at time.Time, isIncremental bool, err error) {
+	return p.backupCommands().Backup(ctx, p.cluster.backupDir, buckets)
+}
+
+func (p labProcess) Restore(ctx context.Context, at time.Time, bucket, target string) error {
+	return p.backupCommands().Restore(ctx, p.cluster.backupDir, at, bucket, target)
+}
+
+func (p labProcess) backupCommands() backuptest.Cluster {
+	notify := func(text string) { p.cluster.log.Info("backup notice", "node", "backups", "text", text) }
+	commands := backuptest.Cluster{Node: p.Node, Notify: notify}
+	for _, n := range p.cluster.lab.Members() {
+		if member := n.Process(); member != nil {
+			commands.Members = append(commands.Members, member)
+		}
+	}
+	return commands
+}

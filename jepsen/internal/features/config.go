@@ -1,0 +1,154 @@
+package features
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
+	"github.com/hengedb/henge/ring"
+)
+
+// The traits of the buckets and the clients.
+const (
+	WithTTLs          = "TTLs"
+	WithDefaultTTL    = "default TTL"
+	WithLargeValues   = "large values"
+	WithStrict        = "strict buckets"
+	WithWeakQuorums   = "weak quorums"
+	WithCoordinators  = "coordinator setting"
+	WithReclaimEarly  = "reclaim early"
+	WithSweeps        = "sweeps" // see Workload.Sweep
+	WithFeedExpiry    = "short feed retention"
+	WithHTTP          = "HTTP client" // half of the actions use the Go client, with its routing and retries
+	WithFieldTTLs     = "field TTLs"
+	WithLinearizable  = "linearizable buckets"           // the lww bucket and the counters
+	WithStrictInstead = "strict instead of linearizable" // only for the test that the checker can fail
+)
+
+// Config selects the features of a run and their settings.
+type Config struct {
+	Seed    uint64
+	Enabled map[string]bool // the features and traits of this run
+	Length  time.Duration   // of the load
+	Zones   int             // how many the cluster has, named z1, z2 and so on
+	DropAt  time.Duration   // when the feature "bucket drops" acts, from the start of the load
+
+	// Set by DrawSettings.
+	Keys       int                      // per bucket
+	valueSizes []int                    // the sizes to choose from
+	quorums    map[string]model.Quorums // the defaults of each bucket
+	defaultTTL time.Duration            // of the shared buckets
+}
+
+// DrawSettings draws the number of keys, the sizes of values and the defaults of the buckets.
+func (c *Config) DrawSettings(r *rand.Rand) {
+	c.Keys = draw.Pick(r, 4, 4, 12, 24)
+	if c.Enabled[WithSweeps] {
+		c.Keys = 32
+	}
+	c.valueSizes = draw.Pick(r, []int{16}, []int{300}, []int{16, 255, 256, 1000}, []int{1000})
+	if c.Enabled[WithDefaultTTL] {
+		c.defaultTTL = draw.Pick(r, 5*time.Second, model.LongTTL)
+	}
+
+	c.quorums = make(map[string]model.Quorums)
+	for _, bucket := range []string{model.SiblingsBucket, model.LWWBucket, model.DocumentBucket} {
+		c.quorums[bucket] = c.drawBucketQuorums(r)
+	}
+
+	if c.isLinearizable(model.LWWBucket) {
+		c.quorums[model.LWWBucket], c.quorums[model.CounterBucket] = model.StrongQuorums, model.StrongQuorums
+	}
+}
+
+// DescribeSettings returns what DrawSettings has drawn, for a report.
+func (c *Config) DescribeSettings() string {
+	return fmt.Sprintf("%d keys, values of %v bytes, default TTL %v, quorums %v", c.Keys, c.valueSizes, c.defaultTTL, c.quorums)
+}
+
+func (c *Config) isLinearizable(bucket string) bool {
+	return c.Enabled[WithLinearizable] && model.MayBeLinearizable(bucket)
+}
+
+func (c *Config) drawBucketQuorums(r *rand.Rand) model.Quorums {
+	var q model.Quorums
+	if c.Enabled[WithStrict] && r.IntN(4) > 0 {
+		q.Strict = henge.On
+	}
+	if c.Enabled[WithWeakQuorums] && r.IntN(2) == 0 {
+		q.R = draw.Pick(r, 1, henge.Quorum, henge.All)
+		q.W = draw.Pick(r, 1, henge.Quorum, henge.All)
+		q.Unsynced = draw.Pick(r, henge.On, henge.Off)
+	}
+	return q
+}
+
+// drawRequestQuorums returns the options of one client action. Most use the bucket's defaults.
+func (c *Config) drawRequestQuorums(r *rand.Rand) model.Quorums {
+	switch n := r.IntN(10); {
+	case n < 3:
+		return model.StrongQuorums
+	case n == 3 && c.Enabled[WithWeakQuorums]:
+		return model.Quorums{R: draw.Pick(r, 1, henge.All), W: draw.Pick(r, 1, henge.All), Strict: henge.Off, Unsynced: draw.Pick(r, henge.On, henge.Off)}
+	}
+	return model.Quorums{}
+}
+
+// bucketSettings returns the settings of a bucket, or false if this run does not use it.
+func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
+	r := draw.NewRand(c.Seed, name)
+	q := c.quorums[name]
+	hasLog := c.Enabled["feeds"] || c.Enabled["near caches"] || c.Enabled["backups"] && r.IntN(5) > 0
+	b := henge.BucketChange{
+		Strict: new(q.Strict == henge.On), Sync: new(q.Unsynced != henge.On), Changes: &hasLog,
+		ReclaimEarly: new(c.Enabled[WithReclaimEarly]),
+	}
+	if q.R != 0 {
+		b.R, b.W = new(q.R.String()), new(q.W.String())
+	}
+	if c.Enabled[WithCoordinators] {
+		b.Coordinator = new(c.drawCoordinator(r, name))
+	}
+	if c.defaultTTL > 0 && slices.Contains(model.SharedBuckets, name) {
+		b.TTL = new(c.defaultTTL.String())
+	}
+
+	if c.isLinearizable(name) && !c.Enabled[WithStrictInstead] {
+		b.Linearizable = new(true)
+		b.R, b.W, b.Strict, b.Sync = nil, nil, nil, nil
+	}
+
+	switch name {
+	case model.LWWBucket:
+		b.Policy = new(ring.PolicyLWW)
+	case model.DocumentBucket:
+		b.Policy = new(ring.PolicyMerge)
+		return b, c.Enabled["documents"]
+	case model.CounterBucket:
+		b.Policy = new(ring.PolicyLWW)
+		return b, c.Enabled["counters"]
+	case model.LockBucket:
+		return b, c.Enabled["locks"]
+	case model.QuotaBucket:
+		b.Policy = new(draw.Pick(r, ring.PolicyLWW, ring.PolicySiblings, ring.PolicyMerge))
+		b.QuotaBytes = new(int64(quotaBytes))
+		b.ReclaimEarly = new(true) // without it, a sole replica keeps expired values
+		return b, c.Enabled["quotas"]
+	}
+	return b, true
+}
+
+func (c *Config) drawCoordinator(r *rand.Rand, bucket string) string {
+	choices := []string{"default"}
+	if c.Zones > 0 {
+		choices = append(choices, "zone:z1")
+	}
+	if slices.Contains([]string{model.LWWBucket, model.DocumentBucket, model.CounterBucket}, bucket) && !c.isLinearizable(bucket) {
+		choices = append(choices, "nearest", "nearest")
+	}
+	return draw.Pick(r, choices...)
+}

@@ -1,0 +1,111 @@
+package features
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
+)
+
+// generateLoad starts client actions until the load ends. Every fourth time, several clients race for one key.
+func (w *Workload) generateLoad() {
+	r := draw.NewRand(w.Seed, "load")
+	for sleep(w.load, draw.Between(r, 0, 2*actionInterval)) {
+		bucket, key, clients := w.drawBucket(r), w.drawKey(r), 1
+		if r.IntN(4) == 0 {
+			clients = 2 + r.IntN(3)
+		}
+		for range clients {
+			w.startAction(r, w.drawFeature(r), w.DrawNode(r), bucket, key)
+		}
+	}
+}
+
+// burstSize is the number of actions in a burst.
+const burstSize = 8
+
+// Burst starts actions at one node within BurstLead.
+func (w *Workload) Burst(r *rand.Rand, node Node) {
+	for range burstSize {
+		w.startAction(r, w.drawFeature(r), node, w.drawBucket(r), w.drawKey(r))
+	}
+}
+
+// BurstPuts starts puts at any nodes within BurstLead.
+func (w *Workload) BurstPuts(r *rand.Rand) {
+	for range burstSize {
+		w.startAction(r, Feature{Name: "puts", act: putBlindly}, w.DrawNode(r), w.drawBucket(r), w.drawKey(r))
+	}
+}
+
+// Sweep runs an action on all keys at once. Each key has the same feature and bucket throughout a run, so that its
+// requests before and after a fault compete.
+func (w *Workload) Sweep(r *rand.Rand, node func() Node) {
+	var weighted []Feature
+	for _, f := range w.features {
+		weighted = append(weighted, slices.Repeat([]Feature{f}, f.sweeps)...)
+	}
+
+	choice := draw.NewRand(w.Seed, "sweeping features")
+	for i := range w.Keys {
+		f, bucket := draw.Pick(choice, weighted...), draw.Pick(choice, model.SiblingsBucket, model.LWWBucket, model.LWWBucket, model.LWWBucket)
+
+		// Most actions begin two round trips before the fault, when it finds a conditional write on only some replicas.
+		delay := draw.Between(r, time.Millisecond, 3*time.Millisecond)
+		if r.IntN(4) == 0 {
+			delay = draw.Between(r, 0, BurstLead)
+		}
+		w.startActionAfter(delay, r, f, node(), bucket, keyName(i))
+	}
+}
+
+func (w *Workload) drawFeature(r *rand.Rand) Feature {
+	for {
+		if f := draw.Pick(r, w.features...); f.act != nil {
+			return f
+		}
+	}
+}
+
+// startAction starts the action of a feature within BurstLead.
+func (w *Workload) startAction(r *rand.Rand, f Feature, node Node, bucket, key string) {
+	w.startActionAfter(draw.Between(r, 0, BurstLead), r, f, node, bucket, key)
+}
+
+func (w *Workload) startActionAfter(delay time.Duration, r *rand.Rand, f Feature, node Node, bucket, key string) {
+	c := w.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), f.Name, node, bucket, key)
+	c.quorums = w.drawRequestQuorums(r)
+	c.usesHTTP = w.Enabled[WithHTTP] && r.IntN(2) == 0
+	w.actions.Go(func() {
+		w.pause(delay)
+		f.act(c)
+	})
+}
+
+func (w *Workload) drawBucket(r *rand.Rand) string {
+	return draw.Pick(r, model.SiblingsBucket, model.LWWBucket, model.LWWBucket)
+}
+
+// drawKey returns a key from a window that moves over all keys during the run, or now and then an earlier one.
+func (w *Workload) drawKey(r *rand.Rand) string {
+	const window = 3
+	first := int(time.Duration(w.Keys-window+1) * (w.Now() - w.startsAt) / (w.Length + time.Second))
+	if r.IntN(16) == 0 {
+		return keyName(r.IntN(first + 1))
+	}
+	return keyName(first + r.IntN(window))
+}
+
+func keyName(i int) string { return fmt.Sprintf("k%02d", i) }
+
+// DrawNode returns a random node that a client might use. The node is down only if all are.
+func (w *Workload) DrawNode(r *rand.Rand) Node {
+	nodes := slices.DeleteFunc(slices.Clone(w.cluster.Nodes()), func(n Node) bool { return !n.Serving() })
+	if len(nodes) == 0 {
+		nodes = w.cluster.Members()
+	}
+	return nodes[r.Uint64()%uint64(len(nodes))]
+}

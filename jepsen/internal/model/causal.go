@@ -1,0 +1,54 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// CheckCausal checks the clients of package workload, in the base history that was passed to Check.
+func (m *Model) CheckCausal(base history.History) checker.Report {
+	h := slices.Clone(base)
+	for i, op := range h {
+		h[i].Side = max(0, m.usableNodes(op.Side, op.T, op.T+time.Second))
+	}
+
+	report := checker.Check(h, m.minSide())
+	for i, result := range report {
+		// Refer to the operations by their positions in the merged history.
+		for _, a := range result.Anomalies {
+			for j, index := range a.Ops {
+				a.Ops[j] = m.baseIndexes[index]
+			}
+		}
+
+		// Slow links can last for a whole run. The presets require that availability is checked in some of their seeds.
+		if result.Checker == "available" && result.Valid == checker.Unknown {
+			report[i].Valid, report[i].Reason = checker.Valid, ""
+		}
+	}
+	return report
+}
+
+// MergeResults adds results to a report. Those of the same name check the same property, so they become one.
+func MergeResults(report checker.Report, results ...checker.Result) checker.Report {
+	for _, result := range results {
+		i := slices.IndexFunc(report, func(r checker.Result) bool { return r.Checker == result.Checker })
+		if i < 0 {
+			report = append(report, result)
+			continue
+		}
+
+		merged := &report[i]
+		merged.Valid = checker.Report{*merged, result}.Valid()
+		merged.Reason = cmp.Or(merged.Reason, result.Reason)
+		merged.Anomalies = append(merged.Anomalies, result.Anomalies...)
+		for name, count := range result.Stats {
+			merged.Stats["causal "+name] = count
+		}
+	}
+	return report
+}

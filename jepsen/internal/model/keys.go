@@ -1,0 +1,235 @@
+package model
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// keyCheckers returns the checkers of the shared buckets, by name.
+func keyCheckers() map[string]func(*Model, *keyHistory, *checker.Result) {
+	return map[string]func(*Model, *keyHistory, *checker.Result){
+		"phantom":     (*Model).checkPhantoms,
+		"lost":        (*Model).checkLost,
+		"resurrected": (*Model).checkResurrected,
+		"one winner":  (*Model).checkWinners,
+		"expiry":      (*Model).checkExpiry,
+	}
+}
+
+// observations returns the reads of a key. They include exclusive writes, whose success shows what the key held.
+func (k *keyHistory) observations() []*Operation {
+	reads := slices.Clone(k.reads)
+	for _, w := range k.writes {
+		if w.IsOK() && w.isExclusive {
+			reads = append(reads, conditionOf(w))
+		}
+	}
+	return reads
+}
+
+// conditionOf returns the read that a successful exclusive write implies.
+func conditionOf(w *Operation) *Operation {
+	read := *w
+	read.Shown = w.Seen
+	return &read
+}
+
+func hasID(versions []Version, id string) bool {
+	return slices.ContainsFunc(versions, func(v Version) bool { return v.ID == id })
+}
+
+// checkPhantoms checks that a read returns only values that were written, and not rejected.
+func (m *Model) checkPhantoms(k *keyHistory, result *checker.Result) {
+	for _, read := range k.observations() {
+		for _, v := range read.Shown {
+			result.Stats["values"]++
+			switch w := k.byID[v.ID]; {
+			case w == nil || w.Began > read.Ended:
+				report(result, fmt.Sprintf("%v returned %s, which nobody had written", read, v.ID), read)
+			case !w.MayHaveEffect():
+				report(result, fmt.Sprintf("%v returned %s, whose write was rejected with %s", read, v.ID, w.Code), w, read)
+			}
+		}
+	}
+}
+
+// checkLost checks that a read returns every put that it must see, unless that may have been replaced or have expired.
+func (m *Model) checkLost(k *keyHistory, result *checker.Result) {
+	for _, read := range k.observations() {
+		if !read.isStrong && !read.IsFinal {
+			continue
+		}
+
+		explained := m.explain(k, read)
+		for _, w := range k.writes {
+			if w.F != history.Put || !mustSee(read, w) {
+				continue
+			}
+			result.Stats["required"]++
+			if !explained[w] {
+				report(result, fmt.Sprintf("%v returned %v, and nothing can have replaced %v", read, idsOf(read.Shown), w), w, read)
+				break
+			}
+		}
+	}
+}
+
+func idsOf(versions []Version) []string {
+	ids := make([]string, len(versions))
+	for i, v := range versions {
+		ids[i] = v.ID
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// explain returns the writes that are consistent with a read: those that it returned, those that may be invisible, and
+// those that one of these may have replaced.
+func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
+	explained := make(map[*Operation]bool)
+	var queue []*Operation
+	for _, w := range k.writes {
+		if !w.MayHaveEffect() || w.Began > read.Ended || w.ID == read.ID {
+			continue
+		}
+
+		isDropped := slices.ContainsFunc(k.drops, func(d *Operation) bool { return w.Began <= d.Ended && d.Began <= read.Ended })
+		isInvisible := w.F == history.Delete || isDropped || m.mayHaveExpired(k, w, read)
+		if hasID(read.Shown, w.ID) || isInvisible {
+			explained[w] = true
+			queue = append(queue, w)
+		}
+	}
+
+	for ; len(queue) > 0; queue = queue[1:] {
+		newer := queue[0]
+		for _, w := range k.writes {
+			switch {
+			case explained[w]:
+			case k.bucket == LWWBucket:
+				explained[w] = m.mayBeNewer(newer, w) // timestamps are totally ordered, so chains add nothing
+			case hasID(newer.Seen, w.ID) || newer.IsBlind && w.Began <= m.latestEffect(newer):
+				explained[w] = true
+				if w.MayHaveEffect() {
+					queue = append(queue, w)
+				}
+			}
+		}
+	}
+	return explained
+}
+
+// checkResurrected checks that a read returns no value that was replaced by a write that the read must see.
+func (m *Model) checkResurrected(k *keyHistory, result *checker.Result) {
+	for _, read := range k.observations() {
+		for _, v := range read.Shown {
+			put := k.byID[v.ID]
+			if put == nil {
+				continue
+			}
+			result.Stats["values"]++
+
+			// Deleting an expired value produces no event, and a consumer that ignores renewals is recorded with its
+			// expired values (see catchUpFeeds). It does not know of a renewal that has shortened the TTL.
+			silentDeletesFrom := Never
+			if read.IsCache && read.Feature == "feeds" {
+				silentDeletesFrom = min(cmp.Or(v.Expires, Never), m.earliestExpiry(k, put, Never))
+			}
+
+			isSame := func(seen Version) bool { return m.isSameVersion(k, seen, v) }
+			for _, w := range k.writes {
+				if w.F == history.Delete && w.Began > silentDeletesFrom {
+					continue
+				}
+
+				deletesNothing := w.F == history.Delete && w.HasContext && len(w.Seen) == 0
+				isNewer := k.bucket == LWWBucket && !deletesNothing && mustSee(w, put) && !m.mayBeNewer(put, w)
+				isOverwritten := w.IsBlind && m.isUndisturbed(w) && mustSee(w, put) && k.bucket == SiblingsBucket
+				isReplaced := isNewer || isOverwritten || slices.ContainsFunc(w.Seen, isSame)
+				if isReplaced && w != put && (mustSee(read, w) || !read.IsCache && hasID(read.Shown, w.ID) && hasID(w.Seen, v.ID)) {
+					report(result, fmt.Sprintf("%v returned %s, which %v had replaced", read, v.ID, w), put, w, read)
+					break
+				}
+			}
+
+			for _, d := range k.drops {
+				if m.latestEffect(put) < d.Began && d.Ended < read.Began && (read.IsFinal || !read.IsCache) {
+					report(result, fmt.Sprintf("%v returned %s of the dropped bucket", read, v.ID), put, d, read)
+				}
+			}
+		}
+	}
+}
+
+// isSameVersion reports whether two reads have certainly returned the same version. A write that failed over or was
+// retried may have two, and one may survive the replacement of the other (docs/limits.md, Consistency).
+func (m *Model) isSameVersion(k *keyHistory, a, b Version) bool {
+	put := k.byID[a.ID]
+	switch {
+	case a.ID != b.ID || put == nil:
+		return false
+	case a.Dot != "" && b.Dot != "":
+		return a.Dot == b.Dot
+	}
+
+	return !m.MayFailOver && !m.isDisturbed(put.Began, put.Ended, isAnyFault)
+}
+
+// checkWinners checks that of the exclusive writes on one version at most one succeeds, and that in an lww bucket no
+// other replaces it.
+func (m *Model) checkWinners(k *keyHistory, result *checker.Result) {
+	reads := k.observations()
+	for _, winner := range k.writes {
+		if !winner.IsOK() || !winner.isExclusive {
+			continue
+		}
+		result.Stats["winners"]++
+
+		for _, rival := range k.writes {
+			if rival == winner || !rival.isExclusive || !rival.MayHaveEffect() {
+				continue
+			}
+
+			isSame := m.haveSameCondition(k, winner, rival)
+			if isSame && rival.IsOK() && winner.index < rival.index {
+				report(result, fmt.Sprintf("both %v and %v succeeded on %v", winner, rival, idsOf(winner.Seen)), winner, rival)
+			}
+
+			// A winner outranks every ballot that was prepared before it, whatever the clocks and conditions were.
+			isEarlier := m.latestArrival(rival)+maxLateness < winner.Began && !m.losesDisk
+			if rival.IsOK() || k.bucket != LWWBucket || !isSame && !isEarlier {
+				continue
+			}
+
+			result.Stats["losers"]++
+			for _, read := range reads {
+				if mustSee(read, winner) && hasID(read.Shown, rival.ID) {
+					report(result, fmt.Sprintf("%v returned %v, which had lost to %v", read, rival, winner), winner, rival, read)
+					break
+				}
+			}
+		}
+	}
+}
+
+// haveSameCondition reports whether two conditional writes require the same version. Two that require the key to be
+// absent do so only if neither can have been removed before the other.
+func (m *Model) haveSameCondition(k *keyHistory, a, b *Operation) bool {
+	if !slices.EqualFunc(a.Seen, b.Seen, func(v, w Version) bool { return m.isSameVersion(k, v, w) }) {
+		return false
+	}
+	if len(a.Seen) > 0 {
+		return true
+	}
+
+	mayBeGone := func(first, second *Operation) bool {
+		read := conditionOf(second)
+		read.Ended = m.latestEffect(second)
+		return m.explain(k, read)[first]
+	}
+	return !mayBeGone(a, b) && !mayBeGone(b, a)
+}

@@ -1,0 +1,115 @@
+package model
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// Each checker rejects a minimal history that breaks its guarantee, and accepts the nearest one that does not.
+func TestModel_FindsAnomalies(t *testing.T) {
+	a, b := Version{ID: "a", Dot: "1"}, Version{ID: "b", Dot: "2"}
+	put := func(id string) Operation { return Operation{F: history.Put, ID: id, IsBlind: true, ExpiresAt: Never} }
+	swap := func(id string, seen ...Version) Operation {
+		return Operation{F: history.Put, ID: id, IsConditional: true, Seen: seen, ExpiresAt: Never}
+	}
+	get := func(shown ...Version) Operation { return Operation{F: history.Get, Shown: shown} }
+	with := func(o Operation, outcome history.Type) Operation {
+		o.Outcome = outcome
+		return o
+	}
+	remove := Operation{F: history.Delete, ID: "d", HasContext: true, Seen: []Version{a}}
+	expiring := Operation{F: history.Put, ID: "a", IsBlind: true, TTL: 2 * time.Second}
+	renew := Operation{F: history.Renew, ID: "r", TTL: LongTTL}
+	shorten := Operation{F: history.Renew, ID: "r", TTL: time.Second}
+	consumed := Operation{F: history.Get, Feature: "feeds", IsCache: true, IsFinal: true, Shown: []Version{a}}
+
+	for name, tc := range map[string]struct {
+		ops  []Operation // one per second
+		want string      // a checker that must report an anomaly; if empty, none may
+	}{
+		"overwritten":            {[]Operation{put("a"), put("b"), get(b)}, ""},
+		"missing":                {[]Operation{put("a"), get()}, "lost"},
+		"unacknowledged":         {[]Operation{with(put("a"), history.Info), get(), get(a)}, ""},
+		"rejected":               {[]Operation{with(put("a"), history.Fail), get(a)}, "phantom"},
+		"deleted":                {[]Operation{put("a"), remove, get()}, ""},
+		"deleted but returned":   {[]Operation{put("a"), remove, get(a)}, "resurrected"},
+		"two winners":            {[]Operation{put("a"), swap("b", a), swap("c", a)}, "one winner"},
+		"two creators":           {[]Operation{swap("a"), swap("b")}, "one winner"},
+		"created after a delete": {[]Operation{swap("a"), remove, swap("b")}, ""},
+		"loser wins":             {[]Operation{put("a"), with(swap("b", a), history.Info), swap("c", a), get(b)}, "one winner"},
+		"expired":                {[]Operation{expiring, get(a), get(), get()}, ""},
+		"renewed but missing":    {[]Operation{expiring, renew, get(a), get()}, "lost"},
+		"renewal undone":         {[]Operation{put("a"), renew, get(Version{"a", "1", Never})}, "expiry"},
+		"feed misses a delete":   {[]Operation{put("a"), renew, get(), get(), remove, consumed}, "resurrected"},
+		"deleted once expired":   {[]Operation{put("a"), shorten, get(), get(), remove, consumed}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var r Recorder
+			for i, o := range tc.ops {
+				o.Bucket, o.Key, o.Quorums, o.index = LWWBucket, "k", StrongQuorums, i
+				o.Began = time.Duration(i) * time.Second
+				o.Ended = o.Began + time.Millisecond
+				if o.Outcome == "" {
+					o.Outcome = history.OK
+				}
+				r.ops = append(r.ops, &o)
+			}
+
+			var invalid []string
+			for _, result := range New(&r, Options{}).runCheckers() {
+				if result.Valid == checker.Invalid {
+					invalid = append(invalid, result.Checker)
+				}
+			}
+			if tc.want == "" && len(invalid) > 0 || tc.want != "" && !slices.Contains(invalid, tc.want) {
+				t.Errorf("the checkers %q report anomalies, want %q", invalid, tc.want)
+			}
+		})
+	}
+}
+
+// Only a stall that overlaps a request of the Go client excuses a late write.
+func TestModel_LatestArrival(t *testing.T) {
+	const ended = 2 * time.Second
+	for name, tc := range map[string]struct {
+		node  string
+		fault evidence.Fault
+		want  time.Duration
+	}{
+		"overlapping stall": {GoClientName, evidence.Fault{Kind: "stall", To: 5 * time.Second}, 5 * time.Second},
+		"past the timeout":  {GoClientName, evidence.Fault{Kind: "stall", To: time.Minute}, 10 * time.Second},
+		"later stall":       {GoClientName, evidence.Fault{Kind: "stall", From: 3 * time.Second, To: 5 * time.Second}, ended},
+		"other fault":       {GoClientName, evidence.Fault{Kind: "split", To: 5 * time.Second}, ended},
+		"embedded request":  {"n1", evidence.Fault{Kind: "stall", To: 5 * time.Second}, ended},
+	} {
+		m := New(&Recorder{}, Options{Faults: []evidence.Fault{tc.fault}})
+		if got := m.latestArrival(&Operation{Node: tc.node, Ended: ended}); got != tc.want {
+			t.Errorf("%s: the latest arrival is %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// A get that completes just before a slow put, at the same instant, must not seem to have begun after it.
+func TestHistory_OrderWithinInstant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := Recorder{Opened: time.Now()}
+		put := r.Begin(&Operation{F: history.Put})
+		time.Sleep(time.Second)
+		r.End(r.Begin(&Operation{F: history.Get}))
+		r.End(put)
+
+		var order []history.F
+		for _, op := range r.buildHistory(nil) {
+			order = append(order, op.F)
+		}
+		if want := []history.F{history.Put, history.Get, history.Get, history.Put}; !slices.Equal(order, want) {
+			t.Errorf("the history has %v, want %v", order, want)
+		}
+	})
+}

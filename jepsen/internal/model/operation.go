@@ -1,0 +1,93 @@
+package model
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// Never is the expiry of a value without a TTL.
+const Never = history.Never
+
+// Version is one value of a key, as a read returned it.
+type Version struct {
+	ID      string        // of the write
+	Dot     string        // tells apart the copies of a write that was applied twice; empty if unknown
+	Expires time.Duration // 0 if unknown
+}
+
+// Operation is one request. All times are true times since the start of the run.
+type Operation struct {
+	Feature      string
+	F            history.F
+	Bucket, Key  string
+	Node         string
+	Began, Ended time.Duration
+	Outcome      history.Type
+	Code         string // of the error
+	Detail       string
+	Replicas     []henge.ReplicaResult
+	Side         int // see history.Op.Side; 0 if it changed during the request
+
+	// The order of the invocation and the completion among all others, because many can share an instant.
+	beganSeq, endedSeq int64
+
+	ID      string    // identifies a write, and begins its value
+	Seen    []Version // what a write's context or condition covers
+	IsBlind bool      // a write that replaces whatever its coordinator finds
+	// IsConditional marks a write that requires the key's versions to be exactly those in Seen.
+	IsConditional bool
+	HasContext    bool
+	Attempts      int
+
+	// The expiry that a put or renewal sets, or an update on its field: after TTL if that is not 0, and otherwise at ExpiresAt.
+	TTL, ExpiresAt time.Duration
+	KeepsExpiry    bool // a put that inherits the expiry of the value that it replaces
+
+	Shown   []Version     // what a read returned
+	Follows *Operation    // a write of the same transaction that a read must see, although their intervals overlap
+	AsOf    time.Duration // when a read judged expiry, if later than it ended
+	IsScan  bool
+	IsFinal bool // a read of the converged state
+	IsCache bool // a read that may miss the expiry of a value, and TTL renewals
+
+	Number     int64           // a counter's value, or a fencing token
+	EditsField bool            // an update of a hash that leaves its counter unchanged
+	Removes    string          // the element that an update removes from its document
+	Fields     map[string]bool // the expiring fields of a document that a read returned
+	HeldTo     time.Duration   // when the holder of a lock stopped relying on it
+
+	Quorums         Quorums // in effect, with the bucket's defaults applied
+	UsedNoFallbacks bool
+
+	// Set by the model. See the package comment.
+	isDurable, isStrong, isExclusive bool
+	isLinearizable                   bool
+	clockError                       time.Duration // of the expiry that it sets
+	index                            int           // of the invocation in the history
+	earliestExpiry                   time.Duration // caches Model.earliestExpiry
+}
+
+// IsOK reports whether the operation has succeeded.
+func (o *Operation) IsOK() bool { return o.Outcome == history.OK }
+
+// MayHaveEffect reports whether the operation has succeeded or has an unknown outcome.
+func (o *Operation) MayHaveEffect() bool { return o.Outcome != history.Fail }
+
+func (o *Operation) isWrite() bool { return o.F == history.Put || o.F == history.Delete }
+
+// String describes the operation for an anomaly.
+func (o *Operation) String() string {
+	return fmt.Sprintf("%s %s (%s) at %.3fs", o.F, o.ID, o.Feature, o.Began.Seconds())
+}
+
+// Quorums are the options of a request, or the defaults of a bucket.
+type Quorums struct {
+	R, W             henge.Count
+	Strict, Unsynced henge.Switch
+}
+
+// StrongQuorums are strict, synced majorities.
+var StrongQuorums = Quorums{R: henge.Quorum, W: henge.Quorum, Strict: henge.On, Unsynced: henge.Off}

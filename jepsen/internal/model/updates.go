@@ -1,0 +1,121 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hengedb/henge/jepsen/checker"
+)
+
+// checkCounters checks that increments are atomic: no result repeats, and the final value counts each acknowledged command
+// and no rejected one.
+func (m *Model) checkCounters(result *checker.Result) {
+	for _, k := range m.keysOf(CounterBucket) {
+		var acknowledged, possible int64
+		byResult := make(map[int64]*Operation)
+		for _, o := range k.updates {
+			if o.EditsField {
+				continue
+			}
+			if o.MayHaveEffect() {
+				possible++
+			}
+			if !o.IsOK() || !o.isExclusive {
+				continue
+			}
+
+			acknowledged++
+			result.Stats["increments"]++
+			if other := byResult[o.Number]; other != nil {
+				report(result, fmt.Sprintf("two increments returned %d", o.Number), other, o)
+			}
+			byResult[o.Number] = o
+		}
+
+		for _, read := range k.reads {
+			if read.IsFinal && (read.Number < acknowledged || read.Number > possible) {
+				report(result, fmt.Sprintf("%v returned %d, but %d to %d increments took effect", read, read.Number, acknowledged, possible), read)
+			}
+		}
+	}
+}
+
+// checkHashes checks that a hash has the fields that were set and not deleted, whatever happened to its other fields.
+func (m *Model) checkHashes(result *checker.Result) {
+	for _, k := range m.keysOf(CounterBucket) {
+		for _, o := range k.updates {
+			for _, read := range k.reads {
+				if o.EditsField && o.Removes == "" && !m.isRolledBack(read.Ended) {
+					result.Stats["fields"]++
+					checkElement(result, k, read, o)
+				}
+			}
+		}
+	}
+}
+
+// checkDocuments checks that every increment counts once, and that a set has what was added and not removed.
+func (m *Model) checkDocuments(result *checker.Result) {
+	for _, k := range m.keysOf(DocumentBucket) {
+		for _, read := range k.reads {
+			result.Stats["reads"]++
+			var required, possible int64
+			for _, o := range k.updates {
+				if o.MayHaveEffect() && o.Began <= read.Ended {
+					possible++
+				}
+				if mustSee(read, o) {
+					required++
+				}
+				checkElement(result, k, read, o)
+				if o.TTL > 0 {
+					m.checkField(result, read, o)
+				}
+			}
+
+			if read.Number < required || read.Number > possible {
+				report(result, fmt.Sprintf("%v returned the count %d, but %d to %d increments took effect", read, read.Number, required, possible), read)
+			}
+		}
+	}
+}
+
+// checkElement checks whether a read is right about the element that one update has added.
+func checkElement(result *checker.Result, k *keyHistory, read, add *Operation) {
+	isShown := slices.ContainsFunc(read.Shown, func(v Version) bool { return v.ID == add.ID })
+	if isShown && !add.MayHaveEffect() {
+		report(result, fmt.Sprintf("%v returned the element of %v, which was rejected", read, add), add, read)
+	}
+
+	mayBeRemoved := false
+	for _, o := range k.updates {
+		if o.Removes != add.ID {
+			continue
+		}
+		mayBeRemoved = mayBeRemoved || o.MayHaveEffect()
+		if isShown && (o.HasContext || mustSee(o, add)) && mustSee(read, o) {
+			report(result, fmt.Sprintf("%v returned an element that %v had removed", read, o), add, o, read)
+		}
+	}
+
+	if !isShown && !mayBeRemoved && mustSee(read, add) {
+		report(result, fmt.Sprintf("%v lacks the element of %v", read, add), add, read)
+	}
+}
+
+// checkField checks that a read returns the field of an update until its TTL ends, and no longer.
+func (m *Model) checkField(result *checker.Result, read, set *Operation) {
+	result.Stats["fields"]++
+	earliest, latest := m.expiryRange(set)
+	judgedAt := max(read.Ended, read.AsOf)
+
+	// A feed consumer keeps a document as its last event had it, because expiry produces no event.
+	hasExpired := latest+m.clockError(judgedAt) < read.Began && read.Feature != "feeds"
+	isLive := judgedAt < earliest-m.clockError(judgedAt)
+	switch isShown := read.Fields[set.ID]; {
+	case isShown && hasExpired:
+		report(result, fmt.Sprintf("%v returned the field of %v, which had expired by %v", read, set, latest), set, read)
+	case !isShown && isLive && mustSee(read, set):
+		report(result, fmt.Sprintf("%v lacks the field of %v, which expires after %v", read, set, earliest), set, read)
+	}
+}
