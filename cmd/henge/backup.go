@@ -67,6 +67,10 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 		a.warn(fmt.Sprintf("--keep %dm means minutes; for as many months, write %dd", keep/time.Minute, 30*keep/time.Minute))
 	}
 
+	dir, err := backup.AbsolutePath(dir)
+	if err != nil {
+		return err
+	}
 	cluster, err := f.connectCluster()
 	if err != nil {
 		return err
@@ -127,7 +131,7 @@ func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupClu
 	if a.format == output.JSON { // scripts expect exactly one JSON object per bucket, so print no summary line
 		return nil
 	}
-	return output.Lines(a.std.out, []string{"restore point " + backup.FormatTime(point.Began)})
+	return output.Lines(a.std.out, []string{"saved in " + dir, "restore point " + backup.FormatTime(point.Began)})
 }
 
 func describeBackup(r backup.Result) string {
@@ -151,13 +155,18 @@ func describeBackup(r backup.Result) string {
 func formatMiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/mib) }
 
 // readBackups calls read with a directory that contains at least one backup, and one of each given bucket.
-func readBackups(path string, buckets []string, read func(*backup.Directory) error) error {
+func (a *app) readBackups(path string, buckets []string, read func(*backup.Directory) error) error {
+	path, err := backup.AbsolutePath(path)
+	if err != nil {
+		return err
+	}
 	dir, err := backup.Open(path)
 	if err != nil {
 		return exit.With(exit.Data, err)
 	}
 	defer dir.Close() //nolint:errcheck // read-only
 
+	dir.ReportUnlisted(a.warn)
 	if len(dir.Buckets) == 0 {
 		return exit.With(exit.Data, fmt.Errorf("%s contains no backup", path))
 	}
@@ -180,7 +189,7 @@ func (a *app) backupListCommand() *cobra.Command {
 		Aliases: []string{"ls"},
 		Args:    exactArgs("a directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
+			return a.readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
 		},
 	}
 	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "list only this bucket; may be repeated (default: all)")
@@ -218,7 +227,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Example: "  henge backup verify /backups/shop --newest 1h",
 		Args:    exactArgs("a directory"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.verifyBackups(dir, buckets, maxAge) })
+			return a.readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.verifyBackups(dir, buckets, maxAge) })
 		},
 	}
 	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "verify only this bucket; may be repeated (default: all)")
@@ -255,7 +264,7 @@ func (a *app) verifyBackups(dir *backup.Directory, buckets []string, maxAge time
 
 	manifest := dir.Manifest
 	manifest.Tokens = nil // keep the token hashes out of the output, which often ends up in logs
-	return a.printResult(manifest, fmt.Sprintf("%s verified; %s", humanize.Count(files, "file"), newest))
+	return a.printResult(manifest, fmt.Sprintf("%s verified in %s; %s", humanize.Count(files, "file"), dir, newest))
 }
 
 // lastCompleteBackup returns the time up to which the given buckets, or else all of the cluster's, are backed up, and a

@@ -426,3 +426,46 @@ func TestBackup_ReleasedDirectory(t *testing.T) {
 	to.run(exit.OK, "restore", dir, "--replace")
 	to.wantValue("orders", "order-1", "third")
 }
+
+// backUp takes a backup and returns its restore point.
+func (s testShell) backUp(args ...string) string {
+	s.t.Helper()
+	words := strings.Fields(s.run(exit.OK, append([]string{"backup"}, args...)...).out)
+	return words[len(words)-1]
+}
+
+// The name of a remote location never becomes a local directory.
+func TestBackup_RejectsRemoteLocations(t *testing.T) {
+	s, dir := startNode(t), t.TempDir()
+	t.Chdir(dir)
+	for _, location := range []string{"s3:/backups", "gs://backups/shop", s.url + "/shop", "remote:backups/shop", "me@nas:/backups", "-", ""} {
+		s.run(exit.Usage, "backup", location)
+		s.run(exit.Usage, "backup", "list", location)
+		s.run(exit.Usage, "backup", "verify", location)
+		s.run(exit.Usage, "restore", location)
+	}
+	if entries := must.Get(os.ReadDir(dir))(t); len(entries) > 0 {
+		t.Errorf("created %v", entries)
+	}
+
+	for _, location := range []string{"shop", "./remote:shop", "shop-2026-12-20T18:00"} {
+		wantContains(t, "backup", s.run(exit.OK, "backup", location).out, filepath.Join(dir, location))
+		wantContains(t, "verify", s.run(exit.OK, "backup", "verify", location).out, filepath.Join(dir, location))
+	}
+}
+
+// If a copy replaces the manifest, the files of the earlier restore points are reported.
+func TestBackup_ReportsUnlistedFiles(t *testing.T) {
+	s, dir := startNode(t), t.TempDir()
+	s.backUp(dir)
+	if notices := s.run(exit.OK, "backup", "verify", dir).err; notices != "" {
+		t.Errorf("got notices for an intact directory: %s", notices)
+	}
+
+	omitted := filepath.Base(backupFiles(t, dir, "default")[0])
+	must.Do(t, os.Remove(filepath.Join(dir, "backup.json")))
+	wantContains(t, "no manifest", s.run(exit.Data, "backup", "verify", dir).err, omitted)
+	for _, args := range [][]string{{"backup", dir}, {"backup", "list", dir}, {"backup", "verify", dir}} {
+		wantContains(t, args[1], s.run(exit.OK, args...).err, "omits 1 data file", omitted)
+	}
+}

@@ -34,6 +34,7 @@ type importFlags struct {
 	retryTimeout time.Duration
 	failed       string
 	verify       bool
+	keepLatest   bool
 	expiryFlags
 }
 
@@ -91,6 +92,7 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 	durationVar(flags, &f.retryTimeout, "patience", time.Minute, "how long to retry a record after transient failures")
 	flags.StringVar(&f.failed, "failed", "", "write failed records to this file")
 	flags.BoolVar(&f.verify, "verify", false, "read every written record back at the end")
+	flags.BoolVar(&f.keepLatest, "keep-latest", false, "if the bucket cannot keep a key's siblings, keep the latest (default: skip the key, and exit with 8)")
 	completeFlag(cmd, "format", records.Formats()...)
 	return cmd
 }
@@ -153,6 +155,10 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 	}
 	if f.verify {
 		opts.Ledger = &records.Ledger{}
+	}
+	if f.keepLatest {
+		opts.KeepLatest = &records.ResolvedKeys{}
+		defer opts.KeepLatest.Report(a.warn)
 	}
 
 	display := a.startProgress(func() []progressLine {
@@ -239,6 +245,9 @@ func (s importSummary) exitError(err error) error {
 		return fmt.Errorf("import: %w", err)
 	case s.Verified != nil && s.Verified.Missing+s.Verified.Unread > 0:
 		return exit.With(exit.Incomplete, fmt.Errorf("import: %d acknowledged records are missing, %d could not be read back", s.Verified.Missing, s.Verified.Unread))
+	case s.Unresolved > 0:
+		return exit.With(exit.Incomplete, fmt.Errorf("import: %s not stored, %d because of siblings that the bucket cannot keep; resolve them at the source, or add --keep-latest",
+			formatRecords(s.Failed+s.Bad), s.Unresolved))
 	case s.Failed+s.Bad > 0:
 		return exit.With(exit.Failure, fmt.Errorf("import: %s not stored", formatRecords(s.Failed+s.Bad)))
 	}

@@ -143,3 +143,27 @@ func TestImport_ExpiryFromField(t *testing.T) {
 	wantContains(t, "get", s.run(exit.OK, "get", "new", "-o", "json").out, `"expires_at":"2096-10-02T07:06:40Z"`)
 	wantContains(t, "a truncated array", s.runStdin(exit.Failure, `[{"id":"a"},`, "import", "--key", "id").err, "does not end")
 }
+
+// A bucket that keeps one value per key gets none of a key's siblings, unless the user chooses the latest.
+func TestImport_SiblingsIntoSingleValueBucket(t *testing.T) {
+	const export = `{"key":"plain","json":{"n":0},"content_type":"application/json"}
+{"key":"both","siblings":[` +
+		`{"id":"a","json":{"n":2},"content_type":"application/json","modified":"2026-01-02T00:00:00Z"},` +
+		`{"id":"b","json":{"n":1},"content_type":"application/json","modified":"2026-01-01T00:00:00Z"},` +
+		`{"id":"c","json":{"n":3},"content_type":"application/json","modified":"2026-01-03T00:00:00Z","expires_at":"2020-01-01T00:00:00Z"}]}
+`
+	s := startNode(t)
+	s.awaitFormatLevel()
+	for bucket, flag := range map[string]string{"lww": "--policy=lww", "merge": "--policy=merge", "linearizable": "--linearizable"} {
+		s.run(exit.OK, "bucket", "create", bucket, flag)
+		left := filepath.Join(t.TempDir(), "left")
+
+		r := s.runStdin(exit.Incomplete, export, "import", "--bucket", bucket, "--format", "export", "--failed", left)
+		wantContains(t, bucket, r.out+r.err, "1 acknowledged, 1 failed", "line 2: both: ", "--keep-latest")
+		s.run(exit.NotFound, "get", "both", "--bucket", bucket)
+
+		r = s.run(exit.OK, "import", left, "--bucket", bucket, "--format", "export", "--keep-latest")
+		wantContains(t, bucket, r.err, `1 key with siblings`, `"both"`)
+		s.wantValue(bucket, "both", `{"n":2}`)
+	}
+}

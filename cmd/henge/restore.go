@@ -46,7 +46,7 @@ command that applies them.`,
 	flags.StringVar(&o.Prefix, "prefix", "", "restore only keys with this prefix")
 	flags.StringVar(&f.at, "at", "", `a restore point from "henge backup list", or a time to select the last backup that had ended by then (default: the newest)`)
 	flags.BoolVar(&o.Replace, "replace", false, "overwrite keys that have a value")
-	flags.BoolVar(&o.IgnorePolicy, "ignore-policy", false, "restore into an existing bucket with another conflict policy, which may discard siblings")
+	flags.BoolVar(&o.IgnorePolicy, "ignore-policy", false, "restore into an existing bucket with another conflict policy; if it cannot keep a key's siblings, the latest wins")
 	flags.BoolVar(&o.Tokens, "tokens", false, "restore tokens too, including those revoked since the backup")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "check the backup and count its keys, but change nothing")
 	flags.IntVar(&o.InFlight, "in-flight", 64, "number of concurrent puts")
@@ -68,6 +68,10 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 		return usageErrorf("restore: --as needs exactly one --bucket")
 	}
 
+	dir, err = backup.AbsolutePath(dir)
+	if err != nil {
+		return err
+	}
 	cluster, err := f.connectCluster()
 	if err != nil {
 		return err

@@ -101,6 +101,7 @@ func Backup(ctx context.Context, c Cluster, path string, o Options) (_ RestorePo
 		return RestorePoint{}, err
 	}
 	r.freeSpace(live)
+	r.dir.ReportUnlisted(func(text string) { r.Notify("warning: " + text) })
 	if err := r.beginRestorePoint(live, selected); err != nil {
 		return RestorePoint{}, exit.With(exit.Incomplete, fmt.Errorf("write manifest: %w", err))
 	}

@@ -132,7 +132,7 @@ func (b *bucketBackup) newFile() File {
 	full := b.cursor == ""
 	return File{
 		Name: dataFileName(b.settings.Name, b.began, full), Full: full, Began: b.began,
-		Cluster: b.view.status().Cluster, Settings: b.settings, HasFieldExpiry: b.hasFieldExpiry(),
+		Cluster: b.view.status().Cluster, Settings: b.settings, HasFieldExpiry: b.hasFieldExpiry(), WriterLevel: ring.Level,
 	}
 }
 
@@ -237,6 +237,9 @@ func (b *bucketBackup) isRedundant(file File) bool {
 	}
 	last := b.history.Files[len(b.history.Files)-1]
 	if last.Cluster != file.Cluster || last.Settings != file.Settings || last.HasFieldExpiry != file.HasFieldExpiry {
+		return false
+	}
+	if last.maybeLinearizable() { // the new file records that it is not
 		return false
 	}
 	if !file.Full {

@@ -21,6 +21,7 @@ import (
 // Keys gives access to the keys and the change feed of one bucket.
 type Keys interface {
 	kv.Bucket
+	Policy(ctx context.Context) (string, error)
 	MergeWith(ctx context.Context, key string, o request.WriteOptions, edits ...request.Edit) (request.Receipt, error)
 	Changes(ctx context.Context, o request.ChangeOptions) iter.Seq2[request.Event, error]
 }

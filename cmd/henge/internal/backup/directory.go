@@ -128,6 +128,9 @@ func loadDirectory(path string, lock *os.File) (*Directory, error) {
 	return d, nil
 }
 
+// String returns the directory's location.
+func (d *Directory) String() string { return d.path }
+
 // Close releases the directory's lock.
 func (d *Directory) Close() error { return releaseLock(d.lock) }
 

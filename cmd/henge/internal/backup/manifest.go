@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/ring"
 )
 
 // The formats of the manifest.
@@ -72,6 +74,9 @@ type File struct {
 	SettingsAssumed bool `json:"settings_assumed,omitempty"`
 	// HasFieldExpiry means that the file's documents have the expiry of their fields, which needs format level 4.
 	HasFieldExpiry bool `json:"field_expiry,omitempty"`
+	// WriterLevel is the highest format level of the program that wrote the file, which omitted the settings of later
+	// levels. Releases up to 0.5.0 leave it at 0.
+	WriterLevel int `json:"writer_level,omitempty"`
 	// Dropped is the start time of the first later backup that found the bucket dropped, or zero.
 	Dropped time.Time `json:"dropped,omitzero"`
 }
@@ -91,6 +96,25 @@ func (p RestorePoint) covers(bucket string) bool {
 
 func (f File) sameGeneration(other File) bool {
 	return f.Cluster == other.Cluster && f.Settings.Generation == other.Settings.Generation
+}
+
+// maybeLinearizable reports whether f has the settings that release 0.4.0 records for a linearizable bucket, and may
+// have been written by that release.
+func (f File) maybeLinearizable() bool {
+	s := f.Settings
+	hasImpliedSettings := s.Policy == ring.PolicyLWW && s.Strict && s.Sync
+	return hasImpliedSettings && !s.Linearizable && f.WriterLevel < formatlevel.Linearizable
+}
+
+// linearizability reports whether the bucket of file i was linearizable. The setting is immutable, so any file of the
+// same generation can tell.
+func (h *History) linearizability(i int) (isLinearizable, isUnknown bool) {
+	for _, f := range h.Files {
+		if f.sameGeneration(h.Files[i]) && !f.maybeLinearizable() {
+			return f.Settings.Linearizable, false
+		}
+	}
+	return false, true
 }
 
 func (f File) isDroppedAt(at time.Time) bool { return !f.Dropped.IsZero() && notAfter(f.Dropped, at) }

@@ -5,12 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
-	"regexp"
 	"slices"
 	"time"
 
-	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/humanize"
 )
 
@@ -152,66 +149,4 @@ func (d *Directory) remove(names []string) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-var dataFilePattern = regexp.MustCompile(`^(\d{8}T\d{6}\.\d{3}Z)-(?:all|new)\.gz(\.partial)?$`)
-
-// removeLeftovers deletes the files that killed backups left behind, and returns their number. The argument lists the
-// cluster's current buckets. The caller must hold the directory lock, because the temporary files of a running backup
-// look the same.
-func (d *Directory) removeLeftovers(live []wire.Bucket) (int, error) {
-	listed := map[string]bool{}
-	bucketDirs := map[string]bool{}
-	for _, b := range live {
-		bucketDirs[subdirectoryOf(b.Name)] = true
-	}
-	for name, h := range d.Buckets {
-		bucketDirs[subdirectoryOf(name)] = true
-		for _, f := range h.Files {
-			listed[f.Name] = true
-		}
-	}
-
-	// A leftover is a temporary file, or a finished one in a bucket's directory that the manifest lacks.
-	entries, err := os.ReadDir(d.path)
-	if err != nil {
-		return 0, err
-	}
-	var names []string
-	for _, entry := range entries {
-		if entry.Name() == manifestName+partialSuffix {
-			names = append(names, entry.Name())
-		}
-		if !entry.IsDir() {
-			continue
-		}
-
-		files, err := os.ReadDir(d.pathOf(entry.Name()))
-		if err != nil && bucketDirs[entry.Name()] { // ignore unreadable directories that belong to no bucket, such as lost+found
-			return 0, err
-		}
-		for _, f := range files {
-			name := path.Join(entry.Name(), f.Name())
-			if partial, orphan := d.classify(f); partial || orphan && bucketDirs[entry.Name()] && !listed[name] {
-				names = append(names, name)
-			}
-		}
-	}
-
-	return len(names), d.remove(names)
-}
-
-// classify reports whether f is a backup's temporary file (partial) or a finished data file written since the manifest
-// was created (complete). For an older data file both results are false, so that cleanup keeps it: it belongs to an
-// earlier manifest that was lost, and can still be loaded with "henge import".
-func (d *Directory) classify(f fs.DirEntry) (partial, complete bool) {
-	match := dataFilePattern.FindStringSubmatch(f.Name())
-	if match == nil || !f.Type().IsRegular() {
-		return false, false
-	}
-	if match[2] == partialSuffix {
-		return true, false
-	}
-	began, err := time.Parse(fileTimeLayout, match[1])
-	return false, err == nil && !d.Created.IsZero() && !began.Before(d.Created)
 }

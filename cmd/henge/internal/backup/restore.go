@@ -83,6 +83,8 @@ type bucketRestore struct {
 	chain      []File
 	settings   wire.Bucket // settings to give the target bucket
 	generation uint64      // generation of the target bucket; changes if it is dropped and recreated
+
+	maybeLinearizable bool // see File.maybeLinearizable
 }
 
 // Restore writes a restore point of the directory at path to the cluster. It verifies all files and checks all
@@ -215,6 +217,7 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 		r.Notify(fmt.Sprintf("warning: release 0.3.0 did not record the settings of bucket %s at that time; using later ones", name))
 	}
 
+	p.settings.Linearizable, p.maybeLinearizable = h.linearizability(i)
 	r.lowerQuorums("bucket "+p.As, &p.settings.R, &p.settings.W)
 	r.dropUnusableCoordinator(p)
 	return p, nil
@@ -245,9 +248,19 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	}
 	defer keys.Close() //nolint:errcheck // read-only
 
+	var resolved *records.ResolvedKeys
+	if r.IgnorePolicy && p.settings.Policy != ring.PolicySiblings {
+		resolved = &records.ResolvedKeys{}
+		defer resolved.Report(func(text string) { r.Notify("warning: bucket " + p.As + ": " + text) })
+	}
+
 	if r.DryRun {
-		for _, err = keys.Next(); err == nil; _, err = keys.Next() {
+		record, err := keys.Next()
+		for ; err == nil; record, err = keys.Next() {
 			p.Records++
+			if resolved != nil && len(record.Siblings) > 1 {
+				resolved.Add(record.Key)
+			}
 		}
 		if !errors.Is(err, io.EOF) {
 			return err
@@ -260,9 +273,9 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	done := r.Track(p.Bucket, tally, keys.expectedKeys)
 	err = records.Import(ctx, keys, r.cluster.Keys(p.As), tally, records.ImportOptions{
 		Concurrency: r.InFlight, RetryTimeout: retryTimeout, KeepExisting: !r.Replace, RunID: rand.Text(), Now: r.clock.now,
-		Documents: p.settings.Policy == ring.PolicyMerge,
-		Write:     request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none
-		Failed:    func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
+		Documents: p.settings.Policy == ring.PolicyMerge, KeepLatest: resolved,
+		Write:  request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none
+		Failed: func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
 	})
 	done()
 

@@ -107,6 +107,9 @@ func (r *restoreRun) policyRemedy(ctx context.Context, conflicts []*bucketRestor
 	for _, p := range conflicts {
 		lines = append(lines, command("restore", r.dir.path, "--bucket", p.Bucket, "--at", FormatTime(p.Of), "--as", p.As+"-restored"))
 	}
+	if !slices.ContainsFunc(conflicts, func(p *bucketRestore) bool { return p.settings.Linearizable }) {
+		lines = append(lines, "Or add --ignore-policy to convert the keys to the existing bucket's policy; with --dry-run, it names those that would lose siblings.")
+	}
 	return strings.Join(lines, "\n")
 }
 
@@ -140,6 +143,11 @@ func (r *restoreRun) commandLine() []string {
 // prepareBucket creates the target bucket, or reconciles the settings of an existing one.
 func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error {
 	live, err := r.cluster.BucketProperties(ctx, p.As)
+	if p.maybeLinearizable && !live.Linearizable && !r.isOriginal(p, live) {
+		r.Notify(fmt.Sprintf("warning: bucket %s may have been linearizable, which backups by release 0.4.0 do not record; if it was, drop %s and restore it again after: %s",
+			p.Bucket, p.As, humanize.ShellCommand("henge", "bucket", "create", p.As, "--linearizable")+r.CommandFlags))
+	}
+
 	if errors.Is(err, request.ErrNoBucket) {
 		if r.DryRun {
 			return nil
@@ -160,9 +168,19 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 
 	p.generation = live.Generation
 	p.settings.Policy = live.Policy
-	p.settings.Linearizable = live.Linearizable
+	if live.Linearizable && !p.settings.Linearizable { // it would reject weaker consistency settings
+		p.settings.Linearizable = true
+		p.settings.R, p.settings.W = live.R, live.W
+		p.settings.Strict, p.settings.Sync = live.Strict, live.Sync
+		p.settings.Coordinator = live.Coordinator
+	}
 	r.dropUnusableCoordinator(p)
 	return r.reconcileSettings(ctx, p, live)
+}
+
+// isOriginal reports whether live is the very bucket that was backed up.
+func (r *restoreRun) isOriginal(p *bucketRestore, live wire.Bucket) bool {
+	return p.chain[0].sameGeneration(File{Cluster: r.view.status().Cluster, Settings: live})
 }
 
 // reconcileSettings applies the backup's settings to a bucket that nobody has configured: one that was auto-created
@@ -180,9 +198,8 @@ func (r *restoreRun) reconcileSettings(ctx context.Context, p *bucketRestore, li
 	command := humanize.ShellCommand(append([]string{"henge", "bucket", "set", p.As}, flags...)...) + r.CommandFlags
 
 	// Default settings were chosen on purpose if this is the very bucket that was backed up.
-	isOriginal := p.chain[0].sameGeneration(File{Cluster: r.view.status().Cluster, Settings: live})
 	isDefault := len(settingsFlags(live, wire.BucketOf(ring.Bucket{}))) == 0
-	if isDefault && !isOriginal && r.Prefix == "" {
+	if isDefault && !r.isOriginal(p, live) && r.Prefix == "" {
 		if r.DryRun {
 			r.Notify(fmt.Sprintf("bucket %s has default settings; restore would apply those of the backup: %s", p.As, command))
 			return nil

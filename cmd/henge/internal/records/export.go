@@ -147,7 +147,7 @@ func (l *Line) toSiblingRecord(key string) (Record, error) {
 		if err != nil {
 			return Record{}, fmt.Errorf("sibling %s: %w", s.ID, err)
 		}
-		r.Siblings = append(r.Siblings, Record{Value: value, ContentType: s.ContentType, Meta: s.Meta, Expires: s.Expires})
+		r.Siblings = append(r.Siblings, Record{Value: value, ContentType: s.ContentType, Meta: s.Meta, Expires: s.Expires, At: s.Modified})
 	}
 	return r, nil
 }

@@ -24,6 +24,7 @@ import (
 // Bucket is the part of the bucket API that Import uses. Buckets of the client and of an embedded node implement it.
 type Bucket interface {
 	Getter
+	Policy(ctx context.Context) (string, error)
 	Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error)
 	Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error)
 	MergeWith(ctx context.Context, key string, o request.WriteOptions, edits ...request.Edit) (request.Receipt, error)
@@ -41,6 +42,10 @@ type ImportOptions struct {
 	Documents    bool                 // the records were exported, and the bucket has the merge policy; see restoreDocument
 	Failed       func(Failure)        // called for each record that was not stored; never concurrently
 	Now          func() time.Time     // clock for deciding whether a record has expired; defaults to time.Now
+
+	// KeepLatest allows a record with siblings into a bucket that keeps one value per key, and receives its key. If it is
+	// nil, such a record fails.
+	KeepLatest *ResolvedKeys
 }
 
 // Failure describes a record that was not stored.
@@ -273,7 +278,7 @@ func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOpti
 		}
 		return err
 	case r.Siblings != nil:
-		return im.putSiblings(ctx, r, o, seen)
+		return im.writeSiblings(ctx, r, o, seen)
 	case mayBeClaim(r):
 		// The context of the read ensures that the put cannot replace a claim that is written in between.
 		err := im.readThenPut(ctx, r, o)
@@ -321,43 +326,6 @@ func (im *importer) restoreDocument(ctx context.Context, r Record, o request.Wri
 		return errNeedsPut
 	}
 	return err
-}
-
-// putSiblings writes each sibling of r as a separate put. All puts carry the same causal context, from one read of the
-// key, so that they supersede the stored value but remain concurrent with each other.
-func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOptions, seen *request.Context) error {
-	// A retry reuses the first read, or it would supersede the siblings that were already written.
-	if *seen == "" {
-		current, err := im.readUnlessLock(ctx, r, o)
-		switch {
-		case err == nil && im.opts.KeepExisting && !isStrictSubset(current.Siblings, r.Siblings):
-			return errKept
-		case err != nil && !errors.Is(err, request.ErrNotFound):
-			return err
-		}
-		*seen = current.Context
-	}
-
-	for i, sibling := range r.Siblings {
-		if im.expiresWithin(sibling, 0) {
-			continue
-		}
-		one := im.writeOptions(sibling, fmt.Sprintf("%s-%d", o.OpID, i))
-		one.Context = *seen
-		one.RetryAge = o.RetryAge
-		if _, err := im.bucket.Put(ctx, r.Key, sibling.Value, one); err != nil && !im.expiredInFlight(sibling, err) {
-			return err
-		}
-	}
-	return nil
-}
-
-// isStrictSubset reports whether the stored siblings are some, but not all, of a record's siblings, which is what an
-// interrupted import leaves behind.
-func isStrictSubset(current []request.Sibling, all []Record) bool {
-	return len(current) < len(all) && !slices.ContainsFunc(current, func(s request.Sibling) bool {
-		return !slices.ContainsFunc(all, func(r Record) bool { return bytes.Equal(r.Value, s.Data) })
-	})
 }
 
 // readThenPut writes a record with the causal context of a fresh read, for buckets that reject blind writes.

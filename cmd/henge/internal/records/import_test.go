@@ -34,6 +34,8 @@ func newFakeBucket(put func(key string, try int) error) *fakeBucket {
 	return &fakeBucket{values: map[string][]byte{}, ops: map[string][]string{}, put: put}
 }
 
+func (*fakeBucket) Policy(context.Context) (string, error) { return "siblings", nil }
+
 func (*fakeBucket) MergeWith(context.Context, string, request.WriteOptions, ...request.Edit) (request.Receipt, error) {
 	return request.Receipt{}, request.ErrNotMergeable
 }

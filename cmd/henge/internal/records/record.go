@@ -29,7 +29,7 @@ type Record struct {
 	NeverExpires bool      // the record overrides the default TTL with no expiry
 	FieldExpiry  []byte    // see request.Sibling.FieldExpiry
 	Deleted      bool      // the record deletes the key
-	At           time.Time // time of the change; backups only
+	At           time.Time // time of the change; backups and siblings only
 	Siblings     []Record  // set instead of Value if there are several; their Key is empty
 }
 

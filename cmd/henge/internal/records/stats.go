@@ -19,6 +19,8 @@ type Tally struct {
 	kept    atomic.Int64 // records skipped because the key already had a value
 	retried atomic.Int64 // number of retried put attempts
 	waiting atomic.Int64 // records currently waiting for a retry
+
+	unresolved atomic.Int64
 }
 
 // Counts is a snapshot of a Tally.
@@ -33,13 +35,15 @@ type Counts struct {
 	Retried int64         `json:"retries"`
 	Waiting int64         `json:"-"`
 	Elapsed time.Duration `json:"elapsed_ns"`
+
+	Unresolved int64 `json:"unresolved_siblings,omitempty"` // failed records whose siblings the bucket cannot keep
 }
 
 // Counts returns a snapshot of the counters.
 func (t *Tally) Counts() Counts {
 	return Counts{
 		Records: t.records.Load(), Acked: t.acked.Load(), Failed: t.failed.Load(), Bad: t.bad.Load(), Expired: t.expired.Load(), Kept: t.kept.Load(),
-		Never: t.never.Load(), Retried: t.retried.Load(), Waiting: t.waiting.Load(), Elapsed: time.Since(t.Started),
+		Never: t.never.Load(), Unresolved: t.unresolved.Load(), Retried: t.retried.Load(), Waiting: t.waiting.Load(), Elapsed: time.Since(t.Started),
 	}
 }
 
