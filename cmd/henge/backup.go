@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -67,7 +66,7 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 		a.warn(fmt.Sprintf("--keep %dm means minutes; for as many months, write %dd", keep/time.Minute, 30*keep/time.Minute))
 	}
 
-	dir, err := backup.AbsolutePath(dir)
+	store, err := backup.NewLocalStore(dir)
 	if err != nil {
 		return err
 	}
@@ -78,7 +77,7 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	defer cluster.Close() //nolint:errcheck // no requests are in flight
 	for {
 		start := time.Now()
-		err := a.backupOnce(ctx, f, cluster, dir)
+		err := a.backupOnce(ctx, f, cluster, store)
 		isPermanent := exit.Of(err) == exit.Usage || exit.Of(err) == exit.Data
 		if f.every == 0 || isPermanent || ctx.Err() != nil {
 			return err
@@ -92,7 +91,7 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	}
 }
 
-func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupCluster, dir string) error {
+func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupCluster, store backup.Store) error {
 	var keys, total atomic.Int64 // total omits incremental backups, whose size is unknown in advance
 	meter := a.startProgress(func() []progressLine {
 		return []progressLine{{"backup", keys.Load(), total.Load(), humanize.Count(keys.Load(), "key")}}
@@ -119,7 +118,7 @@ func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupClu
 		return meter.suspend(func() error { return a.printResult(r, describeBackup(r)) })
 	}
 
-	point, err := backup.Backup(ctx, cluster, dir, o)
+	point, err := backup.Backup(ctx, cluster, store, o)
 	if err == nil {
 		total.Store(keys.Load()) // keys may have been added, deleted or have expired since they were counted
 	}
@@ -131,7 +130,7 @@ func (a *app) backupOnce(ctx context.Context, f *backupFlags, cluster *backupClu
 	if a.format == output.JSON { // scripts expect exactly one JSON object per bucket, so print no summary line
 		return nil
 	}
-	return output.Lines(a.std.out, []string{"saved in " + dir, "restore point " + backup.FormatTime(point.Began)})
+	return output.Lines(a.std.out, []string{"saved in " + store.String(), "restore point " + backup.FormatTime(point.Began)})
 }
 
 func describeBackup(r backup.Result) string {
@@ -155,21 +154,18 @@ func describeBackup(r backup.Result) string {
 func formatMiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/mib) }
 
 // readBackups calls read with a directory that contains at least one backup, and one of each given bucket.
-func (a *app) readBackups(path string, buckets []string, read func(*backup.Directory) error) error {
-	path, err := backup.AbsolutePath(path)
+func (a *app) readBackups(ctx context.Context, location string, buckets []string, read func(*backup.Directory) error) error {
+	store, err := backup.NewLocalStore(location)
 	if err != nil {
 		return err
 	}
-	dir, err := backup.Open(path)
+	dir, err := backup.Open(ctx, store)
 	if err != nil {
-		return exit.With(exit.Data, err)
+		return err
 	}
 	defer dir.Close() //nolint:errcheck // read-only
 
 	dir.ReportUnlisted(a.warn)
-	if len(dir.Buckets) == 0 {
-		return exit.With(exit.Data, fmt.Errorf("%s contains no backup", path))
-	}
 	for _, name := range buckets {
 		if dir.Buckets[name] == nil {
 			return exit.With(exit.NotFound, fmt.Errorf("bucket %q is not in the backup", name))
@@ -188,8 +184,8 @@ func (a *app) backupListCommand() *cobra.Command {
 		Example: "  henge backup list /backups/shop --bucket carts",
 		Aliases: []string{"ls"},
 		Args:    exactArgs("a directory"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return a.readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.readBackups(cmd.Context(), args[0], buckets, func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
 		},
 	}
 	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "list only this bucket; may be repeated (default: all)")
@@ -197,7 +193,11 @@ func (a *app) backupListCommand() *cobra.Command {
 }
 
 func (a *app) listBackups(dir *backup.Directory, buckets []string) error {
-	listings := dir.List(buckets)
+	listings, err := dir.List(buckets)
+	if err != nil {
+		return err
+	}
+
 	rows := [][]string{{"RESTORE POINT", "BUCKETS", "FULL", "INCREMENTAL", "KEYS", "SIZE", "NOTES"}}
 	for _, l := range listings {
 		full := 0
@@ -226,8 +226,8 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Short:   "Verify the checksums of all files in a backup directory",
 		Example: "  henge backup verify /backups/shop --newest 1h",
 		Args:    exactArgs("a directory"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return a.readBackups(args[0], buckets, func(dir *backup.Directory) error { return a.verifyBackups(dir, buckets, maxAge) })
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.readBackups(cmd.Context(), args[0], buckets, func(dir *backup.Directory) error { return a.verifyBackups(dir, buckets, maxAge) })
 		},
 	}
 	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "verify only this bucket; may be repeated (default: all)")
@@ -236,22 +236,9 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 }
 
 func (a *app) verifyBackups(dir *backup.Directory, buckets []string, maxAge time.Duration) error {
-	var problems []string
-	files := 0
-	for name, history := range dir.Buckets {
-		if len(buckets) > 0 && !slices.Contains(buckets, name) {
-			continue
-		}
-		for _, f := range history.Files {
-			files++
-			if err := dir.Verify(f); err != nil {
-				problems = append(problems, err.Error())
-			}
-		}
-	}
-	if len(problems) > 0 {
-		slices.Sort(problems)
-		return exit.With(exit.Data, errors.New(strings.Join(problems, "\n")))
+	files, err := dir.VerifyBuckets(buckets)
+	if err != nil {
+		return err
 	}
 
 	complete, newest := lastCompleteBackup(dir, buckets)

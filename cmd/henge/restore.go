@@ -49,7 +49,7 @@ command that applies them.`,
 	flags.BoolVar(&o.IgnorePolicy, "ignore-policy", false, "restore into an existing bucket with another conflict policy; if it cannot keep a key's siblings, the latest wins")
 	flags.BoolVar(&o.Tokens, "tokens", false, "restore tokens too, including those revoked since the backup")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "check the backup and count its keys, but change nothing")
-	flags.IntVar(&o.InFlight, "in-flight", 64, "number of concurrent puts")
+	flags.IntVar(&o.InFlight, "in-flight", backup.DefaultInFlight, "number of concurrent puts")
 	return cmd
 }
 
@@ -68,7 +68,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 		return usageErrorf("restore: --as needs exactly one --bucket")
 	}
 
-	dir, err = backup.AbsolutePath(dir)
+	store, err := backup.NewLocalStore(dir)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 	}
 
 	process.FitHeapToCgroup(os.DirFS("/"))
-	if err := backup.Restore(ctx, cluster, dir, o); err != nil {
+	if err := backup.Restore(ctx, cluster, store, o); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
 	return nil

@@ -79,20 +79,15 @@ type backupRun struct {
 	dir *Directory
 }
 
-// Backup adds a restore point to the directory at path, and returns it. Buckets that fail do not stop the others.
+// Backup adds a restore point to store, and returns it. Buckets that fail do not stop the others.
 // Errors carry their exit code.
-func Backup(ctx context.Context, c Cluster, path string, o Options) (_ RestorePoint, err error) {
+func Backup(ctx context.Context, c Cluster, store Store, o Options) (_ RestorePoint, err error) {
 	o.EnsureDefaults()
 	r := &backupRun{Options: o, cluster: c}
 
-	r.dir, err = openExclusive(path)
-	switch {
-	case errors.Is(err, ErrLocked):
-		return RestorePoint{}, exit.With(exit.Incomplete, fmt.Errorf("%s is locked: %w", path, err))
-	case err != nil && isUnreadableManifest(path):
-		return RestorePoint{}, exit.With(exit.Data, err)
-	case err != nil:
-		return RestorePoint{}, exit.With(exit.Incomplete, err)
+	r.dir, err = openDirectory(ctx, store, WriteLock)
+	if err != nil {
+		return RestorePoint{}, err
 	}
 	defer func() { err = errors.Join(err, r.dir.Close()) }()
 
@@ -132,13 +127,6 @@ func Backup(ctx context.Context, c Cluster, path string, o Options) (_ RestorePo
 	}
 }
 
-// isUnreadableManifest reports whether the manifest at path fails to load. It distinguishes a damaged backup from a
-// directory that cannot be created or locked.
-func isUnreadableManifest(path string) bool {
-	_, err := loadDirectory(path, nil)
-	return err != nil
-}
-
 // inspectCluster fixes the backup's start time, then returns all of the cluster's buckets and those selected for
 // backup. No data is read before the start time, so the backup includes the writes that were acknowledged by then.
 func (r *backupRun) inspectCluster(ctx context.Context) (live, selected []wire.Bucket, err error) {
@@ -147,7 +135,7 @@ func (r *backupRun) inspectCluster(ctx context.Context) (live, selected []wire.B
 		return nil, nil, err
 	}
 	if id := r.dir.Cluster; id != "" && id != r.view.status().Cluster && !r.Force {
-		return nil, nil, exit.With(exit.Usage, fmt.Errorf("%s holds backups of another cluster; use another directory, or --force", r.dir.path))
+		return nil, nil, exit.With(exit.Usage, fmt.Errorf("%s holds backups of another cluster; use another directory, or --force", r.dir))
 	}
 
 	// Warn where the guarantee of a backup does not hold.
@@ -190,7 +178,7 @@ func (r *backupRun) nextRestorePoint() time.Time {
 	last := r.dir.Points[n-1].Ended
 	if last.Sub(now) > maxClockRegression {
 		r.Notify(fmt.Sprintf("warning: the last backup in %s is dated %v ahead of cluster time; new restore points are dated after it",
-			r.dir.path, last.Sub(now).Round(time.Second)))
+			r.dir, last.Sub(now).Round(time.Second)))
 	}
 	return later(now, last.Truncate(time.Millisecond).Add(time.Millisecond))
 }
@@ -199,7 +187,7 @@ func (r *backupRun) nextRestorePoint() time.Time {
 // backup to a full disk can succeed again. Its failures are only warnings.
 func (r *backupRun) freeSpace(live []wire.Bucket) {
 	if r.dir.lock == nil {
-		r.Notify(fmt.Sprintf("warning: the file system of %s has no file locks; do not run two backups at once", r.dir.path))
+		r.Notify(fmt.Sprintf("warning: the file system of %s has no file locks; do not run two backups at once", r.dir))
 	} else if n, err := r.dir.removeLeftovers(live); err != nil {
 		r.Notify(fmt.Sprintf("warning: cannot remove the files of interrupted backups: %v", err))
 	} else if n > 0 {

@@ -390,7 +390,7 @@ func TestBackup_KeepWithFailingBucket(t *testing.T) {
 		if files := dataFiles(t, dir); len(files) != 2 {
 			t.Errorf("got files %q, want the last two", files)
 		}
-		err := Restore(t.Context(), c, dir, RestoreOptions{})
+		err := Restore(t.Context(), c, localStore(dir), RestoreOptions{})
 		wantContains(t, fmt.Sprint(err), "incomplete", "bucket broken: not in the backup")
 	})
 }
@@ -417,7 +417,7 @@ func TestRestore_ApplicationCreatesBucket(t *testing.T) {
 				c.put(t, "carts", "other", `{}`)
 				mustBackup(t, c, dir)
 				must.Do(t, c.DropBucket(t.Context(), "carts"))
-				err := Restore(t.Context(), autoCreating{c}, dir, RestoreOptions{})
+				err := Restore(t.Context(), autoCreating{c}, localStore(dir), RestoreOptions{})
 				got, settings := c.contents(t, "carts"), must.Get(c.BucketProperties(t.Context(), "carts"))(t)
 				if restored := wantCode == exit.OK; exit.Of(err) != wantCode || (got["other"] != "") != restored || (settings.TTL != "none") != restored {
 					t.Errorf("got error %v, keys %v and settings %+v", err, got, settings)

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
@@ -87,7 +86,7 @@ func (b *bucketBackup) plan() {
 	if len(chain) == 0 {
 		return
 	}
-	switch err := b.dir.verifyChain(chain); {
+	switch err := b.dir.checkUnchanged(chain...); {
 	case !chain[0].sameGeneration(b.newFile()):
 		b.reason = "the bucket is a new generation"
 	case err != nil:
@@ -177,7 +176,7 @@ func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 
 func (b *bucketBackup) writeFile(ctx context.Context) (File, error) {
 	file := b.newFile()
-	err := b.dir.writeAtomically(file.Name, func(w io.Writer) error {
+	err := b.dir.store.Create(ctx, file.Name, func(w io.Writer) error {
 		hash := sha256.New()
 		counter := &countingWriter{w: io.MultiWriter(w, hash)}
 		compressed := gzip.NewWriter(counter)
@@ -205,7 +204,8 @@ func (b *bucketBackup) writeFile(ctx context.Context) (File, error) {
 	}
 
 	b.dir.verified.Store(file.Name, true)
-	return file, syncDirectory(filepath.Dir(b.dir.pathOf(file.Name)))
+	file.ETag, err = b.dir.checkSize(file)
+	return file, err
 }
 
 func (b *bucketBackup) read(ctx context.Context) (err error) {
@@ -245,7 +245,7 @@ func (b *bucketBackup) isRedundant(file File) bool {
 	if !file.Full {
 		return file.Keys == 0
 	}
-	return last.Full && last.Hash == file.Hash && b.dir.Verify(last) == nil
+	return last.Full && last.Hash == file.Hash && b.dir.checkUnchanged(last) == nil
 }
 
 func (b *bucketBackup) write(line records.Line) error {

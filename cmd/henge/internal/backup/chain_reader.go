@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"sync/atomic"
 
@@ -143,7 +142,7 @@ type dataFile struct {
 }
 
 func (d *Directory) openDataFile(f File) (*dataFile, error) {
-	file, err := os.Open(d.pathOf(f.Name))
+	file, err := d.store.Open(d.ctx, f.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,8 @@
 package backup
 
 import (
-	"bytes"
+	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -10,185 +11,90 @@ import (
 	"io"
 	"io/fs"
 	"net/url"
-	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
-)
 
-var (
-	// ErrDamaged reports a missing or corrupt file.
-	ErrDamaged = errors.New("damaged backup")
-	// ErrLocked reports that another backup is writing to the directory.
-	ErrLocked = errors.New("another backup is running")
-)
-
-const (
-	manifestName   = "backup.json"
-	writerLockName = "backup.lock"
-	readerLockName = "readers.lock"
-	partialSuffix  = ".partial"
+	"github.com/hengedb/henge/cmd/henge/internal/exit"
 )
 
 // Directory is an open backup directory.
 type Directory struct {
 	Manifest
-	path     string
-	lock     *os.File // nil if the file system cannot lock
-	saved    []byte   // the manifest on disk, as last read or written
-	verified sync.Map // names of the files whose checksum has been confirmed
+	store    Store
+	ctx      context.Context // of the one command for which the directory is open
+	lock     io.Closer       // nil if the store cannot lock
+	tag      string          // of the stored manifest, as last read or written
+	verified sync.Map        // names of the files whose checksum has been confirmed
 }
 
-// Open opens a directory for reading. A concurrent backup may add files, but prunes none until Close. A directory
-// without a manifest is empty.
-func Open(path string) (*Directory, error) {
-	// The reader lock is best effort, because restore must work from read-only media and from copies that lack the lock
-	// file.
-	lock, err := os.Open(filepath.Join(path, readerLockName))
-	if err == nil {
-		_ = lockShared(lock)
+// Open opens a directory for reading, and fails if it has no backup. A concurrent backup may add files, but prunes none
+// until Close. Errors carry their exit code.
+func Open(ctx context.Context, store Store) (*Directory, error) {
+	d, err := openDirectory(ctx, store, ReadLock)
+	if err != nil || len(d.Buckets) > 0 {
+		return d, err
 	}
-	return loadDirectory(path, lock)
+
+	message := d.String() + " contains no backup"
+	d.ReportUnlisted(func(text string) { message += "; " + text })
+	return nil, exit.With(exit.Data, errors.Join(errors.New(message), d.Close()))
 }
 
-// openExclusive creates or opens a directory for writing. It fails with ErrLocked if another process has done so.
-// The operating system releases the lock when its holder exits, so there are no stale locks.
-func openExclusive(path string) (*Directory, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, err
+// openDirectory locks a directory and reads its manifest. A directory without a manifest is empty.
+func openDirectory(ctx context.Context, store Store, kind LockKind) (*Directory, error) {
+	lock, err := store.Lock(ctx, kind)
+	if errors.Is(err, ErrLocked) {
+		err = fmt.Errorf("%s is locked: %w", store, err)
 	}
-	// Sync the parent in case we just created the backup directory. Errors are ignored, because the parent need not be
-	// readable.
-	_ = syncDirectory(filepath.Join(path, ".."))
-	lock, err := acquireLock(filepath.Join(path, writerLockName))
 	if err != nil {
-		return nil, err
+		return nil, withExitCode(exit.Incomplete, err)
 	}
-	d, err := loadDirectory(path, lock)
-	if err != nil {
-		return nil, err
-	}
-	if err := createIfMissing(d.pathOf(readerLockName)); err != nil {
-		return nil, errors.Join(err, d.Close())
-	}
-	return d, nil
-}
 
-func createIfMissing(path string) error {
-	f, err := os.OpenFile(path, os.O_RDONLY|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
-	}
-	return f.Close()
-}
-
-// acquireLock locks a file exclusively, without waiting. It returns nil, nil if the file system has no locks. Lock
-// files are never removed, because two processes could then lock different files of the same name.
-func acquireLock(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	switch err := tryLockExclusive(f); {
-	case err == nil:
-		return f, nil
-	case errors.Is(err, errors.ErrUnsupported):
-		return nil, f.Close()
-	default:
-		return nil, errors.Join(err, f.Close())
-	}
-}
-
-func releaseLock(f *os.File) error {
-	if f == nil {
-		return nil
-	}
-	// Unlock explicitly: closing the file alone would leave the lock with any child process that has been forked but
-	// has not yet called exec.
-	_ = unlock(f) // fails only if f was never locked
-	return f.Close()
-}
-
-func loadDirectory(path string, lock *os.File) (*Directory, error) {
-	d := &Directory{path: path, lock: lock}
-	var err error
-	switch d.saved, err = os.ReadFile(d.pathOf(manifestName)); {
-	case errors.Is(err, fs.ErrNotExist):
+	raw, tag, err := store.ReadManifest(ctx)
+	d := &Directory{store: store, ctx: ctx, lock: lock, tag: tag}
+	if errors.Is(err, fs.ErrNotExist) {
 		d.Manifest = Manifest{Version: manifestVersion, Buckets: map[string]*History{}}
-		err = nil
-	case err == nil:
-		if d.Manifest, err = decodeManifest(d.saved); err != nil {
-			err = fmt.Errorf("read %s: %w", d.pathOf(manifestName), err)
-		}
+		return d, nil
+	}
+	if err == nil {
+		d.Manifest, err = decodeManifest(raw)
 	}
 	if err != nil {
-		return nil, errors.Join(err, d.Close())
+		return nil, errors.Join(withExitCode(exit.Data, fmt.Errorf("read %s/%s: %w", store, ManifestName, err)), d.Close())
 	}
 	return d, nil
 }
 
 // String returns the directory's location.
-func (d *Directory) String() string { return d.path }
+func (d *Directory) String() string { return d.store.String() }
 
 // Close releases the directory's lock.
-func (d *Directory) Close() error { return releaseLock(d.lock) }
-
-func (d *Directory) pathOf(name string) string {
-	return filepath.Join(d.path, filepath.FromSlash(name))
+func (d *Directory) Close() error {
+	if d.lock == nil {
+		return nil
+	}
+	return d.lock.Close()
 }
 
 // save replaces the manifest atomically. It fails with ErrLocked if another process has changed the manifest since we
-// read it. The directory lock does not exclude a backup by release 0.3.0, or any backup on a file system without locks.
+// read it. The WriteLock does not exclude a backup by release 0.3.0, one on a file system without locks, or one that
+// was paused until its lease expired.
 func (d *Directory) save() error {
-	current, err := os.ReadFile(d.pathOf(manifestName))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if !bytes.Equal(current, d.saved) {
-		return fmt.Errorf("%w: it has changed %s", ErrLocked, d.pathOf(manifestName))
-	}
-
 	d.Version = d.requiredVersion()
+	d.Revision = rand.Text()
 	raw, err := json.MarshalIndent(d.Manifest, "", "  ")
 	if err != nil {
 		return err
 	}
-	raw = append(raw, '\n')
-	err = d.writeAtomically(manifestName, func(w io.Writer) error {
-		_, err := w.Write(raw)
-		return err
-	})
-	if err != nil {
-		return err
-	}
 
-	d.saved = raw
-	return syncDirectory(d.path)
-}
-
-// writeAtomically writes and fsyncs a temporary file, then renames it. The caller syncs the parent directory.
-func (d *Directory) writeAtomically(name string, fill func(io.Writer) error) error {
-	path := d.pathOf(name)
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return err
+	tag, err := d.store.ReplaceManifest(d.ctx, d.tag, append(raw, '\n'))
+	if errors.Is(err, ErrLocked) {
+		return fmt.Errorf("%w: it has changed %s/%s", err, d, ManifestName)
 	}
-	f, err := os.OpenFile(path+partialSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-
-	// The file is closed even after a failure, but renamed only if every step succeeded.
-	err = fill(f)
 	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name()) // if this fails, the next backup removes the temporary file
+		d.tag = tag
 	}
 	return err
 }
@@ -208,16 +114,15 @@ func dataFileName(bucket string, began time.Time, full bool) string {
 }
 
 // checkSize checks that a data file exists and has the size recorded in the manifest, without reading it.
-func (d *Directory) checkSize(f File) error {
-	switch info, err := os.Stat(d.pathOf(f.Name)); {
+func (d *Directory) checkSize(f File) (etag string, err error) {
+	size, etag, err := d.store.Stat(d.ctx, f.Name)
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%w: %s is missing", ErrDamaged, f.Name)
-	case err != nil:
-		return err
-	case info.Size() != f.Bytes:
-		return fmt.Errorf("%w: %s has %d bytes, want %d", ErrDamaged, f.Name, info.Size(), f.Bytes)
+		return "", fmt.Errorf("%w: %s is missing", ErrDamaged, f.Name)
+	case err == nil && size != f.Bytes:
+		return "", fmt.Errorf("%w: %s has %d bytes, want %d", ErrDamaged, f.Name, size, f.Bytes)
 	}
-	return nil
+	return etag, err
 }
 
 // Verify checks the size and the SHA-256 checksum of a file against the manifest.
@@ -225,21 +130,23 @@ func (d *Directory) Verify(f File) error {
 	if _, ok := d.verified.Load(f.Name); ok {
 		return nil
 	}
-	if err := d.checkSize(f); err != nil {
+	if _, err := d.checkSize(f); err != nil {
 		return err
 	}
 
-	in, err := os.Open(d.pathOf(f.Name))
+	in, err := d.store.Open(d.ctx, f.Name)
 	if err != nil {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // read-only
 
 	hash := sha256.New()
-	if _, err := io.Copy(hash, in); err != nil {
+	switch _, err := io.Copy(hash, in); {
+	case isDiskError(err):
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
-	}
-	if hex.EncodeToString(hash.Sum(nil)) != f.Hash {
+	case err != nil:
+		return err
+	case hex.EncodeToString(hash.Sum(nil)) != f.Hash:
 		return fmt.Errorf("%w: %s has the wrong checksum", ErrDamaged, f.Name)
 	}
 
@@ -247,9 +154,48 @@ func (d *Directory) Verify(f File) error {
 	return nil
 }
 
+// VerifyBuckets verifies all files of the given buckets, or of all if none is given, and returns their number. Errors
+// carry their exit code.
+func (d *Directory) VerifyBuckets(buckets []string) (int, error) {
+	var results []error
+	for _, name := range d.bucketNames() {
+		if len(buckets) > 0 && !slices.Contains(buckets, name) {
+			continue
+		}
+		for _, f := range d.Buckets[name].Files {
+			err := d.Verify(f)
+			if d.isOutage(err) {
+				return 0, withExitCode(exit.Data, err)
+			}
+			results = append(results, err)
+		}
+	}
+	return len(results), withExitCode(exit.Data, errors.Join(results...))
+}
+
+// isOutage reports whether err says nothing about a file, and would recur for every other one.
+func (d *Directory) isOutage(err error) bool {
+	return errors.Is(err, ErrUnavailable) || err != nil && d.ctx.Err() != nil
+}
+
 func (d *Directory) verifyChain(chain []File) error {
 	for _, f := range chain {
 		if err := d.Verify(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkUnchanged is like verifyChain, except that it trusts a file that still has its ETag. Every incremental backup to
+// object storage would otherwise download its whole chain.
+func (d *Directory) checkUnchanged(files ...File) error {
+	for _, f := range files {
+		etag, err := d.checkSize(f)
+		if err == nil && (etag == "" || etag != f.ETag) {
+			err = d.Verify(f)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,7 @@ func takeFullBackups(t *testing.T, c *testCluster, dir string, n int) (points []
 func TestDirectory_Lock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
-		first := must.Get(openExclusive(dir))(t)
+		first := must.Get(openDirectory(t.Context(), localStore(dir), WriteLock))(t)
 		if err := tryBackup(t, c, dir, Options{}).err; !errors.Is(err, ErrLocked) || len(dataFiles(t, dir)) > 0 {
 			t.Errorf("got %v and files %q, want ErrLocked and none", err, dataFiles(t, dir))
 		}
@@ -59,7 +59,7 @@ func TestDirectory_LostManifest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
 		takeFullBackups(t, c, dir, 2)
-		must.Do(t, os.Remove(filepath.Join(dir, manifestName)))
+		must.Do(t, os.Remove(filepath.Join(dir, ManifestName)))
 		takeFullBackups(t, c, dir, 2)
 		if files := dataFiles(t, dir); len(files) != 4 {
 			t.Errorf("got files %q, want all 4", files)
@@ -88,8 +88,8 @@ func TestPrune_FullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
 		takeFullBackups(t, c, dir, 3)
-		d := must.Get(openExclusive(dir))(t)
-		must.Do(t, os.Symlink("/dev/full", d.pathOf(manifestName+partialSuffix))) // the next save gets ENOSPC
+		d := must.Get(openDirectory(t.Context(), localStore(dir), WriteLock))(t)
+		must.Do(t, os.Symlink("/dev/full", localStore(dir).pathOf(ManifestName+partialSuffix))) // the next save gets ENOSPC
 		if n, err := d.prune(time.Now(), d.bucketNames()); n != 2 || err != nil || len(dataFiles(t, dir)) != 1 {
 			t.Errorf("deleted %d files with error %v, leaving %q", n, err, dataFiles(t, dir))
 		}
@@ -103,12 +103,12 @@ func TestPrune_SparesNeededFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0), t.TempDir()
 		takeFullBackups(t, c, dir, 2)
-		reader := must.Get(Open(dir))(t)
+		reader := must.Get(Open(t.Context(), localStore(dir)))(t)
 		wantContains(t, tryBackup(t, c, dir, Options{Keep: time.Second}).notices, "--keep postponed")
 		must.Do(t, reader.Close())
 
 		must.Do(t, os.Truncate(dataFiles(t, dir)[1], 1))
-		d := must.Get(openExclusive(dir))(t)
+		d := must.Get(openDirectory(t.Context(), localStore(dir), WriteLock))(t)
 		defer d.Close() //nolint:errcheck // test cleanup
 		if n, err := d.prune(time.Now(), d.bucketNames()); n != 0 || err != nil || len(dataFiles(t, dir)) != 2 {
 			t.Errorf("deleted %d files with error %v, leaving %q", n, err, dataFiles(t, dir))
@@ -123,7 +123,7 @@ func TestRestore_PrunedPoint(t *testing.T) {
 		c.put(t, "unchanged", "k", "v")
 		points := takeFullBackups(t, c, dir, 2)
 		must.Do(t, tryBackup(t, c, dir, Options{Keep: time.Second}).err)
-		if err := Restore(t.Context(), c, dir, RestoreOptions{At: SelectTime(points[0].Began)}); exit.Of(err) != exit.Incomplete {
+		if err := Restore(t.Context(), c, localStore(dir), RestoreOptions{At: SelectTime(points[0].Began)}); exit.Of(err) != exit.Incomplete {
 			t.Errorf("got %v, want an incomplete restore", err)
 		}
 	})
@@ -146,19 +146,19 @@ func TestPrune_OnlyNamedBuckets(t *testing.T) {
 		wantContains(t, log.notices, "deleted 2 files")
 
 		first := SelectTime(points[0].Began)
-		must.Do(t, Restore(t.Context(), c, dir, RestoreOptions{At: first, Buckets: []string{"orders"}, As: "old"}))
+		must.Do(t, Restore(t.Context(), c, localStore(dir), RestoreOptions{At: first, Buckets: []string{"orders"}, As: "old"}))
 		if got := c.contents(t, "old")["k"]; got != "0" {
 			t.Errorf("restored %q from the first point, want 0", got)
 		}
 
 		// The pruned bucket is reported as missing, not as created later.
-		if err := Restore(t.Context(), c, dir, RestoreOptions{At: first, DryRun: true}); exit.Of(err) != exit.Incomplete {
+		if err := Restore(t.Context(), c, localStore(dir), RestoreOptions{At: first, DryRun: true}); exit.Of(err) != exit.Incomplete {
 			t.Errorf("restore of all buckets: got %v, want an incomplete restore", err)
 		}
 
-		d := must.Get(Open(dir))(t)
+		d := must.Get(Open(t.Context(), localStore(dir)))(t)
 		defer d.Close() //nolint:errcheck // read-only
-		if got := len(d.List([]string{"orders"})); got != len(points) {
+		if got := len(must.Get(d.List([]string{"orders"}))(t)); got != len(points) {
 			t.Errorf("orders has %d restore points, want %d", got, len(points))
 		}
 	})

@@ -36,7 +36,7 @@ func TestRestore_FieldExpiry(t *testing.T) {
 					mustBackup(t, c, dir)
 				}
 				merge("full", henge.Set("name", "a"), request.Expire("name", time.Minute), henge.Set("code", "X"))
-				must.Do(t, Restore(t.Context(), c, dir, RestoreOptions{Replace: true}))
+				must.Do(t, Restore(t.Context(), c, localStore(dir), RestoreOptions{Replace: true}))
 
 				want := func(document string) {
 					t.Helper()

@@ -58,7 +58,7 @@ func backUpWithRetries(t *testing.T, l *lab.Lab, dir, bucket string) {
 			continue
 		}
 		process := n.Process()
-		_, err := Backup(t.Context(), &testCluster{Node: process}, dir, Options{Buckets: []string{bucket}})
+		_, err := Backup(t.Context(), &testCluster{Node: process}, localStore(dir), Options{Buckets: []string{bucket}})
 		if err == nil && n.Alive(process) {
 			return
 		}
@@ -81,7 +81,7 @@ func restoreAndRead(t *testing.T, l *lab.Lab, dir string, size int, w lab.Worklo
 	for _, n := range nodes {
 		must.Do(t, n.Ready(t.Context()))
 	}
-	must.Do(t, Restore(t.Context(), &testCluster{Node: nodes[0]}, dir, RestoreOptions{InFlight: 8}))
+	must.Do(t, Restore(t.Context(), &testCluster{Node: nodes[0]}, localStore(dir), RestoreOptions{InFlight: 8}))
 	for _, key := range w.AllKeys() {
 		read := history.Op{Process: 1000, Type: history.Invoke, F: history.Get, Bucket: w.Bucket, Key: key, Session: history.Final, Index: len(h), T: l.Now()}
 		h = append(h, read)

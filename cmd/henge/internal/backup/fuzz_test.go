@@ -27,10 +27,10 @@ func FuzzManifest(f *testing.F) {
 			return
 		}
 		selector, _ := ParseSelector(when) // an invalid time selects the newest backup
-		d := &Directory{Manifest: m, path: empty}
+		d := &Directory{Manifest: m, store: localStore(empty), ctx: t.Context()}
 		r := &restoreRun{dir: d, at: selector.resolve(&m)}
 		r.EnsureDefaults()
-		d.List(nil)
+		must.Get(d.List(nil))(t)
 		d.tokensAt(r.at)
 		for _, name := range r.bucketsAtRestorePoint() {
 			if h := m.Buckets[name]; h != nil && h.lastEndedBy(r.at) >= 0 {

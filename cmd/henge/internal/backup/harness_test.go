@@ -123,7 +123,7 @@ func tryBackup(t *testing.T, c Cluster, dir string, o Options) backupLog {
 		log.results[r.Bucket] = r
 		return nil
 	}
-	log.point, log.err = Backup(t.Context(), c, dir, o)
+	log.point, log.err = Backup(t.Context(), c, localStore(dir), o)
 	return log
 }
 
@@ -138,7 +138,7 @@ func mustBackup(t *testing.T, c Cluster, dir string) backupLog {
 func wantRestored(t *testing.T, c *testCluster, dir, bucket string, want map[string]string) {
 	t.Helper()
 	as := fmt.Sprint("restored-", time.Now().UnixNano())
-	must.Do(t, Restore(t.Context(), c, dir, RestoreOptions{Buckets: []string{bucket}, As: as, InFlight: 8}))
+	must.Do(t, Restore(t.Context(), c, localStore(dir), RestoreOptions{Buckets: []string{bucket}, As: as, InFlight: 8}))
 	if got := c.contents(t, as); !maps.Equal(got, want) {
 		t.Errorf("restored %d keys, want %d:\n got %.200v\nwant %.200v", len(got), len(want), fmt.Sprint(got), fmt.Sprint(want))
 	}

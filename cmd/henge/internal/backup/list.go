@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/humanize"
 )
 
@@ -16,7 +17,7 @@ type Listing struct {
 
 // List returns the restore points that include any of the given buckets, or all if none is given, oldest first. It
 // reports missing and truncated files, but does not verify checksums.
-func (d *Directory) List(buckets []string) []Listing {
+func (d *Directory) List(buckets []string) ([]Listing, error) {
 	listings := make([]Listing, len(d.Points))
 	for i, p := range d.Points {
 		listings[i] = Listing{RestorePoint: p, Files: []File{}}
@@ -30,15 +31,17 @@ func (d *Directory) List(buckets []string) []Listing {
 	}
 	for _, name := range d.bucketNames() {
 		if len(buckets) == 0 || slices.Contains(buckets, name) {
-			d.listBucket(name, listings)
+			if err := d.listBucket(name, listings); err != nil {
+				return nil, withExitCode(exit.Data, err)
+			}
 		}
 	}
-	return slices.DeleteFunc(listings, func(l Listing) bool { return l.Buckets == 0 })
+	return slices.DeleteFunc(listings, func(l Listing) bool { return l.Buckets == 0 }), nil
 }
 
 // listBucket adds one bucket's files and notes to the listing of each restore point. Both the files and the listings
 // are in time order, so a single pass suffices.
-func (d *Directory) listBucket(name string, listings []Listing) {
+func (d *Directory) listBucket(name string, listings []Listing) error {
 	files, next := d.Buckets[name].Files, 0
 	var chainErr error // first missing or truncated file in the current full backup and its increments
 	var previousEnd time.Time
@@ -50,7 +53,10 @@ func (d *Directory) listBucket(name string, listings []Listing) {
 		for ; next < len(files) && !files[next].Ended.After(l.Ended); next++ {
 			f := files[next]
 			if f.Full || chainErr == nil {
-				chainErr = d.checkSize(f)
+				_, chainErr = d.checkSize(f)
+			}
+			if d.isOutage(chainErr) {
+				return chainErr
 			}
 			if !f.Ended.Before(l.Began) {
 				l.Files = append(l.Files, f)
@@ -75,4 +81,5 @@ func (d *Directory) listBucket(name string, listings []Listing) {
 		}
 		previousEnd = l.Ended
 	}
+	return nil
 }

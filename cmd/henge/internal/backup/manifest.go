@@ -31,6 +31,8 @@ type Manifest struct {
 	Complete time.Time           `json:"complete"` // start of the last successful backup of all buckets
 	Buckets  map[string]*History `json:"buckets"`
 
+	// Revision is random, so that every save changes the manifest and makes that of a concurrent backup fail.
+	Revision string `json:"revision,omitempty"`
 	// Created is when the manifest was first written. Data files older than that belong to an earlier manifest that was
 	// lost.
 	Created time.Time `json:"created,omitzero"`
@@ -66,6 +68,7 @@ type File struct {
 	Keys  int       `json:"keys"`
 	Bytes int64     `json:"bytes"`
 	Hash  string    `json:"sha256"`
+	ETag  string    `json:"etag,omitempty"` // in the object storage to which it was written
 
 	Cluster  string      `json:"cluster,omitempty"`
 	Settings wire.Bucket `json:"settings,omitzero"` // bucket settings when the file was written

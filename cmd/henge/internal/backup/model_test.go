@@ -229,12 +229,12 @@ func (s *simulation) record(p RestorePoint) {
 
 func (s *simulation) backup() {
 	s.record(s.run(nil))
-	d := must.Get(Open(s.dir))(s.t)
+	d := must.Get(Open(s.t.Context(), localStore(s.dir)))(s.t)
 	defer d.Close() //nolint:errcheck // read-only
 	listed := map[string]bool{}
 	for _, h := range d.Buckets {
 		for _, f := range h.Files {
-			listed[d.pathOf(f.Name)] = true
+			listed[localStore(s.dir).pathOf(f.Name)] = true
 		}
 	}
 	for _, path := range dataFiles(s.t, s.dir) {
@@ -258,7 +258,7 @@ func (s *simulation) killedBackup() {
 	})
 	if countdown.Load() <= 0 {
 		s.dir = snapshot
-		m := must.Get(decodeManifest(must.Get(os.ReadFile(filepath.Join(s.dir, manifestName)))(s.t)))(s.t)
+		m := must.Get(decodeManifest(must.Get(os.ReadFile(filepath.Join(s.dir, ManifestName)))(s.t)))(s.t)
 		point = m.Points[len(m.Points)-1]
 		s.logf("killed with %v missing", point.Missing)
 	}
@@ -267,9 +267,9 @@ func (s *simulation) killedBackup() {
 
 // copyBackup copies a directory that is being written. The manifest goes first, so the copy has all its files.
 func copyBackup(from, to string) error {
-	manifest, readErr := os.ReadFile(filepath.Join(from, manifestName))
+	manifest, readErr := os.ReadFile(filepath.Join(from, ManifestName))
 	paths, globErr := filepath.Glob(filepath.Join(from, "*", "*"))
-	errs := []error{readErr, globErr, os.WriteFile(filepath.Join(to, manifestName), manifest, 0o600)}
+	errs := []error{readErr, globErr, os.WriteFile(filepath.Join(to, ManifestName), manifest, 0o600)}
 	for _, path := range paths {
 		data, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) { // a temporary file that was renamed meanwhile
@@ -317,7 +317,7 @@ func (s *simulation) restore(point modelPoint, at Selector) {
 	if !point.complete {
 		o.Buckets = slices.Sorted(maps.Keys(point.buckets))
 	}
-	err := Restore(s.t.Context(), s.target, s.dir, o)
+	err := Restore(s.t.Context(), s.target, localStore(s.dir), o)
 	if err != nil && (!point.mayBeDamaged || !errors.Is(err, ErrDamaged)) {
 		s.t.Fatalf("restore: %v", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -72,14 +71,16 @@ func (d *Directory) prune(cutoff time.Time, buckets []string) (int, error) {
 
 	// A running restore may be about to read these files.
 	if len(expired) > 0 {
-		readers, err := acquireLock(d.pathOf(readerLockName))
+		readers, err := d.store.Lock(d.ctx, PruneLock)
 		if errors.Is(err, ErrLocked) {
 			err = errInUse
 		}
 		if err != nil {
 			return 0, err
 		}
-		defer releaseLock(readers) //nolint:errcheck // nothing was written to it
+		if readers != nil {
+			defer readers.Close() //nolint:errcheck // the lock ends by itself
+		}
 	}
 
 	// Restore points and tokens are shared, so they stay as long as they serve a bucket that is not being pruned.
@@ -127,11 +128,11 @@ func (d *Directory) countExpired(h *History, cutoff time.Time) int {
 }
 
 // saveAndRemove saves the manifest and removes files that it no longer lists. It saves first, so that a crash cannot
-// leave a manifest that lists removed files. If that fails, as on a full disk, it removes the files anyway and saves
-// again.
+// leave a manifest that lists removed files. If a local disk fails that, because it may be full, it removes the
+// files anyway and saves again.
 func (d *Directory) saveAndRemove(names []string) error {
 	saveErr := d.save()
-	if errors.Is(saveErr, ErrLocked) || len(names) == 0 {
+	if saveErr != nil && !isDiskError(saveErr) || len(names) == 0 {
 		return saveErr
 	}
 	removeErr := d.remove(names)
@@ -144,7 +145,11 @@ func (d *Directory) saveAndRemove(names []string) error {
 func (d *Directory) remove(names []string) error {
 	var errs []error
 	for _, name := range names {
-		if err := os.Remove(d.pathOf(name)); !errors.Is(err, fs.ErrNotExist) {
+		err := d.store.Remove(d.ctx, name)
+		if d.isOutage(err) {
+			return err
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 	}

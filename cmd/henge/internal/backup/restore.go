@@ -21,6 +21,9 @@ import (
 // retryTimeout is how long the put of one key is retried.
 const retryTimeout = time.Minute
 
+// DefaultInFlight is the usual RestoreOptions.InFlight.
+const DefaultInFlight = 64
+
 // RestoreOptions configure Restore. The callbacks may be nil.
 type RestoreOptions struct {
 	At           Selector
@@ -87,18 +90,15 @@ type bucketRestore struct {
 	maybeLinearizable bool // see File.maybeLinearizable
 }
 
-// Restore writes a restore point of the directory at path to the cluster. It verifies all files and checks all
+// Restore writes a restore point of store to the cluster. It verifies all files and checks all
 // conflict policies before it changes anything. Errors carry their exit code.
-func Restore(ctx context.Context, c Cluster, path string, o RestoreOptions) error {
+func Restore(ctx context.Context, c Cluster, store Store, o RestoreOptions) error {
 	o.EnsureDefaults()
-	dir, err := Open(path)
+	dir, err := Open(ctx, store)
 	if err != nil {
-		return exit.With(exit.Data, err)
+		return err
 	}
 	defer dir.Close() //nolint:errcheck // read-only
-	if len(dir.Buckets) == 0 {
-		return exit.With(exit.Data, fmt.Errorf("%s contains no backup", path))
-	}
 
 	r := &restoreRun{RestoreOptions: o, cluster: c, dir: dir, at: o.At.resolve(&dir.Manifest)}
 	if _, ok := dir.tokensAt(r.at); o.Tokens && !ok {
@@ -226,7 +226,7 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 // restoreCommand returns the command that restores file i of a bucket.
 func (d *Directory) restoreCommand(bucket string, i int, flags string) string {
 	at := FormatTime(d.currentAsOf(bucket, i, time.Time{}))
-	return humanize.ShellCommand("henge", "restore", d.path, "--bucket", bucket, "--at", at) + flags
+	return humanize.ShellCommand("henge", "restore", d.String(), "--bucket", bucket, "--at", at) + flags
 }
 
 // describeRecreation returns a notice that the bucket was recreated before backup file i, with the command that

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"fmt"
-	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -14,29 +13,6 @@ import (
 
 var dataFilePattern = regexp.MustCompile(`^[^/]+/(\d{8}T\d{6}\.\d{3}Z)-(?:all|new)\.gz(?:\.partial)?$`)
 
-// listFiles returns the regular files in the subdirectories.
-func (d *Directory) listFiles() (names []string, err error) {
-	entries, err := os.ReadDir(d.path)
-	if os.IsNotExist(err) {
-		return nil, nil
-	}
-	for _, entry := range entries {
-		if !entry.IsDir() {
-			continue
-		}
-		files, err := os.ReadDir(d.pathOf(entry.Name()))
-		if err != nil && !os.IsPermission(err) { // lost+found is not ours to read
-			return nil, err
-		}
-		for _, f := range files {
-			if f.Type().IsRegular() {
-				names = append(names, path.Join(entry.Name(), f.Name()))
-			}
-		}
-	}
-	return names, err
-}
-
 // unlistedFiles returns the data files, finished or not, that the manifest omits.
 func (d *Directory) unlistedFiles() ([]string, error) {
 	listed := map[string]bool{}
@@ -45,8 +21,7 @@ func (d *Directory) unlistedFiles() ([]string, error) {
 			listed[f.Name] = true
 		}
 	}
-	names, err := d.listFiles()
-	return slices.DeleteFunc(names, func(name string) bool { return listed[name] || !dataFilePattern.MatchString(name) }), err
+	return d.store.List(d.ctx, func(name string) bool { return !listed[name] && dataFilePattern.MatchString(name) })
 }
 
 func isPartial(name string) bool { return path.Ext(name) == partialSuffix }
@@ -57,7 +32,7 @@ func (d *Directory) ReportUnlisted(warn func(string)) {
 	names, err := d.unlistedFiles()
 	names = slices.DeleteFunc(names, isPartial)
 	if err != nil {
-		warn(fmt.Sprintf("cannot list the files in %s: %v", d.path, err))
+		warn(fmt.Sprintf("cannot list the files in %s: %v", d, err))
 	} else if len(names) > 0 {
 		warn(fmt.Sprintf("the manifest omits %s, which no restore point uses: %s; unless a backup is running or was killed, the manifest was replaced or lost, and henge import can still load them",
 			humanize.Count(len(names), "data file"), humanize.EscapeUnprintable(humanize.List(names))))
@@ -65,7 +40,7 @@ func (d *Directory) ReportUnlisted(warn func(string)) {
 }
 
 // removeLeftovers deletes the files that killed backups left behind, and returns their number. live lists the
-// cluster's current buckets. The caller must hold the writer lock, because the temporary files of a running backup
+// cluster's current buckets. The caller must hold the WriteLock, because the temporary files of a running backup
 // look the same.
 func (d *Directory) removeLeftovers(live []wire.Bucket) (int, error) {
 	bucketDirs := map[string]bool{}
@@ -84,7 +59,9 @@ func (d *Directory) removeLeftovers(live []wire.Bucket) (int, error) {
 	if err != nil || len(names) == 0 {
 		return 0, err
 	}
-	return len(names), d.remove(names)
+
+	// Saving the manifest fences off a backup that has lost its lock, and could otherwise still commit these files.
+	return len(names), d.saveAndRemove(names)
 }
 
 // isSinceCreation reports whether a data file was written since the manifest was created. An older one belongs to an
