@@ -188,7 +188,9 @@ func (o *Object) Misses(stored *Object) bool {
 // Under LWW, the absence of op's value proves nothing, because the write that won may have happened before or after op.
 // Only writes by the same actor are known to be ordered.
 func (o *Object) IsReplaced(op OpID, remote *Object) bool {
-	if known, ok := remote.Find(op); ok && !o.Context.Covers(known.Dot) {
+	// Test every record of op, because the newest one is usually that of o's own attempt.
+	isOtherAttempt := func(known Operation) bool { return known.Op == op && !o.Context.Covers(known.Dot) }
+	if remote != nil && slices.ContainsFunc(remote.Ops, isOtherAttempt) {
 		return true // treat op as replaced: another coordinator applied it too, and may have overwritten it since
 	}
 	joined := Join(o, remote)
