@@ -73,7 +73,7 @@ func (wp *writePath) readForCondition(ctx context.Context, w *writeRequest) erro
 		return nil
 	case w.needsVotes():
 		return wp.prepare(ctx, w)
-	case !w.dependsOnCurrentValue(), !p.isReplica:
+	case !w.dependsOnCurrentValue() && !w.looksForEarlierAttempt(), !p.isReplica:
 		return nil
 	case w.preRead != nil, w.priorAttempt != nil: // the write has read a quorum, or has been evaluated already
 		return nil
@@ -94,6 +94,12 @@ func (wp *writePath) readForCondition(ctx context.Context, w *writeRequest) erro
 // and the client's context would not cover those duplicates.
 func (w *writeRequest) dependsOnCurrentValue() bool {
 	return w.isConditional() || w.isMergeBucket() && w.clientContext != nil
+}
+
+// looksForEarlierAttempt reports whether w must not be applied to a stale copy, because that may lack both an earlier
+// attempt of w and the writes that have replaced it. A write with less than a majority has chosen latency instead.
+func (w *writeRequest) looksForEarlierAttempt() bool {
+	return w.isRepeatable && w.params.quorum >= ballot.Majority(w.placement.replicas)
 }
 
 // prepareRound is the fan-out of the first phase of a conditional write.
@@ -208,6 +214,7 @@ func (r *prepareRound) handleResponse(call *replicaCall, raw []byte) error {
 	}
 
 	r.req.proposer.ObserveRival(rival)
+	r.req.copiesDiffer = r.req.copiesDiffer || !resp.DigestMatches
 	if resp.Object != nil && resp.Object.Generation == r.req.bucket.Generation {
 		r.req.preRead = causal.Join(r.req.preRead, resp.Object)
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
@@ -15,7 +17,7 @@ import (
 
 // Delete removes the versions that the causal context in o covers. Without a context, it first reads R nodes and
 // removes the versions that they store. It writes a tombstone, so that replicas that are down learn of the delete
-// later. If no node has the key, Delete writes nothing.
+// later. If those nodes have never stored the key, it does so only in an lww bucket or if o has an operation ID.
 func (c *Coordinator) Delete(ctx context.Context, bucket, key string, o request.WriteOptions) (request.Receipt, error) {
 	return c.serveWrite(ctx, opDelete, bucketKey{bucket, key}, nil, o)
 }
@@ -75,6 +77,7 @@ func (wp *writePath) readBeforeWrite(ctx context.Context, w *writeRequest) (isNo
 	return true, request.Receipt{
 		Replicas: len(w.placement.replicas), Need: w.params.quorum, Acks: responses.Got, Primary: responses.Primary,
 		Durable: responses.Got, Siblings: len(live), OpID: w.clientOpID, Results: responses.Replicas,
+		WasAbsent: w.isDelete && len(live) == 0,
 	}, nil
 }
 
@@ -87,23 +90,29 @@ func (w *writeRequest) decideAfterRead(read *causal.Object, hasValue bool, respo
 		return false, noReplicaError(w.key, "a delete without a causal context")
 	}
 
-	// In an lww bucket, a tombstone also removes a value that only the missing primaries have.
-	mayExist := read != nil || responses.Primary < responses.Need && w.isLWW()
+	if w.bucket.Generation == 0 { // the read would have failed if it had found the key
+		if responses.Primary < ballot.Majority(w.placement.replicas) {
+			return false, noReplicaError(w.key, "a minority of the replicas")
+		}
+		return false, nil
+	}
+
+	// In an lww bucket, a tombstone also removes a value that any node which has not responded may have, even as a hint.
+	// And a repeatable write must record its operation, or its second copy would remove a later value.
+	mayExist := read != nil || w.isLWW() && responses.Got < len(w.placement.state.Members)
 	switch {
 	case w.op == opRenew && !hasValue && responses.Primary == 0:
 		return false, noReplicaError(w.key, "a TTL renewal")
 	case w.op == opRenew:
-	case w.update != nil && (hasValue || !w.update.OnlyRemoves()):
-	case hasContext || !mayExist:
+	case w.update != nil && !w.update.OnlyRemoves():
+	case w.isDelete && hasContext: // an empty context covers nothing
 		return false, nil
-	case w.bucket.Generation == 0:
-		// The key may exist, but our cluster state does not list its bucket yet. Retry with a newer state, because the
-		// tombstone must record the bucket's generation.
-		err = errStaleLayout
+	case !mayExist && !w.isRepeatable:
+		return false, nil
 	}
 
 	w.preRead = read
-	return true, err
+	return true, nil
 }
 
 // requireLWW rejects the named operation unless the bucket exists and has the last-write-wins policy.
@@ -118,7 +127,9 @@ func (w *writeRequest) requireLWW(operation string) error {
 }
 
 // isUnsupportedOp reports whether err may come from a coordinator that runs a release without TTL renewals.
-func isUnsupportedOp(err error) bool { return err != nil && request.CodeOf(err) == "internal" }
+func isUnsupportedOp(err error, level int) bool {
+	return err != nil && level < formatlevel.LoggedRenewals && request.CodeOf(err) == "internal"
+}
 
 // renewLocally coordinates a TTL renewal on this node, because the key's coordinator runs a release that does not
 // support it. A renewal creates no version, so any replica can coordinate it. However, renewals are then no longer
@@ -135,7 +146,7 @@ func (c *Coordinator) renewLocally(ctx context.Context, w *writeRequest, cause e
 
 // isAppliedIn reports whether the given object already includes the effect of this write.
 func (w *writeRequest) isAppliedIn(o *causal.Object) bool {
-	if w.op == opRenew {
+	if w.op == opRenew || w.op == opGet {
 		return o != nil && causal.Join(o, w.priorAttempt) == o
 	}
 	_, known := o.Find(w.opID)

@@ -106,6 +106,7 @@ func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *requestSlot, 
 
 	w.expiry = opts.Expiry
 	w.forwarded = true
+	w.isRepeatable = header.IsRepeatable
 	w.start = cmp.Or(header.Start, w.start)
 	w.isRetry = header.IsRetry
 	w.adoptAttempt(priorAttempt, created)

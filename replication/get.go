@@ -55,7 +55,7 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 	started := c.clock.Now()
 	q, err := c.locator.newReadRequest(bucketKey{bucket, key}, o)
 	if err != nil {
-		return request.Value{}, err
+		return request.Value{}, c.reads.confirmNoBucket(ctx, bucketKey{bucket, key}, err)
 	}
 	q.slot = slot
 	admission.ShareOf(ctx).SetWait(slot.permit, c.clock, q.params.timeout/2)
@@ -64,7 +64,37 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 	value, err := readWithRetries(ctx, &c.locator, q, c.routeRead)
 	elapsed := c.Gate.recordLatency(slot, background.Read, started, err)
 	c.logSlow(opGet, q.key, o.Trace, elapsed, value.Answers.Replicas, err)
-	return value, q.explainQuorumError(err)
+	return value, q.explainQuorumError(q.qualifyNotFound(value, err))
+}
+
+// qualifyNotFound adds request.ErrNoReplica to a miss in a bucket that this node does not know, unless a majority of
+// the primaries confirm it. The bucket may have been created, as linearizable, on the other side of a network partition.
+func (q *readRequest) qualifyNotFound(value request.Value, err error) error {
+	isPlainMiss := errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrNoReplica)
+	if isPlainMiss && q.bucket.Generation == 0 && value.Answers.Primary < ballot.Majority(q.placement.replicas) {
+		return fmt.Errorf("%w: %w that knows the bucket", err, request.ErrNoReplica)
+	}
+	return err
+}
+
+// confirmNoBucket returns the error with which a request was rejected. Clients take request.ErrNoBucket to mean that the
+// key is absent, so it is replaced unless a majority of the key's primaries confirm that; see qualifyNotFound.
+func (rp *readPath) confirmNoBucket(ctx context.Context, key bucketKey, rejection error) error {
+	if !errors.Is(rejection, request.ErrNoBucket) {
+		return rejection
+	}
+	q := &readRequest{requestState: requestState{key: key}, options: request.ReadOptions{R: request.Quorum, Strict: request.On, NoValue: true}, isBucketProbe: true}
+	if err := rp.locator.locateRead(q); err != nil {
+		return err
+	}
+	q.placement.secondSetOnly = false // this node's copy does not count
+
+	ctx, cancel := rp.lifecycle.WithTimeout(ctx, q.params.timeout)
+	defer cancel()
+	if _, err := rp.coordinateRead(ctx, q); err != nil {
+		return noReplicaError(key, "a node that does not know the bucket")
+	}
+	return rejection
 }
 
 // readWithRetries calls run until the read succeeds, fails permanently or times out.
@@ -76,10 +106,11 @@ func readWithRetries[T any](ctx context.Context, loc *locator, q *readRequest, r
 // readRequest is a get in progress.
 type readRequest struct {
 	requestState
-	options    request.ReadOptions
-	grantors   []ring.NodeID   // replicas that granted us a read lease, and so count towards R without being contacted
-	bypassDisk bool            // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
-	proposer   ballot.Proposer // for a linearizable read that has to propose
+	options       request.ReadOptions
+	isBucketProbe bool            // the read proceeds although its bucket is unknown; see confirmNoBucket
+	grantors      []ring.NodeID   // replicas that granted us a read lease, and so count towards R without being contacted
+	bypassDisk    bool            // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
+	proposer      ballot.Proposer // for a linearizable read that has to propose
 }
 
 // readPath coordinates reads, including read repair.

@@ -205,6 +205,13 @@ func (wp *writePath) applyWrite(w *writeRequest, stored *causal.Object, epoch ca
 		return wp.applyRestored(w, stored)
 	}
 
+	if w.op == opGet {
+		if merged := causal.Join(stored, w.preRead); merged != nil {
+			return merged, nil
+		}
+		return nil, errNothingToCommit
+	}
+
 	// If any copy has the operation, this is a retry.
 	if w.priorAttempt != nil && w.priorAttempt.Generation == w.bucket.Generation {
 		stored = causal.Join(stored, w.priorAttempt)
@@ -285,6 +292,7 @@ func (wp *writePath) applyNewWrite(w *writeRequest, stored *causal.Object, epoch
 		return stored.Renew(w.expiry), nil
 	}
 	w.created = len(live) == 0 && !w.isDelete
+	w.wasAbsent = len(live) == 0 && w.isDelete
 	if w.isMergeBucket() && !w.isDelete {
 		return wp.editDocument(w, stored, epoch, nextDot)
 	}
@@ -463,6 +471,8 @@ func (wp *writePath) replaceMissedVersions(ctx context.Context, w *writeRequest,
 	// Report the key as newly created unless a different write had given it a value. The repeated write always finds
 	// the version from our own first write, which must not count as a previous value.
 	isOther := func(s causal.Sibling) bool { return s.Op != w.opID }
-	second.Created = receipt.Created && !slices.ContainsFunc(merged.Live(wp.clusterTime.Time()), isOther)
+	hadValue := slices.ContainsFunc(merged.Live(wp.clusterTime.Time()), isOther)
+	second.Created = receipt.Created && !hadValue
+	second.WasAbsent = receipt.WasAbsent && !hadValue
 	return second
 }

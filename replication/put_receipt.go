@@ -14,7 +14,7 @@ func (wp *writePath) buildReceipt(w *writeRequest, written *causal.Object, calls
 	live := written.Live(wp.clusterTime.Time())
 	receipt := request.Receipt{
 		Replicas: len(w.placement.replicas), Need: w.params.quorum, OpID: w.clientOpID,
-		Created: w.created || w.options.IfNoneMatch == "*" && !w.isDelete, Siblings: len(live),
+		Created: w.created || w.options.IfNoneMatch == "*" && !w.isDelete, WasAbsent: w.wasAbsent, Siblings: len(live),
 		Results: wp.locator.replicaResults(&w.placement, calls),
 	}
 	if w.isMergeBucket() {

@@ -426,9 +426,7 @@ func TestPut_QuarantinedWhileInFlight(t *testing.T) {
 					t.Fatalf("the put was not retried: %v", err)
 				}
 				for _, n := range c.nodes {
-					if got := n.storedValues(t, key); got != "new" {
-						t.Errorf("all replicas acknowledged the put, but %s stores %q", n.host, got)
-					}
+					n.mustGet(t, key, "new", request.ReadOptions{R: 1}) // each copy alone, in which the two attempts count as one
 				}
 			})
 		})

@@ -99,7 +99,8 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 	to := header.RelayTo
 	encoding := message.EncodingOf(req.Body)
 	header.RelayTo = 0
-	waits := header.Write != nil && waitsForCoordinator(header.Op, header.Write.IfMatch, header.Write.IfNoneMatch)
+	isLinearizable := header.Start != 0
+	waits := header.Write != nil && !isLinearizable && waitsForCoordinator(header.Op, header.Write.IfMatch, header.Write.IfNoneMatch)
 	unreachable := fmt.Errorf("%w: cannot relay the write to its coordinator %s", request.ErrNotReady, to)
 	if !d.health.Up(to) && (!waits || !d.health.IsBrieflyUnresponsive(to)) {
 		return message.Reply{Err: unreachable}.Encode(encoding)

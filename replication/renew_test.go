@@ -99,7 +99,7 @@ func TestRenew_Errors(t *testing.T) {
 	// This is the reply of a release without renewals.
 	raw := must.Get(message.Reply{Err: fmt.Errorf("%w: verb %q", message.ErrMalformed, opRenew)}.Encode(message.JSON))(t)
 	resp, err := message.DecodeReply(raw)
-	if err != nil || !isUnsupportedOp(resp.Err) {
+	if err != nil || !isUnsupportedOp(resp.Err, 2) {
 		t.Errorf("reply of a node without renewals: %v, %v", resp.Err, err)
 	}
 }
@@ -282,4 +282,14 @@ func TestFeedRenewals_MemberUpgradesLate(t *testing.T) {
 			t.Errorf("got %+v, want a reset", events)
 		}
 	})
+}
+
+// Once all nodes support renewals, a coordinator's internal error is not mistaken for an older release.
+func TestRenew_InternalErrorIsReturned(t *testing.T) {
+	err := errors.New("disk failed")
+	for level, want := range map[int]bool{2: true, 3: false, ring.Level: false} {
+		if got := isUnsupportedOp(err, level); got != want {
+			t.Errorf("at format level %d, isUnsupportedOp is %t", level, got)
+		}
+	}
 }

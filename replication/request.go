@@ -81,7 +81,7 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 	}
 	w := &writeRequest{
 		requestState: requestState{key: key, slot: slot, atCoordinator: isAtCoordinator(ctx)},
-		writeIntent:  writeIntent{op: op, options: o, value: value, isDelete: op == opDelete},
+		writeIntent:  writeIntent{op: op, options: o, value: value, isDelete: op == opDelete, isRepeatable: o.OpID != "" && op != opUpdate},
 	}
 	if w.isDelete && (o.TTL != 0 || !o.ExpiresAt.IsZero()) {
 		return nil, fmt.Errorf("%w: a delete cannot have a TTL or expiry", request.ErrBadValue)
@@ -131,6 +131,7 @@ func (c *Coordinator) newWriteRequest(ctx context.Context, slot *requestSlot, op
 	w.assignOpID(c.rand)
 	if w.bucket.Linearizable || w.bucket.Generation == 0 { // a delete may yet learn that its bucket is linearizable
 		w.setStart(c.clusterTime.now())
+		w.isRetry = w.isRetry || request.HasDerivedCondition(ctx)
 	}
 	return w, nil
 }
@@ -145,6 +146,16 @@ func (loc *locator) locateWrite(w *writeRequest) (err error) {
 	w.applyCoordinatorSetting()
 
 	w.params, err = resolveWrite(w.bucket, w.placement.state.Settings, len(w.placement.replicas), len(w.value), w.options)
+
+	// A bucket that sets a coordinator has a low W to keep plain writes local, which must not exempt conditions.
+	if majority := len(w.placement.replicas)/2 + 1; w.bucket.Coordinator != "" && w.options.W == 0 && w.params.quorum < majority {
+		inherited := w.params
+		w.params.count = request.Quorum
+		w.params.quorum = majority
+		if !w.needsOneWinner() && (!w.params.strict || !w.needsVotes()) {
+			w.params = inherited
+		}
+	}
 	w.params.strict = w.params.strict || w.needsOneWinner()
 	return err
 }
@@ -203,8 +214,10 @@ func (c *Coordinator) probeUnknownBucket(ctx context.Context, w *writeRequest) e
 	if err := c.locator.locateRead(q); err != nil {
 		return err
 	}
-	_, err := readWithRetries(ctx, &c.locator, q, c.routeRead)
+	value, err := readWithRetries(ctx, &c.locator, q, c.routeRead)
 	switch {
+	case errors.Is(q.qualifyNotFound(value, err), request.ErrNoReplica):
+		return noReplicaError(w.key, "a minority of the replicas")
 	case errors.Is(err, request.ErrNotFound):
 		return w.checkPreconditions(nil)
 	case err != nil:
@@ -307,10 +320,14 @@ func (loc *locator) newReadForWrite(w *writeRequest, o request.ReadOptions) (*re
 // before every attempt.
 func (loc *locator) locateRead(q *readRequest) (err error) {
 	q.placement = loc.placementFor(loc.agent.ClusterState(), q.key.storageKey().Position())
-	if q.bucket, err = lookupBucket(q.placement.state, q.key.bucket, q.bucket.Generation); err != nil {
+	if q.bucket, err = lookupBucket(q.placement.state, q.key.bucket, q.bucket.Generation); err != nil && !q.isBucketProbe {
 		return err
 	}
+
 	q.params, err = resolveRead(q.bucket, q.placement.state.Settings, len(q.placement.replicas), q.options)
+	if q.bucket.Generation == 0 { // see qualifyNotFound
+		q.params.quorum = max(q.params.quorum, min(len(q.placement.up), len(q.placement.replicas)/2+1))
+	}
 	return err
 }
 

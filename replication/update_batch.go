@@ -108,6 +108,10 @@ func (b *updateBatch) computeValue(ctx context.Context, w *writeRequest) error {
 	case !hasChanged && w.bucket.Linearizable:
 		w.op = opGet // the results depend on a value that may not be chosen yet, so propose it again
 		return nil
+	case !hasChanged && w.copiesDiffer:
+		w.op = opGet // the results may depend on a failed write that only one replica has, so replicate it
+		w.proposer.Reset()
+		return nil
 	case !hasChanged:
 		return errNothingToCommit
 	}

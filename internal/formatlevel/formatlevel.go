@@ -87,4 +87,7 @@ const (
 )
 
 // Level 5 is that of 0.6.0.
-const ()
+const (
+	// DeleteReceipts lets a node rely on coordinators to report whether a delete has found a value.
+	DeleteReceipts = 5
+)

@@ -99,6 +99,10 @@ type Receipt struct {
 	OpID     string          // the given or generated operation ID; also set if the write failed, for a retry
 	Value    *Value          // the value after the write; only with WriteOptions.Return
 	Results  []ReplicaResult // the result of each node
+
+	// WasAbsent reports that a delete found no value. It is set only by embedded nodes from format level 5 on, and can
+	// be wrong after a retry or during a network partition.
+	WasAbsent bool `json:",omitempty"`
 }
 
 // Entry is one key of a listing.

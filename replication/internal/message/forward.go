@@ -26,6 +26,8 @@ type Forward struct {
 	Trace    string           `json:"trace,omitempty"`
 	// RelayTo asks the receiver to send the write on to this node instead of coordinating it. It requires format level 3.
 	RelayTo ring.NodeID `json:"relay_to,omitempty"`
+	// IsRepeatable means that the client chose OpID, and so may also have sent the write elsewhere. Older nodes ignore it.
+	IsRepeatable bool `json:"repeatable,omitempty"`
 
 	// In a linearizable bucket, when the write's first attempt was received, and whether the client has sent it before.
 	Start   causal.Stamp `json:"start,omitempty"`
@@ -160,7 +162,7 @@ func (r Reply) Encode(e Encoding) ([]byte, error) {
 // encode encodes the reply to a forwarded request. It uses the Binary encoding only for the common case, a successful
 // write that returns no value, and JSON otherwise.
 func (h *replyHeader) encode(e Encoding, body []byte) ([]byte, error) {
-	if e == JSON || *h != (replyHeader{Receipt: h.Receipt}) || h.Receipt.Value != nil {
+	if e == JSON || *h != (replyHeader{Receipt: h.Receipt}) || h.Receipt.Value != nil || h.Receipt.WasAbsent {
 		return Pack(h, body)
 	}
 	c := newEncoder(0)

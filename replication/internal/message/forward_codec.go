@@ -51,7 +51,7 @@ func (f *Forward) Encode(e Encoding, body []byte) ([]byte, error) {
 	w := f.Write
 	isLinearizable := f.Start != 0 || f.IsRetry || f.Generation != 0
 	isPlainWrite := w != nil && f.Read == nil && len(w.Meta) == 0 && w.IfExpires == nil && !isLinearizable
-	if e == JSON || !isPlainWrite || f.Attached != nil || f.RelayTo != 0 {
+	if e == JSON || !isPlainWrite || f.Attached != nil || f.RelayTo != 0 || f.IsRepeatable {
 		return Pack(f, body)
 	}
 	c := newEncoder(len(f.Key) + len(body))
@@ -97,7 +97,7 @@ func (c *fieldCodec) forward(f *Forward) {
 	codeBool(c, &w.Return)
 }
 
-// receipt encodes or decodes all fields of a write receipt except Value, because a reply with a Value is sent as JSON.
+// receipt encodes or decodes all fields of a write receipt except Value and WasAbsent, with which a reply is JSON.
 func (c *fieldCodec) receipt(r *request.Receipt) {
 	codeInts(c, &r.Replicas, &r.Need, &r.Acks, &r.Primary, &r.Durable, &r.Hinted, &r.Siblings)
 	codeBytes(c, &r.Context)

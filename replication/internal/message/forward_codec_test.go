@@ -106,6 +106,8 @@ func TestForward_BinaryFormat(t *testing.T) {
 	forward.Start = 0
 	forward.IsRetry = false
 	forward.Generation = 0
+	forward.IsRepeatable = false
+	reply.Receipt.WasAbsent = false
 	forward.Read, forward.Attached, forward.Write.Meta, forward.Write.IfExpires, reply.Receipt.Value = nil, nil, nil, nil, nil
 	// filledValue numbers the fields in order, so these would change whenever Value, which is not encoded, gains one.
 	reply.Receipt.Results = []request.ReplicaResult{{Node: 41, Name: "Z", Role: "[", Result: `\`, Detail: "]", Elapsed: 46}}

@@ -1,0 +1,78 @@
+package replication
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// expectValues fails the test unless all replicas together have exactly the given values.
+func (n *testNode) expectValues(t *testing.T, key bucketKey, want ...string) {
+	t.Helper()
+	v, err := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All})
+	if err != nil && !errors.Is(err, request.ErrNotFound) {
+		t.Fatal(err)
+	}
+
+	var got []string
+	for _, s := range v.Siblings {
+		got = append(got, string(s.Data))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the key has the values %q, want %q", got, want)
+	}
+}
+
+// forgetKey removes a key from one replica, as if it had missed all writes.
+func (n *testNode) forgetKey(t *testing.T, key bucketKey) {
+	t.Helper()
+	must.Get(n.store.Write(t.Context(), key.storageKey(), storage.KindRepair, func(tx *storage.Tx) error {
+		tx.SetObject(nil)
+		return nil
+	}))(t)
+	settle()
+}
+
+// A put is completed by a retry and then overwritten, while its coordinator is cut off. When the first attempt finally
+// reaches that coordinator, directly or forwarded, the later write stays.
+func TestLateAttempt_KeepsLaterWrite(t *testing.T) {
+	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
+		for via := range 2 {
+			inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+				c.splitNetwork(p[:1], p[1:])
+				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
+				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("y"), request.WriteOptions{}))(t)
+				c.reconnect(p[0], p[1:]...)
+				time.Sleep(10 * time.Second)
+				p[0].forgetKey(t, key)
+
+				must.Get(p[via].Put(t.Context(), key.bucket, key.key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
+				p[2].expectValues(t, key, "y")
+			})
+		}
+	}
+}
+
+// A delete or a removal of fields that finds nothing is recorded all the same, so that its second copy does not remove
+// what was written in between.
+func TestLateAttempt_EmptyDeleteIsRecorded(t *testing.T) {
+	const value = `{"a":1}`
+	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW, ring.PolicyMerge} {
+		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+			for range 2 {
+				if policy == ring.PolicyMerge {
+					must.Get(p[1].Merge(t.Context(), key.bucket, key.key, []byte(`{"drop":["a"]}`), request.WriteOptions{OpID: "drop"}))(t)
+				}
+				must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{OpID: "delete"}))(t)
+				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte(value), request.WriteOptions{OpID: "put"}))(t)
+			}
+			p[2].expectValues(t, key, value)
+		})
+	}
+}

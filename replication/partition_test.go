@@ -1,0 +1,124 @@
+package replication
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// In an lww bucket, a delete removes an earlier value that only the other side of a network partition has, even if
+// that side has none of the key's primaries.
+func TestPartition_LWWDeleteOfUnseenValue(t *testing.T) {
+	for _, first := range []int{2, 3} {
+		inSlowCluster(t, 5, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+			c.splitNetwork(p[:first], p[first:])
+			must.Get(p[first].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+			if receipt := must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{}))(t); !receipt.WasAbsent {
+				t.Errorf("the delete reports that it found a value: %+v", receipt)
+			}
+
+			for _, n := range p[:first] {
+				c.reconnect(n, p[first:]...)
+			}
+			time.Sleep(30 * time.Second)
+			p[0].expectValues(t, key)
+		})
+	}
+}
+
+// The minority side does not claim that a key is absent from a bucket that it does not know.
+func TestPartition_NewLinearizableBucket(t *testing.T) {
+	t.Run("auto_buckets on", func(t *testing.T) {
+		testNewLinearizableBucket(t, ring.Settings{AutoBuckets: true}, request.ErrNotFound)
+	})
+	t.Run("auto_buckets off", func(t *testing.T) { testNewLinearizableBucket(t, ring.Settings{}, request.ErrNoBucket) })
+}
+
+func testNewLinearizableBucket(t *testing.T, settings ring.Settings, miss error) {
+	inClusterWithEnv(t, 5, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = settings.AutoBuckets }, c.nodes...)
+		key, p := registerKey, c.registerPrimaries()
+		fallbacks := slices.DeleteFunc(slices.Clone(c.nodes), func(n *testNode) bool { return slices.Contains(p, n) })
+		if _, err := p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: 1}); !errors.Is(err, miss) || errors.Is(err, request.ErrNoReplica) {
+			t.Errorf("get before the partition: %v, want only %v", err, miss)
+		}
+
+		minority := []*testNode{p[2], fallbacks[0]}
+		c.splitNetwork(minority, []*testNode{p[0], p[1], fallbacks[1]})
+		must.Get(p[0].CreateBucket(t.Context(), linearizableBucket))(t)
+		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+
+		for _, n := range minority {
+			_, getErr := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+			_, deleteErr := n.Delete(t.Context(), key.bucket, key.key, request.WriteOptions{})
+			_, putErr := n.putRegister(t, "w", request.WriteOptions{IfMatch: "*"})
+			_, renewErr := n.Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: time.Hour})
+			for op, err := range map[string]error{"renewal": renewErr, "get": getErr, "delete": deleteErr, "put with If-Match": putErr} {
+				if !errors.Is(err, request.ErrNoReplica) {
+					t.Errorf("%s at %s: %v, want ErrNoReplica", op, n.host, err)
+				}
+			}
+		}
+	})
+}
+
+// In a bucket that sets a coordinator, a condition needs a majority even if the bucket's W is lower. Plain writes, and
+// requests with a low W of their own, stay available.
+func TestPartition_InheritedWDoesNotExemptCondition(t *testing.T) {
+	bucket := ring.Bucket{Name: "b", Policy: ring.PolicyLWW, Coordinator: ring.CoordinatorNearest, R: 1, W: 1}
+	inUpdateBucket(t, 3, bucket, func(t *testing.T, c *cluster, _ bucketKey, p []*testNode) {
+		c.splitNetwork(p[:1], p[1:])
+		time.Sleep(5 * time.Second)
+
+		must.Get(p[1].Put(t.Context(), "b", "new", nil, request.WriteOptions{IfNoneMatch: "*"}))(t)
+		if _, err := p[0].Put(t.Context(), "b", "new", nil, request.WriteOptions{IfNoneMatch: "*"}); !errors.Is(err, request.ErrQuorum) {
+			t.Errorf("the same condition on the minority side: %v, want ErrQuorum", err)
+		}
+		must.Get(p[0].Put(t.Context(), "b", "new", nil, request.WriteOptions{IfNoneMatch: "*", W: 1}))(t)
+		must.Get(p[0].Put(t.Context(), "b", "new", nil, request.WriteOptions{}))(t)
+	})
+}
+
+// An update that has nothing left to do, because its failed first attempt is stored on the coordinator alone, is not
+// undone when that node is cut off.
+func TestPartition_UnchangedUpdateIsReplicated(t *testing.T) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		p[0].mustUpdate(t, key, "set old")
+		settle()
+		stored := must.Get(p[0].store.Read(t.Context(), key.storageKey()))(t)
+		deleted := stored.Put(causal.Write{
+			Dot: causal.Dot{Actor: 1, Counter: 1}, Stamp: stored.MaxStamp().Next(), Policy: causal.LWW, Generation: stored.Generation, Tombstone: true,
+		})
+		must.Get(p[0].replica.JoinLocal(t.Context(), key.storageKey(), deleted, storage.KindJoin))(t)
+		settle()
+
+		p[0].mustUpdate(t, key, "take")
+		c.splitNetwork(p[:1], p[1:])
+		if got := p[1].mustUpdate(t, key, "add new"); got != "new " {
+			t.Errorf("the value is %q, although the old one was taken", got)
+		}
+	})
+}
+
+// A relay does not wait for the silent coordinator of a linearizable key, whether or not the write has a condition.
+func TestPartition_RelayOfLinearizableWriteDoesNotWait(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		receipt := must.Get(p[2].putRegister(t, "v", request.WriteOptions{}))(t)
+		c.disconnect(p[0], p[1:]...)
+		for i := range 3 {
+			started := time.Now()
+			receipt = must.Get(p[1].putRegister(t, "v", request.WriteOptions{IfMatch: receipt.ETag}))(t)
+			if elapsed := time.Since(started); elapsed > 3*baseReplicaTimeout {
+				t.Errorf("put %d took %v of virtual time", i, elapsed)
+			}
+		}
+	})
+}
