@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api"
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/request"
@@ -128,8 +129,14 @@ func (inv *invocation) writeBlind() any {
 		}
 	}
 
-	_, err := inv.Delete(inv.Context, op.Key, request.WriteOptions{IfMatch: "*"})
-	if errors.Is(err, request.ErrWriteConflict) { // after a failover the key has no value, whether or not our first attempt deleted it
+	// The delete must be unconditional to remove a value that only the other side of a network partition has. Older
+	// coordinators report a missing key only through a condition.
+	var opts request.WriteOptions
+	if inv.FormatLevel() < formatlevel.DeleteReceipts {
+		opts.IfMatch = "*"
+	}
+	receipt, err := inv.Delete(inv.Context, op.Key, opts)
+	if err == nil && receipt.WasAbsent {
 		return replyIfMissing
 	}
 	return writeReply(reply, replyIfMissing, err)
