@@ -232,6 +232,7 @@ func (c *call) conditionalWrite(conds preconditions, opts request.WriteOptions, 
 			opts.IfNoneMatch = "*"
 		default:
 			opts.IfMatch = value.ETag
+			c.r.Context = request.WithDerivedCondition(c.r.Context)
 		}
 	}
 
