@@ -107,12 +107,13 @@ func (n *Node) warnIfIgnored(partitions, replicas int) {
 	if state == nil {
 		return
 	}
-	hint := slog.String("hint", "to change it, move the data to a new cluster with henge backup and henge restore")
 	if partitions != 0 && partitions != state.Partitions {
+		hint := slog.String("hint", "to change it, move the data to a new cluster with henge backup and henge restore")
 		n.log.Warn("ignoring new partition count; it is fixed when the cluster is created", slog.Int("partitions", state.Partitions), slog.Int("ignored", partitions), hint)
 	}
 	if replicas != 0 && replicas != state.Replicas {
-		n.log.Warn("ignoring new replica count; it is fixed when the cluster is created", slog.Int("replicas", state.Replicas), slog.Int("ignored", replicas), hint)
+		hint := slog.String("hint", "to change it, run henge layout stage replicas N")
+		n.log.Warn("ignoring new replica count; the option applies only when the cluster is created", slog.Int("replicas", state.Replicas), slog.Int("ignored", replicas), hint)
 	}
 }
 

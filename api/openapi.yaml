@@ -2411,10 +2411,14 @@ components:
       unevaluatedProperties: false
     LayoutStep:
       type: object
-      required: [verb, node]
+      required: [verb]
+      if: {properties: {verb: {const: replicas}}}
+      then: {required: [replicas]}
+      else: {required: [node], properties: {node: {minLength: 1}}}
       properties:
-        verb: {enum: [add, remove, replace, set]}
-        node: {description: Node ID or name., type: string, minLength: 1}
+        verb: {enum: [add, remove, replace, set, replicas]}
+        node: {description: Node ID or name. Empty for `replicas`., type: string}
+        replicas: {description: "For `replicas`: the new replication factor.", type: integer, minimum: 1, maximum: 64}
         with: {description: "For `replace`: the new node.", type: string}
         expel: {description: "For `remove` and `replace`: the node is dead and cannot hand off its data.", type: boolean}
         weight: {type: integer, minimum: 1, maximum: 1000}
@@ -2426,6 +2430,14 @@ components:
       type: object
       required: [low, high]
       properties: {low: {type: number}, high: {type: number}}
+      unevaluatedProperties: false
+    Replication:
+      type: object
+      required: [replicas, bytes, tolerates]
+      properties:
+        replicas: {description: Number of copies of each key., type: integer}
+        bytes: {description: Estimated disk use of all copies., type: integer}
+        tolerates: {description: How many of a key's replicas can fail while a majority remains., type: integer}
       unevaluatedProperties: false
     Plan:
       type: object
@@ -2462,6 +2474,8 @@ components:
         after: {$ref: "#/components/schemas/Balance"}
         lowest_replicas: {description: The lowest replica count of any partition during the change., type: integer}
         lowest_zones: {type: integer}
+        replication_before: {$ref: "#/components/schemas/Replication"}
+        replication_after: {$ref: "#/components/schemas/Replication"}
         survives: {description: "After the change, the cluster still has a majority if one member fails.", type: boolean}
         warnings: {type: array, items: {type: string}}
         refusals: {description: Why the plan cannot be applied., type: array, items: {type: string}}

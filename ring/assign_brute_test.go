@@ -211,6 +211,9 @@ func drawChange(t *rapid.T) AssignOptions {
 			}
 		}
 	}
+	if rapid.Bool().Draw(t, "resize") {
+		o.Replicas = rapid.IntRange(1, 3).Draw(t, "new replicas")
+	}
 	if rapid.Bool().Draw(t, "reweigh") {
 		o.Members[0].Weight = 150
 	}

@@ -58,7 +58,7 @@ func TestAssign_Invariants(t *testing.T) {
 		after := testMembers(rapid.IntRange(1, 12).Draw(t, "after"), zones...)
 		after = after[rapid.IntRange(0, len(after)-1).Draw(t, "gone"):]
 		n := rapid.IntRange(1, 4).Draw(t, "replicas")
-		first := must.Get(First(FirstOptions{Cluster: testCluster, Secret: make([]byte, 32), Partitions: 32, Replicas: n, Members: before}))(t)
+		first := must.Get(First(FirstOptions{Cluster: testCluster, Secret: make([]byte, 32), Partitions: 32, Replicas: rapid.IntRange(1, 5).Draw(t, "replicas before"), Members: before}))(t)
 		o := AssignOptions{Current: servingSets(first), Members: after, Replicas: n}
 		got := must.Get(Assign(o))(t)
 		again, _ := Assign(o)

@@ -72,7 +72,7 @@ func (st *State) WithBucketSet(b Bucket) (*State, error) {
 
 // checkLinearizable rejects the settings that would weaken a linearizable bucket.
 func (st *State) checkLinearizable(b Bucket) error {
-	isMinority := func(count int) bool { return count > 0 && count <= st.Replicas/2 }
+	replicas := max(st.Replicas, st.requestedReplicas())
 
 	var weakening string
 	switch {
@@ -84,8 +84,8 @@ func (st *State) checkLinearizable(b Bucket) error {
 		weakening = "strict=false"
 	case b.Unsynced:
 		weakening = "sync=false"
-	case isMinority(b.R), isMinority(b.W):
-		weakening = fmt.Sprintf("an r or w below a majority of %d replicas", st.Replicas)
+	case b.hasMinorityQuorum(replicas):
+		weakening = fmt.Sprintf("an r or w below a majority of %d replicas", replicas)
 	case b.Coordinator == CoordinatorNearest:
 		weakening = "the coordinator " + CoordinatorNearest
 	default:

@@ -22,7 +22,8 @@ func (st *State) WithPaused(paused bool) (*State, error) {
 //
 // Partitions that have not begun to move stay where they are, and nodes that received copies hand them back. If reads
 // have switched to the new replica set, they switch back first. Partitions that the new set already serves alone are
-// not moved again. Joining members that end up with no partition leave.
+// not moved again, unless the replication factor was changing (see Completed). Joining members that end up with no
+// partition leave.
 func (st *State) Reverted() (*State, error) {
 	switch {
 	case st.Change == nil:
@@ -52,7 +53,8 @@ func (st *State) Reverted() (*State, error) {
 }
 
 // fixMembersAfterRevert updates which members are leaving (Member.Going) after a layout change is reverted: joining
-// members that serve no partition leave, and members that were leaving but still serve one stay.
+// members that serve no partition leave, and members that were leaving but still serve one stay. If the
+// replication factor was changing, so do all that were leaving gracefully, since the old factor may need them.
 func (st *State) fixMembersAfterRevert() {
 	needed := make(map[NodeID]bool)
 	for _, e := range st.Layout {
@@ -63,8 +65,9 @@ func (st *State) fixMembersAfterRevert() {
 	for i := range st.Members {
 		m := &st.Members[i]
 		wasMember := !st.IsJoining(m.ID) || st.IsLost(m.ID)
+		mustStay := needed[m.ID] || m.Going == Leaves && st.isResizing()
 		switch {
-		case m.Going != "" && needed[m.ID] && wasMember:
+		case mustStay && wasMember:
 			m.Going = ""
 		case m.Going == "" && !needed[m.ID] && !wasMember:
 			m.Going = Leaves
@@ -154,6 +157,15 @@ func (e Entry) targetSet() []NodeID {
 	return e.Serving
 }
 
+// targetSets returns the targetSet of every partition.
+func (st *State) targetSets() [][]NodeID {
+	sets := make([][]NodeID, len(st.Layout))
+	for p, e := range st.Layout {
+		sets[p] = e.targetSet()
+	}
+	return sets
+}
+
 // canReplace reports whether the given failed node is meant to be a replica of the partition after the layout change
 // (rebalance), and can be replaced now. No replica can be replaced while reads are switching between the old and new
 // replica sets.
@@ -209,15 +221,11 @@ func (st *State) assignWithout(gone Member, with *Member) (members []Member, set
 	}
 
 	staying := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Going != "" || m.ID == gone.ID })
-	if len(staying) < len(st.Layout[0].Serving) {
+	if len(staying) < min(len(st.Layout[0].Serving), st.MinReplicas()) {
 		return nil, nil, fmt.Errorf("%w: only %d members would remain without %s; specify a replacement node", ErrStep, len(staying), gone.Name)
 	}
 
 	// Start from the sets that the change is moving to, so that finished copies are not wasted.
-	current := make([][]NodeID, len(st.Layout))
-	for p, e := range st.Layout {
-		current[p] = e.targetSet()
-	}
-	sets, err = Assign(AssignOptions{Current: current, Members: staying, Replicas: st.Replicas})
+	sets, err = Assign(AssignOptions{Current: st.targetSets(), Members: staying, Replicas: st.targetReplicas()})
 	return members, sets, err
 }

@@ -215,7 +215,8 @@ func (st *State) isWrittenOff(id NodeID) bool {
 }
 
 // Completed returns the next cluster state, in which the layout change is complete, or nil if some partition is still
-// moving.
+// moving. If a change of the replication factor was reverted after some partitions had moved, the change continues
+// instead, and returns them to the old factor.
 //
 // Leaving members are removed. All others become Paxos voters or, if the cluster limits its voters, eligible to vote.
 // The exception is a member that is listed in the argument as down and that an operator has forced the cluster to
@@ -224,6 +225,9 @@ func (st *State) isWrittenOff(id NodeID) bool {
 func (st *State) Completed(down ...NodeID) (*State, error) {
 	if st.Change == nil || slices.ContainsFunc(st.Layout, func(e Entry) bool { return e.Phase != PhaseSteady }) {
 		return nil, nil
+	}
+	if next, err := st.withSetsResized(); next != nil || err != nil {
+		return next, err
 	}
 
 	isDown := func(id NodeID) bool { return slices.Contains(down, id) }
@@ -244,6 +248,7 @@ func (st *State) Completed(down ...NodeID) (*State, error) {
 			}
 		}
 
+		next.Replicas = st.targetReplicas()
 		next.Change = nil
 		next.Members = slices.DeleteFunc(next.Members, func(m Member) bool { return m.Going != "" })
 		next.recordReturned(eligible)

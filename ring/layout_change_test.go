@@ -271,12 +271,12 @@ func TestLayoutChange_InvalidEdits(t *testing.T) {
 	}
 }
 
-// After any sequence of edits the state is valid, every partition is served by N members, and the change can be
-// completed.
+// After any sequence of edits the state is valid, every partition is served by N members (the old or the new N while
+// that changes), and the change can be completed.
 func TestLayoutChange_Invariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		pool := testMembers(9, "a", "b", "c", "d")
-		d := must.Get(First(firstOf(pool[:4], 16, 3)))(t)
+		d := withFormat(t, must.Get(First(firstOf(pool[:4], 16, 3)))(t), Level)
 		step := func(next *State, err error) {
 			if err == nil && next != nil {
 				if next.Version != d.Version+1 {
@@ -285,7 +285,8 @@ func TestLayoutChange_Invariants(t *testing.T) {
 				d = next
 			}
 			for p, e := range d.Layout {
-				if len(e.Serving) != 3 {
+				// An amendment may leave fewer members than the higher factor.
+				if n := len(e.Serving); n < min(d.MinReplicas(), len(d.Members)) || n > max(d.Replicas, d.requestedReplicas()) {
 					t.Fatalf("partition %d is served by %v", p, e.Serving)
 				}
 			}
@@ -295,7 +296,7 @@ func TestLayoutChange_Invariants(t *testing.T) {
 		}
 		for range rapid.IntRange(1, 30).Draw(t, "edits") {
 			m := rapid.SampledFrom(pool).Draw(t, "node")
-			switch rapid.IntRange(0, 9).Draw(t, "edit") {
+			switch rapid.IntRange(0, 10).Draw(t, "edit") {
 			case 0:
 				step(d.WithStaged(addStep(m)))
 			case 1:
@@ -314,6 +315,8 @@ func TestLayoutChange_Invariants(t *testing.T) {
 					with = &other
 				}
 				step(d.Amended(m.ID, with))
+			case 7:
+				step(d.WithStaged(replicasStep(rapid.IntRange(1, 5).Draw(t, "replicas"))))
 			default:
 				phase := rapid.SampledFrom([]Phase{PhaseWait, PhaseCopy, PhaseSwitch, PhaseBack, PhaseDrop}).Draw(t, "phase")
 				step(d.Advance(some(d.movesFrom(phase, []NodeID{m.ID}))))
@@ -335,8 +338,9 @@ func TestLayoutChange_Invariants(t *testing.T) {
 					step(d.Amended(m.ID, nil))
 				}
 			}
+			step(d.Completed())
 		}
-		if step(d.Completed()); d.Change != nil {
+		if d.Change != nil {
 			t.Fatalf("the change does not complete: %+v", d.Layout)
 		}
 	})

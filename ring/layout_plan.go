@@ -10,17 +10,19 @@ import (
 
 // Plan is the partition layout that would result from applying the staged membership changes (State.Staged).
 type Plan struct {
-	Hash    string     // identifies the plan: a hash of the current layout, the members and the staged steps
-	Sets    [][]NodeID // new replica set of each partition
-	Members []Member   // includes new members; Going is set on those that leave
+	Hash     string     // identifies the plan: a hash of the current layout, the members and the staged steps
+	Sets     [][]NodeID // new replica set of each partition
+	Members  []Member   // includes new members; Going is set on those that leave
+	Replicas int        // the replication factor after the change
 
 	target targetMembers
 }
 
 // targetMembers is the member list that results from applying the staged membership changes.
 type targetMembers struct {
-	members []Member // includes leaving members, with Going set
-	staying []Member
+	members  []Member // includes leaving members, with Going set
+	staying  []Member
+	replicas int // the replication factor that a step sets, or 0
 }
 
 // Plan computes the partition layout that the staged membership changes would produce. It fails with ErrStep if nothing
@@ -38,12 +40,9 @@ func (st *State) Plan() (*Plan, error) {
 		return nil, err
 	}
 
-	p := &Plan{Members: t.members, target: t}
-	current := make([][]NodeID, len(st.Layout))
-	for i, e := range st.Layout {
-		current[i] = e.Serving
-	}
-	p.Sets, err = Assign(AssignOptions{Current: current, Members: t.staying, Replicas: st.Replicas})
+	p := &Plan{Members: t.members, Replicas: cmp.Or(t.replicas, st.Replicas), target: t}
+	current := st.targetSets()
+	p.Sets, err = Assign(AssignOptions{Current: current, Members: t.staying, Replicas: p.Replicas})
 	if err != nil {
 		return nil, err
 	}
@@ -68,6 +67,17 @@ func (st *State) stagedTarget() (targetMembers, error) {
 	t := targetMembers{members: slices.Clone(st.Members)}
 	named := make(map[NodeID]bool)
 	for _, s := range st.Staged {
+		if s.Verb == VerbReplicas {
+			if t.replicas != 0 {
+				return t, fmt.Errorf("%w: the replication factor is in two steps", ErrStep)
+			}
+			if err := st.checkReplicas(s.Replicas); err != nil {
+				return t, err
+			}
+			t.replicas = s.Replicas
+			continue
+		}
+
 		nodes := []NodeID{s.Node}
 		if s.Verb == VerbReplace && s.Member != nil {
 			nodes = append(nodes, s.Member.ID)
@@ -86,7 +96,10 @@ func (st *State) stagedTarget() (targetMembers, error) {
 
 	slices.SortFunc(t.members, compareMembers)
 	t.staying = slices.DeleteFunc(slices.Clone(t.members), func(m Member) bool { return m.Going != "" })
-	if was := min(len(st.Members), st.Replicas); len(t.staying) < was || len(t.staying) == 0 {
+	if len(t.staying) < t.replicas {
+		return t, fmt.Errorf("%w: a replication factor of %d needs as many members, but the cluster would have %d; stage the steps that add nodes first", ErrStep, t.replicas, len(t.staying))
+	}
+	if was := min(len(st.Members), cmp.Or(t.replicas, st.targetReplicas())); len(t.staying) < was || len(t.staying) == 0 {
 		return t, fmt.Errorf("%w: only %d members would remain, but each partition needs %d replicas; add nodes first, or replace the node instead", ErrStep, len(t.staying), was)
 	}
 	return t, nil
@@ -115,7 +128,7 @@ func (st *State) applyStep(t *targetMembers, s Step) error {
 			return checkMember(*m)
 		})
 	}
-	return fmt.Errorf("verb %.20q: want add, remove, replace or set", s.Verb)
+	return fmt.Errorf("verb %.20q: want add, remove, replace, set or replicas", s.Verb)
 }
 
 func markLeaving(m *Member, how Going) error {

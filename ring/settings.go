@@ -87,8 +87,8 @@ const minCount = -2
 // checkCounts rejects read and write quorum sizes (R and W) that no request could satisfy.
 func (st *State) checkCounts(counts ...int) error {
 	for _, n := range counts {
-		if n < minCount || n > st.Replicas {
-			return fmt.Errorf("invalid quorum size %d: there are %d replicas", n, st.Replicas)
+		if n < minCount || n > st.MinReplicas() {
+			return fmt.Errorf("invalid quorum size %d: there are %d replicas", n, st.MinReplicas())
 		}
 	}
 	return nil

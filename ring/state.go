@@ -35,7 +35,7 @@ type State struct {
 	Era        Era      `json:"era"`
 	Version    uint64   `json:"version"`
 	Partitions int      `json:"partitions"` // number of partitions (Q), a power of two, fixed at bootstrap
-	Replicas   int      `json:"replicas"`   // replication factor (N)
+	Replicas   int      `json:"replicas"`   // replication factor (N); a layout change sets it only when it completes
 	Members    []Member `json:"members"`    // sorted by ID
 	Voters     []NodeID `json:"voters"`     // the Paxos acceptors: the established members, or MaxVoters of them (LimitsVoters); sorted
 	Layout     []Entry  `json:"layout"`     // indexed by partition
@@ -96,16 +96,20 @@ const (
 	VerbRemove  Verb = "remove"  // a member is removed, gracefully or as dead according to Step.Going
 	VerbReplace Verb = "replace" // a member is removed, and a new node takes over its partitions
 	VerbSet     Verb = "set"     // a member's weight or zone changes
+
+	VerbReplicas Verb = "replicas" // the replication factor changes; the step names no node
 )
 
 // Step is one membership change, such as adding a node, within a layout change (rebalance).
 type Step struct {
 	Verb   Verb    `json:"verb"`
-	Node   NodeID  `json:"node"`             // the node to add, remove, replace or change
+	Node   NodeID  `json:"node,omitzero"`    // the node to add, remove, replace or change
 	Going  Going   `json:"going,omitempty"`  // for VerbRemove and VerbReplace: whether the node leaves gracefully or is expelled
 	Member *Member `json:"member,omitempty"` // for VerbAdd and VerbReplace: the new member
 	Weight int     `json:"weight,omitempty"` // for VerbSet: the member's new weight; 0 keeps the current weight
 	Zone   *string `json:"zone,omitempty"`   // for VerbSet: the new zone; nil keeps the current one
+
+	Replicas int `json:"replicas,omitempty"` // for VerbReplicas: the new replication factor
 }
 
 // Change is a layout change (rebalance) in progress. The members that it adds do not vote until it completes.

@@ -53,8 +53,10 @@ func (st *State) validateShape() error {
 	if len(st.Left) > maxLeft {
 		bad("%d nodes that left: want at most %d", len(st.Left), maxLeft)
 	}
-	if st.Replicas < 1 || st.Replicas > maxReplicas {
-		bad("%d replicas: want 1 to %d", st.Replicas, maxReplicas)
+	for _, n := range slices.Compact([]int{st.Replicas, st.requestedReplicas()}) {
+		if n < 1 || n > maxReplicas {
+			bad("%d replicas: want 1 to %d", n, maxReplicas)
+		}
 	}
 	if st.Settings.TimeoutMillis < 0 || st.Settings.MaxValueBytes < 0 {
 		bad("settings: timeout of %d ms and values of %d bytes: want 0 or more", st.Settings.TimeoutMillis, st.Settings.MaxValueBytes)

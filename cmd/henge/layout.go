@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,7 +19,7 @@ import (
 func (a *app) layoutCommand() *cobra.Command {
 	return withCommands(&cobra.Command{
 		Use:   "layout",
-		Short: "Add, remove and replace nodes",
+		Short: "Add, remove and replace nodes, or change the replication factor",
 		Long: `To change membership, stage one or more steps, review the plan and apply it. The cluster
 rebalances while it continues to serve reads and writes.
 
@@ -32,7 +33,7 @@ cluster.`,
 		a.layoutActionCommand("unstage", "Remove all staged steps", "staged steps removed", (*client.Client).Unstage),
 		a.layoutActionCommand("pause", "Pause the layout change", "layout change paused; continue with henge layout resume", (*client.Client).PauseChange),
 		a.layoutActionCommand("resume", "Resume a paused layout change", "layout change resumed", (*client.Client).ResumeChange),
-		a.layoutActionCommand("revert", "Cancel the layout change; partitions that have already moved stay", "reverting the layout change; partitions that have already moved stay", (*client.Client).RevertChange),
+		a.layoutActionCommand("revert", "Cancel the layout change; partitions that have already moved stay", "reverting the layout change; partitions that have already moved stay, unless the replication factor was changing", (*client.Client).RevertChange),
 	)
 }
 
@@ -160,7 +161,34 @@ func (a *app) layoutStage() *cobra.Command {
 	} {
 		verbs = append(verbs, s.buildCommand(a))
 	}
-	return withCommands(&cobra.Command{Use: "stage", Short: "Stage a step of a layout change: add, remove, replace or set"}, verbs...)
+	verbs = append(verbs, a.layoutStageReplicas())
+	return withCommands(&cobra.Command{Use: "stage", Short: "Stage a step of a layout change: add, remove, replace, set or replicas"}, verbs...)
+}
+
+func (a *app) layoutStageReplicas() *cobra.Command {
+	return new(clusterFlags).withClient(&cobra.Command{
+		Use:   "replicas N",
+		Short: "Change the replication factor",
+		Long: `Changes the number of copies of each key. The cluster needs at least N members, so stage new
+nodes before this step, and removals after it. The plan shows the disk use and the tolerated
+failures. Reverting the change returns every partition to the old factor.`,
+		Example: "  henge layout stage replicas 3",
+		Args:    exactArgs("the replication factor"), ValidArgsFunction: cobra.NoFileCompletions,
+	}, func(ctx context.Context, c *client.Client, args []string) error {
+		n, err := strconv.Atoi(args[0])
+		if err != nil || n < 1 {
+			return usageErrorf("replication factor %q: want a number, 1 or more", args[0])
+		}
+		return a.stageStep(ctx, c, request.LayoutStep{Verb: ring.VerbReplicas, Replicas: n}, args[0])
+	})
+}
+
+// stageStep stages one step. arg is the command's argument, for the error.
+func (a *app) stageStep(ctx context.Context, c *client.Client, step request.LayoutStep, arg string) error {
+	if err := c.Stage(ctx, []request.LayoutStep{step}); err != nil {
+		return fmt.Errorf("layout stage %s %s: %w", step.Verb, arg, err)
+	}
+	return a.printDecision("staged; next: henge layout plan, then henge layout apply")
 }
 
 // stageCommand is one subcommand of "layout stage".
@@ -210,10 +238,7 @@ func (s *stageCommand) run(ctx context.Context, a *app, c *client.Client, args [
 	if s.verb == ring.VerbSet && step.Weight == 0 && step.Zone == nil {
 		return usageErrorf("layout stage set needs --weight or --zone")
 	}
-	if err := c.Stage(ctx, []request.LayoutStep{step}); err != nil {
-		return fmt.Errorf("layout stage %s %s: %w", s.verb, args[0], err)
-	}
-	return a.printDecision("staged; next: henge layout plan, then henge layout apply")
+	return a.stageStep(ctx, c, step, args[0])
 }
 
 func (a *app) layoutAmend() *cobra.Command {

@@ -263,3 +263,14 @@ func TestLayout_Errors(t *testing.T) {
 		})
 	}
 }
+
+// Waiting for a change of the replication factor fails if it was reverted.
+func TestLayoutWait_ReplicationFactor(t *testing.T) {
+	layout := request.Layout{Replicas: [][]int{{0, 1, 2}}}
+	for replicas, want := range map[int]string{3: "the replication factor is 3", 5: "is 3, not 5"} {
+		text, err := summarizeChange(layout, []request.LayoutStep{{Verb: ring.VerbReplicas, Replicas: replicas}}, nil)
+		if !strings.Contains(text, want) || (err == nil) != (replicas == 3) {
+			t.Errorf("step to %d: %q, %v", replicas, text, err)
+		}
+	}
+}

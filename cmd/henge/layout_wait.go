@@ -147,6 +147,12 @@ func summarizeChange(l request.Layout, steps []request.LayoutStep, departing []r
 			if s.With != "" {
 				checkJoined(s.With)
 			}
+		case ring.VerbReplicas:
+			if i := slices.IndexFunc(l.Replicas, func(set []int) bool { return len(set) != s.Replicas }); i >= 0 {
+				recordFailure(fmt.Sprintf("the number of replicas is %d, not %d", len(l.Replicas[i]), s.Replicas))
+			} else {
+				results = append(results, fmt.Sprintf("the replication factor is %d", s.Replicas))
+			}
 		case ring.VerbSet:
 		}
 	}

@@ -42,6 +42,15 @@ func (vb *verdictBuilder) explainFaultTolerance(v request.Verdict) {
 	}
 }
 
+// explainSingleCopy names the remedy if a cluster of several nodes keeps one copy of each key. It is not a todo, because
+// that can be the right choice for a cache.
+func (vb *verdictBuilder) explainSingleCopy() {
+	const usualReplicas = 3
+	if members := len(vb.local.Members); vb.local.Replicas == 1 && members > 1 && !vb.local.Changing {
+		vb.addReason("Each key has one copy: to keep more, run henge layout stage replicas %d, then henge layout apply.", min(members, usualReplicas))
+	}
+}
+
 // explainSwitchingOff says whether a node may be switched off, given that all quorums would survive it.
 func (vb *verdictBuilder) explainSwitchingOff(allUp bool) {
 	voters := 0

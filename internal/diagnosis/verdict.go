@@ -90,6 +90,7 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 			vb.explainFaultTolerance(v)
 			vb.explainZones(v)
 		}
+		vb.explainSingleCopy()
 		vb.explainHintBacklog()
 		if change := vb.Layout.Change; change != nil && change.Paused { // not a todo, because the operator chose it
 			vb.addReason("The layout change is paused: to continue, run henge layout resume.")

@@ -443,3 +443,13 @@ func TestVerdict_Zones(t *testing.T) {
 		}
 	}
 }
+
+func TestVerdict_SingleCopy(t *testing.T) {
+	for replicas, wantRemedy := range map[int]bool{1: true, 3: false} {
+		f := testCluster{nodes: 4}.facts()
+		f.Nodes[0].Status.Replicas = replicas
+		if why := Diagnose(f).Why; strings.Contains(why, "henge layout stage replicas 3") != wantRemedy {
+			t.Errorf("with %d replicas: %s", replicas, why)
+		}
+	}
+}

@@ -90,4 +90,8 @@ const (
 const (
 	// DeleteReceipts lets a node rely on coordinators to report whether a delete has found a value.
 	DeleteReceipts = 5
+	// ReplicaChanges allows the layout step that changes the replication factor.
+	ReplicaChanges = 5
+	// TrafficSamples lets a node request its peers' busiest keys and clients.
+	TrafficSamples = 5
 )

@@ -63,6 +63,13 @@ func objectDigest(o *causal.Object) string {
 	if o == nil {
 		return ""
 	}
+
+	// In a linearizable bucket, each replica records its own vote in its copy.
+	if o.Register != nil {
+		register := *o.Register
+		register.Acceptor = 0
+		o = o.WithRegister(register)
+	}
 	hash := sha256.Sum256(o.Append(nil))
 	return hex.EncodeToString(hash[:8])
 }

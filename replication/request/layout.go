@@ -31,8 +31,8 @@ type LayoutNode struct {
 	Zone string      `json:"zone,omitempty"` // the member's failure domain
 }
 
-// LayoutStep is one step of a layout change: it adds, removes, replaces or reconfigures a node. Nodes are identified by
-// ID, or by name if the name is unique.
+// LayoutStep is one step of a layout change: it adds, removes, replaces or reconfigures a node, or sets the
+// replication factor. Nodes are identified by ID, or by name if the name is unique.
 type LayoutStep struct {
 	Verb ring.Verb `json:"verb"`           // the kind of layout change, such as add, remove or replace
 	Node string    `json:"node"`           // the node to add, remove, replace or reconfigure
@@ -41,6 +41,8 @@ type LayoutStep struct {
 	Expel  bool    `json:"expel,omitempty"`
 	Weight int     `json:"weight,omitempty"` // the node's new relative share of the partitions; 0 leaves it unchanged
 	Zone   *string `json:"zone,omitempty"`   // the node's new zone; nil leaves it unchanged
+
+	Replicas int `json:"replicas,omitempty"` // for the verb replicas, which takes no other field: the new replication factor
 }
 
 // Plan previews the rebalance that the queued node additions, removals and changes would cause.
@@ -61,6 +63,16 @@ type Plan struct {
 	Survives       bool          `json:"survives"`           // after the rebalance, a majority of members remains if any one fails
 	Warnings       []string      `json:"warnings,omitempty"` // risks that do not prevent the rebalance
 	Refusals       []string      `json:"refusals,omitempty"` // the reasons why Apply would reject this rebalance
+
+	ReplicationBefore Replication `json:"replication_before,omitzero"` // the redundancy before the change; zero from releases before 0.6.0
+	ReplicationAfter  Replication `json:"replication_after,omitzero"`  // the redundancy after the change
+}
+
+// Replication is the cost and the fault tolerance of a layout's number of replicas.
+type Replication struct {
+	Replicas  int   `json:"replicas"`  // the number of copies of each key
+	Bytes     int64 `json:"bytes"`     // the estimated disk use of all copies
+	Tolerates int   `json:"tolerates"` // how many of a key's replicas can fail while a majority remains
 }
 
 // PlanNode is the effect of a planned rebalance on one node. Byte counts are estimates.

@@ -30,7 +30,7 @@ type Status struct {
 	Kept []KeptBucket `json:"kept,omitempty"`
 	// Data that this node took out of service after a rollback, for example to an old disk image.
 	SetAside  SetAside       `json:"set_aside,omitzero"`
-	Replicas  int            `json:"replicas"`                // the replication factor, N
+	Replicas  int            `json:"replicas"`                // the replication factor, N; while it changes, the lower one
 	Parts     int            `json:"partitions"`              // the number of partitions, Q
 	Members   []MemberStatus `json:"members"`                 // all members of the cluster
 	Expelled  bool           `json:"expelled,omitempty"`      // the node was expelled from the cluster and serves no requests

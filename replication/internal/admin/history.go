@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -147,6 +148,9 @@ func describeChanges(before, after *ring.State) (texts []string) {
 	add("Bucket settings changed", changed)
 	if before.Settings != after.Settings {
 		texts = append(texts, "The cluster's settings or tokens changed.")
+	}
+	if before.Replicas != after.Replicas {
+		texts = append(texts, fmt.Sprintf("The replication factor changed from %d to %d.", before.Replicas, after.Replicas))
 	}
 	if started := after.Change != nil; started != (before.Change != nil) {
 		texts = append(texts, map[bool]string{true: "A rebalance started.", false: "The rebalance ended."}[started])

@@ -91,6 +91,8 @@ func describeSteps(state *ring.State, steps []ring.Step) []request.LayoutStep {
 	for _, s := range steps {
 		step := request.LayoutStep{Verb: s.Verb, Node: state.NameOf(s.Node), Expel: s.Going == ring.Expelled, Weight: s.Weight, Zone: s.Zone}
 		switch {
+		case s.Verb == ring.VerbReplicas:
+			step = request.LayoutStep{Verb: s.Verb, Replicas: s.Replicas}
 		case s.Member != nil && s.Verb == ring.VerbAdd:
 			step.Node = s.Member.Name
 			step.Weight = s.Member.Weight

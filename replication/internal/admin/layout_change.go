@@ -39,10 +39,14 @@ func (op *Operator) Stage(ctx context.Context, steps []request.LayoutStep) error
 
 // withoutObsoleteSteps returns the cluster state without the staged layout steps that no longer apply because the
 // membership has changed. It also drops the staged graceful removal or replacement of a node if a step in added expels
-// that node instead, as when the node has died since the first step was staged, and the staged addition of
-// a node that is now to replace another.
+// that node instead, as when the node has died since the first step was staged, the staged addition of a node that is
+// now to replace another, and a staged replication factor if added has one.
 func withoutObsoleteSteps(state *ring.State, added []ring.Step) *ring.State {
 	left := slices.DeleteFunc(slices.Clone(state.Staged), func(s ring.Step) bool {
+		if s.Verb == ring.VerbReplicas {
+			return slices.ContainsFunc(added, func(n ring.Step) bool { return n.Verb == ring.VerbReplicas })
+		}
+
 		_, member := state.Member(s.Node)
 		supersedes := func(n ring.Step) bool {
 			if s.Verb == ring.VerbAdd {
@@ -95,9 +99,15 @@ func (op *Operator) Unstage(ctx context.Context) error {
 
 // resolveStep resolves the node names in a layout step: members from the cluster state, and joining nodes from gossip.
 func (op *Operator) resolveStep(state *ring.State, s request.LayoutStep) (ring.Step, error) {
-	step := ring.Step{Verb: s.Verb}
+	step := ring.Step{Verb: s.Verb, Replicas: s.Replicas}
+	switch {
+	case s == request.LayoutStep{Verb: ring.VerbReplicas, Replicas: s.Replicas}:
+		return step, nil
+	case s.Verb == ring.VerbReplicas, s.Replicas != 0:
+		return step, fmt.Errorf("%w: the replication factor applies to the whole cluster; set it in a step with only the verb replicas and the field replicas", request.ErrUnsafe)
+	}
 	if !slices.Contains([]ring.Verb{ring.VerbAdd, ring.VerbRemove, ring.VerbReplace, ring.VerbSet}, s.Verb) {
-		return step, fmt.Errorf("%w: verb %.20q: want add, remove, replace or set", request.ErrUnsafe, s.Verb)
+		return step, fmt.Errorf("%w: verb %.20q: want add, remove, replace, set or replicas", request.ErrUnsafe, s.Verb)
 	}
 	var old ring.Member
 	if s.Verb != ring.VerbAdd {

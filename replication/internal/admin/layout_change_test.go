@@ -119,6 +119,8 @@ func TestStage_RejectsInvalidSteps(t *testing.T) {
 			"ambiguous name":       {request.LayoutStep{Verb: ring.VerbAdd, Node: "twin"}, request.ErrBadValue, "by its id"},
 			"too few for N":        {request.LayoutStep{Verb: ring.VerbRemove, Node: "n1"}, request.ErrUnsafe, "3 replicas"},
 			"unknown verb":         {request.LayoutStep{Verb: "move", Node: "n1"}, request.ErrUnsafe, "want add"},
+			"replicas of one node": {request.LayoutStep{Verb: ring.VerbReplicas, Node: "n1", Replicas: 2}, request.ErrUnsafe, "whole cluster"},
+			"set with replicas":    {request.LayoutStep{Verb: ring.VerbSet, Node: "n1", Weight: 50, Replicas: 2}, request.ErrUnsafe, "whole cluster"},
 			"invalid weight":       {request.LayoutStep{Verb: ring.VerbSet, Node: "n1", Weight: 5000}, request.ErrUnsafe, "1 to 1000"},
 		} {
 			err := n.Stage(ctx, []request.LayoutStep{tc.step})

@@ -46,9 +46,12 @@ func (op *Operator) findRunningLeavers(ctx context.Context, steps []ring.Step) (
 	responds := make([]bool, len(steps))
 	var pings sync.WaitGroup
 	for i, s := range steps {
+		if s.Going == "" {
+			continue
+		}
 		health := op.opts.Health.State(s.Node)
 		responds[i] = health == request.HealthUp
-		if s.Going != "" && health == request.HealthDown {
+		if health == request.HealthDown {
 			pings.Go(func() { _, responds[i] = op.ping(ctx, s.Node) })
 		}
 	}
@@ -79,11 +82,17 @@ func (p *planBuilder) build() request.Plan {
 	for _, m := range p.staged.Members {
 		p.nodes[m.ID] = &request.PlanNode{ID: m.ID, Name: m.Name, Zone: m.Zone, Weight: m.Weight, Going: m.Going}
 	}
-	plan.LowestReplicas = p.state.Replicas
-	plan.LowestZones = p.state.Replicas
+
+	plan.LowestReplicas = p.minReplicas()
+	plan.LowestZones = p.minReplicas()
+	replicas := p.state.Replicas
 	for i, entry := range p.state.Layout {
 		p.addPartition(&plan, ring.Partition(i), entry.Serving, p.staged.Sets[i])
+		replicas = min(replicas, len(entry.Serving))
 	}
+	plan.ReplicationBefore = p.describeReplication(replicas)
+	plan.ReplicationAfter = p.describeReplication(len(p.staged.Sets[0]))
+
 	var slowest, steps time.Duration
 	keys := p.op.averageKeys(p.state)
 	for _, m := range p.staged.Members {
@@ -93,7 +102,11 @@ func (p *planBuilder) build() request.Plan {
 		}
 		plan.Nodes = append(plan.Nodes, *n)
 		slowest = max(slowest, p.estimateTransfers(n, keys))
-		steps = max(steps, rebalance.EstimatePhaseOverhead(n.Gains, n.BytesIn))
+		copies := n.Gains
+		if plan.ReplicationAfter.Replicas < replicas { // the remaining replicas copy too; see rebalance.Copiers
+			copies = n.After
+		}
+		steps = max(steps, rebalance.EstimatePhaseOverhead(copies, n.BytesIn))
 	}
 	plan.Time = steps + slowest
 	plan.Before = computeBalance(p.state.Members, p.nodes, func(n *request.PlanNode) int { return n.Before })
@@ -106,6 +119,9 @@ func (p *planBuilder) build() request.Plan {
 	plan.Warnings = p.collectWarnings(plan)
 	return plan
 }
+
+// minReplicas returns the lower of the replication factors before and after the change.
+func (p *planBuilder) minReplicas() int { return min(p.state.Replicas, p.staged.Replicas) }
 
 // estimateTransfers estimates how long a node takes to send and receive its partitions, each with the given number of
 // keys, under the current client load. Any member's clients count, because a transfer runs at the rate of its slower end.
@@ -145,7 +161,7 @@ func (p *planBuilder) addPartition(plan *request.Plan, at ring.Partition, before
 			p.nodes[id].Loses++
 		}
 	}
-	if moves == 0 {
+	if moves == 0 && len(before) == len(after) {
 		return
 	}
 	plan.Partitions++
@@ -260,12 +276,12 @@ func (p *planBuilder) collectWarnings(plan request.Plan) []string {
 		warn("with only %d members left, the cluster state cannot be changed while one is down", after)
 	}
 	if p.state.Partitions < 8*after {
-		warn("%d partitions are too few for %d members, so data will be distributed unevenly", p.state.Partitions, after)
+		warn("%d partitions are too few for %d members, so data will be distributed unevenly; to get more, move to a new cluster with henge backup and henge restore", p.state.Partitions, after)
 	}
-	if plan.LowestReplicas < p.state.Replicas {
-		warn("during the change, some partitions have only %d of %d replicas online", plan.LowestReplicas, p.state.Replicas)
+	if plan.LowestReplicas < p.minReplicas() {
+		warn("during the change, some partitions have only %d of %d replicas online", plan.LowestReplicas, p.minReplicas())
 	}
-	return warnings
+	return append(warnings, p.replicationWarnings(plan.ReplicationBefore.Replicas, plan.ReplicationAfter.Replicas)...)
 }
 
 // partitionBytes estimates the size of each partition. It uses the size on disk for local partitions, and their average

@@ -55,7 +55,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	}
 	s.Cluster = state.Cluster
 	s.Document = state.Name()
-	s.Replicas = state.Replicas
+	s.Replicas = state.MinReplicas()
 	s.Parts = state.Partitions
 	s.Level = state.Format
 	s.HeldBack = formatLevelNotice(state, op.opts.Members.Peers())

@@ -22,7 +22,8 @@
 // as sstables (see storage.Store.Merge). It then sends its Merkle leaves to each further source,
 // receives the digests in the leaves that differ, and fetches the objects that differ. From each
 // source it finally imports the promises to conditional writes (package ballot). Its progress
-// survives a restart.
+// survives a restart. If the replica set shrinks, the remaining replicas do the same, but compare leaves
+// with every source.
 //
 // A node that still has objects of a partition that it no longer replicates, called leftovers,
 // compares them with all current replicas, by leaves and then by digests, and pushes the objects that

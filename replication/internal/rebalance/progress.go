@@ -102,7 +102,9 @@ func (rb *Rebalancer) progressLocked(state *ring.State) Progress {
 		switch {
 		case c.Version == e.Changed:
 			progress.Copying++
-			progress.Remaining += remaining
+			if !slices.Contains(e.Serving, rb.self) { // a remaining replica fetches only what it lacks
+				progress.Remaining += remaining
+			}
 		case slices.Contains(e.Serving, rb.self):
 			progress.Received++
 		}

@@ -131,10 +131,10 @@ func (rb *Rebalancer) Stats() Stats {
 }
 
 // Copiers returns the nodes of a moving partition's new replica set, e.Next, that must copy the partition's data before
-// the new set serves reads. Normally these are the joining replicas. If the replica set shrinks by two or more, all of
-// e.Next must copy, because a majority of the remaining nodes could have missed an acknowledged write.
+// the new set serves reads. Normally these are the joining replicas. If the replica set shrinks, all of e.Next must
+// copy, because an acknowledged write or a promise may otherwise be on fewer than a majority of the remaining nodes.
 func Copiers(e ring.Entry) []ring.NodeID {
-	if len(e.Serving)-len(e.Next) > 1 {
+	if len(e.Next) < len(e.Serving) {
 		return e.Next
 	}
 	return slices.DeleteFunc(slices.Clone(e.Next), func(id ring.NodeID) bool { return slices.Contains(e.Serving, id) })

@@ -89,6 +89,7 @@ func (rb *Rebalancer) copyPartition(j transferJob) error {
 	}
 	f := &streaming.Filler{
 		FillProgress: c, Partition: j.partition, Changed: j.changed, Kind: storage.KindRepair, Joining: true, Node: rb.opts.Cluster, Budget: rb.opts.Budget, Read: rb.readForCopy,
+		HasCopy: slices.Contains(e.Serving, rb.self),
 	}
 	sources := slices.Clone(e.Serving)
 	rb.opts.Cluster.SortByProximity(sources) // the first source sends nearly all of the data

@@ -33,6 +33,25 @@ func TestCopy_MergesAllOldReplicas(t *testing.T) {
 	})
 }
 
+// When a set shrinks, the remaining replicas fetch the writes that they have missed, and nothing else.
+func TestTransfer_SetShrinks(t *testing.T) {
+	for _, remaining := range [][]int{{0}, {0, 1}} {
+		runTest(t, func(t *testing.T, env *testEnv) {
+			env.putKeys(0, 200, 0, 1, 2)
+			env.putKeys(200, 10, 1, 2)
+			env.Install(env.WithEntry(ring.Entry{Serving: env.IDs(0, 1, 2), Next: env.IDs(remaining...), Phase: ring.PhaseCopy}))
+			time.Sleep(10 * time.Second)
+
+			if got := env.nodes[0].Count(); got != 210 {
+				t.Errorf("%d remain: the replica has %d objects, want 210", len(remaining), got)
+			}
+			if fetched := env.nodes[0].mustReport().Fetched; fetched == 0 || fetched > 100*100 {
+				t.Errorf("%d remain: fetched %d bytes for 10 values of 100", len(remaining), fetched)
+			}
+		})
+	}
+}
+
 // ignoreNewFields makes all nodes respond as releases before 0.4.0 do.
 func (env *testEnv) ignoreNewFields() {
 	for _, n := range env.nodes {

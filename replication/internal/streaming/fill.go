@@ -133,6 +133,7 @@ type Filler struct {
 	Read         PageReader
 	BeforeSource func(ring.NodeID) error // optional; called before the copy from each source replica begins
 	Joining      bool                    // this node is becoming a replica in a rebalance, so the change log marks the objects as copies
+	HasCopy      bool                    // this node is a replica already, so even the first source sends only what differs
 	OnMerged     func(n int)             // optional; called with the number of objects that changed the local copy
 
 	batch      []storage.Record // objects that have been received but not merged, in ring order
@@ -178,7 +179,7 @@ func (f *Filler) fillFrom(ctx context.Context, id ring.NodeID) error {
 		var readErr error
 		pages := 0
 		for ; !s.Done && pages < maxBatchPages && f.batchBytes < f.store.MergeBytes(); pages++ {
-			readErr = f.readPage(ctx, id, &s, first)
+			readErr = f.readPage(ctx, id, &s, first && !f.HasCopy)
 			if readErr != nil {
 				break
 			}

@@ -68,6 +68,13 @@ func Plan(w io.Writer, p request.Plan) error {
 		fmt.Sprintf("deviation from each node's fair share of partitions: %s before, %s after", formatBalance(p.Before), formatBalance(p.After)),
 		fmt.Sprintf("during the change: at least %d replicas of each partition are online, in %d zones", p.LowestReplicas, p.LowestZones),
 	)
+	if before, after := p.ReplicationBefore, p.ReplicationAfter; before != after {
+		lines = append(lines,
+			fmt.Sprintf("replicas of each key: %d before, %d after", before.Replicas, after.Replicas),
+			fmt.Sprintf("disk use of all nodes: about %s before, %s after", request.Size(before.Bytes), request.Size(after.Bytes)),
+			fmt.Sprintf("failed replicas that a majority quorum tolerates: %d before, %d after", before.Tolerates, after.Tolerates),
+		)
+	}
 	if !p.Survives {
 		lines = append(lines, "after the change: one node failure blocks layout, bucket and settings changes, but not reads and writes")
 	}
@@ -92,6 +99,10 @@ func stepLines(steps []request.LayoutStep) []string {
 
 // formatStep formats one step of a layout change.
 func formatStep(s request.LayoutStep) string {
+	if s.Verb == ring.VerbReplicas {
+		return fmt.Sprintf("%s %d", s.Verb, s.Replicas)
+	}
+
 	words := []string{string(s.Verb), Key(s.Node)}
 	if s.Expel {
 		words = append(words, "(expelled)")
