@@ -60,19 +60,23 @@ type tutorialRunner struct {
 	t      *testing.T
 	dir    string
 	env    []string
+	nodes  []dev.NodeInfo
 	blocks []string // code blocks that have not run yet
 }
 
-// loadTutorial extracts the code blocks of a page and substitutes the URL and process ID of d's nodes.
-func (d *devProcess) loadTutorial(t *testing.T, name, executable string) *tutorialRunner {
+// loadTutorial extracts the code blocks of a page and substitutes the addresses of d.
+func (d *devProcess) loadTutorial(t *testing.T, name, executable string, basePort int) *tutorialRunner {
 	t.Helper()
 	module := must.Get(filepath.Abs(filepath.Join("..", "..")))(t)
-	r := &tutorialRunner{t: t, dir: t.TempDir()}
+	r := &tutorialRunner{t: t, dir: t.TempDir(), nodes: d.nodes}
 	r.env = append(os.Environ(), "PATH="+filepath.Dir(executable)+":"+os.Getenv("PATH"), "HENGE_URL="+d.nodes[0].URL, "GOWORK=")
 	if err := r.newCommand("go", "work", "init", module).Run(); err != nil { // resolve imports as if the directory were inside the repository
 		t.Fatal(err)
 	}
-	manual := strings.NewReplacer("http://127.0.0.1:7420", d.nodes[0].URL, "PID2", fmt.Sprint(d.nodes[1].PID), "PID", fmt.Sprint(d.nodes[2].PID)).Replace(readManualPage(t, name))
+	manual := strings.NewReplacer("http://127.0.0.1:7420", d.nodes[0].URL, "henge dev start", fmt.Sprint("henge dev start --base-port ", basePort)).Replace(readManualPage(t, name))
+	if inProse := regexp.MustCompile("`(henge \\w+|kill) [^`]*`").FindString(manual); inProse != "" {
+		t.Errorf("the reader runs %s, but this test does not; put it into a code block", inProse)
+	}
 	for _, block := range regexp.MustCompile("(?s)```(?:sh|go)\n(.*?)```").FindAllStringSubmatch(manual, -1) {
 		r.blocks = append(r.blocks, block[1])
 	}
@@ -100,13 +104,14 @@ func (r *tutorialRunner) runScript(lines string) string {
 	return string(out)
 }
 
+// nextBlock returns the next code block, with the current process IDs.
 func (r *tutorialRunner) nextBlock() (block string) {
 	r.t.Helper()
 	if len(r.blocks) == 0 {
 		r.t.Fatal("the page has no more code blocks")
 	}
 	block, r.blocks = r.blocks[0], r.blocks[1:]
-	return block
+	return strings.NewReplacer("PID2", fmt.Sprint(r.nodes[1].PID), "PID", fmt.Sprint(r.nodes[2].PID)).Replace(block)
 }
 
 // lineWaiter returns a function that waits for the next line of out that contains text.
@@ -137,15 +142,15 @@ func lineWaiter(t *testing.T, out io.Reader) func(text string) (line string) {
 	}
 }
 
-// The manual's shop example runs verbatim: it keeps selling while a node is down, picks up a price change, and its
-// carts match the totals.
+// All commands of the tutorial run in order: the shop keeps selling while a node is down, picks up a price change, and
+// its carts match the totals.
 func TestManual_ShopExample(t *testing.T) {
 	t.Parallel()
 	executable := hengeBinary(t)
 	port := freePorts(t, 3)
 	d := startDev(t, executable, filepath.Join(t.TempDir(), "cluster"), 3, port)
 	defer d.stop(os.Interrupt)
-	r := d.loadTutorial(t, "shop.md", executable)
+	r := d.loadTutorial(t, "shop.md", executable, port)
 	r.runScript(r.nextBlock())
 	r.env = append(r.env, "HENGE_TOKEN_FILE=root.token") // exported by the first block
 
@@ -165,6 +170,9 @@ func TestManual_ShopExample(t *testing.T) {
 	r.runScript(r.nextBlock())
 	d.waitForEvent(dev.Died, "n3")
 	waitForLine("apple:45")
+	r.runScript(r.nextBlock())
+	r.nodes[2].PID = d.waitForEvent(dev.Restarted, "n3").PID
+
 	must.Do(t, syscall.Kill(-shop.Process.Pid, syscall.SIGINT))
 	closed := waitForLine("closed")
 	_ = shop.Wait() // go run exits with an error when interrupted
@@ -190,5 +198,11 @@ func TestManual_ShopExample(t *testing.T) {
 	defer func() { must.Do(t, syscall.Kill(d.nodes[1].PID, syscall.SIGCONT)) }()
 	if got := r.runScript(r.nextBlock()); !strings.HasSuffix(got, "not confirmed\n") {
 		t.Errorf("the minority side has confirmed a change of the stock: %s", got)
+	}
+
+	d.waitForEvent(dev.Died, "n3")
+	r.runScript(r.nextBlock())
+	if len(r.blocks) > 0 {
+		t.Errorf("these code blocks have not run: %q", r.blocks)
 	}
 }
