@@ -88,13 +88,16 @@ func (a *app) runLock(ctx context.Context, f *lockFlags, name string, argv []str
 	defer signal.Stop(signals)
 	disableShutdownSignals(ctx)
 
-	cmd := exec.Command(argv[0], argv[1:]...) //nolint:noctx // lockedJob ends it
+	cmd := job.Command(argv)
 	cmd.Stdin = a.std.in
 	cmd.Stdout = a.std.out
 	cmd.Stderr = a.std.err
 	cmd.Env = append(slices.Clip(a.environ), fmt.Sprint("HENGE_LOCK_TOKEN=", lease.Token()))
 	locked := &lockedJob{app: a, lease: lease, flags: f}
 	runErr := locked.run(ctx, cmd, signals)
+	if !locked.hasRun {
+		holdUntil = time.Time{} // let another host run the job
+	}
 
 	if err := lease.UnlockAt(context.WithoutCancel(ctx), holdUntil); errors.Is(err, kv.ErrLost) {
 		return exit.With(exit.Code(f.lostCode), wrapError("lock", name, err))
@@ -138,6 +141,7 @@ type lockedJob struct {
 	flags *lockFlags
 
 	firstInterrupt time.Time
+	hasRun         bool // the command has started and ended
 	isTerminated   bool // the job has received SIGTERM
 	isKilled       bool // by a second interrupt
 }
@@ -169,11 +173,12 @@ func (j *lockedJob) run(ctx context.Context, cmd *exec.Cmd, signals <-chan os.Si
 			j.handleLostLease()
 		case <-canceled:
 			canceled = nil
-			j.handleSignal(os.Interrupt)
+			j.handleSignal(syscall.SIGTERM)
 		case sig := <-signals:
 			j.handleSignal(sig)
 		case result := <-j.Exited():
 			done = j.Done()
+			j.hasRun = !result.NotStarted
 			err = j.handleExit(result)
 		case <-done:
 			if j.isKilled {
@@ -201,12 +206,17 @@ func (j *lockedJob) handleLostLease() {
 		context.Cause(j.lease.Context()), max(0, delay).Round(time.Millisecond))
 }
 
-// handleSignal terminates the job at the first interrupt, kills it at the second, and forwards other signals.
+// handleSignal lets the job end at the first interrupt, kills it at the second, and forwards other signals.
 func (j *lockedJob) handleSignal(sig os.Signal) {
 	switch {
 	case sig != os.Interrupt && sig != syscall.SIGTERM:
 		j.Signal(sig)
-	case j.firstInterrupt.IsZero():
+	case j.firstInterrupt.IsZero() && sig == os.Interrupt && job.IsForeground():
+		// The terminal has sent SIGINT to the job too, and SIGTERM would end the cleanup that it has started.
+		j.firstInterrupt = time.Now()
+		j.CompleteInterrupt()
+		j.app.notef("henge: waiting for the command to end; press Ctrl-C again to kill it")
+	case j.firstInterrupt.IsZero(), sig == syscall.SIGTERM && !j.isTerminated:
 		j.firstInterrupt = time.Now()
 		j.terminate()
 	case time.Since(j.firstInterrupt) >= signalDebounce:
@@ -227,11 +237,18 @@ func (j *lockedJob) handleExit(result job.Exit) error {
 		err = fmt.Errorf("signal: %v", result.Status.Signal())
 	}
 
+	// The command's exit can overtake our own SIGINT.
+	isCtrlC := !j.firstInterrupt.IsZero() || code == signalBase+int(syscall.SIGINT) && job.IsForeground()
+
 	// A command that was interrupted may have left steps unfinished. One that has finished by itself may have started a
 	// daemon, for which we would wait forever.
-	if code > signalBase && code <= signalBase+maxSignal {
+	switch {
+	case j.isTerminated:
+	case isCtrlC:
+		j.CompleteInterrupt()
+	case code > signalBase && code <= signalBase+maxSignal:
 		j.terminate()
-	} else if result.HasLeftovers && !j.isTerminated {
+	case result.HasLeftovers:
 		j.Detach()
 		j.app.notef("henge: the command has left background processes, which continue without the lock")
 	}

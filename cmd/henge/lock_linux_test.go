@@ -202,3 +202,36 @@ func TestLock_CommandEnvironment(t *testing.T) {
 		t.Errorf("the command has a timer slack of %q, want %q", got, want)
 	}
 }
+
+// Ctrl-C reaches the job from the terminal. Its cleanup then finishes, and processes that Ctrl-C misses still end.
+func TestLock_CtrlCAllowsCleanup(t *testing.T) {
+	t.Parallel()
+	binary, s := hengeBinary(t), startNode(t)
+	const step = `trap 'trap : INT; sleep 0.2 && echo cleaned; exit 7' INT; echo running; while :; do sleep 0.05; done`
+	for _, tc := range []struct {
+		name, script string
+		want         int
+	}{
+		{"command", step, 7},
+		{"step that outlives the command", `env --default-signal=INT sh -c "$0" & wait`, 130},
+		{"command in another session", `exec setsid sh -c "$0"`, 7},
+		{"leftovers", `sleep 600 & setsid -f sleep 600; ` + step, 7},
+	} {
+		ctx, cancel := context.WithTimeout(t.Context(), e2eTimeout)
+		t.Cleanup(cancel)
+		master, terminal := s.openTerminal()
+		cmd := exec.CommandContext(ctx, binary, "lock", "job", "--url", s.url, "--ttl", "1h", "--", "sh", "-c", tc.script, step)
+		cmd.Stdin = terminal
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+		output := bufio.NewReader(must.Get(cmd.StdoutPipe())(t))
+		must.Do(t, errors.Join(cmd.Start(), terminal.Close()))
+
+		must.Get(output.ReadString('\n'))(t)
+		must.Get(master.WriteString("\x03"))(t)
+
+		rest := must.Get(io.ReadAll(output))(t) // returns once all processes of the job have ended
+		if err := cmd.Wait(); cmd.ProcessState.ExitCode() != tc.want || string(rest) != "cleaned\n" {
+			t.Errorf("%s: henge lock ended with %v after the output %q, want exit code %d after the cleanup", tc.name, err, rest, tc.want)
+		}
+	}
+}

@@ -5,8 +5,10 @@ package main
 import (
 	"bufio"
 	"context"
+	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -71,6 +73,29 @@ func TestLock_MinHold(t *testing.T) {
 	if output != "ran\n" {
 		t.Errorf("three runs printed %q", output)
 	}
+}
+
+// A host on which the command cannot start leaves the job to the next host, despite --min-hold. A script needs no "#!".
+func TestLock_CommandDoesNotStart(t *testing.T) {
+	s, dir := startNode(t), t.TempDir()
+	write := func(name, text string, mode os.FileMode) string {
+		must.Do(t, os.WriteFile(filepath.Join(dir, name), []byte(text), mode))
+		return filepath.Join(dir, name)
+	}
+	lock := func(want exit.Code, command string) string {
+		return s.run(want, "lock", "nightly", "--wait", "0", "--min-hold", "1h", "--", command, "a  b").out
+	}
+
+	lock(exit.Failure, "no-such-command")
+	lock(exit.Failure, filepath.Join(dir, "missing"))
+	lock(exit.Failure, write("not-executable", "echo ran", 0o600))
+	lock(exit.Failure, write("no-interpreter", "#!/no/such/shell\n", 0o700))
+	lock(exit.Failure, write("foreign-binary", "\x7fELF\x00\x00", 0o700))
+
+	if got := lock(3, write("plain-script", `echo "$1"; exit 3`, 0o700)); got != "a  b\n" {
+		t.Errorf("the script printed %q, want its argument", got)
+	}
+	lock(exit.Conflict, "true") // that script has run, although it failed
 }
 
 // startLockHolder starts "henge lock" as a process, and returns once its command is running. The command exits with 0

@@ -14,19 +14,25 @@ import (
 	"github.com/hengedb/henge/internal/must"
 )
 
-// runOnTerminal runs a command line with a pseudo-terminal as its stdout and stderr, and returns what it wrote.
-func (s testShell) runOnTerminal(env string, args ...string) string {
+// openTerminal returns the two ends of a pseudo-terminal. The caller closes terminal.
+func (s testShell) openTerminal() (master, terminal *os.File) {
 	s.t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		s.t.Skipf("no pseudo-terminal: %v", err)
 	}
-	defer master.Close() //nolint:errcheck // only read
+	s.t.Cleanup(func() { must.Do(s.t, master.Close()) })
 	fd := int(master.Fd())
 	must.Do(s.t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
 	must.Do(s.t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 100}))
 	number := must.Get(unix.IoctlGetUint32(fd, unix.TIOCGPTN))(s.t)
-	terminal := must.Get(os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0))(s.t)
+	return master, must.Get(os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0))(s.t)
+}
+
+// runOnTerminal runs a command line with a pseudo-terminal as its stdout and stderr, and returns what it wrote.
+func (s testShell) runOnTerminal(env string, args ...string) string {
+	s.t.Helper()
+	master, terminal := s.openTerminal()
 	shown := make(chan []byte)
 	go func() {
 		text, _ := io.ReadAll(master) // ends with EIO when the terminal is closed

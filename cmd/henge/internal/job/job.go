@@ -12,12 +12,40 @@
 // On other systems a job is the command alone, and only a running caller can end it.
 package job
 
-import "syscall"
+import (
+	"bytes"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"syscall"
+)
+
+// Command is like exec.Command, except that it passes a script without "#!" to sh, as cron and execvp(3) do.
+func Command(argv []string) *exec.Cmd {
+	if path, err := exec.LookPath(argv[0]); err == nil && runtime.GOOS != "windows" && needsShell(path) {
+		argv = append([]string{"/bin/sh", "-c", `exec "$0" "$@"`, path}, argv[1:]...)
+	}
+	return exec.Command(argv[0], argv[1:]...) //nolint:noctx // the Job ends it
+}
+
+// needsShell reports whether a file is text that names no interpreter. An unreadable file may be a valid binary.
+func needsShell(path string) bool {
+	file, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer file.Close() //nolint:errcheck // only read
+
+	head, err := io.ReadAll(io.LimitReader(file, 128))
+	return err == nil && !bytes.HasPrefix(head, []byte("#!")) && bytes.IndexByte(head, 0) < 0
+}
 
 // Exit describes how the command ended.
 type Exit struct {
 	Status       syscall.WaitStatus
-	Failure      string // why there is no status, for example because the command did not start
+	Failure      string // why there is no status
+	NotStarted   bool   // the command could not be executed
 	HasLeftovers bool   // other processes of the job were still running
 }
 

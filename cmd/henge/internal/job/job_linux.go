@@ -24,6 +24,7 @@ type request struct {
 	Deadline  time.Time
 	Signal    syscall.Signal
 	Terminate bool
+	Interrupt bool
 	Detach    bool
 }
 
@@ -89,6 +90,10 @@ func (j *Job) Signal(sig os.Signal) {
 
 // Terminate sends SIGTERM to all processes of the job.
 func (j *Job) Terminate() { j.send(request{Terminate: true}) }
+
+// CompleteInterrupt signals the processes that a terminal's SIGINT has missed. A running command receives SIGINT if it
+// has left the process group. After its exit, the processes that have left the group or ignore SIGINT receive SIGTERM.
+func (j *Job) CompleteInterrupt() { j.send(request{Interrupt: true}) }
 
 // SetDeadline changes the time at which all processes of the job are killed.
 func (j *Job) SetDeadline(deadline time.Time) {

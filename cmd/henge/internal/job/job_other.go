@@ -51,6 +51,9 @@ func (j *Job) Terminate() {
 	j.Signal(syscall.SIGTERM)
 }
 
+// CompleteInterrupt does nothing, because process groups and descendants are not tracked.
+func (j *Job) CompleteInterrupt() {}
+
 // SetDeadline changes the time at which the command is killed.
 func (j *Job) SetDeadline(deadline time.Time) { j.killTimer.Reset(time.Until(deadline)) }
 

@@ -33,9 +33,9 @@ func init() {
 	}
 	unix.CloseOnExec(fd)
 
-	s := &supervisor{socket: os.NewFile(uintptr(fd), "caller")}
+	s := &supervisor{socket: os.NewFile(uintptr(fd), "caller"), group: unix.Getpgrp()}
 	if err := s.run(os.Args[2], os.Args[3:]); err != nil {
-		s.report(Exit{Failure: err.Error()})
+		s.report(Exit{Failure: err.Error(), NotStarted: true})
 	}
 	os.Exit(0)
 }
@@ -43,11 +43,13 @@ func init() {
 // supervisor is the state of the supervisor process.
 type supervisor struct {
 	socket  *os.File
+	group   int   // the caller's process group
 	command int   // the command's pid; 0 once it has been reaped, after which the pid may be reused
 	exit    *Exit // set from the reaping of the command until it is reported
 }
 
-// run starts the command, and returns when the job has ended or has been detached.
+// run starts the command, and returns when the job has ended or has been detached. It fails only if the command
+// has not started.
 func (s *supervisor) run(path string, argv []string) error {
 	// Survive the signals that a terminal or service manager sends to all processes. Unlike signal.Ignore, a handler is
 	// not inherited by the command.
@@ -75,9 +77,9 @@ func (s *supervisor) startCommand(path string, argv []string) (err error) {
 	leaveGroup := func() { _ = unix.Setpgid(0, 0) } // fails only for a session leader
 	attributes := &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 
-	if group := unix.Getpgrp(); group != 0 {
+	if s.group != 0 {
 		attributes.Setpgid = true
-		attributes.Pgid = group
+		attributes.Pgid = s.group
 		leaveGroup()
 	} else { // the group has no ID in this PID namespace, so the command can only inherit it
 		defer leaveGroup()
@@ -119,6 +121,8 @@ func (s *supervisor) serve(childExited <-chan os.Signal) (mustKill bool) {
 				return false
 			case r.Terminate:
 				signalDescendants(syscall.SIGTERM)
+			case r.Interrupt:
+				s.completeInterrupt()
 			case r.Signal != 0:
 				s.signalCommand(r.Signal)
 			case time.Until(r.Deadline) <= 0:
@@ -134,6 +138,36 @@ func (s *supervisor) signalCommand(sig syscall.Signal) {
 	if s.command != 0 {
 		_ = syscall.Kill(s.command, sig) // it may belong to another user
 	}
+}
+
+func (s *supervisor) completeInterrupt() {
+	if s.command != 0 {
+		if s.hasLeftGroup(s.command) {
+			s.signalCommand(syscall.SIGINT)
+		}
+		return
+	}
+
+	// The other processes may still be cleaning up, because a shell need not wait for a step after SIGINT.
+	for _, pid := range descendants() {
+		if s.hasLeftGroup(pid) || ignoresInterrupt(pid) {
+			_ = syscall.Kill(pid, syscall.SIGTERM) // it may have exited, or belong to another user
+		}
+	}
+}
+
+func (s *supervisor) hasLeftGroup(pid int) bool {
+	group, err := unix.Getpgid(pid)
+	return err == nil && group != s.group
+}
+
+// ignoresInterrupt reports whether a process ignores SIGINT, as those do that a script starts with "&".
+func ignoresInterrupt(pid int) bool {
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // empty if the process has exited
+	_, field, _ := strings.Cut(string(status), "\nSigIgn:")
+	var mask uint64
+	_, err := fmt.Sscanf(field, "%x", &mask)
+	return err == nil && mask&(1<<(syscall.SIGINT-1)) != 0
 }
 
 func (s *supervisor) recordExit(pid int, status syscall.WaitStatus) {
@@ -179,8 +213,14 @@ func killDescendants(onExit func(pid int, status syscall.WaitStatus)) {
 	}
 }
 
-// signalDescendants signals parents before their children, so that a script does not start its next step.
 func signalDescendants(sig syscall.Signal) {
+	for _, pid := range descendants() {
+		_ = syscall.Kill(pid, sig) // it may have exited, or belong to another user
+	}
+}
+
+// descendants lists parents before their children, so that a script is signalled before it can start its next step.
+func descendants() (pids []int) {
 	children := make(map[int][]int)
 	files, _ := filepath.Glob("/proc/[0-9]*/status") // fails only for a malformed pattern
 	for _, file := range files {
@@ -193,6 +233,7 @@ func signalDescendants(sig syscall.Signal) {
 	}
 
 	for queue := children[os.Getpid()]; len(queue) > 0; queue = append(queue[1:], children[queue[0]]...) {
-		_ = syscall.Kill(queue[0], sig) // it may have exited, or belong to another user
+		pids = append(pids, queue[0])
 	}
+	return pids
 }
