@@ -66,6 +66,32 @@ func TestEval_FailureStoresNothing(t *testing.T) {
 	c.expect("GET k", "new")
 }
 
+// The expected replies are those of Redis 7.0, so that these cases also run where it is not installed.
+func TestEval_Semantics(t *testing.T) {
+	n := openWithLongTimeout(t)
+	c := n.login(n.root)
+	const write = "\nreturn redis.call('set', KEYS[1], 1)"
+	for _, test := range []struct{ source, want string }{
+		{"local t = {} t[#t+1], t[#t+2] = 'a', 'b' return cjson.encode(t)", `["a","b"]`},
+		{"local t, o = {'k','v'}, {} o[table.remove(t,1)] = table.remove(t,1) return cjson.encode(o)", `{"k":"v"}`},
+		{"local tonumber = function(x) return tonumber(x) or 0 end return {tonumber('5'), tonumber('7')}", "[:5 :7]"},
+		{"local n=0 while true do if false then n=0 end n=redis.call('INCR',KEYS[1]) if n>=10 then break end end return n", ":10"},
+		{"local t = {" + strings.Repeat("1, ", 50) + "tostring(51)} return {#t, t[1], t[51]}", "[:51 :1 51]"},
+		{"local t = {} t[20261228] = 1 t[600000] = true return {t[20261228], t[600000], table.maxn(t)}", "[:1 :1 :20261228]"},
+		{"local t = {[200]='ok', [404]='no'} local n = #t table.insert(t, 'x') return {n, t[1]}", "[:0 x]"},
+		{"return {tostring(cjson.decode('NaN')), tonumber('0XFF', 16), math.floor(8^(1/3)), math.log10(1e15)}", "[nan :255 :2 :15]"},
+
+		{"#!lua flags=no-write" + write, "-ERR Unexpected flag in script shebang: no-write"},
+		{"#!lua flag=no-writes" + write, "-ERR Unknown lua shebang option: flag=no-writes"},
+		{"#!luajit" + write, "-ERR Unexpected engine in script shebang: #!luajit"},
+		{"#!lua return 1", "-ERR Invalid script shebang"},
+		{"#!lua flags=allow-oom,no-writes\r" + write, "-ERR Write commands are not allowed"},
+		{"#!lua flags=\nreturn {redis.call('get', KEYS[1])}", "[10]"},
+	} {
+		c.eval("EVAL", test.source, "1 k", test.want)
+	}
+}
+
 // A node finds a script that another node has loaded, but only in the same bucket, and a flush reaches all nodes.
 func TestScriptLoad_SharedByNodes(t *testing.T) {
 	nodes := openCluster(t)

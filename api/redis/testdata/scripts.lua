@@ -52,3 +52,8 @@ return cjson.encode(1 / 0)
 return cjson.decode('[1,]')
 return cjson.decode('"\\ud800"')
 return cjson.decode('1 2')
+local n = 0 for name in pairs(math) do n = n + 1 end return {n, getmetatable('').__index == string}
+return {#{1, nil, 3}, #{nil, nil, 3, nil}, #{[1] = 1, [2] = 2, [4] = 4}, select('#', unpack({1, nil, 3}))}
+local t = {} for i = 9, 1, -1 do t[i] = i end t[3] = nil return {#t, table.remove(t, 5), #t}
+for i = 1, 2 do local function f() break end end
+return function() return ... end

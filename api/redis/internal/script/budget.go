@@ -9,23 +9,22 @@ import (
 
 // Limits on one script. All but maxRunTime are deterministic.
 const (
-	// MaxSourceBytes limits the source, because compilation takes quadratic time in the number of constants.
+	// MaxSourceBytes limits the source, and with it the time and memory of compilation.
 	MaxSourceBytes = 32 << 10
-	maxFunctions   = 256 // the compiler allocates 12 KiB for each
+	maxVariables   = 255 // in scope, because the compiler searches them linearly; Lua allows 200
 	maxNesting     = 200 // of syntax, JSON, replies, and quantifiers in a pattern
 
-	maxSteps       = 5_000_000 // instructions, or equivalent work in a library function; about 0.1 s
-	maxMemory      = 32 << 20  // bytes allocated in total, including those that have become garbage
-	maxCallDepth   = 200
-	maxStackValues = 8192 // Lua 5.1's unpack returns up to 8,000 values
-	maxPcallDepth  = 16
+	maxSteps      = 5_000_000 // statements and operators, or equivalent work in a library function; about 0.1 s
+	maxMemory     = 32 << 20  // bytes allocated in total, including those that have become garbage
+	maxCallDepth  = 1000
+	maxListValues = 8192 // of arguments or results; Lua 5.1's unpack returns up to 8,000 values
 
-	// maxRunTime stops a script whose instructions are slow, such as comparisons of long strings.
+	// maxRunTime stops a script whose steps are slow, such as comparisons of long strings.
 	maxRunTime = 400 * time.Millisecond
 	// maxCheckGap is the most that counts as running time between two checks, so that a process pause fails no script.
 	maxCheckGap   = 100 * time.Millisecond
 	stepsPerCheck = 8
-	// slowStepMemory fits strings on which a single instruction takes many milliseconds. Beyond it, every step is checked.
+	// slowStepMemory fits strings on which a single step takes many milliseconds. Beyond it, every step is checked.
 	slowStepMemory = 4 << 20
 )
 
@@ -43,17 +42,21 @@ const (
 	yieldDelay    = 200 * time.Microsecond
 )
 
-// Upper estimates of what gopher-lua allocates, in bytes.
+// Upper estimates of what the interpreter allocates, in bytes.
 const (
-	tableBytes        = 1024 // a table from newTable
-	literalTableBytes = 3072 // a table from a constructor, which reserves 32 entries when it gets its first
-	elementBytes      = 64   // an element of a table's array part
-	entryBytes        = 256  // an entry of a table's hash part
-	upvalueBytes      = 64
-	stateBytes        = 16 * maxStackValues
-
-	bytesPerStep = 64 // scanning or copying this much takes about as long as an instruction
+	valueBytes        = 32 // an element of a slice, with the number or string header to which it points
+	variableBytes     = 48
+	tableBytes        = 384 // with the first group of its map
+	entryBytes        = 128 // an entry of a table's hash part
+	matcherBytes      = 1024
+	replyElementBytes = 64
+	nodeBytes         = 128  // a compiled statement or expression
+	callBytes         = 1024 // the Go stack of a call
+	nestingBytes      = 512  // the Go stack of one level of syntax
 )
+
+// Scanning or copying this much takes about as long as a step.
+const bytesPerStep, valuesPerStep = 64, 2
 
 var (
 	errSteps  = fmt.Errorf("ERR the script exceeded the limit of %d steps", maxSteps)
@@ -64,20 +67,14 @@ var (
 
 // budget is what a run has consumed.
 type budget struct {
-	steps, memory int
-	elapsed       time.Duration
-	lastCheck     time.Time
-	lastYield     time.Duration // the value of elapsed after the latest sleep
-	nextCheck     int           // the value of steps at which checkLimits runs again
-	hasSlot       bool
-	exceeded      error // once it is set, pcall catches no error
-}
-
-// Done counts one instruction. gopher-lua has no debug hook, but calls this method of its context before each
-// instruction.
-func (r *run) Done() <-chan struct{} {
-	r.step(1)
-	return nil
+	steps, memory  int
+	peakStackBytes int
+	elapsed        time.Duration
+	lastCheck      time.Time
+	lastYield      time.Duration // the value of elapsed after the latest sleep
+	nextCheck      int           // the value of steps at which checkLimits runs again
+	hasSlot        bool
+	exceeded       error // once it is set, pcall catches no error
 }
 
 // step charges n steps, and aborts the script if it has exceeded a limit.
@@ -97,6 +94,23 @@ func (r *run) allocate(count, size int) {
 	if r.memory > freeMemory && !r.hasSlot {
 		r.checkLimits()
 	}
+}
+
+// growStack accounts for a call that needs size bytes until it returns. Only the stack's peak counts as allocated.
+func (r *run) growStack(size int) {
+	r.stackBytes += callBytes + size
+	if r.stackBytes > r.peakStackBytes {
+		r.allocate(1, r.stackBytes-r.peakStackBytes)
+		r.peakStackBytes = r.stackBytes
+	}
+}
+
+// checkValueCount charges for building a list of arguments or results, and raises an error if it is too long.
+func (r *run) checkValueCount(count int) {
+	if count > maxListValues {
+		r.failf("stack overflow: more than %d arguments or results", maxListValues)
+	}
+	r.step(count / valuesPerStep)
 }
 
 func (r *run) checkLimits() {

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf16"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
 // This file implements cjson. Package encoding/json would replace bytes that are not UTF-8, and allocate without
@@ -17,58 +15,60 @@ import (
 // The letters that may follow a backslash in a JSON string, and the bytes for which they stand.
 const escapeLetters, escapedBytes = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
 
-func jsonEncode(r *run, l *lua.LState) int {
-	out := buffer{run: r}
-	out.writeJSON(l, l.CheckAny(1), 0)
-	return push(l, lua.LString(out.data))
+// jsonNull is the value cjson.null.
+type jsonNull struct{}
+
+func jsonEncode(c call) []value {
+	out := buffer{run: c.run}
+	out.writeJSON(c.anyArg(1), 0)
+	return list(string(out.data))
 }
 
-func (b *buffer) writeJSON(l *lua.LState, value lua.LValue, depth int) {
-	if value == lua.LNil || value == b.engine.jsonNull {
+func (b *buffer) writeJSON(v value, depth int) {
+	if v == nil || v == (jsonNull{}) {
 		b.write("null")
 		return
 	}
 
-	switch value := value.(type) {
-	case lua.LBool:
-		b.write(value.String())
-	case lua.LString:
-		b.writeQuoted(string(value), jsonEscape)
-	case lua.LNumber:
-		if math.IsInf(float64(value), 0) || math.IsNaN(float64(value)) {
-			l.RaiseError("Cannot serialise number: must not be NaN or Inf")
+	switch v := v.(type) {
+	case bool:
+		b.write(describe(v))
+	case string:
+		b.writeQuoted(v, jsonEscape)
+	case float64:
+		if math.IsInf(v, 0) || math.IsNaN(v) {
+			b.failf("Cannot serialise number: must not be NaN or Inf")
 		}
-		b.write(describe(value))
-	case *lua.LTable:
+		b.write(describe(v))
+	case *table:
 		if depth == maxNesting {
-			l.RaiseError("Cannot serialise, excessive nesting (%d)", depth+1)
+			b.failf("Cannot serialise, excessive nesting (%d)", depth+1)
 		}
-		b.writeJSONTable(l, value, depth+1)
+		b.writeJSONTable(v, depth+1)
 	default:
-		l.RaiseError("Cannot serialise %s: type not supported", value.Type())
+		b.failf("Cannot serialise %s: type not supported", typeName(v))
 	}
 }
 
 // writeJSONTable writes a table as an array if it has keys and all are positive integers, and otherwise as an object.
-func (b *buffer) writeJSONTable(l *lua.LState, table *lua.LTable, depth int) {
+func (b *buffer) writeJSONTable(t *table, depth int) {
 	count, length := 0, 0
 	isArray := true
-	for key, _ := table.Next(lua.LNil); key != lua.LNil && isArray; key, _ = table.Next(key) {
-		b.step(1)
-		n, _ := key.(lua.LNumber)
-		isArray = n >= 1 && n == lua.LNumber(int(n))
+	for key, _ := b.next(t, nil); key != nil && isArray; key, _ = b.next(t, key) {
+		n, _ := key.(float64)
+		isArray = n >= 1 && n == float64(int(n))
 		count++
 		length = max(length, int(n))
 	}
 
 	if isArray && count > 0 {
 		if length > max(10, 2*count) {
-			l.RaiseError("Cannot serialise table: excessively sparse array")
+			b.failf("Cannot serialise table: excessively sparse array")
 		}
 		separator := "["
 		for i := 1; i <= length; i++ {
 			b.write(separator)
-			b.writeJSON(l, table.RawGetInt(i), depth)
+			b.writeJSON(t.element(i), depth)
 			separator = ","
 		}
 		b.write("]")
@@ -77,15 +77,15 @@ func (b *buffer) writeJSONTable(l *lua.LState, table *lua.LTable, depth int) {
 
 	b.write("{")
 	separator := ""
-	for key, value := table.Next(lua.LNil); key != lua.LNil; key, value = table.Next(key) {
+	for key, v := b.next(t, nil); key != nil; key, v = b.next(t, key) {
 		name, ok := toString(key)
 		if !ok {
-			l.RaiseError("Cannot serialise %s: table key must be a number or string", key.Type())
+			b.failf("Cannot serialise %s: table key must be a number or string", typeName(key))
 		}
 		b.write(separator)
 		b.writeQuoted(name, jsonEscape)
 		b.write(":")
-		b.writeJSON(l, value, depth)
+		b.writeJSON(v, depth)
 		separator = ","
 	}
 	b.write("}")
@@ -103,24 +103,23 @@ func jsonEscape(c byte) string {
 
 type jsonDecoder struct {
 	*run
-	state *lua.LState
-	size  int    // of the whole input
-	rest  string // the input that has not been consumed
+	size int    // of the whole input
+	rest string // the input that has not been consumed
 }
 
-func jsonDecode(r *run, l *lua.LState) int {
-	text := stringArg(l, 1)
-	r.step(len(text) / 8)
-	d := jsonDecoder{run: r, state: l, size: len(text), rest: text}
-	value := d.decodeValue(0)
+func jsonDecode(c call) []value {
+	text := c.stringArg(1)
+	c.step(len(text) / 8)
+	d := jsonDecoder{run: c.run, size: len(text), rest: text}
+	v := d.decodeValue(0)
 	if strings.TrimLeft(d.rest, whitespace) != "" {
 		d.fail("the end")
 	}
-	return push(l, value)
+	return list(v)
 }
 
 func (d *jsonDecoder) fail(expected string) {
-	d.state.RaiseError("Expected %s but found invalid token at character %d", expected, d.size-len(d.rest)+1)
+	d.failf("Expected %s but found invalid token at character %d", expected, d.size-len(d.rest)+1)
 }
 
 // accept skips whitespace, and consumes the token if it comes next.
@@ -135,7 +134,7 @@ func (d *jsonDecoder) expect(token string) {
 	}
 }
 
-func (d *jsonDecoder) decodeValue(depth int) lua.LValue {
+func (d *jsonDecoder) decodeValue(depth int) value {
 	const valueSteps = 10
 	d.step(valueSteps)
 	switch {
@@ -146,46 +145,47 @@ func (d *jsonDecoder) decodeValue(depth int) lua.LValue {
 	case d.accept("{"):
 		return d.decodeTable("}", depth+1)
 	case d.accept("true"):
-		return lua.LTrue
+		return true
 	case d.accept("false"):
-		return lua.LFalse
+		return false
 	case d.accept("null"):
-		return d.engine.jsonNull
+		return jsonNull{}
 	}
 
-	rest := strings.TrimLeft(d.rest, "0123456789+-.eE")
+	// cjson also accepts hexadecimal numbers, NaN and Infinity.
+	rest := strings.TrimLeft(d.rest, "0123456789+-.abcdefinptxyABCDEFINPTXY")
 	n, ok := parseNumber(d.rest[:len(d.rest)-len(rest)])
-	if !ok {
+	if !ok || d.rest[0] == '.' {
 		d.fail("value")
 	}
 	d.rest = rest
-	return lua.LNumber(n)
+	return n
 }
 
 // decodeTable decodes an array or object whose opening bracket has been consumed.
-func (d *jsonDecoder) decodeTable(closing string, depth int) lua.LValue {
+func (d *jsonDecoder) decodeTable(closing string, depth int) value {
 	if depth > maxNesting {
-		d.state.RaiseError("Found too many nested data structures (%d)", depth)
+		d.failf("Found too many nested data structures (%d)", depth)
 	}
 
-	table := d.newTable()
+	t := d.newTable(0, 0)
 	for i := 1; !d.accept(closing); i++ {
 		if i > 1 {
 			d.expect(",")
 		}
-		var key lua.LValue = lua.LNumber(i)
+		var key value = float64(i)
 		if closing == "}" {
 			d.expect(`"`)
 			key = d.decodeString()
 			d.expect(":")
 		}
-		d.rawSet(d.state, table, key, d.decodeValue(depth))
+		d.rawSet(t, key, d.decodeValue(depth))
 	}
-	return table
+	return t
 }
 
 // decodeString decodes a string whose opening quote has been consumed.
-func (d *jsonDecoder) decodeString() lua.LValue {
+func (d *jsonDecoder) decodeString() value {
 	out := buffer{run: d.run}
 	for {
 		i := strings.IndexAny(d.rest, `"\`)
@@ -195,7 +195,7 @@ func (d *jsonDecoder) decodeString() lua.LValue {
 		out.write(d.rest[:i])
 		d.rest = d.rest[i:]
 		if d.accept(`"`) {
-			return lua.LString(out.data)
+			return string(out.data)
 		}
 
 		if letter := strings.IndexByte(escapeLetters, d.rest[1]); letter >= 0 {

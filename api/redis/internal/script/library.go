@@ -1,306 +1,316 @@
 package script
 
 import (
-	"math"
-	"math/rand/v2"
+	"errors"
+	"maps"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-// buildEnvironment creates the global variables of scripts. It lists what it takes from gopher-lua's libraries, so that
-// nothing that reaches files, the process or shared state is included by default.
+// buildEnvironment creates the global variables of scripts.
 func (e *Engine) buildEnvironment() {
-	stock := lua.NewState(lua.Options{SkipOpenLibs: true})
-	defer stock.Close()
-	lua.OpenBase(stock)
-	lua.OpenMath(stock)
+	stringLib := newLibrary(stringLibrary())
+	jsonLib := newLibrary(map[string]builtin{"encode": jsonEncode, "decode": jsonDecode}, entry{"null", jsonNull{}})
+	e.stringMetatable = newLibrary(nil, entry{"__index", stringLib})
 
-	globals := functionTable(baseLibrary())
-	for name := range strings.FieldsSeq("_VERSION assert ipairs next pairs rawequal rawget select") {
-		globals.RawSetString(name, stock.GetGlobal(name))
-	}
-
-	stringLib := functionTable(stringLibrary())
-	jsonLib := functionTable(map[string]function{"encode": jsonEncode, "decode": jsonDecode})
-	jsonLib.RawSetString("null", e.jsonNull)
-	for name, library := range map[string]*lua.LTable{
-		"_G": globals, "string": stringLib, "table": functionTable(tableLibrary()), "math": mathLibrary(stock),
-		"cjson": jsonLib, "redis": redisLibrary(),
-	} {
-		globals.RawSetString(name, &lua.LUserData{Metatable: readOnlyMetatable(library)})
-	}
-	globals.Metatable = functionTable(map[string]function{"__index": lookUpRunGlobal})
-
-	e.env = functionTable(operators())
-	e.env.Metatable = readOnlyMetatable(globals)
-	e.stringMetatable = functionTable(stringArithmetic())
-	e.stringMetatable.RawSetString("__index", stringLib)
+	e.globals = newLibrary(baseLibrary(),
+		entry{"_VERSION", "Lua 5.1"}, entry{"string", stringLib}, entry{"table", newLibrary(tableLibrary())},
+		entry{"math", mathLibrary()}, entry{"cjson", jsonLib}, entry{"redis", redisLibrary()})
+	e.globals.put("_G", e.globals)
+	e.globals.metatable = newLibrary(map[string]builtin{"__index": lookUpRunGlobal})
 }
 
-func functionTable(functions map[string]function) *lua.LTable {
-	table := &lua.LTable{Metatable: lua.LNil}
-	for name, f := range functions {
-		table.RawSetString(name, newFunction(f))
+// newLibrary returns a read-only table.
+func newLibrary(functions map[string]builtin, constants ...entry) *table {
+	library := &table{positions: map[value]int{}, isReadOnly: true}
+	for _, name := range slices.Sorted(maps.Keys(functions)) {
+		library.put(name, &function{builtin: functions[name]})
 	}
-	return table
-}
-
-func readOnlyMetatable(fields *lua.LTable) *lua.LTable {
-	metatable := functionTable(map[string]function{"__newindex": func(_ *run, l *lua.LState) int {
-		l.RaiseError("Attempt to modify a readonly table")
-		return 0
-	}})
-	metatable.RawSetString("__index", fields)
-	return metatable
+	for _, e := range constants {
+		library.put(e.key, e.value)
+	}
+	return library
 }
 
 // lookUpRunGlobal returns a global variable that differs between runs.
-func lookUpRunGlobal(r *run, l *lua.LState) int {
-	switch l.Get(2) {
-	case lua.LString("KEYS"):
-		return push(l, r.keys)
-	case lua.LString("ARGV"):
-		return push(l, r.args)
+func lookUpRunGlobal(c call) []value {
+	switch c.arg(2) {
+	case "KEYS":
+		return list(c.keys)
+	case "ARGV":
+		return list(c.argv)
 	}
-	l.RaiseError("Script attempted to access nonexistent global variable '%.100s'", describe(l.Get(2)))
-	return 0
+	c.failf("Script attempted to access nonexistent global variable '%.100s'", describe(c.arg(2)))
+	return nil
 }
 
-func baseLibrary() map[string]function {
-	return map[string]function{
+func baseLibrary() map[string]builtin {
+	pairsIterator, ipairsIterator := &function{builtin: baseNext}, &function{builtin: nextElement}
+	return map[string]builtin{
 		"pcall": pcall, "xpcall": xpcall, "error": raiseError, "tonumber": baseToNumber, "unpack": unpack,
-		"type": func(r *run, l *lua.LState) int {
-			value := l.CheckAny(1)
-			if value.Type() == lua.LTUserData && value != r.engine.jsonNull { // a library
-				return push(l, lua.LString("table"))
-			}
-			return push(l, lua.LString(value.Type().String()))
+		"next": baseNext, "select": baseSelect, "getmetatable": getMetatable, "setmetatable": setMetatable,
+
+		"type":     func(c call) []value { return list(typeName(c.anyArg(1))) },
+		"pairs":    func(c call) []value { return list(pairsIterator, c.tableArg(1), nil) },
+		"ipairs":   func(c call) []value { return list(ipairsIterator, c.tableArg(1), 0.0) },
+		"rawequal": func(c call) []value { return list(c.anyArg(1) == c.anyArg(2)) },
+		"rawget":   func(c call) []value { return list(c.tableArg(1).get(c.anyArg(2))) },
+		"rawset": func(c call) []value {
+			c.rawSet(c.tableArg(1), c.anyArg(2), c.anyArg(3))
+			return c.args[:1]
 		},
-		"tostring": func(r *run, l *lua.LState) int {
-			if method := l.GetMetaField(l.CheckAny(1), "__tostring"); method != lua.LNil {
-				return push(l, callForValue(l, method, l.Get(1)))
+		"assert": func(c call) []value {
+			if !isTrue(c.anyArg(1)) {
+				c.failf("%s", c.optionalStringArg(2, "assertion failed!"))
 			}
-			r.allocate(1, 32)
-			return push(l, lua.LString(describe(l.Get(1))))
+			return c.args
 		},
-		"rawset": func(r *run, l *lua.LState) int {
-			r.rawSet(l, l.CheckTable(1), l.CheckAny(2), l.CheckAny(3))
-			return push(l, l.Get(1))
-		},
-		"getmetatable": func(_ *run, l *lua.LState) int {
-			if l.CheckAny(1).Type() != lua.LTTable { // the metatables of strings and libraries are shared
-				return push(l, lua.LNil)
+		"tostring": func(c call) []value {
+			if method := c.metamethod(c.anyArg(1), "__tostring"); method != nil {
+				return list(c.callForValue(method, c.arg(1)))
 			}
-			return push(l, l.GetMetatable(l.Get(1)))
-		},
-		"setmetatable": func(_ *run, l *lua.LState) int {
-			if l.GetMetaField(l.CheckTable(1), "__metatable") != lua.LNil {
-				l.RaiseError("cannot change a protected metatable")
-			}
-			l.SetMetatable(l.Get(1), l.CheckAny(2))
-			return push(l, l.Get(1))
+			c.allocate(1, 32)
+			return list(describe(c.arg(1)))
 		},
 	}
 }
 
-// tryCall is protectedCall for scripts. It does not catch the error of an exceeded limit.
-func (r *run) tryCall(l *lua.LState, function lua.LValue, args ...lua.LValue) (results []lua.LValue, raised lua.LValue) {
-	if r.depth > maxPcallDepth {
-		l.RaiseError("pcall is nested more than %d levels deep", maxPcallDepth)
+func baseNext(c call) []value {
+	if key, v := c.next(c.tableArg(1), c.arg(2)); key != nil {
+		return list(key, v)
 	}
-	if r.depth == len(r.states) {
-		r.allocate(1, stateBytes)
+	return list(nil)
+}
+
+func nextElement(c call) []value {
+	i := c.intArg(2) + 1
+	if v := c.tableArg(1).element(i); v != nil {
+		return list(float64(i), v)
+	}
+	return nil
+}
+
+func baseSelect(c call) []value {
+	if text, _ := c.arg(1).(string); strings.HasPrefix(text, "#") {
+		return list(float64(len(c.args) - 1))
 	}
 
-	results, raised = r.protectedCall(function, args)
-	if r.exceeded != nil {
-		r.abort(r.exceeded)
+	i := c.intArg(1)
+	if i < 0 {
+		i += len(c.args)
 	}
+	if i < 1 {
+		c.argError(1, "index out of range")
+	}
+	return c.args[min(i, len(c.args)):]
+}
+
+func getMetatable(c call) []value {
+	if substitute := c.metamethod(c.anyArg(1), "__metatable"); substitute != nil || c.metatable(c.arg(1)) == nil {
+		return list(substitute)
+	}
+	return list(c.metatable(c.arg(1)))
+}
+
+func setMetatable(c call) []value {
+	t := c.tableArg(1)
+	c.checkWritable(t)
+	switch {
+	case c.metamethod(t, "__metatable") != nil:
+		c.failf("cannot change a protected metatable")
+	case c.anyArg(2) == nil:
+		t.metatable = nil
+	default:
+		t.metatable = c.tableArg(2)
+	}
+	return list(t)
+}
+
+func pcall(c call) []value {
+	callee := c.anyArg(1)
+	results, raised := c.protectedCall(callee, c.args[1:]...)
+	if raised == nil {
+		return append(list(true), results...)
+	}
+	if _, isTable := raised.value.(*table); !isTable {
+		return list(false, raised.value)
+	}
+
+	// Redis 7 replaces an error reply by its message, and returns that field of any other table as a third result.
+	message := c.index(raised.value, "err")
+	if _, isReply := toString(message); isReply {
+		return list(false, message)
+	}
+	return list(false, raised.value, message)
+}
+
+func xpcall(c call) []value {
+	handler := c.anyArg(2)
+	results, raised := c.protectedCall(c.arg(1))
+	if raised == nil {
+		return append(list(true), results...)
+	}
+
+	results, raised = c.protectedCall(handler, raised.value)
 	if raised != nil {
-		const unwindSteps = 1000
-		r.step(unwindSteps)
-		r.allocate(len(describe(raised)), 1) // the interpreter's messages may quote a long key
+		return list(false, "error in error handling")
 	}
-	return results, raised
+	return list(false, nth(results, 0))
 }
 
-func pcall(r *run, l *lua.LState) int {
-	results, raised := r.tryCall(l, l.CheckAny(1), arguments(l)[1:]...)
-	if raised == nil {
-		return push(l, lua.LTrue) + push(l, results...)
+func raiseError(c call) []value {
+	level := c.optionalIntArg(2, 1)
+	if text, ok := toString(c.arg(1)); ok && level > 0 {
+		c.raise(position(c.callerLine(level)) + text)
 	}
-	if message, isReply := stringField(raised, "err"); isReply { // as in Redis 7
-		raised = lua.LString(message)
-	}
-	return push(l, lua.LFalse, raised)
+	c.raise(c.arg(1))
+	return nil
 }
 
-func xpcall(r *run, l *lua.LState) int {
-	results, raised := r.tryCall(l, l.CheckAny(1))
-	if raised == nil {
-		return push(l, lua.LTrue) + push(l, results...)
-	}
-	return push(l, lua.LFalse, callForValue(l, l.CheckAny(2), raised))
-}
-
-func raiseError(_ *run, l *lua.LState) int {
-	value := l.Get(1)
-	level := optionalIntArg(l, 2, 1)
-	if text, ok := toString(value); ok && level > 0 {
-		l.Error(lua.LString(text), level+1) // gopher-lua counts this function as a level
-	}
-	l.Error(value, 0)
-	return 0
-}
-
-func baseToNumber(_ *run, l *lua.LState) int {
-	n, ok := toNumber(l.CheckAny(1))
-	if base := optionalIntArg(l, 2, 10); base != 10 {
+func baseToNumber(c call) []value {
+	n, ok := toNumber(c.anyArg(1))
+	if base := c.optionalIntArg(2, 10); base != 10 {
 		if base < 2 || base > 36 {
-			l.ArgError(2, "base out of range")
+			c.argError(2, "base out of range")
 		}
-		digits := strings.Trim(stringArg(l, 1), whitespace)
-		if base == 16 {
-			digits = strings.TrimPrefix(digits, "0x")
-		}
-		integer, err := strconv.ParseUint(digits, base, 64)
-		n, ok = float64(integer), err == nil
+		n, ok = parseUnsigned(c.stringArg(1), base)
 	}
 
 	if !ok {
-		return push(l, lua.LNil)
+		return list(nil)
 	}
-	return push(l, lua.LNumber(n))
+	return list(n)
 }
 
-func unpack(_ *run, l *lua.LState) int {
-	table := l.CheckTable(1)
-	first, last := optionalIntArg(l, 2, 1), optionalIntArg(l, 3, table.Len())
+// parseUnsigned parses an integer as C's strtoul does: a negative one wraps around, and an overflow saturates.
+func parseUnsigned(text string, base int) (n float64, ok bool) {
+	digits, isNegative := strings.CutPrefix(strings.Trim(text, whitespace), "-")
+	if !isNegative {
+		digits = strings.TrimPrefix(digits, "+")
+	}
+	if base == 16 && len(digits) > 2 && strings.EqualFold(digits[:2], "0x") {
+		digits = digits[2:]
+	}
+
+	integer, err := strconv.ParseUint(digits, base, 64)
+	if isNegative && err == nil {
+		integer = -integer
+	}
+
+	// ParseUint reports an overflow before it has seen all digits.
+	valid := "0123456789abcdefghijklmnopqrstuvwxyz"[:base]
+	return float64(integer), err == nil || errors.Is(err, strconv.ErrRange) && strings.Trim(digits, valid+strings.ToUpper(valid)) == ""
+}
+
+func unpack(c call) (values []value) {
+	t := c.tableArg(1)
+	first, last := c.optionalIntArg(2, 1), c.optionalIntArg(3, t.length())
+	c.checkValueCount(max(0, last-first+1))
 	for i := first; i <= last; i++ {
-		l.Push(table.RawGet(lua.LNumber(i))) // fails at maxStackValues
+		values = append(values, t.element(i))
 	}
-	return max(0, last-first+1)
+	return values
 }
 
-func tableLibrary() map[string]function {
-	length := func(_ *run, l *lua.LState) int { return push(l, lua.LNumber(l.CheckTable(1).Len())) }
-	return map[string]function{"concat": tableConcat, "insert": tableInsert, "remove": tableRemove, "sort": tableSort, "getn": length, "maxn": length}
+func tableLibrary() map[string]builtin {
+	return map[string]builtin{
+		"concat": tableConcat, "insert": tableInsert, "remove": tableRemove, "sort": tableSort, "maxn": tableMaxN,
+		"getn": func(c call) []value { return list(float64(c.tableArg(1).length())) },
+	}
 }
 
-func tableConcat(r *run, l *lua.LState) int {
-	table := l.CheckTable(1)
-	separator := ""
-	if l.Get(2) != lua.LNil {
-		separator = stringArg(l, 2)
+func tableMaxN(c call) []value {
+	t := c.tableArg(1)
+	highest := 0.0
+	for key, _ := c.next(t, nil); key != nil; key, _ = c.next(t, key) {
+		n, _ := key.(float64)
+		highest = max(highest, n)
 	}
+	return list(highest)
+}
 
-	out := buffer{run: r}
-	last := optionalIntArg(l, 4, table.Len())
-	for i := optionalIntArg(l, 3, 1); i <= last; i++ {
-		text, ok := toString(table.RawGet(lua.LNumber(i)))
+func tableConcat(c call) []value {
+	t := c.tableArg(1)
+	separator := c.optionalStringArg(2, "")
+
+	out := buffer{run: c.run}
+	last := c.optionalIntArg(4, t.length())
+	for i := c.optionalIntArg(3, 1); i <= last; i++ {
+		text, ok := toString(t.element(i))
 		if !ok {
-			l.RaiseError("invalid value (at index %d) in table for 'concat'", i)
+			c.failf("invalid value (at index %d) in table for 'concat'", i)
 		}
 		out.write(text)
 		if i < last {
 			out.write(separator)
 		}
 	}
-	return push(l, lua.LString(out.data))
+	return list(string(out.data))
 }
 
-func tableInsert(r *run, l *lua.LState) int {
-	table := l.CheckTable(1)
-	end := table.Len() + 1
-	position := end
-	if l.GetTop() == 3 {
-		position = intArg(l, 2)
-	} else if l.GetTop() != 2 {
-		l.RaiseError("wrong number of arguments to 'insert'")
+func tableInsert(c call) []value {
+	t := c.tableArg(1)
+	end := t.length() + 1
+	index := end
+	if len(c.args) == 3 {
+		index = c.intArg(2)
+	} else if len(c.args) != 2 {
+		c.failf("wrong number of arguments to 'insert'")
 	}
 
-	for i := end; i > position; i-- {
-		r.step(1)
-		r.rawSet(l, table, lua.LNumber(i), table.RawGet(lua.LNumber(i-1)))
+	for i := end; i > index; i-- {
+		c.step(1)
+		c.rawSet(t, float64(i), t.element(i-1))
 	}
-	r.rawSet(l, table, lua.LNumber(position), l.Get(-1))
-	return 0
+	c.rawSet(t, float64(index), c.arg(len(c.args)))
+	return nil
 }
 
-func tableRemove(r *run, l *lua.LState) int {
-	table := l.CheckTable(1)
-	length := table.Len()
-	position := optionalIntArg(l, 2, length)
-	if position < 1 || position > length {
-		return 0
+func tableRemove(c call) []value {
+	t := c.tableArg(1)
+	length := t.length()
+	index := c.optionalIntArg(2, length)
+	if index < 1 || index > length {
+		return nil
 	}
-	r.step((length - position) / 16)
-	return push(l, table.Remove(position))
+	removed := t.element(index)
+
+	// Shift the array part at once, because scripts consume queues with table.remove(t, 1).
+	if end := min(length, len(t.array)); index < end {
+		c.step((end - index) / 16)
+		index += copy(t.array[index-1:], t.array[index:end])
+	}
+	for ; index <= length; index++ {
+		c.step(1)
+		c.rawSet(t, float64(index), t.element(index+1))
+	}
+	return list(removed)
 }
 
-func tableSort(r *run, l *lua.LState) int {
-	table := l.CheckTable(1)
-	less := l.Get(2)
-	r.allocate(table.Len(), 16)
-	values := make([]lua.LValue, table.Len())
+func tableSort(c call) []value {
+	t := c.tableArg(1)
+	less, hasOrder := c.arg(2).(*function)
+	if !hasOrder && c.arg(2) != nil {
+		c.typeError(2, "function")
+	}
+	c.allocate(t.length(), 16)
+	values := make([]value, t.length())
 	for i := range values {
-		values[i] = table.RawGetInt(i + 1)
+		values[i] = t.element(i + 1)
 	}
 
 	sort.Slice(values, func(i, j int) bool {
-		r.step(2)
-		if less == lua.LNil {
-			return l.LessThan(values[i], values[j])
+		c.step(2)
+		if !hasOrder {
+			return c.compare(values[i], values[j], "__lt")
 		}
-		return lua.LVAsBool(callForValue(l, less, values[i], values[j]))
+		return isTrue(c.callForValue(less, values[i], values[j]))
 	})
 
-	for i, value := range values {
-		r.rawSet(l, table, lua.LNumber(i+1), value)
+	for i, v := range values {
+		c.rawSet(t, float64(i+1), v)
 	}
-	return 0
-}
-
-// mathLibrary returns gopher-lua's math functions with Lua's coercion of arguments, and a generator for each run.
-func mathLibrary(stock *lua.LState) *lua.LTable {
-	functions := map[string]function{"random": mathRandom, "randomseed": func(r *run, l *lua.LState) int {
-		r.random = rand.New(rand.NewPCG(math.Float64bits(numberArg(l, 1)), 0))
-		return 0
-	}}
-	for name := range strings.FieldsSeq("abs acos asin atan atan2 ceil cos cosh deg exp floor fmod frexp ldexp log log10 max min modf pow rad sin sinh sqrt tan tanh") {
-		original, _ := stock.GetField(stock.GetGlobal("math"), name).(*lua.LFunction)
-		functions[name] = func(_ *run, l *lua.LState) int {
-			for i := 1; i <= l.GetTop(); i++ {
-				l.Replace(i, lua.LNumber(numberArg(l, i)))
-			}
-			return original.GFunction(l)
-		}
-	}
-	functions["mod"] = functions["fmod"]
-
-	library := functionTable(functions)
-	library.RawSetString("pi", lua.LNumber(math.Pi))
-	library.RawSetString("huge", lua.LNumber(math.Inf(1)))
-	return library
-}
-
-func mathRandom(r *run, l *lua.LState) int {
-	if r.random == nil {
-		r.random = rand.New(rand.NewPCG(rand.Uint64(), 0))
-	}
-	if l.GetTop() == 0 {
-		return push(l, lua.LNumber(r.random.Float64()))
-	}
-
-	low, high := 1, intArg(l, 1)
-	if l.GetTop() > 1 {
-		low, high = high, intArg(l, 2)
-	}
-	if low > high {
-		l.ArgError(l.GetTop(), "interval is empty")
-	}
-	return push(l, lua.LNumber(low+r.random.IntN(high-low+1)))
+	return nil
 }

@@ -51,7 +51,8 @@ func TestRun_Limits(t *testing.T) {
 		{"nested constructors", "return " + strings.Repeat("{", 16000) + strings.Repeat("}", 16000), "syntax levels"},
 		{"nested blocks", strings.Repeat("do ", 4000) + strings.Repeat("end ", 4000), "syntax levels"},
 		{"long sum", "return 1" + strings.Repeat("+1", 16000), "syntax levels"},
-		{"functions", "return {" + strings.Repeat("function()end,", 2000) + "}", "256 functions"},
+		{"variables", strings.Repeat("local a ", 2000), "255 local variables"},
+		{"nested calls", strings.Repeat("f(", 9000) + strings.Repeat(")", 9000), "syntax levels"},
 		{"goto", "::again:: goto again", "no goto"},
 
 		{"loop", "while true do end", steps},
@@ -68,8 +69,8 @@ func TestRun_Limits(t *testing.T) {
 		{"recursion", "local function f() return 1 + f() end f()", "stack overflow"},
 		{"recursion in metamethod", "return setmetatable({}, {__index = function(t, k) return (t[k]) end}).x", "stack overflow"},
 		{"recursion in gsub", "local function f() string.gsub('a', 'a', f) end f()", "stack overflow"},
-		{"recursion in pcall", "local function f() error(select(2, pcall(f)), 0) end f()", "pcall is nested"},
-		{"growing arguments", "local function f(...) return f(1, ...) end f(unpack({}, 1, 2000))", "overflow"},
+		{"recursion in pcall", "local function f() error(select(2, pcall(f)), 0) end f()", "stack overflow"},
+		{"growing arguments", "local function f(...) return f(1, ...) end f(unpack({}, 1, 8000))", "overflow"},
 		{"unpack", "unpack({}, 1, 1e9)", "overflow"},
 		{"byte", megabyte + "s:byte(1, -1)", "overflow"},
 		{"deep pattern", "string.find(string.rep('a', 1e5), string.rep('a?', 1e5))", "too complex"},
@@ -84,11 +85,11 @@ func TestRun_Limits(t *testing.T) {
 		{"array", keepAll("i"), memory},
 		{"hash", "local t = {} for i = 1, 1e9 do t[-i] = i end", memory},
 		{"insert", "local t = {} while true do table.insert(t, 1) end", memory},
-		{"large index", "local t = {} t[6e7] = 1", memory},
-		{"large index in constructor", "return #{[6e7] = 1}", memory},
-		{"large index in rawset", "rawset({}, 6e7, 1)", memory},
-		{"large index in insert", "table.insert({}, 6e7, 1)", memory},
-		{"large index in proxy", "setmetatable({}, {__newindex = {}})[6e7] = 1", memory},
+		{"sparse keys", "local t = {} for i = 1, 1e9 do t[i * 1000] = i end", memory},
+		{"nested expressions in recursion", "local function f() return " + strings.Repeat("not ", 190) + "f() end f()", memory},
+		{"arguments in recursion", "local function f(...) f(...) end f(unpack({}, 1, 8000))", memory},
+		{"pending arguments in recursion", "local function f() f(" + strings.Repeat("1,", 8000) + "f()) end f()", memory},
+		{"implicit argument tables", "local function f(...) return arg end " + keepAll("f(unpack({}, 1, 7000))"), memory},
 		{"linked tables", "local t while true do t = {t} t.x = 1 end", memory},
 		{"tables of nils", keepAll("{unpack({}, 1, 7000)}"), memory},
 		{"closures", "local f while true do local g = f f = function() return g end end", memory},
@@ -98,7 +99,7 @@ func TestRun_Limits(t *testing.T) {
 		{"format", megabyte + keepAll("string.format('%s%q', s, s)"), memory},
 		{"gsub", megabyte + "string.gsub(s, '.', s)", memory},
 		{"upper", megabyte + keepAll("s:upper()"), memory},
-		{"error messages", megabyte + keepAll("select(2, pcall(function() return (nil)[s] end))"), memory},
+		{"error messages", megabyte + keepAll("select(2, pcall(function() error(s) end))"), memory},
 		{"command replies", megabyte + keepAll("redis.call('get', s)"), memory},
 		{"JSON input", "cjson.decode('[' .. string.rep('{},', 1e6) .. '1]')", memory},
 		{"JSON output", megabyte + "local t = {s} for i = 1, 50 do t = {t, t} end cjson.encode(t)", memory},
@@ -120,7 +121,7 @@ func TestRun_TimeLimit(t *testing.T) {
 		return
 	}
 
-	_, err := evaluate(t.Context(), NewEngine(), "local s = string.rep('x', 1e6) while s <= s do end")
+	_, err := evaluate(t.Context(), NewEngine(), "local a, b = string.rep('x', 1e6), string.rep('x', 1e6) while a <= b do end")
 	if !errors.Is(err, errTime) {
 		t.Errorf("got the error %v, want %v", err, errTime)
 	}

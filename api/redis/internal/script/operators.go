@@ -4,89 +4,123 @@ import (
 	"math"
 	"slices"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-// operators returns the functions that rewritten code calls.
-func operators() map[string]function {
-	return map[string]function{
-		"(set)":    assignField,
-		"(concat)": concatenate,
-		"(modulo)": arithmetic("__mod", func(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }),
-		"(values)": func(_ *run, l *lua.LState) int { return l.GetTop() },
-		"(number)": func(_ *run, l *lua.LState) int {
-			n, ok := toNumber(l.Get(1))
-			if !ok {
-				l.RaiseError("'for' initial value, limit and step must be numbers")
-			}
-			return push(l, lua.LNumber(n))
-		},
-		"(closure)": func(r *run, l *lua.LState) int {
-			r.allocate(2+len(l.CheckFunction(1).Upvalues), upvalueBytes)
-			return 1
-		},
-		"(table)": func(r *run, l *lua.LState) int {
-			r.allocate(1, literalTableBytes+l.CheckInt(2)*elementBytes)
-			return push(l, l.Get(1))
-		},
-		"(elements)": func(r *run, l *lua.LState) int {
-			r.allocate(l.GetTop(), elementBytes)
-			return l.GetTop()
-		},
-		"(key)": func(r *run, l *lua.LState) int {
-			r.allocateKey(new(lua.LTable), l.Get(1))
-			return 1
-		},
-	}
+// maxMetatableChain is the number of tables that __index and __newindex may lead through, as in Lua.
+const maxMetatableChain = 100
+
+// An operator computes a value from its operands. A unary one receives its operand twice, as its metamethod does.
+type operator func(r *run, a, b value) value
+
+var binaryOperators = map[string]operator{
+	"+":  arithmetic("__add", func(a, b float64) float64 { return a + b }),
+	"-":  arithmetic("__sub", func(a, b float64) float64 { return a - b }),
+	"*":  arithmetic("__mul", func(a, b float64) float64 { return a * b }),
+	"/":  arithmetic("__div", func(a, b float64) float64 { return a / b }),
+	"%":  arithmetic("__mod", func(a, b float64) float64 { return a - float64(math.Floor(a/b)*b) }), // the conversion prevents FMA
+	"^":  arithmetic("__pow", pow),
+	"==": func(r *run, a, b value) value { return r.isEqual(a, b) },
+	"~=": func(r *run, a, b value) value { return !r.isEqual(a, b) },
+	"<":  func(r *run, a, b value) value { return r.compare(a, b, "__lt") },
+	">":  func(r *run, a, b value) value { return r.compare(b, a, "__lt") },
+	"<=": func(r *run, a, b value) value { return r.compare(a, b, "__le") },
+	">=": func(r *run, a, b value) value { return r.compare(b, a, "__le") },
 }
 
-// stringArithmetic returns the metamethods that coerce strings to numbers. gopher-lua's own coercion would read "010" as
-// octal.
-func stringArithmetic() map[string]function {
-	methods := map[string]function{"__unm": func(_ *run, l *lua.LState) int { return push(l, lua.LNumber(-numberArg(l, 1))) }}
-	for event, operation := range map[string]func(a, b float64) float64{
-		"__add": func(a, b float64) float64 { return a + b },
-		"__sub": func(a, b float64) float64 { return a - b },
-		"__mul": func(a, b float64) float64 { return a * b },
-		"__div": func(a, b float64) float64 { return a / b },
-		"__pow": math.Pow,
-	} {
-		methods[event] = arithmetic(event, operation)
+func (r *run) metatable(v value) *table {
+	switch v := v.(type) {
+	case *table:
+		return v.metatable
+	case string:
+		return r.engine.stringMetatable
 	}
-	return methods
+	return nil
 }
 
-func arithmetic(event string, operation func(a, b float64) float64) function {
-	return func(_ *run, l *lua.LState) int {
-		a, isNumberA := toNumber(l.Get(1))
-		b, isNumberB := toNumber(l.Get(2))
-		if isNumberA && isNumberB {
-			return push(l, lua.LNumber(operation(a, b)))
-		}
+func (r *run) metamethod(v value, event string) value {
+	if metatable := r.metatable(v); metatable != nil {
+		return metatable.get(event)
+	}
+	return nil
+}
 
-		culprit := l.Get(1)
-		if isNumberA {
-			culprit = l.Get(2)
+func arithmetic(event string, operation func(a, b float64) float64) operator {
+	return func(r *run, a, b value) value {
+		x, isNumberA := toNumber(a)
+		y, isNumberB := toNumber(b)
+		switch {
+		case !isNumberA:
+			return r.callMetamethod(event, a, b, "perform arithmetic on", a)
+		case !isNumberB:
+			return r.callMetamethod(event, a, b, "perform arithmetic on", b)
 		}
-		return push(l, callMetamethod(l, event, l.Get(1), l.Get(2), "perform arithmetic on a "+culprit.Type().String()))
+		return operation(x, y)
 	}
 }
 
 // callMetamethod applies a binary operator to operands that cannot be coerced, or fails with the attempted action.
-func callMetamethod(l *lua.LState, event string, a, b lua.LValue, action string) lua.LValue {
-	for _, operand := range []lua.LValue{a, b} {
-		if method := l.GetMetaField(operand, event); method != lua.LNil && operand.Type() == lua.LTTable {
-			return callForValue(l, method, a, b)
+func (r *run) callMetamethod(event string, a, b value, action string, invalid value) value {
+	for _, operand := range list(a, b) {
+		if method := r.metamethod(operand, event); method != nil {
+			return r.callForValue(method, a, b)
 		}
 	}
-	l.RaiseError("attempt to %s value", action)
+	r.failf("attempt to %s a %s value", action, typeName(invalid))
 	return nil
 }
 
-// concatenate implements a chain of "..", which associates to the right.
-func concatenate(r *run, l *lua.LState) int {
-	operands := arguments(l)
+// callComparison calls the metamethod of a comparison, which applies only if both operands have the same one.
+func (r *run) callComparison(event string, a, b value) (result, found bool) {
+	method := r.metamethod(a, event)
+	found = method != nil && method == r.metamethod(b, event)
+	return found && isTrue(r.callForValue(method, a, b)), found
+}
+
+func (r *run) isEqual(a, b value) bool {
+	if a == b {
+		return true
+	}
+	result, _ := r.callComparison("__eq", a, b)
+	return result
+}
+
+// compare implements "a < b" for the event __lt, and "a <= b" for __le.
+func (r *run) compare(a, b value, event string) bool {
+	orEqual := event == "__le"
+	switch x := a.(type) {
+	case float64:
+		if y, ok := b.(float64); ok {
+			return x < y || orEqual && x == y
+		}
+	case string:
+		if y, ok := b.(string); ok {
+			return x < y || orEqual && x == y
+		}
+	}
+
+	if result, found := r.callComparison(event, a, b); found {
+		return result
+	}
+	isGreater, found := r.callComparison("__lt", b, a) // the fallback for __le
+	if !found {
+		r.failf("attempt to compare %s with %s", typeName(a), typeName(b))
+	}
+	return !isGreater
+}
+
+func lengthOf(r *run, v, _ value) value {
+	switch v := v.(type) {
+	case string:
+		return float64(len(v))
+	case *table:
+		return float64(v.length())
+	}
+	r.failf("attempt to get length of a %s value", typeName(v))
+	return nil
+}
+
+// concatenate implements a chain of "..", which associates to the right. It overwrites operands.
+func (r *run) concatenate(operands []value) value {
 	for len(operands) > 1 {
 		// Join the longest suffix of strings and numbers.
 		var parts []string
@@ -100,63 +134,60 @@ func concatenate(r *run, l *lua.LState) int {
 		}
 		if len(parts) > 1 {
 			slices.Reverse(parts)
-			operands = append(operands[:len(operands)-len(parts)], lua.LString(strings.Join(parts, "")))
+			operands = append(operands[:len(operands)-len(parts)], strings.Join(parts, ""))
 			continue
 		}
 
 		last := len(operands) - 1
-		action := "concatenate a " + operands[last-len(parts)].Type().String()
-		operands = append(operands[:last-1], callMetamethod(l, "__concat", operands[last-1], operands[last], action))
+		result := r.callMetamethod("__concat", operands[last-1], operands[last], "concatenate", operands[last-len(parts)])
+		operands = append(operands[:last-1], result)
 	}
-	return push(l, operands[0])
+	return operands[0]
 }
 
-// assignField implements "object[key] = value".
-func assignField(r *run, l *lua.LState) int {
-	object, key, value := l.Get(1), l.Get(2), l.Get(3)
-	for range lua.MaxTableGetLoop {
-		table, isTable := object.(*lua.LTable)
-		handler := l.GetMetaField(object, "__newindex")
+// index implements "object[key]".
+func (r *run) index(object, key value) value {
+	object, handler, v := r.findField(object, key, "__index")
+	if handler != nil {
+		return r.callForValue(handler, object, key)
+	}
+	return v
+}
 
-		switch {
-		case isTable && (handler == lua.LNil || table.RawGet(key) != lua.LNil):
-			r.rawSet(l, table, key, value)
-			return 0
-		case handler == lua.LNil:
-			l.RaiseError("attempt to index a %s value", object.Type())
-		case handler.Type() == lua.LTFunction:
-			callForValue(l, handler, object, key, value)
-			return 0
+// assignField implements "object[key] = v".
+func (r *run) assignField(object, key, v value) {
+	object, handler, _ := r.findField(object, key, "__newindex")
+	t, _ := object.(*table) // only tables have this metamethod
+	if handler == nil {
+		r.rawSet(t, key, v)
+		return
+	}
+	r.checkAssignable(t, key)
+	r.invoke(handler, t, key, v)
+}
+
+// findField follows the metamethod event from object, until it reaches a table that has the key or lacks the
+// metamethod, or an object whose metamethod is a function.
+func (r *run) findField(object, key value, event string) (owner value, handler *function, v value) {
+	for range maxMetatableChain {
+		t, isTable := object.(*table)
+		if isTable {
+			v = t.get(key)
 		}
-		object = handler
-	}
-	l.RaiseError("loop in settable")
-	return 0
-}
-
-func (r *run) rawSet(l *lua.LState, table *lua.LTable, key, value lua.LValue) {
-	if table.RawGet(key) == lua.LNil {
-		if value == lua.LNil && key != lua.LNil {
-			return
+		if v != nil {
+			return object, nil, v
 		}
-		r.allocateKey(table, key)
-	}
-	l.RawSet(table, key, value)
-}
 
-// allocateKey charges for a new key of a table. gopher-lua stores every integer key below lua.MaxArrayIndex in an array,
-// which it extends up to that key.
-func (r *run) allocateKey(table *lua.LTable, key lua.LValue) {
-	n, _ := key.(lua.LNumber)
-	if n >= 1 && n < lua.LNumber(lua.MaxArrayIndex) && n == lua.LNumber(int(n)) {
-		r.allocate(int(n)-table.Len(), elementBytes)
-	} else {
-		r.allocate(1, entryBytes)
+		next := r.metamethod(object, event)
+		if next == nil && !isTable {
+			r.failf("attempt to index a %s value with key '%.100s'", typeName(object), describe(key))
+		}
+		if handler, isFunction := next.(*function); isFunction || next == nil {
+			return object, handler, nil
+		}
+		r.step(1)
+		object = next
 	}
-}
-
-// newTable returns an empty table. It asks for a capacity of one, because the default is 32.
-func (r *run) newTable() *lua.LTable {
-	r.allocate(1, tableBytes)
-	return r.states[0].CreateTable(1, 1)
+	r.failf("loop in the metamethod %s", event)
+	return nil, nil, nil
 }

@@ -1,16 +1,10 @@
 package script
 
-import (
-	"strings"
+import "strings"
 
-	lua "github.com/yuin/gopher-lua"
-)
-
-// A matcher searches a string for a Lua pattern by backtracking. It charges a step for every comparison, which
-// gopher-lua's matcher cannot be made to do.
+// A matcher searches a string for a Lua pattern by backtracking. It charges a step for every comparison.
 type matcher struct {
 	*run
-	state            *lua.LState
 	subject, pattern string
 	isPlain          bool // the pattern has no special characters
 	ignoresAnchor    bool // a leading ^ is an ordinary character, as in gmatch
@@ -29,8 +23,8 @@ const (
 	capturePosition = -2
 )
 
-func newMatcher(r *run, l *lua.LState) *matcher {
-	return &matcher{run: r, state: l, subject: stringArg(l, 1), pattern: stringArg(l, 2)}
+func newMatcher(c call) *matcher {
+	return &matcher{run: c.run, subject: c.stringArg(1), pattern: c.stringArg(2)}
 }
 
 // search finds the first match that begins at the offset from, or later.
@@ -61,19 +55,19 @@ func (m *matcher) hasText(at int, text string) bool {
 }
 
 // values returns the captures of the latest match, or the whole match if the pattern has none.
-func (m *matcher) values() (values []lua.LValue) {
+func (m *matcher) values() (values []value) {
 	for _, c := range m.captures {
 		switch c.end {
 		case captureOpen:
-			m.state.RaiseError("unfinished capture")
+			m.failf("unfinished capture")
 		case capturePosition:
-			values = append(values, lua.LNumber(c.start+1))
+			values = append(values, float64(c.start+1))
 		default:
-			values = append(values, lua.LString(m.subject[c.start:c.end]))
+			values = append(values, m.subject[c.start:c.end])
 		}
 	}
 	if values == nil {
-		return []lua.LValue{lua.LString(m.subject[m.start:m.end])}
+		return list(m.subject[m.start:m.end])
 	}
 	return values
 }
@@ -81,7 +75,7 @@ func (m *matcher) values() (values []lua.LValue) {
 // match reports whether the pattern matches at the given offset, and sets m.end if so.
 func (m *matcher) match(at int, pattern string, depth int) bool {
 	if depth > maxNesting {
-		m.state.RaiseError("pattern too complex")
+		m.failf("pattern too complex")
 	}
 
 	for at >= 0 {
@@ -142,7 +136,7 @@ func (m *matcher) matchRepetition(at int, class string, quantifier byte, rest st
 func (m *matcher) openCapture(at int, rest string, depth int) bool {
 	count := len(m.captures)
 	if count == maxCaptures {
-		m.state.RaiseError("too many captures")
+		m.failf("too many captures")
 	}
 
 	opened := capture{start: at, end: captureOpen}
@@ -164,7 +158,7 @@ func (m *matcher) closeCapture(at int, rest string, depth int) bool {
 		i--
 	}
 	if i < 0 {
-		m.state.RaiseError("invalid pattern capture")
+		m.failf("invalid pattern capture")
 	}
 
 	m.captures[i].end = at
@@ -180,12 +174,12 @@ func (m *matcher) matchEscape(at int, kind byte, pattern string) (next int, rest
 	switch kind {
 	case 'b':
 		if len(pattern) < 2 {
-			m.state.RaiseError("unbalanced pattern")
+			m.failf("unbalanced pattern")
 		}
 		return m.matchBalanced(at, pattern[0], pattern[1]), pattern[2:]
 	case 'f':
 		if !strings.HasPrefix(pattern, "[") {
-			m.state.RaiseError("missing '[' after '%s' in pattern", "%f")
+			m.failf("missing '[' after '%s' in pattern", "%f")
 		}
 		set, rest := m.cutClass(pattern)
 		if isInSet(set, m.byteOrZero(at-1)) || !isInSet(set, m.byteOrZero(at)) {
@@ -196,7 +190,7 @@ func (m *matcher) matchEscape(at int, kind byte, pattern string) (next int, rest
 
 	i := int(kind) - '1'
 	if i < 0 || i >= len(m.captures) || m.captures[i].end == captureOpen {
-		m.state.RaiseError("invalid capture index")
+		m.failf("invalid capture index")
 	}
 	c := m.captures[i]
 	if c.end == capturePosition || !m.hasText(at, m.subject[c.start:c.end]) {
@@ -252,7 +246,7 @@ func (m *matcher) cutClass(pattern string) (class, rest string) {
 	}
 
 	if end > len(pattern) {
-		m.state.RaiseError("malformed pattern (ends with '%s' or lacks ']')", "%")
+		m.failf("malformed pattern (ends with '%s' or lacks ']')", "%")
 	}
 	return pattern[:end], pattern[end:]
 }

@@ -1,11 +1,11 @@
 // Package script runs the Lua 5.1 scripts of Redis's EVAL within limits on time and memory.
 //
-// The interpreter is gopher-lua, which bounds neither. Compile therefore rewrites the syntax tree so that every
-// operation that allocates calls a function of ours (rewrite.go), and the libraries are replaced by versions that charge
-// the run's budget (budget.go) before they allocate or loop.
+// Compile parses a script with gopher-lua's parser, and turns each node of the syntax tree into a Go closure
+// (compile.go). Those closures and the libraries charge the run's budget (budget.go) before they allocate or loop.
+// gopher-lua's own interpreter is not used, because it bounds neither time nor memory, compiles some valid programs
+// incorrectly, and stores a table with one large index as an array.
 //
-// Every run has new interpreter states. Runs share only compiled code and the libraries, which scripts see as userdata
-// and so cannot modify.
+// Runs share only compiled code and the libraries, which are read-only tables.
 package script
 
 import (
@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	lua "github.com/yuin/gopher-lua"
+	"github.com/yuin/gopher-lua/ast"
 	"github.com/yuin/gopher-lua/parse"
 )
 
@@ -29,9 +29,7 @@ const chunkName = "user_script"
 
 // Engine compiles and runs scripts. It is safe for concurrent use.
 type Engine struct {
-	env             *lua.LTable // the environment of every script; never written after NewEngine
-	stringMetatable *lua.LTable
-	jsonNull        *lua.LUserData
+	globals, stringMetatable *table // never written after NewEngine
 
 	// slots limits the runs that have exceeded the free allowance, so that expensive scripts cannot occupy all cores,
 	// or multiply maxMemory by the number of clients.
@@ -40,10 +38,7 @@ type Engine struct {
 
 // NewEngine returns an Engine.
 func NewEngine() *Engine {
-	e := &Engine{
-		jsonNull: &lua.LUserData{Metatable: lua.LNil},
-		slots:    make(chan struct{}, min(maxSlots, max(1, runtime.GOMAXPROCS(0)/2))),
-	}
+	e := &Engine{slots: make(chan struct{}, min(maxSlots, max(1, runtime.GOMAXPROCS(0)/2)))}
 	e.buildEnvironment()
 	return e
 }
@@ -54,7 +49,7 @@ type Program struct {
 	ReadOnly bool // the script's shebang line has the flag no-writes
 	Size     int  // estimated memory, in bytes
 
-	proto *lua.FunctionProto
+	main *function
 }
 
 // Digest returns the SHA-1 of data in hexadecimal, by which Redis identifies a script.
@@ -75,7 +70,12 @@ func (e *Engine) Compile(ctx context.Context, source string) (program *Program, 
 		defer e.releaseSlot()
 	}
 
-	// Both the rewriter and gopher-lua's compiler reject some programs with a panic.
+	flags, code, err := cutShebang(source)
+	if err != nil {
+		return nil, err
+	}
+
+	// The parser returns its errors, and the compiler panics with them.
 	defer func() {
 		reason := recover()
 		if reason == nil && err == nil {
@@ -88,37 +88,47 @@ func (e *Engine) Compile(ctx context.Context, source string) (program *Program, 
 		err = fmt.Errorf("ERR Error compiling script (new function): %.300s", strings.TrimSpace(fmt.Sprint(reason)))
 	}()
 
-	program = &Program{Source: source, Size: 2 * len(source)}
-	if strings.HasPrefix(source, "#!lua") {
-		shebang, rest, _ := strings.Cut(source, "\n")
-		program.ReadOnly = strings.Contains(shebang, "no-writes")
-		source = "\n" + rest
+	chunk, err := parse.Parse(strings.NewReader(code), chunkName)
+	if err != nil {
+		return nil, err
 	}
 
-	chunk, err := parse.Parse(strings.NewReader(source), chunkName)
-	if err != nil {
-		return nil, err
-	}
-	program.proto, err = lua.Compile(new(rewriter).block(chunk), chunkName)
-	if err != nil {
-		return nil, err
-	}
-	program.Size += trimFunction(program.proto)
+	const overheadBytes = 4096
+	program = &Program{Source: source, ReadOnly: slices.Contains(flags, "no-writes"), Size: overheadBytes + 2*len(source)}
+	program.main = &function{proto: (&compiler{program: program}).function(&ast.ParList{HasVargs: true}, chunk)}
 	return program, nil
 }
 
-// trimFunction frees the spare capacity of a compiled function and those within it, and returns their estimated size.
-// It also disables Lua 5.0's implicit table "arg", which the interpreter would allocate without charging the budget.
-func trimFunction(proto *lua.FunctionProto) int {
-	proto.IsVarArg &^= lua.VarArgNeedsArg
-	proto.Code = slices.Clone(proto.Code)
-	proto.DbgSourcePositions = slices.Clone(proto.DbgSourcePositions)
-
-	size := 4096 + 32*len(proto.Code) + 64*(len(proto.Constants)+len(proto.DbgLocals))
-	for _, inner := range proto.FunctionPrototypes {
-		size += trimFunction(inner)
+// cutShebang splits a script into the flags of a first line such as "#!lua flags=no-writes", and the code. Only that
+// flag has an effect, because the others concern Redis's eviction, replicas and hash slots.
+func cutShebang(source string) (flags []string, code string, err error) {
+	if !strings.HasPrefix(source, "#!") {
+		return nil, source, nil
 	}
-	return size
+	line, _, hasCode := strings.Cut(source, "\n")
+	words := strings.Fields(line)
+	switch {
+	case !hasCode:
+		return nil, "", errors.New("ERR Invalid script shebang")
+	case words[0] != "#!lua":
+		return nil, "", fmt.Errorf("ERR Unexpected engine in script shebang: %.100s", words[0])
+	}
+
+	for _, option := range words[1:] {
+		names, isFlags := strings.CutPrefix(option, "flags=")
+		if !isFlags {
+			return nil, "", fmt.Errorf("ERR Unknown lua shebang option: %.100s", option)
+		}
+		if names := strings.Trim(names, `"'`); names != "" {
+			flags = append(flags, strings.Split(names, ",")...)
+		}
+	}
+	for _, flag := range flags {
+		if !slices.Contains([]string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}, flag) {
+			return nil, "", fmt.Errorf("ERR Unexpected flag in script shebang: %.100s", flag)
+		}
+	}
+	return flags, source[len(line):], nil
 }
 
 // Input is what one run of a script can access.
@@ -133,14 +143,12 @@ type Input struct {
 type run struct {
 	context.Context
 	budget
+	callStack
 	engine *Engine
 	input  Input
 
-	keys, args *lua.LTable
-	random     *rand.Rand    // nil until the script calls math.random or math.randomseed
-	states     []*lua.LState // one for each level of pcall that the script has reached
-	depth      int           // the current level of pcall
-	errorLine  int           // where the latest error was raised
+	keys, argv *table
+	random     *rand.Rand // nil until the script calls math.random or math.randomseed
 }
 
 // Run executes a script and returns its reply, which may be an error that the script has returned as a value. It fails
@@ -148,102 +156,25 @@ type run struct {
 func (e *Engine) Run(ctx context.Context, program *Program, input Input) (reply any, err error) {
 	r := &run{Context: ctx, engine: e, input: input}
 	r.lastCheck = time.Now()
-	defer r.close()
-
-	_, raised := r.protectedCall(newFunction(func(r *run, l *lua.LState) int {
-		r.keys = toList(r, input.Keys)
-		r.args = toList(r, input.Args)
-		l.Push(&lua.LFunction{Env: e.env, Proto: program.proto})
-		l.Call(0, 1)
-		reply = r.toReply(l.Get(-1), 0)
-		return 0
-	}), nil)
-
-	switch {
-	case r.exceeded != nil:
-		return nil, r.exceeded
-	case raised == nil:
-		return reply, nil
-	}
-
-	message, isReply := stringField(raised, "err")
-	if !isReply {
-		message = "ERR " + describe(raised)
-	}
-	return nil, fmt.Errorf("%.1000s script: %s, on @%s:%d.", message, Digest([]byte(program.Source)), chunkName, r.errorLine) //nolint:revive,staticcheck // the text of Redis
-}
-
-func (r *run) close() {
-	for _, l := range r.states {
-		l.Close()
-	}
-	if r.hasSlot {
-		r.engine.releaseSlot()
-	}
-}
-
-// protectedCall calls a Lua function, and returns its results or the error value that it has raised.
-//
-// Each level of protected calls has its own interpreter state, because on an error gopher-lua closes the upvalues of
-// all frames in the state, including those that go on running.
-func (r *run) protectedCall(function lua.LValue, args []lua.LValue) (results []lua.LValue, raised lua.LValue) {
-	if r.depth == len(r.states) {
-		r.states = append(r.states, r.newState())
-	}
-	l := r.states[r.depth]
-	r.depth++
-	defer func() { r.depth-- }()
-
-	l.Push(newFunction(func(r *run, l *lua.LState) int {
-		defer r.annotateError(l)
-		l.Push(function)
-		l.Call(push(l, args...), lua.MultRet)
-		results = arguments(l)
-		return 0
-	}))
-	if failure, failed := errors.AsType[*lua.ApiError](l.PCall(0, 0, nil)); failed {
-		return nil, failure.Object
-	}
-	return results, nil
-}
-
-func (r *run) newState() *lua.LState {
-	l := lua.NewState(lua.Options{
-		SkipOpenLibs:  true,
-		CallStackSize: maxCallDepth, MinimizeStackMemory: true,
-		RegistrySize: 128, RegistryGrowStep: 512, RegistryMaxSize: maxStackValues,
-	})
-	l.SetContext(r)
-	l.SetMetatable(lua.LString(""), r.engine.stringMetatable)
-	return l
-}
-
-// annotateError, when deferred, records the line of an error that is being raised. It also stops gopher-lua from
-// building a stack trace, which takes time and memory in proportion to the number of tail calls.
-func (r *run) annotateError(l *lua.LState) {
-	reason := recover()
-	if reason == nil {
-		return
-	}
-
-	failure, isLuaError := reason.(*lua.ApiError)
-	if !isLuaError {
-		failure = &lua.ApiError{Object: lua.LString(fmt.Sprint(reason))}
-	}
-
-	// Functions that are written in Go have no line, so use that of the innermost one in Lua. If that has not started,
-	// a tail call has overflowed the stack, and gopher-lua has failed to report it.
-	r.errorLine = -1
-	for level := 0; level < maxCallDepth && r.errorLine < 0; level++ {
-		if frame, exists := l.GetStack(level); exists {
-			_, _ = l.GetInfo("l", frame, lua.LNil) // fails only for an unknown option
-			r.errorLine = frame.CurrentLine
+	defer func() {
+		if r.hasSlot {
+			e.releaseSlot()
 		}
-	}
-	if r.errorLine == 0 {
-		failure.Object = lua.LString("stack overflow")
+		if r.exceeded != nil && recover() != nil {
+			err = r.exceeded
+		}
+	}()
+
+	r.keys = toList(r, input.Keys)
+	r.argv = toList(r, input.Args)
+	results, raised := r.protectedCall(program.main)
+	if raised == nil {
+		return r.toReply(nth(results, 0), 0), nil
 	}
 
-	failure.StackTrace = "omitted"
-	panic(failure)
+	message, isReply := stringField(raised.value, "err")
+	if !isReply {
+		message = "ERR " + describe(raised.value)
+	}
+	return nil, fmt.Errorf("%.1000s script: %s, on @%s:%d.", message, Digest([]byte(program.Source)), chunkName, raised.line) //nolint:revive,staticcheck // the text of Redis
 }

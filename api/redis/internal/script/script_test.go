@@ -49,7 +49,7 @@ func TestRun_NoSharedState(t *testing.T) {
 		"x = 1", "_G.x = 1", "redis = 1", "string.x = 1", "string.len = nil", "function math.x() end", "rawset(_G, 'x', 1)",
 		"table.insert(string, 1)", "setmetatable(string, {})", "setmetatable('', {})", "setmetatable(cjson.null, {})",
 		"getmetatable('').__index.x = 1", "getmetatable(string).__index.x = 1", "string.__index.x = 1", "('').__index.x = 1",
-		"setmetatable({}, {__newindex = string}).x = 1",
+		"setmetatable({}, {__newindex = string}).x = 1", "getmetatable('').x = 1", "getmetatable(_G).__index = nil",
 	} {
 		scripts.Go(func() {
 			if _, err := evaluate(t.Context(), e, source); !strings.HasPrefix(fmt.Sprint(err), "ERR user_script:1: ") {
@@ -109,11 +109,29 @@ func TestRun_ContextCanceled(t *testing.T) {
 	}
 }
 
-// checkNoFault fails the test if the error is a panic of the Go runtime that the interpreter has caught.
-func checkNoFault(t *testing.T, err error) {
-	t.Helper()
-	if strings.Contains(fmt.Sprint(err), "runtime error:") {
-		t.Fatal(err)
+// A sparse key costs one entry however it is stored, and a queue is not rehashed for every key.
+func TestRun_SparseTablesAreCheap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, source := range []string{
+			"local t = {} for id = 6e7, 1, -2000 do t[id] = 1 end return t[6e7]",
+			"return ({[6e7] = 1})[6e7]",
+			"return rawset({}, 6e7, 1)[6e7]",
+			"local t = {} table.insert(t, 6e7, 1) return t[6e7]",
+			"local t = {} setmetatable({}, {__newindex = t})[6e7] = 1 return t[6e7]",
+			"local t = {} for i = 1, 5e4 do t[i] = 1 t[i - 1023] = nil end return t[5e4]",
+		} {
+			if got, err := evaluate(t.Context(), NewEngine(), source); got != 1 {
+				t.Errorf("%s: got %v and the error %v, want 1", source, got, err)
+			}
+		}
+	})
+}
+
+func TestRun_ErrorNamesMissingFunction(t *testing.T) {
+	for _, name := range []string{"redis.setresp", "redis.set_repl", "table.foreach"} {
+		if _, err := evaluate(t.Context(), NewEngine(), name+"(2)"); !strings.Contains(fmt.Sprint(err), "'"+name+"'") {
+			t.Errorf("%s: got the error %v", name, err)
+		}
 	}
 }
 
@@ -136,7 +154,6 @@ func FuzzPattern(f *testing.F) {
 	e := NewEngine()
 	f.Fuzz(func(t *testing.T, subject, pattern string) {
 		got, err := evaluate(t.Context(), e, "string.find(ARGV[1], ARGV[2]) return (string.gsub(ARGV[1], ARGV[2], '%0'))", subject, pattern)
-		checkNoFault(t, err)
 		if err == nil && !reflect.DeepEqual(got, []byte(subject)) {
 			t.Errorf("got %q", got)
 		}
@@ -148,7 +165,9 @@ func FuzzFormat(f *testing.F) {
 	e := NewEngine()
 	f.Fuzz(func(t *testing.T, format, arg string) {
 		_, err := evaluate(t.Context(), e, "return string.format(ARGV[1], ARGV[2], ARGV[2], ARGV[2])", format, arg)
-		checkNoFault(t, err)
+		if err != nil && !strings.HasPrefix(err.Error(), "ERR ") {
+			t.Errorf("the error %q is not a Redis reply", err)
+		}
 	})
 }
 
@@ -159,7 +178,6 @@ func FuzzJSON(f *testing.F) {
 	e := NewEngine()
 	f.Fuzz(func(t *testing.T, text string) {
 		reply, err := evaluate(t.Context(), e, "return cjson.encode(cjson.decode(ARGV[1]))", text)
-		checkNoFault(t, err)
 		encoded, _ := reply.([]byte)
 		if err != nil || !utf8.ValidString(text) {
 			return

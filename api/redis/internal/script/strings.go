@@ -1,22 +1,21 @@
 package script
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"regexp"
 	"slices"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-// stringLibrary returns the table "string". gopher-lua's version is unbounded, and corrupts text that is not UTF-8.
-func stringLibrary() map[string]function {
-	return map[string]function{
+// stringLibrary returns the table "string".
+func stringLibrary() map[string]builtin {
+	return map[string]builtin{
 		"byte": stringByte, "char": stringChar, "format": stringFormat, "rep": stringRep,
 		"find": stringFind, "match": stringMatch, "gmatch": stringGmatch, "gsub": stringGsub,
-		"len":     func(_ *run, l *lua.LState) int { return push(l, lua.LNumber(len(stringArg(l, 1)))) },
-		"sub":     func(_ *run, l *lua.LState) int { return push(l, lua.LString(substring(l, intArg(l, 2), -1))) },
+		"len":     func(c call) []value { return list(float64(len(c.stringArg(1)))) },
+		"sub":     func(c call) []value { return list(substring(c, c.intArg(2), -1)) },
 		"reverse": editCopy(slices.Reverse[[]byte]),
 		"lower":   editCopy(func(data []byte) { switchCase(data, 'A') }),
 		"upper":   editCopy(func(data []byte) { switchCase(data, 'a') }),
@@ -24,12 +23,12 @@ func stringLibrary() map[string]function {
 }
 
 // editCopy returns a function that applies edit to a copy of its argument.
-func editCopy(edit func([]byte)) function {
-	return func(r *run, l *lua.LState) int {
-		r.allocate(len(stringArg(l, 1)), 2)
-		data := []byte(stringArg(l, 1))
+func editCopy(edit func([]byte)) builtin {
+	return func(c call) []value {
+		c.allocate(len(c.stringArg(1)), 2)
+		data := []byte(c.stringArg(1))
 		edit(data)
-		return push(l, lua.LString(data))
+		return list(string(data))
 	}
 }
 
@@ -51,60 +50,61 @@ func fromStart(position int, text string) int {
 }
 
 // substring returns argument 1 from the position first to that in argument 3, or else to defaultLast.
-func substring(l *lua.LState, first, defaultLast int) string {
-	text := stringArg(l, 1)
-	end := min(len(text), fromStart(optionalIntArg(l, 3, defaultLast), text))
+func substring(c call, first, defaultLast int) string {
+	text := c.stringArg(1)
+	end := min(len(text), fromStart(c.optionalIntArg(3, defaultLast), text))
 	start := max(0, fromStart(first, text)-1)
 	return text[min(start, end):end]
 }
 
-func stringByte(_ *run, l *lua.LState) int {
-	first := optionalIntArg(l, 2, 1)
-	text := substring(l, first, first)
+func stringByte(c call) (codes []value) {
+	first := c.optionalIntArg(2, 1)
+	text := substring(c, first, first)
+	c.checkValueCount(len(text))
 	for i := range len(text) {
-		l.Push(lua.LNumber(text[i]))
+		codes = append(codes, float64(text[i]))
 	}
-	return len(text)
+	return codes
 }
 
-func stringChar(r *run, l *lua.LState) int {
-	r.allocate(l.GetTop(), 1)
-	data := make([]byte, l.GetTop())
+func stringChar(c call) []value {
+	c.allocate(len(c.args), 1)
+	data := make([]byte, len(c.args))
 	for i := range data {
-		code := intArg(l, i+1)
+		code := c.intArg(i + 1)
 		if code < 0 || code > math.MaxUint8 {
-			l.ArgError(i+1, "invalid value")
+			c.argError(i+1, "invalid value")
 		}
 		data[i] = byte(code)
 	}
-	return push(l, lua.LString(data))
+	return list(string(data))
 }
 
-func stringRep(r *run, l *lua.LState) int {
-	text := stringArg(l, 1)
-	count := max(0, intArg(l, 2))
-	r.allocate(count, len(text))
-	return push(l, lua.LString(strings.Repeat(text, count)))
+func stringRep(c call) []value {
+	text := c.stringArg(1)
+	count := max(0, c.intArg(2))
+	c.allocate(count, len(text))
+	return list(strings.Repeat(text, count))
 }
 
 // formatDirective captures the flags, width, precision and verb. As in Lua, width and precision have at most two digits.
 var formatDirective = regexp.MustCompile(`^%([-+ #0]{0,5})(\d{0,2})(\.\d{0,2})?([cdiouxXeEfgGqs%])`)
 
-func stringFormat(r *run, l *lua.LState) int {
-	out := buffer{run: r}
-	format := stringArg(l, 1)
+func stringFormat(c call) []value {
+	out := buffer{run: c.run}
+	format := c.stringArg(1)
 	for arg := 2; ; {
 		literal, _, found := strings.Cut(format, "%")
 		out.write(literal)
 		if !found {
-			return push(l, lua.LString(out.data))
+			return list(string(out.data))
 		}
 
 		const directiveSteps = 30
-		r.step(directiveSteps)
+		c.step(directiveSteps)
 		directive := formatDirective.FindStringSubmatch(format[len(literal):])
 		if directive == nil {
-			l.RaiseError("invalid option, width or precision in 'format'")
+			c.failf("invalid option, width or precision in 'format'")
 		}
 		format = format[len(literal)+len(directive[0]):]
 
@@ -113,18 +113,18 @@ func stringFormat(r *run, l *lua.LState) int {
 			out.write("%")
 			continue
 		case "q":
-			out.writeQuoted(stringArg(l, arg), luaEscape)
+			out.writeQuoted(c.stringArg(arg), luaEscape)
 		default:
-			out.write(formatArgument(l, arg, directive[1], directive[2], directive[3], verb))
+			out.write(formatArgument(c, arg, directive[1], directive[2], directive[3], verb))
 		}
 		arg++
 	}
 }
 
 // formatArgument formats an argument as C's printf does.
-func formatArgument(l *lua.LState, arg int, flags, width, precision, verb string) string {
+func formatArgument(c call, arg int, flags, width, precision, verb string) string {
 	if verb == "s" {
-		text := stringArg(l, arg)
+		text := c.stringArg(arg)
 		if precision != "" {
 			limit, _ := parseNumber("0" + precision[1:])
 			text = text[:min(len(text), int(limit))]
@@ -132,20 +132,60 @@ func formatArgument(l *lua.LState, arg int, flags, width, precision, verb string
 		return pad(text, flags, width)
 	}
 
-	n := numberArg(l, arg)
+	n := c.numberArg(arg)
 	switch {
 	case verb == "c":
 		return pad(string([]byte{byte(truncate(n))}), flags, width)
-	case verb == "d" || verb == "i":
-		return fmt.Sprintf("%"+flags+width+precision+"d", truncate(n))
-	case strings.Contains("ouxX", verb):
-		return fmt.Sprintf("%"+strings.Trim(flags, "+ ")+width+precision+strings.Replace(verb, "u", "d", 1), uint64(truncate(n)))
+	case strings.Contains("diouxX", verb):
+		return formatInteger(n, flags, width, precision, verb)
 	case math.IsInf(n, 0) || math.IsNaN(n):
-		return pad(formatNumber(n, 0), flags, width)
+		text := signPrefix(math.Signbit(n), flags) + formatNumber(math.Abs(n), 0)
+		if verb == "E" || verb == "G" {
+			text = strings.ToUpper(text)
+		}
+		return pad(text, flags, width)
 	case precision == "":
 		precision = ".6"
 	}
 	return fmt.Sprintf("%"+flags+width+precision+verb, n)
+}
+
+// formatInteger adds the sign, prefix and padding itself, because package fmt differs from C in all three.
+func formatInteger(n float64, flags, width, precision, verb string) string {
+	integer, prefix := uint64(truncate(n)), ""
+	if verb == "d" || verb == "i" {
+		prefix = signPrefix(truncate(n) < 0, flags)
+		integer = min(integer, -integer)
+	} else if n >= 1<<63 {
+		integer ^= uint64(truncate(n - 1<<63))
+	}
+
+	digits := fmt.Sprintf("%"+precision+cmp.Or(strings.Trim(verb, "iu"), "d"), integer)
+	switch {
+	case !strings.Contains(flags, "#"):
+	case verb == "o" && !strings.HasPrefix(digits, "0"):
+		prefix = "0"
+	case strings.EqualFold(verb, "x") && integer != 0:
+		prefix = "0" + verb
+	}
+
+	padded := pad(prefix+digits, flags, width)
+	if strings.Contains(flags, "0") && !strings.Contains(flags, "-") && precision == "" {
+		return prefix + strings.Repeat("0", len(padded)-len(prefix+digits)) + digits
+	}
+	return padded
+}
+
+func signPrefix(isNegative bool, flags string) string {
+	switch {
+	case isNegative:
+		return "-"
+	case strings.Contains(flags, "+"):
+		return "+"
+	case strings.Contains(flags, " "):
+		return " "
+	}
+	return ""
 }
 
 // pad pads text to a width in bytes, where package fmt would count characters.
@@ -186,88 +226,89 @@ func luaEscape(c byte) string {
 }
 
 // startArg returns the offset at which find or match begins.
-func (m *matcher) startArg() int {
-	return min(len(m.subject), max(0, fromStart(optionalIntArg(m.state, 3, 1), m.subject)-1))
+func (m *matcher) startArg(c call) int {
+	return min(len(m.subject), max(0, fromStart(c.optionalIntArg(3, 1), m.subject)-1))
 }
 
-func stringFind(r *run, l *lua.LState) int {
-	m := newMatcher(r, l)
-	if l.ToBool(4) {
-		m.isPlain = true
-	}
-	if !m.search(m.startArg()) {
-		return push(l, lua.LNil)
+func stringFind(c call) []value {
+	m := newMatcher(c)
+	c.step(len(m.pattern) / bytesPerStep)
+	m.isPlain = isTrue(c.arg(4)) || !strings.ContainsAny(m.pattern, "^$*+?.([%-")
+	if !m.search(m.startArg(c)) {
+		return list(nil)
 	}
 
-	push(l, lua.LNumber(m.start+1), lua.LNumber(m.end))
+	bounds := list(float64(m.start+1), float64(m.end))
 	if len(m.captures) == 0 {
-		return 2
+		return bounds
 	}
-	return 2 + push(l, m.values()...)
+	return append(bounds, m.values()...)
 }
 
-func stringMatch(r *run, l *lua.LState) int {
-	m := newMatcher(r, l)
-	if !m.search(m.startArg()) {
-		return push(l, lua.LNil)
+func stringMatch(c call) []value {
+	m := newMatcher(c)
+	if !m.search(m.startArg(c)) {
+		return list(nil)
 	}
-	return push(l, m.values()...)
+	return m.values()
 }
 
-func stringGmatch(r *run, l *lua.LState) int {
-	r.allocate(1, tableBytes)
-	m := newMatcher(r, l)
+func stringGmatch(c call) []value {
+	c.allocate(1, matcherBytes)
+	m := newMatcher(c)
 	m.ignoresAnchor = true
 	from := 0
-	return push(l, newFunction(func(_ *run, l *lua.LState) int {
-		m.state = l
+	return list(&function{builtin: func(call) []value {
 		if !m.search(from) {
-			return 0
+			return nil
 		}
 		from = max(m.end, m.start+1)
-		return push(l, m.values()...)
-	}))
+		return m.values()
+	}})
 }
 
-func stringGsub(r *run, l *lua.LState) int {
-	m := newMatcher(r, l)
-	l.CheckTypes(3, lua.LTString, lua.LTNumber, lua.LTTable, lua.LTFunction)
-	limit := optionalIntArg(l, 4, math.MaxInt)
+func stringGsub(c call) []value {
+	m := newMatcher(c)
+	switch c.arg(3).(type) {
+	case nil, bool, jsonNull:
+		c.typeError(3, "string, function or table")
+	}
+	limit := c.optionalIntArg(4, math.MaxInt)
 	if strings.HasPrefix(m.pattern, "^") {
 		limit = min(limit, 1)
 	}
 
-	out := buffer{run: r}
+	out := buffer{run: c.run}
 	count := 0
 	copied := 0
 	for from := 0; count < limit && m.search(from); count++ {
 		out.write(m.subject[copied:m.start])
-		m.writeReplacement(&out, l.Get(3))
+		m.writeReplacement(&out, c.arg(3))
 		copied = m.end
 		from = max(m.end, m.start+1)
 	}
 	out.write(m.subject[copied:])
-	return push(l, lua.LString(out.data), lua.LNumber(count))
+	return list(string(out.data), float64(count))
 }
 
 // writeReplacement writes what gsub substitutes for the current match.
-func (m *matcher) writeReplacement(out *buffer, replacement lua.LValue) {
-	var value lua.LValue
-	switch replacement.Type() {
-	case lua.LTTable:
-		value = m.state.GetTable(replacement, m.values()[0])
-	case lua.LTFunction:
-		value = callForValue(m.state, replacement, m.values()...)
+func (m *matcher) writeReplacement(out *buffer, replacement value) {
+	var v value
+	switch replacement.(type) {
+	case *table:
+		v = m.index(replacement, m.values()[0])
+	case *function:
+		v = m.callForValue(replacement, m.values()...)
 	default:
 		m.expand(out, describe(replacement))
 		return
 	}
 
-	text, ok := toString(value)
-	if lua.LVIsFalse(value) {
+	text, ok := toString(v)
+	if !isTrue(v) {
 		text = m.subject[m.start:m.end]
 	} else if !ok {
-		m.state.RaiseError("invalid replacement value (a %s)", value.Type())
+		m.failf("invalid replacement value (a %s)", typeName(v))
 	}
 	out.write(text)
 }
@@ -287,7 +328,7 @@ func (m *matcher) expand(out *buffer, template string) {
 		case !isInClass('d', rest[0]):
 			out.write(rest[:1])
 		case int(rest[0]-'0') > len(values):
-			m.state.RaiseError("invalid capture index")
+			m.failf("invalid capture index")
 		default:
 			out.write(describe(values[rest[0]-'1']))
 		}

@@ -6,43 +6,39 @@ import (
 	"math"
 	"strconv"
 	"strings"
-
-	lua "github.com/yuin/gopher-lua"
 )
 
-// function is a library function. It reads its arguments from the stack, pushes its results, and returns their number.
-type function func(r *run, l *lua.LState) int
+// A value is a Lua value: nil, bool, float64, string, *table, *function or jsonNull. Go's == is Lua's rawequal.
+type value = any
 
-func newFunction(f function) *lua.LFunction {
-	return &lua.LFunction{IsG: true, GFunction: func(l *lua.LState) int {
-		r, _ := l.Context().(*run)
-		results := f(r, l)
-		r.step(1 + l.GetTop())
-		return results
-	}}
-}
+func isTrue(v value) bool { return v != nil && v != false }
 
-func push(l *lua.LState, values ...lua.LValue) int {
-	for _, value := range values {
-		l.Push(value)
+func typeName(v value) string {
+	switch v.(type) {
+	case nil:
+		return "nil"
+	case bool:
+		return "boolean"
+	case float64:
+		return "number"
+	case string:
+		return "string"
+	case *table:
+		return "table"
+	case *function:
+		return "function"
 	}
-	return len(values)
+	return "userdata"
 }
 
-func arguments(l *lua.LState) []lua.LValue {
-	values := make([]lua.LValue, l.GetTop())
-	for i := range values {
-		values[i] = l.Get(i + 1)
+func list(values ...value) []value { return values }
+
+// nth returns an element of a slice, or the zero value if there is none.
+func nth[T any](elements []T, i int) (element T) {
+	if i < 0 || i >= len(elements) {
+		return element
 	}
-	return values
-}
-
-// callForValue calls a function and returns its first result.
-func callForValue(l *lua.LState, function lua.LValue, args ...lua.LValue) lua.LValue {
-	l.Push(function)
-	l.Call(push(l, args...), 1)
-	defer l.Pop(1)
-	return l.Get(-1)
+	return elements[i]
 }
 
 // formatNumber formats a number as C's printf does with %g and the given precision.
@@ -69,13 +65,13 @@ func parseNumber(text string) (n float64, ok bool) {
 	}
 
 	text = strings.Trim(text, whitespace)
+	if strings.EqualFold(text, "-nan") { // the text of 0/0, which ParseFloat rejects
+		return math.Copysign(math.NaN(), -1), true
+	}
 	if strings.ContainsAny(text, "xX") && !strings.ContainsAny(text, "pP") {
 		text += "p0"
 	}
 	n, err := strconv.ParseFloat(text, 64)
-	if math.IsNaN(n) {
-		n = math.Abs(n)
-	}
 	return n, err == nil || errors.Is(err, strconv.ErrRange)
 }
 
@@ -88,65 +84,110 @@ func truncate(n float64) int64 {
 }
 
 // toString applies Lua's coercion of numbers to strings.
-func toString(value lua.LValue) (text string, ok bool) {
-	if n, isNumber := value.(lua.LNumber); isNumber {
-		return formatNumber(float64(n), 14), true
+func toString(v value) (text string, ok bool) {
+	if n, isNumber := v.(float64); isNumber {
+		return formatNumber(n, 14), true
 	}
-	s, ok := value.(lua.LString)
-	return string(s), ok
+	s, ok := v.(string)
+	return s, ok
 }
 
 // toNumber applies Lua's coercion of strings to numbers.
-func toNumber(value lua.LValue) (n float64, ok bool) {
-	if s, isString := value.(lua.LString); isString {
-		return parseNumber(string(s))
+func toNumber(v value) (n float64, ok bool) {
+	if s, isString := v.(string); isString {
+		return parseNumber(s)
 	}
-	number, ok := value.(lua.LNumber)
-	return float64(number), ok
+	number, ok := v.(float64)
+	return number, ok
 }
 
 // describe returns any value as text. Unlike Lua's tostring, it does not call a metamethod.
-func describe(value lua.LValue) string {
-	if text, ok := toString(value); ok {
+func describe(v value) string {
+	if text, ok := toString(v); ok {
 		return text
 	}
-	return fmt.Sprint(value)
+	switch v.(type) {
+	case nil:
+		return "nil"
+	case bool:
+		return fmt.Sprint(v)
+	case jsonNull:
+		return "userdata: (nil)"
+	}
+	return fmt.Sprintf("%s: %p", typeName(v), v)
 }
 
 // stringField returns a field of a value, if the value is a table and the field is a string.
-func stringField(value lua.LValue, name string) (text string, ok bool) {
-	table, isTable := value.(*lua.LTable)
+func stringField(v value, name string) (text string, ok bool) {
+	t, isTable := v.(*table)
 	if !isTable {
 		return "", false
 	}
-	s, ok := table.RawGetString(name).(lua.LString)
-	return string(s), ok
+	s, ok := t.get(name).(string)
+	return s, ok
 }
 
-func stringArg(l *lua.LState, i int) string {
-	text, ok := toString(l.Get(i))
+// A builtin is a library function. It must not modify its arguments, but may return them.
+type builtin func(c call) []value
+
+// A call holds the arguments of a builtin. Its methods count them from 1, and raise an error for one of the wrong type.
+type call struct {
+	*run
+	args []value
+}
+
+func (c call) arg(i int) value { return nth(c.args, i-1) }
+
+func (c call) argError(i int, reason string) { c.failf("bad argument #%d (%s)", i, reason) }
+
+func (c call) typeError(i int, want string) { c.argError(i, want+" expected, got "+typeName(c.arg(i))) }
+
+func (c call) anyArg(i int) value {
+	if i > len(c.args) {
+		c.argError(i, "value expected")
+	}
+	return c.arg(i)
+}
+
+func (c call) tableArg(i int) *table {
+	t, ok := c.arg(i).(*table)
 	if !ok {
-		l.TypeError(i, lua.LTString)
+		c.typeError(i, "table")
+	}
+	return t
+}
+
+func (c call) stringArg(i int) string {
+	text, ok := toString(c.arg(i))
+	if !ok {
+		c.typeError(i, "string")
 	}
 	return text
 }
 
-func numberArg(l *lua.LState, i int) float64 {
-	n, ok := toNumber(l.Get(i))
+func (c call) optionalStringArg(i int, fallback string) string {
+	if c.arg(i) == nil {
+		return fallback
+	}
+	return c.stringArg(i)
+}
+
+func (c call) numberArg(i int) float64 {
+	n, ok := toNumber(c.arg(i))
 	if !ok {
-		l.TypeError(i, lua.LTNumber)
+		c.typeError(i, "number")
 	}
 	return n
 }
 
 // intArg returns an integer argument, clamped so that sums of such arguments cannot overflow.
-func intArg(l *lua.LState, i int) int {
-	return int(max(math.MinInt/4, min(math.MaxInt/4, truncate(numberArg(l, i)))))
+func (c call) intArg(i int) int {
+	return int(max(math.MinInt/4, min(math.MaxInt/4, truncate(c.numberArg(i)))))
 }
 
-func optionalIntArg(l *lua.LState, i, fallback int) int {
-	if l.Get(i) == lua.LNil {
+func (c call) optionalIntArg(i, fallback int) int {
+	if c.arg(i) == nil {
 		return fallback
 	}
-	return intArg(l, i)
+	return c.intArg(i)
 }
