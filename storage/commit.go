@@ -457,7 +457,8 @@ func (q *syncQueue) startGroup() *syncGroup {
 }
 
 // syncWAL forces a WAL fsync by committing a one-byte LogData record. Pebble would return from an empty batch without
-// syncing.
+// syncing. Only syncLoop may call it, because the check for WAL damage (disk.walScan) takes such a record as proof that
+// the previous one was synced.
 func (s *Committer) syncWAL() error {
 	b := s.db.pebble.NewBatch()
 	if err := b.LogData([]byte{0}, nil); err != nil {

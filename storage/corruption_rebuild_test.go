@@ -326,10 +326,6 @@ func TestRepair_KeepsReadableHints(t *testing.T) {
 	s := openTestStore(t, fs, Options{})
 	storeHints(t, s, keys)
 	must.Do(t, s.Close())
-	s = openTestStore(t, fs, Options{})
-	if err := s.Close(); err != nil { // reopening has flushed the WAL to an sstable
-		t.Fatal(err)
-	}
 	corruptAllTables(t, fs, rand.New(rand.NewPCG(1, 1)))
 	s = openTestStore(t, fs, Options{})
 	if len(s.Repair.Corruptions()) == 0 {

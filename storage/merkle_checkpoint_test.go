@@ -234,7 +234,6 @@ func TestCheckpoint_IgnoredForPendingQuarantine(t *testing.T) {
 // No checkpoint is written while corruption is known, because the next start would skip the scan that detects it again.
 func TestCheckpoint_SkippedAfterCorruption(t *testing.T) {
 	fs := cleanlyClosedFS(t)
-	mustClose(t, openTestStore(t, fs, Options{})) // reopening flushes the WAL to an sstable
 	corruptAllTables(t, fs, rand.New(rand.NewPCG(1, 1)))
 	s := openTestStore(t, fs, Options{})
 	if _, err := readAll(t, s); !errors.Is(err, ErrCorrupt) {

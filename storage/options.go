@@ -172,6 +172,9 @@ func blockCacheBytes(cacheBytes int64) int64 { return cacheBytes / 2 }
 // l0StallDisabled is an L0StopWritesThreshold that is never reached. writeController stalls writes instead.
 const l0StallDisabled = math.MaxInt32
 
+// maxQueuedMemTables is how many memtables can always wait for a flush before writes stall.
+const maxQueuedMemTables = 4
+
 // typicalMaxValueBytes is the default limit on the size of a value.
 const typicalMaxValueBytes = 16 << 20
 
@@ -212,7 +215,7 @@ func (e *engine) pebbleOptions() *pebble.Options {
 		MemTableSize: uint64(e.opts.MemTableBytes),
 		// Allow four queued memtables, so that flushes can lag behind a burst, plus room for one value of the maximum
 		// size. Pebble keeps as many WAL files for reuse, so a small disk gets only one more.
-		MemTableStopWritesThreshold: 4 + int(min(typicalMaxValueBytes, e.memTableLimit())/e.opts.MemTableBytes),
+		MemTableStopWritesThreshold: maxQueuedMemTables + int(min(typicalMaxValueBytes, e.memTableLimit())/e.opts.MemTableBytes),
 		// The L0 compaction threshold trades read amplification for write amplification. Pebble compacts L0 when it has
 		// half this many sublevels, which then hold as much as Lbase, so that each byte from L0 rewrites one of Lbase.
 		L0CompactionThreshold:       8,

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/clock"
 	"github.com/hengedb/henge/storage/internal/disk"
 	"github.com/hengedb/henge/storage/internal/valuecache"
 )
@@ -59,9 +60,9 @@ func (s *Store) Unclean() bool { return s.unclean }
 // NodeID returns the random node ID that was generated when the store was created.
 func (s *Store) NodeID() ring.NodeID { return s.nodeID }
 
-// Close waits for calls in flight, syncs the WAL and unlocks the directory. It leaves no goroutine running, unless the
-// store has failed. In that case it waits only briefly, and returns an error that matches ErrFailed and describes what
-// was abandoned. A second Close returns ErrClosed.
+// Close waits for calls in flight, flushes the memtables and unlocks the directory. It leaves no goroutine running,
+// unless the store has failed. In that case it waits only briefly, and returns an error that matches ErrFailed and
+// describes what was abandoned. A second Close returns ErrClosed.
 func (s *Store) Close() error {
 	if !s.engine.gate.close() {
 		return ErrClosed
@@ -73,6 +74,56 @@ func (s *Store) Close() error {
 		return fmt.Errorf("close store in %s: %w", s.engine.dir, err)
 	}
 	return nil
+}
+
+// flushAtClose moves all writes into sstables, where damage is always detected, and affects only the keys of one block.
+// If that fails, they are still durable in the WAL.
+func (s *Store) flushAtClose() error {
+	if err := s.WAL.flushIfLost(); err != nil {
+		return err
+	}
+
+	if err := s.tryFlush(); err != nil {
+		s.engine.opts.Logger.Warn("cannot flush at shutdown; the next start will replay the WAL", "error", err)
+	}
+	return nil
+}
+
+// maxFlushesAtClose allows one flush for each queued memtable. More mean that Pebble is retrying a failed flush, which
+// it does forever.
+const maxFlushesAtClose = 2 * maxQueuedMemTables
+
+// tryFlush flushes the memtables of a store that has no calls in flight, but gives up if the disk does not accept them.
+func (s *Store) tryFlush() (err error) {
+	if s.Space.State().Level == disk.SpaceFull {
+		return ErrFull
+	}
+	ctx, cancel := clock.WithTimeout(context.Background(), s.engine.opts.Clock, closeFlushTimeout)
+	defer cancel()
+
+	var flushed <-chan struct{}
+	for range maxFlushesAtClose {
+		ended := s.Commits.flushes.nextFlush()
+
+		// AsyncFlush would block while the queue of memtables is full.
+		if flushed == nil && int64(s.db.pebble.Metrics().MemTable.Size) < maxQueuedMemTables*s.engine.opts.MemTableBytes {
+			flushed, err = s.db.pebble.AsyncFlush()
+			if err != nil {
+				return err
+			}
+		}
+
+		select {
+		case <-ended:
+		case <-flushed:
+			return nil
+		case <-s.Fault.Done():
+			return s.Fault.Err()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return errors.New("flushes keep failing")
 }
 
 // errNoDirectory rejects an empty path, which would otherwise mean the working directory.
@@ -95,6 +146,7 @@ func Open(dir string, opts Options) (*Store, error) {
 		return nil, fmt.Errorf("open store in %s: %w", dir, errors.Join(err, e.close()))
 	}
 	e.space.Start()
+	s.WAL.checkDamagedFiles()
 	s.WAL.scheduleCheck()
 	return s, nil
 }
@@ -162,10 +214,13 @@ func (s *Store) recoverState() error {
 	for id == 0 {
 		id = s.engine.opts.Rand()
 	}
-	s.unclean = stopped != starts || s.WAL.WasMissing()
-	if s.WAL.WasMissing() {
+	s.unclean = stopped != starts || s.WAL.WasMissing() || s.engine.fs.WALWasDamaged()
+	switch {
+	case s.engine.fs.WALWasDamaged():
+		s.engine.opts.Logger.Error("WAL is damaged; the writes after the damage are lost unless another replica has them. Check the disk", "kept_in", s.Directory.DamagedWAL())
+	case s.WAL.WasMissing():
 		s.engine.opts.Logger.Error("WAL is missing; recent writes will be recovered from other replicas. Exclude the data directory from log cleanup", "dir", s.engine.dir)
-	} else if s.unclean {
+	case s.unclean:
 		s.engine.opts.Logger.Warn("unclean shutdown; unsynced writes will be recovered from other replicas", "dir", s.engine.dir)
 	}
 	s.loadCheckpoint(starts)
@@ -204,7 +259,7 @@ func (s *Store) recordStart(ctx context.Context, id uint64) error {
 func newStore(e *engine) *Store {
 	s := &Store{Directory: e.directory, Space: e.space, Fault: e.fault, Counters: e.counters, db: e.db, engine: e}
 	s.WAL = &WALMonitor{engine: e}
-	e.beforeClose = s.WAL.flushIfLost
+	e.beforeClose = s.flushAtClose
 	e.onCleanShutdown = s.writeCheckpoint
 
 	// The order is that of the list in doc.go: each component refers only to earlier ones.

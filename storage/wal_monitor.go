@@ -2,8 +2,11 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/storage/clock"
@@ -17,9 +20,10 @@ const (
 )
 
 // WALMonitor notices if another program, usually a job that cleans up logs, removes the WAL. The store carries on in any
-// case, because such a job tends to run on every machine.
+// case, because such a job tends to run on every machine. It also reports the damaged WAL files that Open has kept.
 type WALMonitor struct {
-	engine *engine
+	engine          *engine
+	hasDamagedFiles atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	timer   clock.Timer
@@ -30,6 +34,24 @@ type WALMonitor struct {
 
 // WasMissing reports whether Open found no WAL. The store then lacks the writes that had not been flushed.
 func (m *WALMonitor) WasMissing() bool { return m.engine.fs.WALWasMissing() }
+
+// DamagedDir returns the directory with the damaged WAL files that this or an earlier Open found, or "" if there are
+// none or an operator has removed them. The store lost the writes that followed the damage.
+func (m *WALMonitor) DamagedDir() string {
+	if !m.hasDamagedFiles.Load() {
+		return ""
+	}
+	return m.engine.directory.DamagedWAL()
+}
+
+// MayHaveLostWrites reports whether the WAL was missing or damaged, so that the store should be repaired at once.
+func (m *WALMonitor) MayHaveLostWrites() bool { return m.WasMissing() || m.hasDamagedFiles.Load() }
+
+// checkDamagedFiles updates hasDamagedFiles. A directory that cannot be read is assumed to have some.
+func (m *WALMonitor) checkDamagedFiles() {
+	names, err := m.engine.directory.FS.List(m.engine.directory.DamagedWAL())
+	m.hasDamagedFiles.Store(len(names) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist))
+}
 
 // LostAt returns when the WAL was last removed while the store was open, or the zero time.
 func (m *WALMonitor) LostAt() time.Time {
@@ -50,6 +72,9 @@ func (m *WALMonitor) scheduleCheck() {
 		if m.engine.enter() == nil {
 			defer m.engine.gate.leave()
 			m.check()
+			if m.hasDamagedFiles.Load() {
+				m.checkDamagedFiles()
+			}
 			m.scheduleCheck()
 		}
 	})

@@ -7,6 +7,9 @@
 // processor until it blocks, makes an ordinary system call, or the next timer of the process is due. Transfers of more
 // than 64 KiB, which tend to be followed by long computations, therefore use ordinary system calls.
 //
+// It is only for sockets. No read of a file is safe, because even one with RWF_NOWAIT can start read-ahead and wait for
+// a stalled disk. A raw call that blocks holds up the next garbage collection, and with it the whole process.
+//
 // The package has an effect only on Linux, and not under the race detector, which learns from ordinary system calls
 // that a write to a socket happens before the read.
 package rawio

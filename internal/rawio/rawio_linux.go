@@ -118,16 +118,3 @@ func (t *transfer) attempt(fd uintptr) (done bool) {
 		}
 	}
 }
-
-// ReadCached fills p from the given offset of a file, if all of those bytes are in the page cache. Otherwise, and after
-// any error, it returns false, and the caller must use an ordinary read.
-func ReadCached(fd uintptr, p []byte, offset int64) bool {
-	if !isSmall(p) {
-		return false
-	}
-
-	vector := unix.Iovec{Base: &p[0]}
-	vector.SetLen(len(p))
-	n, _, errno := unix.RawSyscall6(unix.SYS_PREADV2, fd, uintptr(unsafe.Pointer(&vector)), 1, uintptr(offset), uintptr(offset>>32), unix.RWF_NOWAIT)
-	return errno == 0 && int(n) == len(p)
-}

@@ -6,6 +6,3 @@ import "net"
 
 // Wrap returns c.
 func Wrap(c net.Conn) net.Conn { return c }
-
-// ReadCached returns false.
-func ReadCached(uintptr, []byte, int64) bool { return false }

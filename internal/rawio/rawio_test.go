@@ -6,8 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -102,25 +100,5 @@ func TestWrap_Errors(t *testing.T) {
 		if got, want := describe(Wrap), describe(func(c net.Conn) net.Conn { return c }); got != want {
 			t.Errorf("%s: error %q, want %q", tc.name, got, want)
 		}
-	}
-}
-
-// ReadCached may decline any read, but never returns wrong or incomplete data.
-func TestReadCached_Offsets(t *testing.T) {
-	const start = 1 << 32 // the system call takes the offset in two words
-	want := []byte("0123456789")
-	f := must.Get(os.Create(filepath.Join(t.TempDir(), "sparse")))(t)
-	defer func() { must.Do(t, f.Close()) }()
-	must.Get(f.WriteAt(want, start))(t)
-
-	got := make([]byte, len(want))
-	if ReadCached(f.Fd(), got, start+1) {
-		t.Error("a read beyond the end of the file succeeded")
-	}
-	if !ReadCached(f.Fd(), got, start) {
-		t.Skip("this system has no non-blocking file reads")
-	}
-	if !bytes.Equal(got, want) {
-		t.Errorf("read %q, want %q", got, want)
 	}
 }

@@ -111,6 +111,12 @@ func (n *Node) Start(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("start %s: %w", n.name, err)
 	}
+
+	// A simulated power loss tears only unsynced writes, which a node must never mistake for damage.
+	if _, err := o.Seams.FS.Stat(dataDir + "/damaged-wal"); err == nil {
+		return errors.Join(fmt.Errorf("start %s: a torn WAL was reported as damaged", n.name), node.Close())
+	}
+
 	p.node = node
 	n.mu.Lock()
 	n.proc = p

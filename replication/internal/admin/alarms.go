@@ -40,10 +40,14 @@ func (op *Operator) walAlarms() (alarms []string) {
 	const remedy = "; the *.log files in the data directory hold data, so exclude it from jobs that clean up or rotate logs. " +
 		"This alarm ends after a day or a restart"
 	if op.opts.Store.WAL.WasMissing() && op.timeSince(op.started) < walAlarmPeriod {
-		alarms = append(alarms, "the WAL was missing at startup: this node lost its recent writes, and recovers those that another replica has"+remedy)
+		alarms = append(alarms, "the WAL was missing at startup: unless it was shut down cleanly, this node lost its recent writes, and recovers those that another replica has"+remedy)
 	}
 	if at := op.opts.Store.WAL.LostAt(); !at.IsZero() && op.timeSince(at) < walAlarmPeriod {
 		alarms = append(alarms, "the WAL was deleted or truncated while in use, so its writes were flushed from memory"+remedy)
+	}
+	if dir := op.opts.Store.WAL.DamagedDir(); dir != "" {
+		alarms = append(alarms, "the WAL was damaged: this node lost the writes after the damage, and recovers those that another replica has. "+
+			"Check the disk and run henge verify; this alarm ends when you move or delete "+dir)
 	}
 	return alarms
 }

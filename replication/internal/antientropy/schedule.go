@@ -190,7 +190,7 @@ func (s *Syncer) updateSchedule(state *ring.State, now time.Time) {
 			}
 			due, known := old[p]
 			switch {
-			case old == nil && s.opts.Store.WAL.WasMissing(): // acknowledged writes are missing, and no hint has them
+			case old == nil && s.opts.Store.WAL.MayHaveLostWrites(): // no hint has those writes
 				due = now
 			case slices.Contains(returned, id):
 				due = now.Add(nodeUpDelay + s.jitter.upTo(nodeUpDelay))

@@ -56,12 +56,10 @@ func makeTemplateDisks(t *testing.T) {
 		for k := range testKeys {
 			n.Put(key(k), testObject(uint64(k+1), testValue(k)))
 		}
-		for range 2 { // reopening the store flushes the WAL to an SSTable
-			if err := n.Store.Close(); err != nil {
-				t.Fatal(err)
-			}
-			n.Open()
+		if err := n.Store.Close(); err != nil { // flushes the keys to an SSTable
+			t.Fatal(err)
 		}
+		n.Open()
 	}
 	templateDisks = made
 }

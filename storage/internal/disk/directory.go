@@ -93,6 +93,9 @@ func (d *Directory) Lock() *pebble.Lock { return d.lock }
 // Pebble returns the path of the subdirectory with Pebble's files.
 func (d *Directory) Pebble() string { return d.FS.PathJoin(d.Path, pebbleDir) }
 
+// DamagedWAL returns the path of the subdirectory that keeps damaged WAL files. It is created when the first is found.
+func (d *Directory) DamagedWAL() string { return d.FS.PathJoin(d.Path, damagedWALDir) }
+
 // Level returns the store's format level, the version of its on-disk format. It is at least ring.FirstLevel.
 func (d *Directory) Level() int {
 	d.levelMu.Lock()
@@ -170,6 +173,8 @@ const (
 	ballastFile = "BALLAST" // see ballastManager
 	lockFile    = "LOCK"    // empty; locked while the store is open
 	pebbleDir   = "db"      // Pebble's files
+
+	damagedWALDir = "damaged-wal"
 )
 
 // formatPrefix starts the FORMAT file, and is followed by the on-disk format version. That version is kept outside

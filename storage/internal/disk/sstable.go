@@ -11,8 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/hengedb/henge/internal/rawio"
 )
 
 // sstableFile is an sstable that is open for reading and verifies block checksums itself, at about 1 µs per block. On a
@@ -31,12 +29,21 @@ const blockTrailerSize = 5
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
+// checksum returns the CRC of b as Pebble stores it, which is masked as in LevelDB: rotated, plus a constant.
+func checksum(b []byte) uint32 {
+	crc := crc32.Checksum(b, castagnoli)
+	return (crc>>15 | crc<<17) + 0xa282ead8
+}
+
 // Open implements vfs.FS.
 func (d *ErrorFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if !d.opened.Load() {
 		d.noteOpened(name)
 	}
 	f, err := d.FS.Open(name, opts...)
+	if err == nil && !d.opened.Load() && d.isWAL(name) {
+		return d.openForReplay(f, name)
+	}
 	if err != nil || !strings.HasSuffix(name, ".sst") {
 		return f, err
 	}
@@ -60,11 +67,7 @@ func (f *sstableFile) ReadAt(p []byte, off int64) (int, error) {
 		return n, err
 	}
 
-	// Pebble stores the checksum masked as in LevelDB: rotated, plus a constant.
-	body := p[:n-4]
-	sum := binary.LittleEndian.Uint32(p[n-4 : n])
-	crc := crc32.Checksum(body, castagnoli)
-	if masked := crc>>15 | crc<<17; masked+0xa282ead8 != sum {
+	if checksum(p[:n-4]) != binary.LittleEndian.Uint32(p[n-4:n]) {
 		return n, fmt.Errorf("%w: sstable %s: checksum mismatch in block at offset %d", pebble.ErrCorruption, f.name, off)
 	}
 	return n, nil
@@ -79,9 +82,6 @@ func (f *sstableFile) timedRead(p []byte, off int64) (int, error) {
 		defer func() { f.fs.recentReads.end(began, f.fs.clock.Now()) }()
 	}
 
-	if f.fs.onOS && rawio.ReadCached(f.Fd(), p, off) {
-		return len(p), nil
-	}
 	return f.File.ReadAt(p, off)
 }
 
