@@ -139,9 +139,12 @@ func (b *Bucket) Changes(ctx context.Context, o ChangeOptions) iter.Seq2[Change,
 }
 
 // Update performs an optimistic read-modify-write: it reads the key, calls merge to reduce the siblings to one value,
-// and writes the result. If the key was written in the meantime, nothing is stored and Update retries, so merge can
-// safely increment a counter. merge may be called more than once and must not retain its argument; it receives no
-// siblings if the key has no value. See [request.UpdateWith] for the guarantees under node failures.
+// and writes the result. If the key was written in the meantime, Update retries. merge may be called more than once and
+// must not retain its argument; it receives no siblings if the key has no value.
+//
+// In a bucket with the default settings, two concurrent updates can both succeed during a network partition or a
+// failover, and the next merge receives both as siblings. For an exact counter, use a linearizable bucket, or [Inc] in
+// a bucket with the "merge" policy. See [request.UpdateWith] for the guarantees of each kind of bucket.
 //
 // The new value inherits the content type and metadata of the newest sibling and the latest expiry of any sibling; it
 // never expires if one of them does not. merge can return [ErrDelete] to delete the key or [ErrUnchanged] to skip the

@@ -16,6 +16,9 @@
 // replicas up to date afterwards. By default, concurrent writes to a key are kept as siblings until a client merges
 // them, for example with [Bucket.Update].
 //
+// For data that must have one current value, such as a stock count, create a bucket with the property Linearizable (see
+// [Node.CreateBucket]). Its reads and writes need a majority of the key's replicas, and fail without one.
+//
 // # Testing
 //
 // [OpenInMemory] opens a node without files, and [Memory] runs a whole cluster in one process. Package

@@ -129,6 +129,8 @@ func ExampleBucket_Update() {
 
 // This example serves the node's HTTP API alongside other handlers. Requests for /v1/ bypass the http.ServeMux, whose
 // path cleaning would turn the key "a//b" into "a/b".
+//
+// The server here listens on loopback. To serve other machines, set Options.SecretFile, so that requests need a token.
 func ExampleNode_Handler() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "henge")
@@ -136,7 +138,7 @@ func ExampleNode_Handler() {
 		log.Fatal(err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	node, err := henge.Open(ctx, dir, henge.Options{})
+	node, err := henge.Open(ctx, dir, henge.Options{RequireSecret: true})
 	if err != nil {
 		log.Fatal(err)
 	}

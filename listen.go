@@ -27,6 +27,9 @@ type Addrs struct {
 
 // Handler returns the node's HTTP API, for programs that run their own server.
 //
+// The API includes administration. Unless the node has a secret, anyone who can reach the handler can read all keys and
+// drop buckets, so set Options.SecretFile, which makes it require tokens, and serve it over TLS.
+//
 // Do not mount it on an [http.ServeMux], which cleans paths and can thereby turn one key into another. Dispatch on the
 // prefix /v1/ ahead of the mux instead, as the example does.
 //

@@ -57,6 +57,7 @@ type Node struct {
 	cancel    context.CancelFunc
 	tasks     sync.WaitGroup
 	closeOnce sync.Once
+	isDrained atomic.Bool // Drain has succeeded, so Close is graceful
 }
 
 // Open opens the node whose data is in dir, creating the directory if necessary. It returns once the node is listening,
@@ -241,7 +242,7 @@ func (n *Node) buildServices() (err error) {
 	}
 	n.api, err = api.New(api.Options{
 		Keys: n.coord, Admin: n.adminBackend(), Registry: n.opts.Registry, Logger: n.log, Pprof: n.opts.Pprof, MaxValue: n.maxValueSize, Rand: n.rand, WebHosts: n.opts.WebHosts,
-		Tracer: n.opts.Tracer, MaxBodies: n.opts.MaxBodies, IsAdmin: n.tls.adminVerifier(), IsOwnName: n.tls.isOwnName,
+		Tracer: n.opts.Tracer, MaxBodies: n.opts.MaxBodies, IsAdmin: n.tls.adminVerifier(), IsOwnName: n.tls.isOwnName, CheckClient: n.tls.checkClient,
 	})
 	if err != nil {
 		return err
@@ -344,8 +345,11 @@ func (n *Node) stopServing() {
 const lameDuckDelay = 300 * time.Millisecond
 
 // Drain prepares for a graceful shutdown. The node reports itself as not ready, notifies its peers and keeps serving
-// until the notice has spread. It then rejects new requests and waits for those in flight. Call [Node.Close]
-// afterwards.
+// until the notice has spread. It then closes its HTTP and Redis listeners, and waits for their requests. Change feeds
+// end, so that they do not hold up a server's shutdown.
+//
+// Other calls from your program, and requests to [Node.Handler], are served until [Node.Close]. Shut down your own
+// server between the two.
 func (n *Node) Drain(ctx context.Context) error {
 	if err := n.checkOpen(); err != nil {
 		return err
@@ -358,14 +362,30 @@ func (n *Node) Drain(ctx context.Context) error {
 	if err := n.shutdownServers(ctx); err != nil {
 		return fmt.Errorf("drain clients: %w", err)
 	}
-	return n.coord.Gate.Drain(ctx)
+	n.isDrained.Store(true)
+	return nil
 }
 
-// Close stops the node and waits for its goroutines to exit. Requests in flight fail; call [Node.Drain] first to let
-// them finish. Subsequent calls return [ErrClosed].
+// finishRequestsTimeout limits how long Close waits for requests, because a scan could run indefinitely.
+const finishRequestsTimeout = 5 * time.Second
+
+// finishRequests rejects new requests, and waits for those of the program and of other nodes.
+func (n *Node) finishRequests() {
+	ctx, cancel := clock.WithTimeout(n.ctx, n.opts.Seams.Clock, finishRequestsTimeout)
+	defer cancel()
+	if err := n.coord.Gate.Drain(ctx); err != nil {
+		n.log.Warn("closing with requests in flight", slog.String("error", err.Error()))
+	}
+}
+
+// Close stops the node and waits for its goroutines to exit. Requests in flight fail, unless [Node.Drain] has succeeded,
+// which gives them up to five seconds to finish. Subsequent calls return [ErrClosed].
 func (n *Node) Close() error {
 	err := ErrClosed
 	n.closeOnce.Do(func() {
+		if n.isDrained.Load() {
+			n.finishRequests()
+		}
 		n.fail(ErrClosed)
 		err = n.release()
 	})

@@ -78,7 +78,8 @@ type Options struct {
 	Secret []byte
 	// SecretFile is the path of a file that contains the secret. The node reloads the file when it changes.
 	SecretFile string
-	// RequireSecret makes Open fail if the node has no secret and listens on a non-loopback address.
+	// RequireSecret makes Open fail if the node has no secret, and a listen address or ClientAddr is not a loopback
+	// address. Without a secret, Node.Handler then also rejects requests from other machines.
 	RequireSecret bool
 	// TLSCert and TLSKey are the paths of a PEM certificate and key to present to clients instead of the certificate
 	// derived from the secret. The node reloads the files when they change.

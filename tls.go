@@ -33,10 +33,10 @@ type tlsManager struct {
 	log          *slog.Logger
 	clusterState func() *ring.State // returns nil until the node has a cluster state
 
-	guard        *secret.Guard // nil if the node has no secret
-	secretText   string        // the secret as last loaded
-	userCert     *certLoader   // nil if clients get the certificate derived from the secret
-	exposedAddrs []string      // non-loopback listen addresses, if the node has no secret
+	guard      *secret.Guard // nil if the node has no secret
+	secretText string        // the secret as last loaded
+	userCert   *certLoader   // nil if clients get the certificate derived from the secret
+	isExposed  atomic.Bool   // the node has no secret, and other machines can reach it
 }
 
 const (
@@ -271,19 +271,48 @@ func (s *tlsManager) reloadUserCert() error {
 
 // warnIfExposed records and logs the addresses at which other machines can reach a node without a secret.
 func (s *tlsManager) warnIfExposed() {
-	s.exposedAddrs = s.opts.exposedAddrs()
-	if len(s.exposedAddrs) > 0 {
-		s.log.Warn("node is reachable from other machines and has no secret; anyone who can connect can read and change all data",
-			slog.String("addresses", strings.Join(s.exposedAddrs, ", ")))
+	if addrs := s.opts.exposedAddrs(); len(addrs) > 0 {
+		s.markExposed(slog.String("addresses", strings.Join(addrs, ", ")))
 	}
 }
 
-// exposedAddrs returns the non-loopback listen addresses, or nil if the node has a secret.
+func (s *tlsManager) markExposed(evidence slog.Attr) {
+	if !s.isExposed.Swap(true) {
+		s.log.Warn("node is reachable from other machines and has no secret; anyone who can connect can read and change all data", evidence)
+	}
+}
+
+// checkClient notices an HTTP request from another machine to a node without a secret, and rejects it if
+// Options.RequireSecret is set. The options alone do not say where a program serves Node.Handler.
+func (s *tlsManager) checkClient(remoteAddr string) error {
+	if s.guard != nil || s.isExposed.Load() || !isRemoteClient(remoteAddr) {
+		return nil
+	}
+	if s.opts.RequireSecret {
+		return fmt.Errorf("%w: this node serves only its own machine, because it requires a secret and has none", ErrForbidden)
+	}
+
+	s.markExposed(slog.String("client", remoteAddr))
+	return nil
+}
+
+// isRemoteClient reports whether a request's RemoteAddr is a non-loopback IP address. Middleware for reverse proxies
+// often sets one without a port, and a Unix socket has none.
+func isRemoteClient(remoteAddr string) bool {
+	host, _, err := net.SplitHostPort(remoteAddr)
+	if err != nil {
+		host = remoteAddr
+	}
+	ip, err := netip.ParseAddr(host)
+	return err == nil && !ip.IsLoopback()
+}
+
+// exposedAddrs returns the non-loopback addresses that the node listens on or advertises, or nil if the node has a secret.
 func (o *Options) exposedAddrs() []string {
 	if o.SecretFile != "" || len(o.Secret) > 0 {
 		return nil
 	}
-	return slices.DeleteFunc([]string{o.HTTP, o.Redis, o.RPC, o.Gossip}, func(addr string) bool { return !isNonLoopback(addr) })
+	return slices.DeleteFunc([]string{o.HTTP, o.ClientAddr, o.Redis, o.RPC, o.Gossip}, func(addr string) bool { return !isNonLoopback(addr) })
 }
 
 // isNonLoopback reports whether a listener on addr may be reachable from other machines. Any host name but localhost is
@@ -327,7 +356,7 @@ func (s *tlsManager) userCertExpiry() (file string, expires time.Time) {
 // exposureReason explains why unauthenticated clients can access the node, or returns "" if they cannot.
 func (s *tlsManager) exposureReason() string {
 	switch {
-	case len(s.exposedAddrs) > 0:
+	case s.isExposed.Load():
 		return "it has no secret, so anyone who can connect can read and change everything"
 	case s.guard == nil:
 		return ""

@@ -208,12 +208,51 @@ func TestOptions_ValidateSecurity(t *testing.T) {
 		"public without RequireSecret": {Options{HTTP: ":0"}, ""},
 		"public without a secret":      {Options{HTTP: ":7420", RequireSecret: true}, "other machines can reach :7420"},
 		"a certificate without a key":  {Options{TLSCert: "c"}, "must be set together"},
+		"mounted without a secret":     {Options{ClientAddr: "shop.example:80", RequireSecret: true}, "other machines can reach shop.example:80"},
 		"two secrets":                  {Options{Secret: []byte("s"), SecretFile: "f"}, "want only one"},
 	} {
 		tc.opts.EnsureDefaults()
 		if err := tc.opts.Validate(); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", name, err, tc.want)
 		}
+	}
+}
+
+// A mounted handler without a secret rejects other machines under RequireSecret, and otherwise reports the exposure.
+func TestHandler_WithoutSecret(t *testing.T) {
+	for name, tc := range map[string]struct {
+		opts      Options
+		from      string
+		status    int
+		isExposed bool
+	}{
+		"loopback":            {Options{RequireSecret: true}, "[::1]:1", http.StatusNoContent, false},
+		"Unix socket":         {Options{RequireSecret: true}, "@", http.StatusNoContent, false},
+		"rejected":            {Options{RequireSecret: true}, "192.0.2.1:1", http.StatusForbidden, false},
+		"behind a proxy":      {Options{RequireSecret: true}, "192.0.2.1", http.StatusForbidden, false},
+		"secret not required": {Options{}, "192.0.2.1:1", http.StatusNoContent, true},
+		"advertised":          {Options{ClientAddr: "shop.example:80"}, "127.0.0.1:1", http.StatusNoContent, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var log bytes.Buffer
+			tc.opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			tc.opts.Partitions = 8
+			n := must.Get(OpenInMemory(t.Context(), tc.opts))(t)
+			must.Do(t, n.Ready(t.Context()))
+			must.Get(n.CreateBucket(t.Context(), "carts", BucketChange{}))(t)
+
+			r, w := httptest.NewRequest(http.MethodDelete, "/v1/buckets/carts", http.NoBody), httptest.NewRecorder()
+			r.RemoteAddr = tc.from
+			n.Handler().ServeHTTP(w, r)
+			exposed := n.Status(t.Context()).Exposed
+			must.Do(t, n.Close())
+			n.logs.Wait(t.Context())
+
+			hasWarned := strings.Contains(log.String(), "has no secret; anyone")
+			if w.Code != tc.status || (exposed != "") != tc.isExposed || hasWarned != tc.isExposed {
+				t.Errorf("status %d, exposed: %q, warned: %t", w.Code, exposed, hasWarned)
+			}
+		})
 	}
 }
 

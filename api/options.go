@@ -127,6 +127,8 @@ type Options struct {
 	// IsOwnName, if set, reports whether a lower-case host name belongs to this node. A browser may address the node by
 	// such a name but, unlike with WebHosts, pages on its other ports get no cross-origin access.
 	IsOwnName func(host string) bool
+	// CheckClient, if set, is called with the remote address of each request. An error rejects the request.
+	CheckClient func(remoteAddr string) error
 	// MaxBodies is the memory budget in bytes for values being received. A second budget of the same size covers values
 	// being sent. A value that needs more than half of the free bytes may be rejected as overload. 0 means
 	// DefaultMaxBodies.

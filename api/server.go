@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -36,6 +37,8 @@ type Server struct {
 	authorizer access.Authorizer
 	denials    denialLog
 
+	checkClient func(remoteAddr string) error // may be nil
+
 	receiveBudget, sendBudget *admission.MemoryBudget // memory for values in requests and responses
 	storeBudget               *admission.MemoryBudget // limits the bytes of received values that are being written to the store at once
 }
@@ -59,6 +62,7 @@ func New(opts Options) (*Server, error) {
 		authorizer:    access.Authorizer{Settings: opts.Admin.Settings, IsAdmin: opts.IsAdmin},
 		receiveBudget: newMemoryBudget(opts.MaxBodies, m.requestBytes), sendBudget: newMemoryBudget(opts.MaxBodies, m.responseBytes),
 		storeBudget: admission.NewMemoryBudget(maxBytesBeingStored, nil),
+		checkClient: opts.CheckClient,
 	}
 	if opts.Pprof {
 		s.profiler = http.HandlerFunc(serveProfile)
@@ -82,6 +86,10 @@ func (s *Server) serveRequest(w http.ResponseWriter, r *inbound.Request) {
 	c.route, c.routeErr = parseRoute(r.Path)
 	if c.route.endpoint != nil {
 		c.operation = c.route.endpoint.operationFor(r.Method)
+	}
+
+	if s.checkClient != nil {
+		c.routeErr = cmp.Or(s.checkClient(r.RemoteAddr), c.routeErr)
 	}
 
 	// A change whose client has hung up is not made. For key writes, the coordinator checks this just before it writes.

@@ -3,12 +3,14 @@ package api_test
 import (
 	"testing"
 
+	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
 func TestUsage_Quota(t *testing.T) {
-	node := openNode(t)
+	node := must.Get(henge.OpenInMemory(t.Context(), henge.Options{Partitions: 8}))(t)
+	must.Do(t, node.Ready(t.Context()))
 	h := node.Handler()
 	requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/default", `{"quota_bytes":-1}`)), 400)
 	requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/default", `{"quota_bytes":4}`)), 200)
@@ -19,6 +21,6 @@ func TestUsage_Quota(t *testing.T) {
 	}
 	requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/default/keys/k", "abcd")), 409)
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/cluster/usage?who=me", "")), 400)
-	must.Do(t, node.Drain(t.Context()))
+	must.Do(t, node.Close())
 	requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/cluster/usage", "")), 503)
 }
