@@ -2,6 +2,8 @@ module github.com/hengedb/henge
 
 go 1.26.0
 
+ignore node_modules // a dependency of ESLint contains Go files
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/anishathalye/porcupine v1.3.1

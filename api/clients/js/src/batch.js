@@ -1,0 +1,114 @@
+// Splitting and retrying of batches.
+
+import { BATCH_WINDOW, Call } from './call.js'
+import { HengeError } from './errors.js'
+import { encodeText } from './wire.js'
+
+/** @import { Client } from './client.js' */
+/** @import { WireRecord } from './wire.js' */
+/** @typedef {{line: WireRecord, text: string, result?: WireRecord | HengeError}} Item */
+
+// Nodes reject requests with more than 1,000 items or 16 MiB, and a character takes up to three bytes.
+const MAX_ITEMS = 1000
+const MAX_CHARACTERS = 5 << 20
+
+/**
+ * Runs the lines of a batch, and returns their results in the same order.
+ * @param {Client} client
+ * @param {string} path
+ * @param {WireRecord[]} lines
+ */
+export async function runBatch(client, path, lines) {
+  /** @type {Item[]} */
+  const items = lines.map(line => ({ line, text: JSON.stringify(line) }))
+  for (const part of splitBatch(items)) {
+    const hasWrites = part.some(item => !('get' in item.line))
+    await sendPart(new Call(client, 'batch', { window: hasWrites ? BATCH_WINDOW : 0 }), path, part)
+  }
+  return items.map(item => /** @type {WireRecord | HengeError} */ (item.result))
+}
+
+/**
+ * Yields the items of each request. A request has at most one item per key, so that resending any of its items cannot
+ * reorder those of a key.
+ * @param {Item[]} items
+ */
+function* splitBatch(items) {
+  const occurrences = new Map()
+  /** @type {Item[][]} */
+  const rounds = []
+  for (const item of items) {
+    const round = occurrences.get(item.line.key_base64) ?? 0
+    occurrences.set(item.line.key_base64, round + 1)
+    rounds[round] ??= []
+    rounds[round].push(item)
+  }
+
+  for (const round of rounds) {
+    let part = []
+    let size = 0
+    for (const item of round) {
+      if (part.length > 0 && (part.length === MAX_ITEMS || size + item.text.length > MAX_CHARACTERS)) {
+        yield part
+        part = []
+        size = 0
+      }
+      part.push(item)
+      size += item.text.length
+    }
+    yield part
+  }
+}
+
+/**
+ * Sends one request, and then resends the items that have no result or a retryable error. It sets every item's result.
+ * @param {Call} call
+ * @param {string} path
+ * @param {Item[]} pending
+ */
+async function sendPart(call, path, pending) {
+  for (;;) {
+    const results = await attemptPart(call, path, pending)
+    const failed = []
+    for (const [n, item] of pending.entries()) {
+      const result = results[n]
+      item.result = result instanceof HengeError ? await call.finalError(result) : result
+      if (result instanceof HengeError && result.retryable) failed.push({ item, error: result })
+    }
+    if (failed.length === 0) return
+
+    // If any item may have been stored, the next request must count as a retry.
+    const worst = failed.find(({ error }) => error.outcome === 'unknown') ?? failed[0]
+    try {
+      await call.prepareRetry(worst.error)
+    } catch {
+      return // each item has its own error
+    }
+    pending = failed.map(({ item }) => item)
+  }
+}
+
+/**
+ * Sends items to one node. Those that are missing from its response get the error of the request.
+ * @param {Call} call
+ * @param {string} path
+ * @param {Item[]} items
+ */
+async function attemptPart(call, path, items) {
+  const headers = { 'Content-Type': 'application/x-ndjson' }
+  const body = encodeText(items.map(item => item.text).join('\n'))
+  /** @type {Map<number, WireRecord | HengeError>} */
+  const results = new Map()
+  let requestError = call.nodeError('unreachable', 'the response was truncated')
+  try {
+    const response = await call.attempt(path, { method: 'POST', headers, body })
+    for await (const record of call.records(response)) {
+      const { n, problem, context } = record
+      if (items[n]) results.set(n, problem ? new HengeError({ ...problem, context }) : record)
+    }
+  } catch (error) {
+    if (!(error instanceof HengeError)) throw error
+    requestError = error
+  }
+  return items.map((_, n) => results.get(n) ?? requestError)
+}

@@ -1,0 +1,197 @@
+// Encoding of keys, values and options. Single requests are converted to and from the JSON form that batches use.
+
+import { HengeError } from './errors.js'
+
+/** @import { BatchItem, Key, Receipt, Sibling, WriteOptions } from './types.js' */
+/** @typedef {Record<string, any>} WireRecord */
+
+/** @type {Record<string, {header: string, field: string}>} */
+const WRITE_OPTIONS = {
+  context: { header: 'Henge-Context', field: 'context' },
+  ifMatch: { header: 'If-Match', field: 'if_match' },
+  ifNoneMatch: { header: 'If-None-Match', field: 'if_none_match' },
+  ifExpiresAt: { header: 'If-Expires-At', field: 'if_expires_at' },
+  ttl: { header: 'Henge-TTL', field: 'ttl' },
+  expiresAt: { header: 'Henge-Expires-At', field: 'expires_at' },
+  contentType: { header: 'Content-Type', field: 'content_type' },
+  meta: { header: 'X-Henge-Meta', field: 'meta' },
+}
+const META_PREFIX = 'henge-meta-'
+const MAX_KEY_BYTES = 1024
+// Engines limit the number of arguments in a function call.
+const MAX_ARGUMENTS = 8192
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder()
+
+/** @param {string} text */
+export const encodeText = text => encoder.encode(text)
+
+/** @param {Uint8Array} bytes */
+export const decodeText = bytes => decoder.decode(bytes)
+
+/** @param {number} byte */
+const toHex = byte => byte.toString(16).padStart(2, '0')
+
+// Pages that are served over plain HTTP lack crypto.randomUUID.
+const newOperationID = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), toHex).join('')
+
+/** @param {string} text A string with one character per byte. */
+function fromLatin1(text) {
+  return new Uint8Array(text.length).map((_, i) => text.charCodeAt(i))
+}
+
+/** @param {Uint8Array} bytes */
+function toBase64(bytes) {
+  let text = ''
+  for (let i = 0; i < bytes.length; i += MAX_ARGUMENTS) {
+    text += String.fromCharCode(...bytes.subarray(i, i + MAX_ARGUMENTS))
+  }
+  return btoa(text)
+}
+
+/** @param {Key | number | boolean} value */
+export function percentEncode(value) {
+  if (value instanceof Uint8Array) return Array.from(value, byte => `%${toHex(byte)}`).join('')
+  return encodeURIComponent(value)
+}
+
+/**
+ * Returns the bytes of a valid key. An empty key or a dot segment would address another route, and a lone surrogate
+ * would be replaced, which gives another key.
+ * @param {Key} key
+ */
+export function checkKey(key) {
+  const isBytes = key instanceof Uint8Array
+  if (!isBytes && !['string', 'number', 'bigint'].includes(typeof key)) {
+    throw new TypeError(`a key must be a string or a Uint8Array, not ${typeof key}`)
+  }
+
+  const bytes = isBytes ? key : encodeText(key)
+  if (bytes.length > MAX_KEY_BYTES || /^\.{0,2}$/.test(String.fromCharCode(...bytes))) {
+    throw new HengeError({ code: 'bad_key', detail: 'a key has 1 to 1,024 bytes, and cannot be "." or ".."' })
+  }
+  if (!isBytes && /\p{Surrogate}/u.test(key)) {
+    throw new HengeError({ code: 'bad_key', detail: 'the key has a lone surrogate; pass a Uint8Array instead' })
+  }
+  return bytes
+}
+
+/**
+ * Returns the body and the default content type of a value. Bytes are copied, so that all attempts send the same.
+ * @param {unknown} value
+ */
+export function encodeValue(value) {
+  if (value instanceof Uint8Array) return { body: new Uint8Array(value), contentType: 'application/octet-stream' }
+
+  // JSON.stringify would turn other binary types into objects, most of them empty.
+  const isBinary = value instanceof ArrayBuffer || value instanceof Blob || ArrayBuffer.isView(value)
+  const text = isBinary ? undefined : JSON.stringify(value)
+  if (text === undefined) throw new TypeError('a value must be a Uint8Array or have a JSON representation')
+  return { body: encodeText(text), contentType: 'application/json' }
+}
+
+/**
+ * Returns the options that are set. Ignoring a misspelled or empty condition would make the write unconditional.
+ * @param {WireRecord} options
+ */
+function checkOptions(options) {
+  const entries = Object.entries(options)
+  for (const [name, value] of entries) {
+    if (!Object.hasOwn(WRITE_OPTIONS, name)) throw new TypeError(`unknown write option ${name}`)
+    if (name.startsWith('if') && !value) {
+      throw new TypeError(`${name} is empty; use ifNoneMatch: '*' to require that the key is absent`)
+    }
+  }
+  return entries.filter(([, value]) => value != null && value !== '')
+}
+
+/**
+ * Returns the headers that all attempts of a write share.
+ * @param {WriteOptions} options
+ */
+export function encodeHeaders(options) {
+  /** @type {Record<string, string>} */
+  const headers = { 'Idempotency-Key': newOperationID() }
+  for (const [name, value] of checkOptions(options)) {
+    const text = String(name === 'meta' ? new URLSearchParams(value) : value)
+    const isETag = name.endsWith('Match') && text !== '*'
+    if (text) headers[WRITE_OPTIONS[name].header] = isETag ? `"${text}"` : text
+  }
+  return headers
+}
+
+/**
+ * Returns the line of a batch request for an item.
+ * @param {BatchItem} item
+ */
+export function encodeItem(item) {
+  const [verb, ...others] = ['get', 'put', 'patch', 'delete'].filter(name => name in item)
+  if (!verb || others.length > 0) throw new TypeError('a batch item needs exactly one of get, put, patch and delete')
+  const { [verb]: key, value, ...options } = /** @type {WireRecord} */ (item)
+
+  /** @type {WireRecord} */
+  const line = { [verb === 'patch' ? 'merge' : verb]: '', key_base64: toBase64(checkKey(key)) }
+  if (verb === 'put') {
+    const { body, contentType } = encodeValue(value)
+    line.base64 = toBase64(body)
+    line.content_type = contentType
+  }
+  if (verb === 'patch') line.update = value
+  if (verb !== 'get') line.operation = newOperationID()
+  for (const [name, option] of checkOptions(options)) line[WRITE_OPTIONS[name].field] = option
+  return line
+}
+
+/**
+ * @param {WireRecord} record
+ * @returns {Key}
+ */
+export function decodeKey(record) {
+  return record.key ?? fromLatin1(atob(record.key_base64))
+}
+
+/**
+ * Returns a response's context and ETag. Nodes send only strong ETags, so we undo a proxy's weakening.
+ * @param {Headers} headers
+ * @returns {Receipt}
+ */
+export function decodeVersion(headers) {
+  return { context: headers.get('Henge-Context') ?? undefined, etag: headers.get('ETag')?.replace(/^W\/|"/g, '') ?? '' }
+}
+
+/**
+ * Decodes a response that holds a single value.
+ * @param {Headers} headers
+ * @param {Uint8Array} data
+ * @returns {Sibling}
+ */
+export function decodeSibling(headers, data) {
+  const meta = [...headers]
+    .filter(([name]) => name.startsWith(META_PREFIX))
+    .map(([name, value]) => [name.slice(META_PREFIX.length), decodeText(fromLatin1(value))])
+  return {
+    data,
+    contentType: headers.get('Content-Type') ?? '',
+    meta: Object.fromEntries([...meta, ...new URLSearchParams(headers.get('X-Henge-Meta') ?? '')]),
+    expiresAt: headers.get('Henge-Expires-At') ?? undefined,
+  }
+}
+
+/**
+ * Decodes the versions in a record. A single one may be inline, and feeds call the list "values".
+ * @param {WireRecord} record
+ * @returns {Sibling[]}
+ */
+export function decodeSiblings(record) {
+  /** @type {WireRecord[]} */
+  const versions = 'id' in record ? [record] : record.values ?? record.siblings ?? []
+  return versions
+    .toSorted((a, b) => Date.parse(a.last_modified) - Date.parse(b.last_modified))
+    .map(version => ({
+      data: 'value' in version ? encodeText(version.value) : fromLatin1(atob(version.base64)),
+      contentType: version.content_type,
+      meta: version.meta ?? {},
+      expiresAt: version.expires_at,
+    }))
+}

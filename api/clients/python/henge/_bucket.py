@@ -1,0 +1,249 @@
+"""The operations on a bucket."""
+
+import json
+import re
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any, Unpack
+from urllib.parse import quote, urlencode
+
+from . import _wire as wire
+from ._batch import run_batch
+from ._call import WRITE_WINDOW, Call
+from ._client import Client
+from ._errors import Conflict, HengeError
+from ._types import BatchItem, Change, Edits, Entry, Key, Range, Receipt, Sibling, WriteOptions
+
+# Each conflict means that another write succeeded, so this allows for hundreds of concurrent writers.
+MAX_UPDATE_ATTEMPTS = 1000
+
+
+class Bucket:
+    """A namespace of keys. It is thread-safe, and its methods raise HengeError if a request fails.
+
+    `node` is a Client, or the URLs for a new one with the given `token` and `timeout`. `merge` reduces a list of
+    siblings to one value. Values are read as JSON, or as bytes if `raw` is set. `r`, `w` and `strict` override the
+    bucket's quorums.
+    """
+
+    def __init__(
+        self,
+        node: Client | str | Sequence[str],
+        name: str,
+        merge: Callable[[list[Any]], Any] | None = None,
+        token: str | None = None,
+        timeout: float | None = None,
+        *,
+        raw: bool = False,
+        r: int | str | None = None,
+        w: int | str | None = None,
+        strict: bool | None = None,
+    ) -> None:
+        if not re.fullmatch(r"[a-z0-9][a-z0-9._-]*", name):
+            raise ValueError(f"invalid bucket name {name!r}: want a-z and 0-9, and after those also '.', '_' and '-'")
+        if not isinstance(node, Client):
+            node = Client(node, token=token) if timeout is None else Client(node, token=token, timeout=timeout)
+        elif token is not None or timeout is not None:
+            raise TypeError("pass the token and the timeout to the Client instead of the Bucket")
+
+        self.name = name
+        self.merge = merge
+        self._client = node
+        self._raw = raw
+        self._read_params = {"r": r, "strict": strict}
+        self._write_params = {"w": w, "strict": strict}
+
+    def get(self, key: Key) -> Any:
+        """Return the key's value, or None if it is absent. Siblings are merged, or else raise Conflict."""
+        return self.read(key).value
+
+    def read(self, key: Key) -> Entry:
+        """Return the key's siblings, causal context and ETag."""
+        return self._read(key, absent_codes=("not_found",))
+
+    def put(self, key: Key, value: Any, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
+        """Store bytes unchanged, and any other value as JSON.
+
+        With the context of a read, writes since that read survive as siblings. An lww or linearizable bucket has no
+        siblings, so use `if_match` or `update` there.
+        """
+        body, content_type = wire.encode_value(value)
+        return self._write("PUT", key, {"context": context, "content_type": content_type, **options}, body)
+
+    def delete(self, key: Key, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
+        """Delete a key, which need not exist."""
+        return self._write("DELETE", key, {"context": context, **options})
+
+    def patch(self, key: Key, edits: Edits, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
+        """Edit a CRDT document in a bucket with the merge policy."""
+        options["content_type"] = "application/vnd.henge.update+json"
+        return self._write("PATCH", key, {"context": context, **options}, json.dumps(edits).encode())
+
+    def renew(self, key: Key, ttl: str) -> Receipt:
+        """Reset the TTL of a key in an lww bucket."""
+        return self._write("PATCH", key, {"ttl": ttl})
+
+    def update(self, key: Key, change: Callable[[Any], Any], *, ttl: str | None = None) -> Any:
+        """Store and return change(value), passing None if the key is absent.
+
+        The write is conditional, and `change` runs again if the key was written in the meantime. The key keeps its
+        metadata, and its expiry unless `ttl` is given.
+        """
+        for _ in range(MAX_UPDATE_ATTEMPTS):
+            # Without a reachable replica, the write either becomes a sibling or fails for lack of a majority.
+            entry = self._read(key, absent_codes=("not_found", "no_replica"))
+            value = change(entry.value)
+            try:
+                self.put(key, value, entry.context, **update_options(entry, value, ttl))
+                return value
+            except HengeError as error:
+                # Starting over after a write that may be stored could apply the change twice.
+                has_expired = error.problem.get("field") == "Henge-Expires-At"
+                if error.outcome != "none" or not (error.code == "precondition_failed" or has_expired):
+                    raise
+        raise HengeError({"code": "precondition_failed", "detail": f"update {key!r}: too many concurrent writes"})
+
+    def batch(self, items: Iterable[BatchItem]) -> list[Entry | Receipt | HengeError]:
+        """Run requests, and return an Entry for each get, a Receipt for each write and a HengeError for each failure.
+
+        A batch is not atomic. Items for the same key run in order, with one round trip each.
+        """
+        items = list(items)
+        path = self._path("batch", self._read_params | self._write_params)
+        results = run_batch(self._client, path, [wire.encode_item(item) for item in items])
+        return [self._batch_result(item, result) for item, result in zip(items, results, strict=True)]
+
+    def keys(self, **selection: Unpack[Range]) -> Iterator[Key]:
+        """Iterate over keys. If a node fails, the listing continues on another."""
+        return map(wire.decode_key, self._list({**selection}))
+
+    def scan(self, **selection: Unpack[Range]) -> Iterator[Entry]:
+        """Like `keys`, but with the values."""
+        return map(self._decode_entry, self._list({**selection, "values": True}))
+
+    def changes(self, since: str = "now", *, prefix: Key | None = None) -> Generator[Change, None, None]:
+        """Follow the change feed from "now", "start" or a cursor. Events can be repeated.
+
+        Once connected, the feed reconnects to any node for as long as its errors are retryable.
+        """
+        call = Call(self._client, f"watch bucket {self.name}", is_stream=True)
+        while True:
+            path = self._path("changes", {"since": since, "prefix": prefix, "values": True})
+            try:
+                with call.attempt("GET", path, {}) as response:
+                    call.disable_timeout()
+                    since = response.headers.get("Henge-Cursor", since)  # in case no event arrives
+                    for record in call.records(response):
+                        call.reset_retries()
+                        since = record.get("cursor", since)
+                        if event := record.get("event"):
+                            entry = self._decode_entry(record) if event == "change" else None
+                            yield Change(event, since, record.get("at"), entry)
+                raise call.node_error("unreachable", "the node closed the feed")
+            except HengeError as error:
+                call.prepare_retry(error)
+
+    def _list(self, params: wire.Record) -> Iterator[wire.Record]:
+        if "limit" in params:
+            raise TypeError("a listing has no limit option; stop iterating instead")
+        params["from"] = params.pop("start", params.get("from"))
+        params["r"] = self._read_params["r"]
+        call = Call(self._client, f"list bucket {self.name}", is_stream=True)
+        while True:
+            try:
+                with call.attempt("GET", self._path("keys", params), {}) as response:
+                    summary: wire.Record = {}
+                    for record in call.records(response):
+                        if "complete" in record:
+                            summary = record
+                        elif record:
+                            call.reset_retries()
+                            params["cursor"] = record["cursor"]
+                            yield record
+
+                # A listing without a limit has a single page.
+                if summary.get("complete"):
+                    return
+                if "error" in summary:
+                    raise HengeError(summary["error"])
+                raise call.node_error("unreachable", "the listing was truncated")
+            except HengeError as error:
+                call.prepare_retry(error)
+
+    def _read(self, key: Key, absent_codes: Sequence[str]) -> Entry:
+        escaped = quote(wire.encode_key(key), safe="")
+        call = Call(self._client, f"GET {key!r} in bucket {self.name}")
+        try:
+            response, body = call.send("GET", self._path(f"keys/{escaped}", self._read_params), {"Henge-Key": escaped})
+        except HengeError as error:
+            if error.code not in absent_codes:
+                raise
+            return self._entry(key, [], error.problem)
+
+        if response.status == 300:
+            siblings = wire.decode_siblings(call.parse(body))
+        else:
+            siblings = [wire.decode_sibling(response.headers, body)]
+        return self._entry(key, siblings, wire.decode_version(response.headers))
+
+    def _write(self, method: str, key: Key, options: wire.Record, body: bytes = b"") -> Receipt:
+        # Henge-Key lets the node detect a proxy that has rewritten the path.
+        escaped = quote(wire.encode_key(key), safe="")
+        headers = {**wire.encode_headers(options), "Henge-Key": escaped}
+        call = Call(self._client, f"{method} {key!r} in bucket {self.name}", window=WRITE_WINDOW)
+        response, _ = call.send(method, self._path(f"keys/{escaped}", self._write_params), headers, body)
+        return Receipt(**wire.decode_version(response.headers))
+
+    def _path(self, route: str, params: Mapping[str, Any]) -> str:
+        query = {
+            name: json.dumps(value) if isinstance(value, bool) else value
+            for name, value in params.items()
+            if value not in (None, "", b"")
+        }
+        return f"/v1/buckets/{self.name}/{route}?{urlencode(query)}".removesuffix("?")
+
+    def _batch_result(self, item: BatchItem, result: wire.Record | HengeError) -> Entry | Receipt | HengeError:
+        if "get" not in item:
+            return result if isinstance(result, HengeError) else Receipt(result.get("context"), result.get("etag", ""))
+        if not isinstance(result, HengeError):
+            return self._entry(item["get"], wire.decode_siblings(result), result)
+        if result.code == "not_found":
+            return self._entry(item["get"], [], result.problem)
+        return HengeError({**result.problem, "outcome": "none"})
+
+    def _decode_entry(self, record: wire.Record) -> Entry:
+        return self._entry(wire.decode_key(record), wire.decode_siblings(record), record)
+
+    def _entry(self, key: Key, siblings: Sequence[Sibling], version: Mapping[str, Any]) -> Entry:
+        return Entry(key, siblings, version.get("context"), version.get("etag", ""), self._resolve)
+
+    def _resolve(self, entry: Entry) -> Any:
+        values = [sibling.data if self._raw else json.loads(sibling.data) for sibling in entry.siblings]
+        if len(values) < 2:
+            return values[0] if values else None
+        if self.merge is None:
+            raise Conflict(f"{entry.key!r} has {len(values)} siblings; give the bucket a merge function", values)
+        return self.merge(values)
+
+
+def update_options(entry: Entry, value: Any, ttl: str | None) -> WriteOptions:
+    """Return the conditions and the inherited attributes of a write that replaces `entry` with `value`."""
+    options: WriteOptions = {} if ttl is None else {"ttl": ttl}
+    if not entry.siblings:
+        return options | {"if_none_match": "*"}
+
+    newest = entry.siblings[-1]
+    options["if_match"] = entry.etag
+    options["meta"] = newest.meta
+    if isinstance(value, bytes):
+        options["content_type"] = newest.content_type
+    if len(entry.siblings) == 1:
+        options["if_expires_at"] = newest.expires_at or "none"  # a renewal does not change the ETag
+    if ttl is not None:
+        return options
+
+    # The value lives as long as any of the siblings would have.
+    expiries = [sibling.expires_at for sibling in entry.siblings if sibling.expires_at]
+    if len(expiries) < len(entry.siblings):
+        return options | {"ttl": "none"}
+    return options | {"expires_at": max(expiries, key=datetime.fromisoformat)}

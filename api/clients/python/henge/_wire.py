@@ -1,0 +1,120 @@
+"""Encoding of keys, values and options. Single requests are converted to and from the JSON form that batches use."""
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+from urllib.parse import parse_qsl, urlencode
+from uuid import uuid4
+
+from ._errors import HengeError
+from ._types import BatchItem, Key, Sibling
+
+Record = dict[str, Any]
+
+OPTION_HEADERS = {
+    "context": "Henge-Context",
+    "if_match": "If-Match",
+    "if_none_match": "If-None-Match",
+    "if_expires_at": "If-Expires-At",
+    "ttl": "Henge-TTL",
+    "expires_at": "Henge-Expires-At",
+    "content_type": "Content-Type",
+    "meta": "X-Henge-Meta",
+}
+META_PREFIX = "henge-meta-"
+MAX_KEY_BYTES = 1024
+
+
+def encode_key(key: Key) -> bytes:
+    """Validate a key before it is sent, because an empty key or a dot segment would address another route."""
+    if not isinstance(key, str | bytes):
+        raise TypeError(f"a key must be str or bytes, not {type(key).__name__}")
+    data = key.encode() if isinstance(key, str) else key
+    if data in (b"", b".", b"..") or len(data) > MAX_KEY_BYTES:
+        raise HengeError({"code": "bad_key", "detail": 'a key has 1 to 1,024 bytes, and cannot be "." or ".."'})
+    return data
+
+
+def encode_value(value: Any) -> tuple[bytes, str]:
+    """Return the body and the default content type of a value."""
+    if isinstance(value, bytes):
+        return value, "application/octet-stream"
+    return json.dumps(value).encode(), "application/json"
+
+
+def check_options(options: Mapping[str, Any]) -> Record:
+    """Return the options that are set. Ignoring a misspelled or empty condition would make the write unconditional."""
+    for name, value in options.items():
+        if name not in OPTION_HEADERS:
+            raise TypeError(f"unknown write option {name!r}")
+        if name.startswith("if_") and not value:
+            raise ValueError(f'{name} is empty; use if_none_match="*" to require that the key is absent')
+    return {name: value for name, value in options.items() if value not in (None, "", {})}
+
+
+def encode_headers(options: Mapping[str, Any]) -> dict[str, str]:
+    """Return the headers that all attempts of a write share."""
+    headers = {"Idempotency-Key": uuid4().hex}
+    for name, value in check_options(options).items():
+        if name == "meta":
+            value = urlencode(value)
+        elif name in ("if_match", "if_none_match") and value != "*":
+            value = f'"{value}"'
+        headers[OPTION_HEADERS[name]] = str(value)
+    return headers
+
+
+def encode_item(item: BatchItem) -> Record:
+    """Return the line of a batch request for an item."""
+    options: Record = dict(item)
+    verbs = options.keys() & {"get", "put", "patch", "delete"}
+    if len(verbs) != 1:
+        raise TypeError("a batch item needs exactly one of get, put, patch and delete")
+    verb = verbs.pop()
+    key = encode_key(options.pop(verb))
+
+    line: Record = {"merge" if verb == "patch" else verb: "", "key_base64": b64encode(key).decode()}
+    if verb == "put":
+        data, content_type = encode_value(options.pop("value"))
+        line.update(base64=b64encode(data).decode(), content_type=content_type)
+    elif verb == "patch":
+        line["update"] = options.pop("value")
+    if verb != "get":
+        line["operation"] = uuid4().hex
+    return line | check_options(options)
+
+
+def decode_key(record: Record) -> Key:
+    return record.get("key") or b64decode(record["key_base64"])
+
+
+def decode_version(headers: Mapping[str, str]) -> Record:
+    """Return a response's context and ETag. Nodes send only strong ETags, so we undo a proxy's weakening."""
+    return {"context": headers.get("Henge-Context"), "etag": headers.get("ETag", "").removeprefix("W/").strip('"')}
+
+
+def decode_sibling(headers: Mapping[str, str], body: bytes) -> Sibling:
+    """Decode a response that holds a single value."""
+    meta = {
+        name.lower().removeprefix(META_PREFIX): value.encode("latin-1").decode(errors="replace")
+        for name, value in headers.items()
+        if name.lower().startswith(META_PREFIX)
+    }
+    meta.update(parse_qsl(headers.get("X-Henge-Meta", ""), keep_blank_values=True))
+    return Sibling(body, headers["Content-Type"], meta, headers.get("Henge-Expires-At"))
+
+
+def decode_siblings(record: Record) -> list[Sibling]:
+    """Decode the versions in a record. A single one may be inline, and feeds call the list "values"."""
+    versions = [record] if "id" in record else record.get("values") or record.get("siblings") or []
+    return [
+        Sibling(
+            data=version["value"].encode() if "value" in version else b64decode(version["base64"]),
+            content_type=version["content_type"],
+            meta=version.get("meta", {}),
+            expires_at=version.get("expires_at"),
+        )
+        for version in sorted(versions, key=lambda version: datetime.fromisoformat(version["last_modified"]))
+    ]
