@@ -13,15 +13,14 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// The manual's shopping cart examples run verbatim, and each merges two concurrent writes.
+// The manual's shopping cart examples run verbatim, and each merges two concurrent writes. Package
+// jepsen/clients runs those in Python and JavaScript.
 func TestManual_CartExamples(t *testing.T) {
 	must.SkipIfShort(t)
 	t.Parallel()
 	for language, cart := range map[string]struct{ program, file, key, want string }{
-		"sh":     {"bash", "cart.sh", "bob", "milk, bread, honey"},
-		"go":     {"go run", "cart.go", "carol", `["apple","honey","pear"]`},
-		"python": {"python3", "cart.py", "carol", `["apple", "milk", "pear"]`},
-		"js":     {"node", "cart.mjs", "carol", `["apple","bread","pear"]`},
+		"sh": {"bash", "cart.sh", "bob", "milk, bread, honey"},
+		"go": {"go run", "cart.go", "carol", `["apple","honey","pear"]`},
 	} {
 		t.Run(language, func(t *testing.T) {
 			program := strings.Fields(cart.program)
@@ -34,9 +33,7 @@ func TestManual_CartExamples(t *testing.T) {
 			if code == nil {
 				t.Fatal("the manual has no example in this language")
 			}
-			dir := t.TempDir()
-			must.Do(t, os.CopyFS(dir, os.DirFS(filepath.Join("..", "..", "docs", "clients"))))
-			file := filepath.Join(dir, cart.file)
+			file := filepath.Join(t.TempDir(), cart.file)
 			must.Do(t, os.WriteFile(file, []byte(code[1]), 0o600))
 			putSiblings(t, s.url, "carol", `["apple"]`, `["pear"]`)
 			if out, err := exec.CommandContext(t.Context(), program[0], append(program[1:], file)...).CombinedOutput(); err != nil {
@@ -44,34 +41,6 @@ func TestManual_CartExamples(t *testing.T) {
 			}
 			if got := httpGet(t, s.url+"/v1/buckets/carts/keys/"+cart.key); got != cart.want {
 				t.Errorf("cart is %s, want %s", got, cart.want)
-			}
-		})
-	}
-}
-
-// Without a merge function, the example clients raise an error on siblings, and the error carries all the values.
-func TestManual_ClientsRejectUnmergedSiblings(t *testing.T) {
-	must.SkipIfShort(t)
-	s := startNode(t)
-	putSiblings(t, s.url, "carol", `["apple"]`, `["pear"]`)
-	for program, code := range map[string]string{
-		"python3": "from henge import *\nb = Bucket('URL', 'carts')\ntry: b.get('carol')\nexcept Conflict as e: b.put('a/b', e.args[1])\nassert b.get('none') is None",
-		"node": "import { Bucket, Conflict } from './henge.mjs'\nconst b = new Bucket('URL', 'carts')\n" +
-			"await b.get('carol').catch(e => { if (!(e instanceof Conflict)) throw e; return b.put('a/b', e.cause) })\nif (await b.get('none') !== null) throw 1",
-	} {
-		t.Run(program, func(t *testing.T) {
-			if _, err := exec.LookPath(program); err != nil {
-				t.Skip(err)
-			}
-			flags := map[string][]string{"python3": {"-B", "-c"}, "node": {"--input-type=module", "-e"}}[program]
-			run := exec.CommandContext(t.Context(), program, append(flags, strings.ReplaceAll(code, "URL", s.url))...)
-			run.Dir = filepath.Join("..", "..", "docs", "clients")
-			if out, err := run.CombinedOutput(); err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-			got := strings.ReplaceAll(httpGet(t, s.url+"/v1/buckets/carts/keys/a%2Fb"), " ", "")
-			if !strings.Contains(got, `["apple"]`) || !strings.Contains(got, `["pear"]`) {
-				t.Errorf("the conflict error carried %s", got)
 			}
 		})
 	}

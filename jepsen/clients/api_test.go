@@ -1,0 +1,222 @@
+//go:build linux
+
+package clients
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/cluster"
+	"github.com/hengedb/henge/jepsen/internal/model"
+)
+
+// All clients give the same results without faults. Each case uses its name as the key, or as a prefix.
+func TestAPI(t *testing.T) {
+	t.Parallel()
+	c, _ := startCluster(t, cluster.Options{Nodes: 1})
+	forEachLanguage(t, func(t *testing.T, language string) {
+		d := startDriver(t, language, config{URLs: []string{c.Nodes()[0].URL}})
+		for name, test := range map[string]func(*testing.T, driver, string){
+			"Keys": testKeys, "Values": testValues, "Siblings": testSiblings, "Conditions": testConditions,
+			"Updates": testUpdates, "Inheritance": testInheritance, "Batches": testBatches,
+		} {
+			t.Run(name, func(t *testing.T) { test(t, d, t.Name()) })
+		}
+	})
+}
+
+// A key with any bytes is the same key in single requests, batches, listings and feeds.
+func testKeys(t *testing.T, d driver, prefix string) {
+	const bucket = model.SiblingsBucket
+	prefix += "+ &"
+	suffixes := []string{"/../..", "//", "/.", "?r=1#x", "%2F", "%", " ", `\"'`, "\r\nA: b", "\x00", "é😀\u2028", "\xff\xfe"}
+	slices.Sort(suffixes)
+
+	batch := command{Op: "batch", Bucket: bucket}
+	for _, suffix := range suffixes {
+		key := prefix + suffix
+		d.ok(t, newCommand("put", bucket, key, key))
+		d.get(bucket, key).wantValues(t, key)
+		batch.Items = append(batch.Items, newCommand("get", bucket, key, ""))
+	}
+
+	watch := command{Op: "watch", Bucket: bucket, Key: []byte(prefix), Count: len(suffixes)}
+	for _, c := range []command{batch, newCommand("scan", bucket, prefix, ""), watch} {
+		found := make(map[string]bool)
+		for _, item := range d.ok(t, c).Items {
+			item.wantValues(t, string(item.Key))
+			found[strings.TrimPrefix(string(item.Key), prefix)] = true
+		}
+		if got := slices.Sorted(maps.Keys(found)); !slices.Equal(got, suffixes) {
+			t.Errorf("%s returned %q, want %q", c.Op, got, suffixes)
+		}
+	}
+
+	for _, key := range []string{"", ".", "..", strings.Repeat("x", 1025)} {
+		d(newCommand("delete", bucket, key, "")).wantError(t, "bad_key", "none")
+	}
+}
+
+func testValues(t *testing.T, d driver, key string) {
+	const bucket = model.LWWBucket
+	for _, value := range []string{"", "\x00\xff\r\n", "\ufeffnull", strings.Repeat("€", 100_000)} {
+		d.ok(t, newCommand("put", bucket, key, value))
+		d.get(bucket, key).wantValues(t, value)
+		d.ok(t, newCommand("scan", bucket, key, "")).Items[0].wantValues(t, value)
+	}
+
+	d.ok(t, newCommand("delete", bucket, key, ""))
+	d.get(bucket, key).wantValues(t)
+}
+
+func testSiblings(t *testing.T, d driver, key string) {
+	const bucket = model.SiblingsBucket
+	absent := writeOptions{Context: d.get(bucket, key).Context}
+	d.ok(t, newCommand("put", bucket, key, "a").with(absent))
+	d.ok(t, newCommand("put", bucket, key, "\xff").with(absent))
+
+	both := d.get(bucket, key)
+	both.wantValues(t, "a", "\xff")
+	for _, op := range []string{"batch", "scan", "watch"} {
+		c := command{Op: op, Bucket: bucket, Key: []byte(key), Count: 1, Items: []command{newCommand("get", bucket, key, "")}}
+		d.ok(t, c).Items[0].wantValues(t, "a", "\xff")
+	}
+
+	d.ok(t, newCommand("put", bucket, key, "unseen").with(absent))
+	d.ok(t, newCommand("delete", bucket, key, "").with(writeOptions{Context: both.Context}))
+	d.get(bucket, key).wantValues(t, "unseen")
+}
+
+func testConditions(t *testing.T, d driver, key string) {
+	const bucket = model.CounterBucket
+	create := newCommand("put", bucket, key, "first").with(writeOptions{IfNoneMatch: "*"})
+	ifFirst := writeOptions{IfMatch: d.ok(t, create).ETag}
+	d(create).wantError(t, "precondition_failed", "none")
+
+	d.ok(t, newCommand("put", bucket, key, "second").with(ifFirst))
+	d(newCommand("put", bucket, key, "third").with(ifFirst)).wantError(t, "precondition_failed", "none")
+	d(newCommand("delete", bucket, key, "").with(ifFirst)).wantError(t, "precondition_failed", "none")
+	d.get(bucket, key).wantValues(t, "second")
+}
+
+// Concurrent updates all count, in every kind of bucket.
+func testUpdates(t *testing.T, d driver, key string) {
+	const workers, updates = 4, 5
+	for bucket := range bucketKinds {
+		var wg sync.WaitGroup
+		for range workers {
+			wg.Go(func() {
+				for range updates {
+					if r := d(newCommand("increment", bucket, key, "")); r.Error != "" {
+						t.Error(r.Error)
+					}
+				}
+			})
+		}
+		wg.Wait()
+		d.get(bucket, key).wantCount(t, workers*updates)
+	}
+}
+
+// An update keeps the expiry and the metadata.
+func testInheritance(t *testing.T, d driver, key string) {
+	for bucket := range bucketKinds {
+		options := writeOptions{TTL: "1h"}
+		if bucket != model.DocumentBucket {
+			options.Meta = map[string]string{"user_id": " a&b ", "city": "Zürich"}
+		}
+		d.ok(t, newCommand("put", bucket, key, `{"count":1}`).with(options))
+		before := d.ok(t, newCommand("get", bucket, key, "")).Siblings[0]
+
+		d.ok(t, newCommand("increment", bucket, key, ""))
+		after := d.ok(t, newCommand("get", bucket, key, "")).Siblings[0]
+		if after.Expires.IsZero() || !after.Expires.Equal(before.Expires) || !maps.Equal(after.Meta, options.Meta) {
+			t.Errorf("bucket %s: got expiry %v and metadata %q, want %v and %q", bucket, after.Expires, after.Meta, before.Expires, options.Meta)
+		}
+	}
+}
+
+// The items of a key run in order and fail separately, also in a batch that exceeds the limit of one request.
+func testBatches(t *testing.T, d driver, key string) {
+	const bucket = model.DocumentBucket
+	items := []command{
+		newCommand("delete", bucket, key, ""),
+		newCommand("put", bucket, key, `{"count":1}`),
+		newCommand("put", bucket, key, `{"count":7}`).with(writeOptions{IfNoneMatch: "*"}),
+		newCommand("patch", bucket, key, `{"inc":{"count":2}}`),
+		newCommand("get", bucket, key, ""),
+	}
+	for i := range 1001 {
+		items = append(items, newCommand("get", bucket, fmt.Sprint(key, i), ""))
+	}
+
+	results := d.ok(t, command{Op: "batch", Bucket: bucket, Items: items}).Items
+	if results[2].Code != "precondition_failed" {
+		t.Errorf("creating an existing key returned %+v", results[2])
+	}
+	results[4].wantCount(t, 3)
+	results[len(items)-1].wantValues(t)
+}
+
+// A client needs both the cluster's CA and a token.
+func TestSecurity_TLSAndTokens(t *testing.T) {
+	t.Parallel()
+	c := startEmptyCluster(t, cluster.Options{Nodes: 1, Secret: true})
+	urls := []string{c.Nodes()[0].URL}
+	output(t, c.Command(t.Context(), "bucket", "create", "carts"))
+	token := strings.TrimSpace(output(t, c.Command(t.Context(), "token", "create", "web", "--bucket=carts", "--can=read,write")))
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	must.Do(t, os.WriteFile(ca, []byte(output(t, c.Command(t.Context(), "ca"))), 0o600))
+
+	forEachLanguage(t, func(t *testing.T, language string) {
+		put := newCommand("put", "carts", language, "milk")
+		startDriver(t, language, config{URLs: urls, CAFile: ca})(put).wantError(t, "unauthenticated", "none")
+		if r := startDriver(t, language, config{URLs: urls, Token: token})(put); !strings.Contains(r.Error, "certificate") {
+			t.Errorf("a put without the CA returned %+v, want a certificate error", r)
+		}
+
+		d := startDriver(t, language, config{URLs: urls, CAFile: ca, Token: token})
+		d.get("carts", language).wantValues(t)
+		d.ok(t, put)
+		d.get("carts", language).wantValues(t, "milk")
+		d(newCommand("scan", "carts", "", "")).wantError(t, "forbidden", "none")
+	})
+}
+
+// The packages' own tests cover what is specific to their language, and the examples in the docs run verbatim.
+func TestPackages(t *testing.T) {
+	t.Parallel()
+	for language, l := range scriptLanguages {
+		t.Run(language, func(t *testing.T) {
+			c := startEmptyCluster(t, cluster.Options{Nodes: 1})
+			url := c.Nodes()[0].URL
+			output(t, c.Command(t.Context(), "bucket", "create", "sessions", "--policy=lww", "--changes"))
+			output(t, scriptCommand(t, language, readFile(t, "testdata", "package_test"+l.extension), url))
+
+			// The example of concurrent writes must merge these siblings.
+			d := startDriver(t, "go", config{URLs: []string{url}})
+			absent := writeOptions{Context: d.get("carts", "carol").Context}
+			d.ok(t, newCommand("put", "carts", "carol", `["apple"]`).with(absent))
+			d.ok(t, newCommand("put", "carts", "carol", `["pear"]`).with(absent))
+
+			for _, page := range []string{"api/clients/" + language + "/README.md", "README.md", "docs/concurrent-writes.md"} {
+				example := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(readFile(t, repositoryRoot, page))
+				if example == nil {
+					t.Fatalf("%s has no example", page)
+				}
+				code := regexp.MustCompile(`http://127\.0\.0\.1:\d+`).ReplaceAllString(example[1], url)
+				t.Logf("%s: %s", page, output(t, scriptCommand(t, language, code)))
+			}
+			merged := map[string]string{"python": `["apple", "milk", "pear"]`, "js": `["apple","bread","pear"]`}
+			d.get("carts", "carol").wantValues(t, merged[language])
+		})
+	}
+}

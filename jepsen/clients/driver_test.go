@@ -1,0 +1,207 @@
+//go:build linux
+
+package clients
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+)
+
+// config holds the options of a client. A script receives it as its only argument.
+type config struct {
+	URLs          []string `json:"urls"`
+	Token         string   `json:"token"`
+	CAFile        string   `json:"ca"`
+	TimeoutMillis int      `json:"timeout_ms"`
+
+	isProxied bool // the Go client must neither discover the nodes nor leave plain HTTP
+}
+
+// command is one call of a client. Op is one of:
+//
+//	get, put, delete  with values as bytes
+//	patch             applies the edits in Value to a document
+//	increment         uses update to add 1 to the field "count" of a JSON object
+//	batch             runs Items
+//	scan              lists the prefix Key in order
+//	watch             follows the feed of the prefix Key from the start, until it has seen Count different keys
+type command struct {
+	ID      int          `json:"id"`
+	Op      string       `json:"op"`
+	Bucket  string       `json:"bucket"`
+	Strict  bool         `json:"strict,omitempty"`
+	Key     []byte       `json:"key,omitempty"`
+	Value   []byte       `json:"value,omitempty"`
+	Options writeOptions `json:"options"`
+	Items   []command    `json:"items,omitempty"`
+	Count   int          `json:"count"`
+}
+
+type writeOptions struct {
+	Context     string            `json:"context,omitempty"`
+	IfMatch     string            `json:"if_match,omitempty"`
+	IfNoneMatch string            `json:"if_none_match,omitempty"`
+	TTL         string            `json:"ttl,omitempty"`
+	Meta        map[string]string `json:"meta,omitempty"`
+}
+
+// result is the response to a command. The get of an absent key succeeds without siblings.
+type result struct {
+	ID                   int
+	Error, Code, Outcome string
+	Key                  []byte
+	Siblings             []sibling
+	Context, ETag        string
+	Count                int64    // after an increment
+	Items                []result // of a batch, scan or watch
+}
+
+type sibling struct {
+	Data    []byte
+	Meta    map[string]string
+	Expires time.Time
+}
+
+// document is the JSON value of counters and CRDT documents.
+type document struct {
+	Count    int64    `json:"count"`
+	Elements []string `json:"elements,omitempty"`
+}
+
+func newCommand(op, bucket, key, value string) command {
+	return command{Op: op, Bucket: bucket, Key: []byte(key), Value: []byte(value)}
+}
+
+func (c command) with(options writeOptions) command {
+	c.Options = options
+	return c
+}
+
+func (r result) wantValues(t testing.TB, want ...string) {
+	t.Helper()
+	var values []string
+	for _, s := range r.Siblings {
+		values = append(values, string(s.Data))
+	}
+	slices.Sort(values)
+	if r.Error != "" || !slices.Equal(values, want) {
+		t.Errorf("key %q has the values %.80q, want %.80q; error: %q", r.Key, values, want, r.Error)
+	}
+}
+
+func (r result) wantCount(t testing.TB, want int64) {
+	t.Helper()
+	var d document
+	if len(r.Siblings) != 1 || json.Unmarshal(r.Siblings[0].Data, &d) != nil || d.Count != want {
+		t.Errorf("key %q has %d siblings and the count %d, want 1 and %d; error: %q", r.Key, len(r.Siblings), d.Count, want, r.Error)
+	}
+}
+
+// wantError accepts any code if code is empty.
+func (r result) wantError(t testing.TB, code, outcome string) {
+	t.Helper()
+	if r.Code != cmp.Or(code, r.Code) || r.Outcome != outcome {
+		t.Errorf("got code %q and outcome %q, want %q and %q; error: %q", r.Code, r.Outcome, code, outcome, r.Error)
+	}
+}
+
+// driver runs a command with one client. It is safe for concurrent use.
+type driver func(command) result
+
+// ok runs a command that must succeed.
+func (d driver) ok(t testing.TB, c command) result {
+	t.Helper()
+	r := d(c)
+	if r.Error != "" {
+		t.Fatalf("%s %q in bucket %s: %s", c.Op, c.Key, c.Bucket, r.Error)
+	}
+	return r
+}
+
+func (d driver) get(bucket, key string) result { return d(newCommand("get", bucket, key, "")) }
+
+func startDriver(t testing.TB, language string, c config) driver {
+	t.Helper()
+	c.TimeoutMillis = cmp.Or(c.TimeoutMillis, 25_000) // generous, but within a linearizable key's memory of outcomes
+	if language == "go" {
+		return startGoDriver(t, c)
+	}
+
+	code := readFile(t, "testdata", "driver"+scriptLanguages[language].extension)
+	cmd := scriptCommand(t, language, code, string(must.Get(json.Marshal(c))(t)))
+	cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS="+c.CAFile)
+	cmd.Stderr = t.Output()
+	d := &scriptDriver{t: t, stdin: must.Get(cmd.StdinPipe())(t), exited: make(chan struct{})}
+	stdout := must.Get(cmd.StdoutPipe())(t)
+	must.Do(t, cmd.Start())
+
+	go d.readResults(stdout)
+	t.Cleanup(func() {
+		<-d.exited
+		_ = cmd.Wait() // the end of the test has killed it
+	})
+	return d.run
+}
+
+// scriptDriver exchanges commands and results with a driver in another process.
+type scriptDriver struct {
+	t       testing.TB
+	exited  chan struct{}
+	readErr error // set before exited is closed
+
+	stdinMu sync.Mutex
+	stdin   io.Writer
+
+	mu      sync.Mutex
+	results []chan result // by command ID
+}
+
+func (d *scriptDriver) run(c command) result {
+	done := make(chan result, 1)
+	d.mu.Lock()
+	c.ID = len(d.results)
+	d.results = append(d.results, done)
+	d.mu.Unlock()
+
+	d.stdinMu.Lock()
+	err := json.NewEncoder(d.stdin).Encode(c)
+	d.stdinMu.Unlock()
+
+	if err == nil {
+		select {
+		case r := <-done:
+			return r
+		case <-d.exited:
+			err = d.readErr
+		case <-time.After(hangTimeout):
+			err = fmt.Errorf("no result after %v", hangTimeout)
+		}
+	}
+	d.t.Errorf("driver failed during %s %q: %v", c.Op, c.Key, err)
+	return result{Error: err.Error()}
+}
+
+func (d *scriptDriver) readResults(stdout io.Reader) {
+	defer close(d.exited)
+	decoder := json.NewDecoder(stdout)
+	for {
+		var r result
+		d.readErr = decoder.Decode(&r)
+		if d.readErr != nil {
+			return
+		}
+
+		d.mu.Lock()
+		d.results[r.ID] <- r
+		d.mu.Unlock()
+	}
+}

@@ -1,0 +1,99 @@
+"""Runs the commands of the conformance suite with the Python client. See driver_test.go."""
+
+import json
+import os
+import sys
+import threading
+import traceback
+from base64 import b64decode, b64encode
+from contextlib import suppress
+from typing import Any
+
+from henge import Bucket, Client, Entry, HengeError, Key, Receipt
+
+Message = dict[str, Any]
+
+config = json.loads(sys.argv[1])
+client = Client(config["urls"], token=config["token"], ca=config["ca"], timeout=config["timeout_ms"] / 1000)
+output_lock = threading.Lock()
+
+
+def key_of(command: Message) -> Key:
+    key = b64decode(command.get("key", ""))
+    with suppress(UnicodeDecodeError):
+        return key.decode()
+    return key
+
+
+def value_of(command: Message) -> Any:
+    data = b64decode(command.get("value", ""))
+    return json.loads(data) if command["op"] == "patch" else data
+
+
+def item_of(command: Message) -> Any:
+    item = {command["op"]: key_of(command), **command["options"]}
+    if command["op"] in ("put", "patch"):
+        item["value"] = value_of(command)
+    return item
+
+
+def encode(result: Entry | Receipt | HengeError | bytes) -> Any:
+    if isinstance(result, bytes):
+        return b64encode(result).decode()
+    if isinstance(result, HengeError):
+        return {"error": str(result), "code": result.code, "outcome": result.outcome}
+
+    message: Message = {"context": result.context, "etag": result.etag}
+    if isinstance(result, Entry):
+        message["key"] = result.key.encode() if isinstance(result.key, str) else result.key
+        message["siblings"] = [{"data": s.data, "meta": s.meta, "expires": s.expires_at} for s in result.siblings]
+    return message
+
+
+def watch(bucket: Bucket, prefix: Key, count: int) -> list[Entry]:
+    entries = []
+    for change in bucket.changes("start", prefix=prefix):
+        if change.entry:
+            entries.append(change.entry)
+        if len({entry.key for entry in entries}) == count:
+            break
+    return entries
+
+
+def run(command: Message) -> Any:
+    op = command["op"]
+    bucket = Bucket(client, command["bucket"], strict=command.get("strict"))
+    key = key_of(command)
+    match op:
+        case "get":
+            return encode(bucket.read(key))
+        case "put" | "patch":
+            return encode(getattr(bucket, op)(key, value_of(command), **command["options"]))
+        case "delete":
+            return encode(bucket.delete(key, **command["options"]))
+        case "increment":
+            return bucket.update(key, lambda old: {"count": old["count"] + 1 if old else 1})
+        case "batch":
+            return {"items": bucket.batch(map(item_of, command["items"]))}
+        case "scan":
+            return {"items": list(bucket.scan(prefix=key, sorted=True))}
+        case "watch":
+            return {"items": watch(bucket, key, command["count"])}
+    raise ValueError(f"unknown operation {op}")
+
+
+def respond(command: Message) -> None:
+    try:
+        result = run(command)
+    except HengeError as error:
+        result = encode(error)
+    except Exception:
+        traceback.print_exc()
+        os._exit(1)
+
+    with output_lock:
+        print(json.dumps({"id": command["id"], **result}, default=encode), flush=True)
+
+
+for line in sys.stdin:
+    threading.Thread(target=respond, args=[json.loads(line)], daemon=True).start()
