@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -467,5 +468,34 @@ func TestBackup_ReportsUnlistedFiles(t *testing.T) {
 	wantContains(t, "no manifest", s.run(exit.Data, "backup", "verify", dir).err, omitted)
 	for _, args := range [][]string{{"backup", dir}, {"backup", "list", dir}, {"backup", "verify", dir}} {
 		wantContains(t, args[1], s.run(exit.OK, args...).err, "omits 1 data file", omitted)
+	}
+}
+
+// After a catch-up both clusters have the same keys, including siblings and a bucket that was created in between.
+func TestRestore_CatchUp(t *testing.T) {
+	s, to, dir := shopNode(t), startNode(t), t.TempDir()
+	s.run(exit.OK, "put", "k", "v", "--bucket", "drafts")
+	first := s.backUp(dir)
+	to.run(exit.OK, "restore", dir, "--at", first)
+
+	s.run(exit.OK, "delete", "cart-2", "--bucket", "carts")
+	s.run(exit.OK, "put", "both", "resolved", "--bucket", "notes")
+	s.run(exit.OK, "put", "k", "v", "--bucket", "orders")
+	s.run(exit.OK, "bucket", "drop", "drafts", "--yes")
+	s.backUp(dir, "--extend-chain")
+
+	to.run(exit.Usage, "restore", dir, "--catch-up-from", "")
+	to.run(exit.OK, "restore", dir, "--catch-up-from", first, "--dry-run")
+	to.wantValue("carts", "cart-2", "empty")
+
+	r := to.run(exit.OK, "restore", dir, "--catch-up-from", first)
+	wantContains(t, "catch-up", r.out+r.err, "1 change applied", "henge bucket drop drafts")
+	for _, bucket := range []string{"carts", "notes", "orders"} {
+		export := func(s testShell) []string {
+			return slices.Sorted(strings.Lines(s.run(exit.OK, "export", "--bucket", bucket).out))
+		}
+		if got, want := export(to), export(s); !slices.Equal(got, want) {
+			t.Errorf("%s has %q, want %q", bucket, got, want)
+		}
 	}
 }

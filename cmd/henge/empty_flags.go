@@ -55,7 +55,7 @@ func acceptsEmpty(cmd *cobra.Command, flag string) bool {
 // isSelector reports whether a flag determines which data a command affects.
 func isSelector(flag string) bool {
 	switch flag {
-	case "url", "bucket", "as", "at", "prefix", "from", "before", "key", "records", "context", "if-match", "if-none-match":
+	case "url", "bucket", "as", "at", "catch-up-from", "prefix", "from", "before", "key", "records", "context", "if-match", "if-none-match":
 		return true
 	}
 	return false
@@ -67,7 +67,7 @@ func isDestructive(cmd *cobra.Command) bool {
 	case "henge put", "henge merge", "henge delete", "henge import", "henge bucket drop":
 		return true
 	case "henge restore":
-		return cmd.Flag("replace").Value.String() == "true"
+		return cmd.Flag("replace").Value.String() == "true" || cmd.Flag("catch-up-from").Changed
 	case "henge backup":
 		return cmd.Flag("keep").Changed
 	}

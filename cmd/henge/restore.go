@@ -17,6 +17,7 @@ type restoreFlags struct {
 	clusterFlags
 	options backup.RestoreOptions
 	at      string
+	from    string
 }
 
 func (a *app) restoreCommand() *cobra.Command {
@@ -30,7 +31,11 @@ interrupted restore can be run again.
 
 All files are verified first, and a bucket with a damaged file is skipped. If a bucket exists with
 another conflict policy, nothing is restored. Cluster settings are not changed: restore prints the
-command that applies them.`,
+command that applies them.
+
+--catch-up-from applies only the changes since a restore point that was restored completely before,
+including deletes. It overwrites keys, so applications must not write to the target yet. If in
+doubt, name an earlier point.`,
 		Example: `  henge restore /backups/shop --tokens
   henge restore /backups/shop --at 2026-12-20T18:00:00Z --bucket carts --as carts-monday
   henge restore /backups/shop --bucket carts --prefix alice --replace`,
@@ -45,6 +50,7 @@ command that applies them.`,
 	flags.StringVar(&o.As, "as", "", "restore the bucket given by --bucket under this name")
 	flags.StringVar(&o.Prefix, "prefix", "", "restore only keys with this prefix")
 	flags.StringVar(&f.at, "at", "", `a restore point from "henge backup list", or a time to select the last backup that had ended by then (default: the newest)`)
+	flags.StringVar(&f.from, "catch-up-from", "", "the restore point that the target holds; apply only the puts and deletes since then")
 	flags.BoolVar(&o.Replace, "replace", false, "overwrite keys that have a value")
 	flags.BoolVar(&o.IgnorePolicy, "ignore-policy", false, "restore into an existing bucket with another conflict policy; if it cannot keep a key's siblings, the latest wins")
 	flags.BoolVar(&o.Tokens, "tokens", false, "restore tokens too, including those revoked since the backup")
@@ -59,6 +65,12 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 		o.At, err = backup.ParseSelector(f.at)
 		if err != nil {
 			return usageErrorf("restore: --at: %w", err)
+		}
+	}
+	if f.from != "" {
+		o.CatchUpFrom, err = backup.ParseSelector(f.from)
+		if err != nil {
+			return usageErrorf("restore: --catch-up-from: %w", err)
 		}
 	}
 	if o.InFlight < 1 {
@@ -103,6 +115,9 @@ func describeRestore(r backup.RestoreResult, o backup.RestoreOptions) string {
 	subject = humanize.EscapeUnprintable(subject) + ", as of " + backup.FormatTime(r.Of)
 	if o.DryRun {
 		return subject + ": " + humanize.Count(r.Records, "key")
+	}
+	if o.CatchUpFrom != (backup.Selector{}) {
+		return fmt.Sprintf("%s: %s applied, %s kept, %d failed", subject, humanize.Count(r.Acked, "change"), humanize.Count(r.Kept, "lock"), r.Failed+r.Bad)
 	}
 	return fmt.Sprintf("%s: %s restored, %d existing kept, %d expired, %d failed", subject, humanize.Count(r.Acked, "key"), r.Kept, r.Expired, r.Failed+r.Bad)
 }

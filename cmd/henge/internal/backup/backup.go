@@ -37,6 +37,7 @@ type Options struct {
 	R       request.Count // if set, take full backups with this read quorum, even if it is below a majority
 
 	ConfirmKeep bool // apply Keep even if it is far shorter than the previous retention
+	ExtendChain bool // stay incremental even if the incremental backups have outgrown the full one
 
 	CommandFlags string              // connection flags for the commands that messages suggest
 	Notify       func(string)        // receives warnings and notices, one at a time

@@ -99,7 +99,7 @@ func (b *bucketBackup) plan() {
 		b.reason = "the earlier backups lack the expiry of fields"
 	case b.history.Reread != b.reread:
 		b.reason = "the bucket's r requires another read method"
-	case isOutgrown(chain):
+	case isOutgrown(chain) && !b.ExtendChain:
 		b.reason = "the incremental backups have outgrown the last full one"
 	default:
 		b.cursor = b.history.Cursor

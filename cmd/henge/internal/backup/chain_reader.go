@@ -32,6 +32,8 @@ type chainReader struct {
 	index  int       // index in chain of the file being read
 	in     *dataFile // nil between files
 
+	withDeletes bool
+
 	skipped atomic.Int64 // records that were superseded, deleted or outside the prefix
 }
 
@@ -69,15 +71,7 @@ func (r *chainReader) indexFile(i int) error {
 	}
 	defer in.Close() //nolint:errcheck // read-only
 
-	for {
-		record, err := in.Next()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-
+	return forEach(in, func(record records.Record) error {
 		key := digestOf(record.Key)
 		this := recordPosition{int32(i), in.line, record.At.UnixNano()}
 		// Pick a key's newest record by timestamp, because the change feed may repeat an older change. On a tie the
@@ -85,7 +79,8 @@ func (r *chainReader) indexFile(i int) error {
 		if previous, ok := r.newest[key]; !ok || previous.at <= this.at {
 			r.newest[key] = this
 		}
-	}
+		return nil
+	})
 }
 
 // Next returns the next key that has a value, or io.EOF.
@@ -100,7 +95,7 @@ func (r *chainReader) Next() (records.Record, error) {
 			r.index++
 		case err != nil:
 			return records.Record{}, fmt.Errorf("read %s: %w", r.chain[r.index].Name, err)
-		case !record.Deleted && strings.HasPrefix(record.Key, r.prefix) && r.isNewest(record.Key):
+		case (r.withDeletes || !record.Deleted) && strings.HasPrefix(record.Key, r.prefix) && r.isNewest(record.Key):
 			return record, nil
 		default:
 			r.skipped.Add(1)
@@ -108,6 +103,31 @@ func (r *chainReader) Next() (records.Record, error) {
 	}
 
 	return records.Record{}, io.EOF
+}
+
+// changesFrom returns a reader of the keys, including deleted ones, whose newest record is in chain[index:].
+func (r *chainReader) changesFrom(index int) *chainReader {
+	return &chainReader{dir: r.dir, chain: r.chain, prefix: r.prefix, newest: r.newest, index: index, withDeletes: true}
+}
+
+// forEach calls visit with the remaining records.
+func (r *chainReader) forEach(visit func(records.Record) error) error {
+	return errors.Join(forEach(r, visit), r.Close())
+}
+
+func forEach(in records.Decoder, visit func(records.Record) error) error {
+	for {
+		record, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = visit(record)
+		}
+		if err != nil {
+			return err
+		}
+	}
 }
 
 func (r *chainReader) nextInFile() (_ records.Record, err error) {

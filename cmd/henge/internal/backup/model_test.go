@@ -74,6 +74,7 @@ func TestBackup_MatchesModel(t *testing.T) {
 			}
 			s.backup()
 			s.restore(s.points[len(s.points)-1], Selector{})
+			s.catchUp()
 		})
 	})
 }
@@ -115,6 +116,8 @@ func (s *simulation) step() {
 		s.killedBackup()
 	case n < 88:
 		s.damageFile()
+	case len(s.points) > 0 && n < 93:
+		s.catchUp()
 	case len(s.points) > 0:
 		s.restoreRandomPoint()
 	}
@@ -334,6 +337,38 @@ func (s *simulation) restore(point modelPoint, at Selector) {
 	}
 	if s.t.Failed() {
 		s.t.FailNow()
+	}
+}
+
+// catchUp restores each bucket from an earlier point, and advances it to the newest, from that point or one before it.
+func (s *simulation) catchUp() {
+	i := s.rng.IntN(len(s.points))
+	from, restored, last := s.points[s.rng.IntN(i+1)], s.points[i], s.points[len(s.points)-1]
+	for _, name := range slices.Sorted(maps.Keys(last.buckets)) {
+		want := last.buckets[name]
+		if restored.buckets[name].settings.Policy != want.settings.Policy {
+			continue
+		}
+
+		s.logf("restore %s at %v, and catch up from %v to %v", name, restored.began, from.began, last.began)
+		o := RestoreOptions{At: SelectTime(restored.began), Buckets: []string{name}, InFlight: 4}
+		err := Restore(s.t.Context(), s.target, localStore(s.dir), o)
+		if err == nil {
+			o.CatchUpFrom, o.At = SelectTime(from.began), SelectTime(last.began)
+			err = Restore(s.t.Context(), s.target, localStore(s.dir), o)
+			want.settings = must.Get(s.target.BucketProperties(s.t.Context(), name))(s.t) // an existing bucket keeps them
+			if err == nil {
+				s.compare(want.settings, want)
+			}
+			must.Do(s.t, s.target.DropBucket(s.t.Context(), name))
+		}
+
+		// A point that lacks the bucket may rest on a file that was damaged before it.
+		_, hadBucket := from.buckets[name]
+		isExcused := errors.Is(err, ErrDamaged) && (from.mayBeDamaged || !hadBucket)
+		if err != nil && !isExcused {
+			s.t.Fatalf("catch up: %v", err)
+		}
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -36,12 +35,16 @@ type RestoreOptions struct {
 	DryRun       bool
 	InFlight     int // concurrent puts
 
+	// CatchUpFrom is a restore point that the target already holds. If it is set, only the changes from there to At are
+	// applied, including deletes, and they overwrite what they find.
+	CatchUpFrom Selector
+
 	CommandFlags string // connection flags for the commands that messages suggest
 	Notify       func(string)
 	Report       func(RestoreResult) error
 	ReportTokens func(TokensResult) error
 	// Track is called before the keys of a bucket are written, to show progress. The function that it returns is called
-	// afterwards. total returns an upper bound of the number of keys, which is exact in the end.
+	// afterwards. total returns an upper bound of the number of keys, which is exact in the end, or 0 if it is unknown.
 	Track func(bucket string, tally *records.Tally, total func() int64) (done func())
 }
 
@@ -75,6 +78,7 @@ type restoreRun struct {
 	cluster  Cluster
 	dir      *Directory
 	at       time.Time // backup files that ended later are ignored; zero means no limit
+	from     time.Time // the end of the restore point CatchUpFrom, or zero
 	view     clusterView
 	clock    clusterClock
 	failures []error
@@ -84,6 +88,7 @@ type restoreRun struct {
 type bucketRestore struct {
 	RestoreResult
 	chain      []File
+	catchUp    *catchUp    // nil if the whole chain is restored
 	settings   wire.Bucket // settings to give the target bucket
 	generation uint64      // generation of the target bucket; changes if it is dropped and recreated
 
@@ -101,6 +106,9 @@ func Restore(ctx context.Context, c Cluster, store Store, o RestoreOptions) erro
 	defer dir.Close() //nolint:errcheck // read-only
 
 	r := &restoreRun{RestoreOptions: o, cluster: c, dir: dir, at: o.At.resolve(&dir.Manifest)}
+	if err := r.resolveCatchUp(); err != nil {
+		return exit.With(exit.Usage, err)
+	}
 	if _, ok := dir.tokensAt(r.at); o.Tokens && !ok {
 		return exit.With(exit.Usage, errors.New("--tokens: the backup has no tokens, because it was taken without the admin right or from release 0.3.0 or earlier"))
 	}
@@ -177,6 +185,9 @@ func (r *restoreRun) bucketsAtRestorePoint() (names []string) {
 		case slices.Contains(point.Missing, name):
 		case i < 0 && hasPoint && !isPruned && !r.at.Before(h.PrunedBefore):
 			r.Notify(fmt.Sprintf("skipping bucket %s: its first backup is the later %s", name, FormatTime(h.Files[0].Began)))
+		case i >= 0 && h.Files[i].isDroppedAt(r.at) && !h.Files[i].isDroppedAt(r.from):
+			r.Notify(fmt.Sprintf("warning: bucket %s was dropped after --catch-up-from; drop it in the target with: %s",
+				name, humanize.ShellCommand("henge", "bucket", "drop", name)+r.CommandFlags))
 		case i >= 0 && h.Files[i].isDroppedAt(r.at):
 			r.Notify(fmt.Sprintf("skipping bucket %s, which had been dropped; restore its last backup with: %s",
 				name, r.dir.restoreCommand(name, i, r.CommandFlags)))
@@ -202,7 +213,14 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 	p.Bucket = name
 	p.As = cmp.Or(r.As, name)
 	p.Of = r.dir.currentAsOf(name, i, r.at)
-	if err := r.dir.verifyChain(p.chain); err != nil {
+
+	var err error
+	if r.isCatchUp() {
+		p.catchUp, err = r.planCatchUp(name, i)
+	} else {
+		err = r.dir.verifyChain(p.chain)
+	}
+	if err != nil {
 		return nil, err
 	}
 
@@ -248,6 +266,15 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	}
 	defer keys.Close() //nolint:errcheck // read-only
 
+	var input records.Decoder = keys
+	total := keys.expectedKeys
+	if r.isCatchUp() {
+		changes, stop := p.catchUp.changes(keys)
+		defer stop()
+		input = changes
+		total = func() int64 { return 0 }
+	}
+
 	var resolved *records.ResolvedKeys
 	if r.IgnorePolicy && p.settings.Policy != ring.PolicySiblings {
 		resolved = &records.ResolvedKeys{}
@@ -255,14 +282,14 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	}
 
 	if r.DryRun {
-		record, err := keys.Next()
-		for ; err == nil; record, err = keys.Next() {
+		err := forEach(input, func(record records.Record) error {
 			p.Records++
 			if resolved != nil && len(record.Siblings) > 1 {
 				resolved.Add(record.Key)
 			}
-		}
-		if !errors.Is(err, io.EOF) {
+			return nil
+		})
+		if err != nil {
 			return err
 		}
 		return r.Report(p.RestoreResult)
@@ -270,9 +297,10 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 
 	var lastFailure error
 	tally := &records.Tally{Started: time.Now()}
-	done := r.Track(p.Bucket, tally, keys.expectedKeys)
-	err = records.Import(ctx, keys, r.cluster.Keys(p.As), tally, records.ImportOptions{
-		Concurrency: r.InFlight, RetryTimeout: retryTimeout, KeepExisting: !r.Replace, RunID: rand.Text(), Now: r.clock.now,
+	done := r.Track(p.Bucket, tally, total)
+	err = records.Import(ctx, input, r.cluster.Keys(p.As), tally, records.ImportOptions{
+		Concurrency: r.InFlight, RetryTimeout: retryTimeout, RunID: rand.Text(), Now: r.clock.now,
+		KeepExisting: !r.Replace && !r.isCatchUp(), DeleteExpired: r.isCatchUp(),
 		Documents: p.settings.Policy == ring.PolicyMerge, KeepLatest: resolved,
 		Write:  request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none
 		Failed: func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
@@ -292,6 +320,9 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	current, err := r.cluster.BucketProperties(ctx, p.As)
 	if errors.Is(err, request.ErrNoBucket) || err == nil && current.Generation != p.generation {
 		return errors.New("the bucket was dropped during the restore")
+	}
+	if err == nil && r.isCatchUp() {
+		return r.checkSample(ctx, keys, r.cluster.Keys(p.As))
 	}
 	return err
 }

@@ -143,6 +143,9 @@ func (r *restoreRun) commandLine() []string {
 // prepareBucket creates the target bucket, or reconciles the settings of an existing one.
 func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error {
 	live, err := r.cluster.BucketProperties(ctx, p.As)
+	if err := r.checkCatchUpTarget(p, live, err); err != nil {
+		return err
+	}
 	if p.maybeLinearizable && !live.Linearizable && !r.isOriginal(p, live) {
 		r.Notify(fmt.Sprintf("warning: bucket %s may have been linearizable, which backups by release 0.4.0 do not record; if it was, drop %s and restore it again after: %s",
 			p.Bucket, p.As, humanize.ShellCommand("henge", "bucket", "create", p.As, "--linearizable")+r.CommandFlags))

@@ -46,6 +46,8 @@ type ImportOptions struct {
 	// KeepLatest allows a record with siblings into a bucket that keeps one value per key, and receives its key. If it is
 	// nil, such a record fails.
 	KeepLatest *ResolvedKeys
+	// DeleteExpired makes an expired record delete its key, whose older value would otherwise outlive it.
+	DeleteExpired bool
 }
 
 // Failure describes a record that was not stored.
@@ -185,7 +187,7 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 	record := t.Record
 	o := im.writeOptions(record, fmt.Sprintf("%s-%d", im.opts.RunID, t.number))
 	if im.expiresWithin(record, 0) {
-		im.tally.expired.Add(1)
+		im.handleExpired(ctx, t)
 		return
 	}
 
@@ -204,8 +206,8 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 		case errors.Is(err, errKept):
 			im.tally.kept.Add(1)
 			return
-		case im.expiredInFlight(record, err):
-			im.tally.expired.Add(1)
+		case errors.Is(err, errAllExpired), im.expiredInFlight(record, err):
+			im.handleExpired(ctx, t)
 			return
 		case err == nil && (record.Deleted || record.Siblings != nil || record.FieldExpiry != nil): // Verify cannot check these
 			im.tally.acked.Add(1)
@@ -226,6 +228,15 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 		im.tally.retried.Add(1)
 		backoff = min(2*backoff, maxBackoff)
 	}
+}
+
+func (im *importer) handleExpired(ctx context.Context, t importTask) {
+	if !im.opts.DeleteExpired {
+		im.tally.expired.Add(1)
+		return
+	}
+	// The negative number gives the delete another operation ID than the put that may have preceded it.
+	im.storeWithRetry(ctx, importTask{Record: Record{Line: t.Line, Key: t.Key, Deleted: true}, number: -t.number})
 }
 
 func (im *importer) expiresWithin(r Record, d time.Duration) bool {
@@ -269,14 +280,7 @@ func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOpti
 
 	switch {
 	case r.Deleted:
-		if _, err := im.readUnlessLock(ctx, r, o); err != nil && !errors.Is(err, request.ErrNotFound) {
-			return err
-		}
-		_, err := im.bucket.Delete(ctx, r.Key, request.WriteOptions{Timeout: o.Timeout, OpID: o.OpID, RetryAge: o.RetryAge})
-		if errors.Is(err, request.ErrNotFound) {
-			err = nil
-		}
-		return err
+		return im.deleteKey(ctx, r, o)
 	case r.Siblings != nil:
 		return im.writeSiblings(ctx, r, o, seen)
 	case mayBeClaim(r):
@@ -298,6 +302,24 @@ func (im *importer) writeOnce(ctx context.Context, r Record, o request.WriteOpti
 	}
 	if im.opts.KeepExisting && errors.Is(err, request.ErrPrecondition) {
 		err = errKept
+	}
+	return err
+}
+
+func (im *importer) deleteKey(ctx context.Context, r Record, put request.WriteOptions) error {
+	current, err := im.readUnlessLock(ctx, r, put)
+	if err != nil && !errors.Is(err, request.ErrNotFound) {
+		return err
+	}
+
+	o := request.WriteOptions{Timeout: put.Timeout, OpID: put.OpID, RetryAge: put.RetryAge}
+	_, err = im.bucket.Delete(ctx, r.Key, o)
+	if errors.Is(err, request.ErrContextRequired) {
+		o.Context = current.Context
+		_, err = im.bucket.Delete(ctx, r.Key, o)
+	}
+	if errors.Is(err, request.ErrNotFound) {
+		return nil
 	}
 	return err
 }

@@ -15,7 +15,10 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-var errSiblings = errors.New("the key has siblings, but the bucket keeps one value per key")
+var (
+	errSiblings   = errors.New("the key has siblings, but the bucket keeps one value per key")
+	errAllExpired = errors.New("all siblings have expired")
+)
 
 // writeSiblings makes one attempt to write a record with siblings, in the way that the bucket's conflict policy allows.
 func (im *importer) writeSiblings(ctx context.Context, r Record, o request.WriteOptions, seen *request.Context) error {
@@ -63,6 +66,7 @@ func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOp
 		*seen = current.Context
 	}
 
+	result := errAllExpired
 	for i, sibling := range r.Siblings {
 		if im.expiresWithin(sibling, 0) {
 			continue
@@ -70,11 +74,13 @@ func (im *importer) putSiblings(ctx context.Context, r Record, o request.WriteOp
 		one := im.writeOptions(sibling, fmt.Sprintf("%s-%d", o.OpID, i))
 		one.Context = *seen
 		one.RetryAge = o.RetryAge
-		if _, err := im.bucket.Put(ctx, r.Key, sibling.Value, one); err != nil && !im.expiredInFlight(sibling, err) {
+		if _, err := im.bucket.Put(ctx, r.Key, sibling.Value, one); err == nil {
+			result = nil
+		} else if !im.expiredInFlight(sibling, err) {
 			return err
 		}
 	}
-	return nil
+	return result
 }
 
 // isStrictSubset reports whether the stored siblings are some, but not all, of a record's siblings, which is what an
