@@ -21,6 +21,7 @@ import (
 
 type backupFlags struct {
 	clusterFlags
+	store   storeFlags
 	options backup.Options
 	every   time.Duration
 }
@@ -29,11 +30,17 @@ func (a *app) backupCommand() *cobra.Command {
 	var f backupFlags
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
-		Short: "Write a full or incremental backup to a directory",
+		Short: "Write a full or incremental backup to a directory or to S3",
 		Long: `Backs up keys, bucket settings and, with the admin right, token hashes. Exit code 0 means that
 the backup restores every write that a majority of its replicas acknowledged before the backup
 began. Buckets with a change log ("henge bucket set BUCKET --changes") are backed up
 incrementally after the first time.
+
+DIR may be s3://BUCKET/PREFIX. Credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+AWS_SESSION_TOKEN, or else from AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE (~/.aws/credentials).
+They need the permissions to list the bucket, to get, put and delete objects, and to abort uploads.
+Read-only credentials can restore, but do not postpone the --keep of a concurrent backup.
+AWS_REGION is optional.
 
 Data files are immutable, so any file copying tool can take the directory off-site. They are
 gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
@@ -46,6 +53,7 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 		RunE: func(cmd *cobra.Command, args []string) error { return a.backup(cmd.Context(), &f, args[0]) },
 	}
 	f.addFlags(cmd)
+	f.store.addFlags(cmd)
 	f.markBulk(cmd)
 	flags := cmd.Flags()
 	flags.StringSliceVarP(&f.options.Buckets, "bucket", "b", nil, "back up only this bucket; may be repeated (default: all)")
@@ -67,7 +75,7 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 		a.warn(fmt.Sprintf("--keep %dm means minutes; for as many months, write %dd", keep/time.Minute, 30*keep/time.Minute))
 	}
 
-	store, err := backup.NewLocalStore(dir)
+	store, err := a.newStore(f.store, dir)
 	if err != nil {
 		return err
 	}
@@ -155,8 +163,8 @@ func describeBackup(r backup.Result) string {
 func formatMiB(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(bytes)/mib) }
 
 // readBackups calls read with a directory that contains at least one backup, and one of each given bucket.
-func (a *app) readBackups(ctx context.Context, location string, buckets []string, read func(*backup.Directory) error) error {
-	store, err := backup.NewLocalStore(location)
+func (a *app) readBackups(ctx context.Context, f storeFlags, location string, buckets []string, read func(*backup.Directory) error) error {
+	store, err := a.newStore(f, location)
 	if err != nil {
 		return err
 	}
@@ -176,6 +184,7 @@ func (a *app) readBackups(ctx context.Context, location string, buckets []string
 }
 
 func (a *app) backupListCommand() *cobra.Command {
+	var store storeFlags
 	var buckets []string
 	cmd := &cobra.Command{
 		Use:   "list DIR",
@@ -186,9 +195,10 @@ func (a *app) backupListCommand() *cobra.Command {
 		Aliases: []string{"ls"},
 		Args:    exactArgs("a directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.readBackups(cmd.Context(), args[0], buckets, func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
+			return a.readBackups(cmd.Context(), store, args[0], buckets, func(dir *backup.Directory) error { return a.listBackups(dir, buckets) })
 		},
 	}
+	store.addFlags(cmd)
 	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "list only this bucket; may be repeated (default: all)")
 	return cmd
 }
@@ -220,6 +230,7 @@ func (a *app) listBackups(dir *backup.Directory, buckets []string) error {
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
+	var store storeFlags
 	var buckets []string
 	var maxAge time.Duration
 	cmd := &cobra.Command{
@@ -228,9 +239,10 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Example: "  henge backup verify /backups/shop --newest 1h",
 		Args:    exactArgs("a directory"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.readBackups(cmd.Context(), args[0], buckets, func(dir *backup.Directory) error { return a.verifyBackups(dir, buckets, maxAge) })
+			return a.readBackups(cmd.Context(), store, args[0], buckets, func(dir *backup.Directory) error { return a.verifyBackups(dir, buckets, maxAge) })
 		},
 	}
+	store.addFlags(cmd)
 	cmd.Flags().StringSliceVarP(&buckets, "bucket", "b", nil, "verify only this bucket; may be repeated (default: all)")
 	durationVar(cmd.Flags(), &maxAge, "newest", 0, "fail if the last complete backup is older than this, by this machine's clock")
 	return cmd

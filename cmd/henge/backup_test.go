@@ -445,6 +445,7 @@ func TestBackup_RejectsRemoteLocations(t *testing.T) {
 		s.run(exit.Usage, "backup", "verify", location)
 		s.run(exit.Usage, "restore", location)
 	}
+	s.run(exit.Usage, "backup", "backups/shop", "--s3-endpoint", s.url)
 	if entries := must.Get(os.ReadDir(dir))(t); len(entries) > 0 {
 		t.Errorf("created %v", entries)
 	}

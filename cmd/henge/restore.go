@@ -15,6 +15,7 @@ import (
 
 type restoreFlags struct {
 	clusterFlags
+	store   storeFlags
 	options backup.RestoreOptions
 	at      string
 	from    string
@@ -43,6 +44,7 @@ doubt, name an earlier point.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return a.restore(cmd.Context(), &f, args[0]) },
 	}
 	f.addFlags(cmd)
+	f.store.addFlags(cmd)
 	f.markBulk(cmd)
 	flags := cmd.Flags()
 	o := &f.options
@@ -80,7 +82,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, dir string) (err err
 		return usageErrorf("restore: --as needs exactly one --bucket")
 	}
 
-	store, err := backup.NewLocalStore(dir)
+	store, err := a.newStore(f.store, dir)
 	if err != nil {
 		return err
 	}

@@ -102,6 +102,9 @@ func (c *catchUp) changes(final *chainReader) (_ records.Decoder, stop func()) {
 			}
 			return nil
 		})
+		if errors.As(err, new(*records.BadRecord)) { // the replay has ended, but Import would skip the record and call again
+			err = fmt.Errorf("%w: %s", ErrDamaged, err.Error())
+		}
 		if err != nil {
 			end = err
 		}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/cmd/henge/internal/records"
 	"github.com/hengedb/henge/internal/must"
 )
 
@@ -151,4 +153,16 @@ func TestBackup_ExtendChain(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A record that cannot be decoded ends a catch-up, because its key would otherwise count as deleted.
+func TestCatchUp_MalformedRecord(t *testing.T) {
+	dir := t.TempDir()
+	must.Do(t, os.WriteFile(filepath.Join(dir, "full"), []byte(`{"key":"k"}`), 0o600))
+	c := &catchUp{dir: &Directory{store: localStore(dir), ctx: t.Context()}, history: &History{Files: []File{{Name: "full", Full: true}}}, from: -1}
+	changes, stop := c.changes(&chainReader{})
+	defer stop()
+	if _, err := changes.Next(); !errors.Is(err, ErrDamaged) || errors.As(err, new(*records.BadRecord)) {
+		t.Errorf("got %v, want a final error", err)
+	}
 }

@@ -59,10 +59,12 @@ func openDirectory(ctx context.Context, store Store, kind LockKind) (*Directory,
 		return d, nil
 	}
 	if err == nil {
-		d.Manifest, err = decodeManifest(raw)
+		if d.Manifest, err = decodeManifest(raw); err != nil {
+			err = fmt.Errorf("read %s/%s: %w", store, ManifestName, err)
+		}
 	}
 	if err != nil {
-		return nil, errors.Join(withExitCode(exit.Data, fmt.Errorf("read %s/%s: %w", store, ManifestName, err)), d.Close())
+		return nil, errors.Join(withExitCode(exit.Data, err), d.Close())
 	}
 	return d, nil
 }

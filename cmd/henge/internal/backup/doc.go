@@ -1,4 +1,5 @@
-// Package backup writes full and incremental backups of a cluster to a directory, and restores them.
+// Package backup writes full and incremental backups of a cluster to a directory, and restores them. A Store keeps
+// the directory on a file system or in object storage.
 //
 //	DIR/backup.json                         the manifest: restore points, files, bucket settings, token hashes
 //	DIR/backup.lock                         locked by the running backup
@@ -7,10 +8,10 @@
 //	DIR/carts/20261220T181500.000Z-new.gz   an incremental backup: the changes since the previous file
 //
 // Data files are immutable and hold gzipped records in the format of "henge export". A full backup and the
-// incremental backups that follow it form a chain. Each file is fsynced and renamed into place before the manifest
+// incremental backups that follow it form a chain. Each file is complete and durable before the manifest
 // refers to it, so a crash leaves all earlier restore points intact.
 //
 // A successful backup contains every write that a majority of its replicas acknowledged before the backup began.
 // This rests on three rules: keys are read from a majority whatever the bucket's r is; a chain is extended only
-// after its checksums have been verified; and all times are the cluster's, never the local machine's.
+// after its checksums or ETags have been verified; and all times are the cluster's, never the local machine's.
 package backup

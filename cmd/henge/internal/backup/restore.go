@@ -244,7 +244,12 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 // restoreCommand returns the command that restores file i of a bucket.
 func (d *Directory) restoreCommand(bucket string, i int, flags string) string {
 	at := FormatTime(d.currentAsOf(bucket, i, time.Time{}))
-	return humanize.ShellCommand("henge", "restore", d.String(), "--bucket", bucket, "--at", at) + flags
+	return "henge " + humanize.ShellCommand(d.restoreArgs("--bucket", bucket, "--at", at)...) + flags
+}
+
+// restoreArgs returns the arguments of a restore from this directory.
+func (d *Directory) restoreArgs(flags ...string) []string {
+	return slices.Concat([]string{"restore", d.String()}, d.store.Flags(), flags)
 }
 
 // describeRecreation returns a notice that the bucket was recreated before backup file i, with the command that

@@ -105,7 +105,7 @@ func (r *restoreRun) policyRemedy(ctx context.Context, conflicts []*bucketRestor
 
 	lines = append(lines, "Or restore under another name:")
 	for _, p := range conflicts {
-		lines = append(lines, command("restore", r.dir.String(), "--bucket", p.Bucket, "--at", FormatTime(p.Of), "--as", p.As+"-restored"))
+		lines = append(lines, command(r.dir.restoreArgs("--bucket", p.Bucket, "--at", FormatTime(p.Of), "--as", p.As+"-restored")...))
 	}
 	if !slices.ContainsFunc(conflicts, func(p *bucketRestore) bool { return p.settings.Linearizable }) {
 		lines = append(lines, "Or add --ignore-policy to convert the keys to the existing bucket's policy; with --dry-run, it names those that would lose siblings.")
@@ -117,7 +117,7 @@ func (r *restoreRun) policyRemedy(ctx context.Context, conflicts []*bucketRestor
 // explicitly, because a scheduled backup may meanwhile add a newer restore point, which would contain the very data
 // that the user wants to replace.
 func (r *restoreRun) commandLine() []string {
-	args := []string{"restore", r.dir.String()}
+	args := r.dir.restoreArgs()
 	at := r.At.at
 	if point, ok := r.dir.pointAt(r.at); ok && (r.at.IsZero() || r.at.Equal(point.Ended)) {
 		at = point.Began

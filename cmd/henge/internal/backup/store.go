@@ -29,6 +29,8 @@ var (
 type Store interface {
 	// String returns the location, as the commands accept it.
 	String() string
+	// Flags returns the flags that a command needs in addition to the location.
+	Flags() []string
 	// Lock acquires a lock, or fails with ErrLocked. The result is nil if that lock is not available in this Store.
 	Lock(ctx context.Context, kind LockKind) (io.Closer, error)
 
