@@ -71,6 +71,10 @@ func (b *bucketBackup) plan() {
 	// write.
 	unreachable := err != nil || r > b.view.majority() && len(b.view.downNodes()) > b.view.replicas()-r
 	b.reread = !unreachable && r < b.view.majority()
+	// While the replication factor changes, the status has the lower one, whose majority is a minority of the other.
+	if b.view.status().Changing && b.effectiveR() == request.Count(b.view.majority()) {
+		b.reread = true
+	}
 	if unreachable || b.reread {
 		b.readQuorum = request.Quorum
 	}

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -29,6 +31,35 @@ func TestBackup_ExplicitReadQuorum(t *testing.T) {
 		wantRestored(t, c, dir, "carts", map[string]string{"k": "new"})
 		if err := tryBackup(t, c, dir, Options{R: 4}).err; !errors.Is(err, request.ErrBadParam) {
 			t.Errorf("r=4 with three replicas: got %v, want ErrBadParam", err)
+		}
+	})
+}
+
+// changingCluster reports a layout change.
+type changingCluster struct{ *testCluster }
+
+func (c changingCluster) View(ctx context.Context) (request.View, error) {
+	view, err := c.testCluster.View(ctx)
+	if err != nil {
+		return view, err
+	}
+	status := *view.Nodes[0].Status
+	status.Changing = true
+	view.Nodes = slices.Clone(view.Nodes)
+	view.Nodes[0].Status = &status
+	return view, nil
+}
+
+// r=1 is a majority of one replica, but not of the three that a layout change may be creating.
+func TestBackup_NumericQuorumDuringChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startCluster(t, 0)
+		c.create(t, "carts", wire.BucketChange{R: new("1")})
+		var r request.Count
+		c.beforeScan("carts", func(o request.ScanOptions) error { r = o.R; return nil })
+		mustBackup(t, changingCluster{c}, t.TempDir())
+		if r != request.Quorum {
+			t.Errorf("scanned with r=%v, want quorum", r)
 		}
 	})
 }
