@@ -41,7 +41,6 @@
 // the queued requests. A tick that is less than a second late is ignored, because that is normal on
 // a busy machine.
 //
-// On platforms where a node can see that a client has closed its connection, a stopped process does
-// not count as paused, because the kernel kept running and has recorded the disconnect. After a
-// suspend, the disconnect may arrive late or never.
+// A stopped process counts as paused even on platforms where a node can see that a client has closed
+// its connection, because a proxy may keep its own connection open after the client has left.
 package skew

@@ -1,7 +1,6 @@
 package skew
 
 import (
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -24,10 +23,6 @@ const (
 type PauseDetector struct {
 	*background.Worker
 	clock clock.Clock
-	// detectsDisconnects is true if the OS reports a client's disconnect while its request is still unread in the
-	// socket. A process that was stopped can then drop abandoned requests when it resumes, so only machine suspends are
-	// reported as pauses.
-	detectsDisconnects bool
 	// lastOnTime is the last timer tick that was not affected by a process pause: it was not late, and did not come
 	// within drainTicks of a late tick.
 	lastOnTime atomic.Pointer[tickTime]
@@ -42,15 +37,9 @@ type tickTime struct {
 	slept time.Duration // the machine's total suspend time, if known
 }
 
-// NewPauseDetector returns a PauseDetector. Call Start to run it. On Linux it reports only machine suspends, not a
-// stopped process, because there a node can drop stale requests directly: it sees that a client has disconnected even
-// while unread data remains in the socket.
+// NewPauseDetector returns a PauseDetector. Call Start to run it.
 func NewPauseDetector(c clock.Clock) *PauseDetector {
-	return newPauseDetector(c, runtime.GOOS == "linux")
-}
-
-func newPauseDetector(c clock.Clock, detectsDisconnects bool) *PauseDetector {
-	d := &PauseDetector{clock: c, detectsDisconnects: detectsDisconnects}
+	d := &PauseDetector{clock: c}
 	now := d.now()
 	d.lastOnTime.Store(&now)
 	d.Worker = background.NewWorker(background.WorkerOptions{Name: "standstills", Clock: c, Work: d.tick})
@@ -95,9 +84,6 @@ func (d *PauseDetector) pauseBetween(from tickTime, to time.Time) time.Duration 
 		if total, known := clock.Slept(d.clock); known {
 			slept = total - from.slept
 		}
-	}
-	if d.detectsDisconnects {
-		return slept
 	}
 	return ran + max(slept, 0) - pauseCheckInterval
 }

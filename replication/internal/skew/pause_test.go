@@ -57,49 +57,44 @@ func (a *suspendAwareClock) Slept() time.Duration { return time.Duration(a.slept
 // distinguishes it from a suspend.
 func TestPauseDetector_IgnoresForwardClockStep(t *testing.T) {
 	for name, slept := range map[string]time.Duration{"clock step": 0, "machine suspended": time.Hour} {
-		for _, detectsDisconnects := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
-				a := newSuspendAwareClock(0)
-				w := newPauseDetector(a, detectsDisconnects)
-				w.Start()
-				defer w.Close()
-				time.Sleep(time.Minute + pauseCheckInterval/2)
-				a.wallStep.Add(int64(time.Hour))
-				a.slept.Store(int64(slept))
-				for range 2 {
-					if got := w.PauseDuration(a.Now()); (got - slept).Abs() > 2*pauseCheckInterval {
-						t.Errorf("%s (detects disconnects: %v): pause = %v, want %v", name, detectsDisconnects, got, slept)
-					}
-					time.Sleep(pauseCheckInterval)
+		synctest.Test(t, func(t *testing.T) {
+			a := newSuspendAwareClock(0)
+			w := NewPauseDetector(a)
+			w.Start()
+			defer w.Close()
+			time.Sleep(time.Minute + pauseCheckInterval/2)
+			a.wallStep.Add(int64(time.Hour))
+			a.slept.Store(int64(slept))
+			for range 2 {
+				if got := w.PauseDuration(a.Now()); (got - slept).Abs() > 2*pauseCheckInterval {
+					t.Errorf("%s: pause = %v, want %v", name, got, slept)
 				}
-			})
-		}
+				time.Sleep(pauseCheckInterval)
+			}
+		})
 	}
 }
 
 func TestPauseDetector_MeasuresPause(t *testing.T) {
 	for name, test := range map[string]struct {
-		inject             func(*pausableClock)
-		detectsDisconnects bool
-		want               time.Duration
+		inject func(*pausableClock)
+		want   time.Duration
 	}{
-		"no pause":                               {func(*pausableClock) {}, false, 0},
-		"scheduling delay":                       {func(s *pausableClock) { s.pause(900 * time.Millisecond) }, false, 0},
-		"process stopped":                        {func(s *pausableClock) { s.pause(8 * time.Second) }, false, 8 * time.Second},
-		"process stopped, disconnects visible":   {func(s *pausableClock) { s.pause(8 * time.Second) }, true, 0},
-		"machine suspended":                      {func(s *pausableClock) { s.wallStep.Add(int64(time.Hour)) }, false, time.Hour},
-		"machine suspended, disconnects visible": {func(s *pausableClock) { s.wallStep.Add(int64(time.Hour)) }, true, time.Hour},
-		"clock stepped back":                     {func(s *pausableClock) { s.wallStep.Add(-int64(time.Hour)) }, false, 0},
+		"no pause":           {func(*pausableClock) {}, 0},
+		"scheduling delay":   {func(s *pausableClock) { s.pause(900 * time.Millisecond) }, 0},
+		"process stopped":    {func(s *pausableClock) { s.pause(8 * time.Second) }, 8 * time.Second},
+		"machine suspended":  {func(s *pausableClock) { s.wallStep.Add(int64(time.Hour)) }, time.Hour},
+		"clock stepped back": {func(s *pausableClock) { s.wallStep.Add(-int64(time.Hour)) }, 0},
 		"two pauses in a row": {func(s *pausableClock) {
 			s.pause(5 * time.Second)
 			time.Sleep(pauseCheckInterval)
 			s.pause(5 * time.Second)
-		}, false, 10 * time.Second},
+		}, 10 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &pausableClock{}
-				w := newPauseDetector(s, test.detectsDisconnects)
+				w := NewPauseDetector(s)
 				w.Start()
 				defer w.Close()
 				time.Sleep(time.Minute + pauseCheckInterval/2)
