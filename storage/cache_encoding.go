@@ -40,7 +40,8 @@ func appendCompact(dst []byte, o *causal.Object) []byte {
 	if o.Policy == causal.Merge {
 		return o.At(causal.Epoch{}).Append(append(dst, 0))
 	}
-	if len(o.Ops) == 0 || len(dots) != o.Context.Len() || o.Register != nil {
+	hasRareFields := o.Register != nil || len(o.Pins) > 0
+	if len(o.Ops) == 0 || len(dots) != o.Context.Len() || hasRareFields {
 		return o.Strip().At(causal.Epoch{}).Append(append(dst, 0))
 	}
 

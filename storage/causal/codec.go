@@ -21,6 +21,7 @@ const (
 	encodingV1     = 1
 	encodingV2     = 2          // encodingV1 plus the GC epoch in which the object was read; used between nodes
 	policyRegister = 0x80 | LWW // in place of the policy: an LWW object, preceded by its RegisterState
+	policyHasPins  = 0x40       // added to the policy if pins follow the operations
 	flagTombstone  = 1 << 0
 	flagStripped   = 1 << 1
 	// Minimum encoded sizes of list elements. The decoder uses them to reject a count that the remaining input cannot
@@ -41,14 +42,23 @@ func (o *Object) Append(dst []byte) []byte {
 	} else {
 		dst = o.Epoch.Append(append(dst, encodingV2))
 	}
-	if o.Register == nil {
-		dst = append(dst, byte(o.Policy))
-	} else {
-		dst = o.Register.appendTo(append(dst, byte(policyRegister)))
+
+	var flags byte
+	if len(o.Pins) > 0 {
+		flags = policyHasPins
 	}
+	if o.Register == nil {
+		dst = append(dst, flags|byte(o.Policy))
+	} else {
+		dst = o.Register.appendTo(append(dst, flags|byte(policyRegister)))
+	}
+
 	dst = binary.AppendUvarint(dst, o.Generation)
 	dst = o.Context.appendTo(dst)
 	dst = appendOps(dst, o.Ops)
+	if len(o.Pins) > 0 {
+		dst = appendOps(dst, o.Pins)
+	}
 	dst = binary.AppendUvarint(dst, uint64(len(o.Siblings)))
 	for i := range o.Siblings {
 		dst = o.Siblings[i].appendTo(dst)
@@ -62,7 +72,7 @@ func (o *Object) Size() int {
 	if o == nil {
 		return 0
 	}
-	size := 64 + 32*len(o.Ops)
+	size := 64 + 32*(len(o.Ops)+len(o.Pins))
 	if o.Register != nil {
 		size += outcomeSize * (1 + len(o.Register.History))
 	}
@@ -160,6 +170,8 @@ func Decode(b []byte) (*Object, error) {
 	}
 
 	policy := Policy(d.Byte())
+	hasPins := policy&policyHasPins != 0
+	policy &^= policyHasPins
 	var register *RegisterState
 	if policy == policyRegister {
 		policy = LWW
@@ -171,7 +183,11 @@ func Decode(b []byte) (*Object, error) {
 
 	o := &Object{Policy: policy, Generation: d.Uint(), Epoch: epoch, Register: register}
 	o.Context = d.readContext()
-	o.Ops = d.readOps()
+	o.Ops = d.readOps(maxOps)
+	if hasPins {
+		o.Pins = d.readOps(MaxPins)
+		d.Check(len(o.Pins) > 0)
+	}
 	if n := d.readCount(minSiblingSize, math.MaxInt); n > 0 {
 		o.Siblings = make([]Sibling, n)
 		for i := range o.Siblings {
@@ -244,8 +260,8 @@ func (d *decoder) readOperation(o *Operation) {
 	copy(o.Op[:], d.Take(len(o.Op)))
 }
 
-func (d *decoder) readOps() []Operation {
-	n := d.readCount(minOpSize, maxOps)
+func (d *decoder) readOps(limit int) []Operation {
+	n := d.readCount(minOpSize, limit)
 	if n == 0 {
 		return nil
 	}

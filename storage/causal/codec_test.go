@@ -93,6 +93,12 @@ func TestDecode_RejectsInvalidInput(t *testing.T) {
 				o.Ops = append(o.Ops, Operation{Stamp: Stamp(100 - n)})
 			}
 		}),
+		"pins out of order": changed(func(o *Object) { o.Pins = []Operation{o.Ops[1], o.Ops[0]} }),
+		"too many pins": changed(func(o *Object) {
+			for n := range MaxPins + 1 {
+				o.Pins = append(o.Pins, Operation{Stamp: Stamp(1000 - n)})
+			}
+		}),
 		"context out of order":       changed(func(o *Object) { o.Context.dots = []Dot{{8, 1}, {7, 9}} }),
 		"duplicate actor in context": changed(func(o *Object) { o.Context.dots = []Dot{{7, 9}, {7, 9}} }),
 		"zero counter in context":    changed(func(o *Object) { o.Context.dots = []Dot{{6, 0}, {7, 9}} }),

@@ -39,6 +39,9 @@ func (o *Object) Digest(secret []byte, bucket, key string) Digest {
 	if o.Register != nil { // a ballot has only one proposal, so it stands for the history too
 		b = binary.BigEndian.AppendUint64(append(b, byte(policyRegister)), uint64(o.Register.Ballot))
 	}
+	if len(o.Pins) > 0 {
+		b = appendOps(append(b, policyHasPins), o.Pins)
+	}
 	b = append(b, byte(o.Policy))
 	b = binary.BigEndian.AppendUint64(b, o.Generation)
 	b = o.Context.appendTo(b)

@@ -44,4 +44,6 @@
 //	┌────────────┬──────────────┬───────────────┬───────┬─ count times ───────┐
 //	│ ballot 8 B │ acceptor 8 B │ forgotten 8 B │ count │ start 8 B │ op 16 B │
 //	└────────────┴──────────────┴───────────────┴───────┴─────────────────────┘
+//
+// If an object has pins (format level 5), 0x40 is added to its policy byte, and they follow ops in the same form.
 package causal

@@ -16,7 +16,7 @@ import (
 // Such a removal marker is stored as a dot whose counter no real write reaches:
 //
 //	actor    hash of the operation ID, the entry kind, and the value with its path
-//	counter  1<<48 | the millisecond in which the entry was written
+//	counter  1<<48 | the millisecond in which the entry was written, and 1<<49 if its operation is pinned
 //
 // Join drops an entry that matches a marker. The entry's dot stays in the context, so the entry remains superseded
 // after the marker is trimmed.
@@ -31,6 +31,10 @@ const (
 
 const (
 	markerCounterBase = 1 << 48
+	// markerPinned is set in the marker of an operation that was retried, and so is known to be at risk. Such markers
+	// sort before all others, and maxPinnedMarkers of them do not count towards maxMarkers.
+	markerPinned     = 1 << 49
+	maxPinnedMarkers = 4 * MaxPins
 	// maxMarkers limits how many removed CRDT entries a version vector remembers, at 15 bytes each. They are remembered
 	// because a retried write may have created a second copy of an entry on another node, which would otherwise
 	// resurrect it. The most recently written entries are kept, because only a node that was partitioned for a long
@@ -58,26 +62,56 @@ func markerActor(op []byte, entry ...string) Actor {
 // removalMarkers returns the synthetic version vector entries that record the removal of CRDT entry s, so that Join
 // also drops any copy of s that a retry created on another node. If the whole document is deleted, all entries of one
 // operation share a marker.
-func (s *Sibling) removalMarkers(wholeDocument bool) (dots []Dot) {
+func (o *Object) removalMarkers(s *Sibling, wholeDocument bool) (dots []Dot) {
 	addMarker := func(op []byte, entry ...string) {
 		if wholeDocument {
 			entry = entry[1:]
 		}
-		dots = append(dots, Dot{markerActor(op, entry...), markerCounterBase | uint64(s.Stamp>>logicalBits)})
+		marker := Dot{markerActor(op, entry...), markerCounter(s.Stamp)}
+		if o.IsEntryPinned([8]byte(op)) {
+			marker.Counter |= markerPinned
+		}
+		dots = append(dots, marker)
 	}
+
 	switch s.ContentType {
 	case Register, Member:
 		addMarker(s.Op[:], s.ContentType+string(s.Value))
 	case Counter:
 		path, ops, _ := decodeCounter(s.Value)
-		for _, op := range ops[max(0, len(ops)-maxCounterOpMarkers):] {
-			addMarker(op, path)
+		for i, op := range ops {
+			if i >= len(ops)-maxCounterOpMarkers || o.IsEntryPinned([8]byte(op)) {
+				addMarker(op, path)
+			}
 		}
 		if len(ops) > 0 {
 			addMarker(ops[len(ops)-1], path, s.Dot.ID()[:16])
 		}
 	}
 	return dots
+}
+
+func markerCounter(written Stamp) uint64 { return markerCounterBase | uint64(written>>logicalBits) }
+
+// pinMarkers pins the markers of entries that were removed before their write was retried. A marker does not reveal its
+// operation, so they are selected by the millisecond in which they were written.
+func (c Context) pinMarkers(records []Operation) Context {
+	c.dots = slices.Clone(c.dots)
+	for i, d := range c.dots {
+		if slices.ContainsFunc(records, func(r Operation) bool { return d.Counter == markerCounter(r.Stamp) }) {
+			c.dots[i].Counter |= markerPinned
+		}
+	}
+	return c
+}
+
+func countPinnedMarkers(dots []Dot) (n int) {
+	for _, d := range dots {
+		if d.Counter >= markerPinned {
+			n++
+		}
+	}
+	return n
 }
 
 // hasRemovalMarker reports whether the context records the removal of a duplicate of CRDT entry s, that is, of the same
@@ -152,7 +186,7 @@ func (o *Object) recordRemovals(before *Object) {
 	// Entries that this write adds must not be marked as removed.
 	added := make(map[Actor]bool)
 	for s := range o.liveEntriesNotIn(before) {
-		for _, d := range s.removalMarkers(false) {
+		for _, d := range o.removalMarkers(s, false) {
 			added[d.Actor] = true
 		}
 		added[s.pathHash()] = true
@@ -162,7 +196,7 @@ func (o *Object) recordRemovals(before *Object) {
 	var markers []Dot
 	for s := range before.liveEntriesNotIn(o) {
 		if s.ContentType != Counter || !added[s.pathHash()] {
-			markers = append(markers, s.removalMarkers(wholeDocument)...)
+			markers = append(markers, o.removalMarkers(s, wholeDocument)...)
 		}
 	}
 	markers = slices.DeleteFunc(markers, func(d Dot) bool { return added[d.Actor] })
@@ -206,7 +240,7 @@ func (o *Object) liveEntriesNotIn(p *Object) iter.Seq[*Sibling] {
 }
 
 // trimMarkers returns the context with at most maxMarkers of the pseudo-dots that record removed CRDT entries, keeping
-// the newest.
+// the newest, in addition to the pinned ones.
 func (c Context) trimMarkers() Context {
 	var markers []Dot
 	for _, d := range c.dots {
@@ -214,13 +248,14 @@ func (c Context) trimMarkers() Context {
 			markers = append(markers, d)
 		}
 	}
-	if len(markers) <= maxMarkers {
+	limit := maxMarkers + min(countPinnedMarkers(markers), maxPinnedMarkers)
+	if len(markers) <= limit {
 		return c
 	}
 	later := func(d, e Dot) int { return cmp.Or(cmp.Compare(e.Counter, d.Counter), cmp.Compare(d.Actor, e.Actor)) }
 	slices.SortFunc(markers, later)
 	c.dots = slices.DeleteFunc(slices.Clone(c.dots), func(d Dot) bool {
-		return d.Counter >= markerCounterBase && later(d, markers[maxMarkers-1]) > 0
+		return d.Counter >= markerCounterBase && later(d, markers[limit-1]) > 0
 	})
 	return c
 }

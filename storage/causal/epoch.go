@@ -66,7 +66,7 @@ func (o *Object) IsDeletedOrExpiring() bool {
 	return o != nil && !slices.ContainsFunc(o.Siblings, func(s Sibling) bool { return !s.Tombstone && s.Expiry == 0 })
 }
 
-// IsPrunable reports whether GC can shrink the version vector, because it has entries for actors without a sibling. It
+// IsPrunable reports whether GC can shrink the object, because it has pins or lists actors without a sibling. It
 // is false if a retried write was applied twice, one copy has been overwritten and the other is still a sibling. Reads
 // hide the remaining copy only while the version vector covers the overwritten one, so pruning would resurrect it.
 func (o *Object) IsPrunable() bool {
@@ -79,7 +79,7 @@ func (o *Object) IsPrunable() bool {
 			actors++
 		}
 	}
-	return o.Context.Len() > actors
+	return o.Context.Len() > actors || len(o.Pins) > 0
 }
 
 // minActorsToFold is the number of distinct version vector actors in a CRDT document at which GC considers merging
@@ -102,10 +102,11 @@ func (o *Object) HasManyActors() bool {
 }
 
 // PruneContext returns o with its version vector reduced to the dots of its siblings and the highest timestamp. This
-// discards the record of superseded versions, so it is safe only after a GC round has proved that no replica, hint or
-// in-flight message still has one (protocol rule R5).
+// discards the pins and the record of superseded versions, so it is safe only after a GC round has proved that no
+// replica, hint or in-flight message still has one (protocol rule R5).
 func (o *Object) PruneContext() *Object {
 	pruned := *o
+	pruned.Pins = nil
 	pruned.Context = Context{timestamp: o.Context.timestamp}
 	for i := range o.Siblings {
 		pruned.Context = pruned.Context.withDot(o.Siblings[i].Dot, 0)

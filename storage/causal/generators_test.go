@@ -33,7 +33,8 @@ var anyDot = rapid.Custom(func(t *rapid.T) Dot {
 
 // anyOp draws from a few operation IDs, so that different dots often share one.
 var anyOp = rapid.Custom(func(t *rapid.T) OpID {
-	return OpID{byte(rapid.IntRange(0, 3).Draw(t, "op"))}
+	n := byte(rapid.IntRange(0, 3).Draw(t, "op"))
+	return OpID{n, n} // IDs that differ only in the first byte are repeats of one write
 })
 
 var anyText = rapid.SampledFrom([]string{"", "a", "text/plain", "\x00\xff"})
@@ -72,6 +73,9 @@ func anyObject(policy Policy) *rapid.Generator[*Object] {
 		}
 		for range rapid.IntRange(0, maxOps).Draw(t, "operations") {
 			o.Ops = joinOps(o.Ops, []Operation{{anyStamp.Draw(t, "stamp"), anyDot.Draw(t, "dot"), anyOp.Draw(t, "op")}})
+		}
+		for range rapid.IntRange(0, 2).Draw(t, "pins") {
+			o.addPins([]Operation{{anyStamp.Draw(t, "stamp"), anyDot.Draw(t, "dot"), anyOp.Draw(t, "op")}})
 		}
 		if err := o.Invariant(); err != nil {
 			t.Fatalf("generated an invalid object: %v", err)

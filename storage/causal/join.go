@@ -31,7 +31,9 @@ func Join(a, b *Object) *Object {
 	joined := &Object{
 		Policy: min(a.Policy, b.Policy), Generation: a.Generation, Epoch: minEpoch(a.Epoch, b.Epoch),
 		Siblings: joinSiblings(a, b), Context: a.Context.Join(b.Context), Ops: joinOps(a.Ops, b.Ops), Register: a.Register,
+		Pins: a.Pins,
 	}
+	joined.addPins(b.Pins)
 	joined.keepLWWWinner()
 	if joined.Policy == Merge {
 		joined.Context = joined.Context.trimMarkers()
@@ -105,6 +107,7 @@ func (o *Object) Renewed(p Policy, generation uint64) *Object {
 	if p != LWW {
 		renewed.Register = nil
 	}
+	renewed.addPins(nil) // the new policy may keep fewer
 	renewed.keepLWWWinner()
 	return &renewed
 }
@@ -158,9 +161,9 @@ func tombstoneRank(s *Sibling) int {
 
 func compareDots(s, t Sibling) int { return s.Dot.Compare(t.Dot) }
 
-// sameState reports whether both objects have the same policy, context, operations and siblings.
+// sameState reports whether both objects have the same policy, context, operations, pins and siblings.
 func (o *Object) sameState(p *Object) bool {
-	return o.Policy == p.Policy && o.Context.Equal(p.Context) && slices.Equal(o.Ops, p.Ops) &&
+	return o.Policy == p.Policy && o.Context.Equal(p.Context) && slices.Equal(o.Ops, p.Ops) && slices.Equal(o.Pins, p.Pins) &&
 		slices.EqualFunc(o.Siblings, p.Siblings, func(s, t Sibling) bool {
 			return s.Dot == t.Dot && s.Stripped == t.Stripped && compareContent(&s, &t) == 0
 		})
@@ -190,7 +193,7 @@ func (o *Object) Misses(stored *Object) bool {
 func (o *Object) IsReplaced(op OpID, remote *Object) bool {
 	// Test every record of op, because the newest one is usually that of o's own attempt.
 	isOtherAttempt := func(known Operation) bool { return known.Op == op && !o.Context.Covers(known.Dot) }
-	if remote != nil && slices.ContainsFunc(remote.Ops, isOtherAttempt) {
+	if remote != nil && slices.ContainsFunc(slices.Concat(remote.Ops, remote.Pins), isOtherAttempt) {
 		return true // treat op as replaced: another coordinator applied it too, and may have overwritten it since
 	}
 	joined := Join(o, remote)

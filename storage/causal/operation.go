@@ -34,7 +34,7 @@ type Operation struct {
 }
 
 // maxOps is the number of recent operations that an object remembers. It is enough for retries within a few seconds; a
-// later retry is applied as a new write.
+// later retry is applied as a new write, unless an earlier retry has pinned the operation.
 const maxOps = 8
 
 // Find looks up op among the object's recent operations. The zero OpID is never found.
@@ -50,7 +50,9 @@ func (o *Object) Find(op OpID) (Operation, bool) {
 }
 
 // joinOps merges two lists of operations that are sorted newest first, and keeps the newest maxOps.
-func joinOps(a, b []Operation) []Operation {
+func joinOps(a, b []Operation) []Operation { return joinNewest(a, b, maxOps) }
+
+func joinNewest(a, b []Operation, limit int) []Operation {
 	switch {
 	case len(b) == 0:
 		return a
@@ -58,8 +60,8 @@ func joinOps(a, b []Operation) []Operation {
 		return b
 	}
 
-	out := make([]Operation, 0, min(len(a)+len(b), maxOps))
-	for len(out) < maxOps && len(a) > 0 && len(b) > 0 {
+	out := make([]Operation, 0, min(len(a)+len(b), limit))
+	for len(out) < limit && len(a) > 0 && len(b) > 0 {
 		switch order := compareOps(&a[0], &b[0]); {
 		case order > 0:
 			out = append(out, a[0])
@@ -76,7 +78,7 @@ func joinOps(a, b []Operation) []Operation {
 
 	// At most one list has operations left.
 	for _, rest := range [][]Operation{a, b} {
-		out = append(out, rest[:min(len(rest), maxOps-len(out))]...)
+		out = append(out, rest[:min(len(rest), limit-len(out))]...)
 	}
 	return out
 }

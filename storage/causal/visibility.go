@@ -90,7 +90,7 @@ func (o *Object) dedupeOps() []Sibling {
 			visible[i].Expiry = earliestExpiry(visible[i].Expiry, s.Expiry)
 			continue
 		}
-		if !o.hasSupersededDuplicate(s) {
+		if !o.hasSupersededDuplicate(s) || o.isLastOfCycle(s) {
 			visible = append(visible, s)
 		}
 	}
@@ -109,11 +109,43 @@ func earliestExpiry(a, b int64) int64 {
 }
 
 func (o *Object) hasSupersededDuplicate(s Sibling) bool {
+	_, found := o.supersededDuplicate(s)
+	return found
+}
+
+// supersededDuplicate returns the timestamp of another version of s's operation that a later write has replaced.
+func (o *Object) supersededDuplicate(s Sibling) (_ Stamp, found bool) {
 	if s.Op == (OpID{}) || o.Policy == Merge { // CRDT entries of one write share its operation ID without being duplicates
-		return false
+		return 0, false
 	}
-	return slices.ContainsFunc(o.Ops, func(known Operation) bool {
-		return known.Op == s.Op && known.Dot != s.Dot && o.Context.Covers(known.Dot) && !o.hasSibling(known.Dot)
+
+	for _, known := range o.Ops {
+		if known.Op == s.Op && known.Dot != s.Dot && o.Context.Covers(known.Dot) && !o.hasSibling(known.Dot) {
+			return known.Stamp, true
+		}
+	}
+	for _, pin := range o.Pins {
+		if o.Policy == Siblings && pin.Op.isSameWrite(s.Op) && o.isPinSuperseded(pin) {
+			return pin.Stamp, true
+		}
+	}
+	return 0, false
+}
+
+// isLastOfCycle reports whether s and an older sibling may each have replaced the other's duplicate, because two
+// coordinators applied both writes in opposite orders. Hiding both would then lose them, so s stays visible.
+//
+// A version is newer than the ones that it replaces. That rules out a cycle in the usual case, in which the siblings are
+// first attempts and their later retries have been replaced.
+func (o *Object) isLastOfCycle(s Sibling) bool {
+	duplicate, _ := o.supersededDuplicate(s)
+	return slices.ContainsFunc(o.Siblings, func(t Sibling) bool {
+		isOlder := cmp.Or(cmp.Compare(t.Stamp, s.Stamp), t.Dot.Compare(s.Dot)) < 0
+		if !isOlder || t.Stamp <= duplicate || t.Op.isSameWrite(s.Op) {
+			return false
+		}
+		otherDuplicate, found := o.supersededDuplicate(t)
+		return found && s.Stamp > otherDuplicate
 	})
 }
 

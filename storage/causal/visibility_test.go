@@ -36,7 +36,7 @@ func hasRepresentative(o *Object, visible []Sibling, s Sibling) bool {
 	if slices.ContainsFunc(visible, func(u Sibling) bool { return u.Op == s.Op }) {
 		return true
 	}
-	return slices.ContainsFunc(o.Ops, func(op Operation) bool {
+	return slices.ContainsFunc(slices.Concat(o.Ops, o.Pins), func(op Operation) bool {
 		held := slices.ContainsFunc(o.Siblings, func(u Sibling) bool { return u.Dot == op.Dot })
 		return op.Op == s.Op && op.Dot != s.Dot && !held && o.Context.Covers(op.Dot)
 	})

@@ -157,8 +157,13 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 		deadSince = time.Time{}
 	}
 
-	// Pruning waits only for pruneDelay.
-	if wait > 0 && (!prune || wait > grace-pruneDelay) {
+	// Pruning waits only for pruneDelay, or until the first attempt of a retried write can no longer arrive.
+	delay := pruneDelay
+	if pins := record.Object.Pins; len(pins) > 0 {
+		wait = max(wait, pins[0].Stamp.Time().Add(grace).Sub(result.now))
+		delay = causal.PinWindow
+	}
+	if wait > 0 && (!prune || wait > grace-delay) {
 		result.oldestPending = earliestNonZero(result.oldestPending, deadSince)
 		result.next = min(result.next, wait)
 		return nil

@@ -42,7 +42,7 @@ func (n *node) increment(w *Writer, by json.RawMessage) error {
 	e.dropDuplicateOps(n.entries)
 	e.sum = e.sum + add
 	e.ops = append(e.ops, counterOp{shortOpID(w.Op), add})
-	e.trimOps(n.entries)
+	e.trimOps(n.entries, w.stored)
 	e.encode()
 	n.entries = append(n.entries, e)
 	return nil
@@ -84,15 +84,15 @@ func (e *entry) dropDuplicateOps(others []entry) {
 
 // trimOps limits the counter's list of recent increments, which is used to deduplicate retries, to maxOps. The oldest
 // are dropped from the list but remain in the sum. An increment that another counter also lists is kept, because reads
-// would otherwise count it twice.
-func (e *entry) trimOps(others []entry) {
-	tooMany := len(e.ops) - maxOps
+// would otherwise count it twice. So is one that the stored object has pinned, which an unreachable node may list.
+func (e *entry) trimOps(others []entry, stored *causal.Object) {
+	unexamined := len(e.ops)
 	e.ops = slices.DeleteFunc(e.ops, func(op counterOp) bool {
-		if tooMany <= 0 || slices.ContainsFunc(others, func(other entry) bool { return other.listsOp(op.id) }) {
+		unexamined--
+		if unexamined < maxOps || stored.IsEntryPinned(op.id) {
 			return false
 		}
-		tooMany--
-		return true
+		return !slices.ContainsFunc(others, func(other entry) bool { return other.listsOp(op.id) })
 	})
 }
 
@@ -211,7 +211,7 @@ func newFold(retired, others []entry, epoch causal.Epoch) (f entry, ok bool) {
 	}
 	f.copyOps(retired)
 	f.Dot = causal.Dot{Actor: causal.Actor(max(actorHash.Sum64(), 1)), Counter: 1}
-	f.trimOps(others)
+	f.trimOps(others, nil) // the GC round has proved that no other copy exists
 	f.encode()
 	return f, true
 }

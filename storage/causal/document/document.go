@@ -135,6 +135,7 @@ func Edit(o *causal.Object, write causal.Write, w *Writer, change func(*Document
 	if err != nil {
 		return nil, err
 	}
+	w.stored = o
 	nextDot := w.Mint
 	w.Mint = func() (causal.Dot, causal.Stamp, error) {
 		dot, ts, err := nextDot()

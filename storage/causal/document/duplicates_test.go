@@ -205,3 +205,37 @@ func TestDuplicates_MarkersAreBounded(t *testing.T) {
 		t.Errorf("the context has %d dots, and clients get %d", all, visible)
 	}
 }
+
+// The duplicate of a retried write stays without effect after more writes than a document remembers of the others.
+func TestDuplicates_PinOutlastsHistory(t *testing.T) {
+	const set, inc, drop = `{"set":{"a":1}}`, `{"inc":{"a":1}}`, `{"drop":["a"]}`
+	for name, tc := range map[string]struct{ write, beforePin, afterPin, often, last, want string }{
+		"removed field":            {write: set, afterPin: drop, often: `{"set":{"b":1}}`, want: `{"b":1}`},
+		"removed before the retry": {write: set, beforePin: drop, often: `{"set":{"b":1}}`, want: `{"b":1}`},
+		"increment":                {write: inc, often: inc, want: `{"a":301,"b":1}`},
+		"removed counter":          {write: inc, often: inc, last: drop, want: `{"b":1}`},
+	} {
+		one, other := applyOnBoth(t, `{"set":{"b":1}}`, tc.write)
+		writes := 0
+		update := func(text string) {
+			if text == "" {
+				return
+			}
+			writes++
+			*one.clock += 1 << 16 // a millisecond, by which markers are ordered
+			u, err := ParseUpdate([]byte(text))
+			must(t, err, one.write(causal.NewOpID("", fmt.Sprint(writes), "", nil), func(d *Document, w *Writer) error { return d.Apply(u, w) }))
+		}
+
+		update(tc.beforePin)
+		one.o = one.o.Pin(causal.OpID{1: 2}, 0)
+		update(tc.afterPin)
+		for range 300 {
+			update(tc.often)
+		}
+		update(tc.last)
+		if got := joinBoth(t, one, other); got != tc.want {
+			t.Errorf("%s: the document is %s, want %s", name, got, tc.want)
+		}
+	}
+}

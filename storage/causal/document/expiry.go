@@ -58,7 +58,7 @@ func (n *node) rewriteCounters(counters []entry, w *Writer) {
 	}
 	e := w.newEntry(entry{Sibling: causal.Sibling{ContentType: kindCounter, Expiry: w.Expiry}, path: n.path, sum: sum.Int64()})
 	e.copyOps(counters)
-	e.trimOps(n.entries)
+	e.trimOps(n.entries, w.stored)
 	e.encode()
 	n.entries = append(n.entries, e)
 }

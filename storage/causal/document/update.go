@@ -133,8 +133,9 @@ type Writer struct {
 	Now    int64           // Unix milliseconds
 	Expiry int64           // expiry of new entries in Unix milliseconds; 0 means never
 
-	err       error // first error from Mint
-	isRestore bool  // the write restores a Snapshot, so higher size limits apply
+	stored    *causal.Object // the object that is being edited
+	err       error          // first error from Mint
+	isRestore bool           // the write restores a Snapshot, so higher size limits apply
 }
 
 // mayReplace reports whether the write may overwrite or remove entry e, because the client had read it. Concurrently

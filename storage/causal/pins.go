@@ -1,0 +1,102 @@
+package causal
+
+import (
+	"slices"
+	"time"
+)
+
+// A retried write may have a second copy, which is still on its way to a coordinator or is stored on an unreachable node.
+// The object's recent operations are too few to recognize that copy when it arrives, so the retry pins its record: it
+// adds the record to Object.Pins, from which later writes do not evict it. PruneContext removes the pins, because a GC
+// round has then proved that no node has another copy.
+
+const (
+	// MaxPins limits an object's pins, of which it keeps the newest. Every write carries all of them, at about 34 bytes
+	// each. A failover adds one for each of the key's writes in flight.
+	MaxPins = 256
+	// PinWindow is how long a request can be on its way, which is about as long as Linux retransmits TCP segments. An LWW
+	// object needs a pin no longer than that, because a copy that is already stored loses by its timestamp.
+	PinWindow = 15 * time.Minute
+)
+
+// Pin returns o with the records of op pinned, or o itself if they already are. An operation that has created no version,
+// such as a TTL renewal, is recorded with the given timestamp and the zero dot. Pins require format level 5.
+func (o *Object) Pin(op OpID, now Stamp) *Object {
+	records := o.recordsOf(op)
+	if len(records) == 0 && !o.IsPinned(op) {
+		records = []Operation{{Stamp: now, Op: op}}
+	}
+
+	next := *o
+	next.addPins(records)
+	if o.Policy == Merge {
+		next.Context = o.Context.pinMarkers(records)
+	}
+	if next.sameState(o) {
+		return o
+	}
+	return &next
+}
+
+// recordsOf returns the versions that op is known to have created, newest first.
+func (o *Object) recordsOf(op OpID) []Operation {
+	records := slices.DeleteFunc(slices.Clone(o.Ops), func(known Operation) bool { return known.Op != op })
+	if len(records) > 0 {
+		return records
+	}
+
+	// Concurrent writes can evict the record of a version that is still a sibling.
+	for i := range o.Siblings {
+		if s := &o.Siblings[i]; s.Op.isSameWrite(op) {
+			return []Operation{{s.Stamp, s.Dot, op}}
+		}
+	}
+	return nil
+}
+
+// addPins merges pins into those of an object under construction, and evicts the ones beyond the limits. Both limits
+// evict the oldest first, so that Join remains associative.
+func (o *Object) addPins(pins []Operation) {
+	o.Pins = joinNewest(o.Pins, pins, MaxPins)
+	for o.hasOutdatedPin() {
+		o.Pins = o.Pins[:len(o.Pins)-1]
+	}
+}
+
+func (o *Object) hasOutdatedPin() bool {
+	return o.Policy == LWW && len(o.Pins) > 0 && o.MaxStamp().Time().Sub(o.Pins[len(o.Pins)-1].Stamp.Time()) > PinWindow
+}
+
+// IsPinned reports whether a retry has pinned op.
+func (o *Object) IsPinned(op OpID) bool {
+	return o != nil && slices.ContainsFunc(o.Pins, func(pin Operation) bool { return pin.Op == op })
+}
+
+// IsEntryPinned is IsPinned for the first 8 bytes of an operation ID, by which a CRDT document identifies a write.
+func (o *Object) IsEntryPinned(op [8]byte) bool {
+	return o != nil && slices.ContainsFunc(o.Pins, func(pin Operation) bool { return [7]byte(pin.Op[1:]) == [7]byte(op[1:]) })
+}
+
+// HasMaxPins reports whether another pin, or the removal of its entries from a document, would evict an earlier one.
+func (o *Object) HasMaxPins() bool {
+	return o != nil && (len(o.Pins) == MaxPins || countPinnedMarkers(o.Context.dots) >= maxPinnedMarkers)
+}
+
+// HasRecord reports whether op is among the object's recent operations, its pins or its register's history.
+func (o *Object) HasRecord(op OpID) bool {
+	_, isRecent := o.Find(op)
+	return isRecent || o.IsPinned(op) || o.Ballot() != 0 && o.Register.Has(op)
+}
+
+// isSameWrite reports whether two IDs belong to one client's write. A coordinator changes the first byte when it repeats
+// a write over the versions that it had missed.
+func (op OpID) isSameWrite(other OpID) bool { return [15]byte(op[1:]) == [15]byte(other[1:]) }
+
+// isPinSuperseded reports whether a later write has replaced a pinned version. Its coordinator's repeat of the same write
+// does not count. A pin without a dot is that of a batch item which was skipped because a later item had replaced it.
+func (o *Object) isPinSuperseded(pin Operation) bool {
+	isCurrent := func(s Sibling) bool {
+		return s.Dot == pin.Dot || s.Dot.Actor == pin.Dot.Actor && s.Op.isSameWrite(pin.Op)
+	}
+	return pin.Dot == Dot{} || o.Context.Covers(pin.Dot) && !slices.ContainsFunc(o.Siblings, isCurrent)
+}
