@@ -26,6 +26,10 @@ func (c *call) handleBatch() int {
 	if err != nil {
 		return c.fail(err)
 	}
+	deadline, err := c.parseAttemptDeadline()
+	if err != nil {
+		return c.fail(err)
+	}
 
 	body, release, err := c.readBody()
 	if err != nil {
@@ -42,8 +46,9 @@ func (c *call) handleBatch() int {
 		return c.fail(err)
 	}
 
-	// Derive an operation ID for each write, so that a retried batch is applied only once.
+	// Derive an operation ID for each write, so that a retried batch is recognized.
 	for i := range items {
+		items[i].Write.Attempt.Deadline = deadline
 		if writeOpts := &items[i].Write; writeOpts.OpID == "" && batchID != "" && items[i].Get == "" {
 			writeOpts.OpID = wire.BatchOperation(batchID, i)
 		}
@@ -90,6 +95,7 @@ func (c *call) runBatch(out *responseStream, keys request.BatchKeys, items []req
 		})
 	}()
 
+	c.reportTime()
 	out.writeHeader()
 	failed := 0
 	disconnected := false

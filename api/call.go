@@ -31,8 +31,9 @@ type call struct {
 	clusterHeader string // Henge-Cluster response header (the cluster ID), held back here because a key write sends it only on failure
 	traceparent   string
 	traceID       string
-	lockHolder    string // the holder of the lock that the request tried to acquire
-	bodyRead      bool   // the body has been read to its end
+	lockHolder    string       // the holder of the lock that the request tried to acquire
+	clock         clusterClock // set if the response must report the cluster time
+	bodyRead      bool         // the body has been read to its end
 }
 
 // serve validates, authorizes and handles the request. It returns the request kind and the response status for the
@@ -99,6 +100,7 @@ func (c *call) parseParams() (err error) {
 // fail responds with the problem document for err and returns its status.
 func (c *call) fail(err error) int {
 	p := c.problemFor(err)
+	c.reportTime()
 	if c.clusterHeader != "" {
 		c.setHeader(wire.ClusterID, c.clusterHeader)
 	}

@@ -37,6 +37,10 @@ func (c *call) parseWriteOptions() (opts request.WriteOptions, conds preconditio
 	if err != nil {
 		return opts, conds, err
 	}
+	opts.Attempt.Deadline, err = c.parseAttemptDeadline()
+	if err != nil {
+		return opts, conds, err
+	}
 
 	if err := readSingleHeader(&c.r.Header, wire.Idempotency, &opts.OpID); err != nil {
 		return opts, conds, err

@@ -522,6 +522,7 @@ paths:
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
+        - $ref: "#/components/parameters/attemptDeadline"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -540,7 +541,7 @@ paths:
         "204": {$ref: "#/components/responses/Written"}
         "400": {$ref: "#/components/responses/BadWrite"}
         "404": {$ref: "#/components/responses/NoBucket"}
-        "408": {$ref: "#/components/responses/SlowBody"}
+        "408": {$ref: "#/components/responses/TooLate"}
         "409": {$ref: "#/components/responses/SiblingLimit"}
         "412": {$ref: "#/components/responses/Precondition"}
         "413": {$ref: "#/components/responses/TooLarge"}
@@ -579,6 +580,7 @@ paths:
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
+        - $ref: "#/components/parameters/attemptDeadline"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -599,7 +601,7 @@ paths:
         "400": {$ref: "#/components/responses/BadWrite"}
         "404": {$ref: "#/components/responses/NotFound"}
         "405": {$ref: "#/components/responses/NotMergeable"}
-        "408": {$ref: "#/components/responses/SlowBody"}
+        "408": {$ref: "#/components/responses/TooLate"}
         "409": {$ref: "#/components/responses/NoRoom"}
         "412": {$ref: "#/components/responses/Precondition"}
         "413": {$ref: "#/components/responses/TooLarge"}
@@ -626,6 +628,7 @@ paths:
         - $ref: "#/components/parameters/context"
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
+        - $ref: "#/components/parameters/attemptDeadline"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -634,6 +637,7 @@ paths:
         "204": {$ref: "#/components/responses/Written"}
         "400": {$ref: "#/components/responses/BadWrite"}
         "404": {$ref: "#/components/responses/NoBucket"}
+        "408": {$ref: "#/components/responses/TooLate"}
         "409": {$ref: "#/components/responses/WriteConflict"}
         "412": {$ref: "#/components/responses/Precondition"}
         "500": {$ref: "#/components/responses/Internal"}
@@ -667,6 +671,7 @@ paths:
         - $ref: "#/components/parameters/timeout"
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
+        - $ref: "#/components/parameters/attemptDeadline"
       requestBody:
         required: true
         content:
@@ -676,10 +681,11 @@ paths:
           description: An NDJSON stream. The schema describes one line.
           headers:
             X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {const: "no"}}
+            Henge-Time: {$ref: "#/components/headers/Time"}
           content:
             application/x-ndjson: {schema: {$ref: "#/components/schemas/BatchResult"}}
         "400": {$ref: "#/components/responses/BadWrite"}
-        "408": {$ref: "#/components/responses/SlowBody"}
+        "408": {$ref: "#/components/responses/TooLate"}
         "413": {$ref: "#/components/responses/TooLarge"}
   /v1/buckets/{bucket}/keys:
     parameters:
@@ -1343,7 +1349,17 @@ components:
       description: |
         The milliseconds since the first attempt with this `Idempotency-Key` was sent. If a linearizable
         bucket may have forgotten that attempt, the retry fails with `write_conflict` instead of counting
-        as a new write. Other buckets ignore it.
+        as a new write. Send it whenever an earlier attempt may have been stored: the key then remembers
+        the operation, so that the earlier attempt does not undo later writes.
+      schema: {type: integer, minimum: 0}
+    attemptDeadline:
+      name: Attempt-Deadline
+      in: header
+      description: |
+        The cluster time, in Unix milliseconds, from which this attempt fails with `attempt_expired`.
+        Derive it from `Henge-Time`, and send 0 to obtain that. It may be at most 5 minutes ahead. It
+        limits the time until the write is applied, not until the response. In a batch, an item that
+        misses it fails together with the later items of its key; resend those with the same `operation`.
       schema: {type: integer, minimum: 0}
     ifMatch:
       name: If-Match
@@ -1412,6 +1428,9 @@ components:
         `Henge-Meta-*`. If a name appears in both headers, this one takes precedence.
       schema: {type: string}
   headers:
+    Time:
+      description: The cluster time in Unix milliseconds, if the request had `Attempt-Deadline`.
+      schema: {type: string, pattern: "^[0-9]+$"}
     ETag: {description: Identifies the key's current versions., schema: {type: string}}
     Context: {description: Opaque causal context. Send it with a write to replace the versions that were read., schema: {type: string}}
     Answers:
@@ -1464,6 +1483,7 @@ components:
         The write reached its quorum. The status is 201 if the request had `If-None-Match: *`, and 204
         otherwise. `Henge-Context` and `ETag` are omitted if the key now has siblings.
       headers: &receipt
+        Henge-Time: {$ref: "#/components/headers/Time"}
         ETag: {$ref: "#/components/headers/ETag"}
         Henge-Context: {$ref: "#/components/headers/Context"}
         Henge-Acks: {$ref: "#/components/headers/Acks"}
@@ -1486,6 +1506,7 @@ components:
     BadRead:
       description: The request is invalid. `field` names the part to correct.
       headers: &problem
+        Henge-Time: {$ref: "#/components/headers/Time"}
         Henge-Problem: {$ref: "#/components/headers/Problem"}
         Retry-After: {$ref: "#/components/headers/RetryAfter"}
       content:
@@ -1643,12 +1664,12 @@ components:
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", required: [field], properties: {code: {const: precondition_failed}}}
-    SlowBody:
-      description: The request body was sent too slowly. Nothing was stored.
+    TooLate:
+      description: The request body was sent too slowly, or the attempt missed its `Attempt-Deadline`.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", required: [field], properties: {code: {const: slow_body}}}
+          schema: {$ref: "#/components/schemas/Problem", required: [field], properties: {code: {enum: [slow_body, attempt_expired]}}}
     TooLarge:
       description: The body exceeds the size limit. Nothing was stored.
       headers: *problem

@@ -84,6 +84,7 @@ func blameWrite(err error, opts request.WriteOptions) error {
 // writeReceipt responds to a successful write. It includes the resulting value if the client requested it and the
 // memory budget for responses has space for it.
 func (c *call) writeReceipt(status int, receipt request.Receipt) int {
+	c.reportTime()
 	c.setHeader(wire.Acks, wire.FormatReceipt(receipt))
 	c.setHeader(wire.Need, strconv.Itoa(receipt.Need))
 	c.setHeader(wire.Siblings, strconv.Itoa(receipt.Siblings))

@@ -127,9 +127,12 @@ func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (requ
 }
 
 // Update performs an optimistic read-modify-write: it reads the key, calls merge to reduce the siblings to one value,
-// and writes the result. If the key was written in the meantime, nothing is stored and Update retries, so merge can
-// safely increment a counter. merge may be called more than once and must not retain its argument; it receives no
-// siblings if the key has no value. See [request.UpdateWith] for the guarantees under node failures.
+// and writes the result. If the key was written in the meantime, nothing is stored and Update retries. merge may be
+// called more than once and must not retain its argument; it receives no siblings if the key has no value.
+//
+// Of two concurrent updates, only one wins in a strict, lww or linearizable bucket, so keep counters there. In the
+// default bucket, both sides of a network partition can succeed, and their results become siblings. See
+// [request.UpdateWith] for the guarantees under node failures.
 //
 // The new value inherits the content type and metadata of the newest sibling and the latest expiry of any sibling; it
 // never expires if one of them does not. merge can return [ErrDelete] to delete the key or [ErrUnchanged] to skip the
@@ -162,7 +165,7 @@ func (b *Bucket) write(ctx context.Context, opName, method, key string, value []
 	if err != nil {
 		return request.Receipt{}, err
 	}
-	// All attempts carry the same operation ID, so that a retried write is applied only once.
+	// All attempts carry the same operation ID, so that a retried write is recognized.
 	if o.OpID == "" {
 		o.OpID = b.c.newOpID()
 	}
@@ -172,6 +175,7 @@ func (b *Bucket) write(ctx context.Context, opName, method, key string, value []
 	op.addQuorumParams("w", o.W, o.Strict, o.Unsynced)
 	op.header = writeHeader(o, len(value))
 	op.firstSent = time.Now().Add(-o.RetryAge)
+	op.isRetry = o.RetryAge > 0
 
 	r, err := b.c.do(ctx, op)
 	if err != nil {
@@ -242,9 +246,6 @@ func writeHeader(o request.WriteOptions, size int) http.Header {
 	set("If-None-Match", quoteETag(o.IfNoneMatch))
 	set(wire.IfExpiresAt, request.FormatIfExpires(o.IfExpires))
 
-	if o.RetryAge > 0 {
-		set(wire.RetryAge, fmt.Sprint(o.RetryAge.Milliseconds()))
-	}
 	if o.TTL != 0 {
 		set(wire.TTL, request.FormatTTL(o.TTL))
 	}

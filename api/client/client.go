@@ -27,6 +27,7 @@ type Client struct {
 	created         time.Time // origin of the monotonic times that Client.now returns
 
 	cluster atomic.Pointer[[]string] // cluster ID as a header value; nil until known
+	clock   clockReading             // the latest from any node
 
 	seeds       []*node
 	topo        atomic.Pointer[topology]

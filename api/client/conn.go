@@ -179,7 +179,7 @@ const maxFramedBody = 16 << 10
 
 // newFrameCall buffers the first attempt of an operation on a pooled wire.Frame connection. It returns nil if the
 // attempt must use net/http instead.
-func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, left time.Duration) *frameCall {
+func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, params attemptParams) *frameCall {
 	ep := endpointOf(n.base)
 	if c.pool == nil || ctx.Err() != nil {
 		return nil
@@ -202,7 +202,7 @@ func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, left t
 		x.id = fc.lastID
 		before := len(fc.out)
 		fc.out = wire.AppendFrame(fc.out, x.id, dedicated, func(out []byte) []byte {
-			out, ok = c.appendRequest(out, o, n, left, true)
+			out, ok = c.appendRequest(out, o, n, params, true)
 			return out
 		})
 		if !ok || len(fc.out)-before > wire.MaxHead+len(o.body.bytes) {
@@ -311,7 +311,7 @@ var errFrameDropped = errors.New("pooled connection closed")
 func (x *frameCall) roundTrip(r *http.Request, progress *attemptProgress) (*http.Response, error) {
 	ctx := r.Context()
 	if x.sent {
-		progress.wrote.Store(true)
+		progress.sends.Store(1)
 	}
 
 	switch {
@@ -335,7 +335,7 @@ func (x *frameCall) roundTrip(r *http.Request, progress *attemptProgress) (*http
 	// The node has rejected the request without running it, so it counts as unsent and can go through net/http.
 	if err == nil && response.StatusCode == http.StatusBadRequest && bytes.HasSuffix(x.raw, []byte(wire.NotPlain)) {
 		x.sent = false
-		progress.wrote.Store(false)
+		progress.sends.Store(0)
 		return nil, errFrameDropped
 	}
 	return response, err

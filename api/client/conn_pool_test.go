@@ -363,7 +363,7 @@ func TestFrames_IDWraparound(t *testing.T) {
 	l.node = &nodePool{endpoint: at, open: map[*frameConn]struct{}{l: {}}, shared: l}
 	c.pool.nodes[at] = l.node
 	for range 3 {
-		x := c.newFrameCall(t.Context(), &operation{method: http.MethodGet, key: "k", rawPath: "/k"}, c.seeds[0], time.Second)
+		x := c.newFrameCall(t.Context(), &operation{method: http.MethodGet, key: "k", rawPath: "/k"}, c.seeds[0], attemptParams{left: time.Second})
 		if x == nil {
 			t.Fatal("the request was not framed")
 		}

@@ -7,6 +7,9 @@
 //	receipt, err := carts.Put(ctx, "alice", cart, client.WriteOptions{})
 //	value, err := carts.Get(ctx, "alice", client.ReadOptions{})
 //
+// By default, a bucket stays writable in a network partition and keeps concurrent writes as siblings. For values that
+// need one order of writes, such as a stock count, create a linearizable bucket.
+//
 // # Routing
 //
 // After the first response, the client fetches the cluster layout and from then on sends each request directly to a
@@ -31,13 +34,16 @@
 //	                  ├─ PUT k, op ─────────────────▶ a: connection refused
 //	                  │     nothing was sent: fail over immediately
 //	                  ├─ PUT k, op ─────────────────▶ b: no response for half the timeout
-//	                  │     outcome unknown: hedge with the same operation ID
+//	                  │     outcome unknown: hedge once the deadline has passed
 //	                  ├─ PUT k, op ─────────────────▶ c: 204, 2/3
-//	receipt ◀─────────┘     the first response wins; the attempt on b is canceled
+//	receipt ◀─────────┘     the attempt on b is canceled
 //
-// All attempts of a write carry the same operation ID, so the cluster applies it once. If any attempt has an unknown
-// outcome, so does the call, unless a later attempt succeeds. When nodes are overloaded, the client honors Retry-After
-// and retries until the call times out.
+// All attempts of a write carry the same operation ID, and each has a deadline in the cluster's time, which the client
+// learns with one extra round trip before its first write. Once a write has succeeded, an abandoned attempt therefore
+// does not undo later writes. During the call, a write can still be applied twice; see [request.WriteOptions.OpID].
+//
+// If any attempt has an unknown outcome, so does the call, unless another succeeds. When nodes are overloaded, the client
+// honors Retry-After and retries until the call times out.
 //
 // The package imports only the standard library and a few small Henge packages.
 package client

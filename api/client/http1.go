@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // This file has a minimal HTTP/1.1 codec for the requests and responses inside a wire.Frame. It handles only the common
@@ -36,10 +35,10 @@ func endpointOf(u *url.URL) endpoint {
 // appendRequest serializes one attempt of an operation as an HTTP/1.1 request, without the overhead of net/http. It
 // returns false if a header name is not canonical or a header value has bytes that net/http would reject or trim. The
 // caller must then send the request through net/http.
-func (c *Client) appendRequest(dst []byte, o *operation, n *node, left time.Duration, extended bool) ([]byte, bool) {
+func (c *Client) appendRequest(dst []byte, o *operation, n *node, params attemptParams, extended bool) ([]byte, bool) {
 	dst = append(append(dst, o.method...), ' ')
 	dst = append(dst, o.rawPath...)
-	if query := o.queryFor(left); query != "" {
+	if query := o.queryFor(params.left); query != "" {
 		dst = append(append(dst, '?'), query...)
 	}
 	dst = append(append(dst, " HTTP/1.1\r\nHost: "...), n.base.Host...)
@@ -55,9 +54,10 @@ func (c *Client) appendRequest(dst []byte, o *operation, n *node, left time.Dura
 			line(name, value)
 		}
 	}
+	params.addHeaders(o, line)
 	c.addAuthHeader(line)
 	if extended {
-		c.addExtendedHeaders(o, left, line)
+		c.addExtendedHeaders(o, params.left, line)
 	}
 	if o.method == http.MethodPut || len(o.body.bytes) > 0 {
 		line("Content-Length", strconv.Itoa(len(o.body.bytes)))

@@ -121,7 +121,7 @@ func TestAppendRequest_MatchesNetHTTP(t *testing.T) {
 			base := must.Get(parseBaseURL(tc.base))(t)
 			n := &node{base: base, nodeHealth: &nodeHealth{}}
 			const left = 5 * time.Second
-			raw, plain := c.appendRequest(nil, tc.o, n, left, true)
+			raw, plain := c.appendRequest(nil, tc.o, n, attemptParams{left: left}, true)
 			if plain != tc.plain {
 				t.Fatalf("accepted = %v, want %v", plain, tc.plain)
 			}

@@ -92,7 +92,7 @@ func (c *Client) ping(n *node) time.Duration {
 	fastest := probeTimeout
 	for range pingsPerMeasurement {
 		began := c.now()
-		if _, err := c.attempt(ctx, op, n, probeTimeout, &attemptProgress{c: c}, nil); err != nil {
+		if _, err := c.attempt(ctx, op, n, attemptParams{left: probeTimeout}, &attemptProgress{c: c}, nil); err != nil {
 			break
 		}
 		fastest = min(fastest, max(c.now()-began, 1)) // zero would mean unknown

@@ -15,13 +15,13 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/problem"
-	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // operation describes a request independently of the node that it is sent to. All attempts share it.
 type operation struct {
 	firstSent time.Time // when the first attempt of a write or batch was sent; otherwise zero
+	isRetry   bool      // an earlier call may have stored the write
 
 	name          string // operation name, for error messages
 	bucket, key   string
@@ -41,7 +41,12 @@ type operation struct {
 	timeout     time.Duration // from the call's options; 0 if unset
 	hasDeadline bool          // the caller's context has a deadline
 	hedgeDelay  time.Duration // how long to wait for a response before also trying another node
+	minWindow   time.Duration // see call.windowFor; it grows whenever an attempt expires
+	end         time.Time     // when the call times out; set by Client.do, unless the call continues an earlier one
 }
+
+// writesKeys reports whether the operation is a write of a key or a batch.
+func (o *operation) writesKeys() bool { return !o.firstSent.IsZero() }
 
 // reply is a fully read HTTP response.
 type reply struct {
@@ -73,9 +78,6 @@ func (o *operation) newRequest(ctx context.Context, n *node, left time.Duration)
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 	}
 	maps.Copy(r.Header, o.header)
-	if age := time.Since(o.firstSent); !o.firstSent.IsZero() && age >= minRetryAge {
-		r.Header.Set(wire.RetryAge, fmt.Sprint(age.Milliseconds()))
-	}
 	r.Header["Accept-Encoding"] = []string{identityEncoding}
 	if size := len(o.body.bytes); size > 0 {
 		r.ContentLength = int64(size)
@@ -127,12 +129,12 @@ func appendParam(query, name, value string) string {
 // attempt sends the operation to one node and reads the response. An error response is returned along with its decoded
 // error. If x is not nil, tryInline has already started the request on a wire.Frame connection, and attempt continues
 // it.
-func (c *Client) attempt(ctx context.Context, o *operation, n *node, left time.Duration, progress *attemptProgress, x *frameCall) (*reply, error) {
+func (c *Client) attempt(ctx context.Context, o *operation, n *node, params attemptParams, progress *attemptProgress, x *frameCall) (*reply, error) {
 	extended := !n.legacy.Load()
-	r, err := c.sendOnce(ctx, o, n, left, progress, extended, x)
+	r, err := c.sendOnce(ctx, o, n, params, progress, extended, x)
 	if extended && n.isSeed && isUnknownHeader(err) {
 		n.legacy.Store(true)
-		r, err = c.sendOnce(ctx, o, n, left, progress, false, nil)
+		r, err = c.sendOnce(ctx, o, n, params, progress, false, nil)
 	}
 	if r == nil {
 		return nil, err
@@ -143,24 +145,27 @@ func (c *Client) attempt(ctx context.Context, o *operation, n *node, left time.D
 
 // sendOnce sends one HTTP request of an attempt. If extended is true, it includes the headers that version 0.1 nodes
 // reject (extendedHeaders).
-func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, left time.Duration, progress *attemptProgress, extended bool, x *frameCall) (*reply, error) {
+func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, params attemptParams, progress *attemptProgress, extended bool, x *frameCall) (*reply, error) {
 	// Once the headers are written the node may run the request, so a later failure has an unknown outcome.
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { progress.wrote.Store(true) }})
-	r := o.newRequest(ctx, n, left)
+	progress.sends.Store(0)
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { progress.sends.Add(1) }})
+	r := o.newRequest(ctx, n, params.left)
+	params.addHeaders(o, r.Header.Set)
 	c.addAuthHeader(r.Header.Set)
 	if extended {
-		c.addExtendedHeaders(o, left, r.Header.Set)
+		c.addExtendedHeaders(o, params.left, r.Header.Set)
 	}
 
-	response, err := c.roundTrip(r, progress, x)
+	response, err := c.roundTrip(o, r, progress, x)
 	if err != nil {
 		err = unwrapURL(err)
-		if progress.wrote.Load() {
+		if progress.sends.Load() > 0 {
 			err = fmt.Errorf("%w: %w", errRequestSent, err)
 		}
 		return nil, err
 	}
 
+	c.learnTime(n, o, params.began, response.Header)
 	response.Body = progress.trackBody(response.Body)
 	body, err := readBody(response)
 	if closed := response.Body.Close(); err == nil {
@@ -180,13 +185,14 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, left time.
 // roundTrip returns the response to a request. If the request was already sent on a pooled connection (x is not nil),
 // it waits for the response there. Otherwise, or if that connection closes without a response, it sends the request
 // through net/http.
-func (c *Client) roundTrip(r *http.Request, progress *attemptProgress, x *frameCall) (*http.Response, error) {
+func (c *Client) roundTrip(o *operation, r *http.Request, progress *attemptProgress, x *frameCall) (*http.Response, error) {
 	if x != nil {
 		response, err := x.roundTrip(r, progress)
 		if !errors.Is(err, errFrameDropped) {
 			return response, err
 		}
 		progress.dropped = x.sent
+		attemptParams{isRetry: x.sent}.addHeaders(o, r.Header.Set)
 	}
 	return c.http.Do(r)
 }
@@ -285,7 +291,3 @@ func (r *bodyReader) Read(p []byte) (int, error) {
 	r.offset += n
 	return n, nil
 }
-
-// minRetryAge is the age from which an attempt reports how long ago its write was first sent. Nodes allow for a longer
-// time anyway, so a first attempt need not be told from a prompt retry.
-const minRetryAge = 100 * time.Millisecond

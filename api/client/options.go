@@ -46,7 +46,7 @@ type Options struct {
 	// most one of Token and TokenNow may be set.
 	TokenNow func() string
 	// Attempts limits the attempts per call. The default and maximum is 16. Set it to 1 in tests that need a single
-	// node's response to a single request.
+	// node's response to a single request; writes then carry no deadline.
 	Attempts int
 	// Bulk marks all requests as bulk work, such as an import. The nodes delay them while they would slow down other
 	// requests. Nodes before release 0.4.0 ignore the mark.
@@ -134,6 +134,10 @@ func (c *Client) callTimeout(timeout time.Duration) time.Duration {
 // callDeadline returns the time at which a call times out. If no option specifies a timeout, a later context deadline
 // extends the call to at most one minute.
 func (c *Client) callDeadline(o *operation, deadline time.Time) time.Time {
+	if !o.end.IsZero() {
+		return o.end
+	}
+
 	now := time.Now()
 	end := now.Add(c.callTimeout(o.timeout))
 	hasOwnTimeout := o.timeout != 0 || c.explicitTimeout

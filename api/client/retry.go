@@ -48,15 +48,21 @@ type call struct {
 	rejections     int
 	outcomeUnknown bool // an attempt may have stored the write
 	backoffs       int
+	expiries       int
+	// unpinned is the success of a first attempt that may have a second copy. Only a retry makes the key remember the
+	// operation until that copy appears, so the call goes on, and returns this reply only if no retry succeeds.
+	unpinned *reply
 }
 
 // attemptState records one attempt of a call.
 type attemptState struct {
-	node     *node
-	began    time.Duration
-	progress *attemptProgress
-	err      error
-	done     bool
+	attemptParams
+	node      *node
+	window    time.Duration
+	liveUntil time.Duration // until when a node may apply the write; 0 if it has no deadline or a known outcome
+	progress  *attemptProgress
+	err       error
+	done      bool
 }
 
 type attemptResult struct {
@@ -69,9 +75,9 @@ type attemptResult struct {
 func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	var ctxDeadline time.Time
 	ctxDeadline, o.hasDeadline = ctx.Deadline()
-	end := c.callDeadline(o, ctxDeadline)
-	cl := &call{c: c, op: o, deadline: end, offset: c.callCount.Add(1)}
-	if o.hasDeadline && ctxDeadline.Before(end) {
+	o.end = c.callDeadline(o, ctxDeadline)
+	cl := &call{c: c, op: o, deadline: o.end, offset: c.callCount.Add(1)}
+	if o.hasDeadline && ctxDeadline.Before(o.end) {
 		cl.deadline = ctxDeadline
 	}
 
@@ -80,12 +86,12 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	defer cl.measureReplicas(cl.attempts[0].began)
 
 	// Most calls end with their first attempt, which runs on this goroutine and needs no context or channel.
-	x := c.newFrameCall(ctx, o, n, cl.timeLeft())
+	x := c.newFrameCall(ctx, o, n, cl.attempts[0].attemptParams)
 	if r := cl.tryInline(ctx, n, x); r != nil {
 		return r, nil
 	}
 
-	callCtx, cancel := context.WithDeadlineCause(ctx, end, request.ErrTimeout)
+	callCtx, cancel := context.WithDeadlineCause(ctx, o.end, request.ErrTimeout)
 	defer o.body.release()
 	defer cancel() // cancels attempts that are still in flight
 	cl.ctx = callCtx
@@ -94,7 +100,7 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 		return nil, err
 	}
 
-	r, err := cl.run()
+	r, err := cl.conclude(cl.run())
 	o.ambiguous = cl.mayHaveWritten()
 	return r, request.WithContextErr(ctx, err)
 }
@@ -114,6 +120,7 @@ func (cl *call) tryInline(ctx context.Context, n *node, x *frameCall) *reply {
 		return nil // startAttempt continues the attempt in the background, and reports any error
 	}
 	x.finish(true)
+	cl.c.learnTime(n, cl.op, cl.attempts[0].began, r.header)
 	n.recordResponse(cl.c.now() - cl.attempts[0].began)
 	return r
 }
@@ -142,7 +149,12 @@ func (cl *call) run() (*reply, error) {
 				return reply, err
 			}
 
-			if err := cl.retry(a.err); err != nil {
+			if cl.canResend(a) {
+				err = cl.resend()
+			} else {
+				err = cl.retry(a.err)
+			}
+			if err != nil {
 				return nil, err
 			}
 			timer.Reset(cl.hedgeDelay())
@@ -185,7 +197,13 @@ func (cl *call) loadTopology() {
 	}
 }
 
-func (cl *call) startNext() error { return cl.startAttempt(cl.pickNode(), nil) }
+// startNext starts an attempt on the next node, once the earlier ones can no longer be applied.
+func (cl *call) startNext() error {
+	if err := cl.awaitExpiry(); err != nil {
+		return cl.finalError(err)
+	}
+	return cl.startAttempt(cl.pickNode(), nil)
+}
 
 // pickNode selects the next node and records an attempt for it.
 func (cl *call) pickNode() *node {
@@ -195,7 +213,7 @@ func (cl *call) pickNode() *node {
 		cl.loadTopology()
 		n = cl.topo.pickNode(cl.replicas, nil, cl.offset, cl.c.now())
 	}
-	cl.attempts = append(cl.attempts, attemptState{node: n, began: cl.c.now()})
+	cl.attempts = append(cl.attempts, cl.newAttempt(n))
 	cl.tried = append(cl.tried, n)
 	return n
 }
@@ -205,11 +223,11 @@ func (cl *call) pickNode() *node {
 func (cl *call) startAttempt(n *node, x *frameCall) error {
 	i := len(cl.attempts) - 1
 	progress := &attemptProgress{c: cl.c, x: x}
-	left := cl.timeLeft()
+	params := cl.attempts[i].attemptParams
 	cl.attempts[i].progress = progress
 	cl.inFlight++
 	started := cl.c.goTracked(func() {
-		reply, err := cl.c.attempt(cl.ctx, cl.op, n, left, progress, x)
+		reply, err := cl.c.attempt(cl.ctx, cl.op, n, params, progress, x)
 		cl.results <- attemptResult{i, reply, err}
 	})
 	if !started {
@@ -240,14 +258,14 @@ const suspectHedgeDelay = 100 * time.Millisecond
 
 // markUnresponsive marks the nodes of stalled attempts as failed, so that other calls avoid them. If a response is
 // still arriving, it returns how much longer to wait for it. Hedging would not help then, because a second copy would
-// compete for the same bandwidth.
+// compete for the same bandwidth. Nor is a write stalled before its deadline.
 func (cl *call) markUnresponsive() (wait time.Duration) {
 	for i := range cl.attempts {
 		t := &cl.attempts[i]
 		if t.done {
 			continue
 		}
-		if remaining := t.progress.remainingWait(cl.op.hedgeDelay); remaining > 0 {
+		if remaining := max(t.progress.remainingWait(cl.op.hedgeDelay), t.liveUntil-cl.c.now()); remaining > 0 {
 			wait = max(wait, remaining)
 			continue
 		}
@@ -262,7 +280,14 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	t := &cl.attempts[a.index]
 	t.done = true
 	t.err = a.err
-	cl.outcomeUnknown = cl.outcomeUnknown || cl.op.write && t.progress.dropped
+
+	// If the request was resent after its connection broke, the result says nothing about the first copy.
+	if t.progress.dropped || t.progress.sends.Load() > 1 {
+		cl.outcomeUnknown = cl.op.write
+		t.isRetry = t.isRetry || t.progress.dropped // net/http's own resends lack Retry-Age
+	} else if neverSent(a.err) || request.OutcomeOf(a.err) != request.Unknown {
+		t.liveUntil = 0
+	}
 
 	if a.reply == nil {
 		cl.handleNoResponse(t)
@@ -273,6 +298,11 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	var p *problem.Error
 	if !errors.As(a.err, &p) {
 		t.node.recordSuccess()
+		if t.deadline != 0 && !t.isRetry && cl.mayHaveWritten() {
+			cl.unpinned = a.reply
+			cl.outcomeUnknown = true
+			return nil, false, nil
+		}
 		return a.reply, true, a.err
 	}
 	if errors.Is(p, request.ErrWrongCluster) {
@@ -281,7 +311,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		return nil, false, nil
 	}
 
-	if !errors.Is(p, request.ErrOverload) {
+	if !errors.Is(p, request.ErrOverload) && !cl.canResend(a) {
 		cl.rejections++
 	}
 	cl.updateHealth(t.node, p)
@@ -366,7 +396,7 @@ func (cl *call) retry(last error) error {
 		return cl.finalError(nil)
 	}
 	if errors.Is(last, request.ErrOverload) && cl.c.maxAttempts == maxAttempts { // forget earlier attempts, so that overload errors do not count toward the attempt limit
-		cl.attempts = slices.DeleteFunc(cl.attempts, func(t attemptState) bool { return !errors.Is(t.err, last) })
+		cl.attempts = slices.DeleteFunc(cl.attempts, func(t attemptState) bool { return !errors.Is(t.err, last) && t.liveUntil <= cl.c.now() })
 	}
 	if cl.canFailOver(last) {
 		return cl.startNext()
@@ -436,7 +466,7 @@ type attemptProgress struct {
 	c             *Client
 	x             *frameCall   // nil if the attempt uses only net/http
 	dropped       bool         // the request was sent on a pooled connection that broke, and was then resent through net/http
-	wrote         atomic.Bool  // the request header has been written
+	sends         atomic.Int32 // how often the request header has been written
 	lastRead      atomic.Int64 // arrival time of the latest response body bytes; 0 if none
 	io.ReadCloser              // response body
 }

@@ -217,6 +217,8 @@ type nodeHealth struct {
 	wasPinged    atomic.Bool
 	lastPing     atomic.Int64 // the result of the last measurement, or the duration of a faster request since
 	pingDue      atomic.Int64 // the earliest time of the next ping
+	writeLatency atomic.Int64 // a moving average; 0 until the node has responded to a write
+	clock        clockReading
 
 	// legacy is set if the node runs version 0.1, which rejects newer request headers (extendedHeaders). A failure
 	// clears it, because the node may have been restarted for an upgrade.

@@ -273,10 +273,11 @@ func TestUpdate_DefiniteOutcome(t *testing.T) {
 			// A proxy fails the first put, after another client has written more than an ordinary key remembers.
 			puts := 0
 			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method == http.MethodPut {
+				isPut := r.Method == http.MethodPut && !asksForTime(r)
+				if isPut {
 					puts++
 				}
-				if r.Method != http.MethodPut || puts > 1 {
+				if !isPut || puts > 1 {
 					node.Handler().ServeHTTP(w, r)
 					return
 				}
@@ -317,7 +318,7 @@ func TestBatch_RetryInLinearizableBucket(t *testing.T) {
 
 			var isRetry atomic.Bool
 			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method != http.MethodPost || isRetry.Swap(true) {
+				if r.Method != http.MethodPost || asksForTime(r) || isRetry.Swap(true) {
 					node.Handler().ServeHTTP(w, r)
 					return
 				}

@@ -33,6 +33,10 @@ const (
 	// RetryAge is the time since the first attempt of a write was sent, in milliseconds (request.WriteOptions.RetryAge).
 	// Like IfExpiresAt, it lacks the prefix so that older nodes ignore it.
 	RetryAge = "Retry-Age"
+	// AttemptDeadline is the cluster time, in Unix milliseconds, at which an attempt of a write expires. Older nodes ignore
+	// it too. Newer ones respond to it with Time, the current cluster time in the same form.
+	AttemptDeadline = "Attempt-Deadline"
+	Time            = "Henge-Time"
 	// DefaultTimeout carries a client's fallback timeout, which the node applies if neither the query string nor the
 	// cluster settings specify one.
 	DefaultTimeout = "Henge-Default-Timeout"

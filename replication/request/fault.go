@@ -11,7 +11,7 @@ import (
 type Fault struct {
 	Err    error         // the sentinel error, for errors.Is
 	Code   string        // the stable, machine-readable error code
-	Status int           // the HTTP status; a 4xx other than 421 means that the request would fail on every node
+	Status int           // the HTTP status; a 4xx other than 408 and 421 means that the request would fail on every node
 	Title  string        // a short summary, for the title of the JSON error response
 	Field  string        // the request parameter, header or body that usually causes the error, if any
 	After  time.Duration // the suggested delay before a retry; 0 if there is none
@@ -60,6 +60,7 @@ var faults = []Fault{
 	{Err: ErrSiblingLimit, Code: "sibling_limit", Status: http.StatusConflict, Title: "The key has too many siblings"},
 	{Err: ErrQuotaExceeded, Code: "quota_exceeded", Status: http.StatusConflict, Title: "The bucket has reached its quota"},
 
+	{Err: ErrAttemptExpired, Code: "attempt_expired", Status: http.StatusRequestTimeout, Title: "The attempt missed its deadline", Field: "Attempt-Deadline"},
 	{Err: ErrNoReplica, Code: "no_replica", Status: http.StatusServiceUnavailable, Title: "No replica of the key was reached"},
 	{Err: ErrOverload, Code: "overload", Status: http.StatusServiceUnavailable, Title: "The node is overloaded", After: retryAfter},
 	{Err: ErrNotReady, Code: "not_ready", Status: http.StatusServiceUnavailable, Title: "The node is not ready", After: retryAfter},
@@ -128,5 +129,5 @@ func OutcomeOf(err error) Outcome {
 // is None, retry a write only with the same WriteOptions.OpID, or it may be applied twice.
 func Retryable(err error) bool {
 	f, ok := FaultOf(err)
-	return ok && (f.Status >= http.StatusInternalServerError || f.Status == http.StatusMisdirectedRequest)
+	return ok && (f.Status >= http.StatusInternalServerError || f.Status == http.StatusMisdirectedRequest || f.Status == http.StatusRequestTimeout)
 }

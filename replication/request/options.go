@@ -148,13 +148,17 @@ type WriteOptions struct {
 	// passed, the write fails with ErrBadValue.
 	ExpiresAt time.Time
 
-	// OpID is an idempotency key: a write that is retried with the same OpID is applied only once. If it is empty, a
-	// new ID is generated and returned in Receipt.OpID.
+	// OpID is an idempotency key. A retry with the same OpID and value is not applied again if it finds the first attempt
+	// among the key's last 8 writes or, in a linearizable bucket, those of the last 30 seconds. Otherwise, as on the other
+	// side of a network partition, it replaces the current value like a new write. If OpID is empty, a new ID is generated
+	// and returned in Receipt.OpID.
 	OpID string
 	// RetryAge marks the retry of a write whose outcome is unknown: it is the time since the first attempt with this
-	// OpID was sent. A linearizable bucket then fails with ErrWriteConflict if it may have forgotten that attempt,
-	// instead of treating the retry as a new write. Other buckets ignore it.
+	// OpID was sent. The key then remembers the operation, so that the first attempt does not undo later writes when it
+	// reappears. A linearizable bucket fails with ErrWriteConflict if it may have forgotten that attempt, instead of
+	// treating the retry as a new write.
 	RetryAge time.Duration
+	Attempt  Attempt // not for applications
 
 	Return bool   // return the key's value after the write in Receipt.Value
 	Trace  string // a W3C traceparent, whose trace ID appears in logs and errors

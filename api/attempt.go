@@ -1,0 +1,52 @@
+package api
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// clusterClock is an optional interface of Keys, without which the server ignores deadlines, as release 0.5.0 does.
+type clusterClock interface {
+	Now() time.Time
+}
+
+// maxAttemptWindow exceeds the longest upload and timeout together. A deadline further ahead comes from a wrong clock or
+// unit, and would protect nothing.
+const maxAttemptWindow = 5 * time.Minute
+
+// parseAttemptDeadline returns the value of the Attempt-Deadline header, or 0 if there is none. It rejects an expired
+// attempt before its body is read.
+func (c *call) parseAttemptDeadline() (int64, error) {
+	var text string
+	if err := readSingleHeader(&c.r.Header, wire.AttemptDeadline, &text); err != nil || text == "" {
+		return 0, err
+	}
+	clock, hasClock := c.server.keys.(clusterClock)
+	if !hasClock {
+		return 0, nil
+	}
+	c.clock = clock
+
+	deadline, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || deadline < 0 {
+		return 0, problem.Field(wire.AttemptDeadline, fmt.Errorf("%w: %s %.20q: want a cluster time in Unix milliseconds, or 0", request.ErrBadValue, wire.AttemptDeadline, text))
+	}
+	if now := clock.Now().UnixMilli(); deadline <= now || deadline > now+maxAttemptWindow.Milliseconds() {
+		return 0, fmt.Errorf("%w: its deadline is %d and the cluster time is %d; resend it with a deadline up to %v after %s",
+			request.ErrAttemptExpired, deadline, now, maxAttemptWindow, wire.Time)
+	}
+	return deadline, nil
+}
+
+// reportTime adds the cluster time to the response to an attempt with a deadline. It is called as late as possible,
+// because the client's estimate lags by the age of this reading.
+func (c *call) reportTime() {
+	if c.clock != nil {
+		c.setHeader(wire.Time, strconv.FormatInt(c.clock.Now().UnixMilli(), 10))
+	}
+}

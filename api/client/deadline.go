@@ -1,0 +1,172 @@
+package client
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// This file keeps an abandoned attempt of a write from being applied after the call has returned. Each attempt carries a
+// deadline in cluster time, and the call neither retries nor returns until that has passed or the attempt is answered.
+// The time from sending an attempt to its deadline is its window. The rules are in docs/protocol.md.
+
+const (
+	// baseWindow is the window of a small write to a fast node. It need not cover the fsync or the replication, and it is
+	// what a crash costs the writes in flight, so it is as short as the nodes' own replica timeout.
+	baseWindow = 100 * time.Millisecond
+	// windowGrowth is the factor by which the window grows when an attempt has expired. It reaches request.MaxTimeout
+	// well within maxExpiries.
+	windowGrowth = 4
+	maxExpiries  = 8
+
+	// Nodes can disagree about the time, so a node's own reading is preferred while it is recent.
+	maxNodeReadingAge = 10 * time.Second
+	maxReadingAge     = 10 * time.Minute
+	// driftDivisor allows for our monotonic clock to drift by 500 ppm, which is the most that NTP corrects.
+	driftDivisor = 2000
+)
+
+// clockReading relates the cluster time to Client.now. It never depends on the local wall clock. The response that
+// carried it took time to arrive, so it errs towards deadlines that pass sooner than the client assumes.
+type clockReading struct {
+	origin atomic.Int64 // the cluster time at which Client.now was 0, in Unix nanoseconds; 0 if unknown
+	at     atomic.Int64 // when it was received
+}
+
+func (r *clockReading) set(clusterMillis int64, now time.Duration) {
+	r.origin.Store(time.UnixMilli(clusterMillis).Add(-now).UnixNano())
+	r.at.Store(int64(now))
+}
+
+// ageAt returns the age of the reading, which is too high for any use if there is none.
+func (r *clockReading) ageAt(now time.Duration) time.Duration {
+	if r.origin.Load() == 0 {
+		return maxReadingAge
+	}
+	return now - time.Duration(r.at.Load())
+}
+
+// learnTime records the cluster time from a response header that has just arrived, and the latency of its attempt.
+func (c *Client) learnTime(n *node, o *operation, began time.Duration, header http.Header) {
+	values := header[wire.Time]
+	if len(values) != 1 {
+		return
+	}
+	millis, err := strconv.ParseInt(values[0], 10, 64)
+	if err != nil {
+		return
+	}
+
+	now := c.now()
+	n.clock.set(millis, now)
+	c.clock.set(millis, now)
+	if o.key != "" { // the latency of a batch says little about that of a write
+		sample := int64(now - began)
+		n.writeLatency.Store((3*cmp.Or(n.writeLatency.Load(), sample) + sample) / 4)
+	}
+}
+
+// attemptParams are the parts of a request that differ between its attempts.
+type attemptParams struct {
+	began         time.Duration
+	left          time.Duration // see call.timeLeft
+	isRetry       bool          // an earlier attempt may have stored the write
+	sendsDeadline bool
+	deadline      int64 // in Unix milliseconds of cluster time; 0 makes the node reject the attempt and report the time
+}
+
+func (p attemptParams) addHeaders(o *operation, add func(name, value string)) {
+	if p.sendsDeadline {
+		add(wire.AttemptDeadline, strconv.FormatInt(p.deadline, 10))
+	}
+	if p.isRetry && o.writesKeys() {
+		add(wire.RetryAge, strconv.FormatInt(time.Since(o.firstSent).Milliseconds(), 10))
+	}
+}
+
+// newAttempt returns the state of an attempt that is about to be sent to n.
+func (cl *call) newAttempt(n *node) attemptState {
+	now := cl.c.now()
+	t := attemptState{node: n, attemptParams: attemptParams{
+		began: now, left: cl.timeLeft(), isRetry: cl.op.isRetry || cl.mayHaveWritten(),
+		sendsDeadline: cl.op.writesKeys() && cl.c.maxAttempts > 1,
+	}}
+
+	reading := &n.clock
+	if reading.ageAt(now) >= maxNodeReadingAge {
+		reading = &cl.c.clock
+	}
+	age := reading.ageAt(now)
+	if !t.sendsDeadline || age >= maxReadingAge {
+		return t
+	}
+
+	// The drift can have either sign, so allow for it once in the deadline and once more in the wait for it.
+	drift := age / driftDivisor
+	t.window = min(cl.windowFor(n)+drift, time.Until(cl.deadline), request.MaxTimeout)
+	t.deadline = time.Unix(0, reading.origin.Load()).Add(now + t.window).UnixMilli()
+	t.liveUntil = now + t.window + drift
+	return t
+}
+
+// windowFor returns how long an attempt may take to reach its coordinator through n. It postpones a hedge only if the
+// node is known to need more time.
+func (cl *call) windowFor(n *node) time.Duration {
+	latency := time.Duration(n.writeLatency.Load())
+	usual := baseWindow + request.Allowance(len(cl.op.body.bytes)) + 2*latency
+	return max(min(usual, cl.op.hedgeDelay), latency*3/2, cl.op.minWindow)
+}
+
+// untilExpiry returns how much longer a node may apply an attempt whose outcome is not known.
+func (cl *call) untilExpiry() (wait time.Duration) {
+	for i := range cl.attempts {
+		wait = max(wait, cl.attempts[i].liveUntil-cl.c.now())
+	}
+	return wait
+}
+
+// awaitExpiry waits until no node can apply any of the attempts so far.
+func (cl *call) awaitExpiry() error {
+	if wait := cl.untilExpiry(); wait > 0 {
+		return cl.c.sleep(cl.ctx, wait)
+	}
+	return nil
+}
+
+// canResend reports whether the latest attempt has only missed its deadline, which is no failure of its node.
+func (cl *call) canResend(a attemptResult) bool {
+	return errors.Is(a.err, request.ErrAttemptExpired) && a.index == len(cl.attempts)-1 && cl.expiries < maxExpiries
+}
+
+// resend replaces the latest attempt, which has expired, by one with a longer window on the same node.
+func (cl *call) resend() error {
+	if err := cl.awaitExpiry(); err != nil {
+		return cl.finalError(err)
+	}
+
+	t := &cl.attempts[len(cl.attempts)-1]
+	cl.expiries++
+	cl.op.minWindow = max(cl.op.minWindow, windowGrowth*t.window, 2*(cl.c.now()-t.began))
+	*t = cl.newAttempt(t.node)
+	return cl.startAttempt(t.node, nil)
+}
+
+// conclude returns the result of the call, given that of its retry loop, once no attempt can be applied any more.
+func (cl *call) conclude(r *reply, err error) (*reply, error) {
+	if err != nil && cl.unpinned != nil { // the write is durable, and on slow disks its retry may not finish in time
+		r, err = cl.unpinned, nil
+	}
+
+	// No window extends beyond the call's deadline, so only a cancellation can leave an attempt alive.
+	if cause := cl.awaitExpiry(); cause != nil && err == nil && time.Now().Before(cl.deadline) {
+		cl.outcomeUnknown = true
+		return nil, cl.finalError(cause)
+	}
+	return r, err
+}

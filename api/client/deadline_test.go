@@ -1,0 +1,163 @@
+package client_test
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// asksForTime reports whether r is a client's first attempt, which a node rejects with the cluster time.
+func asksForTime(r *http.Request) bool { return r.Header.Get(wire.AttemptDeadline) == "0" }
+
+// writeProxy records the attempts of writes, and passes them to fault, which is given their number from 0.
+type writeProxy struct {
+	node  http.Handler
+	fault func(n int, w http.ResponseWriter, r *http.Request)
+
+	mu       sync.Mutex
+	attempts []*http.Request
+}
+
+func (p *writeProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodGet || asksForTime(r) {
+		p.node.ServeHTTP(w, r)
+		return
+	}
+
+	// Like a real proxy, hide the client's disconnect.
+	body, _ := io.ReadAll(r.Body) // the node rejects a short body
+	r = r.Clone(context.Background())
+	r.Body = io.NopCloser(bytes.NewReader(body))
+
+	p.mu.Lock()
+	n := len(p.attempts)
+	p.attempts = append(p.attempts, r)
+	p.mu.Unlock()
+	p.fault(n, w, r)
+}
+
+// retries reports, for each attempt, whether it was marked as a retry.
+func (p *writeProxy) retries() (marks []bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, r := range p.attempts {
+		marks = append(marks, r.Header.Get(wire.RetryAge) != "")
+	}
+	return marks
+}
+
+// However the client loses an attempt, that has expired when the call returns, and a marked retry has succeeded.
+func TestDeadline_AbandonedAttemptHasExpired(t *testing.T) {
+	for name, lose := range map[string]func(http.ResponseWriter){
+		"silence":     func(http.ResponseWriter) { time.Sleep(time.Second) },
+		"proxy error": func(w http.ResponseWriter) { w.WriteHeader(http.StatusBadGateway) },
+		"reset":       func(http.ResponseWriter) { panic(http.ErrAbortHandler) },
+	} {
+		for lost := range 3 { // the first write uses net/http, and later ones use frames
+			t.Run(name, inBubble(func(t *testing.T) {
+				p := &writeProxy{node: openNode(t).Handler()}
+				p.fault = func(n int, w http.ResponseWriter, r *http.Request) {
+					if n == lost {
+						lose(w)
+						return
+					}
+					p.node.ServeHTTP(w, r)
+				}
+				b := dialInBubble(t, p).Bucket("default")
+				for range lost + 1 {
+					synctest.Wait()
+					must.Get(b.Put(t.Context(), "k", []byte("x"), request.WriteOptions{}))(t)
+				}
+
+				marks := p.retries()
+				late := httptest.NewRecorder()
+				p.node.ServeHTTP(late, p.attempts[lost])
+				if late.Code != http.StatusRequestTimeout || slices.Index(marks, true) != len(marks)-1 {
+					t.Errorf("the late attempt got status %d, and the retry marks are %v", late.Code, marks)
+				}
+				time.Sleep(time.Second)
+			}))
+		}
+	}
+}
+
+// A first attempt that succeeds while its hedge is in flight counts only if no retry succeeds.
+func TestDeadline_LateSuccessAwaitsRetry(t *testing.T) {
+	for retryDelay, wantAcks := range map[time.Duration]int{400 * time.Millisecond: 2, time.Minute: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &writeProxy{node: openNode(t).Handler(), fault: func(n int, w http.ResponseWriter, _ *http.Request) {
+				acks := min(n+1, 2) // identifies the response
+				time.Sleep([]time.Duration{700 * time.Millisecond, retryDelay}[acks-1])
+				w.Header().Set(wire.Acks, wire.FormatReceipt(request.Receipt{Acks: acks, Replicas: 3}))
+				w.Header().Set(wire.Need, "1")
+				w.Header().Set(wire.Siblings, "1")
+				w.WriteHeader(http.StatusNoContent)
+			}}
+			receipt, err := dialInBubble(t, p).Bucket("b").Put(t.Context(), "k", nil, request.WriteOptions{})
+			if err != nil || receipt.Acks != wantAcks {
+				t.Errorf("the put returned response %d and %v, want response %d", receipt.Acks, err, wantAcks)
+			}
+			time.Sleep(time.Minute)
+		})
+	}
+}
+
+// Once the client has adapted, each put is one request that is not marked as a retry.
+func TestDeadline_AdaptsToNode(t *testing.T) {
+	for name, tc := range map[string]struct{ there, back, clockError, idle time.Duration }{
+		"near":                {},
+		"idle":                {idle: 9 * time.Minute},
+		"distant":             {there: 150 * time.Millisecond, back: 150 * time.Millisecond},
+		"slow upload":         {there: 2 * time.Second},
+		"slow response":       {back: 800 * time.Millisecond},
+		"client clock ahead":  {clockError: time.Hour},
+		"client clock behind": {clockError: -time.Hour},
+	} {
+		t.Run(name, inBubble(func(t *testing.T) {
+			node := openNode(t).Handler()
+			shift := func(h http.Header, name string, by time.Duration) {
+				if millis, err := strconv.ParseInt(h.Get(name), 10, 64); err == nil && millis != 0 {
+					h.Set(name, strconv.FormatInt(millis+by.Milliseconds(), 10))
+				}
+			}
+			p := &writeProxy{node: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(tc.there)
+				shift(r.Header, wire.AttemptDeadline, tc.clockError)
+				response := httptest.NewRecorder()
+				node.ServeHTTP(response, r)
+				shift(response.Header(), wire.Time, -tc.clockError)
+				time.Sleep(tc.back)
+
+				maps.Copy(w.Header(), response.Header())
+				w.WriteHeader(response.Code)
+				_, _ = response.Body.WriteTo(w) // the client may have left
+			})}
+			p.fault = func(_ int, w http.ResponseWriter, r *http.Request) { p.node.ServeHTTP(w, r) }
+			b := dialInBubble(t, p).Bucket("default")
+			must.Get(b.Put(t.Context(), "k", nil, client.WriteOptions{}))(t)
+
+			before := len(p.retries())
+			for range 5 {
+				time.Sleep(tc.idle)
+				must.Get(b.Put(t.Context(), "k", nil, client.WriteOptions{}))(t)
+			}
+			if got := p.retries()[before:]; !slices.Equal(got, make([]bool, 5)) {
+				t.Errorf("the attempts of five puts have the retry marks %v", got)
+			}
+		}))
+	}
+}
