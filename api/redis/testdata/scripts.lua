@@ -57,3 +57,4 @@ return {#{1, nil, 3}, #{nil, nil, 3, nil}, #{[1] = 1, [2] = 2, [4] = 4}, select(
 local t = {} for i = 9, 1, -1 do t[i] = i end t[3] = nil return {#t, table.remove(t, 5), #t}
 for i = 1, 2 do local function f() break end end
 return function() return ... end
+return cjson.encode({[1798500000000] = 1})

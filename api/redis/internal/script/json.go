@@ -50,13 +50,14 @@ func (b *buffer) writeJSON(v value, depth int) {
 	}
 }
 
-// writeJSONTable writes a table as an array if it has keys and all are positive integers, and otherwise as an object.
+// writeJSONTable writes a table as an array if it has keys and all are positive 32-bit integers, and otherwise as an
+// object.
 func (b *buffer) writeJSONTable(t *table, depth int) {
 	count, length := 0, 0
 	isArray := true
 	for key, _ := b.next(t, nil); key != nil && isArray; key, _ = b.next(t, key) {
 		n, _ := key.(float64)
-		isArray = n >= 1 && n == float64(int(n))
+		isArray = arrayIndex(key) < math.MaxInt32
 		count++
 		length = max(length, int(n))
 	}
