@@ -97,6 +97,7 @@ func keyCommands() map[string]commandRow[func(*operation) any] {
 		"HGET":                {2, 2, 0, modeRead, read, onHash((*operation).cmdHGet)},
 		"HMGET":               {2, -1, 0, modeRead, read, onHash((*operation).cmdHMGet)},
 		"HGETALL HKEYS HVALS": {1, 1, 0, modeRead, read, onHash((*operation).cmdHGetAll)},
+		"HSCAN":               {2, -1, 0, modeRead, read, (*operation).cmdHScan},
 		"HEXISTS":             {2, 2, 0, modeRead, read, onHash((*operation).cmdHExists)},
 		"HLEN":                {1, 1, 0, modeRead, read, onHash((*operation).cmdHLen)},
 		"HSTRLEN":             {2, 2, 0, modeRead, read, onHash((*operation).cmdHStrLen)},

@@ -146,7 +146,7 @@ func isSameReply(name string, queued []string, got, want reply) bool {
 		}
 	}
 	for i := range want.elements {
-		inner := map[string]string{"SCAN": "KEYS"}[name]
+		inner := map[string]string{"SCAN": "KEYS", "HSCAN": "HGETALL"}[name]
 		if name == "EXEC" {
 			inner = queued[i]
 		}
@@ -179,7 +179,7 @@ var templates = []string{
 	"HSET key field value", "HSET key field value field value", "HMSET key field value field value field value", "HSETNX key field value",
 	"HGET key field", "HMGET key field field field", "HGETALL key", "HKEYS key", "HVALS key", "HEXISTS key field", "HLEN key", "HSTRLEN key field",
 	"HDEL key field", "HDEL key field field field", "HINCRBY key field value", "HINCRBYFLOAT key field float", "INCRBYFLOAT key float",
-	"RENAME key key", "MSETNX + key value", "TIME",
+	"HSCAN + key cursor", "HSCAN + key 0 MATCH pattern", "HSCAN + key 0 COUNT count", "RENAME key key", "MSETNX + key value", "TIME",
 	"KEYS pattern", "KEYS pattern", "KEYS pattern", "SCAN + cursor COUNT 1000 scan scan", "SCAN + 0 COUNT count",
 	"DBSIZE", "RANDOMKEY", "FLUSHDB flush",
 	"EVAL + script 1 key value", "EVALSHA + digest 1 key value", "SCRIPT + LOAD script",

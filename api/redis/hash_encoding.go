@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -23,14 +25,26 @@ const (
 	binaryPrefix    = "base64:"
 )
 
-// Every command decodes the whole hash, and every write replicates it. These limits keep that to milliseconds.
+// Every script or batch of commands scans the whole hash, and every write replicates it.
+// These limits keep that to milliseconds.
 const (
 	maxHashBytes  = 1 << 20 // in the stored encoding
 	maxHashFields = 10_000
 )
 
-// hash maps fields to values. Both may contain any bytes.
-type hash map[string]string
+// A hash is an index into the canonical stored form, which has no whitespace and is sorted by escaped field. A command
+// therefore decodes and encodes only the fields that it names, and a write copies the other members as bytes. A hash is
+// immutable, and the zero value is empty.
+type hash struct {
+	data    []byte
+	members []member
+}
+
+// A member is data[start:end], of the form "field":"value".
+type member struct{ start, colon, end int32 }
+
+// hashChanges maps fields to their new values, or to nil to delete them. Both may contain any bytes.
+type hashChanges map[string]*string
 
 func isHash(value *request.Sibling) bool { return value != nil && value.ContentType == hashContentType }
 
@@ -44,40 +58,175 @@ func checkHashSize(fields, size int) error {
 	return nil
 }
 
-// encode returns the stored form of the hash, or an error if it exceeds a limit.
-func (h hash) encode() ([]byte, error) {
-	object := make(map[string]string, len(h))
-	for field, value := range h {
-		object[escapeBinary(field)] = escapeBinary(value)
+// search returns the index that an escaped field has or would have.
+func (h hash) search(escaped string) (i int, found bool) {
+	return slices.BinarySearchFunc(h.members, []byte(escaped), func(m member, target []byte) int {
+		text, _ := unquote(h.data[m.start:m.colon]) // indexHash has checked it
+		return bytes.Compare(text, target)
+	})
+}
+
+// decodeString returns the field or value in data[start:end], which indexHash has checked.
+func (h hash) decodeString(start, end int32) string {
+	text, _ := unquote(h.data[start:end])
+	decoded, _ := unescapeBinary(string(text))
+	return decoded
+}
+
+func (h hash) get(field []byte) (value string, found bool) {
+	i, found := h.search(escapeBinary(string(field)))
+	if !found {
+		return "", false
+	}
+	return h.decodeString(h.members[i].colon+1, h.members[i].end), true
+}
+
+// all yields the fields with their values, in the byte order of the fields.
+func (h hash) all(yield func(field, value string) bool) {
+	pairs := make([][2]string, len(h.members))
+	for i, m := range h.members {
+		pairs[i] = [2]string{h.decodeString(m.start, m.colon), h.decodeString(m.colon+1, m.end)}
+	}
+	slices.SortFunc(pairs, func(a, b [2]string) int { return strings.Compare(a[0], b[0]) })
+
+	for _, pair := range pairs {
+		if !yield(pair[0], pair[1]) {
+			return
+		}
+	}
+}
+
+// with returns a changed copy of the hash, which may exceed the limits.
+func (h hash) with(changes hashChanges) hash {
+	escaped := make(hashChanges, len(changes))
+	for field, value := range changes {
+		escaped[escapeBinary(field)] = value
 	}
 
+	const typicalGrowth = 64
+	next := hash{data: make([]byte, 1, len(h.data)+typicalGrowth), members: make([]member, 0, len(h.members)+len(changes))}
+	next.data[0] = '{'
+	copied := 0
+	for _, field := range slices.Sorted(maps.Keys(escaped)) {
+		i, found := h.search(field)
+		next.appendMembers(h.data, h.members[copied:i]...)
+		copied = i
+		if found {
+			copied++
+		}
+
+		if value := escaped[field]; value != nil {
+			name := quote(field)
+			data := slices.Concat(name, []byte(":"), quote(escapeBinary(*value)))
+			next.appendMembers(data, member{0, int32(len(name)), int32(len(data))})
+		}
+	}
+
+	next.appendMembers(h.data, h.members[copied:]...)
+	next.data = append(bytes.TrimSuffix(next.data, []byte(",")), '}')
+	return next
+}
+
+// appendMembers adds adjacent members of data, and a comma, to a hash that is being built.
+func (h *hash) appendMembers(data []byte, members ...member) {
+	if len(members) == 0 {
+		return
+	}
+	shift := int32(len(h.data)) - members[0].start
+	for _, m := range members {
+		h.members = append(h.members, member{m.start + shift, m.colon + shift, m.end + shift})
+	}
+	h.data = append(h.data, data[members[0].start:members[len(members)-1].end]...)
+	h.data = append(h.data, ',')
+}
+
+func quote(text string) []byte {
 	var buf bytes.Buffer
 	encoder := json.NewEncoder(&buf)
 	encoder.SetEscapeHTML(false)
-	if err := encoder.Encode(object); err != nil {
-		return nil, err
+	_ = encoder.Encode(text) // neither a string nor a bytes.Buffer can fail
+	return bytes.TrimSuffix(buf.Bytes(), []byte("\n"))
+}
+
+// unquote decodes a JSON string. It allocates only if the string has an escape.
+func unquote(quoted []byte) ([]byte, error) {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return quoted[1 : len(quoted)-1], nil
+	}
+	var text string
+	err := json.Unmarshal(quoted, &text)
+	return []byte(text), err
+}
+
+// parseHash parses the stored form of a hash, and retains data.
+func parseHash(data []byte) (hash, error) {
+	if err := checkHashSize(0, len(data)); err != nil {
+		return hash{}, err
+	}
+	if h, isCanonical := indexHash(data); isCanonical {
+		return h, nil
+	}
+	all, err := decodeHash(data)
+	return hash{}.with(all), err
+}
+
+// indexHash reports false unless data is a valid hash in the canonical form, with at least one field.
+func indexHash(data []byte) (h hash, isCanonical bool) {
+	h.data = data
+	var previous []byte
+	end := 0
+	for separator := byte('{'); end < len(data)-1; separator = ',' {
+		start := end + 1
+		field, colon := scanString(data, end, separator)
+		_, end = scanString(data, colon, ':')
+		if separator == ',' && bytes.Compare(previous, field) >= 0 {
+			return hash{}, false
+		}
+		h.members = append(h.members, member{int32(start), int32(colon), int32(end)})
+		previous = field
+	}
+	return h, end > 0 && string(data[end:]) == "}" && utf8.Valid(data)
+}
+
+// scanString returns the text and the end of a JSON string that follows a separator at the given offset. The end is
+// len(data) if there is no such string, or escapeBinary would not have returned its text.
+func scanString(data []byte, offset int, separator byte) (text []byte, end int) {
+	for end = offset + 2; end < len(data) && data[end] != '"' && data[end] >= ' '; end++ {
+		if data[end] == '\\' {
+			end++
+		}
+	}
+	if end >= len(data) || data[offset] != separator || data[offset+1] != '"' || data[end] != '"' {
+		return nil, len(data)
 	}
 
-	data := bytes.TrimSuffix(buf.Bytes(), []byte("\n"))
-	return data, checkHashSize(len(h), len(data))
+	text, err := unquote(data[offset+1 : end+1])
+	if err != nil || !isCanonicalEscape(text) {
+		return nil, len(data)
+	}
+	return text, end + 1
+}
+
+func isCanonicalEscape(text []byte) bool {
+	if !bytes.HasPrefix(text, []byte(binaryPrefix)) {
+		return wire.IsText(text)
+	}
+	decoded, err := unescapeBinary(string(text))
+	return err == nil && escapeBinary(decoded) == string(text)
 }
 
 // errInvalidHash is possible because HTTP clients can store anything under hashContentType.
 var errInvalidHash = errors.New("the value has the content type of a hash, but is not a valid hash; replace or delete it")
 
-// decodeHash parses the stored form of a hash.
-func decodeHash(data []byte) (hash, error) {
-	if err := checkHashSize(0, len(data)); err != nil {
-		return nil, err
-	}
-
+// decodeHash parses a hash in any form, as an HTTP client may have written it.
+func decodeHash(data []byte) (hashChanges, error) {
 	// Unmarshal would replace invalid UTF-8, and would decode null as an empty string unless the target is a pointer.
 	var object map[string]*string
 	if !utf8.Valid(data) || json.Unmarshal(data, &object) != nil || object == nil {
 		return nil, errInvalidHash
 	}
 
-	h := make(hash, len(object))
+	h := make(hashChanges, len(object))
 	for escapedField, escapedValue := range object {
 		if escapedValue == nil {
 			return nil, errInvalidHash
@@ -87,7 +236,7 @@ func decodeHash(data []byte) (hash, error) {
 		if fieldErr != nil || valueErr != nil {
 			return nil, errInvalidHash
 		}
-		h[field] = value
+		h[field] = &value
 	}
 
 	// If a field is spelled both as text and in base64, its value would depend on the order of iteration.

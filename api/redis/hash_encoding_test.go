@@ -6,59 +6,75 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/update"
-	"github.com/hengedb/henge/replication/request"
 )
 
 // The stored form is part of the format, and of the HTTP API.
 func TestHash_GoldenEncoding(t *testing.T) {
 	const golden = `{"":"","a<b":"line\n","base64:/wA=":"base64:YmFzZTY0Og==","name":"zoë"}`
-	h := hash{"name": "zoë", "a<b": "line\n", "\xff\x00": "base64:", "": ""}
+	h := map[string]string{"name": "zoë", "a<b": "line\n", "\xff\x00": "base64:", "": ""}
 
-	if got := string(must.Get(h.encode())(t)); got != golden {
+	var built hash
+	for field, value := range h {
+		built = built.with(hashChanges{field: &value})
+	}
+
+	if got := string(built.data); got != golden {
 		t.Errorf("encoded as %s, want %s", got, golden)
 	}
-	if got := must.Get(decodeHash([]byte(golden)))(t); !maps.Equal(got, h) {
+	if got := maps.Collect(must.Get(parseHash([]byte(golden)))(t).all); !maps.Equal(got, h) {
 		t.Errorf("decoded as %q, want %q", got, h)
 	}
 }
 
 var invalidHashes = []string{
 	``, `null`, `[]`, `"a"`, `{"a":1}`, `{"a":null}`, `{"a":"b"}x`, "{\"a\":\"\xff\"}",
-	`{"a":"base64:*"}`, `{"base64:*":"a"}`, `{"f":"1","base64:Zg==":"2"}`,
+	`{"a":"base64:*"}`, `{"base64:*":"a"}`, `{"f":"1","base64:Zg==":"2"}`, `{"base64:Zg==":"2","f":"1"}`,
+	`}`, `{"a":"b",}`, `{"a":"b"`, `{"a":"\x"}`, `{"a":"b\"}`, "{\"a\":\"\n\"}",
 }
 
 func TestHash_InvalidEncoding(t *testing.T) {
 	for _, data := range invalidHashes {
-		if h, err := decodeHash([]byte(data)); !errors.Is(err, errInvalidHash) {
-			t.Errorf("%q decoded as %q, %v", data, h, err)
+		if h, err := parseHash([]byte(data)); !errors.Is(err, errInvalidHash) {
+			t.Errorf("%q decoded as %q, %v", data, h.data, err)
 		}
 	}
 }
 
-// Whatever decodes, and any field and value, survive encoding as valid JSON.
+// The index agrees with encoding/json on any stored value, and stays canonical through any change.
 func FuzzHash(f *testing.F) {
-	for _, data := range append(invalidHashes, `{}`, `{"a":"b","base64:/w==":"\u0000"}`) {
-		f.Add([]byte(data), "base64:", "\xed\xa0\x80")
+	for _, data := range append(invalidHashes, `{}`, `{"a":"b","base64:/w==":"\u0000"}`, `{"b":"1","a":"2","a":"3"}`, `{"\u0061":"\"","c":""}`) {
+		f.Add([]byte(data), "base64:", "\xed\xa0\x80", "a")
 	}
-	f.Fuzz(func(t *testing.T, data []byte, field, value string) {
-		h, err := decodeHash(data)
-		if err != nil {
-			h = hash{}
+	f.Fuzz(func(t *testing.T, data []byte, field, value, deleted string) {
+		decoded, wantErr := decodeHash(data)
+		h, err := parseHash(data)
+		if !errors.Is(err, wantErr) && len(data) <= maxHashBytes {
+			t.Fatalf("got the error %v, want %v", err, wantErr)
 		}
-		h[field] = value
 
-		encoded, err := h.encode()
-		if errors.Is(err, request.ErrTooLarge) {
-			return
+		want := map[string]string{}
+		for field, value := range decoded {
+			want[field] = *value
 		}
-		must.Do(t, err)
-		if got := must.Get(decodeHash(encoded))(t); !json.Valid(encoded) || !maps.Equal(got, h) {
-			t.Errorf("%q was encoded as %q, and decoded as %q", h, encoded, got)
+		delete(want, deleted)
+		want[field] = value
+
+		h = h.with(hashChanges{deleted: nil, field: &value})
+		indexed, isCanonical := indexHash(h.data)
+		if !isCanonical || !json.Valid(h.data) || !slices.Equal(indexed.members, h.members) || len(h.members) != len(want) {
+			t.Fatalf("%q was encoded as %q", want, h.data)
+		}
+		for field, value := range want {
+			if got := h.lookup([]byte(field)); got != value {
+				t.Errorf("the field %q of %q is %q, want %q", field, h.data, got, value)
+			}
 		}
 	})
 }
@@ -95,4 +111,30 @@ func TestHash_NeedsFormatLevel4(t *testing.T) {
 			t.Errorf("%s replied %v, and left %v", command, reply, op.Value)
 		}
 	}
+}
+
+// The commands of a script or batch share one parse of their hash, and a failed script leaves no trace in it. Virtual
+// time leaves only the limit on steps.
+func TestHash_ManyCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, state := New(Options{}), &update.State{Key: "h", MaxValue: maxHashBytes}
+		expect := func(source, want string) {
+			command := encodeRESP([]any{"EVAL", "h", source, "1", "h"})
+			if got := string(server.Evaluate(t.Context(), state, command)); !strings.HasPrefix(got, want) {
+				t.Fatalf("%s: got %q, want %q", source, got, want)
+			}
+		}
+
+		expect("for i=1,1000 do redis.call('HSET', KEYS[1], 'field'..i, i) end", "_")
+		expect("local t = {} for i = 1, 8000 do t[i] = i end return redis.call('HSET', 'h', unpack(t))", ":4000")
+		expect("redis.call('HSET', 'h', 'field1', 0) error('undo')", "-ERR user_script")
+		expect("local sum = 0 for i = 1, 100 do sum = sum + redis.call('HGET', 'h', 'field'..i) end return sum", ":5050")
+
+		read := encodeRESP([]any{"HGET", "h", "field7"})
+		cold := testing.AllocsPerRun(5, func() { server.Evaluate(t.Context(), &update.State{Value: state.Value}, read) })
+		warm := testing.AllocsPerRun(5, func() { server.Evaluate(t.Context(), state, read) })
+		if cold > 100 || warm > cold-5 {
+			t.Errorf("HGET on 5,000 fields allocates %v times, and %v times within a batch", cold, warm)
+		}
+	})
 }

@@ -1,7 +1,8 @@
 package redis
 
 import (
-	"maps"
+	"bytes"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,15 +44,30 @@ func onHash(eval func(*operation, hash) any) func(*operation) any {
 	}
 }
 
-// loadHash returns a copy of the key's hash, which is empty if the key is missing.
+// parsedHash is the type of update.State.Parsed.
+type parsedHash struct {
+	hash
+	source []byte
+}
+
+// loadHash returns the key's hash, which is empty if the key is missing.
 func (op *operation) loadHash() (hash, error) {
 	switch {
 	case op.Value == nil:
 		return hash{}, nil
 	case !isHash(op.Value):
-		return nil, errWrongType
+		return hash{}, errWrongType
 	}
-	return decodeHash(op.Value.Data)
+
+	// Comparing a slice with itself takes constant time.
+	if parsed, exists := op.Parsed.(parsedHash); exists && bytes.Equal(parsed.source, op.Value.Data) {
+		return parsed.hash, nil
+	}
+	h, err := parseHash(op.Value.Data)
+	if err == nil {
+		op.Parsed = parsedHash{h, op.Value.Data}
+	}
+	return h, err
 }
 
 // storeHash makes h the key's value, and returns reply unless that fails. An empty hash deletes the key.
@@ -62,16 +78,16 @@ func (op *operation) storeHash(h hash, reply any) any {
 			strings.ToLower(op.name), formatlevel.Hashes, level, notStored)
 	}
 
-	if len(h) == 0 {
+	if len(h.members) == 0 {
 		op.Delete()
 		return reply
 	}
 
-	data, err := h.encode()
-	if err != nil {
+	if err := checkHashSize(len(h.members), len(h.data)); err != nil {
 		return toReplyError(err) + notStored
 	}
-	op.Set(data)
+	op.Parsed = parsedHash{h, h.data}
+	op.Set(h.data)
 	op.SetContentType(hashContentType)
 	return reply
 }
@@ -86,41 +102,46 @@ func (op *operation) cmdHSet() any {
 		return err
 	}
 
-	before := len(h)
+	changes := hashChanges{}
 	for pair := range slices.Chunk(op.args[1:], 2) {
-		h[string(pair[0])] = string(pair[1])
+		changes[string(pair[0])] = new(string(pair[1]))
 	}
+	next := h.with(changes)
 
 	if op.name == "HMSET" {
-		return op.storeHash(h, ok)
+		return op.storeHash(next, ok)
 	}
-	return op.storeHash(h, len(h)-before)
+	return op.storeHash(next, len(next.members)-len(h.members))
+}
+
+// storeField is like storeHash, but first sets the field that the command names.
+func (op *operation) storeField(h hash, value string, reply any) any {
+	return op.storeHash(h.with(hashChanges{string(op.args[1]): &value}), reply)
 }
 
 func (op *operation) cmdHSetNX(h hash) any {
-	field := string(op.args[1])
-	if _, exists := h[field]; exists {
+	if h.lookup(op.args[1]) != nil {
 		return 0
 	}
-	h[field] = string(op.args[2])
-	return op.storeHash(h, 1)
+	return op.storeField(h, string(op.args[2]), 1)
 }
 
 func (op *operation) cmdHDel(h hash) any {
-	before := len(h)
+	changes := hashChanges{}
 	for _, field := range op.args[1:] {
-		delete(h, string(field))
+		changes[string(field)] = nil
 	}
+	next := h.with(changes)
 
-	if len(h) == before {
+	if len(next.members) == len(h.members) {
 		return 0
 	}
-	return op.storeHash(h, before-len(h))
+	return op.storeHash(next, len(h.members)-len(next.members))
 }
 
 // lookup returns the reply for a field: its value, or nil.
 func (h hash) lookup(field []byte) any {
-	if value, exists := h[string(field)]; exists {
+	if value, exists := h.get(field); exists {
 		return value
 	}
 	return nil
@@ -132,13 +153,15 @@ func (op *operation) cmdHMGet(h hash) any {
 	values := make([]any, 0, len(op.args)-1)
 	size := 0
 	for _, field := range op.args[1:] {
-		values = append(values, h.lookup(field))
-		size += len(h[string(field)])
-	}
+		value := h.lookup(field)
+		values = append(values, value)
+		text, _ := value.(string)
+		size += len(text)
 
-	// Only repeated fields can exceed the size of the hash, but they could make a reply of gigabytes.
-	if size > maxHashBytes {
-		return errorf("the reply would have %d bytes; the limit is %d, so do not repeat fields", size, maxHashBytes)
+		// Only repeated fields can exceed the size of the hash, but they could make a reply of gigabytes.
+		if size > maxHashBytes {
+			return errorf("the reply would have %d bytes or more; the limit is %d, so do not repeat fields", size, maxHashBytes)
+		}
 	}
 	return values
 }
@@ -150,19 +173,22 @@ func (op *operation) cmdHExists(h hash) any {
 	return 1
 }
 
-func (op *operation) cmdHLen(h hash) any { return len(h) }
+func (op *operation) cmdHLen(h hash) any { return len(h.members) }
 
-func (op *operation) cmdHStrLen(h hash) any { return len(h[string(op.args[1])]) }
+func (op *operation) cmdHStrLen(h hash) any {
+	value, _ := h.get(op.args[1])
+	return len(value)
+}
 
 // cmdHGetAll implements HGETALL, HKEYS and HVALS, which all list the fields in byte order.
 func (op *operation) cmdHGetAll(h hash) any {
 	reply := []any{}
-	for _, field := range slices.Sorted(maps.Keys(h)) {
+	for field, value := range h.all {
 		if op.name != "HVALS" {
 			reply = append(reply, field)
 		}
 		if op.name != "HKEYS" {
-			reply = append(reply, h[field])
+			reply = append(reply, value)
 		}
 	}
 
@@ -172,9 +198,36 @@ func (op *operation) cmdHGetAll(h hash) any {
 	return reply
 }
 
+// cmdHScan returns all matching fields at once, as Redis does for a small hash.
+func (op *operation) cmdHScan() any {
+	_, filter, _, argErr := parseScanArgs(op.args[1:], "MATCH COUNT")
+	h, err := op.loadHash()
+	switch {
+	case errors.Is(argErr, errCursor):
+		return argErr
+	case err != nil:
+		return err
+	case argErr != nil && op.Value != nil: // Redis checks the options only if the key exists
+		return argErr
+	}
+
+	const maxComparisons = 1 << 27 // a fraction of a second
+	if limit := maxComparisons / max(1, len(h.data)); len(filter.pattern) > limit {
+		return errorf("the pattern has %d bytes; the limit for a hash of this size is %d", len(filter.pattern), limit)
+	}
+
+	matches := []any{}
+	for field, value := range h.all {
+		if matchGlob(filter.pattern, field) {
+			matches = append(matches, field, value)
+		}
+	}
+	return []any{"0", matches}
+}
+
 // numberAt returns the value of a field that is to be incremented, which is 0 if the field is missing.
-func (h hash) numberAt(field string) []byte {
-	if value, exists := h[field]; exists {
+func (h hash) numberAt(field []byte) []byte {
+	if value, exists := h.get(field); exists {
 		return []byte(value)
 	}
 	return []byte("0")
@@ -190,8 +243,7 @@ func (op *operation) cmdHIncrBy() any {
 		return err
 	}
 
-	field := string(op.args[1])
-	was, err := parseInteger(h.numberAt(field))
+	was, err := parseInteger(h.numberAt(op.args[1]))
 	if err != nil {
 		return errorf("hash value is not an integer")
 	}
@@ -200,8 +252,7 @@ func (op *operation) cmdHIncrBy() any {
 		return err
 	}
 
-	h[field] = strconv.FormatInt(sum, 10)
-	return op.storeHash(h, int(sum))
+	return op.storeField(h, strconv.FormatInt(sum, 10), int(sum))
 }
 
 func (op *operation) cmdHIncrByFloat() any {
@@ -217,8 +268,7 @@ func (op *operation) cmdHIncrByFloat() any {
 		return err
 	}
 
-	field := string(op.args[1])
-	was, err := parseFloat(h.numberAt(field))
+	was, err := parseFloat(h.numberAt(op.args[1]))
 	if err != nil {
 		return errorf("hash value is not a float")
 	}
@@ -227,6 +277,5 @@ func (op *operation) cmdHIncrByFloat() any {
 		return err
 	}
 
-	h[field] = sum
-	return op.storeHash(h, sum)
+	return op.storeField(h, sum, sum)
 }

@@ -146,6 +146,7 @@ func TestCommands_Replies(t *testing.T) {
 		},
 		"hashes": {
 			"HSET h b 1 a 2|:2", "HGETALL h|[a 2 b 1]", "TYPE h|+hash", "GET h|" + wrongType, "MGET h|[nil]", "EXPIRE h 100|:1", "HINCRBY h a 3|:5", "TTL h|:100",
+			"HSCAN h 0|[0 [a 5 b 1]]", "HSCAN h 0 MATCH b* COUNT 1|[0 [b 1]]", "HSCAN none 0|[0 []]", "HSCAN h 0 TYPE x|-ERR syntax error",
 			"SET s v|+OK", "SCAN 0 TYPE hash|[0 [h]]", "SCAN 0 TYPE string|[0 [s]]", "HGET s f|" + wrongType,
 			"RENAME h s|+OK", "EXISTS h|:0", "HVALS s|[5 1]", "TTL s|:100", "RENAME h s|-ERR no such key", "RENAME s s|+OK",
 			"SET s v KEEPTTL|+OK", "TYPE s|+string", "TTL s|:100", "HSET h f 1|:1", "HDEL h f|:1", "EXISTS h|:0",

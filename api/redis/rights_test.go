@@ -101,7 +101,7 @@ func (c *client) expect(command, prefix string) {
 var requiredRights = map[string][]string{
 	"read": {
 		"GET k", "MGET k l", "GETRANGE k 0 1", "STRLEN k", "TYPE k", "EXISTS k", "TOUCH k", "TTL k", "PTTL k", "EXPIRETIME k", "PEXPIRETIME k",
-		"HGET h f", "HMGET h f", "HGETALL h", "HKEYS h", "HVALS h", "HEXISTS h f", "HLEN h", "HSTRLEN h f",
+		"HGET h f", "HMGET h f", "HGETALL h", "HSCAN h 0", "HKEYS h", "HVALS h", "HEXISTS h f", "HLEN h", "HSTRLEN h f",
 		"EVAL_RO return 1 k", "EVALSHA_RO " + unlockDigest + " 1 k v", "SCRIPT LOAD return", "SCRIPT EXISTS x",
 	},
 	"write": {

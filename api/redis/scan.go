@@ -65,27 +65,37 @@ func (inv *invocation) scanPage(cursor uint64, filter keyFilter, page int) (keys
 	return keys, next, nil
 }
 
-func (inv *invocation) cmdScan() any {
-	given, rest := parseOptions(inv.args[1:], "MATCH COUNT TYPE")
+const errCursor = replyError("ERR invalid cursor")
+
+// parseScanArgs parses a cursor, and the options after it that are among the given ones.
+func parseScanArgs(args [][]byte, options string) (cursor uint64, filter keyFilter, count int64, err error) {
+	given, rest := parseOptions(args[1:], options)
 	for name, fallback := range map[string]string{"MATCH": "*", "COUNT": "10"} {
 		if given[name] == nil {
 			given[name] = [][]byte{[]byte(fallback)}
 		}
 	}
-	at, bad := strconv.ParseUint(string(inv.args[0]), 10, 64)
-	count, err := parseInteger(given["COUNT"][0])
+
+	cursor, bad := strconv.ParseUint(string(args[0]), 10, 64)
+	count, err = parseInteger(given["COUNT"][0])
 	switch {
 	case bad != nil:
-		return errorf("invalid cursor")
-	case err != nil:
-		return err
-	case len(rest) > 0 || count < 1:
-		return errSyntax
+		err = errCursor
+	case err == nil && (len(rest) > 0 || count < 1):
+		err = errSyntax
 	}
 
-	filter := keyFilter{pattern: string(given["MATCH"][0])}
+	filter.pattern = string(given["MATCH"][0])
 	if given["TYPE"] != nil {
 		filter.typeName = new(string(given["TYPE"][0]))
+	}
+	return cursor, filter, count, err
+}
+
+func (inv *invocation) cmdScan() any {
+	at, filter, count, err := parseScanArgs(inv.args, "MATCH COUNT TYPE")
+	if err != nil {
+		return err
 	}
 	keys, next, err := inv.scanPage(at, filter, int(min(max(count, minScanPage), maxScanPage)))
 	return replyOrError([]any{strconv.FormatUint(next, 10), keys}, err)

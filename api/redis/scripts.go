@@ -165,12 +165,8 @@ func (op *operation) callFromScript(program *script.Program, args [][]byte) any 
 
 // commandWork estimates the cost of a command on the current value, as the number of bytes that take as long to copy.
 func (op *operation) commandWork() int {
-	const hashFactor = 32 // every command parses the hash
-	switch {
-	case op.Value == nil:
+	if op.Value == nil {
 		return 0
-	case isHash(op.Value):
-		return hashFactor * len(op.Value.Data)
 	}
 	return len(op.Value.Data)
 }
@@ -183,8 +179,7 @@ func (inv *invocation) cmdScript() any {
 	case inv.DisableScripts:
 		return errScriptsDisabled(inv.name)
 	case subcommand == "load" && len(args) == 1:
-		_, err := inv.compileScript(inv.Context, inv.bucket, args[0])
-		return replyOrError(script.Digest(args[0]), err)
+		return replyOrError(script.Digest(args[0]), inv.loadScript(args[0]))
 	case subcommand == "exists" && len(args) > 0:
 		return inv.scriptsExist(args)
 	case subcommand == "load" || subcommand == "exists":

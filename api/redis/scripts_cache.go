@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/hengedb/henge/api/redis/internal/script"
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // Limits on the estimated memory of compiled scripts. A limiter's script takes about 10 KiB.
@@ -131,8 +132,19 @@ type Peers interface {
 }
 
 // The messages between Servers are "get BUCKET DIGEST", whose response is the script's source after one byte, or empty,
-// and "flush BUCKET".
-const getScriptMessage, flushScriptsMessage = "get", "flush"
+// "load BUCKET SOURCE" and "flush BUCKET".
+const getScriptMessage, loadScriptMessage, flushScriptsMessage = "get", "load", "flush"
+
+// loadScript caches a script on all nodes that are up, so that it survives the loss of this one. It waits for all of
+// them, because a late message could undo the client's next SCRIPT FLUSH.
+func (inv *invocation) loadScript(source []byte) error {
+	_, err := inv.compileScript(inv.Context, inv.bucket, source)
+	if err == nil && inv.Peers != nil && inv.FormatLevel() >= formatlevel.ScriptCopies {
+		// Ignore nodes that fail, because they request the script when they need it.
+		_ = inv.Peers.Broadcast(inv.Context, []byte(loadScriptMessage+" "+inv.bucket+" "+string(source)), func([]byte) bool { return false })
+	}
+	return err
+}
 
 // findScript returns the script with the given digest. Behind a load balancer, SCRIPT LOAD may have reached another node.
 func (inv *invocation) findScript(digestArg []byte) (*script.Program, error) {
@@ -182,6 +194,8 @@ func (s *Server) HandlePeerMessage(message []byte) []byte {
 	switch words := strings.SplitN(string(message), " ", 3); {
 	case len(words) == 2 && words[0] == flushScriptsMessage:
 		s.scripts.flush(words[1])
+	case len(words) == 3 && words[0] == loadScriptMessage && !s.DisableScripts:
+		_, _ = s.compileScript(context.Background(), words[1], []byte(words[2])) // the sender has compiled it, so only overload fails
 	case len(words) == 3 && words[0] == getScriptMessage:
 		if program := s.scripts.get(words[1], words[2]); program != nil {
 			return []byte("+" + program.Source)

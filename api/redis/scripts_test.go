@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // The script with which phpredis releases a session lock, and its SHA-1.
@@ -109,6 +110,13 @@ func TestScriptLoad_SharedByNodes(t *testing.T) {
 	for _, client := range []*client{a, b, c} {
 		client.expect("EVALSHA "+digest+" 0 hello", "-NOSCRIPT")
 	}
+}
+
+func TestScriptLoad_SurvivesNodeLoss(t *testing.T) {
+	nodes := openCluster(t)
+	digest := dial(t, nodes[0]).do("SCRIPT LOAD return(7)")
+	must.Do(t, nodes[0].Close())
+	dial(t, nodes[1]).expect("EVALSHA "+digest+" 0", ":7")
 }
 
 func TestScriptFlush_NeedsWriteRight(t *testing.T) {

@@ -27,7 +27,7 @@ const reportedNames = ` eval evalsha eval_ro evalsha_ro script fcall fcall_ro fu
  subscribe psubscribe ssubscribe unsubscribe punsubscribe publish spublish pubsub
  copy move renamenx msetnx dump restore object sort flushall swapdb
  setrange setbit getbit bitcount bitfield bitop bitpos pfadd pfcount pfmerge geoadd geosearch
- hset hsetnx hmset hincrby hincrbyfloat hdel hrandfield hscan hexpire hpexpire hpersist httl hgetdel hgetex hsetex
+ hset hsetnx hmset hincrby hincrbyfloat hdel hrandfield hexpire hpexpire hpersist httl hgetdel hgetex hsetex
  lpush rpush lpop rpop blpop brpop lmove blmove rpoplpush brpoplpush lrange lindex llen lrem lset ltrim linsert lpos
  sadd srem smembers sismember smismember scard spop srandmember sscan sunion sinter sdiff smove
  zadd zrem zcard zcount zscore zrank zincrby zrange zrevrange zrangebyscore zrevrangebyscore zremrangebyscore

@@ -88,6 +88,8 @@ const (
 
 // Level 5 is that of 0.6.0.
 const (
+	// ScriptCopies lets SCRIPT LOAD send a Redis script to the other nodes.
+	ScriptCopies = 5
 	// DeleteReceipts lets a node rely on coordinators to report whether a delete has found a value.
 	DeleteReceipts = 5
 	// ReplicaChanges allows the layout step that changes the replication factor.

@@ -30,6 +30,8 @@ type State struct {
 	// Value is nil if the key has no value. It is immutable, and the methods of State replace it. A caller therefore
 	// detects a change by comparing pointers, and undoes one by restoring the pointer.
 	Value *request.Sibling
+	// Parsed lets the Func keep a parsed form of a value for the later commands of a batch. It may be out of date.
+	Parsed any
 }
 
 // Set replaces the data of the value, and keeps its content type, metadata and expiry. If the key has no value, the new
