@@ -28,7 +28,7 @@ func (c *call) readBody() (value []byte, release func(), err error) {
 		return nil, releaseNothing, bodyTooLargeError(limit)
 	}
 	if length == 0 {
-		return []byte{}, releaseNothing, nil
+		return []byte{}, releaseNothing, checkDigests(&c.r.Header, nil)
 	}
 
 	read := c.readChunked
@@ -41,6 +41,10 @@ func (c *call) readBody() (value []byte, release func(), err error) {
 		return nil, releaseNothing, err
 	}
 	c.bodyRead = true
+	if err := checkDigests(&c.r.Header, value); err != nil {
+		releaseBuffer()
+		return nil, releaseNothing, err
+	}
 
 	// The body has been received. It now also counts against the budget for values that are being stored.
 	writeReservation := c.server.newReservation(c.server.storeBudget)

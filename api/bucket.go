@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -110,17 +111,22 @@ const maxJSONBody = 1 << 20
 // decodeJSONBody decodes the request body, treating an empty body as an empty object. It rejects unknown fields,
 // because a client that misspelled one would otherwise believe that its change was applied.
 func (c *call) decodeJSONBody(into any) error {
-	decoder := json.NewDecoder(http.MaxBytesReader(c.w, c.r.Body, maxJSONBody))
+	body, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, maxJSONBody))
+	if err != nil {
+		return bodyReadError(int64(len(body)), err)
+	}
+	if err := checkDigests(&c.r.Header, body); err != nil {
+		return err
+	}
+
+	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
-	err := decoder.Decode(into)
+	err = decoder.Decode(into)
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
 	if err == nil && decoder.More() {
 		err = errors.New("more than one JSON document")
-	}
-	if over := (*http.MaxBytesError)(nil); errors.As(err, &over) {
-		return bodyTooLargeError(over.Limit)
 	}
 	if err != nil {
 		return problem.Field("body", fmt.Errorf("%w: %w", request.ErrBadValue, humanize.JSONError(err)))
