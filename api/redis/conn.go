@@ -290,6 +290,7 @@ type invocation struct {
 	args         [][]byte
 	isSubcommand bool                     // handles one key of a multi-key command
 	argsMem      *reservation             // memory reserved for args
+	priorExpiry  *time.Time               // see readPriorExpiries
 	hasRead      bool                     // the latest attempt of a conditional write has read the key
 	replyBytes   int64                    // size of the values that the command has read
 	reply        any                      // any type that resp.Encode accepts

@@ -73,6 +73,7 @@ func (inv *invocation) newOperation(versions []request.Sibling) *operation {
 	}
 	if len(versions) > 0 {
 		state.Value = &versions[0]
+		state.IsDefaultPending = inv.priorExpiry != nil && !inv.priorExpiry.Equal(state.Value.Expires)
 	}
 	return &operation{State: state, ctx: inv.Context, server: inv.Server, command: inv.command, name: inv.name, args: inv.args}
 }
@@ -115,7 +116,9 @@ func (inv *invocation) writeBlind() any {
 	if next := op.Value; next != nil {
 		var err error
 		if next.ID == "" {
-			_, err = inv.Put(inv.Context, op.Key, next.Data, expiryOptions(next))
+			opts := expiryOptions(next)
+			opts.Meta = next.Meta
+			_, err = inv.Put(inv.Context, op.Key, next.Data, opts)
 		} else {
 			_, err = inv.Keys.Renew(inv.Context, inv.bucket, op.Key, expiryOptions(next))
 		}

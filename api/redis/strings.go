@@ -158,15 +158,15 @@ func (op *operation) cmdSet() any {
 		return errWrongType
 	case ifMissing && op.Value != nil, ifExists && op.Value == nil, ifEqual && !op.hasData(given["IFEQ"][0]):
 		return notApplied
-	case !hasExpiry:
-		expiry = op.DefaultExpiry()
 	}
 
 	op.Set(value)
 	if isHash(op.Value) {
 		op.SetContentType(request.DefaultContentType)
 	}
-	if given["KEEPTTL"] == nil {
+	if !hasExpiry {
+		op.SetDefaultExpiry()
+	} else if given["KEEPTTL"] == nil {
 		op.SetExpiry(expiry)
 	}
 	return applied
@@ -258,7 +258,7 @@ func (op *operation) cmdTTL() any {
 	switch {
 	case op.Value == nil:
 		return -2
-	case op.Value.Expires.IsZero():
+	case op.Value.Expires.IsZero(), op.IsDefaultPending && op.HasDefaultExpiry():
 		return -1
 	case absolute:
 		return int(op.Value.Expires.Add(unit/2).UnixNano() / int64(unit))
@@ -267,7 +267,7 @@ func (op *operation) cmdTTL() any {
 }
 
 // cmdExpire implements EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT. Their options NX, XX, GT and LT make them conditional
-// on the current expiry.
+// on the current expiry, and treat the bucket's default as none.
 func (op *operation) cmdExpire() any {
 	at, err := op.parseExpireTime(op.name, op.args[1])
 	given, rest := parseOptions(op.args[2:], "NX XX GT LT")
@@ -285,7 +285,7 @@ func (op *operation) cmdExpire() any {
 	}
 
 	was := op.Value.Expires
-	never := was.IsZero()
+	never := was.IsZero() || op.HasDefaultExpiry()
 	for option, holds := range map[string]bool{"NX": never, "XX": !never, "GT": !never && at.After(was), "LT": never || at.Before(was)} {
 		if given[option] != nil && !holds {
 			return 0

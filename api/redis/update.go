@@ -69,6 +69,7 @@ func (inv *invocation) queueUpdate(key string) (any, error) {
 
 // Evaluate is the update.Func for the commands that the Servers of a cluster send to their Updater.
 func (s *Server) Evaluate(ctx context.Context, state *update.State, command []byte) (result []byte) {
+	state.IsDefaultPending = false // to this command, the earlier ones of the batch have committed
 	op := &operation{State: state, ctx: ctx, server: s}
 	if err := op.decodeCommand(command); err != nil {
 		return encodeRESP(toReplyError(err) + notStored)

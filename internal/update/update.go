@@ -5,6 +5,8 @@ package update
 import (
 	"context"
 	"errors"
+	"maps"
+	"strconv"
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
@@ -30,6 +32,9 @@ type State struct {
 	// Value is nil if the key has no value. It is immutable, and the methods of State replace it. A caller therefore
 	// detects a change by comparing pointers, and undoes one by restoring the pointer.
 	Value *request.Sibling
+	// IsDefaultPending means that the current script or transaction has given the value its default expiry, if it has
+	// one. Until the commit, its commands see no expiry. The Func resets it.
+	IsDefaultPending bool
 	// Parsed lets the Func keep a parsed form of a value for the later commands of a batch. It may be out of date.
 	Parsed any
 }
@@ -37,14 +42,11 @@ type State struct {
 // Set replaces the data of the value, and keeps its content type, metadata and expiry. If the key has no value, the new
 // one expires after the bucket's TTL. Set retains data.
 func (s *State) Set(data []byte) {
-	next := request.Sibling{ContentType: request.DefaultContentType, Expires: s.DefaultExpiry()}
-	if s.Value != nil {
-		next = request.Sibling{ContentType: s.Value.ContentType, Meta: s.Value.Meta, Expires: s.Value.Expires}
+	if s.Value == nil {
+		s.Value = &request.Sibling{ContentType: request.DefaultContentType}
+		s.SetDefaultExpiry()
 	}
-
-	next.Data = data
-	next.Size = len(data)
-	s.Value = &next
+	s.Value = &request.Sibling{ContentType: s.Value.ContentType, Meta: s.Value.Meta, Expires: s.Value.Expires, Data: data, Size: len(data)}
 }
 
 // SetContentType changes the content type of the value, which must exist.
@@ -67,16 +69,37 @@ func (s *State) SetExpiry(at time.Time) {
 
 	next := *s.Value
 	next.Expires = at
+	next.Meta = maps.Clone(next.Meta)
+	delete(next.Meta, defaultExpiryName)
 	s.Value = &next
 }
 
 // Delete removes the value, if there is one.
 func (s *State) Delete() { s.Value = nil }
 
-// DefaultExpiry returns the expiry of a value that is written without one, which is zero unless the bucket has a TTL.
-func (s *State) DefaultExpiry() time.Time {
+// defaultExpiryName is the metadata entry that marks an expiry as the bucket's default. It repeats that expiry in Unix
+// milliseconds, so that it lapses when the expiry changes by a TTL renewal, which keeps the metadata. As ordinary
+// metadata, it passes through older nodes, exports and backups.
+const defaultExpiryName = "redis-default-expiry"
+
+// SetDefaultExpiry makes the value, which must exist, expire after the bucket's TTL, or never if there is none.
+func (s *State) SetDefaultExpiry() {
+	s.SetExpiry(time.Time{}) // leaves a copy that we may modify
 	if s.DefaultTTL == 0 {
-		return time.Time{}
+		return
 	}
-	return s.Now.Add(s.DefaultTTL)
+	s.Value.Expires = s.Now.Add(s.DefaultTTL)
+	s.IsDefaultPending = true
+
+	// Omit the mark if the user's metadata leaves no room, because the value could otherwise not be copied or restored.
+	marked := map[string]string{defaultExpiryName: s.expiryText()}
+	maps.Copy(marked, s.Value.Meta)
+	if request.CheckWrite(request.WriteOptions{Meta: marked}) == nil {
+		s.Value.Meta = marked
+	}
 }
+
+// HasDefaultExpiry reports whether the expiry of the value, which must exist, is from SetDefaultExpiry.
+func (s *State) HasDefaultExpiry() bool { return s.Value.Meta[defaultExpiryName] == s.expiryText() }
+
+func (s *State) expiryText() string { return strconv.FormatInt(s.Value.Expires.UnixMilli(), 10) }
