@@ -17,6 +17,7 @@ import (
 	"github.com/go-redis/redis_rate/v10"
 	"github.com/go-redsync/redsync/v4"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/redis/go-redis/v9"
 	"github.com/ulule/limiter/v3"
@@ -65,9 +66,16 @@ func newSystemProgram(t *testing.T, interpreter, file string, probe ...string) p
 }
 
 func TestLibraries(t *testing.T) {
-	c := startOnLoopback(t)
-
 	nodeJS := newNodeProgram(t)
+	t.Run("no default TTL", func(t *testing.T) { runLibraries(t, startOnLoopback(t), nodeJS) })
+	t.Run("default TTL", func(t *testing.T) {
+		c := startOnLoopback(t)
+		must.Get(c.admin(t).SetBucket(t.Context(), bucket, client.BucketChange{TTL: new("24h")}))(t)
+		runLibraries(t, c, nodeJS)
+	})
+}
+
+func runLibraries(t *testing.T, c *testCluster, nodeJS program) {
 	python := newSystemProgram(t, cmp.Or(os.Getenv("HENGE_PYTHON"), "/usr/bin/python3"), "libraries.py", "-c", "import limits, redis")
 	php := newSystemProgram(t, "php", "libraries.php", "-r", "require 'Illuminate/autoload.php'; new Redis;")
 	for _, library := range []struct {
@@ -94,6 +102,13 @@ func TestLibraries(t *testing.T) {
 				t.Errorf("got  %s\nwant %s", got, library.want)
 			}
 		})
+	}
+
+	// Every key has the expiry that its library has chosen.
+	for _, key := range must.Get(c.clients[0].Keys(t.Context(), "*").Result())(t) {
+		if ttl := must.Get(c.clients[0].TTL(t.Context(), key).Result())(t); ttl < 0 || ttl > 3*time.Hour {
+			t.Errorf("the key %q has the TTL %v, want an hour or two", key, ttl)
+		}
 	}
 
 	// No library has swallowed an error, and none raises the alert when it connects.
