@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -214,5 +215,33 @@ func TestSelector_Resolve(t *testing.T) {
 	}
 	if _, err := ParseSelector("yesterday"); err == nil {
 		t.Error("an invalid time was accepted")
+	}
+}
+
+// unavailableStore cannot replace its manifest, like a server whose credentials file has vanished.
+type unavailableStore struct{ Store }
+
+func (unavailableStore) ReplaceManifest(context.Context, string, []byte) (string, error) {
+	return "", errors.Join(ErrUnavailable, &os.PathError{Op: "open", Path: "credentials", Err: os.ErrNotExist})
+}
+
+// Except on a local disk, no file is deleted while the stored manifest may still list it.
+func TestPrune_UnsavedManifest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := startCluster(t, 0), t.TempDir()
+		takeFullBackups(t, c, dir, 2)
+		_, err := Backup(t.Context(), c, unavailableStore{localStore(dir)}, Options{Keep: time.Second})
+		if files := dataFiles(t, dir); !errors.Is(err, ErrUnavailable) || len(files) != 2 {
+			t.Errorf("got %v and the files %q, want ErrUnavailable and both", err, files)
+		}
+	})
+}
+
+// A port is not a time of day.
+func TestLocalStore_RejectsAddress(t *testing.T) {
+	for _, location := range []string{"127.0.0.10:9000/backups", "nas-01:9000", "nas01:80/backups"} {
+		if _, err := NewLocalStore(location); err == nil {
+			t.Errorf("%s was accepted as a directory", location)
+		}
 	}
 }

@@ -25,7 +25,7 @@ var (
 	// remotePrefix matches the start of a URL, or of a target of rclone or scp. One letter is a Windows drive.
 	remotePrefix = regexp.MustCompile(`^[\w.+@-]{2,}:`)
 	// timeOfDay matches the colon in a directory that is named after a time, as in shop-2026-12-20T18:00.
-	timeOfDay = regexp.MustCompile(`^[^:]*\d\d:\d\d`)
+	timeOfDay = regexp.MustCompile(`^([^:]*[T_-])?\d\d:\d\d(\D|$)`)
 )
 
 // localStore is a Store on a file system, identified by its absolute path.
@@ -48,6 +48,9 @@ func NewLocalStore(location string) (Store, error) {
 
 // isDiskError reports whether err comes from a localStore.
 func isDiskError(err error) bool {
+	if errors.Is(err, ErrUnavailable) { // its cause may be a file too, with credentials
+		return false
+	}
 	return errors.As(err, new(*fs.PathError)) || errors.As(err, new(*os.LinkError))
 }
 
