@@ -28,6 +28,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 		"Node.Err":              n.Err,
 		"Node.Explain":          func() error { return second(n.Explain(ctx, "default", "k")) },
 		"Node.ForceLayout":      func() error { return n.ForceLayout(ctx, nil, "") },
+		"Node.Leave":            func() error { return n.Leave(ctx) },
 		"Node.PauseChange":      func() error { return n.PauseChange(ctx) },
 		"Node.Plan":             func() error { return second(n.Plan(ctx)) },
 		"Node.Ready":            func() error { return n.Ready(ctx) },

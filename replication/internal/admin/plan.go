@@ -27,7 +27,10 @@ func (op *Operator) Plan(ctx context.Context) (request.Plan, error) {
 		return request.Plan{}, err
 	}
 	op.catchUpWithMembers(ctx) // fetch the newest cluster state, because a layout step may just have been staged through another node
-	state := op.opts.Agent.ClusterState()
+	return op.planStaged(ctx, op.opts.Agent.ClusterState())
+}
+
+func (op *Operator) planStaged(ctx context.Context, state *ring.State) (request.Plan, error) {
 	pruned := withoutObsoleteSteps(state, nil)
 	staged, err := pruned.Plan()
 	if err != nil {

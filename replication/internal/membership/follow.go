@@ -30,11 +30,23 @@ func (n *Node) onStateAdopted(state *ring.State) {
 	if _, member := state.Member(n.opts.Store.NodeID()); member {
 		n.markJoined()
 	}
+	n.logIfLeft(state)
 	if n.formatLevel != 0 && state.Format > n.formatLevel {
 		n.opts.Logger.Warn("cluster format level raised; older versions that do not support it can no longer join", slog.Int("level", state.Format))
 	}
 	n.formatLevel = state.Format
 	n.opts.Logger.Info("cluster state in use", slog.String("document", state.Name().String()))
+}
+
+// logIfLeft explains, once per start, why a decommissioned node is not ready.
+func (n *Node) logIfLeft(state *ring.State) {
+	self := n.opts.Store.NodeID()
+	hasLeft := slices.Contains(state.Left, self)
+	if hasLeft && !n.hasLeft {
+		n.opts.Logger.Warn("node has left the cluster and will not become ready; stop it, or add it again",
+			slog.String("command", "henge layout stage add "+self.String()+" && henge layout apply"))
+	}
+	n.hasLeft = hasLeft
 }
 
 // followInterval is how often Follow runs without a gossip event, in case an event was lost or a pull failed.

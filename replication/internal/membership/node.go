@@ -85,6 +85,7 @@ type Node struct {
 	// formatLevel is the version of the wire and disk formats in the last adopted cluster state, or 0 before the first.
 	// Only onStateAdopted accesses it.
 	formatLevel int
+	hasLeft     bool      // that state lists this node as decommissioned
 	expelledBy  ring.Name // the cluster state that expelled this node in an earlier run; zero if none
 
 	joined     context.Context // canceled once the cluster state lists this node as a member
