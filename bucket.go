@@ -2,6 +2,7 @@ package henge
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -21,6 +22,7 @@ import (
 type Bucket struct {
 	name  string
 	coord *replication.Coordinator
+	calls *callMetrics
 	near  *nearcache.Cache // read cache that writes must invalidate; nil unless the bucket was created by Bucket.Near
 }
 
@@ -45,8 +47,9 @@ func (b *Bucket) routed(ctx context.Context) context.Context {
 // values written concurrently are kept as siblings.
 func (b *Bucket) Get(ctx context.Context, key string, o ReadOptions) (Value, error) {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
+	began := time.Now()
 	value, err := b.coord.Get(b.routed(ctx), b.name, key, o)
-	return value, request.WithContextErr(ctx, err)
+	return value, b.calls.get.finish(ctx, began, err)
 }
 
 // Put stores a value and returns once W nodes have acknowledged it. If o.Context is set, Put replaces exactly the
@@ -57,8 +60,9 @@ func (b *Bucket) Get(ctx context.Context, key string, o ReadOptions) (Value, err
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, o WriteOptions) (Receipt, error) {
 	defer b.near.Invalidate(key)
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
+	began := time.Now()
 	receipt, err := b.coord.Put(b.routed(ctx), b.name, key, bytes.Clone(value), o)
-	return receipt, request.WithContextErr(ctx, err)
+	return receipt, b.calls.put.finish(ctx, began, err)
 }
 
 // Delete removes a key. If o.Context is set, it removes exactly the versions seen by the read that returned that
@@ -66,8 +70,9 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, o WriteOptio
 func (b *Bucket) Delete(ctx context.Context, key string, o WriteOptions) (Receipt, error) {
 	defer b.near.Invalidate(key)
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
+	began := time.Now()
 	receipt, err := b.coord.Delete(b.routed(ctx), b.name, key, o)
-	return receipt, request.WithContextErr(ctx, err)
+	return receipt, b.calls.delete.finish(ctx, began, err)
 }
 
 // Merge applies edits to a JSON document in a bucket with the "merge" policy. Concurrent edits by other clients are
@@ -86,8 +91,9 @@ func (b *Bucket) MergeWith(ctx context.Context, key string, o WriteOptions, edit
 	}
 	defer b.near.Invalidate(key)
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
+	began := time.Now()
 	receipt, err := b.coord.Merge(b.routed(ctx), b.name, key, update, o)
-	return receipt, request.WithContextErr(ctx, err)
+	return receipt, b.calls.merge.finish(ctx, began, err)
 }
 
 // Renew resets the TTL of a key in a bucket with the "lww" policy. A zero ttl selects the bucket's default, and [NoTTL]
@@ -95,14 +101,16 @@ func (b *Bucket) MergeWith(ctx context.Context, key string, o WriteOptions, edit
 // [ErrNotFound] if the key has no value.
 func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (Receipt, error) {
 	defer b.near.Invalidate(key)
+	began := time.Now()
 	receipt, err := b.coord.Renew(b.routed(ctx), b.name, key, WriteOptions{TTL: ttl, Timeout: b.requestTimeout(ctx, 0)})
-	return receipt, request.WithContextErr(ctx, err)
+	return receipt, b.calls.renew.finish(ctx, began, err)
 }
 
 // Batch executes items and returns one result per item. Items for the same key run in order, and different keys run
 // concurrently. A batch is not atomic: a failed item does not affect the others. Like Put, Batch copies the values.
 func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []BatchResult {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
+	began := time.Now()
 	results := make([]BatchResult, len(items))
 	request.RunBatch(b.routed(ctx), copyingCoordinator{b.coord}, b.name, items, o, func(i int, r BatchResult) {
 		if items[i].Get == "" {
@@ -111,6 +119,13 @@ func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []Batc
 		r.Err = request.WithContextErr(ctx, r.Err)
 		results[i] = r
 	})
+
+	// A batch counts as one call, which has failed if any item has.
+	code := ""
+	for i := range results {
+		code = cmp.Or(code, failureCode(results[i].Err))
+	}
+	b.calls.batch.observe(time.Since(began), code)
 	return results
 }
 
@@ -127,7 +142,7 @@ func (c copyingCoordinator) Put(ctx context.Context, bucket, key string, value [
 // cannot be completed, the iterator yields an error last.
 func (b *Bucket) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Entry, error] {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	return withContextErr(ctx, b.coord.Scan(ctx, b.name, o))
+	return b.calls.measureScan(withContextErr(ctx, b.coord.Scan(ctx, b.name, o)))
 }
 
 // Changes returns the bucket's change feed. It fails with [ErrNoChanges] unless the bucket has the Changes property.

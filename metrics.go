@@ -88,6 +88,8 @@ func (c nodeCollector) collect(out chan<- prometheus.Metric) {
 	} {
 		emitTagged(out, stats)
 	}
+	c.n.calls.seconds.Collect(out)
+	c.n.calls.failures.Collect(out)
 	c.collectMembers(out)
 	collectWarnings(out, status)
 	collectUnsupportedCommands(out, status)

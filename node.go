@@ -46,6 +46,7 @@ type Node struct {
 
 	openedMember atomic.Pointer[replication.Member] // atomic copy of member, for goroutines that run while Open is still setting it
 
+	calls     *callMetrics
 	exporter  *exporter        // Prometheus collector; stays registered after Close, but reports nothing
 	openGauge prometheus.Gauge // the henge_open metric, whose registration keeps other nodes out of the registry
 
@@ -76,7 +77,7 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 		return nil, fmt.Errorf("%w: %w", ErrBadOptions, err)
 	}
 
-	n := &Node{opts: o, rand: newRand(o.Seams.Seed), logs: logqueue.New(o.Logger.Handler()), exporter: &exporter{}, done: make(chan struct{})}
+	n := &Node{opts: o, rand: newRand(o.Seams.Seed), logs: logqueue.New(o.Logger.Handler()), calls: newCallMetrics(), exporter: &exporter{}, done: make(chan struct{})}
 
 	// Every component logs through the queue, so that a blocked log writer cannot stall a request.
 	n.opts.Logger = slog.New(n.logs)
@@ -287,7 +288,9 @@ func (n *Node) Ready(ctx context.Context) error {
 
 // Bucket returns a handle to the named bucket, without any I/O. If the name is invalid, every method of the handle
 // returns [ErrBadBucket].
-func (n *Node) Bucket(name string) *Bucket { return &Bucket{name: name, coord: n.coord} }
+func (n *Node) Bucket(name string) *Bucket {
+	return &Bucket{name: name, coord: n.coord, calls: n.calls}
+}
 
 // Addrs returns the addresses that the node listens on.
 func (n *Node) Addrs() Addrs { return n.addrs }

@@ -76,6 +76,7 @@ func TestDeploy_MetricsExist(t *testing.T) {
 		"\nhenge_member_slow \nhenge_member_round_trip_seconds " + // only with peers
 		"\nhenge_token_expiry_timestamp_seconds " + // only with a token that expires soon
 		"\nhenge_bucket_quota_used_ratio " + // only with a quota
+		"\nhenge_embedded_call_seconds_bucket \nhenge_embedded_call_seconds_count \nhenge_embedded_failures_total " + // only when embedded
 		"\nhenge_spans_dropped_total " + // only with --otlp
 		"\nhenge_redis_commands_total \nhenge_redis_unsupported_commands " // only with --redis
 	for _, name := range []string{"deploy/alerts.yml", "deploy/grafana.json", "operations.md"} {

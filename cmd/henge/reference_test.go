@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"flag"
 	"fmt"
 	"io"
@@ -267,6 +268,13 @@ func busyNodeMetrics(t *testing.T) prometheus.Gatherer {
 	server := httptest.NewServer(node.Handler())
 	t.Cleanup(server.Close)
 	newTracer(must.Get(url.Parse(server.URL))(t), &opts) // registers its counter; the exporter is never started
+
+	// The counter of failed embedded calls appears with the first.
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if _, err := node.Bucket("default").Put(expired, "k", nil, henge.WriteOptions{}); err == nil {
+		t.Fatal("a put succeeded after its deadline")
+	}
 
 	// A command is counted before its reply is sent.
 	conn := must.Get(new(net.Dialer).DialContext(t.Context(), "tcp", node.Addrs().Redis))(t)

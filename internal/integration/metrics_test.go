@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -178,4 +179,34 @@ func TestReleased_Metrics(t *testing.T) {
 		}
 	}
 	released.Check(t, "metrics", lines)
+}
+
+// Every embedded call is timed, and counts as failed only if the cluster could not serve it.
+func TestMetrics_EmbeddedCalls(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		ctx, b := t.Context(), c.nodes[0].Bucket("default")
+		callAll := func() {
+			_, _ = b.Get(ctx, "missing", henge.ReadOptions{})
+			_, _ = b.Put(ctx, "k", nil, henge.WriteOptions{})
+			_, _ = b.Put(ctx, "", nil, henge.WriteOptions{}) // invalid
+			b.Batch(ctx, []henge.Item{{Get: "k"}, {Get: "missing"}}, henge.BatchOptions{})
+			b.Scan(ctx, henge.ScanOptions{})(func(henge.Entry, error) bool { return true })
+		}
+		check := func(calls, failures float64) {
+			t.Helper()
+			m := gatherMetrics(t, c.nodes[0])
+			if got, failed := m["henge_embedded_call_seconds"], m["henge_embedded_failures_total"]; got != calls || failed != failures {
+				t.Errorf("%v of %v calls failed, want %v of %v", failed, got, failures, calls)
+			}
+		}
+
+		callAll()
+		check(5, 0)
+
+		c.close(1)
+		c.close(2)
+		time.Sleep(time.Second) // until the read leases have expired
+		callAll()
+		check(10, 4)
+	})
 }
