@@ -1,0 +1,129 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/cmd/henge/backup"
+)
+
+const (
+	backupInterval  = time.Hour
+	backupRetention = 30 * 24 * time.Hour
+	headerTimeout   = 10 * time.Second
+	shutdownTimeout = 20 * time.Second // leaves time for Close within the 30 seconds that Kubernetes allows
+)
+
+type config struct {
+	dataDir   string
+	backupDir string // empty for no backups
+	listen    string
+	node      henge.Options
+}
+
+// service is one copy of the service: an HTTP server and the node that it embeds.
+type service struct {
+	config   config
+	node     *henge.Node
+	listener net.Listener
+	server   *http.Server
+}
+
+// openService opens the node and binds the service's port. The caller must call serve and then close.
+func openService(ctx context.Context, c config) (*service, error) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector())
+	c.node.Registerer = registry
+
+	node, err := henge.Open(ctx, c.dataDir, c.node)
+	if err != nil {
+		return nil, err
+	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", c.listen)
+	if err != nil {
+		return nil, errors.Join(err, node.Close())
+	}
+
+	mux := newCartMux(node.Bucket(cartBucket), c.node.Logger)
+	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		if status := node.Status(r.Context()); !status.Ready {
+			http.Error(w, status.Waiting, http.StatusServiceUnavailable)
+		}
+	})
+	return &service{config: c, node: node, listener: listener, server: &http.Server{Handler: mux, ReadHeaderTimeout: headerTimeout}}, nil
+}
+
+// serve handles requests until ctx is done, the node fails, or it has left the cluster after a signal on leave.
+func (s *service) serve(ctx context.Context, leave <-chan os.Signal) error {
+	err := s.node.Ready(ctx)
+	if err == nil {
+		err = createCartBucket(ctx, s.node)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("start: %w", err), s.listener.Close())
+	}
+
+	// Backups must end before the node is closed.
+	var backups sync.WaitGroup
+	defer backups.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if s.config.backupDir != "" {
+		backups.Go(func() { s.backUpPeriodically(ctx) })
+	}
+
+	serverErr := make(chan error, 1)
+	go func() { serverErr <- s.server.Serve(s.listener) }()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.node.Done():
+			return s.node.Err()
+		case err := <-serverErr:
+			return err
+		case <-leave:
+			err := s.node.Leave(ctx)
+			if err == nil {
+				return nil
+			}
+			s.config.node.Logger.Error("cannot leave the cluster", "error", err)
+		}
+	}
+}
+
+func (s *service) backUpPeriodically(ctx context.Context) {
+	log := s.config.node.Logger
+	o := backup.Options{Keep: backupRetention, Notify: func(text string) { log.Warn("backup warning", "text", text) }}
+	for ctx.Err() == nil {
+		if _, err := backup.Create(ctx, backup.Embedded(s.node), s.config.backupDir, o); err != nil {
+			log.Error("backup failed", "error", err)
+		}
+
+		select {
+		case <-time.After(backupInterval):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// close announces the shutdown, finishes the requests that the server has accepted, and only then closes the node.
+func (s *service) close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	return errors.Join(s.node.Drain(ctx), s.server.Shutdown(ctx), s.node.Close())
+}
