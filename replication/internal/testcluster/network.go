@@ -63,6 +63,7 @@ type Host struct {
 	IgnoreIncoming atomic.Bool                  // leaves incoming consensus messages unanswered
 
 	coordinator Coordinator
+	holds       holdSet
 	randCalls   atomic.Uint64
 }
 
@@ -123,7 +124,7 @@ func (*Network) Close() error { return nil }
 // Start starts a host's RPC endpoint, consensus agent and coordinator on its open store.
 func (n *Network) Start(h *Host) {
 	n.t.Helper()
-	var network rpc.Network = n.Host(h.Name)
+	var network rpc.Network = holdingNetwork{n.Host(h.Name), &h.holds}
 	if n.opts.Write != nil {
 		network = testnet.Watched{Network: network, Write: n.opts.Write}
 	}
