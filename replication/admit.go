@@ -129,27 +129,6 @@ func (d *Gate) checkServing() error {
 	return nil
 }
 
-// requestSlot is the admission slot of a request in flight.
-type requestSlot struct {
-	permit         *admission.Slot
-	lifecycle      *background.Lifecycle
-	defaultTimeout bool // the client did not set a timeout
-	isBulk         bool // the request is throttled by the latency of other requests, so its own must not count
-}
-
-// yieldSlot lets another request use the admission slot while this one is blocked only on unresponsive or distant
-// nodes. It does nothing on a nil slot.
-func (a *requestSlot) yieldSlot() {
-	if a != nil {
-		a.permit.Yield()
-	}
-}
-
-func (a *requestSlot) release() {
-	a.lifecycle.Done()
-	a.permit.Release()
-}
-
 // recordLatency returns the latency of a request. If the request was served, it also reports the latency to the
 // governor that throttles background work, and to admission control unless the request gave up its slot: the time spent
 // waiting for distant or unresponsive nodes says nothing about this node's load.

@@ -230,9 +230,9 @@ func TestAutoCreate_DuringRead(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
 		n := c.nodes[0]
-		q := must.Get(n.locator.newReadRequest(bucketKey{"new", "k"}, request.ReadOptions{}))(t)
+		q := must.Get(n.reads.newReadRequest(bucketKey{"new", "k"}, request.ReadOptions{}))(t)
 		must.Get(n.Put(t.Context(), "new", "k", []byte("v"), request.WriteOptions{}))(t)
-		if v, err := readWithRetries(t.Context(), &n.locator, q, n.reads.serveRead); err != nil || len(v.Siblings) != 1 || string(v.Siblings[0].Data) != "v" {
+		if v, err := readWithRetries(t.Context(), n.reads, q, n.reads.serveRead); err != nil || len(v.Siblings) != 1 || string(v.Siblings[0].Data) != "v" {
 			t.Errorf("read: %+v, %v; want what was put", v, err)
 		}
 	})

@@ -28,9 +28,6 @@ const (
 	// A bulk request counts as its value plus bulkOverheadBytes. A write counts bulkWriteFactor times, for its replicas.
 	bulkOverheadBytes = 4 << 10
 	bulkWriteFactor   = 3
-	// bulkPageKeys limits the pages of a throttled scan in key order. A replica reads a page without a pause, so a large
-	// page delays other requests however rarely it is read.
-	bulkPageKeys = 32
 )
 
 // bulkPacer throttles bulk requests (request.WithBulk) to the lowest rate that any member's other clients tolerate. The

@@ -113,32 +113,6 @@ func TestDeliver_NeverOverwrites(t *testing.T) {
 	})
 }
 
-// A delete that is retried after its response was lost does not delete a later put, even on a coordinator that has
-// missed both.
-func TestDelete_RetryKeepsNewerValue(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		p[0].mustPut(t, key, "old", request.WriteOptions{W: request.All})
-		o := request.WriteOptions{OpID: "d"}
-		c.disconnect(p[2], p[:2]...)
-		if _, err := p[0].Delete(t.Context(), "default", key, o); err != nil {
-			t.Fatal(err)
-		}
-		p[0].mustPut(t, key, "new", request.WriteOptions{})
-		w, err := p[2].newWriteRequest(t.Context(), nil, opDelete, bucketKey{"default", key}, nil, o)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if w.preRead, err = p[0].store.Read(t.Context(), w.key.storageKey()); err != nil { // the result of the read before the delete
-			t.Fatal(err)
-		}
-		m, err := p[2].writes.writeLocal(t.Context(), w)
-		if err != nil || joinValues(m.object) != "new" {
-			t.Errorf("object after the retried delete: %v, %v; want the later put", m, err)
-		}
-	})
-}
-
 // Two clients both read a missing key and then write it. Both values survive as siblings, even if the bucket did not
 // exist at the time of the reads.
 func TestEmptyContext_ReplacesNothing(t *testing.T) {

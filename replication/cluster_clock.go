@@ -22,6 +22,11 @@ type clusterClock struct {
 	pauses *skew.PauseDetector
 }
 
+// newClusterClock returns the cluster time as the monitor estimates it from the local clock c.
+func newClusterClock(c clock.Clock, monitor *skew.Monitor) *clusterClock {
+	return &clusterClock{clock: c, skew: monitor, pauses: skew.NewPauseDetector(c)}
+}
+
 // now returns the cluster time, which is the median of the members' wall clocks. If each node used its own clock, a
 // skewed node would hide values that the others still return, and would reject every forwarded write as late.
 func (t *clusterClock) now() time.Time { return t.skew.Now() }
@@ -59,13 +64,6 @@ func (t *clusterClock) newDeadline(ctx context.Context, timeout time.Duration) (
 	return writeDeadline{t.now().Add(timeout), t.skew.Jumps()}, nil
 }
 
-// isPastDeadline reports whether the write has timed out, here or on the node that forwarded it. That node's deadline
-// is rounded down to a millisecond, so it may fail over at any time within that millisecond.
-func (t *clusterClock) isPastDeadline(w *writeRequest) bool {
-	now := causal.StampOf(t.now())
-	return now > t.deadlineTimestamp(w.deadline) || w.forwarded && now >= w.forwardDeadline
-}
-
 // deadlineTimestamp converts a write's deadline to a timestamp in cluster time, the median of the members' wall clocks.
 // It corrects for any jumps of that time since the deadline was set, so that they neither shorten nor extend the
 // write's timeout.
@@ -90,13 +88,4 @@ func (t *clusterClock) expiryOf(o request.WriteOptions, b ring.Bucket) (int64, e
 		return 0, nil
 	}
 	return now + b.TTLMillis, nil
-}
-
-// checkNotExpired rejects a value that would already be expired when stored. It must be called after the check for a
-// known operation ID, so that a retry of a stored put succeeds however late it arrives.
-func (t *clusterClock) checkNotExpired(expiry int64) error {
-	if expiry == 0 || expiry > t.Time() {
-		return nil
-	}
-	return fmt.Errorf("%w: it expired at %s, before it was stored", request.ErrBadValue, request.FormatExpiresAt(time.UnixMilli(expiry)))
 }

@@ -27,26 +27,21 @@ func (n *testNode) coordinateHere(t *testing.T, key bucketKey, value string, o r
 }
 
 func (n *testNode) coordinateOp(ctx context.Context, op string, key bucketKey, value string, o request.WriteOptions) (request.Receipt, error) {
-	w, err := n.newWriteRequest(ctx, nil, op, key, []byte(value), o)
+	w, err := n.writes.beginWrite(ctx, nil, op, key, []byte(value), o)
 	if err != nil {
 		return request.Receipt{}, err
 	}
 	ctx, cancel := n.lifecycle.WithTimeout(ctx, w.params.timeout)
 	defer cancel()
-	return n.writeWithRetries(ctx, w, n.writes.coordinateWrite)
+	return n.writes.retryWrite(ctx, w, n.writes.coordinateWrite)
 }
 
 // createInPhases creates a key with n as its coordinator, and calls between after the write has been prepared.
 func (n *testNode) createInPhases(t *testing.T, key string, between func()) error {
 	t.Helper()
-	ctx, cancel := n.lifecycle.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	w := must.Get(n.newWriteRequest(ctx, nil, opPut, bucketKey{"default", key}, []byte("ours"), createOnce("")))(t)
-	must.Do(t, n.writes.readForCondition(ctx, w))
-
+	prepared := n.prepareWrite(t, opPut, bucketKey{"default", key}, "ours", createOnce(""))
 	between()
-
-	_, err := n.writes.commitWrite(ctx, w)
+	_, err := prepared.commit(t)
 	return err
 }
 
@@ -246,12 +241,13 @@ func TestConditional_Rebalance(t *testing.T) {
 // the winner's ballot. The loser's retry must fail nevertheless.
 func TestConditional_LoserIsRetried(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-		loser := must.Get(p[0].newWriteRequest(t.Context(), nil, opPut, key, []byte("loser"), createOnce("loser")))(t)
+		state := p[0].agent.ClusterState()
+		bucket, _ := state.Bucket(key.bucket)
 		var merged *causal.Object
-		for i, op := range []causal.OpID{loser.opID, {1}} {
+		for i, op := range []causal.OpID{causal.NewOpID(string(state.Secret), "loser", opPut, []byte("loser")), {1}} {
 			merged = causal.Join(merged, (*causal.Object)(nil).Put(causal.Write{
 				Dot: causal.Dot{Actor: causal.Actor(i + 1), Counter: 1}, Stamp: causal.StampOf(time.Now().Add(time.Duration(i-2) * time.Second)),
-				Op: op, Policy: causal.Siblings, Generation: loser.bucket.Generation, Value: op[:],
+				Op: op, Policy: causal.Siblings, Generation: bucket.Generation, Value: op[:],
 			}))
 		}
 		for _, n := range p {
@@ -281,19 +277,22 @@ func TestConditional_BallotSurvivesCrash(t *testing.T) {
 		key := bucketKey{"default", "k"}
 		c.isolateAndMarkDown(c.nodes[2], c.nodes[:2]...)
 		c.nodes[0].setClockOffset(10 * time.Second)
-		w := must.Get(c.nodes[0].newWriteRequest(t.Context(), nil, opPut, key, nil, createOnce("loser")))(t)
-		must.Do(t, c.nodes[0].writes.prepare(t.Context(), w))
+		c.nodes[0].prepareWrite(t, opPut, key, "", createOnce("loser"))
+		prepared := c.nodes[1].replica.RivalBallot(key.storageKey(), ballot.Ballot{Actor: 1})
+		if time.Until(prepared.Time()) < time.Second {
+			t.Fatalf("the replica knows the ballot %v, want that of the fast clock", prepared.Time())
+		}
 		c.nodes[0].setClockOffset(0)
 		for i, n := range c.nodes[:2] {
 			c.restartOnDisk(t, d, i, d.syncedImage(i), nil)
-			if rival := n.replica.RivalBallot(key.storageKey(), ballot.Ballot{Actor: 1}); rival < w.proposer.Ballot().Stamp {
-				t.Errorf("%s accepts ballots above %v, but had prepared %v", n.host, rival.Time(), w.proposer.Ballot().Stamp.Time())
+			if rival := n.replica.RivalBallot(key.storageKey(), ballot.Ballot{Actor: 1}); rival < prepared {
+				t.Errorf("%s accepts ballots above %v, but had prepared %v", n.host, rival.Time(), prepared.Time())
 			}
 		}
 		time.Sleep(2 * time.Second)
 		must.Get(c.nodes[1].coordinateHere(t, key, "winner", createOnce("winner")))(t)
-		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key.storageKey()))(t); stored.MaxStamp() <= w.proposer.Ballot().Stamp {
-			t.Errorf("the winner has the timestamp %v, and the loser %v", stored.MaxStamp().Time(), w.proposer.Ballot().Stamp.Time())
+		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key.storageKey()))(t); stored.MaxStamp() <= prepared {
+			t.Errorf("the winner has the timestamp %v, and the loser %v", stored.MaxStamp().Time(), prepared.Time())
 		}
 	})
 }
@@ -305,13 +304,12 @@ func TestConditional_BallotSurvivesRebalance(t *testing.T) {
 		loser, replaced, staying, joiner := p[0], p[1], p[2], p[3]
 		c.splitNetwork(p[:1], p[2:])
 		loser.setClockOffset(50 * time.Second)
-		w := must.Get(loser.newWriteRequest(t.Context(), nil, opPut, key, []byte("loser"), createOnce("loser")))(t)
-		must.Do(t, loser.writes.prepare(t.Context(), w))
-		must.Get(loser.writes.writeLocal(t.Context(), w))(t)
+		lost := loser.prepareWrite(t, opPut, key, "loser", createOnce("loser"))
+		must.Do(t, lost.storeLocally(t))
 		c.splitNetwork(p[:1], p[1:2])
 
 		time.Sleep(5 * time.Second)
-		c.moveReplica(t, staying, w.placement.partition, replaced, joiner)
+		c.moveReplica(t, staying, lost.w.placement.partition, replaced, joiner)
 		must.Get(staying.Put(t.Context(), key.bucket, key.key, []byte("winner"), createOnce("winner")))(t)
 
 		c.reconnect(loser, p[1:]...)
@@ -416,18 +414,14 @@ func TestConditional_RetryAfterFailedTakeover(t *testing.T) {
 		name, p, _ := c.nthKey(0)
 		key := bucketKey{"default", name}
 		p[0].mustPut(t, "creates the bucket", "", request.WriteOptions{})
-		prepare := func(n *testNode, value string, o request.WriteOptions) *writeRequest {
-			w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, key, []byte(value), o))(t)
-			must.Do(t, n.writes.prepare(t.Context(), w))
-			return w
-		}
-		loser := must.Get(p[0].writes.writeLocal(t.Context(), prepare(p[0], "loser", createOnce("loser"))))(t).object
+		must.Do(t, p[0].prepareWrite(t, opPut, key, "loser", createOnce("loser")).storeLocally(t))
+		loser := must.Get(p[0].store.Read(t.Context(), key.storageKey()))(t)
 		must.Get(p[1].replica.JoinLocal(t.Context(), key.storageKey(), loser, storage.KindJoin))(t)
 
 		time.Sleep(5 * time.Millisecond)
-		next := prepare(p[1], "next", request.WriteOptions{IfMatch: etagOf(loser.Siblings)})
+		next := p[1].prepareWrite(t, opPut, key, "next", request.WriteOptions{IfMatch: etagOf(loser.Siblings)})
 		storeVersion(t, name, "rival", 7, p[0], p[2])
-		if _, err := p[1].writes.commitWrite(t.Context(), next); !errors.Is(err, request.ErrWriteConflict) {
+		if _, err := next.commit(t); !errors.Is(err, request.ErrWriteConflict) {
 			t.Fatalf("the next write: %v, want %v", err, request.ErrWriteConflict)
 		}
 

@@ -5,7 +5,7 @@ package replication
 type silentCoordinator struct {
 	// The request.
 	isWrite             bool
-	waitsForCoordinator bool // see the function of that name
+	waitsForCoordinator bool // see writePlan
 	isLarge             bool // it may still be in transit
 	isRelayed           bool // it was sent through another replica, so keep-alives and liveness are that node's
 	canWait             bool // the call is still open, and the write has not waited for maxCoordinatorWait

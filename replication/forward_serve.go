@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
-	"github.com/hengedb/henge/storage/causal"
 )
 
 // This file is the receiving side of a forwarded request.
@@ -31,7 +29,7 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 		defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
 	}
 	if header.RelayTo != 0 {
-		return c.dispatcher.relay(ctx, req, header, value, c.clusterTime.now())
+		return c.relay(ctx, req, header, value)
 	}
 
 	slot, err := c.Gate.admit(ctx, c.Gate.forwarded, header.Bucket, &header.Timeout, 0)
@@ -70,7 +68,7 @@ func (c *Coordinator) runForwarded(ctx context.Context, slot *requestSlot, heade
 
 func (c *Coordinator) runForwardedRead(ctx context.Context, slot *requestSlot, header message.Forward) message.Reply {
 	opts := header.Read
-	q, err := c.locator.newReadRequest(bucketKey{header.Bucket, string(header.Key)}, request.ReadOptions{
+	q, err := c.reads.newReadRequest(bucketKey{header.Bucket, string(header.Key)}, request.ReadOptions{
 		R: opts.R, Strict: opts.Strict, Timeout: header.Timeout, NoValue: opts.NoValue, Conflicts: opts.Conflicts, Trace: header.Trace,
 	})
 	if err != nil {
@@ -79,74 +77,31 @@ func (c *Coordinator) runForwardedRead(ctx context.Context, slot *requestSlot, h
 	q.slot = slot
 	q.forwarded = true
 
-	value, err := readWithRetries(ctx, &c.locator, q, func(ctx context.Context, q *readRequest) (request.Value, error) {
-		return c.reads.serveReadUpTo(ctx, q, opts.MaxValueBytes)
+	value, err := readWithRetries(ctx, c.reads, q, func(ctx context.Context, q *readRequest) (request.Value, error) {
+		return c.serveReadUpTo(ctx, q, opts.MaxValueBytes)
 	})
 	return message.Reply{Value: value, Err: err}
 }
 
-func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *requestSlot, header message.Forward, body []byte) message.Reply {
-	value, priorAttempt, created, err := header.Attached.Detach(body)
+func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *requestSlot, header message.Forward, body []byte) (reply message.Reply) {
+	w, err := c.writes.beginForwarded(ctx, slot, &header, body)
 	if err != nil {
 		return message.Reply{Err: err}
 	}
 
-	opts := header.Write
-	w, err := c.newWriteRequest(ctx, slot, header.Op, bucketKey{header.Bucket, string(header.Key)}, value, request.WriteOptions{
-		W: opts.W, Strict: opts.Strict, Unsynced: opts.Unsynced, Timeout: header.Timeout, Context: opts.Context,
-		IfMatch: opts.IfMatch, IfNoneMatch: opts.IfNoneMatch, ContentType: opts.ContentType, Meta: opts.Meta,
-		OpID: header.OpID, Return: opts.Return, Trace: header.Trace, IfExpires: opts.IfExpires,
-	})
-	if err != nil {
-		return message.Reply{Err: err}
+	reply.Receipt, reply.Err = c.writes.retryWrite(ctx, w, c.coordinate)
+	if reply.Err != nil { // return any version that we have created, so that the next coordinator does not create a second
+		reply.Attached, reply.Created = w.outcome.attachedVersion()
 	}
-	if _, err := lookupBucket(w.placement.state, header.Bucket, header.Generation); err != nil {
-		return message.Reply{Err: err}
-	}
-
-	w.expiry = opts.Expiry
-	w.forwarded = true
-	w.isRepeatable = header.IsRepeatable
-	w.start = cmp.Or(header.Start, w.start)
-	w.isRetry = header.IsRetry
-	w.adoptAttempt(priorAttempt, created)
-
-	// Honor the forwarding node's deadline. If the message was delayed beyond it, for example on a broken connection,
-	// that node has given up or failed over, and we must not apply the write. The deadline is well before the timeout
-	// only if that node has another candidate (see failoverDeadline).
-	w.forwardDeadline = header.Deadline
-	w.hasNextCoordinator = header.Deadline < causal.StampOf(c.clusterTime.now().Add(header.Timeout/2))
-
-	receipt, err := c.writeWithRetries(ctx, w, c.coordinate)
-	if err != nil { // return any version that we have created, so that the next coordinator does not create a second
-		return message.Reply{Receipt: receipt, Err: err, Attached: w.priorAttempt, Created: w.created}
-	}
-	return message.Reply{Receipt: receipt}
-}
-
-// adoptAttempt records the version that an earlier attempt of this write created on another node, so that the retry
-// replicates that version instead of creating a duplicate.
-func (w *writeRequest) adoptAttempt(o *causal.Object, created bool) {
-	if o != nil {
-		w.priorAttempt = causal.Join(w.priorAttempt, o)
-		w.created = w.created || created
-	}
-}
-
-// valueBytes returns the total size of the siblings' data.
-func valueBytes(v request.Value) (bytes int64) {
-	for _, s := range v.Siblings {
-		bytes += int64(len(s.Data))
-	}
-	return bytes
+	return reply
 }
 
 // serveReadUpTo serves a forwarded read. If maxBytes is positive and the value is larger, it returns only the size.
-func (rp *readPath) serveReadUpTo(ctx context.Context, q *readRequest, maxBytes int64) (request.Value, error) {
-	if size := rp.store.CachedSize(q.key.storageKey()); maxBytes > 0 && size > maxBytes {
+func (c *Coordinator) serveReadUpTo(ctx context.Context, q *readRequest, maxBytes int64) (request.Value, error) {
+	if size := c.store.CachedSize(q.key.storageKey()); maxBytes > 0 && size > maxBytes {
 		return sizeOnlyValue(size), nil
 	}
-	value, err := rp.serveRead(ctx, q)
+	value, err := c.coordinateRead(ctx, q)
 	if size := valueBytes(value); maxBytes > 0 && size > maxBytes {
 		return sizeOnlyValue(size), err
 	}

@@ -25,9 +25,9 @@ func TestForward_ResendsAfterBrokenConnection(t *testing.T) {
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 		header := message.Forward{Op: opGet, Bucket: "default", Key: []byte(key), Read: &message.ReadOptions{}}
 		for broken, want := range map[int]bool{1: true, 2: false} {
-			q := must.Get(n.locator.newReadRequest(bucketKey{"default", key}, request.ReadOptions{}))(t)
-			f := n.newForwardRound(t.Context(), &q.requestState, []ring.NodeID{p[0].self}, header, nil, nil)
-			f.runStep(f.plan.Next(f.processedUntil))
+			q := must.Get(n.reads.newReadRequest(bucketKey{"default", key}, request.ReadOptions{}))(t)
+			f := n.newForwardRound(t.Context(), &q.requestState, []ring.NodeID{p[0].self}, header, nil)
+			f.sendRequests()
 			for range broken {
 				f.processReply(rpc.Reply{Err: rpc.ErrBroken}) // ahead of the real reply
 			}
@@ -67,12 +67,13 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *cluster) {
 		_, p, others := c.nthKey(0)
 		for _, busy := range []error{&rpc.RemoteError{Code: rpc.CodeOverload}, rpc.ErrBusy} {
-			req := &requestState{keyLocation: keyLocation{placement: placement{state: others[0].agent.ClusterState()}}}
-			f := others[0].newForwardRound(t.Context(), req, nil, message.Forward{Op: opPut}, nil, nil)
+			w := must.Get(others[0].writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", "k"}, nil, request.WriteOptions{}))(t)
+			f := others[0].newForwardRound(t.Context(), &w.requestState, nil, w.forwardHeader(), nil)
+			f.write = w
 			f.addCall(quorum.Member{Node: p[0].self, In: quorum.InServing}, nil)
 			f.processReply(rpc.Reply{Err: busy})
-			err := f.markAmbiguous(f.run()).Err
-			if !errors.Is(err, request.ErrOverload) || request.OutcomeOf(err) != request.None {
+			err := f.run().Err
+			if !errors.Is(err, request.ErrOverload) || request.OutcomeOf(err) != request.None || w.outcome.soFar() != request.None {
 				t.Errorf("%v, outcome %s", err, request.OutcomeOf(err))
 			}
 			if !others[0].Health.Up(p[0].self) {
@@ -87,9 +88,10 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 func TestForward_DeadlineEndsAtFailover(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n, began := c.nodes[0], time.Now()
-		w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, bucketKey{"default", "k"}, nil, request.WriteOptions{}))(t)
-		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.now().Add(baseReplicaTimeout)), 0: n.clusterTime.deadlineTimestamp(w.deadline)} {
-			f := n.newForwardRound(t.Context(), &w.requestState, make([]ring.NodeID, left), message.Forward{}, w, nil)
+		w := must.Get(n.writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", "k"}, nil, request.WriteOptions{}))(t)
+		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.now().Add(baseReplicaTimeout)), 0: n.clusterTime.deadlineTimestamp(w.clientDeadline())} {
+			f := n.newForwardRound(t.Context(), &w.requestState, make([]ring.NodeID, left), message.Forward{}, nil)
+			f.write = w
 			call := &replicaCall{started: began}
 			for _, call.resent = range []bool{false, true} {
 				if _, err := f.encodeForward(call); err != nil || f.header.Deadline != want {
@@ -159,7 +161,7 @@ func TestForward_ReleasedNodeOmitsNoReplica(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		body := must.Get(message.Reply{Value: request.Value{Answers: request.Answers{Need: 2, Got: 2}}, Err: request.ErrNotFound}.Encode(message.JSON))(t)
-		f := n.newForwardRound(t.Context(), &requestState{keyLocation: keyLocation{placement: placement{state: n.agent.ClusterState()}}}, nil, message.Forward{Op: opGet, Bucket: "default", Key: []byte("k")}, nil, nil)
+		f := n.newForwardRound(t.Context(), &requestState{placement: placement{state: n.agent.ClusterState()}}, nil, message.Forward{Op: opGet, Bucket: "default", Key: []byte("k")}, nil)
 		f.addCall(quorum.Member{}, nil)
 		f.processReply(rpc.Reply{Body: body})
 		if f.reply == nil || !errors.Is(f.reply.Err, request.ErrNotFound) || !errors.Is(f.reply.Err, request.ErrNoReplica) {

@@ -169,15 +169,17 @@ func TestEpoch_DeleteRepeatsRead(t *testing.T) {
 			}))
 			return nil
 		}))(t)
-		w := must.Get(p[0].newWriteRequest(t.Context(), nil, opDelete, bucketKey{"default", key}, nil, request.WriteOptions{W: request.All}))(t)
-		if _, _, err := p[0].writes.readBeforeWrite(t.Context(), w); err != nil || joinValues(w.preRead) == "v" {
-			t.Fatalf("the delete read %s, %v; want the other replica's version too", joinValues(w.preRead), err)
-		}
+		prepared := p[0].prepareWrite(t, opDelete, bucketKey{"default", key}, "", request.WriteOptions{W: request.All})
+		w := prepared.w
 		must.Do(t, p[0].store.Epochs.Change(t.Context(), []ring.Partition{w.placement.partition}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 			e.Raised = causal.Epoch{Number: 1}
 			return e, true
 		}))
-		if _, err := p[0].writeWithRetries(t.Context(), w, p[0].writes.coordinateWrite); err != nil {
+		_, err := prepared.commit(t)
+		if errors.Is(err, errStaleLayout) { // unless read repair has already brought the local copy up to date
+			_, err = p[0].writes.coordinateWrite(t.Context(), w)
+		}
+		if err != nil {
 			t.Errorf("delete: %v", err)
 		}
 		if _, err := p[1].Get(t.Context(), "default", key, request.ReadOptions{R: request.All}); !errors.Is(err, request.ErrNotFound) {
@@ -191,11 +193,12 @@ func TestEpoch_DeleteWaitsForLocalReads(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		key, p, _ := c.nthKey(0)
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		w := must.Get(p[0].newWriteRequest(t.Context(), nil, opDelete, bucketKey{"default", key}, nil, request.WriteOptions{W: request.All}))(t)
-		w.preRead = (*causal.Object)(nil).Put(causal.Write{Dot: causal.Dot{Actor: 7, Counter: 1}, Stamp: 1, Value: []byte("w"), Policy: causal.Siblings, Generation: 1})
+		w := must.Get(p[0].writes.beginWrite(t.Context(), nil, opDelete, bucketKey{"default", key}, nil, request.WriteOptions{W: request.All}))(t)
+		stale := (*causal.Object)(nil).Put(causal.Write{Dot: causal.Dot{Actor: 7, Counter: 1}, Stamp: 1, Value: []byte("w"), Policy: causal.Siblings, Generation: 1})
+		w.outcome.adoptVersion(stale, false)
 		both := p[0].raiseEpochSlowly(t, w.placement.partition)
-		if _, err := p[0].writes.writeLocal(t.Context(), w); !errors.Is(err, errStaleLayout) {
-			t.Errorf("writeLocal returned %v, want errStaleLayout", err)
+		if _, err := p[0].writes.coordinateWrite(t.Context(), w); !errors.Is(err, errStaleLayout) {
+			t.Errorf("the delete returned %v, want a stale layout", err)
 		}
 		if o, err := p[0].store.Read(t.Context(), w.key.storageKey()); err != nil || o.Epoch.Number != 1 {
 			t.Errorf("re-read object: %v, %v", o, err)

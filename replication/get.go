@@ -1,34 +1,20 @@
 package replication
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"log/slog"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/hengedb/henge/replication/admission"
-	"github.com/hengedb/henge/replication/internal/antientropy"
-	"github.com/hengedb/henge/replication/internal/background"
-	"github.com/hengedb/henge/replication/internal/ballot"
-	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/internal/lease"
 	"github.com/hengedb/henge/replication/internal/message"
-	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/quorum"
-	"github.com/hengedb/henge/replication/internal/replica"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
-	"github.com/hengedb/henge/storage/clock"
 )
 
 // This file implements the quorum read, in the order in which a get passes through it. Any replica of the key can
@@ -40,101 +26,29 @@ import (
 //
 // It then merges the responses, and starts read repair if they differ (read_repair.go).
 
-// Get reads a key and returns once R nodes have responded. If the key has no live value, Get returns
-// request.ErrNotFound, together with a Value that still has the causal context and the replicas' results.
-//
-// Get fails immediately with request.ErrBadKey, ErrBadBucket, ErrNoBucket, ErrBadParam, ErrOverload, ErrNotReady or
-// ErrClosed. If fewer than R nodes respond in time, it returns a *request.QuorumError.
-func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (_ request.Value, err error) {
-	defer func() { c.Operator.RecordRequest(bucket, err) }()
-	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &o.Timeout, 0)
-	if err != nil {
-		return request.Value{}, err
-	}
-	defer slot.release()
-	started := c.clock.Now()
-	q, err := c.locator.newReadRequest(bucketKey{bucket, key}, o)
-	if err != nil {
-		return request.Value{}, c.reads.confirmNoBucket(ctx, bucketKey{bucket, key}, err)
-	}
-	q.slot = slot
-	admission.ShareOf(ctx).SetWait(slot.permit, c.clock, q.params.timeout/2)
-	ctx, cancel := c.lifecycle.WithTimeout(ctx, q.params.timeout)
-	defer cancel()
-	value, err := readWithRetries(ctx, &c.locator, q, c.routeRead)
-	elapsed := c.Gate.recordLatency(slot, background.Read, started, err)
-	c.logSlow(opGet, q.key, o.Trace, elapsed, value.Answers.Replicas, err)
-	return value, q.explainQuorumError(q.qualifyNotFound(value, err))
-}
-
-// qualifyNotFound adds request.ErrNoReplica to a miss in a bucket that this node does not know, unless a majority of
-// the primaries confirm it. The bucket may have been created, as linearizable, on the other side of a network partition.
-func (q *readRequest) qualifyNotFound(value request.Value, err error) error {
-	isPlainMiss := errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrNoReplica)
-	if isPlainMiss && q.bucket.Generation == 0 && value.Answers.Primary < ballot.Majority(q.placement.replicas) {
-		return fmt.Errorf("%w: %w that knows the bucket", err, request.ErrNoReplica)
-	}
-	return err
-}
-
-// confirmNoBucket returns the error with which a request was rejected. Clients take request.ErrNoBucket to mean that the
-// key is absent, so it is replaced unless a majority of the key's primaries confirm that; see qualifyNotFound.
-func (rp *readPath) confirmNoBucket(ctx context.Context, key bucketKey, rejection error) error {
-	if !errors.Is(rejection, request.ErrNoBucket) {
-		return rejection
-	}
-	q := &readRequest{requestState: requestState{key: key}, options: request.ReadOptions{R: request.Quorum, Strict: request.On, NoValue: true}, isBucketProbe: true}
-	if err := rp.locator.locateRead(q); err != nil {
-		return err
-	}
-	q.placement.secondSetOnly = false // this node's copy does not count
-
-	ctx, cancel := rp.lifecycle.WithTimeout(ctx, q.params.timeout)
-	defer cancel()
-	if _, err := rp.coordinateRead(ctx, q); err != nil {
-		return noReplicaError(key, "a node that does not know the bucket")
-	}
-	return rejection
-}
-
-// readWithRetries calls run until the read succeeds, fails permanently or times out.
-func readWithRetries[T any](ctx context.Context, loc *locator, q *readRequest, run func(context.Context, *readRequest) (T, error)) (T, error) {
-	locate := func() error { return loc.locateRead(q) }
-	return withRetries(ctx, loc, &q.requestState, locate, func() (T, error) { return run(ctx, q) })
-}
-
-// readRequest is a get in progress.
-type readRequest struct {
-	requestState
-	options       request.ReadOptions
-	isBucketProbe bool            // the read proceeds although its bucket is unknown; see confirmNoBucket
-	grantors      []ring.NodeID   // replicas that granted us a read lease, and so count towards R without being contacted
-	bypassDisk    bool            // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
-	proposer      ballot.Proposer // for a linearizable read that has to propose
-}
-
 // readPath coordinates reads, including read repair.
 type readPath struct {
-	self        ring.NodeID
-	store       *storage.Store
-	replica     *replica.Replica
-	agent       *consensus.Agent
-	peers       *peers.Peers
+	*localNode
+	leases *lease.Holder
+
 	locator     *locator
 	dispatcher  *dispatcher
 	digests     *digestBatcher
-	leases      *lease.Holder
-	antiEntropy *antientropy.Syncer // is notified of stale replicas that read repair has to skip
-	clusterTime *clusterClock
-	clock       clock.Clock
-	lifecycle   *background.Lifecycle
-	counters    *Counters
-	log         *slog.Logger
 	coalescers  [coalescerShards]coalescer[coalesceKey, request.Value] // sharded by partition
 	probingDisk atomic.Bool                                            // see probeDisk
+}
 
-	// readRegister reads a key of a linearizable bucket. The write path supplies it, because such a read may write.
-	readRegister func(context.Context, *readRequest) (request.Value, error)
+// newReadPath returns a node's read path.
+func newReadPath(d *dispatcher) *readPath {
+	rp := &readPath{
+		localNode: d.localNode, locator: d.locator, dispatcher: d,
+		leases:  lease.NewHolder(d.store, d.rpc, d.health.Target, d.peers.Distance, d.clock),
+		digests: &digestBatcher{localNode: d.localNode, queues: make(map[ring.NodeID]*digestQueue)},
+	}
+	for i := range rp.coalescers {
+		rp.coalescers[i].clock = d.clock
+	}
+	return rp
 }
 
 // serveRead serves a read that this node coordinates. If read leases supply the rest of the quorum, it needs only the
@@ -144,15 +58,10 @@ func (rp *readPath) serveRead(ctx context.Context, q *readRequest) (request.Valu
 	if others := q.params.quorum - 1; others > 0 && q.placement.isReplica && !q.params.strict {
 		q.grantors = rp.leases.ValidGrantors(q.placement.state, q.placement.partition, q.key.bucket, q.placement.up, others)
 	}
-	read := rp.readCoalesced
 	if q.isLocalQuorum() {
-		read = rp.readValue
+		return rp.readValue(ctx, q)
 	}
-	value, err := read(ctx, q)
-	if err == nil && len(value.Siblings) == 0 {
-		err = notFoundError(q.key, value.Answers)
-	}
-	return value, err
+	return rp.readCoalesced(ctx, q, func() (request.Value, error) { return rp.readValue(ctx, q) })
 }
 
 // isLocalQuorum reports whether the read needs no message to other nodes: this node's copy, plus one vote for each
@@ -163,10 +72,6 @@ func (q *readRequest) isLocalQuorum() bool {
 
 // readValue runs a quorum read and converts the object, which may be nil, to a Value.
 func (rp *readPath) readValue(ctx context.Context, q *readRequest) (request.Value, error) {
-	if q.bucket.Linearizable && !q.options.Conflicts { // renderConflicts rejects that option below
-		return rp.readLinearizable(ctx, q)
-	}
-
 	noValue := q.options.NoValue
 	res, err := rp.coordinateRead(ctx, q)
 	// Siblings with identical values are returned to the client as one. A metadata-only read cannot compare the values,
@@ -180,7 +85,7 @@ func (rp *readPath) readValue(ctx context.Context, q *readRequest) (request.Valu
 	if err != nil {
 		return request.Value{}, err
 	}
-	value, err := rp.clusterTime.toValue(q.placement.state, q.bucket, q.key, res.object)
+	value, err := rp.toValue(q.placement.state, q.bucket, q.key, res.object)
 	if err == nil && q.options.Conflicts {
 		err = renderConflicts(&value, q.bucket, res.object.Live(rp.clusterTime.Time()))
 	}
@@ -341,7 +246,7 @@ func (rp *readPath) awaitReadQuorum(ctx context.Context, q *readRequest, res *re
 	r := res.round
 	rp.countLocalCopy(r, localErr)
 	r.sendRequests()
-	err := r.awaitQuorum(ctx, &q.requestState)
+	err := r.awaitQuorum(ctx)
 	if errors.Is(err, errStaleLayout) {
 		return err
 	}
@@ -351,7 +256,7 @@ func (rp *readPath) awaitReadQuorum(ctx context.Context, q *readRequest, res *re
 		return message.ToClientError(storage.ErrQuarantined)
 	}
 	if err != nil {
-		return r.quorumError(opGet, q.key, request.None, err)
+		return r.quorumError(request.None, err)
 	}
 	r.markSlowReplicas()
 	res.calls = r.calls
@@ -374,9 +279,9 @@ type readRound struct {
 // newReadRound prepares the fan-out of a quorum read, which contacts the nearest primaries first, and fallbacks only if
 // too few primaries respond.
 func (rp *readPath) newReadRound(ctx context.Context, q *readRequest, res *readResult) *readRound {
-	r := &readRound{req: q, result: res, epochs: rp.store.Epochs.Of(q.placement.partition), round: round{
-		dispatcher: rp.dispatcher, ctx: ctx, method: message.MethodRead, class: rpc.Small, trace: q.options.Trace,
-		placement: &q.placement, acceptsLate: true,
+	r := &readRound{req: q, result: res, epochs: rp.store.Epochs.Of(q.placement.partition)}
+	r.initRound(ctx, rp.dispatcher, r, &q.requestState, &roundOptions{
+		method: message.MethodRead, class: rpc.Small, acceptsLate: true,
 		plan: quorum.Round{
 			Serving: quorum.Need{Quorum: q.params.quorum, Target: q.params.quorum}, Strict: q.params.strict,
 			// Deduct from the per-replica timeout the time already spent waiting for batched digest checks. Keep at
@@ -384,16 +289,13 @@ func (rp *readPath) newReadRound(ctx context.Context, q *readRequest, res *readR
 			// wait.
 			ReplicaTimeout: max(q.params.replicaTimeout(0)-res.batched.waited, q.params.replicaTimeout(0)/5),
 		},
-		deadline: rp.clock.Now().Add(q.params.timeout), slot: q.slot,
-	}}
+	})
 
 	// A read that bypasses the disk is not hedged, because the hedge could choose the local copy and block on the disk.
 	if !q.bypassDisk {
 		r.hedgeDelay = rp.hedgeDelay(&q.placement, q.params.quorum)
 	}
 
-	r.handler = r
-	r.prepare()
 	r.offerReplicas()
 	return r
 }
@@ -429,10 +331,7 @@ func (r *readRound) handleResponse(call *replicaCall, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	resp, err := message.DecodeReadResponse(body)
-	if err == nil && !r.req.options.NoValue {
-		err = message.CheckHasValues(resp.Object)
-	}
+	resp, err := r.req.decodeResponse(body)
 	if err != nil {
 		return err
 	}
@@ -445,6 +344,15 @@ func (r *readRound) handleResponse(call *replicaCall, raw []byte) error {
 		d.peers.Hedging.Observe(call.elapsed - d.peers.Distance(call.Node))
 	}
 	return nil
+}
+
+// decodeResponse decodes a replica's response, which must include the values unless the read has requested none.
+func (q *readRequest) decodeResponse(body []byte) (*message.ReadResponse, error) {
+	resp, err := message.DecodeReadResponse(body)
+	if err == nil && !q.options.NoValue {
+		err = message.CheckHasValues(resp.Object)
+	}
+	return resp, err
 }
 
 // objectFrom returns the object in a call's response. It is nil if the call has not succeeded, if the replica has
@@ -460,7 +368,7 @@ func (r *readRound) serveLocal(tag int) {
 	if r.readLocal != nil {
 		r.localErr = r.readLocal()
 	}
-	r.inbox.deliver(rpc.Reply{Tag: tag, Err: r.localErr})
+	r.deliverReply(rpc.Reply{Tag: tag, Err: r.localErr})
 }
 
 // countLocalCopy records the local read as this node's response in the read quorum. If this node is a fallback, its
@@ -472,7 +380,7 @@ func (rp *readPath) countLocalCopy(r *readRound, err error) {
 		return
 	}
 	if len(r.calls) == 0 {
-		r.addCall(r.placement.memberFor(rp.self), nil)
+		r.addCall(r.route.placement.memberFor(rp.self), nil)
 	}
 	local := r.calls[0]
 	if err != nil {
@@ -561,14 +469,7 @@ func (rp *readPath) summarizeResponses(q *readRequest, res *readResult) request.
 		return rp.summarizeLocalQuorum(q)
 	}
 
-	responses := request.Answers{Need: q.params.quorum, Replicas: rp.locator.replicaResults(&q.placement, res.calls)}
-	for _, call := range res.calls {
-		if call.State == quorum.OK {
-			responses.Got++
-			responses.Primary += boolToInt(call.Role == request.Primary)
-		}
-	}
-	return responses
+	return rp.dispatcher.summarize(&q.placement, q.params.quorum, res.calls)
 }
 
 // summarizeLocalQuorum reports this node, and each replica that granted it a read lease, as having the same object.
@@ -582,112 +483,10 @@ func (rp *readPath) summarizeLocalQuorum(q *readRequest) request.Answers {
 		results = append(results, same(id))
 	}
 
-	for _, down := range rp.locator.replicaResults(&q.placement, nil) {
+	for _, down := range rp.dispatcher.replicaResults(&q.placement, nil) {
 		if down.Node != rp.self {
 			results = append(results, down)
 		}
 	}
 	return request.Answers{Need: n, Got: n, Primary: n, Replicas: results}
-}
-
-// notFoundError returns the error for a read that found no live value. If only fallbacks responded, the error also
-// matches request.ErrNoReplica, because the primaries may have a value.
-func notFoundError(key bucketKey, responses request.Answers) error {
-	err := fmt.Errorf("%w: %q in bucket %q", request.ErrNotFound, key.key, key.bucket)
-	if responses.Primary == 0 {
-		err = fmt.Errorf("%w: %w", err, request.ErrNoReplica)
-	}
-	return err
-}
-
-// toValue converts an object to what a client sees: the live siblings, and the causal context of the whole object.
-func (t *clusterClock) toValue(state *ring.State, bucket ring.Bucket, key bucketKey, o *causal.Object) (request.Value, error) {
-	live := o.Live(t.Time())
-	value := request.Value{Context: contextToken(state, bucket, key, o)}
-	if len(live) == 0 {
-		return value, nil
-	}
-	if bucket.Policy == ring.PolicyMerge {
-		rendered, err := renderDocument(live)
-		value.ETag = etagOf(live)
-		value.Siblings = []request.Sibling{rendered}
-		return value, err
-	}
-
-	value.Siblings = make([]request.Sibling, len(live))
-	for i := range live {
-		value.Siblings[i] = toSibling(&live[i])
-	}
-	value.ETag = value.Siblings[0].ID // the same as etagOf, without formatting the dot again
-	if len(live) > 1 {
-		value.ETag = etagOf(live)
-	}
-	return value, nil
-}
-
-// contextToken encodes an object's causal context as an authenticated token for clients. For a nil object the context
-// is empty, so a put with that token is concurrent with every other write.
-func contextToken(state *ring.State, bucket ring.Bucket, key bucketKey, o *causal.Object) request.Context {
-	return request.Context(o.Seen().Token(state.Secret, key.bucket, bucket.Generation, key.key))
-}
-
-func toSibling(s *causal.Sibling) request.Sibling {
-	sibling := request.Sibling{
-		ID: s.Dot.ID(), Modified: s.Stamp.Time(), Size: s.Size, Data: s.Value, Expires: expiryTime(s.Expiry),
-		ContentType: cmp.Or(strings.Trim(s.ContentType, " "), request.DefaultContentType), // as it would arrive in an HTTP header
-	}
-	if len(s.Meta) > 0 {
-		sibling.Meta = make(map[string]string, len(s.Meta))
-		for _, pair := range s.Meta {
-			sibling.Meta[pair.Name] = pair.Value
-		}
-	}
-	return sibling
-}
-
-// expiryTime converts an expiry in Unix milliseconds to a time. It returns the zero time for no expiry.
-func expiryTime(expiry int64) time.Time {
-	if expiry == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(expiry).UTC()
-}
-
-// etagOf returns the ETag of the live siblings: the dot of a single one, or a hash of the dots of several. It does not
-// depend on the causal context, so replicas that return the same values return the same ETag.
-func etagOf(live []causal.Sibling) string {
-	switch len(live) {
-	case 0:
-		return ""
-	case 1:
-		return live[0].Dot.ID()
-	}
-	ids := make([]string, len(live))
-	for i := range live {
-		ids[i] = live[i].Dot.ID()
-	}
-	slices.Sort(ids)
-	sum := sha256.Sum256([]byte(strings.Join(ids, ",")))
-	return hex.EncodeToString(sum[:16])
-}
-
-// readQuorum returns a key's object, including tombstones, merged from a majority of its primaries.
-func (rp *readPath) readQuorum(ctx context.Context, bucket, key string) (*causal.Object, error) {
-	return rp.readObject(ctx, bucketKey{bucket, key}, request.ReadOptions{R: request.Quorum, Strict: request.On})
-}
-
-// readObject returns the merged object of a key, including its tombstones. It is for internal readers, and bypasses
-// admission control and forwarding.
-func (rp *readPath) readObject(ctx context.Context, key bucketKey, o request.ReadOptions) (*causal.Object, error) {
-	q, err := rp.locator.newReadRequest(key, o)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := rp.lifecycle.WithTimeout(ctx, q.params.timeout)
-	defer cancel()
-	res, err := readWithRetries(ctx, rp.locator, q, rp.coordinateRead)
-	if err != nil {
-		return nil, err
-	}
-	return res.object, nil
 }

@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/admission"
-	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
-	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -39,13 +37,13 @@ type coalesceKey struct {
 // coalescerShards is the number of coalescers per node, which limits contention on their locks.
 const coalescerShards = 64
 
-// readCoalesced is readValue, except that concurrent identical reads may share one result.
-func (rp *readPath) readCoalesced(ctx context.Context, q *readRequest) (request.Value, error) {
+// readCoalesced returns the result of fetch, which concurrent identical reads may share.
+func (rp *readPath) readCoalesced(ctx context.Context, q *readRequest, fetch func() (request.Value, error)) (request.Value, error) {
 	if q.placement.needsDistantReplica(q.params.quorum) {
 		q.slot.yieldSlot() // a read that shares another's result never reaches the point where a round yields
 	}
 	key := coalesceKey{q.placement.state, q.key, q.params.quorum, q.params.strict, q.options.NoValue, q.options.Conflicts}
-	value, shared, err := rp.coalescers[q.placement.partition%coalescerShards].do(ctx, key, q.params.replicaTimeout(0), func() (request.Value, error) { return rp.readValue(ctx, q) })
+	value, shared, err := rp.coalescers[q.placement.partition%coalescerShards].do(ctx, key, q.params.replicaTimeout(0), fetch)
 	if err != nil {
 		return request.Value{}, err
 	}
@@ -314,11 +312,7 @@ const (
 //
 // A digestBatcher is safe for concurrent use.
 type digestBatcher struct {
-	rpc      *rpc.Endpoint
-	health   *health.Health
-	peers    *peers.Peers
-	clock    clock.Clock
-	counters *Counters
+	*localNode
 
 	mu     sync.Mutex // guards queues
 	queues map[ring.NodeID]*digestQueue

@@ -39,11 +39,11 @@ func (rp *readPath) collectBypassingDisk(ctx context.Context, q *readRequest, re
 	res.round = r
 	r.readLocal = func() error { return rp.readLocal(ctx, q, res) }
 	r.plan.Spares = append(r.plan.Spares, q.placement.memberFor(rp.self))
-	switch err := r.awaitQuorum(ctx, &q.requestState); {
+	switch err := r.awaitQuorum(ctx); {
 	case rp.peers.LayoutChangedSince(q.placement.state, q.placement.partition):
 		return errStaleLayout
 	case err != nil:
-		return r.quorumError(opGet, q.key, request.None, err)
+		return r.quorumError(request.None, err)
 	case rp.peers.IsQuarantined(q.placement.partition): // the local copy may have counted towards R
 		return message.ToClientError(storage.ErrQuarantined)
 	}
@@ -66,3 +66,6 @@ func (rp *readPath) probeDisk(key storage.Key) {
 		_, _, _ = rp.replica.ReadLocal(rp.lifecycle.Context(), key, true) // the store itself reports and repairs corruption
 	}, done)
 }
+
+// maxUnreservedBytes is the largest value that a node requests from another without having reserved memory for it.
+const maxUnreservedBytes = 256 << 10

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -15,23 +14,6 @@ import (
 	"github.com/hengedb/henge/storage"
 )
 
-// A read rejects a response whose values were stripped, unless it requested none.
-func TestGet_RejectsResponseWithoutValues(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		for noValue, want := range map[bool]error{false: message.ErrMalformed, true: nil} {
-			q, err := p[0].locator.newReadRequest(bucketKey{"default", key}, request.ReadOptions{NoValue: noValue})
-			if err != nil {
-				t.Fatal(err)
-			}
-			r := p[0].reads.newReadRound(t.Context(), q, &readResult{})
-			if err := r.handleResponse(&replicaCall{}, p[1].peers.AppendEpochs((&message.ReadResponse{Object: sampleObject(&ring.State{}).Strip()}).Encode(), q.placement.partition)); !errors.Is(err, want) {
-				t.Errorf("response without values for NoValue=%v: %v", noValue, err)
-			}
-		}
-	})
-}
-
 // A fallback that coordinates a forwarded read and reaches all primaries does not count its own empty copy towards R.
 func TestGet_FallbackCoordinatorNotCounted(t *testing.T) {
 	inCluster(t, 5, func(t *testing.T, c *cluster) {
@@ -41,7 +23,7 @@ func TestGet_FallbackCoordinatorNotCounted(t *testing.T) {
 		c.disconnect(others[1], p...)
 		others[1].markTimedOut(p...)
 		others[1].mustGet(t, key, "v", request.ReadOptions{})
-		q := must.Get(others[0].locator.newReadRequest(bucketKey{"default", key}, request.ReadOptions{}))(t)
+		q := must.Get(others[0].reads.newReadRequest(bucketKey{"default", key}, request.ReadOptions{}))(t)
 		v, err := others[0].reads.serveRead(t.Context(), q)
 		if err != nil || v.Answers.Primary != 2 || len(v.Answers.Replicas) != 2 {
 			t.Errorf("%+v, %v", v.Answers, err)

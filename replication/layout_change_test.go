@@ -91,10 +91,11 @@ func TestLayoutChange_SecondSetCreatesNoVersions(t *testing.T) {
 			inCluster(t, 5, func(t *testing.T, c *cluster) {
 				key, p, others := c.nthKey(0)
 				n, at := others[0], storage.Key{Bucket: "default", Key: key}.Position()
+				asFallback := n.beginAttempt(t, opPut, bucketKey{"default", key}, "", request.WriteOptions{})
 				d := c.setLayoutEntry(key, phase.entry([]ring.NodeID{p[0].self, p[1].self, n.self}, c.layoutEntry(key).Serving))
 				if phase.takes {
-					w := &writeRequest{requestState: requestState{key: bucketKey{"default", key}, keyLocation: keyLocation{placement: n.locator.placementFor(d, at), bucket: ring.Bucket{Generation: 1}}}, writeIntent: writeIntent{deadline: writeDeadline{at: time.Now().Add(time.Hour)}}}
-					if _, err := n.writes.writeLocal(t.Context(), w); !errors.Is(err, errStaleLayout) || n.storedHint(t, key) != nil {
+					asFallback.w.placement = n.locator.placementFor(d, at)
+					if err := asFallback.storeLocally(t); !errors.Is(err, errStaleLayout) || n.storedHint(t, key) != nil {
 						t.Errorf("a node of the second set created a version: %v", err)
 					}
 				}
@@ -224,6 +225,7 @@ func TestLayoutChange_LeavingNodeStoresNoHints(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		n, old := others[0], c.nodes[0].agent.ClusterState()
+		asFallback := n.beginAttempt(t, opPut, bucketKey{"default", key}, "", request.WriteOptions{})
 		d := old.Clone()
 		d.Version++
 		d.Change = &ring.Change{Applied: d.Version}
@@ -239,17 +241,10 @@ func TestLayoutChange_LeavingNodeStoresNoHints(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &writeRequest{
-			writeIntent: writeIntent{deadline: writeDeadline{at: time.Now().Add(time.Hour)}},
-			requestState: requestState{key: bucketKey{"default", key}, keyLocation: keyLocation{
-				placement: n.locator.placementFor(old, storage.Key{Bucket: "default", Key: key}.Position()),
-				bucket:    ring.Bucket{Generation: 1}, hintedFor: []ring.NodeID{p[0].self},
-			}},
+		if err := asFallback.storeLocally(t); !errors.Is(err, request.ErrNotReady) {
+			t.Errorf("the local write returned %v, want ErrNotReady", err)
 		}
-		if _, err := n.writes.writeLocal(t.Context(), w); !errors.Is(err, request.ErrNotReady) {
-			t.Errorf("writeLocal returned %v, want ErrNotReady", err)
-		}
-		m := message.Join{Key: w.key.storageKey(), Object: sampleObject(old), Targets: []ring.NodeID{p[0].self}, W: 2}
+		m := message.Join{Key: asFallback.w.key.storageKey(), Object: sampleObject(old), Targets: []ring.NodeID{p[0].self}, W: 2}
 		if _, err := n.replica.HandleJoin(t.Context(), &rpc.Request{From: rpc.Peer{ID: p[1].self, Nonce: 1}, Document: old.Version, Body: m.Encode()}); err == nil {
 			t.Error("the leaving node accepted a hint")
 		}
@@ -323,8 +318,8 @@ func TestLayoutChange_QuorumOfEachSet(t *testing.T) {
 				c.setLayoutEntry(key, entry)
 
 				tc.options.Strict = request.On
-				w := must.Get(p[0].newWriteRequest(t.Context(), nil, opPut, bucketKey{"default", key}, nil, tc.options))(t)
-				if got := w.quorumPlan().Second.Quorum; got != tc.need {
+				w := must.Get(p[0].writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", key}, nil, tc.options))(t)
+				if got := w.params.secondQuorum; got != tc.need {
 					t.Errorf("the second set needs %d acks, want %d", got, tc.need)
 				}
 				if tc.serving > 1 {

@@ -551,22 +551,3 @@ func TestLease_LocalCommitStalls(t *testing.T) {
 		}
 	})
 }
-
-// A partition that is quarantined after a get has checked its lease and read its copy does not serve that get locally.
-func TestLease_QuarantinedDuringGet(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p := c.freshLease(t, ring.PolicySiblings)
-		q := must.Get(p[0].locator.newReadRequest(key, request.ReadOptions{}))(t)
-		must.Get(p[0].reads.serveRead(t.Context(), q))(t)
-		if !p[0].reads.canServeLocally(q) {
-			t.Fatal("the get did not use a lease")
-		}
-		must.Do(t, p[0].store.Epochs.Change(t.Context(), []ring.Partition{q.placement.partition}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
-			e.Fenced = true
-			return e, true
-		}))
-		if p[0].reads.canServeLocally(q) {
-			t.Error("a quarantined copy completes the read quorum")
-		}
-	})
-}

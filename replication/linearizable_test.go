@@ -73,23 +73,16 @@ func (n *testNode) storedRegister(t *testing.T) *causal.Object {
 }
 
 // prepareRegisterPut runs the first phase of a put with n as its coordinator.
-func (n *testNode) prepareRegisterPut(t *testing.T, value string, o request.WriteOptions) *writeRequest {
+func (n *testNode) prepareRegisterPut(t *testing.T, value string, o request.WriteOptions) phasedWrite {
 	t.Helper()
 	o.Timeout = request.MaxTimeout
-	w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, registerKey, []byte(value), o))(t)
-	err := n.writes.prepareRegister(t.Context(), w)
-	if errors.Is(err, errOutranked) {
-		err = n.writes.prepareRegister(t.Context(), w)
-	}
-	must.Do(t, err)
-	return w
+	return n.prepareWrite(t, opPut, registerKey, value, o)
 }
 
 // acceptOnlyHere leaves a put accepted by n alone, as if n had crashed before sending it.
 func (n *testNode) acceptOnlyHere(t *testing.T, value string, o request.WriteOptions) {
 	t.Helper()
-	local := must.Get(n.writes.writeLocal(t.Context(), n.prepareRegisterPut(t, value, o)))(t)
-	must.Do(t, local.commit.Wait(t.Context()))
+	must.Do(t, n.prepareRegisterPut(t, value, o).storeLocally(t))
 }
 
 func (c *cluster) healAround(n *testNode, others ...*testNode) {
@@ -260,7 +253,7 @@ func TestLinearizable_RepairIsNoVote(t *testing.T) {
 		must.Get(p[1].replica.JoinLocal(t.Context(), registerKey.storageKey(), p[0].storedRegister(t), storage.KindRepair))(t)
 		p[0].expectRegister(t, "first")
 
-		if _, err := p[2].writes.commitRegister(t.Context(), second); !errors.Is(err, errOutranked) {
+		if _, err := second.commit(t); !errors.Is(err, errOutranked) {
 			t.Errorf("second write on the same version: %v", err)
 		}
 		p[2].expectRegister(t, "first")
@@ -328,9 +321,8 @@ func TestLinearizable_NoResurrectionAfterGC(t *testing.T) {
 		}
 
 		// Make the request seem recent, as a wrong clock could.
-		delayed.setStart(time.Now())
-		delayed.deadline.at = time.Now().Add(time.Minute)
-		if _, err := p[2].writes.commitRegister(t.Context(), delayed); err == nil || p[2].storedRegister(t) != nil {
+		delayed.w = p[2].beginAttempt(t, opPut, registerKey, "delayed", request.WriteOptions{}).w
+		if _, err := delayed.commit(t); err == nil || p[2].storedRegister(t) != nil {
 			t.Errorf("the delayed proposal was stored: %v", err)
 		}
 	})
@@ -428,7 +420,7 @@ func TestLinearizable_RetryAfterBucketDrop(t *testing.T) {
 func TestLinearizable_FailoverAfterBucketDrop(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
 		options := request.WriteOptions{IfMatch: "*", Timeout: request.MaxTimeout}
-		w := must.Get(p[1].newWriteRequest(t.Context(), nil, opPut, registerKey, []byte("ours"), options))(t)
+		w := must.Get(p[1].writes.beginWrite(t.Context(), nil, opPut, registerKey, []byte("ours"), options))(t)
 		p[0].recreateRegisterBucket(t)
 
 		if _, err := p[1].routeWrite(t.Context(), w); !errors.Is(err, request.ErrNoBucket) {
@@ -611,7 +603,7 @@ func TestLinearizable_OutrankedProposal(t *testing.T) {
 		c.splitNetwork(p[:1], p[2:])
 		must.Get(p[2].coordinateHere(t, registerKey, "second", createOnce("second")))(t)
 
-		if _, err := p[0].writes.commitRegister(t.Context(), first); !errors.Is(err, errOutranked) {
+		if _, err := first.commit(t); !errors.Is(err, errOutranked) {
 			t.Errorf("outranked proposal: %v", err)
 		}
 		p[0].expectRegister(t, "second")
@@ -683,10 +675,11 @@ func TestLinearizable_ProposalArrivesDuringGC(t *testing.T) {
 		old := must.Get(p[0].putRegister(t, "old", request.WriteOptions{W: request.All, TTL: time.Second}))(t)
 
 		// The coordinator sends its proposal, and loses its own copy in a crash.
-		w := p[1].prepareRegisterPut(t, "delayed", request.WriteOptions{IfMatch: old.ETag})
-		delayed := must.Get(p[1].writes.propose(w, func(causal.Context) (causal.Dot, causal.Stamp, error) {
-			return causal.Dot{Actor: 7, Counter: 1}, w.proposer.Ballot().Stamp, nil
-		}))(t)
+		partition := p[1].prepareRegisterPut(t, "delayed", request.WriteOptions{IfMatch: old.ETag}).w.placement.partition
+		b := p[1].replica.PromisedBallot(registerKey.storageKey())
+		read := p[1].storedRegister(t)
+		version := causal.Write{Dot: causal.Dot{Actor: 7, Counter: 1}, Stamp: b, Policy: causal.LWW, Generation: read.Generation, Value: []byte("delayed")}
+		delayed := read.Put(version).WithRegister(causal.RegisterState{Ballot: b}).At(read.Epoch)
 
 		// The expired value is reclaimed, so that the next round can purge it.
 		time.Sleep(causal.HistoryWindow - time.Second)
@@ -695,7 +688,7 @@ func TestLinearizable_ProposalArrivesDuringGC(t *testing.T) {
 		}
 
 		// The round's leader raises its epoch one message delay before the others.
-		for deadline := time.Now().Add(2 * gcScanWait); p[0].store.Epochs.Of(w.placement.partition).Raised == w.epoch; {
+		for deadline := time.Now().Add(2 * gcScanWait); p[0].store.Epochs.Of(partition).Raised == read.Epoch; {
 			if time.Now().After(deadline) {
 				t.Fatal("no GC round has begun")
 			}
@@ -732,7 +725,7 @@ func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
 
 		// Virtual time passes only while the write waits for the disks.
 		began := time.Now()
-		must.Get(c.nodes[0].writes.commitRegister(t.Context(), w))(t)
+		must.Get(w.commit(t))(t)
 		if time.Since(began) == 0 {
 			t.Error("the write succeeded before a second replica had fsynced it")
 		}
@@ -759,9 +752,9 @@ func TestLinearizable_RebalanceNeedsBothMajorities(t *testing.T) {
 		// The new replicas promise a higher ballot between the phases.
 		w := p[0].prepareRegisterPut(t, "v", request.WriteOptions{})
 		for _, n := range joiners {
-			must.Get(n.replica.PromiseRegister(t.Context(), key, w.proposer.Ballot().Stamp.Next()))(t)
+			must.Get(n.replica.PromiseRegister(t.Context(), key, p[0].replica.PromisedBallot(key).Next()))(t)
 		}
-		if _, err := p[0].writes.commitRegister(t.Context(), w); !errors.Is(err, errOutranked) {
+		if _, err := w.commit(t); !errors.Is(err, errOutranked) {
 			t.Errorf("proposal that only the old replicas accept: %v", err)
 		}
 

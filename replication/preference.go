@@ -3,14 +3,12 @@ package replication
 import (
 	"cmp"
 	"slices"
+	"strings"
 
-	"github.com/hengedb/henge/replication/internal/consensus"
-	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage/clock"
 )
 
 // placement is a key's preference list under one cluster state, split by this node's current view of which nodes are
@@ -30,13 +28,7 @@ type placement struct {
 }
 
 // locator determines which nodes a request uses, from the cluster state and the failure detector.
-type locator struct {
-	peers  *peers.Peers
-	agent  *consensus.Agent
-	self   ring.NodeID
-	health *health.Health
-	clock  clock.Clock
-}
+type locator struct{ *localNode }
 
 // placementFor returns the preference list of a ring position, split into live and down nodes.
 func (loc *locator) placementFor(state *ring.State, position ring.Position) placement {
@@ -92,8 +84,8 @@ func (loc *locator) addByHealth(p *placement, id ring.NodeID) {
 // The first live replica in the preference list coordinates all writes of a key, which serializes them as on a single
 // machine. All nodes must agree on that order, so it ignores measured latency.
 //
-// A replica that takes over, or a coordinator that returns, may have missed the latest write. readForCondition and
-// replaceMissedVersions compensate for that.
+// A replica that takes over, or a coordinator that returns, may have missed the latest write. The write path
+// compensates for that with preceding reads and follow-up writes.
 func (loc *locator) writeCoordinators(p *placement, strict bool) []ring.NodeID {
 	coordinators := loc.readCoordinators(p, strict)
 	slices.SortStableFunc(coordinators, func(a, b ring.NodeID) int { return p.preferenceRank(a) - p.preferenceRank(b) })
@@ -140,72 +132,6 @@ func (loc *locator) loadFallbacks(p *placement) {
 	}
 }
 
-// assignFallbacks maps each fallback to the primaries that it stores hints for. If there are fewer fallbacks than
-// primaries that are down, some get several.
-func assignFallbacks(down, fallbacks []ring.NodeID) map[ring.NodeID][]ring.NodeID {
-	assigned := make(map[ring.NodeID][]ring.NodeID, len(fallbacks))
-	for i, primary := range down {
-		if len(fallbacks) == 0 {
-			break
-		}
-		id := fallbacks[i%len(fallbacks)]
-		assigned[id] = append(assigned[id], primary)
-	}
-	return assigned
-}
-
-// spareNodes returns further nodes that the request can try in order to reach its quorum, best first: replicas that
-// have come back up, fallbacks unless the request is strict, and finally nodes that were marked down only for a
-// timeout. If this node is itself a fallback, it precedes the other fallbacks.
-func (r *round) spareNodes() []quorum.Member {
-	d, p := r.dispatcher, r.placement
-	var live, timedOut []ring.NodeID
-	classify := func(id ring.NodeID) {
-		if d.peers.CanServe(id, p.partition) {
-			live = append(live, id)
-		} else if d.health.IsOnlyUnresponsive(id) {
-			timedOut = append(timedOut, id)
-		}
-	}
-
-	// Primaries come first, because they may have recovered since the request began.
-	for _, id := range p.down {
-		if id != d.self { // skip this node, which is listed as down only if its copy of the partition is out of service
-			classify(id)
-		}
-	}
-
-	if !r.plan.Strict {
-		if p.memberFor(d.self).Role == request.Fallback {
-			live = append(live, d.self)
-		}
-		for id := range p.state.Fallbacks(p.partition) {
-			if len(live) >= peers.MaxFallbacks(len(p.replicas)) {
-				break // only live nodes count, because a network partition can leave any number of unresponsive ones before them
-			}
-			if id != d.self {
-				classify(id)
-			}
-		}
-		live = append(live, d.locator.secondSetSpares(p)...)
-	}
-
-	spares := p.membersFor(append(live, timedOut...))
-	for i := len(live); i < len(spares); i++ {
-		spares[i].IsDown = true
-	}
-	return spares
-}
-
-// secondSetSpares returns extra nodes for a read during a rebalance, when the partition has an old and a new replica
-// set: the live nodes of whichever set does not serve reads. The read uses them like fallbacks when no other node is
-// left. For a write the result is empty, because a write is sent to both sets from the start.
-func (loc *locator) secondSetSpares(p *placement) []ring.NodeID {
-	return slices.DeleteFunc(slices.Clone(p.state.Entry(p.partition).Second()), func(id ring.NodeID) bool {
-		return slices.Contains(p.replicas, id) || slices.Contains(p.second, id) || !loc.health.Up(id)
-	})
-}
-
 // memberFor returns a node's role for the key (primary or fallback), and the replica set towards whose quorum the node
 // counts. During a rebalance there are two sets, old and new, and a fallback counts towards both.
 func (p *placement) memberFor(id ring.NodeID) quorum.Member {
@@ -229,4 +155,41 @@ func (p *placement) membersFor(ids []ring.NodeID) []quorum.Member {
 		members[i] = p.memberFor(id)
 	}
 	return members
+}
+
+// isSingleReplica reports whether this node is the key's only replica, and no rebalance is moving its partition.
+func (p *placement) isSingleReplica() bool {
+	return p.isReplica && len(p.replicas) == 1 && len(p.second) == 0 && len(p.down) == 0
+}
+
+// preferZone reorders the replicas if the bucket's Coordinator setting names a zone.
+func (p *placement) preferZone(bucket ring.Bucket) {
+	if zone, ok := strings.CutPrefix(bucket.Coordinator, ring.CoordinatorZonePrefix); ok {
+		p.replicas = ring.PreferZone(p.replicas, zone, func(id ring.NodeID) string {
+			m, _ := p.state.Member(id)
+			return m.Zone
+		})
+	}
+}
+
+// preferNearest orders the replicas by their distance from this node.
+func (p *placement) preferNearest() {
+	p.replicas = slices.DeleteFunc(slices.Concat(p.up, p.down), func(id ring.NodeID) bool { return !p.state.IsPrimary(p.partition, id) })
+}
+
+// needsDistantReplica reports whether a quorum of the given size must include a replica in another region.
+func (p *placement) needsDistantReplica(quorum int) bool {
+	return len(p.distant) > 0 && quorum > p.nearby
+}
+
+// skipDownReplicas moves the replicas that are down from p.up to p.down. A request that has already had to resort to a
+// fallback calls it, so that its next step does not wait for the same nodes again.
+func (loc *locator) skipDownReplicas(p *placement) {
+	up := p.up
+	p.up = nil
+	p.down = slices.Clone(p.down)
+	p.fallbacks = nil
+	for _, id := range up {
+		loc.addByHealth(p, id)
+	}
 }

@@ -77,7 +77,7 @@ func TestPlacement_QuarantinedNodeIsNotItsOwnSpare(t *testing.T) {
 			t.Fatalf("%s is quarantined but not listed as down: %v", n.self, placed.down)
 		}
 		quarantine(false)
-		if left := (&round{dispatcher: &n.dispatcher, placement: &placed, plan: quorum.Round{Strict: true}}).spareNodes(); slices.ContainsFunc(left, func(m quorum.Member) bool { return m.Node == n.self }) {
+		if left := (&round{dispatcher: n.dispatcher, route: &requestState{placement: placed}, roundOptions: roundOptions{plan: quorum.Round{Strict: true}}}).spareNodes(); slices.ContainsFunc(left, func(m quorum.Member) bool { return m.Node == n.self }) {
 			t.Errorf("%s is its own spare: %v", n.self, left)
 		}
 	})

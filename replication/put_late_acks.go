@@ -9,7 +9,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -34,14 +33,12 @@ func (wr *writeRound) finishAsync() {
 	case errors.Is(err, request.ErrOverload):
 		timer := wp.clock.AfterFunc(lateAckTimeout, func() { // stop waiting for acks, and leave slow replicas to anti-entropy
 			wr.cancel()
-			wr.inbox.stopWaiting()
+			wr.stopWaiting()
 		})
 		defer timer.Stop()
 		wr.collectLateAcks()
 	case err != nil: // the node is closing
 		wr.abort(context.Canceled)
-	case wr.spans != nil: // a traced request needs collectLateAcks to emit its spans
-		go collect()
 	default:
 		wr.detach(releaseTask, collect)
 	}
@@ -53,30 +50,28 @@ func (wr *writeRound) finishAsync() {
 //   - if it is only slow, or the hint cannot be stored, the key is marked dirty for anti-entropy.
 func (wr *writeRound) collectLateAcks() {
 	wp := wr.writes
-	w := &wr.req
-	r := &wr.round
+	route := wr.route
 	defer wr.cancel()
-	r.awaitOutstanding()
-	r.emitSpans()
+	wr.awaitOutstanding()
 
 	var down []ring.NodeID
-	for _, call := range r.calls {
+	for _, call := range wr.calls {
 		if call.State == quorum.OK || call.Node == wp.self {
 			continue
 		}
 		// A fallback has failed to store its hint.
 		for _, target := range call.HintedFor {
-			if !r.hasHintFor(target) {
-				wp.antiEntropy.MarkDirty(w.key.storageKey(), target)
+			if !wr.hasHintFor(target) {
+				wp.antiEntropy.MarkDirty(route.key.storageKey(), target)
 			}
 		}
 
-		if call.Role != request.Primary || r.hasHintFor(call.Node) {
+		if call.Role != request.Primary || wr.hasHintFor(call.Node) {
 			continue
 		}
 		if wp.health.Up(call.Node) {
 			wp.counters.Dirty.Add(1)
-			wp.antiEntropy.MarkDirty(w.key.storageKey(), call.Node)
+			wp.antiEntropy.MarkDirty(route.key.storageKey(), call.Node)
 			continue
 		}
 		down = append(down, call.Node)
@@ -85,10 +80,10 @@ func (wr *writeRound) collectLateAcks() {
 		return
 	}
 
-	hint := message.Join{Key: w.key.storageKey(), W: w.params.quorum, Targets: down, Object: wr.local.object}
-	if err := wp.replica.StoreLocalHint(wp.lifecycle.Context(), hint, w.placement.isReplica); err != nil {
+	hint := message.Join{Key: route.key.storageKey(), W: route.params.quorum, Targets: down, Object: wr.local.object}
+	if err := wp.replica.StoreLocalHint(wp.lifecycle.Context(), hint, route.placement.isReplica); err != nil {
 		wp.counters.HintsRefused.Add(1)
-		wp.log.Warn("cannot store hint; leaving the write to anti-entropy", attrKey(w.key), attrErr(err))
+		wp.log.Warn("cannot store hint; leaving the write to anti-entropy", attrKey(route.key), attrErr(err))
 		for _, id := range down {
 			wp.antiEntropy.MarkDirty(hint.Key, id)
 		}
@@ -96,51 +91,6 @@ func (wr *writeRound) collectLateAcks() {
 }
 
 // hasHintFor reports whether a fallback has acknowledged a hint for the primary id.
-func (r *round) hasHintFor(id ring.NodeID) bool {
-	return slices.ContainsFunc(r.calls, func(call *replicaCall) bool { return call.State == quorum.OK && slices.Contains(call.HintedFor, id) })
-}
-
-// detach waits for a write's outstanding acks with callbacks, which saves a goroutine per put. In the common case that
-// all acks succeed, it calls onAllAcked. If any call fails, times out or needs further handling, it instead runs the
-// function collect on a new goroutine.
-func (r *round) detach(onAllAcked, collect func()) {
-	outstanding := 0
-	for _, call := range r.calls {
-		switch call.State {
-		case quorum.Pending:
-			outstanding++
-		case quorum.OK:
-		case quorum.Unresponsive, quorum.Failed:
-			go collect()
-			return
-		}
-	}
-	if outstanding == 0 {
-		onAllAcked()
-		return
-	}
-
-	// Unless a timeout, a failure or Close comes first, the last reply completes the write.
-	timer := r.dispatcher.clock.AfterFunc(r.plan.ReplicaTimeout, r.inbox.stopWaiting)
-	stopOnClose := context.AfterFunc(r.dispatcher.lifecycle.Context(), r.inbox.stopWaiting)
-	r.inbox.detach(outstanding, func(replies []rpc.Reply) {
-		timer.Stop()
-		stopOnClose()
-		if len(replies) < outstanding || slices.ContainsFunc(replies, func(reply rpc.Reply) bool { return !r.isCleanAck(reply) }) {
-			go collect()
-			return
-		}
-		onAllAcked()
-	})
-}
-
-// isCleanAck reports whether reply is a successful ack that can be recorded without blocking. It returns false if the
-// ack announces a GC epoch that is new to this node, because recording that can block.
-func (r *round) isCleanAck(reply rpc.Reply) bool {
-	call := r.calls[reply.Tag]
-	if reply.Err != nil || call.Node == r.dispatcher.self {
-		return reply.Err == nil
-	}
-	_, p, epochs, err := message.CutEpochs(reply.Body)
-	return err == nil && !r.dispatcher.peers.IsNewerEpoch(p, epochs) && r.handler.handleResponse(call, reply.Body) == nil
+func (wr *writeRound) hasHintFor(id ring.NodeID) bool {
+	return slices.ContainsFunc(wr.calls, func(call *replicaCall) bool { return call.State == quorum.OK && slices.Contains(call.HintedFor, id) })
 }

@@ -10,14 +10,15 @@ import (
 // This file builds the response to a write.
 
 // buildReceipt returns the client's receipt, based on the acks received so far.
-func (wp *writePath) buildReceipt(w *writeRequest, written *causal.Object, calls []*replicaCall, acks *perCall[writeAck]) request.Receipt {
+func (wp *writePath) buildReceipt(w *writeOperation, local *localWrite, calls []*replicaCall, acks *perCall[writeAck]) request.Receipt {
+	written := local.object
 	live := written.Live(wp.clusterTime.Time())
 	receipt := request.Receipt{
-		Replicas: len(w.placement.replicas), Need: w.params.quorum, OpID: w.clientOpID,
-		Created: w.created || w.options.IfNoneMatch == "*" && !w.isDelete, WasAbsent: w.wasAbsent, Siblings: len(live),
-		Results: wp.locator.replicaResults(&w.placement, calls),
+		Replicas: len(w.placement.replicas), Need: w.params.quorum, OpID: w.req.clientOpID,
+		Created: w.outcome.effect.created || w.req.options.IfNoneMatch == "*" && !w.req.isDelete(), WasAbsent: w.outcome.effect.wasAbsent, Siblings: len(live),
+		Results: wp.dispatcher.replicaResults(&w.placement, calls),
 	}
-	if w.isMergeBucket() {
+	if hasDocuments(w.bucket) {
 		receipt.Siblings = min(receipt.Siblings, 1)
 	}
 
@@ -33,7 +34,7 @@ func (wp *writePath) buildReceipt(w *writeRequest, written *causal.Object, calls
 		for _, target := range call.HintedFor {
 			hinted[target] = true
 		}
-		for _, target := range w.referenceHintsFor {
+		for _, target := range local.referenceHintsFor {
 			hinted[target] = hinted[target] || call.Node == wp.self
 		}
 	}
@@ -41,8 +42,8 @@ func (wp *writePath) buildReceipt(w *writeRequest, written *causal.Object, calls
 		receipt.Hinted += boolToInt(isHinted)
 	}
 
-	if w.options.Return {
-		value, err := wp.clusterTime.toValue(w.placement.state, w.bucket, w.key, written)
+	if w.req.options.Return {
+		value, err := wp.reads.toValue(w.placement.state, w.bucket, w.key, written)
 		if err != nil {
 			wp.log.Error("cannot return the value of a write", attrKey(w.key), attrErr(err))
 		}
@@ -51,7 +52,7 @@ func (wp *writePath) buildReceipt(w *writeRequest, written *causal.Object, calls
 	}
 
 	// See isOnlyValue for why a receipt may have no context.
-	if w.options.Return || w.isOnlyValue(live) {
+	if w.req.options.Return || w.isOnlyValue(live) {
 		receipt.Context = contextToken(w.placement.state, w.bucket, w.key, written)
 		receipt.ETag = etagOf(live)
 	}
@@ -61,13 +62,26 @@ func (wp *writePath) buildReceipt(w *writeRequest, written *causal.Object, calls
 // isOnlyValue reports whether a read would return nothing but this write, or an equal value. Only then may the receipt
 // carry the causal context and ETag without the value: otherwise they cover siblings that the client has not seen, and
 // its next put would silently overwrite those.
-func (w *writeRequest) isOnlyValue(live []causal.Sibling) bool {
-	if w.isDelete {
+func (w *writeOperation) isOnlyValue(live []causal.Sibling) bool {
+	if w.req.isDelete() {
 		return len(live) == 0
 	}
-	if w.isMergeBucket() {
+	if hasDocuments(w.bucket) {
 		return w.hasSeenAll(live)
 	}
-	written := causal.Sibling{Expiry: w.expiry, ContentType: w.options.ContentType, Meta: w.meta, Value: w.value, Size: len(w.value)}
-	return len(live) == 1 && (live[0].Op == w.opID || live[0].ShowsSame(&written))
+	written := causal.Sibling{Expiry: w.req.expiry, ContentType: w.req.options.ContentType, Meta: w.req.meta, Value: w.req.value, Size: len(w.req.value)}
+	return len(live) == 1 && (live[0].Op == w.req.opID || live[0].ShowsSame(&written))
+}
+
+// hasSeenAll reports whether the client can know the whole JSON document after this write without reading it back,
+// because the write has either created or replaced every live entry of the document.
+func (w *writeOperation) hasSeenAll(live []causal.Sibling) bool {
+	e := &w.outcome.effect
+	for i := range live {
+		replaced := e.replacedDocument && (e.seen == nil || e.seen.Context.Covers(live[i].Dot))
+		if live[i].Op != w.req.opID && !replaced {
+			return false
+		}
+	}
+	return true
 }

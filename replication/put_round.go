@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
@@ -23,29 +22,12 @@ import (
 
 // This file sends a new version to the replicas, and waits until enough of them have acknowledged it.
 
-// quorumPlan returns the acks that the write needs: W from the partition's replicas or, while a rebalance moves the
-// partition, W from each of the old and the new replica set (protocol rule R4). The sets can differ in size, so W is
-// resolved for each.
-func (w *writeRequest) quorumPlan() quorum.Round {
-	plan := quorum.Round{Strict: w.params.strict, Serving: quorum.Need{Quorum: w.params.quorum, Target: len(w.placement.replicas)}}
-	second := w.placement.second
-	if len(second) == 0 {
-		return plan
-	}
-
-	plan.Second = quorum.Need{Quorum: w.params.quorumOf(len(second)), Target: len(second)}
-	if w.needsVotes() { // a numeric W can be a majority of the serving set only
-		plan.Second.Quorum = max(plan.Second.Quorum, ballot.Majority(second))
-	}
-	return plan
-}
-
 // writeRound is the fan-out of one write: it sends the new version to the replicas and collects their acks. It outlives
 // the request if acks arrive late.
 type writeRound struct {
 	round
 	writes       *writePath
-	req          writeRequest // a copy of the request, because a retry modifies the original while late acks arrive
+	ownRoute     requestState // a copy, because a retry modifies the original while late acks arrive
 	local        *localWrite
 	acks         perCall[writeAck]
 	cancel       context.CancelFunc
@@ -63,35 +45,31 @@ type writeAck struct {
 	resendObject  *causal.Object  // the fresh copy of the object that was resent after the last such rejection
 }
 
-// replicate sends the whole object to the targets in parallel, while the local fsync is still in progress. The local
+// startRound sends the whole object to the targets in parallel, while the local fsync is still in progress. The local
 // write counts as one ack once it is durable.
 //
 // If this node coordinates as a fallback although all primaries are up, its local write is a hint that reads will not
 // consult. That hint counts towards W only in place of a primary that fails.
-func (wp *writePath) replicate(w *writeRequest, local *localWrite, targets []writeTarget) *writeRound {
+func (wp *writePath) startRound(route *requestState, local *localWrite) *writeRound {
 	size := local.object.Size()
-	wr := &writeRound{writes: wp, req: *w, local: local, round: round{
-		dispatcher: wp.dispatcher, method: message.MethodJoin, class: message.ClassOf(size), trace: w.options.Trace,
-		size: size, plan: w.quorumPlan(), slot: w.slot,
-		deadline: wp.clock.Now().Add(w.params.timeout),
-	}}
-	wr.handler = wr
-	wr.placement = &wr.req.placement
-	wr.plan.ReplicaTimeout = w.params.replicaTimeout(size)
-	wr.bulk = wp.trackBulk(size, w.params)
+	plan := quorumPlan(route)
+	plan.ReplicaTimeout = route.params.replicaTimeout(size)
+
 	// The RPCs outlive the client's request, so that slow replicas still receive the write.
-	wr.ctx, wr.cancel = clock.WithTimeout(wp.lifecycle.Context(), wp.clock, w.params.timeout)
-	wr.prepare()
+	ctx, cancel := clock.WithTimeout(wp.lifecycle.Context(), wp.clock, route.params.timeout)
+	wr := &writeRound{writes: wp, ownRoute: *route, local: local, cancel: cancel}
+	wr.initRound(ctx, wp.dispatcher, wr, &wr.ownRoute, &roundOptions{method: message.MethodJoin, class: message.ClassOf(size), size: size, plan: plan})
 
 	const localCallTag = 0 // the coordinator's own call is the first in wr.calls
-	countsLocally := w.placement.isReplica || len(w.placement.down) > 0
+	p := &route.placement
+	countsLocally := p.isReplica || len(p.down) > 0
 	if countsLocally {
-		wr.addCall(wr.placement.memberFor(wp.self), w.hintedFor)
+		wr.addCall(p.memberFor(wp.self), local.hintedFor)
 	}
 
 	// Send to the others before serving the local call, whose ack may be ready at once.
-	for _, target := range targets {
-		wr.sendTo(wr.placement.memberFor(target.node), target.hintedFor)
+	for _, target := range local.targets {
+		wr.sendTo(p.memberFor(target.node), target.hintedFor)
 	}
 	if countsLocally {
 		wr.serveLocal(localCallTag)
@@ -105,16 +83,16 @@ func (wp *writePath) replicate(w *writeRequest, local *localWrite, targets []wri
 // reject an object that was read before the latest GC round began and could resurrect deleted data (protocol rule R5).
 func (wr *writeRound) encodeRequest(call *replicaCall) []byte {
 	msg := message.Join{
-		Unsynced: wr.req.params.skipFsync, W: wr.req.params.quorum, Key: wr.req.key.storageKey(),
-		Object: wr.local.object, WantsPrior: wr.req.racesWithRenewal(), Ballot: wr.req.proposer.Ballot(),
+		Unsynced: wr.route.params.skipFsync, W: wr.route.params.quorum, Key: wr.route.key.storageKey(),
+		Object: wr.local.object, WantsPrior: wr.local.wantsPrior, Ballot: wr.local.proposer.Ballot(),
 	}
 	if resend := wr.acks.of(call).resendObject; resend != nil || len(call.HintedFor) > 0 {
 		msg.Targets = call.HintedFor
 		msg.Object = cmp.Or(resend, wr.local.object)
-		return wr.writes.peers.AppendEpochs(msg.Encode(), wr.placement.partition)
+		return wr.writes.peers.AppendEpochs(msg.Encode(), wr.route.placement.partition)
 	}
-	if epochs := wr.writes.store.Epochs.Of(wr.placement.partition); wr.sharedBody == nil || epochs != wr.sharedEpochs {
-		wr.sharedBody = wr.writes.peers.AppendEpochs(msg.Encode(), wr.placement.partition)
+	if epochs := wr.writes.store.Epochs.Of(wr.route.placement.partition); wr.sharedBody == nil || epochs != wr.sharedEpochs {
+		wr.sharedBody = wr.writes.peers.AppendEpochs(msg.Encode(), wr.route.placement.partition)
 		wr.sharedEpochs = epochs
 	}
 	return wr.sharedBody
@@ -125,9 +103,9 @@ func (wr *writeRound) encodeRequest(call *replicaCall) []byte {
 // asking this node and could miss the write.
 func (wr *writeRound) serveLocal(tag int) {
 	ack := func(r rpc.Reply) {
-		wr.writes.leaseGrantor.AckWhenSafe(wr.placement.partition, wr.req.key.bucket, wr.writes.self, func() { wr.inbox.deliver(r) })
+		wr.writes.leaseGrantor.AckWhenSafe(wr.route.placement.partition, wr.route.key.bucket, wr.writes.self, func() { wr.deliverReply(r) })
 	}
-	if wr.req.params.skipFsync {
+	if wr.route.params.skipFsync {
 		ack(rpc.Reply{Tag: tag})
 		return
 	}
@@ -143,7 +121,7 @@ func (wr *writeRound) serveLocal(tag int) {
 func (wr *writeRound) handleResponse(call *replicaCall, raw []byte) error {
 	ack := wr.acks.of(call)
 	if call.Node == wr.writes.self {
-		ack.durable = !wr.req.params.skipFsync
+		ack.durable = !wr.route.params.skipFsync
 		return nil
 	}
 
@@ -151,8 +129,8 @@ func (wr *writeRound) handleResponse(call *replicaCall, raw []byte) error {
 	if err != nil {
 		return err
 	}
-	err = ack.decode(body, wr.req.params)
-	ack.votedAgainst = ack.votedAgainst || wr.req.proposer.ResendHidesRival(ack.resendObject, wr.local.object)
+	err = ack.decode(body, wr.route.params)
+	ack.votedAgainst = ack.votedAgainst || wr.local.proposer.ResendHidesRival(ack.resendObject, wr.local.object)
 	return err
 }
 
@@ -182,14 +160,14 @@ func (wr *writeRound) awaitPrimaries(ctx context.Context) error {
 		return nil
 	}
 
-	defer wr.timer.stop()
+	defer wr.stopTimer()
 	for quorumAt := wr.writes.clock.Now(); wr.missingPrimaryAcks() > 0; {
 		// Check for cancellation first: the request's deadline also fails the calls to the primaries, after which there
 		// would seem to be nothing left to wait for.
 		if ctx.Err() != nil || wr.writes.lifecycle.Context().Err() != nil {
 			cause := wr.writes.lifecycle.ContextErr(ctx)
 			wr.markUnfinished(cause)
-			err := wr.quorumError(wr.req.op, wr.req.key, request.Unknown, cause)
+			err := wr.quorumError(request.Unknown, cause)
 			err.Got = err.Need - wr.missingPrimaryAcks() // report only the acks from primaries, not those from fallbacks
 			return err
 		}
@@ -210,8 +188,8 @@ func (wr *writeRound) missingPrimaryAcks() int {
 	second := wr.plan.Second.Quorum
 	for _, call := range wr.calls {
 		if call.State == quorum.OK {
-			serving -= boolToInt(slices.Contains(wr.placement.replicas, call.Node))
-			second -= boolToInt(slices.Contains(wr.placement.second, call.Node))
+			serving -= boolToInt(slices.Contains(wr.route.placement.replicas, call.Node))
+			second -= boolToInt(slices.Contains(wr.route.placement.second, call.Node))
 		}
 	}
 	return max(serving, second, 0)
@@ -224,7 +202,7 @@ func (wr *writeRound) missingPrimaryAcks() int {
 //   - otherwise when the write was sent to a primary that has timed out, or has failed after a broken connection that
 //     may have delivered the write. With the usual replica timeout, this wait is already over.
 func (wr *writeRound) leaseWaitDeadline(quorumAt time.Time) (until time.Time) {
-	farthest := wr.dispatcher.farthestReplica(wr.placement)
+	farthest := wr.dispatcher.farthestReplica(&wr.route.placement)
 	leaseWait := lease.DurationFor(2*farthest) + farthest + lateAckTimeout // holder and grantor may be on opposite sides of us
 	for _, call := range wr.calls {
 		switch {
@@ -257,7 +235,7 @@ func (wr *writeRound) retryCall(call *replicaCall, err error) bool {
 		wr.sendCall(call)
 		return true
 	}
-	if wr.req.bucket.Linearizable { // our copy may be another proposal by now, so the write must be prepared again
+	if !wr.local.canResend { // our copy may be another proposal by now, so the write must be prepared again
 		ack.votedAgainst = message.IsStaleEpoch(err)
 		return false
 	}
@@ -271,10 +249,10 @@ func (wr *writeRound) retryCall(call *replicaCall, err error) bool {
 		defer wr.writes.lifecycle.Done()
 		object, readErr := wr.rereadObject(call.Node)
 		if readErr != nil {
-			wr.inbox.deliver(rpc.Reply{Tag: call.tag, Err: errors.Join(err, readErr)})
+			wr.deliverReply(rpc.Reply{Tag: call.tag, Err: errors.Join(err, readErr)})
 			return
 		}
-		wr.inbox.deliver(rpc.Reply{Tag: call.tag, Err: rereadResult{object}})
+		wr.deliverReply(rpc.Reply{Tag: call.tag, Err: rereadResult{object}})
 	}()
 	return true
 }
@@ -285,44 +263,50 @@ func (wr *writeRound) rereadObject(from ring.NodeID) (*causal.Object, error) {
 	if err := wr.local.commit.Applied(wr.ctx); err != nil {
 		return nil, err
 	}
-	key := wr.req.key.storageKey()
+	key := wr.route.key.storageKey()
 	if err := wr.writes.peers.PullEpochs(wr.ctx, from, key.Position().Partition(wr.writes.peers.ClusterState().Partitions)); err != nil {
 		return nil, err
 	}
-	object, _, err := wr.writes.replica.ReadLocal(wr.ctx, key, wr.req.placement.isReplica)
-	if err == nil && !wr.req.isAppliedIn(object) { // our copy of the partition was discarded and rebuilt without the write
+	object, _, err := wr.writes.replica.ReadLocal(wr.ctx, key, wr.route.placement.isReplica)
+	if err == nil && !wr.local.isIncludedIn(object) { // our copy of the partition was discarded and rebuilt without the write
 		err = storage.ErrQuarantined
 	}
 	return object, err
 }
 
-// bulkTracker counts a large put in this node's in-flight bulk bytes. Large puts queue on the same connections, so the
-// replica timeout must cover all of them, not only this one.
-type bulkTracker struct {
-	inFlight *atomic.Int64 // the node's total bytes of large puts in flight; nil if this put is not counted in it
-	size     int
-	params   requestParams
+func (wr *writeRound) hasVoteAgainst() bool {
+	return slices.ContainsFunc(wr.calls, func(call *replicaCall) bool { return wr.acks.of(call).votedAgainst })
 }
 
-func (wp *writePath) trackBulk(size int, params requestParams) bulkTracker {
-	if message.ClassOf(size) != rpc.Bulk {
-		return bulkTracker{}
+func (wr *writeRound) voteOf(id ring.NodeID) ballot.Vote {
+	at := slices.IndexFunc(wr.calls, func(call *replicaCall) bool { return call.Node == id })
+	if at < 0 {
+		return ballot.Against
 	}
-	wp.bulkBytes.Add(int64(size))
-	return bulkTracker{&wp.bulkBytes, size, params}
-}
 
-// release subtracts the put from the node's total of large puts in flight. It is called when the wait for W acks ends.
-func (b *bulkTracker) release() {
-	if b.inFlight != nil {
-		b.inFlight.Add(-int64(b.size))
-		b.inFlight = nil
+	switch call := wr.calls[at]; {
+	case call.State == quorum.Failed, wr.acks.of(call).votedAgainst:
+		return ballot.Against
+	case call.State == quorum.OK:
+		return ballot.For
 	}
+	return ballot.Awaited
 }
 
-// replicaTimeout returns how long to wait for a replica given all the large puts in flight, and their total size in
-// bytes.
-func (b *bulkTracker) replicaTimeout() (time.Duration, int) {
-	bytes := int(b.inFlight.Load())
-	return b.params.replicaTimeout(bytes), bytes
+// decision counts the votes so far.
+func (wr *writeRound) decision() ballot.Decision {
+	return ballot.Decide(wr.voteOf, wr.route.placement.replicas, wr.route.placement.second)
+}
+
+// awaitDecision waits for further votes until they decide the write, the request ends, or the given time unless that is
+// zero.
+func (wr *writeRound) awaitDecision(ctx context.Context, until time.Time) ballot.Decision {
+	defer wr.stopTimer()
+	for wr.decision() == ballot.Undecided && ctx.Err() == nil && wr.writes.lifecycle.Context().Err() == nil {
+		if !until.IsZero() && !wr.writes.clock.Now().Before(until) {
+			break
+		}
+		wr.awaitResponse(ctx, quorum.Step{Deadline: until, Stalled: until.IsZero()}, wakeOnEveryReply)
+	}
+	return wr.decision()
 }

@@ -5,19 +5,13 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
 )
-
-// isSingleReplica reports whether this node is the key's only replica, and no rebalance is moving its partition.
-func (p *placement) isSingleReplica() bool {
-	return p.isReplica && len(p.replicas) == 1 && len(p.second) == 0 && len(p.down) == 0
-}
 
 // awaitSingleReplica completes a write on the key's only replica without a quorum round, which saves a seventh of its
 // CPU time. It handles only a prompt success. Otherwise it returns false, and the caller must run the round, which
 // involves fallbacks or reports the failure.
-func (wp *writePath) awaitSingleReplica(ctx context.Context, w *writeRequest, local *localWrite, epochs storage.Epochs) (request.Receipt, bool) {
+func (wp *writePath) awaitSingleReplica(ctx context.Context, w *writeOperation, local *localWrite) (request.Receipt, bool) {
 	started := wp.clock.Now()
 	if !w.params.skipFsync {
 		wake := make(chan struct{}, 2) // one slot for each sender
@@ -35,7 +29,7 @@ func (wp *writePath) awaitSingleReplica(ctx context.Context, w *writeRequest, lo
 	}
 
 	// A lease that this node granted under an earlier layout may still be valid.
-	if wp.leaseGrantor.WaitBeforeAck(ctx, w.placement.partition, w.key.bucket, wp.self) != nil || !wp.stillHasWrite(ctx, w, epochs) {
+	if wp.leaseGrantor.WaitBeforeAck(ctx, w.placement.partition, w.key.bucket, wp.self) != nil || !wp.stillHasWrite(ctx, &w.requestState, local) {
 		return request.Receipt{}, false
 	}
 
@@ -45,5 +39,5 @@ func (wp *writePath) awaitSingleReplica(ctx context.Context, w *writeRequest, lo
 	}
 	var acks perCall[writeAck]
 	acks.of(&call).durable = !w.params.skipFsync
-	return wp.buildReceipt(w, local.object, []*replicaCall{&call}, &acks), true
+	return wp.buildReceipt(w, local, []*replicaCall{&call}, &acks), true
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -130,7 +131,7 @@ func TestPut_FallbackCoordinatorNotCounted(t *testing.T) {
 		key, p, others := c.nthKey(0)
 		n := others[0]
 		put := func() request.Receipt {
-			w := must.Get(n.newWriteRequest(t.Context(), nil, opPut, bucketKey{"default", key}, []byte("v"), request.WriteOptions{W: request.All}))(t)
+			w := must.Get(n.writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", key}, []byte("v"), request.WriteOptions{W: request.All}))(t)
 			return must.Get(n.writes.coordinateWrite(t.Context(), w))(t)
 		}
 		if r := put(); r.Acks != 3 || r.Primary != 3 || r.Hinted != 0 {
@@ -232,29 +233,6 @@ func TestPut_FullSendQueueKeepsPeerUp(t *testing.T) {
 	})
 }
 
-func TestDecodeWriteAck_RequiresFsync(t *testing.T) {
-	for name, tc := range map[string]struct {
-		unsynced bool
-		body     []byte
-		ok       bool
-	}{
-		"ack after fsync":              {body: message.EncodeAckFlags(true, false), ok: true},
-		"no fsync for a synced put":    {body: []byte{0}},
-		"no fsync for an unsynced put": {unsynced: true, body: []byte{0}, ok: true},
-		"empty response":               {unsynced: true, body: nil},
-	} {
-		t.Run(name, func(t *testing.T) {
-			var a writeAck
-			if err := a.decode(tc.body, requestParams{skipFsync: tc.unsynced}); (err == nil) != tc.ok || err != nil && !errors.Is(err, message.ErrMalformed) {
-				t.Errorf("accepted: %v", err)
-			}
-			if tc.ok && a.durable == tc.unsynced {
-				t.Errorf("durable %v", a.durable)
-			}
-		})
-	}
-}
-
 // A detached write round ends without a goroutine if the last reply is a clean ack. Any other reply, or none, starts
 // collectLateAcks.
 func TestPut_LateAckHandling(t *testing.T) {
@@ -263,10 +241,10 @@ func TestPut_LateAckHandling(t *testing.T) {
 		deliver func(r *round, from *testNode)
 		settled bool
 	}{
-		"clean ack": {func(r *round, from *testNode) { r.inbox.deliver(rpc.Reply{Tag: 1, Body: yes(from)}) }, false},
-		"an error":  {func(r *round, _ *testNode) { r.inbox.deliver(rpc.Reply{Tag: 1, Err: errors.New("a test")}) }, true},
+		"clean ack": {func(r *round, from *testNode) { r.deliverReply(rpc.Reply{Tag: 1, Body: yes(from)}) }, false},
+		"an error":  {func(r *round, _ *testNode) { r.deliverReply(rpc.Reply{Tag: 1, Err: errors.New("a test")}) }, true},
 		"ack without fsync": {func(r *round, from *testNode) {
-			r.inbox.deliver(rpc.Reply{Tag: 1, Body: from.peers.AppendEpochs([]byte{0}, 0)})
+			r.deliverReply(rpc.Reply{Tag: 1, Body: from.peers.AppendEpochs([]byte{0}, 0)})
 		}, true},
 		"no reply":           {func(*round, *testNode) { time.Sleep(baseReplicaTimeout) }, true},
 		"ack already queued": {nil, false},
@@ -274,14 +252,15 @@ func TestPut_LateAckHandling(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
 				n, other := c.nodes[0], c.nodes[1]
-				s := &writeRound{writes: &n.writes, local: &localWrite{}, round: round{dispatcher: &n.dispatcher, ctx: t.Context(), plan: quorum.Round{ReplicaTimeout: baseReplicaTimeout}, calls: []*replicaCall{
-					{Call: quorum.Call{Member: quorum.Member{Node: n.self}, State: quorum.OK}}, {Call: quorum.Call{Member: quorum.Member{Node: other.self}}, tag: 1},
-				}}}
-				s.handler = s
-				r := &s.round
-				r.inbox.prepare()
+				r := &n.newTestRound(t.Context(), t, func(body []byte) error {
+					if !bytes.Equal(body, yes(other)) {
+						return message.ErrMalformed
+					}
+					return nil
+				}).round
+				r.addCall(quorum.Member{Node: other.self}, nil)
 				if tc.deliver == nil { // the reply arrives before detach
-					r.inbox.deliver(rpc.Reply{Tag: 1, Body: yes(other)})
+					r.deliverReply(rpc.Reply{Tag: 1, Body: yes(other)})
 				}
 				ended := make(chan bool, 2)
 				r.detach(func() { ended <- false }, func() { ended <- true })

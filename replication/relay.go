@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/health"
@@ -34,81 +33,66 @@ type relayRoute struct {
 	to ring.NodeID // the coordinator that it must send the write to
 }
 
-// maxCoordinatorWait returns how long a write waits for a slow coordinator. The rest of its timeout is for failover.
-func (params requestParams) maxCoordinatorWait() time.Duration { return params.timeout * 3 / 4 }
-
-// waitsForCoordinator reports whether a write gives a silent coordinator maxCoordinatorWait rather than one replica
-// timeout. That is true of conditional writes, except for a delete with If-Match: *, whose effect is that of an
-// unconditional delete. In a network partition such a write may still move on sooner; see failOverEarly.
-func waitsForCoordinator(op, ifMatch, ifNoneMatch string) bool {
-	return ifNoneMatch != "" || ifMatch != "" && (ifMatch != "*" || op != opDelete)
-}
-
-func (w *writeRequest) waitsForCoordinator() bool {
-	if w.bucket.Linearizable { // a second coordinator can only delay such a write
-		return false
-	}
-	return waitsForCoordinator(w.op, w.options.IfMatch, w.options.IfNoneMatch)
-}
-
 // addRelay returns the candidate coordinators of a write with a relay inserted, if one is of use. It comes first if
 // this node cannot reach the key's coordinator, and second for a conditional write, which tries both routes before it
 // fails over.
-func (loc *locator) addRelay(w *writeRequest, coordinators []ring.NodeID) []ring.NodeID {
+func (c *Coordinator) addRelay(w *writeOperation, coordinators []ring.NodeID) ([]ring.NodeID, relayRoute) {
 	p := &w.placement
-	w.relay = relayRoute{}
 	if len(coordinators) == 0 || p.state.Format < formatlevel.Relays {
-		return coordinators
+		return coordinators, relayRoute{}
 	}
 
 	// Prefer a coordinator that only this node considers down. Otherwise the relay is a second route to the first
 	// candidate.
 	route := relayRoute{at: 1, to: coordinators[0]}
 	for _, id := range p.replicas[:p.preferenceRank(route.to)] {
-		if slices.Contains(p.down, id) && loc.mayBeAlive(id, w) {
+		if slices.Contains(p.down, id) && c.mayBeAlive(id, w) {
 			route = relayRoute{at: 0, to: id}
 			break
 		}
 	}
-	if route.to == loc.self || route.at == 1 && !w.waitsForCoordinator() {
-		return coordinators
+	if route.to == c.self || route.at == 1 && !w.plan.waitsForCoordinator {
+		return coordinators, relayRoute{}
 	}
 
-	via := slices.IndexFunc(p.up, func(id ring.NodeID) bool { return id != loc.self && id != route.to })
+	via := slices.IndexFunc(p.up, func(id ring.NodeID) bool { return id != c.self && id != route.to })
 	switch {
 	case via >= 0:
-		w.relay = route
-		return slices.Insert(coordinators, route.at, p.up[via])
-	case route.at == 0 && w.waitsForCoordinator() && loc.health.IsBrieflyUnresponsive(route.to): // no relay, so try it directly
-		return slices.Insert(coordinators, 0, route.to)
+		return slices.Insert(coordinators, route.at, p.up[via]), route
+	case route.at == 0 && w.plan.waitsForCoordinator && c.Health.IsBrieflyUnresponsive(route.to): // no relay, so try it directly
+		return slices.Insert(coordinators, 0, route.to), relayRoute{}
 	}
-	return coordinators
+	return coordinators, relayRoute{}
 }
 
 // mayBeAlive reports whether other nodes may still reach a node that is down for this one. Gossip keeps listing such a
 // node, because it also probes indirectly. A refused connection is far more often a stopped process than a firewall, so
 // only a conditional write spends a round trip on finding out.
-func (loc *locator) mayBeAlive(id ring.NodeID, w *writeRequest) bool {
-	n := loc.health.Node(id)
-	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.waitsForCoordinator())
+func (c *Coordinator) mayBeAlive(id ring.NodeID, w *writeOperation) bool {
+	n := c.Health.Node(id)
+	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.plan.waitsForCoordinator)
 }
 
 // relay sends a forwarded write on to the coordinator that its sender has named, and returns the encoded reply. If that
-// node is unreachable from here too, the reply makes the sender fail over. now is the cluster time.
-func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message.Forward, value []byte, now time.Time) ([]byte, error) {
+// node is unreachable from here too, the reply makes the sender fail over.
+func (c *Coordinator) relay(ctx context.Context, req *rpc.Request, header message.Forward, value []byte) ([]byte, error) {
 	to := header.RelayTo
 	encoding := message.EncodingOf(req.Body)
 	header.RelayTo = 0
-	isLinearizable := header.Start != 0
-	waits := header.Write != nil && !isLinearizable && waitsForCoordinator(header.Op, header.Write.IfMatch, header.Write.IfNoneMatch)
+	plan, err := c.writes.planRelayed(&header)
+	if err != nil {
+		return message.Reply{Err: err}.Encode(encoding)
+	}
+
+	waits := plan.waitsForCoordinator
 	unreachable := fmt.Errorf("%w: cannot relay the write to its coordinator %s", request.ErrNotReady, to)
-	if !d.health.Up(to) && (!waits || !d.health.IsBrieflyUnresponsive(to)) {
+	if !c.Health.Up(to) && (!waits || !c.Health.IsBrieflyUnresponsive(to)) {
 		return message.Reply{Err: unreachable}.Encode(encoding)
 	}
 
-	timeout := d.health.Timeout(to) + transferTime(len(value))
+	timeout := c.Health.Timeout(to) + transferTime(len(value))
 	if !waits { // the sender fails over as soon as we give up, and our copy must not replace a later write
-		header.Deadline = min(header.Deadline, causal.StampOf(now.Add(timeout)))
+		header.Deadline = min(header.Deadline, causal.StampOf(c.Now().Add(timeout)))
 	}
 	body, err := header.Encode(message.Binary, value)
 	if err != nil {
@@ -119,17 +103,17 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var keepAlives atomic.Int32
-	defer d.clock.AfterFunc(timeout, func() {
+	defer c.clock.AfterFunc(timeout, func() {
 		if keepAlives.Load() == 0 {
-			d.health.MarkDown(to, health.ReasonUnresponsive)
+			c.Health.MarkDown(to, health.ReasonUnresponsive)
 			if !waits {
 				cancel()
 			}
 		}
 	}).Stop()
 
-	d.counters.Relays.Add(1)
-	reply, err := d.peers.Call(ctx, to, rpc.Call{
+	c.Counters.Relays.Add(1)
+	reply, err := c.peers.Call(ctx, to, rpc.Call{
 		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
 		Within: header.Timeout, Trace: req.Trace, Document: req.Document, Pieces: &keepAlives,
 	})
@@ -138,8 +122,21 @@ func (d *dispatcher) relay(ctx context.Context, req *rpc.Request, header message
 	case err == nil:
 		return reply, nil
 	case errors.Is(err, rpc.ErrUnreachable), errors.Is(err, rpc.ErrRefused):
-		d.health.MarkDown(to, err.Error())
+		c.Health.MarkDown(to, err.Error())
 		return message.Reply{Err: unreachable}.Encode(encoding)
 	}
-	return message.Reply{Err: &ambiguousError{fmt.Errorf("%w: %w", unreachable, err)}}.Encode(encoding)
+	return message.Reply{Err: mayBeWritten(fmt.Errorf("%w: %w", unreachable, err))}.Encode(encoding)
+}
+
+// isRelay reports whether the call asks its node to relay the write, instead of coordinating it.
+func (f *forwardRound) isRelay(call *replicaCall) bool {
+	return f.relay.to != 0 && call.tag == f.relay.at
+}
+
+// dropUnreachableRelay gives up the write's relay if it is the next candidate and is down. The relay is identified by
+// its position, which another node is about to take.
+func (f *forwardRound) dropUnreachableRelay() {
+	if f.relay.at == len(f.calls) && len(f.plan.Spares) > 0 && !f.dispatcher.health.Up(f.plan.Spares[0].Node) {
+		f.relay = relayRoute{}
+	}
 }

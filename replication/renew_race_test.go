@@ -112,13 +112,10 @@ func TestUpdate_RenewalBetweenPhases(t *testing.T) {
 		old := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
 		expires := old.Siblings[0].Expires
 
-		ctx, cancel := p[0].lifecycle.WithTimeout(t.Context(), time.Second)
-		defer cancel()
 		update := request.WriteOptions{IfMatch: old.ETag, IfExpires: &expires, ExpiresAt: expires}
-		w := must.Get(p[0].newWriteRequest(ctx, nil, opPut, key, []byte("2"), update))(t)
-		must.Do(t, p[0].writes.readForCondition(ctx, w))
+		prepared := p[0].prepareWrite(t, opPut, key, "2", update)
 		renewAt(t, key, time.Hour, p[1], p[2])
-		must.Get(p[0].writes.commitWrite(ctx, w))(t)
+		must.Get(prepared.commit(t))(t)
 
 		if value, left := p[2].valueAndTTL(t, key.bucket, key.key); value != "2" || left < 59*time.Minute {
 			t.Errorf("got %q with the TTL %v, want the new value with the renewed hour", value, left)
@@ -202,13 +199,10 @@ func TestRenew_ValueReplacedInFlight(t *testing.T) {
 				if o.IfExpires != nil {
 					o.IfMatch = etagOf(old.Siblings)
 				}
-				slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, key.bucket, &o.Timeout, 0))(t)
-				defer slot.release()
-				w := must.Get(n.newWriteRequest(t.Context(), slot, opRenew, key, nil, o))(t)
-				w.preRead = old // as its read has found it
+				prepared := n.prepareWrite(t, opRenew, key, "", o)
 				update := causal.Write{Dot: causal.Dot{Actor: 7, Counter: 1}, Stamp: old.MaxStamp().Next(), Op: causal.OpID{7}, Value: []byte("2"), Epoch: old.Epoch}
 				storeAt(t, key, old.Put(update), p[0], p[2])
-				must.Get(n.writes.coordinateWrite(t.Context(), w))(t)
+				must.Get(prepared.commit(t))(t)
 				p[0].expectValue(t, key, "2", time.Hour)
 			})
 		})

@@ -114,7 +114,7 @@ func TestRenew_CoordinatorWithoutSupport(t *testing.T) {
 		for i, n := range c.nodes {
 			o := request.WriteOptions{TTL: time.Duration(i+1) * time.Hour}
 			slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "b", &o.Timeout, 0))(t)
-			w := must.Get(n.newWriteRequest(t.Context(), slot, opRenew, bucketKey{"b", "k"}, nil, o))(t)
+			w := must.Get(n.writes.beginWrite(t.Context(), slot, opRenew, bucketKey{"b", "k"}, nil, o))(t)
 			_, err := n.renewLocally(t.Context(), w, errors.New("malformed"))
 			slot.release()
 			if err != nil && !errors.Is(err, request.ErrLevel) {

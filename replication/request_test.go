@@ -48,11 +48,11 @@ func TestRequest_UsesBucketSettings(t *testing.T) {
 			t.Errorf("the request's w did not override the bucket's: need %d, %v", receipt.Need, err)
 		}
 		for strict, bucket := range map[bool]string{true: "strict", false: "one"} {
-			w, err := n.newWriteRequest(ctx, nil, opPut, bucketKey{bucket, "k"}, nil, request.WriteOptions{})
+			w, err := n.writes.beginWrite(ctx, nil, opPut, bucketKey{bucket, "k"}, nil, request.WriteOptions{})
 			if err != nil || w.params.strict != strict {
 				t.Errorf("%s: a put is strict: %v (%v)", bucket, w.params.strict, err)
 			}
-			q, err := n.locator.newReadRequest(bucketKey{bucket, "k"}, request.ReadOptions{})
+			q, err := n.reads.newReadRequest(bucketKey{bucket, "k"}, request.ReadOptions{})
 			if err != nil || q.params.strict != strict {
 				t.Errorf("%s: a get is strict: %v (%v)", bucket, q.params.strict, err)
 			}
@@ -101,8 +101,8 @@ func TestDeadline_ClusterTimeJumps(t *testing.T) {
 			inCluster(t, 4, func(t *testing.T, c *cluster) {
 				key, p, others := c.nthKey(0)
 				options := request.WriteOptions{Timeout: 10 * time.Second, Strict: request.On}
-				begin := func(n *testNode) *writeRequest {
-					return must.Get(n.newWriteRequest(t.Context(), nil, opPut, bucketKey{"default", key}, []byte("v"), options))(t)
+				begin := func(n *testNode) *writeOperation {
+					return must.Get(n.writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", key}, []byte("v"), options))(t)
 				}
 				local, forwarded, late := begin(p[0]), begin(others[0]), begin(p[0])
 				for _, n := range c.nodes {

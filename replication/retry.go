@@ -3,9 +3,11 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/request"
@@ -19,8 +21,7 @@ import (
 // withRetries calls run until it succeeds, fails permanently or times out, and calls locate before each retry.
 //
 // It retries if the layout has changed, or if the quorum failed while nodes had only just started, failed or recovered.
-// Retries are safe because reads change nothing, and a write carries the version that an earlier attempt created
-// (writeProgress.priorAttempt).
+// Retries are safe because reads change nothing, and a write carries the version that an earlier attempt created.
 func withRetries[T any](ctx context.Context, loc *locator, t *requestState, locate func() error, run func() (T, error)) (T, error) {
 	for {
 		result, err := run()
@@ -143,4 +144,22 @@ func (t *requestState) finalError(err error) error {
 		return t.quorumErr
 	}
 	return err
+}
+
+// errOutranked is ballot.ErrOutranked as a client sees it if the write runs out of time.
+var errOutranked = fmt.Errorf("%w: %w", request.ErrNotReady, ballot.ErrOutranked)
+
+// canFailOver reports whether another coordinator may succeed where one has failed with err.
+func canFailOver(err error) bool {
+	return request.Retryable(err) && !errors.Is(err, request.ErrNoReplica)
+}
+
+// canRetryStale reports whether the request may be retried once more for a change of the layout.
+func (t *requestState) canRetryStale() bool { return t.staleRetries < maxStaleRetries }
+
+// resetRetries gives the request a new budget of retries.
+func (t *requestState) resetRetries() {
+	t.staleRetries = 0
+	t.backoff = 0
+	t.quorumErr = nil
 }

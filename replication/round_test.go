@@ -1,13 +1,45 @@
 package replication
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/storage/clock"
 )
+
+// testRound pings the replicas of a key, and needs the responses of all three.
+type testRound struct {
+	round
+	check func(response []byte) error
+}
+
+func acceptAny([]byte) error { return nil }
+
+func (*testRound) encodeRequest(*replicaCall) []byte { return []byte{} }
+
+func (*testRound) serveLocal(int) {}
+
+func (r *testRound) handleResponse(_ *replicaCall, body []byte) error { return r.check(body) }
+
+// newTestRound returns a round in which n itself has responded.
+func (n *testNode) newTestRound(ctx context.Context, t *testing.T, check func([]byte) error) *testRound {
+	t.Helper()
+	q := must.Get(n.reads.newReadRequest(bucketKey{"default", "k"}, request.ReadOptions{}))(t)
+	r := &testRound{check: check}
+	r.initRound(ctx, n.dispatcher, r, &q.requestState, &roundOptions{
+		method: message.MethodPing, class: rpc.Small, acceptsLate: true,
+		plan: quorum.Round{Serving: quorum.Need{Quorum: 3, Target: 3}, ReplicaTimeout: baseReplicaTimeout},
+	})
+	r.addCall(q.placement.memberFor(n.self), nil).State = quorum.OK
+	return r
+}
 
 // After a process pause, a round finds both queued replies and an expired timer. It must not report the replicas as
 // unresponsive.
@@ -16,15 +48,8 @@ func TestRound_QueuedRepliesAfterPause(t *testing.T) {
 		key, p, _ := c.nthKey(0)
 		n := p[0]
 		n.mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		q, err := n.locator.newReadRequest(bucketKey{"default", key}, request.ReadOptions{R: request.All})
-		if err != nil {
-			t.Fatal(err)
-		}
-		f := &readResult{}
-		err = n.reads.readLocal(t.Context(), q, f)
-		r := n.reads.newReadRound(t.Context(), q, f)
-		n.reads.countLocalCopy(r, err)
-		r.hedgeDelay = 0 // as if the read had been hedged already
+		r := n.newTestRound(t.Context(), t, acceptAny)
+		r.offerReplicas()
 		r.sendRequests()
 		time.Sleep(baseReplicaTimeout + 10*time.Millisecond) // the replies arrive immediately, but are not processed
 		if err := r.runUntilQuorum(t.Context()); err != nil {
@@ -42,18 +67,12 @@ func TestRound_RepliesProcessedAfterDeadline(t *testing.T) {
 		key, p, _ := c.nthKey(0)
 		n := p[0]
 		n.mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		q, err := n.locator.newReadRequest(bucketKey{"default", key}, request.ReadOptions{R: request.All})
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := n.lifecycle.WithTimeout(t.Context(), q.params.timeout)
+		ctx, cancel := n.lifecycle.WithTimeout(t.Context(), request.DefaultTimeout)
 		defer cancel()
-		f := &readResult{}
-		err = n.reads.readLocal(ctx, q, f)
-		r := n.reads.newReadRound(ctx, q, f)
-		n.reads.countLocalCopy(r, err)
+		r := n.newTestRound(ctx, t, acceptAny)
+		r.offerReplicas()
 		r.sendRequests()
-		time.Sleep(q.params.timeout)
+		time.Sleep(request.DefaultTimeout)
 		if err := r.runUntilQuorum(ctx); err != nil {
 			t.Error(err)
 		}

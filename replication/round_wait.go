@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -11,6 +12,36 @@ import (
 // This file has the primitives on which a request blocks while it waits for a quorum. They wake its goroutine only when
 // there is something to decide: enough replies have arrived, a call has failed, or a node has been unresponsive for too
 // long.
+
+// deliverReply queues the reply to a call that the handler has served itself. It never blocks.
+func (r *round) deliverReply(reply rpc.Reply) { r.inbox.deliver(reply) }
+
+// takeReply dequeues a reply, for a handler that runs the round without its plan. If there is none, the next one ends
+// sleepUntil.
+func (r *round) takeReply() (rpc.Reply, bool) { return r.inbox.nextReply(wakeOnEveryReply) }
+
+// sleepUntil blocks until replies are ready, ctx is done, or the given time unless that is zero. It reports whether the
+// wait has timed out.
+func (r *round) sleepUntil(ctx context.Context, deadline time.Time) bool {
+	end := clock.EndOf(ctx)
+	r.timer.fireBy(deadline)
+	r.timer.fireBy(end.By)
+
+	select {
+	case <-r.timer.fired:
+		return !r.timer.extendIfPremature(r.inbox.readyCount())
+	case <-r.inbox.wake:
+	case <-end.Gone:
+	case <-end.Life:
+	}
+	return false
+}
+
+// stopTimer releases the timer that sleepUntil and awaitResponse leave running for the next wait.
+func (r *round) stopTimer() { r.timer.stop() }
+
+// stopWaiting wakes the goroutine that waits for replies. Any goroutine may call it.
+func (r *round) stopWaiting() { r.inbox.stopWaiting() }
 
 // replyInbox queues the replicas' replies to one quorum request. Waking a goroutine costs more than processing most
 // replies, so the waiting goroutine is woken only when enough successes for the quorum are queued, or a failure. Once
@@ -126,51 +157,6 @@ func (b *replyInbox) stopWaiting() {
 	b.mu.Lock()
 	b.stopped = true
 	b.notifyAndUnlock()
-}
-
-// fsyncResult is a future for the fsync of the coordinator's own commit. A future is needed because the fsync may
-// complete before the write has begun to count acks.
-type fsyncResult struct {
-	mu       sync.Mutex
-	resolved bool
-	err      error
-	callback func(error)
-}
-
-// resolve sets the result. Later calls are ignored.
-func (f *fsyncResult) resolve(err error) {
-	f.mu.Lock()
-	if f.resolved {
-		f.mu.Unlock()
-		return
-	}
-	f.resolved, f.err = true, err
-	callback := f.callback
-	f.mu.Unlock()
-	if callback != nil {
-		callback(err)
-	}
-}
-
-// GiveUp resolves the future with err, so that it can be canceled like an RPC.
-func (f *fsyncResult) GiveUp(err error) { f.resolve(err) }
-
-// succeeded reports whether the fsync has completed without an error.
-func (f *fsyncResult) succeeded() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.resolved && f.err == nil
-}
-
-// onResolved calls callback once with the result, immediately if it is already known.
-func (f *fsyncResult) onResolved(callback func(error)) {
-	f.mu.Lock()
-	resolved, err := f.resolved, f.err
-	f.callback = callback
-	f.mu.Unlock()
-	if resolved {
-		callback(err)
-	}
 }
 
 // roundTimer wakes a request that is waiting for a quorum when a replica timeout or hedge delay expires. It is ready to

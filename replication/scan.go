@@ -8,49 +8,49 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
-	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/quorum"
-	"github.com/hengedb/henge/replication/internal/replica"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
-	"github.com/hengedb/henge/storage/clock"
 )
-
-// Scan lists a bucket's keys in byte order, reading R replicas of each key, at a cost proportional to the keys listed.
-// It is not a snapshot: keys written during the scan may or may not appear, but no key appears twice. If the scan
-// cannot be completed, the sequence ends with an error, and the last entry's cursor resumes it.
-//
-// Unless o requires byte order, a scan uses ring order in three cases: it has neither a prefix nor a limit and covers a
-// large share of all keys, which is then faster; the cluster has a node older than release 0.3.0; or a key index is
-// still being built. The cursor records the order.
-func (c *Coordinator) Scan(ctx context.Context, bucket string, o request.ScanOptions) iter.Seq2[request.Entry, error] {
-	return c.scanner.scan(ctx, bucket, o, 0)
-}
 
 // scanner coordinates scans.
 type scanner struct {
-	self        ring.NodeID
-	replica     *replica.Replica
-	peers       *peers.Peers
-	locator     *locator
-	dispatcher  *dispatcher
-	gate        *Gate
-	clusterTime *clusterClock
-	clock       clock.Clock
-	lifecycle   *background.Lifecycle
-	get         func(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error) // Coordinator.Get
+	*localNode
+	locator    *locator
+	dispatcher *dispatcher
+	reads      *readPath
+	frontend   scanFrontend
 
 	hedging         peers.Hedging // hedge delay and budget for scan pages in key order, kept apart from those of gets
 	keyOrderSupport keyOrderSupport
 }
 
-// scan implements Scan. If maxValueBytes is not 0, it omits the values of larger objects.
+// scanFrontend is what a scan needs of the layer that admits and routes requests.
+type scanFrontend interface {
+	// CheckServing returns an error if the node must reject all requests.
+	CheckServing() error
+	// AdmitPage waits for an admission slot for one page of a bucket.
+	AdmitPage(ctx context.Context, bucket string, timeout time.Duration) (*admission.Slot, error)
+	// IsThrottling reports whether ctx belongs to a bulk request, and bulk work is currently limited.
+	IsThrottling(ctx context.Context) bool
+	// Get reads a key as a client would.
+	Get(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error)
+}
+
+// newScanner returns a node's scanner.
+func newScanner(d *dispatcher, reads *readPath, frontend scanFrontend) *scanner {
+	return &scanner{localNode: d.localNode, locator: d.locator, dispatcher: d, reads: reads, frontend: frontend}
+}
+
+// scan lists a bucket's keys. If maxValueBytes is not 0, it omits the values of larger objects.
 func (sc *scanner) scan(ctx context.Context, bucket string, o request.ScanOptions, maxValueBytes int) iter.Seq2[request.Entry, error] {
 	return func(yield func(request.Entry, error) bool) {
 		s, err := newScan(sc, bucket, o, maxValueBytes)
@@ -104,7 +104,7 @@ type scanOrder interface {
 }
 
 func newScan(sc *scanner, bucket string, o request.ScanOptions, maxValueBytes int) (*scanRequest, error) {
-	if err := cmp.Or(sc.gate.checkServing(), request.CheckBucket(bucket)); err != nil {
+	if err := cmp.Or(sc.frontend.CheckServing(), request.CheckBucket(bucket)); err != nil {
 		return nil, err
 	}
 	if o.Limit < 0 {
@@ -116,7 +116,7 @@ func newScan(sc *scanner, bucket string, o request.ScanOptions, maxValueBytes in
 		return nil, fmt.Errorf("%w: %q", request.ErrNoBucket, bucket)
 	}
 
-	s := &scanRequest{requestState: requestState{key: bucketKey{bucket: bucket}, keyLocation: keyLocation{bucket: b}}, scanner: sc, options: o, maxValueBytes: maxValueBytes, remaining: o.Limit}
+	s := &scanRequest{requestState: requestState{op: opScan, key: bucketKey{bucket: bucket}, bucket: b}, scanner: sc, options: o, maxValueBytes: maxValueBytes, remaining: o.Limit}
 	if o.Limit == 0 {
 		s.remaining = -1
 	}
@@ -170,7 +170,7 @@ func (s *scanRequest) nextPage(ctx context.Context) ([]message.Row, error) {
 		return nil, request.ErrClosed
 	}
 	defer s.scanner.lifecycle.Done()
-	permit, err := s.scanner.gate.acquireSlot(ctx, s.scanner.gate.longRunning, s.bucket.Name, s.params.timeout)
+	permit, err := s.scanner.frontend.AdmitPage(ctx, s.bucket.Name, s.params.timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -181,10 +181,7 @@ func (s *scanRequest) nextPage(ctx context.Context) ([]message.Row, error) {
 	}
 	ctx, cancel := s.scanner.lifecycle.WithTimeout(ctx, s.params.timeout-permit.Waited)
 	defer cancel()
-	// Each page has its own retry budget.
-	s.staleRetries = 0
-	s.backoff = 0
-	s.quorumErr = nil
+	s.resetRetries()
 	rows, err := s.order.readPage(ctx)
 	if errors.Is(err, errUseRingOrder) {
 		s.order = &ringOrder{scanRequest: s}
@@ -248,9 +245,9 @@ func (s *scanRequest) skipRow(row message.Row) bool {
 // omitted values that must be compared for that, rowValue reads the key again with a get.
 func (s *scanRequest) rowValue(ctx context.Context, key bucketKey, o *causal.Object) (request.Value, error) {
 	if !o.NeedsValues(s.scanner.clusterTime.Time()) {
-		return s.scanner.clusterTime.toListedValue(s.placement.state, s.bucket, key, o)
+		return s.scanner.reads.toListedValue(s.placement.state, s.bucket, key, o)
 	}
-	value, err := s.scanner.get(ctx, key.bucket, key.key, request.ReadOptions{R: s.options.R, NoValue: true, Timeout: s.options.Timeout})
+	value, err := s.scanner.frontend.Get(ctx, key.bucket, key.key, request.ReadOptions{R: s.options.R, NoValue: true, Timeout: s.options.Timeout})
 	if errors.Is(err, request.ErrNotFound) { // deleted since the page was read
 		err = nil
 	}
@@ -314,10 +311,9 @@ func (s *ringOrder) readPage(ctx context.Context) ([]message.Row, error) {
 // ringPageRound reads one page in ring order from several replicas.
 type ringPageRound struct {
 	round
-	spec      message.ScanRequest
-	placement placement // the partition's replicas, copied because a retry changes the scan's own placement
-	encoded   []byte
-	pages     []message.ScanPage
+	spec    message.ScanRequest
+	encoded []byte
+	pages   []message.ScanPage
 }
 
 func (pr *ringPageRound) encodeRequest(*replicaCall) []byte { return pr.encoded }
@@ -344,17 +340,14 @@ func (s *ringOrder) fetchPages(ctx context.Context, spec message.ScanRequest) ([
 		return nil, err
 	}
 
-	pr := &ringPageRound{spec: spec, placement: s.placement, encoded: s.scanner.peers.AppendEpochs(body, s.placement.partition), round: round{
-		dispatcher: s.scanner.dispatcher, ctx: ctx, method: message.MethodScan, class: rpc.Bulk, expectSlow: true,
-		plan:     quorum.Round{Serving: quorum.Need{Quorum: s.params.quorum, Target: s.params.quorum}, Strict: true, ReplicaTimeout: s.params.timeout / 3},
-		deadline: s.scanner.clock.Now().Add(s.params.timeout),
-	}}
+	pr := &ringPageRound{spec: spec, encoded: s.scanner.peers.AppendEpochs(body, s.placement.partition)}
+	pr.initRound(ctx, s.scanner.dispatcher, pr, &s.requestState, &roundOptions{
+		method: message.MethodScan, class: rpc.Bulk, expectSlow: true,
+		plan: quorum.Round{Serving: quorum.Need{Quorum: s.params.quorum, Target: s.params.quorum}, Strict: true, ReplicaTimeout: s.params.timeout / 3},
+	})
 
 	r := &pr.round
-	pl := &pr.placement
-	r.handler = pr
-	r.placement = pl
-	r.prepare()
+	pl := &s.placement
 	r.offerReplicas()
 
 	// Read the local page here, and record it as a call that has already completed.
@@ -372,7 +365,7 @@ func (s *ringOrder) fetchPages(ctx context.Context, spec message.ScanRequest) ([
 	}
 
 	r.sendRequests()
-	err = r.awaitQuorum(ctx, &s.requestState)
+	err = r.awaitQuorum(ctx)
 	if errors.Is(err, errStaleLayout) {
 		return nil, err
 	}
@@ -382,7 +375,7 @@ func (s *ringOrder) fetchPages(ctx context.Context, spec message.ScanRequest) ([
 		err = message.ToClientError(storage.ErrQuarantined)
 	}
 	if err != nil {
-		return nil, r.quorumError("scan", s.key, request.None, err)
+		return nil, r.quorumError(request.None, err)
 	}
 	return pr.pages, nil
 }

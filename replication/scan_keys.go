@@ -52,6 +52,9 @@ const (
 	// but those may come after any number of tombstones.
 	firstPageKeys = 64
 	maxPageKeys   = 1024
+	// bulkPageKeys limits the pages of a throttled scan in key order. A replica reads a page without a pause, so a large
+	// page delays other requests however rarely it is read.
+	bulkPageKeys = 32
 	// indexRetryDelay is the delay before retrying nodes whose key index was incomplete.
 	indexRetryDelay = 100 * time.Millisecond
 	// keyCursorPrefix marks the cursor of a scan in key order. The prefix is not valid base64, so older releases, which
@@ -148,7 +151,7 @@ func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 			k.pageSize = min(k.remaining, maxPageKeys)
 		}
 	}
-	if k.scanner.gate.bulk.isThrottling(ctx) {
+	if k.scanner.frontend.IsThrottling(ctx) {
 		k.pageSize = min(k.pageSize, bulkPageKeys)
 	}
 
@@ -214,9 +217,8 @@ func (k *keyOrder) fetchPages(ctx context.Context) error {
 		Bucket: k.bucket.Name, Generation: k.bucket.Generation, Prefix: []byte(k.options.Prefix), After: k.after,
 		From: []byte(k.options.From), Before: []byte(k.options.Before), Reverse: k.options.Reverse,
 		Limit: k.pageSize, Values: k.options.Values, MaxValueBytes: k.maxValueBytes,
-	}, round: round{
-		dispatcher: sc.dispatcher, ctx: ctx, method: message.MethodKeyScan, class: rpc.Bulk, deadline: sc.clock.Now().Add(k.params.timeout), placement: &k.placement,
 	}}
+	s.initRound(ctx, sc.dispatcher, s, &k.requestState, &roundOptions{method: message.MethodKeyScan, class: rpc.Bulk})
 
 	// A small page without values is latency-sensitive, and too small to delay other calls.
 	if k.pageSize <= firstPageKeys && !k.options.Values {
@@ -229,12 +231,10 @@ func (k *keyOrder) fetchPages(ctx context.Context) error {
 		return err
 	}
 	k.indexBuilding = false
-	s.handler = s
-	s.prepare()
-	defer s.timer.stop()
+	defer s.stopTimer()
 
 	err = s.run(ctx)
-	cancelCalls(s.calls, context.Canceled)
+	s.abort(context.Canceled)
 	if err == nil {
 		s.markSlowReplicas()
 		return k.checkLocalPages()
@@ -334,7 +334,7 @@ func (s *keyPageRound) run(ctx context.Context) error {
 			}
 		}
 
-		if reply, ok := s.inbox.nextReply(1); ok {
+		if reply, ok := s.takeReply(); ok {
 			if err := s.processPage(ctx, reply); err != nil {
 				return err
 			}
@@ -355,7 +355,7 @@ func (s *keyPageRound) candidateNodes() [][]ring.NodeID {
 	p := s.dispatcher.peers
 	now := s.dispatcher.clock.Now()
 	var up, slow, timedOut []ring.NodeID
-	for _, m := range s.placement.state.Members {
+	for _, m := range s.route.placement.state.Members {
 		switch {
 		case m.ID == s.dispatcher.self:
 		case p.Up(m.ID) && !p.SlowReplicas.Contains(m.ID, now):
@@ -390,7 +390,7 @@ func (s *keyPageRound) partOf(call *replicaCall) *keyPageCall {
 func (s *keyPageRound) encodeRequest(call *replicaCall) []byte {
 	body, err := message.Pack(s.keysRequest(s.partOf(call).Partitions), nil)
 	if err != nil {
-		s.inbox.deliver(rpc.Reply{Tag: slices.Index(s.calls, call), Err: err})
+		s.deliverReply(rpc.Reply{Tag: slices.Index(s.calls, call), Err: err})
 		return nil
 	}
 	return body
@@ -408,12 +408,12 @@ func (s *keyPageRound) handleResponse(call *replicaCall, body []byte) (err error
 func (s *keyPageRound) serveLocal(tag int) {
 	part := s.parts[tag]
 	sc := s.order.scanner
-	stateVersion := s.placement.state.Version
+	stateVersion := s.route.placement.state.Version
 	spec := s.keysRequest(part.Partitions)
 	sc.lifecycle.Go(func() {
 		page, err := sc.replica.ScanKeysLocal(s.ctx, spec, stateVersion)
 		part.page = page
-		s.inbox.deliver(rpc.Reply{Tag: tag, Err: err})
+		s.deliverReply(rpc.Reply{Tag: tag, Err: err})
 	})
 }
 
@@ -427,7 +427,7 @@ func (s *keyPageRound) processPage(ctx context.Context, reply rpc.Reply) error {
 	s.processReply(reply)
 	switch call.State {
 	case quorum.Failed:
-		if message.IsStale(reply.Err) && s.order.staleRetries < maxStaleRetries && s.fetchNewerState(ctx, s.placement.state) {
+		if message.IsStale(reply.Err) && s.fetchNewerState(ctx, call.Node) {
 			return errStaleLayout
 		}
 		s.cover.MarkFailed(part.Assignment)
@@ -442,12 +442,9 @@ func (s *keyPageRound) processPage(ctx context.Context, reply rpc.Reply) error {
 	page := &part.page
 	except := page.Stale.With(page.EpochMismatch).With(page.Unreadable)
 	s.cover.RecordResponse(part.Assignment, except)
-	s.order.pages = append(s.order.pages, nodePage{call.Node, s.placement.state.Version, part.Partitions.Without(except), *page})
-	if page.Stale.Len() > 0 {
-		s.staleCall = call
-		if s.order.staleRetries < maxStaleRetries && s.fetchNewerState(ctx, s.placement.state) {
-			return errStaleLayout
-		}
+	s.order.pages = append(s.order.pages, nodePage{call.Node, s.route.placement.state.Version, part.Partitions.Without(except), *page})
+	if page.Stale.Len() > 0 && s.fetchNewerState(ctx, call.Node) {
+		return errStaleLayout
 	}
 	s.reconcileEpochs(ctx, part)
 	return nil
@@ -459,7 +456,7 @@ func (s *keyPageRound) processPage(ctx context.Context, reply rpc.Reply) error {
 func (s *keyPageRound) reconcileEpochs(ctx context.Context, with *keyPageCall) {
 	mismatched := with.page.EpochMismatch
 	s.epochMismatches += mismatched.Len()
-	if s.epochMismatches > maxStaleRetries*s.placement.state.Partitions {
+	if s.epochMismatches > maxStaleRetries*s.route.placement.state.Partitions {
 		return // too many GC epoch mismatches, so do not request the omitted partitions from this node again
 	}
 	for p := range with.Partitions.All() {
@@ -478,22 +475,14 @@ func (s *keyPageRound) reconcileEpochs(ctx context.Context, with *keyPageCall) {
 
 // awaitPage blocks until a reply arrives or a call is due to be hedged.
 func (s *keyPageRound) awaitPage(ctx context.Context) {
-	end := clock.EndOf(ctx)
+	var hedgeAt time.Time
 	for _, part := range s.parts {
-		if part.State == quorum.Pending {
-			s.timer.fireBy(part.hedgeAt)
+		if part.State == quorum.Pending && (hedgeAt.IsZero() || part.hedgeAt.Before(hedgeAt)) {
+			hedgeAt = part.hedgeAt
 		}
 	}
-	s.timer.fireBy(end.By)
-
-	select {
-	case <-s.inbox.wake:
-	case <-s.timer.fired:
-		if !s.timer.extendIfPremature(s.inbox.readyCount()) {
-			s.hedgeSlowNodes()
-		}
-	case <-end.Gone:
-	case <-end.Life:
+	if s.sleepUntil(ctx, hedgeAt) {
+		s.hedgeSlowNodes()
 	}
 }
 
@@ -525,8 +514,8 @@ func (s *keyPageRound) hedgeSlowNodes() {
 func (s *keyPageRound) coverageError(cause error) error {
 	k := s.order
 	p, missing := s.cover.FirstUnmet()
-	_, last := p.Range(s.placement.state.Partitions)
-	k.placement = s.dispatcher.locator.placementFor(s.placement.state, last)
+	_, last := p.Range(s.route.placement.state.Partitions)
+	k.placement = s.dispatcher.locator.placementFor(s.route.placement.state, last)
 
 	// Reduce the round's calls to those that concern this partition, so that the error reads like that of a single key.
 	var calls []*replicaCall
@@ -553,7 +542,7 @@ func (s *keyPageRound) coverageError(cause error) error {
 	for _, call := range calls {
 		s.plan.Calls = append(s.plan.Calls, &call.Call)
 	}
-	return s.quorumError("scan", k.key, request.None, cause)
+	return s.quorumError(request.None, cause)
 }
 
 // keyOrderSupport caches which nodes can scan in key order. Older releases cannot, and would reject the cursor if a

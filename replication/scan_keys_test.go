@@ -310,7 +310,7 @@ func TestKeyOrder_MergePages(t *testing.T) {
 				}
 			}
 		}
-		k := &keyOrder{scanRequest: &scanRequest{requestState: requestState{keyLocation: keyLocation{placement: placement{state: state}}}}}
+		k := &keyOrder{scanRequest: &scanRequest{requestState: requestState{placement: placement{state: state}}}}
 		k.options.Reverse = reverse
 		isRead := func(key string) bool { return slices.Index(keys, key) <= slices.Index(keys, string(k.after)) }
 		var got []string

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/quorum"
+	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -46,18 +47,6 @@ func (r *round) avoidSilentNodes(silent *replicaCall) {
 	r.tryDownNodesLast()
 }
 
-// avoidSilentNodes extends round.avoidSilentNodes for relays.
-func (f *forwardRound) avoidSilentNodes(silent *replicaCall) {
-	if silent.Node == f.dispatcher.self {
-		return
-	}
-	if !silent.Receiving || f.isRelay(silent) { // a relay's keep-alive says nothing about the coordinator
-		f.probeCandidates()
-	}
-	f.dropUnreachableRelay()
-	f.tryDownNodesLast()
-}
-
 // probeCandidates probes in parallel all candidates that the round has not contacted, unless it has done so before.
 func (r *round) probeCandidates() {
 	if r.hasProbed {
@@ -65,7 +54,7 @@ func (r *round) probeCandidates() {
 	}
 	r.hasProbed = true
 
-	for id := range r.dispatcher.candidates(r.placement, r.plan.Strict) {
+	for id := range r.dispatcher.candidates(&r.route.placement, r.plan.Strict) {
 		if !slices.ContainsFunc(r.calls, func(call *replicaCall) bool { return call.Node == id }) {
 			r.dispatcher.health.Suspect(id)
 		}
@@ -87,41 +76,54 @@ func (r *round) tryDownNodesLast() {
 	r.plan.Spares = slices.Concat(live, down)
 }
 
-// skipDownReplicas moves the replicas that are down from p.up to p.down. A request that has already had to resort to a
-// fallback calls it, so that its next step does not wait for the same nodes again.
-func (loc *locator) skipDownReplicas(p *placement) {
-	up := p.up
-	p.up = nil
-	p.down = slices.Clone(p.down)
-	p.fallbacks = nil
-	for _, id := range up {
-		loc.addByHealth(p, id)
-	}
-}
-
-// isRelay reports whether the call asks its node to relay the write, instead of coordinating it.
-func (f *forwardRound) isRelay(call *replicaCall) bool {
-	return f.write != nil && f.write.relay.to != 0 && call.tag == f.write.relay.at
-}
-
-// dropUnreachableRelay gives up the write's relay if it is the next candidate and is down. The relay is identified by
-// its position, which another node is about to take.
-func (f *forwardRound) dropUnreachableRelay() {
-	if f.write != nil && f.write.relay.at == len(f.calls) && len(f.plan.Spares) > 0 && !f.dispatcher.health.Up(f.plan.Spares[0].Node) {
-		f.write.relay = relayRoute{}
-	}
-}
-
-// isPartitioned reports whether several of the request's candidates are down, while enough are left for its quorum. A
-// silent coordinator is then more likely cut off than stalled, and its successor needs time to find the live nodes.
-func (f *forwardRound) isPartitioned() bool {
-	var live, down int
-	for id := range f.dispatcher.candidates(f.placement, f.params.strict) {
-		if f.dispatcher.health.Up(id) {
-			live++
-		} else {
-			down++
+// spareNodes returns further nodes that the request can try in order to reach its quorum, best first: replicas that
+// have come back up, fallbacks unless the request is strict, and finally nodes that were marked down only for a
+// timeout. If this node is itself a fallback, it precedes the other fallbacks.
+func (r *round) spareNodes() []quorum.Member {
+	d, p := r.dispatcher, &r.route.placement
+	var live, timedOut []ring.NodeID
+	classify := func(id ring.NodeID) {
+		if d.peers.CanServe(id, p.partition) {
+			live = append(live, id)
+		} else if d.health.IsOnlyUnresponsive(id) {
+			timedOut = append(timedOut, id)
 		}
 	}
-	return down > 1 && live >= f.params.quorum
+
+	// Primaries come first, because they may have recovered since the request began.
+	for _, id := range p.down {
+		if id != d.self { // skip this node, which is listed as down only if its copy of the partition is out of service
+			classify(id)
+		}
+	}
+
+	if !r.plan.Strict {
+		if p.memberFor(d.self).Role == request.Fallback {
+			live = append(live, d.self)
+		}
+		for id := range p.state.Fallbacks(p.partition) {
+			if len(live) >= peers.MaxFallbacks(len(p.replicas)) {
+				break // only live nodes count, because a network partition can leave any number of unresponsive ones before them
+			}
+			if id != d.self {
+				classify(id)
+			}
+		}
+		live = append(live, d.secondSetSpares(p)...)
+	}
+
+	spares := p.membersFor(append(live, timedOut...))
+	for i := len(live); i < len(spares); i++ {
+		spares[i].IsDown = true
+	}
+	return spares
+}
+
+// secondSetSpares returns extra nodes for a read during a rebalance, when the partition has an old and a new replica
+// set: the live nodes of whichever set does not serve reads. The read uses them like fallbacks when no other node is
+// left. For a write the result is empty, because a write is sent to both sets from the start.
+func (d *dispatcher) secondSetSpares(p *placement) []ring.NodeID {
+	return slices.DeleteFunc(slices.Clone(p.state.Entry(p.partition).Second()), func(id ring.NodeID) bool {
+		return slices.Contains(p.replicas, id) || slices.Contains(p.second, id) || !d.health.Up(id)
+	})
 }

@@ -66,7 +66,7 @@ func TestStrictQuorum_IgnoresFallbacks(t *testing.T) {
 				t.Errorf("put at %s: %v", n.host, err)
 			}
 		}
-		w := &writeRequest{requestState: requestState{key: bucketKey{"default", key}, keyLocation: keyLocation{params: requestParams{strict: true}}}}
+		w := &writeOperation{requestState: requestState{key: bucketKey{"default", key}, params: requestParams{strict: true}}}
 		if _, err := others[0].writes.coordinateWrite(t.Context(), w); !errors.Is(err, errStaleLayout) {
 			t.Errorf("strict write coordinated by a fallback: %v", err)
 		}

@@ -1,11 +1,15 @@
 package replication
 
 import (
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/trace"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -62,4 +66,69 @@ func (l *slowLog) summarize() {
 			l.log.Warn("slow requests in the last minute; showing the slowest", append([]any{slog.Int("count", count)}, attrs...)...)
 		}
 	}
+}
+
+// logSlow logs a request that reached slowRequestThreshold, with the latency of each replica.
+func (c *Coordinator) logSlow(op string, key bucketKey, trace string, elapsed time.Duration, results []request.ReplicaResult, err error) {
+	if elapsed < slowRequestThreshold {
+		return
+	}
+	c.Counters.Slow.Add(1)
+	c.slowLog.record(elapsed, func() []any { return slowAttributes(op, key, trace, elapsed, results, err) })
+	c.traceSlow(op, key, trace, elapsed, results, err)
+}
+
+func slowAttributes(op string, key bucketKey, trace string, elapsed time.Duration, results []request.ReplicaResult, err error) []any {
+	attrs := []any{slog.String("verb", op), attrKey(key), slog.Duration("took", elapsed)}
+	if trace != "" {
+		attrs = append(attrs, slog.String("traceparent", trace))
+	}
+	if err != nil {
+		attrs = append(attrs, attrErr(err))
+	}
+	for _, r := range results {
+		attrs = append(attrs, slog.Group(r.Name, slog.String("result", string(r.Result)), slog.Duration("took", r.Elapsed)))
+	}
+	return attrs
+}
+
+// traceSlow reconstructs a trace for a slow request that was not sampled. The per-replica results do not record when
+// each RPC started, so traceSlow assumes that all RPCs started together and that the request ended with the slowest
+// one.
+func (c *Coordinator) traceSlow(op string, key bucketKey, traceparent string, elapsed time.Duration, results []request.ReplicaResult, err error) {
+	tracer := c.dispatcher.tracer
+	if tracer == nil || tracer.Wants(traceparent) {
+		return
+	}
+
+	if quorumErr, is := errors.AsType[*request.QuorumError](err); is {
+		results = quorumErr.Replicas
+	}
+	var longest time.Duration
+	for i := range results {
+		longest = max(longest, results[i].Elapsed)
+	}
+
+	spanID := trace.Sampled(traceparent)
+	ended := c.clock.Now()
+	tracer.Record("", spanID, requestSpan(op, key, ended.Add(-elapsed), ended, err))
+	for i := range results {
+		tracer.Record(spanID, "", replicaSpan(&results[i], ended.Add(-longest)))
+	}
+}
+
+// traceForwarded reports the span of a request that was forwarded to this node.
+func (c *Coordinator) traceForwarded(parent string, header *message.Forward, started time.Time, err error) {
+	if tracer := c.dispatcher.tracer; tracer.Wants(parent) {
+		tracer.Record(parent, header.Trace, requestSpan(header.Op, bucketKey{header.Bucket, string(header.Key)}, started, c.clock.Now(), err))
+	}
+}
+
+// requestSpan returns the span of a request on this node.
+func requestSpan(op string, key bucketKey, started, ended time.Time, err error) trace.Span {
+	s := trace.Span{Name: op, Kind: trace.Server, Start: started, End: ended, Facts: []slog.Attr{attrKey(key)}}
+	if err != nil {
+		s.Err = err.Error()
+	}
+	return s
 }

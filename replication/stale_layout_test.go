@@ -24,7 +24,7 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 		partition := storage.Key{Bucket: "default", Key: key}.Position().Partition(next.Partitions)
 		next.Layout[partition] = ring.Entry{Serving: []ring.NodeID{p[0].self, p[1].self, others[0].self}, Changed: next.Version}
 		next = must.Get(next.Seal())(t)
-		placed := p[0].locator.placementFor(old, storage.Key{Bucket: "default", Key: key}.Position())
+		stale := p[0].beginAttempt(t, opPut, bucketKey{"default", key}, "", request.WriteOptions{})
 		for _, n := range c.nodes {
 			must.Do(t, n.agent.Adopt(t.Context(), next.Raw()))
 		}
@@ -47,11 +47,10 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 		if _, err := p[0].replica.HandleRead(t.Context(), &rpc.Request{From: from, Document: old.Version, Body: body}); !errors.Is(err, errStaleLayout) {
 			t.Errorf("a read under an older cluster state: %v", err)
 		}
-		w := &writeRequest{requestState: requestState{key: bucketKey{"default", key}, keyLocation: keyLocation{placement: placed, bucket: ring.Bucket{Generation: 1}}}, writeIntent: writeIntent{deadline: writeDeadline{at: time.Now().Add(time.Hour)}}}
 		for _, holds := range []bool{true, false} {
-			w.placement.isReplica = holds
-			if _, err := p[0].writes.writeLocal(t.Context(), w); !errors.Is(err, errStaleLayout) || p[0].storedValues(t, key) != "" || p[0].storedHint(t, key) != nil {
-				t.Errorf("writeLocal under an older cluster state: %v", err)
+			stale.w.placement.isReplica = holds
+			if err := stale.storeLocally(t); !errors.Is(err, errStaleLayout) || p[0].storedValues(t, key) != "" || p[0].storedHint(t, key) != nil {
+				t.Errorf("a local write under an older cluster state: %v", err)
 			}
 		}
 		if _, err := p[2].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key}, object, storage.KindRepair); !errors.Is(err, errStaleLayout) {

@@ -31,20 +31,21 @@ type takeoverTable struct {
 }
 
 // begin records that w is about to replace the given object, if another coordinator has written that last. Only a strict
-// write is recorded, because the proof needs majorities in both phases. The caller must call w.takeover.end.
-func (tt *takeoverTable) begin(w *writeRequest, replaced *causal.Object) {
+// write is recorded, because the proof needs majorities in both phases. The caller must end the result, which may be nil.
+func (tt *takeoverTable) begin(w *writeOperation, replaced *causal.Object) *takeover {
 	inherited := ballot.Inherited(replaced, w.proposer.Ballot().Actor)
 	if len(inherited) == 0 || !w.params.strict {
-		return
+		return nil
 	}
-	w.takeover = &takeover{generation: w.bucket.Generation, inherited: inherited}
+	t := &takeover{generation: w.bucket.Generation, inherited: inherited}
 
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	if tt.byKey == nil || len(tt.byKey) == maxTakeovers {
 		tt.byKey = make(map[bucketKey]*takeover)
 	}
-	tt.byKey[w.key] = w.takeover
+	tt.byKey[w.key] = t
+	return t
 }
 
 // end records the decision on a takeover, which may be nil. Only the first call has an effect.
@@ -56,7 +57,7 @@ func (t *takeover) end(decision ballot.Decision) {
 
 // decisionFor returns the decision on the write that has built on an earlier attempt of w. It returns ballot.Lost if
 // there is none, or if the key's current object no longer includes that attempt.
-func (tt *takeoverTable) decisionFor(w *writeRequest, current *causal.Object) ballot.Decision {
+func (tt *takeoverTable) decisionFor(w *writeOperation, current *causal.Object) ballot.Decision {
 	tt.mu.Lock()
 	t := tt.byKey[w.key]
 	tt.mu.Unlock()
@@ -64,7 +65,7 @@ func (tt *takeoverTable) decisionFor(w *writeRequest, current *causal.Object) ba
 	if t == nil || current == nil || t.generation != w.bucket.Generation {
 		return ballot.Lost
 	}
-	if !slices.ContainsFunc(t.inherited, func(op causal.Operation) bool { return op.Op == w.opID && current.Context.Covers(op.Dot) }) {
+	if !slices.ContainsFunc(t.inherited, func(op causal.Operation) bool { return op.Op == w.req.opID && current.Context.Covers(op.Dot) }) {
 		return ballot.Lost
 	}
 	return ballot.Decision(t.decision.Load())

@@ -12,7 +12,6 @@ import (
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage/causal"
 )
 
 // This file commits a batch of atomic updates as one conditional write, whose value is computed between its two phases.
@@ -25,13 +24,9 @@ const (
 	maxBatchResultBytes = 1 << 20
 )
 
-var (
-	// errOfferRejected fails an update whose origin has not accepted its offer. No other coordinator would fare better,
-	// so it is a failed precondition, which ends the failover.
-	errOfferRejected = fmt.Errorf("%w: the node that received the update has not accepted its result", request.ErrPrecondition)
-	// errNothingToCommit ends the write of a batch that leaves its key unchanged.
-	errNothingToCommit error = notWrittenError{errors.New("the updates change nothing")}
-)
+// errOfferRejected fails an update whose origin has not accepted its offer. No other coordinator would fare better, so it
+// is a failed precondition, which ends the failover.
+var errOfferRejected = fmt.Errorf("%w: the node that received the update has not accepted its result", request.ErrPrecondition)
 
 // updateBatch is one evaluation of a key's oldest queued updates. It has an operation ID of its own, so an offer
 // identifies the very results that were committed.
@@ -40,43 +35,38 @@ type updateBatch struct {
 	key     bucketKey
 	updates []*queuedUpdate // evaluate drops those beyond the limits
 	results [][]byte
+
+	// Set by prepare if the updates have changed the value.
+	prepared  writeAttempt     // has completed its first phase; nil once it has been used
+	old, next *request.Sibling // the value before and after the updates; nil for none
 }
 
 // commit evaluates the updates on the key's current value, and writes the new one. It fails with
 // request.ErrPrecondition if another write has come in between, or an offer was not accepted.
-func (b *updateBatch) commit() (request.Receipt, error) {
-	qs, wp := b.queues, b.queues.writes
-
-	// The condition makes the write prepare a ballot, and setValue replaces it.
-	w, err := qs.newRequest(wp.lifecycle.Context(), b.updates[0].slot, opUpdate, b.key, nil, request.WriteOptions{IfNoneMatch: "*"})
+func (b *updateBatch) commit() (receipt request.Receipt, err error) {
+	wp := b.queues.writes
+	w, err := wp.beginBatch(wp.lifecycle.Context(), b.updates[0].slot, b.key)
 	if err != nil {
-		return request.Receipt{}, err
+		return receipt, err
 	}
-	w.op = opPut
-	w.assignOpID(wp.rand) // that of a put without a value, which an origin can retry
-	w.computeValue = b.computeValue
-
 	ctx, cancel := wp.lifecycle.WithTimeout(wp.lifecycle.Context(), w.params.timeout)
 	defer cancel()
 	ctx, release := wp.replica.WithMemoryBudget(ctx, nil, w.params.timeout/2)
 	defer release()
 
-	receipt, err := qs.withRetry(ctx, w, wp.coordinateWrite)
-	hasExpired := errors.Is(err, request.ErrBadValue) && request.OutcomeOf(err) == request.None && w.expiry != 0
-	if hasExpired { // the new value did not live until it was stored, but still replaces the old one
-		w.setValue(nil)
-		receipt, err = qs.withRetry(ctx, w, wp.coordinateWrite)
+	_, err = wp.retryWrite(ctx, w, func(ctx context.Context, w *writeOperation) (request.Receipt, error) {
+		return request.Receipt{}, b.prepare(ctx, w)
+	})
+	if err != nil {
+		return receipt, notWritten(err)
 	}
 
-	switch {
-	case errors.Is(err, errNothingToCommit), err == nil && w.op == opGet:
+	if b.prepared == nil {
 		// offerResults finishes the rejected updates with its error. No update has changed the value, so the others'
 		// results do not depend on them.
 		_ = b.offerResults(ctx, "")
 		b.updates = slices.DeleteFunc(b.updates, func(u *queuedUpdate) bool { return u.isDone })
-	case errors.Is(err, request.ErrPrecondition) && request.OutcomeOf(err) == request.Unknown:
-		return receipt, conflictError(b.key)
-	case err != nil:
+	} else if receipt, err = b.commitResult(ctx, w); err != nil {
 		return receipt, err
 	}
 
@@ -86,15 +76,28 @@ func (b *updateBatch) commit() (request.Receipt, error) {
 	return receipt, nil
 }
 
-// computeValue runs after the first phase of the write w. It evaluates the updates, and turns w into the conditional put
-// or delete of their result.
-func (b *updateBatch) computeValue(ctx context.Context, w *writeRequest) error {
+// prepare runs the first phase of w, and evaluates the updates on the value that it finds. If they change nothing, it
+// confirms that value. Otherwise it leaves the attempt open in b.prepared.
+func (b *updateBatch) prepare(ctx context.Context, w *writeOperation) error {
 	wp := b.queues.writes
+	attempt, err := wp.newAttempt(w)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if b.prepared == nil {
+			attempt.Close()
+		}
+	}()
+	if err := attempt.Prepare(ctx, w); err != nil {
+		return err
+	}
+
 	state := &update.State{
 		Bucket: b.key.bucket, Key: b.key.key, Now: time.UnixMilli(wp.clusterTime.Time()),
-		DefaultTTL: time.Duration(w.bucket.TTLMillis) * time.Millisecond, MaxValue: MaxValue(w.placement.state.Settings),
+		DefaultTTL: time.Duration(w.bucket.TTLMillis) * time.Millisecond, MaxValue: maxValueBytes(w.placement.state.Settings),
 	}
-	live, err := wp.currentVersions(ctx, w, state.Now)
+	live, err := attempt.Current(ctx, w, state.Now)
 	if err != nil {
 		return err
 	}
@@ -103,55 +106,54 @@ func (b *updateBatch) computeValue(ctx context.Context, w *writeRequest) error {
 	}
 
 	old := state.Value
-	hasChanged := b.evaluate(state)
-	switch {
-	case !hasChanged && w.bucket.Linearizable:
-		w.op = opGet // the results depend on a value that may not be chosen yet, so propose it again
-		return nil
-	case !hasChanged && w.copiesDiffer:
-		w.op = opGet // the results may depend on a failed write that only one replica has, so replicate it
-		w.proposer.Reset()
-		return nil
-	case !hasChanged:
-		return errNothingToCommit
+	if hasChanged := b.evaluate(state); !hasChanged {
+		return attempt.Confirm(ctx, w)
 	}
-
-	w.setValue(state.Value)
-	if old != nil {
-		w.options.IfMatch = etagOf(live)
-		w.options.IfExpires = &old.Expires
-		w.options.IfNoneMatch = ""
-	}
-
-	// Further attempts are retries of this value, which must not be stored after any of its clients has given up.
-	w.computeValue = nil
-	for _, u := range b.updates {
-		if wp.clusterTime.deadlineTimestamp(u.deadline) < wp.clusterTime.deadlineTimestamp(w.deadline) {
-			w.deadline = u.deadline
-		}
-	}
-	return b.offerResults(ctx, w.clientOpID)
+	b.prepared = attempt
+	b.old, b.next = old, state.Value
+	return nil
 }
 
-// currentVersions returns the key's live version, if any, after the first phase of w.
-func (wp *writePath) currentVersions(ctx context.Context, w *writeRequest, now time.Time) ([]causal.Sibling, error) {
-	if w.bucket.Linearizable { // the first phase has read this node's copy too
-		return w.preRead.Live(now.UnixMilli()), nil
+// commitResult offers the results of a prepared batch to their origins, and then writes the new value.
+func (b *updateBatch) commitResult(ctx context.Context, batch *writeOperation) (request.Receipt, error) {
+	wp := b.queues.writes
+	defer b.prepared.Close()
+	if err := b.offerResults(ctx, batch.operationID()); err != nil {
+		return request.Receipt{}, err
 	}
 
-	local, _, err := wp.replica.ReadLocal(ctx, w.key.storageKey(), w.placement.isReplica)
-	if err != nil {
-		return nil, notWrittenError{message.ToClientError(err)}
-	}
-	if local != nil && local.Generation != w.bucket.Generation {
-		local = nil
+	// The value must not be stored after any of its clients has given up.
+	deadline := batch.clientDeadline()
+	for _, u := range b.updates {
+		if wp.clusterTime.deadlineTimestamp(u.deadline) < wp.clusterTime.deadlineTimestamp(deadline) {
+			deadline = u.deadline
+		}
 	}
 
-	live := causal.Join(local, w.preRead).Live(now.UnixMilli())
-	if len(live) == 0 && !w.placement.isReplica {
-		return nil, noReplicaError(w.key, "a fallback node")
+	w := batch.batchResult(b.old, b.next, deadline)
+	receipt, err := wp.retryWrite(ctx, w, b.runAttempt)
+	hasExpiry := b.next != nil && !b.next.Expires.IsZero()
+	if hasExpiry && errors.Is(err, request.ErrBadValue) && request.OutcomeOf(err) == request.None {
+		// The new value did not live until it was stored, but still replaces the old one.
+		receipt, err = wp.retryWrite(ctx, w.batchResult(b.old, nil, deadline), b.runAttempt)
 	}
-	return live, nil
+
+	if errors.Is(err, request.ErrPrecondition) && request.OutcomeOf(err) == request.Unknown {
+		return receipt, conflictError(b.key)
+	}
+	return receipt, err
+}
+
+// runAttempt runs one attempt of the write of the batch's result. The first continues the one that prepare has begun.
+func (b *updateBatch) runAttempt(ctx context.Context, w *writeOperation) (request.Receipt, error) {
+	attempt := b.prepared
+	if attempt == nil {
+		return b.queues.writes.coordinateWrite(ctx, w)
+	}
+
+	b.prepared = nil
+	defer attempt.Close()
+	return commitAttempt(ctx, attempt, w)
 }
 
 // evaluate applies the updates to the state in order, and leaves those beyond the limits to the next batch. It
@@ -181,24 +183,6 @@ func (b *updateBatch) evaluate(state *update.State) (hasChanged bool) {
 
 	b.updates = b.updates[:len(b.results)]
 	return hasChanged
-}
-
-// setValue makes w a put of the given value, or a delete if that is nil. It keeps w's operation ID.
-func (w *writeRequest) setValue(value *request.Sibling) {
-	w.op = opPut
-	if value == nil {
-		w.op = opDelete
-		w.isDelete = true
-		value = &request.Sibling{ContentType: request.DefaultContentType}
-	}
-
-	w.value = value.Data
-	w.expiry = expiryMillis(value.Expires)
-	w.meta = sortedMeta(value.Meta)
-	w.options.ContentType = value.ContentType
-	if value.ContentType == request.DefaultContentType { // storing the default would only take space
-		w.options.ContentType = ""
-	}
 }
 
 // offerResults sends each result to its update's origin, with the operation ID of the write that will commit it, or ""

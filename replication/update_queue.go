@@ -24,16 +24,19 @@ const maxQueuedUpdates = 256
 
 // updateQueues holds the queues of the keys that this node coordinates.
 type updateQueues struct {
-	writes     *writePath
-	pending    *pendingUpdates // receives the offers for this node's own clients
-	apply      update.Func
-	maxBytes   int // limits the commands in all queues; one key may use half
-	newRequest func(context.Context, *requestSlot, string, bucketKey, []byte, request.WriteOptions) (*writeRequest, error)
-	withRetry  func(context.Context, *writeRequest, func(context.Context, *writeRequest) (request.Receipt, error)) (request.Receipt, error)
+	writes   *writePath
+	pending  *pendingUpdates // receives the offers for this node's own clients
+	apply    update.Func
+	maxBytes int // limits the commands in all queues; one key may use half
 
 	mu     sync.Mutex
 	queues map[bucketKey]*updateQueue
 	bytes  int
+}
+
+// newUpdateQueues returns queues that evaluate commands with apply, and hold at most maxBytes of them.
+func newUpdateQueues(writes *writePath, pending *pendingUpdates, apply update.Func, maxBytes int) *updateQueues {
+	return &updateQueues{writes: writes, pending: pending, apply: apply, maxBytes: maxBytes, queues: make(map[bucketKey]*updateQueue)}
 }
 
 // updateQueue holds one key's unfinished updates, in the order of their arrival.
@@ -67,18 +70,21 @@ func (u *queuedUpdate) finish(receipt request.Receipt, err error) {
 }
 
 // submit queues the update w, and waits for its outcome. The result reaches the origin in an offer.
-func (qs *updateQueues) submit(ctx context.Context, w *writeRequest) (request.Receipt, error) {
+func (qs *updateQueues) submit(ctx context.Context, w *writeOperation) (request.Receipt, error) {
 	if qs.apply == nil {
 		return request.Receipt{}, fmt.Errorf("%w: this node has no function to evaluate updates", request.ErrBadParam)
 	}
-	origin, command, err := message.DecodeUpdate(w.value)
+	if qs.pending.hasOffer(w) {
+		return request.Receipt{}, errOfferRejected
+	}
+	origin, command, err := message.DecodeUpdate(w.requestBody())
 	if err != nil {
 		return request.Receipt{}, err
 	}
 
 	u := &queuedUpdate{
-		ctx: ctx, id: w.clientOpID, copyID: qs.writes.rand(), origin: origin, command: command,
-		slot: w.slot, deadline: w.deadline, done: make(chan struct{}),
+		ctx: ctx, id: w.operationID(), copyID: qs.writes.rand(), origin: origin, command: command,
+		slot: w.slot, deadline: w.clientDeadline(), done: make(chan struct{}),
 	}
 	if err := qs.enqueue(w.key, u); err != nil {
 		return request.Receipt{}, err

@@ -18,6 +18,7 @@ import (
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -207,12 +208,34 @@ func TestUpdate_CoordinatorFails(t *testing.T) {
 		"stops":      func(_ *cluster, p []*testNode) { p[0].stop() },
 		"is cut off": func(c *cluster, p []*testNode) { c.disconnect(p[0], p[1:]...) },
 	} {
-		for delay := 8 * time.Millisecond; delay < 17*time.Millisecond; delay += 1300 * time.Microsecond {
-			t.Run(fmt.Sprint(name, " after ", delay), func(t *testing.T) {
+		for when, phase := range map[string]struct {
+			method      rpc.Method
+			isDelivered bool
+		}{
+			"before its prepare":  {message.MethodPrepare, false},
+			"after its prepare":   {message.MethodPrepare, true},
+			"before its offers":   {message.MethodOffer, false},
+			"after its offers":    {message.MethodOffer, true},
+			"before its proposal": {message.MethodJoin, false},
+			"after its proposal":  {message.MethodJoin, true},
+		} {
+			t.Run(name+" "+when, func(t *testing.T) {
 				inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
 					var history updateHistory
 					history.runClients(t, p[1:], key, func() {
-						time.Sleep(delay)
+						// Let the first batch pass, so that the next has the updates that have queued behind it.
+						first := p[0].machine.Hold(message.MethodJoin)
+						first.Await()
+						synctest.Wait()
+						first.Release()
+
+						hold := p[0].machine.Hold(phase.method)
+						defer hold.Release()
+						hold.Await()
+						if phase.isDelivered {
+							hold.Release()
+							synctest.Wait()
+						}
 						fail(c, p)
 					})
 
@@ -254,11 +277,11 @@ func TestUpdate_ResponseIsLost(t *testing.T) {
 	inUpdateCluster(t, 4, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
 		origin := p[3]
 		var wg sync.WaitGroup
+		proposal := p[0].machine.Hold(message.MethodJoin)
 		wg.Go(func() {
-			for p[0].localValue(t, key) == "" {
-				time.Sleep(100 * time.Microsecond)
-			}
+			proposal.Await()
 			c.disconnect(origin, p[0])
+			proposal.Release()
 		})
 
 		result, err := origin.update(t.Context(), key, "add once")
@@ -267,11 +290,6 @@ func TestUpdate_ResponseIsLost(t *testing.T) {
 			t.Errorf("the update returned %q, %v, and the value is %q", result, err, final)
 		}
 	})
-}
-
-func (n *testNode) localValue(t *testing.T, key bucketKey) string {
-	t.Helper()
-	return joinValues(must.Get(n.store.Read(t.Context(), key.storageKey()))(t))
 }
 
 // An origin holds one offer at a time, which only the same copy of the update can replace or retract.
@@ -412,11 +430,7 @@ func TestUpdate_ReadOnlyResultIsCurrent(t *testing.T) {
 func TestUpdate_ReadOnlyResultIsChosen(t *testing.T) {
 	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
 		// Leave a proposal on the coordinator alone.
-		ctx, cancel := p[0].lifecycle.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		w := must.Get(p[0].newWriteRequest(ctx, nil, opPut, key, []byte("proposed"), request.WriteOptions{}))(t)
-		must.Do(t, p[0].writes.prepareRegister(ctx, w))
-		must.Do(t, must.Get(p[0].writes.writeLocal(ctx, w))(t).commit.Wait(ctx))
+		p[0].acceptOnlyHere(t, "proposed", request.WriteOptions{})
 
 		seen := p[0].mustUpdate(t, key, "get")
 		p[0].stop()
@@ -501,7 +515,7 @@ func TestUpdate_QueueIsBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-				p[0].updates.maxBytes = tc.maxBytes
+				p[0].updates = newUpdateQueues(p[0].writes, &p[0].pending, applyTestCommand, tc.maxBytes)
 				var wg sync.WaitGroup
 				p[0].occupyQueue(t, &wg, key, 200)
 

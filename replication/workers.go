@@ -7,6 +7,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/antientropy"
 	"github.com/hengedb/henge/replication/internal/background"
@@ -27,7 +28,7 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// This file connects the background workers, the change feed and admin.Explainer to the rest of the node.
+// This file connects the background workers, the change feed, scans and admin.Explainer to the rest of the node.
 
 // Work holds the node's background workers.
 type Work struct {
@@ -246,6 +247,7 @@ type feedEnv struct {
 	agent   *consensus.Agent
 	reads   *readPath
 	scanner *scanner
+	gate    *Gate
 }
 
 var _ changefeed.Cluster = feedEnv{}
@@ -279,7 +281,7 @@ func (f feedEnv) SendRequest(ctx context.Context, to ring.NodeID, body []byte) (
 func (f feedEnv) Pull(ctx context.Context, from ring.NodeID) error { return f.agent.Pull(ctx, from) }
 
 // Leaving reports whether this node is shutting down.
-func (f feedEnv) Leaving() bool { return f.scanner.gate.Leaving() }
+func (f feedEnv) Leaving() bool { return f.gate.Leaving() }
 
 // Read reads a key's object from R primaries, where R is the bucket's read quorum. Fallbacks do not count.
 func (f feedEnv) Read(ctx context.Context, k storage.Key, values bool) (*causal.Object, error) {
@@ -352,7 +354,7 @@ func (f feedEnv) Scan(ctx context.Context, bucket string, o request.ScanOptions)
 func (f feedEnv) Value(k storage.Key, o *causal.Object) request.Value {
 	state := f.ClusterState()
 	bucket, _ := state.Bucket(k.Bucket)
-	value, err := f.reads.clusterTime.toListedValue(state, bucket, bucketKey{k.Bucket, k.Key}, o)
+	value, err := f.reads.toListedValue(state, bucket, bucketKey{k.Bucket, k.Key}, o)
 	if err != nil {
 		f.reads.log.Error("cannot render value for change feed", attrKey(bucketKey{k.Bucket, k.Key}), attrErr(err))
 	}
@@ -368,8 +370,8 @@ func (f feedEnv) Value(k storage.Key, o *causal.Object) request.Value {
 type explainEnv struct {
 	*peers.Peers
 	*clusterClock
-	locator *locator
-	gate    *Gate
+	reads *readPath
+	gate  *Gate
 }
 
 var _ admin.Node = explainEnv{}
@@ -381,11 +383,33 @@ func (e explainEnv) BeginRead(ctx context.Context, bucket, key string) (readCtx 
 	if err != nil {
 		return nil, 0, nil, err
 	}
-	q, err := e.locator.newReadRequest(bucketKey{bucket, key}, options)
+	q, err := e.reads.newReadRequest(bucketKey{bucket, key}, options)
 	if err != nil {
 		slot.release()
 		return nil, 0, nil, err
 	}
 	readCtx, cancel := slot.lifecycle.WithTimeout(ctx, q.params.timeout)
 	return readCtx, q.params.timeout, func() { cancel(); slot.release() }, nil
+}
+
+// scanEnv is the interface through which scans use the rest of the node.
+type scanEnv struct {
+	gate *Gate
+	get  func(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error)
+}
+
+// CheckServing implements scanFrontend.
+func (e scanEnv) CheckServing() error { return e.gate.checkServing() }
+
+// AdmitPage implements scanFrontend.
+func (e scanEnv) AdmitPage(ctx context.Context, bucket string, timeout time.Duration) (*admission.Slot, error) {
+	return e.gate.acquireSlot(ctx, e.gate.longRunning, bucket, timeout)
+}
+
+// IsThrottling implements scanFrontend.
+func (e scanEnv) IsThrottling(ctx context.Context) bool { return e.gate.bulk.isThrottling(ctx) }
+
+// Get implements scanFrontend.
+func (e scanEnv) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error) {
+	return e.get(ctx, bucket, key, o)
 }
