@@ -12,6 +12,8 @@ import (
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -58,14 +60,14 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 
 // admit waits for a slot in the given admission queue, and deducts the time spent waiting from *timeout. For a write,
 // size is the length of the value in bytes. The caller must release the slot, and closing the node blocks until it has.
-func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration, size int) (*requestSlot, error) {
+func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration, size int) (*datapath.Slot, error) {
 	var s ring.Settings
 	if state := d.agent.ClusterState(); state != nil {
 		s = state.Settings
 	}
-	total := requestTimeout(*timeout, size, s)
+	total := placement.RequestTimeout(*timeout, size, s)
 	isDefault := *timeout == 0
-	if err := checkTimeout(total); err != nil {
+	if err := placement.CheckTimeout(total); err != nil {
 		return nil, err
 	}
 	isBulk := queue == d.clients && request.IsBulk(ctx)
@@ -88,7 +90,7 @@ func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 		permit.Release()
 		return nil, request.ErrClosed
 	}
-	return &requestSlot{permit: permit, lifecycle: d.lifecycle, defaultTimeout: isDefault, isBulk: isBulk}, nil
+	return &datapath.Slot{Permit: permit, Lifecycle: d.lifecycle, DefaultTimeout: isDefault, IsBulk: isBulk}, nil
 }
 
 // acquireSlot waits for a slot in the bucket's queue; requests without a bucket use "". The name is validated first,
@@ -132,17 +134,17 @@ func (d *Gate) checkServing() error {
 // recordLatency returns the latency of a request. If the request was served, it also reports the latency to the
 // governor that throttles background work, and to admission control unless the request gave up its slot: the time spent
 // waiting for distant or unresponsive nodes says nothing about this node's load.
-func (d *Gate) recordLatency(slot *requestSlot, op background.Op, started time.Time, err error) time.Duration {
+func (d *Gate) recordLatency(slot *datapath.Slot, op background.Op, started time.Time, err error) time.Duration {
 	now := d.clock.Now()
 	elapsed := now.Sub(started)
-	d.traffic.Observe(slot.permit.Waited+elapsed, err)
+	d.traffic.Observe(slot.Permit.Waited+elapsed, err)
 	if err != nil && (!errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrPrecondition)) {
 		return elapsed
 	}
-	if !slot.isBulk {
+	if !slot.IsBulk {
 		d.governor.Observe(op, now, elapsed)
 	}
-	if !slot.permit.HasYielded() {
+	if !slot.Permit.HasYielded() {
 		d.clients.Observe(op == background.Write, now, elapsed)
 	}
 	return elapsed
@@ -154,7 +156,7 @@ func (d *Gate) Begin(ctx context.Context) (end func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	return slot.release, nil
+	return slot.Release, nil
 }
 
 // Admission returns the admission control statistics for client requests.

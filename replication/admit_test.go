@@ -50,7 +50,7 @@ func TestAdmission_QueueTimeCountsAgainstTimeout(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				slot.release()
+				slot.Release()
 				if left != want {
 					t.Errorf("a request with a timeout of %v has %v left after 50 ms, want %v", named, left, want)
 				}
@@ -138,9 +138,9 @@ func TestAdmission_QueueingKeepsTimeoutSemantics(t *testing.T) {
 		}
 		var left time.Duration
 		slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "default", &left, 0))(t)
-		defer slot.release()
-		if want := request.DefaultTimeout - 100*time.Millisecond; left != want || !slot.defaultTimeout {
-			t.Errorf("after queueing, %v is left and defaultTimeout is %v; want %v and true", left, slot.defaultTimeout, want)
+		defer slot.Release()
+		if want := request.DefaultTimeout - 100*time.Millisecond; left != want || !slot.DefaultTimeout {
+			t.Errorf("after queueing, %v is left and defaultTimeout is %v; want %v and true", left, slot.DefaultTimeout, want)
 		}
 	})
 }

@@ -15,8 +15,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // A put with a long timeout waits that long for the voters to create its bucket.
@@ -230,9 +232,9 @@ func TestAutoCreate_DuringRead(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
 		n := c.nodes[0]
-		q := must.Get(n.reads.newReadRequest(bucketKey{"new", "k"}, request.ReadOptions{}))(t)
+		q := must.Get(n.reads.NewRequest(storage.Key{Bucket: "new", Key: "k"}, request.ReadOptions{}))(t)
 		must.Get(n.Put(t.Context(), "new", "k", []byte("v"), request.WriteOptions{}))(t)
-		if v, err := readWithRetries(t.Context(), n.reads, q, n.reads.serveRead); err != nil || len(v.Siblings) != 1 || string(v.Siblings[0].Data) != "v" {
+		if v, err := read.WithRetries(t.Context(), n.reads, q, n.reads.Serve); err != nil || len(v.Siblings) != 1 || string(v.Siblings[0].Data) != "v" {
 			t.Errorf("read: %+v, %v; want what was put", v, err)
 		}
 	})

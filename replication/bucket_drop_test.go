@@ -185,7 +185,7 @@ func TestDropBucket_StaleCoordinator(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
 		state := c.nodes[0].agent.ClusterState()
-		coordinator := state.Primaries(bucketKey{"carts", "0"}.storageKey().Position().Partition(state.Partitions))[0]
+		coordinator := state.Primaries(storage.Key{Bucket: "carts", Key: "0"}.Position().Partition(state.Partitions))[0]
 		i := slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == coordinator })
 		late, others := c.nodes[i], slices.Delete(slices.Clone(c.nodes), i, i+1)
 		c.fillCarts(t, c.nodes[0], "old", request.WriteOptions{W: request.All})

@@ -50,7 +50,7 @@ func TestClockSkew_SkewedNodeForwardsWrites(t *testing.T) {
 				if !errors.Is(err, request.ErrNotReady) && !errors.Is(err, request.ErrQuorum) {
 					t.Errorf("put that only the skewed node could coordinate: %v", err)
 				}
-				if err := p[0].clusterTime.checkSkew(); !errors.Is(err, request.ErrNotReady) || !errors.Is(err, skew.ErrSkewed) || request.OutcomeOf(err) != request.None {
+				if err := p[0].clusterTime.CheckSkew(); !errors.Is(err, request.ErrNotReady) || !errors.Is(err, skew.ErrSkewed) || request.OutcomeOf(err) != request.None {
 					t.Errorf("checkSkew returned %v", err)
 				}
 				time.Sleep(5 * time.Second)
@@ -98,7 +98,7 @@ func TestClockSkew_StalledHybridClock(t *testing.T) {
 			p[0].mustPut(t, key, "v", request.WriteOptions{Timeout: 300 * time.Millisecond})
 			time.Sleep(331 * time.Millisecond)
 		}
-		if err := p[0].clusterTime.checkSkew(); err != nil {
+		if err := p[0].clusterTime.CheckSkew(); err != nil {
 			t.Errorf("writes are rejected after the clock was corrected: %v", err)
 		}
 	})
@@ -126,7 +126,7 @@ func TestClockSkew_WithinBound(t *testing.T) {
 				for _, n := range []*testNode{others[6], p[0]} {
 					n.setClockOffset(off)
 					time.Sleep(time.Minute)
-					if err := n.clusterTime.checkSkew(); err != nil {
+					if err := n.clusterTime.CheckSkew(); err != nil {
 						t.Fatal(err)
 					}
 					for _, strict := range []request.Switch{request.On, request.Off} {
@@ -149,7 +149,7 @@ func TestClockSkew_CorrectedClockKeepsDeadlines(t *testing.T) {
 			n.setClockOffset(5 * time.Second)
 			time.Sleep(time.Minute)
 			n.setClockOffset(0)
-			if apart := time.Until(n.clusterTime.now()); apart.Abs() > time.Second {
+			if apart := time.Until(n.clusterTime.Now()); apart.Abs() > time.Second {
 				t.Errorf("cluster time at %s is %v ahead", n.host, apart)
 			}
 			for _, strict := range []request.Switch{request.On, request.Off} {
@@ -203,7 +203,7 @@ func TestClockSkew_WrongAtStartup(t *testing.T) {
 					n.store.Clock.Now() // advances the hybrid clock
 					time.Sleep(500 * time.Millisecond)
 					n.setClockOffset(0)
-					if err := n.clusterTime.checkSkew(); err != nil {
+					if err := n.clusterTime.CheckSkew(); err != nil {
 						t.Errorf("writes are rejected after the clock was corrected: %v", err)
 					}
 					c.expectOnEveryNode(t, "k", "v")

@@ -41,7 +41,7 @@ var (
 func NewMember(o MemberOptions) (*Member, error) { return membership.New(o) }
 
 // Now returns the cluster time, which is the median of the members' wall clocks.
-func (c *Coordinator) Now() time.Time { return c.clusterTime.now() }
+func (c *Coordinator) Now() time.Time { return c.clusterTime.Now() }
 
 // NewStartNonce returns the nonce that identifies this start of the process. Later starts have higher nonces.
 func NewStartNonce(now time.Time, random uint64) uint64 { return membership.Nonce(now, random) }

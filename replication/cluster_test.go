@@ -156,7 +156,7 @@ func (c *cluster) nthKey(n int) (key string, primaries, others []*testNode) {
 func (c *cluster) keyInReadOrder(n int) (key string, p []*testNode) {
 	c.t.Helper()
 	key, p, _ = c.nthKey(n)
-	for i, id := range p[0].locator.placementFor(p[0].agent.ClusterState(), storage.Key{Bucket: "default", Key: key}.Position()).up {
+	for i, id := range p[0].locator.ListFor(p[0].agent.ClusterState(), storage.Key{Bucket: "default", Key: key}.Position()).Up {
 		p[i] = c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == id })]
 	}
 	return key, p
@@ -316,7 +316,7 @@ func addLatency(int) { time.Sleep(time.Millisecond) }
 
 // inBucketCluster runs f on a three-node cluster with a bucket of the given policy. p has the nodes in the key's
 // preference order.
-func inBucketCluster(t *testing.T, policy string, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+func inBucketCluster(t *testing.T, policy string, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		key, p := c.createBucketAndKey(t, policy)
@@ -326,15 +326,15 @@ func inBucketCluster(t *testing.T, policy string, f func(t *testing.T, c *cluste
 
 // createBucketAndKey creates a bucket with the given policy, and returns a key and all nodes in its preference order,
 // fallbacks last.
-func (c *cluster) createBucketAndKey(t *testing.T, policy string) (bucketKey, []*testNode) {
+func (c *cluster) createBucketAndKey(t *testing.T, policy string) (storage.Key, []*testNode) {
 	t.Helper()
 	if policy == ring.PolicyMerge {
 		c.raiseLevel(t)
 	}
 	must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
 	time.Sleep(time.Second)
-	key, state := bucketKey{"b", "k"}, c.nodes[0].agent.ClusterState()
-	order := state.Primaries(key.storageKey().Position().Partition(state.Partitions))
+	key, state := storage.Key{Bucket: "b", Key: "k"}, c.nodes[0].agent.ClusterState()
+	order := state.Primaries(key.Position().Partition(state.Partitions))
 	rank := func(n *testNode) int {
 		if at := slices.Index(order, n.self); at >= 0 {
 			return at

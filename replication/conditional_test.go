@@ -14,6 +14,8 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/ballot"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -21,32 +23,32 @@ import (
 )
 
 // coordinateHere runs a put with n as its coordinator, whichever node the preference list names.
-func (n *testNode) coordinateHere(t *testing.T, key bucketKey, value string, o request.WriteOptions) (request.Receipt, error) {
+func (n *testNode) coordinateHere(t *testing.T, key storage.Key, value string, o request.WriteOptions) (request.Receipt, error) {
 	t.Helper()
-	return n.coordinateOp(t.Context(), opPut, key, value, o)
+	return n.coordinateOp(t.Context(), datapath.OpPut, key, value, o)
 }
 
-func (n *testNode) coordinateOp(ctx context.Context, op string, key bucketKey, value string, o request.WriteOptions) (request.Receipt, error) {
-	w, err := n.writes.beginWrite(ctx, nil, op, key, []byte(value), o)
+func (n *testNode) coordinateOp(ctx context.Context, op string, key storage.Key, value string, o request.WriteOptions) (request.Receipt, error) {
+	w, err := n.writes.Begin(ctx, nil, op, key, []byte(value), o)
 	if err != nil {
 		return request.Receipt{}, err
 	}
-	ctx, cancel := n.lifecycle.WithTimeout(ctx, w.params.timeout)
+	ctx, cancel := n.lifecycle.WithTimeout(ctx, w.Params.Timeout)
 	defer cancel()
-	return n.writes.retryWrite(ctx, w, n.writes.coordinateWrite)
+	return n.writes.Retry(ctx, w, n.writes.Coordinate)
 }
 
 // createInPhases creates a key with n as its coordinator, and calls between after the write has been prepared.
 func (n *testNode) createInPhases(t *testing.T, key string, between func()) error {
 	t.Helper()
-	prepared := n.prepareWrite(t, opPut, bucketKey{"default", key}, "ours", createOnce(""))
+	prepared := n.prepareWrite(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "ours", createOnce(""))
 	between()
 	_, err := prepared.commit(t)
 	return err
 }
 
 // inSlowCluster runs f at the current format level, on a network whose messages take a millisecond.
-func inSlowCluster(t *testing.T, size int, policy string, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+func inSlowCluster(t *testing.T, size int, policy string, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
 	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)
@@ -60,7 +62,7 @@ func createOnce(value string) request.WriteOptions {
 }
 
 // raceToCreate has two nodes coordinate the creation of a key, the second after a delay, and returns their errors.
-func raceToCreate(t *testing.T, key bucketKey, racers []*testNode, delay time.Duration) []error {
+func raceToCreate(t *testing.T, key storage.Key, racers []*testNode, delay time.Duration) []error {
 	t.Helper()
 	errs := make([]error, len(racers))
 	var wg sync.WaitGroup
@@ -78,16 +80,16 @@ func raceToCreate(t *testing.T, key bucketKey, racers []*testNode, delay time.Du
 // most one succeeds, even with retries on every node, and a last-write-wins bucket keeps that one's value.
 func TestConditional_TwoCoordinators(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
-		inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 			c.splitNetwork(p[:1], p[1:2])
 
 			// A write takes four messages of a millisecond, so these delays cover every overlap of the two.
-			results := raceResults{winners: map[bucketKey]string{}}
+			results := raceResults{winners: map[storage.Key]string{}}
 			for _, ahead := range p[:2] {
 				for delay := time.Duration(0); delay < 4800*time.Microsecond; delay += 400 * time.Microsecond {
 					for _, racers := range [][]*testNode{{p[0], p[1]}, {p[1], p[0]}} {
 						ahead.setClockOffset(time.Duration(results.races) * 100 * time.Millisecond)
-						results.raceAndRetry(t, bucketKey{key.bucket, fmt.Sprint(results.races)}, racers, delay, p)
+						results.raceAndRetry(t, storage.Key{Bucket: key.Bucket, Key: fmt.Sprint(results.races)}, racers, delay, p)
 					}
 				}
 			}
@@ -98,9 +100,9 @@ func TestConditional_TwoCoordinators(t *testing.T) {
 			c.reconnect(p[0], p[1])
 			time.Sleep(5 * time.Second)
 			for key, winner := range results.winners {
-				v := must.Get(p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All}))(t)
+				v := must.Get(p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All}))(t)
 				if data, _ := v.Bytes(); policy == ring.PolicyLWW && string(data) != winner {
-					t.Errorf("race %s: %s won, but the key has %q", key.key, winner, data)
+					t.Errorf("race %s: %s won, but the key has %q", key.Key, winner, data)
 				}
 			}
 		})
@@ -109,21 +111,21 @@ func TestConditional_TwoCoordinators(t *testing.T) {
 
 type raceResults struct {
 	races, conflicts int
-	winners          map[bucketKey]string
+	winners          map[storage.Key]string
 }
 
 // raceAndRetry runs raceToCreate, and retries each write conflict on the given nodes until it succeeds.
-func (r *raceResults) raceAndRetry(t *testing.T, key bucketKey, racers []*testNode, delay time.Duration, retryOn []*testNode) {
+func (r *raceResults) raceAndRetry(t *testing.T, key storage.Key, racers []*testNode, delay time.Duration, retryOn []*testNode) {
 	t.Helper()
 	r.races++
 	for i, err := range raceToCreate(t, key, racers, delay) {
 		value := racers[i].host
 		isConflict := errors.Is(err, request.ErrWriteConflict)
 		if isConflict != (request.OutcomeOf(err) == request.Unknown) {
-			t.Errorf("race %s: %v has the outcome %s", key.key, err, request.OutcomeOf(err))
+			t.Errorf("race %s: %v has the outcome %s", key.Key, err, request.OutcomeOf(err))
 		}
 
-		r.conflicts += boolToInt(isConflict)
+		r.conflicts += datapath.BoolToInt(isConflict)
 		for _, n := range retryOn {
 			if isConflict && err != nil {
 				_, err = n.coordinateHere(t, key, value, createOnce(value))
@@ -134,7 +136,7 @@ func (r *raceResults) raceAndRetry(t *testing.T, key bucketKey, racers []*testNo
 		}
 
 		if r.winners[key] != "" {
-			t.Errorf("race %s: both writes succeeded", key.key)
+			t.Errorf("race %s: both writes succeeded", key.Key)
 		}
 		r.winners[key] = value
 	}
@@ -161,7 +163,7 @@ func TestConditional_StaleCoordinator(t *testing.T) {
 // against the write, unless one of them and the coordinator are a majority for it.
 func TestConditional_ConcurrentVersion(t *testing.T) {
 	for holders, want := range map[int]error{1: nil, 2: request.ErrWriteConflict} {
-		inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+		inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ storage.Key, _ []*testNode) {
 			key, p, _ := c.nthKey(0)
 			err := p[0].createInPhases(t, key, func() { storeVersion(t, key, "rival", 7, p[1:1+holders]...) })
 			if !errors.Is(err, want) {
@@ -174,7 +176,7 @@ func TestConditional_ConcurrentVersion(t *testing.T) {
 // The replicas reject a write for its GC epoch, and its coordinator merges a rival before it re-reads the object. The
 // resent object includes the rival, so no replica objects, but the write must not succeed.
 func TestConditional_ResendAfterGC(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ storage.Key, _ []*testNode) {
 		key, p, _ := c.nthKey(0)
 		beginGC := func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 			e.Raised = causal.Epoch{Number: 1, Round: 1}
@@ -219,7 +221,7 @@ func TestConditional_SoleReplica(t *testing.T) {
 // While a partition moves, the votes of its old replicas are not enough: a write that the new ones alone have
 // acknowledged, under a later layout, need not have reached any of them.
 func TestConditional_Rebalance(t *testing.T) {
-	inSlowCluster(t, 6, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+	inSlowCluster(t, 6, ring.PolicySiblings, func(t *testing.T, c *cluster, _ storage.Key, _ []*testNode) {
 		key, p, others := c.nthKey(0)
 		next := []ring.NodeID{others[0].self, others[1].self, others[2].self}
 		state := c.setLayoutEntry(key, ring.Entry{Serving: c.layoutEntry(key).Serving, Next: next, Phase: ring.PhaseCopy})
@@ -240,29 +242,29 @@ func TestConditional_Rebalance(t *testing.T) {
 // Once the replicas have merged a loser with the winner, none has a version to object with, and in time none has
 // the winner's ballot. The loser's retry must fail nevertheless.
 func TestConditional_LoserIsRetried(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		state := p[0].agent.ClusterState()
-		bucket, _ := state.Bucket(key.bucket)
+		bucket, _ := state.Bucket(key.Bucket)
 		var merged *causal.Object
-		for i, op := range []causal.OpID{causal.NewOpID(string(state.Secret), "loser", opPut, []byte("loser")), {1}} {
+		for i, op := range []causal.OpID{causal.NewOpID(string(state.Secret), "loser", datapath.OpPut, []byte("loser")), {1}} {
 			merged = causal.Join(merged, (*causal.Object)(nil).Put(causal.Write{
 				Dot: causal.Dot{Actor: causal.Actor(i + 1), Counter: 1}, Stamp: causal.StampOf(time.Now().Add(time.Duration(i-2) * time.Second)),
 				Op: op, Policy: causal.Siblings, Generation: bucket.Generation, Value: op[:],
 			}))
 		}
 		for _, n := range p {
-			must.Get(n.replica.JoinLocal(t.Context(), key.storageKey(), merged, storage.KindJoin))(t)
+			must.Get(n.replica.JoinLocal(t.Context(), key, merged, storage.KindJoin))(t)
 		}
 		for _, n := range p {
-			if _, err := n.Put(t.Context(), key.bucket, key.key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
+			if _, err := n.Put(t.Context(), key.Bucket, key.Key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
 				t.Errorf("retry through %s: %v, want %v", n.host, err, request.ErrWriteConflict)
 			}
 		}
 
 		// A later write that replaces both vouches only for the winner.
-		etag := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t).ETag
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("next"), request.WriteOptions{IfMatch: etag}))(t)
-		if _, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
+		etag := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t).ETag
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("next"), request.WriteOptions{IfMatch: etag}))(t)
+		if _, err := p[0].Put(t.Context(), key.Bucket, key.Key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
 			t.Errorf("retry after the next write: %v, want %v", err, request.ErrWriteConflict)
 		}
 	})
@@ -274,24 +276,24 @@ func TestConditional_BallotSurvivesCrash(t *testing.T) {
 	d := crashableDisks{}
 	inClusterWithDisks(t, 3, d.newDisk, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)
-		key := bucketKey{"default", "k"}
+		key := storage.Key{Bucket: "default", Key: "k"}
 		c.isolateAndMarkDown(c.nodes[2], c.nodes[:2]...)
 		c.nodes[0].setClockOffset(10 * time.Second)
-		c.nodes[0].prepareWrite(t, opPut, key, "", createOnce("loser"))
-		prepared := c.nodes[1].replica.RivalBallot(key.storageKey(), ballot.Ballot{Actor: 1})
+		c.nodes[0].prepareWrite(t, datapath.OpPut, key, "", createOnce("loser"))
+		prepared := c.nodes[1].replica.RivalBallot(key, ballot.Ballot{Actor: 1})
 		if time.Until(prepared.Time()) < time.Second {
 			t.Fatalf("the replica knows the ballot %v, want that of the fast clock", prepared.Time())
 		}
 		c.nodes[0].setClockOffset(0)
 		for i, n := range c.nodes[:2] {
 			c.restartOnDisk(t, d, i, d.syncedImage(i), nil)
-			if rival := n.replica.RivalBallot(key.storageKey(), ballot.Ballot{Actor: 1}); rival < prepared {
+			if rival := n.replica.RivalBallot(key, ballot.Ballot{Actor: 1}); rival < prepared {
 				t.Errorf("%s accepts ballots above %v, but had prepared %v", n.host, rival.Time(), prepared.Time())
 			}
 		}
 		time.Sleep(2 * time.Second)
 		must.Get(c.nodes[1].coordinateHere(t, key, "winner", createOnce("winner")))(t)
-		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key.storageKey()))(t); stored.MaxStamp() <= prepared {
+		if stored := must.Get(c.nodes[1].store.Read(t.Context(), key))(t); stored.MaxStamp() <= prepared {
 			t.Errorf("the winner has the timestamp %v, and the loser %v", stored.MaxStamp().Time(), prepared.Time())
 		}
 	})
@@ -300,21 +302,21 @@ func TestConditional_BallotSurvivesCrash(t *testing.T) {
 // A coordinator whose clock is ahead prepares a write at one replica and stores it only locally. That replica is then
 // replaced, and a rival wins without either of them. The loser must not displace it once the network has healed.
 func TestConditional_BallotSurvivesRebalance(t *testing.T) {
-	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		loser, replaced, staying, joiner := p[0], p[1], p[2], p[3]
 		c.splitNetwork(p[:1], p[2:])
 		loser.setClockOffset(50 * time.Second)
-		lost := loser.prepareWrite(t, opPut, key, "loser", createOnce("loser"))
+		lost := loser.prepareWrite(t, datapath.OpPut, key, "loser", createOnce("loser"))
 		must.Do(t, lost.storeLocally(t))
 		c.splitNetwork(p[:1], p[1:2])
 
 		time.Sleep(5 * time.Second)
-		c.moveReplica(t, staying, lost.w.placement.partition, replaced, joiner)
-		must.Get(staying.Put(t.Context(), key.bucket, key.key, []byte("winner"), createOnce("winner")))(t)
+		c.moveReplica(t, staying, lost.w.Placement.Partition, replaced, joiner)
+		must.Get(staying.Put(t.Context(), key.Bucket, key.Key, []byte("winner"), createOnce("winner")))(t)
 
 		c.reconnect(loser, p[1:]...)
 		time.Sleep(10 * time.Second)
-		v := must.Get(staying.Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All}))(t)
+		v := must.Get(staying.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All}))(t)
 		if data, _ := v.Bytes(); string(data) != "winner" {
 			t.Errorf("the key has %q, want the winner", data)
 		}
@@ -364,15 +366,15 @@ func TestConditional_BoundFollowsSkewLimit(t *testing.T) {
 
 // The retry of a winner succeeds on every node, also after its coordinator has replaced the value.
 func TestConditional_WinnerIsRetried(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-		first := must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), createOnce("1")))(t)
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		first := must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("1"), createOnce("1")))(t)
 		for _, n := range p {
 			if r, err := n.coordinateHere(t, key, "1", createOnce("1")); err != nil || r.ETag != first.ETag {
 				t.Errorf("retry on %s: ETag %q, %v; want %q", n.host, r.ETag, err, first.ETag)
 			}
 		}
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{IfMatch: first.ETag}))(t)
-		if _, err := p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), createOnce("1")); err != nil {
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("2"), request.WriteOptions{IfMatch: first.ETag}))(t)
+		if _, err := p[1].Put(t.Context(), key.Bucket, key.Key, []byte("1"), createOnce("1")); err != nil {
 			t.Errorf("retry after the next write: %v", err)
 		}
 	})
@@ -382,8 +384,8 @@ func TestConditional_WinnerIsRetried(t *testing.T) {
 // changing the key, also while the next write is in flight, and after the object has evicted its operation.
 func TestConditional_RetryAfterTakeover(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
-		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-			etag := must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("first"), createOnce("first")))(t).ETag
+		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+			etag := must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("first"), createOnce("first")))(t).ETag
 			p[0].stop()
 			time.Sleep(2 * time.Second)
 
@@ -410,16 +412,16 @@ func TestConditional_RetryAfterTakeover(t *testing.T) {
 
 // A write builds on a stored loser without having seen the winner, and loses too. That proves nothing about the first.
 func TestConditional_RetryAfterFailedTakeover(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ storage.Key, _ []*testNode) {
 		name, p, _ := c.nthKey(0)
-		key := bucketKey{"default", name}
+		key := storage.Key{Bucket: "default", Key: name}
 		p[0].mustPut(t, "creates the bucket", "", request.WriteOptions{})
-		must.Do(t, p[0].prepareWrite(t, opPut, key, "loser", createOnce("loser")).storeLocally(t))
-		loser := must.Get(p[0].store.Read(t.Context(), key.storageKey()))(t)
-		must.Get(p[1].replica.JoinLocal(t.Context(), key.storageKey(), loser, storage.KindJoin))(t)
+		must.Do(t, p[0].prepareWrite(t, datapath.OpPut, key, "loser", createOnce("loser")).storeLocally(t))
+		loser := must.Get(p[0].store.Read(t.Context(), key))(t)
+		must.Get(p[1].replica.JoinLocal(t.Context(), key, loser, storage.KindJoin))(t)
 
 		time.Sleep(5 * time.Millisecond)
-		next := p[1].prepareWrite(t, opPut, key, "next", request.WriteOptions{IfMatch: etagOf(loser.Siblings)})
+		next := p[1].prepareWrite(t, datapath.OpPut, key, "next", request.WriteOptions{IfMatch: read.ETagOf(loser.Siblings)})
 		storeVersion(t, name, "rival", 7, p[0], p[2])
 		if _, err := next.commit(t); !errors.Is(err, request.ErrWriteConflict) {
 			t.Fatalf("the next write: %v, want %v", err, request.ErrWriteConflict)
@@ -433,12 +435,12 @@ func TestConditional_RetryAfterFailedTakeover(t *testing.T) {
 
 // A write on the version of a coordinator whose clock is ahead gets a later timestamp at its first success.
 func TestConditional_ClockBehind(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		c.splitNetwork(p[:1], p[1:2])
 		p[0].setClockOffset(10 * time.Second)
-		first := must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{}))(t)
+		first := must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{}))(t)
 		must.Get(p[1].coordinateHere(t, key, "2", request.WriteOptions{IfMatch: first.ETag}))(t)
-		if data, _ := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t).Bytes(); string(data) != "2" {
+		if data, _ := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t).Bytes(); string(data) != "2" {
 			t.Errorf("the key has %q, want the second value", data)
 		}
 	})
@@ -447,7 +449,7 @@ func TestConditional_ClockBehind(t *testing.T) {
 // A fallback coordinates a sloppy write if the forwarding node reaches no replica. Its ballots have no actor, and must
 // not compete with its own writes.
 func TestConditional_FallbackCoordinates(t *testing.T) {
-	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		r := must.Get(p[3].coordinateHere(t, key, "1", request.WriteOptions{IfNoneMatch: "*", Strict: request.Off}))(t)
 		must.Get(p[3].coordinateHere(t, key, "2", request.WriteOptions{IfMatch: r.ETag, Strict: request.Off}))(t)
 	})
@@ -487,19 +489,19 @@ func TestConditional_MinoritySide(t *testing.T) {
 					c.raiseLevel(t)
 				}
 				key, p := c.createBucketAndKey(t, tc.policy)
-				must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte(`{"v":1}`), request.WriteOptions{W: request.All}))(t)
-				value := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+				must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte(`{"v":1}`), request.WriteOptions{W: request.All}))(t)
+				value := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
 				c.splitNetwork([]*testNode{p[0], p[3]}, []*testNode{p[1], p[2], p[4]})
 				time.Sleep(2 * time.Second)
 
 				// Send the write through the fallback, so that the coordinator must reach the same decision.
-				_, err := p[3].Put(t.Context(), key.bucket, key.key, []byte(`{"v":2}`), tc.options(value))
+				_, err := p[3].Put(t.Context(), key.Bucket, key.Key, []byte(`{"v":2}`), tc.options(value))
 				rejected := errors.Is(err, request.ErrQuorum) && request.OutcomeOf(err) == request.None && strings.Contains(err.Error(), "strict=false")
 				if tc.accepted && err != nil || !tc.accepted && !rejected {
 					t.Errorf("minority side: %v; want accepted = %v", err, tc.accepted)
 				}
 
-				if _, err := p[4].Put(t.Context(), key.bucket, key.key, []byte(`{"v":3}`), tc.options(value)); err != nil {
+				if _, err := p[4].Put(t.Context(), key.Bucket, key.Key, []byte(`{"v":3}`), tc.options(value)); err != nil {
 					t.Errorf("majority side: %v", err)
 				}
 			})
@@ -510,14 +512,14 @@ func TestConditional_MinoritySide(t *testing.T) {
 // Of two creations of a key on both sides of a network partition, only the one with a majority of the primaries
 // succeeds, whichever side that is.
 func TestConditional_OneWinnerAcrossPartition(t *testing.T) {
-	inSlowCluster(t, 5, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 5, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		c.splitNetwork(p[:2], p[2:])
 		time.Sleep(2 * time.Second)
 
 		for i := range 40 {
-			key := bucketKey{key.bucket, fmt.Sprint(i)}
+			key := storage.Key{Bucket: key.Bucket, Key: fmt.Sprint(i)}
 			if winners := raceAcrossPartition(t, key, createOnce(""), p[0], p[4]); winners != 1 {
-				t.Errorf("key %s has %d winners, want 1", key.key, winners)
+				t.Errorf("key %s has %d winners, want 1", key.Key, winners)
 			}
 		}
 	})
@@ -525,10 +527,10 @@ func TestConditional_OneWinnerAcrossPartition(t *testing.T) {
 
 // raceAcrossPartition sends the same conditional write through a node on each side of a network partition, and
 // returns how many succeeded.
-func raceAcrossPartition(t *testing.T, key bucketKey, o request.WriteOptions, sides ...*testNode) (winners int) {
+func raceAcrossPartition(t *testing.T, key storage.Key, o request.WriteOptions, sides ...*testNode) (winners int) {
 	t.Helper()
 	for _, n := range sides {
-		_, err := n.Put(t.Context(), key.bucket, key.key, []byte(n.host), o)
+		_, err := n.Put(t.Context(), key.Bucket, key.Key, []byte(n.host), o)
 		if err == nil {
 			winners++
 		} else if request.OutcomeOf(err) != request.None {
@@ -541,7 +543,7 @@ func raceAcrossPartition(t *testing.T, key bucketKey, o request.WriteOptions, si
 // Three nodes split two and two while one is being replaced. Each side has two primaries, but neither has a majority
 // of both the old and the new replica set.
 func TestConditional_PartitionDuringReplacement(t *testing.T) {
-	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, _ bucketKey, _ []*testNode) {
+	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, _ []*testNode) {
 		key, p, others := c.nthKey(0)
 		joiner := others[0]
 		next := []ring.NodeID{p[0].self, p[1].self, joiner.self}
@@ -549,10 +551,10 @@ func TestConditional_PartitionDuringReplacement(t *testing.T) {
 		c.splitNetwork([]*testNode{p[0], p[2]}, []*testNode{p[1], joiner})
 		time.Sleep(2 * time.Second)
 
-		if winners := raceAcrossPartition(t, bucketKey{"default", key}, createOnce(""), p[0], p[1]); winners != 0 {
+		if winners := raceAcrossPartition(t, storage.Key{Bucket: "default", Key: key}, createOnce(""), p[0], p[1]); winners != 0 {
 			t.Errorf("%d conditional writes succeeded without a majority of both replica sets", winners)
 		}
-		if winners := raceAcrossPartition(t, bucketKey{"default", key}, request.WriteOptions{}, p[0], p[1]); winners != 2 {
+		if winners := raceAcrossPartition(t, storage.Key{Bucket: "default", Key: key}, request.WriteOptions{}, p[0], p[1]); winners != 2 {
 			t.Errorf("%d of 2 unconditional writes succeeded", winners)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/datapath/scan"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -112,7 +113,7 @@ func TestClose_CancelsLateAcks(t *testing.T) {
 func TestClose_DoesNotWaitForScanConsumer(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
-		for i := range 2 * firstPageKeys {
+		for i := range 2 * scan.FirstPageKeys {
 			key, _, _ := c.nthKey(i)
 			n.mustPut(t, key, "v", request.WriteOptions{})
 		}

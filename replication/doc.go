@@ -15,53 +15,17 @@
 //     Every replica takes part in every round, so one that is behind a committed epoch must have been rolled back. Its
 //     copy of the partition is then quarantined: it counts towards no quorum until it is rebuilt.
 //
-// # The path of a put
+// # The path of a request
 //
-//	client ── put ──▶ any node
-//	                    │ admit.go       wait for an admission slot
-//	                    │ request.go     validate; resolve W and the timeout
-//	                    │ preference.go  compute the preference list
-//	                    │ forward.go     forward to the first live replica; fail over and retry
-//	                    ▼
-//	                coordinator (put.go)
-//	                    │ put_local.go   create the version and commit it locally
-//	                    │ put_round.go   send the whole object, in parallel with the local fsync
-//	       ┌────────────┼────────────┐
-//	       ▼            ▼            ▼
-//	    replica      replica      fallback   package replica: merge, fsync, acknowledge (protocol rule R2)
-//	       └─────── W acks ──────────┘       package quorum: whom to try next, when to stop
-//	                    │ put_local.go   write again if an ack reports a missed version
-//	                    ▼
-//	                 receipt             late acks are handled in the background
-//
-// Deletes and TTL renewals (delete.go) and document updates (merge.go) take the same path, some of them after a quorum
-// read. In a linearizable bucket, writes and reads are rounds of Paxos instead (linearizable.go).
-//
-// # The path of a get
-//
-//	client ── get ──▶ any node
-//	                    │ admit.go, request.go, preference.go, as for a put
-//	                    │ forward.go     forward only if this node is not a replica
-//	                    ▼
-//	                coordinator (get.go) read the local copy; done if read leases complete the quorum
-//	                    │ get_batch.go   coalesce with identical reads; batch the digest checks
-//	                    │ round.go       unless those all match, send the digest to R-1 replicas
-//	                    ▼
-//	                 replicas            respond "same", or with their whole object
-//	                    │ get.go         merge the responses
-//	                    ▼
-//	                  value              read_repair.go updates stale replicas in the background
-//
-// Three optimizations make gets cheaper, and each serves requests that the others cannot:
-//
-//   - Read leases (package lease) remove the round trip, but only for sloppy reads that arrive at the key's first
-//     replica, as those of the Go client do.
-//   - Digest batching shares one message between gets of different keys. It serves strict reads, and clients such as
-//     plain HTTP that send to any node.
-//   - Read coalescing shares one quorum read between gets of the same key. It protects a hot key when no lease applies.
-//
-// The near cache (package nearcache) is not part of this path. Applications opt into it, and it avoids the get
-// altogether.
+//	client ──▶ any node
+//	             │ requests.go   wait for an admission slot (admit.go), and validate
+//	             │ forward.go    forward a write to the first live replica, and a read if this node is no replica
+//	             ▼
+//	         coordinator         packages write, read and updatequeue, below internal/datapath
+//	    ┌────────┼────────┐
+//	    ▼        ▼        ▼
+//	 replica  replica  fallback  package replica: merge, fsync, acknowledge (protocol rule R2)
+//	    └─ R or W responses ─┘   package quorum: whom to try next, when to stop
 //
 // # Failures
 //
@@ -86,17 +50,6 @@
 //
 // # Components
 //
-// A Coordinator consists of these components. Each calls only those listed above it, and none refers to the
-// Coordinator, which a test enforces. The Coordinator itself only routes requests.
-//
-//	clusterClock  cluster_clock.go  cluster time, for expiry and deadlines
-//	locator       preference.go     preference lists
-//	dispatcher    round.go          quorum rounds
-//	slowLog       slow_log.go       summarizes slow requests
-//	Work          workers.go        background workers
-//	Gate          admit.go          admission control and readiness (startup_wait.go)
-//	readPath      get.go            coordinates reads
-//	writePath     put.go            coordinates writes
-//	updateQueues  update_queue.go   queues atomic updates (update.go), and commits them in batches
-//	scanner       scan.go           scans, in ring order or key order (scan_keys.go)
+// A Coordinator assembles its components and routes requests between them. None of them refers to the Coordinator, which
+// a test enforces. Package datapath lists those that serve requests; the others are [Gate] and [Work].
 package replication

@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // expectOnEveryNode checks that an r=1 read at each node returns want, and that scans list the key unless want is
@@ -201,7 +202,7 @@ func TestExpiry_CoveredByDigest(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		key, p, _ := c.nthKey(0)
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All, TTL: time.Minute})
-		o := must.Get(p[0].store.Read(t.Context(), bucketKey{"default", key}.storageKey()))(t)
+		o := must.Get(p[0].store.Read(t.Context(), storage.Key{Bucket: "default", Key: key}))(t)
 		other := *o
 		other.Siblings = slices.Clone(o.Siblings)
 		other.Siblings[0].Expiry++
@@ -216,15 +217,15 @@ func TestExpiry_CoveredByDigest(t *testing.T) {
 func TestExpiry_ChangedByRewrite(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW, ring.PolicyMerge} {
 		t.Run(policy, func(t *testing.T) {
-			inBucketCluster(t, policy, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+			inBucketCluster(t, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 				put := func(n *testNode, ttl time.Duration) {
 					t.Helper()
-					must.Get(n.Put(t.Context(), key.bucket, key.key, []byte(`{"a":1}`), request.WriteOptions{TTL: ttl}))(t)
+					must.Get(n.Put(t.Context(), key.Bucket, key.Key, []byte(`{"a":1}`), request.WriteOptions{TTL: ttl}))(t)
 				}
 				lives := func(after time.Duration, want bool) {
 					t.Helper()
 					time.Sleep(after)
-					value, err := p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+					value, err := p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 					if err != nil && !errors.Is(err, request.ErrNotFound) || (len(value.Siblings) == 1) != want {
 						t.Errorf("%d values, %v; want one: %v", len(value.Siblings), err, want)
 					}
@@ -239,7 +240,7 @@ func TestExpiry_ChangedByRewrite(t *testing.T) {
 				if policy != ring.PolicyMerge {
 					return
 				}
-				must.Get(p[1].Merge(t.Context(), key.bucket, key.key, []byte(`{"patch":{}}`), request.WriteOptions{TTL: 2 * time.Second}))(t)
+				must.Get(p[1].Merge(t.Context(), key.Bucket, key.Key, []byte(`{"patch":{}}`), request.WriteOptions{TTL: 2 * time.Second}))(t)
 				lives(time.Second, true)
 				lives(2*time.Second, false)
 			})

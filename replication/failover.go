@@ -5,10 +5,10 @@ package replication
 type silentCoordinator struct {
 	// The request.
 	isWrite             bool
-	waitsForCoordinator bool // see writePlan
+	waitsForCoordinator bool // see write.Plan
 	isLarge             bool // it may still be in transit
 	isRelayed           bool // it was sent through another replica, so keep-alives and liveness are that node's
-	canWait             bool // the call is still open, and the write has not waited for maxCoordinatorWait
+	canWait             bool // the call is still open, and the write has not waited for MaxCoordinatorWait
 
 	// The coordinator and the network.
 	sendsKeepAlives bool // the cluster's format level has them

@@ -9,6 +9,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // In each schedule, one client writes a key repeatedly while its coordinator changes. p[0] is the first coordinator,
@@ -50,18 +51,18 @@ func TestFailover_LastPutIsOnlyValue(t *testing.T) {
 	} {
 		for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
 			t.Run(policy+": "+name, func(t *testing.T) {
-				inBucketCluster(t, policy, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+				inBucketCluster(t, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 					p[0].skew.Store(int64(100 * time.Millisecond))
 					puts := 0
 					run(c, p, func(n *testNode) {
 						puts++
-						if _, err := n.Put(t.Context(), key.bucket, key.key, fmt.Append(nil, puts), request.WriteOptions{}); err != nil {
+						if _, err := n.Put(t.Context(), key.Bucket, key.Key, fmt.Append(nil, puts), request.WriteOptions{}); err != nil {
 							t.Errorf("put %d: %v", puts, err)
 						}
 					})
 					time.Sleep(time.Minute)
 					for _, n := range p {
-						v, err := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+						v, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 						if data, single := v.Bytes(); err != nil || !single || string(data) != fmt.Sprint(puts) {
 							t.Errorf("after %d puts %s returns %+v, %v", puts, n.host, v.Siblings, err)
 						}
@@ -75,9 +76,9 @@ func TestFailover_LastPutIsOnlyValue(t *testing.T) {
 // A node that was down for two seconds does not use future timestamps. Otherwise a put that it applied in isolation,
 // and that was retried on another replica, would win over a later put.
 func TestFailover_RestartedNodeUsesNoFutureTimestamps(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		put := func(n *testNode, value string) error {
-			_, err := n.Put(t.Context(), key.bucket, key.key, []byte(value), request.WriteOptions{OpID: value})
+			_, err := n.Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{OpID: value})
 			return err
 		}
 		must.Do(t, put(p[0], "first"))
@@ -96,7 +97,7 @@ func TestFailover_RestartedNodeUsesNoFutureTimestamps(t *testing.T) {
 		c.reconnect(p[0], p[1:]...)
 		time.Sleep(time.Minute)
 		for _, n := range p {
-			v, err := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+			v, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 			if data, _ := v.Bytes(); err != nil || string(data) != "third" {
 				t.Errorf("%s returns %q, want the last put: %v", n.host, data, err)
 			}
@@ -106,15 +107,15 @@ func TestFailover_RestartedNodeUsesNoFutureTimestamps(t *testing.T) {
 
 // A put with an empty context stays concurrent with other writes, even after the coordinator has changed.
 func TestFailover_EmptyContextReplacesNothing(t *testing.T) {
-	inBucketCluster(t, ring.PolicySiblings, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-		nothing, _ := p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}) // not found, with a context
+	inBucketCluster(t, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		nothing, _ := p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}) // not found, with a context
 		c.isolateAndMarkDown(p[0], p[1:]...)
 		time.Sleep(2 * time.Second)
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{}))(t)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{}))(t)
 		c.reconnect(p[0], p[1:]...)
 		time.Sleep(time.Second)
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{Context: nothing.Context}))(t)
-		if v, err := p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}); err != nil || len(v.Siblings) != 2 {
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("2"), request.WriteOptions{Context: nothing.Context}))(t)
+		if v, err := p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}); err != nil || len(v.Siblings) != 2 {
 			t.Errorf("the key has %+v, %v; want both values", v.Siblings, err)
 		}
 	})
@@ -123,18 +124,18 @@ func TestFailover_EmptyContextReplacesNothing(t *testing.T) {
 // A coordinator that has just returned may have missed a write, so it reads the other replicas before it evaluates a
 // precondition.
 func TestFailover_PreconditionSeesMissedValue(t *testing.T) {
-	inBucketCluster(t, ring.PolicySiblings, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		c.isolateAndMarkDown(p[0], p[1:]...)
 		time.Sleep(2 * time.Second)
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{}))(t)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{}))(t)
 		c.reconnect(p[0], p[2]) // p[1] has the hint, and cannot deliver it
 		for !p[0].Health.Up(p[2].self) {
 			time.Sleep(time.Millisecond)
 		}
-		if o, err := p[0].store.Read(t.Context(), key.storageKey()); err != nil || o != nil {
+		if o, err := p[0].store.Read(t.Context(), key); err != nil || o != nil {
 			t.Fatalf("the coordinator stores %+v, %v; want nothing", o, err)
 		}
-		if _, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{IfNoneMatch: "*"}); !errors.Is(err, request.ErrPrecondition) {
+		if _, err := p[0].Put(t.Context(), key.Bucket, key.Key, []byte("2"), request.WriteOptions{IfNoneMatch: "*"}); !errors.Is(err, request.ErrPrecondition) {
 			t.Errorf("put with If-None-Match: %v, want %v", err, request.ErrPrecondition)
 		}
 	})
@@ -143,18 +144,18 @@ func TestFailover_PreconditionSeesMissedValue(t *testing.T) {
 // A put that is repeated to replace a tombstone that its coordinator had missed still reports that it created the key.
 func TestFailover_PutOverMissedDelete(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
-		inBucketCluster(t, policy, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		inBucketCluster(t, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 			c.isolateAndMarkDown(p[0], p[1:]...)
 			time.Sleep(2 * time.Second)
-			must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{}))(t)
+			must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{}))(t)
 			p[1].skew.Store(int64(100 * time.Millisecond))
-			must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{}))(t)
+			must.Get(p[1].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t)
 			c.reconnect(p[0], p[2]) // p[1] has the hint, and cannot deliver it
 			for !p[0].Health.Up(p[2].self) {
 				time.Sleep(time.Millisecond)
 			}
 			p[0].skew.Store(-int64(3 * time.Second))
-			r, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{})
+			r, err := p[0].Put(t.Context(), key.Bucket, key.Key, []byte("2"), request.WriteOptions{})
 			if again := p[0].Counters.Overwrites.Load(); err != nil || !r.Created || again != 1 {
 				t.Errorf("%s: created %v, overwrites %d, %v; want true, 1, nil", policy, r.Created, again, err)
 			}
@@ -166,9 +167,9 @@ func TestFailover_PutOverMissedDelete(t *testing.T) {
 func TestFailover_ReplicasBeforeFallbacks(t *testing.T) {
 	inCluster(t, 5, func(t *testing.T, c *cluster) {
 		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
-		first := must.Get(p[3].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{W: request.All}))(t)
+		first := must.Get(p[3].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{W: request.All}))(t)
 		c.isolateAndMarkDown(p[3], p[:2]...)
-		r, err := p[3].Put(t.Context(), key.bucket, key.key, []byte("2"), request.WriteOptions{IfMatch: first.ETag})
+		r, err := p[3].Put(t.Context(), key.Bucket, key.Key, []byte("2"), request.WriteOptions{IfMatch: first.ETag})
 		if err != nil || coordinatorOf(r) != p[2].self {
 			t.Errorf("got %+v, %v; want the last replica to coordinate", r, err)
 		}

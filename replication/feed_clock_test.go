@@ -7,6 +7,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // keyFollower is a consumer that keeps the newest event of one key, as the manual describes.
@@ -48,11 +49,11 @@ func (f *keyFollower) want(t *testing.T, value string) {
 }
 
 // createLoggedKey creates a bucket with a change log. It returns a key of it, and the nodes in its preference order.
-func (c *cluster) createLoggedKey(t *testing.T, policy string) (bucketKey, []*testNode) {
+func (c *cluster) createLoggedKey(t *testing.T, policy string) (storage.Key, []*testNode) {
 	t.Helper()
 	c.raiseLevel(t)
 	key, p := c.createBucketAndKey(t, policy)
-	must.Get(p[0].SetBucket(t.Context(), key.bucket, func(b ring.Bucket) (ring.Bucket, error) {
+	must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 		b.Changes = ring.LogChanges
 		return b, nil
 	}))(t)
@@ -62,12 +63,12 @@ func (c *cluster) createLoggedKey(t *testing.T, policy string) (bucketKey, []*te
 }
 
 // awaitCollected waits until GC has removed a deleted or expired key from all nodes.
-func (c *cluster) awaitCollected(t *testing.T, key bucketKey) {
+func (c *cluster) awaitCollected(t *testing.T, key storage.Key) {
 	t.Helper()
 	c.setOneSecondGrace(t)
 
 	for _, n := range c.nodes {
-		for began := time.Now(); must.Get(n.store.Read(t.Context(), key.storageKey()))(t) != nil; time.Sleep(time.Second) {
+		for began := time.Now(); must.Get(n.store.Read(t.Context(), key))(t) != nil; time.Sleep(time.Second) {
 			if time.Since(began) > 10*time.Minute {
 				t.Fatal("the key was not collected")
 			}
@@ -78,22 +79,22 @@ func (c *cluster) awaitCollected(t *testing.T, key bucketKey) {
 // The event of a collected key is not older than its last value, although that came from a faster clock than the log
 // records. A consumer would otherwise keep the value.
 func TestFeed_CollectedKeyFromFastClock(t *testing.T) {
-	for name, remove := range map[string]func(*testing.T, *testNode, bucketKey){
-		"delete": func(t *testing.T, n *testNode, key bucketKey) {
-			must.Get(n.Delete(t.Context(), key.bucket, key.key, request.WriteOptions{}))(t)
+	for name, remove := range map[string]func(*testing.T, *testNode, storage.Key){
+		"delete": func(t *testing.T, n *testNode, key storage.Key) {
+			must.Get(n.Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t)
 		},
-		"put that expires": func(t *testing.T, n *testNode, key bucketKey) {
-			must.Get(n.Put(t.Context(), key.bucket, key.key, make([]byte, 4096), request.WriteOptions{TTL: time.Second}))(t)
+		"put that expires": func(t *testing.T, n *testNode, key storage.Key) {
+			must.Get(n.Put(t.Context(), key.Bucket, key.Key, make([]byte, 4096), request.WriteOptions{TTL: time.Second}))(t)
 		},
-		"renewal that expires": func(t *testing.T, n *testNode, key bucketKey) {
-			must.Get(n.Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: time.Second}))(t)
+		"renewal that expires": func(t *testing.T, n *testNode, key storage.Key) {
+			must.Get(n.Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: time.Second}))(t)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
 				key, p := c.createLoggedKey(t, ring.PolicyLWW)
 				p[0].setClockOffset(50 * time.Second)
-				must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{TTL: time.Hour}))(t)
+				must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{TTL: time.Hour}))(t)
 
 				var consumer keyFollower
 				consumer.follow(t, p[1])
@@ -122,8 +123,8 @@ func TestFeed_RewrittenAfterGCOnSlowClock(t *testing.T) {
 
 				// The delete is coordinated by one of the faster clocks.
 				c.isolateAndMarkDown(p[0], p[1:]...)
-				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("old"), request.WriteOptions{}))(t)
-				must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{}))(t)
+				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("old"), request.WriteOptions{}))(t)
+				must.Get(p[1].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t)
 				c.reconnect(p[0], p[1:]...)
 
 				var consumer keyFollower
@@ -134,7 +135,7 @@ func TestFeed_RewrittenAfterGCOnSlowClock(t *testing.T) {
 					t.Fatal("the slow clock has passed the delete, so the test proves nothing")
 				}
 
-				must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("new"), options))(t)
+				must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("new"), options))(t)
 				consumer.follow(t, p[1])
 				consumer.want(t, "new")
 			})
@@ -151,9 +152,9 @@ func TestFeed_VersionsInOneMillisecond(t *testing.T) {
 		consumer.follow(t, p[1])
 
 		p[0].setClockOffset(50 * time.Second)
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("old"), request.WriteOptions{W: request.All}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("old"), request.WriteOptions{W: request.All}))(t)
 		c.isolateAndMarkDown(p[0], p[1:]...)
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("new"), request.WriteOptions{}))(t)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("new"), request.WriteOptions{}))(t)
 
 		consumer.follow(t, p[1])
 		consumer.follow(t, p[0])
@@ -199,13 +200,13 @@ func TestFeed_WriteBeforeFirstReadOnFastClock(t *testing.T) {
 		key, p := c.createLoggedKey(t, ring.PolicyLWW)
 		p[0].setClockOffset(10 * time.Minute)
 
-		feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Renewals: true}))(t)
+		feed := must.Get(p[0].Watch(key.Bucket, request.ChangeOptions{Renewals: true}))(t)
 		consumer := keyFollower{cursor: feed.Cursor()}
 		feed.Close()
 
 		// Only the nodes with the right time log the write.
 		c.isolateAndMarkDown(p[0], p[1:]...)
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
 
 		consumer.follow(t, p[1])
 		consumer.want(t, "v")
@@ -224,7 +225,7 @@ func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
 				time.AfterFunc(isolation, func() { c.reconnect(p[0], p[1:]...) })
 
 				// A listing ends only once the node has rejoined.
-				feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: since}))(t)
+				feed := must.Get(p[0].Watch(key.Bucket, request.ChangeOptions{Since: since}))(t)
 				defer feed.Close()
 				if since == request.SinceStart {
 					must.Get(feed.Next(t.Context(), time.Minute))(t)
@@ -234,15 +235,15 @@ func TestFeed_StartsIsolatedOnFastClock(t *testing.T) {
 				// Only the nodes with the right time log the write.
 				time.Sleep(20 * time.Second)
 				c.isolateAndMarkDown(p[0], p[1:]...)
-				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
 
 				// Once their clocks have caught up, the nodes cannot detect a position from the future.
 				time.Sleep(3 * time.Minute)
 
 				isDelivered := false
-				for event, err := range p[1].Changes(t.Context(), key.bucket, request.ChangeOptions{Since: cursor, UntilNow: true}) {
+				for event, err := range p[1].Changes(t.Context(), key.Bucket, request.ChangeOptions{Since: cursor, UntilNow: true}) {
 					must.Do(t, err)
-					isDelivered = isDelivered || event.Key == key.key
+					isDelivered = isDelivered || event.Key == key.Key
 				}
 				if !isDelivered {
 					t.Errorf("since=%s, isolated for %v: the feed missed the put", since, isolation)
@@ -260,28 +261,28 @@ func TestFeed_PositionBeyondEndOfLog(t *testing.T) {
 			key, p := c.createLoggedKey(t, ring.PolicyLWW)
 			p[0].setClockOffset(10 * time.Minute)
 			since := time.Now().Add(10 * time.Minute).Format(time.RFC3339)
-			first := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: since}))(t)
+			first := must.Get(p[0].Watch(key.Bucket, request.ChangeOptions{Since: since}))(t)
 			cursor := first.Cursor()
 			first.Close()
 
 			// Only the nodes with the right time log the write.
 			c.isolateAndMarkDown(p[0], p[1:]...)
-			must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+			must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
 
 			// Another consumer starts the buffer, which the resumed one must not trust.
-			other := must.Get(p[1].Watch(key.bucket, request.ChangeOptions{}))(t)
+			other := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{}))(t)
 			defer other.Close()
 			for range 3 {
 				must.Get(other.Next(t.Context(), 2*time.Second))(t)
 			}
 
-			resumed := must.Get(p[1].Watch(key.bucket, request.ChangeOptions{Since: cursor, UntilNow: untilNow}))(t)
+			resumed := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{Since: cursor, UntilNow: untilNow}))(t)
 			defer resumed.Close()
 			var events []request.Event
 			for range 3 {
 				events = append(events, must.Get(resumed.Next(t.Context(), 8*time.Second))(t)...)
 			}
-			if len(events) < 2 || !events[0].Reset || events[1].Key != key.key {
+			if len(events) < 2 || !events[0].Reset || events[1].Key != key.Key {
 				t.Errorf("UntilNow=%v: the events are %+v, want a reset and the put", untilNow, events)
 			}
 		})
@@ -330,7 +331,7 @@ func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 				}
 				time.Sleep(tc.ahead)
 
-				feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: consumer.cursor}))(t)
+				feed := must.Get(p[0].Watch(key.Bucket, request.ChangeOptions{Since: consumer.cursor}))(t)
 				defer feed.Close()
 				events := must.Get(feed.Next(t.Context(), 8*time.Second))(t)
 				if isReset := len(events) > 0 && events[0].Reset; isReset != tc.wantReset {
@@ -352,7 +353,7 @@ func TestFeed_StartsWithMinorityDown(t *testing.T) {
 		consumer.follow(t, p[0])
 
 		c.reconnect(p[2], p[:2]...)
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
 		consumer.follow(t, p[2])
 		consumer.want(t, "v")
 	})

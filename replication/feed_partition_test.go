@@ -19,10 +19,10 @@ func TestFeed_UntilNowWaitsForMajority(t *testing.T) {
 		consumer.follow(t, p[0])
 
 		c.isolateAndMarkDown(p[0], p[1:]...)
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("majority"), request.WriteOptions{}))(t)
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("minority"), request.WriteOptions{W: 1}))(t)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("majority"), request.WriteOptions{}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("minority"), request.WriteOptions{W: 1}))(t)
 
-		feed := must.Get(p[0].Watch(key.bucket, request.ChangeOptions{Since: consumer.cursor, Values: true, Renewals: true, UntilNow: true}))(t)
+		feed := must.Get(p[0].Watch(key.Bucket, request.ChangeOptions{Since: consumer.cursor, Values: true, Renewals: true, UntilNow: true}))(t)
 		defer feed.Close()
 		if events, err := feed.Next(t.Context(), 5*time.Second); !errors.Is(err, request.ErrQuorum) {
 			t.Fatalf("during the partition: %d events and error %v, want a quorum error", len(events), err)
@@ -56,18 +56,18 @@ func TestFeed_ResetsAfterUnreplicatedWriteIsLost(t *testing.T) {
 
 				// Each side writes the key, the isolated node last.
 				c.isolateAndMarkDown(p[0], p[1:]...)
-				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("kept"), request.WriteOptions{}))(t)
+				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("kept"), request.WriteOptions{}))(t)
 				time.Sleep(time.Second)
-				must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("lost"), request.WriteOptions{W: 1}))(t)
+				must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("lost"), request.WriteOptions{W: 1}))(t)
 				consumer.follow(t, p[tc.reader])
 
 				options := request.ChangeOptions{Since: consumer.cursor, Values: true, Renewals: true}
-				feed := must.Get(p[1].Watch(key.bucket, options))(t)
+				feed := must.Get(p[1].Watch(key.Bucket, options))(t)
 				defer feed.Close()
 
 				c.expel(t, p[0], p[1])
 				if tc.resumes {
-					feed = must.Get(p[1].Watch(key.bucket, options))(t)
+					feed = must.Get(p[1].Watch(key.Bucket, options))(t)
 					defer feed.Close()
 				}
 

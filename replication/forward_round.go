@@ -8,6 +8,11 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
+	"github.com/hengedb/henge/replication/internal/datapath/updatequeue"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
@@ -20,35 +25,35 @@ import (
 // forwardRound forwards a request to one candidate coordinator after another, until any of them responds. plan.Spares
 // holds the candidates that have not been tried yet.
 type forwardRound struct {
-	round
-	pending    *pendingUpdates
-	params     requestParams
+	fanout.Round
+	pending    *updatequeue.PendingUpdates
+	params     placement.Params
 	header     message.Forward
-	write      *writeOperation // the write being forwarded; nil for a read
+	write      *write.Operation // the write being forwarded; nil for a read
 	local      func(context.Context) message.Reply
 	reply      *message.Reply // the reply to return to the client; nil until a coordinator gives a final one
 	lastErr    error          // the error of the last failed coordinator; nil if that node never responded
 	failoverAt time.Time      // when a write stops waiting for a slow coordinator
 	relay      relayRoute     // the candidate that only relays the write
 
-	deadlines       perCall[causal.Stamp] // when each coordinator's copy of a write expires
-	failedOverEarly bool                  // a conditional write has stopped waiting for a coordinator before failoverAt
+	deadlines       fanout.PerCall[causal.Stamp] // when each coordinator's copy of a write expires
+	failedOverEarly bool                         // a conditional write has stopped waiting for a coordinator before failoverAt
 }
 
 // newForwardRound prepares to send a request to the given coordinators. If this node is next in the failover order, the
 // round calls the function local instead of sending an RPC.
-func (c *Coordinator) newForwardRound(ctx context.Context, route *requestState, coordinators []ring.NodeID, header message.Forward, local func(context.Context) message.Reply) *forwardRound {
-	params := route.params
+func (c *Coordinator) newForwardRound(ctx context.Context, route *placement.Route, coordinators []ring.NodeID, header message.Forward, local func(context.Context) message.Reply) *forwardRound {
+	params := route.Params
 	f := &forwardRound{pending: &c.pending, params: params, header: header, local: local}
-	f.initRound(ctx, c.dispatcher, f, route, &roundOptions{
-		method: message.MethodForward,
-		plan:   quorum.Round{Serving: quorum.Need{Quorum: 1, Target: 1}, Strict: params.strict, ReplicaTimeout: params.replicaTimeout(0)},
+	f.Init(ctx, c.dispatcher, f, route, &fanout.Options{
+		Method: message.MethodForward,
+		Plan:   quorum.Round{Serving: quorum.Need{Quorum: 1, Target: 1}, Strict: params.Strict, ReplicaTimeout: params.ReplicaTimeout(0)},
 	})
-	f.failoverAt = f.deadline.Add(params.maxCoordinatorWait() - params.timeout)
+	f.failoverAt = f.Deadline.Add(params.MaxCoordinatorWait() - params.Timeout)
 
-	f.plan.MaxCalls = len(coordinators)
+	f.Plan.MaxCalls = len(coordinators)
 	for _, id := range coordinators {
-		f.plan.Spares = append(f.plan.Spares, quorum.Member{Node: id, Role: request.Primary, In: quorum.InServing})
+		f.Plan.Spares = append(f.Plan.Spares, quorum.Member{Node: id, Role: request.Primary, In: quorum.InServing})
 	}
 	return f
 }
@@ -56,15 +61,15 @@ func (c *Coordinator) newForwardRound(ctx context.Context, route *requestState, 
 // run sends the request to the first coordinator, and fails over to the next whenever one fails or times out. All
 // attempts carry the same operation ID, and the first reply that is not a retryable error wins.
 func (f *forwardRound) run() message.Reply {
-	defer f.abort(context.Canceled)
-	if err := f.runUntilQuorum(f.ctx); f.reply == nil {
+	defer f.Abort(context.Canceled)
+	if err := f.RunUntilQuorum(f.Ctx); f.reply == nil {
 		f.reply = &message.Reply{Err: f.failureError(err)}
 	}
 
 	if f.failedOverEarly {
 		// The silent coordinator may apply its copy until failoverAt, which must not happen after the client has its
 		// response. If the context ends first, either the copy has expired with it or the client has gone.
-		_ = clock.Sleep(f.ctx, f.dispatcher.clock, f.failoverAt.Sub(f.dispatcher.clock.Now()))
+		_ = clock.Sleep(f.Ctx, f.Dispatcher.Clock, f.failoverAt.Sub(f.Dispatcher.Clock.Now()))
 	}
 	return *f.reply
 }
@@ -72,14 +77,14 @@ func (f *forwardRound) run() message.Reply {
 // markStarted records that a coordinator may have begun to execute the request.
 func (f *forwardRound) markStarted() {
 	if f.write != nil {
-		f.write.outcome.markUnknown()
+		f.write.Outcome.MarkUnknown()
 	}
 }
 
-// encodeRequest encodes the request to forward, with its remaining timeout and any version that an earlier attempt has
+// EncodeRequest encodes the request to forward, with its remaining timeout and any version that an earlier attempt has
 // created. If encoding fails, it ends the failover with that error and returns nil.
-func (f *forwardRound) encodeRequest(call *replicaCall) []byte {
-	if call.resent {
+func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
+	if call.Resent {
 		f.markStarted()
 	}
 	f.header.RelayTo = 0
@@ -88,10 +93,10 @@ func (f *forwardRound) encodeRequest(call *replicaCall) []byte {
 	}
 
 	// Allow for the coordinator's round trip to other regions, before it applies the write or responds to the read.
-	readsFirst := f.write != nil && f.write.plan.readsFirst()
-	readsRemotely := f.write == nil && f.route.placement.needsDistantReplica(f.params.quorum)
-	if !call.resent && (readsFirst || readsRemotely) {
-		call.ExtraTimeout += f.dispatcher.farthestReplica(&f.route.placement)
+	readsFirst := f.write != nil && f.write.Plan.ReadsFirst()
+	readsRemotely := f.write == nil && f.Route.Placement.NeedsDistantReplica(f.params.Quorum)
+	if !call.Resent && (readsFirst || readsRemotely) {
+		call.ExtraTimeout += f.Dispatcher.FarthestReplica(&f.Route.Placement)
 	}
 
 	body, err := f.encodeForward(call)
@@ -102,71 +107,71 @@ func (f *forwardRound) encodeRequest(call *replicaCall) []byte {
 
 	// The timeout for a forwarded request allows for the body to travel twice: to the coordinator, and from there to
 	// the replicas.
-	f.plan.ReplicaTimeout = f.params.replicaTimeout(2 * len(body))
-	f.class = message.ClassOf(len(body))
+	f.Plan.ReplicaTimeout = f.params.ReplicaTimeout(2 * len(body))
+	f.Class = message.ClassOf(len(body))
 	return body
 }
 
-func (f *forwardRound) encodeForward(call *replicaCall) ([]byte, error) {
-	f.header.Timeout = max(f.deadline.Sub(f.dispatcher.clock.Now()), time.Millisecond)
-	encoding := message.EncodingAt(f.route.placement.state.Format)
+func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
+	f.header.Timeout = max(f.Deadline.Sub(f.Dispatcher.Clock.Now()), time.Millisecond)
+	encoding := message.EncodingAt(f.Route.Placement.State.Format)
 	if f.write == nil {
 		return f.header.Encode(encoding, nil)
 	}
 
-	deadline := f.deadlines.of(call)
-	if !call.resent { // a resend does not postpone the failover, which may already have happened
+	deadline := f.deadlines.Of(call)
+	if !call.Resent { // a resend does not postpone the failover, which may already have happened
 		*deadline = f.failoverDeadline(call)
 	}
 	f.header.Deadline = *deadline
 
-	if request.HungUp(f.ctx) { // check for a client disconnect here, because the coordinator cannot see the connection
-		return nil, errClientDisconnected
+	if request.HungUp(f.Ctx) { // check for a client disconnect here, because the coordinator cannot see the connection
+		return nil, write.ErrClientDisconnected
 	}
-	if f.pending.hasOffer(f.write) {
-		return nil, errOfferRejected
+	if f.pending.HasOffer(f.write) {
+		return nil, updatequeue.ErrOfferRejected
 	}
 
 	var body []byte
-	version, created := f.write.outcome.attachedVersion()
-	f.header.Attached, body = message.AttachVersion(f.write.requestBody(), version, created)
+	version, created := f.write.Outcome.AttachedVersion()
+	f.header.Attached, body = message.AttachVersion(f.write.Body(), version, created)
 	return f.header.Encode(encoding, body)
 }
 
 // failoverDeadline returns the time from which the call's coordinator must not apply the write: when we would fail over
 // to another or, for the last candidate, when the client gives up.
-func (f *forwardRound) failoverDeadline(call *replicaCall) causal.Stamp {
-	deadline := f.dispatcher.clusterTime.deadlineTimestamp(f.write.clientDeadline())
-	if len(f.plan.Spares) == 0 {
+func (f *forwardRound) failoverDeadline(call *fanout.Call) causal.Stamp {
+	deadline := f.Dispatcher.ClusterTime.DeadlineTimestamp(f.write.Deadline())
+	if len(f.Plan.Spares) == 0 {
 		return deadline
 	}
-	at := call.started.Add(f.params.replicaTimeout(2*len(f.write.requestBody())) + call.ExtraTimeout)
-	if f.write.plan.waitsForCoordinator && f.failoverAt.After(at) {
+	at := call.Started.Add(f.params.ReplicaTimeout(2*len(f.write.Body())) + call.ExtraTimeout)
+	if f.write.Plan.WaitsForCoordinator && f.failoverAt.After(at) {
 		at = f.failoverAt
 	}
-	return min(deadline, causal.StampOf(f.dispatcher.clusterTime.now().Add(at.Sub(f.dispatcher.clock.Now()))))
+	return min(deadline, causal.StampOf(f.Dispatcher.ClusterTime.Now().Add(at.Sub(f.Dispatcher.Clock.Now()))))
 }
 
-// serveLocal coordinates the request on this node, when failover among the candidate coordinators reaches it. After a
+// ServeLocal coordinates the request on this node, when failover among the candidate coordinators reaches it. After a
 // failure that is specific to this node, such as a full disk, failover continues with the next candidate, if any.
-func (f *forwardRound) serveLocal(tag int) {
+func (f *forwardRound) ServeLocal(tag int) {
 	if f.write != nil {
-		f.write.hasNextCoordinator = len(f.plan.Spares) > 0
+		f.write.HasNextCoordinator = len(f.Plan.Spares) > 0
 	}
-	call := f.calls[tag]
-	reply := f.local(f.ctx)
-	if isLocalFailure(reply.Err) && len(f.plan.Spares) > 0 {
+	call := f.Calls[tag]
+	reply := f.local(f.Ctx)
+	if isLocalFailure(reply.Err) && len(f.Plan.Spares) > 0 {
 		call.State = quorum.Failed
-		call.result = request.ResultRefused
-		call.detail = reply.Err.Error()
+		call.Result = request.ResultRefused
+		call.Detail = reply.Err.Error()
 		f.lastErr = reply.Err
 		return
 	}
 	f.setReply(call, reply)
 }
 
-// handleResponse decodes a coordinator's reply, which is final unless it is an error that allows a failover.
-func (f *forwardRound) handleResponse(call *replicaCall, body []byte) error {
+// HandleResponse decodes a coordinator's reply, which is final unless it is an error that allows a failover.
+func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	reply, err := message.DecodeReply(body)
 	if err != nil {
 		return err
@@ -175,34 +180,35 @@ func (f *forwardRound) handleResponse(call *replicaCall, body []byte) error {
 	// Rebuild the not-found error, because coordinators of older releases do not add ErrNoReplica to it when only
 	// fallbacks responded.
 	if f.write == nil && errors.Is(reply.Err, request.ErrNotFound) {
-		reply.Err = notFoundError(f.route.key, reply.Value.Answers)
+		reply.Err = read.NotFoundError(f.Route.Key, reply.Value.Answers)
 	}
 
 	// An overloaded coordinator is alive, so a conditional write that went to another one could race with its writes.
-	mustStay := f.write != nil && f.write.plan.protocol != protocolQuorum && errors.Is(reply.Err, request.ErrOverload)
-	if reply.Err == nil || !canFailOver(reply.Err) || mustStay {
+	mustStay := f.write != nil && f.write.Plan.Protocol != write.ProtocolQuorum && errors.Is(reply.Err, request.ErrOverload)
+	if reply.Err == nil || !placement.CanFailOver(reply.Err) || mustStay {
 		f.setReply(call, reply)
 		return nil
 	}
 
 	if f.write != nil {
-		f.write.outcome.observe(reply.Err)
-		f.write.outcome.adoptVersion(reply.Attached, reply.Created)
+		f.write.Outcome.Observe(reply.Err)
+		f.write.Outcome.AdoptVersion(reply.Attached, reply.Created)
 	}
 	return failoverError{reply.Err}
 }
 
-// countRequest counts a forwarded request once, even if it is resent.
-func (f *forwardRound) countRequest(call *replicaCall) {
-	if !call.resent {
-		f.dispatcher.counters.Forwards.Add(1)
+// CountRequest counts a forwarded request once, even if it is resent.
+func (f *forwardRound) CountRequest(call *fanout.Call) {
+	if !call.Resent {
+		f.Dispatcher.Counters.Forwards.Add(1)
 	}
 }
 
-func (f *forwardRound) spanName(node string) string { return "forward to " + node }
+// SpanName implements fanout.Handler.
+func (f *forwardRound) SpanName(node string) string { return "forward to " + node }
 
 // setReply records the reply to return to the client, which ends the failover.
-func (f *forwardRound) setReply(call *replicaCall, reply message.Reply) {
+func (f *forwardRound) setReply(call *fanout.Call, reply message.Reply) {
 	f.reply = &reply
 	call.State = quorum.OK
 }
@@ -210,9 +216,9 @@ func (f *forwardRound) setReply(call *replicaCall, reply message.Reply) {
 // failoverError wraps a coordinator's error if another coordinator may still succeed.
 type failoverError struct{ error }
 
-// classifyFailure extends round.classifyFailure to track whether the coordinator may have started to execute the
+// ClassifyFailure extends round.ClassifyFailure to track whether the coordinator may have started to execute the
 // request.
-func (f *forwardRound) classifyFailure(call *replicaCall, err error) (result request.Result, detail string) {
+func (f *forwardRound) ClassifyFailure(call *fanout.Call, err error) (result request.Result, detail string) {
 	if failover, is := errors.AsType[failoverError](err); is {
 		f.lastErr = failover.error
 		return request.ResultRefused, err.Error()
@@ -230,42 +236,42 @@ func (f *forwardRound) classifyFailure(call *replicaCall, err error) (result req
 			f.markStarted()
 		}
 	}
-	return f.round.classifyFailure(call, err)
+	return f.Round.ClassifyFailure(call, err)
 }
 
-// reportUnresponsive handles a coordinator that has not responded to a forwarded request in time.
-func (f *forwardRound) reportUnresponsive(call *replicaCall) {
-	d := f.dispatcher
-	now := f.dispatcher.clock.Now()
+// ReportUnresponsive handles a coordinator that has not responded to a forwarded request in time.
+func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
+	d := f.Dispatcher
+	now := f.Dispatcher.Clock.Now()
 	timeLeft := f.failoverAt.Sub(now)
 	s := silentCoordinator{
 		isWrite:             f.write != nil,
-		waitsForCoordinator: f.write != nil && f.write.plan.waitsForCoordinator,
-		isLarge:             f.class == rpc.Bulk,
+		waitsForCoordinator: f.write != nil && f.write.Plan.WaitsForCoordinator,
+		isLarge:             f.Class == rpc.Bulk,
 		isRelayed:           f.isRelay(call),
 		canWait:             timeLeft > 0 && call.State == quorum.Unresponsive,
-		sendsKeepAlives:     f.route.placement.state.Format >= formatlevel.Relays,
+		sendsKeepAlives:     f.Route.Placement.State.Format >= formatlevel.Relays,
 		hasKeepAlive:        call.Receiving,
 	}
 
 	// Inform the failure detector first, because the decision depends on its view.
 	if s.owesKeepAlive() {
-		f.round.reportUnresponsive(call)
+		f.Round.ReportUnresponsive(call)
 	} else {
-		d.health.Suspect(call.Node)
+		d.Health.Suspect(call.Node)
 	}
-	d.peers.SlowReplicas.Penalize(call.Node, now)
-	s.isUp = d.health.Up(call.Node)
+	d.Peers.SlowReplicas.Penalize(call.Node, now)
+	s.isUp = d.Health.Up(call.Node)
 	s.isPartitioned = s.waitsForCoordinator && f.isPartitioned()
 
 	switch s.decide() {
 	case keepWaiting:
 		// The call times out again after another replica timeout, or at failoverAt if that is sooner.
-		f.route.slot.yieldSlot()
+		f.Route.Slot.Yield()
 		call.State = quorum.Pending
-		call.LastActivity = now.Add(min(0, timeLeft-f.plan.ReplicaTimeout-call.ExtraTimeout))
+		call.LastActivity = now.Add(min(0, timeLeft-f.Plan.ReplicaTimeout-call.ExtraTimeout))
 	case failOverEarly:
-		f.route.slot.yieldSlot()
+		f.Route.Slot.Yield()
 		f.failedOverEarly = true
 		f.markStarted()
 	case failOver:
@@ -279,13 +285,13 @@ func (f *forwardRound) failureError(cause error) error {
 	if f.lastErr != nil && errors.Is(cause, request.ErrQuorum) {
 		return f.lastErr
 	}
-	if f.plan.HasOutstanding() {
+	if f.Plan.HasOutstanding() {
 		f.markStarted()
 	}
 
-	err := f.quorumError(request.None, cause)
+	err := f.QuorumError(request.None, cause)
 	if f.write != nil {
-		err.Outcome = f.write.outcome.soFar()
+		err.Outcome = f.write.Outcome.SoFar()
 	}
 	if f.lastErr != nil {
 		err.Causes = slices.Insert(err.Causes, 0, f.lastErr)
@@ -293,37 +299,37 @@ func (f *forwardRound) failureError(cause error) error {
 	return err
 }
 
-// avoidSilentNodes extends round.avoidSilentNodes for relays.
-func (f *forwardRound) avoidSilentNodes(silent *replicaCall) {
-	if silent.Node == f.dispatcher.self {
+// AvoidSilentNodes extends round.AvoidSilentNodes for relays.
+func (f *forwardRound) AvoidSilentNodes(silent *fanout.Call) {
+	if silent.Node == f.Dispatcher.Self {
 		return
 	}
 	if !silent.Receiving || f.isRelay(silent) { // a relay's keep-alive says nothing about the coordinator
-		f.probeCandidates()
+		f.ProbeCandidates()
 	}
 	f.dropUnreachableRelay()
-	f.tryDownNodesLast()
+	f.TryDownNodesLast()
 }
 
 // isPartitioned reports whether several of the request's candidates are down, while enough are left for its quorum. A
 // silent coordinator is then more likely cut off than stalled, and its successor needs time to find the live nodes.
 func (f *forwardRound) isPartitioned() bool {
 	var live, down int
-	for id := range f.dispatcher.candidates(&f.route.placement, f.params.strict) {
-		if f.dispatcher.health.Up(id) {
+	for id := range f.Dispatcher.Candidates(&f.Route.Placement, f.params.Strict) {
+		if f.Dispatcher.Health.Up(id) {
 			live++
 		} else {
 			down++
 		}
 	}
-	return down > 1 && live >= f.params.quorum
+	return down > 1 && live >= f.params.Quorum
 }
 
-// waitsForDistantPeer reports whether the coordinator is in another region, or its quorum needs a replica that is.
-func (f *forwardRound) waitsForDistantPeer() bool {
-	if len(f.calls) == 0 {
-		return f.round.waitsForDistantPeer()
+// WaitsForDistantPeer reports whether the coordinator is in another region, or its quorum needs a replica that is.
+func (f *forwardRound) WaitsForDistantPeer() bool {
+	if len(f.Calls) == 0 {
+		return f.Round.WaitsForDistantPeer()
 	}
-	coordinator := f.calls[len(f.calls)-1].Node
-	return slices.Contains(f.route.placement.distant, coordinator) || f.route.placement.needsDistantReplica(f.params.quorum)
+	coordinator := f.Calls[len(f.Calls)-1].Node
+	return slices.Contains(f.Route.Placement.Distant, coordinator) || f.Route.Placement.NeedsDistantReplica(f.params.Quorum)
 }

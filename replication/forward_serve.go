@@ -6,9 +6,12 @@ import (
 	"fmt"
 
 	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/storage"
 )
 
 // This file is the receiving side of a forwarded request.
@@ -25,7 +28,7 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 		return message.Reply{Err: err}.Encode(encoding)
 	}
 
-	if header.Op != opGet && c.agent.ClusterState().Format >= formatlevel.Relays { // a keep-alive would only delay a read's failover
+	if header.Op != datapath.OpGet && c.agent.ClusterState().Format >= formatlevel.Relays { // a keep-alive would only delay a read's failover
 		defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
 	}
 	if header.RelayTo != 0 {
@@ -36,29 +39,29 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 	if err != nil {
 		return message.Reply{Err: err}.Encode(encoding)
 	}
-	defer slot.release()
+	defer slot.Release()
 	ctx, cancel := c.lifecycle.WithTimeout(ctx, header.Timeout)
 	defer cancel()
-	ctx, release := c.replica.WithMemoryBudget(ctx, slot.permit, header.Timeout/2)
+	ctx, release := c.replica.WithMemoryBudget(ctx, slot.Permit, header.Timeout/2)
 	defer release()
 
 	started := c.clock.Now()
-	header.Trace = c.dispatcher.tracer.ChildOf(req.Trace)
+	header.Trace = c.dispatcher.Tracer.ChildOf(req.Trace)
 	reply := c.runForwarded(ctx, slot, header, value)
 	c.traceForwarded(req.Trace, &header, started, reply.Err)
-	if reply.Err == nil && !slot.permit.HasYielded() {
+	if reply.Err == nil && !slot.Permit.HasYielded() {
 		now := c.clock.Now()
-		c.Gate.forwarded.Observe(header.Op != opGet, now, now.Sub(started))
+		c.Gate.forwarded.Observe(header.Op != datapath.OpGet, now, now.Sub(started))
 	}
 
 	encoded, err := reply.Encode(encoding)
 	return encoded, errors.Join(err, c.replica.WaitForSendQueue(ctx, encoded))
 }
 
-func (c *Coordinator) runForwarded(ctx context.Context, slot *requestSlot, header message.Forward, body []byte) message.Reply {
-	isWrite := header.Op == opPut || header.Op == opDelete || header.Op == opMerge || header.Op == opRenew || header.Op == opUpdate
+func (c *Coordinator) runForwarded(ctx context.Context, slot *datapath.Slot, header message.Forward, body []byte) message.Reply {
+	isWrite := header.Op == datapath.OpPut || header.Op == datapath.OpDelete || header.Op == datapath.OpMerge || header.Op == datapath.OpRenew || header.Op == datapath.OpUpdate
 	switch {
-	case header.Op == opGet && header.Read != nil:
+	case header.Op == datapath.OpGet && header.Read != nil:
 		return c.runForwardedRead(ctx, slot, header)
 	case isWrite && header.Write != nil:
 		return c.runForwardedWrite(ctx, slot, header, body)
@@ -66,43 +69,43 @@ func (c *Coordinator) runForwarded(ctx context.Context, slot *requestSlot, heade
 	return message.Reply{Err: fmt.Errorf("%w: unknown operation %q", message.ErrMalformed, header.Op)}
 }
 
-func (c *Coordinator) runForwardedRead(ctx context.Context, slot *requestSlot, header message.Forward) message.Reply {
+func (c *Coordinator) runForwardedRead(ctx context.Context, slot *datapath.Slot, header message.Forward) message.Reply {
 	opts := header.Read
-	q, err := c.reads.newReadRequest(bucketKey{header.Bucket, string(header.Key)}, request.ReadOptions{
+	q, err := c.reads.NewRequest(storage.Key{Bucket: header.Bucket, Key: string(header.Key)}, request.ReadOptions{
 		R: opts.R, Strict: opts.Strict, Timeout: header.Timeout, NoValue: opts.NoValue, Conflicts: opts.Conflicts, Trace: header.Trace,
 	})
 	if err != nil {
 		return message.Reply{Err: err}
 	}
-	q.slot = slot
-	q.forwarded = true
+	q.Slot = slot
+	q.Forwarded = true
 
-	value, err := readWithRetries(ctx, c.reads, q, func(ctx context.Context, q *readRequest) (request.Value, error) {
+	value, err := read.WithRetries(ctx, c.reads, q, func(ctx context.Context, q *read.Request) (request.Value, error) {
 		return c.serveReadUpTo(ctx, q, opts.MaxValueBytes)
 	})
 	return message.Reply{Value: value, Err: err}
 }
 
-func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *requestSlot, header message.Forward, body []byte) (reply message.Reply) {
-	w, err := c.writes.beginForwarded(ctx, slot, &header, body)
+func (c *Coordinator) runForwardedWrite(ctx context.Context, slot *datapath.Slot, header message.Forward, body []byte) (reply message.Reply) {
+	w, err := c.writes.BeginForwarded(ctx, slot, &header, body)
 	if err != nil {
 		return message.Reply{Err: err}
 	}
 
-	reply.Receipt, reply.Err = c.writes.retryWrite(ctx, w, c.coordinate)
+	reply.Receipt, reply.Err = c.writes.Retry(ctx, w, c.coordinate)
 	if reply.Err != nil { // return any version that we have created, so that the next coordinator does not create a second
-		reply.Attached, reply.Created = w.outcome.attachedVersion()
+		reply.Attached, reply.Created = w.Outcome.AttachedVersion()
 	}
 	return reply
 }
 
 // serveReadUpTo serves a forwarded read. If maxBytes is positive and the value is larger, it returns only the size.
-func (c *Coordinator) serveReadUpTo(ctx context.Context, q *readRequest, maxBytes int64) (request.Value, error) {
-	if size := c.store.CachedSize(q.key.storageKey()); maxBytes > 0 && size > maxBytes {
+func (c *Coordinator) serveReadUpTo(ctx context.Context, q *read.Request, maxBytes int64) (request.Value, error) {
+	if size := c.store.CachedSize(q.Key); maxBytes > 0 && size > maxBytes {
 		return sizeOnlyValue(size), nil
 	}
 	value, err := c.coordinateRead(ctx, q)
-	if size := valueBytes(value); maxBytes > 0 && size > maxBytes {
+	if size := read.ValueBytes(value); maxBytes > 0 && size > maxBytes {
 		return sizeOnlyValue(size), err
 	}
 	return value, err

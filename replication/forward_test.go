@@ -9,11 +9,15 @@ import (
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -23,13 +27,13 @@ func TestForward_ResendsAfterBrokenConnection(t *testing.T) {
 		key, p, others := c.nthKey(0)
 		n := others[0]
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		header := message.Forward{Op: opGet, Bucket: "default", Key: []byte(key), Read: &message.ReadOptions{}}
+		header := message.Forward{Op: datapath.OpGet, Bucket: "default", Key: []byte(key), Read: &message.ReadOptions{}}
 		for broken, want := range map[int]bool{1: true, 2: false} {
-			q := must.Get(n.reads.newReadRequest(bucketKey{"default", key}, request.ReadOptions{}))(t)
-			f := n.newForwardRound(t.Context(), &q.requestState, []ring.NodeID{p[0].self}, header, nil)
-			f.sendRequests()
+			q := must.Get(n.reads.NewRequest(storage.Key{Bucket: "default", Key: key}, request.ReadOptions{}))(t)
+			f := n.newForwardRound(t.Context(), &q.Route, []ring.NodeID{p[0].self}, header, nil)
+			f.SendRequests()
 			for range broken {
-				f.processReply(rpc.Reply{Err: rpc.ErrBroken}) // ahead of the real reply
+				f.ProcessReply(rpc.Reply{Err: rpc.ErrBroken}) // ahead of the real reply
 			}
 			if resp := f.run(); (resp.Err == nil) != want || want && string(resp.Value.Siblings[0].Data) != "v" {
 				t.Errorf("after %d broken connections: %+v; want success: %v", broken, resp, want)
@@ -67,13 +71,13 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *cluster) {
 		_, p, others := c.nthKey(0)
 		for _, busy := range []error{&rpc.RemoteError{Code: rpc.CodeOverload}, rpc.ErrBusy} {
-			w := must.Get(others[0].writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", "k"}, nil, request.WriteOptions{}))(t)
-			f := others[0].newForwardRound(t.Context(), &w.requestState, nil, w.forwardHeader(), nil)
+			w := must.Get(others[0].writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
+			f := others[0].newForwardRound(t.Context(), &w.Route, nil, w.ForwardHeader(), nil)
 			f.write = w
-			f.addCall(quorum.Member{Node: p[0].self, In: quorum.InServing}, nil)
-			f.processReply(rpc.Reply{Err: busy})
+			f.AddCall(quorum.Member{Node: p[0].self, In: quorum.InServing}, nil)
+			f.ProcessReply(rpc.Reply{Err: busy})
 			err := f.run().Err
-			if !errors.Is(err, request.ErrOverload) || request.OutcomeOf(err) != request.None || w.outcome.soFar() != request.None {
+			if !errors.Is(err, request.ErrOverload) || request.OutcomeOf(err) != request.None || w.Outcome.SoFar() != request.None {
 				t.Errorf("%v, outcome %s", err, request.OutcomeOf(err))
 			}
 			if !others[0].Health.Up(p[0].self) {
@@ -88,17 +92,17 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 func TestForward_DeadlineEndsAtFailover(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		n, began := c.nodes[0], time.Now()
-		w := must.Get(n.writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", "k"}, nil, request.WriteOptions{}))(t)
-		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.now().Add(baseReplicaTimeout)), 0: n.clusterTime.deadlineTimestamp(w.clientDeadline())} {
-			f := n.newForwardRound(t.Context(), &w.requestState, make([]ring.NodeID, left), message.Forward{}, nil)
+		w := must.Get(n.writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
+		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.Now().Add(baseReplicaTimeout)), 0: n.clusterTime.DeadlineTimestamp(w.Deadline())} {
+			f := n.newForwardRound(t.Context(), &w.Route, make([]ring.NodeID, left), message.Forward{}, nil)
 			f.write = w
-			call := &replicaCall{started: began}
-			for _, call.resent = range []bool{false, true} {
+			call := &fanout.Call{Started: began}
+			for _, call.Resent = range []bool{false, true} {
 				if _, err := f.encodeForward(call); err != nil || f.header.Deadline != want {
-					t.Errorf("with %d coordinators left, resent %v: the deadline is %v, want %v: %v", left, call.resent, f.header.Deadline, want, err)
+					t.Errorf("with %d coordinators left, resent %v: the deadline is %v, want %v: %v", left, call.Resent, f.header.Deadline, want, err)
 				}
 				time.Sleep(10 * time.Millisecond)
-				f.plan.Spares = nil // as after a failover to the last coordinator
+				f.Plan.Spares = nil // as after a failover to the last coordinator
 			}
 		}
 	})
@@ -161,9 +165,9 @@ func TestForward_ReleasedNodeOmitsNoReplica(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		body := must.Get(message.Reply{Value: request.Value{Answers: request.Answers{Need: 2, Got: 2}}, Err: request.ErrNotFound}.Encode(message.JSON))(t)
-		f := n.newForwardRound(t.Context(), &requestState{placement: placement{state: n.agent.ClusterState()}}, nil, message.Forward{Op: opGet, Bucket: "default", Key: []byte("k")}, nil)
-		f.addCall(quorum.Member{}, nil)
-		f.processReply(rpc.Reply{Body: body})
+		f := n.newForwardRound(t.Context(), &placement.Route{Placement: placement.List{State: n.agent.ClusterState()}}, nil, message.Forward{Op: datapath.OpGet, Bucket: "default", Key: []byte("k")}, nil)
+		f.AddCall(quorum.Member{}, nil)
+		f.ProcessReply(rpc.Reply{Body: body})
 		if f.reply == nil || !errors.Is(f.reply.Err, request.ErrNotFound) || !errors.Is(f.reply.Err, request.ErrNoReplica) {
 			t.Errorf("reply of a released node: %+v", f.reply)
 		}

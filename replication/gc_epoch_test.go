@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -169,15 +171,15 @@ func TestEpoch_DeleteRepeatsRead(t *testing.T) {
 			}))
 			return nil
 		}))(t)
-		prepared := p[0].prepareWrite(t, opDelete, bucketKey{"default", key}, "", request.WriteOptions{W: request.All})
+		prepared := p[0].prepareWrite(t, datapath.OpDelete, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{W: request.All})
 		w := prepared.w
-		must.Do(t, p[0].store.Epochs.Change(t.Context(), []ring.Partition{w.placement.partition}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
+		must.Do(t, p[0].store.Epochs.Change(t.Context(), []ring.Partition{w.Placement.Partition}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 			e.Raised = causal.Epoch{Number: 1}
 			return e, true
 		}))
 		_, err := prepared.commit(t)
-		if errors.Is(err, errStaleLayout) { // unless read repair has already brought the local copy up to date
-			_, err = p[0].writes.coordinateWrite(t.Context(), w)
+		if errors.Is(err, placement.ErrStaleLayout) { // unless read repair has already brought the local copy up to date
+			_, err = p[0].writes.Coordinate(t.Context(), w)
 		}
 		if err != nil {
 			t.Errorf("delete: %v", err)
@@ -193,14 +195,14 @@ func TestEpoch_DeleteWaitsForLocalReads(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		key, p, _ := c.nthKey(0)
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
-		w := must.Get(p[0].writes.beginWrite(t.Context(), nil, opDelete, bucketKey{"default", key}, nil, request.WriteOptions{W: request.All}))(t)
+		w := must.Get(p[0].writes.Begin(t.Context(), nil, datapath.OpDelete, storage.Key{Bucket: "default", Key: key}, nil, request.WriteOptions{W: request.All}))(t)
 		stale := (*causal.Object)(nil).Put(causal.Write{Dot: causal.Dot{Actor: 7, Counter: 1}, Stamp: 1, Value: []byte("w"), Policy: causal.Siblings, Generation: 1})
-		w.outcome.adoptVersion(stale, false)
-		both := p[0].raiseEpochSlowly(t, w.placement.partition)
-		if _, err := p[0].writes.coordinateWrite(t.Context(), w); !errors.Is(err, errStaleLayout) {
+		w.Outcome.AdoptVersion(stale, false)
+		both := p[0].raiseEpochSlowly(t, w.Placement.Partition)
+		if _, err := p[0].writes.Coordinate(t.Context(), w); !errors.Is(err, placement.ErrStaleLayout) {
 			t.Errorf("the delete returned %v, want a stale layout", err)
 		}
-		if o, err := p[0].store.Read(t.Context(), w.key.storageKey()); err != nil || o.Epoch.Number != 1 {
+		if o, err := p[0].store.Read(t.Context(), w.Key); err != nil || o.Epoch.Number != 1 {
 			t.Errorf("re-read object: %v, %v", o, err)
 		}
 		both()

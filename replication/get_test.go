@@ -23,8 +23,8 @@ func TestGet_FallbackCoordinatorNotCounted(t *testing.T) {
 		c.disconnect(others[1], p...)
 		others[1].markTimedOut(p...)
 		others[1].mustGet(t, key, "v", request.ReadOptions{})
-		q := must.Get(others[0].reads.newReadRequest(bucketKey{"default", key}, request.ReadOptions{}))(t)
-		v, err := others[0].reads.serveRead(t.Context(), q)
+		q := must.Get(others[0].reads.NewRequest(storage.Key{Bucket: "default", Key: key}, request.ReadOptions{}))(t)
+		v, err := others[0].reads.Serve(t.Context(), q)
 		if err != nil || v.Answers.Primary != 2 || len(v.Answers.Replicas) != 2 {
 			t.Errorf("%+v, %v", v.Answers, err)
 		}

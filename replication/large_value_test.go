@@ -57,7 +57,7 @@ func TestLargeValue_ConcurrentPuts(t *testing.T) {
 		if timeouts := p[0].Counters.Silent.Load(); timeouts > 0 {
 			t.Errorf("%d replica timeouts", timeouts)
 		}
-		if left := p[0].dispatcher.largePutBytes.Load(); left != 0 {
+		if left := p[0].dispatcher.LargePutBytes.Load(); left != 0 {
 			t.Errorf("%d bytes are still counted as in flight", left)
 		}
 	})

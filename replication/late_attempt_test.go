@@ -13,9 +13,9 @@ import (
 )
 
 // expectValues fails the test unless all replicas together have exactly the given values.
-func (n *testNode) expectValues(t *testing.T, key bucketKey, want ...string) {
+func (n *testNode) expectValues(t *testing.T, key storage.Key, want ...string) {
 	t.Helper()
-	v, err := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All})
+	v, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All})
 	if err != nil && !errors.Is(err, request.ErrNotFound) {
 		t.Fatal(err)
 	}
@@ -30,9 +30,9 @@ func (n *testNode) expectValues(t *testing.T, key bucketKey, want ...string) {
 }
 
 // forgetKey removes a key from one replica, as if it had missed all writes.
-func (n *testNode) forgetKey(t *testing.T, key bucketKey) {
+func (n *testNode) forgetKey(t *testing.T, key storage.Key) {
 	t.Helper()
-	must.Get(n.store.Write(t.Context(), key.storageKey(), storage.KindRepair, func(tx *storage.Tx) error {
+	must.Get(n.store.Write(t.Context(), key, storage.KindRepair, func(tx *storage.Tx) error {
 		tx.SetObject(nil)
 		return nil
 	}))(t)
@@ -44,15 +44,15 @@ func (n *testNode) forgetKey(t *testing.T, key bucketKey) {
 func TestLateAttempt_KeepsLaterWrite(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW} {
 		for via := range 2 {
-			inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+			inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 				c.splitNetwork(p[:1], p[1:])
-				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
-				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("y"), request.WriteOptions{}))(t)
+				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
+				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("y"), request.WriteOptions{}))(t)
 				c.reconnect(p[0], p[1:]...)
 				time.Sleep(10 * time.Second)
 				p[0].forgetKey(t, key)
 
-				must.Get(p[via].Put(t.Context(), key.bucket, key.key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
+				must.Get(p[via].Put(t.Context(), key.Bucket, key.Key, []byte("x"), request.WriteOptions{OpID: "x"}))(t)
 				p[2].expectValues(t, key, "y")
 			})
 		}
@@ -64,13 +64,13 @@ func TestLateAttempt_KeepsLaterWrite(t *testing.T) {
 func TestLateAttempt_EmptyDeleteIsRecorded(t *testing.T) {
 	const value = `{"a":1}`
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyLWW, ring.PolicyMerge} {
-		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 			for range 2 {
 				if policy == ring.PolicyMerge {
-					must.Get(p[1].Merge(t.Context(), key.bucket, key.key, []byte(`{"drop":["a"]}`), request.WriteOptions{OpID: "drop"}))(t)
+					must.Get(p[1].Merge(t.Context(), key.Bucket, key.Key, []byte(`{"drop":["a"]}`), request.WriteOptions{OpID: "drop"}))(t)
 				}
-				must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{OpID: "delete"}))(t)
-				must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte(value), request.WriteOptions{OpID: "put"}))(t)
+				must.Get(p[1].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "delete"}))(t)
+				must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{OpID: "put"}))(t)
 			}
 			p[2].expectValues(t, key, value)
 		})

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -91,11 +93,11 @@ func TestLayoutChange_SecondSetCreatesNoVersions(t *testing.T) {
 			inCluster(t, 5, func(t *testing.T, c *cluster) {
 				key, p, others := c.nthKey(0)
 				n, at := others[0], storage.Key{Bucket: "default", Key: key}.Position()
-				asFallback := n.beginAttempt(t, opPut, bucketKey{"default", key}, "", request.WriteOptions{})
+				asFallback := n.beginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
 				d := c.setLayoutEntry(key, phase.entry([]ring.NodeID{p[0].self, p[1].self, n.self}, c.layoutEntry(key).Serving))
 				if phase.takes {
-					asFallback.w.placement = n.locator.placementFor(d, at)
-					if err := asFallback.storeLocally(t); !errors.Is(err, errStaleLayout) || n.storedHint(t, key) != nil {
+					asFallback.w.Placement = n.locator.ListFor(d, at)
+					if err := asFallback.storeLocally(t); !errors.Is(err, placement.ErrStaleLayout) || n.storedHint(t, key) != nil {
 						t.Errorf("a node of the second set created a version: %v", err)
 					}
 				}
@@ -225,7 +227,7 @@ func TestLayoutChange_LeavingNodeStoresNoHints(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		n, old := others[0], c.nodes[0].agent.ClusterState()
-		asFallback := n.beginAttempt(t, opPut, bucketKey{"default", key}, "", request.WriteOptions{})
+		asFallback := n.beginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
 		d := old.Clone()
 		d.Version++
 		d.Change = &ring.Change{Applied: d.Version}
@@ -244,7 +246,7 @@ func TestLayoutChange_LeavingNodeStoresNoHints(t *testing.T) {
 		if err := asFallback.storeLocally(t); !errors.Is(err, request.ErrNotReady) {
 			t.Errorf("the local write returned %v, want ErrNotReady", err)
 		}
-		m := message.Join{Key: asFallback.w.key.storageKey(), Object: sampleObject(old), Targets: []ring.NodeID{p[0].self}, W: 2}
+		m := message.Join{Key: asFallback.w.Key, Object: sampleObject(old), Targets: []ring.NodeID{p[0].self}, W: 2}
 		if _, err := n.replica.HandleJoin(t.Context(), &rpc.Request{From: rpc.Peer{ID: p[1].self, Nonce: 1}, Document: old.Version, Body: m.Encode()}); err == nil {
 			t.Error("the leaving node accepted a hint")
 		}
@@ -318,8 +320,8 @@ func TestLayoutChange_QuorumOfEachSet(t *testing.T) {
 				c.setLayoutEntry(key, entry)
 
 				tc.options.Strict = request.On
-				w := must.Get(p[0].writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", key}, nil, tc.options))(t)
-				if got := w.params.secondQuorum; got != tc.need {
+				w := must.Get(p[0].writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, nil, tc.options))(t)
+				if got := w.Params.SecondQuorum; got != tc.need {
 					t.Errorf("the second set needs %d acks, want %d", got, tc.need)
 				}
 				if tc.serving > 1 {

@@ -19,6 +19,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/jepsen/seeds"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/lease"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
@@ -99,12 +100,12 @@ func TestLease_NotGrantedForStalePartition(t *testing.T) {
 }
 
 // leasedKey returns a key and its replicas, the first of which holds a lease from the third.
-func (c *cluster) leasedKey(t *testing.T, bucket string) (key bucketKey, p []*testNode) {
+func (c *cluster) leasedKey(t *testing.T, bucket string) (key storage.Key, p []*testNode) {
 	t.Helper()
 	state := c.nodes[0].agent.ClusterState()
-	for n := 0; len(p) < 3 || p[0].locator.placementFor(state, key.storageKey().Position()).up[1] != p[2].self; n++ {
-		key, p = bucketKey{bucket, strconv.Itoa(n)}, nil
-		for _, id := range state.Primaries(key.storageKey().Position().Partition(state.Partitions)) {
+	for n := 0; len(p) < 3 || p[0].locator.ListFor(state, key.Position()).Up[1] != p[2].self; n++ {
+		key, p = storage.Key{Bucket: bucket, Key: strconv.Itoa(n)}, nil
+		for _, id := range state.Primaries(key.Position().Partition(state.Partitions)) {
 			p = append(p, c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == id })])
 		}
 	}
@@ -113,10 +114,10 @@ func (c *cluster) leasedKey(t *testing.T, bucket string) (key bucketKey, p []*te
 	if b, _ := state.Bucket(bucket); b.Policy == ring.PolicyMerge {
 		value = `{"initial":0}`
 	}
-	must.Get(p[0].Put(t.Context(), bucket, key.key, []byte(value), request.WriteOptions{W: request.All}))(t)
+	must.Get(p[0].Put(t.Context(), bucket, key.Key, []byte(value), request.WriteOptions{W: request.All}))(t)
 	time.Sleep(200 * time.Millisecond)
 	for range 60 {
-		must.Get(p[0].Get(t.Context(), bucket, key.key, request.ReadOptions{}))(t)
+		must.Get(p[0].Get(t.Context(), bucket, key.Key, request.ReadOptions{}))(t)
 		time.Sleep(time.Millisecond)
 	}
 	if p[0].Counters.ReadsLeased.Load() == 0 {
@@ -134,16 +135,16 @@ func TestLease_PutReplacesMissedVersion(t *testing.T) {
 			time.Sleep(time.Second)
 			key, p := c.leasedKey(t, "b")
 			c.disconnect(p[0], p[1])
-			must.Get(p[0].Put(t.Context(), "b", key.key, []byte("1"), request.WriteOptions{}))(t)
+			must.Get(p[0].Put(t.Context(), "b", key.Key, []byte("1"), request.WriteOptions{}))(t)
 			for _, n := range c.nodes {
 				if n != p[0] {
 					c.disconnect(p[0], n)
 					n.Health.MarkDown(p[0].self, "gone")
 				}
 			}
-			must.Get(p[1].Put(t.Context(), "b", key.key, []byte("2"), request.WriteOptions{}))(t)
+			must.Get(p[1].Put(t.Context(), "b", key.Key, []byte("2"), request.WriteOptions{}))(t)
 			time.Sleep(time.Second)
-			v := must.Get(p[1].Get(t.Context(), "b", key.key, request.ReadOptions{}))(t)
+			v := must.Get(p[1].Get(t.Context(), "b", key.Key, request.ReadOptions{}))(t)
 			if data, single := v.Bytes(); !single || string(data) != "2" {
 				t.Errorf("policy %s: the key has %d values, %q; want only the last put", policy, len(v.Siblings), data)
 			}
@@ -163,16 +164,16 @@ func TestLease_GetSeesHintedWrite(t *testing.T) {
 				n.markTimedOut(p[0], p[2])
 			}
 		}
-		must.Get(p[1].Put(t.Context(), "default", key.key, []byte("new"), request.WriteOptions{}))(t)
+		must.Get(p[1].Put(t.Context(), "default", key.Key, []byte("new"), request.WriteOptions{}))(t)
 		c.reconnect(p[2], c.nodes...)
-		for began := time.Now(); p[2].storedValues(t, key.key) != "new"; time.Sleep(time.Millisecond) {
-			must.Get(p[0].Get(t.Context(), "default", key.key, request.ReadOptions{}))(t)
+		for began := time.Now(); p[2].storedValues(t, key.Key) != "new"; time.Sleep(time.Millisecond) {
+			must.Get(p[0].Get(t.Context(), "default", key.Key, request.ReadOptions{}))(t)
 			if time.Since(began) > 10*time.Second {
 				t.Fatal("the hint was not delivered")
 			}
 		}
 		time.Sleep(lease.GrantDuration)
-		p[0].mustGet(t, key.key, "new", request.ReadOptions{})
+		p[0].mustGet(t, key.Key, "new", request.ReadOptions{})
 	})
 }
 
@@ -181,14 +182,14 @@ func TestLease_GetSeesHintedWrite(t *testing.T) {
 func TestLease_BrokenLinkRarelyDelaysPuts(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		key, p := c.leasedKey(t, "default")
-		m := &staleReadChecker{t: t, key: key.key, reader: p[0], exclusive: make(chan struct{}, 1)}
+		m := &staleReadChecker{t: t, key: key.Key, reader: p[0], exclusive: make(chan struct{}, 1)}
 		stop := m.startReading()
 		c.disconnect(p[0], p[1])
 		late, began := 0, time.Now()
 		for n := int64(1); time.Since(began) < 3*time.Second; n++ {
 			sent := time.Now()
-			must.Get(p[1].Put(t.Context(), "default", key.key, []byte(strconv.FormatInt(n, 10)), request.WriteOptions{}))(t)
-			late += boolToInt(time.Since(sent) > 10*time.Millisecond)
+			must.Get(p[1].Put(t.Context(), "default", key.Key, []byte(strconv.FormatInt(n, 10)), request.WriteOptions{}))(t)
+			late += datapath.BoolToInt(time.Since(sent) > 10*time.Millisecond)
 			m.acked.Store(n)
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -303,24 +304,24 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 		}()
 		time.Sleep(5 * time.Second)
 		get := func() string {
-			v := must.Get(cache.Get(key.key, func() (request.Value, error) {
-				return p[0].Get(t.Context(), "b", key.key, request.ReadOptions{})
+			v := must.Get(cache.Get(key.Key, func() (request.Value, error) {
+				return p[0].Get(t.Context(), "b", key.Key, request.ReadOptions{})
 			}))(t)
 			data, _ := v.Bytes()
 			return string(data)
 		}
 		for range 100 {
-			must.Get(p[0].Get(t.Context(), "b", key.key, request.ReadOptions{}))(t)
+			must.Get(p[0].Get(t.Context(), "b", key.Key, request.ReadOptions{}))(t)
 			time.Sleep(time.Millisecond)
 		}
 		c.disconnect(p[0], p[1])
 		acked := make(chan error)
 		go func() {
-			_, err := p[1].Put(t.Context(), "b", key.key, []byte("1"), request.WriteOptions{})
+			_, err := p[1].Put(t.Context(), "b", key.Key, []byte("1"), request.WriteOptions{})
 			acked <- err
 		}()
 		for done := false; !done; {
-			must.Get(p[0].Get(t.Context(), "b", key.key, request.ReadOptions{}))(t) // other readers keep the lease alive
+			must.Get(p[0].Get(t.Context(), "b", key.Key, request.ReadOptions{}))(t) // other readers keep the lease alive
 			get()
 			select {
 			case err := <-acked:
@@ -345,15 +346,15 @@ func TestLease_GetSeesPutAckedByFallback(t *testing.T) {
 				key, p := c.leasedKey(t, "default")
 				c.disconnect(p[0], p[1])
 				p[1].Health.MarkDown(p[0].self, "gone")
-				must.Get(p[1].Put(t.Context(), "default", key.key, []byte("1"), o))(t)
-				p[0].mustGet(t, key.key, "1", request.ReadOptions{})
+				must.Get(p[1].Put(t.Context(), "default", key.Key, []byte("1"), o))(t)
+				p[0].mustGet(t, key.Key, "1", request.ReadOptions{})
 			})
 		})
 	}
 }
 
 // freshLease returns a key of a new bucket and its replicas, at the moment when p[2] has granted p[0] a lease.
-func (c *cluster) freshLease(t *testing.T, policy string) (key bucketKey, p []*testNode) {
+func (c *cluster) freshLease(t *testing.T, policy string) (key storage.Key, p []*testNode) {
 	t.Helper()
 	c.raiseLevel(t)
 	must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: policy}))(t)
@@ -361,7 +362,7 @@ func (c *cluster) freshLease(t *testing.T, policy string) (key bucketKey, p []*t
 	key, p = c.leasedKey(t, "b")
 	time.Sleep(time.Second)
 	for before := p[0].Counters.ReadsLeased.Load(); p[0].Counters.ReadsLeased.Load() == before; synctest.Wait() {
-		must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+		must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
 	}
 	return key, p
 }
@@ -373,9 +374,9 @@ func (c *cluster) partitionHolder(p []*testNode) {
 }
 
 // visibleState returns the value and expiry that a get at n sees.
-func visibleState(t *testing.T, n *testNode, key bucketKey) string {
+func visibleState(t *testing.T, n *testNode, key storage.Key) string {
 	t.Helper()
-	v, err := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+	v, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 	if errors.Is(err, request.ErrNotFound) {
 		return "not found"
 	}
@@ -393,12 +394,12 @@ type leasedWrite struct {
 // the lease. Otherwise it succeeds, and the next get at the holder sees it.
 func TestLease_WriteTimesOutBeforeExpiry(t *testing.T) {
 	for name, w := range map[string]leasedWrite{
-		"put":         {opPut, ring.PolicySiblings, "1", request.WriteOptions{}},
-		"conditional": {opPut, ring.PolicySiblings, "1", request.WriteOptions{IfMatch: "*"}},
-		"unsynced":    {opPut, ring.PolicySiblings, "1", request.WriteOptions{Unsynced: request.On}},
-		"delete":      {opDelete, ring.PolicySiblings, "", request.WriteOptions{}},
-		"renew":       {opRenew, ring.PolicyLWW, "", request.WriteOptions{TTL: time.Hour}},
-		"merge":       {opMerge, ring.PolicyMerge, `{"inc":{"n":1}}`, request.WriteOptions{}},
+		"put":         {datapath.OpPut, ring.PolicySiblings, "1", request.WriteOptions{}},
+		"conditional": {datapath.OpPut, ring.PolicySiblings, "1", request.WriteOptions{IfMatch: "*"}},
+		"unsynced":    {datapath.OpPut, ring.PolicySiblings, "1", request.WriteOptions{Unsynced: request.On}},
+		"delete":      {datapath.OpDelete, ring.PolicySiblings, "", request.WriteOptions{}},
+		"renew":       {datapath.OpRenew, ring.PolicyLWW, "", request.WriteOptions{TTL: time.Hour}},
+		"merge":       {datapath.OpMerge, ring.PolicyMerge, `{"inc":{"n":1}}`, request.WriteOptions{}},
 	} {
 		for _, timeout := range []time.Duration{5 * time.Millisecond, 20 * time.Millisecond, 50 * time.Millisecond} {
 			t.Run(name+"/"+timeout.String(), func(t *testing.T) {
@@ -433,7 +434,7 @@ func TestLease_WaitInterrupted(t *testing.T) {
 				defer cancel()
 				result := make(chan error)
 				go func() {
-					_, err := p[1].coordinateOp(ctx, opPut, key, "1", request.WriteOptions{})
+					_, err := p[1].coordinateOp(ctx, datapath.OpPut, key, "1", request.WriteOptions{})
 					result <- err
 				}()
 				time.Sleep(10 * time.Millisecond)
@@ -502,7 +503,7 @@ func TestLease_GrantorDelaysAck(t *testing.T) {
 				must.Get(coordinator.coordinateHere(t, key, "1", tc.options))(t)
 				c.reconnect(p[0], p[2])
 				leased := p[0].Counters.ReadsLeased.Load()
-				v, err := p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+				v, err := p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 				if p[0].Counters.ReadsLeased.Load() != leased {
 					t.Errorf("the holder served %+v, %v under a lease after %q was overwritten", v.Siblings, err, before)
 				}
@@ -516,7 +517,7 @@ func TestLease_SingleAckDoesNotWait(t *testing.T) {
 	inCluster(t, 4, func(t *testing.T, c *cluster) {
 		key, p := c.freshLease(t, ring.PolicySiblings)
 		c.partitionHolder(p)
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{W: 1, Timeout: 5 * time.Millisecond}))(t)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{W: 1, Timeout: 5 * time.Millisecond}))(t)
 	})
 }
 
@@ -539,11 +540,11 @@ func TestLease_LocalCommitStalls(t *testing.T) {
 		stall.Store(true)
 		go func() { // overflows the first memtable, which rotates the WAL
 			filler := testcluster.Object(testcluster.Write(1, 1, strings.Repeat("x", 900<<10)))
-			_, _ = p[0].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key.key}, filler, storage.KindJoin) // the put below checks the stall
+			_, _ = p[0].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key.Key}, filler, storage.KindJoin) // the put below checks the stall
 		}()
 		synctest.Wait()
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("1"), request.WriteOptions{Timeout: 10 * time.Millisecond}))(t)
-		if stored := joinValues(must.Get(p[0].store.Read(t.Context(), key.storageKey()))(t)); stored != "0" {
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("1"), request.WriteOptions{Timeout: 10 * time.Millisecond}))(t)
+		if stored := joinValues(must.Get(p[0].store.Read(t.Context(), key))(t)); stored != "0" {
 			t.Fatalf("the local commit did not stall: the holder stores %q", stored)
 		}
 		if visibleState(t, p[0], key) == before {

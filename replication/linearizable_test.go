@@ -16,6 +16,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -24,7 +27,7 @@ import (
 
 var (
 	linearizableBucket = ring.Bucket{Name: "b", Policy: ring.PolicyLWW, Strict: true, Linearizable: true}
-	registerKey        = bucketKey{"b", "k"}
+	registerKey        = storage.Key{Bucket: "b", Key: "k"}
 )
 
 // inLinearizableCluster runs f on a cluster with a linearizable bucket. p has the primaries of registerKey in
@@ -41,7 +44,7 @@ func inLinearizableCluster(t *testing.T, size int, f func(t *testing.T, c *clust
 
 func (c *cluster) registerPrimaries() (primaries []*testNode) {
 	state := c.nodes[0].agent.ClusterState()
-	for _, id := range state.Primaries(registerKey.storageKey().Position().Partition(state.Partitions)) {
+	for _, id := range state.Primaries(registerKey.Position().Partition(state.Partitions)) {
 		for _, n := range c.nodes {
 			if n.self == id {
 				primaries = append(primaries, n)
@@ -52,13 +55,13 @@ func (c *cluster) registerPrimaries() (primaries []*testNode) {
 }
 
 func (n *testNode) putRegister(t *testing.T, value string, o request.WriteOptions) (request.Receipt, error) {
-	return n.Put(t.Context(), registerKey.bucket, registerKey.key, []byte(value), o)
+	return n.Put(t.Context(), registerKey.Bucket, registerKey.Key, []byte(value), o)
 }
 
 // expectRegister fails the test unless a read returns want, or finds nothing if want is empty.
 func (n *testNode) expectRegister(t *testing.T, want string) {
 	t.Helper()
-	v, err := n.Get(t.Context(), registerKey.bucket, registerKey.key, request.ReadOptions{})
+	v, err := n.Get(t.Context(), registerKey.Bucket, registerKey.Key, request.ReadOptions{})
 	if want == "" && errors.Is(err, request.ErrNotFound) {
 		return
 	}
@@ -69,14 +72,14 @@ func (n *testNode) expectRegister(t *testing.T, want string) {
 
 func (n *testNode) storedRegister(t *testing.T) *causal.Object {
 	t.Helper()
-	return must.Get(n.store.Read(t.Context(), registerKey.storageKey()))(t)
+	return must.Get(n.store.Read(t.Context(), registerKey))(t)
 }
 
 // prepareRegisterPut runs the first phase of a put with n as its coordinator.
 func (n *testNode) prepareRegisterPut(t *testing.T, value string, o request.WriteOptions) phasedWrite {
 	t.Helper()
 	o.Timeout = request.MaxTimeout
-	return n.prepareWrite(t, opPut, registerKey, value, o)
+	return n.prepareWrite(t, datapath.OpPut, registerKey, value, o)
 }
 
 // acceptOnlyHere leaves a put accepted by n alone, as if n had crashed before sending it.
@@ -250,10 +253,10 @@ func TestLinearizable_RepairIsNoVote(t *testing.T) {
 		c.splitNetwork(p[:1], p[2:])
 		second := p[2].prepareRegisterPut(t, "second", request.WriteOptions{IfMatch: old.ETag})
 
-		must.Get(p[1].replica.JoinLocal(t.Context(), registerKey.storageKey(), p[0].storedRegister(t), storage.KindRepair))(t)
+		must.Get(p[1].replica.JoinLocal(t.Context(), registerKey, p[0].storedRegister(t), storage.KindRepair))(t)
 		p[0].expectRegister(t, "first")
 
-		if _, err := second.commit(t); !errors.Is(err, errOutranked) {
+		if _, err := second.commit(t); !errors.Is(err, placement.ErrOutranked) {
 			t.Errorf("second write on the same version: %v", err)
 		}
 		p[2].expectRegister(t, "first")
@@ -263,7 +266,7 @@ func TestLinearizable_RepairIsNoVote(t *testing.T) {
 // A replica keeps its promise across a restart, whatever its clock shows.
 func TestLinearizable_PromiseSurvivesRestart(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
-		key := registerKey.storageKey()
+		key := registerKey
 		future := causal.StampOf(time.Now().Add(24 * time.Hour))
 		must.Get(p[1].replica.PromiseRegister(t.Context(), key, future))(t)
 
@@ -321,7 +324,7 @@ func TestLinearizable_NoResurrectionAfterGC(t *testing.T) {
 		}
 
 		// Make the request seem recent, as a wrong clock could.
-		delayed.w = p[2].beginAttempt(t, opPut, registerKey, "delayed", request.WriteOptions{}).w
+		delayed.w = p[2].beginAttempt(t, datapath.OpPut, registerKey, "delayed", request.WriteOptions{}).w
 		if _, err := delayed.commit(t); err == nil || p[2].storedRegister(t) != nil {
 			t.Errorf("the delayed proposal was stored: %v", err)
 		}
@@ -420,7 +423,7 @@ func TestLinearizable_RetryAfterBucketDrop(t *testing.T) {
 func TestLinearizable_FailoverAfterBucketDrop(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
 		options := request.WriteOptions{IfMatch: "*", Timeout: request.MaxTimeout}
-		w := must.Get(p[1].writes.beginWrite(t.Context(), nil, opPut, registerKey, []byte("ours"), options))(t)
+		w := must.Get(p[1].writes.Begin(t.Context(), nil, datapath.OpPut, registerKey, []byte("ours"), options))(t)
 		p[0].recreateRegisterBucket(t)
 
 		if _, err := p[1].routeWrite(t.Context(), w); !errors.Is(err, request.ErrNoBucket) {
@@ -433,14 +436,14 @@ func TestLinearizable_FailoverAfterBucketDrop(t *testing.T) {
 func (n *testNode) incrementHere(ctx context.Context, opID string) error {
 	v, err := n.Get(ctx, "b", "k", request.ReadOptions{})
 	if err != nil {
-		return notWrittenError{err}
+		return write.NotWritten(err)
 	}
 	data, _ := v.Bytes()
 	count, _ := strconv.Atoi(string(data))
 
 	began := time.Now()
 	put := func() error {
-		_, err := n.coordinateOp(ctx, opPut, registerKey, strconv.Itoa(count+1), request.WriteOptions{IfMatch: v.ETag, OpID: opID, RetryAge: time.Since(began)})
+		_, err := n.coordinateOp(ctx, datapath.OpPut, registerKey, strconv.Itoa(count+1), request.WriteOptions{IfMatch: v.ETag, OpID: opID, RetryAge: time.Since(began)})
 		return err
 	}
 	err = put()
@@ -487,7 +490,7 @@ func TestLinearizable_Rebalance(t *testing.T) {
 	inLinearizableCluster(t, 4, func(t *testing.T, c *cluster, p []*testNode) {
 		// Replace the coordinator by the node that is no replica.
 		joiner := c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return !slices.Contains(p, n) })]
-		key := registerKey.storageKey()
+		key := registerKey
 		promised := causal.StampOf(time.Now().Add(time.Hour))
 		must.Get(p[1].replica.PromiseRegister(t.Context(), storage.Key{Bucket: "b", Key: "other"}, promised))(t)
 		must.Get(p[0].agent.Propose(t.Context(), func(state *ring.State) (*ring.State, error) {
@@ -603,7 +606,7 @@ func TestLinearizable_OutrankedProposal(t *testing.T) {
 		c.splitNetwork(p[:1], p[2:])
 		must.Get(p[2].coordinateHere(t, registerKey, "second", createOnce("second")))(t)
 
-		if _, err := first.commit(t); !errors.Is(err, errOutranked) {
+		if _, err := first.commit(t); !errors.Is(err, placement.ErrOutranked) {
 			t.Errorf("outranked proposal: %v", err)
 		}
 		p[0].expectRegister(t, "second")
@@ -653,7 +656,7 @@ func TestLinearizable_OneReplicaVotesAgainst(t *testing.T) {
 	for ahead := 1; ahead <= 2; ahead++ {
 		inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
 			future := causal.StampOf(time.Now().Add(time.Hour))
-			must.Get(p[ahead].replica.PromiseRegister(t.Context(), registerKey.storageKey(), future))(t)
+			must.Get(p[ahead].replica.PromiseRegister(t.Context(), registerKey, future))(t)
 
 			for range 10 {
 				must.Get(p[0].putRegister(t, "majority", request.WriteOptions{}))(t)
@@ -675,8 +678,8 @@ func TestLinearizable_ProposalArrivesDuringGC(t *testing.T) {
 		old := must.Get(p[0].putRegister(t, "old", request.WriteOptions{W: request.All, TTL: time.Second}))(t)
 
 		// The coordinator sends its proposal, and loses its own copy in a crash.
-		partition := p[1].prepareRegisterPut(t, "delayed", request.WriteOptions{IfMatch: old.ETag}).w.placement.partition
-		b := p[1].replica.PromisedBallot(registerKey.storageKey())
+		partition := p[1].prepareRegisterPut(t, "delayed", request.WriteOptions{IfMatch: old.ETag}).w.Placement.Partition
+		b := p[1].replica.PromisedBallot(registerKey)
 		read := p[1].storedRegister(t)
 		version := causal.Write{Dot: causal.Dot{Actor: 7, Counter: 1}, Stamp: b, Policy: causal.LWW, Generation: read.Generation, Value: []byte("delayed")}
 		delayed := read.Put(version).WithRegister(causal.RegisterState{Ballot: b}).At(read.Epoch)
@@ -684,7 +687,7 @@ func TestLinearizable_ProposalArrivesDuringGC(t *testing.T) {
 		// The expired value is reclaimed, so that the next round can purge it.
 		time.Sleep(causal.HistoryWindow - time.Second)
 		for _, n := range p {
-			must.Get(n.replica.JoinLocal(t.Context(), registerKey.storageKey(), n.storedRegister(t).Reclaimed(), storage.KindJoin))(t)
+			must.Get(n.replica.JoinLocal(t.Context(), registerKey, n.storedRegister(t).Reclaimed(), storage.KindJoin))(t)
 		}
 
 		// The round's leader raises its epoch one message delay before the others.
@@ -694,12 +697,12 @@ func TestLinearizable_ProposalArrivesDuringGC(t *testing.T) {
 			}
 			time.Sleep(500 * time.Microsecond)
 		}
-		must.Get(p[2].replica.JoinLocal(t.Context(), registerKey.storageKey(), delayed, storage.KindJoin))(t)
+		must.Get(p[2].replica.JoinLocal(t.Context(), registerKey, delayed, storage.KindJoin))(t)
 		time.Sleep(50 * time.Millisecond)
 
 		// Read without that replica, and then through it.
 		c.splitNetwork(p[:2], p[2:])
-		first, err := p[0].Get(t.Context(), registerKey.bucket, registerKey.key, request.ReadOptions{})
+		first, err := p[0].Get(t.Context(), registerKey.Bucket, registerKey.Key, request.ReadOptions{})
 		if !errors.Is(err, request.ErrNotFound) {
 			must.Do(t, err)
 		}
@@ -736,7 +739,7 @@ func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
 func TestLinearizable_RebalanceNeedsBothMajorities(t *testing.T) {
 	inLinearizableCluster(t, 6, func(t *testing.T, c *cluster, p []*testNode) {
 		joiners := slices.DeleteFunc(slices.Clone(c.nodes), func(n *testNode) bool { return slices.Contains(p, n) })
-		key := registerKey.storageKey()
+		key := registerKey
 		state := p[0].agent.ClusterState().Clone()
 		state.Version++
 		e := &state.Layout[key.Position().Partition(state.Partitions)]
@@ -754,12 +757,12 @@ func TestLinearizable_RebalanceNeedsBothMajorities(t *testing.T) {
 		for _, n := range joiners {
 			must.Get(n.replica.PromiseRegister(t.Context(), key, p[0].replica.PromisedBallot(key).Next()))(t)
 		}
-		if _, err := w.commit(t); !errors.Is(err, errOutranked) {
+		if _, err := w.commit(t); !errors.Is(err, placement.ErrOutranked) {
 			t.Errorf("proposal that only the old replicas accept: %v", err)
 		}
 
 		c.splitNetwork(p, joiners)
-		if _, err := p[0].Get(t.Context(), registerKey.bucket, registerKey.key, request.ReadOptions{}); !errors.Is(err, request.ErrQuorum) {
+		if _, err := p[0].Get(t.Context(), registerKey.Bucket, registerKey.Key, request.ReadOptions{}); !errors.Is(err, request.ErrQuorum) {
 			t.Errorf("read without the new replicas: %v", err)
 		}
 	})

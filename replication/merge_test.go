@@ -19,7 +19,7 @@ import (
 func (c *cluster) setupCart(t *testing.T) *testNode {
 	t.Helper()
 	state := c.nodes[0].agent.ClusterState()
-	coordinator := state.Primaries(bucketKey{"carts", "alice"}.storageKey().Position().Partition(state.Partitions))[0]
+	coordinator := state.Primaries(storage.Key{Bucket: "carts", Key: "alice"}.Position().Partition(state.Partitions))[0]
 	i := slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.self == coordinator })
 	ctx, first, third := t.Context(), c.nodes[(i+1)%3], c.nodes[i]
 	c.raiseLevel(t)
@@ -103,7 +103,7 @@ func TestMerge_RemovesWhatClientRead(t *testing.T) {
 				rest, down := p[:tc.nodes/2+1], p[tc.nodes/2+1:]
 				c.splitNetwork(rest, down)
 				must.Do(t, down[0].mergeUpdate(t, key, `{"add":{"tags":["x"]}}`, request.WriteOptions{W: request.Count(len(down))}))
-				seen := must.Get(down[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+				seen := must.Get(down[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
 				for _, i := range tc.back {
 					c.reconnect(p[i], down...)
 				}
@@ -139,11 +139,11 @@ func TestMerge_ReplacesWhatClientRead(t *testing.T) {
 		`{"inc":{"n":1}}`:        `{"keep":1,"n":6}`,
 		`{"add":{"tags":["x"]}}`: `{"keep":1,"n":5,"tags":["x"]}`,
 	} {
-		inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 			must.Do(t, p[0].mergeUpdate(t, key, `{"set":{"keep":1}}`, request.WriteOptions{W: request.All}))
 			c.splitNetwork(p[:2], p[2:])
 			must.Do(t, p[2].mergeUpdate(t, key, `{"inc":{"n":5}}`, request.WriteOptions{W: 1}))
-			seen := must.Get(p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: 1}))(t)
+			seen := must.Get(p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: 1}))(t)
 			update := func() error { return p[1].mergeUpdate(t, key, text, request.WriteOptions{Context: seen.Context}) }
 			err := update()
 			c.reconnect(p[2], p[:2]...)
@@ -158,13 +158,13 @@ func TestMerge_ReplacesWhatClientRead(t *testing.T) {
 
 // An update succeeds even if GC has pruned the document's version vector since the client read it.
 func TestMerge_ContextPredatesGC(t *testing.T) {
-	inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		for _, text := range []string{`{"add":{"tags":["x","y"]}}`, `{"remove":{"tags":["y"]}}`} {
 			must.Do(t, p[0].mergeUpdate(t, key, text, request.WriteOptions{W: request.All}))
 		}
-		seen := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+		seen := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
 		for _, n := range p {
-			must.Get(n.store.Write(t.Context(), key.storageKey(), storage.KindRepair, func(tx *storage.Tx) error {
+			must.Get(n.store.Write(t.Context(), key, storage.KindRepair, func(tx *storage.Tx) error {
 				tx.Purge(tx.Object().PruneContext())
 				return nil
 			}))(t)
@@ -175,16 +175,16 @@ func TestMerge_ContextPredatesGC(t *testing.T) {
 }
 
 // mergeUpdate applies a JSON update to a document through n.
-func (n *testNode) mergeUpdate(t *testing.T, key bucketKey, text string, o request.WriteOptions) error {
+func (n *testNode) mergeUpdate(t *testing.T, key storage.Key, text string, o request.WriteOptions) error {
 	t.Helper()
-	_, err := n.Merge(t.Context(), key.bucket, key.key, []byte(text), o)
+	_, err := n.Merge(t.Context(), key.Bucket, key.Key, []byte(text), o)
 	return err
 }
 
 // expectDocument checks the document that a read with r=all at n returns.
-func (n *testNode) expectDocument(t *testing.T, key bucketKey, want string) {
+func (n *testNode) expectDocument(t *testing.T, key storage.Key, want string) {
 	t.Helper()
-	value, err := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: request.All})
+	value, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All})
 	if data, _ := value.Bytes(); err != nil || string(data) != want {
 		t.Errorf("%s returns %s, %v; want %s", n.host, data, err, want)
 	}
@@ -261,7 +261,7 @@ func TestMerge_DuplicateWriteStaysRemoved(t *testing.T) {
 	} {
 		for _, back := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, removed by the isolated node: %v", name, back), func(t *testing.T) {
-				inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+				inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 					must.Do(t, merge(`{"set":{"keep":1}}`)(t, p[0], request.WriteOptions{W: request.All}))
 					c.disconnect(p[0], p[1:]...)
 					once := request.WriteOptions{OpID: "once"}
@@ -270,7 +270,7 @@ func TestMerge_DuplicateWriteStaysRemoved(t *testing.T) {
 					}
 					must.Do(t, tc.write(t, p[1], once))
 					read := func(n *testNode) request.Value {
-						value, err := n.Get(context.WithoutCancel(t.Context()), key.bucket, key.key, request.ReadOptions{})
+						value, err := n.Get(context.WithoutCancel(t.Context()), key.Bucket, key.Key, request.ReadOptions{})
 						if err != nil && request.CodeOf(err) != request.CodeOf(request.ErrNotFound) {
 							t.Fatal(err)
 						}

@@ -17,10 +17,10 @@ import (
 // that side has none of the key's primaries.
 func TestPartition_LWWDeleteOfUnseenValue(t *testing.T) {
 	for _, first := range []int{2, 3} {
-		inSlowCluster(t, 5, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		inSlowCluster(t, 5, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 			c.splitNetwork(p[:first], p[first:])
-			must.Get(p[first].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{}))(t)
-			if receipt := must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{}))(t); !receipt.WasAbsent {
+			must.Get(p[first].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
+			if receipt := must.Get(p[1].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t); !receipt.WasAbsent {
 				t.Errorf("the delete reports that it found a value: %+v", receipt)
 			}
 
@@ -47,7 +47,7 @@ func testNewLinearizableBucket(t *testing.T, settings ring.Settings, miss error)
 		c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = settings.AutoBuckets }, c.nodes...)
 		key, p := registerKey, c.registerPrimaries()
 		fallbacks := slices.DeleteFunc(slices.Clone(c.nodes), func(n *testNode) bool { return slices.Contains(p, n) })
-		if _, err := p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{R: 1}); !errors.Is(err, miss) || errors.Is(err, request.ErrNoReplica) {
+		if _, err := p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: 1}); !errors.Is(err, miss) || errors.Is(err, request.ErrNoReplica) {
 			t.Errorf("get before the partition: %v, want only %v", err, miss)
 		}
 
@@ -57,10 +57,10 @@ func testNewLinearizableBucket(t *testing.T, settings ring.Settings, miss error)
 		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
 
 		for _, n := range minority {
-			_, getErr := n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
-			_, deleteErr := n.Delete(t.Context(), key.bucket, key.key, request.WriteOptions{})
+			_, getErr := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
+			_, deleteErr := n.Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{})
 			_, putErr := n.putRegister(t, "w", request.WriteOptions{IfMatch: "*"})
-			_, renewErr := n.Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: time.Hour})
+			_, renewErr := n.Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: time.Hour})
 			for op, err := range map[string]error{"renewal": renewErr, "get": getErr, "delete": deleteErr, "put with If-Match": putErr} {
 				if !errors.Is(err, request.ErrNoReplica) {
 					t.Errorf("%s at %s: %v, want ErrNoReplica", op, n.host, err)
@@ -74,7 +74,7 @@ func testNewLinearizableBucket(t *testing.T, settings ring.Settings, miss error)
 // requests with a low W of their own, stay available.
 func TestPartition_InheritedWDoesNotExemptCondition(t *testing.T) {
 	bucket := ring.Bucket{Name: "b", Policy: ring.PolicyLWW, Coordinator: ring.CoordinatorNearest, R: 1, W: 1}
-	inUpdateBucket(t, 3, bucket, func(t *testing.T, c *cluster, _ bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, bucket, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
 		c.splitNetwork(p[:1], p[1:])
 		time.Sleep(5 * time.Second)
 
@@ -90,14 +90,14 @@ func TestPartition_InheritedWDoesNotExemptCondition(t *testing.T) {
 // An update that has nothing left to do, because its failed first attempt is stored on the coordinator alone, is not
 // undone when that node is cut off.
 func TestPartition_UnchangedUpdateIsReplicated(t *testing.T) {
-	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		p[0].mustUpdate(t, key, "set old")
 		settle()
-		stored := must.Get(p[0].store.Read(t.Context(), key.storageKey()))(t)
+		stored := must.Get(p[0].store.Read(t.Context(), key))(t)
 		deleted := stored.Put(causal.Write{
 			Dot: causal.Dot{Actor: 1, Counter: 1}, Stamp: stored.MaxStamp().Next(), Policy: causal.LWW, Generation: stored.Generation, Tombstone: true,
 		})
-		must.Get(p[0].replica.JoinLocal(t.Context(), key.storageKey(), deleted, storage.KindJoin))(t)
+		must.Get(p[0].replica.JoinLocal(t.Context(), key, deleted, storage.KindJoin))(t)
 		settle()
 
 		p[0].mustUpdate(t, key, "take")

@@ -8,31 +8,34 @@ import (
 	"testing"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
 )
 
 // phasedWrite is an attempt of a write whose phases a test runs one by one.
 type phasedWrite struct {
-	w       *writeOperation
-	attempt writeAttempt
+	w       *write.Operation
+	attempt write.Attempt
 }
 
 // beginAttempt validates a write, and makes n its coordinator.
-func (n *testNode) beginAttempt(t *testing.T, op string, key bucketKey, value string, o request.WriteOptions) phasedWrite {
+func (n *testNode) beginAttempt(t *testing.T, op string, key storage.Key, value string, o request.WriteOptions) phasedWrite {
 	t.Helper()
-	w := must.Get(n.writes.beginWrite(t.Context(), nil, op, key, []byte(value), o))(t)
-	return phasedWrite{w, must.Get(n.writes.newAttempt(w))(t)}
+	w := must.Get(n.writes.Begin(t.Context(), nil, op, key, []byte(value), o))(t)
+	return phasedWrite{w, must.Get(n.writes.NewAttempt(w))(t)}
 }
 
 // prepareWrite runs the first phase of a write. Other requests to the key do not wait for the rest.
-func (n *testNode) prepareWrite(t *testing.T, op string, key bucketKey, value string, o request.WriteOptions) phasedWrite {
+func (n *testNode) prepareWrite(t *testing.T, op string, key storage.Key, value string, o request.WriteOptions) phasedWrite {
 	t.Helper()
 	p := n.beginAttempt(t, op, key, value, o)
 	err := p.attempt.Prepare(t.Context(), p.w)
 	p.attempt.Close()
-	if errors.Is(err, errOutranked) {
+	if errors.Is(err, placement.ErrOutranked) {
 		err = p.attempt.Prepare(t.Context(), p.w)
 		p.attempt.Close()
 	}
@@ -47,10 +50,10 @@ func (p phasedWrite) storeLocally(t *testing.T) error {
 }
 
 func (p phasedWrite) commit(t *testing.T) (request.Receipt, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), p.w.params.timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), p.w.Params.Timeout)
 	defer cancel()
 	defer p.attempt.Close()
-	return commitAttempt(ctx, p.attempt, p.w)
+	return write.Commit(ctx, p.attempt, p.w)
 }
 
 // Two coordinators that cannot reach each other race to create a key. Each script gives the order in which their
@@ -65,8 +68,8 @@ func TestScript_TwoCoordinators(t *testing.T) {
 		"b.prepare b.propose a.prepare",
 	} {
 		t.Run(script, func(t *testing.T) {
-			inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-				key.key = "new"
+			inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+				key.Key = "new"
 				c.splitNetwork(p[:1], p[1:2])
 
 				// b starts later, and so has the higher ballot.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -65,19 +67,19 @@ func TestPlacement_QuarantinedNodeIsNotItsOwnSpare(t *testing.T) {
 		n := p[0]
 		quarantine := func(quarantined bool) {
 			t.Helper()
-			partition := n.locator.placementFor(n.agent.ClusterState(), storage.Key{Bucket: "default", Key: key}.Position()).partition
+			partition := n.locator.ListFor(n.agent.ClusterState(), storage.Key{Bucket: "default", Key: key}.Position()).Partition
 			must.Do(t, n.store.Epochs.Change(t.Context(), []ring.Partition{partition}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 				e.Fenced = quarantined
 				return e, true
 			}))
 		}
 		quarantine(true)
-		placed := n.locator.placementFor(n.agent.ClusterState(), storage.Key{Bucket: "default", Key: key}.Position())
-		if !slices.Contains(placed.down, n.self) {
-			t.Fatalf("%s is quarantined but not listed as down: %v", n.self, placed.down)
+		placed := n.locator.ListFor(n.agent.ClusterState(), storage.Key{Bucket: "default", Key: key}.Position())
+		if !slices.Contains(placed.Down, n.self) {
+			t.Fatalf("%s is quarantined but not listed as down: %v", n.self, placed.Down)
 		}
 		quarantine(false)
-		if left := (&round{dispatcher: n.dispatcher, route: &requestState{placement: placed}, roundOptions: roundOptions{plan: quorum.Round{Strict: true}}}).spareNodes(); slices.ContainsFunc(left, func(m quorum.Member) bool { return m.Node == n.self }) {
+		if left := (&fanout.Round{Dispatcher: n.dispatcher, Route: &placement.Route{Placement: placed}, Options: fanout.Options{Plan: quorum.Round{Strict: true}}}).SpareNodes(); slices.ContainsFunc(left, func(m quorum.Member) bool { return m.Node == n.self }) {
 			t.Errorf("%s is its own spare: %v", n.self, left)
 		}
 	})

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
@@ -73,13 +75,13 @@ func TestPut_CanceledContext(t *testing.T) {
 
 // Without failures, one node coordinates all writes of a key, so no update is lost and no put is repeated.
 func TestPut_OneCoordinatorPerKey(t *testing.T) {
-	inBucketCluster(t, ring.PolicySiblings, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		const callers, each = 30, 10
 		var all sync.WaitGroup
 		for i := range callers {
 			all.Go(func() {
 				for range each {
-					_, err := request.UpdateWith(t.Context(), bucketClient{p[i%len(p)], key.bucket}, key.key, func(siblings []request.Sibling) (request.Merged, error) {
+					_, err := request.UpdateWith(t.Context(), bucketClient{p[i%len(p)], key.Bucket}, key.Key, func(siblings []request.Sibling) (request.Merged, error) {
 						n := 0
 						for _, s := range siblings {
 							n, _ = strconv.Atoi(string(s.Data))
@@ -93,13 +95,13 @@ func TestPut_OneCoordinatorPerKey(t *testing.T) {
 			})
 		}
 		all.Wait()
-		v, err := p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+		v, err := p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 		if data, single := v.Bytes(); err != nil || !single || string(data) != fmt.Sprint(callers*each) {
 			t.Errorf("%d increments produced %+v, %v", callers*each, v.Siblings, err)
 		}
 		for _, n := range p {
 			for range 20 {
-				if _, err := n.Put(t.Context(), key.bucket, key.key, nil, request.WriteOptions{}); err != nil {
+				if _, err := n.Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -131,8 +133,8 @@ func TestPut_FallbackCoordinatorNotCounted(t *testing.T) {
 		key, p, others := c.nthKey(0)
 		n := others[0]
 		put := func() request.Receipt {
-			w := must.Get(n.writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", key}, []byte("v"), request.WriteOptions{W: request.All}))(t)
-			return must.Get(n.writes.coordinateWrite(t.Context(), w))(t)
+			w := must.Get(n.writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, []byte("v"), request.WriteOptions{W: request.All}))(t)
+			return must.Get(n.writes.Coordinate(t.Context(), w))(t)
 		}
 		if r := put(); r.Acks != 3 || r.Primary != 3 || r.Hinted != 0 {
 			t.Errorf("with all primaries up: %+v", r)
@@ -238,15 +240,15 @@ func TestPut_FullSendQueueKeepsPeerUp(t *testing.T) {
 func TestPut_LateAckHandling(t *testing.T) {
 	yes := func(n *testNode) []byte { return n.peers.AppendEpochs(message.EncodeAckFlags(true, false), 0) }
 	for name, tc := range map[string]struct {
-		deliver func(r *round, from *testNode)
+		deliver func(r *fanout.Round, from *testNode)
 		settled bool
 	}{
-		"clean ack": {func(r *round, from *testNode) { r.deliverReply(rpc.Reply{Tag: 1, Body: yes(from)}) }, false},
-		"an error":  {func(r *round, _ *testNode) { r.deliverReply(rpc.Reply{Tag: 1, Err: errors.New("a test")}) }, true},
-		"ack without fsync": {func(r *round, from *testNode) {
-			r.deliverReply(rpc.Reply{Tag: 1, Body: from.peers.AppendEpochs([]byte{0}, 0)})
+		"clean ack": {func(r *fanout.Round, from *testNode) { r.Deliver(rpc.Reply{Tag: 1, Body: yes(from)}) }, false},
+		"an error":  {func(r *fanout.Round, _ *testNode) { r.Deliver(rpc.Reply{Tag: 1, Err: errors.New("a test")}) }, true},
+		"ack without fsync": {func(r *fanout.Round, from *testNode) {
+			r.Deliver(rpc.Reply{Tag: 1, Body: from.peers.AppendEpochs([]byte{0}, 0)})
 		}, true},
-		"no reply":           {func(*round, *testNode) { time.Sleep(baseReplicaTimeout) }, true},
+		"no reply":           {func(*fanout.Round, *testNode) { time.Sleep(baseReplicaTimeout) }, true},
 		"ack already queued": {nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -257,13 +259,13 @@ func TestPut_LateAckHandling(t *testing.T) {
 						return message.ErrMalformed
 					}
 					return nil
-				}).round
-				r.addCall(quorum.Member{Node: other.self}, nil)
+				}).Round
+				r.AddCall(quorum.Member{Node: other.self}, nil)
 				if tc.deliver == nil { // the reply arrives before detach
-					r.deliverReply(rpc.Reply{Tag: 1, Body: yes(other)})
+					r.Deliver(rpc.Reply{Tag: 1, Body: yes(other)})
 				}
 				ended := make(chan bool, 2)
-				r.detach(func() { ended <- false }, func() { ended <- true })
+				r.Detach(func() { ended <- false }, func() { ended <- true })
 				if tc.deliver != nil {
 					tc.deliver(r, other)
 				}

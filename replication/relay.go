@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 
 	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
@@ -36,30 +39,30 @@ type relayRoute struct {
 // addRelay returns the candidate coordinators of a write with a relay inserted, if one is of use. It comes first if
 // this node cannot reach the key's coordinator, and second for a conditional write, which tries both routes before it
 // fails over.
-func (c *Coordinator) addRelay(w *writeOperation, coordinators []ring.NodeID) ([]ring.NodeID, relayRoute) {
-	p := &w.placement
-	if len(coordinators) == 0 || p.state.Format < formatlevel.Relays {
+func (c *Coordinator) addRelay(w *write.Operation, coordinators []ring.NodeID) ([]ring.NodeID, relayRoute) {
+	p := &w.Placement
+	if len(coordinators) == 0 || p.State.Format < formatlevel.Relays {
 		return coordinators, relayRoute{}
 	}
 
 	// Prefer a coordinator that only this node considers down. Otherwise the relay is a second route to the first
 	// candidate.
 	route := relayRoute{at: 1, to: coordinators[0]}
-	for _, id := range p.replicas[:p.preferenceRank(route.to)] {
-		if slices.Contains(p.down, id) && c.mayBeAlive(id, w) {
+	for _, id := range p.Replicas[:p.PreferenceRank(route.to)] {
+		if slices.Contains(p.Down, id) && c.mayBeAlive(id, w) {
 			route = relayRoute{at: 0, to: id}
 			break
 		}
 	}
-	if route.to == c.self || route.at == 1 && !w.plan.waitsForCoordinator {
+	if route.to == c.self || route.at == 1 && !w.Plan.WaitsForCoordinator {
 		return coordinators, relayRoute{}
 	}
 
-	via := slices.IndexFunc(p.up, func(id ring.NodeID) bool { return id != c.self && id != route.to })
+	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != c.self && id != route.to })
 	switch {
 	case via >= 0:
-		return slices.Insert(coordinators, route.at, p.up[via]), route
-	case route.at == 0 && w.plan.waitsForCoordinator && c.Health.IsBrieflyUnresponsive(route.to): // no relay, so try it directly
+		return slices.Insert(coordinators, route.at, p.Up[via]), route
+	case route.at == 0 && w.Plan.WaitsForCoordinator && c.Health.IsBrieflyUnresponsive(route.to): // no relay, so try it directly
 		return slices.Insert(coordinators, 0, route.to), relayRoute{}
 	}
 	return coordinators, relayRoute{}
@@ -68,9 +71,9 @@ func (c *Coordinator) addRelay(w *writeOperation, coordinators []ring.NodeID) ([
 // mayBeAlive reports whether other nodes may still reach a node that is down for this one. Gossip keeps listing such a
 // node, because it also probes indirectly. A refused connection is far more often a stopped process than a firewall, so
 // only a conditional write spends a round trip on finding out.
-func (c *Coordinator) mayBeAlive(id ring.NodeID, w *writeOperation) bool {
+func (c *Coordinator) mayBeAlive(id ring.NodeID, w *write.Operation) bool {
 	n := c.Health.Node(id)
-	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.plan.waitsForCoordinator)
+	return n.InGossip && !n.Peer.Leaving && (n.Cause != request.CauseStopped || w.Plan.WaitsForCoordinator)
 }
 
 // relay sends a forwarded write on to the coordinator that its sender has named, and returns the encoded reply. If that
@@ -79,18 +82,18 @@ func (c *Coordinator) relay(ctx context.Context, req *rpc.Request, header messag
 	to := header.RelayTo
 	encoding := message.EncodingOf(req.Body)
 	header.RelayTo = 0
-	plan, err := c.writes.planRelayed(&header)
+	plan, err := c.writes.PlanRelayed(&header)
 	if err != nil {
 		return message.Reply{Err: err}.Encode(encoding)
 	}
 
-	waits := plan.waitsForCoordinator
+	waits := plan.WaitsForCoordinator
 	unreachable := fmt.Errorf("%w: cannot relay the write to its coordinator %s", request.ErrNotReady, to)
 	if !c.Health.Up(to) && (!waits || !c.Health.IsBrieflyUnresponsive(to)) {
 		return message.Reply{Err: unreachable}.Encode(encoding)
 	}
 
-	timeout := c.Health.Timeout(to) + transferTime(len(value))
+	timeout := c.Health.Timeout(to) + placement.TransferTime(len(value))
 	if !waits { // the sender fails over as soon as we give up, and our copy must not replace a later write
 		header.Deadline = min(header.Deadline, causal.StampOf(c.Now().Add(timeout)))
 	}
@@ -125,18 +128,18 @@ func (c *Coordinator) relay(ctx context.Context, req *rpc.Request, header messag
 		c.Health.MarkDown(to, err.Error())
 		return message.Reply{Err: unreachable}.Encode(encoding)
 	}
-	return message.Reply{Err: mayBeWritten(fmt.Errorf("%w: %w", unreachable, err))}.Encode(encoding)
+	return message.Reply{Err: write.MayBeWritten(fmt.Errorf("%w: %w", unreachable, err))}.Encode(encoding)
 }
 
 // isRelay reports whether the call asks its node to relay the write, instead of coordinating it.
-func (f *forwardRound) isRelay(call *replicaCall) bool {
-	return f.relay.to != 0 && call.tag == f.relay.at
+func (f *forwardRound) isRelay(call *fanout.Call) bool {
+	return f.relay.to != 0 && call.Tag == f.relay.at
 }
 
 // dropUnreachableRelay gives up the write's relay if it is the next candidate and is down. The relay is identified by
 // its position, which another node is about to take.
 func (f *forwardRound) dropUnreachableRelay() {
-	if f.relay.at == len(f.calls) && len(f.plan.Spares) > 0 && !f.dispatcher.health.Up(f.plan.Spares[0].Node) {
+	if f.relay.at == len(f.Calls) && len(f.Plan.Spares) > 0 && !f.Dispatcher.Health.Up(f.Plan.Spares[0].Node) {
 		f.relay = relayRoute{}
 	}
 }

@@ -23,10 +23,10 @@ func coordinatorOf(r request.Receipt) ring.NodeID { return r.Results[0].Node }
 // A node that cannot reach a key's coordinator writes through a replica that can, and takes over only if none can.
 func TestRelay_CutLink(t *testing.T) {
 	for _, o := range []request.WriteOptions{{}, {IfNoneMatch: `other`}} {
-		inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 			for _, sender := range p[1:] {
 				c.splitNetwork(p[:1], []*testNode{sender})
-				if r := must.Get(sender.Put(t.Context(), key.bucket, key.key, nil, o))(t); coordinatorOf(r) != p[0].self {
+				if r := must.Get(sender.Put(t.Context(), key.Bucket, key.Key, nil, o))(t); coordinatorOf(r) != p[0].self {
 					t.Errorf("%+v through %s was coordinated by %s", o, sender.host, r.Results[0].Name)
 				}
 				c.reconnect(p[0], sender)
@@ -35,7 +35,7 @@ func TestRelay_CutLink(t *testing.T) {
 			c.splitNetwork(p[:1], p[1:])
 			before := p[1].Counters.Relays.Load() + p[2].Counters.Relays.Load()
 			for _, sender := range p[1:] {
-				if r := must.Get(sender.Put(t.Context(), key.bucket, key.key, nil, o))(t); coordinatorOf(r) != p[1].self {
+				if r := must.Get(sender.Put(t.Context(), key.Bucket, key.Key, nil, o))(t); coordinatorOf(r) != p[1].self {
 					t.Errorf("without the first replica, %+v through %s was coordinated by %s", o, sender.host, r.Results[0].Name)
 				}
 			}
@@ -57,11 +57,11 @@ func TestForward_SilentCoordinator(t *testing.T) {
 		{request.WriteOptions{IfNoneMatch: "*"}, 2 * time.Second, 1},
 		{request.WriteOptions{}, 500 * time.Millisecond, 1},
 	} {
-		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 			c.disconnect(p[0], p[1:]...)
 			p[2].Health.MarkDown(p[0].self, "gone") // so that it does not relay
 			defer time.AfterFunc(tc.silence, func() { c.reconnect(p[0], p[1:]...) }).Stop()
-			if r := must.Get(p[1].Put(t.Context(), key.bucket, key.key, nil, tc.options))(t); coordinatorOf(r) != p[tc.want].self {
+			if r := must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, nil, tc.options))(t); coordinatorOf(r) != p[tc.want].self {
 				t.Errorf("%+v: coordinated by %s, want replica %d", tc, r.Results[0].Name, tc.want)
 			}
 		})
@@ -70,12 +70,12 @@ func TestForward_SilentCoordinator(t *testing.T) {
 
 // A delete with If-Match: *, which is what Redis's DEL sends, fails over as early as an unconditional write.
 func TestForward_DeleteIfExistsFailsOver(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, nil, request.WriteOptions{W: request.All}))(t)
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{W: request.All}))(t)
 		c.disconnect(p[0], p[1:]...)
 		defer c.reconnect(p[0], p[1:]...)
 		began := time.Now()
-		must.Get(p[1].Delete(t.Context(), key.bucket, key.key, request.WriteOptions{IfMatch: "*"}))(t)
+		must.Get(p[1].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{IfMatch: "*"}))(t)
 		if elapsed := time.Since(began); elapsed > request.DefaultTimeout/2 {
 			t.Errorf("the delete took %v of virtual time", elapsed)
 		}
@@ -84,17 +84,17 @@ func TestForward_DeleteIfExistsFailsOver(t *testing.T) {
 
 // A coordinator that has sent a keep-alive keeps a write for which it needs several replica timeouts.
 func TestForward_KeepAlivePreventsFailover(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		for _, n := range p[1:] { // hold the key locks, so that the replicas are late with their acks
 			go func() {
-				_, err := n.store.Write(t.Context(), key.storageKey(), storage.KindJoin, func(*storage.Tx) error {
+				_, err := n.store.Write(t.Context(), key, storage.KindJoin, func(*storage.Tx) error {
 					time.Sleep(4 * health.MinTimeout)
 					return nil
 				})
 				must.Do(t, err)
 			}()
 		}
-		r := must.Get(p[2].Put(t.Context(), key.bucket, key.key, nil, request.WriteOptions{}))(t)
+		r := must.Get(p[2].Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{}))(t)
 		if forwards := p[2].Counters.Forwards.Load(); coordinatorOf(r) != p[0].self || forwards != 1 {
 			t.Errorf("coordinated by %s after %d forwards", r.Results[0].Name, forwards)
 		}
@@ -153,7 +153,7 @@ func TestTimeout_FollowsRoundTrip(t *testing.T) {
 		defer distant.Store(false)
 		time.Sleep(22 * time.Second)
 		for _, n := range p {
-			r := must.Get(n.Put(t.Context(), key.bucket, key.key, nil, request.WriteOptions{}))(t)
+			r := must.Get(n.Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{}))(t)
 			if silent := n.Counters.Silent.Load(); coordinatorOf(r) != p[0].self || silent != 0 {
 				t.Errorf("a put through %s was coordinated by %s, after %d timeouts", n.host, r.Results[0].Name, silent)
 			}
@@ -194,7 +194,7 @@ func TestRelay_CopyExpiresAtFailover(t *testing.T) {
 func TestForward_CanceledWithForeignCause(t *testing.T) {
 	causes := []error{&request.QuorumError{Outcome: request.None}, request.ErrPrecondition}
 	for _, cause := range causes {
-		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 			// The relay to the first replica fails, so that the write is forwarded to the second.
 			c.disconnect(p[0], p[1:]...)
 			for _, n := range p[1:] {
@@ -206,11 +206,11 @@ func TestForward_CanceledWithForeignCause(t *testing.T) {
 			for delay := time.Duration(0); delay < 20*time.Millisecond; delay += 250 * time.Microsecond {
 				ctx, cancel := context.WithCancelCause(t.Context())
 				time.AfterFunc(delay, func() { cancel(cause) })
-				_, err := p[2].Put(ctx, key.bucket, key.key, []byte(delay.String()), request.WriteOptions{})
+				_, err := p[2].Put(ctx, key.Bucket, key.Key, []byte(delay.String()), request.WriteOptions{})
 				<-ctx.Done()
 
 				time.Sleep(20 * time.Millisecond)
-				value, _ := p[1].Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+				value, _ := p[1].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 				if err == nil || string(value.Latest()) != delay.String() {
 					continue
 				}

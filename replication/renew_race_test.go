@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -27,44 +29,44 @@ func (b nodeBucket) Put(ctx context.Context, key string, value []byte, o request
 	return b.node.Put(ctx, b.name, key, value, o)
 }
 
-func (n *testNode) putEverywhere(t *testing.T, key bucketKey, value string, ttl time.Duration) {
+func (n *testNode) putEverywhere(t *testing.T, key storage.Key, value string, ttl time.Duration) {
 	t.Helper()
-	must.Get(n.Put(t.Context(), key.bucket, key.key, []byte(value), request.WriteOptions{TTL: ttl, W: request.All}))(t)
+	must.Get(n.Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{TTL: ttl, W: request.All}))(t)
 }
 
 // appendAround appends "+" to a value with Update, and calls between after the first read.
-func (n *testNode) appendAround(t *testing.T, key bucketKey, between func()) {
+func (n *testNode) appendAround(t *testing.T, key storage.Key, between func()) {
 	t.Helper()
-	must.Get(request.Update(t.Context(), nodeBucket{n, key.bucket}, key.key, func(old []request.Sibling) ([]byte, error) {
+	must.Get(request.Update(t.Context(), nodeBucket{n, key.Bucket}, key.Key, func(old []request.Sibling) ([]byte, error) {
 		between()
 		between = func() {}
 		return []byte(string(request.Value{Siblings: old}.Latest()) + "+"), nil
 	}))(t)
 }
 
-func (n *testNode) expectValue(t *testing.T, key bucketKey, value string, ttl time.Duration) {
+func (n *testNode) expectValue(t *testing.T, key storage.Key, value string, ttl time.Duration) {
 	t.Helper()
-	if got, left := n.valueAndTTL(t, key.bucket, key.key); got != value || left != max(ttl, 0) {
+	if got, left := n.valueAndTTL(t, key.Bucket, key.Key); got != value || left != max(ttl, 0) {
 		t.Errorf("got %q with the TTL %v, want %q with %v (0s is none)", got, left, value, max(ttl, 0))
 	}
 }
 
 // storeAt joins an object into the stores of nodes, as if no other replica had received that write yet.
-func storeAt(t *testing.T, key bucketKey, o *causal.Object, nodes ...*testNode) {
+func storeAt(t *testing.T, key storage.Key, o *causal.Object, nodes ...*testNode) {
 	t.Helper()
 	for _, n := range nodes {
-		must.Get(n.replica.JoinLocal(t.Context(), key.storageKey(), o, storage.KindJoin))(t)
+		must.Get(n.replica.JoinLocal(t.Context(), key, o, storage.KindJoin))(t)
 	}
 }
 
 // renewAt stores a renewal at some replicas only.
-func renewAt(t *testing.T, key bucketKey, ttl time.Duration, nodes ...*testNode) {
+func renewAt(t *testing.T, key storage.Key, ttl time.Duration, nodes ...*testNode) {
 	t.Helper()
 	expiry := int64(0)
 	if ttl > 0 {
 		expiry = time.Now().Add(ttl).UnixMilli()
 	}
-	storeAt(t, key, must.Get(nodes[0].store.Read(t.Context(), key.storageKey()))(t).Renew(expiry), nodes...)
+	storeAt(t, key, must.Get(nodes[0].store.Read(t.Context(), key))(t).Renew(expiry), nodes...)
 }
 
 var renewalCases = map[string]struct{ before, renewed time.Duration }{
@@ -77,22 +79,22 @@ var renewalCases = map[string]struct{ before, renewed time.Duration }{
 // A renewal between the read and the write of an update stands, as in both serial orders, and anti-entropy
 // does not change that.
 func TestUpdate_ConcurrentRenewal(t *testing.T) {
-	type race func(t *testing.T, key bucketKey, p []*testNode, ttl time.Duration)
+	type race func(t *testing.T, key storage.Key, p []*testNode, ttl time.Duration)
 	races := map[string]race{
-		"same coordinator": func(t *testing.T, key bucketKey, p []*testNode, ttl time.Duration) {
+		"same coordinator": func(t *testing.T, key storage.Key, p []*testNode, ttl time.Duration) {
 			p[0].appendAround(t, key, func() { p[0].mustRenew(t, key, ttl) })
 		},
-		"forwarded": func(t *testing.T, key bucketKey, p []*testNode, ttl time.Duration) {
+		"forwarded": func(t *testing.T, key storage.Key, p []*testNode, ttl time.Duration) {
 			p[1].appendAround(t, key, func() { p[2].mustRenew(t, key, ttl) })
 		},
-		"coordinator missed it": func(t *testing.T, key bucketKey, p []*testNode, ttl time.Duration) {
+		"coordinator missed it": func(t *testing.T, key storage.Key, p []*testNode, ttl time.Duration) {
 			p[0].appendAround(t, key, func() { renewAt(t, key, ttl, p[1], p[2]) })
 		},
 	}
 	for raceName, run := range races {
 		for name, tc := range renewalCases {
 			t.Run(raceName+"/"+name, func(t *testing.T) {
-				inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+				inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 					p[0].putEverywhere(t, key, "1", tc.before)
 					run(t, key, p, tc.renewed)
 					p[0].expectValue(t, key, "1+", tc.renewed)
@@ -107,17 +109,17 @@ func TestUpdate_ConcurrentRenewal(t *testing.T) {
 // Another coordinator's renewal reaches the replicas after an update has been prepared. The update's coordinator learns
 // of it only from their acks, and applies it to the new value.
 func TestUpdate_RenewalBetweenPhases(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[0].putEverywhere(t, key, "1", 5*time.Minute)
-		old := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+		old := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
 		expires := old.Siblings[0].Expires
 
 		update := request.WriteOptions{IfMatch: old.ETag, IfExpires: &expires, ExpiresAt: expires}
-		prepared := p[0].prepareWrite(t, opPut, key, "2", update)
+		prepared := p[0].prepareWrite(t, datapath.OpPut, key, "2", update)
 		renewAt(t, key, time.Hour, p[1], p[2])
 		must.Get(prepared.commit(t))(t)
 
-		if value, left := p[2].valueAndTTL(t, key.bucket, key.key); value != "2" || left < 59*time.Minute {
+		if value, left := p[2].valueAndTTL(t, key.Bucket, key.Key); value != "2" || left < 59*time.Minute {
 			t.Errorf("got %q with the TTL %v, want the new value with the renewed hour", value, left)
 		}
 	})
@@ -136,7 +138,7 @@ func TestUpdate_ValueExpiresMeanwhile(t *testing.T) {
 		"shortened":   {before: request.NoTTL, renewed: time.Minute, want: "+"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+			inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 				p[0].putEverywhere(t, key, "1", tc.before)
 				p[1].appendAround(t, key, func() {
 					if tc.renewed != 0 {
@@ -152,10 +154,10 @@ func TestUpdate_ValueExpiresMeanwhile(t *testing.T) {
 
 // In a merge bucket an empty update sets the expiry. It creates new dots, so the ETag alone protects it.
 func TestUpdate_ConcurrentDocumentRenewal(t *testing.T) {
-	inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[0].putEverywhere(t, key, `{"a":1}`, time.Minute)
 		first := true
-		must.Get(request.Update(t.Context(), nodeBucket{p[0], key.bucket}, key.key, func([]request.Sibling) ([]byte, error) {
+		must.Get(request.Update(t.Context(), nodeBucket{p[0], key.Bucket}, key.Key, func([]request.Sibling) ([]byte, error) {
 			if first {
 				first = false
 				must.Do(t, p[1].mergeUpdate(t, key, `{}`, request.WriteOptions{TTL: time.Hour}))
@@ -168,11 +170,11 @@ func TestUpdate_ConcurrentDocumentRenewal(t *testing.T) {
 
 // IfExpires holds for the expiry that a quorum has, even if the coordinator has missed that renewal.
 func TestIfExpires_StaleCoordinator(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[0].putEverywhere(t, key, "1", time.Minute)
 		renewAt(t, key, request.NoTTL, p[1], p[2])
 		put := func(o request.WriteOptions) error {
-			_, err := p[0].Put(t.Context(), key.bucket, key.key, []byte("2"), o)
+			_, err := p[0].Put(t.Context(), key.Bucket, key.Key, []byte("2"), o)
 			return err
 		}
 		must.Do(t, put(request.WriteOptions{IfMatch: "*", IfExpires: &time.Time{}}))
@@ -193,46 +195,18 @@ func TestRenew_ValueReplacedInFlight(t *testing.T) {
 		"conditional":   {TTL: time.Hour, IfExpires: &time.Time{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+			inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 				p[0].putEverywhere(t, key, "1", request.NoTTL)
-				n, old := p[1], must.Get(p[1].store.Read(t.Context(), key.storageKey()))(t)
+				n, old := p[1], must.Get(p[1].store.Read(t.Context(), key))(t)
 				if o.IfExpires != nil {
-					o.IfMatch = etagOf(old.Siblings)
+					o.IfMatch = read.ETagOf(old.Siblings)
 				}
-				prepared := n.prepareWrite(t, opRenew, key, "", o)
+				prepared := n.prepareWrite(t, datapath.OpRenew, key, "", o)
 				update := causal.Write{Dot: causal.Dot{Actor: 7, Counter: 1}, Stamp: old.MaxStamp().Next(), Op: causal.OpID{7}, Value: []byte("2"), Epoch: old.Epoch}
 				storeAt(t, key, old.Put(update), p[0], p[2])
 				must.Get(prepared.commit(t))(t)
 				p[0].expectValue(t, key, "2", time.Hour)
 			})
 		})
-	}
-}
-
-// A missed renewal is carried along a chain of updates, but not past a blind put or a later renewal.
-func TestLineage_HasMissed(t *testing.T) {
-	revision := func(counter uint64, op byte, expiry int64) causal.Revision {
-		return causal.Revision{Dot: causal.Dot{Actor: 7, Counter: counter}, Op: causal.OpID{op}, Expiry: expiry}
-	}
-	var l updateLineage
-	l.add(revision(2, 0, 0).Dot, revision(1, 5, 0))
-	l.add(revision(3, 0, 0).Dot, revision(2, 0, 0))
-	l.add(revision(5, 0, 0).Dot, revision(4, 0, 0)) // 4 is a blind put
-	renewal := revision(1, 6, 1000)
-	for name, tc := range map[string]struct {
-		current, reported causal.Revision
-		want              bool
-	}{
-		"one update":               {revision(2, 0, 0), renewal, true},
-		"two updates":              {revision(3, 0, 0), renewal, true},
-		"blind put":                {revision(4, 0, 0), renewal, false},
-		"update after a blind put": {revision(5, 0, 0), renewal, false},
-		"renewed since":            {revision(3, 1, 2000), renewal, false},
-		"older revision":           {revision(2, 0, 0), revision(1, 4, 1000), false},
-		"deleted":                  {causal.Revision{}, renewal, false},
-	} {
-		if got := l.hasMissed(tc.current, tc.reported); got != tc.want {
-			t.Errorf("%s: got %v, want %v", name, got, tc.want)
-		}
 	}
 }

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // valueAndTTL returns the value and remaining TTL that a read with r=all returns.
@@ -28,23 +30,23 @@ func (n *testNode) valueAndTTL(t *testing.T, bucket, key string) (value string, 
 }
 
 func TestRenew_ChangesOnlyExpiry(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		renew := func(n *testNode, ttl time.Duration) error {
-			_, err := n.Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: ttl})
+			_, err := n.Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: ttl})
 			return err
 		}
 		if err := renew(p[0], time.Hour); !errors.Is(err, request.ErrNotFound) {
 			t.Errorf("renewal of a missing key: %v", err)
 		}
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{TTL: time.Minute}))(t)
-		before := must.Get(p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{TTL: time.Minute}))(t)
+		before := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
 		for i, ttl := range []time.Duration{time.Hour, 10 * time.Second, request.NoTTL, time.Minute} { // longer, shorter, none, and set again
 			must.Do(t, renew(p[i%3], ttl))
-			if value, left := p[(i+1)%3].valueAndTTL(t, key.bucket, key.key); value != "v" || left != max(ttl, 0) {
+			if value, left := p[(i+1)%3].valueAndTTL(t, key.Bucket, key.Key); value != "v" || left != max(ttl, 0) {
 				t.Errorf("after a renewal for %v, the value is %q with the TTL %v", ttl, value, left)
 			}
 		}
-		after, err := p[0].Get(t.Context(), key.bucket, key.key, request.ReadOptions{})
+		after, err := p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})
 		if err != nil || after.ETag != before.ETag || !after.Siblings[0].Modified.Equal(before.Siblings[0].Modified) {
 			t.Errorf("the value was %+v, and is %+v, %v", before, after, err)
 		}
@@ -57,15 +59,15 @@ func TestRenew_ChangesOnlyExpiry(t *testing.T) {
 
 // Of two consecutive renewals through different nodes, the second wins even if its node has missed the first.
 func TestRenew_LaterRenewalWins(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{TTL: time.Minute, W: request.All}))(t)
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{TTL: time.Minute, W: request.All}))(t)
 		c.disconnect(p[1], p[2])
 		for i, ttl := range []time.Duration{5 * time.Hour, time.Hour} {
-			must.Get(p[1+i].Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: ttl}))(t)
+			must.Get(p[1+i].Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: ttl}))(t)
 		}
 		c.reconnect(p[1], p[2])
 		time.Sleep(time.Minute)
-		if value, left := p[1].valueAndTTL(t, key.bucket, key.key); value != "v" || left != time.Hour-time.Minute {
+		if value, left := p[1].valueAndTTL(t, key.Bucket, key.Key); value != "v" || left != time.Hour-time.Minute {
 			t.Errorf("the value is %q with the TTL %v, want 59 minutes", value, left)
 		}
 	})
@@ -74,15 +76,15 @@ func TestRenew_LaterRenewalWins(t *testing.T) {
 // Two replicas miss a put and renew the previous value. The put wins, although the renewal is later and its
 // coordinator's clock is ahead.
 func TestRenew_NeverWinsOverPut(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("old"), request.WriteOptions{TTL: time.Hour, W: request.All}))(t)
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("old"), request.WriteOptions{TTL: time.Hour, W: request.All}))(t)
 		c.disconnect(p[1], p[0], p[2])
 		p[0].skew.Store(int64(100 * time.Millisecond))
-		must.Get(p[1].Put(t.Context(), key.bucket, key.key, []byte("new"), request.WriteOptions{TTL: time.Hour, W: 1}))(t)
-		must.Get(p[0].Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: 2 * time.Hour}))(t)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte("new"), request.WriteOptions{TTL: time.Hour, W: 1}))(t)
+		must.Get(p[0].Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: 2 * time.Hour}))(t)
 		c.reconnect(p[1], p[0], p[2])
 		time.Sleep(time.Minute)
-		if value, _ := p[0].valueAndTTL(t, key.bucket, key.key); value != "new" {
+		if value, _ := p[0].valueAndTTL(t, key.Bucket, key.Key); value != "new" {
 			t.Errorf("the value is %q, want the put's", value)
 		}
 	})
@@ -90,14 +92,14 @@ func TestRenew_NeverWinsOverPut(t *testing.T) {
 
 func TestRenew_Errors(t *testing.T) {
 	for _, policy := range []string{ring.PolicySiblings, ring.PolicyMerge} {
-		inBucketCluster(t, policy, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-			if _, err := p[0].Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: time.Hour}); !errors.Is(err, request.ErrPolicy) {
+		inBucketCluster(t, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+			if _, err := p[0].Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: time.Hour}); !errors.Is(err, request.ErrPolicy) {
 				t.Errorf("in a bucket of policy %s: %v", policy, err)
 			}
 		})
 	}
 	// This is the reply of a release without renewals.
-	raw := must.Get(message.Reply{Err: fmt.Errorf("%w: verb %q", message.ErrMalformed, opRenew)}.Encode(message.JSON))(t)
+	raw := must.Get(message.Reply{Err: fmt.Errorf("%w: verb %q", message.ErrMalformed, datapath.OpRenew)}.Encode(message.JSON))(t)
 	resp, err := message.DecodeReply(raw)
 	if err != nil || !isUnsupportedOp(resp.Err, 2) {
 		t.Errorf("reply of a node without renewals: %v, %v", resp.Err, err)
@@ -114,16 +116,16 @@ func TestRenew_CoordinatorWithoutSupport(t *testing.T) {
 		for i, n := range c.nodes {
 			o := request.WriteOptions{TTL: time.Duration(i+1) * time.Hour}
 			slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "b", &o.Timeout, 0))(t)
-			w := must.Get(n.writes.beginWrite(t.Context(), slot, opRenew, bucketKey{"b", "k"}, nil, o))(t)
+			w := must.Get(n.writes.Begin(t.Context(), slot, datapath.OpRenew, storage.Key{Bucket: "b", Key: "k"}, nil, o))(t)
 			_, err := n.renewLocally(t.Context(), w, errors.New("malformed"))
-			slot.release()
+			slot.Release()
 			if err != nil && !errors.Is(err, request.ErrLevel) {
 				t.Errorf("%s: %v", n.host, err)
 			}
 			if _, left := n.valueAndTTL(t, "b", "k"); err == nil && left != o.TTL {
 				t.Errorf("after a renewal at %s, the TTL is %v", n.host, left)
 			}
-			renewed += boolToInt(err == nil)
+			renewed += datapath.BoolToInt(err == nil)
 		}
 		if renewed != 3 {
 			t.Errorf("%d nodes renewed the value, want the three that hold it", renewed)
@@ -133,20 +135,20 @@ func TestRenew_CoordinatorWithoutSupport(t *testing.T) {
 
 // inLoggedBucket runs f in a cluster of a format level, with an lww bucket that has a change log and one key that
 // expires in an hour. p has the nodes in the key's preference order.
-func inLoggedBucket(t *testing.T, level int, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+func inLoggedBucket(t *testing.T, level int, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		levels := map[ring.NodeID]int{}
 		for _, n := range p {
 			levels[n.self] = level
 		}
 		must.Get(p[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) { return d.WithLevels(levels, 0) }))(t)
-		must.Get(p[0].SetBucket(t.Context(), key.bucket, func(b ring.Bucket) (ring.Bucket, error) {
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 			b.Changes = ring.LogChanges
 			return b, nil
 		}))(t)
 		time.Sleep(time.Second)
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{TTL: time.Hour, W: request.All}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{TTL: time.Hour, W: request.All}))(t)
 		f(t, c, key, p)
 	})
 }
@@ -179,17 +181,17 @@ func (n *testNode) expectFeed(t *testing.T, o request.ChangeOptions, want ...str
 	return cursor
 }
 
-func (n *testNode) mustRenew(t *testing.T, key bucketKey, ttl time.Duration) {
+func (n *testNode) mustRenew(t *testing.T, key storage.Key, ttl time.Duration) {
 	t.Helper()
-	must.Get(n.Renew(t.Context(), key.bucket, key.key, request.WriteOptions{TTL: ttl}))(t)
+	must.Get(n.Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: ttl}))(t)
 }
 
 // An open feed with renewals gets one event for each, although the dot stays the same; a feed without gets none.
 func TestFeedRenewals_OptIn(t *testing.T) {
-	inLoggedBucket(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-		with := must.Get(p[1].Watch(key.bucket, request.ChangeOptions{Renewals: true}))(t)
+	inLoggedBucket(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		with := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{Renewals: true}))(t)
 		defer with.Close()
-		without := must.Get(p[1].Watch(key.bucket, request.ChangeOptions{}))(t)
+		without := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{}))(t)
 		defer without.Close()
 		drain := func(f request.Feed) (got []string) {
 			for {
@@ -218,7 +220,7 @@ func TestFeedRenewals_OptIn(t *testing.T) {
 
 // A replica that missed a renewal logs it once it has caught up, so a majority of the logs always has it.
 func TestFeedRenewals_ReplicaCatchesUp(t *testing.T) {
-	inLoggedBucket(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inLoggedBucket(t, 3, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		cursor := p[0].expectFeed(t, request.ChangeOptions{Since: request.SinceStart, Renewals: true}, "1h0m0s")
 		c.isolateAndMarkDown(p[2], p[0], p[1])
 		p[0].mustRenew(t, key, 5*time.Hour)
@@ -226,7 +228,7 @@ func TestFeedRenewals_ReplicaCatchesUp(t *testing.T) {
 		c.reconnect(p[2], p[0], p[1])
 		time.Sleep(time.Minute)
 		c.isolateAndMarkDown(p[2], p[0], p[1]) // only its own log is left
-		f := must.Get(p[2].Watch(key.bucket, request.ChangeOptions{Since: cursor, Renewals: true}))(t)
+		f := must.Get(p[2].Watch(key.Bucket, request.ChangeOptions{Since: cursor, Renewals: true}))(t)
 		defer f.Close()
 		if events := must.Get(f.Next(t.Context(), 10*time.Second))(t); len(events) != 1 || describeEvent(events[0]) != "5h0m0s" {
 			t.Errorf("got %+v, want the renewal", events)
@@ -236,7 +238,7 @@ func TestFeedRenewals_ReplicaCatchesUp(t *testing.T) {
 
 // A feed that skipped renewals cannot be continued with them: it resets.
 func TestFeedRenewals_CursorWithoutRenewals(t *testing.T) {
-	inLoggedBucket(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inLoggedBucket(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		cursor := p[0].expectFeed(t, request.ChangeOptions{Since: request.SinceStart, Renewals: true}, "1h0m0s")
 		p[0].mustRenew(t, key, 5*time.Hour)
 		cursor = p[1].expectFeed(t, request.ChangeOptions{Since: cursor})
@@ -248,8 +250,8 @@ func TestFeedRenewals_CursorWithoutRenewals(t *testing.T) {
 // Below level 3 the option is rejected. After the upgrade, a feed from any earlier point resets, and a new one
 // continues without a reset although its log positions start before the upgrade.
 func TestFeedRenewals_Upgrade(t *testing.T) {
-	inLoggedBucket(t, 2, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-		if _, err := p[0].Watch(key.bucket, request.ChangeOptions{Renewals: true}); !errors.Is(err, request.ErrLevel) {
+	inLoggedBucket(t, 2, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		if _, err := p[0].Watch(key.Bucket, request.ChangeOptions{Renewals: true}); !errors.Is(err, request.ErrLevel) {
 			t.Errorf("at level 2: got %v, want ErrLevel", err)
 		}
 		time.Sleep(5 * time.Minute)
@@ -268,12 +270,12 @@ func TestFeedRenewals_Upgrade(t *testing.T) {
 
 // A member that was unreachable when a feed began, and reached level 3 only later, causes a reset.
 func TestFeedRenewals_MemberUpgradesLate(t *testing.T) {
-	inLoggedBucket(t, 2, func(t *testing.T, c *cluster, key bucketKey, _ []*testNode) {
+	inLoggedBucket(t, 2, func(t *testing.T, c *cluster, key storage.Key, _ []*testNode) {
 		up, late := c.nodes[0], c.nodes[2]
 		c.isolateAndMarkDown(late, c.nodes[:2]...)
 		c.raiseLevel(t)
 		time.Sleep(10 * time.Second)
-		f := must.Get(up.Watch(key.bucket, request.ChangeOptions{Renewals: true}))(t)
+		f := must.Get(up.Watch(key.Bucket, request.ChangeOptions{Renewals: true}))(t)
 		defer f.Close()
 		must.Get(f.Next(t.Context(), time.Second))(t)
 		c.reconnect(late, c.nodes[:2]...)

@@ -11,6 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -48,13 +50,13 @@ func TestRequest_UsesBucketSettings(t *testing.T) {
 			t.Errorf("the request's w did not override the bucket's: need %d, %v", receipt.Need, err)
 		}
 		for strict, bucket := range map[bool]string{true: "strict", false: "one"} {
-			w, err := n.writes.beginWrite(ctx, nil, opPut, bucketKey{bucket, "k"}, nil, request.WriteOptions{})
-			if err != nil || w.params.strict != strict {
-				t.Errorf("%s: a put is strict: %v (%v)", bucket, w.params.strict, err)
+			w, err := n.writes.Begin(ctx, nil, datapath.OpPut, storage.Key{Bucket: bucket, Key: "k"}, nil, request.WriteOptions{})
+			if err != nil || w.Params.Strict != strict {
+				t.Errorf("%s: a put is strict: %v (%v)", bucket, w.Params.Strict, err)
 			}
-			q, err := n.reads.newReadRequest(bucketKey{bucket, "k"}, request.ReadOptions{})
-			if err != nil || q.params.strict != strict {
-				t.Errorf("%s: a get is strict: %v (%v)", bucket, q.params.strict, err)
+			q, err := n.reads.NewRequest(storage.Key{Bucket: bucket, Key: "k"}, request.ReadOptions{})
+			if err != nil || q.Params.Strict != strict {
+				t.Errorf("%s: a get is strict: %v (%v)", bucket, q.Params.Strict, err)
 			}
 		}
 		if receipt, err := put("unsynced", request.WriteOptions{}); err != nil || receipt.Durable != 0 {
@@ -73,27 +75,6 @@ func TestRequest_UsesBucketSettings(t *testing.T) {
 	})
 }
 
-// The default timeout grows with the size of the value.
-func TestRequestTimeout_GrowsWithValueSize(t *testing.T) {
-	for name, test := range map[string]struct {
-		asked     time.Duration
-		clusterMS int64
-		size      int
-		want      time.Duration
-	}{
-		"small value":           {0, 0, 1 << 20, request.DefaultTimeout},
-		"largest value":         {0, 0, 16 << 20, 5 * time.Second},
-		"explicit timeout":      {2 * time.Second, 0, 16 << 20, 2 * time.Second},
-		"cluster timeout":       {0, 500, 8 << 20, 2500 * time.Millisecond},
-		"capped at the maximum": {0, 59_000, 16 << 20, request.MaxTimeout},
-	} {
-		k, err := resolveWrite(ring.Bucket{}, ring.Settings{TimeoutMillis: test.clusterMS}, 3, test.size, request.WriteOptions{Timeout: test.asked})
-		if err != nil || k.timeout != test.want {
-			t.Errorf("%s: %v, %v; want %v", name, k.timeout, err, test.want)
-		}
-	}
-}
-
 // Cluster time can jump when a node measures the other clocks. A write in flight keeps exactly its remaining timeout.
 func TestDeadline_ClusterTimeJumps(t *testing.T) {
 	for _, jump := range []time.Duration{20 * time.Second, -20 * time.Second} {
@@ -101,15 +82,15 @@ func TestDeadline_ClusterTimeJumps(t *testing.T) {
 			inCluster(t, 4, func(t *testing.T, c *cluster) {
 				key, p, others := c.nthKey(0)
 				options := request.WriteOptions{Timeout: 10 * time.Second, Strict: request.On}
-				begin := func(n *testNode) *writeOperation {
-					return must.Get(n.writes.beginWrite(t.Context(), nil, opPut, bucketKey{"default", key}, []byte("v"), options))(t)
+				begin := func(n *testNode) *write.Operation {
+					return must.Get(n.writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, []byte("v"), options))(t)
 				}
 				local, forwarded, late := begin(p[0]), begin(others[0]), begin(p[0])
 				for _, n := range c.nodes {
 					n.setClockOffset(jump)
 				}
 				time.Sleep(6 * time.Second) // lets the nodes compare their clocks
-				if got := time.Until(p[0].clusterTime.now()); (got - jump).Abs() > time.Second {
+				if got := time.Until(p[0].clusterTime.Now()); (got - jump).Abs() > time.Second {
 					t.Fatalf("cluster time has jumped by %v, want %v", got, jump)
 				}
 				if _, err := p[0].routeWrite(t.Context(), local); err != nil {
@@ -119,7 +100,7 @@ func TestDeadline_ClusterTimeJumps(t *testing.T) {
 					t.Errorf("forwarded put: %v", err)
 				}
 				time.Sleep(5 * time.Second)
-				if _, err := p[0].routeWrite(t.Context(), late); !errors.Is(err, errDeadlinePassed) {
+				if _, err := p[0].routeWrite(t.Context(), late); !errors.Is(err, write.ErrDeadlinePassed) {
 					t.Errorf("put past its deadline: %v", err)
 				}
 			})

@@ -10,8 +10,13 @@ import (
 
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // This file has the entry points of client requests, which admit them and route them to the key's coordinator.
@@ -27,48 +32,48 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 	if err != nil {
 		return request.Value{}, err
 	}
-	defer slot.release()
+	defer slot.Release()
 
 	started := c.clock.Now()
-	q, err := c.reads.newReadRequest(bucketKey{bucket, key}, o)
+	q, err := c.reads.NewRequest(storage.Key{Bucket: bucket, Key: key}, o)
 	if err != nil {
-		return request.Value{}, c.confirmNoBucket(ctx, bucketKey{bucket, key}, o.Timeout, err)
+		return request.Value{}, c.confirmNoBucket(ctx, storage.Key{Bucket: bucket, Key: key}, o.Timeout, err)
 	}
-	q.slot = slot
-	admission.ShareOf(ctx).SetWait(slot.permit, c.clock, q.params.timeout/2)
+	q.Slot = slot
+	admission.ShareOf(ctx).SetWait(slot.Permit, c.clock, q.Params.Timeout/2)
 
-	ctx, cancel := c.lifecycle.WithTimeout(ctx, q.params.timeout)
+	ctx, cancel := c.lifecycle.WithTimeout(ctx, q.Params.Timeout)
 	defer cancel()
-	value, err := readWithRetries(ctx, c.reads, q, c.routeRead)
+	value, err := read.WithRetries(ctx, c.reads, q, c.routeRead)
 
 	elapsed := c.Gate.recordLatency(slot, background.Read, started, err)
-	c.logSlow(opGet, q.key, o.Trace, elapsed, value.Answers.Replicas, err)
-	return value, q.explainQuorumError(q.qualifyNotFound(value, err))
+	c.logSlow(datapath.OpGet, q.Key, o.Trace, elapsed, value.Answers.Replicas, err)
+	return value, q.ExplainQuorumError(q.QualifyNotFound(value, err))
 }
 
 // coordinateRead runs one attempt of a get on this node.
-func (c *Coordinator) coordinateRead(ctx context.Context, q *readRequest) (value request.Value, err error) {
-	if q.params.usesRegister && !q.options.Conflicts { // a quorum read rejects that option
-		value, err = c.writes.readRegister(ctx, q)
+func (c *Coordinator) coordinateRead(ctx context.Context, q *read.Request) (value request.Value, err error) {
+	if q.Params.UsesRegister && !q.Options.Conflicts { // a quorum read rejects that option
+		value, err = c.writes.ReadRegister(ctx, q)
 	} else {
-		value, err = c.reads.serveRead(ctx, q)
+		value, err = c.reads.Serve(ctx, q)
 	}
 
 	if err == nil && len(value.Siblings) == 0 {
-		err = notFoundError(q.key, value.Answers)
+		err = read.NotFoundError(q.Key, value.Answers)
 	}
 	return value, err
 }
 
 // confirmNoBucket returns the error with which a request was rejected. Clients take request.ErrNoBucket to mean that the
 // key is absent, so it is replaced unless a majority of the key's primaries confirm that.
-func (c *Coordinator) confirmNoBucket(ctx context.Context, key bucketKey, timeout time.Duration, rejection error) error {
+func (c *Coordinator) confirmNoBucket(ctx context.Context, key storage.Key, timeout time.Duration, rejection error) error {
 	if !errors.Is(rejection, request.ErrNoBucket) {
 		return rejection
 	}
-	exists, err := c.reads.probeBucket(ctx, key, timeout)
+	exists, err := c.reads.ProbeBucket(ctx, key, timeout)
 	if exists {
-		return fmt.Errorf("%w: this node has only just learned of bucket %q; retry", request.ErrNotReady, key.bucket)
+		return fmt.Errorf("%w: this node has only just learned of bucket %q; retry", request.ErrNotReady, key.Bucket)
 	}
 	return cmp.Or(err, rejection)
 }
@@ -81,21 +86,21 @@ func (c *Coordinator) confirmNoBucket(ctx context.Context, key bucketKey, timeou
 // the attempt was rejected before any replica stored it. Later failures return a *request.QuorumError or ErrWriteConflict.
 // In either case, request.OutcomeOf reports whether the write may still take effect.
 func (c *Coordinator) Put(ctx context.Context, bucket, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
-	return c.serveWrite(ctx, opPut, bucketKey{bucket, key}, value, o)
+	return c.serveWrite(ctx, datapath.OpPut, storage.Key{Bucket: bucket, Key: key}, value, o)
 }
 
 // Delete removes the versions that the causal context in o covers. Without a context, it first reads R nodes and
 // removes the versions that they store. It writes a tombstone, so that replicas that are down learn of the delete
 // later. If those nodes have never stored the key, it does so only in an lww bucket or if o has an operation ID.
 func (c *Coordinator) Delete(ctx context.Context, bucket, key string, o request.WriteOptions) (request.Receipt, error) {
-	return c.serveWrite(ctx, opDelete, bucketKey{bucket, key}, nil, o)
+	return c.serveWrite(ctx, datapath.OpDelete, storage.Key{Bucket: bucket, Key: key}, nil, o)
 }
 
 // Renew changes the TTL of a key's value in a last-write-wins bucket. If it races with a put, the put wins regardless
 // of clocks; see causal.Object.Renew. Renew returns the same errors as Put, and also request.ErrNotFound if the key has
 // no value, ErrNoReplica if no primary responds, and ErrPolicy if the bucket has another conflict policy.
 func (c *Coordinator) Renew(ctx context.Context, bucket, key string, o request.WriteOptions) (request.Receipt, error) {
-	return c.serveWrite(ctx, opRenew, bucketKey{bucket, key}, nil, o)
+	return c.serveWrite(ctx, datapath.OpRenew, storage.Key{Bucket: bucket, Key: key}, nil, o)
 }
 
 // Merge applies a partial update to a JSON document in a bucket whose conflict policy is "merge"; see document.Update
@@ -106,46 +111,46 @@ func (c *Coordinator) Renew(ctx context.Context, bucket, key string, o request.W
 // ErrBadUpdate (the update is malformed or does not fit the document), ErrNotDocument (the value is not a JSON object)
 // and ErrOverflow (a counter would overflow). After any of these four, no replica has stored the update.
 func (c *Coordinator) Merge(ctx context.Context, bucket, key string, update []byte, o request.WriteOptions) (request.Receipt, error) {
-	return c.serveWrite(ctx, opMerge, bucketKey{bucket, key}, update, o)
+	return c.serveWrite(ctx, datapath.OpMerge, storage.Key{Bucket: bucket, Key: key}, update, o)
 }
 
 // serveWrite is the entry point of every put, delete, document update and TTL renewal, on the node that received it
 // from the client. It admits and validates the request, and then routes it to the key's coordinator, which may be this
 // node.
-func (c *Coordinator) serveWrite(ctx context.Context, op string, key bucketKey, value []byte, o request.WriteOptions) (_ request.Receipt, err error) {
-	defer func() { c.Operator.RecordRequest(key.bucket, err) }()
-	slot, err := c.Gate.admit(ctx, c.Gate.clients, key.bucket, &o.Timeout, len(value))
+func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key, value []byte, o request.WriteOptions) (_ request.Receipt, err error) {
+	defer func() { c.Operator.RecordRequest(key.Bucket, err) }()
+	slot, err := c.Gate.admit(ctx, c.Gate.clients, key.Bucket, &o.Timeout, len(value))
 	if err != nil {
 		return request.Receipt{}, err
 	}
-	defer slot.release()
+	defer slot.Release()
 
 	started := c.clock.Now()
-	w, err := c.writes.beginWrite(ctx, slot, op, key, value, o)
+	w, err := c.writes.Begin(ctx, slot, op, key, value, o)
 	if err != nil {
 		return request.Receipt{}, c.confirmNoBucket(ctx, key, o.Timeout, err)
 	}
 
-	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, w.params.timeout)
+	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, w.Params.Timeout)
 	defer cancel()
-	receipt, err := c.writes.retryWrite(writeCtx, w, c.routeWrite)
-	err = w.clientError(ctx, err)
+	receipt, err := c.writes.Retry(writeCtx, w, c.routeWrite)
+	err = w.ClientError(ctx, err)
 	if errors.Is(err, request.ErrWriteConflict) {
 		c.Counters.WriteConflicts.Add(1)
 	}
 
-	receipt.OpID = w.operationID() // set on failure too, so that the client can retry idempotently
+	receipt.OpID = w.ID() // set on failure too, so that the client can retry idempotently
 	elapsed := c.Gate.recordLatency(slot, background.Write, started, err)
-	c.logSlow(w.op, key, o.Trace, elapsed, receipt.Results, err)
+	c.logSlow(w.Op, key, o.Trace, elapsed, receipt.Results, err)
 	return receipt, err
 }
 
 // coordinate runs one attempt of a write on this node: an update in its key's queue, and any other write directly.
-func (c *Coordinator) coordinate(ctx context.Context, w *writeOperation) (request.Receipt, error) {
-	if w.op == opUpdate {
-		return c.updates.submit(ctx, w)
+func (c *Coordinator) coordinate(ctx context.Context, w *write.Operation) (request.Receipt, error) {
+	if w.Op == datapath.OpUpdate {
+		return c.updates.Submit(ctx, w)
 	}
-	return c.writes.coordinateWrite(ctx, w)
+	return c.writes.Coordinate(ctx, w)
 }
 
 // Scan lists a bucket's keys in byte order, reading R replicas of each key, at a cost proportional to the keys listed.
@@ -156,14 +161,14 @@ func (c *Coordinator) coordinate(ctx context.Context, w *writeOperation) (reques
 // large share of all keys, which is then faster; the cluster has a node older than release 0.3.0; or a key index is
 // still being built. The cursor records the order.
 func (c *Coordinator) Scan(ctx context.Context, bucket string, o request.ScanOptions) iter.Seq2[request.Entry, error] {
-	return c.scanner.scan(ctx, bucket, o, 0)
+	return c.scanner.Scan(ctx, bucket, o, 0)
 }
 
 // AtCoordinator returns a context under which one node coordinates both the reads and the writes of a key. A read then
 // sees the preceding write even if R + W <= N, unless that node fails or recovers in between.
 func AtCoordinator(ctx context.Context) context.Context {
-	return withKeyCoordinator(ctx)
+	return placement.WithKeyCoordinator(ctx)
 }
 
 // MaxValue returns the maximum size of a value under the given settings, in bytes.
-func MaxValue(s ring.Settings) int64 { return maxValueBytes(s) }
+func MaxValue(s ring.Settings) int64 { return write.MaxValueBytes(s) }

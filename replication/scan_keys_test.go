@@ -11,23 +11,21 @@ import (
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
-
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath/scan"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
-	"github.com/hengedb/henge/storage/causal"
 )
 
 const (
 	// manyKeys is more than two pages.
-	manyKeys = 4 * firstPageKeys
+	manyKeys = 4 * scan.FirstPageKeys
 	// firstKeyCursor is a key-order cursor before the first key. It keeps an unlimited scan from switching to ring
 	// order.
-	firstKeyCursor = keyCursorPrefix + "AA"
+	firstKeyCursor = scan.KeyCursorPrefix + "AA"
 )
 
 // storeManyKeys stores manyKeys keys directly on their replicas, and returns them sorted.
@@ -127,7 +125,7 @@ func TestKeyOrder_CompleteDespiteChanges(t *testing.T) {
 				last, longest := time.Now(), time.Duration(0)
 				got := c.nodes[0].scanKeys(t, request.ScanOptions{Cursor: firstKeyCursor}, func(i int, _ request.Entry) {
 					longest = max(longest, time.Since(last))
-					if i == firstPageKeys/2 {
+					if i == scan.FirstPageKeys/2 {
 						happens(t, c)
 					}
 					last = time.Now()
@@ -251,7 +249,7 @@ func TestKeyOrder_IncompleteIndex(t *testing.T) {
 		}
 		indexing[2].Store(false)
 		got = n.scanKeys(t, request.ScanOptions{Cursor: firstKeyCursor}, func(i int, _ request.Entry) {
-			if i == firstPageKeys/2 {
+			if i == scan.FirstPageKeys/2 {
 				indexing[2].Store(true)
 				time.AfterFunc(500*time.Millisecond, func() { indexing[2].Store(false) })
 			}
@@ -273,7 +271,7 @@ func TestKeyOrder_QuorumLost(t *testing.T) {
 			if last = err; err != nil {
 				break
 			}
-			if got, cursor = append(got, e.Key), e.Cursor; len(got) == firstPageKeys/2 {
+			if got, cursor = append(got, e.Key), e.Cursor; len(got) == scan.FirstPageKeys/2 {
 				c.disconnect(c.nodes[0], c.nodes[1:]...)
 			}
 		}
@@ -285,71 +283,6 @@ func TestKeyOrder_QuorumLost(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if got = append(got, c.nodes[0].scanKeys(t, request.ScanOptions{Cursor: cursor}, nil)...); !slices.Equal(got, want) {
 			t.Errorf("%d keys of %d: %q", len(got), len(want), got)
-		}
-	})
-}
-
-// Merging pages yields every key once and in order, in either direction, however the replicas' keys differ and
-// wherever their pages are truncated.
-func TestKeyOrder_MergePages(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		const partitions = 8
-		state := &ring.State{Partitions: partitions}
-		keys := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-c]{1,4}`), 0, 40, rapid.ID).Draw(t, "keys")
-		slices.Sort(keys)
-		reverse := rapid.Bool().Draw(t, "reverse")
-		if reverse {
-			slices.Reverse(keys)
-		}
-		var copies [3][]string // the keys on each node
-		for _, key := range keys {
-			holders := rapid.IntRange(1, 7).Draw(t, "holders")
-			for i := range copies {
-				if holders&(1<<i) != 0 {
-					copies[i] = append(copies[i], key)
-				}
-			}
-		}
-		k := &keyOrder{scanRequest: &scanRequest{requestState: requestState{placement: placement{state: state}}}}
-		k.options.Reverse = reverse
-		isRead := func(key string) bool { return slices.Index(keys, key) <= slices.Index(keys, string(k.after)) }
-		var got []string
-		for pages := 0; k.hasMore(); pages++ {
-			if pages > len(keys)+1 {
-				t.Fatalf("no end after %d pages: %q", pages, got)
-			}
-			for i, stored := range copies {
-				rest := slices.DeleteFunc(slices.Clone(stored), isRead)
-				h := nodePage{node: ring.NodeID(i + 1), partitions: ring.NewPartitionSet(partitions)}
-				for p := range partitions {
-					h.partitions.Add(ring.Partition(p))
-				}
-				n := rapid.IntRange(1, 9).Draw(t, "n")
-				if n < len(rest) {
-					rest = rest[:n]
-					h.page.End = []byte(rest[n-1])
-				}
-				for _, key := range rest {
-					object := (*causal.Object)(nil).Put(causal.Write{Dot: causal.Dot{Actor: causal.Actor(i + 1), Counter: 1}, Policy: causal.Siblings, Generation: 1, Value: []byte(key)})
-					h.page.Rows = append(h.page.Rows, message.Row{Pos: message.ScanPosition{Position: ring.PositionOf("b", key), Key: []byte(key)}, Object: object})
-				}
-				k.pages = append(k.pages, h)
-			}
-			for _, row := range k.mergePages() {
-				got = append(got, string(row.Pos.Key))
-				siblings := 0
-				for _, stored := range copies {
-					if slices.Contains(stored, got[len(got)-1]) {
-						siblings++
-					}
-				}
-				if len(row.Object.Siblings) != siblings {
-					t.Fatalf("%q has %d values, want those of %d nodes", row.Pos.Key, len(row.Object.Siblings), siblings)
-				}
-			}
-		}
-		if !slices.Equal(got, keys) {
-			t.Fatalf("listed %q, want %q", got, keys)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/datapath/scan"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -34,7 +35,7 @@ func TestRangeScan_BelowLevel3(t *testing.T) {
 			}
 		}
 		var page request.ScanPage
-		if got := n.scanKeys(t, request.ScanOptions{Sorted: true, Page: &page}, nil); !slices.Equal(got, want) || page.Cursor[:2] != keyCursorPrefix {
+		if got := n.scanKeys(t, request.ScanOptions{Sorted: true, Page: &page}, nil); !slices.Equal(got, want) || page.Cursor[:2] != scan.KeyCursorPrefix {
 			t.Errorf("sorted: %q, %+v", got, page)
 		}
 		c.nodes[2].setKeysHandler(nil)

@@ -156,29 +156,29 @@ func TestScan_IdleConsumerHoldsNoSlot(t *testing.T) {
 // A former replica still has a key's change log record, but not the key. While it cannot reach the new replicas, it must
 // not conclude that the key was deleted, because that event would be later than the value's, and hide it for good.
 func TestFeed_IsolatedFormerReplica(t *testing.T) {
-	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inSlowCluster(t, 4, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		former := p[1]
-		must.Get(p[0].SetBucket(t.Context(), key.bucket, func(b ring.Bucket) (ring.Bucket, error) {
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 			b.Changes = ring.LogChanges
 			return b, nil
 		}))(t)
 		time.Sleep(time.Second)
 
-		feed := must.Get(former.Watch(key.bucket, request.ChangeOptions{}))(t)
+		feed := must.Get(former.Watch(key.Bucket, request.ChangeOptions{}))(t)
 		must.Get(feed.Next(t.Context(), time.Second))(t)
 		cursor := feed.Cursor()
 		feed.Close()
 		time.Sleep(time.Minute) // until the node has discarded what it shares between consumers
 
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("v"), request.WriteOptions{W: request.All}))(t)
-		partition := key.storageKey().Position().Partition(former.agent.ClusterState().Partitions)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: request.All}))(t)
+		partition := key.Position().Partition(former.agent.ClusterState().Partitions)
 		c.moveReplica(t, p[0], partition, former, p[3])
 		c.disconnect(former, p[0], p[2], p[3])
 		time.AfterFunc(20*time.Second, func() { c.reconnect(former, p[0], p[2], p[3]) })
 
-		for change, err := range former.Changes(t.Context(), key.bucket, request.ChangeOptions{Since: cursor}) {
+		for change, err := range former.Changes(t.Context(), key.Bucket, request.ChangeOptions{Since: cursor}) {
 			must.Do(t, err)
-			if change.Key != key.key || change.Deleted {
+			if change.Key != key.Key || change.Deleted {
 				t.Errorf("the first event has the key %q and deleted=%v, want the put", change.Key, change.Deleted)
 			}
 			break
@@ -193,13 +193,13 @@ func TestFeed_SiblingsMergedAfterPartition(t *testing.T) {
 	inCluster(t, 5, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)
 		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
-		must.Get(p[0].SetBucket(t.Context(), key.bucket, func(b ring.Bucket) (ring.Bucket, error) {
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
 			b.Changes = ring.LogChanges
 			return b, nil
 		}))(t)
 		time.Sleep(time.Second)
 
-		feed := must.Get(p[4].Watch(key.bucket, request.ChangeOptions{}))(t)
+		feed := must.Get(p[4].Watch(key.Bucket, request.ChangeOptions{}))(t)
 		defer feed.Close()
 		siblings := 0
 		follow := func(d time.Duration) {
@@ -210,14 +210,14 @@ func TestFeed_SiblingsMergedAfterPartition(t *testing.T) {
 			}
 		}
 
-		must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("a"), request.WriteOptions{W: request.All}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("a"), request.WriteOptions{W: request.All}))(t)
 		follow(3 * time.Second)
 
 		for _, fallback := range p[3:] {
 			c.disconnect(fallback, p[:3]...)
 		}
 		follow(10 * time.Second)
-		must.Get(p[4].Put(t.Context(), key.bucket, key.key, []byte("b"), request.WriteOptions{}))(t)
+		must.Get(p[4].Put(t.Context(), key.Bucket, key.Key, []byte("b"), request.WriteOptions{}))(t)
 		follow(10 * time.Second)
 
 		for _, fallback := range p[3:] {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -47,7 +49,7 @@ func TestSloppyQuorum_FallbacksAcceptWrites(t *testing.T) {
 			}
 		}
 		for _, n := range p { // each may also have applied the first put, when the delayed message arrived
-			o := must.Get(n.store.Read(t.Context(), bucketKey{"default", key}.storageKey()))(t)
+			o := must.Get(n.store.Read(t.Context(), storage.Key{Bucket: "default", Key: key}))(t)
 			if live := o.Live(0); len(live) != 1 || string(live[0].Value) != "second" {
 				t.Errorf("%s has %d live values in %s, want only the second", n.host, len(live), joinValues(o))
 			}
@@ -66,8 +68,8 @@ func TestStrictQuorum_IgnoresFallbacks(t *testing.T) {
 				t.Errorf("put at %s: %v", n.host, err)
 			}
 		}
-		w := &writeOperation{requestState: requestState{key: bucketKey{"default", key}, params: requestParams{strict: true}}}
-		if _, err := others[0].writes.coordinateWrite(t.Context(), w); !errors.Is(err, errStaleLayout) {
+		w := &write.Operation{Route: placement.Route{Key: storage.Key{Bucket: "default", Key: key}, Params: placement.Params{Strict: true}}}
+		if _, err := others[0].writes.Coordinate(t.Context(), w); !errors.Is(err, placement.ErrStaleLayout) {
 			t.Errorf("strict write coordinated by a fallback: %v", err)
 		}
 	})

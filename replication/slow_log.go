@@ -7,9 +7,12 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/trace"
+	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -69,7 +72,7 @@ func (l *slowLog) summarize() {
 }
 
 // logSlow logs a request that reached slowRequestThreshold, with the latency of each replica.
-func (c *Coordinator) logSlow(op string, key bucketKey, trace string, elapsed time.Duration, results []request.ReplicaResult, err error) {
+func (c *Coordinator) logSlow(op string, key storage.Key, trace string, elapsed time.Duration, results []request.ReplicaResult, err error) {
 	if elapsed < slowRequestThreshold {
 		return
 	}
@@ -78,13 +81,13 @@ func (c *Coordinator) logSlow(op string, key bucketKey, trace string, elapsed ti
 	c.traceSlow(op, key, trace, elapsed, results, err)
 }
 
-func slowAttributes(op string, key bucketKey, trace string, elapsed time.Duration, results []request.ReplicaResult, err error) []any {
-	attrs := []any{slog.String("verb", op), attrKey(key), slog.Duration("took", elapsed)}
+func slowAttributes(op string, key storage.Key, trace string, elapsed time.Duration, results []request.ReplicaResult, err error) []any {
+	attrs := []any{slog.String("verb", op), datapath.AttrKey(key), slog.Duration("took", elapsed)}
 	if trace != "" {
 		attrs = append(attrs, slog.String("traceparent", trace))
 	}
 	if err != nil {
-		attrs = append(attrs, attrErr(err))
+		attrs = append(attrs, datapath.AttrErr(err))
 	}
 	for _, r := range results {
 		attrs = append(attrs, slog.Group(r.Name, slog.String("result", string(r.Result)), slog.Duration("took", r.Elapsed)))
@@ -95,8 +98,8 @@ func slowAttributes(op string, key bucketKey, trace string, elapsed time.Duratio
 // traceSlow reconstructs a trace for a slow request that was not sampled. The per-replica results do not record when
 // each RPC started, so traceSlow assumes that all RPCs started together and that the request ended with the slowest
 // one.
-func (c *Coordinator) traceSlow(op string, key bucketKey, traceparent string, elapsed time.Duration, results []request.ReplicaResult, err error) {
-	tracer := c.dispatcher.tracer
+func (c *Coordinator) traceSlow(op string, key storage.Key, traceparent string, elapsed time.Duration, results []request.ReplicaResult, err error) {
+	tracer := c.dispatcher.Tracer
 	if tracer == nil || tracer.Wants(traceparent) {
 		return
 	}
@@ -113,20 +116,20 @@ func (c *Coordinator) traceSlow(op string, key bucketKey, traceparent string, el
 	ended := c.clock.Now()
 	tracer.Record("", spanID, requestSpan(op, key, ended.Add(-elapsed), ended, err))
 	for i := range results {
-		tracer.Record(spanID, "", replicaSpan(&results[i], ended.Add(-longest)))
+		tracer.Record(spanID, "", fanout.ReplicaSpan(&results[i], ended.Add(-longest)))
 	}
 }
 
 // traceForwarded reports the span of a request that was forwarded to this node.
 func (c *Coordinator) traceForwarded(parent string, header *message.Forward, started time.Time, err error) {
-	if tracer := c.dispatcher.tracer; tracer.Wants(parent) {
-		tracer.Record(parent, header.Trace, requestSpan(header.Op, bucketKey{header.Bucket, string(header.Key)}, started, c.clock.Now(), err))
+	if tracer := c.dispatcher.Tracer; tracer.Wants(parent) {
+		tracer.Record(parent, header.Trace, requestSpan(header.Op, storage.Key{Bucket: header.Bucket, Key: string(header.Key)}, started, c.clock.Now(), err))
 	}
 }
 
 // requestSpan returns the span of a request on this node.
-func requestSpan(op string, key bucketKey, started, ended time.Time, err error) trace.Span {
-	s := trace.Span{Name: op, Kind: trace.Server, Start: started, End: ended, Facts: []slog.Attr{attrKey(key)}}
+func requestSpan(op string, key storage.Key, started, ended time.Time, err error) trace.Span {
+	s := trace.Span{Name: op, Kind: trace.Server, Start: started, End: ended, Facts: []slog.Attr{datapath.AttrKey(key)}}
 	if err != nil {
 		s.Err = err.Error()
 	}

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
@@ -24,7 +27,7 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 		partition := storage.Key{Bucket: "default", Key: key}.Position().Partition(next.Partitions)
 		next.Layout[partition] = ring.Entry{Serving: []ring.NodeID{p[0].self, p[1].self, others[0].self}, Changed: next.Version}
 		next = must.Get(next.Seal())(t)
-		stale := p[0].beginAttempt(t, opPut, bucketKey{"default", key}, "", request.WriteOptions{})
+		stale := p[0].beginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
 		for _, n := range c.nodes {
 			must.Do(t, n.agent.Adopt(t.Context(), next.Raw()))
 		}
@@ -35,7 +38,7 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 			"a hint": {Key: storage.Key{Bucket: "default", Key: key}, Object: object, Targets: []ring.NodeID{p[1].self}},
 		} {
 			for _, n := range []*testNode{p[0], others[1]} {
-				if _, err := n.replica.HandleJoin(t.Context(), &rpc.Request{From: from, Document: old.Version, Body: m.Encode()}); !errors.Is(err, errStaleLayout) {
+				if _, err := n.replica.HandleJoin(t.Context(), &rpc.Request{From: from, Document: old.Version, Body: m.Encode()}); !errors.Is(err, placement.ErrStaleLayout) {
 					t.Errorf("%s under an older cluster state: %v", name, err)
 				}
 				if n.storedValues(t, key) != "" || n.storedHint(t, key) != nil {
@@ -44,16 +47,16 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 			}
 		}
 		body := (&message.ReadRequest{Key: storage.Key{Bucket: "default", Key: key}}).Encode()
-		if _, err := p[0].replica.HandleRead(t.Context(), &rpc.Request{From: from, Document: old.Version, Body: body}); !errors.Is(err, errStaleLayout) {
+		if _, err := p[0].replica.HandleRead(t.Context(), &rpc.Request{From: from, Document: old.Version, Body: body}); !errors.Is(err, placement.ErrStaleLayout) {
 			t.Errorf("a read under an older cluster state: %v", err)
 		}
 		for _, holds := range []bool{true, false} {
-			stale.w.placement.isReplica = holds
-			if err := stale.storeLocally(t); !errors.Is(err, errStaleLayout) || p[0].storedValues(t, key) != "" || p[0].storedHint(t, key) != nil {
+			stale.w.Placement.IsReplica = holds
+			if err := stale.storeLocally(t); !errors.Is(err, placement.ErrStaleLayout) || p[0].storedValues(t, key) != "" || p[0].storedHint(t, key) != nil {
 				t.Errorf("a local write under an older cluster state: %v", err)
 			}
 		}
-		if _, err := p[2].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key}, object, storage.KindRepair); !errors.Is(err, errStaleLayout) {
+		if _, err := p[2].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key}, object, storage.KindRepair); !errors.Is(err, placement.ErrStaleLayout) {
 			t.Errorf("repair of a former replica: %v", err)
 		}
 		p[2].mustPut(t, key, "v", request.WriteOptions{W: request.All}) // succeeds under the new cluster state
@@ -76,7 +79,7 @@ func TestStaleLayout_RequestRetried(t *testing.T) {
 			o, err := n.store.Read(t.Context(), storage.Key{Bucket: "default", Key: key})
 			// If the node learned of the new state first, it forwarded the put to a coordinator with a different actor.
 			forwarded := n.Counters.Forwards.Load() > 0
-			if dots := o.Context.Dots(); err != nil || len(dots) > 1+boolToInt(forwarded) || len(dots) == 1 && dots[0].Counter != 2 {
+			if dots := o.Context.Dots(); err != nil || len(dots) > 1+datapath.BoolToInt(forwarded) || len(dots) == 1 && dots[0].Counter != 2 {
 				t.Errorf("dots %v, %v; want a single version for this write, with counter 2", dots, err)
 			}
 		},
@@ -153,7 +156,7 @@ func TestStaleLayout_FormerCoordinatorForwards(t *testing.T) {
 			t.Errorf("receipt %+v", r)
 		}
 		p[1].mustGet(t, key, "u", request.ReadOptions{})
-		err := error(&ambiguousError{errStaleLayout})
+		err := error(write.MayBeWritten(placement.ErrStaleLayout))
 		if !errors.Is(err, request.ErrNotReady) || request.OutcomeOf(err) != request.Unknown || !request.Retryable(err) {
 			t.Errorf("%v, outcome %v", err, request.OutcomeOf(err))
 		}

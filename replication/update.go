@@ -9,13 +9,16 @@ import (
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/update"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // This file is the origin's side of an atomic update: that of the node that the client has contacted. The key's
-// coordinator queues the update (update_queue.go), and commits it in a batch with others (update_batch.go).
+// coordinator queues the update, and commits it in a batch with others (package updatequeue).
 //
 //	origin                               coordinator
 //	       ── forward(command) ───────▶  queue; prepare a ballot; evaluate the batch
@@ -41,9 +44,9 @@ func (c *Coordinator) Update(ctx context.Context, bucket, key string, command []
 	}
 
 	body := message.EncodeUpdate(c.self, command)
-	result, receipt, err := c.sendUpdate(ctx, bucketKey{bucket, key}, body)
+	result, receipt, err := c.sendUpdate(ctx, storage.Key{Bucket: bucket, Key: key}, body)
 	if errors.Is(err, errBatchRejected) {
-		return c.sendUpdate(ctx, bucketKey{bucket, key}, body)
+		return c.sendUpdate(ctx, storage.Key{Bucket: bucket, Key: key}, body)
 	}
 	return result, receipt, err
 }
@@ -52,27 +55,27 @@ func (c *Coordinator) Update(ctx context.Context, bucket, key string, command []
 var errBatchRejected = fmt.Errorf("%w: the key's coordinator failed before it committed the update", request.ErrNotReady)
 
 // sendUpdate submits an update under a new ID, and returns its outcome.
-func (c *Coordinator) sendUpdate(ctx context.Context, key bucketKey, body []byte) ([]byte, request.Receipt, error) {
+func (c *Coordinator) sendUpdate(ctx context.Context, key storage.Key, body []byte) ([]byte, request.Receipt, error) {
 	started := c.clock.Now()
-	id := newOperationID(c.rand)
-	c.pending.add(ctx, id)
-	receipt, err := c.serveWrite(ctx, opUpdate, key, body, request.WriteOptions{OpID: id})
-	p := c.pending.remove(id)
+	id := write.NewOperationID(c.rand)
+	c.pending.Add(ctx, id)
+	receipt, err := c.serveWrite(ctx, datapath.OpUpdate, key, body, request.WriteOptions{OpID: id})
+	p := c.pending.Remove(id)
 
 	switch {
-	case p.offer == nil && p.rejection == nil && errors.Is(err, request.ErrPrecondition): // the offer could not be delivered
+	case p.Offer == nil && p.Rejection == nil && errors.Is(err, request.ErrPrecondition): // the offer could not be delivered
 		return nil, receipt, errNoQueue
-	case p.offer == nil:
-		return nil, receipt, notWritten(cmp.Or(p.rejection, err))
-	case err == nil, p.offer.Batch == "": // the latter has nothing to commit
-		return p.offer.Result, receipt, nil
+	case p.Offer == nil:
+		return nil, receipt, write.NotWritten(cmp.Or(p.Rejection, err))
+	case err == nil, p.Offer.Batch == "": // the latter has nothing to commit
+		return p.Offer.Result, receipt, nil
 	}
 
-	receipt, err = c.resolveBatch(ctx, key, p.offer.Batch, started)
+	receipt, err = c.resolveBatch(ctx, key, p.Offer.Batch, started)
 	if err != nil {
 		return nil, receipt, err
 	}
-	return p.offer.Result, receipt, nil
+	return p.Offer.Result, receipt, nil
 }
 
 // maxResolveAttempts limits the retries of a batch's write. The first may use up its timeout on the failed coordinator.
@@ -80,10 +83,10 @@ const maxResolveAttempts = 3
 
 // resolveBatch finds out whether a batch that began after the given time was committed, by retrying its write. The
 // retry's conditions are never true, so it succeeds only if the key has the batch's operation ID already.
-func (c *Coordinator) resolveBatch(ctx context.Context, key bucketKey, opID string, after time.Time) (receipt request.Receipt, err error) {
+func (c *Coordinator) resolveBatch(ctx context.Context, key storage.Key, opID string, after time.Time) (receipt request.Receipt, err error) {
 	for range maxResolveAttempts {
 		age := max(c.clock.Now().Sub(after), time.Millisecond)
-		receipt, err = c.Put(ctx, key.bucket, key.key, nil, request.WriteOptions{OpID: opID, RetryAge: age, IfMatch: "none", IfNoneMatch: "*"})
+		receipt, err = c.Put(ctx, key.Bucket, key.Key, nil, request.WriteOptions{OpID: opID, RetryAge: age, IfMatch: "none", IfNoneMatch: "*"})
 		if !request.Retryable(err) {
 			break
 		}
@@ -93,14 +96,14 @@ func (c *Coordinator) resolveBatch(ctx context.Context, key bucketKey, opID stri
 	case request.IsFinal(err):
 		return receipt, errBatchRejected
 	case errors.Is(err, request.ErrPrecondition): // a node that has not responded may have stored the batch
-		return receipt, conflictError(key)
+		return receipt, write.ConflictError(key)
 	case request.OutcomeOf(err) == request.None:
-		return receipt, mayBeWritten(err)
+		return receipt, write.MayBeWritten(err)
 	}
 	return receipt, err
 }
 
-var errNoQueue = notWritten(update.ErrNoQueue)
+var errNoQueue = write.NotWritten(update.ErrNoQueue)
 
 func canQueueUpdates(state *ring.State, bucket string) bool {
 	if state == nil || state.Format < formatlevel.QueuedUpdates {

@@ -16,10 +16,13 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication/admission"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/updatequeue"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // applyTestCommand is the update function of test clusters. A command is a verb and an argument, and its result is the
@@ -54,7 +57,7 @@ func applyTestCommand(_ context.Context, state *update.State, command []byte) []
 var lwwBucket = ring.Bucket{Name: "b", Policy: ring.PolicyLWW}
 
 // inUpdateCluster runs f once with each kind of bucket.
-func inUpdateCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+func inUpdateCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
 	t.Run("lww", func(t *testing.T) { inUpdateBucket(t, size, lwwBucket, f) })
 	t.Run("linearizable", func(t *testing.T) { inUpdateBucket(t, size, linearizableBucket, f) })
@@ -62,17 +65,17 @@ func inUpdateCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, ke
 
 // inUpdateBucket runs f on a slow network whose nodes are connected. The key has an empty value, and p has the nodes in
 // its preference order.
-func inUpdateBucket(t *testing.T, size int, bucket ring.Bucket, f func(t *testing.T, c *cluster, key bucketKey, p []*testNode)) {
+func inUpdateBucket(t *testing.T, size int, bucket ring.Bucket, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
 	t.Helper()
 	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), bucket))(t)
 		time.Sleep(time.Second)
 
-		key := bucketKey{bucket.Name, "k"}
-		placement := c.nodes[0].locator.writePlacementFor(c.nodes[0].agent.ClusterState(), key.storageKey().Position())
+		key := storage.Key{Bucket: bucket.Name, Key: "k"}
+		placement := c.nodes[0].locator.WriteListFor(c.nodes[0].agent.ClusterState(), key.Position())
 		p := slices.Clone(c.nodes)
-		slices.SortStableFunc(p, func(a, b *testNode) int { return placement.preferenceRank(a.self) - placement.preferenceRank(b.self) })
+		slices.SortStableFunc(p, func(a, b *testNode) int { return placement.PreferenceRank(a.self) - placement.PreferenceRank(b.self) })
 
 		for _, n := range p {
 			n.mustUpdate(t, key, "set ")
@@ -82,28 +85,28 @@ func inUpdateBucket(t *testing.T, size int, bucket ring.Bucket, f func(t *testin
 	})
 }
 
-func (n *testNode) isLinearizable(key bucketKey) bool {
-	b, _ := n.agent.ClusterState().Bucket(key.bucket)
+func (n *testNode) isLinearizable(key storage.Key) bool {
+	b, _ := n.agent.ClusterState().Bucket(key.Bucket)
 	return b.Linearizable
 }
 
-func (n *testNode) update(ctx context.Context, key bucketKey, command string) (string, error) {
-	result, _, err := n.Update(ctx, key.bucket, key.key, []byte(command))
+func (n *testNode) update(ctx context.Context, key storage.Key, command string) (string, error) {
+	result, _, err := n.Update(ctx, key.Bucket, key.Key, []byte(command))
 	return string(result), err
 }
 
-func (n *testNode) mustUpdate(t *testing.T, key bucketKey, command string) string {
+func (n *testNode) mustUpdate(t *testing.T, key storage.Key, command string) string {
 	t.Helper()
 	return must.Get(n.update(t.Context(), key, command))(t)
 }
 
-func (n *testNode) readValue(t *testing.T, key bucketKey) string {
+func (n *testNode) readValue(t *testing.T, key storage.Key) string {
 	t.Helper()
-	return string(must.Get(n.Get(t.Context(), key.bucket, key.key, request.ReadOptions{Strict: request.On}))(t).Latest())
+	return string(must.Get(n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{Strict: request.On}))(t).Latest())
 }
 
 // occupyQueue keeps the key's queue on its coordinator n busy for the given number of milliseconds.
-func (n *testNode) occupyQueue(t *testing.T, wg *sync.WaitGroup, key bucketKey, millis int) {
+func (n *testNode) occupyQueue(t *testing.T, wg *sync.WaitGroup, key storage.Key, millis int) {
 	wg.Go(func() { n.mustUpdate(t, key, fmt.Sprint("sleep ", millis)) })
 	time.Sleep(10 * time.Millisecond)
 }
@@ -115,7 +118,7 @@ type updateHistory struct {
 	errs    map[string]error
 }
 
-func (h *updateHistory) add(ctx context.Context, n *testNode, key bucketKey, word string) {
+func (h *updateHistory) add(ctx context.Context, n *testNode, key storage.Key, word string) {
 	result, err := n.update(ctx, key, "add "+word)
 
 	h.mu.Lock()
@@ -129,7 +132,7 @@ func (h *updateHistory) add(ctx context.Context, n *testNode, key bucketKey, wor
 }
 
 // runClients has three clients on each node add words to a key, and calls disturb while they do.
-func (h *updateHistory) runClients(t *testing.T, nodes []*testNode, key bucketKey, disturb func()) {
+func (h *updateHistory) runClients(t *testing.T, nodes []*testNode, key storage.Key, disturb func()) {
 	var wg sync.WaitGroup
 	for client, n := range slices.Repeat(nodes, 3) {
 		wg.Go(func() {
@@ -170,7 +173,7 @@ func (h *updateHistory) check(t *testing.T, final string) map[request.Outcome]in
 
 // Updates that arrive during a commit are applied in the order of their arrival, under one ballot and in one write.
 func TestUpdate_BatchSharesBallotAndWrite(t *testing.T) {
-	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		var wg sync.WaitGroup
 		p[0].occupyQueue(t, &wg, key, 300)
 		messages := p[0].Counters.Messages.Load()
@@ -220,7 +223,7 @@ func TestUpdate_CoordinatorFails(t *testing.T) {
 			"after its proposal":  {message.MethodJoin, true},
 		} {
 			t.Run(name+" "+when, func(t *testing.T) {
-				inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+				inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 					var history updateHistory
 					history.runClients(t, p[1:], key, func() {
 						// Let the first batch pass, so that the next has the updates that have queued behind it.
@@ -253,7 +256,7 @@ func TestUpdate_CoordinatorFails(t *testing.T) {
 
 // An update that a failed coordinator has only queued is applied by the next one.
 func TestUpdate_QueuedUpdateFailsOver(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		var wg sync.WaitGroup
 		wg.Go(func() { _, _ = p[0].update(t.Context(), key, "sleep 100") }) // fails when the node stops
 		time.Sleep(10 * time.Millisecond)
@@ -274,7 +277,7 @@ func TestUpdate_QueuedUpdateFailsOver(t *testing.T) {
 // A batch is committed, but its coordinator's response is lost. The origin retries the batch's write, and returns the
 // result that it was offered.
 func TestUpdate_ResponseIsLost(t *testing.T) {
-	inUpdateCluster(t, 4, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 4, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		origin := p[3]
 		var wg sync.WaitGroup
 		proposal := p[0].machine.Hold(message.MethodJoin)
@@ -292,39 +295,9 @@ func TestUpdate_ResponseIsLost(t *testing.T) {
 	})
 }
 
-// An origin holds one offer at a time, which only the same copy of the update can replace or retract.
-func TestUpdate_OriginHoldsOneOffer(t *testing.T) {
-	var pending pendingUpdates
-	pending.add(t.Context(), "u")
-	for i, step := range []struct {
-		offer message.Offer
-		want  bool
-	}{
-		{message.Offer{Update: "other", Copy: 1}, false},
-		{message.Offer{Update: "u", Copy: 1, Batch: "a"}, true},
-		{message.Offer{Update: "u", Copy: 2, Batch: "b"}, false},
-		{message.Offer{Update: "u", Copy: 2, Retract: true}, false},
-		{message.Offer{Update: "u", Copy: 2, Batch: "b"}, false},
-		{message.Offer{Update: "u", Copy: 1, Batch: "c"}, true},
-		{message.Offer{Update: "u", Copy: 1, Retract: true}, false},
-		{message.Offer{Update: "u", Copy: 2, Batch: "d"}, true},
-	} {
-		if got := pending.accept(step.offer); got != step.want {
-			t.Errorf("step %d: accept(%+v) = %t", i, step.offer, got)
-		}
-	}
-
-	if p := pending.remove("u"); p.offer.Batch != "d" {
-		t.Errorf("the final offer is %+v", p.offer)
-	}
-	if pending.accept(message.Offer{Update: "u", Copy: 2}) {
-		t.Error("an offer was accepted after the response to the client")
-	}
-}
-
 // An update whose client has gone, or has no memory for the result, is left out of its batch.
 func TestUpdate_RejectedOfferIsNotApplied(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		var hungUp atomic.Bool
 		canceled, cancel := context.WithCancel(t.Context())
 		budget := admission.NewMemoryBudget(1, nil)
@@ -358,7 +331,7 @@ func TestUpdate_RejectedOfferIsNotApplied(t *testing.T) {
 
 // Two updates of a batch create a key and delete it again. The first is rejected, so the second must not have seen it.
 func TestUpdate_RejectedOfferInBatchWithoutNetChange(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[0].mustUpdate(t, key, "take")
 
 		var hungUp atomic.Bool
@@ -391,7 +364,7 @@ func TestUpdate_RejectedOfferInBatchWithoutNetChange(t *testing.T) {
 
 // Closing the coordinator ends the updates that it is evaluating or has queued, without applying them.
 func TestUpdate_Close(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		var wg sync.WaitGroup
 		for _, command := range []string{"add a", "sleep 100", "add b"} {
 			wg.Go(func() {
@@ -412,7 +385,7 @@ func TestUpdate_Close(t *testing.T) {
 
 // A result that writes nothing reflects a write that the coordinator has missed.
 func TestUpdate_ReadOnlyResultIsCurrent(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 3, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		c.splitNetwork(p[:1], p[1:2])
 		must.Get(p[1].coordinateHere(t, key, "missed", request.WriteOptions{}))(t)
 		if got := p[0].mustUpdate(t, key, "get"); got != "missed" {
@@ -428,7 +401,7 @@ func TestUpdate_ReadOnlyResultIsCurrent(t *testing.T) {
 
 // In a linearizable bucket, a result that writes nothing is returned only once the value that it read is chosen.
 func TestUpdate_ReadOnlyResultIsChosen(t *testing.T) {
-	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		// Leave a proposal on the coordinator alone.
 		p[0].acceptOnlyHere(t, "proposed", request.WriteOptions{})
 
@@ -441,7 +414,7 @@ func TestUpdate_ReadOnlyResultIsChosen(t *testing.T) {
 }
 
 // interruptBatch adds the word "a" to a key, and calls write between the evaluation and the commit of that batch.
-func (n *testNode) interruptBatch(t *testing.T, key bucketKey, write func()) {
+func (n *testNode) interruptBatch(t *testing.T, key storage.Key, write func()) {
 	var wg sync.WaitGroup
 	n.occupyQueue(t, &wg, key, 50) // ends at 52 ms
 	wg.Go(func() { n.mustUpdate(t, key, "add a") })
@@ -455,9 +428,9 @@ func (n *testNode) interruptBatch(t *testing.T, key bucketKey, write func()) {
 
 // A put that overtakes a batch makes it run again on the new value.
 func TestUpdate_ConcurrentPut(t *testing.T) {
-	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[0].interruptBatch(t, key, func() {
-			must.Get(p[0].Put(t.Context(), key.bucket, key.key, []byte("put "), request.WriteOptions{}))(t)
+			must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("put "), request.WriteOptions{}))(t)
 		})
 		if got := p[1].readValue(t, key); got != "put a " {
 			t.Errorf("the value is %q", got)
@@ -467,10 +440,10 @@ func TestUpdate_ConcurrentPut(t *testing.T) {
 
 // A batch does not undo a TTL renewal that overtakes it.
 func TestUpdate_RenewalDuringBatch(t *testing.T) {
-	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[0].interruptBatch(t, key, func() { p[0].mustRenew(t, key, time.Hour) })
 
-		value := must.Get(p[1].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}))(t).Siblings[0]
+		value := must.Get(p[1].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t).Siblings[0]
 		if string(value.Data) != "a " || value.Expires.IsZero() {
 			t.Errorf("the value is %q, and expires at %v", value.Data, value.Expires)
 		}
@@ -479,7 +452,7 @@ func TestUpdate_RenewalDuringBatch(t *testing.T) {
 
 // The key moves to other replicas, and with that to another coordinator, while it is being updated.
 func TestUpdate_Rebalance(t *testing.T) {
-	inUpdateCluster(t, 4, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 4, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		old := []ring.NodeID{p[0].self, p[1].self, p[2].self}
 		next := []ring.NodeID{p[3].self, p[1].self, p[2].self}
 		move := func(e ring.Entry) {
@@ -487,7 +460,7 @@ func TestUpdate_Rebalance(t *testing.T) {
 			state := p[0].agent.ClusterState().Clone()
 			state.Version += 10 // beyond any phase that the layout worker has begun meanwhile
 			e.Changed = state.Version
-			state.Layout[key.storageKey().Position().Partition(state.Partitions)] = e
+			state.Layout[key.Position().Partition(state.Partitions)] = e
 			state = must.Get(state.Seal())(t)
 			for _, n := range p {
 				must.Do(t, n.agent.Adopt(t.Context(), state.Raw()))
@@ -510,12 +483,12 @@ func TestUpdate_Rebalance(t *testing.T) {
 // A stalled key rejects the updates beyond its limits, and delays no other key.
 func TestUpdate_QueueIsBounded(t *testing.T) {
 	for name, tc := range map[string]struct{ maxBytes, want int }{
-		"by count": {DefaultMaxBodies, maxQueuedUpdates - 1},
+		"by count": {DefaultMaxBodies, updatequeue.MaxQueuedUpdates - 1},
 		"by bytes": {2 * (len("sleep 200") + 10*len("get")), 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
-				p[0].updates = newUpdateQueues(p[0].writes, &p[0].pending, applyTestCommand, tc.maxBytes)
+			inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+				p[0].updates = updatequeue.New(p[0].writes, &p[0].pending, applyTestCommand, tc.maxBytes)
 				var wg sync.WaitGroup
 				p[0].occupyQueue(t, &wg, key, 200)
 
@@ -524,14 +497,14 @@ func TestUpdate_QueueIsBounded(t *testing.T) {
 					wg.Go(func() {
 						time.Sleep(time.Duration(i) * 10 * time.Microsecond)
 						_, err := p[0].update(t.Context(), key, "get")
-						applied.Add(int64(boolToInt(err == nil)))
-						rejected.Add(int64(boolToInt(errors.Is(err, request.ErrOverload) && request.OutcomeOf(err) == request.None)))
+						applied.Add(int64(datapath.BoolToInt(err == nil)))
+						rejected.Add(int64(datapath.BoolToInt(errors.Is(err, request.ErrOverload) && request.OutcomeOf(err) == request.None)))
 					})
 				}
 				time.Sleep(20 * time.Millisecond)
 
 				for i := range 10 {
-					p[0].mustUpdate(t, bucketKey{key.bucket, fmt.Sprint("other-", i)}, "add a")
+					p[0].mustUpdate(t, storage.Key{Bucket: key.Bucket, Key: fmt.Sprint("other-", i)}, "add a")
 				}
 				if applied.Load() > 0 {
 					t.Error("the other keys waited for the stalled one")
@@ -548,9 +521,9 @@ func TestUpdate_QueueIsBounded(t *testing.T) {
 
 // A value that expires before its batch is stored still replaces the old one.
 func TestUpdate_ExpiresBeforeCommit(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[1].mustUpdate(t, key, "expire 1") // the offer takes 2 ms
-		if v, err := p[2].Get(t.Context(), key.bucket, key.key, request.ReadOptions{}); !errors.Is(err, request.ErrNotFound) {
+		if v, err := p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}); !errors.Is(err, request.ErrNotFound) {
 			t.Errorf("the key has %+v, %v", v.Siblings, err)
 		}
 	})
@@ -558,11 +531,11 @@ func TestUpdate_ExpiresBeforeCommit(t *testing.T) {
 
 // In a full bucket, an update that grows its value fails alone, without the others of its batch.
 func TestUpdate_QuotaRejectsOnlyGrowth(t *testing.T) {
-	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key bucketKey, p []*testNode) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 		p[0].mustUpdate(t, key, "set "+strings.Repeat("x", 1000))
 		state := p[0].agent.ClusterState().Clone()
 		state.Version++
-		at := slices.IndexFunc(state.Buckets, func(b ring.Bucket) bool { return b.Name == key.bucket })
+		at := slices.IndexFunc(state.Buckets, func(b ring.Bucket) bool { return b.Name == key.Bucket })
 		state.Buckets[at].QuotaBytes = 1
 		state = must.Get(state.Seal())(t)
 		for _, n := range p {
@@ -588,8 +561,8 @@ func TestUpdate_QuotaRejectsOnlyGrowth(t *testing.T) {
 
 // Updates are not queued while a member may not know them, in a missing bucket, or through a relay.
 func TestUpdate_NoQueue(t *testing.T) {
-	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key bucketKey, p []*testNode) {
-		wantNoQueue := func(reason string, key bucketKey) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		wantNoQueue := func(reason string, key storage.Key) {
 			if _, err := p[1].update(t.Context(), key, "add a"); !errors.Is(err, update.ErrNoQueue) {
 				t.Errorf("%s: %v", reason, err)
 			}
@@ -598,7 +571,7 @@ func TestUpdate_NoQueue(t *testing.T) {
 		wantNoQueue("below the format level", key)
 		c.raiseLevel(t)
 		p[1].mustUpdate(t, key, "add a")
-		wantNoQueue("missing bucket", bucketKey{"missing", "k"})
+		wantNoQueue("missing bucket", storage.Key{Bucket: "missing", Key: "k"})
 
 		c.disconnect(p[1], p[0])
 		p[1].markTimedOut(p[0])

@@ -13,6 +13,10 @@ import (
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/changefeed"
 	"github.com/hengedb/henge/replication/internal/consensus"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
+	"github.com/hengedb/henge/replication/internal/datapath/scan"
 	"github.com/hengedb/henge/replication/internal/gc"
 	"github.com/hengedb/henge/replication/internal/handoff"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -55,7 +59,7 @@ type Work struct {
 	Fence *repair.Quarantiner
 }
 
-func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *clusterClock) *Work {
+func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *datapath.ClusterClock) *Work {
 	// The governor limits the bandwidth of all background work to the cluster's transfer rate, in bytes per second.
 	w := &Work{Governor: background.NewGovernor(background.GovernorOptions{Clock: o.Clock, Budget: func() float64 {
 		var settings ring.Settings
@@ -111,7 +115,7 @@ type (
 	gcEnv struct {
 		*peers.Peers
 		stateProposer
-		*clusterClock
+		*datapath.ClusterClock
 		store *storage.Store
 	}
 	quarantineEnv struct {
@@ -245,8 +249,8 @@ func Abstains(s *storage.Store) string {
 type feedEnv struct {
 	*peers.Peers
 	agent   *consensus.Agent
-	reads   *readPath
-	scanner *scanner
+	reads   *read.Path
+	scanner *scan.Scanner
 	gate    *Gate
 }
 
@@ -294,12 +298,12 @@ func (f feedEnv) ReadQuorum(ctx context.Context, k storage.Key, values bool) (*c
 }
 
 func (f feedEnv) readObject(ctx context.Context, k storage.Key, options request.ReadOptions) (*causal.Object, error) {
-	if !f.reads.lifecycle.Enter() {
+	if !f.reads.Lifecycle.Enter() {
 		return nil, request.ErrClosed
 	}
-	defer f.reads.lifecycle.Done()
-	o, err := f.reads.readObject(ctx, bucketKey{k.Bucket, k.Key}, options)
-	if options.NoValue && o.NeedsValues(f.reads.clusterTime.Time()) { // the values are needed to detect siblings that are equal
+	defer f.reads.Lifecycle.Done()
+	o, err := f.reads.ReadObject(ctx, storage.Key{Bucket: k.Bucket, Key: k.Key}, options)
+	if options.NoValue && o.NeedsValues(f.reads.ClusterTime.Time()) { // the values are needed to detect siblings that are equal
 		options.NoValue = false
 		return f.readObject(ctx, k, options)
 	}
@@ -310,8 +314,8 @@ func (f feedEnv) readObject(ctx context.Context, k storage.Key, options request.
 func (f feedEnv) ReadAt(ctx context.Context, node ring.NodeID, k storage.Key, values bool) (*causal.Object, error) {
 	state := f.ClusterState()
 	p := k.Position().Partition(state.Partitions)
-	if node == f.reads.self {
-		object, _, err := f.reads.replica.ReadLocal(ctx, k, state.Entry(p).StoresWrites(f.reads.self))
+	if node == f.reads.Self {
+		object, _, err := f.reads.Replica.ReadLocal(ctx, k, state.Entry(p).StoresWrites(f.reads.Self))
 		return object, message.ToClientError(err)
 	}
 	bucket, _ := state.Bucket(k.Bucket)
@@ -341,22 +345,22 @@ func (f feedEnv) ToleratesUnresponsive(bucket string, unresponsive int) bool {
 		n = min(n, len(state.Layout[i].Serving))
 	}
 
-	params, err := resolveRead(b, state.Settings, n, request.ReadOptions{})
-	return err == nil && unresponsive <= n-max(params.quorum, n/2+1) // reads from a minority of replicas could miss acknowledged writes
+	params, err := placement.ResolveRead(b, state.Settings, n, request.ReadOptions{})
+	return err == nil && unresponsive <= n-max(params.Quorum, n/2+1) // reads from a minority of replicas could miss acknowledged writes
 }
 
 // Scan lists a bucket, omitting large values.
 func (f feedEnv) Scan(ctx context.Context, bucket string, o request.ScanOptions) iter.Seq2[request.Entry, error] {
-	return f.scanner.scan(ctx, bucket, o, changefeed.MaxSharedValueBytes)
+	return f.scanner.Scan(ctx, bucket, o, changefeed.MaxSharedValueBytes)
 }
 
 // Value converts an object to the value that a get would return.
 func (f feedEnv) Value(k storage.Key, o *causal.Object) request.Value {
 	state := f.ClusterState()
 	bucket, _ := state.Bucket(k.Bucket)
-	value, err := f.reads.toListedValue(state, bucket, bucketKey{k.Bucket, k.Key}, o)
+	value, err := f.reads.ToListedValue(state, bucket, storage.Key{Bucket: k.Bucket, Key: k.Key}, o)
 	if err != nil {
-		f.reads.log.Error("cannot render value for change feed", attrKey(bucketKey{k.Bucket, k.Key}), attrErr(err))
+		f.reads.Log.Error("cannot render value for change feed", datapath.AttrKey(storage.Key{Bucket: k.Bucket, Key: k.Key}), datapath.AttrErr(err))
 	}
 	if o.Stripped() {
 		for i := range value.Siblings {
@@ -369,8 +373,8 @@ func (f feedEnv) Value(k storage.Key, o *causal.Object) request.Value {
 // explainEnv is the interface through which admin.Explainer uses the rest of the node.
 type explainEnv struct {
 	*peers.Peers
-	*clusterClock
-	reads *readPath
+	*datapath.ClusterClock
+	reads *read.Path
 	gate  *Gate
 }
 
@@ -383,13 +387,13 @@ func (e explainEnv) BeginRead(ctx context.Context, bucket, key string) (readCtx 
 	if err != nil {
 		return nil, 0, nil, err
 	}
-	q, err := e.reads.newReadRequest(bucketKey{bucket, key}, options)
+	q, err := e.reads.NewRequest(storage.Key{Bucket: bucket, Key: key}, options)
 	if err != nil {
-		slot.release()
+		slot.Release()
 		return nil, 0, nil, err
 	}
-	readCtx, cancel := slot.lifecycle.WithTimeout(ctx, q.params.timeout)
-	return readCtx, q.params.timeout, func() { cancel(); slot.release() }, nil
+	readCtx, cancel := slot.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
+	return readCtx, q.Params.Timeout, func() { cancel(); slot.Release() }, nil
 }
 
 // scanEnv is the interface through which scans use the rest of the node.
@@ -398,18 +402,18 @@ type scanEnv struct {
 	get  func(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error)
 }
 
-// CheckServing implements scanFrontend.
+// CheckServing implements scan.Frontend.
 func (e scanEnv) CheckServing() error { return e.gate.checkServing() }
 
-// AdmitPage implements scanFrontend.
+// AdmitPage implements scan.Frontend.
 func (e scanEnv) AdmitPage(ctx context.Context, bucket string, timeout time.Duration) (*admission.Slot, error) {
 	return e.gate.acquireSlot(ctx, e.gate.longRunning, bucket, timeout)
 }
 
-// IsThrottling implements scanFrontend.
+// IsThrottling implements scan.Frontend.
 func (e scanEnv) IsThrottling(ctx context.Context) bool { return e.gate.bulk.isThrottling(ctx) }
 
-// Get implements scanFrontend.
+// Get implements scan.Frontend.
 func (e scanEnv) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error) {
 	return e.get(ctx, bucket, key, o)
 }

@@ -1,6 +1,6 @@
 // Package ballot decides which of two conditional writes on the same version succeeds. It is a pure state machine,
 // without I/O, clocks or locks: a [Proposer] on the write's coordinator, an [Acceptor] on each replica, and [Decide] to
-// count the votes. Package replication sends the messages.
+// count the votes. Package write sends the messages.
 //
 // With one coordinator, the key lock orders such writes. Nodes can disagree about the coordinator, however, so a write
 // takes the two phases of Paxos (as in Rystsov, CASPaxos, 2018), with its timestamp as the ballot:

@@ -1,0 +1,91 @@
+package datapath
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/skew"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
+)
+
+// This file derives deadlines and expiry times from the cluster time.
+
+// ClusterClock provides the cluster time, the median of the members' wall clocks, on which TTL expiry and write
+// deadlines are based.
+type ClusterClock struct {
+	clock  clock.Clock
+	skew   *skew.Monitor
+	Pauses *skew.PauseDetector
+}
+
+// NewClusterClock returns the cluster time as the monitor estimates it from the local clock c.
+func NewClusterClock(c clock.Clock, monitor *skew.Monitor) *ClusterClock {
+	return &ClusterClock{clock: c, skew: monitor, Pauses: skew.NewPauseDetector(c)}
+}
+
+// Now returns the cluster time, which is the median of the members' wall clocks. If each node used its own clock, a
+// skewed node would hide values that the others still return, and would reject every forwarded write as late.
+func (t *ClusterClock) Now() time.Time { return t.skew.Now() }
+
+// Time returns the cluster time in Unix milliseconds.
+func (t *ClusterClock) Time() int64 { return t.Now().UnixMilli() }
+
+// ClockAhead returns how far this node's clock is ahead of its peers', or a negative duration if it is behind.
+func (t *ClusterClock) ClockAhead() time.Duration { return t.skew.Ahead() }
+
+// CheckSkew returns an error if this node's clock is too skewed for it to create versions.
+func (t *ClusterClock) CheckSkew() error {
+	if err := t.skew.Err(); err != nil {
+		return fmt.Errorf("%w: %w", request.ErrNotReady, err)
+	}
+	return nil
+}
+
+// Deadline is the time after which no node may create a version for a write, because its client has given up. It
+// is in cluster time, the median of the members' wall clocks.
+type Deadline struct {
+	at    time.Time
+	jumps time.Duration // the sum of all step changes of the cluster time, as of when the deadline was computed
+}
+
+// NewDeadline returns the deadline of a write that has just been received. After a process pause, the write may have
+// been waiting in the socket buffer while its client gave up, so the pause is deducted from the timeout.
+func (t *ClusterClock) NewDeadline(ctx context.Context, timeout time.Duration) (Deadline, error) {
+	if paused := t.Pauses.PauseDuration(t.clock.Now()); paused > 0 && request.HasConnection(ctx) {
+		if timeout -= paused; timeout <= 0 {
+			return Deadline{}, fmt.Errorf("%w: node was paused for %v, so the write may have timed out before it was read; retry",
+				request.ErrNotReady, paused.Round(time.Millisecond))
+		}
+	}
+	return Deadline{t.Now().Add(timeout), t.skew.Jumps()}, nil
+}
+
+// DeadlineTimestamp converts a write's deadline to a timestamp in cluster time, the median of the members' wall clocks.
+// It corrects for any jumps of that time since the deadline was set, so that they neither shorten nor extend the
+// write's timeout.
+func (t *ClusterClock) DeadlineTimestamp(d Deadline) causal.Stamp {
+	return causal.StampOf(d.at.Add(t.skew.Jumps() - d.jumps))
+}
+
+// ExpiryOf returns the expiry of a put's value in Unix milliseconds, or 0 for none. The node that receives the request
+// computes it once, so that forwarding and retries do not shift it.
+func (t *ClusterClock) ExpiryOf(o request.WriteOptions, b ring.Bucket) (int64, error) {
+	now := t.Time()
+	switch {
+	case !o.ExpiresAt.IsZero():
+		at := o.ExpiresAt.UnixMilli()
+		if at > now+request.MaxTTL.Milliseconds() {
+			return 0, fmt.Errorf("%w: expiry %s is more than %s from now", request.ErrBadValue, request.FormatExpiresAt(o.ExpiresAt), request.MaxTTL)
+		}
+		return at, nil
+	case o.TTL > 0:
+		return now + o.TTL.Milliseconds(), nil
+	case o.TTL == request.NoTTL || b.TTLMillis == 0:
+		return 0, nil
+	}
+	return now + b.TTLMillis, nil
+}

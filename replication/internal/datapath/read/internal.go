@@ -1,0 +1,103 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
+)
+
+// This file has the reads that a node performs for itself. They bypass admission control and forwarding.
+
+// ReadQuorum returns a key's object, including tombstones, merged from a majority of its primaries.
+func (rp *Path) ReadQuorum(ctx context.Context, bucket, key string) (*causal.Object, error) {
+	return rp.ReadObject(ctx, storage.Key{Bucket: bucket, Key: key}, request.ReadOptions{R: request.Quorum, Strict: request.On})
+}
+
+// ReadObject returns the merged object of a key, including its tombstones.
+func (rp *Path) ReadObject(ctx context.Context, key storage.Key, o request.ReadOptions) (*causal.Object, error) {
+	q, err := rp.NewRequest(key, o)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := rp.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
+	defer cancel()
+	res, err := WithRetries(ctx, rp, q, rp.coordinateRead)
+	if err != nil {
+		return nil, err
+	}
+	return res.object, nil
+}
+
+// newReadForWrite returns a read that runs as part of the write with the given route, and shares its admission slot.
+func (rp *Path) newReadForWrite(route *placement.Route, o request.ReadOptions) (*Request, error) {
+	o.Strict = request.SwitchOf(route.Params.Strict)
+	o.Trace = route.Trace
+	q := &Request{Route: *route, Options: o}
+	return q, rp.Locate(q)
+}
+
+// ReadForWrite reads the key of a write from R nodes.
+func (rp *Path) ReadForWrite(ctx context.Context, route *placement.Route) (*causal.Object, request.Answers, error) {
+	q, err := rp.newReadForWrite(route, request.ReadOptions{Timeout: route.Params.Timeout})
+	if err != nil {
+		return nil, request.Answers{}, err
+	}
+	res, err := rp.coordinateRead(ctx, q)
+	if err != nil {
+		return nil, request.Answers{}, err
+	}
+	return res.object, rp.summarizeResponses(q, res), nil
+}
+
+// ReadReplicas reads the key of a write from this node and all the given other nodes or, if none are given, from a
+// majority of the replicas. It uses at most half of the write's timeout.
+func (rp *Path) ReadReplicas(ctx context.Context, route *placement.Route, others []ring.NodeID) (*causal.Object, error) {
+	q, err := rp.newReadForWrite(route, request.ReadOptions{R: request.Quorum, Timeout: max(route.Params.Timeout/2, time.Millisecond)})
+	if err != nil {
+		return nil, err
+	}
+	if len(others) > 0 {
+		q.Placement.Up = others
+		q.Params.Quorum = len(others) + datapath.BoolToInt(q.Placement.IsReplica)
+	}
+
+	ctx, cancel := clock.WithTimeout(ctx, rp.Clock, q.Params.Timeout)
+	defer cancel()
+	res, err := rp.coordinateRead(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return res.object, nil
+}
+
+// ProbeBucket reads a key of a bucket that our cluster state does not list from a majority of its primaries, to find out
+// whether that state is merely stale. It reports whether this node has learned of the bucket as a result.
+func (rp *Path) ProbeBucket(ctx context.Context, key storage.Key, timeout time.Duration) (exists bool, err error) {
+	q := &Request{
+		Route:         placement.Route{Op: datapath.OpGet, Key: key},
+		Options:       request.ReadOptions{R: request.Quorum, Strict: request.On, NoValue: true, Timeout: timeout},
+		isBucketProbe: true,
+	}
+	if err := rp.Locate(q); err != nil {
+		return false, err
+	}
+
+	ctx, cancel := rp.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
+	defer cancel()
+	_, err = WithRetries(ctx, rp, q, func(ctx context.Context, q *Request) (*readResult, error) {
+		q.Placement.SecondSetOnly = false // such a node may probe, because a strict read does not count its copy
+		return rp.coordinateRead(ctx, q)
+	})
+	if errors.Is(err, request.ErrQuorum) {
+		return false, placement.NoReplicaError(key, "a node that does not know the bucket")
+	}
+	return q.Bucket.Generation != 0, err
+}

@@ -1,0 +1,75 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hengedb/henge/replication/internal/ballot"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// Request is a get in progress.
+type Request struct {
+	placement.Route
+	Options       request.ReadOptions
+	isBucketProbe bool            // the read proceeds although its bucket is unknown; see ProbeBucket
+	grantors      []ring.NodeID   // replicas that granted us a read lease, and so count towards R without being contacted
+	bypassDisk    bool            // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
+	Proposer      ballot.Proposer // for a linearizable read that has to propose
+}
+
+// NewRequest validates a get and resolves its options. A read never creates a bucket; in one that does not exist
+// yet, it finds nothing.
+func (rp *Path) NewRequest(key storage.Key, o request.ReadOptions) (*Request, error) {
+	if err := datapath.ValidateKey(key); err != nil {
+		return nil, err
+	}
+	q := &Request{Route: placement.Route{Op: datapath.OpGet, Key: key, Trace: o.Trace}, Options: o}
+	return q, rp.Locate(q)
+}
+
+// Locate computes a read's preference list, bucket and effective options from the current cluster state. It runs
+// before every attempt.
+func (rp *Path) Locate(q *Request) (err error) {
+	q.Placement = rp.locator.ListFor(rp.Agent.ClusterState(), q.Key.Position())
+	if q.Bucket, err = placement.LookupBucket(q.Placement.State, q.Key.Bucket, q.Bucket.Generation); err != nil && !q.isBucketProbe {
+		return err
+	}
+
+	q.Params, err = placement.ResolveRead(q.Bucket, q.Placement.State.Settings, len(q.Placement.Replicas), q.Options)
+	if q.Bucket.Generation == 0 { // see QualifyNotFound
+		q.Params.Quorum = max(q.Params.Quorum, min(len(q.Placement.Up), len(q.Placement.Replicas)/2+1))
+	}
+	return err
+}
+
+// WithRetries calls run until the read succeeds, fails permanently or times out.
+func WithRetries[T any](ctx context.Context, rp *Path, q *Request, run func(context.Context, *Request) (T, error)) (T, error) {
+	locate := func() error { return rp.Locate(q) }
+	return placement.WithRetries(ctx, rp.locator, &q.Route, locate, func() (T, error) { return run(ctx, q) })
+}
+
+// NotFoundError returns the error for a read that found no live value. If only fallbacks responded, the error also
+// matches request.ErrNoReplica, because the primaries may have a value.
+func NotFoundError(key storage.Key, responses request.Answers) error {
+	err := fmt.Errorf("%w: %q in bucket %q", request.ErrNotFound, key.Key, key.Bucket)
+	if responses.Primary == 0 {
+		err = fmt.Errorf("%w: %w", err, request.ErrNoReplica)
+	}
+	return err
+}
+
+// QualifyNotFound adds request.ErrNoReplica to a miss in a bucket that this node does not know, unless a majority of
+// the primaries confirm it. The bucket may have been created, as linearizable, on the other side of a network partition.
+func (q *Request) QualifyNotFound(value request.Value, err error) error {
+	isPlainMiss := errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrNoReplica)
+	if isPlainMiss && q.Bucket.Generation == 0 && value.Answers.Primary < ballot.Majority(q.Placement.Replicas) {
+		return fmt.Errorf("%w: %w that knows the bucket", err, request.ErrNoReplica)
+	}
+	return err
+}

@@ -1,0 +1,154 @@
+package read
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
+)
+
+// This file converts stored objects to the values that clients see.
+
+// ToValue converts an object to what a client sees: the live siblings, and the causal context of the whole object.
+func (rp *Path) ToValue(state *ring.State, bucket ring.Bucket, key storage.Key, o *causal.Object) (request.Value, error) {
+	live := o.Live(rp.ClusterTime.Time())
+	value := request.Value{Context: ContextToken(state, bucket, key, o)}
+	if len(live) == 0 {
+		return value, nil
+	}
+	if bucket.Policy == ring.PolicyMerge {
+		rendered, err := renderDocument(live)
+		value.ETag = ETagOf(live)
+		value.Siblings = []request.Sibling{rendered}
+		return value, err
+	}
+
+	value.Siblings = make([]request.Sibling, len(live))
+	for i := range live {
+		value.Siblings[i] = ToSibling(&live[i])
+	}
+	value.ETag = value.Siblings[0].ID // the same as ETagOf, without formatting the dot again
+	if len(live) > 1 {
+		value.ETag = ETagOf(live)
+	}
+	return value, nil
+}
+
+// ToListedValue is ToValue for scans and change feeds. It also reports the expiry of a document's fields.
+func (rp *Path) ToListedValue(state *ring.State, bucket ring.Bucket, key storage.Key, o *causal.Object) (request.Value, error) {
+	if bucket.Policy != ring.PolicyMerge || state.Format < formatlevel.FieldExpiry {
+		return rp.ToValue(state, bucket, key, o)
+	}
+
+	// Take the entries first, so that every field that ToValue finds unexpired is among them.
+	live := o.Live(rp.ClusterTime.Time())
+	value, err := rp.ToValue(state, bucket, key, o)
+	if err == nil && len(value.Siblings) > 0 {
+		value.Siblings[0].FieldExpiry, err = document.FieldExpiry(live)
+	}
+	return value, err
+}
+
+// ContextToken encodes an object's causal context as an authenticated token for clients. For a nil object the context
+// is empty, so a put with that token is concurrent with every other write.
+func ContextToken(state *ring.State, bucket ring.Bucket, key storage.Key, o *causal.Object) request.Context {
+	return request.Context(o.Seen().Token(state.Secret, key.Bucket, bucket.Generation, key.Key))
+}
+
+// ToSibling converts one version. The result shares its data.
+func ToSibling(s *causal.Sibling) request.Sibling {
+	sibling := request.Sibling{
+		ID: s.Dot.ID(), Modified: s.Stamp.Time(), Size: s.Size, Data: s.Value, Expires: expiryTime(s.Expiry),
+		ContentType: cmp.Or(strings.Trim(s.ContentType, " "), request.DefaultContentType), // as it would arrive in an HTTP header
+	}
+	if len(s.Meta) > 0 {
+		sibling.Meta = make(map[string]string, len(s.Meta))
+		for _, pair := range s.Meta {
+			sibling.Meta[pair.Name] = pair.Value
+		}
+	}
+	return sibling
+}
+
+// expiryTime converts an expiry in Unix milliseconds to a time. It returns the zero time for no expiry.
+func expiryTime(expiry int64) time.Time {
+	if expiry == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(expiry).UTC()
+}
+
+// ETagOf returns the ETag of the live siblings: the dot of a single one, or a hash of the dots of several. It does not
+// depend on the causal context, so replicas that return the same values return the same ETag.
+func ETagOf(live []causal.Sibling) string {
+	switch len(live) {
+	case 0:
+		return ""
+	case 1:
+		return live[0].Dot.ID()
+	}
+	ids := make([]string, len(live))
+	for i := range live {
+		ids[i] = live[i].Dot.ID()
+	}
+	slices.Sort(ids)
+	sum := sha256.Sum256([]byte(strings.Join(ids, ",")))
+	return hex.EncodeToString(sum[:16])
+}
+
+// renderDocument merges the live entries of a document into the single value that a read returns.
+func renderDocument(live []causal.Sibling) (request.Sibling, error) {
+	data, err := document.Show(live)
+	if err != nil {
+		return request.Sibling{}, fmt.Errorf("%w: %w", request.ErrCorrupt, err)
+	}
+	sibling := request.Sibling{ID: ETagOf(live), ContentType: "application/json", Size: len(data), Data: data}
+	forever := false
+	for i := range live {
+		if at := live[i].Stamp.Time(); at.After(sibling.Modified) {
+			sibling.Modified = at
+		}
+		if at := expiryTime(live[i].Expiry); at.After(sibling.Expires) {
+			sibling.Expires = at
+		}
+		forever = forever || live[i].Expiry == 0
+	}
+	if forever {
+		sibling.Expires = time.Time{}
+	}
+	return sibling, nil
+}
+
+// renderConflicts replaces the document in value with the list of its conflicting fields.
+func renderConflicts(value *request.Value, bucket ring.Bucket, live []causal.Sibling) error {
+	if bucket.Policy != ring.PolicyMerge {
+		return fmt.Errorf("%w: conflicts can be read only in a merge bucket, and bucket %q has the policy %s", request.ErrBadParam, bucket.Name, cmp.Or(bucket.Policy, ring.PolicySiblings))
+	}
+	if len(live) == 0 {
+		return nil
+	}
+	data, err := document.Conflicts(live)
+	if err != nil {
+		return fmt.Errorf("%w: %w", request.ErrCorrupt, err)
+	}
+	value.Siblings[0].Data, value.Siblings[0].Size = data, len(data)
+	return nil
+}
+
+// ValueBytes returns the total size of the siblings' data.
+func ValueBytes(v request.Value) (bytes int64) {
+	for _, s := range v.Siblings {
+		bytes += int64(len(s.Data))
+	}
+	return bytes
+}

@@ -1,0 +1,65 @@
+package write
+
+import (
+	"fmt"
+
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
+)
+
+// This file converts between a write and the header with which it is forwarded to its coordinator.
+
+// ForwardHeader returns the header of the write, except for its timeout, deadline and attached version.
+func (w *Operation) ForwardHeader() message.Forward {
+	req, o := &w.req, &w.req.options
+	header := message.Forward{
+		Op: req.op, Bucket: req.key.Bucket, Key: []byte(req.key.Key), OpID: req.clientOpID, IsRepeatable: req.isRepeatable, Trace: o.Trace,
+		Write: &message.WriteOptions{
+			W: o.W, Strict: o.Strict, Unsynced: o.Unsynced, Context: o.Context, IfMatch: o.IfMatch, IfNoneMatch: o.IfNoneMatch,
+			ContentType: o.ContentType, Meta: o.Meta, Expiry: req.expiry, Return: o.Return, IfExpires: o.IfExpires,
+		},
+	}
+	if w.Plan.Protocol == ProtocolRegister {
+		header.Start = req.start
+		header.IsRetry = req.isRetry
+		header.Generation = w.Bucket.Generation
+	}
+
+	// Spell out what older releases would plan differently.
+	if w.Plan.isStrictForCondition { // 0.4.0 would use a sloppy quorum
+		header.Write.Strict = request.On
+	}
+	if w.Bucket.Coordinator != "" && w.Plan.Protocol == ProtocolVoted { // 0.5.0 would use the bucket's W
+		header.Write.W = w.Params.Count
+	}
+	if req.op == datapath.OpUpdate { // 0.5.0 would not treat it as conditional
+		header.Write.IfNoneMatch = "*"
+	}
+	return header
+}
+
+func keyOf(header *message.Forward) storage.Key {
+	return storage.Key{Bucket: header.Bucket, Key: string(header.Key)}
+}
+
+func optionsOf(header *message.Forward) request.WriteOptions {
+	opts := header.Write
+	return request.WriteOptions{
+		W: opts.W, Strict: opts.Strict, Unsynced: opts.Unsynced, Timeout: header.Timeout, Context: opts.Context,
+		IfMatch: opts.IfMatch, IfNoneMatch: opts.IfNoneMatch, ContentType: opts.ContentType, Meta: opts.Meta,
+		OpID: header.OpID, Return: opts.Return, Trace: header.Trace, IfExpires: opts.IfExpires,
+	}
+}
+
+// PlanRelayed returns the plan of a write that this node only relays. It leaves the validation to the coordinator.
+func (wp *Path) PlanRelayed(header *message.Forward) (Plan, error) {
+	if header.Write == nil {
+		return Plan{}, fmt.Errorf("%w: only a write can be relayed", message.ErrMalformed)
+	}
+	w := Operation{Route: placement.Route{Key: keyOf(header)}, req: writeRequest{op: header.Op, options: optionsOf(header)}}
+	err := wp.Locate(&w)
+	return w.Plan, err
+}

@@ -1,0 +1,269 @@
+package write
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
+)
+
+// dotSource creates the dot and timestamp of a new version that has seen the given context.
+type dotSource = func(seen causal.Context) (causal.Dot, causal.Stamp, error)
+
+// A mutation computes the object that results from a write. It is pure: all its inputs are its fields and the current
+// object, and it changes none of them. It runs under the key lock.
+type mutation struct {
+	req     *writeRequest
+	bucket  ring.Bucket
+	now     time.Time // the cluster time
+	epoch   causal.Epoch
+	nextDot dotSource
+
+	read  *causal.Object // the result of the read before the write, if any
+	prior *causal.Object // the object that an earlier attempt has created, if any
+
+	quotaErr       error // set if the bucket is full
+	isPastDeadline bool
+	isFallback     bool // the current object is a hint
+	isFailover     bool // this node is not the key's first replica, which may have applied the write
+}
+
+// effect is what a mutation has done. It is zero if the write had been applied before.
+type effect struct {
+	isApplied        bool
+	created          bool         // a key without a live value has got one
+	wasAbsent        bool         // a delete has found no live value
+	replacedDocument bool         // a put has edited a JSON CRDT
+	seen             *causal.Seen // the client's causal context, with any duplicates of what it covers
+	copiedExpiry     lineageLink  // set if a put has kept the expiry of the value that it replaced
+}
+
+// apply applies the write to the stored object. It is idempotent: if any copy has the write's operation ID, it creates
+// no version and does not evaluate the preconditions again.
+func (m *mutation) apply(stored *causal.Object) (*causal.Object, effect, error) {
+	if m.prior != nil && m.prior.Generation == m.bucket.Generation {
+		stored = causal.Join(stored, m.prior)
+		// Search the earlier attempt's object rather than the merged one, because an object remembers only its latest
+		// operation IDs, and the merge may have evicted ours.
+		if _, known := m.prior.Find(m.req.opID); known {
+			return stored, effect{}, nil
+		}
+	}
+	if _, known := stored.Find(m.req.opID); known {
+		return stored, effect{}, nil
+	}
+
+	stored = causal.Join(stored, m.read)
+	if _, known := m.read.Find(m.req.opID); known { // another coordinator has applied the write
+		return stored, effect{}, nil
+	}
+	return m.applyNew(stored)
+}
+
+// applyNew applies a write that has not been applied before.
+func (m *mutation) applyNew(current *causal.Object) (next *causal.Object, e effect, err error) {
+	req := m.req
+	live := current.Live(m.now.UnixMilli())
+	if err := m.checkConditions(current, live); err != nil {
+		return nil, effect{}, err
+	}
+
+	isAbsent := len(live) == 0
+	e = effect{isApplied: true, created: isAbsent && !req.isDelete(), wasAbsent: isAbsent && req.isDelete(), seen: req.clientContext}
+	if hasDocuments(m.bucket) && e.seen != nil {
+		e.seen = &causal.Seen{Context: document.Knows(current, e.seen.Context), Ops: e.seen.Ops}
+	}
+
+	switch {
+	case req.op == datapath.OpRenew && isAbsent:
+		err = fmt.Errorf("%w: %q in bucket %q", request.ErrNotFound, req.key.Key, req.key.Bucket)
+	case req.op == datapath.OpRenew:
+		next = current.Renew(req.expiry)
+	case hasDocuments(m.bucket) && !req.isDelete():
+		next, err = m.editDocument(current, live, e.seen)
+		e.replacedDocument = req.update == nil
+	default:
+		next, e.copiedExpiry, err = m.putVersion(current, e.seen)
+	}
+	if err != nil {
+		return nil, effect{}, err
+	}
+	return next, e, m.checkQuota(current, next)
+}
+
+// checkConditions returns an error unless the write is still wanted, and its preconditions hold.
+func (m *mutation) checkConditions(current *causal.Object, live []causal.Sibling) error {
+	req := m.req
+	if m.isPastDeadline {
+		return ErrDeadlinePassed
+	}
+	if err := checkNotExpired(req.expiry, m.now); err != nil {
+		return err
+	}
+
+	// A fallback cannot conclude from its hint that the key has no value. If-None-Match is exempt unless the bucket is
+	// last-write-wins: in other buckets a wrongly accepted write only becomes concurrent with the existing value.
+	isValueUnknown := m.isFallback && m.read == nil && len(live) == 0
+	needsValue := req.options.IfMatch != "" || req.options.IfNoneMatch != "" && isLWW(m.bucket)
+	if isValueUnknown && needsValue {
+		return placement.NoReplicaError(req.key, "a fallback node")
+	}
+	return cmp.Or(m.checkExpiry(current.Revision()), req.checkPreconditions(live))
+}
+
+// checkNotExpired rejects a value that would already be expired when stored. It must be called after the check for a
+// known operation ID, so that a retry of a stored put succeeds however late it arrives.
+func checkNotExpired(expiry int64, now time.Time) error {
+	if expiry == 0 || expiry > now.UnixMilli() {
+		return nil
+	}
+	return fmt.Errorf("%w: it expired at %s, before it was stored", request.ErrBadValue, request.FormatExpiresAt(time.UnixMilli(expiry)))
+}
+
+var errExpiryChanged = fmt.Errorf("%w: the expiry of the value has changed", request.ErrPrecondition)
+
+// checkExpiry evaluates the IfExpires precondition: the stored value must still have the expiry that the client read.
+// If the value is missing or has been replaced, it returns nil and leaves the rejection to the If-Match check.
+func (m *mutation) checkExpiry(stored causal.Revision) error {
+	want := m.req.options.IfExpires
+	if want == nil || stored == (causal.Revision{}) || stored.Expiry == expiryMillis(*want) {
+		return nil
+	}
+	if tag := m.req.options.IfMatch; tag != "*" && tag != stored.Dot.ID() {
+		return nil
+	}
+	// A TTL renewal stores no operation ID, so a retry or failover recognizes that an earlier attempt succeeded by
+	// finding the requested expiry already in place.
+	if m.req.op == datapath.OpRenew && stored.Expiry == m.req.expiry && (m.prior != nil || m.isFailover) {
+		return nil
+	}
+	return errExpiryChanged
+}
+
+// putVersion adds the one version of a put or delete.
+func (m *mutation) putVersion(current *causal.Object, seen *causal.Seen) (next *causal.Object, copiedExpiry lineageLink, err error) {
+	version := m.newVersion(seen)
+	version.Dot, version.Stamp, err = m.nextDot(m.observedContext(seen))
+	if err != nil {
+		return nil, lineageLink{}, fmt.Errorf("create version: %w", err)
+	}
+
+	if m.req.keepsExpiry(m.bucket) {
+		copiedExpiry = lineageLink{version.Dot, current.Revision()}
+	}
+	next = current.Put(version)
+	return next, copiedExpiry, checkSiblingLimits(current, next)
+}
+
+// editDocument applies a put or a partial update to a JSON CRDT.
+func (m *mutation) editDocument(current *causal.Object, live []causal.Sibling, seen *causal.Seen) (*causal.Object, error) {
+	req := m.req
+	if req.isCountedIn(live) {
+		return current, nil
+	}
+
+	nextDot := m.nextDot
+	observed := m.observedContext(seen)
+	writer := &document.Writer{
+		Op: req.opID, Now: m.now.UnixMilli(), Expiry: req.expiry,
+		Mint: func() (causal.Dot, causal.Stamp, error) { return nextDot(observed) },
+	}
+	if seen != nil {
+		writer.Seen = &seen.Context
+	}
+
+	version := m.newVersion(seen)
+	change := func(d *document.Document) error { return d.Replace(req.value, writer) }
+	if req.update != nil {
+		version.Seen = nil // a partial update must not supersede other fields, even if the client's context covers them
+		change = func(d *document.Document) error { return d.Apply(req.update, writer) }
+	}
+
+	next, err := document.Edit(current, version, writer, change)
+	if errors.Is(err, document.ErrEntry) {
+		return nil, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+	}
+	return next, err
+}
+
+// isCountedIn reports whether one of a document's counters records this operation. That detects a retried increment
+// even after it has dropped out of the object's list of recent operations.
+func (req *writeRequest) isCountedIn(live []causal.Sibling) bool {
+	if req.update == nil || len(req.update.Inc) == 0 {
+		return false
+	}
+	d, err := document.Of(live)
+	return err == nil && d.Counted(req.opID)
+}
+
+// observedContext returns the version vector of everything that the write has observed: the client's causal context and
+// the result of any read before the write. The new version's dot must not be covered by that vector, and its timestamp
+// must be higher than the vector's.
+func (m *mutation) observedContext(seen *causal.Seen) causal.Context {
+	var observed causal.Context
+	if m.read != nil {
+		observed = m.read.Context
+	}
+	if seen != nil {
+		observed = observed.Join(seen.Context)
+	}
+	return observed
+}
+
+// newVersion returns the write's version, without a dot and a timestamp.
+func (m *mutation) newVersion(seen *causal.Seen) causal.Write {
+	req := m.req
+	return causal.Write{
+		Op: req.opID, Seen: seen, Policy: conflictPolicy(m.bucket), Generation: m.bucket.Generation, Epoch: m.epoch,
+		Expiry: req.expiry, Tombstone: req.isDelete(), ContentType: req.options.ContentType, Meta: req.meta, Value: req.value,
+	}
+}
+
+// checkQuota rejects a write that would grow a full bucket. Expired values do not count, so to replace one is to grow.
+func (m *mutation) checkQuota(stored, next *causal.Object) error {
+	if m.quotaErr == nil || m.req.isDelete() || m.req.op == datapath.OpRenew {
+		return nil
+	}
+
+	key := m.req.key
+	now := m.now.UnixMilli()
+	if storage.LiveSize(key, next, now).Bytes <= storage.LiveSize(key, stored, now).Bytes {
+		return nil
+	}
+	return m.quotaErr
+}
+
+// checkSiblingLimits rejects a client's write that increases the number or total size of the siblings beyond the
+// limits. Merges between replicas are never rejected, so an object can already exceed them.
+func checkSiblingLimits(stored, next *causal.Object) error {
+	before, after := sumSiblings(stored), sumSiblings(next)
+	if after.siblings > request.MaxSiblings && after.siblings > before.siblings {
+		return fmt.Errorf("%w: %d; read the key, merge them, and write with the read's context", request.ErrSiblingLimit, after.siblings)
+	}
+	if after.siblings > 1 && after.bytes > request.MaxSiblingBytes && after.bytes > before.bytes {
+		return fmt.Errorf("%w: %d siblings with a total of %d bytes; merge them first", request.ErrSiblingLimit, after.siblings, after.bytes)
+	}
+	return nil
+}
+
+type siblingTotals struct{ siblings, bytes int }
+
+func sumSiblings(o *causal.Object) siblingTotals {
+	var totals siblingTotals
+	if o == nil {
+		return totals
+	}
+	for i := range o.Siblings {
+		totals.siblings++
+		totals.bytes += o.Siblings[i].Size
+	}
+	return totals
+}

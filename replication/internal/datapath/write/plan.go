@@ -1,0 +1,131 @@
+package write
+
+import (
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// Protocol is one of the three ways to coordinate a write.
+type Protocol string
+
+// Values of Protocol.
+const (
+	ProtocolQuorum   Protocol = "quorum"   // one phase, which W acks complete; see quorumWrite
+	ProtocolVoted    Protocol = "voted"    // a ballot and the votes of a majority; see votedWrite
+	ProtocolRegister Protocol = "register" // CASPaxos; see registerWrite
+)
+
+// precedingRead is the quorum read before a write, apart from the first phase of a protocol with ballots.
+type precedingRead int
+
+const (
+	noRead precedingRead = iota
+	// readUnlessLeased reads a majority unless leases show that the local copy is current. The write proceeds on the
+	// local copy if that read fails.
+	readUnlessLeased
+	// readRequired reads R nodes, because the write acts on what they store.
+	readRequired
+)
+
+// Plan is how a write is executed. The sender, a relay and the coordinator each compute it with newPlan, and do so
+// for every attempt, because the bucket and the layout can change. "Kinds of write" in docs/consistency.md lists the cases.
+type Plan struct {
+	Protocol Protocol
+	// WaitsForCoordinator gives a silent coordinator most of the timeout instead of one replica timeout, because under
+	// a second coordinator the write could lose a race against those of the first.
+	WaitsForCoordinator bool
+
+	params               placement.Params
+	read                 precedingRead
+	isStrictForCondition bool // params is strict although neither the client nor the settings ask for that
+}
+
+// planInput is all that a plan depends on besides the request.
+type planInput struct {
+	bucket         ring.Bucket
+	settings       ring.Settings
+	level          int // the cluster's format level
+	replicas       int // the size of the replica set that serves the key
+	secondReplicas int // during a rebalance, the size of the other set
+}
+
+// newPlan selects a write's protocol, quorum, preceding read and failover rule. It is a pure function.
+func newPlan(req *writeRequest, in *planInput) (Plan, error) {
+	params, err := placement.ResolveWrite(in.bucket, in.settings, in.replicas, len(req.value), req.options)
+	if err != nil {
+		return Plan{}, err
+	}
+	if in.bucket.Linearizable { // a second coordinator can only delay such a write, so it does not wait
+		return Plan{Protocol: ProtocolRegister, params: params.WithSecondMajority(in.secondReplicas)}, nil
+	}
+
+	majority := in.replicas/2 + 1
+	canVote := req.namesVersion() && in.level >= formatlevel.Ballots
+	wantsOneWinner := canVote && (params.Strict || !toleratesTwoWinners(req, in.bucket, params))
+
+	// A bucket that sets a coordinator has a low W to keep plain writes local, which must not exempt conditions.
+	inheritsLowW := in.bucket.Coordinator != "" && req.options.W == 0 && params.Quorum < majority
+	if wantsOneWinner && inheritsLowW {
+		params.Count = request.Quorum
+		params.Quorum = majority
+	}
+
+	// A delete with If-Match: * has the effect of an unconditional one, and so cannot lose a race.
+	deletesAnyValue := req.isDelete() && req.options.IfMatch == "*" && req.options.IfNoneMatch == ""
+	plan := Plan{Protocol: ProtocolQuorum, WaitsForCoordinator: req.isConditional() && !deletesAnyValue}
+	if actsOnCurrentValue(req) {
+		plan.read = readRequired
+	}
+
+	// A client that asks for fewer acks than a majority has chosen latency over the guarantees below.
+	hasMajority := params.Quorum >= majority
+	if canVote && hasMajority {
+		// Sloppy quorums need not intersect, so both sides of a network partition could win the votes.
+		plan.Protocol = ProtocolVoted
+		plan.isStrictForCondition = wantsOneWinner && !params.Strict
+		params.Strict = wantsOneWinner
+		plan.params = params.WithSecondMajority(in.secondReplicas)
+		return plan, nil
+	}
+
+	// A stale copy may lack both an earlier attempt of the write and the writes that have replaced it.
+	mayBeCompleted := req.isRepeatable && hasMajority
+	if plan.read == noRead && (needsCurrentCopy(req, in.bucket) || mayBeCompleted) {
+		plan.read = readUnlessLeased
+	}
+	plan.params = params.WithSecondSet(in.secondReplicas)
+	return plan, nil
+}
+
+// toleratesTwoWinners reports whether a condition may be evaluated on both sides of a network partition.
+func toleratesTwoWinners(req *writeRequest, bucket ring.Bucket, params placement.Params) bool {
+	if req.options.Strict == request.Off || params.SkipFsync {
+		return true
+	}
+
+	// A write with a causal context loses nothing if a rival succeeds too, because both are kept for the next read to
+	// merge. That lets a cart accept an update on either side.
+	return !isLWW(bucket) && req.options.Context != ""
+}
+
+// actsOnCurrentValue reports whether the write is a TTL renewal, a delete without a causal context, or a document
+// update that removes something or carries a context.
+func actsOnCurrentValue(req *writeRequest) bool {
+	if req.update != nil {
+		return req.update.Removes() || req.clientContext != nil
+	}
+	return req.op == datapath.OpRenew || req.isDelete() && req.clientContext == nil
+}
+
+// needsCurrentCopy reports whether the write is conditional, or writes to a JSON CRDT with a causal context. In that
+// case a node may store only duplicates of the versions that the client has read (the same operations under other
+// dots), and the client's context would not cover those duplicates.
+func needsCurrentCopy(req *writeRequest, bucket ring.Bucket) bool {
+	return req.isConditional() || hasDocuments(bucket) && req.clientContext != nil
+}
+
+// ReadsFirst reports whether the coordinator may need a round trip to other replicas before it stores the write.
+func (p *Plan) ReadsFirst() bool { return p.read != noRead || p.Protocol != ProtocolQuorum }

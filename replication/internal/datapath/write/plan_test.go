@@ -1,0 +1,107 @@
+package write
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
+)
+
+// planCase is a write to a cluster with three replicas and default settings.
+type planCase struct {
+	req    writeRequest
+	bucket ring.Bucket
+}
+
+// describePlan returns the cells that follow the first in the table of docs/consistency.md.
+func describePlan(p *Plan) string {
+	cells := []string{string(p.Protocol), "sloppy", "no", "fails over", "no"}
+	if p.params.Strict {
+		cells[1] = "strict"
+	}
+	if p.ReadsFirst() {
+		cells[2] = "yes"
+	}
+	if p.read == readUnlessLeased {
+		cells[2] = "unless leased"
+	}
+	if p.WaitsForCoordinator {
+		cells[3] = "waits"
+	}
+	if p.Protocol != ProtocolQuorum && p.params.Strict && p.params.Quorum >= 2 {
+		cells[4] = "**yes**"
+	}
+	return strings.Join(cells, " | ")
+}
+
+// The plan of each kind of write is the one in the manual, and the manual has no other kinds.
+func TestPlan_MatchesManual(t *testing.T) {
+	put := func(o request.WriteOptions) writeRequest { return writeRequest{op: datapath.OpPut, options: o} }
+	ifMatch := put(request.WriteOptions{IfMatch: "etag"})
+	withContext := writeRequest{op: datapath.OpPut, options: request.WriteOptions{IfMatch: "etag", Context: "c"}, clientContext: &causal.Seen{}}
+	lww := ring.Bucket{Policy: ring.PolicyLWW}
+	documents := ring.Bucket{Policy: ring.PolicyMerge}
+	local := ring.Bucket{Policy: ring.PolicyLWW, Coordinator: ring.CoordinatorNearest, W: 1}
+	linearizable := ring.Bucket{Policy: ring.PolicyLWW, Strict: true, Linearizable: true}
+
+	kinds := map[string][]planCase{
+		"A put, or a delete with a causal context": {
+			{req: writeRequest{op: datapath.OpPut}}, {writeRequest{op: datapath.OpPut, isRepeatable: true}, local},
+			{req: writeRequest{op: datapath.OpDelete, clientContext: &causal.Seen{}}},
+		},
+		"The same with an `Idempotency-Key`": {{req: writeRequest{op: datapath.OpPut, isRepeatable: true}}},
+		"A delete without a context, a TTL renewal, or a document update that removes": {
+			{req: writeRequest{op: datapath.OpDelete}}, {writeRequest{op: datapath.OpRenew}, lww},
+			{writeRequest{op: datapath.OpMerge, update: must.Get(document.ParseUpdate([]byte(`{"drop":["a"]}`)))(t)}, documents},
+		},
+		"A put with `If-Match: *`":    {{req: put(request.WriteOptions{IfMatch: "*"})}},
+		"A delete with `If-Match: *`": {{req: writeRequest{op: datapath.OpDelete, options: request.WriteOptions{IfMatch: "*"}}}},
+		"A condition on a version": {
+			{req: ifMatch}, {req: put(request.WriteOptions{IfNoneMatch: "*"})}, {writeRequest{op: datapath.OpUpdate}, lww},
+			{req: writeRequest{op: datapath.OpDelete, options: ifMatch.options}},
+		},
+		"The same with a causal context, in a `siblings` or `merge` bucket": {{req: withContext}, {withContext, documents}},
+		"The same with a causal context, in an `lww` or `strict` bucket":    {{withContext, lww}, {withContext, ring.Bucket{Strict: true}}},
+		"The same with `strict=false` in the request, or `sync=false`": {
+			{req: put(request.WriteOptions{IfMatch: "etag", Strict: request.Off})}, {ifMatch, ring.Bucket{Unsynced: true}},
+		},
+		"The same with a `w` below a majority":                                 {{ifMatch, ring.Bucket{W: 1}}, {put(request.WriteOptions{IfMatch: "etag", W: 1}), local}},
+		"The same if that `w` is inherited, and the bucket sets `coordinator`": {{ifMatch, local}, {writeRequest{op: datapath.OpUpdate}, local}},
+		"Any write to a linearizable bucket":                                   {{writeRequest{op: datapath.OpPut}, linearizable}, {ifMatch, linearizable}, {writeRequest{op: datapath.OpRenew}, linearizable}},
+	}
+
+	page := string(must.Get(os.ReadFile("../../../../docs/consistency.md"))(t))
+	_, table, _ := strings.Cut(page, "| --- |\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	rows := strings.Split(table, "\n")
+	if len(rows) != len(kinds) {
+		t.Errorf("the manual has %d kinds of write, and this test %d", len(rows), len(kinds))
+	}
+
+	for kind, cases := range kinds {
+		for i, tc := range cases {
+			plan := must.Get(newPlan(&tc.req, &planInput{bucket: tc.bucket, level: ring.Level, replicas: 3}))(t)
+			if row := fmt.Sprintf("| %s | %s |", kind, describePlan(&plan)); !slices.Contains(rows, row) {
+				t.Errorf("case %d has a plan that is not in the manual:\n%s", i, row)
+			}
+		}
+	}
+}
+
+// Until all nodes can vote, a condition is only evaluated on a current copy.
+func TestPlan_BelowBallots(t *testing.T) {
+	req := &writeRequest{op: datapath.OpPut, options: request.WriteOptions{IfNoneMatch: "*"}}
+	plan := must.Get(newPlan(req, &planInput{level: formatlevel.Ballots - 1, replicas: 3}))(t)
+	if got, want := describePlan(&plan), "quorum | sloppy | unless leased | waits | no"; got != want {
+		t.Errorf("the plan is %q, want %q", got, want)
+	}
+}

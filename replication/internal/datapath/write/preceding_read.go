@@ -1,0 +1,144 @@
+package write
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/hengedb/henge/replication/internal/ballot"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// This file performs the reads that a plan puts before a write.
+
+// readIfStale implements readUnlessLeased. It returns nil if it has read nothing.
+func (wp *Path) readIfStale(ctx context.Context, w *Operation) (*causal.Object, error) {
+	p := &w.Placement
+	switch {
+	case !p.IsReplica, p.IsSingleReplica():
+		return nil, nil
+	case !w.Params.Strict && wp.reads.Leases.ValidGrantors(p.State, p.Partition, w.Key.Bucket, p.Up, ballot.Majority(p.Replicas)-1) != nil:
+		return nil, nil
+	}
+
+	object, err := wp.reads.ReadReplicas(ctx, &w.Route, nil)
+	if errors.Is(err, placement.ErrStaleLayout) {
+		return nil, err
+	}
+	return object, nil
+}
+
+// readBeforeWrite implements readRequired. If there turns out to be nothing to write, for example because the key to
+// delete does not exist, it returns the client's receipt instead of the object.
+func (wp *Path) readBeforeWrite(ctx context.Context, w *Operation) (_ *causal.Object, noop *request.Receipt, err error) {
+	object, responses, err := wp.reads.ReadForWrite(ctx, &w.Route)
+	if err == nil {
+		object, err = wp.fetchSeenVersions(ctx, w, object)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+
+	live := object.Live(wp.ClusterTime.Time())
+	if err := w.checkResponses(object, live, responses); err != nil {
+		return nil, nil, err
+	}
+	if !w.isNoop(object, responses) {
+		return object, nil, nil
+	}
+
+	// The replicas that responded to the read stand for the acks.
+	return nil, &request.Receipt{
+		Replicas: len(w.Placement.Replicas), Need: w.Params.Quorum, Acks: responses.Got, Primary: responses.Primary,
+		Durable: responses.Got, Siblings: len(live), OpID: w.req.clientOpID, Results: responses.Replicas,
+		WasAbsent: w.req.isDelete() && len(live) == 0,
+	}, w.req.checkPreconditions(live)
+}
+
+// checkResponses rejects a write whose read has reached too few primaries to show what the write would act on.
+func (w *Operation) checkResponses(read *causal.Object, live []causal.Sibling, responses request.Answers) error {
+	// A tombstone that does not cover the primaries' versions lets them reappear when the network partition heals. In a
+	// last-write-wins bucket it wins by timestamp.
+	_, isApplied := read.Find(w.req.opID)
+	needsVersions := w.req.options.Context == "" && !isApplied && !isLWW(w.Bucket)
+
+	switch {
+	case responses.Primary == 0 && needsVersions:
+		return placement.NoReplicaError(w.Key, "a delete without a causal context")
+	case responses.Primary == 0 && w.Op == datapath.OpRenew && len(live) == 0:
+		return placement.NoReplicaError(w.Key, "a TTL renewal")
+	case responses.Primary < ballot.Majority(w.Placement.Replicas) && w.Bucket.Generation == 0:
+		return placement.NoReplicaError(w.Key, "a node that does not know the bucket")
+	}
+	return nil
+}
+
+// isNoop reports whether the write can be acknowledged without storing anything, given the result of its read.
+func (w *Operation) isNoop(read *causal.Object, responses request.Answers) bool {
+	req := &w.req
+	switch {
+	case w.Bucket.Generation == 0: // the read would have failed if it had found the key
+		return true
+	case req.op == datapath.OpRenew, req.update != nil && !req.update.OnlyRemoves():
+		return false
+	case req.isDelete() && req.options.Context != "": // the context is empty, and so covers nothing
+		return true
+	}
+
+	// In an lww bucket, a tombstone also removes a value that any node which has not responded may have, even as a hint.
+	// And a repeatable write must record its operation, or its second copy would remove a later value.
+	mayExist := read != nil || isLWW(w.Bucket) && responses.Got < len(w.Placement.State.Members)
+	return !mayExist && !req.isRepeatable
+}
+
+// fetchSeenVersions reads from more nodes before an update of a JSON CRDT, if the client's causal context covers
+// versions that the quorum read did not find. An update can remove or replace only those CRDT entries that the
+// coordinator has. If the missing versions may be on a node that is down, an update that replaces entries is rejected,
+// because entries that the client believes removed would reappear when that node returns.
+func (wp *Path) fetchSeenVersions(ctx context.Context, w *Operation, read *causal.Object) (*causal.Object, error) {
+	isIncomplete := func() bool { return !read.Seen().Context.Includes(w.req.clientContext.Context) }
+	if w.req.update == nil || w.req.clientContext == nil || !isIncomplete() {
+		return read, nil
+	}
+
+	down := wp.downMembers(&w.Placement)
+	wp.locator.LoadFallbacks(&w.Placement)
+	others := slices.DeleteFunc(slices.Concat(w.Placement.Up, w.Placement.Fallbacks), func(id ring.NodeID) bool { return id == wp.Self })
+	for range 2 { // read twice, because hinted handoff can move a version between two nodes during one read
+		more, err := wp.reads.ReadReplicas(ctx, &w.Route, others)
+		if err == nil {
+			read = causal.Join(read, more)
+		}
+		if !w.req.update.Replaces() || !isIncomplete() {
+			return read, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if len(down) == 0 {
+		return read, nil // every member is up, so the versions that only the client has seen were garbage collected
+	}
+	contacted := 1 + len(others)
+	return nil, &request.QuorumError{
+		Op: w.Op, Bucket: w.Key.Bucket, Key: w.Key.Key, Outcome: request.None, Need: contacted + len(down), Got: contacted, Replicas: down,
+	}
+}
+
+// downMembers returns a request.ReplicaResult for each member that is down and may store versions of the key, for use in
+// a quorum error.
+func (wp *Path) downMembers(p *placement.List) (all []request.ReplicaResult) {
+	for _, m := range p.State.Members {
+		if !wp.Health.Up(m.ID) && (!p.State.Excludes(p.Partition, m.ID) || p.State.Change != nil || slices.Contains(p.State.Draining, m.ID)) {
+			all = append(all, request.ReplicaResult{
+				Node: m.ID, Name: m.Name, Role: p.MemberFor(m.ID).Role, Result: request.ResultDown, Detail: wp.Health.Node(m.ID).Reason,
+			})
+		}
+	}
+	return all
+}

@@ -1,0 +1,248 @@
+package write
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/ballot"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// register is one attempt's view of a key in a linearizable bucket, which is a CASPaxos register. Its methods are the
+// steps that registerWrite and ReadRegister share. The rules and their proof are in package ballot.
+type register struct {
+	writes   *Path
+	route    *placement.Route
+	proposer *ballot.Proposer
+	unlock   func() // nil unless this attempt holds the key's registerLock
+
+	epoch   causal.Epoch   // the partition's GC epoch from before the first phase
+	highest *causal.Object // the copy with the highest ballot in the first phase
+	local   localWrite     // the proposal
+}
+
+// lock waits for the earlier requests to the key on this node.
+func (r *register) lock(ctx context.Context) (err error) {
+	r.unlock, err = r.writes.lockRegister(ctx, r.route.Key)
+	return err
+}
+
+// Close undoes lock.
+func (r *register) Close() {
+	if r.unlock != nil {
+		r.unlock()
+		r.unlock = nil
+	}
+}
+
+// readOwnCopy reads this node's copy of the key.
+func (r *register) readOwnCopy(ctx context.Context) (*causal.Object, error) {
+	wp, p := r.writes, &r.route.Placement
+	if !p.IsReplica {
+		return nil, placement.ErrStaleLayout
+	}
+
+	object, _, err := wp.Replica.ReadLocal(ctx, r.route.Key, true)
+	switch {
+	case err != nil:
+		return nil, NotWritten(message.ToClientError(err))
+	case wp.Peers.LayoutChangedSince(p.State, p.Partition):
+		return nil, placement.ErrStaleLayout // a rebalance may have deleted our copy (protocol rule R3)
+	}
+	return inGeneration(object, r.route.Bucket)
+}
+
+// collectPromises is the first phase. It gets a majority of the replicas to promise a new ballot, and sets r.highest.
+func (r *register) collectPromises(ctx context.Context) error {
+	wp, p := r.writes, &r.route.Placement
+	key := r.route.Key
+	r.epoch = wp.Store.Epochs.Of(p.Partition).Raised
+	b := r.proposer.Begin(max(wp.Store.Clock.Now(), wp.Replica.PromisedBallot(key).Next()), 0, causal.OpID{})
+
+	// This node is an acceptor like the others.
+	rival, err := wp.Replica.PromiseRegister(ctx, key, b.Stamp)
+	if err != nil {
+		return NotWritten(message.ToClientError(err))
+	}
+	r.proposer.ObserveRival(rival)
+	own, err := r.readOwnCopy(ctx)
+	if err != nil {
+		return err
+	}
+
+	others, err := wp.runPrepareRound(ctx, r.route, b, own.Digest(p.State.Secret, key.Bucket, key.Key))
+	r.proposer.ObserveRival(others.highestBallot)
+	if err != nil {
+		return err
+	}
+	r.highest = causal.Join(own, others.merged)
+	return ballotError(r.route.Key, r.proposer.CheckPromises(r.highest))
+}
+
+// acceptLocally begins the second phase with this node's own vote. It calls propose under the key lock.
+func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, propose func(dotSource) (proposal, error)) (err error) {
+	wp, local := r.writes, &r.local
+	if err := wp.beginLocalWrite(ctx, r.route, local); err != nil {
+		return err
+	}
+	local.proposer = *r.proposer
+	b := r.proposer.Ballot().Stamp
+
+	local.commit, err = wp.Replica.Accept(ctx, r.route.Key, kind, func(tx *storage.Tx) (*causal.Object, error) {
+		if err := wp.checkRoute(tx, r.route); err != nil {
+			return nil, err
+		}
+
+		// A version is no later than its ballot, because a change feed lists keys with the former time and sends their
+		// changes with the latter.
+		nextDot := func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
+			dot, stamp, err := tx.NextDot(seen)
+			return dot, min(stamp, b), err
+		}
+		p, err := propose(nextDot)
+		if err != nil {
+			return nil, err
+		}
+		object, err := p.toObject(b, r.route.Bucket.Generation, nextDot)
+		if err != nil {
+			return nil, err
+		}
+
+		// Replicas must reject the proposal if a GC round has begun since the first phase, because they may have purged
+		// a tombstone with a higher ballot (protocol rule R5).
+		local.object = object.At(r.epoch)
+		return local.object, nil
+	}, local.fsync.resolve)
+	return wp.endLocalWrite(ctx, r.route, local, ballotError(r.route.Key, err))
+}
+
+// collectVotes completes the second phase, and calls onChosen once a majority has accepted the proposal. If it returns
+// placement.ErrOutranked, the proposal may still be chosen, and the next attempt finds out.
+func (r *register) collectVotes(ctx context.Context, onChosen func(*writeRound)) error {
+	wr := r.writes.startRound(r.route, &r.local)
+	err := wr.AwaitQuorum(ctx)
+	if errors.Is(err, placement.ErrStaleLayout) {
+		wr.Abort(context.Canceled)
+		return err
+	}
+	defer wr.finishAsync()
+
+	if err != nil && !wr.hasVoteAgainst() {
+		return wr.QuorumError(request.None, err) // the write's outcome knows whether the proposal changes anything
+	}
+
+	// A replica votes against proposals for a while after its restart, so wait for the remaining votes. Give up after a
+	// replica timeout, because preparing again is always safe.
+	if err != nil || wr.awaitDecision(ctx, r.writes.Clock.Now().Add(wr.Plan.ReplicaTimeout)) != ballot.Won {
+		return placement.ErrOutranked
+	}
+	onChosen(wr)
+	return nil
+}
+
+// proposeAgain runs the second phase for the value that the first has found.
+func (r *register) proposeAgain(ctx context.Context) (responses request.Answers, err error) {
+	const kind = storage.KindDelete // a linearizable read must work on a disk that is nearly full
+	err = r.acceptLocally(ctx, kind, func(dotSource) (proposal, error) {
+		return unchangedProposal(r.highest, r.writes.ClusterTime.Now()), nil
+	})
+	if err != nil {
+		return responses, err
+	}
+	err = r.collectVotes(ctx, func(wr *writeRound) { responses = wr.Responses() })
+	return responses, err
+}
+
+// registerWrite is a write to a linearizable key:
+//
+//  1. Prepare gets the promises of a majority, and their highest copy.
+//  2. Store applies the write to that copy, and accepts the result locally. A failed condition is proposed too.
+//  3. Replicate reports the outcome once a majority has accepted the proposal.
+type registerWrite struct {
+	register
+	proposal proposal
+}
+
+// Prepare implements Attempt.
+func (r *registerWrite) Prepare(ctx context.Context, w *Operation) error {
+	if err := r.lock(ctx); err != nil {
+		return err
+	}
+	if err := r.rejectStaleETag(ctx, &w.req); err != nil {
+		return err
+	}
+	return r.collectPromises(ctx)
+}
+
+// rejectStaleETag fails a write whose If-Match names a version that the chosen one has replaced. Like a read, that takes
+// one round trip and no fsync. On a contended key most writes end so, one at a time, and this doubles the successes of
+// nine clients. It returns nil if the write needs a proposal, to be applied or to make its rejection final.
+func (r *registerWrite) rejectStaleETag(ctx context.Context, req *writeRequest) error {
+	if req.mayApplyLater(nil) {
+		return nil
+	}
+	own, err := r.readOwnCopy(ctx)
+	if err != nil || own.Ballot() == 0 {
+		return err
+	}
+
+	// Only a replaced version never matches again. An unknown one may be a proposal that a scan has shown.
+	now := r.writes.ClusterTime.Now()
+	live := own.Live(now.UnixMilli())
+	isKnown := slices.ContainsFunc(own.Ops, func(op causal.Operation) bool { return op.Dot.ID() == req.options.IfMatch })
+	if !isKnown || len(live) == 0 || read.ETagOf(live) == req.options.IfMatch {
+		return nil
+	}
+
+	// An earlier attempt of this write may be what has replaced it.
+	if own.Register.Has(req.opID) || !req.isRememberedBy(own.Register, now) {
+		return nil
+	}
+
+	_, err = r.confirmChosen(ctx, own)
+	if errors.Is(err, errNotChosen) {
+		return nil
+	}
+	return cmp.Or(err, req.checkPreconditions(live))
+}
+
+// Store implements Attempt.
+func (r *registerWrite) Store(ctx context.Context, w *Operation) error {
+	err := r.acceptLocally(ctx, w.req.writeKind(), func(nextDot dotSource) (_ proposal, err error) {
+		m := r.writes.newMutation(w, r.highest, r.epoch, nextDot)
+		r.proposal, err = m.propose()
+		return r.proposal, err
+	})
+
+	// A failed condition proposes no change, so it has no effect if it is chosen later. A retry needs no version,
+	// because its first phase finds the proposal if that matters.
+	if err == nil && r.proposal.verdict == nil {
+		w.Outcome.recordStored(nil, r.proposal.effect)
+	}
+	return err
+}
+
+// Replicate implements Attempt.
+func (r *registerWrite) Replicate(ctx context.Context, w *Operation) (receipt request.Receipt, err error) {
+	err = r.collectVotes(ctx, func(wr *writeRound) { receipt = r.writes.buildReceipt(w, &r.local, wr.Calls, &wr.acks) })
+	return receipt, cmp.Or(err, r.proposal.verdict)
+}
+
+// Current implements Attempt.
+func (r *registerWrite) Current(_ context.Context, _ *Operation, now time.Time) ([]causal.Sibling, error) {
+	return r.highest.Live(now.UnixMilli()), nil
+}
+
+// Confirm implements Attempt. The highest copy may not be chosen yet.
+func (r *registerWrite) Confirm(ctx context.Context, _ *Operation) error {
+	_, err := r.proposeAgain(ctx)
+	return err
+}

@@ -1,0 +1,194 @@
+package write
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/ballot"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// votedWrite is a quorumWrite of which at most one succeeds on each version. The decisions and their proof are in
+// package ballot, and this type performs the I/O:
+//
+//  1. Prepare announces a ballot to a majority of the replicas, which return their copies.
+//  2. Store evaluates the condition on the merged copies, and creates a version whose timestamp is the ballot.
+//  3. Replicate sends it to the replicas. Each stores it, but votes against it if it knows a rival write or ballot.
+//     Without the votes of a majority, the write fails with request.ErrWriteConflict, although it may be stored.
+type votedWrite struct {
+	quorumWrite
+	digest       causal.Digest // of our copy, as sent in the first phase
+	copiesDiffer bool          // a replica has responded with another copy
+	takeover     *takeover     // set if this attempt has replaced another coordinator's write
+}
+
+// Prepare implements Attempt. With a sloppy quorum, fallbacks replace missing replicas as they do for the write
+// itself.
+func (v *votedWrite) Prepare(ctx context.Context, w *Operation) error {
+	wp, p := v.writes, &w.Placement
+	if err := v.quorumWrite.Prepare(ctx, w); err != nil || v.noop != nil {
+		return err
+	}
+	if err := wp.ClusterTime.CheckSkew(); err != nil {
+		return err
+	}
+
+	b := w.proposer.Begin(wp.Store.Clock.Now(), wp.Store.Partitions.Actor(p.Partition), w.req.opID)
+	if p.IsReplica {
+		// Our stored version serves as our promise, but a crash may lose it while the other replicas keep theirs.
+		if err := wp.Replica.CoverBallot(ctx, b.Stamp); err != nil {
+			return message.ToClientError(err)
+		}
+		v.digest = wp.localDigest(ctx, w)
+	}
+
+	r, err := wp.runPrepareRound(ctx, &w.Route, b, v.digest)
+	w.proposer.ObserveRival(r.highestBallot)
+	if err != nil {
+		return err
+	}
+	v.read = causal.Join(v.read, r.merged)
+	v.copiesDiffer = r.copiesDiffer
+
+	// Spare the second phase the wait for the nodes that were silent in the first.
+	if r.hasUsedFallback() {
+		wp.locator.SkipDownReplicas(p)
+	}
+	return ballotError(w.Key, w.proposer.CheckRank())
+}
+
+// localDigest returns the digest of this node's copy of the key, so that replicas with the same copy need not send
+// theirs. If the copy cannot be read it returns that of an absent key, and the local write then reports the error.
+func (wp *Path) localDigest(ctx context.Context, w *Operation) causal.Digest {
+	cached := wp.Store.CachedDigest(w.Key)
+	if cached.Known {
+		return cached.Digest
+	}
+	object, err := wp.Store.ReadCached(ctx, w.Key, cached)
+	if err != nil {
+		return causal.Digest{}
+	}
+	return object.Digest(w.Placement.State.Secret, w.Key.Bucket, w.Key.Key)
+}
+
+// Store implements Attempt.
+func (v *votedWrite) Store(ctx context.Context, w *Operation) error {
+	return v.storeVersion(ctx, w, func(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
+		return v.applyWithBallot(w, &m, causal.Join(stored, v.read))
+	})
+}
+
+// applyWithBallot applies the write with its ballot as its timestamp, and casts this node's own vote. It runs under the
+// key lock.
+func (v *votedWrite) applyWithBallot(w *Operation, m *mutation, merged *causal.Object) (*causal.Object, effect, error) {
+	// A write that has built on an earlier attempt of w decides for both.
+	wp := v.writes
+	switch wp.takeovers.decisionFor(w, merged) {
+	case ballot.Undecided:
+		w.Outcome.MarkUnknown()
+		return nil, effect{}, placement.ErrOutranked
+	case ballot.Won:
+		w.proposer.Reset()
+		return causal.Join(merged, m.prior), effect{}, nil
+	case ballot.Lost:
+	}
+
+	var last causal.Stamp // the timestamp of the last dot created; a write to a JSON document can create several
+	nextDot, epoch := m.nextDot, m.epoch
+	m.nextDot = func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
+		dot, _, err := nextDot(seen)
+		if err != nil {
+			return dot, 0, err
+		}
+		stamp, err := w.proposer.Timestamp(merged, max(seen.Stamp(), epoch.Floor()), dot.Actor)
+		last = max(stamp, last.Next())
+		return dot, last, ballotError(w.Key, err)
+	}
+	next, e, err := m.apply(merged)
+	if err != nil {
+		return nil, e, err
+	}
+
+	localRival := func(b ballot.Ballot) causal.Stamp { return wp.Replica.RivalBallot(w.Key, b) }
+	if last == 0 { // no dot was created, so an earlier attempt has applied the write
+		return next, e, ballotError(w.Key, w.proposer.ConfirmRetry(next, m.prior, m.read, localRival))
+	}
+	if err := w.proposer.ConfirmNew(next, localRival); err != nil {
+		return nil, e, ballotError(w.Key, err)
+	}
+	if _, isRecorded := next.Find(w.req.opID); isRecorded { // an update can leave its JSON document unchanged
+		v.takeover = wp.takeovers.begin(w, merged)
+	}
+	return next, e, nil
+}
+
+// Replicate implements Attempt.
+func (v *votedWrite) Replicate(ctx context.Context, w *Operation) (request.Receipt, error) {
+	if v.noop != nil {
+		return *v.noop, nil
+	}
+
+	v.local.proposer = w.proposer
+	acks, err := v.collectAcks(ctx, w, v.awaitVotes)
+	if err != nil {
+		return acks.receipt, err
+	}
+	return v.writes.runFollowUps(ctx, w, &acks)
+}
+
+// awaitVotes runs once the write has W acks. If a replica has voted against it, it waits for a majority to vote for it.
+// Otherwise either a majority already has, or the write is sloppy, fallbacks have made up its quorum, and nothing is
+// known against it.
+func (v *votedWrite) awaitVotes(ctx context.Context, wr *writeRound) error {
+	if wr.hasVoteAgainst() && wr.awaitDecision(ctx, time.Time{}) != ballot.Won {
+		return ConflictError(wr.Route.Key)
+	}
+	if wr.decision() == ballot.Won {
+		v.takeover.end(ballot.Won)
+	}
+	return nil
+}
+
+// Close implements Attempt.
+func (v *votedWrite) Close() { v.takeover.end(ballot.Lost) }
+
+var errNothingStored = errors.New("no replica has the key")
+
+// Confirm implements Attempt. Unless a majority had the same copy, the value may come from a failed write that only
+// one replica has, so it is replicated. A new version of it could win against a put on the minority side of a network
+// partition.
+func (v *votedWrite) Confirm(ctx context.Context, w *Operation) error {
+	if !v.copiesDiffer && v.writes.localDigest(ctx, w) == v.digest {
+		return nil
+	}
+
+	err := v.writeLocal(ctx, w, func(_ mutation, stored *causal.Object) (*causal.Object, effect, error) {
+		if stored == nil && v.read == nil { // the copies belong to a dropped bucket
+			return nil, effect{}, errNothingStored
+		}
+		return causal.Join(stored, v.read), effect{}, nil
+	})
+	if errors.Is(err, errNothingStored) {
+		return nil
+	}
+	if err == nil {
+		_, err = v.collectAcks(ctx, w, nil)
+	}
+	return err
+}
+
+// ballotError converts an error of package ballot, which may be nil, to a request error.
+func ballotError(key storage.Key, err error) error {
+	switch {
+	case errors.Is(err, ballot.ErrOutranked):
+		return placement.ErrOutranked
+	case errors.Is(err, ballot.ErrMayHaveLost):
+		return ConflictError(key)
+	}
+	return err
+}
