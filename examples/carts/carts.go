@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"unicode/utf8"
 
 	"github.com/hengedb/henge"
 )
@@ -49,7 +50,13 @@ func (a cartAPI) getCart(w http.ResponseWriter, r *http.Request) {
 
 func (a cartAPI) editCart(edit func(path string, members ...any) henge.Edit) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if _, err := a.carts.Merge(r.Context(), r.PathValue("user"), edit("items", r.PathValue("item"))); err != nil {
+		item := r.PathValue("item")
+		if !utf8.ValidString(item) { // JSON could not store it unchanged
+			a.writeError(w, henge.ErrBadUpdate)
+			return
+		}
+
+		if _, err := a.carts.Merge(r.Context(), r.PathValue("user"), edit("items", item)); err != nil {
 			a.writeError(w, err)
 			return
 		}
