@@ -33,6 +33,23 @@ func TestPartition_LWWDeleteOfUnseenValue(t *testing.T) {
 	}
 }
 
+// So does an atomic update that deletes a key for which it finds no value.
+func TestPartition_UpdateDeletesUnseenValue(t *testing.T) {
+	inUpdateBucket(t, 5, lwwBucket, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		p[0].mustUpdate(t, key, "delete")
+		settle()
+		c.splitNetwork(p[:2], p[2:])
+		must.Get(p[2].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{}))(t)
+		p[1].mustUpdate(t, key, "delete")
+
+		for _, n := range p[:2] {
+			c.reconnect(n, p[2:]...)
+		}
+		time.Sleep(30 * time.Second)
+		p[0].expectValues(t, key)
+	})
+}
+
 // The minority side does not claim that a key is absent from a bucket that it does not know.
 func TestPartition_NewLinearizableBucket(t *testing.T) {
 	t.Run("auto_buckets on", func(t *testing.T) {

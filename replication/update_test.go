@@ -45,7 +45,11 @@ func applyTestCommand(_ context.Context, state *update.State, command []byte) []
 	case "set":
 		state.Set([]byte(arg))
 	case "take":
-		defer state.Delete()
+		if state.Value != nil {
+			defer state.Delete()
+		}
+	case "delete":
+		state.Delete()
 	case "sleep":
 		time.Sleep(time.Duration(millis) * time.Millisecond)
 	case "expire":

@@ -119,19 +119,19 @@ func (op *operation) cmdEval() any {
 	if string(op.args[2]) == "0" {
 		keyCount = 0
 	}
-	old := op.Value
+	old := *op.State
 	reply, err := op.server.scriptEngine.Run(op.ctx, program, script.Input{
 		Keys: op.args[3 : 3+keyCount],
 		Args: op.args[3+keyCount:],
 		Call: func(args [][]byte) (any, int) { return op.callFromScript(program, args), op.commandWork() },
 	})
 	if err != nil {
-		op.Value = old
+		*op.State = old
 		return replyError(err.Error())
 	}
 
 	if size, limit := replySize(reply), op.MaxValue+maxNonValueBytes; size > limit {
-		op.Value = old
+		*op.State = old
 		return errorf("the script's reply has %d bytes; the limit is %d", size, limit)
 	}
 	if returned, isError := reply.(error); isError {

@@ -199,10 +199,11 @@ func (op *operation) cmdDelIfEq() any {
 }
 
 func (op *operation) cmdDel() any {
-	if op.Value == nil {
+	old := op.Value
+	op.Delete()
+	if old == nil {
 		return 0
 	}
-	op.Delete()
 	return 1
 }
 

@@ -76,11 +76,11 @@ func (s *Server) Evaluate(ctx context.Context, state *update.State, command []by
 	}
 
 	// A panic must affect neither the node nor the other commands in the batch.
-	old := state.Value
+	old := *state
 	defer func() {
 		if reason := recover(); reason != nil {
 			s.Logger.Error("Redis command panicked", slog.String("command", op.name), slog.Any("reason", reason), slog.String("stack", string(debug.Stack())))
-			state.Value = old
+			*state = old
 			result = encodeRESP(errorf("internal error" + notStored))
 		}
 	}()

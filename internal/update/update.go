@@ -30,8 +30,11 @@ type State struct {
 	MaxValue    int64         // the limit on a value's size, in bytes
 
 	// Value is nil if the key has no value. It is immutable, and the methods of State replace it. A caller therefore
-	// detects a change by comparing pointers, and undoes one by restoring the pointer.
+	// detects a change by comparing pointers, and undoes one by restoring a copy of the State.
 	Value *request.Sibling
+	// WasDeleted means that a command has deleted the key. That is committed even if the key had no value, because the
+	// other side of a network partition may have one.
+	WasDeleted bool
 	// IsDefaultPending means that the current script or transaction has given the value its default expiry, if it has
 	// one. Until the commit, its commands see no expiry. The Func resets it.
 	IsDefaultPending bool
@@ -75,7 +78,10 @@ func (s *State) SetExpiry(at time.Time) {
 }
 
 // Delete removes the value, if there is one.
-func (s *State) Delete() { s.Value = nil }
+func (s *State) Delete() {
+	s.Value = nil
+	s.WasDeleted = true
+}
 
 // defaultExpiryName is the metadata entry that marks an expiry as the bucket's default. It repeats that expiry in Unix
 // milliseconds, so that it lapses when the expiry changes by a TTL renewal, which keeps the metadata. As ordinary

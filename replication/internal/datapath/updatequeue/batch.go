@@ -109,7 +109,9 @@ func (b *updateBatch) prepare(ctx context.Context, w *write.Operation) error {
 	}
 
 	old := state.Value
-	if hasChanged := b.evaluate(state); !hasChanged {
+	hasChanged := b.evaluate(state)
+	needsTombstone := state.WasDeleted && !w.Bucket.Linearizable
+	if !hasChanged && !needsTombstone {
 		return attempt.Confirm(ctx, w)
 	}
 	b.prepared = attempt
