@@ -41,7 +41,18 @@ type hash struct {
 }
 
 // A member is data[start:end], of the form "field":"value".
-type member struct{ start, colon, end int32 }
+type member struct {
+	start, colon, end int32
+	unquoted          *[]byte // the field, if it has JSON escapes, which every search would otherwise decode again
+}
+
+func newMember(field []byte, start, colon, end int) member {
+	m := member{start: int32(start), colon: int32(colon), end: int32(end)}
+	if len(field) != colon-start-len(`""`) {
+		m.unquoted = new(field)
+	}
+	return m
+}
 
 // hashChanges maps fields to their new values, or to nil to delete them. Both may contain any bytes.
 type hashChanges map[string]*string
@@ -61,8 +72,10 @@ func checkHashSize(fields, size int) error {
 // search returns the index that an escaped field has or would have.
 func (h hash) search(escaped string) (i int, found bool) {
 	return slices.BinarySearchFunc(h.members, []byte(escaped), func(m member, target []byte) int {
-		text, _ := unquote(h.data[m.start:m.colon]) // indexHash has checked it
-		return bytes.Compare(text, target)
+		if m.unquoted != nil {
+			return bytes.Compare(*m.unquoted, target)
+		}
+		return bytes.Compare(h.data[m.start+1:m.colon-1], target)
 	})
 }
 
@@ -118,7 +131,7 @@ func (h hash) with(changes hashChanges) hash {
 		if value := escaped[field]; value != nil {
 			name := quote(field)
 			data := slices.Concat(name, []byte(":"), quote(escapeBinary(*value)))
-			next.appendMembers(data, member{0, int32(len(name)), int32(len(data))})
+			next.appendMembers(data, newMember([]byte(field), 0, len(name), len(data)))
 		}
 	}
 
@@ -134,7 +147,7 @@ func (h *hash) appendMembers(data []byte, members ...member) {
 	}
 	shift := int32(len(h.data)) - members[0].start
 	for _, m := range members {
-		h.members = append(h.members, member{m.start + shift, m.colon + shift, m.end + shift})
+		h.members = append(h.members, member{m.start + shift, m.colon + shift, m.end + shift, m.unquoted})
 	}
 	h.data = append(h.data, data[members[0].start:members[len(members)-1].end]...)
 	h.data = append(h.data, ',')
@@ -173,6 +186,8 @@ func parseHash(data []byte) (hash, error) {
 // indexHash reports false unless data is a valid hash in the canonical form, with at least one field.
 func indexHash(data []byte) (h hash, isCanonical bool) {
 	h.data = data
+	h.members = make([]member, 0, min(maxHashFields, bytes.Count(data, []byte(":"))))
+
 	var previous []byte
 	end := 0
 	for separator := byte('{'); end < len(data)-1; separator = ',' {
@@ -182,7 +197,7 @@ func indexHash(data []byte) (h hash, isCanonical bool) {
 		if separator == ',' && bytes.Compare(previous, field) >= 0 {
 			return hash{}, false
 		}
-		h.members = append(h.members, member{int32(start), int32(colon), int32(end)})
+		h.members = append(h.members, newMember(field, start, colon, end))
 		previous = field
 	}
 	return h, end > 0 && string(data[end:]) == "}" && utf8.Valid(data)

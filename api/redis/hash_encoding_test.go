@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -68,7 +68,7 @@ func FuzzHash(f *testing.F) {
 
 		h = h.with(hashChanges{deleted: nil, field: &value})
 		indexed, isCanonical := indexHash(h.data)
-		if !isCanonical || !json.Valid(h.data) || !slices.Equal(indexed.members, h.members) || len(h.members) != len(want) {
+		if !isCanonical || !json.Valid(h.data) || !reflect.DeepEqual(indexed.members, h.members) || len(h.members) != len(want) {
 			t.Fatalf("%q was encoded as %q", want, h.data)
 		}
 		for field, value := range want {
@@ -133,8 +133,16 @@ func TestHash_ManyCommands(t *testing.T) {
 		read := encodeRESP([]any{"HGET", "h", "field7"})
 		cold := testing.AllocsPerRun(5, func() { server.Evaluate(t.Context(), &update.State{Value: state.Value}, read) })
 		warm := testing.AllocsPerRun(5, func() { server.Evaluate(t.Context(), state, read) })
-		if cold > 100 || warm > cold-5 {
+		if cold > 100 || warm >= cold {
 			t.Errorf("HGET on 5,000 fields allocates %v times, and %v times within a batch", cold, warm)
 		}
 	})
+}
+
+// A lookup decodes no other field, or HMGET would take minutes beside one long field with an escape.
+func TestHash_SearchDecodesNothing(t *testing.T) {
+	h := must.Get(parseHash([]byte(`{"a\n":"1","b\n":"2"}`)))(t)
+	if allocs := testing.AllocsPerRun(5, func() { h.search("c") }); allocs > 1 || h.lookup([]byte("b\n")) != "2" {
+		t.Errorf("a search allocates %v times, or misses a field", allocs)
+	}
 }

@@ -12,12 +12,12 @@ import (
 func TestEvaluate_DeleteOfMissingKey(t *testing.T) {
 	server := New(Options{})
 	for command, want := range map[string]bool{
-		"GETDEL k":                                    true,
-		"SET k v PXAT 1":                              true,
-		"EVAL k redis.call('DEL','k') 1 k":            true,
+		"GETDEL k":                         true,
+		"SET k v PXAT 1":                   true,
+		"EVAL k redis.call('DEL','k') 1 k": true,
 		"EVAL k redis.call('DEL','k');error('x') 1 k": false,
-		"DELIFEQ k v":                                 false,
-		"HDEL k f":                                    false,
+		"DELIFEQ k v": false,
+		"HDEL k f":    false,
 	} {
 		state := &update.State{Key: "k", Now: time.Now()}
 		reply := server.Evaluate(t.Context(), state, encodeRESP(bytes.Fields([]byte(command))))

@@ -17,7 +17,7 @@ func redisLibrary() *table {
 		"pcall":              func(c call) []value { return list(c.toLua(c.command())) },
 		"status_reply":       func(c call) []value { return list(c.toLua(resp.Status(c.stringArg(1)))) },
 		"error_reply":        redisErrorReply,
-		"replicate_commands": func(c call) []value { return list(true) },
+		"replicate_commands": func(call) []value { return list(true) },
 		"log":                nothing,
 		"sha1hex": func(c call) []value {
 			text, _ := toString(c.anyArg(1))
