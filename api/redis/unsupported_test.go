@@ -35,18 +35,18 @@ func TestUnsupported_MetricAndLog(t *testing.T) {
 	t.Cleanup(func() { must.Do(t, logFile.Close()) })
 	n := openSecured(t, henge.Options{Logger: slog.New(slog.NewTextHandler(logFile, nil))})
 
-	n.login("").expect("LPUSH list secret", "-ERR unsupported")
+	n.login("").expect("LPUSH list hunter2", "-ERR unsupported")
 	c := n.login(n.root)
 	for _, probe := range []string{"CLUSTER SLOTS", "readonly", "CLIENT TRACKING ON", "SUBSCRIBE __Booksleeve_MasterChanged"} {
 		c.expect(probe, "-ERR unsupported")
 	}
 	for range 50 {
-		c.expect("ZADD secret 1 secret", "-ERR unsupported")
+		c.expect("ZADD hunter2 1 hunter2", "-ERR unsupported")
 	}
-	c.expect("secret", "-ERR unsupported")
-	c.expect("\x1b[2Jsecret\n", "-ERR unsupported")
+	c.expect("hunter2", "-ERR unsupported")
+	c.expect("\x1b[2Jhunter2\n", "-ERR unsupported")
 	c.expect("SELECT 1", "+OK")
-	c.expect("SUBSCRIBE secret", "-ERR unsupported")
+	c.expect("SUBSCRIBE hunter2", "-ERR unsupported")
 
 	if got, want := unsupportedSeries(t, n.Node), "b other 2\nb zadd 50\nb-1 subscribe 1"; got != want {
 		t.Errorf("the metric has\n%s\nwant\n%s", got, want)
@@ -61,7 +61,7 @@ func TestUnsupported_MetricAndLog(t *testing.T) {
 	if strings.Count(log, "unsupported Redis command") != 3 || !strings.Contains(log, "bucket=b command=zadd") {
 		t.Errorf("want one line for each of three commands, got\n%s", log)
 	}
-	if strings.Contains(log, "secret") {
+	if strings.Contains(log, "hunter2") {
 		t.Errorf("the log has text from a client:\n%s", log)
 	}
 }
