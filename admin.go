@@ -27,6 +27,12 @@ func (n *Node) Usage(ctx context.Context) (Usage, error) { return n.coord.Operat
 // Usage reports the size and traffic of all buckets. See [request.Usage] for its fields.
 type Usage = request.Usage
 
+// Top samples the requests of all members for two seconds, and returns the busiest keys, tokens and client addresses.
+func (n *Node) Top(ctx context.Context) (Top, error) { return n.coord.Operator.Top(ctx) }
+
+// Top lists the busiest keys and clients. See [request.Top] for its fields.
+type Top = request.Top
+
 // Explain reports a key's preference list, the versions that each node stores, and what a read would return now.
 func (n *Node) Explain(ctx context.Context, bucket, key string) (Explanation, error) {
 	return n.coord.Explainer.Explain(ctx, bucket, key)
@@ -78,6 +84,7 @@ var (
 	_ api.Salvager        = adminBackend{}
 	_ api.Watcher         = adminBackend{}
 	_ api.HistoryReporter = adminBackend{}
+	_ api.Sampler         = adminBackend{}
 	_ api.Viewer          = adminBackend{}
 	_ api.Merger          = (*replication.Coordinator)(nil)
 	_ api.Renewer         = (*replication.Coordinator)(nil)

@@ -41,6 +41,7 @@ func (c *call) handleBatch() int {
 		return c.fail(problem.Field("body", err))
 	}
 
+	c.server.sampleClient(c.r, len(items)-1) // serve has counted one
 	rights := rightsFor(items)
 	if err := c.requireRights(rights...); err != nil {
 		return c.fail(err)

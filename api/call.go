@@ -57,6 +57,9 @@ func (c *call) serve() (requestKind, int) {
 		return c.operation.kind, c.fail(c.routeErr)
 	}
 
+	if c.route.endpoint.suffix != "" { // a request for a bucket's data
+		c.server.sampleClient(c.r, 1)
+	}
 	if err := c.authorize(); err != nil {
 		return c.operation.kind, c.fail(err)
 	}

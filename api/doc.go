@@ -14,6 +14,7 @@
 //	/v1/cluster/view                     GET     status of every member, and a verdict
 //	/v1/cluster/usage                    GET     keys, bytes, requests and errors of each bucket
 //	/v1/cluster/history                  GET     traffic of the last hour, and events
+//	/v1/cluster/top                      GET     busiest keys and clients
 //	/v1/cluster/settings                 GET PUT
 //	/v1/cluster/layout                   GET     replicas of each partition
 //	/v1/cluster/layout/stage             POST DELETE

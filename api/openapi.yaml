@@ -988,6 +988,30 @@ paths:
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
     head: {operationId: headHistory, tags: [cluster], summary: Like GET without the body., responses: *getHistory}
+  /v1/cluster/top:
+    parameters:
+      - $ref: "#/components/parameters/cluster"
+    get:
+      operationId: getTop
+      tags: [cluster]
+      summary: Sample the requests of all members for two seconds. Requires the admin right.
+      responses: &getTop
+        "200":
+          description: The ten busiest keys, tokens and client addresses, busiest first. Rates are per second, and shares are fractions of all requests.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [keys, tokens, addresses]
+                properties:
+                  keys: {description: "A key is in `key` if it is valid UTF-8, and otherwise in `key_base64`.", type: array, items: {type: object, required: [bucket, reads, writes, share], properties: {bucket: {type: string}, key: {type: string}, key_base64: {type: string}, reads: {type: number}, writes: {type: number}, share: {type: number}}, unevaluatedProperties: false}}
+                  tokens: {description: "The name is `token NAME`, `administrator` or `anonymous`.", type: array, items: &topClient {type: object, required: [name, requests, share], properties: {name: {type: string}, requests: {type: number}, share: {type: number}}, unevaluatedProperties: false}}
+                  addresses: {type: array, items: *topClient}
+                  missing: {description: The members whose requests are not included., type: array, items: {type: string}}
+                unevaluatedProperties: false
+        "400": {$ref: "#/components/responses/BadRead"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    head: {operationId: headTop, tags: [cluster], summary: Like GET without the body., responses: *getTop}
   /v1/cluster/usage:
     parameters:
       - $ref: "#/components/parameters/cluster"

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/api/access"
@@ -23,6 +24,7 @@ type ProtocolConn struct {
 	End     func()          // cancels Context
 
 	handler *protocolHandler
+	sender  atomic.Pointer[inbound.Request] // has the address and the token that was last accepted, for sampleClient
 }
 
 // NewProtocolServer returns a server for a protocol other than HTTP, with half the connection limit of NewServer. serve
@@ -49,8 +51,14 @@ func (g *ProtocolConn) Judge(token string) func(request, bucket string, rights .
 	if token != "" {
 		r.Header.Add("Authorization", "Bearer "+token)
 	}
+	g.sender.CompareAndSwap(nil, r)
+
 	return func(request, bucket string, rights ...access.Right) error {
-		return (&call{server: g.handler.server, r: r, operation: &operation{path: request}, route: route{bucket: bucket}}).requireRights(rights...)
+		err := (&call{server: g.handler.server, r: r, operation: &operation{path: request}, route: route{bucket: bucket}}).requireRights(rights...)
+		if err == nil && g.sender.Load() != r {
+			g.sender.Store(r)
+		}
+		return err
 	}
 }
 
@@ -76,6 +84,9 @@ func (g *ProtocolConn) Go(run func()) { g.handler.workers.Go(run) }
 // Answered counts a completed request in the metrics. result is "ok" or an error code.
 func (g *ProtocolConn) Answered(request, result string) {
 	g.handler.server.metrics.commands.WithLabelValues(request, result).Inc()
+	if sender := g.sender.Load(); sender != nil {
+		g.handler.server.sampleClient(sender, 1)
+	}
 }
 
 const (

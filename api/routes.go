@@ -69,6 +69,7 @@ func routeTable() []operation {
 		{get, wire.ClusterView, noParams, access.AnyToken, kindCluster, withCapability((*call).handleView)},
 		{get, wire.ClusterUsage, noParams, access.AnyToken, kindCluster, withCapability((*call).handleUsage)},
 		{get, wire.ClusterHistory, noParams, access.AnyToken, kindCluster, withCapability((*call).handleHistory)},
+		{get, wire.ClusterTop, noParams, access.Admin, kindCluster, withCapability((*call).handleTop)},
 		{get, wire.ClusterSettings, noParams, access.AnyToken, kindAdmin, (*call).handleGetSettings},
 		{put, wire.ClusterSettings, noParams, access.Admin, kindAdmin, (*call).handlePutSettings},
 		{post, wire.Verify, noParams, access.Admin, kindCluster, withBody((*call).handleVerify)},

@@ -27,6 +27,7 @@ import (
 // Get fails immediately with request.ErrBadKey, ErrBadBucket, ErrNoBucket, ErrBadParam, ErrOverload, ErrNotReady or
 // ErrClosed. If fewer than R nodes respond in time, it returns a *request.QuorumError.
 func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (_ request.Value, err error) {
+	c.Operator.SampleKey(background.Read, bucket, key)
 	defer func() { c.Operator.RecordRequest(bucket, err) }()
 	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &o.Timeout, 0)
 	if err != nil {
@@ -118,6 +119,7 @@ func (c *Coordinator) Merge(ctx context.Context, bucket, key string, update []by
 // from the client. It admits and validates the request, and then routes it to the key's coordinator, which may be this
 // node.
 func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key, value []byte, o request.WriteOptions) (_ request.Receipt, err error) {
+	c.Operator.SampleKey(background.Write, key.Bucket, key.Key)
 	defer func() { c.Operator.RecordRequest(key.Bucket, err) }()
 	slot, err := c.Gate.admit(ctx, c.Gate.clients, key.Bucket, &o.Timeout, len(value))
 	if err != nil {

@@ -17,6 +17,7 @@ const (
 	ClusterView     = "/v1/cluster/view"
 	ClusterUsage    = "/v1/cluster/usage"
 	ClusterHistory  = "/v1/cluster/history"
+	ClusterTop      = "/v1/cluster/top"
 	ClusterSettings = "/v1/cluster/settings"
 	NodeGovernor    = "/v1/node/governor"
 	Salvage         = "/v1/node/salvage"

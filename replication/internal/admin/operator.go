@@ -118,6 +118,7 @@ type Operator struct {
 	historyCache historyCache
 
 	viewCache viewCache
+	topSample atomic.Pointer[topSample] // nil unless a sample is being taken
 
 	joinAdvice joinAdvice // only AdviseNonMembers accesses it
 	// holdLevel is a copy of the hold_level setting, which caps the version of the cluster's wire and disk formats. We
