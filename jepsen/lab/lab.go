@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,6 +73,7 @@ type Lab struct {
 	openedAt  time.Time
 	nodes     []*Node
 	changeSem chan struct{} // semaphore that serializes layout changes
+	replicas  atomic.Int64  // see ReplicationFactor; 0 until the first layout change
 	ctx       context.Context
 	cancel    context.CancelFunc // stops layout changes in progress
 

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,7 +94,12 @@ func (l *Lab) changeMembers(s Step) {
 
 	leaving := slices.DeleteFunc(slices.Clone(s.Leaving), func(name string) bool { return !l.Node(name).isMember() })
 	members := len(l.Members())
-	leaving = leaving[:min(len(leaving), members+len(s.Joining)-min(members, l.opts.Replicas))]
+	setsReplicas := s.Replicas != 0 && s.Replicas <= members+len(s.Joining)
+	needed := min(members, l.ReplicationFactor())
+	if setsReplicas {
+		needed = s.Replicas
+	}
+	leaving = leaving[:min(len(leaving), members+len(s.Joining)-needed)]
 
 	// Each joining node replaces a leaving one, while there are any.
 	var steps []henge.LayoutStep
@@ -114,11 +120,17 @@ func (l *Lab) changeMembers(s Step) {
 	for _, name := range leaving {
 		steps = append(steps, henge.LayoutStep{Verb: ring.VerbRemove, Node: name})
 	}
+	if setsReplicas {
+		steps = append(steps, henge.LayoutStep{Verb: ring.VerbReplicas, Replicas: s.Replicas})
+	}
 
 	if len(steps) > 0 && l.applyWithRetry(ctx, steps...) && l.applyTwist(ctx, s) && l.finishChange(ctx, amendDelay) {
 		l.Sometimes.Saw("a layout change completed: " + string(s.Do))
 	}
 }
+
+// ReplicationFactor returns the cluster's replication factor at the end of the last layout change.
+func (l *Lab) ReplicationFactor() int { return cmp.Or(int(l.replicas.Load()), l.opts.Replicas) }
 
 // canApplyChange reports whether the layout change s is possible with the current members.
 func (l *Lab) canApplyChange(s Step) bool {
@@ -158,6 +170,13 @@ func (l *Lab) finishChange(ctx context.Context, amendAfter time.Duration) bool {
 			l.amendLostNodes(ctx)
 		}
 	}
+	for _, n := range l.Members() {
+		if p := n.Process(); p != nil && l.isInLayout(n) {
+			l.replicas.Store(int64(p.Status(ctx).Replicas))
+			break
+		}
+	}
+
 	var lost *Node
 	for _, n := range l.nodes {
 		member := l.isInLayout(n)
@@ -262,7 +281,11 @@ func (l *Lab) applyLayoutStep(ctx context.Context, node *henge.Node, steps ...he
 
 	// An attempt that timed out may have started the change, which may be complete by now.
 	isListed := slices.ContainsFunc(layout.Nodes, func(n request.LayoutNode) bool { return n.Name == step.Node })
-	if len(layout.Nodes) > 0 && isListed == (step.Verb == ring.VerbAdd) {
+	isDone := isListed == (step.Verb == ring.VerbAdd)
+	if step.Verb == ring.VerbReplicas {
+		isDone = node.Status(ctx).Replicas == step.Replicas
+	}
+	if len(layout.Nodes) > 0 && isDone {
 		return nil
 	}
 

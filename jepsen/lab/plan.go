@@ -41,7 +41,7 @@ const (
 	FaultStall    Kind = "stall"    // give Node's process no CPU for Step.Delay
 	FaultSlowDisk Kind = "slowdisk" // add Step.Delay to each fsync of Node; 0 ends the fault
 	FaultFull     Kind = "full"     // fill the disk of Node to Step.Used percent; at 100, WAL writes fail; 0 ends the fault
-	ChangeMembers Kind = "members"  // add the nodes Step.Joining and decommission Step.Leaving, in one layout change
+	ChangeMembers Kind = "members"  // add the nodes Step.Joining, decommission Step.Leaving and set Step.Replicas, in one layout change
 )
 
 // Step is one scheduled action of a Plan. See Kind for the fields that each action uses.
@@ -59,9 +59,10 @@ type Step struct {
 	Twist  Twist         `json:"twist,omitempty"`  // for a layout change: how it is interrupted, if at all
 	Return Return        `json:"return,omitempty"` // for ChangeSwap: how the expelled node comes back, if at all
 
-	Used    int      `json:"used,omitempty"`
-	Joining []string `json:"joining,omitempty"`
-	Leaving []string `json:"leaving,omitempty"`
+	Used     int      `json:"used,omitempty"`
+	Joining  []string `json:"joining,omitempty"`
+	Leaving  []string `json:"leaving,omitempty"`
+	Replicas int      `json:"replicas,omitempty"` // the new replication factor; 0 keeps it
 }
 
 // String returns a human-readable description of the step.
@@ -96,6 +97,9 @@ func (s Step) String() string {
 	case FaultFull:
 		return fmt.Sprintf("the disk of %s is %d%% full", s.Node, s.Used)
 	case ChangeMembers:
+		if s.Replicas != 0 {
+			return fmt.Sprintf("set N=%d, add %v, remove %v%s", s.Replicas, s.Joining, s.Leaving, s.Twist.descriptionSuffix())
+		}
 		return fmt.Sprintf("add %v, remove %v%s", s.Joining, s.Leaving, s.Twist.descriptionSuffix())
 	case FaultReturn:
 		return s.Node + " comes back with its old data"

@@ -42,6 +42,7 @@ func faultKinds() []faultKind {
 		{name: "shrinkage", chance: 0.5, draw: (*planner).shrink, isChange: true},
 		{name: "replacement", chance: 0.4, draw: (*planner).replaceOne, isChange: true},
 		{name: "replacement of many", chance: 0.75, draw: (*planner).replaceMany, isChange: true},
+		{name: resizing, chance: 0.5, draw: (*planner).resize, isChange: true},
 		{name: "expulsion", chance: 0.26, draw: (*planner).expel, isChange: true, losesDisk: true},
 	}
 }
@@ -60,9 +61,10 @@ type incident struct {
 // planner draws a plan. It tracks the members that the cluster will have if no layout change is reverted.
 type planner struct {
 	*config
-	r       *rand.Rand
-	members []string
-	named   int // the number of nodes that the plan has used
+	r        *rand.Rand
+	members  []string
+	replicas int
+	named    int // the number of nodes that the plan has used
 
 	lostDisk     bool          // at most one disk is lost, because one of two acknowledging replicas must survive
 	isFixed      bool          // no further layout change is possible
@@ -72,7 +74,7 @@ type planner struct {
 
 // drawPlan draws a series of incidents. Layout changes begin near an incident, because they take only seconds.
 func (c *config) drawPlan(r *rand.Rand) {
-	p := &planner{config: c, r: r}
+	p := &planner{config: c, r: r, replicas: c.options.Replicas}
 	p.members = p.newNodes(c.options.Nodes)
 
 	var faults, changes []faultKind
@@ -143,7 +145,7 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 
 	// A cluster with fewer nodes than replicas grows first, because only then do the sizes of its quorums change.
 	growth := kindsNamed(changes, "growth")
-	isGrowing := len(growth) > 0 && len(p.members) < p.options.Replicas
+	isGrowing := len(growth) > 0 && len(p.members) < p.replicas
 	if isGrowing {
 		changes = growth
 	}
@@ -330,7 +332,7 @@ func (p *planner) stepClock(in incident) {
 
 // hasSecondCopy reports whether a write with a majority is stored twice. Only presets have two replicas, in clusters
 // large enough to have them from the start.
-func (p *planner) hasSecondCopy() bool { return len(p.members) >= 3 && p.options.Replicas >= 2 }
+func (p *planner) hasSecondCopy() bool { return len(p.members) >= 3 && p.replicas >= 2 }
 
 // mayLoseDisk reports whether every acknowledged write has a second copy, and if so, rules out further losses.
 func (p *planner) mayLoseDisk() bool {
@@ -369,11 +371,11 @@ func (p *planner) hasChanges() bool { return slices.ContainsFunc(p.plan, isLayou
 func isLayoutChange(s lab.Step) bool { return s.Do == lab.ChangeMembers || s.Do == lab.ChangeSwap }
 
 // changeMembers adds a layout change, unless there are too few spares for it. The cluster rejects a change that
-// would lower the number of replicas, so only a revert does that.
+// leaves fewer members than replicas.
 func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 	size := len(p.members) + joining - len(leaving)
 	isTooLarge := p.named+joining > max(maxNodes, p.options.Nodes+1) || size > max(maxNodes-1, p.options.Nodes)
-	if isTooLarge || size < min(len(p.members), p.options.Replicas) {
+	if isTooLarge || size < min(len(p.members), p.replicas) {
 		return
 	}
 
@@ -400,7 +402,7 @@ func (p *planner) changeMembers(in incident, joining int, leaving []string) {
 
 // drawDeath decides whether a node of a layout change dies, if enough members would be left.
 func (p *planner) drawDeath() bool {
-	return p.Enabled[withInterruptions] && len(p.members) > p.options.Replicas && p.r.IntN(2) == 0
+	return p.Enabled[withInterruptions] && len(p.members) > p.replicas && p.r.IntN(2) == 0
 }
 
 // addFatalChange adds a last layout change, during which a node fails permanently. Either the operator amends the

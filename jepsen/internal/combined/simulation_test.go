@@ -1,6 +1,7 @@
 package combined
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,6 +42,7 @@ type simulation struct {
 	mu       sync.Mutex       // guards the fields below
 	changes  []evidence.Fault // see model.Options
 	removals []time.Duration
+	resizes  []model.Resize
 	layouts  []layoutSample
 }
 
@@ -94,6 +96,7 @@ func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 		Nodes: s.options.Nodes, Spares: s.options.Spares, Replicas: s.options.Replicas,
 		Linearizable: s.Enabled[features.WithLinearizable], MayFailOver: s.Enabled[withDistance],
 		Faults: faults, Changes: s.changes, Removals: s.removals,
+		Resizes: slices.SortedFunc(slices.Values(s.resizes), func(a, b model.Resize) int { return cmp.Compare(a.From, b.From) }),
 	}
 	for _, step := range s.plan {
 		options.MaxLeaving = max(options.MaxLeaving, len(step.Leaving))
@@ -267,6 +270,9 @@ func (s *simulation) trackChange(step lab.Step) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes = append(s.changes, change)
+	if step.Replicas != 0 {
+		s.resizes = append(s.resizes, model.Resize{From: change.From, To: change.To, Replicas: step.Replicas, IsApplied: s.lab.ReplicationFactor() == step.Replicas})
+	}
 	if step.Do != lab.ChangeMembers || len(step.Leaving) > 0 {
 		s.removals = append(s.removals, change.From)
 	}
@@ -281,6 +287,8 @@ func kindOf(step lab.Step) string {
 		return "expulsion"
 	case step.Twist != "":
 		return string(step.Twist)
+	case step.Replicas != 0:
+		return resizing
 	case len(step.Leaving) == 0:
 		return "growth"
 	case len(step.Joining) == 0:

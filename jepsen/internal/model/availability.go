@@ -21,7 +21,7 @@ func (m *Model) checkAvailability(result *checker.Result) {
 			return slices.Contains([]string{"stall", "slowdisk", "full", "clock", "wipe"}, f.Kind)
 		}
 
-		hasEnoughNodes := m.usableNodes(o.Side, o.Began, o.Ended) >= m.minSide()
+		hasEnoughNodes := m.usableNodes(o.Side, o.Began, o.Ended) >= m.minSide(m.factorsDuring(o)...)
 		if !isPlain || !isSloppy || !hasEnoughNodes || m.isRolledBack(o.Ended) || m.isDisturbed(o.Began, o.Ended, isSlow) {
 			continue
 		}
@@ -37,7 +37,7 @@ func (m *Model) checkAvailability(result *checker.Result) {
 // partition was moving (docs/limits.md, Consistency).
 func (m *Model) lackedCoordinator(o *Operation) bool {
 	isMoving := slices.ContainsFunc(m.Changes, func(f evidence.Fault) bool { return f.From <= o.Ended && o.Began <= f.To })
-	if !isMoving || o.Side > m.Replicas {
+	if !isMoving || o.Side > slices.Max(m.factorsDuring(o)) {
 		return false
 	}
 
@@ -48,8 +48,9 @@ func (m *Model) lackedCoordinator(o *Operation) bool {
 }
 
 // minSide returns how many nodes a side needs: a majority of the replicas, plus those that a preference list may omit.
-func (m *Model) minSide() int {
-	return m.Replicas/2 + 1 + max(0, m.Nodes+m.Spares-3*m.Replicas)
+// It takes the worst case of the given replication factors.
+func (m *Model) minSide(factors ...int) int {
+	return slices.Max(factors)/2 + 1 + max(0, m.Nodes+m.Spares-3*slices.Min(factors))
 }
 
 // usableNodes returns how many nodes of a side a request can rely on. A member that is being removed counts towards its
@@ -82,7 +83,7 @@ func (m *Model) checkReceipts(result *checker.Result) {
 				acks++
 			}
 		}
-		if acks <= min(primaries, m.Replicas)/2 {
+		if acks <= min(primaries, slices.Min(m.factorsDuring(o)))/2 {
 			report(result, fmt.Sprintf("%v succeeded with %d acks, but the key has %d primaries", o, acks, primaries), o)
 		}
 	}

@@ -16,7 +16,7 @@ func (m *Model) CheckCausal(base history.History) checker.Report {
 		h[i].Side = max(0, m.usableNodes(op.Side, op.T, op.T+time.Second))
 	}
 
-	report := checker.Check(h, m.minSide())
+	report := checker.Check(h, m.minSide(m.Replicas))
 	for i, result := range report {
 		// Refer to the operations by their positions in the merged history.
 		for _, a := range result.Anomalies {

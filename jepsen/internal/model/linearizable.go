@@ -15,15 +15,14 @@ const MaxResolveAttempts = 5
 // checkDefinite checks that a write to a linearizable bucket has a known outcome: at once if there is no fault, and
 // after retries while a minority of its replicas is killed.
 func (m *Model) checkDefinite(result *checker.Result) {
-	toleratesKill := min(m.Nodes, m.Replicas) >= 3
-	isOtherThanKill := func(f evidence.Fault) bool { return f.Kind != "kill" || !toleratesKill }
-
 	for _, o := range m.ops {
 		if !o.isLinearizable || o.F == history.Get || !o.isStrong || m.MayFailOver {
 			continue
 		}
 		result.Stats["writes"]++
 
+		toleratesKill := min(m.Nodes, slices.Min(m.factorsDuring(o))) >= 3
+		isOtherThanKill := func(f evidence.Fault) bool { return f.Kind != "kill" || !toleratesKill }
 		isRetried := o.Attempts >= MaxResolveAttempts && !m.isDisturbed(o.Began, o.Ended, isOtherThanKill)
 		if o.Outcome == history.Info && (isRetried || !m.isDisturbed(o.Began, o.Ended, isAnyFault)) {
 			report(result, fmt.Sprintf("%v has an unknown outcome although a majority was reachable: %s", o, o.Detail), o)

@@ -41,6 +41,7 @@ type Options struct {
 	Changes    []evidence.Fault // layout changes, for as long as they were in progress
 	Removals   []time.Duration  // when those that remove a member began
 	MaxLeaving int              // the most members that one of them removes
+	Resizes    []Resize         // those that change Replicas, in the order in which they began
 }
 
 // MayBeLinearizable reports whether Options.Linearizable applies to a bucket.

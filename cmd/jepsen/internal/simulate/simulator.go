@@ -29,15 +29,16 @@ func packageOf(test string) string {
 // Tests maps the short name of each simulation to its test function.
 func Tests() map[string]string {
 	return map[string]string{
-		"combined":     "TestSimulation_Combined",      // a subset of all features, settings and faults per seed
-		"documents":    "TestSimulation_Documents",     // a preset of combined
-		"partitions":   "TestSimulation_Partitions",    // a preset of combined
-		"linearizable": "TestSimulation_Linearizable",  // a preset of combined
-		"brief":        "TestSimulation_Brief",         // three nodes for ten seconds, to cover many seeds
-		"swarm":        "TestSimulation_Swarm",         // a preset: five nodes, with a subset of the basic faults
-		"changes":      "TestSimulation_LayoutChanges", // a preset: joins, removals and replacements
-		"forgets":      "TestSimulation_GC",            // a preset: garbage collection of deleted keys
-		"feeds":        "TestSimulation_ChangeFeed",    // with change feed consumers, one of which loses its access token
+		"combined":     "TestSimulation_Combined",          // a subset of all features, settings and faults per seed
+		"documents":    "TestSimulation_Documents",         // a preset of combined
+		"partitions":   "TestSimulation_Partitions",        // a preset of combined
+		"linearizable": "TestSimulation_Linearizable",      // a preset of combined
+		"replicas":     "TestSimulation_ReplicationFactor", // a preset of combined
+		"brief":        "TestSimulation_Brief",             // three nodes for ten seconds, to cover many seeds
+		"swarm":        "TestSimulation_Swarm",             // a preset: five nodes, with a subset of the basic faults
+		"changes":      "TestSimulation_LayoutChanges",     // a preset: joins, removals and replacements
+		"forgets":      "TestSimulation_GC",                // a preset: garbage collection of deleted keys
+		"feeds":        "TestSimulation_ChangeFeed",        // with change feed consumers, one of which loses its access token
 	}
 }
 
