@@ -1,7 +1,7 @@
 package request
 
-// Top lists the cluster's busiest keys and clients during a short sample, busiest first. If a node sees more than a
-// thousand distinct names, its rates can be too low by a thousandth of its traffic.
+// Top lists the cluster's busiest keys and clients during a short sample, busiest first. Because nodes count in bounded
+// memory, a rate can be too low by about 1% of all traffic.
 type Top struct {
 	// Keys counts reads and writes through every API, including embedded calls.
 	Keys []TopKey `json:"keys"`

@@ -141,15 +141,16 @@ type transferCounts struct {
 	incoming int // partitions that the node has yet to receive
 	outgoing int // partitions that the node has yet to hand over to other nodes
 	serving  int // partitions that have already moved, and that the node now serves
+	kept     int // incoming partitions that the node stores already, and only compares because their set shrinks
 }
 
 func countTransfers(state *ring.State) map[ring.NodeID]transferCounts {
 	parts := make(map[ring.NodeID]transferCounts)
-	count := func(ids, except []ring.NodeID, take, give, serves int) {
+	count := func(ids, except []ring.NodeID, give, serves int) {
 		for _, id := range ids {
 			if !slices.Contains(except, id) {
 				p := parts[id]
-				parts[id] = transferCounts{p.incoming + take, p.outgoing + give, p.serving + serves}
+				parts[id] = transferCounts{p.incoming, p.outgoing + give, p.serving + serves, p.kept}
 			}
 		}
 	}
@@ -159,17 +160,24 @@ func countTransfers(state *ring.State) map[ring.NodeID]transferCounts {
 		}
 		switch e.Phase {
 		case ring.PhaseWait, ring.PhaseCopy:
-			count(rebalance.Copiers(e), nil, 1, 0, 0)
-			count(e.Serving, e.Next, 0, 1, 0)
+			for _, id := range rebalance.Copiers(e) {
+				p := parts[id]
+				p.incoming++
+				if slices.Contains(e.Serving, id) {
+					p.kept++
+				}
+				parts[id] = p
+			}
+			count(e.Serving, e.Next, 1, 0)
 		case ring.PhaseBack:
 			// The rebalance is being reverted, so the partition's new replicas hand their data back to the old
 			// replicas.
-			count(e.Next, e.Serving, 0, 1, 0)
+			count(e.Next, e.Serving, 1, 0)
 		case ring.PhaseSwitch, ring.PhaseDrop:
-			count(e.Former, e.Serving, 0, 1, 0)
-			count(e.Serving, nil, 0, 0, 1)
+			count(e.Former, e.Serving, 1, 0)
+			count(e.Serving, nil, 0, 1)
 		case ring.PhaseSteady:
-			count(e.Serving, nil, 0, 0, 1)
+			count(e.Serving, nil, 0, 1)
 		}
 	}
 	return parts
@@ -212,7 +220,7 @@ func (v *changeView) memberProgress(m ring.Member) request.ChangeNode {
 	if part.incoming+taken == 0 {
 		n.Rate = r.RateOut
 	}
-	unbegun := max(0, part.incoming-r.Copying)
+	unbegun := max(0, part.incoming-part.kept-r.Copying)
 	if remaining := r.Remaining + int64(unbegun)*v.typical; unbegun == 0 || v.typical > 0 {
 		n.Bytes = n.Moved + remaining
 		if n.Rate > 0 && remaining > 0 {

@@ -66,7 +66,8 @@ func Plan(w io.Writer, p request.Plan) error {
 		"",
 		fmt.Sprintf("data to move: %d replicas of %d partitions, about %s, in about %s at the current rate", p.Moves, p.Partitions, request.Size(p.Bytes).String(), p.Time.Round(time.Second)),
 		fmt.Sprintf("deviation from each node's fair share of partitions: %s before, %s after", formatBalance(p.Before), formatBalance(p.After)),
-		fmt.Sprintf("during the change: at least %d replicas of each partition are online, in %d zones", p.LowestReplicas, p.LowestZones),
+		fmt.Sprintf("during the change: at least %s of each partition %s online, in %s",
+			humanize.Count(p.LowestReplicas, "replica"), humanize.Plural(p.LowestReplicas, "is", "are"), humanize.Count(p.LowestZones, "zone")),
 	)
 	if before, after := p.ReplicationBefore, p.ReplicationAfter; before != after {
 		lines = append(lines,
