@@ -158,9 +158,10 @@ func (p *List) MembersFor(ids []ring.NodeID) []quorum.Member {
 	return members
 }
 
-// IsSingleReplica reports whether this node is the key's only replica, and no rebalance is moving its partition.
+// IsSingleReplica reports whether this node is the key's only replica, and no rebalance is moving its partition. Even
+// in the last phase, a former replica may hand over a conditional write that has lost, and only a ballot outranks that.
 func (p *List) IsSingleReplica() bool {
-	return p.IsReplica && len(p.Replicas) == 1 && len(p.Second) == 0 && len(p.Down) == 0
+	return p.IsReplica && len(p.Replicas) == 1 && len(p.Down) == 0 && p.State.Entry(p.Partition).Phase == ring.PhaseSteady
 }
 
 // PreferZone reorders the replicas if the bucket's Coordinator setting names a zone.
