@@ -78,7 +78,8 @@ func TestFailover_LastPutIsOnlyValue(t *testing.T) {
 func TestFailover_RestartedNodeUsesNoFutureTimestamps(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		put := func(n *testNode, value string) error {
-			_, err := n.Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{OpID: value})
+			o := n.attemptWithin(time.Second) // without a deadline, the isolated node would store nothing
+			_, err := n.Put(t.Context(), key.Bucket, key.Key, []byte(value), o)
 			return err
 		}
 		must.Do(t, put(p[0], "first"))

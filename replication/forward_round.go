@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
@@ -36,7 +37,8 @@ type forwardRound struct {
 	failoverAt time.Time      // when a write stops waiting for a slow coordinator
 	relay      relayRoute     // the candidate that only relays the write
 
-	deadlines       fanout.PerCall[causal.Stamp] // when each coordinator's copy of a write expires
+	deadlines       fanout.PerCall[causal.Stamp] // when each coordinator's copy of a write expires; 0 once it has ended
+	lateSuccess     *message.Reply               // from a coordinator that we had given up on; see HandleResponse
 	failedOverEarly bool                         // a conditional write has stopped waiting for a coordinator before failoverAt
 }
 
@@ -59,11 +61,23 @@ func (c *Coordinator) newForwardRound(ctx context.Context, route *placement.Rout
 }
 
 // run sends the request to the first coordinator, and fails over to the next whenever one fails or times out. All
-// attempts carry the same operation ID, and the first reply that is not a retryable error wins.
+// attempts carry the same operation ID.
 func (f *forwardRound) run() message.Reply {
 	defer f.Abort(context.Canceled)
 	if err := f.RunUntilQuorum(f.Ctx); f.reply == nil {
 		f.reply = &message.Reply{Err: f.failureError(err)}
+	}
+	if f.reply.Err != nil && f.lateSuccess != nil {
+		f.reply = f.lateSuccess
+	}
+
+	// A broken connection or a failed relay leaves a copy that can be applied until its deadline.
+	for _, call := range f.Calls {
+		if deadline := *f.deadlines.Of(call); deadline != 0 {
+			now := f.Dispatcher.Clock.Now()
+			left := deadline.Time().Sub(f.Dispatcher.ClusterTime.Now())
+			f.write.Outcome.ExtendLiveUntil(now.Add(left))
+		}
 	}
 
 	if f.failedOverEarly {
@@ -77,7 +91,14 @@ func (f *forwardRound) run() message.Reply {
 // markStarted records that a coordinator may have begun to execute the request.
 func (f *forwardRound) markStarted() {
 	if f.write != nil {
-		f.write.Outcome.MarkUnknown()
+		f.write.Outcome.MarkUnanswered()
+	}
+}
+
+// markRejected records that the call's coordinator will not apply the write, unless it has also received an earlier copy.
+func (f *forwardRound) markRejected(call *fanout.Call) {
+	if !call.Resent {
+		*f.deadlines.Of(call) = 0
 	}
 }
 
@@ -121,10 +142,14 @@ func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
 
 	deadline := f.deadlines.Of(call)
 	if !call.Resent { // a resend does not postpone the failover, which may already have happened
-		*deadline = f.failoverDeadline(call)
+		*deadline = min(f.failoverDeadline(call), f.write.AttemptDeadline())
 	}
 	f.header.Deadline = *deadline
+	f.header.MayHaveCopy = f.write.Outcome.MayHaveCopy()
 
+	if err := f.write.CheckAttempt(f.Dispatcher.ClusterTime.Now()); err != nil {
+		return nil, err
+	}
 	if request.HungUp(f.Ctx) { // check for a client disconnect here, because the coordinator cannot see the connection
 		return nil, write.ErrClientDisconnected
 	}
@@ -183,6 +208,17 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		reply.Err = read.NotFoundError(f.Route.Key, reply.Value.Answers)
 	}
 
+	// A write that has failed over may have a second copy, and only the latest attempt is sure to pin the operation. So
+	// wait for that one. In an lww bucket, a second copy that has a ballot needs no pin.
+	if f.write != nil && reply.Err == nil {
+		*f.deadlines.Of(call) = 0
+		needsPin := !f.write.ToleratesLateCopy() || f.write.Bucket.Policy != ring.PolicyLWW
+		if needsPin && call != f.Calls[len(f.Calls)-1] {
+			f.lateSuccess = new(reply)
+			return failoverError{write.ErrDeadlinePassed}
+		}
+	}
+
 	// An overloaded coordinator is alive, so a conditional write that went to another one could race with its writes.
 	mustStay := f.write != nil && f.write.Plan.Protocol != write.ProtocolQuorum && errors.Is(reply.Err, request.ErrOverload)
 	if reply.Err == nil || !placement.CanFailOver(reply.Err) || mustStay {
@@ -191,8 +227,14 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	}
 
 	if f.write != nil {
-		f.write.Outcome.Observe(reply.Err)
 		f.write.Outcome.AdoptVersion(reply.Attached, reply.Created)
+	}
+	isUnknown := request.OutcomeOf(reply.Err) == request.Unknown
+	if isUnknown {
+		f.markStarted()
+	}
+	if !isUnknown || !f.isRelay(call) { // a relay may have lost only its connection to the coordinator
+		f.markRejected(call)
 	}
 	return failoverError{reply.Err}
 }
@@ -225,16 +267,20 @@ func (f *forwardRound) ClassifyFailure(call *fanout.Call, err error) (result req
 	}
 
 	var remote *rpc.RemoteError
+	f.lastErr = nil
 	switch {
 	case errors.Is(err, rpc.ErrBusy):
 		f.lastErr = fmt.Errorf("%w: %w", request.ErrOverload, err)
+		f.markRejected(call)
 	case errors.As(err, &remote):
 		f.lastErr = err
+		f.markRejected(call)
+	case errors.Is(err, syscall.ECONNREFUSED) && !f.isRelay(call): // any earlier copy has ended with its process
+		*f.deadlines.Of(call) = 0
+	case errors.Is(err, rpc.ErrUnreachable), errors.Is(err, rpc.ErrRefused):
+		f.markRejected(call)
 	default: // only a connection that was never established proves that the request did not arrive
-		f.lastErr = nil
-		if !errors.Is(err, rpc.ErrUnreachable) && !errors.Is(err, rpc.ErrRefused) {
-			f.markStarted()
-		}
+		f.markStarted()
 	}
 	return f.Round.ClassifyFailure(call, err)
 }

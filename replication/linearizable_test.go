@@ -336,22 +336,24 @@ func TestLinearizable_RetryOutcome(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
 		began := time.Now()
 		must.Get(p[0].putRegister(t, "first", createOnce("op")))(t)
+		must.Get(p[0].putRegister(t, "first", request.WriteOptions{OpID: "other"}))(t)
 		overwrite := func(times int) {
 			for range times {
 				must.Get(p[0].putRegister(t, "later", request.WriteOptions{}))(t)
 			}
 		}
-		retry := func() error {
-			_, err := p[1].putRegister(t, "first", request.WriteOptions{IfNoneMatch: "*", OpID: "op", RetryAge: time.Since(began)})
+		retry := func(op string) error {
+			_, err := p[1].putRegister(t, "first", request.WriteOptions{IfNoneMatch: "*", OpID: op, RetryAge: time.Since(began)})
 			return err
 		}
 
 		overwrite(20)
-		must.Do(t, retry())
+		must.Do(t, retry("op"))
 
 		time.Sleep(causal.HistoryWindow)
 		overwrite(1)
-		if err := retry(); !errors.Is(err, request.ErrWriteConflict) || request.OutcomeOf(err) != request.Unknown {
+		must.Do(t, retry("op")) // the first retry has pinned the outcome
+		if err := retry("other"); !errors.Is(err, request.ErrWriteConflict) || request.OutcomeOf(err) != request.Unknown {
 			t.Errorf("retry after the window: %v", err)
 		}
 		p[2].expectRegister(t, "later")

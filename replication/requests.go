@@ -17,6 +17,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // This file has the entry points of client requests, which admit them and route them to the key's coordinator.
@@ -136,6 +137,13 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, w.Params.Timeout)
 	defer cancel()
 	receipt, err := c.writes.Retry(writeCtx, w, c.routeWrite)
+	switch {
+	case err == nil:
+		err = c.writes.AwaitOtherCopies(writeCtx, w)
+	case errors.Is(err, request.ErrTimeout) && !errors.Is(err, request.ErrQuorum): // a coordinator does not tell deadlines apart
+		err = cmp.Or(w.CheckAttempt(c.Now()), err)
+	}
+
 	err = w.ClientError(ctx, err)
 	if errors.Is(err, request.ErrWriteConflict) {
 		c.Counters.WriteConflicts.Add(1)
@@ -145,6 +153,17 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	elapsed := c.Gate.recordLatency(slot, background.Write, started, err)
 	c.logSlow(w.Op, key, o.Trace, elapsed, receipt.Results, err)
 	return receipt, err
+}
+
+// StoredOpID returns the form in which objects record a write's operation ID, for request.RunBatch. It returns nil until
+// the node has a cluster state.
+func (c *Coordinator) StoredOpID(opID, op string, value []byte) []byte {
+	state := c.agent.ClusterState()
+	if state == nil {
+		return nil
+	}
+	id := causal.NewOpID(string(state.Secret), opID, op, value)
+	return id[:]
 }
 
 // coordinate runs one attempt of a write on this node: an update in its key's queue, and any other write directly.

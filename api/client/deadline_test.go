@@ -161,3 +161,39 @@ func TestDeadline_AdaptsToNode(t *testing.T) {
 		}))
 	}
 }
+
+// slowWriter delays each part of a response, which holds up the later items of a batch.
+type slowWriter struct{ http.ResponseWriter }
+
+func (w slowWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+func (w slowWriter) Write(p []byte) (int, error) {
+	time.Sleep(300 * time.Millisecond)
+	return w.ResponseWriter.Write(p)
+}
+
+// A batch outlasts its deadline. The client resends only the rest, and each get still sees the put before it.
+func TestDeadline_BatchResumesInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &writeProxy{node: openNode(t).Handler()}
+		p.fault = func(n int, w http.ResponseWriter, r *http.Request) {
+			if n == 0 {
+				w = slowWriter{w}
+			}
+			p.node.ServeHTTP(w, r)
+		}
+		var items []request.Item
+		for i := range 10 {
+			items = append(items, request.Item{Put: "k", Value: []byte(strconv.Itoa(i))}, request.Item{Get: "k"})
+		}
+
+		for i, r := range dialInBubble(t, p).Bucket("default").Batch(t.Context(), items, request.BatchOptions{}) {
+			if r.Err != nil || i%2 == 1 && string(r.Value.Latest()) != strconv.Itoa(i/2) {
+				t.Errorf("item %d returned %q and %v", i, r.Value.Latest(), r.Err)
+			}
+		}
+		if marks := p.retries(); !slices.Equal(marks, []bool{false, false}) || p.attempts[1].ContentLength >= p.attempts[0].ContentLength {
+			t.Errorf("the requests have the retry marks %v; want the batch, and then its rest", marks)
+		}
+	})
+}

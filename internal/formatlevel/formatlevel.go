@@ -92,6 +92,8 @@ const (
 	ScriptCopies = 5
 	// DeleteReceipts lets a node rely on coordinators to report whether a delete has found a value.
 	DeleteReceipts = 5
+	// Pins lets objects keep the records of retried operations.
+	Pins = 5
 	// ReplicaChanges allows the layout step that changes the replication factor.
 	ReplicaChanges = 5
 	// TrafficSamples lets a node request its peers' busiest keys and clients.

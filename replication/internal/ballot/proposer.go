@@ -100,6 +100,9 @@ func (p *Proposer) ConfirmRetry(next, attempt, read *causal.Object, localRival R
 		fromRead, _ := read.Find(op)
 		own = cmp.Or(fromAttempt, fromRead)
 	}
+	if own == (causal.Operation{}) && next.IsPinned(op) {
+		return ErrMayHaveLost // a pin shows that the write was applied, but not whether it won
+	}
 	if own == (causal.Operation{}) {
 		return nil // an update that left its JSON document unchanged
 	}

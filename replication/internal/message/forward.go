@@ -28,6 +28,9 @@ type Forward struct {
 	RelayTo ring.NodeID `json:"relay_to,omitempty"`
 	// IsRepeatable means that the client chose OpID, and so may also have sent the write elsewhere. Older nodes ignore it.
 	IsRepeatable bool `json:"repeatable,omitempty"`
+	// MayHaveCopy means that an earlier attempt may have reached another coordinator. Older nodes ignore it and Successors.
+	MayHaveCopy bool                `json:"may_have_copy,omitempty"`
+	Successors  []request.Successor `json:"successors,omitempty"`
 
 	// In a linearizable bucket, when the write's first attempt was received, and whether the client has sent it before.
 	Start   causal.Stamp `json:"start,omitempty"`

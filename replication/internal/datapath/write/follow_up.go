@@ -50,9 +50,9 @@ func (wp *Path) runFollowUps(ctx context.Context, w *Operation, acks *ackSummary
 // nextFollowUp returns the write that must follow w, or nil. count is the number of follow-up writes so far.
 func (wp *Path) nextFollowUp(ctx context.Context, w *Operation, acks *ackSummary, count int) (*followUp, error) {
 	switch {
-	case w.req.isBlind() && len(acks.missedVersions) > 0 && count < maxOverwrites:
+	case w.req.isBlind() && len(acks.missedVersions) > 0 && count < maxOverwrites && !w.mayBeReplaced(acks.local):
 		return wp.replaceMissedVersions(ctx, w, acks), nil
-	case len(acks.priors) == 0:
+	case len(acks.priors) == 0, w.Op == datapath.OpRenew && w.mayBeReplaced(acks.local):
 		return nil, nil
 	case w.Op == datapath.OpRenew:
 		return wp.repeatRenewal(ctx, w, acks, count)
@@ -109,13 +109,24 @@ func (wp *Path) replaceMissedVersions(ctx context.Context, w *Operation, acks *a
 		}
 		return nil
 	}
-	return &followUp{req: w.req.repeated(), read: causal.Join(acks.local.object, remote), apply: applyUnlessNewer, finish: finish}
+
+	first, _ := acks.local.object.Find(op)
+	apply := func(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
+		return applyUnlessNewer(m, stored, first)
+	}
+	return &followUp{req: w.req.repeated(), read: causal.Join(acks.local.object, remote), apply: apply, finish: finish}
 }
 
 // applyUnlessNewer applies a repeated write, unless this node has stored a newer one since it read the replicas.
-func applyUnlessNewer(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
+func applyUnlessNewer(m mutation, stored *causal.Object, first causal.Operation) (*causal.Object, effect, error) {
 	if stored != nil && !m.read.Context.Includes(stored.Context) {
 		return stored, effect{}, nil
 	}
-	return m.apply(stored)
+	next, e, err := m.apply(stored)
+
+	// Under another actor ID, reads could not tell the repeat from another coordinator's copy, which a pin would hide.
+	if second, ok := next.Find(m.req.opID); ok && next.Policy == causal.Siblings && second.Dot.Actor != first.Dot.Actor {
+		return causal.Join(stored, m.read), effect{}, nil
+	}
+	return next, e, err
 }

@@ -12,11 +12,12 @@ import (
 
 // This file converts between a write and the header with which it is forwarded to its coordinator.
 
-// ForwardHeader returns the header of the write, except for its timeout, deadline and attached version.
+// ForwardHeader returns the header of the write, except for the fields that change with each failover.
 func (w *Operation) ForwardHeader() message.Forward {
 	req, o := &w.req, &w.req.options
 	header := message.Forward{
 		Op: req.op, Bucket: req.key.Bucket, Key: []byte(req.key.Key), OpID: req.clientOpID, IsRepeatable: req.isRepeatable, Trace: o.Trace,
+		Successors: o.Attempt.Successors,
 		Write: &message.WriteOptions{
 			W: o.W, Strict: o.Strict, Unsynced: o.Unsynced, Context: o.Context, IfMatch: o.IfMatch, IfNoneMatch: o.IfNoneMatch,
 			ContentType: o.ContentType, Meta: o.Meta, Expiry: req.expiry, Return: o.Return, IfExpires: o.IfExpires,
@@ -51,6 +52,7 @@ func optionsOf(header *message.Forward) request.WriteOptions {
 		W: opts.W, Strict: opts.Strict, Unsynced: opts.Unsynced, Timeout: header.Timeout, Context: opts.Context,
 		IfMatch: opts.IfMatch, IfNoneMatch: opts.IfNoneMatch, ContentType: opts.ContentType, Meta: opts.Meta,
 		OpID: header.OpID, Return: opts.Return, Trace: header.Trace, IfExpires: opts.IfExpires,
+		Attempt: request.Attempt{Successors: header.Successors},
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -44,8 +45,7 @@ func (local *localWrite) isIncludedIn(o *causal.Object) bool {
 	if local.op == (causal.OpID{}) {
 		return o != nil && causal.Join(o, local.object) == o
 	}
-	_, known := o.Find(local.op)
-	return known
+	return o.HasRecord(local.op)
 }
 
 // beginLocalWrite chooses the write's targets, and checks everything that can reject it before the key lock is taken.
@@ -121,7 +121,8 @@ func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoc
 
 	return mutation{
 		req: &w.req, bucket: w.Bucket, now: now, epoch: epoch, nextDot: nextDot, read: read, prior: w.Outcome.version,
-		quotaErr: admin.CheckQuota(wp.Store.Usage, w.Bucket), isPastDeadline: isPastDeadline,
+		quotaErr: admin.CheckQuota(wp.Store.Usage, w.Bucket), isPastDeadline: isPastDeadline || stamp >= w.AttemptDeadline(),
+		needsPin:   w.Outcome.mayHaveCopy && w.Placement.State.Format >= formatlevel.Pins,
 		isFallback: !w.Placement.IsReplica, isFailover: w.Placement.PreferenceRank(wp.Self) != 0,
 	}
 }
@@ -248,6 +249,9 @@ func (q *quorumWrite) mutate(m mutation, stored *causal.Object, apply applyFunc)
 	next, q.local.effect, err = apply(m, stored)
 	if link := q.local.effect.copiedExpiry; err == nil && link != (lineageLink{}) {
 		q.writes.expiryLineage.add(link.dot, link.replaced)
+	}
+	if err == nil && m.needsPin {
+		next = q.writes.pin(next, m.req.opID, causal.StampOf(m.now))
 	}
 	return next, err
 }

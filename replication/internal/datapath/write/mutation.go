@@ -32,6 +32,7 @@ type mutation struct {
 
 	quotaErr       error // set if the bucket is full
 	isPastDeadline bool
+	needsPin       bool // the caller pins the operation in the result
 	isFallback     bool // the current object is a hint
 	isFailover     bool // this node is not the key's first replica, which may have applied the write
 }
@@ -57,15 +58,18 @@ func (m *mutation) apply(stored *causal.Object) (*causal.Object, effect, error) 
 			return stored, effect{}, nil
 		}
 	}
-	if _, known := stored.Find(m.req.opID); known {
+	if stored.HasRecord(m.req.opID) {
 		return stored, effect{}, nil
 	}
 
-	stored = causal.Join(stored, m.read)
-	if _, known := m.read.Find(m.req.opID); known { // another coordinator has applied the write
-		return stored, effect{}, nil
+	merged := causal.Join(stored, m.read)
+	if m.read.HasRecord(m.req.opID) { // another coordinator has applied the write
+		return merged, effect{}, nil
 	}
-	return m.applyNew(stored)
+	if isSkipped, err := m.checkSuccessors(merged, stored, m.read); isSkipped {
+		return merged, effect{}, err
+	}
+	return m.applyNew(merged)
 }
 
 // applyNew applies a write that has not been applied before.

@@ -19,7 +19,13 @@ type Outcome struct {
 	// local object, so that it finds its own operation ID there and does not create a second version.
 	version *causal.Object
 	effect  effect // of the attempt that has applied the write
+
+	mayHaveCopy bool      // an attempt, by this node or by the client, may have created a version that we do not know
+	liveUntil   time.Time // see ExtendLiveUntil
 }
+
+// MayHaveCopy reports whether the next attempt must pin the operation.
+func (o *Outcome) MayHaveCopy() bool { return o.mayHaveCopy }
 
 // MarkUnknown records that an attempt may have stored the write, or may yet do so.
 func (o *Outcome) MarkUnknown() { o.mayBeStored = true }

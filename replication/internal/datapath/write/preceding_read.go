@@ -29,6 +29,12 @@ func (wp *Path) readIfStale(ctx context.Context, w *Operation) (*causal.Object, 
 	if errors.Is(err, placement.ErrStaleLayout) {
 		return nil, err
 	}
+
+	// A late copy would win by its timestamp even if only this node stored it, and the write needs as many nodes anyway.
+	mayUndoWrites := w.req.isRepeatable && isLWW(w.Bucket) && w.Params.Quorum >= ballot.Majority(p.Replicas)
+	if mayUndoWrites && errors.Is(err, request.ErrQuorum) {
+		return nil, err
+	}
 	return object, nil
 }
 

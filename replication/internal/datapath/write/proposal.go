@@ -21,7 +21,8 @@ type proposal struct {
 	value   *causal.Object       // nil if the key has never been written
 	history causal.RegisterState // the outcomes of recent writes
 	effect  effect
-	verdict error // the failed condition to report once the proposal is chosen, if any
+	verdict error       // the failed condition to report once the proposal is chosen, if any
+	pin     causal.OpID // the outcome to pin, if any
 }
 
 // unchangedProposal proposes a register's current state again. An outcome may be reported only once the value that it
@@ -40,14 +41,18 @@ func (m *mutation) propose() (proposal, error) {
 	req := m.req
 	p := unchangedProposal(m.read, m.now)
 	switch {
-	case p.history.Has(req.opID):
+	case p.history.Has(req.opID), m.read.IsPinned(req.opID):
 		return p, nil
-	case p.history.Has(rejectionOf(req.opID)):
+	case m.read.HasRecord(rejectionOf(req.opID)):
 		p.verdict = req.earlierRejection()
 		return p, nil
 	case !req.isRememberedBy(&p.history, m.now):
 		return p, fmt.Errorf("%w: the write to %q in bucket %q may have been applied, but outcomes are kept only for %v or %d writes of a key; read the key to find out",
 			request.ErrWriteConflict, req.key.Key, req.key.Bucket, causal.HistoryWindow, causal.MaxHistory)
+	}
+
+	if isSkipped, err := m.checkSuccessors(m.read); isSkipped {
+		return p, err
 	}
 
 	written, e, err := m.applyNew(p.value)

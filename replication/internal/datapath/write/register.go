@@ -115,6 +115,9 @@ func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, pr
 		if err != nil {
 			return nil, err
 		}
+		if p.pin != (causal.OpID{}) {
+			object = wp.pin(object, p.pin, b)
+		}
 
 		// Replicas must reject the proposal if a GC round has begun since the first phase, because they may have purged
 		// a tombstone with a higher ballot (protocol rule R5).
@@ -203,7 +206,7 @@ func (r *registerWrite) rejectStaleETag(ctx context.Context, req *writeRequest) 
 	}
 
 	// An earlier attempt of this write may be what has replaced it.
-	if own.Register.Has(req.opID) || !req.isRememberedBy(own.Register, now) {
+	if own.HasRecord(req.opID) || !req.isRememberedBy(own.Register, now) {
 		return nil
 	}
 
@@ -219,6 +222,12 @@ func (r *registerWrite) Store(ctx context.Context, w *Operation) error {
 	err := r.acceptLocally(ctx, w.req.writeKind(), func(nextDot dotSource) (_ proposal, err error) {
 		m := r.writes.newMutation(w, r.highest, r.epoch, nextDot)
 		r.proposal, err = m.propose()
+		switch {
+		case m.needsPin && r.proposal.verdict == nil:
+			r.proposal.pin = w.req.opID
+		case m.needsPin:
+			r.proposal.pin = rejectionOf(w.req.opID)
+		}
 		return r.proposal, err
 	})
 

@@ -30,7 +30,7 @@ type writeRequest struct {
 
 	clientOpID   string       // the operation ID (idempotency key) as the client sees it
 	opID         causal.OpID  // the operation ID as it is stored with the version, so that a retry is recognized
-	isRepeatable bool         // the client chose the operation ID, so another node may have completed the write long ago
+	isRepeatable bool         // the client may have sent the write elsewhere too, where it may have been completed long ago
 	isRetry      bool         // another copy of the write may exist, whose condition need not be the same
 	start        causal.Stamp // the cluster time at which the first attempt was received; all coordinators of a register agree on it
 

@@ -28,8 +28,14 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 		Route: placement.Route{Op: op, Key: key, Trace: o.Trace, Slot: slot},
 		req: writeRequest{
 			op: op, key: key, options: o, value: value, meta: sortedMeta(o.Meta), atCoordinator: placement.IsAtCoordinator(ctx),
-			isRepeatable: o.OpID != "" && op != datapath.OpUpdate, isRetry: o.RetryAge > 0 || request.HasDerivedCondition(ctx),
+			isRepeatable: o.OpID != "" && op != datapath.OpUpdate,
+			isRetry:      o.RetryAge > 0 || request.HasDerivedCondition(ctx) || len(o.Attempt.Successors) > 0,
 		},
+		Outcome: Outcome{mayHaveCopy: o.RetryAge > 0},
+	}
+	hasDeadline := o.Attempt.Deadline != 0
+	if hasDeadline && o.Attempt.Deadline <= wp.ClusterTime.Time() {
+		return nil, errAttemptExpired
 	}
 
 	// Auto-create the bucket only after the checks, so that an invalid request does not create one.
@@ -51,7 +57,12 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 		return nil, err
 	}
 	req.assignOpID(w.Placement.State, wp.Rand)
-	req.start = causal.StampOf(wp.ClusterTime.Now().Add(-max(o.RetryAge, 0)))
+	req.start = causal.StampOf(wp.ClusterTime.Now().Add(-max(o.RetryAge, 0) - o.Attempt.Delay))
+
+	// No retry precedes the deadline of a first attempt, which therefore need not look for one.
+	if hasDeadline && o.RetryAge <= 0 && !actsOnCurrentValue(req) {
+		req.isRepeatable = false
+	}
 	return w, w.updatePlan()
 }
 
@@ -76,6 +87,7 @@ func (wp *Path) BeginForwarded(ctx context.Context, slot *datapath.Slot, header 
 	req.isRepeatable = header.IsRepeatable
 	req.isRetry = header.IsRetry
 	w.Forwarded = true
+	w.Outcome.mayHaveCopy = header.MayHaveCopy
 	w.Outcome.AdoptVersion(version, created)
 
 	// Honor that node's deadline. If the message was delayed beyond it, for example on a broken connection, that node has

@@ -1,0 +1,120 @@
+package write
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
+)
+
+// This file keeps the other copies of a retried write from undoing later writes. The rules and the argument for them
+// are under "Retried writes" in docs/protocol.md.
+
+var errAttemptExpired = fmt.Errorf("%w before the write was applied; resend it with a later deadline", request.ErrAttemptExpired)
+
+// AttemptDeadline returns the time from which the client may have moved on to another attempt, if that matters to the
+// write's protocol, and otherwise the highest timestamp.
+func (w *Operation) AttemptDeadline() causal.Stamp {
+	deadline := w.req.options.Attempt.Deadline
+	if deadline == 0 || w.ToleratesLateCopy() {
+		return math.MaxUint64
+	}
+	return causal.StampOf(time.UnixMilli(deadline))
+}
+
+// ToleratesLateCopy reports whether a copy of the write is harmless however late it is applied. Its first phase finds the
+// retry's pin if quorums intersect. Otherwise it replaces only the version that it names, except in an lww bucket.
+func (w *Operation) ToleratesLateCopy() bool {
+	return w.Plan.Protocol != ProtocolQuorum && (w.Params.Strict || !isLWW(w.Bucket))
+}
+
+// CheckAttempt returns request.ErrAttemptExpired, with the outcome so far, if the write's AttemptDeadline has passed.
+func (w *Operation) CheckAttempt(now time.Time) error {
+	if causal.StampOf(now) < w.AttemptDeadline() {
+		return nil
+	}
+	return w.withOutcome(errAttemptExpired)
+}
+
+// MarkUnanswered records that another node may have a copy of the write, so that further attempts pin the operation.
+func (o *Outcome) MarkUnanswered() {
+	o.MarkUnknown()
+	o.mayHaveCopy = true
+}
+
+// ExtendLiveUntil records that another node may apply its copy of the write until the given local time.
+func (o *Outcome) ExtendLiveUntil(at time.Time) {
+	if at.After(o.liveUntil) {
+		o.liveUntil = at
+	}
+}
+
+// AwaitOtherCopies returns once no other node can apply the write, which may be acknowledged only then.
+func (wp *Path) AwaitOtherCopies(ctx context.Context, w *Operation) error {
+	isLive := func() bool { return wp.Clock.Now().Before(w.Outcome.liveUntil) }
+	if w.Outcome.liveUntil.IsZero() || w.ToleratesLateCopy() || !isLive() {
+		return nil
+	}
+
+	// The last candidate's copy expires together with ctx.
+	w.Slot.Yield()
+	if err := clock.Sleep(ctx, wp.Clock, w.Outcome.liveUntil.Sub(wp.Clock.Now())); err != nil && isLive() {
+		return MayBeWritten(wp.Lifecycle.ContextErr(ctx))
+	}
+	return nil
+}
+
+// pin makes the key remember op until any other copy of the write has been dealt with.
+func (wp *Path) pin(o *causal.Object, op causal.OpID, now causal.Stamp) *causal.Object {
+	pinned := o.Pin(op, now)
+	if pinned != o && o.HasMaxPins() {
+		wp.Counters.EvictedPins.Add(1)
+	}
+	return pinned
+}
+
+// checkSuccessors reports whether the write must be skipped, because one of the given copies of its key has a later write
+// of its batch. Another run of the batch has then passed this write, which may have failed there. It therefore counts as
+// successful only if the first copy shows its effect, or if it could have none by now.
+func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, err error) {
+	req := m.req
+	isOverwritten := false
+	for _, later := range req.options.Attempt.Successors {
+		var op causal.OpID
+		copy(op[:], later.Op)
+		if slices.ContainsFunc(copies, func(o *causal.Object) bool { return o.HasRecord(op) }) {
+			isSkipped = true
+			isOverwritten = isOverwritten || later.Overwrites
+		}
+	}
+	if !isSkipped {
+		return false, nil
+	}
+
+	live := copies[0].Live(m.now.UnixMilli())
+	isApplied := req.isCountedIn(live) || req.hasVersionIn(live)
+	if req.isConditional() || !isApplied && !isOverwritten {
+		return true, fmt.Errorf("%w: an earlier run of the batch has gone on to later writes of %q in bucket %q, and the outcome of this one is not recorded",
+			request.ErrWriteConflict, req.key.Key, req.key.Bucket)
+	}
+	return true, nil
+}
+
+func (req *writeRequest) hasVersionIn(siblings []causal.Sibling) bool {
+	return slices.ContainsFunc(siblings, func(s causal.Sibling) bool { return s.Op == req.opID })
+}
+
+// mayBeReplaced reports whether a follow-up could apply the write over later ones, because this attempt has only found
+// it applied already.
+func (w *Operation) mayBeReplaced(local *localWrite) bool {
+	if local.effect.isApplied {
+		return false
+	}
+	mayBeAcknowledged := w.req.isRepeatable && !w.Outcome.effect.isApplied
+	return mayBeAcknowledged || w.req.isBlind() && !w.req.hasVersionIn(local.object.Siblings)
+}

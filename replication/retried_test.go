@@ -1,0 +1,308 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+const retriedValue, laterValue = `{"x":1}`, `{"later":1}`
+
+var (
+	firstAttempt = request.WriteOptions{OpID: "x"}
+	retryAttempt = request.WriteOptions{OpID: "x", RetryAge: time.Millisecond}
+)
+
+// inEachBucket runs f in a cluster of three nodes for every kind of bucket.
+func inEachBucket(t *testing.T, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
+	inUpdateCluster(t, 3, f)
+	for _, policy := range []string{ring.PolicySiblings, ring.PolicyMerge} {
+		t.Run(policy, func(t *testing.T) { inSlowCluster(t, 3, policy, f) })
+	}
+}
+
+func (n *testNode) putRetried(t *testing.T, key storage.Key, o request.WriteOptions) error {
+	_, err := n.Put(t.Context(), key.Bucket, key.Key, []byte(retriedValue), o)
+	return err
+}
+
+// overwrite replaces the value the given number of times, and leaves laterValue.
+func (n *testNode) overwrite(t *testing.T, key storage.Key, times int) {
+	t.Helper()
+	for i := range times {
+		must.Get(n.Put(t.Context(), key.Bucket, key.Key, fmt.Appendf(nil, `{"later":%d}`, times-i), request.WriteOptions{}))(t)
+	}
+}
+
+func (n *testNode) countPins(t *testing.T, key storage.Key) int {
+	t.Helper()
+	object, _, err := n.replica.ReadLocal(t.Context(), key, true)
+	must.Do(t, err)
+	return len(object.Pins)
+}
+
+func (n *testNode) attemptWithin(window time.Duration) request.WriteOptions {
+	return request.WriteOptions{OpID: "x", Attempt: request.Attempt{Deadline: n.Now().Add(window).UnixMilli()}}
+}
+
+// A first attempt without a deadline arrives when the key has forgotten all but its retry's pin.
+func TestRetried_PinStopsLateAttempt(t *testing.T) {
+	inEachBucket(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		must.Do(t, p[1].putRetried(t, key, retryAttempt))
+		time.Sleep(causal.HistoryWindow + time.Second)
+		p[0].overwrite(t, key, 10)
+
+		must.Do(t, p[0].putRetried(t, key, firstAttempt))
+		p[2].expectValues(t, key, laterValue)
+		if pins := p[0].countPins(t, key); pins != 1 {
+			t.Errorf("the key has %d pins, want only that of the retry", pins)
+		}
+	})
+}
+
+// A retry's final rejection outlasts the register's history.
+func TestRetried_PinKeepsRejection(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		if !p[0].isLinearizable(key) {
+			return
+		}
+		key.Key = "new"
+		for _, o := range []request.WriteOptions{retryAttempt, firstAttempt} {
+			o.IfMatch = "*"
+			if err := p[0].putRetried(t, key, o); !request.IsFinal(err) {
+				t.Errorf("the attempt with the age %v returned %v, want a final rejection", o.RetryAge, err)
+			}
+			time.Sleep(causal.HistoryWindow + time.Second)
+			p[0].overwrite(t, key, 1)
+		}
+	})
+}
+
+// A pin does not record the votes, so it must not turn a conditional write into a winner.
+func TestRetried_PinProvesNoWin(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		o := retryAttempt
+		o.IfNoneMatch = "*"
+		must.Do(t, p[0].putRetried(t, key, o))
+		p[0].overwrite(t, key, 10)
+		if err := p[0].putRetried(t, key, o); !errors.Is(err, request.ErrWriteConflict) {
+			t.Errorf("the second retry returned %v, want a write conflict", err)
+		}
+	})
+}
+
+// The coordinator stores a forwarded put alone and is cut off. Its copy stays replaced after any number of writes.
+func TestRetried_HiddenCopyAfterFailover(t *testing.T) {
+	for policy, overwrites := range map[string]int{ring.PolicySiblings: 10, ring.PolicyMerge: 140} {
+		inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			hold := p[0].machine.Hold(message.MethodJoin)
+			result := make(chan error)
+			go func() { result <- p[2].putRetried(t, key, request.WriteOptions{}) }()
+			hold.Await()
+			c.splitNetwork(p[:1], p[1:])
+			must.Do(t, <-result)
+			p[1].overwrite(t, key, overwrites)
+
+			hold.Release()
+			c.healAround(p[0], p[1:]...)
+			p[2].expectValues(t, key, laterValue)
+		})
+	}
+}
+
+// The first coordinator succeeds after the failover. The put must still wait for the second, which pins it.
+func TestRetried_FailoverAwaitsLatestAttempt(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		replication := p[0].machine.Hold(message.MethodJoin)
+		result := make(chan error, 1)
+		go func() { result <- p[2].putRetried(t, key, request.WriteOptions{}) }()
+		replication.Await()
+		failover := p[2].machine.Hold(message.MethodForward)
+		failover.Await()
+		replication.Release()
+
+		must.Do(t, <-result)
+		if p[2].countPins(t, key) == 0 {
+			t.Error("the put was acknowledged without a pin")
+		}
+		failover.Release()
+	})
+}
+
+// A relay dies with a write that it may have passed on, so the acknowledgement waits until that copy has expired. A
+// coordinator that dies takes its copy with it, and delays nothing.
+func TestRetried_BrokenForwardExpiresFirst(t *testing.T) {
+	for killed, isRelay := range []bool{false, true} {
+		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			if isRelay {
+				c.splitNetwork(p[:1], p[2:])
+			}
+			hold := p[2].machine.Hold(message.MethodForward)
+			began := time.Now()
+			result := make(chan error)
+			go func() { result <- p[2].putRetried(t, key, request.WriteOptions{W: 1}) }()
+			hold.Await()
+			c.net.Kill(p[killed].host)
+			hold.Release()
+
+			must.Do(t, <-result)
+			if took := time.Since(began); (took >= health.MinTimeout-time.Millisecond) != isRelay {
+				t.Errorf("the put took %v of virtual time after replica %d was killed", took, killed)
+			}
+		})
+	}
+}
+
+// An attempt arrives in time, and is then delayed on its way to the coordinator or during the coordinator's read.
+func TestRetried_DeadlineHoldsUntilApplied(t *testing.T) {
+	for via := range 2 {
+		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+			p[0].overwrite(t, key, 1)
+			o := p[via].attemptWithin(time.Millisecond)
+			o.RetryAge = time.Second
+			if err := p[via].putRetried(t, key, o); !errors.Is(err, request.ErrAttemptExpired) || request.OutcomeOf(err) != request.None {
+				t.Errorf("the put through replica %d returned %v, want an expiry without effect", via, err)
+			}
+			p[2].expectValues(t, key, laterValue)
+		})
+	}
+}
+
+// A first attempt with a deadline costs what a put without an operation ID does.
+func TestRetried_FirstAttemptCostsNothing(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		for via := range 2 {
+			before := p[0].Counters.Messages.Load()
+			must.Do(t, p[via].putRetried(t, key, p[via].attemptWithin(time.Second)))
+			if sent := p[0].Counters.Messages.Load() - before; sent != 2 || p[0].countPins(t, key) != 0 {
+				t.Errorf("the coordinator sent %d messages and stored %d pins, want 2 and 0", sent, p[0].countPins(t, key))
+			}
+		}
+	})
+}
+
+// A late attempt without a deadline reaches a coordinator that is cut off, but does not know that yet.
+func TestRetried_IsolatedCoordinatorStoresNothing(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.disconnect(p[0], p[1:]...)
+		must.Do(t, p[1].putRetried(t, key, retryAttempt))
+		p[1].overwrite(t, key, 1)
+		if err := p[0].putRetried(t, key, firstAttempt); request.OutcomeOf(err) != request.None {
+			t.Errorf("the late attempt returned %v, want the outcome none", err)
+		}
+		c.healAround(p[0], p[1:]...)
+		p[2].expectValues(t, key, laterValue)
+	})
+}
+
+// A late attempt finds itself replaced, and an ack then reports a concurrent version. It must not overwrite the two.
+func TestRetried_DuplicateIsNotRepeated(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		must.Do(t, p[0].putRetried(t, key, firstAttempt))
+		p[0].overwrite(t, key, 1)
+		settle()
+		must.Get(p[2].store.Write(t.Context(), key, storage.KindRepair, func(tx *storage.Tx) error {
+			version := causal.Write{Dot: causal.Dot{Actor: 1, Counter: 1}, Policy: causal.Siblings, Generation: tx.Object().Generation, Value: []byte("concurrent")}
+			tx.SetObject((*causal.Object)(nil).Put(version))
+			return nil
+		}))(t)
+
+		replay := p[0].attemptWithin(time.Second)
+		replay.W = request.All
+		must.Do(t, p[0].putRetried(t, key, replay))
+		p[1].expectValues(t, key, "concurrent", laterValue)
+	})
+}
+
+// Pins need format level 5, and are bounded, counted and collected.
+func TestRetried_PinLifecycle(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
+		must.Do(t, p[0].putRetried(t, key, retryAttempt))
+		if p[0].countPins(t, key) != 0 {
+			t.Error("a pin was stored below its format level")
+		}
+
+		c.raiseLevel(t)
+		for i := range causal.MaxPins + 3 {
+			must.Do(t, p[0].putRetried(t, key, request.WriteOptions{OpID: fmt.Sprint(i), RetryAge: time.Second}))
+		}
+		if evicted := p[0].Counters.EvictedPins.Load(); evicted != 3 || p[0].countPins(t, key) != causal.MaxPins {
+			t.Errorf("%d pins were evicted and %d remain", evicted, p[0].countPins(t, key))
+		}
+
+		c.setOneSecondGrace(t)
+		time.Sleep(2 * time.Minute)
+		if pins := p[1].countPins(t, key); pins != 0 {
+			t.Errorf("%d pins remain after the grace period", pins)
+		}
+	})
+}
+
+// runBatch gives the items operation IDs, runs them, and returns their errors.
+func (n *testNode) runBatch(t *testing.T, bucket string, items []request.Item) []error {
+	for i := range items {
+		items[i].Write.OpID = fmt.Sprint(i)
+	}
+	errs := make([]error, len(items))
+	request.RunBatch(t.Context(), n.Coordinator, bucket, items, request.BatchOptions{}, func(i int, r request.BatchResult) { errs[i] = r.Err })
+	return errs
+}
+
+// A batch leaves the same values however often it runs, on the coordinator or through other nodes.
+func TestBatch_NeverStepsBack(t *testing.T) {
+	inEachBucket(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		named := func(name string) storage.Key { return storage.Key{Bucket: key.Bucket, Key: name} }
+		p[0].overwrite(t, named("deleted"), 1)
+		items := []request.Item{
+			{Put: "deleted", Value: []byte(retriedValue), Write: request.WriteOptions{IfNoneMatch: "*"}}, {Delete: "deleted"},
+			{Delete: "guarded", Write: request.WriteOptions{IfMatch: "*"}}, {Put: "guarded", Value: []byte(retriedValue)},
+			{Delete: "created"}, {Put: "created", Value: []byte(retriedValue)},
+		}
+		for i := range 12 { // more than a key remembers
+			items = append(items, request.Item{Put: "long", Value: fmt.Appendf(nil, `{"n":%d}`, i)})
+		}
+
+		for run := range 4 {
+			for i, err := range p[run%3].runBatch(t, key.Bucket, items) {
+				if isConditional := i == 0 || i == 2; (err != nil) != isConditional {
+					t.Errorf("item %d of run %d returned %v", i, run, err)
+				}
+			}
+			if run == 0 {
+				p[0].overwrite(t, named("long"), 1)
+			}
+			p[0].expectValues(t, named("deleted"))
+			p[0].expectValues(t, named("guarded"), retriedValue)
+			p[0].expectValues(t, named("created"), retriedValue)
+			p[0].expectValues(t, named("long"), laterValue)
+		}
+	})
+}
+
+// An update that failed in the first run is skipped in the second, and must not be acknowledged.
+func TestBatch_SkippedFailureIsNoSuccess(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyMerge, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		must.Do(t, p[0].mergeUpdate(t, key, `{"set":{"n":"text"}}`, request.WriteOptions{}))
+		increment := request.Item{Merge: key.Key, Edits: []request.Edit{request.Inc("n", 1)}}
+		items := append([]request.Item{increment, {Merge: key.Key, Edits: []request.Edit{request.Set("n", 0)}}}, slices.Repeat([]request.Item{increment}, 12)...)
+
+		for _, want := range []error{request.ErrBadUpdate, request.ErrWriteConflict} {
+			errs := p[1].runBatch(t, key.Bucket, items)
+			if !errors.Is(errs[0], want) || errors.Join(errs[1:]...) != nil {
+				t.Errorf("the batch returned %v, want only %v", errs, want)
+			}
+			p[0].expectValues(t, key, `{"n":12}`)
+		}
+	})
+}
