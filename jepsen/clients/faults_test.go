@@ -134,8 +134,13 @@ func runIncrements(t testing.TB, language string) (latencies []time.Duration) {
 	var faults []fault
 	for _, n := range c.Nodes() {
 		urls = append(urls, n.URL)
-		faults = append(faults, killFault(t, n), stopFault(t, n))
+		faults = append(faults, stopFault(t, n))
 	}
+	// Consecutive faults affect different nodes, because a client would still avoid the node of the previous one.
+	for _, n := range c.Nodes() {
+		faults = append(faults, killFault(t, n))
+	}
+
 	w := newWorkload(t, startDriver(t, language, config{URLs: urls}))
 	w.driver.get(model.CounterBucket, "stock").wantValues(t)
 
@@ -169,8 +174,8 @@ func TestClientFaults_HistoryIsValid(t *testing.T) {
 		c, proxies := startCluster(t, cluster.Options{Nodes: nodeCount, Network: network})
 		nodes := c.Nodes()
 		faults := []fault{
-			{"slow", nodes[1], func() func() { return proxies[1].cutLink(t) }},
-			stopFault(t, nodes[0]),
+			{"slow", nodes[0], func() func() { return proxies[0].cutLink(t) }},
+			stopFault(t, nodes[1]),
 		}
 		if links != nil {
 			faults = append(faults, fault{"split", nodes[2], func() func() {
