@@ -16,6 +16,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/jepsen/internal/model"
+	"github.com/hengedb/henge/replication/request"
 )
 
 // All clients give the same results without faults. Each case uses its name as the key, or as a prefix.
@@ -144,7 +145,7 @@ func testInheritance(t *testing.T, d driver, key string) {
 	}
 }
 
-// The items of a key run in order and fail separately, also in a batch that exceeds the limit of one request.
+// The items of a key run in order and fail separately, and a batch may exceed the limit of one request.
 func testBatches(t *testing.T, d driver, key string) {
 	const bucket = model.DocumentBucket
 	items := []command{
@@ -154,16 +155,20 @@ func testBatches(t *testing.T, d driver, key string) {
 		newCommand("patch", bucket, key, `{"inc":{"count":2}}`),
 		newCommand("get", bucket, key, ""),
 	}
-	for i := range 1001 {
-		items = append(items, newCommand("get", bucket, fmt.Sprint(key, i), ""))
-	}
-
 	results := d.ok(t, command{Op: "batch", Bucket: bucket, Items: items}).Items
 	if results[2].Code != "precondition_failed" {
 		t.Errorf("creating an existing key returned %+v", results[2])
 	}
 	results[4].wantCount(t, 3)
-	results[len(items)-1].wantValues(t)
+
+	large := command{Op: "batch", Bucket: bucket}
+	for i := range request.MaxBatch {
+		large.Items = append(large.Items, newCommand("get", bucket, fmt.Sprint(key, i), ""))
+	}
+	large.Items = append(large.Items, newCommand("get", bucket, key, ""))
+	results = d.ok(t, large).Items
+	results[0].wantValues(t)
+	results[request.MaxBatch].wantCount(t, 3)
 }
 
 // A client needs both the cluster's CA and a token.

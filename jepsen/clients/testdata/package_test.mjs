@@ -84,6 +84,13 @@ test('outcome without a response', async t => {
   await assert.rejects(bucket.put('key', 1), { code: 'timeout', outcome: 'unknown' })
 })
 
+test('a 404 ends the avoidance of a node', async () => {
+  const client = new Client(url)
+  client.nodes[0].avoid()
+  await new Bucket(client, 'sessions').get('absent')
+  assert.equal(client.nodes[0].avoidUntil, 0)
+})
+
 test('the 200 of another server is no acknowledgement', async () => {
   const bucket = new Bucket(url, 'carts', { timeout: 50, fetch: async () => new Response('<html>') })
   await assert.rejects(bucket.put('key', 1), { code: 'bad_response' })

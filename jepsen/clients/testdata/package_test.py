@@ -81,6 +81,11 @@ class PackageTest(unittest.TestCase):
             bucket.put("key", 1)
         self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).outcome, "unknown")
 
+    def test_404_ends_avoidance_of_node(self) -> None:
+        self.client._nodes[0].avoid()
+        self.sessions.get("absent")
+        self.assertEqual(self.client._nodes[0].avoid_until, 0)
+
     def test_forked_workers_do_not_share_connections(self) -> None:
         def read_own_key(number: int) -> None:
             for _ in range(20):

@@ -288,6 +288,7 @@ export class Call {
     const code = headers.get('Henge-Problem')
     if (code) {
       const problem = this.parse(decodeText(await this.#readBody(response)))
+      if (!problem.retryable) this.#node.avoidUntil = 0 // a 404 or 412 also shows that the node has recovered
       throw new HengeError({ ...problem, code, context: headers.get('Henge-Context') ?? undefined })
     }
 

@@ -209,6 +209,8 @@ class Call:
         headers = response.headers
         if code := headers.get("Henge-Problem"):
             problem = self.parse(self._read_body(response))
+            if not problem.get("retryable"):
+                self._node.avoid_until = 0  # a 404 or 412 also shows that the node has recovered
             raise HengeError({**problem, "code": code, "context": headers.get("Henge-Context")})
 
         is_from_node = "Henge-Cluster" in headers or "Henge-Acks" in headers
