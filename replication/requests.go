@@ -120,6 +120,10 @@ func (c *Coordinator) Merge(ctx context.Context, bucket, key string, update []by
 // from the client. It admits and validates the request, and then routes it to the key's coordinator, which may be this
 // node.
 func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key, value []byte, o request.WriteOptions) (_ request.Receipt, err error) {
+	if err := c.writes.CheckArrival(o.Attempt); err != nil {
+		return request.Receipt{}, err
+	}
+
 	c.Operator.SampleKey(background.Write, key.Bucket, key.Key)
 	defer func() { c.Operator.RecordRequest(key.Bucket, err) }()
 	slot, err := c.Gate.admit(ctx, c.Gate.clients, key.Bucket, &o.Timeout, len(value))

@@ -178,6 +178,15 @@ func TestRetried_DeadlineHoldsUntilApplied(t *testing.T) {
 	}
 }
 
+// Even a write that could tolerate a late copy is rejected if its deadline has passed before it begins, as in a batch.
+func TestRetried_ExpiredOnArrival(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		if err := p[0].putRetried(t, key, p[0].attemptWithin(0)); !errors.Is(err, request.ErrAttemptExpired) {
+			t.Errorf("the put returned %v, want an expiry", err)
+		}
+	})
+}
+
 // A first attempt with a deadline costs what a put without an operation ID does.
 func TestRetried_FirstAttemptCostsNothing(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {

@@ -17,6 +17,15 @@ import (
 
 var errAttemptExpired = fmt.Errorf("%w before the write was applied; resend it with a later deadline", request.ErrAttemptExpired)
 
+// CheckArrival rejects an attempt that has expired before it begins. It precedes admission, because the rest of a
+// throttled batch would otherwise be paced only to be rejected.
+func (wp *Path) CheckArrival(attempt request.Attempt) error {
+	if attempt.Deadline != 0 && attempt.Deadline <= wp.ClusterTime.Time() {
+		return errAttemptExpired
+	}
+	return nil
+}
+
 // AttemptDeadline returns the time from which the client may have moved on to another attempt, if that matters to the
 // write's protocol, and otherwise the highest timestamp.
 func (w *Operation) AttemptDeadline() causal.Stamp {

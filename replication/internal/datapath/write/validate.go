@@ -33,10 +33,6 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 		},
 		Outcome: Outcome{mayHaveCopy: o.RetryAge > 0},
 	}
-	hasDeadline := o.Attempt.Deadline != 0
-	if hasDeadline && o.Attempt.Deadline <= wp.ClusterTime.Time() {
-		return nil, errAttemptExpired
-	}
 
 	// Auto-create the bucket only after the checks, so that an invalid request does not create one.
 	if err := wp.checkRequest(w); err != nil {
@@ -60,7 +56,7 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 	req.start = causal.StampOf(wp.ClusterTime.Now().Add(-max(o.RetryAge, 0) - o.Attempt.Delay))
 
 	// No retry precedes the deadline of a first attempt, which therefore need not look for one.
-	if hasDeadline && o.RetryAge <= 0 && !actsOnCurrentValue(req) {
+	if o.Attempt.Deadline != 0 && o.RetryAge <= 0 && !actsOnCurrentValue(req) {
 		req.isRepeatable = false
 	}
 	return w, w.updatePlan()
