@@ -155,6 +155,7 @@ var (
 	ErrQuorum          = request.ErrQuorum          // too few replicas responded; the error is a *QuorumError
 	ErrLinearizable    = request.ErrLinearizable    // accompanies ErrQuorum in a linearizable bucket, which allows no lower quorum
 	ErrTimeout         = request.ErrTimeout         // the request timed out
+	ErrAttemptExpired  = request.ErrAttemptExpired  // one attempt of a write over HTTP missed its deadline
 	ErrOverload        = request.ErrOverload        // the node is overloaded
 	ErrNotReady        = request.ErrNotReady        // the node is starting or stopping, or too few consensus voters responded
 	ErrFull            = request.ErrFull            // the node's disk is nearly full

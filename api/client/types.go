@@ -82,17 +82,18 @@ const (
 
 // The most commonly handled errors. Test for them with [errors.Is]. Package [request] has the full list.
 var (
-	ErrNotFound      = request.ErrNotFound      // the key has no value
-	ErrNoReplica     = request.ErrNoReplica     // no primary replica responded, so the key may exist despite ErrNotFound
-	ErrBadKey        = request.ErrBadKey        // the key is empty, too long, "." or ".."
-	ErrPrecondition  = request.ErrPrecondition  // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
-	ErrWriteConflict = request.ErrWriteConflict // a conditional write may be stored, but may have lost a race
-	ErrQuorum        = request.ErrQuorum        // too few replicas responded
-	ErrTimeout       = request.ErrTimeout       // the request timed out
-	ErrOverload      = request.ErrOverload      // the node is overloaded
-	ErrForbidden     = request.ErrForbidden     // the token lacks a required right
-	ErrDelete        = request.ErrDelete        // returned by a merge function to delete the key
-	ErrUnchanged     = request.ErrUnchanged     // returned by a merge function to skip the write
+	ErrNotFound       = request.ErrNotFound       // the key has no value
+	ErrNoReplica      = request.ErrNoReplica      // no primary replica responded, so the key may exist despite ErrNotFound
+	ErrBadKey         = request.ErrBadKey         // the key is empty, too long, "." or ".."
+	ErrPrecondition   = request.ErrPrecondition   // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
+	ErrWriteConflict  = request.ErrWriteConflict  // a conditional write may be stored, but may have lost a race
+	ErrQuorum         = request.ErrQuorum         // too few replicas responded
+	ErrTimeout        = request.ErrTimeout        // the request timed out
+	ErrAttemptExpired = request.ErrAttemptExpired // one attempt of a write over HTTP missed its deadline
+	ErrOverload       = request.ErrOverload       // the node is overloaded
+	ErrForbidden      = request.ErrForbidden      // the token lacks a required right
+	ErrDelete         = request.ErrDelete         // returned by a merge function to delete the key
+	ErrUnchanged      = request.ErrUnchanged      // returned by a merge function to skip the write
 )
 
 // OutcomeOf reports whether a write that returned err may have been stored.

@@ -107,6 +107,8 @@ func TestForward_BinaryFormat(t *testing.T) {
 	forward.IsRetry = false
 	forward.Generation = 0
 	forward.IsRepeatable = false
+	forward.MayHaveCopy = false
+	forward.Successors = nil
 	reply.Receipt.WasAbsent = false
 	forward.Read, forward.Attached, forward.Write.Meta, forward.Write.IfExpires, reply.Receipt.Value = nil, nil, nil, nil, nil
 	// filledValue numbers the fields in order, so these would change whenever Value, which is not encoded, gains one.
