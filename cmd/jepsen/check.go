@@ -3,10 +3,12 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/report"
@@ -27,7 +29,7 @@ func (a *app) checkCommand() *cobra.Command {
 			results := checker.Check(h, need)
 			if dir != "" {
 				r, err := report.Write(dir, evidence.Run{
-					Name: filepath.Base(args[0]), Replay: fmt.Sprintf("go run ./cmd/jepsen check --need %d %s", need, args[0]), Need: need, Report: results, History: h,
+					Name: filepath.Base(args[0]), Replay: source.JepsenCommand("check", "--need", strconv.Itoa(need), args[0]), Need: need, Report: results, History: h,
 				})
 				if err != nil {
 					return err
@@ -46,8 +48,8 @@ func (a *app) checkCommand() *cobra.Command {
 // printVerdicts prints each checker's result and returns the overall verdict as an error.
 func (a *app) printVerdicts(r checker.Report) error {
 	for _, result := range r {
-		text := result.String()
-		if result.Valid == checker.Valid {
+		text := formatResult(result)
+		if result.Valid == checker.Valid && result.IsExercised() {
 			text += formatStats(result.Stats)
 		}
 		if _, err := fmt.Fprintln(a.std.out, text); err != nil {
@@ -57,10 +59,15 @@ func (a *app) printVerdicts(r checker.Report) error {
 	return verdictError(r.Valid())
 }
 
-func formatStats(stats map[string]int) string {
-	if len(stats) == 0 {
-		return " (nothing to check)"
+// formatResult does not call a result valid if its checker had nothing to check.
+func formatResult(r checker.Result) string {
+	if !r.IsExercised() {
+		return r.Checker + ": not exercised"
 	}
+	return r.String()
+}
+
+func formatStats(stats map[string]int) string {
 	var parts []string
 	for _, name := range sortedKeys(stats) {
 		parts = append(parts, fmt.Sprintf("%s %d", name, stats[name]))

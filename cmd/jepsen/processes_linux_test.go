@@ -76,6 +76,9 @@ func TestRunCommand_RealProcesses(t *testing.T) {
 	if !strings.Contains(out, "verdict: valid") {
 		t.Errorf("output lacks a valid verdict:\n%s", out)
 	}
+	if !strings.Contains(out, "expired: not exercised") {
+		t.Errorf("a workload without TTLs claims to have checked expiry:\n%s", out)
+	}
 	if _, skipped, some := strings.Cut(out, "skipped: "); some {
 		t.Logf("skipped: %s", skipped)
 	} else if must.Get(evidence.Load(dir))(t).Events["fault "+string(nemesis.Links)] == 0 {

@@ -55,7 +55,7 @@ Nemeses ("all" selects every one that the workload supports):
 	flags.Uint64Var(&f.opts.Seed, "seed", 0, "seed for the fault plan and the clients (default: random, and printed)")
 	flags.IntVar(&f.opts.Nodes, "nodes", 5, "number of nodes")
 	flags.StringVar(&f.opts.Dir, "dir", "", "directory for the run's files (default: a new directory in jepsen-runs)")
-	flags.StringVar(&f.opts.Binary, "binary", "", "henge binary to test (default: build it from the current module)")
+	flags.StringVar(&f.opts.Binary, "binary", "", "henge binary to test (default: build it from source)")
 	flags.StringVar(&f.opts.Old, "old", "", "henge binary of the previous release; nodes start with it and are upgraded one at a time")
 	flags.StringVar(&f.plan, "plan", "", "replay this plan.json instead of generating a plan from the seed")
 	flags.BoolVar(&f.opts.Secret, "secret", false, "enable the cluster secret, and with it TLS")
@@ -126,7 +126,7 @@ func (f *runFlags) resolveOptions(cmd *cobra.Command) (err error) {
 
 func printOutcome(out io.Writer, o evidence.Run) {
 	for _, r := range o.Report {
-		printf(out, "%v\n", r)
+		printf(out, "%s\n", formatResult(r))
 	}
 	for _, s := range o.Skipped {
 		printf(out, "skipped: %s\n", s)
@@ -151,6 +151,7 @@ func inPrivateMounts(cmd *cobra.Command, f func() error) error {
 		return f()
 	}
 	child := exec.CommandContext(cmd.Context(), "/proc/self/exe", os.Args[1:]...)
+	child.Args[0] = os.Args[0] // for the replay command
 	child.Stdin = os.Stdin
 	child.Stdout = os.Stdout
 	child.Stderr = os.Stderr

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hengedb/henge/cmd/jepsen/internal/simulate"
+	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/report"
@@ -34,7 +35,7 @@ type simOptions struct {
 // addFlags registers the flags that sim and replay share.
 func (o *simOptions) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.test, "test", "swarm", "simulation to run: "+strings.Join(sortedKeys(simulate.Tests()), ", "))
-	c.Flags().StringVar(&o.binary, "binary", "", "test binary of the simulation's package, from go test -c (default: build it from the current module, with a deterministic scheduler)")
+	c.Flags().StringVar(&o.binary, "binary", "", "test binary of the simulation's package, from go test -c (default: build it from source, with a deterministic scheduler)")
 	c.Flags().StringVar(&o.out, "out", "jepsen-runs", "directory for reports")
 	c.Flags().DurationVar(&o.timeout, "patience", 5*time.Minute, "timeout for one seed")
 }
@@ -69,7 +70,9 @@ func (a *app) newSimulator(ctx context.Context, o simOptions) (s *simulate.Simul
 		return nil, nil, err
 	}
 	s = &simulate.Simulator{Binary: o.binary, Test: test, Dir: o.out, All: o.all, Timeout: o.timeout}
+	s.Replay = source.JepsenCommand("replay", "--binary", o.binary)
 	if s.Binary == "" {
+		s.Replay = source.JepsenCommand("replay")
 		a.logf("building the simulation")
 		s.Binary = filepath.Join(dir, "lab.test")
 		warn := func(err error) { a.logf("seeds may not replay to the same history: %v", err) }

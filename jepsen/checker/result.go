@@ -53,6 +53,16 @@ func (r Result) String() string {
 	return b.String()
 }
 
+// IsExercised reports whether the checker had anything to check. If not, the verdict Valid proves nothing.
+func (r Result) IsExercised() bool {
+	for _, count := range r.Stats {
+		if count != 0 {
+			return true
+		}
+	}
+	return r.Valid != Valid
+}
+
 func (r *Result) addAnomaly(k keyName, ops []int, format string, args ...any) {
 	r.Valid = Invalid
 	slices.Sort(ops)

@@ -5,17 +5,29 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/hengedb/henge/internal/source"
 )
 
 const hengePackage = "github.com/hengedb/henge/cmd/henge"
 
-// Build builds the henge binary into dir and returns its path. The working directory must be inside the module.
+// Build builds the henge binary into dir and returns its path. Outside a module that has Henge, it builds the version
+// from which this program was installed.
 //
 // It copies the binary out of the build cache with "go run -exec cp". "go run" caches the linked executable, whereas
 // "go build" would relink it for every test, which takes most of the build time.
 func Build(ctx context.Context, dir string) (string, error) {
-	path := filepath.Join(dir, "henge")
-	out, err := exec.CommandContext(ctx, "go", "run", "-exec", "cp", hengePackage, path).CombinedOutput()
+	path, err := filepath.Abs(filepath.Join(dir, "henge"))
+	if err != nil {
+		return "", err
+	}
+	cmd := exec.CommandContext(ctx, "go", "run", "-exec", "cp", hengePackage, path)
+	cmd.Dir, err = source.Dir(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("go run -exec cp %s: %w\n%s", hengePackage, err, out)
 	}

@@ -137,8 +137,8 @@ func describeVerdict(r checker.Result) string {
 	}
 
 	switch {
-	case sumStats(r) == 0:
-		return "holds vacuously: this run did not exercise it"
+	case !r.IsExercised():
+		return "not exercised by this run"
 	case r.Checker == "sessions":
 		return fmt.Sprintf("holds for strict operations; %d read-your-writes and %d monotonic-read violations in %d reads",
 			r.Stats["read your writes broken"], r.Stats["monotonic reads broken"], r.Stats["reads"])
@@ -147,12 +147,4 @@ func describeVerdict(r checker.Result) string {
 			r.Stats["followed"], r.Stats["stale for a while"], float64(r.Stats["stale most µs"])/1e6)
 	}
 	return "holds"
-}
-
-// sumStats returns the sum of a checker's statistics, which is zero if it had nothing to check.
-func sumStats(r checker.Result) (n int) {
-	for _, count := range r.Stats {
-		n += count
-	}
-	return n
 }

@@ -9,10 +9,13 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/nemesis"
@@ -71,17 +74,24 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 
 // replayCommand returns the command line that repeats the run.
 func (t *testRun) replayCommand() string {
-	text := fmt.Sprintf("go run ./cmd/jepsen run --workload %s --time %v --nodes %d --seed %d", t.opts.Workload, t.opts.Length, t.opts.Nodes, t.opts.Seed)
-	if len(t.opts.Nemeses) > 0 {
-		text += " --nemesis " + strings.Join(t.opts.Nemeses, ",")
+	o := t.opts
+	args := []string{"run", "--workload", o.Workload, "--time", o.Length.String(), "--nodes", strconv.Itoa(o.Nodes), "--seed", strconv.FormatUint(o.Seed, 10)}
+	if len(o.Nemeses) > 0 {
+		args = append(args, "--nemesis", strings.Join(o.Nemeses, ","))
 	}
-	if t.opts.Plan != nil {
-		text += " --plan " + evidence.PlanFile
+	if o.Plan != nil {
+		args = append(args, "--plan", filepath.Join(o.Dir, evidence.PlanFile))
 	}
-	if t.opts.Secret {
-		text += " --secret"
+	if o.Binary != "" {
+		args = append(args, "--binary", o.Binary)
 	}
-	return text
+	if o.Old != "" {
+		args = append(args, "--old", o.Old)
+	}
+	if o.Secret {
+		args = append(args, "--secret")
+	}
+	return source.JepsenCommand(args...)
 }
 
 // faultsEndedBy maps each step kind to the kinds of fault that it ends.

@@ -3,6 +3,7 @@
 package trial
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -57,5 +58,13 @@ func TestOptions_Validate(t *testing.T) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestReplayCommand_NamesBinariesAndPlan(t *testing.T) {
+	run := testRun{opts: Options{Dir: "/runs/1", Binary: "/bin/new henge", Old: "/bin/old", Plan: nemesis.Plan{}}}
+	const want = " --plan /runs/1/plan.json --binary '/bin/new henge' --old /bin/old"
+	if got := run.replayCommand(); !strings.HasSuffix(got, want) {
+		t.Errorf("got %q, want the suffix %q", got, want)
 	}
 }

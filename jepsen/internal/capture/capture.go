@@ -4,6 +4,7 @@ package capture
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -13,16 +14,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 )
 
 // The environment variables.
 const (
-	EnvDir  = "HENGE_EVIDENCE"     // output directory: full results for failed runs, a summary for the others
-	EnvAll  = "HENGE_EVIDENCE_ALL" // if set, save full results for every run
-	EnvPlan = "HENGE_PLAN"         // plan file that replaces the seed's faults
+	EnvDir    = "HENGE_EVIDENCE"     // output directory: full results for failed runs, a summary for the others
+	EnvAll    = "HENGE_EVIDENCE_ALL" // if set, save full results for every run
+	EnvPlan   = "HENGE_PLAN"         // plan file that replaces the seed's faults
+	EnvReplay = "HENGE_REPLAY"       // the command that replays a run, without the arguments that select it
 )
 
 // PlanOrOverride returns the plan in the file named by HENGE_PLAN, or plan if that variable is unset.
@@ -62,9 +66,10 @@ func (l *Log) Save(t *testing.T, r evidence.Run) {
 
 	dir = filepath.Join(dir, fmt.Sprintf("%s-%d", t.Name(), r.Seed))
 	r.Test, r.Name = t.Name(), fmt.Sprintf("%s, seed %d", t.Name(), r.Seed)
-	r.Replay = fmt.Sprintf("go run ./cmd/jepsen replay --test %s %d", t.Name(), r.Seed)
+	replay := cmp.Or(os.Getenv(EnvReplay), source.JepsenCommand("replay"))
+	r.Replay = fmt.Sprintf("%s --test %s %d", replay, t.Name(), r.Seed)
 	if os.Getenv(EnvPlan) != "" {
-		r.Replay = "go run ./cmd/jepsen replay " + filepath.Join(dir, evidence.PlanFile)
+		r.Replay = replay + " " + humanize.ShellCommand(filepath.Join(dir, evidence.PlanFile))
 	}
 
 	if !failed && os.Getenv(EnvAll) == "" {

@@ -71,8 +71,8 @@ var bubbleRandState uint64
 
 // writeRuntimeOverlay writes the patched files of the runtime to dir, and returns the file for go build -overlay. The
 // toolchain itself is not modified.
-func writeRuntimeOverlay(ctx context.Context, dir string) (string, error) {
-	root, err := findPatchableRoot(ctx)
+func writeRuntimeOverlay(ctx context.Context, module, dir string) (string, error) {
+	root, err := findPatchableRoot(ctx, module)
 	if err != nil {
 		return "", err
 	}
@@ -97,8 +97,10 @@ func writeRuntimeOverlay(ctx context.Context, dir string) (string, error) {
 }
 
 // findPatchableRoot returns GOROOT, unless it is in the module cache, where the go command allows no overlays.
-func findPatchableRoot(ctx context.Context) (string, error) {
-	output, err := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOMODCACHE").Output()
+func findPatchableRoot(ctx context.Context, module string) (string, error) {
+	cmd := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOMODCACHE")
+	cmd.Dir = module // its go.mod selects the toolchain
+	output, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("go env: %w", err)
 	}

@@ -18,17 +18,17 @@ import (
 // run, and a goroutine that waits for a mutex does not stop virtual time.
 func TestRuntimeOverlay_FixesGoroutineOrder(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := findPatchableRoot(t.Context()); errors.Is(err, errUnsupportedToolchain) {
+	if _, err := findPatchableRoot(t.Context(), "."); errors.Is(err, errUnsupportedToolchain) {
 		t.Skipf("skipped: %v", err)
 	}
 
-	overlay := must.Get(writeRuntimeOverlay(t.Context(), dir))(t)
+	overlay := must.Get(writeRuntimeOverlay(t.Context(), ".", dir))(t)
 	if !seeds.IsLong() {
 		t.Skip("the patches apply; compiling the runtime requires HENGE_LONG=1")
 	}
 
 	binary := filepath.Join(dir, "scheduler.test")
-	must.Do(t, compileTest(t.Context(), "./testdata/scheduler", overlay, binary))
+	must.Do(t, compileTest(t.Context(), ".", "./testdata/scheduler", overlay, binary))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

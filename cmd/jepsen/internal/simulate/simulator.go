@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 )
@@ -63,8 +64,8 @@ func ResolveTest(name string) (test string, err error) {
 }
 
 // Build compiles the simulation with the given test function into binary, with a deterministic scheduler. If the
-// toolchain does not allow that, it passes the reason to warn and uses the ordinary scheduler. The working directory
-// must be inside the module.
+// toolchain does not allow that, it passes the reason to warn and uses the ordinary scheduler. The path of binary
+// must be absolute.
 func Build(ctx context.Context, test, binary string, warn func(error)) (err error) {
 	dir, err := os.MkdirTemp("", "jepsen-overlay-")
 	if err != nil {
@@ -72,19 +73,25 @@ func Build(ctx context.Context, test, binary string, warn func(error)) (err erro
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
-	overlay, err := writeRuntimeOverlay(ctx, dir)
+	module, err := source.Dir(ctx)
+	if err != nil {
+		return err
+	}
+	overlay, err := writeRuntimeOverlay(ctx, module, dir)
 	if errors.Is(err, errUnsupportedToolchain) {
 		warn(err)
 	} else if err != nil {
 		return err
 	}
 
-	return compileTest(ctx, packageOf(test), overlay, binary)
+	return compileTest(ctx, module, packageOf(test), overlay, binary)
 }
 
-// compileTest builds the test binary of a package. The overlay file may be empty.
-func compileTest(ctx context.Context, pkg, overlay, binary string) error {
-	output, err := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-overlay="+overlay, "-o", binary, pkg).CombinedOutput()
+// compileTest builds the test binary of a package, in the directory module. The overlay file may be empty.
+func compileTest(ctx context.Context, module, pkg, overlay, binary string) error {
+	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-overlay="+overlay, "-o", binary, pkg)
+	cmd.Dir = module
+	output, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("build %s: %w\n%s", pkg, err, output)
 	}
@@ -98,6 +105,7 @@ type Simulator struct {
 	Dir    string // each seed's results go to the subdirectory TEST-SEED
 	All    bool   // also keep the results of seeds that pass
 	Plan   string // optional file with a fault schedule to use instead of the faults that the seed generates
+	Replay string // the command that replays a run, without the arguments that select it
 	// Timeout limits the real time of one seed.
 	Timeout time.Duration
 }
@@ -193,7 +201,7 @@ func (s *Simulator) runProcess(ctx context.Context, seed uint64) (output []byte,
 // childEnv returns the environment for a seed's process. Inherited HENGE_ variables are removed.
 func (s *Simulator) childEnv(dir string, seed uint64) []string {
 	env := slices.DeleteFunc(os.Environ(), func(line string) bool { return strings.HasPrefix(line, "HENGE_") })
-	env = append(env, "HENGE_SEED="+strconv.FormatUint(seed, 10), "HENGE_EVIDENCE="+dir, "GOMAXPROCS=1")
+	env = append(env, "HENGE_SEED="+strconv.FormatUint(seed, 10), "HENGE_EVIDENCE="+dir, "HENGE_REPLAY="+s.Replay, "GOMAXPROCS=1")
 	if s.All {
 		env = append(env, "HENGE_EVIDENCE_ALL=1")
 	}
