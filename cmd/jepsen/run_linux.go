@@ -66,7 +66,7 @@ Nemeses ("all" selects every one that the workload supports):
 func formatList(names []string, describe func(string) string) string {
 	var b strings.Builder
 	for _, name := range names {
-		fmt.Fprintf(&b, "  %-12s %s\n", name, describe(name))
+		fmt.Fprintf(&b, "  %-21s %s\n", name, describe(name))
 	}
 	return b.String()
 }
@@ -127,6 +127,9 @@ func (f *runFlags) resolveOptions(cmd *cobra.Command) (err error) {
 func printOutcome(out io.Writer, o evidence.Run) {
 	for _, r := range o.Report {
 		printf(out, "%s\n", formatResult(r))
+	}
+	if len(o.Excused) > 0 {
+		printf(out, "operations excused%s\n", formatStats(o.Excused))
 	}
 	for _, s := range o.Skipped {
 		printf(out, "skipped: %s\n", s)

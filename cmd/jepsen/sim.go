@@ -127,6 +127,12 @@ func (a *app) printSummary(o simOptions, t simulate.Tally, took time.Duration) e
 		e := t.Events[name]
 		fmt.Fprintf(w, "%s\t%d\t%d of %d\n", name, e.Times, e.Seeds, t.Seeds) //nolint:errcheck // Flush returns the error
 	}
+	if len(t.Excused) > 0 {
+		fmt.Fprintf(w, "\nexcused by a documented limit\toperations\tshare\n") //nolint:errcheck // Flush returns the error
+	}
+	for _, name := range sortedKeys(t.Excused) {
+		fmt.Fprintf(w, "%s\t%d\t%.3f%%\n", name, t.Excused[name], 100*float64(t.Excused[name])/float64(t.Operations)) //nolint:errcheck // Flush returns the error
+	}
 	if err := errors.Join(w.Flush(), a.printPairs(o, t)); err != nil {
 		return err
 	}

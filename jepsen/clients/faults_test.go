@@ -174,7 +174,7 @@ func TestClientFaults_HistoryIsValid(t *testing.T) {
 		c, proxies := startCluster(t, cluster.Options{Nodes: nodeCount, Network: network})
 		nodes := c.Nodes()
 		faults := []fault{
-			{"slow", nodes[0], func() func() { return proxies[0].cutLink(t) }},
+			{model.ClientLinkFault, nodes[0], func() func() { return proxies[0].cutLink(t) }},
 			stopFault(t, nodes[1]),
 		}
 		if links != nil {

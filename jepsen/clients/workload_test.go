@@ -121,7 +121,7 @@ func (w *workload) begin(c *command, o model.Operation) *model.Operation {
 	c.Strict = true
 	o.Quorums = model.StrongQuorums
 	o.Feature = c.Op
-	o.Node = model.GoClientName
+	o.Node = "client"
 	o.Bucket, o.Key = c.Bucket, string(c.Key)
 	o.ExpiresAt = model.Never
 	if c.Op != "get" {

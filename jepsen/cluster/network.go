@@ -13,11 +13,12 @@ const (
 	HTTP   = 0
 	RPC    = 1
 	Gossip = 2
+	Redis  = 4 // only if Options.Each passes --redis
 )
 
 // Network is the network on which a cluster's nodes run.
 type Network interface {
-	// Address returns the host:port of a node's HTTP, RPC or Gossip listener.
+	// Address returns the host:port of one of a node's listeners.
 	Address(node, listener int) string
 	// Start starts cmd on the given node's network, like cmd.Start.
 	Start(node int, cmd *exec.Cmd) error

@@ -12,7 +12,7 @@ import (
 const portsPerNode = 10
 
 // lastListener is the offset of a node's last port from its base port.
-const lastListener = 2
+const lastListener = 4
 
 // The port range is below the kernel's ephemeral range, so that an outgoing connection cannot take the port of a
 // stopped node, and above the range used by the tests of "henge dev".

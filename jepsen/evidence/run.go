@@ -24,6 +24,7 @@ type Run struct {
 	Faults   []Fault           `json:"faults,omitempty"`
 	Events   map[string]int    `json:"events,omitempty"`   // how often each situation that the test aims to reach occurred
 	Pairs    map[string]bool   `json:"pairs,omitempty"`    // for each pair of features and faults that can overlap, whether it did
+	Excused  map[string]int    `json:"excused,omitempty"`  // by documented limit: the operations that would be anomalies without it
 	Counters map[string]Counts `json:"counters,omitempty"` // final metric values, by node
 	Series   []Series          `json:"series,omitempty"`   // measurements over time
 	Dumps    []checker.Dump    `json:"dumps,omitempty"`    // final replica states

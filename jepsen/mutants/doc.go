@@ -38,6 +38,9 @@
 // prints the rotate:N that selects them again. Mutants whose catcher has random input or racing goroutines are left to
 // ".ci/run release", which runs all.
 //
+// TestMutants_FoundBySimulation runs the selected mutants against HENGE_MUTANT_SEEDS seeds of the combined simulation
+// instead of their catchers, or of the preset that HENGE_MUTANT_TEST names.
+//
 // # File format
 //
 // The files testdata/*.txt define the mutants, one per row. Rows are separated by a blank line:

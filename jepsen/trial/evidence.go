@@ -50,6 +50,9 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 		Faults: faultIntervals(t.steps, t.healedAt), Events: t.events, Counters: t.finalMetrics, Series: t.hintSeries, Dumps: t.dumps,
 		History: h, Plan: raw.Bytes(), Logs: make(map[string][]byte),
 	}
+	if t.features != nil {
+		t.checkFeatures(&r)
+	}
 
 	for _, f := range t.host {
 		answer := "no: "
@@ -124,7 +127,7 @@ func faultIntervals(steps []executedStep, end time.Duration) (list []evidence.Fa
 			continue
 		}
 
-		f := evidence.Fault{Kind: string(s.Do), Text: s.Words, From: s.at, To: end}
+		f := evidence.Fault{Kind: string(s.Do), Text: s.Words, From: s.at, To: end, Offset: s.Offset}
 		if s.Node != "" {
 			f.Nodes = []string{s.Node}
 		}

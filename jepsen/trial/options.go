@@ -43,8 +43,10 @@ var workloadsByName = map[string]struct {
 		"reads, conditions, deletes and TTLs in a linearizable bucket",
 		workload.Options{Bucket: "stock", Clients: 8, Careful: true, Linearizable: true, Pause: 50 * time.Millisecond},
 	},
-	"locks":  {"henge lock on every node, beside a few other clients", workload.Options{Clients: 2, Keys: 4, Careful: true}},
-	"mortal": {"many deletes and expiring values", workload.Options{Clients: 6, Keys: 24, Careful: true, Mortal: true}},
+	combinedWorkload:             {"all features at once, checked by the model of the combined simulation", workload.Options{Clients: 2, Keys: 4, Careful: true}},
+	combinedLinearizableWorkload: {"like combined, with linearizable buckets", workload.Options{Clients: 2, Keys: 4, Careful: true}},
+	"locks":                      {"henge lock on every node, beside a few other clients", workload.Options{Clients: 2, Keys: 4, Careful: true}},
+	"mortal":                     {"many deletes and expiring values", workload.Options{Clients: 6, Keys: 24, Careful: true, Mortal: true}},
 }
 
 // Workloads returns the names of all workloads in sorted order.
@@ -77,6 +79,9 @@ func (o *Options) Validate() error {
 	}
 	if o.Old != "" && o.workloadOptions().Linearizable {
 		errs = append(errs, errors.New("workload linearizable cannot be combined with an upgrade, because the previous release has no linearizable buckets"))
+	}
+	if o.isCombined() && (o.Secret || o.Old != "") {
+		errs = append(errs, fmt.Errorf("workload %s supports neither a secret nor an upgrade: omit them, or use another workload", o.Workload))
 	}
 	if o.Length < time.Second || o.Length > time.Hour {
 		errs = append(errs, fmt.Errorf("run length %v: want 1s to 1h", o.Length))

@@ -15,6 +15,8 @@ import (
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/features"
 	"github.com/hengedb/henge/jepsen/nemesis"
 	"github.com/hengedb/henge/jepsen/workload"
 	"github.com/hengedb/henge/storage/clock"
@@ -26,11 +28,12 @@ const quorumSize = 2
 
 // testRun is the state of a run in progress.
 type testRun struct {
-	opts    Options
-	host    nemesis.Findings // the host's capabilities
-	testbed *testbed
-	world   *workload.World
-	load    workload.Options
+	opts     Options
+	host     nemesis.Findings // the host's capabilities
+	testbed  *testbed
+	world    *workload.World
+	load     workload.Options
+	features *features.Workload // nil unless Options.isCombined
 
 	initialMetrics, finalMetrics map[string]evidence.Counts // by node
 
@@ -92,9 +95,18 @@ func Run(ctx context.Context, o Options) (out evidence.Run, err error) {
 		}
 	}
 
-	// The evidence is saved even if the run fails, because its logs show why.
 	t.world = t.newWorld()
+	if o.isCombined() {
+		if err := t.prepareFeatures(ctx); err != nil {
+			return evidence.Run{}, err
+		}
+	}
+
+	// The evidence is saved even if the run fails, because its logs show why.
 	atEnd, err := t.run(ctx, plan)
+	if t.features != nil {
+		err = errors.Join(err, t.features.Close())
+	}
 	out, saveErr := t.buildEvidence(atEnd, plan, skipped)
 	if saveErr == nil {
 		saveErr = evidence.Save(o.Dir, out)
@@ -137,6 +149,10 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 	t.startPhase("load")
 	load, cancel := context.WithTimeout(ctx, t.opts.Length)
 	defer cancel()
+	if t.features != nil {
+		t.features.Start()
+	}
+
 	var nemesisErr error
 	applied := make(chan struct{})
 	tasks.Go(func() {
@@ -165,8 +181,19 @@ func (t *testRun) run(ctx context.Context, plan nemesis.Plan) (checker.Report, e
 	return append(report, locks...), err
 }
 
-// recordFault adds a nemesis step to the history and reports it as progress.
+// recordFault adds a nemesis step to the history and reports it as progress, just before the step is applied.
 func (t *testRun) recordFault(s nemesis.Step) {
+	// Requests are short, so a fault would otherwise rarely find one in flight.
+	if t.features != nil {
+		r := draw.NewRand(t.opts.Seed, fmt.Sprint("burst at ", s.At))
+		for _, n := range (featureCluster{t}).Members() {
+			if s.Node == "" || s.Node == n.Name() {
+				t.features.Burst(r, n)
+			}
+		}
+		time.Sleep(features.BurstLead) //nolint:forbidigo // milliseconds
+	}
+
 	t.world.History.Add(history.Op{Process: history.NoProcess, Type: history.Info, F: history.Fault, Value: s.Words, T: t.world.Now()})
 	t.world.Saw("fault "+string(s.Do), 1)
 	t.mu.Lock()
@@ -189,6 +216,10 @@ func (t *testRun) recoverAndCheck(ctx context.Context) (checker.Report, error) {
 	t.mu.Unlock()
 
 	t.startPhase("drain")
+	if t.features != nil {
+		t.features.AwaitLoad()
+		t.features.Stop()
+	}
 	pending, err := t.waitForHints(ctx)
 	if err != nil {
 		return nil, err
@@ -206,6 +237,13 @@ func (t *testRun) recoverAndCheck(ctx context.Context) (checker.Report, error) {
 	}
 	t.dumps = t.world.Dump(ctx, t.load, members)
 	t.world.ReadAll(ctx, t.load, history.Final, members)
+	if t.features != nil {
+		dumps, err := t.finishFeatures(ctx, members)
+		if err != nil {
+			return nil, err
+		}
+		t.dumps = append(t.dumps, dumps...)
+	}
 
 	alive := checker.Result{Checker: "processes", Valid: checker.Valid, Stats: map[string]int{"nodes": len(t.testbed.remotes)}}
 	for _, text := range slices.Concat(exits, t.loggedPanics()) {

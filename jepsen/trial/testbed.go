@@ -70,7 +70,12 @@ func newTestbed(ctx context.Context, o Options, host nemesis.Findings, plan neme
 
 	s.cluster, err = cluster.Start(ctx, cluster.Options{
 		Binary: cmp.Or(o.Old, o.Binary), Nodes: o.Nodes, Room: 1, Dir: o.Dir, Network: network,
-		Each: equipment.Args,
+		Each: func(node int) []string {
+			if o.isCombined() {
+				return append(equipment.Args(node), "--redis", network.Address(node, cluster.Redis))
+			}
+			return equipment.Args(node)
+		},
 		Args: []string{"--log-level", "info"}, Secret: o.Secret,
 	})
 	if err != nil {

@@ -15,8 +15,10 @@ func (s *simulation) runCausalClients() {
 	if err := s.lab.Serve(s.ctx, load, *s.causal); err != nil {
 		s.AddAnomaly("progress", nil, "the causal clients cannot start: %v", err)
 	}
+}
 
-	// The faults have not ended yet, so this shows which background work they have overlapped with.
+// countBackgroundWork runs before the faults end, and so shows which background work they have overlapped with.
+func (s *simulation) countBackgroundWork() {
 	for _, effort := range s.lab.Efforts() {
 		for metric, count := range effort.Count {
 			s.lab.Sometimes.SawIf(count > 0, metric+" rose during faults")

@@ -2,13 +2,12 @@ package combined
 
 import (
 	"context"
-	"log/slog"
 	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
-	"github.com/hengedb/henge/cmd/henge/backuptest"
+	"github.com/hengedb/henge/cmd/henge/backup"
 	"github.com/hengedb/henge/jepsen/internal/features"
 	"github.com/hengedb/henge/jepsen/lab"
 )
@@ -21,8 +20,6 @@ type labCluster struct {
 	*lab.Sometimes
 	*lab.Host // of the clients
 	lab       *lab.Lab
-	backupDir string
-	log       *slog.Logger
 }
 
 func (c *labCluster) Nodes() []features.Node { return c.wrap(c.lab.Nodes()) }
@@ -59,8 +56,8 @@ type labProcess struct {
 
 func (p labProcess) Bucket(name string) kv.ExtendedBucket { return p.Node.Bucket(name) }
 
-func (p labProcess) NearCache(bucket string, maxAge time.Duration) kv.Bucket {
-	return p.Node.Bucket(bucket).Near(henge.NearOptions{MaxAge: maxAge}) // closed with its node
+func (p labProcess) NearCache(bucket string, maxAge time.Duration) features.NearCache {
+	return p.Node.Bucket(bucket).Near(henge.NearOptions{MaxAge: maxAge})
 }
 
 func (p labProcess) ChangeSettings(ctx context.Context, change wire.SettingsChange) error {
@@ -68,21 +65,12 @@ func (p labProcess) ChangeSettings(ctx context.Context, change wire.SettingsChan
 	return err
 }
 
-func (p labProcess) Backup(ctx context.Context, buckets []string) (at time.Time, isIncremental bool, err error) {
-	return p.backupCommands().Backup(ctx, p.cluster.backupDir, buckets)
-}
-
-func (p labProcess) Restore(ctx context.Context, at time.Time, bucket, target string) error {
-	return p.backupCommands().Restore(ctx, p.cluster.backupDir, at, bucket, target)
-}
-
-func (p labProcess) backupCommands() backuptest.Cluster {
-	notify := func(text string) { p.cluster.log.Info("backup notice", "node", "backups", "text", text) }
-	commands := backuptest.Cluster{Node: p.Node, Notify: notify}
+func (p labProcess) Backups() backup.Cluster {
+	var peers []*henge.Node
 	for _, n := range p.cluster.lab.Members() {
-		if member := n.Process(); member != nil {
-			commands.Members = append(commands.Members, member)
+		if peer := n.Process(); peer != nil {
+			peers = append(peers, peer)
 		}
 	}
-	return commands
+	return backup.Embedded(p.Node, peers...)
 }

@@ -21,6 +21,7 @@ const (
 	withBadMachine       = "bad machine"
 	withLateChange       = "late change" // a layout change after the load, once its deletes have been collected
 	withIngestionCrashes = "ingestion crashes"
+	withoutBursts        = "no bursts"     // only for presets whose plans have hundreds of steps
 	withInterruptions    = "interruptions" // only for presets: most layout changes are interrupted, some by a death
 )
 
@@ -28,8 +29,8 @@ var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, features.WithTTLs: 0.7, features.WithDefaultTTL: 0.15, features.WithLargeValues: 0.15,
 	features.WithStrict: 0.5, features.WithWeakQuorums: 0.25, features.WithCoordinators: 0.25, features.WithReclaimEarly: 0.3, withAllFallbacks: 0.2,
 	withBadMachine: 0.8, features.WithSweeps: 0.8, withLateChange: 0.3,
-	withIngestionCrashes: 0.2, features.WithFeedExpiry: 0.15, features.WithHTTP: 0.3, features.WithFieldTTLs: 0.6,
-	features.WithLinearizable: 0.35,
+	withIngestionCrashes: 0.2, features.WithFeedExpiry: 0.15, features.WithHTTP: 0.5, features.WithFieldTTLs: 0.6,
+	features.WithLinearizable: 0.35, features.WithProxy: 0.7,
 }
 
 const (
@@ -80,6 +81,7 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	c.Enabled[withGC] = c.Enabled[withGC] || c.Enabled[withLateChange]
 	c.Enabled["counters"] = c.Enabled["counters"] || c.Enabled["hashes"] // they share a bucket and a checker
 	c.Enabled[features.WithFieldTTLs] = c.Enabled[features.WithFieldTTLs] && c.Enabled["documents"]
+	c.Enabled[features.WithProxy] = c.Enabled[features.WithProxy] && c.Enabled[features.WithHTTP]
 
 	c.options = lab.Options{
 		Seed: seed, Nodes: draw.Pick(r, 1, 1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 7), Replicas: draw.Pick(r, 1, 3, 3, 3, 3, 3, 5, 5),

@@ -151,12 +151,14 @@ func namesInConfig(c config) map[string]bool {
 	return names
 }
 
+// stepsOfComposites has the kinds of step of those faults that are not named after one.
+var stepsOfComposites = map[string][]string{"isolation": {"split"}, "zone loss": {"split", "power"}, longStall: {"stall"}, allClocks: {"clock"}}
+
 // namesOfFault returns the names in faultKinds that describe a fault.
 func (s *simulation) namesOfFault(f evidence.Fault) []string {
 	names := []string{f.Kind}
 	for _, drawn := range s.drawnFaults {
-		isComposite := drawn.name == "isolation" && f.Kind == "split" || drawn.name == "zone loss" && (f.Kind == "split" || f.Kind == "power")
-		if isComposite && (s.layouts[0].from+drawn.from-f.From).Abs() < overlapMargin {
+		if slices.Contains(stepsOfComposites[drawn.name], f.Kind) && (s.layouts[0].from+drawn.from-f.From).Abs() < overlapMargin {
 			names = append(names, drawn.name)
 		}
 	}

@@ -36,6 +36,9 @@ func faultKinds() []faultKind {
 		{name: "slowdisk", chance: 0.25, draw: (*planner).slowDisk},
 		{name: "full", chance: 0.25, draw: (*planner).fillDisk},
 		{name: "clock", chance: 0.65, draw: (*planner).stepClock},
+		{name: model.ClientLinkFault, chance: 0.4, draw: (*planner).cutClientLink},
+		{name: longStall, chance: 0.2, draw: (*planner).stallLong},
+		{name: allClocks, chance: 0.4, draw: (*planner).stepAllClocks},
 		{name: "wipe", chance: 0.14, draw: (*planner).wipeDisk, losesDisk: true},
 		{name: "restore", chance: 0.14, draw: (*planner).rollBackDisk, losesDisk: true},
 		{name: "growth", chance: 0.5, draw: (*planner).grow, isChange: true},
@@ -116,6 +119,8 @@ func (c *config) drawPlan(r *rand.Rand) {
 
 	c.options.Spares = p.named - c.options.Nodes
 	c.plan = c.plan.With(nil)
+
+	p.expandClockSteps()
 
 	// The nodes that join later are not known when a split is drawn, so assign them to its sides now.
 	for _, s := range c.plan {

@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/features"
+	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -61,6 +62,20 @@ func TestSimulation_LocksAndScans(t *testing.T) {
 func TestSimulation_Linearizable(t *testing.T) {
 	must.SkipIfShort(t)
 	forced := preset{features.WithLinearizable: true, "conditions": true, "counters": true, "redis": true}
+	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
+}
+
+// Writes of every kind are retried, delayed and replayed between their clients and the nodes.
+func TestSimulation_Retries(t *testing.T) {
+	must.SkipIfShort(t)
+	if !seeds.IsLong() {
+		t.Skip("TestSimulation_Combined samples this preset; set HENGE_LONG")
+	}
+
+	// Leave out what the allowances excuse most.
+	forced := only("puts", "gets", "overwrites", "batches", "conditions", "renewals", "redis", "hashes", "documents")
+	forced["clock"], forced[features.WithWeakQuorums], forced[withLateChange] = false, false, false
+	forced[features.WithHTTP], forced[features.WithProxy], forced[model.ClientLinkFault] = true, true, true
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
 }
 

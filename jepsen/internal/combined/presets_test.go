@@ -154,18 +154,20 @@ func drawCausalConfig(seed uint64, cluster shape, forced preset, clients lab.Wor
 
 // checkPreset checks one seed, or with HENGE_LONG as many as it takes for all the given events to occur, because a run
 // that never reaches the situation under test passes vacuously.
-func checkPreset(t *testing.T, events []string, draw func(seed uint64) config) {
+func checkPreset(t *testing.T, events []string, drawSeed func(seed uint64) config) {
 	t.Helper()
 	must.SkipIfShort(t)
 	_, isSingleSeed := seeds.Single()
-	events = append(events, "available: causal judged")
+	if drawSeed(1).causal != nil {
+		events = append(events, "available: causal judged")
+	}
 	if isSingleSeed || !seeds.IsLong() {
 		events = nil
 	}
 
 	var seen lab.Sometimes
 	seeds.OverUntil(t, 0, 1, func() bool { return len(seen.Missing(events...)) == 0 }, func(t *testing.T, seed uint64) {
-		c := draw(seed)
+		c := drawSeed(seed)
 		c.plan = capture.PlanOrOverride(t, c.plan)
 		out := runSeed(t, c, (*capture.Log).Save)
 		if out.Report.Valid() != checker.Valid {

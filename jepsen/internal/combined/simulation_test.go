@@ -18,6 +18,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/features"
 	"github.com/hengedb/henge/jepsen/internal/model"
@@ -35,9 +36,10 @@ type simulation struct {
 	cluster   *labCluster
 	workload  *features.Workload
 
-	startsAt   time.Duration  // of the load
-	tasks      sync.WaitGroup // the causal clients, and the trackers of layout changes
-	quiescence checker.Report
+	startsAt    time.Duration // of the load
+	convergedAt time.Duration
+	tasks       sync.WaitGroup // the causal clients, and the trackers of layout changes
+	quiescence  checker.Report
 
 	mu       sync.Mutex       // guards the fields below
 	changes  []evidence.Fault // see model.Options
@@ -50,6 +52,7 @@ type simulation struct {
 // as an anomaly, so that its history and logs are saved like those of any other.
 func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evidence.Run, error) {
 	c.options.Logger = log
+	c.BackupDir = dir
 	opened := time.Now()
 	l, err := lab.Open(ctx, c.options)
 	if err != nil {
@@ -59,7 +62,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	ctx, cancel := context.WithCancel(ctx)
 	s := &simulation{config: c, ctx: ctx, lab: l}
 	s.Opened = opened
-	s.cluster = &labCluster{Sometimes: l.Sometimes, Host: l.Net.Host(clientHost), lab: l, backupDir: dir, log: log}
+	s.cluster = &labCluster{Sometimes: l.Sometimes, Host: l.Net.Host(clientHost), lab: l}
 	dumps, runErr := s.run(log)
 	out := l.Evidence()
 
@@ -70,7 +73,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	}
 	time.Sleep(time.Minute) // let outstanding timers fire before the bubble ends
 
-	out.Faults = append(out.Faults, s.changes...)
+	out.Faults = s.describeFaults(out.Faults)
 	out.Dumps = dumps
 	out.Facts = s.describe()
 	if manifest, err := os.ReadFile(filepath.Join(dir, "backup.json")); err == nil {
@@ -83,7 +86,10 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 		out.Report = append(out.Report, checker.Converged(dumps, nil))
 	}
 	if c.causal != nil {
-		out.Report = model.MergeResults(out.Report, append(m.CheckCausal(l.History.History()), s.quiescence...)...)
+		out.Report = model.MergeResults(out.Report, "causal ", append(m.CheckCausal(l.History.History()), s.quiescence...)...)
+	}
+	if os.Getenv(capture.EnvDir) != "" { // it takes a tenth of a run, and only a saved run shows it
+		out.Excused = m.CountExcused()
 	}
 	out.Pairs = s.coverPairs(out.Faults)
 
@@ -95,11 +101,15 @@ func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 	options := model.Options{
 		Nodes: s.options.Nodes, Spares: s.options.Spares, Replicas: s.options.Replicas,
 		Linearizable: s.Enabled[features.WithLinearizable], MayFailOver: s.Enabled[withDistance],
+		Grace: s.options.Forget.Grace, HasWrongClientClocks: s.Enabled[features.WithContenderClocks],
 		Faults: faults, Changes: s.changes, Removals: s.removals,
 		Resizes: slices.SortedFunc(slices.Values(s.resizes), func(a, b model.Resize) int { return cmp.Compare(a.From, b.From) }),
 	}
 	for _, step := range s.plan {
 		options.MaxLeaving = max(options.MaxLeaving, len(step.Leaving))
+		if step.Do == lab.FaultSlowDisk {
+			options.SyncDelay = max(options.SyncDelay, step.Delay)
+		}
 	}
 	return options
 }
@@ -129,6 +139,7 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 		return nil, err
 	}
 	s.workload.AwaitLoad()
+	s.countBackgroundWork()
 
 	// End the faults, and wait for the replicas to converge without any reads.
 	if err := s.lab.Recover(s.ctx); err != nil {
@@ -142,6 +153,7 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 		return dumps, err
 	}
 
+	s.convergedAt = s.Now()
 	s.workload.Finish()
 	if s.causal != nil {
 		s.readCausalKeysFinally()
@@ -200,7 +212,7 @@ func (s *simulation) applyPlan() error {
 		if step.Do == lab.EndHeal {
 			lead = 400 * time.Millisecond
 		}
-		if wait := s.startsAt + step.At - lead - s.Now(); wait > 0 && s.Now()+wait < s.startsAt+runLength {
+		if wait := s.startsAt + step.At - lead - s.Now(); wait > 0 && s.Now()+wait < s.startsAt+runLength && !s.Enabled[withoutBursts] {
 			time.Sleep(wait)
 			s.sendBurst(r, step, victim)
 		}
@@ -215,6 +227,11 @@ func (s *simulation) applyPlan() error {
 		if step.Do == lab.FaultSplit {
 			// No node has noticed the partition yet, so these puts must find the live nodes within their timeout.
 			s.workload.BurstPuts(r)
+
+			// These writes may be stored only on the victim's side, and are retried on the other.
+			if victim != nil && s.Now() < s.startsAt+runLength {
+				s.workload.Burst(r, labNode{victim, s.cluster})
+			}
 		}
 		if isLayoutChange(step) || step.Do == lab.FaultWipe {
 			s.tasks.Go(func() { s.trackChange(step) })
@@ -317,7 +334,7 @@ func (s *simulation) awaitConvergence() (dumps []checker.Dump, err error) {
 	for began := time.Now(); time.Since(began) < features.RepairTimeout; time.Sleep(5 * time.Second) {
 		pending := s.lab.Drain(s.ctx)
 		dumps = nil
-		for _, bucket := range s.workload.CheckedBuckets() {
+		for _, bucket := range append(s.workload.CheckedBuckets(), model.LockBucket) {
 			dumps = append(dumps, s.lab.DumpKeys(s.ctx, bucket, s.UsedKeys(bucket))...)
 		}
 		if s.causal != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/cmd/henge/backup"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
@@ -52,23 +53,27 @@ func (w *Workload) backUp(r *rand.Rand) *model.Operation {
 		buckets = append(buckets, model.LockBucket)
 	}
 
-	var at time.Time
-	var isIncremental bool
+	var point backup.Point
 	o := w.runBackupCommand(r, "", func(p Process) (err error) {
-		at, isIncremental, err = p.Backup(w.ctx, buckets)
+		point, err = backup.Create(w.ctx, p.Backups(), w.BackupDir, backup.Options{Buckets: buckets, Notify: w.logBackupNotice})
 		return err
 	})
 
 	if o.IsOK() {
-		o.Detail = fmt.Sprintf("restore point %v, incremental: %v", w.ExpiryOf(at), isIncremental)
-		w.restorePoints = append(w.restorePoints, restorePoint{at, o})
-		w.cluster.SawIf(isIncremental, "an incremental backup was taken")
+		o.Detail = fmt.Sprintf("restore point %v, incremental: %v", w.ExpiryOf(point.Time), point.Incremental)
+		w.restorePoints = append(w.restorePoints, restorePoint{point.Time, o})
+		w.cluster.SawIf(len(point.Incremental) > 0, "an incremental backup was taken")
 	}
 	return o
 }
 
 func (w *Workload) restore(r *rand.Rand, point restorePoint, bucket, target string) *model.Operation {
-	return w.runBackupCommand(r, bucket, func(p Process) error { return p.Restore(w.ctx, point.at, bucket, target) })
+	options := backup.RestoreOptions{At: point.at, Buckets: []string{bucket}, As: target, Replace: true, Concurrency: 1, Notify: w.logBackupNotice}
+	return w.runBackupCommand(r, bucket, func(p Process) error { return backup.Restore(w.ctx, p.Backups(), w.BackupDir, options) })
+}
+
+func (w *Workload) logBackupNotice(text string) {
+	w.log.Info("backup notice", "node", "backups", "text", text)
 }
 
 // restoreBackups restores one backup from the time of the faults and a final one into new buckets. Their keys are

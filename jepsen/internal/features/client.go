@@ -5,13 +5,26 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"time"
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 )
 
-// connectGoClient creates the client that all HTTP sessions share.
-func (w *Workload) connectGoClient() (err error) {
+// route is the way in which a session's requests reach the cluster.
+type route int
+
+const (
+	viaProcess   route = iota // Node.Process
+	viaGoClient               // with its routing, deadlines and retries
+	viaPlainHTTP              // one request without a deadline, as curl and older clients send it
+)
+
+// plainTimeout is when a plain HTTP client abandons a request.
+const plainTimeout = 1500 * time.Millisecond
+
+// createClients creates the clients that all HTTP sessions share.
+func (w *Workload) createClients() (err error) {
 	w.transport = &http.Transport{
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return w.cluster.Dial(ctx, address) },
 		MaxIdleConnsPerHost: w.Keys,
@@ -19,12 +32,20 @@ func (w *Workload) connectGoClient() (err error) {
 
 	var mu sync.Mutex // guards r
 	r := draw.NewRand(w.Seed, "Go client")
-	options := client.Options{HTTP: &http.Client{Transport: w.transport}, Rand: func() uint64 {
+	options := client.Options{HTTP: &http.Client{Transport: proxy{w}}, Rand: func() uint64 {
 		mu.Lock()
 		defer mu.Unlock()
 		return r.Uint64()
 	}}
+
+	w.plainClients = make(map[Node]*client.Client)
 	for _, n := range w.cluster.Nodes() {
+		w.plainClients[n], err = client.New(client.Options{
+			URLs: []string{n.URL()}, Pinned: true, Attempts: 1, Timeout: plainTimeout, HTTP: options.HTTP, Rand: options.Rand,
+		})
+		if err != nil {
+			return err
+		}
 		options.URLs = append(options.URLs, n.URL())
 	}
 

@@ -8,6 +8,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/cmd/henge/backup"
 )
 
 // Cluster is a simulated or a real cluster, as its applications see it.
@@ -39,8 +40,7 @@ type Node interface {
 // Process sends requests to one node, without retries. Implementations must be comparable.
 type Process interface {
 	Bucket(name string) kv.ExtendedBucket
-	// NearCache returns a new near cache, which the cluster closes.
-	NearCache(bucket string, maxAge time.Duration) kv.Bucket
+	NearCache(bucket string, maxAge time.Duration) NearCache
 
 	BucketProperties(ctx context.Context, name string) (henge.BucketProperties, error)
 	CreateBucket(ctx context.Context, name string, settings henge.BucketChange) (henge.BucketProperties, error)
@@ -48,8 +48,12 @@ type Process interface {
 	DropBucket(ctx context.Context, name string) error
 	ChangeSettings(ctx context.Context, change wire.SettingsChange) error
 
-	// Backup adds a restore point to the run's backup, and returns the time that selects it.
-	Backup(ctx context.Context, buckets []string) (at time.Time, isIncremental bool, err error)
-	// Restore writes one bucket of a restore point over the bucket target.
-	Restore(ctx context.Context, at time.Time, bucket, target string) error
+	// Backups returns the source of a backup, or the target of a restore.
+	Backups() backup.Cluster
+}
+
+// NearCache is the near cache of an embedded node or of the Go client.
+type NearCache interface {
+	kv.Bucket
+	Close()
 }

@@ -10,32 +10,39 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // The traits of the buckets and the clients.
 const (
-	WithTTLs          = "TTLs"
-	WithDefaultTTL    = "default TTL"
-	WithLargeValues   = "large values"
-	WithStrict        = "strict buckets"
-	WithWeakQuorums   = "weak quorums"
-	WithCoordinators  = "coordinator setting"
-	WithReclaimEarly  = "reclaim early"
-	WithSweeps        = "sweeps" // see Workload.Sweep
-	WithFeedExpiry    = "short feed retention"
-	WithHTTP          = "HTTP client" // half of the actions use the Go client, with its routing and retries
-	WithFieldTTLs     = "field TTLs"
-	WithLinearizable  = "linearizable buckets"           // the lww bucket and the counters
-	WithStrictInstead = "strict instead of linearizable" // only for the test that the checker can fail
+	WithTTLs            = "TTLs"
+	WithDefaultTTL      = "default TTL"
+	WithLargeValues     = "large values"
+	WithStrict          = "strict buckets"
+	WithWeakQuorums     = "weak quorums"
+	WithCoordinators    = "coordinator setting"
+	WithReclaimEarly    = "reclaim early"
+	WithSweeps          = "sweeps" // see Workload.Sweep
+	WithFeedExpiry      = "short feed retention"
+	WithHTTP            = "HTTP client"  // most actions use the Go client or plain HTTP
+	WithProxy           = "faulty proxy" // half of those write through a proxy
+	WithFieldTTLs       = "field TTLs"
+	WithLinearizable    = "linearizable buckets"           // the lww bucket and the counters
+	WithMediumTTLs      = "medium TTLs"                    // only for presets: reclaimable values that expire within the error of a clock
+	WithContenderClocks = "contenders' clocks"             // only for presets: those who compete for a lock have wrong clocks
+	WithStrictInstead   = "strict instead of linearizable" // only for the test that the checker can fail
 )
 
 // Config selects the features of a run and their settings.
 type Config struct {
-	Seed    uint64
-	Enabled map[string]bool // the features and traits of this run
-	Length  time.Duration   // of the load
-	Zones   int             // how many the cluster has, named z1, z2 and so on
-	DropAt  time.Duration   // when the feature "bucket drops" acts, from the start of the load
+	Seed      uint64
+	Enabled   map[string]bool // the features and traits of this run
+	Length    time.Duration   // of the load
+	Speedup   int             // multiplies the rate of actions; 0 means 1
+	Zones     int             // how many the cluster has, named z1, z2 and so on
+	BackupDir string
+	IsRemote  bool          // a Process sends its requests over HTTP
+	DropAt    time.Duration // when the feature "bucket drops" acts, from the start of the load
 
 	// Set by DrawSettings.
 	Keys       int                      // per bucket
@@ -51,6 +58,9 @@ func (c *Config) DrawSettings(r *rand.Rand) {
 		c.Keys = 32
 	}
 	c.valueSizes = draw.Pick(r, []int{16}, []int{300}, []int{16, 255, 256, 1000}, []int{1000})
+	if c.Enabled[WithMediumTTLs] {
+		c.Keys, c.valueSizes = 200, []int{storage.MinReclaimBytes}
+	}
 	if c.Enabled[WithDefaultTTL] {
 		c.defaultTTL = draw.Pick(r, 5*time.Second, model.LongTTL)
 	}

@@ -4,6 +4,8 @@
 // The features share a few buckets and keys. Only a window of the keys is written at any time, so that the last writes
 // to most keys happen during the faults, and no later write hides their loss.
 //
+// Most actions retry their writes while the outcome is unknown, and some send them through a faulty proxy.
+//
 // # Adding a feature
 //
 // Add a row to [All]. Its workload sends requests through a session, which records them. A feature that reads and

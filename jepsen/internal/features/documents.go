@@ -1,7 +1,7 @@
 package features
 
 import (
-	"time"
+	"context"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
@@ -34,7 +34,6 @@ func editDocument(c *session) {
 
 	o := c.start(history.Update, c.key)
 	edits := []henge.Edit{henge.Inc("count", 1), henge.Add("elements", o.ID)}
-	options.OpID = o.ID
 	if removes != "" {
 		o.Removes, o.HasContext = removes, options.Context != ""
 		edits = append(edits, henge.Remove("elements", removes))
@@ -46,26 +45,8 @@ func editDocument(c *session) {
 		edits = append(edits, henge.Set("fields/"+o.ID, true), henge.Expire("fields/"+o.ID, o.TTL))
 	}
 
-	// Retry on other nodes with the same idempotency key, under which the update must count once. Few outcomes then
-	// remain unknown, so the checker's bounds on the counter are tight.
-	for attempt, mayBeStored := 0, false; attempt < maxUpdateAttempts; attempt++ {
-		var receipt henge.Receipt
-		err := c.callBucket(func(b kv.ExtendedBucket) (err error) {
-			receipt, err = b.MergeWith(c.ctx, c.key, c.writeOptions(options), edits...)
-			return err
-		})
-		c.finishWrite(o, receipt, err)
-
-		c.cluster.SawIf(mayBeStored && o.IsOK(), "a document update was retried")
-		if mayBeStored && !o.IsOK() {
-			o.Outcome = history.Info
-		}
-		mayBeStored = o.MayHaveEffect()
-		if o.IsOK() || !mayBeStored {
-			return
-		}
-
-		c.pause(draw.Between(c.r, 0, time.Duration(attempt+1)*time.Second))
-		c.node = c.DrawNode(c.r)
-	}
+	c.maxAttempts = maxUpdateAttempts
+	_, _ = c.sendWrite(c.ctx, o, options, func(ctx context.Context, b kv.ExtendedBucket, options henge.WriteOptions) (henge.Receipt, error) {
+		return b.MergeWith(ctx, c.key, options, edits...)
+	})
 }

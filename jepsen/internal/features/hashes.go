@@ -36,10 +36,14 @@ func useHash(c *session) {
 		if _, _ = c.Get(c.ctx, c.key, henge.ReadOptions{}); len(c.last.Shown) == 0 {
 			return
 		}
-		o := c.start(history.Update, c.key)
-		o.EditsField, o.Removes = true, draw.Pick(c.r, c.last.Shown...).ID
-		_, err := c.redis("HDEL", c.key, o.Removes)
-		c.finish(o, err)
+		field := draw.Pick(c.r, c.last.Shown...).ID
+		c.retry(func() bool {
+			o := c.start(history.Update, c.key)
+			o.EditsField, o.Removes = true, field
+			_, err := c.redis("HDEL", c.key, field)
+			c.finish(o, err)
+			return isUnknown(o)
+		})
 	}
 }
 

@@ -3,6 +3,7 @@ package features
 import (
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"time"
 
 	"github.com/hengedb/henge"
@@ -27,6 +28,9 @@ func drawTTL(r *rand.Rand) time.Duration {
 // drawExpiry returns the options of a put, with an expiry in any of its forms.
 func (c *session) drawExpiry() henge.WriteOptions {
 	switch n := c.r.IntN(6); {
+	case c.Enabled[WithMediumTTLs]:
+		ttl := draw.Between(c.r, time.Second, draw.Pick(c.r, 10*time.Second, 4*time.Minute))
+		return henge.WriteOptions{ExpiresAt: time.Now().Add(ttl).Truncate(time.Millisecond)}
 	case n == 0:
 		return henge.WriteOptions{TTL: henge.NoTTL}
 	case n == 1 || !c.Enabled[WithTTLs]:
@@ -44,14 +48,31 @@ func get(c *session) {
 	_, _ = c.Get(c.ctx, c.key, henge.ReadOptions{})
 }
 
-// putBlindly retries a put with an unknown outcome on another node, as the client does.
-func putBlindly(c *session) {
-	value, options := c.newValue(), c.drawExpiry()
-	options.OpID = idOf(value)
-	if _, err := c.Put(c.ctx, c.key, value, options); henge.OutcomeOf(err) == henge.Unknown && c.r.IntN(2) == 0 {
-		c.node, c.last.Side = c.DrawNode(c.r), 0
-		_, _ = c.Put(c.ctx, c.key, value, options)
+func putBlindly(c *session) { _, _ = c.Put(c.ctx, c.key, c.newValue(), c.drawExpiry()) }
+
+// overwrite writes a key, and then replaces its value through other nodes, which no late copy of the first write may undo.
+func overwrite(c *session) {
+	began := c.Now()
+	draw.Pick(c.r, putBlindly, putBlindly, deleteKey)(c)
+
+	// A slow or proxied write may have been sent twice, so it is often followed by more writes than a key remembers.
+	count := 1
+	if c.Now()-began > 100*time.Millisecond || c.proxy != nil {
+		count = draw.Pick(c.r, 1, 12)
 	}
+
+	c.proxy = nil
+	for range count {
+		c.pause(draw.Between(c.r, time.Millisecond, 50*time.Millisecond))
+		c.node = c.DrawNode(c.r)
+		draw.Pick(c.r, putBlindly, putWithContext, putWithContext, deleteKey)(c)
+	}
+}
+
+// putIfUnmodified sends If-Unmodified-Since, which only HTTP has. The model treats it as a put that may be rejected.
+func putIfUnmodified(c *session) {
+	c.proxy.header = http.Header{"If-Unmodified-Since": {time.Now().Add(draw.Between(c.r, -time.Second, 2*time.Second)).UTC().Format(http.TimeFormat)}}
+	putBlindly(c)
 }
 
 // readAndThink reads the session's key, and may then wait and move to another node. It returns false if the read fails.
@@ -81,6 +102,11 @@ func deleteKey(c *session) {
 }
 
 func writeConditionally(c *session) {
+	if c.proxy != nil && c.isLinearizable(c.bucket) && c.r.IntN(2) == 0 {
+		putIfUnmodified(c)
+		return
+	}
+
 	value, ok := c.readAndThink()
 	if !ok {
 		return
@@ -97,13 +123,13 @@ func writeConditionally(c *session) {
 	}
 
 	if c.isLinearizable(c.bucket) {
-		c.putUntilDefinite(c.newValue(), options)
-		return
+		c.maxAttempts = model.MaxResolveAttempts
 	}
 	_, _ = c.Put(c.ctx, c.key, c.newValue(), options)
 }
 
 func update(c *session) {
+	c.maxAttempts = 1 // Update retries by itself
 	attempts := 0
 	_, _ = request.Update(c.ctx, c, c.key, func([]henge.Sibling) ([]byte, error) {
 		if attempts++; attempts > 4 {
@@ -113,42 +139,21 @@ func update(c *session) {
 	})
 }
 
+// renew renews a TTL. Renew has no options and no operation ID, so each attempt is an operation of its own.
 func renew(c *session) {
-	c.bucket, c.quorums = model.LWWBucket, model.Quorums{} // Renew has no options
-	o := c.start(history.Renew, c.key)
-	o.TTL = drawTTL(c.r)
+	c.bucket, c.quorums = model.LWWBucket, model.Quorums{}
+	c.retry(func() bool {
+		o := c.start(history.Renew, c.key)
+		o.TTL = drawTTL(c.r)
 
-	var receipt henge.Receipt
-	err := c.callBucket(func(b kv.ExtendedBucket) (err error) {
-		receipt, err = b.Renew(c.ctx, c.key, o.TTL)
-		return err
+		var receipt henge.Receipt
+		err := c.callBucket(func(b kv.ExtendedBucket) (err error) {
+			receipt, err = b.Renew(c.throughProxy(c.ctx, o), c.key, o.TTL)
+			return err
+		})
+		c.finishWrite(o, receipt, err)
+		return isUnknown(o)
 	})
-	c.finishWrite(o, receipt, err)
-}
-
-// sendBatch sends a put, a get and a delete, on different keys or on the same.
-func sendBatch(c *session) {
-	items := []henge.Item{{Put: c.key, Value: c.newValue(), Write: c.drawExpiry()}, {Get: c.drawKey(c.r)}, {Delete: c.drawKey(c.r)}}
-	put := c.startWrite(history.Put, items[0].Put, items[0].Value, items[0].Write)
-	get := c.start(history.Get, items[1].Get)
-	del := c.startWrite(history.Delete, items[2].Delete, nil, items[2].Write)
-
-	results := make([]henge.BatchResult, len(items))
-	err := c.callBucket(func(b kv.ExtendedBucket) error {
-		q := c.requestQuorums()
-		results = b.Batch(c.ctx, items, henge.BatchOptions{R: q.R, W: q.W, Strict: q.Strict, Unsynced: q.Unsynced, Patience: time.Second})
-		return nil
-	})
-	if err != nil {
-		results = []henge.BatchResult{{Err: err}, {Err: err}, {Err: err}}
-	}
-
-	c.finishWrite(put, results[0].Receipt, results[0].Err)
-	c.finish(get, results[1].Err)
-	c.finishWrite(del, results[2].Receipt, results[2].Err)
-	if get.IsOK() {
-		c.observe(get, results[1].Value)
-	}
 }
 
 // drawRange returns a range of the given number of keys that ends with the session's key.
@@ -162,66 +167,7 @@ func (c *session) drawRange(keys int) henge.ScanOptions {
 
 func scan(c *session) { c.Scan(c.ctx, c.drawRange(1+c.r.IntN(8))) }
 
-func deleteRange(c *session) { _, _ = kv.DeleteRange(c.ctx, c, c.drawRange(1+c.r.IntN(3))) }
-
-// nearCacheKey identifies the near cache of one bucket in one process.
-type nearCacheKey struct {
-	process Process
-	bucket  string
-}
-
-func readNearCache(c *session) {
-	c.quorums = model.Quorums{R: 1} // the guarantee of a cached read
-	c.readCached()
-}
-
-// readCached reads through the near cache of the session's node. MaxAge is long, so only the feed can invalidate it.
-func (c *session) readCached() *model.Operation {
-	o := c.start(history.Get, c.key)
-	o.IsCache, o.Side = true, 0
-
-	var value henge.Value
-	err := c.call(func(n Process) (err error) {
-		key := nearCacheKey{n, c.bucket}
-		cache, ok := c.nearCaches.Load(key)
-		if !ok {
-			cache = n.NearCache(c.bucket, time.Hour)
-			c.nearCaches.Store(key, cache)
-		}
-		value, err = cache.(kv.Bucket).Get(c.ctx, c.key, henge.ReadOptions{}) //nolint:errcheck // the map has one type
-		return err
-	})
-	c.finish(o, err)
-
-	if o.IsOK() {
-		c.observe(o, value)
-	}
-	return o
-}
-
-// readNearCachesFinally reads every key from the caches that are left, which must have been invalidated by now.
-func readNearCachesFinally(w *Workload, r *rand.Rand) {
-	w.pause(10 * time.Second)
-	for _, node := range w.cluster.Members() {
-		for _, bucket := range model.SharedBuckets {
-			if _, ok := w.nearCaches.Load(nearCacheKey{node.Process(), bucket}); !ok {
-				continue
-			}
-			for _, key := range w.UsedKeys(bucket) {
-				w.newSession(r, "near caches", node, bucket, key).readCached().IsFinal = true
-			}
-		}
-	}
-}
-
-// putUntilDefinite repeats a put on other nodes while its outcome is unknown.
-func (c *session) putUntilDefinite(value []byte, options henge.WriteOptions) {
-	options.OpID = idOf(value)
-	for range model.MaxResolveAttempts {
-		if _, _ = c.Put(c.ctx, c.key, value, options); c.last.Outcome != history.Info {
-			return
-		}
-		c.pause(draw.Between(c.r, 0, 500*time.Millisecond))
-		c.node = c.DrawNode(c.r)
-	}
+func deleteRange(c *session) {
+	c.maxAttempts = 1 // the deletes run concurrently
+	_, _ = kv.DeleteRange(c.ctx, c, c.drawRange(1+c.r.IntN(3)))
 }

@@ -13,7 +13,7 @@ import (
 // generateLoad starts client actions until the load ends. Every fourth time, several clients race for one key.
 func (w *Workload) generateLoad() {
 	r := draw.NewRand(w.Seed, "load")
-	for sleep(w.load, draw.Between(r, 0, 2*actionInterval)) {
+	for sleep(w.load, draw.Between(r, 0, 2*actionInterval/time.Duration(max(w.Speedup, 1)))) {
 		bucket, key, clients := w.drawBucket(r), w.drawKey(r), 1
 		if r.IntN(4) == 0 {
 			clients = 2 + r.IntN(3)
@@ -78,7 +78,14 @@ func (w *Workload) startAction(r *rand.Rand, f Feature, node Node, bucket, key s
 func (w *Workload) startActionAfter(delay time.Duration, r *rand.Rand, f Feature, node Node, bucket, key string) {
 	c := w.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), f.Name, node, bucket, key)
 	c.quorums = w.drawRequestQuorums(r)
-	c.usesHTTP = w.Enabled[WithHTTP] && r.IntN(2) == 0
+	c.maxAttempts = draw.Pick(r, 1, 3, 3)
+	if w.Enabled[WithHTTP] {
+		c.route = draw.Pick(r, viaProcess, viaProcess, viaGoClient, viaGoClient, viaPlainHTTP)
+	}
+	if c.route != viaProcess && w.Enabled[WithProxy] && r.IntN(2) == 0 {
+		c.proxy = drawProxyPlan(r)
+	}
+
 	w.actions.Go(func() {
 		w.pause(delay)
 		f.act(c)
@@ -99,7 +106,7 @@ func (w *Workload) drawKey(r *rand.Rand) string {
 	return keyName(first + r.IntN(window))
 }
 
-func keyName(i int) string { return fmt.Sprintf("k%02d", i) }
+func keyName(i int) string { return fmt.Sprintf("k%04d", i) }
 
 // DrawNode returns a random node that a client might use. The node is down only if all are.
 func (w *Workload) DrawNode(r *rand.Rand) Node {

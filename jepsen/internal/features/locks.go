@@ -2,6 +2,7 @@ package features
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
@@ -14,7 +15,11 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
-const lockCount = 4
+const (
+	lockCount = 4
+	// maxContenderOffset bounds the error of a contender's clock. It is longer than any lease.
+	maxContenderOffset = 6 * time.Second
+)
 
 // lockClient is a contender's connection to its node. Locks need only Get and Put.
 type lockClient struct {
@@ -22,8 +27,24 @@ type lockClient struct {
 	session *session
 	bucket  string // LockBucket, or a restored copy of it
 	isDead  atomic.Bool
+	offset  time.Duration // of the contender's clock
 }
 
+// shiftClaim adds d to the end of a claim, to convert between true time and a contender's clock.
+func shiftClaim(data []byte, d time.Duration) ([]byte, error) {
+	var claim struct {
+		Token  int64     `json:"token"`
+		Holder string    `json:"holder"`
+		Until  time.Time `json:"until,omitzero"`
+	}
+	if err := json.Unmarshal(data, &claim); err != nil || claim.Until.IsZero() || d == 0 {
+		return data, err
+	}
+	claim.Until = claim.Until.Add(d)
+	return json.Marshal(claim)
+}
+
+// Get implements kv.Bucket.
 func (l *lockClient) Get(ctx context.Context, key string, o henge.ReadOptions) (value henge.Value, err error) {
 	if l.isDead.Load() {
 		return value, errNodeDown
@@ -32,10 +53,26 @@ func (l *lockClient) Get(ctx context.Context, key string, o henge.ReadOptions) (
 		value, err = n.Bucket(l.bucket).Get(ctx, key, o)
 		return err
 	})
+	l.session.cluster.SawIf(len(value.Siblings) > 1, "a lock had concurrent claims")
+
+	value = value.Clone()
+	for i := 0; err == nil && i < len(value.Siblings); i++ {
+		value.Siblings[i].Data, err = shiftClaim(value.Siblings[i].Data, -l.offset)
+	}
 	return value, err
 }
 
+// Put implements kv.Bucket.
 func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.WriteOptions) (receipt henge.Receipt, err error) {
+	// One lock stores every racing claim, which is the worst that a cluster below format level 3 can do.
+	if key == keyName(0) {
+		o.IfMatch, o.IfNoneMatch = "", ""
+	}
+	value, err = shiftClaim(value, l.offset)
+	if err != nil {
+		return receipt, err
+	}
+
 	err = l.session.call(func(n Process) (err error) {
 		receipt, err = n.Bucket(l.bucket).Put(ctx, key, value, o)
 		return err
@@ -47,6 +84,9 @@ func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.
 func holdLock(c *session) {
 	c.bucket, c.quorums = model.LockBucket, model.StrongQuorums
 	client, name := &lockClient{session: c, bucket: model.LockBucket}, keyName(c.r.IntN(lockCount))
+	if c.Enabled[WithContenderClocks] {
+		client.offset = draw.Between(c.r, -maxContenderOffset, maxContenderOffset)
+	}
 
 	o := c.start(history.Lock, name)
 	lease, err := kv.TryLock(c.ctx, client, name, kv.LockOptions{TTL: draw.Pick(c.r, 2*time.Second, 5*time.Second), Holder: o.ID})
@@ -57,6 +97,7 @@ func holdLock(c *session) {
 
 	sleep(lease.Context(), draw.Pick(c.r, draw.Between(c.r, 0, 50*time.Millisecond), draw.Between(c.r, 0, 4*time.Second)))
 	if c.r.IntN(20) == 0 {
+		c.cluster.SawIf(true, "a lock holder died")
 		client.isDead.Store(true)
 		<-lease.Context().Done()
 	}

@@ -24,7 +24,8 @@ var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPreconditi
 
 // useRedis prepares the session for Redis commands, which have no options and go to the session's node.
 func (c *session) useRedis(bucket string) {
-	c.bucket, c.quorums, c.usesHTTP = bucket, model.Quorums{}, false
+	c.bucket, c.quorums = bucket, model.Quorums{}
+	c.route, c.proxy = viaProcess, nil
 }
 
 // redis sends one command. The reply is nil if it was the null reply.
@@ -33,6 +34,7 @@ func (c *session) redis(args ...string) (reply []byte, err error) {
 		reply, err = readReply(replies)
 		return err
 	})
+	c.isReplyUnknown = henge.OutcomeOf(err) == henge.Unknown
 	return reply, err
 }
 
@@ -97,7 +99,13 @@ func readReply(r *bufio.Reader) ([]byte, error) {
 // sendRedisCommand sends a command on the keys that the other workloads use through the Go API.
 func sendRedisCommand(c *session) {
 	c.useRedis(model.LWWBucket)
-	draw.Pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete)(c)
+	send := draw.Pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete)
+
+	// Redis has no operation IDs, so each attempt is an operation of its own.
+	c.retry(func() bool {
+		send(c)
+		return c.isReplyUnknown
+	})
 }
 
 func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
@@ -162,12 +170,8 @@ func redisExpire(c *session) {
 func redisDelete(c *session) {
 	o := c.startWrite(history.Delete, c.key, nil, henge.WriteOptions{})
 	reply, err := c.redis("DEL", c.key)
-	switch {
-	case err != nil || string(reply) != "0":
-	case c.isLinearizable(c.bucket):
-		o.IsBlind, o.IsConditional = false, true // the count says that the key was absent
-	default:
-		err = errors.New("the count is 0, which may be wrong after a failover")
+	if err == nil && string(reply) == "0" && c.isLinearizable(c.bucket) {
+		o.IsBlind, o.IsConditional = false, true // the key was absent; in other buckets the count may be wrong
 	}
 	c.finish(o, err)
 }

@@ -30,11 +30,15 @@ type session struct {
 	node        Node
 	bucket, key string
 	quorums     model.Quorums
-	usesHTTP    bool
+	route       route
+	maxAttempts int        // of a write whose outcome is unknown
+	proxy       *proxyPlan // nil if writes go directly to the nodes
 
 	last  *model.Operation            // the latest get or put
 	reads map[string][]model.Version  // by key: what the latest read returned
 	puts  map[string]*model.Operation // by ID, to recognize retries
+
+	isReplyUnknown bool // the latest Redis command has an unknown outcome
 }
 
 func (w *Workload) newSession(r *rand.Rand, feature string, node Node, bucket, key string) *session {
@@ -64,19 +68,27 @@ func (c *session) call(send func(Process) error) error {
 	return err
 }
 
-// callBucket runs a request on the session's bucket: on its node, or through the Go client, which chooses the nodes.
+// callBucket runs a request on the session's bucket, by its route.
 func (c *session) callBucket(send func(kv.ExtendedBucket) error) error {
-	if c.usesHTTP {
+	switch c.route {
+	case viaGoClient:
 		return send(c.goClient.Bucket(c.bucket))
+	case viaPlainHTTP:
+		return send(c.plainClients[c.node].Bucket(c.bucket))
+	default:
+		return c.call(func(n Process) error { return send(n.Bucket(c.bucket)) })
 	}
-	return c.call(func(n Process) error { return send(n.Bucket(c.bucket)) })
 }
 
 // start records the invocation of an operation.
 func (c *session) start(f history.F, key string) *model.Operation {
 	o := &model.Operation{Feature: c.feature, F: f, Bucket: c.bucket, Key: key, Node: c.node.Name(), Side: c.node.Side()}
-	if c.usesHTTP {
-		o.Node, o.Side = model.GoClientName, 0
+	o.LacksDeadline = c.route == viaPlainHTTP || c.route == viaProcess && c.IsRemote
+	if c.route == viaGoClient {
+		o.Node = "client" // it chooses the nodes itself
+	}
+	if c.route != viaProcess {
+		o.Side = 0 // faults between client and node can fail the request
 	}
 	if f != history.Get && f != history.Put {
 		o.ID = c.newID(string(f[:1]))
@@ -220,14 +232,6 @@ func (c *session) startWrite(f history.F, key string, value []byte, options heng
 	return o
 }
 
-func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err error) {
-	c.finish(o, err)
-	if err == nil {
-		o.Replicas = receipt.Results
-		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need
-	}
-}
-
 func (c *session) writeOptions(options henge.WriteOptions) henge.WriteOptions {
 	q := c.requestQuorums()
 	options.W, options.Strict, options.Unsynced = q.W, q.Strict, q.Unsynced
@@ -240,35 +244,20 @@ func (c *session) Put(ctx context.Context, key string, value []byte, options hen
 	if !isRetry {
 		o = c.startWrite(history.Put, key, value, options)
 		c.puts[o.ID] = o
-	} else if c.isLinearizable(c.bucket) {
-		options.RetryAge = max(c.Now()-o.Began, time.Millisecond)
 	}
 
-	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
-		receipt, err = b.Put(ctx, key, value, c.writeOptions(options))
-		return err
-	})
-	c.finishWrite(o, receipt, err)
-
-	// In a linearizable bucket, a final rejection of a retry proves that no attempt takes effect.
-	o.Attempts++
-	isDefinite := request.IsFinal(err)
-	if isRetry && !o.IsOK() && !isDefinite {
-		o.Outcome, o.Side = history.Info, 0 // the first attempt may have been stored
-	}
 	c.last = o
-	return receipt, err
+	return c.sendWrite(ctx, o, options, func(ctx context.Context, b kv.ExtendedBucket, options henge.WriteOptions) (henge.Receipt, error) {
+		return b.Put(ctx, key, value, options)
+	})
 }
 
-// Delete implements kv.Bucket. Unlike the other methods, it may be called concurrently.
-func (c *session) Delete(ctx context.Context, key string, options henge.WriteOptions) (receipt henge.Receipt, err error) {
+// Delete implements kv.Bucket. Unlike the other methods, it may be called concurrently if the session does not retry.
+func (c *session) Delete(ctx context.Context, key string, options henge.WriteOptions) (henge.Receipt, error) {
 	o := c.startWrite(history.Delete, key, nil, options)
-	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
-		receipt, err = b.Delete(ctx, key, c.writeOptions(options))
-		return err
+	return c.sendWrite(ctx, o, options, func(ctx context.Context, b kv.ExtendedBucket, options henge.WriteOptions) (henge.Receipt, error) {
+		return b.Delete(ctx, key, options)
 	})
-	c.finishWrite(o, receipt, err)
-	return receipt, err
 }
 
 const maxPageRetries = 3

@@ -25,26 +25,29 @@ import (
 type Workload struct {
 	Config
 	*model.Recorder
-	cluster   Cluster
-	goClient  *client.Client
-	transport *http.Transport // of goClient
-	log       *slog.Logger
+	cluster      Cluster
+	goClient     *client.Client
+	transport    *http.Transport // of all HTTP clients
+	plainClients map[Node]*client.Client
+	log          *slog.Logger
 
 	ctx                   context.Context // ends with the run
 	load                  context.Context // ends when clients stop sending requests
 	recovered             context.Context // ends when all faults have ended
 	cancel, markRecovered context.CancelFunc
+	isClosed              bool
 
 	features []Feature
 	startsAt time.Duration // of the load
 	lastID   atomic.Int64
 	actions  sync.WaitGroup // the clients' actions in flight
-	tasks    sync.WaitGroup // the long-running clients
+	tasks    sync.WaitGroup // the long-running clients, and the requests that the proxy holds
 
 	// The state of single features.
 	consumers     []*consumer
 	restorePoints []restorePoint
-	nearCaches    sync.Map    // kv.Bucket by nearCacheKey
+	nearMu        sync.Mutex // guards nearCaches during the load
+	nearCaches    map[nearCacheKey]NearCache
 	hasNewQuorums atomic.Bool // the defaults in Config.quorums no longer apply to the shared buckets
 }
 
@@ -60,9 +63,9 @@ const (
 
 // New returns a workload that records its operations in r.
 func New(ctx context.Context, c Config, cluster Cluster, r *model.Recorder, log *slog.Logger) (*Workload, error) {
-	w := &Workload{Config: c, Recorder: r, cluster: cluster, log: log}
-	if err := w.connectGoClient(); err != nil {
-		return nil, fmt.Errorf("create the Go client: %w", err)
+	w := &Workload{Config: c, Recorder: r, cluster: cluster, log: log, nearCaches: make(map[nearCacheKey]NearCache)}
+	if err := w.createClients(); err != nil {
+		return nil, fmt.Errorf("create the HTTP clients: %w", err)
 	}
 
 	w.ctx, w.cancel = context.WithCancel(ctx)
@@ -126,14 +129,27 @@ func (w *Workload) Finish() {
 	}
 }
 
-// Close cancels the clients that are left, waits for them, and closes their connections.
+// Close cancels the clients that are left, waits for them, and closes their connections. It may be called again.
 func (w *Workload) Close() error {
+	if w.isClosed {
+		return nil
+	}
+	w.isClosed = true
+
 	w.cancel()
 	w.actions.Wait()
 	w.tasks.Wait()
 
-	defer w.transport.CloseIdleConnections()
-	return w.goClient.Close()
+	for _, cache := range w.nearCaches {
+		cache.Close()
+	}
+
+	err := w.goClient.Close()
+	for _, c := range w.plainClients {
+		err = errors.Join(err, c.Close())
+	}
+	w.transport.CloseIdleConnections()
+	return err
 }
 
 // CheckedBuckets returns the buckets whose final state the model checks.

@@ -17,12 +17,10 @@ func (m *Model) checkAvailability(result *checker.Result) {
 	for _, o := range m.ops {
 		isPlain := o.Feature == "puts" || o.Feature == "gets"
 		isSloppy := o.Quorums.Strict != henge.On && o.Quorums.R == henge.Quorum && o.Quorums.W == henge.Quorum
-		isSlow := func(f evidence.Fault) bool {
-			return slices.Contains([]string{"stall", "slowdisk", "full", "clock", "wipe"}, f.Kind)
-		}
+		isSlow := isKind("stall", "slowdisk", "full", "clock", "wipe", "restore")
 
 		hasEnoughNodes := m.usableNodes(o.Side, o.Began, o.Ended) >= m.minSide(m.factorsDuring(o)...)
-		if !isPlain || !isSloppy || !hasEnoughNodes || m.isRolledBack(o.Ended) || m.isDisturbed(o.Began, o.Ended, isSlow) {
+		if !isPlain || !isSloppy || !hasEnoughNodes || m.isDisturbed(o.Began, o.Ended, isSlow) {
 			continue
 		}
 
@@ -95,7 +93,9 @@ func (m *Model) checkProgress(result *checker.Result) {
 	for _, o := range m.ops {
 		result.Stats[o.Feature+" "+string(o.Outcome)]++
 	}
-	if !slices.ContainsFunc(m.ops, func(o *Operation) bool { return (o.F == history.Put || o.F == history.Update) && o.IsOK() }) {
+	if !slices.ContainsFunc(m.ops, func(o *Operation) bool {
+		return (o.F == history.Put || o.F == history.Update || o.F == history.Lock) && o.IsOK()
+	}) {
 		result.Valid, result.Reason = checker.Unknown, "no write succeeded"
 	}
 }

@@ -17,14 +17,8 @@ func (m *Model) CheckCausal(base history.History) checker.Report {
 	}
 
 	report := checker.Check(h, m.minSide(m.Replicas))
+	m.Reindex(report)
 	for i, result := range report {
-		// Refer to the operations by their positions in the merged history.
-		for _, a := range result.Anomalies {
-			for j, index := range a.Ops {
-				a.Ops[j] = m.baseIndexes[index]
-			}
-		}
-
 		// Slow links can last for a whole run. The presets require that availability is checked in some of their seeds.
 		if result.Checker == "available" && result.Valid == checker.Unknown {
 			report[i].Valid, report[i].Reason = checker.Valid, ""
@@ -33,8 +27,19 @@ func (m *Model) CheckCausal(base history.History) checker.Report {
 	return report
 }
 
+// Reindex makes the anomalies of a report on the base history refer to the history that Check has returned.
+func (m *Model) Reindex(report checker.Report) {
+	for _, result := range report {
+		for _, a := range result.Anomalies {
+			for j, index := range a.Ops {
+				a.Ops[j] = m.baseIndexes[index]
+			}
+		}
+	}
+}
+
 // MergeResults adds results to a report. Those of the same name check the same property, so they become one.
-func MergeResults(report checker.Report, results ...checker.Result) checker.Report {
+func MergeResults(report checker.Report, statsPrefix string, results ...checker.Result) checker.Report {
 	for _, result := range results {
 		i := slices.IndexFunc(report, func(r checker.Result) bool { return r.Checker == result.Checker })
 		if i < 0 {
@@ -47,7 +52,7 @@ func MergeResults(report checker.Report, results ...checker.Result) checker.Repo
 		merged.Reason = cmp.Or(merged.Reason, result.Reason)
 		merged.Anomalies = append(merged.Anomalies, result.Anomalies...)
 		for name, count := range result.Stats {
-			merged.Stats["causal "+name] = count
+			merged.Stats[statsPrefix+name] = count
 		}
 	}
 	return report

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
 )
 
 // checkFeeds checks that every consumer ends with the bucket's final state.
@@ -18,7 +19,7 @@ func (m *Model) checkBackups(result *checker.Result) { m.checkCopies("backups", 
 func (m *Model) checkCopies(feature string, result *checker.Result) {
 	for _, k := range m.keys {
 		i := slices.IndexFunc(k.reads, func(o *Operation) bool { return o.Feature == FinalRead })
-		if i < 0 || m.mayHaveVanishedWrite(k) {
+		if i < 0 {
 			continue
 		}
 
@@ -28,17 +29,21 @@ func (m *Model) checkCopies(feature string, result *checker.Result) {
 				continue
 			}
 			result.Stats["keys"]++
-			if got, want := lastingState(copied), lastingState(final); got != want {
+			if got, want := lastingState(copied), lastingState(final); got != want && !m.mayShowVanishedWrite(k, copied, final) {
 				report(result, fmt.Sprintf("the copy has %s, but the cluster has %s", got, want), final, copied)
 			}
 		}
 	}
 }
 
-// mayHaveVanishedWrite reports whether a crash may have undone a write that a read had already returned.
-func (m *Model) mayHaveVanishedWrite(k *keyHistory) bool {
-	return m.firstCrash != Never && slices.ContainsFunc(slices.Concat(k.writes, k.renewals, k.updates), func(o *Operation) bool {
-		return o.MayHaveEffect() && (!o.IsOK() || !o.isDurable)
+// mayShowVanishedWrite reports whether a copy may differ from the final state by a write that it had received before a
+// crash undid it.
+func (m *Model) mayShowVanishedWrite(k *keyHistory, copied, final *Operation) bool {
+	return m.allows(vanishedWrite) && slices.ContainsFunc(slices.Concat(k.writes, k.renewals, k.updates), func(o *Operation) bool {
+		mayHaveVanished := o.MayHaveEffect() && (!o.IsOK() || !o.isDurable) && !hasID(final.Shown, o.ID) && m.isFollowedByCrash(o)
+
+		// Only a put that has not expired can be recognized in the copy.
+		return mayHaveVanished && (o.F != history.Put || hasID(copied.Shown, o.ID) || m.mayHaveExpired(k, o, copied))
 	})
 }
 

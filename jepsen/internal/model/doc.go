@@ -12,4 +12,7 @@
 //
 // Whatever reports the state of a key is then checked as a read: a get, an entry of a scan, the condition of a
 // successful write, the copy that a feed consumer has built, a near cache, and a restored backup.
+//
+// An acknowledged write has taken effect by the end of its call, however often it was sent. This and the other rules are
+// relaxed only by the allowances in allowances.go, whose use [Model.CountExcused] reports.
 package model

@@ -14,16 +14,16 @@ func (m *Model) expiryRange(o *Operation) (earliest, latest time.Duration) {
 	if o.TTL == 0 {
 		return o.ExpiresAt, o.ExpiresAt
 	}
-	end := m.latestEffect(o)
-	return o.Began + o.TTL - m.clockError(end), end + o.TTL + m.clockError(end)
+	margin := m.clockError(o.Began, o.latestEffect)
+	return o.Began + o.TTL - margin, o.latestEffect + o.TTL + margin
 }
 
 // expirySources returns the operations that may have set the expiry of a put's value.
 func (m *Model) expirySources(k *keyHistory, put *Operation) []*Operation {
 	sources := []*Operation{put}
 	for _, o := range slices.Concat(k.renewals, k.writes) {
-		isInherited := put.KeepsExpiry && o.F != history.Delete && o.Began <= m.latestEffect(put)
-		isRenewal := o.F == history.Renew && m.latestEffect(o) >= put.Began
+		isInherited := put.KeepsExpiry && o.F != history.Delete && o.Began <= put.latestEffect
+		isRenewal := o.F == history.Renew && o.latestEffect >= put.Began
 		if o != put && o.MayHaveEffect() && (isInherited || isRenewal) {
 			sources = append(sources, o)
 		}
@@ -38,6 +38,17 @@ func (m *Model) mayHaveExpired(k *keyHistory, put, read *Operation) bool {
 		return m.earliestExpiry(k, put, read.Began) <= read.AsOf
 	}
 
+	// A value that one wrong clock has hidden becomes visible again, because it takes a majority to reclaim it.
+	if read.Feature == FinalRead && !put.isLinearizable && m.hasRightMajority() {
+		hasExpired := slices.ContainsFunc(m.expirySources(k, put), func(source *Operation) bool {
+			earliest, _ := m.expiryRange(source)
+			return earliest <= read.Ended+estimateError
+		})
+		if !hasExpired {
+			return false
+		}
+	}
+
 	if put.earliestExpiry == 0 {
 		put.earliestExpiry = m.earliestExpiry(k, put, Never)
 	}
@@ -50,7 +61,7 @@ func (m *Model) earliestExpiry(k *keyHistory, put *Operation, before time.Durati
 	first := Never
 	for _, source := range m.expirySources(k, put) {
 		earliest, _ := m.expiryRange(source)
-		earliest -= m.clockError(earliest + m.maxClockOffset)
+		earliest -= m.clockError(source.Began, earliest)
 
 		isExtended := slices.ContainsFunc(k.renewals, func(r *Operation) bool {
 			return m.overrides(r, source) && mustSee(r, put) && r.Ended < min(earliest, before)
@@ -77,7 +88,7 @@ func (m *Model) checkExpiry(k *keyHistory, result *checker.Result) {
 				continue
 			}
 			result.Stats["values"]++
-			if v.Expires < read.Began-m.clockError(read.Ended) {
+			if v.Expires < read.Began-m.clockError(read.Began, read.Ended) {
 				report(result, fmt.Sprintf("%v returned %s, which had expired at %v", read, v.ID, v.Expires), put, read)
 			}
 
@@ -102,8 +113,8 @@ func (m *Model) checkExpiry(k *keyHistory, result *checker.Result) {
 
 // isUndone reports whether a renewal is lost, given the operations that may have set the expiry of put's value.
 func (m *Model) isUndone(k *keyHistory, renewal, put *Operation, sources []*Operation) bool {
-	// A read-modify-write may miss a renewal that races with it during a fault (docs/limits.md, Consistency).
-	if put.KeepsExpiry && m.isDisturbed(renewal.Began, m.latestEffect(renewal), isAnyFault) {
+	// A read-modify-write may miss a renewal that races with it during a fault.
+	if put.KeepsExpiry && m.isDisturbed(renewal.Began, renewal.latestEffect+m.maxLateness(), causesFailover) && m.allows(racingRenewal) {
 		return false
 	}
 

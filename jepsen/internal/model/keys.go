@@ -98,7 +98,8 @@ func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
 		}
 
 		isDropped := slices.ContainsFunc(k.drops, func(d *Operation) bool { return w.Began <= d.Ended && d.Began <= read.Ended })
-		isInvisible := w.F == history.Delete || isDropped || m.mayHaveExpired(k, w, read)
+		isDelete := w.F == history.Delete && (w.IsOK() || m.allows(unknownOutcome))
+		isInvisible := isDelete || isDropped || m.mayHaveExpired(k, w, read)
 		if hasID(read.Shown, w.ID) || isInvisible {
 			explained[w] = true
 			queue = append(queue, w)
@@ -112,7 +113,7 @@ func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
 			case explained[w]:
 			case k.bucket == LWWBucket:
 				explained[w] = m.mayBeNewer(newer, w) // timestamps are totally ordered, so chains add nothing
-			case hasID(newer.Seen, w.ID) || newer.IsBlind && w.Began <= m.latestEffect(newer):
+			case hasID(newer.Seen, w.ID) || newer.IsBlind && !isSettledBefore(newer, w):
 				explained[w] = true
 				if w.MayHaveEffect() {
 					queue = append(queue, w)
@@ -134,30 +135,26 @@ func (m *Model) checkResurrected(k *keyHistory, result *checker.Result) {
 			result.Stats["values"]++
 
 			// Deleting an expired value produces no event, and a consumer that ignores renewals is recorded with its
-			// expired values (see catchUpFeeds). It does not know of a renewal that has shortened the TTL.
+			// expired values (see package features). It does not know of a renewal that has shortened the TTL.
 			silentDeletesFrom := Never
-			if read.IsCache && read.Feature == "feeds" {
+			if read.IsCache && read.Feature == "feeds" && m.allows(silentDelete) {
 				silentDeletesFrom = min(cmp.Or(v.Expires, Never), m.earliestExpiry(k, put, Never))
 			}
 
-			isSame := func(seen Version) bool { return m.isSameVersion(k, seen, v) }
 			for _, w := range k.writes {
 				if w.F == history.Delete && w.Began > silentDeletesFrom {
 					continue
 				}
 
-				deletesNothing := w.F == history.Delete && w.HasContext && len(w.Seen) == 0
-				isNewer := k.bucket == LWWBucket && !deletesNothing && mustSee(w, put) && !m.mayBeNewer(put, w)
-				isOverwritten := w.IsBlind && m.isUndisturbed(w) && mustSee(w, put) && k.bucket == SiblingsBucket
-				isReplaced := isNewer || isOverwritten || slices.ContainsFunc(w.Seen, isSame)
-				if isReplaced && w != put && (mustSee(read, w) || !read.IsCache && hasID(read.Shown, w.ID) && hasID(w.Seen, v.ID)) {
+				isReflected := mustSee(read, w) || !read.IsCache && hasID(read.Shown, w.ID) && hasID(w.Seen, v.ID)
+				if isReflected && w != put && m.replaces(k, w, v) {
 					report(result, fmt.Sprintf("%v returned %s, which %v had replaced", read, v.ID, w), put, w, read)
 					break
 				}
 			}
 
 			for _, d := range k.drops {
-				if m.latestEffect(put) < d.Began && d.Ended < read.Began && (read.IsFinal || !read.IsCache) {
+				if put.latestEffect < d.Began && d.Ended < read.Began && (read.IsFinal || !read.IsCache) {
 					report(result, fmt.Sprintf("%v returned %s of the dropped bucket", read, v.ID), put, d, read)
 				}
 			}
@@ -165,18 +162,40 @@ func (m *Model) checkResurrected(k *keyHistory, result *checker.Result) {
 	}
 }
 
+// replaces reports whether a write has certainly replaced a version.
+func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
+	put := k.byID[v.ID]
+	isSettled := put.IsOK() && isSettledBefore(put, w)
+
+	// Once a put has been acknowledged, whoever replaces one of its copies replaces all.
+	if isSettled && hasID(w.Seen, v.ID) || slices.ContainsFunc(w.Seen, func(seen Version) bool { return m.isSameVersion(k, seen, v) }) {
+		return true
+	}
+
+	if k.bucket == LWWBucket {
+		deletesNothing := w.F == history.Delete && w.HasContext && len(w.Seen) == 0
+		return !deletesNothing && !m.mayBeNewer(put, w)
+	}
+
+	// A put after a failover may not find the previous one, but a delete reads a quorum first.
+	findsPut := w.F == history.Delete || m.isStable(w.Began, w.Ended) || !m.allows(missedSibling)
+	return w.IsBlind && isSettled && mustSee(w, put) && findsPut
+}
+
 // isSameVersion reports whether two reads have certainly returned the same version. A write that failed over or was
-// retried may have two, and one may survive the replacement of the other (docs/limits.md, Consistency).
+// retried may have two.
 func (m *Model) isSameVersion(k *keyHistory, a, b Version) bool {
 	put := k.byID[a.ID]
 	switch {
 	case a.ID != b.ID || put == nil:
 		return false
+	case !m.allows(appliedTwice):
+		return true
 	case a.Dot != "" && b.Dot != "":
 		return a.Dot == b.Dot
 	}
 
-	return !m.MayFailOver && !m.isDisturbed(put.Began, put.Ended, isAnyFault)
+	return !m.mayBeSentTwice(put)
 }
 
 // checkWinners checks that of the exclusive writes on one version at most one succeeds, and that in an lww bucket no
@@ -200,7 +219,7 @@ func (m *Model) checkWinners(k *keyHistory, result *checker.Result) {
 			}
 
 			// A winner outranks every ballot that was prepared before it, whatever the clocks and conditions were.
-			isEarlier := m.latestArrival(rival)+maxLateness < winner.Began && !m.losesDisk
+			isEarlier := m.latestArrival(rival)+m.maxLateness() < winner.Began && !m.isFollowedByDiskLoss(rival)
 			if rival.IsOK() || k.bucket != LWWBucket || !isSame && !isEarlier {
 				continue
 			}
@@ -228,7 +247,7 @@ func (m *Model) haveSameCondition(k *keyHistory, a, b *Operation) bool {
 
 	mayBeGone := func(first, second *Operation) bool {
 		read := conditionOf(second)
-		read.Ended = m.latestEffect(second)
+		read.Ended = second.latestEffect
 		return m.explain(k, read)[first]
 	}
 	return !mayBeGone(a, b) && !mayBeGone(b, a)

@@ -3,6 +3,7 @@ package model
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
@@ -16,7 +17,7 @@ const MaxResolveAttempts = 5
 // after retries while a minority of its replicas is killed.
 func (m *Model) checkDefinite(result *checker.Result) {
 	for _, o := range m.ops {
-		if !o.isLinearizable || o.F == history.Get || !o.isStrong || m.MayFailOver {
+		if !o.isLinearizable || o.F == history.Get || !o.isStrong || m.MayFailOver || o.LastDelivery > 0 {
 			continue
 		}
 		result.Stats["writes"]++
@@ -36,22 +37,46 @@ func (m *Model) markLinearizable(o *Operation) {
 	isCopy := o.IsScan || slices.Contains([]string{"feeds", "near caches", "backups"}, o.Feature)
 	o.isLinearizable = m.Linearizable && MayBeLinearizable(o.Bucket) && !isCopy && !o.EditsField
 	if o.isLinearizable && o.F != history.Get {
-		o.clockError = 2 * m.clockError(Never) // one clock starts a TTL, and another ends it
+		o.clockError = 2 * m.clockError(o.Began, Never) // one clock starts a TTL, and another ends it
 	}
 }
 
-// checkLinearizable checks the history up to the first event that the guarantee excludes: the rollback of a disk, or
-// the drop of the operation's bucket.
+// checkLinearizable checks each key until a rolled-back disk voids the guarantee, or an attempt without a deadline that
+// is older than the grace period. A dropped bucket and the one that replaces it are checked separately.
 func (m *Model) checkLinearizable(h history.History) checker.Result {
-	droppedAt := make(map[string]*Operation)
-	for _, o := range m.ops {
-		if o.Feature == "bucket drops" {
-			droppedAt[o.Bucket] = o
+	original, recreated := slices.Clone(h), slices.Clone(h)
+	for _, k := range m.keys {
+		dropBegan, dropEnded := Never, Never
+		for _, d := range k.drops {
+			dropBegan, dropEnded = min(dropBegan, d.Began), d.Ended
+		}
+
+		validUntil := k.rolledBackAt
+		for _, o := range k.all {
+			if o.LacksDeadline && o.Attempts > 1 && o.MayHaveEffect() && m.Grace > 0 && m.latestArrival(o) > o.Began+m.Grace {
+				validUntil = min(validUntil, o.Began+m.Grace) // see noDeadline
+			}
+		}
+
+		for _, o := range k.all {
+			restrict(original, o, -1, min(dropBegan, validUntil))
+			restrict(recreated, o, dropEnded, validUntil)
+			if o.latestEffect < dropBegan {
+				recreated[o.index].Linearizable = false
+			}
 		}
 	}
+	return MergeResults(checker.Report{checker.Linearizable(original)}, "recreated ", checker.Linearizable(recreated))[0]
+}
 
-	return checker.Linearizable(slices.DeleteFunc(slices.Clone(h), func(op history.Op) bool {
-		drop := droppedAt[op.Bucket]
-		return m.isRolledBack(op.T) || drop != nil && op.T >= drop.Began
-	}))
+// restrict adapts the entries of o to a check of the given period. If o is not entirely within it, its response says
+// nothing about the key, but it may still have changed it.
+func restrict(h history.History, o *Operation, from, to time.Duration) {
+	switch {
+	case from < o.Began && o.Ended < to:
+	case o.Began >= to || !o.MayHaveEffect():
+		h[o.index].Linearizable = false
+	default:
+		h[o.endIndex].Type = history.Info
+	}
 }

@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
-	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -19,15 +17,15 @@ type Model struct {
 	*Recorder
 	keys []*keyHistory
 
-	maxClockOffset time.Duration // of any node at any time
-	// When the first fault of each kind began, or never.
-	firstFault, firstCrash, firstWrongClock, firstRollback time.Duration
-	losesDisk                                              bool
+	drops map[string][]*Operation // by bucket
+
+	withheld allowance // see CountExcused
 }
 
 // keyHistory has the operations on one key, in the order of their invocation.
 type keyHistory struct {
 	bucket, key string
+	all         []*Operation
 	writes      []*Operation // puts and deletes
 	renewals    []*Operation
 	updates     []*Operation
@@ -35,24 +33,16 @@ type keyHistory struct {
 	grants      []*Operation
 	drops       []*Operation // of the bucket
 	byID        map[string]*Operation
+
+	rolledBackAt time.Duration // see Model.findRollback
 }
 
 // New returns the model of a run whose clients have all returned.
 func New(r *Recorder, options Options) *Model {
-	m := &Model{Options: options, Recorder: r}
-	m.firstFault = m.firstOf()
-	m.firstCrash = m.firstOf("kill", "power", "swap", "slowdisk")
-	m.firstWrongClock = m.firstOf("clock")
-	m.firstRollback = m.firstOf("restore")
-	m.losesDisk = m.firstOf("wipe", "restore", "swap", "amend", "silent") != Never
-	for _, f := range m.Faults {
-		m.maxClockOffset = max(m.maxClockOffset, f.Offset.Abs())
-	}
-
-	drops := make(map[string][]*Operation)
+	m := &Model{Options: options, Recorder: r, drops: make(map[string][]*Operation)}
 	for _, o := range r.ops {
 		if o.Feature == "bucket drops" {
-			drops[o.Bucket] = append(drops[o.Bucket], o)
+			m.drops[o.Bucket] = append(m.drops[o.Bucket], o)
 		}
 	}
 
@@ -63,19 +53,21 @@ func New(r *Recorder, options Options) *Model {
 		}
 		name := o.Bucket + "/" + o.Key
 		if byName[name] == nil {
-			byName[name] = &keyHistory{bucket: o.Bucket, key: o.Key, drops: drops[o.Bucket], byID: make(map[string]*Operation)}
+			byName[name] = &keyHistory{bucket: o.Bucket, key: o.Key, drops: m.drops[o.Bucket], byID: make(map[string]*Operation)}
 		}
-		m.classify(o, drops[o.Bucket])
 		m.markLinearizable(o)
 		byName[name].add(o)
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		m.keys = append(m.keys, byName[name])
 	}
+
+	m.classifyAll()
 	return m
 }
 
 func (k *keyHistory) add(o *Operation) {
+	k.all = append(k.all, o)
 	switch {
 	case o.isWrite():
 		k.writes = append(k.writes, o)
@@ -95,52 +87,26 @@ func (m *Model) keysOf(buckets ...string) []*keyHistory {
 	return slices.DeleteFunc(slices.Clone(m.keys), func(k *keyHistory) bool { return !slices.Contains(buckets, k.bucket) })
 }
 
-// firstOf returns when the first fault of the given kinds began, or of any kind if none is given.
-func (m *Model) firstOf(kinds ...string) time.Duration {
-	first := Never
-	for _, f := range m.Faults {
-		if len(kinds) == 0 && f.Kind != "copy" || slices.Contains(kinds, f.Kind) {
-			first = min(first, f.From)
+// classifyAll sets the fields of all operations that depend on the faults and the allowances.
+func (m *Model) classifyAll() {
+	for _, k := range m.keys {
+		for _, o := range k.all {
+			o.derived = derived{latestEffect: m.findLatestEffect(o)}
+			o.earliestStamp, o.latestStamp = m.findTimestamps(o)
+		}
+
+		k.rolledBackAt = m.findRollback(k)
+		for _, o := range k.all {
+			m.classify(k, o)
 		}
 	}
-	return first
 }
-
-// settleTime is how long a fault has effects after it has ended: stalled connections resume, and nodes notice that.
-const settleTime = 13 * time.Second
-
-// isDisturbed reports whether a fault for which the filter holds had effects between two times.
-func (m *Model) isDisturbed(from, to time.Duration, filter func(evidence.Fault) bool) bool {
-	return slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool { return f.From <= to && from <= f.To+settleTime && filter(f) })
-}
-
-func (m *Model) removesMember(f evidence.Fault) bool { return slices.Contains(m.Removals, f.From) }
-
-func isAnyFault(evidence.Fault) bool { return true }
-
-// IsNetworkFault reports whether a kind of fault affects only the links between nodes.
-func IsNetworkFault(kind string) bool {
-	return slices.Contains([]string{"split", "oneway", "slow", "reset", "heal"}, kind)
-}
-
-// isOtherFault selects the faults that do more than make nodes unreachable.
-func isOtherFault(f evidence.Fault) bool {
-	return !IsNetworkFault(f.Kind) && f.Kind != "kill" && f.Kind != "power"
-}
-
-// isUndisturbed reports whether a request ended before any key can have had a second coordinator.
-func (m *Model) isUndisturbed(o *Operation) bool {
-	return o.Ended < m.firstFault && !m.MayFailOver
-}
-
-// isRolledBack reports whether a disk had been rolled back by the given time, which suspends the guarantees of strict
-// quorums, conditional writes and locks (docs/limits.md, Consistency).
-func (m *Model) isRolledBack(at time.Duration) bool { return at >= m.firstRollback }
 
 // classify decides which guarantees the manual gives for an operation.
-func (m *Model) classify(o *Operation, drops []*Operation) {
+func (m *Model) classify(k *keyHistory, o *Operation) {
 	// A node serves the old bucket until it learns of the drop, and then discards it.
-	if slices.ContainsFunc(drops, func(d *Operation) bool { return o.Began <= d.Ended && d.Began <= m.latestEffect(o) }) {
+	overlapsDrop := slices.ContainsFunc(k.drops, func(d *Operation) bool { return o.Began <= d.Ended && d.Began <= o.latestEffect })
+	if overlapsDrop && m.allows(bucketDrop) {
 		return
 	}
 
@@ -149,8 +115,9 @@ func (m *Model) classify(o *Operation, drops []*Operation) {
 	if o.F == history.Get {
 		isSynced, isMajority = true, q.R != 1
 	}
-	o.isDurable = isSynced && (isMajority || !m.losesDisk)
-	if !isSynced || !isMajority || m.isRolledBack(o.Ended) || o.IsCache {
+	mayBeLost := !isSynced && m.isFollowedByCrash(o) || !isMajority && m.isFollowedByDiskLoss(o)
+	o.isDurable = !mayBeLost || !m.allows(weakWrite)
+	if !isSynced || !isMajority || o.Ended >= k.rolledBackAt || o.IsCache {
 		return
 	}
 
@@ -159,67 +126,17 @@ func (m *Model) classify(o *Operation, drops []*Operation) {
 	isSloppy := q.Strict == henge.Off || keepsLoser && q.Strict != henge.On
 	o.isExclusive = o.IsConditional && !isSloppy || o.Bucket == CounterBucket && o.F == history.Update
 
-	// A sloppy quorum is as good as a strict one if only primaries took part. That is certain before the first fault.
-	hasOnlyPrimaries := o.UsedNoFallbacks && !m.isDisturbed(o.Began, o.Ended, isOtherFault) || m.isUndisturbed(o)
-	o.isStrong = q.Strict == henge.On || o.isExclusive || hasOnlyPrimaries
+	// A sloppy quorum is as good as a strict one if only primaries took part.
+	hasOnlyPrimaries := o.UsedNoFallbacks && !m.isDisturbed(o.Began, o.Ended, isOtherFault) || m.isStable(o.Began, o.Ended)
+	o.isStrong = q.Strict == henge.On || o.isExclusive || hasOnlyPrimaries || !m.allows(sloppyQuorum)
 }
 
 // mustSee reports whether a read must reflect a write, or a later one.
 func mustSee(read, write *Operation) bool {
-	if !write.IsOK() || write.Ended >= read.Began && read.Follows != write {
+	if !write.IsOK() || write.Ended >= read.Began && !read.follows(write) {
 		return false
 	}
 	return read.IsFinal && write.isDurable || read.isStrong && write.isStrong
-}
-
-// clockOffset bounds the difference between any node's wall clock and true time, up to the given time.
-func (m *Model) clockOffset(at time.Duration) time.Duration {
-	if at < m.firstWrongClock {
-		return 0
-	}
-	return m.maxClockOffset
-}
-
-// clockError is like clockOffset, but for the cluster time, which nodes estimate over the network.
-func (m *Model) clockError(at time.Duration) time.Duration {
-	return m.clockOffset(at) + 250*time.Millisecond
-}
-
-// maxLateness is how long after its end a request may still be applied: its timeout, with a margin, and one slow fsync.
-const maxLateness = 2*time.Second + MaxSyncDelay
-
-// latestEffect returns the time after which no coordinator can apply a write. One that failed over, or has no response,
-// may be applied until its deadline, by the clock of that coordinator.
-func (m *Model) latestEffect(o *Operation) time.Duration {
-	if o.F == history.Get || o.IsOK() && m.isUndisturbed(o) {
-		return o.Ended
-	}
-	end := m.latestArrival(o) + maxLateness
-	return end + m.clockError(end)
-}
-
-// latestArrival returns the time by which every attempt of a request has reached its node. The Go client abandons an
-// attempt at a stalled node, which reads it before the disconnect and within the client's longer timeout
-// (docs/limits.md, Clocks and suspended machines).
-func (m *Model) latestArrival(o *Operation) time.Duration {
-	arrival := o.Ended
-	for _, f := range m.Faults {
-		if o.Node == GoClientName && f.Kind == "stall" && f.From <= o.Ended {
-			arrival = max(arrival, min(f.To, o.Began+client.DefaultTimeout))
-		}
-	}
-	return arrival
-}
-
-// mayBeNewer reports whether a may have a later timestamp than b. Timestamps follow true time, except that a clock
-// resumes ahead of it after a crash or a stalled fsync, or is wrong (docs/limits.md, Clocks).
-func (m *Model) mayBeNewer(a, b *Operation) bool {
-	end := m.latestEffect(a)
-	lead := 20*time.Millisecond + 2*m.clockOffset(max(end, b.Ended)) // a ballot is a millisecond above its rival
-	if end >= m.firstCrash {
-		lead += 10 * time.Second
-	}
-	return end+lead >= b.Began
 }
 
 // Check runs all checkers. It also returns the history to which their anomalies refer: the operations, merged into

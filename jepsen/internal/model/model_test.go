@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
-	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -71,27 +70,6 @@ func TestModel_FindsAnomalies(t *testing.T) {
 				t.Errorf("the checkers %q report anomalies, want %q", invalid, tc.want)
 			}
 		})
-	}
-}
-
-// Only a stall that overlaps a request of the Go client excuses a late write.
-func TestModel_LatestArrival(t *testing.T) {
-	const ended = 2 * time.Second
-	for name, tc := range map[string]struct {
-		node  string
-		fault evidence.Fault
-		want  time.Duration
-	}{
-		"overlapping stall": {GoClientName, evidence.Fault{Kind: "stall", To: 5 * time.Second}, 5 * time.Second},
-		"past the timeout":  {GoClientName, evidence.Fault{Kind: "stall", To: time.Minute}, 10 * time.Second},
-		"later stall":       {GoClientName, evidence.Fault{Kind: "stall", From: 3 * time.Second, To: 5 * time.Second}, ended},
-		"other fault":       {GoClientName, evidence.Fault{Kind: "split", To: 5 * time.Second}, ended},
-		"embedded request":  {"n1", evidence.Fault{Kind: "stall", To: 5 * time.Second}, ended},
-	} {
-		m := New(&Recorder{}, Options{Faults: []evidence.Fault{tc.fault}})
-		if got := m.latestArrival(&Operation{Node: tc.node, Ended: ended}); got != tc.want {
-			t.Errorf("%s: the latest arrival is %v, want %v", name, got, tc.want)
-		}
 	}
 }
 

@@ -40,14 +40,18 @@ type Operation struct {
 	// IsConditional marks a write that requires the key's versions to be exactly those in Seen.
 	IsConditional bool
 	HasContext    bool
-	Attempts      int
+
+	Attempts      int           // by the application; those of the Go client count as one
+	LacksDeadline bool          // its attempts went over HTTP without Attempt-Deadline
+	IsReplayed    bool          // a proxy sent it again, unknown to the client
+	LastDelivery  time.Duration // when a proxy had delivered all its attempts; 0 without a proxy
 
 	// The expiry that a put or renewal sets, or an update on its field: after TTL if that is not 0, and otherwise at ExpiresAt.
 	TTL, ExpiresAt time.Duration
 	KeepsExpiry    bool // a put that inherits the expiry of the value that it replaces
 
 	Shown   []Version     // what a read returned
-	Follows *Operation    // a write of the same transaction that a read must see, although their intervals overlap
+	Follows *Operation    // the previous operation on the key in the same batch or transaction
 	AsOf    time.Duration // when a read judged expiry, if later than it ended
 	IsScan  bool
 	IsFinal bool // a read of the converged state
@@ -62,12 +66,24 @@ type Operation struct {
 	Quorums         Quorums // in effect, with the bucket's defaults applied
 	UsedNoFallbacks bool
 
-	// Set by the model. See the package comment.
-	isDurable, isStrong, isExclusive bool
-	isLinearizable                   bool
-	clockError                       time.Duration // of the expiry that it sets
-	index                            int           // of the invocation in the history
+	// Set by the model.
+	isLinearizable  bool
+	clockError      time.Duration // of the expiry that it sets
+	index, endIndex int           // of the invocation and the completion in the history
+	derived
+}
+
+// derived is what the model concludes about an operation from the faults and the allowances.
+type derived struct {
+	isDurable, isStrong, isExclusive bool          // see the package comment
+	latestEffect                     time.Duration // see Model.findLatestEffect
+	earliestStamp, latestStamp       time.Duration
 	earliestExpiry                   time.Duration // caches Model.earliestExpiry
+}
+
+// follows reports whether o comes after the other operation in one batch or transaction.
+func (o *Operation) follows(other *Operation) bool {
+	return o.Follows != nil && (o.Follows == other || o.Follows.follows(other))
 }
 
 // IsOK reports whether the operation has succeeded.

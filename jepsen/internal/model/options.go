@@ -22,20 +22,20 @@ var SharedBuckets = []string{SiblingsBucket, LWWBucket}
 // LongTTL outlasts every run, even by a wrong clock.
 const LongTTL = 10 * time.Hour
 
-// MaxSyncDelay is the longest fsync that a slow disk may take.
+// MaxSyncDelay is the longest fsync that the model expects by default.
 const MaxSyncDelay = 1500 * time.Millisecond
 
 // FinalRead is the feature of the reads that establish the final state.
 const FinalRead = "final read"
 
-// GoClientName stands for the node of a request that the Go client has sent, because it chooses the nodes itself.
-const GoClientName = "client"
-
 // Options describes the cluster of a run, and what happened to it.
 type Options struct {
 	Nodes, Spares, Replicas int
-	Linearizable            bool // LWWBucket and CounterBucket are linearizable
-	MayFailOver             bool // nodes can miss their replica timeout without a fault, because of distance or a busy host
+	Linearizable            bool          // LWWBucket and CounterBucket are linearizable
+	MayFailOver             bool          // nodes can miss their replica timeout without a fault, because of distance or a busy host
+	HasWrongClientClocks    bool          // leases may overlap, but tokens must still grow
+	SyncDelay               time.Duration // the longest fsync, if that exceeds MaxSyncDelay
+	Grace                   time.Duration // of garbage collection; 0 if it is longer than the run
 
 	Faults     []evidence.Fault // with the kinds of package lab, and including Changes
 	Changes    []evidence.Fault // layout changes, for as long as they were in progress

@@ -68,6 +68,15 @@ func (r *Recorder) End(o *Operation) {
 	o.endedSeq = r.lastSeq.Add(1)
 }
 
+// Delivered records that a proxy has delivered an attempt of the operations, which may have ended long before.
+func (r *Recorder) Delivered(ops ...*Operation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, o := range ops {
+		o.LastDelivery = r.Now()
+	}
+}
+
 // UsedKeys returns the keys of a bucket that a client has tried to write, in order.
 func (r *Recorder) UsedKeys(bucket string) []string {
 	r.mu.Lock()
@@ -88,7 +97,7 @@ func (r *Recorder) buildHistory(base history.History) history.History {
 	type entry struct {
 		history.Op
 		seq   int64
-		index *int // receives the position in the merged history; may be nil
+		index *int // receives the position in the merged history
 	}
 	var entries []entry
 	firstClient := 0
@@ -110,7 +119,7 @@ func (r *Recorder) buildHistory(base history.History) history.History {
 		busyUntil[client] = o.Ended
 
 		invocation, completion := o.historyOps(firstClient + client)
-		entries = append(entries, entry{invocation, o.beganSeq, &o.index}, entry{completion, o.endedSeq, nil})
+		entries = append(entries, entry{invocation, o.beganSeq, &o.index}, entry{completion, o.endedSeq, &o.endIndex})
 	}
 
 	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.T, b.T), cmp.Compare(a.seq, b.seq)) })
@@ -118,9 +127,7 @@ func (r *Recorder) buildHistory(base history.History) history.History {
 	for i, e := range entries {
 		h[i] = e.Op
 		h[i].Index = i
-		if e.index != nil {
-			*e.index = i
-		}
+		*e.index = i
 	}
 	return h
 }
@@ -150,6 +157,9 @@ func (o *Operation) historyOps(client int) (invocation, completion history.Op) {
 	completion = history.Op{
 		Process: client, Type: o.Outcome, F: o.F, Bucket: o.Bucket, Key: o.Key, Value: o.ID, Node: o.Node, T: o.Ended,
 		Err: o.Code, Detail: o.Detail,
+	}
+	if o.Attempts > 1 || o.LastDelivery > 0 {
+		completion.Detail += fmt.Sprintf(" (%d attempts; no deadline: %v; replayed: %v; last delivery by a proxy: %v)", o.Attempts, o.LacksDeadline, o.IsReplayed, o.LastDelivery)
 	}
 	for _, v := range o.Shown {
 		completion.Values = append(completion.Values, v.ID)

@@ -17,7 +17,7 @@ func (m *Model) checkCounters(result *checker.Result) {
 			if o.EditsField {
 				continue
 			}
-			if o.MayHaveEffect() {
+			if o.IsOK() || o.MayHaveEffect() && m.allows(unknownOutcome) {
 				possible++
 			}
 			if !o.IsOK() || !o.isExclusive {
@@ -45,7 +45,7 @@ func (m *Model) checkHashes(result *checker.Result) {
 	for _, k := range m.keysOf(CounterBucket) {
 		for _, o := range k.updates {
 			for _, read := range k.reads {
-				if o.EditsField && o.Removes == "" && !m.isRolledBack(read.Ended) {
+				if o.EditsField && o.Removes == "" && read.Ended < k.rolledBackAt {
 					result.Stats["fields"]++
 					checkElement(result, k, read, o)
 				}
@@ -61,10 +61,12 @@ func (m *Model) checkDocuments(result *checker.Result) {
 			result.Stats["reads"]++
 			var required, possible int64
 			for _, o := range k.updates {
-				if o.MayHaveEffect() && o.Began <= read.Ended {
+				// An update increments the counter if and only if it adds its element, whatever its outcome.
+				isShown := hasID(read.Shown, o.ID)
+				if isShown || k.mayBeRemoved(o, read) {
 					possible++
 				}
-				if mustSee(read, o) {
+				if isShown || mustSee(read, o) {
 					required++
 				}
 				checkElement(result, k, read, o)
@@ -87,20 +89,23 @@ func checkElement(result *checker.Result, k *keyHistory, read, add *Operation) {
 		report(result, fmt.Sprintf("%v returned the element of %v, which was rejected", read, add), add, read)
 	}
 
-	mayBeRemoved := false
 	for _, o := range k.updates {
 		if o.Removes != add.ID {
 			continue
 		}
-		mayBeRemoved = mayBeRemoved || o.MayHaveEffect()
 		if isShown && (o.HasContext || mustSee(o, add)) && mustSee(read, o) {
 			report(result, fmt.Sprintf("%v returned an element that %v had removed", read, o), add, o, read)
 		}
 	}
 
-	if !isShown && !mayBeRemoved && mustSee(read, add) {
+	if !isShown && mustSee(read, add) && !k.mayBeRemoved(add, read) {
 		report(result, fmt.Sprintf("%v lacks the element of %v", read, add), add, read)
 	}
+}
+
+// mayBeRemoved reports whether the element of an update may have been removed before a read ended.
+func (k *keyHistory) mayBeRemoved(add, read *Operation) bool {
+	return slices.ContainsFunc(k.updates, func(o *Operation) bool { return o.Removes == add.ID && o.MayHaveEffect() && o.Began <= read.Ended })
 }
 
 // checkField checks that a read returns the field of an update until its TTL ends, and no longer.
@@ -110,8 +115,8 @@ func (m *Model) checkField(result *checker.Result, read, set *Operation) {
 	judgedAt := max(read.Ended, read.AsOf)
 
 	// A feed consumer keeps a document as its last event had it, because expiry produces no event.
-	hasExpired := latest+m.clockError(judgedAt) < read.Began && read.Feature != "feeds"
-	isLive := judgedAt < earliest-m.clockError(judgedAt)
+	hasExpired := latest+m.clockError(read.Began, judgedAt) < read.Began && read.Feature != "feeds"
+	isLive := judgedAt < earliest-m.clockError(set.Began, judgedAt)
 	switch isShown := read.Fields[set.ID]; {
 	case isShown && hasExpired:
 		report(result, fmt.Sprintf("%v returned the field of %v, which had expired by %v", read, set, latest), set, read)

@@ -47,6 +47,7 @@ type Tally struct {
 	Failed     []Outcome
 	Events     map[string]Event
 	Pairs      map[string]int // for each possible pair of features and faults, the seeds in which the two overlapped
+	Excused    map[string]int // see evidence.Run.Excused
 }
 
 // Event counts how often one kind of event occurred across the simulated runs.
@@ -64,8 +65,12 @@ func (t *Tally) Add(o Outcome) {
 	if t.Events == nil {
 		t.Events = make(map[string]Event)
 		t.Pairs = make(map[string]int)
+		t.Excused = make(map[string]int)
 	}
 
+	for name, count := range o.Run.Excused {
+		t.Excused[name] += count
+	}
 	for pair, overlapped := range o.Run.Pairs {
 		seeds := t.Pairs[pair]
 		if overlapped {

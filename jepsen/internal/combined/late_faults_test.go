@@ -1,0 +1,77 @@
+package combined
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
+	"github.com/hengedb/henge/jepsen/lab"
+)
+
+// This file has the faults that make a request arrive after its client has given up. The proxy of package features adds
+// more, for single requests.
+
+const (
+	longStall = "long stall"
+	allClocks = "all clocks"
+)
+
+// cutClientLink holds back the clients' requests to the victim, which TCP delivers once the link has healed. Mostly the
+// victim is cut off from the other nodes too, so that it misses the retries.
+func (p *planner) cutClientLink(in incident) {
+	if p.r.IntN(3) > 0 {
+		p.isolate(in)
+	}
+	p.during(in, lab.Step{Do: lab.FaultOneWay, From: clientHost, To: in.victim}, lab.Step{Do: lab.EndHeal})
+}
+
+// stallLong stalls the victim for longer than any timeout. That outlasts the load, so it strikes only in its second half.
+func (p *planner) stallLong(in incident) {
+	if in.from > runLength/2 {
+		in.to = in.from + time.Minute
+		p.during(in, lab.Step{Do: lab.FaultStall, Node: in.victim, Delay: time.Minute}, lab.Step{Do: lab.EndHeal})
+	}
+}
+
+// stepAllClocks steps every clock at once and later back, as a wrong time server does. The cluster time follows.
+func (p *planner) stepAllClocks(in incident) {
+	if in.from < p.clockRightAt {
+		return
+	}
+	p.clockRightAt = in.to + 20*time.Second
+
+	offset := draw.Pick(p.r, 2*time.Second, 37*time.Second, -37*time.Second)
+	p.during(in, lab.Step{Do: lab.FaultClock, Offset: offset}, lab.Step{Do: lab.FaultClock})
+}
+
+// expandClockSteps repeats the steps of stepAllClocks for each node, once all nodes are known.
+func (p *planner) expandClockSteps() {
+	var plan lab.Plan
+	for _, step := range p.plan {
+		if step.Do != lab.FaultClock || step.Node != "" {
+			plan = append(plan, step)
+			continue
+		}
+		for i := range p.named {
+			step.Node = nodeName(i + 1)
+			plan = append(plan, step)
+		}
+	}
+	p.plan = plan
+}
+
+// describeFaults adds to the lab's faults what only the simulation knows about them.
+func (s *simulation) describeFaults(faults []evidence.Fault) []evidence.Fault {
+	for i, f := range faults {
+		switch {
+		case slices.Contains(f.Nodes, clientHost):
+			faults[i].Kind, faults[i].Nodes = model.ClientLinkFault, without(f.Nodes, clientHost)
+		case f.Kind == string(lab.FaultRestore):
+			faults[i].To = cmp.Or(s.convergedAt, s.Now()) // only then is the disk known to be repaired
+		}
+	}
+	return append(faults, s.changes...)
+}

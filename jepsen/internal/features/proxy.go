@@ -1,0 +1,167 @@
+package features
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
+)
+
+// proxyFault is what the proxy does to the first attempt of a write.
+type proxyFault string
+
+const (
+	forwardAtOnce   proxyFault = "forwarded"
+	delayRequest    proxyFault = "delayed"
+	resetAndDeliver proxyFault = "delivered after a reset"
+	dropResponse    proxyFault = "left without a response"
+	replayAtOnce    proxyFault = "replayed at once"
+	replayLater     proxyFault = "replayed after its deadline"
+)
+
+// deliveryTimeout is how long the proxy waits for a node. It outlasts the longest stall.
+const deliveryTimeout = 2 * time.Minute
+
+// errBadGateway does not wrap its cause, because a client cannot tell whether a proxy has delivered its request.
+var errBadGateway = errors.New("the proxy has reset the connection")
+
+// proxyPlan is what the proxy does to the writes of one session.
+type proxyPlan struct {
+	fault  proxyFault
+	delay  time.Duration
+	header http.Header // added to each attempt
+}
+
+func drawProxyPlan(r *rand.Rand) *proxyPlan {
+	// The longest delay exceeds the 30 seconds for which a linearizable key remembers a write that was not retried.
+	maxDelay := draw.Pick(r, 200*time.Millisecond, 2*time.Second, 5*time.Second, 5*time.Second, time.Minute)
+	return &proxyPlan{
+		fault: draw.Pick(r, forwardAtOnce, delayRequest, resetAndDeliver, dropResponse, replayAtOnce, replayLater),
+		delay: draw.Between(r, 0, maxDelay),
+	}
+}
+
+// proxiedCall is one call of a client, with all its attempts. It travels in the context, under proxiedCallKey.
+type proxiedCall struct {
+	proxyPlan
+	ops      []*model.Operation
+	attempts atomic.Int64
+}
+
+type proxiedCallKey struct{}
+
+// throughProxy returns the context for a call that carries the given operations.
+func (c *session) throughProxy(ctx context.Context, ops ...*model.Operation) context.Context {
+	if c.proxy == nil {
+		return ctx
+	}
+
+	// Without a deadline, only a key's last few operations are recognized if they are replayed.
+	call := &proxiedCall{proxyPlan: *c.proxy, ops: ops}
+	if call.fault == replayLater && c.route == viaPlainHTTP {
+		call.fault = replayAtOnce
+	}
+	for _, o := range ops {
+		o.IsReplayed = call.fault == replayAtOnce || call.fault == replayLater
+	}
+	return context.WithValue(ctx, proxiedCallKey{}, call)
+}
+
+// proxy is a faulty load balancer between the HTTP clients and the nodes. Like HAProxy, it hides a client's disconnect
+// from the node.
+type proxy struct{ *Workload }
+
+// RoundTrip implements http.RoundTripper.
+func (p proxy) RoundTrip(req *http.Request) (*http.Response, error) {
+	call, isProxied := req.Context().Value(proxiedCallKey{}).(*proxiedCall)
+	if !isProxied || req.Method == http.MethodGet {
+		return p.transport.RoundTrip(req)
+	}
+
+	// Serializing the request also reports to the client's trace that it has been sent.
+	req = req.Clone(req.Context())
+	maps.Copy(req.Header, call.header)
+	var raw bytes.Buffer
+	if err := req.WriteProxy(&raw); err != nil {
+		return nil, err
+	}
+
+	replies := make(chan *http.Response, 1)
+	p.tasks.Go(func() { p.forward(call, raw.Bytes(), replies) })
+	select {
+	case <-req.Context().Done():
+		return nil, context.Cause(req.Context())
+	case response := <-replies:
+		if response == nil {
+			return nil, errBadGateway
+		}
+		return response, nil
+	}
+}
+
+// forward delivers one attempt, and sends the client its response, or nil for a reset.
+//
+//nolint:bodyclose // the bodies are in memory
+func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Response) {
+	fault := forwardAtOnce
+	if call.attempts.Add(1) == 1 {
+		fault = call.fault
+	}
+	p.cluster.SawIf(true, "a proxied write was "+string(fault))
+
+	switch fault {
+	case forwardAtOnce:
+		replies <- p.deliver(call, raw)
+	case delayRequest:
+		p.pause(call.delay)
+		replies <- p.deliver(call, raw)
+	case resetAndDeliver:
+		replies <- nil
+		p.pause(call.delay)
+		p.deliver(call, raw)
+	case dropResponse:
+		p.deliver(call, raw)
+		replies <- nil
+	case replayAtOnce:
+		response := p.deliver(call, raw)
+		p.deliver(call, raw)
+		replies <- response
+	case replayLater:
+		replies <- p.deliver(call, raw)
+		p.pause(client.DefaultTimeout + call.delay) // no deadline is later than the end of its call
+		p.deliver(call, raw)
+	}
+}
+
+// deliver sends a request to its node, and returns the buffered response, or nil if there is none.
+func (p proxy) deliver(call *proxiedCall, raw []byte) *http.Response {
+	ctx, cancel := context.WithTimeout(p.ctx, deliveryTimeout)
+	defer cancel()
+	defer p.Delivered(call.ops...)
+
+	req, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(raw)))
+	if err != nil {
+		panic(err) // net/http has written the request
+	}
+	response, err := p.transport.RoundTrip(req.WithContext(ctx))
+	if err != nil {
+		return nil
+	}
+
+	body, err := io.ReadAll(response.Body)
+	if errors.Join(err, response.Body.Close()) != nil {
+		return nil
+	}
+	response.Body = io.NopCloser(bytes.NewReader(body))
+	return response
+}

@@ -1,0 +1,70 @@
+package features
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// writeFunc sends one attempt of a write.
+type writeFunc func(context.Context, kv.ExtendedBucket, henge.WriteOptions) (henge.Receipt, error)
+
+// sendWrite sends a write, and retries it as the manual describes while its outcome is unknown.
+func (c *session) sendWrite(ctx context.Context, o *model.Operation, options henge.WriteOptions, send writeFunc) (receipt henge.Receipt, err error) {
+	ctx = c.throughProxy(ctx, o)
+	if c.maxAttempts > 1 {
+		options.OpID = cmp.Or(options.OpID, o.ID)
+	}
+
+	c.retry(func() bool {
+		options.RetryAge = c.retryAge(o)
+		err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
+			receipt, err = send(ctx, b, c.writeOptions(options))
+			return err
+		})
+		c.finishWrite(o, receipt, err)
+		return isUnknown(o)
+	})
+	return receipt, err
+}
+
+func isUnknown(o *model.Operation) bool { return o.Outcome == history.Info }
+
+// retry calls attempt until it returns false or has had the session's attempts, and moves to another node in between.
+func (c *session) retry(attempt func() (isUnknown bool)) {
+	for n := 1; attempt() && n < c.maxAttempts; n++ {
+		c.pause(draw.Between(c.r, 0, time.Duration(n*n)*100*time.Millisecond))
+		c.node = c.DrawNode(c.r)
+	}
+}
+
+// retryAge returns WriteOptions.RetryAge for the next attempt of a write.
+func (c *session) retryAge(o *model.Operation) time.Duration {
+	if o.Attempts == 0 {
+		return 0
+	}
+	return max(c.Now()-o.Began, time.Millisecond)
+}
+
+// finishWrite records the completion of one attempt of a write.
+func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err error) {
+	mayBeStored := o.Attempts > 0 && o.MayHaveEffect()
+	o.Attempts++
+	c.finish(o, err)
+	c.cluster.SawIf(mayBeStored && o.IsOK(), "a retry succeeded: "+o.Feature)
+
+	switch {
+	case err == nil:
+		o.Replicas = receipt.Results
+		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need
+	case (mayBeStored || o.IsReplayed) && !request.IsFinal(err): // only a final rejection speaks for all attempts
+		o.Outcome, o.Side = history.Info, 0
+	}
+}

@@ -1,0 +1,83 @@
+package model
+
+import (
+	"slices"
+
+	"github.com/hengedb/henge/jepsen/checker"
+)
+
+// allowance is a documented limit of the product, under which the checkers accept what they would otherwise report.
+type allowance string
+
+const (
+	unknownOutcome allowance = "unknown outcome"
+	noDeadline     allowance = "retry without a deadline"
+	appliedTwice   allowance = "applied twice during its call"
+	missedSibling  allowance = "sibling after a failover"
+	wrongClock     allowance = "wrong clock"
+	reservedTime   allowance = "timestamp after a crash"
+	bucketDrop     allowance = "bucket drop"
+	rolledBackDisk allowance = "rolled-back disk"
+	weakWrite      allowance = "sync=false or w=1"
+	sloppyQuorum   allowance = "sloppy quorum"
+	vanishedWrite  allowance = "copy of a lost write"
+	racingRenewal  allowance = "renewal during a fault"
+	silentDelete   allowance = "delete of an expired value"
+)
+
+// citations has, for each allowance, the words in docs/limits.md that state it. An anomaly that the manual does not
+// admit is a bug, and gets no allowance.
+func citations() map[allowance]string {
+	return map[allowance]string{
+		unknownOutcome: "A write that ends as `unknown` can appear at any time",
+		noDeadline:     "An attempt without a [deadline](http.md#retries) can undo later writes",
+		appliedTwice:   "Until it is acknowledged, a write can be applied twice",
+		missedSibling:  "a put can leave the previous value as a sibling",
+		wrongClock:     "Wrong clocks shift expiry and reorder `lww` writes",
+		reservedTime:   "for a few seconds after a crash or a stalled fsync",
+		bucketDrop:     "A node serves a dropped bucket until it learns of the drop",
+		rolledBackDisk: "Until it has been repaired, strict reads can be stale",
+		weakWrite:      "A crash can lose a write with `sync=false`, and a lost disk one with `w=1`",
+		sloppyQuorum:   "a sloppy read can be stale",
+		vanishedWrite:  "a feed can deliver a write that is then lost with its node",
+		racingRenewal:  "A read-modify-write can undo a concurrent TTL renewal",
+		silentDelete:   "A feed omits the delete of an expired value",
+	}
+}
+
+func (m *Model) allows(a allowance) bool { return m.withheld != a }
+
+// CountExcused returns how many operations each allowance excuses, and all of them together. It runs the checkers again
+// without each one, except for the search for a linearization. Check must have been called.
+func (m *Model) CountExcused() map[string]int {
+	counts := make(map[string]int)
+	reported, excused := anomalousOps(m.runCheckers()), make(map[int]bool)
+	for a := range citations() {
+		m.withheld = a
+		m.classifyAll()
+		for index := range anomalousOps(m.runCheckers()) {
+			if !reported[index] {
+				counts[string(a)]++
+				excused[index] = true
+			}
+		}
+	}
+	counts["in total"] = len(excused)
+
+	m.withheld = ""
+	m.classifyAll()
+	return counts
+}
+
+// anomalousOps returns the index of the last operation of each anomaly, which is the one that reveals it.
+func anomalousOps(results checker.Report) map[int]bool {
+	indexes := make(map[int]bool)
+	for _, result := range results {
+		for _, a := range result.Anomalies {
+			if len(a.Ops) > 0 {
+				indexes[slices.Max(a.Ops)] = true
+			}
+		}
+	}
+	return indexes
+}

@@ -1,0 +1,104 @@
+package model
+
+import (
+	"cmp"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// Each allowance excuses an anomaly near its fault, and none at another time, on another node or for another client.
+func TestAllowances_AreNarrow(t *testing.T) {
+	put := func(at float64, id string) Operation {
+		return Operation{F: history.Put, ID: id, IsBlind: true, ExpiresAt: Never, Began: seconds(at)}
+	}
+	final := func(ids ...string) Operation {
+		o := Operation{F: history.Get, Feature: FinalRead, IsFinal: true, Began: time.Hour}
+		for _, id := range ids {
+			o.Shown = append(o.Shown, Version{ID: id})
+		}
+		return o
+	}
+	fault := func(kind string, from, to float64) evidence.Fault {
+		return evidence.Fault{Kind: kind, Nodes: []string{"n1"}, From: seconds(from), To: seconds(to)}
+	}
+	unsyncedOn := func(node string) []Operation {
+		o := put(100, "a")
+		o.Quorums.Unsynced = henge.On
+		o.Replicas = []henge.ReplicaResult{{Name: node}}
+		return []Operation{o, final()}
+	}
+	split := fault("split", 99, 110)
+	fastClock := func(from, to float64) []evidence.Fault {
+		return []evidence.Fault{split, {Kind: "clock", From: seconds(from), To: seconds(to), Offset: 3 * time.Second}}
+	}
+
+	// In these histories an older put outlives a newer one.
+	undone := func(older Operation) []Operation { return []Operation{older, put(101, "b"), final("a")} }
+	acknowledged, unknown, plainRetry := put(100, "a"), put(100, "a"), put(100, "a")
+	unknown.Outcome = history.Info
+	plainRetry.Attempts, plainRetry.LacksDeadline = 2, true
+	plainRetry.Quorums.Strict = henge.Off
+	bothKept := []Operation{acknowledged, put(101, "b"), final("a", "b")}
+
+	for name, tc := range map[string]struct {
+		bucket string
+		ops    []Operation
+		faults []evidence.Fault
+		want   allowance // if empty, the history is invalid
+	}{
+		"late copy after a stall":        {LWWBucket, undone(acknowledged), []evidence.Fault{fault("stall", 99, 105)}, ""},
+		"late copy replaces a sibling":   {SiblingsBucket, undone(acknowledged), []evidence.Fault{split}, ""},
+		"unknown outcome":                {LWWBucket, undone(unknown), nil, unknownOutcome},
+		"no deadline":                    {LWWBucket, undone(plainRetry), nil, ""},
+		"no deadline, in a partition":    {LWWBucket, undone(plainRetry), []evidence.Fault{split}, noDeadline},
+		"recent crash":                   {LWWBucket, undone(acknowledged), []evidence.Fault{fault("kill", 99, 99.5)}, reservedTime},
+		"earlier crash":                  {LWWBucket, undone(acknowledged), []evidence.Fault{fault("kill", 90, 99.5)}, ""},
+		"fast clock":                     {LWWBucket, undone(acknowledged), fastClock(90, 110), wrongClock},
+		"fast clock, one coordinator":    {LWWBucket, undone(acknowledged), fastClock(90, 110)[1:], ""},
+		"corrected clock":                {LWWBucket, undone(acknowledged), fastClock(10, 20), ""},
+		"sibling in a partition":         {SiblingsBucket, bothKept, []evidence.Fault{split}, missedSibling},
+		"sibling after a partition":      {SiblingsBucket, bothKept, []evidence.Fault{fault("split", 10, 20)}, ""},
+		"unsynced, then a crash":         {LWWBucket, unsyncedOn("n1"), []evidence.Fault{fault("power", 101, 102)}, weakWrite},
+		"unsynced, after a crash":        {LWWBucket, unsyncedOn("n1"), []evidence.Fault{fault("power", 98, 99)}, ""},
+		"unsynced, another node crashes": {LWWBucket, unsyncedOn("n2"), []evidence.Fault{fault("power", 101, 102)}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var r Recorder
+			for _, o := range tc.ops {
+				o.Bucket, o.Key = tc.bucket, "k"
+				o.Ended = o.Began + time.Millisecond
+				o.Outcome = cmp.Or(o.Outcome, history.OK)
+				o.Quorums = cmp.Or(o.Quorums, StrongQuorums)
+				r.ops = append(r.ops, &o)
+			}
+
+			m := New(&r, Options{Faults: tc.faults})
+			_, report := m.Check(nil)
+			if (report.Valid() == checker.Invalid) != (tc.want == "") {
+				t.Errorf("the verdict is %s:\n%v", report.Valid(), report)
+			}
+			if excused := m.CountExcused(); tc.want != "" && excused[string(tc.want)] != 1 {
+				t.Errorf("the excused operations are %v, want one by %q", excused, tc.want)
+			}
+		})
+	}
+}
+
+func TestAllowances_CiteLimitsPage(t *testing.T) {
+	page := string(must.Get(os.ReadFile("../../../docs/limits.md"))(t))
+	for a, words := range citations() {
+		if words == "" || !strings.Contains(page, words) {
+			t.Errorf("docs/limits.md does not say %q; update the citation, or remove the allowance %q", words, a)
+		}
+	}
+}

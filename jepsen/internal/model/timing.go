@@ -1,0 +1,147 @@
+package model
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+const (
+	// estimateError bounds the error of the cluster time, which nodes estimate over the network.
+	estimateError = 250 * time.Millisecond
+	// clockSampleTTL is how long a node relies on its last sample of a peer's clock.
+	clockSampleTTL = 20 * time.Second
+	// ballotLead is how far competing ballots, each a millisecond above its rival, may get ahead of the clock.
+	ballotLead = 20 * time.Millisecond
+)
+
+// maxLateness is how long after its arrival a request may still be applied: its timeout, with a margin, and one fsync.
+func (m *Model) maxLateness() time.Duration { return 2*time.Second + max(m.SyncDelay, MaxSyncDelay) }
+
+// reservedLead is how far ahead a clock persists its upper bound, from which it resumes after a crash.
+func (m *Model) reservedLead() time.Duration { return time.Second + 3*max(m.SyncDelay, MaxSyncDelay) }
+
+// hasRightMajority reports whether the clocks of a majority of every key's replicas were right at all times.
+func (m *Model) hasRightMajority() bool {
+	wrong := slices.DeleteFunc(slices.Clone(m.Faults), func(f evidence.Fault) bool { return f.Offset == 0 })
+	for i := 1; i < len(wrong); i++ {
+		if wrong[i].From <= wrong[i-1].To {
+			return false
+		}
+	}
+	return min(m.Nodes, m.Replicas) >= 3 && len(m.Changes) == 0
+}
+
+// clockOffset bounds the difference between true time and any clock that a node may have used between two times.
+func (m *Model) clockOffset(from, to time.Duration) (offset time.Duration) {
+	for _, f := range m.Faults {
+		// A hybrid clock stays ahead until true time has caught up with it.
+		if f.From <= to && from <= f.To+max(f.Offset, clockSampleTTL) && m.allows(wrongClock) {
+			offset = max(offset, f.Offset.Abs())
+		}
+	}
+	return offset
+}
+
+// clockError is like clockOffset, but for the cluster time.
+func (m *Model) clockError(from, to time.Duration) time.Duration {
+	return m.clockOffset(from, to) + estimateError
+}
+
+// latestArrival returns the time by which every attempt of a request has reached its node.
+func (m *Model) latestArrival(o *Operation) time.Duration {
+	arrival := max(o.Ended, o.LastDelivery)
+	for _, f := range m.Faults {
+		switch {
+		case f.Kind == "stall" && f.From <= arrival && o.Began <= f.To:
+			arrival = max(arrival, f.To)
+		case f.Kind == ClientLinkFault && f.From <= arrival && o.Began <= f.To+settleTime:
+			arrival = max(arrival, f.To+settleTime)
+		}
+	}
+	return arrival
+}
+
+// findLatestEffect returns the time after which no copy of a write can be created. For an acknowledged write that is its
+// end, however often it was sent, unless an allowance applies.
+func (m *Model) findLatestEffect(o *Operation) time.Duration {
+	arrival := m.latestArrival(o)
+	end := arrival + m.maxLateness()
+	offset := m.clockOffset(o.Began, end)
+
+	switch {
+	case o.F == history.Get:
+	case !o.IsOK() && m.allows(unknownOutcome):
+		return end + offset + estimateError
+	case o.IsOK() && m.mayMissRetry(o, end):
+		return end + offset
+	case o.IsOK() && offset > 0 && m.mayBeSentTwice(o) && !m.isStable(o.Began, end):
+		return o.Ended + offset // a coordinator whose time is behind the sender's accepts an expired attempt
+	case o.IsOK() && offset > 0 && arrival > o.Ended:
+		return min(end, o.Ended+offset)
+	}
+	return o.Ended
+}
+
+// mayMissRetry reports whether an attempt without a deadline may have arrived late, at a coordinator that could not find
+// out that another attempt had succeeded.
+func (m *Model) mayMissRetry(o *Operation, end time.Duration) bool {
+	if !o.LacksDeadline || o.Attempts < 2 && !o.IsReplayed || !m.allows(noDeadline) {
+		return false
+	}
+
+	mayBeCollected := m.Grace > 0 && end-o.Began > m.Grace
+	readsPrimaries := o.Bucket == LWWBucket && o.Quorums.Strict == henge.On && !m.isDisturbed(o.Began, end, isKind("restore"))
+	mayBeUnreachable := o.Quorums.W == 1 || !readsPrimaries && !m.isStable(o.Began, end)
+	isDropped := slices.ContainsFunc(m.drops[o.Bucket], func(d *Operation) bool { return o.Began <= d.Ended && d.Began <= end })
+	return mayBeCollected || mayBeUnreachable || isDropped
+}
+
+// mayBeSentTwice reports whether a write may have been retried or replayed, or may have failed over.
+func (m *Model) mayBeSentTwice(o *Operation) bool {
+	return o.Attempts > 1 || o.LastDelivery > 0 || !m.isStable(o.Began, o.Ended) || m.isDisturbed(o.Began, o.Ended, isKind(ClientLinkFault))
+}
+
+// findTimestamps returns the bounds of the timestamp that a write can have.
+func (m *Model) findTimestamps(o *Operation) (earliest, latest time.Duration) {
+	earliest, latest = o.Began, m.highestClock(o.latestEffect)
+	for _, f := range m.Faults {
+		isActive := f.From <= o.latestEffect && o.Began <= f.To
+		switch {
+		case f.Offset < 0 && isActive && m.allows(wrongClock):
+			earliest = min(earliest, o.Began+f.Offset)
+		case !m.allows(reservedTime):
+		case isCrash(f) && f.From <= o.latestEffect:
+			latest = max(latest, m.highestClock(f.From)+m.reservedLead())
+		case f.Kind == "slowdisk" && isActive:
+			earliest = min(earliest, o.Began-m.reservedLead()) // a clock stops at its bound until the fsync completes
+		}
+	}
+	return earliest, latest + ballotLead
+}
+
+// highestClock returns the latest time that any clock has shown by the given true time.
+func (m *Model) highestClock(at time.Duration) time.Duration {
+	highest := at
+	for _, f := range m.Faults {
+		if f.From <= at && m.allows(wrongClock) {
+			highest = max(highest, min(at, f.To)+f.Offset)
+		}
+	}
+	return highest
+}
+
+// mayBeNewer reports whether a may have a later timestamp than b.
+func (m *Model) mayBeNewer(a, b *Operation) bool {
+	// Whatever the clocks show, a coordinator orders a write after the versions that it has.
+	isOrdered := a.isWrite() && b.isWrite() && isSettledBefore(a, b) && mustSee(b, a) && m.isStable(a.Began, b.Ended)
+	return !isOrdered && a.latestStamp >= b.earliestStamp
+}
+
+// isSettledBefore reports whether every copy of a was created before b took effect.
+func isSettledBefore(a, b *Operation) bool {
+	return a.latestEffect < b.Began || a.IsOK() && a.latestEffect == a.Ended && b.follows(a)
+}
