@@ -54,6 +54,22 @@ func (o *Object) recordsOf(op OpID) []Operation {
 	return nil
 }
 
+// pinsWithCopies returns o's pins, and the records of their other copies that o or a client has seen. A write may replace
+// such a copy instead of the pinned one, which must then stay hidden too.
+func (o *Object) pinsWithCopies(seen Seen) []Operation {
+	pins := o.Pins
+	if len(pins) == 0 || o.Policy != Siblings {
+		return pins
+	}
+
+	for _, record := range slices.Concat(o.Ops, seen.Ops) {
+		if o.IsPinned(record.Op) {
+			pins = joinNewest(pins, []Operation{record}, MaxPins)
+		}
+	}
+	return pins
+}
+
 // addPins merges pins into those of an object under construction, and evicts the ones beyond the limits. Both limits
 // evict the oldest first, so that Join remains associative.
 func (o *Object) addPins(pins []Operation) {

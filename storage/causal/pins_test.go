@@ -154,3 +154,22 @@ func TestPin_EncodingAndDigest(t *testing.T) {
 		t.Error("a replica without the pin would not be repaired")
 	}
 }
+
+// A client reads one copy of x, and its put with that context reaches the coordinator of the other, where concurrent
+// writes have filled the recent operations. Both copies are replaced, whichever is the retry.
+func TestPin_ContextOfOtherCopy(t *testing.T) {
+	for pinned := range 2 {
+		h := history{policy: Siblings}
+		copies := [2]*Object{h.put(nil, 1, "x"), h.put(nil, 2, "x")}
+		copies[pinned] = copies[pinned].Pin(opOf("x"), 0)
+		var concurrent *Object
+		for i := range maxOps {
+			concurrent = h.put(concurrent, 3, strconv.Itoa(i))
+		}
+
+		y := Write{Dot: Dot{2, 100}, Stamp: 100, Op: opOf("y"), Seen: new(copies[0].Seen()), Generation: 1, Value: []byte("y")}
+		if got := liveValues(Join(copies[0], Join(copies[1], concurrent).Put(y))); got != "7 y" {
+			t.Errorf("with copy %d pinned, the key shows %q", pinned, got)
+		}
+	}
+}
