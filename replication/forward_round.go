@@ -23,7 +23,7 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// forwardRound forwards a request to one candidate coordinator after another, until any of them responds. plan.Spares
+// forwardRound forwards a request to one candidate coordinator after another, until any of them responds. Plan.Spares
 // holds the candidates that have not been tried yet.
 type forwardRound struct {
 	fanout.Round
@@ -258,7 +258,7 @@ func (f *forwardRound) setReply(call *fanout.Call, reply message.Reply) {
 // failoverError wraps a coordinator's error if another coordinator may still succeed.
 type failoverError struct{ error }
 
-// ClassifyFailure extends round.ClassifyFailure to track whether the coordinator may have started to execute the
+// ClassifyFailure extends fanout.Round.ClassifyFailure to track whether the coordinator may have started to execute the
 // request.
 func (f *forwardRound) ClassifyFailure(call *fanout.Call, err error) (result request.Result, detail string) {
 	if failover, is := errors.AsType[failoverError](err); is {
@@ -345,7 +345,7 @@ func (f *forwardRound) failureError(cause error) error {
 	return err
 }
 
-// AvoidSilentNodes extends round.AvoidSilentNodes for relays.
+// AvoidSilentNodes extends fanout.Round.AvoidSilentNodes for relays.
 func (f *forwardRound) AvoidSilentNodes(silent *fanout.Call) {
 	if silent.Node == f.Dispatcher.Self {
 		return

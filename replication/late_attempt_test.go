@@ -76,3 +76,18 @@ func TestLateAttempt_EmptyDeleteIsRecorded(t *testing.T) {
 		})
 	}
 }
+
+// In a bucket with R=1, a coordinator without a copy still finds the value that a condition names, and the earlier
+// attempt of a delete.
+func TestLateAttempt_LowReadQuorum(t *testing.T) {
+	inUpdateBucket(t, 3, ring.Bucket{Name: "b", Policy: ring.PolicyLWW, R: 1}, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		p[0].forgetKey(t, key)
+		must.Get(p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{IfMatch: "*"}))(t)
+
+		must.Get(p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "x"}))(t)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("y"), request.WriteOptions{W: request.All}))(t)
+		p[0].forgetKey(t, key)
+		must.Get(p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "x"}))(t)
+		p[2].expectValues(t, key, "y")
+	})
+}

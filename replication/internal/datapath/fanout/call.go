@@ -12,7 +12,7 @@ import (
 // call is kept by that kind, in a PerCall.
 type Call struct {
 	quorum.Call
-	Tag           int // the call's index in round.calls
+	Tag           int // the call's index in Round.Calls
 	Result        request.Result
 	Detail        string
 	Started       time.Time

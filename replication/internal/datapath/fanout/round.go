@@ -39,7 +39,7 @@ type Round struct {
 	spans          []string  // the traceparent of each call, if the request is traced
 	processedUntil time.Time // every reply that arrived before this time has been processed
 	hasProbed      bool      // see AvoidSilentNodes
-	isLargePut     bool      // the round is counted in dispatcher.LargePutBytes
+	isLargePut     bool      // AwaitQuorum counts the round in Dispatcher.LargePutBytes
 	inbox          replyInbox
 	timer          roundTimer
 	staleCall      *Call // the RPC that a replica rejected because it has a newer layout for the partition; or nil
@@ -72,7 +72,7 @@ type Dispatcher struct {
 }
 
 // Handler supplies the parts of a round that depend on the kind of request: read, write, prepare, scan or forward.
-// Each kind embeds round, and implements at least the first three methods. The others have defaults on round.
+// Each kind embeds Round, and implements at least the first three methods. The others have defaults on Round.
 type Handler interface {
 	// EncodeRequest returns the request for one node. It returns nil if it has completed the call itself and nothing is
 	// to be sent.
@@ -282,8 +282,8 @@ func (r *Round) clearStale() {
 	}
 }
 
-// RunUntilQuorum runs the round until the quorum is met or has become impossible. After placement.ErrStaleLayout, the caller can
-// resume the round by calling clearStale first.
+// RunUntilQuorum runs the round until the quorum is met or has become impossible. Unlike AwaitQuorum, it does not
+// fetch a newer cluster state.
 func (r *Round) RunUntilQuorum(ctx context.Context) error {
 	if r.HedgeDelay > 0 {
 		r.Plan.HedgeAt = r.Dispatcher.Clock.Now().Add(r.HedgeDelay)

@@ -14,8 +14,8 @@ import (
 // or else from the cluster settings.
 type Params struct {
 	Count        request.Count // R or W as configured, which may be quorum or all
-	Quorum       int           // count, resolved for the replica set that serves the key
-	SecondQuorum int           // for a write during a rebalance, count resolved for the other replica set
+	Quorum       int           // Count, resolved for the replica set that serves the key
+	SecondQuorum int           // for a write during a rebalance, Count resolved for the other replica set
 	UsesRegister bool          // the bucket is linearizable
 	Strict       bool
 	SkipFsync    bool
@@ -122,7 +122,7 @@ func (params Params) MaxCoordinatorWait() time.Duration { return params.Timeout 
 
 // ReplicaTimeout returns how long to wait for an unresponsive node after sending it the given number of bytes, before
 // trying another. It is at most a third of the request's timeout, which leaves time for two more nodes. It assumes a
-// local link; round.AddCall adds what each node's measured round trip requires.
+// local link; fanout.Round.AddCall adds what each node's measured round trip requires.
 func (params Params) ReplicaTimeout(bytes int) time.Duration {
 	return min(FullReplicaTimeout(bytes), params.Timeout/3)
 }

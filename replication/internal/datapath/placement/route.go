@@ -54,7 +54,7 @@ func (t *Route) ExplainQuorumError(err error) error {
 	return err
 }
 
-// NoReplicaError returns the error for a write that depends on the key's current value when no primary has responded.
+// NoReplicaError returns the error for a request that depends on the key's value, when too few primaries have responded.
 func NoReplicaError(key storage.Key, what string) error {
 	return fmt.Errorf("%w: %s cannot determine the current value of %q in bucket %q", request.ErrNoReplica, what, key.Key, key.Bucket)
 }

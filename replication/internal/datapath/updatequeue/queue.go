@@ -23,7 +23,7 @@ import (
 // them in batches, so the updates that arrive during one commit share the next, and a slow one delays no other key.
 
 // MaxQueuedUpdates limits the updates of one key that are queued or being committed, so that a stalled key leaves three
-// quarters of DefaultMaxInFlight to the others.
+// quarters of replication.DefaultMaxInFlight to the others.
 const MaxQueuedUpdates = 256
 
 // Queues holds the queues of the keys that this node coordinates.

@@ -1,13 +1,13 @@
 // Package write coordinates puts, deletes, document updates and TTL renewals.
 //
-//	Path.Begin        validate.go   the request, which is immutable from here on
+//	Path.Begin        validate.go   the request, which no other file changes
 //	Path.Retry        path.go       for each attempt:
-//	  Path.Locate     plan.go         the protocol, quorum, preceding read and failover rule
+//	  newPlan         plan.go         the protocol, quorum, preceding read and failover rule
 //	  Path.Coordinate                 Prepare, Store and Replicate, by one of:
 //	                  quorum.go         a plain write: W acks
 //	                  voted.go          a condition with one winner: a ballot and votes
 //	                  register.go       a linearizable key: CASPaxos; register_read.go has its reads
-//	ClientError       outcome.go    whether a failed write may be stored
+//	Outcome           outcome.go    whether a failed write may be stored
 //
 // The plan and the computation of the next object (mutation.go, proposal.go) are pure. The protocols share their I/O:
 // the first phase (prepare_round.go), the local commit (local.go) and the fan-out to the replicas (round.go).

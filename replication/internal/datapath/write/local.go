@@ -34,7 +34,7 @@ type localWrite struct {
 	epochs  storage.Epochs // the partition's, from before the write
 	actor   causal.Actor   // this coordinator's ID in dots
 
-	op         causal.OpID     // the operation that object records; zero if the write has created no version
+	op         causal.OpID     // by which isIncludedIn recognizes the write; zero if it creates no version
 	proposer   ballot.Proposer // has the ballot on which the replicas vote, if any
 	wantsPrior bool            // replicas must report their previous revision, to detect a race with a TTL renewal
 	canResend  bool            // a later copy of the key may be sent in place of object

@@ -109,7 +109,7 @@ func (wp *Path) Retry(ctx context.Context, w *Operation, run func(context.Contex
 	return receipt, w.withOutcome(err)
 }
 
-// A Attempt is one run of a protocol on the key's coordinator. Its phases are called in order until one fails.
+// An Attempt is one run of a protocol on the key's coordinator. Its phases are called in order until one fails.
 // placement.ErrStaleLayout and placement.ErrOutranked mean that the write needs another attempt.
 type Attempt interface {
 	// Prepare reads what the write depends on. If the protocol has ballots, this is its first phase.

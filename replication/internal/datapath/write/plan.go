@@ -40,6 +40,7 @@ type Plan struct {
 
 	params               placement.Params
 	read                 precedingRead
+	needsCurrentCopy     bool // a readRequired from a minority does not suffice
 	isStrictForCondition bool // params is strict although neither the client nor the settings ask for that
 }
 
@@ -93,7 +94,8 @@ func newPlan(req *writeRequest, in *planInput) (Plan, error) {
 
 	// A stale copy may lack both an earlier attempt of the write and the writes that have replaced it.
 	mayBeCompleted := req.isRepeatable && hasMajority
-	if plan.read == noRead && (needsCurrentCopy(req, in.bucket) || mayBeCompleted) {
+	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted
+	if plan.read == noRead && plan.needsCurrentCopy {
 		plan.read = readUnlessLeased
 	}
 	plan.params = params.WithSecondSet(in.secondReplicas)

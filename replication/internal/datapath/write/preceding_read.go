@@ -49,6 +49,18 @@ func (wp *Path) readBeforeWrite(ctx context.Context, w *Operation) (_ *causal.Ob
 		return nil, nil, err
 	}
 
+	// With a low R, the read may have missed the value, or an earlier attempt of this write. A write with a low W too
+	// pays for a majority only if it has found nothing.
+	majority := ballot.Majority(w.Placement.Replicas)
+	mayBeStale := responses.Got < majority && (object == nil || w.Params.Quorum >= majority)
+	if w.Plan.needsCurrentCopy && mayBeStale {
+		current, err := wp.readIfStale(ctx, w)
+		if err != nil {
+			return nil, nil, err
+		}
+		object = causal.Join(object, current)
+	}
+
 	live := object.Live(wp.ClusterTime.Time())
 	if err := w.checkResponses(object, live, responses); err != nil {
 		return nil, nil, err

@@ -15,7 +15,8 @@ import (
 
 // quorumWrite is Dynamo's write, which serves every write without a ballot:
 //
-//  1. Prepare reads other replicas if the plan says so. A plain put reads nothing.
+//  1. Prepare reads other replicas if the plan says so. A put without a condition or a client's operation ID
+//     reads nothing.
 //  2. Store creates the new version in the coordinator's object, or in its hint if the coordinator is a fallback.
 //  3. Replicate sends the whole object to the other replicas during the local fsync, and waits for W acks, including
 //     its own. If the acks show that the coordinator had missed a version or a TTL renewal, it writes again.

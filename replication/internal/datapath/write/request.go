@@ -26,7 +26,7 @@ type writeRequest struct {
 	update        *document.Update // the parsed partial update of a JSON document; nil unless op is datapath.OpMerge
 	expiry        int64            // Unix milliseconds, or 0 for no expiry
 	clientContext *causal.Seen     // the client's causal context; if nil, the write replaces all of the coordinator's versions
-	atCoordinator bool             // see AtCoordinator
+	atCoordinator bool             // see replication.AtCoordinator
 
 	clientOpID   string       // the operation ID (idempotency key) as the client sees it
 	opID         causal.OpID  // the operation ID as it is stored with the version, so that a retry is recognized

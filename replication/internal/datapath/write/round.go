@@ -63,7 +63,7 @@ func (wp *Path) startRound(route *placement.Route, local *localWrite) *writeRoun
 	wr := &writeRound{writes: wp, ownRoute: *route, local: local, cancel: cancel}
 	wr.Init(ctx, wp.dispatcher, wr, &wr.ownRoute, &fanout.Options{Method: message.MethodJoin, Class: message.ClassOf(size), Size: size, Plan: plan})
 
-	const localCallTag = 0 // the coordinator's own call is the first in wr.calls
+	const localCallTag = 0 // the coordinator's own call is the first in wr.Calls
 	p := &route.Placement
 	countsLocally := p.IsReplica || len(p.Down) > 0
 	if countsLocally {
