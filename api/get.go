@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/admission"
@@ -24,11 +25,15 @@ func (c *call) handleGet() int {
 		return c.fail(err)
 	}
 
+	// A turn delays the key's other updates, so a client that cannot write gets none.
+	forUpdate := c.r.Header.Get(wire.ReadIntent) == wire.IntentUpdate && c.caller.Need(access.Write, c.route.bucket) == nil
+
 	// The reservation covers the value from before it is read until it has been sent.
 	reservation := c.server.sendBudget.Share()
 	defer reservation.Leave()
 	value, err := c.server.keys.Get(admission.WithShare(c.r.Context, reservation), c.route.bucket, c.route.key, request.ReadOptions{
 		R: params.r, Strict: params.strict, Timeout: timeout, NoValue: c.r.Method == http.MethodHead, Trace: c.traceparent, Conflicts: params.conflicts,
+		ForUpdate: forUpdate,
 	})
 	if err == nil {
 		if err := reservation.Take(valueSize(value)); err != nil {

@@ -473,6 +473,7 @@ paths:
         - $ref: "#/components/parameters/sibling"
         - $ref: "#/components/parameters/siblings"
         - $ref: "#/components/parameters/conflicts"
+        - $ref: "#/components/parameters/readIntent"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -1376,6 +1377,13 @@ components:
         as a new write. Send it whenever an earlier attempt may have been stored: the key then remembers
         the operation, so that the earlier attempt does not undo later writes.
       schema: {type: integer, minimum: 0}
+    readIntent:
+      name: Read-Intent
+      in: header
+      description: |
+        `update` announces a conditional write of the key. While the key is contended, such reads take
+        turns, and wait for up to 250 ms. It is ignored without the right to write.
+      schema: {type: string}
     attemptDeadline:
       name: Attempt-Deadline
       in: header

@@ -120,6 +120,14 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 		call.ExtraTimeout += f.Dispatcher.FarthestReplica(&f.Route.Placement)
 	}
 
+	// Only the first candidate orders the key's updates.
+	if opts := f.header.Read; opts != nil && opts.ForUpdate && !call.Resent {
+		opts.ForUpdate = call.Tag == 0
+		if opts.ForUpdate {
+			call.ExtraTimeout += write.MaxTurnWait(f.params.Timeout)
+		}
+	}
+
 	body, err := f.encodeForward(call)
 	if err != nil {
 		f.setReply(call, message.Reply{Err: err})

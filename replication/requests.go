@@ -171,11 +171,17 @@ func (c *Coordinator) StoredOpID(opID, op string, value []byte) []byte {
 }
 
 // coordinate runs one attempt of a write on this node: an update in its key's queue, and any other write directly.
-func (c *Coordinator) coordinate(ctx context.Context, w *write.Operation) (request.Receipt, error) {
+func (c *Coordinator) coordinate(ctx context.Context, w *write.Operation) (receipt request.Receipt, err error) {
 	if w.Op == datapath.OpUpdate {
-		return c.updates.Submit(ctx, w)
+		receipt, err = c.updates.Submit(ctx, w)
+	} else {
+		receipt, err = c.writes.Coordinate(ctx, w)
 	}
-	return c.writes.Coordinate(ctx, w)
+
+	if err == nil {
+		c.writes.Turns.ObserveWrite(w.Key)
+	}
+	return receipt, err
 }
 
 // Scan lists a bucket's keys in byte order, reading R replicas of each key, at a cost proportional to the keys listed.

@@ -65,8 +65,15 @@ func (b *Bucket) read(ctx context.Context, method, key string, o request.ReadOpt
 	if o.Conflicts {
 		op.addParam("conflicts", "true")
 	}
+
+	if o.Trace != "" || o.ForUpdate {
+		op.header = http.Header{}
+	}
 	if o.Trace != "" {
-		op.header = http.Header{wire.Trace: {o.Trace}}
+		op.header[wire.Trace] = []string{o.Trace}
+	}
+	if o.ForUpdate {
+		op.header.Set(wire.ReadIntent, wire.IntentUpdate)
 	}
 	return b.c.do(ctx, op)
 }

@@ -36,7 +36,10 @@ const (
 	// AttemptDeadline is the cluster time, in Unix milliseconds, at which an attempt of a write expires. Older nodes ignore
 	// it too. Newer ones respond to it with Time, the current cluster time in the same form.
 	AttemptDeadline = "Attempt-Deadline"
-	Time            = "Henge-Time"
+	// ReadIntent, with the value IntentUpdate, is request.ReadOptions.ForUpdate. Older nodes ignore it too.
+	ReadIntent   = "Read-Intent"
+	IntentUpdate = "update"
+	Time         = "Henge-Time"
 	// DefaultTimeout carries a client's fallback timeout, which the node applies if neither the query string nor the
 	// cluster settings specify one.
 	DefaultTimeout = "Henge-Default-Timeout"

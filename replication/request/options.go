@@ -120,6 +120,9 @@ type ReadOptions struct {
 	// object that maps the path of each such field to an array of its values, starting with the value that a normal
 	// read returns.
 	Conflicts bool
+	// ForUpdate announces that a conditional write of the key will follow, as in Update. While the key is contended, the
+	// read then waits up to a quarter of a second for the writes of the clients that have read before it.
+	ForUpdate bool
 }
 
 // WriteOptions configure a write, and carry the metadata of its value. A zero option selects the bucket's default, or

@@ -85,7 +85,7 @@ func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling
 
 // updateOnce runs one read-modify-write cycle. retry reports that nothing was stored because the key has changed.
 func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, retry bool, err error) {
-	value, err := keys.Get(ctx, key, ReadOptions{})
+	value, err := keys.Get(ctx, key, ReadOptions{ForUpdate: true})
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return Receipt{}, false, err
 	}

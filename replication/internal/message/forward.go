@@ -47,6 +47,7 @@ type ReadOptions struct {
 	MaxValueBytes int64          `json:"most,omitempty"` // send only the size of a value with more bytes; 0 means no limit
 
 	Conflicts bool `json:"conflicts,omitempty"`
+	ForUpdate bool `json:"for_update,omitempty"` // older nodes ignore it
 }
 
 // WriteOptions is the wire form of request.WriteOptions.

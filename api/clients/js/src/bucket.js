@@ -113,7 +113,7 @@ export class Bucket {
   async update(key, change, { ttl } = {}) {
     for (let attempt = 0; attempt < MAX_UPDATE_ATTEMPTS; attempt++) {
       // Without a reachable replica, the write either becomes a sibling or fails for lack of a majority.
-      const entry = await this.#read(key, ['not_found', 'no_replica'])
+      const entry = await this.#read(key, ['not_found', 'no_replica'], { 'Read-Intent': 'update' })
       const value = await change(await entry.value)
       try {
         await this.put(key, value, updateOptions(entry, value, ttl))
@@ -227,14 +227,15 @@ export class Bucket {
   /**
    * @param {Key} key
    * @param {string[]} absentCodes
+   * @param {Record<string, string>} [headers]
    */
-  async #read(key, absentCodes) {
+  async #read(key, absentCodes, headers) {
     wire.checkKey(key)
     const escaped = wire.percentEncode(key)
     const path = this.#path(`keys/${escaped}`, this.#readParams)
     const call = new Call(this.#client, `GET "${key}" in bucket ${this.name}`)
     try {
-      const { response, body } = await call.send(path, { headers: { 'Henge-Key': escaped } })
+      const { response, body } = await call.send(path, { headers: { ...headers, 'Henge-Key': escaped } })
       const siblings = response.status === 300
         ? wire.decodeSiblings(call.parse(wire.decodeText(body)))
         : [wire.decodeSibling(response.headers, body)]

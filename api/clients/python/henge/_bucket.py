@@ -91,7 +91,7 @@ class Bucket:
         """
         for _ in range(MAX_UPDATE_ATTEMPTS):
             # Without a reachable replica, the write either becomes a sibling or fails for lack of a majority.
-            entry = self._read(key, absent_codes=("not_found", "no_replica"))
+            entry = self._read(key, absent_codes=("not_found", "no_replica"), headers={"Read-Intent": "update"})
             value = change(entry.value)
             try:
                 self.put(key, value, entry.context, **update_options(entry, value, ttl))
@@ -170,11 +170,12 @@ class Bucket:
             except HengeError as error:
                 call.prepare_retry(error)
 
-    def _read(self, key: Key, absent_codes: Sequence[str]) -> Entry:
+    def _read(self, key: Key, absent_codes: Sequence[str], headers: Mapping[str, str] | None = None) -> Entry:
         escaped = quote(wire.encode_key(key), safe="")
         call = Call(self._client, f"GET {key!r} in bucket {self.name}")
+        path = self._path(f"keys/{escaped}", self._read_params)
         try:
-            response, body = call.send("GET", self._path(f"keys/{escaped}", self._read_params), {"Henge-Key": escaped})
+            response, body = call.send("GET", path, {**(headers or {}), "Henge-Key": escaped})
         except HengeError as error:
             if error.code not in absent_codes:
                 raise

@@ -117,7 +117,8 @@ func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoc
 	// A forwarding node's deadline is rounded down to a millisecond, so it may fail over at any time within that.
 	now := wp.ClusterTime.Now()
 	stamp := causal.StampOf(now)
-	isPastDeadline := stamp > wp.ClusterTime.DeadlineTimestamp(w.req.deadline) || w.Forwarded && stamp >= w.req.forwardDeadline
+	hasFailedOver := w.Forwarded && !w.wasQueuedInTime && stamp >= w.req.forwardDeadline
+	isPastDeadline := stamp > wp.ClusterTime.DeadlineTimestamp(w.req.deadline) || hasFailedOver
 
 	return mutation{
 		req: &w.req, bucket: w.Bucket, now: now, epoch: epoch, nextDot: nextDot, read: read, prior: w.Outcome.version,
@@ -164,6 +165,11 @@ func (req *writeRequest) writeKind() storage.WriteKind {
 // That takes one commit and at most one read, under the key lock. It returns without waiting for the fsync.
 func (q *quorumWrite) writeLocal(ctx context.Context, w *Operation, apply applyFunc) (err error) {
 	wp, local := q.writes, &q.local
+	if q.unlock == nil && wp.updateLocks.isBusy(w.Key) {
+		q.lockForUpdate(ctx, w)
+	}
+	defer q.Close()
+
 	if err := wp.beginLocalWrite(ctx, &w.Route, local); err != nil {
 		return err
 	}

@@ -54,6 +54,14 @@ func (o *Outcome) recordStored(version *causal.Object, e effect) {
 	}
 }
 
+// recordProposed is recordStored for a register. A failed condition proposes no change, so it has no effect if it is
+// chosen later. A retry needs no version, because its first phase finds the proposal if that matters.
+func (o *Outcome) recordProposed(p *proposal) {
+	if p.verdict == nil {
+		o.recordStored(nil, p.effect)
+	}
+}
+
 // AdoptVersion records the version, which may be nil, that an attempt on another node has created.
 func (o *Outcome) AdoptVersion(version *causal.Object, created bool) {
 	if version != nil {

@@ -2,6 +2,7 @@ package write
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
@@ -20,6 +21,8 @@ import (
 // Path coordinates writes: it applies them to the local store and replicates them.
 type Path struct {
 	*datapath.Node
+	Turns Turns
+
 	locator      *placement.Locator
 	dispatcher   *fanout.Dispatcher
 	reads        *read.Path
@@ -27,7 +30,8 @@ type Path struct {
 	createBucket createBucketFunc
 
 	expiryLineage updateLineage // which values recent puts copied their expiry from, to detect lost TTL renewals
-	registerLocks registerLocks
+	registerLocks keyLocks      // let one request at a time propose for a linearizable key
+	updateLocks   keyLocks      // keep other writes from coming between the read and the write of an atomic update
 	takeovers     takeoverTable
 }
 
@@ -38,7 +42,7 @@ type createBucketFunc func(ctx context.Context, name string, timeout time.Durati
 func NewPath(d *fanout.Dispatcher, reads *read.Path, grantor *lease.Grantor, createBucket createBucketFunc) *Path {
 	return &Path{
 		Node: d.Node, locator: d.Locator, dispatcher: d, reads: reads, leaseGrantor: grantor, createBucket: createBucket,
-		registerLocks: registerLocks{byKey: map[storage.Key]*registerLock{}},
+		Turns: Turns{clock: d.Clock},
 	}
 }
 
@@ -50,6 +54,9 @@ type Operation struct {
 
 	req      writeRequest
 	proposer ballot.Proposer // outlives an attempt, because the next ballot must outrank the rivals of the last
+	// wasQueuedInTime means that a forwarded write began to wait for a linearizable key before its sender's deadline.
+	// Keep-alives make the sender wait too, and if it fails over nevertheless, the register decides between the copies.
+	wasQueuedInTime bool
 }
 
 // ID returns the write's operation ID as the client sees it.
@@ -106,6 +113,10 @@ func (wp *Path) Retry(ctx context.Context, w *Operation, run func(context.Contex
 		}
 		return receipt, err
 	})
+
+	if errors.Is(err, request.ErrPrecondition) {
+		wp.Turns.ObserveConflict(w.Key)
+	}
 	return receipt, w.withOutcome(err)
 }
 

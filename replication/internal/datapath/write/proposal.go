@@ -21,8 +21,7 @@ type proposal struct {
 	value   *causal.Object       // nil if the key has never been written
 	history causal.RegisterState // the outcomes of recent writes
 	effect  effect
-	verdict error       // the failed condition to report once the proposal is chosen, if any
-	pin     causal.OpID // the outcome to pin, if any
+	verdict error // the failed condition to report once the proposal is chosen, if any
 }
 
 // unchangedProposal proposes a register's current state again. An outcome may be reported only once the value that it

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // quorumWrite is Dynamo's write, which serves every write without a ballot:
@@ -25,6 +27,7 @@ type quorumWrite struct {
 	read   *causal.Object   // what Prepare has read from other nodes, if anything
 	noop   *request.Receipt // set if that read has shown that there is nothing to write
 	local  localWrite
+	unlock func() // set by lockForUpdate
 }
 
 // Prepare implements Attempt.
@@ -135,10 +138,32 @@ func (q *quorumWrite) collectAcks(ctx context.Context, w *Operation, afterQuorum
 }
 
 // Close implements Attempt.
-func (*quorumWrite) Close() {}
+func (q *quorumWrite) Close() {
+	if q.unlock != nil {
+		q.unlock()
+	}
+}
+
+// maxUpdateWait is how long a write waits for an atomic update of its key. That is ample for a batch's offers on a local
+// link, and leaves a forwarded write half of the time until its deadline.
+const maxUpdateWait = health.MinTimeout / 2
+
+// lockForUpdate queues the write behind the atomic update that has read its key, and behind the writes that wait for
+// that one, until the write is stored. After maxUpdateWait it proceeds, and the update is evaluated again.
+func (q *quorumWrite) lockForUpdate(ctx context.Context, w *Operation) {
+	ctx, cancel := clock.WithTimeout(ctx, q.writes.Clock, min(maxUpdateWait, w.Params.Timeout/8))
+	defer cancel()
+	q.unlock = q.writes.updateLocks.lock(ctx, w.Key, nil)
+}
 
 // Current implements Attempt.
 func (q *quorumWrite) Current(ctx context.Context, w *Operation, now time.Time) ([]causal.Sibling, error) {
+	// Hold back new writes. The empty transaction waits for those that the store has not applied yet.
+	q.lockForUpdate(ctx, w)
+	if _, err := q.writes.Store.Write(ctx, w.Key, storage.KindJoin, func(*storage.Tx) error { return nil }); err != nil {
+		return nil, NotWritten(message.ToClientError(err))
+	}
+
 	local, _, err := q.writes.Replica.ReadLocal(ctx, w.Key, w.Placement.IsReplica)
 	if err != nil {
 		return nil, NotWritten(message.ToClientError(err))

@@ -22,24 +22,26 @@ type register struct {
 	writes   *Path
 	route    *placement.Route
 	proposer *ballot.Proposer
-	unlock   func() // nil unless this attempt holds the key's registerLock
+	unlock   func() // set by lock
 
 	epoch   causal.Epoch   // the partition's GC epoch from before the first phase
 	highest *causal.Object // the copy with the highest ballot in the first phase
 	local   localWrite     // the proposal
 }
 
-// lock waits for the earlier requests to the key on this node.
-func (r *register) lock(ctx context.Context) (err error) {
-	r.unlock, err = r.writes.lockRegister(ctx, r.route.Key)
-	return err
+// lock waits for the earlier requests to the key on this node, which would otherwise preempt each other.
+func (r *register) lock(ctx context.Context, queued *queuedWrite) error {
+	r.unlock = r.writes.registerLocks.lock(ctx, r.route.Key, queued)
+	if r.unlock == nil {
+		return NotWritten(r.writes.Lifecycle.ContextErr(ctx))
+	}
+	return nil
 }
 
 // Close undoes lock.
 func (r *register) Close() {
 	if r.unlock != nil {
 		r.unlock()
-		r.unlock = nil
 	}
 }
 
@@ -88,7 +90,7 @@ func (r *register) collectPromises(ctx context.Context) error {
 }
 
 // acceptLocally begins the second phase with this node's own vote. It calls propose under the key lock.
-func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, propose func(dotSource) (proposal, error)) (err error) {
+func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, propose func(dotSource) (*causal.Object, error)) (err error) {
 	wp, local := r.writes, &r.local
 	if err := wp.beginLocalWrite(ctx, r.route, local); err != nil {
 		return err
@@ -107,16 +109,9 @@ func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, pr
 			dot, stamp, err := tx.NextDot(seen)
 			return dot, min(stamp, b), err
 		}
-		p, err := propose(nextDot)
+		object, err := propose(nextDot)
 		if err != nil {
 			return nil, err
-		}
-		object, err := p.toObject(b, r.route.Bucket.Generation, nextDot)
-		if err != nil {
-			return nil, err
-		}
-		if p.pin != (causal.OpID{}) {
-			object = wp.pin(object, p.pin, b)
 		}
 
 		// Replicas must reject the proposal if a GC round has begun since the first phase, because they may have purged
@@ -154,8 +149,9 @@ func (r *register) collectVotes(ctx context.Context, onChosen func(*writeRound))
 // proposeAgain runs the second phase for the value that the first has found.
 func (r *register) proposeAgain(ctx context.Context) (responses request.Answers, err error) {
 	const kind = storage.KindDelete // a linearizable read must work on a disk that is nearly full
-	err = r.acceptLocally(ctx, kind, func(dotSource) (proposal, error) {
-		return unchangedProposal(r.highest, r.writes.ClusterTime.Now()), nil
+	err = r.acceptLocally(ctx, kind, func(nextDot dotSource) (*causal.Object, error) {
+		p := unchangedProposal(r.highest, r.writes.ClusterTime.Now())
+		return p.toObject(r.proposer.Ballot().Stamp, r.route.Bucket.Generation, nextDot)
 	})
 	if err != nil {
 		return responses, err
@@ -171,12 +167,15 @@ func (r *register) proposeAgain(ctx context.Context) (responses request.Answers,
 //  3. Replicate reports the outcome once a majority has accepted the proposal.
 type registerWrite struct {
 	register
-	proposal proposal
+	proposal  proposal
+	object    *causal.Object // the register after this write
+	group     []*queuedWrite // the waiting writes that follow it in the same proposal
+	completed *queuedWrite   // set if the proposal of another write has included this one
 }
 
 // Prepare implements Attempt.
 func (r *registerWrite) Prepare(ctx context.Context, w *Operation) error {
-	if err := r.lock(ctx); err != nil {
+	if err := r.lockOrJoinGroup(ctx, w); err != nil || r.completed != nil {
 		return err
 	}
 	if err := r.rejectStaleETag(ctx, &w.req); err != nil {
@@ -219,29 +218,66 @@ func (r *registerWrite) rejectStaleETag(ctx context.Context, req *writeRequest) 
 
 // Store implements Attempt.
 func (r *registerWrite) Store(ctx context.Context, w *Operation) error {
-	err := r.acceptLocally(ctx, w.req.writeKind(), func(nextDot dotSource) (_ proposal, err error) {
-		m := r.writes.newMutation(w, r.highest, r.epoch, nextDot)
-		r.proposal, err = m.propose()
-		switch {
-		case m.needsPin && r.proposal.verdict == nil:
-			r.proposal.pin = w.req.opID
-		case m.needsPin:
-			r.proposal.pin = rejectionOf(w.req.opID)
-		}
-		return r.proposal, err
-	})
-
-	// A failed condition proposes no change, so it has no effect if it is chosen later. A retry needs no version,
-	// because its first phase finds the proposal if that matters.
-	if err == nil && r.proposal.verdict == nil {
-		w.Outcome.recordStored(nil, r.proposal.effect)
+	if r.completed != nil {
+		return nil
 	}
-	return err
+
+	r.claimGroup(w)
+	err := r.acceptLocally(ctx, w.req.writeKind(), func(nextDot dotSource) (_ *causal.Object, err error) {
+		r.proposal, r.object, err = r.applyWrite(w, r.highest, nextDot)
+		if err != nil {
+			return nil, err
+		}
+		return r.applyGroup(r.object, nextDot), nil
+	})
+	if err != nil {
+		return err
+	}
+
+	w.Outcome.recordProposed(&r.proposal)
+	for _, queued := range r.group {
+		queued.w.Outcome.recordProposed(&queued.proposal)
+	}
+	return nil
+}
+
+// applyWrite returns the state of the register after w, under this attempt's ballot.
+func (r *registerWrite) applyWrite(w *Operation, current *causal.Object, nextDot dotSource) (proposal, *causal.Object, error) {
+	m := r.writes.newMutation(w, current, r.epoch, nextDot)
+	p, err := m.propose()
+	if err != nil {
+		return p, nil, err
+	}
+
+	b := r.proposer.Ballot().Stamp
+	next, err := p.toObject(b, w.Bucket.Generation, nextDot)
+	switch {
+	case err != nil:
+	case m.needsPin && p.verdict == nil:
+		next = r.writes.pin(next, w.req.opID, b)
+	case m.needsPin:
+		next = r.writes.pin(next, rejectionOf(w.req.opID), b)
+	}
+	return p, next, err
 }
 
 // Replicate implements Attempt.
 func (r *registerWrite) Replicate(ctx context.Context, w *Operation) (receipt request.Receipt, err error) {
-	err = r.collectVotes(ctx, func(wr *writeRound) { receipt = r.writes.buildReceipt(w, &r.local, wr.Calls, &wr.acks) })
+	if r.completed != nil {
+		return r.completed.receipt, r.completed.err
+	}
+
+	err = r.collectVotes(ctx, func(wr *writeRound) {
+		receiptOf := func(w *Operation, written *causal.Object) request.Receipt {
+			return r.writes.buildReceipt(w, &localWrite{writeTargets: r.local.writeTargets, object: written}, wr.Calls, &wr.acks)
+		}
+		receipt = receiptOf(w, r.object)
+		for _, queued := range r.group {
+			queued.isDone = true
+			queued.receipt = receiptOf(&queued.w, queued.object)
+			queued.err = queued.proposal.verdict
+		}
+	})
 	return receipt, cmp.Or(err, r.proposal.verdict)
 }
 

@@ -38,7 +38,7 @@ func (r *register) readValue(ctx context.Context) (request.Value, error) {
 	}
 
 	// The usual cause is a write in flight, so wait for it and look again before paying for an fsync.
-	if err := r.lock(ctx); err != nil {
+	if err := r.lock(ctx, nil); err != nil {
 		return request.Value{}, err
 	}
 	defer r.Close()

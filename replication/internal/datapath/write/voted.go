@@ -155,7 +155,10 @@ func (v *votedWrite) awaitVotes(ctx context.Context, wr *writeRound) error {
 }
 
 // Close implements Attempt.
-func (v *votedWrite) Close() { v.takeover.end(ballot.Lost) }
+func (v *votedWrite) Close() {
+	v.takeover.end(ballot.Lost)
+	v.quorumWrite.Close()
+}
 
 var errNothingStored = errors.New("no replica has the key")
 

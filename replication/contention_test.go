@@ -1,0 +1,183 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
+)
+
+// Puts and TTL renewals of a key do not starve its atomic updates, nor the other way round.
+func TestContention_UpdatesBesidePlainWrites(t *testing.T) {
+	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		const writers, writesEach = 12, 30
+		var running atomic.Int64
+		running.Store(writers)
+		for i := range writers {
+			go func() {
+				defer running.Add(-1)
+				time.Sleep(time.Duration(i) * 300 * time.Microsecond)
+				for range writesEach / 2 {
+					_, putErr := p[i%3].Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{})
+					_, renewErr := p[i%3].Renew(t.Context(), key.Bucket, key.Key, request.WriteOptions{TTL: time.Hour})
+					if err := errors.Join(putErr, renewErr); err != nil {
+						t.Error(err)
+					}
+				}
+			}()
+		}
+
+		updates := 0
+		for ; running.Load() > 0; updates++ {
+			if _, err := p[1].update(t.Context(), key, "add a"); err != nil {
+				t.Error(err)
+			}
+		}
+		if updates < writesEach/3 {
+			t.Errorf("one client completed %d updates, while each other one completed %d writes", updates, writesEach)
+		}
+	})
+}
+
+// 128 clients put one linearizable key through all nodes. No put fails, or is coordinated by a second node.
+func TestContention_LinearizablePutsShareProposals(t *testing.T) {
+	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, _ *cluster, _ storage.Key, p []*testNode) {
+		const clients, putsEach = 128, 6
+		before := p[0].store.Counters.Writes.Load()
+		var etags sync.Map
+		var wg sync.WaitGroup
+		for i := range clients {
+			wg.Go(func() {
+				for range putsEach {
+					receipt, err := p[i%3].putRegister(t, "v", request.WriteOptions{})
+					if _, isTaken := etags.LoadOrStore(receipt.ETag, true); err != nil || isTaken || coordinatorOf(receipt) != p[0].self {
+						t.Errorf("put: %+v, %v", receipt, err)
+					}
+				}
+			})
+		}
+		wg.Wait()
+
+		if proposals := p[0].store.Counters.Writes.Load() - before; proposals > clients*putsEach/4 {
+			t.Errorf("%d puts took %d proposals", clients*putsEach, proposals)
+		}
+	})
+}
+
+// Puts beyond what a register's history can remember are rejected, and none has an unknown outcome.
+func TestContention_ExcessPutsAreRejected(t *testing.T) {
+	must.SkipIfShort(t)
+	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, _ *cluster, _ storage.Key, p []*testNode) {
+		var rejected atomic.Int64
+		var wg sync.WaitGroup
+		for i := range 1100 {
+			wg.Go(func() {
+				time.Sleep(time.Duration(i) * 50 * time.Microsecond) // so that admission control rejects none
+				_, err := p[0].putRegister(t, "v", request.WriteOptions{})
+				if errors.Is(err, request.ErrOverload) && request.OutcomeOf(err) == request.None {
+					rejected.Add(1)
+				} else if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+
+		if n := rejected.Load(); n == 0 || n > 600 {
+			t.Errorf("%d of 1,100 puts were rejected", n)
+		}
+	})
+}
+
+// The writes of one proposal see each other. If the proposal reaches no other replica, those that it has applied have an
+// unknown outcome, and none is acknowledged or rejected as final.
+func TestContention_GroupSharesOutcome(t *testing.T) {
+	for _, isCutOff := range []bool{false, true} {
+		inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			prepare, proposal := p[0].machine.Hold(message.MethodPrepare), p[0].machine.Hold(message.MethodJoin)
+			conditions := []request.WriteOptions{{IfMatch: "*"}, {IfNoneMatch: "*"}, {IfNoneMatch: "*"}, {IfMatch: "*"}}
+			outcomes := make([]request.Outcome, len(conditions))
+			var wg sync.WaitGroup
+			for i, o := range conditions {
+				o.Timeout = time.Duration(1+i%3) * time.Second // the last write gives up while it waits for the lock
+				wg.Go(func() {
+					_, err := p[0].Put(t.Context(), key.Bucket, "new", nil, o)
+					outcomes[i] = request.OutcomeOf(err)
+					if isCutOff && request.IsFinal(err) {
+						t.Errorf("write %d was rejected without a majority: %v", i, err)
+					}
+				})
+				synctest.Wait()
+			}
+
+			prepare.Release()
+			proposal.Await()
+			want := []request.Outcome{request.None, request.Done, request.None, request.Done}
+			if isCutOff {
+				c.disconnect(p[0], p[1:]...)
+				want = []request.Outcome{request.None, request.Unknown, request.None, request.Unknown}
+			}
+			proposal.Release()
+
+			wg.Wait()
+			if !slices.Equal(outcomes, want) {
+				t.Errorf("cut off %t: the outcomes are %v, want %v", isCutOff, outcomes, want)
+			}
+		})
+	}
+}
+
+// bucketKeys adapts a node to request.Update.
+type bucketKeys struct {
+	node   *testNode
+	bucket string
+}
+
+func (b bucketKeys) Get(ctx context.Context, key string, o request.ReadOptions) (request.Value, error) {
+	return b.node.Get(ctx, b.bucket, key, o)
+}
+
+func (b bucketKeys) Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
+	return b.node.Put(ctx, b.bucket, key, value, o)
+}
+
+// 16 clients that update one key through all nodes count exactly, and need fewer than two merges per update. Afterwards,
+// updates that write nothing wait for one turn at most.
+func TestContention_UpdatesTakeTurns(t *testing.T) {
+	inUpdateCluster(t, 4, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		const clients, updatesEach = 16, 10
+		var merges atomic.Int64
+		var wg sync.WaitGroup
+		for i := range clients {
+			wg.Go(func() {
+				for range updatesEach {
+					must.Get(request.Update(t.Context(), bucketKeys{p[i%len(p)], key.Bucket}, key.Key, func(siblings []request.Sibling) ([]byte, error) {
+						merges.Add(1)
+						return append(siblings[0].Data, 'x'), nil
+					}))(t)
+				}
+			})
+		}
+		wg.Wait()
+		if count := len(p[1].readValue(t, key)); count != clients*updatesEach || merges.Load() > 2*clients*updatesEach {
+			t.Errorf("%d updates counted to %d, with %d merges", clients*updatesEach, count, merges.Load())
+		}
+
+		p[0].writes.Turns.ObserveConflict(key)
+		for range 2 {
+			must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{ForUpdate: true}))(t)
+		}
+		if p[0].writes.Turns.IsContended(key) {
+			t.Error("the key is still contended after an unused turn")
+		}
+	})
+}
