@@ -84,7 +84,7 @@ func (f *Field) Do(ctx context.Context, s Step) error {
 		f.updateNode(n, markImpaired)
 		return n.Pause()
 	case Resume:
-		defer f.updateNode(n, markHealthy)
+		defer f.updateNode(n, func(p *nodeState) { p.impaired, p.resumedAt = false, time.Now() })
 		return n.Resume()
 	case Power:
 		f.updateNode(n, markDown)

@@ -108,10 +108,11 @@ type Field struct {
 type nodeState struct {
 	node             *cluster.Node
 	member           bool
-	up               bool // running, and has reported ready
-	impaired         bool // paused, throttled, out of disk space, or with a skewed clock
-	clockJumpedAhead bool // the clock was set far ahead; never cleared, because a hybrid clock cannot go back
-	old              bool // runs the previous release
+	up               bool      // running, and has reported ready
+	impaired         bool      // paused, throttled, out of disk space, or with a skewed clock
+	clockJumpedAhead bool      // the clock was set far ahead; never cleared, because a hybrid clock cannot go back
+	old              bool      // runs the previous release
+	resumedAt        time.Time // from its last pause
 	updatedAt        time.Time
 }
 
@@ -182,6 +183,10 @@ func (f *Field) Stalled() {
 	f.lastStall = time.Now()
 }
 
+// resumeDelay is how long a node may reject writes after a pause, because it cannot tell them from those that were queued
+// during it: two ticks of its pause detector, and a margin.
+const resumeDelay = 1500 * time.Millisecond
+
 // reconnectDelay is how long two nodes must have been connected before requests are required to succeed. After a
 // partition, TCP's retransmission backoff can delay data by up to about the duration of the partition, and peers probe
 // a node that was down about once per second.
@@ -197,7 +202,7 @@ func (f *Field) Side(n *cluster.Node) int {
 		return 0
 	}
 	self := f.stateLocked(n)
-	if !self.member || !self.up || !self.isHealthy() {
+	if !self.member || !self.up || !self.isHealthy() || time.Since(self.resumedAt) < resumeDelay {
 		return 0
 	}
 

@@ -28,6 +28,7 @@ func TestSide(t *testing.T) {
 		"n2 is impaired":                 {link.State{}, func(f *Field) { f.nodes[1].impaired = true }, []int{2, 0, 2}},
 		"n2 was hours ahead":             {link.State{}, func(f *Field) { f.nodes[1].clockJumpedAhead = true }, []int{2, 0, 2}},
 		"n2 has just restarted":          {link.State{}, func(f *Field) { f.nodes[1].updatedAt = time.Now() }, []int{2, 3, 2}},
+		"n2 has just resumed":            {link.State{}, func(f *Field) { f.nodes[1].resumedAt = time.Now() }, []int{3, 0, 3}},
 		"n2 bridges n1 and n3":           {link.State{}, func(f *Field) { cutBoth(t, f, 0, 2) }, []int{2, 0, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
