@@ -146,7 +146,8 @@ func (m *Model) checkResurrected(k *keyHistory, result *checker.Result) {
 					continue
 				}
 
-				isReflected := mustSee(read, w) || !read.IsCache && hasID(read.Shown, w.ID) && hasID(w.Seen, v.ID)
+				// A stale read can return a write beside another copy of what it has replaced, until their replicas merge.
+				isReflected := mustSee(read, w) || !read.IsCache && hasID(read.Shown, w.ID) && m.hasSeen(k, w, v)
 				if isReflected && w != put && m.replaces(k, w, v) {
 					report(result, fmt.Sprintf("%v returned %s, which %v had replaced", read, v.ID, w), put, w, read)
 					break
@@ -168,7 +169,7 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 	isSettled := put.IsOK() && isSettledBefore(put, w)
 
 	// Once a put has been acknowledged, whoever replaces one of its copies replaces all.
-	if isSettled && hasID(w.Seen, v.ID) || slices.ContainsFunc(w.Seen, func(seen Version) bool { return m.isSameVersion(k, seen, v) }) {
+	if isSettled && hasID(w.Seen, v.ID) || m.hasSeen(k, w, v) {
 		return true
 	}
 
@@ -180,6 +181,11 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 	// A put after a failover may not find the previous one, but a delete reads a quorum first.
 	findsPut := w.F == history.Delete || m.isStable(w.Began, w.Ended) || !m.allows(missedSibling)
 	return w.IsBlind && isSettled && mustSee(w, put) && findsPut
+}
+
+// hasSeen reports whether the context or condition of a write covers this very copy of a value.
+func (m *Model) hasSeen(k *keyHistory, w *Operation, v Version) bool {
+	return slices.ContainsFunc(w.Seen, func(seen Version) bool { return m.isSameVersion(k, seen, v) })
 }
 
 // isSameVersion reports whether two reads have certainly returned the same version. A write that failed over or was

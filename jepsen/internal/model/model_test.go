@@ -38,6 +38,7 @@ func TestModel_FindsAnomalies(t *testing.T) {
 		"rejected":               {[]Operation{with(put("a"), history.Fail), get(a)}, "phantom"},
 		"deleted":                {[]Operation{put("a"), remove, get()}, ""},
 		"deleted but returned":   {[]Operation{put("a"), remove, get(a)}, "resurrected"},
+		"second copy returned":   {[]Operation{put("a"), remove, get(Version{ID: "a", Dot: "3"})}, "resurrected"},
 		"two winners":            {[]Operation{put("a"), swap("b", a), swap("c", a)}, "one winner"},
 		"two creators":           {[]Operation{swap("a"), swap("b")}, "one winner"},
 		"created after a delete": {[]Operation{swap("a"), remove, swap("b")}, ""},
