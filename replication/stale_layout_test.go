@@ -156,7 +156,7 @@ func TestStaleLayout_FormerCoordinatorForwards(t *testing.T) {
 			t.Errorf("receipt %+v", r)
 		}
 		p[1].mustGet(t, key, "u", request.ReadOptions{})
-		err := error(write.MayBeWritten(placement.ErrStaleLayout))
+		err := write.MayBeWritten(placement.ErrStaleLayout)
 		if !errors.Is(err, request.ErrNotReady) || request.OutcomeOf(err) != request.Unknown || !request.Retryable(err) {
 			t.Errorf("%v, outcome %v", err, request.OutcomeOf(err))
 		}

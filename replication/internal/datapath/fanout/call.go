@@ -45,6 +45,7 @@ type PerCall[T any] struct {
 	overflow []*T
 }
 
+// Of returns the value for a call.
 func (p *PerCall[T]) Of(call *Call) *T {
 	if call.Tag < inlineCalls {
 		return &p.inline[call.Tag]

@@ -150,6 +150,7 @@ func (p *List) MemberFor(id ring.NodeID) quorum.Member {
 	return m
 }
 
+// MembersFor is MemberFor for several nodes.
 func (p *List) MembersFor(ids []ring.NodeID) []quorum.Member {
 	members := make([]quorum.Member, len(ids))
 	for i, id := range ids {

@@ -50,7 +50,7 @@ type nodePage struct {
 }
 
 const (
-	// The page size starts at FirstPageKeys and doubles up to maxPageKeys. Many callers want only the first few keys,
+	// FirstPageKeys is the initial page size, which doubles up to maxPageKeys. Many callers want only the first few keys,
 	// but those may come after any number of tombstones.
 	FirstPageKeys = 64
 	maxPageKeys   = 1024
