@@ -39,6 +39,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 		"Node.Settings":         func() error { return second(n.Settings()) },
 		"Node.Stage":            func() error { return n.Stage(ctx, henge.LayoutStep{Verb: "add", Node: "n2"}) },
 		"Node.Unstage":          func() error { return n.Unstage(ctx) },
+		"Node.Top":              func() error { return second(n.Top(ctx)) },
 		"Node.Usage":            func() error { return second(n.Usage(ctx)) },
 		"Node.Verify":           func() error { return second(n.Verify(ctx, henge.VerifyOptions{})) },
 		"Node.View":             func() error { return second(n.View(ctx)) },
