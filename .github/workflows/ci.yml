@@ -25,6 +25,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: 1.26.x
+      - uses: mamba-org/setup-micromamba@v2 # with which .ci/run installs MinIO
       - run: .ci/run
         env:
           HENGE_CHROMIUM: google-chrome # preinstalled; Ubuntu's chromium package only installs a snap
