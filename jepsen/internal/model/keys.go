@@ -173,6 +173,12 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 		return true
 	}
 
+	// A batch that runs again skips an item whose successor it finds, so the item's outcome does not matter.
+	isFound := w.isStrong && w.latestEffect == w.Ended && (w.isLinearizable || m.isStable(w.Began, w.Ended))
+	if w.IsBlind && w.follows(put) && isFound {
+		return true
+	}
+
 	if k.bucket == LWWBucket {
 		deletesNothing := w.F == history.Delete && w.HasContext && len(w.Seen) == 0
 		return !deletesNothing && !m.mayBeNewer(put, w)

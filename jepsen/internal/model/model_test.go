@@ -92,3 +92,24 @@ func TestHistory_OrderWithinInstant(t *testing.T) {
 		}
 	})
 }
+
+// An unknown outcome does not excuse a put that outlives a later delete of its own batch.
+func TestModel_BatchStepsBack(t *testing.T) {
+	create := &Operation{F: history.Put, ID: "a", IsConditional: true, ExpiresAt: Never, Outcome: history.Info}
+	for follows, want := range map[*Operation]checker.Verdict{nil: checker.Valid, create: checker.Invalid} {
+		r := Recorder{ops: []*Operation{
+			create,
+			{F: history.Delete, ID: "d", IsBlind: true, Follows: follows, Outcome: history.OK},
+			{F: history.Get, Shown: []Version{{ID: "a"}}, Began: time.Second, Ended: time.Second, Outcome: history.OK},
+		}}
+		for _, o := range r.ops {
+			o.Bucket, o.Key, o.Quorums = SiblingsBucket, "k", StrongQuorums
+		}
+
+		m, result := New(&r, Options{}), checker.Result{Valid: checker.Valid, Stats: make(map[string]int)}
+		m.checkResurrected(m.keys[0], &result)
+		if result.Valid != want {
+			t.Errorf("in one batch: %v: got %s, want %s", follows != nil, result.Valid, want)
+		}
+	}
+}
