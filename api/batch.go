@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"runtime"
 	"slices"
 
 	"github.com/hengedb/henge/api/access"
@@ -107,6 +108,9 @@ func (c *call) runBatch(out *responseStream, keys request.BatchKeys, items []req
 
 		// Flush early if no further result is ready, so that a finished item does not wait for a slow one.
 		err := out.records.Encode(line)
+		if len(lines) == 0 {
+			runtime.Gosched() // a unit delivers its results one after another
+		}
 		isDue := last || out.buffer.Len() >= streamBufferSize || len(lines) == 0
 		if err == nil && isDue {
 			err = out.flush()

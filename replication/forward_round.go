@@ -37,6 +37,9 @@ type forwardRound struct {
 	failoverAt time.Time      // when a write stops waiting for a slow coordinator
 	relay      relayRoute     // the candidate that only relays the write
 
+	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
+	part   fanout.Part        // the request in that call
+
 	deadlines       fanout.PerCall[causal.Stamp] // when each coordinator's copy of a write expires; 0 once it has ended
 	lateSuccess     *message.Reply               // from a coordinator that we had given up on; see HandleResponse
 	failedOverEarly bool                         // a conditional write has stopped waiting for a coordinator before failoverAt
@@ -138,6 +141,12 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 	// the replicas.
 	f.Plan.ReplicaTimeout = f.params.ReplicaTimeout(2 * len(body))
 	f.Class = message.ClassOf(len(body))
+
+	if part, ok := f.shared.Add(body); ok {
+		f.part = part
+		f.CountRequest(call)
+		return nil
+	}
 	return body
 }
 

@@ -141,6 +141,11 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, w.Params.Timeout)
 	defer cancel()
 	receipt, err := c.writes.Retry(writeCtx, w, c.routeWrite)
+	return c.finishWrite(ctx, writeCtx, w, started, receipt, err)
+}
+
+// finishWrite converts the result of a write's attempts to the client's. writeCtx is ctx with the write's timeout.
+func (c *Coordinator) finishWrite(ctx, writeCtx context.Context, w *write.Operation, started time.Time, receipt request.Receipt, err error) (request.Receipt, error) {
 	switch {
 	case err == nil:
 		err = c.writes.AwaitOtherCopies(writeCtx, w)
@@ -154,8 +159,8 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	}
 
 	receipt.OpID = w.ID() // set on failure too, so that the client can retry idempotently
-	elapsed := c.Gate.recordLatency(slot, background.Write, started, err)
-	c.logSlow(w.Op, key, o.Trace, elapsed, receipt.Results, err)
+	elapsed := c.Gate.recordLatency(w.Slot, background.Write, started, err)
+	c.logSlow(w.Op, w.Key, w.Trace, elapsed, receipt.Results, err)
 	return receipt, err
 }
 

@@ -298,7 +298,7 @@ type invocation struct {
 	mustRerun    bool                     // the reply was dropped to save memory, and must be recomputed
 	isProbe      bool                     // the client expects that the command may be unsupported
 	closeAfter   bool                     // close the connection after this reply
-	done         bool                     // guarded by conn.mu
+	done         bool                     // guarded by conn.mu, except in a subcommand
 }
 
 // dispatch starts the command, or queues it if a transaction is open. If rejected is not nil, it sends that error as
@@ -489,26 +489,36 @@ func (inv *invocation) execute() any {
 // concurrently, and repeated keys in argument order.
 func (inv *invocation) runPerKey() any {
 	parts := []*invocation{}
+	for args := range slices.Chunk(inv.args, inv.command.argsPerKey) {
+		parts = append(parts, &invocation{conn: inv.conn, command: inv.command, name: inv.name, args: args, isSubcommand: true})
+	}
+	inv.runUnits(parts)
+
 	seen := make(map[string]bool)
 	group := errgroup.Group{}
 	group.SetLimit(maxParallelKeys)
-	for args := range slices.Chunk(inv.args, inv.command.argsPerKey) {
-		if key := string(args[0]); seen[key] {
+	for _, p := range parts {
+		if p.done {
+			continue
+		}
+		if key := string(p.args[0]); seen[key] {
 			_ = group.Wait() // the final Wait returns the same error
 		} else {
 			seen[key] = true
 		}
-		p := &invocation{conn: inv.conn, command: inv.command, name: inv.name, args: args, isSubcommand: true}
-		parts = append(parts, p)
 		group.Go(func() error {
 			p.run()
 			err, _ := p.reply.(error)
 			return err
 		})
 	}
-	replies := []any{}
+
+	replies := make([]any, 0, len(parts))
 	err := group.Wait()
 	for _, p := range parts {
+		if err == nil {
+			err, _ = p.reply.(error) // from a unit
+		}
 		replies = append(replies, p.reply)
 		inv.replyMem = append(inv.replyMem, p.replyMem...)
 		inv.replyBytes = inv.replyBytes + p.replyBytes

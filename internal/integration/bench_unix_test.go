@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -39,6 +40,51 @@ func BenchmarkEmbeddedPut(b *testing.B) {
 
 		measurePuts(b, func(key string, value []byte) error { return db.Set([]byte(key), value, pebble.Sync) })
 	})
+}
+
+// BenchmarkEmbeddedBatch reports the CPU time per key of a batch of 1,000 puts to a single embedded node, as a ratio to
+// that of the same puts by 32 writers. The result is the median of the iterations.
+func BenchmarkEmbeddedBatch(b *testing.B) {
+	for _, size := range []int{100, 1 << 10} {
+		b.Run(fmt.Sprintf("bytes=%d", size), func(b *testing.B) {
+			node := must.Get(henge.Open(b.Context(), b.TempDir(), henge.Options{}))(b)
+			defer func() { must.Do(b, node.Close()) }()
+			must.Do(b, node.Ready(b.Context()))
+
+			items := make([]henge.Item, 1000)
+			for i := range items {
+				items[i] = henge.Item{Put: benchKey(i), Value: make([]byte, size)}
+			}
+			var ratios []float64
+			for b.Loop() {
+				ratios = append(ratios, compareBatchWithPuts(b, node.Bucket("default"), items))
+			}
+			slices.Sort(ratios)
+			b.ReportMetric(ratios[len(ratios)/2], "batch/put")
+		})
+	}
+}
+
+func compareBatchWithPuts(b *testing.B, bucket *henge.Bucket, items []henge.Item) float64 {
+	b.Helper()
+	start := processCPU(b)
+	var writers sync.WaitGroup
+	for part := range slices.Chunk(items, len(items)/32+1) {
+		writers.Go(func() {
+			for i := range part {
+				if _, err := bucket.Put(b.Context(), part[i].Put, part[i].Value, henge.WriteOptions{}); err != nil {
+					b.Error(err)
+				}
+			}
+		})
+	}
+	writers.Wait()
+
+	middle := processCPU(b)
+	for _, result := range bucket.Batch(b.Context(), items, henge.BatchOptions{}) {
+		must.Do(b, result.Err)
+	}
+	return float64(processCPU(b)-middle) / float64(middle-start)
 }
 
 // measurePuts writes 10,000 keys of 1 KiB, and reports the process's CPU time for b.N overwrites by 64 writers.

@@ -58,6 +58,17 @@ func TestSimulation_LocksAndScans(t *testing.T) {
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("locks", "scans", "puts", "deletes")) })
 }
 
+// Batches, MSET and MGET run as units, during faults, layout changes and garbage collection.
+func TestSimulation_Units(t *testing.T) {
+	must.SkipIfShort(t)
+	if !seeds.IsLong() {
+		t.Skip("skipped: set HENGE_LONG=1; TestSimulation_Combined also draws units")
+	}
+	forced := only("batches", "redis", "gets")
+	forced[features.WithLinearizable] = false
+	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
+}
+
 // Linearizable buckets, with any of the other features.
 func TestSimulation_Linearizable(t *testing.T) {
 	must.SkipIfShort(t)

@@ -1,6 +1,7 @@
 package features
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -11,25 +12,59 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
-// sendBatch sends gets, puts, conditional puts and deletes of one or two keys in any order. It sends the whole batch
+func sendBatch(c *session) { draw.Pick(c.r, sendMixedBatch, sendMixedBatch, sendPutBatch)(c) }
+
+func (c *session) runBatch(ctx context.Context, items []henge.Item, retryAge time.Duration) (results []henge.BatchResult) {
+	q := c.requestQuorums()
+	options := henge.BatchOptions{R: q.R, W: q.W, Strict: q.Strict, Unsynced: q.Unsynced, Patience: time.Second, RetryAge: retryAge}
+	err := c.callBucket(func(b kv.ExtendedBucket) error {
+		results = b.Batch(ctx, items, options)
+		return nil
+	})
+	if err != nil {
+		results = slices.Repeat([]henge.BatchResult{{Err: err}}, len(items))
+	}
+	return results
+}
+
+// drawKeys returns a few distinct keys, including the session's.
+func (c *session) drawKeys() []string {
+	keys := []string{c.key, c.drawKey(c.r), c.drawKey(c.r), keyName(c.r.IntN(c.Keys))}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// sendPutBatch sends plain puts of distinct keys, which nodes run as a unit. Only the Go client retries them.
+func sendPutBatch(c *session) {
+	var items []henge.Item
+	var puts []*model.Operation
+	for _, key := range c.drawKeys() {
+		item := henge.Item{Put: key, Value: c.newValue(), Write: c.drawExpiry()}
+		if c.route != viaProcess { // on an embedded node, a put with an ID reads first, and so runs alone
+			item.Write.OpID = idOf(item.Value)
+		}
+		items = append(items, item)
+		puts = append(puts, c.startWrite(history.Put, key, item.Value, item.Write))
+	}
+
+	for i, result := range c.runBatch(c.throughProxy(c.ctx, puts...), items, 0) {
+		c.finishWrite(puts[i], result.Receipt, result.Err)
+	}
+}
+
+// sendMixedBatch sends gets, puts, conditional puts and deletes of one or two keys in any order. It sends the whole batch
 // again while an outcome is unknown.
-func sendBatch(c *session) {
+func sendMixedBatch(c *session) {
 	items, ops := c.drawBatch()
-	ctx, q := c.throughProxy(c.ctx, ops...), c.requestQuorums()
-	options := henge.BatchOptions{R: q.R, W: q.W, Strict: q.Strict, Unsynced: q.Unsynced, Patience: time.Second}
+	ctx := c.throughProxy(c.ctx, ops...)
 
 	var results []henge.BatchResult
 	c.retry(func() bool {
+		var retryAge time.Duration
 		if results != nil {
-			options.RetryAge = max(c.Now()-ops[0].Began, time.Millisecond)
+			retryAge = max(c.Now()-ops[0].Began, time.Millisecond)
 		}
-		err := c.callBucket(func(b kv.ExtendedBucket) error {
-			results = b.Batch(ctx, items, options)
-			return nil
-		})
-		if err != nil {
-			results = slices.Repeat([]henge.BatchResult{{Err: err}}, len(items))
-		}
+		results = c.runBatch(ctx, items, retryAge)
 
 		for i, o := range ops {
 			if o.F == history.Get {

@@ -99,7 +99,7 @@ func readReply(r *bufio.Reader) ([]byte, error) {
 // sendRedisCommand sends a command on the keys that the other workloads use through the Go API.
 func sendRedisCommand(c *session) {
 	c.useRedis(model.LWWBucket)
-	send := draw.Pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete)
+	send := draw.Pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete, redisMGet, redisMSet)
 
 	// Redis has no operation IDs, so each attempt is an operation of its own.
 	c.retry(func() bool {
@@ -116,6 +116,46 @@ func redisGet(c *session) {
 	c.finish(o, err)
 	if err == nil && reply != nil {
 		o.Shown = []model.Version{{ID: idOf(reply)}}
+	}
+}
+
+func redisMGet(c *session) {
+	keys := c.drawKeys()
+	gets := make([]*model.Operation, len(keys))
+	for i, key := range keys {
+		gets[i] = c.start(history.Get, key)
+	}
+
+	values := make([][]byte, len(keys))
+	err := c.pipeline([][]string{append([]string{"MGET"}, keys...)}, func(replies *bufio.Reader) error {
+		_, err := readReply(replies)
+		for i := 0; i < len(keys) && err == nil; i++ {
+			values[i], err = readReply(replies)
+		}
+		return err
+	})
+
+	c.isReplyUnknown = henge.OutcomeOf(err) == henge.Unknown
+	for i, o := range gets {
+		c.finish(o, err)
+		if err == nil && values[i] != nil {
+			o.Shown = []model.Version{{ID: idOf(values[i])}}
+		}
+	}
+}
+
+func redisMSet(c *session) {
+	args := []string{"MSET"}
+	var puts []*model.Operation
+	for _, key := range c.drawKeys() {
+		value := c.newValue()
+		args = append(args, key, string(value))
+		puts = append(puts, c.startWrite(history.Put, key, value, henge.WriteOptions{}))
+	}
+
+	_, err := c.redis(args...)
+	for _, o := range puts {
+		c.finish(o, err)
 	}
 }
 

@@ -28,7 +28,13 @@ type Call struct {
 // idleTime returns the time since the node last sent anything. Fragments count, so that a node that is streaming a
 // large response does not appear unresponsive.
 func (call *Call) idleTime(now time.Time) time.Duration {
-	if fragments := call.fragments.Load(); fragments != call.fragmentsSeen {
+	fragments := call.fragments.Load()
+	if part, isShared := call.Pending.(*adoptedPart); isShared {
+		fragments = part.shared.fragments.Load()
+		call.fragments.Store(fragments) // a resend continues the count
+	}
+
+	if fragments != call.fragmentsSeen {
 		call.fragmentsSeen = fragments
 		call.LastActivity = now
 		call.Receiving = true

@@ -71,7 +71,10 @@ func (wp *Path) startRound(route *placement.Route, local *localWrite) *writeRoun
 	}
 
 	// Send to the others before serving the local call, whose ack may be ready at once.
-	for _, target := range local.targets {
+	for i, part := range local.sent {
+		wr.Adopt(wr.AddCall(p.MemberFor(local.targets[i].node), nil), part)
+	}
+	for _, target := range local.targets[len(local.sent):] {
 		wr.SendTo(p.MemberFor(target.node), target.hintedFor)
 	}
 	if countsLocally {

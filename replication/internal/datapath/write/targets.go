@@ -19,6 +19,7 @@ type writeTarget struct {
 // writeTargets says where a write is sent, and which hints its coordinator stores.
 type writeTargets struct {
 	targets   []writeTarget
+	sent      []fanout.Part // the requests to the first targets, if a unit has sent them
 	hintedFor []ring.NodeID // if the coordinator is a fallback, the primaries that its hint is for
 	// referenceHintsFor lists the primaries that are down and have no fallback. For each of them the coordinator stores
 	// a reference hint, which holds no data, but makes hinted handoff send the coordinator's own copy of the key.

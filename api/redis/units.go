@@ -1,0 +1,94 @@
+package redis
+
+import (
+	"context"
+	"slices"
+
+	"github.com/hengedb/henge/api"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// unitStore is the optional interface of Options.Keys by which the keys of MGET and MSET share their messages.
+type unitStore interface {
+	request.UnitWriter
+	GetUnits(ctx context.Context, bucket string, keys []string, found func(int, request.Sibling))
+}
+
+// runUnits runs as many subcommands of MGET or MSET as possible in units, and marks those as done.
+func (inv *invocation) runUnits(parts []*invocation) {
+	store, ok := inv.Keys.(unitStore)
+	switch {
+	case !ok || len(parts) < 2:
+	case inv.name == "MGET":
+		inv.getUnits(store, parts)
+	case inv.name == "MSET":
+		inv.putUnits(store, parts)
+	}
+}
+
+func (inv *invocation) getUnits(store unitStore, parts []*invocation) {
+	keys := make([]string, len(parts))
+	for i, p := range parts {
+		keys[i] = string(p.args[0])
+	}
+
+	reservation := inv.newReplyReservation()
+	store.GetUnits(inv.Context, inv.bucket, keys, func(i int, value request.Sibling) {
+		size := inv.replyBytes + int64(len(value.Data))
+		if reservation.Take(size) == nil { // otherwise an ordinary read waits for memory
+			inv.replyBytes = size
+			parts[i].complete(parts[i].newOperation([]request.Sibling{value}).evaluate())
+		}
+	})
+}
+
+// putUnits is writeBlind for all keys. It stops before a repeated key or a large value.
+func (inv *invocation) putUnits(store unitStore, parts []*invocation) {
+	// Take a bounded number of keys at a time, because an item is much larger than its arguments.
+	seen := make(map[string]bool, len(parts))
+	for chunk := range slices.Chunk(parts, request.MaxBatch) {
+		if !inv.putChunk(store, chunk, seen) {
+			return
+		}
+	}
+}
+
+func (inv *invocation) putChunk(store unitStore, parts []*invocation, seen map[string]bool) bool {
+	puts := make([]request.Item, len(parts))
+	values := make([]*request.Sibling, len(parts))
+	size := 0
+	for i, p := range parts {
+		op := p.newOperation([]request.Sibling{{ID: "placeholder"}})
+		if op.evaluate() != ok || seen[op.Key] || len(op.Value.Data) > request.MaxUnitValue {
+			return false
+		}
+		seen[op.Key] = true
+
+		values[i] = op.Value
+		puts[i] = request.Item{Put: op.Key, Value: op.Value.Data, Write: expiryOptions(op.Value)}
+		puts[i].Write.Meta = op.Value.Meta
+		size += len(op.Value.Data)
+	}
+
+	reservation := inv.Room(api.Storing)
+	defer reservation.Leave()
+	if reservation.Take(int64(size)) != nil {
+		return false
+	}
+	store.PutUnits(inv.Context, inv.bucket, puts, func(i int, r request.BatchResult) {
+		inv.lastReplicaAcks.Store(int64(max(0, r.Receipt.Acks-1)))
+		if !inv.expiredInFlight(values[i], r.Err) {
+			parts[i].complete(replyOrError(ok, writeError(r.Err)))
+		}
+	})
+	return true
+}
+
+// complete sets the reply of a subcommand that a unit has executed.
+func (inv *invocation) complete(reply any) {
+	if err, failed := reply.(error); failed {
+		reply = toReplyError(err)
+	}
+	inv.reply = reply
+	inv.done = true
+}

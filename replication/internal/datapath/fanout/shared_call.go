@@ -1,0 +1,143 @@
+package fanout
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/codec"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
+)
+
+// maxSharedBytes limits the request of a SharedCall, which must arrive within the replica timeout of a small write.
+const maxSharedBytes = 128 << 10
+
+// SharedCall is one RPC that carries the requests of several keys to a node. It handles no failures: if the response for
+// a key is late or unusual, that key's Round adopts its Part, and continues as if it had sent the request itself.
+type SharedCall struct {
+	body      []byte
+	count     int
+	sentAt    time.Time
+	fragments atomic.Int32
+
+	mu      sync.Mutex  // guards the fields below
+	replies []rpc.Reply // one for each part; nil while the call is in flight
+	adopted []*adoptedPart
+}
+
+// Part is one key's request in a SharedCall. The zero value stands for a request that was not added.
+type Part struct {
+	shared *SharedCall
+	index  int
+}
+
+// Add appends a request, unless s is nil or has no room for it. It must precede Send.
+func (s *SharedCall) Add(request []byte) (part Part, ok bool) {
+	if s == nil || len(s.body)+len(request) > maxSharedBytes {
+		return Part{}, false
+	}
+	s.body = codec.Append(s.body, request)
+	s.count++
+	return Part{s, s.count - 1}, true
+}
+
+// Send starts the call, with the cluster state and the timeout of route, which must be those of all parts. It calls
+// onReply, which must not block, when the call has ended.
+func (s *SharedCall) Send(d *Dispatcher, to ring.NodeID, method rpc.Method, route *placement.Route, onReply func()) *rpc.Sent {
+	call := rpc.Call{
+		Method: method, Class: rpc.Small, Body: s.body, Within: route.Params.Timeout, Pieces: &s.fragments,
+		Document: route.Placement.State.Version,
+	}
+	ctx, cancel := d.Lifecycle.WithTimeout(context.Background(), call.Within)
+	s.sentAt = d.Clock.Now()
+
+	sent := d.RPC.Send(d.Health.Target(to), call, 0, func(reply rpc.Reply) {
+		s.complete(reply)
+		cancel()
+		onReply()
+	})
+	context.AfterFunc(ctx, func() { sent.GiveUp(context.Cause(ctx)) })
+	return sent
+}
+
+// complete splits the reply, and delivers the parts that rounds have adopted.
+func (s *SharedCall) complete(reply rpc.Reply) {
+	bodies, err := message.SplitJoinBatch(reply.Body)
+	if reply.Err == nil && (err != nil || len(bodies) != s.count) {
+		reply.Err = message.ErrMalformed
+	}
+
+	replies := make([]rpc.Reply, s.count)
+	for i := range replies {
+		switch {
+		case reply.Err != nil:
+			replies[i] = reply
+		case len(bodies[i]) == 0: // the round resends the request alone, and assumes that this one may have been executed
+			replies[i].Err = rpc.ErrBroken
+		default:
+			replies[i] = rpc.Reply{Body: bodies[i], Elapsed: reply.Elapsed}
+		}
+	}
+
+	s.mu.Lock()
+	s.replies = replies
+	adopted := s.adopted
+	s.mu.Unlock()
+	for _, part := range adopted {
+		part.deliver(replies[part.index])
+	}
+}
+
+// Reply returns the reply to the part, if it has arrived.
+func (p Part) Reply() (reply rpc.Reply, ok bool) {
+	if p.shared == nil {
+		return reply, false
+	}
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	if p.shared.replies == nil {
+		return reply, false
+	}
+	return p.shared.replies[p.index], true
+}
+
+// Adopt makes a part, which has been sent, the RPC of the given call. The replica timeout counts from the sending.
+func (r *Round) Adopt(call *Call, part Part) {
+	s := part.shared
+	adopted := &adoptedPart{Part: part, round: r, tag: call.Tag}
+	call.Pending = adopted
+	call.sends++
+	call.LastActivity = s.sentAt
+	if s.sentAt.Before(r.processedUntil) { // otherwise the call could time out although its reply is queued
+		r.processedUntil = s.sentAt
+	}
+
+	s.mu.Lock()
+	s.adopted = append(s.adopted, adopted)
+	s.mu.Unlock()
+	if reply, ok := part.Reply(); ok {
+		adopted.deliver(reply)
+	}
+}
+
+// adoptedPart delivers exactly one reply to a round, as an RPC does.
+type adoptedPart struct {
+	Part
+	round       *Round
+	tag         int
+	isDelivered atomic.Bool
+}
+
+func (a *adoptedPart) deliver(reply rpc.Reply) {
+	if !a.isDelivered.Swap(true) {
+		reply.Tag = a.tag
+		a.round.Deliver(reply)
+	}
+}
+
+// GiveUp ends the round's wait, without affecting the other parts.
+func (a *adoptedPart) GiveUp(err error) { a.deliver(rpc.Reply{Err: err}) }

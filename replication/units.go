@@ -1,0 +1,282 @@
+package replication
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/internal/codec"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// This file admits and routes units: keys of one request that share an admission slot, a timeout and one message per
+// peer. See "Units" in docs/protocol.md.
+
+const (
+	// A unit is stored by one goroutine, which must finish well within a replica timeout.
+	maxUnitKeys  = 128
+	maxUnitBytes = 64 << 10
+	// unitsPerRequest lets one unit be stored while another waits for fsyncs.
+	unitsPerRequest = 2
+	// maxUnitDelay is how long a unit waits for room in the unit budget. Its puts are then admitted one by one.
+	maxUnitDelay = 200 * time.Millisecond
+)
+
+// newUnitBudget limits a node's puts in all units to one full unit per processor. Admission control counts a unit as one
+// request, and would let so many queue on the replicas that they exceed the replica timeout.
+func newUnitBudget() *semaphore.Weighted {
+	return semaphore.NewWeighted(int64(maxUnitKeys * runtime.GOMAXPROCS(0)))
+}
+
+// GetUnits reads keys of a last-write-wins bucket with its default quorum, for less CPU than Get. It calls found with the
+// index and the value of each key that it can serve in that way. The caller must read the others with Get.
+func (c *Coordinator) GetUnits(ctx context.Context, bucket string, keys []string, found func(int, request.Sibling)) {
+	if request.IsBulk(ctx) || placement.IsAtCoordinator(ctx) {
+		return
+	}
+	for first := 0; first < len(keys); first += maxUnitKeys {
+		unit := keys[first:min(first+maxUnitKeys, len(keys))]
+		if c.getUnit(ctx, bucket, unit, func(i int, value request.Sibling) { found(first+i, value) }) == 0 {
+			return // further units would probably be in vain too
+		}
+	}
+}
+
+func (c *Coordinator) getUnit(ctx context.Context, bucket string, keys []string, found func(int, request.Sibling)) (served int) {
+	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, new(time.Duration), 0)
+	if err != nil {
+		return 0
+	}
+	defer slot.Release()
+
+	started := c.clock.Now()
+	ctx, cancel := c.lifecycle.WithTimeout(ctx, placement.RequestTimeout(0, 0, c.agent.ClusterState().Settings))
+	defer cancel()
+	c.reads.ReadUnit(ctx, bucket, keys, func(i int, value request.Sibling) {
+		c.Operator.SampleKey(background.Read, bucket, keys[i])
+		c.Operator.RecordRequest(bucket, nil)
+		c.Gate.recordLatency(slot, background.Read, started, nil)
+		found(i, value)
+		served++
+	})
+	return served
+}
+
+// PutUnits implements request.UnitWriter.
+func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []request.Item, done func(int, request.BatchResult)) {
+	state := c.agent.ClusterState()
+	if state == nil || state.Format < formatlevel.Units || request.IsBulk(ctx) { // bulk requests are paced one by one
+		return
+	}
+	if b, exists := state.Bucket(bucket); !exists || b.Linearizable {
+		return
+	}
+
+	var units sync.WaitGroup
+	running := make(chan struct{}, unitsPerRequest)
+	for next := 0; next < len(puts); {
+		first := next
+		for size := 0; next < min(len(puts), first+maxUnitKeys) && size < maxUnitBytes; next++ {
+			size += len(puts[next].Put) + len(puts[next].Value)
+		}
+
+		unit := puts[first:next]
+		running <- struct{}{}
+		units.Go(func() {
+			for i, w := range c.putUnit(ctx, bucket, unit) {
+				if w.Operation != nil {
+					done(first+i, request.BatchResult{Receipt: w.Receipt, Err: w.Err})
+				}
+			}
+			<-running
+		})
+	}
+	units.Wait()
+}
+
+// putUnit is serveWrite for a unit. The result has no Operation for a put that was not attempted.
+func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request.Item) []write.UnitWrite {
+	wait, stopWaiting := c.lifecycle.WithTimeout(ctx, maxUnitDelay)
+	defer stopWaiting()
+	if c.unitBudget.Acquire(wait, int64(len(puts))) != nil {
+		return nil
+	}
+	defer c.unitBudget.Release(int64(len(puts)))
+
+	timeout := puts[0].Write.Timeout
+	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &timeout, 0)
+	if err != nil {
+		return nil
+	}
+	defer slot.Release()
+
+	// Validate the puts, and group them by coordinator.
+	started := c.clock.Now()
+	state := c.agent.ClusterState()
+	writes := make([]write.UnitWrite, len(puts))
+	groups := map[ring.NodeID][]*write.UnitWrite{}
+	for i := range puts {
+		o := puts[i].Write
+		o.Timeout = timeout
+		w, err := c.writes.Begin(ctx, slot, datapath.OpPut, storage.Key{Bucket: bucket, Key: puts[i].Put}, bytes.Clone(puts[i].Value), o)
+		if c.agent.ClusterState() != state { // the bucket may be gone, and each Begin would wait for its creation
+			break
+		}
+		if err != nil || c.writes.CheckArrival(o.Attempt) != nil || !c.writes.FitsUnit(w, state) {
+			continue
+		}
+		if coordinators := c.locator.WriteCoordinators(&w.Placement, w.Params.Strict); len(coordinators) > 0 {
+			w.HasNextCoordinator = len(coordinators) > 1
+			writes[i].Operation = w
+			groups[coordinators[0]] = append(groups[coordinators[0]], &writes[i])
+		}
+	}
+
+	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, placement.RequestTimeout(timeout, 0, state.Settings))
+	defer cancel()
+	var running sync.WaitGroup
+	for _, node := range slices.Sorted(maps.Keys(groups)) { // sorted, so that simulations replay
+		running.Go(func() {
+			if node == c.self {
+				c.writes.CoordinateUnit(writeCtx, groups[node], c.routeWrite)
+			} else {
+				c.forwardUnit(writeCtx, node, groups[node])
+			}
+
+			for _, w := range groups[node] {
+				w.Receipt, w.Err = c.finishWrite(ctx, writeCtx, w.Operation, started, w.Receipt, w.Err)
+				c.Operator.SampleKey(background.Write, bucket, w.Key.Key)
+				c.Operator.RecordRequest(bucket, w.Err)
+			}
+		})
+	}
+	running.Wait()
+	return writes
+}
+
+// forwardUnit forwards writes to their coordinator in one message, and returns when each has its result. Every write has
+// its own forwardRound, but gets a goroutine to run it only if it does not succeed within the replica timeout.
+func (c *Coordinator) forwardUnit(ctx context.Context, to ring.NodeID, writes []*write.UnitWrite) {
+	var shared fanout.SharedCall
+	rounds := make([]*forwardRound, len(writes))
+	for i, w := range writes {
+		coordinators := c.locator.WriteCoordinators(&w.Placement, w.Params.Strict)
+		f := c.newWriteForward(ctx, w.Operation, coordinators)
+		rounds[i] = f
+		if len(coordinators) > 0 && coordinators[0] == to {
+			f.shared = &shared
+			f.SendRequests()
+			f.shared = nil
+		}
+	}
+
+	wait, stopWaiting := c.lifecycle.WithTimeout(ctx, writes[0].Params.ReplicaTimeout(0))
+	defer stopWaiting()
+	sent := shared.Send(c.dispatcher, to, message.MethodForwardUnit, &writes[0].Route, stopWaiting)
+	defer sent.GiveUp(context.Canceled)
+	<-wait.Done()
+
+	var detached sync.WaitGroup
+	for i, f := range rounds {
+		if reply, ok := f.part.Reply(); ok && reply.Err == nil {
+			f.ProcessReply(reply)
+		} else if f.part != (fanout.Part{}) {
+			f.Adopt(f.Calls[0], f.part)
+		}
+		if f.reply != nil && f.reply.Err == nil {
+			writes[i].Receipt = f.reply.Receipt
+			continue
+		}
+
+		finish := func(context.Context, *write.Operation) (request.Receipt, error) {
+			reply := f.run()
+			return reply.Receipt, reply.Err
+		}
+		detached.Go(func() { c.writes.Resume(ctx, writes[i], finish, c.routeWrite) })
+	}
+	detached.Wait()
+}
+
+// serveForwardUnit is serveForward for a unit. It returns an error only if it has stored nothing.
+func (c *Coordinator) serveForwardUnit(ctx context.Context, req *rpc.Request) (response []byte, err error) {
+	bodies, err := message.SplitJoinBatch(req.Body)
+	if err != nil {
+		return nil, message.Rejection{Err: err}
+	}
+	if len(bodies) == 0 {
+		return nil, nil
+	}
+	headers := make([]message.Forward, len(bodies))
+	for i := range headers {
+		bodies[i], err = headers[i].Decode(bodies[i])
+		if err != nil || headers[i].Op != datapath.OpPut || headers[i].Write == nil {
+			return nil, message.Rejection{Err: fmt.Errorf("%w: request %d of a unit is not a put", message.ErrMalformed, i)}
+		}
+	}
+
+	writes := make([]write.UnitWrite, len(headers))
+	rejection := c.runForwardedUnit(ctx, req, headers, bodies, writes)
+	for i := range writes {
+		w := &writes[i]
+		reply := message.Reply{Receipt: w.Receipt, Err: cmp.Or(rejection, w.Err)}
+		if w.Err != nil && w.Operation != nil { // see runForwardedWrite
+			reply.Attached, reply.Created = w.Outcome.AttachedVersion()
+		}
+
+		encoded, err := reply.Encode(message.Binary)
+		if err != nil {
+			encoded = nil // the sender repeats the write alone
+		}
+		response = codec.Append(response, encoded)
+	}
+	return response, nil
+}
+
+// runForwardedUnit admits forwarded puts, and stores their results in writes. An error rejects all of them.
+func (c *Coordinator) runForwardedUnit(ctx context.Context, req *rpc.Request, headers []message.Forward, values [][]byte, writes []write.UnitWrite) error {
+	if err := c.peers.PullNewerState(ctx, req); err != nil {
+		return err
+	}
+	defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
+
+	timeout := headers[0].Timeout
+	slot, err := c.Gate.admit(ctx, c.Gate.forwarded, headers[0].Bucket, &timeout, 0)
+	if err != nil {
+		return err
+	}
+	defer slot.Release()
+	ctx, cancel := c.lifecycle.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	var valid []*write.UnitWrite
+	for i := range writes {
+		w := &writes[i]
+		headers[i].Timeout = timeout
+		w.Operation, w.Err = c.writes.BeginForwarded(ctx, slot, &headers[i], values[i])
+		if w.Err == nil {
+			valid = append(valid, w)
+		}
+	}
+	if len(valid) > 0 {
+		c.writes.CoordinateUnit(ctx, valid, c.coordinate)
+	}
+	return nil
+}
