@@ -110,6 +110,11 @@ func (t *testRun) measureIdleUsage(ctx context.Context) (used []checker.Gauge, e
 			for _, initial := range t.initialMetrics {
 				g.Before = max(g.Before, initial[metric])
 			}
+
+			// A node keeps its sstables open, and L0 can have dozens of them when it is idle.
+			if metric == "process_open_fds" {
+				g.Slack += t.finalMetrics[n.Name]["henge_store_level0_files"]
+			}
 			used = append(used, g)
 		}
 	}
