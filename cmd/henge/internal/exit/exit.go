@@ -166,7 +166,7 @@ func codeForStatus(status int) Code {
 	switch {
 	case status == http.StatusGatewayTimeout:
 		return Unknown
-	case status >= http.StatusInternalServerError, status == http.StatusMisdirectedRequest:
+	case status >= http.StatusInternalServerError, status == http.StatusMisdirectedRequest, status == http.StatusRequestTimeout:
 		return Unavailable
 	case status == http.StatusNotFound:
 		return NotFound

@@ -76,7 +76,7 @@ func TestOf_Sentinels(t *testing.T) {
 		},
 		exit.Unavailable: {
 			request.ErrOverload, request.ErrNotReady, request.ErrWrongCluster, request.ErrFull, request.ErrStoreFailed, request.ErrClosed,
-			request.ErrNoReplica, request.ErrCorrupt,
+			request.ErrNoReplica, request.ErrCorrupt, request.ErrAttemptExpired,
 		},
 		exit.Unknown: {request.ErrTimeout, request.ErrWriteConflict},
 		exit.Quorum:  {request.ErrQuorum},
