@@ -18,7 +18,7 @@ func TestAdviseHeap_CoversLaterAllocations(t *testing.T) {
 	}
 
 	adviseHeap(64 * mib)
-	later := make([]byte, 32*mib)
+	later := make([]byte, hugePageChunkBytes) // no more, because the runtime may have allocated between the chunks
 	defer runtime.KeepAlive(later)
 	address := uintptr(unsafe.Pointer(&later[len(later)/2]))
 
