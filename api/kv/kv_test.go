@@ -259,12 +259,14 @@ func TestHandle_AppliesDefaults(t *testing.T) {
 	_, _ = h.Update(ctx, "k", func([]henge.Sibling) ([]byte, error) { return nil, nil })
 	_, _ = h.UpdateWith(ctx, "k", func([]henge.Sibling) (henge.Merged, error) { return henge.Merged{ContentType: "a/b"}, nil })
 	read, first := henge.ReadOptions{R: 1, Timeout: time.Second}, henge.WriteOptions{W: 2, Timeout: time.Second, IfNoneMatch: "*"}
+	forUpdate := read
+	forUpdate.ForUpdate = true
 	typed := first
 	typed.ContentType = "a/b"
 	want := []any{
 		read, henge.ReadOptions{R: 2, Timeout: time.Hour, Trace: "t"},
 		henge.WriteOptions{W: 2, Timeout: time.Second, OpID: "op"}, henge.WriteOptions{W: henge.All, Timeout: time.Second},
-		henge.ScanOptions{Limit: 7, Timeout: time.Second}, read, first, read, typed,
+		henge.ScanOptions{Limit: 7, Timeout: time.Second}, forUpdate, first, forUpdate, typed,
 	}
 	if diff := cmp.Diff(want, b.options); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
