@@ -180,16 +180,6 @@ func DrawClocks(seed uint64, nodes []string, d time.Duration) Plan {
 	return plan
 }
 
-// withClocksAhead makes all clock offsets in p positive, so that a read of an expired value is always a bug. Two nodes
-// that can reach only each other judge expiry by the earlier of their clocks, so with a clock that is behind they could
-// legitimately return expired values.
-func (p Plan) withClocksAhead() Plan {
-	for i := range p {
-		p[i].Offset = p[i].Offset.Abs()
-	}
-	return p
-}
-
 // With returns both plans merged in order of time.
 func (p Plan) With(other Plan) Plan {
 	both := slices.Concat(p, other)
