@@ -120,10 +120,12 @@ func (op *Operator) ServeTop(ctx context.Context, _ *rpc.Request) ([]byte, error
 // Top samples the requests of all members for two seconds, and returns the busiest keys and clients. It takes no
 // admission slot, because it is needed most when the node is overloaded.
 func (op *Operator) Top(ctx context.Context) (request.Top, error) {
-	state, err := op.clusterState()
+	end, err := op.opts.Gate.Begin(ctx)
 	if err != nil {
 		return request.Top{}, err
 	}
+	defer end()
+	state := op.opts.Agent.ClusterState()
 
 	// All members must sample at the same time, so the concurrency is not limited.
 	var mu sync.Mutex
