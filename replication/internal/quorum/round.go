@@ -387,7 +387,7 @@ func (t tally) isUseful(in Sets) bool {
 
 // worstSet returns whichever of the old and new replica sets of a rebalance is missing more responses for its quorum.
 func (t tally) worstSet() setCount {
-	if t.second.Quorum-t.second.ok > t.serving.Quorum-t.serving.ok {
+	if t.second.Quorum > 0 && t.second.Quorum-t.second.ok > t.serving.Quorum-t.serving.ok {
 		return t.second
 	}
 	return t.serving

@@ -244,3 +244,14 @@ func TestTally_SingleSet(t *testing.T) {
 		})
 	}
 }
+
+// Without a rebalance, the counts are those of the serving set, even if it has more acks than it needs.
+func TestRound_WorstSetWithoutRebalance(t *testing.T) {
+	r := Round{Serving: Need{Quorum: 2, Target: 3}}
+	for range 3 {
+		r.AddCall(&Call{Member: Member{In: InServing}, State: OK})
+	}
+	if need, got := r.WorstSetCounts(); need != 2 || got != 3 {
+		t.Errorf("%d of %d needed replicas, want 3 of 2", got, need)
+	}
+}
