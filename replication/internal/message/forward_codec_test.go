@@ -101,16 +101,12 @@ func TestReply_EncodesEveryField(t *testing.T) {
 
 // The binary format is fixed, and every truncated message is rejected.
 func TestForward_BinaryFormat(t *testing.T) {
-	forward, reply := filledValue[Forward](t), Reply{Receipt: filledValue[request.Receipt](t)}
-	forward.RelayTo = 0
-	forward.Start = 0
-	forward.IsRetry = false
-	forward.Generation = 0
-	forward.IsRepeatable = false
-	forward.MayHaveCopy = false
-	forward.Successors = nil
+	forward := Forward{Op: "2", Bucket: "3", Key: []byte{5}, Timeout: 6, Deadline: 7, OpID: "8", Trace: "R", Write: &WriteOptions{
+		W: 18, Strict: -19, Unsynced: 20, Context: "E", IfMatch: "F", IfNoneMatch: "G", ContentType: "H", Expiry: 26, Return: true,
+	}}
+	reply := Reply{Receipt: filledValue[request.Receipt](t)}
+	reply.Receipt.Value = nil
 	reply.Receipt.WasAbsent = false
-	forward.Read, forward.Attached, forward.Write.Meta, forward.Write.IfExpires, reply.Receipt.Value = nil, nil, nil, nil, nil
 	// filledValue numbers the fields in order, so these would change whenever Value, which is not encoded, gains one.
 	reply.Receipt.Results = []request.ReplicaResult{{Node: 41, Name: "Z", Role: "[", Result: `\`, Detail: "]", Elapsed: 46}}
 	for _, tc := range []struct {
