@@ -86,7 +86,7 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 	if state == nil || state.Format < formatlevel.Units || request.IsBulk(ctx) { // bulk requests are paced one by one
 		return
 	}
-	if b, exists := state.Bucket(bucket); !exists || b.Linearizable {
+	if !hasBucket(state, bucket) {
 		return
 	}
 

@@ -110,7 +110,7 @@ func (b *updateBatch) prepare(ctx context.Context, w *write.Operation) error {
 
 	old := state.Value
 	hasChanged := b.evaluate(state)
-	needsTombstone := state.WasDeleted && !w.Bucket.Linearizable
+	needsTombstone := state.WasDeleted && w.Plan.Protocol != write.ProtocolRegister
 	if !hasChanged && !needsTombstone {
 		return attempt.Confirm(ctx, w)
 	}
