@@ -160,13 +160,13 @@ func batchSender(b *testing.B, bucket *client.Bucket) func([]string) error {
 // sendInline sends a Redis command with perKey appended for each key or, without a command, one command per key. It fails
 // on an error reply or a missing value.
 func sendInline(conn *bufio.ReadWriter, command, perKey string, keys []string) error {
-	fmt.Fprint(conn, command)
+	_, _ = fmt.Fprint(conn, command) // Flush returns the errors of all writes
 	for _, key := range keys {
-		fmt.Fprintf(conn, perKey, key)
+		_, _ = fmt.Fprintf(conn, perKey, key)
 	}
 	replies := len(keys)
 	if command != "" {
-		fmt.Fprint(conn, "\r\n")
+		_, _ = fmt.Fprint(conn, "\r\n")
 		replies = 1
 	}
 	if err := conn.Flush(); err != nil {
