@@ -45,6 +45,14 @@ func Linearizable(h history.History) Result {
 // linearize searches for a linearization of one key's operations, which have history indexes below end. If there is
 // none, it also returns the first operation that no order explains.
 func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) {
+	// Most writes with unknown outcomes leave no trace. An order in which they never took effect is valid, and is much
+	// cheaper to find.
+	if observed := withoutUnobserved(ops); len(observed) < len(ops) {
+		if verdict, _ := linearize(observed, end); verdict == porcupine.Ok {
+			return verdict, nil
+		}
+	}
+
 	// A final marker follows all known outcomes. The unknown writes that are ordered after it never took effect.
 	operations := []porcupine.Operation{{Input: (*registerOp)(nil), Call: int64(end), Return: int64(end)}}
 	unknownUpdates := 0
@@ -84,6 +92,18 @@ func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) 
 		}
 	}
 	return porcupine.Illegal, anomaly
+}
+
+// withoutUnobserved omits the puts and renewals with unknown outcomes, except puts whose value an operation has found.
+func withoutUnobserved(ops []*registerOp) []*registerOp {
+	isObserved := make(map[string]bool)
+	for _, op := range ops {
+		isObserved[op.observedValue()] = true
+	}
+
+	return slices.DeleteFunc(slices.Clone(ops), func(op *registerOp) bool {
+		return op.isUnknown() && (op.Invoke.F == history.Renew || op.Invoke.F == history.Put && !isObserved[op.Invoke.Value])
+	})
 }
 
 // searchOrders runs Porcupine for at most maxSearchSteps. observers is the result of countObservers, or nil.

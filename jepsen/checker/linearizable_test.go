@@ -98,6 +98,31 @@ func TestLinearizable_ManyConcurrentWrites(t *testing.T) {
 	}
 }
 
+// Each order of puts and renewals with unknown outcomes leaves another expiry, so the search cannot try them all.
+func TestLinearizable_ManyUnknownWrites(t *testing.T) {
+	const writes = 60
+	var ops []*registerOp
+	for i := range writes {
+		invoke := history.Op{F: history.Put, Value: fmt.Sprint(i), Index: i, Expires: time.Duration(100 + i)}
+		invoke.KeepsExpiry = i%3 == 1
+		if i%3 == 2 {
+			invoke.F = history.Renew
+		}
+		ops = append(ops, &registerOp{Pair: history.Pair{Invoke: invoke, End: history.Op{Type: history.Info}}})
+	}
+
+	read := history.Pair{
+		Invoke: history.Op{F: history.Get, Index: writes},
+		End:    history.Op{Type: history.OK, Values: []string{"3"}, Index: writes + 1, Expires: 103},
+	}
+	ops = append(ops, &registerOp{Pair: read})
+	ops[1].Invoke.Value = "3" // written twice, so that its observers do not guide the search
+
+	if verdict, _ := linearize(ops, writes+2); verdict != porcupine.Ok {
+		t.Errorf("the verdict is %s", verdict)
+	}
+}
+
 // The orders that the search skips never change its verdict.
 func TestLinearizable_AgreesWithExhaustiveSearch(t *testing.T) {
 	const seeds = 20_000
