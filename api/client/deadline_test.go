@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -182,14 +183,16 @@ func TestDeadline_BatchResumesInOrder(t *testing.T) {
 			}
 			p.node.ServeHTTP(w, r)
 		}
+
+		padding := strings.Repeat(" ", 64<<10) // so that each result fills the node's buffer, and is written at once
 		var items []request.Item
 		for i := range 10 {
-			items = append(items, request.Item{Put: "k", Value: []byte(strconv.Itoa(i))}, request.Item{Get: "k"})
+			items = append(items, request.Item{Put: "k", Value: []byte(strconv.Itoa(i) + padding)}, request.Item{Get: "k"})
 		}
 
 		for i, r := range dialInBubble(t, p).Bucket("default").Batch(t.Context(), items, request.BatchOptions{}) {
-			if r.Err != nil || i%2 == 1 && string(r.Value.Latest()) != strconv.Itoa(i/2) {
-				t.Errorf("item %d returned %q and %v", i, r.Value.Latest(), r.Err)
+			if r.Err != nil || i%2 == 1 && string(r.Value.Latest()) != strconv.Itoa(i/2)+padding {
+				t.Errorf("item %d returned %.10q and %v", i, r.Value.Latest(), r.Err)
 			}
 		}
 		if marks := p.retries(); !slices.Equal(marks, []bool{false, false}) || p.attempts[1].ContentLength >= p.attempts[0].ContentLength {
