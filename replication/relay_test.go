@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // baseReplicaTimeout is the replica timeout of a small message on a local link.
@@ -165,7 +167,7 @@ func TestTimeout_FollowsRoundTrip(t *testing.T) {
 }
 
 // A relay may give up on the coordinator sooner than the sender would. The copy that it sent must expire by then, or it
-// could replace a write that the client makes after the failover.
+// could replace a later write: a sender of release 0.5.0 acknowledges without waiting for its own deadline.
 func TestRelay_CopyExpiresAtFailover(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)
@@ -174,17 +176,28 @@ func TestRelay_CopyExpiresAtFailover(t *testing.T) {
 		for _, n := range p {
 			n.mustPut(t, key, large, request.WriteOptions{W: request.All}) // opens the connections
 		}
+		storedDots := func() []causal.Dot {
+			return must.Get(p[0].store.Read(t.Context(), storage.Key{Bucket: "default", Key: key}))(t).Context.Dots()
+		}
+		coordinatorDot := storedDots()[0]
+
+		// Deliver the copy as soon as the relay has given up.
 		c.disconnect(p[0], p[1], p[2])
 		p[2].Health.MarkDown(p[0].self, health.ReasonUnresponsive)
+		go func() {
+			for p[1].Health.Up(p[0].self) {
+				time.Sleep(10 * time.Microsecond) // the deadline of the sender is only a millisecond later
+			}
+			c.reconnect(p[0], p[1], p[2])
+		}()
 		p[2].mustPut(t, key, large, request.WriteOptions{})
-		p[2].mustPut(t, key, "newer", request.WriteOptions{})
-		c.reconnect(p[0], p[1], p[2])
 		time.Sleep(10 * time.Second)
+
 		if relays := p[1].Counters.Relays.Load(); relays != 1 {
 			t.Errorf("%d relayed writes, want 1", relays)
 		}
-		if got := p[0].storedValues(t, key); got != "newer" {
-			t.Errorf("the coordinator stores %d bytes, want only the newer value", len(got))
+		if dots := storedDots(); !slices.Contains(dots, coordinatorDot) {
+			t.Errorf("the coordinator applied the expired copy: its context went from %v to %v", coordinatorDot, dots)
 		}
 	})
 }
