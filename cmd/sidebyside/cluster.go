@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 	"github.com/hengedb/henge/internal/subprocess"
+	testcluster "github.com/hengedb/henge/jepsen/cluster"
 )
 
 // cluster is a running three-node cluster of one system.
@@ -34,7 +34,7 @@ const startTimeout = 3 * time.Minute
 
 // startCluster starts the nodes of sys in dir and waits until they accept writes.
 func startCluster(ctx context.Context, sys system, dir string, flags ...string) (*cluster, error) {
-	ports, err := freePorts(ctx, (nodes+1)*portsPerNode)
+	ports, err := freePorts(ctx, nodes+1)
 	if err != nil {
 		return nil, err
 	}
@@ -165,28 +165,21 @@ func (c *cluster) stop() error {
 	return errors.Join(problems...)
 }
 
-// freePorts returns n loopback ports that are currently unused.
-func freePorts(ctx context.Context, n int) ([]int, error) {
-	var ports []int
-	var problems []error
-	var listeners []net.Listener
-	for range n {
-		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
-		if err != nil {
-			problems = append(problems, err)
-			break
-		}
-		listeners = append(listeners, l)
-		if at, ok := l.Addr().(*net.TCPAddr); ok {
-			ports = append(ports, at.Port)
-		}
+// freePorts returns unused loopback ports for the given number of nodes. They lie below the ephemeral range, where an
+// outgoing connection could take one before its node listens.
+func freePorts(ctx context.Context, nodeCount int) ([]int, error) {
+	base, err := testcluster.FreePorts(ctx, nodeCount)
+	if err != nil {
+		return nil, err
 	}
 
-	// The listeners are closed only now, so that the ports are distinct.
-	for _, l := range listeners {
-		problems = append(problems, l.Close())
+	var ports []int
+	for node := range nodeCount {
+		for offset := range portsPerNode {
+			ports = append(ports, base+10*node+offset)
+		}
 	}
-	return ports, errors.Join(problems...)
+	return ports, nil
 }
 
 // nodeArgument is the hidden subcommand that runs a node. A JSON-encoded nodeConfig follows it.
