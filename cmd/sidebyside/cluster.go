@@ -6,14 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 	"github.com/hengedb/henge/internal/subprocess"
-	testcluster "github.com/hengedb/henge/jepsen/cluster"
 )
 
 // cluster is a running three-node cluster of one system.
@@ -34,7 +35,7 @@ const startTimeout = 3 * time.Minute
 
 // startCluster starts the nodes of sys in dir and waits until they accept writes.
 func startCluster(ctx context.Context, sys system, dir string, flags ...string) (*cluster, error) {
-	ports, err := freePorts(ctx, nodes+1)
+	ports, err := freePorts(ctx, (nodes+1)*portsPerNode)
 	if err != nil {
 		return nil, err
 	}
@@ -165,21 +166,33 @@ func (c *cluster) stop() error {
 	return errors.Join(problems...)
 }
 
-// freePorts returns unused loopback ports for the given number of nodes. They lie below the ephemeral range, where an
-// outgoing connection could take one before its node listens.
-func freePorts(ctx context.Context, nodeCount int) ([]int, error) {
-	base, err := testcluster.FreePorts(ctx, nodeCount)
-	if err != nil {
-		return nil, err
-	}
+// The ports of nodes lie below the ephemeral range, where an outgoing connection could take one before its node listens.
+const (
+	lowestPort = 20_000
+	portCount  = 10_000
+)
+
+// portsTried advances through the range, so that clusters that start concurrently get different ports.
+var portsTried atomic.Int64
+
+// freePorts returns n loopback ports that are currently unused.
+func freePorts(ctx context.Context, n int) ([]int, error) {
+	start := 100 * os.Getpid() // keeps concurrent runs apart
 
 	var ports []int
-	for node := range nodeCount {
-		for offset := range portsPerNode {
-			ports = append(ports, base+10*node+offset)
+	for range portCount {
+		port := lowestPort + (start+int(portsTried.Add(1)))%portCount
+		listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", fmt.Sprint("127.0.0.1:", port))
+		if err != nil {
+			continue // in use
+		}
+
+		ports = append(ports, port)
+		if err := listener.Close(); err != nil || len(ports) == n {
+			return ports, err
 		}
 	}
-	return ports, nil
+	return nil, fmt.Errorf("cannot listen on %d of the loopback ports %d to %d", n, lowestPort, lowestPort+portCount-1)
 }
 
 // nodeArgument is the hidden subcommand that runs a node. A JSON-encoded nodeConfig follows it.
