@@ -48,6 +48,8 @@ func (m *mutation) propose() (proposal, error) {
 	case !req.isRememberedBy(&p.history, m.now):
 		return p, fmt.Errorf("%w: the write to %q in bucket %q may have been applied, but outcomes are kept only for %v or %d writes of a key; read the key to find out",
 			request.ErrWriteConflict, req.key.Key, req.key.Bucket, causal.HistoryWindow, causal.MaxHistory)
+	case req.isRetry && p.history.Forgotten != 0 && m.read.HasRecord(req.opID):
+		return p, nil // the cluster time has jumped ahead between the attempts, so the history has evicted the first too early
 	}
 
 	if isSkipped, err := m.checkSuccessors(m.read); isSkipped {
