@@ -46,21 +46,27 @@ func newUnitBudget() *semaphore.Weighted {
 	return semaphore.NewWeighted(int64(maxUnitKeys * runtime.GOMAXPROCS(0)))
 }
 
+func (c *Coordinator) canUseUnits(ctx context.Context, bucket string) bool {
+	state := c.agent.ClusterState()
+	isSupported := state != nil && state.Format >= formatlevel.Units
+	return isSupported && hasBucket(state, bucket) && !request.IsBulk(ctx) // bulk requests are paced one by one
+}
+
 // GetUnits reads keys of a last-write-wins bucket with its default quorum, for less CPU than Get. It calls found with the
-// index and the value of each key that it can serve in that way. The caller must read the others with Get.
-func (c *Coordinator) GetUnits(ctx context.Context, bucket string, keys []string, found func(int, request.Sibling)) {
-	if request.IsBulk(ctx) || placement.IsAtCoordinator(ctx) {
+// index and the live version, if any, of each key that it can serve. The caller must read the others with Get.
+func (c *Coordinator) GetUnits(ctx context.Context, bucket string, keys []string, found func(int, []request.Sibling)) {
+	if !c.canUseUnits(ctx, bucket) || placement.IsAtCoordinator(ctx) {
 		return
 	}
 	for first := 0; first < len(keys); first += maxUnitKeys {
 		unit := keys[first:min(first+maxUnitKeys, len(keys))]
-		if c.getUnit(ctx, bucket, unit, func(i int, value request.Sibling) { found(first+i, value) }) == 0 {
+		if c.getUnit(ctx, bucket, unit, func(i int, versions []request.Sibling) { found(first+i, versions) }) == 0 {
 			return // further units would probably be in vain too
 		}
 	}
 }
 
-func (c *Coordinator) getUnit(ctx context.Context, bucket string, keys []string, found func(int, request.Sibling)) (served int) {
+func (c *Coordinator) getUnit(ctx context.Context, bucket string, keys []string, found func(int, []request.Sibling)) (served int) {
 	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, new(time.Duration), 0)
 	if err != nil {
 		return 0
@@ -68,13 +74,11 @@ func (c *Coordinator) getUnit(ctx context.Context, bucket string, keys []string,
 	defer slot.Release()
 
 	started := c.clock.Now()
-	ctx, cancel := c.lifecycle.WithTimeout(ctx, placement.RequestTimeout(0, 0, c.agent.ClusterState().Settings))
-	defer cancel()
-	c.reads.ReadUnit(ctx, bucket, keys, func(i int, value request.Sibling) {
+	c.reads.ReadUnit(ctx, bucket, keys, func(i int, versions []request.Sibling) {
 		c.Operator.SampleKey(background.Read, bucket, keys[i])
 		c.Operator.RecordRequest(bucket, nil)
 		c.Gate.recordLatency(slot, background.Read, started, nil)
-		found(i, value)
+		found(i, versions)
 		served++
 	})
 	return served
@@ -82,11 +86,7 @@ func (c *Coordinator) getUnit(ctx context.Context, bucket string, keys []string,
 
 // PutUnits implements request.UnitWriter.
 func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []request.Item, done func(int, request.BatchResult)) {
-	state := c.agent.ClusterState()
-	if state == nil || state.Format < formatlevel.Units || request.IsBulk(ctx) { // bulk requests are paced one by one
-		return
-	}
-	if !hasBucket(state, bucket) {
+	if !c.canUseUnits(ctx, bucket) {
 		return
 	}
 

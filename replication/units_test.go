@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 const unitTestKeys = 24
@@ -242,29 +243,121 @@ func TestUnit_LargeSibling(t *testing.T) {
 	})
 }
 
-// A unit serves the keys on which R replicas agree, and no others.
-func TestUnit_ReadsNeedQuorum(t *testing.T) {
-	inUnitCluster(t, 3, func(t *testing.T, c *cluster) {
-		stale, p := c.createBucketAndKey(t, ring.PolicyLWW)
-		keys := []string{stale.Key, "deleted", "a", "b", "missing"}
-		for _, key := range keys[:4] {
-			must.Get(p[0].Put(t.Context(), stale.Bucket, key, []byte(key), request.WriteOptions{W: request.All}))(t)
+// getUnits returns the keys that units serve, with their values.
+func (n *testNode) getUnits(t *testing.T, bucket string, keys ...string) string {
+	var served []string
+	n.GetUnits(t.Context(), bucket, keys, func(i int, versions []request.Sibling) {
+		served = append(served, fmt.Sprintf("%s=%.10s", keys[i], request.Value{Siblings: versions}.Latest()))
+	})
+	return strings.Join(served, " ")
+}
+
+// From format level 5, any node serves all keys with one message to each of three peers: of five nodes, any four
+// include two replicas of every key.
+func TestUnit_ReadsShareMessages(t *testing.T) {
+	inCluster(t, 5, func(t *testing.T, c *cluster) {
+		key, _ := c.createBucketAndKey(t, ring.PolicyLWW)
+		var keys, want []string
+		for _, put := range unitPuts("") {
+			c.nodes[0].putEverywhere(t, storage.Key{Bucket: key.Bucket, Key: put.Put}, put.Put, 0)
+			keys = append(keys, put.Put)
+			want = append(want, put.Put+"="+put.Put)
 		}
-		must.Get(p[0].Delete(t.Context(), stale.Bucket, "deleted", request.WriteOptions{W: request.All}))(t)
-		for _, n := range p[:2] {
-			must.Do(t, n.beginAttempt(t, "put", stale, "newer", request.WriteOptions{}).storeLocally(t))
+		if got := c.nodes[0].getUnits(t, key.Bucket, keys...); got != "" {
+			t.Errorf("served %q at an old format level", got)
 		}
 
-		served := func() (values string) {
-			p[2].GetUnits(t.Context(), stale.Bucket, keys, func(i int, v request.Sibling) { values += fmt.Sprintf("%s=%s ", keys[i], v.Data) })
-			return values
+		c.raiseLevel(t)
+		for _, n := range c.nodes {
+			before := n.Counters.Messages.Load()
+			got := n.getUnits(t, key.Bucket, keys...)
+			if sent := n.Counters.Messages.Load() - before; sent > 3 || got != strings.Join(want, " ") {
+				t.Errorf("%s sent %d messages, and served %q", n.host, sent, got)
+			}
 		}
-		if got := served(); got != "a=a b=b " {
-			t.Errorf("served %q, want a and b", got)
+
+		// Only the first unit waits for a silent peer.
+		c.disconnect(c.nodes[4], c.nodes[:4]...)
+		for _, n := range c.nodes[:4] {
+			n.getUnits(t, key.Bucket, keys...)
+			if got := n.getUnits(t, key.Bucket, keys...); got != strings.Join(want, " ") {
+				t.Errorf("with a silent peer, %s served %q", n.host, got)
+			}
 		}
-		c.disconnect(p[2], p[:2]...)
-		if got := served(); got != "" {
-			t.Errorf("an isolated node served %q", got)
+	})
+}
+
+func TestUnit_ReadsMixedKeys(t *testing.T) {
+	inUnitCluster(t, 5, func(t *testing.T, c *cluster) {
+		large, p := c.createBucketAndKey(t, ring.PolicyLWW)
+		p[0].putEverywhere(t, large, strings.Repeat("x", 5000), 0)
+		for key, ttl := range map[string]time.Duration{"live": 0, "deleted": 0, "expired": time.Second} {
+			p[0].putEverywhere(t, storage.Key{Bucket: large.Bucket, Key: key}, "v", ttl)
+		}
+		must.Get(p[0].Delete(t.Context(), large.Bucket, "deleted", request.WriteOptions{W: request.All}))(t)
+		time.Sleep(time.Second)
+
+		for _, n := range p {
+			got := n.getUnits(t, large.Bucket, large.Key, strings.Repeat("k", 2000), "live", "deleted", "expired", "missing")
+			if want := "live=v deleted= expired= missing="; got != want {
+				t.Errorf("%s served %q, want %q", n.host, got, want)
+			}
+		}
+	})
+}
+
+// Neither a replica nor another node serves a key unless two current replicas agree on it.
+func TestUnit_ReadsNeedQuorum(t *testing.T) {
+	// Each fault is injected into replicas 0 and 1.
+	for name, inject := range map[string]func(t *testing.T, c *cluster, key storage.Key, p []*testNode, i int){
+		"different versions": func(t *testing.T, _ *cluster, key storage.Key, p []*testNode, i int) {
+			must.Do(t, p[i].beginAttempt(t, "put", key, "newer", request.WriteOptions{}).storeLocally(t))
+		},
+		"silent": func(_ *testing.T, c *cluster, _ storage.Key, p []*testNode, i int) { c.disconnect(p[i], p[2:]...) },
+		"different epochs": func(t *testing.T, _ *cluster, key storage.Key, p []*testNode, i int) {
+			partition := key.Position().Partition(p[i].agent.ClusterState().Partitions)
+			p[i].setEpochs(t, partition, func(e *storage.Epochs) { e.Raised.Number += uint64(1 + i) })
+		},
+		"newer layout": func(t *testing.T, _ *cluster, key storage.Key, p []*testNode, i int) {
+			next := p[i].agent.ClusterState().Clone()
+			next.Version++
+			serving := []ring.NodeID{p[0].self, p[1].self, p[3].self}
+			next.Layout[key.Position().Partition(next.Partitions)] = ring.Entry{Changed: next.Version, Serving: serving}
+			must.Do(t, p[i].agent.Adopt(t.Context(), must.Get(next.Seal())(t).Raw()))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inUnitCluster(t, 5, func(t *testing.T, c *cluster) {
+				key, p := c.createBucketAndKey(t, ring.PolicyLWW)
+				p[0].putEverywhere(t, key, "v", 0)
+				inject(t, c, key, p, 0)
+				inject(t, c, key, p, 1)
+
+				for _, n := range p[2:] {
+					if got := n.getUnits(t, key.Bucket, key.Key); got != "" {
+						t.Errorf("%s served %q", n.host, got)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The replicas agree on a key of a dropped bucket until they purge it.
+func TestUnit_ReadsIgnoreDroppedBucket(t *testing.T) {
+	inUnitCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
+		p[0].mustPut(t, key.Key, "old", request.WriteOptions{W: request.All})
+		older := must.Get(p[0].store.Read(t.Context(), storage.Key{Bucket: "default", Key: key.Key}))(t)
+		for _, n := range p {
+			must.Do(t, n.store.WriteSynced(t.Context(), key, storage.KindJoin, func(tx *storage.Tx) error {
+				tx.SetObject(older)
+				return nil
+			}))
+		}
+
+		if got := p[0].getUnits(t, key.Bucket, key.Key); got != "" {
+			t.Errorf("served %q", got)
 		}
 	})
 }

@@ -66,7 +66,7 @@ type Server struct {
 	commands map[string]*command
 	budget   *inputBudget
 	keyLocks [256]chan struct{} // striped locks that serialize the commands in updateConditionally
-	running  atomic.Int64       // commands running on all connections
+	running  atomic.Int64       // commands and units running on all connections
 
 	scriptEngine *script.Engine
 	scripts      scriptCache
@@ -115,6 +115,8 @@ type conn struct {
 	lastReplicaAcks atomic.Int64 // acks of the last write minus one, which is the replica count that the WAIT command reports
 	unsentBytes     atomic.Int64 // size of the values in replies that have not been sent
 
+	pendingGets, pendingSets []*invocation // in flight, but waiting for startUnits
+
 	// lastReceived is the latest command, or nil once any input has followed it.
 	lastReceived atomic.Pointer[invocation]
 
@@ -147,6 +149,7 @@ func (s *Server) Serve(g *api.ProtocolConn) {
 	c.login(defaultBucket, "")
 	for c.Context.Err() == nil && c.readCommand() {
 	}
+	c.startUnits()
 	c.discardTransaction()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,6 +195,7 @@ func (c *conn) reserveInput(size int64) error {
 		return nil
 	}
 	if c.inputMem == nil {
+		c.startUnits() // this command may wait for memory
 		if err := c.authorizeLargeCommand(); err != nil {
 			return err
 		}
@@ -298,7 +302,8 @@ type invocation struct {
 	mustRerun    bool                     // the reply was dropped to save memory, and must be recomputed
 	isProbe      bool                     // the client expects that the command may be unsupported
 	closeAfter   bool                     // close the connection after this reply
-	done         bool                     // guarded by conn.mu, except in a subcommand
+	ranInUnit    bool                     // a unit has set the reply
+	done         bool                     // guarded by conn.mu
 }
 
 // dispatch starts the command, or queues it if a transaction is open. If rejected is not nil, it sends that error as
@@ -323,20 +328,28 @@ func (inv *invocation) dispatch(rejected error) {
 			inv.tx.abort(errExecAbort)
 		}
 	}
+
+	// Let a full pipeline drain by half, or each further command would be a unit of its own.
 	inv.mu.Lock()
-	for inv.mustWait() {
+	wasFull := len(inv.inFlight) == maxInFlight
+	for inv.mustWait() || wasFull && len(inv.inFlight) > maxInFlight/2 {
+		inv.startUnits()
 		inv.replySent.Wait()
 	}
 	inv.inFlight = append(inv.inFlight, inv)
 	inv.mu.Unlock()
 	inv.argsMem.pin()
 
+	if inv.addToUnit() {
+		return
+	}
 	inv.running.Add(1)
 	if !inv.isExclusive() {
 		inv.Go(inv.runAndReply)
 		return
 	}
 	inv.run()
+	inv.running.Add(-1)
 	if isTryAgain(inv.reply) {
 		inv.Go(inv.finish) // this goroutine must read on, so that preventUnsafeRetry learns of later commands
 	} else {
@@ -349,17 +362,18 @@ func (inv *invocation) isExclusive() bool {
 	return inv.command.mode >= modeSwap || inv.command.argsPerKey > 0 && len(inv.args) > inv.command.argsPerKey
 }
 
-// mustWait reports whether the command conflicts with one in flight, or would exceed maxInFlight. The caller holds
-// conn.mu.
+// mustWait reports whether the command conflicts with one in flight, or the node runs maxInFlight commands. The caller
+// holds conn.mu.
 func (inv *invocation) mustWait() bool {
 	n := len(inv.inFlight)
-	return n > 0 && (inv.isExclusive() || n == maxInFlight || inv.running.Load() >= maxInFlight || slices.ContainsFunc(inv.inFlight, func(other *invocation) bool {
+	return n > 0 && (inv.isExclusive() || inv.running.Load() >= maxInFlight || slices.ContainsFunc(inv.inFlight, func(other *invocation) bool {
 		return bytes.Equal(other.key, inv.key) && max(other.command.mode, inv.command.mode) > modeRead
 	}))
 }
 
 func (inv *invocation) runAndReply() {
 	inv.run()
+	inv.running.Add(-1)
 	inv.finish()
 }
 
@@ -367,7 +381,6 @@ func (inv *invocation) runAndReply() {
 // command that is still running. If the unsent replies exceed maxUnsentBytes, a read-only command discards its reply to
 // save memory, and runs again when that reply is next to be sent.
 func (inv *invocation) finish() {
-	inv.running.Add(-1)
 	if inv.mustRerun = inv.unsentBytes.Add(inv.replyBytes) > max(maxUnsentBytes, inv.replyBytes) && inv.command.mode <= modeRead; inv.mustRerun {
 		inv.unsentBytes.Add(-inv.replyBytes)
 		inv.releaseReply()
@@ -498,7 +511,7 @@ func (inv *invocation) runPerKey() any {
 	group := errgroup.Group{}
 	group.SetLimit(maxParallelKeys)
 	for _, p := range parts {
-		if p.done {
+		if p.ranInUnit {
 			continue
 		}
 		if key := string(p.args[0]); seen[key] {

@@ -53,6 +53,8 @@ func (s *socket) Write(p []byte) (int, error) {
 
 // Read returns the input that was read ahead, and otherwise reads from the client.
 func (s *socket) Read(p []byte) (int, error) {
+	s.conn.startUnits() // the client may wait for their replies before it sends more
+
 	s.mu.Lock()
 	for len(s.chunks) == 0 {
 		if !s.reading {

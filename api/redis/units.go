@@ -8,20 +8,20 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// unitStore is the optional interface of Options.Keys by which the keys of MGET and MSET share their messages.
+// unitStore is the optional interface of Options.Keys by which MGET, MSET and pipelines share their messages.
 type unitStore interface {
 	request.UnitWriter
-	GetUnits(ctx context.Context, bucket string, keys []string, found func(int, request.Sibling))
+	GetUnits(ctx context.Context, bucket string, keys []string, found func(int, []request.Sibling))
 }
 
-// runUnits runs as many subcommands of MGET or MSET as possible in units, and marks those as done.
+// runUnits runs as many gets or sets as possible in units, and sets their ranInUnit.
 func (inv *invocation) runUnits(parts []*invocation) {
 	store, ok := inv.Keys.(unitStore)
 	switch {
 	case !ok || len(parts) < 2:
-	case inv.name == "MGET":
+	case inv.name == "MGET", inv.name == "GET":
 		inv.getUnits(store, parts)
-	case inv.name == "MSET":
+	case inv.name == "MSET", inv.name == "SET", inv.name == "SETEX", inv.name == "PSETEX":
 		inv.putUnits(store, parts)
 	}
 }
@@ -32,12 +32,11 @@ func (inv *invocation) getUnits(store unitStore, parts []*invocation) {
 		keys[i] = string(p.args[0])
 	}
 
-	reservation := inv.newReplyReservation()
-	store.GetUnits(inv.Context, inv.bucket, keys, func(i int, value request.Sibling) {
-		size := inv.replyBytes + int64(len(value.Data))
-		if reservation.Take(size) == nil { // otherwise an ordinary read waits for memory
-			inv.replyBytes = size
-			parts[i].complete(parts[i].newOperation([]request.Sibling{value}).evaluate())
+	store.GetUnits(inv.Context, inv.bucket, keys, func(i int, versions []request.Sibling) {
+		p := parts[i]
+		p.replyBytes = int64(len(request.Value{Siblings: versions}.Latest()))
+		if p.newReplyReservation().Take(p.replyBytes) == nil { // otherwise an ordinary read waits for memory
+			p.complete(p.newOperation(versions).evaluate())
 		}
 	})
 }
@@ -84,11 +83,11 @@ func (inv *invocation) putChunk(store unitStore, parts []*invocation, seen map[s
 	return true
 }
 
-// complete sets the reply of a subcommand that a unit has executed.
+// complete sets the reply of a command that a unit has executed.
 func (inv *invocation) complete(reply any) {
 	if err, failed := reply.(error); failed {
 		reply = toReplyError(err)
 	}
 	inv.reply = reply
-	inv.done = true
+	inv.ranInUnit = true
 }

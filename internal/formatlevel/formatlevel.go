@@ -94,7 +94,7 @@ const (
 	DeleteReceipts = 5
 	// Pins lets objects keep the records of retried operations.
 	Pins = 5
-	// Units lets the puts of a batch share their messages.
+	// Units lets the puts or gets of a batch share their messages.
 	Units = 5
 	// ReplicaChanges allows the layout step that changes the replication factor.
 	ReplicaChanges = 5

@@ -213,7 +213,7 @@ type batchedChecks struct {
 
 // sendDigestChecks asks the nearest R-1 replicas whether their copy of the key matches the cached digest of ours. The
 // requests are batched with those of other gets. It returns false if this read cannot be batched.
-func (rp *Path) sendDigestChecks(digests *digestBatcher, q *Request, res *readResult) bool {
+func (rp *Path) sendDigestChecks(q *Request, res *readResult) bool {
 	others := q.Params.Quorum - 1
 	needsAll := q.Params.Quorum >= len(q.Placement.Up) // if the quorum needs every live replica, none can replace a slow one
 	// A check may wait for the batch before its own, and a slow batch is abandoned in favor of the next replica. Either
@@ -229,7 +229,7 @@ func (rp *Path) sendDigestChecks(digests *digestBatcher, q *Request, res *readRe
 		if id == rp.Self || len(res.batched.checks) == others {
 			continue
 		}
-		check, ok := digests.submit(id, q.Placement.State.Version, m)
+		check, ok := rp.digests.submit(id, q.Placement.State.Version, m)
 		if !ok {
 			res.batched.checks = nil
 			return false
@@ -316,7 +316,6 @@ const (
 // A digestBatcher is safe for concurrent use.
 type digestBatcher struct {
 	*datapath.Node
-	isManual bool // the batcher belongs to a unit, which calls sendNext once it has submitted all its checks
 
 	mu     sync.Mutex // guards queues
 	queues map[ring.NodeID]*digestQueue
@@ -334,7 +333,7 @@ type digestCheck struct {
 func (db *digestBatcher) submit(to ring.NodeID, stateVersion uint64, m message.DigestCheck) (check digestCheck, ok bool) {
 	queue := db.queueFor(to)
 	check, isFirst, ok := queue.addCheck(stateVersion, m)
-	if isFirst && !db.isManual {
+	if isFirst {
 		runtime.Gosched() // let concurrent gets join the batch
 		queue.sendNext()
 	}

@@ -156,7 +156,7 @@ func (rp *Path) collectResponses(ctx context.Context, q *Request, res *readResul
 
 	// Contact the other replicas first, so that the round trip overlaps the local read. Traced reads are not batched,
 	// so that each call has a span.
-	if !q.isLocalQuorum() && (rp.dispatcher.Tracer.Wants(q.Options.Trace) || !rp.sendDigestChecks(rp.digests, q, res)) {
+	if !q.isLocalQuorum() && (rp.dispatcher.Tracer.Wants(q.Options.Trace) || !rp.sendDigestChecks(q, res)) {
 		rp.startRoundEarly(ctx, q, res)
 	}
 
