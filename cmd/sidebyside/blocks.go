@@ -30,7 +30,7 @@ const (
 )
 
 // errTooNoisy means that the results of a run must not be published.
-var errTooNoisy = errors.New("more than a third of the blocks are void; the host is too noisy for a p99; -void=false measures CPU and medians anyway")
+var errTooNoisy = errors.New("more than a third of the blocks are void; the host is too noisy for a p99; -void=false keeps all blocks, for a ratio to the floor")
 
 // block is one slice of each load on each system.
 type block struct {

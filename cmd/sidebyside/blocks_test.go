@@ -72,6 +72,28 @@ func TestLatencyRows_PoolValidBlocks(t *testing.T) {
 	}
 }
 
+// A p99 is compared with the floor's under the same load, in the valid blocks only.
+func TestLatencyRows_CompareWithFloor(t *testing.T) {
+	loop := openLoop{workload: loadgen.Mixes[0], rate: 100}
+	sliceOf := func(system, load string, latencies histogram) slice {
+		return slice{measurement: measurement{System: system, Load: load}, Latencies: latencies}
+	}
+	b := benchmark{options: options{openLoops: []openLoop{loop}}, blocks: []block{
+		{Slices: []slice{sliceOf("Henge", loop.String(), histogram{6000: 100}), sliceOf(floorName, "another load", histogram{9000: 100})}},
+		{Slices: []slice{sliceOf(floorName, loop.String(), histogram{9000: 100})}, Void: true},
+	}}
+	expectCell := func(want string) {
+		t.Helper()
+		if cells := strings.Join(b.latencyRows()[0].cells(), " | "); !strings.Contains(cells, want) {
+			t.Errorf("the row lacks %q: %s", want, cells)
+		}
+	}
+
+	expectCell("not measured")
+	b.blocks[0].Slices = append(b.blocks[0].Slices, sliceOf(floorName, loop.String(), histogram{2000: 100}))
+	expectCell("(ratio 3.0)")
+}
+
 func TestHistogram_CountsUnsentRequestsAsSlowest(t *testing.T) {
 	h := pool([]histogram{{1000: 98}, newHistogram(loadgen.Result{Unsent: 2})})
 	if p99 := h.percentile(99); p99 != failedMicros {

@@ -23,6 +23,7 @@ type latencyRow struct {
 	medianRow
 	PooledP50     float64  `json:"pooled_p50_us"`
 	PooledP99     estimate `json:"pooled_p99_us"`
+	FloorP99      float64  `json:"floor_p99_us"` // under the same load in the same blocks; 0 if it was not measured
 	WithinTarget  estimate `json:"percent_within_10_ms"`
 	P99WithVoid   float64  `json:"pooled_p99_us_with_void_blocks"`
 	Cores         float64  `json:"cores"`
@@ -32,10 +33,11 @@ type latencyRow struct {
 // latencyRows returns a row for each load and system that has a slice in a valid block.
 func (b *benchmark) latencyRows() (rows []latencyRow) {
 	for _, loop := range b.openLoops {
+		floor, _ := b.findSlices(floorName, loop.String())
 		for _, path := range allAccessPaths() {
 			valid, all := b.findSlices(path.name, loop.String())
 			if len(valid) > 0 {
-				rows = append(rows, newLatencyRow(valid, all))
+				rows = append(rows, newLatencyRow(valid, all, floor))
 			}
 		}
 	}
@@ -58,13 +60,14 @@ func (b *benchmark) findSlices(system, load string) (valid, all []slice) {
 	return valid, all
 }
 
-func newLatencyRow(valid, all []slice) latencyRow {
+func newLatencyRow(valid, all, floor []slice) latencyRow {
 	latenciesOf := func(s slice) histogram { return s.Latencies }
 	latencies := mapSlices(valid, latenciesOf)
 	return latencyRow{
 		medianRow:     newMedianRow(mapSlices(valid, func(s slice) measurement { return s.measurement })),
 		PooledP50:     pool(latencies).percentile(50),
 		PooledP99:     bootstrap(latencies, func(h histogram) float64 { return h.percentile(99) }),
+		FloorP99:      pool(mapSlices(floor, latenciesOf)).percentile(99),
 		WithinTarget:  bootstrap(latencies, func(h histogram) float64 { return h.percentWithin(targetMicros) }),
 		P99WithVoid:   pool(mapSlices(all, latenciesOf)).percentile(99),
 		Cores:         median(mapSlices(valid, func(s slice) float64 { return s.Cores })),
@@ -81,7 +84,7 @@ func mapSlices[T any](all []slice, field func(slice) T) []T {
 }
 
 var latencyHeading = []string{
-	"system", "load", "p50 ms", "p99 ms", "% within 10 ms", "p99 ms with void blocks", "CPU µs of nodes", "cores", "disk bytes read", "failed",
+	"system", "load", "p50 ms", "p99 ms", "floor's p99 ms", "% within 10 ms", "p99 ms with void blocks", "CPU µs of nodes", "cores", "disk bytes read", "failed",
 }
 
 func (r latencyRow) cells() []string {
@@ -90,9 +93,14 @@ func (r latencyRow) cells() []string {
 	if r.Cores > maxMachineShare*float64(runtime.NumCPU()) {
 		cores += " (too busy for a latency)"
 	}
+
+	floor := "not measured"
+	if r.FloorP99 > 0 {
+		floor = fmt.Sprintf("%s (ratio %.1f)", formatMillis(r.FloorP99), p99.Value/r.FloorP99)
+	}
 	return []string{
 		r.System, r.Load, formatMillis(r.PooledP50),
-		fmt.Sprintf("%s (%s to %s)", formatMillis(p99.Value), formatMillis(p99.Low), formatMillis(p99.High)),
+		fmt.Sprintf("%s (%s to %s)", formatMillis(p99.Value), formatMillis(p99.Low), formatMillis(p99.High)), floor,
 		fmt.Sprintf("%.2f (%.2f to %.2f)", within.Value, within.Low, within.High),
 		formatMillis(r.P99WithVoid), fmt.Sprintf("%.0f", r.CPUNodes), cores, fmt.Sprintf("%.0f", r.DiskReadBytes), fmt.Sprint(r.Failed),
 	}
