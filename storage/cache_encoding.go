@@ -33,12 +33,19 @@ const (
 	flagMeta
 )
 
+// maxCachedHistory is the longest history of a linearizable key that is cached. A longer one is omitted like a value,
+// because replicas promise and accept ballots without it, and a full one would not fit in the cache.
+const maxCachedHistory = 16
+
 // appendCompact appends the compact encoding of o. Values are omitted, except those of a JSON CRDT document, which
 // every write to it needs.
 func appendCompact(dst []byte, o *causal.Object) []byte {
 	dots := o.Context.Dots()
 	if o.Policy == causal.Merge {
 		return o.At(causal.Epoch{}).Append(append(dst, 0))
+	}
+	if o.Register != nil && len(o.Register.History) > maxCachedHistory {
+		o = o.WithRegister(o.Register.WithoutHistory())
 	}
 	hasRareFields := o.Register != nil || len(o.Pins) > 0
 	if len(o.Ops) == 0 || len(dots) != o.Context.Len() || hasRareFields {

@@ -39,8 +39,8 @@ func (t *Tx) Object() *causal.Object {
 	return t.object
 }
 
-// Metadata is like Object, but some or all values may be stripped, so it never causes an extra disk read. Use Whole to
-// restore the values of an object derived from it.
+// Metadata is like Object, but values and the history of a linearizable key may be stripped, so it never causes an
+// extra disk read. Use Whole to restore them in an object derived from it.
 func (t *Tx) Metadata() *causal.Object { return t.object }
 
 // Whole takes an object without values, derived from Tx.Metadata, and returns it with its values restored. If the

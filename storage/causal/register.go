@@ -72,8 +72,29 @@ func (r *RegisterState) forgottenAt(now time.Time) Stamp {
 	return r.Forgotten
 }
 
-// Record returns r with an outcome added to its history, and with the entries beyond the limits evicted.
+// MayHaveOverflowed reports whether a request that began at start may have been evicted before its time, because the
+// history is full. Unlike Remembers, it does not depend on the current time.
+func (r *RegisterState) MayHaveOverflowed(start Stamp) bool {
+	return len(r.History) == MaxHistory && start <= r.Forgotten
+}
+
+// WithoutHistory returns r with all its outcomes evicted.
+func (r *RegisterState) WithoutHistory() RegisterState {
+	next := RegisterState{Ballot: r.Ballot, Acceptor: r.Acceptor, Forgotten: r.Forgotten}
+	if n := len(r.History); n > 0 {
+		next.Forgotten = max(r.Forgotten, r.History[n-1].Start)
+	}
+	return next
+}
+
+// Record is RecordWithCutoff for a clock that has not jumped within the last HistoryWindow.
 func (r *RegisterState) Record(outcome Outcome, now time.Time) RegisterState {
+	return r.RecordWithCutoff(outcome, now, now.Add(-HistoryWindow))
+}
+
+// RecordWithCutoff returns r with an outcome added to its history. It evicts the requests that began before cutoff, and
+// the earliest ones beyond MaxHistory.
+func (r *RegisterState) RecordWithCutoff(outcome Outcome, now, cutoff time.Time) RegisterState {
 	at := len(r.History)
 	for at > 0 && r.History[at-1].Start > outcome.Start {
 		at--
@@ -83,7 +104,7 @@ func (r *RegisterState) Record(outcome Outcome, now time.Time) RegisterState {
 	next.Forgotten = r.forgottenAt(now)
 	next.History = slices.Concat(r.History[:at], []Outcome{outcome}, r.History[at:])
 
-	oldest := StampOf(now.Add(-HistoryWindow))
+	oldest := StampOf(cutoff)
 	for len(next.History) > MaxHistory || len(next.History) > 0 && next.History[0].Start < oldest {
 		next.Forgotten = max(next.Forgotten, next.History[0].Start)
 		next.History = next.History[1:]
@@ -98,7 +119,9 @@ func (r *RegisterState) appendTo(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, r.Acceptor)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(r.Forgotten))
 	dst = binary.AppendUvarint(dst, uint64(len(r.History)))
-	for _, outcome := range r.History {
+	dst = slices.Grow(dst, outcomeSize*len(r.History))
+	for i := range r.History {
+		outcome := &r.History[i]
 		dst = append(binary.BigEndian.AppendUint64(dst, uint64(outcome.Start)), outcome.Op[:]...)
 	}
 	return dst
@@ -108,10 +131,12 @@ func (d *decoder) readRegister() *RegisterState {
 	r := &RegisterState{Ballot: Stamp(d.Uint64()), Acceptor: d.Uint64(), Forgotten: Stamp(d.Uint64())}
 	d.Check(r.Ballot != 0)
 
-	r.History = make([]Outcome, d.readCount(outcomeSize, MaxHistory))
+	raw := d.Take(outcomeSize * d.readCount(outcomeSize, MaxHistory))
+	r.History = make([]Outcome, len(raw)/outcomeSize)
 	for i := range r.History {
-		r.History[i].Start = Stamp(d.Uint64())
-		copy(r.History[i].Op[:], d.Take(len(OpID{})))
+		entry := raw[i*outcomeSize:]
+		r.History[i].Start = Stamp(binary.BigEndian.Uint64(entry))
+		r.History[i].Op = OpID(entry[8:])
 	}
 	return r
 }

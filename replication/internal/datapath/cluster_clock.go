@@ -34,6 +34,14 @@ func (t *ClusterClock) Now() time.Time { return t.skew.Now() }
 // Time returns the cluster time in Unix milliseconds.
 func (t *ClusterClock) Time() int64 { return t.Now().UnixMilli() }
 
+// RecentJump returns how far the cluster time has recently jumped ahead. A time that is computed from an age can be too
+// late by that much.
+func (t *ClusterClock) RecentJump() time.Duration { return t.skew.RecentJump() }
+
+// HistoryCutoff returns the time before which a linearizable write must have started for its outcome to be evicted. It
+// is causal.HistoryWindow ago, or earlier if the clocks may have jumped since.
+func (t *ClusterClock) HistoryCutoff() time.Time { return t.skew.EarliestWithin(causal.HistoryWindow) }
+
 // ClockAhead returns how far this node's clock is ahead of its peers', or a negative duration if it is behind.
 func (t *ClusterClock) ClockAhead() time.Duration { return t.skew.Ahead() }
 

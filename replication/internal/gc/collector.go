@@ -30,6 +30,8 @@ type Cluster interface {
 	// Time returns the cluster time (the median of the members' wall clocks), which governs expiry, in Unix
 	// milliseconds. It is not monotonic.
 	Time() int64
+	// HistoryCutoff returns the time before which a linearizable write must have started for its outcome to be evicted.
+	HistoryCutoff() time.Time
 	// Propose submits an edit of the cluster state to consensus.
 	Propose(ctx context.Context, edit func(*ring.State) (*ring.State, error)) error
 }

@@ -54,6 +54,10 @@ func (m *testMember) restart() {
 	m.Run(m.Handle)
 }
 
+func (m *testMember) HistoryCutoff() time.Time {
+	return time.UnixMilli(m.Time()).Add(-causal.HistoryWindow)
+}
+
 func (m *testMember) Time() int64                             { return time.Now().UnixMilli() + m.clockOffset.Load() }
 func (m *testMember) Undecided(context.Context) (bool, error) { return m.undecided, nil }
 func (m *testMember) ReconcileEpochs(context.Context, ring.Partition, storage.Epochs) error {

@@ -288,6 +288,9 @@ func (r *Reclaimer) reclaimKey(state *ring.State, c candidateKey) (*storage.Comm
 	store := r.gc.opts.Store
 	commit, err := store.WriteThen(r.Context(), c.storageKey(), storage.KindDelete, func(tx *storage.Tx) error {
 		if o := tx.Metadata(); isAgreed(o) {
+			if o.Register != nil {
+				o = tx.Object() // the tombstone must keep the history
+			}
 			tx.SetObject(o.Reclaimed())
 		}
 		if store.Hints.Count() > 0 && tx.Hint() != nil && isAgreed(tx.Hint().Object) {

@@ -151,7 +151,7 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 	// The grace period runs from the last write, and for an expired value also from its expiry.
 	wait := record.Object.MaxStamp().Time().Add(grace).Sub(result.now)
 	if !prune {
-		wait = max(wait, b.gc.horizon.remainingWait(lastExpiry(record.Object), grace), record.Object.HistoryExpiry().Sub(result.now))
+		wait = max(wait, b.gc.horizon.remainingWait(lastExpiry(record.Object), grace), b.gc.historyWait(record.Object))
 	}
 	if prune || deadSince.After(result.now) {
 		deadSince = time.Time{}
@@ -180,6 +180,15 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 		Bucket: record.Key.Bucket, Key: []byte(record.Key.Key), Digest: digest[:], Prune: prune, Fold: prune && fold,
 		needsRecheck: prune && fold || !prune && record.Object.Register != nil,
 	}, size)
+}
+
+// historyWait returns how long to postpone the purge of a linearizable key, because one of its writes may be retried.
+func (gc *Collector) historyWait(o *causal.Object) time.Duration {
+	if o.Register == nil {
+		return 0
+	}
+	lastStart := o.HistoryExpiry().Add(-causal.HistoryWindow)
+	return min(lastStart.Sub(gc.opts.Cluster.HistoryCutoff()), causal.HistoryWindow)
 }
 
 func hasLinearizableValue(o *causal.Object) bool {

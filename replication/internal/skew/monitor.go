@@ -57,6 +57,8 @@ type Monitor struct {
 	cluster atomic.Pointer[clusterOffset] // offset of the members' median clock from ours; nil until a peer's clock is known
 	jumps   atomic.Int64                  // the result of Jumps, in nanoseconds
 
+	recentJumps jumpTracker
+
 	updateMu sync.Mutex // serializes updates of the fields cluster and jumps
 
 	mu      sync.Mutex // guards samples
@@ -79,7 +81,7 @@ type clusterOffset struct {
 
 // NewMonitor returns a Monitor. Call Start to begin probing.
 func NewMonitor(opts Options) *Monitor {
-	m := &Monitor{opts: opts, samples: make(map[ring.NodeID]clockSample)}
+	m := &Monitor{opts: opts, samples: make(map[ring.NodeID]clockSample), recentJumps: jumpTracker{started: opts.Clock.Now()}}
 	m.Worker = background.NewWorker(background.WorkerOptions{
 		Name: "clocks", Clock: opts.Clock, Logger: opts.Logger, WakeOn: background.NodeUp | background.StateChanged,
 		Work: func(background.Event) (time.Duration, error) {
@@ -175,6 +177,7 @@ func (m *Monitor) updateClusterTime() {
 	m.cluster.Store(m.medianOffset(now))
 	after, _ := m.currentOffset(now)
 	m.jumps.Add(int64(after - before))
+	m.recentJumps.observe(now, after)
 }
 
 // Jumps returns the net amount by which cluster time (the median of the members' wall clocks) has jumped because peers'

@@ -30,6 +30,8 @@ type mutation struct {
 	read  *causal.Object // the result of the read before the write, if any
 	prior *causal.Object // the object that an earlier attempt has created, if any
 
+	historyCutoff time.Time // only for a linearizable key; see datapath.ClusterClock.HistoryCutoff
+
 	quotaErr       error // set if the bucket is full
 	isPastDeadline bool
 	needsPin       bool // the caller pins the operation in the result

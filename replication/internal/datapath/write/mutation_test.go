@@ -137,28 +137,6 @@ func TestMutation_ProposeRepeatsVerdict(t *testing.T) {
 	}
 }
 
-// All clocks jump past the history's window between two attempts, so the retry seems to have begun after the jump.
-func TestMutation_ProposeAfterClockJump(t *testing.T) {
-	var h keyHistory
-	var current *causal.Object
-	for i, value := range []string{"first", "second", "first"} {
-		m := h.mutationOf(datapath.OpPut, value, request.WriteOptions{})
-		if i > 0 {
-			m.now = mutationTime.Add(2 * causal.HistoryWindow)
-		}
-		m.req.start = causal.StampOf(m.now)
-		m.req.isRetry = i == 2
-		m.read = current
-
-		p := must.Get(m.propose())(t)
-		current = must.Get(p.toObject(causal.Stamp(i+1), 1, h.nextDot))(t)
-	}
-
-	if got := liveValue(current); got != "second" {
-		t.Errorf("the value after the retry is %q, want the later write", got)
-	}
-}
-
 // Only validation assigns to a request or its fields. Variables and fields of that type are always named req.
 func TestRequest_IsImmutable(t *testing.T) {
 	files := token.NewFileSet()

@@ -96,7 +96,7 @@ func (w *Operation) isFinal(err error) bool {
 // outcomes were deleted with it. A creation time far in the future comes from wrong clocks, and is ignored.
 func (w *Operation) mayPredateBucket() bool {
 	bucketAge := w.req.start.Time().Sub(time.UnixMilli(w.Bucket.RecreatedMillis))
-	return -causal.HistoryWindow < bucketAge && bucketAge < startMargin
+	return -causal.HistoryWindow < bucketAge && bucketAge < startMargin+w.req.startError
 }
 
 // ClientError converts the result of Retry to the error that the client receives. ctx is the client's.

@@ -48,8 +48,6 @@ func (m *mutation) propose() (proposal, error) {
 	case !req.isRememberedBy(&p.history, m.now):
 		return p, fmt.Errorf("%w: the write to %q in bucket %q may have been applied, but outcomes are kept only for %v or %d writes of a key; read the key to find out",
 			request.ErrWriteConflict, req.key.Key, req.key.Bucket, causal.HistoryWindow, causal.MaxHistory)
-	case req.isRetry && p.history.Forgotten != 0 && m.read.HasRecord(req.opID):
-		return p, nil // the cluster time has jumped ahead between the attempts, so the history has evicted the first too early
 	}
 
 	if isSkipped, err := m.checkSuccessors(m.read); isSkipped {
@@ -59,14 +57,18 @@ func (m *mutation) propose() (proposal, error) {
 	written, e, err := m.applyNew(p.value)
 	switch {
 	case err == nil:
-		return proposal{value: written, effect: e, history: p.history.Record(causal.Outcome{Start: req.start, Op: req.opID}, m.now)}, nil
+		return proposal{value: written, effect: e, history: m.recordOutcome(&p.history, req.opID)}, nil
 	case !isVerdict(err):
 		return p, err
 	case req.mayApplyLater(err):
-		p.history = p.history.Record(causal.Outcome{Start: req.start, Op: rejectionOf(req.opID)}, m.now)
+		p.history = m.recordOutcome(&p.history, rejectionOf(req.opID))
 	}
 	p.verdict = err
 	return p, nil
+}
+
+func (m *mutation) recordOutcome(register *causal.RegisterState, op causal.OpID) causal.RegisterState {
+	return register.RecordWithCutoff(causal.Outcome{Start: m.req.start, Op: op}, m.now, m.historyCutoff)
 }
 
 // toObject returns the object that proposes p under the ballot b.
@@ -105,7 +107,13 @@ func isVerdict(err error) bool {
 
 // isRememberedBy reports whether the register's history would list the write if any attempt of it had been decided.
 func (req *writeRequest) isRememberedBy(register *causal.RegisterState, now time.Time) bool {
-	return register.Remembers(causal.StampOf(req.start.Time().Add(-startMargin)), now)
+	start := req.start.Time().Add(-startMargin)
+
+	// Eviction by age allows for clock jumps, but a full history cannot, so the retry has to.
+	if req.isRetry && register.MayHaveOverflowed(causal.StampOf(start.Add(-req.startError))) {
+		return false
+	}
+	return register.Remembers(causal.StampOf(start), now)
 }
 
 // mayApplyLater reports whether another attempt of a rejected write could find its condition true, unless the rejection

@@ -244,6 +244,7 @@ func (r *registerWrite) Store(ctx context.Context, w *Operation) error {
 // applyWrite returns the state of the register after w, under this attempt's ballot.
 func (r *registerWrite) applyWrite(w *Operation, current *causal.Object, nextDot dotSource) (proposal, *causal.Object, error) {
 	m := r.writes.newMutation(w, current, r.epoch, nextDot)
+	m.historyCutoff = r.writes.ClusterTime.HistoryCutoff()
 	p, err := m.propose()
 	if err != nil {
 		return p, nil, err

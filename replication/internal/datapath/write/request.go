@@ -28,11 +28,12 @@ type writeRequest struct {
 	clientContext *causal.Seen     // the client's causal context; if nil, the write replaces all of the coordinator's versions
 	atCoordinator bool             // see replication.AtCoordinator
 
-	clientOpID   string       // the operation ID (idempotency key) as the client sees it
-	opID         causal.OpID  // the operation ID as it is stored with the version, so that a retry is recognized
-	isRepeatable bool         // the client may have sent the write elsewhere too, where it may have been completed long ago
-	isRetry      bool         // another copy of the write may exist, whose condition need not be the same
-	start        causal.Stamp // the cluster time at which the first attempt was received; all coordinators of a register agree on it
+	clientOpID   string        // the operation ID (idempotency key) as the client sees it
+	opID         causal.OpID   // the operation ID as it is stored with the version, so that a retry is recognized
+	isRepeatable bool          // the client may have sent the write elsewhere too, where it may have been completed long ago
+	isRetry      bool          // another copy of the write may exist, whose condition need not be the same
+	start        causal.Stamp  // the cluster time at which the first attempt was received; all coordinators of a register agree on it
+	startError   time.Duration // how much too late start may be, because the cluster time has jumped since the first attempt
 
 	deadline        datapath.Deadline // when the client gives up; no node may create the version after that
 	forwardDeadline causal.Stamp      // for a forwarded write, when the forwarding node stops waiting for us

@@ -54,6 +54,9 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 	}
 	req.assignOpID(w.Placement.State, wp.Rand)
 	req.start = causal.StampOf(wp.ClusterTime.Now().Add(-max(o.RetryAge, 0) - o.Attempt.Delay))
+	if o.RetryAge > 0 {
+		req.startError = wp.ClusterTime.RecentJump()
+	}
 
 	// No retry precedes the deadline of a first attempt, which therefore need not look for one.
 	if o.Attempt.Deadline != 0 && o.RetryAge <= 0 && !actsOnCurrentValue(req) {
@@ -85,6 +88,9 @@ func (wp *Path) BeginForwarded(ctx context.Context, slot *datapath.Slot, header 
 	w.Forwarded = true
 	w.Outcome.mayHaveCopy = header.MayHaveCopy
 	w.Outcome.AdoptVersion(version, created)
+	if header.MayHaveCopy {
+		req.startError = wp.ClusterTime.RecentJump()
+	}
 
 	// Honor that node's deadline. If the message was delayed beyond it, for example on a broken connection, that node has
 	// given up or failed over, and we must not apply the write. The deadline is well before the timeout only if that

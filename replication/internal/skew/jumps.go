@@ -1,0 +1,53 @@
+package skew
+
+import (
+	"sync"
+	"time"
+)
+
+// jumpWindow is the least time for which a jump of the cluster time is remembered. It covers the history of a
+// linearizable key, and sampleTTL, within which all nodes follow the jump.
+const jumpWindow = time.Minute
+
+// jumpTracker compares the cluster time with the local monotonic clock. It keeps the lowest offset between the two in
+// the current and in the previous window.
+type jumpTracker struct {
+	started time.Time
+
+	mu                     sync.Mutex
+	windowStart            time.Duration // since started
+	lowest, previousLowest time.Duration
+}
+
+// observe records the cluster time's offset from the local wall clock, and returns the result of Monitor.RecentJump.
+func (t *jumpTracker) observe(now time.Time, clusterOffset time.Duration) time.Duration {
+	uptime := now.Sub(t.started)
+	offset := wallClockDrift(t.started, now) + clusterOffset
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if uptime-t.windowStart >= jumpWindow {
+		t.windowStart = uptime
+		t.previousLowest = t.lowest
+		t.lowest = offset
+	}
+	t.lowest = min(t.lowest, offset)
+	return offset - min(t.lowest, t.previousLowest)
+}
+
+// RecentJump returns how far the cluster time has jumped ahead in the last minute or two, or since this node started.
+// Unlike Jumps, it includes steps of the local clock, and ignores backward ones.
+func (m *Monitor) RecentJump() time.Duration {
+	now := m.opts.Clock.Now()
+	return m.recentJumps.observe(now, m.ClusterOffset(now))
+}
+
+// EarliestWithin returns a lower bound on the cluster time during the last period, which must be less than a minute.
+// Anything with an earlier timestamp is really that old, even if all clocks have been stepped. The result is the zero
+// time until the node has run for that long.
+func (m *Monitor) EarliestWithin(period time.Duration) time.Time {
+	if m.opts.Clock.Now().Sub(m.recentJumps.started) < period {
+		return time.Time{}
+	}
+	return m.Now().Add(-period - m.RecentJump())
+}
