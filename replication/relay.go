@@ -131,7 +131,7 @@ func (c *Coordinator) relay(ctx context.Context, req *rpc.Request, header messag
 	return message.Reply{Err: write.MayBeWritten(fmt.Errorf("%w: %w", unreachable, err))}.Encode(encoding)
 }
 
-// isRelay reports whether the call asks its node to relay the write, instead of coordinating it.
+// isRelay reports whether the call's node is to relay the write, instead of coordinating it.
 func (f *forwardRound) isRelay(call *fanout.Call) bool {
 	return f.relay.to != 0 && call.Tag == f.relay.at
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // This file keeps an abandoned attempt of a write from being applied after the call has returned. Each attempt carries a
-// deadline in cluster time, and the call neither retries nor returns until that has passed or the attempt is answered.
+// deadline in cluster time, and the call neither retries nor returns until that has passed or the node has responded.
 // The time from sending an attempt to its deadline is its window. The rules are in docs/protocol.md.
 
 const (

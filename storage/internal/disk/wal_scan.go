@@ -32,7 +32,7 @@ const (
 	sequenceNumberSize = 8
 )
 
-// walScan tells damage to a WAL file from a torn tail.
+// walScan distinguishes damage to a WAL file from a torn tail.
 //
 // The sectors of an unsynced write can reach the disk in any order, so valid chunks after an invalid one prove nothing
 // by themselves. Pebble reports damage if one of them has a synced offset beyond the invalid chunk. However, its offset

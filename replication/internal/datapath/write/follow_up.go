@@ -124,7 +124,7 @@ func applyUnlessNewer(m mutation, stored *causal.Object, first causal.Operation)
 	}
 	next, e, err := m.apply(stored)
 
-	// Under another actor ID, reads could not tell the repeat from another coordinator's copy, which a pin would hide.
+	// Under another actor ID, reads could not distinguish the repeat from another coordinator's copy, which a pin would hide.
 	if second, ok := next.Find(m.req.opID); ok && next.Policy == causal.Siblings && second.Dot.Actor != first.Dot.Actor {
 		return causal.Join(stored, m.read), effect{}, nil
 	}

@@ -41,7 +41,7 @@ type Plan struct {
 	params               placement.Params
 	read                 precedingRead
 	needsCurrentCopy     bool // a readRequired from a minority does not suffice
-	isStrictForCondition bool // params is strict although neither the client nor the settings ask for that
+	isStrictForCondition bool // params is strict although neither the client nor the settings request that
 }
 
 // planInput is all that a plan depends on besides the request.
@@ -81,7 +81,7 @@ func newPlan(req *writeRequest, in *planInput) (Plan, error) {
 		plan.read = readRequired
 	}
 
-	// A client that asks for fewer acks than a majority has chosen latency over the guarantees below.
+	// A client that requests fewer acks than a majority has chosen latency over the guarantees below.
 	hasMajority := params.Quorum >= majority
 	if canVote && hasMajority {
 		// Sloppy quorums need not intersect, so both sides of a network partition could win the votes.
