@@ -183,8 +183,12 @@ const typicalMaxValueBytes = 16 << 20
 // rebuilt, which is quick if another replica is reachable.
 const corruptionBackoff = 10 * time.Second
 
-// maxCompactions returns how many compactions may run at once: one for every two processors, from 2 to 8.
-func maxCompactions(processors int) int { return min(max(processors/2, 2), 8) }
+// maxCompactions returns how many compactions may run at once: one for every two processors, from 2 to 8. Each holds
+// several copies of a large value, so a node with little memory, judged by its cache, runs fewer.
+func maxCompactions(processors int, cacheBytes int64) int {
+	byMemory := int(cacheBytes / typicalMaxValueBytes)
+	return max(min(processors/2, byMemory, 8), 2)
+}
 
 // pacing returns the inputs for pacing background work. The minimum rate grows with the memtables, and so with the
 // node's memory, because a larger node has more data to rewrite after a deletion.
@@ -204,7 +208,7 @@ func (e *engine) pacing() disk.Pacing {
 func (e *engine) pebbleOptions() *pebble.Options {
 	comparer := *pebble.DefaultComparer // same name and order; only the keys in Pebble's messages differ
 	comparer.FormatKey = func(key []byte) fmt.Formatter { return redactedKey(key) }
-	compactions := maxCompactions(runtime.GOMAXPROCS(0))
+	compactions := maxCompactions(runtime.GOMAXPROCS(0), e.opts.CacheBytes)
 	o := &pebble.Options{
 		Comparer:           &comparer,
 		FS:                 e.fs,

@@ -38,3 +38,21 @@ func TestOptions_ScaleWithDisk(t *testing.T) {
 		}
 	}
 }
+
+// Compactions follow the processors, but only as far as the node's memory allows.
+func TestOptions_MaxCompactions(t *testing.T) {
+	for name, tc := range map[string]struct {
+		processors int
+		cacheBytes int64
+		want       int
+	}{
+		"few processors": {2, 1 << 30, 2},
+		"least memory":   {64, 16 << 20, 2},
+		"default memory": {64, 96 << 20, 6},
+		"large node":     {64, 1 << 30, 8},
+	} {
+		if got := maxCompactions(tc.processors, tc.cacheBytes); got != tc.want {
+			t.Errorf("%s: %d compactions, want %d", name, got, tc.want)
+		}
+	}
+}
