@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -90,36 +91,45 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 		return
 	}
 
-	var units sync.WaitGroup
+	// The store orders keys by ring position, so in that order, each search of the memtable resembles the last.
+	order := make([]int, len(puts))
+	positions := make([]ring.Position, len(puts))
+	for i := range puts {
+		order[i] = i
+		positions[i] = ring.PositionOf(bucket, puts[i].Put)
+	}
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(positions[a], positions[b]) })
+
+	var units workerpool.Pool
 	running := make(chan struct{}, unitsPerRequest)
 	for next := 0; next < len(puts); {
 		first := next
 		for size := 0; next < min(len(puts), first+maxUnitKeys) && size < maxUnitBytes; next++ {
-			size += len(puts[next].Put) + len(puts[next].Value)
+			size += len(puts[order[next]].Put) + len(puts[order[next]].Value)
 		}
 
-		unit := puts[first:next]
+		unit := order[first:next]
 		running <- struct{}{}
 		units.Go(func() {
-			for i, w := range c.putUnit(ctx, bucket, unit) {
+			for i, w := range c.putUnit(ctx, bucket, puts, unit) {
 				if w.Operation != nil {
-					done(first+i, request.BatchResult{Receipt: w.Receipt, Err: w.Err})
+					done(unit[i], request.BatchResult{Receipt: w.Receipt, Err: w.Err})
 				}
 			}
 			<-running
 		})
 	}
-	units.Wait()
+	units.Close()
 }
 
-// putUnit is serveWrite for a unit. The result has no Operation for a put that was not attempted.
-func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request.Item) []write.UnitWrite {
+// putUnit is serveWrite for the puts with the given indexes. A put that was not attempted has no Operation.
+func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request.Item, indexes []int) []write.UnitWrite {
 	wait, stopWaiting := c.lifecycle.WithTimeout(ctx, maxUnitDelay)
 	defer stopWaiting()
-	if c.unitBudget.Acquire(wait, int64(len(puts))) != nil {
+	if c.unitBudget.Acquire(wait, int64(len(indexes))) != nil {
 		return nil
 	}
-	defer c.unitBudget.Release(int64(len(puts)))
+	defer c.unitBudget.Release(int64(len(indexes)))
 
 	timeout := puts[0].Write.Timeout
 	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &timeout, 0)
@@ -131,12 +141,13 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 	// Validate the puts, and group them by coordinator.
 	started := c.clock.Now()
 	state := c.agent.ClusterState()
-	writes := make([]write.UnitWrite, len(puts))
+	writes := make([]write.UnitWrite, len(indexes))
 	groups := map[ring.NodeID][]*write.UnitWrite{}
-	for i := range puts {
-		o := puts[i].Write
+	for i, index := range indexes {
+		put := &puts[index]
+		o := put.Write
 		o.Timeout = timeout
-		w, err := c.writes.Begin(ctx, slot, datapath.OpPut, storage.Key{Bucket: bucket, Key: puts[i].Put}, bytes.Clone(puts[i].Value), o)
+		w, err := c.writes.Begin(ctx, slot, datapath.OpPut, storage.Key{Bucket: bucket, Key: put.Put}, bytes.Clone(put.Value), o)
 		if c.agent.ClusterState() != state { // the bucket may be gone, and each Begin would wait for its creation
 			break
 		}
@@ -152,7 +163,7 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 
 	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, placement.RequestTimeout(timeout, 0, state.Settings))
 	defer cancel()
-	var running sync.WaitGroup
+	var running workerpool.Pool
 	for _, node := range slices.Sorted(maps.Keys(groups)) { // sorted, so that simulations replay
 		running.Go(func() {
 			if node == c.self {
@@ -168,7 +179,7 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 			}
 		})
 	}
-	running.Wait()
+	running.Close()
 	return writes
 }
 

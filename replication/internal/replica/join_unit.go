@@ -2,8 +2,8 @@ package replica
 
 import (
 	"context"
-	"sync"
 
+	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
@@ -17,8 +17,8 @@ func (r *Replica) HandleJoinUnit(ctx context.Context, req *rpc.Request) (respons
 		return nil, message.Rejection{Err: err}
 	}
 
-	var blocked sync.WaitGroup
-	defer blocked.Wait()
+	blocked := workerpool.Pool{MaxIdle: message.MaxBatchJoins}
+	defer blocked.Close()
 	slow := r.WithEpochCheck(r.HandleJoin)
 	acks := make([][]byte, len(joins))
 	done := make(chan struct{}, len(joins))
