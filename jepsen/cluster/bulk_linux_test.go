@@ -134,6 +134,7 @@ func bulkPaths(b *testing.B, c *Cluster, redisAddr string) []bulkPath {
 		{"http100/put", "put-µs", 100, clients, batchSender(b, pinned)},
 		{"mset100/put", "put-µs", 100, clients, redis("MSET", " %s "+bulkValue)},
 		{"set16/put", "put-µs", 16, clients, redis("", "SET %s "+bulkValue+"\r\n")},
+		{"set100/put", "put-µs", 100, clients, redis("", "SET %s "+bulkValue+"\r\n")},
 		{"get-µs", "", 1, 64, get},
 		{"mget100/get", "get-µs", 100, clients, redis("MGET", " %s")},
 		{"mget1000/get", "get-µs", 1000, clients, redis("MGET", " %s")},

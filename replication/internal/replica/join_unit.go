@@ -17,6 +17,7 @@ func (r *Replica) HandleJoinUnit(ctx context.Context, req *rpc.Request) (respons
 		return nil, message.Rejection{Err: err}
 	}
 
+	// The join of a new key reads Pebble, for which a new goroutine would grow its stack several times.
 	blocked := workerpool.Pool{MaxIdle: message.MaxBatchJoins}
 	defer blocked.Close()
 	slow := r.WithEpochCheck(r.HandleJoin)
