@@ -93,3 +93,25 @@ func TestBulk_ThrottledScanReadsSmallPages(t *testing.T) {
 		}
 	})
 }
+
+// Bulk puts form units only while they are not throttled, because a unit would be paced like a single put.
+func TestBulk_UnitsUnlessThrottled(t *testing.T) {
+	inUnitCluster(t, 1, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		putUnits := func() (attempted int) {
+			n.PutUnits(request.WithBulk(t.Context()), "default", unitPuts("v"), func(int, request.BatchResult) { attempted++ })
+			return attempted
+		}
+		if got := putUnits(); got != unitTestKeys {
+			t.Errorf("alone: %d puts in units, want %d", got, unitTestKeys)
+		}
+
+		for range 200 {
+			n.Work.Governor.Observe(background.Read, time.Now(), time.Millisecond)
+			time.Sleep(5 * time.Millisecond)
+		}
+		if got := putUnits(); got != 0 {
+			t.Errorf("beside clients: %d puts in units, want none", got)
+		}
+	})
+}

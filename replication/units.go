@@ -50,7 +50,7 @@ func newUnitBudget() *semaphore.Weighted {
 func (c *Coordinator) canUseUnits(ctx context.Context, bucket string) bool {
 	state := c.agent.ClusterState()
 	isSupported := state != nil && state.Format >= formatlevel.Units
-	return isSupported && hasBucket(state, bucket) && !request.IsBulk(ctx) // bulk requests are paced one by one
+	return isSupported && hasBucket(state, bucket) && !c.Gate.bulk.isThrottling(ctx) // throttled requests are paced one by one
 }
 
 // GetUnits reads keys of a last-write-wins bucket with its default quorum, for less CPU than Get. It calls found with the
