@@ -135,6 +135,7 @@ func bulkPaths(b *testing.B, c *Cluster, redisAddr string) []bulkPath {
 		{"mset100/put", "put-µs", 100, clients, redis("MSET", " %s "+bulkValue)},
 		{"set16/put", "put-µs", 16, clients, redis("", "SET %s "+bulkValue+"\r\n")},
 		{"set100/put", "put-µs", 100, clients, redis("", "SET %s "+bulkValue+"\r\n")},
+		{"import/put", "put-µs", bulkKeys, 1, importSender(b, c)},
 		{"get-µs", "", 1, 64, get},
 		{"mget100/get", "get-µs", 100, clients, redis("MGET", " %s")},
 		{"mget1000/get", "get-µs", 1000, clients, redis("MGET", " %s")},

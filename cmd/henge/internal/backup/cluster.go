@@ -23,6 +23,7 @@ type Keys interface {
 	kv.Bucket
 	Policy(ctx context.Context) (string, error)
 	MergeWith(ctx context.Context, key string, o request.WriteOptions, edits ...request.Edit) (request.Receipt, error)
+	Batch(ctx context.Context, items []request.Item, o request.BatchOptions) []request.BatchResult
 	Changes(ctx context.Context, o request.ChangeOptions) iter.Seq2[request.Event, error]
 }
 

@@ -43,5 +43,5 @@
 //
 // All records with the same key go to the same worker, so they are written in input order and the last one wins. A
 // retry reuses the put's operation ID, so the cluster applies it only once. Each run uses new IDs, so running an import
-// again rewrites every record and overwrites changes made in between.
+// again rewrites every record and overwrites changes made in between. The workers' small puts share batches.
 package records

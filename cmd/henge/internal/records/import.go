@@ -27,12 +27,13 @@ type Bucket interface {
 	Policy(ctx context.Context) (string, error)
 	Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error)
 	Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error)
+	Batch(ctx context.Context, items []request.Item, o request.BatchOptions) []request.BatchResult
 	MergeWith(ctx context.Context, key string, o request.WriteOptions, edits ...request.Edit) (request.Receipt, error)
 }
 
 // ImportOptions configures Import.
 type ImportOptions struct {
-	Concurrency  int                  // number of workers, each with one put in flight
+	Concurrency  int                  // number of puts in flight; batches may exceed it, see maxBatchFactor
 	RetryTimeout time.Duration        // how long a record is retried; 0 disables retries
 	Write        request.WriteOptions // for every put; content type, metadata and expiry come from the record
 	RunID        string               // prefix of the operation IDs; must be unique per run
@@ -77,6 +78,8 @@ type importer struct {
 	bucket Bucket
 	tally  *Tally
 	budget *semaphore.Weighted // limits buffered records to maxBufferedBytes
+	slots  *semaphore.Weighted // limits writes in flight to ImportOptions.Concurrency
+	puts   chan *batchedPut    // from the workers to runBatcher
 	mu     sync.Mutex          // serializes calls of ImportOptions.Failed
 }
 
@@ -84,14 +87,23 @@ type importer struct {
 // line number would not do, because a line can hold several records.
 type importTask struct {
 	Record
-	number int64
+	number       int64
+	unknownSince time.Time // the start of the first attempt that may have been stored
+}
+
+func (im *importer) operationID(t *importTask) string {
+	return fmt.Sprintf("%s-%d", im.opts.RunID, t.number)
 }
 
 // Import writes the records of dec to a bucket until the input ends, reading fails or ctx is done. In the last case it
 // starts no more writes, waits for those in flight and returns the cause of ctx. Failures of single records do not stop
 // it: they are counted in tally and passed to ImportOptions.Failed.
 func Import(ctx context.Context, dec Decoder, to Bucket, tally *Tally, o ImportOptions) error {
-	im := &importer{opts: o, bucket: to, tally: tally, budget: semaphore.NewWeighted(maxBufferedBytes)}
+	o.Concurrency = max(1, o.Concurrency)
+	im := &importer{
+		opts: o, bucket: to, tally: tally, puts: make(chan *batchedPut, o.maxBatchSize()),
+		budget: semaphore.NewWeighted(maxBufferedBytes), slots: semaphore.NewWeighted(int64(o.Concurrency)),
+	}
 	if im.opts.Failed == nil {
 		im.opts.Failed = func(Failure) {}
 	}
@@ -99,11 +111,13 @@ func Import(ctx context.Context, dec Decoder, to Bucket, tally *Tally, o ImportO
 		im.opts.Now = time.Now
 	}
 
-	queues := make([]chan importTask, max(1, o.Concurrency))
-	var wg sync.WaitGroup
+	// There are enough workers to fill one batch while another is in flight.
+	queues := make([]chan importTask, max(o.Concurrency, 2*o.maxBatchSize()))
+	var workers, batcher sync.WaitGroup
+	batcher.Go(func() { im.runBatcher(ctx) })
 	for i := range queues {
 		queues[i] = make(chan importTask, workerQueueSize)
-		wg.Go(func() { im.runWorker(ctx, queues[i]) })
+		workers.Go(func() { im.runWorker(ctx, queues[i]) })
 	}
 
 	// The workers drain their queues even after an error, so that every record is counted.
@@ -111,7 +125,14 @@ func Import(ctx context.Context, dec Decoder, to Bucket, tally *Tally, o ImportO
 	for _, queue := range queues {
 		close(queue)
 	}
-	wg.Wait()
+	workers.Wait()
+	close(im.puts)
+	batcher.Wait()
+
+	// An interrupt that follows the end of the input may still have canceled queued records.
+	if err == nil && tally.failed.Load() > 0 {
+		return context.Cause(ctx)
+	}
 	return err
 }
 
@@ -172,10 +193,13 @@ func bufferedSize(r Record) int64 {
 // runWorker writes its queued records in order. Once ctx is done, it reports the remaining ones as failed.
 func (im *importer) runWorker(ctx context.Context, in <-chan importTask) {
 	for t := range in {
-		if ctx.Err() != nil {
+		switch {
+		case im.fitsBatch(&t) && im.storeInBatch(&t):
+		case im.slots.Acquire(ctx, 1) != nil:
 			im.recordFailure(t.Record, context.Cause(ctx))
-		} else {
+		default:
 			im.storeWithRetry(ctx, t)
+			im.slots.Release(1)
 		}
 		im.budget.Release(bufferedSize(t.Record))
 	}
@@ -185,21 +209,23 @@ func (im *importer) runWorker(ctx context.Context, in <-chan importTask) {
 // has its own timeout, and waiting for the response avoids an unknown outcome.
 func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 	record := t.Record
-	o := im.writeOptions(record, fmt.Sprintf("%s-%d", im.opts.RunID, t.number))
+	o := im.writeOptions(record, im.operationID(&t))
 	if im.expiresWithin(record, 0) {
 		im.handleExpired(ctx, t)
 		return
 	}
 
 	var seen request.Context
-	var unknownSince time.Time // the start of the first attempt that may have been stored
 	begun := time.Now()
 	backoff := initialBackoff
-	for try := 0; ; try++ {
+	for {
+		if !t.unknownSince.IsZero() {
+			o.RetryAge = time.Since(t.unknownSince)
+		}
 		sent := time.Now()
 		err := im.writeOnce(context.WithoutCancel(ctx), record, o, &seen)
-		if unknownSince.IsZero() && request.OutcomeOf(err) == request.Unknown {
-			unknownSince = sent
+		if t.unknownSince.IsZero() && request.OutcomeOf(err) == request.Unknown {
+			t.unknownSince = sent
 		}
 
 		switch {
@@ -222,9 +248,6 @@ func (im *importer) storeWithRetry(ctx context.Context, t importTask) {
 			return
 		}
 
-		if !unknownSince.IsZero() {
-			o.RetryAge = time.Since(unknownSince)
-		}
 		im.tally.retried.Add(1)
 		backoff = min(2*backoff, maxBackoff)
 	}

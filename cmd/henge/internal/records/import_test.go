@@ -23,8 +23,10 @@ import (
 type fakeBucket struct {
 	mu          sync.Mutex
 	values      map[string][]byte
-	ops         map[string][]string // operation ID of each attempt, by key
-	retryAges   []time.Duration     // of all attempts
+	ops         map[string][]string  // operation ID of each attempt, by key
+	retryAges   []time.Duration      // of all attempts
+	batches     []int                // the size of each
+	batch       func(size int) error // returns the error to inject into a whole batch; optional
 	inFlight    int
 	maxInFlight int
 	put         func(key string, try int) error // returns the error to inject; optional
@@ -132,8 +134,8 @@ func TestImport_ConcurrentAndOrderedPerKey(t *testing.T) {
 		s, tally := newFakeBucket(nil), &Tally{Started: time.Now()}
 		must.Do(t, Import(t.Context(), openNDJSON(t, generateRecords(1000, 50)), s, tally, ImportOptions{Concurrency: 16, RunID: "r"}))
 		checkCounts(t, tally, Counts{Records: 1000, Acked: 1000})
-		if s.maxInFlight < 8 || s.maxInFlight > 16 {
-			t.Errorf("at most %d puts were in flight, want 8 to 16", s.maxInFlight)
+		if s.maxInFlight < 8 || s.maxInFlight > 16*maxBatchFactor {
+			t.Errorf("at most %d puts were in flight, want 8 to 64", s.maxInFlight)
 		}
 		for i := range 50 {
 			key, want := fmt.Sprintf("key%d", i), fmt.Sprintf(`{"k":"key%d","n":%d}`, i, 950+i)
@@ -257,8 +259,8 @@ func TestImport_InterruptDrainsInFlight(t *testing.T) {
 			t.Errorf("error %v, want the interrupt", err)
 		}
 		got := tally.Counts()
-		if s.inFlight != 0 || got.Acked != int64(len(s.values)) || got.Acked < 11 || got.Acked > 44 {
-			t.Errorf("%d acknowledged, %d stored, %d in flight; want at most 4 workers times 11 ms, and none in flight",
+		if s.inFlight != 0 || got.Acked != int64(len(s.values)) || got.Acked < 11 || got.Acked > 4*maxBatchFactor*11 {
+			t.Errorf("%d acknowledged, %d stored, %d in flight; want at most 11 batches, and none in flight",
 				got.Acked, len(s.values), s.inFlight)
 		}
 		if got.Records != got.Acked+got.Failed {
