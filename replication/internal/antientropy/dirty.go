@@ -28,8 +28,8 @@ const (
 )
 
 // MarkDirty records that the given peer may have missed a write to a key, because the peer was too slow, or was down
-// and no hint was stored. The key's range is then synchronized soon. If this node or the peer does not serve the
-// partition, MarkDirty does nothing, and the replicas' scheduled Merkle tree comparisons find the difference.
+// and no hint was stored. The key's range is then synchronized soon or, during a rebalance, once both nodes serve the
+// partition. If either is no replica, MarkDirty does nothing, and scheduled Merkle tree comparisons find the difference.
 func (s *Syncer) MarkDirty(key storage.Key, node ring.NodeID) {
 	state := s.opts.Cluster.ClusterState()
 	if state == nil {
@@ -37,9 +37,16 @@ func (s *Syncer) MarkDirty(key storage.Key, node ring.NodeID) {
 	}
 	pos := key.Position()
 	p := replicaPair{pos.Partition(state.Partitions), node}
-	if s.sharesPartition(state, p) && s.addSegment(p, pos.Segment(state.Partitions)) {
+	if s.sharesWrites(state, p) && s.addSegment(p, pos.Segment(state.Partitions)) {
 		s.Kick()
 	}
+}
+
+// sharesWrites is like sharesPartition, but includes both replica sets of a moving partition, because a new replica can
+// miss a write after it has copied that key.
+func (s *Syncer) sharesWrites(state *ring.State, p replicaPair) bool {
+	e := state.Entry(p.partition)
+	return p.node != s.self && e.StoresWrites(s.self) && e.StoresWrites(p.node)
 }
 
 // addSegment records that a peer may have missed a write in a segment (one Merkle leaf) of a partition. It reports
@@ -71,7 +78,9 @@ func (s *Syncer) syncDirty(now time.Time) (delay time.Duration) {
 	// Remove the entry before synchronizing, so that a write that is missed meanwhile starts a new one.
 	entry := s.dirty[p]
 	delete(s.dirty, p)
+	s.syncing.Store(int64(entry.segments.Len()))
 	s.mu.Unlock()
+	defer s.syncing.Store(0)
 
 	s.Update(func(stats *Stats) { stats.Comparisons++ })
 	err := s.syncPartition(p, &entry.segments)
@@ -89,8 +98,8 @@ func (s *Syncer) syncDirty(now time.Time) (delay time.Duration) {
 func (s *Syncer) nextDirtyLocked(now time.Time) (first replicaPair, delay time.Duration) {
 	delay = background.UntilEvent
 	for p, entry := range s.dirty {
-		if !s.opts.Cluster.Up(p.node) {
-			continue // skip a peer that is down; NotifyUp wakes the anti-entropy worker when the peer returns
+		if !s.opts.Cluster.Up(p.node) || !s.sharesPartition(s.state, p) {
+			continue // NotifyUp or the next cluster state wakes the worker
 		}
 		if until := entry.due.Sub(now); until < delay || until == delay && p.compare(first) < 0 {
 			first = p
@@ -105,7 +114,7 @@ func (s *Syncer) nextDirtyLocked(now time.Time) (first replicaPair, delay time.D
 func (s *Syncer) requeueDirty(p replicaPair, entry *dirtyEntry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.sharesPartition(s.state, p) {
+	if !s.sharesWrites(s.state, p) {
 		return
 	}
 	entry.failures++

@@ -108,3 +108,44 @@ func TestDirty_DoesNotStarveScheduledSyncs(t *testing.T) {
 		}
 	})
 }
+
+// A new replica that misses a write after it has copied the partition gets it as soon as it serves the partition.
+func TestDirty_KeptForJoiningReplica(t *testing.T) {
+	runTest(t, 2, func(t *testing.T, env *testEnv) {
+		env.start(Options{Interval: -1})
+		a, b := env.nodes[0], env.nodes[1]
+		old, both := []ring.NodeID{a.ID}, []ring.NodeID{a.ID, b.ID}
+		install := func(e ring.Entry) {
+			next := env.WithEntry(e, key(1).Position().Partition(testPartitions))
+			a.Install(next)
+			b.Install(next)
+			time.Sleep(2 * dirtySyncDelay)
+		}
+
+		copying := ring.Entry{Phase: ring.PhaseCopy, Serving: old, Next: both}
+		install(copying)
+		a.Put(key(1), object(write(1, 1, "v")))
+		a.syncer.MarkDirty(key(1), b.ID)
+		install(copying) // the mark outlasts its delay, and other changes of the cluster state
+
+		install(ring.Entry{Phase: ring.PhaseSwitch, Serving: both, Former: old})
+		if stats := a.syncer.Stats(); env.countDivergentKeys() != 0 || stats.Dirty != 0 {
+			t.Errorf("%d keys differ: %+v", env.countDivergentKeys(), stats)
+		}
+	})
+}
+
+func TestDirty_ReportedUntilSynced(t *testing.T) {
+	runTest(t, 2, func(t *testing.T, env *testEnv) {
+		env.latency = 200 * time.Millisecond
+		env.start(Options{Interval: -1})
+		a, b := env.nodes[0], env.nodes[1]
+		a.Put(key(1), object(write(1, 1, "v")))
+		a.syncer.MarkDirty(key(1), b.ID)
+
+		time.Sleep(dirtySyncDelay + env.latency/2)
+		if differing, dirty := env.countDivergentKeys(), a.syncer.Stats().Dirty; differing != 1 || dirty != 1 {
+			t.Errorf("during the sync, %d keys differ and %d segments are dirty, want 1 and 1", differing, dirty)
+		}
+	})
+}

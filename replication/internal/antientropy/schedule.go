@@ -168,7 +168,7 @@ func (s *Syncer) updateSchedule(state *ring.State, now time.Time) {
 	returned := s.returned
 	s.returned = nil
 	if s.state != state {
-		maps.DeleteFunc(s.dirty, func(p replicaPair, _ *dirtyEntry) bool { return !s.sharesPartition(state, p) })
+		maps.DeleteFunc(s.dirty, func(p replicaPair, _ *dirtyEntry) bool { return !s.sharesWrites(state, p) })
 	}
 	s.mu.Unlock()
 

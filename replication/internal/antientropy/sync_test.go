@@ -257,6 +257,8 @@ func TestSync_SkipsJoiningReplica(t *testing.T) {
 		env.Install(env.WithEntry(ring.Entry{Serving: env.IDs(0, 1), Next: env.IDs(1, 2), Phase: ring.PhaseCopy}, key(1).Position().Partition(testPartitions)))
 		a.Put(key(1), object(write(1, 1, "v")))
 		env.start(Options{})
+		c.syncer.MarkDirty(key(1), a.ID)
+		a.syncer.MarkDirty(key(1), c.ID)
 		time.Sleep(3 * DefaultInterval)
 		for _, n := range env.nodes {
 			o, err := n.Store.Read(t.Context(), key(1))
@@ -264,10 +266,8 @@ func TestSync_SkipsJoiningReplica(t *testing.T) {
 				t.Errorf("node %s stores %v, %v", n.ID, o, err)
 			}
 		}
-		c.syncer.MarkDirty(key(1), a.ID)
-		a.syncer.MarkDirty(key(1), c.ID)
-		if n := env.totalStats().Dirty; n != 0 {
-			t.Errorf("%d dirty segments involve a node that does not serve the partition", n)
+		if n := env.totalStats().Dirty; n != 2 {
+			t.Errorf("%d dirty segments wait for the joining replica to serve the partition, want 2", n)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
@@ -99,6 +100,8 @@ type Syncer struct {
 	nextScan     time.Time                 // when the schedule is next checked for Merkle tree comparisons that are due
 	pendingDiffs []*treeDiff               // Merkle tree differences that are not synchronized yet
 
+	syncing atomic.Int64 // the dirty segments that syncDirty has removed from dirty, but not yet synchronized
+
 	mu       sync.Mutex                  // guards the fields below
 	dirty    map[replicaPair]*dirtyEntry // key ranges in which a peer is known to have missed writes
 	returned []ring.NodeID               // nodes that came back up since the comparison schedule was last updated
@@ -142,6 +145,7 @@ func (s *Syncer) Stats() Stats {
 	stats := s.Counters.Stats()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	stats.Dirty = int(s.syncing.Load())
 	for _, entry := range s.dirty {
 		stats.Dirty += entry.segments.Len()
 		if stats.DirtyOldest.IsZero() || entry.since.Before(stats.DirtyOldest) {
