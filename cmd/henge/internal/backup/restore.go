@@ -237,6 +237,7 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 
 	p.settings.Linearizable, p.maybeLinearizable = h.linearizability(i)
 	r.lowerQuorums("bucket "+p.As, &p.settings.R, &p.settings.W)
+	r.raiseMinorityQuorums(p)
 	r.dropUnusableCoordinator(p)
 	return p, nil
 }

@@ -32,6 +32,16 @@ func (r *restoreRun) lowerQuorums(subject string, readQuorum, writeQuorum *strin
 	lower("w", writeQuorum)
 }
 
+// raiseMinorityQuorums replaces the numeric quorums that the target would reject for a linearizable bucket, because it has
+// more replicas than the source.
+func (r *restoreRun) raiseMinorityQuorums(p *bucketRestore) {
+	for _, quorum := range []*string{&p.settings.R, &p.settings.W} {
+		if n, err := strconv.Atoi(*quorum); err == nil && p.settings.Linearizable && n <= r.view.status().Replicas/2 {
+			*quorum = request.Quorum.String()
+		}
+	}
+}
+
 // dropUnusableCoordinator resets a bucket's coordinator setting if the cluster being restored to would reject it,
 // because it lacks the zone or because the existing bucket keeps siblings.
 func (r *restoreRun) dropUnusableCoordinator(p *bucketRestore) {
@@ -102,6 +112,9 @@ func (r *restoreRun) policyRemedy(ctx context.Context, conflicts []*bucketRestor
 	if pauseAutoCreate {
 		lines = append(lines, command("settings", "set", "auto_buckets=on"))
 	}
+	if r.isCatchUp() {
+		lines = append(lines, "Then repeat this catch-up, because that restore does not apply the changes to other buckets.")
+	}
 
 	lines = append(lines, "Or restore under another name:")
 	for _, p := range conflicts {
@@ -133,6 +146,9 @@ func (r *restoreRun) commandLine() []string {
 	}
 	if r.Replace {
 		args = append(args, "--replace")
+	}
+	if r.IgnorePolicy {
+		args = append(args, "--ignore-policy")
 	}
 	if r.Tokens {
 		args = append(args, "--tokens")
