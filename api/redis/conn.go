@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/access"
@@ -65,8 +66,9 @@ type Server struct {
 	Options
 	commands map[string]*command
 	budget   *inputBudget
-	keyLocks [256]chan struct{} // striped locks that serialize the commands in updateConditionally
-	running  atomic.Int64       // commands and units running on all connections
+	keyLocks [256]chan struct{}  // striped locks that serialize the commands in updateConditionally
+	running  atomic.Int64        // commands and units running on all connections
+	unitSets *semaphore.Weighted // see runAsUnit
 
 	scriptEngine *script.Engine
 	scripts      scriptCache
@@ -83,6 +85,7 @@ func New(opts Options) *Server {
 	opts.Unsupported = cmp.Or(opts.Unsupported, new(UnsupportedCommands))
 
 	s := &Server{Options: opts, commands: commandTable(), budget: newInputBudget(cmp.Or(opts.MaxBodies, api.DefaultMaxBodies))}
+	s.unitSets = semaphore.NewWeighted(maxInFlight)
 	s.scriptEngine = script.NewEngine()
 	for i := range s.keyLocks {
 		s.keyLocks[i] = make(chan struct{}, 1)

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"slices"
 
 	"github.com/hengedb/henge/replication/request"
@@ -46,7 +47,7 @@ func (c *conn) runPipelined(commands []*invocation) {
 
 	// If the unit is not authorized, each command gets that error when it runs alone.
 	unit := &invocation{conn: c, name: first.name, command: &command{rights: first.command.rights, run: func(unit *invocation) any {
-		unit.runUnits(commands)
+		unit.runAsUnit(commands)
 		return nil
 	}}}
 	unit.run()
@@ -73,4 +74,18 @@ func (c *conn) runPipelined(commands []*invocation) {
 			inv.runAndReply()
 		}
 	}
+}
+
+// runAsUnit is runUnits, but first waits until at most maxInFlight SETs of all pipelines run in units. More would only
+// queue on the replicas, which count as down if they respond late. If the wait times out, it runs nothing.
+func (inv *invocation) runAsUnit(commands []*invocation) {
+	if inv.name != "GET" {
+		ctx, cancel := context.WithTimeout(inv.Context, request.DefaultTimeout)
+		defer cancel()
+		if inv.unitSets.Acquire(ctx, int64(len(commands))) != nil {
+			return
+		}
+		defer inv.unitSets.Release(int64(len(commands)))
+	}
+	inv.runUnits(commands)
 }
