@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -39,7 +40,7 @@ func TestAllowances_AreNarrow(t *testing.T) {
 	}
 	split := fault("split", 99, 110)
 	fastClock := func(from, to float64) []evidence.Fault {
-		return []evidence.Fault{split, {Kind: "clock", From: seconds(from), To: seconds(to), Offset: 3 * time.Second}}
+		return []evidence.Fault{split, {Kind: "clock", Nodes: []string{"n1"}, From: seconds(from), To: seconds(to), Offset: 3 * time.Second}}
 	}
 
 	// In these histories an older put outlives a newer one.
@@ -48,7 +49,27 @@ func TestAllowances_AreNarrow(t *testing.T) {
 	unknown.Outcome = history.Info
 	plainRetry.Attempts, plainRetry.LacksDeadline = 2, true
 	plainRetry.Quorums.Strict = henge.Off
+	onOtherNodes := acknowledged
+	onOtherNodes.UsedNoFallbacks = true
+	onOtherNodes.Replicas = []henge.ReplicaResult{{Name: "n2", Result: "ok"}, {Name: "n3", Result: "ok"}, {Name: "n4"}}
+	clockThenSplit := append(fastClock(90, 110)[1:], fault("split", 100.5, 110))
 	bothKept := []Operation{acknowledged, put(101, "b"), final("a", "b")}
+
+	// In these, a client reads one copy of a put and replaces it, and another copy outlives that and further writes.
+	sloppy := Quorums{Strict: henge.Off}
+	otherCopy := func(dot string, q Quorums, overwrites int) []Operation {
+		ops := []Operation{acknowledged, {F: history.Get, Began: seconds(101), Shown: []Version{{ID: "a", Dot: "x-2"}}, Quorums: q}}
+		seen := ops[1].Shown
+		for i := range overwrites {
+			o := put(float64(102+i), fmt.Sprint("b", i))
+			o.IsBlind, o.HasContext, o.Seen, o.Quorums = false, true, seen, q
+			ops = append(ops, o)
+			seen = []Version{{ID: o.ID}}
+		}
+		last := final(seen[0].ID)
+		last.Shown = append(last.Shown, Version{ID: "a", Dot: dot})
+		return append(ops, last)
+	}
 
 	for name, tc := range map[string]struct {
 		bucket string
@@ -65,9 +86,19 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"earlier crash":                  {LWWBucket, undone(acknowledged), []evidence.Fault{fault("kill", 90, 99.5)}, ""},
 		"fast clock":                     {LWWBucket, undone(acknowledged), fastClock(90, 110), wrongClock},
 		"fast clock, one coordinator":    {LWWBucket, undone(acknowledged), fastClock(90, 110)[1:], ""},
+		"another node's clock":           {LWWBucket, undone(onOtherNodes), clockThenSplit, ""},
+		"inherited timestamp":            {LWWBucket, append(undone(onOtherNodes), put(99.5, "c")), clockThenSplit, wrongClock},
+		"another node's crash":           {LWWBucket, undone(onOtherNodes), []evidence.Fault{fault("kill", 99, 99.5)}, ""},
 		"corrected clock":                {LWWBucket, undone(acknowledged), fastClock(10, 20), ""},
 		"sibling in a partition":         {SiblingsBucket, bothKept, []evidence.Fault{split}, missedSibling},
 		"sibling after a partition":      {SiblingsBucket, bothKept, []evidence.Fault{fault("split", 10, 20)}, ""},
+		"forgotten copy":                 {SiblingsBucket, otherCopy("y-1", sloppy, 8), []evidence.Fault{split}, unseenRetry},
+		"recent copy":                    {SiblingsBucket, otherCopy("y-3", sloppy, 7), []evidence.Fault{split}, ""},
+		"pinned copy":                    {SiblingsBucket, otherCopy("y-1", StrongQuorums, 8), []evidence.Fault{split}, ""},
+		"repeat after a stale read":      {SiblingsBucket, otherCopy("x-10", sloppy, 1), []evidence.Fault{split}, missedSibling},
+		"repeat after a strict read":     {SiblingsBucket, otherCopy("x-10", StrongQuorums, 1), []evidence.Fault{split}, ""},
+		"repeat without a fault":         {SiblingsBucket, otherCopy("x-10", sloppy, 1), nil, ""},
+		"version before the repeat":      {SiblingsBucket, otherCopy("x-1", sloppy, 1), []evidence.Fault{split}, ""},
 		"unsynced, then a crash":         {LWWBucket, unsyncedOn("n1"), []evidence.Fault{fault("power", 101, 102)}, weakWrite},
 		"unsynced, after a crash":        {LWWBucket, unsyncedOn("n1"), []evidence.Fault{fault("power", 98, 99)}, ""},
 		"unsynced, another node crashes": {LWWBucket, unsyncedOn("n2"), []evidence.Fault{fault("power", 101, 102)}, ""},
@@ -82,7 +113,7 @@ func TestAllowances_AreNarrow(t *testing.T) {
 				r.ops = append(r.ops, &o)
 			}
 
-			m := New(&r, Options{Faults: tc.faults})
+			m := New(&r, Options{Nodes: 5, Replicas: 3, Faults: tc.faults})
 			_, report := m.Check(nil)
 			if (report.Valid() == checker.Invalid) != (tc.want == "") {
 				t.Errorf("the verdict is %s:\n%v", report.Valid(), report)

@@ -14,7 +14,7 @@ func (m *Model) expiryRange(o *Operation) (earliest, latest time.Duration) {
 	if o.TTL == 0 {
 		return o.ExpiresAt, o.ExpiresAt
 	}
-	margin := m.clockError(o.Began, o.latestEffect)
+	margin := o.timeError
 	return o.Began + o.TTL - margin, o.latestEffect + o.TTL + margin
 }
 
@@ -88,7 +88,7 @@ func (m *Model) checkExpiry(k *keyHistory, result *checker.Result) {
 				continue
 			}
 			result.Stats["values"]++
-			if v.Expires < read.Began-m.clockError(read.Began, read.Ended) {
+			if v.Expires < read.Began-read.timeError {
 				report(result, fmt.Sprintf("%v returned %s, which had expired at %v", read, v.ID, v.Expires), put, read)
 			}
 

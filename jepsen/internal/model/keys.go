@@ -52,6 +52,8 @@ func (m *Model) checkPhantoms(k *keyHistory, result *checker.Result) {
 				report(result, fmt.Sprintf("%v returned %s, which nobody had written", read, v.ID), read)
 			case !w.MayHaveEffect():
 				report(result, fmt.Sprintf("%v returned %s, whose write was rejected with %s", read, v.ID, w.Code), w, read)
+			case m.hasExpiredInStall(w):
+				report(result, fmt.Sprintf("%v returned %s, whose write had timed out while its node was stalled", read, v.ID), w, read)
 			}
 		}
 	}
@@ -111,9 +113,9 @@ func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
 		for _, w := range k.writes {
 			switch {
 			case explained[w]:
-			case k.bucket == LWWBucket:
+			case k.bucket != SiblingsBucket:
 				explained[w] = m.mayBeNewer(newer, w) // timestamps are totally ordered, so chains add nothing
-			case hasID(newer.Seen, w.ID) || newer.IsBlind && !isSettledBefore(newer, w):
+			case hasID(newer.Seen, w.ID) || newer.IsBlind && !isSettledBefore(newer, w) && !m.isPinnedBefore(k, newer, w):
 				explained[w] = true
 				if w.MayHaveEffect() {
 					queue = append(queue, w)
@@ -169,7 +171,8 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 	isSettled := put.IsOK() && isSettledBefore(put, w)
 
 	// Once a put has been acknowledged, whoever replaces one of its copies replaces all.
-	if isSettled && hasID(w.Seen, v.ID) || m.hasSeen(k, w, v) {
+	replacesAll := isSettled && hasID(w.Seen, v.ID) && !m.mayForgetCopy(k, put, w) && !m.isUnseenRepeat(k, w, v)
+	if replacesAll || m.hasSeen(k, w, v) {
 		return true
 	}
 
@@ -179,7 +182,7 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 		return true
 	}
 
-	if k.bucket == LWWBucket {
+	if k.bucket != SiblingsBucket {
 		deletesNothing := w.F == history.Delete && w.HasContext && len(w.Seen) == 0
 		return !deletesNothing && !m.mayBeNewer(put, w)
 	}
@@ -232,7 +235,7 @@ func (m *Model) checkWinners(k *keyHistory, result *checker.Result) {
 
 			// A winner outranks every ballot that was prepared before it, whatever the clocks and conditions were.
 			isEarlier := m.latestArrival(rival)+m.maxLateness() < winner.Began && !m.isFollowedByDiskLoss(rival)
-			if rival.IsOK() || k.bucket != LWWBucket || !isSame && !isEarlier {
+			if rival.IsOK() || k.bucket == SiblingsBucket || !isSame && !isEarlier {
 				continue
 			}
 

@@ -92,11 +92,12 @@ func (m *Model) classifyAll() {
 	for _, k := range m.keys {
 		for _, o := range k.all {
 			o.derived = derived{latestEffect: m.findLatestEffect(o)}
-			o.earliestStamp, o.latestStamp = m.findTimestamps(o)
+			o.timeError = m.clockErrorOf(o)
 		}
 
 		k.rolledBackAt = m.findRollback(k)
 		for _, o := range k.all {
+			o.earliestStamp, o.latestStamp = m.findTimestamps(k, o)
 			m.classify(k, o)
 		}
 	}
@@ -127,7 +128,7 @@ func (m *Model) classify(k *keyHistory, o *Operation) {
 	o.isExclusive = o.IsConditional && !isSloppy || o.Bucket == CounterBucket && o.F == history.Update
 
 	// A sloppy quorum is as good as a strict one if only primaries took part.
-	hasOnlyPrimaries := o.UsedNoFallbacks && !m.isDisturbed(o.Began, o.Ended, isOtherFault) || m.isStable(o.Began, o.Ended)
+	hasOnlyPrimaries := (o.UsedNoFallbacks || !m.hasFallbacks()) && !m.isDisturbed(o.Began, o.Ended, isOtherFault) || m.isStable(o.Began, o.Ended)
 	o.isStrong = q.Strict == henge.On || o.isExclusive || hasOnlyPrimaries || !m.allows(sloppyQuorum)
 }
 
@@ -158,7 +159,7 @@ func (m *Model) runCheckers() checker.Report {
 
 	for name, check := range keyCheckers() {
 		result := resultOf(name)
-		for _, k := range m.keysOf(SharedBuckets...) {
+		for _, k := range m.keysOf(PlainBuckets...) {
 			check(m, k, result)
 		}
 	}

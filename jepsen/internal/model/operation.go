@@ -11,6 +11,9 @@ import (
 // Never is the expiry of a value without a TTL.
 const Never = history.Never
 
+// AnyNode is the node of a request whose client chooses the nodes itself.
+const AnyNode = "client"
+
 // Version is one value of a key, as a read returned it.
 type Version struct {
 	ID      string        // of the write
@@ -40,6 +43,7 @@ type Operation struct {
 	// IsConditional marks a write that requires the key's versions to be exactly those in Seen.
 	IsConditional bool
 	HasContext    bool
+	IsAtomic      bool // a blind write that is committed like a conditional one
 
 	Attempts      int           // by the application; those of the Go client count as one
 	LacksDeadline bool          // its attempts went over HTTP without Attempt-Deadline
@@ -57,11 +61,12 @@ type Operation struct {
 	IsFinal bool // a read of the converged state
 	IsCache bool // a read that may miss the expiry of a value, and TTL renewals
 
-	Number     int64           // a counter's value, or a fencing token
-	EditsField bool            // an update of a hash that leaves its counter unchanged
-	Removes    string          // the element that an update removes from its document
-	Fields     map[string]bool // the expiring fields of a document that a read returned
-	HeldTo     time.Duration   // when the holder of a lock stopped relying on it
+	Number      int64           // a counter's value, or a fencing token
+	EditsField  bool            // an update of a hash that leaves its counter unchanged
+	Removes     string          // the element that an update removes from its document
+	RemovesMany bool            // an update that removes more entries than a document remembers
+	Fields      map[string]bool // the expiring fields of a document that a read returned
+	HeldTo      time.Duration   // when the holder of a lock stopped relying on it
 
 	Quorums         Quorums // in effect, with the bucket's defaults applied
 	UsedNoFallbacks bool
@@ -78,6 +83,7 @@ type derived struct {
 	isDurable, isStrong, isExclusive bool          // see the package comment
 	latestEffect                     time.Duration // see Model.findLatestEffect
 	earliestStamp, latestStamp       time.Duration
+	timeError                        time.Duration // see Model.clockErrorOf
 	earliestExpiry                   time.Duration // caches Model.earliestExpiry
 }
 
@@ -93,6 +99,11 @@ func (o *Operation) IsOK() bool { return o.Outcome == history.OK }
 func (o *Operation) MayHaveEffect() bool { return o.Outcome != history.Fail }
 
 func (o *Operation) isWrite() bool { return o.F == history.Put || o.F == history.Delete }
+
+// mayHaveBallot reports whether the operation may take its timestamp from a ballot instead of a clock.
+func (o *Operation) mayHaveBallot() bool {
+	return o.IsConditional || o.IsAtomic || o.KeepsExpiry || o.isLinearizable
+}
 
 // String describes the operation for an anomaly.
 func (o *Operation) String() string {

@@ -14,10 +14,14 @@ const (
 	CounterBucket  = "counters"
 	LockBucket     = "locks"
 	QuotaBucket    = "cache"
+	RegisterBucket = "stock" // always linearizable, and created during the run
 )
 
 // SharedBuckets have plain keys, which most features share.
 var SharedBuckets = []string{SiblingsBucket, LWWBucket}
+
+// PlainBuckets are all buckets with plain keys.
+var PlainBuckets = []string{SiblingsBucket, LWWBucket, RegisterBucket}
 
 // LongTTL outlasts every run, even by a wrong clock.
 const LongTTL = 10 * time.Hour
@@ -46,3 +50,8 @@ type Options struct {
 
 // MayBeLinearizable reports whether Options.Linearizable applies to a bucket.
 func MayBeLinearizable(bucket string) bool { return bucket == LWWBucket || bucket == CounterBucket }
+
+// hasFallbacks reports whether any node may be other than a primary of every key.
+func (o *Options) hasFallbacks() bool {
+	return o.Nodes != o.Replicas || o.Spares > 0 || len(o.Changes) > 0
+}

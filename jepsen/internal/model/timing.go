@@ -51,6 +51,16 @@ func (m *Model) clockError(from, to time.Duration) time.Duration {
 	return m.clockOffset(from, to) + estimateError
 }
 
+// clockErrorOf is like clockError for the nodes of one request. One wrong clock does not move the median of the other
+// nodes, unless a second fault keeps them from sampling their peers.
+func (m *Model) clockErrorOf(o *Operation) time.Duration {
+	affectsRequest := func(f evidence.Fault) bool { return f.Kind != "clock" || m.mayUseClock(o, f) }
+	if m.hasRightMajority() && !m.isDisturbed(o.Began-clockSampleTTL, o.latestEffect, affectsRequest) {
+		return estimateError
+	}
+	return m.clockError(o.Began, o.latestEffect)
+}
+
 // latestArrival returns the time by which every attempt of a request has reached its node.
 func (m *Model) latestArrival(o *Operation) time.Duration {
 	arrival := max(o.Ended, o.LastDelivery)
@@ -63,6 +73,16 @@ func (m *Model) latestArrival(o *Operation) time.Duration {
 		}
 	}
 	return arrival
+}
+
+// hasExpiredInStall reports whether the only attempt of a write was read by a node that had just resumed from a stall
+// longer than any timeout. The node must reject it, although a proxy hides that its client has given up.
+func (m *Model) hasExpiredInStall(o *Operation) bool {
+	isSentOnce := o.LacksDeadline && o.Attempts == 1 && !o.IsReplayed
+	return isSentOnce && !m.MayFailOver && !m.isFollowedByCrash(o) && slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool {
+		wasQueued := f.From < o.Began && o.Began+m.maxLateness() < f.To && (o.LastDelivery-f.To).Abs() < estimateError
+		return f.Kind == "stall" && slices.Contains(f.Nodes, o.Node) && wasQueued
+	})
 }
 
 // findLatestEffect returns the time after which no copy of a write can be created. For an acknowledged write that is its
@@ -94,7 +114,9 @@ func (m *Model) mayMissRetry(o *Operation, end time.Duration) bool {
 	}
 
 	mayBeCollected := m.Grace > 0 && end-o.Began > m.Grace
-	readsPrimaries := o.Bucket == LWWBucket && o.Quorums.Strict == henge.On && !m.isDisturbed(o.Began, end, isKind("restore"))
+	hasFallbacks := o.Quorums.Strict != henge.On && m.hasFallbacks()
+	failsWithoutRead := o.Bucket == LWWBucket || o.Bucket == RegisterBucket || o.F == history.Delete && o.IsBlind && o.Quorums.R != 1
+	readsPrimaries := failsWithoutRead && !hasFallbacks && !m.isDisturbed(o.Began, end, isKind("restore"))
 	mayBeUnreachable := o.Quorums.W == 1 || !readsPrimaries && !m.isStable(o.Began, end)
 	isDropped := slices.ContainsFunc(m.drops[o.Bucket], func(d *Operation) bool { return o.Began <= d.Ended && d.Began <= end })
 	return mayBeCollected || mayBeUnreachable || isDropped
@@ -105,28 +127,50 @@ func (m *Model) mayBeSentTwice(o *Operation) bool {
 	return o.Attempts > 1 || o.LastDelivery > 0 || !m.isStable(o.Began, o.Ended) || m.isDisturbed(o.Began, o.Ended, isKind(ClientLinkFault))
 }
 
+// mayUseClock reports whether a node of the fault may have received or coordinated a request. Only the response to a
+// sole attempt lists all candidates, and only if it needed no fallback and the replicas have not changed.
+func (m *Model) mayUseClock(o *Operation, f evidence.Fault) bool {
+	isListed := o.Attempts <= 1 && o.UsedNoFallbacks && len(o.Replicas) >= m.Replicas && len(m.Changes)+len(m.Removals) == 0
+	return !isListed || o.Node == AnyNode || o.IsReplayed || slices.Contains(f.Nodes, o.Node) || mayInvolve(f, o)
+}
+
+// faultsOfTimestamp returns the faults of the nodes whose clocks can have raised a write's timestamp. A timestamp spreads
+// to the key's later writes, and to other keys only through the bound on forgotten ballots.
+func (m *Model) faultsOfTimestamp(k *keyHistory, o *Operation) []evidence.Fault {
+	return slices.DeleteFunc(slices.Clone(m.Faults), func(f evidence.Fault) bool {
+		return !slices.ContainsFunc(k.all, func(w *Operation) bool {
+			return w.F != history.Get && w.Began <= o.latestEffect && f.From <= w.latestEffect && (w.mayHaveBallot() || m.mayUseClock(w, f))
+		})
+	})
+}
+
 // findTimestamps returns the bounds of the timestamp that a write can have.
-func (m *Model) findTimestamps(o *Operation) (earliest, latest time.Duration) {
-	earliest, latest = o.Began, m.highestClock(o.latestEffect)
-	for _, f := range m.Faults {
-		isActive := f.From <= o.latestEffect && o.Began <= f.To
+func (m *Model) findTimestamps(k *keyHistory, o *Operation) (earliest, latest time.Duration) {
+	faults := m.faultsOfTimestamp(k, o)
+	earliest, latest = o.Began, m.highestClock(o.latestEffect, faults)
+	for _, f := range faults {
+		isActive := f.From <= o.latestEffect && o.Began <= f.To && m.mayUseClock(o, f)
 		switch {
 		case f.Offset < 0 && isActive && m.allows(wrongClock):
 			earliest = min(earliest, o.Began+f.Offset)
 		case !m.allows(reservedTime):
 		case isCrash(f) && f.From <= o.latestEffect:
-			latest = max(latest, m.highestClock(f.From)+m.reservedLead())
+			latest = max(latest, m.highestClock(f.From, faults)+m.reservedLead())
 		case f.Kind == "slowdisk" && isActive:
 			earliest = min(earliest, o.Began-m.reservedLead()) // a clock stops at its bound until the fsync completes
 		}
 	}
-	return earliest, latest + ballotLead
+
+	if slices.ContainsFunc(k.all, func(w *Operation) bool { return w.mayHaveBallot() && w.Began <= o.latestEffect }) {
+		return earliest, latest + ballotLead
+	}
+	return earliest, latest + time.Millisecond // the resolution of timestamps
 }
 
 // highestClock returns the latest time that any clock has shown by the given true time.
-func (m *Model) highestClock(at time.Duration) time.Duration {
+func (m *Model) highestClock(at time.Duration, faults []evidence.Fault) time.Duration {
 	highest := at
-	for _, f := range m.Faults {
+	for _, f := range faults {
 		if f.From <= at && m.allows(wrongClock) {
 			highest = max(highest, min(at, f.To)+f.Offset)
 		}

@@ -47,7 +47,7 @@ func (m *Model) checkHashes(result *checker.Result) {
 			for _, read := range k.reads {
 				if o.EditsField && o.Removes == "" && read.Ended < k.rolledBackAt {
 					result.Stats["fields"]++
-					checkElement(result, k, read, o)
+					m.checkElement(result, k, read, o)
 				}
 			}
 		}
@@ -69,7 +69,7 @@ func (m *Model) checkDocuments(result *checker.Result) {
 				if isShown || mustSee(read, o) {
 					required++
 				}
-				checkElement(result, k, read, o)
+				m.checkElement(result, k, read, o)
 				if o.TTL > 0 {
 					m.checkField(result, read, o)
 				}
@@ -83,7 +83,7 @@ func (m *Model) checkDocuments(result *checker.Result) {
 }
 
 // checkElement checks whether a read is right about the element that one update has added.
-func checkElement(result *checker.Result, k *keyHistory, read, add *Operation) {
+func (m *Model) checkElement(result *checker.Result, k *keyHistory, read, add *Operation) {
 	isShown := slices.ContainsFunc(read.Shown, func(v Version) bool { return v.ID == add.ID })
 	if isShown && !add.MayHaveEffect() {
 		report(result, fmt.Sprintf("%v returned the element of %v, which was rejected", read, add), add, read)
@@ -93,7 +93,7 @@ func checkElement(result *checker.Result, k *keyHistory, read, add *Operation) {
 		if o.Removes != add.ID {
 			continue
 		}
-		if isShown && (o.HasContext || mustSee(o, add)) && mustSee(read, o) {
+		if isShown && (o.HasContext || mustSee(o, add)) && mustSee(read, o) && !m.mayForgetCopy(k, add, o) {
 			report(result, fmt.Sprintf("%v returned an element that %v had removed", read, o), add, o, read)
 		}
 	}

@@ -1,0 +1,48 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// This file decides when a key recognizes the second copy of a write, and when it may keep that as a sibling.
+
+// RecentOperations is how many operations a key remembers, apart from those that a retry has pinned.
+const RecentOperations = 8
+
+// isPinnedBefore reports whether w has seen the pin of a retried write. No late attempt of that write can then replace w,
+// because every copy of the key that has w also has the pin.
+func (m *Model) isPinnedBefore(k *keyHistory, retried, w *Operation) bool {
+	isPinned := retried.Attempts > 1 && !retried.IsReplayed && retried.latestEffect-retried.Began < cmp.Or(m.Grace, Never)
+	return isPinned && len(k.drops) == 0 && mustSee(w, retried) && w.IsBlind
+}
+
+// mayForgetCopy reports whether the nodes on which w has replaced a write may have lacked the pin of its retry, and have
+// forgotten the operation since.
+func (m *Model) mayForgetCopy(k *keyHistory, replaced, w *Operation) bool {
+	later := slices.DeleteFunc(slices.Clone(k.writes), func(o *Operation) bool {
+		return o == replaced || !o.MayHaveEffect() || o.latestEffect < replaced.Began
+	})
+	isEvicted := len(later) >= RecentOperations || slices.ContainsFunc(k.updates, func(o *Operation) bool { return o.RemovesMany })
+	keepsCopies := k.bucket == SiblingsBucket || k.bucket == DocumentBucket
+	return m.allows(unseenRetry) && keepsCopies && isEvicted && m.mayBeSentTwice(replaced) && !mustSee(w, replaced)
+}
+
+// isUnseenRepeat reports whether v is a coordinator's repeat of a put, and w has its context from a stale read that
+// returned the first version during a fault.
+func (m *Model) isUnseenRepeat(k *keyHistory, w *Operation, v Version) bool {
+	isFirst := func(seen Version) bool {
+		return seen.ID == v.ID && slices.Contains(w.Seen, seen) && precedes(seen.Dot, v.Dot)
+	}
+	return m.allows(missedSibling) && k.bucket == SiblingsBucket && slices.ContainsFunc(k.reads, func(read *Operation) bool {
+		mayBeStale := !mustSee(read, k.byID[v.ID]) && !m.isStable(read.Began, read.Ended)
+		return mayBeStale && read.Ended <= w.Began && slices.ContainsFunc(read.Shown, isFirst)
+	})
+}
+
+// precedes reports whether two dots have the same actor, and a has the lower counter.
+func precedes(a, b string) bool {
+	actor, _, _ := strings.Cut(a, "-")
+	return strings.HasPrefix(b, actor+"-") && cmp.Or(len(a)-len(b), strings.Compare(a, b)) < 0
+}
