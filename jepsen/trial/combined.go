@@ -38,7 +38,8 @@ func (o *Options) isCombined() bool {
 // featureConfig enables all features at once, because a run with real processes is too slow to sample subsets.
 func (o *Options) featureConfig() features.Config {
 	c := features.Config{
-		Seed: o.Seed, Length: o.Length, Speedup: 2, DropAt: o.Length / 4, BackupDir: filepath.Join(o.Dir, "backup"), IsRemote: true,
+		Seed: o.Seed, Length: o.Length, Speedup: 2, DropAt: o.Length / 4, CreateAt: o.Length / 10,
+		BackupDir: filepath.Join(o.Dir, "backup"), IsRemote: true,
 		Enabled: map[string]bool{
 			features.WithTTLs: true, features.WithFieldTTLs: true, features.WithLargeValues: true, features.WithStrict: true,
 			features.WithHTTP: true, features.WithProxy: true, features.WithLinearizable: o.Workload == combinedLinearizableWorkload,

@@ -44,7 +44,7 @@ var workloadsByName = map[string]struct {
 		workload.Options{Bucket: "stock", Clients: 8, Careful: true, Linearizable: true, Pause: 50 * time.Millisecond},
 	},
 	combinedWorkload:             {"all features at once, checked by the model of the combined simulation", workload.Options{Clients: 2, Keys: 4, Careful: true}},
-	combinedLinearizableWorkload: {"like combined, with linearizable buckets", workload.Options{Clients: 2, Keys: 4, Careful: true}},
+	combinedLinearizableWorkload: {"like combined, but the lww bucket and the counters are linearizable too", workload.Options{Clients: 2, Keys: 4, Careful: true}},
 	"locks":                      {"henge lock on every node, beside a few other clients", workload.Options{Clients: 2, Keys: 4, Careful: true}},
 	"mortal":                     {"many deletes and expiring values", workload.Options{Clients: 6, Keys: 24, Careful: true, Mortal: true}},
 }

@@ -74,6 +74,12 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	for _, f := range faultKinds() {
 		chances[f.name] = f.chance
 	}
+	if forced[withFlapping] || forced == nil && draw.NewRand(seed, withFlapping).Float64() < flappingChance {
+		c.Enabled[withFlapping] = true
+		c.Speedup = 0.3 // most requests come in bursts
+		maps.Copy(chances, flappingChances)
+		cluster = shape{nodes: draw.Pick(r, 3, 3, 4, 5, 5), replicas: 3}
+	}
 	for name, chance := range chances {
 		c.Enabled[name] = draw.NewRand(seed, name).Float64() < chance
 	}

@@ -75,7 +75,6 @@ type planner struct {
 	clockRightAt time.Duration // from then on, no node remembers a wrong clock
 }
 
-// drawPlan draws a series of incidents. Layout changes begin near an incident, because they take only seconds.
 func (c *config) drawPlan(r *rand.Rand) {
 	p := &planner{config: c, r: r, replicas: c.options.Replicas}
 	p.members = p.newNodes(c.options.Nodes)
@@ -90,31 +89,10 @@ func (c *config) drawPlan(r *rand.Rand) {
 		}
 	}
 
-	// Often leave all spares to the late change.
-	if c.Enabled[withLateChange] && r.IntN(3) > 0 {
-		changes = nil
-	}
-
-	// A bad machine suffers most incidents, and its clock may be wrong from the start.
-	badMachine := draw.Pick(r, p.members...)
-	if c.Enabled[withBadMachine] && c.Enabled["clock"] {
-		p.stepClock(incident{time.Second, runLength, badMachine})
-	}
-
-	// The run begins without faults, because some guarantees hold only then.
-	for at := draw.Between(r, 3*time.Second, 9*time.Second); at < runLength-2*time.Second; {
-		length := draw.Pick(r, draw.Between(r, 100*time.Millisecond, time.Second), draw.Between(r, time.Second, 5*time.Second), draw.Between(r, 5*time.Second, 15*time.Second), draw.Between(r, 8*time.Second, 15*time.Second))
-		in := incident{from: at, to: min(at+length, runLength), victim: draw.Pick(r, p.members...)}
-		if c.Enabled[withBadMachine] && slices.Contains(p.members, badMachine) {
-			in.victim = badMachine
-		}
-		p.wasSmall = p.wasSmall || !p.hasSecondCopy()
-		at = p.drawIncident(in, faults, changes) + draw.Between(r, 1600*time.Millisecond, 5*time.Second)
-	}
-
-	if c.Enabled[withLateChange] && !p.isFixed {
-		late := incident{from: runLength + draw.Between(r, time.Second, 2*time.Second)} // see simulation.awaitCollection
-		draw.Pick(r, p.replaceAll, p.replaceAll, p.grow)(late)
+	if c.Enabled[withFlapping] {
+		p.drawFlapping(faults)
+	} else {
+		p.drawIncidents(faults, changes)
 	}
 
 	c.options.Spares = p.named - c.options.Nodes
@@ -137,6 +115,36 @@ func (c *config) drawPlan(r *rand.Rand) {
 
 	// A cluster can be too small to have two sides.
 	c.plan = slices.DeleteFunc(c.plan, func(s lab.Step) bool { return s.Do == lab.FaultSplit && len(s.Groups[1]) == 0 })
+}
+
+// drawIncidents adds a series of incidents. Layout changes begin near an incident, because they take only seconds.
+func (p *planner) drawIncidents(faults, changes []faultKind) {
+	// Often leave all spares to the late change.
+	if p.Enabled[withLateChange] && p.r.IntN(3) > 0 {
+		changes = nil
+	}
+
+	// A bad machine suffers most incidents, and its clock may be wrong from the start.
+	badMachine := draw.Pick(p.r, p.members...)
+	if p.Enabled[withBadMachine] && p.Enabled["clock"] {
+		p.stepClock(incident{time.Second, runLength, badMachine})
+	}
+
+	// The run begins without faults, because some guarantees hold only then.
+	for at := draw.Between(p.r, 3*time.Second, 9*time.Second); at < runLength-2*time.Second; {
+		length := draw.Pick(p.r, draw.Between(p.r, 100*time.Millisecond, time.Second), draw.Between(p.r, time.Second, 5*time.Second), draw.Between(p.r, 5*time.Second, 15*time.Second), draw.Between(p.r, 8*time.Second, 15*time.Second))
+		in := incident{from: at, to: min(at+length, runLength), victim: draw.Pick(p.r, p.members...)}
+		if p.Enabled[withBadMachine] && slices.Contains(p.members, badMachine) {
+			in.victim = badMachine
+		}
+		p.wasSmall = p.wasSmall || !p.hasSecondCopy()
+		at = p.drawIncident(in, faults, changes) + draw.Between(p.r, 1600*time.Millisecond, 5*time.Second)
+	}
+
+	if p.Enabled[withLateChange] && !p.isFixed {
+		late := incident{from: runLength + draw.Between(p.r, time.Second, 2*time.Second)} // see simulation.awaitCollection
+		draw.Pick(p.r, p.replaceAll, p.replaceAll, p.grow)(late)
+	}
 }
 
 // minRebalanceTime is about how long a cluster takes to declare a node down and move its partitions without it.
@@ -176,8 +184,8 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 	return in.to
 }
 
-func kindsNamed(kinds []faultKind, name string) []faultKind {
-	return slices.DeleteFunc(slices.Clone(kinds), func(k faultKind) bool { return k.name != name })
+func kindsNamed(kinds []faultKind, names ...string) []faultKind {
+	return slices.DeleteFunc(slices.Clone(kinds), func(k faultKind) bool { return !slices.Contains(names, k.name) })
 }
 
 // drawSome adds up to count of the given kinds to the plan, skipping those that are impossible now, and returns their
@@ -488,4 +496,13 @@ func (c *config) drawDropTime(r *rand.Rand) time.Duration {
 		return draw.Between(r, time.Second, runLength*3/4)
 	}
 	return min(runLength-time.Second, draw.Pick(r, starts...)+draw.Between(r, -200*time.Millisecond, 200*time.Millisecond))
+}
+
+// drawCreationTime returns the start of a network partition, if one leaves time to use the new bucket.
+func (c *config) drawCreationTime(r *rand.Rand) time.Duration {
+	splits := slices.DeleteFunc(slices.Clone(c.plan), func(s lab.Step) bool { return s.Do != lab.FaultSplit || s.At > runLength/2 })
+	if len(splits) == 0 {
+		return draw.Between(r, time.Second, runLength/2)
+	}
+	return draw.Pick(r, splits...).At + time.Millisecond
 }

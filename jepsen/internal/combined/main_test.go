@@ -13,7 +13,6 @@ import (
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/features"
-	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -58,13 +57,13 @@ func TestSimulation_LocksAndScans(t *testing.T) {
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("locks", "scans", "puts", "deletes")) })
 }
 
-// Batches, MSET and MGET run as units, during faults, layout changes and garbage collection.
+// Batches, pipelines, MSET and MGET run as units, during faults, layout changes and garbage collection.
 func TestSimulation_Units(t *testing.T) {
 	must.SkipIfShort(t)
 	if !seeds.IsLong() {
 		t.Skip("skipped: set HENGE_LONG=1; TestSimulation_Combined also draws units")
 	}
-	forced := only("batches", "redis", "gets")
+	forced := only("batches", "pipelines", "redis", "gets")
 	forced[features.WithLinearizable] = false
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
 }
@@ -82,12 +81,7 @@ func TestSimulation_Retries(t *testing.T) {
 	if !seeds.IsLong() {
 		t.Skip("TestSimulation_Combined samples this preset; set HENGE_LONG")
 	}
-
-	// Leave out what the allowances excuse most.
-	forced := only("puts", "gets", "overwrites", "batches", "conditions", "renewals", "redis", "hashes", "documents")
-	forced["clock"], forced[features.WithWeakQuorums], forced[withLateChange] = false, false, false
-	forced[features.WithHTTP], forced[features.WithProxy], forced[model.ClientLinkFault] = true, true, true
-	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
+	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, preset{withFlapping: true}) })
 }
 
 // only returns the preset with just the given features.

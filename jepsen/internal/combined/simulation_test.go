@@ -116,6 +116,7 @@ func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 
 func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	s.DropAt = s.drawDropTime(draw.NewRand(s.Seed, "drop time"))
+	s.CreateAt = s.drawCreationTime(draw.NewRand(s.Seed, "creation time"))
 	s.workload, err = features.New(s.ctx, s.Config, s.cluster, &s.Recorder, log)
 	if err != nil {
 		return nil, err
@@ -202,15 +203,14 @@ func (s *simulation) setUp() error {
 func (s *simulation) applyPlan() error {
 	r := draw.NewRand(s.Seed, "bursts")
 	for _, step := range s.plan {
-		victim := s.lab.Node(step.Node + step.From)
-		if step.Do == lab.FaultSplit && len(step.Groups[0]) > 0 {
-			victim = s.lab.Node(step.Groups[0][0])
-		}
+		victim := s.victimOf(step)
 
 		// Requests that precede a heal must complete before it, and those that precede a fault must not.
 		lead := features.BurstLead
 		if step.Do == lab.EndHeal {
 			lead = 400 * time.Millisecond
+		} else if s.Enabled[withFlapping] {
+			lead = sequenceLead
 		}
 		if wait := s.startsAt + step.At - lead - s.Now(); wait > 0 && s.Now()+wait < s.startsAt+runLength && !s.Enabled[withoutBursts] {
 			time.Sleep(wait)
@@ -224,7 +224,7 @@ func (s *simulation) applyPlan() error {
 		if err := s.lab.Do(s.ctx, step); err != nil {
 			return fmt.Errorf("%v: %w", step, err)
 		}
-		if step.Do == lab.FaultSplit {
+		if step.Do == lab.FaultSplit && !s.Enabled[withFlapping] {
 			// No node has noticed the partition yet, so these puts must find the live nodes within their timeout.
 			s.workload.BurstPuts(r)
 
@@ -261,6 +261,10 @@ func (s *simulation) awaitCollection() {
 // sendBurst sends requests just before a step: to its victim, or to any node before a partition heals.
 func (s *simulation) sendBurst(r *rand.Rand, step lab.Step, victim *lab.Node) {
 	switch {
+	case s.Enabled[withFlapping] && victim != nil:
+		s.workload.StartSequences(r, labNode{victim, s.cluster}, sequenceLead)
+		s.workload.StartSequences(r, labNode{victim, s.cluster}, draw.Pick(r, 100*time.Millisecond, 500*time.Millisecond))
+	case s.Enabled[withFlapping]:
 	case victim != nil && s.Enabled[features.WithSweeps] && step.Do != lab.EndStart:
 		s.workload.Sweep(r, func() features.Node { return labNode{victim, s.cluster} })
 	case victim != nil:

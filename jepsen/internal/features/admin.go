@@ -65,6 +65,24 @@ func dropBucket(w *Workload, r *rand.Rand) {
 	c.finish(o, nil)
 }
 
+// createRegisterBucket creates a linearizable bucket under load. Clients use it at once, also through nodes that have
+// not learned of it.
+func createRegisterBucket(w *Workload, r *rand.Rand) {
+	settings, _ := w.bucketSettings(model.RegisterBucket)
+	settings.Coordinator = nil // its zone may have no member any more
+
+	for wait := w.CreateAt; !w.hasRegisterBucket.Load() && sleep(w.load, wait); wait = 100 * time.Millisecond {
+		c := w.newSession(r, "new bucket", w.DrawNode(r), model.RegisterBucket, "")
+		o := c.start(history.Admin, "")
+		err := c.administer(func(ctx context.Context, n Process) error {
+			_, err := n.CreateBucket(ctx, c.bucket, settings)
+			return err
+		})
+		c.finish(o, err)
+		w.hasRegisterBucket.Store(err == nil || errors.Is(err, henge.ErrBucketExists))
+	}
+}
+
 // changeSettings changes the settings of the cluster and of the shared buckets under load.
 func changeSettings(w *Workload, r *rand.Rand) {
 	changesQuorums := r.IntN(2) == 0

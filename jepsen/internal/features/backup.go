@@ -15,8 +15,9 @@ import (
 
 // restorePoint is a backup that succeeded.
 type restorePoint struct {
-	at     time.Time
-	backup *model.Operation
+	at      time.Time
+	backup  *model.Operation
+	buckets []string // those that the model checks
 }
 
 // restoredSuffix separates the name of a restored bucket from its number.
@@ -48,7 +49,8 @@ func (w *Workload) runBackupCommand(r *rand.Rand, bucket string, command func(Pr
 }
 
 func (w *Workload) backUp(r *rand.Rand) *model.Operation {
-	buckets := w.CheckedBuckets()
+	checked := w.CheckedBuckets()
+	buckets := slices.Clone(checked)
 	if w.Enabled["locks"] {
 		buckets = append(buckets, model.LockBucket)
 	}
@@ -61,7 +63,7 @@ func (w *Workload) backUp(r *rand.Rand) *model.Operation {
 
 	if o.IsOK() {
 		o.Detail = fmt.Sprintf("restore point %v, incremental: %v", w.ExpiryOf(point.Time), point.Incremental)
-		w.restorePoints = append(w.restorePoints, restorePoint{point.Time, o})
+		w.restorePoints = append(w.restorePoints, restorePoint{point.Time, o, checked})
 		w.cluster.SawIf(len(point.Incremental) > 0, "an incremental backup was taken")
 	}
 	return o
@@ -90,7 +92,7 @@ func restoreBackups(w *Workload, r *rand.Rand) {
 	}
 
 	for i, point := range append(points, w.restorePoints[len(w.restorePoints)-1]) {
-		for _, bucket := range w.CheckedBuckets() {
+		for _, bucket := range point.buckets {
 			target := fmt.Sprint(bucket, restoredSuffix, i)
 			if o := w.restore(r, point, bucket, target); !o.IsOK() {
 				w.AddAnomaly("backups", o, "a restore fails after the faults have ended: %s", o.Detail)

@@ -52,10 +52,13 @@ func sendPutBatch(c *session) {
 	}
 }
 
-// sendMixedBatch sends gets, puts, conditional puts and deletes of one or two keys in any order. It sends the whole batch
-// again while an outcome is unknown.
-func sendMixedBatch(c *session) {
-	items, ops := c.drawBatch()
+// sendMixedBatch also uses another key than the session's, which may never have been written.
+func sendMixedBatch(c *session) { c.sendItems(c.drawBatch(c.key, keyName(c.r.IntN(c.Keys)))) }
+
+func sendKeyBatch(c *session) { c.sendItems(c.drawBatch(c.key)) }
+
+// sendItems sends a batch, and all of it again while an outcome is unknown.
+func (c *session) sendItems(items []henge.Item, ops []*model.Operation) {
 	ctx := c.throughProxy(c.ctx, ops...)
 
 	var results []henge.BatchResult
@@ -83,14 +86,13 @@ func sendMixedBatch(c *session) {
 	}
 }
 
-// drawBatch draws the items of a batch, and records their invocations.
-func (c *session) drawBatch() (items []henge.Item, ops []*model.Operation) {
-	otherKey := keyName(c.r.IntN(c.Keys)) // it may never have been written
+// drawBatch draws gets, puts, conditional puts and deletes in any order, and records their invocations.
+func (c *session) drawBatch(keys ...string) (items []henge.Item, ops []*model.Operation) {
 	previous := make(map[string]*model.Operation)
 	for range 2 + c.r.IntN(5) {
 		var item henge.Item
 		var o *model.Operation
-		switch key := draw.Pick(c.r, c.key, otherKey); c.r.IntN(5) {
+		switch key := draw.Pick(c.r, keys...); c.r.IntN(5) {
 		case 0:
 			item.Get = key
 			o = c.start(history.Get, key)

@@ -25,9 +25,10 @@ const (
 	WithSweeps          = "sweeps" // see Workload.Sweep
 	WithFeedExpiry      = "short feed retention"
 	WithHTTP            = "HTTP client"  // most actions use the Go client or plain HTTP
-	WithProxy           = "faulty proxy" // half of those write through a proxy
+	WithProxy           = "faulty proxy" // most of those write through a proxy
 	WithFieldTTLs       = "field TTLs"
 	WithLinearizable    = "linearizable buckets"           // the lww bucket and the counters
+	WithFavorites       = "favorites"                      // see pickFavorite
 	WithMediumTTLs      = "medium TTLs"                    // only for presets: reclaimable values that expire within the error of a clock
 	WithContenderClocks = "contenders' clocks"             // only for presets: those who compete for a lock have wrong clocks
 	WithStrictInstead   = "strict instead of linearizable" // only for the test that the checker can fail
@@ -38,17 +39,18 @@ type Config struct {
 	Seed      uint64
 	Enabled   map[string]bool // the features and traits of this run
 	Length    time.Duration   // of the load
-	Speedup   int             // multiplies the rate of actions; 0 means 1
+	Speedup   float64         // multiplies the rate of actions; 0 means 1
 	Zones     int             // how many the cluster has, named z1, z2 and so on
 	BackupDir string
 	IsRemote  bool          // a Process sends its requests over HTTP
 	DropAt    time.Duration // when the feature "bucket drops" acts, from the start of the load
+	CreateAt  time.Duration // likewise for "new bucket"
 
 	// Set by DrawSettings.
 	Keys       int                      // per bucket
 	valueSizes []int                    // the sizes to choose from
 	quorums    map[string]model.Quorums // the defaults of each bucket
-	defaultTTL time.Duration            // of the shared buckets
+	defaultTTL time.Duration            // of the buckets with plain keys
 }
 
 // DrawSettings draws the number of keys, the sizes of values and the defaults of the buckets.
@@ -65,7 +67,7 @@ func (c *Config) DrawSettings(r *rand.Rand) {
 		c.defaultTTL = draw.Pick(r, 5*time.Second, model.LongTTL)
 	}
 
-	c.quorums = make(map[string]model.Quorums)
+	c.quorums = map[string]model.Quorums{model.RegisterBucket: model.StrongQuorums}
 	for _, bucket := range []string{model.SiblingsBucket, model.LWWBucket, model.DocumentBucket} {
 		c.quorums[bucket] = c.drawBucketQuorums(r)
 	}
@@ -75,13 +77,22 @@ func (c *Config) DrawSettings(r *rand.Rand) {
 	}
 }
 
+// pickFavorite is like draw.Pick, but with WithFavorites it mostly returns the same choice throughout a run. A bug that
+// needs several rare choices at once then has many chances in some seeds, instead of hardly any in each.
+func pickFavorite[T any](c *Config, r *rand.Rand, name string, choices ...T) T {
+	if c.Enabled[WithFavorites] && r.IntN(3) > 0 {
+		r = draw.NewRand(c.Seed, name)
+	}
+	return draw.Pick(r, choices...)
+}
+
 // DescribeSettings returns what DrawSettings has drawn, for a report.
 func (c *Config) DescribeSettings() string {
 	return fmt.Sprintf("%d keys, values of %v bytes, default TTL %v, quorums %v", c.Keys, c.valueSizes, c.defaultTTL, c.quorums)
 }
 
 func (c *Config) isLinearizable(bucket string) bool {
-	return c.Enabled[WithLinearizable] && model.MayBeLinearizable(bucket)
+	return bucket == model.RegisterBucket || c.Enabled[WithLinearizable] && model.MayBeLinearizable(bucket)
 }
 
 func (c *Config) drawBucketQuorums(r *rand.Rand) model.Quorums {
@@ -90,9 +101,12 @@ func (c *Config) drawBucketQuorums(r *rand.Rand) model.Quorums {
 		q.Strict = henge.On
 	}
 	if c.Enabled[WithWeakQuorums] && r.IntN(2) == 0 {
-		q.R = draw.Pick(r, 1, henge.Quorum, henge.All)
-		q.W = draw.Pick(r, 1, henge.Quorum, henge.All)
-		q.Unsynced = draw.Pick(r, henge.On, henge.Off)
+		q.R = draw.Pick(r, 1, 1, 1, henge.Quorum, henge.All)
+		q.W = draw.Pick(r, 1, henge.Quorum, henge.Quorum, henge.All)
+		q.Unsynced = draw.Pick(r, henge.On, henge.Off, henge.Off)
+	}
+	if c.Enabled[WithCoordinators] && r.IntN(3) == 0 { // the local layout of docs/regions.md
+		q.R, q.W = 1, 1
 	}
 	return q
 }
@@ -123,7 +137,7 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 	if c.Enabled[WithCoordinators] {
 		b.Coordinator = new(c.drawCoordinator(r, name))
 	}
-	if c.defaultTTL > 0 && slices.Contains(model.SharedBuckets, name) {
+	if c.defaultTTL > 0 && slices.Contains(model.PlainBuckets, name) {
 		b.TTL = new(c.defaultTTL.String())
 	}
 
@@ -133,7 +147,7 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 	}
 
 	switch name {
-	case model.LWWBucket:
+	case model.LWWBucket, model.RegisterBucket:
 		b.Policy = new(ring.PolicyLWW)
 	case model.DocumentBucket:
 		b.Policy = new(ring.PolicyMerge)
@@ -150,6 +164,13 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		return b, c.Enabled["quotas"]
 	}
 	return b, true
+}
+
+// hasCoordinator reports whether a bucket sets a coordinator throughout the run.
+func (c *Config) hasCoordinator(bucket string) bool {
+	settings, _ := c.bucketSettings(bucket)
+	mayChange := c.Enabled["setting changes"] || c.Enabled["bucket drops"]
+	return !mayChange && settings.Coordinator != nil && *settings.Coordinator != "default"
 }
 
 func (c *Config) drawCoordinator(r *rand.Rand, bucket string) string {

@@ -30,16 +30,9 @@ func useCounter(c *session) {
 	c.increment(command...)
 }
 
-// increment sends a command that increments the session's key. Now and then several clients send it at once, so that the
-// coordinator commits them together.
+// increment sends a command that increments the session's key. The coordinator commits concurrent ones together.
 func (c *session) increment(command ...string) {
-	if c.r.IntN(6) == 0 {
-		for range 4 {
-			other := Feature{Name: c.feature, act: func(other *session) { other.incrementOnce(command) }}
-			c.startAction(c.r, other, c.DrawNode(c.r), c.bucket, c.key)
-		}
-	}
-	c.incrementOnce(command)
+	c.contend(func(c *session) { c.incrementOnce(command) })
 }
 
 func (c *session) incrementOnce(command []string) {

@@ -27,12 +27,13 @@ func All() []Feature {
 		{Name: Races, Chance: 0.2, act: raceForKey},
 		{Name: "updates", Chance: 0.5, sweeps: 3, act: update},
 		{Name: "renewals", Chance: 0.6, sweeps: 2, act: renew},
-		{Name: "overwrites", Chance: 0.4, sweeps: 2, act: overwrite},
+		{Name: Sequences, Chance: 0.3, sweeps: 1, act: runSequence},
 		{Name: "batches", Chance: 0.4, sweeps: 1, act: sendBatch},
 		{Name: "scans", Chance: 0.3, act: scan},
 		{Name: "range deletes", Chance: 0.25, act: deleteRange},
 		{Name: "redis", Chance: 0.5, sweeps: 1, act: sendRedisCommand},
 		{Name: "transactions", Chance: 0.25, act: sendTransaction},
+		{Name: "pipelines", Chance: 0.35, sweeps: 1, act: sendPipeline},
 		{Name: "counters", Chance: 0.2, sweeps: 1, act: useCounter},
 		{Name: "hashes", Chance: 0.25, sweeps: 1, act: useHash},
 		{Name: "scripts", Chance: 0.3, sweeps: 1, act: runScript},
@@ -43,6 +44,7 @@ func All() []Feature {
 		{Name: "feeds", Chance: 0.5, run: followFeeds, finish: catchUpFeeds},
 		{Name: "backups", Chance: 0.4, run: takeBackups, finish: restoreBackups},
 		{Name: "bucket drops", Chance: 0.25, run: dropBucket},
+		{Name: "new bucket", Chance: 0.4, run: createRegisterBucket},
 		{Name: "setting changes", Chance: 0.2, run: changeSettings},
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/history"
@@ -19,32 +20,43 @@ const (
 	countField = "count"
 )
 
-// useHash increments a hash's counter, sets a new field, or reads the hash and deletes one of its fields.
-func useHash(c *session) {
-	c.useRedis(model.CounterBucket)
-	c.key = hashPrefix + c.key
+func useHash(c *session) { draw.Pick(c.r, incrementField, setField, toggleField)(c) }
 
-	switch c.r.IntN(3) {
-	case 0:
-		c.increment("HINCRBY", c.key, countField, "1")
-	case 1:
-		o := c.start(history.Update, c.key)
-		o.EditsField = true
-		_, err := c.redis("HSET", c.key, o.ID, "x")
-		c.finish(o, err)
-	default:
-		if _, _ = c.Get(c.ctx, c.key, henge.ReadOptions{}); len(c.last.Shown) == 0 {
-			return
-		}
-		field := draw.Pick(c.r, c.last.Shown...).ID
-		c.retry(func() bool {
-			o := c.start(history.Update, c.key)
-			o.EditsField, o.Removes = true, field
-			_, err := c.redis("HDEL", c.key, field)
-			c.finish(o, err)
-			return isUnknown(o)
-		})
+func (c *session) selectHash() {
+	c.useRedis(model.CounterBucket)
+	c.key = hashPrefix + strings.TrimPrefix(c.key, hashPrefix)
+}
+
+func incrementField(c *session) {
+	c.selectHash()
+	c.increment("HINCRBY", c.key, countField, "1")
+}
+
+func setField(c *session) {
+	c.selectHash()
+	o := c.start(history.Update, c.key)
+	o.EditsField = true
+	_, err := c.redis("HSET", c.key, o.ID, "x")
+	c.finish(o, err)
+}
+
+// toggleField reads a hash, and deletes one of its fields, or sets one if it has none.
+func toggleField(c *session) {
+	c.selectHash()
+	_, _ = c.Get(c.ctx, c.key, henge.ReadOptions{})
+	if len(c.last.Shown) == 0 {
+		setField(c)
+		return
 	}
+
+	field := draw.Pick(c.r, c.last.Shown...).ID
+	c.retry(func() bool {
+		o := c.start(history.Update, c.key)
+		o.EditsField, o.Removes = true, field
+		_, err := c.redis("HDEL", c.key, field)
+		c.finish(o, err)
+		return isUnknown(o)
+	})
 }
 
 // observeHash records a hash, in the form that it has outside the Redis protocol, as the result of a read.

@@ -50,25 +50,6 @@ func get(c *session) {
 
 func putBlindly(c *session) { _, _ = c.Put(c.ctx, c.key, c.newValue(), c.drawExpiry()) }
 
-// overwrite writes a key, and then replaces its value through other nodes, which no late copy of the first write may undo.
-func overwrite(c *session) {
-	began := c.Now()
-	draw.Pick(c.r, putBlindly, putBlindly, deleteKey)(c)
-
-	// A slow or proxied write may have been sent twice, so it is often followed by more writes than a key remembers.
-	count := 1
-	if c.Now()-began > 100*time.Millisecond || c.proxy != nil {
-		count = draw.Pick(c.r, 1, 12)
-	}
-
-	c.proxy = nil
-	for range count {
-		c.pause(draw.Between(c.r, time.Millisecond, 50*time.Millisecond))
-		c.node = c.DrawNode(c.r)
-		draw.Pick(c.r, putBlindly, putWithContext, putWithContext, deleteKey)(c)
-	}
-}
-
 // putIfUnmodified sends If-Unmodified-Since, which only HTTP has. The model treats it as a put that may be rejected.
 func putIfUnmodified(c *session) {
 	c.proxy.header = http.Header{"If-Unmodified-Since": {time.Now().Add(draw.Between(c.r, -time.Second, 2*time.Second)).UTC().Format(http.TimeFormat)}}
@@ -128,7 +109,10 @@ func writeConditionally(c *session) {
 	_, _ = c.Put(c.ctx, c.key, c.newValue(), options)
 }
 
-func update(c *session) {
+// update runs an optimistic update. Those of a contended key take turns.
+func update(c *session) { c.contend(updateOnce) }
+
+func updateOnce(c *session) {
 	c.maxAttempts = 1 // Update retries by itself
 	attempts := 0
 	_, _ = request.Update(c.ctx, c, c.key, func([]henge.Sibling) ([]byte, error) {
@@ -141,7 +125,7 @@ func update(c *session) {
 
 // renew renews a TTL. Renew has no options and no operation ID, so each attempt is an operation of its own.
 func renew(c *session) {
-	c.bucket, c.quorums = model.LWWBucket, model.Quorums{}
+	c.bucket, c.quorums = c.lwwBucket(), model.Quorums{}
 	c.retry(func() bool {
 		o := c.start(history.Renew, c.key)
 		o.TTL = drawTTL(c.r)

@@ -1,6 +1,7 @@
 package features
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -13,7 +14,8 @@ import (
 // generateLoad starts client actions until the load ends. Every fourth time, several clients race for one key.
 func (w *Workload) generateLoad() {
 	r := draw.NewRand(w.Seed, "load")
-	for sleep(w.load, draw.Between(r, 0, 2*actionInterval/time.Duration(max(w.Speedup, 1)))) {
+	maxInterval := time.Duration(float64(2*actionInterval) / cmp.Or(w.Speedup, 1))
+	for sleep(w.load, draw.Between(r, 0, maxInterval)) {
 		bucket, key, clients := w.drawBucket(r), w.drawKey(r), 1
 		if r.IntN(4) == 0 {
 			clients = 2 + r.IntN(3)
@@ -76,24 +78,42 @@ func (w *Workload) startAction(r *rand.Rand, f Feature, node Node, bucket, key s
 }
 
 func (w *Workload) startActionAfter(delay time.Duration, r *rand.Rand, f Feature, node Node, bucket, key string) {
-	c := w.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), f.Name, node, bucket, key)
-	c.quorums = w.drawRequestQuorums(r)
-	c.maxAttempts = draw.Pick(r, 1, 3, 3)
-	if w.Enabled[WithHTTP] {
-		c.route = draw.Pick(r, viaProcess, viaProcess, viaGoClient, viaGoClient, viaPlainHTTP)
-	}
-	if c.route != viaProcess && w.Enabled[WithProxy] && r.IntN(2) == 0 {
-		c.proxy = drawProxyPlan(r)
-	}
-
+	c := w.drawSession(r, f.Name, node, bucket, key)
 	w.actions.Go(func() {
 		w.pause(delay)
 		f.act(c)
 	})
 }
 
+// contend runs an action, and now and then has several other clients run it on the same key at once.
+func (c *session) contend(act func(*session)) {
+	if c.r.IntN(6) == 0 {
+		for range 4 {
+			c.startAction(c.r, Feature{Name: c.feature, act: act}, c.DrawNode(c.r), c.bucket, c.key)
+		}
+	}
+	act(c)
+}
+
+// drawSession returns a session with a generator of its own, and random quorums, retries, route and proxy.
+func (w *Workload) drawSession(r *rand.Rand, feature string, node Node, bucket, key string) *session {
+	c := w.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), feature, node, bucket, key)
+	c.quorums = w.drawRequestQuorums(r)
+	c.maxAttempts = draw.Pick(r, 1, 3, 3)
+	if w.Enabled[WithHTTP] {
+		c.route = pickFavorite(&w.Config, r, "route", viaProcess, viaGoClient, viaPlainHTTP)
+	}
+	if c.route != viaProcess && w.Enabled[WithProxy] && r.IntN(3) > 0 {
+		c.proxy = w.drawProxyPlan(r)
+	}
+	return c
+}
+
 func (w *Workload) drawBucket(r *rand.Rand) string {
-	return draw.Pick(r, model.SiblingsBucket, model.LWWBucket, model.LWWBucket)
+	if w.hasRegisterBucket.Load() && r.IntN(4) == 0 {
+		return model.RegisterBucket
+	}
+	return draw.Pick(r, model.SiblingsBucket, model.SiblingsBucket, model.LWWBucket, model.LWWBucket, model.LWWBucket)
 }
 
 // drawKey returns a key from a window that moves over all keys during the run, or now and then an earlier one.

@@ -24,6 +24,7 @@ const (
 	forwardAtOnce   proxyFault = "forwarded"
 	delayRequest    proxyFault = "delayed"
 	resetAndDeliver proxyFault = "delivered after a reset"
+	delayResponse   proxyFault = "answered late"
 	dropResponse    proxyFault = "left without a response"
 	replayAtOnce    proxyFault = "replayed at once"
 	replayLater     proxyFault = "replayed after its deadline"
@@ -42,11 +43,12 @@ type proxyPlan struct {
 	header http.Header // added to each attempt
 }
 
-func drawProxyPlan(r *rand.Rand) *proxyPlan {
+func (c *Config) drawProxyPlan(r *rand.Rand) *proxyPlan {
 	// The longest delay exceeds the 30 seconds for which a linearizable key remembers a write that was not retried.
-	maxDelay := draw.Pick(r, 200*time.Millisecond, 2*time.Second, 5*time.Second, 5*time.Second, time.Minute)
+	maxDelay := draw.Pick(r, 100*time.Millisecond, 300*time.Millisecond, time.Second, time.Second, 5*time.Second, time.Minute)
 	return &proxyPlan{
-		fault: draw.Pick(r, forwardAtOnce, delayRequest, resetAndDeliver, dropResponse, replayAtOnce, replayLater),
+		fault: pickFavorite(c, r, "proxy fault",
+			forwardAtOnce, delayRequest, resetAndDeliver, resetAndDeliver, resetAndDeliver, delayResponse, dropResponse, replayAtOnce, replayLater),
 		delay: draw.Between(r, 0, maxDelay),
 	}
 }
@@ -129,6 +131,10 @@ func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Respo
 		replies <- nil
 		p.pause(call.delay)
 		p.deliver(call, raw)
+	case delayResponse:
+		response := p.deliver(call, raw)
+		p.pause(call.delay)
+		replies <- response
 	case dropResponse:
 		p.deliver(call, raw)
 		replies <- nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,6 +27,14 @@ var errNotApplied = fmt.Errorf("%w: the reply was nil or 0", henge.ErrPreconditi
 func (c *session) useRedis(bucket string) {
 	c.bucket, c.quorums = bucket, model.Quorums{}
 	c.route, c.proxy = viaProcess, nil
+}
+
+// lwwBucket returns the session's bucket if it has the policy lww, and otherwise one that has.
+func (c *session) lwwBucket() string {
+	if c.bucket == model.RegisterBucket {
+		return c.bucket
+	}
+	return model.LWWBucket
 }
 
 // redis sends one command. The reply is nil if it was the null reply.
@@ -98,7 +107,7 @@ func readReply(r *bufio.Reader) ([]byte, error) {
 
 // sendRedisCommand sends a command on the keys that the other workloads use through the Go API.
 func sendRedisCommand(c *session) {
-	c.useRedis(model.LWWBucket)
+	c.useRedis(c.lwwBucket())
 	send := draw.Pick(c.r, redisGet, redisSet, redisSet, redisSwap, redisSwap, redisSwap, redisExpire, redisExpire, redisDelete, redisMGet, redisMSet)
 
 	// Redis has no operation IDs, so each attempt is an operation of its own.
@@ -111,12 +120,7 @@ func sendRedisCommand(c *session) {
 func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
 
 func redisGet(c *session) {
-	o := c.start(history.Get, c.key)
-	reply, err := c.redis("GET", c.key)
-	c.finish(o, err)
-	if err == nil && reply != nil {
-		o.Shown = []model.Version{{ID: idOf(reply)}}
-	}
+	c.sendCommands([][]string{{"GET", c.key}}, []*model.Operation{c.start(history.Get, c.key)}, 0)
 }
 
 func redisMGet(c *session) {
@@ -126,22 +130,7 @@ func redisMGet(c *session) {
 		gets[i] = c.start(history.Get, key)
 	}
 
-	values := make([][]byte, len(keys))
-	err := c.pipeline([][]string{append([]string{"MGET"}, keys...)}, func(replies *bufio.Reader) error {
-		_, err := readReply(replies)
-		for i := 0; i < len(keys) && err == nil; i++ {
-			values[i], err = readReply(replies)
-		}
-		return err
-	})
-
-	c.isReplyUnknown = henge.OutcomeOf(err) == henge.Unknown
-	for i, o := range gets {
-		c.finish(o, err)
-		if err == nil && values[i] != nil {
-			o.Shown = []model.Version{{ID: idOf(values[i])}}
-		}
-	}
+	c.sendCommands([][]string{append([]string{"MGET"}, keys...)}, gets, 1)
 }
 
 func redisMSet(c *session) {
@@ -207,41 +196,81 @@ func redisExpire(c *session) {
 	c.finish(o, err)
 }
 
-func redisDelete(c *session) {
+func redisDelete(c *session) { c.sendDelete("DEL", c.key) }
+
+// sendDelete sends a command that deletes the session's key, and replies with the number of deleted keys.
+func (c *session) sendDelete(command ...string) {
+	c.useRedis(c.lwwBucket())
 	o := c.startWrite(history.Delete, c.key, nil, henge.WriteOptions{})
-	reply, err := c.redis("DEL", c.key)
+	o.IsAtomic = command[0] == "EVAL"
+	reply, err := c.redis(command...)
 	if err == nil && string(reply) == "0" && c.isLinearizable(c.bucket) {
 		o.IsBlind, o.IsConditional = false, true // the key was absent; in other buckets the count may be wrong
 	}
 	c.finish(o, err)
 }
 
-// sendTransaction sends MULTI with a SET and a GET of one key, and a GET of another. A transaction is not atomic, so
-// its commands are checked like separate ones, except that they must run in order.
+func sendPipeline(c *session) {
+	commands, ops := c.drawCommands()
+	c.sendCommands(commands, ops, 0)
+}
+
+// sendTransaction wraps a pipeline in MULTI. A transaction is not atomic, so its commands are checked like a pipeline's.
 func sendTransaction(c *session) {
-	c.useRedis(model.LWWBucket)
-	value, options, otherKey := c.newValue(), henge.WriteOptions{TTL: drawTTL(c.r)}, c.drawKey(c.r)
-	commands := [][]string{{"MULTI"}, {"SET", c.key, string(value), "PX", milliseconds(options.TTL)}, {"GET", c.key}, {"GET", otherKey}, {"EXEC"}}
-	ops := []*model.Operation{c.startWrite(history.Put, c.key, value, options), c.start(history.Get, c.key), c.start(history.Get, otherKey)}
-	ops[1].Follows = ops[0]
+	commands, ops := c.drawCommands()
+	commands = slices.Concat([][]string{{"MULTI"}}, commands, [][]string{{"EXEC"}})
 
 	// Each command has a reply, and that of EXEC is an array with one element per queued command.
-	var replies [][]byte
+	c.sendCommands(commands, ops, len(commands))
+}
+
+// drawCommands draws runs of SETs and of GETs, and records their invocations. The commands of one key must run in order.
+func (c *session) drawCommands() (commands [][]string, ops []*model.Operation) {
+	c.useRedis(c.lwwBucket())
+	previous := make(map[string]*model.Operation)
+	for _, name := range draw.Pick(c.r, []string{"SET", "GET"}, []string{"GET", "SET"}, []string{"SET", "SET"}) {
+		for _, key := range c.drawKeys() {
+			command, o := c.startCommand(name, key)
+			o.Follows = previous[key]
+			previous[key] = o
+			commands = append(commands, command)
+			ops = append(ops, o)
+		}
+	}
+	return commands, ops
+}
+
+// startCommand records the invocation of a GET or SET.
+func (c *session) startCommand(name, key string) ([]string, *model.Operation) {
+	if name == "GET" {
+		return []string{name, key}, c.start(history.Get, key)
+	}
+	value := c.newValue()
+	return []string{name, key, string(value)}, c.startWrite(history.Put, key, value, henge.WriteOptions{})
+}
+
+// sendCommands sends a pipeline, and records the replies after the skipped ones as the results of the operations.
+func (c *session) sendCommands(commands [][]string, ops []*model.Operation, skipped int) {
 	err := c.pipeline(commands, func(r *bufio.Reader) error {
-		for range len(commands) + len(ops) {
-			reply, err := readReply(r)
-			if err != nil {
-				return fmt.Errorf("MULTI: %v", err) //nolint:errorlint // other commands than the failed one may have been applied
+		for range skipped {
+			if _, err := readReply(r); err != nil {
+				return fmt.Errorf("%s: %v", commands[0][0], err) //nolint:errorlint // other commands than the failed one may have been applied
 			}
-			replies = append(replies, reply)
+		}
+
+		// Once the connection has failed or timed out, so does every further read.
+		for ; len(ops) > 0; ops = ops[1:] {
+			reply, err := readReply(r)
+			c.finish(ops[0], err)
+			if err == nil && reply != nil && ops[0].F == history.Get {
+				ops[0].Shown = []model.Version{{ID: idOf(reply)}}
+			}
 		}
 		return nil
 	})
 
-	for i, o := range ops {
+	c.isReplyUnknown = henge.OutcomeOf(err) == henge.Unknown
+	for _, o := range ops {
 		c.finish(o, err)
-		if err == nil && o.F == history.Get && replies[len(commands)+i] != nil {
-			o.Shown = []model.Version{{ID: idOf(replies[len(commands)+i])}}
-		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 const (
 	incrementScript = `local n = tonumber(redis.call('GET', KEYS[1]) or '0') + 1; redis.call('SET', KEYS[1], n); return n`
 	swapScript      = `local old = redis.call('GET', KEYS[1]); redis.call('SET', KEYS[1], ARGV[1], 'KEEPTTL'); return old`
+	deleteScript    = `return redis.call('DEL', KEYS[1])`
 	failingScript   = `redis.call('SET', KEYS[1], ARGV[1]); error('rolled back')`
 )
 
@@ -21,15 +22,19 @@ func runScript(c *session) {
 		c.increment("EVAL", incrementScript, "1", c.key)
 	case n == 3:
 		runFailingScript(c)
+	case n == 4:
+		deleteByScript(c)
 	default:
-		c.useRedis(model.LWWBucket)
+		c.useRedis(c.lwwBucket())
 		c.swap(func(value string) []string { return []string{"EVAL", swapScript, "1", c.key, value} })
 	}
 }
 
+func deleteByScript(c *session) { c.sendDelete("EVAL", deleteScript, "1", c.key) }
+
 // runFailingScript records a put that must never take effect, whatever the reply is.
 func runFailingScript(c *session) {
-	c.useRedis(model.LWWBucket)
+	c.useRedis(c.lwwBucket())
 	value := c.newValue()
 	o := c.startWrite(history.Put, c.key, value, henge.WriteOptions{})
 

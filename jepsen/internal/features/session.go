@@ -85,7 +85,7 @@ func (c *session) start(f history.F, key string) *model.Operation {
 	o := &model.Operation{Feature: c.feature, F: f, Bucket: c.bucket, Key: key, Node: c.node.Name(), Side: c.node.Side()}
 	o.LacksDeadline = c.route == viaPlainHTTP || c.route == viaProcess && c.IsRemote
 	if c.route == viaGoClient {
-		o.Node = "client" // it chooses the nodes itself
+		o.Node = model.AnyNode
 	}
 	if c.route != viaProcess {
 		o.Side = 0 // faults between client and node can fail the request
@@ -118,6 +118,17 @@ func (c *session) finish(o *model.Operation, err error) {
 	o.Quorums = model.Quorums{
 		R: cmp.Or(q.R, defaults.R, henge.Quorum), W: cmp.Or(q.W, defaults.W, henge.Quorum),
 		Strict: cmp.Or(q.Strict, defaults.Strict), Unsynced: cmp.Or(q.Unsynced, defaults.Unsynced),
+	}
+
+	// A delete reads first, but has no option for R.
+	if o.F == history.Delete && defaults.R == 1 {
+		o.Quorums.R = 1
+	}
+
+	// In a bucket that sets a coordinator, an inherited W does not exempt a condition from having one winner.
+	inheritsLowW := q.W == 0 && defaults.W == 1 && o.Quorums.Unsynced != henge.On
+	if inheritsLowW && o.IsConditional && !o.HasContext && c.hasCoordinator(c.bucket) {
+		o.Quorums.W = henge.Quorum
 	}
 
 	isAbsent := errors.Is(err, henge.ErrNotFound) && !errors.Is(err, henge.ErrNoReplica)

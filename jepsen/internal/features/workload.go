@@ -49,6 +49,8 @@ type Workload struct {
 	nearMu        sync.Mutex // guards nearCaches during the load
 	nearCaches    map[nearCacheKey]NearCache
 	hasNewQuorums atomic.Bool // the defaults in Config.quorums no longer apply to the shared buckets
+
+	hasRegisterBucket atomic.Bool // some node has acknowledged its creation
 }
 
 const (
@@ -160,6 +162,9 @@ func (w *Workload) CheckedBuckets() []string {
 	}
 	if w.Enabled["counters"] {
 		buckets = append(buckets, model.CounterBucket)
+	}
+	if w.hasRegisterBucket.Load() {
+		buckets = append(buckets, model.RegisterBucket)
 	}
 	return buckets
 }

@@ -1,0 +1,61 @@
+package combined
+
+import (
+	"time"
+
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/features"
+	"github.com/hengedb/henge/jepsen/internal/model"
+	"github.com/hengedb/henge/jepsen/lab"
+)
+
+// A request is retried or fails over mostly in the moments before a fault is detected. An ordinary plan has four such
+// moments, so some seeds have dozens of short faults instead.
+
+const (
+	// withFlapping selects such a plan. It is not drawn like other traits, because it changes their chances.
+	withFlapping   = "flapping"
+	flappingChance = 0.33
+
+	// sequenceLead is how long before a fault sequences start, so that it can strike any of their steps.
+	sequenceLead = 12 * time.Millisecond
+)
+
+// flappingChances favors what causes retries, at the expense of what the allowances excuse and what is slow with many keys.
+var flappingChances = map[string]float64{
+	features.Sequences: 1, features.WithFavorites: 1, features.WithHTTP: 1, features.WithProxy: 0.9, features.Races: 0.6,
+	features.WithWeakQuorums: 0.4,
+	"split":                  0.9, "redis": 0.8, "hashes": 0.7, "documents": 0.7, "reset": 0.6, "slow": 0.5, "oneway": 0.7, "stall": 0.4, longStall: 0.4,
+
+	features.WithTTLs: 0.15, features.WithDefaultTTL: 0, features.WithLinearizable: 0.1, features.WithLargeValues: 0,
+	"clock": 0, allClocks: 0.25, "kill": 0.15, "power": 0.1, "bucket drops": 0, "setting changes": 0,
+	"batches": 0.15, "pipelines": 0.15, "transactions": 0, "scans": 0.05, "range deletes": 0.05, "scripts": 0.1, "updates": 0.2,
+	"feeds": 0.05, "backups": 0, "near caches": 0, "locks": 0.1, "quotas": 0, withGC: 0.15, withLateChange: 0,
+}
+
+// drawFlapping adds short incidents in quick succession, each with a victim of its own.
+func (p *planner) drawFlapping(faults []faultKind) {
+	brief := kindsNamed(faults, "split", "isolation", "oneway", "slow", "reset", "stall", "kill", "power", model.ClientLinkFault)
+	for at := 2 * time.Second; at < runLength-3*time.Second; {
+		in := incident{from: at, to: at + p.millis(50, draw.Pick(p.r, 400, 1000, 2500)), victim: draw.Pick(p.r, p.members...)}
+		p.drawSome(draw.Pick(p.r, brief, brief, kindsNamed(brief, "split", "isolation")), draw.Pick(p.r, 1, 1, 1, 2), in)
+
+		// A second fault strikes the requests that are failing over from the first.
+		if second := in.from + p.millis(30, 200); second < in.to && p.r.IntN(3) == 0 {
+			p.drawSome(kindsNamed(brief, "isolation", "oneway", "slow", "reset"), 1, incident{second, in.to, draw.Pick(p.r, p.members...)})
+		}
+		at = in.to + p.millis(30, 1200)
+	}
+
+	// Long faults come last, because the model excuses much from their start.
+	p.drawSome(kindsNamed(faults, allClocks), 1, incident{from: runLength - 8*time.Second, to: runLength - 4*time.Second})
+	p.drawSome(kindsNamed(faults, longStall), 1, incident{from: runLength - 2*time.Second, victim: draw.Pick(p.r, p.members...)})
+}
+
+// victimOf returns the node that a step affects most, or nil if there is none.
+func (s *simulation) victimOf(step lab.Step) *lab.Node {
+	if step.Do == lab.FaultSplit && len(step.Groups[0]) > 0 {
+		return s.lab.Node(step.Groups[0][0])
+	}
+	return s.lab.Node(step.Node + step.From)
+}

@@ -1,0 +1,84 @@
+package features
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/internal/draw"
+	"github.com/hengedb/henge/jepsen/internal/model"
+)
+
+// Sequences is the name of the feature that sends a few requests, one after another, to a key of their own. On a shared
+// key, a concurrent or later write explains or hides most wrong results. Here they last until the final read.
+const Sequences = "sequences"
+
+// StartSequences starts sequences within the given time, half of them at one node.
+func (w *Workload) StartSequences(r *rand.Rand, node Node, within time.Duration) {
+	f := Feature{Name: Sequences, act: runSequence}
+	for range burstSize {
+		w.startActionAfter(draw.Between(r, 0, within), r, f, draw.Pick(r, node, w.DrawNode(r)), w.drawBucket(r), "")
+	}
+}
+
+// sequenceKind is a set of actions that can follow each other on one key.
+type sequenceKind struct {
+	feature   string // which must be enabled
+	bucket    string // if empty, any
+	steps     []func(*session)
+	overwrite func(*session) // makes the key forget its recent operations; may be nil
+}
+
+func (c *session) drawSequenceKind() sequenceKind {
+	type steps = []func(*session)
+	writes := steps{putBlindly, putBlindly, putBlindly, putWithContext, deleteKey, deleteKey, writeConditionally}
+	kind := pickFavorite(&c.Config, c.r, "sequence kind", []sequenceKind{
+		{"puts", model.SiblingsBucket, writes, overwriteKey},
+		{"puts", model.SiblingsBucket, writes, overwriteKey},
+		{"puts", model.LWWBucket, writes, nil}, // further writes would hide a wrong order
+		{"puts", c.lwwBucket(), writes, nil},
+		{"puts", "", steps{sendKeyBatch}, nil},
+		{"redis", c.lwwBucket(), steps{putBlindly, putBlindly, redisDelete, deleteByScript}, nil},
+		{"documents", "", steps{editDocument}, overwriteDocument},
+		{"hashes", "", steps{toggleField}, nil},
+		{Races, "", steps{get, get, raceForKey}, nil},
+	}...)
+
+	if !c.Enabled[kind.feature] {
+		return sequenceKind{steps: writes, overwrite: overwriteKey}
+	}
+	return kind
+}
+
+// runSequence gives each step a client of its own, which stays at the node of the previous one or moves to another.
+func runSequence(c *session) {
+	key := c.newID("seq") // outside the ranges that other features scan and delete
+	kind := c.drawSequenceKind()
+
+	for range draw.Pick(c.r, 2, 2, 2, 3, 4) {
+		step := c.drawSession(c.r, c.feature, c.node, cmp.Or(kind.bucket, c.bucket), key)
+		began := c.Now()
+		draw.Pick(c.r, kind.steps...)(step)
+
+		// Wait until timestamps order the steps, and sometimes until ballots do too.
+		c.pause(draw.Pick(c.r, 1, 1, 25*time.Millisecond) + draw.Between(c.r, time.Millisecond, 2*time.Millisecond))
+
+		// A slow or proxied write may have a second copy, which the key must recognize after any number of writes.
+		mayHaveCopy := c.Now()-began > 100*time.Millisecond || step.proxy != nil && c.r.IntN(8) == 0
+		if mayHaveCopy && kind.overwrite != nil && c.r.IntN(2) == 0 {
+			step.proxy = nil
+			kind.overwrite(step)
+			return
+		}
+		c.node = draw.Pick(c.r, step.node, c.DrawNode(c.r), c.DrawNode(c.r))
+	}
+}
+
+// overwriteKey replaces the value of the session's key until the key has forgotten its earlier operations.
+func overwriteKey(c *session) {
+	putWithContext(c)
+	for i := 0; i < model.RecentOperations && c.last.IsOK(); i++ {
+		c.pause(time.Microsecond) // so that the model can order the puts
+		putBlindly(c)
+	}
+}
