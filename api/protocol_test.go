@@ -81,7 +81,7 @@ func serveRedis(t *testing.T, keys guestKeys, conns int) (l pipeListener, r *pro
 	r = prometheus.NewRegistry()
 	log := slog.New(slog.DiscardHandler)
 	s := must.Get(api.New(api.Options{Keys: keys, Admin: keys, Registry: r}))(t)
-	clients := redis.New(redis.Options{Keys: keys, Admin: keys, MaxValue: func() int64 { return request.MaxValue }, Logger: log})
+	clients := redis.New(redis.Options{Keys: keys, Admin: keys, MaxValue: func() int64 { return request.MaxValue }, Logger: log, Now: time.Now})
 	f := s.NewProtocolServer("redis", clients.Serve, redis.Refusal, log)
 	f.SetConnLimit(conns)
 	l = pipeListener{make(chan net.Conn), make(chan struct{})}
@@ -250,4 +250,31 @@ func gaugeValue(t *testing.T, r *prometheus.Registry, name string) float64 {
 	}
 	t.Fatalf("metric %s not found", name)
 	return 0
+}
+
+// minorityStore is the side of a network partition that has a sloppy quorum, but has missed all writes.
+type minorityStore struct{ slowStore }
+
+func (minorityStore) Get(_ context.Context, _, _ string, o request.ReadOptions) (request.Value, error) {
+	if o.Strict == request.On {
+		return request.Value{}, request.ErrQuorum
+	}
+	return request.Value{}, request.ErrNotFound
+}
+
+// A command that is not queued must not conclude from a sloppy read that it has nothing to do. A TTL renewal needs no
+// majority.
+func TestGuest_UnqueuedUpdateReadsPrimaries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _, end := serveRedis(t, minorityStore{slowStore{fakeNode: &fakeNode{}}}, 2)
+		defer end()
+
+		ours := l.dial()
+		for command, want := range map[string]string{"HDEL k field": "not stored", "GETDEL k": "not stored", "PERSIST k": ":0"} {
+			must.Get(io.WriteString(ours, command+"\r\n"))(t)
+			if reply := must.Get(bufio.NewReader(ours).ReadString('\n'))(t); !strings.Contains(reply, want) {
+				t.Errorf("%s replied %q, want %q", command, reply, want)
+			}
+		}
+	})
 }

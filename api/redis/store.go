@@ -30,6 +30,11 @@ func (inv *invocation) Get(ctx context.Context, key string, opts request.ReadOpt
 	inv.hasRead = false
 	inv.releaseValues()
 
+	// No vote checks the read of a command that then writes nothing, such as an HDEL that has missed its field.
+	if opts.ForUpdate && !inv.isRenewal() {
+		opts.Strict = request.On
+	}
+
 	reservation := inv.newReplyReservation()
 	value, err := inv.Keys.Get(admission.WithShare(ctx, reservation), inv.bucket, key, opts)
 	if errors.Is(err, request.ErrNoReplica) {
