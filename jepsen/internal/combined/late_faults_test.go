@@ -28,11 +28,12 @@ func (p *planner) cutClientLink(in incident) {
 	p.during(in, lab.Step{Do: lab.FaultOneWay, From: clientHost, To: in.victim}, lab.Step{Do: lab.EndHeal})
 }
 
-// stallLong stalls the victim for longer than any timeout. That outlasts the load, so it strikes only in its second half.
+// stallLong stalls the victim for longer than any timeout. That may outlast the load, so it strikes only in its second half.
 func (p *planner) stallLong(in incident) {
 	if in.from > runLength/2 {
-		in.to = in.from + time.Minute
-		p.during(in, lab.Step{Do: lab.FaultStall, Node: in.victim, Delay: time.Minute}, lab.Step{Do: lab.EndHeal})
+		in.to = in.from + draw.Pick(p.r, 6*time.Second, time.Minute) // after a minute, most connections have been closed
+		p.add(in.from, lab.Step{Do: lab.FaultStall, Node: in.victim, Delay: in.to - in.from})
+		p.add(max(in.to, runLength), lab.Step{Do: lab.EndHeal}) // so that the plan lasts until the stall has ended
 	}
 }
 

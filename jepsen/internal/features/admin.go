@@ -80,6 +80,17 @@ func createRegisterBucket(w *Workload, r *rand.Rand) {
 		})
 		c.finish(o, err)
 		w.hasRegisterBucket.Store(err == nil || errors.Is(err, henge.ErrBucketExists))
+		if err == nil {
+			c.key = w.newID("new")
+			putAndReadEverywhere(c)
+		}
+	}
+}
+
+func putAndReadEverywhere(c *session) {
+	putBlindly(c)
+	for _, c.node = range c.cluster.Members() {
+		_, _ = c.Get(c.ctx, c.key, henge.ReadOptions{})
 	}
 }
 
