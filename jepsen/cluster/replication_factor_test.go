@@ -53,14 +53,7 @@ func TestRebalance_ReplicationFactor(t *testing.T) {
 		}()
 
 		load.waitForProgress()
-		load.whilePaused(func() {
-			// While a partition moves, a write that misses one replica can be left to the scheduled anti-entropy.
-			cluster.Eventually(t, layoutChangeTimeout, "the replicas converge", func() (bool, string) {
-				out, err := c.Command(t.Context(), "verify").CombinedOutput()
-				return err == nil, string(out)
-			})
-			auditStores(t, "N="+replicas, nodes...)
-		})
+		load.whilePaused(func() { auditStores(t, "N="+replicas, nodes...) })
 		load.routeTo(nodes...)
 	}
 
