@@ -12,18 +12,18 @@ import (
 // A strict bucket is not linearizable, so the checker must report it. No one seed is certain to show that.
 func TestLinearizable_RejectsStrictBucket(t *testing.T) {
 	must.SkipIfShort(t)
-	forced := only("puts")
+	forced := only("puts", "conditions", "deletes")
 	for _, f := range faultKinds() {
 		forced[f.name] = slices.Contains([]string{"isolation", "oneway", "clock"}, f.name)
 	}
 	for trait := range traitChances {
-		forced[trait] = trait == withBadMachine
+		forced[trait] = trait == withBadMachine || trait == features.WithSweeps
 	}
 	forced["gets"], forced[features.WithLinearizable], forced[features.WithStrictInstead] = true, true, true
 
 	const maxSeeds = 30
 	for seed := uint64(1); seed <= maxSeeds; seed++ {
-		report := runSeed(t, drawConfig(seed, forced), nil).Report
+		report := runSeed(t, drawShapedConfig(seed, shape{nodes: 3, replicas: 3}, forced), nil).Report
 		if slices.ContainsFunc(report, func(r checker.Result) bool { return r.Checker == "linearizable" && r.Valid == checker.Invalid }) {
 			t.Logf("seed %d:\n%v", seed, report)
 			return
