@@ -315,3 +315,31 @@ func TestBatch_SkippedFailureIsNoSuccess(t *testing.T) {
 		}
 	})
 }
+
+// A write that times out while it waits for its key has stored nothing, so its retry needs neither a read nor a pin.
+func TestRetried_LockTimeoutStoresNothing(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		must.Get(p[0].store.Write(t.Context(), key, storage.KindJoin, func(*storage.Tx) error {
+			if err := p[0].putRetried(t, key, request.WriteOptions{}); !errors.Is(err, request.ErrTimeout) || request.OutcomeOf(err) != request.None {
+				t.Errorf("the put returned %v with the outcome %v, want a timeout with the outcome none", err, request.OutcomeOf(err))
+			}
+			return nil
+		}))(t)
+	})
+}
+
+// The read before a retry starts no read repair, because the write brings all replicas up to date.
+func TestRetried_ReadStartsNoRepair(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p, _ := c.nthKey(0)
+		storeVersion(t, key, "missed", 1, p[1:]...)
+		p[0].mustPut(t, key, "new", retryAttempt)
+		settle()
+
+		for _, n := range p {
+			if got, repairs := n.storedValues(t, key), n.Counters.Repairs.Load(); got != "new" || repairs != 0 {
+				t.Errorf("%s stores %q after %d read repairs, want only the new value and none", n.host, got, repairs)
+			}
+		}
+	})
+}

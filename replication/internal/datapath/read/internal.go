@@ -59,11 +59,15 @@ func (rp *Path) ReadForWrite(ctx context.Context, route *placement.Route) (*caus
 
 // ReadReplicas reads the key of a write from this node and all the given other nodes or, if none are given, from a
 // majority of the replicas. It uses at most half of the write's timeout.
+//
+// It starts no read repair, because the write replicates what it has read. The copies of a contended key always differ,
+// so each retry would add further writes to the key's queue.
 func (rp *Path) ReadReplicas(ctx context.Context, route *placement.Route, others []ring.NodeID) (*causal.Object, error) {
 	q, err := rp.newReadForWrite(route, request.ReadOptions{R: request.Quorum, Timeout: max(route.Params.Timeout/2, time.Millisecond)})
 	if err != nil {
 		return nil, err
 	}
+	q.skipsRepair = true
 	if len(others) > 0 {
 		q.Placement.Up = others
 		q.Params.Quorum = len(others) + datapath.BoolToInt(q.Placement.IsReplica)

@@ -17,7 +17,7 @@ import (
 // limit on background tasks is reached, the local copy is repaired synchronously and remote ones are left to
 // anti-entropy.
 func (rp *Path) readRepair(q *Request, res *readResult) {
-	if res.object == nil || res.allMatch() {
+	if q.skipsRepair || res.object == nil || res.allMatch() {
 		return
 	}
 

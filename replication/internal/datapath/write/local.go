@@ -131,6 +131,9 @@ func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoc
 // endLocalWrite takes the store's result, and converts the errors after which another attempt can succeed to
 // placement.ErrStaleLayout.
 func (wp *Path) endLocalWrite(ctx context.Context, route *placement.Route, local *localWrite, err error) error {
+	if err != nil && errors.Is(err, context.Cause(ctx)) { // the write was still waiting for the key lock, so a retry needs no pin
+		return NotWritten(message.ToClientError(err))
+	}
 	if err == nil && route.Params.SkipFsync { // without an fsync to wait for, the write counts once it is visible to reads
 		err = local.commit.Applied(ctx)
 	}
