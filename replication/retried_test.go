@@ -343,3 +343,19 @@ func TestRetried_ReadStartsNoRepair(t *testing.T) {
 		}
 	})
 }
+
+// A put fails in the first run, and the next item's condition holds only because of that. The second run skips the put,
+// and must not acknowledge it as overwritten.
+func TestBatch_ConditionalItemOverwritesNothing(t *testing.T) {
+	inEachBucket(t, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		key.Key = "absent"
+		create := request.Item{Put: key.Key, Value: []byte(laterValue), Write: request.WriteOptions{IfNoneMatch: "*"}}
+		must.Do(t, p[0].runBatch(t, key.Bucket, []request.Item{{Get: key.Key}, create})[1]) // the get stands for the failed put
+
+		errs := p[0].runBatch(t, key.Bucket, []request.Item{{Put: key.Key, Value: []byte(retriedValue)}, create})
+		if !errors.Is(errs[0], request.ErrWriteConflict) || errs[1] != nil {
+			t.Errorf("the second run returned %v, want a write conflict and a success", errs)
+		}
+		p[0].expectValues(t, key, laterValue)
+	})
+}

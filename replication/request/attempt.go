@@ -23,7 +23,7 @@ type Attempt struct {
 // Successor identifies a later write of a batch.
 type Successor struct {
 	Op         []byte `json:"op"`                   // the operation ID in its stored form
-	Overwrites bool   `json:"overwrites,omitempty"` // it is a put or delete without a causal context
+	Overwrites bool   `json:"overwrites,omitempty"` // it is a put or delete without a causal context or condition
 }
 
 // opHasher is an optional interface of BatchKeys, without which writes have no Successors.
@@ -45,7 +45,9 @@ func successorsOf(keys BatchKeys, items []Item, indexes []int) [][]Successor {
 	for n := len(indexes) - 1; n > 0; n-- {
 		item := &items[indexes[n]]
 		if op := item.storedOpID(hasher); op != nil {
-			later = append(later, Successor{Op: op, Overwrites: item.Merge == "" && item.Write.Context == ""})
+			// A condition may have held only because the earlier write was not applied.
+			isBlind := item.Write.Context == "" && item.Write.IfMatch == "" && item.Write.IfNoneMatch == ""
+			later = append(later, Successor{Op: op, Overwrites: item.Merge == "" && isBlind})
 		}
 		successors[n-1] = later
 	}
