@@ -63,7 +63,10 @@ func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err err
 	switch {
 	case err == nil:
 		o.Replicas = receipt.Results
-		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need
+
+		// A delete removes what the attempt that applied it has read, and a retry's receipt does not describe that read.
+		isRetriedDelete := mayBeStored && o.F == history.Delete
+		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need && !isRetriedDelete
 	case (mayBeStored || o.IsReplayed) && !request.IsFinal(err): // only a final rejection speaks for all attempts
 		o.Outcome, o.Side = history.Info, 0
 	}
