@@ -170,8 +170,10 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 	put := k.byID[v.ID]
 	isSettled := put.IsOK() && isSettledBefore(put, w)
 
-	// Once a put has been acknowledged, whoever replaces one of its copies replaces all.
-	replacesAll := isSettled && hasID(w.Seen, v.ID) && !m.mayForgetCopy(k, put, w) && !m.isUnseenRepeat(k, w, v)
+	// Once a put has been acknowledged, whoever replaces one of its copies replaces all. In an lww bucket that follows
+	// from the timestamps, which are compared below.
+	hasSeenPut := isSettled && hasID(w.Seen, v.ID) && (k.bucket == SiblingsBucket || w.isLinearizable)
+	replacesAll := hasSeenPut && !m.mayForgetCopy(k, put, w) && !m.isUnseenRepeat(k, w, v)
 	if replacesAll || m.hasSeen(k, w, v) {
 		return true
 	}
