@@ -278,3 +278,30 @@ func TestGuest_UnqueuedUpdateReadsPrimaries(t *testing.T) {
 		}
 	})
 }
+
+// emptyStore has no keys, and fails every delete.
+type emptyStore struct{ slowStore }
+
+func (emptyStore) Get(context.Context, string, string, request.ReadOptions) (request.Value, error) {
+	return request.Value{}, request.ErrNotFound
+}
+
+func (emptyStore) Delete(context.Context, string, string, request.WriteOptions) (request.Receipt, error) {
+	return request.Receipt{}, request.ErrFull
+}
+
+// A script that is not queued stores its delete of a missing key, because a fallback may have a value.
+func TestGuest_UnqueuedDeleteIsStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _, end := serveRedis(t, emptyStore{slowStore{fakeNode: &fakeNode{}}}, 2)
+		defer end()
+
+		ours := l.dial()
+		for command, want := range map[string]string{"DEL": "not stored", "EXISTS": ":0"} {
+			must.Get(io.WriteString(ours, `EVAL "return redis.call('`+command+`', KEYS[1])" 1 k`+"\r\n"))(t)
+			if reply := must.Get(bufio.NewReader(ours).ReadString('\n'))(t); !strings.Contains(reply, want) {
+				t.Errorf("%s replied %q, want %q", command, reply, want)
+			}
+		}
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -90,4 +91,31 @@ func TestLateAttempt_LowReadQuorum(t *testing.T) {
 		must.Get(p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "x"}))(t)
 		p[2].expectValues(t, key, "y")
 	})
+}
+
+// With R=1, a delete whose majority read fails is not acknowledged on a copy that lacks the value.
+func TestLowReadQuorum_DeleteNeedsItsRead(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.updateSettings(t, func(s *ring.Settings) { s.R = 1 }, p...)
+		must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("v"), request.WriteOptions{W: request.All}))(t)
+		p[0].forgetKey(t, key)
+
+		defer p[0].machine.Hold(message.MethodRead).Release()
+		_, err := p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "x", Strict: request.On})
+		if !errors.Is(err, request.ErrQuorum) || request.OutcomeOf(err) != request.None {
+			t.Errorf("the delete returned %v, want a quorum error with the outcome none", err)
+		}
+	})
+}
+
+// With R=1, an update reads a majority exactly if its write would need one.
+func TestLowReadQuorum_UpdateReadsMajority(t *testing.T) {
+	for w, want := range map[int]int{1: 1, 2: 2, 3: 2} {
+		inUpdateBucket(t, 3, ring.Bucket{Name: "b", Policy: ring.PolicyLWW, R: 1, W: w}, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+			value := must.Get(p[1].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{ForUpdate: true}))(t)
+			if value.Answers.Need != want {
+				t.Errorf("with w=%d, the update read %d replicas, want %d", w, value.Answers.Need, want)
+			}
+		})
+	}
 }

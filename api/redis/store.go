@@ -206,6 +206,9 @@ func (inv *invocation) tryUpdate(key string, deadline time.Time) (reply any) {
 		reply = op.evaluate()
 
 		switch next := op.Value; {
+		case next == nil && old == nil && op.WasDeleted: // see update.State.WasDeleted
+			_, err := inv.Delete(inv.Context, key, request.WriteOptions{IfNoneMatch: "*"})
+			return request.Merged{}, cmp.Or(err, request.ErrUnchanged)
 		case next == old:
 			return request.Merged{}, request.ErrUnchanged
 		case next == nil, !next.Expires.IsZero() && next.Expires.Sub(op.Now) <= lapsedTTL:

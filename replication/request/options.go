@@ -121,7 +121,8 @@ type ReadOptions struct {
 	// read returns.
 	Conflicts bool
 	// ForUpdate announces that a conditional write of the key will follow, as in Update. While the key is contended, the
-	// read then waits up to a quarter of a second for the writes of the clients that have read before it.
+	// read then waits up to a quarter of a second for the writes of the clients that have read before it. Unless R is
+	// set, it reads a majority if the bucket's writes need one.
 	ForUpdate bool
 }
 

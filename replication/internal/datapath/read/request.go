@@ -42,11 +42,27 @@ func (rp *Path) Locate(q *Request) (err error) {
 		return err
 	}
 
+	q.raiseQuorumForUpdate()
 	q.Params, err = placement.ResolveRead(q.Bucket, q.Placement.State.Settings, len(q.Placement.Replicas), q.Options)
 	if q.Bucket.Generation == 0 { // see QualifyNotFound
 		q.Params.Quorum = max(q.Params.Quorum, min(len(q.Placement.Up), len(q.Placement.Replicas)/2+1))
 	}
 	return err
+}
+
+// raiseQuorumForUpdate makes an update read a majority if its write would need one. An update that finds nothing to do
+// writes nothing, so no vote would reveal that a lower default R has missed an acknowledged write.
+func (q *Request) raiseQuorumForUpdate() {
+	if !q.Options.ForUpdate || q.Options.R != 0 {
+		return
+	}
+
+	settings, replicas := q.Placement.State.Settings, len(q.Placement.Replicas)
+	read, readErr := placement.ResolveRead(q.Bucket, settings, replicas, q.Options)
+	write, writeErr := placement.ResolveWrite(q.Bucket, settings, replicas, 0, request.WriteOptions{})
+	if errors.Join(readErr, writeErr) == nil && read.Quorum <= replicas/2 && write.Quorum > replicas/2 {
+		q.Options.R = request.Quorum
+	}
 }
 
 // WithRetries calls run until the read succeeds, fails permanently or times out.

@@ -30,9 +30,11 @@ func (wp *Path) readIfStale(ctx context.Context, w *Operation) (*causal.Object, 
 		return nil, err
 	}
 
-	// A late copy would win by its timestamp even if only this node stored it, and the write needs as many nodes anyway.
-	mayUndoWrites := w.req.isRepeatable && isLWW(w.Bucket) && w.Params.Quorum >= ballot.Majority(p.Replicas)
-	if mayUndoWrites && errors.Is(err, request.ErrQuorum) {
+	// A late copy would win by its timestamp even if only this node stored it, and a removal would miss what it is meant
+	// to remove. The write needs as many nodes anyway.
+	mayUndoWrites := w.req.isRepeatable && isLWW(w.Bucket)
+	needsRead := (mayUndoWrites || w.Plan.read == readRequired) && w.Params.Quorum >= ballot.Majority(p.Replicas)
+	if needsRead && errors.Is(err, request.ErrQuorum) {
 		return nil, err
 	}
 	return object, nil
