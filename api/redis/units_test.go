@@ -1,12 +1,14 @@
 package redis_test
 
 import (
+	"bufio"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/lab"
 )
 
 // MSET and MGET keep the order of their arguments, although only some keys run in units.
@@ -74,10 +76,10 @@ func TestUnits_PipelineRights(t *testing.T) {
 }
 
 // sumCounters returns the total of a counter over all nodes and labels.
-func sumCounters(t *testing.T, nodes []*henge.Node, name string) (total int) {
+func sumCounters(t *testing.T, nodes []*lab.Node, name string) (total int) {
 	t.Helper()
 	for _, n := range nodes {
-		for _, family := range must.Get(n.Metrics().Gather())(t) {
+		for _, family := range must.Get(n.Process().Metrics().Gather())(t) {
 			for _, series := range family.GetMetric() {
 				if family.GetName() == name {
 					total += int(series.GetCounter().GetValue())
@@ -88,32 +90,31 @@ func sumCounters(t *testing.T, nodes []*henge.Node, name string) (total int) {
 	return total
 }
 
-// Alone, each of these commands needs at least one message. So does a late unit, hence the attempts on a busy machine.
+// Alone, each of these commands needs at least one message. So does a late unit, which virtual time rules out.
 func TestUnits_PipelineSharesMessages(t *testing.T) {
-	const commands, attempts = 300, 50
-	nodes := openCluster(t)
-	c := dial(t, nodes[0])
-	c.expect("SET create bucket", "+OK")
+	lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+		conn := must.Get(l.Net.Host("client").Dial(t.Context(), l.Node("n1").RedisAddr()))(t)
+		defer func() { must.Do(t, conn.Close()) }()
+		c := &client{conn, t, bufio.NewReader(conn)}
+		c.expect("SET create bucket", "+OK")
+		time.Sleep(time.Second) // until all nodes know the bucket
 
-	sent := 1
-	for _, format := range []string{"GET k%d|nil", "SET k%d v EX 1000|+OK"} {
-		steps := make([]string, commands)
-		for i := range steps {
-			steps[i] = fmt.Sprintf(format, i)
-		}
+		const commands = 300
+		for _, format := range []string{"GET k%d|nil", "SET k%d v EX 1000|+OK"} {
+			steps := make([]string, commands)
+			for i := range steps {
+				steps[i] = fmt.Sprintf(format, i)
+			}
 
-		messages := commands
-		for attempt := 0; attempt < attempts && messages > commands/4; attempt++ {
-			before := sumCounters(t, nodes, "henge_messages_total")
+			before := sumCounters(t, l.Nodes(), "henge_messages_total")
 			c.expectPipeline(steps...)
-			messages = sumCounters(t, nodes, "henge_messages_total") - before
-			sent += commands
+			if messages := sumCounters(t, l.Nodes(), "henge_messages_total") - before; messages == 0 || messages > commands/4 {
+				t.Errorf("%d commands like %s needed %d messages", commands, steps[0], messages)
+			}
 		}
-		if messages == 0 || messages > commands/4 {
-			t.Errorf("%d commands like %s needed %d messages", commands, steps[0], messages)
+
+		if counted := sumCounters(t, l.Nodes(), "henge_redis_commands_total"); counted != 1+2*commands {
+			t.Errorf("the metrics count %d of %d commands", counted, 1+2*commands)
 		}
-	}
-	if counted := sumCounters(t, nodes, "henge_redis_commands_total"); counted != sent {
-		t.Errorf("the metrics count %d of %d commands", counted, sent)
-	}
+	})
 }
