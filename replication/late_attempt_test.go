@@ -101,9 +101,11 @@ func TestLowReadQuorum_DeleteNeedsItsRead(t *testing.T) {
 		p[0].forgetKey(t, key)
 
 		defer p[0].machine.Hold(message.MethodRead).Release()
-		_, err := p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: "x", Strict: request.On})
-		if !errors.Is(err, request.ErrQuorum) || request.OutcomeOf(err) != request.None {
-			t.Errorf("the delete returned %v, want a quorum error with the outcome none", err)
+		for _, opID := range []string{"", "x"} {
+			_, err := p[0].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{OpID: opID, Strict: request.On})
+			if !errors.Is(err, request.ErrQuorum) || request.OutcomeOf(err) != request.None {
+				t.Errorf("the delete with the ID %q returned %v, want a quorum error with the outcome none", opID, err)
+			}
 		}
 	})
 }

@@ -55,7 +55,8 @@ func (wp *Path) readBeforeWrite(ctx context.Context, w *Operation) (_ *causal.Ob
 	// pays for a majority only if it has found nothing.
 	majority := ballot.Majority(w.Placement.Replicas)
 	mayBeStale := responses.Got < majority && (object == nil || w.Params.Quorum >= majority)
-	if w.Plan.needsCurrentCopy && mayBeStale {
+	mayBeNoop := object == nil && w.Params.Quorum >= majority && w.Bucket.Generation != 0 // the responses would stand for W acks
+	if (mayBeNoop || w.Plan.needsCurrentCopy) && mayBeStale {
 		current, err := wp.readIfStale(ctx, w)
 		if err != nil {
 			return nil, nil, err
