@@ -162,9 +162,6 @@ type commitQueue struct {
 // for it.
 const maxMergedBytes = 1 << 20
 
-// maxWaitersToYield is a number of writers waiting for key locks that chance collisions of lock stripes rarely reach.
-const maxWaitersToYield = 16
-
 // enqueue queues a write's batch to be applied to Pebble. The caller must have called engine.enter, which holds off
 // Close.
 func (s *Committer) enqueue(c pendingCommit) {
@@ -247,11 +244,8 @@ func (q *commitQueue) drain(spare []pendingCommit) []pendingCommit {
 func (s *Committer) applyLoop() {
 	var group []pendingCommit
 	for {
-		// Let runnable writers join this group. The group holds its key locks meanwhile, so a contended key would be
-		// limited to one write per pass over the run queue, which its own retries make longer.
-		if s.engine.lockWaiters.Load() < maxWaitersToYield {
-			runtime.Gosched()
-		}
+		// Let runnable writers join this group.
+		runtime.Gosched()
 		group = s.commits.drain(group)
 		if len(group) == 0 {
 			return

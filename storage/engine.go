@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -40,8 +39,6 @@ type engine struct {
 	cache         *pebble.Cache
 	openAbandoned bool   // pebble.Open hung and was abandoned
 	startCount    uint64 // how often the store has been opened, including this time; 0 until loaded
-
-	lockWaiters atomic.Int64 // the writers that are waiting for a key lock
 }
 
 func newEngine(dir string, opts Options) *engine {

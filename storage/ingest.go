@@ -378,12 +378,6 @@ func (r *reservation) wait(ctx context.Context, e *engine) error {
 
 // lockKey acquires the key lock for pos, which is in the given segment, once pos is not reserved.
 func (ps *Partitions) lockKey(ctx context.Context, segment ring.Segment, pos ring.Position) error {
-	if ps.tryLockKey(segment, pos) {
-		return nil
-	}
-	ps.engine.lockWaiters.Add(1)
-	defer ps.engine.lockWaiters.Add(-1)
-
 	for {
 		if err := ps.locks[segment].acquire(ctx, ps.engine.fault); err != nil {
 			return err
