@@ -2322,7 +2322,7 @@ components:
               round_trip_ns: {description: The shortest recent response time., type: integer}
               slow_ns: {description: "The longest recent response time, if the member often responds late.", type: integer}
             unevaluatedProperties: false
-        disk_latency_ns: {description: "Recent latency of WAL fsyncs or of reads, whichever is higher. Omitted if the disk has been idle.", type: integer}
+        disk_latency_ns: {description: "Recent latency of WAL fsyncs or of reads, whichever is higher. 0 if the disk has been idle.", type: integer}
         recent_crashes: {description: Starts after an unclean shutdown in the last 15 minutes., type: integer}
         expiring:
           description: The node's certificate and the cluster's tokens, if they expire within two weeks.
