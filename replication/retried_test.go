@@ -202,7 +202,7 @@ func TestRetried_FirstAttemptCostsNothing(t *testing.T) {
 
 // A late attempt without a deadline reaches a coordinator that is cut off, but does not know that yet.
 func TestRetried_IsolatedCoordinatorStoresNothing(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+	inEachBucket(t, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		c.disconnect(p[0], p[1:]...)
 		must.Do(t, p[1].putRetried(t, key, retryAttempt))
 		p[1].overwrite(t, key, 1)
@@ -254,6 +254,22 @@ func TestRetried_PinLifecycle(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		if pins := p[1].countPins(t, key); pins != 0 {
 			t.Errorf("%d pins remain after the grace period", pins)
+		}
+	})
+}
+
+// A delete has failed in the first run, and the put after it has left the old value as a sibling.
+func TestBatch_SkippedDeleteLeavesNoOlderValue(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		must.Do(t, p[0].putRetried(t, key, request.WriteOptions{OpID: "1"}))
+		stored := must.Get(p[0].store.Read(t.Context(), key))(t)
+		old := causal.Write{Dot: causal.Dot{Actor: 1, Counter: 1}, Policy: causal.Siblings, Generation: stored.Generation, Value: []byte("old")}
+		must.Get(p[0].replica.JoinLocal(t.Context(), key, (*causal.Object)(nil).Put(old), storage.KindJoin))(t)
+		settle()
+
+		errs := p[0].runBatch(t, key.Bucket, []request.Item{{Delete: key.Key}, {Put: key.Key, Value: []byte(retriedValue)}})
+		if !errors.Is(errs[0], request.ErrWriteConflict) || errs[1] != nil {
+			t.Errorf("the batch returned %v, want a write conflict for the delete only", errs)
 		}
 	})
 }

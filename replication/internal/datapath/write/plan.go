@@ -24,7 +24,7 @@ type precedingRead int
 const (
 	noRead precedingRead = iota
 	// readUnlessLeased reads a majority unless leases show that the local copy is current. The write proceeds on the
-	// local copy if that read fails, unless it may be a late copy in an lww bucket.
+	// local copy if that read fails, unless it may be a late copy that would undo other writes.
 	readUnlessLeased
 	// readRequired reads R nodes, because the write acts on what they store.
 	readRequired

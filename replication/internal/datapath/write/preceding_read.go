@@ -30,9 +30,9 @@ func (wp *Path) readIfStale(ctx context.Context, w *Operation) (*causal.Object, 
 		return nil, err
 	}
 
-	// A late copy would win by its timestamp even if only this node stored it, and a removal would miss what it is meant
-	// to remove. The write needs as many nodes anyway.
-	mayUndoWrites := w.req.isRepeatable && isLWW(w.Bucket)
+	// Even if only this node stored a late copy, that would win by its timestamp or replace the later versions here. And
+	// a removal would miss what it is meant to remove. The write needs as many nodes anyway.
+	mayUndoWrites := w.req.isRepeatable && (isLWW(w.Bucket) || w.req.isBlind())
 	needsRead := (mayUndoWrites || w.Plan.read == readRequired) && w.Params.Quorum >= ballot.Majority(p.Replicas)
 	if needsRead && errors.Is(err, request.ErrQuorum) {
 		return nil, err
@@ -51,8 +51,8 @@ func (wp *Path) readBeforeWrite(ctx context.Context, w *Operation) (_ *causal.Ob
 		return nil, nil, err
 	}
 
-	// With a low R, the read may have missed the value, or an earlier attempt of this write. A write with a low W too
-	// pays for a majority only if it has found nothing.
+	// With a low R, the read may have missed the value, or an earlier attempt of this write. Read a majority if the
+	// plan needs a current copy, or before a write with a majority for W is acknowledged without storing anything.
 	majority := ballot.Majority(w.Placement.Replicas)
 	mayBeStale := responses.Got < majority && (object == nil || w.Params.Quorum >= majority)
 	mayBeNoop := object == nil && w.Params.Quorum >= majority && w.Bucket.Generation != 0 // the responses would stand for W acks

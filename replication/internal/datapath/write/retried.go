@@ -93,19 +93,26 @@ func (wp *Path) pin(o *causal.Object, op causal.OpID, now causal.Stamp) *causal.
 func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, err error) {
 	req := m.req
 	isOverwritten := false
+	var laterOps []causal.OpID
 	for _, later := range req.options.Attempt.Successors {
 		var op causal.OpID
 		copy(op[:], later.Op)
 		if slices.ContainsFunc(copies, func(o *causal.Object) bool { return o.HasRecord(op) }) {
-			isSkipped = true
+			laterOps = append(laterOps, op)
 			isOverwritten = isOverwritten || later.Overwrites
 		}
 	}
-	if !isSkipped {
+	if len(laterOps) == 0 {
 		return false, nil
 	}
 
+	// A put can leave an older value as its sibling, which a delete would have found by its read.
 	live := copies[0].Live(m.now.UnixMilli())
+	mayBeOlder := func(s causal.Sibling) bool { return !slices.Contains(laterOps, s.Op) }
+	if req.isDelete() && len(copies[0].Siblings) > 1 && slices.ContainsFunc(live, mayBeOlder) {
+		isOverwritten = false
+	}
+
 	isApplied := req.isCountedIn(live) || req.hasVersionIn(live)
 	if req.isConditional() || !isApplied && !isOverwritten {
 		return true, fmt.Errorf("%w: an earlier run of the batch has gone on to later writes of %q in bucket %q, and the outcome of this one is not recorded",
