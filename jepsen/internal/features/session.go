@@ -120,11 +120,6 @@ func (c *session) finish(o *model.Operation, err error) {
 		Strict: cmp.Or(q.Strict, defaults.Strict), Unsynced: cmp.Or(q.Unsynced, defaults.Unsynced),
 	}
 
-	// A delete reads first, but has no option for R.
-	if o.F == history.Delete && defaults.R == 1 {
-		o.Quorums.R = 1
-	}
-
 	// In a bucket that sets a coordinator, an inherited W does not exempt a condition from having one winner.
 	inheritsLowW := q.W == 0 && defaults.W == 1 && o.Quorums.Unsynced != henge.On
 	if inheritsLowW && o.IsConditional && !o.HasContext && c.hasCoordinator(c.bucket) {

@@ -95,7 +95,7 @@ func (m *Model) findLatestEffect(o *Operation) time.Duration {
 	switch {
 	case o.F == history.Get:
 	case !o.IsOK() && m.allows(unknownOutcome):
-		return end + offset + estimateError
+		return max(end+offset, m.latestRevival(o, end)) + estimateError
 	case o.IsOK() && m.mayMissRetry(o, end):
 		return end + offset
 	case o.IsOK() && offset > 0 && m.mayBeSentTwice(o) && !m.isStable(o.Began, end):
@@ -104,6 +104,18 @@ func (m *Model) findLatestEffect(o *Operation) time.Duration {
 		return min(end, o.Ended+offset)
 	}
 	return o.Ended
+}
+
+// latestRevival returns until when a message that the network has held back can be within its deadline again, because
+// the clocks have stepped back meanwhile.
+func (m *Model) latestRevival(o *Operation, deadline time.Duration) (latest time.Duration) {
+	for _, f := range m.Faults {
+		if IsNetworkFault(f.Kind) && f.From <= deadline && o.Began <= f.To+settleTime {
+			delivery := f.To + settleTime
+			latest = max(latest, min(delivery, deadline+m.clockOffset(o.Began, delivery)))
+		}
+	}
+	return latest
 }
 
 // mayMissRetry reports whether an attempt without a deadline may have arrived late, at a coordinator that could not find
@@ -115,11 +127,15 @@ func (m *Model) mayMissRetry(o *Operation, end time.Duration) bool {
 
 	mayBeCollected := m.Grace > 0 && end-o.Began > m.Grace
 	hasFallbacks := o.Quorums.Strict != henge.On && m.hasFallbacks()
-	failsWithoutRead := o.Bucket == LWWBucket || o.Bucket == RegisterBucket || o.F == history.Delete && o.IsBlind && o.Quorums.R != 1
+	failsWithoutRead := o.Bucket == LWWBucket || o.Bucket == RegisterBucket || o.IsBlind
 	readsPrimaries := failsWithoutRead && !hasFallbacks && !m.isDisturbed(o.Began, end, isKind("restore"))
 	mayBeUnreachable := o.Quorums.W == 1 || !readsPrimaries && !m.isStable(o.Began, end)
-	isDropped := slices.ContainsFunc(m.drops[o.Bucket], func(d *Operation) bool { return o.Began <= d.Ended && d.Began <= end })
-	return mayBeCollected || mayBeUnreachable || isDropped
+	return mayBeCollected || mayBeUnreachable || m.isDroppedBefore(o, end)
+}
+
+// isDroppedBefore reports whether the bucket of a request was dropped between its start and the given time.
+func (m *Model) isDroppedBefore(o *Operation, end time.Duration) bool {
+	return slices.ContainsFunc(m.drops[o.Bucket], func(d *Operation) bool { return o.Began <= d.Ended && d.Began <= end })
 }
 
 // mayBeSentTwice reports whether a write may have been retried or replayed, or may have failed over.
