@@ -2445,6 +2445,7 @@ components:
       properties:
         cluster: {description: The cluster ID., type: string}
         document: {$ref: "#/components/schemas/Name"}
+        level: {description: The cluster's format level., type: integer}
         partitions: {type: integer}
         nodes:
           type: array

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/internal/opid"
 	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
@@ -57,7 +58,7 @@ var errBatchRejected = fmt.Errorf("%w: the key's coordinator failed before it co
 // sendUpdate submits an update under a new ID, and returns its outcome.
 func (c *Coordinator) sendUpdate(ctx context.Context, key storage.Key, body []byte) ([]byte, request.Receipt, error) {
 	started := c.clock.Now()
-	id := write.NewOperationID(c.rand)
+	id := opid.New(c.rand, 0) // the command is short, and the batch has an ID of its own
 	c.pending.Add(ctx, id)
 	receipt, err := c.serveWrite(ctx, datapath.OpUpdate, key, body, request.WriteOptions{OpID: id})
 	p := c.pending.Remove(id)

@@ -3,14 +3,13 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/nearcache"
+	"github.com/hengedb/henge/internal/opid"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -212,13 +211,7 @@ func hedgeDelayFor(timeout time.Duration) time.Duration {
 	return cmp.Or(timeout, request.DefaultTimeout) / 2
 }
 
-// newOpID returns a random idempotency key of 32 hex digits.
-func (c *Client) newOpID() string {
-	var raw [16]byte
-	binary.BigEndian.PutUint64(raw[:], c.rand())
-	binary.BigEndian.PutUint64(raw[8:], c.rand())
-	return hex.EncodeToString(raw[:])
-}
+func (c *Client) newOpID() string { return opid.New(c.rand, c.topo.Load().level) }
 
 // addQuorumParams adds query parameters for the quorum options that are set.
 func (o *operation) addQuorumParams(name string, count request.Count, strict, unsynced request.Switch) {

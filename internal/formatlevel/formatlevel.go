@@ -100,4 +100,6 @@ const (
 	ReplicaChanges = 5
 	// TrafficSamples lets a node request its peers' busiest keys and clients.
 	TrafficSamples = 5
+	// BodyChecksums allows the operation IDs for which package opid replaces the body by its checksum.
+	BodyChecksums = 5
 )

@@ -11,6 +11,7 @@ import (
 type Layout struct {
 	Cluster    string       `json:"cluster,omitempty"` // the cluster ID; omitted by nodes of release 0.1.0
 	Document   ring.Name    `json:"document"`          // the version of the cluster state
+	Level      int          `json:"level,omitempty"`   // the format level; omitted by nodes before release 0.6.0
 	Partitions int          `json:"partitions"`        // the number of partitions in the ring
 	Nodes      []LayoutNode `json:"nodes"`             // the cluster's members
 	Replicas   [][]int      `json:"replicas"`          // for each partition, its replicas as indexes into Nodes, with the coordinator first

@@ -6,6 +6,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
+
+	"github.com/hengedb/henge/internal/opid"
 )
 
 // OpID identifies a client operation, and makes retries idempotent. The zero value means none.
@@ -20,6 +22,10 @@ func NewOpID(secret, id, verb string, body []byte) OpID {
 		binary.BigEndian.PutUint64(size[:], uint64(len(part)))
 		h.Write(size[:])
 		h.Write([]byte(part))
+	}
+
+	if checksum, ok := opid.BodyChecksum(id, body); ok {
+		body = binary.BigEndian.AppendUint64(size[:0], checksum)
 	}
 	h.Write(body)
 	var sum [sha256.Size]byte

@@ -1,6 +1,12 @@
 package causal
 
-import "testing"
+import (
+	"encoding/hex"
+	"testing"
+
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/internal/opid"
+)
 
 func TestNewOpID_DependsOnAllInputs(t *testing.T) {
 	base := NewOpID("secret", "name", "PUT", []byte("body"))
@@ -17,6 +23,20 @@ func TestNewOpID_DependsOnAllInputs(t *testing.T) {
 	} {
 		if id == base {
 			t.Errorf("%s: ID did not change", name)
+		}
+	}
+}
+
+// Nodes of different releases must derive the same record from an ID, and a generated ID must not hide a new body.
+func TestNewOpID_GeneratedIDs(t *testing.T) {
+	for level, want := range map[int]string{formatlevel.BodyChecksums - 1: "c76e31093f610c3ec83d198d03161246", formatlevel.BodyChecksums: "bb0a09b228ba05b69018f2ad78dbe2c7"} {
+		id := opid.New(func() uint64 { return 7 }, level)
+		derived := NewOpID("secret", id, "put", []byte("body"))
+		if got := hex.EncodeToString(derived[:]); got != want {
+			t.Errorf("level %d: the record of %s is %s, want %s", level, id, got, want)
+		}
+		if derived == NewOpID("secret", id, "put", []byte("bodY")) {
+			t.Errorf("level %d: the record does not depend on the body", level)
 		}
 	}
 }

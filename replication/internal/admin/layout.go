@@ -31,7 +31,7 @@ func (op *Operator) buildLayout(state *ring.State) request.Layout {
 	if state == nil {
 		return request.Layout{}
 	}
-	l := request.Layout{Cluster: state.Cluster, Document: state.Name(), Partitions: state.Partitions}
+	l := request.Layout{Cluster: state.Cluster, Document: state.Name(), Level: state.Format, Partitions: state.Partitions}
 	for _, b := range state.Buckets {
 		if b.Coordinator == "" {
 			continue

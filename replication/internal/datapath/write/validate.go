@@ -3,11 +3,10 @@ package write
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"log/slog"
 
+	"github.com/hengedb/henge/internal/opid"
 	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
@@ -325,20 +324,7 @@ func (req *writeRequest) contextPredatesBucket(state *ring.State) bool {
 func (req *writeRequest) assignOpID(state *ring.State, rand func() uint64) {
 	req.clientOpID = req.options.OpID
 	if req.clientOpID == "" {
-		req.clientOpID = NewOperationID(rand)
+		req.clientOpID = opid.New(rand, state.Format)
 	}
 	req.opID = causal.NewOpID(string(state.Secret), req.clientOpID, req.op, req.value)
-}
-
-// NewOperationID returns a random operation ID.
-func NewOperationID(rand func() uint64) string {
-	var text [32]byte
-	return string(appendHex64(appendHex64(text[:0], rand()), rand()))
-}
-
-// appendHex64 appends n as 16 hexadecimal digits.
-func appendHex64(dst []byte, n uint64) []byte {
-	var raw [8]byte
-	binary.BigEndian.PutUint64(raw[:], n)
-	return hex.AppendEncode(dst, raw[:])
 }
