@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
 
@@ -133,6 +135,110 @@ func TestContention_GroupSharesOutcome(t *testing.T) {
 				t.Errorf("cut off %t: the outcomes are %v, want %v", isCutOff, outcomes, want)
 			}
 		})
+	}
+}
+
+// inOneGroup starts the writes in order while the key is locked, and returns when all have ended. The lock is released
+// after the given delay.
+func (n *testNode) inOneGroup(t *testing.T, key storage.Key, delay time.Duration, count int, write func(i int)) {
+	var writers sync.WaitGroup
+	must.Get(n.store.Write(t.Context(), key, storage.KindJoin, func(*storage.Tx) error {
+		for i := range count {
+			writers.Go(func() { write(i) })
+			synctest.Wait()
+		}
+		time.Sleep(delay)
+		return nil
+	}))(t)
+	writers.Wait()
+}
+
+// Writes that wait for an ordinary key share one commit and one message per replica, and each has its own effect.
+func TestContention_PlainWritesShareCommits(t *testing.T) {
+	const writes = 20
+	for policy, want := range map[string]string{ring.PolicySiblings: `{"n":20}`, ring.PolicyLWW: `{"n":20}`, ring.PolicyMerge: `{"n":210}`} {
+		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+			key.Key = p[0].anotherKeyOf(t, key)
+			commits, messages := p[0].store.Counters.Writes.Load(), p[0].Counters.Messages.Load()
+			receipts := make([]request.Receipt, writes)
+			p[0].inOneGroup(t, key, 0, writes, func(i int) {
+				send, body := p[0].Put, fmt.Sprintf(`{"n":%d}`, i+1)
+				if policy == ring.PolicyMerge {
+					send, body = p[0].Merge, `{"inc":`+body+`}`
+				}
+
+				var err error
+				receipts[i], err = send(t.Context(), key.Bucket, key.Key, []byte(body), request.WriteOptions{W: request.All})
+				if r := receipts[i]; err != nil || r.Durable != 3 || r.Created != (i == 0) {
+					t.Errorf("%s: write %d returned %+v, %v", policy, i, r, err)
+				}
+			})
+
+			commits, messages = p[0].store.Counters.Writes.Load()-commits, p[0].Counters.Messages.Load()-messages
+			if commits != 1 || messages != 2 {
+				t.Errorf("%s: %d writes took %d commits and %d messages, want 1 and 2", policy, writes, commits, messages)
+			}
+			if value := must.Get(p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: 1}))(t); string(value.Latest()) != want {
+				t.Errorf("%s: a replica has %q, want %q", policy, value.Latest(), want)
+			}
+			if policy != ring.PolicyMerge && receipts[0].ETag == receipts[1].ETag {
+				t.Errorf("%s: two writes have the ETag %q", policy, receipts[0].ETag)
+			}
+		})
+	}
+}
+
+// With one replica cut off, only the writes that need all three fail, wherever they are in the queue.
+func TestContention_GroupNeedsQuorum(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.disconnect(p[2], p[:2]...)
+		quorums := []request.Count{request.Quorum, request.All, request.All, request.Quorum, request.Quorum}
+		p[0].inOneGroup(t, key, 0, len(quorums), func(i int) {
+			want := request.Done
+			if quorums[i] == request.All {
+				want = request.Unknown
+			}
+			if err := p[0].putRetried(t, key, request.WriteOptions{W: quorums[i]}); request.OutcomeOf(err) != want {
+				t.Errorf("write %d returned %v, want the outcome %q", i, err, want)
+			}
+		})
+	})
+}
+
+// A write that expires or times out before its group has the key lock stores nothing, and does not affect the others,
+// whether it is the group's leader or not.
+func TestContention_GroupOmitsLateWrites(t *testing.T) {
+	for late := range 3 {
+		for _, isTimeout := range []bool{false, true} {
+			inSlowCluster(t, 3, ring.PolicyMerge, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+				key.Key = p[0].anotherKeyOf(t, key)
+				p[0].inOneGroup(t, key, 100*time.Millisecond, 3, func(i int) {
+					o, want := request.WriteOptions{}, request.Done
+					switch {
+					case i == late && isTimeout:
+						o, want = request.WriteOptions{Timeout: 50 * time.Millisecond}, request.None
+					case i == late:
+						o, want = p[0].attemptWithin(50*time.Millisecond), request.None
+					}
+					if err := p[0].mergeUpdate(t, key, `{"inc":{"n":1}}`, o); request.OutcomeOf(err) != want {
+						t.Errorf("write %d returned %v, want the outcome %q", i, err, want)
+					}
+				})
+				p[1].expectValues(t, key, `{"n":2}`)
+			})
+		}
+	}
+}
+
+// anotherKeyOf returns a key that has never been written, and has the same replicas as the given one.
+func (n *testNode) anotherKeyOf(t *testing.T, key storage.Key) string {
+	t.Helper()
+	partitions := n.agent.ClusterState().Partitions
+	for i := 0; ; i++ {
+		other := storage.Key{Bucket: key.Bucket, Key: fmt.Sprint("another", i)}
+		if other.Position().Partition(partitions) == key.Position().Partition(partitions) {
+			return other.Key
+		}
 	}
 }
 

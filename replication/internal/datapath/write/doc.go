@@ -12,5 +12,5 @@
 // The plan and the computation of the next object (mutation.go, proposal.go) are pure. The protocols share their I/O:
 // the first phase (prepare_round.go), the local commit (local.go) and the fan-out to the replicas (round.go).
 // retried.go has the rules for a write of which several copies may exist, and unit.go lets plain puts share
-// their messages.
+// their messages. quorum_group.go and register_group.go let the writes of a contended key share a commit.
 package write

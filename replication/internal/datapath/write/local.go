@@ -182,20 +182,28 @@ func (q *quorumWrite) writeLocal(ctx context.Context, w *Operation, apply applyF
 		local.op = w.req.opID
 	}
 
-	local.commit, err = wp.Store.WriteThen(ctx, w.Key, w.req.writeKind(), func(tx *storage.Tx) error {
-		if err := wp.checkRoute(tx, &w.Route); err != nil {
-			return err
-		}
-		if w.Placement.IsReplica {
-			return q.writeObject(tx, w, apply)
-		}
-		return q.writeHint(tx, w, apply)
-	}, local.fsync.resolve)
+	if q.member.w != nil {
+		err = q.storeInGroup(ctx)
+	} else {
+		change := func(tx *storage.Tx) error { return q.writeTx(tx, w, apply) }
+		local.commit, err = wp.Store.WriteThen(ctx, w.Key, w.req.writeKind(), change, local.fsync.resolve)
+	}
 
 	if errors.Is(err, storage.ErrEpoch) {
 		w.Outcome.discardVersion() // it may include values whose tombstones have been collected
 	}
 	return wp.endLocalWrite(ctx, &w.Route, local, err)
+}
+
+// writeTx is the part of writeLocal that runs under the key lock.
+func (q *quorumWrite) writeTx(tx *storage.Tx, w *Operation, apply applyFunc) error {
+	if err := q.writes.checkRoute(tx, &w.Route); err != nil {
+		return err
+	}
+	if w.Placement.IsReplica {
+		return q.writeObject(tx, w, apply)
+	}
+	return q.writeHint(tx, w, apply)
 }
 
 func (q *quorumWrite) writeObject(tx *storage.Tx, w *Operation, apply applyFunc) error {

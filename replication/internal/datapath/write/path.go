@@ -33,6 +33,7 @@ type Path struct {
 	registerLocks keyLocks      // let one request at a time propose for a linearizable key
 	updateLocks   keyLocks      // keep other writes from coming between the read and the write of an atomic update
 	takeovers     takeoverTable
+	groupSlots    [numGroupSlots]groupSlot
 }
 
 // createBucketFunc auto-creates a bucket within the timeout, which it may exceed if canExtend is set.
@@ -169,6 +170,9 @@ func (wp *Path) Coordinate(ctx context.Context, w *Operation) (request.Receipt, 
 
 	if err := attempt.Prepare(ctx, w); err != nil {
 		return request.Receipt{}, err
+	}
+	if q, ok := attempt.(*quorumWrite); ok && wp.canJoinGroup(w) {
+		return q.commitInGroup(ctx, w)
 	}
 	return Commit(ctx, attempt, w)
 }

@@ -27,7 +27,8 @@ type quorumWrite struct {
 	read   *causal.Object   // what Prepare has read from other nodes, if anything
 	noop   *request.Receipt // set if that read has shown that there is nothing to write
 	local  localWrite
-	unlock func() // set by lockForUpdate
+	unlock func()      // set by lockForUpdate
+	member groupMember // set by commitInGroup
 }
 
 // Prepare implements Attempt.

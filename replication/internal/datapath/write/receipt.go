@@ -1,6 +1,8 @@
 package write
 
 import (
+	"slices"
+
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/read"
@@ -59,6 +61,17 @@ func (wp *Path) buildReceipt(w *Operation, local *localWrite, calls []*fanout.Ca
 		receipt.Context = read.ContextToken(w.Placement.State, w.Bucket, w.Key, written)
 		receipt.ETag = read.ETagOf(live)
 	}
+	return receipt
+}
+
+// buildSharedReceipt returns the receipt of a write that the acks of a later write of its group have completed.
+func (wp *Path) buildSharedReceipt(w *Operation, local *localWrite, later *request.Receipt) request.Receipt {
+	receipt := wp.buildReceipt(w, local, nil, nil)
+	receipt.Acks = later.Acks
+	receipt.Primary = later.Primary
+	receipt.Durable = later.Durable
+	receipt.Hinted = later.Hinted
+	receipt.Results = slices.Clone(later.Results)
 	return receipt
 }
 
