@@ -28,6 +28,7 @@ type simConn struct {
 	readDeadline  connDeadline
 	writeDeadline connDeadline
 	resetSent     bool
+	delayedFrames int // see sendFrameLocked
 }
 
 var _ net.Conn = (*simConn)(nil)
@@ -91,6 +92,9 @@ func (c *simConn) Write(p []byte) (int, error) {
 			return sent, os.ErrDeadlineExceeded
 		case sent == len(p):
 			return sent, nil
+		case sent == 0 && c.reordersLocked(p):
+			c.sendFramesLocked(p)
+			return len(p), nil
 		case c.out.inFlight < sendWindow:
 			n := min(len(p)-sent, sendWindow-c.out.inFlight)
 			c.out.sendLocked(streamSegment{data: append([]byte(nil), p[sent:sent+n]...)})

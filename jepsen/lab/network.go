@@ -26,6 +26,7 @@ type Network struct {
 	links       map[directedLink]*linkState
 	parkedDials []*pendingDial // blocked by a cut link or a powered-off machine
 	onChange    func()         // called after a link or host changes state; set by OnChange
+	reordering  reordering
 
 	// For checkFaults.
 	faultTargets map[string]bool // the hosts that faults have named
@@ -198,6 +199,7 @@ func (n *Network) Split(groups ...[]string) {
 // Heal restores all links and removes all added delay and loss.
 func (n *Network) Heal() {
 	n.mu.Lock()
+	n.reordering = reordering{}
 	links := slices.SortedFunc(maps.Keys(n.links), compareLinks)
 	for _, state := range n.links {
 		state.delay, state.loss = 0, 0

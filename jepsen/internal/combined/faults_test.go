@@ -28,6 +28,7 @@ func faultKinds() []faultKind {
 		{name: "isolation", chance: 0.8, draw: (*planner).isolate},
 		{name: "oneway", chance: 0.4, draw: (*planner).cutLinks},
 		{name: "slow", chance: 0.25, draw: (*planner).slowLinks},
+		{name: "reorder", chance: 0.25, draw: (*planner).reorder},
 		{name: "reset", chance: 0.25, draw: (*planner).reset},
 		{name: "kill", chance: 0.3, draw: (*planner).kill},
 		{name: "power", chance: 0.3, draw: (*planner).powerOff},
@@ -269,6 +270,12 @@ func (p *planner) slowLinks(in incident) {
 	p.during(in, slow, lab.Step{Do: lab.EndHeal})
 }
 
+func (p *planner) reorder(in incident) {
+	maxDelay := draw.Pick(p.r, 100*time.Millisecond, 400*time.Millisecond, 800*time.Millisecond, 800*time.Millisecond, 3*time.Second)
+	step := lab.Step{Do: lab.FaultReorder, Node: draw.Pick(p.r, "", in.victim, in.victim, in.victim), Delay: maxDelay, Loss: draw.Pick(p.r, 0.02, 0.1, 0.2)}
+	p.during(in, step, lab.Step{Do: lab.EndHeal})
+}
+
 func (p *planner) reset(in incident) {
 	p.add(draw.Pick(p.r, in.from, in.to-1), lab.Step{Do: lab.FaultReset, Node: in.victim})
 }
@@ -504,5 +511,8 @@ func (c *config) drawCreationTime(r *rand.Rand) time.Duration {
 	if len(splits) == 0 {
 		return draw.Between(r, time.Second, runLength/2)
 	}
-	return draw.Pick(r, splits...).At + time.Millisecond
+
+	// Prefer one whose minority has a sloppy quorum.
+	r.Shuffle(len(splits), func(i, j int) { splits[i], splits[j] = splits[j], splits[i] })
+	return slices.MaxFunc(splits, func(a, b lab.Step) int { return len(a.Groups[0]) - len(b.Groups[0]) }).At + time.Millisecond
 }

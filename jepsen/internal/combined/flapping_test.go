@@ -15,21 +15,23 @@ import (
 const (
 	// withFlapping selects such a plan. It is not drawn like other traits, because it changes their chances.
 	withFlapping   = "flapping"
-	flappingChance = 0.33
+	flappingChance = 0.5
 
 	// sequenceLead is how long before a fault sequences start, so that it can strike any of their steps.
 	sequenceLead = 12 * time.Millisecond
+	// reorderLength is how long messages are reordered at a time. Sequences start throughout.
+	reorderLength = 2500 * time.Millisecond
 )
 
 // flappingChances favors what causes retries, at the expense of what the allowances excuse and what is slow with many keys.
 var flappingChances = map[string]float64{
 	features.Sequences: 1, features.WithFavorites: 1, features.WithHTTP: 1, features.WithProxy: 0.9, features.Races: 0.6,
-	features.WithWeakQuorums: 0.4,
-	"split":                  0.9, "redis": 0.8, "hashes": 0.7, "documents": 0.7, "reset": 0.6, "slow": 0.5, "oneway": 0.7, "stall": 0.4, longStall: 0.4,
+	features.WithWeakQuorums: 0.4, "reorder": 0.6,
+	"split": 0.9, "redis": 0.8, "hashes": 0.7, "documents": 0.7, "reset": 0.6, "slow": 0.5, "oneway": 0.7, "stall": 0.4, longStall: 0.4,
 
 	features.WithTTLs: 0.15, features.WithDefaultTTL: 0, features.WithLinearizable: 0.1, features.WithLargeValues: 0,
 	"clock": 0, allClocks: 0.25, "kill": 0.15, "power": 0.1, "bucket drops": 0, "setting changes": 0,
-	"batches": 0.15, "pipelines": 0.15, "transactions": 0, "scans": 0.05, "range deletes": 0.05, "scripts": 0.1, "updates": 0.2,
+	"hot keys": 0.1, "batches": 0.15, "pipelines": 0.15, "transactions": 0, "scans": 0.05, "range deletes": 0.05, "scripts": 0.1, "updates": 0.2,
 	"feeds": 0.05, "backups": 0, "near caches": 0, "locks": 0.1, "quotas": 0, withGC: 0.15, withLateChange: 0,
 }
 
@@ -38,6 +40,12 @@ func (p *planner) drawFlapping(faults []faultKind) {
 	brief := kindsNamed(faults, "split", "isolation", "oneway", "slow", "reset", "stall", "kill", "power", model.ClientLinkFault)
 	for at := 2 * time.Second; at < runLength-3*time.Second; {
 		in := incident{from: at, to: at + p.millis(50, draw.Pick(p.r, 400, 1000, 2500)), victim: draw.Pick(p.r, p.members...)}
+		if p.Enabled["reorder"] && p.r.IntN(3) > 0 {
+			in.to = at + reorderLength
+			p.reorder(in)
+			at = in.to + p.millis(30, 300)
+			continue
+		}
 		p.drawSome(draw.Pick(p.r, brief, brief, kindsNamed(brief, "split", "isolation")), draw.Pick(p.r, 1, 1, 1, 2), in)
 
 		// A second fault strikes the requests that are failing over from the first.

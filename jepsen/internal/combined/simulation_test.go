@@ -261,6 +261,14 @@ func (s *simulation) awaitCollection() {
 // sendBurst sends requests just before a step: to its victim, or to any node before a partition heals.
 func (s *simulation) sendBurst(r *rand.Rand, step lab.Step, victim *lab.Node) {
 	switch {
+	case s.Enabled[withFlapping] && step.Do == lab.FaultReorder:
+		for range 5 {
+			node := s.workload.DrawNode(r)
+			if victim != nil {
+				node = labNode{victim, s.cluster}
+			}
+			s.workload.StartSequences(r, node, reorderLength)
+		}
 	case s.Enabled[withFlapping] && victim != nil:
 		s.workload.StartSequences(r, labNode{victim, s.cluster}, sequenceLead)
 		s.workload.StartSequences(r, labNode{victim, s.cluster}, draw.Pick(r, 100*time.Millisecond, 500*time.Millisecond))

@@ -81,13 +81,15 @@ func createRegisterBucket(w *Workload, r *rand.Rand) {
 		c.finish(o, err)
 		w.hasRegisterBucket.Store(err == nil || errors.Is(err, henge.ErrBucketExists))
 		if err == nil {
-			c.key = w.newID("new")
-			putAndReadEverywhere(c)
+			for range burstSize {
+				w.tasks.Go(w.drawSession(r, c.feature, c.node, c.bucket, w.newID("new")).putAndReadEverywhere)
+			}
 		}
 	}
 }
 
-func putAndReadEverywhere(c *session) {
+func (c *session) putAndReadEverywhere() {
+	c.pause(draw.Between(c.r, 0, BurstLead))
 	putBlindly(c)
 	for _, c.node = range c.cluster.Members() {
 		_, _ = c.Get(c.ctx, c.key, henge.ReadOptions{})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/history"
@@ -57,6 +58,10 @@ func toggleField(c *session) {
 		c.finish(o, err)
 		return isUnknown(o)
 	})
+
+	c.pause(time.Microsecond) // so that the model can order the read
+	c.node, c.quorums = c.DrawNode(c.r), model.StrongQuorums
+	_, _ = c.Get(c.ctx, c.key, henge.ReadOptions{})
 }
 
 // observeHash records a hash, in the form that it has outside the Redis protocol, as the result of a read.

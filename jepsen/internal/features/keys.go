@@ -109,6 +109,17 @@ func writeConditionally(c *session) {
 	_, _ = c.Put(c.ctx, c.key, c.newValue(), options)
 }
 
+// crowdKey sends writes of one key through one node at the same instant, so that its coordinator commits them as a group.
+func crowdKey(c *session) {
+	f := Feature{Name: c.feature, act: draw.Pick(c.r, putBlindly, putBlindly, putWithContext)}
+	if c.Enabled["documents"] && c.r.IntN(3) == 0 {
+		c.bucket, f.act = model.DocumentBucket, addElement
+	}
+	for range draw.Pick(c.r, 3, 4, model.RecentOperations+4) {
+		c.startActionAfter(0, c.r, f, c.node, c.bucket, c.key)
+	}
+}
+
 // update runs an optimistic update. Those of a contended key take turns.
 func update(c *session) { c.contend(updateOnce) }
 

@@ -58,6 +58,10 @@ func runSequence(c *session) {
 	for range draw.Pick(c.r, 2, 2, 2, 3, 4) {
 		step := c.drawSession(c.r, c.feature, c.node, cmp.Or(kind.bucket, c.bucket), key)
 		began := c.Now()
+		if pickFavorite(&c.Config, c.r, "rival steps", false, false, false, true) {
+			rival := Feature{Name: c.feature, act: draw.Pick(c.r, kind.steps...)}
+			c.startActionAfter(draw.Between(c.r, 0, 150*time.Millisecond), c.r, rival, c.DrawNode(c.r), step.bucket, key)
+		}
 		draw.Pick(c.r, kind.steps...)(step)
 
 		// Wait until timestamps order the steps, and sometimes until ballots do too.
