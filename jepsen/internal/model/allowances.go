@@ -37,7 +37,7 @@ func citations() map[allowance]string {
 		missedSibling:  "a put can leave the previous value as a sibling",
 		wrongClock:     "Wrong clocks shift expiry and reorder `lww` writes",
 		reservedTime:   "for a few seconds after a crash or a stalled fsync",
-		bucketDrop:     "A node serves a dropped bucket until it learns of the drop",
+		bucketDrop:     "A node serves a dropped bucket until it learns of the drop, and in a recreated bucket a late attempt is a new write",
 		rolledBackDisk: "Until it has been repaired, strict reads can be stale",
 		weakWrite:      "A crash can lose a write with `sync=false`, and a lost disk one with `w=1`",
 		sloppyQuorum:   "a sloppy read can be stale",

@@ -55,6 +55,16 @@ func TestAllowances_AreNarrow(t *testing.T) {
 	clockThenSplit := append(fastClock(90, 110)[1:], fault("split", 100.5, 110))
 	bothKept := []Operation{acknowledged, put(101, "b"), final("a", "b")}
 
+	// In these, an attempt is held back until its bucket has been recreated, or until the clocks have stepped back.
+	rejectedUntil := func(delivery float64) []Operation {
+		o := plainRetry
+		o.Outcome, o.LastDelivery = history.Fail, seconds(delivery)
+		drop := Operation{F: history.Admin, Feature: "bucket drops", Began: seconds(102)}
+		return []Operation{o, drop, final("a")}
+	}
+	undoneLate := []Operation{unknown, put(125, "b"), final("a")}
+	clocksBack := evidence.Fault{Kind: "clock", From: seconds(110), To: seconds(124), Offset: -37 * time.Second}
+
 	// In these, a client reads one copy of a put and replaces it, and another copy outlives that and further writes.
 	sloppy := Quorums{Strict: henge.Off}
 	otherCopy := func(dot string, q Quorums, overwrites int) []Operation {
@@ -80,6 +90,11 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"late copy after a stall":        {LWWBucket, undone(acknowledged), []evidence.Fault{fault("stall", 99, 105)}, ""},
 		"late copy replaces a sibling":   {SiblingsBucket, undone(acknowledged), []evidence.Fault{split}, ""},
 		"unknown outcome":                {LWWBucket, undone(unknown), nil, unknownOutcome},
+		"held back, then clocks step":    {SiblingsBucket, undoneLate, []evidence.Fault{fault("split", 99, 120), clocksBack}, unknownOutcome},
+		"held back, with right clocks":   {SiblingsBucket, undoneLate, []evidence.Fault{fault("split", 99, 120)}, ""},
+		"delivered before clocks step":   {SiblingsBucket, undoneLate, []evidence.Fault{fault("split", 90, 91), clocksBack}, ""},
+		"arrives after a bucket drop":    {LWWBucket, rejectedUntil(105), nil, bucketDrop},
+		"arrives before a bucket drop":   {LWWBucket, rejectedUntil(101), nil, ""},
 		"no deadline":                    {LWWBucket, undone(plainRetry), nil, ""},
 		"no deadline, in a partition":    {LWWBucket, undone(plainRetry), []evidence.Fault{split}, noDeadline},
 		"recent crash":                   {LWWBucket, undone(acknowledged), []evidence.Fault{fault("kill", 99, 99.5)}, reservedTime},
@@ -106,7 +121,10 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var r Recorder
 			for _, o := range tc.ops {
-				o.Bucket, o.Key = tc.bucket, "k"
+				o.Bucket = tc.bucket
+				if o.F != history.Admin {
+					o.Key = "k"
+				}
 				o.Ended = o.Began + time.Millisecond
 				o.Outcome = cmp.Or(o.Outcome, history.OK)
 				o.Quorums = cmp.Or(o.Quorums, StrongQuorums)

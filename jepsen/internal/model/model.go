@@ -55,11 +55,6 @@ func New(r *Recorder, options Options) *Model {
 		if byName[name] == nil {
 			byName[name] = &keyHistory{bucket: o.Bucket, key: o.Key, drops: m.drops[o.Bucket], byID: make(map[string]*Operation)}
 		}
-
-		// A final rejection is dropped with its bucket, so a late attempt without a deadline is a new write.
-		if !o.MayHaveEffect() && o.LacksDeadline && o.Attempts > 1 && m.isDroppedBefore(o, m.latestArrival(o)) {
-			o.Outcome = history.Info
-		}
 		m.markLinearizable(o)
 		byName[name].add(o)
 	}
@@ -96,7 +91,7 @@ func (m *Model) keysOf(buckets ...string) []*keyHistory {
 func (m *Model) classifyAll() {
 	for _, k := range m.keys {
 		for _, o := range k.all {
-			o.derived = derived{latestEffect: m.findLatestEffect(o)}
+			o.derived = derived{latestEffect: m.findLatestEffect(o), mayOutliveBucket: m.mayOutliveBucket(o)}
 			o.timeError = m.clockErrorOf(o)
 		}
 

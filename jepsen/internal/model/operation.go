@@ -82,6 +82,7 @@ type Operation struct {
 type derived struct {
 	isDurable, isStrong, isExclusive bool          // see the package comment
 	latestEffect                     time.Duration // see Model.findLatestEffect
+	mayOutliveBucket                 bool          // see Model.mayOutliveBucket
 	earliestStamp, latestStamp       time.Duration
 	timeError                        time.Duration // see Model.clockErrorOf
 	earliestExpiry                   time.Duration // caches Model.earliestExpiry
@@ -95,8 +96,8 @@ func (o *Operation) follows(other *Operation) bool {
 // IsOK reports whether the operation has succeeded.
 func (o *Operation) IsOK() bool { return o.Outcome == history.OK }
 
-// MayHaveEffect reports whether the operation has succeeded or has an unknown outcome.
-func (o *Operation) MayHaveEffect() bool { return o.Outcome != history.Fail }
+// MayHaveEffect reports whether the operation has succeeded, has an unknown outcome, or may be applied as a new one.
+func (o *Operation) MayHaveEffect() bool { return o.Outcome != history.Fail || o.mayOutliveBucket }
 
 func (o *Operation) isWrite() bool { return o.F == history.Put || o.F == history.Delete }
 

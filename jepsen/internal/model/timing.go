@@ -133,6 +133,12 @@ func (m *Model) mayMissRetry(o *Operation, end time.Duration) bool {
 	return mayBeCollected || mayBeUnreachable || m.isDroppedBefore(o, end)
 }
 
+// mayOutliveBucket reports whether an attempt without a deadline may have reached a recreated bucket, where it is a new
+// write even if another attempt was finally rejected.
+func (m *Model) mayOutliveBucket(o *Operation) bool {
+	return o.LacksDeadline && o.Attempts > 1 && m.allows(bucketDrop) && m.isDroppedBefore(o, m.latestArrival(o))
+}
+
 // isDroppedBefore reports whether the bucket of a request was dropped between its start and the given time.
 func (m *Model) isDroppedBefore(o *Operation, end time.Duration) bool {
 	return slices.ContainsFunc(m.drops[o.Bucket], func(d *Operation) bool { return o.Began <= d.Ended && d.Began <= end })
