@@ -65,6 +65,16 @@ func TestAllowances_AreNarrow(t *testing.T) {
 	undoneLate := []Operation{unknown, put(125, "b"), final("a")}
 	clocksBack := evidence.Fault{Kind: "clock", From: seconds(110), To: seconds(124), Offset: -37 * time.Second}
 
+	// In these, an element that was removed returns, and the first attempt to add it has arrived at the given time.
+	const grace = 200 * time.Second
+	addedAgain := func(delivery float64) []Operation {
+		add := Operation{F: history.Update, ID: "a", Began: seconds(100), Attempts: 2, LacksDeadline: true, LastDelivery: seconds(delivery)}
+		remove := Operation{F: history.Update, ID: "b", Began: seconds(101), Removes: "a"}
+		read := final("a", "b")
+		read.Number = 2
+		return []Operation{add, remove, read}
+	}
+
 	// In these, a client reads one copy of a put and replaces it, and another copy outlives that and further writes.
 	sloppy := Quorums{Strict: henge.Off}
 	otherCopy := func(dot string, q Quorums, overwrites int) []Operation {
@@ -95,6 +105,8 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"delivered before clocks step":   {SiblingsBucket, undoneLate, []evidence.Fault{fault("split", 90, 91), clocksBack}, ""},
 		"arrives after a bucket drop":    {LWWBucket, rejectedUntil(105), nil, bucketDrop},
 		"arrives before a bucket drop":   {LWWBucket, rejectedUntil(101), nil, ""},
+		"arrives after the grace period": {DocumentBucket, addedAgain(301), nil, noDeadline},
+		"arrives in the grace period":    {DocumentBucket, addedAgain(299), nil, ""},
 		"no deadline":                    {LWWBucket, undone(plainRetry), nil, ""},
 		"no deadline, in a partition":    {LWWBucket, undone(plainRetry), []evidence.Fault{split}, noDeadline},
 		"recent crash":                   {LWWBucket, undone(acknowledged), []evidence.Fault{fault("kill", 99, 99.5)}, reservedTime},
@@ -131,7 +143,7 @@ func TestAllowances_AreNarrow(t *testing.T) {
 				r.ops = append(r.ops, &o)
 			}
 
-			m := New(&r, Options{Nodes: 5, Replicas: 3, Faults: tc.faults})
+			m := New(&r, Options{Nodes: 5, Replicas: 3, Grace: grace, Faults: tc.faults})
 			_, report := m.Check(nil)
 			if (report.Valid() == checker.Invalid) != (tc.want == "") {
 				t.Errorf("the verdict is %s:\n%v", report.Valid(), report)

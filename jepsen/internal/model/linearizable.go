@@ -54,8 +54,8 @@ func (m *Model) checkLinearizable(h history.History) checker.Result {
 
 		validUntil := k.rolledBackAt
 		for _, o := range k.all {
-			if o.LacksDeadline && o.Attempts > 1 && o.MayHaveEffect() && m.Grace > 0 && m.latestArrival(o) > o.Began+m.Grace {
-				validUntil = min(validUntil, o.Began+m.Grace) // see noDeadline
+			if o.MayHaveEffect() && m.mayOutliveRecord(o) {
+				validUntil = min(validUntil, o.Began+m.Grace)
 			}
 		}
 

@@ -133,6 +133,13 @@ func (m *Model) mayMissRetry(o *Operation, end time.Duration) bool {
 	return mayBeCollected || mayBeUnreachable || m.isDroppedBefore(o, end)
 }
 
+// mayOutliveRecord reports whether an attempt without a deadline may have arrived after the grace period, when garbage
+// collection may have removed every record of the write.
+func (m *Model) mayOutliveRecord(o *Operation) bool {
+	isLate := m.Grace > 0 && m.latestArrival(o) > o.Began+m.Grace
+	return o.LacksDeadline && o.Attempts > 1 && isLate && m.allows(noDeadline)
+}
+
 // mayOutliveBucket reports whether an attempt without a deadline may have reached a recreated bucket, where it is a new
 // write even if another attempt was finally rejected.
 func (m *Model) mayOutliveBucket(o *Operation) bool {

@@ -93,7 +93,9 @@ func (m *Model) checkElement(result *checker.Result, k *keyHistory, read, add *O
 		if o.Removes != add.ID {
 			continue
 		}
-		if isShown && (o.HasContext || mustSee(o, add)) && mustSee(read, o) && !m.mayForgetCopy(k, add, o) {
+		isRemoved := (o.HasContext || mustSee(o, add)) && mustSee(read, o)
+		mayBeAddedAgain := m.mayOutliveRecord(add) && read.Ended > add.Began+m.Grace
+		if isShown && isRemoved && !mayBeAddedAgain && !m.mayForgetCopy(k, add, o) {
 			report(result, fmt.Sprintf("%v returned an element that %v had removed", read, o), add, o, read)
 		}
 	}
