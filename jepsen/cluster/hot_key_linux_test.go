@@ -15,7 +15,6 @@ import (
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/storage/causal"
 )
 
 const hotBucket = "hot"
@@ -28,6 +27,12 @@ func BenchmarkHotKey(b *testing.B) {
 			c := Run(b, Options{Nodes: 3, Binary: os.Getenv("HENGE_BINARY")})
 			clients := openHotBucket(b, c, client.BucketChange{Linearizable: &isLinearizable})
 
+			// A linearizable key is paced at about 1,000 writes per second, and rejects what waits for half a second.
+			writers := 512
+			if isLinearizable {
+				writers = 128
+			}
+
 			samples := map[string][]float64{}
 			add := func(name string, value float64) { samples[name] = append(samples[name], value) }
 			for round := 0; b.Loop(); round++ {
@@ -38,8 +43,13 @@ func BenchmarkHotKey(b *testing.B) {
 
 				// The concurrent puts also fill the history of a linearizable key.
 				hotKey := fmt.Sprint("hot", round)
-				add("failed-puts", float64(countFailedPuts(b, clients, hotKey)))
-				hot := sequentialPutCPU(b, c, clients[0], func(int) string { return hotKey })
+				sameKey := func(int) string { return hotKey }
+				hotRate, failed := measureConcurrentPuts(b, clients, writers, sameKey)
+				coldRate, _ := measureConcurrentPuts(b, clients, writers, strconv.Itoa)
+				add("hot-rate/cold-rate", hotRate/coldRate)
+				add("failed-puts", float64(failed))
+
+				hot := sequentialPutCPU(b, c, clients[0], sameKey)
 				add("hot-cpu/cold-cpu", hot/sequentialPutCPU(b, c, clients[0], strconv.Itoa))
 			}
 
@@ -96,15 +106,18 @@ func measureUpdates(b *testing.B, clients []*client.Bucket, key string) (perSeco
 	return updates / elapsed.Seconds(), float64(merges.Load()) / updates
 }
 
-// countFailedPuts sends causal.MaxHistory puts to one key, 128 at a time.
-func countFailedPuts(b *testing.B, clients []*client.Bucket, key string) int64 {
+// measureConcurrentPuts lets each writer send eight puts. With 128 writers, they fill the history of a linearizable key.
+func measureConcurrentPuts(b *testing.B, clients []*client.Bucket, writers int, keyOf func(int) string) (perSecond float64, failures int64) {
 	b.Helper()
+	puts := 8 * writers
+	began := time.Now()
+
 	var failed atomic.Int64
 	var group errgroup.Group
-	group.SetLimit(128)
-	for i := range causal.MaxHistory {
+	group.SetLimit(writers)
+	for i := range puts {
 		group.Go(func() error {
-			_, err := clients[i%len(clients)].Put(b.Context(), key, []byte(bulkValue), request.WriteOptions{})
+			_, err := clients[i%len(clients)].Put(b.Context(), keyOf(i), []byte(bulkValue), request.WriteOptions{})
 			if err != nil {
 				failed.Add(1)
 			}
@@ -115,7 +128,7 @@ func countFailedPuts(b *testing.B, clients []*client.Bucket, key string) int64 {
 	if err := group.Wait(); err != nil {
 		b.Logf("first failed put: %v", err)
 	}
-	return failed.Load()
+	return float64(int64(puts)-failed.Load()) / time.Since(began).Seconds(), failed.Load()
 }
 
 // sequentialPutCPU returns the seconds of CPU that the nodes spend on a fixed number of puts by one client.

@@ -1,12 +1,14 @@
 package combined
 
 import (
+	"math/rand/v2"
 	"time"
 
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/features"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/ring"
 )
 
 // A request is retried or fails over mostly in the moments before a fault is detected. An ordinary plan has four such
@@ -26,7 +28,7 @@ const (
 // flappingChances favors what causes retries, at the expense of what the allowances excuse and what is slow with many keys.
 var flappingChances = map[string]float64{
 	features.Sequences: 1, features.WithFavorites: 1, features.WithHTTP: 1, features.WithProxy: 0.9, features.Races: 0.6,
-	features.WithWeakQuorums: 0.4, "reorder": 0.6,
+	features.WithWeakQuorums: 0.5, "reorder": 0.6, "new bucket": 0.6,
 	"split": 0.9, "redis": 0.8, "hashes": 0.7, "documents": 0.7, "reset": 0.6, "slow": 0.5, "oneway": 0.7, "stall": 0.4, longStall: 0.4,
 
 	features.WithTTLs: 0.15, features.WithDefaultTTL: 0, features.WithLinearizable: 0.1, features.WithLargeValues: 0,
@@ -66,4 +68,13 @@ func (s *simulation) victimOf(step lab.Step) *lab.Node {
 		return s.lab.Node(step.Groups[0][0])
 	}
 	return s.lab.Node(step.Node + step.From)
+}
+
+// startSequences starts sequences that mostly depend on the victim. The layout does not change in such a plan.
+func (s *simulation) startSequences(r *rand.Rand, victim *lab.Node, within time.Duration) {
+	layout := s.layouts[0]
+	s.workload.StartSequences(r, labNode{victim, s.cluster}, within, func(bucket, key string) bool {
+		replicas := layout.Replicas[ring.PositionOf(bucket, key).Partition(layout.Partitions)]
+		return layout.Nodes[replicas[0]].Name == victim.Name()
+	})
 }

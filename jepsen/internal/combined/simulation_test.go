@@ -263,15 +263,11 @@ func (s *simulation) sendBurst(r *rand.Rand, step lab.Step, victim *lab.Node) {
 	switch {
 	case s.Enabled[withFlapping] && step.Do == lab.FaultReorder:
 		for range 5 {
-			node := s.workload.DrawNode(r)
-			if victim != nil {
-				node = labNode{victim, s.cluster}
-			}
-			s.workload.StartSequences(r, node, reorderLength)
+			s.startSequences(r, cmp.Or(victim, draw.Pick(r, s.lab.Members()...)), reorderLength)
 		}
 	case s.Enabled[withFlapping] && victim != nil:
-		s.workload.StartSequences(r, labNode{victim, s.cluster}, sequenceLead)
-		s.workload.StartSequences(r, labNode{victim, s.cluster}, draw.Pick(r, 100*time.Millisecond, 500*time.Millisecond))
+		s.startSequences(r, victim, sequenceLead)
+		s.startSequences(r, victim, draw.Pick(r, 100*time.Millisecond, 500*time.Millisecond))
 	case s.Enabled[withFlapping]:
 	case victim != nil && s.Enabled[features.WithSweeps] && step.Do != lab.EndStart:
 		s.workload.Sweep(r, func() features.Node { return labNode{victim, s.cluster} })

@@ -28,6 +28,7 @@ const (
 	WithProxy           = "faulty proxy" // most of those write through a proxy
 	WithFieldTTLs       = "field TTLs"
 	WithLinearizable    = "linearizable buckets"           // the lww bucket and the counters
+	WithAutoBuckets     = "auto buckets"                   // the default, unless a bucket is dropped
 	WithFavorites       = "favorites"                      // see pickFavorite
 	WithMediumTTLs      = "medium TTLs"                    // only for presets: reclaimable values that expire within the error of a clock
 	WithContenderClocks = "contenders' clocks"             // only for presets: those who compete for a lock have wrong clocks

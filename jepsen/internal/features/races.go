@@ -18,7 +18,7 @@ const racersPerVersion = 3
 
 // raceForKey races to create a new key, and then to replace or delete its value.
 func raceForKey(c *session) {
-	c.key = c.newID("race") // outside the ranges that other features scan and delete
+	c.key = c.newKey("race")
 	c.race(henge.WriteOptions{IfNoneMatch: "*"})
 	if value, err := c.Get(c.ctx, c.key, henge.ReadOptions{}); err == nil {
 		c.race(henge.WriteOptions{IfMatch: value.ETag})

@@ -13,12 +13,26 @@ import (
 // key, a concurrent or later write explains or hides most wrong results. Here they last until the final read.
 const Sequences = "sequences"
 
-// StartSequences starts sequences within the given time, half of them at one node.
-func (w *Workload) StartSequences(r *rand.Rand, node Node, within time.Duration) {
-	f := Feature{Name: Sequences, act: runSequence}
+// StartSequences starts sequences within the given time, half of them at one node. Most use a key for which
+// isCoordinator reports that node to be the coordinator, because a fault of another replica rarely causes a retry.
+func (w *Workload) StartSequences(r *rand.Rand, node Node, within time.Duration, isCoordinator func(bucket, key string) bool) {
+	f := Feature{Name: Sequences, act: func(c *session) {
+		c.prefersKey = isCoordinator
+		runSequence(c)
+	}}
 	for range burstSize {
 		w.startActionAfter(draw.Between(r, 0, within), r, f, draw.Pick(r, node, w.DrawNode(r)), w.drawBucket(r), "")
 	}
+}
+
+// newKey returns a key that has never been used, and is outside the ranges that other features scan and delete.
+func (c *session) newKey(prefix string) string {
+	const maxDraws = 4
+	key := c.newID(prefix)
+	for i := 1; i < maxDraws && c.prefersKey != nil && !c.prefersKey(c.bucket, key); i++ {
+		key = c.newID(prefix)
+	}
+	return key
 }
 
 // sequenceKind is a set of actions that can follow each other on one key.
@@ -39,8 +53,8 @@ func (c *session) drawSequenceKind() sequenceKind {
 		{"puts", c.lwwBucket(), writes, nil},
 		{"puts", "", steps{sendKeyBatch}, nil},
 		{"redis", c.lwwBucket(), steps{putBlindly, putBlindly, redisDelete, deleteByScript}, nil},
-		{"documents", "", steps{editDocument}, overwriteDocument},
-		{"hashes", "", steps{toggleField}, nil},
+		{"documents", model.DocumentBucket, steps{editDocument}, overwriteDocument},
+		{"hashes", model.CounterBucket, steps{toggleField}, nil},
 		{Races, "", steps{get, get, raceForKey}, nil},
 	}...)
 
@@ -52,11 +66,17 @@ func (c *session) drawSequenceKind() sequenceKind {
 
 // runSequence gives each step a client of its own, which stays at the node of the previous one or moves to another.
 func runSequence(c *session) {
-	key := c.newID("seq") // outside the ranges that other features scan and delete
 	kind := c.drawSequenceKind()
+	c.bucket = cmp.Or(kind.bucket, c.bucket)
+	prefix := "seq"
+	if c.bucket == model.CounterBucket {
+		prefix = hashPrefix + prefix
+	}
+	key := c.newKey(prefix)
 
 	for range draw.Pick(c.r, 2, 2, 2, 3, 4) {
-		step := c.drawSession(c.r, c.feature, c.node, cmp.Or(kind.bucket, c.bucket), key)
+		step := c.drawSession(c.r, c.feature, c.node, c.bucket, key)
+		step.prefersKey = c.prefersKey
 		began := c.Now()
 		if pickFavorite(&c.Config, c.r, "rival steps", false, false, false, true) {
 			rival := Feature{Name: c.feature, act: draw.Pick(c.r, kind.steps...)}

@@ -34,6 +34,8 @@ type session struct {
 	maxAttempts int        // of a write whose outcome is unknown
 	proxy       *proxyPlan // nil if writes go directly to the nodes
 
+	prefersKey func(bucket, key string) bool // see newKey; may be nil
+
 	last  *model.Operation            // the latest get or put
 	reads map[string][]model.Version  // by key: what the latest read returned
 	puts  map[string]*model.Operation // by ID, to recognize retries

@@ -81,7 +81,8 @@ func (w *Workload) CreateBuckets() error {
 	first := w.cluster.Nodes()[0].Process()
 
 	// A put would recreate a dropped bucket with another policy.
-	err := first.ChangeSettings(w.ctx, wire.SettingsChange{AutoBuckets: new(false)})
+	createsBuckets := w.Enabled[WithAutoBuckets] && !w.Enabled["bucket drops"]
+	err := first.ChangeSettings(w.ctx, wire.SettingsChange{AutoBuckets: &createsBuckets})
 	for _, name := range []string{model.SiblingsBucket, model.LWWBucket, model.DocumentBucket, model.CounterBucket, model.LockBucket, model.QuotaBucket} {
 		if settings, isUsed := w.bucketSettings(name); isUsed && err == nil {
 			_, err = first.CreateBucket(w.ctx, name, settings)
