@@ -22,6 +22,7 @@ const (
 	weakWrite      allowance = "sync=false or w=1"
 	sloppyQuorum   allowance = "sloppy quorum"
 	vanishedWrite  allowance = "copy of a lost write"
+	lostProposal   allowance = "scan of a proposal that loses"
 	racingRenewal  allowance = "renewal during a fault"
 	silentDelete   allowance = "delete of an expired value"
 )
@@ -42,6 +43,7 @@ func citations() map[allowance]string {
 		weakWrite:      "A crash can lose a write with `sync=false`, and a lost disk one with `w=1`",
 		sloppyQuorum:   "a sloppy read can be stale",
 		vanishedWrite:  "a feed can deliver a write that is then lost with its node",
+		lostProposal:   "can show a write in progress, even if it is then finally rejected",
 		racingRenewal:  "A read-modify-write can undo a concurrent TTL renewal",
 		silentDelete:   "A feed omits the delete of an expired value",
 	}

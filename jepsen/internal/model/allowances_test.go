@@ -75,6 +75,12 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		return []Operation{add, remove, read}
 	}
 
+	// In these, a scan returns a write to a linearizable key that is rejected.
+	scannedAt := func(at float64) []Operation {
+		rejected := Operation{F: history.Put, ID: "a", IsConditional: true, ExpiresAt: Never, Outcome: history.Fail, Began: seconds(100)}
+		return []Operation{rejected, {F: history.Get, IsScan: true, Began: seconds(at), Shown: []Version{{ID: "a"}}}}
+	}
+
 	// In these, a client reads one copy of a put and replaces it, and another copy outlives that and further writes.
 	sloppy := Quorums{Strict: henge.Off}
 	otherCopy := func(dot string, q Quorums, overwrites int) []Operation {
@@ -107,6 +113,10 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"arrives before a bucket drop":   {LWWBucket, rejectedUntil(101), nil, ""},
 		"arrives after the grace period": {DocumentBucket, addedAgain(301), nil, noDeadline},
 		"arrives in the grace period":    {DocumentBucket, addedAgain(299), nil, ""},
+		"scan of a proposal":             {RegisterBucket, scannedAt(100), []evidence.Fault{split}, lostProposal},
+		"scan after the rejection":       {RegisterBucket, scannedAt(101), []evidence.Fault{split}, ""},
+		"scan with one coordinator":      {RegisterBucket, scannedAt(100), nil, ""},
+		"scan of an ordinary rejection":  {LWWBucket, scannedAt(100), []evidence.Fault{split}, ""},
 		"no deadline":                    {LWWBucket, undone(plainRetry), nil, ""},
 		"no deadline, in a partition":    {LWWBucket, undone(plainRetry), []evidence.Fault{split}, noDeadline},
 		"recent crash":                   {LWWBucket, undone(acknowledged), []evidence.Fault{fault("kill", 99, 99.5)}, reservedTime},

@@ -50,7 +50,7 @@ func (m *Model) checkPhantoms(k *keyHistory, result *checker.Result) {
 			switch w := k.byID[v.ID]; {
 			case w == nil || w.Began > read.Ended:
 				report(result, fmt.Sprintf("%v returned %s, which nobody had written", read, v.ID), read)
-			case !w.MayHaveEffect():
+			case !w.MayHaveEffect() && !m.mayShowProposal(read, w):
 				report(result, fmt.Sprintf("%v returned %s, whose write was rejected with %s", read, v.ID, w.Code), w, read)
 			case m.hasExpiredInStall(w):
 				report(result, fmt.Sprintf("%v returned %s, whose write had timed out while its node was stalled", read, v.ID), w, read)
@@ -95,7 +95,8 @@ func (m *Model) explain(k *keyHistory, read *Operation) map[*Operation]bool {
 	explained := make(map[*Operation]bool)
 	var queue []*Operation
 	for _, w := range k.writes {
-		if !w.MayHaveEffect() || w.Began > read.Ended || w.ID == read.ID {
+		mayBeVisible := w.MayHaveEffect() || m.mayShowProposal(read, w)
+		if !mayBeVisible || w.Began > read.Ended || w.ID == read.ID {
 			continue
 		}
 
