@@ -235,7 +235,7 @@ func (n *testNode) anotherKeyOf(t *testing.T, key storage.Key) string {
 	t.Helper()
 	partitions := n.agent.ClusterState().Partitions
 	for i := 0; ; i++ {
-		other := storage.Key{Bucket: key.Bucket, Key: fmt.Sprint("another", i)}
+		other := storage.Key{Bucket: key.Bucket, Key: fmt.Sprint(key.Key, "+", i)}
 		if other.Position().Partition(partitions) == key.Position().Partition(partitions) {
 			return other.Key
 		}

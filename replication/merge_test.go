@@ -265,7 +265,9 @@ func TestMerge_DuplicateWriteStaysRemoved(t *testing.T) {
 					must.Do(t, merge(`{"set":{"keep":1}}`)(t, p[0], request.WriteOptions{W: request.All}))
 					c.disconnect(p[0], p[1:]...)
 					once := request.WriteOptions{OpID: "once"}
-					if err := tc.write(t, p[0], once); request.OutcomeOf(err) != request.Unknown {
+					first := once
+					first.Attempt = p[0].attemptWithin(time.Second).Attempt // without a deadline, a put would fail with its read
+					if err := tc.write(t, p[0], first); request.OutcomeOf(err) != request.Unknown {
 						t.Fatalf("write on the isolated node: %v", err)
 					}
 					must.Do(t, tc.write(t, p[1], once))

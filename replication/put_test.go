@@ -212,10 +212,12 @@ func TestPut_BackgroundLimitReached(t *testing.T) {
 // A full send queue is a local problem, and does not mark the peer down.
 func TestPut_FullSendQueueKeepsPeerUp(t *testing.T) {
 	inClusterWithEnv(t, 3, clusterEnv{write: limitBandwidth, queue: 1 << 20}, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
+		previous, p, _ := c.nthKey(0)
 		var rejected atomic.Int64
 		var puts sync.WaitGroup
 		for range 20 {
+			key := p[0].anotherKeyOf(t, storage.Key{Bucket: "default", Key: previous}) // puts of one key would share a message
+			previous = key
 			puts.Go(func() {
 				r, _ := p[0].Put(t.Context(), "default", key, make([]byte, 128<<10), request.WriteOptions{W: request.All})
 				for _, result := range r.Results {
