@@ -120,6 +120,20 @@ func TestRetried_HiddenCopyAfterFailover(t *testing.T) {
 	}
 }
 
+// A delete that finds nothing after a failover must still record itself. Its first copy may yet arrive, and is within
+// its deadline again if the clocks have stepped back.
+func TestRetried_FailoverPinsEmptyDelete(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		key.Key = p[0].anotherKeyOf(t, key)
+		c.disconnect(p[0], p[1:]...)
+		must.Get(p[2].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t)
+
+		if stored := must.Get(p[2].store.Read(t.Context(), key))(t); stored == nil || len(stored.Pins) != 1 {
+			t.Errorf("the key has the object %+v, want a tombstone with a pin", stored)
+		}
+	})
+}
+
 // The first coordinator succeeds after the failover. The put must still wait for the second, which pins it.
 func TestRetried_FailoverAwaitsLatestAttempt(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {

@@ -111,9 +111,10 @@ func (w *Operation) isNoop(read *causal.Object, responses request.Answers) bool 
 	}
 
 	// In an lww bucket, a tombstone also removes a value that any node which has not responded may have, even as a hint.
-	// And a repeatable write must record its operation, or its second copy would remove a later value.
+	// And a write that may be repeated or has failed over must record its operation, or its other copy would remove a
+	// later value.
 	mayExist := read != nil || isLWW(w.Bucket) && responses.Got < len(w.Placement.State.Members)
-	return !mayExist && !req.isRepeatable
+	return !mayExist && !req.isRepeatable && !w.Outcome.mayHaveCopy
 }
 
 // fetchSeenVersions reads from more nodes before an update of a JSON CRDT, if the client's causal context covers
