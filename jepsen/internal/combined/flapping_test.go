@@ -17,7 +17,7 @@ import (
 const (
 	// withFlapping selects such a plan. It is not drawn like other traits, because it changes their chances.
 	withFlapping   = "flapping"
-	flappingChance = 0.5
+	flappingChance = 0.33
 
 	// sequenceLead is how long before a fault sequences start, so that it can strike any of their steps.
 	sequenceLead = 12 * time.Millisecond
