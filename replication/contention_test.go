@@ -198,7 +198,10 @@ func TestContention_GroupNeedsQuorum(t *testing.T) {
 			if quorums[i] == request.All {
 				want = request.Unknown
 			}
-			if err := p[0].putRetried(t, key, request.WriteOptions{W: quorums[i]}); request.OutcomeOf(err) != want {
+
+			// Earlier writes have more time, so that they see the last one of their group fail.
+			o := request.WriteOptions{W: quorums[i], Timeout: time.Duration(len(quorums)-i) * time.Second}
+			if err := p[0].putRetried(t, key, o); request.OutcomeOf(err) != want {
 				t.Errorf("write %d returned %v, want the outcome %q", i, err, want)
 			}
 		})
