@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}
-	if err := c.peers.PullNewerState(ctx, req); err != nil {
+	if err := cmp.Or(c.peers.PullNewerState(ctx, req), c.checkConnection(req)); err != nil {
 		return message.Reply{Err: err}.Encode(encoding)
 	}
 
@@ -56,6 +57,19 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 
 	encoded, err := reply.Encode(encoding)
 	return encoded, errors.Join(err, c.replica.WaitForSendQueue(ctx, encoded))
+}
+
+var errClockSteppedBack = fmt.Errorf("%w: the cluster time has stepped back since the connection was opened", request.ErrNotReady)
+
+// checkConnection closes the connection of a forwarded request if it predates a step back of the cluster time. The
+// network may have held back a write on it, whose deadline has passed and now appears to be in the future. A sender that
+// is still waiting resends its request on a new connection.
+func (c *Coordinator) checkConnection(req *rpc.Request) error {
+	if !c.Skew.HasSteppedBackSince(req.ConnectedAt()) {
+		return nil
+	}
+	req.Disconnect(errClockSteppedBack)
+	return errClockSteppedBack
 }
 
 func (c *Coordinator) runForwarded(ctx context.Context, slot *datapath.Slot, header message.Forward, body []byte) message.Reply {

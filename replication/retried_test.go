@@ -121,7 +121,7 @@ func TestRetried_HiddenCopyAfterFailover(t *testing.T) {
 }
 
 // A delete that finds nothing after a failover must still record itself. Its first copy may yet arrive, and is within
-// its deadline again if the clocks have stepped back.
+// its deadline on a coordinator whose time is behind.
 func TestRetried_FailoverPinsEmptyDelete(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		key.Key = p[0].anotherKeyOf(t, key)

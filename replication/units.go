@@ -264,7 +264,7 @@ func (c *Coordinator) serveForwardUnit(ctx context.Context, req *rpc.Request) (r
 
 // runForwardedUnit admits forwarded puts, and stores their results in writes. An error rejects all of them.
 func (c *Coordinator) runForwardedUnit(ctx context.Context, req *rpc.Request, headers []message.Forward, values [][]byte, writes []write.UnitWrite) error {
-	if err := c.peers.PullNewerState(ctx, req); err != nil {
+	if err := cmp.Or(c.peers.PullNewerState(ctx, req), c.checkConnection(req)); err != nil {
 		return err
 	}
 	defer req.SendKeepAliveAfter(keepAliveDelay).Stop()

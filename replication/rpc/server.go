@@ -47,6 +47,14 @@ func (r *Request) SendKeepAliveAfter(delay time.Duration) clock.Timer {
 	})
 }
 
+// ConnectedAt returns when the call's connection was established, which was before the call was sent. It is for handlers
+// registered with Handle.
+func (r *Request) ConnectedAt() time.Time { return r.conn.connectedAt }
+
+// Disconnect closes the call's connection, which discards the calls that are still in transit on it. It is for handlers
+// registered with Handle.
+func (r *Request) Disconnect(cause error) { r.conn.fc.closeWithError(cause) }
+
 // Peer identifies the calling process.
 type Peer struct {
 	ID    ring.NodeID
@@ -146,7 +154,10 @@ func (e *Endpoint) serveCalls(fc *framedConn, hello Hello) {
 	}
 
 	ctx, cancel := context.WithCancel(e.ctx)
-	s := &serverConn{e: e, fc: fc, ctx: ctx, peer: Peer{hello.Node, hello.Nonce}, slots: make(chan struct{}, e.limits.inFlight)}
+	s := &serverConn{
+		e: e, fc: fc, ctx: ctx, peer: Peer{hello.Node, hello.Nonce}, slots: make(chan struct{}, e.limits.inFlight),
+		connectedAt: e.opts.Clock.Now(),
+	}
 	s.tasks.Go(fc.writeLoop)
 	err := s.readCalls()
 
@@ -169,6 +180,8 @@ type serverConn struct {
 	peer  Peer
 	slots chan struct{}
 	tasks sync.WaitGroup
+
+	connectedAt time.Time
 }
 
 func (s *serverConn) readCalls() error {

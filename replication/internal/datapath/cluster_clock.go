@@ -38,6 +38,11 @@ func (t *ClusterClock) Time() int64 { return t.Now().UnixMilli() }
 // late by that much.
 func (t *ClusterClock) RecentJump() time.Duration { return t.skew.RecentJump() }
 
+// MayHaveRevivedDeadlines reports whether a request that is still on its way can predate a step back of the cluster time.
+func (t *ClusterClock) MayHaveRevivedDeadlines() bool {
+	return t.skew.HasSteppedBackSince(t.clock.Now().Add(-causal.PinWindow))
+}
+
 // HistoryCutoff returns the time before which a linearizable write must have started for its outcome to be evicted. It
 // is causal.HistoryWindow ago, or earlier if the clocks may have jumped since.
 func (t *ClusterClock) HistoryCutoff() time.Time { return t.skew.EarliestWithin(causal.HistoryWindow) }
@@ -77,6 +82,11 @@ func (t *ClusterClock) NewDeadline(ctx context.Context, timeout time.Duration) (
 // write's timeout.
 func (t *ClusterClock) DeadlineTimestamp(d Deadline) causal.Stamp {
 	return causal.StampOf(d.at.Add(t.skew.Jumps() - d.jumps))
+}
+
+// StepBackSince returns how far the cluster time has jumped back since d was set.
+func (t *ClusterClock) StepBackSince(d Deadline) time.Duration {
+	return max(0, d.jumps-t.skew.Jumps())
 }
 
 // ExpiryOf returns the expiry of a put's value in Unix milliseconds, or 0 for none. The node that receives the request

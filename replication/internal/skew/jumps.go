@@ -9,6 +9,10 @@ import (
 // linearizable key, and sampleTTL, within which all nodes follow the jump.
 const jumpWindow = time.Minute
 
+// minStepBack is the smallest backward jump that counts as a step of the clocks. A sample errs by at most half of
+// probeTimeout, so two samples of a steady clock differ by less.
+const minStepBack = probeTimeout
+
 // jumpTracker compares the cluster time with the local monotonic clock. It keeps the lowest offset between the two in
 // the current and in the previous window.
 type jumpTracker struct {
@@ -17,6 +21,8 @@ type jumpTracker struct {
 	mu                     sync.Mutex
 	windowStart            time.Duration // since started
 	lowest, previousLowest time.Duration
+	latest                 time.Duration
+	steppedBackAt          time.Time // when the latest step back was noticed
 }
 
 // observe records the cluster time's offset from the local wall clock, and returns the result of Monitor.RecentJump.
@@ -26,6 +32,11 @@ func (t *jumpTracker) observe(now time.Time, clusterOffset time.Duration) time.D
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.latest-offset > minStepBack {
+		t.steppedBackAt = now
+	}
+	t.latest = offset
+
 	if uptime-t.windowStart >= jumpWindow {
 		t.windowStart = uptime
 		t.previousLowest = t.lowest
@@ -40,6 +51,18 @@ func (t *jumpTracker) observe(now time.Time, clusterOffset time.Duration) time.D
 func (m *Monitor) RecentJump() time.Duration {
 	now := m.opts.Clock.Now()
 	return m.recentJumps.observe(now, m.ClusterOffset(now))
+}
+
+// HasSteppedBackSince reports whether the cluster time has jumped back since the given reading of the local clock. A
+// deadline from before such a step may be in the future again, although its sender has seen it pass.
+func (m *Monitor) HasSteppedBackSince(since time.Time) bool {
+	now := m.opts.Clock.Now()
+	t := &m.recentJumps
+	t.observe(now, m.ClusterOffset(now))
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.steppedBackAt.After(since)
 }
 
 // EarliestWithin returns a lower bound on the cluster time during the last period, which must be less than a minute.

@@ -130,7 +130,7 @@ func (n *Network) Start(h *Host) {
 	}
 	var err error
 	h.RPC, err = rpc.New(rpc.Options{
-		Self: func() rpc.Hello { return rpc.Hello{Node: h.ID, Nonce: 1} }, Network: network, MaxQueue: n.opts.Queue,
+		Self: func() rpc.Hello { return rpc.Hello{Node: h.ID, Nonce: 1} }, Network: network, MaxQueue: n.opts.Queue, Clock: &h.Clock,
 		Document: func() uint64 {
 			if d := h.Agent.ClusterState(); d != nil {
 				return d.Version

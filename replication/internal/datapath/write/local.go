@@ -114,11 +114,13 @@ func inGeneration(o *causal.Object, bucket ring.Bucket) (*causal.Object, error) 
 
 // newMutation collects the inputs of a mutation. It runs under the key lock.
 func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoch, nextDot dotSource) mutation {
-	// A forwarding node's deadline is rounded down to a millisecond, so it may fail over at any time within that.
+	// The sender waits for its deadline by a monotonic clock, so a step back since the write arrived must not extend it.
 	now := wp.ClusterTime.Now()
-	stamp := causal.StampOf(now)
+	stamp := causal.StampOf(now.Add(wp.ClusterTime.StepBackSince(w.req.deadline)))
+
+	// A forwarding node's deadline is rounded down to a millisecond, so it may fail over at any time within that.
 	hasFailedOver := w.Forwarded && !w.wasQueuedInTime && stamp >= w.req.forwardDeadline
-	isPastDeadline := stamp > wp.ClusterTime.DeadlineTimestamp(w.req.deadline) || hasFailedOver
+	isPastDeadline := causal.StampOf(now) > wp.ClusterTime.DeadlineTimestamp(w.req.deadline) || hasFailedOver
 
 	return mutation{
 		req: &w.req, bucket: w.Bucket, now: now, epoch: epoch, nextDot: nextDot, read: read, prior: w.Outcome.version,

@@ -58,7 +58,8 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 	}
 
 	// No retry precedes the deadline of a first attempt, which therefore need not look for one.
-	if o.Attempt.Deadline != 0 && o.RetryAge <= 0 && !actsOnCurrentValue(req) {
+	isTimelyFirstAttempt := o.Attempt.Deadline != 0 && o.RetryAge <= 0 && !wp.ClusterTime.MayHaveRevivedDeadlines()
+	if isTimelyFirstAttempt && !actsOnCurrentValue(req) {
 		req.isRepeatable = false
 	}
 	return w, w.updatePlan()

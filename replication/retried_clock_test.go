@@ -1,0 +1,79 @@
+package replication
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/datapath/write"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// After this step of all clocks, the deadlines of the tests' first attempts are in the future again.
+const stepBack = -30 * time.Second
+
+// The network holds back a forwarded put, which fails over and is overwritten on nodes that its coordinator does not hear
+// from. That coordinator must not apply it after the step, and must still accept new writes.
+func TestStepBack_ForwardStaysExpired(t *testing.T) {
+	for _, method := range []rpc.Method{message.MethodForward, message.MethodForwardUnit} {
+		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			key.Key = p[0].anotherKeyOf(t, key)
+			options := request.WriteOptions{W: 1}
+			held := p[2].machine.Hold(method)
+			if method == message.MethodForward {
+				must.Do(t, p[2].putRetried(t, key, options))
+			} else {
+				p[2].PutUnits(t.Context(), key.Bucket, []request.Item{{Put: key.Key, Write: options}}, func(_ int, r request.BatchResult) {
+					must.Do(t, r.Err)
+				})
+			}
+
+			c.stepAllClocks(stepBack)
+			p[0].forgetKey(t, key)
+			held.Release()
+			time.Sleep(100 * time.Millisecond)
+			if stored := must.Get(p[0].store.Read(t.Context(), key))(t); stored != nil {
+				t.Errorf("the coordinator has applied the expired call of method %d: %+v", method, stored)
+			}
+
+			p[1].overwrite(t, key, 1)
+			p[2].expectValues(t, key, laterValue)
+		})
+	}
+}
+
+// An attempt arrives in time, and the clocks step back while it waits in its coordinator.
+func TestStepBack_WaitingAttemptExpires(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		options := p[0].attemptWithin(time.Second)
+		options.Timeout = time.Minute
+		w := must.Get(p[0].writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte(retriedValue), options))(t)
+
+		c.stepAllClocks(stepBack)
+		if _, err := p[0].routeWrite(t.Context(), w); !errors.Is(err, write.ErrDeadlinePassed) {
+			t.Errorf("the put returned %v, want it to miss its deadline", err)
+		}
+	})
+}
+
+// A proxy delivers a first attempt after the step, to a coordinator that has missed the retry and the write after it.
+func TestStepBack_FirstAttemptReadsFirst(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		delayed := p[0].attemptWithin(time.Second)
+		time.Sleep(time.Second)
+		must.Do(t, p[1].putRetried(t, key, retryAttempt))
+		p[1].overwrite(t, key, 1)
+		p[0].overwrite(t, storage.Key{Bucket: key.Bucket, Key: p[0].anotherKeyOf(t, key)}, 1) // advances its hybrid clock
+
+		c.stepAllClocks(stepBack)
+		p[0].forgetKey(t, key)
+		must.Do(t, p[0].putRetried(t, key, delayed))
+		p[2].expectValues(t, key, laterValue)
+	})
+}
