@@ -167,7 +167,9 @@ func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
 	if err := f.write.CheckAttempt(f.Dispatcher.ClusterTime.Now()); err != nil {
 		return nil, err
 	}
-	if request.HungUp(f.Ctx) { // check for a client disconnect here, because the coordinator cannot see the connection
+
+	// The coordinator cannot see the client's connection. forwardUnit checks that once for all its writes.
+	if f.shared == nil && request.HungUp(f.Ctx) {
 		return nil, write.ErrClientDisconnected
 	}
 	if f.pending.HasOffer(f.write) {

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/hengedb/henge/internal/formatlevel"
-	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -39,6 +38,8 @@ const (
 	unitsPerRequest = 2
 	// maxUnitDelay is how long a unit waits for room in the unit budget. Its puts are then admitted one by one.
 	maxUnitDelay = 200 * time.Millisecond
+	// maxIdleUnitWorkers covers the goroutines of a few units, including their joins that have to wait for a key lock.
+	maxIdleUnitWorkers = 64
 )
 
 // newUnitBudget limits a node's puts in all units to one full unit per processor. Admission control counts a unit as one
@@ -92,7 +93,7 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 	}
 
 	// The store orders keys by ring position, so in that order, each search of the memtable resembles the last. This
-	// and the presized stacks of a workerpool save 5 to 27 % of an embedded batch's CPU.
+	// and the presized stacks of unitWorkers save 5 to 27 % of an embedded batch's CPU.
 	order := make([]int, len(puts))
 	positions := make([]ring.Position, len(puts))
 	for i := range puts {
@@ -101,7 +102,7 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(positions[a], positions[b]) })
 
-	var units workerpool.Pool
+	var units sync.WaitGroup
 	running := make(chan struct{}, unitsPerRequest)
 	for next := 0; next < len(puts); {
 		first := next
@@ -111,7 +112,7 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 
 		unit := order[first:next]
 		running <- struct{}{}
-		units.Go(func() {
+		c.unitWorkers.GoIn(&units, func() {
 			for i, w := range c.putUnit(ctx, bucket, puts, unit) {
 				if w.Operation != nil {
 					done(unit[i], request.BatchResult{Receipt: w.Receipt, Err: w.Err})
@@ -120,7 +121,7 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 			<-running
 		})
 	}
-	units.Close()
+	units.Wait()
 }
 
 // putUnit is serveWrite for the puts with the given indexes. A put that was not attempted has no Operation.
@@ -164,9 +165,9 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 
 	writeCtx, cancel := c.lifecycle.WithTimeout(ctx, placement.RequestTimeout(timeout, 0, state.Settings))
 	defer cancel()
-	var running workerpool.Pool
+	var running sync.WaitGroup
 	for _, node := range slices.Sorted(maps.Keys(groups)) { // sorted, so that simulations replay
-		running.Go(func() {
+		c.unitWorkers.GoIn(&running, func() {
 			if node == c.self {
 				c.writes.CoordinateUnit(writeCtx, groups[node], c.routeWrite)
 			} else {
@@ -180,7 +181,7 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 			}
 		})
 	}
-	running.Close()
+	running.Wait()
 	return writes
 }
 
@@ -189,11 +190,12 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 func (c *Coordinator) forwardUnit(ctx context.Context, to ring.NodeID, writes []*write.UnitWrite) {
 	var shared fanout.SharedCall
 	rounds := make([]*forwardRound, len(writes))
+	hasHungUp := request.HungUp(ctx)
 	for i, w := range writes {
 		coordinators := c.locator.WriteCoordinators(&w.Placement, w.Params.Strict)
 		f := c.newWriteForward(ctx, w.Operation, coordinators)
 		rounds[i] = f
-		if len(coordinators) > 0 && coordinators[0] == to {
+		if len(coordinators) > 0 && coordinators[0] == to && !hasHungUp {
 			f.shared = &shared
 			f.SendRequests()
 			f.shared = nil

@@ -152,7 +152,7 @@ func (m *boundedMeta) UnmarshalJSON(raw []byte) error {
 
 // ParseBatch parses and validates an NDJSON batch request. Errors name the zero-based index of the invalid item.
 func ParseBatch(body []byte) ([]request.Item, error) {
-	var items []request.Item
+	items := make([]request.Item, 0, min(bytes.Count(body, []byte{'\n'}), request.MaxBatch))
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	for n := 1; ; n++ {

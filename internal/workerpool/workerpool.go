@@ -35,6 +35,15 @@ func (c *Pool) Go(job func()) {
 	}
 }
 
+// GoIn is like group.Go, except that job runs on a worker. It may be called after Stop.
+func (c *Pool) GoIn(group *sync.WaitGroup, job func()) {
+	group.Add(1)
+	c.Go(func() {
+		defer group.Done()
+		job()
+	})
+}
+
 // Stop ends idle workers now, and busy ones when their job is done. It does not wait for them.
 func (c *Pool) Stop() {
 	c.lazyInit()

@@ -19,7 +19,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-const bulkKeys = 3000 // per path and round
+const bulkKeys = 10000 // per path and round
 
 var bulkValue = strings.Repeat("v", 100)
 

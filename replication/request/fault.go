@@ -80,6 +80,9 @@ func Faults() []Fault { return slices.Clone(faults) }
 // FaultOf returns the description of the first sentinel that err matches, or false if it matches none. A QuorumError
 // always maps to ErrQuorum, whatever its causes are.
 func FaultOf(err error) (Fault, bool) {
+	if err == nil { // every request's result is classified for the metrics
+		return Fault{}, false
+	}
 	if quorumErr := (*QuorumError)(nil); errors.As(err, &quorumErr) {
 		err = ErrQuorum
 	}

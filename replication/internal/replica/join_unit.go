@@ -2,8 +2,8 @@ package replica
 
 import (
 	"context"
+	"sync"
 
-	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
@@ -18,8 +18,8 @@ func (r *Replica) HandleJoinUnit(ctx context.Context, req *rpc.Request) (respons
 	}
 
 	// The join of a new key reads Pebble, for which a new goroutine would grow its stack several times.
-	blocked := workerpool.Pool{MaxIdle: message.MaxBatchJoins}
-	defer blocked.Close()
+	var blocked sync.WaitGroup
+	defer blocked.Wait()
 	slow := r.WithEpochCheck(r.HandleJoin)
 	acks := make([][]byte, len(joins))
 	done := make(chan struct{}, len(joins))
@@ -32,7 +32,7 @@ func (r *Replica) HandleJoinUnit(ctx context.Context, req *rpc.Request) (respons
 			done <- struct{}{}
 		}
 		if handle := r.FastJoin(join, respond, slow); handle != nil {
-			blocked.Go(func() { respond(handle(ctx, join)) })
+			r.opts.UnitWorkers.GoIn(&blocked, func() { respond(handle(ctx, join)) })
 		}
 	}
 

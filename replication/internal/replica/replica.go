@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/health"
@@ -33,7 +34,8 @@ type Options struct {
 	Clock        clock.Clock
 	MaxSkew      func() time.Duration // how far a coordinator's clock may be from the median
 	Rand         func() uint64
-	Tracer       trace.Tracer // receives the spans of traced requests; may be nil
+	UnitWorkers  *workerpool.Pool // runs the joins of a unit that would block
+	Tracer       trace.Tracer     // receives the spans of traced requests; may be nil
 }
 
 // Replica serves the requests that coordinators send to this node. It is safe for concurrent use.

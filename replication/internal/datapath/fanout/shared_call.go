@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,9 @@ type Part struct {
 func (s *SharedCall) Add(request []byte) (part Part, ok bool) {
 	if s == nil || len(s.body)+len(request) > maxSharedBytes {
 		return Part{}, false
+	}
+	if cap(s.body)-len(s.body) < len(request) { // append grows by only a quarter, and would copy the body five times
+		s.body = slices.Grow(s.body, len(s.body)+4*len(request))
 	}
 	s.body = codec.Append(s.body, request)
 	s.count++

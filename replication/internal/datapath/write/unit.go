@@ -83,12 +83,16 @@ func (wp *Path) CoordinateUnit(ctx context.Context, writes []*UnitWrite, ordinar
 	route := writes[0].Route // a copy, because a retry modifies the original
 	timeout := route.Params.ReplicaTimeout(0)
 
+	// Detecting a disconnect takes a system call, so the writes share one.
+	hungUp := sync.OnceValue(func() bool { return request.HungUp(ctx) })
+	storeCtx := request.WithConnection(ctx, hungUp)
+
 	// Store the writes one by one. If that is slow, as when keys are read from disk, the rest run concurrently.
 	var stored []*storedWrite
 	storeUntil := wp.Clock.Now().Add(timeout / 4)
 	for _, w := range writes {
 		if wp.FitsUnit(w.Operation, route.Placement.State) && wp.Clock.Now().Before(storeUntil) {
-			if s := u.store(ctx, w); s != nil {
+			if s := u.store(storeCtx, w); s != nil {
 				stored = append(stored, s)
 				continue
 			}
