@@ -39,7 +39,7 @@ const (
 	FaultReturn  Kind = "return"  // bring the expelled node Step.Node back with its old data
 	EndHeal      Kind = "heal"    // remove all network faults
 
-	FaultReorder  Kind = "reorder"  // delay the share Step.Loss of the RPC messages, and some kinds of those of Node if it is set, by up to Step.Delay
+	FaultReorder  Kind = "reorder"  // delay the share Step.Loss of the RPC messages, and some kinds of those of Node and To if they are set, by up to Step.Delay
 	FaultStall    Kind = "stall"    // give Node's process no CPU for Step.Delay
 	FaultSlowDisk Kind = "slowdisk" // add Step.Delay to each fsync of Node; 0 ends the fault
 	FaultFull     Kind = "full"     // fill the disk of Node to Step.Used percent; at 100, WAL writes fail; 0 ends the fault
@@ -81,7 +81,7 @@ func (s Step) String() string {
 	case FaultSlow:
 		return fmt.Sprintf("links of %s: %v added delay, %.0f%% packet loss", s.Node, s.Delay, 100*s.Loss)
 	case FaultReorder:
-		return fmt.Sprintf("%.0f%% of the messages between nodes are delayed by up to %v; backlogged node: %s", 100*s.Loss, s.Delay, cmp.Or(s.Node, "none"))
+		return fmt.Sprintf("%.0f%% of the messages between nodes are delayed by up to %v; backlogged nodes: %s", 100*s.Loss, s.Delay, cmp.Or(strings.TrimSpace(s.Node+" "+s.To), "none"))
 	case FaultPower:
 		return fmt.Sprintf("%s loses power; %d%% of unsynced data survives", s.Node, s.Kept)
 	case FaultWipe:
@@ -252,7 +252,7 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 		}
 	case FaultReorder:
 		l.setLinksDegraded(true)
-		l.Net.setReordering(reordering{share: s.Loss, maxDelay: s.Delay, backlogged: s.Node})
+		l.Net.setReordering(reordering{share: s.Loss, maxDelay: s.Delay, backlogged: []string{s.Node, s.To}})
 	case FaultReset:
 		for _, other := range l.Names() {
 			if other != s.Node {

@@ -3,6 +3,7 @@ package lab
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 	"strings"
 	"time"
 )
@@ -13,7 +14,7 @@ import (
 const (
 	// reorderPeriod is how long a sender's messages of one kind are treated alike. It covers a fan-out or a resend.
 	reorderPeriod = 10 * time.Millisecond
-	// methodResponse stands for the method of all responses, whose frames name none.
+	// methodResponse stands for the method of all responses and keep-alives, whose frames name none.
 	methodResponse = 0
 )
 
@@ -24,7 +25,7 @@ type reordering struct {
 
 	// Of a backlogged node's messages, some kinds are all delayed, such as the writes that it receives or the reads that
 	// it sends. The node can then have stale copies, or copies that no other node has, and still coordinate.
-	backlogged string
+	backlogged []string
 	since      uint64 // selects the kinds
 }
 
@@ -47,7 +48,7 @@ func (c *simConn) reordersLocked(p []byte) bool {
 
 // sendFramesLocked sends whole frames, whose format package rpc documents, and delays some of them.
 func (c *simConn) sendFramesLocked(frames []byte) {
-	const lengthBytes, kindCall, kindResponse = 4, 1, 2
+	const lengthBytes, kindCall, kindResponse, kindKeepAlive = 4, 1, 2, 5
 	for len(frames) > 0 {
 		frame := bytes.Clone(frames[:lengthBytes+binary.BigEndian.Uint32(frames)])
 		frames = frames[len(frame):]
@@ -58,7 +59,7 @@ func (c *simConn) sendFramesLocked(frames []byte) {
 		case kindCall:
 			_, idBytes := binary.Uvarint(frame[lengthBytes+1:])
 			delay, isReset = c.drawDelayLocked(frame[lengthBytes+1+idBytes])
-		case kindResponse:
+		case kindResponse, kindKeepAlive:
 			delay, _ = c.drawDelayLocked(methodResponse)
 		}
 		c.sendFrameLocked(frame, delay)
@@ -118,18 +119,17 @@ func (c *simConn) drawDelayLocked(method byte) (delay time.Duration, isReset boo
 
 // backlogOf reports whether all messages of a method on a link are delayed, and returns a hash of that kind of message.
 func (r *reordering) backlogOf(link directedLink, method byte) (kind uint64, isBacklogged bool) {
-	switch r.backlogged {
-	case link.from:
-		kind = hashParts(r.since, uint64(method), 0)
-	case link.to:
-		kind = hashParts(r.since, uint64(method), 1)
-	default:
-		return 0, false
+	// Late responses would affect all methods, and so hide the differences between them.
+	oneIn := uint64(2)
+	if method == methodResponse {
+		oneIn = 4
 	}
 
-	// Late responses would affect all methods, and so hide the differences between them.
-	if method == methodResponse {
-		return kind, kind%4 == 0
+	for direction, node := range []string{link.from, link.to} {
+		kind = hashParts(r.since, uint64(method), uint64(direction), hashString(node))
+		if kind%oneIn == 0 && slices.Contains(r.backlogged, node) {
+			return kind, true
+		}
 	}
-	return kind, kind%2 == 0
+	return 0, false
 }

@@ -273,6 +273,7 @@ func (p *planner) slowLinks(in incident) {
 func (p *planner) reorder(in incident) {
 	maxDelay := draw.Pick(p.r, 100*time.Millisecond, 400*time.Millisecond, 800*time.Millisecond, 800*time.Millisecond, 3*time.Second)
 	step := lab.Step{Do: lab.FaultReorder, Node: draw.Pick(p.r, "", in.victim, in.victim, in.victim), Delay: maxDelay, Loss: draw.Pick(p.r, 0.02, 0.1, 0.2)}
+	step.To = draw.Pick(p.r, "", draw.Pick(p.r, p.members...)) // a second backlogged node, which may be the victim's successor
 	p.during(in, step, lab.Step{Do: lab.EndHeal})
 }
 

@@ -3,6 +3,7 @@ package features
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -17,7 +18,7 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
-// proxyFault is what the proxy does to the first attempt of a write.
+// proxyFault is what the proxy does to an attempt of a write.
 type proxyFault string
 
 const (
@@ -41,6 +42,10 @@ type proxyPlan struct {
 	fault  proxyFault
 	delay  time.Duration
 	header http.Header // added to each attempt
+
+	// What happens to the second attempt. The zero value forwards it.
+	retryFault proxyFault
+	retryDelay time.Duration
 }
 
 func (c *Config) drawProxyPlan(r *rand.Rand) *proxyPlan {
@@ -49,7 +54,9 @@ func (c *Config) drawProxyPlan(r *rand.Rand) *proxyPlan {
 	return &proxyPlan{
 		fault: pickFavorite(c, r, "proxy fault",
 			forwardAtOnce, delayRequest, resetAndDeliver, resetAndDeliver, resetAndDeliver, delayResponse, dropResponse, replayAtOnce, replayLater),
-		delay: draw.Between(r, 0, maxDelay),
+		delay:      draw.Between(r, 0, maxDelay),
+		retryFault: pickFavorite(c, r, "retry fault", forwardAtOnce, forwardAtOnce, forwardAtOnce, delayRequest, delayResponse, dropResponse),
+		retryDelay: draw.Between(r, 0, min(maxDelay, time.Second)),
 	}
 }
 
@@ -115,9 +122,12 @@ func (p proxy) RoundTrip(req *http.Request) (*http.Response, error) {
 //
 //nolint:bodyclose // the bodies are in memory
 func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Response) {
-	fault := forwardAtOnce
-	if call.attempts.Add(1) == 1 {
+	fault, delay := forwardAtOnce, call.delay
+	switch call.attempts.Add(1) {
+	case 1:
 		fault = call.fault
+	case 2:
+		fault, delay = cmp.Or(call.retryFault, forwardAtOnce), call.retryDelay
 	}
 	p.cluster.SawIf(true, "a proxied write was "+string(fault))
 
@@ -125,15 +135,15 @@ func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Respo
 	case forwardAtOnce:
 		replies <- p.deliver(call, raw)
 	case delayRequest:
-		p.pause(call.delay)
+		p.pause(delay)
 		replies <- p.deliver(call, raw)
 	case resetAndDeliver:
 		replies <- nil
-		p.pause(call.delay)
+		p.pause(delay)
 		p.deliver(call, raw)
 	case delayResponse:
 		response := p.deliver(call, raw)
-		p.pause(call.delay)
+		p.pause(delay)
 		replies <- response
 	case dropResponse:
 		p.deliver(call, raw)
@@ -144,7 +154,7 @@ func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Respo
 		replies <- response
 	case replayLater:
 		replies <- p.deliver(call, raw)
-		p.pause(client.DefaultTimeout + call.delay) // no deadline is later than the end of its call
+		p.pause(client.DefaultTimeout + delay) // no deadline is later than the end of its call
 		p.deliver(call, raw)
 	}
 }

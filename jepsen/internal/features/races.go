@@ -50,11 +50,13 @@ func (c *session) race(condition henge.WriteOptions) {
 				return
 			}
 
+			began := c.Now()
 			_, err := racer.Put(c.ctx, c.key, racer.newValue(), condition)
 			if errors.Is(err, henge.ErrPrecondition) && henge.OutcomeOf(err) != henge.None && !c.isLinearizable(c.bucket) {
 				c.AddAnomaly("one winner", racer.last, "a failed precondition has the outcome unknown: %v", err)
 			}
-			if err == nil && c.Enabled[Sequences] && racer.r.IntN(3) == 0 {
+			mayHaveStoredLoser := c.Now()-began > slowWrite
+			if err == nil && c.Enabled[Sequences] && (mayHaveStoredLoser || racer.r.IntN(3) == 0) {
 				overwriteKey(racer)
 			}
 		})

@@ -13,6 +13,9 @@ import (
 // key, a concurrent or later write explains or hides most wrong results. Here they last until the final read.
 const Sequences = "sequences"
 
+// slowWrite is the latency from which a write may have failed over or been retried.
+const slowWrite = 100 * time.Millisecond
+
 // StartSequences starts sequences within the given time, half of them at one node. Most use a key for which
 // isCoordinator reports that node to be the coordinator, because a fault of another replica rarely causes a retry.
 func (w *Workload) StartSequences(r *rand.Rand, node Node, within time.Duration, isCoordinator func(bucket, key string) bool) {
@@ -84,14 +87,20 @@ func runSequence(c *session) {
 		}
 		draw.Pick(c.r, kind.steps...)(step)
 
-		// Wait until timestamps order the steps, and sometimes until ballots do too.
-		c.pause(draw.Pick(c.r, 1, 1, 25*time.Millisecond) + draw.Between(c.r, time.Millisecond, 2*time.Millisecond))
-
 		// A slow or proxied write may have a second copy, which the key must recognize after any number of writes.
-		mayHaveCopy := c.Now()-began > 100*time.Millisecond || step.proxy != nil && c.r.IntN(8) == 0
+		mayHaveCopy := c.Now()-began > slowWrite || step.proxy != nil && c.r.IntN(8) == 0
+
+		// Wait until timestamps order the steps, and sometimes until ballots do too, or until another fault has begun.
+		wait := pickFavorite(&c.Config, c.r, "step interval", 0, 0, 0, 25*time.Millisecond, draw.Between(c.r, 0, 2*time.Second))
+		c.pause(wait + draw.Between(c.r, time.Millisecond, 2*time.Millisecond))
+
 		if mayHaveCopy && kind.overwrite != nil && c.r.IntN(2) == 0 {
 			step.proxy = nil
 			kind.overwrite(step)
+
+			// Repair may remove such a copy again before the final read.
+			c.pause(draw.Between(c.r, 0, time.Second))
+			get(step)
 			return
 		}
 		c.node = draw.Pick(c.r, step.node, c.DrawNode(c.r), c.DrawNode(c.r))
