@@ -27,6 +27,7 @@ import (
 type singleNode struct {
 	*testcluster.Node
 	reads      atomic.Int64
+	readDelay  time.Duration
 	staleReads bool      // quorum reads find nothing, as if the write had not reached their replicas yet
 	failUntil  time.Time // all reads fail until this time
 }
@@ -42,6 +43,7 @@ func (a *singleNode) SendRequest(context.Context, ring.NodeID, []byte) ([]byte, 
 
 func (a *singleNode) Read(ctx context.Context, k storage.Key, _ bool) (*causal.Object, error) {
 	a.reads.Add(1)
+	time.Sleep(a.readDelay)
 	if time.Now().Before(a.failUntil) {
 		return nil, errors.New("planted")
 	}
@@ -199,6 +201,30 @@ func TestFeed_LargeValuesWaitForMemory(t *testing.T) {
 		if all.Wait(); peak != capacity {
 			t.Errorf("%d consumers held a large value at once, want %d", peak, capacity)
 		}
+	})
+}
+
+// A consumer that catches up receives a large value alone, so the keys after it must not be read until it gets there.
+func TestFeed_LargeValueEndsPage(t *testing.T) {
+	withFeed(t, func(t *testing.T, feed *Feed, a *singleNode) {
+		const smallValues = 500
+		time.Sleep(time.Hour) // so that the feed's start is within the log
+		since := time.Now().Format(time.RFC3339Nano)
+		a.putValue(t, "large", make([]byte, MaxSharedValueBytes+1))
+		for i := range smallValues {
+			a.put(t, fmt.Sprint(i))
+		}
+
+		c := must.Get(feed.Watch("b", request.ChangeOptions{Since: since, Values: true, UntilNow: true}))(t)
+		defer c.Close()
+		a.readDelay = time.Millisecond
+		if changes := must.Get(c.Next(t.Context(), time.Second))(t); len(changes) != 1 || changes[0].Key != "large" {
+			t.Fatalf("received %d events, want only that of the large value", len(changes))
+		}
+		if reads := a.reads.Load(); reads > 3*readConcurrency {
+			t.Errorf("%d keys were read for one event", reads)
+		}
+		collectKeys(t, c, smallValues)
 	})
 }
 

@@ -148,6 +148,15 @@ const (
 	targetPageBytes = 1 << 20
 )
 
+// pageBytes returns what the event counts against targetPageBytes. A large value ends its page, because a consumer stops
+// there too, and would otherwise read the page's remaining keys again for each such value.
+func (e *event) pageBytes() int64 {
+	if e.largeBytes > 0 {
+		return targetPageBytes
+	}
+	return int64(e.size)
+}
+
 // resolveChanges reads the changed keys and returns their events. It stops once the events reach targetPageBytes, so
 // the result may cover only a prefix of changes.
 func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes []storage.Change) ([]*event, error) {
@@ -166,7 +175,7 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 		// Another member's log may have had the same change.
 		events[i] = s.cache.lookup(c)
 		if events[i] != nil {
-			size.Add(int64(events[i].size))
+			size.Add(events[i].pageBytes())
 			continue
 		}
 		if i > 0 && slices.ContainsFunc(changes[max(0, i-readConcurrency):i], func(d storage.Change) bool { return d.Key == c.Key }) {
@@ -182,7 +191,7 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 			defer func() { <-slots }()
 			events[i], errs[i] = s.readSharedEvent(ctx, member, c)
 			if errs[i] == nil {
-				size.Add(int64(events[i].size))
+				size.Add(events[i].pageBytes())
 			}
 		})
 	}
