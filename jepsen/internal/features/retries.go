@@ -64,8 +64,10 @@ func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err err
 	case err == nil:
 		o.Replicas = receipt.Results
 
-		// A delete removes what the attempt that applied it has read, and a retry's receipt does not describe that read.
-		isRetriedDelete := mayBeStored && o.F == history.Delete
+		// A delete removes what the attempt that applied it has read. The receipt of a retry does not describe that read,
+		// nor does that of a second coordinator, which only replicates the first one's tombstone.
+		mayHaveFailedOver := o.IsBlind && o.Bucket == model.SiblingsBucket && o.Ended-o.Began > slowWrite
+		isRetriedDelete := (mayBeStored || mayHaveFailedOver) && o.F == history.Delete
 		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need && !isRetriedDelete
 	case (mayBeStored || o.IsReplayed) && !request.IsFinal(err): // only a final rejection speaks for all attempts
 		o.Outcome, o.Side = history.Info, 0
