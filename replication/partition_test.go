@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -101,6 +103,43 @@ func TestPartition_InheritedWDoesNotExemptCondition(t *testing.T) {
 		}
 		must.Get(p[0].Put(t.Context(), "b", "new", nil, request.WriteOptions{IfNoneMatch: "*", W: 1}))(t)
 		must.Get(p[0].Put(t.Context(), "b", "new", nil, request.WriteOptions{}))(t)
+	})
+}
+
+// A take loses its votes to another coordinator, whose write is then stored only there. When the take is repeated and finds
+// nothing to do, that rival must not bring the value back.
+func TestPartition_UnchangedUpdateOutranksRival(t *testing.T) {
+	inUpdateBucket(t, 3, lwwBucket, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		p[0].mustUpdate(t, key, "set old")
+		settle()
+		old := must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t)
+		c.splitNetwork(p[:1], p[1:2])
+
+		replication := p[0].machine.Hold(message.MethodJoin)
+		result := make(chan error)
+		go func() {
+			_, err := p[0].update(t.Context(), key, "take")
+			result <- err
+		}()
+		replication.Await()
+		time.Sleep(5 * time.Millisecond)
+
+		w := must.Get(p[1].writes.Begin(t.Context(), nil, datapath.OpPut, key, []byte("rival"), request.WriteOptions{IfMatch: old.ETag}))(t)
+		rival := must.Get(p[1].writes.NewAttempt(w))(t)
+		must.Do(t, rival.Prepare(t.Context(), w))
+		must.Do(t, rival.Store(t.Context(), w))
+		rival.Close()
+		replication.Release()
+		if err := <-result; request.OutcomeOf(err) != request.Unknown {
+			t.Fatalf("the first take returned %v, want an unknown outcome", err)
+		}
+
+		if got := p[0].mustUpdate(t, key, "take"); got != "" {
+			t.Fatalf("the second take returned %q, want nothing", got)
+		}
+		if value, err := p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All}); !errors.Is(err, request.ErrNotFound) {
+			t.Errorf("after the take, a read returned %q and %v", value.Latest(), err)
+		}
 	})
 }
 

@@ -39,7 +39,9 @@ type updateBatch struct {
 	updates []*queuedUpdate // evaluate drops those beyond the limits
 	results [][]byte
 
-	// Set by prepare if the updates have changed the value.
+	isUnchanged bool // no update has changed the value, although a contested one is written again
+
+	// Set by prepare if the value must be written.
 	prepared  write.Attempt    // has completed its first phase; nil once it has been used
 	old, next *request.Sibling // the value before and after the updates; nil for none
 }
@@ -64,13 +66,19 @@ func (b *updateBatch) commit() (receipt request.Receipt, err error) {
 		return receipt, write.NotWritten(err)
 	}
 
-	if b.prepared == nil {
+	if b.prepared != nil {
+		receipt, err = b.commitResult(ctx, w)
+	}
+	switch {
+	case err != nil && b.isUnchanged:
+		return receipt, write.NotWritten(err)
+	case err != nil:
+		return receipt, err
+	case b.isUnchanged:
 		// offerResults finishes the rejected updates with its error. No update has changed the value, so the others'
 		// results do not depend on them.
 		_ = b.offerResults(ctx, "")
 		b.updates = slices.DeleteFunc(b.updates, func(u *queuedUpdate) bool { return u.isDone })
-	} else if receipt, err = b.commitResult(ctx, w); err != nil {
-		return receipt, err
 	}
 
 	wp.Counters.UpdateBatches.Add(1)
@@ -80,7 +88,7 @@ func (b *updateBatch) commit() (receipt request.Receipt, err error) {
 }
 
 // prepare runs the first phase of w, and evaluates the updates on the value that it finds. If they change nothing, it
-// confirms that value. Otherwise it leaves the attempt open in b.prepared.
+// confirms that value. If it must be written, it leaves the attempt open in b.prepared.
 func (b *updateBatch) prepare(ctx context.Context, w *write.Operation) error {
 	wp := b.queues.writes
 	attempt, err := wp.NewAttempt(w)
@@ -111,8 +119,11 @@ func (b *updateBatch) prepare(ctx context.Context, w *write.Operation) error {
 	old := state.Value
 	hasChanged := b.evaluate(state)
 	needsTombstone := state.WasDeleted && w.Plan.Protocol != write.ProtocolRegister
-	if !hasChanged && !needsTombstone {
-		return attempt.Confirm(ctx, w)
+	b.isUnchanged = !hasChanged && !needsTombstone
+	if b.isUnchanged {
+		if err := attempt.Confirm(ctx, w); !errors.Is(err, write.ErrValueContested) {
+			return err
+		}
 	}
 	b.prepared = attempt
 	b.old, b.next = old, state.Value
@@ -123,8 +134,10 @@ func (b *updateBatch) prepare(ctx context.Context, w *write.Operation) error {
 func (b *updateBatch) commitResult(ctx context.Context, batch *write.Operation) (request.Receipt, error) {
 	wp := b.queues.writes
 	defer b.prepared.Close()
-	if err := b.offerResults(ctx, batch.ID()); err != nil {
-		return request.Receipt{}, err
+	if !b.isUnchanged { // otherwise no update takes effect, so the write needs no offer
+		if err := b.offerResults(ctx, batch.ID()); err != nil {
+			return request.Receipt{}, err
+		}
 	}
 
 	// The value must not be stored after any of its clients has given up.

@@ -33,6 +33,7 @@ type Path struct {
 	registerLocks keyLocks      // let one request at a time propose for a linearizable key
 	updateLocks   keyLocks      // keep other writes from coming between the read and the write of an atomic update
 	takeovers     takeoverTable
+	undecided     undecidedTable
 	groupSlots    [numGroupSlots]groupSlot
 }
 
@@ -137,7 +138,8 @@ type Attempt interface {
 	// Current returns the key's live version after Prepare, if it has one. An atomic update derives its result from that.
 	Current(ctx context.Context, w *Operation, now time.Time) ([]causal.Sibling, error)
 	// Confirm takes the place of Store and Replicate if the update has changed nothing. It returns once the version
-	// that Current has returned is as durable as if the update had written it.
+	// that Current has returned is as durable as if the update had written it. After ErrValueContested, Store and
+	// Replicate must follow after all.
 	Confirm(ctx context.Context, w *Operation) error
 }
 

@@ -29,6 +29,8 @@ type quorumWrite struct {
 	local  localWrite
 	unlock func()      // set by lockForUpdate
 	member groupMember // set by commitInGroup
+
+	current *causal.Object // set by Current
 }
 
 // Prepare implements Attempt.
@@ -173,7 +175,8 @@ func (q *quorumWrite) Current(ctx context.Context, w *Operation, now time.Time) 
 		local = nil
 	}
 
-	live := causal.Join(local, q.read).Live(now.UnixMilli())
+	q.current = causal.Join(local, q.read)
+	live := q.current.Live(now.UnixMilli())
 	if len(live) == 0 && !w.Placement.IsReplica {
 		return nil, placement.NoReplicaError(w.Key, "a fallback node")
 	}

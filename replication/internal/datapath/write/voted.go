@@ -24,6 +24,7 @@ type votedWrite struct {
 	quorumWrite
 	digest       causal.Digest // of our copy, as sent in the first phase
 	copiesDiffer bool          // a replica has responded with another copy
+	rival        causal.Stamp  // the highest competing ballot in the other replicas' responses
 	takeover     *takeover     // set if this attempt has replaced another coordinator's write
 }
 
@@ -54,6 +55,7 @@ func (v *votedWrite) Prepare(ctx context.Context, w *Operation) error {
 	}
 	v.read = causal.Join(v.read, r.merged)
 	v.copiesDiffer = r.copiesDiffer
+	v.rival = r.highestBallot
 
 	// Spare the second phase the wait for the nodes that were silent in the first.
 	if r.hasUsedFallback() {
@@ -134,10 +136,14 @@ func (v *votedWrite) Replicate(ctx context.Context, w *Operation) (request.Recei
 	}
 
 	v.local.proposer = w.proposer
+	stamp := w.proposer.Ballot().Stamp
+	v.writes.undecided.add(w.Key, stamp)
 	acks, err := v.collectAcks(ctx, w, v.awaitVotes)
 	if err != nil {
 		return acks.receipt, err
 	}
+
+	v.writes.undecided.remove(w.Key, stamp)
 	return v.writes.runFollowUps(ctx, w, &acks)
 }
 
@@ -166,6 +172,10 @@ var errNothingStored = errors.New("no replica has the key")
 // one replica has, so it is replicated. A new version of it could win against a put on the minority side of a network
 // partition.
 func (v *votedWrite) Confirm(ctx context.Context, w *Operation) error {
+	rival := max(v.rival, v.writes.Replica.RivalBallot(w.Key, w.proposer.Ballot()))
+	if v.writes.undecided.isContested(w.Key, v.current, rival) {
+		return ErrValueContested
+	}
 	if !v.copiesDiffer && v.writes.localDigest(ctx, w) == v.digest {
 		return nil
 	}
