@@ -140,13 +140,21 @@ func TestBatch_RetryHidesLaterWrites(t *testing.T) {
 	}
 }
 
-// The requests of a split batch run concurrently, except those that contain the same key.
+// A node receives the requests of a split batch one at a time, so that they neither overload it nor reorder a key's items.
 func TestBatch_SplitPreservesKeyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := openNode(t).Handler()
+		var isFirstPartWaiting atomic.Bool
 		b := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.ContentLength > 10_000 { // the first part
+			if r.ContentLength > 10_000 {
+				isFirstPartWaiting.Store(true)
 				time.Sleep(100 * time.Millisecond)
+				isFirstPartWaiting.Store(false)
+			} else if r.Method == http.MethodPost {
+				time.Sleep(time.Millisecond)
+				if isFirstPartWaiting.Load() {
+					t.Error("the second part arrived before the first had its response")
+				}
 			}
 			node.ServeHTTP(w, r)
 		})).Bucket("b")
