@@ -70,6 +70,36 @@ func TestRetried_PinStopsLateAttempt(t *testing.T) {
 	})
 }
 
+// Concurrent puts evict the records of two writes, which are then retried. A put that has read both must replace them.
+func TestRetried_SiblingIsNotAppliedAgain(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		put := func(value string, o request.WriteOptions) {
+			o.OpID = value
+			must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte(value), o))(t)
+		}
+		readContext := func() request.Context {
+			return must.Get(p[0].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{}))(t).Context
+		}
+
+		put("old", request.WriteOptions{})
+		old := readContext()
+		put("x", request.WriteOptions{Context: old})
+		put("y", request.WriteOptions{Context: old})
+		both := readContext()
+		for i := range 8 {
+			must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("concurrent"), request.WriteOptions{Context: old, OpID: fmt.Sprint(i)}))(t)
+		}
+
+		put("x", request.WriteOptions{Context: old, RetryAge: time.Second})
+		put("y", request.WriteOptions{Context: old, RetryAge: time.Second})
+		if stored := must.Get(p[0].store.Read(t.Context(), key))(t); len(stored.Siblings) != 10 || len(stored.Pins) != 2 {
+			t.Errorf("after the retries, the key has %d siblings and %d pins, want 10 and 2", len(stored.Siblings), len(stored.Pins))
+		}
+		put("z", request.WriteOptions{Context: both})
+		p[2].expectValues(t, key, "concurrent", "z")
+	})
+}
+
 // A retry's final rejection outlasts the register's history.
 func TestRetried_PinKeepsRejection(t *testing.T) {
 	inUpdateCluster(t, 3, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {

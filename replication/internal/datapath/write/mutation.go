@@ -68,6 +68,9 @@ func (m *mutation) apply(stored *causal.Object) (*causal.Object, effect, error) 
 	if m.read.HasRecord(m.req.opID) { // another coordinator has applied the write
 		return merged, effect{}, nil
 	}
+	if m.isRetryOfSibling(merged) {
+		return merged, effect{}, nil
+	}
 	if isSkipped, err := m.checkSuccessors(merged, stored, m.read); isSkipped {
 		return merged, effect{}, err
 	}

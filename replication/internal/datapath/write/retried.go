@@ -121,6 +121,13 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 	return true, nil
 }
 
+// isRetryOfSibling reports whether an earlier attempt's version is still a sibling, although concurrent writes have
+// evicted its record, which the retry's pin restores. A conditional write needs that record to learn whether it has won.
+func (m *mutation) isRetryOfSibling(o *causal.Object) bool {
+	hasSiblings := o != nil && o.Policy == causal.Siblings
+	return m.needsPin && hasSiblings && !m.req.isConditional() && m.req.hasVersionIn(o.Siblings)
+}
+
 func (req *writeRequest) hasVersionIn(siblings []causal.Sibling) bool {
 	return slices.ContainsFunc(siblings, func(s causal.Sibling) bool { return s.Op == req.opID })
 }
