@@ -208,6 +208,7 @@ func TestFeed_LargeValuesWaitForMemory(t *testing.T) {
 func TestFeed_LargeValueEndsPage(t *testing.T) {
 	withFeed(t, func(t *testing.T, feed *Feed, a *singleNode) {
 		const smallValues = 500
+		a.readDelay = time.Millisecond
 		time.Sleep(time.Hour) // so that the feed's start is within the log
 		since := time.Now().Format(time.RFC3339Nano)
 		a.putValue(t, "large", make([]byte, MaxSharedValueBytes+1))
@@ -217,7 +218,6 @@ func TestFeed_LargeValueEndsPage(t *testing.T) {
 
 		c := must.Get(feed.Watch("b", request.ChangeOptions{Since: since, Values: true, UntilNow: true}))(t)
 		defer c.Close()
-		a.readDelay = time.Millisecond
 		if changes := must.Get(c.Next(t.Context(), time.Second))(t); len(changes) != 1 || changes[0].Key != "large" {
 			t.Fatalf("received %d events, want only that of the large value", len(changes))
 		}
