@@ -46,9 +46,13 @@ func Linearizable(h history.History) Result {
 // none, it also returns the first operation that no order explains.
 func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) {
 	// Most writes with unknown outcomes leave no trace. An order in which they never took effect is valid, and is much
-	// cheaper to find.
-	if observed := withoutUnobserved(ops); len(observed) < len(ops) {
-		if verdict, _ := linearize(observed, end); verdict == porcupine.Ok {
+	// cheaper to find. So is an order in which concurrent puts that no operation has observed are adjacent.
+	fewer := withoutUnobserved(ops)
+	if len(fewer) == len(ops) {
+		fewer = mergeUnobserved(ops)
+	}
+	if len(fewer) < len(ops) {
+		if verdict, _ := linearize(fewer, end); verdict == porcupine.Ok {
 			return verdict, nil
 		}
 	}
@@ -96,14 +100,43 @@ func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) 
 
 // withoutUnobserved omits the puts and renewals with unknown outcomes, except puts whose value an operation has found.
 func withoutUnobserved(ops []*registerOp) []*registerOp {
+	isObserved := observedValues(ops)
+	return slices.DeleteFunc(slices.Clone(ops), func(op *registerOp) bool {
+		return op.isUnknown() && (op.Invoke.F == history.Renew || op.Invoke.F == history.Put && !isObserved[op.Invoke.Value])
+	})
+}
+
+// mergeUnobserved replaces overlapping blind puts whose values no operation has found by the last of them, within the
+// period that they share. Any order of the result is valid for ops too, with the omitted puts just before that one.
+func mergeUnobserved(ops []*registerOp) (merged []*registerOp) {
+	isObserved := observedValues(ops)
+	var group *registerOp
+	for _, op := range ops {
+		isBlindPut := op.Invoke.F == history.Put && !op.Invoke.Tagged && !op.Invoke.KeepsExpiry
+		if !isBlindPut || op.End.Type != history.OK || isObserved[op.Invoke.Value] {
+			merged = append(merged, op)
+			continue
+		}
+
+		last := *op
+		if group == nil || group.End.Index < op.Invoke.Index || op.End.Index < group.Invoke.Index {
+			group = &last
+			merged = append(merged, group)
+			continue
+		}
+		last.Invoke.Index = max(op.Invoke.Index, group.Invoke.Index)
+		last.End.Index = min(op.End.Index, group.End.Index)
+		*group = last
+	}
+	return merged
+}
+
+func observedValues(ops []*registerOp) map[string]bool {
 	isObserved := make(map[string]bool)
 	for _, op := range ops {
 		isObserved[op.observedValue()] = true
 	}
-
-	return slices.DeleteFunc(slices.Clone(ops), func(op *registerOp) bool {
-		return op.isUnknown() && (op.Invoke.F == history.Renew || op.Invoke.F == history.Put && !isObserved[op.Invoke.Value])
-	})
+	return isObserved
 }
 
 // searchOrders runs Porcupine for at most maxSearchSteps. observers is the result of countObservers, or nil.

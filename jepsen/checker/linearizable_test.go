@@ -77,7 +77,7 @@ func TestLinearizable_NamesStaleRead(t *testing.T) {
 	}
 }
 
-// Writes pile up while a key has no majority. The search must not try each subset of them before the one that was read.
+// Writes pile up while a key has no majority. The search must not try each subset of them before a concurrent read.
 func TestLinearizable_ManyConcurrentWrites(t *testing.T) {
 	const puts = 30
 	newOp := func(f history.F, value string, invoked, returned int) *registerOp {
@@ -87,14 +87,17 @@ func TestLinearizable_ManyConcurrentWrites(t *testing.T) {
 		}}
 	}
 
-	var ops []*registerOp
-	for i := range puts {
-		ops = append(ops, newOp(history.Put, fmt.Sprint(i), i, 2*puts+i))
-	}
-	ops = append(ops, newOp(history.Get, "0", puts, puts+1))
+	for _, found := range [][]string{{"0"}, nil} {
+		var ops []*registerOp
+		for i := range puts {
+			ops = append(ops, newOp(history.Put, fmt.Sprint(i), i, 2*puts+i))
+		}
+		read := newOp(history.Get, "", puts, puts+1)
+		read.End.Values = found
 
-	if verdict, _ := linearize(ops, 3*puts); verdict != porcupine.Ok {
-		t.Errorf("the verdict is %s", verdict)
+		if verdict, _ := linearize(append(ops, read), 3*puts); verdict != porcupine.Ok {
+			t.Errorf("with a read of %q, the verdict is %s", found, verdict)
+		}
 	}
 }
 
@@ -152,7 +155,7 @@ func drawRegisterOps(r *rand.Rand) (ops []*registerOp, end int) {
 
 	for i := range count {
 		invoke := history.Op{F: kinds[r.IntN(len(kinds))], Index: 100 * i, T: time.Duration(100 * i)}
-		invoke.Value = values[1+r.IntN(2)][0]
+		invoke.Value = []string{"1", "2", "unobserved"}[r.IntN(3)]
 		invoke.Saw = values[r.IntN(len(values))]
 		invoke.Tagged = r.IntN(2) == 0
 		invoke.KeepsExpiry = r.IntN(4) == 0
