@@ -18,8 +18,8 @@ import (
 // After this step of all clocks, the deadlines of the tests' first attempts are in the future again.
 const stepBack = -30 * time.Second
 
-// The network holds back a forwarded put, which fails over and is overwritten on nodes that its coordinator does not hear
-// from. That coordinator must not apply it after the step, and must still accept new writes.
+// The network holds back a forwarded put, which fails over and is overwritten on nodes that cannot reach its
+// coordinator. That coordinator must not apply it after the step, and must still accept new writes.
 func TestStepBack_ForwardStaysExpired(t *testing.T) {
 	for _, method := range []rpc.Method{message.MethodForward, message.MethodForwardUnit} {
 		inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {

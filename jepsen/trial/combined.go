@@ -50,7 +50,7 @@ func (o *Options) featureConfig() features.Config {
 	}
 
 	// A short run needs more load to exercise every checker. On two cores, that load now and then queues up for seconds
-	// after a fault, and requests then fail because of overload, which the check of availability cannot tell.
+	// after a fault, and requests then fail because of overload, which the availability check does not distinguish from a fault.
 	if o.Length <= 2*time.Minute {
 		c.Speedup = 2
 	}
