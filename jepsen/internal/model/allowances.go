@@ -14,6 +14,7 @@ const (
 	noDeadline     allowance = "retry without a deadline"
 	appliedTwice   allowance = "applied twice during its call"
 	unseenRetry    allowance = "overwritten without the retry"
+	repeatedBatch  allowance = "condition in a repeated batch"
 	missedSibling  allowance = "sibling after a failover"
 	wrongClock     allowance = "wrong clock"
 	reservedTime   allowance = "timestamp after a crash"
@@ -35,6 +36,7 @@ func citations() map[allowance]string {
 		noDeadline:     "An attempt without a [deadline](http.md#retries) can undo later writes",
 		appliedTwice:   "Until it is acknowledged, a write can be applied twice",
 		unseenRetry:    "was overwritten 8 times on nodes that had not yet seen the retry",
+		repeatedBatch:  "a conditional item that has succeeded is not evaluated again",
 		missedSibling:  "a put can leave the previous value as a sibling",
 		wrongClock:     "Wrong clocks shift expiry and reorder `lww` writes",
 		reservedTime:   "for a few seconds after a crash or a stalled fsync",

@@ -96,6 +96,17 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		last.Shown = append(last.Shown, Version{ID: "a", Dot: dot})
 		return append(ops, last)
 	}
+	replayed := otherCopy("y-1", StrongQuorums, 8)
+	replayed[0].IsReplayed = true
+	replayed[0].LastDelivery = seconds(100.0005)
+
+	// In these, a batch puts a value and then creates the key, and both items succeed.
+	createdAfterPut := func(attempts int) []Operation {
+		first, second := put(100, "a"), put(100, "b")
+		first.Attempts, second.Attempts = attempts, attempts
+		second.IsBlind, second.IsConditional, second.Follows = false, true, &first
+		return []Operation{first, second, final("a", "b")}
+	}
 
 	for name, tc := range map[string]struct {
 		bucket string
@@ -132,6 +143,11 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"forgotten copy":                 {SiblingsBucket, otherCopy("y-1", sloppy, 8), []evidence.Fault{split}, unseenRetry},
 		"recent copy":                    {SiblingsBucket, otherCopy("y-3", sloppy, 7), []evidence.Fault{split}, ""},
 		"pinned copy":                    {SiblingsBucket, otherCopy("y-1", StrongQuorums, 8), []evidence.Fault{split}, ""},
+		"copy of a replay":               {SiblingsBucket, replayed, []evidence.Fault{split}, unseenRetry},
+		"replay without a fault":         {SiblingsBucket, replayed, nil, ""},
+		"batch resent in a partition":    {SiblingsBucket, createdAfterPut(2), []evidence.Fault{split}, repeatedBatch},
+		"batch resent without a fault":   {SiblingsBucket, createdAfterPut(2), nil, ""},
+		"batch sent once":                {SiblingsBucket, createdAfterPut(1), []evidence.Fault{split}, ""},
 		"repeat after a stale read":      {SiblingsBucket, otherCopy("x-10", sloppy, 1), []evidence.Fault{split}, missedSibling},
 		"repeat after a strict read":     {SiblingsBucket, otherCopy("x-10", StrongQuorums, 1), []evidence.Fault{split}, ""},
 		"repeat without a fault":         {SiblingsBucket, otherCopy("x-10", sloppy, 1), nil, ""},
@@ -150,6 +166,9 @@ func TestAllowances_AreNarrow(t *testing.T) {
 				o.Ended = o.Began + time.Millisecond
 				o.Outcome = cmp.Or(o.Outcome, history.OK)
 				o.Quorums = cmp.Or(o.Quorums, StrongQuorums)
+				if o.Follows != nil {
+					o.Follows = r.ops[len(r.ops)-1]
+				}
 				r.ops = append(r.ops, &o)
 			}
 

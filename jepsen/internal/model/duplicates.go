@@ -26,7 +26,10 @@ func (m *Model) mayForgetCopy(k *keyHistory, replaced, w *Operation) bool {
 	})
 	isEvicted := len(later) >= RecentOperations || slices.ContainsFunc(k.updates, func(o *Operation) bool { return o.RemovesMany })
 	keepsCopies := k.bucket == SiblingsBucket || k.bucket == DocumentBucket
-	return m.allows(unseenRetry) && keepsCopies && isEvicted && m.mayBeSentTwice(replaced) && !mustSee(w, replaced)
+
+	// The acknowledgement does not wait for a proxy's replay, which can fail over and leave its pin on an isolated node.
+	mayLackPin := !mustSee(w, replaced) || replaced.IsReplayed && !m.isStable(replaced.Began, m.latestArrival(replaced))
+	return m.allows(unseenRetry) && keepsCopies && isEvicted && m.mayBeSentTwice(replaced) && mayLackPin
 }
 
 // isUnseenRepeat reports whether v is a coordinator's repeat of a put, and w has its context from a stale read that

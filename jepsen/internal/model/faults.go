@@ -23,7 +23,7 @@ func isAnyFault(evidence.Fault) bool { return true }
 
 // IsNetworkFault reports whether a kind of fault affects only the links between nodes.
 func IsNetworkFault(kind string) bool {
-	return slices.Contains([]string{"split", "oneway", "slow", "reorder", "reset", "heal"}, kind)
+	return slices.Contains([]string{"split", "oneway", "slow", "reorder", "keyisolation", "reset", "heal"}, kind)
 }
 
 // ClientLinkFault is the kind of fault that delays the requests of all clients to one node.

@@ -111,6 +111,11 @@ func (m *Model) classify(k *keyHistory, o *Operation) {
 		return
 	}
 
+	// A batch that runs again repeats its gets, but only reports the recorded outcome of a condition.
+	mayHaveRunTwice := o.Attempts > 1 || o.IsReplayed || o.Node == AnyNode
+	mayHaveFailedItem := mayHaveRunTwice && o.Follows != nil && !m.isStable(o.Began, o.Ended)
+	o.mayMissEarlierItems = mayHaveFailedItem && o.IsConditional && o.IsOK() && !o.isLinearizable && m.allows(repeatedBatch)
+
 	q := o.Quorums
 	isSynced, isMajority := q.Unsynced != henge.On, q.W != 1
 	if o.F == history.Get {
@@ -134,7 +139,7 @@ func (m *Model) classify(k *keyHistory, o *Operation) {
 
 // mustSee reports whether a read must reflect a write, or a later one.
 func mustSee(read, write *Operation) bool {
-	if !write.IsOK() || write.Ended >= read.Began && !read.follows(write) {
+	if !write.IsOK() || write.Ended >= read.Began && (!read.follows(write) || read.mayMissEarlierItems) {
 		return false
 	}
 	return read.IsFinal && write.isDurable || read.isStrong && write.isStrong

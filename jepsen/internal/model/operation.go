@@ -83,6 +83,7 @@ type derived struct {
 	isDurable, isStrong, isExclusive bool          // see the package comment
 	latestEffect                     time.Duration // see Model.findLatestEffect
 	mayOutliveBucket                 bool          // see Model.mayOutliveBucket
+	mayMissEarlierItems              bool          // of its batch, which had not succeeded when its condition was evaluated
 	earliestStamp, latestStamp       time.Duration
 	timeError                        time.Duration // see Model.clockErrorOf
 	earliestExpiry                   time.Duration // caches Model.earliestExpiry
