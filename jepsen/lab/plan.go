@@ -44,6 +44,10 @@ const (
 	FaultSlowDisk Kind = "slowdisk" // add Step.Delay to each fsync of Node; 0 ends the fault
 	FaultFull     Kind = "full"     // fill the disk of Node to Step.Used percent; at 100, WAL writes fail; 0 ends the fault
 	ChangeMembers Kind = "members"  // add the nodes Step.Joining, decommission Step.Leaving and set Step.Replicas, in one layout change
+
+	// FaultKeyIsolation isolates nodes for single keys, a few times per key and for up to Step.Delay. It affects the keys
+	// that end with one of Step.KeyPrefixes and a number. It cannot be combined with FaultReorder.
+	FaultKeyIsolation Kind = "keyisolation"
 )
 
 // Step is one scheduled action of a Plan. See Kind for the fields that each action uses.
@@ -65,6 +69,8 @@ type Step struct {
 	Joining  []string `json:"joining,omitempty"`
 	Leaving  []string `json:"leaving,omitempty"`
 	Replicas int      `json:"replicas,omitempty"` // the new replication factor; 0 keeps it
+
+	KeyPrefixes []string `json:"key_prefixes,omitempty"`
 }
 
 // String returns a human-readable description of the step.
@@ -82,6 +88,8 @@ func (s Step) String() string {
 		return fmt.Sprintf("links of %s: %v added delay, %.0f%% packet loss", s.Node, s.Delay, 100*s.Loss)
 	case FaultReorder:
 		return fmt.Sprintf("%.0f%% of the messages between nodes are delayed by up to %v; backlogged nodes: %s", 100*s.Loss, s.Delay, cmp.Or(strings.TrimSpace(s.Node+" "+s.To), "none"))
+	case FaultKeyIsolation:
+		return fmt.Sprintf("nodes are isolated for single keys with the prefixes %q, for up to %v", s.KeyPrefixes, s.Delay)
 	case FaultPower:
 		return fmt.Sprintf("%s loses power; %d%% of unsynced data survives", s.Node, s.Kept)
 	case FaultWipe:
@@ -253,6 +261,9 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 	case FaultReorder:
 		l.setLinksDegraded(true)
 		l.Net.setReordering(reordering{share: s.Loss, maxDelay: s.Delay, backlogged: []string{s.Node, s.To}})
+	case FaultKeyIsolation:
+		l.setLinksDegraded(true)
+		l.Net.setReordering(reordering{keys: newKeyIsolation(l.Net.seed, s.KeyPrefixes, s.Delay)})
 	case FaultReset:
 		for _, other := range l.Names() {
 			if other != s.Node {

@@ -18,7 +18,37 @@ const (
 	methodResponse = 0
 )
 
-// reordering is the setting of FaultReorder. The zero value delays nothing.
+// The kinds of frame, whose format package rpc documents.
+const (
+	kindCall = 1 + iota
+	kindResponse
+	kindError
+	kindChunk
+	kindKeepAlive
+)
+
+// frame is a copy of one RPC frame, with its decoded header.
+type frame struct {
+	data   []byte
+	kind   byte
+	id     uint64
+	method byte // methodResponse unless it is a call
+}
+
+// parseFrame decodes the first of the given frames.
+func parseFrame(frames []byte) frame {
+	const lengthBytes = 4
+	f := frame{data: bytes.Clone(frames[:lengthBytes+binary.BigEndian.Uint32(frames)]), kind: frames[lengthBytes]}
+
+	id, idBytes := binary.Uvarint(f.data[lengthBytes+1:])
+	f.id = id
+	if f.kind == kindCall {
+		f.method = f.data[lengthBytes+1+idBytes]
+	}
+	return f
+}
+
+// reordering is the setting of FaultReorder or FaultKeyIsolation. The zero value delays nothing.
 type reordering struct {
 	share    float64 // of the messages, on average
 	maxDelay time.Duration
@@ -27,6 +57,8 @@ type reordering struct {
 	// it sends. The node can then have stale copies, or copies that no other node has, and still coordinate.
 	backlogged []string
 	since      uint64 // selects the kinds
+
+	keys *keyIsolation // if set, it decides all delays
 }
 
 func (n *Network) setReordering(r reordering) {
@@ -39,30 +71,28 @@ func (n *Network) setReordering(r reordering) {
 // reordersLocked reports whether p must be passed to sendFramesLocked. It must while any frame is delayed, which could
 // otherwise be sent in the middle of a write that waits for the send window.
 func (c *simConn) reordersLocked(p []byte) bool {
-	if c.net.reordering.share == 0 && c.delayedFrames == 0 {
+	if r := &c.net.reordering; r.share == 0 && r.keys == nil && c.delayedFrames == 0 {
 		return false
 	}
 	isRPC := strings.HasSuffix(string(c.local), ":"+portRPC) || strings.HasSuffix(string(c.remote), ":"+portRPC)
 	return isRPC && !bytes.HasPrefix(p, []byte("HENGE"))
 }
 
-// sendFramesLocked sends whole frames, whose format package rpc documents, and delays some of them.
+// sendFramesLocked sends whole frames, and delays some of them.
 func (c *simConn) sendFramesLocked(frames []byte) {
-	const lengthBytes, kindCall, kindResponse, kindKeepAlive = 4, 1, 2, 5
 	for len(frames) > 0 {
-		frame := bytes.Clone(frames[:lengthBytes+binary.BigEndian.Uint32(frames)])
-		frames = frames[len(frame):]
+		f := parseFrame(frames)
+		frames = frames[len(f.data):]
 
-		var delay time.Duration
-		var isReset bool
-		switch frame[lengthBytes] {
-		case kindCall:
-			_, idBytes := binary.Uvarint(frame[lengthBytes+1:])
-			delay, isReset = c.drawDelayLocked(frame[lengthBytes+1+idBytes])
-		case kindResponse, kindKeepAlive:
-			delay, _ = c.drawDelayLocked(methodResponse)
+		delay, isReset := c.delayOfLocked(f)
+		if delay > 0 { // the jitter keeps timers from coinciding
+			delay += durationBelow(hashParts(c.out.id, nowNanos(), uint64(c.delayedFrames)), latencyJitter)
 		}
-		c.sendFrameLocked(frame, delay)
+
+		// A late keep-alive would count as a slow round trip, and so raise the timeouts of all other keys.
+		if delay == 0 || f.kind != kindKeepAlive || c.net.reordering.keys == nil {
+			c.sendFrameLocked(f.data, delay)
+		}
 
 		// As after a firewall's reset, the call still arrives although its sender has lost the connection.
 		if isReset {
@@ -89,6 +119,18 @@ func (c *simConn) sendFrameLocked(frame []byte, delay time.Duration) {
 	})
 }
 
+func (c *simConn) delayOfLocked(f frame) (delay time.Duration, isReset bool) {
+	switch keys := c.net.reordering.keys; {
+	case f.kind == kindChunk:
+		return 0, false
+	case keys != nil:
+		return keys.delayOf(c, f)
+	case f.kind == kindError:
+		return 0, false
+	}
+	return c.drawDelayLocked(f.method)
+}
+
 // drawDelayLocked decides what happens to a call of the given method, or with methodResponse to a response.
 func (c *simConn) drawDelayLocked(method byte) (delay time.Duration, isReset bool) {
 	// Each seed spares some methods and concentrates on others.
@@ -112,9 +154,8 @@ func (c *simConn) drawDelayLocked(method byte) (delay time.Duration, isReset boo
 		return 0, false
 	}
 
-	// The jitter keeps timers from coinciding. Only a few kinds of message reset their connections.
-	delay += durationBelow(hashParts(c.out.id, nowNanos(), uint64(c.delayedFrames)), latencyJitter)
-	return delay, mix64(kind)%4 == 0 && hashParts(draw, 3)%2 == 0
+	// Only a few kinds of call reset their connections.
+	return delay, method != methodResponse && mix64(kind)%4 == 0 && hashParts(draw, 3)%2 == 0
 }
 
 // backlogOf reports whether all messages of a method on a link are delayed, and returns a hash of that kind of message.

@@ -15,7 +15,7 @@ import (
 func TestReorder_DelaysSingleFrames(t *testing.T) {
 	for _, share := range []float64{0, 0.4} {
 		synctest.Test(t, func(t *testing.T) {
-			const frames, frameBytes, kindResponse = 100, 6, 2
+			const frames, frameBytes = 100, 6
 			n := NewNetwork(1) // some seeds spare responses
 			listener := must.Get(n.Host("b").Listen("b:" + portRPC))(t)
 			sender := must.Get(n.Host("a").Dial(t.Context(), "b:"+portRPC))(t)

@@ -231,7 +231,7 @@ func faultIntervals(steps []executedStep, end time.Duration) []evidence.Fault {
 		case EndStart:
 			finish(s.Node, s.at)
 			continue
-		case FaultSplit, FaultOneWay, FaultSlow, FaultReorder:
+		case FaultSplit, FaultOneWay, FaultSlow, FaultReorder, FaultKeyIsolation:
 			open[""] = append(open[""], len(list))
 		case FaultKill, FaultPower, ChangeSwap:
 			f.Down = true

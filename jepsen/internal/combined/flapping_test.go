@@ -19,6 +19,13 @@ const (
 	withFlapping   = "flapping"
 	flappingChance = 0.33
 
+	// withKeyIsolation replaces the short faults of such a plan by one long lab.FaultKeyIsolation.
+	withKeyIsolation = "key isolation"
+	// keyIsolationLength is how long sequences start under that fault. It lasts until they have completed.
+	keyIsolationLength = 25 * time.Second
+	// keyIsolationBursts yields about a thousand keys, which double the cost of a seed.
+	keyIsolationBursts = 120
+
 	// sequenceLead is how long before a fault sequences start, so that it can strike any of their steps.
 	sequenceLead = 12 * time.Millisecond
 	// reorderLength is how long messages are reordered at a time. Sequences start throughout.
@@ -28,7 +35,7 @@ const (
 // flappingChances favors what causes retries, at the expense of what the allowances excuse and what is slow with many keys.
 var flappingChances = map[string]float64{
 	features.Sequences: 1, features.WithFavorites: 1, features.WithHTTP: 1, features.WithProxy: 0.9, features.Races: 0.6,
-	features.WithWeakQuorums: 0.5, "reorder": 0.6, "new bucket": 0.6,
+	features.WithWeakQuorums: 0.5, features.WithStrict: 0.65, withKeyIsolation: 0.65, "reorder": 0.6, "new bucket": 0.6,
 	"split": 0.9, "redis": 0.8, "hashes": 0.7, "documents": 0.7, "reset": 0.6, "slow": 0.5, "oneway": 0.7, "stall": 0.4, longStall: 0.4,
 
 	features.WithTTLs: 0.15, features.WithDefaultTTL: 0, features.WithLinearizable: 0.1, features.WithLargeValues: 0,
@@ -37,8 +44,22 @@ var flappingChances = map[string]float64{
 	"feeds": 0.05, "backups": 0, "near caches": 0, "locks": 0.1, "quotas": 0, withGC: 0.15, withLateChange: 0,
 }
 
-// drawFlapping adds short incidents in quick succession, each with a victim of its own.
+// drawFlapping adds many short faults, and then a few long ones, because the model excuses much from their start.
 func (p *planner) drawFlapping(faults []faultKind) {
+	if p.Enabled[withKeyIsolation] {
+		step := lab.Step{Do: lab.FaultKeyIsolation, Delay: 3200 * time.Millisecond}
+		step.KeyPrefixes = []string{features.SequencePrefix, features.RacePrefix}
+		p.during(incident{from: 2 * time.Second, to: keyIsolationLength + 6*time.Second}, step, lab.Step{Do: lab.EndHeal})
+	} else {
+		p.drawShortIncidents(faults)
+	}
+
+	p.drawSome(kindsNamed(faults, allClocks), 1, incident{from: runLength - 8*time.Second, to: runLength - 4*time.Second})
+	p.drawSome(kindsNamed(faults, longStall), 1, incident{from: runLength - 2*time.Second, victim: draw.Pick(p.r, p.members...)})
+}
+
+// drawShortIncidents adds incidents in quick succession, each with a victim of its own.
+func (p *planner) drawShortIncidents(faults []faultKind) {
 	brief := kindsNamed(faults, "split", "isolation", "oneway", "slow", "reset", "stall", "kill", "power", model.ClientLinkFault)
 	for at := 2 * time.Second; at < runLength-3*time.Second; {
 		in := incident{from: at, to: at + p.millis(50, draw.Pick(p.r, 400, 1000, 2500)), victim: draw.Pick(p.r, p.members...)}
@@ -56,10 +77,6 @@ func (p *planner) drawFlapping(faults []faultKind) {
 		}
 		at = in.to + p.millis(30, 1200)
 	}
-
-	// Long faults come last, because the model excuses much from their start.
-	p.drawSome(kindsNamed(faults, allClocks), 1, incident{from: runLength - 8*time.Second, to: runLength - 4*time.Second})
-	p.drawSome(kindsNamed(faults, longStall), 1, incident{from: runLength - 2*time.Second, victim: draw.Pick(p.r, p.members...)})
 }
 
 // victimOf returns the node that a step affects most, or nil if there is none.

@@ -261,6 +261,10 @@ func (s *simulation) awaitCollection() {
 // sendBurst sends requests just before a step: to its victim, or to any node before a partition heals.
 func (s *simulation) sendBurst(r *rand.Rand, step lab.Step, victim *lab.Node) {
 	switch {
+	case step.Do == lab.FaultKeyIsolation:
+		for range keyIsolationBursts {
+			s.startSequences(r, draw.Pick(r, s.lab.Members()...), keyIsolationLength)
+		}
 	case s.Enabled[withFlapping] && step.Do == lab.FaultReorder:
 		for range 5 {
 			s.startSequences(r, cmp.Or(victim, draw.Pick(r, s.lab.Members()...)), reorderLength)

@@ -18,7 +18,7 @@ const racersPerVersion = 3
 
 // raceForKey races to create a new key, and then to replace or delete its value.
 func raceForKey(c *session) {
-	c.key = c.newKey("race")
+	c.key = c.newKey(RacePrefix)
 	c.race(henge.WriteOptions{IfNoneMatch: "*"})
 	if value, err := c.Get(c.ctx, c.key, henge.ReadOptions{}); err == nil {
 		c.race(henge.WriteOptions{IfMatch: value.ETag})

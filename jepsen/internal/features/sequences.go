@@ -13,6 +13,12 @@ import (
 // key, a concurrent or later write explains or hides most wrong results. Here they last until the final read.
 const Sequences = "sequences"
 
+// The keys of sequences and races end with these prefixes and a number.
+const (
+	SequencePrefix = "seq"
+	RacePrefix     = "race"
+)
+
 // slowWrite is the latency from which a write may have failed over or been retried.
 const slowWrite = 100 * time.Millisecond
 
@@ -71,7 +77,7 @@ func (c *session) drawSequenceKind() sequenceKind {
 func runSequence(c *session) {
 	kind := c.drawSequenceKind()
 	c.bucket = cmp.Or(kind.bucket, c.bucket)
-	prefix := "seq"
+	prefix := SequencePrefix
 	if c.bucket == model.CounterBucket {
 		prefix = hashPrefix + prefix
 	}
@@ -94,7 +100,7 @@ func runSequence(c *session) {
 		wait := pickFavorite(&c.Config, c.r, "step interval", 0, 0, 0, 25*time.Millisecond, draw.Between(c.r, 0, 2*time.Second))
 		c.pause(wait + draw.Between(c.r, time.Millisecond, 2*time.Millisecond))
 
-		if mayHaveCopy && kind.overwrite != nil && c.r.IntN(2) == 0 {
+		if mayHaveCopy && kind.overwrite != nil && c.r.IntN(3) > 0 {
 			step.proxy = nil
 			kind.overwrite(step)
 
