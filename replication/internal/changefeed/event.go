@@ -28,6 +28,8 @@ type event struct {
 
 	revision causal.Revision // identifies the value and its expiry; zero unless the feed includes TTL renewals
 
+	// hasRecordTime means that no replica has a version of the key, so that at comes from logRecord.
+	hasRecordTime bool
 	// isReversal means that a proposal in a linearizable bucket has lost, so the value may be older than the last event's.
 	isReversal bool
 	// isLinearizableDelete means that the key is absent in a linearizable bucket. Expiry there leaves a tombstone with
@@ -122,6 +124,7 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 	}
 
 	e.at = s.eventTime(o, c)
+	e.hasRecordTime = o.VersionStamp() == 0
 	e.value = cluster.Value(c.Key, o)
 	if o != nil {
 		e.seen = o.Context
@@ -135,6 +138,22 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 		e.revision = o.LastRevision()
 	}
 	return e, nil
+}
+
+// reuseIfCollected returns the event for c, given that of an earlier record of its key in the same page, or nil if the
+// key must be read again. If that read has not found its own change, it has tried every node that could have c, after c
+// was logged. Each record of a collected key would otherwise cost a read of all its replicas, one after another.
+func (s *stream) reuseIfCollected(earlier *event, c storage.Change) *event {
+	if earlier == nil || earlier.isPartial || earlier.covers(earlier.logRecord) || earlier.covers(c) {
+		return nil
+	}
+
+	e := *earlier
+	e.logRecord = c
+	if e.hasRecordTime {
+		e.at = s.eventTime(nil, c)
+	}
+	return &e
 }
 
 // eventTime returns the time by which consumers order the events of a key. If the key has been collected, only the log

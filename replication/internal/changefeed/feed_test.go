@@ -29,6 +29,7 @@ type singleNode struct {
 	reads      atomic.Int64
 	readDelay  time.Duration
 	staleReads bool      // quorum reads find nothing, as if the write had not reached their replicas yet
+	collected  bool      // no read finds anything, as if the keys had been deleted and garbage collected
 	failUntil  time.Time // all reads fail until this time
 }
 
@@ -47,7 +48,7 @@ func (a *singleNode) Read(ctx context.Context, k storage.Key, _ bool) (*causal.O
 	if time.Now().Before(a.failUntil) {
 		return nil, errors.New("planted")
 	}
-	if a.staleReads {
+	if a.staleReads || a.collected {
 		return nil, nil
 	}
 	return a.Store.Read(ctx, k)
@@ -60,6 +61,9 @@ func (a *singleNode) ReadQuorum(ctx context.Context, k storage.Key, values bool)
 func (a *singleNode) ReadAt(ctx context.Context, _ ring.NodeID, k storage.Key, _ bool) (*causal.Object, error) {
 	if time.Now().Before(a.failUntil) {
 		return nil, errors.New("planted")
+	}
+	if a.collected {
+		return nil, nil
 	}
 	return a.Store.Read(ctx, k)
 }
@@ -225,6 +229,34 @@ func TestFeed_LargeValueEndsPage(t *testing.T) {
 			t.Errorf("%d keys were read for one event", reads)
 		}
 		collectKeys(t, c, smallValues)
+	})
+}
+
+// No read reflects the records of a collected key. It is still read only once per page, and its last event is not older
+// than its last write.
+func TestFeed_CollectedKeyIsReadOnce(t *testing.T) {
+	withFeed(t, func(t *testing.T, feed *Feed, a *singleNode) {
+		const writes = 200
+		a.collected = true
+		time.Sleep(time.Hour) // so that the feed's start is within the log
+		since := time.Now().Format(time.RFC3339Nano)
+		var lastWrite time.Time
+		for range writes {
+			time.Sleep(time.Second)
+			lastWrite = time.Now()
+			a.put(t, "k")
+		}
+		time.Sleep(time.Minute) // so that only the consumer reads these records
+
+		c := must.Get(feed.Watch("b", request.ChangeOptions{Since: since, UntilNow: true}))(t)
+		defer c.Close()
+		changes := must.Get(c.Next(t.Context(), time.Second))(t)
+		if last := changes[len(changes)-1]; !last.Deleted || last.At.Before(lastWrite) {
+			t.Errorf("the last event is %+v, want a delete at %v", last, lastWrite)
+		}
+		if reads := a.reads.Load(); reads > writes/10 {
+			t.Errorf("the key was read %d times for %d records", reads, writes)
+		}
 	})
 }
 

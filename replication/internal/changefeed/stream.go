@@ -157,6 +157,12 @@ func (e *event) pageBytes() int64 {
 	return int64(e.size)
 }
 
+// keyRead is the read for one record of a page.
+type keyRead struct {
+	index int
+	done  <-chan struct{}
+}
+
 // resolveChanges reads the changed keys and returns their events. It stops once the events reach targetPageBytes, so
 // the result may cover only a prefix of changes.
 func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes []storage.Change) ([]*event, error) {
@@ -165,6 +171,7 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 	slots := make(chan struct{}, readConcurrency)
 	events := make([]*event, len(changes))
 	errs := make([]error, len(changes))
+	reads := make(map[string]keyRead) // the latest of each key
 
 	for i, c := range changes {
 		if size.Load() >= targetPageBytes && c.At > changes[i-1].At { // log positions are timestamps, so a page must not end between records with the same one
@@ -174,20 +181,20 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 
 		// Another member's log may have had the same change.
 		events[i] = s.cache.lookup(c)
+		if earlier, isRead := reads[c.Key.Key]; isRead && events[i] == nil {
+			<-earlier.done // that read may already include this change
+			events[i] = cmp.Or(s.cache.lookup(c), s.reuseIfCollected(events[earlier.index], c))
+		}
 		if events[i] != nil {
 			size.Add(events[i].pageBytes())
 			continue
 		}
-		if i > 0 && slices.ContainsFunc(changes[max(0, i-readConcurrency):i], func(d storage.Change) bool { return d.Key == c.Key }) {
-			inFlight.Wait() // wait for an earlier read of the same key, whose event may already include this change
-			events[i] = s.cache.lookup(c)
-			if events[i] != nil {
-				continue
-			}
-		}
 
+		done := make(chan struct{})
+		reads[c.Key.Key] = keyRead{i, done}
 		slots <- struct{}{} // cannot block forever, because the key reads that hold the slots time out
 		inFlight.Go(func() {
+			defer close(done)
 			defer func() { <-slots }()
 			events[i], errs[i] = s.readSharedEvent(ctx, member, c)
 			if errs[i] == nil {
