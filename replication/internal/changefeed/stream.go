@@ -172,10 +172,11 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 	events := make([]*event, len(changes))
 	errs := make([]error, len(changes))
 	reads := make(map[string]keyRead) // the latest of each key
+	count := len(changes)
 
 	for i, c := range changes {
 		if size.Load() >= targetPageBytes && c.At > changes[i-1].At { // log positions are timestamps, so a page must not end between records with the same one
-			events = events[:i]
+			count = i
 			break
 		}
 
@@ -204,7 +205,7 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 	}
 
 	inFlight.Wait()
-	return events, cmp.Or(errs...)
+	return events[:count], cmp.Or(errs...)
 }
 
 // logTailer follows the end of one member's log, and buffers the recent pages for all consumers.
