@@ -70,7 +70,7 @@ func (f *forwardRound) run() message.Reply {
 	if err := f.RunUntilQuorum(f.Ctx); f.reply == nil {
 		f.reply = &message.Reply{Err: f.failureError(err)}
 	}
-	if f.reply.Err != nil && f.lateSuccess != nil {
+	if f.reply.Err != nil && f.lateSuccess != nil && !f.canClientPin() {
 		f.reply = f.lateSuccess
 	}
 
@@ -89,6 +89,12 @@ func (f *forwardRound) run() message.Reply {
 		_ = clock.Sleep(f.Ctx, f.Dispatcher.Clock, f.failoverAt.Sub(f.Dispatcher.Clock.Now()))
 	}
 	return *f.reply
+}
+
+// canClientPin reports whether the round has failed only because the client's attempt has expired, and early enough for
+// the client to resend it. Unlike a late success, that retry pins the operation.
+func (f *forwardRound) canClientPin() bool {
+	return errors.Is(f.reply.Err, request.ErrAttemptExpired) && f.Dispatcher.Clock.Now().Before(f.failoverAt)
 }
 
 // markStarted records that a coordinator may have begun to execute the request.

@@ -164,6 +164,27 @@ func TestRetried_FailoverPinsEmptyDelete(t *testing.T) {
 	})
 }
 
+// The first coordinator succeeds after the failover, and the attempt expires before another has pinned it. The client
+// must resend it, because the second coordinator may have a copy.
+func TestRetried_ExpiredFailoverIsNoSuccess(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		replication := p[0].machine.Hold(message.MethodJoin)
+		result := make(chan error, 1)
+		go func() { result <- p[3].putRetried(t, key, p[3].attemptWithin(health.MinTimeout*3/2)) }()
+		replication.Await()
+		c.disconnect(p[0], p[3])
+		failover := p[3].machine.Hold(message.MethodForward)
+		defer failover.Release()
+		failover.Await()
+		c.reconnect(p[0], p[3])
+		replication.Release()
+
+		if err := <-result; !errors.Is(err, request.ErrAttemptExpired) || request.OutcomeOf(err) != request.Unknown {
+			t.Errorf("the put returned %v, want an expiry with an unknown outcome", err)
+		}
+	})
+}
+
 // The first coordinator succeeds after the failover. The put must still wait for the second, which pins it.
 func TestRetried_FailoverAwaitsLatestAttempt(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
