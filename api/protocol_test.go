@@ -9,6 +9,7 @@ import (
 	"net"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -302,6 +303,38 @@ func TestGuest_UnqueuedDeleteIsStored(t *testing.T) {
 			if reply := must.Get(bufio.NewReader(ours).ReadString('\n'))(t); !strings.Contains(reply, want) {
 				t.Errorf("%s replied %q, want %q", command, reply, want)
 			}
+		}
+	})
+}
+
+// divergedStore has no keys. Its replicas differ in a number of reads, as if only one of them had a tombstone.
+type divergedStore struct {
+	slowStore
+	divergedReads atomic.Int64
+}
+
+func (s *divergedStore) Get(context.Context, string, string, request.ReadOptions) (request.Value, error) {
+	replicas := []request.ReplicaResult{{Result: request.ResultSame}, {Result: request.ResultSame}}
+	if s.divergedReads.Add(-1) >= 0 {
+		replicas[1].Result = request.ResultOK
+	}
+	return request.Value{Answers: request.Answers{Replicas: replicas}}, request.ErrNotFound
+}
+
+// An HDEL that is not queued must not rely on a rival's delete that only one replica has, because the next read could
+// still find the field.
+func TestGuest_UnchangedResultAwaitsReadRepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &divergedStore{slowStore: slowStore{fakeNode: &fakeNode{}}}
+		store.divergedReads.Store(3)
+		l, _, end := serveRedis(t, store, 2)
+		defer end()
+
+		ours := l.dial()
+		must.Get(io.WriteString(ours, "HDEL k field\r\n"))(t)
+		reply := must.Get(bufio.NewReader(ours).ReadString('\n'))(t)
+		if left := store.divergedReads.Load(); reply != ":0\r\n" || left >= 0 {
+			t.Errorf("HDEL replied %q with %d diverged reads left; want 0, once the replicas agree", reply, left)
 		}
 	})
 }

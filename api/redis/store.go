@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +44,7 @@ func (inv *invocation) Get(ctx context.Context, key string, opts request.ReadOpt
 		return value, request.ErrNoReplica
 	}
 
+	inv.copiesDiffer = slices.ContainsFunc(value.Answers.Replicas, func(r request.ReplicaResult) bool { return r.Result == request.ResultOK })
 	inv.replyBytes = int64(len(value.Latest()))
 	return value, errors.Join(err, reservation.Take(inv.replyBytes))
 }
@@ -210,6 +212,9 @@ func (inv *invocation) tryUpdate(key string, deadline time.Time) (reply any) {
 			_, err := inv.Delete(inv.Context, key, request.WriteOptions{IfNoneMatch: "*"})
 			return request.Merged{}, cmp.Or(err, request.ErrUnchanged)
 		case next == old:
+			if inv.mayRelyOnOneCopy() {
+				reply = errChangedSinceRead
+			}
 			return request.Merged{}, request.ErrUnchanged
 		case next == nil, !next.Expires.IsZero() && next.Expires.Sub(op.Now) <= lapsedTTL:
 			return request.Merged{}, request.ErrDelete
@@ -236,6 +241,14 @@ func (inv *invocation) tryUpdate(key string, deadline time.Time) (reply any) {
 		return errChangedSinceRead
 	}
 	return replyOrError(reply, writeError(err))
+}
+
+// mayRelyOnOneCopy reports whether a command that writes nothing must read again, because the value may come from a write
+// in flight that the next read would miss. Read repair has begun to replicate it. Writing it again instead could replace a
+// put on the minority side of a network partition.
+func (inv *invocation) mayRelyOnOneCopy() bool {
+	b, _ := inv.Admin.Bucket(inv.bucket) // a bucket that does not exist has no copies
+	return inv.copiesDiffer && !b.Linearizable && !inv.isRenewal()
 }
 
 // mergedValue returns the write that replaces the value old, which may be nil, by next.
