@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -209,4 +210,16 @@ func TestRenew_ValueReplacedInFlight(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A value that arrives after a renewal has read the key is renewed, and keeps its bytes.
+func TestRenew_ValueArrivesAfterRead(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		renewal := p[0].prepareWrite(t, datapath.OpRenew, key, "", request.WriteOptions{TTL: time.Hour})
+		value := strings.Repeat("v", 64<<10) // too large to be cached with the metadata
+		p[0].putEverywhere(t, key, value, time.Minute)
+
+		must.Get(renewal.commit(t))(t)
+		p[1].expectValue(t, key, value, time.Hour)
+	})
 }

@@ -212,10 +212,11 @@ func (q *quorumWrite) writeObject(tx *storage.Tx, w *Operation, apply applyFunc)
 	wp, local := q.writes, &q.local
 
 	// The stored metadata is usually enough to apply a write. Load the values only to merge with a copy of the object from
-	// another read or attempt, to edit a JSON document, or to compute an ETag when some siblings may be identical.
+	// another read or attempt, to edit a value or its expiry, or to compute an ETag when some siblings may be identical.
 	stored := tx.Metadata()
 	hasOtherCopy := w.Outcome.version != nil || q.read != nil
-	if hasOtherCopy || hasDocuments(w.Bucket) || w.req.hasETagCondition() && stored.NeedsValues(wp.ClusterTime.Time()) {
+	editsValue := hasDocuments(w.Bucket) || w.Op == datapath.OpRenew
+	if hasOtherCopy || editsValue || w.req.hasETagCondition() && stored.NeedsValues(wp.ClusterTime.Time()) {
 		stored = tx.Object()
 	}
 
