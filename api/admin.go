@@ -19,7 +19,12 @@ var openAPISpec []byte
 
 // handleStatus returns the cluster status as this node sees it.
 func (c *call) handleStatus() int {
-	return c.writeJSON(http.StatusOK, c.server.admin.Status(c.r.Context))
+	// The route always reports the latency, whereas the released tag of request.Status omits a zero.
+	status := c.server.admin.Status(c.r.Context)
+	return c.writeJSON(http.StatusOK, struct {
+		request.Status
+		DiskLatency time.Duration `json:"disk_latency_ns"`
+	}{status, status.DiskLatency})
 }
 
 // handleLayout returns the replicas of each partition and, if requested, the progress of a layout change. It responds

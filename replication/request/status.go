@@ -46,7 +46,7 @@ type Status struct {
 	Work      []Work         `json:"work,omitempty"`          // this node's background workers
 
 	Links          []Link        `json:"links,omitempty"`           // the response times of the few members that this node pings
-	DiskLatency    time.Duration `json:"disk_latency_ns"`           // the recent latency of WAL fsyncs or of reads, whichever is higher; 0 if the disk has been idle
+	DiskLatency    time.Duration `json:"disk_latency_ns,omitempty"` // the recent latency of WAL fsyncs or of reads, whichever is higher; 0 if the disk has been idle
 	Crashes        int           `json:"recent_crashes,omitempty"`  // starts after an unclean shutdown within CrashWindow
 	Expiring       []Expiry      `json:"expiring,omitempty"`        // this node's certificate and the cluster's tokens, if they expire soon
 	LargestBuckets []BucketUsage `json:"largest_buckets,omitempty"` // the three buckets with the most data on this node, with this node's counts only
