@@ -22,10 +22,9 @@ const (
 	protocolTCP    = 6
 	destPortOffset = headerBytes + 20 + 2 // the kernel sends no IP options
 	destNodeOffset = headerBytes + 19     // last byte of the destination IP address
-	maxFrame       = 1514
 )
 
-// maxDelayedFrames limits the buffer of delayed Ethernet frames to about 24 MB. Like a real switch, we drop further
+// maxDelayedFrames limits the buffer of delayed Ethernet frames to 150 MB. Like a real switch, we drop further
 // frames when it is full.
 const maxDelayedFrames = 16 << 10
 
@@ -52,7 +51,7 @@ func (e *softSwitch) close() { e.tasks.Wait() }
 
 // readLoop forwards the Ethernet frames that the given node sends, until its TAP device is closed.
 func (e *softSwitch) readLoop(from int) {
-	buffer := make([]byte, maxFrame+headerBytes)
+	buffer := make([]byte, headerBytes+mtu)
 	for {
 		n, err := e.ports[from].Read(buffer)
 		if errors.Is(err, os.ErrClosed) {

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/nemesis/link"
 )
@@ -230,5 +232,43 @@ func TestNetwork_CloseReleasesDescriptors(t *testing.T) {
 	after := must.Get(os.ReadDir("/proc/self/fd"))(t)
 	if len(after) > len(before) {
 		t.Errorf("%d open file descriptors, up from %d", len(after), len(before))
+	}
+}
+
+// A burst of large values must not overflow the queue of a healthy link, because the checkers know only the planned faults.
+func TestNetwork_BurstLosesNoFrames(t *testing.T) {
+	const streams, streamBytes = 12, 4 << 20
+	n := newTestNetwork(t, 2)
+	var listener net.Listener
+	must.Do(t, n.namespaces[1].runInside(func() (err error) {
+		listener, err = (&net.ListenConfig{}).Listen(t.Context(), "tcp", n.Host(1)+":0")
+		return err
+	}))
+	t.Cleanup(func() { _ = listener.Close() })
+
+	var transfers errgroup.Group
+	for range streams {
+		sender := must.Get(n.Dial(t.Context(), 0, "tcp", listener.Addr().String()))(t)
+		receiver := must.Get(listener.Accept())(t)
+		transfers.Go(func() error {
+			_, err := sender.Write(make([]byte, streamBytes))
+			return errors.Join(err, sender.Close())
+		})
+		transfers.Go(func() error {
+			_, err := io.CopyN(io.Discard, receiver, streamBytes)
+			return errors.Join(err, receiver.Close())
+		})
+	}
+	must.Do(t, transfers.Wait())
+
+	// The twelfth counter of a device is the number of frames that it has dropped instead of sending them.
+	var devices []byte
+	must.Do(t, n.namespaces[0].runInside(func() (err error) {
+		devices, err = os.ReadFile("/proc/thread-self/net/dev")
+		return err
+	}))
+	_, counters, _ := strings.Cut(string(devices), tapInterface+":")
+	if dropped := strings.Fields(counters)[11]; dropped != "0" {
+		t.Errorf("the sender's device has dropped %s frames", dropped)
 	}
 }
