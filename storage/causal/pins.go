@@ -70,6 +70,24 @@ func (o *Object) pinsWithCopies(seen Seen) []Operation {
 	return pins
 }
 
+// pinsOfReplaced returns a pin without a dot for each pinned write whose version by another coordinator the sibling added
+// replaces. That coordinator may be cut off with a repeat of the write, which would otherwise pass for its current version.
+func (o *Object) pinsOfReplaced(added *Sibling, seen Seen) (pins []Operation) {
+	if o.Policy != Siblings {
+		return nil
+	}
+
+	for _, pin := range o.Pins {
+		for _, s := range o.Siblings {
+			isReplaced := seen.Context.Covers(s.Dot) && !s.Op.isSameWrite(added.Op)
+			if isReplaced && s.Op.isSameWrite(pin.Op) && s.Dot.Actor != added.Dot.Actor {
+				pins = joinNewest(pins, []Operation{{Stamp: s.Stamp, Op: pin.Op}}, MaxPins)
+			}
+		}
+	}
+	return pins
+}
+
 // addPins merges pins into those of an object under construction, and evicts the ones beyond the limits. Both limits
 // evict the oldest first, so that Join remains associative.
 func (o *Object) addPins(pins []Operation) {
@@ -109,7 +127,7 @@ func (o *Object) HasRecord(op OpID) bool {
 func (op OpID) isSameWrite(other OpID) bool { return [15]byte(op[1:]) == [15]byte(other[1:]) }
 
 // isPinSuperseded reports whether a later write has replaced a pinned version. Its coordinator's repeat of the same write
-// does not count. A pin without a dot is that of a batch item which was skipped because a later item had replaced it.
+// does not count. A pin without a dot says so itself: it is that of a skipped batch item, or from pinsOfReplaced.
 func (o *Object) isPinSuperseded(pin Operation) bool {
 	isCurrent := func(s Sibling) bool {
 		return s.Dot == pin.Dot || s.Dot.Actor == pin.Dot.Actor && s.Op.isSameWrite(pin.Op)

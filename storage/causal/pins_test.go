@@ -173,3 +173,23 @@ func TestPin_ContextOfOtherCopy(t *testing.T) {
 		}
 	}
 }
+
+// A coordinator is cut off between a put and its repeat, and another node acknowledges the put. The repeat is the key's
+// value until a later write replaces the first version.
+func TestPin_RepeatIsRevealedLate(t *testing.T) {
+	h := history{policy: Siblings}
+	first := h.put(nil, 1, "x")
+	isolated := h.repeat(first, 1, "x")
+	current := h.retry(first, 2, "x")
+	if got := liveValues(Join(Join(current, isolated), h.put(nil, 9, "z"))); got != "x z" {
+		t.Errorf("before the later write, the key shows %q", got)
+	}
+
+	for i := range 2 * maxOps {
+		value := strconv.Itoa(i)
+		current = h.put(current, 2, value)
+		if got := liveValues(Join(current, isolated)); got != value {
+			t.Errorf("the key shows %q after write %s", got, value)
+		}
+	}
+}
