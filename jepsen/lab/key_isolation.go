@@ -2,9 +2,12 @@ package lab
 
 import (
 	"bytes"
+	"encoding/base64"
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/hengedb/henge/jepsen/internal/draw"
 )
 
 // Some bugs need several faults at particular steps of one request, which faults of whole nodes rarely produce. This file
@@ -16,6 +19,9 @@ const (
 	maxKeyIsolations = 3
 	// maxFirstFaultRound covers the calls of about three requests.
 	maxFirstFaultRound = 9
+
+	// methodForward is the RPC method that sends a request to its coordinator.
+	methodForward = 5
 )
 
 // keyIsolation is the state of FaultKeyIsolation. It is guarded by Network.mu.
@@ -58,9 +64,21 @@ func newKeyFaults(seed uint64, key string) *keyFaults {
 // isolation holds a node's messages about one key until it ends.
 type isolation struct {
 	node              string
-	until             time.Time
+	since, until      time.Time
 	holdsIn, holdsOut bool
-	resetsCalls       bool // a held call also breaks its connection
+	onlyMethod        byte    // if not methodResponse, only calls of this method are held
+	resetsCalls       bool    // a held call also breaks its connection
+	spacing           float64 // the share of their distance that held messages keep; with 0 they arrive in any order
+}
+
+// delayOf returns how long a frame is held that is sent now.
+func (i *isolation) delayOf(link directedLink, f frame) time.Duration {
+	isOnLink := i.holdsOut && i.node == link.from || i.holdsIn && i.node == link.to
+	isOfMethod := i.onlyMethod == methodResponse || i.onlyMethod == f.method
+	if !isOnLink || !isOfMethod || time.Until(i.until) <= 0 {
+		return 0
+	}
+	return time.Until(i.until) + time.Duration(i.spacing*float64(time.Since(i.since)))
 }
 
 func newKeyIsolation(seed uint64, prefixes []string, maxDelay time.Duration) *keyIsolation {
@@ -90,9 +108,8 @@ func (ki *keyIsolation) delayOf(c *simConn, f frame) (delay time.Duration, isRes
 
 	for _, key := range keys {
 		for _, i := range key.isolations {
-			isHeld := i.holdsOut && i.node == link.from || i.holdsIn && i.node == link.to
-			if left := time.Until(i.until); isHeld && left > delay {
-				delay = left
+			if held := i.delayOf(link, f); held > delay {
+				delay = held
 				isReset = i.resetsCalls && f.kind == kindCall && len(keys) == 1
 			}
 		}
@@ -102,6 +119,12 @@ func (ki *keyIsolation) delayOf(c *simConn, f frame) (delay time.Duration, isRes
 
 // keysIn searches a frame for keys, so that it need not know the encoding of each method.
 func (ki *keyIsolation) keysIn(data []byte) (keys []*keyFaults) {
+	// The header of a forwarded request is often JSON, which has the key in base64.
+	if _, field, isJSON := bytes.Cut(data, []byte(`"key":"`)); isJSON {
+		encoded, _, _ := bytes.Cut(field, []byte(`"`))
+		data, _ = base64.StdEncoding.AppendDecode(slices.Clip(data), encoded) // a user's value may have such a field too
+	}
+
 	for _, prefix := range ki.prefixes {
 		for _, rest := range bytes.Split(data, []byte(prefix))[1:] {
 			digits := len(rest) - len(bytes.TrimLeft(rest, "0123456789"))
@@ -137,17 +160,30 @@ func (k *keyFaults) observeCall(link directedLink, method byte, maxDelay time.Du
 	}
 
 	// A node that is isolated already would only be isolated for longer.
-	next := k.drawIsolation(link, maxDelay)
+	next := k.drawIsolation(link, method, maxDelay)
 	isActive := func(i isolation) bool { return i.node == next.node && time.Until(i.until) > 0 }
 	if !slices.ContainsFunc(k.isolations, isActive) {
 		k.isolations = append(k.isolations, next)
 	}
 }
 
-func (k *keyFaults) drawIsolation(link directedLink, maxDelay time.Duration) isolation {
-	next := isolation{node: link.from, holdsOut: true, holdsIn: k.r.IntN(4) > 0}
-	if k.r.IntN(3) == 0 {
-		next = isolation{node: link.to, holdsIn: true, holdsOut: k.r.IntN(4) > 0, resetsCalls: k.r.IntN(3) == 0}
+func (k *keyFaults) drawIsolation(link directedLink, method byte, maxDelay time.Duration) isolation {
+	next := isolation{node: link.from, since: time.Now(), holdsIn: true, holdsOut: true, spacing: draw.Pick(k.r, 0, 0.25, 0.25, 1)}
+
+	// Mostly strike the coordinator, because a quorum can do without any other node. It receives a forwarded request, and
+	// sends all other calls.
+	if strikesCoordinator := k.r.IntN(5) > 0; strikesCoordinator == (method == methodForward) {
+		next.node = link.to
+		next.resetsCalls = k.r.IntN(3) == 0
+	}
+
+	switch k.r.IntN(8) {
+	case 0:
+		next.holdsOut = false
+	case 1:
+		next.holdsIn = false
+	case 2:
+		next.onlyMethod = method
 	}
 
 	// The lengths spread over several timeouts, each of which changes what the other nodes do meanwhile. A later

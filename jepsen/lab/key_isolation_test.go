@@ -2,6 +2,7 @@ package lab
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -60,4 +61,13 @@ func TestKeyIsolation_HoldsOnlySelectedKeys(t *testing.T) {
 			t.Error("the response of an isolated node was not held")
 		}
 	})
+}
+
+// A node forwards a retried write with a JSON header, whose key would otherwise escape all faults.
+func TestKeyIsolation_FindsKeyInJSONHeader(t *testing.T) {
+	header := must.Get(json.Marshal(map[string][]byte{"key": []byte("seq7_")}))(t)
+	ki := newKeyIsolation(1, []string{"seq"}, time.Second)
+	if keys := ki.keysIn(header); len(keys) != 1 || keys[0] != ki.keys["seq7"] {
+		t.Errorf("found the keys %v in %s", keys, header)
+	}
 }
