@@ -43,6 +43,9 @@ type proxyPlan struct {
 	delay  time.Duration
 	header http.Header // added to each attempt
 
+	// If set, the first attempt's late copy is delivered when this is closed, instead of after the delay.
+	release <-chan struct{}
+
 	// What happens to the second attempt. The zero value forwards it.
 	retryFault proxyFault
 	retryDelay time.Duration
@@ -77,7 +80,7 @@ func (c *session) throughProxy(ctx context.Context, ops ...*model.Operation) con
 
 	// Without a deadline, only a key's last few operations are recognized if they are replayed.
 	call := &proxiedCall{proxyPlan: *c.proxy, ops: ops}
-	if call.fault == replayLater && c.route == viaPlainHTTP {
+	if call.fault == replayLater && c.route == viaPlainHTTP && !c.hasFewWrites {
 		call.fault = replayAtOnce
 	}
 	for _, o := range ops {
@@ -123,9 +126,10 @@ func (p proxy) RoundTrip(req *http.Request) (*http.Response, error) {
 //nolint:bodyclose // the bodies are in memory
 func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Response) {
 	fault, delay := forwardAtOnce, call.delay
+	var release <-chan struct{}
 	switch call.attempts.Add(1) {
 	case 1:
-		fault = call.fault
+		fault, release = call.fault, call.release
 	case 2:
 		fault, delay = cmp.Or(call.retryFault, forwardAtOnce), call.retryDelay
 	}
@@ -139,7 +143,7 @@ func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Respo
 		replies <- p.deliver(call, raw)
 	case resetAndDeliver:
 		replies <- nil
-		p.pause(delay)
+		p.hold(release, delay)
 		p.deliver(call, raw)
 	case delayResponse:
 		response := p.deliver(call, raw)
@@ -154,9 +158,22 @@ func (p proxy) forward(call *proxiedCall, raw []byte, replies chan<- *http.Respo
 		replies <- response
 	case replayLater:
 		replies <- p.deliver(call, raw)
-		p.pause(client.DefaultTimeout + delay) // no deadline is later than the end of its call
+		if call.ops[0].LacksDeadline {
+			p.hold(release, delay)
+		} else {
+			p.pause(client.DefaultTimeout + delay) // no deadline is later than the end of its call
+		}
 		p.deliver(call, raw)
 	}
+}
+
+// hold waits until release is closed or, if that is nil, for the delay.
+func (p proxy) hold(release <-chan struct{}, delay time.Duration) {
+	if release != nil {
+		<-release
+		delay = 2 * time.Millisecond // so that the late copy would get a higher timestamp
+	}
+	p.pause(delay)
 }
 
 // deliver sends a request to its node, and returns the buffered response, or nil if there is none.

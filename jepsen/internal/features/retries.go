@@ -66,9 +66,13 @@ func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err err
 
 		// A delete removes what the attempt that applied it has read. The receipt of a retry does not describe that read,
 		// nor does that of a second coordinator, which only replicates the first one's tombstone.
-		mayHaveFailedOver := o.IsBlind && o.Bucket == model.SiblingsBucket && o.Ended-o.Began > slowWrite
+		isSlow := o.Ended-o.Began > slowWrite
+		mayHaveFailedOver := o.IsBlind && o.Bucket == model.SiblingsBucket && isSlow
 		isRetriedDelete := (mayBeStored || mayHaveFailedOver) && o.F == history.Delete
-		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need && !isRetriedDelete
+
+		// Likewise, the read before a removal from a document may have given up on the primaries that then acknowledged it.
+		isSlowRemoval := o.Removes != "" && !o.HasContext && (mayBeStored || isSlow)
+		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need && !isRetriedDelete && !isSlowRemoval
 	case (mayBeStored || o.IsReplayed) && !request.IsFinal(err): // only a final rejection speaks for all attempts
 		o.Outcome, o.Side = history.Info, 0
 	}

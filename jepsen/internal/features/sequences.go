@@ -2,6 +2,8 @@ package features
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -34,14 +36,16 @@ func (w *Workload) StartSequences(r *rand.Rand, node Node, within time.Duration,
 	}
 }
 
-// newKey returns a key that has never been used, and is outside the ranges that other features scan and delete.
+// newKey returns a key that has never been used, and is outside the ranges that other features scan and delete. Its name
+// selects its faults, and so must not depend on other sessions. The underscore ends the number in an encoded message.
 func (c *session) newKey(prefix string) string {
 	const maxDraws = 4
-	key := c.newID(prefix)
-	for i := 1; i < maxDraws && c.prefersKey != nil && !c.prefersKey(c.bucket, key); i++ {
-		key = c.newID(prefix)
+	for draws := 1; ; draws++ {
+		key := fmt.Sprintf("%s%d_", prefix, c.r.Int64N(1e12))
+		if draws == maxDraws || c.prefersKey == nil || c.prefersKey(c.bucket, key) {
+			return key
+		}
 	}
-	return key
 }
 
 // sequenceKind is a set of actions that can follow each other on one key.
@@ -68,7 +72,7 @@ func (c *session) drawSequenceKind() sequenceKind {
 	}...)
 
 	if !c.Enabled[kind.feature] {
-		return sequenceKind{steps: writes, overwrite: overwriteKey}
+		return sequenceKind{bucket: c.bucket, steps: writes, overwrite: overwriteKey}
 	}
 	return kind
 }
@@ -83,15 +87,32 @@ func runSequence(c *session) {
 	}
 	key := c.newKey(prefix)
 
-	for range draw.Pick(c.r, 2, 2, 2, 3, 4) {
+	overwrites := kind.overwrite != nil && c.r.IntN(3) > 0
+	hasBatches := kind.bucket == "" || kind.bucket == model.DocumentBucket
+
+	// A late copy does most harm just after the next write, while the faults that have hidden its retry still last.
+	releaseCopy := func() {}
+	defer func() { releaseCopy() }()
+
+	for range draw.Pick(c.r, 2, 2, 2, 2, 3, 4) {
 		step := c.drawSession(c.r, c.feature, c.node, c.bucket, key)
 		step.prefersKey = c.prefersKey
+		step.hasFewWrites = !overwrites && !hasBatches
+
+		releasePrevious := releaseCopy
+		nextStep, endNextStep := context.WithCancel(c.ctx)
+		releaseCopy = endNextStep
+		if step.proxy != nil && c.r.IntN(3) > 0 {
+			step.proxy.release = nextStep.Done()
+		}
+
 		began := c.Now()
 		if pickFavorite(&c.Config, c.r, "rival steps", false, false, false, true) {
 			rival := Feature{Name: c.feature, act: draw.Pick(c.r, kind.steps...)}
 			c.startActionAfter(draw.Between(c.r, 0, 150*time.Millisecond), c.r, rival, c.DrawNode(c.r), step.bucket, key)
 		}
 		draw.Pick(c.r, kind.steps...)(step)
+		releasePrevious()
 
 		// A slow or proxied write may have a second copy, which the key must recognize after any number of writes.
 		mayHaveCopy := c.Now()-began > slowWrite || step.proxy != nil && c.r.IntN(8) == 0
@@ -100,7 +121,7 @@ func runSequence(c *session) {
 		wait := pickFavorite(&c.Config, c.r, "step interval", 0, 0, 0, 25*time.Millisecond, draw.Between(c.r, 0, 2*time.Second))
 		c.pause(wait + draw.Between(c.r, time.Millisecond, 2*time.Millisecond))
 
-		if mayHaveCopy && kind.overwrite != nil && c.r.IntN(3) > 0 {
+		if mayHaveCopy && overwrites {
 			step.proxy = nil
 			kind.overwrite(step)
 

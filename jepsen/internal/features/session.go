@@ -9,12 +9,14 @@ import (
 	"fmt"
 	"iter"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
@@ -34,7 +36,8 @@ type session struct {
 	maxAttempts int        // of a write whose outcome is unknown
 	proxy       *proxyPlan // nil if writes go directly to the nodes
 
-	prefersKey func(bucket, key string) bool // see newKey; may be nil
+	prefersKey   func(bucket, key string) bool // see newKey; may be nil
+	hasFewWrites bool                          // the key remembers every operation of the run
 
 	last  *model.Operation            // the latest get or put
 	reads map[string][]model.Version  // by key: what the latest read returned
@@ -145,6 +148,11 @@ func (c *session) finish(o *model.Operation, err error) {
 	}
 	if quorumErr, ok := errors.AsType[*henge.QuorumError](err); ok {
 		o.Replicas = quorumErr.Replicas
+	}
+
+	// Every fault has an error code of its own, so this status is a bug even if the outcome is unknown.
+	if response, ok := errors.AsType[*problem.Error](err); ok && response.Status == http.StatusInternalServerError {
+		c.AddAnomaly("internal error", o, "%v failed with status 500: %v", o, err)
 	}
 }
 
