@@ -167,7 +167,13 @@ var largeValueSizes = []int{16 << 10, 32 << 10, 64 << 10, 256 << 10, 1 << 20}
 func (c *session) newValue() []byte {
 	size := draw.Pick(c.r, c.valueSizes...)
 	if c.Enabled[WithLargeValues] && c.r.IntN(30) == 0 {
-		size = draw.Pick(c.r, largeValueSizes...) + draw.Pick(c.r, -512, 1)
+		// Every request to a shared key hashes all its siblings. One of the largest size keeps five real nodes on two
+		// cores busy for seconds, which is a fault that the checkers do not know of.
+		sizes := largeValueSizes
+		if c.IsRemote && c.feature != Sequences {
+			sizes = sizes[:len(sizes)-1]
+		}
+		size = draw.Pick(c.r, sizes...) + draw.Pick(c.r, -512, 1)
 	}
 
 	value := fmt.Appendf(nil, "%s %d ", c.newID("v"), size)
