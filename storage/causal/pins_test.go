@@ -193,3 +193,17 @@ func TestPin_RepeatIsRevealedLate(t *testing.T) {
 		}
 	}
 }
+
+// An isolated node applies two forwarded puts again. Neither replaces anything, so both stay hidden once a later write has
+// replaced their first copies.
+func TestLive_RetriesOfOneCoordinatorAreNoCycle(t *testing.T) {
+	h := history{policy: Siblings}
+	first := Join(h.put(nil, 1, "x"), h.put(nil, 3, "y"))
+	isolated := h.retry(nil, 2, "x")
+	isolated = isolated.Put(Write{Dot: Dot{2, 200}, Stamp: 200, Op: opOf("y"), Seen: &Seen{}, Generation: 1, Value: []byte("y")})
+
+	h.now = 300
+	if got := liveValues(Join(h.put(first, 1, "z"), isolated)); got != "z" {
+		t.Errorf("the key shows %q, want z", got)
+	}
+}

@@ -136,12 +136,13 @@ func (o *Object) supersededDuplicate(s Sibling) (_ Stamp, found bool) {
 // coordinators applied both writes in opposite orders. Hiding both would then lose them, so s stays visible.
 //
 // A version is newer than the ones that it replaces. That rules out a cycle in the usual case, in which the siblings are
-// first attempts and their later retries have been replaced.
+// first attempts and their later retries have been replaced. Nor do two siblings of one coordinator form a cycle: if the
+// first had replaced the duplicate of the second, that coordinator would have recognized the second instead of applying it.
 func (o *Object) isLastOfCycle(s Sibling) bool {
 	duplicate, _ := o.supersededDuplicate(s)
 	return slices.ContainsFunc(o.Siblings, func(t Sibling) bool {
 		isOlder := cmp.Or(cmp.Compare(t.Stamp, s.Stamp), t.Dot.Compare(s.Dot)) < 0
-		if !isOlder || t.Stamp <= duplicate || t.Op.isSameWrite(s.Op) {
+		if !isOlder || t.Stamp <= duplicate || t.Op.isSameWrite(s.Op) || t.Dot.Actor == s.Dot.Actor {
 			return false
 		}
 		otherDuplicate, found := o.supersededDuplicate(t)
