@@ -61,7 +61,7 @@ func (m *Model) checkLinearizable(h history.History) checker.Result {
 
 		validUntil := k.rolledBackAt
 		for _, o := range k.all {
-			if o.MayHaveEffect() && m.mayOutliveRecord(o) {
+			if m.mayOutliveRecord(o) {
 				validUntil = min(validUntil, o.Began+m.Grace)
 			}
 		}

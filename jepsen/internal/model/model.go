@@ -91,7 +91,7 @@ func (m *Model) keysOf(buckets ...string) []*keyHistory {
 func (m *Model) classifyAll() {
 	for _, k := range m.keys {
 		for _, o := range k.all {
-			o.derived = derived{latestEffect: m.findLatestEffect(o), mayOutliveBucket: m.mayOutliveBucket(o)}
+			o.derived = derived{latestEffect: m.findLatestEffect(o), mayBeAppliedAsNew: m.mayOutliveBucket(o) || m.mayOutliveRecord(o)}
 			o.timeError = m.clockErrorOf(o)
 		}
 

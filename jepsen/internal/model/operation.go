@@ -82,7 +82,7 @@ type Operation struct {
 type derived struct {
 	isDurable, isStrong, isExclusive bool          // see the package comment
 	latestEffect                     time.Duration // see Model.findLatestEffect
-	mayOutliveBucket                 bool          // see Model.mayOutliveBucket
+	mayBeAppliedAsNew                bool          // see Model.mayOutliveBucket and Model.mayOutliveRecord
 	mayMissEarlierItems              bool          // of its batch, which had not succeeded when its condition was evaluated
 	earliestStamp, latestStamp       time.Duration
 	timeError                        time.Duration // see Model.clockErrorOf
@@ -98,7 +98,7 @@ func (o *Operation) follows(other *Operation) bool {
 func (o *Operation) IsOK() bool { return o.Outcome == history.OK }
 
 // MayHaveEffect reports whether the operation has succeeded, has an unknown outcome, or may be applied as a new one.
-func (o *Operation) MayHaveEffect() bool { return o.Outcome != history.Fail || o.mayOutliveBucket }
+func (o *Operation) MayHaveEffect() bool { return o.Outcome != history.Fail || o.mayBeAppliedAsNew }
 
 func (o *Operation) isWrite() bool { return o.F == history.Put || o.F == history.Delete }
 

@@ -137,7 +137,7 @@ func (m *Model) mayMissRetry(o *Operation, end time.Duration) bool {
 // collection may have removed every record of the write.
 func (m *Model) mayOutliveRecord(o *Operation) bool {
 	isLate := m.Grace > 0 && m.latestArrival(o) > o.Began+m.Grace
-	return o.LacksDeadline && o.Attempts > 1 && isLate && m.allows(noDeadline)
+	return o.LacksDeadline && (o.Attempts > 1 || o.IsReplayed) && isLate && m.allows(noDeadline)
 }
 
 // mayOutliveBucket reports whether an attempt without a deadline may have reached a recreated bucket, where it is a new
