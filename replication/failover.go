@@ -9,6 +9,7 @@ type silentCoordinator struct {
 	isLarge             bool // it may still be in transit
 	isRelayed           bool // it was sent through another replica, so keep-alives and liveness are that node's
 	canWait             bool // the call is still open, and the write has not waited for MaxCoordinatorWait
+	isOvertaken         bool // an earlier coordinator has applied the write meanwhile, and is the next candidate
 
 	// The coordinator and the network.
 	sendsKeepAlives bool // the cluster's format level has them
@@ -46,7 +47,7 @@ func (s silentCoordinator) decide() failoverAction {
 	}
 
 	switch {
-	case !s.canWait:
+	case !s.canWait, s.isOvertaken:
 		return failOver
 	case s.waitsForCoordinator: // under a second coordinator, it could lose a race against the writes of the first
 		return keepWaiting

@@ -41,7 +41,8 @@ type forwardRound struct {
 	part   fanout.Part        // the request in that call
 
 	deadlines       fanout.PerCall[causal.Stamp] // when each coordinator's copy of a write expires; 0 once it has ended
-	lateSuccess     *message.Reply               // from a coordinator that we had given up on; see HandleResponse
+	unpinnedCall    *fanout.Call                 // the latest call that was sent while the write had no other copy
+	overtakenCalls  int                          // how many calls had been sent when that one succeeded late; or 0
 	failedOverEarly bool                         // a conditional write has stopped waiting for a coordinator before failoverAt
 }
 
@@ -70,9 +71,6 @@ func (f *forwardRound) run() message.Reply {
 	if err := f.RunUntilQuorum(f.Ctx); f.reply == nil {
 		f.reply = &message.Reply{Err: f.failureError(err)}
 	}
-	if f.reply.Err != nil && f.lateSuccess != nil && !f.canClientPin() {
-		f.reply = f.lateSuccess
-	}
 
 	// A broken connection or a failed relay leaves a copy that can be applied until its deadline.
 	for _, call := range f.Calls {
@@ -89,12 +87,6 @@ func (f *forwardRound) run() message.Reply {
 		_ = clock.Sleep(f.Ctx, f.Dispatcher.Clock, f.failoverAt.Sub(f.Dispatcher.Clock.Now()))
 	}
 	return *f.reply
-}
-
-// canClientPin reports whether the round has failed only because the client's attempt has expired, and early enough for
-// the client to resend it. Unlike a late success, that retry pins the operation.
-func (f *forwardRound) canClientPin() bool {
-	return errors.Is(f.reply.Err, request.ErrAttemptExpired) && f.Dispatcher.Clock.Now().Before(f.failoverAt)
 }
 
 // markStarted records that a coordinator may have begun to execute the request.
@@ -169,6 +161,9 @@ func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
 	}
 	f.header.Deadline = *deadline
 	f.header.MayHaveCopy = f.write.Outcome.MayHaveCopy()
+	if !f.header.MayHaveCopy {
+		f.unpinnedCall = call
+	}
 
 	if err := f.write.CheckAttempt(f.Dispatcher.ClusterTime.Now()); err != nil {
 		return nil, err
@@ -233,13 +228,13 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		reply.Err = read.NotFoundError(f.Route.Key, reply.Value.Answers)
 	}
 
-	// A write that has failed over may have a second copy, and only the latest attempt is sure to pin the operation. So
-	// wait for that one. In an lww bucket, a second copy that has a ballot needs no pin.
+	// A write that has failed over may have a second copy, so only an attempt that pins the operation can complete it. In
+	// an lww bucket, a second copy that has a ballot needs no pin.
 	if f.write != nil && reply.Err == nil {
 		*f.deadlines.Of(call) = 0
 		needsPin := !f.write.ToleratesLateCopy() || f.write.Bucket.Policy != ring.PolicyLWW
-		if needsPin && call != f.Calls[len(f.Calls)-1] {
-			f.lateSuccess = new(reply)
+		if needsPin && call == f.unpinnedCall && call.Tag < len(f.Calls)-1 {
+			f.requeueCoordinator(call)
 			return failoverError{write.ErrDeadlinePassed}
 		}
 	}
@@ -262,6 +257,19 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		f.markRejected(call)
 	}
 	return failoverError{reply.Err}
+}
+
+// requeueCoordinator makes the call's coordinator, which has succeeded after a failover, the next candidate. It is known
+// to reach a quorum, whereas its successors may be alive but cut off from the other replicas.
+func (f *forwardRound) requeueCoordinator(call *fanout.Call) {
+	f.markStarted()
+	f.overtakenCalls = len(f.Calls)
+	if f.isRelay(call) {
+		f.relay.at = len(f.Calls)
+	}
+
+	f.Plan.Spares = slices.Insert(f.Plan.Spares, 0, call.Member)
+	f.Plan.MaxCalls++
 }
 
 // CountRequest counts a forwarded request once, even if it is resent.
@@ -321,6 +329,7 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 		isLarge:             f.Class == rpc.Bulk,
 		isRelayed:           f.isRelay(call),
 		canWait:             timeLeft > 0 && call.State == quorum.Unresponsive,
+		isOvertaken:         call.Tag < f.overtakenCalls,
 		sendsKeepAlives:     f.Route.Placement.State.Format >= formatlevel.Relays,
 		hasKeepAlive:        call.Receiving,
 	}

@@ -204,6 +204,40 @@ func TestRetried_FailoverAwaitsLatestAttempt(t *testing.T) {
 	})
 }
 
+// The first coordinator succeeds after the failover, and the second is alive but cannot replicate. The put returns to the
+// first for its pin, and fails if that cannot replicate either.
+func TestRetried_LateSuccessIsPinned(t *testing.T) {
+	for _, canPin := range []bool{true, false} {
+		inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			replication := p[0].machine.Hold(message.MethodJoin)
+			result := make(chan error, 1)
+			go func() { result <- p[3].putRetried(t, key, request.WriteOptions{Strict: request.On}) }()
+			replication.Await()
+
+			// Neither of the other replicas can complete the put as its coordinator.
+			secondReplication := p[1].machine.Hold(message.MethodJoin)
+			defer secondReplication.Release()
+			defer p[2].machine.Hold(message.MethodJoin).Release()
+			c.disconnect(p[0], p[3])
+			secondReplication.Await()
+
+			c.reconnect(p[0], p[3])
+			replication.Release()
+			if !canPin {
+				defer p[0].machine.Hold(message.MethodJoin).Release()
+			}
+
+			err := <-result
+			if canPin && (err != nil || p[0].countPins(t, key) == 0) {
+				t.Errorf("the put returned %v, and its first coordinator has %d pins", err, p[0].countPins(t, key))
+			}
+			if !canPin && request.OutcomeOf(err) != request.Unknown {
+				t.Errorf("the put returned %v without a replicated pin, want the outcome unknown", err)
+			}
+		})
+	}
+}
+
 // A relay dies with a write that it may have passed on, so the acknowledgement waits until that copy has expired. A
 // coordinator that dies takes its copy with it, and delays nothing.
 func TestRetried_BrokenForwardExpiresFirst(t *testing.T) {
