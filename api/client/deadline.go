@@ -159,10 +159,6 @@ func (cl *call) resend() error {
 
 // conclude returns the result of the call, given that of its retry loop, once no attempt can be applied any more.
 func (cl *call) conclude(r *reply, err error) (*reply, error) {
-	if err != nil && cl.unpinned != nil { // the write is durable, and on slow disks its retry may not finish in time
-		r, err = cl.unpinned, nil
-	}
-
 	// No window extends beyond the call's deadline, so only a cancellation can leave an attempt alive.
 	if cause := cl.awaitExpiry(); cause != nil && err == nil && time.Now().Before(cl.deadline) {
 		cl.outcomeUnknown = true

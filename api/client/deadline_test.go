@@ -96,24 +96,34 @@ func TestDeadline_AbandonedAttemptHasExpired(t *testing.T) {
 	}
 }
 
-// A first attempt that succeeds while its hedge is in flight counts only if no retry succeeds.
+// A first attempt that succeeds while its hedge is in flight counts only once a retry has pinned it. The call does not
+// wait for the hedge, which may be cut off, but sends another retry.
 func TestDeadline_LateSuccessAwaitsRetry(t *testing.T) {
-	for retryDelay, wantAcks := range map[time.Duration]int{400 * time.Millisecond: 2, time.Minute: 1} {
-		synctest.Test(t, func(t *testing.T) {
+	const first, never = 700 * time.Millisecond, time.Minute
+	for name, tc := range map[string]struct {
+		delays   []time.Duration // of the response to each attempt
+		wantAcks int             // identifies the response; 0 for an error
+	}{
+		"hedge succeeds":    {[]time.Duration{first, 400 * time.Millisecond, never}, 2},
+		"hedge is cut off":  {[]time.Duration{first, never, 10 * time.Millisecond}, 3},
+		"no retry succeeds": {[]time.Duration{first, never, never}, 0},
+	} {
+		t.Run(name, inBubble(func(t *testing.T) {
 			p := &writeProxy{node: openNode(t).Handler(), fault: func(n int, w http.ResponseWriter, _ *http.Request) {
-				acks := min(n+1, 2) // identifies the response
-				time.Sleep([]time.Duration{700 * time.Millisecond, retryDelay}[acks-1])
+				acks := min(n+1, len(tc.delays))
+				time.Sleep(tc.delays[acks-1])
 				w.Header().Set(wire.Acks, wire.FormatReceipt(request.Receipt{Acks: acks, Replicas: 3}))
 				w.Header().Set(wire.Need, "1")
 				w.Header().Set(wire.Siblings, "1")
 				w.WriteHeader(http.StatusNoContent)
 			}}
+
 			receipt, err := dialInBubble(t, p).Bucket("b").Put(t.Context(), "k", nil, request.WriteOptions{})
-			if err != nil || receipt.Acks != wantAcks {
-				t.Errorf("the put returned response %d and %v, want response %d", receipt.Acks, err, wantAcks)
+			if receipt.Acks != tc.wantAcks || tc.wantAcks == 0 && (err == nil || request.OutcomeOf(err) != request.Unknown) {
+				t.Errorf("the put returned response %d and %v, want response %d", receipt.Acks, err, tc.wantAcks)
 			}
-			time.Sleep(time.Minute)
-		})
+			time.Sleep(never)
+		}))
 	}
 }
 

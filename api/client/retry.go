@@ -30,6 +30,9 @@ const (
 	maxBackoff     = time.Second
 )
 
+// errLateSuccess is the result of a first attempt that has succeeded after a retry was sent.
+var errLateSuccess = errors.New("the write was applied, but too late to be acknowledged without a successful retry")
+
 // call holds the retry state of one operation.
 type call struct {
 	c         *Client
@@ -49,9 +52,6 @@ type call struct {
 	outcomeUnknown bool // an attempt may have stored the write
 	backoffs       int
 	expiries       int
-	// unpinned is the success of a first attempt that may have a second copy. Only a retry makes the key remember the
-	// operation until that copy appears, so the call goes on, and returns this reply only if no retry succeeds.
-	unpinned *reply
 }
 
 // attemptState records one attempt of a call.
@@ -152,7 +152,7 @@ func (cl *call) run() (*reply, error) {
 			if cl.canResend(a) {
 				err = cl.resend()
 			} else {
-				err = cl.retry(a.err)
+				err = cl.retry(cl.attempts[a.index].err)
 			}
 			if err != nil {
 				return nil, err
@@ -298,8 +298,11 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	var p *problem.Error
 	if !errors.As(a.err, &p) {
 		t.node.recordSuccess()
+
+		// The write may have a second copy, and only a retry makes the key remember the operation until that appears.
 		if t.deadline != 0 && !t.isRetry && cl.mayHaveWritten() {
-			cl.unpinned = a.reply
+			t.err = errLateSuccess
+			cl.tried = cl.tried[:0] // this node is the most likely to succeed
 			cl.outcomeUnknown = true
 			return nil, false, nil
 		}
@@ -388,6 +391,9 @@ func (cl *call) finalError(cause error) error {
 // retry starts the next attempt after a failed one, backing off first if an immediate retry would not help. It returns
 // the call's error if no attempts are left. Overload errors are retried until the call's deadline.
 func (cl *call) retry(last error) error {
+	if errors.Is(last, errLateSuccess) && cl.canHedge() {
+		return cl.startNext() // the hedge's node may be cut off from the other replicas
+	}
 	if cl.inFlight > 0 {
 		return nil // a hedged attempt is still in flight, so wait for it instead of retrying
 	}
