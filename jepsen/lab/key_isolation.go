@@ -64,6 +64,7 @@ func newKeyFaults(seed uint64, key string) *keyFaults {
 // isolation holds a node's messages about one key until it ends.
 type isolation struct {
 	node              string
+	splitSeed         uint64 // if not 0, selects other nodes that are isolated together with it
 	since, until      time.Time
 	holdsIn, holdsOut bool
 	onlyMethod        byte    // if not methodResponse, only calls of this method are held
@@ -71,9 +72,14 @@ type isolation struct {
 	spacing           float64 // the share of their distance that held messages keep; with 0 they arrive in any order
 }
 
+func (i *isolation) includes(node string) bool {
+	return node == i.node || i.splitSeed != 0 && hashParts(i.splitSeed, hashString(node))%3 == 0
+}
+
 // delayOf returns how long a frame is held that is sent now.
 func (i *isolation) delayOf(link directedLink, f frame) time.Duration {
-	isOnLink := i.holdsOut && i.node == link.from || i.holdsIn && i.node == link.to
+	isFromInside, isToInside := i.includes(link.from), i.includes(link.to)
+	isOnLink := isFromInside != isToInside && (i.holdsOut && isFromInside || i.holdsIn && isToInside)
 	isOfMethod := i.onlyMethod == methodResponse || i.onlyMethod == f.method
 	if !isOnLink || !isOfMethod || time.Until(i.until) <= 0 {
 		return 0
@@ -184,6 +190,8 @@ func (k *keyFaults) drawIsolation(link directedLink, method byte, maxDelay time.
 		next.holdsIn = false
 	case 2:
 		next.onlyMethod = method
+	case 3, 4: // with a fallback on its side, the node can still reach a sloppy quorum
+		next.splitSeed = k.r.Uint64()
 	}
 
 	// The lengths spread over several timeouts, each of which changes what the other nodes do meanwhile. A later

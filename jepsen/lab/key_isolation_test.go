@@ -71,3 +71,27 @@ func TestKeyIsolation_FindsKeyInJSONHeader(t *testing.T) {
 		t.Errorf("found the keys %v in %s", keys, header)
 	}
 }
+
+// Nodes that are isolated together still reach each other.
+func TestKeyIsolation_HoldsOnlyLinksAcrossSplit(t *testing.T) {
+	split := isolation{node: "n0", splitSeed: 1, until: time.Now().Add(time.Hour), holdsIn: true, holdsOut: true}
+	var inside, outside []string
+	for i := 1; i < 30; i++ {
+		node := fmt.Sprint("n", i)
+		if split.delayOf(directedLink{from: "n0", to: node}, frame{}) == 0 {
+			inside = append(inside, node)
+		} else {
+			outside = append(outside, node)
+		}
+	}
+	if len(inside) == 0 || len(outside) < 2 {
+		t.Fatalf("the sides are %v and %v", inside, outside)
+	}
+
+	if split.delayOf(directedLink{from: outside[0], to: inside[0]}, frame{}) == 0 {
+		t.Error("a message across the split was not held")
+	}
+	if split.delayOf(directedLink{from: outside[0], to: outside[1]}, frame{}) != 0 {
+		t.Error("a message within the other side was held")
+	}
+}
