@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
@@ -50,25 +51,26 @@ func (c *session) newKey(prefix string) string {
 
 // sequenceKind is a set of actions that can follow each other on one key.
 type sequenceKind struct {
-	feature   string // which must be enabled
-	bucket    string // if empty, any
-	steps     []func(*session)
-	overwrite func(*session) // makes the key forget its recent operations; may be nil
+	feature    string // which must be enabled
+	bucket     string // if empty, any
+	steps      []func(*session)
+	overwrite  func(*session) // makes the key forget its recent operations; may be nil
+	hasBatches bool
 }
 
 func (c *session) drawSequenceKind() sequenceKind {
 	type steps = []func(*session)
 	writes := steps{putBlindly, putBlindly, putBlindly, putWithContext, deleteKey, deleteKey, writeConditionally}
 	kind := pickFavorite(&c.Config, c.r, "sequence kind", []sequenceKind{
-		{"puts", model.SiblingsBucket, writes, overwriteKey},
-		{"puts", model.SiblingsBucket, writes, overwriteKey},
-		{"puts", model.LWWBucket, writes, nil}, // further writes would hide a wrong order
-		{"puts", c.lwwBucket(), writes, nil},
-		{"puts", "", steps{sendKeyBatch}, nil},
-		{"redis", c.lwwBucket(), steps{putBlindly, putBlindly, redisDelete, deleteByScript}, nil},
-		{"documents", model.DocumentBucket, steps{editDocument}, overwriteDocument},
-		{"hashes", model.CounterBucket, steps{toggleField}, nil},
-		{Races, "", steps{get, get, raceForKey}, nil},
+		{feature: "puts", bucket: model.SiblingsBucket, steps: writes, overwrite: overwriteKey},
+		{feature: "puts", bucket: model.SiblingsBucket, steps: writes, overwrite: overwriteKey},
+		{feature: "puts", bucket: model.LWWBucket, steps: writes}, // further writes would hide a wrong order
+		{feature: "puts", bucket: c.lwwBucket(), steps: writes},
+		{feature: "puts", steps: steps{sendKeyBatch}, hasBatches: true},
+		{feature: "redis", bucket: c.lwwBucket(), steps: steps{putBlindly, putBlindly, redisDelete, deleteByScript}},
+		{feature: "documents", bucket: model.DocumentBucket, steps: steps{editDocument}, overwrite: overwriteDocument, hasBatches: true},
+		{feature: "hashes", bucket: model.CounterBucket, steps: steps{toggleField}},
+		{feature: Races, steps: steps{get, get, raceForKey}},
 	}...)
 
 	if !c.Enabled[kind.feature] {
@@ -86,9 +88,7 @@ func runSequence(c *session) {
 		prefix = hashPrefix + prefix
 	}
 	key := c.newKey(prefix)
-
 	overwrites := kind.overwrite != nil && c.r.IntN(3) > 0
-	hasBatches := kind.bucket == "" || kind.bucket == model.DocumentBucket
 
 	// A late copy does most harm just after the next write, while the faults that have hidden its retry still last.
 	releaseCopy := func() {}
@@ -97,7 +97,7 @@ func runSequence(c *session) {
 	for range draw.Pick(c.r, 2, 2, 2, 2, 3, 4) {
 		step := c.drawSession(c.r, c.feature, c.node, c.bucket, key)
 		step.prefersKey = c.prefersKey
-		step.hasFewWrites = !overwrites && !hasBatches
+		step.hasFewWrites = !overwrites && !kind.hasBatches
 
 		releasePrevious := releaseCopy
 		nextStep, endNextStep := context.WithCancel(c.ctx)
@@ -106,32 +106,37 @@ func runSequence(c *session) {
 			step.proxy.release = nextStep.Done()
 		}
 
-		began := c.Now()
-		if pickFavorite(&c.Config, c.r, "rival steps", false, false, false, true) {
-			rival := Feature{Name: c.feature, act: draw.Pick(c.r, kind.steps...)}
-			c.startActionAfter(draw.Between(c.r, 0, 150*time.Millisecond), c.r, rival, c.DrawNode(c.r), step.bucket, key)
-		}
-		draw.Pick(c.r, kind.steps...)(step)
+		mayHaveCopy := c.runStep(step, kind)
 		releasePrevious()
-
-		// A slow or proxied write may have a second copy, which the key must recognize after any number of writes.
-		mayHaveCopy := c.Now()-began > slowWrite || step.proxy != nil && c.r.IntN(8) == 0
 
 		// Wait until timestamps order the steps, and sometimes until ballots do too, or until another fault has begun.
 		wait := pickFavorite(&c.Config, c.r, "step interval", 0, 0, 0, 25*time.Millisecond, draw.Between(c.r, 0, 2*time.Second))
 		c.pause(wait + draw.Between(c.r, time.Millisecond, 2*time.Millisecond))
 
+		// The key must recognize a second copy after any number of writes.
 		if mayHaveCopy && overwrites {
 			step.proxy = nil
 			kind.overwrite(step)
 
 			// Repair may remove such a copy again before the final read.
 			c.pause(draw.Between(c.r, 0, time.Second))
-			get(step)
+			_, _ = step.Get(c.ctx, step.key, henge.ReadOptions{})
 			return
 		}
 		c.node = draw.Pick(c.r, step.node, c.DrawNode(c.r), c.DrawNode(c.r))
 	}
+}
+
+// runStep runs one step of a sequence, sometimes beside a rival. A slow or proxied step may leave a second copy.
+func (c *session) runStep(step *session, kind sequenceKind) (mayHaveCopy bool) {
+	if pickFavorite(&c.Config, c.r, "rival steps", false, false, false, true) {
+		rival := Feature{Name: c.feature, act: draw.Pick(c.r, kind.steps...)}
+		c.startActionAfter(draw.Between(c.r, 0, 150*time.Millisecond), c.r, rival, c.DrawNode(c.r), step.bucket, step.key)
+	}
+
+	began := c.Now()
+	draw.Pick(c.r, kind.steps...)(step)
+	return c.Now()-began > slowWrite || step.proxy != nil && c.r.IntN(8) == 0
 }
 
 // overwriteKey replaces the value of the session's key until the key has forgotten its earlier operations.
