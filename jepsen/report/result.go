@@ -109,6 +109,7 @@ func checkerDescriptions() map[string]string {
 		"ordered":         "After sequential writes by one client, only the last one remains. If the coordinator changed, surviving earlier writes are counted.",
 		"locks":           "The fencing tokens of a lock never decrease or repeat, and its leases do not overlap.",
 		"processes":       "No node exits unexpectedly, or logs a panic, a fatal error or a data race.",
+		"late copy":       "No version of a put is created after its acknowledgement, or after the deadlines of all its attempts.",
 		"one winner":      "At most one conditional write on a version succeeds, and in an lww bucket no other replaces it.",
 		"expiry":          "No read returns an expired value, every expiry was set by a request, and an update does not undo a TTL renewal.",
 		"receipts":        "A write that needs a majority has as many acks as a majority of the key's larger replica set.",

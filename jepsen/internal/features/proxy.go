@@ -10,10 +10,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
@@ -180,12 +182,14 @@ func (p proxy) hold(release <-chan struct{}, delay time.Duration) {
 func (p proxy) deliver(call *proxiedCall, raw []byte) *http.Response {
 	ctx, cancel := context.WithTimeout(p.ctx, deliveryTimeout)
 	defer cancel()
-	defer p.Delivered(call.ops...)
 
 	req, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(raw)))
 	if err != nil {
 		panic(err) // net/http has written the request
 	}
+	deadline, _ := strconv.ParseInt(req.Header.Get(wire.AttemptDeadline), 10, 64) // 0 if there is none
+	defer p.Delivered(deadline, call.ops...)
+
 	response, err := p.transport.RoundTrip(req.WithContext(ctx))
 	if err != nil {
 		return nil

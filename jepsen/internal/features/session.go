@@ -207,7 +207,9 @@ func (w *Workload) observe(o *model.Operation, v henge.Value) {
 				o.Shown = append(o.Shown, model.Version{ID: element})
 			}
 		default:
-			o.Shown = append(o.Shown, model.Version{ID: idOf(sibling.Data), Dot: sibling.ID, Expires: w.ExpiryOf(sibling.Expires)})
+			o.Shown = append(o.Shown, model.Version{
+				ID: idOf(sibling.Data), Dot: sibling.ID, Expires: w.ExpiryOf(sibling.Expires), Modified: sibling.Modified.Sub(w.Opened),
+			})
 		}
 		if err != nil {
 			w.AddAnomaly("phantom", o, "a read returned %.40q: %v", sibling.Data, err)

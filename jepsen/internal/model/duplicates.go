@@ -2,14 +2,48 @@ package model
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/hengedb/henge/jepsen/checker"
 )
 
 // This file decides when a key recognizes the second copy of a write, and when it may keep that as a sibling.
 
 // RecentOperations is how many operations a key remembers, apart from those that a retry has pinned.
 const RecentOperations = 8
+
+// checkLateCopies checks that no version was created after its put had been acknowledged, or after the deadlines of all
+// its attempts. Its timestamp shows that even if no later write happens to be undone. A ballot can be ahead of the clock,
+// so keys that have had one are not checked.
+func (m *Model) checkLateCopies(k *keyHistory, result *checker.Result) {
+	if slices.ContainsFunc(k.all, (*Operation).mayHaveBallot) {
+		return
+	}
+
+	for _, read := range k.reads {
+		for _, v := range read.Shown {
+			put := k.byID[v.ID]
+			if put == nil || v.Modified <= 0 || read.Feature == "backups" { // a restore writes the value again
+				continue
+			}
+			result.Stats["values"]++
+
+			bounded := *put
+			if put.LastDeadline > 0 {
+				bounded.latestEffect = min(put.latestEffect, put.LastDeadline+m.clockOffset(put.Began, put.latestEffect))
+			}
+			if v.Modified <= bounded.latestEffect+estimateError {
+				continue
+			}
+			if _, latest := m.findTimestamps(k, &bounded); v.Modified > latest+estimateError {
+				report(result, fmt.Sprintf("%v returned a version from %.3fs of %v, whose attempts had ended by %.3fs",
+					read, v.Modified.Seconds(), put, bounded.latestEffect.Seconds()), put, read)
+			}
+		}
+	}
+}
 
 // isPinnedBefore reports whether w has seen the pin of a retried write. No late attempt of that write can then replace w,
 // because every copy of the key that has w also has the pin.
@@ -36,7 +70,7 @@ func (m *Model) mayForgetCopy(k *keyHistory, replaced, w *Operation) bool {
 // returned the first version during a fault.
 func (m *Model) isUnseenRepeat(k *keyHistory, w *Operation, v Version) bool {
 	isFirst := func(seen Version) bool {
-		return seen.ID == v.ID && slices.Contains(w.Seen, seen) && precedes(seen.Dot, v.Dot)
+		return seen.ID == v.ID && slices.ContainsFunc(w.Seen, func(s Version) bool { return s.Dot == seen.Dot }) && precedes(seen.Dot, v.Dot)
 	}
 	return m.allows(missedSibling) && k.bucket == SiblingsBucket && slices.ContainsFunc(k.reads, func(read *Operation) bool {
 		mayBeStale := !mustSee(read, k.byID[v.ID]) && !m.isStable(read.Began, read.Ended)

@@ -15,6 +15,7 @@ func keyCheckers() map[string]func(*Model, *keyHistory, *checker.Result) {
 		"phantom":     (*Model).checkPhantoms,
 		"lost":        (*Model).checkLost,
 		"resurrected": (*Model).checkResurrected,
+		"late copy":   (*Model).checkLateCopies,
 		"one winner":  (*Model).checkWinners,
 		"expiry":      (*Model).checkExpiry,
 	}

@@ -22,6 +22,8 @@ func TestModel_FindsAnomalies(t *testing.T) {
 		o.Outcome = outcome
 		return o
 	}
+	writtenAt := func(at time.Duration) Version { return Version{ID: "a", Dot: "1", Modified: at} }
+	abandoned := Operation{F: history.Put, ID: "a", IsBlind: true, ExpiresAt: Never, Outcome: history.Info, LastDeadline: 100 * time.Millisecond}
 	remove := Operation{F: history.Delete, ID: "d", HasContext: true, Seen: []Version{a}}
 	expiring := Operation{F: history.Put, ID: "a", IsBlind: true, TTL: 2 * time.Second}
 	renew := Operation{F: history.Renew, ID: "r", TTL: LongTTL}
@@ -32,22 +34,26 @@ func TestModel_FindsAnomalies(t *testing.T) {
 		ops  []Operation // one per second
 		want string      // a checker that must report an anomaly; if empty, none may
 	}{
-		"overwritten":            {[]Operation{put("a"), put("b"), get(b)}, ""},
-		"missing":                {[]Operation{put("a"), get()}, "lost"},
-		"unacknowledged":         {[]Operation{with(put("a"), history.Info), get(), get(a)}, ""},
-		"rejected":               {[]Operation{with(put("a"), history.Fail), get(a)}, "phantom"},
-		"deleted":                {[]Operation{put("a"), remove, get()}, ""},
-		"deleted but returned":   {[]Operation{put("a"), remove, get(a)}, "resurrected"},
-		"second copy returned":   {[]Operation{put("a"), remove, get(Version{ID: "a", Dot: "3"})}, "resurrected"},
-		"two winners":            {[]Operation{put("a"), swap("b", a), swap("c", a)}, "one winner"},
-		"two creators":           {[]Operation{swap("a"), swap("b")}, "one winner"},
-		"created after a delete": {[]Operation{swap("a"), remove, swap("b")}, ""},
-		"loser wins":             {[]Operation{put("a"), with(swap("b", a), history.Info), swap("c", a), get(b)}, "one winner"},
-		"expired":                {[]Operation{expiring, get(a), get(), get()}, ""},
-		"renewed but missing":    {[]Operation{expiring, renew, get(a), get()}, "lost"},
-		"renewal undone":         {[]Operation{put("a"), renew, get(Version{"a", "1", Never})}, "expiry"},
-		"feed misses a delete":   {[]Operation{put("a"), renew, get(), get(), remove, consumed}, "resurrected"},
-		"deleted once expired":   {[]Operation{put("a"), shorten, get(), get(), remove, consumed}, ""},
+		"overwritten":              {[]Operation{put("a"), put("b"), get(b)}, ""},
+		"missing":                  {[]Operation{put("a"), get()}, "lost"},
+		"unacknowledged":           {[]Operation{with(put("a"), history.Info), get(), get(a)}, ""},
+		"rejected":                 {[]Operation{with(put("a"), history.Fail), get(a)}, "phantom"},
+		"deleted":                  {[]Operation{put("a"), remove, get()}, ""},
+		"deleted but returned":     {[]Operation{put("a"), remove, get(a)}, "resurrected"},
+		"second copy returned":     {[]Operation{put("a"), remove, get(Version{ID: "a", Dot: "3"})}, "resurrected"},
+		"two winners":              {[]Operation{put("a"), swap("b", a), swap("c", a)}, "one winner"},
+		"two creators":             {[]Operation{swap("a"), swap("b")}, "one winner"},
+		"created after a delete":   {[]Operation{swap("a"), remove, swap("b")}, ""},
+		"loser wins":               {[]Operation{put("a"), with(swap("b", a), history.Info), swap("c", a), get(b)}, "one winner"},
+		"expired":                  {[]Operation{expiring, get(a), get(), get()}, ""},
+		"renewed but missing":      {[]Operation{expiring, renew, get(a), get()}, "lost"},
+		"renewal undone":           {[]Operation{put("a"), renew, get(Version{ID: "a", Dot: "1", Expires: Never})}, "expiry"},
+		"written in time":          {[]Operation{put("a"), get(writtenAt(time.Millisecond))}, ""},
+		"written after its ack":    {[]Operation{put("a"), get(writtenAt(time.Second))}, "late copy"},
+		"written while unknown":    {[]Operation{with(put("a"), history.Info), get(writtenAt(time.Second))}, ""},
+		"written after a deadline": {[]Operation{abandoned, get(writtenAt(time.Second))}, "late copy"},
+		"feed misses a delete":     {[]Operation{put("a"), renew, get(), get(), remove, consumed}, "resurrected"},
+		"deleted once expired":     {[]Operation{put("a"), shorten, get(), get(), remove, consumed}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var r Recorder

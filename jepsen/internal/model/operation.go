@@ -16,9 +16,10 @@ const AnyNode = "client"
 
 // Version is one value of a key, as a read returned it.
 type Version struct {
-	ID      string        // of the write
-	Dot     string        // tells apart the copies of a write that was applied twice; empty if unknown
-	Expires time.Duration // 0 if unknown
+	ID       string        // of the write
+	Dot      string        // tells apart the copies of a write that was applied twice; empty if unknown
+	Expires  time.Duration // 0 if unknown
+	Modified time.Duration // its timestamp, which HTTP may round down; 0 if unknown
 }
 
 // Operation is one request. All times are true times since the start of the run.
@@ -48,6 +49,7 @@ type Operation struct {
 	Attempts      int           // by the application; those of the Go client count as one
 	LacksDeadline bool          // its attempts went over HTTP without Attempt-Deadline
 	IsReplayed    bool          // a proxy sent it again, unknown to the client
+	LastDeadline  time.Duration // the latest deadline of its attempts; 0 if no proxy has seen one
 	LastDelivery  time.Duration // when a proxy had delivered all its attempts; 0 without a proxy
 
 	// The expiry that a put or renewal sets, or an update on its field: after TTL if that is not 0, and otherwise at ExpiresAt.

@@ -68,12 +68,14 @@ func (r *Recorder) End(o *Operation) {
 	o.endedSeq = r.lastSeq.Add(1)
 }
 
-// Delivered records that a proxy has delivered an attempt of the operations, which may have ended long before.
-func (r *Recorder) Delivered(ops ...*Operation) {
+// Delivered records that a proxy has delivered an attempt of the operations, which may have ended long before. The
+// deadline is the attempt's, in Unix milliseconds, or 0.
+func (r *Recorder) Delivered(deadline int64, ops ...*Operation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, o := range ops {
 		o.LastDelivery = r.Now()
+		o.LastDeadline = max(o.LastDeadline, time.UnixMilli(deadline).Sub(r.Opened))
 	}
 }
 
