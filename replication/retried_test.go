@@ -313,6 +313,30 @@ func TestRetried_IsolatedCoordinatorStoresNothing(t *testing.T) {
 	})
 }
 
+// An attempt without a deadline reads a quorum in time, and is applied only after its retry and a later write.
+func TestRetried_AttemptIsDelayedAfterItsRead(t *testing.T) {
+	inEachBucket(t, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		result := make(chan error, 1)
+		must.Get(p[0].store.Write(t.Context(), key, storage.KindJoin, func(*storage.Tx) error {
+			o := firstAttempt
+			o.Timeout = 10 * time.Second
+			go func() { result <- p[0].putRetried(t, key, o) }()
+			time.Sleep(health.MinTimeout)
+
+			c.disconnect(p[0], p[1:]...)
+			must.Do(t, p[1].putRetried(t, key, retryAttempt))
+			p[1].overwrite(t, key, 1)
+			time.Sleep(health.MinTimeout)
+			return nil
+		}))(t)
+
+		time.Sleep(health.MinTimeout)
+		c.healAround(p[0], p[1:]...)
+		<-result // any outcome is correct
+		p[2].expectValues(t, key, laterValue)
+	})
+}
+
 // A late attempt finds itself replaced, and an ack then reports a concurrent version. It must not overwrite the two.
 func TestRetried_DuplicateIsNotRepeated(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {

@@ -261,6 +261,7 @@ func (q *quorumWrite) writeHint(tx *storage.Tx, w *Operation, apply applyFunc) (
 
 // mutate calls apply on the stored object, and records its effect.
 func (q *quorumWrite) mutate(m mutation, stored *causal.Object, apply applyFunc) (next *causal.Object, err error) {
+	m.readAt = q.readAt
 	stored, err = inGeneration(stored, m.bucket)
 	if err != nil {
 		return nil, err

@@ -30,7 +30,8 @@ type mutation struct {
 	read  *causal.Object // the result of the read before the write, if any
 	prior *causal.Object // the object that an earlier attempt has created, if any
 
-	historyCutoff time.Time // only for a linearizable key; see datapath.ClusterClock.HistoryCutoff
+	readAt        causal.Stamp // when the read began that has looked for other attempts of the write; 0 if there was none
+	historyCutoff time.Time    // only for a linearizable key; see datapath.ClusterClock.HistoryCutoff
 
 	quotaErr       error // set if the bucket is full
 	isPastDeadline bool
@@ -160,9 +161,16 @@ func (m *mutation) checkExpiry(stored causal.Revision) error {
 // putVersion adds the one version of a put or delete.
 func (m *mutation) putVersion(current *causal.Object, seen *causal.Seen) (next *causal.Object, copiedExpiry lineageLink, err error) {
 	version := m.newVersion(seen)
-	version.Dot, version.Stamp, err = m.nextDot(m.observedContext(seen))
+	observed := m.observedContext(seen)
+	version.Dot, version.Stamp, err = m.nextDot(observed)
 	if err != nil {
 		return nil, lineageLink{}, fmt.Errorf("create version: %w", err)
+	}
+
+	// Another attempt may have been acknowledged since the read began, and then replaced by a write that must win.
+	if m.readAt != 0 {
+		floor := max(current.MaxStamp(), observed.Stamp(), m.epoch.Floor())
+		version.Stamp = min(version.Stamp, max(m.readAt, floor.Next()))
 	}
 
 	if m.req.keepsExpiry(m.bucket) {

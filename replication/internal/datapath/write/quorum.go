@@ -25,6 +25,7 @@ import (
 type quorumWrite struct {
 	writes *Path
 	read   *causal.Object   // what Prepare has read from other nodes, if anything
+	readAt causal.Stamp     // see mutation
 	noop   *request.Receipt // set if that read has shown that there is nothing to write
 	local  localWrite
 	unlock func()      // set by lockForUpdate
@@ -35,6 +36,10 @@ type quorumWrite struct {
 
 // Prepare implements Attempt.
 func (q *quorumWrite) Prepare(ctx context.Context, w *Operation) (err error) {
+	if w.req.isRepeatable && w.Plan.Protocol == ProtocolQuorum && w.Plan.ReadsFirst() {
+		q.readAt = q.writes.Store.Clock.Now()
+	}
+
 	switch {
 	case w.Outcome.version != nil: // an earlier attempt has evaluated the write
 	case w.Plan.read == readRequired:
