@@ -46,17 +46,53 @@ func Linearizable(h history.History) Result {
 // none, it also returns the first operation that no order explains.
 func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) {
 	// Most writes with unknown outcomes leave no trace. An order in which they never took effect is valid, and is much
-	// cheaper to find. So is an order in which concurrent puts that no operation has observed are adjacent.
+	// cheaper to find.
 	fewer := withoutUnobserved(ops)
-	if len(fewer) == len(ops) {
-		fewer = mergeUnobserved(ops)
+	verdict, stuckAt := linearizeMerged(fewer, end)
+
+	for verdict == porcupine.Illegal {
+		needed := findExplanation(stuckAt, fewer, ops, end)
+		if needed == nil {
+			break
+		}
+		fewer = append(fewer, needed)
+		verdict, stuckAt = linearizeMerged(fewer, end)
 	}
-	if len(fewer) < len(ops) {
-		if verdict, _ := linearize(fewer, end); verdict == porcupine.Ok {
+
+	if verdict == porcupine.Ok || len(fewer) == len(ops) {
+		return verdict, stuckAt
+	}
+	return linearizeExactly(ops, end)
+}
+
+// findExplanation returns the latest omitted write with which the search gets past stuckAt, or nil. Although nothing
+// has observed its value, it may have changed an expiry.
+func findExplanation(stuckAt *registerOp, kept, all []*registerOp, end int) *registerOp {
+	for _, op := range slices.Backward(all) {
+		if op.Invoke.Index > stuckAt.End.Index || slices.Contains(kept, op) {
+			continue
+		}
+		verdict, next := linearizeMerged(append(slices.Clip(kept), op), end)
+		if verdict != porcupine.Illegal || next.End.Index > stuckAt.End.Index {
+			return op
+		}
+	}
+	return nil
+}
+
+// linearizeMerged is linearizeExactly, but first tries the orders in which concurrent puts that no operation has observed
+// are adjacent.
+func linearizeMerged(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) {
+	if merged := mergeUnobserved(ops); len(merged) < len(ops) {
+		if verdict, _ := linearizeMerged(merged, end); verdict == porcupine.Ok {
 			return verdict, nil
 		}
 	}
+	return linearizeExactly(ops, end)
+}
 
+// linearizeExactly is linearize without omitting any operation.
+func linearizeExactly(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) {
 	// A final marker follows all known outcomes. The unknown writes that are ordered after it never took effect.
 	operations := []porcupine.Operation{{Input: (*registerOp)(nil), Call: int64(end), Return: int64(end)}}
 	unknownUpdates := 0

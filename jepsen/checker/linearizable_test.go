@@ -126,6 +126,29 @@ func TestLinearizable_ManyUnknownWrites(t *testing.T) {
 	}
 }
 
+// Only one renewal explains a read, and a search among all writes with unknown outcomes would use it too early.
+func TestLinearizable_OneUnknownRenewalIsNeeded(t *testing.T) {
+	var ops []*registerOp
+	add := func(invoke, end history.Op) {
+		invoke.Index, end.Index = 2*len(ops), 2*len(ops)+1
+		ops = append(ops, &registerOp{Pair: history.Pair{Invoke: invoke, End: end}})
+	}
+	unknown, ok := history.Op{Type: history.Info}, history.Op{Type: history.OK}
+
+	add(history.Op{F: history.Put, Value: "first"}, ok)
+	add(history.Op{F: history.Renew, Expires: 100}, unknown)
+	for i := range 40 {
+		add(history.Op{F: history.Renew, Expires: time.Duration(200 + i)}, unknown)
+		add(history.Op{F: history.Put, Value: fmt.Sprint(i), KeepsExpiry: true}, ok)
+	}
+	add(history.Op{F: history.Put, Value: "last"}, ok)
+	add(history.Op{F: history.Get}, history.Op{Type: history.OK, Values: []string{"last"}, Expires: 100})
+
+	if verdict, _ := linearize(ops, 2*len(ops)); verdict != porcupine.Ok {
+		t.Errorf("the verdict is %s", verdict)
+	}
+}
+
 // The orders that the search skips never change its verdict.
 func TestLinearizable_AgreesWithExhaustiveSearch(t *testing.T) {
 	const seeds = 20_000
