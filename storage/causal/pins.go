@@ -38,6 +38,20 @@ func (o *Object) Pin(op OpID, now Stamp) *Object {
 	return &next
 }
 
+// HideVersions returns o with pins that hide the siblings that op has created, or o itself if there are none.
+func (o *Object) HideVersions(op OpID) *Object {
+	next := *o
+	for _, s := range o.Siblings {
+		if o.Policy == Siblings && s.Op.isSameWrite(op) {
+			next.addPins([]Operation{{Stamp: s.Stamp, Op: op}})
+		}
+	}
+	if next.sameState(o) {
+		return o
+	}
+	return &next
+}
+
 // recordsOf returns the versions that op is known to have created, newest first.
 func (o *Object) recordsOf(op OpID) []Operation {
 	records := slices.DeleteFunc(slices.Clone(o.Ops), func(known Operation) bool { return known.Op != op })
@@ -127,7 +141,7 @@ func (o *Object) HasRecord(op OpID) bool {
 func (op OpID) isSameWrite(other OpID) bool { return [15]byte(op[1:]) == [15]byte(other[1:]) }
 
 // isPinSuperseded reports whether a later write has replaced a pinned version. Its coordinator's repeat of the same write
-// does not count. A pin without a dot says so itself: it is that of a skipped batch item, or from pinsOfReplaced.
+// does not count. A pin without a dot says so itself: it is that of an overwritten batch item, or from pinsOfReplaced.
 func (o *Object) isPinSuperseded(pin Operation) bool {
 	isCurrent := func(s Sibling) bool {
 		return s.Dot == pin.Dot || s.Dot.Actor == pin.Dot.Actor && s.Op.isSameWrite(pin.Op)

@@ -95,8 +95,7 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 	isOverwritten := false
 	var laterOps []causal.OpID
 	for _, later := range req.options.Attempt.Successors {
-		var op causal.OpID
-		copy(op[:], later.Op)
+		op := opIDOf(later)
 		if slices.ContainsFunc(copies, func(o *causal.Object) bool { return o.HasRecord(op) }) {
 			laterOps = append(laterOps, op)
 			isOverwritten = isOverwritten || later.Overwrites
@@ -119,6 +118,22 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 			request.ErrWriteConflict, req.key.Key, req.key.Bucket)
 	}
 	return true, nil
+}
+
+// hideIfOverwritten hides the write's version if a later item of its batch was meant to replace it, but was applied while
+// that version was only on an unreachable node.
+func (m *mutation) hideIfOverwritten(o *causal.Object) *causal.Object {
+	for _, later := range m.req.options.Attempt.Successors {
+		if later.Overwrites && o.HasRecord(opIDOf(later)) {
+			return o.HideVersions(m.req.opID)
+		}
+	}
+	return o
+}
+
+func opIDOf(later request.Successor) (op causal.OpID) {
+	copy(op[:], later.Op)
+	return op
 }
 
 // isRetryOfSibling reports whether an earlier attempt's version is still a sibling, although concurrent writes have
