@@ -400,17 +400,24 @@ func TestBatch_SkippedDeleteLeavesNoOlderValue(t *testing.T) {
 // A put is stored only on an isolated node, and the second run of its batch goes on to the delete. The third run finds
 // both, and must not acknowledge them with the value still there.
 func TestBatch_RevealedPutStaysOverwritten(t *testing.T) {
-	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
-		c.disconnect(p[0], p[1:]...)
-		must.Do(t, p[0].putRetried(t, key, request.WriteOptions{OpID: "0", W: 1}))
-		must.Do(t, p[1].runBatch(t, key.Bucket, []request.Item{{Get: "other"}, {Delete: key.Key}})[1]) // the get stands for the failed put
-		c.healAround(p[0], p[1:]...)
-		p[2].expectValues(t, key, retriedValue)
+	for policy, want := range map[string]error{ring.PolicySiblings: nil, ring.PolicyMerge: request.ErrWriteConflict} {
+		inSlowCluster(t, 3, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			c.disconnect(p[0], p[1:]...)
+			must.Do(t, p[0].putRetried(t, key, request.WriteOptions{OpID: "0", W: 1}))
+			must.Do(t, p[1].runBatch(t, key.Bucket, []request.Item{{Get: "other"}, {Delete: key.Key}})[1]) // the get stands for the failed put
+			c.healAround(p[0], p[1:]...)
+			p[2].expectValues(t, key, retriedValue)
 
-		items := []request.Item{{Put: key.Key, Value: []byte(retriedValue), Write: retryAttempt}, {Delete: key.Key, Write: retryAttempt}}
-		must.Do(t, errors.Join(p[0].runBatch(t, key.Bucket, items)...))
-		p[2].expectValues(t, key)
-	})
+			items := []request.Item{{Put: key.Key, Value: []byte(retriedValue), Write: retryAttempt}, {Delete: key.Key, Write: retryAttempt}}
+			err := errors.Join(p[0].runBatch(t, key.Bucket, items)...)
+			if !errors.Is(err, want) {
+				t.Errorf("the third run returned %v in a %s bucket, want %v", err, policy, want)
+			}
+			if err == nil {
+				p[2].expectValues(t, key)
+			}
+		})
+	}
 }
 
 // runBatch gives the items operation IDs, runs them, and returns their errors.

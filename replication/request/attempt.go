@@ -24,6 +24,7 @@ type Attempt struct {
 type Successor struct {
 	Op         []byte `json:"op"`                   // the operation ID in its stored form
 	Overwrites bool   `json:"overwrites,omitempty"` // it is a put or delete without a causal context or condition
+	IsDelete   bool   `json:"delete,omitempty"`
 }
 
 // opHasher is an optional interface of BatchKeys, without which writes have no Successors.
@@ -47,7 +48,7 @@ func successorsOf(keys BatchKeys, items []Item, indexes []int) [][]Successor {
 		if op := item.storedOpID(hasher); op != nil {
 			// A condition may have held only because the earlier write was not applied.
 			isBlind := item.Write.Context == "" && item.Write.IfMatch == "" && item.Write.IfNoneMatch == ""
-			later = append(later, Successor{Op: op, Overwrites: item.Merge == "" && isBlind})
+			later = append(later, Successor{Op: op, Overwrites: item.Merge == "" && isBlind, IsDelete: item.Delete != ""})
 		}
 		successors[n-1] = later
 	}

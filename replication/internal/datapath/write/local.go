@@ -273,7 +273,7 @@ func (q *quorumWrite) mutate(m mutation, stored *causal.Object, apply applyFunc)
 	}
 	if err == nil && m.needsPin {
 		next = q.writes.pin(next, m.req.opID, causal.StampOf(m.now))
-		next = m.hideIfOverwritten(next)
+		next, err = m.hideIfOverwritten(next)
 	}
 	return next, err
 }

@@ -120,15 +120,22 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 	return true, nil
 }
 
-// hideIfOverwritten hides the write's version if a later item of its batch was meant to replace it, but was applied while
-// that version was only on an unreachable node.
-func (m *mutation) hideIfOverwritten(o *causal.Object) *causal.Object {
-	for _, later := range m.req.options.Attempt.Successors {
-		if later.Overwrites && o.HasRecord(opIDOf(later)) {
-			return o.HideVersions(m.req.opID)
+// hideIfOverwritten hides the write's version if a later item of its batch was meant to replace it, but was applied
+// while that version was only on an unreachable node. Pins hide no entries of a document, so there the write fails
+// instead.
+func (m *mutation) hideIfOverwritten(o *causal.Object) (*causal.Object, error) {
+	req := m.req
+	for _, later := range req.options.Attempt.Successors {
+		if !later.Overwrites || !o.HasRecord(opIDOf(later)) {
+			continue
 		}
+		if later.IsDelete && hasDocuments(m.bucket) && req.hasVersionIn(o.Live(m.now.UnixMilli())) {
+			return nil, fmt.Errorf("%w: a later delete in the batch has missed this write to %q in bucket %q; delete the key again",
+				request.ErrWriteConflict, req.key.Key, req.key.Bucket)
+		}
+		o = o.HideVersions(req.opID)
 	}
-	return o
+	return o, nil
 }
 
 func opIDOf(later request.Successor) (op causal.OpID) {
