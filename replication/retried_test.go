@@ -332,7 +332,7 @@ func TestRetried_AttemptIsDelayedAfterItsRead(t *testing.T) {
 
 		time.Sleep(health.MinTimeout)
 		c.healAround(p[0], p[1:]...)
-		<-result // any outcome is correct
+		t.Logf("the first attempt returned %v", <-result) // any outcome is correct
 		p[2].expectValues(t, key, laterValue)
 	})
 }
