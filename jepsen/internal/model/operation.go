@@ -17,7 +17,7 @@ const AnyNode = "client"
 // Version is one value of a key, as a read returned it.
 type Version struct {
 	ID       string        // of the write
-	Dot      string        // tells apart the copies of a write that was applied twice; empty if unknown
+	Dot      string        // distinguishes the copies of a write that was applied twice; empty if unknown
 	Expires  time.Duration // 0 if unknown
 	Modified time.Duration // its timestamp, which HTTP may round down; 0 if unknown
 }
