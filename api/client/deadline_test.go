@@ -106,6 +106,7 @@ func TestDeadline_LateSuccessAwaitsRetry(t *testing.T) {
 	}{
 		"hedge succeeds":    {[]time.Duration{first, 400 * time.Millisecond, never}, 2},
 		"hedge is cut off":  {[]time.Duration{first, never, 10 * time.Millisecond}, 3},
+		"retry is quicker":  {[]time.Duration{first, 400 * time.Millisecond, 10 * time.Millisecond}, 3},
 		"no retry succeeds": {[]time.Duration{first, never, never}, 0},
 	} {
 		t.Run(name, inBubble(func(t *testing.T) {
