@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,6 @@ import (
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
-	"github.com/hengedb/henge/storage/clock"
 )
 
 // forwardRound forwards a request to one candidate coordinator after another, until any of them responds. Plan.Spares
@@ -72,21 +72,87 @@ func (f *forwardRound) run() message.Reply {
 		f.reply = &message.Reply{Err: f.failureError(err)}
 	}
 
-	// A broken connection or a failed relay leaves a copy that can be applied until its deadline.
-	for _, call := range f.Calls {
-		if deadline := *f.deadlines.Of(call); deadline != 0 {
-			now := f.Dispatcher.Clock.Now()
-			left := deadline.Time().Sub(f.Dispatcher.ClusterTime.Now())
-			f.write.Outcome.ExtendLiveUntil(now.Add(left))
-		}
-	}
-
-	if f.failedOverEarly {
-		// The silent coordinator may apply its copy until failoverAt, which must not happen after the client has its
-		// response. If the context ends first, either the copy has expired with it or the client has gone.
-		_ = clock.Sleep(f.Ctx, f.Dispatcher.Clock, f.failoverAt.Sub(f.Dispatcher.Clock.Now()))
+	if f.write != nil {
+		f.awaitOtherCopies()
+		f.write.Outcome.ExtendLiveUntil(f.liveUntil()) // for the copies behind a broken connection or a failed relay
 	}
 	return *f.reply
+}
+
+// awaitOtherCopies delays the result while a coordinator that has not responded can still apply the write. Its response
+// ends the wait, because its deadline can be as late as the request's own. If the context ends first, either the copies
+// have expired with it or the client has gone.
+func (f *forwardRound) awaitOtherCopies() {
+	defer f.StopTimer()
+	for f.Ctx.Err() == nil && f.Dispatcher.Lifecycle.Context().Err() == nil {
+		until := f.resultDueAt()
+		if !f.Dispatcher.Clock.Now().Before(until) {
+			return
+		}
+
+		if reply, ok := f.TakeReply(); ok {
+			f.observeLateReply(reply)
+			continue
+		}
+		f.Route.Slot.Yield()
+		f.SleepUntil(f.Ctx, until)
+	}
+}
+
+// resultDueAt returns when the write's result may be returned if no further coordinator responds, or the zero time if
+// it need not wait.
+func (f *forwardRound) resultDueAt() (due time.Time) {
+	liveUntil := f.liveUntil()
+	if f.Plan.HasOutstanding() && !f.write.ToleratesLateCopy() {
+		due = liveUntil
+	}
+	if f.failedOverEarly && !liveUntil.IsZero() && due.Before(f.failoverAt) {
+		due = f.failoverAt
+	}
+	return due
+}
+
+// observeLateReply ends a call whose reply can no longer change the result of the write. Unless its coordinator has
+// responded, the call's copy lives until its deadline.
+func (f *forwardRound) observeLateReply(reply rpc.Reply) {
+	call := f.Calls[reply.Tag]
+	call.Elapsed = reply.Elapsed
+
+	decoded, err := message.DecodeReply(reply.Body)
+	if err = cmp.Or(reply.Err, err); err != nil {
+		call.State = quorum.Failed
+		call.Result = request.ResultUnreachable
+		call.Detail = err.Error()
+		return
+	}
+
+	call.State = quorum.OK
+	f.markAnswered(call, decoded.Err)
+}
+
+// liveUntil returns the local time at which the last copy of the write on another node expires, or the zero time.
+func (f *forwardRound) liveUntil() time.Time {
+	var last causal.Stamp
+	for _, call := range f.Calls {
+		last = max(last, *f.deadlines.Of(call))
+	}
+	if last == 0 {
+		return time.Time{}
+	}
+
+	left := last.Time().Sub(f.Dispatcher.ClusterTime.Now())
+	return f.Dispatcher.Clock.Now().Add(left)
+}
+
+// markAnswered records that the call's coordinator has responded with the given error, or with a success if it is nil.
+func (f *forwardRound) markAnswered(call *fanout.Call, err error) {
+	switch {
+	case err == nil:
+		*f.deadlines.Of(call) = 0
+	case f.isRelay(call) && request.OutcomeOf(err) == request.Unknown: // it may have lost only its connection to the coordinator
+	default:
+		f.markRejected(call)
+	}
 }
 
 // markStarted records that a coordinator may have begun to execute the request.
@@ -131,6 +197,7 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 
 	body, err := f.encodeForward(call)
 	if err != nil {
+		f.markRejected(call)
 		f.setReply(call, message.Reply{Err: err})
 		return nil
 	}
@@ -221,6 +288,7 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	if err != nil {
 		return err
 	}
+	f.markAnswered(call, reply.Err)
 
 	// Rebuild the not-found error, because coordinators of older releases do not add ErrNoReplica to it when only
 	// fallbacks responded.
@@ -231,7 +299,6 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	// A write that has failed over may have a second copy, so only an attempt that pins the operation can complete it. In
 	// an lww bucket, a second copy that has a ballot needs no pin.
 	if f.write != nil && reply.Err == nil {
-		*f.deadlines.Of(call) = 0
 		needsPin := !f.write.ToleratesLateCopy() || f.write.Bucket.Policy != ring.PolicyLWW
 		if needsPin && call == f.unpinnedCall && call.Tag < len(f.Calls)-1 {
 			f.requeueCoordinator(call)
@@ -249,12 +316,8 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	if f.write != nil {
 		f.write.Outcome.AdoptVersion(reply.Attached, reply.Created)
 	}
-	isUnknown := request.OutcomeOf(reply.Err) == request.Unknown
-	if isUnknown {
+	if request.OutcomeOf(reply.Err) == request.Unknown {
 		f.markStarted()
-	}
-	if !isUnknown || !f.isRelay(call) { // a relay may have lost only its connection to the coordinator
-		f.markRejected(call)
 	}
 	return failoverError{reply.Err}
 }

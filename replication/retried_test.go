@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -236,6 +237,72 @@ func TestRetried_LateSuccessIsPinned(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The first coordinator succeeds while the last candidate has the put too. That copy could be applied until the request
+// times out, so the acknowledgement follows its response.
+func TestRetried_ResponseEndsLastCopy(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.isolateAndMarkDown(p[3], p[1])
+		opts := request.WriteOptions{OpID: "x", RetryAge: time.Millisecond, Strict: request.On, Timeout: time.Minute}
+		replication := p[0].machine.Hold(message.MethodJoin)
+		result := make(chan error, 1)
+		go func() { result <- p[3].putRetried(t, key, opts) }()
+		replication.Await()
+
+		c.disconnect(p[0], p[3])
+		failover := p[3].machine.Hold(message.MethodForward)
+		failover.Await()
+		c.reconnect(p[0], p[3])
+		replication.Release()
+
+		must.Do(t, resultAfterRelease(t, result, failover))
+	})
+}
+
+// A conditional write has failed over early, and has its result. The client receives that once the silent coordinator
+// has responded, which is long before its copy would expire.
+func TestRetried_ResponseEndsEarlyFailover(t *testing.T) {
+	for _, want := range []error{nil, request.ErrWriteConflict} {
+		inSlowCluster(t, 5, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			if want != nil {
+				p[0].overwrite(t, key, 1)
+			}
+			c.isolateAndMarkDown(p[3], p[4])
+			opts := request.WriteOptions{IfNoneMatch: "*", Strict: request.Off, Timeout: time.Minute}
+			first := p[3].machine.Hold(message.MethodForward)
+			result := make(chan error, 1)
+			go func() { result <- p[3].putRetried(t, key, opts) }()
+			first.Await()
+			first.PassLaterCalls()
+
+			// The first coordinator is unreachable for long enough to be marked down.
+			c.disconnect(p[0], p[1:]...)
+			time.Sleep(time.Second)
+			c.reconnect(p[0], p[1:]...)
+
+			if err := resultAfterRelease(t, result, first); !errors.Is(err, want) {
+				t.Errorf("the put returned %v, want %v", err, want)
+			}
+		})
+	}
+}
+
+// resultAfterRelease checks that a write waits for the copy that is held, but no longer than for its response.
+func resultAfterRelease(t *testing.T, result <-chan error, forward *testcluster.Hold) error {
+	t.Helper()
+	time.Sleep(time.Second)
+	if len(result) > 0 {
+		t.Fatalf("the put returned %v while a copy could still be applied", <-result)
+	}
+
+	released := time.Now()
+	forward.Release()
+	err := <-result
+	if took := time.Since(released); took > time.Second {
+		t.Errorf("the put returned %v of virtual time after its last copy was delivered", took)
+	}
+	return err
 }
 
 // A relay dies with a write that it may have passed on, so the acknowledgement waits until that copy has expired. A

@@ -55,11 +55,19 @@ func (hold *Hold) Await() {
 	}
 }
 
-// Release sends the held calls, and lets later ones pass.
-func (hold *Hold) Release() {
+// PassLaterCalls holds only the calls that are held already.
+func (hold *Hold) PassLaterCalls() {
 	set := &hold.host.holds
 	set.mu.Lock()
+	defer set.mu.Unlock()
 	set.active = slices.DeleteFunc(set.active, func(other *Hold) bool { return other == hold })
+}
+
+// Release sends the held calls, and lets later ones pass.
+func (hold *Hold) Release() {
+	hold.PassLaterCalls()
+	set := &hold.host.holds
+	set.mu.Lock()
 	calls := hold.calls
 	hold.calls = nil
 	set.mu.Unlock()
