@@ -129,6 +129,30 @@ func TestStaleLayout_RequestRetried(t *testing.T) {
 	}
 }
 
+// The replicas reject a write that its coordinator has stored, and no retry replicates it. They must be repaired as
+// after any other write that they have missed.
+func TestStaleLayout_UnreplicatedWriteIsRepaired(t *testing.T) {
+	inEachBucket(t, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		phases := p[0].prepareWrite(t, datapath.OpPut, key, retriedValue, request.WriteOptions{})
+		must.Do(t, phases.storeLocally(t))
+
+		next := p[0].agent.ClusterState().Clone()
+		next.Version++
+		next.Layout[key.Position().Partition(next.Partitions)].Changed = next.Version
+		next = must.Get(next.Seal())(t)
+		for _, n := range p[1:] {
+			must.Do(t, n.agent.Adopt(t.Context(), next.Raw()))
+		}
+
+		if _, err := phases.attempt.Replicate(t.Context(), phases.w); !errors.Is(err, placement.ErrStaleLayout) {
+			t.Fatalf("replication returned %v, want a stale layout", err)
+		}
+		if dirty := p[0].Work.AntiEntropy.Stats().Dirty; dirty != len(p[1:]) {
+			t.Errorf("%d segments are dirty, want one for each other replica", dirty)
+		}
+	})
+}
+
 // If a replica reports a newer cluster state that cannot be fetched, only that replica fails, and the others still form
 // a quorum.
 func TestStaleLayout_NewStateUnavailable(t *testing.T) {

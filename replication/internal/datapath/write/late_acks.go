@@ -92,6 +92,17 @@ func (wr *writeRound) collectLateAcks() {
 	}
 }
 
+// abortStale ends a round that a replica has rejected for its stale layout. The retry usually sends the write to the
+// partition's current replicas, but it can fail before it sends anything, so the key is marked dirty for them.
+func (wr *writeRound) abortStale() {
+	wr.Abort(context.Canceled)
+
+	entry := wr.writes.Peers.ClusterState().Entry(wr.Route.Placement.Partition)
+	for _, id := range slices.Concat(entry.Serving, entry.Second()) {
+		wr.writes.AntiEntropy.MarkDirty(wr.Route.Key, id)
+	}
+}
+
 // hasHintFor reports whether a fallback has acknowledged a hint for the primary id.
 func (wr *writeRound) hasHintFor(id ring.NodeID) bool {
 	return slices.ContainsFunc(wr.Calls, func(call *fanout.Call) bool { return call.State == quorum.OK && slices.Contains(call.HintedFor, id) })

@@ -117,7 +117,7 @@ func (q *quorumWrite) collectAcks(ctx context.Context, w *Operation, afterQuorum
 	wr := wp.startRound(&w.Route, &q.local)
 	err := wr.AwaitQuorum(ctx)
 	if errors.Is(err, placement.ErrStaleLayout) {
-		wr.Abort(context.Canceled) // the retry sends the write to the partition's new replicas
+		wr.abortStale()
 		return ackSummary{}, err
 	}
 	defer wr.finishAsync()

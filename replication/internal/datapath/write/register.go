@@ -128,7 +128,7 @@ func (r *register) collectVotes(ctx context.Context, onChosen func(*writeRound))
 	wr := r.writes.startRound(r.route, &r.local)
 	err := wr.AwaitQuorum(ctx)
 	if errors.Is(err, placement.ErrStaleLayout) {
-		wr.Abort(context.Canceled)
+		wr.abortStale()
 		return err
 	}
 	defer wr.finishAsync()
