@@ -769,3 +769,16 @@ func TestLinearizable_RebalanceNeedsBothMajorities(t *testing.T) {
 		}
 	})
 }
+
+// Like any write, a proposal leaves a hint for a replica that is down, as its receipt says.
+func TestLinearizable_HintForDownReplica(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		c.splitNetwork(p[:2], p[2:])
+		receipt := must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+
+		hint := must.Get(p[0].store.ReadHint(t.Context(), registerKey))(t)
+		if receipt.Hinted != 1 || hint == nil || !slices.Equal(hint.Targets, []ring.NodeID{p[2].self}) {
+			t.Errorf("the receipt counts %d hints and the coordinator stores %+v, want one for %s", receipt.Hinted, hint, p[2].self)
+		}
+	})
+}

@@ -228,10 +228,15 @@ func (q *quorumWrite) writeObject(tx *storage.Tx, w *Operation, apply applyFunc)
 	local.actor = tx.Actor()
 	local.object = tx.Whole(next)
 	tx.SetObject(local.object)
-	if len(local.referenceHintsFor) > 0 {
-		tx.SetHint(replica.AddHintTargets(tx.Hint(), local.referenceHintsFor, w.Params.Quorum, wp.Store.Clock.Now(), wp.Rand()))
-	}
+	wp.addReferenceHint(tx, local, w.Params.Quorum)
 	return nil
+}
+
+// addReferenceHint stores the write's reference hint, if it needs one, atomically with its object.
+func (wp *Path) addReferenceHint(tx *storage.Tx, local *localWrite, quorum int) {
+	if len(local.referenceHintsFor) > 0 {
+		tx.SetHint(replica.AddHintTargets(tx.Hint(), local.referenceHintsFor, quorum, wp.Store.Clock.Now(), wp.Rand()))
+	}
 }
 
 func (q *quorumWrite) writeHint(tx *storage.Tx, w *Operation, apply applyFunc) (err error) {

@@ -117,6 +117,7 @@ func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, pr
 		// Replicas must reject the proposal if a GC round has begun since the first phase, because they may have purged
 		// a tombstone with a higher ballot (protocol rule R5).
 		local.object = object.At(r.epoch)
+		wp.addReferenceHint(tx, local, r.route.Params.Quorum)
 		return local.object, nil
 	}, local.fsync.resolve)
 	return wp.endLocalWrite(ctx, r.route, local, ballotError(r.route.Key, err))
