@@ -239,6 +239,35 @@ func TestRetried_LateSuccessIsPinned(t *testing.T) {
 	}
 }
 
+// As above, but the first coordinator can be reached only through a relay, which must also relay the next attempt.
+func TestRetried_LateSuccessThroughRelay(t *testing.T) {
+	inSlowCluster(t, 4, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.splitNetwork(p[:1], p[3:])
+		replication := p[0].machine.Hold(message.MethodJoin)
+		result := make(chan error, 1)
+		go func() { result <- p[3].putRetried(t, key, request.WriteOptions{Strict: request.On}) }()
+		replication.Await()
+
+		// Neither of the other replicas can complete the put as its coordinator.
+		relay, other := p[1], p[2]
+		if relay.Counters.Relays.Load() == 0 {
+			relay, other = other, relay
+		}
+		defer relay.machine.Hold(message.MethodJoin).Release()
+		secondReplication := other.machine.Hold(message.MethodJoin)
+		defer secondReplication.Release()
+		c.disconnect(relay, p[3])
+		secondReplication.Await()
+
+		c.reconnect(relay, p[3])
+		replication.Release()
+		must.Do(t, <-result)
+		if relays, pins := relay.Counters.Relays.Load(), p[0].countPins(t, key); relays != 2 || pins == 0 {
+			t.Errorf("%d attempts were relayed and the first coordinator has %d pins, want 2 attempts and a pin", relays, pins)
+		}
+	})
+}
+
 // The first coordinator succeeds while the last candidate has the put too. That copy could be applied until the request
 // times out, so the acknowledgement follows its response.
 func TestRetried_ResponseEndsLastCopy(t *testing.T) {
@@ -438,6 +467,12 @@ func TestRetried_PinLifecycle(t *testing.T) {
 		}
 		if evicted := p[0].Counters.EvictedPins.Load(); evicted != 3 || p[0].countPins(t, key) != causal.MaxPins {
 			t.Errorf("%d pins were evicted and %d remain", evicted, p[0].countPins(t, key))
+		}
+
+		// A write that replaces the pinned version of another coordinator adds a second pin.
+		must.Get(p[1].coordinateHere(t, key, laterValue, request.WriteOptions{}))(t)
+		if evicted := p[1].Counters.EvictedPins.Load(); evicted != 1 {
+			t.Errorf("%d evictions by a second pin were counted, want 1", evicted)
 		}
 
 		c.setOneSecondGrace(t)

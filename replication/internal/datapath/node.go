@@ -44,7 +44,7 @@ type Counters struct {
 	WriteConflicts atomic.Int64 `metric:"write_conflicts_total" help:"Conditional writes that failed with write_conflict, because they may have been stored but may have lost a race."`
 	Updates        atomic.Int64 `metric:"updates_total" help:"Atomic updates, such as INCR, that this node has completed as their key's coordinator."`
 	UpdateBatches  atomic.Int64 `metric:"update_batches_total" help:"Batches in which those updates were completed, each with one ballot and at most one write."`
-	EvictedPins    atomic.Int64 `metric:"retry_records_evicted_total" help:"Retried writes that made their key forget an older retry, whose first attempt could then reappear."`
+	EvictedPins    atomic.Int64 `metric:"retry_records_evicted_total" help:"Writes that made their key forget an earlier retry, whose first attempt could then reappear."`
 	Overwrites     atomic.Int64 `metric:"overwrites_total" help:"Puts that were repeated to replace a version that their coordinator had missed."`
 	Slow           atomic.Int64 `metric:"slow_requests_total" help:"Client requests that took more than 50 ms."`
 	Silent         atomic.Int64 `metric:"silent_total" help:"Requests to replicas that exceeded the replica timeout, so that another node was tried."`

@@ -277,9 +277,11 @@ func (q *quorumWrite) mutate(m mutation, stored *causal.Object, apply applyFunc)
 		q.writes.expiryLineage.add(link.dot, link.replaced)
 	}
 	if err == nil && m.needsPin {
-		next = q.writes.pin(next, m.req.opID, causal.StampOf(m.now))
+		next = next.Pin(m.req.opID, causal.StampOf(m.now))
 		next, err = m.hideIfOverwritten(next)
 	}
+
+	q.writes.countEviction(stored, next)
 	return next, err
 }
 

@@ -256,10 +256,12 @@ func (r *registerWrite) applyWrite(w *Operation, current *causal.Object, nextDot
 	switch {
 	case err != nil:
 	case m.needsPin && p.verdict == nil:
-		next = r.writes.pin(next, w.req.opID, b)
+		next = next.Pin(w.req.opID, b)
 	case m.needsPin:
-		next = r.writes.pin(next, rejectionOf(w.req.opID), b)
+		next = next.Pin(rejectionOf(w.req.opID), b)
 	}
+
+	r.writes.countEviction(current, next)
 	return p, next, err
 }
 

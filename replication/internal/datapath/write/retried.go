@@ -78,13 +78,11 @@ func (wp *Path) AwaitOtherCopies(ctx context.Context, w *Operation) error {
 	return nil
 }
 
-// pin makes the key remember op until any other copy of the write has been dealt with.
-func (wp *Path) pin(o *causal.Object, op causal.OpID, now causal.Stamp) *causal.Object {
-	pinned := o.Pin(op, now)
-	if pinned != o && o.HasMaxPins() {
+// countEviction counts a write that has added pins to a key that had no room for them.
+func (wp *Path) countEviction(before, after *causal.Object) {
+	if before.HasMaxPins() && after.HasMaxPins() && !slices.Equal(before.Pins, after.Pins) {
 		wp.Counters.EvictedPins.Add(1)
 	}
-	return pinned
 }
 
 // checkSuccessors reports whether the write must be skipped, because one of the given copies of its key has a later write
