@@ -522,6 +522,52 @@ func TestBatch_RevealedPutStaysOverwritten(t *testing.T) {
 	}
 }
 
+// A later put of a document keeps the entries of an earlier one that it has missed, or that it has left unchanged. Only in
+// the second case may a further run of the batch succeed.
+func TestBatch_RevealedDocumentIsNoSuccess(t *testing.T) {
+	for _, want := range []error{request.ErrWriteConflict, nil} {
+		inSlowCluster(t, 3, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			later := request.Item{Put: key.Key, Value: []byte(`{"later":1,"x":1}`)}
+			if want != nil {
+				later.Value = []byte(laterValue)
+				c.disconnect(p[0], p[1:]...)
+			}
+			must.Do(t, p[0].putRetried(t, key, request.WriteOptions{OpID: "0", W: 1}))
+			must.Do(t, p[1].runBatch(t, key.Bucket, []request.Item{{Get: "other"}, later})[1])
+			c.healAround(p[0], p[1:]...)
+			p[2].expectValues(t, key, `{"later":1,"x":1}`)
+
+			later.Write = retryAttempt
+			items := []request.Item{{Put: key.Key, Value: []byte(retriedValue), Write: retryAttempt}, later}
+			if err := errors.Join(p[0].runBatch(t, key.Bucket, items)...); !errors.Is(err, want) {
+				t.Errorf("the third run returned %v, want %v", err, want)
+			}
+		})
+	}
+}
+
+// As above, but the node is still isolated during the third run. Its copy of a document cannot be hidden, so the put must
+// not be acknowledged.
+func TestBatch_HiddenDocumentIsNoSuccess(t *testing.T) {
+	for _, later := range []request.Item{{Put: "k", Value: []byte(laterValue)}, {Delete: "k"}} {
+		inSlowCluster(t, 3, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+			p[0].overwrite(t, key, 12) // more than a key remembers
+			time.Sleep(time.Minute)
+			c.disconnect(p[0], p[1:]...)
+			must.Do(t, p[0].putRetried(t, key, request.WriteOptions{OpID: "0", W: 1}))
+			p[1].overwrite(t, key, 2)
+			must.Do(t, p[1].mergeUpdate(t, key, `{"set":{"y":1}}`, request.WriteOptions{}))
+			must.Do(t, p[1].runBatch(t, key.Bucket, []request.Item{{Get: "other"}, later})[1])
+
+			later.Write = request.WriteOptions{RetryAge: 5 * time.Second}
+			items := []request.Item{{Put: key.Key, Value: []byte(retriedValue), Write: later.Write}, later}
+			if errs := p[1].runBatch(t, key.Bucket, items); !errors.Is(errs[0], request.ErrWriteConflict) || errs[1] != nil {
+				t.Errorf("the third run returned %v, want a conflict and a success", errs)
+			}
+		})
+	}
+}
+
 // runBatch gives the items operation IDs, runs them, and returns their errors.
 func (n *testNode) runBatch(t *testing.T, bucket string, items []request.Item) []error {
 	for i := range items {
@@ -546,8 +592,15 @@ func TestBatch_NeverStepsBack(t *testing.T) {
 			items = append(items, request.Item{Put: "long", Value: fmt.Appendf(nil, `{"n":%d}`, i)})
 		}
 
-		for run := range 4 {
-			for i, err := range p[run%3].runBatch(t, key.Bucket, items) {
+		began := time.Now()
+		for run := range 6 {
+			if run >= 3 { // these runs are retries, of which the first is forwarded
+				time.Sleep(time.Second)
+				for i := range items {
+					items[i].Write.RetryAge = time.Since(began)
+				}
+			}
+			for i, err := range p[2-run%3].runBatch(t, key.Bucket, items) {
 				if isConditional := i == 0 || i == 2; (err != nil) != isConditional {
 					t.Errorf("item %d of run %d returned %v", i, run, err)
 				}

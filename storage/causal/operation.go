@@ -55,6 +55,11 @@ func (o *Object) Find(op OpID) (Operation, bool) {
 	return o.Ops[i], true
 }
 
+// RemembersSince reports whether the object's recent operations include all that it has had since the given time.
+func (o *Object) RemembersSince(since Stamp) bool {
+	return len(o.Ops) < maxOps || o.Ops[len(o.Ops)-1].Stamp < since
+}
+
 // joinOps merges two lists of operations that are sorted newest first, and keeps the newest maxOps.
 func joinOps(a, b []Operation) []Operation { return joinNewest(a, b, maxOps) }
 

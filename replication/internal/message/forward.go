@@ -32,9 +32,10 @@ type Forward struct {
 	MayHaveCopy bool                `json:"may_have_copy,omitempty"`
 	Successors  []request.Successor `json:"successors,omitempty"`
 
-	// In a linearizable bucket, when the write's first attempt was received, and whether the client has sent it before.
-	Start   causal.Stamp `json:"start,omitempty"`
-	IsRetry bool         `json:"is_retry,omitempty"`
+	// Start is when the write's first attempt was received, if it has Successors or its bucket is linearizable.
+	Start causal.Stamp `json:"start,omitempty"`
+	// IsRetry means that the client has sent a write to a linearizable bucket before.
+	IsRetry bool `json:"is_retry,omitempty"`
 	// Generation is that of the linearizable bucket in which the write began. No other one knows the write's outcome.
 	Generation uint64 `json:"generation,omitempty"`
 }

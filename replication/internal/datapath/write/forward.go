@@ -23,8 +23,10 @@ func (w *Operation) ForwardHeader() message.Forward {
 			ContentType: o.ContentType, Meta: o.Meta, Expiry: req.expiry, Return: o.Return, IfExpires: o.IfExpires,
 		},
 	}
-	if w.Plan.Protocol == ProtocolRegister {
+	if w.Plan.Protocol == ProtocolRegister || len(header.Successors) > 0 {
 		header.Start = req.start
+	}
+	if w.Plan.Protocol == ProtocolRegister {
 		header.IsRetry = req.isRetry
 		header.Generation = w.Bucket.Generation
 	}

@@ -110,6 +110,12 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 		isOverwritten = false
 	}
 
+	// A write that a document has never had may be stored on an unreachable node, and no pin hides that copy.
+	start := causal.StampOf(req.start.Time().Add(-startMargin))
+	if m.needsPin && hasDocuments(m.bucket) && copies[0].RemembersSince(start) {
+		isOverwritten = false
+	}
+
 	isApplied := req.isCountedIn(live) || req.hasVersionIn(live)
 	if req.isConditional() || !isApplied && !isOverwritten {
 		return true, fmt.Errorf("%w: an earlier run of the batch has gone on to later writes of %q in bucket %q, and the outcome of this one is not recorded",
@@ -127,13 +133,23 @@ func (m *mutation) hideIfOverwritten(o *causal.Object) (*causal.Object, error) {
 		if !later.Overwrites || !o.HasRecord(opIDOf(later)) {
 			continue
 		}
-		if later.IsDelete && hasDocuments(m.bucket) && req.hasVersionIn(o.Live(m.now.UnixMilli())) {
-			return nil, fmt.Errorf("%w: a later delete in the batch has missed this write to %q in bucket %q; delete the key again",
+		if hasDocuments(m.bucket) && m.mayBeMissedBy(later, o) {
+			return nil, fmt.Errorf("%w: a later item of the batch may have missed this write to %q in bucket %q; repeat the key's last item",
 				request.ErrWriteConflict, req.key.Key, req.key.Bucket)
 		}
 		o = o.HideVersions(req.opID)
 	}
 	return o, nil
+}
+
+// mayBeMissedBy reports whether a document has entries of the write that a later item may not have seen. A put keeps the
+// entries of unchanged fields too, but it has seen all that its own coordinator has created.
+func (m *mutation) mayBeMissedBy(later request.Successor, o *causal.Object) bool {
+	record, hasVersion := o.Find(opIDOf(later))
+	return slices.ContainsFunc(o.Live(m.now.UnixMilli()), func(s causal.Sibling) bool {
+		isForeign := hasVersion && s.Dot.Actor != record.Dot.Actor
+		return s.Op == m.req.opID && (later.IsDelete || isForeign)
+	})
 }
 
 func opIDOf(later request.Successor) (op causal.OpID) {
