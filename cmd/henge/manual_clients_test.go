@@ -14,7 +14,7 @@ import (
 )
 
 // The manual's shopping cart examples run verbatim, and each merges two concurrent writes. Package
-// jepsen/clients runs those in Python and JavaScript.
+// jepsen/internal/clients runs those in Python and JavaScript.
 func TestManual_CartExamples(t *testing.T) {
 	must.SkipIfShort(t)
 	t.Parallel()

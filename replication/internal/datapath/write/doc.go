@@ -13,4 +13,6 @@
 // the first phase (prepare_round.go), the local commit (local.go) and the fan-out to the replicas (round.go).
 // retried.go has the rules for a write of which several copies may exist, and unit.go lets plain puts share
 // their messages. quorum_group.go and register_group.go let the writes of a contended key share a commit.
+//
+// Tests that need a cluster are in package replication, because each test binary that links Pebble costs seconds.
 package write

@@ -1,4 +1,4 @@
-package integration
+package must_test
 
 import (
 	"io"

@@ -1,4 +1,4 @@
-package clock_test
+package walltime_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package rpc_test
+package memnet_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package storage_test
+package workerpool_test
 
 import (
 	"bytes"

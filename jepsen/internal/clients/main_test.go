@@ -16,7 +16,7 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
-const repositoryRoot = "../.."
+const repositoryRoot = "../../.."
 
 // hangTimeout is far longer than any step takes, even on a busy machine.
 const hangTimeout = 2 * time.Minute

@@ -1,4 +1,4 @@
-package gossip_test
+package roster_test
 
 import (
 	"slices"
