@@ -193,7 +193,7 @@ func corruptToken(token string) string {
 }
 
 func TestPut_AtLimits(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	h := openNode(t).Handler()
 	longest := strings.Repeat("x", 16<<20)
 	chunked := newRequest("PUT", key, longest)

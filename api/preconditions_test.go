@@ -73,7 +73,7 @@ func conditionRows() map[string]conditionRow {
 }
 
 func TestPreconditions_Precedence(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	h := openNode(t).Handler()
 	keys := 0
 	for name, row := range conditionRows() {

@@ -42,7 +42,7 @@ func TestAutoCreate_WaitsForVoters(t *testing.T) {
 // Clients on three nodes auto-create many buckets at once. The nodes' proposals compete, but no put fails, whether the
 // network latency is low or high.
 func TestAutoCreate_ManyConcurrentBuckets(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for _, latency := range []time.Duration{time.Millisecond, 45 * time.Millisecond} {
 		t.Run(latency.String(), func(t *testing.T) { makeManyBuckets(t, latency) })
 	}

@@ -118,7 +118,7 @@ func TestClockSkew_FailsOverPastSkewedReplica(t *testing.T) {
 // A clock offset that is within the skew bound, but larger than the request timeout, fails no write, whether that node
 // forwards or coordinates it.
 func TestClockSkew_WithinBound(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, off := range map[string]time.Duration{"behind": -5 * time.Second, "ahead": 5 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 10, func(t *testing.T, c *cluster) {
@@ -142,7 +142,7 @@ func TestClockSkew_WithinBound(t *testing.T) {
 
 // Once a clock is corrected, deadlines use it immediately, without the offset that was last measured.
 func TestClockSkew_CorrectedClockKeepsDeadlines(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inCluster(t, 10, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		for _, n := range []*testNode{others[6], p[0]} {
@@ -184,7 +184,7 @@ const year = 365 * 24 * time.Hour
 // A node starts with its clock a year ahead, which is corrected half a second later. It then returns unexpired values,
 // accepts writes and raises no alarm, also after another restart.
 func TestClockSkew_WrongAtStartup(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, size := range map[string]int{"alone": 1, "one of three": 3} {
 		t.Run(name, func(t *testing.T) {
 			disks := []vfs.FS{vfs.NewMem(), vfs.NewMem(), vfs.NewMem()}
@@ -232,7 +232,7 @@ func TestClockSkew_WrongAtStartup(t *testing.T) {
 
 // A node with a wrong clock returns the same values as the others, because expiry uses the median of all clocks.
 func TestClockSkew_ExpiryUsesMedian(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.nodes[0].mustPut(t, "k", "v", request.WriteOptions{W: request.All, TTL: 2 * time.Hour})
 		for _, off := range []time.Duration{year, -year, 0} {
@@ -251,7 +251,7 @@ func TestClockSkew_ExpiryUsesMedian(t *testing.T) {
 // If all clocks are wrong at once, as on a single machine, GC purges no live value unless they stay wrong for a whole
 // grace period.
 func TestClockSkew_AllClocksWrong(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, size := range map[string]int{"alone": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, size, func(t *testing.T, c *cluster) {

@@ -77,7 +77,7 @@ func TestContention_LinearizablePutsShareProposals(t *testing.T) {
 
 // Puts beyond what a register's history can remember are rejected, and none has an unknown outcome.
 func TestContention_ExcessPutsAreRejected(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inUpdateBucket(t, 3, linearizableBucket, func(t *testing.T, _ *cluster, _ storage.Key, p []*testNode) {
 		var rejected atomic.Int64
 		var wg sync.WaitGroup

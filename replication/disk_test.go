@@ -93,7 +93,7 @@ func TestDiskFailure_OtherNodesKeepServing(t *testing.T) {
 // A layout change completes although a node that still responds has a failed disk, even if that node has the lowest ID
 // and so would drive the change.
 func TestDiskFailure_LayoutChangeCompletes(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, pick := range map[string]func([]*testNode, func(a, b *testNode) int) *testNode{
 		"the driver": slices.MinFunc[[]*testNode], "another node": slices.MaxFunc[[]*testNode],
 	} {

@@ -121,7 +121,7 @@ func TestGC_PurgesExpiredValues(t *testing.T) {
 
 // GC completes even if a node's I/O budget is too small to scan all of a round's keys within the RPC timeout.
 func TestGC_SmallBudget(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		for _, n := range c.nodes {
 			n.Work.Governor.SetBudget(1 << 20)
@@ -180,7 +180,7 @@ func TestGC_AbandonedProposal(t *testing.T) {
 // GC prunes the context of a key that changes more often than once per grace period. Otherwise it would keep an actor
 // for every restart of its replicas.
 func TestGC_PrunesContextOfHotKey(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.updateSettings(t, func(s *ring.Settings) { s.GraceMillis = time.Hour.Milliseconds() }, c.nodes...)
 		key, p, _ := c.nthKey(0)

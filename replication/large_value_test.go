@@ -21,7 +21,7 @@ func largeValue() string { return string(make([]byte, 8<<20)) }
 // A large put is forwarded once and sent to each replica once: no node times out during the transfer, and no hint is
 // stored.
 func TestLargeValue_SentOncePerReplica(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inClusterWithEnv(t, 5, clusterEnv{write: limitBandwidth}, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		others[0].mustPut(t, key, largeValue(), request.WriteOptions{})
@@ -43,7 +43,7 @@ func TestLargeValue_SentOncePerReplica(t *testing.T) {
 // Concurrent large puts share the connections, so the last one takes as long as all together. No replica times out
 // because of that.
 func TestLargeValue_ConcurrentPuts(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inClusterWithEnv(t, 5, clusterEnv{write: limitBandwidth}, func(t *testing.T, c *cluster) {
 		key, p, _ := c.nthKey(0)
 		var wg sync.WaitGroup
@@ -66,7 +66,7 @@ func TestLargeValue_ConcurrentPuts(t *testing.T) {
 // A node that is sending a large value does not count as unresponsive, so the value is transferred only once, both for
 // a forwarded read and for a coordinator with a stale copy.
 func TestLargeValue_ReadOnce(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	inClusterWithEnv(t, 5, clusterEnv{write: limitBandwidth}, func(t *testing.T, c *cluster) {
 		key, p, others := c.nthKey(0)
 		p[1].mustPut(t, key, largeValue(), request.WriteOptions{W: request.All})
@@ -90,7 +90,7 @@ func TestLargeValue_ReadOnce(t *testing.T) {
 // A large value is read, locally or remotely, only once memory has been reserved for it. If none becomes free in time
 // the read is rejected, while small reads still succeed.
 func TestLargeValue_WaitsForMemory(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	var sent atomic.Int64
 	inClusterWithEnv(t, 5, clusterEnv{write: func(bytes int) { sent.Add(int64(bytes)) }}, func(t *testing.T, c *cluster) {
 		c.raiseLevel(t)

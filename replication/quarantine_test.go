@@ -207,7 +207,7 @@ func TestQuarantine_NoOtherReplica(t *testing.T) {
 
 // A node that crashes while it quarantines or refills a partition resumes where it stopped.
 func TestQuarantine_ResumesAfterCrash(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	d := crashableDisks{}
 	inClusterWithDisks(t, 5, d.newDisk, func(t *testing.T, c *cluster) {
 		c.setMinimalGrace(t)

@@ -197,7 +197,7 @@ func TestChangeLog_OnlyWhileEnabled(t *testing.T) {
 
 // Records older than the retention period are deleted, and cursors that need them get ErrForgotten.
 func TestChangeLog_Retention(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		s := openTestStore(t, fs, tinyMemTable)
@@ -382,7 +382,7 @@ func FuzzDecodeChange(f *testing.F) {
 // Change records cannot be restored from other nodes. After a repair, older cursors get ErrForgotten, and the log
 // accepts new records.
 func TestChangeLog_CorruptionResetsConsumers(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		s := openTestStore(t, fs, Options{})

@@ -16,7 +16,7 @@ import (
 // The first put of a key looks up an absent key. That uses the last level's Bloom filters if they fit in the block
 // cache, and bypasses them otherwise.
 func TestLookup_UsesFiltersThatFitInCache(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	const keys = 2000
 	for name, test := range map[string]struct {
 		cache int64
@@ -99,7 +99,7 @@ func TestLookup_IgnoresCorruptOlderLevel(t *testing.T) {
 // Lookups in a bucket whose keys mostly exist switch to Get, while an import into another bucket keeps using the Bloom
 // filters.
 func TestLookup_SkipsFiltersForExistingKeys(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	const keys = 2000
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	for i := range keys {
@@ -227,7 +227,7 @@ func objectKey(k Key) []byte { return appendKey(nil, sectionObject, k.Position()
 // Pebble keeps a large batch in memory until it is flushed, and stalls all writers if there are too many. Concurrent
 // large writes must queue behind each other instead.
 func TestLargeObject_WritesCauseNoStall(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	var puts sync.WaitGroup
 	for i := range 8 {

@@ -216,7 +216,7 @@ type manualTimer struct {
 func (t *manualTimer) Stop() bool { return !t.stopped.Swap(true) }
 
 func TestSpace_CheckedPeriodicallyAndAfterBurst(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	r := &fakeSpace{}
 	r.free.Store(1000)
 	c := &manualClock{manualTimers: manualTimers{mu: make(chan struct{}, 1)}}

@@ -45,7 +45,7 @@ func testBatchResults(t *testing.T, b bucket) {
 
 // A batch that exceeds the item and size limits of one request is split.
 func TestBatch_SplitsLargeBatch(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	b := dial(t, openNode(t).Handler()).Bucket("b")
 	items := make([]henge.Item, henge.MaxBatch+500)
 	for i := range items {

@@ -236,7 +236,7 @@ func TestPut_Canceled(t *testing.T) {
 
 // Oversized and malformed responses are errors, and are read with bounded memory.
 func TestResponse_MalformedOrOversized(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	endless := func(w http.ResponseWriter) {
 		w.Header().Set("Henge-Siblings", "1")
 		piece := bytes.Repeat([]byte("x"), 1<<20)

@@ -21,7 +21,7 @@ func TestDifferential_Programs(t *testing.T) {
 	t.Setenv("LC_ALL", "C") // Redis compares strings in its locale
 	reference := startRedis(t)
 	defaultCount := "200"
-	if os.Getenv("HENGE_LONG") != "" {
+	if must.IsLong() {
 		defaultCount = "5000"
 	}
 	count := must.Get(strconv.Atoi(cmp.Or(os.Getenv("HENGE_LUA_PROGRAMS"), defaultCount)))(t)

@@ -16,7 +16,7 @@ import (
 // A node and a real redis-server give the same replies to the scripts in testdata/scripts.lua and to random ones, and
 // leave the same value. HENGE_SEED sets the seed, and HENGE_REDIS_COMMANDS the number of random scripts.
 func TestDifferential_Scripts(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	reference := startRedis(t)
 	n := openWithLongTimeout(t)
 	node := n.login(n.root)

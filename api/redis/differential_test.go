@@ -24,7 +24,7 @@ import (
 // A node and a real redis-server give the same replies to random commands, including malformed ones. The generator
 // avoids only the differences that docs/redis.md lists. HENGE_SEED sets the seed, and HENGE_REDIS_COMMANDS the length.
 func TestDifferential_MatchesRedis(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	reference := startRedis(t)
 	n := openWithLongTimeout(t)
 	node := n.login(n.root)

@@ -50,7 +50,7 @@ func TestKeys_InvalidIsMissing(t *testing.T) {
 
 // A large multi-key command is served, or rejected with its limit, and the connection stays open.
 func TestMultiKey_Limits(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	n := openSecured(t, henge.Options{MaxBodies: 9 << 20})
 	n.request("PUT", "/v1/cluster/settings", `{"max_value_bytes":100000,"timeout_ms":60000}`)
 	c, pair := n.login(n.root), " k "+strings.Repeat("v", 100_000)

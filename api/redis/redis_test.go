@@ -195,7 +195,7 @@ func TestCommands_Replies(t *testing.T) {
 }
 
 func TestScan_ListingCommands(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	nodes := openCluster(t)
 	c := dial(t, nodes[0])
 	const all = 2500

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // raceCommands sends each command on a separate client before it reads any reply.
@@ -32,9 +31,9 @@ func dialEach(t *testing.T, nodes []*henge.Node, count int) (clients []*client) 
 
 // The rate limiter "if INCR k == 1: EXPIRE k", from eight clients through three nodes, leaves no key without a TTL.
 func TestRenewal_RateLimiter(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	keys := 300
-	if seeds.IsLong() {
+	if must.IsLong() {
 		keys = 1000
 	}
 	nodes := openCluster(t)

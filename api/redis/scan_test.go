@@ -11,7 +11,7 @@ import (
 
 // SCAN returns after a bounded number of deleted keys, and the commands that need a live key continue past them.
 func TestScan_BoundedByDeletedKeys(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	n := openWithLongTimeout(t)
 	var deletes []henge.Item
 	for i := range 2200 {

@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 // hengeBinary returns the path of the built command, for tests that start real processes.
 func hengeBinary(t *testing.T) string {
 	t.Helper()
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	return cluster.Built(t)
 }
 

@@ -16,7 +16,7 @@ import (
 // The manual's shopping cart examples run verbatim, and each merges two concurrent writes. Package
 // jepsen/internal/clients runs those in Python and JavaScript.
 func TestManual_CartExamples(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	for language, cart := range map[string]struct{ program, file, key, want string }{
 		"sh": {"bash", "cart.sh", "bob", "milk, bread, honey"},

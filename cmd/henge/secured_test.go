@@ -230,7 +230,7 @@ func TestSecret_RollingEnableUnderLoad(t *testing.T) {
 
 // A node with a different secret is rejected, and each side logs the reason exactly once.
 func TestSecret_MismatchLoggedOnBothNodes(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	logs := make([]*lockedBuffer, 2)
 	ctx, cancel := context.WithCancelCause(t.Context())

@@ -129,7 +129,7 @@ func TestServe_WebHost(t *testing.T) {
 
 // An expelled node keeps running, because exiting would cause a restart loop and hide the reason from clients.
 func TestServe_ExpelledNodeStaysUp(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	port := freePorts(t, 1)
 	ctx, cancel := context.WithCancelCause(t.Context())

@@ -1,3 +1,5 @@
+//go:build long
+
 package main
 
 import (
@@ -53,7 +55,7 @@ func TestRunCommand_RejectsInvalidOptions(t *testing.T) {
 // A short run with real processes is valid under the faults that this host supports, and saves a report, the history
 // and a readable plan.
 func TestRunCommand_RealProcesses(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Setenv(privateMountsEnv, "1")
 	dir := filepath.Join(t.TempDir(), "run")
 	code, out, errs := runJepsen(t, "run", "--time", "6s", "--nemesis", "halves,kill", "--seed", "1", "--dir", dir)

@@ -56,7 +56,7 @@ func runTestRound(t *testing.T, sys system, flags ...string) *benchmark {
 
 // Redis is not tested, because it needs an external binary.
 func TestCluster_StartServeStop(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	henge := hengeBinary(t)
 	for _, name := range []string{"henge", "linearizable", "etcd", "nats-sync", "olric"} {
 		t.Run(name, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestCluster_StartServeStop(t *testing.T) {
 
 // Ingested objects can be read, overwritten and listed, and are identical on all replicas.
 func TestIngest_EquivalentToPuts(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	sys := hengeSystem(hengeCommand, "Henge")
 	sys.path = hengeBinary(t)
 	c, err := startCluster(t.Context(), sys, t.TempDir())

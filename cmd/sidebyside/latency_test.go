@@ -28,7 +28,7 @@ func TestLatency_ExplicitFlagsOverrideDefaults(t *testing.T) {
 
 // Every request of every block succeeds, and a second invocation finds the keys of the first.
 func TestLatency_ReusesPreloadedKeys(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	o, err := parseFlags([]string{
 		"-latency", "-systems", "henge,floor", "-keys", "200", "-clients", "1", "-warm-up", "0", "-seconds", "0.2", "-rates", "put:50,get:100",
 		"-rounds", "2", "-void=false", "-port", "23400", "-dir", t.TempDir(), "-out", t.TempDir(), "-henge", hengeBinary(t),

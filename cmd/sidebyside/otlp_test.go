@@ -82,7 +82,7 @@ func (s *spanCollector) findMissing(id, client string, names []string) string {
 // A put through any of three nodes yields one trace that covers the disk write on every replica, and that the official
 // OTLP types can decode.
 func TestOTLP_PutTrace(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	got := &spanCollector{byTrace: map[string][]nodeSpan{}}
 	server := httptest.NewServer(got)
 	defer server.Close()

@@ -144,7 +144,7 @@ func TestChanges_DeliveredOnceAndPromptly(t *testing.T) {
 // Large values are delivered intact, in both the initial scan and later events, even through a node that is not a
 // replica.
 func TestChanges_LargeValues(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withCluster(t, 5, func(t *testing.T, c *testCluster) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), "files", henge.BucketChange{Changes: new(true)}))(t)
 		c.waitReady()
@@ -262,7 +262,7 @@ func TestChanges_BucketDroppedOrLogDisabled(t *testing.T) {
 
 // A consumer whose cursor is older than the change log's retention gets a reset and a full scan, never a silent gap.
 func TestChanges_ResetAfterRetention(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		on := true
 		must.Get(c.nodes[0].CreateBucket(t.Context(), "carts", henge.BucketChange{Changes: &on}))(t)

@@ -33,7 +33,7 @@ type requestCost struct {
 // Messages and keys are exact. Allocations are upper bounds, a little above the measured counts, which -v prints. Lower
 // a bound after an optimization, and raise one only for a feature that is worth its cost on every request.
 func TestCost_Budget(t *testing.T) {
-	must.SkipIfShort(t)                             // under the race detector, sync.Pool drops items at random
+	must.SkipUnlessLong(t)                          // under the race detector, sync.Pool drops items at random
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // sync.Pool has a cache for each processor
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 

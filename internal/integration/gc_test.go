@@ -17,7 +17,7 @@ import (
 // Garbage collection frees the disk space of deleted keys once every replica has the tombstones, and a node that was
 // down for longer than the grace period does not resurrect them. Set HENGE_KEYS=1000000 for a large run.
 func TestGC_FreesSpaceWithoutResurrection(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	keys := 3000
 	if text := os.Getenv("HENGE_KEYS"); text != "" {
 		var err error

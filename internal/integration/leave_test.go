@@ -15,7 +15,7 @@ import (
 
 // Of three nodes that leave a cluster of five at once, two hand over their data, and the third is still needed.
 func TestLeave_Concurrent(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withCluster(t, 5, func(t *testing.T, c *testCluster) {
 		const keys = 50
 		ctx := t.Context()

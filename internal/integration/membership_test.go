@@ -46,7 +46,7 @@ func TestCloneDetection_OwnOldAddress(t *testing.T) {
 // A copied data directory yields two nodes with the same ID. The one that started later stops with an error that names
 // the remedy, and rejects writes even if the program ignores Done.
 func TestCloneDetection_CopiedDirectory(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, later := range map[string]time.Duration{"started together": 0, "started later": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, 3, func(t *testing.T, c *testCluster) {
@@ -98,7 +98,7 @@ func (foreignSeedMembership) Stray() (seed, cluster string) { return "n1:7422", 
 // A dead seed's address is reused by another cluster. A running node keeps serving, even alone, and a starting node
 // serves if it finds a member of its own cluster.
 func TestForeignSeed_RunningNodeKeepsServing(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.roster.Join(ring.Peer{ID: 99, Name: "y1", RPC: "y1:7421", Gossip: "n1:7422", Cluster: otherClusterID, Doc: ring.Name{Version: 1}})
 		c.configure = func(o *henge.Options) {
@@ -147,7 +147,7 @@ func (g transientForeignSeed) Stray() (seed, cluster string) {
 // A node starts while its cluster is down and finds another cluster at a seed address. It serves again after that
 // cluster has gone and its own has returned.
 func TestForeignSeed_RecoversWhenGone(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		var ended atomic.Bool
 		for i := range c.nodes {
@@ -181,7 +181,7 @@ func TestForeignSeed_RecoversWhenGone(t *testing.T) {
 
 // A node whose seed belongs to a second cluster raises an alarm and logs it once.
 func TestForeignSeed_RaisesAlarm(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		c.close(2)
 		c.configure = func(o *henge.Options) {
@@ -245,7 +245,7 @@ func checkExpelled(t *testing.T, node *henge.Node, when string) {
 // An expelled node restarts with its stale cluster state. Its peers reject it, from which it learns to reject writes
 // that no other node would ever see.
 func TestExpel_RestartedNodeRejectsWrites(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withCluster(t, 4, func(t *testing.T, c *testCluster) {
 		must.Get(c.nodes[3].Bucket("default").Put(t.Context(), "old", []byte("v"), henge.WriteOptions{W: henge.All}))(t)
 		c.close(3)

@@ -256,7 +256,7 @@ func (l watchedListener) Accept() (net.Conn, error) {
 }
 
 func TestOpen_KeepsStoredNameAndZone(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	cases := map[string]struct {
 		name, zone string
 		want       []string // log fragments; nil if no warning is expected

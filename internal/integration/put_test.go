@@ -18,7 +18,7 @@ import (
 
 // A node that was down receives every acknowledged write through hinted handoff, without any read repair.
 func TestHandoff_RestartedNodeCatchesUp(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, size := range map[string]int{"three nodes, reference hints": 3, "five nodes, fallback hints": 5} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, size, func(t *testing.T, c *testCluster) {
@@ -110,7 +110,7 @@ func TestPut_QuorumLost(t *testing.T) {
 // After Put returns, the write may still be sent to a fallback for an unresponsive replica. By then the caller may have
 // reused its buffers.
 func TestPut_CopiesCallerBuffers(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, put := range map[string]func(*testing.T, *henge.Bucket, []byte, map[string]string){
 		"a put": func(t *testing.T, b *henge.Bucket, value []byte, meta map[string]string) {
 			must.Get(b.Put(t.Context(), "k", value, henge.WriteOptions{W: 1, Meta: meta}))(t)

@@ -14,7 +14,7 @@ import (
 // The context deadline serves as the timeout if neither the request nor the cluster settings specify one. An
 // unresponsive replica makes each request use all of its time.
 func TestTimeout_ContextDeadline(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	type bounds struct{ context, request, cluster time.Duration }
 	for name, tc := range map[string]struct {
 		bounds

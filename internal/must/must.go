@@ -34,12 +34,18 @@ func Get[V any](value V, err error) func(T) V {
 	}
 }
 
-// SkipIfShort skips the test under -short. It is for tests that start processes, simulate minutes of cluster time, or
-// take seconds under the race detector.
-func SkipIfShort(t testing.TB) {
+// IsLong reports whether the tests run at the full level, which HENGE_LONG=1 selects. Choosing seeds implies it, so that
+// the command that a failed simulation prints is enough to repeat the run.
+func IsLong() bool {
+	return os.Getenv("HENGE_LONG")+os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != ""
+}
+
+// SkipUnlessLong skips the test at the default level. It is for tests that take a second or more, depend on the
+// machine's speed, or need privileges or a program other than Go.
+func SkipUnlessLong(t testing.TB) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("skipping slow test in short mode")
+	if !IsLong() {
+		t.Skip("runs at the full level; set HENGE_LONG=1")
 	}
 }
 

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && long
 
 package cluster_test
 
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 // hengeBinary returns the path of the henge binary, building it on first use.
 func hengeBinary(t *testing.T) string {
 	t.Helper()
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	return cluster.Built(t)
 }
 

@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && long
 
 package cluster_test
 
@@ -14,16 +14,13 @@ import (
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/cluster"
-	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // Under load, the replication factor goes from 1 to 3, 5 and 3. No request fails, no write is lost, and no condition is
 // granted twice. After each change, the stores are audited.
 func TestRebalance_ReplicationFactor(t *testing.T) {
-	if !seeds.IsLong() {
-		t.Skip("set HENGE_LONG=1 to run this test")
-	}
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	c := cluster.Run(t, cluster.Options{Binary: hengeBinary(t), Nodes: 5, Args: []string{"--replicas", "1", "--partitions", "64"}})
 	nodes := c.Nodes()

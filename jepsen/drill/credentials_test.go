@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && long
 
 package drill
 
@@ -36,7 +36,7 @@ type credentialDrill struct {
 
 func startCredentialDrill(t *testing.T) *credentialDrill {
 	t.Helper()
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	return &credentialDrill{t: t, dir: t.TempDir(), network: must.Get(cluster.Loopback(t.Context(), clusterSize))(t)}
 }

@@ -1,3 +1,5 @@
+//go:build long
+
 package drill
 
 import (
@@ -12,7 +14,7 @@ import (
 )
 
 func TestDisk_OtherNodesUnaffected(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	if f := nemesis.Look(t.Context(), t.TempDir()).Find(nemesis.DiskQuota); !f.Able {
 		t.Skipf("this host cannot throttle disks: %s", f.Why)
 	}
@@ -27,7 +29,7 @@ func TestDisk_OtherNodesUnaffected(t *testing.T) {
 // The advice for a lost node, a lost disk and network faults is right, and its commands work as printed. The other
 // incidents are not tested here, because they take longer.
 func TestNight_SuggestedCommandWorks(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	for name, pattern := range map[string]string{
 		"lost node": "replacement is waiting",

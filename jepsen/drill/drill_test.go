@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && long
 
 package drill
 
@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 
 // Each drill runs to completion with short phases, and its checks pass.
 func TestDrills(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, run := range map[string]func(context.Context, Options) (bool, error){"checkout": Checkout, "rolling": Rolling, "rules": Rules, "surge": Surge} {
 		t.Run(name, func(t *testing.T) {
 			phase := time.Second

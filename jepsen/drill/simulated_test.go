@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && long
 
 package drill
 
@@ -72,7 +72,7 @@ const (
 
 // simulate runs a drill on a simulated cluster, and fails the test unless all of its checks pass.
 func simulate(t *testing.T, drill func(*testing.T, *scenario, *lab.Lab) error) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // simulations replay best, and cost least, on one CPU
 	seed, _ := seeds.Single()
 

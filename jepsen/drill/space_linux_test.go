@@ -1,3 +1,5 @@
+//go:build long
+
 package drill
 
 import (
@@ -35,7 +37,7 @@ type smallDisks struct {
 
 func startOnSmallDisks(t *testing.T, nodes int) *smallDisks {
 	t.Helper()
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	root, d := t.TempDir(), &smallDisks{size: 32 << 20}
 	if mib := os.Getenv("HENGE_SPACE_MIB"); mib != "" {

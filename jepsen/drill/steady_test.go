@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && long
 
 package drill
 
@@ -13,7 +13,7 @@ import (
 // A soak test of a few seconds leaks no files or goroutines. Memory and disk usage are not checked, because caches are
 // still filling.
 func TestSteady_NoFileOrGoroutineLeak(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	var output strings.Builder
 	used, err := runSoak(t.Context(), Options{Dir: t.TempDir(), Phase: time.Second, Out: &output, Restarts: 2})

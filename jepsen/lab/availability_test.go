@@ -16,7 +16,7 @@ import (
 // each has W nodes. After hinted handoff and read repair, the replicas are identical, and every acknowledged write is
 // present or was superseded by a write that saw it.
 func TestPartition_BothSidesAcceptWrites(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	const begins, lasts = 5 * time.Second, 10 * time.Minute
 	seeds.Over(t, 3*time.Second, 1, func(t *testing.T, seed uint64) {
@@ -67,7 +67,7 @@ func TestQuorum_UsesSlowReplicaIfNeeded(t *testing.T) {
 
 // After an idle hour, a request's deadline must be based on the current time, not on the last clock reading.
 func TestRequest_SucceedsAfterIdleHour(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	withLab(t, Options{Nodes: 3, Seed: 5}, func(t *testing.T, l *Lab) {
 		time.Sleep(time.Hour)
 		if _, err := l.Nodes()[0].Process().Bucket("default").Put(t.Context(), "k", []byte("v"), henge.WriteOptions{}); err != nil {

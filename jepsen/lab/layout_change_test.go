@@ -17,7 +17,7 @@ import (
 // If a partition leaves no side with a majority of the voters, a layout change waits while both sides serve clients,
 // and resumes by itself when the partition heals.
 func TestLayoutChange_WaitsForMajority(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		l := must.Get(Open(ctx, Options{Nodes: 4, Spares: 1, Seed: 1, Logger: debugLogger()}))(t)

@@ -31,18 +31,18 @@ type coverage struct {
 func requireEvents(events ...string) *coverage { return &coverage{required: events} }
 
 // overSeeds is like seeds.Over, but adds seeds while a required event is missing, and fails the test if one never
-// occurs. Runs with a single seed or with -short are exempt. Unless seeds.IsLong, it runs only a quarter of the seeds,
+// occurs. Runs with a single seed or with -short are exempt. Unless must.IsLong, it runs only a quarter of the seeds,
 // which are too few for all events.
 func (c *coverage) overSeeds(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
-	if !seeds.IsLong() {
+	if !must.IsLong() {
 		seeds.Over(t, 0, max(1, minSeeds/4), try)
 		t.Log(longRunSkipped)
 		return
 	}
 	seeds.OverUntil(t, budget, minSeeds, func() bool { return len(c.Missing(c.required...)) == 0 }, try)
 	t.Log(c.Counts())
-	if _, alone := seeds.Single(); alone || testing.Short() {
+	if _, alone := seeds.Single(); alone {
 		return
 	}
 	if missing := c.Missing(c.required...); len(missing) > 0 {

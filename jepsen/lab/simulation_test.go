@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // Many short runs with three nodes, ten seconds and one or two faults each. Covering many seeds finds bugs that need a
@@ -39,7 +38,7 @@ func TestSimulation_Brief(t *testing.T) {
 // returns a function that waits for that process. It does so only with HENGE_LONG, and no other choice of seeds.
 func runInSubprocess(t *testing.T, from, count int) (wait func()) {
 	t.Helper()
-	if !seeds.IsLong() || os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" || testing.Short() {
+	if !must.IsLong() || os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" {
 		return func() {}
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=10m")
@@ -67,7 +66,7 @@ var feedWorkload = Workload{Bucket: "carts", Careful: true}
 // of clock skew. Even seeds have layout changes instead of skew. A second consumer receives nothing after its token has
 // expired or been revoked.
 func TestSimulation_ChangeFeed(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	const length = 2 * time.Minute
 	members, spares := []string{"n1", "n2", "n3", "n4"}, []string{"n5", "n6", "n7"}

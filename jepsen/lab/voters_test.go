@@ -148,9 +148,7 @@ func TestLargeCluster_CatchesUpWithoutGossip(t *testing.T) {
 // Laws 1 to 4 and 6 hold in a cluster of 50 nodes, during faults and layout changes. With HENGE_LONG there is one short run.
 // With HENGE_SEEDS or HENGE_SEED, runs are long enough for voters to be replaced.
 func TestSimulation_FiftyNodes(t *testing.T) {
-	if !seeds.IsLong() {
-		t.Skip(longRunSkipped)
-	}
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	members, spares := nodeNames(1, 50), nodeNames(51, 53)
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) {

@@ -208,7 +208,7 @@ func TestSequentialPuts_CoordinatorFailover(t *testing.T) {
 // Many clients race to create the same keys, so some read nothing and then write after another client has. Each such
 // value survives until a write that has seen it supersedes it.
 func TestPut_ConcurrentCreatesSurvive(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	all := requireEvents("a write that had found nothing left siblings")
 	all.overSeeds(t, 3*time.Second, 2, func(t *testing.T, seed uint64) {

@@ -176,7 +176,7 @@ func (b *batch) check(ctx context.Context, c Control, work string) error {
 
 // Mutants of one function share a binary without affecting each other or the control run.
 func TestBatch_ActivatesOneMutant(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	mutant := func(name, before, after, want string) Mutant {
 		return Mutant{Name: name, File: "double.go", Old: before, New: after, Package: ".", Run: "TestDouble", Want: want}
 	}
@@ -201,7 +201,7 @@ func TestBatch_ActivatesOneMutant(t *testing.T) {
 }
 
 func TestBatch_BuildErrorNamesMutant(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	m := Mutant{Name: "typo", File: "double.go", Old: "n + n", New: "n + m", Package: ".", Run: "TestDouble"}
 	b := must.Get(newBatch(writeModule(t), t.TempDir(), []Mutant{m}))(t)
 

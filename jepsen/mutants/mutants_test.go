@@ -128,7 +128,7 @@ func protocolRules(text string) (rules []string) {
 }
 
 func TestMutants_AreCaught(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	root, every := moduleRoot(t), allMutants(t)
 	rows := selectMutants(t, root, every)
 	if len(rows) == 0 {

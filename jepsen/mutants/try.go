@@ -72,7 +72,7 @@ func writeOverlay(root, work string, sources map[string][]byte) (string, error) 
 // buildTests compiles the test binary of pkg. On failure, the error wraps ErrBuild.
 func buildTests(ctx context.Context, root, work, pkg string, flags ...string) (binary string, err error) {
 	binary = filepath.Join(work, "catcher.test")
-	args := append([]string{"test", "-c", "-vet=off", "-ldflags=-s -w", "-o", binary}, flags...) // no debug info, to link faster
+	args := append([]string{"test", "-c", "-tags=long", "-vet=off", "-ldflags=-s -w", "-o", binary}, flags...) // no debug info, to link faster
 	cmd := exec.CommandContext(ctx, "go", append(args, pkg)...)
 	cmd.Dir = root
 	if output, err := cmd.CombinedOutput(); err != nil {

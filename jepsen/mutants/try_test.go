@@ -58,7 +58,7 @@ func writeModule(t *testing.T) string {
 }
 
 func TestTry_Outcomes(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	root := writeModule(t)
 	good := Mutant{File: "double.go", Old: "n + n", New: "n * n", Package: ".", Run: "TestDouble"}
 	for name, tc := range map[string]struct {
@@ -89,7 +89,7 @@ func TestTry_Outcomes(t *testing.T) {
 
 // Files that a catcher writes go to its scratch directory.
 func TestControl_LeavesSourceTreeUnchanged(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	root := writeModule(t)
 	if err := (Control{Package: ".", Run: []string{"TestDouble", "TestNothing"}}).Check(t.Context(), root, t.TempDir()); err != nil {
 		t.Errorf("Check: %v", err)
@@ -103,7 +103,7 @@ func TestControl_LeavesSourceTreeUnchanged(t *testing.T) {
 }
 
 func TestControl_FailingOrMissingTest(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	root := writeModule(t)
 	must.Do(t, os.WriteFile(filepath.Join(root, "testdata", "want"), []byte("7"), 0o600))
 	for name, want := range map[string]string{"TestDouble": "fails without a mutant", "TestGone": "no test of . is named"} {

@@ -70,7 +70,7 @@ func cutBoth(t *testing.T, f *Field, a, b int) {
 // A step that is in progress when the run ends is completed instead of being reported as a failure, and no later step
 // is started.
 func TestApply_FinishesStepInProgress(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	c := cluster.Run(t, cluster.Options{Nodes: 1})
 	f := NewField(c, nil, &Equipment{}, nil)
 	n := c.Nodes()[0]

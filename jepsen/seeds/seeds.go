@@ -30,7 +30,7 @@ const defaultRegressionSeeds = 1
 // Draws returns the number of iterations for a property test: the given number, or with -short a tenth of it, but at
 // least one.
 func Draws(all int) int {
-	if testing.Short() {
+	if !IsLong() {
 		return max(1, all/10)
 	}
 	return all
@@ -69,7 +69,7 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 	case exactCount > 0:
 		budget = math.MaxInt64
 		minSeeds = exactCount
-	case testing.Short():
+	case !IsLong():
 		budget /= 10
 		minSeeds = max(1, minSeeds/10)
 	}
@@ -104,7 +104,7 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 		case time.Since(began) < budget:
 			return true
 		}
-		return !testing.Short() && done < minSeeds+maxExtraSeeds && !covered()
+		return IsLong() && done < minSeeds+maxExtraSeeds && !covered()
 	}
 
 	for _, seed := range regressions {

@@ -19,7 +19,7 @@ func TestParseSeeds_OnePerLine(t *testing.T) {
 }
 
 func TestOverUntil_AddsSeedsUntilCovered(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	t.Setenv("HENGE_SEED", "")
 	for _, c := range []struct {
 		exact        string

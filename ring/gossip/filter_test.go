@@ -185,7 +185,7 @@ func TestFilter_NodeWithoutSeeds(t *testing.T) {
 
 // Memberlist accepts a million live or dead node states from a single stream. The member list must stay bounded.
 func TestFilter_BoundsMemberCount(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t)
 		w.startAll(2)

@@ -192,7 +192,7 @@ func TestPeers_OmitsMalformedMetadata(t *testing.T) {
 
 // Even with the largest metadata, packets are small enough to avoid IP fragmentation.
 func TestGossip_PacketsFitMTU(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	for name, secured := range map[string]func(*Options){"plain": func(*Options) {}, "sealed": withSecret(t, secret.New(), &atomic.Bool{})} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -92,7 +92,7 @@ func TestRejoin_ManyDeadAddresses(t *testing.T) {
 }
 
 func TestRejoin_IdleInHealthyCluster(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t)
 		w.startAll(5, withCluster(strings.Repeat("ab", 16)))

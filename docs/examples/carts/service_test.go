@@ -1,4 +1,4 @@
-//go:build unix
+//go:build unix && long
 
 package main
 
@@ -74,7 +74,7 @@ func eventually(t *testing.T, try func() error) {
 
 // Three copies form a cluster with a secret on real sockets. A fourth joins and takes a backup, and the first leaves.
 func TestService_GrowAndShrink(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	const anyPort, cart = "127.0.0.1:0", `{"items":["apple"]}`
 	c := config{listen: anyPort, node: henge.Options{
 		HTTP: anyPort, RPC: anyPort, Gossip: anyPort, Init: true, Expect: 3, AutoJoin: true, Partitions: 32, LocalGossip: true,

@@ -1,9 +1,8 @@
-//go:build linux
+//go:build linux && long
 
 package clients
 
 import (
-	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -96,9 +95,7 @@ func checkHistory(t testing.TB, recorder *model.Recorder, options model.Options)
 
 func skipUnlessLong(t *testing.T) {
 	t.Helper()
-	if os.Getenv("HENGE_LONG") == "" {
-		t.Skip("skipped: set HENGE_LONG=1 to test the clients under faults")
-	}
+	must.SkipUnlessLong(t)
 }
 
 // Concurrent increments of a linearizable key count exactly, while each node in turn is killed and stopped.

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build linux && long
 
 package clients
 
@@ -114,7 +114,7 @@ var bucketKinds = map[string]string{
 
 func startEmptyCluster(t testing.TB, options cluster.Options) *cluster.Cluster {
 	t.Helper()
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	options.Binary = os.Getenv("HENGE_BINARY")
 	if options.Binary == "" {
 		options.Binary = cluster.Built(t)

@@ -157,7 +157,7 @@ const (
 // Of the conditional writes on one version, at most one succeeds, and its value is never lost. Most races have a
 // winner, and without faults all do.
 func TestConditionalWrites_NoDoubleGrant(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	races, won := make([]int, len(raceFaults)), make([]int, len(raceFaults))
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) {
 		c := drawFocusedConfig(seed, 3, features.Races, "updates")

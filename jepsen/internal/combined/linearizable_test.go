@@ -11,7 +11,7 @@ import (
 
 // A strict bucket is not linearizable, so the checker must report it. No one seed is certain to show that.
 func TestLinearizable_RejectsStrictBucket(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	forced := only("puts", "conditions", "deletes")
 	for _, f := range faultKinds() {
 		forced[f.name] = slices.Contains([]string{"isolation", "oneway", "clock"}, f.name)

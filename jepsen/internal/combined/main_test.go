@@ -27,20 +27,20 @@ func TestMain(m *testing.M) {
 
 // Every guarantee of the manual holds for any combination of features, settings and faults.
 func TestSimulation_Combined(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	seeds.Over(t, 0, 3, func(t *testing.T, seed uint64) { checkSeed(t, seed, nil) })
 }
 
 // Documents are updated through all nodes, with retries, during faults, layout changes and garbage collection.
 func TestSimulation_Documents(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("documents")) })
 }
 
 // Puts are sent just after network partitions that strike during layout changes, and must succeed on any side with
 // enough nodes.
 func TestSimulation_Partitions(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	forced := only("puts")
 	for _, f := range faultKinds() {
 		forced[f.name] = f.isChange || f.name == "split"
@@ -53,16 +53,13 @@ func TestSimulation_Partitions(t *testing.T) {
 
 // Locks are contended, and ranges scanned, during faults, layout changes and garbage collection.
 func TestSimulation_LocksAndScans(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	seeds.Over(t, 0, 1, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("locks", "scans", "puts", "deletes")) })
 }
 
 // Batches, pipelines, MSET and MGET run as units, during faults, layout changes and garbage collection.
 func TestSimulation_Units(t *testing.T) {
-	must.SkipIfShort(t)
-	if !seeds.IsLong() {
-		t.Skip("skipped: set HENGE_LONG=1; TestSimulation_Combined also draws units")
-	}
+	must.SkipUnlessLong(t)
 	forced := only("batches", "pipelines", "redis", "gets")
 	forced[features.WithLinearizable] = false
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
@@ -70,17 +67,14 @@ func TestSimulation_Units(t *testing.T) {
 
 // Linearizable buckets, with any of the other features.
 func TestSimulation_Linearizable(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	forced := preset{features.WithLinearizable: true, "conditions": true, "counters": true, "redis": true}
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
 }
 
 // Writes of every kind are retried, delayed and replayed between their clients and the nodes.
 func TestSimulation_Retries(t *testing.T) {
-	must.SkipIfShort(t)
-	if !seeds.IsLong() {
-		t.Skip("TestSimulation_Combined samples this preset; set HENGE_LONG")
-	}
+	must.SkipUnlessLong(t)
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, preset{withFlapping: true}) })
 }
 

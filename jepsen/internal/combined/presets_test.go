@@ -156,12 +156,12 @@ func drawCausalConfig(seed uint64, cluster shape, forced preset, clients lab.Wor
 // that never reaches the situation under test passes vacuously.
 func checkPreset(t *testing.T, events []string, drawSeed func(seed uint64) config) {
 	t.Helper()
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	_, isSingleSeed := seeds.Single()
 	if drawSeed(1).causal != nil {
 		events = append(events, "available: causal judged")
 	}
-	if isSingleSeed || !seeds.IsLong() {
+	if isSingleSeed || !must.IsLong() {
 		events = nil
 	}
 

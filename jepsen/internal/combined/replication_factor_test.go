@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/jepsen/seeds"
@@ -15,9 +16,7 @@ const resizing = "replication factor"
 // The replication factor changes repeatedly, with any features and faults. TestSimulation_Combined draws such changes
 // among all others.
 func TestSimulation_ReplicationFactor(t *testing.T) {
-	if !seeds.IsLong() {
-		t.Skip("set HENGE_LONG=1 to run this test")
-	}
+	must.SkipUnlessLong(t)
 	forced := preset{withLateChange: false}
 	for _, f := range faultKinds() {
 		if f.isChange && !f.losesDisk {

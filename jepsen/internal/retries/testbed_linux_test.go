@@ -1,3 +1,5 @@
+//go:build long
+
 package retries
 
 import (
@@ -44,9 +46,7 @@ type testbed struct {
 }
 
 func newTestbed(t *testing.T) *testbed {
-	if os.Getenv("HENGE_LONG") == "" {
-		t.Skip("takes a minute; set HENGE_LONG=1")
-	}
+	must.SkipUnlessLong(t)
 	if f := nemesis.Look(t.Context(), t.TempDir()).Find(nemesis.Network); !f.Able {
 		t.Skipf("this host has no network namespaces: %s", f.Why)
 	}

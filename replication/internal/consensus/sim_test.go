@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/ring"
 )
@@ -423,7 +424,7 @@ func runSeeds(t *testing.T, run func(t *testing.T, seed uint64, trace bool) simC
 	_, single := seeds.Single()
 	var sum simCounts
 	seeds.Over(t, simBudget, 20, func(t *testing.T, seed uint64) { sum.add(run(t, seed, single)) })
-	if !single && !testing.Short() { // a few seeds may not cover every event
+	if !single && must.IsLong() { // a few seeds may not cover every event
 		t.Logf("%+v", sum)
 		sum.requireCoverage(t)
 	}

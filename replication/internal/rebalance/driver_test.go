@@ -55,7 +55,7 @@ func TestDriver_BackupTakesOverStalledChange(t *testing.T) {
 // A long copy leaves the cluster state unchanged, so backup drivers become active. A backup that cannot reach the
 // joining node must not remove it from the change.
 func TestDriver_BackupNeverRemovesJoiner(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	runTest(t, func(t *testing.T, env *testEnv) {
 		to, cutOff := env.nodes[3].ID, env.Node(env.clusterState().Members[1].ID)
 		env.Before(func(_ context.Context, m *testcluster.Message) error {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestCopy_MergesAllOldReplicas(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	runTest(t, func(t *testing.T, env *testEnv) {
 		env.putKeys(0, 5000, 0, 1, 2) // more than one page per partition
 		env.putKeys(5000, 100, 1, 2)  // missing on the first source

@@ -19,7 +19,7 @@ import (
 // Backups are taken while clients write to five nodes that crash one after the other. Clusters of other sizes that
 // are restored from them have every write acknowledged before the last backup began, or one that replaced it.
 func TestBackup_UnderFaults(t *testing.T) {
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	seeds.Over(t, 4*time.Second, 2, func(t *testing.T, seed uint64) {
 		lab.Test(t, lab.Options{Nodes: 5, Seed: seed}, func(t *testing.T, l *lab.Lab) {
 			incremental := seed%2 == 1

@@ -36,7 +36,7 @@ type server struct {
 
 func startServer(t *testing.T) *server {
 	t.Helper()
-	must.SkipIfShort(t)
+	must.SkipUnlessLong(t)
 	if _, err := exec.LookPath("minio"); err != nil {
 		t.Skip("skipped: the S3 tests need minio on the PATH")
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // A program whose output depends on select, maps, timers, preemption and the garbage collector prints the same in every
@@ -23,7 +22,7 @@ func TestRuntimeOverlay_FixesGoroutineOrder(t *testing.T) {
 	}
 
 	overlay := must.Get(writeRuntimeOverlay(t.Context(), ".", dir))(t)
-	if !seeds.IsLong() {
+	if !must.IsLong() {
 		t.Skip("the patches apply; compiling the runtime requires HENGE_LONG=1")
 	}
 
