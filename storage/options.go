@@ -158,12 +158,15 @@ func newSystemRand() func() uint64 {
 // pebbleFormats maps Henge's on-disk format level to Pebble's format major version. Pebble's format upgrades are
 // irreversible, so a release that adopts a newer Pebble format must tie it to a new format level. Until the cluster's
 // format level is raised, a node can then still be rolled back to the previous release.
-var pebbleFormats = [ring.Level]pebble.FormatMajorVersion{
+//
+// The length is inferred, so that a level without an entry does not compile.
+var pebbleFormats = [...]pebble.FormatMajorVersion{
 	pebble.FormatValueSeparation, // level 1
 	pebble.FormatValueSeparation, // level 2
 	pebble.FormatValueSeparation, // level 3
 	pebble.FormatValueSeparation, // level 4
 	pebble.FormatValueSeparation, // level 5
+	pebble.FormatValueSeparation, // level 6
 }
 
 // blockCacheBytes returns the block cache's share of Options.CacheBytes; the value cache gets the rest.
