@@ -17,13 +17,21 @@ const MAX_CHARACTERS = 5 << 20
  * @param {Client} client
  * @param {string} path
  * @param {WireRecord[]} lines
+ * @param {{signal?: AbortSignal, retryAge?: number}} [options]
  */
-export async function runBatch(client, path, lines) {
+export async function runBatch(client, path, lines, { signal, retryAge } = {}) {
+  signal?.throwIfAborted()
   /** @type {Item[]} */
   const items = lines.map(line => ({ line, text: JSON.stringify(line) }))
-  for (const part of splitBatch(items)) {
-    const hasWrites = part.some(item => !('get' in item.line))
-    await sendPart(new Call(client, 'batch', { window: hasWrites ? BATCH_WINDOW : 0 }), path, part)
+
+  // Create all calls first, so that Client.close also ends those that have not begun.
+  const requests = Array.from(splitBatch(items), part => {
+    const window = part.some(item => !('get' in item.line)) ? BATCH_WINDOW : 0
+    return { part, call: new Call(client, 'batch', { window, signal, retryAge }) }
+  })
+  for (const { part, call } of requests) {
+    call.resetRetries()
+    await sendPart(call, path, part)
   }
   return items.map(item => /** @type {WireRecord | HengeError} */ (item.result))
 }

@@ -1,6 +1,7 @@
 // Failover and retries, as specified in docs/http.md. Times are in milliseconds.
 
 import { HengeError } from './errors.js'
+import { onAbort, sleepUntil } from './signals.js'
 import { decodeText } from './wire.js'
 
 /** @import { Client } from './client.js' */
@@ -31,11 +32,16 @@ const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY/
 // After these errors another node may succeed, but waiting is unlikely to help.
 const ONCE_PER_NODE = ['no_replica', 'bad_certificate']
 
-/** @param {number} time */
-async function sleepUntil(time) {
-  // Timers can fire early.
-  while (performance.now() < time) await new Promise(resolve => setTimeout(resolve, time - performance.now()))
-}
+/**
+ * @typedef {object} CallOptions
+ * @property {number} [window]
+ * @property {boolean} [isStream]
+ * @property {AbortSignal} [signal] Ends the call with the signal's reason, unless a write may have been stored.
+ * @property {string} [idempotencyKey] Links the call to earlier ones with the same name and key.
+ * @property {number} [retryAge] The time since an earlier call that this client does not know.
+ * @property {number} [timeout] Replaces the client's timeout.
+ * @property {number} [wait] How long the node may hold the request on purpose.
+ */
 
 /**
  * The retry state of one request, which is a write if it has a window. Attempts are sequential: the caller runs
@@ -48,7 +54,11 @@ export class Call {
   #isStream
   #node
   #timeout
-  #start = performance.now()
+  #wait
+  #signal
+  #closed
+  #signals
+  #history
   #end = 0
   #responseTimeout = 0
   #backoff = 0
@@ -61,15 +71,31 @@ export class Call {
   /**
    * @param {Client} client
    * @param {string} name
+   * @param {CallOptions} [options]
    */
-  constructor(client, name, { window = 0, isStream = false } = {}) {
+  constructor(client, name, { window = 0, isStream = false, signal, idempotencyKey, retryAge, timeout, wait = 0 } = {}) {
+    if (signal != null && typeof signal.throwIfAborted !== 'function') throw new TypeError('signal is not an AbortSignal')
+
     this.#client = client
     this.#name = name
     this.#window = window
     this.#isStream = isStream
     this.#node = client.pickNode()
-    this.#timeout = client.timeout
+    this.#timeout = (timeout ?? client.timeout) + wait
+    this.#wait = wait
+    this.#signal = signal
+    this.#closed = client.closed
+    this.#signals = signal ? [signal, client.closed] : [client.closed]
     this.resetRetries()
+
+    this.#history = client.histories.join(name, idempotencyKey)
+    this.#mayBeStored = this.#history.calls > 1 || retryAge != null
+    if (retryAge != null) this.#history.start = Math.min(this.#history.start, performance.now() - retryAge)
+  }
+
+  /** Whether Client.close has ended the call. */
+  get isClosed() {
+    return this.#closed.aborted
   }
 
   /** Forgets earlier failures. The timeout of a stream starts only at its next failure. */
@@ -95,6 +121,7 @@ export class Call {
    * @param {RequestOptions} request
    */
   async send(path, request) {
+    await sleepUntil(this.#history.liveUntil, this.#signals) // an aborted call may have left an attempt in flight
     for (;;) {
       try {
         const response = await this.attempt(path, request)
@@ -111,6 +138,7 @@ export class Call {
    * @param {RequestOptions} [request]
    */
   async attempt(path, { method, headers, body } = {}) {
+    this.#throwIfEnded('none')
     const sentAt = performance.now()
     const uploadTime = (body?.length ?? 0) / BYTES_PER_MS
     this.#controller = new AbortController()
@@ -124,7 +152,7 @@ export class Call {
       redirect: 'manual',
       signal: this.#controller.signal,
     })
-    const response = await this.#receive(pending, uploadTime)
+    const response = await this.#receive(pending, uploadTime + this.#wait)
 
     this.#recordResponse(response.headers, sentAt)
     await this.#checkStatus(response)
@@ -143,6 +171,7 @@ export class Call {
       const endings = decoder.decode(chunk, { stream: true }).split('\n')
       const rest = endings.pop()
       for (const ending of endings) {
+        this.#throwIfEnded('unknown')
         yield this.parse(line + ending || '{}')
         line = ''
       }
@@ -174,7 +203,7 @@ export class Call {
     const finalError = await this.finalError(error)
     this.#mayBeStored = finalError.outcome === 'unknown'
     const isExhausted = ONCE_PER_NODE.includes(error.code) && this.#failures + 1 >= this.#client.nodes.length
-    if (!error.retryable || isExhausted) throw finalError
+    if (!error.retryable || isExhausted) throw this.#giveUp(finalError)
 
     // An expired attempt shows that the node is healthy. Without a deadline, it only fetched the time.
     const isExpired = error.code === 'attempt_expired'
@@ -188,8 +217,8 @@ export class Call {
       retryAt += Math.max(this.#backoff * (1 + Math.random()) / 2, this.#retryAfter)
       this.#backoff = Math.min(2 * this.#backoff, MAX_BACKOFF)
     }
-    if (retryAt + CLOCK_PRECISION >= this.#end) throw finalError
-    await sleepUntil(retryAt)
+    if (retryAt + CLOCK_PRECISION >= this.#end) throw this.#giveUp(finalError)
+    await sleepUntil(retryAt, this.#signals)
 
     if (!isExpired) this.#node = this.#client.pickNode()
   }
@@ -199,7 +228,7 @@ export class Call {
    * @param {HengeError} error
    */
   async finalError(error) {
-    if (error.outcome === 'unknown') await sleepUntil(this.#attemptExpiry)
+    if (error.outcome === 'unknown') await sleepUntil(this.#attemptExpiry, this.#signals)
 
     const isUnknown = error.outcome === 'unknown' || (this.#mayBeStored && !error.problem.final)
     const outcome = this.#window && isUnknown ? 'unknown' : 'none'
@@ -214,6 +243,21 @@ export class Call {
    */
   nodeError(code, detail, { outcome = 'unknown', retryable = true, cause } = {}) {
     return new HengeError({ code, detail: `${this.#node.url}: ${detail}`, outcome, retryable }, cause)
+  }
+
+  /** @param {HengeError} error */
+  #giveUp(error) {
+    if (error.outcome === 'unknown') return error
+    this.#history.calls--
+    return this.#signal?.aborted ? this.#signal.reason : error
+  }
+
+  /** @param {string} outcome */
+  #throwIfEnded(outcome) {
+    if (this.#signal?.aborted) {
+      throw new HengeError({ code: 'aborted', detail: 'the call was aborted', outcome }, this.#signal.reason)
+    }
+    if (this.isClosed) throw new HengeError({ code: 'closed', detail: 'the client was closed', outcome })
   }
 
   /**
@@ -233,9 +277,11 @@ export class Call {
       const window = Math.min(this.#window + uploadTime + 2 * this.#node.minLatency, this.#end - now)
       headers['Attempt-Deadline'] = String(Math.floor(clusterTime + age + window))
       this.#attemptExpiry = now + window + CLOCK_PRECISION + age * MAX_CLOCK_DRIFT
+      this.#history.liveUntil = this.#attemptExpiry
     }
 
-    if (this.#mayBeStored) headers['Retry-Age'] = String(Math.ceil(now - this.#start))
+    const retryAge = this.#history.recordAttempt(age < MAX_CLOCK_AGE ? clusterTime + age : undefined)
+    if (this.#mayBeStored) headers['Retry-Age'] = String(Math.ceil(retryAge))
     return headers
   }
 
@@ -247,9 +293,11 @@ export class Call {
   async #receive(pending, uploadTime = 0) {
     const timeLeft = this.#isStream ? Infinity : Math.max(this.#end - performance.now(), 0)
     const timer = setTimeout(() => this.abortAttempt(), Math.min(this.#responseTimeout + uploadTime, timeLeft))
+    const unsubscribe = onAbort(this.#signals, () => this.abortAttempt())
     try {
       return await pending
     } catch (/** @type {any} */ error) {
+      this.#throwIfEnded('unknown')
       if (this.#controller.signal.aborted) {
         this.#responseTimeout = Math.min(2 * this.#responseTimeout, MAX_WINDOW)
         throw this.nodeError('timeout', 'no response in time')
@@ -264,6 +312,7 @@ export class Call {
       throw this.nodeError('unreachable', cause.message || cause.code, { outcome, cause })
     } finally {
       clearTimeout(timer)
+      unsubscribe()
     }
   }
 

@@ -1,5 +1,7 @@
 // The nodes of a cluster, and what is known about each.
 
+import { WriteHistories } from './history.js'
+
 /** @import { ClientOptions } from './types.js' */
 
 // A node that stays unresponsive delays one call in each such interval.
@@ -25,8 +27,11 @@ export class Node {
   }
 }
 
-/** The nodes of one cluster, which buckets can share. Its members are internal to the package. */
+/** The nodes of one cluster, which buckets can share. Its members other than close are internal to the package. */
 export class Client {
+  histories = new WriteHistories()
+  #closer = new AbortController()
+
   /**
    * @param {string | string[]} urls
    * @param {ClientOptions} [options]
@@ -52,6 +57,18 @@ export class Client {
       if (this.clusterID) init.headers.set('Henge-Cluster', this.clusterID)
       return fetch(url, init)
     }
+  }
+
+  /** Ends all feeds, and fails the calls in flight with the code "closed". A later call works as usual. */
+  close() {
+    const closer = this.#closer
+    this.#closer = new AbortController()
+    closer.abort()
+  }
+
+  /** A signal that the next close aborts. */
+  get closed() {
+    return this.#closer.signal
   }
 
   /** Returns the next healthy node in round-robin order, or else the one that failed longest ago. */

@@ -11,7 +11,8 @@ export class HengeError extends Error {
     /** The whole problem document. */
     this.problem = problem
     /**
-     * One of the node's problem codes, or else "unreachable", "timeout", "bad_certificate" or "bad_response".
+     * One of the node's problem codes, or else "unreachable", "timeout", "bad_certificate", "bad_response" or
+     * "aborted".
      * @type {string}
      */
     this.code = problem.code

@@ -6,7 +6,8 @@ import random
 import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from time import monotonic, sleep
+from http.client import HTTPException
+from time import monotonic
 
 from urllib3 import BaseHTTPResponse, exceptions
 
@@ -35,26 +36,51 @@ MAX_RECORD_BYTES = 96 << 20
 CHUNK_BYTES = 64 << 10
 # After these errors another node may succeed, but waiting is unlikely to help.
 ONCE_PER_NODE = ("no_replica", "bad_certificate")
+NETWORK_ERRORS = (OSError, HTTPException, exceptions.HTTPError)
 
 
 class Call:
     """The retry state of one request, which is a write if it has a window.
 
     Attempts are sequential: the caller runs `attempt`, and passes any HengeError to `prepare_retry`.
+
+    `idempotency_key` links the call to earlier ones with the same name and key, and `retry_age` to one that this client
+    does not know. `wait` is how long the node may hold the request on purpose.
     """
 
-    def __init__(self, client: Client, name: str, *, window: float = 0, is_stream: bool = False) -> None:
-        self._timeout = client._timeout
+    def __init__(
+        self,
+        client: Client,
+        name: str,
+        *,
+        window: float = 0,
+        is_stream: bool = False,
+        idempotency_key: str | None = None,
+        retry_age: float | None = None,
+        timeout: float | None = None,
+        wait: float = 0,
+    ) -> None:
+        self._timeout = (client._timeout if timeout is None else timeout) + wait
+        self._wait = wait
+        self._closed = client._closed
         self._client = client
         self._name = name
         self._window = window
         self._is_stream = is_stream
         self._node = client._pick_node()
-        self._start = monotonic()
-        self._may_be_stored = False
         self._attempt_expiry = 0.0  # when the last attempt can no longer be applied; 0 if it had no deadline
         self._retry_after = 0
         self.reset_retries()
+
+        self._history = client._histories.join(name, idempotency_key)
+        self._may_be_stored = self._history.calls > 1 or retry_age is not None
+        if retry_age is not None:
+            self._history.start = min(self._history.start, monotonic() - retry_age)
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether Client.close has ended the call."""
+        return self._closed.is_set()
 
     def reset_retries(self) -> None:
         """Forget earlier failures. The timeout of a stream starts only at its next failure."""
@@ -71,6 +97,7 @@ class Call:
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
     ) -> tuple[BaseHTTPResponse, bytes]:
         """Send a request until it succeeds, and return the response with its body."""
+        self._sleep_until(self._history.live_until)  # an interrupted call may have left an attempt in flight
         while True:
             try:
                 with self.attempt(method, path, headers, body) as response:
@@ -83,35 +110,43 @@ class Call:
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
     ) -> Iterator[BaseHTTPResponse]:
         """Send a request to one node, and provide its response if it is successful."""
+        if self.is_closed:
+            raise self._closed_error("none")
+        self._retry_after = 0
+        pool = self._node.pool
+        try:
+            connection = pool.get(max(min(self._response_timeout, self._end - monotonic()), CLOCK_PRECISION))
+        except NETWORK_ERRORS as error:
+            raise self._translate(error, "none") from error
+
         sent_at = monotonic()
         upload_time = len(body) / BYTES_PER_SECOND
-        headers = {**self._client._headers, **headers, **self._write_headers(upload_time)}
-        timeout = self._response_timeout + upload_time
-        if not self._is_stream:
-            timeout = max(min(timeout, self._end - sent_at), CLOCK_PRECISION)
-        self._retry_after = 0
+        headers = {"Host": pool.url.netloc or "", **self._client._headers, **headers}
+        headers |= self._write_headers(upload_time)
 
+        def check_wait(since: float) -> None:
+            is_silent = monotonic() - since > self._response_timeout + upload_time + self._wait
+            if self.is_closed or is_silent or (not self._is_stream and monotonic() > self._end):
+                raise TimeoutError
+
+        response = None
         try:
-            response = self._client._pools.urlopen(
-                method,
-                self._node.url + path,
-                headers=headers,
-                body=body or None,
-                timeout=timeout,
-                retries=False,
-                redirect=False,
-                preload_content=False,
-            )
-            try:
-                self._record_response(response, sent_at)
-                self._check_status(response)
-                self._node.avoid_until = 0
-                yield response
-            finally:
-                response.close()
-                response.release_conn()
-        except exceptions.HTTPError as error:
-            raise self._translate(error) from error
+            response = connection.request(method, (pool.url.path or "") + path, headers, body, check_wait)
+            self._record_response(response, sent_at)
+            self._check_status(response)
+            self._node.avoid_until = 0
+            yield response
+        except HengeError:
+            raise
+        except NETWORK_ERRORS as error:
+            response = None
+            pool.avoid(connection.address)
+            raise self._translate(error, "unknown") from error
+        finally:
+            if response is not None and response.closed and not self.is_closed:
+                pool.put(connection)
+            else:
+                connection.close()
 
     def records(self, response: BaseHTTPResponse) -> Iterator[Record]:
         """Yield the complete lines of an NDJSON response. A heartbeat is an empty record."""
@@ -133,6 +168,14 @@ class Call:
 
     def prepare_retry(self, error: HengeError) -> None:
         """Wait until the next attempt may start and select its node, or raise the call's error."""
+        try:
+            self._prepare_retry(error)
+        except HengeError as final_error:
+            if final_error.outcome == "none":
+                self._client._histories.leave(self._history)
+            raise
+
+    def _prepare_retry(self, error: HengeError) -> None:
         self._end = min(self._end, monotonic() + self._timeout)
         final_error = self.final_error(error)
         self._may_be_stored = final_error.outcome == "unknown"
@@ -155,7 +198,7 @@ class Call:
             self._backoff = min(2 * self._backoff, MAX_BACKOFF)
         if monotonic() + delay >= self._end:
             raise final_error from error.__cause__
-        sleep(delay)
+        self._closed.wait(delay)
 
         if not is_expired:
             self._node = self._client._pick_node()
@@ -163,7 +206,7 @@ class Call:
     def final_error(self, error: HengeError) -> HengeError:
         """Return the error with the outcome of all attempts, after waiting until none of them can still be applied."""
         if error.outcome == "unknown":
-            sleep(max(self._attempt_expiry - monotonic(), 0))
+            self._sleep_until(self._attempt_expiry)
 
         is_unknown = error.outcome == "unknown" or (self._may_be_stored and not error.problem.get("final"))
         outcome = "unknown" if self._window and is_unknown else "none"
@@ -173,6 +216,12 @@ class Call:
         """Return the error of an attempt that received no problem document."""
         detail = f"{self._node.url}: {detail}"
         return HengeError({"code": code, "detail": detail, "outcome": outcome, "retryable": retryable})
+
+    def _closed_error(self, outcome: str) -> HengeError:
+        return HengeError({"code": "closed", "detail": "the client was closed", "outcome": outcome})
+
+    def _sleep_until(self, time: float) -> None:
+        self._closed.wait(max(time - monotonic(), 0))
 
     def _write_headers(self, upload_time: float) -> dict[str, str]:
         """Choose the deadline of a write's next attempt, and return the headers that are specific to that attempt."""
@@ -188,9 +237,11 @@ class Call:
             window = min(self._window + upload_time + 2 * self._node.min_latency, self._end - now)
             headers["Attempt-Deadline"] = str(int(1000 * (cluster_time + age + window)))
             self._attempt_expiry = now + window + CLOCK_PRECISION + age * MAX_CLOCK_DRIFT
+            self._history.live_until = self._attempt_expiry
 
+        retry_age = self._history.record_attempt(cluster_time + age if age < MAX_CLOCK_AGE else None)
         if self._may_be_stored:
-            headers["Retry-Age"] = str(math.ceil(1000 * (now - self._start)))
+            headers["Retry-Age"] = str(math.ceil(1000 * retry_age))
         return headers
 
     def _record_response(self, response: BaseHTTPResponse, sent_at: float) -> None:
@@ -220,24 +271,26 @@ class Call:
             outcome = "none" if is_rejection else "unknown"
             raise self.node_error("bad_response", detail, outcome=outcome, retryable=not is_rejection)
 
-    def _translate(self, error: exceptions.HTTPError) -> HengeError:
-        """Convert an error of urllib3. After a timeout, the next attempt waits longer in case all nodes are slow."""
-        if any(isinstance(cause, ssl.SSLCertVerificationError) for cause in error.args):
+    def _translate(self, error: Exception, outcome: str) -> HengeError:
+        """Convert a network error. After a timeout, the next attempt waits longer in case all nodes are slow."""
+        if self.is_closed:
+            return self._closed_error(outcome)
+        if isinstance(error, ssl.SSLCertVerificationError):
             detail = f'{error}; check the host name, and that the ca file has the output of "henge ca"'
             return self.node_error("bad_certificate", detail, outcome="none")
         if isinstance(error, exceptions.NewConnectionError):
             return self.node_error("unreachable", str(error), outcome="none")
 
-        is_upload_timeout = any(isinstance(cause, TimeoutError) for cause in error.args)
-        if is_upload_timeout or isinstance(error, exceptions.TimeoutError):
+        if isinstance(error, TimeoutError | exceptions.TimeoutError):
             self._response_timeout = min(2 * self._response_timeout, MAX_WINDOW)
-            outcome = "none" if isinstance(error, exceptions.ConnectTimeoutError) else "unknown"
             return self.node_error("timeout", "no response in time", outcome=outcome)
-        return self.node_error("unreachable", str(error))
+        return self.node_error("unreachable", str(error), outcome=outcome)
 
     def _read_chunks(self, response: BaseHTTPResponse) -> Iterator[bytes]:
         while chunk := response.read1(CHUNK_BYTES):
             yield chunk
+            if self.is_closed:
+                raise self._closed_error("unknown")
             if not self._is_stream and monotonic() > self._end:
                 raise self.node_error("timeout", "the response did not end in time")
 

@@ -7,15 +7,15 @@ import ssl
 import threading
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from time import monotonic
 from typing import Self
 
-import urllib3
+from ._connection import ConnectionPool
+from ._history import WriteHistories
 
 # A node that stays unresponsive delays one call in each such interval.
 AVOID_SECONDS = 5.0
-# Further concurrent requests to a node open connections that are not reused.
-MAX_IDLE_CONNECTIONS = 64
 
 
 @dataclass
@@ -23,6 +23,7 @@ class Node:
     """The state of one URL. Times are in seconds, on the monotonic clock unless noted."""
 
     url: str
+    pool: ConnectionPool
     avoid_until: float = 0  # 0 unless the last attempt failed
     min_latency: float = math.inf
     clock: tuple[float, float] = (0, -math.inf)  # a cluster time, and when it was received
@@ -42,7 +43,7 @@ class Client:
         urls: str | Sequence[str],
         *,
         token: str | None = None,
-        timeout: float = 10,
+        timeout: float | timedelta = 10,
         ca: str | os.PathLike[str] | None = None,
     ) -> None:
         urls = [urls] if isinstance(urls, str) else urls
@@ -50,20 +51,29 @@ class Client:
             raise ValueError("invalid node URLs: want a URL such as http://127.0.0.1:7420, or a list of them")
         if token and not re.fullmatch(r"[!-~]+", token.strip()):
             raise ValueError("invalid token: it contains spaces, control characters or non-ASCII characters")
+        if isinstance(timeout, timedelta):
+            timeout = timeout.total_seconds()
         if not timeout > 0:
             raise ValueError(f"invalid timeout {timeout}: want a positive number of seconds")
 
-        self._timeout = timeout
-        self._nodes = [Node(url.rstrip("/")) for url in urls]
-        self._headers = {"Authorization": f"Bearer {token.strip()}"} if token else {}
-        self._lock = threading.Lock()  # guards _nodes and _pid
-        self._pid = os.getpid()
         tls = ssl.create_default_context(cafile=ca) if ca else None
-        self._pools = urllib3.PoolManager(len(urls), maxsize=MAX_IDLE_CONNECTIONS, ssl_context=tls)
+        self._timeout = timeout
+        self._nodes = [Node(url.rstrip("/"), ConnectionPool(url.rstrip("/"), tls)) for url in urls]
+        self._headers = {"Authorization": f"Bearer {token.strip()}"} if token else {}
+        self._lock = threading.RLock()  # guards the nodes and _closed; a signal handler may call close
+        self._pid = os.getpid()
+        self._closed = threading.Event()  # ends the calls that have begun since the last close
+        self._histories = WriteHistories()
 
     def close(self) -> None:
-        """Release the pooled connections."""
-        self._pools.clear()
+        """End all feeds, fail the calls in flight with the code "closed", and release the connections.
+
+        A later call opens new connections.
+        """
+        with self._lock:
+            self._closed.set()
+            self._closed = threading.Event()
+            self._clear_pools()
 
     def __enter__(self) -> Self:
         return self
@@ -71,13 +81,17 @@ class Client:
     def __exit__(self, *exception: object) -> None:
         self.close()
 
+    def _clear_pools(self) -> None:
+        for node in self._nodes:
+            node.pool.clear()
+
     def _pick_node(self) -> Node:
         """Return the next healthy node in round-robin order, or else the one that failed longest ago."""
         with self._lock:
             # On an inherited connection, a forked worker could read its parent's responses.
             if self._pid != os.getpid():
                 self._pid = os.getpid()
-                self.close()
+                self._clear_pools()
 
             now = monotonic()
             node = min(self._nodes, key=lambda node: max(node.avoid_until, now))

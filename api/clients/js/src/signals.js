@@ -1,0 +1,48 @@
+// Waiting for AbortSignals that many calls share.
+
+/** @type {WeakMap<AbortSignal, Set<() => void>>} */
+const callbacksBySignal = new WeakMap()
+
+/**
+ * Calls back when any of the signals aborts, or at once if one has, and returns a function that unsubscribes. Each
+ * signal gets a single listener, because Node.js warns about more than ten, and adds them in linear time.
+ * @param {AbortSignal[]} signals
+ * @param {() => void} callback
+ */
+export function onAbort(signals, callback) {
+  for (const signal of signals) {
+    if (!callbacksBySignal.has(signal)) {
+      callbacksBySignal.set(signal, new Set())
+      signal.addEventListener('abort', runCallbacks)
+    }
+    callbacksBySignal.get(signal)?.add(callback)
+  }
+
+  if (signals.some(signal => signal.aborted)) callback()
+  return () => signals.forEach(signal => callbacksBySignal.get(signal)?.delete(callback))
+}
+
+/** @this {AbortSignal} */
+function runCallbacks() {
+  callbacksBySignal.get(this)?.forEach(callback => callback())
+}
+
+/**
+ * Waits until a time on the monotonic clock, or until a signal aborts.
+ * @param {number} time
+ * @param {AbortSignal[]} signals
+ */
+export async function sleepUntil(time, signals) {
+  // Timers can fire early.
+  while (performance.now() < time && !signals.some(signal => signal.aborted)) {
+    await new Promise(resolve => {
+      const wake = () => {
+        clearTimeout(timer)
+        unsubscribe()
+        resolve(undefined)
+      }
+      const timer = setTimeout(wake, time - performance.now())
+      const unsubscribe = onAbort(signals, wake)
+    })
+  }
+}
