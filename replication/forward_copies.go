@@ -12,8 +12,7 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// This file tracks which coordinators can still apply their copy of a forwarded write. See rule 1 of "Retried writes"
-// in docs/protocol.md.
+// This file translates the calls of a forwardRound into the events of its copyTracker, and waits as long as that requires.
 
 // awaitOtherCopies delays the result while a coordinator that has not responded can still apply the write. Its response
 // ends the wait, because its deadline can be as late as the request's own. If the context ends first, either the copies
@@ -21,7 +20,7 @@ import (
 func (f *forwardRound) awaitOtherCopies() {
 	defer f.StopTimer()
 	for f.Ctx.Err() == nil && f.Dispatcher.Lifecycle.Context().Err() == nil {
-		until := f.resultDueAt()
+		until := f.copies.resultDueAt(f.localTime, f.Plan.HasOutstanding())
 		if !f.Dispatcher.Clock.Now().Before(until) {
 			return
 		}
@@ -33,19 +32,6 @@ func (f *forwardRound) awaitOtherCopies() {
 		f.Route.Slot.Yield()
 		f.SleepUntil(f.Ctx, until)
 	}
-}
-
-// resultDueAt returns when the write's result may be returned if no further coordinator responds, or the zero time if
-// it need not wait.
-func (f *forwardRound) resultDueAt() (due time.Time) {
-	liveUntil := f.liveUntil()
-	if f.Plan.HasOutstanding() && !f.write.ToleratesLateCopy() {
-		due = liveUntil
-	}
-	if f.failedOverEarly && !liveUntil.IsZero() && due.Before(f.failoverAt) {
-		due = f.failoverAt
-	}
-	return due
 }
 
 // observeLateReply ends a call whose reply can no longer change the result of the write. Unless its coordinator has
@@ -66,34 +52,36 @@ func (f *forwardRound) observeLateReply(reply rpc.Reply) {
 	f.markAnswered(call, decoded.Err)
 }
 
-// liveUntil returns the local time at which the last copy of the write on another node expires, or the zero time.
-func (f *forwardRound) liveUntil() time.Time {
-	var last causal.Stamp
-	for _, call := range f.Calls {
-		last = max(last, *f.deadlines.Of(call))
-	}
-	if last == 0 {
-		return time.Time{}
-	}
-
-	left := last.Time().Sub(f.Dispatcher.ClusterTime.Now())
+// localTime converts a cluster time to the local clock.
+func (f *forwardRound) localTime(at causal.Stamp) time.Time {
+	left := at.Time().Sub(f.Dispatcher.ClusterTime.Now())
 	return f.Dispatcher.Clock.Now().Add(left)
 }
 
-// markAnswered records that the call's coordinator has responded with the given error, or with a success if it is nil.
-func (f *forwardRound) markAnswered(call *fanout.Call, err error) {
+// markSent records that a call is about to be sent to another node.
+func (f *forwardRound) markSent(call *fanout.Call) {
 	switch {
-	case err == nil:
-		*f.deadlines.Of(call) = 0
-	case f.isRelay(call) && request.OutcomeOf(err) == request.Unknown: // it may have lost only its connection to the coordinator
+	case call.Resent:
+		f.markStarted()
+		f.copies.resent(call.Tag)
+	case f.write == nil:
+		f.copies.sent(forwardedCopy{})
 	default:
-		f.markRejected(call)
+		deadline := min(f.failoverDeadline(call), f.write.AttemptDeadline())
+		f.copies.sent(forwardedCopy{deadline: deadline, isUnpinned: !f.write.Outcome.MayHaveCopy()})
 	}
 }
 
-// markRejected records that the call's coordinator will not apply the write, unless it has also received an earlier copy.
-func (f *forwardRound) markRejected(call *fanout.Call) {
-	if !call.Resent {
-		*f.deadlines.Of(call) = 0
+// markAnswered records that the call's coordinator has responded with the given error, or with a success if it is nil.
+// It reports whether that is a success that completes the request.
+func (f *forwardRound) markAnswered(call *fanout.Call, err error) (isComplete bool) {
+	if err == nil {
+		return f.copies.succeeded(call.Tag)
 	}
+
+	// A relay may have lost only its connection to the coordinator.
+	if !f.isRelay(call) || request.OutcomeOf(err) != request.Unknown {
+		f.copies.rejected(call.Tag)
+	}
+	return false
 }

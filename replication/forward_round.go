@@ -39,10 +39,7 @@ type forwardRound struct {
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
 	part   fanout.Part        // the request in that call
 
-	deadlines       fanout.PerCall[causal.Stamp] // when each coordinator's copy of a write expires; 0 once it has ended
-	unpinnedCall    *fanout.Call                 // the latest call that was sent while the write had no other copy
-	overtakenCalls  int                          // how many calls had been sent when that one succeeded late; or 0
-	failedOverEarly bool                         // a conditional write has stopped waiting for a coordinator before failoverAt
+	copies copyTracker
 }
 
 // newForwardRound prepares to send a request to the given coordinators. If this node is next in the failover order, the
@@ -73,7 +70,7 @@ func (f *forwardRound) run() message.Reply {
 
 	if f.write != nil {
 		f.awaitOtherCopies()
-		f.write.Outcome.ExtendLiveUntil(f.liveUntil()) // for the copies behind a broken connection or a failed relay
+		f.write.Outcome.ExtendLiveUntil(f.copies.liveUntil(f.localTime)) // for the copies behind a broken connection or a failed relay
 	}
 	return *f.reply
 }
@@ -88,9 +85,6 @@ func (f *forwardRound) markStarted() {
 // EncodeRequest encodes the request to forward, with its remaining timeout and any version that an earlier attempt has
 // created. If encoding fails, it ends the failover with that error and returns nil.
 func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
-	if call.Resent {
-		f.markStarted()
-	}
 	f.header.RelayTo = 0
 	if f.isRelay(call) {
 		f.header.RelayTo = f.relay.to
@@ -111,9 +105,10 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 		}
 	}
 
+	f.markSent(call)
 	body, err := f.encodeForward(call)
 	if err != nil {
-		f.markRejected(call)
+		f.copies.rejected(call.Tag)
 		f.setReply(call, message.Reply{Err: err})
 		return nil
 	}
@@ -138,16 +133,8 @@ func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
 		return f.header.Encode(encoding, nil)
 	}
 
-	deadline := f.deadlines.Of(call)
-	if !call.Resent { // a resend does not postpone the failover, which may already have happened
-		*deadline = min(f.failoverDeadline(call), f.write.AttemptDeadline())
-	}
-	f.header.Deadline = *deadline
+	f.header.Deadline = f.copies.deadline(call.Tag)
 	f.header.MayHaveCopy = f.write.Outcome.MayHaveCopy()
-	if !f.header.MayHaveCopy {
-		f.unpinnedCall = call
-	}
-
 	if err := f.write.CheckAttempt(f.Dispatcher.ClusterTime.Now()); err != nil {
 		return nil, err
 	}
@@ -186,6 +173,8 @@ func (f *forwardRound) ServeLocal(tag int) {
 	if f.write != nil {
 		f.write.HasNextCoordinator = len(f.Plan.Spares) > 0
 	}
+	f.copies.sent(forwardedCopy{})
+
 	call := f.Calls[tag]
 	reply := f.local(f.Ctx)
 	if isLocalFailure(reply.Err) && len(f.Plan.Spares) > 0 {
@@ -204,7 +193,12 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	if err != nil {
 		return err
 	}
-	f.markAnswered(call, reply.Err)
+
+	isComplete := f.markAnswered(call, reply.Err)
+	if reply.Err == nil && !isComplete {
+		f.requeueCoordinator(call)
+		return failoverError{write.ErrDeadlinePassed}
+	}
 
 	// Rebuild the not-found error, because coordinators of older releases do not add ErrNoReplica to it when only
 	// fallbacks responded.
@@ -212,18 +206,7 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		reply.Err = read.NotFoundError(f.Route.Key, reply.Value.Answers)
 	}
 
-	// A write that has failed over may have a second copy, so only an attempt that pins the operation can complete it. In
-	// an lww bucket, a second copy that has a ballot needs no pin.
-	if f.write != nil && reply.Err == nil {
-		needsPin := !f.write.ToleratesLateCopy() || f.write.Bucket.Policy != ring.PolicyLWW
-		if needsPin && call == f.unpinnedCall && call.Tag < len(f.Calls)-1 {
-			f.requeueCoordinator(call)
-			return failoverError{write.ErrDeadlinePassed}
-		}
-	}
-
-	// An overloaded coordinator is alive, so a conditional write that went to another one could race with its writes.
-	mustStay := f.write != nil && f.write.Plan.Protocol != write.ProtocolQuorum && errors.Is(reply.Err, request.ErrOverload)
+	mustStay := f.write != nil && f.write.Plan.StaysOnOverload && errors.Is(reply.Err, request.ErrOverload)
 	if reply.Err == nil || !placement.CanFailOver(reply.Err) || mustStay {
 		f.setReply(call, reply)
 		return nil
@@ -242,7 +225,6 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 // to reach a quorum, whereas its successors may be alive but cut off from the other replicas.
 func (f *forwardRound) requeueCoordinator(call *fanout.Call) {
 	f.markStarted()
-	f.overtakenCalls = len(f.Calls)
 	if f.isRelay(call) {
 		f.relay.at = len(f.Calls)
 	}
@@ -283,14 +265,14 @@ func (f *forwardRound) ClassifyFailure(call *fanout.Call, err error) (result req
 	switch {
 	case errors.Is(err, rpc.ErrBusy):
 		f.lastErr = fmt.Errorf("%w: %w", request.ErrOverload, err)
-		f.markRejected(call)
+		f.copies.rejected(call.Tag)
 	case errors.As(err, &remote):
 		f.lastErr = err
-		f.markRejected(call)
-	case errors.Is(err, syscall.ECONNREFUSED) && !f.isRelay(call): // any earlier copy has ended with its process
-		*f.deadlines.Of(call) = 0
+		f.copies.rejected(call.Tag)
+	case errors.Is(err, syscall.ECONNREFUSED) && !f.isRelay(call):
+		f.copies.refused(call.Tag)
 	case errors.Is(err, rpc.ErrUnreachable), errors.Is(err, rpc.ErrRefused):
-		f.markRejected(call)
+		f.copies.rejected(call.Tag)
 	default: // only a connection that was never established proves that the request did not arrive
 		f.markStarted()
 	}
@@ -308,7 +290,7 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 		isLarge:             f.Class == rpc.Bulk,
 		isRelayed:           f.isRelay(call),
 		canWait:             timeLeft > 0 && call.State == quorum.Unresponsive,
-		isOvertaken:         call.Tag < f.overtakenCalls,
+		isOvertaken:         f.copies.isOvertaken(call.Tag),
 		sendsKeepAlives:     f.Route.Placement.State.Format >= formatlevel.Relays,
 		hasKeepAlive:        call.Receiving,
 	}
@@ -331,7 +313,7 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 		call.LastActivity = now.Add(min(0, timeLeft-f.Plan.ReplicaTimeout-call.ExtraTimeout))
 	case failOverEarly:
 		f.Route.Slot.Yield()
-		f.failedOverEarly = true
+		f.copies.failedOverEarly(f.failoverAt)
 		f.markStarted()
 	case failOver:
 		f.markStarted()

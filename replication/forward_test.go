@@ -74,7 +74,7 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 			w := must.Get(others[0].writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
 			f := others[0].newForwardRound(t.Context(), &w.Route, nil, w.ForwardHeader(), nil)
 			f.write = w
-			f.AddCall(quorum.Member{Node: p[0].self, In: quorum.InServing}, nil)
+			f.markSent(f.AddCall(quorum.Member{Node: p[0].self, In: quorum.InServing}, nil))
 			f.ProcessReply(rpc.Reply{Err: busy})
 			err := f.run().Err
 			if !errors.Is(err, request.ErrOverload) || request.OutcomeOf(err) != request.None || w.Outcome.SoFar() != request.None {
@@ -98,6 +98,7 @@ func TestForward_DeadlineEndsAtFailover(t *testing.T) {
 			f.write = w
 			call := &fanout.Call{Started: began}
 			for _, call.Resent = range []bool{false, true} {
+				f.markSent(call)
 				if _, err := f.encodeForward(call); err != nil || f.header.Deadline != want {
 					t.Errorf("with %d coordinators left, resent %v: the deadline is %v, want %v: %v", left, call.Resent, f.header.Deadline, want, err)
 				}
@@ -166,7 +167,7 @@ func TestForward_ReleasedNodeOmitsNoReplica(t *testing.T) {
 		n := c.nodes[0]
 		body := must.Get(message.Reply{Value: request.Value{Answers: request.Answers{Need: 2, Got: 2}}, Err: request.ErrNotFound}.Encode(message.JSON))(t)
 		f := n.newForwardRound(t.Context(), &placement.Route{Placement: placement.List{State: n.agent.ClusterState()}}, nil, message.Forward{Op: datapath.OpGet, Bucket: "default", Key: []byte("k")}, nil)
-		f.AddCall(quorum.Member{}, nil)
+		f.markSent(f.AddCall(quorum.Member{}, nil))
 		f.ProcessReply(rpc.Reply{Body: body})
 		if f.reply == nil || !errors.Is(f.reply.Err, request.ErrNotFound) || !errors.Is(f.reply.Err, request.ErrNoReplica) {
 			t.Errorf("reply of a released node: %+v", f.reply)

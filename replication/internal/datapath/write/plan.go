@@ -37,10 +37,21 @@ type Plan struct {
 	// WaitsForCoordinator gives a silent coordinator most of the timeout instead of one replica timeout, because under
 	// a second coordinator the write could lose a race against those of the first.
 	WaitsForCoordinator bool
+	// StaysOnOverload rules out a failover after an overload reply, because that coordinator is alive, and under another
+	// one the write could race with its writes.
+	StaysOnOverload bool
+	// ToleratesLateCopy means that a copy of the write is harmless however late it is applied. Its first phase finds the
+	// retry's pin if quorums intersect. Otherwise it replaces only the version that it names, except in an lww bucket.
+	ToleratesLateCopy bool
+	// NeedsPinAfterFailover means that only an attempt that pins the operation can complete a write that has failed over.
+	// In an lww bucket, a second copy that has a ballot needs no pin.
+	NeedsPinAfterFailover bool
 
 	params               placement.Params
 	read                 precedingRead
 	needsCurrentCopy     bool // a readRequired from a minority does not suffice
+	failsWithoutMajority bool // the write fails if its read of a majority does
+	isDatedByRead        bool // its version has the timestamp at which its read began
 	isStrictForCondition bool // params is strict although neither the client nor the settings request that
 }
 
@@ -55,6 +66,26 @@ type planInput struct {
 
 // newPlan selects a write's protocol, quorum, preceding read and failover rule. It is a pure function.
 func newPlan(req *writeRequest, in *planInput) (Plan, error) {
+	plan, err := selectProtocol(req, in)
+	if err != nil {
+		return Plan{}, err
+	}
+
+	hasBallot := plan.Protocol != ProtocolQuorum
+	plan.StaysOnOverload = hasBallot
+	plan.ToleratesLateCopy = hasBallot && (plan.params.Strict || !isLWW(in.bucket))
+	plan.NeedsPinAfterFailover = !plan.ToleratesLateCopy || !isLWW(in.bucket)
+	plan.isDatedByRead = req.isRepeatable && !hasBallot && plan.ReadsFirst()
+
+	// Even if only its coordinator stored a late copy, that would win by its timestamp or replace the later versions
+	// there. And a removal would miss what it is meant to remove. The write needs as many nodes anyway.
+	mayUndoWrites := req.isRepeatable && (isLWW(in.bucket) || req.isBlind())
+	plan.failsWithoutMajority = (mayUndoWrites || plan.read == readRequired) && plan.params.Quorum > in.replicas/2
+	return plan, nil
+}
+
+// selectProtocol returns a plan without the rules for retries, which follow from the protocol, the quorum and the read.
+func selectProtocol(req *writeRequest, in *planInput) (Plan, error) {
 	params, err := placement.ResolveWrite(in.bucket, in.settings, in.replicas, len(req.value), req.options)
 	if err != nil {
 		return Plan{}, err

@@ -105,3 +105,38 @@ func TestPlan_BelowBallots(t *testing.T) {
 		t.Errorf("the plan is %q, want %q", got, want)
 	}
 }
+
+// The rules for retries and failovers follow from the request and the bucket alone.
+func TestPlan_RetryRules(t *testing.T) {
+	type rules struct{ stays, toleratesLateCopy, needsPin, failsWithoutMajority, isDatedByRead bool }
+	put := writeRequest{op: datapath.OpPut}
+	retry := writeRequest{op: datapath.OpPut, isRepeatable: true}
+	retryWithContext := writeRequest{op: datapath.OpPut, isRepeatable: true, clientContext: &causal.Seen{}}
+	create := writeRequest{op: datapath.OpPut, options: request.WriteOptions{IfNoneMatch: "*"}}
+	sloppyCreate := writeRequest{op: datapath.OpPut, options: request.WriteOptions{IfNoneMatch: "*", Strict: request.Off}}
+	siblings := ring.Bucket{}
+	lww := ring.Bucket{Policy: ring.PolicyLWW}
+
+	for name, tc := range map[string]struct {
+		req    writeRequest
+		bucket ring.Bucket
+		want   rules
+	}{
+		"put":                       {put, siblings, rules{needsPin: true}},
+		"delete":                    {writeRequest{op: datapath.OpDelete}, siblings, rules{needsPin: true, failsWithoutMajority: true}},
+		"retry":                     {retry, siblings, rules{needsPin: true, failsWithoutMajority: true, isDatedByRead: true}},
+		"retry with W=1":            {retry, ring.Bucket{W: 1}, rules{needsPin: true}},
+		"retry with a context":      {retryWithContext, siblings, rules{needsPin: true, isDatedByRead: true}},
+		"retry with a context, lww": {retryWithContext, lww, rules{needsPin: true, failsWithoutMajority: true, isDatedByRead: true}},
+		"condition":                 {create, siblings, rules{stays: true, toleratesLateCopy: true, needsPin: true}},
+		"condition, lww":            {create, lww, rules{stays: true, toleratesLateCopy: true}},
+		"sloppy condition":          {sloppyCreate, siblings, rules{stays: true, toleratesLateCopy: true, needsPin: true}},
+		"sloppy condition, lww":     {sloppyCreate, lww, rules{stays: true, needsPin: true}},
+		"linearizable":              {put, ring.Bucket{Policy: ring.PolicyLWW, Strict: true, Linearizable: true}, rules{stays: true, toleratesLateCopy: true}},
+	} {
+		p := must.Get(newPlan(&tc.req, &planInput{bucket: tc.bucket, level: ring.Level, replicas: 3}))(t)
+		if got := (rules{p.StaysOnOverload, p.ToleratesLateCopy, p.NeedsPinAfterFailover, p.failsWithoutMajority, p.isDatedByRead}); got != tc.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)
+		}
+	}
+}

@@ -29,12 +29,7 @@ func (wp *Path) readIfStale(ctx context.Context, w *Operation) (*causal.Object, 
 	if errors.Is(err, placement.ErrStaleLayout) {
 		return nil, err
 	}
-
-	// Even if only this node stored a late copy, that would win by its timestamp or replace the later versions here. And
-	// a removal would miss what it is meant to remove. The write needs as many nodes anyway.
-	mayUndoWrites := w.req.isRepeatable && (isLWW(w.Bucket) || w.req.isBlind())
-	needsRead := (mayUndoWrites || w.Plan.read == readRequired) && w.Params.Quorum >= ballot.Majority(p.Replicas)
-	if needsRead && errors.Is(err, request.ErrQuorum) {
+	if w.Plan.failsWithoutMajority && errors.Is(err, request.ErrQuorum) {
 		return nil, err
 	}
 	return object, nil

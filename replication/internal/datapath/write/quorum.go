@@ -36,7 +36,7 @@ type quorumWrite struct {
 
 // Prepare implements Attempt.
 func (q *quorumWrite) Prepare(ctx context.Context, w *Operation) (err error) {
-	if w.req.isRepeatable && w.Plan.Protocol == ProtocolQuorum && w.Plan.ReadsFirst() {
+	if w.Plan.isDatedByRead {
 		q.readAt = q.writes.Store.Clock.Now()
 	}
 

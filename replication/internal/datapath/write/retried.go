@@ -30,16 +30,10 @@ func (wp *Path) CheckArrival(attempt request.Attempt) error {
 // write's protocol, and otherwise the highest timestamp.
 func (w *Operation) AttemptDeadline() causal.Stamp {
 	deadline := w.req.options.Attempt.Deadline
-	if deadline == 0 || w.ToleratesLateCopy() {
+	if deadline == 0 || w.Plan.ToleratesLateCopy {
 		return math.MaxUint64
 	}
 	return causal.StampOf(time.UnixMilli(deadline))
-}
-
-// ToleratesLateCopy reports whether a copy of the write is harmless however late it is applied. Its first phase finds the
-// retry's pin if quorums intersect. Otherwise it replaces only the version that it names, except in an lww bucket.
-func (w *Operation) ToleratesLateCopy() bool {
-	return w.Plan.Protocol != ProtocolQuorum && (w.Params.Strict || !isLWW(w.Bucket))
 }
 
 // CheckAttempt returns request.ErrAttemptExpired, with the outcome so far, if the write's AttemptDeadline has passed.
@@ -66,7 +60,7 @@ func (o *Outcome) ExtendLiveUntil(at time.Time) {
 // AwaitOtherCopies returns once no other node can apply the write, which may be acknowledged only then.
 func (wp *Path) AwaitOtherCopies(ctx context.Context, w *Operation) error {
 	isLive := func() bool { return wp.Clock.Now().Before(w.Outcome.liveUntil) }
-	if w.Outcome.liveUntil.IsZero() || w.ToleratesLateCopy() || !isLive() {
+	if w.Outcome.liveUntil.IsZero() || w.Plan.ToleratesLateCopy || !isLive() {
 		return nil
 	}
 
