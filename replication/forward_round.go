@@ -134,7 +134,7 @@ func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
 	}
 
 	f.header.Deadline = f.copies.deadline(call.Tag)
-	f.header.MayHaveCopy = f.write.Outcome.MayHaveCopy()
+	f.write.DescribeCopies(&f.header)
 	if err := f.write.CheckAttempt(f.Dispatcher.ClusterTime.Now()); err != nil {
 		return nil, err
 	}

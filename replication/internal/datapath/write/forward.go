@@ -44,6 +44,14 @@ func (w *Operation) ForwardHeader() message.Forward {
 	return header
 }
 
+// DescribeCopies records in the header whether an earlier attempt may have reached another coordinator, and since when.
+func (w *Operation) DescribeCopies(header *message.Forward) {
+	header.MayHaveCopy = w.Outcome.mayHaveCopy
+	if header.MayHaveCopy {
+		header.Start = w.req.start
+	}
+}
+
 func keyOf(header *message.Forward) storage.Key {
 	return storage.Key{Bucket: header.Bucket, Key: string(header.Key)}
 }
