@@ -204,7 +204,10 @@ func TestPackages(t *testing.T) {
 			c := startEmptyCluster(t, cluster.Options{Nodes: 1})
 			url := c.Nodes()[0].URL
 			output(t, c.Command(t.Context(), "bucket", "create", "sessions", "--policy=lww", "--changes"))
-			output(t, scriptCommand(t, language, readFile(t, "testdata", "package_test"+l.extension), url))
+			output(t, c.Command(t.Context(), "bucket", "create", "documents", "--policy=merge"))
+			for _, name := range []string{"package_test", "values_test"} {
+				output(t, scriptCommand(t, language, readFile(t, "testdata", name+l.extension), url))
+			}
 
 			// The example of concurrent writes must merge these siblings.
 			d := startDriver(t, "go", config{URLs: []string{url}})

@@ -4,14 +4,21 @@ import { runBatch } from './batch.js'
 import { Call, WRITE_WINDOW } from './call.js'
 import { Client } from './client.js'
 import { Conflict, HengeError } from './errors.js'
+import { pickOptions, toOptions, warn } from './options.js'
+import { DELETE, UNCHANGED, conditions, inheritedAttributes, inheritedExpiry } from './update.js'
+import { decodeJSON, encodeValue } from './values.js'
 import * as wire from './wire.js'
 
 /** @import { BatchItem, BucketOptions, ClientOptions, Edits, Key, Range, WriteOptions } from './types.js' */
+/** @import { BatchOptions, CallOptions, Duration, Quorum, ReadOptions, UpdateOptions } from './types.js' */
 /** @import { Change, Entry, Receipt, Sibling } from './types.js' */
 /** @import { WireRecord } from './wire.js' */
 
 // Each conflict means that another write succeeded, so this allows for hundreds of concurrent writers.
 const MAX_UPDATE_ATTEMPTS = 1000
+const READ_OPTIONS = ['signal', 'r', 'strict']
+const BATCH_OPTIONS = [...READ_OPTIONS, 'w']
+const UPDATE_OPTIONS = [...BATCH_OPTIONS, 'ttl', 'expiresAt', 'contentType', 'meta']
 
 /**
  * A namespace of keys with values of type T. Its methods reject with HengeError if a request fails.
@@ -20,15 +27,15 @@ const MAX_UPDATE_ATTEMPTS = 1000
 export class Bucket {
   #client
   #raw
-  #readParams
-  #writeParams
+  #quorums
 
   /**
    * @param {Client | string | string[]} node A client, or the URLs for a new one with the given options.
    * @param {string} name
    * @param {BucketOptions<T> & ClientOptions} [options]
    */
-  constructor(node, name, { merge, raw = false, r, w, strict, ...clientOptions } = {}) {
+  constructor(node, name, options) {
+    const { merge, raw = false, r, w, strict, ...clientOptions } = toOptions('Bucket', options)
     if (!/^[a-z0-9][a-z0-9._-]*$/.test(name ?? '')) {
       throw new TypeError(`invalid bucket name "${name}": want a-z and 0-9, and after those also '.', '_' and '-'`)
     }
@@ -37,27 +44,29 @@ export class Bucket {
     }
 
     this.name = name
+    /** @type {BucketOptions<T>['merge']} */
     this.merge = merge
     this.#client = node instanceof Client ? node : new Client(node, clientOptions)
     this.#raw = raw
-    this.#readParams = { r, strict }
-    this.#writeParams = { w, strict }
+    this.#quorums = { r, w, strict }
   }
 
   /**
    * Returns the key's value, or null if it is absent. Siblings are merged, or else cause a Conflict.
    * @param {Key} key
+   * @param {ReadOptions} [options]
    */
-  async get(key) {
-    return (await this.read(key)).value
+  async get(key, options) {
+    return (await this.read(key, pickOptions('get', options, READ_OPTIONS))).value
   }
 
   /**
    * Returns the key's siblings, causal context and ETag.
    * @param {Key} key
+   * @param {ReadOptions} [options]
    */
-  async read(key) {
-    return this.#read(key, ['not_found'])
+  async read(key, options) {
+    return this.#read(key, pickOptions('read', options, READ_OPTIONS))
   }
 
   /**
@@ -65,63 +74,75 @@ export class Bucket {
    * survive as siblings. An lww or linearizable bucket has no siblings, so use ifMatch or update there.
    * @param {Key} key
    * @param {T} value
-   * @param {WriteOptions | string} [options] A string is a causal context.
+   * @param {WriteOptions & CallOptions | string} [options] A string is a causal context.
+   * @param {WriteOptions & CallOptions} [moreOptions] The options, if a causal context precedes them.
    */
-  async put(key, value, options) {
-    const { body, contentType } = wire.encodeValue(value)
-    if (typeof options === 'string') options = { context: options }
-    return this.#write('PUT', key, { contentType, ...options }, body)
+  async put(key, value, options, moreOptions) {
+    const { body, contentType } = encodeValue(value, { raw: this.#raw })
+    options = typeof options === 'string' ? { context: options } : toOptions('put', options)
+    return this.#write('PUT', key, { contentType, ...options, ...toOptions('put', moreOptions) }, body)
   }
 
   /**
    * Deletes a key, which need not exist.
    * @param {Key} key
-   * @param {WriteOptions} [options]
+   * @param {WriteOptions & CallOptions | string} [options] A string is a causal context.
    */
-  async delete(key, options = {}) {
-    return this.#write('DELETE', key, options)
+  async delete(key, options) {
+    return this.#write('DELETE', key, typeof options === 'string' ? { context: options } : toOptions('delete', options))
   }
 
   /**
    * Edits a CRDT document in a bucket with the merge policy.
    * @param {Key} key
    * @param {Edits} edits
-   * @param {WriteOptions} [options]
+   * @param {WriteOptions & CallOptions} [options]
    */
   async patch(key, edits, options) {
-    const contentType = 'application/vnd.henge.update+json'
-    return this.#write('PATCH', key, { ...options, contentType }, wire.encodeValue(edits).body)
+    if (options?.contentType) warn('patch ignores contentType, because a document is always JSON')
+    options = { ...toOptions('patch', options), contentType: 'application/vnd.henge.update+json' }
+    return this.#write('PATCH', key, options, wire.encodeText(wire.encodeEdits(edits)))
   }
 
   /**
    * Resets the TTL of a key in an lww bucket.
    * @param {Key} key
-   * @param {string} ttl
+   * @param {Duration} ttl
+   * @param {CallOptions} [options]
    */
-  async renew(key, ttl) {
-    return this.#write('PATCH', key, { ttl })
+  async renew(key, ttl, options) {
+    return this.#write('PATCH', key, { ...pickOptions('renew', options, ['signal']), ttl })
   }
 
   /**
-   * Stores and returns change(value), passing null if the key is absent. The write is conditional, and change runs
-   * again if the key was written in the meantime. The key keeps its metadata, and its expiry unless a TTL is given.
+   * Stores change(value), passing null if the key is absent, and returns the key's new value. The function returns a
+   * value, UNCHANGED or DELETE. The write is conditional, and the function runs again if the key was written in the
+   * meantime. The key keeps its metadata and its expiry, unless the options replace them.
+   * @template {T | typeof UNCHANGED | typeof DELETE} [R=T]
    * @param {Key} key
-   * @param {(value: T | null) => T | Promise<T>} change
-   * @param {{ttl?: string}} [options]
-   * @returns {Promise<T>}
+   * @param {(value: T | null) => R | Promise<R>} change
+   * @param {UpdateOptions} [options]
+   * @returns {Promise<[R] extends [T] ? T : T | null>}
    */
-  async update(key, change, { ttl } = {}) {
+  async update(key, change, options) {
+    const { r, ...writeOptions } = pickOptions('update', options, UPDATE_OPTIONS)
+    const { signal, strict } = writeOptions
     for (let attempt = 0; attempt < MAX_UPDATE_ATTEMPTS; attempt++) {
-      // Without a reachable replica, the write either becomes a sibling or fails for lack of a majority.
-      const entry = await this.#read(key, ['not_found', 'no_replica'], { 'Read-Intent': 'update' })
+      const { entry, readError } = await this.#readForUpdate(key, { r, strict, signal })
+      /** @type {any} */
       const value = await change(await entry.value)
+      if (value === UNCHANGED || (value === DELETE && entry.siblings.length === 0)) {
+        if (readError) throw readError
+        return this.#resolve(key, entry.siblings) // the function may have edited entry.value
+      }
+
       try {
-        await this.put(key, value, updateOptions(entry, value, ttl))
-        return value
+        await this.#replace(entry, value, writeOptions)
+        return /** @type {any} */ (value === DELETE ? null : value)
       } catch (error) {
         // Starting over after a write that may be stored could apply the change twice.
         if (!(error instanceof HengeError) || error.outcome !== 'none') throw error
-        const hasExpired = error.problem.field === 'Henge-Expires-At'
+        const hasExpired = !('expiresAt' in writeOptions) && error.problem.field === 'Henge-Expires-At'
         if (error.code !== 'precondition_failed' && !hasExpired) throw error
       }
     }
@@ -132,11 +153,14 @@ export class Bucket {
    * Runs requests, and returns an Entry for each get, a Receipt for each write and a HengeError for each failure. A
    * batch is not atomic. Items for the same key run in order, with one round trip each.
    * @param {BatchItem<T>[]} items
+   * @param {BatchOptions} [options]
    * @returns {Promise<(Entry<T> | Receipt | HengeError)[]>}
    */
-  async batch([...items]) {
-    const path = this.#path('batch', { ...this.#readParams, ...this.#writeParams })
-    const results = await runBatch(this.#client, path, items.map(wire.encodeItem))
+  async batch([...items], options) {
+    const { signal, ...quorums } = pickOptions('batch', options, BATCH_OPTIONS)
+    const path = this.#path('batch', { ...this.#quorums, ...quorums })
+    const lines = items.map(item => wire.encodeItem(item, { raw: this.#raw }))
+    const results = await runBatch(this.#client, path, lines, { signal })
     return items.map((item, index) => {
       const result = results[index]
       const hasFailed = result instanceof HengeError
@@ -149,35 +173,36 @@ export class Bucket {
 
   /**
    * Iterates over keys. If a node fails, the listing continues on another.
-   * @param {Range} [range]
+   * @param {Range & CallOptions & {r?: Quorum}} [range]
    */
   async *keys(range) {
-    for await (const record of this.#list({ ...range })) yield wire.decodeKey(record)
+    for await (const record of this.#list(range)) yield wire.decodeKey(record)
   }
 
   /**
    * Like keys, but with the values.
-   * @param {Range} [range]
+   * @param {Range & CallOptions & {r?: Quorum}} [range]
    */
   async *scan(range) {
-    for await (const record of this.#list({ ...range, values: true })) yield this.#decodeEntry(record)
+    for await (const record of this.#list(range, { values: true })) yield this.#decodeEntry(record)
   }
 
   /**
    * Follows the change feed from "now", "start" or a cursor, until the signal aborts. Events can be repeated. Once
    * connected, the feed reconnects to any node for as long as its errors are retryable.
    * @param {string} [since]
-   * @param {{prefix?: Key, signal?: AbortSignal}} [options]
+   * @param {CallOptions & {prefix?: Key, renewals?: boolean}} [options] With renewals, a new TTL is a change too.
    * @returns {AsyncGenerator<Change<T>, void>}
    */
-  async *changes(since = 'now', { prefix, signal } = {}) {
+  async *changes(since = 'now', options) {
+    const { signal, ...params } = pickOptions('changes', options, ['signal', 'prefix', 'renewals'])
     const call = new Call(this.#client, `watch bucket ${this.name}`, { isStream: true })
     const abort = () => call.abortAttempt()
     for (;;) {
       signal?.throwIfAborted()
       signal?.addEventListener('abort', abort)
       try {
-        const response = await call.attempt(this.#path('changes', { since, prefix, values: true }))
+        const response = await call.attempt(this.#path('changes', { ...params, since, values: true }))
         call.disableTimeout()
         since = response.headers.get('Henge-Cursor') ?? since // in case no event arrives
         for await (const record of call.records(response)) {
@@ -196,13 +221,18 @@ export class Bucket {
     }
   }
 
-  /** @param {WireRecord} params */
-  async *#list(params) {
+  /**
+   * @param {unknown} range
+   * @param {WireRecord} [fixedParams]
+   */
+  async *#list(range, fixedParams) {
+    if (range && typeof range === 'string') throw new TypeError('a listing takes an object, such as { prefix }')
+    const { signal, r = this.#quorums.r, ...params } = { ...toOptions('a listing', range), ...fixedParams }
     if ('limit' in params) throw new TypeError('a listing has no limit option; stop iterating instead')
-    const call = new Call(this.#client, `list bucket ${this.name}`, { isStream: true })
+    const call = new Call(this.#client, `list bucket ${this.name}`, { isStream: true, signal })
     for (;;) {
       try {
-        const response = await call.attempt(this.#path('keys', { ...params, r: this.#readParams.r }))
+        const response = await call.attempt(this.#path('keys', { ...params, r }))
         let summary
         for await (const record of call.records(response)) {
           if ('complete' in record) {
@@ -225,15 +255,45 @@ export class Bucket {
   }
 
   /**
+   * Reads a key. Without a reachable replica, it returns an absent entry together with the error. A put can then
+   * proceed, because it either becomes a sibling or fails for lack of a majority.
    * @param {Key} key
-   * @param {string[]} absentCodes
+   * @param {ReadOptions} options
+   */
+  async #readForUpdate(key, options) {
+    try {
+      return { entry: await this.#read(key, options, { 'Read-Intent': 'update' }) }
+    } catch (error) {
+      if (!(error instanceof HengeError) || error.code !== 'no_replica') throw error
+      return { entry: this.#entry(key, [], error.problem), readError: error }
+    }
+  }
+
+  /**
+   * @param {Entry} entry
+   * @param {unknown} value
+   * @param {UpdateOptions} options
+   */
+  async #replace(entry, value, { signal, w, strict, ...attributes }) {
+    const options = { signal, w, strict, ...conditions(entry) }
+    if (value === DELETE) return this.#write('DELETE', entry.key, options)
+
+    const { body, contentType } = encodeValue(value, { raw: this.#raw, sources: entry.siblings.map(s => s.data) })
+    const inherited = inheritedAttributes(entry, contentType)
+    const expiry = 'ttl' in attributes || 'expiresAt' in attributes ? {} : inheritedExpiry(entry)
+    return this.#write('PUT', entry.key, { ...options, ...inherited, ...expiry, ...attributes }, body)
+  }
+
+  /**
+   * @param {Key} key
+   * @param {ReadOptions} options
    * @param {Record<string, string>} [headers]
    */
-  async #read(key, absentCodes, headers) {
+  async #read(key, { signal, r = this.#quorums.r, strict = this.#quorums.strict }, headers) {
     wire.checkKey(key)
     const escaped = wire.percentEncode(key)
-    const path = this.#path(`keys/${escaped}`, this.#readParams)
-    const call = new Call(this.#client, `GET "${key}" in bucket ${this.name}`)
+    const path = this.#path(`keys/${escaped}`, { r, strict })
+    const call = new Call(this.#client, `GET "${key}" in bucket ${this.name}`, { signal })
     try {
       const { response, body } = await call.send(path, { headers: { ...headers, 'Henge-Key': escaped } })
       const siblings = response.status === 300
@@ -241,7 +301,7 @@ export class Bucket {
         : [wire.decodeSibling(response.headers, body)]
       return this.#entry(key, siblings, wire.decodeVersion(response.headers))
     } catch (error) {
-      if (error instanceof HengeError && absentCodes.includes(error.code)) return this.#entry(key, [], error.problem)
+      if (error instanceof HengeError && error.code === 'not_found') return this.#entry(key, [], error.problem)
       throw error
     }
   }
@@ -249,16 +309,16 @@ export class Bucket {
   /**
    * @param {string} method
    * @param {Key} key
-   * @param {WriteOptions} options
+   * @param {WriteOptions & BatchOptions} options
    * @param {Uint8Array<ArrayBuffer>} [body]
    */
-  async #write(method, key, options, body) {
+  async #write(method, key, { signal, w = this.#quorums.w, strict = this.#quorums.strict, ...options }, body) {
     // Henge-Key lets the node detect a proxy that has rewritten the path.
     wire.checkKey(key)
     const escaped = wire.percentEncode(key)
     const headers = { ...wire.encodeHeaders(options), 'Henge-Key': escaped }
-    const call = new Call(this.#client, `${method} "${key}" in bucket ${this.name}`, { window: WRITE_WINDOW })
-    const { response } = await call.send(this.#path(`keys/${escaped}`, this.#writeParams), { method, headers, body })
+    const call = new Call(this.#client, `${method} "${key}" in bucket ${this.name}`, { window: WRITE_WINDOW, signal })
+    const { response } = await call.send(this.#path(`keys/${escaped}`, { w, strict }), { method, headers, body })
     return wire.decodeVersion(response.headers)
   }
 
@@ -286,35 +346,28 @@ export class Bucket {
    * @returns {Entry<T>}
    */
   #entry(key, siblings, { context, etag = '' }) {
-    const resolve = () => {
-      const values = siblings.map(({ data }) => this.#raw ? data : JSON.parse(wire.decodeText(data)))
-      if (values.length < 2) return values[0] ?? null
-      if (this.merge) return this.merge(values)
-      throw new Conflict(`"${key}" has ${values.length} siblings; give the bucket a merge function`, { cause: values })
+    // Decode on first use, so that the siblings are available even if they are not JSON or cannot be merged.
+    /** @type {{value: T | null} | undefined} */
+    let decoded
+    const decode = () => decoded ??= { value: this.#resolve(key, siblings) }
+    return {
+      key,
+      siblings,
+      context,
+      etag,
+      get value() { return decode().value },
+      set value(value) { decoded = { value } },
     }
-    return { key, siblings, context, etag, get value() { return resolve() } }
   }
-}
 
-/**
- * Returns the conditions and the inherited attributes of a write that replaces an entry with a value.
- * @param {Entry} entry
- * @param {unknown} value
- * @param {string} [ttl]
- * @returns {WriteOptions}
- */
-function updateOptions({ siblings, context, etag }, value, ttl) {
-  const newest = siblings.at(-1)
-  if (!newest) return { context, ttl, ifNoneMatch: '*' }
-
-  /** @type {WriteOptions} */
-  const options = { context, ttl, ifMatch: etag, meta: newest.meta }
-  if (value instanceof Uint8Array) options.contentType = newest.contentType
-  if (siblings.length === 1) options.ifExpiresAt = newest.expiresAt ?? 'none' // a renewal does not change the ETag
-  if (ttl != null) return options
-
-  // The value lives as long as any of the siblings would have.
-  const expiries = siblings.flatMap(sibling => sibling.expiresAt ?? [])
-  if (expiries.length < siblings.length) return { ...options, ttl: 'none' }
-  return { ...options, expiresAt: expiries.reduce((a, b) => Date.parse(a) > Date.parse(b) ? a : b) }
+  /**
+   * @param {Key} key
+   * @param {Sibling[]} siblings
+   */
+  #resolve(key, siblings) {
+    const values = siblings.map(({ data }) => this.#raw ? data : decodeJSON(key, data))
+    if (values.length < 2) return values[0] ?? null
+    if (this.merge) return this.merge(values)
+    throw new Conflict(`"${key}" has ${values.length} siblings; give the bucket a merge function`, { cause: values })
+  }
 }

@@ -3,4 +3,5 @@
 export { Bucket } from './bucket.js'
 export { Client } from './client.js'
 export { Conflict, HengeError } from './errors.js'
+export { DELETE, UNCHANGED } from './update.js'
 export * from './types.js'

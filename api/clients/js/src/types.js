@@ -6,6 +6,27 @@
  */
 
 /**
+ * A number of milliseconds, or a text with a unit such as "30m".
+ * @typedef {number | string} Duration
+ */
+
+/** @typedef {number | 'one' | 'quorum' | 'all'} Quorum */
+
+/**
+ * @typedef {object} CallOptions
+ * @property {AbortSignal} [signal] Ends the call.
+ */
+
+/**
+ * The quorums override those of the Bucket.
+ * @typedef {CallOptions & {r?: Quorum, strict?: boolean}} ReadOptions
+ */
+
+/** @typedef {ReadOptions & {w?: Quorum}} BatchOptions */
+
+/** @typedef {BatchOptions & Pick<WriteOptions, 'ttl' | 'expiresAt' | 'contentType' | 'meta'>} UpdateOptions */
+
+/**
  * @typedef {object} ClientOptions
  * @property {string} [token]
  * @property {number} [timeout] Limits a request with all its retries, in milliseconds. The default is 10,000.
@@ -16,9 +37,9 @@
  * @template T
  * @typedef {object} BucketOptions
  * @property {(siblings: T[]) => T} [merge] Reduces siblings to one value.
- * @property {boolean} [raw] Read values as Uint8Array instead of JSON.
- * @property {number | 'one' | 'quorum' | 'all'} [r]
- * @property {number | 'one' | 'quorum' | 'all'} [w]
+ * @property {boolean} [raw] Read values as Uint8Array instead of JSON, and store strings as UTF-8.
+ * @property {Quorum} [r]
+ * @property {Quorum} [w]
  * @property {boolean} [strict]
  */
 
@@ -27,9 +48,9 @@
  * @property {string} [context] The causal context of a read.
  * @property {string} [ifMatch] An ETag, or "*" to require that the key exists.
  * @property {string} [ifNoneMatch] "*" to require that the key is absent.
- * @property {string} [ifExpiresAt] With ifMatch: the expiry that was read, or "none".
- * @property {string} [ttl] A duration such as "30m", or "none".
- * @property {string} [expiresAt] RFC 3339.
+ * @property {Date | string} [ifExpiresAt] With ifMatch: the expiry that was read, or "none".
+ * @property {Duration} [ttl] "none" overrides the bucket's default.
+ * @property {Date | string} [expiresAt] As text, in RFC 3339.
  * @property {string} [contentType]
  * @property {Record<string, string>} [meta]
  */
@@ -47,7 +68,7 @@
  * @property {Record<string, number>} [inc]
  * @property {Record<string, unknown[]>} [add]
  * @property {Record<string, unknown[]>} [remove]
- * @property {Record<string, string>} [ttl]
+ * @property {Record<string, Duration>} [ttl]
  * @property {Record<string, unknown>} [patch] A JSON merge patch.
  */
 
@@ -78,7 +99,7 @@
  * @property {Sibling[]} siblings From oldest to newest. An absent key has none.
  * @property {string} [context]
  * @property {string} etag Empty if the key is absent.
- * @property {T | null} value A getter for the value as Bucket.get returns it.
+ * @property {T | null} value As Bucket.get returns it. It is decoded once, so it can be edited and then stored.
  */
 
 /**

@@ -1,8 +1,10 @@
-// Encoding of keys, values and options. Single requests are converted to and from the JSON form that batches use.
+// Encoding of keys and options. Single requests are converted to and from the JSON form that batches use.
 
 import { HengeError } from './errors.js'
+import { typeName, warn } from './options.js'
+import { encodeJSON, encodeValue, isBytes } from './values.js'
 
-/** @import { BatchItem, Key, Receipt, Sibling, WriteOptions } from './types.js' */
+/** @import { BatchItem, Duration, Edits, Key, Receipt, Sibling, WriteOptions } from './types.js' */
 /** @typedef {Record<string, any>} WireRecord */
 
 /** @type {Record<string, {header: string, field: string}>} */
@@ -52,7 +54,7 @@ function toBase64(bytes) {
 
 /** @param {Key | number | boolean} value */
 export function percentEncode(value) {
-  if (value instanceof Uint8Array) return Array.from(value, byte => `%${toHex(byte)}`).join('')
+  if (isBytes(value)) return Array.from(value, byte => `%${toHex(byte)}`).join('')
   return encodeURIComponent(value)
 }
 
@@ -62,33 +64,40 @@ export function percentEncode(value) {
  * @param {Key} key
  */
 export function checkKey(key) {
-  const isBytes = key instanceof Uint8Array
-  if (!isBytes && !['string', 'number', 'bigint'].includes(typeof key)) {
+  if (!isBytes(key) && !['string', 'number', 'bigint'].includes(typeof key)) {
     throw new TypeError(`a key must be a string or a Uint8Array, not ${typeof key}`)
   }
 
-  const bytes = isBytes ? key : encodeText(key)
+  const bytes = isBytes(key) ? key : encodeText(key)
   if (bytes.length > MAX_KEY_BYTES || /^\.{0,2}$/.test(String.fromCharCode(...bytes))) {
     throw new HengeError({ code: 'bad_key', detail: 'a key has 1 to 1,024 bytes, and cannot be "." or ".."' })
   }
-  if (!isBytes && /\p{Surrogate}/u.test(key)) {
+  if (!isBytes(key) && /\p{Surrogate}/u.test(key)) {
     throw new HengeError({ code: 'bad_key', detail: 'the key has a lone surrogate; pass a Uint8Array instead' })
   }
   return bytes
 }
 
-/**
- * Returns the body and the default content type of a value. Bytes are copied, so that all attempts send the same.
- * @param {unknown} value
- */
-export function encodeValue(value) {
-  if (value instanceof Uint8Array) return { body: new Uint8Array(value), contentType: 'application/octet-stream' }
+/** @param {Duration} duration */
+export const encodeDuration = duration => typeof duration === 'number' ? `${Math.round(duration)}ms` : duration
 
-  // JSON.stringify would turn other binary types into objects, most of them empty.
-  const isBinary = value instanceof ArrayBuffer || value instanceof Blob || ArrayBuffer.isView(value)
-  const text = isBinary ? undefined : JSON.stringify(value)
-  if (text === undefined) throw new TypeError('a value must be a Uint8Array or have a JSON representation')
-  return { body: encodeText(text), contentType: 'application/json' }
+/** @param {Edits} edits */
+export function encodeEdits(edits) {
+  if (isBytes(edits)) return decodeText(edits)
+  if (typeName(edits?.ttl) !== 'Object') return encodeJSON(edits)
+
+  const ttls = Object.entries(edits.ttl ?? {}).map(([path, ttl]) => [path, encodeDuration(ttl)])
+  return encodeJSON({ ...edits, ttl: Object.fromEntries(ttls) })
+}
+
+/**
+ * @param {string} name
+ * @param {any} value
+ */
+function encodeOption(name, value) {
+  if (name === 'ttl') return encodeDuration(value)
+  if (name === 'meta' && typeName(value) !== 'Object') return Object.fromEntries(new URLSearchParams(value))
+  return typeName(value) === 'Date' ? value.toISOString() : value
 }
 
 /**
@@ -103,7 +112,9 @@ function checkOptions(options) {
       throw new TypeError(`${name} is empty; use ifNoneMatch: '*' to require that the key is absent`)
     }
   }
-  return entries.filter(([, value]) => value != null && value !== '')
+  return entries
+    .filter(([, value]) => value != null && value !== '')
+    .map(([name, value]) => [name, encodeOption(name, value)])
 }
 
 /**
@@ -124,8 +135,9 @@ export function encodeHeaders(options) {
 /**
  * Returns the line of a batch request for an item.
  * @param {BatchItem} item
+ * @param {{raw: boolean}} format
  */
-export function encodeItem(item) {
+export function encodeItem(item, format) {
   const [verb, ...others] = ['get', 'put', 'patch', 'delete'].filter(name => name in item)
   if (!verb || others.length > 0) throw new TypeError('a batch item needs exactly one of get, put, patch and delete')
   const { [verb]: key, value, ...options } = /** @type {WireRecord} */ (item)
@@ -133,11 +145,12 @@ export function encodeItem(item) {
   /** @type {WireRecord} */
   const line = { [verb === 'patch' ? 'merge' : verb]: '', key_base64: toBase64(checkKey(key)) }
   if (verb === 'put') {
-    const { body, contentType } = encodeValue(value)
+    const { body, contentType } = encodeValue(value, format)
     line.base64 = toBase64(body)
     line.content_type = contentType
   }
-  if (verb === 'patch') line.update = value
+  if (verb === 'patch') line.update = JSON.parse(encodeEdits(value))
+  if (value != null && ['get', 'delete'].includes(verb)) warn(`a batch ignores the value of a ${verb}`)
   if (verb !== 'get') line.operation = newOperationID()
   for (const [name, option] of checkOptions(options)) line[WRITE_OPTIONS[name].field] = option
   return line

@@ -3,14 +3,30 @@
 from ._bucket import Bucket
 from ._client import Client
 from ._errors import Conflict, HengeError
-from ._types import BatchItem, Change, Edits, Entry, Key, Range, Receipt, Sibling, WriteOptions
+from ._types import (
+    DELETE,
+    UNCHANGED,
+    BatchItem,
+    Change,
+    Duration,
+    Edits,
+    Entry,
+    Key,
+    Range,
+    Receipt,
+    Sibling,
+    WriteOptions,
+)
 
 __all__ = [
+    "DELETE",
+    "UNCHANGED",
     "BatchItem",
     "Bucket",
     "Change",
     "Client",
     "Conflict",
+    "Duration",
     "Edits",
     "Entry",
     "HengeError",

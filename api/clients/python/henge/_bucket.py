@@ -11,8 +11,24 @@ from . import _wire as wire
 from ._batch import run_batch
 from ._call import WRITE_WINDOW, Call
 from ._client import Client
-from ._errors import Conflict, HengeError
-from ._types import BatchItem, Change, Edits, Entry, Key, Range, Receipt, Sibling, WriteOptions
+from ._errors import HengeError
+from ._types import (
+    DELETE,
+    UNCHANGED,
+    BatchItem,
+    Change,
+    Decoder,
+    Duration,
+    Edits,
+    Entry,
+    Key,
+    Range,
+    Receipt,
+    Sibling,
+    WriteOptions,
+)
+from ._update import apply_change, conditions, inherited_attributes, inherited_expiry
+from ._values import JSON_TYPE, encode_value, restore_numbers, warn
 
 # Each conflict means that another write succeeded, so this allows for hundreds of concurrent writers.
 MAX_UPDATE_ATTEMPTS = 1000
@@ -59,15 +75,15 @@ class Bucket:
 
     def read(self, key: Key) -> Entry:
         """Return the key's siblings, causal context and ETag."""
-        return self._read(key, absent_codes=("not_found",))
+        return self._read(key, {})
 
     def put(self, key: Key, value: Any, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
-        """Store bytes unchanged, and any other value as JSON.
+        """Store bytes unchanged, and any other value as JSON. With `raw`, a string is stored as UTF-8.
 
         With the context of a read, writes since that read survive as siblings. An lww or linearizable bucket has no
         siblings, so use `if_match` or `update` there.
         """
-        body, content_type = wire.encode_value(value)
+        body, content_type = encode_value(value, raw=self._raw)
         return self._write("PUT", key, {"context": context, "content_type": content_type, **options}, body)
 
     def delete(self, key: Key, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
@@ -76,29 +92,43 @@ class Bucket:
 
     def patch(self, key: Key, edits: Edits, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
         """Edit a CRDT document in a bucket with the merge policy."""
+        if options.get("content_type"):
+            warn("patch ignores content_type, because a document is always JSON")
         options["content_type"] = "application/vnd.henge.update+json"
-        return self._write("PATCH", key, {"context": context, **options}, json.dumps(edits).encode())
+        return self._write("PATCH", key, {"context": context, **options}, wire.encode_edits(edits))
 
-    def renew(self, key: Key, ttl: str) -> Receipt:
+    def renew(self, key: Key, ttl: Duration) -> Receipt:
         """Reset the TTL of a key in an lww bucket."""
         return self._write("PATCH", key, {"ttl": ttl})
 
-    def update(self, key: Key, change: Callable[[Any], Any], *, ttl: str | None = None) -> Any:
-        """Store and return change(value), passing None if the key is absent.
+    def update(
+        self,
+        key: Key,
+        change: Callable[[Any], Any],
+        *,
+        ttl: Duration | None = None,
+        expires_at: datetime | str | None = None,
+    ) -> Any:
+        """Store change(value), passing None if the key is absent, and return the key's new value.
 
-        The write is conditional, and `change` runs again if the key was written in the meantime. The key keeps its
-        metadata, and its expiry unless `ttl` is given.
+        `change` returns a value, UNCHANGED or DELETE. The write is conditional, and `change` runs again if the key was
+        written in the meantime. The key keeps its metadata, and its expiry unless another is given.
         """
+        expiry = wire.check_options({"ttl": ttl, "expires_at": expires_at})
         for _ in range(MAX_UPDATE_ATTEMPTS):
-            # Without a reachable replica, the write either becomes a sibling or fails for lack of a majority.
-            entry = self._read(key, absent_codes=("not_found", "no_replica"), headers={"Read-Intent": "update"})
-            value = change(entry.value)
+            entry, read_error = self._read_for_update(key)
+            value = apply_change(entry, change)
+            if value is UNCHANGED or (value is DELETE and not entry.siblings):
+                if read_error:
+                    raise read_error
+                return entry._resolve(entry)  # `change` may have edited entry.value
+
             try:
-                self.put(key, value, entry.context, **update_options(entry, value, ttl))
-                return value
+                self._replace(entry, value, expiry or inherited_expiry(entry))
+                return None if value is DELETE else value
             except HengeError as error:
                 # Starting over after a write that may be stored could apply the change twice.
-                has_expired = error.problem.get("field") == "Henge-Expires-At"
+                has_expired = not expiry and error.problem.get("field") == "Henge-Expires-At"
                 if error.outcome != "none" or not (error.code == "precondition_failed" or has_expired):
                     raise
         raise HengeError({"code": "precondition_failed", "detail": f"update {key!r}: too many concurrent writes"})
@@ -110,7 +140,7 @@ class Bucket:
         """
         items = list(items)
         path = self._path("batch", self._read_params | self._write_params)
-        results = run_batch(self._client, path, [wire.encode_item(item) for item in items])
+        results = run_batch(self._client, path, [wire.encode_item(item, raw=self._raw) for item in items])
         return [self._batch_result(item, result) for item, result in zip(items, results, strict=True)]
 
     def keys(self, **selection: Unpack[Range]) -> Iterator[Key]:
@@ -147,7 +177,7 @@ class Bucket:
         if "limit" in params:
             raise TypeError("a listing has no limit option; stop iterating instead")
         params["from"] = params.pop("start", params.get("from"))
-        params["r"] = self._read_params["r"]
+        params.setdefault("r", self._read_params["r"])
         call = Call(self._client, f"list bucket {self.name}", is_stream=True)
         while True:
             try:
@@ -170,14 +200,36 @@ class Bucket:
             except HengeError as error:
                 call.prepare_retry(error)
 
-    def _read(self, key: Key, absent_codes: Sequence[str], headers: Mapping[str, str] | None = None) -> Entry:
+    def _read_for_update(self, key: Key) -> tuple[Entry, HengeError | None]:
+        """Read a key. Without a reachable replica, return an absent entry together with the error.
+
+        A put can then proceed, because it either becomes a sibling or fails for lack of a majority.
+        """
+        try:
+            return self._read(key, {"Read-Intent": "update"}), None
+        except HengeError as error:
+            if error.code != "no_replica":
+                raise
+            return self._entry(key, [], error.problem), error
+
+    def _replace(self, entry: Entry, value: Any, expiry: wire.Record) -> Receipt:
+        if value is DELETE:
+            return self._write("DELETE", entry.key, conditions(entry))
+
+        body, content_type = encode_value(value, raw=self._raw)
+        if content_type == JSON_TYPE and not self._raw:
+            body = restore_numbers(body, [sibling.data for sibling in entry.siblings])
+        options = conditions(entry) | inherited_attributes(entry, content_type) | expiry
+        return self._write("PUT", entry.key, options, body)
+
+    def _read(self, key: Key, headers: Mapping[str, str]) -> Entry:
         escaped = quote(wire.encode_key(key), safe="")
         call = Call(self._client, f"GET {key!r} in bucket {self.name}")
         path = self._path(f"keys/{escaped}", self._read_params)
         try:
-            response, body = call.send("GET", path, {**(headers or {}), "Henge-Key": escaped})
+            response, body = call.send("GET", path, {**headers, "Henge-Key": escaped})
         except HengeError as error:
-            if error.code not in absent_codes:
+            if error.code != "not_found":
                 raise
             return self._entry(key, [], error.problem)
 
@@ -216,35 +268,4 @@ class Bucket:
         return self._entry(wire.decode_key(record), wire.decode_siblings(record), record)
 
     def _entry(self, key: Key, siblings: Sequence[Sibling], version: Mapping[str, Any]) -> Entry:
-        return Entry(key, siblings, version.get("context"), version.get("etag", ""), self._resolve)
-
-    def _resolve(self, entry: Entry) -> Any:
-        values = [sibling.data if self._raw else json.loads(sibling.data) for sibling in entry.siblings]
-        if len(values) < 2:
-            return values[0] if values else None
-        if self.merge is None:
-            raise Conflict(f"{entry.key!r} has {len(values)} siblings; give the bucket a merge function", values)
-        return self.merge(values)
-
-
-def update_options(entry: Entry, value: Any, ttl: str | None) -> WriteOptions:
-    """Return the conditions and the inherited attributes of a write that replaces `entry` with `value`."""
-    options: WriteOptions = {} if ttl is None else {"ttl": ttl}
-    if not entry.siblings:
-        return options | {"if_none_match": "*"}
-
-    newest = entry.siblings[-1]
-    options["if_match"] = entry.etag
-    options["meta"] = newest.meta
-    if isinstance(value, bytes):
-        options["content_type"] = newest.content_type
-    if len(entry.siblings) == 1:
-        options["if_expires_at"] = newest.expires_at or "none"  # a renewal does not change the ETag
-    if ttl is not None:
-        return options
-
-    # The value lives as long as any of the siblings would have.
-    expiries = [sibling.expires_at for sibling in entry.siblings if sibling.expires_at]
-    if len(expiries) < len(entry.siblings):
-        return options | {"ttl": "none"}
-    return options | {"expires_at": max(expiries, key=datetime.fromisoformat)}
+        return Entry(key, siblings, version.get("context"), version.get("etag", ""), Decoder(self._raw, self.merge))

@@ -2,10 +2,29 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypedDict
+from datetime import datetime, timedelta
+from enum import Enum
+from typing import Any, Final, Literal, TypedDict
+
+from ._errors import Conflict
+from ._values import decode_json
 
 Key = str | bytes
 """A key. Results use bytes only for keys that are not valid UTF-8."""
+
+Duration = timedelta | float | str
+"""A timedelta, a number of seconds, or a text with a unit such as "30m"."""
+
+
+class Action(Enum):
+    """What the function of an update can return instead of a value."""
+
+    UNCHANGED = "unchanged"  # skip the write
+    DELETE = "delete"  # delete the key
+
+
+UNCHANGED: Final = Action.UNCHANGED
+DELETE: Final = Action.DELETE
 
 
 class WriteOptions(TypedDict, total=False):
@@ -13,9 +32,9 @@ class WriteOptions(TypedDict, total=False):
 
     if_match: str  # an ETag, or "*" to require that the key exists
     if_none_match: str  # "*" to require that the key is absent
-    if_expires_at: str  # with if_match: the expiry that was read, or "none"
-    ttl: str  # a duration such as "30m", or "none"
-    expires_at: str  # RFC 3339
+    if_expires_at: datetime | str  # with if_match: the expiry that was read, or "none"
+    ttl: Duration  # "none" overrides the bucket's default
+    expires_at: datetime | str  # with a time zone; as text, in RFC 3339
     content_type: str
     meta: Mapping[str, str]
 
@@ -39,7 +58,7 @@ class Edits(TypedDict, total=False):
     inc: Mapping[str, int]
     add: Mapping[str, Sequence[Any]]
     remove: Mapping[str, Sequence[Any]]
-    ttl: Mapping[str, str]
+    ttl: Mapping[str, Duration]
     patch: Mapping[str, Any]  # a JSON merge patch
 
 
@@ -75,8 +94,37 @@ class Entry:
 
     @property
     def value(self) -> Any:
-        """The value as Bucket.get returns it."""
-        return self._resolve(self)
+        """The value as Bucket.get returns it. It is decoded once, so it can be edited in place and then stored."""
+        # In Python 3.11, cached_property would run the merge functions of all threads under one lock.
+        cache = vars(self)
+        if "_value" not in cache:
+            cache.setdefault("_value", self._resolve(self))
+        return cache["_value"]
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Pickle the result of the merge function instead of the function, which is often a lambda."""
+        state = dict(vars(self))
+        if isinstance(self._resolve, Decoder) and self._resolve.merge:
+            state["_resolve"] = Decoder(self._resolve.raw, None)
+            if len(self.siblings) > 1:
+                state["_value"] = self.value
+        return state
+
+
+@dataclass(frozen=True)
+class Decoder:
+    """Computes Entry.value with a bucket's options."""
+
+    raw: bool
+    merge: Callable[[list[Any]], Any] | None
+
+    def __call__(self, entry: Entry) -> Any:
+        values = [sibling.data if self.raw else decode_json(entry.key, sibling.data) for sibling in entry.siblings]
+        if len(values) < 2:
+            return values[0] if values else None
+        if self.merge is None:
+            raise Conflict(f"{entry.key!r} has {len(values)} siblings; give the bucket a merge function", values)
+        return self.merge(values)
 
 
 @dataclass(frozen=True)

@@ -1,15 +1,16 @@
-"""Encoding of keys, values and options. Single requests are converted to and from the JSON form that batches use."""
+"""Encoding of keys and options. Single requests are converted to and from the JSON form that batches use."""
 
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 from urllib.parse import parse_qsl, urlencode
 from uuid import uuid4
 
 from ._errors import HengeError
-from ._types import BatchItem, Key, Sibling
+from ._types import BatchItem, Duration, Edits, Key, Sibling
+from ._values import encode_json, encode_value
 
 Record = dict[str, Any]
 
@@ -37,11 +38,28 @@ def encode_key(key: Key) -> bytes:
     return data
 
 
-def encode_value(value: Any) -> tuple[bytes, str]:
-    """Return the body and the default content type of a value."""
-    if isinstance(value, bytes):
-        return value, "application/octet-stream"
-    return json.dumps(value).encode(), "application/json"
+def encode_duration(duration: Duration) -> str:
+    if isinstance(duration, timedelta):
+        duration = duration.total_seconds()
+    if isinstance(duration, int | float) and not isinstance(duration, bool):
+        return f"{duration:.3f}s"
+    return str(duration)  # the node validates it
+
+
+def encode_edits(edits: Edits) -> bytes:
+    if ttls := edits.get("ttl"):
+        edits = {**edits, "ttl": {path: encode_duration(ttl) for path, ttl in ttls.items()}}
+    return encode_json(edits)
+
+
+def encode_option(name: str, value: Any) -> Any:
+    if name == "ttl":
+        return encode_duration(value)
+    if isinstance(value, datetime):
+        if value.utcoffset() is None:
+            raise ValueError(f"{name} has no time zone; use a time such as datetime.now(UTC)")
+        return value.isoformat()
+    return value
 
 
 def check_options(options: Mapping[str, Any]) -> Record:
@@ -51,7 +69,7 @@ def check_options(options: Mapping[str, Any]) -> Record:
             raise TypeError(f"unknown write option {name!r}")
         if name.startswith("if_") and not value:
             raise ValueError(f'{name} is empty; use if_none_match="*" to require that the key is absent')
-    return {name: value for name, value in options.items() if value not in (None, "", {})}
+    return {name: encode_option(name, value) for name, value in options.items() if value not in (None, "", {})}
 
 
 def encode_headers(options: Mapping[str, Any]) -> dict[str, str]:
@@ -66,7 +84,7 @@ def encode_headers(options: Mapping[str, Any]) -> dict[str, str]:
     return headers
 
 
-def encode_item(item: BatchItem) -> Record:
+def encode_item(item: BatchItem, *, raw: bool) -> Record:
     """Return the line of a batch request for an item."""
     options: Record = dict(item)
     verbs = options.keys() & {"get", "put", "patch", "delete"}
@@ -77,10 +95,10 @@ def encode_item(item: BatchItem) -> Record:
 
     line: Record = {"merge" if verb == "patch" else verb: "", "key_base64": b64encode(key).decode()}
     if verb == "put":
-        data, content_type = encode_value(options.pop("value"))
+        data, content_type = encode_value(options.pop("value"), raw=raw)
         line.update(base64=b64encode(data).decode(), content_type=content_type)
     elif verb == "patch":
-        line["update"] = options.pop("value")
+        line["update"] = json.loads(encode_edits(options.pop("value")))
     if verb != "get":
         line["operation"] = uuid4().hex
     return line | check_options(options)
