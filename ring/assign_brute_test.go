@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
@@ -226,8 +227,9 @@ func drawChange(t *rapid.T) AssignOptions {
 
 // Assign finds the fewest moves, and without zones also the lowest penalty for moving several replicas of a partition.
 func TestAssign_MatchesBruteForce(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		for range seeds.Draws(20) {
+	changes := seeds.Count(t, 20)
+	property.Check(t, func(t *rapid.T) {
+		for range changes {
 			o := drawChange(t)
 			compareWithBruteForce(t, o, mustAssign(t, o))
 		}

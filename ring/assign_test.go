@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 )
 
 func servingSets(d *State) [][]NodeID {
@@ -52,7 +53,7 @@ func mustAssign(t rapid.TB, o AssignOptions) [][]NodeID {
 
 // Any change of any layout gives a deterministic result that satisfies the constraints of Assign.
 func TestAssign_Invariants(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		zones := [][]string{nil, {"a", "b"}, {"a", "b", "c"}, {"a", "b", "c", "d", "e"}}[rapid.IntRange(0, 3).Draw(t, "zones")]
 		before := testMembers(rapid.IntRange(1, 9).Draw(t, "before"), zones...)
 		after := testMembers(rapid.IntRange(1, 12).Draw(t, "after"), zones...)

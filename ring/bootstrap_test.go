@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/property"
 )
 
 // For any members, each partition has as many distinct replicas and zones as possible, and each member is within one
@@ -18,7 +20,7 @@ func TestFirst_Invariants(t *testing.T) {
 	}
 	for name, weight := range weights {
 		t.Run(name, func(t *testing.T) {
-			rapid.Check(t, func(t *rapid.T) {
+			property.Check(t, func(t *rapid.T) {
 				members := drawMembers(t, 24, 6, weight)
 				q := 1 << rapid.IntRange(3, 9).Draw(t, "log q")
 				n := rapid.IntRange(1, 7).Draw(t, "n")

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files in testdata")
@@ -151,7 +152,7 @@ func TestValidate_ErrorSizeIsBounded(t *testing.T) {
 }
 
 func TestEncode_RoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		members := drawMembers(t, 12, 3, rapid.IntRange(1, maxWeight))
 		for i := range members {
 			members[i].Name = rapid.StringN(0, 40, 100).Draw(t, "name")

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 )
 
 func addStep(m Member) Step                { return Step{Verb: VerbAdd, Node: m.ID, Member: &m} }
@@ -274,7 +275,7 @@ func TestLayoutChange_InvalidEdits(t *testing.T) {
 // After any sequence of edits the state is valid, every partition is served by N members (the old or the new N while
 // that changes), and the change can be completed.
 func TestLayoutChange_Invariants(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		pool := testMembers(9, "a", "b", "c", "d")
 		d := withFormat(t, must.Get(First(firstOf(pool[:4], 16, 3)))(t), Level)
 		step := func(next *State, err error) {

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 )
 
 func drawRing(t *rapid.T) (p Position, q int) {
@@ -32,7 +33,7 @@ func TestPartition_RangesCoverRing(t *testing.T) {
 }
 
 func TestPosition_InsideItsPartition(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		p, q := drawRing(t)
 		first, last := p.Partition(q).Range(q)
 		if p < first || p > last {
@@ -42,7 +43,7 @@ func TestPosition_InsideItsPartition(t *testing.T) {
 }
 
 func TestSegment_RangesCoverPartition(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		p, q := drawRing(t)
 		first, last := p.Partition(q).Range(q)
 		width := uint64(last-first)/SegmentsPerPartition + 1
@@ -72,7 +73,7 @@ func TestPositionOf_Golden(t *testing.T) {
 }
 
 func TestPositionOf_SeparatesBucketFromKey(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		text := rapid.StringN(1, 40, 300).Draw(t, "text")
 		cut := rapid.IntRange(0, len(text)).Draw(t, "cut")
 		other := rapid.IntRange(0, len(text)).Filter(func(i int) bool { return i != cut }).Draw(t, "other")
@@ -95,7 +96,7 @@ func TestPositionOf_SpreadsSimilarKeys(t *testing.T) {
 
 // A PartitionSet behaves like a map, and survives encoding.
 func TestPartitionSet(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		const q = 256
 		draw := func(name string) (PartitionSet, map[Partition]bool) {
 			set, model := NewPartitionSet(q), map[Partition]bool{}

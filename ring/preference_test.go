@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/property"
 )
 
 // drawPreferenceLists prints "primaries | fallbacks" for every partition.
@@ -66,7 +68,7 @@ func TestPreferenceList_Golden(t *testing.T) {
 }
 
 func TestPreferenceList_HasEveryMemberOnce(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		members := drawMembers(t, 16, 3, rapid.IntRange(1, maxWeight))
 		d, err := First(firstOf(members, 1<<rapid.IntRange(3, 6).Draw(t, "log q"), rapid.IntRange(1, 5).Draw(t, "n")))
 		if err != nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/property"
 )
 
 func drawName(t *rapid.T, label string) Name {
@@ -19,7 +21,7 @@ func drawName(t *rapid.T, label string) Name {
 }
 
 func TestName_OrderAndConflictProperties(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		a, b, c := drawName(t, "a"), drawName(t, "b"), drawName(t, "c")
 		if a.Compare(b) != -b.Compare(a) || a.Compare(a) != 0 {
 			t.Errorf("%v and %v compare as %d and %d", a, b, a.Compare(b), b.Compare(a))
@@ -69,7 +71,7 @@ func TestName_String(t *testing.T) {
 }
 
 func TestMarshalText_RoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		want := struct {
 			ID   NodeID
 			Hash Hash

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 )
 
 func firstAtLevel(t testing.TB, level int, members []Member) *State {
@@ -82,7 +83,7 @@ func TestVoters_OnlyFromLevel3(t *testing.T) {
 // Whatever fails, a new set of voters has a live majority and is not changed again, and clusters of up to five members
 // keep theirs.
 func TestVoters_Stable(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		members := drawMembers(rt, 12, 4, rapid.Just(100))
 		d, health := firstAtLevel(t, 3, members), map[NodeID]int{}
 		up, failed := func(id NodeID) bool { return health[id] < 2 }, func(id NodeID) bool { return health[id] == 3 }

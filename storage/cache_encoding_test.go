@@ -48,7 +48,7 @@ func randomObject(rng *rand.Rand, policy causal.Policy) (o *causal.Object) {
 // one.
 func TestCompactEncoding_RoundTrip(t *testing.T) {
 	brief, whole := 0, 0
-	for seed := range uint64(seeds.Draws(2000)) {
+	for seed := range uint64(seeds.Count(t, 2000)) {
 		policy := []causal.Policy{causal.Siblings, causal.Siblings, causal.LWW, causal.Merge}[seed%4]
 		o := randomObject(rand.New(rand.NewPCG(seed, 0)), policy)
 		want := o.Append(nil)

@@ -34,7 +34,7 @@ type metaCacheModel struct {
 func TestMetaCache_MatchesModel(t *testing.T) {
 	for seed := range uint64(2) {
 		m := &metaCacheModel{store: openTestStore(t, vfs.NewMem(), Options{CacheBytes: 1 << 20}), rng: rand.New(rand.NewPCG(seed, 0)), objects: map[Key]*causal.Object{}}
-		for step := range seeds.Draws(1000) {
+		for step := range seeds.Count(t, 1000) {
 			k := testKey(m.rng.IntN(5))
 			policy := causal.Siblings
 			if k == testKey(0) {
@@ -269,7 +269,7 @@ func TestMetaCache_WarmedByTreeBuild(t *testing.T) {
 // Recall returns the last write that was applied before the call, or a later one.
 func TestRecall_NeverStale(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
-	writes := uint64(seeds.Draws(500))
+	writes := uint64(seeds.Count(t, 500))
 	var applied [4]atomic.Uint64 // the last applied write of each key
 	var all sync.WaitGroup
 	for i := range applied {

@@ -368,7 +368,7 @@ func (p *durableCounters) snapshot() (out [16]uint64) {
 // No acknowledged state is lost in a crash (protocol rule R2). The test simulates power failures at random moments, while writers
 // record what Commit.Wait acknowledged and readers record what they read before a barrier.
 func TestCommit_CrashLosesNothingAcknowledged(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seeds.Next(t)
 	t.Logf("seed %d", seed)
 	fs := vfs.NewCrashableMem()
 	s := openTestStore(t, fs, tinyMemTable)
@@ -380,7 +380,7 @@ func TestCommit_CrashLosesNothingAcknowledged(t *testing.T) {
 		wg.Go(func() { runBarrierReader(t, s, rand.New(rand.NewPCG(seed, uint64(w+100))), &observed, stop) })
 	}
 	rng := rand.New(rand.NewPCG(seed, 1000))
-	for crash := range seeds.Draws(30) {
+	for crash := range seeds.Count(t, 30) {
 		for target := s.Counters.Commits.Load() + rng.Int64N(200); s.Counters.Commits.Load() < target; {
 			if s.Fault.Err() != nil {
 				t.Fatal(s.Fault.Err())

@@ -101,7 +101,7 @@ func checkRecords(t *testing.T, s *Store, want []Record) {
 // A random corrupt data block is detected and repaired, and only about one block's keys are taken from other replicas.
 func TestRepair_CorruptDataBlock(t *testing.T) {
 	const keys = 300
-	seed := rand.Uint64()
+	seed := seeds.Next(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	synctest.Test(t, func(t *testing.T) {
@@ -236,7 +236,7 @@ func corruptByte(t *testing.T, fs vfs.FS, path string, part float64) {
 func TestRepair_CorruptionAtAnyOffset(t *testing.T) {
 	const keys = 100
 	whole, others := compactedFS(t, keys)
-	flips := seeds.Draws(40)
+	flips := seeds.Count(t, 40)
 	for flip := range flips + 1 {
 		part := float64(flip) / float64(flips)
 		fs := cloneFS(whole)

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -52,7 +53,7 @@ func incompressible(n int) []byte {
 
 func TestCorruption_NeverReportedAsMissing(t *testing.T) {
 	const keys = 200
-	seed := rand.Uint64()
+	seed := seeds.Next(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 5 {

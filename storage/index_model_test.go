@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
@@ -23,7 +24,7 @@ import (
 // The index matches a model of the stored keys, under every operation that can create or remove an object.
 func TestIndex_MatchesModel(t *testing.T) {
 	reduceRapidChecks(t)
-	rapid.Check(t, func(r *rapid.T) {
+	property.Check(t, func(r *rapid.T) {
 		m := &indexModel{version: 1, storeModel: &storeModel{ctx: t.Context(), fs: vfs.NewCrashableMem(), values: map[Key][]byte{}, hints: map[Key]Hint{}}}
 		m.open(r)
 		defer m.close(r)
@@ -182,7 +183,7 @@ func (m *indexModel) runOldRelease(r *rapid.T) {
 // Every object has an index entry after a power failure that interrupts concurrent puts, deletes and an index build.
 func TestIndex_CompleteAfterCrash(t *testing.T) {
 	const keys = 2 * pageRecords
-	seed := rand.Uint64()
+	seed := seeds.Next(t)
 	t.Logf("seed %d", seed)
 	fs := unindexedFS(t, keys)
 	s := openTestStore(t, fs, tinyMemTable)
@@ -202,7 +203,7 @@ func TestIndex_CompleteAfterCrash(t *testing.T) {
 	if err := s.Index.Build(t.Context(), crash); err != nil {
 		t.Error(err)
 	}
-	for range seeds.Draws(3) {
+	for range seeds.Count(t, 3) {
 		if err := crash(t.Context(), 0); err != nil {
 			t.Error(err)
 		}

@@ -254,7 +254,7 @@ func TestCheckpoint_CorruptFile(t *testing.T) {
 	saved := checkpointContents(t, fs)
 	rng := rand.New(rand.NewPCG(1, 0))
 	known := 0
-	for range seeds.Draws(20) {
+	for range seeds.Count(t, 20) {
 		raw := []byte(saved)
 		at := rng.IntN(len(raw))
 		if raw[at] ^= 1 << rng.IntN(8); rng.IntN(4) == 0 {

@@ -3,7 +3,6 @@ package storage
 import (
 	"bytes"
 	"context"
-	"flag"
 	"slices"
 	"testing"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -39,23 +39,13 @@ var (
 // store many times.
 func reduceRapidChecks(t *testing.T) {
 	t.Helper()
-	given := false
-	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "rapid.checks" })
-	if given {
-		return
-	}
-	checks := flag.Lookup("rapid.checks")
-	was := checks.Value.String()
-	if err := checks.Value.Set("40"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = checks.Value.Set(was) }) // the old value was valid
+	property.SetDefault(t, "rapid.checks", "40")
 }
 
 // A store behaves like a map under random synced writes, scans, flushes, restarts and crashes.
 func TestStore_MatchesModel(t *testing.T) {
 	reduceRapidChecks(t)
-	rapid.Check(t, func(r *rapid.T) {
+	property.Check(t, func(r *rapid.T) {
 		m := &storeModel{
 			ctx: t.Context(), fs: vfs.NewCrashableMem(), values: map[Key][]byte{}, hints: map[Key]Hint{}, records: map[string][]byte{},
 		}

@@ -104,7 +104,7 @@ func TestConnPool_Multiplexing(t *testing.T) {
 func testMultiplexing(t *testing.T, secure bool) {
 	t.Helper()
 	const callers = 32
-	each := seeds.Draws(60)
+	each := seeds.Count(t, 60)
 	var mu sync.Mutex
 	byConn, arrived, begun := make(map[string]int), 0, make(chan struct{}) // counts each caller's first put by connection
 	c := newDiscoveredClient(t, serveFront(t, secure, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

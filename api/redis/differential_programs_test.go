@@ -18,13 +18,10 @@ import (
 // Programs that are generated over the whole grammar of Lua have the same values and side effects, in the same order,
 // in the interpreter and in a real redis-server. HENGE_SEED sets the seed, and HENGE_LUA_PROGRAMS their number.
 func TestDifferential_Programs(t *testing.T) {
+	must.SkipUnlessLong(t)
 	t.Setenv("LC_ALL", "C") // Redis compares strings in its locale
 	reference := startRedis(t)
-	defaultCount := "200"
-	if must.IsLong() {
-		defaultCount = "5000"
-	}
-	count := must.Get(strconv.Atoi(cmp.Or(os.Getenv("HENGE_LUA_PROGRAMS"), defaultCount)))(t)
+	count := must.Get(strconv.Atoi(cmp.Or(os.Getenv("HENGE_LUA_PROGRAMS"), "5000")))(t)
 	seed, _ := seeds.Single()
 	g := &programGenerator{rand.New(rand.NewPCG(seed, 2)), readGrammar(t, "testdata/programs.grammar")}
 	frame := string(must.Get(os.ReadFile("testdata/programs.lua"))(t))

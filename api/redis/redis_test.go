@@ -337,7 +337,7 @@ func TestRenewal_NeverUndoesSet(t *testing.T) {
 			}
 		}
 		a, b := dial(t, nodes[0]), dial(t, nodes[1])
-		for i := range seeds.Draws(400) {
+		for i := range seeds.Count(t, 400) {
 			key := fmt.Sprint("session", i)
 			if got := a.do("SET " + key + " old EX 100"); got != "+OK" {
 				t.Fatal(got)

@@ -33,7 +33,7 @@ func dialEach(t *testing.T, nodes []*henge.Node, count int) (clients []*client) 
 func TestRenewal_RateLimiter(t *testing.T) {
 	must.SkipUnlessLong(t)
 	keys := 300
-	if must.IsLong() {
+	if must.IsLong(t) {
 		keys = 1000
 	}
 	nodes := openCluster(t)

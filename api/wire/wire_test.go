@@ -12,11 +12,12 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/replication/request"
 )
 
 func TestReceipt_RoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		count := rapid.IntRange(0, 1<<16-1)
 		r := request.Receipt{
 			Acks: count.Draw(t, "acks"), Replicas: count.Draw(t, "replicas"), Primary: count.Draw(t, "primary"),
@@ -44,7 +45,7 @@ func TestReceipt_RoundTrip(t *testing.T) {
 }
 
 func TestMeta_RoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		name := rapid.StringMatching(`[a-z0-9]*[._][a-z0-9._-]*`)
 		meta := rapid.MapOfN(name, rapid.String(), 1, 9).Draw(t, "meta")
 		text, back := wire.FormatMeta(meta), map[string]string{}
@@ -62,7 +63,7 @@ func TestMeta_RoundTrip(t *testing.T) {
 
 // Keys and values with arbitrary bytes survive JSON encoding.
 func TestLine_RoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		text := rapid.OneOf(rapid.String(), rapid.Map(rapid.SliceOf(rapid.Byte()), func(b []byte) string { return string(b) }))
 		e := request.Entry{Key: text.Draw(t, "key"), Cursor: "c"}
 		e.Value.Context, e.Value.ETag = "ctx", "tag"

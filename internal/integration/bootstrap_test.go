@@ -71,7 +71,7 @@ func TestBootstrap_IdenticalOptions(t *testing.T) {
 		"rotated seed lists and Init": func(i int, o *henge.Options) { o.Join, o.Init = rotate(i, o.Join), true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(seeds.Draws(25)) {
+			for seed := range uint64(seeds.Count(t, 25)) {
 				synctest.Test(t, func(t *testing.T) {
 					if clusters := newUniformCluster(t, seed, 3, configure).openShuffled(seed); len(clusters) != 1 || clusters[""] != 0 {
 						t.Errorf("seed %d: nodes per cluster: %v", seed, clusters)
@@ -84,7 +84,7 @@ func TestBootstrap_IdenticalOptions(t *testing.T) {
 
 // With five nodes and Expect set to 3, several subsets could bootstrap a cluster, but only one does.
 func TestBootstrap_MoreNodesThanExpected(t *testing.T) {
-	for seed := range uint64(seeds.Draws(25)) {
+	for seed := range uint64(seeds.Count(t, 25)) {
 		synctest.Test(t, func(t *testing.T) {
 			clusters := newUniformCluster(t, seed, 5, func(_ int, o *henge.Options) { o.Init, o.Expect = true, 3 }).openShuffled(seed)
 			if len(clusters) != 1 || clusters[""] != 0 {

@@ -104,7 +104,7 @@ func TestCost_ConcurrentLoad(t *testing.T) {
 		size          = 1 << 10
 	)
 	puts, forwarded, gets := 150., 210., 55.
-	if !must.IsLong() { // under the race detector, sync.Pool drops items at random
+	if !must.IsLong(t) { // under the race detector, sync.Pool drops items at random
 		puts, forwarded, gets = math.Inf(1), math.Inf(1), math.Inf(1)
 	}
 	var bytes atomic.Int64
@@ -222,7 +222,7 @@ func TestCost_NoValueRead(t *testing.T) {
 
 // Ten puts that reach their coordinator in one socket read cost as many fsyncs and socket writes as a single put.
 func TestCost_BatchedPuts(t *testing.T) {
-	if !must.IsLong() {
+	if !must.IsLong(t) {
 		t.Skip("short tests run under the race detector, which randomizes goroutine scheduling")
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a second processor would start on the first put immediately

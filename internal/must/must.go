@@ -36,7 +36,11 @@ func Get[V any](value V, err error) func(T) V {
 
 // IsLong reports whether the tests run at the full level, which HENGE_LONG=1 selects. Choosing seeds implies it, so that
 // the command that a failed simulation prints is enough to repeat the run.
-func IsLong() bool {
+//
+// It marks the test in the verbose output. After the default level, .ci/run repeats only the marked and the skipped
+// tests at the full level, so a test must not read these variables to find its level.
+func IsLong(t testing.TB) bool {
+	t.Attr("depends-on", "level")
 	return os.Getenv("HENGE_LONG")+os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != ""
 }
 
@@ -44,7 +48,7 @@ func IsLong() bool {
 // machine's speed, or need privileges or a program other than Go.
 func SkipUnlessLong(t testing.TB) {
 	t.Helper()
-	if !IsLong() {
+	if !IsLong(t) {
 		t.Skip("runs at the full level; set HENGE_LONG=1")
 	}
 }

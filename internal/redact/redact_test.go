@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/trace"
 	"github.com/hengedb/henge/ring"
@@ -21,7 +22,7 @@ func currentState() *ring.State { return state }
 
 // Whatever bytes a key has, every mention is replaced by its hash, and the surrounding text is kept.
 func TestText_AnyKey(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		piece := rapid.OneOf(rapid.SampledFrom([]string{`"`, `\`, "\n", "\xff", `" in bucket "`}), rapid.String())
 		key := "k" + strings.Join(rapid.SliceOf(piece).Draw(t, "key"), "")
 		const format = `node "n1": write %s in bucket "b": read %[1]s in bucket "b": table "7" is corrupt`

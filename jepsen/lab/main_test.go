@@ -20,8 +20,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-const longRunSkipped = "skipped: further simulation runs; set HENGE_LONG=1 for them"
-
 // coverage collects the events of a test's simulation runs, and checks that the required ones occur.
 type coverage struct {
 	Sometimes
@@ -31,18 +29,12 @@ type coverage struct {
 func requireEvents(events ...string) *coverage { return &coverage{required: events} }
 
 // overSeeds is like seeds.Over, but adds seeds while a required event is missing, and fails the test if one never
-// occurs. Runs with a single seed or with -short are exempt. Unless must.IsLong, it runs only a quarter of the seeds,
-// which are too few for all events.
+// occurs. Runs with a single seed or at the default level are exempt, because they have too few seeds for all events.
 func (c *coverage) overSeeds(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
-	if !must.IsLong() {
-		seeds.Over(t, 0, max(1, minSeeds/4), try)
-		t.Log(longRunSkipped)
-		return
-	}
 	seeds.OverUntil(t, budget, minSeeds, func() bool { return len(c.Missing(c.required...)) == 0 }, try)
 	t.Log(c.Counts())
-	if _, alone := seeds.Single(); alone {
+	if _, alone := seeds.Single(); alone || !must.IsLong(t) {
 		return
 	}
 	if missing := c.Missing(c.required...); len(missing) > 0 {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
@@ -124,6 +125,7 @@ func formatHistory(h history.History) []string {
 // hundred. The test allows one seed in ten to differ. To keep bad luck in a small sample from failing it, it adds seeds
 // while the share is lower, and then fails at five differences in 40.
 func TestRun_Deterministic(t *testing.T) {
+	must.SkipUnlessLong(t)
 	var ran, differed int
 	isReproducible := func() bool { return 10*differed <= ran }
 
@@ -148,7 +150,7 @@ func TestRun_Deterministic(t *testing.T) {
 	})
 
 	t.Logf("%d of %d seeds were reproducible", ran-differed, ran)
-	if !isReproducible() && ran >= 10 { // fewer, as with -short, say little about the share
+	if !isReproducible() && ran >= 10 { // fewer, as with HENGE_SEED, say little about the share
 		t.Errorf("%d of %d seeds differed between two runs, want at most 10%%", differed, ran)
 	}
 }

@@ -38,7 +38,7 @@ func TestSimulation_Brief(t *testing.T) {
 // returns a function that waits for that process. It does so only with HENGE_LONG, and no other choice of seeds.
 func runInSubprocess(t *testing.T, from, count int) (wait func()) {
 	t.Helper()
-	if !must.IsLong() || os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" {
+	if !must.IsLong(t) || os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != "" {
 		return func() {}
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=10m")

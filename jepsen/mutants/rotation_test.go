@@ -22,7 +22,7 @@ const (
 func isCaughtBySimulation(m Mutant) bool { return m.Package == "./jepsen/lab" }
 
 // usesChance matches the source of a test that draws random input or lets goroutines race.
-var usesChance = regexp.MustCompile(`\b(rapid|seeds|rand)\.|\.Go\(`)
+var usesChance = regexp.MustCompile(`\b(property|rapid|seeds|rand)\.|\.Go\(`)
 
 // eligibleForRotation leaves out the quick mutants, which run anyway, and those that could survive by chance.
 // Simulations stay in, because their input comes from fixed seeds.

@@ -1,7 +1,7 @@
 // Package seeds (not needed by applications) runs a randomized test with many seeds: first regression seeds that
-// failed in the past, then fresh ones. The test's time budget determines how many, unless the environment overrides it:
+// failed in the past, then fresh ones. A plain "go test" runs a few fixed seeds, and the environment selects more:
 //
-//	HENGE_LONG=1       use the full budget, and run the newest regression seed, as CI does
+//	HENGE_LONG=1       run the newest regression seed, and fresh ones for the test's time budget, as CI does
 //	HENGE_SEEDS=1000   run this many fresh seeds, however long they take
 //	HENGE_FROM=5000    start the fresh seeds at this number; the default is 1
 //	HENGE_SEED=17      run only this seed, with as much detail as the test can give

@@ -2,7 +2,7 @@ package seeds
 
 import (
 	"fmt"
-	"math"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // Single returns the seed in HENGE_SEED, if it is set. Tests can use it to print more detail for a single seed.
@@ -18,31 +20,38 @@ func Single() (seed uint64, ok bool) {
 	return seed, err == nil
 }
 
-// IsLong reports whether the environment asks for more seeds than a plain "go test" has time for, as it does in CI.
-func IsLong() bool {
-	return os.Getenv("HENGE_LONG")+os.Getenv("HENGE_SEEDS")+os.Getenv("HENGE_SEED") != ""
-}
-
 // defaultRegressionSeeds is how many regression seeds run with HENGE_LONG. The newest are used, because code
 // changes alter the run that a seed produces, so old seeds are unlikely to reproduce their bugs.
 const defaultRegressionSeeds = 1
 
-// Draws returns the number of iterations for a property test: the given number, or with -short a tenth of it, but at
-// least one.
-func Draws(all int) int {
-	if !IsLong() {
-		return max(1, all/10)
+// Count returns the number of iterations for a randomized test: the given number at the full level, and otherwise a
+// tenth of it, but at least one.
+func Count(t testing.TB, full int) int {
+	if must.IsLong(t) {
+		return full
 	}
-	return all
+	return max(1, full/10)
+}
+
+// Next returns the seed for one run of a randomized test. It is fixed at the default level and random at the full level,
+// unless HENGE_SEED sets it.
+func Next(t testing.TB) uint64 {
+	if seed, ok := Single(); ok {
+		return seed
+	}
+	if must.IsLong(t) {
+		return rand.Uint64()
+	}
+	return 1
 }
 
 // Over calls the given function with the test's regression seeds (seeds that failed in the past) and then with fresh
 // seeds. It stops at the first seed that fails, and saves that as a regression seed.
 //
-// HENGE_SEEDS sets the number of fresh seeds. If it is unset, Over continues until budget has elapsed and minSeeds have
-// run; -short divides both by ten. Unless IsLong, it uses a quarter of the budget and no regression seeds. If two
-// thirds of the timeout of go test have passed before then, it skips the rest of the test, because on a slow machine
-// fewer seeds are better than a timeout, which discards all results.
+// The default level runs a tenth of minSeeds, but at least one, and no regression seeds, so that every machine runs the
+// same seeds. At the full level, HENGE_SEEDS sets the number of fresh seeds. If it is unset, Over continues until budget
+// has elapsed and minSeeds have run. If two thirds of the timeout of go test have passed before then, it skips the rest
+// of the test, because on a slow machine fewer seeds are better than a timeout, which discards all results.
 func Over(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testing.T, seed uint64)) {
 	t.Helper()
 	OverUntil(t, budget, minSeeds, func() bool { return true }, try)
@@ -52,9 +61,9 @@ func Over(t *testing.T, budget time.Duration, minSeeds uint64, try func(t *testi
 // with a probability of 1 in 190,000.
 const maxExtraSeeds = 30
 
-// OverUntil is like Over, but runs up to 30 seeds beyond minSeeds while covered returns false, unless HENGE_SEEDS or
-// -short is set. It is for tests that require certain events: no fixed set of seeds guarantees them, because the run
-// that a seed produces changes with the code and with the machine's load.
+// OverUntil is like Over, but at the full level runs up to 30 seeds beyond minSeeds while covered returns false, unless
+// HENGE_SEEDS is set. It is for tests that require certain events: no fixed set of seeds guarantees them, because the
+// run that a seed produces changes with the code and with the machine's load.
 func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func() bool, try func(t *testing.T, seed uint64)) {
 	t.Helper()
 	if seed, ok := Single(); ok {
@@ -65,21 +74,14 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 	began := time.Now()
 	exactCount := envUint(t, "HENGE_SEEDS", 0)
 	from := envUint(t, "HENGE_FROM", 1)
-	switch {
-	case exactCount > 0:
-		budget = math.MaxInt64
-		minSeeds = exactCount
-	case !IsLong():
-		budget /= 10
-		minSeeds = max(1, minSeeds/10)
-	}
-
-	// HENGE_SEEDS runs all regression seeds, HENGE_LONG only the newest, and a plain test run none.
 	regressions := loadRegressionSeeds(t)
-	if !IsLong() {
-		budget /= 4
+	if !must.IsLong(t) {
+		exactCount = max(1, minSeeds/10)
 		regressions = nil
-	} else if exactCount == 0 {
+	}
+	if exactCount > 0 {
+		minSeeds = exactCount
+	} else {
 		regressions = regressions[max(0, len(regressions)-defaultRegressionSeeds):]
 	}
 
@@ -104,7 +106,7 @@ func OverUntil(t *testing.T, budget time.Duration, minSeeds uint64, covered func
 		case time.Since(began) < budget:
 			return true
 		}
-		return IsLong() && done < minSeeds+maxExtraSeeds && !covered()
+		return done < minSeeds+maxExtraSeeds && !covered()
 	}
 
 	for _, seed := range regressions {

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"github.com/hengedb/henge/internal/must"
 )
 
 func TestParseSeeds_OnePerLine(t *testing.T) {
@@ -18,8 +16,20 @@ func TestParseSeeds_OnePerLine(t *testing.T) {
 	}
 }
 
+// Neither the time budget nor missing events add seeds at the default level.
+func TestOverUntil_DefaultLevelHasFixedSeeds(t *testing.T) {
+	for _, name := range []string{"HENGE_LONG", "HENGE_SEED", "HENGE_SEEDS", "HENGE_FROM"} {
+		t.Setenv(name, "")
+	}
+	var got []uint64
+	OverUntil(t, time.Second, 30, func() bool { return false }, func(_ *testing.T, seed uint64) { got = append(got, seed) })
+	if !slices.Equal(got, []uint64{1, 2, 3}) {
+		t.Errorf("ran %d seeds, want seeds 1 to 3", len(got))
+	}
+}
+
 func TestOverUntil_AddsSeedsUntilCovered(t *testing.T) {
-	must.SkipUnlessLong(t)
+	t.Setenv("HENGE_LONG", "1")
 	t.Setenv("HENGE_SEED", "")
 	for _, c := range []struct {
 		exact        string
@@ -42,6 +52,7 @@ func TestOver_SkipsNearTimeout(t *testing.T) {
 	}
 	t.Setenv("HENGE_SEED", "")
 	t.Setenv("HENGE_SEEDS", "")
+	t.Setenv("HENGE_LONG", "1")
 	defer func(actual time.Time) { processStart = actual }(processStart)
 	ran, returned := 0, false
 	t.Run("slow", func(t *testing.T) {

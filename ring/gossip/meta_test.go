@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -68,7 +69,7 @@ func TestMeta_FormatLevel(t *testing.T) {
 func TestMeta_RoundTrip(t *testing.T) {
 	text := rapid.StringN(0, 30, 60)
 	number := rapid.Uint64()
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		want := ring.Peer{
 			ID: ring.NodeID(rapid.Uint64Min(1).Draw(t, "id")), Nonce: number.Draw(t, "nonce"), Leaving: rapid.Bool().Draw(t, "leaving"),
 			Name: text.Draw(t, "name"), Zone: text.Draw(t, "zone"), HTTP: text.Draw(t, "http"), RPC: text.Draw(t, "rpc"),

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/property"
 )
 
 func TestEpoch_LowestPropagates(t *testing.T) {
@@ -59,7 +61,7 @@ func TestEpoch_OrderAndEncoding(t *testing.T) {
 }
 
 func TestNarrow_KeepsOnlySiblingDots(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		o := anyObject(rapid.SampledFrom([]Policy{Siblings, LWW}).Draw(t, "policy")).Draw(t, "object")
 		if o == nil {
 			return

@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/property"
+	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // The value ranges are small so that generated objects often collide.
@@ -89,8 +92,8 @@ func forEachPolicy(t *testing.T, law func(t *rapid.T, policy Policy)) {
 	t.Helper()
 	for name, policy := range map[string]Policy{"siblings": Siblings, "lww": LWW} {
 		t.Run(name, func(t *testing.T) {
-			for range batches {
-				rapid.Check(t, func(r *rapid.T) { law(r, policy) })
+			for range seeds.Count(t, batches) {
+				property.Check(t, func(r *rapid.T) { law(r, policy) })
 			}
 		})
 	}

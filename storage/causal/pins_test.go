@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/property"
 )
 
 // history creates versions with increasing dots and timestamps.
@@ -55,7 +57,7 @@ func liveValues(o *Object) string {
 // A client writes sequentially. Some first attempts reach an isolated node, and either copy may be repeated. Whenever
 // those nodes return, the key shows the last write and a concurrent one, and nothing else.
 func TestPin_HiddenCopiesStayReplaced(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		h := history{policy: Siblings}
 		concurrent := h.put(nil, 9, "z")
 		var current *Object

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/hengedb/henge/internal/property"
 )
 
 func expiringValue(policy Policy) *Object {
@@ -33,7 +35,7 @@ func TestReclaimed_Join(t *testing.T) {
 
 // Join stays a semilattice over any mix of writes, renewals and reclaimed copies.
 func TestReclaimed_IsSemilattice(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		policy := rapid.SampledFrom([]Policy{Siblings, LWW}).Draw(t, "policy")
 		pool := []*Object{expiringValue(policy)}
 		draw := func() *Object { return pool[rapid.IntRange(0, len(pool)-1).Draw(t, "object")] }

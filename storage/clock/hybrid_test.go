@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -104,7 +105,7 @@ type restartModel struct {
 
 // The clock never goes backwards under random wall clock jumps and crashes.
 func TestHybrid_MonotonicAcrossRestarts(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		d := &restartModel{wall: manualClock{now: unixMilli(1_000_000)}}
 		d.clock = NewHybrid(&d.wall, 0)
 		d.saved, _ = d.clock.NeedsExtension()

@@ -161,7 +161,7 @@ func checkPreset(t *testing.T, events []string, drawSeed func(seed uint64) confi
 	if drawSeed(1).causal != nil {
 		events = append(events, "available: causal judged")
 	}
-	if isSingleSeed || !must.IsLong() {
+	if isSingleSeed || !must.IsLong(t) {
 		events = nil
 	}
 

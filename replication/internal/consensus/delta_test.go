@@ -12,6 +12,7 @@ import (
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -30,7 +31,7 @@ func largeState(t testing.TB, count, partitions int) *ring.State {
 
 func TestDelta_RoundTrip(t *testing.T) {
 	text := rapid.SliceOf(rapid.SampledFrom([]byte("ab}")))
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		base, target := text.Draw(t, "base"), text.Draw(t, "target")
 		if got, err := applyDelta(base, encodeDelta(base, target)); err != nil || !bytes.Equal(got, target) {
 			t.Fatalf("got %q, %v", got, err)

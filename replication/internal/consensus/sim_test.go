@@ -424,7 +424,7 @@ func runSeeds(t *testing.T, run func(t *testing.T, seed uint64, trace bool) simC
 	_, single := seeds.Single()
 	var sum simCounts
 	seeds.Over(t, simBudget, 20, func(t *testing.T, seed uint64) { sum.add(run(t, seed, single)) })
-	if !single && must.IsLong() { // a few seeds may not cover every event
+	if !single && must.IsLong(t) { // a few seeds may not cover every event
 		t.Logf("%+v", sum)
 		sum.requireCoverage(t)
 	}

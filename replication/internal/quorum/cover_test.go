@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -26,7 +27,7 @@ func TestCover_UsesFewNodes(t *testing.T) {
 // Whichever nodes fail or are slow, a cover is met exactly when every partition has a quorum of its own replicas. It
 // sends no unnecessary request, and does not give up while another replica could respond.
 func TestCover_QuorumPerPartition(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		nodes := []ring.NodeID{1, 2, 3, 4, 5, 6, 7}[:rapid.IntRange(1, 7).Draw(t, "nodes")]
 		partitions := 1 << rapid.IntRange(0, 7).Draw(t, "partitions")
 		needs, replicas := make([]int, partitions), make([][]ring.NodeID, partitions)

@@ -166,7 +166,7 @@ func (c *counterSim) runGCRound(t *testing.T) {
 }
 
 func TestCounter_ExactUnderRetriesAndFolds(t *testing.T) {
-	worlds, duplicates, folds, longest := seeds.Draws(10), 0, 0, 0
+	worlds, duplicates, folds, longest := seeds.Count(t, 10), 0, 0, 0
 	for seed := range uint64(worlds) {
 		c := &counterSim{r: rand.New(rand.NewPCG(seed, 1))}
 		ts := new(causal.Stamp)

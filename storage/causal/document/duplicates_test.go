@@ -140,7 +140,7 @@ func TestDuplicates_NoResurrectionInRandomHistories(t *testing.T) {
 	}
 	const items = 100
 	duplicates, removals := 0, 0
-	for seed := range uint64(seeds.Draws(20)) {
+	for seed := range uint64(seeds.Count(t, 20)) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		nodes := [3]*testReplica{newReplica(1), newReplica(2), newReplica(3)}
 		nodes[1].clock, nodes[2].clock = nodes[0].clock, nodes[0].clock

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -46,7 +47,7 @@ func TestRestore_KeepsFieldExpiry(t *testing.T) {
 		`{"set":{"n":10}}`, `{"inc":{"n":1}}`, `{"inc":{"n":-5}}`,
 		`{"set":{"s":["z","a"]}}`, `{"add":{"s":["a"]}}`, `{"add":{"s":["b",{"k":1}]}}`,
 	}
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		source := newReplica(1)
 		for range rapid.IntRange(1, 10).Draw(rt, "updates") {
 			source.actor = causal.Actor(rapid.IntRange(1, 3).Draw(rt, "actor"))

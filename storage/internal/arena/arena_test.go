@@ -24,7 +24,7 @@ func TestCache_ReturnsLatestValue(t *testing.T) {
 		c := newTestCache(t, 0)
 		last := map[string][]byte{}
 		kept := 0
-		for step := range seeds.Draws(40_000) {
+		for step := range seeds.Count(t, 40_000) {
 			name := fmt.Appendf(nil, "name-%d", rng.IntN(8000))
 			value := bytes.Repeat([]byte{byte(step), byte(step >> 8), byte(step >> 16)}, rng.IntN(60))
 			switch rng.IntN(10) {

@@ -22,9 +22,7 @@ func TestRuntimeOverlay_FixesGoroutineOrder(t *testing.T) {
 	}
 
 	overlay := must.Get(writeRuntimeOverlay(t.Context(), ".", dir))(t)
-	if !must.IsLong() {
-		t.Skip("the patches apply; compiling the runtime requires HENGE_LONG=1")
-	}
+	must.SkipUnlessLong(t) // the patches apply, but compiling the runtime takes a minute
 
 	binary := filepath.Join(dir, "scheduler.test")
 	must.Do(t, compileTest(t.Context(), ".", "./testdata/scheduler", overlay, binary))

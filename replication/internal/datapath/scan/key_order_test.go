@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/ring"
@@ -15,7 +16,7 @@ import (
 // Merging pages yields every key once and in order, in either direction, however the replicas' keys differ and
 // wherever their pages are truncated.
 func TestKeyOrder_MergePages(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		const partitions = 8
 		state := &ring.State{Partitions: partitions}
 		keys := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-c]{1,4}`), 0, 40, rapid.ID).Draw(t, "keys")
