@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"errors"
+	"math"
 	"net/http"
 	"strconv"
 	"sync/atomic"
@@ -30,26 +31,33 @@ const (
 	maxReadingAge     = 10 * time.Minute
 	// driftDivisor allows for our monotonic clock to drift by 500 ppm, which is the most that NTP corrects.
 	driftDivisor = 2000
+	// minSuspend is the least lead of the wall clock over the monotonic clock that we take for a suspend.
+	minSuspend = time.Second
 )
 
-// clockReading relates the cluster time to Client.now. It never depends on the local wall clock. The response that
+// clockReading relates the cluster time to Client.now. The local wall clock can only invalidate it. The response that
 // carried it took time to arrive, so it errs towards deadlines that pass sooner than the client assumes.
 type clockReading struct {
 	origin atomic.Int64 // the cluster time at which Client.now was 0, in Unix nanoseconds; 0 if unknown
 	at     atomic.Int64 // when it was received
+	wallAt atomic.Int64 // the same on the wall clock, in Unix nanoseconds
 }
 
 func (r *clockReading) set(clusterMillis int64, now time.Duration) {
 	r.origin.Store(time.UnixMilli(clusterMillis).Add(-now).UnixNano())
 	r.at.Store(int64(now))
+	r.wallAt.Store(time.Now().UnixNano())
 }
 
-// ageAt returns the age of the reading, which is too high for any use if there is none.
+// ageAt returns the age of the reading, which is too high for any use if there is none or if it precedes a suspend. A
+// new write would otherwise count that suspend in its own age.
 func (r *clockReading) ageAt(now time.Duration) time.Duration {
-	if r.origin.Load() == 0 {
+	age := now - time.Duration(r.at.Load())
+	wallAge := time.Since(time.Unix(0, r.wallAt.Load()))
+	if r.origin.Load() == 0 || wallAge > age+minSuspend {
 		return maxReadingAge
 	}
-	return now - time.Duration(r.at.Load())
+	return age
 }
 
 // learnTime records the cluster time from a response header that has just arrived, and the latency of its attempt.
@@ -77,6 +85,7 @@ type attemptParams struct {
 	began         time.Duration
 	left          time.Duration // see call.timeLeft
 	isRetry       bool          // an earlier attempt may have stored the write
+	suspended     time.Duration // how much more cluster time than monotonic time has passed since the first attempt
 	sendsDeadline bool
 	deadline      int64 // in Unix milliseconds of cluster time; 0 makes the node reject the attempt and report the time
 }
@@ -86,7 +95,8 @@ func (p attemptParams) addHeaders(o *operation, add func(name, value string)) {
 		add(wire.AttemptDeadline, strconv.FormatInt(p.deadline, 10))
 	}
 	if p.isRetry && o.writesKeys() {
-		add(wire.RetryAge, strconv.FormatInt(time.Since(o.firstSent).Milliseconds(), 10))
+		age := time.Since(o.firstSent) + p.suspended
+		add(wire.RetryAge, strconv.FormatInt(min(age.Milliseconds(), math.MaxUint32), 10))
 	}
 }
 
@@ -107,10 +117,16 @@ func (cl *call) newAttempt(n *node) attemptState {
 		return t
 	}
 
+	// The monotonic clock stops during a suspend. The age and the deadline come from one reading, so that an attempt
+	// that understates its age has also expired.
+	origin := reading.origin.Load()
+	cl.op.clockOrigin = cmp.Or(cl.op.clockOrigin, origin)
+	t.suspended = time.Duration(max(origin-cl.op.clockOrigin, 0))
+
 	// The drift can have either sign, so allow for it once in the deadline and once more in the wait for it.
 	drift := age / driftDivisor
 	t.window = min(cl.windowFor(n)+drift, time.Until(cl.deadline), request.MaxTimeout)
-	t.deadline = time.Unix(0, reading.origin.Load()).Add(now + t.window).UnixMilli()
+	t.deadline = time.Unix(0, origin).Add(now + t.window).UnixMilli()
 	t.liveUntil = now + t.window + drift
 	return t
 }
@@ -137,6 +153,20 @@ func (cl *call) awaitExpiry() error {
 		return cl.c.sleep(cl.ctx, wait)
 	}
 	return nil
+}
+
+// mayHideCopy reports whether an attempt's rejection may be that of a second copy, which a proxy has sent after the
+// deadline because it lost its connection to the node that received the first. Such a rejection does not prove that
+// nothing was stored.
+func (cl *call) mayHideCopy(t *attemptState, r *reply) bool {
+	isFrame := t.progress.x != nil && t.progress.x.sent // proxies can only tunnel frames
+	if r == nil || t.deadline == 0 || isFrame {
+		return false
+	}
+
+	// A response without the time comes from a node that has not checked the deadline.
+	mayBeLate := r.header[wire.Time] == nil && cl.c.now() >= t.liveUntil
+	return errors.Is(t.err, request.ErrAttemptExpired) || mayBeLate && request.Retryable(t.err)
 }
 
 // canResend reports whether the latest attempt has only missed its deadline, which is no failure of its node.

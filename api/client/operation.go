@@ -22,6 +22,8 @@ import (
 type operation struct {
 	firstSent time.Time // when the first attempt of a write or batch was sent; otherwise zero
 	isRetry   bool      // an earlier call may have stored the write
+	// clockOrigin is clockReading.origin at the first attempt with a deadline, or 0 before that.
+	clockOrigin int64
 
 	name          string // operation name, for error messages
 	bucket, key   string

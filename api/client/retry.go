@@ -285,6 +285,8 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	if t.progress.dropped || t.progress.sends.Load() > 1 {
 		cl.outcomeUnknown = cl.op.write
 		t.isRetry = t.isRetry || t.progress.dropped // net/http's own resends lack Retry-Age
+	} else if cl.mayHideCopy(t, a.reply) {
+		cl.outcomeUnknown = true
 	} else if neverSent(a.err) || request.OutcomeOf(a.err) != request.Unknown {
 		t.liveUntil = 0
 	}
