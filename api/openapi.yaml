@@ -1861,6 +1861,7 @@ components:
         reclaim_early: {description: Free the space of expired values promptly even if they have only one replica., type: boolean}
         quota_bytes: {description: "Size from which writes that would grow the bucket fail with `quota_exceeded`. Absent if there is no quota.", type: integer, format: int64}
         coordinator: {description: "The replica that coordinates writes: `zone:NAME` or `nearest`. Omitted for the default, which spreads the role evenly.", type: string}
+        restored: {description: "Identifies the backup that was last restored into the bucket, from which `henge restore --catch-up` continues. Its format may change.", type: string}
       unevaluatedProperties: false
     Grant:
       type: object
@@ -1908,6 +1909,7 @@ components:
         reclaim_early: {description: Requires format level 3., type: boolean}
         quota_bytes: {description: "0 removes the quota. Requires format level 3.", type: integer, format: int64, minimum: 0}
         coordinator: {description: "`zone:NAME`, `nearest` (for `lww` and `merge` buckets) or `default`. Requires format level 3.", type: string}
+        restored: {description: "Reserved for `henge restore`. Requires format level 6.", type: string, maxLength: 255}
       unevaluatedProperties: false
     Settings:
       type: object

@@ -22,7 +22,7 @@ func (st *State) WithBuckets(buckets ...Bucket) (*State, error) {
 		if _, exists := st.Bucket(b.Name); exists {
 			return nil, fmt.Errorf("bucket %q exists", b.Name)
 		}
-		if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(*b, ""), st.checkSpaceSettings(*b), st.checkLinearizable(*b)); err != nil {
+		if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(*b, ""), st.checkSpaceSettings(*b), st.checkLinearizable(*b), st.checkRestored(*b)); err != nil {
 			return nil, err
 		}
 		if b.Policy == PolicyMerge {
@@ -58,7 +58,7 @@ func (st *State) WithBucketSet(b Bucket) (*State, error) {
 	if b.Linearizable != current.Linearizable {
 		return nil, fmt.Errorf("bucket %q has linearizable=%t, which cannot be changed", b.Name, current.Linearizable)
 	}
-	if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(b, current.Coordinator), st.checkSpaceSettings(b), st.checkLinearizable(b)); err != nil {
+	if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(b, current.Coordinator), st.checkSpaceSettings(b), st.checkLinearizable(b), st.checkRestored(b)); err != nil {
 		return nil, err
 	}
 
@@ -94,6 +94,16 @@ func (st *State) checkLinearizable(b Bucket) error {
 	return fmt.Errorf("bucket %q is linearizable, so it cannot have %s", b.Name, weakening)
 }
 
+func (st *State) checkRestored(b Bucket) error {
+	if b.Restored == "" {
+		return nil
+	}
+	if err := checkText(b.Restored); err != nil {
+		return fmt.Errorf("bucket %q: restored: %w", b.Name, err)
+	}
+	return st.checkLevel(formatlevel.RestoreRecords, "the bucket property restored")
+}
+
 // WithoutBucket returns the next cluster state, with a bucket dropped, after which all of its data is Discarded. A
 // later bucket of the same name has a different Generation and is unaffected. The default bucket always exists, so
 // dropping it recreates it at once, empty and with the same settings.
@@ -107,6 +117,7 @@ func (st *State) WithoutBucket(name string) (*State, error) {
 		next.Dropped = next.Version
 		if name == DefaultBucket {
 			next.Buckets[i].Generation = next.Version
+			next.Buckets[i].Restored = ""
 			if next.Buckets[i].Changes != 0 {
 				next.Buckets[i].Changes = next.Version
 			}

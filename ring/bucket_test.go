@@ -1,11 +1,13 @@
 package ring
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 )
 
@@ -120,6 +122,24 @@ func TestWithoutBucket(t *testing.T) {
 	}
 	if _, err := d.WithoutBucket("none"); err == nil || !strings.Contains(err.Error(), "does not exist") {
 		t.Errorf("unknown bucket: %v", err)
+	}
+}
+
+// The record of a restore needs its format level, is bounded, and does not outlive the data that it describes.
+func TestBucket_Restored(t *testing.T) {
+	b := Bucket{Name: DefaultBucket, Policy: PolicySiblings, Restored: "a backup"}
+	if _, err := limitedState(t, 1, formatlevel.RestoreRecords-1).WithBucketSet(b); !errors.Is(err, ErrLevel) {
+		t.Errorf("below its level: got %v, want ErrLevel", err)
+	}
+
+	state := must.Get(limitedState(t, 1, formatlevel.RestoreRecords).WithBucketSet(b))(t)
+	if emptied, _ := must.Get(state.WithoutBucket(DefaultBucket))(t).Bucket(DefaultBucket); emptied.Restored != "" {
+		t.Errorf("the dropped default bucket keeps the record %q", emptied.Restored)
+	}
+
+	b.Restored = strings.Repeat("x", 256)
+	if _, err := state.WithBucketSet(b); err == nil {
+		t.Error("a record of 256 bytes was accepted")
 	}
 }
 

@@ -201,6 +201,8 @@ type Bucket struct {
 	// RecreatedMillis is the cluster time at which a linearizable bucket was created, if a dropped bucket may have had its
 	// name, and otherwise 0. A write that began earlier may have been stored in that bucket.
 	RecreatedMillis int64 `json:"recreated_ms,omitempty"`
+	// Restored identifies the backup that was last restored into the bucket completely. Only "henge restore" interprets it.
+	Restored string `json:"restored,omitempty"`
 }
 
 // Limits of a value's time to live. A shorter TTL could elapse before a slow put is acknowledged, and a longer one

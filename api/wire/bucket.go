@@ -30,6 +30,8 @@ type Bucket struct {
 	QuotaBytes   int64 `json:"quota_bytes,omitempty"` // the size from which the bucket rejects puts; 0 means no limit
 	// Linearizable makes every request to a key take effect at one instant, and need a majority of its replicas.
 	Linearizable bool `json:"linearizable,omitempty"`
+	// Restored is not a setting, but the record from which "henge restore --catch-up" continues. Its format may change.
+	Restored string `json:"restored,omitempty"`
 }
 
 // Buckets lists all buckets, sorted by name.
@@ -44,7 +46,7 @@ func BucketOf(b ring.Bucket) Bucket {
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
 		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext, Coordinator: b.Coordinator, QuotaBytes: b.QuotaBytes,
 		TTL: request.FormatTTL(cmp.Or(time.Duration(b.TTLMillis)*time.Millisecond, request.NoTTL)), Changes: b.Changes != 0, ReclaimEarly: b.ReclaimEarly,
-		Linearizable: b.Linearizable,
+		Linearizable: b.Linearizable, Restored: b.Restored,
 	}
 }
 
@@ -64,6 +66,7 @@ type BucketChange struct {
 	Coordinator    *string `json:"coordinator,omitempty"`  // "nearest", "zone:NAME", or "default" or empty for the default
 	QuotaBytes     *int64  `json:"quota_bytes,omitempty"`  // 0 removes the quota
 	Linearizable   *bool   `json:"linearizable,omitempty"` // immutable; implies the policy lww and strict
+	Restored       *string `json:"restored,omitempty"`     // reserved for "henge restore"
 }
 
 // Apply returns b with the change applied. It fails with request.ErrBadValue if the policy, a quorum or the TTL is
@@ -82,6 +85,7 @@ func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
 		b.Policy = *c.Policy
 	}
 	setIfPresent(&b.Owner, c.Owner)
+	setIfPresent(&b.Restored, c.Restored)
 	setIfPresent(&b.Strict, c.Strict)
 	setIfPresent(&b.ReclaimEarly, c.ReclaimEarly)
 	setIfPresent(&b.QuotaBytes, c.QuotaBytes)

@@ -103,3 +103,9 @@ const (
 	// BodyChecksums allows the operation IDs for which package opid replaces the body by its checksum.
 	BodyChecksums = 5
 )
+
+// Level 6 is that of the next release.
+const (
+	// RestoreRecords lets a bucket record the backup that was restored into it.
+	RestoreRecords = 6
+)

@@ -54,6 +54,7 @@ func (op *Operator) CreateBucket(ctx context.Context, b ring.Bucket) (ring.Bucke
 		// Compare only the properties that the caller chooses.
 		b.Generation = existing.Generation
 		b.RecreatedMillis = existing.RecreatedMillis
+		b.Restored = existing.Restored
 		if b.Changes != 0 && existing.Changes != 0 {
 			b.Changes = existing.Changes
 		}
