@@ -1857,6 +1857,7 @@ components:
         linearizable: {description: "Every request to a key is linearizable, and needs a majority of its primaries. Immutable. Omitted if false.", type: boolean}
         require_context: {description: Reject puts that have no causal context., type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
+        ttl_scope: {description: "`document` if the documents of a `merge` bucket expire as a whole. Omitted for the default, `field`.", type: string}
         changes: {description: Enables the bucket's change feed., type: boolean}
         reclaim_early: {description: Free the space of expired values promptly even if they have only one replica., type: boolean}
         quota_bytes: {description: "Size from which writes that would grow the bucket fail with `quota_exceeded`. Absent if there is no quota.", type: integer, format: int64}
@@ -1906,6 +1907,7 @@ components:
         require_context: {type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {type: boolean}
+        ttl_scope: {description: "What a TTL applies to in a `merge` bucket: the fields that a write sets, or the whole document. `document` requires format level 6.", enum: [field, document]}
         reclaim_early: {description: Requires format level 3., type: boolean}
         quota_bytes: {description: "0 removes the quota. Requires format level 3.", type: integer, format: int64, minimum: 0}
         coordinator: {description: "`zone:NAME`, `nearest` (for `lww` and `merge` buckets) or `default`. Requires format level 3.", type: string}

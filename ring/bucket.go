@@ -22,7 +22,7 @@ func (st *State) WithBuckets(buckets ...Bucket) (*State, error) {
 		if _, exists := st.Bucket(b.Name); exists {
 			return nil, fmt.Errorf("bucket %q exists", b.Name)
 		}
-		if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(*b, ""), st.checkSpaceSettings(*b), st.checkLinearizable(*b), st.checkRestored(*b)); err != nil {
+		if err := st.checkBucketSettings(*b, Bucket{}); err != nil {
 			return nil, err
 		}
 		if b.Policy == PolicyMerge {
@@ -58,7 +58,7 @@ func (st *State) WithBucketSet(b Bucket) (*State, error) {
 	if b.Linearizable != current.Linearizable {
 		return nil, fmt.Errorf("bucket %q has linearizable=%t, which cannot be changed", b.Name, current.Linearizable)
 	}
-	if err := errors.Join(st.checkCounts(b.R, b.W), st.checkCoordinator(b, current.Coordinator), st.checkSpaceSettings(b), st.checkLinearizable(b), st.checkRestored(b)); err != nil {
+	if err := st.checkBucketSettings(b, current); err != nil {
 		return nil, err
 	}
 
@@ -92,6 +92,26 @@ func (st *State) checkLinearizable(b Bucket) error {
 		return st.checkLevel(formatlevel.Linearizable, "a linearizable bucket")
 	}
 	return fmt.Errorf("bucket %q is linearizable, so it cannot have %s", b.Name, weakening)
+}
+
+// checkBucketSettings validates the settings b that replace current, which is zero for a new bucket.
+func (st *State) checkBucketSettings(b, current Bucket) error {
+	return errors.Join(
+		st.checkCounts(b.R, b.W), st.checkCoordinator(b, current.Coordinator), st.checkSpaceSettings(b),
+		st.checkLinearizable(b), st.checkRestored(b), st.checkTTLScope(b),
+	)
+}
+
+func (st *State) checkTTLScope(b Bucket) error {
+	switch {
+	case b.TTLScope == "":
+		return nil
+	case b.TTLScope != TTLScopeDocument:
+		return fmt.Errorf("ttl_scope %.20q: want %s or %s", b.TTLScope, TTLScopeField, TTLScopeDocument)
+	case b.Policy != PolicyMerge:
+		return fmt.Errorf("ttl_scope %s requires the policy %s, but bucket %q has %s, whose values always expire as a whole", b.TTLScope, PolicyMerge, b.Name, b.Policy)
+	}
+	return st.checkLevel(formatlevel.DocumentExpiry, "the bucket setting ttl_scope")
 }
 
 func (st *State) checkRestored(b Bucket) error {

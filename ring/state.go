@@ -203,7 +203,15 @@ type Bucket struct {
 	RecreatedMillis int64 `json:"recreated_ms,omitempty"`
 	// Restored identifies the backup that was last restored into the bucket completely. Only "henge restore" interprets it.
 	Restored string `json:"restored,omitempty"`
+	// TTLScope is TTLScopeDocument, or "" for TTLScopeField.
+	TTLScope string `json:"ttl_scope,omitempty"`
 }
+
+// What the TTL of a write applies to in a bucket with PolicyMerge.
+const (
+	TTLScopeField    = "field"    // the fields that it writes; the default
+	TTLScopeDocument = "document" // the whole document, including the fields that later updates write
+)
 
 // Limits of a value's time to live. A shorter TTL could elapse before a slow put is acknowledged, and a longer one
 // would approach the range of time.Duration.

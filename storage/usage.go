@@ -57,8 +57,9 @@ type partitionUsage struct {
 // only the metadata of o, which may be nil.
 func LiveSize(k Key, o *causal.Object, now int64) BucketSize {
 	var keys, bytes int64
-	for i := 0; o != nil && i < len(o.Siblings); i++ {
-		s := &o.Siblings[i]
+	siblings := o.EffectiveSiblings()
+	for i := range siblings {
+		s := &siblings[i]
 		if s.Tombstone || s.Expiry != 0 && s.Expiry <= now {
 			continue
 		}

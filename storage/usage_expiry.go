@@ -40,8 +40,9 @@ func (part *partitionUsage) segmentAt(segment ring.Segment) *segmentExpiry {
 func (u *Usage) noteExpiriesLocked(part *partitionUsage, segment ring.Segment, bucket unique.Handle[BucketID], o *causal.Object) {
 	isWatched := u.watched[bucket.Value()]
 	isMixed := !o.IsDeletedOrExpiring()
-	for i := range o.Siblings {
-		s := &o.Siblings[i]
+	siblings := o.EffectiveSiblings()
+	for i := range siblings {
+		s := &siblings[i]
 		if s.Tombstone || s.Expiry == 0 {
 			continue
 		}

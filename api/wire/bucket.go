@@ -32,6 +32,8 @@ type Bucket struct {
 	Linearizable bool `json:"linearizable,omitempty"`
 	// Restored is not a setting, but the record from which "henge restore --catch-up" continues. Its format may change.
 	Restored string `json:"restored,omitempty"`
+	// TTLScope is "document" if the documents of a merge bucket expire as a whole, and empty if their fields expire separately.
+	TTLScope string `json:"ttl_scope,omitempty"`
 }
 
 // Buckets lists all buckets, sorted by name.
@@ -46,7 +48,7 @@ func BucketOf(b ring.Bucket) Bucket {
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
 		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext, Coordinator: b.Coordinator, QuotaBytes: b.QuotaBytes,
 		TTL: request.FormatTTL(cmp.Or(time.Duration(b.TTLMillis)*time.Millisecond, request.NoTTL)), Changes: b.Changes != 0, ReclaimEarly: b.ReclaimEarly,
-		Linearizable: b.Linearizable, Restored: b.Restored,
+		Linearizable: b.Linearizable, Restored: b.Restored, TTLScope: b.TTLScope,
 	}
 }
 
@@ -67,6 +69,7 @@ type BucketChange struct {
 	QuotaBytes     *int64  `json:"quota_bytes,omitempty"`  // 0 removes the quota
 	Linearizable   *bool   `json:"linearizable,omitempty"` // immutable; implies the policy lww and strict
 	Restored       *string `json:"restored,omitempty"`     // reserved for "henge restore"
+	TTLScope       *string `json:"ttl_scope,omitempty"`    // for the policy merge: "document", or "field" or empty for the default
 }
 
 // Apply returns b with the change applied. It fails with request.ErrBadValue if the policy, a quorum or the TTL is
@@ -92,6 +95,10 @@ func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
 	setIfPresent(&b.RequireContext, c.RequireContext)
 	if setIfPresent(&b.Coordinator, c.Coordinator); b.Coordinator == request.Default.String() {
 		b.Coordinator = ""
+	}
+	setIfPresent(&b.TTLScope, c.TTLScope)
+	if b.TTLScope == ring.TTLScopeField {
+		b.TTLScope = ""
 	}
 	if c.Sync != nil {
 		b.Unsynced = !*c.Sync

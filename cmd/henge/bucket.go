@@ -37,6 +37,7 @@ type bucketFlags struct {
 	owner, r, w                  string
 	strict, sync, requireContext bool
 	policy, ttl, coordinator     string
+	ttlScope                     string
 	changes, reclaimEarly        bool
 	linearizable                 bool
 	quota                        int64
@@ -52,12 +53,14 @@ func (f *bucketFlags) addMutable(cmd *cobra.Command) {
 	flags.BoolVar(&f.sync, "sync", true, "acknowledge writes only after fsync")
 	flags.BoolVar(&f.requireContext, "require-context", false, "reject puts that do not carry the context of a read")
 	flags.StringVar(&f.ttl, "ttl", "none", "default time to live of values, such as 90s or 30d, or none")
+	flags.StringVar(&f.ttlScope, "ttl-scope", ring.TTLScopeField, "what a TTL applies to in a merge bucket: field (the fields that a write sets) or document (all fields, which then expire together)")
 	flags.BoolVar(&f.changes, "changes", false, "enable the change feed, for henge watch and other consumers")
 	flags.BoolVar(&f.reclaimEarly, "reclaim-early", false, "free the space of expired values promptly even on a single node, where a wrong clock could then destroy live values")
 	flags.Func("quota", "reject puts once the bucket holds about this `size`, such as 500MiB or 2GB, or none", f.parseQuota)
 	flags.StringVar(&f.coordinator, "coordinator", "default", "replica that coordinates writes: zone:NAME (one in that zone), nearest (for lww and merge buckets), or default (spread evenly)")
 
 	completeFlag(cmd, "coordinator", "default", ring.CoordinatorNearest, ring.CoordinatorZonePrefix)
+	completeFlag(cmd, "ttl-scope", ring.TTLScopeField, ring.TTLScopeDocument)
 	completeFlag(cmd, "r", "default", "one", "quorum", "all")
 	completeFlag(cmd, "w", "default", "one", "quorum", "all")
 }
@@ -85,6 +88,7 @@ func (f *bucketFlags) toChange() client.BucketChange {
 	assignIfSet(f.isSet("strict"), &c.Strict, &f.strict)
 	assignIfSet(f.isSet("sync"), &c.Sync, &f.sync)
 	assignIfSet(f.isSet("ttl"), &c.TTL, &f.ttl)
+	assignIfSet(f.isSet("ttl-scope"), &c.TTLScope, &f.ttlScope)
 	assignIfSet(f.isSet("require-context"), &c.RequireContext, &f.requireContext)
 	assignIfSet(f.isSet("changes"), &c.Changes, &f.changes)
 	assignIfSet(f.isSet("reclaim-early"), &c.ReclaimEarly, &f.reclaimEarly)
@@ -108,6 +112,7 @@ func (a *app) bucketCreate() *cobra.Command {
 		Long: `Creates a bucket, which requires a majority of the voters. If the bucket already exists, the
 command changes nothing, and fails if one of the given settings differs.`,
 		Example: `  henge bucket create carts --owner shop
+  henge bucket create baskets --policy merge --ttl 30d --ttl-scope document
   henge bucket create stock --linearizable
   henge bucket create views --policy lww --w one --sync=false`,
 		Args: exactArgs("a bucket name"),
@@ -120,6 +125,7 @@ command changes nothing, and fails if one of the given settings differs.`,
 		if err != nil {
 			return wrapError("bucket create", args[0], err)
 		}
+		a.suggestTTLScope(&f, b)
 		return a.showBucket(b)
 	})
 
@@ -150,10 +156,21 @@ conflict policy cannot be changed.`,
 		if err != nil {
 			return wrapError("bucket set", args[0], err)
 		}
+		a.suggestTTLScope(&f, b)
 		return a.showBucket(b)
 	})
 	f.addMutable(cmd)
 	return cmd
+}
+
+// suggestTTLScope prints a note if the command has given a merge bucket a default TTL without choosing its scope.
+func (a *app) suggestTTLScope(f *bucketFlags, b client.BucketProperties) {
+	hasNewTTL := f.isSet("ttl") && b.TTL != request.FormatTTL(request.NoTTL)
+	hasScope := f.isSet("ttl-scope") || b.TTLScope != ""
+	if b.Policy == ring.PolicyMerge && hasNewTTL && !hasScope {
+		a.notef("note: each field expires separately, so a document that is in use loses its older fields; "+
+			"to expire documents as a whole: henge bucket set %s --ttl-scope document", b.Name)
+	}
 }
 
 func (a *app) bucketShow() *cobra.Command {

@@ -108,4 +108,6 @@ const (
 const (
 	// RestoreRecords lets a bucket record the backup that was restored into it.
 	RestoreRecords = 6
+	// DocumentExpiry allows the bucket setting ttl_scope, and the expiry entries in its documents.
+	DocumentExpiry = 6
 )

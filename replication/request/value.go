@@ -65,7 +65,7 @@ type Sibling struct {
 	Size        int               // the length of the data in bytes, even if Data was not requested
 	Data        []byte            // the value itself; nil if it was not requested
 
-	// FieldExpiry lists the fields of a document that expire before it does, as a JSON array. Only scans and change feeds
+	// FieldExpiry lists the fields of a document that have their own expiry, as a JSON array. Only scans and change feeds
 	// with values set it, from format level 4, so that backups can restore these times.
 	FieldExpiry []byte `json:",omitempty"`
 }

@@ -63,7 +63,7 @@ func (o *Object) At(e Epoch) *Object {
 // IsDeletedOrExpiring reports whether every sibling is a tombstone or has an expiry, so that the object will eventually
 // be eligible for garbage collection.
 func (o *Object) IsDeletedOrExpiring() bool {
-	return o != nil && !slices.ContainsFunc(o.Siblings, func(s Sibling) bool { return !s.Tombstone && s.Expiry == 0 })
+	return o != nil && !slices.ContainsFunc(o.EffectiveSiblings(), func(s Sibling) bool { return !s.Tombstone && s.Expiry == 0 })
 }
 
 // IsPrunable reports whether GC can shrink the object, because it has pins or lists actors without a sibling. It

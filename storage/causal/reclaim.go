@@ -6,7 +6,7 @@ import "slices"
 // expires, in Unix milliseconds. The size is 0 if some value never expires, and for a JSON CRDT, whose entries are
 // identified by their values.
 func (o *Object) ExpiringBytes() (size int, expiry int64) {
-	if !o.IsDeletedOrExpiring() || o.Policy == Merge {
+	if o == nil || o.Policy == Merge || !o.IsDeletedOrExpiring() {
 		return 0, 0
 	}
 	for i := range o.Siblings {

@@ -8,12 +8,19 @@ import (
 
 // Live returns the siblings that are visible to a read at the given time, in Unix milliseconds. It omits tombstones and
 // expired siblings. If two coordinators applied the same operation, at most one of the versions is returned, and among
-// siblings with equal content only the newest. The caller must not modify the result.
+// siblings with equal content only the newest. A document's expiry entries are applied, but not returned. The caller
+// must not modify the result.
 func (o *Object) Live(now int64) []Sibling {
 	if o == nil {
 		return nil
 	}
 	isDead := func(s Sibling) bool { return s.Tombstone || s.Expiry != 0 && s.Expiry <= now }
+	if lifetimes := o.Lifetimes(); lifetimes != nil {
+		return slices.DeleteFunc(slices.Clone(o.Siblings), func(s Sibling) bool {
+			return isDead(s) || s.ContentType == ExpiryEntry || IsExpired(lifetimes.DocumentExpiry(&s), now)
+		})
+	}
+
 	live := o.dedupeOps()
 	if slices.ContainsFunc(live, isDead) {
 		live = slices.DeleteFunc(slices.Clone(live), isDead)

@@ -128,8 +128,9 @@ func (gc *Collector) saveHorizon() {
 // lastExpiry returns the latest expiry among an object's siblings, in Unix milliseconds, or 0 if none has one. That
 // includes the tombstones of reclaimed values, whose grace period thus begins at their expiry.
 func lastExpiry(o *causal.Object) (last int64) {
-	for i := range o.Siblings {
-		if s := &o.Siblings[i]; !s.Tombstone || o.Policy != causal.Merge {
+	siblings := o.EffectiveSiblings()
+	for i := range siblings {
+		if s := &siblings[i]; !s.Tombstone || o.Policy != causal.Merge {
 			last = max(last, s.Expiry)
 		}
 	}

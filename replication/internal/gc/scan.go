@@ -148,6 +148,9 @@ func (b *candidateBatch) considerObject(p ring.Partition, record storage.Record,
 		return nil
 	}
 
+	// A document that is renewed for as long as it is in use must not accumulate counters.
+	prune = prune || fold && !isDead(record.Object, result.now.UnixMilli())
+
 	// The grace period runs from the last write, and for an expired value also from its expiry.
 	wait := record.Object.MaxStamp().Time().Add(grace).Sub(result.now)
 	if !prune {

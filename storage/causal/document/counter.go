@@ -33,7 +33,7 @@ func (n *node) increment(w *Writer, by json.RawMessage) error {
 	if prev >= 0 {
 		e.sum = n.entries[prev].sum
 		e.ops = n.entries[prev].ops
-		e.Expiry = n.entries[prev].Expiry
+		e.inheritExpiry(&n.entries[prev], w)
 		n.entries = slices.Delete(n.entries, prev, prev+1)
 	}
 	if w.Expiry != 0 {
@@ -46,6 +46,18 @@ func (n *node) increment(w *Writer, by json.RawMessage) error {
 	e.encode()
 	n.entries = append(n.entries, e)
 	return nil
+}
+
+// inheritExpiry gives a counter the expiry of the entry that it replaces. An expiry from before the document expired as
+// a whole must not turn into an explicit field TTL, which no renewal would extend.
+func (e *entry) inheritExpiry(old *entry, w *Writer) {
+	switch {
+	case old.HasWriteTime() || old.Expiry == 0 || w.Expiry != 0:
+		e.Expiry = old.Expiry
+	case w.documentExpiry == nil:
+		e.Expiry = old.Expiry
+		e.Meta = nil
+	}
 }
 
 // normalizeInteger rewrites a stored number such as 30.0 or 3e1 as 30 before it is incremented, because reads in all
@@ -65,6 +77,7 @@ func (n *node) normalizeInteger(w *Writer) {
 	n.dropEntries(func(e *entry) bool { return e.Dot == old.Dot })
 	e := w.newEntry(entry{Sibling: causal.Sibling{ContentType: kindRegister, Expiry: old.Expiry}, path: n.path, json: strconv.AppendInt(nil, value, 10)})
 	e.Stamp = old.Stamp
+	e.Meta = old.Meta
 	e.encode()
 	n.entries = append(n.entries, e)
 }
@@ -110,6 +123,14 @@ func Foldable(o *causal.Object, counters int) bool {
 	if o == nil || o.Policy != causal.Merge || len(o.Siblings) < counters {
 		return false
 	}
+
+	// The counters of an expired document must not be added to those of its successor.
+	lifetimes := o.Lifetimes()
+	first := lifetimes.DocumentExpiry(&o.Siblings[0])
+	if slices.ContainsFunc(o.Siblings, func(s causal.Sibling) bool { return lifetimes.DocumentExpiry(&s) != first }) {
+		return false
+	}
+
 	perPath := make(map[path]int)
 	for i := range o.Siblings {
 		if e, err := decodeEntry(o.Siblings[i]); err == nil && e.isFoldable() {
@@ -121,8 +142,8 @@ func Foldable(o *causal.Object, counters int) bool {
 	return false
 }
 
-// isFoldable reports whether e is a counter that GC may merge with those of other actors. Expiring counters are not
-// merged, because they disappear anyway.
+// isFoldable reports whether e is a counter that GC may merge with those of other actors. A counter with its own expiry
+// is not merged, because the result would miss a concurrent renewal.
 func (e *entry) isFoldable() bool { return e.isCounter() && e.Expiry == 0 }
 
 // Shrink compacts a CRDT document at the end of a GC round. It merges the counter entries of actors that are not in
@@ -156,6 +177,10 @@ func foldCounters(o *causal.Object, liveActors []causal.Actor, epoch causal.Epoc
 	for _, s := range o.Siblings {
 		if s.Tombstone {
 			return nil, nil
+		}
+		if s.ContentType == causal.ExpiryEntry {
+			next.Siblings = append(next.Siblings, s)
+			continue
 		}
 		e, err := decodeEntry(s)
 		if err != nil {
@@ -198,7 +223,7 @@ func newFold(retired, others []entry, epoch causal.Epoch) (f entry, ok bool) {
 	}
 	slices.SortFunc(retired, func(a, b entry) int { return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), a.Dot.Compare(b.Dot)) })
 	last := retired[len(retired)-1]
-	f = entry{Sibling: causal.Sibling{ContentType: kindFold, Stamp: last.Stamp, Op: last.Op}, path: last.path, sum: sum.Int64()}
+	f = entry{Sibling: causal.Sibling{ContentType: kindFold, Stamp: last.Stamp, Op: last.Op, Meta: last.Meta}, path: last.path, sum: sum.Int64()}
 	actorHash := fnv.New64a()
 	write := func(n uint64) { _, _ = actorHash.Write(binary.BigEndian.AppendUint64(nil, n)) } // hash writes never fail
 	write(epoch.Number)
@@ -214,6 +239,17 @@ func newFold(retired, others []entry, epoch causal.Epoch) (f entry, ok bool) {
 	f.trimOps(others, nil) // the GC round has proved that no other copy exists
 	f.encode()
 	return f, true
+}
+
+// copyOps adds the recent increments of the given counters to e's deduplication list, each once.
+func (e *entry) copyOps(counters []entry) {
+	for i := range counters {
+		for _, op := range counters[i].ops {
+			if !e.listsOp(op.id) {
+				e.ops = append(e.ops, op)
+			}
+		}
+	}
 }
 
 // Knows returns the client's causal context, extended to account for GC. GC may have merged counter entries into one

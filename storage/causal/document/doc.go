@@ -13,6 +13,7 @@
 //	m set member  n|"/coupons"      "X"                     the entries of the same member
 //	c counter     n|"/items/apple"  2 and its operations    the entry of the same actor
 //	f fold        n|"/items/apple"  dots, then as counter   nothing; see Shrink
+//	e expiry      none                                      the document's expiry entries; see causal.Lifetimes
 //
 // n| is a uvarint length prefix. After the path, a register or member contains JSON. A counter contains its sum,
 // followed by the latest operations in that sum, each as 8 bytes of operation ID and a delta. Sums and deltas are
@@ -25,4 +26,7 @@
 // Concurrent writes can leave entries of different types at one path, and a read returns the type that was written
 // last. Counters are added to a register that holds an integer, and members are appended to a register that holds an
 // array.
+//
+// Each entry can have its own expiry. A renewal changes that in place, or replaces only the expiry entry if the document
+// expires as a whole. Either way it creates no entry with contents, so it cannot undo or repeat a concurrent write.
 package document

@@ -11,13 +11,17 @@ import (
 )
 
 // Document is a decoded JSON CRDT: a tree of entries, indexed by path.
-type Document struct{ root node }
+type Document struct {
+	root         node
+	pastExpiries []causal.Sibling // the expiry entries of the key's earlier documents; see loadExpired
+}
 
 // node holds the entries at one path, and a child for each field below it.
 type node struct {
 	name     string
 	path     path
 	entries  []entry
+	expired  []entry // see loadExpired
 	children []*node
 	byName   map[string]*node // index of a prefix of children, maintained by find
 }
@@ -92,6 +96,14 @@ func (n *node) forEachEntry(visit func(*entry)) {
 	}
 }
 
+// forEachNode visits n and every node below it.
+func (n *node) forEachNode(visit func(*node)) {
+	visit(n)
+	for _, sub := range n.children {
+		sub.forEachNode(visit)
+	}
+}
+
 // isEmpty reports whether the subtree at n has no entries.
 func (n *node) isEmpty() bool {
 	return len(n.entries) == 0 && !n.hasFields()
@@ -105,6 +117,7 @@ func (n *node) hasFields() bool {
 // dropEntries removes the entries of n itself, not of its children, that match the predicate.
 func (n *node) dropEntries(replaced func(*entry) bool) {
 	n.entries = slices.DeleteFunc(n.entries, func(e entry) bool { return replaced(&e) })
+	n.expired = slices.DeleteFunc(n.expired, func(e entry) bool { return replaced(&e) })
 }
 
 // dropSubtree is like dropEntries for the whole subtree at n. It also removes children that become empty.
@@ -113,7 +126,7 @@ func (n *node) dropSubtree(replaced func(*entry) bool) {
 	for _, sub := range n.children {
 		sub.dropSubtree(replaced)
 	}
-	n.children = slices.DeleteFunc(n.children, (*node).isEmpty)
+	n.children = slices.DeleteFunc(n.children, func(sub *node) bool { return len(sub.entries)+len(sub.expired)+len(sub.children) == 0 })
 	n.byName = nil
 }
 
@@ -135,17 +148,34 @@ func Edit(o *causal.Object, write causal.Write, w *Writer, change func(*Document
 	if err != nil {
 		return nil, err
 	}
+
+	// A document that has an expiry entry keeps expiring as a whole, whatever this node knows of the bucket's setting.
+	lifetimes := o.Lifetimes()
+	w.ExpiresWhole = w.ExpiresWhole || lifetimes != nil
 	w.stored = o
+	if err := d.loadExpired(w); err != nil {
+		return nil, err
+	}
+
 	nextDot := w.Mint
 	w.Mint = func() (causal.Dot, causal.Stamp, error) {
 		dot, ts, err := nextDot()
 		write.Dot, write.Stamp = dot, ts
 		return dot, ts, err
 	}
-	if err := errors.Join(change(d), w.err); err != nil {
+	if err := change(d); err != nil {
 		return nil, err
 	}
-	if write.Dot == (causal.Dot{}) { // a write that only removes entries still needs a dot, so that a retry is recognized
+
+	hidden := d.keptExpired(lifetimes)
+	if w.ExpiresWhole && !d.root.isEmpty() {
+		hidden = append(hidden, d.newExpiryEntry(w, live))
+	}
+	if w.err != nil {
+		return nil, w.err
+	}
+
+	if write.Dot == (causal.Dot{}) { // a write that only removes or renews still needs a dot, so that a retry is recognized
 		if _, _, err := w.Mint(); err != nil {
 			return nil, err
 		}
@@ -154,7 +184,7 @@ func Edit(o *causal.Object, write causal.Write, w *Writer, change func(*Document
 	if err := w.checkGrowth(live, siblings); err != nil {
 		return nil, err
 	}
-	return o.Edit(write, siblings), nil
+	return o.Edit(write, append(siblings, hidden...)), nil
 }
 
 // checkGrowth rejects a write that grows a document beyond the limits. Merging can exceed them, so an oversized

@@ -1,75 +1,119 @@
 package document
 
 import (
-	"cmp"
-	"slices"
+	"encoding/binary"
+	"math"
 
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// latestExpiry returns the time at which the last entry expires, or 0 for never. Reads report it as the document's
-// expiry.
-func (d *Document) latestExpiry() (last int64) {
-	forever := false
-	d.root.forEachEntry(func(e *entry) { last, forever = max(last, e.Expiry), forever || e.Expiry == 0 })
-	if forever {
-		return 0
+// Never is the Writer.Expiry of an update that removes the document's expiry, which 0 would keep.
+const Never = math.MaxInt64
+
+// Expiry returns the expiry that reads report for the document in o, given its live entries, or 0 for never. Without an
+// expiry entry, that is when the last entry expires.
+func Expiry(o *causal.Object, live []causal.Sibling) (last int64) {
+	lifetimes := o.Lifetimes()
+	for i := range live {
+		expiry := live[i].Expiry
+		if lifetimes != nil {
+			expiry = lifetimes.DocumentExpiry(&live[i])
+		}
+		if expiry == 0 {
+			return 0
+		}
+		last = max(last, expiry)
 	}
 	return last
 }
 
-// renewAll sets the expiry of every entry that w has seen to w.Expiry. The entries are rewritten in timestamp order, so
-// that the visible value does not change.
-func (d *Document) renewAll(w *Writer) {
-	var old []entry
-	d.root.dropSubtree(func(e *entry) bool {
-		stale := w.mayReplace(e) && e.Expiry != w.Expiry
-		if stale {
-			old = append(old, *e)
+// latestExpiry returns the latest of the entries' own expiries, or 0 if some entry has none.
+func (d *Document) latestExpiry() int64 { return Expiry(nil, d.Siblings()) }
+
+// takeExpiry interprets w.Expiry for a write that sets an expiry or removes it. Afterwards, w.Expiry is the expiry of
+// new entries, which is 0 if they expire with their document.
+func (w *Writer) takeExpiry() {
+	if w.Expiry == Never {
+		w.Expiry = 0
+	}
+	if w.ExpiresWhole {
+		w.documentExpiry = new(w.Expiry)
+		w.Expiry = 0
+	}
+}
+
+// renewEntries gives w.Expiry to the selected entries that w has seen. It skips those that were written for a document
+// that expires as a whole, because an expiry of theirs is an explicit field TTL.
+func (d *Document) renewEntries(w *Writer, isSelected func(*entry) bool) {
+	d.root.forEachEntry(func(e *entry) {
+		if w.mayReplace(e) && !e.HasWriteTime() && e.Expiry != w.Expiry && isSelected(e) {
+			w.renew(e, w.Expiry)
 		}
-		return stale
 	})
-	slices.SortFunc(old, func(a, b entry) int { return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), a.Dot.Compare(b.Dot)) })
-	counters := make(map[path][]entry)
-	for _, e := range old {
-		if e.isCounter() {
-			counters[e.path] = append(counters[e.path], e)
-		}
-	}
-	for _, e := range old {
-		n := d.nodeAt(e.path)
-		same := counters[e.path]
-		switch {
-		case !e.isCounter():
-			w.addEntry(n, e.ContentType, e.json)
-		case e.Dot == same[len(same)-1].Dot:
-			n.rewriteCounters(same, w)
-		}
+}
+
+// renewalBase lifts a time in Unix milliseconds above all but one in a million random 64-bit numbers.
+const renewalBase = 0xfffff << 44
+
+// renew changes an entry's expiry. The entry keeps its dot, timestamp and value, so a concurrent write replaces or
+// removes it exactly as if it had not been renewed.
+//
+// Of two siblings with the same dot, causal.Join in every release prefers the higher operation ID. We therefore store
+// the time of the renewal in the ID's second half, which neither counters nor removal markers use.
+func (w *Writer) renew(e *entry, expiry int64) {
+	revision := max(binary.BigEndian.Uint64(e.Op[8:])+1, renewalBase|uint64(w.Now))
+	binary.BigEndian.PutUint64(e.Op[8:], revision)
+
+	e.Expiry = expiry
+	if w.ExpiresWhole {
+		e.SetWriteTime(w.Now)
 	}
 }
 
-// rewriteCounters replaces several counters with one that has w's expiry. The new counter inherits their lists of
-// recent increments, so that reads still count an increment once if another actor has applied it too.
-func (n *node) rewriteCounters(counters []entry, w *Writer) {
-	sum := (&node{entries: counters}).counterTotal()
-	if !sum.IsInt64() { // these counters overflow int64 when summed alone, so leave them unmerged
-		n.entries = append(n.entries, counters...)
-		return
-	}
-	e := w.newEntry(entry{Sibling: causal.Sibling{ContentType: kindCounter, Expiry: w.Expiry}, path: n.path, sum: sum.Int64()})
-	e.copyOps(counters)
-	e.trimOps(n.entries, w.stored)
-	e.encode()
-	n.entries = append(n.entries, e)
-}
+// newExpiryEntry returns the expiry entry that replaces those of the document, whose entries were live before the write.
+//
+// A write that keeps the expiry copies it, so that its entries still expire if they survive a concurrent delete. The
+// copy has the original's timestamp, and so loses against any renewal that this replica has missed.
+func (d *Document) newExpiryEntry(w *Writer, live []causal.Sibling) causal.Sibling {
+	s := w.newEntry(entry{Sibling: causal.Sibling{ContentType: causal.ExpiryEntry}}).Sibling
 
-// copyOps adds the recent increments of the given counters to e's deduplication list, each once.
-func (e *entry) copyOps(counters []entry) {
-	for i := range counters {
-		for _, op := range counters[i].ops {
-			if !e.listsOp(op.id) {
-				e.ops = append(e.ops, op)
-			}
+	// Find when the document began, and when its expiry was set. A new document has had none since the key was deleted.
+	lifetimes := w.stored.Lifetimes()
+	since := w.Now
+	var setAt causal.Stamp
+	for _, old := range siblingsOf(w.stored) {
+		isCurrent := !old.Tombstone && len(live) > 0 && !causal.IsExpired(lifetimes.EntryExpiry(&old), w.Now)
+		if isCurrent {
+			since = min(since, old.WriteTime())
+		}
+		if isCurrent && old.ContentType == causal.ExpiryEntry || old.Tombstone && len(live) == 0 {
+			setAt = max(setAt, old.Stamp)
 		}
 	}
+	s.SetWriteTime(since)
+
+	if w.documentExpiry != nil {
+		s.Expiry = *w.documentExpiry
+	} else {
+		s.Stamp = setAt
+		s.Op = causal.OpID{} // a pin must not mistake setAt for the time of this operation
+		if lifetimes != nil {
+			s.Expiry = Expiry(w.stored, live)
+		}
+	}
+
+	// An entry that was written while the clocks were ahead would pass for part of a later document.
+	d.root.forEachEntry(func(e *entry) {
+		if causal.IsExpired(s.Expiry, e.WriteTime()) {
+			w.renew(e, e.Expiry)
+		}
+	})
+	return s
+}
+
+func siblingsOf(o *causal.Object) []causal.Sibling {
+	if o == nil {
+		return nil
+	}
+	return o.Siblings
 }

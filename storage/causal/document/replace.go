@@ -9,7 +9,8 @@ import (
 
 // Replace implements a put of a whole JSON object as a diff against what the client had read. An unchanged field keeps
 // its entries, so that concurrent updates to it are not lost. A number with increments that the client has not seen is
-// left alone. If w.Expiry differs from the expiry that the client read, it applies to all fields.
+// left alone. If w.Expiry differs from the expiry that the client read, it applies to all fields, except to explicit
+// field TTLs in a document that expires as a whole.
 func (d *Document) Replace(value []byte, w *Writer) error {
 	if err := Check(value); err != nil {
 		return err
@@ -30,10 +31,15 @@ func (d *Document) Replace(value []byte, w *Writer) error {
 	if err := input.addValue("", value); err != nil {
 		return err
 	}
+
+	requested := w.Expiry
+	w.takeExpiry()
+	d.dropExpired(w)
 	d.root.replaceObject(&seen.root, value, w)
-	if seen.latestExpiry() != w.Expiry {
-		d.renewAll(w)
-	}
+
+	// Entries that already have the requested expiry give it up if the document now stores it.
+	isNewExpiry := seen.latestExpiry() != requested
+	d.renewEntries(w, func(e *entry) bool { return isNewExpiry || e.Expiry == requested })
 	return w.err
 }
 

@@ -1,11 +1,13 @@
 package document
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"math/big"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -36,8 +38,16 @@ type part struct {
 // FieldExpiry describes the fields that expire, wholly or in part, before their document does. The result is a JSON
 // array with all parts of these fields, because each element of a set and each node's share of a counter has its own
 // expiry. It is nil if there are no such fields.
-func FieldExpiry(live []causal.Sibling) ([]byte, error) {
-	if !slices.ContainsFunc(live, func(s causal.Sibling) bool { return s.Expiry != live[0].Expiry }) {
+func FieldExpiry(live []causal.Sibling) ([]byte, error) { return FieldExpiryIn(nil, live) }
+
+// FieldExpiryIn is FieldExpiry for the live entries of o. If the document expires as a whole, it lists every field TTL,
+// because one that ends after the document's takes effect once the document is renewed.
+func FieldExpiryIn(o *causal.Object, live []causal.Sibling) ([]byte, error) {
+	var implied int64
+	if o.Lifetimes() == nil {
+		implied = Expiry(o, live)
+	}
+	if !slices.ContainsFunc(live, func(s causal.Sibling) bool { return s.Expiry != implied }) {
 		return nil, nil
 	}
 
@@ -45,7 +55,7 @@ func FieldExpiry(live []causal.Sibling) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	parts := d.root.appendExpiring(nil, d.latestExpiry())
+	parts := d.root.appendExpiring(nil, implied)
 	if parts == nil {
 		return nil, nil
 	}
@@ -114,8 +124,7 @@ func (n *node) visibleParts(typ valueType, documentExpiry int64) []part {
 	return parts
 }
 
-// restore replaces the document with a snapshot. Unlike Replace, it rewrites unchanged fields too, because their expiry
-// may differ.
+// restore replaces the document with a snapshot. Unlike Replace, it also sets the expiry of each field.
 func (d *Document) restore(s *Snapshot, w *Writer) error {
 	if err := Check(s.Document); err != nil {
 		return err
@@ -128,20 +137,60 @@ func (d *Document) restore(s *Snapshot, w *Writer) error {
 	}
 
 	w.isRestore = true
-	d.root.dropSubtree(w.mayReplace)
-	d.root.writeValue(w, compactJSON(s.Document))
+	restored := &Document{}
+	restored.root.writeValue(w, compactJSON(s.Document))
 
 	// The listed fields consist of their parts instead of the value that was just written.
 	for _, p := range parts {
 		if err := p.validate(); err != nil {
 			return err
 		}
-		d.nodeAt(p.Path).dropEntries(func(e *entry) bool { return e.Op == w.Op })
+		restored.nodeAt(p.Path).entries = nil
 	}
 	for i, p := range parts {
-		w.addPart(d.nodeAt(p.Path), p, i)
+		w.addPart(restored.nodeAt(p.Path), p, i)
 	}
+
+	restored.root.reuseUnchanged(&d.root, w)
+	d.root.dropSubtree(w.mayReplace)
+	restored.root.forEachEntry(func(e *entry) {
+		n := d.nodeAt(e.path)
+		n.entries = append(n.entries, *e)
+	})
 	return nil
+}
+
+// reuseUnchanged replaces the new entries in the subtree at n by the stored ones wherever they have the same value.
+// A new entry would undo a concurrent write to that field, or be added to a counter that it already includes.
+func (n *node) reuseUnchanged(stored *node, w *Writer) {
+	for _, sub := range n.children {
+		if old := stored.find(sub.name); old != nil {
+			sub.reuseUnchanged(old, w)
+		}
+	}
+
+	if len(n.entries) == 0 || n.hasFields() || stored.hasFields() {
+		return
+	}
+	hasUnseen := slices.ContainsFunc(stored.entries, func(e entry) bool { return !w.mayReplace(&e) })
+	if hasUnseen || !bytes.Equal(n.appendJSON(nil), stored.appendJSON(nil)) {
+		return
+	}
+
+	// If the parts of the value expire at different times, the stored entries must already agree with them.
+	typ, _ := n.visibleType()
+	expiry := n.entries[0].Expiry
+	isUniform := !slices.ContainsFunc(n.entries, func(e entry) bool { return e.Expiry != expiry })
+	if !isUniform && !reflect.DeepEqual(n.visibleParts(typ, 0), stored.visibleParts(typ, 0)) {
+		return
+	}
+
+	n.entries = slices.Clone(stored.entries)
+	for i := range n.entries {
+		if isUniform {
+			w.renew(&n.entries[i], expiry)
+		}
+	}
 }
 
 // validate rejects a part that no document can have.

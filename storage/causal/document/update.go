@@ -133,9 +133,15 @@ type Writer struct {
 	Now    int64           // Unix milliseconds
 	Expiry int64           // expiry of new entries in Unix milliseconds; 0 means never
 
-	stored    *causal.Object // the object that is being edited
-	err       error          // first error from Mint
-	isRestore bool           // the write restores a Snapshot, so higher size limits apply
+	// ExpiresWhole applies Expiry to the document instead of its new entries. It requires format level 6.
+	ExpiresWhole bool
+	// Grace is how long expired entries are kept, in case another replica has renewed them.
+	Grace time.Duration
+
+	documentExpiry *int64         // nil unless the write sets or removes the expiry of a document that expires as a whole
+	stored         *causal.Object // the object that is being edited
+	err            error          // first error from Mint
+	isRestore      bool           // the write restores a Snapshot, so higher size limits apply
 }
 
 // mayReplace reports whether the write may overwrite or remove entry e, because the client had read it. Concurrently
@@ -151,6 +157,9 @@ func (w *Writer) newEntry(e entry) entry {
 	e.Dot = dot
 	e.Stamp = ts
 	e.Op = w.Op
+	if w.ExpiresWhole {
+		e.SetWriteTime(w.Now)
+	}
 	return e
 }
 
@@ -162,16 +171,22 @@ func (w *Writer) addEntry(n *node, kind string, value []byte) {
 }
 
 // Apply applies an update from ParseUpdate, which has checked its size and depth. w.Expiry applies to the entries that
-// the update writes. If the update neither writes nor removes anything, it applies to the whole document instead.
+// the update writes. If the update neither writes nor removes anything, it is a renewal, and applies to all entries.
+// With w.ExpiresWhole it always applies to the document, and 0 keeps the document's expiry.
 func (d *Document) Apply(u *Update, w *Writer) error {
+	setsExpiry := w.Expiry != 0 || u.Restore != nil
+	if setsExpiry {
+		w.takeExpiry()
+	}
+
 	writes, nextDot := false, w.Mint
 	w.Mint = func() (causal.Dot, causal.Stamp, error) {
 		writes = true
 		return nextDot()
 	}
 	err := d.apply(u, w)
-	if w.Expiry != 0 && !writes && !u.Removes() {
-		d.renewAll(w)
+	if setsExpiry && !writes && !u.Removes() {
+		d.renewEntries(w, func(*entry) bool { return true })
 	}
 	return errors.Join(err, w.err)
 }

@@ -26,7 +26,11 @@ func Buckets(w io.Writer, buckets []wire.Bucket, usage request.Usage) error {
 		if b.Linearizable {
 			strict = "linearizable"
 		}
-		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, strict, yesNo(b.Sync), context, orDash(b.TTL), yesNo(b.Changes), orDash(b.Coordinator), quota}, used[b.Name]...))
+		ttl := orDash(b.TTL)
+		if b.TTLScope != "" {
+			ttl += "/" + b.TTLScope
+		}
+		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, strict, yesNo(b.Sync), context, ttl, yesNo(b.Changes), orDash(b.Coordinator), quota}, used[b.Name]...))
 	}
 	return Table(w, rows)
 }

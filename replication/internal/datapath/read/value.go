@@ -27,7 +27,7 @@ func (rp *Path) ToValue(state *ring.State, bucket ring.Bucket, key storage.Key, 
 		return value, nil
 	}
 	if bucket.Policy == ring.PolicyMerge {
-		rendered, err := renderDocument(live)
+		rendered, err := renderDocument(o, live)
 		value.ETag = ETagOf(live)
 		value.Siblings = []request.Sibling{rendered}
 		return value, err
@@ -54,7 +54,7 @@ func (rp *Path) ToListedValue(state *ring.State, bucket ring.Bucket, key storage
 	live := o.Live(rp.ClusterTime.Time())
 	value, err := rp.ToValue(state, bucket, key, o)
 	if err == nil && len(value.Siblings) > 0 {
-		value.Siblings[0].FieldExpiry, err = document.FieldExpiry(live)
+		value.Siblings[0].FieldExpiry, err = document.FieldExpiryIn(o, live)
 	}
 	return value, err
 }
@@ -107,24 +107,17 @@ func ETagOf(live []causal.Sibling) string {
 }
 
 // renderDocument merges the live entries of a document into the single value that a read returns.
-func renderDocument(live []causal.Sibling) (request.Sibling, error) {
+func renderDocument(o *causal.Object, live []causal.Sibling) (request.Sibling, error) {
 	data, err := document.Show(live)
 	if err != nil {
 		return request.Sibling{}, fmt.Errorf("%w: %w", request.ErrCorrupt, err)
 	}
 	sibling := request.Sibling{ID: ETagOf(live), ContentType: "application/json", Size: len(data), Data: data}
-	forever := false
+	sibling.Expires = expiryTime(document.Expiry(o, live))
 	for i := range live {
 		if at := live[i].Stamp.Time(); at.After(sibling.Modified) {
 			sibling.Modified = at
 		}
-		if at := expiryTime(live[i].Expiry); at.After(sibling.Expires) {
-			sibling.Expires = at
-		}
-		forever = forever || live[i].Expiry == 0
-	}
-	if forever {
-		sibling.Expires = time.Time{}
 	}
 	return sibling, nil
 }

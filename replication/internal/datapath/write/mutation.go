@@ -23,7 +23,8 @@ type dotSource = func(seen causal.Context) (causal.Dot, causal.Stamp, error)
 type mutation struct {
 	req     *writeRequest
 	bucket  ring.Bucket
-	now     time.Time // the cluster time
+	now     time.Time     // the cluster time
+	grace   time.Duration // the cluster's grace period
 	epoch   causal.Epoch
 	nextDot dotSource
 
@@ -126,7 +127,7 @@ func (m *mutation) checkConditions(current *causal.Object, live []causal.Sibling
 	if isValueUnknown && needsValue {
 		return placement.NoReplicaError(req.key, "a fallback node")
 	}
-	return cmp.Or(m.checkExpiry(current.Revision()), req.checkPreconditions(live))
+	return cmp.Or(m.checkExpiry(current.Revision()), req.checkPreconditions(live), req.checkDocumentExpiry(current, live))
 }
 
 // checkNotExpired rejects a value that would already be expired when stored. It must be called after the check for a
@@ -156,6 +157,16 @@ func (m *mutation) checkExpiry(stored causal.Revision) error {
 		return nil
 	}
 	return errExpiryChanged
+}
+
+// checkDocumentExpiry evaluates the IfExpires precondition for a document, whose ETag a renewal does not change either.
+func (req *writeRequest) checkDocumentExpiry(current *causal.Object, live []causal.Sibling) error {
+	want := req.options.IfExpires
+	isDocument := len(live) > 0 && current.Policy == causal.Merge
+	if want != nil && isDocument && document.Expiry(current, live) != expiryMillis(*want) {
+		return errExpiryChanged
+	}
+	return nil
 }
 
 // putVersion adds the one version of a put or delete.
@@ -191,6 +202,7 @@ func (m *mutation) editDocument(current *causal.Object, live []causal.Sibling, s
 	observed := m.observedContext(seen)
 	writer := &document.Writer{
 		Op: req.opID, Now: m.now.UnixMilli(), Expiry: req.expiry,
+		ExpiresWhole: m.bucket.TTLScope == ring.TTLScopeDocument, Grace: m.grace,
 		Mint: func() (causal.Dot, causal.Stamp, error) { return nextDot(observed) },
 	}
 	if seen != nil {

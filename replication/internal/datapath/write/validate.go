@@ -225,6 +225,8 @@ func (wp *Path) setDeadline(ctx context.Context, w *Operation) (err error) {
 func (wp *Path) setExpiry(req *writeRequest, bucket ring.Bucket) (err error) {
 	switch {
 	case req.isDelete():
+	case req.options.TTL == request.NoTTL && req.update != nil && bucket.TTLScope == ring.TTLScopeDocument:
+		req.expiry = document.Never
 	case req.options.TTL == request.NoTTL && req.update != nil && req.update.Empty():
 		req.expiry = wp.ClusterTime.Time() + request.MaxTTL.Milliseconds() // in a JSON CRDT, expiry 0 would keep the old TTL
 	default:
