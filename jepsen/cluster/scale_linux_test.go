@@ -30,7 +30,7 @@ const (
 // TestScale measures a cluster of HENGE_NODES processes in three zones, started with the command line of the manual.
 // It counts traffic on the loopback interface, and therefore needs a network namespace of its own:
 //
-//	HENGE_NODES=60 go test -exec 'unshare -rn' ./jepsen/cluster -run TestScale -v
+//	HENGE_LONG=1 HENGE_NODES=60 go test -tags long -exec 'unshare -rn' ./jepsen/cluster -run TestScale -v
 //
 // With HENGE_PLAIN=1 the cluster has no secret, and therefore no TLS.
 func TestScale(t *testing.T) {

@@ -30,7 +30,8 @@
 //
 // # Running
 //
-//	go test ./jepsen/mutants                        check that all mutants apply, and run the quick ones
+//	go test ./jepsen/mutants                        check that all mutants apply
+//	HENGE_LONG=1 go test ./jepsen/mutants           also run the quick ones
 //	HENGE_MUTANTS=all go test -v ./jepsen/mutants   run all mutants and print a table of results
 //	HENGE_MUTANTS=hint go test -v ./jepsen/mutants  run those whose names contain "hint"; a|b matches either
 //

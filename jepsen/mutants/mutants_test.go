@@ -128,7 +128,9 @@ func protocolRules(text string) (rules []string) {
 }
 
 func TestMutants_AreCaught(t *testing.T) {
-	must.SkipUnlessLong(t)
+	if os.Getenv("HENGE_MUTANTS") == "" {
+		must.SkipUnlessLong(t)
+	}
 	root, every := moduleRoot(t), allMutants(t)
 	rows := selectMutants(t, root, every)
 	if len(rows) == 0 {

@@ -4,9 +4,9 @@
 // To add a client, write a driver like those in testdata, and list it in scriptLanguages. A driver reads one command
 // per line, runs the commands concurrently, and prints one result per line; driver_test.go defines both.
 //
+// The suite belongs to the full test level, so it needs HENGE_LONG=1 and the build tag "long".
 // A language whose interpreter is missing is skipped. These environment variables apply:
 //
-//	HENGE_LONG     also run the tests that kill, stop and isolate nodes
 //	HENGE_CLIENTS  test the packages that .ci/clients has installed in this directory, and skip no language
 //	HENGE_BINARY   run the nodes from this binary, such as that of an earlier release
 package clients
