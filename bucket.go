@@ -1,7 +1,6 @@
 package henge
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
@@ -28,9 +28,10 @@ type Bucket struct {
 
 var _ kv.ExtendedBucket = (*Bucket)(nil)
 
-// routed sends the requests of a near cache to the coordinator of their key, as the client does, because a replica that
-// has not received a write yet could refill the cache with the old value.
+// routed marks a request as embedded. It sends those of a near cache to the coordinator of their key, as the client does,
+// because a replica that has not received a write yet could refill the cache with the old value.
 func (b *Bucket) routed(ctx context.Context) context.Context {
+	ctx = embedded.WithCall(ctx)
 	if b.near == nil {
 		return ctx
 	}
@@ -61,7 +62,7 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, o WriteOptio
 	defer b.near.Invalidate(key)
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()
-	receipt, err := b.coord.Put(b.routed(ctx), b.name, key, bytes.Clone(value), o)
+	receipt, err := b.coord.Put(b.routed(ctx), b.name, key, value, o)
 	return receipt, b.calls.put.finish(ctx, began, err)
 }
 
@@ -112,7 +113,7 @@ func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []Batc
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()
 	results := make([]BatchResult, len(items))
-	request.RunBatch(b.routed(ctx), copyingCoordinator{b.coord}, b.name, items, o, func(i int, r BatchResult) {
+	request.RunBatch(b.routed(ctx), b.coord, b.name, items, o, func(i int, r BatchResult) {
 		if items[i].Get == "" {
 			b.near.Invalidate(items[i].Key())
 		}
@@ -127,14 +128,6 @@ func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []Batc
 	}
 	b.calls.batch.observe(time.Since(began), code)
 	return results
-}
-
-// copyingCoordinator copies the value of each put, so that the caller can reuse its buffer.
-type copyingCoordinator struct{ *replication.Coordinator }
-
-// Put clones value because the coordinator takes ownership of it.
-func (c copyingCoordinator) Put(ctx context.Context, bucket, key string, value []byte, o WriteOptions) (Receipt, error) {
-	return c.Coordinator.Put(ctx, bucket, key, bytes.Clone(value), o)
 }
 
 // Scan iterates over the bucket's keys, in the order that [ScanOptions] describes and at a cost proportional to the

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
@@ -36,10 +37,12 @@ type Gate struct {
 	traffic   background.Traffic
 
 	clients *admission.Admission // requests received from clients
-	// forwarded is a separate queue, so that forwarded requests never wait behind client requests that are
-	// themselves waiting for another node.
+	// forwarded only bounds the requests that other nodes have admitted. If they were queued again, they would expire
+	// while they hold a slot there.
 	forwarded   *admission.Admission
 	longRunning *admission.Admission // scans and administrative requests, which are few but slow
+	// queuesAllEmbedded is true unless the application has chosen Options.MaxInFlight, which then bounds its calls too.
+	queuesAllEmbedded bool
 
 	leaving    atomic.Bool            // shutdown has begun: readiness checks fail, but requests are still served
 	draining   atomic.Bool            // new requests are rejected
@@ -53,14 +56,20 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 	}
 	return &Gate{
 		self: o.Store.NodeID(), store: o.Store, agent: o.Agent, forming: o.Forming, clock: o.Clock,
-		lifecycle: l, governor: g, startup: s, overloads: overloads, clients: admit(), forwarded: admit(), longRunning: admit(),
-		bulk: newBulkPacer(o, g, s.peers, l),
+		lifecycle: l, governor: g, startup: s, overloads: overloads, clients: admit(), longRunning: admit(),
+		forwarded: admission.New(admission.Options{Clock: o.Clock, Most: o.MaxInFlight, Unthrottled: true}),
+		bulk:      newBulkPacer(o, g, s.peers, l),
 	}
 }
 
 // admit waits for a slot in the given admission queue, and deducts the time spent waiting from *timeout. For a write,
 // size is the length of the value in bytes. The caller must release the slot, and closing the node blocks until it has.
 func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration, size int) (*datapath.Slot, error) {
+	return d.admitWithin(ctx, queue, bucket, timeout, size, request.MaxTimeout)
+}
+
+// admitWithin is like admit, for a request that is of no use if it is queued for longer than maxWait.
+func (d *Gate) admitWithin(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration, size int, maxWait time.Duration) (*datapath.Slot, error) {
 	var s ring.Settings
 	if state := d.agent.ClusterState(); state != nil {
 		s = state.Settings
@@ -70,19 +79,29 @@ func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 	if err := placement.CheckTimeout(total); err != nil {
 		return nil, err
 	}
+
 	isBulk := queue == d.clients && request.IsBulk(ctx)
 	if isBulk { // this wait does not count against the timeout
 		if err := d.bulk.waitForRequest(ctx, size); err != nil {
 			return nil, err
 		}
 	}
-	permit, err := d.acquireSlot(ctx, queue, bucket, total)
+
+	// A remote client can retry, so it is better rejected than admitted too late to finish, with an unknown outcome.
+	r := admission.Request{Bucket: bucket, Timeout: total, Bytes: size}
+	if embedded.IsCall(ctx) {
+		r.AlwaysQueue = d.queuesAllEmbedded
+	} else {
+		r.MaxWait = min(maxWait, total*2/3)
+	}
+	permit, err := d.acquireSlot(ctx, queue, r)
 	if err != nil {
 		if queue == d.clients {
 			d.traffic.Observe(0, err)
 		}
 		return nil, err
 	}
+
 	if permit.Waited > 0 {
 		*timeout = max(total-permit.Waited, time.Millisecond)
 	}
@@ -95,16 +114,16 @@ func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket str
 
 // acquireSlot waits for a slot in the bucket's queue; requests without a bucket use "". The name is validated first,
 // because otherwise a client could create queues under arbitrary names and take capacity from real buckets.
-func (d *Gate) acquireSlot(ctx context.Context, queue *admission.Admission, bucket string, timeout time.Duration) (*admission.Slot, error) {
+func (d *Gate) acquireSlot(ctx context.Context, queue *admission.Admission, r admission.Request) (*admission.Slot, error) {
 	if err := d.checkServing(); err != nil {
 		return nil, err
 	}
-	if bucket != "" {
-		if err := request.CheckBucket(bucket); err != nil {
+	if r.Bucket != "" {
+		if err := request.CheckBucket(r.Bucket); err != nil {
 			return nil, err
 		}
 	}
-	permit, err := queue.Enter(ctx, bucket, timeout)
+	permit, err := queue.Admit(ctx, r)
 	if errors.Is(err, admission.ErrOverload) {
 		d.overloads.Add(1)
 		return nil, fmt.Errorf("%w: %w", request.ErrOverload, err)
@@ -161,6 +180,8 @@ func (d *Gate) Begin(ctx context.Context) (end func(), err error) {
 
 // Admission returns the admission control statistics for client requests.
 func (d *Gate) Admission() admission.Stats { return d.clients.Stats() }
+
+func (d *Gate) isSaturated() bool { return d.clients.Stats().Waiting > 0 }
 
 // Ready returns nil if clients should send requests to this node, and otherwise the reason why not.
 func (d *Gate) Ready() error {

@@ -14,6 +14,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/datapath/updatequeue"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
@@ -194,6 +195,10 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		return err
 	}
 
+	if reply.Err == nil && f.write != nil && !f.isRelay(call) {
+		f.Dispatcher.Health.RecordActivity(call.Node, health.CoordinatedWrite)
+	}
+
 	isComplete := f.markAnswered(call, reply.Err)
 	if reply.Err == nil && !isComplete {
 		f.requeueCoordinator(call)
@@ -279,11 +284,22 @@ func (f *forwardRound) ClassifyFailure(call *fanout.Call, err error) (result req
 	return f.Round.ClassifyFailure(call, err)
 }
 
+// progressTimeout is the longest pause between the writes of a coordinator that is making progress. A write can wait for
+// two fsyncs, so with slower ones it would miss the default timeout anyway.
+const progressTimeout = request.DefaultTimeout / 2
+
 // ReportUnresponsive handles a coordinator that has not responded to a forwarded request in time.
 func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 	d := f.Dispatcher
 	now := f.Dispatcher.Clock.Now()
+
+	// A coordinator that has accepted the write and is completing others is making progress. In the little time that is
+	// left, a second one would only turn its success into an unknown outcome.
 	timeLeft := f.failoverAt.Sub(now)
+	isProgressing := call.Receiving && !f.isRelay(call) && d.Health.IsActive(call.Node, health.CoordinatedWrite, progressTimeout)
+	if isProgressing {
+		timeLeft = f.Deadline.Sub(now)
+	}
 	s := silentCoordinator{
 		isWrite:             f.write != nil,
 		waitsForCoordinator: f.write != nil && f.write.Plan.WaitsForCoordinator,
@@ -307,8 +323,10 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 
 	switch s.decide() {
 	case keepWaiting:
-		// The call times out again after another replica timeout, or at failoverAt if that is sooner.
-		f.Route.Slot.Yield()
+		// The call times out again after another replica timeout, or after timeLeft if that is sooner.
+		if !isProgressing || !f.HasBacklog(call) {
+			f.Route.Slot.Yield()
+		}
 		call.State = quorum.Pending
 		call.LastActivity = now.Add(min(0, timeLeft-f.Plan.ReplicaTimeout-call.ExtraTimeout))
 	case failOverEarly:

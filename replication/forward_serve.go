@@ -50,10 +50,6 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 	header.Trace = c.dispatcher.Tracer.ChildOf(req.Trace)
 	reply := c.runForwarded(ctx, slot, header, value)
 	c.traceForwarded(req.Trace, &header, started, reply.Err)
-	if reply.Err == nil && !slot.Permit.HasYielded() {
-		now := c.clock.Now()
-		c.Gate.forwarded.Observe(header.Op != datapath.OpGet, now, now.Sub(started))
-	}
 
 	encoded, err := reply.Encode(encoding)
 	return encoded, errors.Join(err, c.replica.WaitForSendQueue(ctx, encoded))

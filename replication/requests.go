@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -126,13 +128,16 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 
 	c.Operator.SampleKey(background.Write, key.Bucket, key.Key)
 	defer func() { c.Operator.RecordRequest(key.Bucket, err) }()
-	slot, err := c.Gate.admit(ctx, c.Gate.clients, key.Bucket, &o.Timeout, len(value))
+	slot, err := c.Gate.admitWithin(ctx, c.Gate.clients, key.Bucket, &o.Timeout, len(value), c.maxQueueDelay(o.Attempt))
 	if err != nil {
 		return request.Receipt{}, err
 	}
 	defer slot.Release()
 
 	started := c.clock.Now()
+	if op == datapath.OpPut && embedded.IsCall(ctx) {
+		value = bytes.Clone(value)
+	}
 	w, err := c.writes.Begin(ctx, slot, op, key, value, o)
 	if err != nil {
 		return request.Receipt{}, c.confirmNoBucket(ctx, key, o.Timeout, err)
@@ -142,6 +147,14 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	defer cancel()
 	receipt, err := c.writes.Retry(writeCtx, w, c.routeWrite)
 	return c.finishWrite(ctx, writeCtx, w, started, receipt, err)
+}
+
+// maxQueueDelay returns how long an attempt may wait for admission, and still reach its coordinator before it expires.
+func (c *Coordinator) maxQueueDelay(attempt request.Attempt) time.Duration {
+	if attempt.Deadline == 0 {
+		return request.MaxTimeout
+	}
+	return max(time.UnixMilli(attempt.Deadline).Sub(c.Now())*3/4, time.Millisecond)
 }
 
 // finishWrite converts the result of a write's attempts to the client's. writeCtx is ctx with the write's timeout.

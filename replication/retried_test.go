@@ -470,6 +470,7 @@ func TestRetried_PinLifecycle(t *testing.T) {
 		}
 
 		// A write that replaces the pinned version of another coordinator adds a second pin.
+		settle() // otherwise p[1] may lack the last write, and repeat its own
 		must.Get(p[1].coordinateHere(t, key, laterValue, request.WriteOptions{}))(t)
 		if evicted := p[1].Counters.EvictedPins.Load(); evicted != 1 {
 			t.Errorf("%d evictions by a second pin were counted, want 1", evicted)

@@ -407,7 +407,7 @@ func (e scanEnv) CheckServing() error { return e.gate.checkServing() }
 
 // AdmitPage implements scan.Frontend.
 func (e scanEnv) AdmitPage(ctx context.Context, bucket string, timeout time.Duration) (*admission.Slot, error) {
-	return e.gate.acquireSlot(ctx, e.gate.longRunning, bucket, timeout)
+	return e.gate.acquireSlot(ctx, e.gate.longRunning, admission.Request{Bucket: bucket, Timeout: timeout})
 }
 
 // IsThrottling implements scan.Frontend.

@@ -11,13 +11,17 @@
 //
 // Beyond a certain point, more concurrency only adds time spent queueing for CPUs, disks and replicas, so the limit is
 // adaptive. While requests wait for a slot, it moves one step at a time, and each step is an experiment: if latency
-// follows the concurrency, the node is saturated and the limit falls; otherwise it rises. No latency counts as too high
-// in itself, so slow requests, such as those to another region, are not mistaken for overload.
+// follows the concurrency, the node is saturated and the limit falls; otherwise it rises. It also falls if latency
+// threatens the timeouts between nodes. A request that is slow for another reason, such as a distant replica, yields its
+// slot, so that it is not mistaken for overload.
+//
+// A request takes one slot, and more if it writes a large value.
 //
 // Because the queues are served round-robin, a busy bucket delays mostly itself: a request for another bucket waits for
-// at most one of its requests. A request whose estimated wait exceeds half of its timeout is rejected immediately, when
-// that is cheapest and the client can still try another node. Once queued, a request is rejected only when too little
-// time remains to serve it, so a node that was briefly paused still serves the requests that arrived during the pause.
+// at most one of its requests. A request whose estimated wait is too long is rejected immediately, when that is
+// cheapest. As in CoDel, the bound is generous for a burst, and tighter for a queue that does not drain. Once queued, a
+// request is rejected only when too little time remains to serve it, so a node that was briefly paused still serves the
+// requests that arrived during the pause.
 //
 // Separately, MemoryBudget limits the memory used by the values of requests in flight.
 package admission

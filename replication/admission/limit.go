@@ -20,9 +20,10 @@ const (
 	// slowStartStep replaces limitStep from the third increase until the first decrease, so that the limit catches up
 	// with a surge before the queue has filled. The first two are small, because the surge may be an overload.
 	slowStartStep = 2
-	// maxHeadroomLatency is the mean latency below which the limit may rise on weak evidence, or by slowStartStep. If
-	// latency then doubles, the slowest requests still complete within the default timeout of one second.
-	maxHeadroomLatency = 125 * time.Millisecond
+	// maxMeanLatency is the mean latency from which the limit falls in any case. Nodes share their replicas, so each can
+	// raise its own throughput at the others' expense, and they would climb together until requests time out. Requests
+	// that take this long for a distant peer or a slow disk have yielded their slot, and are not observed.
+	maxMeanLatency = 110 * time.Millisecond
 	// maxQueueingShare decides whether the higher of two concurrencies was too high. Latency grows in proportion to
 	// concurrency (a share of 1) if the additional requests only queue for a CPU, a disk or a replica, and not at all
 	// (a share of 0) if the node has capacity for them.
@@ -33,7 +34,7 @@ const (
 type latencyTracker struct {
 	// The current sampling window.
 	windowStart atomic.Int64 // in Unix nanoseconds
-	peak        atomic.Int64 // most requests in flight at once
+	peak        atomic.Int64 // most slots in use at once
 	longest     atomic.Int64 // highest latency of a request that ended in the window
 	count, sum  atomic.Int64 // number and total latency of the requests that began and ended in the window
 
@@ -44,6 +45,8 @@ type latencyTracker struct {
 	// mean is the lower of the last two windows' mean latencies in nanoseconds, or 0 if unknown. Taking the lower keeps
 	// a brief process pause, which distorts one window, from inflating wait estimates.
 	mean atomic.Int64
+	// isAtCapacity mirrors search.hasDecreased.
+	isAtCapacity atomic.Bool
 }
 
 // Observe records the latency of a successful request that finished at the given time. Reads and writes are treated
@@ -61,14 +64,15 @@ func (a *Admission) Observe(_ bool, now time.Time, took time.Duration) {
 	if took > age {
 		return
 	}
-	a.sum.Add(int64(took))
+	sum := a.sum.Add(int64(took))
 	count := a.count.Add(1)
 
 	// The first requests after an increase do not meet the whole backlog that it causes, so wait until every slot has
-	// been used once.
+	// been used once, unless they are too slow already.
 	length := min(max(2*time.Duration(a.longest.Load()), sampleWindow), maxSampleWindow)
-	isComplete := age >= length && count >= max(minSamples, a.peak.Load())
-	if isComplete && a.windowMu.TryLock() {
+	isComplete := age >= length && count >= max(minSamples, a.peak.Load()-a.extra.Load())
+	isOverloaded := age >= sampleWindow && count >= minSamples && time.Duration(sum/count) >= maxMeanLatency
+	if (isComplete || isOverloaded) && a.windowMu.TryLock() {
 		defer a.windowMu.Unlock()
 		a.endWindow(now)
 	}
@@ -93,13 +97,14 @@ func (a *Admission) endWindow(now time.Time) {
 	a.prevMean = w.latency
 
 	a.limit.Store(min(a.search.nextLimit(limit, a.maxLimit, w), a.maxLimit))
+	a.isAtCapacity.Store(a.search.hasDecreased)
 	a.wakeWaiters()
 }
 
-// estimateWait returns the time needed to admit the given number of requests while the node runs at its concurrency
+// estimateWait returns the time needed to free the given number of slots while the node runs at its concurrency
 // limit, by Little's law.
-func (a *Admission) estimateWait(requests int) time.Duration {
-	return time.Duration(int64(requests) * a.mean.Load() / a.limit.Load())
+func (a *Admission) estimateWait(slots int64) time.Duration {
+	return time.Duration(slots * a.mean.Load() / a.limit.Load())
 }
 
 // window summarizes one sampling window.
@@ -125,18 +130,21 @@ func (s *limitSearch) nextLimit(limit, maxLimit int64, w window) int64 {
 	s.windows++
 
 	// The first window of a surge also contains the requests that preceded it, so a comparison with it suggests an
-	// overload even if there is none. We ignore it while a step too far would be harmless.
-	hasHeadroom := w.latency < maxHeadroomLatency
-	isComparable := s.windows > 2 || s.windows == 2 && !hasHeadroom
+	// overload even if there is none.
+	isComparable := s.windows > 2
 
 	// At the maximum, only a step down can show whether the limit is too high.
 	isStuck := w.hasQueue && w.concurrency == maxLimit && prev.concurrency == maxLimit
 
 	switch {
+	case w.latency >= maxMeanLatency:
+		s.hasDecreased = true
+		excess := float64(w.latency) / float64(maxMeanLatency)
+		return max(int64(float64(w.concurrency)/excess/limitStep), minLimit)
 	case isStuck, isComparable && addsOnlyQueueing(prev, w):
 		s.hasDecreased = true
 		return max(int64(float64(w.concurrency)/limitStep), minLimit)
-	case w.hasQueue && isComparable && hasHeadroom && !s.hasDecreased:
+	case w.hasQueue && isComparable && !s.hasDecreased:
 		return limit * slowStartStep
 	case w.hasQueue:
 		return int64(float64(limit) * limitStep)

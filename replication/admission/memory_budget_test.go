@@ -68,7 +68,7 @@ func TestShare_Await(t *testing.T) {
 			t.Fatal(err)
 		}
 		seat := &Slot{a: New(Options{Clock: clock.System{}})}
-		seat.a.tryAcquire()
+		seat.a.tryAcquire(0)
 		got := make(chan error, 1)
 		go func() {
 			s := r.Share()

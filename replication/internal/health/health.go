@@ -25,8 +25,9 @@ const CodeStoreFailed uint16 = 5
 
 // Health is this node's view of which other nodes are up. It is safe for concurrent use, and queries take no lock.
 type Health struct {
-	opts Options
-	view atomic.Pointer[map[ring.NodeID]Node]
+	opts    Options
+	created time.Time
+	view    atomic.Pointer[map[ring.NodeID]Node]
 
 	mu          sync.Mutex // guards the fields below
 	nodes       map[ring.NodeID]*nodeRecord
@@ -48,6 +49,8 @@ type Node struct {
 	Detail    string        // the error message, if the node rejected the last probe
 	Since     time.Time     // when the node went down, if it is down
 	ChangedAt time.Time     // when the node last started, went down or came up
+
+	activity *activityLog // shared by all snapshots
 }
 
 // nodeRecord is the mutable state behind a Node. It is guarded by Health.mu.
@@ -93,7 +96,7 @@ type Options struct {
 
 // New returns a Health that knows no nodes until it is started or given a cluster state.
 func New(opts Options) *Health {
-	h := &Health{opts: opts, nodes: make(map[ring.NodeID]*nodeRecord)}
+	h := &Health{opts: opts, created: opts.Clock.Now(), nodes: make(map[ring.NodeID]*nodeRecord)}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	h.publishLocked()
 	return h
@@ -166,7 +169,7 @@ func (h *Health) SyncMembers(state *ring.State) {
 		}
 		record := &nodeRecord{Node: Node{
 			Peer: ring.Peer{ID: m.ID, Name: m.Name, Zone: m.Zone, HTTP: m.HTTP, RPC: m.RPC, Gossip: m.Gossip},
-			Up:   true, ChangedAt: h.opts.Clock.Now(),
+			Up:   true, ChangedAt: h.opts.Clock.Now(), activity: new(activityLog),
 		}}
 		h.nodes[m.ID] = record
 		h.startProbingLocked(record, ProbeTimeout)
@@ -271,7 +274,7 @@ func (h *Health) syncWithGossip() {
 func (h *Health) observePeerLocked(p ring.Peer, peers []ring.Peer) {
 	record := h.nodes[p.ID]
 	if record == nil {
-		record = &nodeRecord{Node: Node{Up: true}}
+		record = &nodeRecord{Node: Node{Up: true, activity: new(activityLog)}}
 		h.nodes[p.ID] = record
 	}
 	if record.Peer.Nonce != p.Nonce {

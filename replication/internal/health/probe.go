@@ -154,7 +154,7 @@ func (r *nodeRecord) recordCauseLocked(failure error) {
 }
 
 // sendProbe pings the node at its last known address. Any response counts as success, including an error other than a
-// failed disk.
+// failed disk. For a node that is up, so does a response to another request, behind which the ping may be queued.
 func (h *Health) sendProbe(ctx context.Context, record *nodeRecord, timeout time.Duration) error {
 	// Read the address under the lock, because the published health snapshot may be out of date.
 	h.mu.Lock()
@@ -164,13 +164,18 @@ func (h *Health) sendProbe(ctx context.Context, record *nodeRecord, timeout time
 		return errNoAddress
 	}
 
-	ctx, cancel := clock.WithTimeout(ctx, h.opts.Clock, max(timeout, h.Timeout(target.ID)))
+	timeout = max(timeout, h.Timeout(target.ID))
+	ctx, cancel := clock.WithTimeout(ctx, h.opts.Clock, timeout)
 	defer cancel()
 	ping := rpc.Call{Method: Ping, Class: rpc.Small, Immediate: true}
 	_, err := h.opts.Dial.Call(ctx, target, ping)
 	if errors.Is(err, rpc.ErrBroken) {
 		// A broken connection does not prove that the node is down, so ping again on a new one.
 		_, err = h.opts.Dial.Call(ctx, target, ping)
+	}
+
+	if ctx.Err() != nil && h.Up(target.ID) && h.IsActive(target.ID, Responded, timeout) {
+		return nil
 	}
 	if remote := (*rpc.RemoteError)(nil); errors.As(err, &remote) && remote.Code != CodeStoreFailed {
 		return nil

@@ -65,7 +65,8 @@ type Options struct {
 // Dispatcher holds what all rounds of a node share.
 type Dispatcher struct {
 	*datapath.Node
-	Locator *placement.Locator
+	Locator     *placement.Locator
+	IsSaturated func() bool // reports whether client requests are queued for admission
 
 	// Large puts queue on the same connections, so the replica timeout of each must cover all that await their quorum.
 	LargePutBytes atomic.Int64
@@ -189,7 +190,7 @@ func (r *Round) AddCall(m quorum.Member, hintedFor []ring.NodeID) *Call {
 	call.Started = r.Dispatcher.Clock.Now()
 	call.Call = quorum.Call{Member: m, HintedFor: hintedFor, LastActivity: call.Started}
 	if m.Node != r.Dispatcher.Self { // like ReplicaTimeout, leave time for two more nodes
-		call.ExtraTimeout = min(r.Dispatcher.extraTimeout(m.Node), max(0, r.Deadline.Sub(call.Started)/3-r.Plan.ReplicaTimeout))
+		call.ExtraTimeout = min(r.Dispatcher.extraTimeout(m.Node)+r.busyAllowance(call), max(0, r.Deadline.Sub(call.Started)/3-r.Plan.ReplicaTimeout))
 	}
 
 	r.Calls = append(r.Calls, call)
@@ -229,7 +230,12 @@ func (r *Round) SendCall(call *Call) {
 		Within: max(r.Deadline.Sub(r.Dispatcher.Clock.Now()), time.Microsecond), Pieces: &call.fragments,
 		Document: r.Route.Placement.State.Version, // the cluster state that chose this node, so that it can reject stale routing
 	}
-	call.Pending = r.Dispatcher.RPC.Send(r.Dispatcher.Health.Target(call.Node), req, call.Tag, r.inbox.deliver)
+	call.Pending = r.Dispatcher.RPC.Send(r.Dispatcher.Health.Target(call.Node), req, call.Tag, func(reply rpc.Reply) {
+		if reply.Err == nil {
+			r.Dispatcher.Health.RecordActivity(call.Node, health.Responded)
+		}
+		r.inbox.deliver(reply)
+	})
 }
 
 // AwaitQuorum waits for the round's quorum. If a replica reports that the partition's replicas have changed, it fetches
@@ -333,7 +339,7 @@ const WakeOnEveryReply = 1
 // AwaitResponse processes one queued reply if a call has failed, or if at least the given number of successful replies
 // are queued. Otherwise it blocks until that is the case, step.Deadline is reached or ctx is done.
 func (r *Round) AwaitResponse(ctx context.Context, step quorum.Step, needed int) {
-	if step.Stalled || r.handler.WaitsForDistantPeer() {
+	if step.Stalled && !r.waitsForBacklog() || r.handler.WaitsForDistantPeer() {
 		r.Route.Slot.Yield()
 	}
 	if reply, ok := r.inbox.nextReply(needed); ok {
@@ -413,12 +419,14 @@ func (r *Round) ClassifyFailure(call *Call, err error) (result request.Result, d
 	return request.ResultTimeout, ""
 }
 
-// ReportUnresponsive marks a node as down if it has not responded for its whole timeout. A request with a tight
-// deadline gives up on a node sooner, which is too little evidence, so the node is then only probed.
+// ReportUnresponsive marks a node as down if it has not responded for its whole timeout, unless it is only as busy as
+// the others. A request with a tight deadline gives up on a node sooner, which is too little evidence, so the node is
+// then only probed.
 func (r *Round) ReportUnresponsive(call *Call) {
+	isOverdue := call.idleTime(r.Dispatcher.Clock.Now()) >= placement.FullReplicaTimeout(r.Size)+r.Dispatcher.extraTimeout(call.Node)
 	switch {
 	case r.ExpectSlow:
-	case call.idleTime(r.Dispatcher.Clock.Now()) >= placement.FullReplicaTimeout(r.Size)+r.Dispatcher.extraTimeout(call.Node):
+	case isOverdue && (!r.isBusy(call) || r.peersHaveRoom()):
 		r.Dispatcher.Health.MarkDown(call.Node, health.ReasonUnresponsive)
 	default:
 		r.Dispatcher.Health.Suspect(call.Node)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
@@ -60,6 +61,9 @@ func (s *SharedCall) Send(d *Dispatcher, to ring.NodeID, method rpc.Method, rout
 	s.sentAt = d.Clock.Now()
 
 	sent := d.RPC.Send(d.Health.Target(to), call, 0, func(reply rpc.Reply) {
+		if reply.Err == nil {
+			d.Health.RecordActivity(to, health.Responded)
+		}
 		s.complete(reply)
 		cancel()
 		onReply()

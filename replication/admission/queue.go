@@ -1,0 +1,188 @@
+package admission
+
+import (
+	"container/list"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// This file queues the requests that find no free slot, and decides which of them to shed.
+
+// standingInterval tells a burst from an overload, like the interval of CoDel. A queue absorbs requests that arrive
+// together, but if they keep arriving faster than it drains, it only adds latency.
+const standingInterval = 250 * time.Millisecond
+
+// bucketQueue is the FIFO queue of one bucket's waiting requests. It exists only while it is not empty.
+type bucketQueue struct {
+	bucket  string
+	since   time.Time // when it was last empty
+	waiters list.List // of *waiter
+	slots   int64     // that the waiters need
+}
+
+// waiter is a queued request.
+type waiter struct {
+	Request
+	since  time.Time
+	result chan error // buffered; nil admits the request, and an error rejects it
+	queue  *bucketQueue
+	entry  *list.Element // nil once it has left the queue
+}
+
+// waitForSlot queues the request, and returns nil once it has a slot.
+func (a *Admission) waitForSlot(ctx context.Context, r Request) error {
+	// Leave enough time to serve the request.
+	maxWait := max(r.Timeout/2, r.Timeout-time.Duration(a.mean.Load()))
+	if r.MaxWait > 0 {
+		maxWait = min(maxWait, r.MaxWait)
+	}
+
+	w := &waiter{Request: r, since: a.clock.Now(), result: make(chan error, 1)}
+	if err := a.enqueue(w, maxWait); err != nil {
+		return err
+	}
+	timer := a.clock.AfterFunc(maxWait, func() {
+		a.rejectWaiter(w, fmt.Errorf("%w: no slot after waiting %v", ErrOverload, maxWait))
+	})
+	defer timer.Stop()
+
+	select {
+	case err := <-w.result:
+		return err
+	case <-ctx.Done():
+	}
+
+	// The request may have been admitted just as it was canceled.
+	a.rejectWaiter(w, context.Cause(ctx))
+	if <-w.result == nil {
+		a.newSlot(r).Release()
+	}
+	return context.Cause(ctx)
+}
+
+// enqueue adds a request to its bucket's queue, or rejects it if it would wait too long.
+func (a *Admission) enqueue(w *waiter, maxWait time.Duration) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	q := a.queues[w.Bucket]
+	if q == nil {
+		q = &bucketQueue{bucket: w.Bucket, since: w.since}
+	}
+	w.queue = q
+	if !w.AlwaysQueue {
+		if err := a.shedLocked(w, maxWait); err != nil {
+			return err
+		}
+	}
+
+	if q.waiters.Len() == 0 {
+		a.queues[q.bucket] = q
+		a.roundRobin = append(a.roundRobin, q)
+	}
+	w.entry = q.waiters.PushBack(w)
+	q.slots += 1 + w.extraSlots()
+	a.waiting.Add(1)
+	a.waited.Add(1)
+
+	a.dispatchLocked() // a slot may have been freed just before this request was queued
+	return nil
+}
+
+// shedLocked returns ErrOverload if an arriving request must not be queued.
+func (a *Admission) shedLocked(w *waiter, maxWait time.Duration) error {
+	q := w.queue
+	buckets := int64(len(a.roundRobin))
+	if q.waiters.Len() == 0 {
+		buckets++
+	}
+
+	// A burst may use half of the timeout. Without that reserve, most of its responses would arrive too late. So may
+	// a queue that the rising limit is about to drain.
+	target := w.Timeout / 2
+	if w.since.Sub(q.since) > standingInterval && a.isAtCapacity.Load() {
+		target = w.Timeout / 4
+	}
+
+	// The estimate lags at the start of an overload, when the wait of the oldest request shows more.
+	expected := a.estimateWait((q.slots + 1) * buckets)
+	if oldest := q.waiters.Front(); oldest != nil && q.slots > a.limit.Load() {
+		expected = max(expected, w.since.Sub(oldest.Value.(*waiter).since))
+	}
+	if expected > min(target, maxWait) {
+		return fmt.Errorf("%w: %d requests queued (%d for this bucket), estimated wait %v",
+			ErrOverload, a.waiting.Load(), q.waiters.Len(), expected.Round(time.Millisecond))
+	}
+
+	if a.waiting.Load() >= a.maxLimit && !a.makeRoomLocked(q) {
+		return fmt.Errorf("%w: %d requests queued", ErrOverload, a.waiting.Load())
+	}
+	return nil
+}
+
+// makeRoomLocked makes room for a request in q by rejecting the newest request in the longest queue, unless that one
+// is exempt from the limit. It returns false if no queue is longer than q.
+func (a *Admission) makeRoomLocked(q *bucketQueue) bool {
+	longest := q
+	for _, other := range a.roundRobin {
+		if other.waiters.Len() > longest.waiters.Len() {
+			longest = other
+		}
+	}
+	if longest == q {
+		return false
+	}
+
+	if newest := longest.waiters.Back().Value.(*waiter); !newest.AlwaysQueue {
+		a.dequeueLocked(newest, fmt.Errorf("%w: evicted from the queue in favor of a less busy bucket", ErrOverload))
+	}
+	return true
+}
+
+// wakeWaiters admits queued requests after a slot has become free.
+func (a *Admission) wakeWaiters() {
+	if a.waiting.Load() > 0 {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.dispatchLocked()
+	}
+}
+
+// dispatchLocked assigns free slots to queued requests, round-robin by bucket.
+func (a *Admission) dispatchLocked() {
+	for len(a.roundRobin) > 0 {
+		q := a.roundRobin[0]
+		w := q.waiters.Front().Value.(*waiter)
+		if !a.tryAcquire(w.extraSlots()) {
+			return
+		}
+		a.roundRobin = append(a.roundRobin[1:], q)
+		a.dequeueLocked(w, nil)
+	}
+}
+
+// rejectWaiter fails a request with err, unless it has already left its queue.
+func (a *Admission) rejectWaiter(w *waiter, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if w.entry != nil {
+		a.dequeueLocked(w, err)
+	}
+}
+
+// dequeueLocked removes a request from its queue, and wakes it with the given result.
+func (a *Admission) dequeueLocked(w *waiter, result error) {
+	q := w.queue
+	q.waiters.Remove(w.entry)
+	q.slots -= 1 + w.extraSlots()
+	w.entry = nil
+	a.waiting.Add(-1)
+
+	if q.waiters.Len() == 0 {
+		delete(a.queues, q.bucket)
+		a.roundRobin = slices.DeleteFunc(a.roundRobin, func(other *bucketQueue) bool { return other == q })
+	}
+	w.result <- result
+}
