@@ -29,6 +29,9 @@ type Client struct {
 	cluster atomic.Pointer[[]string] // cluster ID as a header value; nil until known
 	clock   clockReading             // the latest from any node
 
+	windows    windowSet
+	uploadRate atomic.Int64 // in bytes per second; 0 until it has been measured
+
 	seeds       []*node
 	topo        atomic.Pointer[topology]
 	callCount   atomic.Uint32 // call counter for round-robin node selection

@@ -166,6 +166,8 @@ type frameCall struct {
 	readsAtStart uint32        // the connection's read count when the call started, to detect a connection on which nothing arrives
 	done         chan struct{} // signaled on a complete response or a closed connection; nil on a dedicated connection
 	signaled     bool          // the waiting goroutine has consumed the signal on the done channel
+	hasRun       bool
+	expiresAt    time.Duration // from when no node applies the write, by Client.now; 0 if it has no deadline
 	sent         bool
 	tainted      bool   // a canceled context may still change the connection's deadline, so the connection must not be reused
 	raw          []byte // response bytes received so far
@@ -177,7 +179,7 @@ type frameCall struct {
 // use net/http, whose overhead is insignificant for them.
 const maxFramedBody = 16 << 10
 
-// newFrameCall buffers the first attempt of an operation on a pooled wire.Frame connection. It returns nil if the
+// newFrameCall buffers an attempt of an operation on a pooled wire.Frame connection. It returns nil if the
 // attempt must use net/http instead.
 func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, params attemptParams) *frameCall {
 	ep := endpointOf(n.base)
@@ -194,7 +196,7 @@ func (c *Client) newFrameCall(ctx context.Context, o *operation, n *node, params
 		return nil
 	}
 
-	x := &frameCall{conn: fc, client: c, method: o.method, readsAtStart: fc.reads.Load()}
+	x := &frameCall{conn: fc, client: c, method: o.method, expiresAt: params.liveUntil, readsAtStart: fc.reads.Load()}
 	fc.mu.Lock()
 	ok := !fc.closed
 	if ok {
@@ -246,6 +248,7 @@ var errUnexpectedFrame = errors.New("unexpected response frame")
 // run sends the call's request and waits for the response, at most until the given time. It returns nil unless a 2xx
 // response arrives that parseResponse can parse without net/http.
 func (x *frameCall) run(ctx context.Context, until time.Time) *reply {
+	x.hasRun = true
 	if x.done != nil {
 		x.conn.flush()
 		x.waitShared(ctx, until)
@@ -342,16 +345,18 @@ func (x *frameCall) roundTrip(r *http.Request, progress *attemptProgress) (*http
 }
 
 // finish ends the call's use of its connection, which later requests reuse only if the argument keep is true.
-// Abandoning a write closes the connection, so that the node sees the disconnect and does not apply the write later.
+// Abandoning a write before its deadline closes the connection, so that the node sees the disconnect and does not apply
+// the write later.
 func (x *frameCall) finish(keep bool) {
 	fc := x.conn
 	isRead := x.method == http.MethodGet || x.method == http.MethodHead
+	mayBeApplied := !isRead && (x.expiresAt == 0 || x.client.now() < x.expiresAt)
 	switch {
 	case x.done == nil && keep && !x.tainted:
 		fc.pool.release(fc)
-	case x.done == nil, !x.signaled && (!isRead || fc.reads.Load() == x.readsAtStart):
+	case x.done == nil, !x.signaled && (mayBeApplied || fc.reads.Load() == x.readsAtStart):
 		// Close a single-caller connection that cannot be reused. Close a multiplexed connection if the caller abandons
-		// a write, or if nothing at all has arrived on the connection since the call started.
+		// such a write, or if nothing at all has arrived on the connection since the call started.
 		fc.pool.discard(fc)
 	case !x.signaled:
 		fc.mu.Lock()

@@ -15,16 +15,18 @@ import (
 
 // This file keeps an abandoned attempt of a write from being applied after the call has returned. Each attempt carries a
 // deadline in cluster time, and the call neither retries nor returns until that has passed or the node has responded.
-// The time from sending an attempt to its deadline is its window. The rules are in docs/protocol.md.
+// The time from sending an attempt to its deadline is its lifetime. The rules are in docs/protocol.md.
 
 const (
-	// baseWindow is the window of a small write to a fast node. It need not cover the fsync or the replication, and it is
+	// baseLifetime is the lifetime of a small write to a fast node. It need not cover the fsync or the replication, and it is
 	// what a crash costs the writes in flight, so it is as short as the nodes' own replica timeout.
-	baseWindow = 100 * time.Millisecond
-	// windowGrowth is the factor by which the window grows when an attempt has expired. It reaches request.MaxTimeout
+	baseLifetime = 100 * time.Millisecond
+	// busyLifetime replaces baseLifetime for a call that has had to wait, because its node has a queue too.
+	busyLifetime = 3 * baseLifetime
+	// lifetimeGrowth is the factor by which the lifetime grows when an attempt has expired. It reaches request.MaxTimeout
 	// well within maxExpiries.
-	windowGrowth = 4
-	maxExpiries  = 8
+	lifetimeGrowth = 4
+	maxExpiries    = 8
 
 	// Nodes can disagree about the time, so a node's own reading is preferred while it is recent.
 	maxNodeReadingAge = 10 * time.Second
@@ -74,7 +76,7 @@ func (c *Client) learnTime(n *node, o *operation, began time.Duration, header ht
 	now := c.now()
 	n.clock.set(millis, now)
 	c.clock.set(millis, now)
-	if o.key != "" { // the latency of a batch says little about that of a write
+	if o.class() == classWrite {
 		sample := int64(now - began)
 		n.writeLatency.Store((3*cmp.Or(n.writeLatency.Load(), sample) + sample) / 4)
 	}
@@ -86,6 +88,7 @@ type attemptParams struct {
 	left          time.Duration // see call.timeLeft
 	isRetry       bool          // an earlier attempt may have stored the write
 	suspended     time.Duration // how much more cluster time than monotonic time has passed since the first attempt
+	liveUntil     time.Duration // until when a node may apply the write; 0 if it has no deadline or a known outcome
 	sendsDeadline bool
 	deadline      int64 // in Unix milliseconds of cluster time; 0 makes the node reject the attempt and report the time
 }
@@ -125,18 +128,18 @@ func (cl *call) newAttempt(n *node) attemptState {
 
 	// The drift can have either sign, so allow for it once in the deadline and once more in the wait for it.
 	drift := age / driftDivisor
-	t.window = min(cl.windowFor(n)+drift, time.Until(cl.deadline), request.MaxTimeout)
-	t.deadline = time.Unix(0, origin).Add(now + t.window).UnixMilli()
-	t.liveUntil = now + t.window + drift
+	t.lifetime = min(cl.lifetimeFor(n)+drift, time.Until(cl.deadline), request.MaxTimeout)
+	t.deadline = time.Unix(0, origin).Add(now + t.lifetime).UnixMilli()
+	t.liveUntil = now + t.lifetime + drift
 	return t
 }
 
-// windowFor returns how long an attempt may take to reach its coordinator through n. It postpones a hedge only if the
+// lifetimeFor returns how long an attempt may take to reach its coordinator through n. It postpones a hedge only if the
 // node is known to need more time.
-func (cl *call) windowFor(n *node) time.Duration {
+func (cl *call) lifetimeFor(n *node) time.Duration {
 	latency := time.Duration(n.writeLatency.Load())
-	usual := baseWindow + request.Allowance(len(cl.op.body.bytes)) + 2*latency
-	return max(min(usual, cl.op.hedgeDelay), latency*3/2, cl.op.minWindow)
+	usual := baseLifetime + request.Allowance(len(cl.op.body.bytes)) + 2*latency
+	return max(min(usual, cl.op.hedgeDelay), latency*3/2, cl.uploadTime(), cl.op.minLifetime)
 }
 
 // untilExpiry returns how much longer a node may apply an attempt whose outcome is not known.
@@ -174,7 +177,7 @@ func (cl *call) canResend(a attemptResult) bool {
 	return errors.Is(a.err, request.ErrAttemptExpired) && a.index == len(cl.attempts)-1 && cl.expiries < maxExpiries
 }
 
-// resend replaces the latest attempt, which has expired, by one with a longer window on the same node.
+// resend replaces the latest attempt, which has expired, by one with a longer lifetime on the same node.
 func (cl *call) resend() error {
 	if err := cl.awaitExpiry(); err != nil {
 		return cl.finalError(err)
@@ -182,14 +185,14 @@ func (cl *call) resend() error {
 
 	t := &cl.attempts[len(cl.attempts)-1]
 	cl.expiries++
-	cl.op.minWindow = max(cl.op.minWindow, windowGrowth*t.window, 2*(cl.c.now()-t.began))
+	cl.op.minLifetime = max(cl.op.minLifetime, lifetimeGrowth*t.lifetime, 2*(cl.c.now()-t.began))
 	*t = cl.newAttempt(t.node)
-	return cl.startAttempt(t.node, nil)
+	return cl.startResend(t.node)
 }
 
 // conclude returns the result of the call, given that of its retry loop, once no attempt can be applied any more.
 func (cl *call) conclude(r *reply, err error) (*reply, error) {
-	// No window extends beyond the call's deadline, so only a cancellation can leave an attempt alive.
+	// No lifetime extends beyond the call's deadline, so only a cancellation can leave an attempt alive.
 	if cause := cl.awaitExpiry(); cause != nil && err == nil && time.Now().Before(cl.deadline) {
 		cl.outcomeUnknown = true
 		return nil, cl.finalError(cause)

@@ -180,7 +180,7 @@ type slowWriter struct{ http.ResponseWriter }
 func (w slowWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 func (w slowWriter) Write(p []byte) (int, error) {
-	time.Sleep(300 * time.Millisecond)
+	time.Sleep(700 * time.Millisecond)
 	return w.ResponseWriter.Write(p)
 }
 

@@ -42,8 +42,14 @@
 // learns with one extra round trip before its first write. Once a write has succeeded, an abandoned attempt therefore
 // does not undo later writes. During the call, a write can still be applied twice; see [request.WriteOptions.OpID].
 //
-// If any attempt has an unknown outcome, so does the call, unless another succeeds. When nodes are overloaded, the client
-// honors Retry-After and retries until the call times out.
+// If any attempt has an unknown outcome, so does the call, unless another succeeds.
+//
+// # Overload
+//
+// Any number of goroutines may call at once. The client limits the calls in flight per bucket and node with an adaptive
+// window, and the others wait in order. A call whose time runs out there fails with [request.ErrOverload] and the outcome
+// None. Hedges, and retries of attempts that may have cost a node work, are limited by a budget. A node that is completing
+// other calls, or receiving a large value, is not hedged.
 //
 // The package imports only the standard library and a few small Henge packages.
 package client

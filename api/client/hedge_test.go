@@ -125,6 +125,9 @@ func TestHedge_LargePutToSuspectNode(t *testing.T) {
 				fails = false
 				panic(http.ErrAbortHandler)
 			}
+			if r.ContentLength == 0 { // the request for the cluster time
+				return
+			}
 			time.Sleep(time.Second) // 4 MiB over a slow link
 			s.ServeHTTP(w, r)
 		})

@@ -43,7 +43,7 @@ type operation struct {
 	timeout     time.Duration // from the call's options; 0 if unset
 	hasDeadline bool          // the caller's context has a deadline
 	hedgeDelay  time.Duration // how long to wait for a response before also trying another node
-	minWindow   time.Duration // see call.windowFor; it grows whenever an attempt expires
+	minLifetime time.Duration // see call.lifetimeFor; it grows whenever an attempt expires
 	end         time.Time     // when the call times out; set by Client.do, unless the call continues an earlier one
 }
 
@@ -132,6 +132,13 @@ func appendParam(query, name, value string) string {
 // error. If x is not nil, tryInline has already started the request on a wire.Frame connection, and attempt continues
 // it.
 func (c *Client) attempt(ctx context.Context, o *operation, n *node, params attemptParams, progress *attemptProgress, x *frameCall) (*reply, error) {
+	if o.isLarge() && params.sendsDeadline && params.deadline == 0 {
+		if r, err := c.fetchTime(ctx, o, n, params); r == nil || errors.Is(err, request.ErrAttemptExpired) {
+			return r, err
+		}
+		progress.recordTransfer() // the node ignores deadlines, or rejects the write for another reason
+	}
+
 	extended := !n.legacy.Load()
 	r, err := c.sendOnce(ctx, o, n, params, progress, extended, x)
 	if extended && n.isSeed && isUnknownHeader(err) {
@@ -152,6 +159,9 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, params att
 	progress.sends.Store(0)
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { progress.sends.Add(1) }})
 	r := o.newRequest(ctx, n, params.left)
+	if o.isLarge() {
+		progress.trackUpload(r, &o.body)
+	}
 	params.addHeaders(o, r.Header.Set)
 	c.addAuthHeader(r.Header.Set)
 	if extended {
@@ -168,6 +178,9 @@ func (c *Client) sendOnce(ctx context.Context, o *operation, n *node, params att
 	}
 
 	c.learnTime(n, o, params.began, response.Header)
+	if progress.upload.Load() == uploadComplete && response.StatusCode < http.StatusMultipleChoices {
+		c.recordUpload(len(o.body.bytes), c.now()-params.began)
+	}
 	response.Body = progress.trackBody(response.Body)
 	body, err := readBody(response)
 	if closed := response.Body.Close(); err == nil {

@@ -24,7 +24,7 @@ type Options struct {
 	// proxy.
 	HTTP *http.Client
 	// MaxConns limits the connections per node; further requests wait for one. Half of them are reserved for Henge's
-	// multiplexing protocol ([wire.Frame]), which carries the first attempt of small requests. The default is
+	// multiplexing protocol ([wire.Frame]), which carries small requests. The default is
 	// DefaultMaxConns. It is ignored if Options.HTTP is set.
 	MaxConns int
 	// Roots holds the certificate authorities trusted for https URLs. "henge ca" prints the CA of a cluster that has a
@@ -46,7 +46,7 @@ type Options struct {
 	// most one of Token and TokenNow may be set.
 	TokenNow func() string
 	// Attempts limits the attempts per call. The default and maximum is 16. Set it to 1 in tests that need a single
-	// node's response to a single request; writes then carry no deadline.
+	// node's response to a single request; writes then carry no deadline, and calls never wait for a send window.
 	Attempts int
 	// Bulk marks all requests as bulk work, such as an import. The nodes delay them while they would slow down other
 	// requests. Nodes before release 0.4.0 ignore the mark.

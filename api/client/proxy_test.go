@@ -2,8 +2,10 @@ package client_test
 
 import (
 	"compress/gzip"
+	"context"
 	"errors"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"net/http/httptest"
@@ -175,6 +177,12 @@ func TestProxy_CompressionAndETags(t *testing.T) {
 			for _, jar := range []http.CookieJar{nil, &cookiejar.Jar{}} { // with a jar, all requests use net/http
 				o := serveInMemory(t, compressingProxy(node.Handler(), tc.always, tc.tag))
 				o.Pinned, o.HTTP.Jar = true, jar
+
+				// A proxy that rewrites responses does not accept the upgrade to frames.
+				transport := o.HTTP.Transport.(*http.Transport)
+				dial := transport.DialContext
+				transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, "tcp", addr) }
+
 				c := openClient(t, o)
 				must.Get(direct.Put(t.Context(), "k", []byte("milk"), henge.WriteOptions{}))(t)
 				value, err := c.Bucket("default").Get(t.Context(), "k", henge.ReadOptions{})

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/api/problem"
@@ -44,6 +42,10 @@ type call struct {
 	topo      *topology
 	offset    uint32
 
+	window     *sendWindow   // in which the call holds slots; or nil
+	reserve    time.Duration // the part of the call's time in which it does not wait for a window
+	usedBudget bool          // it has taken a retry token
+
 	results        chan attemptResult // buffered for maxAttempts, so senders never block
 	attempts       []attemptState
 	tried          []*node // nodes tried in the current pass over the cluster; the next pass clears it
@@ -58,11 +60,11 @@ type call struct {
 type attemptState struct {
 	attemptParams
 	node      *node
-	window    time.Duration
-	liveUntil time.Duration // until when a node may apply the write; 0 if it has no deadline or a known outcome
+	lifetime  time.Duration
 	progress  *attemptProgress
 	err       error
 	done      bool
+	isStalled bool
 }
 
 type attemptResult struct {
@@ -82,6 +84,10 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	}
 
 	cl.loadTopology()
+	if err := cl.enterWindow(ctx); err != nil {
+		return nil, request.WithContextErr(ctx, cl.finalError(err))
+	}
+	defer cl.leaveWindow()
 	n := cl.pickNode()
 	defer cl.measureReplicas(cl.attempts[0].began)
 
@@ -120,6 +126,7 @@ func (cl *call) tryInline(ctx context.Context, n *node, x *frameCall) *reply {
 		return nil // startAttempt continues the attempt in the background, and reports any error
 	}
 	x.finish(true)
+	cl.recordLoad(&cl.attempts[0])
 	cl.c.learnTime(n, cl.op, cl.attempts[0].began, r.header)
 	n.recordResponse(cl.c.now() - cl.attempts[0].began)
 	return r
@@ -159,15 +166,12 @@ func (cl *call) run() (*reply, error) {
 			}
 			timer.Reset(cl.hedgeDelay())
 		case <-timer.C:
-			if wait := cl.markUnresponsive(); wait > 0 {
+			wait, err := cl.hedge()
+			if err != nil {
+				return nil, err
+			}
+			if wait > 0 {
 				timer.Reset(wait)
-			} else if cl.canHedge() {
-				if err := cl.startNext(); err != nil {
-					return nil, err
-				}
-
-				// Each attempt beyond the normal number doubles the delay before the next.
-				timer.Reset(cl.hedgeDelay() << max(0, cl.inFlight-normalInFlight))
 			}
 		case <-cl.ctx.Done():
 			return nil, cl.finalError(context.Cause(cl.ctx))
@@ -218,8 +222,15 @@ func (cl *call) pickNode() *node {
 	return n
 }
 
-// startAttempt runs the last entry of cl.attempts in a new goroutine. If x is not nil, tryInline has already started
-// that attempt on a wire.Frame connection, and startAttempt continues it.
+// startResend runs the last entry of cl.attempts, which follows a rejection by a busy node. Unlike other retries it has
+// no reason to distrust the pooled connections, which cost that node less.
+func (cl *call) startResend(n *node) error {
+	x := cl.c.newFrameCall(cl.ctx, cl.op, n, cl.attempts[len(cl.attempts)-1].attemptParams)
+	return cl.startAttempt(n, x)
+}
+
+// startAttempt runs the last entry of cl.attempts in a new goroutine. If x is not nil, that attempt uses a wire.Frame
+// connection, on which tryInline may have started it.
 func (cl *call) startAttempt(n *node, x *frameCall) error {
 	i := len(cl.attempts) - 1
 	progress := &attemptProgress{c: cl.c, x: x}
@@ -227,6 +238,9 @@ func (cl *call) startAttempt(n *node, x *frameCall) error {
 	cl.attempts[i].progress = progress
 	cl.inFlight++
 	started := cl.c.goTracked(func() {
+		if x != nil && !x.hasRun {
+			x.run(cl.ctx, cl.deadline)
+		}
 		reply, err := cl.c.attempt(cl.ctx, cl.op, n, params, progress, x)
 		cl.results <- attemptResult{i, reply, err}
 	})
@@ -241,37 +255,6 @@ func (cl *call) startAttempt(n *node, x *frameCall) error {
 // timeLeft returns the time that a node may spend on an attempt, leaving responseGrace for the response to arrive.
 func (cl *call) timeLeft() time.Duration {
 	return max(time.Until(cl.deadline)-responseGrace, time.Millisecond).Truncate(time.Millisecond)
-}
-
-// hedgeDelay returns how long to wait for the newest attempt before hedging. It is shorter for a node that failed
-// recently, but still allows for uploading the body.
-func (cl *call) hedgeDelay() time.Duration {
-	if len(cl.attempts) > 0 && cl.attempts[len(cl.attempts)-1].node.isSuspect() {
-		return min(cl.op.hedgeDelay, suspectHedgeDelay+request.Allowance(len(cl.op.body.bytes)))
-	}
-	return cl.op.hedgeDelay
-}
-
-// suspectHedgeDelay is how long to wait for a node whose last attempt failed before hedging to another. It is well
-// above normal request latency, but adds little to a request if the node is still down.
-const suspectHedgeDelay = 100 * time.Millisecond
-
-// markUnresponsive marks the nodes of stalled attempts as failed, so that other calls avoid them. If a response is
-// still arriving, it returns how much longer to wait for it. Hedging would not help then, because a second copy would
-// compete for the same bandwidth. Nor is a write stalled before its deadline.
-func (cl *call) markUnresponsive() (wait time.Duration) {
-	for i := range cl.attempts {
-		t := &cl.attempts[i]
-		if t.done {
-			continue
-		}
-		if remaining := max(t.progress.remainingWait(cl.op.hedgeDelay), t.liveUntil-cl.c.now()); remaining > 0 {
-			wait = max(wait, remaining)
-			continue
-		}
-		cl.c.markFailed(t.node, t.began)
-	}
-	return wait
 }
 
 // handleResult records the result of an attempt. The result is final if the attempt succeeded or its error is not
@@ -297,6 +280,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	}
 
 	cl.c.maybeRefresh()
+	cl.recordLoad(t)
 	var p *problem.Error
 	if !errors.As(a.err, &p) {
 		t.node.recordSuccess()
@@ -337,7 +321,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 // handleNoResponse records an attempt that got no response. A write that was sent may have been stored. The node is not
 // blamed if the attempt was canceled along with the call.
 func (cl *call) handleNoResponse(t *attemptState) {
-	if cl.op.write && !neverSent(t.err) {
+	if cl.op.write && !neverSent(t.err) && !cl.abortUpload(t) {
 		cl.outcomeUnknown = true
 	}
 	if cl.ctx.Err() == nil {
@@ -355,6 +339,8 @@ func (c *Client) markFailed(n *node, began time.Duration) {
 // shows that the node is healthy.
 func (cl *call) updateHealth(n *node, p *problem.Error) {
 	switch {
+	case errors.Is(p, request.ErrOverload) && n.isServing(cl.op.class(), cl.c.now()): // the window adapts to such a node
+		n.recordSuccess()
 	case p.RetryAfter > 0:
 		n.backOffFor(cl.c.now(), cl.c.jitter(min(p.RetryAfter, request.MaxTimeout)))
 	case errors.Is(p, request.ErrFull), errors.Is(p, request.ErrStoreFailed), p.Code == "":
@@ -403,6 +389,10 @@ func (cl *call) retry(last error) error {
 	if isExhausted || cl.op.atMostOnce && cl.outcomeUnknown {
 		return cl.finalError(nil)
 	}
+	if err := cl.awaitRetryToken(last); err != nil {
+		return cl.finalError(err)
+	}
+
 	if errors.Is(last, request.ErrOverload) && cl.c.maxAttempts == maxAttempts { // forget earlier attempts, so that overload errors do not count toward the attempt limit
 		cl.attempts = slices.DeleteFunc(cl.attempts, func(t attemptState) bool { return !errors.Is(t.err, last) && t.liveUntil <= cl.c.now() })
 	}
@@ -412,7 +402,14 @@ func (cl *call) retry(last error) error {
 	if err := cl.backoff(); err != nil {
 		return err
 	}
-	return cl.startNext()
+	if cl.window == nil || !errors.Is(last, request.ErrOverload) {
+		return cl.startNext()
+	}
+
+	if err := cmp.Or(cl.awaitExpiry(), cl.reenterWindow(cl.attempts[len(cl.attempts)-1].node)); err != nil {
+		return cl.finalError(err)
+	}
+	return cl.startResend(cl.pickNode())
 }
 
 // attemptLimit allows two attempts per node, the second after a backoff, but at least maxRejections and at most
@@ -467,51 +464,4 @@ func (cl *call) retryAfter() time.Duration {
 		shortest = min(shortest, time.Duration(n.backoffUntil.Load())-now)
 	}
 	return max(shortest, 0)
-}
-
-// attemptProgress records how far an attempt has got. The retry loop reads it concurrently.
-type attemptProgress struct {
-	c             *Client
-	x             *frameCall   // nil if the attempt uses only net/http
-	dropped       bool         // the request was sent on a pooled connection that broke, and was then resent through net/http
-	sends         atomic.Int32 // how often the request header has been written
-	lastRead      atomic.Int64 // arrival time of the latest response body bytes; 0 if none
-	io.ReadCloser              // response body
-}
-
-// trackBody wraps a response body so that reads update lastRead.
-func (w *attemptProgress) trackBody(body io.ReadCloser) io.ReadCloser {
-	w.ReadCloser = body
-	return w
-}
-
-// Read implements io.Reader.
-func (w *attemptProgress) Read(p []byte) (int, error) {
-	n, err := w.ReadCloser.Read(p)
-	if n > 0 {
-		w.lastRead.Store(max(1, int64(w.c.now())))
-	}
-	return n, err
-}
-
-// remainingWait returns how much longer to wait for a partially received response before hedging, or 0 if none has
-// started or it has stalled. A response counts as stalled after no bytes for 1.5 times the hedge delay, which is enough
-// for a TCP retransmission and still leaves another node a quarter of the timeout.
-func (w *attemptProgress) remainingWait(hedgeDelay time.Duration) time.Duration {
-	lastRead := w.lastRead.Load()
-	if w.x != nil {
-		lastRead = max(lastRead, w.x.lastRead.Load())
-	}
-	if lastRead == 0 {
-		return 0
-	}
-	return max(0, time.Duration(lastRead)+hedgeDelay*3/2-w.c.now())
-}
-
-// canHedge reports whether another attempt may start while the earlier ones are still in flight.
-func (cl *call) canHedge() bool {
-	if cl.op.atMostOnce || len(cl.attempts) >= cl.c.maxAttempts {
-		return false
-	}
-	return cl.inFlight < normalInFlight || len(cl.tried) < len(cl.topo.nodes)
 }

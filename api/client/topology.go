@@ -108,12 +108,14 @@ func (c *Client) refreshTopology() {
 	}
 }
 
+func newLayoutOp() *operation {
+	return &operation{name: "layout", method: http.MethodGet, path: wire.Layout, rawPath: wire.Layout, hedgeDelay: refreshTimeout / 2}
+}
+
 func (c *Client) fetchLayout() bool {
 	ctx, cancel := context.WithTimeout(c.ctx, refreshTimeout)
 	defer cancel()
-	r, err := c.do(ctx, &operation{
-		name: "layout", method: http.MethodGet, path: wire.Layout, rawPath: wire.Layout, hedgeDelay: refreshTimeout / 2,
-	})
+	r, err := c.do(ctx, newLayoutOp())
 	var layout request.Layout
 	if err != nil || json.Unmarshal(r.body, &layout) != nil {
 		return false
@@ -150,6 +152,7 @@ func (c *Client) newTopology(l *request.Layout) (*topology, error) {
 	for i, m := range l.Nodes {
 		members[i] = c.nodeFor(m, known)
 		if members[i] != nil {
+			members[i].isMember.Store(true)
 			v.nodes = append(v.nodes, members[i])
 		}
 	}
@@ -220,6 +223,11 @@ type nodeHealth struct {
 	pingDue      atomic.Int64 // the earliest time of the next ping
 	writeLatency atomic.Int64 // a moving average; 0 until the node has responded to a write
 	clock        clockReading
+
+	isMember     atomic.Bool               // the layout lists this address, which is therefore not a load balancer
+	lastServed   [callClasses]atomic.Int64 // when the node last completed a call; 0 if never
+	lastCheck    atomic.Int64              // see call.checkNode
+	reachesPeers atomic.Bool               // the result of that check
 
 	// legacy is set if the node runs version 0.1, which rejects newer request headers (extendedHeaders). A failure
 	// clears it, because the node may have been restarted for an upgrade.

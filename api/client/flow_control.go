@@ -1,0 +1,199 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+)
+
+// This file decides when a call may send. Calls wait in a sendWindow, where no attempt deadline or hedge timer runs,
+// and where giving up has the outcome None.
+
+var errNotSent = fmt.Errorf("%w: the request was not sent, because earlier calls have used up its time", request.ErrOverload)
+
+func (o *operation) class() callClass {
+	switch {
+	case !o.write:
+		return classRead
+	case o.isLarge() || o.key == "":
+		return classUpload
+	}
+	return classWrite
+}
+
+func (o *operation) slots() int { return 1 + len(o.body.bytes)/maxFramedBody }
+
+// enterWindow waits until the call may make its first attempt. Administrative calls never wait, because they are
+// needed most during an overload.
+func (cl *call) enterWindow(ctx context.Context) error {
+	if cl.op.key == "" && cl.op.routingKey == "" || cl.c.maxAttempts == 1 {
+		return nil
+	}
+
+	// An attempt that starts with less than the node's timeout may end with an unknown outcome.
+	cl.reserve = min(time.Until(cl.deadline)/2, request.DefaultTimeout+request.Allowance(len(cl.op.body.bytes)))
+	w := cl.avoidBacklog(cl.windowAt(0))
+	waiter := w.acquire(windowWaiter{slots: cl.op.slots(), since: cl.c.now()})
+	if err := cl.awaitSlots(ctx, w, waiter, cl.reserve); err != nil || waiter == nil {
+		return err
+	}
+
+	// If another replica has room by now, the slots pass to the next call, so that a slow node's backlog drains quickly.
+	if other := cl.avoidBacklog(w); other != w {
+		if err := cl.moveTo(ctx, other, cl.reserve); err != nil {
+			return err
+		}
+	}
+
+	// The wait counts towards neither the age of the write nor that of the topology.
+	if cl.op.writesKeys() && !cl.op.isRetry {
+		cl.op.firstSent = time.Now()
+	}
+	if cl.topo != cl.c.topo.Load() {
+		cl.loadTopology()
+	}
+	return nil
+}
+
+// reenterWindow waits until the call may retry after node n has rejected it for overload. The window has shrunk, so
+// the call must give up its slots.
+func (cl *call) reenterWindow(n *node) error {
+	reserve := cl.reserve
+	if cl.op.class() != classUpload {
+		reserve = min(reserve, responseGrace+2*time.Duration(n.writeLatency.Load()))
+	}
+	if time.Until(cl.deadline) < reserve {
+		return request.ErrTimeout
+	}
+
+	if len(cl.replicas) > 0 { // any other node would only forward the request
+		cl.tried = cl.tried[:0]
+	}
+	return cl.moveTo(cl.ctx, cl.divertFrom(cl.window), reserve)
+}
+
+// moveTo gives up the call's slots, and waits at the front of w, which may be the same window.
+func (cl *call) moveTo(ctx context.Context, w *sendWindow, reserve time.Duration) error {
+	waiter := w.acquire(windowWaiter{slots: cl.op.slots(), since: cl.c.now(), isRetry: true})
+	cl.leaveWindow()
+	return cl.awaitSlots(ctx, w, waiter, reserve)
+}
+
+// awaitSlots makes w the call's window once the waiter, which may be nil, has been admitted. It gives up when only the
+// reserve is left of the call's time.
+func (cl *call) awaitSlots(ctx context.Context, w *sendWindow, waiter *windowWaiter, reserve time.Duration) (err error) {
+	if waiter == nil {
+		cl.window = w
+		return nil
+	}
+
+	timer := time.NewTimer(time.Until(cl.deadline) - reserve)
+	defer timer.Stop()
+	select {
+	case <-waiter.admitted:
+		cl.window = w
+		cl.expectQueueing()
+		return nil
+	case <-timer.C:
+		err = errNotSent
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	case <-cl.c.ctx.Done():
+		err = request.ErrClosed
+	}
+
+	w.cancel(waiter)
+	return err
+}
+
+// expectQueueing gives the call's attempts the time to pass a busy node.
+func (cl *call) expectQueueing() {
+	cl.op.minLifetime = max(cl.op.minLifetime, min(busyLifetime, cl.op.hedgeDelay))
+}
+
+func (cl *call) leaveWindow() {
+	if cl.window != nil {
+		cl.window.release(cl.op.slots())
+		cl.window = nil
+	}
+}
+
+// windowAt returns the window for the call's replica with the given index, or the bucket's if they are unknown.
+func (cl *call) windowAt(index int) *sendWindow {
+	key := windowKey{bucket: cl.op.bucket, class: cl.op.class()}
+	if index < len(cl.replicas) {
+		key.node = cl.replicas[index].nodeHealth
+	}
+	return cl.c.windows.get(key)
+}
+
+// avoidBacklog returns w, unless calls are backing up in it and another replica has room.
+func (cl *call) avoidBacklog(w *sendWindow) *sendWindow {
+	if w.isBacklogged(cl.c.now()) {
+		return cl.divertFrom(w)
+	}
+	return w
+}
+
+// divertFrom makes a replica that has room the call's first choice, and returns its window. If there is none, the whole
+// cluster is busy, and the call stays in the given window.
+func (cl *call) divertFrom(congested *sendWindow) *sendWindow {
+	for i, n := range cl.replicas {
+		if cl.op.atCoordinator || !n.up || n.isSuspect() {
+			continue
+		}
+		if w := cl.windowAt(i); w != congested && w.hasRoom(cl.c.now()) {
+			cl.replicas = slices.Concat(cl.replicas[i:], cl.replicas[:i])
+			cl.expectQueueing()
+			return w
+		}
+	}
+	return congested
+}
+
+// recordLoad passes what a response shows about its node's load to the call's window.
+func (cl *call) recordLoad(t *attemptState) {
+	if cl.window == nil {
+		return
+	}
+
+	now := cl.c.now()
+	hasExpired := t.deadline != 0 && errors.Is(t.err, request.ErrAttemptExpired)
+	switch {
+	case t.err == nil || !request.Retryable(t.err):
+		t.node.lastServed[cl.op.class()].Store(int64(max(now, 1)))
+		cl.window.grow(cl.op.slots(), now-t.began)
+		if cl.usedBudget && t != &cl.attempts[0] {
+			cl.window.rewardRetry()
+		}
+	case hasExpired || errors.Is(t.err, request.ErrOverload):
+		cl.window.halve(t.began, now)
+	}
+}
+
+// takeRetryToken reports whether the retry budget allows another attempt.
+func (cl *call) takeRetryToken() bool {
+	if cl.window != nil && !cl.window.takeRetryToken(cl.c.now()) {
+		return false
+	}
+	cl.usedBudget = true
+	return true
+}
+
+// awaitRetryToken waits for the retry budget, unless the last attempt has failed without costing a node any work.
+func (cl *call) awaitRetryToken(last error) error {
+	mayHaveRun := request.OutcomeOf(last) == request.Unknown || errors.Is(last, request.ErrTimeout)
+	if !mayHaveRun || neverSent(last) {
+		return nil
+	}
+	for !cl.takeRetryToken() {
+		if err := cl.c.sleep(cl.ctx, cl.c.jitter(maxQueueDelay)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,176 @@
+package client_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge/api/client"
+	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// limitedNode serves one put at a time, and rejects those that do not fit in its queue.
+type limitedNode struct {
+	fakeNode
+	serviceTime time.Duration
+	queue, turn chan struct{}
+	rejected    atomic.Int64
+}
+
+func newLimitedNode(serviceTime time.Duration, queueLength int) *limitedNode {
+	return &limitedNode{serviceTime: serviceTime, queue: make(chan struct{}, queueLength), turn: make(chan struct{}, 1)}
+}
+
+func (n *limitedNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	select {
+	case n.queue <- struct{}{}:
+		defer func() { <-n.queue }()
+	default:
+		n.rejected.Add(1)
+		problem.Write(w, problem.Of(request.ErrOverload))
+		return
+	}
+
+	n.turn <- struct{}{}
+	time.Sleep(n.serviceTime)
+	<-n.turn
+	n.fakeNode.ServeHTTP(w, r)
+}
+
+// putAtOnce starts the given number of puts together, and counts their outcomes.
+func putAtOnce(t *testing.T, b *client.Bucket, calls int) map[request.Outcome]int {
+	var mu sync.Mutex
+	outcomes := make(map[request.Outcome]int)
+	var wg sync.WaitGroup
+	for i := range calls {
+		wg.Go(func() {
+			_, err := b.Put(t.Context(), fmt.Sprint(i), nil, request.WriteOptions{})
+			if request.OutcomeOf(err) == request.None && !errors.Is(err, request.ErrOverload) {
+				t.Errorf("a put that stored nothing failed with %v, want an overload", err)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			outcomes[request.OutcomeOf(err)]++
+		})
+	}
+	wg.Wait()
+	return outcomes
+}
+
+// A burst that fits its timeout succeeds, and the window shrinks to what the node accepts.
+func TestWindow_AdaptsToNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 600
+		node := newLimitedNode(10*time.Millisecond, 16)
+		outcomes := putAtOnce(t, dialInBubble(t, node).Bucket("b"), calls)
+		if outcomes[request.Done] != calls || node.requests != calls || node.rejected.Load() > calls/10 {
+			t.Errorf("outcomes %v after %d executions and %d rejections", outcomes, node.requests, node.rejected.Load())
+		}
+	})
+}
+
+// The calls for which there is no time fail without having been sent, and do not delay another bucket.
+func TestWindow_ExcessIsNotSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newLimitedNode(10*time.Millisecond, 40)
+		c := dialInBubble(t, node)
+		time.AfterFunc(time.Second, func() {
+			if _, err := c.Bucket("quiet").Put(t.Context(), "k", nil, request.WriteOptions{Timeout: 2 * time.Second}); err != nil {
+				t.Errorf("the other bucket: %v", err)
+			}
+		})
+
+		outcomes := putAtOnce(t, c.Bucket("b"), 2000)
+		if outcomes[request.Unknown] > 0 || outcomes[request.Done] < 850 || node.requests != outcomes[request.Done]+1 {
+			t.Errorf("outcomes %v after %d executions; the node has time for 1,000", outcomes, node.requests)
+		}
+	})
+}
+
+// The window grows to fill a long link.
+func TestWindow_GrowsWithoutQueueing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 2000 // twice what the initial window passes within the timeout
+		node := &fakeNode{}
+		c := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(300 * time.Millisecond)
+			node.ServeHTTP(w, r)
+		}))
+		if outcomes := putAtOnce(t, c.Bucket("b"), calls); outcomes[request.Done] != calls {
+			t.Errorf("outcomes %v", outcomes)
+		}
+	})
+}
+
+// Hedges are rationed while they are in vain, but not while they succeed.
+func TestRetryBudget_LimitsHedges(t *testing.T) {
+	const calls, stall = 32, 3 * time.Second
+	for name, tc := range map[string]struct {
+		stalledNodes int
+		maxRequests  int64
+		maxElapsed   time.Duration
+	}{
+		"all nodes stall": {3, calls + 20, stall + time.Second},
+		"one node stalls": {1, calls + 11, 700 * time.Millisecond},
+	} {
+		t.Run(name, inBubble(func(t *testing.T) {
+			began := time.Now()
+			var requests atomic.Int64
+			nodes := make([]http.Handler, 3)
+			for i := range nodes {
+				nodes[i] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					requests.Add(1)
+					if i < tc.stalledNodes {
+						time.Sleep(stall - time.Since(began))
+					}
+					(&fakeNode{}).ServeHTTP(w, r)
+				})
+			}
+
+			outcomes := putAtOnce(t, dialInBubble(t, nodes...).Bucket("b"), calls)
+			if outcomes[request.Done] != calls || requests.Load() > tc.maxRequests || time.Since(began) > tc.maxElapsed {
+				t.Errorf("outcomes %v after %d requests and %v", outcomes, requests.Load(), time.Since(began))
+			}
+			time.Sleep(stall)
+		}))
+	}
+}
+
+// A node that stops reading a large value is left long before the deadline that allowed for a slow link, and never
+// receives the whole value.
+func TestUpload_StalledNodeIsLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const stall = 3 * time.Second
+		node := openNode(t).Handler()
+		var uploads atomic.Int32
+		b := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if asksForTime(r) && r.ContentLength > 0 {
+				t.Error("the request for the cluster time has a body")
+			}
+			if r.Method != http.MethodPut || uploads.Add(1) > 1 {
+				node.ServeHTTP(w, r)
+				return
+			}
+			time.Sleep(stall)
+			if _, err := io.Copy(io.Discard, r.Body); err == nil {
+				t.Error("the abandoned upload was completed")
+			}
+		})).Bucket("default")
+
+		began := time.Now()
+		must.Get(b.Put(t.Context(), "k", bytes.Repeat([]byte("x"), 2<<20), request.WriteOptions{}))(t)
+		if took := time.Since(began); took >= stall || uploads.Load() != 2 {
+			t.Errorf("the put took %v and %d uploads", took, uploads.Load())
+		}
+		time.Sleep(stall)
+	})
+}
