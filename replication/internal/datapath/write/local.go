@@ -127,7 +127,6 @@ func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoc
 		quotaErr: admin.CheckQuota(wp.Store.Usage, w.Bucket), isPastDeadline: isPastDeadline || stamp >= w.AttemptDeadline(),
 		needsPin:   w.Outcome.mayHaveCopy && w.Placement.State.Format >= formatlevel.Pins,
 		isFallback: !w.Placement.IsReplica, isFailover: w.Placement.PreferenceRank(wp.Self) != 0,
-		grace: w.Placement.State.Settings.Grace(),
 	}
 }
 

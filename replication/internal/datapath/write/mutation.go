@@ -23,8 +23,7 @@ type dotSource = func(seen causal.Context) (causal.Dot, causal.Stamp, error)
 type mutation struct {
 	req     *writeRequest
 	bucket  ring.Bucket
-	now     time.Time     // the cluster time
-	grace   time.Duration // the cluster's grace period
+	now     time.Time // the cluster time
 	epoch   causal.Epoch
 	nextDot dotSource
 
@@ -191,6 +190,10 @@ func (m *mutation) putVersion(current *causal.Object, seen *causal.Seen) (next *
 	return next, copiedExpiry, checkSiblingLimits(current, next)
 }
 
+// expiredEntryGrace is how long a replica can miss the renewal of a document without removing its fields. It does not
+// follow grace_ms, which may be as short as a minute only because GC also waits for every replica.
+const expiredEntryGrace = 24 * time.Hour
+
 // editDocument applies a put or a partial update to a JSON CRDT.
 func (m *mutation) editDocument(current *causal.Object, live []causal.Sibling, seen *causal.Seen) (*causal.Object, error) {
 	req := m.req
@@ -202,7 +205,7 @@ func (m *mutation) editDocument(current *causal.Object, live []causal.Sibling, s
 	observed := m.observedContext(seen)
 	writer := &document.Writer{
 		Op: req.opID, Now: m.now.UnixMilli(), Expiry: req.expiry,
-		ExpiresWhole: m.bucket.TTLScope == ring.TTLScopeDocument, Grace: m.grace,
+		ExpiresWhole: m.bucket.TTLScope == ring.TTLScopeDocument, Grace: expiredEntryGrace,
 		Mint: func() (causal.Dot, causal.Stamp, error) { return nextDot(observed) },
 	}
 	if seen != nil {

@@ -125,7 +125,7 @@ func selectProtocol(req *writeRequest, in *planInput) (Plan, error) {
 
 	// A stale copy may lack both an earlier attempt of the write and the writes that have replaced it.
 	mayBeCompleted := req.isRepeatable && hasMajority
-	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted
+	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted || hasMajority && reusesEntries(req, in.bucket)
 	if plan.read == noRead && plan.needsCurrentCopy {
 		plan.read = readUnlessLeased
 	}
@@ -158,6 +158,15 @@ func actsOnCurrentValue(req *writeRequest) bool {
 // dots), and the client's context would not cover those duplicates.
 func needsCurrentCopy(req *writeRequest, bucket ring.Bucket) bool {
 	return req.isConditional() || hasDocuments(bucket) && req.clientContext != nil
+}
+
+// reusesEntries reports whether the write is a put, restore or renewal of a document. These keep the entries of unchanged
+// fields, so on a stale copy they would have no effect on a field that an earlier write has replaced or removed.
+func reusesEntries(req *writeRequest, bucket ring.Bucket) bool {
+	if req.update != nil {
+		return req.update.Restore != nil || req.update.Empty()
+	}
+	return hasDocuments(bucket) && req.op == datapath.OpPut
 }
 
 // ReadsFirst reports whether the coordinator may need a round trip to other replicas before it stores the write.

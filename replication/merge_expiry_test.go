@@ -1,0 +1,149 @@
+package replication
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// inScopedBucket runs f on a merge bucket with the given TTL scope and default TTL.
+func inScopedBucket(t *testing.T, scope string, ttl time.Duration, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
+	t.Helper()
+	inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.TTLScope = scope
+			b.TTLMillis = ttl.Milliseconds()
+			return b, nil
+		}))(t)
+		settle()
+		f(t, c, key, p)
+	})
+}
+
+// wantDocument checks what a read with r=all returns.
+func (n *testNode) wantDocument(t *testing.T, key storage.Key, want string) request.Value {
+	t.Helper()
+	value := must.Get(n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: request.All}))(t)
+	if got := string(value.Siblings[0].Data); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	return value
+}
+
+// An edited document expires as a whole.
+func TestDocumentTTL_EditKeepsExpiry(t *testing.T) {
+	inScopedBucket(t, ring.TTLScopeDocument, 0, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		expiry := time.Now().Add(10 * time.Second).Truncate(time.Millisecond)
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte(`{"owner":"alice","items":{"tea":1}}`), request.WriteOptions{ExpiresAt: expiry}))(t)
+		time.Sleep(4 * time.Second)
+		must.Do(t, p[1].mergeUpdate(t, key, `{"inc":{"items/milk":1}}`, request.WriteOptions{}))
+
+		value := p[2].wantDocument(t, key, `{"items":{"milk":1,"tea":1},"owner":"alice"}`)
+		if got := value.Siblings[0].Expires; !got.Equal(expiry) {
+			t.Errorf("the document expires at %v, want %v", got, expiry)
+		}
+		time.Sleep(7 * time.Second)
+		p[2].mustMiss(t, key.Bucket, key.Key)
+	})
+}
+
+func TestDocumentTTL_EditRenewsDefault(t *testing.T) {
+	inScopedBucket(t, ring.TTLScopeDocument, 3*time.Second, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		for _, update := range []string{`{"set":{"owner":"alice","code":"X"},"ttl":{"code":"5s"}}`, `{"inc":{"n":1}}`, `{"drop":["n"]}`} {
+			must.Do(t, p[1].mergeUpdate(t, key, update, request.WriteOptions{}))
+			time.Sleep(2 * time.Second)
+		}
+		p[2].wantDocument(t, key, `{"owner":"alice"}`)
+		time.Sleep(2 * time.Second)
+		p[2].mustMiss(t, key.Bucket, key.Key)
+
+		must.Do(t, p[1].mergeUpdate(t, key, `{"inc":{"n":1}}`, request.WriteOptions{}))
+		must.Do(t, p[1].mergeUpdate(t, key, `{"inc":{"n":1}}`, request.WriteOptions{TTL: request.NoTTL}))
+		if got := p[2].wantDocument(t, key, `{"n":2}`).Siblings[0].Expires; !got.IsZero() {
+			t.Errorf("after NoTTL, the document expires at %v", got)
+		}
+	})
+}
+
+// A renewal keeps the ETag, so only IfExpires keeps a read-modify-write from undoing it.
+func TestDocumentTTL_IfExpires(t *testing.T) {
+	for _, scope := range []string{"", ring.TTLScopeDocument} {
+		inScopedBucket(t, scope, time.Minute, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+			putBack := func(read request.Value) error {
+				o := request.WriteOptions{IfMatch: read.ETag, IfExpires: &read.Siblings[0].Expires}
+				_, err := p[1].Put(t.Context(), key.Bucket, key.Key, []byte(`{"a":2}`), o)
+				return err
+			}
+			must.Do(t, p[0].mergeUpdate(t, key, `{"set":{"a":1}}`, request.WriteOptions{}))
+			stale := p[0].wantDocument(t, key, `{"a":1}`)
+			must.Do(t, p[0].mergeUpdate(t, key, `{}`, request.WriteOptions{TTL: time.Hour}))
+
+			if err := putBack(stale); !errors.Is(err, request.ErrPrecondition) {
+				t.Errorf("scope %q: got %v, want ErrPrecondition", scope, err)
+			}
+			must.Do(t, putBack(p[0].wantDocument(t, key, `{"a":1}`)))
+		})
+	}
+}
+
+// The coordinator has missed a write, which has replaced the note and renewed the owner.
+func TestDocumentTTL_StaleCoordinator(t *testing.T) {
+	const old = `{"note":"old","owner":"alice"}`
+	for name, tc := range map[string]struct {
+		delay        time.Duration
+		update, want string // a put of old if update is empty
+		ttl          time.Duration
+	}{
+		"put":               {want: old},
+		"put with a TTL":    {want: old, ttl: time.Hour},
+		"renewal":           {update: `{}`, want: `{"note":"new","owner":"alice"}`, ttl: time.Hour},
+		"edit after expiry": {delay: 3 * time.Second, update: `{"inc":{"n":1}}`, want: `{"n":1,"note":"new","owner":"alice"}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScopedBucket(t, "", 0, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+				put := func(value string, ttl time.Duration) {
+					must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{TTL: ttl, W: request.All}))(t)
+				}
+				put(old, 2*time.Second)
+				rollBack := p[0].snapshotKey(t, key)
+				put(`{"note":"new","owner":"alice"}`, 5*time.Second)
+				time.Sleep(tc.delay)
+				rollBack()
+
+				if tc.update == "" {
+					put(old, tc.ttl)
+				} else {
+					must.Do(t, p[0].mergeUpdate(t, key, tc.update, request.WriteOptions{TTL: tc.ttl}))
+				}
+				if tc.ttl > 0 {
+					time.Sleep(6 * time.Second)
+				}
+				p[1].wantDocument(t, key, tc.want)
+			})
+		})
+	}
+}
+
+// snapshotKey returns a function that resets the node's copy of a key to the current one.
+func (n *testNode) snapshotKey(t *testing.T, key storage.Key) (rollBack func()) {
+	t.Helper()
+	must.Get(n.store.Write(t.Context(), key, storage.KindRepair, func(tx *storage.Tx) error {
+		saved := tx.Object()
+		rollBack = func() {
+			for _, o := range []*causal.Object{nil, saved} { // the removal retires the node's actor
+				must.Get(n.store.Write(t.Context(), key, storage.KindRepair, func(tx *storage.Tx) error {
+					tx.SetObject(o)
+					return nil
+				}))(t)
+			}
+		}
+		return nil
+	}))(t)
+	return rollBack
+}
