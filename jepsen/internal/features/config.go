@@ -27,6 +27,7 @@ const (
 	WithHTTP            = "HTTP client"  // most actions use the Go client or plain HTTP
 	WithProxy           = "faulty proxy" // most of those write through a proxy
 	WithFieldTTLs       = "field TTLs"
+	WithDocumentScope   = "document TTL scope"
 	WithLinearizable    = "linearizable buckets"           // the lww bucket and the counters
 	WithAutoBuckets     = "auto buckets"                   // the default, unless a bucket is dropped
 	WithFavorites       = "favorites"                      // see pickFavorite
@@ -152,6 +153,9 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		b.Policy = new(ring.PolicyLWW)
 	case model.DocumentBucket:
 		b.Policy = new(ring.PolicyMerge)
+		if c.Enabled[WithDocumentScope] {
+			b.TTLScope = new(ring.TTLScopeDocument)
+		}
 		return b, c.Enabled["documents"]
 	case model.CounterBucket:
 		b.Policy = new(ring.PolicyLWW)
@@ -160,6 +164,9 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		return b, c.Enabled["locks"]
 	case model.QuotaBucket:
 		b.Policy = new(draw.Pick(r, ring.PolicyLWW, ring.PolicySiblings, ring.PolicyMerge))
+		if *b.Policy == ring.PolicyMerge && c.Enabled[WithDocumentScope] {
+			b.TTLScope = new(ring.TTLScopeDocument)
+		}
 		b.QuotaBytes = new(int64(quotaBytes))
 		b.ReclaimEarly = new(true) // without it, a sole replica keeps expired values
 		return b, c.Enabled["quotas"]

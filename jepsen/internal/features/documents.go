@@ -26,7 +26,7 @@ const scratchFields = 130
 
 func editDocument(c *session) {
 	c.bucket = model.DocumentBucket
-	draw.Pick(c.r, addElement, addElement, replaceElement, replaceElement, sendDocumentBatch)(c)
+	draw.Pick(c.r, addElement, addElement, replaceElement, replaceElement, renewDocument, sendDocumentBatch)(c)
 }
 
 func addElement(c *session) { c.sendUpdate("", henge.WriteOptions{}) }

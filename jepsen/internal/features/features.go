@@ -38,7 +38,7 @@ func All() []Feature {
 		{Name: "counters", Chance: 0.2, sweeps: 1, act: useCounter},
 		{Name: "hashes", Chance: 0.25, sweeps: 1, act: useHash},
 		{Name: "scripts", Chance: 0.3, sweeps: 1, act: runScript},
-		{Name: "documents", Chance: 0.3, sweeps: 1, act: editDocument},
+		{Name: "documents", Chance: 0.3, sweeps: 1, act: useDocument},
 		{Name: "locks", Chance: 0.4, act: holdLock, finish: acquireLocksFinally},
 		{Name: "quotas", Chance: 0.25, act: fillQuota, finish: probeQuota},
 		{Name: "near caches", Chance: 0.2, act: readNearCache, finish: readNearCachesFinally},

@@ -204,7 +204,7 @@ func (w *Workload) observe(o *model.Operation, v henge.Value) {
 			err = json.Unmarshal(sibling.Data, &d)
 			o.Number, o.Fields = d.Count, d.Fields
 			for _, element := range d.Elements {
-				o.Shown = append(o.Shown, model.Version{ID: element})
+				o.Shown = append(o.Shown, model.Version{ID: element, Expires: w.ExpiryOf(sibling.Expires)})
 			}
 		default:
 			o.Shown = append(o.Shown, model.Version{

@@ -3,6 +3,7 @@ package model
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
@@ -59,5 +60,10 @@ func lastingState(read *Operation) string {
 		}
 	}
 	slices.Sort(values)
-	return fmt.Sprintf("%q and the count %d", slices.Compact(values), read.Number)
+
+	count := read.Number
+	if strings.HasPrefix(read.Key, ExpiringPrefix) && len(values) == 0 { // the counter expires with the elements
+		count = 0
+	}
+	return fmt.Sprintf("%q and the count %d", slices.Compact(values), count)
 }

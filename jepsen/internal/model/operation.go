@@ -54,7 +54,8 @@ type Operation struct {
 
 	// The expiry that a put or renewal sets, or an update on its field: after TTL if that is not 0, and otherwise at ExpiresAt.
 	TTL, ExpiresAt time.Duration
-	KeepsExpiry    bool // a put that inherits the expiry of the value that it replaces
+	DocumentTTL    time.Duration // what an update or renewal sets on its whole document; 0 keeps the expiry
+	KeepsExpiry    bool          // a put that inherits the expiry of the value that it replaces
 
 	Shown   []Version     // what a read returned
 	Follows *Operation    // the previous operation on the key in the same batch or transaction

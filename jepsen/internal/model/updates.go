@@ -3,6 +3,7 @@ package model
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hengedb/henge/jepsen/checker"
 )
@@ -59,6 +60,10 @@ func (m *Model) checkDocuments(result *checker.Result) {
 	for _, k := range m.keysOf(DocumentBucket) {
 		for _, read := range k.reads {
 			result.Stats["reads"]++
+			if strings.HasPrefix(k.key, ExpiringPrefix) && m.checkDocumentExpiry(result, k, read) {
+				continue
+			}
+
 			var required, possible int64
 			for _, o := range k.updates {
 				// An update increments the counter if and only if it adds its element, whatever its outcome.
