@@ -125,6 +125,14 @@ func TestWithoutBucket(t *testing.T) {
 	}
 }
 
+func TestBucket_TTLScopeNeedsLevel(t *testing.T) {
+	b := Bucket{Name: "carts", Policy: PolicyMerge, TTLScope: TTLScopeDocument}
+	if _, err := limitedState(t, 1, formatlevel.DocumentExpiry-1).WithBucket(b); !errors.Is(err, ErrLevel) {
+		t.Errorf("below its level: got %v, want ErrLevel", err)
+	}
+	must.Get(limitedState(t, 1, formatlevel.DocumentExpiry).WithBucket(b))(t)
+}
+
 // The record of a restore needs its format level, is bounded, and does not outlive the data that it describes.
 func TestBucket_Restored(t *testing.T) {
 	b := Bucket{Name: DefaultBucket, Policy: PolicySiblings, Restored: "a backup"}

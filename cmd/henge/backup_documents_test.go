@@ -2,11 +2,14 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -46,6 +49,50 @@ func TestBackup_FieldExpiryOverHTTP(t *testing.T) {
 	// A bucket with another policy stores the document as a plain value.
 	s.runStdin(exit.OK, exported, "import", "-", "--format", "export", "--bucket", "plain")
 	s.wantValue("plain", "alice", `{"code":"<X>","n":1}`)
+}
+
+// Exports and incremental backups carry a document's renewed expiry and its field TTLs, and backups also the setting.
+func TestBackup_TTLScope(t *testing.T) {
+	s := startNode(t)
+	s.awaitFormatLevel()
+	dir := t.TempDir()
+	s.run(exit.OK, "bucket", "create", "carts", "--policy", "merge", "--changes", "--ttl", "1h", "--ttl-scope", "document")
+	s.run(exit.OK, "merge", "alice", "--bucket", "carts", "--inc", "n=1", "--set", "code=X", "--expire", "code=3h")
+	s.run(exit.OK, "backup", dir, "--bucket", "carts")
+	before := s.run(exit.OK, "export", "--bucket", "carts").out
+
+	s.run(exit.OK, "put", "alice", `{"code":"X","n":1}`, "--bucket", "carts", "--ttl", "2h")
+	exported := s.run(exit.OK, "export", "--bucket", "carts").out
+	if exported == before || strings.Count(exported, "expires_at") != 2 {
+		t.Fatalf("the export has changed from %s to %s, want a new expiry and the field's", before, exported)
+	}
+
+	s.run(exit.OK, "backup", dir, "--bucket", "carts")
+	s.run(exit.OK, "restore", dir, "--bucket", "carts", "--as", "restored")
+	s.run(exit.OK, "bucket", "create", "imported", "--policy", "merge", "--ttl-scope", "document")
+	s.runStdin(exit.OK, exported, "import", "-", "--format", "export", "--bucket", "imported", "--verify")
+	for _, bucket := range []string{"imported", "restored"} {
+		if got := s.run(exit.OK, "export", "--bucket", bucket).out; got != exported {
+			t.Errorf("bucket %s has %s, want %s", bucket, got, exported)
+		}
+	}
+	wantContains(t, "settings", s.run(exit.OK, "bucket", "show", "restored").out, "1h0m0s/document")
+	wantContains(t, "manifest", string(must.Get(os.ReadFile(filepath.Join(dir, "backup.json")))(t)), `"version": 3`)
+}
+
+func TestBucket_TTLScope(t *testing.T) {
+	s := startNode(t)
+	s.awaitFormatLevel()
+	wantContains(t, "hint", s.run(exit.OK, "bucket", "create", "carts", "--policy", "merge", "--ttl", "1h").err, "henge bucket set carts --ttl-scope document")
+	for _, scope := range []string{"document", "field"} {
+		result := s.run(exit.OK, "bucket", "set", "carts", "--ttl", "2h", "--ttl-scope", scope, "--output", "json")
+		if result.err != "" || strings.Contains(result.out, "ttl_scope") != (scope == "document") {
+			t.Errorf("scope %s: got %s and the note %q", scope, result.out, result.err)
+		}
+	}
+
+	wantContains(t, "unknown scope", s.tryRun("", "bucket", "set", "carts", "--ttl-scope", "key").err, "want field or document")
+	wantContains(t, "other policy", s.tryRun("", "bucket", "set", "default", "--ttl-scope", "document").err, "requires the policy merge")
 }
 
 // A document above both size limits, as merges can leave it, is restored. It then accepts updates that shrink it, and

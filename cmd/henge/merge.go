@@ -31,7 +31,7 @@ must have been created with --policy merge.
 
 A path selects a field: items/apple is the field "apple" of the object "items". A value is
 parsed as JSON if possible, and is otherwise a string.`,
-		Example: `  henge bucket create carts --policy merge
+		Example: `  henge bucket create carts --policy merge --ttl-scope document
   henge merge alice -b carts --inc items/apple=1 --add coupons=X --set note="ring twice"
   henge merge alice -b carts --remove coupons=X --drop note
   henge merge alice -b carts --patch '{"note":null,"gift":true}'`,

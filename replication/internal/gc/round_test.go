@@ -347,6 +347,34 @@ func TestFold_RetiredActors(t *testing.T) {
 	}
 }
 
+// A document that expires as a whole has its counters folded while it is live, and is dead from its expiry.
+func TestFold_ExpiringDocument(t *testing.T) {
+	written := time.Unix(1_000_000_000, 0)
+	expiry := time.Now().Add(time.Hour).UnixMilli()
+	w := &document.Writer{
+		Now: written.UnixMilli(), Expiry: expiry, ExpiresWhole: true,
+		Mint: func() (causal.Dot, causal.Stamp, error) {
+			return causal.Dot{Actor: 9, Counter: 1}, causal.StampOf(written), nil
+		},
+	}
+	renew := func(d *document.Document) error { return d.Apply(&document.Update{}, w) }
+	o := must.Get(document.Edit(counterDocument(t, 6), causal.Write{Generation: 1}, w, renew))(t)
+
+	_, k := newFoldCluster(t)
+	k.storeOnReplicas(t, o)
+	must.Do(t, k.replicas[0].runPass())
+	if entries, _, rendered := k.replicas[1].readCounters(t, k); entries != 2 || rendered != `{"n":6}` {
+		t.Errorf("got %s in %d entries, want n=6 in a fold and the expiry entry", rendered, entries)
+	}
+
+	folded := k.replicas[1].Read(k.key)
+	for now, wantDead := range map[int64]bool{expiry - 1: false, expiry: true} {
+		if size := storage.LiveSize(k.key, folded, now); isDead(folded, now) != wantDead || (size.Bytes == 0) != wantDead {
+			t.Errorf("%d ms after the expiry: dead = %t, with %d live bytes", now-expiry, isDead(folded, now), size.Bytes)
+		}
+	}
+}
+
 // A fallback hands off a newer counter after the prepare step, and deletes its hint before the raise. The fold must not
 // go ahead.
 func TestFold_LateCounterNotCountedTwice(t *testing.T) {

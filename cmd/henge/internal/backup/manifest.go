@@ -21,6 +21,9 @@ const (
 	// linearizableManifestVersion marks a directory with a linearizable bucket. Older releases must reject it, because
 	// they would restore an ordinary bucket in its place.
 	linearizableManifestVersion = 2
+	// ttlScopeManifestVersion marks a directory with documents that expire as a whole. Older releases would restore them
+	// into a bucket whose fields expire separately.
+	ttlScopeManifestVersion = 3
 )
 
 // Manifest describes the contents of a backup directory.
@@ -241,13 +244,18 @@ func (m *Manifest) recordDrops(live []wire.Bucket, now time.Time) {
 
 // requiredVersion returns the oldest format that can describe m.
 func (m *Manifest) requiredVersion() int {
-	isLinearizable := func(f File) bool { return f.Settings.Linearizable }
+	version := manifestVersion
 	for _, h := range m.Buckets {
-		if slices.ContainsFunc(h.Files, isLinearizable) {
-			return linearizableManifestVersion
+		for _, f := range h.Files {
+			if f.Settings.TTLScope != "" {
+				return ttlScopeManifestVersion
+			}
+			if f.Settings.Linearizable {
+				version = linearizableManifestVersion
+			}
 		}
 	}
-	return manifestVersion
+	return version
 }
 
 func decodeManifest(raw []byte) (Manifest, error) {
@@ -255,8 +263,8 @@ func decodeManifest(raw []byte) (Manifest, error) {
 	if err := json.Unmarshal(raw, &m); err != nil {
 		return m, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if m.Version < manifestVersion || m.Version > linearizableManifestVersion {
-		return m, fmt.Errorf("manifest has format %d, but this release reads formats %d to %d; upgrade henge", m.Version, manifestVersion, linearizableManifestVersion)
+	if m.Version < manifestVersion || m.Version > ttlScopeManifestVersion {
+		return m, fmt.Errorf("manifest has format %d, but this release reads formats %d to %d; upgrade henge", m.Version, manifestVersion, ttlScopeManifestVersion)
 	}
 
 	if m.Buckets == nil {

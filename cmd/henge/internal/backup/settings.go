@@ -247,6 +247,9 @@ func changeTo(b wire.Bucket) wire.BucketChange {
 	if b.Linearizable {
 		change.Linearizable = &b.Linearizable
 	}
+	if b.TTLScope != "" && b.Policy == ring.PolicyMerge { // the target of --ignore-policy would reject it
+		change.TTLScope = &b.TTLScope
+	}
 	if b.ReclaimEarly {
 		change.ReclaimEarly = &b.ReclaimEarly
 	}
