@@ -20,6 +20,26 @@ func (c *testCluster) addNonMember(id ring.NodeID, name string) {
 	c.Members.Store(&peers)
 }
 
+// A member that does not respond to a plan's query is not counted as online, even before its failure is detected.
+func TestLayout_PlanWithSilentMember(t *testing.T) {
+	withCluster(t, 4, func(t *testing.T, c *testCluster) {
+		ctx, n := t.Context(), c.nodes[0]
+		must.Do(t, n.Stage(ctx, []request.LayoutStep{{Verb: ring.VerbRemove, Node: "n2"}}))
+		if plan := must.Get(n.Plan(ctx))(t); plan.LowestReplicas != 3 {
+			t.Fatalf("without a fault, the plan counts %d replicas as online, want 3", plan.LowestReplicas)
+		}
+		c.cut(c.nodes[2], n)
+
+		plan := must.Get(n.Plan(ctx))(t)
+		if !n.health.Up(c.nodes[2].ID) {
+			t.Fatal("the failure was detected before the plan was made")
+		}
+		if plan.LowestReplicas != 2 {
+			t.Errorf("the plan counts %d replicas as online, want 2", plan.LowestReplicas)
+		}
+	})
+}
+
 func TestLayout_StagePlanApply(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		ctx, n := t.Context(), c.nodes[0]

@@ -171,7 +171,7 @@ func (p *planBuilder) addPartition(plan *request.Plan, at ring.Partition, before
 	plan.Moves += moves
 	plan.Bytes += int64(moves) * size
 	for _, set := range [][]ring.NodeID{before, after} {
-		up := slices.DeleteFunc(slices.Clone(set), func(id ring.NodeID) bool { return !p.op.opts.Health.Up(id) })
+		up := slices.DeleteFunc(slices.Clone(set), func(id ring.NodeID) bool { return !p.isOnline(id) })
 		zones := make(map[string]bool)
 		for _, id := range up {
 			zones[cmp.Or(p.nodes[id].Zone, id.String())] = true
@@ -181,10 +181,17 @@ func (p *planBuilder) addPartition(plan *request.Plan, at ring.Partition, before
 	}
 }
 
+// isOnline reports whether a node is up and has responded to this plan's query. The failure detector alone can take
+// several seconds to notice the crash of a node that receives no requests.
+func (p *planBuilder) isOnline(id ring.NodeID) bool {
+	wasQueried := p.state.IsMember(id) && p.nodes[id].Going != ring.Expelled
+	return p.op.opts.Health.Up(id) && (!wasQueried || p.reports[id] != nil)
+}
+
 // sourceNode returns the replica that is expected to send a partition: the first one that is up, or nil.
 func (p *planBuilder) sourceNode(before []ring.NodeID) *request.PlanNode {
 	for _, id := range before {
-		if p.op.opts.Health.Up(id) {
+		if p.isOnline(id) {
 			return p.nodes[id]
 		}
 	}
