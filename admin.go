@@ -149,9 +149,9 @@ type BucketProperties = wire.Bucket
 // BucketChange is a partial update of a bucket's properties. A nil field keeps its current value, or gets the default
 // in a new bucket:
 //
-//	henge.BucketChange{Owner: new("shop"), Policy: new("lww"), TTL: new("720h")}
+//	henge.BucketChange{Owner: new("shop"), Strict: new(false)}
 //
-// See [wire.BucketChange] for its fields and methods.
+// [BucketSettings] builds one without pointers. See [wire.BucketChange] for its fields and methods.
 type BucketChange = wire.BucketChange
 
 // Buckets returns the properties of all buckets, sorted by name.

@@ -4,10 +4,33 @@
 // The zero [Options] open a single node with no network listeners:
 //
 //	node, err := henge.Open(ctx, dir, henge.Options{})
+//	defer node.Close()
 //	err = node.Ready(ctx) // Open returns before the node can serve requests
-//	carts := node.Bucket("carts")
-//	receipt, err := carts.Put(ctx, "alice", cart, henge.WriteOptions{})
-//	value, err := carts.Get(ctx, "alice", henge.ReadOptions{})
+//
+//	notes := node.Bucket("notes")
+//	_, err = notes.Put(ctx, "alice", []byte("two apples"), henge.WriteOptions{TTL: time.Hour})
+//	value, err := notes.Get(ctx, "alice", henge.ReadOptions{}) // henge.IsAbsent(err) if there is none
+//	text, err := value.One()                                   // fails if concurrent writes have left siblings
+//
+// # Changing a value
+//
+// Create each bucket at startup, because its conflict policy cannot be changed after the first put. A Get followed by a
+// Put can overwrite a concurrent write, so use Update, which calls your function again after a conflict. Package
+// [github.com/hengedb/henge/api/kv] provides it for Go types:
+//
+//	_, err = node.CreateBucket(ctx, "stock", henge.BucketSettings{Linearizable: true}.Change())
+//	stock := kv.JSON[int]{Bucket: node.Bucket("stock")}
+//	_, err = stock.Create(ctx, "tea", 10) // henge.ErrPrecondition if the key exists
+//	_, err = stock.Update(ctx, "tea", func(n int) (int, error) { return n - 1, nil })
+//	for item, err := range stock.Scan(ctx, henge.ScanOptions{Prefix: "t"}) { ... }
+//
+// In a bucket with [PolicyMerge], concurrent edits of a JSON document are merged, even across a network partition:
+//
+//	_, err = node.CreateBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge}.Change())
+//	_, err = node.Bucket("carts").Merge(ctx, "alice", henge.Inc("items/tea", 1))
+//
+// A write that has failed may be stored nevertheless; see [OutcomeOf]. [kv.Retry] repeats it safely. That package also
+// has [kv.CompareAndSwap] and [kv.Lock].
 //
 // # Clusters
 //

@@ -123,7 +123,10 @@ func ExampleBucket_Changes() {
 		case change.Deleted:
 			delete(cache, change.Key)
 		default:
-			cart, _ := change.Value.Bytes()
+			cart, err := change.Value.One()
+			if err != nil {
+				log.Fatal(err)
+			}
 			cache[change.Key] = string(cart)
 		}
 	}
@@ -174,7 +177,7 @@ func ExampleBucket_UpdateWith() {
 		log.Fatal(err)
 	}
 	_, err = sessions.Get(ctx, "alice", henge.ReadOptions{})
-	fmt.Println("is gone:", errors.Is(err, henge.ErrNotFound))
+	fmt.Println("is gone:", henge.IsAbsent(err))
 	// Output:
 	// ends in an hour: true
 	// is gone: true

@@ -40,7 +40,10 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cart, _ := value.Bytes()
+	cart, err := value.One()
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Printf("%s\n", cart)
 	// Output: two apples
 }
@@ -72,7 +75,10 @@ func Example_cluster() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cart, _ := value.Bytes()
+	cart, err := value.One()
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Printf("%s\n", cart)
 	// Output:
 	// acknowledged by 2 of 3 replicas
@@ -122,7 +128,10 @@ func ExampleBucket_Update() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cart, _ := value.Bytes()
+	cart, err := value.One()
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Printf("%d value: %s\n", len(value.Siblings), cart)
 	// Output: 1 value: bread,honey,milk
 }
@@ -171,7 +180,10 @@ func ExampleNode_Handler() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	text, _ := value.Bytes()
+	text, err := value.One()
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Printf("%d %s\n", resp.StatusCode, text)
 	// Output: 204 two slashes
 }
@@ -230,7 +242,10 @@ func ExampleOpenInMemory() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cart, _ := value.Bytes()
+	cart, err := value.One()
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Printf("%s\n", cart)
 	// Output: two apples
 }
@@ -273,7 +288,10 @@ func ExampleMemory() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cart, _ := value.Bytes()
+	cart, err := value.One()
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Printf("%s\n", cart)
 	// Output:
 	// acknowledged by 2 of 3 replicas

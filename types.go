@@ -3,6 +3,7 @@ package henge
 import (
 	"time"
 
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -11,24 +12,27 @@ import (
 // TestAliases_LinkToTarget in internal/integration enforces this.
 
 // ReadOptions configures a read: quorum, strictness and timeout. Zero fields use the bucket's or cluster's defaults.
-// See [request.ReadOptions] for its fields.
+// The usual fields are R, Strict and Timeout. See [request.ReadOptions] for its fields.
 type ReadOptions = request.ReadOptions
 
 // WriteOptions configures a write: quorum, durability, causal context, preconditions, and the value's metadata and
-// expiry. Zero fields use the bucket's or cluster's defaults. See [request.WriteOptions] for its fields.
+// expiry. Zero fields use the bucket's or cluster's defaults. The usual fields are TTL, Context, IfMatch, IfNoneMatch,
+// ContentType, Meta and W. See [request.WriteOptions] for its fields.
 type WriteOptions = request.WriteOptions
 
-// ScanOptions selects the keys returned by [Bucket.Scan]. See [request.ScanOptions] for its fields.
+// ScanOptions selects the keys returned by [Bucket.Scan]. The usual fields are Prefix, From, Before, Reverse, Limit and
+// Values. See [request.ScanOptions] for its fields.
 type ScanOptions = request.ScanOptions
 
 // ScanPage describes a scan that has ended. See [request.ScanPage] for its fields.
 type ScanPage = request.ScanPage
 
-// ChangeOptions selects the events returned by [Bucket.Changes]. See [request.ChangeOptions] for its fields.
+// ChangeOptions selects the events returned by [Bucket.Changes]. The usual fields are Since, Prefix, Values and
+// Renewals. See [request.ChangeOptions] for its fields.
 type ChangeOptions = request.ChangeOptions
 
-// Change is a change feed event: either a change to a key or a notice about the feed itself. See [request.Event] for
-// its fields.
+// Change is a change feed event: either a change to a key or a notice about the feed itself. It has Key, Value,
+// Deleted, At, Cursor, Reset and Current. See [request.Event] for its fields.
 type Change = request.Event
 
 // Special values of ChangeOptions.Since, which otherwise holds a time or a cursor.
@@ -37,36 +41,43 @@ const (
 	SinceStart = request.SinceStart // list all existing keys, then follow changes
 )
 
-// Value is the result of a read: one sibling, or several if concurrent writes have not been merged yet. See
-// [request.Value] for its fields and methods.
+// Value is the result of a read: one sibling, or several if concurrent writes have not been merged yet. It has
+// Siblings, Context and ETag, and its method One returns the only value or an error. See [request.Value] for its fields
+// and methods.
 type Value = request.Value
 
-// Sibling is one version of a key's value, with its metadata. See [request.Sibling] for its fields and methods.
+// Sibling is one version of a key's value, with its metadata. It has Data, ContentType, Meta, Modified and Expires. See
+// [request.Sibling] for its fields and methods.
 type Sibling = request.Sibling
 
-// Merged is the result of the merge function passed to [Bucket.UpdateWith]. See [request.Merged] for its fields.
+// Merged is the result of the merge function passed to [Bucket.UpdateWith]. It has Data, ContentType, Meta, TTL and
+// ExpiresAt. See [request.Merged] for its fields.
 type Merged = request.Merged
 
-// Entry is one key returned by [Bucket.Scan]. See [request.Entry] for its fields.
+// Entry is one key returned by [Bucket.Scan]. It has Key, Value and Cursor. See [request.Entry] for its fields.
 type Entry = request.Entry
 
-// Receipt reports how many nodes acknowledged a write, and how durably. See [request.Receipt] for its fields.
+// Receipt reports how many nodes acknowledged a write, and how durably. Its Context and ETag serve the next write. See
+// [request.Receipt] for its fields.
 type Receipt = request.Receipt
 
-// Item is one operation in a batch. See [request.Item] for its fields and methods.
+// Item is one operation in a batch. One of Get, Put, Merge and Delete holds its key; a write also has Value or Edits,
+// and its options in Write. See [request.Item] for its fields and methods.
 type Item = request.Item
 
 // BatchOptions applies to every item of a batch. See [request.BatchOptions] for its fields.
 type BatchOptions = request.BatchOptions
 
-// BatchResult is the result of one item of a batch. See [request.BatchResult] for its fields.
+// BatchResult is the result of one item of a batch. It has Err, and a Value or a Receipt. See [request.BatchResult] for
+// its fields.
 type BatchResult = request.BatchResult
 
 // MaxBatch is the maximum number of items in a batch.
 const MaxBatch = request.MaxBatch
 
 // Context is an opaque causal context that identifies the versions seen by a read. A write that carries it replaces
-// exactly those versions. See [request.Context].
+// exactly those versions. In an lww or linearizable bucket, it does not protect concurrent writes; use [Bucket.Update]
+// or a condition. See [request.Context].
 type Context = request.Context
 
 // Count is a quorum size: a positive number, [Quorum] or [All]. See [request.Count] for its methods.
@@ -104,6 +115,24 @@ type Settings = ring.Settings
 // for its fields.
 type Explanation = request.Explanation
 
+// BucketSettings holds the usual settings of a bucket, such as Policy, Linearizable, TTL, TTLScope and Changes. Its
+// method Change returns the argument of CreateBucket:
+//
+//	henge.BucketSettings{Policy: henge.PolicyLWW, TTL: 30 * time.Minute}.Change()
+//
+// See [wire.BucketSettings] for its fields and methods.
+type BucketSettings = wire.BucketSettings
+
+// Values of BucketSettings.Policy and BucketSettings.TTLScope.
+const (
+	PolicySiblings = ring.PolicySiblings // concurrent writes are all kept; the default
+	PolicyLWW      = ring.PolicyLWW      // the write with the latest timestamp wins
+	PolicyMerge    = ring.PolicyMerge    // JSON documents are merged field by field
+
+	TTLScopeField    = ring.TTLScopeField    // the fields of a document expire separately; the default
+	TTLScopeDocument = ring.TTLScopeDocument // a document expires as a whole
+)
+
 // Values of [Count] and [Switch].
 const (
 	Quorum = request.Quorum // a majority of the replicas
@@ -119,11 +148,21 @@ const NoTTL = request.NoTTL
 const (
 	Done    = request.Done    // the write was stored
 	None    = request.None    // no node stored the write; it is safe to retry on any node
-	Unknown = request.Unknown // the write may have been stored; retry with the same idempotency key (OpID)
+	Unknown = request.Unknown // the write may have been stored; a retry needs OpID and RetryAge, which kv.Retry sets
 )
 
 // OutcomeOf reports whether a write that returned err may have been stored.
 func OutcomeOf(err error) Outcome { return request.OutcomeOf(err) }
+
+// IsAbsent reports whether the key's replicas have responded that it has no value. [ErrNotFound] alone does not show
+// that; see [ErrNoReplica].
+func IsAbsent(err error) bool { return request.IsAbsent(err) }
+
+// Retryable reports whether the request that returned err may succeed later. Repeat a write only through kv.Retry.
+func Retryable(err error) bool { return request.Retryable(err) }
+
+// IsFinal reports whether a linearizable bucket has rejected a write together with all its earlier attempts.
+func IsFinal(err error) bool { return request.IsFinal(err) }
 
 // Errors returned by requests. Test for them with [errors.Is].
 var (
@@ -141,6 +180,7 @@ var (
 	ErrPrecondition    = request.ErrPrecondition    // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
 	ErrWriteConflict   = request.ErrWriteConflict   // a conditional write may be stored, but may have lost a race
 	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
+	ErrSiblings        = request.ErrSiblings        // the key has several values where one was expected; merge them
 	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first
 	ErrQuotaExceeded   = request.ErrQuotaExceeded   // the bucket has reached its quota; delete keys or raise it
 	ErrLockHeld        = request.ErrLockHeld        // another holder has the lock

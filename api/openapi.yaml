@@ -500,11 +500,12 @@ paths:
       summary: Write a value and wait for W acknowledgements.
       description: |
         A put with `Henge-Context` replaces exactly the versions that the earlier read returned. A put
-        without it replaces all current versions.
+        without it replaces all current versions. An `lww` or linearizable bucket keeps no siblings, so
+        there a context does not protect concurrent writes; use `If-Match`.
 
-        If a put fails with the outcome `unknown`, retry it with the same `Idempotency-Key`. Even a 4xx
-        can have that outcome, because another coordinator may have stored the value before it became
-        unresponsive.
+        If a put fails with the outcome `unknown`, retry it with the same `Idempotency-Key` and with
+        `Retry-Age`. Even a 4xx can have that outcome, because another coordinator may have stored the
+        value before it became unresponsive.
 
         The key's coordinator evaluates preconditions in the order of RFC 9110, section 13.2.2. Of two
         conditional writes on one version at most one succeeds, so they need a majority of the key's
@@ -1356,7 +1357,7 @@ components:
     context:
       name: Henge-Context
       in: header
-      description: The causal context of an earlier read. The write replaces the versions that the read returned.
+      description: The causal context of an earlier read. The write replaces the versions that the read returned. In an `lww` or linearizable bucket, it can also replace later ones.
       schema: {type: string, minLength: 1}
     idempotencyKey:
       name: Idempotency-Key

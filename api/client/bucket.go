@@ -95,6 +95,9 @@ func (b *Bucket) getSiblingMetadata(ctx context.Context, key string, o request.R
 // versions seen by the read that returned that context; otherwise it overwrites the key's current values. If Put fails,
 // [OutcomeOf] reports whether the write may have been stored nevertheless.
 //
+// In an lww or linearizable bucket, a context does not protect values written since the read. Use [Bucket.Update] or
+// kv.CompareAndSwap there.
+//
 // The caller must not modify value until Put returns. Unlike on an embedded node, Receipt.Results is empty.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
 	return b.write(ctx, "put", http.MethodPut, key, value, o)
@@ -136,9 +139,9 @@ func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (requ
 // and writes the result. If the key was written in the meantime, nothing is stored and Update retries. merge may be
 // called more than once and must not retain its argument; it receives no siblings if the key has no value.
 //
-// Of two concurrent updates, only one wins in a strict, lww or linearizable bucket, so keep counters there. In the
-// default bucket, both sides of a network partition can succeed, and their results become siblings. See
-// [request.UpdateWith] for the guarantees under node failures.
+// Of two concurrent updates, only one wins in a strict, lww or linearizable bucket, but keep exact counts in a
+// linearizable one, which also resolves unknown outcomes. In the default bucket, both sides of a network partition can
+// succeed, and their results become siblings. See [request.UpdateWith] for the guarantees under node failures.
 //
 // The new value inherits the content type and metadata of the newest sibling and the latest expiry of any sibling; it
 // never expires if one of them does not. merge can return [ErrDelete] to delete the key or [ErrUnchanged] to skip the

@@ -6,5 +6,8 @@
 //	Handle ────────────────┘      │
 //	                              └─────▶ JSON[T]  typed values with a custom merge function
 //
+// [Create] and [CompareAndSwap] are writes that have one winner, [Retry] repeats any write safely, and [Lock] holds a
+// lease with a fencing token.
+//
 // Options and results are defined in package [request]. Importing kv does not link in the storage engine.
 package kv

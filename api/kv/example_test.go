@@ -55,7 +55,7 @@ func ExampleJSON() {
 	// Output: 2 like it
 }
 
-// Put replaces exactly the versions that Get returned.
+// In a bucket with the default policy, Put replaces exactly the versions that Get returned.
 func ExampleJSON_Put() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -106,7 +106,10 @@ func ExampleHandle() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	price, _ := value.Bytes()
+	price, err := value.One()
+	if err != nil {
+		log.Fatal(err)
+	}
 	fmt.Printf("%s\n", price)
 	// Output: 30 cents
 }

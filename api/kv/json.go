@@ -1,10 +1,11 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/hengedb/henge/replication/request"
@@ -30,31 +31,87 @@ type JSON[T any] struct {
 }
 
 // ErrSiblings is returned for a key with several siblings if JSON.Merge is nil.
-var ErrSiblings = errors.New("key has siblings, but no Merge function is set")
+var ErrSiblings = request.ErrSiblings
+
+// Entry is a key with its decoded value.
+type Entry[T any] struct {
+	Key     string
+	Value   T
+	ETag    string          // for [JSON.CompareAndSwap]; empty if the key has no value
+	Context request.Context // for [JSON.Put]
+}
 
 const contentType = "application/json"
 
 // Get returns a key's value, merging any siblings, and the causal context with which [JSON.Put] replaces them. If the
-// key has no value, Get returns [request.ErrNotFound] and a context for the first Put. If the error also matches
-// [request.ErrNoReplica], the key may in fact exist.
+// key has no value, Get returns [request.ErrNotFound] and a context for the first Put. Test for that with
+// [request.IsAbsent], because the key may exist if the error also matches [request.ErrNoReplica].
 func (j JSON[T]) Get(ctx context.Context, key string) (T, request.Context, error) {
-	var zero T
-	stored, err := j.Bucket.Get(ctx, key, request.ReadOptions{})
-	if err != nil {
-		return zero, stored.Context, err
-	}
-	value, err := j.mergeSiblings(stored.Siblings)
-	if err != nil {
-		// Return no causal context, because a put with that context would replace values that the caller has never
-		// seen.
-		return zero, "", fmt.Errorf("get %q: %w", key, err)
-	}
-	return value, stored.Context, nil
+	entry, err := j.Read(ctx, key)
+	return entry.Value, entry.Context, err
 }
 
-// Put stores a value, replacing the versions seen by the Get that returned the given causal context. Values written
-// since then are kept as siblings until the next merge. With an empty causal context, Put only creates the key, and
-// returns [request.ErrPrecondition] if it already has a value.
+// Read is like [JSON.Get], but also returns the ETag for [JSON.CompareAndSwap].
+func (j JSON[T]) Read(ctx context.Context, key string) (Entry[T], error) {
+	stored, err := j.Bucket.Get(ctx, key, request.ReadOptions{})
+	if err != nil {
+		return Entry[T]{Key: key, Context: stored.Context}, err
+	}
+	return j.decodeEntry(key, stored)
+}
+
+// Scan iterates over the keys that o selects, with their values. For a value that cannot be decoded or merged, it yields
+// the key and an error, after which the caller may continue. Any other error ends the iteration.
+func (j JSON[T]) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[Entry[T], error] {
+	o.Values = true
+	return func(yield func(Entry[T], error) bool) {
+		for stored, err := range j.Bucket.Scan(ctx, o) {
+			if err != nil {
+				yield(Entry[T]{}, err)
+				return
+			}
+			if !yield(j.decodeEntry(stored.Key, stored.Value)) {
+				return
+			}
+		}
+	}
+}
+
+// Create is [Create] for a typed value.
+func (j JSON[T]) Create(ctx context.Context, key string, value T) (request.Receipt, error) {
+	return j.CompareAndSwap(ctx, key, "", value)
+}
+
+// CompareAndSwap is [CompareAndSwap] for a typed value. The ETag comes from [JSON.Read], [JSON.Scan] or a receipt.
+func (j JSON[T]) CompareAndSwap(ctx context.Context, key, etag string, value T) (request.Receipt, error) {
+	return j.PutWith(ctx, key, value, ifETag(etag))
+}
+
+// PutWith stores a value with options such as a TTL. Without a causal context or a condition, it overwrites the key.
+// Transient failures are retried as by [Retry].
+func (j JSON[T]) PutWith(ctx context.Context, key string, value T, o request.WriteOptions) (request.Receipt, error) {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return request.Receipt{}, fmt.Errorf("put %q: %w: %w", key, request.ErrBadValue, err)
+	}
+	o.ContentType = cmp.Or(o.ContentType, contentType)
+	return putWithRetry(ctx, j.Bucket, key, data, o)
+}
+
+// Delete removes a key, which need not exist. Transient failures are retried as by [Retry]. To delete a key depending on
+// its value, return [request.ErrDelete] to [JSON.Update].
+func (j JSON[T]) Delete(ctx context.Context, key string) (request.Receipt, error) {
+	return Retry(ctx, request.WriteOptions{}, func(o request.WriteOptions) (request.Receipt, error) {
+		return j.Bucket.Delete(ctx, key, o)
+	})
+}
+
+// Put stores a value, replacing the versions seen by the Get that returned the given causal context. In a bucket with
+// the policy "siblings", values written since then are kept as siblings until the next merge. With an empty causal
+// context, Put only creates the key, and returns [request.ErrPrecondition] if it already has a value.
+//
+// In an lww or linearizable bucket, Put overwrites values written since the Get: if two callers read 10 and put 9, both
+// succeed. Use [JSON.Update] or [JSON.CompareAndSwap] there.
 func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Context) (request.Receipt, error) {
 	data, err := json.Marshal(value)
 	if err != nil {
@@ -73,11 +130,12 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // increment or append.
 //
 // In a strict or lww bucket, one of two concurrent updates wins, and both need a majority of the key's primaries. In
-// other buckets, both sides of a network partition accept updates, which become siblings for the next merge. For
-// counters that stay exact in that case too, use [request.Inc] in a bucket with the "merge" policy.
+// other buckets, both sides of a network partition accept updates, which become siblings for the next merge. Keep
+// counts that must be exact in a linearizable bucket.
 //
 // change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. If Update fails
-// and [request.OutcomeOf] returns Unknown, the update may have been stored.
+// and [request.OutcomeOf] returns Unknown, the update may have been stored, so read the key instead of calling Update
+// again, which could apply the change twice.
 func (j JSON[T]) Update(ctx context.Context, key string, change func(T) (T, error)) (request.Receipt, error) {
 	return request.UpdateWith(ctx, j.Bucket, key, func(siblings []request.Sibling) (request.Merged, error) {
 		value, err := j.mergeSiblings(siblings)
@@ -105,6 +163,16 @@ func Union[T comparable](values [][]T) ([]T, error) {
 	return all, nil
 }
 
+// decodeEntry returns no causal context or ETag with an error, because a put with them would replace values that the
+// caller has never seen.
+func (j JSON[T]) decodeEntry(key string, stored request.Value) (Entry[T], error) {
+	value, err := j.mergeSiblings(stored.Siblings)
+	if err != nil {
+		return Entry[T]{Key: key}, fmt.Errorf("get %q: %w", key, err)
+	}
+	return Entry[T]{Key: key, Value: value, ETag: stored.ETag, Context: stored.Context}, nil
+}
+
 // mergeSiblings decodes and merges siblings. It fails if any of them cannot be decoded.
 func (j JSON[T]) mergeSiblings(siblings []request.Sibling) (value T, err error) {
 	siblings = slices.SortedFunc(slices.Values(siblings), request.Sibling.Compare)
@@ -120,7 +188,7 @@ func (j JSON[T]) mergeSiblings(siblings []request.Sibling) (value T, err error) 
 	case len(values) == 1:
 		return values[0], nil
 	case j.Merge == nil:
-		return value, fmt.Errorf("%w: %d", ErrSiblings, len(values))
+		return value, fmt.Errorf("%w, but no Merge function is set: %d", ErrSiblings, len(values))
 	}
 	return j.Merge(values)
 }

@@ -24,6 +24,13 @@ var _ kv.Bucket = (*client.Bucket)(nil)
 // forEachBucket runs f against an embedded bucket and an HTTP client's bucket.
 func forEachBucket(t *testing.T, f func(t *testing.T, b kv.Bucket)) {
 	t.Helper()
+	node, c := startNodeAndClient(t)
+	t.Run("node", func(t *testing.T) { f(t, withLongTimeout(node.Bucket("node"))) })
+	t.Run("client", func(t *testing.T) { f(t, withLongTimeout(c.Bucket("client"))) })
+}
+
+func startNodeAndClient(t *testing.T) (*henge.Node, *client.Client) {
+	t.Helper()
 	node := must.Get(henge.OpenInMemory(t.Context(), henge.Options{Partitions: 8}))(t)
 	t.Cleanup(func() { _ = node.Close() })
 	must.Do(t, node.Ready(t.Context()))
@@ -31,8 +38,7 @@ func forEachBucket(t *testing.T, f func(t *testing.T, b kv.Bucket)) {
 	t.Cleanup(server.Close)
 	c := must.Get(client.New(client.Options{URLs: []string{server.URL}, Pinned: true}))(t)
 	t.Cleanup(func() { _ = c.Close() })
-	t.Run("node", func(t *testing.T) { f(t, withLongTimeout(node.Bucket("node"))) })
-	t.Run("client", func(t *testing.T) { f(t, withLongTimeout(c.Bucket("client"))) })
+	return node, c
 }
 
 // withLongTimeout allows for slow test machines.

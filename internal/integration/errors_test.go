@@ -51,13 +51,15 @@ func sentinelErrors(t *testing.T, dir string) map[string]ast.Expr {
 	return found
 }
 
-// Package henge re-exports every request error under the same name, and the manual documents each.
+// Packages henge and client re-export every request error under the same name, and the manual documents each.
 func TestErrors_ExportedAndDocumented(t *testing.T) {
 	here, manual := sentinelErrors(t, "../.."), string(must.Get(os.ReadFile("../../docs/go.md"))(t))
+	inClient := sentinelErrors(t, "../../api/client")
 	for name := range sentinelErrors(t, "../../replication/request") {
-		alias, is := here[name].(*ast.SelectorExpr)
-		if !is || alias.Sel.Name != name {
-			t.Errorf("request.%s has no alias in package henge", name)
+		for pkg, declared := range map[string]ast.Expr{"henge": here[name], "client": inClient[name]} {
+			if alias, is := declared.(*ast.SelectorExpr); !is || alias.Sel.Name != name {
+				t.Errorf("request.%s has no alias in package %s", name, pkg)
+			}
 		}
 	}
 	if len(here) < 30 {

@@ -71,6 +71,13 @@ var ErrExpelled = errors.New("this node was expelled from the cluster: start it 
 // ErrLinearizable is returned, together with ErrQuorum, by a linearizable bucket, which would reject a lower quorum.
 var ErrLinearizable = errors.New("the bucket is linearizable, so it needs a majority of the key's primaries")
 
+// ErrSiblings means that a key has several concurrent values where the caller expects one. Nodes never send it.
+var ErrSiblings = errors.New("key has siblings")
+
+// IsAbsent reports whether the key's replicas have responded that it has no value. ErrNotFound alone does not show
+// that, because it is also returned, together with ErrNoReplica, if only fallbacks have responded.
+func IsAbsent(err error) bool { return errors.Is(err, ErrNotFound) && !errors.Is(err, ErrNoReplica) }
+
 // Outcome states whether a write was stored. A write that returned an error may have been stored nevertheless; see
 // [OutcomeOf].
 type Outcome string
@@ -79,7 +86,7 @@ type Outcome string
 const (
 	Done    Outcome = "done"    // the write was stored
 	None    Outcome = "none"    // the write was not stored, and is safe to retry on any node
-	Unknown Outcome = "unknown" // the write may have been stored; retry it only with the same WriteOptions.OpID
+	Unknown Outcome = "unknown" // the write may have been stored; a retry needs WriteOptions.OpID and RetryAge
 )
 
 // Role is the role of a node in a key's preference list.

@@ -129,7 +129,8 @@ func OutcomeOf(err error) Outcome {
 }
 
 // Retryable reports whether the request that returned err may succeed later or on another node. Unless OutcomeOf(err)
-// is None, retry a write only with the same WriteOptions.OpID, or it may be applied twice.
+// is None, the retry of a write needs both WriteOptions.OpID and RetryAge, which kv.Retry sets. Without them, the write
+// can be applied twice, or undo later writes.
 func Retryable(err error) bool {
 	f, ok := FaultOf(err)
 	return ok && (f.Status >= http.StatusInternalServerError || f.Status == http.StatusMisdirectedRequest || f.Status == http.StatusRequestTimeout)

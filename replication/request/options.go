@@ -135,7 +135,8 @@ type WriteOptions struct {
 	Timeout  time.Duration // the write's timeout, at most MaxTimeout
 
 	// Context is the causal context of an earlier read or write. The write replaces exactly the versions that the
-	// context covers. Without a context, it replaces the key's current value.
+	// context covers. Without a context, it replaces the key's current value. An lww or linearizable bucket keeps no
+	// siblings, so there a context does not protect concurrent writes; use IfMatch.
 	Context     Context
 	IfMatch     string // write only if the key has this ETag; "*" requires that a value exists
 	IfNoneMatch string // write only if the key does not have this ETag; "*" requires that no value exists
@@ -155,7 +156,7 @@ type WriteOptions struct {
 	// OpID is an idempotency key. A retry with the same OpID and value is not applied again if it finds the first attempt
 	// among the key's last 8 writes or, in a linearizable bucket, those of the last 30 seconds. Otherwise, as on the other
 	// side of a network partition, it replaces the current value like a new write. If OpID is empty, a new ID is generated
-	// and returned in Receipt.OpID.
+	// and returned in Receipt.OpID. A retry must also set RetryAge; kv.Retry sets both.
 	OpID string
 	// RetryAge marks the retry of a write whose outcome is unknown: it is the time since the first attempt with this
 	// OpID was sent. The key then remembers the operation, so that the first attempt does not undo later writes when it

@@ -85,9 +85,9 @@ func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling
 
 // updateOnce runs one read-modify-write cycle. retry reports that nothing was stored because the key has changed.
 func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, retry bool, err error) {
-	value, err := keys.Get(ctx, key, ReadOptions{ForUpdate: true})
-	if err != nil && !errors.Is(err, ErrNotFound) {
-		return Receipt{}, false, err
+	value, readErr := keys.Get(ctx, key, ReadOptions{ForUpdate: true})
+	if readErr != nil && !errors.Is(readErr, ErrNotFound) {
+		return Receipt{}, false, readErr
 	}
 
 	inherited := inheritedAttributes(value.Siblings)
@@ -101,6 +101,8 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 	merged, err := merge(value.Siblings)
 	del, canDelete := keys.(deleter)
 	switch {
+	case errors.Is(err, ErrDelete) && errors.Is(readErr, ErrNoReplica):
+		return Receipt{}, false, fmt.Errorf("delete %q: %w", key, ErrNoReplica) // the key may exist
 	case errors.Is(err, ErrUnchanged), errors.Is(err, ErrDelete) && len(value.Siblings) == 0:
 		return Receipt{Context: value.Context, ETag: value.ETag, Siblings: len(value.Siblings)}, false, nil
 	case errors.Is(err, ErrDelete) && canDelete:
@@ -144,7 +146,7 @@ func writeUntilKnown(ctx context.Context, o WriteOptions, write func(WriteOption
 		}
 
 		o.OpID = receipt.OpID
-		o.RetryAge = max(time.Since(began), time.Millisecond)
+		o.RetryAge = max(time.Since(began), time.Since(began.Round(0)), time.Millisecond) // the monotonic clock omits a suspend
 		retried, retryErr := write(o)
 		if retryErr == nil || IsFinal(retryErr) {
 			return retried, retryErr

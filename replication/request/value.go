@@ -3,6 +3,7 @@ package request
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -11,6 +12,9 @@ import (
 // Context is a causal context: it identifies the versions of a key that a client has seen. A write that carries it
 // replaces exactly those versions, and is concurrent with any others. In particular, a write with the context of a read
 // that found nothing replaces nothing.
+//
+// An lww or linearizable bucket keeps no concurrent versions, so there a write with a context can overwrite values that
+// its client has not seen. Use Update or WriteOptions.IfMatch to prevent that.
 //
 // A Context is an opaque base64url string, valid only for the bucket and key that it came from.
 type Context string
@@ -23,6 +27,18 @@ type Value struct {
 	Context  Context // the causal context for the next write; set even if the key has no value
 	ETag     string  // identifies the current set of siblings; unquoted, and empty if there are none
 	Answers  Answers // the nodes that responded to the read
+}
+
+// One returns the data of the only sibling. It fails with ErrNotFound if v has none, and with ErrSiblings if it has
+// several.
+func (v Value) One() ([]byte, error) {
+	switch len(v.Siblings) {
+	case 0:
+		return nil, ErrNotFound
+	case 1:
+		return v.Siblings[0].Data, nil
+	}
+	return nil, fmt.Errorf("%w: merge its %d concurrent values with Update", ErrSiblings, len(v.Siblings))
 }
 
 // Bytes returns the data of the only sibling. ok is false if v has no siblings or several.

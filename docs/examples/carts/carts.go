@@ -17,7 +17,7 @@ const cartBucket = "carts"
 // createCartBucket creates the bucket unless it exists. The policy merges concurrent changes to a cart, and the change
 // log makes backups incremental.
 func createCartBucket(ctx context.Context, node *henge.Node) error {
-	_, err := node.CreateBucket(ctx, cartBucket, henge.BucketChange{Policy: new("merge"), Changes: new(true)})
+	_, err := node.CreateBucket(ctx, cartBucket, henge.BucketSettings{Policy: henge.PolicyMerge, Changes: true}.Change())
 	return err
 }
 
@@ -66,7 +66,7 @@ func (a cartAPI) editCart(edit func(path string, members ...any) henge.Edit) htt
 
 func (a cartAPI) writeError(w http.ResponseWriter, err error) {
 	switch {
-	case errors.Is(err, henge.ErrNotFound) && !errors.Is(err, henge.ErrNoReplica):
+	case henge.IsAbsent(err):
 		http.Error(w, "no such cart", http.StatusNotFound)
 	case errors.Is(err, henge.ErrBadKey), errors.Is(err, henge.ErrBadUpdate), errors.Is(err, henge.ErrTooLarge):
 		http.Error(w, "invalid user or item", http.StatusBadRequest)

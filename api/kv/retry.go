@@ -1,0 +1,103 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/clock"
+)
+
+const (
+	// defaultRetryTimeout outlasts a failover, and is within the 30 seconds for which a linearizable key remembers writes.
+	defaultRetryTimeout = 10 * time.Second
+	initialRetryDelay   = 50 * time.Millisecond
+	maxRetryDelay       = 2 * time.Second
+)
+
+// Retry calls write until it succeeds or is rejected. write must send the same key and value each time, with the
+// options that it is given:
+//
+//	receipt, err := kv.Retry(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
+//		return carts.Put(ctx, "alice", cart, o)
+//	})
+//
+// Retry sets OpID and RetryAge, so that all attempts count as one write, and none of them undoes a later write. It
+// starts no attempt after ctx has ended or, if ctx has no deadline, after ten seconds.
+//
+// [request.OutcomeOf] reports the outcome of all attempts together. The error matches [request.ErrPrecondition] only
+// if nothing was stored. If an earlier attempt may be the reason that a condition failed, the error is
+// [request.ErrWriteConflict] instead.
+func Retry(ctx context.Context, o request.WriteOptions, write func(request.WriteOptions) (request.Receipt, error)) (request.Receipt, error) {
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultRetryTimeout)
+		defer cancel()
+	}
+
+	began := time.Now().Add(-o.RetryAge)
+	mayBeStored := o.RetryAge > 0
+	for delay := initialRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
+		receipt, err := write(o)
+		if err == nil || request.IsFinal(err) {
+			return receipt, err
+		}
+
+		if o.OpID == "" {
+			o.OpID = receipt.OpID
+		}
+		receipt.OpID = o.OpID
+		mayBeStored = mayBeStored || request.OutcomeOf(err) == request.Unknown
+		canRetry := isTransient(err) && (o.OpID != "" || !mayBeStored)
+		if mayBeStored {
+			err = withUnknownOutcome(err)
+		}
+		if !canRetry {
+			return receipt, err
+		}
+
+		fault, _ := request.FaultOf(err)
+		if ctxErr := clock.Sleep(ctx, clock.System{}, max(fault.After, delay/2)+rand.N(delay/2)); ctxErr != nil {
+			return receipt, fmt.Errorf("%w; stopped retrying: %w", err, ctx.Err())
+		}
+		if mayBeStored {
+			// The monotonic clock omits a suspend of the machine, and the wall clock can be set back.
+			o.RetryAge = max(time.Since(began), time.Since(began.Round(0)))
+		}
+	}
+}
+
+// isTransient is like request.Retryable, but includes a client's failure to reach any node, and excludes a node or
+// client that this program has closed.
+func isTransient(err error) bool {
+	hasOutcome := request.ExplicitOutcome(err) != ""
+	if _, isResponse := request.FaultOf(err); !isResponse {
+		return hasOutcome
+	}
+	return request.Retryable(err) && (hasOutcome || !errors.Is(err, request.ErrClosed))
+}
+
+// withUnknownOutcome returns the error for a write of which some attempt may be stored. It hides ErrPrecondition,
+// because callers respond to that by reading the key and applying their change again.
+func withUnknownOutcome(err error) error {
+	if errors.Is(err, request.ErrPrecondition) {
+		return fmt.Errorf("%w: an earlier attempt may be stored, so read the key (%s)", request.ErrWriteConflict, err.Error())
+	}
+	if request.OutcomeOf(err) == request.Unknown {
+		return err
+	}
+	return unknownOutcomeError{err}
+}
+
+type unknownOutcomeError struct{ err error }
+
+func (e unknownOutcomeError) Error() string {
+	return e.err.Error() + "; an earlier attempt may be stored"
+}
+func (e unknownOutcomeError) Unwrap() error { return e.err }
+
+// WriteOutcome overrides the outcome of the last attempt, for request.OutcomeOf.
+func (unknownOutcomeError) WriteOutcome() request.Outcome { return request.Unknown }

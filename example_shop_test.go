@@ -1,0 +1,96 @@
+package henge_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
+)
+
+var errSoldOut = errors.New("sold out")
+
+// shop works with the buckets of an embedded node and with those of a client.
+type shop struct {
+	carts kv.ExtendedBucket
+	stock kv.JSON[int]
+	locks kv.Bucket
+}
+
+func openShop(ctx context.Context, node *henge.Node) (*shop, error) {
+	for name, settings := range map[string]henge.BucketSettings{
+		"carts": {Policy: henge.PolicyMerge, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument},
+		"stock": {Linearizable: true},
+		"locks": {Policy: henge.PolicySiblings},
+	} {
+		if _, err := node.CreateBucket(ctx, name, settings.Change()); err != nil {
+			return nil, err
+		}
+	}
+	return &shop{node.Bucket("carts"), kv.JSON[int]{Bucket: node.Bucket("stock")}, node.Bucket("locks")}, nil
+}
+
+func (s *shop) addToCart(ctx context.Context, user, item string) error {
+	_, err := kv.Retry(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
+		return s.carts.MergeWith(ctx, user, o, henge.Add("items", item))
+	})
+	return err
+}
+
+func (s *shop) sell(ctx context.Context, item string) error {
+	_, err := s.stock.Update(ctx, item, func(count int) (int, error) {
+		if count == 0 {
+			return 0, errSoldOut
+		}
+		return count - 1, nil
+	})
+	return err
+}
+
+// report runs on one instance at a time.
+func (s *shop) report(ctx context.Context) (err error) {
+	lease, err := kv.Lock(ctx, s.locks, "report", kv.LockOptions{})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, lease.Unlock(context.WithoutCancel(ctx))) }()
+
+	for item, err := range s.stock.Scan(lease.Context(), henge.ScanOptions{Sorted: true}) {
+		if err != nil {
+			return err
+		}
+		fmt.Println(item.Key, item.Value)
+	}
+	return nil
+}
+
+// A shop with carts that stay writable during failures, an exact stock count, and a job under a lock.
+func Example_shop() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	check := func(err error) {
+		if err != nil {
+			log.Fatal(err)
+		}
+	}
+
+	node, err := henge.OpenInMemory(ctx, henge.Options{})
+	check(err)
+	defer func() { _ = node.Close() }()
+	check(node.Ready(ctx))
+	s, err := openShop(ctx, node)
+	check(err)
+
+	_, err = s.stock.Create(ctx, "tea", 1)
+	check(err)
+	check(s.addToCart(ctx, "alice", "tea"))
+	check(s.sell(ctx, "tea"))
+	fmt.Println("sold out:", errors.Is(s.sell(ctx, "tea"), errSoldOut))
+	check(s.report(ctx))
+	// Output:
+	// sold out: true
+	// tea 0
+}
