@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +27,7 @@ func TestAPI(t *testing.T) {
 		for name, test := range map[string]func(*testing.T, driver, string){
 			"Keys": testKeys, "Values": testValues, "Siblings": testSiblings, "Conditions": testConditions,
 			"Updates": testUpdates, "Inheritance": testInheritance, "Batches": testBatches,
+			"UpdateResults": testUpdateResults, "Create": testCreate, "Locks": testLocks,
 		} {
 			t.Run(name, func(t *testing.T) { test(t, d, t.Name()) })
 		}
@@ -127,6 +127,36 @@ func testUpdates(t *testing.T, d driver, key string) {
 	}
 }
 
+// An update can skip its write or delete the key, in every kind of bucket.
+func testUpdateResults(t *testing.T, d driver, key string) {
+	for bucket := range bucketKinds {
+		d.ok(t, command{Op: "fence", Bucket: bucket, Key: []byte(key), Token: 2})
+		before := d.get(bucket, key)
+		before.wantCount(t, 2)
+		d.ok(t, command{Op: "fence", Bucket: bucket, Key: []byte(key), Token: 1})
+		if after := d.get(bucket, key); after.ETag != before.ETag {
+			t.Errorf("bucket %s: an update without a change has written %+v", bucket, after)
+		}
+
+		for range 2 {
+			d.ok(t, newCommand("remove", bucket, key, ""))
+			d.get(bucket, key).wantValues(t)
+		}
+	}
+}
+
+// Creating a bucket that exists compares only the given settings, and changes none.
+func testCreate(t *testing.T, d driver, name string) {
+	bucket := strings.ToLower(strings.ReplaceAll(name, "/", "-"))
+	d.ok(t, newCommand("create", bucket, "", `{"policy":"lww","ttl":"1h"}`))
+	for _, different := range []string{`{"policy":"merge"}`, `{"ttl":"2h"}`, `{"linearizable":true}`} {
+		d(newCommand("create", bucket, "", different)).wantError(t, "bucket_exists", "none")
+	}
+	for _, same := range []string{`{}`, `{"policy":"lww"}`, `{"ttl":"60m"}`} {
+		d.ok(t, newCommand("create", bucket, "", same))
+	}
+}
+
 // An update keeps the expiry and the metadata.
 func testInheritance(t *testing.T, d driver, key string) {
 	for bucket := range bucketKinds {
@@ -205,7 +235,7 @@ func TestPackages(t *testing.T) {
 			url := c.Nodes()[0].URL
 			output(t, c.Command(t.Context(), "bucket", "create", "sessions", "--policy=lww", "--changes"))
 			output(t, c.Command(t.Context(), "bucket", "create", "documents", "--policy=merge"))
-			for _, name := range []string{"package_test", "values_test"} {
+			for _, name := range []string{"package_test", "values_test", "service_test"} {
 				output(t, scriptCommand(t, language, readFile(t, "testdata", name+l.extension), url))
 			}
 
@@ -215,13 +245,8 @@ func TestPackages(t *testing.T) {
 			d.ok(t, newCommand("put", "carts", "carol", `["apple"]`).with(absent))
 			d.ok(t, newCommand("put", "carts", "carol", `["pear"]`).with(absent))
 
-			for _, page := range []string{"api/clients/" + language + "/README.md", "README.md", "docs/concurrent-writes.md"} {
-				example := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(readFile(t, repositoryRoot, page))
-				if example == nil {
-					t.Fatalf("%s has no example", page)
-				}
-				code := regexp.MustCompile(`http://127\.0\.0\.1:\d+`).ReplaceAllString(example[1], url)
-				t.Logf("%s: %s", page, output(t, scriptCommand(t, language, code)))
+			for _, page := range []string{"README.md", "docs/concurrent-writes.md"} {
+				output(t, scriptCommand(t, language, examples(t, page, language, url)[0]))
 			}
 			merged := map[string]string{"python": `["apple", "milk", "pear"]`, "js": `["apple","bread","pear"]`}
 			d.get("carts", "carol").wantValues(t, merged[language])

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"slices"
 	"sync"
 	"testing"
@@ -23,7 +24,8 @@ type config struct {
 	CAFile        string   `json:"ca"`
 	TimeoutMillis int      `json:"timeout_ms"`
 
-	isProxied bool // the Go client must neither discover the nodes nor leave plain HTTP
+	isProxied         bool // the Go client must neither discover the nodes nor leave plain HTTP
+	isSeparateProcess bool // the Go client runs in its own process too, so that it can be paused
 }
 
 // command is one call of a client. Op is one of:
@@ -34,6 +36,12 @@ type config struct {
 //	batch             runs Items
 //	scan              lists the prefix Key in order
 //	watch             follows the feed of the prefix Key from the start, until it has seen Count different keys
+//	create            creates the bucket with the settings in Value
+//	remove            uses update to delete the key
+//	fence             uses update to set the field "count" to Token, but leaves a higher count unchanged
+//	lock, try-lock    acquire a lock with Options.TTL, with and without waiting, and keep renewing it
+//	check, unlock     test and release the lease with Token
+//	pid               returns the driver's process ID
 type command struct {
 	ID      int          `json:"id"`
 	Op      string       `json:"op"`
@@ -44,6 +52,7 @@ type command struct {
 	Options writeOptions `json:"options"`
 	Items   []command    `json:"items,omitempty"`
 	Count   int          `json:"count"`
+	Token   int64        `json:"token,omitempty"`
 }
 
 type writeOptions struct {
@@ -52,6 +61,9 @@ type writeOptions struct {
 	IfNoneMatch string            `json:"if_none_match,omitempty"`
 	TTL         string            `json:"ttl,omitempty"`
 	Meta        map[string]string `json:"meta,omitempty"`
+
+	IdempotencyKey string `json:"idempotency_key,omitempty"`
+	RetryAge       string `json:"retry_age,omitempty"`
 }
 
 // result is the response to a command. The get of an absent key succeeds without siblings.
@@ -63,6 +75,8 @@ type result struct {
 	Context, ETag        string
 	Count                int64    // after an increment
 	Items                []result // of a batch, scan or watch
+	Token                int64    // of a lock
+	PID                  int
 }
 
 type sibling struct {
@@ -132,6 +146,11 @@ func (d driver) get(bucket, key string) result { return d(newCommand("get", buck
 func startDriver(t testing.TB, language string, c config) driver {
 	t.Helper()
 	c.TimeoutMillis = cmp.Or(c.TimeoutMillis, 25_000) // generous, but within a linearizable key's memory of outcomes
+	if language == "go" && c.isSeparateProcess {
+		cmd := exec.CommandContext(t.Context(), must.Get(os.Executable())(t), c.URLs...)
+		cmd.Env = append(os.Environ(), goDriverVariable+"=1")
+		return startDriverProcess(t, cmd)
+	}
 	if language == "go" {
 		return startGoDriver(t, c)
 	}
@@ -139,6 +158,11 @@ func startDriver(t testing.TB, language string, c config) driver {
 	code := readFile(t, "testdata", "driver"+scriptLanguages[language].extension)
 	cmd := scriptCommand(t, language, code, string(must.Get(json.Marshal(c))(t)))
 	cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS="+c.CAFile)
+	return startDriverProcess(t, cmd)
+}
+
+func startDriverProcess(t testing.TB, cmd *exec.Cmd) driver {
+	t.Helper()
 	cmd.Stderr = t.Output()
 	d := &scriptDriver{t: t, stdin: must.Get(cmd.StdinPipe())(t), exited: make(chan struct{})}
 	stdout := must.Get(cmd.StdoutPipe())(t)

@@ -5,9 +5,11 @@ package clients
 import (
 	"context"
 	"crypto/x509"
-	"errors"
+	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,7 +34,77 @@ func startGoDriver(t testing.TB, c config) driver {
 
 	cl := must.Get(client.New(options))(t)
 	t.Cleanup(func() { must.Do(t, cl.Close()) })
-	return func(c command) result { return runInGo(t.Context(), cl.Bucket(c.Bucket), c) }
+	d := &goDriver{client: cl}
+	return func(c command) result { return d.run(t.Context(), c) }
+}
+
+// goDriverVariable makes the test binary run serveGoDriver instead of the tests.
+const goDriverVariable = "HENGE_GO_DRIVER"
+
+// serveGoDriver is the counterpart of the drivers in testdata, except that it runs one command at a time.
+func serveGoDriver(urls []string) error {
+	cl, err := client.New(client.Options{URLs: urls})
+	if err != nil {
+		return err
+	}
+
+	d := &goDriver{client: cl}
+	commands := json.NewDecoder(os.Stdin)
+	for {
+		var c command
+		if err := commands.Decode(&c); err != nil {
+			return err
+		}
+		r := d.run(context.Background(), c)
+		r.ID = c.ID
+		if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
+			return err
+		}
+	}
+}
+
+type goDriver struct {
+	client *client.Client
+	leases sync.Map // by token
+}
+
+// run handles the commands that need more than a bucket.
+func (d *goDriver) run(ctx context.Context, c command) result {
+	b := d.client.Bucket(c.Bucket)
+	stored, _ := d.leases.Load(c.Token)
+	lease, _ := stored.(*kv.Lease)
+	var err error
+	switch c.Op {
+	case "pid":
+		return result{PID: os.Getpid()}
+	case "create":
+		var settings client.BucketChange
+		if err := json.Unmarshal(c.Value, &settings); err != nil {
+			return errorResult(err)
+		}
+		_, err = d.client.CreateBucket(ctx, c.Bucket, settings)
+	case "lock":
+		return d.keepLease(kv.Lock(ctx, b, string(c.Key), kv.LockOptions{TTL: c.goOptions().TTL}))
+	case "try-lock":
+		return d.keepLease(kv.TryLock(ctx, b, string(c.Key), kv.LockOptions{TTL: c.goOptions().TTL}))
+	case "check":
+		if lease.Context().Err() != nil {
+			err = context.Cause(lease.Context())
+		}
+	case "unlock":
+		err = lease.Unlock(ctx)
+	default:
+		return runInGo(ctx, b, c)
+	}
+	return writeResult(request.Receipt{}, err)
+}
+
+func (d *goDriver) keepLease(lease *kv.Lease, err error) result {
+	if err != nil {
+		return errorResult(err)
+	}
+	d.leases.Store(lease.Token(), lease)
+	return result{Token: lease.Token()}
 }
 
 func runInGo(ctx context.Context, b *client.Bucket, c command) result {
@@ -50,6 +122,15 @@ func runInGo(ctx context.Context, b *client.Bucket, c command) result {
 		return writeResult(b.MergeWith(ctx, key, options, request.Encoded(c.Value)))
 	case "increment":
 		return incrementInGo(ctx, b, key)
+	case "remove":
+		return writeResult(b.Update(ctx, key, func([]request.Sibling) ([]byte, error) { return nil, request.ErrDelete }))
+	case "fence":
+		return writeResult(kv.JSON[document]{Bucket: b}.Update(ctx, key, func(d document) (document, error) {
+			if d.Count > c.Token {
+				return d, request.ErrUnchanged
+			}
+			return document{Count: c.Token}, nil
+		}))
 	case "batch":
 		return batchInGo(ctx, b, c)
 	case "scan":
@@ -64,6 +145,8 @@ func (c command) goOptions() request.WriteOptions {
 	o := c.Options
 	options := request.WriteOptions{Context: request.Context(o.Context), IfMatch: o.IfMatch, IfNoneMatch: o.IfNoneMatch, Meta: o.Meta}
 	options.TTL, _ = time.ParseDuration(o.TTL) // zero if the option is not set
+	options.RetryAge, _ = time.ParseDuration(o.RetryAge)
+	options.OpID = o.IdempotencyKey
 	if c.Strict {
 		options.Strict = request.On
 	}
@@ -135,8 +218,7 @@ func watchInGo(ctx context.Context, b *client.Bucket, prefix string, count int) 
 }
 
 func readResult(key string, value request.Value, err error) result {
-	isAbsent := errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrNoReplica)
-	if err != nil && !isAbsent {
+	if err != nil && !client.IsAbsent(err) {
 		return errorResult(err)
 	}
 

@@ -5,6 +5,7 @@ package clients
 import (
 	"bytes"
 	"context"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +22,12 @@ const repositoryRoot = "../../.."
 // hangTimeout is far longer than any step takes, even on a busy machine.
 const hangTimeout = 2 * time.Minute
 
-func TestMain(m *testing.M) { os.Exit(cluster.Main(m)) }
+func TestMain(m *testing.M) {
+	if os.Getenv(goDriverVariable) != "" {
+		log.Fatal(serveGoDriver(os.Args[1:]))
+	}
+	os.Exit(cluster.Main(m))
+}
 
 // scriptLanguages describes the clients that run in another process, by their directory in api/clients.
 var scriptLanguages = map[string]struct {

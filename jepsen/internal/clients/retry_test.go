@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -33,6 +34,7 @@ func TestRetries(t *testing.T) {
 		d := startDriver(t, language, proxiedConfig(proxies))
 		t.Run("SilentNode", func(t *testing.T) { testSilentNode(t, d, proxies) }) // while the client avoids neither URL
 		t.Run("LostResponse", func(t *testing.T) { testLostResponse(t, d, proxies) })
+		t.Run("RepeatedCall", func(t *testing.T) { testRepeatedCall(t, d, proxies) })
 		t.Run("RejectedRetry", func(t *testing.T) { testRejectedRetry(t, d, proxies) })
 		t.Run("LateAttempt", func(t *testing.T) { testLateAttempt(t, d, proxies) })
 		t.Run("TruncatedStreams", func(t *testing.T) { testTruncatedStreams(t, d, proxies) })
@@ -110,6 +112,26 @@ func testLostResponse(t *testing.T, d driver, proxies []*proxy) {
 		if retries.Load() == 0 {
 			t.Errorf("%s in bucket %s was not retried", step.Op, step.Bucket)
 		}
+	}
+}
+
+// Calls with the caller's idempotency key are one write, and the node learns the age of the repeat.
+func testRepeatedCall(t *testing.T, d driver, proxies []*proxy) {
+	patch := newCommand("patch", model.DocumentBucket, t.Name(), `{"inc":{"count":1}}`)
+	d.ok(t, patch.with(writeOptions{IdempotencyKey: "order-17"}))
+	d.ok(t, patch)
+
+	var ageMillis atomic.Int64
+	intercept(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
+		if age, err := strconv.ParseInt(r.Header.Get(wire.RetryAge), 10, 64); err == nil {
+			ageMillis.Store(age)
+		}
+		return node.RoundTrip(r)
+	})
+	d.ok(t, patch.with(writeOptions{IdempotencyKey: "order-17", RetryAge: "20s"}))
+	d.get(model.DocumentBucket, t.Name()).wantCount(t, 2)
+	if ageMillis.Load() < 20_000 {
+		t.Errorf("the repeat had an age of %d ms, want at least 20 s", ageMillis.Load())
 	}
 }
 

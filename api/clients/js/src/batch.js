@@ -17,9 +17,9 @@ const MAX_CHARACTERS = 5 << 20
  * @param {Client} client
  * @param {string} path
  * @param {WireRecord[]} lines
- * @param {{signal?: AbortSignal, retryAge?: number}} [options]
+ * @param {{signal?: AbortSignal}} [options]
  */
-export async function runBatch(client, path, lines, { signal, retryAge } = {}) {
+export async function runBatch(client, path, lines, { signal } = {}) {
   signal?.throwIfAborted()
   /** @type {Item[]} */
   const items = lines.map(line => ({ line, text: JSON.stringify(line) }))
@@ -27,7 +27,7 @@ export async function runBatch(client, path, lines, { signal, retryAge } = {}) {
   // Create all calls first, so that Client.close also ends those that have not begun.
   const requests = Array.from(splitBatch(items), part => {
     const window = part.some(item => !('get' in item.line)) ? BATCH_WINDOW : 0
-    return { part, call: new Call(client, 'batch', { window, signal, retryAge }) }
+    return { part, call: new Call(client, 'batch', { window, signal }) }
   })
   for (const { part, call } of requests) {
     call.resetRetries()

@@ -4,14 +4,15 @@ import { runBatch } from './batch.js'
 import { Call, WRITE_WINDOW } from './call.js'
 import { Client } from './client.js'
 import { Conflict, HengeError } from './errors.js'
-import { pickOptions, toOptions, warn } from './options.js'
+import { Contender } from './lock.js'
+import { pickOptions, toOptions, typeName, warn } from './options.js'
 import { DELETE, UNCHANGED, conditions, inheritedAttributes, inheritedExpiry } from './update.js'
 import { decodeJSON, encodeValue } from './values.js'
 import * as wire from './wire.js'
 
-/** @import { BatchItem, BucketOptions, ClientOptions, Edits, Key, Range, WriteOptions } from './types.js' */
+/** @import { BatchItem, BucketOptions, ClientOptions, Edits, Key, Range, WriteCallOptions } from './types.js' */
 /** @import { BatchOptions, CallOptions, Duration, Quorum, ReadOptions, UpdateOptions } from './types.js' */
-/** @import { Change, Entry, Receipt, Sibling } from './types.js' */
+/** @import { BucketSettings, Change, Entry, Lease, LockOptions, Receipt, RetryOptions, Sibling } from './types.js' */
 /** @import { WireRecord } from './wire.js' */
 
 // Each conflict means that another write succeeded, so this allows for hundreds of concurrent writers.
@@ -52,6 +53,26 @@ export class Bucket {
   }
 
   /**
+   * Creates the bucket unless it exists, and returns it. Call this at every start of a service. An existing bucket is
+   * not changed. If one of the given settings differs, the error has the code "bucket_exists".
+   * @param {BucketSettings & CallOptions} [settings]
+   */
+  async create(settings = {}) {
+    if (typeName(settings) !== 'Object') throw new TypeError("create takes an object, such as { policy: 'lww' }")
+    const { signal, ...fields } = settings
+    const call = new Call(this.#client, `create bucket ${this.name}`, { signal })
+    const headers = { 'If-None-Match': '*', 'Content-Type': 'application/json' }
+    try {
+      await call.send(`/v1/buckets/${this.name}`, { method: 'PUT', headers, body: wire.encodeSettings(fields) })
+    } catch (error) {
+      // Call tracks the outcome only for writes of keys.
+      const mayBeCreated = error instanceof HengeError && (error.retryable || call.isClosed)
+      throw mayBeCreated ? new HengeError({ ...error.problem, outcome: 'unknown' }, error.cause) : error
+    }
+    return this
+  }
+
+  /**
    * Returns the key's value, or null if it is absent. Siblings are merged, or else cause a Conflict.
    * @param {Key} key
    * @param {ReadOptions} [options]
@@ -74,8 +95,8 @@ export class Bucket {
    * survive as siblings. An lww or linearizable bucket has no siblings, so use ifMatch or update there.
    * @param {Key} key
    * @param {T} value
-   * @param {WriteOptions & CallOptions | string} [options] A string is a causal context.
-   * @param {WriteOptions & CallOptions} [moreOptions] The options, if a causal context precedes them.
+   * @param {WriteCallOptions | string} [options] A string is a causal context.
+   * @param {WriteCallOptions} [moreOptions] The options, if a causal context precedes them.
    */
   async put(key, value, options, moreOptions) {
     const { body, contentType } = encodeValue(value, { raw: this.#raw })
@@ -86,7 +107,7 @@ export class Bucket {
   /**
    * Deletes a key, which need not exist.
    * @param {Key} key
-   * @param {WriteOptions & CallOptions | string} [options] A string is a causal context.
+   * @param {WriteCallOptions | string} [options] A string is a causal context.
    */
   async delete(key, options) {
     return this.#write('DELETE', key, typeof options === 'string' ? { context: options } : toOptions('delete', options))
@@ -96,7 +117,7 @@ export class Bucket {
    * Edits a CRDT document in a bucket with the merge policy.
    * @param {Key} key
    * @param {Edits} edits
-   * @param {WriteOptions & CallOptions} [options]
+   * @param {WriteCallOptions} [options]
    */
   async patch(key, edits, options) {
     if (options?.contentType) warn('patch ignores contentType, because a document is always JSON')
@@ -108,17 +129,17 @@ export class Bucket {
    * Resets the TTL of a key in an lww bucket.
    * @param {Key} key
    * @param {Duration} ttl
-   * @param {CallOptions} [options]
+   * @param {CallOptions & RetryOptions} [options]
    */
   async renew(key, ttl, options) {
-    return this.#write('PATCH', key, { ...pickOptions('renew', options, ['signal']), ttl })
+    return this.#write('PATCH', key, { ...pickOptions('renew', options, ['signal', 'idempotencyKey', 'retryAge']), ttl })
   }
 
   /**
    * Stores change(value), passing null if the key is absent, and returns the key's new value. The function returns a
    * value, UNCHANGED or DELETE. The write is conditional, and the function runs again if the key was written in the
    * meantime. The key keeps its metadata and its expiry, unless the options replace them.
-   * @template {T | typeof UNCHANGED | typeof DELETE} [R=T]
+   * @template {T | symbol} [R=T]
    * @param {Key} key
    * @param {(value: T | null) => R | Promise<R>} change
    * @param {UpdateOptions} [options]
@@ -147,6 +168,21 @@ export class Bucket {
       }
     }
     throw new HengeError({ code: 'precondition_failed', detail: `update "${key}": too many concurrent writes` })
+  }
+
+  /**
+   * Holds and renews a lock while work runs, and returns its result. The bucket needs the policy "siblings". If another
+   * holder still has the lock after the wait, the error has the code "held". If the lease is lost, the call rejects
+   * with the code "lost" once work has ended.
+   * @template R
+   * @param {Key} name
+   * @param {(lease: Lease) => R | Promise<R>} work
+   * @param {LockOptions} [options]
+   * @returns {Promise<R>}
+   */
+  async lock(name, work, options) {
+    options = pickOptions('lock', options, ['signal', 'ttl', 'wait', 'holder'])
+    return new Contender(this.#client, this.name, name, options).hold(work)
   }
 
   /**
@@ -188,19 +224,25 @@ export class Bucket {
   }
 
   /**
-   * Follows the change feed from "now", "start" or a cursor, until the signal aborts. Events can be repeated. Once
-   * connected, the feed reconnects to any node for as long as its errors are retryable.
+   * Follows the change feed from "now", "start" or a cursor, until Client.close ends it or the signal aborts. Events
+   * can be repeated. Once connected, the feed reconnects to any node for as long as its errors are retryable.
    * @param {string} [since]
    * @param {CallOptions & {prefix?: Key, renewals?: boolean}} [options] With renewals, a new TTL is a change too.
    * @returns {AsyncGenerator<Change<T>, void>}
    */
-  async *changes(since = 'now', options) {
+  changes(since = 'now', options) {
+    // The call is created outside the generator, so that a close before its first iteration ends it too.
     const { signal, ...params } = pickOptions('changes', options, ['signal', 'prefix', 'renewals'])
-    const call = new Call(this.#client, `watch bucket ${this.name}`, { isStream: true })
-    const abort = () => call.abortAttempt()
+    return this.#follow(new Call(this.#client, `watch bucket ${this.name}`, { isStream: true, signal }), since, params)
+  }
+
+  /**
+   * @param {Call} call
+   * @param {string} since
+   * @param {WireRecord} params
+   */
+  async *#follow(call, since, params) {
     for (;;) {
-      signal?.throwIfAborted()
-      signal?.addEventListener('abort', abort)
       try {
         const response = await call.attempt(this.#path('changes', { ...params, since, values: true }))
         call.disableTimeout()
@@ -213,10 +255,8 @@ export class Bucket {
         }
         throw call.nodeError('unreachable', 'the node closed the feed')
       } catch (error) {
-        signal?.throwIfAborted()
+        if (call.isClosed) return
         await call.prepareRetry(error)
-      } finally {
-        signal?.removeEventListener('abort', abort)
       }
     }
   }
@@ -309,15 +349,23 @@ export class Bucket {
   /**
    * @param {string} method
    * @param {Key} key
-   * @param {WriteOptions & BatchOptions} options
+   * @param {WriteCallOptions} options
    * @param {Uint8Array<ArrayBuffer>} [body]
    */
-  async #write(method, key, { signal, w = this.#quorums.w, strict = this.#quorums.strict, ...options }, body) {
+  async #write(method, key, options, body) {
+    const { signal, idempotencyKey, retryAge, w = this.#quorums.w, strict = this.#quorums.strict, ...rest } = options
+    if (retryAge != null && idempotencyKey == null) throw new TypeError('retryAge needs the idempotencyKey of the first call')
+
     // Henge-Key lets the node detect a proxy that has rewritten the path.
     wire.checkKey(key)
     const escaped = wire.percentEncode(key)
-    const headers = { ...wire.encodeHeaders(options), 'Henge-Key': escaped }
-    const call = new Call(this.#client, `${method} "${key}" in bucket ${this.name}`, { window: WRITE_WINDOW, signal })
+    const headers = { ...wire.encodeHeaders(rest, idempotencyKey), 'Henge-Key': escaped }
+    const call = new Call(this.#client, `${method} "${key}" in bucket ${this.name}`, {
+      window: WRITE_WINDOW,
+      signal,
+      idempotencyKey,
+      retryAge: retryAge == null ? undefined : wire.toMilliseconds('retryAge', retryAge),
+    })
     const { response } = await call.send(this.#path(`keys/${escaped}`, { w, strict }), { method, headers, body })
     return wire.decodeVersion(response.headers)
   }

@@ -37,7 +37,7 @@ export function toOptions(method, options) {
   if (type === 'Object' || options == null || options === false || options === '') return options || {}
 
   const isExpiry = /^(Number|BigInt|String|Date|Temporal\..*)$/.test(type)
-  if (isExpiry && ['put', 'patch', 'update', 'batch'].includes(method)) {
+  if (isExpiry && ['put', 'patch', 'update', 'batch', 'lock'].includes(method)) {
     throw new TypeError(`the options of ${method} must be an object, not a ${type}; set an expiry with ttl or expiresAt`)
   }
   warn(`${method} ignores its options, which must be an object but have the type ${type}`)

@@ -44,6 +44,52 @@
  */
 
 /**
+ * The settings of a bucket, as described in docs/buckets.md.
+ * @typedef {object} BucketSettings
+ * @property {'siblings' | 'lww' | 'merge'} [policy]
+ * @property {boolean} [linearizable]
+ * @property {Duration} [ttl] The default TTL, or "none".
+ * @property {'field' | 'document'} [ttlScope] "document" makes the documents of a merge bucket expire as a whole.
+ * @property {boolean} [changes] Enables the change feed.
+ * @property {Quorum} [r]
+ * @property {Quorum} [w]
+ * @property {boolean} [strict]
+ * @property {boolean} [sync]
+ * @property {boolean} [requireContext]
+ * @property {boolean} [reclaimEarly]
+ * @property {string} [coordinator]
+ * @property {number} [quotaBytes]
+ * @property {string} [owner]
+ */
+
+/**
+ * @typedef {object} LockOptions
+ * @property {Duration} [ttl] How long the lock outlasts a crash, from 1 s to 1 h. The default is 15 s.
+ * @property {Duration} [wait] How long to wait for another holder. The default is no limit.
+ * @property {string} [holder] Identifies this process to others.
+ * @property {AbortSignal} [signal] Ends the wait, but not the lease.
+ */
+
+/**
+ * A lock that is held.
+ * @typedef {object} Lease
+ * @property {number} token The fencing token, which is higher than that of every earlier grant. A process can pause
+ *   beyond its lease, so a resource that the lock protects should reject tokens below the highest that it has seen.
+ * @property {boolean} held A getter that becomes false before another holder can acquire the lock.
+ * @property {() => void} check Throws HengeError with the code "lost" unless the lease is held.
+ * @property {AbortSignal} signal Aborts when the lease ends. Unlike held, it is late while the event loop is blocked.
+ */
+
+/**
+ * The options with which a caller can repeat a write whose outcome is unknown.
+ * @typedef {object} RetryOptions
+ * @property {string} [idempotencyKey] Calls with the same idempotency key, key and value are one write.
+ * @property {Duration} [retryAge] The time since the first of these calls began, if another Client made it.
+ */
+
+/** @typedef {WriteOptions & RetryOptions & CallOptions & {w?: Quorum, strict?: boolean}} WriteCallOptions */
+
+/**
  * @typedef {object} WriteOptions
  * @property {string} [context] The causal context of a read.
  * @property {string} [ifMatch] An ETag, or "*" to require that the key exists.

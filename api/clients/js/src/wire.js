@@ -4,7 +4,7 @@ import { HengeError } from './errors.js'
 import { typeName, warn } from './options.js'
 import { encodeJSON, encodeValue, isBytes } from './values.js'
 
-/** @import { BatchItem, Duration, Edits, Key, Receipt, Sibling, WriteOptions } from './types.js' */
+/** @import { BatchItem, BucketSettings, Duration, Edits, Key, Receipt, Sibling, WriteOptions } from './types.js' */
 /** @typedef {Record<string, any>} WireRecord */
 
 /** @type {Record<string, {header: string, field: string}>} */
@@ -22,6 +22,9 @@ const META_PREFIX = 'henge-meta-'
 const MAX_KEY_BYTES = 1024
 // Engines limit the number of arguments in a function call.
 const MAX_ARGUMENTS = 8192
+/** @type {Record<string, number>} */
+const UNIT_MILLISECONDS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
+const DURATION_PART = /(\d+(?:\.\d+)?)(ms|s|m|h|d)/g
 
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
@@ -36,7 +39,7 @@ export const decodeText = bytes => decoder.decode(bytes)
 const toHex = byte => byte.toString(16).padStart(2, '0')
 
 // Pages that are served over plain HTTP lack crypto.randomUUID.
-const newOperationID = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), toHex).join('')
+export const randomID = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), toHex).join('')
 
 /** @param {string} text A string with one character per byte. */
 function fromLatin1(text) {
@@ -81,6 +84,35 @@ export function checkKey(key) {
 /** @param {Duration} duration */
 export const encodeDuration = duration => typeof duration === 'number' ? `${Math.round(duration)}ms` : duration
 
+/**
+ * Converts a duration that the client itself must measure.
+ * @param {string} name
+ * @param {Duration} duration
+ */
+export function toMilliseconds(name, duration) {
+  if (typeof duration === 'number' && duration >= 0) return duration
+  if (typeof duration !== 'string' || !duration || duration.replace(DURATION_PART, '')) {
+    throw new TypeError(`invalid ${name} ${duration}: want a number of milliseconds, or a text such as "30s"`)
+  }
+
+  const parts = [...duration.matchAll(DURATION_PART)]
+  return parts.reduce((sum, [, number, unit]) => sum + Number(number) * UNIT_MILLISECONDS[unit], 0)
+}
+
+/**
+ * Returns the body of a request that creates a bucket. The node rejects unknown settings.
+ * @param {BucketSettings} settings
+ */
+export function encodeSettings(settings) {
+  /** @type {WireRecord} */
+  const fields = {}
+  for (const [name, value] of Object.entries(settings)) {
+    const field = name.replace(/[A-Z]/g, letter => `_${letter.toLowerCase()}`)
+    if (value != null) fields[field] = name === 'r' || name === 'w' ? String(value) : encodeOption(name, value)
+  }
+  return encodeText(encodeJSON(fields))
+}
+
 /** @param {Edits} edits */
 export function encodeEdits(edits) {
   if (isBytes(edits)) return decodeText(edits)
@@ -120,10 +152,15 @@ function checkOptions(options) {
 /**
  * Returns the headers that all attempts of a write share.
  * @param {WriteOptions} options
+ * @param {string} [idempotencyKey]
  */
-export function encodeHeaders(options) {
+export function encodeHeaders(options, idempotencyKey) {
+  if (idempotencyKey != null && !/^[!-~]+$/.test(idempotencyKey)) {
+    throw new TypeError('invalid idempotencyKey: want printable ASCII characters without spaces')
+  }
+
   /** @type {Record<string, string>} */
-  const headers = { 'Idempotency-Key': newOperationID() }
+  const headers = { 'Idempotency-Key': idempotencyKey ?? randomID() }
   for (const [name, value] of checkOptions(options)) {
     const text = String(name === 'meta' ? new URLSearchParams(value) : value)
     const isETag = name.endsWith('Match') && text !== '*'
@@ -140,6 +177,7 @@ export function encodeHeaders(options) {
 export function encodeItem(item, format) {
   const [verb, ...others] = ['get', 'put', 'patch', 'delete'].filter(name => name in item)
   if (!verb || others.length > 0) throw new TypeError('a batch item needs exactly one of get, put, patch and delete')
+  if ('idempotencyKey' in item) throw new TypeError('a batch item cannot have an idempotencyKey; send it as a single write')
   const { [verb]: key, value, ...options } = /** @type {WireRecord} */ (item)
 
   /** @type {WireRecord} */
@@ -151,7 +189,7 @@ export function encodeItem(item, format) {
   }
   if (verb === 'patch') line.update = JSON.parse(encodeEdits(value))
   if (value != null && ['get', 'delete'].includes(verb)) warn(`a batch ignores the value of a ${verb}`)
-  if (verb !== 'get') line.operation = newOperationID()
+  if (verb !== 'get') line.operation = randomID()
   for (const [name, option] of checkOptions(options)) line[WRITE_OPTIONS[name].field] = option
   return line
 }

@@ -3,10 +3,12 @@
 from ._bucket import Bucket
 from ._client import Client
 from ._errors import Conflict, HengeError
+from ._lock import Lease
 from ._types import (
     DELETE,
     UNCHANGED,
     BatchItem,
+    BucketSettings,
     Change,
     Duration,
     Edits,
@@ -14,6 +16,7 @@ from ._types import (
     Key,
     Range,
     Receipt,
+    RetryOptions,
     Sibling,
     WriteOptions,
 )
@@ -23,6 +26,7 @@ __all__ = [
     "UNCHANGED",
     "BatchItem",
     "Bucket",
+    "BucketSettings",
     "Change",
     "Client",
     "Conflict",
@@ -31,8 +35,10 @@ __all__ = [
     "Entry",
     "HengeError",
     "Key",
+    "Lease",
     "Range",
     "Receipt",
+    "RetryOptions",
     "Sibling",
     "WriteOptions",
 ]

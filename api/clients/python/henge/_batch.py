@@ -14,15 +14,13 @@ MAX_ITEMS = 1000
 MAX_BYTES = 8 << 20
 
 
-def run_batch(
-    client: Client, path: str, lines: Sequence[Record], *, retry_age: float | None = None
-) -> list[Record | HengeError]:
+def run_batch(client: Client, path: str, lines: Sequence[Record]) -> list[Record | HengeError]:
     """Run the lines of a batch, and return their results in the same order."""
     # Create all calls first, so that Client.close also ends those that have not begun.
     requests = []
     for part in split_batch(lines):
         window = BATCH_WINDOW if any("get" not in lines[index] for index in part) else 0
-        requests.append((Call(client, "batch", window=window, retry_age=retry_age), part))
+        requests.append((Call(client, "batch", window=window), part))
 
     results: dict[int, Record | HengeError] = {}
     for call, part in requests:

@@ -1,10 +1,12 @@
 """The operations on a bucket."""
 
 import json
+import math
 import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from datetime import datetime
-from typing import Any, Unpack
+from contextlib import AbstractContextManager
+from datetime import datetime, timedelta
+from typing import Any, Self, Unpack
 from urllib.parse import quote, urlencode
 
 from . import _wire as wire
@@ -12,10 +14,12 @@ from ._batch import run_batch
 from ._call import WRITE_WINDOW, Call
 from ._client import Client
 from ._errors import HengeError
+from ._lock import Contender, Lease
 from ._types import (
     DELETE,
     UNCHANGED,
     BatchItem,
+    BucketSettings,
     Change,
     Decoder,
     Duration,
@@ -24,6 +28,7 @@ from ._types import (
     Key,
     Range,
     Receipt,
+    RetryOptions,
     Sibling,
     WriteOptions,
 )
@@ -48,7 +53,7 @@ class Bucket:
         name: str,
         merge: Callable[[list[Any]], Any] | None = None,
         token: str | None = None,
-        timeout: float | None = None,
+        timeout: float | timedelta | None = None,
         *,
         raw: bool = False,
         r: int | str | None = None,
@@ -68,6 +73,21 @@ class Bucket:
         self._raw = raw
         self._read_params = {"r": r, "strict": strict}
         self._write_params = {"w": w, "strict": strict}
+
+    def create(self, **settings: Unpack[BucketSettings]) -> Self:
+        """Create the bucket unless it exists, and return it. Call this at every start of a service.
+
+        An existing bucket is not changed. If one of the given settings differs, the error has the code "bucket_exists".
+        """
+        call = Call(self._client, f"create bucket {self.name}")
+        headers = {"If-None-Match": "*", "Content-Type": JSON_TYPE}
+        try:
+            call.send("PUT", f"/v1/buckets/{self.name}", headers, wire.encode_settings(settings))
+        except HengeError as error:
+            if error.retryable or call.is_closed:  # Call tracks the outcome only for writes of keys
+                raise HengeError({**error.problem, "outcome": "unknown"}) from error.__cause__
+            raise
+        return self
 
     def get(self, key: Key) -> Any:
         """Return the key's value, or None if it is absent. Siblings are merged, or else raise Conflict."""
@@ -97,9 +117,9 @@ class Bucket:
         options["content_type"] = "application/vnd.henge.update+json"
         return self._write("PATCH", key, {"context": context, **options}, wire.encode_edits(edits))
 
-    def renew(self, key: Key, ttl: Duration) -> Receipt:
+    def renew(self, key: Key, ttl: Duration, **options: Unpack[RetryOptions]) -> Receipt:
         """Reset the TTL of a key in an lww bucket."""
-        return self._write("PATCH", key, {"ttl": ttl})
+        return self._write("PATCH", key, {**options, "ttl": ttl})
 
     def update(
         self,
@@ -133,6 +153,18 @@ class Bucket:
                     raise
         raise HengeError({"code": "precondition_failed", "detail": f"update {key!r}: too many concurrent writes"})
 
+    def lock(
+        self, name: Key, *, ttl: Duration = 15, wait: Duration = math.inf, holder: str | None = None
+    ) -> AbstractContextManager[Lease]:
+        """Hold a lock during a `with` block, while a thread renews it. The bucket needs the policy "siblings".
+
+        If another holder still has the lock after `wait`, the error has the code "held". If the lease is lost, the end
+        of the block raises the code "lost". `ttl` is how long the lock outlasts a crash, from 1 s to 1 h. `holder`
+        identifies this process to others, and defaults to the host name.
+        """
+        contender = Contender(self._client, self.name, name, wire.to_seconds("ttl", ttl), holder)
+        return contender.hold(wire.to_seconds("wait", wait))
+
     def batch(self, items: Iterable[BatchItem]) -> list[Entry | Receipt | HengeError]:
         """Run requests, and return an Entry for each get, a Receipt for each write and a HengeError for each failure.
 
@@ -151,14 +183,21 @@ class Bucket:
         """Like `keys`, but with the values."""
         return map(self._decode_entry, self._list({**selection, "values": True}))
 
-    def changes(self, since: str = "now", *, prefix: Key | None = None) -> Generator[Change, None, None]:
-        """Follow the change feed from "now", "start" or a cursor. Events can be repeated.
+    def changes(
+        self, since: str = "now", *, prefix: Key | None = None, renewals: bool = False
+    ) -> Generator[Change, None, None]:
+        """Follow the change feed from "now", "start" or a cursor, until Client.close. Events can be repeated.
 
-        Once connected, the feed reconnects to any node for as long as its errors are retryable.
+        Once connected, the feed reconnects to any node for as long as its errors are retryable. With `renewals`, a new
+        TTL is a change too.
         """
+        # The call is created outside the generator, so that a close before its first iteration ends it too.
         call = Call(self._client, f"watch bucket {self.name}", is_stream=True)
+        return self._follow(call, since, {"prefix": prefix, "renewals": renewals or None, "values": True})
+
+    def _follow(self, call: Call, since: str, params: wire.Record) -> Generator[Change, None, None]:
         while True:
-            path = self._path("changes", {"since": since, "prefix": prefix, "values": True})
+            path = self._path("changes", {**params, "since": since})
             try:
                 with call.attempt("GET", path, {}) as response:
                     call.disable_timeout()
@@ -171,6 +210,8 @@ class Bucket:
                             yield Change(event, since, record.get("at"), entry)
                 raise call.node_error("unreachable", "the node closed the feed")
             except HengeError as error:
+                if call.is_closed:
+                    return
                 call.prepare_retry(error)
 
     def _list(self, params: wire.Record) -> Iterator[wire.Record]:
@@ -240,10 +281,13 @@ class Bucket:
         return self._entry(key, siblings, wire.decode_version(response.headers))
 
     def _write(self, method: str, key: Key, options: wire.Record, body: bytes = b"") -> Receipt:
+        idempotency_key, retry_age = wire.pop_retry_options(options)
+
         # Henge-Key lets the node detect a proxy that has rewritten the path.
         escaped = quote(wire.encode_key(key), safe="")
-        headers = {**wire.encode_headers(options), "Henge-Key": escaped}
-        call = Call(self._client, f"{method} {key!r} in bucket {self.name}", window=WRITE_WINDOW)
+        headers = {**wire.encode_headers(options, idempotency_key), "Henge-Key": escaped}
+        name = f"{method} {key!r} in bucket {self.name}"
+        call = Call(self._client, name, window=WRITE_WINDOW, idempotency_key=idempotency_key, retry_age=retry_age)
         response, _ = call.send(method, self._path(f"keys/{escaped}", self._write_params), headers, body)
         return Receipt(**wire.decode_version(response.headers))
 

@@ -27,8 +27,34 @@ UNCHANGED: Final = Action.UNCHANGED
 DELETE: Final = Action.DELETE
 
 
-class WriteOptions(TypedDict, total=False):
-    """The optional arguments of a write."""
+class BucketSettings(TypedDict, total=False):
+    """The settings of a bucket, as described in docs/buckets.md."""
+
+    policy: Literal["siblings", "lww", "merge"]
+    linearizable: bool
+    ttl: Duration  # the default TTL, or "none"
+    ttl_scope: Literal["field", "document"]  # "document" makes the documents of a merge bucket expire as a whole
+    changes: bool  # enables the change feed
+    r: int | str
+    w: int | str
+    strict: bool
+    sync: bool
+    require_context: bool
+    reclaim_early: bool
+    coordinator: str
+    quota_bytes: int
+    owner: str
+
+
+class RetryOptions(TypedDict, total=False):
+    """The options with which a caller can repeat a write whose outcome is unknown."""
+
+    idempotency_key: str  # calls with the same idempotency key, key and value are one write
+    retry_age: Duration  # the time since the first of these calls began, if another Client made it
+
+
+class ItemOptions(TypedDict, total=False):
+    """The conditions and attributes of a write, alone or in a batch."""
 
     if_match: str  # an ETag, or "*" to require that the key exists
     if_none_match: str  # "*" to require that the key is absent
@@ -39,7 +65,11 @@ class WriteOptions(TypedDict, total=False):
     meta: Mapping[str, str]
 
 
-class BatchItem(WriteOptions, total=False):
+class WriteOptions(ItemOptions, RetryOptions):
+    """The optional arguments of a write."""
+
+
+class BatchItem(ItemOptions, total=False):
     """One request of a batch. Exactly one of get, put, patch and delete holds its key."""
 
     get: Key

@@ -1,6 +1,7 @@
 """Encoding of keys and options. Single requests are converted to and from the JSON form that batches use."""
 
 import json
+import re
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from datetime import datetime, timedelta
@@ -9,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode
 from uuid import uuid4
 
 from ._errors import HengeError
-from ._types import BatchItem, Duration, Edits, Key, Sibling
+from ._types import BatchItem, BucketSettings, Duration, Edits, Key, Sibling
 from ._values import encode_json, encode_value
 
 Record = dict[str, Any]
@@ -26,6 +27,8 @@ OPTION_HEADERS = {
 }
 META_PREFIX = "henge-meta-"
 MAX_KEY_BYTES = 1024
+UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+DURATION_PART = r"(\d+(?:\.\d+)?)(ms|s|m|h|d)"
 
 
 def encode_key(key: Key) -> bytes:
@@ -44,6 +47,23 @@ def encode_duration(duration: Duration) -> str:
     if isinstance(duration, int | float) and not isinstance(duration, bool):
         return f"{duration:.3f}s"
     return str(duration)  # the node validates it
+
+
+def to_seconds(name: str, duration: Duration) -> float:
+    """Convert a duration that the client itself must measure."""
+    if isinstance(duration, timedelta):
+        duration = duration.total_seconds()
+    if isinstance(duration, str) and re.fullmatch(f"(?:{DURATION_PART})+", duration):
+        return sum(float(number) * UNIT_SECONDS[unit] for number, unit in re.findall(DURATION_PART, duration))
+    if isinstance(duration, str | bool) or not duration >= 0:
+        raise ValueError(f'invalid {name} {duration!r}: want a timedelta, a number of seconds, or a text such as "30s"')
+    return duration
+
+
+def encode_settings(settings: BucketSettings) -> bytes:
+    """Return the body of a request that creates a bucket. The node rejects unknown settings."""
+    fields = {name: encode_option(name, value) for name, value in settings.items() if value is not None}
+    return encode_json({name: str(value) if name in ("r", "w") else value for name, value in fields.items()})
 
 
 def encode_edits(edits: Edits) -> bytes:
@@ -72,9 +92,22 @@ def check_options(options: Mapping[str, Any]) -> Record:
     return {name: encode_option(name, value) for name, value in options.items() if value not in (None, "", {})}
 
 
-def encode_headers(options: Mapping[str, Any]) -> dict[str, str]:
+def pop_retry_options(options: Record) -> tuple[str | None, float | None]:
+    """Remove the RetryOptions from the options of a write, and return the idempotency key and the age."""
+    idempotency_key = options.pop("idempotency_key", None)
+    retry_age = options.pop("retry_age", None)
+    if idempotency_key is not None and not re.fullmatch(r"[!-~]+", idempotency_key):
+        raise ValueError("invalid idempotency_key: want printable ASCII characters without spaces")
+    if retry_age is None:
+        return idempotency_key, None
+    if idempotency_key is None:
+        raise TypeError("retry_age needs the idempotency_key of the first call")
+    return idempotency_key, to_seconds("retry_age", retry_age)
+
+
+def encode_headers(options: Mapping[str, Any], idempotency_key: str | None) -> dict[str, str]:
     """Return the headers that all attempts of a write share."""
-    headers = {"Idempotency-Key": uuid4().hex}
+    headers = {"Idempotency-Key": idempotency_key or uuid4().hex}
     for name, value in check_options(options).items():
         if name == "meta":
             value = urlencode(value)
@@ -90,6 +123,8 @@ def encode_item(item: BatchItem, *, raw: bool) -> Record:
     verbs = options.keys() & {"get", "put", "patch", "delete"}
     if len(verbs) != 1:
         raise TypeError("a batch item needs exactly one of get, put, patch and delete")
+    if "idempotency_key" in options:
+        raise TypeError("a batch item cannot have an idempotency_key; send it as a single write")
     verb = verbs.pop()
     key = encode_key(options.pop(verb))
 

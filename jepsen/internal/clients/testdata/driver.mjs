@@ -3,10 +3,11 @@
 import { Buffer, isUtf8 } from 'node:buffer'
 import process from 'node:process'
 import { createInterface } from 'node:readline'
-import { Bucket, Client, HengeError } from 'henge-client'
+import { Bucket, Client, DELETE, HengeError, UNCHANGED } from 'henge-client'
 
 const config = JSON.parse(process.argv[2])
 const client = new Client(config.urls, { token: config.token, timeout: config.timeout_ms })
+const leases = new Map() // by token
 
 const toBase64 = data => Buffer.from(data).toString('base64')
 const toCamelCase = name => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase())
@@ -17,7 +18,7 @@ function decode(command) {
   return {
     op: command.op,
     key: isUtf8(key) ? key.toString() : key,
-    value: command.op === 'patch' ? JSON.parse(value) : value,
+    value: command.op === 'patch' ? JSON.parse(value) : command.op === 'put' ? value : undefined,
     options: Object.fromEntries(Object.entries(command.options).map(([name, option]) => [toCamelCase(name), option])),
   }
 }
@@ -31,6 +32,17 @@ function encode(result) {
     etag: result.etag,
     siblings: result.siblings?.map(s => ({ data: toBase64(s.data), meta: s.meta, expires: s.expiresAt })),
   }
+}
+
+// Returns as soon as the lock is held, while its callback waits for the command "unlock".
+function lock(bucket, key, options) {
+  return new Promise((granted, failed) => {
+    const done = bucket.lock(key, lease => new Promise(finish => {
+      leases.set(lease.token, { lease, finish, done })
+      granted({ token: lease.token })
+    }), options)
+    done.catch(failed)
+  })
 }
 
 async function run(command) {
@@ -47,6 +59,24 @@ async function run(command) {
       return encode(await bucket.delete(key, options))
     case 'increment':
       return bucket.update(key, old => ({ count: (old?.count ?? 0) + 1 }))
+    case 'create':
+      await bucket.create(JSON.parse(atob(command.value)))
+      return {}
+    case 'remove':
+      return bucket.update(key, () => DELETE)
+    case 'fence':
+      return bucket.update(key, old => old?.count > command.token ? UNCHANGED : { count: command.token })
+    case 'lock':
+      return lock(bucket, key, options)
+    case 'try-lock':
+      return lock(bucket, key, { ...options, wait: 0 })
+    case 'check':
+      return leases.get(command.token).lease.check()
+    case 'unlock':
+      leases.get(command.token).finish()
+      return leases.get(command.token).done
+    case 'pid':
+      return { pid: process.pid }
     case 'batch':
       for (const item of command.items.map(decode)) items.push({ [item.op]: item.key, value: item.value, ...item.options })
       return { items: (await bucket.batch(items)).map(encode) }

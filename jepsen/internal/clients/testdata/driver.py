@@ -1,21 +1,23 @@
 """Runs the commands of the conformance suite with the Python client. See driver_test.go."""
 
 import json
+import math
 import os
 import sys
 import threading
 import traceback
 from base64 import b64decode, b64encode
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import Any
 
-from henge import Bucket, Client, Entry, HengeError, Key, Receipt
+from henge import DELETE, UNCHANGED, Bucket, Client, Entry, HengeError, Key, Lease, Receipt
 
 Message = dict[str, Any]
 
 config = json.loads(sys.argv[1])
 client = Client(config["urls"], token=config["token"], ca=config["ca"], timeout=config["timeout_ms"] / 1000)
 output_lock = threading.Lock()
+leases: dict[int, tuple[Lease, ExitStack]] = {}  # by token
 
 
 def key_of(command: Message) -> Key:
@@ -64,6 +66,7 @@ def run(command: Message) -> Any:
     op = command["op"]
     bucket = Bucket(client, command["bucket"], strict=command.get("strict"))
     key = key_of(command)
+    token = command.get("token", 0)
     match op:
         case "get":
             return encode(bucket.read(key))
@@ -79,7 +82,26 @@ def run(command: Message) -> Any:
             return {"items": list(bucket.scan(prefix=key, sorted=True))}
         case "watch":
             return {"items": watch(bucket, key, command["count"])}
-    raise ValueError(f"unknown operation {op}")
+        case "create":
+            bucket.create(**json.loads(value_of(command)))
+        case "remove":
+            bucket.update(key, lambda _: DELETE)
+        case "fence":
+            bucket.update(key, lambda old: UNCHANGED if old and old["count"] > token else {"count": token})
+        case "lock" | "try-lock":
+            block = ExitStack()
+            lease = block.enter_context(bucket.lock(key, wait=math.inf if op == "lock" else 0, **command["options"]))
+            leases[lease.token] = (lease, block)
+            return {"token": lease.token}
+        case "check":
+            leases[token][0].check()
+        case "unlock":
+            leases.pop(token)[1].close()
+        case "pid":
+            return {"pid": os.getpid()}
+        case _:
+            raise ValueError(f"unknown operation {op}")
+    return {}
 
 
 def respond(command: Message) -> None:

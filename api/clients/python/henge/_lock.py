@@ -1,0 +1,160 @@
+"""Locks with leases and fencing tokens, as specified in docs/locks.md. Times are in seconds."""
+
+import json
+import math
+import random
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from time import monotonic, time
+from urllib.parse import quote, urlencode
+from uuid import uuid4
+
+from . import _wire as wire
+from ._call import Call
+from ._client import Client
+from ._errors import HengeError
+from ._types import Key
+from ._values import warn
+
+# Fractions of the TTL. The last tenth is a margin for clock offsets, and for the holder to stop.
+LEASE_FRACTION = 0.9
+RENEWAL_FRACTION = 1 / 3
+RETRY_FRACTION = 1 / 20
+INITIAL_POLL_DELAY = 0.02
+MAX_POLL_DELAY = 0.5
+
+
+class Lease:
+    """A lock that is held. It is thread-safe.
+
+    `token` is the fencing token, which is higher than that of every earlier grant. A process can pause beyond its
+    lease, so a resource that the lock protects should reject tokens below the highest that it has seen.
+    """
+
+    def __init__(self, name: str, token: int, duration: float, started: tuple[float, float]) -> None:
+        self.token = token
+        self._name = name
+        self._duration = duration
+        self._started = started  # the monotonic and wall clocks before the last successful request
+        self._ended = threading.Event()
+        self._reason = ""
+
+    @property
+    def held(self) -> bool:
+        """Whether the lease is still valid. It becomes False before another holder can acquire the lock."""
+        if self._age() >= self._duration:
+            self._end("no renewal succeeded within the TTL")
+        return not self._ended.is_set()
+
+    def check(self) -> None:
+        """Raise HengeError with the code "lost" unless the lease is still valid."""
+        if not self.held:
+            raise HengeError({"code": "lost", "detail": f"{self._name} was lost: {self._reason}"})
+
+    def wait_lost(self, timeout: float = math.inf) -> bool:
+        """Sleep until the lease ends or `timeout` seconds have passed, and return whether it has ended."""
+        end = monotonic() + timeout
+        while self.held and monotonic() < end:
+            self._ended.wait(min(end - monotonic(), self._duration - self._age()))
+        return not self.held
+
+    def _age(self) -> float:
+        # The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
+        monotonic_start, wall_start = self._started
+        return max(monotonic() - monotonic_start, time() - wall_start)
+
+    def _end(self, reason: str) -> None:
+        self._reason = self._reason or reason
+        self._ended.set()
+
+
+class Contender:
+    """One use of a lock. All its requests name the same holder, so that a failed one does not block its retries."""
+
+    def __init__(self, client: Client, bucket: str, name: Key, ttl: float, holder: str | None) -> None:
+        self._client = client
+        self._closed = client._closed
+        self._name = f"lock {name!r} in bucket {bucket}"
+        self._key = quote(wire.encode_key(name), safe="")
+        self._path = f"/v1/buckets/{bucket}/locks/{self._key}"
+        self._ttl = ttl
+        self._holder = f"{holder or socket.gethostname()}.{uuid4().hex[:16]}"
+
+    @contextmanager
+    def hold(self, wait: float) -> Iterator[Lease]:
+        lease = self._acquire(wait)
+        renewer = threading.Thread(target=self._keep_alive, args=[lease], name=self._name, daemon=True)
+        try:
+            renewer.start()
+            yield lease
+            lease.check()
+        finally:
+            if lease.held:
+                lease._end("it has been released")
+                renewer.join()  # a renewal that arrived after the release could block the next holder
+                self._release(lease)
+
+    def _acquire(self, wait: float) -> Lease:
+        end = monotonic() + wait
+        delay = INITIAL_POLL_DELAY
+        has_responded = False
+        while True:
+            try:
+                return self._try_acquire()
+            except HengeError as error:
+                # If no node has ever responded, the URLs are probably wrong, and waiting would hide that.
+                has_responded = has_responded or "status" in error.problem
+                is_transient = error.code == "held" or (error.retryable and has_responded)
+                if not is_transient or monotonic() >= end:
+                    raise
+
+            if self._closed.wait(min(random.uniform(0.5, 1) * delay, end - monotonic())):
+                raise HengeError({"code": "closed", "detail": f"{self._name}: the client was closed"})
+            delay = min(2 * delay, MAX_POLL_DELAY)
+
+    def _try_acquire(self) -> Lease:
+        # A failover can use up most of a short lease. The second request goes straight to a node that responds.
+        for _ in range(2):
+            started = (monotonic(), time())
+            token = self._claim("POST", {})
+            lease = Lease(self._name, token, LEASE_FRACTION * self._ttl, started)
+            if lease.held:
+                return lease
+
+        detail = f"{self._name}: the lease expired before the grant arrived; use a longer TTL"
+        raise HengeError({"code": "timeout", "detail": detail, "retryable": True})
+
+    def _keep_alive(self, lease: Lease) -> None:
+        delay = RENEWAL_FRACTION * self._ttl - lease._age()
+        while not lease.wait_lost(delay):
+            started = (monotonic(), time())
+            try:
+                self._claim("PUT", {"token": lease.token}, timeout=lease._duration - lease._age())
+            except HengeError as error:
+                if error.code == "lost":
+                    lease._end("another holder has taken it, or its key was deleted")
+                delay = RETRY_FRACTION * self._ttl
+                continue
+
+            if lease.held:  # a lease that has expired stays lost
+                lease._started = started
+            delay = RENEWAL_FRACTION * self._ttl - lease._age()
+
+    def _claim(self, method: str, fields: wire.Record, timeout: float | None = None) -> int:
+        """Acquire or renew the lock, and return its token."""
+        claim = {**fields, "holder": self._holder, "ttl": wire.encode_duration(self._ttl)}
+        headers = {"Henge-Key": self._key, "Content-Type": "application/json"}
+        call = Call(self._client, self._name, timeout=timeout)
+        _, body = call.send(method, self._path, headers, json.dumps(claim).encode())
+        return int(call.parse(body)["token"])
+
+    def _release(self, lease: Lease) -> None:
+        """Release the lock. A failure only warns, because the caller's work is complete and must not be repeated."""
+        query = urlencode({"holder": self._holder, "token": lease.token})
+        try:
+            Call(self._client, self._name).send("DELETE", f"{self._path}?{query}", {"Henge-Key": self._key})
+        except HengeError as error:
+            if error.code != "lost":  # the retry of a release may find the next holder
+                warn(f"cannot release {error}; it becomes free within its TTL")

@@ -1,0 +1,83 @@
+"""Buckets, locks and feeds of the Python client. The argument is the URL of a node."""
+
+import socket
+import sys
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from unittest.mock import patch
+
+from henge import Bucket, Client, HengeError
+
+URL = sys.argv.pop()
+HANG_TIMEOUT = 60
+
+
+class ServiceTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.threads = self.enterContext(ThreadPoolExecutor())
+        self.client = self.enterContext(Client(URL))
+        self.locks = Bucket(self.client, "locks").create(policy="siblings")
+        self.sessions = Bucket(self.client, "sessions")
+
+    def test_settings(self) -> None:
+        bucket = Bucket(self.client, "settings").create(ttl=timedelta(hours=1), r=1, require_context=True)
+        bucket.create(ttl="1h", r="1")
+        self.assertRaisesRegex(HengeError, "bucket_exists", bucket.create, require_context=False)
+        self.assertRaisesRegex(HengeError, "polciy", bucket.create, polciy="lww")
+
+    def test_exception_releases_lock(self) -> None:
+        with self.assertRaises(KeyError), self.locks.lock(self.id(), ttl="1h") as first:
+            raise KeyError
+        with self.locks.lock(self.id(), wait=0) as second:
+            self.assertEqual((first.held, second.held), (False, True))
+
+    def test_renewal_reports_lost_lease(self) -> None:
+        with self.assertRaisesRegex(HengeError, "code lost"), self.locks.lock(self.id(), ttl=3) as lease:
+            self.locks.delete(self.id())
+            self.assertTrue(lease.wait_lost(HANG_TIMEOUT))
+
+    def test_suspend_ends_lease(self) -> None:
+        with self.assertRaisesRegex(HengeError, "code lost"), self.locks.lock(self.id(), ttl=60) as lease:
+            with patch("henge._lock.time", lambda: time.time() + 60):
+                self.assertFalse(lease.held)
+            self.assertFalse(lease.held)
+
+    def test_close_ends_wait_for_lock(self) -> None:
+        with self.locks.lock(self.id(), ttl="1h"):
+            waiter = self.threads.submit(self.locks.lock(self.id()).__enter__)
+            self.client.close()
+            self.assertRaisesRegex(HengeError, "code closed", waiter.result, HANG_TIMEOUT)
+
+    def test_lock_does_not_wait_after_a_mistake(self) -> None:
+        self.assertRaises(ValueError, self.locks.lock, "name", wait="30")
+        self.assertRaisesRegex(HengeError, "1s to 1h", self.locks.lock("name", ttl=0.1).__enter__)
+
+        server = self.enterContext(socket.socket())
+        server.bind(("127.0.0.1", 0))
+        nowhere = Bucket(f"http://127.0.0.1:{server.getsockname()[1]}", "locks", timeout=0.2)
+        self.assertRaises(HengeError, nowhere.lock("name").__enter__)
+
+    def test_feed_has_renewals_and_ends_at_close(self) -> None:
+        self.sessions.put(self.id(), 1, ttl="1h")
+        unstarted = self.sessions.changes()
+        feed = self.sessions.changes("start", prefix=self.id(), renewals=True)
+        next(change for change in feed if change.event == "current")
+
+        self.sessions.renew(self.id(), "none")
+        renewals = (change for change in feed if change.entry and not change.entry.siblings[0].expires_at)
+        self.threads.submit(next, renewals).result(HANG_TIMEOUT)
+
+        follower = self.threads.submit(lambda: list(feed))
+        self.client.close()
+        follower.result(HANG_TIMEOUT)
+        self.assertEqual(list(unstarted), [])
+
+    def test_invalid_retry_options(self) -> None:
+        self.assertRaises(ValueError, self.sessions.put, self.id(), 1, idempotency_key="")
+        self.assertRaises(TypeError, self.sessions.put, self.id(), 1, retry_age=1)
+        self.assertRaises(TypeError, self.sessions.batch, [{"put": self.id(), "value": 1, "idempotency_key": "a"}])
+
+
+unittest.main()
