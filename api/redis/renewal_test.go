@@ -8,6 +8,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 // raceCommands sends each command on a separate client before it reads any reply.
@@ -89,7 +90,7 @@ func TestRenewal_ConcurrentCommands(t *testing.T) {
 	} {
 		t.Run(tc.a+" and "+tc.b, func(t *testing.T) {
 			clients := dialEach(t, nodes, 2)
-			for i := range 50 {
+			for i := range seeds.Count(t, 50) {
 				withKey := func(command string) string { return strings.Replace(command, " K", fmt.Sprint(" k", i), 1) }
 				clients[0].do(withKey(tc.setup))
 				got := append(raceCommands(clients, withKey(tc.a), withKey(tc.b)), clients[0].do(withKey("GET K")), "none")

@@ -117,6 +117,31 @@ func (d *devProcess) waitForNodesToExit() {
 	}
 }
 
+// A value can be read after the node that received it was killed. This is the only cluster of real processes at the
+// default level, so it retries the requests that a busy machine may fail. TestDev_SurvivesNodeFailure tolerates none.
+func TestDev_PutKillGet(t *testing.T) {
+	d := startDev(t, cluster.Built(t), filepath.Join(t.TempDir(), "cluster"), 3, freePorts(t, 3))
+	send := func(node dev.NodeInfo, args ...string) (output string) {
+		shell := testShell{t: t, url: node.URL}
+		cluster.Eventually(t, e2eTimeout, args[0], func() (bool, string) {
+			result := shell.tryRun("", args...)
+			output = result.out + result.err
+			return result.code == exit.OK || result.code == exit.NotFound, output
+		})
+		return output
+	}
+
+	send(d.nodes[0], "put", "color", "blue")
+	must.Do(t, syscall.Kill(d.nodes[0].PID, syscall.SIGKILL))
+	d.waitForEvent(dev.Died, "n1")
+	wantContains(t, "get", send(d.nodes[1], "get", "color"), "blue")
+
+	if state := d.stop(os.Interrupt); !state.Success() {
+		t.Errorf("after Ctrl-C, henge dev exited with %s, want 0", state)
+	}
+	d.waitForNodesToExit()
+}
+
 func TestDev_SurvivesNodeFailure(t *testing.T) {
 	t.Parallel()
 	executable := hengeBinary(t)

@@ -21,6 +21,9 @@ func TestMan_PageForEachCommand(t *testing.T) {
 	if strings.Contains(read("henge-get.1"), `\-\-token string`) {
 		t.Error("henge-get(1) has a hidden flag")
 	}
+	if !must.IsLong(t) {
+		return
+	}
 	if _, err := exec.LookPath("groff"); err != nil {
 		t.Skip("groff is not installed, so the syntax of the pages is not checked")
 	}

@@ -250,6 +250,7 @@ func TestServe_UnknownConfigKey(t *testing.T) {
 
 // Startup does not wait for an unresponsive DNS server, which is common after a power failure.
 func TestServe_UnresponsiveDNS(t *testing.T) {
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	unresponsive := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		c, _ := net.Pipe() // never responds

@@ -26,6 +26,7 @@ const (
 // The console works in a real browser, against a healthy cluster and then with a node down. HENGE_AXE names the script of
 // axe-core, and enables the test. If HENGE_SCREENSHOTS names a directory, each audited page is saved there.
 func TestConsole_Chromium(t *testing.T) {
+	must.SkipUnlessLong(t)
 	if os.Getenv("HENGE_AXE") == "" {
 		t.Skip("the web console is not tested in a browser: install Chromium and set HENGE_AXE to axe-core's axe.min.js, as .ci/run does")
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -130,7 +131,7 @@ func TestScanRange_MatchesSortedMap(t *testing.T) {
 			buckets = append(buckets, bucketsOf(t, node, "b")...)
 		}
 		listed := 0
-		for range 150 {
+		for range seeds.Count(t, 150) {
 			o := henge.ScanOptions{
 				Prefix: randomKey(r, 0, r.IntN(3)), From: randomKey(r, 0, 3*r.IntN(2)), Before: randomKey(r, 0, 3*r.IntN(2)),
 				Reverse: r.IntN(2) == 0, Sorted: true, Values: true, Page: new(henge.ScanPage),

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -206,6 +207,7 @@ func runSurge(t *testing.T, a *Admission, rate int, latency time.Duration) (int6
 
 // The limit that slow requests needed does not outlast them: it falls again when requests overload the CPUs.
 func TestLimit_FallsAfterSlowRequests(t *testing.T) {
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		a := New(Options{Clock: clock.System{}})
 		runLoad(t, a, 600, 50*time.Millisecond, 1_000_000, 2*time.Second)

@@ -216,6 +216,7 @@ func TestMain(m *testing.M) {
 
 // With DNS down, as after a power outage, a node still finds its persisted peers and still closes promptly.
 func TestRejoin_UnresponsiveDNS(t *testing.T) {
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	a := must.Get(Open(Options{Self: testPeer(1), Bind: "127.0.0.1:0", Local: true}))(t)
 	defer a.Close() //nolint:errcheck // the test is over

@@ -38,9 +38,8 @@ func TestSimulation_Documents(t *testing.T) {
 }
 
 // Puts are sent just after network partitions that strike during layout changes, and must succeed on any side with
-// enough nodes.
+// enough nodes. This preset also runs at the default level.
 func TestSimulation_Partitions(t *testing.T) {
-	must.SkipUnlessLong(t)
 	forced := only("puts")
 	for _, f := range faultKinds() {
 		forced[f.name] = f.isChange || f.name == "split"

@@ -39,6 +39,7 @@ func underMemoryCap(t *testing.T) bool {
 
 // In virtual time the time limit never applies, so each script must be stopped by a deterministic limit.
 func TestRun_Limits(t *testing.T) {
+	must.SkipUnlessLong(t)
 	if !underMemoryCap(t) {
 		return
 	}
@@ -117,6 +118,7 @@ func TestRun_Limits(t *testing.T) {
 
 // Instructions whose cost depends on their operands would take hours to reach maxSteps.
 func TestRun_TimeLimit(t *testing.T) {
+	must.SkipUnlessLong(t)
 	if !underMemoryCap(t) {
 		return
 	}
