@@ -175,8 +175,8 @@ func TestLimit_FallsAtOnceNearTimeout(t *testing.T) {
 	var search limitSearch
 	limit := search.nextLimit(initialLimit, DefaultMost, window{initialLimit, 20 * time.Millisecond, true})
 	limit = search.nextLimit(limit, DefaultMost, window{limit, 220 * time.Millisecond, true})
-	if limit != initialLimit {
-		t.Errorf("the limit is %d, want %d again", limit, initialLimit)
+	if limit != minLimit {
+		t.Errorf("the limit is %d, want %d", limit, minLimit)
 	}
 }
 
