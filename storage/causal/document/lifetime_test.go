@@ -7,11 +7,12 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/storage/causal"
 )
 
 // Each case begins with a cart that expires at 100, on replicas 0 and 1.
-func TestDocumentExpiry(t *testing.T) {
+func TestDocumentExpiry_Cases(t *testing.T) {
 	const (
 		cart     = `{"items":{"tea":1},"owner":"alice"}`
 		addMilk  = `{"inc":{"items/milk":1}}`
@@ -151,7 +152,7 @@ func TestDocumentExpiry_OlderEntries(t *testing.T) {
 // that was as long as the TTL.
 func TestDocumentExpiry_MatchesSerialOrder(t *testing.T) {
 	const ttl = 100
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := newCluster(t, true)
 		replicas := rapid.IntRange(0, 2)
 		var members []string

@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/hengedb/henge/internal/property"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -133,7 +134,7 @@ func TestRenewal_ChangesNoContents(t *testing.T) {
 		`{"n":1,"note":"a","s":["y","x"]}`, "delete",
 	}
 	forEachScope(t, func(t *testing.T, expiresWhole bool) {
-		rapid.Check(t, func(t *rapid.T) {
+		property.Check(t, func(t *rapid.T) {
 			plain, renewed := newCluster(t, expiresWhole), newCluster(t, expiresWhole)
 			replicas := rapid.IntRange(0, 2)
 			expiries := rapid.SampledFrom([]int64{0, 100, 200, 300})
