@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"net/http"
 	"strconv"
 	"time"
 
@@ -31,6 +32,9 @@ func (c *call) parseAttemptDeadline() (int64, error) {
 		return 0, nil
 	}
 	c.clock = clock
+	if err := c.parseExpiredStatus(); err != nil {
+		return 0, err
+	}
 
 	deadline, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || deadline < 0 {
@@ -41,6 +45,23 @@ func (c *call) parseAttemptDeadline() (int64, error) {
 			request.ErrAttemptExpired, deadline, now, maxAttemptWindow, wire.Time)
 	}
 	return deadline, nil
+}
+
+// parseExpiredStatus records the status that the client has requested for an expired attempt, if any.
+func (c *call) parseExpiredStatus() error {
+	var text string
+	if err := readSingleHeader(&c.r.Header, wire.ExpiredStatus, &text); err != nil {
+		return err
+	}
+
+	switch text {
+	case "", "408":
+	case "409":
+		c.expiredStatus = http.StatusConflict
+	default:
+		return problem.Field(wire.ExpiredStatus, fmt.Errorf("%w: %s %.20q: want 408 or 409", request.ErrBadValue, wire.ExpiredStatus, text))
+	}
+	return nil
 }
 
 // reportTime adds the cluster time to the response to an attempt with a deadline. It is called as late as possible,

@@ -39,3 +39,34 @@ func TestAttemptDeadline_Validation(t *testing.T) {
 		}
 	})
 }
+
+// A client can replace the status 408, after which browsers resend the request, and nothing else changes.
+func TestAttemptDeadline_ExpiredStatus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const path = "/v1/buckets/default/keys/k"
+		h := openNode(t).Handler()
+		for _, write := range [][2]string{{"PUT", path}, {"DELETE", path}, {"PATCH", path}, {"POST", batchPath}} {
+			for requested, status := range map[string]int{"408": 408, "409": 409, "200": 400} {
+				r := doRequest(t, h, newRequest(write[0], write[1], "", wire.AttemptDeadline, "0", wire.ExpiredStatus, requested))
+				p := decodeProblem(t, requireStatus(t, r, status))
+				isExpired := p.Code == "attempt_expired" && p.Retryable && r.Header.Get(wire.Time) != ""
+				if isExpired != (status != 400) {
+					t.Errorf("%s that requests the status %s: %+v", write[0], requested, p)
+				}
+			}
+		}
+	})
+}
+
+func TestGet_EchoesNoStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const path = "/v1/buckets/default/keys/k"
+		h := openNode(t).Handler()
+		requireStatus(t, doRequest(t, h, newRequest("PUT", path, "v")), http.StatusNoContent)
+
+		r := requireStatus(t, doRequest(t, h, newRequest("GET", path, "", "Cache-Control", "no-cache, no-store")), http.StatusOK)
+		if got := r.Header.Get("Cache-Control"); got != "no-store" {
+			t.Errorf("Cache-Control is %q", got)
+		}
+	})
+}

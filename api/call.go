@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api/access"
@@ -33,6 +34,7 @@ type call struct {
 	traceID       string
 	lockHolder    string       // the holder of the lock that the request tried to acquire
 	clock         clusterClock // set if the response must report the cluster time
+	expiredStatus int          // replaces the status of request.ErrAttemptExpired, unless it is 0
 	bodyRead      bool         // the body has been read to its end
 }
 
@@ -103,6 +105,10 @@ func (c *call) parseParams() (err error) {
 // fail responds with the problem document for err and returns its status.
 func (c *call) fail(err error) int {
 	p := c.problemFor(err)
+	if c.expiredStatus != 0 && p.Status == http.StatusRequestTimeout && errors.Is(err, request.ErrAttemptExpired) {
+		p.Status = c.expiredStatus
+	}
+
 	c.reportTime()
 	if c.clusterHeader != "" {
 		c.setHeader(wire.ClusterID, c.clusterHeader)
@@ -193,6 +199,12 @@ func (c *call) writeBody(status int, body []byte) int {
 // reuse a response.
 func (c *call) setCommonHeaders() {
 	c.setHeader("X-Content-Type-Options", "nosniff")
+
+	// Chromium ignores no-store in a request, and would write the value to its disk cache.
+	if strings.Contains(c.r.Header.Get("Cache-Control"), "no-store") {
+		c.setHeader("Cache-Control", "no-store")
+		return
+	}
 	c.setHeader("Cache-Control", "no-cache")
 }
 

@@ -525,6 +525,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
         - $ref: "#/components/parameters/attemptDeadline"
+        - $ref: "#/components/parameters/expiredStatus"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -583,6 +584,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
         - $ref: "#/components/parameters/attemptDeadline"
+        - $ref: "#/components/parameters/expiredStatus"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -631,6 +633,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
         - $ref: "#/components/parameters/attemptDeadline"
+        - $ref: "#/components/parameters/expiredStatus"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -674,6 +677,7 @@ paths:
         - $ref: "#/components/parameters/idempotencyKey"
         - $ref: "#/components/parameters/retryAge"
         - $ref: "#/components/parameters/attemptDeadline"
+        - $ref: "#/components/parameters/expiredStatus"
       requestBody:
         required: true
         content:
@@ -688,6 +692,7 @@ paths:
             application/x-ndjson: {schema: {$ref: "#/components/schemas/BatchResult"}}
         "400": {$ref: "#/components/responses/BadWrite"}
         "408": {$ref: "#/components/responses/TooLate"}
+        "409": {$ref: "#/components/responses/AttemptExpired"}
         "413": {$ref: "#/components/responses/TooLarge"}
   /v1/buckets/{bucket}/keys:
     parameters:
@@ -1394,6 +1399,13 @@ components:
         limits the time until the write is applied, not until the response. In a batch, an item that
         misses it fails together with the later items of its key; resend those with the same `operation`.
       schema: {type: integer, minimum: 0}
+    expiredStatus:
+      name: Expired-Status
+      in: header
+      description: |
+        The status of the response if the attempt fails with `attempt_expired`. Web pages should request 409,
+        because a browser that receives 408 discards the connection and resends the request.
+      schema: {type: integer, enum: [408, 409], default: 408}
     ifMatch:
       name: If-Match
       in: header
@@ -1646,11 +1658,11 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {const: not_mergeable}}}
     NoRoom:
-      description: A counter would overflow 64 bits, the document would exceed 10,000 entries or 1 MiB, or the bucket has reached its quota. For a TTL renewal, the bucket's conflict policy is not `lww` or the key's coordinator runs an older release. Nothing was changed, except with `write_conflict`, where a conditional update may have lost a race.
+      description: A counter would overflow 64 bits, the document would exceed 10,000 entries or 1 MiB, or the bucket has reached its quota. For a TTL renewal, the bucket's conflict policy is not `lww` or the key's coordinator runs an older release. Nothing was changed, except with `write_conflict`, where a conditional update may have lost a race. For `attempt_expired`, see `Expired-Status`.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [counter_overflow, document_full, quota_exceeded, policy, level, write_conflict]}}}
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [counter_overflow, document_full, quota_exceeded, policy, level, write_conflict, attempt_expired]}}}
     UpdateType:
       description: The body is neither a merge patch nor an update.
       headers:
@@ -1667,11 +1679,11 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [not_a_document, bad_update]}}}
     SiblingLimit:
-      description: The key has too many siblings. Read and merge them, and write the result with that read's context. In a `merge` bucket, the document is too large. With `quota_exceeded`, the bucket has reached its quota. With `write_conflict`, a conditional write may have lost a race.
+      description: The key has too many siblings. Read and merge them, and write the result with that read's context. In a `merge` bucket, the document is too large. With `quota_exceeded`, the bucket has reached its quota. With `write_conflict`, a conditional write may have lost a race. For `attempt_expired`, see `Expired-Status`.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [sibling_limit, document_full, quota_exceeded, write_conflict]}}}
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [sibling_limit, document_full, quota_exceeded, write_conflict, attempt_expired]}}}
     LockConflict:
       description: |
         `held`: another holder has the lock, or raced for it. `lost`: this holder and token no longer have
@@ -1682,11 +1694,11 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [held, lost, policy, not_a_lock, quota_exceeded]}}}
     WriteConflict:
-      description: The conditional write may be stored, but may have lost a race. Read the key to find out.
+      description: The conditional write may be stored, but may have lost a race. Read the key to find out. For `attempt_expired`, see `Expired-Status`.
       headers: *problem
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [write_conflict]}}}
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [write_conflict, attempt_expired]}}}
     Precondition:
       description: A precondition failed. `field` names its header.
       headers:
@@ -1697,6 +1709,12 @@ components:
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", required: [field], properties: {code: {const: precondition_failed}}}
+    AttemptExpired:
+      description: The attempt missed its `Attempt-Deadline`, and `Expired-Status` requested this status.
+      headers: *problem
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [attempt_expired]}}}
     TooLate:
       description: The request body was sent too slowly, or the attempt missed its `Attempt-Deadline`.
       headers: *problem

@@ -36,6 +36,9 @@ const (
 	// AttemptDeadline is the cluster time, in Unix milliseconds, at which an attempt of a write expires. Older nodes ignore
 	// it too. Newer ones respond to it with Time, the current cluster time in the same form.
 	AttemptDeadline = "Attempt-Deadline"
+	// ExpiredStatus, with the value 409, replaces the status 408 of an attempt that has missed its deadline, because
+	// browsers resend a request after 408. Older nodes ignore it too.
+	ExpiredStatus = "Expired-Status"
 	// ReadIntent, with the value IntentUpdate, is request.ReadOptions.ForUpdate. Older nodes ignore it too.
 	ReadIntent   = "Read-Intent"
 	IntentUpdate = "update"
