@@ -25,6 +25,7 @@ type interceptor func(r *http.Request, node http.RoundTripper) (*http.Response, 
 // abandoned a write.
 type proxy struct {
 	url         string
+	handler     http.Handler
 	node        http.RoundTripper
 	interceptor atomic.Pointer[interceptor]
 }
@@ -45,6 +46,7 @@ func startProxy(t testing.TB, n *cluster.Node) *proxy {
 	})
 	t.Cleanup(server.Close)
 	p.url = server.URL
+	p.handler = server.Config.Handler
 	return p
 }
 

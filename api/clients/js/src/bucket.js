@@ -4,6 +4,7 @@ import { runBatch } from './batch.js'
 import { Call, WRITE_WINDOW } from './call.js'
 import { Client } from './client.js'
 import { Conflict, HengeError } from './errors.js'
+import { isHeaderOverflow } from './exchange.js'
 import { Contender } from './lock.js'
 import { pickOptions, toOptions, typeName, warn } from './options.js'
 import { DELETE, UNCHANGED, conditions, inheritedAttributes, inheritedExpiry } from './update.js'
@@ -341,9 +342,15 @@ export class Bucket {
         : [wire.decodeSibling(response.headers, body)]
       return this.#entry(key, siblings, wire.decodeVersion(response.headers))
     } catch (error) {
-      if (error instanceof HengeError && error.code === 'not_found') return this.#entry(key, [], error.problem)
-      throw error
+      if (!(error instanceof HengeError)) throw error
+      if (error.code === 'not_found') return this.#entry(key, [], error.problem)
+      if (!isHeaderOverflow(error.cause)) throw error
     }
+
+    // The metadata is too large for a header, and a batch returns it in the body.
+    const [result] = await this.batch([{ get: key }], { signal, r, strict })
+    if (result instanceof HengeError) throw result
+    return /** @type {Entry<T>} */ (result)
   }
 
   /**

@@ -1,11 +1,12 @@
 // Failover and retries, as specified in docs/http.md. Times are in milliseconds.
 
 import { HengeError } from './errors.js'
-import { onAbort, sleepUntil } from './signals.js'
-import { decodeText } from './wire.js'
+import { Exchange, parseRecord } from './exchange.js'
+import { IS_BROWSER, UNIT_BYTES } from './send_queue.js'
+import { sleepUntil } from './signals.js'
 
-/** @import { Client } from './client.js' */
-/** @import { WireRecord } from './wire.js' */
+/** @import { Client, Node } from './client.js' */
+/** @import { Slot, SlotRequest } from './send_queue.js' */
 /** @typedef {{method?: string, headers?: Record<string, string>, body?: Uint8Array<ArrayBuffer>}} RequestOptions */
 
 // A healthy node may wait 750 ms for a silent coordinator before it fails over.
@@ -16,21 +17,28 @@ const STREAM_TIMEOUT = 3000
 export const WRITE_WINDOW = 150
 export const BATCH_WINDOW = 500
 const MAX_WINDOW = 60_000
-// Windows and response timeouts allow for an upload at this rate.
-const BYTES_PER_MS = (4 << 20) / 1000
-// Clocks drift apart, so a sample of the cluster time loses precision with age.
-const MAX_CLOCK_AGE = 600_000
+// A call that had to wait for its slot is likely to wait on the node too.
+const CONGESTED_WINDOW = 300
+// Windows and response timeouts grow with a node's recent latency, by at most this much.
+const MAX_LATENCY_ALLOWANCE = 2000
+// They also allow for the upload, but leave part of the call's time for another node.
+const MAX_UPLOAD_SHARE = 0.75
+const MAX_UPLOAD_TIME = 120_000
+// A call stops waiting for a slot when this much time is left, because a hurried attempt tends to end as unknown.
+const MIN_ATTEMPT_TIME = 1000
 const MAX_CLOCK_DRIFT = 0.001
 const CLOCK_PRECISION = 2
+// Nodes reject a larger Retry-Age.
+const MAX_RETRY_AGE = 2 ** 32 - 1
 const INITIAL_BACKOFF = 20
 const MAX_BACKOFF = 1000
-// Allows for 64 MiB of siblings in base64, plus their metadata.
-const MAX_RECORD_BYTES = 96 << 20
-// The codes of Node.js for failures that precede the request. Browsers do not reveal the cause of a failure.
-const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN)$/
-const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY/
 // After these errors another node may succeed, but waiting is unlikely to help.
 const ONCE_PER_NODE = ['no_replica', 'bad_certificate']
+// Only these routes are queued, so that a burst cannot delay a feed or the renewal of a lock.
+const QUEUED_ROUTE = /^(\/v1\/buckets\/[^/]+)\/(keys\/|batch)/
+// A browser that receives 408 discards the connection, and resends the request on each of its others.
+/** @type {Record<string, string>} */
+const EXPIRED_STATUS = IS_BROWSER ? { 'Expired-Status': '409' } : {}
 
 /**
  * @typedef {object} CallOptions
@@ -52,7 +60,6 @@ export class Call {
   #name
   #window
   #isStream
-  #node
   #timeout
   #wait
   #signal
@@ -63,10 +70,18 @@ export class Call {
   #responseTimeout = 0
   #backoff = 0
   #failures = 0
-  #retryAfter = 0
   #mayBeStored = false
-  #attemptExpiry = 0 // when the last attempt can no longer be applied; 0 if it had no deadline
-  #controller = new AbortController()
+  #hasUsedBudget = false
+  /** @type {HengeError | undefined} */
+  #lastError
+
+  // The state of the latest attempt.
+  #node
+  /** @type {Slot | undefined} */
+  #slot
+  /** @type {Exchange | undefined} Unset if the attempt has not left the queue. */
+  #exchange
+  #attemptExpiry = 0 // when it can no longer be applied; 0 if it had no deadline
 
   /**
    * @param {Client} client
@@ -80,7 +95,7 @@ export class Call {
     this.#name = name
     this.#window = window
     this.#isStream = isStream
-    this.#node = client.pickNode()
+    this.#node = client.nodes[0]
     this.#timeout = (timeout ?? client.timeout) + wait
     this.#wait = wait
     this.#signal = signal
@@ -111,10 +126,6 @@ export class Call {
     this.#timeout = this.#end = Infinity
   }
 
-  abortAttempt() {
-    this.#controller.abort()
-  }
-
   /**
    * Sends a request until it succeeds, and returns the response with its body.
    * @param {string} path
@@ -133,31 +144,25 @@ export class Call {
   }
 
   /**
-   * Sends a request to one node, and returns its response if it is successful.
+   * Sends a request to one node, and returns its response if it is successful. The caller must then read its records.
    * @param {string} path
    * @param {RequestOptions} [request]
    */
-  async attempt(path, { method, headers, body } = {}) {
-    this.#throwIfEnded('none')
-    const sentAt = performance.now()
-    const uploadTime = (body?.length ?? 0) / BYTES_PER_MS
-    this.#controller = new AbortController()
-    this.#retryAfter = 0
+  async attempt(path, request = {}) {
+    this.#slot = undefined
+    this.#exchange = undefined
+    this.#attemptExpiry = 0
+    try {
+      this.#throwIfEnded('none')
+      await this.#selectNode(path, request.body?.length ?? 0)
+      if (this.#needsProbe()) await this.#probe(path)
 
-    const pending = this.#client.fetch(this.#node.url + path, {
-      method,
-      headers: new Headers({ 'Accept-Encoding': 'identity', ...headers, ...this.#writeHeaders(uploadTime) }),
-      body,
-      cache: 'no-store',
-      redirect: 'manual',
-      signal: this.#controller.signal,
-    })
-    const response = await this.#receive(pending, uploadTime + this.#wait)
-
-    this.#recordResponse(response.headers, sentAt)
-    await this.#checkStatus(response)
-    this.#node.avoidUntil = 0
-    return response
+      const response = await this.#sendRequest(path, request)
+      this.#node.avoidUntil = 0
+      return response
+    } catch (error) {
+      throw this.#failAttempt(error)
+    }
   }
 
   /**
@@ -165,62 +170,47 @@ export class Call {
    * @param {Response} response
    */
   async *records(response) {
-    const decoder = new TextDecoder()
-    let line = ''
-    for await (const chunk of this.#readChunks(response)) {
-      const endings = decoder.decode(chunk, { stream: true }).split('\n')
-      const rest = endings.pop()
-      for (const ending of endings) {
+    try {
+      for await (const record of /** @type {Exchange} */ (this.#exchange).records(response)) {
         this.#throwIfEnded('unknown')
-        yield this.parse(line + ending || '{}')
-        line = ''
+        yield record
       }
-      line += rest
-      this.#checkSize(line.length)
+      this.#recordCompletion()
+    } catch (error) {
+      throw this.#failAttempt(error)
+    } finally {
+      this.#releaseSlot()
     }
   }
 
   /**
    * Parses a JSON object from a response.
    * @param {string} text
-   * @returns {WireRecord}
    */
   parse(text) {
-    try {
-      return { ...JSON.parse(text) }
-    } catch (cause) {
-      throw this.nodeError('bad_response', 'the response is not JSON', { cause })
-    }
+    return parseRecord(this.#node, text)
   }
 
   /**
-   * Waits until the next attempt may start and selects its node, or throws the call's error.
+   * Waits until the next attempt may start, or throws the call's error.
    * @param {unknown} error
    */
   async prepareRetry(error) {
     if (!(error instanceof HengeError)) throw error
+    if (error !== this.#lastError) this.#recordFailure(error) // the caller has found it in a response
     this.#end = Math.min(this.#end, performance.now() + this.#timeout)
     const finalError = await this.finalError(error)
     this.#mayBeStored = finalError.outcome === 'unknown'
-    const isExhausted = ONCE_PER_NODE.includes(error.code) && this.#failures + 1 >= this.#client.nodes.length
-    if (!error.retryable || isExhausted) throw this.#giveUp(finalError)
 
-    // An expired attempt shows that the node is healthy. Without a deadline, it only fetched the time.
-    const isExpired = error.code === 'attempt_expired'
-    if (!isExpired) this.#node.avoid()
-    else if (this.#attemptExpiry) this.#window = Math.min(4 * this.#window, MAX_WINDOW)
+    // Fetching the time is no failure, but a node that keeps rejecting deadlines must not cause a busy loop.
+    const hasFetchedTime = error.code === 'attempt_expired' && !this.#attemptExpiry && this.#node.readClock()
+    if (!hasFetchedTime) this.#failures++
+    const isExhausted = ONCE_PER_NODE.includes(error.code) && this.#failures >= this.#client.nodes.length
+    if (!error.retryable || isExhausted || !this.#exchange) throw this.#giveUp(finalError)
 
-    // Back off only once every node has had an attempt.
-    this.#failures++
-    let retryAt = performance.now()
-    if (this.#failures > this.#client.nodes.length) {
-      retryAt += Math.max(this.#backoff * (1 + Math.random()) / 2, this.#retryAfter)
-      this.#backoff = Math.min(2 * this.#backoff, MAX_BACKOFF)
-    }
+    const retryAt = performance.now() + this.#nextBackoff(error)
     if (retryAt + CLOCK_PRECISION >= this.#end) throw this.#giveUp(finalError)
     await sleepUntil(retryAt, this.#signals)
-
-    if (!isExpired) this.#node = this.#client.pickNode()
   }
 
   /**
@@ -241,8 +231,218 @@ export class Call {
    * @param {string} detail
    * @param {{outcome?: string, retryable?: boolean, cause?: unknown}} [options]
    */
-  nodeError(code, detail, { outcome = 'unknown', retryable = true, cause } = {}) {
-    return new HengeError({ code, detail: `${this.#node.url}: ${detail}`, outcome, retryable }, cause)
+  nodeError(code, detail, options) {
+    return this.#node.error(code, detail, options)
+  }
+
+  /**
+   * Selects the node of the next attempt, after waiting for a slot if the route is queued.
+   * @param {string} path
+   * @param {number} size
+   */
+  async #selectNode(path, size) {
+    // An expired attempt shows that its node is healthy, and has fetched that node's time.
+    const last = this.#lastError
+    /** @param {Node} node */
+    const isPreferred = node => !last || (last.code === 'attempt_expired' ? node === this.#node : node !== this.#node)
+    const [, bucket, route] = QUEUED_ROUTE.exec(path) ?? []
+    if (!bucket) {
+      this.#node = this.#client.pickNode(this.#client.usableNodes(), isPreferred)
+      return
+    }
+
+    // Classes have separate queues, because a node with a stalled disk still completes reads.
+    const isBulk = route === 'batch' || size > UNIT_BYTES
+    const queue = this.#client.sendQueue(`${bucket} ${this.#window ? 'write' : 'read'} ${isBulk ? 'bulk' : 'small'}`)
+    const kind = attemptKind(last)
+    const until = this.#end - Math.min(this.#timeout / 2, MIN_ATTEMPT_TIME)
+    this.#slot = await queue.acquire({ size, kind, until, isPreferred }, this.#signals)
+    this.#throwIfEnded('none')
+    if (!this.#slot || performance.now() >= this.#end) throw queueError(last)
+
+    this.#node = this.#slot.node
+    this.#hasUsedBudget ||= kind === 'retry'
+  }
+
+  /** Reports whether a large body would be sent only to fetch the time, or with a long deadline to a silent node. */
+  #needsProbe() {
+    if (!this.#window || !this.#slot || this.#slot.size <= UNIT_BYTES) return false
+    const clock = this.#node.readClock()
+    return !clock || (clock.age > RESPONSE_TIMEOUT && this.#slot.size / this.#node.uploadRate > RESPONSE_TIMEOUT)
+  }
+
+  /**
+   * Fetches the cluster time with an empty batch. A put without its body would not do, because releases before 0.6.0
+   * ignore the deadline, and would store it.
+   * @param {string} path
+   */
+  async #probe(path) {
+    const exchange = this.#startExchange(0)
+    const headers = { 'Attempt-Deadline': '0', ...EXPIRED_STATUS }
+    try {
+      await exchange.readBody(await exchange.send(`${QUEUED_ROUTE.exec(path)?.[1]}/batch`, { method: 'POST', headers }))
+    } catch (error) {
+      // Whatever the node has responded, the write itself will get the more accurate error.
+      if (!(error instanceof HengeError)) throw error
+      if (!exchange.headers) throw new HengeError({ ...error.problem, outcome: 'none' }, error.cause)
+    }
+  }
+
+  /**
+   * @param {string} path
+   * @param {RequestOptions} request
+   */
+  async #sendRequest(path, { method, headers, body }) {
+    const sentAt = performance.now()
+    const bytes = body && this.#slot ? this.#slot.queue.sharedBytes(this.#slot) : 0
+    const uploadTime = Math.min(bytes / this.#node.uploadRate, MAX_UPLOAD_TIME)
+    const latency = Math.min(2 * (this.#slot?.window.latency ?? 0), MAX_LATENCY_ALLOWANCE)
+    const allowance = Math.min(uploadTime + latency, MAX_UPLOAD_SHARE * (this.#end - sentAt))
+    headers = { ...headers, ...this.#writeHeaders(allowance) }
+
+    // With the mode no-store, Chromium would repeat the preflight for every request. The header bypasses only the
+    // cache of responses.
+    const cache = IS_BROWSER && this.#slot ? undefined : 'no-store'
+    if (!cache) headers['Cache-Control'] = 'no-cache, no-store'
+
+    const response = await this.#startExchange(allowance + this.#wait).send(path, { method, headers, body, cache })
+    this.#node.recordUpload(bytes, performance.now() - sentAt)
+    return response
+  }
+
+  /**
+   * Chooses the deadline of a write's next attempt, and returns the headers that are specific to that attempt.
+   * @param {number} allowance
+   */
+  #writeHeaders(allowance) {
+    if (!this.#window) return {}
+
+    /** @type {Record<string, string>} */
+    const headers = { 'Attempt-Deadline': '0', ...EXPIRED_STATUS } // makes the node respond with the time
+    const clock = this.#node.readClock()
+    if (clock) {
+      const now = performance.now()
+      const base = Math.max(this.#window, this.#slot?.hasWaited ? CONGESTED_WINDOW : 0)
+      const window = Math.min(base + Math.max(allowance, 2 * this.#node.minLatency), this.#end - now)
+      headers['Attempt-Deadline'] = String(Math.floor(clock.time + window))
+      this.#attemptExpiry = now + window + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
+      this.#history.liveUntil = this.#attemptExpiry
+    }
+
+    this.#mayBeStored ||= this.#history.calls > 1 // a concurrent call with the same key may have overtaken this one
+    const retryAge = this.#history.recordAttempt(clock?.time)
+    if (this.#mayBeStored) headers['Retry-Age'] = String(Math.min(Math.ceil(retryAge), MAX_RETRY_AGE))
+    return headers
+  }
+
+  /** @param {number} allowance How much longer than usual the response may take to begin. */
+  #startExchange(allowance) {
+    const dueAt = performance.now() + allowance
+    this.#exchange = new Exchange(this.#client, this.#node, this.#signals, since => {
+      // A busy node gets time to reach its own timeout. It gets no more, because the URL may be that of a load balancer.
+      const timeout = this.#isNodeBusy() ? 2 * this.#responseTimeout : this.#responseTimeout
+      const limit = Math.max(Math.max(since, dueAt) + timeout, this.#attemptExpiry)
+      return this.#isStream ? limit : Math.min(limit, this.#end)
+    })
+    return this.#exchange
+  }
+
+  /** Reports whether the node has recently completed other calls of the same bucket and class. */
+  #isNodeBusy() {
+    return this.#slot !== undefined && performance.now() - this.#slot.window.completedAt < RESPONSE_TIMEOUT
+  }
+
+  /** @param {Response} response */
+  async #readBody(response) {
+    try {
+      const body = await /** @type {Exchange} */ (this.#exchange).readBody(response)
+      this.#recordCompletion()
+      this.#releaseSlot()
+      return body
+    } catch (error) {
+      throw this.#failAttempt(error)
+    }
+  }
+
+  #recordCompletion() {
+    this.#node.avoidUntil = 0
+    this.#history.liveUntil = 0
+    this.#slot?.window.recordCompletion(this.#slot)
+    if (this.#hasUsedBudget) this.#slot?.queue.recordSuccessfulRetry()
+  }
+
+  #releaseSlot() {
+    this.#slot?.queue.release(this.#slot)
+  }
+
+  /**
+   * Ends an attempt, and returns its error. The slot is released last, so that the next call avoids a failed node.
+   * @param {unknown} error
+   */
+  #failAttempt(error) {
+    try {
+      if (!(error instanceof HengeError)) return error
+      this.#mayBeStored ||= this.#mayHideCopy(error)
+      this.#throwIfEnded(error.outcome)
+
+      const isDefinite = !error.retryable && this.#exchange?.headers?.has('Henge-Problem') // such as 404 or 412
+      if (isDefinite) this.#recordCompletion()
+      this.#recordFailure(error)
+      return error
+    } finally {
+      this.#releaseSlot()
+    }
+  }
+
+  /**
+   * Reports whether a rejection may be that of a second copy, which a proxy or browser has sent after the deadline
+   * because it lost the connection that carried the first. Such a rejection does not prove that nothing was stored.
+   * @param {HengeError} error
+   */
+  #mayHideCopy(error) {
+    const headers = this.#exchange?.headers
+    if (!headers || !this.#attemptExpiry) return false
+
+    // A response without the time comes from a node that has not checked the deadline.
+    const mayBeLate = !headers.has('Henge-Time') && performance.now() >= this.#attemptExpiry
+    return error.code === 'attempt_expired' || (mayBeLate && error.retryable)
+  }
+
+  /**
+   * Adapts the timers, the send window and the node's health to a failed attempt.
+   * @param {HengeError} error
+   */
+  #recordFailure(error) {
+    this.#lastError = error
+    if (!error.retryable || !this.#exchange) return
+
+    const { hasTimedOut } = this.#exchange
+    const isOverload = error.code === 'overload'
+    const isExpired = error.code === 'attempt_expired'
+    const hasMissedDeadline = isExpired && this.#attemptExpiry > 0
+    if (hasTimedOut) this.#responseTimeout = Math.min(2 * this.#responseTimeout, MAX_WINDOW)
+    if (hasMissedDeadline) this.#window = Math.min(4 * this.#window, MAX_WINDOW)
+    if (hasMissedDeadline || hasTimedOut) this.#client.nodes.forEach(node => node.resetUploadRate())
+    if (isExpired) this.#slot?.window.recordExpiry(this.#slot)
+    if (hasMissedDeadline || isOverload) this.#slot?.window.recordCongestion(this.#slot)
+
+    const isOnlySlow = (hasTimedOut || isOverload) && this.#isNodeBusy()
+    if (isExpired) this.#node.avoidUntil = 0
+    else if (!isOnlySlow) this.#node.avoid()
+  }
+
+  /**
+   * Returns the delay before the next attempt. A failover needs none until every node has had an attempt.
+   * @param {HengeError} error
+   */
+  #nextBackoff(error) {
+    const isCongested = error.code === 'overload' && this.#isNodeBusy()
+    if (!isCongested && this.#failures <= this.#client.nodes.length) return 0
+
+    const delay = this.#backoff * (1 + Math.random()) / 2
+    this.#backoff = Math.min(2 * this.#backoff, MAX_BACKOFF)
+    if (isCongested) return delay // the send window has reduced the load, and Retry-After would leave the node idle
+    return Math.max(delay, 1000 * Number(this.#exchange?.headers?.get('Retry-After')) || 0)
   }
 
   /** @param {HengeError} error */
@@ -259,132 +459,26 @@ export class Call {
     }
     if (this.isClosed) throw new HengeError({ code: 'closed', detail: 'the client was closed', outcome })
   }
+}
 
-  /**
-   * Chooses the deadline of a write's next attempt, and returns the headers that are specific to that attempt.
-   * @param {number} uploadTime
-   */
-  #writeHeaders(uploadTime) {
-    if (!this.#window) return {}
+/**
+ * Classifies the attempt that follows an error. It is a retry if the failed attempt may have caused work.
+ * @param {HengeError} [last]
+ * @returns {SlotRequest['kind']}
+ */
+function attemptKind(last) {
+  if (!last) return 'first'
+  return last.outcome === 'unknown' || last.code === 'timeout' ? 'retry' : 'resend'
+}
 
-    const { clusterTime, receivedAt } = this.#node.clock
-    const now = performance.now()
-    const age = now - receivedAt
-    /** @type {Record<string, string>} */
-    const headers = { 'Attempt-Deadline': '0' } // makes the node respond with the time instead of writing
-    this.#attemptExpiry = 0
-    if (age < MAX_CLOCK_AGE) {
-      const window = Math.min(this.#window + uploadTime + 2 * this.#node.minLatency, this.#end - now)
-      headers['Attempt-Deadline'] = String(Math.floor(clusterTime + age + window))
-      this.#attemptExpiry = now + window + CLOCK_PRECISION + age * MAX_CLOCK_DRIFT
-      this.#history.liveUntil = this.#attemptExpiry
-    }
-
-    const retryAge = this.#history.recordAttempt(age < MAX_CLOCK_AGE ? clusterTime + age : undefined)
-    if (this.#mayBeStored) headers['Retry-Age'] = String(Math.ceil(retryAge))
-    return headers
+/**
+ * Returns the error of an attempt that has not left the queue in time.
+ * @param {HengeError} [last] The error of the attempt before it.
+ */
+function queueError(last) {
+  if (last && last.code !== 'attempt_expired') {
+    return new HengeError({ code: last.code, detail: `${last.message}; no retry could be sent in time`, retryable: true })
   }
-
-  /**
-   * Waits for the next part of a response. After a timeout, the next attempt waits longer in case all nodes are slow.
-   * @template T
-   * @param {Promise<T>} pending
-   */
-  async #receive(pending, uploadTime = 0) {
-    const timeLeft = this.#isStream ? Infinity : Math.max(this.#end - performance.now(), 0)
-    const timer = setTimeout(() => this.abortAttempt(), Math.min(this.#responseTimeout + uploadTime, timeLeft))
-    const unsubscribe = onAbort(this.#signals, () => this.abortAttempt())
-    try {
-      return await pending
-    } catch (/** @type {any} */ error) {
-      this.#throwIfEnded('unknown')
-      if (this.#controller.signal.aborted) {
-        this.#responseTimeout = Math.min(2 * this.#responseTimeout, MAX_WINDOW)
-        throw this.nodeError('timeout', 'no response in time')
-      }
-
-      const cause = error.cause ?? error
-      if (BAD_CERTIFICATE.test(cause.code)) {
-        const detail = `${cause.message}; check the host name, and that NODE_EXTRA_CA_CERTS has the output of "henge ca"`
-        throw this.nodeError('bad_certificate', detail, { outcome: 'none', cause })
-      }
-      const outcome = NOT_SENT.test(cause.code) ? 'none' : 'unknown'
-      throw this.nodeError('unreachable', cause.message || cause.code, { outcome, cause })
-    } finally {
-      clearTimeout(timer)
-      unsubscribe()
-    }
-  }
-
-  /**
-   * @param {Headers} headers
-   * @param {number} sentAt
-   */
-  #recordResponse(headers, sentAt) {
-    const receivedAt = performance.now()
-    this.#node.minLatency = Math.min(this.#node.minLatency, receivedAt - sentAt)
-    const clusterTime = Number(headers.get('Henge-Time'))
-    if (clusterTime) this.#node.clock = { clusterTime, receivedAt }
-    this.#retryAfter = 1000 * Number(headers.get('Retry-After')) || 0
-
-    // From now on, the nodes of other clusters reject this client's requests.
-    this.#client.clusterID ||= headers.get('Henge-Cluster') ?? ''
-  }
-
-  /** @param {Response} response */
-  async #checkStatus(response) {
-    const { headers, status } = response
-    const code = headers.get('Henge-Problem')
-    if (code) {
-      const problem = this.parse(decodeText(await this.#readBody(response)))
-      if (!problem.retryable) this.#node.avoidUntil = 0 // a 404 or 412 also shows that the node has recovered
-      throw new HengeError({ ...problem, code, context: headers.get('Henge-Context') ?? undefined })
-    }
-
-    const isFromNode = headers.has('Henge-Cluster') || headers.has('Henge-Acks')
-    if (status > 300 || !isFromNode) {
-      this.abortAttempt()
-      const isRejection = [400, 401, 403, 413, 431].includes(status) // another attempt would fare no better
-      const detail = `status ${status} from a proxy or a server other than Henge`
-      throw this.nodeError('bad_response', detail, isRejection ? { outcome: 'none', retryable: false } : {})
-    }
-  }
-
-  /** @param {Response} response */
-  async *#readChunks(response) {
-    if (!response.body) return
-    const reader = response.body.getReader()
-    let part
-    try {
-      for (;;) {
-        part = await this.#receive(reader.read())
-        if (part.done) return
-        yield part.value
-      }
-    } finally {
-      if (!part?.done) this.abortAttempt()
-    }
-  }
-
-  /** @param {Response} response */
-  async #readBody(response) {
-    const chunks = []
-    let size = 0
-    for await (const chunk of this.#readChunks(response)) {
-      chunks.push({ chunk, offset: size })
-      size += chunk.length
-      this.#checkSize(size)
-    }
-
-    const body = new Uint8Array(size)
-    for (const { chunk, offset } of chunks) body.set(chunk, offset)
-    return body
-  }
-
-  /** @param {number} size */
-  #checkSize(size) {
-    if (size > MAX_RECORD_BYTES) {
-      throw this.nodeError('bad_response', `the response exceeds ${MAX_RECORD_BYTES} bytes`, { retryable: false })
-    }
-  }
+  const detail = 'timed out in the client, behind calls that the nodes have not completed; send fewer, or raise the timeout'
+  return new HengeError({ code: 'overload', detail, retryable: true })
 }

@@ -1,17 +1,33 @@
 // The nodes of a cluster, and what is known about each.
 
+import { HengeError } from './errors.js'
 import { WriteHistories } from './history.js'
+import { SendQueue } from './send_queue.js'
 
 /** @import { ClientOptions } from './types.js' */
 
 // A node that stays unresponsive delays one call in each such interval.
 const AVOID_MS = 5000
+// Clocks drift apart, so a sample of the cluster time loses precision with age.
+const MAX_CLOCK_AGE = 600_000
+// If the wall clock gains this much on the monotonic clock, the machine may have been suspended.
+const MIN_SUSPEND = 1000
+// Upload rates in bytes per millisecond: the slowest that nodes accept, and the fastest that we rely on.
+const MIN_UPLOAD_RATE = (180 << 10) / 1000
+const MAX_UPLOAD_RATE = (4 << 20) / 1000
+// A smaller upload can fit into the burst that a shaped link allows, and says little about its rate.
+const MIN_MEASURED_BYTES = 256 << 10
+// An upload may be this many times slower than the last one.
+const UPLOAD_MARGIN = 3
+// Beyond this number, idle queues are discarded with what they have learned.
+const MAX_QUEUES = 1000
 
 /** The state of one URL. Times are in milliseconds, on the monotonic clock unless noted. */
 export class Node {
   avoidUntil = 0 // 0 unless the last attempt failed
   minLatency = Infinity
-  clock = { clusterTime: 0, receivedAt: -Infinity }
+  uploadRate = MIN_UPLOAD_RATE
+  #clock = { clusterTime: 0, receivedAt: -Infinity, wallTime: 0 }
 
   /** @param {string} url */
   constructor(url) {
@@ -25,12 +41,55 @@ export class Node {
   avoid() {
     this.avoidUntil = performance.now() + AVOID_MS
   }
+
+  /** Returns an estimate of the cluster time and the age of its sample, unless that is too old or precedes a suspend. */
+  readClock() {
+    const { clusterTime, receivedAt, wallTime } = this.#clock
+    const age = performance.now() - receivedAt
+    if (age >= MAX_CLOCK_AGE || Date.now() - wallTime > age + MIN_SUSPEND) return undefined
+    return { time: clusterTime + age, age }
+  }
+
+  /**
+   * @param {number} sentAt
+   * @param {number} clusterTime 0 if the response had none.
+   */
+  recordResponse(sentAt, clusterTime) {
+    const receivedAt = performance.now()
+    this.minLatency = Math.min(this.minLatency, receivedAt - sentAt)
+    if (clusterTime) this.#clock = { clusterTime, receivedAt, wallTime: Date.now() }
+  }
+
+  /**
+   * @param {number} bytes
+   * @param {number} duration
+   */
+  recordUpload(bytes, duration) {
+    if (bytes < MIN_MEASURED_BYTES) return
+    this.uploadRate = Math.min(Math.max(bytes / duration / UPLOAD_MARGIN, MIN_UPLOAD_RATE), MAX_UPLOAD_RATE)
+  }
+
+  resetUploadRate() {
+    this.uploadRate = MIN_UPLOAD_RATE
+  }
+
+  /**
+   * Returns the error of an attempt that received no problem document.
+   * @param {string} code
+   * @param {string} detail
+   * @param {{outcome?: string, retryable?: boolean, cause?: unknown}} [options]
+   */
+  error(code, detail, { outcome = 'unknown', retryable = true, cause } = {}) {
+    return new HengeError({ code, detail: `${this.url}: ${detail}`, outcome, retryable }, cause)
+  }
 }
 
 /** The nodes of one cluster, which buckets can share. Its members other than close are internal to the package. */
 export class Client {
   histories = new WriteHistories()
   #closer = new AbortController()
+  /** @type {Map<string, SendQueue>} */
+  #queues = new Map()
 
   /**
    * @param {string | string[]} urls
@@ -71,10 +130,31 @@ export class Client {
     return this.#closer.signal
   }
 
-  /** Returns the next healthy node in round-robin order, or else the one that failed longest ago. */
-  pickNode() {
+  /** @param {string} name */
+  sendQueue(name) {
+    let queue = this.#queues.get(name)
+    if (queue) return queue
+
+    if (this.#queues.size >= MAX_QUEUES) this.#queues = new Map([...this.#queues].filter(([, other]) => !other.isIdle))
+    queue = new SendQueue(this)
+    this.#queues.set(name, queue)
+    return queue
+  }
+
+  /** Returns the healthy nodes in round-robin order, or else all nodes in the order in which they failed. */
+  usableNodes() {
     const now = performance.now()
-    const [node] = this.nodes.toSorted((a, b) => Math.max(a.avoidUntil, now) - Math.max(b.avoidUntil, now))
+    const healthy = this.nodes.filter(node => node.avoidUntil <= now)
+    return healthy.length > 0 ? healthy : this.nodes.toSorted((a, b) => a.avoidUntil - b.avoidUntil)
+  }
+
+  /**
+   * Returns the first candidate that is preferred, or else the first, and moves it to the end of the order.
+   * @param {Node[]} candidates
+   * @param {(node: Node) => boolean} isPreferred
+   */
+  pickNode(candidates, isPreferred) {
+    const node = candidates.find(isPreferred) ?? candidates[0]
     this.nodes = [...this.nodes.filter(other => other !== node), node]
     if (node.avoidUntil) node.avoid() // until this probe succeeds
     return node

@@ -1,5 +1,8 @@
 // Waiting for AbortSignals that many calls share.
 
+// A longer delay overflows, and the timer fires at once.
+const MAX_TIMER_DELAY = 2 ** 31 - 1
+
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
 const callbacksBySignal = new WeakMap()
 
@@ -41,7 +44,7 @@ export async function sleepUntil(time, signals) {
         unsubscribe()
         resolve(undefined)
       }
-      const timer = setTimeout(wake, time - performance.now())
+      const timer = setTimeout(wake, Math.min(time - performance.now(), MAX_TIMER_DELAY))
       const unsubscribe = onAbort(signals, wake)
     })
   }

@@ -1,42 +1,50 @@
 """Failover and retries, as specified in docs/http.md. Times are in seconds."""
 
-import json
 import math
 import random
-import ssl
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from http.client import HTTPException
+from functools import partial
 from time import monotonic
 
-from urllib3 import BaseHTTPResponse, exceptions
+from urllib3 import BaseHTTPResponse
 
-from ._client import Client
+from ._client import Client, Node
 from ._errors import HengeError
+from ._exchange import Exchange, parse_record, read_body, read_records
+from ._send_queue import UNIT_BYTES, AttemptKind, Slot, Waiter
 from ._wire import Record
 
 # A healthy node may wait 750 ms for a silent coordinator before it fails over.
 RESPONSE_TIMEOUT = 0.9
 # Listings and feeds send a heartbeat every two seconds.
 STREAM_TIMEOUT = 3.0
+# Client.close cannot interrupt a handshake, so this also limits how long a call outlasts it.
+MAX_CONNECT_TIMEOUT = 5.0
 # The window is the time until an attempt's deadline. It is short because a crash delays writes in flight that long.
 WRITE_WINDOW = 0.15
 BATCH_WINDOW = 0.5
 MAX_WINDOW = 60.0
-# Windows and response timeouts allow for an upload at this rate.
-BYTES_PER_SECOND = 4 << 20
-# Clocks drift apart, so a sample of the cluster time loses precision with age.
-MAX_CLOCK_AGE = 600.0
+# A call that had to wait for its slot is likely to wait on the node too.
+CONGESTED_WINDOW = 0.3
+# Windows and response timeouts grow with a node's recent latency, by at most this much.
+MAX_LATENCY_ALLOWANCE = 2.0
+# They also allow for the upload, but leave part of the call's time for another node.
+MAX_UPLOAD_SHARE = 0.75
+MAX_UPLOAD_TIME = 120.0
+# A call stops waiting for a slot when this much time is left, because a hurried attempt tends to end as unknown.
+MIN_ATTEMPT_TIME = 1.0
 MAX_CLOCK_DRIFT = 0.001
 CLOCK_PRECISION = 0.002
+# Nodes reject a larger Retry-Age.
+MAX_RETRY_AGE_MILLIS = 2**32 - 1
 INITIAL_BACKOFF = 0.02
 MAX_BACKOFF = 1.0
-# Allows for 64 MiB of siblings in base64, plus their metadata.
-MAX_RECORD_BYTES = 96 << 20
-CHUNK_BYTES = 64 << 10
 # After these errors another node may succeed, but waiting is unlikely to help.
 ONCE_PER_NODE = ("no_replica", "bad_certificate")
-NETWORK_ERRORS = (OSError, HTTPException, exceptions.HTTPError)
+# Only these routes are queued, so that a burst cannot delay a feed or the renewal of a lock.
+QUEUED_ROUTE = re.compile(r"(/v1/buckets/[^/]+)/(keys/|batch)")
 
 
 class Call:
@@ -67,10 +75,15 @@ class Call:
         self._name = name
         self._window = window
         self._is_stream = is_stream
-        self._node = client._pick_node()
-        self._attempt_expiry = 0.0  # when the last attempt can no longer be applied; 0 if it had no deadline
-        self._retry_after = 0
+        self._has_used_budget = False
+        self._last_error: HengeError | None = None
         self.reset_retries()
+
+        # The state of the latest attempt.
+        self._node = client._nodes[0]
+        self._slot: Slot | None = None
+        self._exchange: Exchange | None = None  # unset if the attempt has not left the queue
+        self._attempt_expiry = 0.0  # when it can no longer be applied; 0 if it had no deadline
 
         self._history = client._histories.join(name, idempotency_key)
         self._may_be_stored = self._history.calls > 1 or retry_age is not None
@@ -101,7 +114,7 @@ class Call:
         while True:
             try:
                 with self.attempt(method, path, headers, body) as response:
-                    return response, self._read_body(response)
+                    return response, read_body(self._node, response)
             except HengeError as error:
                 self.prepare_retry(error)
 
@@ -110,98 +123,55 @@ class Call:
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
     ) -> Iterator[BaseHTTPResponse]:
         """Send a request to one node, and provide its response if it is successful."""
-        if self.is_closed:
-            raise self._closed_error("none")
-        self._retry_after = 0
-        pool = self._node.pool
+        self._client._reset_after_fork()
+        self._slot = None
+        self._exchange = None
+        self._attempt_expiry = 0
         try:
-            connection = pool.get(max(min(self._response_timeout, self._end - monotonic()), CLOCK_PRECISION))
-        except NETWORK_ERRORS as error:
-            raise self._translate(error, "none") from error
-
-        sent_at = monotonic()
-        upload_time = len(body) / BYTES_PER_SECOND
-        headers = {"Host": pool.url.netloc or "", **self._client._headers, **headers}
-        headers |= self._write_headers(upload_time)
-
-        def check_wait(since: float) -> None:
-            is_silent = monotonic() - since > self._response_timeout + upload_time + self._wait
-            if self.is_closed or is_silent or (not self._is_stream and monotonic() > self._end):
-                raise TimeoutError
-
-        response = None
-        try:
-            response = connection.request(method, (pool.url.path or "") + path, headers, body, check_wait)
-            self._record_response(response, sent_at)
-            self._check_status(response)
-            self._node.avoid_until = 0
-            yield response
-        except HengeError:
+            self._select_node(path, len(body))
+            if self._needs_probe():
+                self._probe(path)
+            with self._send_request(method, path, headers, body) as response:
+                self._node.avoid_until = 0
+                yield response
+            self._record_completion()
+        except HengeError as error:
+            self._fail_attempt(error)
             raise
-        except NETWORK_ERRORS as error:
-            response = None
-            pool.avoid(connection.address)
-            raise self._translate(error, "unknown") from error
         finally:
-            if response is not None and response.closed and not self.is_closed:
-                pool.put(connection)
-            else:
-                connection.close()
+            self._release_slot()  # last, so that the next call avoids a failed node
 
     def records(self, response: BaseHTTPResponse) -> Iterator[Record]:
         """Yield the complete lines of an NDJSON response. A heartbeat is an empty record."""
-        line = bytearray()
-        for chunk in self._read_chunks(response):
-            *endings, rest = chunk.split(b"\n")
-            for ending in endings:
-                yield self.parse(bytes(line) + ending or b"{}")
-                line.clear()
-            line += rest
-            self._check_size(line)
+        for record in read_records(self._node, response):
+            self._raise_if_closed("unknown")
+            yield record
 
     def parse(self, text: bytes) -> Record:
         """Parse a JSON object from a response."""
-        try:
-            return {**json.loads(text)}
-        except (ValueError, TypeError) as error:
-            raise self.node_error("bad_response", "the response is not a JSON object") from error
+        return parse_record(self._node, text)
 
     def prepare_retry(self, error: HengeError) -> None:
-        """Wait until the next attempt may start and select its node, or raise the call's error."""
-        try:
-            self._prepare_retry(error)
-        except HengeError as final_error:
-            if final_error.outcome == "none":
-                self._client._histories.leave(self._history)
-            raise
-
-    def _prepare_retry(self, error: HengeError) -> None:
+        """Wait until the next attempt may start, or raise the call's error."""
+        if not self._last_error or error.problem is not self._last_error.problem:
+            self._record_failure(error)  # the caller has found it in a response
         self._end = min(self._end, monotonic() + self._timeout)
         final_error = self.final_error(error)
         self._may_be_stored = final_error.outcome == "unknown"
-        is_exhausted = error.code in ONCE_PER_NODE and self._failures + 1 >= len(self._client._nodes)
-        if not error.retryable or is_exhausted:
+
+        # Fetching the time is no failure, but a node that keeps rejecting deadlines must not cause a busy loop.
+        has_fetched_time = error.code == "attempt_expired" and not self._attempt_expiry and self._node.read_clock()
+        if not has_fetched_time:
+            self._failures += 1
+        is_exhausted = error.code in ONCE_PER_NODE and self._failures >= len(self._client._nodes)
+        can_retry = error.retryable and not is_exhausted and self._exchange is not None
+
+        retry_at = monotonic() + self._next_backoff(error)
+        if not can_retry or retry_at + CLOCK_PRECISION >= self._end:
+            if not self._may_be_stored:
+                self._client._histories.leave(self._history)
             raise final_error from error.__cause__
-
-        # An expired attempt shows that the node is healthy. Without a deadline, it only fetched the time.
-        is_expired = error.code == "attempt_expired"
-        if not is_expired:
-            self._node.avoid()
-        elif self._attempt_expiry:
-            self._window = min(4 * self._window, MAX_WINDOW)
-
-        # Back off only once every node has had an attempt.
-        self._failures += 1
-        delay = 0.0
-        if self._failures > len(self._client._nodes):
-            delay = max(random.uniform(0.5, 1) * self._backoff, self._retry_after)
-            self._backoff = min(2 * self._backoff, MAX_BACKOFF)
-        if monotonic() + delay >= self._end:
-            raise final_error from error.__cause__
-        self._closed.wait(delay)
-
-        if not is_expired:
-            self._node = self._client._pick_node()
+        self._sleep_until(retry_at)
 
     def final_error(self, error: HengeError) -> HengeError:
         """Return the error with the outcome of all attempts, after waiting until none of them can still be applied."""
@@ -214,93 +184,214 @@ class Call:
 
     def node_error(self, code: str, detail: str, *, outcome: str = "unknown", retryable: bool = True) -> HengeError:
         """Return the error of an attempt that received no problem document."""
-        detail = f"{self._node.url}: {detail}"
-        return HengeError({"code": code, "detail": detail, "outcome": outcome, "retryable": retryable})
+        return self._node.error(code, detail, outcome=outcome, retryable=retryable)
 
-    def _closed_error(self, outcome: str) -> HengeError:
-        return HengeError({"code": "closed", "detail": "the client was closed", "outcome": outcome})
+    def _select_node(self, path: str, size: int) -> None:
+        """Select the node of the next attempt, after waiting for a slot if the route is queued."""
+        self._raise_if_closed("none")
+        route = QUEUED_ROUTE.match(path)
+        if not route:
+            self._node = self._client._pick_node(self._client._usable_nodes(), self._is_preferred)
+            return
 
-    def _sleep_until(self, time: float) -> None:
-        self._closed.wait(max(time - monotonic(), 0))
+        # Classes have separate queues, because a node with a stalled disk still completes reads.
+        access = "write" if self._window else "read"
+        weight = "bulk" if route[2] == "batch" or size > UNIT_BYTES else "small"
+        queue = self._client._send_queue(f"{route[1]} {access} {weight}")
+        kind = attempt_kind(self._last_error)
+        until = self._end - min(self._timeout / 2, MIN_ATTEMPT_TIME)
+        self._slot = queue.acquire(Waiter(size, kind, until, self._is_preferred), self._closed)
+        self._raise_if_closed("none")
+        if not self._slot or monotonic() >= self._end:
+            raise queue_error(self._last_error)
 
-    def _write_headers(self, upload_time: float) -> dict[str, str]:
+        self._node = self._slot.node
+        self._has_used_budget |= kind == "retry"
+
+    def _is_preferred(self, node: Node) -> bool:
+        if not self._last_error:
+            return True
+
+        # An expired attempt shows that its node is healthy, and has fetched that node's time.
+        return node is self._node if self._last_error.code == "attempt_expired" else node is not self._node
+
+    def _needs_probe(self) -> bool:
+        """Whether a large body would be sent only to fetch the time, or with a long deadline to a silent node."""
+        if not self._window or not self._slot or self._slot.size <= UNIT_BYTES:
+            return False
+        clock = self._node.read_clock()
+        is_long = self._slot.size / self._node.upload_rate > RESPONSE_TIMEOUT
+        return not clock or (clock.age > RESPONSE_TIMEOUT and is_long)
+
+    def _probe(self, path: str) -> None:
+        """Fetch the cluster time with an empty batch.
+
+        A put without its body would not do, because releases before 0.6.0 ignore the deadline, and would store it.
+        """
+        batch_path = QUEUED_ROUTE.split(path)[1] + "/batch"
+        exchange = self._start_exchange()
+        wait_limit = partial(self._wait_limit, monotonic())
+        try:
+            with exchange.send("POST", batch_path, {"Attempt-Deadline": "0"}, b"", wait_limit) as response:
+                read_body(self._node, response)
+        except HengeError as error:
+            # Whatever the node has responded, the write itself will get the more accurate error.
+            if not exchange.headers:
+                raise HengeError({**error.problem, "outcome": "none"}) from error.__cause__
+
+    @contextmanager
+    def _send_request(
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes
+    ) -> Iterator[BaseHTTPResponse]:
+        exchange = self._start_exchange()
+
+        sent_at = monotonic()
+        size = self._slot.queue.shared_bytes(self._slot) if body and self._slot else 0
+        upload_time = min(size / self._node.upload_rate, MAX_UPLOAD_TIME)
+        latency = min(2 * self._slot.window.latency, MAX_LATENCY_ALLOWANCE) if self._slot else 0
+        allowance = min(upload_time + latency, MAX_UPLOAD_SHARE * (self._end - sent_at))
+        headers = {**headers, **self._write_headers(allowance)}
+
+        wait_limit = partial(self._wait_limit, sent_at + allowance + self._wait)
+        with exchange.send(method, path, headers, body, wait_limit) as response:
+            self._node.record_upload(size, monotonic() - sent_at)
+            yield response
+
+    def _write_headers(self, allowance: float) -> dict[str, str]:
         """Choose the deadline of a write's next attempt, and return the headers that are specific to that attempt."""
         if not self._window:
             return {}
 
-        cluster_time, received_at = self._node.clock
-        now = monotonic()
-        age = now - received_at
         headers = {"Attempt-Deadline": "0"}  # makes the node respond with the time instead of writing
-        self._attempt_expiry = 0
-        if age < MAX_CLOCK_AGE:
-            window = min(self._window + upload_time + 2 * self._node.min_latency, self._end - now)
-            headers["Attempt-Deadline"] = str(int(1000 * (cluster_time + age + window)))
-            self._attempt_expiry = now + window + CLOCK_PRECISION + age * MAX_CLOCK_DRIFT
+        clock = self._node.read_clock()
+        if clock:
+            now = monotonic()
+            base = max(self._window, CONGESTED_WINDOW if self._slot and self._slot.has_waited else 0)
+            window = min(base + max(allowance, 2 * self._node.min_latency), self._end - now)
+            headers["Attempt-Deadline"] = str(int(1000 * (clock.time + window)))
+            self._attempt_expiry = now + window + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
             self._history.live_until = self._attempt_expiry
 
-        retry_age = self._history.record_attempt(cluster_time + age if age < MAX_CLOCK_AGE else None)
+        self._may_be_stored |= self._history.calls > 1  # a concurrent call with the same key may have overtaken this
+        retry_age = self._history.record_attempt(clock.time if clock else None)
         if self._may_be_stored:
-            headers["Retry-Age"] = str(math.ceil(1000 * retry_age))
+            headers["Retry-Age"] = str(min(math.ceil(1000 * retry_age), MAX_RETRY_AGE_MILLIS))
         return headers
 
-    def _record_response(self, response: BaseHTTPResponse, sent_at: float) -> None:
-        now = monotonic()
-        self._node.min_latency = min(self._node.min_latency, now - sent_at)
-        if (millis := response.headers.get("Henge-Time", "")).isdecimal():
-            self._node.clock = (int(millis) / 1000, now)
-        if (seconds := response.headers.get("Retry-After", "")).isdecimal():
-            self._retry_after = int(seconds)
+    def _start_exchange(self) -> Exchange:
+        self._exchange = Exchange(self._client, self._node)
+        self._exchange.connect(min(self._response_timeout, MAX_CONNECT_TIMEOUT, self._end - monotonic()))
+        return self._exchange
 
-        # From now on, the nodes of other clusters reject this client's requests.
-        if cluster := response.headers.get("Henge-Cluster"):
-            self._client._headers.setdefault("Henge-Cluster", cluster)
-
-    def _check_status(self, response: BaseHTTPResponse) -> None:
-        headers = response.headers
-        if code := headers.get("Henge-Problem"):
-            problem = self.parse(self._read_body(response))
-            if not problem.get("retryable"):
-                self._node.avoid_until = 0  # a 404 or 412 also shows that the node has recovered
-            raise HengeError({**problem, "code": code, "context": headers.get("Henge-Context")})
-
-        is_from_node = "Henge-Cluster" in headers or "Henge-Acks" in headers
-        if response.status > 300 or not is_from_node:
-            is_rejection = response.status in (400, 401, 403, 413, 431)  # another attempt would fare no better
-            detail = f"status {response.status} from a proxy or a server other than Henge"
-            outcome = "none" if is_rejection else "unknown"
-            raise self.node_error("bad_response", detail, outcome=outcome, retryable=not is_rejection)
-
-    def _translate(self, error: Exception, outcome: str) -> HengeError:
-        """Convert a network error. After a timeout, the next attempt waits longer in case all nodes are slow."""
+    def _wait_limit(self, due_at: float, since: float) -> float:
+        """Return when to give up a read or write. Silence counts from the last progress, but not before `due_at`."""
         if self.is_closed:
-            return self._closed_error(outcome)
-        if isinstance(error, ssl.SSLCertVerificationError):
-            detail = f'{error}; check the host name, and that the ca file has the output of "henge ca"'
-            return self.node_error("bad_certificate", detail, outcome="none")
-        if isinstance(error, exceptions.NewConnectionError):
-            return self.node_error("unreachable", str(error), outcome="none")
+            return -math.inf
 
-        if isinstance(error, TimeoutError | exceptions.TimeoutError):
+        # A busy node gets time to reach its own timeout. It gets no more, because the URL may be a load balancer's.
+        timeout = 2 * self._response_timeout if self._is_node_busy() else self._response_timeout
+        limit = max(max(since, due_at) + timeout, self._attempt_expiry)
+        return limit if self._is_stream else min(limit, self._end)
+
+    def _is_node_busy(self) -> bool:
+        """Whether the node has recently completed other calls of the same bucket and class."""
+        return self._slot is not None and monotonic() - self._slot.window.completed_at < RESPONSE_TIMEOUT
+
+    def _record_completion(self) -> None:
+        self._node.avoid_until = 0
+        self._history.live_until = 0
+        if self._slot:
+            self._slot.queue.record_completion(self._slot, is_retry=self._has_used_budget)
+
+    def _release_slot(self) -> None:
+        if self._slot:
+            self._slot.queue.release(self._slot)
+
+    def _fail_attempt(self, error: HengeError) -> None:
+        self._may_be_stored |= self._may_hide_copy(error)
+        self._raise_if_closed(error.outcome)
+
+        if not error.retryable and "Henge-Problem" in self._response_headers():  # such as 404 or 412
+            self._record_completion()
+        self._record_failure(error)
+
+    def _may_hide_copy(self, error: HengeError) -> bool:
+        """Whether a rejection may be that of a second copy, and so does not prove that nothing was stored.
+
+        A proxy can send such a copy after the deadline, if it has lost the connection that carried the first.
+        """
+        headers = self._response_headers()
+        if not headers or not self._attempt_expiry:
+            return False
+
+        # A response without the time comes from a node that has not checked the deadline.
+        may_be_late = "Henge-Time" not in headers and monotonic() >= self._attempt_expiry
+        return error.code == "attempt_expired" or (may_be_late and error.retryable)
+
+    def _record_failure(self, error: HengeError) -> None:
+        """Adapt the timers, the send window and the node's health to a failed attempt."""
+        self._last_error = HengeError(error.problem)  # without the traceback, which refers to this call
+        if not error.retryable or not self._exchange:
+            return
+
+        has_timed_out = self._exchange.has_timed_out
+        is_overload = error.code == "overload"
+        is_expired = error.code == "attempt_expired"
+        has_missed_deadline = is_expired and self._attempt_expiry > 0
+        if has_timed_out:
             self._response_timeout = min(2 * self._response_timeout, MAX_WINDOW)
-            return self.node_error("timeout", "no response in time", outcome=outcome)
-        return self.node_error("unreachable", str(error), outcome=outcome)
+        if has_missed_deadline:
+            self._window = min(4 * self._window, MAX_WINDOW)
+        if has_missed_deadline or has_timed_out:
+            for node in self._client._nodes:
+                node.reset_upload_rate()
+        if self._slot and is_expired:
+            self._slot.queue.record_expiry(self._slot)
+        if self._slot and (has_missed_deadline or is_overload):
+            self._slot.queue.record_congestion(self._slot)
 
-    def _read_chunks(self, response: BaseHTTPResponse) -> Iterator[bytes]:
-        while chunk := response.read1(CHUNK_BYTES):
-            yield chunk
-            if self.is_closed:
-                raise self._closed_error("unknown")
-            if not self._is_stream and monotonic() > self._end:
-                raise self.node_error("timeout", "the response did not end in time")
+        is_only_slow = (has_timed_out or is_overload) and self._is_node_busy()
+        if is_expired:
+            self._node.avoid_until = 0
+        elif not is_only_slow:
+            self._node.avoid()
 
-    def _read_body(self, response: BaseHTTPResponse) -> bytes:
-        body = bytearray()
-        for chunk in self._read_chunks(response):
-            body += chunk
-            self._check_size(body)
-        return bytes(body)
+    def _next_backoff(self, error: HengeError) -> float:
+        """Return the delay before the next attempt. A failover needs none until every node has had an attempt."""
+        is_congested = error.code == "overload" and self._is_node_busy()
+        if not is_congested and self._failures <= len(self._client._nodes):
+            return 0
 
-    def _check_size(self, data: bytearray) -> None:
-        if len(data) > MAX_RECORD_BYTES:
-            raise self.node_error("bad_response", f"the response exceeds {MAX_RECORD_BYTES} bytes", retryable=False)
+        delay = random.uniform(0.5, 1) * self._backoff
+        self._backoff = min(2 * self._backoff, MAX_BACKOFF)
+        if is_congested:
+            return delay  # the send window has reduced the load, and Retry-After would leave the node idle
+        retry_after = self._response_headers().get("Retry-After", "")
+        return max(delay, int(retry_after) if retry_after.isdecimal() else 0)
+
+    def _response_headers(self) -> Mapping[str, str]:
+        return self._exchange.headers if self._exchange else {}
+
+    def _raise_if_closed(self, outcome: str) -> None:
+        if self.is_closed:
+            raise HengeError({"code": "closed", "detail": "the client was closed", "outcome": outcome})
+
+    def _sleep_until(self, time: float) -> None:
+        if time > monotonic():
+            self._closed.wait(time - monotonic())
+
+
+def attempt_kind(last: HengeError | None) -> AttemptKind:
+    """Classify the attempt that follows an error. It is a retry if the failed attempt may have caused work."""
+    if not last:
+        return "first"
+    return "retry" if last.outcome == "unknown" or last.code == "timeout" else "resend"
+
+
+def queue_error(last: HengeError | None) -> HengeError:
+    """Return the error of an attempt that has not left the queue in time, given that of the attempt before it."""
+    if last and last.code != "attempt_expired":
+        detail = f"{last.detail}; no retry could be sent in time"
+        return HengeError({"code": last.code, "detail": detail, "retryable": True})
+    detail = "timed out in the client, behind calls that the nodes have not completed; send fewer, or raise the timeout"
+    return HengeError({"code": "overload", "detail": detail, "retryable": True})

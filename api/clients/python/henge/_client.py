@@ -1,24 +1,48 @@
 """Connections to the nodes, and what is known about each."""
 
+import codecs
 import math
 import os
 import re
 import ssl
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
-from time import monotonic
-from typing import Self
+from pathlib import Path
+from time import monotonic, time
+from typing import NamedTuple, Self
 
 from ._connection import ConnectionPool
+from ._errors import HengeError
 from ._history import WriteHistories
+from ._send_queue import SendQueue
 
 # A node that stays unresponsive delays one call in each such interval.
 AVOID_SECONDS = 5.0
+# Clocks drift apart, so a sample of the cluster time loses precision with age.
+MAX_CLOCK_AGE = 600.0
+# If the wall clock gains this much on the monotonic clock, the machine may have been suspended.
+MIN_SUSPEND = 1.0
+# Upload rates in bytes per second: the slowest that nodes accept, and the fastest that we rely on.
+MIN_UPLOAD_RATE = 180 << 10
+MAX_UPLOAD_RATE = 4 << 20
+# A smaller upload can fit into the burst that a shaped link allows, and says little about its rate.
+MIN_MEASURED_BYTES = 256 << 10
+# An upload may be this many times slower than the last one.
+UPLOAD_MARGIN = 3
+# Beyond this number, idle queues are discarded with what they have learned.
+MAX_QUEUES = 1000
 
 
-@dataclass
+class ClockReading(NamedTuple):
+    """An estimate of the cluster time, and the age of the sample that it is based on."""
+
+    time: float
+    age: float
+
+
+@dataclass(eq=False)
 class Node:
     """The state of one URL. Times are in seconds, on the monotonic clock unless noted."""
 
@@ -26,10 +50,46 @@ class Node:
     pool: ConnectionPool
     avoid_until: float = 0  # 0 unless the last attempt failed
     min_latency: float = math.inf
-    clock: tuple[float, float] = (0, -math.inf)  # a cluster time, and when it was received
+    upload_rate: float = MIN_UPLOAD_RATE
+    clock: tuple[float, float, float] = (0, -math.inf, 0)  # a cluster time, and its arrival on both local clocks
 
     def avoid(self) -> None:
         self.avoid_until = monotonic() + AVOID_SECONDS
+
+    def read_clock(self) -> ClockReading | None:
+        """Return the cluster time, unless its sample is too old or precedes a suspend."""
+        cluster_time, received_at, wall_time = self.clock
+        age = monotonic() - received_at
+        if age >= MAX_CLOCK_AGE or time() - wall_time > age + MIN_SUSPEND:
+            return None
+        return ClockReading(cluster_time + age, age)
+
+    def record_response(self, sent_at: float, cluster_time: float | None) -> None:
+        now = monotonic()
+        self.min_latency = min(self.min_latency, now - sent_at)
+        if cluster_time:
+            self.clock = (cluster_time, now, time())
+
+    def record_upload(self, size: int, duration: float) -> None:
+        if size >= MIN_MEASURED_BYTES and duration > 0:
+            self.upload_rate = min(max(size / duration / UPLOAD_MARGIN, MIN_UPLOAD_RATE), MAX_UPLOAD_RATE)
+
+    def reset_upload_rate(self) -> None:
+        self.upload_rate = MIN_UPLOAD_RATE
+
+    def error(self, code: str, detail: str, *, outcome: str = "unknown", retryable: bool = True) -> HengeError:
+        """Return the error of an attempt that received no problem document."""
+        return HengeError({"code": code, "detail": f"{self.url}: {detail}", "outcome": outcome, "retryable": retryable})
+
+
+def load_ca(path: str | os.PathLike[str]) -> ssl.SSLContext:
+    """Read a PEM file, which is in UTF-16 if Windows PowerShell has redirected the output of `henge ca`."""
+    data = Path(path).read_bytes()
+    if not data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return ssl.create_default_context(cafile=path)
+
+    # Without any text, the context would trust the system's authorities instead of failing.
+    return ssl.create_default_context(cadata=data.decode("utf-16").encode("ascii", "ignore").decode() + "\n")
 
 
 class Client:
@@ -49,21 +109,24 @@ class Client:
         urls = [urls] if isinstance(urls, str) else urls
         if not urls or not all(re.fullmatch(r"https?://[^\s,@?#]+", url) for url in urls):
             raise ValueError("invalid node URLs: want a URL such as http://127.0.0.1:7420, or a list of them")
-        if token and not re.fullmatch(r"[!-~]+", token.strip()):
-            raise ValueError("invalid token: it contains spaces, control characters or non-ASCII characters")
+        if token:
+            token = token.removeprefix("\ufeff").strip()  # as read from a file with a byte order mark
+            if not re.fullmatch(r"[!-~]+", token):
+                raise ValueError("invalid token: it contains spaces, control characters or non-ASCII characters")
         if isinstance(timeout, timedelta):
             timeout = timeout.total_seconds()
         if not timeout > 0:
             raise ValueError(f"invalid timeout {timeout}: want a positive number of seconds")
 
-        tls = ssl.create_default_context(cafile=ca) if ca else None
+        tls = load_ca(ca) if ca else None
         self._timeout = timeout
         self._nodes = [Node(url.rstrip("/"), ConnectionPool(url.rstrip("/"), tls)) for url in urls]
-        self._headers = {"Authorization": f"Bearer {token.strip()}"} if token else {}
-        self._lock = threading.RLock()  # guards the nodes and _closed; a signal handler may call close
+        self._headers = {"Authorization": f"Bearer {token}"} if token else {}
+        self._lock = threading.RLock()  # guards _nodes, _queues and _closed; a signal handler may call close
         self._pid = os.getpid()
         self._closed = threading.Event()  # ends the calls that have begun since the last close
         self._histories = WriteHistories()
+        self._queues: dict[str, SendQueue] = {}
 
     def close(self) -> None:
         """End all feeds, fail the calls in flight with the code "closed", and release the connections.
@@ -85,16 +148,32 @@ class Client:
         for node in self._nodes:
             node.pool.clear()
 
-    def _pick_node(self) -> Node:
-        """Return the next healthy node in round-robin order, or else the one that failed longest ago."""
-        with self._lock:
-            # On an inherited connection, a forked worker could read its parent's responses.
-            if self._pid != os.getpid():
-                self._pid = os.getpid()
-                self._clear_pools()
+    def _reset_after_fork(self) -> None:
+        """Drop what a forked worker has inherited: its parent's connections, and the slots and lock of its threads."""
+        if self._pid != os.getpid():
+            self._lock = threading.RLock()
+            self._queues = {}
+            self._clear_pools()
+            self._pid = os.getpid()
 
-            now = monotonic()
-            node = min(self._nodes, key=lambda node: max(node.avoid_until, now))
+    def _send_queue(self, name: str) -> SendQueue:
+        with self._lock:
+            if name not in self._queues:
+                if len(self._queues) >= MAX_QUEUES:
+                    self._queues = {other: queue for other, queue in self._queues.items() if not queue.is_idle}
+                self._queues[name] = SendQueue(self)
+            return self._queues[name]
+
+    def _usable_nodes(self) -> list[Node]:
+        """Return the healthy nodes in round-robin order, or else all nodes in the order in which they failed."""
+        now = monotonic()
+        healthy = [node for node in self._nodes if node.avoid_until <= now]
+        return healthy or sorted(self._nodes, key=lambda node: node.avoid_until)
+
+    def _pick_node(self, candidates: Sequence[Node], is_preferred: Callable[[Node], bool]) -> Node:
+        """Return the first candidate that is preferred, or else the first, and move it to the end of the order."""
+        with self._lock:
+            node = next(filter(is_preferred, candidates), candidates[0])
             self._nodes = [other for other in self._nodes if other is not node] + [node]
             if node.avoid_until:
                 node.avoid()  # until this probe succeeds

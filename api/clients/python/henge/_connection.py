@@ -17,30 +17,31 @@ from urllib3.util import parse_url
 # How often a blocked thread checks whether to keep waiting, in seconds.
 POLL_INTERVAL = 0.05
 # Further concurrent requests to a node open connections that are not reused.
-MAX_IDLE_CONNECTIONS = 64
+MAX_IDLE_CONNECTIONS = 256
+# An upload shows progress in steps of at most this size.
+SEND_BYTES = 64 << 10
 
-WaitCheck = Callable[[float], None]
-"""Is called with the time at which a read or write began to wait, and raises an exception to end the wait."""
+WaitLimit = Callable[[float], float]
+"""Returns when to give up a read or write that began to wait at the given time."""
 
 
 class PolledSocket(io.RawIOBase):
     """The part of a socket that http.client uses. It does not own the socket."""
 
-    def __init__(self, sock: socket.socket, check: WaitCheck) -> None:
+    def __init__(self, sock: socket.socket, wait_limit: WaitLimit) -> None:
         self._sock = sock
-        self._check = check
+        self._wait_limit: WaitLimit = wait_limit
+        self.may_have_sent = True  # false if the end of the data has certainly not left
 
     def settimeout(self, _: float | None) -> None:
         self._sock.settimeout(POLL_INTERVAL)
 
-    def fileno(self) -> int:
-        return self._sock.fileno()
-
-    def shutdown(self, how: int) -> None:
-        self._sock.shutdown(how)
-
     def makefile(self, _: str) -> io.BufferedReader:
-        return io.BufferedReader(PolledSocket(self._sock, self._check))
+        return io.BufferedReader(PolledSocket(self._sock, self._wait_limit))
+
+    def close(self) -> None:
+        self._wait_limit = lambda _: 0  # an idle connection must not keep its last call and client alive
+        super().close()
 
     def readable(self) -> bool:
         return True
@@ -49,16 +50,24 @@ class PolledSocket(io.RawIOBase):
         return self._transfer(self._sock.recv_into, buffer)
 
     def sendall(self, data: bytes) -> None:
-        rest = memoryview(data)
+        # A TLS write that fails may have sent any part of its buffer, so the last byte of a large one goes alone.
+        view = memoryview(data)
+        split = len(view) - 1 if len(view) > SEND_BYTES else 0
+        self.may_have_sent = False
+        self._send(view[:split])
+        self.may_have_sent = True
+        self._send(view[split:])
+
+    def _send(self, rest: memoryview) -> None:
         while rest:
-            rest = rest[self._transfer(self._sock.send, rest) :]
+            rest = rest[self._transfer(self._sock.send, rest[:SEND_BYTES]) :]
 
     def _transfer(self, operation: Callable[[memoryview], int], buffer: memoryview) -> int:
         waiting_since = monotonic()
-        while True:
+        while monotonic() < self._wait_limit(waiting_since):
             with suppress(TimeoutError):
                 return operation(buffer)
-            self._check(waiting_since)
+        raise TimeoutError
 
 
 class Connection:
@@ -66,20 +75,26 @@ class Connection:
 
     def __init__(self, http: HTTPConnection, address: str) -> None:
         self.address = address
+        self.may_have_sent = False  # the whole of the latest request
         self._http = http
         self._sock: socket.socket = http.sock
         self.close = weakref.finalize(self, self._sock.close)  # a Client need not be closed
 
     def request(
-        self, method: str, path: str, headers: Mapping[str, str], body: bytes, check: WaitCheck
+        self, method: str, path: str, headers: Mapping[str, str], body: bytes, wait_limit: WaitLimit
     ) -> BaseHTTPResponse:
         """Send a request, and return the response as soon as its header has arrived."""
-        self._http.sock = PolledSocket(self._sock, check)
-
-        # A node that rejects a request may close the connection before it has read the body.
-        with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
-            self._http.request(method, path, body or None, headers, preload_content=False)
-        return self._http.getresponse()
+        sock = PolledSocket(self._sock, wait_limit)
+        self._http.sock = sock
+        try:
+            # A node that rejects a request may close the connection before it has read the body.
+            with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
+                self._http.request(method, path, body or None, headers, preload_content=False)
+            return self._http.getresponse()
+        finally:
+            self.may_have_sent = sock.may_have_sent
+            if self._http.sock:  # unless the node has announced that it closes the connection
+                self._http.sock = self._sock
 
     def is_reusable(self) -> bool:
         return self._http.is_connected
