@@ -483,14 +483,18 @@ func TestRestore_CatchUp(t *testing.T) {
 	s.run(exit.OK, "put", "both", "resolved", "--bucket", "notes")
 	s.run(exit.OK, "put", "k", "v", "--bucket", "orders")
 	s.run(exit.OK, "bucket", "drop", "drafts", "--yes")
-	s.backUp(dir, "--extend-chain")
+	second := s.backUp(dir, "--extend-chain")
 
 	to.run(exit.Usage, "restore", dir, "--catch-up-from", "")
 	to.run(exit.OK, "restore", dir, "--catch-up-from", first, "--dry-run")
 	to.wantValue("carts", "cart-2", "empty")
 
-	r := to.run(exit.OK, "restore", dir, "--catch-up-from", first)
-	wantContains(t, "catch-up", r.out+r.err, "1 change applied", "henge bucket drop drafts")
+	wantContains(t, "the newest point", to.run(exit.Incomplete, "restore", dir, "--catch-up-from", second).err, "would skip changes")
+
+	for _, flag := range []string{"--catch-up", "--catch-up-from=" + first} {
+		r := to.run(exit.OK, "restore", dir, flag)
+		wantContains(t, flag, r.out+r.err, "1 change applied", "henge bucket drop drafts")
+	}
 	for _, bucket := range []string{"carts", "notes", "orders"} {
 		export := func(s testShell) []string {
 			return slices.Sorted(strings.Lines(s.run(exit.OK, "export", "--bucket", bucket).out))

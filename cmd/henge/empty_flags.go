@@ -67,7 +67,7 @@ func isDestructive(cmd *cobra.Command) bool {
 	case "henge put", "henge merge", "henge delete", "henge import", "henge bucket drop":
 		return true
 	case "henge restore":
-		return cmd.Flag("replace").Value.String() == "true" || cmd.Flag("catch-up-from").Changed
+		return cmd.Flag("replace").Value.String() == "true" || cmd.Flag("catch-up").Changed || cmd.Flag("catch-up-from").Changed
 	case "henge backup":
 		return cmd.Flag("keep").Changed
 	}

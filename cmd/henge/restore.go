@@ -34,9 +34,9 @@ All files are verified first, and a bucket with a damaged file is skipped. If a 
 another conflict policy, nothing is restored. Cluster settings are not changed: restore prints the
 command that applies them.
 
---catch-up-from applies only the changes since a restore point that was restored completely before,
-including deletes. It overwrites keys, so applications must not write to the target yet. If in
-doubt, name an earlier point.`,
+--catch-up applies only the changes since the last complete restore or catch-up, which each target
+bucket records. It deletes and overwrites keys, so applications must not write to the target yet.
+A target without that record needs --catch-up-from, and is then compared with the backup.`,
 		Example: `  henge restore /backups/shop --tokens
   henge restore /backups/shop --at 2026-12-20T18:00:00Z --bucket carts --as carts-monday
   henge restore /backups/shop --bucket carts --prefix alice --replace`,
@@ -52,7 +52,8 @@ doubt, name an earlier point.`,
 	flags.StringVar(&o.As, "as", "", "restore the bucket given by --bucket under this name")
 	flags.StringVar(&o.Prefix, "prefix", "", "restore only keys with this prefix")
 	flags.StringVar(&f.at, "at", "", `a restore point from "henge backup list", or a time to select the last backup that had ended by then (default: the newest)`)
-	flags.StringVar(&f.from, "catch-up-from", "", "the restore point that the target holds; apply only the puts and deletes since then")
+	flags.BoolVar(&o.CatchUp, "catch-up", false, "apply only the puts and deletes since the backup that the target holds")
+	flags.StringVar(&f.from, "catch-up-from", "", "like --catch-up, but from this restore point, which the target must hold")
 	flags.BoolVar(&o.Replace, "replace", false, "overwrite keys that have a value")
 	flags.BoolVar(&o.IgnorePolicy, "ignore-policy", false, "restore into an existing bucket with another conflict policy; if it cannot keep a key's siblings, the latest wins")
 	flags.BoolVar(&o.Tokens, "tokens", false, "restore tokens too, including those revoked since the backup")
@@ -118,7 +119,7 @@ func describeRestore(r backup.RestoreResult, o backup.RestoreOptions) string {
 	if o.DryRun {
 		return subject + ": " + humanize.Count(r.Records, "key")
 	}
-	if o.CatchUpFrom != (backup.Selector{}) {
+	if o.IsCatchUp() {
 		return fmt.Sprintf("%s: %s applied, %s kept, %d failed", subject, humanize.Count(r.Acked, "change"), humanize.Count(r.Kept, "lock"), r.Failed+r.Bad)
 	}
 	return fmt.Sprintf("%s: %s restored, %d existing kept, %d expired, %d failed", subject, humanize.Count(r.Acked, "key"), r.Kept, r.Expired, r.Failed+r.Bad)

@@ -85,8 +85,11 @@ type RestoreOptions struct {
 	Prefix  string    // restore only keys with this prefix
 	Replace bool      // overwrite keys that have a value
 
-	// CatchUpFrom is the Time of a Point that was restored completely before. If it is set, only the changes from there to
-	// At are applied, including deletes. They overwrite keys, so applications must not write to the target yet.
+	// CatchUp applies only the changes since the last complete restore or catch-up, which each target bucket records. It
+	// deletes and overwrites keys, so applications must not write to the target yet.
+	CatchUp bool
+	// CatchUpFrom is like CatchUp, but starts from the Point with this Time. It fails if the target records an earlier
+	// point. A target without a record is compared with the backup.
 	CatchUpFrom time.Time
 	// IgnorePolicy allows an existing bucket with another conflict policy. If that cannot keep a key's siblings, the
 	// latest wins.
@@ -113,7 +116,8 @@ func Restore(ctx context.Context, c Cluster, dir string, o RestoreOptions) error
 	}
 
 	return withContextErr(ctx, backup.Restore(ctx, c.adapter, store, backup.RestoreOptions{
-		At: backup.SelectTime(o.At), CatchUpFrom: backup.SelectTime(o.CatchUpFrom), Buckets: o.Buckets, As: o.As, Prefix: o.Prefix, Replace: o.Replace,
+		At: backup.SelectTime(o.At), CatchUp: o.CatchUp, CatchUpFrom: backup.SelectTime(o.CatchUpFrom),
+		Buckets: o.Buckets, As: o.As, Prefix: o.Prefix, Replace: o.Replace,
 		IgnorePolicy: o.IgnorePolicy, Tokens: o.Tokens, InFlight: cmp.Or(o.Concurrency, backup.DefaultInFlight), Notify: o.Notify,
 	}))
 }

@@ -61,10 +61,11 @@ func (o *Options) EnsureDefaults() {
 
 // Result is the outcome of the backup of one bucket.
 type Result struct {
-	Bucket string `json:"bucket"`
-	File   *File  `json:"file,omitempty"`   // nil if nothing has changed
-	Reason string `json:"reason,omitempty"` // why a full backup was taken instead of an incremental one
-	Hint   string `json:"hint,omitempty"`   // a command that enables incremental backups
+	Bucket string    `json:"bucket"`
+	Point  time.Time `json:"restore_point"`
+	File   *File     `json:"file,omitempty"`   // nil if nothing has changed
+	Reason string    `json:"reason,omitempty"` // why a full backup was taken instead of an incremental one
+	Hint   string    `json:"hint,omitempty"`   // a command that enables incremental backups
 }
 
 // backupRun is one call of Backup.

@@ -48,6 +48,7 @@ type bucketBackup struct {
 }
 
 func newBucketBackup(r *backupRun, settings wire.Bucket) *bucketBackup {
+	settings.Restored = "" // not a setting
 	b := &bucketBackup{backupRun: r, settings: settings, keys: r.cluster.Keys(settings.Name)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -259,7 +260,7 @@ func (b *bucketBackup) write(line records.Line) error {
 }
 
 func (b *bucketBackup) result(file *File) Result {
-	result := Result{Bucket: b.settings.Name, File: file}
+	result := Result{Bucket: b.settings.Name, Point: b.began, File: file}
 	if file != nil && file.Full {
 		result.Reason = b.reason
 	}

@@ -10,11 +10,8 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
-	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/internal/formatlevel"
 )
-
-// sampledKeys is the number of keys that a catch-up reads to confirm that the target had been restored before.
-const sampledKeys = 16
 
 var errStopped = errors.New("the iteration was stopped")
 
@@ -26,8 +23,9 @@ var errStopped = errors.New("the iteration was stopped")
 type catchUp struct {
 	dir      *Directory
 	history  *History
-	from, to int  // indexes in history.Files; from is -1 if the bucket had no backup yet
-	isNew    bool // the bucket did not exist at the earlier restore point
+	from, to int // indexes in history.Files; from is -1 if the bucket had no backup yet
+
+	needsComparison bool // the target's record does not prove that the result is right
 }
 
 // resolveCatchUp sets r.from. Unlike At, CatchUpFrom must name a restore point, because a guess that is too late would
@@ -44,45 +42,85 @@ func (r *restoreRun) resolveCatchUp() error {
 	return nil
 }
 
-func (r *restoreRun) isCatchUp() bool { return !r.from.IsZero() }
+// IsCatchUp reports whether the options select a catch-up.
+func (o *RestoreOptions) IsCatchUp() bool { return o.CatchUp || !o.CatchUpFrom.at.IsZero() }
 
-// planCatchUp plans the catch-up of a bucket to its file with index to, and verifies the files from which it writes.
-func (r *restoreRun) planCatchUp(bucket string, to int) (*catchUp, error) {
-	h := r.dir.Buckets[bucket]
-	c := &catchUp{dir: r.dir, history: h, from: h.lastEndedBy(r.from), to: to}
-	c.isNew = c.from < 0 || h.Files[c.from].isDroppedAt(r.from)
-	if c.from < 0 && r.from.Before(later(h.PrunedBefore, r.dir.PrunedBefore)) {
-		return nil, errors.New("--keep has deleted its backup at --catch-up-from; restore into an empty bucket")
+// planCatchUp plans the catch-up of a bucket, and verifies the files that it reads. It returns nil if the bucket is new
+// to the target, and needs a plain restore.
+func (r *restoreRun) planCatchUp(ctx context.Context, p *bucketRestore) (*catchUp, error) {
+	if p.As == p.Bucket && r.isOriginal(p, p.target) {
+		return nil, errors.New("cannot catch up the bucket that was backed up, because that would undo its later writes; select the target with --url or --as")
 	}
 
 	// The user is about to abandon the source, so a backup that failed must not pass for one without changes.
-	for _, p := range slices.Backward(r.dir.Points) {
-		if notAfter(p.Ended, r.at) && slices.Contains(p.Missing, bucket) {
-			return nil, fmt.Errorf("the backup %s did not complete for it; back up again", FormatTime(p.Began))
+	for _, point := range slices.Backward(r.dir.Points) {
+		if notAfter(point.Ended, r.at) && slices.Contains(point.Missing, p.Bucket) {
+			return nil, fmt.Errorf("the backup %s did not complete for it; back up again", FormatTime(point.Began))
 		}
-		if notAfter(p.Ended, r.at) && p.covers(bucket) {
+		if notAfter(point.Ended, r.at) && point.covers(p.Bucket) {
 			break
 		}
 	}
 
-	// Within one chain the full backup is not needed, and verifying it would prolong the writers' pause.
+	if r.from.IsZero() && p.record == nil && r.isEmpty(ctx, p.As) {
+		return nil, nil
+	}
+	h := r.dir.Buckets[p.Bucket]
+	from, err := r.catchUpStart(h, p)
+	if err != nil {
+		return nil, err
+	}
+
+	// A record is only a lower bound, because an interrupted catch-up may have advanced keys as far as the newest file.
+	c := &catchUp{dir: r.dir, history: h, from: from, to: p.file}
+	c.needsComparison = p.record == nil || !p.record.isVerified || c.to < len(h.Files)-1
+
+	// Within one chain only a comparison needs the full backup, and verifying it would prolong the writers' pause.
 	first := h.chainStart(c.from)
-	if first < 0 || first == h.chainStart(to) {
+	if first < 0 || first == h.chainStart(c.to) && !c.needsComparison {
 		first++
 	}
-	return c, r.dir.verifyChain(h.Files[first : to+1])
+	return c, r.dir.verifyChain(h.Files[first : c.to+1])
 }
 
-// checkCatchUpTarget rejects a bucket that cannot hold an earlier restore. live and err come from BucketProperties.
-func (r *restoreRun) checkCatchUpTarget(p *bucketRestore, live wire.Bucket, err error) error {
-	switch {
-	case p.catchUp == nil:
-	case errors.Is(err, request.ErrNoBucket) && !p.catchUp.isNew:
-		return fmt.Errorf("cannot catch up, because bucket %s does not exist; restore it without --catch-up-from", p.As)
-	case err == nil && p.As == p.Bucket && r.isOriginal(p, live):
-		return errors.New("cannot catch up the bucket that was backed up, because that would undo its later writes; select the target with --url or --as")
+// catchUpStart returns the index of the file from which a bucket catches up, or -1 if it had no backup then.
+func (r *restoreRun) catchUpStart(h *History, p *bucketRestore) (int, error) {
+	if p.record != nil && p.record.file > p.file {
+		return 0, fmt.Errorf("the target holds the later backup %s, and a catch-up cannot go back; restore into an empty bucket", FormatTime(h.Files[p.record.file].Began))
 	}
-	return nil
+	if r.from.IsZero() {
+		if p.record == nil {
+			return 0, missingRecordError(p.target)
+		}
+		return p.record.file, nil
+	}
+
+	from := h.lastEndedBy(r.from)
+	_, targetExists := r.targets[p.As]
+	switch {
+	case p.record != nil && from > p.record.file:
+		return 0, fmt.Errorf("--catch-up-from would skip changes, because the target holds the earlier backup %s; use --catch-up instead", FormatTime(h.Files[p.record.file].Began))
+	case from < 0 && r.from.Before(later(h.PrunedBefore, r.dir.PrunedBefore)):
+		return 0, errors.New("--keep has deleted its backup at --catch-up-from; restore into an empty bucket")
+	case !targetExists && from >= 0 && !h.Files[from].isDroppedAt(r.from):
+		return 0, fmt.Errorf("cannot catch up, because bucket %s does not exist; restore it without --catch-up-from", p.As)
+	}
+	return from, nil
+}
+
+func missingRecordError(target wire.Bucket) error {
+	if target.Restored != "" {
+		return errors.New("cannot catch up, because the target was restored from another backup, with another --prefix, or from a point that --keep has deleted; " +
+			"use the arguments of that restore, or drop the target bucket and restore it again")
+	}
+	return fmt.Errorf("cannot catch up, because the target records no complete restore; if its restore was interrupted, run that again; "+
+		"if it was restored by release 0.6.0 or below format level %d, name the restored point with --catch-up-from", formatlevel.RestoreRecords)
+}
+
+// mayHoldDropped reports whether the target of a catch-up may still have a bucket that was dropped after its file f.
+func (r *restoreRun) mayHoldDropped(bucket string, f File) bool {
+	_, exists := r.targets[bucket]
+	return r.CatchUp && exists || !f.isDroppedAt(r.from)
 }
 
 // decoderFunc adapts a function to records.Decoder.
@@ -184,32 +222,12 @@ func diff(old *chainReader, full File, emit func(records.Record) error) error {
 	})
 }
 
-// checkSample fails if the target lacks one of the first keys of the restore point. A catch-up writes no unchanged key,
-// so it would otherwise succeed on a bucket that was never restored.
-func (r *restoreRun) checkSample(ctx context.Context, final *chainReader, target Keys) error {
-	mayHaveExpired := func(record records.Record) bool {
-		return !record.Expires.IsZero() && record.Expires.Before(r.clock.now().Add(retryTimeout))
+// checkCaughtUp compares the target with final, an unread reader of the restore point.
+func (r *restoreRun) checkCaughtUp(ctx context.Context, p *bucketRestore, final *chainReader) error {
+	c := comparison{backup: final, target: r.cluster.Keys(p.As), scan: r.scanOptions(), policy: p.target.Policy, now: r.clock.now}
+	if !p.catchUp.needsComparison {
+		return c.checkSample(ctx)
 	}
-
-	for range sampledKeys {
-		record, err := final.Next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-		if mayHaveExpired(record) || slices.ContainsFunc(record.Siblings, mayHaveExpired) {
-			continue
-		}
-
-		line, err := readFromMajority(ctx, target, record.Key)
-		if err != nil {
-			return err
-		}
-		if line.Deleted {
-			return fmt.Errorf("key %q is missing after the catch-up, so the bucket did not hold that restore point; restore it without --catch-up-from", record.Key)
-		}
-	}
-	return nil
+	r.Notify(fmt.Sprintf("bucket %s: comparing all keys with the backup", p.As))
+	return c.checkAll(ctx)
 }

@@ -131,9 +131,11 @@ func TestCatchUp_Rejections(t *testing.T) {
 			t.Errorf("the source has %q after a catch-up into itself", got)
 		}
 
-		// A file in place of the bucket's directory damages its backups, and makes the next one fail.
-		must.Do(t, os.RemoveAll(filepath.Join(dir, "b")))
+		must.Do(t, os.Remove(filepath.Join(dir, log.results["b"].File.Name)))
 		wantError(first, second, log.results["b"].File.Name+" is missing")
+
+		// A file in place of the bucket's directory makes the next backup fail.
+		must.Do(t, os.RemoveAll(filepath.Join(dir, "b")))
 		must.Do(t, os.WriteFile(filepath.Join(dir, "b"), nil, 0o600))
 		tryBackup(t, c, dir, Options{Buckets: []string{"b"}})
 		wantError(second, time.Time{}, "did not complete")

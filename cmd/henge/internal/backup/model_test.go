@@ -355,6 +355,12 @@ func (s *simulation) catchUp() {
 		err := Restore(s.t.Context(), s.target, localStore(s.dir), o)
 		if err == nil {
 			o.CatchUpFrom, o.At = SelectTime(from.began), SelectTime(last.began)
+			switch s.rng.IntN(3) {
+			case 0:
+				o.CatchUp, o.CatchUpFrom = true, Selector{}
+			case 1:
+				s.target.deleteRecord(s.t, name)
+			}
 			err = Restore(s.t.Context(), s.target, localStore(s.dir), o)
 			want.settings = must.Get(s.target.BucketProperties(s.t.Context(), name))(s.t) // an existing bucket keeps them
 			if err == nil {
@@ -376,6 +382,7 @@ func (s *simulation) compare(got wire.Bucket, want modelBucket) {
 	if want.settings.Generation = got.Generation; want.settings.W == "3" {
 		want.settings.W = "1" // the target has one node
 	}
+	want.settings.Restored = got.Restored
 	if got != want.settings {
 		s.t.Errorf("restored settings %+v, want %+v", got, want.settings)
 	}

@@ -23,6 +23,8 @@ const retryTimeout = time.Minute
 // DefaultInFlight is the usual RestoreOptions.InFlight.
 const DefaultInFlight = 64
 
+var errTargetDropped = errors.New("the bucket was dropped during the restore")
+
 // RestoreOptions configure Restore. The callbacks may be nil.
 type RestoreOptions struct {
 	At           Selector
@@ -35,8 +37,10 @@ type RestoreOptions struct {
 	DryRun       bool
 	InFlight     int // concurrent puts
 
-	// CatchUpFrom is a restore point that the target already holds. If it is set, only the changes from there to At are
-	// applied, including deletes, and they overwrite what they find.
+	// CatchUp applies only the changes from the backup that each target bucket records to At, including deletes. They
+	// overwrite what they find.
+	CatchUp bool
+	// CatchUpFrom is like CatchUp, but names the restore point that the target holds.
 	CatchUpFrom Selector
 
 	CommandFlags string // connection flags for the commands that messages suggest
@@ -81,16 +85,21 @@ type restoreRun struct {
 	from     time.Time // the end of the restore point CatchUpFrom, or zero
 	view     clusterView
 	clock    clusterClock
+	targets  map[string]wire.Bucket // the cluster's buckets before the restore
 	failures []error
 }
 
 // bucketRestore is the plan for one bucket.
 type bucketRestore struct {
 	RestoreResult
-	chain      []File
-	catchUp    *catchUp    // nil if the whole chain is restored
-	settings   wire.Bucket // settings to give the target bucket
-	generation uint64      // generation of the target bucket; changes if it is dropped and recreated
+	file     int // index in History.Files of the last file of chain
+	chain    []File
+	catchUp  *catchUp    // nil if the whole chain is restored
+	settings wire.Bucket // settings to give the target bucket
+
+	target   wire.Bucket    // zero until the bucket exists
+	record   *restoreRecord // of target before the restore; may be nil
+	wasEmpty bool           // target had no keys before the whole chain was restored
 
 	maybeLinearizable bool // see File.maybeLinearizable
 }
@@ -119,7 +128,16 @@ func Restore(ctx context.Context, c Cluster, store Store, o RestoreOptions) erro
 	}
 	r.clock = readClusterClock(ctx, c, r.view)
 
-	plans := r.planBuckets()
+	live, err := c.Buckets(ctx)
+	if err != nil {
+		return exit.With(exit.Incomplete, err)
+	}
+	r.targets = make(map[string]wire.Bucket, len(live))
+	for _, b := range live {
+		r.targets[b.Name] = b
+	}
+
+	plans := r.planBuckets(ctx)
 	if err := r.checkPolicies(ctx, plans); err != nil {
 		return err
 	}
@@ -156,13 +174,13 @@ func (r *restoreRun) recordFailure(bucket string, err error) (failed bool) {
 }
 
 // planBuckets selects the full and incremental backup files to restore for each bucket, and verifies their checksums.
-func (r *restoreRun) planBuckets() (plans []*bucketRestore) {
+func (r *restoreRun) planBuckets(ctx context.Context) (plans []*bucketRestore) {
 	names := r.Buckets
 	if len(names) == 0 {
 		names = r.bucketsAtRestorePoint()
 	}
 	for _, name := range names {
-		if p, err := r.planBucket(name); !r.recordFailure(name, err) {
+		if p, err := r.planBucket(ctx, name); !r.recordFailure(name, err) {
 			plans = append(plans, p)
 		}
 	}
@@ -185,8 +203,8 @@ func (r *restoreRun) bucketsAtRestorePoint() (names []string) {
 		case slices.Contains(point.Missing, name):
 		case i < 0 && hasPoint && !isPruned && !r.at.Before(h.PrunedBefore):
 			r.Notify(fmt.Sprintf("skipping bucket %s: its first backup is the later %s", name, FormatTime(h.Files[0].Began)))
-		case i >= 0 && h.Files[i].isDroppedAt(r.at) && !h.Files[i].isDroppedAt(r.from):
-			r.Notify(fmt.Sprintf("warning: bucket %s was dropped after --catch-up-from; drop it in the target with: %s",
+		case i >= 0 && h.Files[i].isDroppedAt(r.at) && r.mayHoldDropped(name, h.Files[i]):
+			r.Notify(fmt.Sprintf("warning: bucket %s has been dropped in the source; drop it in the target with: %s",
 				name, humanize.ShellCommand("henge", "bucket", "drop", name)+r.CommandFlags))
 		case i >= 0 && h.Files[i].isDroppedAt(r.at):
 			r.Notify(fmt.Sprintf("skipping bucket %s, which had been dropped; restore its last backup with: %s",
@@ -199,7 +217,7 @@ func (r *restoreRun) bucketsAtRestorePoint() (names []string) {
 	return names
 }
 
-func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
+func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestore, error) {
 	h := r.dir.Buckets[name]
 	if h == nil {
 		return nil, errors.New("not in the backup")
@@ -209,15 +227,18 @@ func (r *restoreRun) planBucket(name string) (*bucketRestore, error) {
 		return nil, fmt.Errorf("no backup had ended by then; the oldest is %s", FormatTime(h.Files[0].Began))
 	}
 
-	p := &bucketRestore{chain: h.chainTo(i), settings: h.Files[i].Settings}
+	p := &bucketRestore{file: i, chain: h.chainTo(i), settings: h.Files[i].Settings}
 	p.Bucket = name
 	p.As = cmp.Or(r.As, name)
 	p.Of = r.dir.currentAsOf(name, i, r.at)
+	p.target = r.targets[p.As]
+	p.record = r.findRecord(h, p.target)
 
 	var err error
-	if r.isCatchUp() {
-		p.catchUp, err = r.planCatchUp(name, i)
-	} else {
+	if r.IsCatchUp() {
+		p.catchUp, err = r.planCatchUp(ctx, p)
+	}
+	if err == nil && p.catchUp == nil {
 		err = r.dir.verifyChain(p.chain)
 	}
 	if err != nil {
@@ -274,7 +295,7 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 
 	var input records.Decoder = keys
 	total := keys.expectedKeys
-	if r.isCatchUp() {
+	if p.catchUp != nil {
 		changes, stop := p.catchUp.changes(keys)
 		defer stop()
 		input = changes
@@ -301,12 +322,17 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 		return r.Report(p.RestoreResult)
 	}
 
+	if err := r.invalidateRecord(ctx, p); err != nil {
+		return err
+	}
+	p.wasEmpty = p.catchUp == nil && !r.isOriginal(p, p.target) && r.isEmpty(ctx, p.As)
+
 	var lastFailure error
 	tally := &records.Tally{Started: time.Now()}
 	done := r.Track(p.Bucket, tally, total)
 	err = records.Import(ctx, input, r.cluster.Keys(p.As), tally, records.ImportOptions{
 		Concurrency: r.InFlight, RetryTimeout: retryTimeout, RunID: rand.Text(), Now: r.clock.now,
-		KeepExisting: !r.Replace && !r.isCatchUp(), DeleteExpired: r.isCatchUp(),
+		KeepExisting: !r.Replace && p.catchUp == nil, DeleteExpired: p.catchUp != nil,
 		Documents: p.settings.Policy == ring.PolicyMerge, KeepLatest: resolved,
 		Write:  request.WriteOptions{TTL: request.NoTTL}, // each record has its own expiry, or none
 		Failed: func(f records.Failure) { lastFailure = fmt.Errorf("key %q: %w", f.Key, f.Err) },
@@ -320,15 +346,23 @@ func (r *restoreRun) restoreKeys(ctx context.Context, p *bucketRestore) error {
 	if failed := p.Failed + p.Bad; failed > 0 {
 		return fmt.Errorf("%s not restored; last failure: %w", humanize.Count(failed, "key"), lastFailure)
 	}
+	return r.finishBucket(ctx, p, keys)
+}
 
+// finishBucket checks the target after all keys have been written, and records what it holds.
+func (r *restoreRun) finishBucket(ctx context.Context, p *bucketRestore, final *chainReader) error {
 	// Check that the bucket was not dropped during the restore. The puts would not have failed, because they
 	// auto-create the bucket, but its generation would have changed.
 	current, err := r.cluster.BucketProperties(ctx, p.As)
-	if errors.Is(err, request.ErrNoBucket) || err == nil && current.Generation != p.generation {
-		return errors.New("the bucket was dropped during the restore")
+	if errors.Is(err, request.ErrNoBucket) || err == nil && current.Generation != p.target.Generation {
+		return errTargetDropped
 	}
-	if err == nil && r.isCatchUp() {
-		return r.checkSample(ctx, keys, r.cluster.Keys(p.As))
+
+	if err == nil && p.catchUp != nil {
+		err = r.checkCaughtUp(ctx, p, final)
+	}
+	if err == nil {
+		r.saveRecord(ctx, p)
 	}
 	return err
 }

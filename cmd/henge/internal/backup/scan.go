@@ -120,11 +120,15 @@ func (r *majorityReader) flush(ctx context.Context) error {
 
 func readFromMajority(ctx context.Context, keys Keys, key string) (records.Line, error) {
 	value, err := keys.Get(ctx, key, request.ReadOptions{R: request.Quorum, Strict: request.On, Timeout: PageTimeout})
-	deleted := errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrNoReplica)
+	deleted := isAbsent(err)
 	if err != nil && !deleted {
 		return records.Line{}, err
 	}
 	line := records.LineOf(request.Entry{Key: key, Value: value})
 	line.Deleted = deleted
 	return line, nil
+}
+
+func isAbsent(err error) bool {
+	return errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrNoReplica)
 }

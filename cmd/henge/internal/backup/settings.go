@@ -112,7 +112,7 @@ func (r *restoreRun) policyRemedy(ctx context.Context, conflicts []*bucketRestor
 	if pauseAutoCreate {
 		lines = append(lines, command("settings", "set", "auto_buckets=on"))
 	}
-	if r.isCatchUp() {
+	if r.IsCatchUp() {
 		lines = append(lines, "Then repeat this catch-up, because that restore does not apply the changes to other buckets.")
 	}
 
@@ -159,8 +159,8 @@ func (r *restoreRun) commandLine() []string {
 // prepareBucket creates the target bucket, or reconciles the settings of an existing one.
 func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error {
 	live, err := r.cluster.BucketProperties(ctx, p.As)
-	if err := r.checkCatchUpTarget(p, live, err); err != nil {
-		return err
+	if _, existed := r.targets[p.As]; err == nil && !existed {
+		r.targets[p.As] = live // an application has just created it, so it may have keys
 	}
 	if p.maybeLinearizable && !live.Linearizable && !r.isOriginal(p, live) {
 		r.Notify(fmt.Sprintf("warning: bucket %s may have been linearizable, which backups by release 0.4.0 do not record; if it was, drop %s and restore it again after: %s",
@@ -185,7 +185,11 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 			errPolicyConflict, describePolicy(live), describePolicy(p.settings), r.policyRemedy(ctx, []*bucketRestore{p}))
 	}
 
-	p.generation = live.Generation
+	if p.record != nil && live.Generation != p.target.Generation {
+		return errTargetDropped
+	}
+
+	p.target = live
 	p.settings.Policy = live.Policy
 	if live.Linearizable && !p.settings.Linearizable { // it would reject weaker consistency settings
 		p.settings.Linearizable = true
@@ -261,6 +265,7 @@ func changeTo(b wire.Bucket) wire.BucketChange {
 func settingsFlags(from, to wire.Bucket) (flags []string) {
 	to.Name, to.Generation, to.Policy = from.Name, from.Generation, from.Policy // "henge bucket set" cannot change these fields
 	to.Linearizable = from.Linearizable
+	to.Restored = from.Restored
 	for _, d := range diffFields(from, to) {
 		flags = append(flags, fmt.Sprintf("--%s=%v", strings.ReplaceAll(strings.TrimSuffix(d.name, "_bytes"), "_", "-"), d.value))
 	}
