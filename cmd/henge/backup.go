@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/output"
 	"github.com/hengedb/henge/internal/humanize"
+	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -37,10 +39,10 @@ began. Buckets with a change log ("henge bucket set BUCKET --changes") are backe
 incrementally after the first time.
 
 DIR may be s3://BUCKET/PREFIX. Credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-AWS_SESSION_TOKEN, or else from AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE (~/.aws/credentials).
-They need the permissions to list the bucket, to get, put and delete objects, and to abort uploads.
-Read-only credentials can restore, but do not postpone the --keep of a concurrent backup.
-AWS_REGION is optional.
+AWS_SESSION_TOKEN, or else from AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE (~/.aws/credentials)
+or AWS_CONFIG_FILE (~/.aws/config). They need the permissions to list the bucket, to get, put and
+delete objects, and to abort uploads. Read-only credentials can restore, but do not postpone the
+--keep of a concurrent backup. AWS_CA_BUNDLE names a private CA. AWS_REGION is optional.
 
 Data files are immutable, so any file copying tool can take the directory off-site. They are
 gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
@@ -61,6 +63,7 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 	durationVar(flags, &f.options.Keep, "keep", 0, "delete the selected buckets' restore points that are older than this, such as 30d (default: keep all)")
 	flags.BoolVar(&f.options.ConfirmKeep, "yes", false, "apply --keep even if it is less than a tenth of the previous one")
 	flags.BoolVar(&f.options.ExtendChain, "extend-chain", false, "stay incremental even if the incremental backups have outgrown the full one")
+	flags.BoolVar(&f.options.Full, "full", false, "start a new chain with a full backup, even if nothing has changed")
 	flags.BoolVar(&f.options.Force, "force", false, "allow a directory that holds backups of another cluster")
 	flags.Var(quorumFlag{&f.options.R}, "r", "take a full backup with this read quorum; below a majority, it may lack writes (default: at least a majority)")
 	cmd.AddCommand(a.backupListCommand(), a.backupVerifyCommand())
@@ -70,6 +73,9 @@ gzipped in the format of "henge export": "zcat FILE | jq" shows one, and
 func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	if f.every < 0 || f.options.Keep < 0 {
 		return usageErrorf("backup: --every and --keep need a positive duration, such as 15m")
+	}
+	if f.options.Full && f.options.ExtendChain {
+		return usageErrorf("backup: --full starts a new chain, so it cannot be combined with --extend-chain")
 	}
 	if keep := f.options.Keep; keep > 0 && keep < time.Hour && keep%time.Minute == 0 {
 		a.warn(fmt.Sprintf("--keep %dm means minutes; for as many months, write %dd", keep/time.Minute, 30*keep/time.Minute))
@@ -83,11 +89,18 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 	if err != nil {
 		return err
 	}
-	defer cluster.Close() //nolint:errcheck // no requests are in flight
+	defer func() { _ = cluster.Close() }() // no requests are in flight
+
+	hasSucceeded := false
 	for {
 		start := time.Now()
 		err := a.backupOnce(ctx, f, cluster, store)
-		isPermanent := exit.Of(err) == exit.Usage || exit.Of(err) == exit.Data
+		hasSucceeded = hasSucceeded || err == nil
+
+		// Credentials that have worked may have expired, and their file may be about to be renewed.
+		isTokenFileRejected := errors.Is(err, request.ErrUnauthenticated) && f.tokenFlags.file != ""
+		mayBeRenewed := hasSucceeded && (isTokenFileRejected || errors.Is(err, backup.ErrRejected))
+		isPermanent := exit.Of(err) == exit.Usage && !mayBeRenewed || exit.Of(err) == exit.Data
 		if f.every == 0 || isPermanent || ctx.Err() != nil {
 			return err
 		}
@@ -96,6 +109,16 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 		}
 		if clock.Sleep(ctx, clock.System{}, f.every-time.Since(start)) != nil {
 			return err // interrupted between scheduled backups: exit with the result of the last one
+		}
+
+		if isTokenFileRejected {
+			renewed, err := f.connectCluster()
+			if err != nil {
+				a.warn(err.Error())
+				continue
+			}
+			_ = cluster.Close() // no requests are in flight
+			cluster = renewed
 		}
 	}
 }

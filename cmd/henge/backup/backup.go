@@ -48,6 +48,7 @@ type Options struct {
 	Buckets     []string      // empty means all
 	Keep        time.Duration // delete these buckets' restore points that are older than this; 0 keeps all
 	ConfirmKeep bool          // apply Keep even if it is less than a tenth of the previous one
+	Full        bool          // start a new chain with a full backup, even if nothing has changed
 	ExtendChain bool          // stay incremental even if that outgrows the full backup, which keeps a catch-up short
 	Notify      func(string)  // receives warnings, such as that nodes are down, one at a time; may be nil
 }
@@ -72,7 +73,7 @@ func Create(ctx context.Context, c Cluster, dir string, o Options) (Point, error
 		return nil
 	}
 	point, err := backup.Backup(ctx, c.adapter, store, backup.Options{
-		Buckets: o.Buckets, Keep: o.Keep, ConfirmKeep: o.ConfirmKeep, ExtendChain: o.ExtendChain, Notify: o.Notify, Report: report,
+		Buckets: o.Buckets, Keep: o.Keep, ConfirmKeep: o.ConfirmKeep, Full: o.Full, ExtendChain: o.ExtendChain, Notify: o.Notify, Report: report,
 	})
 	return pointOf(point, files), withContextErr(ctx, err)
 }

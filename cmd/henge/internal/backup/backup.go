@@ -25,6 +25,8 @@ const (
 	// maxClockRegression is how far the cluster's time may be behind the end of the previous backup before we warn that
 	// a clock has moved backwards. It exceeds the measurement error of clusterClock.
 	maxClockRegression = 5 * time.Second
+	// interruptTimeout bounds the write of the manifest after an interrupt.
+	interruptTimeout = 10 * time.Second
 )
 
 var errStalled = errors.New("too few nodes responded for five minutes")
@@ -36,6 +38,7 @@ type Options struct {
 	Force   bool          // allow a directory that holds backups of another cluster
 	R       request.Count // if set, take full backups with this read quorum, even if it is below a majority
 
+	Full        bool // write a full backup of every bucket, even if nothing has changed
 	ConfirmKeep bool // apply Keep even if it is far shorter than the previous retention
 	ExtendChain bool // stay incremental even if the incremental backups have outgrown the full one
 
@@ -77,8 +80,10 @@ type backupRun struct {
 	clusterSettings wire.Settings
 	began           time.Time
 
-	mu  sync.Mutex // guards dir's manifest, Notify and Report while buckets are backed up
-	dir *Directory
+	mu         sync.Mutex // guards the fields below, Notify and Report while buckets are backed up
+	dir        *Directory
+	committed  RestorePoint // this backup, as the stored manifest has it
+	unreported []Result     // the buckets that await a commit
 }
 
 // Backup adds a restore point to store, and returns it. Buckets that fail do not stop the others.
@@ -97,35 +102,42 @@ func Backup(ctx context.Context, c Cluster, store Store, o Options) (_ RestorePo
 	if err != nil {
 		return RestorePoint{}, err
 	}
-	r.freeSpace(live)
-	r.dir.ReportUnlisted(func(text string) { r.Notify("warning: " + text) })
+	r.removeLeftovers(live)
 	if err := r.beginRestorePoint(live, selected); err != nil {
 		return RestorePoint{}, exit.With(exit.Incomplete, fmt.Errorf("write manifest: %w", err))
 	}
 
-	// Each bucket is committed on its own, so an interrupted backup keeps those that it has finished.
 	failures := errors.Join(r.backUpTokens(ctx), r.backUpBuckets(ctx, selected))
-	point := *r.point()
 	if ctx.Err() != nil {
-		return point, exit.With(exit.Interrupted, errors.New("interrupted; run it again to complete the backup"))
+		// Keep the buckets that have been finished.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), interruptTimeout)
+		defer cancel()
+		err := errors.Join(errors.New("interrupted; run it again to complete the backup"), r.commit(ctx))
+		return r.committed, exit.With(exit.Interrupted, err)
 	}
+
 	if failures == nil && len(o.Buckets) == 0 {
 		r.dir.Complete = r.began
 	}
+	r.dir.updateETags()
+	if err := r.commit(ctx); err != nil {
+		return r.committed, exit.With(exit.Incomplete, fmt.Errorf("incomplete: %w", errors.Join(failures, err)))
+	}
 
+	// Prune again, because the new files may be the first intact ones that supersede the expired ones.
 	unconfirmed, pruneErr := r.applyRetention()
 	if len(unconfirmed) > 0 {
 		r.Notify(fmt.Sprintf("warning: --keep %v was not applied to %s, because it is far shorter than the retention so far; add --yes to confirm it",
 			r.Keep, humanize.List(unconfirmed)))
 	}
 
-	switch err := errors.Join(failures, pruneErr, r.dir.save()); {
+	switch err := errors.Join(failures, pruneErr); {
 	case errors.Is(err, errStalled):
-		return point, exit.With(exit.Quorum, fmt.Errorf("%w; see henge status", err))
+		return r.committed, exit.With(exit.Quorum, fmt.Errorf("%w; see henge status", err))
 	case failures != nil:
-		return point, exit.With(exit.Incomplete, fmt.Errorf("incomplete: %w", err))
+		return r.committed, exit.With(exit.Incomplete, fmt.Errorf("incomplete: %w", err))
 	default:
-		return point, err
+		return r.committed, err
 	}
 }
 
@@ -185,9 +197,9 @@ func (r *backupRun) nextRestorePoint() time.Time {
 	return later(now, last.Truncate(time.Millisecond).Add(time.Millisecond))
 }
 
-// freeSpace deletes expired backups and the files of interrupted ones. It runs before anything is written, so that a
+// removeLeftovers deletes the files of interrupted backups. It runs before anything is written, so that a
 // backup to a full disk can succeed again. Its failures are only warnings.
-func (r *backupRun) freeSpace(live []wire.Bucket) {
+func (r *backupRun) removeLeftovers(live []wire.Bucket) {
 	if r.dir.lock == nil {
 		r.Notify(fmt.Sprintf("warning: the file system of %s has no file locks; do not run two backups at once", r.dir))
 	} else if n, err := r.dir.removeLeftovers(live); err != nil {
@@ -195,9 +207,7 @@ func (r *backupRun) freeSpace(live []wire.Bucket) {
 	} else if n > 0 {
 		r.Notify(fmt.Sprintf("removed %s left by interrupted backups", humanize.Count(n, "file")))
 	}
-	if _, err := r.applyRetention(); err != nil {
-		r.Notify("warning: " + err.Error())
-	}
+	r.dir.ReportUnlisted(func(text string) { r.Notify("warning: " + text) })
 }
 
 // beginRestorePoint adds this backup to the manifest and lists all its buckets as not yet backed up, so that a crash
@@ -215,12 +225,28 @@ func (r *backupRun) beginRestorePoint(live, selected []wire.Bucket) error {
 		point.Missing = append(point.Missing, b.Name)
 	}
 	m.Points = append(slices.DeleteFunc(m.Points, func(p RestorePoint) bool { return p.Buckets == 0 }), point)
-	return r.dir.save()
+	r.committed = point
+
+	// Prune before any data is written, because the disk may be full. If that deletes files, it also saves the manifest.
+	oldTag := r.dir.tag
+	if _, err := r.applyRetention(); err != nil {
+		r.Notify("warning: " + err.Error())
+	}
+	if r.dir.tag != oldTag {
+		return nil
+	}
+	return r.dir.save(r.dir.ctx)
 }
 
 func (r *backupRun) point() *RestorePoint { return &r.dir.Points[len(r.dir.Points)-1] }
 
 func (r *backupRun) backUpBuckets(ctx context.Context, buckets []wire.Bucket) error {
+	done := make(chan struct{})
+	var checkpoints sync.WaitGroup
+	checkpoints.Go(func() { r.runCheckpoints(ctx, done) })
+	defer checkpoints.Wait()
+	defer close(done)
+
 	errs := make([]error, len(buckets))
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentBuckets)
@@ -260,18 +286,17 @@ func (r *backupRun) backUpBucket(ctx context.Context, settings wire.Bucket) erro
 	if err != nil {
 		return err
 	}
-	return r.commit(b, file)
+	r.addToManifest(b, file)
+	return nil
 }
 
-// commit records a bucket's backup in the manifest. file is nil if nothing has changed.
-func (r *backupRun) commit(b *bucketBackup, file *File) error {
+// addToManifest records a bucket's backup in memory. file is nil if nothing has changed.
+func (r *backupRun) addToManifest(b *bucketBackup, file *File) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	name := b.settings.Name
 	point := r.point()
-	oldHistory := r.dir.Buckets[name]
-	oldPoint := *point
 	point.Ended = later(point.Ended, r.clock.now())
 	point.Buckets++
 	point.Missing = slices.DeleteFunc(slices.Clone(point.Missing), func(n string) bool { return n == name })
@@ -284,21 +309,48 @@ func (r *backupRun) commit(b *bucketBackup, file *File) error {
 		file.Ended = point.Ended
 		history.Files = append(slices.Clone(history.Files), *file)
 	}
-
 	r.dir.Buckets[name] = &history
-	if err := r.dir.save(); err != nil {
-		// Undo the change in memory, or the next bucket's commit would save it.
-		*point = oldPoint
-		r.dir.Buckets[name] = oldHistory
-		if oldHistory == nil {
-			delete(r.dir.Buckets, name)
-		}
-		return err
-	}
+	r.unreported = append(r.unreported, b.result(file))
 
 	last := len(history.Files) - 1
 	if file != nil && last > 0 && !file.sameGeneration(history.Files[last-1]) {
 		r.Notify(r.dir.describeRecreation(name, last, r.CommandFlags))
 	}
-	return r.Report(b.result(file))
+}
+
+// commit saves the manifest, and only then reports the buckets that it has gained. While buckets are in progress, the
+// caller must hold r.mu.
+func (r *backupRun) commit(ctx context.Context) error {
+	if err := r.dir.save(ctx); err != nil {
+		return fmt.Errorf("write manifest: %w", err)
+	}
+	r.committed = *r.point()
+
+	for len(r.unreported) > 0 {
+		if err := r.Report(r.unreported[0]); err != nil {
+			return err
+		}
+		r.unreported = r.unreported[1:]
+	}
+	return nil
+}
+
+// runCheckpoints commits the finished buckets of a long backup, so that they survive a kill. It does so only a few times,
+// because the manifest holds the history of all buckets.
+func (r *backupRun) runCheckpoints(ctx context.Context, done <-chan struct{}) {
+	for _, delay := range []time.Duration{2 * time.Minute, 20 * time.Minute, 2 * time.Hour} {
+		select {
+		case <-done:
+			return
+		case <-time.After(delay):
+		}
+
+		r.mu.Lock()
+		if len(r.unreported) > 0 {
+			if err := r.commit(ctx); err != nil {
+				r.Notify("warning: " + err.Error()) // the final commit tries again
+			}
+		}
+		r.mu.Unlock()
+	}
 }

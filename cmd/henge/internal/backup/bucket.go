@@ -43,6 +43,8 @@ type bucketBackup struct {
 	cursor     string        // change feed position to resume from; empty for a full backup
 	reason     string        // why this backup is full instead of incremental
 
+	expectedBytes int64 // of a full backup
+
 	out     io.Writer
 	written int // keys written in the current attempt
 }
@@ -50,10 +52,13 @@ type bucketBackup struct {
 func newBucketBackup(r *backupRun, settings wire.Bucket) *bucketBackup {
 	settings.Restored = "" // not a setting
 	b := &bucketBackup{backupRun: r, settings: settings, keys: r.cluster.Keys(settings.Name)}
+	b.history.Keep = r.Keep
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if h := r.dir.Buckets[settings.Name]; h != nil {
 		b.history = *h
+		b.expectedBytes = h.Files[h.chainStart(len(h.Files)-1)].Bytes
 	}
 	return b
 }
@@ -88,7 +93,7 @@ func (b *bucketBackup) plan() {
 	}
 
 	chain := b.history.chainTo(len(b.history.Files) - 1)
-	if len(chain) == 0 {
+	if len(chain) == 0 || b.Full {
 		return
 	}
 	switch err := b.dir.checkUnchanged(chain...); {
@@ -161,6 +166,7 @@ func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 			return nil, errDropped
 		case attempt == maxAttempts:
 			return nil, err
+		case errors.Is(err, ErrLargerThanExpected):
 		case errors.Is(err, errFeedReset):
 			b.reason = cmp.Or(b.reason, "the change log no longer covers the time since the last backup")
 		case errors.Is(err, request.ErrLevel) && b.renewals:
@@ -181,9 +187,10 @@ func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 
 func (b *bucketBackup) writeFile(ctx context.Context) (File, error) {
 	file := b.newFile()
-	err := b.dir.store.Create(ctx, file.Name, func(w io.Writer) error {
+	err := b.dir.store.Create(ctx, file.Name, b.expectedBytes, func(w io.Writer) error {
 		hash := sha256.New()
 		counter := &countingWriter{w: io.MultiWriter(w, hash)}
+		defer func() { b.expectedBytes = max(b.expectedBytes, counter.n) }() // for the next attempt
 		compressed := gzip.NewWriter(counter)
 		buffered := bufio.NewWriterSize(compressed, 1<<20)
 
@@ -208,8 +215,8 @@ func (b *bucketBackup) writeFile(ctx context.Context) (File, error) {
 		return file, err
 	}
 
-	b.dir.verified.Store(file.Name, true)
 	file.ETag, err = b.dir.checkSize(file)
+	b.dir.verified.Store(file.Name, file.ETag)
 	return file, err
 }
 
@@ -237,7 +244,7 @@ func (b *bucketBackup) read(ctx context.Context) (err error) {
 // isRedundant reports whether file can be discarded because the bucket's previous backup already restores the same keys
 // and settings.
 func (b *bucketBackup) isRedundant(file File) bool {
-	if len(b.history.Files) == 0 {
+	if len(b.history.Files) == 0 || b.Full {
 		return false
 	}
 	last := b.history.Files[len(b.history.Files)-1]

@@ -19,6 +19,9 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 )
 
+// maxIndentedBytes is the size up to which a manifest is indented for people to read, which adds half to its size.
+const maxIndentedBytes = 256 << 10
+
 // Directory is an open backup directory.
 type Directory struct {
 	Manifest
@@ -26,7 +29,9 @@ type Directory struct {
 	ctx      context.Context // of the one command for which the directory is open
 	lock     io.Closer       // nil if the store cannot lock
 	tag      string          // of the stored manifest, as last read or written
-	verified sync.Map        // names of the files whose checksum has been confirmed
+	verified sync.Map        // the ETags of the files whose checksum has been confirmed, by name
+
+	stored map[string]string // the result of Store.List, once unlistedFiles has called it
 }
 
 // Open opens a directory for reading, and fails if it has no backup. A concurrent backup may add files, but prunes none
@@ -83,15 +88,18 @@ func (d *Directory) Close() error {
 // save replaces the manifest atomically. It fails with ErrLocked if another process has changed the manifest since we
 // read it. The WriteLock does not exclude a backup by release 0.3.0, one on a file system without locks, or one that
 // was paused until its lease expired.
-func (d *Directory) save() error {
+func (d *Directory) save(ctx context.Context) error {
 	d.Version = d.requiredVersion()
 	d.Revision = rand.Text()
-	raw, err := json.MarshalIndent(d.Manifest, "", "  ")
+	raw, err := json.Marshal(d.Manifest)
+	if err == nil && len(raw) <= maxIndentedBytes {
+		raw, err = json.MarshalIndent(d.Manifest, "", "  ")
+	}
 	if err != nil {
 		return err
 	}
 
-	tag, err := d.store.ReplaceManifest(d.ctx, d.tag, append(raw, '\n'))
+	tag, err := d.store.ReplaceManifest(ctx, d.tag, append(raw, '\n'))
 	if errors.Is(err, ErrLocked) {
 		return fmt.Errorf("%w: it has changed %s/%s", err, d, ManifestName)
 	}
@@ -132,7 +140,8 @@ func (d *Directory) Verify(f File) error {
 	if _, ok := d.verified.Load(f.Name); ok {
 		return nil
 	}
-	if _, err := d.checkSize(f); err != nil {
+	etag, err := d.checkSize(f)
+	if err != nil {
 		return err
 	}
 
@@ -152,7 +161,7 @@ func (d *Directory) Verify(f File) error {
 		return fmt.Errorf("%w: %s has the wrong checksum", ErrDamaged, f.Name)
 	}
 
-	d.verified.Store(f.Name, true)
+	d.verified.Store(f.Name, etag)
 	return nil
 }
 
@@ -193,6 +202,11 @@ func (d *Directory) verifyChain(chain []File) error {
 // object storage would otherwise download its whole chain.
 func (d *Directory) checkUnchanged(files ...File) error {
 	for _, f := range files {
+		// The listing spares a request for each incremental backup. A full one is worth a current answer.
+		if !f.Full && f.ETag != "" && d.stored[f.Name] == f.ETag {
+			continue
+		}
+
 		etag, err := d.checkSize(f)
 		if err == nil && (etag == "" || etag != f.ETag) {
 			err = d.Verify(f)
@@ -202,4 +216,17 @@ func (d *Directory) checkUnchanged(files ...File) error {
 		}
 	}
 	return nil
+}
+
+// updateETags records the current ETags of the verified files. A directory that was copied would otherwise be downloaded
+// by every backup. No bucket may be in progress.
+func (d *Directory) updateETags() {
+	for _, h := range d.Buckets {
+		for i, f := range h.Files {
+			value, _ := d.verified.Load(f.Name)
+			if etag, ok := value.(string); ok {
+				h.Files[i].ETag = etag
+			}
+		}
+	}
 }

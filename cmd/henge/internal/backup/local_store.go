@@ -150,14 +150,14 @@ func (s localStore) ReplaceManifest(ctx context.Context, oldTag string, data []b
 		return "", ErrLocked
 	}
 
-	return tagOf(data), s.Create(ctx, ManifestName, func(w io.Writer) error {
+	return tagOf(data), s.Create(ctx, ManifestName, 0, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return err
 	})
 }
 
 // Create implements Store. It writes and fsyncs a temporary file, then renames it.
-func (s localStore) Create(_ context.Context, name string, fill func(io.Writer) error) error {
+func (s localStore) Create(_ context.Context, name string, _ int64, fill func(io.Writer) error) error {
 	path := s.pathOf(name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
@@ -201,12 +201,13 @@ func (s localStore) Stat(_ context.Context, name string) (int64, string, error) 
 }
 
 // List implements Store.
-func (s localStore) List(_ context.Context, match func(string) bool) (names []string, err error) {
+func (s localStore) List(context.Context) (map[string]string, error) {
 	entries, err := os.ReadDir(string(s))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 
+	etags := map[string]string{}
 	for _, entry := range entries {
 		if !entry.IsDir() {
 			continue
@@ -216,12 +217,12 @@ func (s localStore) List(_ context.Context, match func(string) bool) (names []st
 			return nil, err
 		}
 		for _, f := range files {
-			if name := entry.Name() + "/" + f.Name(); f.Type().IsRegular() && match(name) {
-				names = append(names, name)
+			if f.Type().IsRegular() {
+				etags[entry.Name()+"/"+f.Name()] = ""
 			}
 		}
 	}
-	return names, err
+	return etags, err
 }
 
 // Remove implements Store.

@@ -120,24 +120,28 @@ func (d *Directory) countExpired(h *History, cutoff time.Time) int {
 		return 0
 	}
 	for _, f := range slices.Backward(h.Files[first:]) {
-		if f.Full && d.Verify(f) == nil {
+		if f.Full && d.checkUnchanged(f) == nil {
 			return first
 		}
 	}
-	return 0 // no newer full backup passes its checksum, so keep the expired files
+	return 0 // no newer full backup is intact, so keep the expired files
 }
 
 // saveAndRemove saves the manifest and removes files that it no longer lists. It saves first, so that a crash cannot
 // leave a manifest that lists removed files. If a local disk fails that, because it may be full, it removes the
-// files anyway and saves again.
+// files anyway and saves again. Without files it does nothing.
 func (d *Directory) saveAndRemove(names []string) error {
-	saveErr := d.save()
-	if saveErr != nil && !isDiskError(saveErr) || len(names) == 0 {
+	if len(names) == 0 {
+		return nil
+	}
+
+	saveErr := d.save(d.ctx)
+	if saveErr != nil && !isDiskError(saveErr) {
 		return saveErr
 	}
 	removeErr := d.remove(names)
 	if saveErr != nil {
-		saveErr = d.save()
+		saveErr = d.save(d.ctx)
 	}
 	return errors.Join(saveErr, removeErr)
 }
@@ -149,7 +153,9 @@ func (d *Directory) remove(names []string) error {
 		if d.isOutage(err) {
 			return err
 		}
-		if !errors.Is(err, fs.ErrNotExist) {
+		if err == nil {
+			delete(d.stored, name)
+		} else if !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 	}

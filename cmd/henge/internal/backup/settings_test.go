@@ -21,7 +21,7 @@ func TestRestore_LinearizableWithMoreReplicas(t *testing.T) {
 		d := must.Get(openDirectory(t.Context(), localStore(dir), WriteLock))(t)
 		settings := &d.Buckets["b"].Files[0].Settings
 		settings.R, settings.W = "1", "1"
-		must.Do(t, d.save())
+		must.Do(t, d.save(t.Context()))
 		must.Do(t, d.Close())
 
 		wantRestored(t, c, dir, "b", map[string]string{"k": "v"})

@@ -20,6 +20,8 @@ var (
 	ErrUnavailable = errors.New("storage unavailable")
 	// ErrRejected reports that the server of a Store refuses a request, for example because of wrong credentials.
 	ErrRejected = errors.New("storage request rejected")
+	// ErrLargerThanExpected reports that Store.Create must be repeated with a higher expected size.
+	ErrLargerThanExpected = errors.New("the file is far larger than expected")
 )
 
 // Store holds the files of one backup directory, on a file system or in object storage. Names are relative, with forward
@@ -40,13 +42,15 @@ type Store interface {
 	// ErrLocked if it finds another one.
 	ReplaceManifest(ctx context.Context, oldTag string, data []byte) (tag string, err error)
 
-	// Create stores what fill writes, durably. If fill fails, no file appears.
-	Create(ctx context.Context, name string, fill func(io.Writer) error) error
+	// Create stores what fill writes, durably. If fill fails, no file appears. expectedBytes is an estimate, or 0.
+	Create(ctx context.Context, name string, expectedBytes int64, fill func(io.Writer) error) error
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// Stat returns a file's size and, if the Store checksums its files, their ETag.
+	// Stat returns a file's size and, if the Store checksums its files, their ETag. It fails if the file is archived,
+	// and cannot be read at present.
 	Stat(ctx context.Context, name string) (size int64, etag string, err error)
-	// List returns the files in the immediate subdirectories whose names match.
-	List(ctx context.Context, match func(name string) bool) ([]string, error)
+	// List returns the files in the immediate subdirectories with their ETags. An ETag is empty if the Store has none, or
+	// if only Stat can tell whether the file is archived.
+	List(ctx context.Context) (etags map[string]string, err error)
 	Remove(ctx context.Context, name string) error
 }
 

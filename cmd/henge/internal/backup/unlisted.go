@@ -5,6 +5,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
@@ -14,14 +15,33 @@ import (
 var dataFilePattern = regexp.MustCompile(`^[^/]+/(\d{8}T\d{6}\.\d{3}Z)-(?:all|new)\.gz(?:\.partial)?$`)
 
 // unlistedFiles returns the data files, finished or not, that the manifest omits.
-func (d *Directory) unlistedFiles() ([]string, error) {
+func (d *Directory) unlistedFiles() (names []string, err error) {
+	if d.stored == nil {
+		stored, err := d.store.List(d.ctx)
+		if err != nil {
+			return nil, err
+		}
+		d.stored = stored
+	}
+
 	listed := map[string]bool{}
 	for _, h := range d.Buckets {
 		for _, f := range h.Files {
 			listed[f.Name] = true
 		}
 	}
-	return d.store.List(d.ctx, func(name string) bool { return !listed[name] && dataFilePattern.MatchString(name) })
+	for name := range d.stored {
+		if !listed[name] && dataFilePattern.MatchString(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names, nil
+}
+
+// isUncommitted reports whether a file that the manifest omits belongs to its newest backup, which may still be running.
+func (d *Directory) isUncommitted(name string) bool {
+	return len(d.Points) > 0 && strings.HasPrefix(path.Base(name), d.Points[len(d.Points)-1].Began.UTC().Format(fileTimeLayout))
 }
 
 func isPartial(name string) bool { return path.Ext(name) == partialSuffix }
@@ -30,7 +50,7 @@ func isPartial(name string) bool { return path.Ext(name) == partialSuffix }
 // points, if a copy from another directory has replaced the manifest.
 func (d *Directory) ReportUnlisted(warn func(string)) {
 	names, err := d.unlistedFiles()
-	names = slices.DeleteFunc(names, isPartial)
+	names = slices.DeleteFunc(names, func(name string) bool { return isPartial(name) || d.isUncommitted(name) })
 	if err != nil {
 		warn(fmt.Sprintf("cannot list the files in %s: %v", d, err))
 	} else if len(names) > 0 {

@@ -3,6 +3,7 @@ package s3store
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -89,7 +90,8 @@ func (sh shell) wantRestored(store *Store, value string) {
 
 func listFiles(t *testing.T, store *Store, dir string) []string {
 	t.Helper()
-	return must.Get(store.List(t.Context(), func(name string) bool { return strings.HasPrefix(name, dir) }))(t)
+	names := slices.Sorted(maps.Keys(must.Get(store.List(t.Context()))(t)))
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, dir) })
 }
 
 // expireLeases has the effect of a minute without renewals.
@@ -151,7 +153,9 @@ func (s *server) testCommands(t *testing.T) {
 func (s *server) testCommandErrors(t *testing.T) {
 	sh, store, missing := newShell(t), s.store(t, nil), s.store(t, nil)
 	missing.bucket = "missing"
-	down := s.store(t, func(http.ResponseWriter, *http.Request, http.Handler) { panic(http.ErrAbortHandler) })
+	stopped := httptest.NewServer(nil)
+	stopped.Close()
+	down := must.Get(New("s3://backups", Options{Endpoint: stopped.URL, Environ: testEnviron()}))(t)
 	for _, command := range []string{"backup", "backup list", "backup verify", "restore"} {
 		sh.with("AWS_SECRET_ACCESS_KEY=not-"+testSecret).run(exit.Usage, store, command, "SignatureDoesNotMatch", "check the credentials")
 		sh.run(exit.Usage, missing, command, "s3://missing/", "the S3 bucket does not exist")
@@ -164,7 +168,11 @@ func (s *server) testCommandErrors(t *testing.T) {
 				next.ServeHTTP(w, r)
 			}
 		})
-		sh.run(exit.Usage, unconditional, "backup", "ignores conditional writes")
+		sh.run(exit.Usage, unconditional, "backup", "ignores conditional writes (PUT with "+header)
+	}
+	for status, want := range map[int]string{http.StatusNotImplemented: "does not implement", http.StatusPreconditionFailed: "rejects valid"} {
+		isConditional := func(r *http.Request) bool { return r.Header.Get("If-Match")+r.Header.Get("If-None-Match") != "" }
+		sh.run(exit.Usage, s.store(t, rejectIf(isConditional, status, "Error")), "backup", want+" conditional writes", "back up to a directory")
 	}
 	sh.run(exit.Data, store, "backup verify", "contains no backup")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -27,7 +28,7 @@ const (
 	maxLockDelay    = time.Second
 )
 
-// lease is a lock whose object is rewritten until Close.
+// lease is a lock whose object is rewritten until Close. An empty object is a lease that was released.
 type lease struct {
 	store   *Store
 	name    string
@@ -51,7 +52,7 @@ func (s *Store) Lock(ctx context.Context, kind backup.LockKind) (io.Closer, erro
 
 func (s *Store) tryLock(ctx context.Context, kind backup.LockKind) (io.Closer, error) {
 	l := &lease{store: s, name: fmt.Sprintf("%s%s-%016x", leaseDir, kind, rand.Uint64())}
-	if err := l.write(ctx, minio.PutObjectOptions{}); err != nil {
+	if _, err := l.write(ctx, nil); err != nil {
 		// A restore must work with read-only credentials and from a full server. Any other cause fails its first read.
 		if kind == backup.ReadLock {
 			err = nil
@@ -60,12 +61,6 @@ func (s *Store) tryLock(ctx context.Context, kind backup.LockKind) (io.Closer, e
 	}
 
 	ctx, l.stop = context.WithCancel(ctx)
-	l.renewer.Go(func() {
-		for clock.Sleep(ctx, clock.System{}, s.leaseDuration/renewalsPerLease) == nil {
-			_ = l.write(ctx, minio.PutObjectOptions{}) // if the lease expires, ReplaceManifest still excludes other writers
-		}
-	})
-
 	err := l.checkConflicts(ctx, kind)
 	if err == nil && kind == backup.WriteLock {
 		err = l.checkConditionalWrites(ctx)
@@ -73,45 +68,39 @@ func (s *Store) tryLock(ctx context.Context, kind backup.LockKind) (io.Closer, e
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
+
+	// Renewals start only now, because with encryption each changes the ETag that checkConditionalWrites expects.
+	l.renewer.Go(func() {
+		for clock.Sleep(ctx, clock.System{}, s.leaseDuration/renewalsPerLease) == nil {
+			_, _ = l.write(ctx, nil) // if the lease expires, ReplaceManifest still excludes other writers
+		}
+	})
 	return l, nil
 }
 
-func (l *lease) write(ctx context.Context, o minio.PutObjectOptions) error {
-	_, err := l.store.put(ctx, l.name, []byte(l.name), o)
-	return err
+func (l *lease) write(ctx context.Context, condition http.Header) (etag string, err error) {
+	return l.store.put(ctx, l.name, []byte(l.name), condition)
 }
 
 // checkConflicts returns backup.ErrLocked if a live lease excludes l. It compares only the server's timestamps, so local
 // clocks do not matter.
 func (l *lease) checkConflicts(ctx context.Context, kind backup.LockKind) error {
-	renewed := map[string]time.Time{}
-	if err := l.store.list(ctx, leaseDir, func(name string, at time.Time) { renewed[name] = at }); err != nil {
+	leases := map[string]minio.ObjectInfo{}
+	if err := l.store.list(ctx, leaseDir, func(name string, object minio.ObjectInfo) { leases[name] = object }); err != nil {
 		return err
 	}
 
 	conflicts := map[backup.LockKind]backup.LockKind{
 		backup.WriteLock: backup.WriteLock, backup.PruneLock: backup.ReadLock, backup.ReadLock: backup.PruneLock,
 	}
-	for name, at := range renewed {
-		remaining := at.Add(l.store.leaseDuration).Sub(renewed[l.name])
-		if remaining <= 0 {
-			_ = l.store.Remove(ctx, name) // it blocks nobody, and the next command tries again
+	canRemove := true
+	for name, object := range leases {
+		remaining := object.LastModified.Add(l.store.leaseDuration).Sub(leases[l.name].LastModified)
+		if remaining <= 0 || object.Size == 0 {
+			// It blocks nobody, so after one failure the rest is left to the next command.
+			canRemove = canRemove && l.store.Remove(ctx, name) == nil
 		} else if name != l.name && strings.HasPrefix(name, leaseDir+string(conflicts[kind])) {
 			return fmt.Errorf("%w; if it was killed, its lock expires in %v", backup.ErrLocked, remaining.Round(time.Second))
-		}
-	}
-	return nil
-}
-
-// checkConditionalWrites sends two writes that must fail, because a server that does not know conditions may ignore them.
-func (l *lease) checkConditionalWrites(ctx context.Context) error {
-	for _, etag := range []string{"", strings.Repeat("0", 32)} {
-		err := l.write(ctx, ifMatch(etag))
-		if err == nil {
-			return fmt.Errorf("%w: the S3 server ignores conditional writes, without which concurrent backups could lose restore points; upgrade it, or back up to a directory and copy that", backup.ErrRejected)
-		}
-		if !errors.Is(err, errPrecondition) {
-			return fmt.Errorf("test conditional writes: %w", err)
 		}
 	}
 	return nil
@@ -124,6 +113,16 @@ func (l *lease) Close() error {
 
 	ctx, cancel := cleanupContext(context.Background())
 	defer cancel()
-	_ = l.store.Remove(ctx, l.name)
+	err := l.store.Remove(ctx, l.name)
+	if err == nil {
+		return nil
+	}
+
+	// The credentials may lack only the permission to delete.
+	effect := "does not block other commands"
+	if _, err := l.store.put(ctx, l.name, nil, nil); err != nil {
+		effect = fmt.Sprint("blocks other commands for ", l.store.leaseDuration)
+	}
+	l.store.warn(fmt.Sprintf("the lock was not removed, and %s: %v", effect, err))
 	return nil
 }

@@ -2,15 +2,18 @@ package s3store
 
 import (
 	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"net/url"
-	"path/filepath"
+	"os"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
@@ -23,14 +26,20 @@ type Options struct {
 	// that an unset variable cannot send a backup to another provider.
 	Endpoint string
 	Environ  []string // the source of the AWS_ variables and the home directory
+
+	Encryption string // server-side encryption of new objects: "AES256", "aws:kms", or empty for the bucket's default
+	KMSKeyID   string // the key for "aws:kms", or empty for the server's default
+
+	Warn func(string) // may be nil
 }
 
-// getenv returns the first of the named variables that is not empty.
+// getenv returns the first of the named variables that is not empty. It trims white space, because a variable that
+// was filled from a file often ends with a newline.
 func (o Options) getenv(names ...string) string {
 	for _, name := range names {
 		for _, entry := range o.Environ {
-			if value, ok := strings.CutPrefix(entry, name+"="); ok && value != "" {
-				return value
+			if value, ok := strings.CutPrefix(strings.TrimSpace(entry), name+"="); ok && value != "" {
+				return strings.TrimSpace(value)
 			}
 		}
 	}
@@ -49,6 +58,10 @@ func New(location string, o Options) (*Store, error) {
 	if err != nil || !isOrigin(endpoint) {
 		return nil, errors.New("missing or invalid S3 endpoint: set --s3-endpoint or AWS_ENDPOINT_URL to a URL without a path, such as https://s3.eu-west-1.amazonaws.com")
 	}
+	encryption, err := o.encryptionHeaders()
+	if err != nil {
+		return nil, err
+	}
 	keys, err := o.findCredentials()
 	if err != nil {
 		return nil, err
@@ -56,45 +69,77 @@ func New(location string, o Options) (*Store, error) {
 
 	isSecure := endpoint.Scheme == "https"
 	transport, err := minio.DefaultTransport(isSecure)
+	if err == nil && isSecure {
+		err = o.trustCABundle(transport.TLSClientConfig)
+	}
 	if err != nil {
 		return nil, err
 	}
 	client, err := minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: keys, Secure: isSecure, Region: o.getenv("AWS_REGION", "AWS_DEFAULT_REGION"), Transport: boundedTransport{transport},
+		Creds: keys, Secure: isSecure, Region: o.region(*endpoint), Transport: boundedTransport{transport},
 		MaxRetries: 1, // Store.retry also covers response bodies, and lasts longer
 	})
 	if err != nil {
 		return nil, fmt.Errorf("invalid S3 endpoint: %w", err)
 	}
-	return &Store{client: client, bucket: bucket, prefix: prefix, leaseDuration: leaseDuration}, nil
+	client.SetS3EnableDualstack(isDualStack(*endpoint))
+
+	if o.Warn == nil {
+		o.Warn = func(string) {}
+	}
+	return &Store{client: client, bucket: bucket, prefix: prefix, encryption: encryption, warn: o.Warn, leaseDuration: leaseDuration}, nil
 }
 
 func isOrigin(u *url.URL) bool {
 	return u.String() == "https://"+u.Host || u.String() == "http://"+u.Host
 }
 
-// findCredentials takes the keys from the environment, or else from the shared credentials file.
-func (o Options) findCredentials() (*credentials.Credentials, error) {
-	id, secret := o.getenv("AWS_ACCESS_KEY_ID"), o.getenv("AWS_SECRET_ACCESS_KEY")
-	if id != "" && secret != "" {
-		return credentials.NewStaticV4(id, secret, o.getenv("AWS_SESSION_TOKEN")), nil
-	}
-	if id != "" || secret != "" {
-		return nil, errors.New("incomplete S3 credentials: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+// region prefers the region in an AWS host name to AWS_REGION, because the client replaces the host with that of its region.
+func (o Options) region(endpoint url.URL) string {
+	return cmp.Or(s3utils.GetRegionFromURL(endpoint), o.getenv("AWS_REGION", "AWS_DEFAULT_REGION"))
+}
+
+// isDualStack reports whether the user chose an AWS host with IPv6, to which the client would otherwise always switch.
+func isDualStack(endpoint url.URL) bool { return strings.Contains(endpoint.Host, ".dualstack.") }
+
+// trustCABundle adds the certificates of AWS_CA_BUNDLE, or of the profile's ca_bundle, to the roots of config.
+func (o Options) trustCABundle(config *tls.Config) error {
+	profile := o.profile()
+	settings, _ := profile.read(profile.configFile) // optional; if the server needs its CA, the error of the first request says so
+	path := cmp.Or(o.getenv("AWS_CA_BUNDLE"), settings["ca_bundle"])
+	if path == "" {
+		return nil
 	}
 
-	// Without a home directory the path must not become relative, because a profile can name a program to run.
-	home := cmp.Or(o.getenv("HOME", "USERPROFILE"), "/")
-	path := cmp.Or(o.getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(home, ".aws", "credentials"))
-	profile := cmp.Or(o.getenv("AWS_PROFILE"), "default")
-	keys := credentials.NewFileAWSCredentials(path, profile)
-	value, err := keys.GetWithContext(nil)
-	if err == nil && value.AccessKeyID != "" && value.SecretAccessKey != "" {
-		return keys, nil
+	bundle, err := os.ReadFile(o.expandHome(path))
+	if err == nil && config.RootCAs == nil {
+		config.RootCAs, err = x509.SystemCertPool()
+	}
+	if err == nil && !config.RootCAs.AppendCertsFromPEM(bundle) {
+		err = fmt.Errorf("%s contains no PEM certificate", path)
+	}
+	if err != nil {
+		return fmt.Errorf("load AWS_CA_BUNDLE or ca_bundle: %w", err)
+	}
+	return nil
+}
+
+// encryptionHeaders returns the headers that request server-side encryption.
+func (o Options) encryptionHeaders() (http.Header, error) {
+	header := http.Header{}
+	switch o.Encryption {
+	case "":
+	case "AES256", "aws:kms":
+		header.Set(encrypt.SseGenericHeader, o.Encryption)
+	default:
+		return nil, fmt.Errorf("invalid --s3-sse %q: want AES256 or aws:kms", o.Encryption)
 	}
 
-	if !errors.As(err, new(*fs.PathError)) { // the parser's errors quote lines of the file
-		err = fmt.Errorf("%s has no valid profile %q", path, profile)
+	if o.KMSKeyID != "" {
+		if o.Encryption != "aws:kms" {
+			return nil, errors.New("--s3-sse-kms-key-id needs --s3-sse aws:kms")
+		}
+		header.Set(encrypt.SseKmsKeyID, o.KMSKeyID)
 	}
-	return nil, fmt.Errorf("no S3 credentials: %w; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE and AWS_PROFILE", err)
+	return header, nil
 }

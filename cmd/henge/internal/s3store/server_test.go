@@ -1,6 +1,7 @@
 package s3store
 
 import (
+	"encoding/base64"
 	"io"
 	"log"
 	"net"
@@ -62,6 +63,7 @@ func (s *server) start(t *testing.T) {
 		Environ: []string{
 			"HOME=" + s.dir, "MINIO_ROOT_USER=" + testUser, "MINIO_ROOT_PASSWORD=" + testSecret,
 			"MINIO_UPDATE=off", "MINIO_CALLHOME_ENABLE=off", "MINIO_BROWSER=off",
+			"MINIO_KMS_SECRET_KEY=test-key:" + base64.StdEncoding.EncodeToString(randomBytes(32)),
 		},
 	}))(t)
 

@@ -35,6 +35,14 @@ func TestStore_MinIO(t *testing.T) {
 	t.Run("Commands", s.testCommands)
 	t.Run("CommandErrors", s.testCommandErrors)
 	t.Run("LostLease", s.testLostLease)
+	t.Run("Archived", s.testArchived)
+	t.Run("ExpiredToken", s.testExpiredToken)
+	t.Run("UnquotedETags", s.testUnquotedETags)
+	t.Run("NoDeletePermission", s.testNoDeletePermission)
+	t.Run("FirstResponseLost", s.testFirstResponseLost)
+	t.Run("Encryption", s.testEncryption)
+	t.Run("Versioning", s.testVersioning)
+	t.Run("Traffic", s.testTraffic)
 	t.Run("KilledServer", s.testKilledServer)
 }
 
@@ -45,7 +53,7 @@ func randomBytes(n int) []byte {
 }
 
 func create(t *testing.T, s *Store, name string, data []byte, result error) error {
-	return s.Create(t.Context(), name, func(w io.Writer) error {
+	return s.Create(t.Context(), name, 0, func(w io.Writer) error {
 		_, err := w.Write(data)
 		return errors.Join(err, result)
 	})
@@ -76,7 +84,7 @@ func (s *server) testLostResponses(t *testing.T) {
 		}
 	})
 
-	for _, size := range []int{1, minPartBytes, 2*minPartBytes + 1} {
+	for _, size := range []int{1, smallPartBytes, 2*smallPartBytes + 1} {
 		name, data := fmt.Sprint("b%2E/", size), randomBytes(size)
 		must.Do(t, create(t, store, name, data, nil))
 		if got := must.Get(io.ReadAll(must.Get(store.Open(t.Context(), name))(t)))(t); !bytes.Equal(got, data) {
@@ -90,7 +98,7 @@ func (s *server) testLostResponses(t *testing.T) {
 
 func (s *server) testFailedUpload(t *testing.T) {
 	store := s.store(t, nil)
-	if err := create(t, store, "b/file", randomBytes(minPartBytes+1), io.ErrClosedPipe); !errors.Is(err, io.ErrClosedPipe) {
+	if err := create(t, store, "b/file", randomBytes(smallPartBytes+1), io.ErrClosedPipe); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("got %v, want the error of fill", err)
 	}
 	if _, _, err := store.Stat(t.Context(), "b/file"); !errors.Is(err, fs.ErrNotExist) {
@@ -147,7 +155,7 @@ func (s *server) testPaging(t *testing.T) {
 	must.Do(t, create(t, store, "nested/b/file", []byte("x"), nil))
 
 	for range 2 {
-		if got := must.Get(store.List(t.Context(), func(string) bool { return true }))(t); !slices.Equal(got, want) || !hasFailed.Load() {
+		if got := listFiles(t, store, ""); !slices.Equal(got, want) || !hasFailed.Load() {
 			t.Errorf("listed %d names, want %d; a page has failed: %t", len(got), len(want), hasFailed.Load())
 		}
 	}
@@ -173,7 +181,7 @@ func (s *server) testLocks(t *testing.T) {
 	}
 
 	// The lease of a killed command expires and is removed, but that of a live one is renewed.
-	must.Get(store.put(t.Context(), leaseDir+"write-killed", []byte("x"), minio.PutObjectOptions{}))(t)
+	must.Get(store.put(t.Context(), leaseDir+"write-killed", []byte("x"), nil))(t)
 	store.leaseDuration = 200 * time.Millisecond
 	time.Sleep(store.leaseDuration)
 	lock := must.Get(store.Lock(t.Context(), backup.WriteLock))(t)
@@ -181,8 +189,8 @@ func (s *server) testLocks(t *testing.T) {
 
 	renewals := map[time.Time]bool{}
 	for deadline := time.Now().Add(time.Minute); len(renewals) < 2; time.Sleep(20 * time.Millisecond) {
-		must.Do(t, store.list(t.Context(), leaseDir, func(name string, at time.Time) {
-			renewals[at] = true
+		must.Do(t, store.list(t.Context(), leaseDir, func(name string, object minio.ObjectInfo) {
+			renewals[object.LastModified] = true
 			if strings.HasSuffix(name, "killed") {
 				t.Error("the expired lease was not removed")
 			}

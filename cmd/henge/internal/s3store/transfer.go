@@ -12,21 +12,28 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/hengedb/henge/cmd/henge/internal/backup"
 )
 
-// S3 allows 10,000 parts of at least 5 MiB. A file's size is unknown in advance, so the parts start small to save memory,
-// and double every partsPerSize parts. The first 15 GiB need two buffers of 8 MiB, and the limit is 484 GiB.
+// S3 allows 10,000 parts of at least 5 MiB, and some servers require all parts but the last to have the same size. Small
+// parts save memory, and suffice for 78 GiB. Large ones suffice for 625 GiB.
 const (
-	maxParts     = 10_000
-	minPartBytes = 8 << 20
-	partsPerSize = 2_000
+	maxParts       = 10_000
+	smallPartBytes = 8 << 20
+	largePartBytes = 64 << 20
 )
 
 // rangeBytes is the size of a ranged read. One request for a whole file would time out during a throttled restore.
 const rangeBytes = 8 << 20
 
-// partBytes returns the size of the part that follows n others.
-func partBytes(n int) int { return minPartBytes << (n / partsPerSize) }
+// partBytesFor returns a part size that leaves room for a file of twice the expected size, if there is one.
+func partBytesFor(expectedBytes int64) int {
+	if 2*expectedBytes > maxParts*smallPartBytes {
+		return largePartBytes
+	}
+	return smallPartBytes
+}
 
 // checksum returns the Content-MD5 of data, by which the server rejects a corrupted upload. The header is signed, so the
 // body needs no second hash for the signature.
@@ -36,8 +43,8 @@ func checksum(data []byte) string {
 }
 
 // Create implements backup.Store.
-func (s *Store) Create(ctx context.Context, name string, fill func(io.Writer) error) error {
-	u := &upload{store: s, ctx: ctx, name: name}
+func (s *Store) Create(ctx context.Context, name string, expectedBytes int64, fill func(io.Writer) error) error {
+	u := &upload{store: s, ctx: ctx, name: name, partBytes: partBytesFor(expectedBytes)}
 	err := fill(u)
 	if err == nil {
 		err = u.finish()
@@ -55,9 +62,10 @@ type upload struct {
 	name  string
 	id    string // of the multipart upload; empty while the object fits into one part
 
-	filling []byte
-	started int   // number of parts
-	size    int64 // of those parts
+	partBytes int
+	filling   []byte
+	started   int   // number of parts
+	size      int64 // of those parts
 
 	sender  errgroup.Group // owns the fields below until Wait returns
 	sending []byte
@@ -67,12 +75,12 @@ type upload struct {
 // Write implements io.Writer.
 func (u *upload) Write(p []byte) (written int, err error) {
 	for written < len(p) {
-		if len(u.filling) == partBytes(u.started) {
+		if len(u.filling) == u.partBytes {
 			if err := u.sendPart(); err != nil {
 				return written, err
 			}
 		}
-		n := min(len(p)-written, partBytes(u.started)-len(u.filling))
+		n := min(len(p)-written, u.partBytes-len(u.filling))
 		u.filling = append(u.filling, p[written:written+n]...)
 		written += n
 	}
@@ -82,13 +90,17 @@ func (u *upload) Write(p []byte) (written int, err error) {
 // sendPart waits for the previous part, and starts the upload of the next.
 func (u *upload) sendPart() error {
 	if u.started == maxParts {
-		return errors.New("the file exceeds 484 GiB, the limit for S3; back up this bucket to a directory")
+		if u.partBytes < largePartBytes {
+			return backup.ErrLargerThanExpected
+		}
+		return errors.New("the file exceeds 625 GiB, the limit for S3; back up this bucket to a directory")
 	}
+
 	s := u.store
 	err := u.sender.Wait()
 	if u.id == "" {
 		err = s.retry(u.ctx, "write", u.name, func(ctx context.Context, key string) (err error) {
-			u.id, err = s.client.NewMultipartUpload(ctx, s.bucket, key, minio.PutObjectOptions{})
+			u.id, err = s.client.NewMultipartUpload(ctx, s.bucket, key, s.putOptions(nil))
 			return err
 		})
 	}
@@ -98,7 +110,7 @@ func (u *upload) sendPart() error {
 
 	u.started++
 	u.size += int64(len(u.filling))
-	u.filling, u.sending = slices.Grow(u.sending[:0], partBytes(u.started)), u.filling
+	u.filling, u.sending = slices.Grow(u.sending[:0], u.partBytes), u.filling
 	u.sender.Go(func() error { return s.retry(u.ctx, "write", u.name, u.putPart) })
 	return nil
 }
@@ -119,7 +131,7 @@ func (u *upload) putPart(ctx context.Context, key string) error {
 func (u *upload) finish() error {
 	s := u.store
 	if u.id == "" {
-		_, err := s.put(u.ctx, u.name, u.filling, minio.PutObjectOptions{})
+		_, err := s.put(u.ctx, u.name, u.filling, nil)
 		return err
 	}
 	if err := cmp.Or(u.sendPart(), u.sender.Wait()); err != nil {
