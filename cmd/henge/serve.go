@@ -68,8 +68,9 @@ To bootstrap a cluster of N machines, run the same command on each, with --expec
 secret, it listens on all interfaces by default.
 
 Alternatively, start one node with --init and --expect N, and the others with --join and
-that node's gossip address. A restarted node remembers its peers, and keeps the name and
-zone from its first start.`,
+that node's gossip address. Such nodes listen on loopback by default, so on separate
+machines add --http :7420 --rpc :7421 --gossip :7422. A restarted node remembers its peers,
+and keeps the name and zone from its first start.`,
 		Example: `  henge serve --data /var/lib/henge --expect 3 --join a:7422 --join b:7422 --join c:7422 --secret-file /etc/henge.secret
   henge serve --data a --name a --init --expect 3
   henge serve --data b --name b --http 127.0.0.1:7430 --rpc 127.0.0.1:7431 --gossip 127.0.0.1:7432 --join 127.0.0.1:7422`,
@@ -156,6 +157,9 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 			return exit.With(exit.Peer, fmt.Errorf("--join: %w", err))
 		}
 		logger.Warn("cannot resolve a --join address; will keep trying", slog.String("error", err.Error()))
+	}
+	if err := f.checkReachable(ctx, net.DefaultResolver.LookupHost, logger); err != nil {
+		return err
 	}
 
 	// The ballast is never touched, so it takes no memory, but it makes collections of a small heap less frequent.
