@@ -49,7 +49,7 @@ func isEmptyFlag(f *pflag.Flag) bool {
 // acceptsEmpty reports whether an empty value has a meaning of its own: it clears a property, or disables a feature of
 // a node.
 func acceptsEmpty(cmd *cobra.Command, flag string) bool {
-	return cmd.Name() == "serve" || flag == "owner" || flag == "zone"
+	return cmd.Name() == "serve" || flag == "owner" || flag == "zone" || flag == "ttl-scope"
 }
 
 // isSelector reports whether a flag determines which data a command affects.

@@ -141,8 +141,8 @@ type WriteOptions struct {
 	IfMatch     string // write only if the key has this ETag; "*" requires that a value exists
 	IfNoneMatch string // write only if the key does not have this ETag; "*" requires that no value exists
 	// IfExpires is an additional condition for a write with IfMatch: the value must still have this expiry time, where
-	// zero means never. It detects a TTL renewal, which does not change the ETag. Only last-write-wins buckets have
-	// renewals, so it has no effect in others. Nodes of 0.3.0 and earlier ignore it.
+	// zero means never. It detects a TTL renewal, which does not change the ETag. A siblings bucket has no
+	// renewals, so it has no effect there. Nodes of 0.3.0 and earlier ignore it.
 	IfExpires *time.Time
 
 	ContentType string            // the value's media type; the default is application/octet-stream

@@ -15,7 +15,7 @@ import (
 const cartBucket = "carts"
 
 // createCartBucket creates the bucket unless it exists. The policy merges concurrent changes to a cart, and the change
-// log makes backups incremental.
+// log makes backups incremental. A cart expires as a whole, 30 days after its last change.
 func createCartBucket(ctx context.Context, node *henge.Node) error {
 	_, err := node.CreateBucket(ctx, cartBucket, henge.BucketSettings{Policy: henge.PolicyMerge, Changes: true}.Change())
 	return err
