@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"time"
 	"unicode/utf8"
 
 	"github.com/hengedb/henge"
@@ -17,7 +18,8 @@ const cartBucket = "carts"
 // createCartBucket creates the bucket unless it exists. The policy merges concurrent changes to a cart, and the change
 // log makes backups incremental. A cart expires as a whole, 30 days after its last change.
 func createCartBucket(ctx context.Context, node *henge.Node) error {
-	_, err := node.CreateBucket(ctx, cartBucket, henge.BucketSettings{Policy: henge.PolicyMerge, Changes: true}.Change())
+	settings := henge.BucketSettings{Policy: henge.PolicyMerge, Changes: true, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument}
+	_, err := node.CreateBucket(ctx, cartBucket, settings.Change())
 	return err
 }
 
