@@ -108,7 +108,8 @@ func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (Rece
 }
 
 // Batch executes items and returns one result per item. Items for the same key run in order, and different keys run
-// concurrently. A batch is not atomic: a failed item does not affect the others. Like Put, Batch copies the values.
+// concurrently. A batch is not atomic: a failed item does not affect the others, except that a retryable failure of a
+// write with an OpID also fails the later items of its key. Like Put, Batch copies the values.
 func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []BatchResult {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()

@@ -134,3 +134,45 @@ func TestRunBatch_ClosedNodeNotRetried(t *testing.T) {
 		})
 	}
 }
+
+// failingDeletes fails every delete, and passes other requests on.
+type failingDeletes struct {
+	slowNode
+	deleteErr error
+}
+
+func (n *failingDeletes) Delete(context.Context, string, string, WriteOptions) (Receipt, error) {
+	return Receipt{}, n.deleteErr
+}
+
+// No item overtakes a write that its client may resend. Other failures, and other keys, stay independent.
+func TestRunBatch_NoItemOvertakesUndecidedWrite(t *testing.T) {
+	noQuorum := &QuorumError{Outcome: Unknown}
+	for name, tc := range map[string]struct {
+		opID     string
+		err      error
+		retryAge time.Duration
+		want     Outcome // of the put that follows
+	}{
+		"unknown outcome":    {"d", noQuorum, 0, None},
+		"overload":           {"d", ErrOverload, 0, None},
+		"resent batch":       {"d", noQuorum, time.Second, Unknown},
+		"expired and resent": {"d", ErrAttemptExpired, time.Second, Unknown},
+		"no operation ID":    {"", noQuorum, 0, Done},
+		"failed condition":   {"d", ErrPrecondition, 0, Done},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			items := []Item{{Delete: "k", Write: WriteOptions{OpID: tc.opID}}, {Put: "k"}, {Put: "other"}}
+			errs := make([]error, len(items))
+			n := &failingDeletes{deleteErr: tc.err}
+			RunBatch(t.Context(), n, "b", items, BatchOptions{RetryAge: tc.retryAge}, func(i int, r BatchResult) { errs[i] = r.Err })
+
+			if OutcomeOf(errs[1]) != tc.want || errs[2] != nil {
+				t.Errorf("%s: the puts returned %v, want the outcome %q and a success", name, errs[1:], tc.want)
+			}
+			if tc.want != Done && (CodeOf(errs[1]) != CodeOf(tc.err) || len(n.completed["k"]) > 0) {
+				t.Errorf("%s: the put ran %d times and returned %v, want the code of the delete", name, len(n.completed["k"]), errs[1])
+			}
+		})
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
+	"github.com/hengedb/henge/replication/request"
 )
 
 func sendBatch(c *session) { draw.Pick(c.r, sendMixedBatch, sendMixedBatch, sendPutBatch)(c) }
@@ -57,33 +58,51 @@ func sendMixedBatch(c *session) { c.sendItems(c.drawBatch(c.key, keyName(c.r.Int
 
 func sendKeyBatch(c *session) { c.sendItems(c.drawBatch(c.key)) }
 
-// sendItems sends a batch, and all of it again while an outcome is unknown.
+// sendItems sends a batch, and retries while an outcome is unknown: either all of it, or only the items that have failed.
 func (c *session) sendItems(items []henge.Item, ops []*model.Operation) {
 	ctx := c.throughProxy(c.ctx, ops...)
+	resendsAll := c.r.IntN(2) == 0
 
-	var results []henge.BatchResult
+	pending := ops
+	values := make(map[*model.Operation]henge.Value)
 	c.retry(func() bool {
 		var retryAge time.Duration
-		if results != nil {
+		if len(values) > 0 {
 			retryAge = max(c.Now()-ops[0].Began, time.Millisecond)
 		}
-		results = c.runBatch(ctx, items, retryAge)
+		c.cluster.SawIf(len(pending) < len(ops), "a part of a batch was resent")
+		results := c.runBatch(ctx, items, retryAge)
 
-		for i, o := range ops {
+		var nextItems []henge.Item
+		var nextOps []*model.Operation
+		for i, o := range pending {
+			values[o] = results[i].Value
 			if o.F == history.Get {
 				c.finish(o, results[i].Err)
 			} else {
 				c.finishWrite(o, results[i].Receipt, results[i].Err)
 			}
+
+			if resendsAll || canResend(results[i].Err) {
+				nextItems = append(nextItems, items[i])
+				nextOps = append(nextOps, o)
+			}
 		}
-		return slices.ContainsFunc(ops, isUnknown)
+		items, pending = nextItems, nextOps
+		return slices.ContainsFunc(pending, isUnknown)
 	})
 
-	for i, o := range ops {
+	for _, o := range ops {
 		if o.F == history.Get && o.IsOK() {
-			c.observe(o, results[i].Value)
+			c.observe(o, values[o])
 		}
 	}
+}
+
+// canResend reports whether an item has failed with a retryable error, or without a response.
+func canResend(err error) bool {
+	_, hasCode := request.FaultOf(err)
+	return request.Retryable(err) || err != nil && !hasCode
 }
 
 // drawBatch draws gets, puts, conditional puts and deletes in any order, and records their invocations.

@@ -1,0 +1,81 @@
+package client_test
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+)
+
+// failDeletes responds to a batch like a node of version 0.6 whose deletes miss their quorum, and returns its items.
+func failDeletes(t *testing.T, w http.ResponseWriter, r *http.Request) []request.Item {
+	items := must.Get(wire.ParseBatch(must.Get(io.ReadAll(r.Body))(t)))(t)
+	for i := range items {
+		var result request.BatchResult
+		if items[i].Delete != "" {
+			result.Err = &request.QuorumError{Outcome: request.Unknown}
+		}
+		must.Do(t, json.NewEncoder(w).Encode(wire.ResultOf(i, &items[i], result)))
+	}
+	return items
+}
+
+// A write that fails with a retryable error is resent as a retry, with the later items of its key and no others.
+func TestBatch_ResendsFailedItemsInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &writeProxy{node: openNode(t).Handler()}
+		p.fault = func(n int, w http.ResponseWriter, r *http.Request) {
+			if n == 0 {
+				failDeletes(t, w, r)
+				return
+			}
+			p.node.ServeHTTP(w, r)
+		}
+
+		b := dialInBubble(t, p).Bucket("default")
+		items := []request.Item{{Delete: "k"}, {Put: "other"}, {Put: "k", Value: []byte("v")}}
+		for _, r := range b.Batch(t.Context(), items, request.BatchOptions{}) {
+			must.Do(t, r.Err)
+		}
+
+		if marks := p.retries(); !slices.Equal(marks, []bool{false, true}) {
+			t.Errorf("the requests have the retry marks %v, want the batch and one retry", marks)
+		}
+		must.Get(b.Get(t.Context(), "k", request.ReadOptions{}))(t)
+		if _, err := b.Get(t.Context(), "other", request.ReadOptions{}); !errors.Is(err, request.ErrNotFound) {
+			t.Errorf("the put of the other key was resent: %v", err)
+		}
+	})
+}
+
+// An item does not overtake an undecided write of its key in an earlier request of the same batch.
+func TestBatch_UndecidedWriteBlocksLaterRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &writeProxy{node: openNode(t).Handler()}
+		p.fault = func(_ int, w http.ResponseWriter, r *http.Request) {
+			if slices.ContainsFunc(failDeletes(t, w, r), func(i request.Item) bool { return i.Put == "k" }) {
+				t.Error("the put was sent")
+			}
+		}
+
+		items := slices.Repeat([]request.Item{{Put: "other"}}, request.MaxBatch+2)
+		items[0] = request.Item{Delete: "k"}
+		items[request.MaxBatch] = request.Item{Put: "k"}
+		results := dialInBubble(t, p).Bucket("default").Batch(t.Context(), items, request.BatchOptions{})
+
+		if err := results[request.MaxBatch].Err; !request.Retryable(err) || request.OutcomeOf(err) != request.None {
+			t.Errorf("the put returned %v, want a retryable error with the outcome none", err)
+		}
+		must.Do(t, results[request.MaxBatch+1].Err)
+		if sent := len(p.retries()); sent > 4 {
+			t.Errorf("the client sent %d requests, want two and at most two retries", sent)
+		}
+	})
+}
