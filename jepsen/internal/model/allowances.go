@@ -15,7 +15,7 @@ const (
 	appliedTwice   allowance = "applied twice during its call"
 	unseenRetry    allowance = "overwritten without the retry"
 	repeatedBatch  allowance = "condition in a repeated batch"
-	missedSibling  allowance = "sibling after a failover"
+	missedSibling  allowance = "repeat that a stale read has missed"
 	wrongClock     allowance = "wrong clock"
 	reservedTime   allowance = "timestamp after a crash"
 	bucketDrop     allowance = "bucket drop"
@@ -37,7 +37,7 @@ func citations() map[allowance]string {
 		appliedTwice:   "Until it is acknowledged, a write can be applied twice",
 		unseenRetry:    "was overwritten 8 times on nodes that had not yet seen the retry",
 		repeatedBatch:  "a conditional item that has succeeded is not evaluated again",
-		missedSibling:  "a put can leave the previous value as a sibling",
+		missedSibling:  "remains as a sibling if such a node has replaced only its first version",
 		wrongClock:     "Wrong clocks shift expiry and reorder `lww` writes",
 		reservedTime:   "for a few seconds after a crash or a stalled fsync",
 		bucketDrop:     "A node serves a dropped bucket until it learns of the drop, and in a recreated bucket a late attempt is a new write",

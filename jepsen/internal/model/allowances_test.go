@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -54,6 +55,8 @@ func TestAllowances_AreNarrow(t *testing.T) {
 	onOtherNodes.Replicas = []henge.ReplicaResult{{Name: "n2", Result: "ok"}, {Name: "n3", Result: "ok"}, {Name: "n4"}}
 	clockThenSplit := append(fastClock(90, 110)[1:], fault("split", 100.5, 110))
 	bothKept := []Operation{acknowledged, put(101, "b"), final("a", "b")}
+	sloppyKept := slices.Clone(bothKept)
+	sloppyKept[1].Quorums.Strict = henge.Off
 
 	// In these, an attempt is held back until its bucket has been recreated, or until the clocks have stepped back.
 	rejectedUntil := func(delivery float64) []Operation {
@@ -138,7 +141,9 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"inherited timestamp":            {LWWBucket, append(undone(onOtherNodes), put(99.5, "c")), clockThenSplit, wrongClock},
 		"another node's crash":           {LWWBucket, undone(onOtherNodes), []evidence.Fault{fault("kill", 99, 99.5)}, ""},
 		"corrected clock":                {LWWBucket, undone(acknowledged), fastClock(10, 20), ""},
-		"sibling in a partition":         {SiblingsBucket, bothKept, []evidence.Fault{split}, missedSibling},
+		"sibling in a partition":         {SiblingsBucket, bothKept, []evidence.Fault{split}, ""},
+		"sibling of a sloppy put":        {SiblingsBucket, sloppyKept, []evidence.Fault{split}, sloppyQuorum},
+		"sibling from a fast clock":      {SiblingsBucket, bothKept, fastClock(90, 110), wrongClock},
 		"sibling after a partition":      {SiblingsBucket, bothKept, []evidence.Fault{fault("split", 10, 20)}, ""},
 		"forgotten copy":                 {SiblingsBucket, otherCopy("y-1", sloppy, 8), []evidence.Fault{split}, unseenRetry},
 		"recent copy":                    {SiblingsBucket, otherCopy("y-3", sloppy, 7), []evidence.Fault{split}, ""},

@@ -191,8 +191,9 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 		return !deletesNothing && !m.mayBeNewer(put, w)
 	}
 
-	// A put after a failover may not find the previous one, but a delete reads a quorum first.
-	findsPut := w.F == history.Delete || m.isStable(w.Began, w.Ended) || !m.allows(missedSibling)
+	// A delete reads a quorum first. A put whose quorum intersects the previous one's finds that too, but after a
+	// failover it may have only the timestamps to show which of the two is older.
+	findsPut := w.F == history.Delete || m.isStable(w.Began, w.Ended) || !m.mayBeNewer(put, w)
 	return w.IsBlind && isSettled && mustSee(w, put) && findsPut
 }
 

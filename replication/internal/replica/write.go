@@ -95,7 +95,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 	switch {
 	case primary:
 		// Compare before merging, because the ack reports what the coordinator had missed.
-		m.HasConcurrent = m.Object.Misses(tx.Metadata())
+		m.HasConcurrent = hasMissed(m.Object, tx.Metadata())
 		m.Prior = tx.Metadata().Revision()
 		m.HasConflict = r.votesAgainst(m, tx.Metadata())
 		tx.Join(m.Object)
@@ -108,7 +108,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 		}
 
 		existing := tx.Hint()
-		m.HasConcurrent = existing != nil && m.Object.Misses(existing.Object)
+		m.HasConcurrent = existing != nil && hasMissed(m.Object, existing.Object)
 		if existing != nil {
 			m.Prior = existing.Object.Revision()
 		}
@@ -189,4 +189,24 @@ func AddHintTargets(existing *storage.Hint, targets []ring.NodeID, w int, now ca
 	next.W = max(next.W, w)
 	next.Noted, next.Mark = nil, mark
 	return &next
+}
+
+// hasMissed reports whether the coordinator of the incoming object had missed a write that is stored here. Unlike
+// causal.Object.Misses, it also finds an older write if the incoming one has arrived before by another route, and one that
+// has only removed entries from a document.
+func hasMissed(incoming, stored *causal.Object) bool {
+	if incoming.Misses(stored) {
+		return true
+	}
+	if incoming == nil || stored == nil || incoming.Generation != stored.Generation {
+		return false
+	}
+
+	isMissed := func(dot causal.Dot, stamp causal.Stamp) bool {
+		return !incoming.Context.Covers(dot) && stored.Context.Covers(dot) && stamp < incoming.MaxStamp()
+	}
+	if stored.Policy == causal.Merge {
+		return slices.ContainsFunc(stored.Ops, func(r causal.Operation) bool { return isMissed(r.Dot, r.Stamp) })
+	}
+	return stored.Policy == causal.Siblings && slices.ContainsFunc(stored.Siblings, func(s causal.Sibling) bool { return isMissed(s.Dot, s.Stamp) })
 }

@@ -52,15 +52,11 @@ func (q *quorumWrite) Prepare(ctx context.Context, w *Operation) (err error) {
 
 // Store implements Attempt.
 func (q *quorumWrite) Store(ctx context.Context, w *Operation) error {
-	return q.storeVersion(ctx, w, applyPlainly)
+	return q.storeVersion(ctx, w, applyAndComplete)
 }
 
 // applyFunc computes a key's next object under the key lock, usually by means of m.
 type applyFunc func(m mutation, stored *causal.Object) (*causal.Object, effect, error)
-
-func applyPlainly(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
-	return m.apply(stored)
-}
 
 // storeVersion stores the result of apply, and records it in the write's outcome.
 func (q *quorumWrite) storeVersion(ctx context.Context, w *Operation, apply applyFunc) error {

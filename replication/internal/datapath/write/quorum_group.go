@@ -145,7 +145,7 @@ func (q *quorumWrite) leadGroup(ctx context.Context, slot *groupSlot) error {
 	commit, err := q.writes.Store.WriteThen(ctx, w.Key, storage.KindPut, func(tx *storage.Tx) error {
 		applied = slot.seal(q)
 		if applied == nil {
-			return q.writeTx(tx, w, applyPlainly)
+			return q.writeTx(tx, w, applyAndComplete)
 		}
 		applied.apply(tx)
 		return nil
@@ -163,7 +163,7 @@ func (q *quorumWrite) leadGroup(ctx context.Context, slot *groupSlot) error {
 func (g *writeGroup) apply(tx *storage.Tx) {
 	for _, m := range g.members {
 		w := m.member.w
-		if err := m.writeTx(tx, w, applyPlainly); err != nil {
+		if err := m.writeTx(tx, w, applyAndComplete); err != nil {
 			m.member.err = fmt.Errorf("write %q in bucket %q: %w", w.Key.Key, w.Key.Bucket, err) // as the store would
 			continue
 		}

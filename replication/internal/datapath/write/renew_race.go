@@ -109,7 +109,7 @@ func (wp *Path) repeatRenewal(ctx context.Context, w *Operation, acks *ackSummar
 		}
 		return MayBeWritten(err)
 	}
-	return &followUp{req: w.req.repeated(), read: remote, apply: applyPlainly, finish: finish}, nil
+	return &followUp{req: w.req.repeated(), read: remote, apply: applyAndComplete, finish: finish}, nil
 }
 
 // lineageSize is the number of recent read-modify-writes that an updateLineage remembers, far more than a node

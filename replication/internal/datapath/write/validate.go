@@ -149,6 +149,13 @@ func (req *writeRequest) repeated() *writeRequest {
 	return &next
 }
 
+// withRequest returns a mutation of another request that has the other inputs of m.
+func (m *mutation) withRequest(req *writeRequest) mutation {
+	next := *m
+	next.req = req
+	return next
+}
+
 // checkRequest checks a write against the limits, and against the settings of its bucket and the cluster.
 func (wp *Path) checkRequest(w *Operation) error {
 	req := &w.req

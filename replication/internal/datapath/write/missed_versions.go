@@ -1,0 +1,279 @@
+package write
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/replication/internal/ballot"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
+)
+
+// This file makes a blind write replace the versions that its coordinator had missed, which happens after a failover:
+//
+//	client ──▶ B         A is down; B has missed value 1, which A and C store
+//	           B ──▶ C   B writes value 2 and replicates it
+//	           B ◀── C   ack: "I also store a version concurrent with yours"
+//	           B ──▶ C   B reads C's copy, writes value 2 again over both, and responds
+//
+// If W is a majority, consecutive write quorums intersect, so some ack reports the previous write. There are two ways to
+// replace it:
+//
+//   - A repeat replaces everything that was read, and does not depend on clocks. It is safe only while no other attempt
+//     can have been acknowledged, because what was read could otherwise include later writes.
+//   - replaceOlder replaces only what is dated before the write's first version, and is safe in any attempt at any time.
+//
+// Writes with a causal context do neither, because versions that their client has not seen are true conflicts.
+
+// maxOverwrites limits the follow-ups of a blind write, because two coordinators of one key could otherwise overwrite
+// each other indefinitely.
+const maxOverwrites = 3
+
+// replaceMissedVersions returns the follow-up for the versions that the acks of w have reported. w is the client's write
+// or its latest follow-up. If the follow-up fails, so does the client's write, whose retry then completes it.
+func (wp *Path) replaceMissedVersions(ctx context.Context, client, w *Operation, acks *ackSummary) (*followUp, error) {
+	// In an lww bucket older versions lose anyway, and the replay of an acknowledged write has nothing left to replace.
+	canRepeat := !w.mayBeReplaced(acks.local)
+	isReplay := !client.Outcome.effect.isApplied && !client.Outcome.mayHaveCopy
+	if !canRepeat && (isLWW(w.Bucket) || isReplay) {
+		return nil, nil
+	}
+
+	remote, err := wp.reads.ReadReplicas(ctx, &w.Route, acks.missedVersions)
+	if err != nil {
+		return nil, MayBeWritten(fmt.Errorf("read the versions that the write must replace: %w", err))
+	}
+	op := w.req.opID
+	canRepeat = canRepeat && !acks.local.object.IsReplaced(op, remote)
+	if !canRepeat && isLWW(w.Bucket) {
+		return nil, nil
+	}
+	wp.Counters.Overwrites.Add(1)
+
+	first, _ := acks.local.object.Find(op)
+	apply := func(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
+		if canRepeat {
+			if next, e, ok := client.tryRepeat(m, stored, first); ok {
+				return next, e, nil
+			}
+		}
+
+		// A clock that is ahead can date the write after its deadline, and so after later writes.
+		m = m.withRequest(&client.req)
+		before := min(m.req.firstStampIn(acks.local.object, remote, stored), client.copyDeadline())
+		next, err := m.replaceOlder(causal.Join(stored, m.read), before)
+		return next, effect{}, err
+	}
+
+	// The second write always finds the version of the first, which must not count as a previous value.
+	hadValue := slices.ContainsFunc(remote.Live(wp.ClusterTime.Time()), func(s causal.Sibling) bool { return !isSameWrite(s.Op, op) })
+	finish := func(receipt *request.Receipt, own request.Receipt, err error) error {
+		if err != nil {
+			return MayBeWritten(err)
+		}
+		own.Created = receipt.Created && !hadValue
+		own.WasAbsent = receipt.WasAbsent && !hadValue
+		*receipt = own
+		return nil
+	}
+	return &followUp{req: w.req.repeated(), read: causal.Join(acks.local.object, remote), apply: apply, finish: finish}, nil
+}
+
+// tryRepeat applies m, which repeats w, over everything that it has read. It reports false if that could undo a later
+// write, or if the repeat is rejected, for example by a quota. first is the version that the repeat follows.
+func (w *Operation) tryRepeat(m mutation, stored *causal.Object, first causal.Operation) (_ *causal.Object, _ effect, ok bool) {
+	if stored != nil && !m.read.Context.Includes(stored.Context) { // this node has stored a newer write since the read
+		return nil, effect{}, false
+	}
+	if m.isPastDeadline && w.canRepeatLate(causal.Join(stored, m.read), first, causal.StampOf(m.now)) {
+		m.isPastDeadline = false
+		m.nextDot = m.earliestDots(m.read)
+	}
+
+	next, e, err := m.apply(stored)
+	if err != nil || !e.isApplied {
+		return nil, effect{}, false
+	}
+
+	// Under another actor ID, reads could not distinguish the repeat from another coordinator's copy, which a pin would hide.
+	second, _ := next.Find(m.req.opID)
+	return next, e, next.Policy != causal.Siblings || second.Dot.Actor == first.Dot.Actor
+}
+
+// canRepeatLate reports whether the write needs a repeat over o, and may have one although its deadline has passed.
+func (w *Operation) canRepeatLate(o *causal.Object, first causal.Operation, now causal.Stamp) bool {
+	newest := o.MaxStamp()
+	switch {
+	case newest <= first.Stamp: // replaceOlder suffices
+		return false
+	case o.IsPinned(w.req.opID): // a retry may have been acknowledged
+		return false
+	case newest.Time().Compare(now.Time()) <= 0:
+		return newest < w.copyDeadline()
+	}
+
+	// A timestamp in the future says nothing about the order. The absence of a pin does, if quorums intersect. In an lww
+	// bucket one of the two writes is lost either way, and the missed one is far more likely to be the earlier.
+	p := &w.Placement
+	hasOnlyPrimaries := w.Params.Strict || len(p.State.Members) == len(p.Replicas)
+	wouldFindPin := hasOnlyPrimaries && w.Params.Quorum >= ballot.Majority(p.Replicas) && p.State.Format >= formatlevel.Pins
+	return wouldFindPin || isLWW(w.Bucket)
+}
+
+// copyDeadline returns the time from which the client or the forwarding node may have acknowledged another attempt.
+func (w *Operation) copyDeadline() causal.Stamp {
+	if w.Forwarded {
+		return w.req.forwardDeadline
+	}
+	return w.AttemptDeadline()
+}
+
+// earliestDots returns a dotSource whose timestamps are as low as o allows, so that a version which is created after the
+// deadline does not win against later writes.
+func (m *mutation) earliestDots(o *causal.Object) dotSource {
+	nextDot := m.nextDot
+	last := max(o.MaxStamp(), m.epoch.Floor())
+	return func(seen causal.Context) (causal.Dot, causal.Stamp, error) {
+		dot, _, err := nextDot(seen)
+		last = last.Next()
+		return dot, last, err
+	}
+}
+
+// applyAndComplete is mutation.apply, except that a retry which finds its blind write applied also replaces the older
+// versions that it finds. The earlier attempt may have failed before it could.
+func applyAndComplete(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
+	next, e, err := m.apply(stored)
+	followsAttempt := m.needsPin || m.prior != nil
+	if err != nil || e.isApplied || !followsAttempt || !m.req.isBlind() {
+		return next, e, err
+	}
+
+	next, err = m.replaceOlder(causal.Join(next, m.read), m.req.firstStampIn(stored, m.read, m.prior))
+	return next, e, err
+}
+
+// firstStampIn returns the timestamp of the write's earliest version that any of the copies records, or 0 if none does.
+func (req *writeRequest) firstStampIn(copies ...*causal.Object) causal.Stamp {
+	first := causal.Stamp(math.MaxUint64)
+	for _, o := range copies {
+		for _, record := range versionRecords(o) {
+			if isSameWrite(record.Op, req.opID) {
+				first = min(first, record.Stamp)
+			}
+		}
+	}
+	if first == math.MaxUint64 {
+		return 0
+	}
+	return first
+}
+
+// versionRecords returns all versions that o stores or remembers.
+func versionRecords(o *causal.Object) []causal.Operation {
+	if o == nil {
+		return nil
+	}
+	records := slices.DeleteFunc(slices.Concat(o.Ops, o.Pins), func(r causal.Operation) bool { return r.Dot == causal.Dot{} })
+	for _, s := range o.Siblings {
+		records = append(records, causal.Operation{Stamp: s.Stamp, Dot: s.Dot, Op: s.Op})
+	}
+	return records
+}
+
+// isSameWrite reports whether two IDs belong to one client's write; see writeRequest.repeated.
+func isSameWrite(a, b causal.OpID) bool { return bytes.Equal(a[1:], b[1:]) }
+
+// replaceOlder takes an object that has the write, and makes the write replace what is dated before the given time. It
+// returns o itself if there is nothing to replace.
+func (m *mutation) replaceOlder(o *causal.Object, before causal.Stamp) (*causal.Object, error) {
+	switch {
+	case before == 0, isLWW(m.bucket):
+		return o, nil
+	case hasDocuments(m.bucket):
+		return m.replaceOlderDocument(o, before)
+	}
+
+	older := olderSiblings(o, before)
+	if !slices.ContainsFunc(o.Live(m.now.UnixMilli()), func(s causal.Sibling) bool { return slices.Contains(older, s.Dot) }) {
+		return o, nil
+	}
+	dot, stamp, err := m.nextDot(o.Context)
+	if err != nil {
+		return nil, fmt.Errorf("create version: %w", err)
+	}
+
+	// Add a copy of the write that has seen the older siblings, as another coordinator would have created it. Reads show
+	// one of the copies, and whatever replaces one hides the other. If the write has been replaced, the copy has no value.
+	version := m.newVersion(&causal.Seen{Context: causal.NewContext(stamp, older...)})
+	version.Dot = dot
+	version.Stamp = before.Next()
+	own := slices.IndexFunc(o.Siblings, func(s causal.Sibling) bool { return isSameWrite(s.Op, m.req.opID) && !s.Tombstone })
+	if own >= 0 {
+		version.Op = o.Siblings[own].Op
+		version.Expiry = o.Siblings[own].Expiry
+	} else {
+		version.Tombstone = true
+		version.Value = nil
+	}
+	return o.Put(version), nil
+}
+
+// olderSiblings returns the dots of the siblings whose writes have all their known versions before the given time. To
+// replace one version of a write would also hide its later ones.
+func olderSiblings(o *causal.Object, before causal.Stamp) (older []causal.Dot) {
+	records := versionRecords(o)
+	var kept causal.Actor // a context that covered a later dot of this actor would also cover a sibling that must stay
+	for _, s := range o.Siblings {
+		if slices.ContainsFunc(records, func(r causal.Operation) bool { return r.Stamp >= before && isSameWrite(r.Op, s.Op) }) {
+			kept = s.Dot.Actor
+		} else if s.Dot.Actor != kept {
+			older = append(older, s.Dot)
+		}
+	}
+	return older
+}
+
+// replaceOlderDocument applies the write again if the document differs from it, and all other writes are older. A put
+// keeps the entries of unchanged fields, so an entry's own timestamp does not show whether the put has missed it.
+func (m *mutation) replaceOlderDocument(o *causal.Object, before causal.Stamp) (next *causal.Object, err error) {
+	req := m.req
+	if slices.ContainsFunc(o.Ops, func(r causal.Operation) bool { return r.Stamp >= before && !isSameWrite(r.Op, req.opID) }) {
+		return o, nil
+	}
+
+	// Compare as of the write, or a put that has expired since would return.
+	live := o.Live(min(m.now.UnixMilli(), before.Time().UnixMilli()))
+	if req.isDelete() && len(live) == 0 || !req.isDelete() && showsValue(live, req.value) {
+		return o, nil
+	}
+
+	again := *m
+	again.readAt = 0
+	again.nextDot = m.earliestDots(o)
+	if req.isDelete() {
+		next, _, err = again.putVersion(o, nil)
+		return next, err
+	}
+	return again.editDocument(o, live, nil)
+}
+
+// showsValue reports whether a document's entries are valid, and equal the given JSON apart from the order of fields.
+func showsValue(live []causal.Sibling, value []byte) bool {
+	decode := func(text []byte, into *any) bool {
+		decoder := json.NewDecoder(bytes.NewReader(text))
+		decoder.UseNumber()
+		return decoder.Decode(into) == nil
+	}
+
+	var got, want any
+	shown, err := document.Show(live)
+	return err == nil && len(live) > 0 && decode(shown, &got) && decode(value, &want) && reflect.DeepEqual(got, want)
+}
