@@ -110,4 +110,6 @@ const (
 	RestoreRecords = 6
 	// DocumentExpiry allows the bucket setting ttl_scope, and the expiry entries in its documents.
 	DocumentExpiry = 6
+	// CounterCheckpoints lets a counter record how far back its list of increments reaches.
+	CounterCheckpoints = 6
 )

@@ -28,7 +28,7 @@ func (s *Sibling) SetWriteTime(at int64) {
 }
 
 // HasWriteTime reports whether SetWriteTime was called for a document's entry.
-func (s *Sibling) HasWriteTime() bool { return len(s.Meta) > 0 }
+func (s *Sibling) HasWriteTime() bool { return len(s.Meta) > 0 && s.Meta[0].Name == "" }
 
 // WriteTime returns the time given to SetWriteTime, or otherwise that of the entry's timestamp.
 func (s *Sibling) WriteTime() int64 {

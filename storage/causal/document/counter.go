@@ -34,6 +34,9 @@ func (n *node) increment(w *Writer, by json.RawMessage) error {
 		e.sum = n.entries[prev].sum
 		e.ops = n.entries[prev].ops
 		e.inheritExpiry(&n.entries[prev], w)
+		if w.DatesIncrements {
+			e.advanceCheckpoints(&n.entries[prev], w.Now)
+		}
 		n.entries = slices.Delete(n.entries, prev, prev+1)
 	}
 	if w.Expiry != 0 {

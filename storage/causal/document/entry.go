@@ -41,7 +41,7 @@ type counterOp struct {
 }
 
 // maxOps is the number of recent increments that a counter remembers for deduplication. An older increment is counted
-// twice if a client retries it, or if a node that also applied it has been partitioned ever since.
+// twice if a node that also applied it has been partitioned ever since. For retries, see Document.RemembersSince.
 const maxOps = 256
 
 // shortOpID truncates an operation ID to 64 bits, which suffices among one counter's recent operations.

@@ -135,6 +135,8 @@ type Writer struct {
 
 	// ExpiresWhole applies Expiry to the document instead of its new entries. It requires format level 6.
 	ExpiresWhole bool
+	// DatesIncrements lets counters record how far back their history reaches. It requires format level 6.
+	DatesIncrements bool
 	// Grace is how long expired entries are kept, in case another replica has renewed them.
 	Grace time.Duration
 

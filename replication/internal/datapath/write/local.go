@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
@@ -125,7 +124,7 @@ func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoc
 	return mutation{
 		req: &w.req, bucket: w.Bucket, now: now, epoch: epoch, nextDot: nextDot, read: read, prior: w.Outcome.version,
 		quotaErr: admin.CheckQuota(wp.Store.Usage, w.Bucket), isPastDeadline: isPastDeadline || stamp >= w.AttemptDeadline(),
-		needsPin:   w.Outcome.mayHaveCopy && w.Placement.State.Format >= formatlevel.Pins,
+		mayHaveCopy: w.Outcome.mayHaveCopy, level: w.Placement.State.Format,
 		isFallback: !w.Placement.IsReplica, isFailover: w.Placement.PreferenceRank(wp.Self) != 0,
 	}
 }
@@ -272,13 +271,9 @@ func (q *quorumWrite) mutate(m mutation, stored *causal.Object, apply applyFunc)
 		return nil, err
 	}
 
-	next, q.local.effect, err = apply(m, stored)
+	next, q.local.effect, err = m.run(stored, apply)
 	if link := q.local.effect.copiedExpiry; err == nil && link != (lineageLink{}) {
 		q.writes.expiryLineage.add(link.dot, link.replaced)
-	}
-	if err == nil && m.needsPin {
-		next = next.Pin(m.req.opID, causal.StampOf(m.now))
-		next, err = m.hideIfOverwritten(next)
 	}
 
 	q.writes.countEviction(stored, next)

@@ -151,7 +151,7 @@ func (m *mutation) earliestDots(o *causal.Object) dotSource {
 // versions that it finds. The earlier attempt may have failed before it could.
 func applyAndComplete(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
 	next, e, err := m.apply(stored)
-	followsAttempt := m.needsPin || m.prior != nil
+	followsAttempt := m.mayHaveCopy || m.prior != nil
 	if err != nil || e.isApplied || !followsAttempt || !m.req.isBlind() {
 		return next, e, err
 	}

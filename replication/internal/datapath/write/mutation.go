@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/request"
@@ -24,6 +25,7 @@ type mutation struct {
 	req     *writeRequest
 	bucket  ring.Bucket
 	now     time.Time // the cluster time
+	level   int       // the cluster's format level
 	epoch   causal.Epoch
 	nextDot dotSource
 
@@ -35,7 +37,7 @@ type mutation struct {
 
 	quotaErr       error // set if the bucket is full
 	isPastDeadline bool
-	needsPin       bool // the caller pins the operation in the result
+	mayHaveCopy    bool // see Outcome
 	isFallback     bool // the current object is a hint
 	isFailover     bool // this node is not the key's first replica, which may have applied the write
 }
@@ -49,6 +51,22 @@ type effect struct {
 	seen             *causal.Seen // the client's causal context, with any duplicates of what it covers
 	copiedExpiry     lineageLink  // set if a put has kept the expiry of the value that it replaced
 }
+
+// applyFunc computes a key's next object under the key lock, usually by means of m.
+type applyFunc func(m mutation, stored *causal.Object) (*causal.Object, effect, error)
+
+// run returns the object to store: the result of apply, with the operation pinned if the write may have another copy.
+func (m *mutation) run(stored *causal.Object, apply applyFunc) (*causal.Object, effect, error) {
+	next, e, err := apply(*m, stored)
+	if err != nil || !m.needsPin() {
+		return next, e, err
+	}
+
+	next, err = m.hideIfOverwritten(next.Pin(m.req.opID, causal.StampOf(m.now)))
+	return next, e, err
+}
+
+func (m *mutation) needsPin() bool { return m.mayHaveCopy && m.level >= formatlevel.Pins }
 
 // apply applies the write to the stored object. It is idempotent: if any copy has the write's operation ID, it creates
 // no version and does not evaluate the preconditions again.
@@ -200,12 +218,15 @@ func (m *mutation) editDocument(current *causal.Object, live []causal.Sibling, s
 	if req.isCountedIn(live) {
 		return current, nil
 	}
+	if err := m.checkCounterHistory(current, live); err != nil {
+		return nil, err
+	}
 
 	nextDot := m.nextDot
 	observed := m.observedContext(seen)
 	writer := &document.Writer{
 		Op: req.opID, Now: m.now.UnixMilli(), Expiry: req.expiry,
-		ExpiresWhole: m.bucket.TTLScope == ring.TTLScopeDocument, Grace: expiredEntryGrace,
+		ExpiresWhole: m.bucket.TTLScope == ring.TTLScopeDocument, Grace: expiredEntryGrace, DatesIncrements: m.level >= formatlevel.CounterCheckpoints,
 		Mint: func() (causal.Dot, causal.Stamp, error) { return nextDot(observed) },
 	}
 	if seen != nil {

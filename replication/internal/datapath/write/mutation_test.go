@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/request"
@@ -133,6 +134,35 @@ func TestMutation_ProposeRepeatsVerdict(t *testing.T) {
 
 		if !errors.Is(p.verdict, step.verdict) || liveValue(current) != step.want {
 			t.Errorf("step %d: the value is %q with the verdict %v; want %q and %v", i, liveValue(current), p.verdict, step.want, step.verdict)
+		}
+	}
+}
+
+// A write that may have another copy pins its operation, or in a register its outcome, if the format level has pins.
+func TestMutation_Pins(t *testing.T) {
+	for name, tc := range map[string]struct {
+		mayHaveCopy bool
+		level       int
+		want        bool
+	}{
+		"first attempt": {false, formatlevel.Pins, false},
+		"retry":         {true, formatlevel.Pins, true},
+		"older level":   {true, formatlevel.Pins - 1, false},
+	} {
+		var h keyHistory
+		m := h.mutationOf(datapath.OpPut, "v", request.WriteOptions{})
+		m.mayHaveCopy = tc.mayHaveCopy
+		m.level = tc.level
+
+		plain, _, err := m.run(nil, applyAndComplete)
+		must.Do(t, err)
+		accepted := must.Get(m.proposedObject(&proposal{}, causal.StampOf(mutationTime)))(t)
+		rejected := must.Get(m.proposedObject(&proposal{verdict: request.ErrPrecondition}, causal.StampOf(mutationTime)))(t)
+
+		op := m.req.opID
+		got := []bool{plain.IsPinned(op), accepted.IsPinned(op), rejected.IsPinned(rejectionOf(op))}
+		if slices.Contains(got, !tc.want) || rejected.IsPinned(op) {
+			t.Errorf("%s: a put, a proposal and a rejection are pinned: %v, want %v", name, got, tc.want)
 		}
 	}
 }

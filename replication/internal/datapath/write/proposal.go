@@ -71,6 +71,19 @@ func (m *mutation) recordOutcome(register *causal.RegisterState, op causal.OpID)
 	return register.RecordWithCutoff(causal.Outcome{Start: m.req.start, Op: op}, m.now, m.historyCutoff)
 }
 
+// proposedObject returns the object that proposes p under the ballot b, with the write's outcome pinned if the write may
+// have another copy.
+func (m *mutation) proposedObject(p *proposal, b causal.Stamp) (*causal.Object, error) {
+	next, err := p.toObject(b, m.bucket.Generation, m.nextDot)
+	switch {
+	case err != nil, !m.needsPin():
+		return next, err
+	case p.verdict != nil:
+		return next.Pin(rejectionOf(m.req.opID), b), nil
+	}
+	return next.Pin(m.req.opID, b), nil
+}
+
 // toObject returns the object that proposes p under the ballot b.
 func (p *proposal) toObject(b causal.Stamp, generation uint64, nextDot dotSource) (*causal.Object, error) {
 	// An absent key needs a tombstone to carry the ballot.

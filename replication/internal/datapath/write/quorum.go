@@ -55,9 +55,6 @@ func (q *quorumWrite) Store(ctx context.Context, w *Operation) error {
 	return q.storeVersion(ctx, w, applyAndComplete)
 }
 
-// applyFunc computes a key's next object under the key lock, usually by means of m.
-type applyFunc func(m mutation, stored *causal.Object) (*causal.Object, effect, error)
-
 // storeVersion stores the result of apply, and records it in the write's outcome.
 func (q *quorumWrite) storeVersion(ctx context.Context, w *Operation, apply applyFunc) error {
 	if q.noop != nil {

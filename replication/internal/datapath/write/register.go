@@ -251,16 +251,7 @@ func (r *registerWrite) applyWrite(w *Operation, current *causal.Object, nextDot
 		return p, nil, err
 	}
 
-	b := r.proposer.Ballot().Stamp
-	next, err := p.toObject(b, w.Bucket.Generation, nextDot)
-	switch {
-	case err != nil:
-	case m.needsPin && p.verdict == nil:
-		next = next.Pin(w.req.opID, b)
-	case m.needsPin:
-		next = next.Pin(rejectionOf(w.req.opID), b)
-	}
-
+	next, err := m.proposedObject(&p, r.proposer.Ballot().Stamp)
 	r.writes.countEviction(current, next)
 	return p, next, err
 }

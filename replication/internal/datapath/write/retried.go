@@ -9,6 +9,7 @@ import (
 
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -106,7 +107,7 @@ func (m *mutation) checkSuccessors(copies ...*causal.Object) (isSkipped bool, er
 
 	// A write that a document has never had may be stored on an unreachable node, and no pin hides that copy.
 	start := causal.StampOf(req.start.Time().Add(-startMargin))
-	if m.needsPin && hasDocuments(m.bucket) && copies[0].RemembersSince(start) {
+	if m.needsPin() && hasDocuments(m.bucket) && copies[0].RemembersSince(start) {
 		isOverwritten = false
 	}
 
@@ -151,11 +152,31 @@ func opIDOf(later request.Successor) (op causal.OpID) {
 	return op
 }
 
+// checkCounterHistory rejects an increment that the document does not list, if an earlier attempt may have been counted
+// and forgotten since.
+func (m *mutation) checkCounterHistory(current *causal.Object, live []causal.Sibling) error {
+	req := m.req
+	isIncrement := req.update != nil && len(req.update.Inc) > 0
+	if !isIncrement || !m.mayHaveCopy || current == nil {
+		return nil
+	}
+
+	since := req.start.Time().Add(-startMargin - req.startError)
+	if current.RemembersSince(causal.StampOf(since)) {
+		return nil
+	}
+	if d, err := document.Of(live); err == nil && !d.RemembersSince(req.update, since.UnixMilli()) { // the edit reports err
+		return fmt.Errorf("%w: the increment of %q in bucket %q may have been applied, but the counter has had too many increments since its first attempt to know; it was not applied again",
+			request.ErrWriteConflict, req.key.Key, req.key.Bucket)
+	}
+	return nil
+}
+
 // isRetryOfSibling reports whether an earlier attempt's version is still a sibling, although concurrent writes have
 // evicted its record, which the retry's pin restores. A conditional write needs that record to learn whether it has won.
 func (m *mutation) isRetryOfSibling(o *causal.Object) bool {
 	hasSiblings := o != nil && o.Policy == causal.Siblings
-	return m.needsPin && hasSiblings && !m.req.isConditional() && m.req.hasVersionIn(o.Siblings)
+	return m.needsPin() && hasSiblings && !m.req.isConditional() && m.req.hasVersionIn(o.Siblings)
 }
 
 func (req *writeRequest) hasVersionIn(siblings []causal.Sibling) bool {
