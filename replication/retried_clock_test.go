@@ -77,3 +77,28 @@ func TestStepBack_FirstAttemptReadsFirst(t *testing.T) {
 		p[2].expectValues(t, key, laterValue)
 	})
 }
+
+// A node that has just resumed rejects a write that may have waited in its socket buffer, unless the attempt's deadline
+// shows that its client is still waiting.
+func TestRetried_ResumedNodeAcceptsTimelyAttempt(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		put := func(o request.WriteOptions) error {
+			_, err := n.Put(request.WithConnection(t.Context(), func() bool { return false }), "default", "k", nil, o)
+			return err
+		}
+
+		sentBefore := n.attemptWithin(time.Second)
+		const pause = 5 * time.Second
+		n.machine.Clock.Suspended.Store(int64(pause))
+		n.setClockOffset(pause)
+
+		if err := put(request.WriteOptions{}); !errors.Is(err, request.ErrNotReady) {
+			t.Errorf("the put without a deadline returned %v, want %v", err, request.ErrNotReady)
+		}
+		if err := put(sentBefore); !errors.Is(err, request.ErrAttemptExpired) {
+			t.Errorf("the attempt from before the pause returned %v, want an expiry", err)
+		}
+		must.Do(t, put(n.attemptWithin(time.Second)))
+	})
+}

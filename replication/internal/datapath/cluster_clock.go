@@ -66,9 +66,11 @@ type Deadline struct {
 }
 
 // NewDeadline returns the deadline of a write that has just been received. After a process pause, the write may have
-// been waiting in the socket buffer while its client gave up, so the pause is deducted from the timeout.
-func (t *ClusterClock) NewDeadline(ctx context.Context, timeout time.Duration) (Deadline, error) {
-	if paused := t.Pauses.PauseDuration(t.clock.Now()); paused > 0 && request.HasConnection(ctx) {
+// been waiting in the socket buffer while its client gave up, so the pause is deducted from the timeout. An attempt
+// with its own deadline is exempt: a pause is detected only if the clock has advanced, so that deadline shows whether the
+// attempt is late.
+func (t *ClusterClock) NewDeadline(ctx context.Context, timeout time.Duration, attempt request.Attempt) (Deadline, error) {
+	if paused := t.Pauses.PauseDuration(t.clock.Now()); paused > 0 && request.HasConnection(ctx) && attempt.Deadline == 0 {
 		if timeout -= paused; timeout <= 0 {
 			return Deadline{}, fmt.Errorf("%w: node was paused for %v, so the write may have timed out before it was read; retry",
 				request.ErrNotReady, paused.Round(time.Millisecond))

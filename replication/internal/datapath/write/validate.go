@@ -225,7 +225,7 @@ func (req *writeRequest) requireLWW(bucket ring.Bucket, operation string) error 
 }
 
 func (wp *Path) setDeadline(ctx context.Context, w *Operation) (err error) {
-	w.req.deadline, err = wp.ClusterTime.NewDeadline(ctx, w.Params.Timeout)
+	w.req.deadline, err = wp.ClusterTime.NewDeadline(ctx, w.Params.Timeout, w.req.options.Attempt)
 	return err
 }
 
