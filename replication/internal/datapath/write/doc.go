@@ -11,8 +11,11 @@
 //
 // The plan and the computation of the next object (mutation.go, proposal.go) are pure. The protocols share their I/O:
 // the first phase (prepare_round.go), the local commit (local.go) and the fan-out to the replicas (round.go).
+// missed_versions.go makes a put replace what its coordinator had missed.
 // retried.go has the rules for a write of which several copies may exist, and unit.go lets plain puts share
 // their messages. quorum_group.go and register_group.go let the writes of a contended key share a commit.
+//
+// The tests that need a cluster are in package replication, because each further test binary with Pebble takes seconds to link.
 //
 // Tests that need a cluster are in package replication, because each test binary that links Pebble costs seconds.
 package write

@@ -16,7 +16,7 @@ import (
 func (w *Operation) ForwardHeader() message.Forward {
 	req, o := &w.req, &w.req.options
 	header := message.Forward{
-		Op: req.op, Bucket: req.key.Bucket, Key: []byte(req.key.Key), OpID: req.clientOpID, IsRepeatable: req.isRepeatable, Trace: o.Trace,
+		Op: req.op, Bucket: req.key.Bucket, Key: []byte(req.key.Key), OpID: req.clientOpID, IsRepeatable: req.needsDuplicateCheck, Trace: o.Trace,
 		Successors: o.Attempt.Successors,
 		Write: &message.WriteOptions{
 			W: o.W, Strict: o.Strict, Unsynced: o.Unsynced, Context: o.Context, IfMatch: o.IfMatch, IfNoneMatch: o.IfNoneMatch,
@@ -27,7 +27,7 @@ func (w *Operation) ForwardHeader() message.Forward {
 		header.Start = req.start
 	}
 	if w.Plan.Protocol == ProtocolRegister {
-		header.IsRetry = req.isRetry
+		header.IsRetry = req.needsOutcomeRecord
 		header.Generation = w.Bucket.Generation
 	}
 

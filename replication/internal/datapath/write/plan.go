@@ -75,11 +75,11 @@ func newPlan(req *writeRequest, in *planInput) (Plan, error) {
 	plan.StaysOnOverload = hasBallot
 	plan.ToleratesLateCopy = hasBallot && (plan.params.Strict || !isLWW(in.bucket))
 	plan.NeedsPinAfterFailover = !plan.ToleratesLateCopy || !isLWW(in.bucket)
-	plan.isDatedByRead = req.isRepeatable && !hasBallot && plan.ReadsFirst()
+	plan.isDatedByRead = req.needsDuplicateCheck && !hasBallot && plan.ReadsFirst()
 
 	// Even if only its coordinator stored a late copy, that would win by its timestamp or replace the later versions
 	// there. And a removal would miss what it is meant to remove. The write needs as many nodes anyway.
-	mayUndoWrites := req.isRepeatable && (isLWW(in.bucket) || req.isBlind())
+	mayUndoWrites := req.needsDuplicateCheck && (isLWW(in.bucket) || req.isBlind())
 	plan.failsWithoutMajority = (mayUndoWrites || plan.read == readRequired) && plan.params.Quorum > in.replicas/2
 	return plan, nil
 }
@@ -124,7 +124,7 @@ func selectProtocol(req *writeRequest, in *planInput) (Plan, error) {
 	}
 
 	// A stale copy may lack both an earlier attempt of the write and the writes that have replaced it.
-	mayBeCompleted := req.isRepeatable && hasMajority
+	mayBeCompleted := req.needsDuplicateCheck && hasMajority
 	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted || hasMajority && reusesEntries(req, in.bucket)
 	if plan.read == noRead && plan.needsCurrentCopy {
 		plan.read = readUnlessLeased

@@ -55,10 +55,10 @@ func TestPlan_MatchesManual(t *testing.T) {
 
 	kinds := map[string][]planCase{
 		"A put, or a delete with a causal context": {
-			{req: writeRequest{op: datapath.OpPut}}, {writeRequest{op: datapath.OpPut, isRepeatable: true}, local},
+			{req: writeRequest{op: datapath.OpPut}}, {writeRequest{op: datapath.OpPut, needsDuplicateCheck: true}, local},
 			{req: writeRequest{op: datapath.OpDelete, clientContext: &causal.Seen{}}},
 		},
-		"The same with an `Idempotency-Key`, except a first attempt with a deadline": {{req: writeRequest{op: datapath.OpPut, isRepeatable: true}}},
+		"The same with an `Idempotency-Key`, except a first attempt with a deadline": {{req: writeRequest{op: datapath.OpPut, needsDuplicateCheck: true}}},
 		"A put or an empty update in a `merge` bucket": {
 			{writeRequest{op: datapath.OpPut}, documents},
 			{writeRequest{op: datapath.OpMerge, update: &document.Update{}}, documents},
@@ -114,8 +114,8 @@ func TestPlan_BelowBallots(t *testing.T) {
 func TestPlan_RetryRules(t *testing.T) {
 	type rules struct{ stays, toleratesLateCopy, needsPin, failsWithoutMajority, isDatedByRead bool }
 	put := writeRequest{op: datapath.OpPut}
-	retry := writeRequest{op: datapath.OpPut, isRepeatable: true}
-	retryWithContext := writeRequest{op: datapath.OpPut, isRepeatable: true, clientContext: &causal.Seen{}}
+	retry := writeRequest{op: datapath.OpPut, needsDuplicateCheck: true}
+	retryWithContext := writeRequest{op: datapath.OpPut, needsDuplicateCheck: true, clientContext: &causal.Seen{}}
 	create := writeRequest{op: datapath.OpPut, options: request.WriteOptions{IfNoneMatch: "*"}}
 	sloppyCreate := writeRequest{op: datapath.OpPut, options: request.WriteOptions{IfNoneMatch: "*", Strict: request.Off}}
 	siblings := ring.Bucket{}

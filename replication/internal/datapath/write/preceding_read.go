@@ -109,7 +109,7 @@ func (w *Operation) isNoop(read *causal.Object, responses request.Answers) bool 
 	// And a write that may be repeated or has failed over must record its operation, or its other copy would remove a
 	// later value.
 	mayExist := read != nil || isLWW(w.Bucket) && responses.Got < len(w.Placement.State.Members)
-	return !mayExist && !req.isRepeatable && !w.Outcome.mayHaveCopy
+	return !mayExist && !req.needsDuplicateCheck && !w.Outcome.mayHaveCopy
 }
 
 // fetchSeenVersions reads from more nodes before an update of a JSON CRDT, if the client's causal context covers

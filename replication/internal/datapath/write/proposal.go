@@ -123,7 +123,7 @@ func (req *writeRequest) isRememberedBy(register *causal.RegisterState, now time
 	start := req.start.Time().Add(-startMargin)
 
 	// Eviction by age allows for clock jumps, but a full history cannot, so the retry has to.
-	if req.isRetry && register.MayHaveOverflowed(causal.StampOf(start.Add(-req.startError))) {
+	if req.needsOutcomeRecord && register.MayHaveOverflowed(causal.StampOf(start.Add(-req.startError))) {
 		return false
 	}
 	return register.Remembers(causal.StampOf(start), now)
@@ -132,7 +132,7 @@ func (req *writeRequest) isRememberedBy(register *causal.RegisterState, now time
 // mayApplyLater reports whether another attempt of a rejected write could find its condition true, unless the rejection
 // is recorded. An ETag that has been replaced never matches again, but a retry need not repeat the first condition.
 func (req *writeRequest) mayApplyLater(verdict error) bool {
-	return req.isRetry || req.options.IfMatch == "" || req.options.IfMatch == "*" || errors.Is(verdict, errExpiryChanged)
+	return req.needsOutcomeRecord || req.options.IfMatch == "" || req.options.IfMatch == "*" || errors.Is(verdict, errExpiryChanged)
 }
 
 // rejectionOf returns the ID under which a register's history records that an operation was rejected.

@@ -28,12 +28,17 @@ type writeRequest struct {
 	clientContext *causal.Seen     // the client's causal context; if nil, the write replaces all of the coordinator's versions
 	atCoordinator bool             // see replication.AtCoordinator
 
-	clientOpID   string        // the operation ID (idempotency key) as the client sees it
-	opID         causal.OpID   // the operation ID as it is stored with the version, so that a retry is recognized
-	isRepeatable bool          // the client may have sent the write elsewhere too, where it may have been completed long ago
-	isRetry      bool          // another copy of the write may exist, whose condition need not be the same
-	start        causal.Stamp  // the cluster time at which the first attempt was received; all coordinators of a register agree on it
-	startError   time.Duration // how much too late start may be, because the cluster time has jumped since the first attempt
+	clientOpID string        // the operation ID (idempotency key) as the client sees it
+	opID       causal.OpID   // the operation ID as it is stored with the version, so that a retry is recognized
+	start      causal.Stamp  // the cluster time at which the first attempt was received; all coordinators of a register agree on it
+	startError time.Duration // how much too late start may be, because the cluster time has jumped since the first attempt
+
+	// needsDuplicateCheck makes the write look for its operation in a quorum, and record it even if it changes nothing,
+	// because its client may have completed it elsewhere.
+	needsDuplicateCheck bool
+	// needsOutcomeRecord makes a register record any rejection of the write, and reject it if that record may have been
+	// evicted, because another copy may exist whose condition need not be the same.
+	needsOutcomeRecord bool
 
 	deadline        datapath.Deadline // when the client gives up; no node may create the version after that
 	forwardDeadline causal.Stamp      // for a forwarded write, when the forwarding node stops waiting for us

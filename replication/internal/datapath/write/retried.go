@@ -189,6 +189,6 @@ func (w *Operation) mayBeReplaced(local *localWrite) bool {
 	if local.effect.isApplied {
 		return false
 	}
-	mayBeAcknowledged := w.req.isRepeatable && !w.Outcome.effect.isApplied
+	mayBeAcknowledged := w.req.needsDuplicateCheck && !w.Outcome.effect.isApplied
 	return mayBeAcknowledged || w.req.isBlind() && !w.req.hasVersionIn(local.object.Siblings)
 }

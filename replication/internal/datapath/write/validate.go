@@ -27,10 +27,7 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 		Route: placement.Route{Op: op, Key: key, Trace: o.Trace, Slot: slot},
 		req: writeRequest{
 			op: op, key: key, options: o, value: value, meta: sortedMeta(o.Meta), atCoordinator: placement.IsAtCoordinator(ctx),
-			isRepeatable: o.OpID != "" && op != datapath.OpUpdate,
-			isRetry:      o.RetryAge > 0 || request.HasDerivedCondition(ctx) || len(o.Attempt.Successors) > 0,
 		},
-		Outcome: Outcome{mayHaveCopy: o.RetryAge > 0},
 	}
 
 	// Auto-create the bucket only after the checks, so that an invalid request does not create one.
@@ -52,17 +49,28 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 		return nil, err
 	}
 	req.assignOpID(w.Placement.State, wp.Rand)
+	wp.setRetryState(ctx, w)
+	return w, w.updatePlan()
+}
+
+// setRetryState derives from a client's request what its other attempts require of this one. BeginForwarded takes the
+// same fields from the node that has received the request.
+func (wp *Path) setRetryState(ctx context.Context, w *Operation) {
+	req, o := &w.req, &w.req.options
+	followsAttempt := o.RetryAge > 0
+
 	req.start = causal.StampOf(wp.ClusterTime.Now().Add(-max(o.RetryAge, 0) - o.Attempt.Delay))
-	if o.RetryAge > 0 {
+	if followsAttempt {
 		req.startError = wp.ClusterTime.RecentJump()
 	}
 
 	// No retry precedes the deadline of a first attempt, which therefore need not look for one.
-	isTimelyFirstAttempt := o.Attempt.Deadline != 0 && o.RetryAge <= 0 && !wp.ClusterTime.MayHaveRevivedDeadlines()
-	if isTimelyFirstAttempt && !actsOnCurrentValue(req) {
-		req.isRepeatable = false
-	}
-	return w, w.updatePlan()
+	hasClientID := o.OpID != "" && req.op != datapath.OpUpdate
+	isTimelyFirstAttempt := o.Attempt.Deadline != 0 && !followsAttempt && !wp.ClusterTime.MayHaveRevivedDeadlines()
+	req.needsDuplicateCheck = hasClientID && (!isTimelyFirstAttempt || actsOnCurrentValue(req))
+
+	req.needsOutcomeRecord = followsAttempt || request.HasDerivedCondition(ctx) || len(o.Attempt.Successors) > 0
+	w.Outcome.mayHaveCopy = followsAttempt
 }
 
 // BeginForwarded is Begin for a write that another node has forwarded; see Operation.ForwardHeader.
@@ -83,8 +91,8 @@ func (wp *Path) BeginForwarded(ctx context.Context, slot *datapath.Slot, header 
 	req := &w.req
 	req.expiry = header.Write.Expiry
 	req.start = cmp.Or(header.Start, req.start)
-	req.isRepeatable = header.IsRepeatable
-	req.isRetry = header.IsRetry
+	req.needsDuplicateCheck = header.IsRepeatable
+	req.needsOutcomeRecord = header.IsRetry
 	w.Forwarded = true
 	w.Outcome.mayHaveCopy = header.MayHaveCopy
 	w.Outcome.AdoptVersion(version, created)
@@ -116,7 +124,7 @@ func (wp *Path) BeginBatch(ctx context.Context, slot *datapath.Slot, key storage
 func (w *Operation) BatchResult(old, next *request.Sibling, deadline datapath.Deadline) *Operation {
 	req := &writeRequest{
 		op: datapath.OpDelete, key: w.Key, options: request.WriteOptions{IfNoneMatch: "*"},
-		clientOpID: w.req.clientOpID, opID: w.req.opID, isRepeatable: true, start: w.req.start, deadline: deadline,
+		clientOpID: w.req.clientOpID, opID: w.req.opID, needsDuplicateCheck: true, start: w.req.start, deadline: deadline,
 	}
 	if old != nil { // without siblings, a key's ETag is the ID of its only version
 		req.options = request.WriteOptions{IfMatch: old.ID, IfExpires: &old.Expires}
