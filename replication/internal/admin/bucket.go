@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/hengedb/henge/replication/internal/consensus"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -33,7 +34,7 @@ func (op *Operator) Bucket(name string) (ring.Bucket, error) {
 	}
 	b, ok := state.Bucket(name)
 	if !ok {
-		return ring.Bucket{}, NoBucketError(name)
+		return ring.Bucket{}, datapath.NoBucketError(name)
 	}
 	return b, nil
 }
@@ -67,7 +68,7 @@ func (op *Operator) CreateBucket(ctx context.Context, b ring.Bucket) (ring.Bucke
 		case existing.Policy != b.Policy:
 			return nil, policyMismatchError(existing, b.Policy)
 		}
-		return nil, fmt.Errorf("%w: %s has different properties; change them with \"henge bucket set %s\"", request.ErrBucketExists, DescribeBucket(existing), b.Name)
+		return nil, fmt.Errorf("%w: %s has different properties; change them with \"henge bucket set %s\"", request.ErrBucketExists, datapath.DescribeBucket(existing), b.Name)
 	})
 }
 
@@ -77,7 +78,7 @@ func (op *Operator) SetBucket(ctx context.Context, name string, change func(ring
 	return op.editBucket(ctx, name, func(state *ring.State) (*ring.State, error) {
 		existing, exists := state.Bucket(name)
 		if !exists {
-			return nil, NoBucketError(name)
+			return nil, datapath.NoBucketError(name)
 		}
 		b, err := change(existing)
 		switch {
@@ -115,12 +116,12 @@ func (op *Operator) DropBucket(ctx context.Context, name string, generation uint
 
 func policyMismatchError(existing ring.Bucket, policy string) error {
 	return fmt.Errorf("%w: %s has policy %s, which cannot be changed; create another bucket for %q",
-		request.ErrBucketExists, DescribeBucket(existing), existing.Policy, policy)
+		request.ErrBucketExists, datapath.DescribeBucket(existing), existing.Policy, policy)
 }
 
 func linearizableMismatchError(existing ring.Bucket) error {
 	return fmt.Errorf("%w: %s has linearizable=%t, which cannot be changed; create another bucket",
-		request.ErrBucketExists, DescribeBucket(existing), existing.Linearizable)
+		request.ErrBucketExists, datapath.DescribeBucket(existing), existing.Linearizable)
 }
 
 func (op *Operator) editBucket(ctx context.Context, name string, edit consensus.Edit) (ring.Bucket, error) {
@@ -137,7 +138,7 @@ func (op *Operator) editBucket(ctx context.Context, name string, edit consensus.
 	}
 	b, ok := state.Bucket(name)
 	if !ok {
-		return ring.Bucket{}, NoBucketError(name) // the bucket was dropped concurrently with our edit
+		return ring.Bucket{}, datapath.NoBucketError(name) // the bucket was dropped concurrently with our edit
 	}
 
 	hasNewTTL := b.TTLMillis != 0 && old.TTLMillis == 0
@@ -145,17 +146,4 @@ func (op *Operator) editBucket(ctx context.Context, name string, edit consensus.
 		op.opts.Logger.Warn("default TTL applies to each field separately; set ttl_scope to document to expire whole documents", slog.String("bucket", name))
 	}
 	return b, nil
-}
-
-// NoBucketError returns a request.ErrNoBucket that explains how to create the bucket.
-func NoBucketError(name string) error {
-	return fmt.Errorf("%w: %q; create it with \"henge bucket create %s\", or PUT /v1/buckets/%s", request.ErrNoBucket, name, name, name)
-}
-
-// DescribeBucket formats a bucket's name and owner for an error message.
-func DescribeBucket(b ring.Bucket) string {
-	if b.Owner == "" {
-		return fmt.Sprintf("bucket %q", b.Name)
-	}
-	return fmt.Sprintf("bucket %q (owner %s)", b.Name, b.Owner)
 }

@@ -2,13 +2,12 @@ package admin
 
 import (
 	"cmp"
-	"fmt"
 	"log/slog"
 	"maps"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/background"
-	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
@@ -22,17 +21,10 @@ const (
 	fullBucketLogInterval = 10 * time.Minute
 )
 
-// CheckQuota returns request.ErrQuotaExceeded if a bucket has reached its quota. It sends no message.
-func CheckQuota(usage *storage.Usage, b ring.Bucket) error {
-	if b.QuotaBytes == 0 || usage.MinClusterBytes(storage.BucketID{Name: b.Name, Generation: b.Generation}) < b.QuotaBytes {
-		return nil
-	}
-	return fmt.Errorf("%w: %s has reached its quota of %s; delete keys, or raise it with \"henge bucket set %s --quota SIZE\"",
-		request.ErrQuotaExceeded, DescribeBucket(b), request.Size(b.QuotaBytes), b.Name)
+// CheckQuota is datapath.CheckQuota for this node's store.
+func (op *Operator) CheckQuota(b ring.Bucket) error {
+	return datapath.CheckQuota(op.opts.Store.Usage, b)
 }
-
-// CheckQuota is like the function CheckQuota, for this node's store.
-func (op *Operator) CheckQuota(b ring.Bucket) error { return CheckQuota(op.opts.Store.Usage, b) }
 
 func bucketsWithQuota(state *ring.State) map[storage.BucketID]bool {
 	limited := map[storage.BucketID]bool{}

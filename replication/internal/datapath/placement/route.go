@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
@@ -41,7 +40,7 @@ func LookupBucket(state *ring.State, name string, generation uint64) (ring.Bucke
 	case generation != 0 && b.Generation != generation:
 		return ring.Bucket{}, fmt.Errorf("%w: bucket %q was dropped", request.ErrNoBucket, name)
 	case b.Generation == 0 && !state.Settings.AutoBuckets:
-		return ring.Bucket{}, admin.NoBucketError(name)
+		return ring.Bucket{}, datapath.NoBucketError(name)
 	}
 	return b, nil
 }

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
@@ -123,7 +122,7 @@ func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoc
 
 	return mutation{
 		req: &w.req, bucket: w.Bucket, now: now, epoch: epoch, nextDot: nextDot, read: read, prior: w.Outcome.version,
-		quotaErr: admin.CheckQuota(wp.Store.Usage, w.Bucket), isPastDeadline: isPastDeadline || stamp >= w.AttemptDeadline(),
+		quotaErr: datapath.CheckQuota(wp.Store.Usage, w.Bucket), isPastDeadline: isPastDeadline || stamp >= w.AttemptDeadline(),
 		mayHaveCopy: w.Outcome.mayHaveCopy, level: w.Placement.State.Format,
 		isFallback: !w.Placement.IsReplica, isFailover: w.Placement.PreferenceRank(wp.Self) != 0,
 	}

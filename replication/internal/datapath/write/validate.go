@@ -7,7 +7,6 @@ import (
 	"log/slog"
 
 	"github.com/hengedb/henge/internal/opid"
-	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/datapath/read"
@@ -303,7 +302,7 @@ func (req *writeRequest) parseContext(state *ring.State, bucket ring.Bucket) err
 	if req.options.Context == "" {
 		if bucket.RequireContext && req.op == datapath.OpPut && req.options.IfNoneMatch != "*" {
 			return fmt.Errorf("%w: %s requires a causal context from a read with every put, or If-None-Match: * for a new key",
-				request.ErrContextRequired, admin.DescribeBucket(bucket))
+				request.ErrContextRequired, datapath.DescribeBucket(bucket))
 		}
 		return nil
 	}

@@ -1,0 +1,33 @@
+package datapath
+
+import (
+	"fmt"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// This file has the errors about a bucket that both requests and administrative commands return.
+
+// NoBucketError returns a request.ErrNoBucket that explains how to create the bucket.
+func NoBucketError(name string) error {
+	return fmt.Errorf("%w: %q; create it with \"henge bucket create %s\", or PUT /v1/buckets/%s", request.ErrNoBucket, name, name, name)
+}
+
+// DescribeBucket formats a bucket's name and owner for an error message.
+func DescribeBucket(b ring.Bucket) string {
+	if b.Owner == "" {
+		return fmt.Sprintf("bucket %q", b.Name)
+	}
+	return fmt.Sprintf("bucket %q (owner %s)", b.Name, b.Owner)
+}
+
+// CheckQuota returns request.ErrQuotaExceeded if a bucket has reached its quota. It sends no message.
+func CheckQuota(usage *storage.Usage, b ring.Bucket) error {
+	if b.QuotaBytes == 0 || usage.MinClusterBytes(storage.BucketID{Name: b.Name, Generation: b.Generation}) < b.QuotaBytes {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has reached its quota of %s; delete keys, or raise it with \"henge bucket set %s --quota SIZE\"",
+		request.ErrQuotaExceeded, DescribeBucket(b), request.Size(b.QuotaBytes), b.Name)
+}
