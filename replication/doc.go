@@ -35,10 +35,10 @@
 // Package handoff delivers both kinds.
 //
 // A forwarded put can be delayed on a broken connection, and arrive after another coordinator has completed it. Unless
-// its deadline has passed, it is then applied a second time. With a causal context, the two versions are duplicates and
-// reads return only one. Without a context, the late version replaces whatever its coordinator stores by then, which
-// may be a newer write. To avoid duplicates where it can, a node that forwards a write that it has already stored sends
-// its version along.
+// its deadline has passed or it finds the other attempt's pin, it is then applied a second time, and reads return only
+// one of the two versions. The put is acknowledged only after that deadline, so the second version undoes no later write;
+// see "Retried writes" in docs/protocol.md. To avoid duplicates where it can, a node that forwards a write that it has
+// already stored sends its version along.
 //
 // # Layout changes
 //
