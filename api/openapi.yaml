@@ -2252,6 +2252,7 @@ components:
                   writes: {description: Writes per second., type: number}
                   p99_ms: {description: p99 request latency., type: number}
                   disk_bytes: {description: Size of the node's data on disk., type: integer}
+                  data_bytes: {description: Logical size of the values in the partitions that the node serves and has counted., type: integer}
                   disk_free_bytes: {description: Free disk space., type: integer}
                   uptime_ns: {description: Time since the node started., type: integer}
                   memory_bytes: {description: Resident memory of the node's process., type: integer}

@@ -138,6 +138,29 @@ func TestQuota_AllowsRepair(t *testing.T) {
 	})
 }
 
+// Equal replicas report the same data size, although a restart has changed the size of one's files.
+func TestUsage_EqualReplicas(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		ctx, n := t.Context(), c.nodes[0]
+		for _, bucket := range []string{"a", "b"} {
+			must.Get(n.Bucket(bucket).Put(ctx, "k", make([]byte, 100), henge.WriteOptions{W: henge.All}))(t)
+		}
+		c.close(2)
+		c.open(2)
+		time.Sleep(time.Minute)
+
+		var want int64
+		for _, b := range n.Status(ctx).LargestBuckets {
+			want += b.Bytes
+		}
+		for i, node := range must.Get(n.View(ctx))(t).Nodes {
+			if got := node.Figures.DataBytes; got == nil || *got != want || want < 200 {
+				t.Errorf("node %d reports %+v, want %d bytes of data", i, node.Figures, want)
+			}
+		}
+	})
+}
+
 // Metrics and status name only the largest buckets, however many there are.
 func TestUsage_BoundedReports(t *testing.T) {
 	withCluster(t, 1, func(t *testing.T, c *testCluster) {

@@ -376,6 +376,13 @@ func (op *Operator) localFigures(ctx context.Context) *request.Figures {
 	if s, err := op.opts.Store.Stats(ctx); err == nil {
 		f.DiskBytes = int64(s.DiskBytes)
 	}
+
+	if sizes, share := op.opts.Store.Usage.Sizes(); share > 0 {
+		f.DataBytes = new(int64)
+		for _, size := range sizes {
+			*f.DataBytes += size.Bytes
+		}
+	}
 	return f
 }
 
