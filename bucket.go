@@ -57,6 +57,9 @@ func (b *Bucket) Get(ctx context.Context, key string, o ReadOptions) (Value, err
 // versions seen by the read that returned that context; otherwise it overwrites the key's current values. If Put fails,
 // [OutcomeOf] reports whether the write may have been stored nevertheless.
 //
+// In an lww or linearizable bucket, a context does not protect values written since the read. Use [Bucket.Update] or
+// [kv.CompareAndSwap] there.
+//
 // It is safe to modify value and o.Meta after Put returns.
 func (b *Bucket) Put(ctx context.Context, key string, value []byte, o WriteOptions) (Receipt, error) {
 	defer b.near.Invalidate(key)
