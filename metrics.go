@@ -119,6 +119,7 @@ type nodeMetrics struct {
 	StoreFailed           bool          `metric:"store_failed" help:"1 if the disk failed and the process must be restarted."`
 	Timeout               time.Duration `metric:"request_timeout_seconds" help:"The cluster's default request timeout."`
 	Crashes               int           `metric:"recent_crashes" help:"Starts after an unclean shutdown in the last 15 minutes."`
+	Overloaded            bool          `metric:"overloaded" help:"1 if the node has queued or rejected client requests for most of the last 20 seconds."`
 }
 
 func (c nodeCollector) nodeMetrics(s request.Status) nodeMetrics {
@@ -132,7 +133,7 @@ func (c nodeCollector) nodeMetrics(s request.Status) nodeMetrics {
 		Ready: s.Ready, StateVersion: n.member.StateVersion(), Alarm: n.coord.Operator.NeedsAttention(s), Exposed: n.tls.exposureReason() != "", Certificate: n.tls.certificateSeconds(), ClockAhead: n.coord.Skew.Ahead(), Hints: s.Hints.Count,
 		OldestHint: s.Hints.Oldest, QuarantinedPartitions: len(n.store.Epochs.Quarantined()), QuarantinedObjects: n.quarantinedObjects(), OldestDirty: s.Dirty.Oldest,
 		UnknownTrees: trees.Held - trees.Known, LogDropped: n.logs.Dropped(), StoreFailed: n.store.Fault.Err() != nil,
-		Timeout: timeout, Crashes: s.Crashes,
+		Timeout: timeout, Crashes: s.Crashes, Overloaded: s.Overload != nil,
 	}
 }
 

@@ -2229,7 +2229,7 @@ components:
                 required: [node, condition]
                 properties:
                   node: {$ref: "#/components/schemas/NodeID"}
-                  condition: {description: "`slow`, `slow disk`, `restarting` or `long link`.", type: string}
+                  condition: {description: "`overloaded`, `slow`, `slow disk`, `restarting` or `long link`.", type: string}
                   latency_ns: {description: "The measured latency of the node, disk or link.", type: integer}
                 unevaluatedProperties: false
           unevaluatedProperties: false
@@ -2346,6 +2346,14 @@ components:
               round_trip_ns: {description: The shortest recent response time., type: integer}
               slow_ns: {description: "The longest recent response time, if the member often responds late.", type: integer}
             unevaluatedProperties: false
+        overload:
+          description: The last 20 seconds, if the node has queued or rejected requests for most of that time.
+          type: object
+          required: [queued, rejected]
+          properties:
+            queued: {description: The highest sampled number of requests that waited for admission., type: integer}
+            rejected: {description: The requests that were rejected with `overload`., type: integer}
+          unevaluatedProperties: false
         disk_latency_ns: {description: "Recent latency of WAL fsyncs or of reads, whichever is higher. 0 if the disk has been idle.", type: integer}
         recent_crashes: {description: Starts after an unclean shutdown in the last 15 minutes., type: integer}
         expiring:

@@ -183,6 +183,11 @@ func (d *Gate) Admission() admission.Stats { return d.clients.Stats() }
 
 func (d *Gate) isSaturated() bool { return d.clients.Stats().Waiting > 0 }
 
+// Backlog returns how many client requests are queued, and how many have been rejected for overload since the start.
+func (d *Gate) Backlog() (queued int, rejected int64) {
+	return d.clients.Stats().Waiting, d.overloads.Load()
+}
+
 // Ready returns nil if clients should send requests to this node, and otherwise the reason why not.
 func (d *Gate) Ready() error {
 	if err := d.checkServing(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -27,11 +28,14 @@ const (
 // grayFailure is a fault of a node or link that still works, but badly.
 type grayFailure struct {
 	request.Degraded
-	clause, remedy string
+	clause, remedy string // empty if those of another grayFailure cover this one
 }
 
-// findGrayFailures returns the slow nodes, slow disks, crashing nodes and long links.
+// findGrayFailures returns the overloaded nodes, slow nodes, slow disks, crashing nodes and long links.
 func (vb *verdictBuilder) findGrayFailures() (found []grayFailure) {
+	// Overload comes first, because tables show a node's first condition, and an overloaded node is often slow too.
+	found = vb.findOverloaded()
+
 	watchers := make(map[ring.NodeID]int)
 	slowBy := make(map[ring.NodeID][]time.Duration)
 	var disks []time.Duration
@@ -74,6 +78,31 @@ func (vb *verdictBuilder) findGrayFailures() (found []grayFailure) {
 	return append(found, vb.findLongestLink()...)
 }
 
+// findOverloaded returns the overloaded nodes. They share one clause and one remedy, because a surge usually affects all.
+func (vb *verdictBuilder) findOverloaded() (found []grayFailure) {
+	var names []string
+	var total request.Overload
+	for _, n := range vb.Nodes {
+		if n.Status == nil || n.Status.Overload == nil {
+			continue
+		}
+		found = append(found, grayFailure{Degraded: request.Degraded{Node: n.ID, Condition: request.ConditionOverloaded}})
+		names = append(names, n.Name)
+		total.Queued += n.Status.Overload.Queued
+		total.Rejected += n.Status.Overload.Rejected
+	}
+	if found == nil {
+		return nil
+	}
+
+	slices.Sort(names)
+	found[0].clause = fmt.Sprintf("%s %s overloaded: in the last 20 seconds, up to %d requests were queued and %d were rejected",
+		humanize.List(names), humanize.Plural(len(names), "is", "are"), total.Queued, total.Rejected)
+	found[0].remedy = "Reduce the load or add nodes. Do not restart or expel an overloaded node, because the others would get its load. " +
+		"To find the busiest buckets and keys, run:"
+	return found
+}
+
 // isSlowDisk reports whether a disk is slow, given the sorted latencies of all disks, including its own.
 func isSlowDisk(latency time.Duration, all []time.Duration, timeout time.Duration) bool {
 	return latency > minSlowDisk && (latency > timeout/slowDiskFactor || latency > slowDiskFactor*all[max(0, len(all)-2)/2])
@@ -108,16 +137,25 @@ func (vb *verdictBuilder) findLongestLink() []grayFailure {
 
 func (vb *verdictBuilder) timeout() time.Duration { return cmp.Or(vb.Timeout, request.DefaultTimeout) }
 
-// isSlow reports whether a node responds to pings, but late. The failure detector marks such a node down now and then,
-// which must not be diagnosed as an outage or a broken link.
+// isSlow reports whether a node is overloaded, or responds late to pings. The failure detector can mark such a node down
+// now and then, which must not be diagnosed as an outage or a broken link.
 func (a outages) isSlow(id ring.NodeID) bool {
-	return slices.ContainsFunc(a.gray, func(g grayFailure) bool { return g.Node == id && g.Condition == request.ConditionSlow })
+	return slices.ContainsFunc(a.gray, func(g grayFailure) bool {
+		return g.Node == id && (g.Condition == request.ConditionSlow || g.Condition == request.ConditionOverloaded)
+	})
 }
 
 // adviseGrayFailures adds the remedy for each gray failure.
 func (vb *verdictBuilder) adviseGrayFailures() {
 	for _, g := range vb.outages.gray {
+		if g.remedy == "" {
+			continue
+		}
+
 		command := ""
+		if g.Condition == request.ConditionOverloaded {
+			command = "henge top"
+		}
 		if g.Condition == request.ConditionLongLink {
 			timeout := min(((roundTripsPerRequest+1)*g.Latency).Truncate(time.Second)+time.Second, request.MaxTimeout)
 			command = fmt.Sprintf("henge settings set timeout_ms=%d", timeout.Milliseconds())

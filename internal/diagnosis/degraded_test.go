@@ -50,3 +50,17 @@ func TestVerdict_SlowNodeIsNotDownAndCannotAccuseOthers(t *testing.T) {
 		}
 	}
 }
+
+// Overloaded nodes share one sentence and one remedy. A peer that has one of them as down does not make it an outage
+// or a broken link.
+func TestVerdict_Overloaded(t *testing.T) {
+	f := testCluster{nodes: 3, down: map[int]time.Time{3: downSince}}.facts()
+	f.Nodes[1].Status.Overload = &request.Overload{Queued: 30, Rejected: 5}
+	f.Nodes[2].Status = &request.Status{Overload: &request.Overload{Queued: 12}}
+
+	v := Diagnose(f)
+	const want = "n2 and n3 are overloaded: in the last 20 seconds, up to 42 requests were queued and 5 were rejected. "
+	if len(v.Degraded) != 2 || len(v.Todo) != 1 || !strings.HasPrefix(v.Why, want) || strings.Contains(v.Why, ". .") {
+		t.Errorf("%+v", v)
+	}
+}

@@ -92,7 +92,9 @@ func (a outages) describe(vb *verdictBuilder) (clauses []string) {
 		clauses = append(clauses, fmt.Sprintf("%d more links are broken", n))
 	}
 	for _, g := range a.gray {
-		clauses = append(clauses, g.clause)
+		if g.clause != "" {
+			clauses = append(clauses, g.clause)
+		}
 	}
 	return clauses
 }

@@ -14,6 +14,12 @@ type Link struct {
 	Slow time.Duration `json:"slow_ns,omitempty"`
 }
 
+// Overload describes the last 20 seconds of a node that has queued or rejected requests for most of that time.
+type Overload struct {
+	Queued   int   `json:"queued"`   // the highest sampled number of client requests that waited for an admission slot
+	Rejected int64 `json:"rejected"` // the requests that were rejected with ErrOverload
+}
+
 // CrashWindow is the period over which Status.Crashes counts.
 const CrashWindow = 15 * time.Minute
 
@@ -29,6 +35,7 @@ type Condition string
 
 // Values of Condition.
 const (
+	ConditionOverloaded Condition = "overloaded" // the node receives more requests than it can serve
 	ConditionSlow       Condition = "slow"       // most of the nodes that ping the node often get late responses
 	ConditionSlowDisk   Condition = "slow disk"  // the node's disk is much slower than the others, or too slow for the request timeout
 	ConditionRestarting Condition = "restarting" // the node has crashed repeatedly within CrashWindow

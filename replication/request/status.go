@@ -47,6 +47,7 @@ type Status struct {
 
 	Links          []Link        `json:"links,omitempty"`           // the response times of the few members that this node pings
 	DiskLatency    time.Duration `json:"disk_latency_ns,omitempty"` // the recent latency of WAL fsyncs or of reads, whichever is higher; 0 if the disk has been idle
+	Overload       *Overload     `json:"overload,omitempty"`        // nil unless the node receives more requests than it can serve
 	Crashes        int           `json:"recent_crashes,omitempty"`  // starts after an unclean shutdown within CrashWindow
 	Expiring       []Expiry      `json:"expiring,omitempty"`        // this node's certificate and the cluster's tokens, if they expire soon
 	LargestBuckets []BucketUsage `json:"largest_buckets,omitempty"` // the three buckets with the most data on this node, with this node's counts only
@@ -219,7 +220,7 @@ type Verdict struct {
 	// listings fail there, even if All is true.
 	WithoutMajority int `json:"partitions_without_majority,omitempty"`
 
-	Degraded []Degraded `json:"degraded,omitempty"` // the gray failures: slow nodes and disks, crashing nodes and long links
+	Degraded []Degraded `json:"degraded,omitempty"` // the gray failures: overloaded nodes, slow nodes and disks, crashing nodes and long links
 }
 
 // Todo is an action recommended to the operator.

@@ -121,6 +121,9 @@ func (op *Operator) currentConditions(state *ring.State) (found []condition) {
 	if op.diskSpaceLevel() != "" {
 		found = append(found, condition{&op.history.own.Events, " is low on disk space.", " has enough disk space again."})
 	}
+	if op.overload.current.Load() != nil {
+		found = append(found, condition{&op.history.own.Events, " is overloaded.", " is no longer overloaded."})
+	}
 	if op.opts.Store.Hints.Stats().Count > 0 {
 		found = append(found, condition{&op.history.observed, " is storing hints for other replicas.", " has no hints left."})
 	}

@@ -32,6 +32,8 @@ type Gate interface {
 	// Begin acquires an admission slot for a long-running request, and returns a function that releases the slot. It
 	// fails if the node is not serving or is overloaded.
 	Begin(ctx context.Context) (end func(), err error)
+	// Backlog returns how many client requests are queued, and how many have been rejected for overload since the start.
+	Backlog() (queued int, rejected int64)
 	// Ready returns nil if the node is ready to serve, and otherwise the reason.
 	Ready() error
 	// SetJoinAdvice sets the remedy that Ready includes while the node is not a member.
@@ -105,10 +107,11 @@ type Operator struct {
 	// LinkProber is the worker that pings other members to find slow nodes and long links.
 	LinkProber *background.Worker
 	links      linkTable
-	// SelfChecker is the worker that records crashes and disk latency, and logs expiring certificates and tokens.
+	// SelfChecker is the worker that records crashes, disk latency and overload, and logs expiring certificates and tokens.
 	SelfChecker    *background.Worker
 	crashes        atomic.Pointer[[]time.Time] // the recent starts after an unclean shutdown; nil until loaded
 	diskLatency    diskLatency
+	overload       overloadDetector
 	loggedExpiries map[request.Expiry]time.Time // when each was last logged; only SelfChecker accesses it
 
 	// Recorder is the worker that samples the traffic and records events.
@@ -151,6 +154,7 @@ func (op *Operator) checkSelf(background.Event) (pause time.Duration, err error)
 	}
 	op.logExpiring()
 	op.diskLatency.recordSample(op.opts.Store.DiskLatency())
+	op.overload.recordSample(op.opts.Gate.Backlog())
 	return selfCheckInterval, err
 }
 

@@ -35,6 +35,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Expiring = op.expiring()
 	s.UnsupportedCommands = op.unsupportedCommands()
 	s.DiskLatency = time.Duration(op.diskLatency.sustained.Load())
+	s.Overload = op.overload.current.Load()
 	s.Governor = new(op.GovernorStatus())
 	s.Deletes = new(op.gcStatus())
 	if alarm := op.opts.Agent.Alarm(); alarm != "" {
