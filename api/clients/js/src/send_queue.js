@@ -14,6 +14,8 @@ const MAX_LIMIT = 256
 // A window doubles per round trip while requests queue for less than the first delay, and stops growing at the second.
 const LOW_DELAY = 50
 const HIGH_DELAY = 200
+// A node that rejects its excess load stays fast, so after a halving the window grows slowly for this long.
+const RECOVERY_INTERVAL = 2000
 // The retry budget is a token bucket. A successful retry returns more than it took, so that a failover speeds up.
 const MAX_TOKENS = 8
 const REFILL_INTERVAL = 250
@@ -41,7 +43,8 @@ export class SendWindow {
 
     const delay = latency - 2 * this.#minLatency
     if (this.hasRoom || delay > HIGH_DELAY || grantedAt < this.#halvedAt) return
-    const growth = delay < LOW_DELAY ? cost : cost / Math.max(this.limit, 8)
+    const isUncongested = delay < LOW_DELAY && grantedAt > this.#halvedAt + RECOVERY_INTERVAL
+    const growth = isUncongested ? cost : cost / Math.max(this.limit, 8)
     this.limit = Math.min(this.limit + growth, MAX_LIMIT)
   }
 

@@ -22,6 +22,8 @@ MAX_LIMIT = 256
 # A window doubles per round trip while requests queue for less than the first delay, and stops growing at the second.
 LOW_DELAY = 0.05
 HIGH_DELAY = 0.2
+# A node that rejects its excess load stays fast, so after a halving the window grows slowly for this long.
+RECOVERY_INTERVAL = 2.0
 # The retry budget is a token bucket. A successful retry returns more than it took, so that a failover speeds up.
 MAX_TOKENS = 8
 REFILL_INTERVAL = 0.25
@@ -55,7 +57,8 @@ class SendWindow:
         delay = latency - 2 * self.min_latency
         if self.has_room or delay > HIGH_DELAY or slot.granted_at < self.halved_at:
             return
-        growth = slot.cost if delay < LOW_DELAY else slot.cost / max(self.limit, 8)
+        is_uncongested = delay < LOW_DELAY and slot.granted_at > self.halved_at + RECOVERY_INTERVAL
+        growth = slot.cost if is_uncongested else slot.cost / max(self.limit, 8)
         self.limit = min(self.limit + growth, MAX_LIMIT)
 
     def record_congestion(self, slot: "Slot") -> None:
