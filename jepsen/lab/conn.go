@@ -82,6 +82,7 @@ func (c *simConn) Write(p []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	sent := 0
+	frames := c.countFrames(p)
 	for {
 		switch {
 		case c.closed:
@@ -97,7 +98,8 @@ func (c *simConn) Write(p []byte) (int, error) {
 			return len(p), nil
 		case c.out.inFlight < sendWindow:
 			n := min(len(p)-sent, sendWindow-c.out.inFlight)
-			c.out.sendLocked(streamSegment{data: append([]byte(nil), p[sent:sent+n]...)})
+			c.out.sendLocked(streamSegment{data: append([]byte(nil), p[sent:sent+n]...), frames: frames})
+			frames = 0
 			sent += n
 			continue
 		}
@@ -230,6 +232,9 @@ type streamSegment struct {
 	data      []byte
 	fin       bool // the sender has closed the connection
 	reset     bool // the sender has reset the connection
+
+	frames     int  // the number of RPC frames in data
+	isReserved bool // arrivesAt includes the wait for the link and the CPU; see reserveLocked
 }
 
 // sendLocked queues seg for delivery. Writes at the same instant are coalesced, so that timing does not depend on how
@@ -242,6 +247,7 @@ func (s *connStream) sendLocked(seg streamSegment) {
 	if n := len(s.queue); n > 0 && s.queue[n-1].writtenAt.Equal(now) && !s.queue[n-1].fin {
 		last := s.queue[n-1]
 		last.data = append(last.data, seg.data...)
+		last.frames += seg.frames
 		last.fin, last.reset = seg.fin, seg.reset
 		return
 	}
@@ -305,11 +311,16 @@ func (s *connStream) deliverLocked(seg *streamSegment) {
 		s.scheduleLocked(seg)
 		return
 	}
+	if s.isLimitedLocked() && !seg.isReserved && len(seg.data) > 0 {
+		s.reserveLocked()
+		return
+	}
+
 	s.queue = s.queue[1:]
 	s.to.receiveLocked(seg)
 	if len(s.queue) > 0 {
 		next := s.queue[0]
-		if !next.arrivesAt.After(time.Now()) {
+		if !next.arrivesAt.After(time.Now()) && !seg.isReserved {
 			next.arrivesAt = time.Now().Add(s.transitTimeLocked())
 		}
 		s.scheduleLocked(next)

@@ -96,8 +96,9 @@ type memDisk struct {
 	mu   sync.Mutex // guards wals and the fields of each memWAL
 	wals map[*memWAL]struct{}
 
-	syncDelay atomic.Int64 // the duration of a WAL sync, in nanoseconds
-	isFull    atomic.Bool  // WAL writes fail with ENOSPC
+	syncDelay atomic.Int64             // the duration of a WAL sync, in nanoseconds
+	isFull    atomic.Bool              // WAL writes fail with ENOSPC
+	cpu       atomic.Pointer[resource] // is charged for WAL writes; nil if work is free
 }
 
 func newMemDisk() *memDisk { return wrapMemFS(vfs.NewCrashableMem()) }
@@ -152,6 +153,7 @@ func (wal *memWAL) Write(p []byte) (int, error) {
 		return 0, syscall.ENOSPC
 	}
 
+	wal.disk.cpu.Load().reserve(1, len(p))
 	p = bytes.Clone(p)
 	wal.bufferWrite(func() (int, error) { return wal.File.Write(p) })
 	return len(p), nil

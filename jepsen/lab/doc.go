@@ -24,6 +24,7 @@
 //
 //   - Network: each direction of a link can be cut or slowed, and connections can be reset.
 //   - Disk: an in-memory file system that loses unsynced data in a power failure.
+//   - Capacity: unlimited, unless a test calls [Node.SetCPUCost] or [Network.SetBandwidth].
 //   - Clocks and random number generators.
 //   - Membership: a [Table] replaces gossip, and detects partitions and crashes after a delay.
 //

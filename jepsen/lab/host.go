@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -20,6 +21,7 @@ type Host struct {
 	net   *Network
 	name  string
 	stall stallPeriod
+	cpu   atomic.Pointer[resource] // nil if work is free
 
 	// The fields below are guarded by Network.mu.
 	listeners  map[string]*simListener // by port

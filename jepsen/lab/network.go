@@ -38,12 +38,13 @@ type directedLink struct{ from, to string }
 
 // linkState holds the faults and the open streams of a link.
 type linkState struct {
-	cut      bool
-	since    time.Time     // when the link was last cut or restored
-	delay    time.Duration // added to baseLatency
-	distance time.Duration // like delay, but not a fault, so Heal keeps it
-	loss     float64       // probability that a segment needs a retransmission
-	streams  map[*connStream]bool
+	cut       bool
+	since     time.Time     // when the link was last cut or restored
+	delay     time.Duration // added to baseLatency
+	distance  time.Duration // like delay, but not a fault, so Heal keeps it
+	loss      float64       // probability that a segment needs a retransmission
+	bandwidth *resource     // nil if unlimited
+	streams   map[*connStream]bool
 }
 
 // The latency of a healthy link, typical of a rack. The jitter keeps deliveries from coinciding.

@@ -16,6 +16,8 @@ const (
 	reorderPeriod = 10 * time.Millisecond
 	// methodResponse stands for the method of all responses and keep-alives, whose frames name none.
 	methodResponse = 0
+	// frameLengthBytes is the size of the length field with which a frame begins.
+	frameLengthBytes = 4
 )
 
 // The kinds of frame, whose format package rpc documents.
@@ -37,13 +39,12 @@ type frame struct {
 
 // parseFrame decodes the first of the given frames.
 func parseFrame(frames []byte) frame {
-	const lengthBytes = 4
-	f := frame{data: bytes.Clone(frames[:lengthBytes+binary.BigEndian.Uint32(frames)]), kind: frames[lengthBytes]}
+	f := frame{data: bytes.Clone(frames[:frameLengthBytes+binary.BigEndian.Uint32(frames)]), kind: frames[frameLengthBytes]}
 
-	id, idBytes := binary.Uvarint(f.data[lengthBytes+1:])
+	id, idBytes := binary.Uvarint(f.data[frameLengthBytes+1:])
 	f.id = id
 	if f.kind == kindCall {
-		f.method = f.data[lengthBytes+1+idBytes]
+		f.method = f.data[frameLengthBytes+1+idBytes]
 	}
 	return f
 }
@@ -74,6 +75,11 @@ func (c *simConn) reordersLocked(p []byte) bool {
 	if r := &c.net.reordering; r.share == 0 && r.keys == nil && c.delayedFrames == 0 {
 		return false
 	}
+	return c.hasFrames(p)
+}
+
+// hasFrames reports whether the data of a write consists of RPC frames.
+func (c *simConn) hasFrames(p []byte) bool {
 	isRPC := strings.HasSuffix(string(c.local), ":"+portRPC) || strings.HasSuffix(string(c.remote), ":"+portRPC)
 	return isRPC && !bytes.HasPrefix(p, []byte("HENGE"))
 }
