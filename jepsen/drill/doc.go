@@ -12,8 +12,8 @@
 //	           not slow down.
 //	steady     A soak test with restarts. Each node's memory, disk usage, open
 //	           files and goroutines stay flat.
-//	surge      One bucket is overloaded. Excess requests are shed quickly, and
-//	           another bucket does not fail.
+//	surge      One bucket is overloaded, and all nodes stall. Goodput holds, the
+//	           cluster recovers by itself, and another bucket does not fail.
 //	upgrade    A rolling upgrade from the previous release. No request fails, no
 //	           write is lost, and the cluster raises its format level.
 //

@@ -47,6 +47,7 @@ type scenario struct {
 	opts         Options
 	cluster      *cluster.Cluster
 	clients      []*client.Client // one per node
+	otherClients []*client.Client // closed with the scenario
 	nodes        []*balancedNode  // one per node, for the workloads
 	world        *workload.World
 	phases       []drillPhase
@@ -146,7 +147,7 @@ func (s *scenario) close() error {
 	s.stopLoad()
 	s.loadWG.Wait()
 	var errs []error
-	for _, c := range s.clients {
+	for _, c := range slices.Concat(s.clients, s.otherClients) {
 		errs = append(errs, c.Close())
 	}
 	if s.cluster != nil {

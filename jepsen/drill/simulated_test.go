@@ -34,7 +34,11 @@ func TestCheckout_Simulated(t *testing.T) {
 // No checkout request fails while the surge overloads the cluster.
 func TestSurge_Simulated(t *testing.T) {
 	simulate(t, func(t *testing.T, s *scenario, l *lab.Lab) error {
-		// Latencies under overload depend on simulateCPUs more than on the nodes, so only the counts are checked.
+		for _, n := range l.Nodes() {
+			n.SetCPUCost(lab.CPUCost{PerMessage: simulatedMessageCost})
+		}
+
+		// Latencies under overload depend on the simulated CPU more than on the nodes, so only the counts are checked.
 		s.opts.Counted = true
 		defer func() {
 			if checkout := s.phaseStats("", checkoutBucket); checkout.failed > 0 {
@@ -53,7 +57,7 @@ func TestSurge_Simulated(t *testing.T) {
 				s.startLoad(more, s.nodes...)
 			}
 
-			result, err := runSimulatedLoad(ctx, s, l, phase, clients)
+			result, err := runSimulatedLoad(ctx, s, phase, clients)
 			if err == nil && isSurge && result.Verbs[0].Errors["unavailable"] == 0 {
 				err = errors.New("the surge did not overload the cluster")
 			}
@@ -63,10 +67,9 @@ func TestSurge_Simulated(t *testing.T) {
 }
 
 const (
-	// simulatedPutCost is the CPU time that a put takes on each replica. It allows 5,000 puts per second, about what
-	// two cores serve. With twice the cost, a conditional write can time out before the concurrency limit has fallen.
-	simulatedPutCost = 200 * time.Microsecond
-	// simulatedClientFactor multiplies the surge's clients, so that one put from each would need most of it.
+	// simulatedMessageCost allows about 5,000 puts per second, which is what two cores serve.
+	simulatedMessageCost = 100 * time.Microsecond
+	// simulatedClientFactor multiplies the surge's clients, so that one put from each would need most of a second.
 	simulatedClientFactor = 14
 )
 
@@ -107,26 +110,8 @@ func (p simulatedProcess) Kill() error {
 	return nil
 }
 
-// simulateCPUs stalls all nodes for the CPU time of the puts that they serve, until ctx is done. Without it they could
-// not be overloaded, because computation takes no virtual time.
-func simulateCPUs(ctx context.Context, l *lab.Lab, served *atomic.Int64) {
-	const runTime = 2 * time.Millisecond // between stalls; enough to deliver a message
-
-	var charged int64
-	for ctx.Err() == nil {
-		puts := served.Load() - charged
-		charged += puts
-
-		stall := time.Duration(puts) * simulatedPutCost
-		for _, n := range l.Nodes() {
-			n.Stall(stall)
-		}
-		sleep(ctx, stall+runTime)
-	}
-}
-
 // runSimulatedLoad does for a simulated cluster what runBenchPhase does for real processes.
-func runSimulatedLoad(ctx context.Context, s *scenario, l *lab.Lab, phase string, clients int) (benchResult, error) {
+func runSimulatedLoad(ctx context.Context, s *scenario, phase string, clients int) (benchResult, error) {
 	var (
 		served       atomic.Int64
 		mu           sync.Mutex // guards the next two
@@ -154,7 +139,6 @@ func runSimulatedLoad(ctx context.Context, s *scenario, l *lab.Lab, phase string
 
 	load, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { simulateCPUs(load, l, &served) })
 	for i := range clients {
 		wg.Go(func() {
 			for load.Err() == nil {

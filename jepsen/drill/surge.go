@@ -25,17 +25,25 @@ const (
 	surgeClients = 256
 	// minThroughputRatio is the fraction of peak throughput that must be sustained during the surge. It is low because
 	// clients and rejected requests compete with the nodes for the same CPUs.
-	minThroughputRatio = 0.25
+	minThroughputRatio = 0.5
 	// maxRejectLatency leaves a rejected client enough time to retry on another node.
 	maxRejectLatency = 200 * time.Millisecond
 )
 
 // Surge overloads one bucket with eight times as many clients as saturate the cluster. Throughput must not collapse,
-// excess requests must be shed quickly, and another bucket must be unaffected. It reports whether all checks passed,
-// and returns an error only if the drill could not run.
+// excess requests must be shed quickly, and another bucket must be unaffected. Go clients then send more than the
+// capacity in an open loop, and all nodes stall; the cluster must recover from both by itself.
+//
+// Surge reports whether all checks passed, and returns an error only if the drill could not run.
 func Surge(ctx context.Context, o Options) (passed bool, err error) {
 	return runScenario(ctx, o, func(s *scenario, ctx context.Context) error {
-		return s.runSurge(ctx, s.runBenchPhase)
+		if err := s.runSurge(ctx, s.runBenchPhase); err != nil {
+			return err
+		}
+
+		s.stopLoad()
+		s.loadWG.Wait()
+		return s.runOverloads(ctx)
 	})
 }
 
