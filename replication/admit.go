@@ -44,10 +44,11 @@ type Gate struct {
 	// queuesAllEmbedded is true unless the application has chosen Options.MaxInFlight, which then bounds its calls too.
 	queuesAllEmbedded bool
 
-	leaving    atomic.Bool            // shutdown has begun: readiness checks fail, but requests are still served
-	draining   atomic.Bool            // new requests are rejected
-	shutReason atomic.Pointer[error]  // the reason passed to Shut, or nil
-	joinAdvice atomic.Pointer[string] // the text passed to SetJoinAdvice, or nil
+	lastQueued atomic.Pointer[time.Time] // when a client request was last admitted after a wait; or nil
+	leaving    atomic.Bool               // shutdown has begun: readiness checks fail, but requests are still served
+	draining   atomic.Bool               // new requests are rejected
+	shutReason atomic.Pointer[error]     // the reason passed to Shut, or nil
+	joinAdvice atomic.Pointer[string]    // the text passed to SetJoinAdvice, or nil
 }
 
 func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *startupWait, overloads *atomic.Int64) *Gate {
@@ -65,16 +66,16 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 // admit waits for a slot in the given admission queue, and deducts the time spent waiting from *timeout. For a write,
 // size is the length of the value in bytes. The caller must release the slot, and closing the node blocks until it has.
 func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration, size int) (*datapath.Slot, error) {
-	return d.admitWithin(ctx, queue, bucket, timeout, size, request.MaxTimeout)
+	return d.admitRequest(ctx, queue, admission.Request{Bucket: bucket, Bytes: size}, timeout)
 }
 
-// admitWithin is like admit, for a request that is of no use if it is queued for longer than maxWait.
-func (d *Gate) admitWithin(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration, size int, maxWait time.Duration) (*datapath.Slot, error) {
+// admitRequest is like admit, for any request. It sets r.Timeout.
+func (d *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r admission.Request, timeout *time.Duration) (*datapath.Slot, error) {
 	var s ring.Settings
 	if state := d.agent.ClusterState(); state != nil {
 		s = state.Settings
 	}
-	total := placement.RequestTimeout(*timeout, size, s)
+	total := placement.RequestTimeout(*timeout, r.Bytes, s)
 	isDefault := *timeout == 0
 	if err := placement.CheckTimeout(total); err != nil {
 		return nil, err
@@ -82,17 +83,17 @@ func (d *Gate) admitWithin(ctx context.Context, queue *admission.Admission, buck
 
 	isBulk := queue == d.clients && request.IsBulk(ctx)
 	if isBulk { // this wait does not count against the timeout
-		if err := d.bulk.waitForRequest(ctx, size); err != nil {
+		if err := d.bulk.waitForRequest(ctx, r.Bytes); err != nil {
 			return nil, err
 		}
 	}
 
 	// A remote client can retry, so it is better rejected than admitted too late to finish, with an unknown outcome.
-	r := admission.Request{Bucket: bucket, Timeout: total, Bytes: size}
+	r.Timeout = total
 	if embedded.IsCall(ctx) {
 		r.AlwaysQueue = d.queuesAllEmbedded
 	} else {
-		r.MaxWait = min(maxWait, total*2/3)
+		r.MaxWait = min(cmp.Or(r.MaxWait, total), total*2/3)
 	}
 	permit, err := d.acquireSlot(ctx, queue, r)
 	if err != nil {
@@ -104,12 +105,28 @@ func (d *Gate) admitWithin(ctx context.Context, queue *admission.Admission, buck
 
 	if permit.Waited > 0 {
 		*timeout = max(total-permit.Waited, time.Millisecond)
+		if queue == d.clients {
+			d.lastQueued.Store(new(d.clock.Now()))
+		}
 	}
 	if !d.lifecycle.Enter() {
 		permit.Release()
 		return nil, request.ErrClosed
 	}
 	return &datapath.Slot{Permit: permit, Lifecycle: d.lifecycle, DefaultTimeout: isDefault, IsBulk: isBulk}, nil
+}
+
+// admitUpload admits a large value or a unit, whose rejection would cause more work than its wait: another upload, or
+// puts that run one by one. It queues for up to maxWait, which does not count against its timeout. The memory budget for
+// request bodies bounds that queue.
+func (d *Gate) admitUpload(ctx context.Context, bucket string, size int, timeout, maxWait time.Duration) (*datapath.Slot, error) {
+	maxWait = min(max(maxWait, time.Millisecond), request.MaxTimeout/2)
+	r := admission.Request{Bucket: bucket, Bytes: size, MaxWait: maxWait, AlwaysQueue: true}
+	slot, err := d.admitRequest(ctx, d.clients, r, new(2*maxWait))
+	if err == nil {
+		slot.DefaultTimeout = timeout == 0
+	}
+	return slot, err
 }
 
 // acquireSlot waits for a slot in the bucket's queue; requests without a bucket use "". The name is validated first,
@@ -152,18 +169,18 @@ func (d *Gate) checkServing() error {
 
 // recordLatency returns the latency of a request. If the request was served, it also reports the latency to the
 // governor that throttles background work, and to admission control unless the request gave up its slot: the time spent
-// waiting for distant or unresponsive nodes says nothing about this node's load.
+// waiting for distant or unresponsive nodes says nothing about this node's load. Admission control also counts
+// timeouts, because in the worst overload no request is served.
 func (d *Gate) recordLatency(slot *datapath.Slot, op background.Op, started time.Time, err error) time.Duration {
 	now := d.clock.Now()
 	elapsed := now.Sub(started)
 	d.traffic.Observe(slot.Permit.Waited+elapsed, err)
-	if err != nil && (!errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrPrecondition)) {
-		return elapsed
-	}
-	if !slot.IsBulk {
+
+	isServed := err == nil || errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrPrecondition)
+	if isServed && !slot.IsBulk {
 		d.governor.Observe(op, now, elapsed)
 	}
-	if !slot.Permit.HasYielded() {
+	if (isServed || errors.Is(err, request.ErrTimeout)) && !slot.Permit.HasYielded() {
 		d.clients.Observe(op == background.Write, now, elapsed)
 	}
 	return elapsed
@@ -181,7 +198,11 @@ func (d *Gate) Begin(ctx context.Context) (end func(), err error) {
 // Admission returns the admission control statistics for client requests.
 func (d *Gate) Admission() admission.Stats { return d.clients.Stats() }
 
-func (d *Gate) isSaturated() bool { return d.clients.Stats().Waiting > 0 }
+// hasQueued reports whether client requests have waited for admission within the last period.
+func (d *Gate) hasQueued(period time.Duration) bool {
+	last := d.lastQueued.Load()
+	return d.clients.Stats().Waiting > 0 || last != nil && d.clock.Now().Sub(*last) < period
+}
 
 // Backlog returns how many client requests are queued, and how many have been rejected for overload since the start.
 func (d *Gate) Backlog() (queued int, rejected int64) {

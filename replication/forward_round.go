@@ -299,6 +299,10 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 	isProgressing := call.Receiving && !f.isRelay(call) && d.Health.IsActive(call.Node, health.CoordinatedWrite, progressTimeout)
 	if isProgressing {
 		timeLeft = f.Deadline.Sub(now)
+	} else if call.Receiving && !f.isRelay(call) {
+		// Over a long link, its response may already be on the way.
+		roundTrip, _ := d.RPC.RoundTrip(call.Node)
+		timeLeft = min(timeLeft+roundTrip, f.Deadline.Sub(now))
 	}
 	s := silentCoordinator{
 		isWrite:             f.write != nil,

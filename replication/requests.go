@@ -128,7 +128,7 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 
 	c.Operator.SampleKey(background.Write, key.Bucket, key.Key)
 	defer func() { c.Operator.RecordRequest(key.Bucket, err) }()
-	slot, err := c.Gate.admitWithin(ctx, c.Gate.clients, key.Bucket, &o.Timeout, len(value), c.maxQueueDelay(o.Attempt))
+	slot, err := c.admitWrite(ctx, key.Bucket, len(value), &o)
 	if err != nil {
 		return request.Receipt{}, err
 	}
@@ -149,12 +149,25 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	return c.finishWrite(ctx, writeCtx, w, started, receipt, err)
 }
 
-// maxQueueDelay returns how long an attempt may wait for admission, and still reach its coordinator before it expires.
-func (c *Coordinator) maxQueueDelay(attempt request.Attempt) time.Duration {
-	if attempt.Deadline == 0 {
-		return request.MaxTimeout
+// minUploadBytes is the size from which receiving a value is much of the cost of its write.
+const minUploadBytes = 16 << 10
+
+// admitWrite waits for a write's admission slot, but not for so long that its attempt would expire on the way to its
+// coordinator.
+func (c *Coordinator) admitWrite(ctx context.Context, bucket string, size int, o *request.WriteOptions) (*datapath.Slot, error) {
+	maxWait := c.timeToExpiry(o.Attempt) * 3 / 4
+	if size > minUploadBytes && maxWait > 0 {
+		return c.Gate.admitUpload(ctx, bucket, size, o.Timeout, maxWait)
 	}
-	return max(time.UnixMilli(attempt.Deadline).Sub(c.Now())*3/4, time.Millisecond)
+	return c.Gate.admitRequest(ctx, c.Gate.clients, admission.Request{Bucket: bucket, Bytes: size, MaxWait: maxWait}, &o.Timeout)
+}
+
+// timeToExpiry returns the time until an attempt's deadline, or 0 if it has none.
+func (c *Coordinator) timeToExpiry(attempt request.Attempt) time.Duration {
+	if attempt.Deadline == 0 {
+		return 0
+	}
+	return max(time.UnixMilli(attempt.Deadline).Sub(c.Now()), time.Millisecond)
 }
 
 // finishWrite converts the result of a write's attempts to the client's. writeCtx is ctx with the write's timeout.

@@ -6,12 +6,9 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/background"
@@ -34,19 +31,13 @@ const (
 	// A unit is stored by one goroutine, which must finish well within a replica timeout.
 	maxUnitKeys  = 128
 	maxUnitBytes = 64 << 10
+	// unitPutCost is the number of bytes that admission control charges for each put of a unit: half a slot.
+	unitPutCost = 8 << 10
 	// unitsPerRequest lets one unit be stored while another waits for fsyncs.
 	unitsPerRequest = 2
-	// maxUnitDelay is how long a unit waits for room in the unit budget. Its puts are then admitted one by one.
-	maxUnitDelay = 200 * time.Millisecond
 	// maxIdleUnitWorkers covers the goroutines of a few units, including their joins that have to wait for a key lock.
 	maxIdleUnitWorkers = 64
 )
-
-// newUnitBudget limits a node's puts in all units to one full unit per processor. Admission control counts a unit as one
-// request, and would let so many queue on the replicas that they exceed the replica timeout.
-func newUnitBudget() *semaphore.Weighted {
-	return semaphore.NewWeighted(int64(maxUnitKeys * runtime.GOMAXPROCS(0)))
-}
 
 func (c *Coordinator) canUseUnits(ctx context.Context, bucket string) bool {
 	state := c.agent.ClusterState()
@@ -126,15 +117,9 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 
 // putUnit is serveWrite for the puts with the given indexes. A put that was not attempted has no Operation.
 func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request.Item, indexes []int) []write.UnitWrite {
-	wait, stopWaiting := c.lifecycle.WithTimeout(ctx, maxUnitDelay)
-	defer stopWaiting()
-	if c.unitBudget.Acquire(wait, int64(len(indexes))) != nil {
-		return nil
-	}
-	defer c.unitBudget.Release(int64(len(indexes)))
-
 	timeout := puts[0].Write.Timeout
-	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &timeout, 0)
+	maxWait := cmp.Or(c.timeToExpiry(puts[0].Write.Attempt), request.DefaultTimeout)
+	slot, err := c.Gate.admitUpload(ctx, bucket, len(indexes)*unitPutCost, timeout, maxWait)
 	if err != nil {
 		return nil
 	}

@@ -35,6 +35,14 @@ func (h *Health) Timeout(id ring.NodeID) time.Duration {
 	return smoothed + max(MinTimeout, 4*deviation)
 }
 
+// IsProbing reports whether a node has yet to respond to a probe.
+func (h *Health) IsProbing(id ring.NodeID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	record := h.nodes[id]
+	return record != nil && record.probing
+}
+
 // startProbingLocked starts the node's probe loop, unless it is already running.
 func (h *Health) startProbingLocked(record *nodeRecord, firstTimeout time.Duration) {
 	if record.probing || h.closed {

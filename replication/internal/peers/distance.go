@@ -15,15 +15,37 @@ const (
 	// maxRegionDistance is the distance above which a node counts as being in another region. The availability zones of
 	// one region are 1 to 2 ms apart.
 	maxRegionDistance = 5 * time.Millisecond
+	// distanceMemory is how long round trips count towards a node's Distance.
+	distanceMemory = 15 * time.Second
 )
 
 // Distance returns the lowest recent round-trip time to a node, or zero for this node and while it is unknown. Unlike
-// RoundTrip, it does not rise with load, so an overloaded node is never taken for a distant one.
+// RoundTrip, it rises with load only if every message is delayed for many seconds.
 func (p *Peers) Distance(id ring.NodeID) time.Duration {
 	if id == p.self {
 		return 0
 	}
 	return p.opts.RPC.MinRoundTrip(id)
+}
+
+// UnloadedDistance is like Distance, but does not rise while this node is overloaded, unless round trips are too steady
+// for a queue. If busy peers passed for distant ones, requests would bypass admission control and use no units.
+func (p *Peers) UnloadedDistance(id ring.NodeID) time.Duration {
+	distance := p.Distance(id)
+	stored, _ := p.unloadedDistances.Load(id)
+	unloaded, _ := stored.(time.Duration)
+	if distance == unloaded {
+		return distance
+	}
+
+	if distance > unloaded && stored != nil && p.opts.HasQueued(distanceMemory) {
+		roundTrip, deviation := p.opts.RPC.RoundTrip(id)
+		if max(deviation, (roundTrip-distance).Abs()) >= distance/32 {
+			return unloaded
+		}
+	}
+	p.unloadedDistances.Store(id, distance)
+	return distance
 }
 
 // SortByProximity sorts ids by Distance, and then moves recently slow nodes to the end.
@@ -37,7 +59,7 @@ func (p *Peers) SortByProximity(ids []ring.NodeID) {
 // Distant returns those of the given nodes that are in another region.
 func (p *Peers) Distant(ids []ring.NodeID) (distant []ring.NodeID) {
 	for _, id := range ids {
-		if p.Distance(id) > maxRegionDistance {
+		if p.UnloadedDistance(id) > maxRegionDistance {
 			distant = append(distant, id)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/codec"
@@ -23,6 +24,9 @@ import (
 
 // Options configure Peers. All fields are required.
 type Options struct {
+	// HasQueued reports whether client requests have waited for admission within the last period.
+	HasQueued func(period time.Duration) bool
+
 	Store        *storage.Store
 	RPC          *rpc.Endpoint
 	Agent        *consensus.Agent
@@ -34,6 +38,8 @@ type Options struct {
 
 // Peers ranks and calls the other nodes. It is safe for concurrent use.
 type Peers struct {
+	unloadedDistances sync.Map // of time.Duration, by ring.NodeID
+
 	firstPull chan struct{} // held while a node without a cluster state fetches one
 
 	Hedging      Hedging

@@ -4,9 +4,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
 )
 
 // This file keeps an overload from multiplying work. Every reaction to a late response, such as a fallback, a hint or
@@ -24,8 +26,8 @@ const (
 // saturated, because leaving it costs more then.
 func (r *Round) isBusy(call *Call) bool {
 	period := health.MinTimeout
-	if r.Dispatcher.IsSaturated() {
-		period = busyTimeout
+	if r.Dispatcher.HasQueued(health.MinTimeout) {
+		period = max(busyTimeout, 2*r.Dispatcher.Health.Timeout(call.Node))
 	}
 	return r.Dispatcher.Health.IsActive(call.Node, health.Responded, period)
 }
@@ -34,26 +36,36 @@ func (r *Round) isBusy(call *Call) bool {
 // writes wait for slow fsyncs, which any number of them can share. Round trips show the difference, because they include
 // no disk.
 func (r *Round) HasBacklog(call *Call) bool {
-	roundTrip, _ := r.Dispatcher.RPC.RoundTrip(call.Node)
-	isQueueing := roundTrip-r.Dispatcher.RPC.MinRoundTrip(call.Node) >= minBacklogDelay
-	return (isQueueing || r.Class == rpc.Bulk) && r.isBusy(call)
+	return (r.Class == rpc.Bulk || r.Dispatcher.isQueueing(call.Node)) && r.isBusy(call)
+}
+
+// isQueueing reports whether round trips to a node take well longer than its distance explains.
+func (d *Dispatcher) isQueueing(id ring.NodeID) bool {
+	roundTrip, _ := d.RPC.RoundTrip(id)
+	unloaded := d.Peers.UnloadedDistance(id)
+	return roundTrip-unloaded >= max(minBacklogDelay, unloaded/2)
+}
+
+// HasClearLongLink reports whether a wait for the distant replicas is due to their distance, and not to a queue.
+func (d *Dispatcher) HasClearLongLink(p *placement.List) bool {
+	return slices.ContainsFunc(p.Distant, func(id ring.NodeID) bool { return !d.isQueueing(id) })
 }
 
 // busyAllowance returns how much longer than usual a new call may take. If requests are queueing on this node too, no
 // other is likely to have room, so there is no point in leaving a busy one.
 func (r *Round) busyAllowance(call *Call) time.Duration {
-	if r.Dispatcher.IsSaturated() && r.HasBacklog(call) {
+	if r.Dispatcher.HasQueued(health.MinTimeout) && r.HasBacklog(call) {
 		return busyTimeout
 	}
 	return 0
 }
 
 // waitsForBacklog reports whether the round waits for a node with a backlog. Such a request keeps its admission slot,
-// because the next one would only add to the backlog.
+// because the next one would only add to the backlog. While a ping to a busy node is in flight, we assume one.
 func (r *Round) waitsForBacklog() bool {
 	return slices.ContainsFunc(r.Calls, func(call *Call) bool {
 		isOutstanding := call.State == quorum.Pending || call.State == quorum.Unresponsive
-		return isOutstanding && r.HasBacklog(call)
+		return isOutstanding && (r.HasBacklog(call) || r.isBusy(call) && r.Dispatcher.Health.IsProbing(call.Node))
 	})
 }
 

@@ -65,8 +65,9 @@ type Options struct {
 // Dispatcher holds what all rounds of a node share.
 type Dispatcher struct {
 	*datapath.Node
-	Locator     *placement.Locator
-	IsSaturated func() bool // reports whether client requests are queued for admission
+	Locator *placement.Locator
+	// HasQueued reports whether client requests have waited for admission within the last period.
+	HasQueued func(period time.Duration) bool
 
 	// Large puts queue on the same connections, so the replica timeout of each must cover all that await their quorum.
 	LargePutBytes atomic.Int64
@@ -339,7 +340,8 @@ const WakeOnEveryReply = 1
 // AwaitResponse processes one queued reply if a call has failed, or if at least the given number of successful replies
 // are queued. Otherwise it blocks until that is the case, step.Deadline is reached or ctx is done.
 func (r *Round) AwaitResponse(ctx context.Context, step quorum.Step, needed int) {
-	if step.Stalled && !r.waitsForBacklog() || r.handler.WaitsForDistantPeer() {
+	isDistant := r.handler.WaitsForDistantPeer() && r.Dispatcher.HasClearLongLink(&r.Route.Placement)
+	if step.Stalled && !r.waitsForBacklog() || isDistant {
 		r.Route.Slot.Yield()
 	}
 	if reply, ok := r.inbox.nextReply(needed); ok {

@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/replication/admission"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
+	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
@@ -42,11 +43,18 @@ const coalescerShards = 64
 
 // Coalesce returns the result of fetch, which concurrent identical reads may share.
 func (rp *Path) Coalesce(ctx context.Context, q *Request, fetch func() (request.Value, error)) (request.Value, error) {
-	if q.Placement.NeedsDistantReplica(q.Params.Quorum) {
+	if q.Placement.NeedsDistantReplica(q.Params.Quorum) && rp.dispatcher.HasClearLongLink(&q.Placement) {
 		q.Slot.Yield() // a read that shares another's result never reaches the point where a round yields
 	}
+
+	// Under load, a shared read is late because of queues, which separate reads would only lengthen.
+	timeout := q.Params.ReplicaTimeout(0)
+	if rp.dispatcher.HasQueued(health.MinTimeout) {
+		timeout = q.Params.Timeout / 2
+	}
+
 	key := coalesceKey{q.Placement.State, q.Key, q.Params.Quorum, q.Params.Strict, q.Options.NoValue, q.Options.Conflicts}
-	value, shared, err := rp.coalescers[q.Placement.Partition%coalescerShards].do(ctx, key, q.Params.ReplicaTimeout(0), fetch)
+	value, shared, err := rp.coalescers[q.Placement.Partition%coalescerShards].do(ctx, key, timeout, fetch)
 	if err != nil {
 		return request.Value{}, err
 	}
@@ -470,6 +478,7 @@ func (queue *digestQueue) handleReply(b *digestBatch, reply rpc.Reply) {
 		queue.next = nil
 	} else {
 		queue.failedAt = time.Time{}
+		queue.batcher.Health.RecordActivity(queue.to, health.Responded)
 		queue.batcher.Peers.Hedging.Observe(reply.Elapsed - queue.batcher.Peers.Distance(queue.to))
 	}
 	queue.mu.Unlock()
