@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,14 @@ func (o *operation) class() callClass {
 	return classWrite
 }
 
-func (o *operation) slots() int { return 1 + len(o.body.bytes)/maxFramedBody }
+// slots returns the operation's cost in a window. The items of a batch share their messages, so each costs half a call.
+func (o *operation) slots() int {
+	slots := 1 + len(o.body.bytes)/maxFramedBody
+	if o.key == "" {
+		slots += bytes.Count(o.body.bytes, []byte("\n")) / 2
+	}
+	return slots
+}
 
 // enterWindow waits until the call may make its first attempt. Administrative calls never wait, because they are
 // needed most during an overload.
@@ -35,11 +43,19 @@ func (cl *call) enterWindow(ctx context.Context) error {
 	}
 
 	// An attempt that starts with less than the node's timeout may end with an unknown outcome.
-	cl.reserve = min(time.Until(cl.deadline)/2, request.DefaultTimeout+request.Allowance(len(cl.op.body.bytes)))
+	half := time.Until(cl.deadline) / 2
+	cl.reserve = min(half, request.DefaultTimeout+request.Allowance(len(cl.op.body.bytes)))
+	cl.slots = cl.op.slots()
+
 	w := cl.avoidBacklog(cl.windowAt(0))
-	waiter := w.acquire(windowWaiter{slots: cl.op.slots(), since: cl.c.now()})
+	waiter := w.acquire(windowWaiter{slots: cl.slots, since: cl.c.now()})
 	if err := cl.awaitSlots(ctx, w, waiter, cl.reserve); err != nil || waiter == nil {
 		return err
+	}
+
+	// The node may have become slower meanwhile.
+	if time.Until(cl.deadline) < min(half, 2*time.Duration(w.latency.Load())) {
+		return errNotSent
 	}
 
 	// If another replica has room by now, the slots pass to the next call, so that a slow node's backlog drains quickly.
@@ -59,13 +75,10 @@ func (cl *call) enterWindow(ctx context.Context) error {
 	return nil
 }
 
-// reenterWindow waits until the call may retry after node n has rejected it for overload. The window has shrunk, so
+// reenterWindow waits until the call may retry after a node has rejected it for overload. The window has shrunk, so
 // the call must give up its slots.
-func (cl *call) reenterWindow(n *node) error {
-	reserve := cl.reserve
-	if cl.op.class() != classUpload {
-		reserve = min(reserve, responseGrace+2*time.Duration(n.writeLatency.Load()))
-	}
+func (cl *call) reenterWindow() error {
+	reserve := min(cl.reserve, responseGrace) + 2*time.Duration(cl.window.latency.Load())
 	if time.Until(cl.deadline) < reserve {
 		return request.ErrTimeout
 	}
@@ -73,12 +86,12 @@ func (cl *call) reenterWindow(n *node) error {
 	if len(cl.replicas) > 0 { // any other node would only forward the request
 		cl.tried = cl.tried[:0]
 	}
-	return cl.moveTo(cl.ctx, cl.divertFrom(cl.window), reserve)
+	return cl.moveTo(cl.ctx, cl.window, reserve)
 }
 
 // moveTo gives up the call's slots, and waits at the front of w, which may be the same window.
 func (cl *call) moveTo(ctx context.Context, w *sendWindow, reserve time.Duration) error {
-	waiter := w.acquire(windowWaiter{slots: cl.op.slots(), since: cl.c.now(), isRetry: true})
+	waiter := w.acquire(windowWaiter{slots: cl.slots, since: cl.c.now(), isRetry: true})
 	cl.leaveWindow()
 	return cl.awaitSlots(ctx, w, waiter, reserve)
 }
@@ -117,7 +130,7 @@ func (cl *call) expectQueueing() {
 
 func (cl *call) leaveWindow() {
 	if cl.window != nil {
-		cl.window.release(cl.op.slots())
+		cl.window.release(cl.slots)
 		cl.window = nil
 	}
 }
@@ -131,19 +144,15 @@ func (cl *call) windowAt(index int) *sendWindow {
 	return cl.c.windows.get(key)
 }
 
-// avoidBacklog returns w, unless calls are backing up in it and another replica has room.
-func (cl *call) avoidBacklog(w *sendWindow) *sendWindow {
-	if w.isBacklogged(cl.c.now()) {
-		return cl.divertFrom(w)
+// avoidBacklog returns the given window, unless calls are backing up in it and another replica has room. It then makes
+// that replica the call's first choice, and returns its window.
+func (cl *call) avoidBacklog(congested *sendWindow) *sendWindow {
+	if cl.op.atCoordinator || !congested.isBacklogged(cl.c.now()) {
+		return congested
 	}
-	return w
-}
 
-// divertFrom makes a replica that has room the call's first choice, and returns its window. If there is none, the whole
-// cluster is busy, and the call stays in the given window.
-func (cl *call) divertFrom(congested *sendWindow) *sendWindow {
 	for i, n := range cl.replicas {
-		if cl.op.atCoordinator || !n.up || n.isSuspect() {
+		if !n.up || n.isSuspect() {
 			continue
 		}
 		if w := cl.windowAt(i); w != congested && w.hasRoom(cl.c.now()) {
@@ -162,15 +171,22 @@ func (cl *call) recordLoad(t *attemptState) {
 	}
 
 	now := cl.c.now()
+	cl.window.latency.Store(max(int64(now-t.began), cl.window.latency.Load()*3/4))
+
+	isSlow := now-t.began >= cl.op.hedgeDelay
 	hasExpired := t.deadline != 0 && errors.Is(t.err, request.ErrAttemptExpired)
 	switch {
 	case t.err == nil || !request.Retryable(t.err):
 		t.node.lastServed[cl.op.class()].Store(int64(max(now, 1)))
-		cl.window.grow(cl.op.slots(), now-t.began)
+		if isSlow && cl.op.class() == classUpload { // a batch reports overload only in the results of its items
+			cl.window.halve(t.began, now)
+		} else {
+			cl.window.grow(cl.slots, now-t.began)
+		}
 		if cl.usedBudget && t != &cl.attempts[0] {
 			cl.window.rewardRetry()
 		}
-	case hasExpired || errors.Is(t.err, request.ErrOverload):
+	case isSlow, hasExpired, errors.Is(t.err, request.ErrOverload):
 		cl.window.halve(t.began, now)
 	}
 }

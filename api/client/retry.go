@@ -43,6 +43,7 @@ type call struct {
 	offset    uint32
 
 	window     *sendWindow   // in which the call holds slots; or nil
+	slots      int           // its cost there
 	reserve    time.Duration // the part of the call's time in which it does not wait for a window
 	usedBudget bool          // it has taken a retry token
 
@@ -54,6 +55,7 @@ type call struct {
 	outcomeUnknown bool // an attempt may have stored the write
 	backoffs       int
 	expiries       int
+	superseded     int // attempts that have expired after a later one was sent
 }
 
 // attemptState records one attempt of a call.
@@ -84,10 +86,10 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	}
 
 	cl.loadTopology()
+	defer cl.leaveWindow()
 	if err := cl.enterWindow(ctx); err != nil {
 		return nil, request.WithContextErr(ctx, cl.finalError(err))
 	}
-	defer cl.leaveWindow()
 	n := cl.pickNode()
 	defer cl.measureReplicas(cl.attempts[0].began)
 
@@ -300,7 +302,11 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		return nil, false, nil
 	}
 
-	if !errors.Is(p, request.ErrOverload) && !cl.canResend(a) {
+	// An attempt that has expired after its hedge was sent shows only that its node has resumed.
+	switch {
+	case errors.Is(p, request.ErrAttemptExpired) && a.index < len(cl.attempts)-1:
+		cl.superseded++
+	case !errors.Is(p, request.ErrOverload) && !cl.canResend(a):
 		cl.rejections++
 	}
 	cl.updateHealth(t.node, p)
@@ -406,7 +412,7 @@ func (cl *call) retry(last error) error {
 		return cl.startNext()
 	}
 
-	if err := cmp.Or(cl.awaitExpiry(), cl.reenterWindow(cl.attempts[len(cl.attempts)-1].node)); err != nil {
+	if err := cmp.Or(cl.awaitExpiry(), cl.reenterWindow()); err != nil {
 		return cl.finalError(err)
 	}
 	return cl.startResend(cl.pickNode())
@@ -415,7 +421,7 @@ func (cl *call) retry(last error) error {
 // attemptLimit allows two attempts per node, the second after a backoff, but at least maxRejections and at most
 // Options.Attempts.
 func (cl *call) attemptLimit() int {
-	return min(max(2*len(cl.topo.nodes), maxRejections), cl.c.maxAttempts)
+	return min(max(2*len(cl.topo.nodes), maxRejections)+cl.superseded, cl.c.maxAttempts)
 }
 
 // canFailOver reports whether another node can be tried without a backoff: the last error was specific to its node, and
@@ -431,7 +437,10 @@ func (cl *call) canFailOver(last error) bool {
 // backoff waits before the next attempt. If every node sent Retry-After, it waits at least until the earliest of those
 // times.
 func (cl *call) backoff() error {
-	d := max(cl.c.jitter(min(initialBackoff<<min(cl.backoffs, 6), maxBackoff)), cl.retryAfter())
+	// Even a rejection costs a node the reading of the body, so larger calls back off for longer.
+	cost := time.Duration(max(cl.slots, 1))
+	delay := cost * initialBackoff << min(cl.backoffs, 6)
+	d := max(cl.c.jitter(min(delay, maxBackoff)), cl.retryAfter())
 	cl.backoffs++
 	if err := cl.c.sleep(cl.ctx, d); err != nil {
 		return cl.finalError(err)

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,6 +12,8 @@ import (
 const (
 	// initialWindow is the least that a node admits at once.
 	initialWindow = 32
+	// initialUploadWindow is lower, because a node cannot reject an upload cheaply.
+	initialUploadWindow = 4
 	// maxWindow is what a node accepts on one multiplexed connection.
 	maxWindow = 256
 	// maxUploadWindow is 16 MiB, which fills a link of 1 Gbit/s with a round trip of 130 ms.
@@ -76,10 +79,12 @@ func (s *windowSet) get(key windowKey) *sendWindow {
 		s.pruneAt = 2 * len(s.byKey)
 	}
 
-	w := &sendWindow{limit: initialWindow, maxLimit: maxWindow, retryTokens: retryBurst, halvedAt: -congestionPeriod}
+	w := &sendWindow{initialLimit: initialWindow, maxLimit: maxWindow, retryTokens: retryBurst, halvedAt: -congestionPeriod}
 	if key.class == classUpload {
+		w.initialLimit = initialUploadWindow
 		w.maxLimit = maxUploadWindow
 	}
+	w.limit = w.initialLimit
 	s.byKey[key] = w
 	return w
 }
@@ -88,7 +93,8 @@ func (s *windowSet) get(key windowKey) *sendWindow {
 // then grows additively, and halves when a node reports congestion. It also holds the retry budget of its calls. All
 // times are those of Client.now.
 type sendWindow struct {
-	maxLimit float64
+	initialLimit, maxLimit float64
+	latency                atomic.Int64 // of recent responses, as a peak that decays
 
 	mu          sync.Mutex // guards the fields below
 	limit       float64
@@ -170,7 +176,7 @@ func (w *sendWindow) grow(slots int, latency time.Duration) {
 	if wasAlone || w.baseLatency == 0 || latency < w.baseLatency {
 		w.baseLatency = max(latency, 1) // zero would mean unknown
 	}
-	if w.waiters.Len() == 0 && w.limit >= initialWindow {
+	if w.waiters.Len() == 0 && w.limit >= w.initialLimit {
 		return
 	}
 

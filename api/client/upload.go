@@ -22,10 +22,10 @@ const (
 // isLarge reports whether the time to send the body matters.
 func (o *operation) isLarge() bool { return len(o.body.bytes) > maxFramedBody }
 
-// uploadTime returns how long the call's body may take to reach a node. It leaves a quarter of the call's time for a
-// failover.
+// uploadTime returns how long the call's body may take to reach a node and pass its queue. It leaves a quarter of the
+// call's time for a failover.
 func (cl *call) uploadTime() time.Duration {
-	if !cl.op.isLarge() {
+	if cl.op.class() != classUpload || cl.window == nil {
 		return 0
 	}
 
@@ -34,6 +34,7 @@ func (cl *call) uploadTime() time.Duration {
 		rate = max(measured/uploadMargin, 1)
 	}
 	needed := time.Duration(int64(len(cl.op.body.bytes)) * int64(time.Second) / rate)
+	needed = max(needed, uploadMargin*time.Duration(cl.window.latency.Load()))
 	return min(baseLifetime+needed, time.Until(cl.deadline)*3/4)
 }
 

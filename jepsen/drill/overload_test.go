@@ -62,8 +62,8 @@ func TestOverload_Simulated(t *testing.T) {
 		{name: "large/2x_30_clients", load: overloadCase{large, 30, 2}, writes: 1},
 		{name: "batches/2x", load: overloadCase{batches, 30, 2}, writes: batchSize},
 		{name: "batches/stall", load: overloadCase{batches, 30, 0}, writes: batchSize},
-		{name: "linearizable/2x", load: overloadCase{registers, 30, 2}, writes: 2, isLinearizable: true},
-		{name: "linearizable/stall", load: overloadCase{registers, 30, 0}, writes: 2, isLinearizable: true},
+		{name: "linearizable/2x", load: overloadCase{registers, 30, 2}, writes: 1, isLinearizable: true},
+		{name: "linearizable/stall", load: overloadCase{registers, 30, 0}, writes: 1, isLinearizable: true},
 		{name: "hot_key/2x_writes", load: overloadCase{hotWrites, 30, 2}, writes: 1},
 		{name: "hot_key/2x_reads", load: overloadCase{hotReads, 30, 2}},
 	} {
@@ -86,6 +86,9 @@ func TestOverload_Simulated(t *testing.T) {
 
 				successes := float64(run.busy.succeeded.Load())
 				attempts := float64(target.attempts.Load()) / successes
+				if tc.writes == batchSize {
+					attempts /= clusterSize // the client splits a batch into one request for each node
+				}
 				s.recordCheck(attempts <= maxAttemptsPerSuccess, "attempts per success: %.2f", attempts)
 
 				writes := sumCounter(t, l, "henge_store_writes_total") - writesBefore
