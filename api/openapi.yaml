@@ -662,7 +662,8 @@ paths:
         The body is NDJSON with up to 1,000 items. The node validates all of them first, so a malformed
         line fails the batch before anything runs. Items for the same key run in order; items for
         different keys run in any order. A batch is not a transaction: each item succeeds or fails on
-        its own.
+        its own, except that a retryable failure of a write with an operation ID also fails the later
+        items for its key, so that the failed items can be resent in order.
 
         The response streams one line per item as it completes, then a final line with `complete`. If
         that line is missing, the response was truncated. An item that failed without being stored
