@@ -2,6 +2,7 @@ package checker
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hengedb/henge/jepsen/history"
 )
@@ -73,6 +74,11 @@ var clientErrorCodes = map[string]bool{"precondition_failed": true, "write_confl
 // codeNoReplica is returned by a node that can reach none of a key's replicas. It is acceptable for a write with an
 // ETag, because only a replica can evaluate the precondition.
 const codeNoReplica = "no_replica"
+
+// MaxLinkDelay is the one-way delay between nodes up to which requests must succeed. The default timeout of one second
+// then allows four round trips: to connect, to forward a write, to read a quorum and to replicate. No such bound exists
+// for a link that loses packets.
+const MaxLinkDelay = 125 * time.Millisecond
 
 // Available finds operations that failed although their node's side of the network partition had at least the given
 // number of live nodes, with the same size at invocation and completion. It skips operations that require a strict

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/seeds"
 )
@@ -78,4 +79,40 @@ func TestRequest_SucceedsAfterIdleHour(t *testing.T) {
 			t.Errorf("get: %v", err)
 		}
 	})
+}
+
+// Every request succeeds while a node's links are as slow as the timeout allows, from the moment at which they slow
+// down. Only longer delays and packet loss suspend the check.
+func TestSlowLinks_AvailabilityIsChecked(t *testing.T) {
+	const begins, ends = settleTime + time.Second, settleTime + 11*time.Second
+	for name, c := range map[string]struct {
+		delay    time.Duration
+		loss     float64
+		wantSide int
+	}{
+		"slow":     {delay: checker.MaxLinkDelay, wantSide: 3},
+		"too slow": {delay: checker.MaxLinkDelay + 1},
+		"lossy":    {loss: 0.1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			out := checkScenario(t, Scenario{
+				Options: Options{Nodes: 3, Seed: 1}, Length: ends,
+				Workload: Workload{Clients: 4, Keys: 16, Pause: 300 * time.Millisecond},
+				Plan:     Plan{{At: begins, Do: FaultSlow, Node: "n2", Delay: c.delay, Loss: c.loss}, {At: ends, Do: EndHeal}},
+			})
+
+			isSlow := false
+			writesBySide := make(map[int]int)
+			for _, op := range out.History {
+				if op.F == history.Fault {
+					isSlow = !isSlow
+				} else if isSlow && op.Writes() {
+					writesBySide[op.Side]++
+				}
+			}
+			if len(writesBySide) != 1 || writesBySide[c.wantSide] == 0 {
+				t.Errorf("writes by the size of their side: %v; want only %d", writesBySide, c.wantSide)
+			}
+		})
+	}
 }

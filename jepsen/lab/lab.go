@@ -78,7 +78,7 @@ type Lab struct {
 	cancel    context.CancelFunc // stops layout changes in progress
 
 	mu            sync.Mutex // guards the next five fields
-	linksDegraded bool       // a link is slow or lossy, so availability is not checked
+	linksDegraded bool       // a link is lossy or too slow, so availability is not checked
 	degradedUntil time.Time  // when linksDegraded was last cleared
 	steps         []executedStep
 	voted         map[string]bool   // the members that have been seen to vote
@@ -169,7 +169,7 @@ const settleTime = maxRetransmitDelay + 3*time.Second
 
 // Side returns the size of n's side of a network partition: the number of serving nodes, including n, that have been
 // connected to n for long enough to have recovered. It returns 0 if availability cannot be expected, because those
-// nodes are not fully connected, links are slow, or n itself is impaired.
+// nodes are not fully connected, links are lossy or slower than checker.MaxLinkDelay, or n itself is impaired.
 func (l *Lab) Side(n *Node) int {
 	l.mu.Lock()
 	degraded := l.linksDegraded || time.Since(l.degradedUntil) < settleTime

@@ -156,6 +156,16 @@ func (n *Network) SetDistance(a, b string, roundTrip time.Duration) {
 	n.faultLinkLocked(b, a).distance = roundTrip / 2
 }
 
+// longestDelay returns the highest one-way delay that Slow and SetDistance have added to a link.
+func (n *Network) longestDelay() (longest time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, l := range n.links {
+		longest = max(longest, l.delay+l.distance)
+	}
+	return longest
+}
+
 // Reset immediately resets both ends of every connection between two hosts.
 func (n *Network) Reset(a, b string) {
 	n.mu.Lock()

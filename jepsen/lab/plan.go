@@ -11,7 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -153,7 +155,9 @@ func Draw(seed uint64, nodes []string, d time.Duration, faults Faults) Plan {
 			pair := r.Perm(len(nodes))
 			step.From, step.To = nodes[pair[0]], nodes[pair[1]]
 		case FaultSlow:
-			step.Node, step.Delay, step.Loss = pickNode(r, nodes), logUniform(r, time.Millisecond, 80*time.Millisecond), 0.3*r.Float64()
+			step.Node = pickNode(r, nodes)
+			step.Delay = logUniform(r, time.Millisecond, 80*time.Millisecond)
+			step.Loss = draw.PacketLoss(r)
 		case FaultReset:
 			step.Node = pickNode(r, nodes)
 		case FaultKill, FaultPower:
@@ -253,10 +257,12 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 	case FaultOneWay:
 		l.Net.Cut(s.From, s.To)
 	case FaultSlow:
-		l.setLinksDegraded(true)
 		for _, other := range l.Names() {
 			l.Net.Slow(s.Node, other, s.Delay, s.Loss)
 			l.Net.Slow(other, s.Node, s.Delay, s.Loss)
+		}
+		if s.Loss > 0 || l.Net.longestDelay() > checker.MaxLinkDelay {
+			l.setLinksDegraded(true)
 		}
 	case FaultReorder:
 		l.setLinksDegraded(true)

@@ -132,7 +132,7 @@ func (f *Field) applyLinkStep(s Step) error {
 		return nil
 	}
 
-	// Availability is not checked on slow or lossy links, so record that before degrading them.
+	// Availability is not checked on links that are lossy or too slow, so record that before degrading them.
 	if s.State.Rough() {
 		f.setDegraded(true)
 	}

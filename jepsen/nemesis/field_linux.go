@@ -99,8 +99,8 @@ type Field struct {
 
 	mu            sync.Mutex // guards the fields below
 	nodes         []*nodeState
-	degraded      bool      // some link is slow or lossy, so requests may time out
-	degradedUntil time.Time // when the links last stopped being slow or lossy
+	degraded      bool      // some link is lossy or too slow, so requests may time out
+	degradedUntil time.Time // when the links last stopped being lossy or too slow
 	lastStall     time.Time // when the host last failed to schedule processes on time
 }
 
@@ -240,7 +240,7 @@ func (f *Field) isConnected(a, b *nodeState) bool {
 	return true
 }
 
-// setDegraded records whether any link is slow or lossy.
+// setDegraded records whether any link is lossy or too slow.
 func (f *Field) setDegraded(degraded bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

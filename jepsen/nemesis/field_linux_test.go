@@ -20,7 +20,9 @@ func TestSide(t *testing.T) {
 	}{
 		"no faults":                      {link.State{}, nil, []int{3, 3, 3}},
 		"only gossip is dropped":         {link.State{Deaf: true}, nil, []int{2, 2, 1}}, // the links changed too recently to count
-		"a link is slow":                 {link.State{Delay: 1}, func(f *Field) { f.setDegraded(true) }, []int{0, 0, 0}},
+		"a link is slow":                 {link.State{Delay: 100 * time.Millisecond}, nil, []int{3, 3, 3}},
+		"a link is too slow":             {link.State{Delay: 100 * time.Millisecond, Jitter: 30 * time.Millisecond}, nil, []int{0, 0, 0}},
+		"a link is lossy":                {link.State{Loss: 0.1}, nil, []int{0, 0, 0}},
 		"links were slow until just now": {link.State{}, func(f *Field) { f.setDegraded(true); f.setDegraded(false) }, []int{0, 0, 0}},
 		"the host stalled":               {link.State{}, (*Field).Stalled, []int{0, 0, 0}},
 		"n3 is cut off one way":          {link.State{Cut: true}, nil, []int{2, 2, 1}},
@@ -42,6 +44,7 @@ func TestSide(t *testing.T) {
 					must.Do(t, f.links.Set(link.Pair{From: from, To: 2}, test.state))
 				}
 			}
+			f.setDegraded(test.state.Rough() && !test.state.Deaf)
 			if test.change != nil {
 				test.change(f)
 			}

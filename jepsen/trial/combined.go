@@ -38,7 +38,7 @@ func (o *Options) isCombined() bool {
 // featureConfig enables all features at once, because a run with real processes is too slow to sample subsets.
 func (o *Options) featureConfig() features.Config {
 	c := features.Config{
-		Seed: o.Seed, Length: o.Length, DropAt: o.Length / 4, CreateAt: o.Length / 10,
+		Seed: o.Seed, Length: o.Length, Speedup: 2, DropAt: o.Length / 4, CreateAt: o.Length / 10,
 		BackupDir: filepath.Join(o.Dir, "backup"), IsRemote: true,
 		Enabled: map[string]bool{
 			features.WithTTLs: true, features.WithFieldTTLs: true, features.WithLargeValues: true, features.WithStrict: true,
@@ -47,12 +47,6 @@ func (o *Options) featureConfig() features.Config {
 	}
 	for _, f := range features.All() {
 		c.Enabled[f.Name] = f.Name != "setting changes" // the model would have to assume the weakest quorums throughout
-	}
-
-	// A short run needs more load to exercise every checker. On two cores, that load now and then queues up for seconds
-	// after a fault, and requests then fail because of overload, which the availability check does not distinguish from a fault.
-	if o.Length <= 2*time.Minute {
-		c.Speedup = 2
 	}
 
 	// The cost of checking a key grows with the cube of its operations, so a longer run has more keys.

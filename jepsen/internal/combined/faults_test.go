@@ -266,7 +266,7 @@ func (p *planner) cutLinks(in incident) {
 }
 
 func (p *planner) slowLinks(in incident) {
-	slow := lab.Step{Do: lab.FaultSlow, Node: in.victim, Delay: draw.Between(p.r, time.Millisecond, 80*time.Millisecond), Loss: 0.3 * p.r.Float64()}
+	slow := lab.Step{Do: lab.FaultSlow, Node: in.victim, Delay: draw.Between(p.r, time.Millisecond, 80*time.Millisecond), Loss: draw.PacketLoss(p.r)}
 	p.during(in, slow, lab.Step{Do: lab.EndHeal})
 }
 

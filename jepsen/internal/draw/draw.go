@@ -20,3 +20,7 @@ func Pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choic
 func Between(r *rand.Rand, low, high time.Duration) time.Duration {
 	return low + time.Duration(r.Int64N(int64(high-low)))
 }
+
+// PacketLoss returns the loss probability of a slow link, which is at most 0.3. It is zero for a third of the links,
+// because availability is checked only without loss.
+func PacketLoss(r *rand.Rand) float64 { return max(0, 0.45*r.Float64()-0.15) }

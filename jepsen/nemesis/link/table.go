@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/hengedb/henge/jepsen/checker"
 )
 
 // Pair identifies a directed link. Nodes are numbered from 0.
@@ -25,9 +27,17 @@ type State struct {
 	Duplicate   float64       // probability that a packet is delivered twice
 }
 
-// Rough reports whether the link is degraded, meaning faulty but not cut. Requests over such a link may time out.
+// Rough reports whether the link is degraded, meaning that it is not cut, but requests over it may time out.
 func (s State) Rough() bool {
-	return !s.Cut && s != State{}
+	return !s.Cut && s.withoutTolerableDelay() != State{}
+}
+
+// withoutTolerableDelay removes a delay that leaves requests enough time to succeed.
+func (s State) withoutTolerableDelay() State {
+	if s.Delay+s.Jitter <= checker.MaxLinkDelay {
+		s.Delay, s.Jitter = 0, 0
+	}
+	return s
 }
 
 // Table holds the state of every link. It is safe for concurrent use.
@@ -70,11 +80,10 @@ func (t *Table) Set(p Pair, s State) error {
 }
 
 func (t *Table) setLocked(p Pair, s State) {
-	if t.states[p] == s {
-		return
+	if t.states[p].withoutTolerableDelay() != s.withoutTolerableDelay() {
+		t.since[p] = time.Now()
 	}
 	t.states[p] = s
-	t.since[p] = time.Now()
 }
 
 // Heal makes all links healthy.
@@ -86,7 +95,8 @@ func (t *Table) Heal() {
 	}
 }
 
-// Get returns the state of a link and the time of its last change, which is zero if it has never changed.
+// Get returns the state of a link and the time of its last change, which is zero if it has never changed. A delay
+// up to checker.MaxLinkDelay does not count as a change, because nodes get no time to adapt to it.
 func (t *Table) Get(p Pair) (State, time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
