@@ -158,13 +158,15 @@ func ExampleNode_Handler() {
 
 	store, others := node.Handler(), http.NewServeMux()
 	others.HandleFunc("/hello", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "hello") })
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/v1/") {
 			store.ServeHTTP(w, r)
 			return
 		}
 		others.ServeHTTP(w, r)
 	}))
+	server.Config.ConnContext = henge.ConnContext // lets the node notice a disconnected client before it applies a write
+	server.Start()
 	defer server.Close()
 
 	put, err := http.NewRequestWithContext(ctx, http.MethodPut, server.URL+"/v1/buckets/default/keys/a//b", strings.NewReader("two slashes"))

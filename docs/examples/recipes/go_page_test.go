@@ -1,0 +1,207 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/must"
+)
+
+// The functions before the tests are the recipes of docs/go.md.
+
+func createBuckets(ctx context.Context, node *henge.Node) error {
+	buckets := map[string]henge.BucketSettings{
+		"carts":    {Policy: henge.PolicyMerge, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument},
+		"sessions": {Policy: henge.PolicyLWW},
+		"stock":    {Linearizable: true},
+	}
+	for name, settings := range buckets {
+		if _, err := node.CreateBucket(ctx, name, settings.Change()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func takeStock(ctx context.Context, stock *henge.Bucket, item string, quantity int) error {
+	counts := kv.JSON[int]{Bucket: stock}
+	_, err := counts.Update(ctx, item, func(available int) (int, error) {
+		if available < quantity { // a missing key counts as 0
+			return 0, ErrSoldOut
+		}
+		return available - quantity, nil
+	})
+	return err
+}
+
+func addToCart(ctx context.Context, carts *henge.Bucket, user, item string, quantity int64) error {
+	_, err := kv.Retry(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
+		return carts.MergeWith(ctx, user, o, henge.Inc(item, quantity))
+	})
+	return err
+}
+
+func readCart(ctx context.Context, carts *henge.Bucket, user string) (map[string]int, error) {
+	quantities, _, err := kv.JSON[map[string]int]{Bucket: carts}.Get(ctx, user)
+	if henge.IsAbsent(err) {
+		return map[string]int{}, nil
+	}
+	return quantities, err
+}
+
+func startSession(ctx context.Context, sessions *henge.Bucket, id, user string) error {
+	_, err := sessions.Put(ctx, id, []byte(user), henge.WriteOptions{TTL: 30 * time.Minute})
+	return err
+}
+
+func extendSession(ctx context.Context, sessions *henge.Bucket, id string) error {
+	_, err := sessions.Renew(ctx, id, 30*time.Minute)
+	return err // henge.IsAbsent(err) if the session has expired
+}
+
+func latestOrders(ctx context.Context, orders *henge.Bucket, user string, limit int) ([]string, error) {
+	var keys []string
+	for entry, err := range orders.Scan(ctx, henge.ScanOptions{Prefix: user + "/", Reverse: true, Limit: limit}) {
+		if err != nil {
+			return nil, err // the listing is incomplete
+		}
+		keys = append(keys, entry.Key)
+	}
+	return keys, nil
+}
+
+func putAll(ctx context.Context, bucket *henge.Bucket, values map[string][]byte) error {
+	var items []henge.Item
+	for key, value := range values {
+		items = append(items, henge.Item{Put: key, Value: value})
+	}
+
+	var errs []error
+	for i, result := range bucket.Batch(ctx, items, henge.BatchOptions{}) {
+		if result.Err != nil {
+			errs = append(errs, fmt.Errorf("put %q: %w", items[i].Put, result.Err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// Every complete function in docs/go.md is one of those above.
+func TestGoPage_QuotesRecipes(t *testing.T) {
+	source := string(must.Get(os.ReadFile("go_page_test.go"))(t))
+	page := string(must.Get(os.ReadFile("../../go.md"))(t))
+	blocks := regexp.MustCompile("(?s)```go\n(func .*?)```").FindAllStringSubmatch(page, -1)
+	if len(blocks) == 0 {
+		t.Fatal("go.md has no recipes")
+	}
+
+	for _, block := range blocks {
+		if !strings.Contains(source, block[1]) {
+			t.Errorf("this recipe of go.md is not tested:\n%s", block[1])
+		}
+	}
+}
+
+// withShop runs f in virtual time, on a node that has the buckets of createBuckets.
+func withShop(t *testing.T, f func(t *testing.T, node *henge.Node)) {
+	synctest.Test(t, func(t *testing.T) {
+		node := must.Get(henge.OpenInMemory(t.Context(), henge.Options{Partitions: 8}))(t)
+		defer func() { must.Do(t, node.Close()) }()
+		must.Do(t, node.Ready(t.Context()))
+		must.Do(t, createBuckets(t.Context(), node))
+		f(t, node)
+	})
+}
+
+// A service can restart while its peers are down, because creating an existing bucket needs no majority.
+func TestGoPage_ExistingBucketsNeedNoMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := henge.NewMemory(2)
+		node := must.Get(memory.Open(t.Context(), "a", henge.Options{Partitions: 16}))(t)
+		defer func() { must.Do(t, node.Close()) }()
+		peer := must.Get(memory.Open(t.Context(), "b", henge.Options{Partitions: 16}))(t)
+		must.Do(t, node.Ready(t.Context()))
+		must.Do(t, createBuckets(t.Context(), node))
+
+		must.Do(t, peer.Close())
+		must.Do(t, createBuckets(t.Context(), node))
+	})
+}
+
+// Concurrent buyers get exactly the units that are in stock, and the cart counts each of them.
+func TestGoPage_StockAndCart(t *testing.T) {
+	withShop(t, func(t *testing.T, node *henge.Node) {
+		stock, carts := node.Bucket("stock"), node.Bucket("carts")
+		must.Get(kv.Create(t.Context(), stock, "tea", []byte("5")))(t)
+		if cart := must.Get(readCart(t.Context(), carts, "alice"))(t); len(cart) != 0 {
+			t.Errorf("new cart = %v, want it empty", cart)
+		}
+
+		var buyers sync.WaitGroup
+		var rejected atomic.Int32
+		for range 8 {
+			buyers.Go(func() {
+				err := takeStock(t.Context(), stock, "tea", 1)
+				if err == nil {
+					err = addToCart(t.Context(), carts, "alice", "tea", 1)
+				}
+				if errors.Is(err, ErrSoldOut) {
+					rejected.Add(1)
+				} else if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		buyers.Wait()
+
+		cart := must.Get(readCart(t.Context(), carts, "alice"))(t)
+		if rejected.Load() != 3 || !maps.Equal(cart, map[string]int{"tea": 5}) {
+			t.Errorf("%d buyers were rejected and the cart is %v, want 3 and 5 of tea", rejected.Load(), cart)
+		}
+	})
+}
+
+// A session outlives its first TTL only if it was extended.
+func TestGoPage_SessionExpires(t *testing.T) {
+	withShop(t, func(t *testing.T, node *henge.Node) {
+		sessions := node.Bucket("sessions")
+		must.Do(t, startSession(t.Context(), sessions, "active", "alice"))
+		must.Do(t, startSession(t.Context(), sessions, "idle", "bob"))
+		for range 2 {
+			time.Sleep(16 * time.Minute)
+			must.Do(t, extendSession(t.Context(), sessions, "active"))
+		}
+
+		if err := extendSession(t.Context(), sessions, "idle"); !henge.IsAbsent(err) {
+			t.Errorf("extending an expired session returned %v, want an absent key", err)
+		}
+	})
+}
+
+// A batch reports its invalid item and stores the others, and a scan lists the latest of them first.
+func TestGoPage_BatchAndScan(t *testing.T) {
+	withShop(t, func(t *testing.T, node *henge.Node) {
+		orders := node.Bucket("orders")
+		values := map[string][]byte{"alice/1": nil, "alice/2": nil, "alice/3": nil, "bob/4": nil, strings.Repeat("k", 2000): nil}
+		if err := putAll(t.Context(), orders, values); !errors.Is(err, henge.ErrBadKey) {
+			t.Errorf("putAll returned %v, want ErrBadKey", err)
+		}
+
+		keys := must.Get(latestOrders(t.Context(), orders, "alice", 2))(t)
+		if want := []string{"alice/3", "alice/2"}; !slices.Equal(keys, want) {
+			t.Errorf("latest orders = %v, want %v", keys, want)
+		}
+	})
+}
