@@ -19,6 +19,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/lab"
 	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/ring/secret"
 )
@@ -120,9 +121,12 @@ func (c *client) do(command string) string {
 	return c.readReply()
 }
 
-// Consecutive commands go to different nodes, round robin.
+// Consecutive commands go to different nodes, round robin. Virtual time keeps the TTLs exact on a slow machine.
 func TestCommands_Replies(t *testing.T) {
-	nodes := openCluster(t)
+	lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, testReplies)
+}
+
+func testReplies(t *testing.T, l *lab.Lab) {
 	in, past := strconv.FormatInt(time.Now().Unix()+1000, 10), strconv.FormatInt(time.Now().Unix()-1000, 10)
 	for name, steps := range map[string][]string{
 		"strings": {
@@ -175,22 +179,23 @@ func TestCommands_Replies(t *testing.T) {
 			"SADD s a|-ERR unsupported command 'sadd': Henge implements only a subset of the commands for strings, hashes and connections; see https://github.com/hengedb/henge/blob/main/docs/redis.md",
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			var clients []*client
-			for _, n := range nodes {
-				c := dial(t, n)
-				if got := c.do("AUTH " + strings.ReplaceAll(name, " ", "-") + " any"); got != "+OK" {
-					t.Fatal(got)
-				}
-				clients = append(clients, c)
+		var clients []*client
+		for _, n := range l.Nodes() {
+			conn := must.Get(l.Net.Host("client").Dial(t.Context(), n.RedisAddr()))(t)
+			c := &client{conn, t, bufio.NewReader(conn)}
+			c.expect("AUTH "+strings.ReplaceAll(name, " ", "-")+" any", "+OK")
+			clients = append(clients, c)
+		}
+
+		for i, step := range steps {
+			command, want, _ := strings.Cut(step, "|")
+			if got := clients[i%3].do(command); got != want {
+				t.Errorf("%s: %s: %q, want %q", name, command, got, want)
 			}
-			for i, step := range steps {
-				command, want, _ := strings.Cut(step, "|")
-				if got := clients[i%3].do(command); got != want {
-					t.Errorf("%s: %q, want %q", command, got, want)
-				}
-			}
-		})
+		}
+		for _, c := range clients {
+			must.Do(t, c.Close())
+		}
 	}
 }
 
