@@ -292,6 +292,7 @@ func TestFeed_PositionBeyondEndOfLog(t *testing.T) {
 // The position of a new member is estimated from the other members' clocks. If those are ahead, it follows the member's
 // first writes. The feed must reset, even when it resumes after that member has left and its clock has caught up.
 func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for name, tc := range map[string]struct {
 		ahead         time.Duration // of the original members' clocks
 		isCorrected   bool          // their wall clocks are right again before the join

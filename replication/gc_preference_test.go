@@ -72,6 +72,7 @@ func deleteHinted(t *testing.T, n, primary *testNode, key string) {
 // A member that is down stops GC only in the partitions in whose preference lists it is. When it later enters the other
 // lists, it catches up with their epochs and is not mistaken for a node that was rolled back.
 func TestLimitedFallbacks_CollectsWhileMemberIsDown(t *testing.T) {
+	must.SkipUnlessLong(t)
 	inCluster(t, limitedClusterSize, func(t *testing.T, c *cluster) {
 		key, p, down := c.excludedNode(t)
 		c.setFallbackLimit(t, p[0], true)

@@ -28,6 +28,7 @@ func (c *cluster) stepAllClocks(offset time.Duration) {
 // A retry states its age, so after a jump of all clocks it seems to have begun at another time than its first attempt.
 // It is still not applied again.
 func TestLinearizable_RetryAfterClockJump(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for name, tc := range map[string]struct {
 		size                      int
 		jump                      time.Duration

@@ -74,6 +74,7 @@ func TestQuarantine_RolledBackDiskIsRefilled(t *testing.T) {
 
 // Two rolled-back nodes must not refill each other with deleted keys before each has detected its own rollback.
 func TestQuarantine_TwoRolledBackDisks(t *testing.T) {
+	must.SkipUnlessLong(t)
 	d := crashableDisks{}
 	inClusterWithDisks(t, 5, d.newDisk, func(t *testing.T, c *cluster) {
 		c.setMinimalGrace(t)

@@ -80,6 +80,7 @@ var renewalCases = map[string]struct{ before, renewed time.Duration }{
 // A renewal between the read and the write of an update stands, as in both serial orders, and anti-entropy
 // does not change that.
 func TestUpdate_ConcurrentRenewal(t *testing.T) {
+	must.SkipUnlessLong(t)
 	type race func(t *testing.T, key storage.Key, p []*testNode, ttl time.Duration)
 	races := map[string]race{
 		"same coordinator": func(t *testing.T, key storage.Key, p []*testNode, ttl time.Duration) {

@@ -199,6 +199,7 @@ func (f tearingFile) SyncData() error {
 
 // A power loss that keeps any subset of the unsynced pages is not damage, in new and in recycled files.
 func TestWAL_TornTailIsNotDamage(t *testing.T) {
+	must.SkipUnlessLong(t)
 	mem := vfs.NewCrashableMem()
 	rng := rand.New(rand.NewPCG(1, 2))
 	var clones []*vfs.MemFS

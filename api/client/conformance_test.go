@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/seeds"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -48,7 +49,7 @@ func TestBucket_SameResults(t *testing.T) {
 	forEachPolicy(t, func(t *testing.T, _ string, embedded, remote bucket) {
 		const seed = 1
 		a, b := newCaller(t, embedded, seed), newCaller(t, remote, seed)
-		for i := range 200 {
+		for i := range max(50, seeds.Count(t, 200)) {
 			if want, got := a.call(i), b.call(i); got != want {
 				t.Fatalf("seed %d, call %d\nembedded: %s\nclient:   %s", seed, i, want, got)
 			}
@@ -162,7 +163,7 @@ func describeError(err error) string {
 // A failed precondition also matches ErrNotFound if the key has no value, whichever node coordinates the write.
 func TestBucket_PreconditionReportsMissingKey(t *testing.T) {
 	forEachPolicy(t, func(t *testing.T, _ string, embedded, remote bucket) {
-		for i := range 24 {
+		for i := range seeds.Count(t, 24) {
 			b, key, stale := []bucket{embedded, remote}[i%2], fmt.Sprint(i), henge.WriteOptions{IfMatch: "stale"}
 			check := func(missing bool) {
 				_, put := b.Put(t.Context(), key, []byte("{}"), stale)

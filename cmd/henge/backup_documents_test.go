@@ -98,6 +98,7 @@ func TestBucket_TTLScope(t *testing.T) {
 // A document above both size limits, as merges can leave it, is restored. It then accepts updates that shrink it, and
 // the limits still apply to other writes.
 func TestRestore_OversizedDocument(t *testing.T) {
+	must.SkipUnlessLong(t)
 	s := startNode(t)
 	dir := t.TempDir()
 	var fields []string

@@ -68,6 +68,7 @@ func countKeys(t *testing.T, b *henge.Bucket) (n int) {
 }
 
 func TestImport_ThroughTunnel(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for name, flags := range map[string][]string{"with discovery": nil, "pinned": {"--pinned"}} {
 		t.Run(name, func(t *testing.T) {
 			s, intended, other, misrouted := startTunnel(t)

@@ -96,11 +96,12 @@ func TestPut_ValueWithLeadingDash(t *testing.T) {
 
 // The value size limit is a cluster setting, so put must send all of stdin or fail, never truncate it.
 func TestPut_StdinNotTruncated(t *testing.T) {
+	must.SkipUnlessLong(t)
 	s, value := startNode(t), strings.Repeat("x", 17<<20)
-	wantContains(t, "above the limit", s.runStdin(exit.Usage, value, "put", "k", "-").err, "too large")
+	wantContains(t, "above the limit", s.runStdin(exit.Usage, value, "put", "k", "-", "--timeout", "60s").err, "too large")
 	s.run(exit.OK, "settings", "set", "max_value_bytes=33554432")
-	s.runStdin(exit.OK, value, "put", "k", "-")
-	if got := s.run(exit.OK, "get", "k").out; got != value {
+	s.runStdin(exit.OK, value, "put", "k", "-", "--timeout", "60s")
+	if got := s.run(exit.OK, "get", "k", "--timeout", "60s").out; got != value {
 		t.Errorf("wrote %d bytes, read back %d", len(value), len(got))
 	}
 }

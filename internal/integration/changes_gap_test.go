@@ -151,6 +151,7 @@ func (c *testCluster) changeMembers(add int, remove ...int) (member *henge.Node)
 // The only record of a collected delete is in the logs of its replicas. A consumer that missed it gets a reset once a
 // majority of them may be gone, even if the remaining nodes have restarted in between.
 func TestFeedGap_CollectedDeletes(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		keys, mirror := c.createSessions(time.Minute)
 		c.deleteAndCollect(keys[:20])
@@ -177,6 +178,7 @@ func TestFeedGap_CollectedDeletes(t *testing.T) {
 
 // The replicas that logged a delete have joined and left since the cursor was issued, so it lists the current members.
 func TestFeedGap_TransientMembers(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		keys, mirror := c.createSessions(time.Minute)
 		c.changeMembers(3)
@@ -227,6 +229,7 @@ func TestFeedGap_CollectedEarly(t *testing.T) {
 // A renewal ends a session, whose value is reclaimed. The tombstone that a rebalance copies is still logged as a
 // renewal, although it has the timestamp of the put.
 func TestFeedGap_ReclaimedRenewalIsCopied(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		keys, mirror := c.createSessions(24 * time.Hour)
 		for _, key := range keys[:20] {
@@ -264,6 +267,7 @@ func TestFeedGap_ReclaimedRenewalIsDelivered(t *testing.T) {
 // While one consumer keeps a node's buffers filled, members join, log writes alone, and leave. The buffers lack the
 // backdated copies of these writes, so a consumer that resumes from before must not be served from them.
 func TestFeedGap_SharedBuffer(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		keys, live := c.createSessions(24 * time.Hour)
 		live.follow(t, c.nodes[0])

@@ -173,6 +173,7 @@ func TestView_LinkTooLongForTimeout(t *testing.T) {
 }
 
 func TestView_CrashLoop(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		restart := func(i int, disk vfs.FS) {
 			c.close(i)

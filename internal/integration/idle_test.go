@@ -13,6 +13,7 @@ import (
 
 // Anti-entropy, garbage collection and change logs leave the disks of an idle cluster alone.
 func TestIdle_NoFsync(t *testing.T) {
+	must.SkipUnlessLong(t)
 	var syncs atomic.Int64
 	countSyncs := func(o *henge.Options) {
 		o.Seams.FS = errorfs.Wrap(o.Seams.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {

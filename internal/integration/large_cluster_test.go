@@ -30,6 +30,7 @@ func withLargeCluster(t *testing.T, f func(t *testing.T, c *testCluster)) {
 
 // A view takes a constant number of bytes per member, and still tells a broken link from a dead node.
 func TestView_LargeCluster(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withLargeCluster(t, func(t *testing.T, c *testCluster) {
 		checkSize := func(v henge.View) {
 			t.Helper()
@@ -51,6 +52,7 @@ func TestView_LargeCluster(t *testing.T) {
 // A consumer that resumes from the cursor of every single event receives all keys, although compact cursors round its
 // positions down, and although a member that is down holds the lowest position.
 func TestChanges_LargeClusterResumesFromCompactCursors(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withLargeCluster(t, func(t *testing.T, c *testCluster) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), "orders", henge.BucketChange{Changes: new(true)}))(t)
 		time.Sleep(70 * time.Second) // a feed starts a minute before the requested time, and the log must reach back to then

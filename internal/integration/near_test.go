@@ -13,6 +13,7 @@ import (
 // A near cache returns its own writes even if R + W <= N, and they have not reached this node's replica yet. The key's
 // coordinator may acknowledge a forwarded write before it has sent the value back.
 func TestNear_ReadsOwnForwardedWrites(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for _, coordinator := range []string{"default", "nearest"} {
 		t.Run(coordinator, func(t *testing.T) {
 			lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {

@@ -40,6 +40,7 @@ func usageOf(t *testing.T, n *henge.Node, bucket string) (b request.BucketUsage,
 
 // Sizes are exact after overwrites, deletes, a crash and a rebalance, and are labelled as estimates while a node is down.
 func TestUsage_FollowsData(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 5, func(t *testing.T, c *testCluster) {
 		ctx, n := t.Context(), c.nodes[0]
 		for i := range 500 {
@@ -83,6 +84,7 @@ func TestUsage_FollowsData(t *testing.T) {
 
 // One bucket is written through every node until all of them reject it, while another bucket has no errors.
 func TestQuota_IsolatesBuckets(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const quotaKeys = 400
 	for nodes, maxKeys := range map[int]int64{3: quotaKeys + 6, 6: quotaKeys * 13 / 10} {
 		withCluster(t, nodes, func(t *testing.T, c *testCluster) {

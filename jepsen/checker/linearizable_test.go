@@ -11,6 +11,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/jepsen/seeds"
 )
 
 func TestLinearizable_Verdicts(t *testing.T) {
@@ -151,9 +152,9 @@ func TestLinearizable_OneUnknownRenewalIsNeeded(t *testing.T) {
 
 // The orders that the search skips never change its verdict.
 func TestLinearizable_AgreesWithExhaustiveSearch(t *testing.T) {
-	const seeds = 20_000
+	histories := seeds.Count(t, 20_000)
 	valid := 0
-	for seed := range uint64(seeds) {
+	for seed := range uint64(histories) {
 		ops, end := drawRegisterOps(rand.New(rand.NewPCG(seed, 0)))
 		want := hasLinearization(register{}, ops)
 		if got, _ := linearize(ops, end); (got == porcupine.Ok) != want {
@@ -164,8 +165,8 @@ func TestLinearizable_AgreesWithExhaustiveSearch(t *testing.T) {
 		}
 	}
 
-	if valid < seeds/10 || valid > seeds*9/10 {
-		t.Errorf("%d of %d histories are valid, so one verdict is hardly tested", valid, seeds)
+	if valid < histories/10 || valid > histories*9/10 {
+		t.Errorf("%d of %d histories are valid, so one verdict is hardly tested", valid, histories)
 	}
 }
 

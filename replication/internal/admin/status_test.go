@@ -3,9 +3,12 @@ package admin_test
 import (
 	"testing"
 	"time"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 func TestStatus_ForecastsFullDisk(t *testing.T) {
+	must.SkipUnlessLong(t)
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		n := c.nodes[0]
 		for minute := range 45 {

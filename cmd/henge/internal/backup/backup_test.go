@@ -196,6 +196,7 @@ func TestBackup_ReplayedChanges(t *testing.T) {
 // If writes never pause, an incremental backup ends by itself. With one of five nodes down it succeeds and warns.
 // With two it fails, because a write may be in no other log.
 func TestBackup_NodesDownUnderLoad(t *testing.T) {
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := startCluster(t, 0, 0, 0, 0, 0), t.TempDir()
 		must.Get(c.SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {

@@ -5,6 +5,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 // repeatReader returns text a fixed number of times.
@@ -27,6 +29,7 @@ func (r *repeatReader) Read(p []byte) (int, error) {
 
 // The lookahead buffer does not grow with the length of the input, even if every record is malformed.
 func TestDecode_BoundedMemory(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const times = 100_000
 	for name, c := range map[string]struct{ begin, again string }{
 		"rows":                      {"id,n\n", "a,\"b\nc\"\n"},
