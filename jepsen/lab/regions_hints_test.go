@@ -10,6 +10,7 @@ import (
 
 // Batches let hinted handoff fill a long link.
 func TestRegions_HintRate(t *testing.T) {
+	must.SkipUnlessLong(t)
 	inRegions(t, 3, farRegions, func(t *testing.T, r regions) {
 		const hints = 6000
 		r.createBucket("b", "nearest", "1")

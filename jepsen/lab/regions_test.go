@@ -174,6 +174,7 @@ func (r regions) expectP99(what string, byRegion [3]latencies, limits ...time.Du
 // With one replica in each region, a quorum takes one round trip to the nearest other region, unless a write must first
 // travel to its coordinator.
 func TestRegions_ThreeReplicas(t *testing.T) {
+	must.SkipUnlessLong(t)
 	inRegions(t, 3, threeRegions, func(_ *testing.T, r regions) {
 		nearestQuorum := []time.Duration{36 * ms, 36 * ms, 72 * ms} // 1.2 times the round trip
 		for _, coordinator := range []string{"default", "zone:a", "nearest"} {
@@ -190,6 +191,7 @@ func TestRegions_ThreeReplicas(t *testing.T) {
 // With two replicas in each region and quorums of two, requests stay in their region. That holds even while read
 // leases for another bucket cover the same partitions.
 func TestRegions_LocalQuorum(t *testing.T) {
+	must.SkipUnlessLong(t)
 	inRegions(t, 6, threeRegions, func(t *testing.T, r regions) {
 		for _, coordinator := range []string{"default", "zone:a", "nearest"} {
 			r.createBucket(coordinator[:4], coordinator, "2")

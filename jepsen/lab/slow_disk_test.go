@@ -15,6 +15,7 @@ import (
 
 // Gets avoid a disk that is 50 ms slower, need it again when another replica fails, and return to it when it recovers.
 func TestSlowDisk_GetsAvoidIt(t *testing.T) {
+	must.SkipUnlessLong(t)
 	lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
 		const keys, size = 800, 4 << 10 // three times the cache
 		r, slow, random := regions{Lab: l, t: t}, l.Nodes()[2], rand.NewChaCha8([32]byte{})

@@ -29,6 +29,7 @@ func afterSplit(t *testing.T, prepare func(l *Lab), op func(t *testing.T, l *Lab
 
 // Law 4 holds from the first moment of a network partition, when no node knows yet which of the others are reachable.
 func TestSplit_FirstWriteSucceeds(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for name, opts := range map[string]henge.WriteOptions{"plain": {}, "conditional": {IfNoneMatch: "*", Strict: henge.Off}} {
 		t.Run(name, func(t *testing.T) {
 			afterSplit(t, func(*Lab) {}, func(t *testing.T, l *Lab, key string) {

@@ -64,6 +64,7 @@ func FuzzApplyDelta(f *testing.F) {
 // No message of a decision carries the whole state. A member that missed some versions gets a delta too, and only one
 // that missed more than the history holds gets the whole state.
 func TestDelta_Traffic(t *testing.T) {
+	must.SkipUnlessLong(t)
 	first := largeState(t, 9, 1024)
 	withCluster(t, 9, first, func(t *testing.T, w *testCluster) {
 		version := 0

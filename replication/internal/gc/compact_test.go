@@ -15,6 +15,7 @@ import (
 
 // Deleting a large fraction of the data frees its space without further writes, while the tombstones remain.
 func TestCompaction_AfterDeletes(t *testing.T) {
+	must.SkipUnlessLong(t)
 	for name, tc := range map[string]struct {
 		deleted, live      int
 		expedite, compacts bool
@@ -81,6 +82,7 @@ func (c *testCluster) moveAway(t *testing.T, m *testMember, k placedKey) {
 
 // Files shrink by what a node no longer stores, without further writes, even if its disk is full.
 func TestCompaction_FreesFiles(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const valueBytes = 16 << 10
 	dropOne := func(t *testing.T, c *testCluster, m *testMember, keys []placedKey) (removed int) {
 		c.moveAway(t, m, keys[0])

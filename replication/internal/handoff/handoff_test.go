@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -77,6 +78,7 @@ func TestHandoff_BoundsInFlightCount(t *testing.T) {
 
 // Objects in flight occupy memory, so fewer large hints are delivered concurrently.
 func TestHandoff_BoundsInFlightBytes(t *testing.T) {
+	must.SkipUnlessLong(t)
 	runTest(t, Options{}, func(t *testing.T, env *testEnv) {
 		gates := make(chan struct{})
 		large := strings.Repeat("v", maxInFlightBytes/4)

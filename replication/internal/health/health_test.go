@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -70,6 +71,7 @@ func TestMember_UpUntilProbeFails(t *testing.T) {
 // A probe that starts before its node's record is published must still find the node's address, or it would mark the
 // node down without contacting it.
 func TestProbe_UsesUnpublishedAddress(t *testing.T) {
+	must.SkipUnlessLong(t)
 	synctest.Test(t, func(t *testing.T) {
 		network := make(unreachableNetwork)
 		h := newHealth(t, Options{Members: emptyGossip{}, Dial: network})

@@ -183,6 +183,7 @@ func TestCopy_FailsOnEndlessEmptyPages(t *testing.T) {
 }
 
 func TestCopy_ResumesAfterRestart(t *testing.T) {
+	must.SkipUnlessLong(t)
 	runTest(t, func(t *testing.T, env *testEnv) {
 		env.putKeys(0, 2000, 0, 1, 2)
 		env.enterCopyPhase()
