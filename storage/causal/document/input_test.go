@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hengedb/henge/internal/must"
+	testlevel "github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -37,7 +37,7 @@ func allocatedBy(f func()) uint64 {
 
 // A request past a limit is rejected before it creates an entry, in memory proportional to its size.
 func TestInput_RejectedBeforeBuilding(t *testing.T) {
-	must.SkipUnlessLong(t)
+	testlevel.SkipUnlessLong(t)
 	wide, large := "{"+repeatJSON(100_000, `"f#":1`)+"}", nested(30, `"`+strings.Repeat("x", maxInputBytes)+`"`)
 	for name, tc := range map[string]struct {
 		put, update string
@@ -72,7 +72,7 @@ func TestInput_RejectedBeforeBuilding(t *testing.T) {
 
 // The limits on requests reject no document that can be stored, nor the write that puts back one that merges have grown.
 func TestInput_StoredDocumentsStayWritable(t *testing.T) {
-	must.SkipUnlessLong(t)
+	testlevel.SkipUnlessLong(t)
 	for _, value := range []string{
 		"{" + repeatJSON(MaxEntries, `"f#":{"a":{"b":1}}`) + "}",
 		`{"a":[` + repeatJSON(100_000, "[#]") + "]}",
