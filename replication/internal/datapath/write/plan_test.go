@@ -22,7 +22,7 @@ type planCase struct {
 	bucket ring.Bucket
 }
 
-// describePlan returns the cells that follow the first in the table of docs/consistency.md.
+// describePlan returns the cells that follow the first in the table "Kinds of write" of docs/protocol.md.
 func describePlan(p *Plan) string {
 	cells := []string{string(p.Protocol), "sloppy", "no", "fails over", "no"}
 	if p.params.Strict {
@@ -58,7 +58,7 @@ func TestPlan_MatchesManual(t *testing.T) {
 			{req: writeRequest{op: datapath.OpPut}}, {writeRequest{op: datapath.OpPut, needsDuplicateCheck: true}, local},
 			{req: writeRequest{op: datapath.OpDelete, clientContext: &causal.Seen{}}},
 		},
-		"The same with an `Idempotency-Key`, except a first attempt with a deadline": {{req: writeRequest{op: datapath.OpPut, needsDuplicateCheck: true}}},
+		"Either one with an `Idempotency-Key`, except a first attempt with a deadline": {{req: writeRequest{op: datapath.OpPut, needsDuplicateCheck: true}}},
 		"A put or an empty update in a `merge` bucket": {
 			{writeRequest{op: datapath.OpPut}, documents},
 			{writeRequest{op: datapath.OpMerge, update: &document.Update{}}, documents},
@@ -73,18 +73,23 @@ func TestPlan_MatchesManual(t *testing.T) {
 			{req: ifMatch}, {req: put(request.WriteOptions{IfNoneMatch: "*"})}, {writeRequest{op: datapath.OpUpdate}, lww},
 			{req: writeRequest{op: datapath.OpDelete, options: ifMatch.options}},
 		},
-		"The same with a causal context, in a `siblings` or `merge` bucket": {{req: withContext}, {withContext, documents}},
-		"The same with a causal context, in an `lww` or `strict` bucket":    {{withContext, lww}, {withContext, ring.Bucket{Strict: true}}},
-		"The same with `strict=false` in the request, or `sync=false`": {
+		"A condition on a version with a causal context, in a `siblings` or `merge` bucket": {{req: withContext}, {withContext, documents}},
+		"A condition on a version with a causal context, in an `lww` or `strict` bucket":    {{withContext, lww}, {withContext, ring.Bucket{Strict: true}}},
+		"A condition on a version with `strict=false` in the request, or `sync=false`": {
 			{req: put(request.WriteOptions{IfMatch: "etag", Strict: request.Off})}, {ifMatch, ring.Bucket{Unsynced: true}},
 		},
-		"The same with a `w` below a majority":                                 {{ifMatch, ring.Bucket{W: 1}}, {put(request.WriteOptions{IfMatch: "etag", W: 1}), local}},
-		"The same if that `w` is inherited, and the bucket sets `coordinator`": {{ifMatch, local}, {writeRequest{op: datapath.OpUpdate}, local}},
-		"Any write to a linearizable bucket":                                   {{writeRequest{op: datapath.OpPut}, linearizable}, {ifMatch, linearizable}, {writeRequest{op: datapath.OpRenew}, linearizable}},
+		"A condition on a version with a `w` below a majority": {
+			{ifMatch, ring.Bucket{W: 1}}, {put(request.WriteOptions{IfMatch: "etag", W: 1}), local},
+		},
+		"A condition on a version that inherits a low `w`, in a bucket that sets `coordinator`": {{ifMatch, local}, {writeRequest{op: datapath.OpUpdate}, local}},
+		"Any write to a linearizable bucket": {
+			{writeRequest{op: datapath.OpPut}, linearizable}, {ifMatch, linearizable}, {writeRequest{op: datapath.OpRenew}, linearizable},
+		},
 	}
 
-	page := string(must.Get(os.ReadFile("../../../../docs/consistency.md"))(t))
-	_, table, _ := strings.Cut(page, "| --- |\n")
+	page := string(must.Get(os.ReadFile("../../../../docs/protocol.md"))(t))
+	_, section, _ := strings.Cut(page, "\n## Kinds of write\n")
+	_, table, _ := strings.Cut(section, "| --- |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	rows := strings.Split(table, "\n")
 	if len(rows) != len(kinds) {
