@@ -80,6 +80,7 @@ type shells struct {
 func (s shells) start(shell string, args []string) {
 	dir, documented := parseFlags(args)
 	options := documented
+	options.Partitions = 32 // a rebalance of the default 256 takes many seconds
 	options.Logger = slog.New(slog.DiscardHandler)
 	options.RPC = s.localAddr(documented.RPC)
 	options.Gossip = s.localAddr(documented.Gossip)
