@@ -2694,6 +2694,7 @@ components:
         digest: {type: string}
         siblings: {type: array, items: {$ref: "#/components/schemas/SiblingState"}}
         context: {description: "The version vector, as `actor:counter` entries.", type: array, items: {type: string}}
+        pins: {description: The number of records of retried writes that garbage collection has yet to remove., type: integer}
         hint:
           type: object
           required: [targets, age_ns]

@@ -43,6 +43,7 @@ type ReplicaState struct {
 	Digest   string         `json:"digest,omitempty"`   // a hash of the node's copy of the key; equal copies have equal digests
 	Siblings []SiblingState `json:"siblings,omitempty"` // the stored versions, including tombstones
 	Context  []string       `json:"context,omitempty"`  // the version vector, as actor:counter entries
+	Pins     int            `json:"pins,omitempty"`     // the number of records of retried writes that garbage collection has yet to remove
 	Hint     *HintState     `json:"hint,omitempty"`     // the node's hinted handoff record for the key, if any
 }
 
