@@ -103,6 +103,7 @@ func (m *Member) Close() error {
 	m.table.mu.Lock()
 	defer m.table.mu.Unlock()
 	m.left = true
+	m.subscribers = nil // the table keeps dead members, which must not keep their nodes in memory
 	for _, other := range m.table.members {
 		if other != m && m.table.areConnected(other, m) {
 			other.scheduleCheckLocked(m, 0, maxGossipDelay)
