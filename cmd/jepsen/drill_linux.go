@@ -92,18 +92,23 @@ func (a *app) steadyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "steady",
 		Short: "Run a soak test and check that the nodes' resource usage stays flat",
-		Long: `Start three nodes on this host and run puts, gets and deletes against them, with some
-expiring values, while two of the nodes are restarted in turn. At the end, report for
-each node whether memory, disk usage, open files, goroutines and the size of causal
-contexts stayed flat.
+		Long: `Start three nodes on this host and write to every kind of bucket, with TTLs, deletes and
+retried writes, a change feed and scheduled backups, while two of the nodes are restarted
+in turn. At the end, check the data, and report memory, disk usage, open files, goroutines,
+tombstones, pins and the size of causal contexts for each quarter of the run. Usage needs
+time to level off, so run for at least twelve grace periods.
 
-The exit code is 0 if they all did, and 1 if any of them grew.`,
+The exit code is 0 if the data is intact and all usage stayed flat, and otherwise 1.`,
 		Example: `  jepsen steady --time 15m
+  jepsen steady --time 1h --grace 5m --light
   jepsen steady --time 8h --dir steady-run`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if length < minSteadyDuration {
 				return errors.New("--time: want 4s or more")
+			}
+			if o.Grace < time.Minute {
+				return errors.New("--grace: want 1m or more")
 			}
 			o.Phase = length / 4
 			return runDrill(cmd, o, drill.Steady)
@@ -111,6 +116,8 @@ The exit code is 0 if they all did, and 1 if any of them grew.`,
 	}
 	flags := cmd.Flags()
 	flags.DurationVar(&length, "time", 15*time.Minute, "duration of the workload")
+	flags.DurationVar(&o.Grace, "grace", time.Minute, "grace period for tombstones; also the feed retention, but that is at least 10m")
+	flags.BoolVar(&o.Light, "light", false, "run only the checked workload, without 16 more clients that add load")
 	flags.IntVar(&o.Restarts, "restarts", 0, "number of restarts (default: one per minute)")
 	flags.StringVar(&o.Binary, "binary", "", "henge binary to test (default: build it from the current module)")
 	flags.StringVar(&o.Dir, "dir", "", "directory for data and logs (default: a temporary directory, removed if all checks pass)")

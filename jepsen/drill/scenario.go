@@ -34,6 +34,10 @@ type Options struct {
 	Restarts int
 	// Old is the binary of the previous release, from which Upgrade starts.
 	Old string
+	// Grace is the grace period for Steady; the default is one minute.
+	Grace time.Duration
+	// Light makes Steady run only its checked workload, without the clients that add load.
+	Light bool
 
 	requestTimeout time.Duration   // for clients and nodes; zero means their defaults
 	clusterOpts    cluster.Options // Binary, Nodes and Dir are overwritten
