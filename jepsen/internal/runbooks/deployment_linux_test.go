@@ -113,6 +113,7 @@ func (d *deployment) awaitHealthy() {
 
 func isDown(m request.MemberStatus) bool { return m.Health != request.HealthUp }
 
+// upstreamServers matches a group of adjacent server lines, and captures the port and parameters of the first.
 var upstreamServers = regexp.MustCompile(`(?m)^ *server [\d.]+(:7420[^;]*;).*\n(?: *server [\d.]+:.*\n)*`)
 
 // configureProxy writes the manual's nginx configuration, with the running nodes as its upstream servers.

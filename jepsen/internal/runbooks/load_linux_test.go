@@ -123,6 +123,7 @@ func (l *load) writeKey(bucket string, i int) {
 	l.allowed[bucket+"/"+key] = allowed
 	l.acked += acked
 	if err != nil {
+		l.t.Logf("write failed: %v", err)
 		l.failures[request.CodeOf(err)]++
 	} else {
 		l.completed[bucket]++
