@@ -63,10 +63,10 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 	}
 }
 
-// admit waits for a slot in the given admission queue, and deducts the time spent waiting from *timeout. For a write,
-// size is the length of the value in bytes. The caller must release the slot, and closing the node blocks until it has.
-func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration, size int) (*datapath.Slot, error) {
-	return d.admitRequest(ctx, queue, admission.Request{Bucket: bucket, Bytes: size}, timeout)
+// admit waits for a slot in the given admission queue, and deducts the time spent waiting from *timeout. The
+// caller must release the slot, and closing the node blocks until it has.
+func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration) (*datapath.Slot, error) {
+	return d.admitRequest(ctx, queue, admission.Request{Bucket: bucket}, timeout)
 }
 
 // admitRequest is like admit, for any request. It sets r.Timeout.
@@ -188,7 +188,7 @@ func (d *Gate) recordLatency(slot *datapath.Slot, op background.Op, started time
 
 // Begin admits a long-running request. The caller must call end when it has completed.
 func (d *Gate) Begin(ctx context.Context) (end func(), err error) {
-	slot, err := d.admit(ctx, d.longRunning, "", new(time.Duration), 0)
+	slot, err := d.admit(ctx, d.longRunning, "", new(time.Duration))
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,7 @@ func TestAdmission_QueueTimeCountsAgainstTimeout(t *testing.T) {
 		for named, want := range map[time.Duration]time.Duration{0: 950 * time.Millisecond, 80 * time.Millisecond: 30 * time.Millisecond} {
 			waits.Go(func() {
 				left := named
-				slot, err := n.Gate.admit(t.Context(), n.Gate.clients, "default", &left, 0)
+				slot, err := n.Gate.admit(t.Context(), n.Gate.clients, "default", &left)
 				if err != nil {
 					t.Error(err)
 					return
@@ -137,7 +137,7 @@ func TestAdmission_QueueingKeepsTimeoutSemantics(t *testing.T) {
 			}
 		}
 		var left time.Duration
-		slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "default", &left, 0))(t)
+		slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "default", &left))(t)
 		defer slot.Release()
 		if want := request.DefaultTimeout - 100*time.Millisecond; left != want || !slot.DefaultTimeout {
 			t.Errorf("after queueing, %v is left and defaultTimeout is %v; want %v and true", left, slot.DefaultTimeout, want)

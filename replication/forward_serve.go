@@ -36,7 +36,7 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 		return c.relay(ctx, req, header, value)
 	}
 
-	slot, err := c.Gate.admit(ctx, c.Gate.forwarded, header.Bucket, &header.Timeout, 0)
+	slot, err := c.Gate.admit(ctx, c.Gate.forwarded, header.Bucket, &header.Timeout)
 	if err != nil {
 		return message.Reply{Err: err}.Encode(encoding)
 	}

@@ -115,7 +115,7 @@ func TestRenew_CoordinatorWithoutSupport(t *testing.T) {
 		renewed := 0
 		for i, n := range c.nodes {
 			o := request.WriteOptions{TTL: time.Duration(i+1) * time.Hour}
-			slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "b", &o.Timeout, 0))(t)
+			slot := must.Get(n.Gate.admit(t.Context(), n.Gate.clients, "b", &o.Timeout))(t)
 			w := must.Get(n.writes.Begin(t.Context(), slot, datapath.OpRenew, storage.Key{Bucket: "b", Key: "k"}, nil, o))(t)
 			_, err := n.renewLocally(t.Context(), w, errors.New("malformed"))
 			slot.Release()

@@ -32,7 +32,7 @@ import (
 func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.ReadOptions) (_ request.Value, err error) {
 	c.Operator.SampleKey(background.Read, bucket, key)
 	defer func() { c.Operator.RecordRequest(bucket, err) }()
-	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &o.Timeout, 0)
+	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, &o.Timeout)
 	if err != nil {
 		return request.Value{}, err
 	}

@@ -60,7 +60,7 @@ func (c *Coordinator) GetUnits(ctx context.Context, bucket string, keys []string
 }
 
 func (c *Coordinator) getUnit(ctx context.Context, bucket string, keys []string, found func(int, []request.Sibling)) (served int) {
-	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, new(time.Duration), 0)
+	slot, err := c.Gate.admit(ctx, c.Gate.clients, bucket, new(time.Duration))
 	if err != nil {
 		return 0
 	}
@@ -257,7 +257,7 @@ func (c *Coordinator) runForwardedUnit(ctx context.Context, req *rpc.Request, he
 	defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
 
 	timeout := headers[0].Timeout
-	slot, err := c.Gate.admit(ctx, c.Gate.forwarded, headers[0].Bucket, &timeout, 0)
+	slot, err := c.Gate.admit(ctx, c.Gate.forwarded, headers[0].Bucket, &timeout)
 	if err != nil {
 		return err
 	}

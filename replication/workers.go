@@ -383,7 +383,7 @@ var _ admin.Node = explainEnv{}
 // BeginRead admits a long-running request, and gives it the timeout that a get of the key would have.
 func (e explainEnv) BeginRead(ctx context.Context, bucket, key string) (readCtx context.Context, timeout time.Duration, end func(), err error) {
 	var options request.ReadOptions
-	slot, err := e.gate.admit(ctx, e.gate.longRunning, bucket, &options.Timeout, 0)
+	slot, err := e.gate.admit(ctx, e.gate.longRunning, bucket, &options.Timeout)
 	if err != nil {
 		return nil, 0, nil, err
 	}

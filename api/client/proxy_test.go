@@ -179,7 +179,7 @@ func TestProxy_CompressionAndETags(t *testing.T) {
 				o.Pinned, o.HTTP.Jar = true, jar
 
 				// A proxy that rewrites responses does not accept the upgrade to frames.
-				transport := o.HTTP.Transport.(*http.Transport)
+				transport, _ := o.HTTP.Transport.(*http.Transport)
 				dial := transport.DialContext
 				transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, "tcp", addr) }
 

@@ -438,8 +438,7 @@ func (cl *call) canFailOver(last error) bool {
 // times.
 func (cl *call) backoff() error {
 	// Even a rejection costs a node the reading of the body, so larger calls back off for longer.
-	cost := time.Duration(max(cl.slots, 1))
-	delay := cost * initialBackoff << min(cl.backoffs, 6)
+	delay := time.Duration(max(cl.slots, 1)) * initialBackoff << min(cl.backoffs, 6)
 	d := max(cl.c.jitter(min(delay, maxBackoff)), cl.retryAfter())
 	cl.backoffs++
 	if err := cl.c.sleep(cl.ctx, d); err != nil {

@@ -157,9 +157,15 @@ func (w *sendWindow) release(slots int) {
 	w.dispatchLocked()
 }
 
+func (w *sendWindow) firstWaiterLocked() *windowWaiter {
+	waiter, _ := w.waiters.Front().Value.(*windowWaiter)
+	return waiter
+}
+
 func (w *sendWindow) dispatchLocked() {
 	for w.waiters.Len() > 0 && w.isOpenLocked() {
-		waiter := w.waiters.Remove(w.waiters.Front()).(*windowWaiter)
+		waiter := w.firstWaiterLocked()
+		w.waiters.Remove(waiter.entry)
 		waiter.entry = nil
 		w.inFlight += waiter.slots
 		close(waiter.admitted)
@@ -205,7 +211,7 @@ func (w *sendWindow) isBacklogged(now time.Duration) bool {
 	if w.waiters.Len() > 2*int(w.limit) {
 		return true
 	}
-	return w.waiters.Len() > 0 && now-w.waiters.Front().Value.(*windowWaiter).since > 2*maxQueueDelay
+	return w.waiters.Len() > 0 && now-w.firstWaiterLocked().since > 2*maxQueueDelay
 }
 
 // hasRoom reports whether the window's node can take calls that were meant for another.

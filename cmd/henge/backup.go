@@ -98,7 +98,7 @@ func (a *app) backup(ctx context.Context, f *backupFlags, dir string) error {
 		hasSucceeded = hasSucceeded || err == nil
 
 		// Credentials that have worked may have expired, and their file may be about to be renewed.
-		isTokenFileRejected := errors.Is(err, request.ErrUnauthenticated) && f.tokenFlags.file != ""
+		isTokenFileRejected := errors.Is(err, request.ErrUnauthenticated) && f.file != ""
 		mayBeRenewed := hasSucceeded && (isTokenFileRejected || errors.Is(err, backup.ErrRejected))
 		isPermanent := exit.Of(err) == exit.Usage && !mayBeRenewed || exit.Of(err) == exit.Data
 		if f.every == 0 || isPermanent || ctx.Err() != nil {

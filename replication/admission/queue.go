@@ -31,6 +31,11 @@ type waiter struct {
 	entry  *list.Element // nil once it has left the queue
 }
 
+func waiterAt(entry *list.Element) *waiter {
+	w, _ := entry.Value.(*waiter)
+	return w
+}
+
 // waitForSlot queues the request, and returns nil once it has a slot.
 func (a *Admission) waitForSlot(ctx context.Context, r Request) error {
 	// Leave enough time to serve the request.
@@ -109,7 +114,7 @@ func (a *Admission) shedLocked(w *waiter, maxWait time.Duration) error {
 	// The estimate lags at the start of an overload, when the wait of the oldest request shows more.
 	expected := a.estimateWait((q.slots + 1) * buckets)
 	if oldest := q.waiters.Front(); oldest != nil && q.slots > a.limit.Load() {
-		expected = max(expected, w.since.Sub(oldest.Value.(*waiter).since))
+		expected = max(expected, w.since.Sub(waiterAt(oldest).since))
 	}
 	if expected > min(target, maxWait) {
 		return fmt.Errorf("%w: %d requests queued (%d for this bucket), estimated wait %v",
@@ -135,7 +140,7 @@ func (a *Admission) makeRoomLocked(q *bucketQueue) bool {
 		return false
 	}
 
-	if newest := longest.waiters.Back().Value.(*waiter); !newest.AlwaysQueue {
+	if newest := waiterAt(longest.waiters.Back()); !newest.AlwaysQueue {
 		a.dequeueLocked(newest, fmt.Errorf("%w: evicted from the queue in favor of a less busy bucket", ErrOverload))
 	}
 	return true
@@ -154,7 +159,7 @@ func (a *Admission) wakeWaiters() {
 func (a *Admission) dispatchLocked() {
 	for len(a.roundRobin) > 0 {
 		q := a.roundRobin[0]
-		w := q.waiters.Front().Value.(*waiter)
+		w := waiterAt(q.waiters.Front())
 		if !a.tryAcquire(w.extraSlots()) {
 			return
 		}

@@ -79,7 +79,7 @@ func (m *mutation) proposedObject(p *proposal, b causal.Stamp) (*causal.Object, 
 	case err != nil, !m.needsPin():
 		return next, err
 	case p.verdict != nil:
-		return next.Pin(rejectionOf(m.req.opID), b), nil
+		return next.Pin(rejectionOf(m.req.opID), b), nil //nolint:nilerr // the rejection is proposed, and reported once it is chosen
 	}
 	return next.Pin(m.req.opID, b), nil
 }
