@@ -179,7 +179,7 @@ func (n *Node) BucketProperties(_ context.Context, name string) (BucketPropertie
 }
 
 // CreateBucket creates a bucket and returns its properties. If the bucket exists, it changes nothing, and returns
-// [ErrBucketExists] only if a property that is set in p differs. It requires a majority of the voters.
+// [ErrBucketExists] only if a property that is set in p differs. Only a new bucket requires a majority of the voters.
 func (n *Node) CreateBucket(ctx context.Context, name string, p BucketChange) (BucketProperties, error) {
 	return propertiesOf(buckets.Create(ctx, n.coord.Operator, name, p))
 }

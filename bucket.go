@@ -155,8 +155,8 @@ func (b *Bucket) Changes(ctx context.Context, o ChangeOptions) iter.Seq2[Change,
 // must not retain its argument; it receives no siblings if the key has no value.
 //
 // In a bucket with the default settings, two concurrent updates can both succeed during a network partition or a
-// failover, and the next merge receives both as siblings. For an exact counter, use a linearizable bucket, or [Inc] in
-// a bucket with the "merge" policy. See [request.UpdateWith] for the guarantees of each kind of bucket.
+// failover, and the next merge receives both as siblings. For an exact counter, use a linearizable bucket. See
+// [request.UpdateWith] for the guarantees of each kind of bucket.
 //
 // The new value inherits the content type and metadata of the newest sibling and the latest expiry of any sibling; it
 // never expires if one of them does not. merge can return [ErrDelete] to delete the key or [ErrUnchanged] to skip the

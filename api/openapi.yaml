@@ -569,7 +569,7 @@ paths:
         observed.
 
         A TTL applies to the fields that the update writes. If the update neither writes nor removes
-        anything, like the patch `{}`, the TTL applies to the whole document.
+        anything, like the patch `{}`, the TTL applies to all current fields. If the bucket's `ttl_scope` is `document`, a TTL always applies to the whole document, and an update without one keeps its expiry.
 
         In a bucket with the policy `lww`, a PATCH without a body or `Content-Type` sets the value's
         expiry from `Henge-TTL` or `Henge-Expires-At`. It never overwrites a concurrent put, whose value
@@ -1423,7 +1423,7 @@ components:
       description: |
         Narrows `If-Match`, which it requires: the value must still expire at this time (its `Henge-Expires-At`),
         or never for `none`. A TTL renewal keeps the entity tag, so a read-modify-write that copies the expiry
-        needs this header. It has an effect only in buckets with the policy `lww`.
+        needs this header. It has an effect only in buckets with the policy `lww` or `merge`.
       schema: {type: string}
     ifUnmodifiedSince:
       name: If-Unmodified-Since
@@ -1840,7 +1840,7 @@ components:
         ttl: {type: object, additionalProperties: {type: string}, description: "TTLs, such as `1h`, for fields that this update writes."}
     FieldExpiry:
       description: |
-        The fields of a document that expire, wholly or in part, before it does, in listings and feeds with
+        The fields of a document that have their own expiry, wholly or in part, in listings and feeds with
         values from format level 4. Each item is a field's value, an element of its set or a share of its counter.
       type: array
       items:

@@ -32,7 +32,7 @@ func (m *Model) checkAvailability(result *checker.Result) {
 }
 
 // lackedCoordinator reports whether a request's side may have had only replicas that do not serve the key, because its
-// partition was moving (docs/limits.md, Consistency).
+// partition was moving (docs/limits.md, Availability).
 func (m *Model) lackedCoordinator(o *Operation) bool {
 	isMoving := slices.ContainsFunc(m.Changes, func(f evidence.Fault) bool { return f.From <= o.Ended && o.Began <= f.To })
 	if !isMoving || o.Side > slices.Max(m.factorsDuring(o)) {

@@ -31,7 +31,7 @@ const (
 )
 
 // Plan is how a write is executed. The sender, a relay and the coordinator each compute it with newPlan, and do so
-// for every attempt, because the bucket and the layout can change. "Kinds of write" in docs/consistency.md lists the cases.
+// for every attempt, because the bucket and the layout can change. "Kinds of write" in docs/protocol.md lists the cases.
 type Plan struct {
 	Protocol Protocol
 	// WaitsForCoordinator gives a silent coordinator most of the timeout instead of one replica timeout, because under
