@@ -131,6 +131,7 @@ func (cl *call) newAttempt(n *node) attemptState {
 	t.lifetime = min(cl.lifetimeFor(n)+drift, time.Until(cl.deadline), request.MaxTimeout)
 	t.deadline = time.Unix(0, origin).Add(now + t.lifetime).UnixMilli()
 	t.liveUntil = now + t.lifetime + drift
+	cl.op.liveUntil = max(cl.op.liveUntil, t.liveUntil)
 	return t
 }
 

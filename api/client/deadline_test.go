@@ -3,6 +3,7 @@ package client_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"io"
 	"maps"
 	"net/http"
@@ -209,5 +210,27 @@ func TestDeadline_BatchResumesInOrder(t *testing.T) {
 		if marks := p.retries(); !slices.Equal(marks, []bool{false, false}) || p.attempts[1].ContentLength >= p.attempts[0].ContentLength {
 			t.Errorf("the requests have the retry marks %v; want the batch, and then its rest", marks)
 		}
+	})
+}
+
+// An item with an unknown outcome is resent only after its request's deadline, also if that allowed for a slow upload.
+func TestDeadline_BatchResendAwaitsExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		items := []request.Item{{Put: "k", Value: bytes.Repeat([]byte("v"), 256<<10)}}
+		var deadline int64
+		p := &writeProxy{node: openNode(t).Handler()}
+		p.fault = func(n int, w http.ResponseWriter, r *http.Request) {
+			if n == 0 {
+				deadline = must.Get(strconv.ParseInt(r.Header.Get(wire.AttemptDeadline), 10, 64))(t)
+				must.Do(t, json.NewEncoder(w).Encode(wire.ResultOf(0, &items[0], request.BatchResult{Err: lostQuorum(request.Unknown)})))
+				return
+			}
+
+			if early := deadline - time.Now().UnixMilli(); early > 0 {
+				t.Errorf("the item was resent %d ms before the deadline", early)
+			}
+			p.node.ServeHTTP(w, r)
+		}
+		must.Do(t, dialInBubble(t, p).Bucket("default").Batch(t.Context(), items, request.BatchOptions{})[0].Err)
 	})
 }

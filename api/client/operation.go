@@ -44,6 +44,7 @@ type operation struct {
 	hasDeadline bool          // the caller's context has a deadline
 	hedgeDelay  time.Duration // how long to wait for a response before also trying another node
 	minLifetime time.Duration // see call.lifetimeFor; it grows whenever an attempt expires
+	liveUntil   time.Duration // the latest deadline of any attempt, by Client.now
 	end         time.Time     // when the call times out; set by Client.do, unless the call continues an earlier one
 }
 
