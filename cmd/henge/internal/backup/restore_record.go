@@ -104,7 +104,7 @@ func (r *restoreRun) isEmpty(ctx context.Context, bucket string) bool {
 
 	o := r.scanOptions()
 	o.Limit = 1
-	for range r.cluster.Keys(bucket).Scan(ctx, o) {
+	for range r.cluster.Keys(bucket).Scan(ctx, o) { //nolint:errcheck // an error counts like a key
 		return false
 	}
 	return true
