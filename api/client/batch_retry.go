@@ -49,8 +49,8 @@ func (b *Bucket) awaitResends(ctx context.Context, op *operation, items []reques
 
 	// Any other item may have a copy that can be applied until the request's deadline. The wait for that grows with each
 	// request, and so also serves as the backoff.
-	delay := max(op.minLifetime, op.liveUntil-b.c.now())
-	canWait := b.c.maxAttempts > 1 && time.Until(op.end) > delay+op.minLifetime
+	delay := max(op.hedgeDelay, op.liveUntil-b.c.now())
+	canWait := b.c.maxAttempts > 1 && time.Until(op.end) > delay+op.hedgeDelay
 	if len(failed) == len(expired) || !canWait {
 		return expired
 	}

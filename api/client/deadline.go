@@ -178,7 +178,7 @@ func (cl *call) canResend(a attemptResult) bool {
 	return errors.Is(a.err, request.ErrAttemptExpired) && a.index == len(cl.attempts)-1 && cl.expiries < maxExpiries
 }
 
-// resend replaces the latest attempt, which has expired, by one with a longer lifetime on the same node.
+// resend replaces the latest attempt, which has expired, by one with a longer lifetime.
 func (cl *call) resend() error {
 	if err := cl.awaitExpiry(); err != nil {
 		return cl.finalError(err)
@@ -187,7 +187,14 @@ func (cl *call) resend() error {
 	t := &cl.attempts[len(cl.attempts)-1]
 	cl.expiries++
 	cl.op.minLifetime = max(cl.op.minLifetime, lifetimeGrowth*t.lifetime, 2*(cl.c.now()-t.began))
-	*t = cl.newAttempt(t.node)
+
+	// After a stall of all nodes, return to the first choice, to which a hedge's node would only forward the write.
+	n := t.node
+	first := &cl.attempts[0]
+	if len(cl.replicas) > 0 && !first.node.isSuspect() && (!first.done || errors.Is(first.err, request.ErrAttemptExpired)) {
+		n = first.node
+	}
+	*t = cl.newAttempt(n)
 	return cl.startResend(t.node)
 }
 

@@ -48,13 +48,13 @@ func (cl *call) enterWindow(ctx context.Context) error {
 	cl.slots = cl.op.slots()
 
 	w := cl.avoidBacklog(cl.windowAt(0))
-	waiter := w.acquire(windowWaiter{slots: cl.slots, since: cl.c.now()})
+	waiter := w.acquire(windowWaiter{slots: cl.slots, since: cl.c.now(), isRetry: cl.op.isRetry})
 	if err := cl.awaitSlots(ctx, w, waiter, cl.reserve); err != nil || waiter == nil {
 		return err
 	}
 
-	// The node may have become slower meanwhile.
-	if time.Until(cl.deadline) < min(half, 2*time.Duration(w.latency.Load())) {
+	// The node may have become slower meanwhile. A retry has nothing to lose, because its outcome is unknown already.
+	if !cl.op.isRetry && time.Until(cl.deadline) < min(half, 2*time.Duration(w.latency.Load())) {
 		return errNotSent
 	}
 
@@ -155,7 +155,11 @@ func (cl *call) avoidBacklog(congested *sendWindow) *sendWindow {
 		if !n.up || n.isSuspect() {
 			continue
 		}
-		if w := cl.windowAt(i); w != congested && w.hasRoom(cl.c.now()) {
+
+		// A window for uploads holds so few calls that it is often open by chance, and forwarding them costs the most.
+		w := cl.windowAt(i)
+		isWorthwhile := cl.op.class() != classUpload || nearestRatio*w.latency.Load() < congested.latency.Load()
+		if w != congested && isWorthwhile && w.hasRoom(cl.c.now()) {
 			cl.replicas = slices.Concat(cl.replicas[i:], cl.replicas[:i])
 			cl.expectQueueing()
 			return w
@@ -171,10 +175,12 @@ func (cl *call) recordLoad(t *attemptState) {
 	}
 
 	now := cl.c.now()
-	cl.window.latency.Store(max(int64(now-t.began), cl.window.latency.Load()*3/4))
-
 	isSlow := now-t.began >= cl.op.hedgeDelay
 	hasExpired := t.deadline != 0 && errors.Is(t.err, request.ErrAttemptExpired)
+	if !hasExpired { // an expired attempt may have measured a stall, which is over by now
+		cl.window.latency.Store((int64(now-t.began) + cl.window.latency.Load()) / 2)
+	}
+
 	switch {
 	case t.err == nil || !request.Retryable(t.err):
 		t.node.lastServed[cl.op.class()].Store(int64(max(now, 1)))

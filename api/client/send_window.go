@@ -94,7 +94,7 @@ func (s *windowSet) get(key windowKey) *sendWindow {
 // times are those of Client.now.
 type sendWindow struct {
 	initialLimit, maxLimit float64
-	latency                atomic.Int64 // of recent responses, as a peak that decays
+	latency                atomic.Int64 // of recent responses, as a moving average
 
 	mu          sync.Mutex // guards the fields below
 	limit       float64
