@@ -315,6 +315,8 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 		hasKeepAlive:        call.Receiving,
 	}
 
+	hasBacklog := f.MayHaveBacklog(call) // before we start a probe ourselves
+
 	// Inform the failure detector first, because the decision depends on its view.
 	if s.owesKeepAlive() {
 		f.Round.ReportUnresponsive(call)
@@ -328,7 +330,8 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 	switch s.decide() {
 	case keepWaiting:
 		// The call times out again after another replica timeout, or after timeLeft if that is sooner.
-		if !isProgressing || !f.HasBacklog(call) {
+		hasStalled := !isProgressing && now.Sub(call.Started) >= progressTimeout
+		if hasStalled || !hasBacklog {
 			f.Route.Slot.Yield()
 		}
 		call.State = quorum.Pending

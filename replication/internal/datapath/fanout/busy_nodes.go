@@ -32,11 +32,24 @@ func (r *Round) isBusy(call *Call) bool {
 	return r.Dispatcher.Health.IsActive(call.Node, health.Responded, period)
 }
 
-// HasBacklog reports whether a call's node is busy, and further requests would slow it down. That is not so if small
+// hasBacklog reports whether a call's node is busy, and further requests would slow it down. That is not so if small
 // writes wait for slow fsyncs, which any number of them can share. Round trips show the difference, because they include
 // no disk.
-func (r *Round) HasBacklog(call *Call) bool {
+func (r *Round) hasBacklog(call *Call) bool {
 	return (r.Class == rpc.Bulk || r.Dispatcher.isQueueing(call.Node)) && r.isBusy(call)
+}
+
+// MayHaveBacklog is like hasBacklog, but also true while a probe has yet to show why the node is late. After a stall or
+// an idle period, a burst delays the first responses, so there is no other evidence.
+func (r *Round) MayHaveBacklog(call *Call) bool {
+	d := r.Dispatcher
+	if r.hasBacklog(call) {
+		return true
+	}
+
+	wasJustUp := d.Health.Up(call.Node) || d.Health.IsBrieflyUnresponsive(call.Node)
+	isEarlyInBurst := d.HasQueued(health.MinTimeout) && d.Clock.Now().Sub(call.Started) < busyTimeout
+	return (r.isBusy(call) || wasJustUp && isEarlyInBurst) && d.Health.IsProbing(call.Node)
 }
 
 // isQueueing reports whether round trips to a node take well longer than its distance explains.
@@ -54,18 +67,18 @@ func (d *Dispatcher) HasClearLongLink(p *placement.List) bool {
 // busyAllowance returns how much longer than usual a new call may take. If requests are queueing on this node too, no
 // other is likely to have room, so there is no point in leaving a busy one.
 func (r *Round) busyAllowance(call *Call) time.Duration {
-	if r.Dispatcher.HasQueued(health.MinTimeout) && r.HasBacklog(call) {
+	if r.Dispatcher.HasQueued(health.MinTimeout) && r.hasBacklog(call) {
 		return busyTimeout
 	}
 	return 0
 }
 
 // waitsForBacklog reports whether the round waits for a node with a backlog. Such a request keeps its admission slot,
-// because the next one would only add to the backlog. While a ping to a busy node is in flight, we assume one.
+// because the next one would only add to the backlog.
 func (r *Round) waitsForBacklog() bool {
 	return slices.ContainsFunc(r.Calls, func(call *Call) bool {
 		isOutstanding := call.State == quorum.Pending || call.State == quorum.Unresponsive
-		return isOutstanding && (r.HasBacklog(call) || r.isBusy(call) && r.Dispatcher.Health.IsProbing(call.Node))
+		return isOutstanding && r.MayHaveBacklog(call)
 	})
 }
 
