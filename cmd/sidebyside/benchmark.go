@@ -36,10 +36,11 @@ type measurement struct {
 	P50        float64 `json:"p50_us"`
 	P99        float64 `json:"p99_us"`
 	P999       float64 `json:"p999_us"`
+	Slowest    float64 `json:"slowest_us,omitempty"` // of all requests, including failed ones
 	CPUNodes   float64 `json:"nodes_cpu_us_per_request"`
 	CPULoad    float64 `json:"load_cpu_us_per_request"`
-	Memory     int64   `json:"memory_bytes"`                       // summed over all nodes
-	Gap        float64 `json:"longest_without_a_put_ms,omitempty"` // failover only
+	Memory     int64   `json:"memory_bytes"`                 // summed over all nodes
+	Offered    float64 `json:"offered_per_second,omitempty"` // -goodput only
 	Failed     int64   `json:"failed"`
 	Failure    string  `json:"commonest_failure,omitempty"`
 	Unmeasured string  `json:"unmeasured,omitempty"` // why CPU and memory are missing
@@ -50,8 +51,9 @@ type benchmark struct {
 	options
 	log           io.Writer
 	points        []measurement
-	failovers     []measurement // results of failoverLoad; P99 covers the second after the kill
-	blocks        []block       // results of -latency
+	failovers     []measurement
+	goodputs      []measurement
+	blocks        []block // results of -latency
 	growthResults []growthResult
 	idleResults   []idleResult
 }
@@ -79,8 +81,8 @@ func (b *benchmark) roundsOf(sys system) int {
 	return b.peerRounds
 }
 
-// measureSystem starts a new cluster of sys, measures it through each of its clients and protocols, and then measures a
-// failover.
+// measureSystem starts a new cluster of sys, measures it through each of its clients and protocols, and then measures
+// failovers or goodput.
 func (b *benchmark) measureSystem(ctx context.Context, sys system, round int) (err error) {
 	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%d", sys.name, round+1))
 	c, err := startCluster(ctx, sys, dir)
@@ -111,7 +113,11 @@ func (b *benchmark) measureSystem(ctx context.Context, sys system, round int) (e
 			return fmt.Errorf("%s: %w", d.name, err)
 		}
 	}
-	return b.measureFailover(ctx, c, round)
+
+	if b.goodput {
+		return b.measureGoodput(ctx, c, round)
+	}
+	return b.measureFailovers(ctx, c, round)
 }
 
 // fillClients is the concurrency of the initial fill.
@@ -121,6 +127,9 @@ const fillClients = 64
 func (b *benchmark) measureAccessPath(ctx context.Context, c *cluster, d accessPath, t target, round int) error {
 	for _, clients := range b.clients {
 		for _, w := range loads {
+			if b.goodput && w.Name != puts.Name {
+				continue
+			}
 			if err := b.measureLoad(ctx, c, d.name, t, b.newLoad(w, clients), round); err != nil {
 				return err
 			}
@@ -167,6 +176,16 @@ func (b *benchmark) newLoad(w loadgen.Workload, clients int) loadgen.Load {
 	}
 }
 
+// newOpenLoad returns an open loop with enough clients to send every request when it is due, even if all of them last
+// until their deadline.
+func (b *benchmark) newOpenLoad(w loadgen.Workload, rate float64, deadline time.Duration) loadgen.Load {
+	l := b.newLoad(w, int(rate*deadline.Seconds())+1)
+	l.Rate = rate
+	l.WarmUp = 0
+	l.PreciseTimers = false // each takes a file descriptor
+	return l
+}
+
 func (b *benchmark) logf(format string, args ...any) {
 	fmt.Fprintf(b.log, time.Now().Format(time.TimeOnly)+" "+format+"\n", args...) //nolint:errcheck // progress output is best effort
 }
@@ -185,6 +204,7 @@ func newMeasurement(r loadgen.Result) measurement {
 		p.Failure = "not sent, because all clients were waiting for responses"
 	}
 	for _, op := range r.Ops {
+		p.Slowest = max(p.Slowest, float64(op.Latencies.Max())/1e3, float64(op.Failed.Max())/1e3)
 		for text, n := range op.Errors {
 			if n > maxCount {
 				p.Failure = text

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -71,6 +72,9 @@ func TestCluster_StartServeStop(t *testing.T) {
 			b := runTestRound(t, sys, "-seconds", "0.2", "-warm-up", "0", "-keys", "50", "-clients", "2")
 			if want := len(sys.accessPaths) * len(loads); len(b.points) != want {
 				t.Errorf("%d points, want %d", len(b.points), want)
+			}
+			if runtime.GOOS == "linux" && len(b.failovers) != 2 {
+				t.Errorf("failovers %+v, want one for a frozen and one for a killed node", b.failovers)
 			}
 		})
 	}

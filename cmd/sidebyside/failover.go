@@ -5,25 +5,44 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"sync"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/cmd/internal/loadgen"
 )
 
-// failoverLoad is the workload during which a node is killed. It runs in an open loop at half the cluster's measured
-// throughput.
-var failoverLoad = loadgen.Mix("50/50, a node killed", mixed.Shares[loadgen.Get])
-
-// Duration of failoverLoad before and after the kill.
+// The faults of the failover measurement, named as in the results table. A killed process closes its connections, so its
+// peers notice at once. A frozen one, like an unreachable host, is noticed only by timeouts.
 const (
-	secondsBefore = 3
-	secondsAfter  = 7
+	nodeKilled = "killed"
+	nodeFrozen = "frozen"
 )
 
-// measureFailover kills a node under load and measures the outage through the system's primary client, accessPaths[0].
-// It does not restart the node.
-func (b *benchmark) measureFailover(ctx context.Context, c *cluster, round int) error {
+// The load is the same for all systems, and low enough that the result is not a measure of overload.
+const (
+	failoverRate     = 500 // requests per second
+	failoverDeadline = 10 * time.Second
+	secondsBefore    = 1
+	secondsAfter     = 10
+)
+
+// measureFailovers freezes a node, and kills one after the cluster has recovered.
+func (b *benchmark) measureFailovers(ctx context.Context, c *cluster, round int) error {
+	for _, fault := range []string{nodeFrozen, nodeKilled} {
+		if _, err := waitIdle(ctx, c.nodePIDs()); err != nil {
+			return err
+		}
+		if err := b.measureFailover(ctx, c, fault, round); err != nil {
+			return fmt.Errorf("measure the failover from a %s node: %w", fault, err)
+		}
+	}
+	return nil
+}
+
+// measureFailover injects a fault under load, and records the slowest request and the failures. It resumes a frozen node
+// afterwards, but does not restart a killed one.
+func (b *benchmark) measureFailover(ctx context.Context, c *cluster, fault string, round int) error {
 	if c.sys.pickVictim == nil {
 		return nil
 	}
@@ -32,95 +51,53 @@ func (b *benchmark) measureFailover(ctx context.Context, c *cluster, round int) 
 		return nil
 	}
 
-	i, err := c.sys.pickVictim(ctx, c.config)
+	victim, err := c.sys.pickVictim(ctx, c.config)
 	if err != nil {
-		return fmt.Errorf("choose the node to kill: %w", err)
+		return fmt.Errorf("choose the node: %w", err)
 	}
-	d := c.sys.accessPaths[0]
-	t, err := d.open(ctx, c.config)
+	t, err := openRetrying(ctx, c)
 	if err != nil {
 		return err
 	}
 
-	// Offer half of the measured throughput, so that the surviving nodes can carry it.
-	l := b.newLoad(failoverLoad, spareClients*b.maxClients())
-	l.WarmUp = 0
+	// Progress is called once per second, which times the fault.
+	l := b.newOpenLoad(mixed, failoverRate, failoverDeadline)
 	l.Duration = (secondsBefore + secondsAfter) * time.Second
-	l.Rate = b.measuredRate(d.name, mixed, b.maxClients(), round) / 2
-
-	// Progress is called once per second, which times the kill.
-	w := &gapTracker{target: t}
-	var failed error
+	var faultErr error
 	seconds := 0
 	l.Progress = func(loadgen.Sample) {
 		seconds++
-		if seconds == secondsBefore {
-			failed = c.killNode(i)
-			w.startTracking()
+		if seconds == secondsBefore && fault == nodeKilled {
+			faultErr = c.killNode(victim)
+		} else if seconds == secondsBefore {
+			faultErr = c.signalNode(victim, freezeSignal)
 		}
 	}
-	r, err := loadgen.Run(ctx, w, l)
-	if err := errors.Join(err, failed, context.Cause(ctx), t.Close()); err != nil {
+
+	r, err := loadgen.Run(ctx, timeoutTarget{t, failoverDeadline}, l)
+	if fault == nodeFrozen {
+		err = errors.Join(err, c.signalNode(victim, resumeSignal))
+	}
+	if err := errors.Join(err, faultErr, context.Cause(ctx), t.Close()); err != nil {
 		return err
 	}
 
 	p := newMeasurement(r)
-	p.System = d.name
-	p.Load = failoverLoad.Name
-	p.Clients = b.maxClients()
+	p.System = c.sys.accessPaths[0].name
+	p.Load = fault
 	p.Round = round + 1
-	p.Rate = l.Rate
-	p.Gap = w.longestGap().Seconds() * 1e3
-	if len(r.Samples) > secondsBefore {
-		p.P99 = r.Samples[secondsBefore].P99
-	}
 	b.failovers = append(b.failovers, p)
-	b.logf("round %d, %s, %.0f/s, a node killed: %.0f ms without a put, p99 %.0f ms in the second after, %d failed %s", p.Round, p.System, p.Rate, p.Gap, p.P99/1e3, p.Failed, p.Failure)
+	b.logf("round %d, %s, a node %s: slowest request %.0f ms, %d failed %s", p.Round, p.System, fault, p.Slowest/1e3, p.Failed, p.Failure)
 	return nil
-}
-
-// gapTracker wraps a target and measures the longest interval without a successful put.
-type gapTracker struct {
-	target
-	mu   sync.Mutex // guards the fields below
-	last time.Time  // last successful put; zero before startTracking
-	gap  time.Duration
-}
-
-// Put implements loadgen.Target.
-func (w *gapTracker) Put(ctx context.Context, key string, value []byte) error {
-	err := w.target.Put(ctx, key, value)
-	if err == nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.recordLocked()
-	}
-	return err
-}
-
-func (w *gapTracker) startTracking() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.last = time.Now()
-}
-
-func (w *gapTracker) recordLocked() {
-	if now := time.Now(); !w.last.IsZero() {
-		w.gap = max(w.gap, now.Sub(w.last))
-		w.last = now
-	}
-}
-
-// longestGap returns the longest interval without a successful put, including the current one.
-func (w *gapTracker) longestGap() time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.recordLocked()
-	return w.gap
 }
 
 // killNode kills the process of node i, simulating a crash.
 func (c *cluster) killNode(i int) error {
+	c.nodes[i].killed = true
+	return c.signalNode(i, os.Kill)
+}
+
+func (c *cluster) signalNode(i int, signal os.Signal) error {
 	pid, err := loadgen.ListenerPID(c.config.port(i, clientPort))
 	if err != nil {
 		return err
@@ -129,17 +106,27 @@ func (c *cluster) killNode(i int) error {
 	if err != nil {
 		return err
 	}
-	c.nodes[i].killed = true
-	return p.Kill()
+	return p.Signal(signal)
 }
 
-// anyNode picks the node to kill in a leaderless system. It avoids node 0, which clients contact first.
+// anyNode picks the node to fail in a leaderless system. It avoids node 0, which clients contact first.
 func anyNode(context.Context, nodeConfig) (int, error) { return 1, nil }
 
-const failoverCaption = "Failover: one of the three nodes (the leader, if there is one) is killed during an open-loop 50/50 load at half the system's throughput:"
+// formatFailovers returns a table with the result of every round, because a median would hide the worst one.
+func formatFailovers(all []measurement) string {
+	var rows [][]string
+	for _, row := range medianRows(all, []string{nodeKilled, nodeFrozen}, []int{0}) {
+		var slowest, failed []string
+		for _, p := range all {
+			if p.System == row.System && p.Load == row.Load {
+				slowest = append(slowest, fmt.Sprintf("%.0f", p.Slowest/1e3))
+				failed = append(failed, fmt.Sprint(p.Failed))
+			}
+		}
+		rows = append(rows, []string{row.System, row.Load, strings.Join(slowest, "; "), strings.Join(failed, "; ")})
+	}
 
-var failoverHeading = []string{"system", "requests/s", "longest without a put, ms", "p99 in the second after, ms", "failed"}
-
-func (r medianRow) failoverCells() []string {
-	return []string{r.System, fmt.Sprintf("%.0f", r.Rate), fmt.Sprintf("%.0f", r.Gap), fmt.Sprintf("%.0f", r.P99/1e3), fmt.Sprint(r.Failed)}
+	caption := fmt.Sprintf("\nFailover: one node (the leader, if there is one) fails during an open-loop 50/50 load of %d requests/s. "+
+		"Every request is retried for up to %s, with attempts of at most %s:\n\n", failoverRate, failoverDeadline, attemptTimeout)
+	return caption + formatTable([]string{"system", "node", "slowest request per round, ms", "failed per round"}, rows, slices.Clone)
 }

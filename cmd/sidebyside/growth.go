@@ -321,7 +321,7 @@ func (m *growthRun) measureListingFailover(ctx context.Context) error {
 		}
 	})
 
-	err := m.measureFailover(ctx, m.c, 0)
+	err := m.measureFailover(ctx, m.c, nodeKilled, 0)
 	close(stopped)
 	listing.Wait()
 	if err != nil || len(m.failovers) == 0 {
@@ -329,9 +329,8 @@ func (m *growthRun) measureListingFailover(ctx context.Context) error {
 	}
 
 	d := m.failovers[0]
-	m.recordFigure(failoverGap, d.Gap)
+	m.recordFigure(failoverSlowest, d.Slowest/1e3)
 	m.recordFigure(failoverErrors, float64(d.Failed))
-	m.recordFigure(failoverP99, d.P99/1e3)
 	m.recordFigure(failoverListing, longest)
 	if failed != nil {
 		m.g.Note += fmt.Sprintf("a listing failed while a node was killed: %v. ", failed)

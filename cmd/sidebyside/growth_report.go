@@ -25,9 +25,8 @@ const (
 	startSettled    = "restart of all nodes: Merkle trees and index built, s"
 	listOne         = "listing another bucket of 1 key, ms"
 	listThousand    = "listing another bucket of 1,000 keys, ms"
-	failoverGap     = "failover: longest gap between puts, ms"
+	failoverSlowest = "failover: slowest request, ms"
 	failoverErrors  = "failover: failed requests"
-	failoverP99     = "failover: p99 in the following second, ms"
 	failoverListing = "failover: slowest listing of 1,000 keys, ms"
 	replaceTime     = "replacing the dead node, s"
 )
@@ -35,7 +34,7 @@ const (
 // growthFigures lists the row labels in table order.
 var growthFigures = []string{
 	putRate, readRate, mixedRate, cpuPut, cpuRead, cpuLowRate, memoryOfNode, startReady, startSettled,
-	listOne, listThousand, failoverGap, failoverErrors, failoverP99, failoverListing, replaceTime,
+	listOne, listThousand, failoverSlowest, failoverErrors, failoverListing, replaceTime,
 }
 
 // pointFigures returns the growth figures that p provides, by row label.

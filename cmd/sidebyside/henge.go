@@ -27,7 +27,7 @@ const (
 func hengeSystem(command, title string) system {
 	const guarantee = "a put is on disk on two of three nodes, also while one node is down"
 	return system{
-		name: command, serve: serveHenge, ready: hengeReady, pickVictim: anyNode, growth: hengeGrowth(),
+		name: command, serve: serveHenge, ready: hengeReady, routesByKey: true, pickVictim: anyNode, growth: hengeGrowth(),
 		accessPaths: []accessPath{
 			{title, guarantee + "; reads see every acknowledged put as long as no node fails", openHenge(request.Default)},
 			{title + ", r=1", guarantee + "; reads are served by one replica and may be stale", openHenge(1)},
@@ -49,7 +49,7 @@ func linearizableSystem() system {
 
 	const guarantee = "a put is on disk on two of three nodes; reads and writes of a key are linearizable"
 	return system{
-		name: hengeLinearizable, serve: serveHenge, ready: hengeReady, pickVictim: anyNode,
+		name: hengeLinearizable, serve: serveHenge, ready: hengeReady, routesByKey: true, pickVictim: anyNode,
 		accessPaths: []accessPath{{"Henge, linearizable", guarantee, open}},
 	}
 }

@@ -43,6 +43,7 @@ type options struct {
 	rounds      int
 	peerRounds  int // rounds of the systems other than Henge; 0 means the same as rounds
 	primaryOnly bool
+	goodput     bool
 	void        bool // whether -latency voids noisy blocks
 	seconds     float64
 	warmUp      float64
@@ -67,6 +68,7 @@ func (o *options) defineFlags(flags *flag.FlagSet) {
 	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default, and always with -latency: in all)")
 	flags.BoolVar(&o.void, "void", true, "with -latency, probe the machine between slices, and repeat the blocks in which it was noisy")
 	flags.BoolVar(&o.primaryOnly, "primary-only", false, "measure each system only through its first client and consistency level")
+	flags.BoolVar(&o.goodput, "goodput", false, "measure successful puts at 0.5 to 4 times each system's capacity instead")
 	flags.Float64Var(&o.seconds, "seconds", 10, "duration of each workload")
 	flags.Float64Var(&o.warmUp, "warm-up", 2, "seconds of warm-up before each workload")
 	flags.IntVar(&o.keys, "keys", 100_000, "number of keys, loaded first and then accessed uniformly")
@@ -145,6 +147,8 @@ func (o options) validate() error {
 		return fmt.Errorf("-peer-rounds %d: want 0 to -rounds, which is %d", o.peerRounds, o.rounds)
 	case len(o.datasets) > 0 && len(o.openLoops) > 0:
 		return errors.New("-growth and -latency cannot be combined")
+	case o.goodput && len(o.datasets)+len(o.openLoops) > 0:
+		return errors.New("-goodput cannot be combined with -growth or -latency")
 	}
 
 	for _, name := range o.systems {

@@ -13,7 +13,7 @@ import (
 
 func olricSystem() system {
 	return system{
-		name: "olric", serve: serveOlric, ready: olricReady, pickVictim: anyNode,
+		name: "olric", serve: serveOlric, ready: olricReady, routesByKey: true, pickVictim: anyNode,
 		accessPaths: []accessPath{{
 			"Olric", "a put is in memory on two of three nodes, and never on disk; reads use two replicas", openOlric,
 		}},

@@ -56,7 +56,8 @@ type system struct {
 	serve       func(s nodeConfig) (stop func() error, err error) // starts a node; called in the node's process
 	ready       func(ctx context.Context, s nodeConfig) error     // readiness conditions beyond a successful put; optional
 	accessPaths []accessPath
-	// pickVictim selects the node to kill for the failover measurement: the leader, if there is one. It is nil if the
+	routesByKey bool // whether the primary client chooses a node for each key
+	// pickVictim selects the node to kill or freeze in the failover measurement: the leader, if there is one. It is nil if the
 	// system has no automatic failover.
 	pickVictim func(ctx context.Context, s nodeConfig) (int, error)
 	growth     *growthHooks // nil if the system does not take part in -growth

@@ -60,7 +60,7 @@ func newMedianRow(of []measurement) medianRow {
 	r.P50 = medianOf(func(p measurement) float64 { return p.P50 })
 	r.P99 = medianOf(func(p measurement) float64 { return p.P99 })
 	r.P999 = medianOf(func(p measurement) float64 { return p.P999 })
-	r.Gap = medianOf(func(p measurement) float64 { return p.Gap })
+	r.Offered = medianOf(func(p measurement) float64 { return p.Offered })
 	r.CPUNodes = medianOf(func(p measurement) float64 { return p.CPUNodes })
 	r.CPULoad = medianOf(func(p measurement) float64 { return p.CPULoad })
 	r.Memory = int64(medianOf(func(p measurement) float64 { return float64(p.Memory) }))
@@ -138,8 +138,11 @@ func footnotes(all []medianRow, skipped []string) []string {
 // formatMarkdown returns the tables with their captions and footnotes.
 func (b *benchmark) formatMarkdown(setup string, all []medianRow, skipped []string) string {
 	text := setup + "\n\n" + formatTable(heading, all, medianRow.cells)
-	if deaths := medianRows(b.failovers, []string{failoverLoad.Name}, b.clients); len(deaths) > 0 {
-		text += "\n" + failoverCaption + "\n\n" + formatTable(failoverHeading, deaths, medianRow.failoverCells)
+	if len(b.failovers) > 0 {
+		text += formatFailovers(b.failovers)
+	}
+	if b.goodput {
+		text += formatGoodput(b.goodputRows())
 	}
 	return text + formatNotes(all, skipped)
 }
@@ -172,7 +175,9 @@ func (b *benchmark) writeResults(skipped []string) error {
 	if len(all) == 0 {
 		return errors.New("nothing was measured")
 	}
-	raw, err := json.MarshalIndent(map[string]any{"conditions": b.describeSetup(), "medians": all, "rounds": b.points, "deaths": b.failovers, "skipped": skipped}, "", "  ")
+	raw, err := json.MarshalIndent(map[string]any{
+		"conditions": b.describeSetup(), "medians": all, "rounds": b.points, "deaths": b.failovers, "goodput": b.goodputs, "skipped": skipped,
+	}, "", "  ")
 	if err != nil {
 		return err
 	}
@@ -180,5 +185,10 @@ func (b *benchmark) writeResults(skipped []string) error {
 	if err != nil {
 		return err
 	}
-	return b.writeFiles(b.formatMarkdown(b.describeSetup(), all, skipped), map[string][]byte{"results.json": raw, "rates.svg": picture}, "table.md")
+
+	files := map[string][]byte{"results.json": raw, "rates.svg": picture}
+	if b.goodput {
+		files["goodput.svg"] = []byte(goodputChart(b.goodputRows()).SVG())
+	}
+	return b.writeFiles(b.formatMarkdown(b.describeSetup(), all, skipped), files, "table.md")
 }

@@ -1,0 +1,10 @@
+//go:build unix
+
+package main
+
+import "syscall"
+
+const (
+	freezeSignal = syscall.SIGSTOP
+	resumeSignal = syscall.SIGCONT
+)
