@@ -33,11 +33,22 @@ func TestSplit_FirstWriteSucceeds(t *testing.T) {
 	for name, opts := range map[string]henge.WriteOptions{"plain": {}, "conditional": {IfNoneMatch: "*", Strict: henge.Off}} {
 		t.Run(name, func(t *testing.T) {
 			afterSplit(t, func(*Lab) {}, func(t *testing.T, l *Lab, key string) {
+				opts.Return = true
 				started := time.Now()
 				receipt, err := l.Node("n1").Process().Bucket("default").Put(t.Context(), key, []byte("v"), opts)
 				if err != nil {
-					t.Errorf("put %s: %v", key, err)
-				} else if took := time.Since(started); opts.IfNoneMatch != "" && receipt.Primary == 0 && took < 750*time.Millisecond {
+					t.Fatalf("put %s: %v", key, err)
+				}
+				if opts.IfNoneMatch == "" || receipt.Primary > 0 {
+					return
+				}
+
+				// A conditional write fails over before its first copy expires, but responds only afterwards.
+				const copyLifetime = 750 * time.Millisecond
+				if delay := receipt.Value.Siblings[0].Modified.Sub(started); delay >= copyLifetime {
+					t.Errorf("put %s was applied after %v, so it waited for a coordinator that is cut off", key, delay)
+				}
+				if took := time.Since(started); took < copyLifetime {
 					t.Errorf("put %s returned after %v, when its silent coordinator could still apply it", key, took)
 				}
 			})
