@@ -37,7 +37,7 @@ func citations() map[allowance]string {
 		appliedTwice:   "Until it is acknowledged, a write can be applied twice",
 		unseenRetry:    "was overwritten 8 times on nodes that had not yet seen the retry",
 		repeatedBatch:  "a conditional item that has succeeded is not evaluated again",
-		missedSibling:  "remains as a sibling if such a node has replaced only its first version",
+		missedSibling:  "through such a node replaces that one, and the second remains as a sibling",
 		wrongClock:     "Wrong clocks shift expiry and reorder `lww` writes",
 		reservedTime:   "for a few seconds after a crash or a stalled fsync",
 		bucketDrop:     "A node serves a dropped bucket until it learns of the drop, and in a recreated bucket a late attempt is a new write",
