@@ -220,16 +220,29 @@ func TestLeafLog_MatchesRebuildAfterRandomCrashes(t *testing.T) {
 	}
 }
 
+// lockedLinkFS holds mu during Link. MemFS.Link takes a read lock twice, so it deadlocks with a concurrent CrashClone.
+type lockedLinkFS struct {
+	vfs.FS
+	mu *sync.Mutex
+}
+
+func (f lockedLinkFS) Link(oldname, newname string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.FS.Link(oldname, newname)
+}
+
 // churnAndCrash runs churn on fs, and returns crash clones from random file operations and from the end.
 func churnAndCrash(t *testing.T, fs *vfs.MemFS, rng *rand.Rand) (clones []*vfs.MemFS, duringIngestion int) {
 	t.Helper()
-	faulty, crashRNG := newFaultyFS(fs), rand.New(rand.NewPCG(rng.Uint64(), 1))
+	var mu sync.Mutex
+	faulty := newFaultyFS(lockedLinkFS{fs, &mu})
+	crashRNG := rand.New(rand.NewPCG(rng.Uint64(), 1))
 	s := openTestStore(t, faulty, smallMemTable)
 	for _, p := range s.Epochs.Quarantined() { // the previous crash interrupted these
 		quarantineAndLift(t, s, p)
 	}
 	buildAllTrees(t, s)
-	var mu sync.Mutex
 	var stopped atomic.Bool
 	faulty.inject(func(op errorfs.Op) error {
 		mu.Lock()

@@ -105,6 +105,13 @@ func newMemDisk() *memDisk { return wrapMemFS(vfs.NewCrashableMem()) }
 
 func wrapMemFS(fs *vfs.MemFS) *memDisk { return &memDisk{MemFS: fs, wals: make(map[*memWAL]struct{})} }
 
+// Link implements vfs.FS. It excludes crashClone, with which MemFS.Link can deadlock because it takes a read lock twice.
+func (d *memDisk) Link(oldname, newname string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.MemFS.Link(oldname, newname)
+}
+
 // crashClone returns the disk as it would be after a crash at this moment.
 func (d *memDisk) crashClone(cfg vfs.CrashCloneCfg) (crashed *memDisk, err error) {
 	d.mu.Lock()
