@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/ring"
 )
 
 // unindexedFS returns a closed store with n keys, as a release without the index would leave it.
@@ -180,4 +181,39 @@ func TestHead_OmitsValues(t *testing.T) {
 	if o, err := s.ReadMetadata(t.Context(), testKey(1)); o != nil || err != nil {
 		t.Errorf("missing key: %v, %v", o, err)
 	}
+}
+
+// A write that reads its object before Drop deletes it, and stores it afterwards, must restore the index entry too.
+func TestIndex_WriteDuringDrop(t *testing.T) {
+	runWithStore(t, func(t *testing.T, s *Store, _ *vfs.MemFS) {
+		k := testKey(1)
+		p := k.Position().Partition(testPartitions)
+		state := clusterState(2, s.NodeID())
+		state.Layout[p].Serving = []ring.NodeID{s.NodeID() + 1}
+		must.Do(t, s.Install(state))
+
+		// Block Drop at the last key lock, when it has already passed that of k.
+		lastLock := s.Partitions.locks[len(s.Partitions.locks)-1]
+		must.Do(t, lastLock.acquire(t.Context(), s.engine.fault))
+		dropped := make(chan error)
+		go func() { dropped <- s.Partitions.Drop(t.Context(), p, 2) }()
+		synctest.Wait()
+
+		// The partition is dropped and returns while the write is in progress.
+		installed := make(chan error)
+		must.Get(s.Write(t.Context(), k, KindPut, func(tx *Tx) error {
+			lastLock.release()
+			must.Do(t, <-dropped)
+			go func() { installed <- s.Install(clusterState(3, s.NodeID())) }()
+			synctest.Wait()
+			return putTx(encodeUint(2))(tx)
+		}))(t)
+		must.Do(t, <-installed)
+
+		keys, _, err := s.Index.Page(t.Context(), k.Bucket, "", "", 1000)
+		must.Do(t, err)
+		if !slices.Contains(keys, k.Key) {
+			t.Errorf("%v is stored, but not indexed", k)
+		}
+	})
 }

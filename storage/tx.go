@@ -247,14 +247,15 @@ func (t *Tx) buildBatch() (b *pebble.Batch, grown int, err error) {
 	return b, grown + record, errors.Join(err, stepErr)
 }
 
-// updateIndex adds an index update to b if the transaction creates or deletes the object.
+// updateIndex adds an index update to b if the transaction creates or deletes the object. In a partition that has moved
+// away, any write may create it, because Partitions.Drop can have deleted it since it was read.
 func (t *Tx) updateIndex(b *pebble.Batch) error {
 	var stack [128]byte
 	switch {
-	case t.prevObject == nil:
-		return b.Set(appendIndexKey(stack[:0], t.key.Bucket, t.key.Key), nil, nil)
 	case t.object == nil:
 		return b.Delete(appendIndexKey(stack[:0], t.key.Bucket, t.key.Key), nil)
+	case t.prevObject == nil, !t.state.Held:
+		return b.Set(appendIndexKey(stack[:0], t.key.Bucket, t.key.Key), nil, nil)
 	}
 	return nil
 }
