@@ -100,3 +100,36 @@ func TestSplit_ReadFindsLastFallback(t *testing.T) {
 		}
 	})
 }
+
+// The hybrid clock of an idle node stops at its persisted bound. A write that takes its timestamp before it reads must
+// restart the clock first, or it loses to an earlier write on the other side of a network partition.
+func TestSplit_LaterWriteOnIdleNodeWins(t *testing.T) {
+	cases := map[string]henge.WriteOptions{
+		"operation ID": {OpID: "later"},
+		"conditional":  {IfNoneMatch: "*", Strict: henge.Off},
+	}
+	for name, opts := range cases {
+		t.Run(name, func(t *testing.T) {
+			withLab(t, Options{Nodes: 3, Seed: 7}, func(t *testing.T, l *Lab) {
+				ctx := t.Context()
+				bucketOn := func(node string) *henge.Bucket { return l.Node(node).Process().Bucket("latest") }
+				settings := henge.BucketSettings{Policy: henge.PolicyLWW}
+				must.Get(l.Node("n1").Process().CreateBucket(ctx, "latest", settings.Change()))(t)
+				time.Sleep(settleTime)
+
+				l.Net.Split([]string{"n1", "n2"}, []string{"n3"})
+				time.Sleep(settleTime)
+				must.Get(bucketOn("n3").Put(ctx, "k", []byte("earlier"), henge.WriteOptions{W: 1}))(t)
+				time.Sleep(time.Second)
+				must.Get(bucketOn("n1").Put(ctx, "k", []byte("later"), opts))(t)
+
+				l.Net.Heal()
+				time.Sleep(2 * settleTime)
+				value := must.Get(bucketOn("n1").Get(ctx, "k", henge.ReadOptions{R: 3}))(t)
+				if got := string(value.Siblings[0].Data); got != "later" {
+					t.Errorf("got %q, want the later write", got)
+				}
+			})
+		})
+	}
+}

@@ -37,6 +37,9 @@ type quorumWrite struct {
 // Prepare implements Attempt.
 func (q *quorumWrite) Prepare(ctx context.Context, w *Operation) (err error) {
 	if w.Plan.isDatedByRead {
+		if err := q.writes.awaitClock(ctx, &w.Route); err != nil {
+			return err
+		}
 		q.readAt = q.writes.Store.Clock.Now()
 	}
 

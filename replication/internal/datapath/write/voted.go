@@ -39,6 +39,10 @@ func (v *votedWrite) Prepare(ctx context.Context, w *Operation) error {
 		return err
 	}
 
+	// The ballot becomes the write's timestamp, so it must not come from a clock that stopped while the node was idle.
+	if err := wp.awaitClock(ctx, &w.Route); err != nil {
+		return err
+	}
 	b := w.proposer.Begin(wp.Store.Clock.Now(), wp.Store.Partitions.Actor(p.Partition), w.req.opID)
 	if p.IsReplica {
 		// Our stored version serves as our promise, but a crash may lose it while the other replicas keep theirs.
