@@ -139,9 +139,8 @@ func TestCall_Cancel(t *testing.T) {
 		if r := <-replies; !errors.Is(r.Err, tired) || r.Tag != 1 {
 			t.Errorf("reply %+v, want the cause", r)
 		}
-		a.sendAsync(ctx, b.target(), Call{Method: methodEcho}, 2, replies)
-		if r := <-replies; !errors.Is(r.Err, tired) || r.Tag != 2 {
-			t.Errorf("reply %+v for a call that was cancelled before it began", r)
+		if _, err := a.Call(ctx, b.target(), Call{Method: methodEcho}); !errors.Is(err, tired) {
+			t.Errorf("got %v for a call that was cancelled before it began", err)
 		}
 		if l := a.clients[clientKey{b.target(), Small}]; len(l.calls)+len(l.waiting) > 0 {
 			t.Errorf("%d calls are outstanding and %d wait", len(l.calls), len(l.waiting))
