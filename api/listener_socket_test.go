@@ -132,6 +132,7 @@ func TestSocket_HalfClose(t *testing.T) {
 // Bodies being received share one budget, which is released however a request ends. Large bodies leave space for small
 // ones.
 func TestBudget_LimitsRequestBodies(t *testing.T) {
+	must.SkipUnlessLong(t)
 	server := must.Get(api.New(api.Options{Keys: &fakeNode{}, Admin: &fakeNode{}, MaxBodies: 16 << 10}))(t)
 	var slow sync.WaitGroup
 	var feeds []*io.PipeWriter

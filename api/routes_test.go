@@ -15,6 +15,7 @@ import (
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -88,6 +89,7 @@ func TestRoutes_NearMisses(t *testing.T) {
 }
 
 func TestHead_MatchesGet(t *testing.T) {
+	must.SkipUnlessLong(t)
 	h := openNode(t).Handler()
 	requireStatus(t, doRequest(t, h, newRequest("PUT", key, "v")), 204)
 	for path, item := range contractOf(t).Paths.Map() {

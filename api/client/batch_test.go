@@ -101,6 +101,7 @@ func TestBatch_TruncatedResponse(t *testing.T) {
 // If the connection breaks after a node has received a batch, a rejection by the next node does not prove that the
 // write was not stored.
 func TestBatch_RejectionAfterBrokenConnection(t *testing.T) {
+	must.SkipUnlessLong(t)
 	var requests atomic.Int64
 	b := dial(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if requests.Add(1) == 1 {

@@ -121,6 +121,7 @@ func TestChanges_SkipsOverloadedNodes(t *testing.T) {
 
 // The Renewals option reaches the node, and a feed without it omits renewals.
 func TestChanges_Renewals(t *testing.T) {
+	must.SkipUnlessLong(t)
 	node := openNode(t)
 	must.Get(node.CreateBucket(t.Context(), "sessions", henge.BucketChange{Policy: new("lww"), Changes: new(true)}))(t)
 	b := dial(t, node.Handler()).Bucket("sessions")

@@ -243,6 +243,7 @@ func TestMulti_QueueLimit(t *testing.T) {
 
 // Connections that stall with ever smaller commands, half-sent or queued, block neither HTTP nor Redis puts.
 func TestInputBudget_StalledConnections(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const maxBodies = 6 << 20
 	for name, stall := range map[string]func(c *client, size int){
 		"half-sent": func(c *client, size int) {

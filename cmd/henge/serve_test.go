@@ -352,6 +352,7 @@ func TestServe_LogReaderExits(t *testing.T) {
 
 // --memory-mib sets Go's soft memory limit.
 func TestServe_SetsMemoryLimit(t *testing.T) {
+	must.SkipUnlessLong(t)
 	const memory = 256
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64)) // start without a limit, like a new process
 	in, parent := io.Pipe()

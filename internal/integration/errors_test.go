@@ -131,6 +131,7 @@ func writeFile(t *testing.T, disk vfs.FS, path, text string) {
 }
 
 func TestErrors_Layout(t *testing.T) {
+	must.SkipUnlessLong(t)
 	node := openInMemory(t, henge.Options{Partitions: 8})
 	ctx := t.Context()
 	step := func(s henge.LayoutStep) func() error { return func() error { return node.Stage(ctx, s) } }

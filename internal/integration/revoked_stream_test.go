@@ -17,6 +17,7 @@ import (
 
 // Under TLS, a change feed whose token is revoked ends as a complete HTTP response, and resuming it fails with 401.
 func TestToken_RevokedFeedEndsCleanly(t *testing.T) {
+	must.SkipUnlessLong(t)
 	text := []byte(secret.New())
 	node := must.Get(henge.OpenInMemory(t.Context(), henge.Options{HTTP: "127.0.0.1:0", Secret: text, Partitions: 8}))(t)
 	defer func() { must.Do(t, node.Close()) }()
