@@ -295,6 +295,7 @@ func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 	must.SkipUnlessLong(t)
 	for name, tc := range map[string]struct {
 		ahead         time.Duration // of the original members' clocks
+		idle          time.Duration // between plan and apply; it stops their hybrid clocks
 		isCorrected   bool          // their wall clocks are right again before the join
 		isUnreachable bool          // the new member's clock cannot be read before the join
 		leavesAgain   bool
@@ -303,6 +304,7 @@ func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 		"beyond the maximum skew": {ahead: 3 * time.Minute, wantReset: true},
 		"transient member":        {ahead: 3 * time.Minute, leavesAgain: true, wantReset: true},
 		"corrected clocks":        {ahead: 3 * time.Minute, isCorrected: true, wantReset: true},
+		"idle members":            {ahead: 3 * time.Minute, idle: 3 * time.Minute, wantReset: true},
 		"unknown clock":           {isUnreachable: true, wantReset: true},
 		"within the maximum skew": {ahead: 50 * time.Second},
 	} {
@@ -326,7 +328,10 @@ func TestFeed_MemberJoinsFasterClocks(t *testing.T) {
 				if !tc.isUnreachable {
 					p[0].Health.Start() // gossip would report the node's address
 				}
-				p[0].applyLayoutStep(t, request.LayoutStep{Verb: ring.VerbAdd, Node: joining.Name})
+				must.Do(t, p[0].Stage(t.Context(), []request.LayoutStep{{Verb: ring.VerbAdd, Node: joining.Name}}))
+				plan := must.Get(p[0].Plan(t.Context()))(t)
+				time.Sleep(tc.idle)
+				p[0].applyPlan(t, plan)
 				if tc.leavesAgain {
 					p[0].applyLayoutStep(t, request.LayoutStep{Verb: ring.VerbRemove, Node: joining.Name})
 				}

@@ -559,14 +559,19 @@ func storeUniqueVersion(t *testing.T, s *storage.Store, state *ring.State, key, 
 func (n *testNode) applyLayoutStep(t *testing.T, step request.LayoutStep) {
 	t.Helper()
 	must.Do(t, n.Stage(t.Context(), []request.LayoutStep{step}))
-	plan := must.Get(n.Plan(t.Context()))(t)
+	n.applyPlan(t, must.Get(n.Plan(t.Context()))(t))
+}
+
+// applyPlan applies the staged steps and waits for the layout change to finish.
+func (n *testNode) applyPlan(t *testing.T, plan request.Plan) {
+	t.Helper()
 	must.Do(t, n.Apply(t.Context(), plan.Hash))
 	for range 60 {
 		if time.Sleep(time.Second); n.agent.ClusterState().Change == nil {
 			return
 		}
 	}
-	t.Fatalf("the change to %s %s has not finished after a minute", step.Verb, step.Node)
+	t.Fatal("the layout change has not finished after a minute")
 }
 
 // A node that is removed and added again has missed GC rounds, but is not treated as rolled back.

@@ -543,3 +543,26 @@ func TestChangeLog_TruncatedRenewalRecord(t *testing.T) {
 		}
 	}
 }
+
+// Other nodes collect keys while this store is idle and its hybrid clock has stopped. A reader that is behind must
+// still reset once a majority of the replicas has been replaced.
+func TestChangeLog_TurnoverOnIdleStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openTestStore(t, vfs.NewMem(), tinyMemTable)
+		install := func(version uint64, others ...ring.NodeID) {
+			state := stateWithChangeLog(version, 2, append(others, s.NodeID())...)
+			state.Replicas = 3
+			state.Reaping = true
+			must.Do(t, s.Install(state))
+		}
+		install(2, 101, 102)
+		reader := newLogConsumer(2, minuteAgo(s))
+		reader.catchUp(t, s)
+
+		time.Sleep(5 * time.Minute)
+		install(3, 103, 104)
+		if _, _, err := s.Changes.Read(t.Context(), reader.cursor, 1); !errors.Is(err, ErrForgotten) {
+			t.Errorf("Read = %v, want ErrForgotten", err)
+		}
+	})
+}

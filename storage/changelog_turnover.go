@@ -81,7 +81,7 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	}
 
 	previous := cs.turnover.Load()
-	graceStart := causal.StampOf(cs.clock.Now().Time().Add(-maxTurnoverLag))
+	graceStart := causal.StampOf(cs.clock.Time().Add(-maxTurnoverLag))
 	next := previous.next(d, max(graceStart, causal.Stamp(cs.lastCollection.Load())))
 	if next.Replicas == previous.Replicas && slices.Equal(next.Members, previous.Members) {
 		return

@@ -31,7 +31,8 @@ type boundWrite struct {
 	done  chan struct{}
 }
 
-// Now returns the current hybrid time. It is monotonic, even across restarts.
+// Now returns the current hybrid time. It is monotonic, even across restarts. The clock of an idle store stops, so the
+// result can be far in the past; see Time and Await.
 func (c *Clock) Now() causal.Stamp {
 	now := c.hybrid.Now()
 	if _, short := c.hybrid.NeedsExtension(); short && c.engine.gate.enter() {
@@ -39,6 +40,12 @@ func (c *Clock) Now() causal.Stamp {
 		c.engine.gate.leave()
 	}
 	return now
+}
+
+// Time returns the later of Now and the wall clock, which keeps advancing while the store is idle. It is for ages and
+// for comparisons with other clocks. It must not date a write, because it can go backwards after a restart.
+func (c *Clock) Time() time.Time {
+	return max(c.Now(), causal.StampOf(c.engine.opts.Clock.Now())).Time()
 }
 
 // open starts the clock at the persisted upper bound and extends the bound.
@@ -52,7 +59,7 @@ func (c *Clock) open(ctx context.Context) error {
 }
 
 // Await blocks until the hybrid clock is current. A clock that has reached its persisted upper bound stops until a
-// higher bound is durable, so call Await before comparing Now with another time.
+// higher bound is durable, so call Await before taking a timestamp from Now.
 func (c *Clock) Await(ctx context.Context) error { return c.AwaitWithin(ctx, math.MaxInt64) }
 
 // AwaitWithin is like Await, but returns ErrStalled once the fsync of the bound has taken longer than limit, including

@@ -133,3 +133,34 @@ func TestSplit_LaterWriteOnIdleNodeWins(t *testing.T) {
 		})
 	}
 }
+
+// A hint's age keeps growing on an idle node, although the hybrid clock that dated the hint has stopped.
+func TestSplit_HintAgeOnIdleNode(t *testing.T) {
+	cases := map[string]func(t *testing.T, n *henge.Node) time.Duration{
+		"status": func(t *testing.T, n *henge.Node) time.Duration { return n.Status(t.Context()).Hints.Oldest },
+		"explain": func(t *testing.T, n *henge.Node) (age time.Duration) {
+			for _, r := range must.Get(n.Explain(t.Context(), "default", "k"))(t).Replicas {
+				if r.Hint != nil {
+					age = max(age, r.Hint.Age)
+				}
+			}
+			return age
+		},
+	}
+	for name, hintAge := range cases {
+		t.Run(name, func(t *testing.T) {
+			withLab(t, Options{Nodes: 3, Seed: 7}, func(t *testing.T, l *Lab) {
+				node := l.Node("n1").Process()
+				l.Net.Split([]string{"n1"}, []string{"n2", "n3"})
+				time.Sleep(settleTime)
+				must.Get(node.Bucket("default").Put(t.Context(), "k", []byte("v"), henge.WriteOptions{W: 1}))(t)
+
+				const idle = 20 * time.Second
+				time.Sleep(idle)
+				if age := hintAge(t, node); age < idle-time.Second {
+					t.Errorf("the hint is reported as %v old, want %v", age, idle)
+				}
+			})
+		})
+	}
+}

@@ -246,7 +246,7 @@ func (e *Explainer) inspectLocal(ctx context.Context, k storage.Key) (keyInspect
 		return seen, err
 	}
 	seen.hinted = seen.stripValues(hint.Object)
-	seen.Hint = &request.HintState{Targets: hint.Targets, Noted: hint.Noted, Age: max(0, e.store.Clock.Now().Time().Sub(hint.Since.Time()))}
+	seen.Hint = &request.HintState{Targets: hint.Targets, Noted: hint.Noted, Age: max(0, e.store.Clock.Time().Sub(hint.Since.Time()))}
 	return seen, nil
 }
 

@@ -30,7 +30,7 @@ func (op *Operator) restartLogsIfSkewed(ctx context.Context, state, next *ring.S
 	defer cancel()
 
 	// Positions come from the hybrid clock, which stays ahead after a wall clock has been corrected.
-	earliest := op.opts.Store.Clock.Now().Time().Add(-next.Settings.FeedSkew())
+	earliest := op.opts.Store.Clock.Time().Add(-next.Settings.FeedSkew())
 	for _, m := range next.Members {
 		if state.IsMember(m.ID) {
 			continue

@@ -156,7 +156,7 @@ func (op *Operator) hintStatus() request.HintStatus {
 	stats := op.opts.Store.Hints.Stats()
 	status := request.HintStatus{Count: stats.Count}
 	if oldest, ok := op.opts.Handoff.Oldest(); ok {
-		status.Oldest = max(0, op.opts.Store.Clock.Now().Time().Sub(oldest.Time()))
+		status.Oldest = max(0, op.opts.Store.Clock.Time().Sub(oldest.Time()))
 	}
 	state := op.opts.Agent.ClusterState()
 	due := int64(0)
