@@ -14,8 +14,8 @@ import (
 // Index is a secondary index of all object keys, ordered by bucket and key, so that listing a bucket costs time
 // proportional to the result.
 //
-// A write that creates or removes an object updates the index in the same batch; other writes do not touch it. Once the
-// index is built, every object has an entry, but an entry may outlive its object. See Stale.
+// A write that creates or removes an object updates the index in the same batch; see Tx.updateIndex. Once the index is
+// built, every object has an entry, but an entry may outlive its object. See Stale.
 type Index struct {
 	engine     *engine
 	db         *database

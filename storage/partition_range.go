@@ -72,9 +72,10 @@ func (ps *Partitions) Leftovers(ctx context.Context, limit int) (partitions []ri
 // argument is the version of p's replica assignment under which the caller verified that other nodes have the data. If
 // the assignment has changed since, that check no longer holds and Drop returns ErrNoClusterState.
 //
-// Drop deletes objects in batches. No object can arrive during a batch, because Drop waits for writes that began while
-// the node was a replica, and blocks the installation of a new cluster state. A cluster state that is installed between
-// two batches may make Drop fail.
+// Drop deletes objects in batches. No replica write can arrive during a batch, because Drop waits for writes that began
+// while the node was a replica, and blocks the installation of a new cluster state. Other writes are not excluded, and
+// can store an object again; see Tx.updateIndex. A cluster state that is installed between two batches may make Drop
+// fail.
 func (ps *Partitions) Drop(ctx context.Context, p ring.Partition, changed uint64) error {
 	lower, upper, err := ps.objectBounds(p)
 	if err != nil {
