@@ -140,12 +140,17 @@ type Committer struct {
 
 	callbacks commitCallbacks
 
+	// The method values applyLoop and syncLoop, bound once so that starting a loop does not allocate.
+	applyLoopFunc, syncLoopFunc func()
+
 	// These count the unsynced batches. appliesSynced is what appliesEnded was when the last successful fsync began.
 	appliesBegun, appliesEnded, appliesSynced atomic.Uint64
 }
 
 func newCommitter(e *engine) *Committer {
 	c := &Committer{db: e.db, engine: e, flushes: flushNotifier{largeBatchSem: newSemaphore()}}
+	c.applyLoopFunc = c.applyLoop
+	c.syncLoopFunc = c.syncLoop
 	e.onFail = c.callbacks.notifyAll
 	return c
 }
@@ -177,7 +182,7 @@ func (s *Committer) enqueue(c pendingCommit) {
 	q.queue = append(q.queue, c)
 	if !q.running {
 		q.running = true
-		s.engine.workers.Go(s.applyLoop)
+		s.engine.workers.Go(s.applyLoopFunc)
 	}
 }
 
@@ -394,7 +399,7 @@ func (s *Committer) joinNextSync(commits ...pendingCommit) *syncGroup {
 	if !q.running {
 		q.running = true
 		s.engine.gate.retain()
-		s.engine.workers.Go(s.syncLoop)
+		s.engine.workers.Go(s.syncLoopFunc)
 	}
 	return q.next
 }

@@ -49,7 +49,7 @@ func TestCost_Budget(t *testing.T) {
 			want          requestCost
 		}{
 			// Each replica writes the object and a record of the leaf log.
-			{"put", put, requestCost{allocations: 149, messages: 2, keysWritten: 6}},
+			{"put", put, requestCost{allocations: 145, messages: 2, keysWritten: 6}},
 			{"get under a lease", "GET " + path + header + "\r\n", requestCost{allocations: 32}},
 			{"quorum get", "GET " + path + "?strict=true" + header + "\r\n", requestCost{allocations: 55, messages: 1}},
 		} {
