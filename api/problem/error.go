@@ -168,7 +168,7 @@ func (e *FieldError) Unwrap() error { return e.Err }
 // fieldOf returns the part of the request that caused err: the field of a FieldError in its chain, or else the default
 // in the error table row r.
 func fieldOf(err error, r Row) string {
-	if fieldErr := (*FieldError)(nil); errors.As(err, &fieldErr) {
+	if fieldErr, ok := errors.AsType[*FieldError](err); ok {
 		return fieldErr.Field
 	}
 	return r.Field

@@ -85,7 +85,7 @@ func Of(err error) Problem {
 	if undecided, ok := errors.AsType[*request.UndecidedError](err); ok {
 		p.Voters = &Voters{Total: undecided.Voters, Answered: undecided.Answered, Needed: undecided.Needed}
 	}
-	if quorumErr := (*request.QuorumError)(nil); errors.As(err, &quorumErr) {
+	if quorumErr, ok := errors.AsType[*request.QuorumError](err); ok {
 		p.Acks = &quorumErr.Got
 		p.Required = &quorumErr.Need
 		p.Causes = causesOf(quorumErr)
@@ -124,16 +124,26 @@ func Write(w http.ResponseWriter, p Problem) {
 		body = []byte(`{"type":"urn:henge:problem:internal","title":"Internal error","status":500,"code":"internal","retryable":false}`)
 	}
 	body = append(body, '\n') // keeps the shell prompt on its own line after curl
-	h := w.Header()
-	h.Set("Content-Type", ContentType)
-	h.Set(Header, p.Code)
-	h.Set("Content-Length", strconv.Itoa(len(body)))
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Cache-Control", "no-store") // errors are transient
+
+	setHeader(w, "Content-Type", ContentType)
+	setHeader(w, Header, p.Code)
+	setHeader(w, "Content-Length", strconv.Itoa(len(body)))
+	setHeader(w, "X-Content-Type-Options", "nosniff")
+	setHeader(w, "Cache-Control", "no-store") // errors are transient
 	if p.retryAfter > 0 {
-		h.Set("Retry-After", strconv.Itoa(int(p.retryAfter/time.Second)))
+		setHeader(w, "Retry-After", strconv.Itoa(int(p.retryAfter/time.Second)))
 	}
 	w.WriteHeader(p.Status)
 	// The status has been sent, so a write error can only mean that the client disconnected.
 	_, _ = w.Write(body)
+}
+
+// setHeader sets a response header, whose name must be in canonical form. It uses quick.HeaderSetter without importing
+// the server, because clients import this package.
+func setHeader(w http.ResponseWriter, name, value string) {
+	if setter, ok := w.(interface{ SetHeader(name, value string) }); ok {
+		setter.SetHeader(name, value)
+		return
+	}
+	w.Header().Set(name, value)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/internal/errmatch"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -42,6 +43,8 @@ const codeQuorum = "quorum"
 // table is searched in order, so the first row that an error matches wins.
 var table = buildTable()
 
+var tableSentinels = errmatch.FromTable(table, func(r Row) error { return r.Err })
+
 // Table returns a copy of the error table, which has one row for each problem code.
 func Table() []Row { return slices.Clone(table) }
 
@@ -69,7 +72,7 @@ func internalRow() Row {
 // "quorum", but its causes refine the row: a timeout gives status 504, overload adds Retry-After, and cancellation
 // gives 499.
 func responseRow(err error) Row {
-	if quorumErr := (*request.QuorumError)(nil); errors.As(err, &quorumErr) {
+	if _, ok := errors.AsType[*request.QuorumError](err); ok {
 		r := rowOf(request.ErrQuorum)
 		switch {
 		case errors.Is(err, request.ErrTimeout):
@@ -85,10 +88,8 @@ func responseRow(err error) Row {
 }
 
 func rowOf(err error) Row {
-	for _, r := range table {
-		if errors.Is(err, r.Err) {
-			return r
-		}
+	if i, ok := tableSentinels.Index(err); ok {
+		return table[i]
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):

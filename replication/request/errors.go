@@ -226,13 +226,15 @@ func (e *UndecidedError) WriteOutcome() Outcome { return e.Outcome }
 // ExplicitOutcome returns the outcome that err carries explicitly, as a QuorumError or through a WriteOutcome method,
 // or "" if it carries none. Most callers want [OutcomeOf].
 func ExplicitOutcome(err error) Outcome {
-	var reporter interface{ WriteOutcome() Outcome }
-	var quorum *QuorumError
-	switch {
-	case errors.As(err, &reporter):
+	type outcomeError interface {
+		error
+		WriteOutcome() Outcome
+	}
+	if reporter, ok := errors.AsType[outcomeError](err); ok {
 		return reporter.WriteOutcome()
-	case errors.As(err, &quorum):
-		return quorum.Outcome
+	}
+	if quorumErr, ok := errors.AsType[*QuorumError](err); ok {
+		return quorumErr.Outcome
 	}
 	return ""
 }

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/hengedb/henge/internal/errmatch"
 )
 
 // Fault describes a kind of error: a sentinel, and its representation in HTTP responses and between nodes.
@@ -74,6 +76,8 @@ var faults = []Fault{
 	{Err: ErrQuorum, Code: "quorum", Status: http.StatusServiceUnavailable, Title: "Too few replicas responded", Asked: true},
 }
 
+var faultSentinels = errmatch.FromTable(faults, func(f Fault) error { return f.Err })
+
 // Faults returns the description of every sentinel, in the order in which FaultOf tries them.
 func Faults() []Fault { return slices.Clone(faults) }
 
@@ -83,13 +87,11 @@ func FaultOf(err error) (Fault, bool) {
 	if err == nil { // every request's result is classified for the metrics
 		return Fault{}, false
 	}
-	if quorumErr := (*QuorumError)(nil); errors.As(err, &quorumErr) {
+	if _, ok := errors.AsType[*QuorumError](err); ok {
 		err = ErrQuorum
 	}
-	for _, f := range faults {
-		if errors.Is(err, f.Err) {
-			return f, true
-		}
+	if i, ok := faultSentinels.Index(err); ok {
+		return faults[i], true
 	}
 	return Fault{}, false
 }
