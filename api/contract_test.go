@@ -18,6 +18,7 @@ import (
 	"github.com/getkin/kin-openapi/routers"
 
 	"github.com/hengedb/henge/api"
+	"github.com/hengedb/henge/internal/must"
 )
 
 // The OpenAPI document, and the responses in it that the tests have exercised.
@@ -39,6 +40,7 @@ func servedContract() (*openapi3.T, error) {
 
 // TestMain fails a run of all tests unless every documented response was exercised.
 func TestMain(m *testing.M) {
+	must.RaiseGOGC()
 	code := m.Run()
 	if only := flag.Lookup("test.run").Value.String(); code == 0 && only == "" {
 		for _, resp := range unexercisedResponses() {

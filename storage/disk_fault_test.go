@@ -182,6 +182,7 @@ func TestDiskFault_DelaysBackgroundRetries(t *testing.T) {
 }
 
 func TestDiskFault_AbandonedFlushIsParked(t *testing.T) {
+	must.SkipUnlessLong(t)
 	s := openTestStore(t, vfs.NewMem(), Options{})
 	s.engine.gate.enter() // simulates a writer that is blocked on the flush
 	s.engine.fault.Fail(errors.New("boom"))

@@ -451,6 +451,7 @@ func TestQuit_FinishesEarlierCommands(t *testing.T) {
 // Clients such as redigo check the reply to EXEC, but ignore errors nested in it. A failed write must therefore fail
 // EXEC itself.
 func TestMulti_ExecReportsQuorumFailure(t *testing.T) {
+	must.SkipUnlessLong(t)
 	nodes := openCluster(t)
 	c := dial(t, nodes[0])
 	if got := c.do("SET k old"); got != "+OK" {

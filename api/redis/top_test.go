@@ -12,6 +12,7 @@ import (
 
 // One sample names the keys and callers of Redis, HTTP, the Go client and embedded calls.
 func TestTop_EveryAPI(t *testing.T) {
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	n := openSecured(t, henge.Options{HTTP: "127.0.0.1:0"})
 	const rights = `{"rights":[{"can":["admin"]}]}`

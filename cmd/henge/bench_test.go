@@ -5,9 +5,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/hengedb/henge/internal/must"
 )
 
 func TestBench_Workloads(t *testing.T) {
+	must.SkipUnlessLong(t)
 	s := startNode(t)
 	type report struct {
 		Verbs []struct {

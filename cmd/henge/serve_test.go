@@ -304,6 +304,7 @@ func (s testShell) putLarge() {
 
 // A blocked log delays neither requests nor shutdown.
 func TestServe_BlockedLog(t *testing.T) {
+	must.SkipUnlessLong(t)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	logs, done := startServe(ctx, strings.NewReader(""), append(loopbackFlags(t.TempDir()), "--init")...)

@@ -83,6 +83,7 @@ func TestVoters_ReplacedWhenDown(t *testing.T) {
 // When three voters are lost at once, requests are served but the cluster state cannot change. After a forced layout
 // five members vote again, and the lost ones can be expelled.
 func TestVoters_ThreeLostAtOnce(t *testing.T) {
+	must.SkipUnlessLong(t)
 	t.Parallel()
 	Test(t, Options{Nodes: 9, Seed: 1, Logger: debugLogger()}, func(t *testing.T, l *Lab) {
 		ctx := t.Context()
