@@ -95,7 +95,7 @@ func countingNetwork(n rpc.Network, bytes *atomic.Int64) rpc.Network {
 // write is fsynced twice. A forwarded put sends its value once more. Costs are counted per request, so they do not
 // depend on the machine. Unlike TestCost_SingleRequest, this test sums over all nodes.
 //
-// Allocations include the clients and the in-memory network and disks; the measured values are 134 per put and 49 per
+// Allocations include the clients and the in-memory network and disks; the measured values are 140 per put and 48 per
 // get.
 func TestCost_ConcurrentLoad(t *testing.T) {
 	const (
@@ -222,9 +222,7 @@ func TestCost_NoValueRead(t *testing.T) {
 
 // Ten puts that reach their coordinator in one socket read cost as many fsyncs and socket writes as a single put.
 func TestCost_BatchedPuts(t *testing.T) {
-	if !must.IsLong(t) {
-		t.Skip("short tests run under the race detector, which randomizes goroutine scheduling")
-	}
+	must.SkipUnlessLong(t)                          // the race detector randomizes goroutine scheduling
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a second processor would start on the first put immediately
 	var writes atomic.Int64
 	configure := func(o *henge.Options) {
