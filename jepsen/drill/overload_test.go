@@ -152,10 +152,13 @@ func TestSlowDisk_AcknowledgedWithinTimeout(t *testing.T) {
 	for _, tc := range []struct {
 		fsync    time.Duration
 		callers  int
-		minRatio float64 // what release 0.5.0 acknowledged with real processes; a put can wait for more than one fsync
+		length   time.Duration // must end before Pebble rotates its WAL, where a slow fsync would stop virtual time
+		minRatio float64       // what release 0.5.0 acknowledged with real processes; a put can wait for two fsyncs
 	}{
-		{400 * time.Millisecond, 4, 32.0 / 42},
-		{550 * time.Millisecond, 1, 5.0 / 6},
+		{400 * time.Millisecond, 4, time.Minute, 32.0 / 42},
+		// Two of these fsyncs exceed the timeout. Such timeouts come in a burst just after the disks become slow, whose
+		// length depends on goroutine scheduling, so the run must be much longer.
+		{550 * time.Millisecond, 1, 6 * time.Minute, 5.0 / 6},
 	} {
 		t.Run(tc.fsync.String(), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *scenario, l *lab.Lab) error {
@@ -171,7 +174,7 @@ func TestSlowDisk_AcknowledgedWithinTimeout(t *testing.T) {
 					_, err := c.Bucket("default").Put(ctx, strconv.Itoa(i), []byte("v"), request.WriteOptions{Timeout: time.Second})
 					return err
 				}}
-				load.runClosedLoop(t.Context(), tc.callers, time.Minute)
+				load.runClosedLoop(t.Context(), tc.callers, tc.length)
 				s.awaitCalls("default", &load)
 
 				ratio := float64(load.succeeded.Load()) / float64(load.started.Load())
