@@ -104,7 +104,7 @@ const (
 	BodyChecksums = 5
 )
 
-// Level 6 is that of the next release.
+// Level 6 is that of 0.7.0.
 const (
 	// RestoreRecords lets a bucket record the backup that was restored into it.
 	RestoreRecords = 6
@@ -112,4 +112,10 @@ const (
 	DocumentExpiry = 6
 	// CounterCheckpoints lets a counter record how far back its list of increments reaches.
 	CounterCheckpoints = 6
+)
+
+// Level 7 is that of the next release.
+const (
+	// PartitionKeys allows buckets whose keys are placed by their partition key, and grants for such buckets.
+	PartitionKeys = 7
 )

@@ -18,8 +18,8 @@ import (
 
 // The release from which docs/upgrade.md upgrades.
 const (
-	previousCommit = "7b6e24d0" // 0.6.0
-	previousLevel  = 5
+	previousCommit = "9ee7898e" // 0.7.0
+	previousLevel  = 6
 )
 
 // An operator follows the manual from the installation to a disaster, while an application writes. No acknowledged write
