@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -16,14 +17,15 @@ func TestDependencies_LinkedModules(t *testing.T) {
 	}{
 		{".", []string{
 			"github.com/cespare/xxhash/v2", "github.com/cockroachdb/pebble/v2", "github.com/google/pprof",
-			"github.com/hashicorp/memberlist", "github.com/prometheus/client_golang", "github.com/prometheus/common",
+			"github.com/hashicorp/go-msgpack/v2", "github.com/hashicorp/memberlist", "github.com/prometheus/client_golang", "github.com/prometheus/common",
 			"github.com/prometheus/procfs", "github.com/yuin/gopher-lua", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys",
 			"golang.org/x/text", "google.golang.org/protobuf",
 		}},
 		{"./api/client", []string{"github.com/cespare/xxhash/v2"}},
 		{"./cmd/henge", []string{
 			"github.com/HdrHistogram/hdrhistogram-go", "github.com/cespare/xxhash/v2", "github.com/cockroachdb/pebble/v2",
-			"github.com/coreos/go-systemd/v22", "github.com/go-ini/ini", "github.com/google/pprof", "github.com/hashicorp/memberlist", "github.com/minio/minio-go/v7",
+			"github.com/coreos/go-systemd/v22", "github.com/go-ini/ini", "github.com/google/pprof",
+			"github.com/hashicorp/go-msgpack/v2", "github.com/hashicorp/memberlist", "github.com/minio/minio-go/v7",
 			"github.com/prometheus/client_golang", "github.com/prometheus/common", "github.com/prometheus/procfs", "github.com/spf13/cobra", "github.com/spf13/pflag",
 			"github.com/yuin/gopher-lua", "go.yaml.in/yaml/v3", "golang.org/x/net", "golang.org/x/sync", "golang.org/x/sys",
 			"golang.org/x/term", "golang.org/x/text", "google.golang.org/protobuf",
@@ -32,6 +34,7 @@ func TestDependencies_LinkedModules(t *testing.T) {
 		const direct = `{{with .Module}}{{if not (or .Main .Indirect)}}{{.Path}}{{end}}{{end}}`
 		list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f", direct, tc.program)
 		list.Dir = "../.."
+		list.Env = append(os.Environ(), "GOOS=linux", "GOARCH=amd64") // other systems link fewer modules
 		out, err := list.Output()
 		if err != nil {
 			t.Fatal(err)
@@ -59,5 +62,16 @@ func TestDependencies_DefaultServeMux(t *testing.T) {
 		if slices.Contains(linked, unwanted) {
 			t.Errorf("the library links %s", unwanted)
 		}
+	}
+}
+
+// Henge's requirements are minimums for every program that imports it. hashicorp/raft v1.7.3 and Vault's SDK v0.23.0
+// import a package that hashicorp/go-metrics dropped in v0.7.0, so the release that Henge requires must still have it.
+func TestDependencies_CompatibleWithRaftAndVault(t *testing.T) {
+	const compat = "github.com/hashicorp/go-metrics/compat"
+	list := exec.CommandContext(t.Context(), "go", "list", compat)
+	list.Dir = "../.."
+	if out, err := list.CombinedOutput(); err != nil {
+		t.Errorf("go.mod breaks the build of programs that import %s; see ring/gossip/message.go: %v\n%s", compat, err, out)
 	}
 }

@@ -5,7 +5,7 @@
 // Gossip is only advisory. The cluster state determines which nodes store which data, and RPCs determine whether a node
 // is responsive.
 //
-// The package works around four properties of memberlist:
+// The package works around five properties of memberlist:
 //
 //   - It forgets dead nodes, so it never recovers from a long network partition. A background loop therefore keeps
 //     rejoining seeds, persisted peers and previously seen addresses. Each round tries a small random sample, because
@@ -14,6 +14,7 @@
 //     the node ID plus a nonce that differs on every start.
 //   - It invokes callbacks with its locks held, so the callbacks only record state.
 //   - It modifies its node records after passing them to a callback, so we store copies.
+//   - The release that we require panics on some malformed messages, so we validate what it receives.
 //
 // Each node publishes up to 512 bytes of metadata. In the diagram, n| is a one-byte length prefix. Later releases may
 // append fields.

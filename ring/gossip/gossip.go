@@ -184,9 +184,7 @@ func (g *Gossip) startMemberlist() error {
 	}
 	g.list, err = memberlist.Create(config)
 	if err != nil {
-		if t, ours := config.Transport.(*secureTransport); ours {
-			err = errors.Join(err, t.Shutdown())
-		}
+		err = errors.Join(err, config.Transport.Shutdown())
 		return fmt.Errorf("gossip address %s: %w", g.opts.Bind, g.listenError(err))
 	}
 	local := g.list.LocalNode()
@@ -235,9 +233,9 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	c.Merge = delegate{g}
 	c.Logger = log.New(&logAdapter{log: g.log}, "", 0)
 
-	// Memberlist creates its own transport unless we have to choose the advertised address, reroute traffic or wrap it.
+	// Incoming traffic passes through the network transport, then the guard, then the checks.
 	c.Transport = g.opts.Transport
-	if (wildcard || len(g.opts.Routes) > 0 || g.opts.Guard != nil) && c.Transport == nil {
+	if c.Transport == nil {
 		var advertise netip.Addr
 		if wildcard {
 			advertise = g.advertiseAddr()
@@ -251,6 +249,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 		c.Transport = newSecureTransport(c.Transport, g)
 		c.UDPBufferSize -= len(g.opts.Guard.SealOwn(nil)) // leave space for the encryption overhead
 	}
+	c.Transport = newCheckedTransport(c.Transport, g.log)
 	return c, nil
 }
 

@@ -19,13 +19,21 @@ type routedTransport struct {
 
 var _ memberlist.NodeAwareTransport = (*routedTransport)(nil)
 
+// maxBindAttempts limits the attempts to listen on port 0. The system picks a free TCP port, whose UDP port may be in use.
+const maxBindAttempts = 10
+
 // newRoutedTransport listens on the address in c. It fails early if there is no address to advertise, because
 // memberlist would report that error but leak the listeners.
 func newRoutedTransport(c *memberlist.Config, routes map[string]string, advertise netip.Addr) (*routedTransport, error) {
-	t, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{c.BindAddr}, BindPort: c.BindPort, Logger: c.Logger})
+	config := &memberlist.NetTransportConfig{BindAddrs: []string{c.BindAddr}, BindPort: c.BindPort, Logger: c.Logger}
+	t, err := memberlist.NewNetTransport(config)
+	for attempt := 1; err != nil && c.BindPort == 0 && attempt < maxBindAttempts; attempt++ {
+		t, err = memberlist.NewNetTransport(config)
+	}
 	if err != nil {
 		return nil, err
 	}
+
 	r := &routedTransport{t, routes, advertise}
 	if _, _, err := r.FinalAdvertiseAddr("", 0); err != nil {
 		return nil, errors.Join(fmt.Errorf("%w: name an address at which other nodes can reach this machine", err), t.Shutdown())
