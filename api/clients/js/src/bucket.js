@@ -227,13 +227,19 @@ export class Bucket {
   /**
    * Follows the change feed from "now", "start" or a cursor, until Client.close ends it or the signal aborts. Events
    * can be repeated. Once connected, the feed reconnects to any node for as long as its errors are retryable.
+   *
+   * With renewals, a new TTL is a change too. With expiries, the feed reports the keys that expire instead of those
+   * that are written. With progress, an idle feed yields "cursor" events, so that a stored cursor does not become too
+   * old.
    * @param {string} [since]
-   * @param {CallOptions & {prefix?: Key, renewals?: boolean}} [options] With renewals, a new TTL is a change too.
+   * @param {CallOptions & {prefix?: Key, renewals?: boolean, expiries?: boolean, progress?: boolean}} [options]
    * @returns {AsyncGenerator<Change<T>, void>}
    */
   changes(since = 'now', options) {
+    const names = ['signal', 'prefix', 'renewals', 'expiries', 'progress']
+    const { signal, ...params } = pickOptions('changes', options, names)
+
     // The call is created outside the generator, so that a close before its first iteration ends it too.
-    const { signal, ...params } = pickOptions('changes', options, ['signal', 'prefix', 'renewals'])
     return this.#follow(new Call(this.#client, `watch bucket ${this.name}`, { isStream: true, signal }), since, params)
   }
 
@@ -242,15 +248,19 @@ export class Bucket {
    * @param {string} since
    * @param {WireRecord} params
    */
-  async *#follow(call, since, params) {
+  async *#follow(call, since, { progress, expiries, ...params }) {
+    if (expiries) params.expiries = true // older nodes reject the parameter even if it is false
+    const headers = { 'Feed-Progress': 'true' }
     for (;;) {
       try {
-        const response = await call.attempt(this.#path('changes', { ...params, since, values: true }))
+        const response = await call.attempt(this.#path('changes', { ...params, since, values: true }), { headers })
         call.disableTimeout()
         since = response.headers.get('Henge-Cursor') ?? since // in case no event arrives
         for await (const record of call.records(response)) {
           call.resetRetries()
           since = record.cursor ?? since
+          if (record.event === 'cursor' && !progress) continue
+
           const entry = record.event === 'change' ? this.#decodeEntry(record) : undefined
           if (record.event) yield { ...record, event: record.event, cursor: record.cursor, entry }
         }

@@ -51,6 +51,7 @@
  * @property {Duration} [ttl] The default TTL, or "none".
  * @property {'field' | 'document'} [ttlScope] "document" makes the documents of a merge bucket expire as a whole.
  * @property {boolean} [changes] Enables the change feed.
+ * @property {boolean} [expiries] Enables expiry events; requires changes.
  * @property {Quorum} [r]
  * @property {Quorum} [w]
  * @property {boolean} [strict]
@@ -156,7 +157,8 @@
 /**
  * An event of the change feed, with all the fields that the node sent. Only the event "change" has an entry.
  * @template [T=any]
- * @typedef {{event: 'change' | 'reset' | 'current', cursor: string, entry?: Entry<T>} & Record<string, any>} Change
+ * @typedef {{event: 'change' | 'reset' | 'current' | 'cursor', cursor: string, entry?: Entry<T>, expired?: boolean}
+ *   & Record<string, any>} Change
  */
 
 export {}

@@ -184,30 +184,39 @@ class Bucket:
         return map(self._decode_entry, self._list({**selection, "values": True}))
 
     def changes(
-        self, since: str = "now", *, prefix: Key | None = None, renewals: bool = False
+        self,
+        since: str = "now",
+        *,
+        prefix: Key | None = None,
+        renewals: bool = False,
+        expiries: bool = False,
+        progress: bool = False,
     ) -> Generator[Change, None, None]:
         """Follow the change feed from "now", "start" or a cursor, until Client.close. Events can be repeated.
 
         Once connected, the feed reconnects to any node for as long as its errors are retryable. With `renewals`, a new
-        TTL is a change too.
+        TTL is a change too. With `expiries`, the feed reports the keys that expire instead of those that are written.
+        With `progress`, an idle feed yields "cursor" events, so that a stored cursor does not become too old.
         """
         # The call is created outside the generator, so that a close before its first iteration ends it too.
         call = Call(self._client, f"watch bucket {self.name}", is_stream=True)
-        return self._follow(call, since, {"prefix": prefix, "renewals": renewals or None, "values": True})
+        params = {"prefix": prefix, "renewals": renewals or None, "expiries": expiries or None, "values": True}
+        return self._follow(call, since, params, progress=progress)
 
-    def _follow(self, call: Call, since: str, params: wire.Record) -> Generator[Change, None, None]:
+    def _follow(self, call: Call, since: str, params: wire.Record, *, progress: bool) -> Generator[Change, None, None]:
         while True:
             path = self._path("changes", {**params, "since": since})
             try:
-                with call.attempt("GET", path, {}) as response:
+                with call.attempt("GET", path, {"Feed-Progress": "true"}) as response:
                     call.disable_timeout()
                     since = response.headers.get("Henge-Cursor", since)  # in case no event arrives
                     for record in call.records(response):
                         call.reset_retries()
                         since = record.get("cursor", since)
-                        if event := record.get("event"):
+                        event = record.get("event")
+                        if event and (progress or event != "cursor"):
                             entry = self._decode_entry(record) if event == "change" else None
-                            yield Change(event, since, record.get("at"), entry)
+                            yield Change(event, since, record.get("at"), entry, record.get("expired", False))
                 raise call.node_error("unreachable", "the node closed the feed")
             except HengeError as error:
                 if call.is_closed:

@@ -35,6 +35,7 @@ class BucketSettings(TypedDict, total=False):
     ttl: Duration  # the default TTL, or "none"
     ttl_scope: Literal["field", "document"]  # "document" makes the documents of a merge bucket expire as a whole
     changes: bool  # enables the change feed
+    expiries: bool  # enables expiry events; requires changes
     r: int | str
     w: int | str
     strict: bool
@@ -169,7 +170,8 @@ class Receipt:
 class Change:
     """An event of the change feed. Only the event "change" has a timestamp and an entry."""
 
-    event: Literal["change", "reset", "current"]
+    event: Literal["change", "reset", "current", "cursor"]
     cursor: str
     at: str | None  # RFC 3339
     entry: Entry | None
+    expired: bool = False  # the key has expired; only in a feed with `expiries`
