@@ -118,6 +118,7 @@ type Gossip struct {
 	subscribers []func()
 	members     map[string]member // by member name
 	seenAddrs   map[string]bool   // gossip addresses of current and former members; at most maxSeenAddrs
+	progress    seedProgress
 	peerFilter
 
 	closed atomic.Bool
@@ -144,6 +145,7 @@ func Open(o Options) (*Gossip, error) {
 	g := &Gossip{
 		opts: o, log: o.Logger, changed: make(chan struct{}, 1), announce: make(chan struct{}, 1),
 		members: make(map[string]member), seenAddrs: make(map[string]bool),
+		progress: seedProgress{responded: make(map[string]bool), untried: withoutAddr(o.Seeds, o.Bind)},
 		peerFilter: peerFilter{
 			cluster: o.Self.Cluster, seeds: withoutAddr(o.Seeds, o.Bind),
 			foreign: make(map[string]foreignAddr), deadSince: make(map[string]time.Time),

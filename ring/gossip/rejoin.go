@@ -40,6 +40,7 @@ func (g *Gossip) rejoinLoop() {
 			// to.
 			err = g.joinAll(seeds, others)
 		}
+		g.publishSeedProgress()
 		g.logRejection()
 
 		// Warn once each time this process becomes isolated.
@@ -102,7 +103,13 @@ func (g *Gossip) joinAll(seeds, others []string) error {
 				if g.skippedAddrs()[addrs[i]] {
 					continue
 				}
-				if err := g.joinAddr(addrs[i], i < len(seeds)); err != nil {
+
+				isSeed := i < len(seeds)
+				err := g.joinAddr(addrs[i], isSeed)
+				if isSeed {
+					g.recordSeedDial(addrs[i], err)
+				}
+				if err != nil {
 					failure.Store(&err)
 				}
 			}

@@ -22,8 +22,9 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// maybeBootstrap creates version 1 of the cluster state if this node is the designated bootstrap node and has
-// discovered at least Options.Expect nodes. Otherwise it records what the node is waiting for.
+// maybeBootstrap creates version 1 of the cluster state if this node is the designated bootstrap node, has
+// discovered at least Options.Expect nodes and has found no cluster at its seeds. Otherwise it records what the node is
+// waiting for.
 func (n *Node) maybeBootstrap(peers []ring.Peer) {
 	if n.Agent.ClusterState() != nil {
 		return
@@ -50,6 +51,11 @@ func (n *Node) maybeBootstrap(peers []ring.Peer) {
 		n.setWaitReason(found + waitReason)
 		return
 	}
+	if reason := n.reportSeeds(peers).waitReason(); reason != "" {
+		n.setWaitReason(reason)
+		return
+	}
+
 	start := n.opts.Clock.Now()
 	members, reason := reserveMembers(members, n.opts.Expect, n.sendReservation)
 	if reason != "" {

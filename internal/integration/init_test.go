@@ -1,0 +1,35 @@
+package integration
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
+)
+
+// A node with Init and an empty disk joins the cluster of its seeds, and bootstraps one only if none responds. The test
+// uses real gossip, whose first contact comes after the node's first chance to bootstrap.
+func TestBootstrap_InitTriesSeedsFirst(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	open := func(seeds ...string) (node *henge.Node, cluster string) {
+		node = openNode(t, "node", henge.Options{
+			Init: true, Join: seeds, RPC: "127.0.0.1:0", Gossip: "127.0.0.1:0", LocalGossip: true,
+			Partitions: 16, CacheBytes: 2 << 20, Seams: henge.Seams{FS: vfs.NewMem()},
+		})
+		for node.Status(ctx).Cluster == "" {
+			must.Do(t, ctx.Err())
+			time.Sleep(5 * time.Millisecond)
+		}
+		return node, node.Status(ctx).Cluster
+	}
+
+	first, existing := open("invalid..name:7422") // fails to resolve without a DNS query
+	if _, cluster := open(first.Addrs().Gossip); cluster != existing {
+		t.Errorf("the node is in cluster %s, but its seed in %s", cluster, existing)
+	}
+}
