@@ -5,7 +5,6 @@
 //
 //	node, err := henge.Open(ctx, dir, henge.Options{})
 //	defer node.Close()
-//	err = node.Ready(ctx) // Open returns before the node can serve requests
 //
 //	notes := node.Bucket("notes")
 //	_, err = notes.Put(ctx, "alice", []byte("two apples"), henge.WriteOptions{TTL: time.Hour})
@@ -34,10 +33,11 @@
 //
 // # Clusters
 //
-// Set the RPC and Gossip addresses and Options.Join to form a cluster. Each key is stored on N replicas. Sloppy quorums
-// keep the cluster available while some replicas are down; hinted handoff, read repair and anti-entropy bring those
-// replicas up to date afterwards. By default, concurrent writes to a key are kept as siblings until a client merges
-// them, for example with [Bucket.Update].
+// Set the RPC and Gossip addresses and Options.Join to form a cluster, and wait for [Node.Ready] after [Open].
+//
+// Each key is stored on N replicas. Sloppy quorums keep the cluster available while some replicas are down; hinted
+// handoff, read repair and anti-entropy bring those replicas up to date afterwards. By default, concurrent writes to a
+// key are kept as siblings until a client merges them, for example with [Bucket.Update].
 //
 // For data that must have one current value, such as a stock count, create a bucket with the property Linearizable (see
 // [Node.CreateBucket]). Its reads and writes need a majority of the key's replicas, and fail without one.

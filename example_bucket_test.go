@@ -20,9 +20,6 @@ func ExampleNode_CreateBucket() {
 		log.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	if err := node.Ready(ctx); err != nil {
-		log.Fatal(err)
-	}
 	props := henge.BucketChange{Owner: new("login"), TTL: new("30m")}
 	for range 2 {
 		b, err := node.CreateBucket(ctx, "sessions", props)
@@ -45,9 +42,6 @@ func ExampleNode_SetBucket() {
 		log.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	if err := node.Ready(ctx); err != nil {
-		log.Fatal(err)
-	}
 	b, err := node.SetBucket(ctx, "default", henge.BucketChange{W: new("all"), RequireContext: new(true)})
 	if err != nil {
 		log.Fatal(err)
@@ -68,9 +62,6 @@ func ExampleNode_DropBucket() {
 		log.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	if err := node.Ready(ctx); err != nil {
-		log.Fatal(err)
-	}
 	if _, err := node.CreateBucket(ctx, "drafts", henge.BucketChange{}); err != nil {
 		log.Fatal(err)
 	}
@@ -100,9 +91,6 @@ func ExampleBucket_Changes() {
 		log.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	if err := node.Ready(ctx); err != nil {
-		log.Fatal(err)
-	}
 	if _, err := node.CreateBucket(ctx, "carts", henge.BucketChange{Changes: new(true)}); err != nil {
 		log.Fatal(err)
 	}
@@ -146,9 +134,6 @@ func ExampleBucket_UpdateWith() {
 		log.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	if err := node.Ready(ctx); err != nil {
-		log.Fatal(err)
-	}
 	sessions := node.Bucket("sessions")
 	if _, err := sessions.Put(ctx, "alice", []byte("logged in"), henge.WriteOptions{TTL: time.Minute, Timeout: 20 * time.Second}); err != nil {
 		log.Fatal(err)

@@ -20,9 +20,6 @@ func ExampleBucket_Scan_latest() {
 		log.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	if err := node.Ready(ctx); err != nil {
-		log.Fatal(err)
-	}
 	orders := node.Bucket("orders")
 	for key, item := range map[string]string{"alice/2025-03-09": "tea", "alice/2026-11-02": "milk", "alice/2026-12-20": "pears", "bob/2026-12-21": "rice"} {
 		if _, err := orders.Put(ctx, key, []byte(item), henge.WriteOptions{}); err != nil {

@@ -28,9 +28,6 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	if err := node.Ready(ctx); err != nil {
-		log.Fatal(err)
-	}
 
 	carts := node.Bucket("carts")
 	if _, err := carts.Put(ctx, "alice", []byte("two apples"), henge.WriteOptions{Timeout: 20 * time.Second}); err != nil {

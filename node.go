@@ -61,9 +61,12 @@ type Node struct {
 	isDrained atomic.Bool // Drain has succeeded, so Close is graceful
 }
 
-// Open opens the node whose data is in dir, creating the directory if necessary. It returns once the node is listening,
-// which may be before it can serve requests; use [Node.Ready] to wait for that. ctx applies only to the call, not to
+// Open opens the node whose data is in dir, creating the directory if necessary. ctx applies only to the call, not to
 // the lifetime of the node.
+//
+// A single node can serve requests as soon as Open returns. That is a node without Options.Join, with an Expect of at
+// most 1, whose cluster has no other member. For any other node, Open returns once it is listening, so that the program
+// can go on to open its peers; use [Node.Ready] to wait until it can serve requests.
 //
 // Open returns [ErrLocked] if another node is using dir, [ErrFormat] if dir was written by a newer version,
 // [ErrStoreFailed] on a disk failure, and [ErrBadOptions] if dir is empty or the options are invalid. If it cannot
@@ -100,8 +103,45 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 	if n.tls.needsReload() {
 		n.tasks.Go(func() { n.tls.reloadLoop(n.ctx) })
 	}
+
+	if err := n.awaitReadyIfAlone(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), n.Close())
+	}
 	return n, nil
 }
+
+// awaitReadyIfAlone waits until a single node is ready or has stopped, and returns an error only if ctx is done first.
+// It never waits for another node, which the program may open only after this one.
+func (n *Node) awaitReadyIfAlone(ctx context.Context) error {
+	if len(n.opts.Join) > 0 || n.opts.Expect > 1 {
+		return nil
+	}
+	if state := n.clusterState(); state != nil {
+		if _, isMember := state.Member(n.ID()); !isMember || len(state.Members) > 1 {
+			return nil
+		}
+	}
+
+	// A node that has lost its disk looks new, but its former peers may find it. It then waits to be added to their
+	// cluster instead of creating one.
+	alone, cancel := clock.WithTimeout(ctx, n.opts.Seams.Clock, maxReadyWait)
+	defer cancel()
+	stopIfDiscovered := func() {
+		if alone.Err() == nil && len(n.gossip.Peers()) > 1 {
+			cancel()
+		}
+	}
+	n.gossip.Subscribe(stopIfDiscovered)
+	stopIfDiscovered()
+
+	if n.Ready(alone) == nil {
+		return nil
+	}
+	return context.Cause(ctx) // the program learns of any other cause from Ready or Err, as for a cluster member
+}
+
+// maxReadyWait limits how long Open waits for a single node, which needs only a few fsyncs to become ready.
+const maxReadyWait = 30 * time.Second
 
 // warnIfIgnored logs the bootstrap options that were set, but differ from those of the existing cluster.
 func (n *Node) warnIfIgnored(partitions, replicas int) {
