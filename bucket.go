@@ -134,9 +134,10 @@ func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []Batc
 	return results
 }
 
-// Scan iterates over the bucket's keys, in the order that [ScanOptions] describes and at a cost proportional to the
-// number of keys returned. Unlike the client, it includes the metadata even if o does not ask for it. If the scan
-// cannot be completed, the iterator yields an error last.
+// Scan iterates over the bucket's keys in byte order, with the exceptions that [ScanOptions] describes, at a cost
+// proportional to the number of keys returned. Unlike the client, it includes the metadata even if o does not ask for
+// it. If the scan cannot be completed, the iterator yields an error last. That is [ErrNoBucket] until the bucket has
+// been created, by [Node.CreateBucket] or by its first put.
 func (b *Bucket) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Entry, error] {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	return b.calls.measureScan(withContextErr(ctx, b.coord.Scan(ctx, b.name, o)))

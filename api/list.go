@@ -85,6 +85,7 @@ func (p *queryParams) scanOptions() request.ScanOptions {
 	return request.ScanOptions{
 		Prefix: p.prefix, From: p.from, Before: p.before, Reverse: p.reverse, Sorted: p.sorted, Cursor: p.cursor, Limit: p.limit,
 		Values: p.values, Metadata: p.metadata, Timeout: p.timeout, R: p.r, Page: new(request.ScanPage),
+		AnyOrder: true, // the bulk tools of earlier releases rely on this default for their speed
 	}
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/hengedb/henge/replication/request"
 )
 
-// Scan iterates over the keys that o selects, at a cost proportional to the number of keys returned.
-// [request.ScanOptions] says when they are sorted.
+// Scan iterates over the keys that o selects, at a cost proportional to the number of keys returned. They are in byte
+// order, with the exceptions that [request.ScanOptions] describes.
 //
 // If a node fails, Scan resumes on another after the last key returned. If the scan cannot be completed, the iterator
 // yields an error last, and the Cursor of the last entry can be used to resume later. Unless o.Values or o.Metadata is
@@ -59,11 +59,11 @@ func (s *scanReader) run(ctx context.Context) error {
 		switch p, isProblem := errors.AsType[*problem.Error](err); {
 		case s.limitReached || errors.Is(err, errStopped):
 			return nil
-		case err == nil && (!s.page.More || s.opts.Page != nil):
+		case err == nil && (!s.page.More || s.opts.Page != nil && s.opts.Limit > 0):
 			return nil
 		case err == nil && s.page.Cursor == began:
 			return fmt.Errorf("%w: an incomplete scan did not advance its cursor", errMalformedResponse)
-		case err == nil: // the node has ended the page after skipping many deleted keys
+		case err == nil: // the page has ended at firstPageKeys, or after skipping many deleted keys
 			s.failures = 0
 			continue
 		case isProblem && slices.Contains(rangeParams, p.Field): // the values that we send are always valid
@@ -108,6 +108,8 @@ func (s *scanReader) newOp() *operation {
 	op.addParam("cursor", s.page.Cursor)
 	if s.opts.Limit != 0 {
 		op.addParam("limit", strconv.Itoa(s.opts.Limit))
+	} else if s.page.Cursor == "" && s.needsFirstPage() {
+		op.addParam("limit", strconv.Itoa(firstPageKeys))
 	}
 	if s.opts.R != request.Default {
 		op.addParam("r", s.opts.R.String())
@@ -118,6 +120,19 @@ func (s *scanReader) newOp() *operation {
 		}
 	}
 	return op
+}
+
+// firstPageKeys is the size of a node's first page if the listing has no limit.
+const firstPageKeys = 64
+
+// needsFirstPage reports whether a node might list the keys in hash order although the caller prefers byte order. Nodes
+// prefer byte order for a listing with a limit, and a cursor keeps its order, so such a scan begins with a limited
+// request. The parameter sorted would not do, because it fails instead of falling back to hash order.
+func (s *scanReader) needsFirstPage() bool {
+	o := &s.opts
+	isRange := o.From != "" || o.Before != "" || o.Reverse
+	isSorted := o.Sorted || isRange || o.Prefix != ""
+	return !isSorted && !o.AnyOrder
 }
 
 // handleLine yields an entry, or ends the scan at the final record.
@@ -154,7 +169,7 @@ func (s *scanReader) finish(line *wire.Line) error {
 	s.page.More = !*line.Complete
 	s.page.Unsorted = line.Sorted != nil && !*line.Sorted
 	if line.Skipped != nil {
-		s.page.Skipped = *line.Skipped
+		s.page.Skipped += *line.Skipped
 	}
 	return nil
 }

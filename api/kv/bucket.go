@@ -18,8 +18,7 @@ type Bucket interface {
 	Put(ctx context.Context, key string, value []byte, o request.WriteOptions) (request.Receipt, error)
 	// Delete removes the versions covered by o.Context or, without a context, those that a read finds now.
 	Delete(ctx context.Context, key string, o request.WriteOptions) (request.Receipt, error)
-	// Scan iterates over keys in byte order, except that a scan without a Limit that covers a large fraction of all
-	// keys returns them unsorted.
+	// Scan iterates over keys in byte order, with the exceptions that [request.ScanOptions] describes.
 	Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[request.Entry, error]
 	// Update replaces a key's siblings with the result of merge, which may be called more than once.
 	Update(ctx context.Context, key string, merge func([]request.Sibling) ([]byte, error)) (request.Receipt, error)

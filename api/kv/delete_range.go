@@ -30,6 +30,8 @@ type ScanDeleter interface {
 // error, call it again to delete the rest.
 func DeleteRange(ctx context.Context, b ScanDeleter, o request.ScanOptions) (int, error) {
 	o.Metadata, o.Values = true, false
+	o.AnyOrder = true
+
 	var deleted atomic.Int64
 	deletes, ctx := errgroup.WithContext(ctx)
 	deletes.SetLimit(maxConcurrentDeletes)

@@ -43,6 +43,7 @@ func hasRange(o request.ScanOptions) bool { return o.Prefix != "" || o.From != "
 func (f *scanFlags) scanOptions(values bool) request.ScanOptions {
 	opts := f.options
 	opts.Values = values
+	opts.AnyOrder = true // unless --sorted or a range is given
 	if values && opts.Timeout == 0 {
 		opts.Timeout = backup.PageTimeout
 	}

@@ -263,7 +263,7 @@ func (h *hengeClient) PutIn(ctx context.Context, bucket, key string) error {
 
 // List implements bucketTarget.
 func (h *hengeClient) List(ctx context.Context, bucket string) (n int, err error) {
-	for _, err := range h.c.Bucket(bucket).Scan(ctx, request.ScanOptions{}) {
+	for _, err := range h.c.Bucket(bucket).Scan(ctx, request.ScanOptions{AnyOrder: true}) {
 		if err != nil {
 			return n, err
 		}

@@ -172,8 +172,8 @@ type WriteOptions struct {
 // ScanOptions configure a listing of a bucket's keys. A scan reads only primaries, because fallbacks have only the keys
 // for which they store hints.
 //
-// Sorted, From, Before and Reverse each guarantee byte order. Without them, a scan that has a Prefix or a Limit is
-// sorted except during some upgrades and repairs, and any other scan may be in hash order.
+// A scan lists keys in byte order. It falls back to hash order during some upgrades and repairs, unless Sorted, From,
+// Before or Reverse is set. A scan with a Cursor continues in the order of the scan that returned it.
 type ScanOptions struct {
 	Prefix string // list only keys with this prefix
 	Cursor string // resume after the Entry or ScanPage that had this Cursor; the keys and order must be selected as before
@@ -192,6 +192,9 @@ type ScanOptions struct {
 	// Sorted guarantees byte order. While a key index is being built, the scan waits until Timeout, and then fails with
 	// ErrNotReady.
 	Sorted bool
+	// AnyOrder allows hash order where it is faster, which is for a whole bucket that holds a large share of all keys.
+	// It has no effect with Prefix, Limit or an option that guarantees byte order.
+	AnyOrder bool
 	// Metadata includes each key's ETag and Context, and its siblings without their Data. It needs the right read.
 	Metadata bool
 	// Page, if not nil, receives a summary of the scan. With a Limit, it also bounds the work: the scan then ends early,

@@ -88,7 +88,7 @@ func (r *restoreRun) saveRecord(ctx context.Context, p *bucketRestore) {
 
 // scanOptions selects the target's keys that the restore covers.
 func (r *restoreRun) scanOptions() request.ScanOptions {
-	o := request.ScanOptions{Prefix: r.Prefix, Timeout: PageTimeout}
+	o := request.ScanOptions{Prefix: r.Prefix, AnyOrder: true, Timeout: PageTimeout}
 	if r.view.status().Level >= formatlevel.RangeScans { // older nodes also reject a read quorum
 		o.R = request.Quorum
 	}

@@ -22,7 +22,7 @@ const rereadBatchSize = 16
 
 // scan writes a full backup without the change feed.
 func (b *bucketBackup) scan(ctx context.Context) error {
-	for entry, err := range b.keys.Scan(ctx, request.ScanOptions{Values: true, Timeout: PageTimeout, R: b.readQuorum}) {
+	for entry, err := range b.keys.Scan(ctx, request.ScanOptions{Values: true, AnyOrder: true, Timeout: PageTimeout, R: b.readQuorum}) {
 		if errors.Is(err, request.ErrBadParam) && b.readQuorum != b.R && b.written == 0 {
 			return b.scanEachMember(ctx)
 		}
