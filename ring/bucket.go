@@ -22,6 +22,9 @@ func (st *State) WithBuckets(buckets ...Bucket) (*State, error) {
 		if _, exists := st.Bucket(b.Name); exists {
 			return nil, fmt.Errorf("bucket %q exists", b.Name)
 		}
+		if err := st.CheckPartitionKeys(b.Name); err != nil {
+			return nil, err
+		}
 		if err := st.checkBucketSettings(*b, Bucket{}); err != nil {
 			return nil, err
 		}

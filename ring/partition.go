@@ -7,11 +7,12 @@ import (
 	"iter"
 	"math/bits"
 	"slices"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 )
 
-// Position is a point on the ring: the 64-bit xxhash of bucket and key.
+// Position is a point on the ring, derived from the 64-bit xxhash of bucket and key.
 type Position uint64
 
 // Partition numbers one of the ring's Q equal, contiguous hash ranges, from 0 to Q-1.
@@ -25,9 +26,21 @@ const SegmentsPerPartition = 1024
 // leaf.
 type Segment uint16
 
-// PositionOf returns the position of a key. The hashed bytes start with the length of the bucket name, so that
-// different pairs of bucket and key never produce the same input.
+// PositionOf returns the position of a key. In a bucket with partition keys (see HasPartitionKeys), the top 16 bits are
+// those of the key's partition key.
 func PositionOf(bucket, key string) Position {
+	position := hashKey(bucket, key)
+	if !HasPartitionKeys(bucket) {
+		return position
+	}
+
+	partitionKey, _, _ := strings.Cut(key, "/")
+	return hashKey(bucket, partitionKey)&partitionKeyBits | position&^partitionKeyBits
+}
+
+// hashKey hashes a key. The hashed bytes start with the length of the bucket name, so that different pairs of bucket
+// and key never produce the same input.
+func hashKey(bucket, key string) Position {
 	var stack [128]byte
 	b := binary.AppendUvarint(stack[:0], uint64(len(bucket)))
 	b = append(b, bucket...)

@@ -156,6 +156,14 @@ func (st *State) checkAccess(s Settings) error {
 	if valid := []string{"", AnonymousNone, AnonymousMetrics, AnonymousRead, AnonymousAll}; !slices.Contains(valid, s.Anonymous) {
 		return fmt.Errorf("anonymous %.20q: want default, %s", s.Anonymous, strings.Join(valid[1:], ", "))
 	}
+
+	for _, t := range s.Tokens.All() {
+		for _, grant := range t.Rights {
+			if err := st.CheckPartitionKeys(grant.Bucket); err != nil {
+				return err
+			}
+		}
+	}
 	return nil
 }
 
@@ -194,7 +202,8 @@ func (st *State) validateTokens() error {
 
 func (g Grant) validate() error {
 	prefix := strings.TrimSuffix(g.Bucket, "*")
-	if len(prefix) > maxBucketName || strings.Trim(prefix, nameLetters) != "" {
+	letters := strings.Replace(prefix, partitionKeyMarker, "", 1)
+	if len(prefix) > maxBucketName || strings.Trim(letters, nameLetters) != "" {
 		return fmt.Errorf("rights for bucket %.80q: want a bucket name, or a prefix followed by *", g.Bucket)
 	}
 	if len(g.Can) > maxRightsPerGrant {

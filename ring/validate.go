@@ -230,21 +230,23 @@ func CheckPolicy(policy string) error {
 	return nil
 }
 
-// CheckBucketName returns an error if a name is not valid for a bucket. A valid name has 1 to 64
-// characters of a-z, 0-9, '.', '_' and '-', and begins with a letter or digit.
-func CheckBucketName(name string) error { return checkName("bucket", name) }
+// CheckBucketName returns an error if a name is not valid for a bucket. A valid name has 1 to 64 characters of a-z,
+// 0-9, '.', '_' and '-', and begins with a letter or digit. It may also contain one '~'; see HasPartitionKeys.
+func CheckBucketName(name string) error { return checkName("bucket", name, 1) }
 
-// CheckTokenName is CheckBucketName for token names, which have the same form.
-func CheckTokenName(name string) error { return checkName("token", name) }
+// CheckTokenName is CheckBucketName for token names, which have the same form, but no '~'.
+func CheckTokenName(name string) error { return checkName("token", name, 0) }
 
 // nameLetters are the characters allowed in bucket and token names.
 const nameLetters = "abcdefghijklmnopqrstuvwxyz0123456789._-"
 
-func checkName(kind, name string) error {
+func checkName(kind, name string, maxMarkers int) error {
 	if n := len(name); n < 1 || n > maxBucketName {
 		return fmt.Errorf("%s name of %d bytes: want 1 to %d", kind, n, maxBucketName)
 	}
-	if strings.Trim(name, nameLetters) != "" || strings.ContainsRune("._-", rune(name[0])) {
+
+	letters := strings.Replace(name, partitionKeyMarker, "", maxMarkers)
+	if strings.Trim(letters, nameLetters) != "" || strings.ContainsRune("._-~", rune(name[0])) {
 		return fmt.Errorf("%s name %q: want a-z, 0-9, '.', '_', '-', beginning with a letter or digit", kind, name)
 	}
 	return nil

@@ -126,3 +126,34 @@ func processCPU(b *testing.B) time.Duration {
 	must.Do(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
+
+// BenchmarkPartitionKey_Query reads the last ten keys of a partition key beside more and more other keys.
+func BenchmarkPartitionKey_Query(b *testing.B) {
+	for _, others := range []int{10_000, 1_000_000} {
+		b.Run(fmt.Sprint(others), func(b *testing.B) {
+			node := must.Get(henge.Open(b.Context(), b.TempDir(), henge.Options{}))(b)
+			defer func() { must.Do(b, node.Close()) }()
+			must.Do(b, node.Ready(b.Context()))
+			orders := node.Bucket(ordersBucket)
+
+			const ordersPerCustomer = 500
+			for customer := range others / ordersPerCustomer {
+				items := make([]henge.Item, ordersPerCustomer)
+				for order := range items {
+					items[order] = henge.Item{Put: fmt.Sprintf("c%d/%03d", customer, order), Value: make([]byte, 100)}
+				}
+				for _, result := range orders.Batch(b.Context(), items, henge.BatchOptions{Timeout: time.Minute}) {
+					must.Do(b, result.Err)
+				}
+			}
+
+			before := processCPU(b)
+			for i := 0; b.Loop(); i++ {
+				for _, err := range orders.Scan(b.Context(), lastTenOrders(i%customers)) {
+					must.Do(b, err)
+				}
+			}
+			b.ReportMetric(float64(processCPU(b)-before)/float64(b.N), "cpu-ns/op")
+		})
+	}
+}

@@ -48,13 +48,15 @@ func CheckKey(key string) error {
 }
 
 // CheckBucket returns ErrBadBucket unless name has 1 to MaxBucket characters from a-z, 0-9, '.', '_' and '-', and
-// begins with a letter or digit.
+// begins with a letter or digit. It may also contain one '~', which gives the bucket partition keys.
 func CheckBucket(name string) error {
 	if n := len(name); n < 1 || n > MaxBucket {
 		return fmt.Errorf("%w: length is %d bytes; want 1 to %d", ErrBadBucket, n, MaxBucket)
 	}
-	if !isValidName(name) || strings.IndexByte("._-", name[0]) >= 0 {
-		return fmt.Errorf("%w: %q; want a-z, 0-9, '.', '_', '-', beginning with a letter or digit", ErrBadBucket, name)
+
+	base, label, _ := strings.Cut(name, "~")
+	if !isValidName(base) || !isValidName(label) || strings.IndexByte("._-~", name[0]) >= 0 {
+		return fmt.Errorf("%w: %q; want a-z, 0-9, '.', '_', '-' and at most one '~', beginning with a letter or digit", ErrBadBucket, name)
 	}
 	return nil
 }

@@ -281,6 +281,9 @@ func (p *planBuilder) collectWarnings(plan request.Plan) []string {
 			warn("%s cannot read its free disk space, so it is unknown whether %s will fit", n.Name, request.Size(n.BytesIn))
 		}
 	}
+	if i := slices.IndexFunc(p.state.Buckets, func(b ring.Bucket) bool { return ring.HasPartitionKeys(b.Name) }); i >= 0 {
+		warn("the sizes in this plan can be too low, because bucket %s has partition keys, and a large one makes its partition larger than the others", p.state.Buckets[i].Name)
+	}
 	after := len(remainingMembers(p.staged.Members))
 	if after < 3 {
 		warn("with only %d members left, the cluster state cannot be changed while one is down", after)

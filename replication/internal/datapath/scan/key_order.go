@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/health"
@@ -29,7 +30,7 @@ import (
 
 // keyOrder scans keys in byte order, using each node's key index (storage.Index). Consecutive keys are spread over all
 // partitions, so a page merges the next keys from a small set of nodes that together store R replicas of every
-// partition.
+// partition. A scan within a partition key needs only the replicas of its partition.
 type keyOrder struct {
 	*scanRequest
 	after         []byte // the last key of the previous page; empty for the first page
@@ -117,7 +118,7 @@ func (k *keyOrder) compareKeys(a, b []byte) int {
 func (k *keyOrder) hasMore() bool { return !k.exhausted }
 
 // locate resolves the bucket and timeout for the next page. It computes no preference list, because a page in key order
-// spans all partitions.
+// can span all partitions.
 func (k *keyOrder) locate() (err error) {
 	state := k.scanner.Peers.ClusterState()
 	k.Placement = placement.List{State: state}
@@ -256,6 +257,10 @@ func (k *keyOrder) newCover() (*quorum.Cover, error) {
 	var errs error
 
 	cover := quorum.NewCover(state.Partitions, func(p ring.Partition) (int, []ring.NodeID) {
+		if !k.partitions.contains(p) {
+			return 0, nil
+		}
+
 		replicas := state.Entry(p).Serving
 		if _, known := needs[len(replicas)]; !known {
 			params, err := k.resolveParams(state, len(replicas))
@@ -564,6 +569,11 @@ type peerSupport struct {
 
 // allSupport reports whether all live members can scan in key order. It probes each process only once.
 func (o *keyOrderSupport) allSupport(ctx context.Context, sc *Scanner, state *ring.State) bool {
+	// Every release that has range scans has a key index.
+	if state.Format >= formatlevel.RangeScans {
+		return true
+	}
+
 	var unknown []ring.Peer
 	ordered := true
 	o.mu.Lock()

@@ -84,6 +84,7 @@ type scanRequest struct {
 	options       request.ScanOptions
 	maxValueBytes int // larger objects are listed without values; 0, as in a client's scan, means no limit
 	remaining     int // keys left until the scan's limit is reached; negative if the scan has no limit
+	partitions    partitionRange
 	order         scanOrder
 	page          *request.ScanPage // options.Page, or a private one if that is nil
 }
@@ -115,7 +116,8 @@ func newScan(sc *Scanner, bucket string, o request.ScanOptions, maxValueBytes in
 		return nil, fmt.Errorf("%w: limit %d; want 0 or more", request.ErrBadParam, o.Limit)
 	}
 
-	b, ok := sc.Peers.ClusterState().Bucket(bucket)
+	state := sc.Peers.ClusterState()
+	b, ok := state.Bucket(bucket)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", request.ErrNoBucket, bucket)
 	}
@@ -124,6 +126,7 @@ func newScan(sc *Scanner, bucket string, o request.ScanOptions, maxValueBytes in
 	if o.Limit == 0 {
 		s.remaining = -1
 	}
+	s.partitions = partitionsToScan(bucket, &o, state.Partitions)
 	s.page = cmp.Or(o.Page, new(request.ScanPage))
 	*s.page = request.ScanPage{Cursor: o.Cursor, More: true}
 
@@ -188,7 +191,7 @@ func (s *scanRequest) nextPage(ctx context.Context) ([]message.Row, error) {
 	s.ResetRetries()
 	rows, err := s.order.readPage(ctx)
 	if errors.Is(err, errUseRingOrder) {
-		s.order = &ringOrder{scanRequest: s}
+		s.order = ringOrderFrom(s, message.ScanPosition{})
 		err = s.order.locate()
 		if err == nil {
 			rows, err = s.order.readPage(ctx)
@@ -199,7 +202,7 @@ func (s *scanRequest) nextPage(ctx context.Context) ([]message.Row, error) {
 	if err == nil {
 		_, err = placement.LookupBucket(s.scanner.Peers.ClusterState(), s.Bucket.Name, s.Bucket.Generation)
 	}
-	return rows, err
+	return rows, s.explainQuorumError(err)
 }
 
 // yieldRows yields the rows that have a live value, and reports whether the scan should continue.
@@ -268,7 +271,11 @@ type ringOrder struct {
 }
 
 func ringOrderFrom(s *scanRequest, from message.ScanPosition) *ringOrder {
-	return &ringOrder{scanRequest: s, from: from, partition: from.Position.Partition(s.scanner.Peers.ClusterState().Partitions)}
+	partitions := s.scanner.Peers.ClusterState().Partitions
+	if first, _ := s.partitions.first.Range(partitions); from.Position < first {
+		from = message.ScanPosition{Position: first}
+	}
+	return &ringOrder{scanRequest: s, from: from, partition: from.Position.Partition(partitions)}
 }
 
 // locate resolves the quorum for the current partition, because partitions can have different numbers of replicas while
@@ -285,7 +292,7 @@ func (s *ringOrder) locate() (err error) {
 	return err
 }
 
-func (s *ringOrder) hasMore() bool { return int(s.partition) < s.Placement.State.Partitions }
+func (s *ringOrder) hasMore() bool { return s.partition <= s.partitions.last }
 
 // cursorAfter returns the cursor that resumes a ring-order scan after the key. It is plain base64 of the key, the
 // format that the first releases used.

@@ -1,0 +1,54 @@
+package scan
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// partitionRange is the partitions that a scan must read, from first to last inclusive.
+type partitionRange struct{ first, last ring.Partition }
+
+func (r partitionRange) contains(p ring.Partition) bool { return r.first <= p && p <= r.last }
+
+// partitionsToScan returns the partitions that can hold a scan's keys: one if the scan stays within a partition key,
+// and otherwise all.
+func partitionsToScan(bucket string, o *request.ScanOptions, partitions int) partitionRange {
+	partitionKey, isShared := sharedPartitionKey(o)
+	if !isShared || !ring.HasPartitionKeys(bucket) {
+		return partitionRange{0, ring.Partition(partitions - 1)}
+	}
+
+	p := ring.PositionOf(bucket, partitionKey).Partition(partitions)
+	return partitionRange{p, p}
+}
+
+// sharedPartitionKey returns the partition key that all keys selected by o have, if there is one. The prefix "alice"
+// has none, because it also selects "alice2/1".
+func sharedPartitionKey(o *request.ScanOptions) (partitionKey string, isShared bool) {
+	if partitionKey, _, found := strings.Cut(o.Prefix, "/"); found {
+		return partitionKey, true
+	}
+
+	// The byte after '/' is '0', so the keys that begin with "alice/" end before "alice0".
+	partitionKey, _, found := strings.Cut(o.From, "/")
+	return partitionKey, found && o.Before != "" && o.Before <= partitionKey+"0"
+}
+
+// explainQuorumError adds the remedies to the error of a client's scan that lacks its quorum in one of many partitions.
+func (s *scanRequest) explainQuorumError(err error) error {
+	lost, isQuorumError := errors.AsType[*request.QuorumError](err)
+	isFeed := s.maxValueBytes > 0
+	if !isQuorumError || !errors.Is(err, request.ErrQuorum) || isFeed || s.partitions.first == s.partitions.last {
+		return err
+	}
+
+	remedy := `this scan needs a quorum in every partition, but a scan of one partition key, in a bucket named like "orders~customer", does not`
+	if lost.Need > 1 && !s.Bucket.Linearizable {
+		remedy += "; with r=1, one replica of each partition is enough, but the result can be stale"
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
+}
