@@ -63,6 +63,19 @@ func (c *call) handleReadiness() int {
 	return c.writeText("ready\n")
 }
 
+// joinChecker is an optional interface of an Admin. Without it, /joinedz responds with 404.
+type joinChecker interface {
+	CheckJoined() error
+}
+
+// handleJoined reports whether a rollout may continue past this node, and the reason if it may not.
+func (c *call) handleJoined(node joinChecker) int {
+	if err := node.CheckJoined(); err != nil {
+		return c.fail(asNotReady(err))
+	}
+	return c.writeText("joined\n")
+}
+
 func (c *call) writeText(s string) int {
 	c.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	return c.writeBody(http.StatusOK, []byte(s))

@@ -23,7 +23,8 @@
 //	/v1/cluster/verify                   POST    compares the replicas of a partition
 //	/v1/node/governor                    GET PUT throttling of background work
 //	/v1/node/salvage                     GET     quarantined data; POST to paths below it
-//	/metrics /livez /readyz /openapi.yaml        and /debug/pprof/ if enabled
+//	/livez /readyz /joinedz              GET     probes
+//	/metrics /openapi.yaml               GET     and /debug/pprof/ if enabled
 //
 // HEAD works wherever GET does. The full route table is in routes.go, with the right that each route requires; package
 // access checks those rights.

@@ -30,7 +30,7 @@ info:
     A request that requires a right must carry a token in `Authorization: Bearer`, unless the cluster
     setting `anonymous` grants that right to everyone. A missing or invalid token returns 401
     `unauthenticated`. A token that lacks the right returns 403 `forbidden`, and `detail` names the
-    right and the bucket. `/`, `/livez`, `/readyz` and this document are public.
+    right and the bucket. `/`, `/livez`, `/readyz`, `/joinedz` and this document are public.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers: [{url: "http://127.0.0.1:7420"}]
 security: [{}, {token: []}]
@@ -1235,6 +1235,18 @@ paths:
         "200": {description: The node is ready to serve reads and writes., content: {text/plain: {schema: {type: string}}}}
         "503": {$ref: "#/components/responses/Unavailable"}
     head: {operationId: headReady, tags: [process], summary: Like GET without the body., responses: *getReady}
+  /joinedz:
+    get:
+      operationId: getJoined
+      tags: [process]
+      summary: Readiness probe for rolling updates.
+      description: |
+        Like `/readyz`, but passes only once the node has reached a quorum since it started, and the layout
+        change that added it is complete. After that, failures of other nodes do not affect it.
+      responses: &getJoined
+        "200": {description: A rolling update may continue with the next node., content: {text/plain: {schema: {type: string}}}}
+        "503": {$ref: "#/components/responses/Unavailable"}
+    head: {operationId: headJoined, tags: [process], summary: Like GET without the body., responses: *getJoined}
   /openapi.yaml:
     get:
       operationId: getContract

@@ -55,10 +55,19 @@ func TestProbes_NotReadyReason(t *testing.T) {
 	requireStatus(t, doRequest(t, newServer(t, &fakeNode{err: request.ErrClosed}), newRequest("GET", "/readyz", "")), 503)
 }
 
+func TestProbes_NotJoined(t *testing.T) {
+	node := openNode(t)
+	must.Do(t, node.Drain(t.Context()))
+
+	for _, method := range []string{"GET", "HEAD"} {
+		requireStatus(t, doRequest(t, node.Handler(), newRequest(method, "/joinedz", "")), 503)
+	}
+}
+
 func TestProbes_Ready(t *testing.T) {
 	h := openNode(t).Handler()
 	for _, method := range []string{"GET", "HEAD"} {
-		for _, path := range []string{"/livez", "/readyz", "/openapi.yaml", "/metrics", "/v1/cluster", "/v1/cluster/layout"} {
+		for _, path := range []string{"/livez", "/readyz", "/joinedz", "/openapi.yaml", "/metrics", "/v1/cluster", "/v1/cluster/layout"} {
 			requireStatus(t, doRequest(t, h, newRequest(method, path, "")), 200)
 		}
 	}

@@ -35,6 +35,7 @@ const (
 	pathMetrics = "/metrics"
 	pathLive    = "/livez"
 	pathReady   = "/readyz"
+	pathJoined  = "/joinedz"
 	pathOpenAPI = "/openapi.yaml"
 	pathPprof   = "/debug/pprof/"
 	pathConsole = "/"
@@ -104,6 +105,7 @@ func routeTable() []operation {
 		{get, pathMetrics, anyParams, access.Metrics, kindProbe, (*call).handleMetrics},
 		{get, pathLive, anyParams, access.Anyone, kindProbe, (*call).handleLiveness},
 		{get, pathReady, anyParams, access.Anyone, kindProbe, (*call).handleReadiness},
+		{get, pathJoined, anyParams, access.Anyone, kindProbe, withCapability((*call).handleJoined)},
 		{get, pathOpenAPI, anyParams, access.Anyone, kindProbe, (*call).handleOpenAPI},
 		{get, pathConsole, anyParams, access.Anyone, kindProbe, (*call).handleConsole},
 		{get, pathPprof, anyParams, access.Admin, kindProbe, (*call).handlePprof},

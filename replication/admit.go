@@ -224,6 +224,15 @@ func (d *Gate) Ready() error {
 	return d.startup.checkDone(state)
 }
 
+// CheckJoined is like Ready, but also fails until the node has reached a quorum since its start, however long that takes,
+// and the layout change that added it is complete.
+func (d *Gate) CheckJoined() error {
+	if err := d.Ready(); err != nil {
+		return err
+	}
+	return d.startup.checkJoined(d.agent.ClusterState())
+}
+
 // checkMembership returns an error, with the remedy, if this node is not a member of the cluster. A non-member still
 // forwards requests to members.
 func (d *Gate) checkMembership(state *ring.State) error {

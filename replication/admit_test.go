@@ -223,3 +223,23 @@ func TestStartup_StoreWithoutStateIsNotReady(t *testing.T) {
 		t.Errorf("%v, outcome %s", err, request.OutcomeOf(err))
 	}
 }
+
+// A node that starts alone has not joined, although it is ready. It joins when a second replica appears, however late,
+// and then stays joined without its peers.
+func TestStartup_JoinedNeedsQuorum(t *testing.T) {
+	inClusterWithEnv(t, 3, slowStart(0, time.Minute, time.Hour), func(t *testing.T, c *cluster) {
+		first := c.nodes[0]
+		time.Sleep(time.Minute - time.Second)
+		must.Do(t, first.Gate.Ready())
+		if err := first.Gate.CheckJoined(); !errors.Is(err, request.ErrNotReady) || !strings.Contains(err.Error(), "n1 (") {
+			t.Errorf("with no other replica: %v; want the names of the missing ones", err)
+		}
+
+		time.Sleep(time.Second + lateProbeInterval + health.ProbeTimeout)
+		must.Do(t, first.Gate.CheckJoined())
+
+		c.disconnect(first, c.nodes[1:]...)
+		time.Sleep(time.Minute)
+		must.Do(t, first.Gate.CheckJoined())
+	})
+}

@@ -29,6 +29,7 @@ const memberStatusTimeout = time.Second
 func (a *app) statusCommand() *cobra.Command {
 	var f clusterFlags
 	var deletes, check, majority bool
+	var stop string
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether all keys are available and which nodes are up",
@@ -40,10 +41,13 @@ With --check, the exit code is
   %3d  if some cannot, because too few nodes are up or have free disk space
   %3d  if no node responds, or the one that does is not ready
 
+With --check-stop NAME, the exit code is 0 only if that node may be switched off now: all
+requests would succeed without it, and no layout change or repair depends on it.
+
 --deletes shows each node's deleted and expiring keys, and what is blocking their garbage
 collection. A tombstone is collected once it is older than the setting grace_ms (one day by
 default) and no node has an older version of the key.`, exit.OK, exit.Quorum, exit.Unavailable),
-		Example: "  henge status\n  henge status --check >/dev/null || echo \"cluster needs attention\"",
+		Example: "  henge status\n  henge status --check >/dev/null || echo \"cluster needs attention\"\n  henge status --check-stop n2 >/dev/null && ssh n2 reboot",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := f.fetchStatus(cmd.Context())
@@ -71,6 +75,8 @@ default) and no node has an older version of the key.`, exit.OK, exit.Quorum, ex
 				return exit.With(s.ExitCode(), errors.New("status: not all keys can be read and written"))
 			case majority && s.WithoutMajority > 0:
 				return exit.With(exit.Quorum, errors.New("status: some partitions lack a majority of their replicas"))
+			case cmd.Flags().Changed("check-stop") || stop != "":
+				return f.checkSafeToStop(cmd.Context(), s, stop)
 			}
 			return nil
 		},
@@ -78,8 +84,41 @@ default) and no node has an older version of the key.`, exit.OK, exit.Quorum, ex
 	f.addFlags(cmd)
 	cmd.Flags().BoolVar(&check, "check", false, "exit with 0 only if all keys can be read and written")
 	cmd.Flags().BoolVar(&majority, "check-majority", false, "like --check, but conditional writes, locks and listings must work too")
+	cmd.Flags().StringVar(&stop, "check-stop", "", "exit with 0 only if the node with this name may be switched off now")
 	cmd.Flags().BoolVar(&deletes, "deletes", false, "show deleted keys and what is blocking their garbage collection")
 	return cmd
+}
+
+// checkSafeToStop returns nil if the named node may be switched off. The command makes the diagnosis itself, so that it
+// also works during an upgrade from a release without this check.
+func (t *clusterFlags) checkSafeToStop(ctx context.Context, s *output.Status, name string) error {
+	c, err := t.connect()
+	if err != nil {
+		return err
+	}
+	facts, err := fetchFacts(ctx, c, s)
+	if err != nil {
+		return asReadError(fmt.Errorf("status: %w", err))
+	}
+	if status := s.Views[0].Status; status.Document.IsZero() {
+		return exit.With(exit.Unavailable, fmt.Errorf("status: %s cannot report on the cluster: %s", status.Name, status.Waiting))
+	}
+
+	// While a node is being replaced, two members can have its name.
+	isKnown := slices.Contains(facts.Layout.Left, name)
+	for _, m := range s.Views[0].Status.Members {
+		if m.Name != name {
+			continue
+		}
+		isKnown = true
+		if err := diagnosis.CheckSafeToStop(facts, m.ID); err != nil {
+			return exit.With(exit.Quorum, fmt.Errorf("status: cannot switch off %s: %w", name, err))
+		}
+	}
+	if !isKnown {
+		return usageErrorf("--check-stop %q: no member has this name", name)
+	}
+	return nil
 }
 
 // connectionArgs returns the flags that a suggested command needs to reach the same cluster. It omits flags that the

@@ -108,3 +108,12 @@ func TestStatus_AndExplainOutput(t *testing.T) {
 		t.Errorf("got explanation %+v", explained)
 	}
 }
+
+// --check-stop fails if requests depend on the node, also on a release without the view, and never passes for a typo.
+func TestStatus_CheckStop(t *testing.T) {
+	survivor := startLoneSurvivor(t)
+	survivor.run(exit.Quorum, "status", "--check-stop", "n1")
+	survivor.run(exit.Quorum, "status", "--check-stop", "n2") // it may be n1 that is cut off
+	survivor.run(exit.Usage, "status", "--check-stop", "n4")
+	survivor.run(exit.Usage, "status", "--check-stop", "")
+}

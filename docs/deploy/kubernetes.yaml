@@ -82,8 +82,8 @@ spec:
             httpGet: {path: /livez, port: https, scheme: HTTPS}
             periodSeconds: 2
             failureThreshold: 43200
-          readinessProbe:
-            httpGet: {path: /readyz, port: https, scheme: HTTPS}
+          readinessProbe: # unlike /readyz, this stops a rollout at the first pod that cannot reach its peers
+            httpGet: {path: /joinedz, port: https, scheme: HTTPS}
             periodSeconds: 2
           livenessProbe:
             httpGet: {path: /livez, port: https, scheme: HTTPS}

@@ -1,8 +1,11 @@
 package diagnosis
 
 import (
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
@@ -54,9 +57,31 @@ func (vb *verdictBuilder) explainSingleCopy() {
 // explainSwitchingOff says whether a node may be switched off, given that all quorums would survive it.
 func (vb *verdictBuilder) explainSwitchingOff(allUp bool) {
 	voters := 0
-	var unknown []string // members that count as up, but may have any problem
 	for _, m := range vb.local.Members {
 		voters += boolToInt(m.Votes)
+	}
+
+	switch warning := vb.warnAgainstStopping(); {
+	case voters == 1: // say nothing: a separate alarm reports that "layout force" left only one Paxos voter
+	case warning == warningLayoutChange && allUp:
+		vb.addReason("Any node may fail.")
+	case warning == warningLayoutChange:
+		vb.addReason("A further node may fail.")
+	case warning != "":
+		vb.addReason("%s", warning)
+	case allUp:
+		vb.addReason("Any node may be switched off.")
+	default:
+		vb.addReason("A further node may fail, or be switched off.")
+	}
+}
+
+const warningLayoutChange = "Do not switch off any node until the layout change is complete."
+
+// warnAgainstStopping returns why no node should be stopped even if all quorums would survive it, or "".
+func (vb *verdictBuilder) warnAgainstStopping() string {
+	var unknown []string // members that count as up, but may have any problem
+	for _, m := range vb.local.Members {
 		if isUp(m) && m.Going != ring.Expelled && vb.statusOf(m.ID) == nil {
 			unknown = append(unknown, m.Name)
 		}
@@ -65,26 +90,51 @@ func (vb *verdictBuilder) explainSwitchingOff(allUp bool) {
 	quarantined := slices.IndexFunc(vb.Nodes, func(n request.NodeView) bool { return n.Status != nil && n.Status.SetAside.Fenced > 0 })
 
 	switch {
-	case voters == 1: // say nothing: a separate alarm reports that "layout force" left only one Paxos voter
 	case len(vb.outages.gray) > 0: // without one of the healthy nodes, quorums would depend on the degraded one
-		vb.addReason("Do not switch off a healthy node until that is fixed.")
+		return "Do not switch off a healthy node until that is fixed."
 	case len(unknown) > 0:
-		vb.addReason("Do not switch off any node while the status of %s is missing.", humanize.List(unknown))
-	case vb.local.Changing && allUp:
-		vb.addReason("Any node may fail.")
+		return fmt.Sprintf("Do not switch off any node while the status of %s is missing.", humanize.List(unknown))
 	case vb.local.Changing:
-		vb.addReason("A further node may fail.")
+		return warningLayoutChange
 	case len(vb.outages.links)+len(vb.outages.blocked) > 0: // two nodes with a broken link between them may depend on a third that reaches both
-		vb.addReason("Do not switch off any node until that is fixed.")
+		return "Do not switch off any node until that is fixed."
 	case quarantined >= 0:
-		vb.addReason("Do not switch off any node yet: %s is still rebuilding quarantined partitions.", vb.Nodes[quarantined].Name)
+		return fmt.Sprintf("Do not switch off any node yet: %s is still rebuilding quarantined partitions.", vb.Nodes[quarantined].Name)
 	case len(vb.groupBySecrets()) > 1: // the restarted node might be the one whose secret is no longer trusted
-		vb.addReason("Do not restart any node while the secret files differ.")
-	case allUp:
-		vb.addReason("Any node may be switched off.")
-	default:
-		vb.addReason("A further node may fail, or be switched off.")
+		return "Do not restart any node while the secret files differ."
 	}
+	return ""
+}
+
+// CheckSafeToStop returns nil if every kind of request would still succeed without the given node. Otherwise it returns
+// the reason why that node must keep running.
+func CheckSafeToStop(f Facts, id ring.NodeID) error {
+	vb := &verdictBuilder{Facts: f}
+	vb.indexStatuses()
+	if vb.local.Document.IsZero() || vb.local.Expelled {
+		return fmt.Errorf("%s cannot report on the cluster: %s", vb.local.Name, NotReadyReason(vb.local.Waiting))
+	}
+	if !slices.ContainsFunc(vb.local.Members, func(m request.MemberStatus) bool { return m.ID == id }) {
+		return nil
+	}
+
+	// A member that is starting or shutting down responds, but cannot be relied on.
+	remaining := vb.nodeCapabilities(func(m request.MemberStatus) bool {
+		status := vb.statusOf(m.ID)
+		return m.ID != id && isUp(m) && (status == nil || status.Waiting == "")
+	})
+	if impact := vb.describeUnavailability(vb.groupByUnavailability(remaining), remaining.countWithoutMajority(vb.Layout)); impact != "" {
+		return fmt.Errorf("without this node, %s", impact)
+	}
+
+	// Stopping a degraded node is often the remedy.
+	vb.outages = vb.classifyOutages()
+	vb.outages.gray = slices.DeleteFunc(vb.outages.gray, func(g grayFailure) bool { return g.Node == id })
+	if warning := vb.warnAgainstStopping(); warning != "" {
+		problems := slices.Concat(vb.outages.describe(vb), []string{humanize.LowerFirst(strings.TrimSuffix(warning, "."))})
+		return errors.New(strings.Join(problems, "; "))
+	}
+	return nil
 }
 
 // explainZones names the zones that have failed, or else says what the loss of one would cost.
