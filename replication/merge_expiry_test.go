@@ -92,6 +92,89 @@ func TestDocumentTTL_IfExpires(t *testing.T) {
 	}
 }
 
+// updateDocument replaces a document by a read-modify-write, as Update does in all clients.
+func (n *testNode) updateDocument(t *testing.T, key storage.Key, value string) {
+	t.Helper()
+	must.Get(request.Update(t.Context(), bucketKeys{n, key.Bucket}, key.Key, func([]request.Sibling) ([]byte, error) {
+		return []byte(value), nil
+	}))(t)
+}
+
+// A read-modify-write renews a document to the bucket's default TTL, unless that would shorten its expiry.
+func TestDocumentTTL_UpdateRenews(t *testing.T) {
+	const age = 2 * time.Second
+	for name, tc := range map[string]struct {
+		scope           string
+		defaultTTL, ttl time.Duration
+		wantTTL         time.Duration // after the update; 0 for none
+	}{
+		"default TTL": {scope: ring.TTLScopeDocument, defaultTTL: 3 * time.Second, wantTTL: 3 * time.Second},
+		"shorter TTL": {scope: ring.TTLScopeDocument, defaultTTL: time.Minute, ttl: 5 * time.Second, wantTTL: time.Minute},
+		"longer TTL":  {scope: ring.TTLScopeDocument, defaultTTL: time.Minute, ttl: time.Hour, wantTTL: time.Hour - age},
+		"no expiry":   {scope: ring.TTLScopeDocument, defaultTTL: time.Minute, ttl: request.NoTTL},
+		"no default":  {scope: ring.TTLScopeDocument, ttl: time.Hour, wantTTL: time.Hour - age},
+		"scope field": {defaultTTL: time.Minute, wantTTL: time.Minute - age},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScopedBucket(t, tc.scope, tc.defaultTTL, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+				must.Do(t, p[1].mergeUpdate(t, key, `{"set":{"a":1}}`, request.WriteOptions{TTL: tc.ttl}))
+				time.Sleep(age)
+				p[1].updateDocument(t, key, `{"a":1,"b":1}`)
+
+				var ttl time.Duration
+				if expiry := p[2].wantDocument(t, key, `{"a":1,"b":1}`).Siblings[0].Expires; !expiry.IsZero() {
+					ttl = time.Until(expiry).Round(time.Second)
+				}
+				if ttl != tc.wantTTL {
+					t.Errorf("the document has a TTL of %v, want %v", ttl, tc.wantTTL)
+				}
+			})
+		})
+	}
+}
+
+// A document from before the scope was set has no expiry entry to copy. It still expires, as a whole, after an update.
+func TestDocumentTTL_UpdateAfterScopeChange(t *testing.T) {
+	inScopedBucket(t, "", 0, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+		must.Do(t, p[1].mergeUpdate(t, key, `{"set":{"a":1}}`, request.WriteOptions{TTL: time.Minute}))
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.TTLScope = ring.TTLScopeDocument
+			return b, nil
+		}))(t)
+		settle()
+
+		p[1].updateDocument(t, key, `{"a":1,"b":1}`)
+		p[2].wantDocument(t, key, `{"a":1,"b":1}`)
+		time.Sleep(time.Minute)
+		p[2].mustMiss(t, key.Bucket, key.Key)
+	})
+}
+
+// A read-modify-write on one side of a network partition does not undo an earlier renewal on the other.
+func TestDocumentTTL_UpdateKeepsRemoteRenewal(t *testing.T) {
+	inCluster(t, 5, func(t *testing.T, c *cluster) {
+		key, p := c.createBucketAndKey(t, ring.PolicyMerge)
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.TTLScope = ring.TTLScopeDocument
+			return b, nil
+		}))(t)
+		settle()
+		must.Do(t, p[0].mergeUpdate(t, key, `{"set":{"a":1}}`, request.WriteOptions{TTL: 30 * time.Second, W: request.All}))
+
+		minority, majority := []*testNode{p[0], p[3]}, []*testNode{p[1], p[2], p[4]}
+		c.splitNetwork(minority, majority)
+		must.Do(t, p[1].mergeUpdate(t, key, `{"set":{"b":1}}`, request.WriteOptions{TTL: time.Hour}))
+		time.Sleep(time.Second)
+		p[0].updateDocument(t, key, `{"a":1,"c":1}`)
+
+		for _, n := range minority {
+			c.reconnect(n, majority...)
+		}
+		time.Sleep(40 * time.Second)
+		p[2].expectDocument(t, key, `{"a":1,"b":1,"c":1}`)
+	})
+}
+
 // The coordinator has missed a write, which has replaced the note and renewed the owner.
 func TestDocumentTTL_StaleCoordinator(t *testing.T) {
 	const old = `{"note":"old","owner":"alice"}`

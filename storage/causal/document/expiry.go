@@ -42,6 +42,19 @@ func (w *Writer) takeExpiry() {
 	}
 }
 
+// extendInheritedExpiry revises the result of takeExpiry; see Writer.InheritsExpiry.
+func (w *Writer) extendInheritedExpiry() {
+	inherited := *w.documentExpiry
+	renewed := w.Now + w.DefaultTTL.Milliseconds()
+	switch {
+	case inherited != 0 && renewed > inherited:
+		w.documentExpiry = &renewed
+	case w.stored.Lifetimes() != nil:
+		// Copy the expiry entry. To set the same expiry again would undo a renewal that this replica has missed.
+		w.documentExpiry = nil
+	}
+}
+
 // renewEntries gives w.Expiry to the selected entries that w has seen. It skips those that were written for a document
 // that expires as a whole, because an expiry of theirs is an explicit field TTL.
 func (d *Document) renewEntries(w *Writer, isSelected func(*entry) bool) {

@@ -34,6 +34,9 @@ func (d *Document) Replace(value []byte, w *Writer) error {
 
 	requested := w.Expiry
 	w.takeExpiry()
+	if w.InheritsExpiry && w.ExpiresWhole {
+		w.extendInheritedExpiry()
+	}
 	d.dropExpired(w)
 	d.root.replaceObject(&seen.root, value, w)
 

@@ -135,6 +135,10 @@ type Writer struct {
 
 	// ExpiresWhole applies Expiry to the document instead of its new entries. It requires format level 6.
 	ExpiresWhole bool
+	// InheritsExpiry means that the Expiry of a put is the one that its client has read. A document that expires as a
+	// whole is then renewed for DefaultTTL if that extends its expiry, and otherwise keeps its expiry.
+	InheritsExpiry bool
+	DefaultTTL     time.Duration
 	// DatesIncrements lets counters record how far back their history reaches. It requires format level 6.
 	DatesIncrements bool
 	// Grace is how long expired entries are kept, in case another replica has renewed them.

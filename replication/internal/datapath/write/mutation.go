@@ -232,6 +232,10 @@ func (m *mutation) editDocument(current *causal.Object, live []causal.Sibling, s
 	if seen != nil {
 		writer.Seen = &seen.Context
 	}
+	if req.inheritsExpiry() {
+		writer.InheritsExpiry = true
+		writer.DefaultTTL = time.Duration(m.bucket.TTLMillis) * time.Millisecond
+	}
 
 	version := m.newVersion(seen)
 	change := func(d *document.Document) error { return d.Replace(req.value, writer) }

@@ -63,10 +63,16 @@ func (req *writeRequest) isBlind() bool {
 	return (req.op == datapath.OpPut || req.isDelete()) && req.clientContext == nil && !req.isConditional()
 }
 
-// keepsExpiry reports whether the write is a put that copies the expiry of the value that it replaces.
-func (req *writeRequest) keepsExpiry(bucket ring.Bucket) bool {
+// inheritsExpiry reports whether the write is a put that copies the expiry of the value that it replaces, as the
+// read-modify-write of every client does.
+func (req *writeRequest) inheritsExpiry() bool {
 	want := req.options.IfExpires
-	return req.op == datapath.OpPut && isLWW(bucket) && want != nil && expiryMillis(*want) == req.expiry
+	return req.op == datapath.OpPut && want != nil && expiryMillis(*want) == req.expiry
+}
+
+// keepsExpiry reports whether the write inherits an expiry that a concurrent TTL renewal may change in place.
+func (req *writeRequest) keepsExpiry(bucket ring.Bucket) bool {
+	return isLWW(bucket) && req.inheritsExpiry()
 }
 
 // hasETagCondition reports whether If-Match or If-None-Match names a specific ETag.
