@@ -159,9 +159,16 @@ func TestContention_PlainWritesShareCommits(t *testing.T) {
 	for policy, want := range map[string]string{ring.PolicySiblings: `{"n":20}`, ring.PolicyLWW: `{"n":20}`, ring.PolicyMerge: `{"n":210}`} {
 		inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
 			key.Key = p[0].anotherKeyOf(t, key)
-			commits, messages := p[0].store.Counters.Writes.Load(), p[0].Counters.Messages.Load()
+			commits := p[0].store.Counters.Writes.Load()
 			receipts := make([]request.Receipt, writes)
-			p[0].inOneGroup(t, key, 0, writes, func(i int) {
+
+			// An update of a document first reads a replica, so let each write reach the key lock before the next begins,
+			// and count the messages from then on.
+			const interval = 4 * time.Millisecond
+			var messages atomic.Int64
+			time.AfterFunc(writes*interval, func() { messages.Store(-p[0].Counters.Messages.Load()) })
+			p[0].inOneGroup(t, key, (writes+1)*interval, writes, func(i int) {
+				time.Sleep(time.Duration(i) * interval)
 				send, body := p[0].Put, fmt.Sprintf(`{"n":%d}`, i+1)
 				if policy == ring.PolicyMerge {
 					send, body = p[0].Merge, `{"inc":`+body+`}`
@@ -174,9 +181,10 @@ func TestContention_PlainWritesShareCommits(t *testing.T) {
 				}
 			})
 
-			commits, messages = p[0].store.Counters.Writes.Load()-commits, p[0].Counters.Messages.Load()-messages
-			if commits != 1 || messages != 2 {
-				t.Errorf("%s: %d writes took %d commits and %d messages, want 1 and 2", policy, writes, commits, messages)
+			commits = p[0].store.Counters.Writes.Load() - commits
+			messages.Add(p[0].Counters.Messages.Load())
+			if commits != 1 || messages.Load() != 2 {
+				t.Errorf("%s: %d writes took %d commits and %d messages, want 1 and 2", policy, writes, commits, messages.Load())
 			}
 			if value := must.Get(p[2].Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{R: 1}))(t); string(value.Latest()) != want {
 				t.Errorf("%s: a replica has %q, want %q", policy, value.Latest(), want)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -263,13 +264,19 @@ func TestMerge_DuplicateWriteStaysRemoved(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, removed by the isolated node: %v", name, back), func(t *testing.T) {
 				inBucketCluster(t, ring.PolicyMerge, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 					must.Do(t, merge(`{"set":{"keep":1}}`)(t, p[0], request.WriteOptions{W: request.All}))
-					c.disconnect(p[0], p[1:]...)
 					once := request.WriteOptions{OpID: "once"}
-					first := once
-					first.Attempt = p[0].attemptWithin(time.Second).Attempt // without a deadline, a put would fail with its read
-					if err := tc.write(t, p[0], first); request.OutcomeOf(err) != request.Unknown {
+
+					// Isolate the coordinator after it has read and stored the write.
+					replication := p[0].machine.Hold(message.MethodJoin)
+					result := make(chan error)
+					go func() { result <- tc.write(t, p[0], once) }()
+					replication.Await()
+					c.disconnect(p[0], p[1:]...)
+					replication.Release()
+					if err := <-result; request.OutcomeOf(err) != request.Unknown {
 						t.Fatalf("write on the isolated node: %v", err)
 					}
+
 					must.Do(t, tc.write(t, p[1], once))
 					read := func(n *testNode) request.Value {
 						value, err := n.Get(context.WithoutCancel(t.Context()), key.Bucket, key.Key, request.ReadOptions{})

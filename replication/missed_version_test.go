@@ -21,13 +21,9 @@ const (
 // the state in the middle of a rolling restart.
 func (c *cluster) missPut(t *testing.T, key storage.Key, p []*testNode, value string) {
 	t.Helper()
-	c.splitNetwork(p[:1], p[1:])
-	must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{}))(t)
-
-	c.reconnect(p[0], p[2])
-	for !p[0].Health.Up(p[2].self) || !p[2].Health.Up(p[0].self) {
-		time.Sleep(time.Millisecond)
-	}
+	c.missWrite(p, func() {
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{}))(t)
+	})
 }
 
 // putSlowly sends a first attempt whose replication begins only after its deadline, and after meanwhile has returned.

@@ -41,8 +41,11 @@ type coalesceKey struct {
 // coalescerShards is the number of coalescers per node, which limits contention on their locks.
 const coalescerShards = 64
 
-// Coalesce returns the result of fetch, which concurrent identical reads may share.
-func (rp *Path) Coalesce(ctx context.Context, q *Request, fetch func() (request.Value, error)) (request.Value, error) {
+// coalescers is a coalescer that is sharded by partition.
+type coalescers[A any] [coalescerShards]coalescer[coalesceKey, A]
+
+// do returns the result of fetch, or of a concurrent identical read; see coalescer.do.
+func (c *coalescers[A]) do(ctx context.Context, rp *Path, q *Request, fetch func() (A, error)) (result A, shared bool, err error) {
 	if q.Placement.NeedsDistantReplica(q.Params.Quorum) && rp.dispatcher.HasClearLongLink(&q.Placement) {
 		q.Slot.Yield() // a read that shares another's result never reaches the point where a round yields
 	}
@@ -54,7 +57,12 @@ func (rp *Path) Coalesce(ctx context.Context, q *Request, fetch func() (request.
 	}
 
 	key := coalesceKey{q.Placement.State, q.Key, q.Params.Quorum, q.Params.Strict, q.Options.NoValue, q.Options.Conflicts}
-	value, shared, err := rp.coalescers[q.Placement.Partition%coalescerShards].do(ctx, key, timeout, fetch)
+	return c[q.Placement.Partition%coalescerShards].do(ctx, key, timeout, fetch)
+}
+
+// Coalesce returns the result of fetch, which concurrent identical reads may share.
+func (rp *Path) Coalesce(ctx context.Context, q *Request, fetch func() (request.Value, error)) (request.Value, error) {
+	value, shared, err := rp.sharedGets.do(ctx, rp, q, fetch)
 	if err != nil {
 		return request.Value{}, err
 	}

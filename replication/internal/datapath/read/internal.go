@@ -58,7 +58,8 @@ func (rp *Path) ReadForWrite(ctx context.Context, route *placement.Route) (*caus
 }
 
 // ReadReplicas reads the key of a write from this node and all the given other nodes or, if none are given, from a
-// majority of the replicas. It uses at most half of the write's timeout.
+// majority of the replicas. It uses at most half of the write's timeout. The concurrent writes of a key share their
+// reads of a majority, or a hot counter would cost its replicas one read per increment.
 //
 // It starts no read repair, because the write replicates what it has read. The copies of a contended key always differ,
 // so each retry would add further writes to the key's queue.
@@ -75,11 +76,19 @@ func (rp *Path) ReadReplicas(ctx context.Context, route *placement.Route, others
 
 	ctx, cancel := clock.WithTimeout(ctx, rp.Clock, q.Params.Timeout)
 	defer cancel()
-	res, err := rp.coordinateRead(ctx, q)
-	if err != nil {
-		return nil, err
+	fetch := func() (*causal.Object, error) {
+		res, err := rp.coordinateRead(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		return res.object, nil
 	}
-	return res.object, nil
+	if len(others) > 0 {
+		return fetch()
+	}
+
+	object, _, err := rp.sharedReads.do(ctx, rp, q, fetch)
+	return object, err
 }
 
 // ProbeBucket reads a key of a bucket that our cluster state does not list from a majority of its primaries, to find out

@@ -37,8 +37,9 @@ type Path struct {
 	locator     *placement.Locator
 	dispatcher  *fanout.Dispatcher
 	digests     *digestBatcher
-	coalescers  [coalescerShards]coalescer[coalesceKey, request.Value] // sharded by partition
-	probingDisk atomic.Bool                                            // see probeDisk
+	sharedGets  coalescers[request.Value]
+	sharedReads coalescers[*causal.Object] // the reads that precede writes
+	probingDisk atomic.Bool                // see probeDisk
 }
 
 // NewPath returns a node's read path.
@@ -48,8 +49,9 @@ func NewPath(d *fanout.Dispatcher) *Path {
 		Leases:  lease.NewHolder(d.Store, d.RPC, d.Health.Target, d.Peers.Distance, d.Clock),
 		digests: &digestBatcher{Node: d.Node, queues: make(map[ring.NodeID]*digestQueue)},
 	}
-	for i := range rp.coalescers {
-		rp.coalescers[i].clock = d.Clock
+	for i := range coalescerShards {
+		rp.sharedGets[i].clock = d.Clock
+		rp.sharedReads[i].clock = d.Clock
 	}
 	return rp
 }

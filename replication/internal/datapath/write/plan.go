@@ -24,7 +24,7 @@ type precedingRead int
 const (
 	noRead precedingRead = iota
 	// readUnlessLeased reads a majority unless leases show that the local copy is current. The write proceeds on the
-	// local copy if that read fails, unless it may be a late copy that would undo other writes.
+	// local copy if that read fails, unless Plan.failsWithoutMajority is set.
 	readUnlessLeased
 	// readRequired reads R nodes, because the write acts on what they store.
 	readRequired
@@ -80,7 +80,11 @@ func newPlan(req *writeRequest, in *planInput) (Plan, error) {
 	// Even if only its coordinator stored a late copy, that would win by its timestamp or replace the later versions
 	// there. And a removal would miss what it is meant to remove. The write needs as many nodes anyway.
 	mayUndoWrites := req.needsDuplicateCheck && (isLWW(in.bucket) || req.isBlind())
-	plan.failsWithoutMajority = (mayUndoWrites || plan.read == readRequired) && plan.params.Quorum > in.replicas/2
+
+	// An edit of a stale document could leave a value that nobody wrote. But a sloppy write during a rebalance may count
+	// new replicas, which serve no reads, and so must remain available without its read.
+	editsDocument := hasDocuments(in.bucket) && (plan.params.Strict || in.secondReplicas == 0)
+	plan.failsWithoutMajority = (mayUndoWrites || editsDocument || plan.read == readRequired) && plan.params.Quorum > in.replicas/2
 	return plan, nil
 }
 
@@ -125,7 +129,12 @@ func selectProtocol(req *writeRequest, in *planInput) (Plan, error) {
 
 	// A stale copy may lack both an earlier attempt of the write and the writes that have replaced it.
 	mayBeCompleted := req.needsDuplicateCheck && hasMajority
-	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted || hasMajority && reusesEntries(req, in.bucket)
+
+	// Every write to a document depends on the coordinator's copy. On a stale one, a set would leave the counters that it
+	// has missed, an increment would restore a sum that was dropped, and a put would skip a field that seems unchanged.
+	editsDocument := hasDocuments(in.bucket) && hasMajority
+
+	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted || editsDocument
 	if plan.read == noRead && plan.needsCurrentCopy {
 		plan.read = readUnlessLeased
 	}
@@ -158,15 +167,6 @@ func actsOnCurrentValue(req *writeRequest) bool {
 // dots), and the client's context would not cover those duplicates.
 func needsCurrentCopy(req *writeRequest, bucket ring.Bucket) bool {
 	return req.isConditional() || hasDocuments(bucket) && req.clientContext != nil
-}
-
-// reusesEntries reports whether the write is a put, restore or renewal of a document. These keep the entries of unchanged
-// fields, so on a stale copy they would have no effect on a field that an earlier write has replaced or removed.
-func reusesEntries(req *writeRequest, bucket ring.Bucket) bool {
-	if req.update != nil {
-		return req.update.Restore != nil || req.update.Empty()
-	}
-	return hasDocuments(bucket) && req.op == datapath.OpPut
 }
 
 // ReadsFirst reports whether the coordinator may need a round trip to other replicas before it stores the write.

@@ -59,9 +59,10 @@ func TestPlan_MatchesManual(t *testing.T) {
 			{req: writeRequest{op: datapath.OpDelete, clientContext: &causal.Seen{}}},
 		},
 		"Either one with an `Idempotency-Key`, except a first attempt with a deadline": {{req: writeRequest{op: datapath.OpPut, needsDuplicateCheck: true}}},
-		"A put or an empty update in a `merge` bucket": {
+		"A put or an update in a `merge` bucket": {
 			{writeRequest{op: datapath.OpPut}, documents},
 			{writeRequest{op: datapath.OpMerge, update: &document.Update{}}, documents},
+			{writeRequest{op: datapath.OpMerge, update: must.Get(document.ParseUpdate([]byte(`{"inc":{"a":1}}`)))(t)}, documents},
 		},
 		"A delete without a context, a TTL renewal, or a document update that removes": {
 			{req: writeRequest{op: datapath.OpDelete}}, {writeRequest{op: datapath.OpRenew}, lww},

@@ -19,7 +19,9 @@ import (
 func (wp *Path) readIfStale(ctx context.Context, w *Operation) (*causal.Object, error) {
 	p := &w.Placement
 	switch {
-	case !p.IsReplica, p.IsSingleReplica():
+	case p.IsSingleReplica():
+		return nil, nil
+	case !p.IsReplica && !hasDocuments(w.Bucket): // a fallback reads documents, in case only the forwarding node is cut off
 		return nil, nil
 	case !w.Params.Strict && wp.reads.Leases.ValidGrantors(p.State, p.Partition, w.Key.Bucket, p.Up, ballot.Majority(p.Replicas)-1) != nil:
 		return nil, nil
@@ -29,8 +31,8 @@ func (wp *Path) readIfStale(ctx context.Context, w *Operation) (*causal.Object, 
 	if errors.Is(err, placement.ErrStaleLayout) {
 		return nil, err
 	}
-	if w.Plan.failsWithoutMajority && errors.Is(err, request.ErrQuorum) {
-		return nil, err
+	if w.Plan.failsWithoutMajority && err != nil {
+		return nil, NotWritten(err)
 	}
 	return object, nil
 }
