@@ -68,13 +68,17 @@ func (n *fakeNode) start(t *testing.T, work http.HandlerFunc) {
 
 func (n *fakeNode) now() time.Time { return time.Now().Add(time.Duration(n.clockLead.Load())) }
 
-func (n *fakeNode) reject(w http.ResponseWriter, err error) {
+func (n *fakeNode) setTime(w http.ResponseWriter) {
 	w.Header().Set(wire.Time, fmt.Sprint(n.now().UnixMilli()))
+}
+
+func (n *fakeNode) reject(w http.ResponseWriter, err error) {
+	n.setTime(w)
 	problem.Write(w, problem.Of(err))
 }
 
 func (n *fakeNode) acknowledge(w http.ResponseWriter) {
-	w.Header().Set(wire.Time, fmt.Sprint(n.now().UnixMilli()))
+	n.setTime(w)
 	w.Header().Set(wire.Acks, "1")
 	_, _ = io.WriteString(w, `{"n":0,"status":204}`+"\n") // the client may have left
 }

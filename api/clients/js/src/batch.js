@@ -6,7 +6,7 @@ import { encodeText } from './wire.js'
 
 /** @import { Client } from './client.js' */
 /** @import { WireRecord } from './wire.js' */
-/** @typedef {{line: WireRecord, text: string, result?: WireRecord | HengeError}} Item */
+/** @typedef {{line: WireRecord, text: string, result?: WireRecord | HengeError, isUndecided?: boolean}} Item */
 
 // Nodes reject requests with more than 1,000 items or 16 MiB, and a character takes up to three bytes.
 const MAX_ITEMS = 1000
@@ -29,11 +29,32 @@ export async function runBatch(client, path, lines, { signal } = {}) {
     const window = part.some(item => !('get' in item.line)) ? BATCH_WINDOW : 0
     return { part, call: new Call(client, 'batch', { window, signal }) }
   })
+
+  /** @type {Map<string, HengeError>} By key. */
+  const blocked = new Map()
   for (const { part, call } of requests) {
+    for (const item of part) item.result = blocked.get(item.line.key_base64)
+    const ready = part.filter(item => !item.result)
+    if (ready.length === 0) continue
+
     call.resetRetries()
-    await sendPart(call, path, part)
+    await sendPart(call, path, ready)
+
+    // The caller may resend an undecided write, which would undo any later item that had overtaken it.
+    for (const { line, result, isUndecided } of ready) {
+      if (isUndecided && !('get' in line)) blocked.set(line.key_base64, blockedError(/** @type {HengeError} */ (result)))
+    }
   }
   return items.map(item => /** @type {WireRecord | HengeError} */ (item.result))
+}
+
+/**
+ * Returns the result of an item that is not sent, because an earlier write of its key is undecided.
+ * @param {HengeError} error
+ */
+function blockedError({ code, message, retryable, cause }) {
+  const detail = `not sent, because an earlier item of this key has failed; resend both in order: ${message}`
+  return new HengeError({ code, detail, retryable }, cause)
 }
 
 /**
@@ -69,18 +90,20 @@ function* splitBatch(items) {
 }
 
 /**
- * Sends one request, and then resends the items that have no result or a retryable error. It sets every item's result.
+ * Sends one request, resends the items that have a retryable error, and sets every item's result. An item remains
+ * undecided unless a node has completed it or rejected it for good.
  * @param {Call} call
  * @param {string} path
  * @param {Item[]} pending
  */
 async function sendPart(call, path, pending) {
   for (;;) {
-    const results = await attemptPart(call, path, pending)
+    const { received, requestError } = await attemptPart(call, path, pending)
     const failed = []
     for (const [n, item] of pending.entries()) {
-      const result = results[n]
+      const result = received.get(n) ?? requestError
       item.result = result instanceof HengeError ? await call.finalError(result) : result
+      item.isUndecided = result instanceof HengeError && (result.retryable || result === requestError)
       if (result instanceof HengeError && result.retryable) failed.push({ item, error: result })
     }
     if (failed.length === 0) return
@@ -97,7 +120,7 @@ async function sendPart(call, path, pending) {
 }
 
 /**
- * Sends items to one node. Those that are missing from its response get the error of the request.
+ * Sends items to one node. It returns the results in its response by position, and the error of the other items.
  * @param {Call} call
  * @param {string} path
  * @param {Item[]} items
@@ -106,17 +129,17 @@ async function attemptPart(call, path, items) {
   const headers = { 'Content-Type': 'application/x-ndjson' }
   const body = encodeText(items.map(item => item.text).join('\n'))
   /** @type {Map<number, WireRecord | HengeError>} */
-  const results = new Map()
+  const received = new Map()
   let requestError = call.nodeError('unreachable', 'the response was truncated')
   try {
     const response = await call.attempt(path, { method: 'POST', headers, body })
     for await (const record of call.records(response)) {
       const { n, problem, context } = record
-      if (items[n]) results.set(n, problem ? new HengeError({ ...problem, context }) : record)
+      if (items[n]) received.set(n, problem ? new HengeError({ ...problem, context }) : record)
     }
   } catch (error) {
     if (!(error instanceof HengeError)) throw error
     requestError = error
   }
-  return items.map((_, n) => results.get(n) ?? requestError)
+  return { received, requestError }
 }

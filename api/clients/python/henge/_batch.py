@@ -23,10 +23,26 @@ def run_batch(client: Client, path: str, lines: Sequence[Record]) -> list[Record
         requests.append((Call(client, "batch", window=window), part))
 
     results: dict[int, Record | HengeError] = {}
+    blocked: dict[str, HengeError] = {}  # by key
     for call, part in requests:
+        keys = {index: lines[index]["key_base64"] for index in part}
+        results |= {index: blocked[key] for index, key in keys.items() if key in blocked}
+        ready = {index: text for index, text in part.items() if index not in results}
+        if not ready:
+            continue
+
+        # The caller may resend an undecided write, which would undo any later item that had overtaken it.
         call.reset_retries()
-        results |= send_part(call, path, part)
+        for index, error in send_part(call, path, ready, results).items():
+            if "get" not in lines[index]:
+                blocked[keys[index]] = blocked_error(error)
     return [results[index] for index in range(len(lines))]
+
+
+def blocked_error(cause: HengeError) -> HengeError:
+    """Return the result of an item that is not sent, because an earlier write of its key is undecided."""
+    detail = f"not sent, because an earlier item of this key has failed; resend both in order: {cause.detail}"
+    return HengeError({"code": cause.code, "detail": detail, "retryable": cause.retryable})
 
 
 def split_batch(lines: Sequence[Record]) -> Iterator[dict[int, bytes]]:
@@ -54,31 +70,44 @@ def split_batch(lines: Sequence[Record]) -> Iterator[dict[int, bytes]]:
         yield part
 
 
-def send_part(call: Call, path: str, pending: dict[int, bytes]) -> dict[int, Record | HengeError]:
-    """Send one request, and then resend the items that have no result or a retryable error."""
-    results: dict[int, Record | HengeError] = {}
+def send_part(
+    call: Call, path: str, pending: dict[int, bytes], results: dict[int, Record | HengeError]
+) -> dict[int, HengeError]:
+    """Send one request, resend the items that have a retryable error, and add the outcome of each to `results`.
+
+    Return the errors of the undecided items, which are those that a node has neither completed nor rejected for good.
+    """
+    undecided: dict[int, HengeError] = {}
     while True:
+        received, request_error = attempt_part(call, path, list(pending.values()))
         failed: dict[int, HengeError] = {}
-        for index, result in zip(pending, attempt_part(call, path, list(pending.values())), strict=True):
-            results[index] = call.final_error(result) if isinstance(result, HengeError) else result
-            if isinstance(result, HengeError) and result.retryable:
+        for n, index in enumerate(pending):
+            result = received.get(n, request_error)
+            undecided.pop(index, None)
+            if not isinstance(result, HengeError):
+                results[index] = result
+                continue
+
+            results[index] = call.final_error(result)
+            if result.retryable:
                 failed[index] = result
+            if result.retryable or result is request_error:
+                undecided[index] = result
         if not failed:
-            return results
+            return undecided
 
         # If any item may have been stored, the next request must count as a retry.
         worst = max(failed.values(), key=lambda error: error.outcome == "unknown")
         try:
             call.prepare_retry(worst)
         except HengeError:
-            return results  # each item has its own error
+            return undecided  # each item has its own error
         pending = {index: pending[index] for index in failed}
 
 
-def attempt_part(call: Call, path: str, lines: Sequence[bytes]) -> list[Record | HengeError]:
-    """Send items to one node. Those that are missing from its response get the error of the request."""
+def attempt_part(call: Call, path: str, lines: Sequence[bytes]) -> tuple[dict[int, Record | HengeError], HengeError]:
+    """Send items to one node. Return the results in its response by position, and the error of the other items."""
     results: dict[int, Record | HengeError] = {}
-    request_error = call.node_error("unreachable", "the response was truncated")
     try:
         with call.attempt("POST", path, {"Content-Type": "application/x-ndjson"}, b"\n".join(lines)) as response:
             for record in call.records(response):
@@ -87,5 +116,5 @@ def attempt_part(call: Call, path: str, lines: Sequence[bytes]) -> list[Record |
                 elif "n" in record:
                     results[record["n"]] = record
     except HengeError as error:
-        request_error = error
-    return [results.get(n, request_error) for n in range(len(lines))]
+        return results, error
+    return results, call.node_error("unreachable", "the response was truncated")
