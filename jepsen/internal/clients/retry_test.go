@@ -34,7 +34,7 @@ func TestRetries(t *testing.T) {
 		d := startDriver(t, language, proxiedConfig(proxies))
 		t.Run("SilentNode", func(t *testing.T) { testSilentNode(t, d, proxies) }) // while the client avoids neither URL
 		t.Run("LostResponse", func(t *testing.T) { testLostResponse(t, d, proxies) })
-		t.Run("RepeatedCall", func(t *testing.T) { testRepeatedCall(t, d, proxies) })
+		t.Run("RepeatedCall", func(t *testing.T) { testRepeatedCall(t, d, startDriver(t, language, proxiedConfig(proxies)), proxies) })
 		t.Run("RejectedRetry", func(t *testing.T) { testRejectedRetry(t, d, proxies) })
 		t.Run("LateAttempt", func(t *testing.T) { testLateAttempt(t, d, proxies) })
 		t.Run("TruncatedStreams", func(t *testing.T) { testTruncatedStreams(t, d, proxies) })
@@ -115,11 +115,12 @@ func testLostResponse(t *testing.T, d driver, proxies []*proxy) {
 	}
 }
 
-// Calls with the caller's idempotency key are one write, and the node learns the age of the repeat.
-func testRepeatedCall(t *testing.T, d driver, proxies []*proxy) {
+// Calls with the caller's idempotency key are one write, also from another client, and the node learns the age of the
+// repeat.
+func testRepeatedCall(t *testing.T, d, other driver, proxies []*proxy) {
 	patch := newCommand("patch", model.DocumentBucket, t.Name(), `{"inc":{"count":1}}`)
-	d.ok(t, patch.with(writeOptions{IdempotencyKey: "order-17"}))
-	d.ok(t, patch)
+	other.ok(t, patch.with(writeOptions{IdempotencyKey: "order-17"}))
+	other.ok(t, patch)
 
 	var ageMillis atomic.Int64
 	intercept(t, proxies, func(r *http.Request, node http.RoundTripper) (*http.Response, error) {
@@ -133,6 +134,32 @@ func testRepeatedCall(t *testing.T, d driver, proxies []*proxy) {
 	if ageMillis.Load() < 20_000 {
 		t.Errorf("the repeat had an age of %d ms, want at least 20 s", ageMillis.Load())
 	}
+}
+
+// The repeat of an acknowledged write returns its receipt and undoes nothing, although the key has forgotten the write.
+// With another value, the same idempotency key is a new write.
+func TestRetries_RepeatAfterAcknowledgement(t *testing.T) {
+	c, _ := startCluster(t, cluster.Options{Nodes: 1})
+	forEachScript(t, func(t *testing.T, language string) {
+		d := startDriver(t, language, config{URLs: []string{c.Nodes()[0].URL}})
+		once := writeOptions{IdempotencyKey: "message-1"}
+		put := func(value string) command { return newCommand("put", model.LWWBucket, t.Name(), value) }
+
+		for _, write := range []command{put("old"), newCommand("delete", model.LWWBucket, t.Name(), "")} {
+			first := d.ok(t, write.with(once))
+			for range forgettingWrites {
+				d.ok(t, put("new"))
+			}
+
+			if repeat := d.ok(t, write.with(once)); repeat.ETag != first.ETag {
+				t.Errorf("the repeated %s returned the ETag %q, want %q", write.Op, repeat.ETag, first.ETag)
+			}
+			d.get(model.LWWBucket, t.Name()).wantValues(t, "new")
+		}
+
+		d.ok(t, put("odd").with(once))
+		d.get(model.LWWBucket, t.Name()).wantValues(t, "odd")
+	})
 }
 
 // A node that has forgotten the first attempt rejects the retry. That must not make an update apply its change again.

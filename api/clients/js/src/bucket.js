@@ -377,14 +377,18 @@ export class Bucket {
     wire.checkKey(key)
     const escaped = wire.percentEncode(key)
     const headers = { ...wire.encodeHeaders(rest, idempotencyKey), 'Henge-Key': escaped }
-    const call = new Call(this.#client, `${method} "${key}" in bucket ${this.name}`, {
-      window: WRITE_WINDOW,
-      signal,
-      idempotencyKey,
-      retryAge: retryAge == null ? undefined : wire.toMilliseconds('retryAge', retryAge),
-    })
-    const { response } = await call.send(this.#path(`keys/${escaped}`, { w, strict }), { method, headers, body })
-    return wire.decodeVersion(response.headers)
+    const name = `${method} "${key}" in bucket ${this.name}`
+    const age = retryAge == null ? undefined : wire.toMilliseconds('retryAge', retryAge)
+
+    // An acknowledgement holds only for its quorum, and the value of a renewal is its TTL.
+    const history = this.#client.histories.join(`${method} ${this.name}/${escaped}`, idempotencyKey, body)
+    const variant = [w, strict, body ? '' : rest.ttl].join()
+    if (!history.receipts[variant]) {
+      const call = new Call(this.#client, name, { window: WRITE_WINDOW, signal, history, retryAge: age })
+      const { response } = await call.send(this.#path(`keys/${escaped}`, { w, strict }), { method, headers, body })
+      history.receipts[variant] = wire.decodeVersion(response.headers)
+    }
+    return { ...history.receipts[variant] }
   }
 
   /**

@@ -2,6 +2,7 @@
 
 import { HengeError } from './errors.js'
 import { Exchange, parseRecord } from './exchange.js'
+import { WriteHistory } from './history.js'
 import { IS_BROWSER, UNIT_BYTES } from './send_queue.js'
 import { sleepUntil } from './signals.js'
 
@@ -45,7 +46,7 @@ const EXPIRED_STATUS = IS_BROWSER ? { 'Expired-Status': '409' } : {}
  * @property {number} [window]
  * @property {boolean} [isStream]
  * @property {AbortSignal} [signal] Ends the call with the signal's reason, unless a write may have been stored.
- * @property {string} [idempotencyKey] Links the call to earlier ones with the same name and key.
+ * @property {WriteHistory} [history] Links the call to earlier ones with the same idempotency key.
  * @property {number} [retryAge] The time since an earlier call that this client does not know.
  * @property {number} [timeout] Replaces the client's timeout.
  * @property {number} [wait] How long the node may hold the request on purpose.
@@ -88,7 +89,7 @@ export class Call {
    * @param {string} name
    * @param {CallOptions} [options]
    */
-  constructor(client, name, { window = 0, isStream = false, signal, idempotencyKey, retryAge, timeout, wait = 0 } = {}) {
+  constructor(client, name, { window = 0, isStream = false, signal, history, retryAge, timeout, wait = 0 } = {}) {
     if (signal != null && typeof signal.throwIfAborted !== 'function') throw new TypeError('signal is not an AbortSignal')
 
     this.#client = client
@@ -103,7 +104,7 @@ export class Call {
     this.#signals = signal ? [signal, client.closed] : [client.closed]
     this.resetRetries()
 
-    this.#history = client.histories.join(name, idempotencyKey)
+    this.#history = history ?? new WriteHistory()
     this.#mayBeStored = this.#history.calls > 1 || retryAge != null
     if (retryAge != null) this.#history.start = Math.min(this.#history.start, performance.now() - retryAge)
   }

@@ -1,6 +1,8 @@
 // What a retry must know about the earlier attempts of its write. Times are in milliseconds.
 
-// About 3 MB. A caller that retries after more writes than this must state the age of the retry.
+/** @import { Receipt } from './types.js' */
+
+// About 8 MB. A caller that retries after more writes than this must state the age of the retry.
 const MAX_HISTORIES = 10_000
 
 /** The attempts of one write, which may span several calls. */
@@ -9,6 +11,11 @@ export class WriteHistory {
   clusterStart = Infinity // the same in cluster time
   liveUntil = 0 // from when no attempt can be applied
   calls = 0 // those that are running or may have stored the write
+  /**
+   * A key remembers only its last eight writes, so a node could apply the repeat of an acknowledged one again.
+   * @type {Record<string, Receipt>} By the options that an acknowledgement depends on.
+   */
+  receipts = {}
 
   /**
    * Returns the time since the first attempt. The monotonic clock alone would omit a suspend of the machine.
@@ -31,14 +38,15 @@ export class WriteHistories {
   #histories = new Map()
 
   /**
-   * Returns the history of a write, and counts another call in it.
+   * Returns the history of a write, and counts another call in it. As on a node, another body is another write.
    * @param {string} name
    * @param {string} [idempotencyKey]
+   * @param {Uint8Array} [body]
    */
-  join(name, idempotencyKey) {
+  join(name, idempotencyKey, body = new Uint8Array()) {
     if (!idempotencyKey) return new WriteHistory()
 
-    const id = `${idempotencyKey}\n${name}`
+    const id = `${idempotencyKey}\n${checksum(body)}\n${name}`
     let history = this.#histories.get(id)
     if (!history?.calls) history = new WriteHistory()
     history.calls++
@@ -52,4 +60,18 @@ export class WriteHistories {
     }
     return history
   }
+}
+
+/**
+ * Returns the length and a 64-bit hash of a body. Pages that are served over plain HTTP lack crypto.subtle.
+ * @param {Uint8Array} body
+ */
+function checksum(body) {
+  let low = 1
+  let high = 1
+  for (let i = 0; i < body.length; i++) {
+    low = Math.imul(low ^ (low >>> 15) ^ body[i], 0x9e3779b1)
+    high = Math.imul(high ^ (high >>> 13) ^ low, 0x85ebca6b)
+  }
+  return `${body.length} ${low} ${high}`
 }

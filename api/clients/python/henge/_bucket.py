@@ -296,9 +296,17 @@ class Bucket:
         escaped = quote(wire.encode_key(key), safe="")
         headers = {**wire.encode_headers(options, idempotency_key), "Henge-Key": escaped}
         name = f"{method} {key!r} in bucket {self.name}"
-        call = Call(self._client, name, window=WRITE_WINDOW, idempotency_key=idempotency_key, retry_age=retry_age)
+
+        # An acknowledgement holds only for its quorum, and the value of a renewal is its TTL.
+        history = self._client._histories.join(name, idempotency_key, body)
+        variant = (*self._write_params.values(), None if body else options.get("ttl"))
+        if receipt := history.receipts.get(variant):
+            return receipt
+
+        call = Call(self._client, name, window=WRITE_WINDOW, history=history, retry_age=retry_age)
         response, _ = call.send(method, self._path(f"keys/{escaped}", self._write_params), headers, body)
-        return Receipt(**wire.decode_version(response.headers))
+        history.receipts[variant] = Receipt(**wire.decode_version(response.headers))
+        return history.receipts[variant]
 
     def _path(self, route: str, params: Mapping[str, Any]) -> str:
         query = {

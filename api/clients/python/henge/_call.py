@@ -13,6 +13,7 @@ from urllib3 import BaseHTTPResponse
 from ._client import Client, Node
 from ._errors import HengeError
 from ._exchange import Exchange, parse_record, read_body, read_records
+from ._history import WriteHistory
 from ._send_queue import UNIT_BYTES, AttemptKind, Slot, Waiter
 from ._wire import Record
 
@@ -52,8 +53,8 @@ class Call:
 
     Attempts are sequential: the caller runs `attempt`, and passes any HengeError to `prepare_retry`.
 
-    `idempotency_key` links the call to earlier ones with the same name and key, and `retry_age` to one that this client
-    does not know. `wait` is how long the node may hold the request on purpose.
+    `history` links the call to earlier ones with the same idempotency key, and `retry_age` to one that this client does
+    not know. `wait` is how long the node may hold the request on purpose.
     """
 
     def __init__(
@@ -63,7 +64,7 @@ class Call:
         *,
         window: float = 0,
         is_stream: bool = False,
-        idempotency_key: str | None = None,
+        history: WriteHistory | None = None,
         retry_age: float | None = None,
         timeout: float | None = None,
         wait: float = 0,
@@ -85,7 +86,7 @@ class Call:
         self._exchange: Exchange | None = None  # unset if the attempt has not left the queue
         self._attempt_expiry = 0.0  # when it can no longer be applied; 0 if it had no deadline
 
-        self._history = client._histories.join(name, idempotency_key)
+        self._history = history or WriteHistory()
         self._may_be_stored = self._history.calls > 1 or retry_age is not None
         if retry_age is not None:
             self._history.start = min(self._history.start, monotonic() - retry_age)

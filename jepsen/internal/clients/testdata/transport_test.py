@@ -16,7 +16,7 @@ from unittest import mock
 from urllib3.util.connection import create_connection
 
 from henge import Bucket, Client, HengeError
-from henge._call import WRITE_WINDOW, Call
+from henge._call import WRITE_WINDOW
 
 URL, CA, TOKEN = (os.environ[f"HENGE_{name}"] for name in ("URL", "CA", "TOKEN"))
 
@@ -78,13 +78,13 @@ class TransportTest(unittest.TestCase):
 
     def test_repeated_idempotency_key_is_a_retry(self) -> None:
         node = self.start_fake_node()
-        client = Client(node.url)
+        carts = Bucket(node.url, "carts")
 
         def put(node_outcome: str, **options: Any) -> tuple[str, int]:
             """Return the outcome of a rejected put, and its Retry-Age or -1."""
             node.problem = b'{"outcome":"%s"}' % node_outcome.encode()
             with self.assertRaises(HengeError) as caught:
-                Call(client, "put", window=WRITE_WINDOW, **options).send("PUT", "/v1/buckets/b/keys/k", {})
+                carts.put("key", 1, **options)
             return caught.exception.outcome, int(node.requests[-1].get("Retry-Age", -1))
 
         self.assertEqual(put("none", idempotency_key="a"), ("none", -1))
