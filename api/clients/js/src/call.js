@@ -50,6 +50,7 @@ const EXPIRED_STATUS = IS_BROWSER ? { 'Expired-Status': '409' } : {}
  * @property {number} [retryAge] The time since an earlier call that this client does not know.
  * @property {number} [timeout] Replaces the client's timeout.
  * @property {number} [wait] How long the node may hold the request on purpose.
+ * @property {number} [grace] How long an attempt in flight may outlast the signal or Client.close.
  */
 
 /**
@@ -63,6 +64,7 @@ export class Call {
   #isStream
   #timeout
   #wait
+  #grace
   #signal
   #closed
   #signals
@@ -89,7 +91,8 @@ export class Call {
    * @param {string} name
    * @param {CallOptions} [options]
    */
-  constructor(client, name, { window = 0, isStream = false, signal, history, retryAge, timeout, wait = 0 } = {}) {
+  constructor(client, name, options = {}) {
+    const { window = 0, isStream = false, signal, history, retryAge, timeout, wait = 0, grace = 0 } = options
     if (signal != null && typeof signal.throwIfAborted !== 'function') throw new TypeError('signal is not an AbortSignal')
 
     this.#client = client
@@ -99,6 +102,7 @@ export class Call {
     this.#node = client.nodes[0]
     this.#timeout = (timeout ?? client.timeout) + wait
     this.#wait = wait
+    this.#grace = grace
     this.#signal = signal
     this.#closed = client.closed
     this.#signals = signal ? [signal, client.closed] : [client.closed]
@@ -339,7 +343,10 @@ export class Call {
   /** @param {number} allowance How much longer than usual the response may take to begin. */
   #startExchange(allowance) {
     const dueAt = performance.now() + allowance
-    this.#exchange = new Exchange(this.#client, this.#node, this.#signals, since => {
+    this.#exchange = new Exchange(this.#client, this.#node, this.#grace ? [] : this.#signals, since => {
+      const isEnding = this.#grace && this.#signals.some(signal => signal.aborted)
+      if (isEnding) this.#end = Math.min(this.#end, performance.now() + this.#grace)
+
       // A busy node gets time to reach its own timeout. It gets no more, because the URL may be that of a load balancer.
       const timeout = this.#isNodeBusy() ? 2 * this.#responseTimeout : this.#responseTimeout
       const limit = Math.max(Math.max(since, dueAt) + timeout, this.#attemptExpiry)

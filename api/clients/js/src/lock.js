@@ -16,6 +16,13 @@ const RENEWAL_FRACTION = 1 / 3
 const RETRY_FRACTION = 1 / 20
 const INITIAL_POLL_DELAY = 20
 const MAX_POLL_DELAY = 500
+// A contender that gives up waits this long for a request that may leave a claim.
+const WITHDRAWAL_TIMEOUT = 2000
+
+// A static import would keep the package from loading in a browser. Node.js has getBuiltinModule since 20.16.
+const asyncHooks = Reflect.get(globalThis, 'process')?.getBuiltinModule?.('node:async_hooks')
+/** Holds the contenders whose work has started the running code. */
+const enclosingLocks = asyncHooks && new asyncHooks.AsyncLocalStorage()
 
 const readClocks = () => ({ monotonic: performance.now(), wall: Date.now() })
 
@@ -29,7 +36,8 @@ export class Contender {
   #wait
   #signal
   #holder
-  #token = 0
+  #token = 0 // of the latest grant
+  #mayHaveClaim = false // the latest request may have left a claim, although it returned no token
   #started = readClocks() // before the last successful request
   #lease = new AbortController()
 
@@ -57,7 +65,14 @@ export class Contender {
    */
   async hold(work) {
     if (typeof work !== 'function') throw new TypeError('lock takes a name, a function, and then the options')
-    await this.#acquire()
+    /** @type {Contender[]} */
+    const enclosing = (enclosingLocks?.getStore() ?? []).filter((/** @type {Contender} */ outer) => outer.#isHeld())
+    try {
+      await this.#acquire(enclosing)
+    } catch (error) {
+      await this.#withdraw()
+      throw error
+    }
 
     const background = Promise.all([this.#keepAlive(), this.#watchExpiry()])
     const isHeld = () => this.#isHeld()
@@ -66,7 +81,8 @@ export class Contender {
       if (!isHeld()) throw signal.reason
     }
     try {
-      const result = await work({ token: this.#token, signal, check, get held() { return isHeld() } })
+      const lease = { token: this.#token, signal, check, get held() { return isHeld() } }
+      const result = await (enclosingLocks ? enclosingLocks.run([...enclosing, this], work, lease) : work(lease))
       check()
       return result
     } finally {
@@ -77,15 +93,18 @@ export class Contender {
     }
   }
 
-  async #acquire() {
-    const end = performance.now() + this.#wait
+  /** @param {Contender[]} enclosing */
+  async #acquire(enclosing) {
+    const began = performance.now()
+    const end = began + this.#wait
     const { closed } = this.#client
     let hasResponded = false
     for (let delay = INITIAL_POLL_DELAY; ; delay = Math.min(2 * delay, MAX_POLL_DELAY)) {
       try {
-        return await this.#tryAcquire()
+        return await this.#tryAcquire(closed)
       } catch (error) {
         if (!(error instanceof HengeError)) throw error
+        if (enclosing.some(outer => outer.#holder === error.problem.holder)) this.#checkDeadlock(error, began)
 
         // If no node has ever responded, the URLs are probably wrong, and waiting would hide that.
         hasResponded ||= 'status' in error.problem
@@ -95,20 +114,70 @@ export class Contender {
 
       const retryAt = Math.min(performance.now() + delay * (1 + Math.random()) / 2, end)
       await sleepUntil(retryAt, this.#signal ? [closed, this.#signal] : [closed])
-      if (closed.aborted) throw new HengeError({ code: 'closed', detail: `${this.#name}: the client was closed` })
     }
   }
 
-  async #tryAcquire() {
+  /** @param {AbortSignal} closed */
+  async #tryAcquire(closed) {
     // A failover can use up most of a short lease. The second request goes straight to a node that responds.
     for (let attempt = 0; attempt < 2; attempt++) {
+      // An abandoned request could store its claim after our withdrawal, so an abort lets it finish.
+      const call = new Call(this.#client, this.#name, { signal: this.#signal, grace: WITHDRAWAL_TIMEOUT })
+      this.#throwIfEnded(closed)
       this.#started = readClocks()
-      this.#token = await this.#claim('POST', {}, { signal: this.#signal })
+      await this.#requestGrant(call)
+      this.#throwIfEnded(closed)
       if (this.#timeLeft() > 0) return
     }
 
     const detail = `${this.#name}: the lease expired before the grant arrived; use a longer TTL`
     throw new HengeError({ code: 'timeout', detail, retryable: true })
+  }
+
+  /** @param {Call} call */
+  async #requestGrant(call) {
+    try {
+      this.#token = await this.#claim(call, 'POST', {})
+      this.#mayHaveClaim = false
+    } catch (error) {
+      const isRejected = error instanceof HengeError && (error.code === 'held' || (!error.retryable && error.problem.status < 500))
+      this.#mayHaveClaim = !isRejected
+      throw error
+    }
+  }
+
+  /** Leaves the lock free after an acquisition that has failed. */
+  async #withdraw() {
+    // Only a granted token may be released, because any other could end the lease of a rival.
+    if (this.#mayHaveClaim) {
+      try {
+        const timeout = Math.min(WITHDRAWAL_TIMEOUT, this.#client.timeout)
+        await this.#requestGrant(new Call(this.#client, this.#name, { timeout }))
+      } catch (/** @type {any} */ error) {
+        if (this.#mayHaveClaim) warn(`cannot withdraw from ${error.message}; it may stay held for one TTL`)
+      }
+    }
+    if (this.#token) await this.#release()
+  }
+
+  /**
+   * Limits an endless wait that the holder's own work has started. It does not fail at once, because work that does not
+   * await the call will release the lock, and we cannot tell the two apart.
+   * @param {HengeError} error
+   * @param {number} began
+   */
+  #checkDeadlock(error, began) {
+    if (this.#wait < Infinity || this.#signal) return
+
+    const detail = `${this.#name}: probable deadlock, because it is requested by its holder; locks are not reentrant`
+    warn(`${detail}; if the holder does not await this call, pass the option wait`)
+    if (performance.now() - began >= this.#ttl) throw new HengeError({ ...error.problem, detail, retryable: false })
+  }
+
+  /** @param {AbortSignal} closed */
+  #throwIfEnded(closed) {
+    this.#signal?.throwIfAborted()
+    if (closed.aborted) throw new HengeError({ code: 'closed', detail: `${this.#name}: the client was closed` })
   }
 
   async #keepAlive() {
@@ -119,7 +188,7 @@ export class Contender {
 
       const started = readClocks()
       try {
-        await this.#claim('PUT', { token: this.#token }, { timeout: this.#timeLeft() })
+        await this.#claim(new Call(this.#client, this.#name, { timeout: this.#timeLeft() }), 'PUT', { token: this.#token })
         if (this.#isHeld()) this.#started = started // a lease that has expired stays lost
       } catch (/** @type {any} */ error) {
         if (error.code === 'lost') this.#end('another holder has taken it, or its key was deleted')
@@ -152,15 +221,14 @@ export class Contender {
 
   /**
    * Acquires or renews the lock, and returns its token.
+   * @param {Call} call
    * @param {string} method
    * @param {{token?: number}} fields
-   * @param {{signal?: AbortSignal, timeout?: number}} options
    * @returns {Promise<number>}
    */
-  async #claim(method, fields, options) {
+  async #claim(call, method, fields) {
     const claim = { ...fields, holder: this.#holder, ttl: wire.encodeDuration(this.#ttl) }
     const headers = { 'Henge-Key': this.#key, 'Content-Type': 'application/json' }
-    const call = new Call(this.#client, this.#name, options)
     const { body } = await call.send(this.#path, { method, headers, body: wire.encodeText(JSON.stringify(claim)) })
     return call.parse(wire.decodeText(body)).token
   }

@@ -3,6 +3,7 @@
 import math
 import random
 import re
+import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -54,7 +55,8 @@ class Call:
     Attempts are sequential: the caller runs `attempt`, and passes any HengeError to `prepare_retry`.
 
     `history` links the call to earlier ones with the same idempotency key, and `retry_age` to one that this client does
-    not know. `wait` is how long the node may hold the request on purpose.
+    not know. `wait` is how long the node may hold the request on purpose. `closed` replaces the client's signal to end
+    the call, and `grace` is how long an attempt in flight may outlast that signal.
     """
 
     def __init__(
@@ -68,10 +70,13 @@ class Call:
         retry_age: float | None = None,
         timeout: float | None = None,
         wait: float = 0,
+        closed: threading.Event | None = None,
+        grace: float = 0,
     ) -> None:
         self._timeout = (client._timeout if timeout is None else timeout) + wait
         self._wait = wait
-        self._closed = client._closed
+        self._closed = closed or client._closed
+        self._grace = grace
         self._client = client
         self._name = name
         self._window = window
@@ -287,7 +292,9 @@ class Call:
     def _wait_limit(self, due_at: float, since: float) -> float:
         """Return when to give up a read or write. Silence counts from the last progress, but not before `due_at`."""
         if self.is_closed:
-            return -math.inf
+            self._end = min(self._end, monotonic() + self._grace)
+            if not self._grace:
+                return -math.inf
 
         # A busy node gets time to reach its own timeout. It gets no more, because the URL may be a load balancer's.
         timeout = 2 * self._response_timeout if self._is_node_busy() else self._response_timeout

@@ -1,13 +1,17 @@
 """Locks with leases and fencing tokens, as specified in docs/locks.md. Times are in seconds."""
 
+import asyncio
 import json
 import math
+import os
 import random
 import socket
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from time import monotonic, time
+from typing import NamedTuple
 from urllib.parse import quote, urlencode
 from uuid import uuid4
 
@@ -24,6 +28,37 @@ RENEWAL_FRACTION = 1 / 3
 RETRY_FRACTION = 1 / 20
 INITIAL_POLL_DELAY = 0.02
 MAX_POLL_DELAY = 0.5
+# A contender that gives up waits this long for a request that may leave a claim.
+WITHDRAWAL_TIMEOUT = 2.0
+
+CONTEXT_ID: ContextVar[object] = ContextVar("henge_context_id")
+
+
+class Owner(NamedTuple):
+    """The code that holds a lock or waits for it."""
+
+    pid: int
+    thread: threading.Thread
+    context: object  # a web framework can enter a block on a pooled thread, and reuse that thread before the block ends
+    is_blocking_loop: bool = False
+
+    @classmethod
+    def current(cls) -> "Owner":
+        CONTEXT_ID.set(CONTEXT_ID.get(object()))
+        owner = cls(os.getpid(), threading.current_thread(), CONTEXT_ID.get())
+        with suppress(RuntimeError):  # the thread runs no event loop
+            asyncio.get_running_loop()
+            return owner._replace(is_blocking_loop=True)
+        return owner
+
+    def blocks(self, holder: "Owner") -> bool:
+        """Whether the holder cannot release its lock while this owner waits."""
+        is_same_thread = (self.pid, self.thread) == (holder.pid, holder.thread)
+        return is_same_thread and (self.is_blocking_loop or self.context is holder.context)
+
+
+# The owners of the locks that this process holds through any client, by the holder's name.
+OWNERS: dict[str, Owner] = {}
 
 
 class Lease:
@@ -81,22 +116,33 @@ class Contender:
         self._path = f"/v1/buckets/{bucket}/locks/{self._key}"
         self._ttl = ttl
         self._holder = f"{holder or socket.gethostname()}.{uuid4().hex[:16]}"
+        self._may_have_claim = False  # the latest request may have left a claim, although it returned no token
+        self._token = 0  # of the latest grant
 
     @contextmanager
-    def hold(self, wait: float) -> Iterator[Lease]:
-        lease = self._acquire(wait)
+    def hold(self, wait: float, owner: Owner | None = None) -> Iterator[Lease]:
+        owner = owner or Owner.current()
+        try:
+            lease = self._acquire(wait, owner)
+            OWNERS[self._holder] = owner
+        except BaseException as error:  # such as KeyboardInterrupt
+            self._withdraw(error)
+            raise
+
         renewer = threading.Thread(target=self._keep_alive, args=[lease], name=self._name, daemon=True)
         try:
             renewer.start()
             yield lease
             lease.check()
         finally:
-            if lease.held:
+            del OWNERS[self._holder]
+            if lease.held and owner.pid == os.getpid():  # a forked child leaves the block too
                 lease._end("it has been released")
-                renewer.join()  # a renewal that arrived after the release could block the next holder
-                self._release(lease)
+                if renewer.is_alive():
+                    renewer.join()  # a renewal that arrived after the release could block the next holder
+                self._release()
 
-    def _acquire(self, wait: float) -> Lease:
+    def _acquire(self, wait: float, owner: Owner) -> Lease:
         end = monotonic() + wait
         delay = INITIAL_POLL_DELAY
         has_responded = False
@@ -104,34 +150,73 @@ class Contender:
             try:
                 return self._try_acquire()
             except HengeError as error:
+                if wait == math.inf:
+                    self._check_deadlock(error, owner)
+
                 # If no node has ever responded, the URLs are probably wrong, and waiting would hide that.
                 has_responded = has_responded or "status" in error.problem
                 is_transient = error.code == "held" or (error.retryable and has_responded)
                 if not is_transient or monotonic() >= end:
                     raise
 
-            if self._closed.wait(min(random.uniform(0.5, 1) * delay, end - monotonic())):
-                raise HengeError({"code": "closed", "detail": f"{self._name}: the client was closed"})
+            self._closed.wait(min(random.uniform(0.5, 1) * delay, end - monotonic()))
             delay = min(2 * delay, MAX_POLL_DELAY)
 
     def _try_acquire(self) -> Lease:
         # A failover can use up most of a short lease. The second request goes straight to a node that responds.
         for _ in range(2):
+            self._raise_if_closed()
             started = (monotonic(), time())
-            token = self._claim("POST", {})
-            lease = Lease(self._name, token, LEASE_FRACTION * self._ttl, started)
+
+            # An abandoned request could store its claim after our withdrawal, so a close lets it finish.
+            self._request_grant(Call(self._client, self._name, closed=self._closed, grace=WITHDRAWAL_TIMEOUT))
+            self._raise_if_closed()
+            lease = Lease(self._name, self._token, LEASE_FRACTION * self._ttl, started)
             if lease.held:
                 return lease
 
         detail = f"{self._name}: the lease expired before the grant arrived; use a longer TTL"
         raise HengeError({"code": "timeout", "detail": detail, "retryable": True})
 
+    def _request_grant(self, call: Call) -> None:
+        self._may_have_claim = True
+        try:
+            self._token = self._claim(call, "POST", {})
+        except HengeError as error:
+            is_rejected = not error.retryable and error.problem.get("status", 500) < 500
+            self._may_have_claim = not (is_rejected or error.code == "held")
+            raise
+        self._may_have_claim = False
+
+    def _withdraw(self, error: BaseException) -> None:
+        """Leave the lock free after an acquisition that has ended with `error`."""
+        # Only a granted token may be released, because any other could end the lease of a rival.
+        if self._may_have_claim:
+            try:
+                self._request_grant(self._holder_call(min(WITHDRAWAL_TIMEOUT, self._client._timeout)))
+            except HengeError as cause:
+                if self._may_have_claim:
+                    error.add_note(f"the lock may stay held for one TTL: {cause}")
+        if self._token:
+            self._release()
+
+    def _check_deadlock(self, error: HengeError, owner: Owner) -> None:
+        holder = OWNERS.get(error.problem.get("holder", ""))
+        if holder and owner.blocks(holder):
+            remedy = "use henge.aio in a coroutine" if owner.is_blocking_loop else "locks are not reentrant"
+            detail = f"{self._name}: deadlock, because the waiting thread or task holds this lock; {remedy}"
+            raise HengeError({**error.problem, "detail": detail, "retryable": False}) from None
+
+    def _raise_if_closed(self) -> None:
+        if self._closed.is_set():
+            raise HengeError({"code": "closed", "detail": f"{self._name}: the client was closed"})
+
     def _keep_alive(self, lease: Lease) -> None:
         delay = RENEWAL_FRACTION * self._ttl - lease._age()
         while not lease.wait_lost(delay):
             started = (monotonic(), time())
             try:
-                self._claim("PUT", {"token": lease.token}, timeout=lease._duration - lease._age())
+                self._claim(self._holder_call(lease._duration - lease._age()), "PUT", {"token": lease.token})
             except HengeError as error:
                 if error.code == "lost":
                     lease._end("another holder has taken it, or its key was deleted")
@@ -142,19 +227,22 @@ class Contender:
                 lease._started = started
             delay = RENEWAL_FRACTION * self._ttl - lease._age()
 
-    def _claim(self, method: str, fields: wire.Record, timeout: float | None = None) -> int:
+    def _holder_call(self, timeout: float | None = None) -> Call:
+        """Return a call that is unaffected by whatever has ended the wait."""
+        return Call(self._client, self._name, timeout=timeout, closed=self._client._closed)
+
+    def _claim(self, call: Call, method: str, fields: wire.Record) -> int:
         """Acquire or renew the lock, and return its token."""
         claim = {**fields, "holder": self._holder, "ttl": wire.encode_duration(self._ttl)}
         headers = {"Henge-Key": self._key, "Content-Type": "application/json"}
-        call = Call(self._client, self._name, timeout=timeout)
         _, body = call.send(method, self._path, headers, json.dumps(claim).encode())
         return int(call.parse(body)["token"])
 
-    def _release(self, lease: Lease) -> None:
+    def _release(self) -> None:
         """Release the lock. A failure only warns, because the caller's work is complete and must not be repeated."""
-        query = urlencode({"holder": self._holder, "token": lease.token})
+        query = urlencode({"holder": self._holder, "token": self._token})
         try:
-            Call(self._client, self._name).send("DELETE", f"{self._path}?{query}", {"Henge-Key": self._key})
+            self._holder_call().send("DELETE", f"{self._path}?{query}", {"Henge-Key": self._key})
         except HengeError as error:
             if error.code != "lost":  # the retry of a release may find the next holder
                 warn(f"cannot release {error}; it becomes free within its TTL")

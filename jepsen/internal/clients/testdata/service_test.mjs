@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import process from 'node:process'
 import test from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Bucket, Client } from 'henge-client'
 
 const url = process.argv[2]
@@ -53,6 +54,33 @@ test('a signal or close ends the wait for a lock', ({ name }) => locks.lock(name
   client.close()
   await assert.rejects(waiter, { code: 'closed' })
 }, { ttl: '1h' }))
+
+test('an abandoned acquisition leaves the lock free', async ({ name }) => {
+  for (const isResponseLost of [false, true]) {
+    const controller = new AbortController()
+    const abortAfterGrant = async (to, init) => {
+      const response = await fetch(to, init)
+      if (controller.signal.aborted) return response
+      controller.abort()
+      return isResponseLost ? Promise.reject(new Error('cut')) : response
+    }
+
+    const waiter = new Bucket(url, 'locks', { fetch: abortAfterGrant })
+    await assert.rejects(waiter.lock(name, assert.fail, { ttl: '1h', signal: controller.signal }), { name: 'AbortError' })
+    assert.equal(await locks.lock(name, lease => lease.held, { wait: 0 }), true)
+  }
+})
+
+test('a nested lock fails, unless its holder does not await it', { timeout: 60_000 }, async ({ name }) => {
+  await assert.rejects(locks.lock(name, () => locks.lock(name, assert.fail, { ttl: 1000 })), /deadlock/)
+
+  const { later } = await locks.lock(name, async () => {
+    const waiter = locks.lock(name, lease => lease.held)
+    await sleep(100)
+    return { later: waiter }
+  })
+  assert.equal(await later, true)
+})
 
 test('a lock does not wait after a mistake', async ({ name }) => {
   await assert.rejects(locks.lock(name, { ttl: '1m' }, assert.fail), TypeError)

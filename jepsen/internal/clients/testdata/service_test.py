@@ -1,14 +1,21 @@
 """Buckets, locks and feeds of the Python client. The argument is the URL of a node."""
 
+import asyncio
+import contextvars
+import os
 import socket
 import sys
 import time
 import unittest
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from datetime import timedelta
+from typing import Any
 from unittest.mock import patch
 
 from henge import Bucket, Client, HengeError
+from henge._connection import Connection
 
 URL = sys.argv.pop()
 HANG_TIMEOUT = 60
@@ -49,6 +56,68 @@ class ServiceTest(unittest.TestCase):
             waiter = self.threads.submit(self.locks.lock(self.id()).__enter__)
             self.client.close()
             self.assertRaisesRegex(HengeError, "code closed", waiter.result, HANG_TIMEOUT)
+
+    def test_abandoned_acquisition_leaves_lock_free(self) -> None:
+        request = Connection.request
+
+        def interrupt() -> None:
+            raise KeyboardInterrupt
+
+        def abandon(give_up: Callable[[], None]) -> None:
+            """Give up once, after a node has granted the lock and before the client has seen that."""
+            pending = [give_up]
+
+            def request_and_give_up(*args: Any) -> Any:
+                response = request(*args)
+                if pending:
+                    pending.pop()()
+                return response
+
+            with patch.object(Connection, "request", request_and_give_up), self.locks.lock(self.id(), ttl="1h"):
+                self.fail("the block has run")
+
+        for give_up, error in [(interrupt, KeyboardInterrupt), (self.client.close, HengeError)]:
+            self.assertRaises(error, abandon, give_up)
+            with self.locks.lock(self.id(), wait=0) as lease:
+                self.assertTrue(lease.held)
+
+    def test_forked_child_leaves_lock_held(self) -> None:
+        with ExitStack() as block:
+            block.enter_context(self.locks.lock(self.id(), ttl="1h"))
+            if (pid := os.fork()) == 0:
+                try:
+                    block.close()
+                finally:
+                    os._exit(0)
+            os.waitpid(pid, 0)
+            self.assertRaisesRegex(HengeError, "code held", self.locks.lock(self.id(), wait=0).__enter__)
+
+    def test_thread_cannot_wait_for_its_own_lock(self) -> None:
+        def nest() -> None:
+            with self.locks.lock(self.id()), Bucket(self.client, "locks").lock(self.id()):
+                pass
+
+        async def handle() -> None:
+            with self.locks.lock(self.id()):
+                await asyncio.sleep(0)
+
+        async def handle_two() -> None:
+            await asyncio.gather(handle(), handle())
+
+        self.assertRaisesRegex(HengeError, "deadlock.*not reentrant", self.threads.submit(nest).result, HANG_TIMEOUT)
+        loop = self.threads.submit(asyncio.run, handle_two())
+        self.assertRaisesRegex(HengeError, "deadlock.*henge.aio", loop.result, HANG_TIMEOUT)
+
+    def test_pooled_thread_waits_for_block_that_it_has_entered(self) -> None:
+        thread = self.enterContext(ThreadPoolExecutor(1))
+        first, second = self.locks.lock(self.id()), self.locks.lock(self.id())
+        thread.submit(contextvars.Context().run, first.__enter__).result(HANG_TIMEOUT)
+        waiter = thread.submit(contextvars.Context().run, second.__enter__)
+        self.assertRaises(TimeoutError, waiter.result, 0.3)
+
+        first.__exit__(None, None, None)
+        self.assertTrue(waiter.result(HANG_TIMEOUT).held)
+        second.__exit__(None, None, None)
 
     def test_lock_does_not_wait_after_a_mistake(self) -> None:
         self.assertRaises(ValueError, self.locks.lock, "name", wait="30")
