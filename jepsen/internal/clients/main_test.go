@@ -48,6 +48,9 @@ var scriptLanguages = map[string]struct {
 	},
 }
 
+// packageLanguages have a package in api/clients, with tests of its own.
+var packageLanguages = []string{"python", "js"}
+
 var allLanguages = []string{"go", "python", "js"}
 
 func forEachLanguage(t *testing.T, test func(t *testing.T, language string)) {

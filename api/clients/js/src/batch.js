@@ -132,7 +132,7 @@ async function attemptPart(call, path, items) {
   const received = new Map()
   let requestError = call.nodeError('unreachable', 'the response was truncated')
   try {
-    const response = await call.attempt(path, { method: 'POST', headers, body })
+    const response = await call.attempt(path, { method: 'POST', headers, body, items: items.length })
     for await (const record of call.records(response)) {
       const { n, problem, context } = record
       if (items[n]) received.set(n, problem ? new HengeError({ ...problem, context }) : record)

@@ -3,12 +3,12 @@
 import { HengeError } from './errors.js'
 import { Exchange, parseRecord } from './exchange.js'
 import { WriteHistory } from './history.js'
-import { IS_BROWSER, UNIT_BYTES } from './send_queue.js'
+import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
 import { sleepUntil } from './signals.js'
 
 /** @import { Client, Node } from './client.js' */
-/** @import { Slot, SlotRequest } from './send_queue.js' */
-/** @typedef {{method?: string, headers?: Record<string, string>, body?: Uint8Array<ArrayBuffer>}} RequestOptions */
+/** @import { Permit, PermitRequest } from './send_queue.js' */
+/** @typedef {{method?: string, headers?: Record<string, string>, body?: Uint8Array<ArrayBuffer>, items?: number}} RequestOptions */
 
 // A healthy node may wait 750 ms for a silent coordinator before it fails over.
 const RESPONSE_TIMEOUT = 900
@@ -18,14 +18,14 @@ const STREAM_TIMEOUT = 3000
 export const WRITE_WINDOW = 150
 export const BATCH_WINDOW = 500
 const MAX_WINDOW = 60_000
-// A call that had to wait for its slot is likely to wait on the node too.
+// A call that had to wait for its permit is likely to wait on the node too.
 const CONGESTED_WINDOW = 300
 // Windows and response timeouts grow with a node's recent latency, by at most this much.
 const MAX_LATENCY_ALLOWANCE = 2000
 // They also allow for the upload, but leave part of the call's time for another node.
 const MAX_UPLOAD_SHARE = 0.75
 const MAX_UPLOAD_TIME = 120_000
-// A call stops waiting for a slot when this much time is left, because a hurried attempt tends to end as unknown.
+// A call stops waiting for a permit when this much time is left, because a hurried attempt tends to end as unknown.
 const MIN_ATTEMPT_TIME = 1000
 const MAX_CLOCK_DRIFT = 0.001
 const CLOCK_PRECISION = 2
@@ -80,8 +80,8 @@ export class Call {
 
   // The state of the latest attempt.
   #node
-  /** @type {Slot | undefined} */
-  #slot
+  /** @type {Permit | undefined} */
+  #permit
   /** @type {Exchange | undefined} Unset if the attempt has not left the queue. */
   #exchange
   #attemptExpiry = 0 // when it can no longer be applied; 0 if it had no deadline
@@ -154,12 +154,12 @@ export class Call {
    * @param {RequestOptions} [request]
    */
   async attempt(path, request = {}) {
-    this.#slot = undefined
+    this.#permit = undefined
     this.#exchange = undefined
     this.#attemptExpiry = 0
     try {
       this.#throwIfEnded('none')
-      await this.#selectNode(path, request.body?.length ?? 0)
+      await this.#selectNode(path, request)
       if (this.#needsProbe()) await this.#probe(path)
 
       const response = await this.#sendRequest(path, request)
@@ -184,7 +184,7 @@ export class Call {
     } catch (error) {
       throw this.#failAttempt(error)
     } finally {
-      this.#releaseSlot()
+      this.#releasePermit()
     }
   }
 
@@ -241,11 +241,11 @@ export class Call {
   }
 
   /**
-   * Selects the node of the next attempt, after waiting for a slot if the route is queued.
+   * Selects the node of the next attempt, after waiting for a permit if the route is queued.
    * @param {string} path
-   * @param {number} size
+   * @param {RequestOptions} request
    */
-  async #selectNode(path, size) {
+  async #selectNode(path, { body, items = 1 }) {
     // An expired attempt shows that its node is healthy, and has fetched that node's time.
     const last = this.#lastError
     /** @param {Node} node */
@@ -257,23 +257,27 @@ export class Call {
     }
 
     // Classes have separate queues, because a node with a stalled disk still completes reads.
-    const isBulk = route === 'batch' || size > UNIT_BYTES
-    const queue = this.#client.sendQueue(`${bucket} ${this.#window ? 'write' : 'read'} ${isBulk ? 'bulk' : 'small'}`)
+    const size = body?.length ?? 0
+    const isBulk = route === 'batch' || size > SLOT_BYTES
+    const name = `${bucket} ${this.#window ? 'write' : 'read'} ${isBulk ? 'bulk' : 'small'}`
+    const queue = this.#client.sendQueue(name, this.#window && isBulk ? UPLOAD_LIMITS : LIMITS)
+
+    const slots = 1 + Math.floor(size / SLOT_BYTES) + Math.floor((items - 1) / 2)
     const kind = attemptKind(last)
     const until = this.#end - Math.min(this.#timeout / 2, MIN_ATTEMPT_TIME)
-    this.#slot = await queue.acquire({ size, kind, until, isPreferred }, this.#signals)
+    this.#permit = await queue.acquire({ size, slots, kind, until, isPreferred }, this.#signals)
     this.#throwIfEnded('none')
-    if (!this.#slot || performance.now() >= this.#end) throw queueError(last)
+    if (!this.#permit || performance.now() >= this.#end) throw queueError(last)
 
-    this.#node = this.#slot.node
+    this.#node = this.#permit.node
     this.#hasUsedBudget ||= kind === 'retry'
   }
 
   /** Reports whether a large body would be sent only to fetch the time, or with a long deadline to a silent node. */
   #needsProbe() {
-    if (!this.#window || !this.#slot || this.#slot.size <= UNIT_BYTES) return false
+    if (!this.#window || !this.#permit || this.#permit.size <= SLOT_BYTES) return false
     const clock = this.#node.readClock()
-    return !clock || (clock.age > RESPONSE_TIMEOUT && this.#slot.size / this.#node.uploadRate > RESPONSE_TIMEOUT)
+    return !clock || (clock.age > RESPONSE_TIMEOUT && this.#permit.size / this.#node.uploadRate > RESPONSE_TIMEOUT)
   }
 
   /**
@@ -299,15 +303,15 @@ export class Call {
    */
   async #sendRequest(path, { method, headers, body }) {
     const sentAt = performance.now()
-    const bytes = body && this.#slot ? this.#slot.queue.sharedBytes(this.#slot) : 0
+    const bytes = body && this.#permit ? this.#permit.queue.sharedBytes(this.#permit) : 0
     const uploadTime = Math.min(bytes / this.#node.uploadRate, MAX_UPLOAD_TIME)
-    const latency = Math.min(2 * (this.#slot?.window.latency ?? 0), MAX_LATENCY_ALLOWANCE)
+    const latency = Math.min(2 * (this.#permit?.window.latency ?? 0), MAX_LATENCY_ALLOWANCE)
     const allowance = Math.min(uploadTime + latency, MAX_UPLOAD_SHARE * (this.#end - sentAt))
     headers = { ...headers, ...this.#writeHeaders(allowance) }
 
     // With the mode no-store, Chromium would repeat the preflight for every request. The header bypasses only the
     // cache of responses.
-    const cache = IS_BROWSER && this.#slot ? undefined : 'no-store'
+    const cache = IS_BROWSER && this.#permit ? undefined : 'no-store'
     if (!cache) headers['Cache-Control'] = 'no-cache, no-store'
 
     const response = await this.#startExchange(allowance + this.#wait).send(path, { method, headers, body, cache })
@@ -327,7 +331,7 @@ export class Call {
     const clock = this.#node.readClock()
     if (clock) {
       const now = performance.now()
-      const base = Math.max(this.#window, this.#slot?.hasWaited ? CONGESTED_WINDOW : 0)
+      const base = Math.max(this.#window, this.#permit?.hasWaited ? CONGESTED_WINDOW : 0)
       const window = Math.min(base + Math.max(allowance, 2 * this.#node.minLatency), this.#end - now)
       headers['Attempt-Deadline'] = String(Math.floor(clock.time + window))
       this.#attemptExpiry = now + window + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
@@ -357,7 +361,7 @@ export class Call {
 
   /** Reports whether the node has recently completed other calls of the same bucket and class. */
   #isNodeBusy() {
-    return this.#slot !== undefined && performance.now() - this.#slot.window.completedAt < RESPONSE_TIMEOUT
+    return this.#permit !== undefined && performance.now() - this.#permit.window.completedAt < RESPONSE_TIMEOUT
   }
 
   /** @param {Response} response */
@@ -365,7 +369,7 @@ export class Call {
     try {
       const body = await /** @type {Exchange} */ (this.#exchange).readBody(response)
       this.#recordCompletion()
-      this.#releaseSlot()
+      this.#releasePermit()
       return body
     } catch (error) {
       throw this.#failAttempt(error)
@@ -375,16 +379,16 @@ export class Call {
   #recordCompletion() {
     this.#node.avoidUntil = 0
     this.#history.liveUntil = 0
-    this.#slot?.window.recordCompletion(this.#slot)
-    if (this.#hasUsedBudget) this.#slot?.queue.recordSuccessfulRetry()
+    this.#permit?.window.recordCompletion(this.#permit, this.#permit.queue)
+    if (this.#hasUsedBudget) this.#permit?.queue.recordSuccessfulRetry()
   }
 
-  #releaseSlot() {
-    this.#slot?.queue.release(this.#slot)
+  #releasePermit() {
+    this.#permit?.queue.release(this.#permit)
   }
 
   /**
-   * Ends an attempt, and returns its error. The slot is released last, so that the next call avoids a failed node.
+   * Ends an attempt, and returns its error. The permit is released last, so that the next call avoids a failed node.
    * @param {unknown} error
    */
   #failAttempt(error) {
@@ -398,7 +402,7 @@ export class Call {
       this.#recordFailure(error)
       return error
     } finally {
-      this.#releaseSlot()
+      this.#releasePermit()
     }
   }
 
@@ -431,8 +435,8 @@ export class Call {
     if (hasTimedOut) this.#responseTimeout = Math.min(2 * this.#responseTimeout, MAX_WINDOW)
     if (hasMissedDeadline) this.#window = Math.min(4 * this.#window, MAX_WINDOW)
     if (hasMissedDeadline || hasTimedOut) this.#client.nodes.forEach(node => node.resetUploadRate())
-    if (isExpired) this.#slot?.window.recordExpiry(this.#slot)
-    if (hasMissedDeadline || isOverload) this.#slot?.window.recordCongestion(this.#slot)
+    if (isExpired) this.#permit?.window.recordExpiry(this.#permit)
+    if (hasMissedDeadline || isOverload) this.#permit?.window.recordCongestion(this.#permit)
 
     const isOnlySlow = (hasTimedOut || isOverload) && this.#isNodeBusy()
     if (isExpired) this.#node.avoidUntil = 0
@@ -472,7 +476,7 @@ export class Call {
 /**
  * Classifies the attempt that follows an error. It is a retry if the failed attempt may have caused work.
  * @param {HengeError} [last]
- * @returns {SlotRequest['kind']}
+ * @returns {PermitRequest['kind']}
  */
 function attemptKind(last) {
   if (!last) return 'first'

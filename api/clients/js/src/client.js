@@ -130,13 +130,16 @@ export class Client {
     return this.#closer.signal
   }
 
-  /** @param {string} name */
-  sendQueue(name) {
+  /**
+   * @param {string} name
+   * @param {{initial: number, max: number}} limits
+   */
+  sendQueue(name, limits) {
     let queue = this.#queues.get(name)
     if (queue) return queue
 
     if (this.#queues.size >= MAX_QUEUES) this.#queues = new Map([...this.#queues].filter(([, other]) => !other.isIdle))
-    queue = new SendQueue(this)
+    queue = new SendQueue(this, limits)
     this.#queues.set(name, queue)
     return queue
   }

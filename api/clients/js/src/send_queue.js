@@ -6,88 +6,112 @@ import { sleepUntil } from './signals.js'
 /** @import { Client, Node } from './client.js' */
 
 export const IS_BROWSER = !Reflect.get(globalThis, 'process')?.versions?.node
-// An attempt costs one unit, and one more for each of these in its body.
-export const UNIT_BYTES = 16 << 10
-// Over HTTP/1.1, a browser queues requests behind six connections.
-const INITIAL_LIMIT = IS_BROWSER ? 6 : 32
-const MAX_LIMIT = 256
-// A window doubles per round trip while requests queue for less than the first delay, and stops growing at the second.
-const LOW_DELAY = 50
-const HIGH_DELAY = 200
-// A node that rejects its excess load stays fast, so after a halving the window grows slowly for this long.
-const RECOVERY_INTERVAL = 2000
+// An attempt costs one slot, another for each of these in its body, and half a slot for each further item of a batch.
+export const SLOT_BYTES = 16 << 10
+// The limits of a window. Uploads start lower, because a node cannot reject them cheaply.
+export const LIMITS = { initial: 32, max: 256 }
+export const UPLOAD_LIMITS = { initial: 4, max: 1024 }
+// Over HTTP/1.1, a browser queues requests behind six connections. Over TLS, fetch makes its handshakes after the
+// deadlines have been set, so that most attempts of a larger first burst would expire.
+const MAX_INITIAL_CONNECTIONS = 6
+// A latency that exceeds twice the base latency by this much shows that requests are queueing.
+const MAX_QUEUE_DELAY = 50
+// A congested window gains a slot for at least this many successes, or many small windows would double their load.
+const MIN_GROWTH_PERIOD = 8
 // The retry budget is a token bucket. A successful retry returns more than it took, so that a failover speeds up.
 const MAX_TOKENS = 8
 const REFILL_INTERVAL = 250
 const TOKENS_PER_SUCCESS = 2
 
-/** Limits the cost of a queue's attempts on one node, with additive increase and multiplicative decrease. */
+/**
+ * Limits the slots of a queue's attempts on one node. It follows the same law as the Go client's window, which
+ * api/client/testdata/send_window.json defines by examples.
+ */
 export class SendWindow {
-  limit = INITIAL_LIMIT
   inFlight = 0
   latency = 0 // smoothed
   completedAt = -Infinity // when the node last completed a request
-  #minLatency = Infinity
+  #initialLimit
+  #maxLimit
+  #baseLatency = Infinity
   #halvedAt = -Infinity
 
-  get hasRoom() {
-    return this.inFlight < this.limit
+  /**
+   * @param {Node} node
+   * @param {typeof LIMITS} limits
+   */
+  constructor(node, { initial, max }) {
+    const hasCostlyConnections = IS_BROWSER || /^https:/i.test(node.url)
+    this.#initialLimit = hasCostlyConnections ? Math.min(initial, MAX_INITIAL_CONNECTIONS) : initial
+    this.#maxLimit = max
+    this.limit = this.#initialLimit
   }
 
-  /** @param {Slot} slot */
-  recordCompletion({ cost, grantedAt }) {
+  get hasRoom() {
+    return this.inFlight < Math.floor(this.limit)
+  }
+
+  /**
+   * @param {Permit} permit
+   * @param {{hasWaiters: boolean}} queue
+   */
+  recordCompletion({ slots, grantedAt }, { hasWaiters }) {
     this.completedAt = performance.now()
     const latency = this.completedAt - grantedAt
     this.latency = (3 * (this.latency || latency) + latency) / 4
-    this.#minLatency = Math.min(this.#minLatency, latency)
 
-    const delay = latency - 2 * this.#minLatency
-    if (this.hasRoom || delay > HIGH_DELAY || grantedAt < this.#halvedAt) return
-    const isUncongested = delay < LOW_DELAY && grantedAt > this.#halvedAt + RECOVERY_INTERVAL
-    const growth = isUncongested ? cost : cost / Math.max(this.limit, 8)
-    this.limit = Math.min(this.limit + growth, MAX_LIMIT)
+    // An attempt that was alone has queued behind none of ours, so it shows whether the path has become slower.
+    const isLimiting = hasWaiters && !this.hasRoom
+    const wasAlone = this.inFlight === slots && !isLimiting
+    this.#baseLatency = wasAlone ? latency : Math.min(this.#baseLatency, latency)
+    if (!isLimiting && this.limit >= this.#initialLimit) return
+
+    const isQueueing = latency > 2 * this.#baseLatency + MAX_QUEUE_DELAY
+    const growth = isQueueing ? slots / Math.max(this.limit, MIN_GROWTH_PERIOD) : slots
+    this.limit = Math.min(this.limit + growth, this.#maxLimit)
   }
 
   /**
    * Raises the latency to that of an expired attempt, so that the deadlines of other calls allow for it at once.
-   * @param {Slot} slot
+   * @param {Permit} permit
    */
   recordExpiry({ grantedAt }) {
     this.latency = Math.max(this.latency, performance.now() - grantedAt)
   }
 
   /**
-   * Halves the limit, but only once for the attempts that were in flight together.
-   * @param {Slot} slot
+   * Halves the load, but only once for the attempts that were in flight together.
+   * @param {Permit} permit
    */
   recordCongestion({ grantedAt }) {
     if (grantedAt <= this.#halvedAt) return
     this.#halvedAt = performance.now()
-    this.limit = Math.max(this.limit / 2, 1)
+    this.limit = Math.max(Math.min(this.limit, this.inFlight) / 2, 1)
   }
 }
 
 /**
  * The permission to send one attempt.
- * @typedef {object} Slot
+ * @typedef {object} Permit
  * @property {SendQueue} queue
  * @property {Node} node
  * @property {SendWindow} window
  * @property {number} size
- * @property {number} cost
+ * @property {number} slots
  * @property {number} grantedAt
  * @property {boolean} hasWaited
  */
 
 /**
- * @typedef {object} SlotRequest
+ * @typedef {object} PermitRequest
  * @property {number} size Of the body, in bytes.
+ * @property {number} slots
  * @property {'first' | 'resend' | 'retry'} kind A resend follows a rejection. Only a retry needs a token.
  * @property {number} until When to stop waiting.
  * @property {(node: Node) => boolean} isPreferred
  */
 
-/** @typedef {SlotRequest & {slot?: Slot, granted?: AbortController}} Waiter */
+/** @typedef {PermitRequest & {permit?: Permit, granted?: AbortController}} Waiter */
 
 /**
  * The calls of one bucket and class. A call is assigned to a node only when that has room, so none waits behind a
@@ -96,26 +120,35 @@ export class SendWindow {
 export class SendQueue {
   #client
   #windows
-  /** @type {Record<SlotRequest['kind'], Set<Waiter>>} In order of priority. */
+  /** @type {Record<PermitRequest['kind'], Set<Waiter>>} In order of priority. */
   #waiters = { retry: new Set(), resend: new Set(), first: new Set() }
-  /** @type {Set<Slot>} */
-  #slots = new Set()
+  /** @type {Set<Permit>} */
+  #permits = new Set()
   #tokens = MAX_TOKENS
   #refilledAt = performance.now()
 
-  /** @param {Client} client */
-  constructor(client) {
+  /**
+   * @param {Client} client
+   * @param {typeof LIMITS} limits
+   */
+  constructor(client, limits) {
     this.#client = client
-    this.#windows = new Map(client.nodes.map(node => [node, new SendWindow()]))
+    this.#windows = new Map(client.nodes.map(node => [node, new SendWindow(node, limits)]))
   }
 
   get isIdle() {
-    return this.#slots.size === 0 && this.#waiters.retry.size === 0
+    return this.#permits.size === 0 && this.#waiters.retry.size === 0
+  }
+
+  /** Whether any call lacks only room in a window. */
+  get hasWaiters() {
+    const { retry, resend, first } = this.#waiters
+    return first.size > 0 || resend.size > 0 || (retry.size > 0 && this.#tokens >= 1)
   }
 
   /**
-   * Waits for a slot. It returns none if the request's time passes or a signal aborts first.
-   * @param {SlotRequest} request
+   * Waits for a permit. It returns none if the request's time passes or a signal aborts first.
+   * @param {PermitRequest} request
    * @param {AbortSignal[]} signals
    */
   async acquire(request, signals) {
@@ -124,23 +157,23 @@ export class SendQueue {
     this.#waiters[request.kind].add(waiter)
     this.#dispatch()
 
-    while (!waiter.slot && performance.now() < request.until && !signals.some(signal => signal.aborted)) {
+    while (!waiter.permit && performance.now() < request.until && !signals.some(signal => signal.aborted)) {
       waiter.granted ??= new AbortController()
       const refillAt = request.kind === 'retry' ? performance.now() + REFILL_INTERVAL : Infinity
       await sleepUntil(Math.min(request.until, refillAt), [...signals, waiter.granted.signal])
       this.#dispatch()
     }
     this.#waiters[request.kind].delete(waiter)
-    return waiter.slot
+    return waiter.permit
   }
 
   /**
-   * Frees a slot, unless it is free already.
-   * @param {Slot} slot
+   * Frees the slots of a permit, unless they are free already.
+   * @param {Permit} permit
    */
-  release(slot) {
-    if (!this.#slots.delete(slot)) return
-    slot.window.inFlight -= slot.cost
+  release(permit) {
+    if (!this.#permits.delete(permit)) return
+    permit.window.inFlight -= permit.slots
     this.#dispatch()
   }
 
@@ -149,12 +182,12 @@ export class SendQueue {
   }
 
   /**
-   * Returns the bytes that are uploaded until a slot's own body is, if the attempts in flight share a link equally.
-   * @param {Slot} slot
+   * Returns the bytes that are uploaded until a permit's own body is, if the attempts in flight share a link equally.
+   * @param {Permit} permit
    */
   sharedBytes({ size }) {
     let total = 0
-    for (const other of this.#slots) total += Math.min(other.size, size)
+    for (const other of this.#permits) total += Math.min(other.size, size)
     return total
   }
 
@@ -181,14 +214,13 @@ export class SendQueue {
    * @param {Node} node
    */
   #grant(waiter, node) {
-    const { size, kind, granted } = waiter
+    const { size, slots, kind, granted } = waiter
     const window = this.#windowOf(node)
-    const cost = 1 + Math.floor(size / UNIT_BYTES)
-    window.inFlight += cost
+    window.inFlight += slots
     if (kind === 'retry') this.#tokens--
 
-    waiter.slot = { queue: this, node, window, size, cost, grantedAt: performance.now(), hasWaited: Boolean(granted) }
-    this.#slots.add(waiter.slot)
+    waiter.permit = { queue: this, node, window, size, slots, grantedAt: performance.now(), hasWaited: Boolean(granted) }
+    this.#permits.add(waiter.permit)
     granted?.abort(null) // the default reason would capture a stack trace
   }
 

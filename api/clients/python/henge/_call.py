@@ -15,7 +15,7 @@ from ._client import Client, Node
 from ._errors import HengeError
 from ._exchange import Exchange, parse_record, read_body, read_records
 from ._history import WriteHistory
-from ._send_queue import UNIT_BYTES, AttemptKind, Slot, Waiter
+from ._send_queue import LIMITS, SLOT_BYTES, UPLOAD_LIMITS, AttemptKind, Permit, Waiter
 from ._wire import Record
 
 # A healthy node may wait 750 ms for a silent coordinator before it fails over.
@@ -28,14 +28,14 @@ MAX_CONNECT_TIMEOUT = 5.0
 WRITE_WINDOW = 0.15
 BATCH_WINDOW = 0.5
 MAX_WINDOW = 60.0
-# A call that had to wait for its slot is likely to wait on the node too.
+# A call that had to wait for its permit is likely to wait on the node too.
 CONGESTED_WINDOW = 0.3
 # Windows and response timeouts grow with a node's recent latency, by at most this much.
 MAX_LATENCY_ALLOWANCE = 2.0
 # They also allow for the upload, but leave part of the call's time for another node.
 MAX_UPLOAD_SHARE = 0.75
 MAX_UPLOAD_TIME = 120.0
-# A call stops waiting for a slot when this much time is left, because a hurried attempt tends to end as unknown.
+# A call stops waiting for a permit when this much time is left, because a hurried attempt tends to end as unknown.
 MIN_ATTEMPT_TIME = 1.0
 MAX_CLOCK_DRIFT = 0.001
 CLOCK_PRECISION = 0.002
@@ -87,7 +87,7 @@ class Call:
 
         # The state of the latest attempt.
         self._node = client._nodes[0]
-        self._slot: Slot | None = None
+        self._permit: Permit | None = None
         self._exchange: Exchange | None = None  # unset if the attempt has not left the queue
         self._attempt_expiry = 0.0  # when it can no longer be applied; 0 if it had no deadline
 
@@ -130,11 +130,11 @@ class Call:
     ) -> Iterator[BaseHTTPResponse]:
         """Send a request to one node, and provide its response if it is successful."""
         self._client._reset_after_fork()
-        self._slot = None
+        self._permit = None
         self._exchange = None
         self._attempt_expiry = 0
         try:
-            self._select_node(path, len(body))
+            self._select_node(path, body)
             if self._needs_probe():
                 self._probe(path)
             with self._send_request(method, path, headers, body) as response:
@@ -145,7 +145,7 @@ class Call:
             self._fail_attempt(error)
             raise
         finally:
-            self._release_slot()  # last, so that the next call avoids a failed node
+            self._release_permit()  # last, so that the next call avoids a failed node
 
     def records(self, response: BaseHTTPResponse) -> Iterator[Record]:
         """Yield the complete lines of an NDJSON response. A heartbeat is an empty record."""
@@ -192,8 +192,8 @@ class Call:
         """Return the error of an attempt that received no problem document."""
         return self._node.error(code, detail, outcome=outcome, retryable=retryable)
 
-    def _select_node(self, path: str, size: int) -> None:
-        """Select the node of the next attempt, after waiting for a slot if the route is queued."""
+    def _select_node(self, path: str, body: bytes) -> None:
+        """Select the node of the next attempt, after waiting for a permit if the route is queued."""
         self._raise_if_closed("none")
         route = QUEUED_ROUTE.match(path)
         if not route:
@@ -201,17 +201,21 @@ class Call:
             return
 
         # Classes have separate queues, because a node with a stalled disk still completes reads.
+        is_batch = route[2] == "batch"
         access = "write" if self._window else "read"
-        weight = "bulk" if route[2] == "batch" or size > UNIT_BYTES else "small"
-        queue = self._client._send_queue(f"{route[1]} {access} {weight}")
+        weight = "bulk" if is_batch or len(body) > SLOT_BYTES else "small"
+        limits = UPLOAD_LIMITS if (access, weight) == ("write", "bulk") else LIMITS
+        queue = self._client._send_queue(f"{route[1]} {access} {weight}", limits)
+
+        slots = 1 + len(body) // SLOT_BYTES + (body.count(b"\n") // 2 if is_batch else 0)
         kind = attempt_kind(self._last_error)
         until = self._end - min(self._timeout / 2, MIN_ATTEMPT_TIME)
-        self._slot = queue.acquire(Waiter(size, kind, until, self._is_preferred), self._closed)
+        self._permit = queue.acquire(Waiter(len(body), slots, kind, until, self._is_preferred), self._closed)
         self._raise_if_closed("none")
-        if not self._slot or monotonic() >= self._end:
+        if not self._permit or monotonic() >= self._end:
             raise queue_error(self._last_error)
 
-        self._node = self._slot.node
+        self._node = self._permit.node
         self._has_used_budget |= kind == "retry"
 
     def _is_preferred(self, node: Node) -> bool:
@@ -223,10 +227,10 @@ class Call:
 
     def _needs_probe(self) -> bool:
         """Whether a large body would be sent only to fetch the time, or with a long deadline to a silent node."""
-        if not self._window or not self._slot or self._slot.size <= UNIT_BYTES:
+        if not self._window or not self._permit or self._permit.size <= SLOT_BYTES:
             return False
         clock = self._node.read_clock()
-        is_long = self._slot.size / self._node.upload_rate > RESPONSE_TIMEOUT
+        is_long = self._permit.size / self._node.upload_rate > RESPONSE_TIMEOUT
         return not clock or (clock.age > RESPONSE_TIMEOUT and is_long)
 
     def _probe(self, path: str) -> None:
@@ -252,9 +256,9 @@ class Call:
         exchange = self._start_exchange()
 
         sent_at = monotonic()
-        size = self._slot.queue.shared_bytes(self._slot) if body and self._slot else 0
+        size = self._permit.queue.shared_bytes(self._permit) if body and self._permit else 0
         upload_time = min(size / self._node.upload_rate, MAX_UPLOAD_TIME)
-        latency = min(2 * self._slot.window.latency, MAX_LATENCY_ALLOWANCE) if self._slot else 0
+        latency = min(2 * self._permit.window.latency, MAX_LATENCY_ALLOWANCE) if self._permit else 0
         allowance = min(upload_time + latency, MAX_UPLOAD_SHARE * (self._end - sent_at))
         headers = {**headers, **self._write_headers(allowance)}
 
@@ -272,7 +276,7 @@ class Call:
         clock = self._node.read_clock()
         if clock:
             now = monotonic()
-            base = max(self._window, CONGESTED_WINDOW if self._slot and self._slot.has_waited else 0)
+            base = max(self._window, CONGESTED_WINDOW if self._permit and self._permit.has_waited else 0)
             window = min(base + max(allowance, 2 * self._node.min_latency), self._end - now)
             headers["Attempt-Deadline"] = str(int(1000 * (clock.time + window)))
             self._attempt_expiry = now + window + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
@@ -303,17 +307,17 @@ class Call:
 
     def _is_node_busy(self) -> bool:
         """Whether the node has recently completed other calls of the same bucket and class."""
-        return self._slot is not None and monotonic() - self._slot.window.completed_at < RESPONSE_TIMEOUT
+        return self._permit is not None and monotonic() - self._permit.window.completed_at < RESPONSE_TIMEOUT
 
     def _record_completion(self) -> None:
         self._node.avoid_until = 0
         self._history.live_until = 0
-        if self._slot:
-            self._slot.queue.record_completion(self._slot, is_retry=self._has_used_budget)
+        if self._permit:
+            self._permit.queue.record_completion(self._permit, is_retry=self._has_used_budget)
 
-    def _release_slot(self) -> None:
-        if self._slot:
-            self._slot.queue.release(self._slot)
+    def _release_permit(self) -> None:
+        if self._permit:
+            self._permit.queue.release(self._permit)
 
     def _fail_attempt(self, error: HengeError) -> None:
         self._may_be_stored |= self._may_hide_copy(error)
@@ -353,10 +357,10 @@ class Call:
         if has_missed_deadline or has_timed_out:
             for node in self._client._nodes:
                 node.reset_upload_rate()
-        if self._slot and is_expired:
-            self._slot.queue.record_expiry(self._slot)
-        if self._slot and (has_missed_deadline or is_overload):
-            self._slot.queue.record_congestion(self._slot)
+        if self._permit and is_expired:
+            self._permit.queue.record_expiry(self._permit)
+        if self._permit and (has_missed_deadline or is_overload):
+            self._permit.queue.record_congestion(self._permit)
 
         is_only_slow = (has_timed_out or is_overload) and self._is_node_busy()
         if is_expired:

@@ -149,19 +149,19 @@ class Client:
             node.pool.clear()
 
     def _reset_after_fork(self) -> None:
-        """Drop what a forked worker has inherited: its parent's connections, and the slots and lock of its threads."""
+        """Drop what a forked worker has inherited: its parent's connections, and the queues and lock of its threads."""
         if self._pid != os.getpid():
             self._lock = threading.RLock()
             self._queues = {}
             self._clear_pools()
             self._pid = os.getpid()
 
-    def _send_queue(self, name: str) -> SendQueue:
+    def _send_queue(self, name: str, limits: tuple[int, int]) -> SendQueue:
         with self._lock:
             if name not in self._queues:
                 if len(self._queues) >= MAX_QUEUES:
                     self._queues = {other: queue for other, queue in self._queues.items() if not queue.is_idle}
-                self._queues[name] = SendQueue(self)
+                self._queues[name] = SendQueue(self, limits)
             return self._queues[name]
 
     def _usable_nodes(self) -> list[Node]:

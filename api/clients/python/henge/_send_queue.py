@@ -8,22 +8,22 @@ import threading
 import weakref
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from time import monotonic
 from typing import TYPE_CHECKING, Literal
 
 if TYPE_CHECKING:
     from ._client import Client, Node
 
-# An attempt costs one unit, and one more for each of these in its body.
-UNIT_BYTES = 16 << 10
-INITIAL_LIMIT = 32
-MAX_LIMIT = 256
-# A window doubles per round trip while requests queue for less than the first delay, and stops growing at the second.
-LOW_DELAY = 0.05
-HIGH_DELAY = 0.2
-# A node that rejects its excess load stays fast, so after a halving the window grows slowly for this long.
-RECOVERY_INTERVAL = 2.0
+# An attempt costs one slot, another for each of these in its body, and half a slot for each further item of a batch.
+SLOT_BYTES = 16 << 10
+# The initial and the maximum limit of a window. Uploads start lower, because a node cannot reject them cheaply.
+LIMITS = (32, 256)
+UPLOAD_LIMITS = (4, 1024)
+# A latency that exceeds twice the base latency by this much shows that requests are queueing.
+MAX_QUEUE_DELAY = 0.05
+# A congested window gains a slot for at least this many successes, or many small windows would double their load.
+MIN_GROWTH_PERIOD = 8
 # The retry budget is a token bucket. A successful retry returns more than it took, so that a failover speeds up.
 MAX_TOKENS = 8
 REFILL_INTERVAL = 0.25
@@ -33,66 +33,71 @@ AttemptKind = Literal["retry", "resend", "first"]
 """A resend follows a rejection. Only a retry needs a token."""
 
 
-@dataclass
 class SendWindow:
-    """Limits the cost of a queue's attempts on one node, with additive increase and multiplicative decrease."""
+    """Limits the slots of a queue's attempts on one node.
 
-    limit: float = INITIAL_LIMIT
-    in_flight: int = 0
-    latency: float = 0  # smoothed
-    min_latency: float = math.inf
-    completed_at: float = -math.inf  # when the node last completed a request
-    halved_at: float = -math.inf
+    It follows the same law as the Go client's window, which api/client/testdata/send_window.json defines by examples.
+    """
+
+    def __init__(self, limits: tuple[int, int]) -> None:
+        self._initial_limit, self._max_limit = limits
+        self.limit: float = self._initial_limit
+        self.in_flight = 0
+        self.latency = 0.0  # smoothed
+        self.completed_at = -math.inf  # when the node last completed a request
+        self._base_latency = math.inf
+        self._halved_at = -math.inf
 
     @property
     def has_room(self) -> bool:
-        return self.in_flight < self.limit
+        return self.in_flight < int(self.limit)
 
-    def record_completion(self, slot: "Slot") -> None:
+    def record_completion(self, permit: "Permit", *, has_waiters: bool) -> None:
         self.completed_at = monotonic()
-        latency = self.completed_at - slot.granted_at
+        latency = self.completed_at - permit.granted_at
         self.latency = (3 * (self.latency or latency) + latency) / 4
-        self.min_latency = min(self.min_latency, latency)
 
-        delay = latency - 2 * self.min_latency
-        if self.has_room or delay > HIGH_DELAY or slot.granted_at < self.halved_at:
+        # An attempt that was alone has queued behind none of ours, so it shows whether the path has become slower.
+        is_limiting = has_waiters and not self.has_room
+        was_alone = self.in_flight == permit.slots and not is_limiting
+        self._base_latency = latency if was_alone else min(self._base_latency, latency)
+        if not is_limiting and self.limit >= self._initial_limit:
             return
-        is_uncongested = delay < LOW_DELAY and slot.granted_at > self.halved_at + RECOVERY_INTERVAL
-        growth = slot.cost if is_uncongested else slot.cost / max(self.limit, 8)
-        self.limit = min(self.limit + growth, MAX_LIMIT)
 
-    def record_congestion(self, slot: "Slot") -> None:
-        """Halve the limit, but only once for the attempts that were in flight together."""
-        if slot.granted_at > self.halved_at:
-            self.halved_at = monotonic()
-            self.limit = max(self.limit / 2, 1)
+        is_queueing = latency > 2 * self._base_latency + MAX_QUEUE_DELAY
+        growth = permit.slots / max(self.limit, MIN_GROWTH_PERIOD) if is_queueing else permit.slots
+        self.limit = min(self.limit + growth, self._max_limit)
+
+    def record_congestion(self, permit: "Permit") -> None:
+        """Halve the load, but only once for the attempts that were in flight together."""
+        if permit.granted_at > self._halved_at:
+            self._halved_at = monotonic()
+            self.limit = max(min(self.limit, self.in_flight) / 2, 1)
 
 
 @dataclass(eq=False)
-class Slot:
+class Permit:
     """The permission to send one attempt."""
 
     queue: "SendQueue"
     node: "Node"
     window: SendWindow
     size: int
+    slots: int
     has_waited: bool
-    granted_at: float = field(default_factory=monotonic)
-
-    @property
-    def cost(self) -> int:
-        return 1 + self.size // UNIT_BYTES
+    granted_at: float
 
 
 @dataclass(eq=False)
 class Waiter:
-    """A call that needs a slot."""
+    """A call that needs a permit."""
 
     size: int  # of the body, in bytes
+    slots: int
     kind: AttemptKind
     until: float  # when to stop waiting
     is_preferred: Callable[["Node"], bool]
-    slot: Slot | None = None
+    permit: Permit | None = None
     granted: threading.Condition | None = None
 
 
@@ -103,66 +108,67 @@ class SendQueue:
     fewer.
     """
 
-    def __init__(self, client: "Client") -> None:
+    def __init__(self, client: "Client", limits: tuple[int, int]) -> None:
         self._client: Client = weakref.proxy(client)  # a cycle would keep a discarded client's connections open
         self._lock = client._lock
-        self._windows = {node: SendWindow() for node in client._nodes}
+        self._windows = {node: SendWindow(limits) for node in client._nodes}
         self._waiters: dict[AttemptKind, OrderedDict[Waiter, None]] = {  # in order of priority
             "retry": OrderedDict(),
             "resend": OrderedDict(),
             "first": OrderedDict(),
         }
-        self._slots: set[Slot] = set()
+        self._permits: set[Permit] = set()
         self._tokens: float = MAX_TOKENS
         self._refilled_at = monotonic()
 
     @property
     def is_idle(self) -> bool:
-        return not self._slots and not self._waiters["retry"]
+        return not self._permits and not self._waiters["retry"]
 
-    def acquire(self, waiter: Waiter, closed: threading.Event) -> Slot | None:
-        """Wait for a slot. Return none if the waiter's time passes or the client is closed first."""
+    def acquire(self, waiter: Waiter, closed: threading.Event) -> Permit | None:
+        """Wait for a permit. Return none if the waiter's time passes or the client is closed first."""
         with self._lock:
             try:
                 self._waiters[waiter.kind][waiter] = None
                 self._dispatch()
-                while not waiter.slot and monotonic() < waiter.until and not closed.is_set():
+                while not waiter.permit and monotonic() < waiter.until and not closed.is_set():
                     waiter.granted = waiter.granted or threading.Condition(self._lock)
                     waiter.granted.wait(min(waiter.until - monotonic(), REFILL_INTERVAL))
                     self._dispatch()
-                return waiter.slot
+                return waiter.permit
             except BaseException:  # such as KeyboardInterrupt
-                if waiter.slot:
-                    self.release(waiter.slot)
+                if waiter.permit:
+                    self.release(waiter.permit)
                 raise
             finally:
                 self._waiters[waiter.kind].pop(waiter, None)
 
-    def release(self, slot: Slot) -> None:
+    def release(self, permit: Permit) -> None:
         with self._lock:
-            self._slots.remove(slot)
-            slot.window.in_flight -= slot.cost
+            self._permits.remove(permit)
+            permit.window.in_flight -= permit.slots
             self._dispatch()
 
-    def record_completion(self, slot: Slot, *, is_retry: bool) -> None:
+    def record_completion(self, permit: Permit, *, is_retry: bool) -> None:
         with self._lock:
-            slot.window.record_completion(slot)
+            has_waiters = any(waiters for kind, waiters in self._waiters.items() if self._can_send(kind))
+            permit.window.record_completion(permit, has_waiters=has_waiters)
             if is_retry:
                 self._tokens += TOKENS_PER_SUCCESS
 
-    def record_expiry(self, slot: Slot) -> None:
+    def record_expiry(self, permit: Permit) -> None:
         """Raise the latency to that of an expired attempt, so that other calls' deadlines allow for it at once."""
         with self._lock:
-            slot.window.latency = max(slot.window.latency, monotonic() - slot.granted_at)
+            permit.window.latency = max(permit.window.latency, monotonic() - permit.granted_at)
 
-    def record_congestion(self, slot: Slot) -> None:
+    def record_congestion(self, permit: Permit) -> None:
         with self._lock:
-            slot.window.record_congestion(slot)
+            permit.window.record_congestion(permit)
 
-    def shared_bytes(self, slot: Slot) -> int:
-        """Return the bytes that are uploaded until a slot's own body is, if all attempts share a link equally."""
+    def shared_bytes(self, permit: Permit) -> int:
+        """Return the bytes that are uploaded until a permit's own body is, if all attempts share a link equally."""
         with self._lock:
-            return sum(min(other.size, slot.size) for other in self._slots)
+            return sum(min(other.size, permit.size) for other in self._permits)
 
     def _dispatch(self) -> None:
         now = monotonic()
@@ -170,7 +176,7 @@ class SendQueue:
         self._refilled_at = now
 
         for kind, waiters in self._waiters.items():
-            while waiters and (kind != "retry" or self._tokens >= 1):
+            while waiters and self._can_send(kind):
                 nodes = [node for node in self._client._usable_nodes() if self._windows[node].has_room]
                 if not nodes:
                     return
@@ -179,13 +185,17 @@ class SendQueue:
                     continue  # its thread has yet to notice
                 self._grant(waiter, self._client._pick_node(nodes, waiter.is_preferred))
 
+    def _can_send(self, kind: AttemptKind) -> bool:
+        return kind != "retry" or self._tokens >= 1
+
     def _grant(self, waiter: Waiter, node: "Node") -> None:
-        slot = Slot(self, node, self._windows[node], waiter.size, has_waited=waiter.granted is not None)
-        slot.window.in_flight += slot.cost
-        self._slots.add(slot)
+        has_waited = waiter.granted is not None
+        permit = Permit(self, node, self._windows[node], waiter.size, waiter.slots, has_waited, monotonic())
+        permit.window.in_flight += permit.slots
+        self._permits.add(permit)
         if waiter.kind == "retry":
             self._tokens -= 1
 
-        waiter.slot = slot
+        waiter.permit = permit
         if waiter.granted:
             waiter.granted.notify()

@@ -8,7 +8,7 @@ import { setImmediate } from 'node:timers/promises'
 import { Bucket, Client } from 'henge-client'
 
 const { HENGE_URL: url, HENGE_TOKEN: token } = process.env
-const INITIAL_WINDOW = 32
+const INITIAL_WINDOW = 6 // over TLS
 
 const neverRespond = (_, { signal }) => new Promise((_resolve, reject) => {
   signal.addEventListener('abort', () => reject(signal.reason))
