@@ -18,7 +18,7 @@ import (
 
 const deployDir = "../../docs/deploy"
 
-// The systemd and Kubernetes examples both configure a three-node cluster with a secret.
+// The systemd, Compose and Kubernetes examples all configure a three-node cluster with a secret.
 func TestDeploy_ExampleConfigs(t *testing.T) {
 	var set struct {
 		Spec struct {
@@ -46,7 +46,17 @@ func TestDeploy_ExampleConfigs(t *testing.T) {
 	for _, v := range container.Env {
 		environ["kubernetes"] = append(environ["kubernetes"], v.Name+"="+v.Value)
 	}
+
+	var compose struct {
+		Services map[string]struct{ Environment map[string]string }
+	}
+	must.Do(t, yaml.Unmarshal([]byte(readManualPage(t, "deploy/compose.yaml")), &compose))
+	for name, value := range compose.Services["h3"].Environment {
+		environ["compose"] = append(environ["compose"], name+"="+value)
+	}
+
 	for name, args := range map[string][]string{
+		"compose":    nil,
 		"systemd":    {"--config", filepath.Join(deployDir, "henge.yaml")},
 		"kubernetes": container.Args[1:],
 	} {

@@ -53,6 +53,8 @@ type serveFlags struct {
 	otlp       string // URL of the trace collector
 	collector  *url.URL
 	offsetFile string // path of the clock offset file, for tests
+
+	createSecret bool
 }
 
 func (a *app) serveCommand() *cobra.Command {
@@ -90,6 +92,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.opts.Redis, "redis", "", "listen address for Redis clients (sessions and caches), such as 127.0.0.1:6379 (default: disabled)")
 	flags.StringSliceVar(&f.opts.WebHosts, "web-host", nil, "host whose web pages may access the node, on any port; may be repeated (see docs/http.md#browsers)")
 	flags.StringVar(&f.opts.SecretFile, "secret-file", "", "file with the cluster secret; enables TLS between nodes and for clients (see henge secret new)")
+	flags.BoolVar(&f.createSecret, "create-secret", false, "at the first start, create --secret-file if it is missing; for one node, or nodes that share the file")
 	flags.BoolVar(&f.opts.RequireSecret, "require-secret", false, "fail to start without a secret if the node is reachable from other machines")
 	flags.StringVar(&f.opts.TLSCert, "tls-cert", "", "file with your own TLS certificate to present to clients; requires --tls-key")
 	flags.StringVar(&f.opts.TLSKey, "tls-key", "", "file with the private key for --tls-cert")
@@ -103,7 +106,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&f.opts.Partitions, "partitions", 0, "new cluster: number of partitions, a power of two; cannot be changed later (default 256)")
 	flags.IntVar(&f.opts.Replicas, "replicas", 0, "new cluster: number of replicas per key (default 3)")
 	flags.IntVar(&f.opts.MaxInFlight, "max-in-flight", 0, "maximum number of concurrent client requests; admission control lowers it under load (default 1024)")
-	flags.Int64Var(&f.memory, "memory-mib", process.DefaultMemory, "approximate memory budget in MiB")
+	flags.Int64Var(&f.memory, "memory-mib", process.DefaultMemory, "approximate memory budget in MiB; the default is lowered to fit a container's limit")
 	flags.StringVar(&f.otlp, "otlp", "", "URL of an OpenTelemetry collector (OTLP/HTTP) for traces of sampled and slow requests")
 	flags.BoolVar(&f.opts.LogKeys, "log-keys", false, "show keys in logs and traces in plain text instead of as hashes")
 	flags.BoolVar(&f.opts.DisableScripts, "disable-scripts", false, "reject the Lua scripts of Redis clients; set it on every node")
@@ -126,6 +129,9 @@ func (a *app) runServe(cmd *cobra.Command, f *serveFlags) error {
 		return err
 	}
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // otherwise the process dies when the log's reader exits
+	if !f.stopAtEOF {                                       // a child process relies on SIGHUP when its parent dies
+		ignoreHangupWithoutTerminal()
+	}
 	a.stderrTimeout = exitFlushTimeout
 	logs := f.log.newHandler(a.std.err)
 	defer func() {
@@ -159,6 +165,10 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		logger.Warn("cannot resolve a --join address; will keep trying", slog.String("error", err.Error()))
 	}
 	if err := f.checkReachable(ctx, net.DefaultResolver.LookupHost, logger); err != nil {
+		return err
+	}
+
+	if err := f.prepareContainer(cmd.Flags(), logger); err != nil {
 		return err
 	}
 
@@ -337,6 +347,8 @@ func wrapStartError(dir string, err error) error {
 		return exit.With(exit.Peer, err)
 	case errors.As(err, &listen) && listen.Op == "listen":
 		return exit.With(exit.Address, err)
+	case errors.Is(err, syscall.EROFS):
+		return exit.With(exit.Data, fmt.Errorf("data directory %s: %w; under systemd, add it to the unit's ReadWritePaths, and in a container, mount a volume there", dir, err))
 	case errors.Is(err, storage.ErrLocked), errors.Is(err, storage.ErrFormat), errors.Is(err, storage.ErrCluster), errors.As(err, &path):
 		return exit.With(exit.Data, fmt.Errorf("data directory %s: %w", dir, err))
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/must"
 )
 
@@ -54,4 +55,20 @@ func TestServe_NotifiesSystemd(t *testing.T) {
 			must.Do(t, node.Wait())
 		})
 	}
+}
+
+// SIGHUP does not stop a node that has no terminal.
+func TestServe_ServiceIgnoresHangup(t *testing.T) {
+	node := exec.CommandContext(t.Context(), hengeBinary(t), slices.Concat([]string{"serve", "--init", "--log-format", "json"}, loopbackFlags(t.TempDir()))...)
+	node.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	logs := must.Get(node.StderrPipe())(t)
+	must.Do(t, node.Start())
+	s := testShell{t: t, url: "http://" + waitForLog(t, logs, "node is ready", "http")}
+
+	must.Do(t, node.Process.Signal(syscall.SIGHUP))
+	time.Sleep(time.Second) // a node that stops closes its listener after 0.3 s
+	s.run(exit.OK, "status", "--check")
+
+	must.Do(t, node.Process.Signal(syscall.SIGTERM))
+	must.Do(t, node.Wait())
 }

@@ -6,8 +6,10 @@ import (
 	"io"
 	"log/slog"
 	"net/url"
+	"os"
 	"strings"
 
+	"github.com/coreos/go-systemd/v22/journal"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
@@ -33,10 +35,15 @@ func (f *logFlags) addFlags(cmd *cobra.Command) {
 // newHandler returns a log handler that writes to w asynchronously, so that logging never blocks.
 func (f *logFlags) newHandler(w io.Writer) *logqueue.Handler {
 	o := &slog.HandlerOptions{Level: slog.Level(f.level)}
+	var handler slog.Handler = slog.NewTextHandler(w, o)
 	if f.format == logJSON {
-		return logqueue.New(slog.NewJSONHandler(w, o))
+		handler = slog.NewJSONHandler(w, o)
 	}
-	return logqueue.New(slog.NewTextHandler(w, o))
+
+	if isJournal, _ := journal.StderrIsJournalStream(); isJournal && w == io.Writer(os.Stderr) { // false after an error
+		handler = journalHandler{handler, w}
+	}
+	return logqueue.New(handler)
 }
 
 // logLevel is the value of --log-level.

@@ -14,6 +14,19 @@ import (
 // PeakMemory returns the most memory that a node with the given budget is expected to use.
 func PeakMemory(memory int64) int64 { return memory + memory/4 }
 
+// FitMemoryToCgroup returns the given memory budget or, if its peak would exceed the cgroup's limit, a lower one. The
+// remaining quarter of the limit covers that peak and some page cache, without which the node would thrash.
+func FitMemoryToCgroup(root fs.FS, memory int64, logger *slog.Logger) int64 {
+	limit := cgroupMemoryLimit(root)
+	if limit >= PeakMemory(memory) {
+		return memory
+	}
+
+	fitted := min(memory, max(limit/4*3, MinMemory*mib))
+	logger.Info("lowered the memory budget to fit the cgroup's limit", slog.Int64("limit_mib", limit/mib), slog.Int64("memory_mib", fitted/mib))
+	return fitted
+}
+
 // CheckCgroupMemory warns if the kernel could kill the process for using its memory budget. root is the root of the
 // file system.
 func CheckCgroupMemory(root fs.FS, memory int64, logger *slog.Logger) {

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"fmt"
 	"log/slog"
 	"math"
 	"runtime/debug"
@@ -36,6 +37,19 @@ func TestCgroup_WarnsAboutLowMemoryLimit(t *testing.T) {
 		CheckCgroupMemory(root, 512*mib, slog.New(slog.NewTextHandler(&log, nil)))
 		if warned := strings.Contains(log.String(), "limit_mib=512 memory_mib=512 needed_mib=640"); warned != test.warns || !warned && log.Len() > 0 {
 			t.Errorf("%s: logged %q, want a warning: %v", name, log.String(), test.warns)
+		}
+	}
+}
+
+// The default budget shrinks with the limit, down to the minimum, and never grows.
+func TestCgroup_LowersBudget(t *testing.T) {
+	for limit, want := range map[int64]int64{8192: 512, 640: 512, 512: 384, 256: 192, 64: MinMemory} {
+		root := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: fmt.Append(nil, limit*mib)}}
+		var log strings.Builder
+
+		got := FitMemoryToCgroup(root, DefaultMemory*mib, slog.New(slog.NewTextHandler(&log, nil))) / mib
+		if got != want || (log.Len() > 0) != (want < DefaultMemory) {
+			t.Errorf("limit of %d MiB: budget of %d MiB, want %d; logged %q", limit, got, want, &log)
 		}
 	}
 }
