@@ -149,7 +149,7 @@ paths:
       - name: name
         in: path
         required: true
-        schema: {type: string, pattern: "^[a-z0-9][a-z0-9._-]*(~[a-z0-9._-]*)?$", maxLength: 64}
+        schema: {type: string, pattern: "^[a-z0-9][a-z0-9._-]*$", maxLength: 64}
       - $ref: "#/components/parameters/traceparent"
       - $ref: "#/components/parameters/cluster"
     put:
