@@ -110,10 +110,16 @@ func (a *app) bucketCreate() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Create a bucket",
 		Long: `Creates a bucket, which requires a majority of the voters. If the bucket already exists, the
-command changes nothing, and fails if one of the given settings differs.`,
+command changes nothing, and fails if one of the given settings differs.
+
+A name with a tilde, such as orders~customer, gives the bucket partition keys. The keys that
+share their part before the first slash, such as alice/1 and alice/2, then have the same
+replicas, and a listing with the prefix alice/ needs only those. The text after the tilde is
+only a label.`,
 		Example: `  henge bucket create carts --owner shop
   henge bucket create baskets --policy merge --ttl 30d --ttl-scope document
   henge bucket create stock --linearizable
+  henge bucket create orders~customer
   henge bucket create views --policy lww --w one --sync=false`,
 		Args: exactArgs("a bucket name"),
 	}, func(ctx context.Context, c *client.Client, args []string) error {
@@ -194,6 +200,8 @@ func (a *app) bucketList() *cobra.Command {
 	return new(clusterFlags).withClient(&cobra.Command{
 		Use:     "list",
 		Short:   "List buckets with their settings, sizes and requests",
+		Long: `Lists the buckets with their settings, sizes and requests. A bucket with a tilde in its name
+has partition keys; see henge bucket create --help.`,
 		Example: `  henge bucket list`,
 		Aliases: []string{"ls"},
 		Args:    noArgs,

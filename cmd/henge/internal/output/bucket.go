@@ -3,9 +3,11 @@ package output
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 // Buckets writes a table of buckets and their settings, with their usage if that is known. A tilde marks estimates.
@@ -32,5 +34,12 @@ func Buckets(w io.Writer, buckets []wire.Bucket, usage request.Usage) error {
 		}
 		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, strict, yesNo(b.Sync), context, ttl, yesNo(b.Changes), orDash(b.Coordinator), quota}, used[b.Name]...))
 	}
-	return Table(w, rows)
+	if err := Table(w, rows); err != nil {
+		return err
+	}
+
+	if !slices.ContainsFunc(buckets, func(b wire.Bucket) bool { return ring.HasPartitionKeys(b.Name) }) {
+		return nil
+	}
+	return Lines(w, []string{"", "In a bucket with ~ in its name, the part of a key before the first / is its partition key."})
 }

@@ -24,6 +24,10 @@ func Explanation(w io.Writer, e request.Explanation) error {
 func explanationHeader(e request.Explanation) []string {
 	lines := []string{fmt.Sprintf("%s in %s: position %s, partition %d, segment %d, cluster state %s",
 		Key(e.Key), e.Bucket, e.Position, e.Partition, e.Segment, e.Document)}
+	if ring.HasPartitionKeys(e.Bucket) {
+		partitionKey, _, _ := strings.Cut(e.Key, "/")
+		lines = append(lines, fmt.Sprintf("partition key %s: all its keys have these replicas", Key(partitionKey)))
+	}
 	if e.KeyHash != "" {
 		lines = append(lines, "key hash in logs and traces: "+e.KeyHash)
 	}
