@@ -174,22 +174,25 @@ func (c *cluster) replaceOneReplica(t *testing.T, at ...*testNode) {
 	}
 }
 
-// Only an unlimited scan over a large share of all keys switches to ring order.
+// Only an unlimited scan with AnyOrder over a large share of all keys switches to ring order.
 func TestKeyOrder_FullScanUsesRingOrder(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		want, n := c.storeManyKeys(t), c.nodes[0]
 		for _, values := range []bool{false, true} {
-			got := n.scanKeys(t, request.ScanOptions{Values: values, Limit: manyKeys + 1}, nil)
+			got := n.scanKeys(t, request.ScanOptions{Values: values, AnyOrder: true, Limit: manyKeys + 1}, nil)
 			if !slices.Equal(got, want) {
 				t.Errorf("with a limit: %q", got)
 			}
-			if got = n.scanKeys(t, request.ScanOptions{Values: values}, nil); slices.Equal(got, want) {
+			if got = n.scanKeys(t, request.ScanOptions{Values: values}, nil); !slices.Equal(got, want) {
+				t.Errorf("without AnyOrder: %q", got)
+			}
+			if got = n.scanKeys(t, request.ScanOptions{Values: values, AnyOrder: true}, nil); slices.Equal(got, want) {
 				t.Error("a full scan used key order")
 			}
 			if slices.Sort(got); !slices.Equal(got, want) {
 				t.Errorf("without a limit: %d keys of %d", len(got), len(want))
 			}
-			if got := n.scanKeys(t, request.ScanOptions{Values: values, Prefix: "key-24"}, nil); !slices.IsSorted(got) || len(got) != 11 {
+			if got := n.scanKeys(t, request.ScanOptions{Values: values, AnyOrder: true, Prefix: "key-24"}, nil); !slices.IsSorted(got) || len(got) != 11 {
 				t.Errorf("with a prefix: %q", got)
 			}
 		}

@@ -51,7 +51,7 @@ func TestRangeScan_ReportsOrder(t *testing.T) {
 		want := c.storeManyKeys(t)
 		for prefix, unsorted := range map[string]bool{"": true, "key-": false} {
 			var page request.ScanPage
-			if got := c.nodes[0].scanKeys(t, request.ScanOptions{Prefix: prefix, Page: &page}, nil); slices.Equal(got, want) == unsorted || page.Unsorted != unsorted {
+			if got := c.nodes[0].scanKeys(t, request.ScanOptions{Prefix: prefix, AnyOrder: true, Page: &page}, nil); slices.Equal(got, want) == unsorted || page.Unsorted != unsorted {
 				t.Errorf("prefix %q: %+v, %q", prefix, page, got)
 			}
 		}

@@ -166,7 +166,7 @@ func (k *keyOrder) readPage(ctx context.Context) ([]message.Row, error) {
 		case err == nil:
 			k.pageSize = min(2*k.pageSize, maxPageKeys)
 			rows := k.mergePages()
-			isUnrestricted := k.options.Limit == 0 && k.options.Prefix == ""
+			isUnrestricted := k.options.AnyOrder && k.options.Limit == 0 && k.options.Prefix == ""
 			if canSwitch && isUnrestricted && !k.exhausted && k.scanner.Replica.PrefersRingOrder(ctx, k.Bucket.Name) {
 				return nil, errUseRingOrder
 			}

@@ -119,7 +119,8 @@ func newScan(sc *Scanner, bucket string, o request.ScanOptions, maxValueBytes in
 	state := sc.Peers.ClusterState()
 	b, ok := state.Bucket(bucket)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", request.ErrNoBucket, bucket)
+		return nil, fmt.Errorf("%w: %q; check the name, or create the bucket before you list it, with CreateBucket in Go, \"henge bucket create %s\" or PUT /v1/buckets/%s",
+			request.ErrNoBucket, bucket, bucket, bucket)
 	}
 
 	s := &scanRequest{Route: placement.Route{Op: datapath.OpScan, Key: storage.Key{Bucket: bucket}, Bucket: b}, scanner: sc, options: o, maxValueBytes: maxValueBytes, remaining: o.Limit}
