@@ -129,6 +129,38 @@ func checkAcked(t *testing.T, s *Store, acked map[Key]uint64) {
 	}
 }
 
+// While no file can be opened, writes wait for the next WAL. They all succeed once file descriptors are free again.
+func TestDiskFault_OutOfFilesIsNotFatal(t *testing.T) {
+	for name, errno := range map[string]syscall.Errno{"process": syscall.EMFILE, "system": syscall.ENFILE} {
+		t.Run(name, func(t *testing.T) {
+			mem := vfs.NewCrashableMem()
+			faulty := newFaultyFS(mem)
+			s := openTestStore(t, faulty, tinyMemTable)
+
+			// The shortage ends after the second attempt to create a WAL.
+			var walAttempts atomic.Int64
+			failOpens := failOps(errno, "", errorfs.OpCreate, errorfs.OpReuseForWrite, errorfs.OpOpen, errorfs.OpList)
+			faulty.inject(func(op errorfs.Op) error {
+				err := failOpens(op)
+				if err != nil && op.Kind != errorfs.OpOpen && strings.HasSuffix(op.Path, ".log") && walAttempts.Add(1) == 2 {
+					faulty.stopInjecting()
+				}
+				return err
+			})
+
+			acked := map[Key]uint64{}
+			for n := range 200 {
+				mustPut(t, s, testKey(n), append(encodeUint(1), make([]byte, 1<<10)...))
+				acked[testKey(n)] = 1
+			}
+			if n := walAttempts.Load(); n < 2 {
+				t.Fatalf("%d attempts to create a WAL have failed, want 2", n)
+			}
+			checkAcked(t, openTestStore(t, mem.CrashClone(vfs.CrashCloneCfg{}), Options{}), acked)
+		})
+	}
+}
+
 func TestDiskFault_ManifestErrorParksPebble(t *testing.T) {
 	for name, injector := range map[string]func(errorfs.Op) error{
 		"sync":  failOps(syscall.EIO, "MANIFEST", errorfs.OpFileSync, errorfs.OpFileSyncData),
