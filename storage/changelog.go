@@ -248,7 +248,8 @@ func (cs *Changes) Read(ctx context.Context, from ChangesFrom, limit int) (chang
 	defer cs.engine.gate.leave()
 
 	// Find the time below which no further record can appear. Spin while a concurrent write has not read the clock yet.
-	now := cs.clock.hybrid.Next(0)
+	// That time must be durable, or records could appear below it after a crash.
+	now := min(cs.clock.hybrid.Next(0), cs.clock.Now())
 	watermark := cs.lowWatermark(now)
 	for ; watermark == timestampPending; watermark = cs.lowWatermark(now) {
 		runtime.Gosched()

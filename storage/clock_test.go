@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -47,8 +48,8 @@ type offsetClock struct {
 
 func (c *offsetClock) Now() time.Time { return c.System.Now().Add(time.Duration(c.by.Load())) }
 
-// The wall clock jumps forward while fsyncs are blocked. No timestamp above the persisted bound may be issued, because
-// a restart would go back behind it.
+// The wall clock jumps forward while fsyncs are blocked. Now must not pass the durable bound,
+// and no timestamp above it may count as durable, because a restart would go back behind it.
 func TestClock_BoundPersistedBeforeUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, c := newBlockingSyncFS(), &offsetClock{}
@@ -56,29 +57,74 @@ func TestClock_BoundPersistedBeforeUse(t *testing.T) {
 		start := s.Clock.Now()
 		release := d.blockSyncs()
 		c.by.Store(int64(time.Hour))
-		written := runAsync(t, func() error {
-			_, err := s.Write(t.Context(), testKey(1), KindPut, putTx(encodeUint(1)))
-			return err
-		})
-		synctest.Wait()
-		shown := s.Clock.Now()
-		if written.Load() {
-			t.Error("a timestamp above the persisted bound was issued")
+
+		reserved := must.Get(s.Clock.Reserve(t.Context(), NoStallLimit))(t)
+		if ahead := reserved.Time().Sub(start.Time()); ahead < time.Hour {
+			t.Errorf("the reserved timestamp is %v after the start, want an hour", ahead)
 		}
+		isDurable := runAsync(t, func() error { return s.Clock.AwaitDurable(t.Context(), reserved, NoStallLimit) })
+		isCurrent := runAsync(t, func() error { return s.Clock.Await(t.Context()) })
+		synctest.Wait()
+		if isDurable.Load() || isCurrent.Load() || s.Clock.IsDurable(reserved) {
+			t.Error("a timestamp above the persisted bound counts as durable")
+		}
+
+		shown := s.Clock.Now()
 		crash := d.mem.CrashClone(vfs.CrashCloneCfg{})
 		if after := openTestStore(t, crash, Options{}).Clock.Now(); after < shown || shown < start {
 			t.Errorf("the clock shows %d, %d, and %d after a crash", start, shown, after)
 		}
+
 		release()
 		synctest.Wait()
-		if !written.Load() {
-			t.Error("the write did not resume after the bound was persisted")
+		if !isDurable.Load() || !isCurrent.Load() {
+			t.Error("the callers did not resume after the bound was persisted")
 		}
-		if now := s.Clock.Now(); now.Time().Sub(start.Time()) < time.Hour {
-			t.Errorf("the clock is stuck at %v, %v after %v", now.Time(), now.Time().Sub(start.Time()), start.Time())
+		if now := s.Clock.Now(); now < reserved {
+			t.Errorf("the clock is stuck at %v, before %v", now.Time(), reserved.Time())
 		}
-		if err := s.Close(); err != nil {
-			t.Errorf("close: %v", err)
+		must.Do(t, s.Close())
+	})
+}
+
+// The bound shares the fsync of a write, whether it has passed or is about to, and an idle store does not fsync.
+func TestClock_BoundSharesFsync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newBlockingSyncFS()
+		s := openTestStore(t, d.faulty, Options{})
+		synctest.Wait()
+
+		for _, pause := range []time.Duration{time.Minute, 1200 * time.Millisecond, 3 * time.Second} {
+			before := d.syncs.Load()
+			time.Sleep(pause)
+			mustPut(t, s, testKey(1), nil)
+			synctest.Wait()
+			if syncs := d.syncs.Load() - before; syncs != 1 {
+				t.Errorf("a pause of %v and a put took %d fsyncs, want 1", pause, syncs)
+			}
+
+			// A restart resumes from the bound, which is two seconds ahead.
+			restarted := openTestStore(t, d.mem.CrashClone(vfs.CrashCloneCfg{}), Options{})
+			if lead := time.Until(restarted.Clock.Now().Time()); lead != 2*time.Second {
+				t.Errorf("after a pause of %v, a put and a crash, the clock is %v ahead, want 2s", pause, lead)
+			}
+			must.Do(t, restarted.Close())
+		}
+	})
+}
+
+// If fsyncs take longer than the usual lead, the bound must still be in the future once it is durable.
+func TestClock_LeadCoversSlowFsync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newBlockingSyncFS()
+		s := openTestStore(t, d.faulty, Options{})
+		for range 3 {
+			time.AfterFunc(3*time.Second, d.blockSyncs())
+			mustPut(t, s, testKey(1), nil)
+		}
+
+		if lag := time.Since(s.Clock.Now().Time()); lag > 0 {
+			t.Errorf("the clock stopped %v before the end of the last fsync", lag)
 		}
 	})
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // Commit is the handle of a write that becomes visible to local readers before it is durable. A node must not
@@ -145,6 +147,10 @@ type Committer struct {
 
 	// These count the unsynced batches. appliesSynced is what appliesEnded was when the last successful fsync began.
 	appliesBegun, appliesEnded, appliesSynced atomic.Uint64
+
+	// writtenBound is the hybrid clock's latest upper bound in the WAL, and syncedBound is what that was when the last
+	// successful fsync began.
+	writtenBound, syncedBound atomic.Uint64
 }
 
 func newCommitter(e *engine) *Committer {
@@ -339,6 +345,8 @@ type syncGroup struct {
 	done      chan struct{}
 	err       error     // result of the fsync; valid once the done channel is closed
 	callbacks []*Commit // asynchronous writes to notify when the fsync finishes
+
+	clockBound causal.Stamp // the hybrid clock's upper bound that the fsync makes durable; set when it begins
 }
 
 // syncQueue runs WAL fsyncs one at a time.
@@ -347,9 +355,29 @@ type syncQueue struct {
 	next    *syncGroup // the callers that are waiting for the next fsync; nil if there are none
 	running bool       // syncLoop is active
 
-	// Start time and number of waiters of the previous fsync. Only syncLoop accesses them.
+	current   *syncGroup       // the fsync in progress; nil if there is none
+	durations [2]time.Duration // of the last two fsyncs
+
+	// Start time and number of waiters of the latest fsync. Only syncLoop modifies them.
 	lastStart   time.Time
 	lastWaiters int
+}
+
+// runningTime returns how long the fsync in progress has taken, or 0 if there is none.
+func (q *syncQueue) runningTime() time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.current == nil {
+		return 0
+	}
+	return time.Since(q.lastStart)
+}
+
+// recentDuration returns the duration of the faster of the last two fsyncs, so that a single stall does not count.
+func (q *syncQueue) recentDuration() time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return min(q.durations[0], q.durations[1])
 }
 
 // Barrier returns nil once everything applied or read before the call is durable, which takes a WAL fsync unless the
@@ -384,9 +412,31 @@ func (s *Committer) waitForSync(ctx context.Context, group *syncGroup) error {
 // joinNextSync adds the given commits, or one waiter without a write if there are none, to the group that shares the
 // next WAL fsync, and makes sure that syncLoop is running. The caller must have called engine.enter.
 func (s *Committer) joinNextSync(commits ...pendingCommit) *syncGroup {
+	s.syncs.mu.Lock()
+	defer s.syncs.mu.Unlock()
+	return s.joinNextSyncLocked(commits...)
+}
+
+// durableBound returns the upper bound from which the hybrid clock would resume after a crash, or a lower one.
+func (s *Committer) durableBound() causal.Stamp { return causal.Stamp(s.syncedBound.Load()) }
+
+// joinBoundSync is like joinNextSync, but returns the fsync in progress if that raises durableBound to stamp.
+func (s *Committer) joinBoundSync(stamp causal.Stamp) *syncGroup {
+	s.syncs.mu.Lock()
+	defer s.syncs.mu.Unlock()
+	if current := s.syncs.current; current != nil && current.clockBound >= stamp {
+		return current
+	}
+	if stamp <= s.durableBound() { // that fsync has just ended
+		ended := &syncGroup{done: make(chan struct{})}
+		close(ended.done)
+		return ended
+	}
+	return s.joinNextSyncLocked()
+}
+
+func (s *Committer) joinNextSyncLocked(commits ...pendingCommit) *syncGroup {
 	q := &s.syncs
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	if q.next == nil {
 		q.next = &syncGroup{done: make(chan struct{})}
 	}
@@ -409,12 +459,15 @@ func (s *Committer) syncLoop() {
 	defer s.engine.gate.leave()
 	for s.syncs.hasWaiters() {
 		s.syncs.waitMinInterval(s.engine.closing)
-		group := s.syncs.startGroup()
+		group := s.syncs.startGroup(&s.writtenBound)
 		ended := s.appliesEnded.Load()
 		group.err = s.syncWAL()
 		if group.err == nil {
 			s.appliesSynced.Store(ended)
+			s.syncedBound.Store(uint64(group.clockBound))
 		}
+
+		s.syncs.endGroup()
 		close(group.done)
 		for _, c := range group.callbacks {
 			s.callbacks.notify(c, group.err)
@@ -446,11 +499,13 @@ func (q *syncQueue) waitMinInterval(closing <-chan struct{}) {
 }
 
 // startGroup returns the group of callers that the next WAL fsync covers. Later callers join a new group.
-func (q *syncQueue) startGroup() *syncGroup {
+func (q *syncQueue) startGroup(clockBound *atomic.Uint64) *syncGroup {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	group := q.next
 	q.next = nil
+	q.current = group
+	group.clockBound = causal.Stamp(clockBound.Load()) // under the lock, so that it covers the last caller to join
 
 	// Fsyncs that start at the same instant, as they can in virtual time, count as one. Otherwise the next delay would
 	// depend on how the scheduler divided the waiters into groups, and a simulation would not replay.
@@ -460,6 +515,13 @@ func (q *syncQueue) startGroup() *syncGroup {
 	}
 	q.lastWaiters += group.waiters
 	return group
+}
+
+func (q *syncQueue) endGroup() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.current = nil
+	q.durations = [2]time.Duration{time.Since(q.lastStart), q.durations[0]}
 }
 
 // syncWAL forces a WAL fsync by committing a one-byte LogData record. Pebble would return from an empty batch without

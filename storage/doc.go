@@ -112,7 +112,8 @@
 // One goroutine merges all pending writes into a single batch, because an Apply costs about the same for
 // one write as for many. Fsyncs use group commit: they run one at a time, and each covers every caller
 // that arrived before it began. An fsync takes as much CPU for one caller as for fifty, so after a group
-// of several callers, the next one starts at least a millisecond later.
+// of several callers, the next one starts at least a millisecond later. The upper bound of the hybrid
+// clock shares the fsync of the write that extends it; see Clock.
 //
 // # Ingestion
 //

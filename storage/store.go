@@ -266,7 +266,7 @@ func newStore(e *engine) *Store {
 	s.Commits = newCommitter(e)
 	s.writeCtl = &writeController{db: e.db, engine: e}
 	s.Meta = &Meta{db: e.db, engine: e, commits: s.Commits, bindSem: newSemaphore(), recordSem: newSemaphore(), byName: map[string][]byte{}}
-	s.Clock = &Clock{engine: e, meta: s.Meta}
+	s.Clock = &Clock{engine: e, commits: s.Commits, meta: s.Meta}
 	s.actors = newActorSource(e)
 
 	s.Partitions = &Partitions{db: e.db, engine: e, commits: s.Commits, actors: s.actors, locks: newSegmentLocks(), installSem: newSemaphore()}

@@ -133,6 +133,10 @@ func (t *Tx) NextDot(clientCtx causal.Context) (causal.Dot, causal.Stamp, error)
 	return t.nextVersion(clientCtx, t.object, current, retire)
 }
 
+// Now returns the hybrid time, which is at least that of the dots so far. It is durable once the transaction is; see
+// Clock.
+func (t *Tx) Now() causal.Stamp { return t.store.Clock.hybrid.Now() }
+
 // Actor returns the actor ID that NextDot uses, or 0 if this node does not serve the key's partition.
 func (t *Tx) Actor() causal.Actor {
 	if h := t.state.ownership; h != nil {

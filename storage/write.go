@@ -58,7 +58,7 @@ func (s *Store) startWrite(ctx context.Context, k Key, kind WriteKind, change fu
 	}
 
 	// Wait for the clock and for write stalls before taking the key lock, which other keys share.
-	if err := s.Clock.ensureHeadroom(ctx); err != nil {
+	if err := s.Clock.ensureHeadroom(ctx, NoStallLimit); err != nil {
 		return nil, err
 	}
 	if err := s.writeCtl.waitIfStalled(ctx); err != nil {

@@ -150,17 +150,19 @@ func TestSlowLink_UploadsOnce(t *testing.T) {
 func TestSlowDisk_AcknowledgedWithinTimeout(t *testing.T) {
 	must.SkipUnlessLong(t)
 	for _, tc := range []struct {
+		name     string
 		fsync    time.Duration
+		pause    time.Duration // lets the previous put's last fsync finish
 		callers  int
-		length   time.Duration // must end before Pebble rotates its WAL, where a slow fsync would stop virtual time
-		minRatio float64       // what release 0.5.0 acknowledged with real processes; a put can wait for two fsyncs
+		minRatio float64
 	}{
-		{400 * time.Millisecond, 4, time.Minute, 32.0 / 42},
-		// Two of these fsyncs exceed the timeout. Such timeouts come in a burst just after the disks become slow, whose
-		// length depends on goroutine scheduling, so the run must be much longer.
-		{550 * time.Millisecond, 1, 6 * time.Minute, 5.0 / 6},
+		// These ratios are what release 0.5.0 acknowledged with real processes. A put can wait for another's fsync.
+		{"400ms", 400 * time.Millisecond, 400 * time.Millisecond, 4, 32.0 / 42},
+		{"550ms", 550 * time.Millisecond, 550 * time.Millisecond, 1, 5.0 / 6},
+		// The hybrid clocks stop in each pause, and two of these fsyncs exceed the timeout.
+		{"550ms_idle", 550 * time.Millisecond, 3 * time.Second, 1, 1},
 	} {
-		t.Run(tc.fsync.String(), func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *scenario, l *lab.Lab) error {
 				c := must.Get(newLabTarget(t, l).newClient())(t)
 				for _, n := range l.Nodes() {
@@ -169,12 +171,11 @@ func TestSlowDisk_AcknowledgedWithinTimeout(t *testing.T) {
 				}
 
 				load := loadGenerator{call: func(ctx context.Context, i int) error {
-					// The pause lets the previous put's last fsync finish, and keeps the callers out of step.
-					time.Sleep(tc.fsync + time.Duration(i%7)*37*time.Millisecond)
+					time.Sleep(tc.pause + time.Duration(i%7)*37*time.Millisecond) // keeps the callers out of step
 					_, err := c.Bucket("default").Put(ctx, strconv.Itoa(i), []byte("v"), request.WriteOptions{Timeout: time.Second})
 					return err
 				}}
-				load.runClosedLoop(t.Context(), tc.callers, tc.length)
+				load.runClosedLoop(t.Context(), tc.callers, time.Minute)
 				s.awaitCalls("default", &load)
 
 				ratio := float64(load.succeeded.Load()) / float64(load.started.Load())

@@ -90,7 +90,11 @@ func TestSlowDisk_AllDisks(t *testing.T) {
 				defer n.SlowDisk(0)
 			}
 			if nodes == 1 {
+				// Only the first put's own fsync reveals the slow disk.
 				time.Sleep(2 * time.Second)
+				if err := put(0, 100*ms); henge.OutcomeOf(err) != henge.Unknown {
+					t.Errorf("first put with a short timeout: outcome %s, error %v", henge.OutcomeOf(err), err)
+				}
 				if err := put(0, 100*ms); henge.OutcomeOf(err) != henge.None || !strings.Contains(fmt.Sprint(err), "WAL fsync") {
 					t.Errorf("put with a short timeout: outcome %s, error %v", henge.OutcomeOf(err), err)
 				}
@@ -113,7 +117,7 @@ func TestSlowDisk_LastCoordinatorWaits(t *testing.T) {
 		for _, n := range l.Nodes() {
 			n.SlowDisk(8 * time.Second)
 		}
-		for i := range 75 { // these keep an fsync of the clock's bound waiting on each node
+		for i := range 75 { // these keep an fsync waiting on each node
 			if err := put(i, 100*ms); err == nil {
 				t.Fatal("a put succeeded without an fsync")
 			}

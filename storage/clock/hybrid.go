@@ -79,8 +79,8 @@ func (h *Hybrid) NeedsExtension() (bound causal.Stamp, short bool) {
 	return ahead(reserveAhead, reserveWhenAhead), h.bound < ahead(minReserve, reserveWhenAhead/2)
 }
 
-// Extend raises the upper bound on the clock's timestamps. The caller must already have persisted the new bound. A
-// lower one is ignored.
+// Extend raises the upper bound on the clock's timestamps. A lower one is ignored. The caller must not rely on a
+// timestamp above the old bound until it has persisted the new one.
 func (h *Hybrid) Extend(bound causal.Stamp) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -100,7 +100,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 		m.HasConflict = r.votesAgainst(m, tx.Metadata())
 		tx.Join(m.Object)
 		if len(m.Targets) > 0 {
-			tx.SetHint(AddHintTargets(tx.Hint(), m.Targets, m.W, r.opts.Store.Clock.Now(), r.opts.Rand()))
+			tx.SetHint(AddHintTargets(tx.Hint(), m.Targets, m.W, tx.Now(), r.opts.Rand()))
 		}
 	case len(m.Targets) > 0:
 		if r.IsLeaving() {
@@ -112,7 +112,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 		if existing != nil {
 			m.Prior = existing.Object.Revision()
 		}
-		tx.SetHint(MergeIntoHint(existing, m.Object, m.Targets, m.W, r.opts.Store.Clock.Now(), r.opts.Rand()))
+		tx.SetHint(MergeIntoHint(existing, m.Object, m.Targets, m.W, tx.Now(), r.opts.Rand()))
 	default:
 		return fmt.Errorf("%w: this node is not a replica of the key", message.ErrStale)
 	}
@@ -150,9 +150,9 @@ func (r *Replica) StoreLocalHint(ctx context.Context, m message.Join, isReplica 
 			return err
 		}
 		if isReplica {
-			tx.SetHint(AddHintTargets(tx.Hint(), m.Targets, m.W, r.opts.Store.Clock.Now(), r.opts.Rand()))
+			tx.SetHint(AddHintTargets(tx.Hint(), m.Targets, m.W, tx.Now(), r.opts.Rand()))
 		} else {
-			tx.SetHint(MergeIntoHint(tx.Hint(), m.Object, m.Targets, m.W, r.opts.Store.Clock.Now(), r.opts.Rand()))
+			tx.SetHint(MergeIntoHint(tx.Hint(), m.Object, m.Targets, m.W, tx.Now(), r.opts.Rand()))
 		}
 		return nil
 	})

@@ -31,6 +31,7 @@ type localWrite struct {
 	started time.Time
 	epochs  storage.Epochs // the partition's, from before the write
 	actor   causal.Actor   // this coordinator's ID in dots
+	stamp   causal.Stamp   // the hybrid time after the write, which must be durable before the write is acknowledged
 
 	op         causal.OpID     // by which isIncludedIn recognizes the write; zero if it creates no version
 	proposer   ballot.Proposer // has the ballot on which the replicas vote, if any
@@ -59,7 +60,7 @@ func (wp *Path) beginLocalWrite(ctx context.Context, route *placement.Route, loc
 	if ctx.Err() != nil { // the client has given up, and may have written a newer value through another node
 		return NotWritten(wp.Lifecycle.ContextErr(ctx))
 	}
-	if err := wp.awaitClock(ctx, route); err != nil {
+	if _, err := wp.reserveClock(ctx, route); err != nil {
 		return err
 	}
 	if request.HungUp(ctx) {
@@ -68,21 +69,6 @@ func (wp *Path) beginLocalWrite(ctx context.Context, route *placement.Route, loc
 
 	if wp.Tracer.Wants(route.Trace) {
 		local.started = wp.Clock.Now()
-	}
-	return nil
-}
-
-// awaitClock waits until the hybrid clock can timestamp the write, which it cannot while a full or stalled disk keeps
-// it from persisting its upper bound. If an fsync has taken half of the write's timeout, another coordinator has a
-// better chance. The last candidate waits for the whole timeout, because all disks may be slow.
-func (wp *Path) awaitClock(ctx context.Context, route *placement.Route) (err error) {
-	if route.HasNextCoordinator {
-		err = wp.Store.Clock.AwaitWithin(ctx, route.Params.Timeout/2)
-	} else {
-		err = wp.Store.Clock.Await(ctx)
-	}
-	if err != nil {
-		return NotWritten(message.ToClientError(err))
 	}
 	return nil
 }
@@ -196,14 +182,17 @@ func (q *quorumWrite) writeLocal(ctx context.Context, w *Operation, apply applyF
 }
 
 // writeTx is the part of writeLocal that runs under the key lock.
-func (q *quorumWrite) writeTx(tx *storage.Tx, w *Operation, apply applyFunc) error {
+func (q *quorumWrite) writeTx(tx *storage.Tx, w *Operation, apply applyFunc) (err error) {
 	if err := q.writes.checkRoute(tx, &w.Route); err != nil {
 		return err
 	}
 	if w.Placement.IsReplica {
-		return q.writeObject(tx, w, apply)
+		err = q.writeObject(tx, w, apply)
+	} else {
+		err = q.writeHint(tx, w, apply)
 	}
-	return q.writeHint(tx, w, apply)
+	q.local.stamp = tx.Now()
+	return err
 }
 
 func (q *quorumWrite) writeObject(tx *storage.Tx, w *Operation, apply applyFunc) error {
@@ -233,7 +222,7 @@ func (q *quorumWrite) writeObject(tx *storage.Tx, w *Operation, apply applyFunc)
 // addReferenceHint stores the write's reference hint, if it needs one, atomically with its object.
 func (wp *Path) addReferenceHint(tx *storage.Tx, local *localWrite, quorum int) {
 	if len(local.referenceHintsFor) > 0 {
-		tx.SetHint(replica.AddHintTargets(tx.Hint(), local.referenceHintsFor, quorum, wp.Store.Clock.Now(), wp.Rand()))
+		tx.SetHint(replica.AddHintTargets(tx.Hint(), local.referenceHintsFor, quorum, tx.Now(), wp.Rand()))
 	}
 }
 
@@ -258,7 +247,7 @@ func (q *quorumWrite) writeHint(tx *storage.Tx, w *Operation, apply applyFunc) (
 		return err
 	}
 
-	tx.SetHint(replica.MergeIntoHint(hint, local.object, local.hintedFor, w.Params.Quorum, wp.Store.Clock.Now(), wp.Rand()))
+	tx.SetHint(replica.MergeIntoHint(hint, local.object, local.hintedFor, w.Params.Quorum, tx.Now(), wp.Rand()))
 	return nil
 }
 

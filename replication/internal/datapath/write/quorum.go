@@ -37,10 +37,10 @@ type quorumWrite struct {
 // Prepare implements Attempt.
 func (q *quorumWrite) Prepare(ctx context.Context, w *Operation) (err error) {
 	if w.Plan.isDatedByRead {
-		if err := q.writes.awaitClock(ctx, &w.Route); err != nil {
+		q.readAt, err = q.writes.reserveClock(ctx, &w.Route)
+		if err != nil {
 			return err
 		}
-		q.readAt = q.writes.Store.Clock.Now()
 	}
 
 	switch {
@@ -106,7 +106,7 @@ func (q *quorumWrite) collectAcks(ctx context.Context, w *Operation, afterQuorum
 	wp := q.writes
 	if w.Placement.IsSingleReplica() {
 		if receipt, ok := wp.awaitSingleReplica(ctx, w, &q.local); ok {
-			return ackSummary{receipt: receipt}, nil
+			return ackSummary{receipt: receipt}, wp.awaitDurableStamp(ctx, w, &q.local)
 		}
 	}
 
@@ -135,6 +135,9 @@ func (q *quorumWrite) collectAcks(ctx context.Context, w *Operation, afterQuorum
 	}
 	if err == nil && afterQuorum != nil {
 		err = afterQuorum(ctx, wr)
+	}
+	if err == nil {
+		err = wp.awaitDurableStamp(ctx, w, &q.local)
 	}
 
 	receipt := wp.buildReceipt(w, &q.local, wr.Calls, &wr.acks)

@@ -67,7 +67,14 @@ func (r *register) collectPromises(ctx context.Context) error {
 	wp, p := r.writes, &r.route.Placement
 	key := r.route.Key
 	r.epoch = wp.Store.Epochs.Of(p.Partition).Raised
-	b := r.proposer.Begin(max(wp.Store.Clock.Now(), wp.Replica.PromisedBallot(key).Next()), 0, causal.OpID{})
+
+	// The ballot dates the write, so it must not come from a clock that stopped while the node was idle. It need not be
+	// durable on the clock, because our own promise keeps every ballot after a restart above it.
+	now, err := wp.reserveClock(ctx, r.route)
+	if err != nil {
+		return err
+	}
+	b := r.proposer.Begin(max(now, wp.Replica.PromisedBallot(key).Next()), 0, causal.OpID{})
 
 	// This node is an acceptor like the others.
 	rival, err := wp.Replica.PromiseRegister(ctx, key, b.Stamp)

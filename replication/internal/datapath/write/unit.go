@@ -113,8 +113,8 @@ func (wp *Path) CoordinateUnit(ctx context.Context, writes []*UnitWrite, ordinar
 	var acknowledged []*storedWrite
 	u.await(ctx, stored, func(s *storedWrite, mustEnd bool) bool {
 		acks, isUsual := u.countAcks(s)
-		hasQuorum := acks >= s.Params.Quorum
 		local := &s.attempt.local
+		hasQuorum := acks >= s.Params.Quorum && wp.Store.Clock.IsDurable(local.stamp) // see awaitDurableStamp
 		switch {
 		case isUsual && !hasQuorum && !mustEnd:
 			return false

@@ -1,0 +1,158 @@
+package replication
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/testcluster"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
+)
+
+const (
+	idlePeriod = 25 * time.Second // far longer than the lead of the hybrid clock's bound
+	slowFsync  = 300 * time.Millisecond
+)
+
+// delayedDisk is a disk whose WAL fsyncs a test can slow down.
+type delayedDisk struct {
+	mem   *vfs.MemFS
+	delay atomic.Int64
+}
+
+func (d *delayedDisk) setDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
+
+// inIdleCluster runs f on three nodes that have had no write for idlePeriod. key is a key of the default bucket, and p
+// and disks are in its preference order.
+func inIdleCluster(t *testing.T, f func(t *testing.T, key string, p []*testNode, disks []*delayedDisk)) {
+	t.Helper()
+	var byIndex [3]delayedDisk
+	newDisk := func(i int) vfs.FS {
+		d := &byIndex[i]
+		d.mem = vfs.NewCrashableMem()
+		return errorfs.Wrap(d.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if strings.HasSuffix(op.Path, ".log") && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
+				time.Sleep(time.Duration(d.delay.Load()))
+			}
+			return nil
+		}))
+	}
+
+	inClusterWithDisks(t, len(byIndex), newDisk, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p, _ := c.nthKey(0)
+		disks := make([]*delayedDisk, len(p))
+		for i, n := range c.nodes {
+			for rank := range p {
+				if p[rank] == n {
+					disks[rank] = &byIndex[i]
+				}
+			}
+			defer byIndex[i].setDelay(0)
+		}
+
+		time.Sleep(idlePeriod)
+		f(t, key, p, disks)
+	})
+}
+
+// idlePuts are the ways in which a put can reach its acknowledgement. Each writes "v" to the key through n.
+var idlePuts = map[string]func(t *testing.T, n *testNode, key string){
+	"plain":        func(t *testing.T, n *testNode, key string) { n.mustPut(t, key, "v", request.WriteOptions{}) },
+	"operation ID": func(t *testing.T, n *testNode, key string) { n.mustPut(t, key, "v", request.WriteOptions{OpID: "op"}) },
+	"unsynced": func(t *testing.T, n *testNode, key string) {
+		n.mustPut(t, key, "v", request.WriteOptions{Unsynced: request.On})
+	},
+	"unit": func(t *testing.T, n *testNode, _ string) { n.mustPutAll(t, unitPuts("v")[:2]) },
+}
+
+// A put on an idle cluster waits for one fsync, and is dated at its arrival.
+func TestIdleClock_PutWaitsForOneFsync(t *testing.T) {
+	for _, name := range []string{"plain", "operation ID", "unsynced"} {
+		t.Run(name, func(t *testing.T) {
+			inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
+				for _, d := range disks {
+					d.setDelay(slowFsync)
+				}
+
+				began := time.Now()
+				idlePuts[name](t, p[0], key)
+				if fsyncs := int(time.Since(began) / slowFsync); fsyncs != 1 {
+					t.Errorf("the put waited for %d fsyncs, want 1", fsyncs)
+				}
+
+				v := p[0].mustGet(t, key, "v", request.ReadOptions{})
+				if age := began.Sub(v.Siblings[0].Modified); age > time.Millisecond {
+					t.Errorf("the put is dated %v before it began", age)
+				}
+			})
+		})
+	}
+}
+
+// The other replicas supply W acks before the coordinator's fsync has ended. If the coordinator crashes just after its
+// acknowledgement and restarts with an earlier wall clock, its hybrid clock must still be past the write.
+func TestIdleClock_AckSurvivesCrash(t *testing.T) {
+	for name, put := range idlePuts {
+		t.Run(name, func(t *testing.T) {
+			inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
+				disks[0].setDelay(slowFsync)
+				put(t, p[0], key)
+				crashed := disks[0].mem.CrashClone(vfs.CrashCloneCfg{})
+
+				var wall testcluster.Clock
+				wall.Ahead.Store(int64(-time.Hour))
+				restarted := must.Get(storage.Open("store", storage.Options{FS: crashed, Clock: &wall}))(t)
+				resumed := restarted.Clock.Now()
+				must.Do(t, restarted.Close())
+
+				stored := must.Get(p[1].store.Read(t.Context(), storage.Key{Bucket: "default", Key: key}))(t)
+				if stored == nil || resumed < stored.MaxStamp() {
+					t.Errorf("the clock resumes at %v, but the acknowledged write is dated %v", resumed.Time(), stored.MaxStamp().Time())
+				}
+			})
+		})
+	}
+}
+
+// An idle coordinator learns that its disk is stalled only after it has sent a put. Another coordinator then
+// acknowledges that version in time, without creating a second one.
+func TestIdleClock_StalledCoordinatorFailsOver(t *testing.T) {
+	for entry, name := range []string{"direct", "forwarded"} {
+		t.Run(name, func(t *testing.T) {
+			inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
+				const stall = 10 * time.Second
+				disks[0].setDelay(stall)
+				p[entry].mustPut(t, key, "v", request.WriteOptions{})
+
+				disks[0].setDelay(0)
+				time.Sleep(2 * stall)
+				for _, n := range p {
+					if got := n.storedValues(t, key); got != "v" {
+						t.Errorf("%s stores %q, want one version", n.host, got)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A write to a linearizable bucket is dated at its arrival, and not when the coordinator's clock stopped.
+func TestIdleClock_LinearizablePutIsCurrent(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		time.Sleep(idlePeriod)
+		began := time.Now()
+		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+
+		v := must.Get(p[0].Get(t.Context(), registerKey.Bucket, registerKey.Key, request.ReadOptions{}))(t)
+		if age := began.Sub(v.Siblings[0].Modified); age > time.Millisecond {
+			t.Errorf("the put is dated %v before it began", age)
+		}
+	})
+}

@@ -1,0 +1,62 @@
+package write
+
+import (
+	"context"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// This file has a coordinator's waits for the upper bound of its hybrid clock. "Time" in docs/protocol.md argues why
+// they suffice.
+
+// stallLimit returns how long a write waits for the local disk before another coordinator has a better chance. The
+// last candidate waits for the whole timeout, because all disks may be slow.
+func stallLimit(route *placement.Route) time.Duration {
+	if route.HasNextCoordinator {
+		return route.Params.Timeout / 2
+	}
+	return storage.NoStallLimit
+}
+
+// awaitClock waits until the hybrid clock issues durable timestamps, which takes an fsync on an idle node.
+func (wp *Path) awaitClock(ctx context.Context, route *placement.Route) error {
+	if err := wp.Store.Clock.AwaitWithin(ctx, stallLimit(route)); err != nil {
+		return NotWritten(message.ToClientError(err))
+	}
+	return nil
+}
+
+// reserveClock returns the current hybrid time, which becomes durable with the write itself. If the disk is known to be
+// stalled, it waits like awaitClock, so that the write fails or fails over before it is stored.
+func (wp *Path) reserveClock(ctx context.Context, route *placement.Route) (causal.Stamp, error) {
+	if wp.Store.Clock.IsStalled(route.Params.Timeout / 2) {
+		if err := wp.awaitClock(ctx, route); err != nil {
+			return 0, err
+		}
+	}
+
+	now, err := wp.Store.Clock.Reserve(ctx, stallLimit(route))
+	if err != nil {
+		return 0, NotWritten(message.ToClientError(err))
+	}
+	return now, nil
+}
+
+// awaitDurableStamp delays the acknowledgement of a write until a crash can no longer take the hybrid clock below its
+// timestamp. W acks do not imply that, because they may all come from other nodes, or precede their fsyncs. It waits only
+// if the write has extended a bound that had passed, and then for the local fsync that is in progress anyway.
+func (wp *Path) awaitDurableStamp(ctx context.Context, w *Operation, local *localWrite) error {
+	if !local.proposer.Ballot().IsZero() { // the ballot is the timestamp, and was durable before it was sent
+		return nil
+	}
+
+	if err := wp.Store.Clock.AwaitDurable(ctx, local.stamp, stallLimit(&w.Route)); err != nil {
+		w.Outcome.MarkUnanswered() // as a node does that has forwarded the write here
+		return MayBeWritten(message.ToClientError(err))
+	}
+	return nil
+}
