@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // Plan is the partition layout that would result from applying the staged membership changes (State.Staged).
@@ -99,10 +101,35 @@ func (st *State) stagedTarget() (targetMembers, error) {
 	if len(t.staying) < t.replicas {
 		return t, fmt.Errorf("%w: a replication factor of %d needs as many members, but the cluster would have %d; stage the steps that add nodes first", ErrStep, t.replicas, len(t.staying))
 	}
-	if was := min(len(st.Members), cmp.Or(t.replicas, st.targetReplicas())); len(t.staying) < was || len(t.staying) == 0 {
-		return t, fmt.Errorf("%w: only %d members would remain, but each partition needs %d replicas; add nodes first, or replace the node instead", ErrStep, len(t.staying), was)
+	return t, st.checkRemaining(t)
+}
+
+// checkRemaining rejects staged steps that would leave partitions with fewer replicas, unless every removal allows that.
+// The replication factor stays, so that the copies return when the cluster grows.
+func (st *State) checkRemaining(t targetMembers) error {
+	needsAllCopies := false
+	for _, s := range st.Staged {
+		if !s.AllowFewerCopies {
+			needsAllCopies = needsAllCopies || s.Verb == VerbRemove
+			continue
+		}
+		if s.Verb != VerbRemove || s.Going != Leaves {
+			return fmt.Errorf("%w: only the removal of a running node can allow fewer copies", ErrStep)
+		}
+		if err := st.checkLevel(formatlevel.FewerCopies, "leaving fewer members than the replication factor"); err != nil {
+			return err
+		}
 	}
-	return t, nil
+
+	copies := min(len(st.Members), cmp.Or(t.replicas, st.targetReplicas()))
+	switch remaining := len(t.staying); {
+	case remaining == 0:
+		return fmt.Errorf("%w: no member would remain; add nodes first, or replace the node instead", ErrStep)
+	case remaining < copies && needsAllCopies:
+		return fmt.Errorf("%w: only %d members would remain, but each partition needs %d replicas; add nodes first, or replace the node instead. "+
+			"To go below the replication factor, use henge leave --allow-fewer-copies, or Node.LeaveWith", ErrStep, remaining, copies)
+	}
+	return nil
 }
 
 func (st *State) applyStep(t *targetMembers, s Step) error {

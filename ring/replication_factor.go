@@ -24,8 +24,12 @@ func (st *State) requestedReplicas() int {
 	return st.Replicas
 }
 
-// isResizing reports whether a change of the replication factor is in progress, or is being reverted.
-func (st *State) isResizing() bool { return st.requestedReplicas() != st.Replicas }
+// isResizing reports whether a layout change that is in progress, or is being reverted, changes the replication factor
+// or may go below it.
+func (st *State) isResizing() bool {
+	mayShrink := st.Change != nil && slices.ContainsFunc(st.Change.Steps, func(s Step) bool { return s.AllowFewerCopies })
+	return mayShrink || st.requestedReplicas() != st.Replicas
+}
 
 // targetReplicas returns the replication factor that the cluster will have after the layout change in progress, if any.
 func (st *State) targetReplicas() int {

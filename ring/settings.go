@@ -10,7 +10,7 @@ import (
 
 // WithSettings returns the next cluster state, with the given settings.
 func (st *State) WithSettings(s Settings) (*State, error) {
-	if err := errors.Join(st.checkCounts(s.R, s.W), st.checkHold(s.HoldLevel), st.checkAccess(s), st.checkFeedKeep(s)); err != nil {
+	if err := errors.Join(st.checkCounts(s.R, s.W), st.checkHold(s.HoldLevel), st.checkAccess(s), st.checkFeedKeep(s), st.checkAutoManage(s)); err != nil {
 		return nil, err
 	}
 
@@ -53,7 +53,10 @@ func (st *State) WithSettings(s Settings) (*State, error) {
 	if st.Format < formatlevel.TokenCreators {
 		s = s.withoutProvenance()
 	}
-	return st.nextVersion(func(next *State) { next.Settings = s })
+	return st.nextVersion(func(next *State) {
+		next.Settings = s
+		next.WasAutoManaged = st.WasAutoManaged || s.AutoManage
+	})
 }
 
 // WithGC returns the next cluster state, with tombstone garbage collection enabled, or nil if it already is.

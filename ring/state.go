@@ -57,6 +57,8 @@ type State struct {
 
 	Levels map[NodeID]int `json:"levels,omitempty"` // highest format level that each member supports
 
+	WasAutoManaged bool `json:"was_auto_managed,omitempty"` // Settings.AutoManage is on, or has been on
+
 	raw          []byte // the encoded state, as decided by Paxos
 	name         Name   // era, version and hash of the encoded state in raw
 	buckets      map[string]Bucket
@@ -70,8 +72,8 @@ type Member struct {
 	Name   string `json:"name"`
 	Zone   string `json:"zone,omitempty"`
 	Weight int    `json:"weight"` // 1 to 1000, normally 100
-	// HTTP, RPC and Gossip are the member's addresses. They may be stale, because nodes publish their current addresses
-	// by gossip.
+	// HTTP, RPC and Gossip are the member's last known addresses or, below format level 7, its first ones. Nodes
+	// publish their current addresses by gossip.
 	HTTP   string `json:"http,omitempty"`
 	RPC    string `json:"rpc"`
 	Gossip string `json:"gossip,omitempty"`
@@ -110,6 +112,8 @@ type Step struct {
 	Zone   *string `json:"zone,omitempty"`   // for VerbSet: the new zone; nil keeps the current one
 
 	Replicas int `json:"replicas,omitempty"` // for VerbReplicas: the new replication factor
+	// AllowFewerCopies, for a graceful VerbRemove, lets fewer members remain than the replication factor.
+	AllowFewerCopies bool `json:"allow_fewer_copies,omitempty"`
 }
 
 // Change is a layout change (rebalance) in progress. The members that it adds do not vote until it completes.
@@ -241,6 +245,10 @@ type Settings struct {
 	// LimitFallbacks restricts a partition's hints to its first 2N fallbacks, so that its garbage collection needs only
 	// 3N members; see State.PreferenceList.
 	LimitFallbacks bool `json:"limit_fallbacks,omitempty"`
+
+	// AutoManage adds new nodes as AutoJoin does, expels a member that stays down, and lets removed nodes start over.
+	AutoManage        bool  `json:"auto_manage,omitempty"`
+	RemoveAfterMillis int64 `json:"remove_after_ms,omitempty"` // see RemoveAfter; default 30 minutes
 
 	Anonymous string  `json:"anonymous,omitempty"` // rights of requests without a token; see AnonymousRights
 	Tokens    *Tokens `json:"tokens,omitempty"`    // nil if the cluster has no tokens

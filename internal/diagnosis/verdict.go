@@ -98,6 +98,7 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		if change := vb.Layout.Change; change != nil && change.Paused { // not a todo, because the operator chose it
 			vb.addReason("The layout change is paused: to continue, run henge layout resume.")
 		}
+		vb.explainAutoManage()
 		vb.addRemedies()
 		vb.adviseExpiries()
 		vb.explainUnsupportedCommands()
@@ -114,6 +115,16 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		v.Todo[i].Text = humanize.EscapeUnprintable(v.Todo[i].Text)
 	}
 	return v
+}
+
+// explainAutoManage says what the cluster is about to do by itself, or why it does nothing.
+func (vb *verdictBuilder) explainAutoManage() {
+	for _, n := range vb.Nodes {
+		if s := n.Status; s != nil && s.AutoManage != "" && !slices.Contains(s.Alarms, s.AutoManage) {
+			vb.addReason("%s.", s.AutoManage)
+			return
+		}
+	}
 }
 
 // UnknownVerdict returns the verdict for a cluster whose facts could not be collected.

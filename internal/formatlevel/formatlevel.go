@@ -118,4 +118,11 @@ const (
 const (
 	// PartitionKeys allows buckets whose keys are placed by their partition key, and grants for such buckets.
 	PartitionKeys = 7
+	// AutoManage allows the settings auto_manage and remove_after_ms, and with them the handshake that makes an expelled
+	// node start over.
+	AutoManage = 7
+	// FewerCopies allows removals that leave fewer members than the replication factor.
+	FewerCopies = 7
+	// CurrentAddresses records a member's new addresses in the cluster state.
+	CurrentAddresses = 7
 )

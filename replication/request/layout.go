@@ -44,6 +44,15 @@ type LayoutStep struct {
 	Zone   *string `json:"zone,omitempty"`   // the node's new zone; nil leaves it unchanged
 
 	Replicas int `json:"replicas,omitempty"` // for the verb replicas, which takes no other field: the new replication factor
+	// For the removal of a running node: see LeaveOptions.
+	AllowFewerCopies bool `json:"allow_fewer_copies,omitempty"`
+}
+
+// LeaveOptions configure the decommissioning of a node.
+type LeaveOptions struct {
+	// AllowFewerCopies lets the node leave even if fewer members remain than the replication factor. Each of them then has
+	// a copy of every key. The replication factor stays, so that the copies return when the cluster grows.
+	AllowFewerCopies bool
 }
 
 // Plan previews the rebalance that the queued node additions, removals and changes would cause.

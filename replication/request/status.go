@@ -53,6 +53,10 @@ type Status struct {
 	LargestBuckets []BucketUsage `json:"largest_buckets,omitempty"` // the three buckets with the most data on this node, with this node's counts only
 	// The unsupported Redis commands that this node has received within UnsupportedWindow.
 	UnsupportedCommands []UnsupportedCommand `json:"unsupported_commands,omitempty"`
+	// AutoManage says what the setting auto_manage is about to do, or why it does nothing. Only the member that would act
+	// reports it.
+	AutoManage string `json:"auto_manage,omitempty"`
+	Rebuilding bool   `json:"rebuilding,omitempty"` // the node is rebuilding corrupt or quarantined data from other replicas
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists
 	// only running members that the node does not reach, and Work only failing workers. Buckets, Strangers and expiring
 	// tokens are omitted; the first status of the View has them.

@@ -41,6 +41,7 @@ var (
 type ExpelledError struct {
 	By      ring.Name
 	Message string
+	Rejoin  bool // the expulsion can no longer be reverted, and the node should start over with an empty store
 }
 
 // Error returns the message that is sent to the expelled node.

@@ -26,6 +26,7 @@ type Hello struct {
 	Level    int         `json:"level,omitempty"`    // highest format level that the node supports (ring.Level); 0 in release 0.1.0
 	Secured  bool        `json:"secured,omitempty"`  // the node has the cluster secret and can upgrade the connection to TLS
 	Expelled *ring.Name  `json:"expelled,omitempty"` // in a rejection: the cluster state that expelled the dialer
+	Rejoin   bool        `json:"rejoin,omitempty"`   // with Expelled: see ExpelledError.Rejoin
 }
 
 const (
@@ -248,6 +249,7 @@ func (e *Endpoint) serverHandshake(conn net.Conn) (m handshakeResult, accepted b
 			rejection = err.Error()
 			if expelled, is := errors.AsType[*ExpelledError](err); is {
 				reply.Expelled = &expelled.By
+				reply.Rejoin = expelled.Rejoin
 			}
 			e.rejected.Add(1)
 			e.logConnError("peer rejected", conn.RemoteAddr().String(), err)

@@ -38,12 +38,18 @@ func (op *Operator) AdviseNonMembers(ctx context.Context) {
 	isWaiting := slices.ContainsFunc(strangers, func(s request.Stranger) bool { return s.ID == op.self && s.State == request.StrangerWaits })
 	if !isWiped && !isWaiting {
 		op.joinAdvice = joinAdvice{}
+		if addsNodes(state) && !hasMemberNamed(state, op.opts.Name) {
+			op.opts.Gate.SetJoinAdvice("it is added automatically as soon as no layout change is staged or in progress")
+		}
 		return
 	}
 
 	status := op.Status(ctx)
 	facts := op.diagnosisFacts(state, []request.NodeView{{ID: op.self, Name: op.opts.Name, Status: &status}})
 	var sentences []string
+	if isWiped && state.Settings.AutoManage {
+		sentences = append(sentences, "The cluster rebuilds an empty disk automatically once that is safe; henge status says when.")
+	}
 	var command string
 	for _, todo := range diagnosis.MembershipAdvice(facts) {
 		sentences = append(sentences, strings.TrimSpace(todo.Text+" "+todo.Command))
@@ -89,8 +95,12 @@ func (op *Operator) checkJoiningNodes(state *ring.State, steps []ring.Step) erro
 }
 
 // displacesMember reports whether adding p would leave a layout change waiting for the member whose place it has taken,
-// as when a pod returns with an empty volume and a new address.
+// as when a pod returns with an empty volume and a new address. With the setting auto_manage only names matter, because
+// a new pod may get the address of a dead one, for which AutoRemove ends the wait.
 func (op *Operator) displacesMember(state *ring.State, p ring.Peer) bool {
+	if state.Settings.AutoManage {
+		return hasMemberNamed(state, p.Name)
+	}
 	return slices.ContainsFunc(state.Members, func(m ring.Member) bool { return op.hasDisplaced(MemberFromPeer(p), m) })
 }
 

@@ -18,15 +18,24 @@ func (op *Operator) layoutLeader(state *ring.State) ring.NodeID {
 	return 0
 }
 
-// AutoJoin adds the given gossip peers to the cluster, if the auto_join setting is on and no layout change is staged or
-// in progress. A node that has lost its disk, and so has a new ID, replaces the member that it used to be. A node that
-// has left is not added again. The caller should pass only peers that have been up for a while.
+// canLeadEdit reports whether this node is the layout leader, and an edit of the cluster state can be decided now.
+func (op *Operator) canLeadEdit(state *ring.State) bool {
+	return op.layoutLeader(state) == op.self && state.HasVoterMajority(op.opts.Health.Up) && op.opts.Agent.Alarm() == ""
+}
+
+// addsNodes reports whether the cluster adds new nodes without an operator.
+func addsNodes(state *ring.State) bool { return state.Settings.AutoJoin || state.Settings.AutoManage }
+
+// AutoJoin adds the given gossip peers to the cluster, if the setting auto_join or auto_manage is on and no layout change
+// is staged or in progress. A node that has lost its disk, and so has a new ID, replaces the member that it used to be;
+// with auto_manage, that is left to AutoRemove and its stricter conditions. A node that has left is not added again. The
+// caller should pass only peers that have been up for a while.
 func (op *Operator) AutoJoin(ctx context.Context, seen []ring.Peer) error {
 	state := op.opts.Agent.ClusterState()
 	if state == nil {
 		return nil
 	}
-	if !state.Settings.AutoJoin || state.Change != nil || len(state.Staged) > 0 || op.layoutLeader(state) != op.self {
+	if !addsNodes(state) || state.Change != nil || len(state.Staged) > 0 || op.layoutLeader(state) != op.self {
 		return nil
 	}
 	if len(op.autoJoinSteps(state, seen)) == 0 {
@@ -48,11 +57,11 @@ func (op *Operator) autoJoinSteps(state *ring.State, seen []ring.Peer) (steps []
 			continue
 		}
 		m := MemberFromPeer(p)
-		old, lost := findMemberAtSameAddress(state, p)
+		old, lost := findFormerSelf(state, p)
 		switch {
 		case !lost && !op.displacesMember(state, p):
 			steps = append(steps, ring.Step{Verb: ring.VerbAdd, Node: m.ID, Member: &m})
-		case lost && op.canAutoReplace(state, old):
+		case lost && !state.Settings.AutoManage && op.canAutoReplace(state, old):
 			// This peer is a member that has restarted with an empty disk, so replace its old node ID. Replace only one
 			// such member per layout change, because expelling two could leave a partition without a majority of its
 			// replicas.
@@ -83,16 +92,22 @@ func (op *Operator) canAutoReplace(state *ring.State, old ring.Member) bool {
 	return true
 }
 
-// findMemberAtSameAddress returns a member with p's name and RPC address but a different ID. That member may still
-// count as up, because failure detection takes time.
-func findMemberAtSameAddress(state *ring.State, p ring.Peer) (ring.Member, bool) {
+// findFormerSelf returns the member that p was before it lost its disk: one with p's name and RPC address but a different
+// ID. With the setting auto_manage, names are unique and so suffice. That member may still count as up, because failure
+// detection takes time.
+func findFormerSelf(state *ring.State, p ring.Peer) (ring.Member, bool) {
 	i := slices.IndexFunc(state.Members, func(m ring.Member) bool {
-		return m.ID != p.ID && m.Going == "" && m.Name == p.Name && m.RPC == p.RPC
+		isSameNode := m.Name == p.Name && (m.RPC == p.RPC || state.Settings.AutoManage)
+		return m.ID != p.ID && m.Going == "" && isSameNode
 	})
 	if i < 0 || p.Name == "" || p.RPC == "" {
 		return ring.Member{}, false
 	}
 	return state.Members[i], true
+}
+
+func hasMemberNamed(state *ring.State, name string) bool {
+	return slices.ContainsFunc(state.Members, func(m ring.Member) bool { return m.Name == name })
 }
 
 func canAutoJoin(state *ring.State, p ring.Peer) bool {

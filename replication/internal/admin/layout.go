@@ -89,7 +89,7 @@ func changeStatus(state *ring.State) *request.ChangeStatus {
 func describeSteps(state *ring.State, steps []ring.Step) []request.LayoutStep {
 	var converted []request.LayoutStep
 	for _, s := range steps {
-		step := request.LayoutStep{Verb: s.Verb, Node: state.NameOf(s.Node), Expel: s.Going == ring.Expelled, Weight: s.Weight, Zone: s.Zone}
+		step := request.LayoutStep{Verb: s.Verb, Node: state.NameOf(s.Node), Expel: s.Going == ring.Expelled, Weight: s.Weight, Zone: s.Zone, AllowFewerCopies: s.AllowFewerCopies}
 		switch {
 		case s.Verb == ring.VerbReplicas:
 			step = request.LayoutStep{Verb: s.Verb, Replicas: s.Replicas}

@@ -99,7 +99,7 @@ func (op *Operator) Unstage(ctx context.Context) error {
 
 // resolveStep resolves the node names in a layout step: members from the cluster state, and joining nodes from gossip.
 func (op *Operator) resolveStep(state *ring.State, s request.LayoutStep) (ring.Step, error) {
-	step := ring.Step{Verb: s.Verb, Replicas: s.Replicas}
+	step := ring.Step{Verb: s.Verb, Replicas: s.Replicas, AllowFewerCopies: s.AllowFewerCopies}
 	switch {
 	case s == request.LayoutStep{Verb: ring.VerbReplicas, Replicas: s.Replicas}:
 		return step, nil

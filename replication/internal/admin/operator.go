@@ -123,6 +123,9 @@ type Operator struct {
 	viewCache viewCache
 	topSample atomic.Pointer[topSample] // nil unless a sample is being taken
 
+	countdown    removalCountdown // only AutoRemove accesses it
+	manageNotice atomic.Pointer[manageNotice]
+
 	joinAdvice joinAdvice // only AdviseNonMembers accesses it
 	// holdLevel is a copy of the hold_level setting, which caps the version of the cluster's wire and disk formats. We
 	// keep the copy to restore the setting if a node on release 0.1.0 drops it from the cluster state. Only

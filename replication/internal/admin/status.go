@@ -50,6 +50,13 @@ func (op *Operator) Status(context.Context) request.Status {
 		return s
 	}
 	s.Alarms = slices.Concat(s.Alarms, op.opts.Skew.Alarms(), op.quarantineAlarms(state), singleVoterAlarm(state), op.quotaAlarms(state))
+	if notice := op.manageNotice.Load(); notice != nil {
+		s.AutoManage = notice.text
+		if notice.isAlarm {
+			s.Alarms = append(s.Alarms, notice.text)
+		}
+	}
+	s.Rebuilding = len(op.opts.Quarantiner.States()) > 0 || len(op.opts.Store.Repair.Corruptions()) > 0
 	var err error
 	if s.SetAside, err = op.quarantineTotals(); err != nil {
 		s.Alarms = append(s.Alarms, "cannot list quarantined data: "+err.Error())
@@ -189,7 +196,7 @@ func (op *Operator) nonMembers(state *ring.State) (found []request.Stranger) {
 			continue
 		}
 		s := request.Stranger{ID: p.ID, Name: p.Name, State: request.StrangerWaits}
-		switch old, lost := findMemberAtSameAddress(state, p); {
+		switch old, lost := findFormerSelf(state, p); {
 		case slices.Contains(state.Expelled, p.ID):
 			if slices.ContainsFunc(peers, func(next ring.Peer) bool { return next.ID != p.ID && next.RPC == p.RPC }) {
 				continue // skip the stale gossip entry of an expelled node whose address another process now uses
@@ -202,7 +209,7 @@ func (op *Operator) nonMembers(state *ring.State) (found []request.Stranger) {
 		case lost:
 			s.State = request.StrangerEmpty
 			s.Former = old.ID
-		case state.Settings.AutoJoin && !op.displacesMember(state, p):
+		case addsNodes(state) && !op.displacesMember(state, p):
 			continue
 		}
 		found = append(found, s)

@@ -164,15 +164,16 @@ func (h *Health) SyncMembers(state *ring.State) {
 	members := make(map[ring.NodeID]bool, len(state.Members))
 	for _, m := range state.Members {
 		members[m.ID] = true
-		if m.ID == h.opts.Self || h.nodes[m.ID] != nil {
-			continue
+		peer := ring.Peer{ID: m.ID, Name: m.Name, Zone: m.Zone, HTTP: m.HTTP, RPC: m.RPC, Gossip: m.Gossip}
+		switch record := h.nodes[m.ID]; {
+		case m.ID == h.opts.Self:
+		case record == nil:
+			record = &nodeRecord{Node: Node{Peer: peer, Up: true, ChangedAt: h.opts.Clock.Now(), activity: new(activityLog)}}
+			h.nodes[m.ID] = record
+			h.startProbingLocked(record, ProbeTimeout)
+		case !record.InGossip && record.Peer.Nonce == 0:
+			record.Peer = peer // its addresses came from an older cluster state, and the member may have moved since
 		}
-		record := &nodeRecord{Node: Node{
-			Peer: ring.Peer{ID: m.ID, Name: m.Name, Zone: m.Zone, HTTP: m.HTTP, RPC: m.RPC, Gossip: m.Gossip},
-			Up:   true, ChangedAt: h.opts.Clock.Now(), activity: new(activityLog),
-		}}
-		h.nodes[m.ID] = record
-		h.startProbingLocked(record, ProbeTimeout)
 	}
 	for id, record := range h.nodes {
 		record.nonMember = !members[id]

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/internal/admin"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
@@ -29,35 +30,53 @@ func (n *Node) maybeBootstrap(peers []ring.Peer) {
 	if n.Agent.ClusterState() != nil {
 		return
 	}
+	if n.rejoin.Cluster != "" {
+		n.setWaitReason("this node was removed from cluster " + n.rejoin.Cluster + ", and is looking for it to join as a new node")
+		return
+	}
+
 	members, existingCluster := initialMembers(peers)
 	designated := n.opts.Init || len(n.opts.Join) == 0
+	isSizeUnknown := !designated && n.opts.Expect == 1
 	switch {
 	case existingCluster != "" && designated:
 		n.opts.Logger.Warn("a cluster already exists; joining it", slog.String("cluster", existingCluster))
 		return
 	case existingCluster != "":
 		return // do not bootstrap: a peer already has a cluster, whose state pullNewerState will fetch
-	case !designated && n.opts.Expect == 1:
+	case isSizeUnknown && !n.opts.AutoManage:
 		n.setJoinWaitReason(peers)
 		return
 	}
 	members = slices.DeleteFunc(members, n.isInvalidMember)
-	found := fmt.Sprintf("%d of %d nodes found", len(members), n.opts.Expect)
+
+	// Without Init or Expect, the seeds' addresses stand for all replicas, and every one of them must take part.
+	seeds := n.reportSeeds(peers)
+	expect := n.opts.Expect
 	waitReason := ""
-	if !designated {
+	switch {
+	case isSizeUnknown:
+		expect = max(1, len(members))
+		waitReason = seeds.unanimityWaitReason(n.opts.Join)
+	case !designated:
 		waitReason = n.firstSeedWaitReason(peers)
 	}
-	if len(members) < n.opts.Expect || len(members) == 0 || waitReason != "" {
+
+	found := fmt.Sprintf("%d of %d nodes found", len(members), expect)
+	if isSizeUnknown {
+		found = humanize.Count(len(members), "node") + " found"
+	}
+	if len(members) < expect || len(members) == 0 || waitReason != "" {
 		n.setWaitReason(found + waitReason)
 		return
 	}
-	if reason := n.reportSeeds(peers).waitReason(); reason != "" {
+	if reason := seeds.waitReason(); reason != "" {
 		n.setWaitReason(reason)
 		return
 	}
 
 	start := n.opts.Clock.Now()
-	members, reason := reserveMembers(members, n.opts.Expect, n.sendReservation)
+	members, reason := reserveMembers(members, expect, n.sendReservation)
 	if reason != "" {
 		n.setWaitReason(found + "; " + reason)
 		return
@@ -174,7 +193,7 @@ func (n *Node) handleReservation(candidate ring.NodeID, body string) (rejection 
 			c.expiry = now
 		}
 		return ""
-	case n.Agent.ClusterState() != nil:
+	case n.Agent.ClusterState() != nil || n.rejoin.Cluster != "":
 		return "it already belongs to a cluster"
 	case reserved && c.holder != candidate:
 		return fmt.Sprintf("node %s is already bootstrapping one", c.holder)

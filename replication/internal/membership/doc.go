@@ -11,5 +11,5 @@
 //	              └─────▶ cloned data directory, or seeds of another cluster: Options.Stop
 //
 // An expelled node learns of its expulsion when its peers reject its connections. It persists that fact, so that it
-// does not serve requests after a restart either.
+// does not serve requests after a restart either. With the setting auto_manage, it then starts over as a new node.
 package membership

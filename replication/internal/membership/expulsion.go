@@ -42,7 +42,7 @@ func (n *Node) loadExpulsion() error {
 
 // handleExpulsion is called when a peer rejects this node's handshake because this node has been expelled. It persists
 // the expulsion and stops the node, unless the peer belongs to another cluster or the expulsion predates our cluster
-// state.
+// state. If the peer says so, the node starts over at its next start.
 func (n *Node) handleExpulsion(from rpc.Hello) {
 	state := n.Agent.ClusterState()
 	if state != nil && (from.Cluster != state.Cluster || from.Expelled.Compare(state.Name()) < 0) {
@@ -55,7 +55,18 @@ func (n *Node) handleExpulsion(from rpc.Hello) {
 	if err != nil && n.opts.Ctx.Err() == nil {
 		err = fmt.Errorf("cannot persist expulsion record: %w", err)
 	}
-	n.opts.Stop(errors.Join(n.errExpelled(), err))
+
+	// After a forced layout, this node may have the only copy of many writes, so an operator must decide.
+	isSameEra := state == nil || state.Era == from.Expelled.Era
+	if !from.Rejoin || !isSameEra || err != nil {
+		n.opts.Stop(errors.Join(n.errExpelled(), err))
+		return
+	}
+	if err := n.markRemoved(from.Cluster, from.Expelled.Version); err != nil {
+		n.opts.Stop(errors.Join(n.errExpelled(), err))
+		return
+	}
+	n.opts.Stop(fmt.Errorf("%w; the setting auto_manage does both at its next start", request.ErrExpelled))
 }
 
 func (n *Node) errExpelled() error {

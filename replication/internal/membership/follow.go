@@ -12,6 +12,10 @@ import (
 
 // onStateAdopted puts a newly adopted cluster state into effect.
 func (n *Node) onStateAdopted(state *ring.State) {
+	if err := n.clearMarkersIfMember(state); err != nil {
+		n.opts.Stop(err)
+		return
+	}
 	n.parts.Adopted(state)
 	if n.shouldAnnounce(state) {
 		n.Announce()
@@ -42,7 +46,11 @@ func (n *Node) onStateAdopted(state *ring.State) {
 func (n *Node) logIfLeft(state *ring.State) {
 	self := n.opts.Store.NodeID()
 	hasLeft := slices.Contains(state.Left, self)
-	if hasLeft && !n.hasLeft {
+	switch {
+	case !hasLeft || n.hasLeft:
+	case state.Settings.AutoManage:
+		n.opts.Logger.Info("node has left the cluster; if it is restarted, it joins as a new node")
+	default:
 		n.opts.Logger.Warn("node has left the cluster and will not become ready; stop it, or add it again",
 			slog.String("command", "henge layout stage add "+self.String()+" && henge layout apply"))
 	}
@@ -54,8 +62,8 @@ const followInterval = time.Second
 
 // Follow runs the membership loop until the node stops. On every gossip change it checks for a cloned data directory or
 // wrong seeds, persists the peer list, bootstraps the cluster if this node is designated to, and pulls newer cluster
-// states. It also adds new nodes if auto_join is on, raises the cluster's format level after an upgrade, and replaces
-// failed voters.
+// states. It also adds and removes members if the settings allow that, records their addresses, raises the cluster's
+// format level after an upgrade, and replaces failed voters.
 func (n *Node) Follow() {
 	changed := make(chan struct{}, 1)
 	n.parts.Members.Subscribe(func() {
@@ -74,7 +82,9 @@ func (n *Node) Follow() {
 		n.maybeBootstrap(peers)
 		n.pullNewerState(peers)
 		n.pollState(peers)
-		n.autoJoin(peers)
+		n.MarkIfLeft()
+		n.stopIfLeftEarlier()
+		n.manageMembers(peers)
 		n.parts.Operator.AdviseNonMembers(n.opts.Ctx)
 		n.updateFormatLevel(peers)
 		n.updateVoters()
@@ -142,16 +152,29 @@ func (n *Node) pollState(peers []ring.Peer) {
 	}
 }
 
-// autoJoin adds new nodes to the cluster if the auto_join setting is on. It considers only processes that gossip also
-// listed in the previous iteration of the membership loop (Follow).
-func (n *Node) autoJoin(peers []ring.Peer) {
+// manageMembers adds and removes members, as far as the settings allow, and records their addresses. It considers only
+// processes that gossip also listed in the previous iteration of the membership loop (Follow).
+func (n *Node) manageMembers(peers []ring.Peer) {
 	stable := slices.DeleteFunc(slices.Clone(peers), func(p ring.Peer) bool { return n.lastSeenNonces[p.ID] != p.Nonce })
 	n.lastSeenNonces = make(map[ring.NodeID]uint64, len(peers))
 	for _, p := range peers {
 		n.lastSeenNonces[p.ID] = p.Nonce
 	}
-	if err := n.parts.Operator.AutoJoin(n.opts.Ctx, stable); err != nil && n.opts.Ctx.Err() == nil {
+
+	op, ctx := n.parts.Operator, n.opts.Ctx
+	if n.opts.AutoManage {
+		if err := op.EnableAutoManage(ctx, n.opts.RemoveAfter); err != nil && ctx.Err() == nil {
+			n.opts.Logger.Warn("cannot turn on auto_manage; will retry", slog.String("error", err.Error()))
+		}
+	}
+	if err := op.UpdateAddresses(ctx, stable); err != nil && ctx.Err() == nil {
+		n.opts.Logger.Warn("cannot record a member's new address; will retry", slog.String("error", err.Error()))
+	}
+	if err := op.AutoJoin(ctx, stable); err != nil && ctx.Err() == nil {
 		n.opts.Logger.Warn("cannot auto-join new node; will retry", slog.String("error", err.Error()))
+	}
+	if err := op.AutoRemove(ctx, stable); err != nil && ctx.Err() == nil {
+		n.opts.Logger.Warn("cannot remove a member that is down; will retry", slog.String("error", err.Error()))
 	}
 }
 
@@ -188,7 +211,7 @@ func (n *Node) shouldPullFrom(p ring.Peer) bool {
 	case p.ID == n.opts.Store.NodeID() || p.Doc.IsZero():
 		return false
 	case current == nil:
-		return true
+		return n.rejoin.Cluster == "" || p.Cluster == n.rejoin.Cluster
 	case p.Cluster != current.Cluster:
 		return false
 	case p.Doc.Conflicts(current.Name()):

@@ -90,6 +90,11 @@ func (n *Node) saveKnownPeers(peers []ring.Peer) {
 			listed = append(listed, p.Gossip)
 		}
 	}
+	n.addKnownPeers(listed)
+}
+
+// addKnownPeers adds gossip addresses to those that KnownPeers returns, and persists them if they have changed.
+func (n *Node) addKnownPeers(listed []string) {
 	n.entry.mu.Lock()
 	known := mergeKnownPeers(n.entry.known, listed)
 	same := slices.Equal(known, n.entry.known)

@@ -32,6 +32,9 @@ type Options struct {
 	Replicas   int
 	Grace      time.Duration
 
+	AutoManage  bool
+	RemoveAfter time.Duration
+
 	Store   *storage.Store
 	Network rpc.Network
 	Guard   rpc.Guard // nil if the cluster has no secret
@@ -81,6 +84,8 @@ type Node struct {
 	wait        bootstrapWait
 	reservation bootstrapReservation
 	seedCheck   seedCheck
+	rejoin      rejoinNote // immutable after New
+	markers     rejoinMarkers
 
 	// formatLevel is the version of the wire and disk formats in the last adopted cluster state, or 0 before the first.
 	// Only onStateAdopted accesses it.
@@ -106,6 +111,9 @@ func New(opts Options) (*Node, error) {
 		ID: opts.Store.NodeID(), Name: opts.Name, Zone: opts.Zone, Nonce: opts.Nonce, Level: ring.Level, Secured: opts.Guard != nil, Salted: opts.Guard != nil,
 	}
 	if err := n.loadKnownPeers(); err != nil {
+		return nil, err
+	}
+	if err := n.loadRejoinNote(); err != nil {
 		return nil, err
 	}
 	var err error
@@ -186,7 +194,7 @@ func Nonce(now time.Time, entropy uint64) uint64 {
 
 // newHello returns the handshake that this node sends on every connection.
 func (n *Node) newHello() rpc.Hello {
-	hello := rpc.Hello{Node: n.opts.Store.NodeID(), Nonce: n.opts.Nonce, Name: n.opts.Name, Level: ring.Level}
+	hello := rpc.Hello{Node: n.opts.Store.NodeID(), Nonce: n.opts.Nonce, Name: n.opts.Name, Level: ring.Level, Cluster: n.rejoin.Cluster}
 	if state := n.ClusterState(); state != nil {
 		hello.Cluster = state.Cluster
 		hello.Document = state.Version
@@ -201,11 +209,16 @@ func (n *Node) checkPeer(h rpc.Hello) error {
 		return ErrClonedNode
 	}
 	state := n.Agent.ClusterState()
+	cluster := n.newHello().Cluster
 	switch {
 	case state != nil && state.IsExpelled(h.Node):
-		return &rpc.ExpelledError{By: state.Name(), Message: fmt.Sprintf("node %s (%s) was expelled from the cluster, and its id is permanently rejected", h.Name, h.Node)}
-	case state != nil && h.Cluster != "" && h.Cluster != state.Cluster:
-		return fmt.Errorf("node %s (%s) belongs to cluster %s, but this node belongs to %s", h.Name, h.Node, h.Cluster, state.Cluster)
+		return &rpc.ExpelledError{
+			By: state.Name(), Message: fmt.Sprintf("node %s (%s) was expelled from the cluster, and its id is permanently rejected", h.Name, h.Node),
+			// While the node is still listed, an operator can revert its expulsion, and then needs its data.
+			Rejoin: state.Settings.AutoManage && !state.IsMember(h.Node),
+		}
+	case cluster != "" && h.Cluster != "" && h.Cluster != cluster:
+		return fmt.Errorf("node %s (%s) belongs to cluster %s, but this node belongs to %s", h.Name, h.Node, h.Cluster, cluster)
 	case state != nil && max(h.Level, ring.FirstLevel) < state.Format:
 		return fmt.Errorf("node %s (%s) runs an older version that supports only format level %d, but the cluster uses level %d; upgrade it",
 			h.Name, h.Node, max(h.Level, ring.FirstLevel), state.Format)
@@ -240,9 +253,16 @@ func (n *Node) serveConsensus(ctx context.Context, req *rpc.Request) ([]byte, er
 }
 
 // Identify returns the node's effective name and zone. For a member they come from the cluster state, which all other
-// nodes use, so the configured values apply only until the node has joined. The name defaults to the node ID.
+// nodes use, so the configured values apply only until the node has joined. They default to those from before
+// the node started over, and the name then to the node ID.
 func Identify(store *storage.Store, name, zone string, log *slog.Logger) (string, string, error) {
-	defaultName := cmp.Or(name, store.NodeID().String())
+	former, err := readRejoinNote(store)
+	if err != nil {
+		return "", "", err
+	}
+	defaultName := cmp.Or(name, former.Name, store.NodeID().String())
+	zone = cmp.Or(zone, former.Zone)
+
 	raw, err := store.Meta.Document()
 	if err != nil || raw == nil {
 		return defaultName, zone, err

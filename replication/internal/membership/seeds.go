@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 
 	"github.com/hengedb/henge/internal/humanize"
@@ -43,6 +44,21 @@ func (r seedReport) waitReason() string {
 		return fmt.Sprintf("a seed belongs to cluster %s; waiting for its cluster state", r.cluster)
 	case len(r.untried) > 0:
 		return "looking for an existing cluster at " + humanize.List(r.untried)
+	}
+	return ""
+}
+
+// unanimityWaitReason returns "" if nodes that have neither Init nor Expect may bootstrap a cluster, and otherwise text
+// to append to WaitReason. They may if every address to which the seeds resolve has responded. That rules out an existing
+// cluster only if the seeds cover all replicas, as the DNS name of a service does, but a fixed address need not.
+func (r seedReport) unanimityWaitReason(seeds []string) string {
+	for _, seed := range seeds {
+		if _, err := netip.ParseAddrPort(seed); err == nil {
+			return "; waiting for a cluster, because with an IP address in --join, only --init or --expect creates one"
+		}
+	}
+	if len(r.unreachable) > 0 {
+		return "; cannot resolve or reach " + humanize.List(r.unreachable) + ", which may belong to an existing cluster"
 	}
 	return ""
 }

@@ -36,9 +36,9 @@ type Directory struct {
 // needs far less.
 const slowDiskThreshold = 5 * time.Second
 
-// OpenDirectory creates the directory if necessary, locks it and checks its format, without modifying any data. If fs
-// is nil, the operating system's file system is used, and onSlow is called for operations that exceed
-// slowDiskThreshold.
+// OpenDirectory creates the directory if necessary, locks it and checks its format. It modifies no data, unless
+// MarkRemoved was called. If fs is nil, the operating system's file system is used, and onSlow is called for operations
+// that exceed slowDiskThreshold.
 func OpenDirectory(path string, fs vfs.FS, onSlow func(vfs.DiskSlowInfo)) (*Directory, error) {
 	d := &Directory{Path: path, FS: fs}
 	if fs == nil {
@@ -50,6 +50,9 @@ func OpenDirectory(path string, fs vfs.FS, onSlow func(vfs.DiskSlowInfo)) (*Dire
 	}
 	if err == nil {
 		d.level, err = checkFormat(d.FS, d.Path)
+	}
+	if err == nil {
+		err = d.startOverIfMarked()
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.Unlock(), d.Close())
@@ -135,6 +138,10 @@ func (d *Directory) lockDir() (err error) {
 			return err
 		}
 	}
+	return d.lockPebble()
+}
+
+func (d *Directory) lockPebble() (err error) {
 	locks := &lockCapturingFS{FS: d.FS}
 	d.lock, err = pebble.LockDirectory(d.Pebble(), locks)
 	d.pebbleLockFile = locks.file
