@@ -1,13 +1,15 @@
 // The operations on a bucket.
 
 import { runBatch } from './batch.js'
-import { Call, WRITE_WINDOW } from './call.js'
+import { Call, MAX_AGE, WRITE_WINDOW } from './call.js'
 import { Client } from './client.js'
 import { Conflict, HengeError } from './errors.js'
 import { isHeaderOverflow } from './exchange.js'
 import { Contender } from './lock.js'
 import { pickOptions, toOptions, typeName, warn } from './options.js'
+import { checkSignal, sleepUntil } from './signals.js'
 import { DELETE, UNCHANGED, conditions, inheritedAttributes, inheritedExpiry } from './update.js'
+import { Place } from './update_queue.js'
 import { decodeJSON, encodeValue } from './values.js'
 import * as wire from './wire.js'
 
@@ -16,7 +18,7 @@ import * as wire from './wire.js'
 /** @import { BucketSettings, Change, Entry, Lease, LockOptions, Receipt, RetryOptions, Sibling } from './types.js' */
 /** @import { WireRecord } from './wire.js' */
 
-// Each conflict means that another write succeeded, so this allows for hundreds of concurrent writers.
+// This ends an update whose function always overwrites the key. Waiting for other updates takes no attempts.
 const MAX_UPDATE_ATTEMPTS = 1000
 const READ_OPTIONS = ['signal', 'r', 'strict']
 const BATCH_OPTIONS = [...READ_OPTIONS, 'w']
@@ -38,8 +40,8 @@ export class Bucket {
    */
   constructor(node, name, options) {
     const { merge, raw = false, r, w, strict, ...clientOptions } = toOptions('Bucket', options)
-    if (!/^[a-z0-9][a-z0-9._-]*$/.test(name ?? '')) {
-      throw new TypeError(`invalid bucket name "${name}": want a-z and 0-9, and after those also '.', '_' and '-'`)
+    if (!/^[a-z0-9][a-z0-9._-]*(~[a-z0-9._-]*)?$/.test(name ?? '')) {
+      throw new TypeError(`invalid bucket name "${name}": want a-z and 0-9, and after those also '.', '_', '-' and one '~'`)
     }
     if (node instanceof Client && Object.keys(clientOptions).length > 0) {
       throw new TypeError(`pass ${Object.keys(clientOptions)} to the Client instead of the Bucket`)
@@ -140,6 +142,8 @@ export class Bucket {
    * Stores change(value), passing null if the key is absent, and returns the key's new value. The function returns a
    * value, UNCHANGED or DELETE. The write is conditional, and the function runs again if the key was written in the
    * meantime. The key keeps its metadata and its expiry, unless the options replace them.
+   *
+   * Updates of one key wait for each other in order. The signal limits that wait, but the client's timeout does not.
    * @template {T | symbol} [R=T]
    * @param {Key} key
    * @param {(value: T | null) => R | Promise<R>} change
@@ -148,25 +152,45 @@ export class Bucket {
    */
   async update(key, change, options) {
     const { r, ...writeOptions } = pickOptions('update', options, UPDATE_OPTIONS)
-    const { signal, strict } = writeOptions
-    for (let attempt = 0; attempt < MAX_UPDATE_ATTEMPTS; attempt++) {
-      const { entry, readError } = await this.#readForUpdate(key, { r, strict, signal })
-      /** @type {any} */
-      const value = await change(await entry.value)
-      if (value === UNCHANGED || (value === DELETE && entry.siblings.length === 0)) {
-        if (readError) throw readError
-        return this.#resolve(key, entry.siblings) // the function may have edited entry.value
-      }
+    const { signal } = writeOptions
+    const { closed } = this.#client
+    const signals = signal ? [signal, closed] : [closed]
+    const began = performance.now()
+    checkSignal(signal)
 
-      try {
-        await this.#replace(entry, value, writeOptions)
-        return /** @type {any} */ (value === DELETE ? null : value)
-      } catch (error) {
-        // Starting over after a write that may be stored could apply the change twice.
-        if (!(error instanceof HengeError) || error.outcome !== 'none') throw error
-        const hasExpired = !('expiresAt' in writeOptions) && error.problem.field === 'Henge-Expires-At'
-        if (error.code !== 'precondition_failed' && !hasExpired) throw error
+    const place = new Place(this.#client.updates, `${this.name}/${wire.percentEncode(wire.checkKey(key))}`)
+    try {
+      await place.wait(signals)
+      for (let conflicts = 1; conflicts <= MAX_UPDATE_ATTEMPTS; conflicts++) {
+        signal?.throwIfAborted()
+        if (closed.aborted) throw new HengeError({ code: 'closed', detail: `update "${key}": the client was closed` })
+
+        const attemptBegan = performance.now()
+        const { entry, readError } = await this.#readForUpdate(key, began, { r, strict: writeOptions.strict, signal })
+        /** @type {any} */
+        const value = await place.run(async () => change(await entry.value))
+        if (value === UNCHANGED || (value === DELETE && entry.siblings.length === 0)) {
+          if (readError) throw readError
+          return this.#resolve(key, entry.siblings) // the function may have edited entry.value
+        }
+
+        try {
+          await this.#replace(entry, value, writeOptions)
+          place.leave({ hasWritten: true })
+          return /** @type {any} */ (value === DELETE ? null : value)
+        } catch (error) {
+          // Starting over after a write that may be stored could apply the change twice.
+          if (!(error instanceof HengeError) || error.outcome !== 'none') throw error
+          const hasExpired = !('expiresAt' in writeOptions) && error.problem.field === 'Henge-Expires-At'
+          if (error.code !== 'precondition_failed' && !hasExpired) throw error
+        }
+
+        // Slow functions run concurrently, and two that update each other's keys would conflict forever.
+        const now = performance.now()
+        if (place.hasLeft) await sleepUntil(now + Math.random() * conflicts * (now - attemptBegan), signals)
       }
+    } finally {
+      place.leave()
     }
     throw new HengeError({ code: 'precondition_failed', detail: `update "${key}": too many concurrent writes` })
   }
@@ -306,17 +330,23 @@ export class Bucket {
   }
 
   /**
-   * Reads a key. Without a reachable replica, it returns an absent entry together with the error. A put can then
-   * proceed, because it either becomes a sibling or fails for lack of a majority.
+   * Reads a key once it is the update's turn among those of all clients. Without a reachable replica, it returns an
+   * absent entry together with the error. A put can then proceed, because it either becomes a sibling or fails for lack
+   * of a majority.
    * @param {Key} key
+   * @param {number} began
    * @param {ReadOptions} options
    */
-  async #readForUpdate(key, options) {
-    try {
-      return { entry: await this.#read(key, options, { 'Read-Intent': 'update' }) }
-    } catch (error) {
-      if (!(error instanceof HengeError) || error.code !== 'no_replica') throw error
-      return { entry: this.#entry(key, [], error.problem), readError: error }
+  async #readForUpdate(key, began, options) {
+    for (;;) {
+      const age = Math.min(1 + Math.floor(performance.now() - began), MAX_AGE)
+      try {
+        return { entry: await this.#read(key, options, { 'Read-Intent': 'update', 'Update-Age': String(age) }) }
+      } catch (error) {
+        if (!(error instanceof HengeError)) throw error
+        if (error.code === 'no_replica') return { entry: this.#entry(key, [], error.problem), readError: error }
+        if (error.code !== 'contended') throw error // the node has held the read for a while, so we need no backoff
+      }
     }
   }
 

@@ -4,7 +4,7 @@ import { HengeError } from './errors.js'
 import { Exchange, parseRecord } from './exchange.js'
 import { WriteHistory } from './history.js'
 import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
-import { sleepUntil } from './signals.js'
+import { checkSignal, sleepUntil } from './signals.js'
 
 /** @import { Client, Node } from './client.js' */
 /** @import { Permit, PermitRequest } from './send_queue.js' */
@@ -29,8 +29,8 @@ const MAX_UPLOAD_TIME = 120_000
 const MIN_ATTEMPT_TIME = 1000
 const MAX_CLOCK_DRIFT = 0.001
 const CLOCK_PRECISION = 2
-// Nodes reject a larger Retry-Age.
-const MAX_RETRY_AGE = 2 ** 32 - 1
+// Nodes reject a larger Retry-Age or Update-Age.
+export const MAX_AGE = 2 ** 32 - 1
 const INITIAL_BACKOFF = 20
 const MAX_BACKOFF = 1000
 // After these errors another node may succeed, but waiting is unlikely to help.
@@ -93,7 +93,7 @@ export class Call {
    */
   constructor(client, name, options = {}) {
     const { window = 0, isStream = false, signal, history, retryAge, timeout, wait = 0, grace = 0 } = options
-    if (signal != null && typeof signal.throwIfAborted !== 'function') throw new TypeError('signal is not an AbortSignal')
+    checkSignal(signal)
 
     this.#client = client
     this.#name = name
@@ -340,7 +340,7 @@ export class Call {
 
     this.#mayBeStored ||= this.#history.calls > 1 // a concurrent call with the same key may have overtaken this one
     const retryAge = this.#history.recordAttempt(clock?.time)
-    if (this.#mayBeStored) headers['Retry-Age'] = String(Math.min(Math.ceil(retryAge), MAX_RETRY_AGE))
+    if (this.#mayBeStored) headers['Retry-Age'] = String(Math.min(Math.ceil(retryAge), MAX_AGE))
     return headers
   }
 

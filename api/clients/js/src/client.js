@@ -5,6 +5,7 @@ import { WriteHistories } from './history.js'
 import { SendQueue } from './send_queue.js'
 
 /** @import { ClientOptions } from './types.js' */
+/** @import { UpdateQueue } from './update_queue.js' */
 
 // A node that stays unresponsive delays one call in each such interval.
 const AVOID_MS = 5000
@@ -87,6 +88,8 @@ export class Node {
 /** The nodes of one cluster, which buckets can share. Its members other than close are internal to the package. */
 export class Client {
   histories = new WriteHistories()
+  /** @type {Map<string, UpdateQueue>} */
+  updates = new Map()
   #closer = new AbortController()
   /** @type {Map<string, SendQueue>} */
   #queues = new Map()

@@ -6,6 +6,11 @@ const MAX_TIMER_DELAY = 2 ** 31 - 1
 /** @type {WeakMap<AbortSignal, Set<() => void>>} */
 const callbacksBySignal = new WeakMap()
 
+/** @param {AbortSignal} [signal] */
+export function checkSignal(signal) {
+  if (signal != null && typeof signal.throwIfAborted !== 'function') throw new TypeError('signal is not an AbortSignal')
+}
+
 /**
  * Calls back when any of the signals aborts, or at once if one has, and returns a function that unsubscribes. Each
  * signal gets a single listener, because Node.js warns about more than ten, and adds them in linear time.

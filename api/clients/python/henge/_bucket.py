@@ -2,16 +2,18 @@
 
 import json
 import math
+import random
 import re
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
+from time import monotonic
 from typing import Any, Self, Unpack
 from urllib.parse import quote, urlencode
 
 from . import _wire as wire
 from ._batch import run_batch
-from ._call import WRITE_WINDOW, Call
+from ._call import MAX_AGE_MILLIS, WRITE_WINDOW, Call
 from ._client import Client
 from ._errors import HengeError
 from ._lock import Contender, Lease
@@ -35,7 +37,7 @@ from ._types import (
 from ._update import apply_change, conditions, inherited_attributes, inherited_expiry
 from ._values import JSON_TYPE, encode_value, restore_numbers, warn
 
-# Each conflict means that another write succeeded, so this allows for hundreds of concurrent writers.
+# This ends an update whose function always overwrites the key. Waiting for other updates takes no attempts.
 MAX_UPDATE_ATTEMPTS = 1000
 
 
@@ -60,8 +62,9 @@ class Bucket:
         w: int | str | None = None,
         strict: bool | None = None,
     ) -> None:
-        if not re.fullmatch(r"[a-z0-9][a-z0-9._-]*", name):
-            raise ValueError(f"invalid bucket name {name!r}: want a-z and 0-9, and after those also '.', '_' and '-'")
+        if not re.fullmatch(r"[a-z0-9][a-z0-9._-]*(~[a-z0-9._-]*)?", name):
+            allowed = "a-z and 0-9, and after those also '.', '_', '-' and one '~'"
+            raise ValueError(f"invalid bucket name {name!r}: want {allowed}")
         if not isinstance(node, Client):
             node = Client(node, token=token) if timeout is None else Client(node, token=token, timeout=timeout)
         elif token is not None or timeout is not None:
@@ -133,24 +136,38 @@ class Bucket:
 
         `change` returns a value, UNCHANGED or DELETE. The write is conditional, and `change` runs again if the key was
         written in the meantime. The key keeps its metadata, and its expiry unless another is given.
+
+        Updates of one key wait for each other in order, and the client's timeout does not limit that wait.
         """
         expiry = wire.check_options({"ttl": ttl, "expires_at": expires_at})
-        for _ in range(MAX_UPDATE_ATTEMPTS):
-            entry, read_error = self._read_for_update(key)
-            value = apply_change(entry, change)
-            if value is UNCHANGED or (value is DELETE and not entry.siblings):
-                if read_error:
-                    raise read_error
-                return entry._resolve(entry)  # `change` may have edited entry.value
+        began = monotonic()
+        closed = self._client._signal()
+        self._client._reset_after_fork()
 
-            try:
-                self._replace(entry, value, expiry or inherited_expiry(entry))
-                return None if value is DELETE else value
-            except HengeError as error:
-                # Starting over after a write that may be stored could apply the change twice.
-                has_expired = not expiry and error.problem.get("field") == "Henge-Expires-At"
-                if error.outcome != "none" or not (error.code == "precondition_failed" or has_expired):
-                    raise
+        with self._client._updates.join(self.name, wire.encode_key(key), closed) as place:
+            for conflicts in range(1, MAX_UPDATE_ATTEMPTS + 1):
+                attempt_began = monotonic()
+                entry, read_error = self._read_for_update(key, began)
+                with place.limit_hold_time():
+                    value = apply_change(entry, change)
+                if value is UNCHANGED or (value is DELETE and not entry.siblings):
+                    if read_error:
+                        raise read_error
+                    return entry._resolve(entry)  # `change` may have edited entry.value
+
+                try:
+                    self._replace(entry, value, expiry or inherited_expiry(entry))
+                    place.has_written = True
+                    return None if value is DELETE else value
+                except HengeError as error:
+                    # Starting over after a write that may be stored could apply the change twice.
+                    has_expired = not expiry and error.problem.get("field") == "Henge-Expires-At"
+                    if error.outcome != "none" or not (error.code == "precondition_failed" or has_expired):
+                        raise
+
+                # Slow functions run concurrently, and two that update each other's keys would conflict forever.
+                if place.has_left:
+                    closed.wait(random.uniform(0, conflicts * (monotonic() - attempt_began)))
         raise HengeError({"code": "precondition_failed", "detail": f"update {key!r}: too many concurrent writes"})
 
     def lock(
@@ -250,17 +267,21 @@ class Bucket:
             except HengeError as error:
                 call.prepare_retry(error)
 
-    def _read_for_update(self, key: Key) -> tuple[Entry, HengeError | None]:
-        """Read a key. Without a reachable replica, return an absent entry together with the error.
+    def _read_for_update(self, key: Key, began: float) -> tuple[Entry, HengeError | None]:
+        """Read a key once it is the update's turn among those of all clients.
 
-        A put can then proceed, because it either becomes a sibling or fails for lack of a majority.
+        Without a reachable replica, return an absent entry together with the error. A put can then proceed, because it
+        either becomes a sibling or fails for lack of a majority.
         """
-        try:
-            return self._read(key, {"Read-Intent": "update"}), None
-        except HengeError as error:
-            if error.code != "no_replica":
-                raise
-            return self._entry(key, [], error.problem), error
+        while True:
+            age = min(1 + int(1000 * (monotonic() - began)), MAX_AGE_MILLIS)
+            try:
+                return self._read(key, {"Read-Intent": "update", "Update-Age": str(age)}), None
+            except HengeError as error:
+                if error.code == "no_replica":
+                    return self._entry(key, [], error.problem), error
+                if error.code != "contended":  # the node has held the read for a while, so we need no backoff
+                    raise
 
     def _replace(self, entry: Entry, value: Any, expiry: wire.Record) -> Receipt:
         if value is DELETE:

@@ -39,8 +39,8 @@ MAX_UPLOAD_TIME = 120.0
 MIN_ATTEMPT_TIME = 1.0
 MAX_CLOCK_DRIFT = 0.001
 CLOCK_PRECISION = 0.002
-# Nodes reject a larger Retry-Age.
-MAX_RETRY_AGE_MILLIS = 2**32 - 1
+# Nodes reject a larger Retry-Age or Update-Age.
+MAX_AGE_MILLIS = 2**32 - 1
 INITIAL_BACKOFF = 0.02
 MAX_BACKOFF = 1.0
 # After these errors another node may succeed, but waiting is unlikely to help.
@@ -75,7 +75,7 @@ class Call:
     ) -> None:
         self._timeout = (client._timeout if timeout is None else timeout) + wait
         self._wait = wait
-        self._closed = closed or client._closed
+        self._closed = closed or client._signal()
         self._grace = grace
         self._client = client
         self._name = name
@@ -285,7 +285,7 @@ class Call:
         self._may_be_stored |= self._history.calls > 1  # a concurrent call with the same key may have overtaken this
         retry_age = self._history.record_attempt(clock.time if clock else None)
         if self._may_be_stored:
-            headers["Retry-Age"] = str(min(math.ceil(1000 * retry_age), MAX_RETRY_AGE_MILLIS))
+            headers["Retry-Age"] = str(min(math.ceil(1000 * retry_age), MAX_AGE_MILLIS))
         return headers
 
     def _start_exchange(self) -> Exchange:

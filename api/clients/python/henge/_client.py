@@ -17,6 +17,8 @@ from ._connection import ConnectionPool
 from ._errors import HengeError
 from ._history import WriteHistories
 from ._send_queue import SendQueue
+from ._signals import TASK_SIGNAL, Signal
+from ._update_queue import UpdateQueues
 
 # A node that stays unresponsive delays one call in each such interval.
 AVOID_SECONDS = 5.0
@@ -124,9 +126,10 @@ class Client:
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
         self._lock = threading.RLock()  # guards _nodes, _queues and _closed; a signal handler may call close
         self._pid = os.getpid()
-        self._closed = threading.Event()  # ends the calls that have begun since the last close
+        self._closed = Signal()  # ends the calls that have begun since the last close
         self._histories = WriteHistories()
         self._queues: dict[str, SendQueue] = {}
+        self._updates = UpdateQueues()
 
     def close(self) -> None:
         """End all feeds, fail the calls in flight with the code "closed", and release the connections.
@@ -135,7 +138,7 @@ class Client:
         """
         with self._lock:
             self._closed.set()
-            self._closed = threading.Event()
+            self._closed = Signal()
             self._clear_pools()
 
     def __enter__(self) -> Self:
@@ -143,6 +146,10 @@ class Client:
 
     def __exit__(self, *exception: object) -> None:
         self.close()
+
+    def _signal(self) -> Signal:
+        """Return the signal that ends a call that begins now."""
+        return TASK_SIGNAL.get() or self._closed
 
     def _clear_pools(self) -> None:
         for node in self._nodes:
@@ -153,6 +160,7 @@ class Client:
         if self._pid != os.getpid():
             self._lock = threading.RLock()
             self._queues = {}
+            self._updates = UpdateQueues()
             self._clear_pools()
             self._pid = os.getpid()
 

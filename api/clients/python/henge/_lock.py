@@ -110,7 +110,7 @@ class Contender:
 
     def __init__(self, client: Client, bucket: str, name: Key, ttl: float, holder: str | None) -> None:
         self._client = client
-        self._closed = client._closed
+        self._closed = client._signal()
         self._name = f"lock {name!r} in bucket {bucket}"
         self._key = quote(wire.encode_key(name), safe="")
         self._path = f"/v1/buckets/{bucket}/locks/{self._key}"
