@@ -26,7 +26,7 @@
 // In a bucket with [PolicyMerge], concurrent edits of a JSON document are merged, even across a network partition:
 //
 //	_, err = node.CreateBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge}.Change())
-//	_, err = node.Bucket("carts").Merge(ctx, "alice", henge.Inc("items/tea", 1))
+//	_, err = node.Bucket("carts").Merge(ctx, "alice", henge.Set("lines/"+lineID, line))
 //
 // A write that has failed may be stored nevertheless; see [OutcomeOf]. [kv.Retry] repeats it safely. That package also
 // has [kv.CompareAndSwap] and [kv.Lock].

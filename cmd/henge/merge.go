@@ -29,11 +29,11 @@ func (a *app) mergeCommand() *cobra.Command {
 add up, and an array element stays until a client that has seen it removes it. The bucket
 must have been created with --policy merge.
 
-A path selects a field: items/apple is the field "apple" of the object "items". A value is
+A path selects a field: lines/a is the field "a" of the object "lines". A value is
 parsed as JSON if possible, and is otherwise a string.`,
 		Example: `  henge bucket create carts --policy merge --ttl-scope document
-  henge merge alice -b carts --inc items/apple=1 --add coupons=X --set note="ring twice"
-  henge merge alice -b carts --remove coupons=X --drop note
+  henge merge alice -b carts --set lines/a='{"item":"apple","quantity":2}' --add coupons=X
+  henge merge alice -b carts --remove coupons=X --drop lines/a --inc visits=1
   henge merge alice -b carts --patch '{"note":null,"gift":true}'`,
 		Args: exactArgs("a key"),
 		RunE: func(cmd *cobra.Command, args []string) error { return a.runMerge(cmd, &f, args[0]) },

@@ -25,6 +25,7 @@ import (
 func createBuckets(ctx context.Context, node *henge.Node) error {
 	buckets := map[string]henge.BucketSettings{
 		"carts":    {Policy: henge.PolicyMerge, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument},
+		"sales":    {Linearizable: true},
 		"sessions": {Policy: henge.PolicyLWW},
 		"stock":    {Linearizable: true},
 	}
@@ -47,19 +48,51 @@ func takeStock(ctx context.Context, stock *henge.Bucket, item string, quantity i
 	return err
 }
 
-func addToCart(ctx context.Context, carts *henge.Bucket, user, item string, quantity int64) error {
+type Line struct {
+	Item     string `json:"item"`
+	Quantity int    `json:"quantity"`
+	Order    string `json:"order,omitempty"` // set at checkout
+}
+
+type Cart struct {
+	Lines map[string]Line `json:"lines"` // by ID
+}
+
+func addToCart(ctx context.Context, carts *henge.Bucket, user, lineID string, line Line) error {
 	_, err := kv.Retry(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
-		return carts.MergeWith(ctx, user, o, henge.Inc(item, quantity))
+		return carts.MergeWith(ctx, user, o, henge.Set("lines/"+lineID, line))
 	})
 	return err
 }
 
-func readCart(ctx context.Context, carts *henge.Bucket, user string) (map[string]int, error) {
-	quantities, _, err := kv.JSON[map[string]int]{Bucket: carts}.Get(ctx, user)
+func readCart(ctx context.Context, carts *henge.Bucket, user string) (Cart, henge.Context, error) {
+	cart, seen, err := kv.JSON[Cart]{Bucket: carts}.Get(ctx, user)
 	if henge.IsAbsent(err) {
-		return map[string]int{}, nil
+		return Cart{}, seen, nil
 	}
-	return quantities, err
+	return cart, seen, err
+}
+
+func checkOut(ctx context.Context, carts, sales *henge.Bucket, user, orderID string) error {
+	cart, seen, err := readCart(ctx, carts, user)
+	if err != nil || len(cart.Lines) == 0 {
+		return err
+	}
+
+	var drops []henge.Edit
+	for id, line := range cart.Lines {
+		line.Order = orderID
+		_, err := kv.JSON[Line]{Bucket: sales}.Create(ctx, user+"/"+id, line)
+		if err != nil && !errors.Is(err, henge.ErrPrecondition) { // which means that the line has been sold
+			return err
+		}
+		drops = append(drops, henge.Drop("lines/"+id))
+	}
+
+	_, err = kv.Retry(ctx, henge.WriteOptions{Context: seen}, func(o henge.WriteOptions) (henge.Receipt, error) {
+		return carts.MergeWith(ctx, user, o, drops...)
+	})
+	return err
 }
 
 func startSession(ctx context.Context, sessions *henge.Bucket, id, user string) error {
@@ -102,7 +135,7 @@ func putAll(ctx context.Context, bucket *henge.Bucket, values map[string][]byte)
 func TestGoPage_QuotesRecipes(t *testing.T) {
 	source := string(must.Get(os.ReadFile("go_page_test.go"))(t))
 	page := string(must.Get(os.ReadFile("../../go.md"))(t))
-	blocks := regexp.MustCompile("(?s)```go\n(func .*?)```").FindAllStringSubmatch(page, -1)
+	blocks := regexp.MustCompile("(?s)```go\n((?:func|type) .*?)```").FindAllStringSubmatch(page, -1)
 	if len(blocks) == 0 {
 		t.Fatal("go.md has no recipes")
 	}
@@ -140,22 +173,22 @@ func TestGoPage_ExistingBucketsNeedNoMajority(t *testing.T) {
 	})
 }
 
-// Concurrent buyers get exactly the units that are in stock, and the cart counts each of them.
+// Concurrent buyers get exactly the units that are in stock, and the cart has a line for each of them.
 func TestGoPage_StockAndCart(t *testing.T) {
 	withShop(t, func(t *testing.T, node *henge.Node) {
 		stock, carts := node.Bucket("stock"), node.Bucket("carts")
 		must.Get(kv.Create(t.Context(), stock, "tea", []byte("5")))(t)
-		if cart := must.Get(readCart(t.Context(), carts, "alice"))(t); len(cart) != 0 {
-			t.Errorf("new cart = %v, want it empty", cart)
+		if lines := cartLines(t, carts, "alice"); len(lines) != 0 {
+			t.Errorf("new cart = %v, want it empty", lines)
 		}
 
 		var buyers sync.WaitGroup
 		var rejected atomic.Int32
-		for range 8 {
+		for i := range 8 {
 			buyers.Go(func() {
 				err := takeStock(t.Context(), stock, "tea", 1)
 				if err == nil {
-					err = addToCart(t.Context(), carts, "alice", "tea", 1)
+					err = addToCart(t.Context(), carts, "alice", fmt.Sprint(i), Line{Item: "tea", Quantity: 1})
 				}
 				if errors.Is(err, ErrSoldOut) {
 					rejected.Add(1)
@@ -166,9 +199,47 @@ func TestGoPage_StockAndCart(t *testing.T) {
 		}
 		buyers.Wait()
 
-		cart := must.Get(readCart(t.Context(), carts, "alice"))(t)
-		if rejected.Load() != 3 || !maps.Equal(cart, map[string]int{"tea": 5}) {
-			t.Errorf("%d buyers were rejected and the cart is %v, want 3 and 5 of tea", rejected.Load(), cart)
+		if lines := cartLines(t, carts, "alice"); rejected.Load() != 3 || len(lines) != 5 {
+			t.Errorf("%d buyers were rejected and the cart is %v, want 3 and 5 lines", rejected.Load(), lines)
+		}
+	})
+}
+
+func cartLines(t *testing.T, carts *henge.Bucket, user string) map[string]Line {
+	t.Helper()
+	cart, _, err := readCart(t.Context(), carts, user)
+	must.Do(t, err)
+	return cart.Lines
+}
+
+// soldLines returns the lines in the bucket of sales, by their keys.
+func soldLines(t *testing.T, sales *henge.Bucket) map[string]Line {
+	t.Helper()
+	lines := make(map[string]Line)
+	for entry, err := range (kv.JSON[Line]{Bucket: sales}).Scan(t.Context(), henge.ScanOptions{}) {
+		must.Do(t, err)
+		lines[entry.Key] = entry.Value
+	}
+	return lines
+}
+
+// A line that is added again after its checkout is not sold again.
+func TestGoPage_LineIsSoldOnce(t *testing.T) {
+	withShop(t, func(t *testing.T, node *henge.Node) {
+		ctx, carts, sales := t.Context(), node.Bucket("carts"), node.Bucket("sales")
+		three, one := Line{Item: "eggs", Quantity: 3}, Line{Item: "eggs", Quantity: 1}
+		must.Do(t, addToCart(ctx, carts, "alice", "a", three))
+		must.Do(t, checkOut(ctx, carts, sales, "alice", "first"))
+
+		must.Do(t, addToCart(ctx, carts, "alice", "a", three))
+		must.Do(t, addToCart(ctx, carts, "alice", "b", one))
+		must.Do(t, checkOut(ctx, carts, sales, "alice", "second"))
+		want := map[string]Line{"alice/a": {"eggs", 3, "first"}, "alice/b": {"eggs", 1, "second"}}
+		if got := soldLines(t, sales); !maps.Equal(got, want) {
+			t.Errorf("the sales are %v, want %v", got, want)
+		}
+		if lines := cartLines(t, carts, "alice"); len(lines) != 0 {
+			t.Errorf("the cart is %v, want it empty", lines)
 		}
 	})
 }

@@ -113,7 +113,7 @@ func testService(t *testing.T, cmd *exec.Cmd) {
 	})
 
 	for _, step := range []struct{ method, path, want string }{
-		{"PUT", "/carts/bob/tea", `200 {"items":["tea"]}`},
+		{"PUT", "/carts/bob/a/tea", `200 {"lines":{"a":{"item":"tea","quantity":1}}}`},
 		{"POST", "/sales/milk", "200 9"},
 		{"POST", "/sales/tea", "409"},
 		{"POST", "/report", `200 {"milk":9}`},
