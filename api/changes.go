@@ -62,6 +62,7 @@ func (c *call) handleChanges(w Watcher) int {
 	s := &feedStream{responseStream: c.newStream(contentType, access.Watch), feed: feed, withValues: params.values, isSSE: isSSE, reservation: c.server.newReservation(c.server.sendBudget)}
 	defer s.reservation.Leave()
 	s.endless = !opts.UntilNow
+	s.withProgress = c.r.Header.Get(wire.FeedProgress) == "true"
 	s.sendHeader()
 	if c.r.Method != http.MethodHead {
 		s.run(params.limit, params.seen&paramWait != 0, params.wait)
@@ -89,6 +90,9 @@ type feedStream struct {
 	isSSE       bool // server-sent events instead of NDJSON
 	count       int
 	reservation *admission.Reservation // the memory reserved for values that have been read but not yet sent
+
+	withProgress bool      // the heartbeats of an NDJSON feed include the cursor
+	nextProgress time.Time // when the next such heartbeat is due
 }
 
 // sseReconnectDelay is how long a browser waits before it resumes an interrupted feed, possibly on another node. The
@@ -208,14 +212,18 @@ func (s *feedStream) writeEvent(change request.Event) error {
 	return s.flush()
 }
 
-// writeHeartbeat appends a heartbeat to the buffer. For SSE it includes the current cursor, in an event with empty
-// data, because the npm package eventsource ignores the ID of an event that has no data.
+// writeHeartbeat appends a heartbeat to the buffer. It includes the current cursor if the client accepts that, because
+// the cursor of the last change may fall out of the change logs' retention while the feed is quiet.
 func (s *feedStream) writeHeartbeat() {
-	if s.isSSE {
-		fmt.Fprintf(&s.buffer, "id: %s\nevent: cursor\ndata: {}\n\n", s.feed.Cursor())
-		return
+	switch {
+	case s.isSSE: // the npm package eventsource ignores the ID of an event that has no data
+		fmt.Fprintf(&s.buffer, "id: %s\nevent: %s\ndata: {}\n\n", s.feed.Cursor(), wire.EventCursor)
+	case s.withProgress && !time.Now().Before(s.nextProgress):
+		s.nextProgress = time.Now().Add(wire.ChangesPulse)
+		_ = s.records.Encode(wire.Change{Event: wire.EventCursor, Cursor: s.feed.Cursor()}) // only appends to the stream's buffer
+	default:
+		s.buffer.WriteByte('\n')
 	}
-	s.buffer.WriteByte('\n')
 }
 
 // finish ends a change feed response and flushes the buffer. An NDJSON long poll ends with a record that holds the

@@ -243,6 +243,25 @@ func TestChanges_Heartbeat(t *testing.T) {
 	})
 }
 
+// An idle NDJSON feed sends its cursor only on request, because released clients would misread the event.
+func TestChanges_ProgressIsOptIn(t *testing.T) {
+	const progress = `{"event":"cursor","cursor":"here"}` + "\n"
+	for header, want := range map[string]string{
+		"":     strings.Repeat("\n", 9),
+		"true": progress + strings.Repeat("\n", 7) + progress,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 19*time.Second)
+			defer cancel()
+			w := httptest.NewRecorder()
+			newWatcherServer(t, &fakeWatcher{}).ServeHTTP(w, newRequest("GET", cartChanges, "", wire.FeedProgress, header).WithContext(ctx))
+			if got := w.Body.String(); got != want {
+				t.Errorf("with the header %q: got %q, want %q", header, got, want)
+			}
+		})
+	}
+}
+
 // A consumer that stops reading is disconnected. It loses nothing, because it can resume from its cursor.
 func TestChanges_StalledConsumer(t *testing.T) {
 	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder(), full: true}

@@ -18,7 +18,8 @@ import (
 // Changes returns the bucket's change feed, failing over to another node as needed. The iterator yields a final error
 // when ctx is done, the bucket is dropped or no node can be reached initially.
 //
-// To resume later, save the Cursor of the last change processed and pass it as ChangeOptions.Since.
+// To resume later, save the Cursor of the last change processed and pass it as ChangeOptions.Since. Set
+// ChangeOptions.Progress too, so that the saved cursor stays recent while nothing changes.
 func (b *Bucket) Changes(ctx context.Context, o request.ChangeOptions) iter.Seq2[request.Event, error] {
 	return func(yield func(request.Event, error) bool) {
 		f := &feedReader{b: b, opts: o, yield: yield, onConnected: func(bool) {}}
@@ -110,6 +111,9 @@ func (f *feedReader) handleLine(line []byte) (done bool, err error) {
 		return true, errStopped
 	}
 
+	if event.Progress && !f.opts.Progress {
+		return false, nil
+	}
 	if !f.yield(event, nil) {
 		return false, errStopped
 	}
@@ -118,6 +122,7 @@ func (f *feedReader) handleLine(line []byte) (done bool, err error) {
 
 func (f *feedReader) newOp() *operation {
 	op := &operation{name: "changes", bucket: f.b.name, method: http.MethodGet, endless: true, header: http.Header{"Accept": {wire.NDJSON}}}
+	op.header.Set(wire.FeedProgress, "true")
 	op.path, op.rawPath = wire.ChangesPath(f.b.name)
 	op.addParam("since", f.opts.Since)
 	op.addParam("prefix", f.opts.Prefix)

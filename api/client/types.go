@@ -24,8 +24,8 @@ type ScanOptions = request.ScanOptions
 // ScanPage describes a scan that has ended. See [request.ScanPage] for its fields.
 type ScanPage = request.ScanPage
 
-// ChangeOptions selects the events returned by [Bucket.Changes]. The usual fields are Since, Prefix, Values and
-// Renewals. See [request.ChangeOptions] for its fields.
+// ChangeOptions selects the events returned by [Bucket.Changes]. The usual fields are Since, Prefix, Values,
+// Renewals and Progress. See [request.ChangeOptions] for its fields.
 type ChangeOptions = request.ChangeOptions
 
 // BatchOptions applies to every item of a batch. See [request.BatchOptions] for its fields.

@@ -14,10 +14,16 @@ const (
 	EventChange  = "change"
 	EventReset   = "reset"   // changes were missed; a full listing follows
 	EventCurrent = "current" // the full listing is complete
+	EventCursor  = "cursor"  // the feed is idle, and its cursor has advanced
 )
 
-// ChangesPulse is the heartbeat interval of an idle feed sent as server-sent events. NDJSON feeds use Pulse.
+// ChangesPulse is the time between two EventCursor events of an idle feed. In between, an NDJSON feed sends a blank line
+// every Pulse.
 const ChangesPulse = 15 * time.Second
+
+// FeedProgress is the request header with which an NDJSON feed, given the value "true", includes EventCursor. It is not
+// a query parameter and lacks the prefix Henge-, so that older nodes ignore it.
+const FeedProgress = "Feed-Progress"
 
 // LastEventID is the header that a browser's EventSource sends to resume a feed.
 const LastEventID = "Last-Event-Id"
@@ -50,6 +56,8 @@ func ChangeOf(c request.Event, values bool) Change {
 		return Change{Event: EventReset, Cursor: c.Cursor}
 	case c.Current:
 		return Change{Event: EventCurrent, Cursor: c.Cursor}
+	case c.Progress:
+		return Change{Event: EventCursor, Cursor: c.Cursor}
 	}
 	out := Change{
 		Event: EventChange, Key: KeyOf(c.Key), At: c.At.UTC(), Deleted: c.Deleted, Count: len(c.Value.Siblings),
@@ -75,7 +83,8 @@ func ChangeOf(c request.Event, values bool) Change {
 // Request is the inverse of ChangeOf.
 func (c Change) Request() request.Event {
 	out := request.Event{
-		Reset: c.Event == EventReset, Current: c.Event == EventCurrent, Cursor: c.Cursor, Key: c.String(), At: c.At, Deleted: c.Deleted,
+		Reset: c.Event == EventReset, Current: c.Event == EventCurrent, Progress: c.Event == EventCursor,
+		Cursor: c.Cursor, Key: c.String(), At: c.At, Deleted: c.Deleted,
 		Value: request.Value{ETag: c.ETag, Context: request.Context(c.Context)},
 	}
 	siblings := c.Values

@@ -17,10 +17,11 @@ import (
 
 type watchFlags struct {
 	clusterFlags
-	since  string
-	prefix string
-	values bool
-	limit  int
+	since    string
+	prefix   string
+	values   bool
+	progress bool
+	limit    int
 }
 
 func (a *app) watchCommand() *cobra.Command {
@@ -33,7 +34,8 @@ enabled, with "henge bucket set BUCKET --changes". If a node fails, the command 
 another one.
 
 Delivery is at least once. To allow for clock skew, the first events may be up to a minute
-old. With --output json, each line is an event with a cursor that --since can resume from.`,
+old. With --output json, each line is an event with a cursor that --since can resume from.
+A script that stores these cursors should add --progress.`,
 		Example: `  henge bucket set carts --changes
   henge watch carts --values
   henge watch carts --since start --output json`,
@@ -46,6 +48,7 @@ old. With --output json, each line is an event with a cursor that --since can re
 	flags.StringVar(&f.since, "since", request.SinceNow, "starting point: now, start (all existing keys first), a time such as 2026-12-20T01:00:00Z, or a cursor")
 	flags.StringVar(&f.prefix, "prefix", "", "only keys with this prefix")
 	flags.BoolVar(&f.values, "values", false, "also print the values")
+	flags.BoolVar(&f.progress, "progress", false, "with --output json, also print a recent cursor while nothing changes")
 	flags.IntVar(&f.limit, "limit", 0, "stop after this many changes; 0 means no limit")
 	completeFlag(cmd, "since", request.SinceNow, request.SinceStart)
 	return cmd
@@ -55,6 +58,9 @@ func (a *app) runWatch(cmd *cobra.Command, f *watchFlags, bucket string) error {
 	if f.limit < 0 {
 		return usageErrorf("--limit %d: want 0 (no limit) or more", f.limit)
 	}
+	if f.progress && a.format != output.JSON {
+		return usageErrorf("--progress needs --output json, because only that shows cursors")
+	}
 	c, err := f.connect()
 	if err != nil {
 		return err
@@ -62,7 +68,8 @@ func (a *app) runWatch(cmd *cobra.Command, f *watchFlags, bucket string) error {
 
 	printed := 0
 	cursor := ""
-	for change, err := range c.Bucket(bucket).Changes(cmd.Context(), request.ChangeOptions{Since: f.since, Prefix: f.prefix, Values: f.values}) {
+	options := request.ChangeOptions{Since: f.since, Prefix: f.prefix, Values: f.values, Progress: true}
+	for change, err := range c.Bucket(bucket).Changes(cmd.Context(), options) {
 		interrupted := err != nil && errors.Is(context.Cause(cmd.Context()), exit.ErrInterrupted)
 		if interrupted && cursor != "" {
 			a.notef("to continue: henge watch %s --since %s", bucket, humanize.ShellCommand(cursor))
@@ -74,12 +81,17 @@ func (a *app) runWatch(cmd *cobra.Command, f *watchFlags, bucket string) error {
 			return asReadError(fmt.Errorf("watch %s: %w", bucket, err))
 		}
 
-		if err := a.printChange(change, f.values); err != nil {
-			return err
+		if f.progress || !change.Progress {
+			if err := a.printChange(change, f.values); err != nil {
+				return err
+			}
 		}
 
 		// Advance the cursor only after printing, so that resuming from it skips nothing.
 		cursor = change.Cursor
+		if change.Progress {
+			continue
+		}
 		printed++
 		if printed == f.limit {
 			return nil

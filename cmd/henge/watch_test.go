@@ -3,9 +3,12 @@ package main
 import (
 	"bytes"
 	"context"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 )
 
@@ -25,6 +28,26 @@ func TestWatch_PrintsChanges(t *testing.T) {
 	s.run(exit.Usage, "watch", "carts", "--since", "yesterday")
 	s.run(exit.Usage, "watch", "carts", "--limit", "-1")
 	s.run(exit.NotFound, "watch", "none")
+}
+
+// Cursor events are printed only with --progress, and do not count towards --limit.
+func TestWatch_Progress(t *testing.T) {
+	const (
+		progress = `{"event":"cursor","cursor":"recent"}` + "\n"
+		change   = `{"event":"change","key":"a","deleted":true,"cursor":"next"}` + "\n"
+	)
+	s := startFakeNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(wire.ClusterID, "fake")
+		_, _ = io.WriteString(w, progress+change)
+	}))
+
+	if got := s.run(exit.OK, "watch", "flags", "--limit", "1", "-o", "json").out; got != change {
+		t.Errorf("got %q, want only the change", got)
+	}
+	if got := s.run(exit.OK, "watch", "flags", "--limit", "1", "-o", "json", "--progress").out; got != progress+change {
+		t.Errorf("with --progress: got %q, want both events", got)
+	}
+	s.run(exit.Usage, "watch", "flags", "--progress")
 }
 
 // interruptOnWrite simulates Ctrl-C at the first line of output.

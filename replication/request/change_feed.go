@@ -29,14 +29,21 @@ type ChangeOptions struct {
 	// If the feed may have missed a renewal, for example because its cursor came from a feed without this option, it
 	// begins with a Reset event. Until the cluster is upgraded to format level 3, the feed fails with ErrLevel.
 	Renewals bool
+	// Progress adds an Event with Progress set while the feed is idle: after a few seconds, and then every 15. A
+	// consumer that stores cursors needs it, because the cursor of the last change becomes too old to resume from once
+	// the bucket or prefix has been quiet for the retention of the change logs. Nodes up to release 0.7.0 send none.
+	Progress bool
 }
+
+// progressInterval is the time between two progress events of an idle feed.
+const progressInterval = 15 * time.Second
 
 // SettleTime is how long a feed with ChangeOptions.UntilNow waits for its first change before it concludes that there
 // is none. It exceeds the time needed to detect a node that has just failed.
 const SettleTime = 2 * time.Second
 
-// Event is one message of a change feed: either a change of a key, or a control event with Reset or Current set and no
-// Key. Package henge calls it Change.
+// Event is one message of a change feed: either a change of a key, or a control event with Reset, Current or Progress
+// set and no Key. Package henge calls it Change.
 type Event struct {
 	Key     string    // the key that changed
 	Deleted bool      // the key has no value
@@ -53,6 +60,9 @@ type Event struct {
 	// Current marks the point at which the feed has listed all existing keys, which it does after SinceStart or a Reset
 	// event. With ChangeOptions.UntilNow, it also marks the end of the feed.
 	Current bool
+	// Progress means that the event has only a Cursor, which is more recent than that of the last change. It is sent
+	// only with ChangeOptions.Progress.
+	Progress bool
 }
 
 // Feed is one consumer's subscription to the changes of a bucket. It is not safe for concurrent use.
@@ -72,7 +82,8 @@ func Follow(ctx context.Context, open func() (Feed, error)) iter.Seq2[Event, err
 	return FollowFor(ctx, ChangeOptions{}, open)
 }
 
-// FollowFor is like Follow, but implements o.UntilNow: it then ends with a Current event once the feed has caught up.
+// FollowFor is like Follow, but implements o.Progress and o.UntilNow. With the latter, it ends with a Current event once
+// the feed has caught up.
 func FollowFor(ctx context.Context, o ChangeOptions, open func() (Feed, error)) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		feed, err := open()
@@ -83,7 +94,7 @@ func FollowFor(ctx context.Context, o ChangeOptions, open func() (Feed, error)) 
 		defer feed.Close()
 
 		wait := time.Minute
-		if o.UntilNow {
+		if o.UntilNow || o.Progress {
 			wait = SettleTime
 		}
 
@@ -104,13 +115,18 @@ func FollowFor(ctx context.Context, o ChangeOptions, open func() (Feed, error)) 
 				return
 			}
 
-			if o.UntilNow && len(changes) == 0 {
+			switch isIdle := len(changes) == 0; {
+			case o.UntilNow && isIdle:
 				yield(Event{Current: true, Cursor: feed.Cursor()}, nil)
 				return
-			}
-			if o.UntilNow {
+			case o.UntilNow:
 				// Stop waiting: an empty result now means that the feed has caught up with every node's change log.
 				wait = 0
+			case o.Progress && isIdle:
+				if !yield(Event{Progress: true, Cursor: feed.Cursor()}, nil) {
+					return
+				}
+				wait = progressInterval
 			}
 		}
 	}
