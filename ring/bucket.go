@@ -144,6 +144,9 @@ func (st *State) WithoutBucket(name string) (*State, error) {
 			if next.Buckets[i].Changes != 0 {
 				next.Buckets[i].Changes = next.Version
 			}
+			if next.Buckets[i].Expiries != 0 {
+				next.Buckets[i].Expiries = next.Version
+			}
 		} else {
 			next.Buckets = slices.Delete(next.Buckets, i, i+1)
 		}

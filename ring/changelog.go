@@ -1,14 +1,15 @@
 package ring
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
 )
 
-// LogChanges is the value of Bucket.Changes that enables the change log. WithBucket and WithBucketSet replace it with
-// the log's ID.
+// LogChanges is the value of Bucket.Changes or Bucket.Expiries that enables the log. WithBucket and WithBucketSet
+// replace it with the log's ID.
 const LogChanges = 1
 
 const defaultFeedKeep = 24 * time.Hour
@@ -26,13 +27,23 @@ func (s Settings) FeedSkew() time.Duration {
 // Limits of the setting feed_keep_ms. The minimum covers the few minutes that a new consumer reads back to allow for
 // clock skew; a retention of more than a month would fill the disks.
 const (
-	minFeedKeepMillis = 10 * 60_000
-	maxFeedKeepMillis = 30 * 24 * 60 * 60_000
+	minFeedKeepMillis       = 10 * 60_000
+	maxFeedKeepMillis int64 = 30 * 24 * 60 * 60_000
 )
 
 // assignChangeLogID gives a bucket's newly enabled change log its ID, which is the version number of the next cluster
-// state. A change log that was already enabled keeps its ID.
+// state. A change log that was already enabled keeps its ID. The same applies to the expiry log.
 func (st *State) assignChangeLogID(b *Bucket, current Bucket) error {
+	if b.Expiries != 0 {
+		if err := st.CheckExpiryEvents(); err != nil {
+			return err
+		}
+		if b.Changes == 0 {
+			return fmt.Errorf("the setting expiries of bucket %q requires the setting changes; enable or disable both", b.Name)
+		}
+		b.Expiries = cmp.Or(current.Expiries, st.Version+1)
+	}
+
 	switch {
 	case b.Changes == 0:
 		return nil
@@ -51,6 +62,11 @@ func (st *State) LogsRenewals() bool { return st.Format >= formatlevel.LoggedRen
 // report TTL renewals.
 func (st *State) CheckRenewalFeed() error {
 	return st.checkLevel(formatlevel.LoggedRenewals, "a change feed with renewals")
+}
+
+// CheckExpiryEvents returns ErrLevel, with the reason, if the cluster's format level is too low for expiry events.
+func (st *State) CheckExpiryEvents() error {
+	return st.checkLevel(formatlevel.ExpiryEvents, "a feed of expiry events")
 }
 
 // checkFeedKeep rejects a retention that is out of range, or that the format level does not support.

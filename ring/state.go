@@ -209,6 +209,8 @@ type Bucket struct {
 	Restored string `json:"restored,omitempty"`
 	// TTLScope is TTLScopeDocument, or "" for TTLScopeField.
 	TTLScope string `json:"ttl_scope,omitempty"`
+	// Expiries is like Changes for the bucket's expiry log, which requires a change log.
+	Expiries uint64 `json:"expiries,omitempty"`
 }
 
 // What the TTL of a write applies to in a bucket with PolicyMerge.

@@ -29,7 +29,7 @@ type Changes struct {
 	clock      *Clock
 	partitions *Partitions
 
-	numbers        atomic.Pointer[map[string]uint64]        // ID of each bucket's change log; nil if no bucket has one
+	numbers        atomic.Pointer[map[string]logIDs]        // by bucket; nil if no bucket has a change log
 	inFlight       [ring.SegmentsPerPartition]atomic.Uint64 // per key lock, start time of the write that holds it, or 0
 	seq            atomic.Uint32                            // distinguishes records with the same timestamp
 	retentionNanos atomic.Int64                             // a time.Duration
@@ -101,6 +101,9 @@ var errMalformedChange = fmt.Errorf("%w: malformed change record", ErrCorrupt)
 
 // decodeChange is the inverse of changeKey and encodeChange. The result does not alias key or value.
 func decodeChange(key, value []byte) (Change, error) {
+	if len(key) > changeKeySize {
+		return decodeExpiryRecord(key, value)
+	}
 	if len(key) != changeKeySize || len(value) < 2 {
 		return Change{}, errMalformedChange
 	}
@@ -180,16 +183,22 @@ func (cs *Changes) logStart(number uint64, now causal.Stamp) (causal.Stamp, bool
 	from, known := cs.completeSince[number]
 	if t := cs.turnover.Load(); t != nil {
 		from = max(from, t.CompleteSince)
+		if number&logFlagLinearizable != 0 {
+			from = max(from, t.Linearizable.CompleteSince)
+		}
 	}
 	return max(from, causal.StampOf(now.Time().Add(-cs.retention()))), known
 }
 
-// logNumbers maps each bucket that has a change log to the number that identifies the log.
-func logNumbers(d *ring.State) map[string]uint64 {
-	logs := map[string]uint64{}
+// logIDs has the numbers that identify a bucket's change log and its expiry log, or 0 for one that it does not have.
+type logIDs struct{ changes, expiries uint64 }
+
+// logNumbers maps each bucket that has a change log to the numbers that identify its logs.
+func logNumbers(d *ring.State) map[string]logIDs {
+	logs := map[string]logIDs{}
 	for _, b := range d.Buckets {
 		if b.Changes != 0 {
-			logs[b.Name] = b.Changes
+			logs[b.Name] = logIDs{changes: b.Changes, expiries: ExpiryLogID(b)}
 		}
 	}
 	return logs
@@ -209,13 +218,17 @@ type Change struct {
 
 	// Renewal is set if the record is of a TTL renewal. Dots then has the dot of the renewed value.
 	Renewal *causal.Revision
+
+	// Expiry is set in a record of an expiry log, which has no Dots. It is the causal.Object.FinalExpiry of this store's
+	// copy, and precedes At.
+	Expiry int64
 }
 
 // ChangesFrom is a cursor in a change log. It has a separate position for versions that a rebalance copied here,
 // because their records are backdated to the original write time.
 type ChangesFrom struct {
 	Bucket string
-	Number uint64       // identifies the bucket's change log in the cluster state
+	Number uint64       // identifies the bucket's change log in the cluster state, or is its ExpiryLogID
 	At     causal.Stamp // timestamp of the first change record that has not been read
 	Copies causal.Stamp // like At, for the backdated records of rebalanced data; never above At
 

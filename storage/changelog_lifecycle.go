@@ -27,7 +27,7 @@ func (cs *Changes) install(d *ring.State) error {
 	cs.logsVersions.Store(d.Format >= formatlevel.LoggedVersions)
 	cs.skewNanos.Store(int64(d.Settings.FeedSkew()))
 	isFirst := cs.retentionNanos.Swap(int64(d.Settings.FeedKeep())) == 0 // first cluster state since Open
-	before := map[string]uint64{}
+	before := map[string]logIDs{}
 	after := logNumbers(d)
 	if old := cs.numbers.Load(); old != nil {
 		before = *old
@@ -56,16 +56,12 @@ func (cs *Changes) install(d *ring.State) error {
 	// Only from now on does a new log have every change, so its start time is determined last.
 	completeSince := map[uint64]causal.Stamp{}
 	for _, b := range d.Buckets {
-		if b.Changes == 0 {
-			continue
+		if b.Changes != 0 {
+			completeSince[b.Changes] = cs.initLogStart(b.Changes, b.Generation)
 		}
-		cs.mu.Lock()
-		from, known := cs.completeSince[b.Changes]
-		cs.mu.Unlock()
-		if !known {
-			from = cs.initLogStart(b)
+		if number := ExpiryLogID(b); number != 0 {
+			completeSince[number] = cs.initLogStart(number, b.Generation)
 		}
-		completeSince[b.Changes] = from
 	}
 	cs.mu.Lock()
 	cs.completeSince = completeSince
@@ -81,19 +77,28 @@ func (cs *Changes) isInstalled(d *ring.State) bool {
 	return l != nil && l.era == d.Era.Number && l.version == d.Version
 }
 
-// initLogStart returns the time since which bucket b's change log has every change. It determines and persists that
-// time unless an earlier run has done so. A log that was created with its bucket, or in an empty store, is complete
-// from the beginning.
-func (cs *Changes) initLogStart(b ring.Bucket) causal.Stamp {
-	saved, err := cs.meta.getUint64(logStartName(b.Changes))
+// initLogStart returns the time since which a log of a bucket with the given generation has every change. It determines
+// and persists that time unless that has been done before. A log that was created with its bucket, or in an empty store,
+// is complete from the beginning.
+func (cs *Changes) initLogStart(number, generation uint64) causal.Stamp {
+	cs.mu.Lock()
+	from, known := cs.completeSince[number]
+	cs.mu.Unlock()
+	if known {
+		return from
+	}
+
+	saved, err := cs.meta.getUint64(logStartName(number))
 	if err == nil && saved != 0 {
 		return causal.Stamp(saved)
 	}
-	from := causal.Stamp(1)
-	if b.Changes != b.Generation && !cs.isStoreEmpty() {
+
+	from = 1
+	enabledIn := number &^ (logFlagExpiries | logFlagLinearizable)
+	if enabledIn != generation && !cs.isStoreEmpty() {
 		from = cs.clock.hybrid.Next(0)
 	}
-	if err := cs.meta.putUint64(context.Background(), logStartName(b.Changes), uint64(from)); err != nil {
+	if err := cs.meta.putUint64(context.Background(), logStartName(number), uint64(from)); err != nil {
 		cs.engine.log.Warn("cannot persist change log start time; feeds will reset after a restart", err)
 	}
 	return from
@@ -188,8 +193,13 @@ func (cs *Changes) Truncate(ctx context.Context) error {
 // mayHaveOldRecords reports whether a change log has a record that is older than the retention period, or is unreadable.
 func (cs *Changes) mayHaveOldRecords() bool {
 	oldest := causal.StampOf(cs.engine.opts.Clock.Now().Add(-cs.retention()))
-	for _, number := range cs.logNumbers() {
-		if found, err := cs.db.hasKeyIn(changeKey(number, 0, 0), changeKey(number, oldest, 0)); found || err != nil {
+	hasOldRecord := func(number uint64) bool {
+		found, err := cs.db.hasKeyIn(changeKey(number, 0, 0), changeKey(number, oldest, 0))
+		return found || err != nil
+	}
+
+	for _, ids := range cs.logNumbers() {
+		if hasOldRecord(ids.changes) || ids.expiries != 0 && hasOldRecord(ids.expiries) {
 			return true
 		}
 	}

@@ -23,6 +23,14 @@ type turnover struct {
 	Members  []ring.NodeID `json:"members"`
 	Replicas int           `json:"replicas"` // the size of the smallest serving replica set
 
+	replacements
+	// Linearizable is for the expiry logs of linearizable buckets. There, a get replaces an expired value by a tombstone
+	// whose copies get no record, so a key counts as collected from the moment at which it expires.
+	Linearizable replacements `json:"linearizable,omitzero"`
+}
+
+// replacements tracks the replicas that may lack the records of collected keys.
+type replacements struct {
 	// Events has an entry for each time that a member was removed or the replica sets grew, newest first. Either adds
 	// one replica that may never have seen a collected key. The entry is a time after the records of all such keys.
 	Events []causal.Stamp `json:"events,omitempty"`
@@ -41,8 +49,8 @@ func (cs *Changes) NoteCollection() { cs.lastCollection.Store(uint64(cs.clock.hy
 
 // next returns the turnover after the store has installed cluster state d. The changes of all keys that have been
 // collected so far were logged before collectedBefore.
-func (t turnover) next(d *ring.State, collectedBefore causal.Stamp) turnover {
-	next := turnover{Replicas: d.Replicas, Events: t.Events, CompleteSince: t.CompleteSince}
+func (t turnover) next(d *ring.State, collectedBefore, now causal.Stamp) turnover {
+	next := turnover{Replicas: d.Replicas, replacements: t.replacements, Linearizable: t.Linearizable}
 	for _, m := range d.Members {
 		next.Members = append(next.Members, m.ID)
 	}
@@ -50,8 +58,8 @@ func (t turnover) next(d *ring.State, collectedBefore causal.Stamp) turnover {
 		next.Replicas = min(next.Replicas, len(e.Serving))
 	}
 
-	// A new store has nothing to compare with, and until the first GC round every change has its copies.
-	if t.Members == nil || !d.Reaping {
+	// A new store has nothing to compare with.
+	if t.Members == nil {
 		return next
 	}
 
@@ -61,14 +69,24 @@ func (t turnover) next(d *ring.State, collectedBefore causal.Stamp) turnover {
 			events++
 		}
 	}
-	next.Events = append(slices.Repeat([]causal.Stamp{collectedBefore}, events), t.Events...)
-	next.Events = next.Events[:min(len(next.Events), d.Replicas)]
 
-	// A majority of the replicas may be new for any key that was collected before the event at this index.
-	if i := next.Replicas / 2; events > 0 && i < len(next.Events) {
-		next.CompleteSince = max(next.CompleteSince, next.Events[i])
+	next.Linearizable.add(events, now, next.Replicas, d.Replicas)
+	if d.Reaping { // until the first GC round, every change has its copies
+		next.add(events, collectedBefore, next.Replicas, d.Replicas)
 	}
 	return next
+}
+
+// add records events that follow the collection of keys up to the given time. The smallest replica set now has the given
+// size, and none will exceed maxReplicas.
+func (r *replacements) add(events int, collectedBefore causal.Stamp, replicas, maxReplicas int) {
+	r.Events = append(slices.Repeat([]causal.Stamp{collectedBefore}, events), r.Events...)
+	r.Events = r.Events[:min(len(r.Events), maxReplicas)]
+
+	// A majority of the replicas may be new for any key that was collected before the event at this index.
+	if i := replicas / 2; events > 0 && i < len(r.Events) {
+		r.CompleteSince = max(r.CompleteSince, r.Events[i])
+	}
 }
 
 // installTurnover records the members and replica sets of cluster state d. The caller holds installSem.
@@ -81,8 +99,9 @@ func (cs *Changes) installTurnover(d *ring.State) {
 	}
 
 	previous := cs.turnover.Load()
-	graceStart := causal.StampOf(cs.clock.Time().Add(-maxTurnoverLag))
-	next := previous.next(d, max(graceStart, causal.Stamp(cs.lastCollection.Load())))
+	now := cs.clock.Time()
+	graceStart := causal.StampOf(now.Add(-maxTurnoverLag))
+	next := previous.next(d, max(graceStart, causal.Stamp(cs.lastCollection.Load())), causal.StampOf(now))
 	if next.Replicas == previous.Replicas && slices.Equal(next.Members, previous.Members) {
 		return
 	}
@@ -107,7 +126,7 @@ func (cs *Changes) loadTurnover() *turnover {
 	}
 	if err != nil {
 		cs.engine.log.Warn("cannot read the membership history of the change logs; feeds will reset", err)
-		return &turnover{CompleteSince: cs.clock.Now()}
+		return &turnover{replacements: replacements{CompleteSince: cs.clock.Now()}}
 	}
 	return saved
 }

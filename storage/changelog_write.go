@@ -13,9 +13,10 @@ import (
 
 // txLogState is the change log state of a Tx.
 type txLogState struct {
-	number uint64 // ID of the bucket's change log; 0 if it has none
-	at     causal.Stamp
-	copied bool
+	number   uint64 // ID of the bucket's change log; 0 if it has none
+	expiries uint64 // likewise for its expiry log
+	at       causal.Stamp
+	copied   bool
 }
 
 // Copied marks the transaction as a copy from another replica during a rebalance. Its change log record is backdated to
@@ -37,7 +38,8 @@ func (t *Tx) beginLog(segment ring.Segment) {
 	if numbers == nil {
 		return
 	}
-	t.log.number = (*numbers)[t.key.Bucket]
+	ids := (*numbers)[t.key.Bucket]
+	t.log.number, t.log.expiries = ids.changes, ids.expiries
 	if t.log.number == 0 {
 		return
 	}

@@ -31,6 +31,9 @@
 //	change      +-----+--------+---------+--------+
 //	            | 'c' | log: 8 | time: 8 | seq: 4 |   value: see below
 //	            +-----+--------+---------+--------+
+//	expiry      +-----+--------+---------+------+-----+--------+-----+
+//	            | 'c' | log: 8 | time: 8 | 0: 4 | len | bucket | key |   value: expiry: 8, version: 8
+//	            +-----+--------+---------+------+-----+--------+-----+
 //	meta        +-----+------+
 //	            | 'm' | name |   node, starts, stopped, clock (8 bytes each), cluster, document,
 //	            +-----+------+   epochs/<partition>, aside/<set>, changes/<log>, renewals,
@@ -145,6 +148,9 @@
 // In a bucket that has a change log, each write that adds versions of a key also adds a log record to
 // its batch. The change feed (package replication/internal/changefeed) merges the logs of all nodes. From
 // format level 3, TTL renewals are logged too. If no bucket has a log, a write pays for one atomic load.
+//
+// From format level 7, a bucket can also have an expiry log, whose records are dated in the future. See
+// expiry_log.go.
 //
 // # Key index
 //

@@ -68,7 +68,7 @@ type ingestion struct {
 	store *Store
 	opts  MergeOptions
 	state *PartitionState   // the partition's state when the ingestion began
-	logs  map[string]uint64 // the buckets with a change log at that time
+	logs  map[string]logIDs // the buckets with a change log at that time
 	rows  []ingestRow       // the objects to ingest
 	rest  []Record          // the objects to write one by one
 }
@@ -135,18 +135,24 @@ func (in *ingestion) selectRows(records []Record) (size int) {
 	return size
 }
 
-// needsChangeRecord reports whether an ordinary write of r might add a record to a change log. See Tx.logChange.
+// needsChangeRecord reports whether an ordinary write of r might add a record to a change log. See Tx.logChange and
+// Tx.logExpiry.
 func (in *ingestion) needsChangeRecord(r Record) bool {
-	if in.logs[r.Key.Bucket] == 0 {
+	ids := in.logs[r.Key.Bucket]
+	if ids.changes == 0 {
 		return false
 	}
+	if ids.expiries != 0 && r.Object.FinalExpiry() != 0 { // however old, or a long TTL would outlive its records' replicas
+		return true
+	}
+
 	s := in.store
 	oldest := s.engine.opts.Clock.Now().Add(-s.Changes.retention() - retentionSlack)
 	return !in.opts.Copied || r.Object.IsRenewed() || !s.Changes.latestWriteTime(r.Object.MaxStamp()).Before(oldest)
 }
 
 // logNumbers returns the IDs of the change logs by bucket. The caller must not modify the result.
-func (cs *Changes) logNumbers() map[string]uint64 {
+func (cs *Changes) logNumbers() map[string]logIDs {
 	if numbers := cs.numbers.Load(); numbers != nil {
 		return *numbers
 	}

@@ -247,6 +247,9 @@ func (t *Tx) buildBatch() (b *pebble.Batch, grown int, err error) {
 	record, stepErr := t.logChange(b)
 	grown += record
 	err = errors.Join(err, stepErr)
+	record, stepErr = t.logExpiry(b)
+	grown += record
+	err = errors.Join(err, stepErr)
 	record, stepErr = t.logRenewals(b)
 	return b, grown + record, errors.Join(err, stepErr)
 }

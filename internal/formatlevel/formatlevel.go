@@ -116,6 +116,8 @@ const (
 
 // Level 7 is that of the next release.
 const (
+	// ExpiryEvents allows the bucket setting expiries, and the records of expiry logs.
+	ExpiryEvents = 7
 	// PartitionKeys allows buckets whose keys are placed by their partition key, and grants for such buckets.
 	PartitionKeys = 7
 	// AutoManage allows the settings auto_manage and remove_after_ms, and with them the handshake that makes an expelled

@@ -60,6 +60,9 @@ func (op *Operator) CreateBucket(ctx context.Context, b ring.Bucket) (ring.Bucke
 		if b.Changes != 0 && existing.Changes != 0 {
 			b.Changes = existing.Changes
 		}
+		if b.Expiries != 0 && existing.Expiries != 0 {
+			b.Expiries = existing.Expiries
+		}
 		switch {
 		case existing == b:
 			return nil, nil
