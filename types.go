@@ -28,11 +28,11 @@ type ScanOptions = request.ScanOptions
 type ScanPage = request.ScanPage
 
 // ChangeOptions selects the events returned by [Bucket.Changes]. The usual fields are Since, Prefix, Values,
-// Renewals and Progress. See [request.ChangeOptions] for its fields.
+// Renewals, Expiries and Progress. See [request.ChangeOptions] for its fields.
 type ChangeOptions = request.ChangeOptions
 
 // Change is a change feed event: either a change to a key or a notice about the feed itself. It has Key, Value,
-// Deleted, At, Cursor, Reset, Current and Progress. See [request.Event] for its fields.
+// Deleted, Expired, At, Cursor, Reset, Current and Progress. See [request.Event] for its fields.
 type Change = request.Event
 
 // Special values of ChangeOptions.Since, which otherwise holds a time or a cursor.

@@ -31,7 +31,10 @@ func (c *call) handleChanges(w Watcher) int {
 
 	params := &c.params
 	isSSE := strings.Contains(c.r.Header.Get("Accept"), wire.EventStream)
-	opts := request.ChangeOptions{Since: params.since, Prefix: params.prefix, Values: params.values, UntilNow: params.seen&paramWait != 0, Renewals: params.renewals}
+	opts := request.ChangeOptions{
+		Since: params.since, Prefix: params.prefix, Values: params.values, UntilNow: params.seen&paramWait != 0,
+		Renewals: params.renewals, Expiries: params.expiries,
+	}
 	if last := c.r.Header.Get(wire.LastEventID); last != "" {
 		opts.Since = last // a reconnecting EventSource repeats its original URL, whose cursor is stale
 	}
@@ -46,6 +49,8 @@ func (c *call) handleChanges(w Watcher) int {
 	// An EventSource does not reconnect after an error status, so a temporary failure is sent as a stream.
 	case err != nil && isSSE && problem.Of(err).Status == http.StatusServiceUnavailable:
 		return c.writeSSERetry(err)
+	case err != nil && opts.Expiries && opts.Renewals:
+		return c.fail(blameParam("renewals", err))
 	case err != nil:
 		return c.fail(blameParam("since", err))
 	}

@@ -42,12 +42,13 @@ const (
 	paramSorted
 	paramMetadata
 	paramDryRun
+	paramExpiries
 
 	readParams  = paramR | paramStrict | paramTimeout | paramSibling | paramSiblings | paramConflicts
 	writeParams = paramW | paramStrict | paramSync | paramTimeout
 	rangeParams = paramR | paramPrefix | paramFrom | paramBefore | paramCursor | paramLimit | paramTimeout
 	listParams  = rangeParams | paramValues | paramMetadata | paramReverse | paramSorted
-	feedParams  = paramSince | paramPrefix | paramValues | paramLimit | paramWait | paramRenewals
+	feedParams  = paramSince | paramPrefix | paramValues | paramLimit | paramWait | paramRenewals | paramExpiries
 	batchParams = paramR | writeParams
 	noParams    = paramSet(0)
 	anyParams   = ^paramSet(0) // the route ignores the query string or delegates to another handler
@@ -77,6 +78,7 @@ type queryParams struct {
 	token      int64
 	wait       time.Duration
 	renewals   bool
+	expiries   bool
 	dryRun     bool
 }
 
@@ -86,7 +88,7 @@ var paramsByName = map[string]paramSet{
 	"prefix": paramPrefix, "cursor": paramCursor, "limit": paramLimit, "values": paramValues,
 	"progress": paramProgress, "generation": paramGeneration, "since": paramSince, "wait": paramWait,
 	"renewals": paramRenewals, "holder": paramHolder, "token": paramToken, "from": paramFrom, "before": paramBefore, "reverse": paramReverse, "sorted": paramSorted,
-	"metadata": paramMetadata, "dry_run": paramDryRun,
+	"metadata": paramMetadata, "dry_run": paramDryRun, "expiries": paramExpiries,
 }
 
 // parseQuery parses a raw query string. It rejects parameters that are unknown, not in allowed, or repeated.
@@ -161,6 +163,8 @@ func (p *queryParams) parseValue(param paramSet, value string) (err error) {
 		p.wait, err = parseTimeout(value)
 	case paramRenewals:
 		p.renewals, err = parseBool(value)
+	case paramExpiries:
+		p.expiries, err = parseBool(value)
 	case paramDryRun:
 		p.dryRun, err = parseBool(value)
 	case paramHolder:

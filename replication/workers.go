@@ -284,6 +284,9 @@ func (f feedEnv) SendRequest(ctx context.Context, to ring.NodeID, body []byte) (
 // Pull fetches another node's cluster state.
 func (f feedEnv) Pull(ctx context.Context, from ring.NodeID) error { return f.agent.Pull(ctx, from) }
 
+// Time returns the cluster time, in Unix milliseconds.
+func (f feedEnv) Time() int64 { return f.reads.ClusterTime.Time() }
+
 // Leaving reports whether this node is shutting down.
 func (f feedEnv) Leaving() bool { return f.gate.Leaving() }
 

@@ -54,9 +54,11 @@ func (f *feedReader) run(ctx context.Context) error {
 		if cause := context.Cause(ctx); cause != nil {
 			return fmt.Errorf("changes of bucket %q: %w", f.b.name, cause)
 		}
-		// A node of an older release rejects the query parameter that requests TTL renewal events, because it does not
-		// know it.
-		if p, ok := errors.AsType[*problem.Error](err); ok && p.Field == "renewals" {
+		// A node of an older release rejects the query parameters that it does not know.
+		switch p, ok := errors.AsType[*problem.Error](err); {
+		case ok && p.Field == "expiries":
+			return fmt.Errorf("%w: a feed of expiry events needs level 7, and the node runs an older release", request.ErrLevel)
+		case ok && p.Field == "renewals" && !f.opts.Expiries:
 			return fmt.Errorf("%w: a change feed with renewals needs level 3, and the node runs an older release", request.ErrLevel)
 		}
 		if err != nil && (errors.Is(err, errStopped) || !isTransient(err)) {
@@ -131,6 +133,9 @@ func (f *feedReader) newOp() *operation {
 	}
 	if f.opts.Renewals {
 		op.addParam("renewals", "true")
+	}
+	if f.opts.Expiries {
+		op.addParam("expiries", "true")
 	}
 	if f.opts.UntilNow {
 		op.addParam("wait", request.SettleTime.String())

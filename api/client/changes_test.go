@@ -162,6 +162,20 @@ func TestChanges_RenewalsAtOlderNode(t *testing.T) {
 	}
 }
 
+// A node of an older release rejects the parameter as unknown, which the client reports as ErrLevel.
+func TestChanges_ExpiriesAtOlderNode(t *testing.T) {
+	c := dial(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("expiries") {
+			problem.Write(w, problem.Of(problem.Field("expiries", request.ErrBadParam)))
+		}
+	}))
+	for event, err := range c.Bucket("carts").Changes(t.Context(), request.ChangeOptions{Expiries: true}) {
+		if !errors.Is(err, request.ErrLevel) {
+			t.Errorf("got %+v, %v; want ErrLevel", event, err)
+		}
+	}
+}
+
 func TestChanges_Errors(t *testing.T) {
 	node := openNode(t)
 	createFeedBucket(t, node, "carts")

@@ -34,6 +34,7 @@ type Bucket struct {
 	Restored string `json:"restored,omitempty"`
 	// TTLScope is "document" if the documents of a merge bucket expire as a whole, and empty if their fields expire separately.
 	TTLScope string `json:"ttl_scope,omitempty"`
+	Expiries bool   `json:"expiries,omitempty"` // expiry events are enabled
 }
 
 // Buckets lists all buckets, sorted by name.
@@ -48,7 +49,7 @@ func BucketOf(b ring.Bucket) Bucket {
 		R: request.Count(b.R).String(), W: request.Count(b.W).String(),
 		Strict: b.Strict, Sync: !b.Unsynced, RequireContext: b.RequireContext, Coordinator: b.Coordinator, QuotaBytes: b.QuotaBytes,
 		TTL: request.FormatTTL(cmp.Or(time.Duration(b.TTLMillis)*time.Millisecond, request.NoTTL)), Changes: b.Changes != 0, ReclaimEarly: b.ReclaimEarly,
-		Linearizable: b.Linearizable, Restored: b.Restored, TTLScope: b.TTLScope,
+		Linearizable: b.Linearizable, Restored: b.Restored, TTLScope: b.TTLScope, Expiries: b.Expiries != 0,
 	}
 }
 
@@ -70,6 +71,7 @@ type BucketChange struct {
 	Linearizable   *bool   `json:"linearizable,omitempty"` // immutable; implies the policy lww and strict
 	Restored       *string `json:"restored,omitempty"`     // reserved for "henge restore"
 	TTLScope       *string `json:"ttl_scope,omitempty"`    // for the policy merge: "document", or "field" or empty for the default
+	Expiries       *bool   `json:"expiries,omitempty"`     // requires Changes
 }
 
 // Apply returns b with the change applied. It fails with request.ErrBadValue if the policy, a quorum or the TTL is
@@ -103,9 +105,8 @@ func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
 	if c.Sync != nil {
 		b.Unsynced = !*c.Sync
 	}
-	if c.Changes != nil && *c.Changes != (b.Changes != 0) {
-		b.Changes = map[bool]uint64{true: ring.LogChanges}[*c.Changes]
-	}
+	setLog(&b.Changes, c.Changes)
+	setLog(&b.Expiries, c.Expiries)
 	if c.TTL != nil {
 		d, err := request.ParseTTL(*c.TTL)
 		if err != nil {
@@ -122,6 +123,17 @@ func (c BucketChange) Apply(b ring.Bucket) (ring.Bucket, error) {
 func setIfPresent[T any](to, from *T) {
 	if from != nil {
 		*to = *from
+	}
+}
+
+// setLog is like setIfPresent for the ID of a log, which stays the same while the log is enabled.
+func setLog(id *uint64, isEnabled *bool) {
+	switch {
+	case isEnabled == nil:
+	case !*isEnabled:
+		*id = 0
+	case *id == 0:
+		*id = ring.LogChanges
 	}
 }
 

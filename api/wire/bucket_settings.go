@@ -20,6 +20,7 @@ type BucketSettings struct {
 	Coordinator    string        // "nearest" or "zone:NAME"
 	QuotaBytes     int64         // the size from which the bucket rejects puts
 	Owner          string        // the service or team that the bucket belongs to
+	Expiries       bool          // enables expiry events; requires Changes
 }
 
 // Change returns the settings as the argument of CreateBucket, EnsureBucket or SetBucket.
@@ -29,6 +30,7 @@ func (s BucketSettings) Change() BucketChange {
 		Linearizable:   nilIfZero(s.Linearizable),
 		TTLScope:       nilIfZero(s.TTLScope),
 		Changes:        nilIfZero(s.Changes),
+		Expiries:       nilIfZero(s.Expiries),
 		Strict:         nilIfZero(s.Strict),
 		RequireContext: nilIfZero(s.RequireContext),
 		Coordinator:    nilIfZero(s.Coordinator),

@@ -40,6 +40,7 @@ type Change struct {
 	Key
 	At       time.Time `json:"at,omitzero"`
 	Deleted  bool      `json:"deleted,omitempty"`
+	Expired  bool      `json:"expired,omitempty"`
 	Count    int       `json:"siblings,omitempty"`
 	ETag     string    `json:"etag,omitempty"`
 	Context  string    `json:"context,omitempty"`
@@ -60,7 +61,7 @@ func ChangeOf(c request.Event, values bool) Change {
 		return Change{Event: EventCursor, Cursor: c.Cursor}
 	}
 	out := Change{
-		Event: EventChange, Key: KeyOf(c.Key), At: c.At.UTC(), Deleted: c.Deleted, Count: len(c.Value.Siblings),
+		Event: EventChange, Key: KeyOf(c.Key), At: c.At.UTC(), Deleted: c.Deleted, Expired: c.Expired, Count: len(c.Value.Siblings),
 		ETag: c.Value.ETag, Context: string(c.Value.Context), Cursor: c.Cursor,
 	}
 	for _, s := range c.Value.Siblings {
@@ -84,7 +85,7 @@ func ChangeOf(c request.Event, values bool) Change {
 func (c Change) Request() request.Event {
 	out := request.Event{
 		Reset: c.Event == EventReset, Current: c.Event == EventCurrent, Progress: c.Event == EventCursor,
-		Cursor: c.Cursor, Key: c.String(), At: c.At, Deleted: c.Deleted,
+		Cursor: c.Cursor, Key: c.String(), At: c.At, Deleted: c.Deleted, Expired: c.Expired,
 		Value: request.Value{ETag: c.ETag, Context: request.Context(c.Context)},
 	}
 	siblings := c.Values

@@ -39,7 +39,7 @@ type bucketFlags struct {
 	policy, ttl, coordinator     string
 	ttlScope                     string
 	changes, reclaimEarly        bool
-	linearizable                 bool
+	linearizable, expiries       bool
 	quota                        int64
 }
 
@@ -55,6 +55,7 @@ func (f *bucketFlags) addMutable(cmd *cobra.Command) {
 	flags.StringVar(&f.ttl, "ttl", "none", "default time to live of values, such as 90s or 30d, or none")
 	flags.StringVar(&f.ttlScope, "ttl-scope", ring.TTLScopeField, "what a TTL applies to in a merge bucket: field (the fields that a write sets) or document (all fields, which then expire together)")
 	flags.BoolVar(&f.changes, "changes", false, "enable the change feed, for henge watch and other consumers")
+	flags.BoolVar(&f.expiries, "expiries", false, "enable expiry events for the values that are written from now on; requires --changes")
 	flags.BoolVar(&f.reclaimEarly, "reclaim-early", false, "free the space of expired values promptly even on a single node, where a wrong clock could then destroy live values")
 	flags.Func("quota", "reject puts once the bucket holds about this `size`, such as 500MiB or 2GB, or none", f.parseQuota)
 	flags.StringVar(&f.coordinator, "coordinator", "default", "replica that coordinates writes: zone:NAME (one in that zone), nearest (for lww and merge buckets), or default (spread evenly)")
@@ -91,6 +92,7 @@ func (f *bucketFlags) toChange() client.BucketChange {
 	assignIfSet(f.isSet("ttl-scope"), &c.TTLScope, &f.ttlScope)
 	assignIfSet(f.isSet("require-context"), &c.RequireContext, &f.requireContext)
 	assignIfSet(f.isSet("changes"), &c.Changes, &f.changes)
+	assignIfSet(f.isSet("expiries"), &c.Expiries, &f.expiries)
 	assignIfSet(f.isSet("reclaim-early"), &c.ReclaimEarly, &f.reclaimEarly)
 	assignIfSet(f.isSet("quota"), &c.QuotaBytes, &f.quota)
 	assignIfSet(f.isSet("coordinator"), &c.Coordinator, &f.coordinator)
@@ -198,8 +200,8 @@ func (a *app) bucketShow() *cobra.Command {
 
 func (a *app) bucketList() *cobra.Command {
 	return new(clusterFlags).withClient(&cobra.Command{
-		Use:     "list",
-		Short:   "List buckets with their settings, sizes and requests",
+		Use:   "list",
+		Short: "List buckets with their settings, sizes and requests",
 		Long: `Lists the buckets with their settings, sizes and requests. A bucket with a tilde in its name
 has partition keys; see henge bucket create --help.`,
 		Example: `  henge bucket list`,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/internal/must"
 )
 
 func TestWatch_PrintsChanges(t *testing.T) {
@@ -28,6 +29,23 @@ func TestWatch_PrintsChanges(t *testing.T) {
 	s.run(exit.Usage, "watch", "carts", "--since", "yesterday")
 	s.run(exit.Usage, "watch", "carts", "--limit", "-1")
 	s.run(exit.NotFound, "watch", "none")
+}
+
+// A backup has the setting expiries, and its restored values get events.
+func TestWatch_ExpiriesOfRestoredBucket(t *testing.T) {
+	must.SkipUnlessLong(t)
+	s := startNode(t)
+	s.awaitFormatLevel()
+	wantContains(t, "without the setting", s.run(exit.Conflict, "watch", "default", "--expiries").err, "henge bucket set default --changes --expiries")
+
+	dir := t.TempDir()
+	s.run(exit.OK, "bucket", "create", "carts", "--changes", "--expiries")
+	s.run(exit.OK, "put", "alice", "two apples", "--bucket", "carts", "--ttl", "10s")
+	s.run(exit.OK, "backup", dir, "--bucket", "carts")
+	s.run(exit.OK, "restore", dir, "--bucket", "carts", "--as", "restored")
+
+	wantContains(t, "settings", s.run(exit.OK, "bucket", "show", "restored").out, "yes+expiries")
+	wantContains(t, "the event", s.run(exit.OK, "watch", "restored", "--expiries", "--limit", "1").out, "alice expired")
 }
 
 // Cursor events are printed only with --progress, and do not count towards --limit.

@@ -73,9 +73,9 @@ func TestBuckets_NodeMatchesClient(t *testing.T) {
 		results[i] = runBucketScript(t.Context(), k)
 	}
 	const (
-		carts = "{Name:carts Generation:2 Policy:lww Owner:shop R:default W:default Strict:false Sync:true RequireContext:false TTL:1m30s Changes:false Coordinator: ReclaimEarly:false QuotaBytes:0 Linearizable:false Restored: TTLScope:}"
-		later = "{Name:carts Generation:2 Policy:lww Owner:shop R:1 W:default Strict:false Sync:true RequireContext:false TTL:none Changes:false Coordinator: ReclaimEarly:false QuotaBytes:0 Linearizable:false Restored: TTLScope:}"
-		first = "{Name:default Generation:1 Policy:siblings Owner: R:default W:default Strict:false Sync:true RequireContext:false TTL:none Changes:false Coordinator: ReclaimEarly:false QuotaBytes:0 Linearizable:false Restored: TTLScope:}"
+		carts = "{Name:carts Generation:2 Policy:lww Owner:shop R:default W:default Strict:false Sync:true RequireContext:false TTL:1m30s Changes:false Coordinator: ReclaimEarly:false QuotaBytes:0 Linearizable:false Restored: TTLScope: Expiries:false}"
+		later = "{Name:carts Generation:2 Policy:lww Owner:shop R:1 W:default Strict:false Sync:true RequireContext:false TTL:none Changes:false Coordinator: ReclaimEarly:false QuotaBytes:0 Linearizable:false Restored: TTLScope: Expiries:false}"
+		first = "{Name:default Generation:1 Policy:siblings Owner: R:default W:default Strict:false Sync:true RequireContext:false TTL:none Changes:false Coordinator: ReclaimEarly:false QuotaBytes:0 Linearizable:false Restored: TTLScope: Expiries:false}"
 	)
 	want := []string{
 		"no_bucket, outcome none", "no_bucket, outcome none", carts, carts, "bucket_exists, outcome none", "bad_value, outcome none",

@@ -29,6 +29,10 @@ type ChangeOptions struct {
 	// If the feed may have missed a renewal, for example because its cursor came from a feed without this option, it
 	// begins with a Reset event. Until the cluster is upgraded to format level 3, the feed fails with ErrLevel.
 	Renewals bool
+	// Expiries selects the bucket's second feed, which has an Event with Expired set for each key that expires, and no
+	// other changes. It requires the bucket setting Expiries, and cannot be combined with Renewals or SinceStart. After a
+	// Reset event it lists no keys. Until the cluster is upgraded to format level 7, the feed fails with ErrLevel.
+	Expiries bool
 	// Progress adds an Event with Progress set while the feed is idle: after a few seconds, and then every 15. A
 	// consumer that stores cursors needs it, because the cursor of the last change becomes too old to resume from once
 	// the bucket or prefix has been quiet for the retention of the change logs. Nodes up to release 0.7.0 send none.
@@ -47,6 +51,7 @@ const SettleTime = 2 * time.Second
 type Event struct {
 	Key     string    // the key that changed
 	Deleted bool      // the key has no value
+	Expired bool      // the key's last value has expired; only with ChangeOptions.Expiries, and implies Deleted
 	At      time.Time // orders the changes of one key: the later time is the newer change
 	// Value is the key's value when the event was produced, so it reflects this change or a later one. Its siblings
 	// have Data only with ChangeOptions.Values.

@@ -235,7 +235,7 @@ func TestPackages(t *testing.T) {
 			url := c.Nodes()[0].URL
 			output(t, c.Command(t.Context(), "bucket", "create", "sessions", "--policy=lww", "--changes"))
 			output(t, c.Command(t.Context(), "bucket", "create", "documents", "--policy=merge"))
-			for _, name := range []string{"package_test", "values_test", "service_test"} {
+			for _, name := range []string{"package_test", "values_test", "service_test", "feed_test"} {
 				output(t, scriptCommand(t, language, readFile(t, "testdata", name+l.extension), url))
 			}
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -27,6 +28,7 @@ type Consumer struct {
 	exactUntil causal.Stamp // the latest known start of a member's change log; see canCompactCursor
 	listing    *keyListing  // the progress of a full listing of the bucket's keys; nil if none is in progress
 	delivered  deliveredSet
+	mark       recordMark                // set if the last event's record in an expiry log is followed by one with the same timestamp
 	retryAt    map[ring.NodeID]time.Time // when to retry members whose change log could not be read
 	reachedEnd map[ring.NodeID]bool      // members whose change logs have been read to the end at least once
 	lastMember int                       // round-robin counter that selects the member whose change log is read next
@@ -42,13 +44,18 @@ type Consumer struct {
 var _ request.Feed = (*Consumer)(nil)
 
 // Watch subscribes to the changes of a bucket. It returns request.ErrNoBucket if the bucket does not exist,
-// request.ErrNoChanges if its change log is disabled, request.ErrBadParam for a cursor of another bucket or cluster,
-// and request.ErrLevel if events for TTL renewals are requested below cluster format level 3.
+// request.ErrNoChanges if the log to read is disabled, request.ErrBadParam for a cursor of another feed, and
+// request.ErrLevel if the cluster's format level is too low for the events of TTL renewals or expiries.
 //
 // A feed that starts now, or with a listing, first queries the live members, which takes seconds if one has just failed.
 func (f *Feed) Watch(bucket string, opts request.ChangeOptions) (*Consumer, error) {
 	state := f.opts.Cluster.ClusterState()
-	b, err := bucketWithLog(state, bucket)
+	if opts.Expiries {
+		if err := checkExpiryOptions(state, opts); err != nil {
+			return nil, err
+		}
+	}
+	b, err := bucketWithLog(state, bucket, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +69,7 @@ func (f *Feed) Watch(bucket string, opts request.ChangeOptions) (*Consumer, erro
 	if c.stream, err = f.addConsumer(c.streamKeyOf(b)); err != nil {
 		return nil, err
 	}
-	if err := c.resolveStart(state, b); err != nil {
+	if err := c.resolveStart(state); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -70,15 +77,21 @@ func (f *Feed) Watch(bucket string, opts request.ChangeOptions) (*Consumer, erro
 }
 
 func (c *Consumer) streamKeyOf(b ring.Bucket) streamKey {
+	if c.opts.Expiries {
+		return streamKey{bucket: c.bucket, logNumber: storage.ExpiryLogID(b), expiries: true}
+	}
 	return streamKey{bucket: c.bucket, logNumber: b.Changes, values: c.opts.Values, renewals: c.opts.Renewals}
 }
 
-// bucketWithLog returns the named bucket, or an error unless it exists and has a change log.
-func bucketWithLog(state *ring.State, name string) (ring.Bucket, error) {
+// bucketWithLog returns the named bucket, or an error unless it exists and has the log that a feed with the given
+// options reads.
+func bucketWithLog(state *ring.State, name string, opts request.ChangeOptions) (ring.Bucket, error) {
 	b, ok := state.Bucket(name)
 	switch {
 	case !ok:
 		return b, fmt.Errorf("%w: %q", request.ErrNoBucket, name)
+	case opts.Expiries && b.Expiries == 0:
+		return b, fmt.Errorf("%w for expiry events: enable them with \"henge bucket set %s --changes --expiries\"", request.ErrNoChanges, name)
 	case b.Changes == 0:
 		return b, fmt.Errorf("%w: enable it with \"henge bucket set %s --changes\"", request.ErrNoChanges, name)
 	}
@@ -86,7 +99,7 @@ func bucketWithLog(state *ring.State, name string) (ring.Bucket, error) {
 }
 
 // resolveStart sets the feed's initial position in each member's change log from ChangeOptions.Since.
-func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
+func (c *Consumer) resolveStart(state *ring.State) error {
 	switch c.opts.Since {
 	case "", request.SinceNow:
 		c.startNow(state)
@@ -112,10 +125,13 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 	if err := cur.checkScope(state, c.bucket); err != nil {
 		return err
 	}
+	if cur.expiries != c.opts.Expiries {
+		return fmt.Errorf("%w: the cursor belongs to the bucket's feed with expiries=%t", request.ErrBadParam, cur.expiries)
+	}
 
 	// The change log was disabled or the bucket recreated since the cursor was issued, so the feed must list all of the
 	// bucket's keys again.
-	if cur.logNumber != b.Changes {
+	if cur.logNumber != c.stream.key.logNumber {
 		c.startListing(state, true)
 		return nil
 	}
@@ -136,6 +152,8 @@ func (c *Consumer) resolveStart(state *ring.State, b ring.Bucket) error {
 	c.resumeFrom(cur)
 	if cur.listing {
 		c.listing = &keyListing{after: cur.after}
+	} else {
+		c.mark = recordMark(cur.after)
 	}
 	return nil
 }
@@ -176,10 +194,11 @@ func (c *Consumer) Close() {
 func (c *Consumer) Cursor() string {
 	cur := cursor{
 		cluster: hashName(c.state.Cluster), bucket: hashName(c.bucket), logNumber: c.stream.key.logNumber,
-		positions: c.positions, renewals: c.opts.Renewals, sawUnreplicated: c.sawUnreplicated,
+		positions: c.positions, renewals: c.opts.Renewals, sawUnreplicated: c.sawUnreplicated, expiries: c.opts.Expiries,
 	}
 	switch {
 	case c.listing == nil:
+		cur.after = string(c.mark)
 	case c.listing.resetPending:
 		// The consumer has not received the pending Reset event, so invalidate the cursor to make a resumed feed send
 		// it.
@@ -396,7 +415,8 @@ func (c *Consumer) consumePage(ctx context.Context, id ring.NodeID, p eventPage)
 	from := c.positions[id]
 	size := 0
 	for i, e := range p.events {
-		if !strings.HasPrefix(e.key, c.opts.Prefix) || c.delivered.contains(e) {
+		isRepeat := c.delivered.contains(e) || c.mark.covers(id, e.logRecord)
+		if isRepeat || e.isSkipped || !strings.HasPrefix(e.key, c.opts.Prefix) {
 			continue
 		}
 
@@ -412,8 +432,12 @@ func (c *Consumer) consumePage(ctx context.Context, id ring.NodeID, p eventPage)
 		// The event's cursor resumes at the next record, not at the end of the page.
 		c.delivered.add(e)
 		c.positions[id] = p.to
+		c.mark = ""
 		if i+1 < len(p.times) {
 			c.positions[id] = from.advanceTo(p.times[i+1])
+			if e.isExpiry() && p.times[i+1] == p.times[i] {
+				c.mark = markOf(id, e.logRecord)
+			}
 		}
 		change.Cursor = c.Cursor()
 
@@ -433,7 +457,7 @@ func (c *Consumer) adoptState(state *ring.State) error {
 	if state == c.state {
 		return nil
 	}
-	b, err := bucketWithLog(state, c.bucket)
+	b, err := bucketWithLog(state, c.bucket, c.opts)
 	if err != nil {
 		return err
 	}
@@ -535,6 +559,10 @@ type keyState struct {
 	revision causal.Revision
 
 	isLinearizableDelete bool
+
+	// An expiry event has neither seen nor revision, because its key may have been collected.
+	expiry int64
+	at     time.Time
 }
 
 // maxDeliveredKeys bounds each of the two maps with which a consumer remembers recent keys to suppress duplicate
@@ -543,6 +571,10 @@ const maxDeliveredKeys = 4 * maxPageChanges
 
 // contains reports whether the consumer has already received an event for the version in e, or for a later one.
 func (t *deliveredSet) contains(e *event) bool {
+	if e.isExpiry() {
+		isSame := func(last keyState) bool { return last.expiry == e.logRecord.Expiry && last.at.Equal(e.at) }
+		return isSame(t.current[e.key]) || isSame(t.previous[e.key])
+	}
 	if e.isReversal {
 		return false
 	}
@@ -563,5 +595,5 @@ func (t *deliveredSet) add(e *event) {
 		t.previous = t.current
 		t.current = make(map[string]keyState)
 	}
-	t.current[e.key] = keyState{e.seen, e.revision, e.isLinearizableDelete}
+	t.current[e.key] = keyState{e.seen, e.revision, e.isLinearizableDelete, e.logRecord.Expiry, e.at}
 }

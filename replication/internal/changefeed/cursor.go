@@ -25,6 +25,7 @@ type cursor struct {
 	after           string // where the listing of existing keys resumes; empty at its start
 	renewals        bool   // the cursor was issued by a feed that includes TTL renewals
 	sawUnreplicated bool   // see Consumer.sawUnreplicated
+	expiries        bool   // the cursor was issued by a feed of expiry events; after is then a recordMark
 
 	times   []causal.Stamp // the timestamps to which a compact cursor rounds the positions down; nil in an exact cursor
 	members uint64         // in a parsed compact cursor, the hash of the members' IDs
@@ -38,6 +39,7 @@ const (
 	cursorListing      = 1 // cursor flag: the feed is still listing the bucket's existing keys
 	cursorRenewals     = 2 // cursor flag: the feed includes TTL renewals
 	cursorUnreplicated = 4 // cursor flag: see Consumer.sawUnreplicated
+	cursorExpiries     = 8 // cursor flag: the feed has expiry events
 	// maxCursorLen bounds the length of an encoded cursor. Even a cluster of a thousand members needs far less.
 	maxCursorLen   = 64 << 10
 	maxCursorNodes = 1 << 12
@@ -63,6 +65,9 @@ func (c *cursor) String() string {
 	}
 	if c.sawUnreplicated {
 		flags |= cursorUnreplicated
+	}
+	if c.expiries {
+		flags |= cursorExpiries
 	}
 
 	b := make([]byte, 0, 40+12*len(c.positions)+len(c.after))
@@ -98,10 +103,10 @@ func parseCursor(text string) (*cursor, error) {
 	r := codec.NewReader(raw, errBadCursor)
 	version, flags := r.Byte(), r.Byte()
 	r.Check(version == cursorVersion || version == compactCursorVersion)
-	r.Check(flags&^(cursorListing|cursorRenewals|cursorUnreplicated) == 0)
+	r.Check(flags&^(cursorListing|cursorRenewals|cursorUnreplicated|cursorExpiries) == 0)
 	c := &cursor{
 		listing: flags&cursorListing != 0, renewals: flags&cursorRenewals != 0, sawUnreplicated: flags&cursorUnreplicated != 0,
-		positions: memberPositions{},
+		expiries: flags&cursorExpiries != 0, positions: memberPositions{},
 	}
 	c.cluster = readUint32(&r)
 	c.bucket = readUint32(&r)
@@ -122,7 +127,7 @@ func parseCursor(text string) (*cursor, error) {
 	}
 
 	c.after = string(r.Rest())
-	r.Check(c.listing || c.after == "")
+	r.Check(c.listing || c.expiries || c.after == "")
 	return c, r.Err()
 }
 

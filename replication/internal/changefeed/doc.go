@@ -59,6 +59,13 @@
 // reset, that is, list all keys again: a flag marks their cursors, and each member rejects a position from before it
 // began to log renewals.
 //
+// # Expiry events
+//
+// From format level 7, a bucket can have a second log on each node, whose records are dated at the expiry of their
+// keys. A feed of expiry events reads those logs in place of the change logs, with the same positions and resets, but
+// never lists keys. It sends an event only if the expiry has passed by the cluster time, and a majority of the key's
+// primaries has no value that outlived it (see readExpiry).
+//
 // # Sharing between consumers
 //
 // A node keeps no state for disconnected consumers. For each bucket that has consumers, one goroutine per member tails

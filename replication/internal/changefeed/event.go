@@ -36,6 +36,9 @@ type event struct {
 	// the value's dot but without its last renewal, so neither seen nor revision shows that the event is new.
 	isLinearizableDelete bool
 
+	// isSkipped means that a record of an expiry log produces no event, for example because the key was renewed.
+	isSkipped bool
+
 	// isPartial means that no majority of the key's replicas responded, so the value may lack acknowledged writes.
 	isPartial bool
 	// isUnreplicated means that the value may have a write that no majority stores, and that is lost if its node is.
@@ -48,6 +51,9 @@ type event struct {
 	logRecord  storage.Change
 	logNode    ring.NodeID
 }
+
+// isExpiry reports whether the event is for a record of an expiry log.
+func (e *event) isExpiry() bool { return e.logRecord.Expiry != 0 }
 
 // covers reports whether the key's value in this event already includes the logged change c.
 func (e *event) covers(c storage.Change) bool { return reflectsChange(e.seen, e.revision, c) }
@@ -66,7 +72,7 @@ func reflectsChange(seen causal.Context, revision causal.Revision, c storage.Cha
 func (e *event) toPublic() request.Event { return e.toPublicWithValue(e.value.Clone()) }
 
 func (e *event) toPublicWithValue(value request.Value) request.Event {
-	return request.Event{Key: e.key, Deleted: len(value.Siblings) == 0, At: e.at, Value: value}
+	return request.Event{Key: e.key, Deleted: len(value.Siblings) == 0, Expired: e.isExpiry(), At: e.at, Value: value}
 }
 
 // eventReadTimeout bounds all reads for one event.
@@ -84,7 +90,9 @@ func (s *stream) readSharedEvent(ctx context.Context, member ring.NodeID, c stor
 	if s.key.values {
 		e.stripLargeValue()
 	}
-	if !e.isUnreplicated { // otherwise the cache could deliver the write again after it has been lost
+	// The cache could deliver an unreplicated write again after it has been lost, and would decide a key's next expiry
+	// by a read from before it.
+	if !e.isUnreplicated && !e.isExpiry() {
 		s.cache.add(e)
 	}
 	return e, nil
@@ -99,6 +107,9 @@ func (s *stream) readSharedEvent(ctx context.Context, member ring.NodeID, c stor
 func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Change) (*event, error) {
 	ctx, cancel := clock.WithTimeout(ctx, s.feed.opts.Clock, eventReadTimeout)
 	defer cancel()
+	if s.key.expiries {
+		return s.readExpiry(ctx, c)
+	}
 
 	cluster := s.feed.opts.Cluster
 	read := cluster.Read

@@ -35,6 +35,8 @@ type Cluster interface {
 	ReadAt(ctx context.Context, at ring.NodeID, key storage.Key, values bool) (*causal.Object, error)
 	// Value converts an object to the form that clients see.
 	Value(key storage.Key, o *causal.Object) request.Value
+	// Time returns the cluster time, in Unix milliseconds.
+	Time() int64
 	// Leaving reports whether this node is shutting down.
 	Leaving() bool
 	// ToleratesUnresponsive reports whether every acknowledged write to a bucket is still on a responsive member when
@@ -81,6 +83,7 @@ type streamKey struct {
 	logNumber uint64
 	values    bool
 	renewals  bool
+	expiries  bool // logNumber identifies the bucket's expiry log
 }
 
 // New returns a Feed. Start starts its worker, and Close stops it and ends all subscriptions. The goroutines that tail

@@ -26,15 +26,18 @@ import (
 // singleNode is a Cluster of one node that counts its quorum reads.
 type singleNode struct {
 	*testcluster.Node
+	cluster    *testcluster.Cluster
 	reads      atomic.Int64
 	readDelay  time.Duration
-	staleReads bool      // quorum reads find nothing, as if the write had not reached their replicas yet
-	collected  bool      // no read finds anything, as if the keys had been deleted and garbage collected
-	failUntil  time.Time // all reads fail until this time
+	staleReads bool          // quorum reads find nothing, as if the write had not reached their replicas yet
+	collected  bool          // no read finds anything, as if the keys had been deleted and garbage collected
+	failUntil  time.Time     // all reads fail until this time
+	clockLead  time.Duration // of the store's clock over the cluster time
 }
 
 var _ Cluster = (*singleNode)(nil)
 
+func (a *singleNode) Time() int64                                           { return time.Now().Add(-a.clockLead).UnixMilli() }
 func (a *singleNode) Leaving() bool                                         { return false }
 func (a *singleNode) ToleratesUnresponsive(_ string, unresponsive int) bool { return unresponsive == 0 }
 func (a *singleNode) Pull(context.Context, ring.NodeID) error               { return nil }
@@ -84,7 +87,7 @@ func withFeed(t *testing.T, f func(t *testing.T, feed *Feed, a *singleNode)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, testcluster.Options{Nodes: 1})
-		a, node := &singleNode{Node: c.Nodes[0]}, background.NewLifecycle(clock.System{}, 1, new(atomic.Int64))
+		a, node := &singleNode{Node: c.Nodes[0], cluster: c}, background.NewLifecycle(clock.System{}, 1, new(atomic.Int64))
 		state, err := a.ClusterState().WithLevels(map[ring.NodeID]int{a.ID: ring.Level}, 0)
 		if err == nil {
 			state, err = state.WithBucket(ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges})

@@ -31,8 +31,8 @@ func (c *Consumer) nextListingBatch(ctx context.Context) (changes []request.Even
 	}
 
 	entries := c.listing.deferred
-	done := false
-	if entries == nil {
+	done := c.opts.Expiries // such a feed lists no keys
+	if entries == nil && !done {
 		entries, done, err = c.scanKeys(ctx)
 	}
 

@@ -25,7 +25,8 @@ import (
 //	         └──────┘             └────────┴────────────────────────────────────────────────────┘
 //
 // A change with flagRenewal has a causal.Revision after its dots. One with flagVersion, which exists from format level
-// 4, ends with the 8 bytes of storage.Change.Version.
+// 4, continues with the 8 bytes of storage.Change.Version. One with flagExpiry, from an expiry log, ends with the 8 bytes
+// of storage.Change.Expiry.
 type logRequest struct {
 	Bucket     string       `json:"bucket"`
 	LogNumber  uint64       `json:"number"`
@@ -53,10 +54,13 @@ const (
 	flagCopied     = 1
 	flagRenewal    = 2
 	flagVersion    = 4
+	flagExpiry     = 8
 
 	// maxPollWait bounds a long poll of a change log. While nothing changes, a reader's position in the log lags behind
 	// the present by up to this much.
 	maxPollWait = time.Second
+	// expiryPollWait replaces maxPollWait for an expiry log, whose records appear without waking a reader.
+	expiryPollWait = 500 * time.Millisecond
 	// batchDelay is the pause before a change log is read again, so that changes in quick succession share a page.
 	batchDelay = 5 * time.Millisecond
 )
@@ -146,6 +150,9 @@ func (a *logResponse) encode() ([]byte, error) {
 		if c.Version != 0 {
 			flags |= flagVersion
 		}
+		if c.Expiry != 0 {
+			flags |= flagExpiry
+		}
 
 		b = binary.AppendUvarint(append(b, flags), uint64(len(c.Dots)))
 		for _, d := range c.Dots {
@@ -156,6 +163,9 @@ func (a *logResponse) encode() ([]byte, error) {
 		}
 		if c.Version != 0 {
 			b = binary.BigEndian.AppendUint64(b, uint64(c.Version))
+		}
+		if c.Expiry != 0 {
+			b = binary.BigEndian.AppendUint64(b, uint64(c.Expiry))
 		}
 	}
 	return message.Pack(a, b)
@@ -187,6 +197,9 @@ func decodeLogResponse(raw []byte, bucket string) (logResponse, error) {
 		}
 		if flags&flagVersion != 0 {
 			c.Version = causal.Stamp(r.Uint64())
+		}
+		if flags&flagExpiry != 0 {
+			c.Expiry = int64(r.Uint64())
 		}
 		a.changes = append(a.changes, c)
 	}

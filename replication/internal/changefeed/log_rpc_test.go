@@ -17,6 +17,7 @@ func TestLogResponse_RoundTrip(t *testing.T) {
 		{Key: key, At: 6, Dots: dots, Version: 3},
 		{Key: key, At: 7, Dots: dots, Copied: true},
 		{Key: key, At: 8, Dots: dots, Version: 4, Renewal: &causal.Revision{Dot: dots[0], Expiry: 5}},
+		{Key: key, At: 9, Version: 4, Expiry: 5},
 	}}
 
 	got, err := decodeLogResponse(must.Get(want.encode())(t), key.Bucket)

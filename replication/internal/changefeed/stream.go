@@ -163,8 +163,8 @@ type keyRead struct {
 	done  <-chan struct{}
 }
 
-// resolveChanges reads the changed keys and returns their events. It stops once the events reach targetPageBytes, so
-// the result may cover only a prefix of changes.
+// resolveChanges reads the changed keys and returns their events. It stops once the events reach targetPageBytes or a
+// read fails, so the result may cover only a prefix of changes. It returns the read's error if that prefix is empty.
 func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes []storage.Change) ([]*event, error) {
 	var inFlight sync.WaitGroup
 	var size atomic.Int64
@@ -198,14 +198,26 @@ func (s *stream) resolveChanges(ctx context.Context, member ring.NodeID, changes
 			defer close(done)
 			defer func() { <-slots }()
 			events[i], errs[i] = s.readSharedEvent(ctx, member, c)
-			if errs[i] == nil {
-				size.Add(events[i].pageBytes())
+			if errs[i] != nil {
+				size.Add(targetPageBytes) // end the page
+				return
 			}
+			size.Add(events[i].pageBytes())
 		})
 	}
 
 	inFlight.Wait()
-	return events[:count], cmp.Or(errs...)
+	failed := slices.IndexFunc(errs, func(err error) bool { return err != nil })
+	if failed < 0 {
+		return events[:count], nil
+	}
+
+	// Keep what precedes the failed record, or one failure in every thousand reads would stop all progress.
+	count = slices.IndexFunc(changes, func(c storage.Change) bool { return c.At == changes[failed].At })
+	if count == 0 {
+		return nil, errs[failed]
+	}
+	return events[:count], nil
 }
 
 // logTailer follows the end of one member's log, and buffers the recent pages for all consumers.
@@ -238,6 +250,10 @@ func (t *logTailer) run() {
 	logEnd := logPosition{at: ^causal.Stamp(0), copies: ^causal.Stamp(0)}
 	from := logEnd
 	backoff := minBackoff
+	pollWait := maxPollWait
+	if t.stream.key.expiries {
+		pollWait = expiryPollWait
+	}
 
 	// The first read does not wait, because it only finds the end of the log.
 	for wait := time.Duration(0); t.stream.ctx.Err() == nil; {
@@ -261,7 +277,7 @@ func (t *logTailer) run() {
 			t.resetBuffer()
 		default:
 			t.addPage(p)
-			from, wait = p.to, maxPollWait
+			from, wait = p.to, pollWait
 			backoff = minBackoff
 		}
 

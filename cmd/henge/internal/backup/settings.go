@@ -254,6 +254,9 @@ func changeTo(b wire.Bucket) wire.BucketChange {
 	if b.TTLScope != "" && b.Policy == ring.PolicyMerge { // the target of --ignore-policy would reject it
 		change.TTLScope = &b.TTLScope
 	}
+	if b.Expiries {
+		change.Expiries = &b.Expiries
+	}
 	if b.ReclaimEarly {
 		change.ReclaimEarly = &b.ReclaimEarly
 	}

@@ -32,7 +32,11 @@ func Buckets(w io.Writer, buckets []wire.Bucket, usage request.Usage) error {
 		if b.TTLScope != "" {
 			ttl += "/" + b.TTLScope
 		}
-		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, strict, yesNo(b.Sync), context, ttl, yesNo(b.Changes), orDash(b.Coordinator), quota}, used[b.Name]...))
+		changes := yesNo(b.Changes)
+		if b.Expiries {
+			changes += "+expiries"
+		}
+		rows = append(rows, append([]string{b.Name, orDash(b.Owner), b.Policy, b.R, b.W, strict, yesNo(b.Sync), context, ttl, changes, orDash(b.Coordinator), quota}, used[b.Name]...))
 	}
 	if err := Table(w, rows); err != nil {
 		return err

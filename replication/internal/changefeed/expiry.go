@@ -1,0 +1,94 @@
+package changefeed
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// checkExpiryOptions rejects the options that a feed of expiry events cannot have.
+func checkExpiryOptions(state *ring.State, opts request.ChangeOptions) error {
+	switch {
+	case opts.Renewals:
+		return fmt.Errorf("%w: a feed with expiries has no other events; follow renewals in a second feed", request.ErrBadParam)
+	case opts.Since == request.SinceStart:
+		return fmt.Errorf("%w: a feed with expiries lists no keys, so it cannot begin at start; use now, a time or a cursor", request.ErrBadParam)
+	}
+	return state.CheckExpiryEvents()
+}
+
+// errNotExpired means that a member's clock is ahead, so that its expiry log must be read again later.
+var errNotExpired = errors.New("the key has not expired yet by the cluster time")
+
+// readExpiry builds the event for a record of an expiry log. The record's replica may have missed a renewal, so only a
+// majority of the key's primaries can decide, and a partial read is an error.
+func (s *stream) readExpiry(ctx context.Context, c storage.Change) (*event, error) {
+	e := &event{key: c.Key.Key, size: 256 + len(c.Key.Key), logRecord: c}
+	cluster := s.feed.opts.Cluster
+
+	// Wait for a record that has come early, unless its clock is so wrong that the other replicas must stand in for it.
+	if early := time.Duration(c.Expiry-cluster.Time()) * time.Millisecond; early > 0 {
+		if s.mustAwaitExpiry(early) {
+			return nil, errNotExpired
+		}
+		e.isSkipped = true
+		return e, nil
+	}
+
+	o, err := cluster.ReadQuorum(ctx, c.Key, false)
+	if err != nil {
+		return nil, fmt.Errorf("read expired key: %w", err)
+	}
+
+	// A value that has outlived this expiry has a record of its own.
+	e.isSkipped = len(o.Live(c.Expiry)) > 0 || isDeletedBefore(o, c.Expiry)
+	e.at = s.eventTime(o, c)
+	return e, nil
+}
+
+// mustAwaitExpiry reports whether the feed waits for a record that is early by the given time. It cannot wait for every
+// wrong clock, whose log may meanwhile be truncated beyond the feed's position.
+func (s *stream) mustAwaitExpiry(early time.Duration) bool {
+	state := s.feed.opts.Cluster.ClusterState()
+
+	// If the wall clocks have jumped ahead and back, all hybrid clocks have the lead that ours has, and stand still.
+	lead := s.feed.opts.Store.Clock.Time().Sub(s.feed.opts.Clock.Now())
+	return early <= state.Settings.FeedSkew()+lead || state.Replicas == 1
+}
+
+// isDeletedBefore reports whether o shows that its key was deleted before an expiry. In a linearizable bucket it cannot,
+// because an expired value leaves the same tombstone as a delete.
+func isDeletedBefore(o *causal.Object, expiry int64) bool {
+	return o != nil && o.Ballot() == 0 && o.FinalExpiry() == 0 && o.MaxStamp().Time().UnixMilli() < expiry
+}
+
+// A recordMark identifies a record in a member's expiry log. Keys that expire together can have records with the same
+// timestamp, which a position cannot separate. A cursor between them therefore includes the mark of the last one
+// delivered, or a consumer that resumes after every event would never get past the first.
+type recordMark string
+
+// markHeaderSize covers the member and the timestamp, which precede the key.
+const markHeaderSize = 16
+
+func markOf(member ring.NodeID, record storage.Change) recordMark {
+	header := binary.BigEndian.AppendUint64(nil, uint64(member))
+	header = binary.BigEndian.AppendUint64(header, uint64(record.At))
+	return recordMark(string(header) + record.Key.Key)
+}
+
+// covers reports whether a record is the marked one, or precedes it with the same timestamp in the same log.
+func (m recordMark) covers(member ring.NodeID, record storage.Change) bool {
+	if m == "" {
+		return false
+	}
+	other := markOf(member, record)
+	return strings.HasPrefix(string(m), string(other[:markHeaderSize])) && other <= m
+}
