@@ -9,6 +9,7 @@ import (
 
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/internal/embedded"
+	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
@@ -24,7 +25,11 @@ type Bucket struct {
 	coord *replication.Coordinator
 	calls *callMetrics
 	near  *nearcache.Cache // read cache that writes must invalidate; nil unless the bucket was created by Bucket.Near
+	updateQueues
 }
+
+// updateQueues is embedded under an unexported name, where request.UpdateWith finds it.
+type updateQueues = keyqueue.Scope
 
 var _ kv.ExtendedBucket = (*Bucket)(nil)
 
@@ -153,7 +158,8 @@ func (b *Bucket) Changes(ctx context.Context, o ChangeOptions) iter.Seq2[Change,
 
 // Update performs an optimistic read-modify-write: it reads the key, calls merge to reduce the siblings to one value,
 // and writes the result. If the key was written in the meantime, Update retries. merge may be called more than once and
-// must not retain its argument; it receives no siblings if the key has no value.
+// must not retain its argument; it receives no siblings if the key has no value. Concurrent updates of a key wait for
+// each other, oldest first, for as long as ctx allows.
 //
 // In a bucket with the default settings, two concurrent updates can both succeed during a network partition or a
 // failover, and the next merge receives both as siblings. For an exact counter, use a linearizable bucket. See

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/redis"
+	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/logqueue"
 	"github.com/hengedb/henge/internal/redact"
 	"github.com/hengedb/henge/internal/update"
@@ -46,6 +47,7 @@ type Node struct {
 
 	openedMember atomic.Pointer[replication.Member] // atomic copy of member, for goroutines that run while Open is still setting it
 
+	updates   keyqueue.Set
 	calls     *callMetrics
 	exporter  *exporter        // Prometheus collector; stays registered after Close, but reports nothing
 	openGauge prometheus.Gauge // the henge_open metric, whose registration keeps other nodes out of the registry
@@ -329,7 +331,7 @@ func (n *Node) Ready(ctx context.Context) error {
 // Bucket returns a handle to the named bucket, without any I/O. If the name is invalid, every method of the handle
 // returns [ErrBadBucket].
 func (n *Node) Bucket(name string) *Bucket {
-	return &Bucket{name: name, coord: n.coord, calls: n.calls}
+	return &Bucket{name: name, coord: n.coord, calls: n.calls, updateQueues: n.updates.Scope(name)}
 }
 
 // Addrs returns the addresses that the node listens on.

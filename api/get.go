@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/hengedb/henge/api/access"
 	"github.com/hengedb/henge/api/problem"
@@ -27,13 +28,19 @@ func (c *call) handleGet() int {
 
 	// A turn delays the key's other updates, so a client that cannot write gets none.
 	forUpdate := c.r.Header.Get(wire.ReadIntent) == wire.IntentUpdate && c.caller.Need(access.Write, c.route.bucket) == nil
+	var updateAge time.Duration
+	if forUpdate {
+		if updateAge, err = parseAge(&c.r.Header, wire.UpdateAge); err != nil {
+			return c.fail(err)
+		}
+	}
 
 	// The reservation covers the value from before it is read until it has been sent.
 	reservation := c.server.sendBudget.Share()
 	defer reservation.Leave()
 	value, err := c.server.keys.Get(admission.WithShare(c.r.Context, reservation), c.route.bucket, c.route.key, request.ReadOptions{
 		R: params.r, Strict: params.strict, Timeout: timeout, NoValue: c.r.Method == http.MethodHead, Trace: c.traceparent, Conflicts: params.conflicts,
-		ForUpdate: forUpdate,
+		ForUpdate: forUpdate, UpdateAge: updateAge,
 	})
 	if err == nil {
 		if err := reservation.Take(valueSize(value)); err != nil {

@@ -191,15 +191,18 @@ func parseExpiryCondition(h *inbound.Header) (*time.Time, error) {
 }
 
 // parseRetryAge returns the value of the Retry-Age header, which is positive, or 0 if there is none.
-func parseRetryAge(h *inbound.Header) (time.Duration, error) {
+func parseRetryAge(h *inbound.Header) (time.Duration, error) { return parseAge(h, wire.RetryAge) }
+
+// parseAge returns the value of a header that has the time since an operation's first attempt.
+func parseAge(h *inbound.Header, name string) (time.Duration, error) {
 	var text string
-	if err := readSingleHeader(h, wire.RetryAge, &text); err != nil || text == "" {
+	if err := readSingleHeader(h, name, &text); err != nil || text == "" {
 		return 0, err
 	}
 
 	millis, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return 0, problem.Field(wire.RetryAge, fmt.Errorf("%w: %s %.20q: want the milliseconds since the first attempt", request.ErrBadValue, wire.RetryAge, text))
+		return 0, problem.Field(wire.RetryAge, fmt.Errorf("%w: %s %.20q: want the milliseconds since the first attempt", request.ErrBadValue, name, text))
 	}
 	return time.Duration(max(millis, 1)) * time.Millisecond, nil
 }

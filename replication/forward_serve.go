@@ -83,14 +83,19 @@ func (c *Coordinator) runForwardedRead(ctx context.Context, slot *datapath.Slot,
 	opts := header.Read
 	q, err := c.reads.NewRequest(storage.Key{Bucket: header.Bucket, Key: string(header.Key)}, request.ReadOptions{
 		R: opts.R, Strict: opts.Strict, Timeout: header.Timeout, NoValue: opts.NoValue, Conflicts: opts.Conflicts, Trace: header.Trace,
-		ForUpdate: opts.ForUpdate,
+		ForUpdate: opts.ForUpdate, UpdateAge: opts.UpdateAge,
 	})
 	if err != nil {
 		return message.Reply{Err: err}
 	}
 	q.Slot = slot
 	q.Forwarded = true
-	c.awaitTurn(ctx, q)
+
+	done, err := c.awaitTurn(ctx, q)
+	if err != nil {
+		return message.Reply{Err: err}
+	}
+	defer done()
 
 	value, err := read.WithRetries(ctx, c.reads, q, func(ctx context.Context, q *read.Request) (request.Value, error) {
 		return c.serveReadUpTo(ctx, q, opts.MaxValueBytes)

@@ -203,6 +203,9 @@ func (c *Coordinator) StoredOpID(opID, op string, value []byte) []byte {
 
 // coordinate runs one attempt of a write on this node: an update in its key's queue, and any other write directly.
 func (c *Coordinator) coordinate(ctx context.Context, w *write.Operation) (receipt request.Receipt, err error) {
+	done := c.writes.Turns.Extend(w.Key)
+	defer done()
+
 	if w.Op == datapath.OpUpdate {
 		receipt, err = c.updates.Submit(ctx, w)
 	} else {

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/internal/opid"
 	"github.com/hengedb/henge/replication/request"
@@ -22,7 +25,11 @@ type Bucket struct {
 	// atCoordinator keeps requests at the coordinator of their key, even if another replica is nearer.
 	atCoordinator bool
 	near          *nearcache.Cache // read cache that writes must invalidate; nil unless the bucket was created by Bucket.Near
+	updateQueues
 }
+
+// updateQueues is embedded under an unexported name, where request.UpdateWith finds it.
+type updateQueues = keyqueue.Scope
 
 // Get reads a key from R replicas. The Value has several siblings if the key was written concurrently. Get returns
 // [ErrNotFound] if the key has no value, and a [*QuorumError] if fewer than R nodes respond in time.
@@ -73,6 +80,9 @@ func (b *Bucket) read(ctx context.Context, method, key string, o request.ReadOpt
 	}
 	if o.ForUpdate {
 		op.header.Set(wire.ReadIntent, wire.IntentUpdate)
+	}
+	if o.ForUpdate && o.UpdateAge > 0 {
+		op.header.Set(wire.UpdateAge, strconv.FormatInt(min(o.UpdateAge.Milliseconds(), math.MaxUint32), 10))
 	}
 	return b.c.do(ctx, op)
 }
@@ -138,6 +148,7 @@ func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (requ
 // Update performs an optimistic read-modify-write: it reads the key, calls merge to reduce the siblings to one value,
 // and writes the result. If the key was written in the meantime, nothing is stored and Update retries. merge may be
 // called more than once and must not retain its argument; it receives no siblings if the key has no value.
+// Concurrent updates of a key wait for each other, oldest first, for as long as ctx allows.
 //
 // Of two concurrent updates, only one wins in a strict, lww or linearizable bucket, but keep exact counts in a
 // linearizable one, which also resolves unknown outcomes. In the default bucket, both sides of a network partition can

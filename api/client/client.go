@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -30,6 +31,7 @@ type Client struct {
 	clock   clockReading             // the latest from any node
 
 	windows    windowSet
+	updates    keyqueue.Set
 	uploadRate atomic.Int64 // in bytes per second; 0 until it has been measured
 
 	seeds       []*node
@@ -92,7 +94,9 @@ func New(o Options) (*Client, error) {
 
 // Bucket returns a handle to the named bucket, without any I/O. If the name is invalid, every method of the handle
 // returns [request.ErrBadBucket].
-func (c *Client) Bucket(name string) *Bucket { return &Bucket{c: c, name: name} }
+func (c *Client) Bucket(name string) *Bucket {
+	return &Bucket{c: c, name: name, updateQueues: c.updates.Scope(name)}
+}
 
 // Close cancels all calls in flight, which return [request.ErrClosed], and waits for the client's goroutines to exit.
 // Subsequent calls to Close return request.ErrClosed.

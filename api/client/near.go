@@ -46,7 +46,7 @@ func (b *Bucket) Near(o NearOptions) *Near {
 	ctx, stop := context.WithCancel(b.c.ctx)
 	// A replica that has not received a write yet could refill the cache with the old value after its invalidation,
 	// so reads and writes all use the same replica.
-	n := &Near{Bucket: &Bucket{c: b.c, name: b.name, atCoordinator: true, near: nearcache.New(o.Keys, o.MaxAge)}, stop: stop}
+	n := &Near{Bucket: &Bucket{c: b.c, name: b.name, atCoordinator: true, near: nearcache.New(o.Keys, o.MaxAge), updateQueues: b.updateQueues}, stop: stop}
 	n.done.Go(func() { n.followChanges(ctx) })
 	return n
 }

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -47,12 +48,31 @@ func (h Handle) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[reque
 
 // Update replaces a key's siblings with the result of merge. Its reads and writes use the handle's defaults.
 func (h Handle) Update(ctx context.Context, key string, merge func([]request.Sibling) ([]byte, error)) (request.Receipt, error) {
-	return request.Update(ctx, h, key, merge)
+	return request.Update(ctx, withQueues(h), key, merge)
 }
 
 // UpdateWith is like [Handle.Update], but merge also sets the content type, metadata and expiry of the new value.
 func (h Handle) UpdateWith(ctx context.Context, key string, merge func([]request.Sibling) (request.Merged, error)) (request.Receipt, error) {
-	return request.UpdateWith(ctx, h, key, merge)
+	return request.UpdateWith(ctx, withQueues(h), key, merge)
+}
+
+// withQueues returns b with the update queues of the bucket that its handles wrap.
+func withQueues(b Bucket) Bucket {
+	for inner := b; ; {
+		switch h := inner.(type) {
+		case Handle:
+			inner = h.Bucket
+		case *Handle:
+			inner = h.Bucket
+		default:
+			return queuedBucket{b, keyqueue.ScopeOf(inner)}
+		}
+	}
+}
+
+type queuedBucket struct {
+	Bucket
+	keyqueue.Scope
 }
 
 // Policy returns the bucket's conflict policy, or "" if the bucket has no such method.

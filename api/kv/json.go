@@ -137,7 +137,7 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // and [request.OutcomeOf] returns Unknown, the update may have been stored, so read the key instead of calling Update
 // again, which could apply the change twice.
 func (j JSON[T]) Update(ctx context.Context, key string, change func(T) (T, error)) (request.Receipt, error) {
-	return request.UpdateWith(ctx, j.Bucket, key, func(siblings []request.Sibling) (request.Merged, error) {
+	return request.UpdateWith(ctx, withQueues(j.Bucket), key, func(siblings []request.Sibling) (request.Merged, error) {
 		value, err := j.mergeSiblings(siblings)
 		if err == nil {
 			value, err = change(value)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
@@ -274,7 +275,7 @@ func TestHandle_AppliesDefaults(t *testing.T) {
 		henge.WriteOptions{W: 2, Timeout: time.Second, OpID: "op"}, henge.WriteOptions{W: henge.All, Timeout: time.Second},
 		henge.ScanOptions{Limit: 7, Timeout: time.Second}, forUpdate, first, forUpdate, typed,
 	}
-	if diff := cmp.Diff(want, b.options); diff != "" {
+	if diff := cmp.Diff(want, b.options, cmpopts.IgnoreFields(henge.ReadOptions{}, "UpdateAge")); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

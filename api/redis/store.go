@@ -31,6 +31,10 @@ func (inv *invocation) Get(ctx context.Context, key string, opts request.ReadOpt
 	inv.hasRead = false
 	inv.releaseValues()
 
+	// A command has its own time limit, which an unbounded wait for its turn would exceed. The key locks admit only one
+	// command per node, so few can race.
+	opts.UpdateAge = 0
+
 	// No vote checks the read of a command that then writes nothing, such as an HDEL that has missed its field.
 	if opts.ForUpdate && !inv.isRenewal() {
 		opts.Strict = request.On

@@ -42,7 +42,9 @@ const (
 	// ReadIntent, with the value IntentUpdate, is request.ReadOptions.ForUpdate. Older nodes ignore it too.
 	ReadIntent   = "Read-Intent"
 	IntentUpdate = "update"
-	Time         = "Henge-Time"
+	// UpdateAge is request.ReadOptions.UpdateAge, in milliseconds. Older nodes ignore it too.
+	UpdateAge = "Update-Age"
+	Time      = "Henge-Time"
 	// DefaultTimeout carries a client's fallback timeout, which the node applies if neither the query string nor the
 	// cluster settings specify one.
 	DefaultTimeout = "Henge-Default-Timeout"

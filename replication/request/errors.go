@@ -34,6 +34,7 @@ var (
 	ErrTooLarge        = errors.New("value too large")                     // the value or batch exceeds its limit
 	ErrPrecondition    = errors.New("precondition failed")                 // IfMatch, IfNoneMatch or IfExpires was not satisfied
 	ErrWriteConflict   = errors.New("write conflict")                      // a conditional write may be stored, but may have lost a race
+	ErrContended       = errors.New("the key is contended")                // a read with an UpdateAge must be repeated, because its turn has not come
 	ErrContextRequired = errors.New("context required")                    // the bucket rejects writes without a causal context
 	ErrSiblingLimit    = errors.New("too many siblings")                   // the client must merge the key's concurrent versions
 	ErrQuotaExceeded   = errors.New("quota exceeded")                      // the bucket has reached its quota, and the write would grow it

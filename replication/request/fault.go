@@ -49,6 +49,7 @@ var faults = []Fault{
 	{Err: ErrUnsafe, Code: "unsafe_change", Status: http.StatusUnprocessableEntity, Title: "The layout change is not allowed", Field: "steps"},
 	{Err: ErrLevel, Code: "level", Status: http.StatusConflict, Title: "A node must be upgraded first"},
 	{Err: ErrWriteConflict, Code: "write_conflict", Status: http.StatusConflict, Title: "The conditional write may have lost a race", Asked: true},
+	{Err: ErrContended, Code: "contended", Status: http.StatusConflict, Title: "Older updates of the key are waiting"},
 	{Err: ErrContextRequired, Code: "context_required", Status: http.StatusPreconditionRequired, Title: "The bucket requires a context", Field: "Henge-Context"},
 	{Err: ErrPolicy, Code: "policy", Status: http.StatusConflict, Title: "The bucket has a different policy", Field: "bucket"},
 	{Err: ErrNotMergeable, Code: "not_mergeable", Status: http.StatusMethodNotAllowed, Title: "The bucket does not merge values"},

@@ -124,6 +124,9 @@ type ReadOptions struct {
 	// read then waits up to a quarter of a second for the writes of the clients that have read before it. Unless R is
 	// set, it reads a majority if the bucket's writes need one.
 	ForUpdate bool
+	// UpdateAge is the time since the update began, which Update sets. Older updates read first. If it is positive, a
+	// ForUpdate read whose turn has not come in time fails with ErrContended, and should be repeated at once.
+	UpdateAge time.Duration
 }
 
 // WriteOptions configure a write, and carry the metadata of its value. A zero option selects the bucket's default, or

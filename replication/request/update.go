@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/hengedb/henge/internal/keyqueue"
 )
 
 // Keys is the part of a bucket's interface that Update and UpdateWith need. If a merge function returns ErrDelete to
@@ -41,12 +44,14 @@ type Merged struct {
 }
 
 const (
-	// maxUpdateAttempts bounds the read-modify-write cycles of an update. Each conflict means that another client's
-	// write succeeded, so the limit allows hundreds of clients to update one key concurrently.
+	// maxUpdateAttempts bounds the read-modify-write cycles of an update without a deadline, which would otherwise never
+	// end if its merge function overwrites the key. Waiting for other updates takes no attempts.
 	maxUpdateAttempts = 1000
 	// maxUpdateSends bounds how often UpdateWith sends the same write while it is unknown whether that write was
 	// stored.
 	maxUpdateSends = 4
+	// maxUpdateBackoffStep is the most that one conflict adds to the backoff of an update whose function is slow.
+	maxUpdateBackoffStep = time.Second
 )
 
 // Update performs an optimistic read-modify-write like UpdateWith, but the merge function returns only the data. The
@@ -72,20 +77,96 @@ func Change(ctx context.Context, keys Keys, key string, merge func([]Sibling) (M
 // other buckets, both sides of a network partition accept updates, which become siblings for the next merge. An update
 // that may have lost a race after it was stored fails with ErrWriteConflict, and is not repeated because it may also
 // have taken effect. In a linearizable bucket, UpdateWith finds out whether it has, as long as a majority is reachable.
+//
+// Concurrent updates of a key wait for each other, oldest first, and only ctx limits that wait. If ctx has no deadline,
+// UpdateWith returns ErrPrecondition after 1,000 conflicts.
 func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, err error) {
-	for range maxUpdateAttempts {
-		var retry bool
-		receipt, retry, err = updateOnce(ctx, keys, key, merge)
-		if !retry || ctx.Err() != nil {
+	u := optimisticUpdate{keys: keys, key: key, merge: merge, began: time.Now()}
+	u.place, err = keyqueue.Join(ctx, keyqueue.ScopeOf(keys), key)
+	if err != nil {
+		return Receipt{}, u.waitError(ctx)
+	}
+	defer u.place.Leave()
+
+	_, hasDeadline := ctx.Deadline()
+	for attempts := 1; ; attempts++ {
+		started := time.Now()
+		receipt, retry, err := u.attempt(ctx)
+		if !retry || !hasDeadline && attempts == maxUpdateAttempts {
 			return receipt, err
 		}
+
+		// Slow functions run concurrently, and those that update each other's keys would fail each other forever.
+		if attempts > 1 && u.place.HasLeft() {
+			step := min(time.Since(started), maxUpdateBackoffStep)
+			sleep(ctx, rand.N(1+time.Duration(attempts)*step))
+		}
+		if ctx.Err() != nil {
+			return receipt, fmt.Errorf("%w; stopped retrying: %w", err, ctx.Err())
+		}
+	}
+}
+
+// optimisticUpdate is a call of UpdateWith.
+type optimisticUpdate struct {
+	keys  Keys
+	key   string
+	merge func([]Sibling) (Merged, error)
+	began time.Time
+	place *keyqueue.Place // among this process's updates of the key
+}
+
+// read reads the key once it is the update's turn among those of all processes.
+func (u *optimisticUpdate) read(ctx context.Context) (Value, error) {
+	for {
+		value, err := u.keys.Get(ctx, u.key, ReadOptions{ForUpdate: true, UpdateAge: max(time.Since(u.began), time.Millisecond)})
+		if !errors.Is(err, ErrContended) {
+			return value, err
+		}
+		if ctx.Err() != nil {
+			return Value{}, u.waitError(ctx)
+		}
+	}
+}
+
+// waitError returns the error of an update whose context has ended while it was waiting for others.
+func (u *optimisticUpdate) waitError(ctx context.Context) error {
+	cause := ctx.Err()
+	if errors.Is(cause, context.DeadlineExceeded) {
+		cause = fmt.Errorf("%w: %w", ErrTimeout, cause)
+	}
+	return notStoredError{fmt.Errorf("update %q: waiting for other updates of the key: %w", u.key, cause)}
+}
+
+// notStoredError is an error with the outcome None.
+type notStoredError struct{ error }
+
+func (e notStoredError) Unwrap() error { return e.error }
+
+// WriteOutcome implements the interface of ExplicitOutcome.
+func (notStoredError) WriteOutcome() Outcome { return None }
+
+// sleep waits for d, or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// write sends the update's put or delete.
+func (u *optimisticUpdate) write(ctx context.Context, o WriteOptions, send func(WriteOptions) (Receipt, error)) (Receipt, error) {
+	receipt, err := writeUntilKnown(ctx, o, send)
+	if err == nil {
+		u.place.LeaveAfterWrite()
 	}
 	return receipt, err
 }
 
-// updateOnce runs one read-modify-write cycle. retry reports that nothing was stored because the key has changed.
-func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, retry bool, err error) {
-	value, readErr := keys.Get(ctx, key, ReadOptions{ForUpdate: true})
+// attempt runs one read-modify-write cycle. retry reports that nothing was stored because the key has changed.
+func (u *optimisticUpdate) attempt(ctx context.Context) (receipt Receipt, retry bool, err error) {
+	keys, key := u.keys, u.key
+	value, readErr := u.read(ctx)
 	if readErr != nil && !errors.Is(readErr, ErrNotFound) {
 		return Receipt{}, false, readErr
 	}
@@ -98,7 +179,8 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 		ifExpires = new(value.Siblings[0].Expires)
 	}
 
-	merged, err := merge(value.Siblings)
+	var merged Merged
+	u.place.Run(func() { merged, err = u.merge(value.Siblings) })
 	del, canDelete := keys.(deleter)
 	switch {
 	case errors.Is(err, ErrDelete) && errors.Is(readErr, ErrNoReplica):
@@ -106,7 +188,7 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 	case errors.Is(err, ErrUnchanged), errors.Is(err, ErrDelete) && len(value.Siblings) == 0:
 		return Receipt{Context: value.Context, ETag: value.ETag, Siblings: len(value.Siblings)}, false, nil
 	case errors.Is(err, ErrDelete) && canDelete:
-		receipt, err = writeUntilKnown(ctx, WriteOptions{Context: value.Context, IfMatch: value.ETag, IfExpires: ifExpires}, func(o WriteOptions) (Receipt, error) {
+		receipt, err = u.write(ctx, WriteOptions{Context: value.Context, IfMatch: value.ETag, IfExpires: ifExpires}, func(o WriteOptions) (Receipt, error) {
 			return del.Delete(ctx, key, o)
 		})
 		return receipt, errors.Is(err, ErrPrecondition) && OutcomeOf(err) == None, err
@@ -125,7 +207,7 @@ func updateOnce(ctx context.Context, keys Keys, key string, merge func([]Sibling
 		o.IfNoneMatch = "*" // if two clients create the key, the second must merge with the first
 	}
 
-	receipt, err = writeUntilKnown(ctx, o, func(o WriteOptions) (Receipt, error) { return keys.Put(ctx, key, merged.Data, o) })
+	receipt, err = u.write(ctx, o, func(o WriteOptions) (Receipt, error) { return keys.Put(ctx, key, merged.Data, o) })
 	if err == nil || OutcomeOf(err) != None { // the write may have been stored, so merging again could apply the update twice
 		return receipt, false, err
 	}

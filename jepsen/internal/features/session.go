@@ -221,6 +221,7 @@ func (w *Workload) observe(o *model.Operation, v henge.Value) {
 func (c *session) Get(ctx context.Context, key string, options henge.ReadOptions) (value henge.Value, err error) {
 	q := c.requestQuorums()
 	options.R, options.Strict = q.R, q.Strict
+	options.UpdateAge = 0 // the history has no operation for a read that must be repeated
 	o := c.start(history.Get, key)
 	err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
 		value, err = b.Get(ctx, key, options)

@@ -34,7 +34,9 @@ func (op *Operator) RecordRequest(bucket string, err error) {
 			defer op.requestsMu.Unlock()
 			id := storage.BucketID{Name: b.Name, Generation: b.Generation}
 			counts := op.requests[id]
-			if counts.all++; err != nil && !errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrPrecondition) {
+			counts.all++
+			isExpected := errors.Is(err, request.ErrNotFound) || errors.Is(err, request.ErrPrecondition) || errors.Is(err, request.ErrContended)
+			if err != nil && !isExpected {
 				counts.failed++
 			}
 			op.requests[id] = counts

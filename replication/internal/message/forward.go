@@ -49,6 +49,8 @@ type ReadOptions struct {
 
 	Conflicts bool `json:"conflicts,omitempty"`
 	ForUpdate bool `json:"for_update,omitempty"` // older nodes ignore it
+	// Older nodes ignore UpdateAge too. They never send it, and so never receive request.ErrContended.
+	UpdateAge time.Duration `json:"update_age_ns,omitempty"`
 }
 
 // WriteOptions is the wire form of request.WriteOptions.

@@ -68,7 +68,7 @@ func TestOf_Sentinels(t *testing.T) {
 			request.ErrBucketExists, request.ErrChanging, request.ErrNoChange, request.ErrStalePlan, request.ErrUnsafe, request.ErrLevel,
 			request.ErrPrecondition, request.ErrContextRequired, request.ErrSiblingLimit, request.ErrNoChanges,
 			request.ErrNotMergeable, request.ErrNotDocument, request.ErrBadUpdate, request.ErrOverflow, request.ErrDocumentFull, request.ErrPolicy,
-			request.ErrLockHeld, request.ErrLockLost, request.ErrNotLock, request.ErrQuotaExceeded,
+			request.ErrLockHeld, request.ErrLockLost, request.ErrNotLock, request.ErrQuotaExceeded, request.ErrContended,
 		},
 		exit.Usage: {
 			request.ErrBadKey, request.ErrBadBucket, request.ErrBadParam, request.ErrBadContext, request.ErrBadValue, request.ErrTooLarge,

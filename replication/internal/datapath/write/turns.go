@@ -2,13 +2,15 @@ package write
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
@@ -19,30 +21,42 @@ const (
 	contentionWindow = time.Second
 	// turnTimeout is how long a client on a local link has to read, merge and write.
 	turnTimeout = 50 * time.Millisecond
-	// turnSlots is the number of keys that can be contended at once. A key whose slot is taken has no turns.
-	turnSlots = 256
+	// maxTurnTime limits how long requests in progress can extend a turn.
+	maxTurnTime = request.DefaultTimeout
+	// maxContendedKeys is the number of keys that can have turns at once.
+	maxContendedKeys = 1024
 )
 
-// Turns lets the optimistic updates of a contended key read one after another, each after the write of the one before.
-// Otherwise every success would invalidate the reads of all other clients. If-Match still decides, so safety does not
-// depend on turns.
+// Turns lets the optimistic updates of a contended key read one after another, oldest first, each after the write of
+// the one before. Otherwise every success would invalidate the reads of all other clients. If-Match still decides, so
+// safety does not depend on turns.
 //
-// A client that decides not to write does not say so. A turn that times out therefore ends the key's contention, and
-// lets all waiting reads proceed.
+// A client that decides not to write does not say so. A turn that times out therefore doubles the number of reads per
+// turn, and a failed condition halves it.
 type Turns struct {
 	clock  clock.Clock
 	active atomic.Int64 // the turns in progress, so that most writes need no mutex
 
-	mu    sync.Mutex
-	slots [turnSlots]keyTurns
+	mu   sync.Mutex
+	keys map[storage.Key]*keyTurns
 }
 
 type keyTurns struct {
-	key            storage.Key
 	contendedUntil time.Time
-	timeout        time.Duration   // of each turn
-	timer          clock.Timer     // nil unless a turn is in progress
-	waiting        []chan struct{} // oldest first
+	width          int           // reads per turn
+	timeout        time.Duration // of each turn
+	waiting        []turnWaiter  // oldest first
+	requests       atomic.Int64  // see Turns.Extend
+
+	// The turn in progress.
+	timer   clock.Timer // nil if there is none
+	began   time.Time
+	readers int
+}
+
+type turnWaiter struct {
+	since time.Time // when its update began
+	ready chan struct{}
 }
 
 // MaxTurnWait returns how long a read with the given timeout waits for its turn.
@@ -50,87 +64,182 @@ func MaxTurnWait(timeout time.Duration) time.Duration {
 	return min(timeout, request.DefaultTimeout) / 4
 }
 
-func (t *Turns) slotOf(key storage.Key) *keyTurns { return &t.slots[key.Position()%turnSlots] }
-
 // ObserveConflict records that a conditional write to the key has lost.
 func (t *Turns) ObserveConflict(key storage.Key) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if slot := t.slotOf(key); slot.key == key || slot.timer == nil {
-		slot.key = storage.Key{Bucket: strings.Clone(key.Bucket), Key: strings.Clone(key.Key)} // or it would retain its request
-		slot.contendedUntil = t.clock.Now().Add(contentionWindow)
+
+	k := t.keys[key]
+	if k == nil {
+		if !t.makeRoomLocked() {
+			return
+		}
+		k = new(keyTurns)
+		t.keys[storage.Key{Bucket: strings.Clone(key.Bucket), Key: strings.Clone(key.Key)}] = k // or it would retain its request
 	}
+	k.contendedUntil = t.clock.Now().Add(contentionWindow)
+	k.width = max(k.width/2, 1)
+}
+
+// makeRoomLocked reports whether another key can be added, if necessary in place of one without a turn in progress.
+func (t *Turns) makeRoomLocked() bool {
+	if t.keys == nil {
+		t.keys = make(map[storage.Key]*keyTurns)
+	}
+	if len(t.keys) < maxContendedKeys {
+		return true
+	}
+
+	for key, k := range t.keys {
+		if k.timer == nil {
+			delete(t.keys, key)
+			return true
+		}
+	}
+	return false
 }
 
 // IsContended reports whether the key's updates take turns.
 func (t *Turns) IsContended(key storage.Key) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.isContendedLocked(key)
+	return t.isContendedLocked(t.keys[key])
 }
 
-func (t *Turns) isContendedLocked(key storage.Key) bool {
-	slot := t.slotOf(key)
-	return slot.key == key && (slot.timer != nil || t.clock.Now().Before(slot.contendedUntil))
+func (t *Turns) isContendedLocked(k *keyTurns) bool {
+	return k != nil && (k.timer != nil || t.clock.Now().Before(k.contendedUntil))
 }
 
-// Await waits for the turn of a read, for at most MaxTurnWait. distance is the round trip to the farthest replica.
-func (t *Turns) Await(ctx context.Context, route *placement.Route, distance time.Duration) {
+// Await waits for the turn of a read. distance is the round trip to the farthest replica.
+//
+// The wait ends after MaxTurnWait, because the client would otherwise take this node for dead. A read with an UpdateAge
+// then fails with request.ErrContended, and its age restores its place when it is repeated. Any other read proceeds out
+// of turn, because its client would report that error to its caller.
+func (t *Turns) Await(ctx context.Context, q *read.Request, distance time.Duration) error {
 	// A turn takes a round trip to the client, one for the read, and two for the write.
-	ready := t.enqueue(route.Key, turnTimeout+4*distance)
-	if ready == nil {
+	waiter := turnWaiter{since: t.clock.Now().Add(-q.Options.UpdateAge), ready: make(chan struct{})}
+	k := t.enqueue(q.Key, waiter, turnTimeout+4*distance)
+	if k == nil {
+		return nil
+	}
+
+	q.Slot.Yield()
+	waitCtx, cancel := clock.WithTimeout(ctx, t.clock, MaxTurnWait(q.Params.Timeout))
+	defer cancel()
+	select {
+	case <-waiter.ready:
+		return nil
+	case <-waitCtx.Done():
+	}
+
+	if t.dequeue(k, waiter) && q.Options.UpdateAge > 0 && ctx.Err() == nil {
+		return fmt.Errorf("%w: older updates of %q in bucket %q are waiting; repeat the read", request.ErrContended, q.Key.Key, q.Key.Bucket)
+	}
+	return nil
+}
+
+// enqueue returns the turns for which the waiter has to wait, or nil if it may read now.
+func (t *Turns) enqueue(key storage.Key, waiter turnWaiter, timeout time.Duration) *keyTurns {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	k := t.keys[key]
+	if !t.isContendedLocked(k) {
+		return nil
+	}
+
+	k.timeout = timeout
+	if len(k.waiting) == 0 && k.readers < k.width {
+		t.addReaderLocked(k)
+		return nil
+	}
+	at := sort.Search(len(k.waiting), func(i int) bool { return k.waiting[i].since.After(waiter.since) })
+	k.waiting = slices.Insert(k.waiting, at, waiter)
+	return k
+}
+
+// dequeue removes a waiter, and reports whether it was still waiting.
+func (t *Turns) dequeue(k *keyTurns, waiter turnWaiter) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	before := len(k.waiting)
+	k.waiting = slices.DeleteFunc(k.waiting, func(other turnWaiter) bool { return other.ready == waiter.ready })
+	return len(k.waiting) < before
+}
+
+// addReaderLocked adds a read to the turn in progress, or begins a turn for it.
+func (t *Turns) addReaderLocked(k *keyTurns) {
+	k.readers++
+	if k.timer == nil {
+		k.began = t.clock.Now()
+		t.active.Add(1)
+		t.startTimerLocked(k)
+	}
+}
+
+func (t *Turns) startTimerLocked(k *keyTurns) {
+	var timer clock.Timer
+	timer = t.clock.AfterFunc(k.timeout, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if k.timer == timer {
+			t.expireLocked(k)
+		}
+	})
+	k.timer = timer
+}
+
+// expireLocked handles the timeout of a turn.
+func (t *Turns) expireLocked(k *keyTurns) {
+	if k.requests.Load() > 0 && t.clock.Now().Sub(k.began) < maxTurnTime {
+		t.startTimerLocked(k)
 		return
 	}
 
-	route.Slot.Yield()
-	ctx, cancel := clock.WithTimeout(ctx, t.clock, MaxTurnWait(route.Params.Timeout))
-	defer cancel()
-	select {
-	case <-ready:
-	case <-ctx.Done():
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		slot := t.slotOf(route.Key)
-		slot.waiting = slices.DeleteFunc(slot.waiting, func(other chan struct{}) bool { return other == ready })
+	k.width *= 2
+	if len(k.waiting) > k.width {
+		t.nextTurnLocked(k)
+		return
+	}
+
+	// The next turn would admit all waiting reads, so the contention is over.
+	for _, waiter := range k.waiting {
+		close(waiter.ready)
+	}
+	k.waiting = nil
+	k.contendedUntil = time.Time{}
+	k.width = 1
+	t.nextTurnLocked(k)
+}
+
+// nextTurnLocked ends the turn in progress, and begins another if reads are waiting.
+func (t *Turns) nextTurnLocked(k *keyTurns) {
+	k.timer.Stop()
+	k.timer = nil
+	k.readers = 0
+	t.active.Add(-1)
+
+	for len(k.waiting) > 0 && k.readers < k.width {
+		close(k.waiting[0].ready)
+		k.waiting = k.waiting[1:]
+		t.addReaderLocked(k)
 	}
 }
 
-// enqueue returns a channel that is closed when the caller may read, or nil if it may do so now.
-func (t *Turns) enqueue(key storage.Key, timeout time.Duration) chan struct{} {
+// Extend keeps the key's turn from timing out until the returned function is called. It covers the time that this node
+// spends on a request, so that a slow disk is not taken for a client that has decided not to write.
+func (t *Turns) Extend(key storage.Key) (done func()) {
+	if t.active.Load() == 0 {
+		return func() {}
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.isContendedLocked(key) {
-		return nil
+	k := t.keys[key]
+	if k == nil {
+		return func() {}
 	}
 
-	slot := t.slotOf(key)
-	slot.timeout = timeout
-	if slot.timer == nil {
-		t.beginLocked(slot)
-		return nil
-	}
-	ready := make(chan struct{})
-	slot.waiting = append(slot.waiting, ready)
-	return ready
-}
-
-func (t *Turns) beginLocked(slot *keyTurns) {
-	var timer clock.Timer
-	timer = t.clock.AfterFunc(slot.timeout, func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if slot.timer != timer {
-			return
-		}
-		for _, ready := range slot.waiting {
-			close(ready)
-		}
-		*slot = keyTurns{}
-		t.active.Add(-1)
-	})
-
-	slot.timer = timer
-	t.active.Add(1)
+	k.requests.Add(1)
+	return func() { k.requests.Add(-1) }
 }
 
 // ObserveWrite begins the key's next turn after a successful write. If that was not the write of the current turn, the
@@ -141,17 +250,7 @@ func (t *Turns) ObserveWrite(key storage.Key) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	slot := t.slotOf(key)
-	if slot.key != key || slot.timer == nil {
-		return
-	}
-
-	slot.timer.Stop()
-	slot.timer = nil
-	t.active.Add(-1)
-	if len(slot.waiting) > 0 {
-		close(slot.waiting[0])
-		slot.waiting = slot.waiting[1:]
-		t.beginLocked(slot)
+	if k := t.keys[key]; k != nil && k.timer != nil {
+		t.nextTurnLocked(k)
 	}
 }
