@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hengedb/henge/internal/syserr"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -49,5 +50,5 @@ func isAddressMissing(ctx context.Context, host string) bool {
 	if err == nil {
 		err = conn.Close()
 	}
-	return errors.Is(err, syscall.EADDRNOTAVAIL)
+	return errors.Is(syserr.Normalize(err), syscall.EADDRNOTAVAIL)
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -60,7 +61,7 @@ func TestOpen_FailureReleasesResources(t *testing.T) {
 					_ = node.Close()
 					t.Fatal("opened on an address in use")
 				}
-				if msg := err.Error(); !strings.Contains(msg, busy) || !strings.Contains(msg, "in use") {
+				if !strings.Contains(err.Error(), busy) || !errors.Is(err, syscall.EADDRINUSE) {
 					t.Errorf("the error does not name the address in use: %v", err)
 				}
 			}

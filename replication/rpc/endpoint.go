@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/internal/syserr"
 	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -333,12 +334,14 @@ var _ Network = TCP{}
 
 // Dial connects to addr, given as host:port.
 func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+	return conn, syserr.Normalize(err) // a refused connection shows that a node has stopped
 }
 
 // Listen listens on addr, given as host:port.
 func (TCP) Listen(addr string) (net.Listener, error) {
-	return (&net.ListenConfig{}).Listen(context.Background(), "tcp", addr)
+	listener, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", addr)
+	return listener, syserr.Normalize(err)
 }
 
 // Routed is a Network that redirects dials, so that a proxy can be placed between nodes.

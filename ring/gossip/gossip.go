@@ -19,6 +19,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/hengedb/henge/internal/syserr"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -269,11 +270,11 @@ func (g *Gossip) listenError(err error) error {
 	var config net.ListenConfig
 	tcp, lerr := config.Listen(g.ctx, "tcp", g.opts.Bind)
 	if lerr != nil {
-		return lerr
+		return syserr.Normalize(lerr)
 	}
 	udp, lerr := config.ListenPacket(g.ctx, "udp", g.opts.Bind)
 	if lerr != nil {
-		return errors.Join(lerr, tcp.Close())
+		return errors.Join(syserr.Normalize(lerr), tcp.Close())
 	}
 	return errors.Join(err, udp.Close(), tcp.Close())
 }

@@ -18,6 +18,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hengedb/henge/internal/syserr"
 	"github.com/hengedb/henge/ring"
 )
 
@@ -128,7 +129,7 @@ func peerNodeID(state tls.ConnectionState) (ring.NodeID, error) {
 // Client runs the TLS handshake on an outgoing connection, and returns the remote node's ID.
 func (g *Guard) Client(conn net.Conn) (net.Conn, ring.NodeID, error) {
 	c, id, err := g.runHandshake(conn, tls.Client(conn, g.state.Load().nodeTLS))
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+	if errors.Is(err, io.EOF) || errors.Is(syserr.Normalize(err), syscall.ECONNRESET) {
 		err = fmt.Errorf("peer does not speak TLS and may have no secret: %w", err)
 	}
 	return c, id, err

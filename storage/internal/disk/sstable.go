@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hengedb/henge/internal/syserr"
 )
 
 // sstableFile is an sstable that is open for reading and verifies block checksums itself, at about 1 µs per block. On a
@@ -90,5 +92,6 @@ const errUnclean = syscall.Errno(117)
 
 // isMediaError reports whether err indicates a bad sector, a file system checksum failure or a truncated file.
 func isMediaError(err error) bool {
+	err = syserr.Normalize(err)
 	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EBADMSG) || errors.Is(err, errUnclean) || errors.Is(err, io.EOF)
 }
