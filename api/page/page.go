@@ -29,6 +29,9 @@ func New() *Page { return newPage(pageHTML) }
 func NewDev() *Page { return newPage(strings.Replace(pageHTML, "<html ", "<html data-dev ", 1)) }
 
 func newPage(html string) *Page {
+	// A browser converts line ends to LF before it checks an element's hash, and a copy of the source may have CRLF.
+	html = strings.ReplaceAll(html, "\r\n", "\n")
+
 	sum := sha256.Sum256([]byte(html))
 	return &Page{html: html, etag: `"` + hex.EncodeToString(sum[:8]) + `"`, csp: strings.Join([]string{
 		"default-src 'none'", "script-src " + cspHash(html, "script"), "style-src " + cspHash(html, "style"),

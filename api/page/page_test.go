@@ -51,6 +51,14 @@ func TestPage_SecurityHeaders(t *testing.T) {
 	}
 }
 
+// The page and its hashes do not depend on the line ends of the embedded file.
+func TestPage_CRLF(t *testing.T) {
+	want := New()
+	if got := newPage(strings.ReplaceAll(want.html, "\n", "\r\n")); *got != *want {
+		t.Errorf("the page differs; its policy is %s, want %s", got.csp, want.csp)
+	}
+}
+
 // The console must not parse strings as markup, which would allow script injection, or use inline handlers, inline
 // styles or absolute URLs, which break under its Content-Security-Policy or a path prefix.
 func TestPage_NoUnsafeConstructs(t *testing.T) {
