@@ -107,6 +107,34 @@ func writeText(t *testing.T, fs vfs.FS, path, text string) {
 	}
 }
 
+// A new store rejects a directory with another program's files if Pebble would take them for its own, and leaves them
+// intact. It ignores other files.
+func TestOpen_ForeignFiles(t *testing.T) {
+	for name, isRejected := range map[string]bool{"2025.log": true, "000007.sst": true, "app.log": false} {
+		t.Run(name, func(t *testing.T) {
+			fs := vfs.NewMem()
+			path := fs.PathJoin("store", "db", name)
+			must.Do(t, fs.MkdirAll(fs.PathDir(path), 0o755))
+			writeText(t, fs, path, "theirs")
+
+			for range 2 { // the first attempt must not claim the directory
+				s, err := Open("store", Options{FS: fs})
+				if err == nil {
+					must.Do(t, s.Close())
+				}
+				namesFile := errors.Is(err, ErrFormat) && strings.Contains(err.Error(), "holds other files, such as db/"+name)
+				if (err != nil) != isRejected || namesFile != isRejected {
+					t.Errorf("open: %v", err)
+				}
+			}
+
+			if text, err := readText(fs, path); text != "theirs" {
+				t.Errorf("the file has %q, %v", text, err)
+			}
+		})
+	}
+}
+
 func TestOpen_UnusableDirectory(t *testing.T) {
 	path := t.TempDir() + "/file"
 	must.Do(t, os.WriteFile(path, nil, 0o600))

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -238,8 +240,11 @@ func (d *Directory) RaiseLevel(level int) error {
 	return nil
 }
 
+// pebbleFileName matches the names of files that Pebble would open or delete as its own.
+var pebbleFileName = regexp.MustCompile(`^(\d+(-\d+)?\.(log|sst|blob)|OPTIONS-\d+|(temporary|CURRENT)\.\d+\.dbtmp)$`)
+
 // initFormat writes the FORMAT file of a new store. It rejects a directory that already has Pebble data, whose format
-// is unknown.
+// is unknown, or another program's files that Pebble would take for its own.
 func initFormat(fs vfs.FS, dir, path string) error {
 	names, err := fs.List(fs.PathJoin(dir, pebbleDir))
 	if err != nil {
@@ -249,6 +254,10 @@ func initFormat(fs vfs.FS, dir, path string) error {
 		if strings.HasPrefix(name, "MANIFEST-") {
 			return fmt.Errorf("%w: %s contains data but no %s file", ErrFormat, dir, formatFile)
 		}
+	}
+	if i := slices.IndexFunc(names, pebbleFileName.MatchString); i >= 0 {
+		return fmt.Errorf("%w: %s holds other files, such as %s, which Henge would take for its own; give the node a directory of its own",
+			ErrFormat, dir, fs.PathJoin(pebbleDir, names[i]))
 	}
 	return writeFileAtomic(fs, dir, path, formatPrefix+strconv.Itoa(ring.FirstLevel)+"\n")
 }
