@@ -20,8 +20,8 @@ type pathEdge struct{ from, partition, slot int }
 // between them. Undoing an earlier move has a negative cost, so edge costs are reduced by vertex potentials (Johnson's
 // reweighting), which keeps them non-negative.
 type pathSearch struct {
-	potential []int
-	dist      []int      // by member: reduced cost of the cheapest augmenting path to it found so far
+	potential []int64
+	dist      []int64    // by member: reduced cost of the cheapest augmenting path to it found so far
 	prev      []pathEdge // by member: last edge of the cheapest path to it found so far
 	done      []bool     // by member: Dijkstra's algorithm has found its final distance
 	// exhausted marks the members that Dijkstra's algorithm can skip, because every augmenting path through them costs
@@ -29,11 +29,11 @@ type pathSearch struct {
 	exhausted []bool
 	// costBound prunes Dijkstra's algorithm: a path that costs this much or more, before reweighting by vertex
 	// potentials, cannot shorten the distance to any member.
-	costBound int
+	costBound int64
 }
 
 func newPathSearch(members int) pathSearch {
-	return pathSearch{potential: make([]int, members), dist: make([]int, members), prev: make([]pathEdge, members), done: make([]bool, members), exhausted: make([]bool, members)}
+	return pathSearch{potential: make([]int64, members), dist: make([]int64, members), prev: make([]pathEdge, members), done: make([]bool, members), exhausted: make([]bool, members)}
 }
 
 // pathStart is the sentinel in pathSearch.prev for the member at which an augmenting path begins.
@@ -43,8 +43,8 @@ var pathStart = pathEdge{none, none, none}
 // few replicas. It returns false if there is no such chain.
 func (a *assignment) fillSlot(hole pathEdge) bool {
 	a.resetSearch()
-	a.relaxEdges(hole, 0, math.MinInt)
-	to := a.findDeficit(hole.partition, math.MaxInt)
+	a.relaxEdges(hole, 0, math.MinInt64)
+	to := a.findDeficit(hole.partition, math.MaxInt64)
 	return a.updatePotentials(to) && a.applyPath(to)
 }
 
@@ -76,7 +76,7 @@ func (a *assignment) augmentAtSameCost(from int) bool {
 	a.resetSearch()
 	for i, dead := range a.exhausted {
 		if dead {
-			a.dist[i] = math.MinInt
+			a.dist[i] = math.MinInt64
 			a.done[i] = true
 		}
 	}
@@ -109,15 +109,15 @@ func (a *assignment) augmentCheapest() bool {
 			a.prev[i] = pathStart
 		}
 	}
-	to := a.findDeficit(0, math.MaxInt)
+	to := a.findDeficit(0, math.MaxInt64)
 	return a.updatePotentials(to) && a.applyPath(to)
 }
 
 func (a *assignment) resetSearch() {
 	clear(a.done)
-	a.costBound = math.MaxInt
+	a.costBound = math.MaxInt64
 	for i := range a.dist {
-		a.dist[i] = math.MaxInt
+		a.dist[i] = math.MaxInt64
 	}
 }
 
@@ -159,12 +159,12 @@ func (a *assignment) applyPath(to int) bool {
 // findDeficit runs Dijkstra's algorithm over the members, with replica moves as edges. It returns the nearest member
 // that has fewer replicas than its weighted share, or the sentinel none if there is no such member within the distance
 // limit. Ties go to the member that lacks the most replicas.
-func (a *assignment) findDeficit(rotation, limit int) int {
+func (a *assignment) findDeficit(rotation int, limit int64) int {
 	for {
 		next := none
 		for k := range a.members {
 			i := (rotation + k) % len(a.members)
-			if a.done[i] || a.dist[i] == math.MaxInt {
+			if a.done[i] || a.dist[i] == math.MaxInt64 {
 				continue
 			}
 			if next == none || a.isNearer(i, next) {
@@ -230,7 +230,7 @@ func (a *assignment) relaxFrom(from int) int {
 // Among the members that it reaches at distance minDist, it returns the member that is furthest below its weighted
 // share of the replicas, or the sentinel none. The scan starts at an offset that depends on the partition, so that each
 // member ends up sharing partitions with all the others.
-func (a *assignment) relaxEdges(edge pathEdge, base, minDist int) int {
+func (a *assignment) relaxEdges(edge pathEdge, base, minDist int64) int {
 	p := edge.partition
 	set := a.sets[edge.partition]
 	was := a.previous[edge.partition]
@@ -244,7 +244,7 @@ func (a *assignment) relaxEdges(edge pathEdge, base, minDist int) int {
 	}
 
 	best := none
-	far := math.MinInt
+	far := int64(math.MinInt64)
 	onPath := a.pathUses(edge.from, p)
 	needsNewZone := edge.from == none && a.missingZones(p) == a.emptySlots(p)
 	to := p % len(a.members)
@@ -326,9 +326,9 @@ func (a *assignment) canFillSlot(set []int, slot, to int, needsNewZone bool) boo
 
 // edgeCost returns the min-cost flow cost of passing a replica to another member. moves is 1 if the receiving member
 // has to copy the partition, and 0 if it already stores it.
-func (a *assignment) edgeCost(edge pathEdge, moves int) int {
+func (a *assignment) edgeCost(edge pathEdge, moves int) int64 {
 	if edge.from != none {
 		moves -= a.movesFor(edge.partition, edge.from)
 	}
-	return moves * (moveCost + a.moved[edge.partition] + min(moves, 0))
+	return int64(moves) * (moveCost + int64(a.moved[edge.partition]+min(moves, 0)))
 }

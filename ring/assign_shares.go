@@ -54,8 +54,8 @@ func computeShares(members []Member, zones []zoneGroup, q, n int) (out, down, up
 		for k, share := range in.roundToTotal(totals[z]) {
 			i := zone.members[k]
 			out[i] = share
-			down[i] = in.numerators[k] / in.denominator
-			up[i] = (in.numerators[k] + in.denominator - 1) / in.denominator
+			down[i] = int(in.numerators[k] / in.denominator)
+			up[i] = int((in.numerators[k] + in.denominator - 1) / in.denominator)
 		}
 	}
 	return out, down, up
@@ -70,9 +70,9 @@ func splitAtMostOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMem
 	}
 	byZone = divideByWeight(weights, q*n, q)
 	for z, zone := range zones {
-		in := fractions{denominator: byZone.denominator * zone.weight}
+		in := fractions{denominator: byZone.denominator * int64(zone.weight)}
 		for _, i := range zone.members {
-			in.numerators = append(in.numerators, byZone.numerators[z]*members[i].Weight)
+			in.numerators = append(in.numerators, byZone.numerators[z]*int64(members[i].Weight))
 		}
 		byMember = append(byMember, in)
 	}
@@ -99,11 +99,11 @@ func splitAtLeastOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMe
 		rest := divideByWeight(weights, q*(n-lifts), q)
 
 		// Add up each zone's share. Raising a zone to q lowers the shares of the others, so it takes another pass.
-		byZone = fractions{numerators: make([]int, len(zones)), denominator: rest.denominator}
+		byZone = fractions{numerators: make([]int64, len(zones)), denominator: rest.denominator}
 		again = false
 		for z, zone := range zones {
 			if lifted[z] {
-				byZone.numerators[z] = q * rest.denominator
+				byZone.numerators[z] = int64(q) * rest.denominator
 				continue
 			}
 			byMember[z] = fractions{numerators: rest.numerators[:len(zone.members)], denominator: rest.denominator}
@@ -112,13 +112,13 @@ func splitAtLeastOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMe
 				byZone.numerators[z] += numerator
 			}
 
-			if byZone.numerators[z] < q*rest.denominator {
+			if byZone.numerators[z] < int64(q)*rest.denominator {
 				lifted[z] = true
 				again = true
 				lifts++
-				byMember[z] = fractions{denominator: zone.weight}
+				byMember[z] = fractions{denominator: int64(zone.weight)}
 				for _, i := range zone.members {
-					byMember[z].numerators = append(byMember[z].numerators, q*members[i].Weight)
+					byMember[z].numerators = append(byMember[z].numerators, int64(q*members[i].Weight))
 				}
 			}
 		}
@@ -129,8 +129,8 @@ func splitAtLeastOnePerZone(members []Member, zones []zoneGroup, q, n int) (byMe
 // fractions are unrounded replica counts with a common denominator. They cannot overflow: with 4,096 members of weight
 // 1,000 and 65,536 partitions of 64 replicas, intermediate products stay below 2^60.
 type fractions struct {
-	numerators  []int
-	denominator int
+	numerators  []int64
+	denominator int64
 }
 
 // divideByWeight splits a replica count (total) into one part per weight, in proportion to the weights and with no part
@@ -147,7 +147,7 @@ func divideByWeight(weights []int, total, limit int) fractions {
 		for i, w := range weights {
 			// Cap a part whose proportional share exceeds the limit. That only raises the shares of the remaining
 			// parts, so a capped part never needs to be reconsidered.
-			if !full[i] && w*total > limit*totalWeight {
+			if !full[i] && int64(w)*int64(total) > int64(limit)*int64(totalWeight) {
 				full[i] = true
 				again = true
 				total = total - limit
@@ -156,11 +156,11 @@ func divideByWeight(weights []int, total, limit int) fractions {
 		}
 	}
 
-	p := fractions{numerators: make([]int, len(weights)), denominator: max(totalWeight, 1)}
+	p := fractions{numerators: make([]int64, len(weights)), denominator: int64(max(totalWeight, 1))}
 	for i, w := range weights {
-		p.numerators[i] = w * total
+		p.numerators[i] = int64(w) * int64(total)
 		if full[i] {
-			p.numerators[i] = limit * p.denominator
+			p.numerators[i] = int64(limit) * p.denominator
 		}
 	}
 	return p
@@ -172,7 +172,7 @@ func (f fractions) roundToTotal(total int) []int {
 	out := make([]int, len(f.numerators))
 	order := make([]int, len(f.numerators))
 	for i, numerator := range f.numerators {
-		out[i] = numerator / f.denominator
+		out[i] = int(numerator / f.denominator)
 		order[i] = i
 		total -= out[i]
 	}

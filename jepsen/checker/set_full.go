@@ -1,6 +1,7 @@
 package checker
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -104,7 +105,7 @@ func (k *keyHistory) trackVisibility(w *writeOp, invocations map[int]history.Op,
 func (k *keyHistory) supersededAt() map[string]int {
 	at := make(map[string]int)
 	for _, w := range k.writesInOrder {
-		at[w.value] = 1<<63 - 1
+		at[w.value] = math.MaxInt
 	}
 	for _, w := range k.writesInOrder {
 		for _, value := range w.Invoke.Saw {

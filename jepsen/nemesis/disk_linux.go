@@ -131,7 +131,7 @@ func (d *testDisk) fill() error {
 	if err != nil {
 		return err
 	}
-	free := int64(s.Bavail) * s.Bsize
+	free := int64(s.Bavail) * int64(s.Bsize) //nolint:unconvert // Bsize has 32 bits on some systems
 	// The node is still writing, so there may be less free space than Statfs reported.
 	for free > 0 {
 		if err = unix.Fallocate(int(f.Fd()), 0, 0, free); !errors.Is(err, unix.ENOSPC) {

@@ -101,7 +101,7 @@ func (k *KeyCounter) add(r Record) {
 	if !repeated {
 		k.Distinct++
 		if k.Distinct <= MaxTrackedKeys {
-			k.lines[hash] = uint32(min(r.Line, math.MaxUint32))
+			k.lines[hash] = uint32(min(int64(r.Line), math.MaxUint32))
 		}
 		return
 	}
