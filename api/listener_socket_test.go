@@ -105,6 +105,7 @@ func TestSocket_RawRequests(t *testing.T) {
 // A half-close after a write is indistinguishable from a hangup, so the write is rejected with an explanation. Reads
 // are still served.
 func TestSocket_HalfClose(t *testing.T) {
+	skipUnlessHangupDetected(t)
 	h := openNode(t).Handler()
 	requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/default/keys/e", "v")), 204)
 	for raw, want := range map[string]string{
@@ -229,6 +230,13 @@ func TestBody_ReadTimeout(t *testing.T) {
 	}
 }
 
+func skipUnlessHangupDetected(t *testing.T) {
+	t.Helper()
+	if runtime.GOOS == "windows" {
+		t.Skip("hangup detection is not supported on this platform")
+	}
+}
+
 // loopbackPair returns both ends of a loopback TCP connection.
 func loopbackPair(t *testing.T) (client *net.TCPConn, server net.Conn) {
 	t.Helper()
@@ -245,9 +253,7 @@ func loopbackPair(t *testing.T) (client *net.TCPConn, server net.Conn) {
 }
 
 func TestHangup_Detected(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("hangup detection is not supported on this platform")
-	}
+	skipUnlessHangupDetected(t)
 	next := func(c *net.TCPConn) error { _, err := io.WriteString(c, "GET / HTTP/1.1\r\n\r\n"); return err }
 	for name, test := range map[string]struct {
 		act  func(*net.TCPConn) error
@@ -261,10 +267,19 @@ func TestHangup_Detected(t *testing.T) {
 		"reset after sending":   {func(c *net.TCPConn) error { return errors.Join(next(c), c.SetLinger(0), c.Close()) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name == "reset after sending" && runtime.GOOS != "linux" {
+				t.Skip("only Linux reports a reset ahead of unread data")
+			}
 			client, server := loopbackPair(t)
 			plain := api.ConnContext(t.Context(), server)
 			wrapped := api.ConnContext(t.Context(), tls.Server(server, &tls.Config{MinVersion: tls.VersionTLS13}))
+
+			// Some systems deliver loopback packets only after the call has returned.
 			must.Do(t, test.act(client))
+			for deadline := time.Now().Add(10 * time.Second); test.want && !request.HungUp(plain) && time.Now().Before(deadline); {
+				time.Sleep(time.Millisecond)
+			}
+
 			if got := request.HungUp(plain); got != test.want {
 				t.Errorf("hung up: %t, want %t", got, test.want)
 			}

@@ -54,6 +54,10 @@ func serveFront(t *testing.T, secure bool, h http.Handler) Options {
 // newDiscoveredClient returns a client that treats its only node as learned from a layout, which enables multiplexing.
 func newDiscoveredClient(t *testing.T, o Options) *Client {
 	t.Helper()
+	if !framesSupported {
+		t.Skip("the client does not multiplex requests on this platform")
+	}
+
 	c := must.Get(New(o))(t)
 	known := *c.seeds[0]
 	known.id = ring.NodeID(1)

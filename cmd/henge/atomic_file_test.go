@@ -28,7 +28,12 @@ func TestAtomicFile_KeepsExistingFile(t *testing.T) {
 	s, dir := startNode(t), t.TempDir()
 	file, link := filepath.Join(dir, "file"), filepath.Join(dir, "link")
 	const text = "{\"k\":\"a\"}\n{\"k\":\"b\"}\n"
-	must.Do(t, errors.Join(os.WriteFile(file, []byte(text), 0o640), os.Symlink("file", link)))
+	must.Do(t, os.WriteFile(file, []byte(text), 0o640))
+	mode := must.Get(os.Lstat(file))(t).Mode() // Windows has no such permissions
+	if err := os.Symlink("file", link); err != nil {
+		t.Skipf("no symbolic links here: %v", err)
+	}
+
 	wantContains(t, "--failed is the input", s.run(exit.Usage, "import", file, "--key", "k", "--failed", link).err, "is the input file")
 	s.run(exit.Unavailable, "export", "--out", file, "--url", "http://127.0.0.1:1")
 	wantFiles(t, dir, map[string]string{"file": text, "link": text})
@@ -39,7 +44,7 @@ func TestAtomicFile_KeepsExistingFile(t *testing.T) {
 	s.run(exit.OK, "export", "--out", link) // must not replace the first saved copy
 	exported := s.run(exit.OK, "export").out
 	wantFiles(t, dir, map[string]string{"file": exported, "link": exported, "file~": text})
-	if info, err := os.Lstat(file); err != nil || info.Mode() != 0o640 {
+	if info, err := os.Lstat(file); err != nil || info.Mode() != mode {
 		t.Errorf("got file mode %v, %v", info.Mode(), err)
 	}
 	s.run(exit.OK, "export", "--out", os.DevNull)

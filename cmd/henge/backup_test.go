@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -70,7 +71,7 @@ func (s testShell) runSuggested(message string, n int) {
 		s.t.Fatalf("want %d commands in %q", n, message)
 	}
 	for _, command := range commands {
-		s.run(exit.OK, strings.Fields(strings.ReplaceAll(command[1], "'", ""))...)
+		s.run(exit.OK, must.ShellWords(command[1])...)
 	}
 }
 
@@ -450,7 +451,11 @@ func TestBackup_RejectsRemoteLocations(t *testing.T) {
 		t.Errorf("created %v", entries)
 	}
 
-	for _, location := range []string{"shop", "./remote:shop", "shop-2026-12-20T18:00"} {
+	local := []string{"shop"}
+	if runtime.GOOS != "windows" { // where file names cannot contain a colon
+		local = append(local, "./remote:shop", "shop-2026-12-20T18:00")
+	}
+	for _, location := range local {
 		wantContains(t, "backup", s.run(exit.OK, "backup", location).out, filepath.Join(dir, location))
 		wantContains(t, "verify", s.run(exit.OK, "backup", "verify", location).out, filepath.Join(dir, location))
 	}

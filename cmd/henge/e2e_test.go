@@ -7,12 +7,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,22 +26,11 @@ import (
 // e2eTimeout bounds every wait in the end-to-end tests, with ample margin for a busy machine.
 const e2eTimeout = 60 * time.Second
 
-func TestMain(m *testing.M) {
-	debug.SetMemoryLimit(math.MaxInt64 - 1) // otherwise the first in-process node would set the limit for all of them
-	os.Exit(cluster.Main(m))
-}
-
 // hengeBinary returns the path of the built command, for tests that start real processes.
 func hengeBinary(t *testing.T) string {
 	t.Helper()
 	must.SkipUnlessLong(t)
 	return cluster.Built(t)
-}
-
-// freePorts returns a base port with enough free ports for the given number of nodes.
-func freePorts(t *testing.T, nodes int) int {
-	t.Helper()
-	return must.Get(cluster.FreePorts(t.Context(), nodes))(t)
 }
 
 // devProcess is a running "henge dev".

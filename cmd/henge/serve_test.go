@@ -27,8 +27,20 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/cluster"
 	"github.com/hengedb/henge/replication/request"
 )
+
+func TestMain(m *testing.M) {
+	debug.SetMemoryLimit(math.MaxInt64 - 1) // otherwise the first in-process node would set the limit for all of them
+	os.Exit(cluster.Main(m))
+}
+
+// freePorts returns a base port with enough free ports for the given number of nodes.
+func freePorts(t *testing.T, nodes int) int {
+	t.Helper()
+	return must.Get(cluster.FreePorts(t.Context(), nodes))(t)
+}
 
 // waitForLog waits for the first log line with the given message and returns one of its attributes.
 func waitForLog(t *testing.T, r io.Reader, message, attr string) string {

@@ -3,7 +3,6 @@ package integration
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -62,7 +61,7 @@ func TestOpen_EmptyDirectoryNameInMemory(t *testing.T) {
 	if err := node.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"FORMAT", filepath.Join("db", "LOCK")} {
+	for _, name := range []string{"FORMAT", o.Seams.FS.PathJoin("db", "LOCK")} {
 		if _, err := o.Seams.FS.Stat(name); err != nil {
 			t.Errorf("a released version would not find %s: %v", name, err)
 		}

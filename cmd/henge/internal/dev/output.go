@@ -3,6 +3,7 @@ package dev
 import (
 	"fmt"
 	"io"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -161,7 +162,11 @@ func exampleCommands(nodes []NodeInfo, base int) []string {
 
 	note := func(command, kind string) { lines = append(lines, fmt.Sprintf("%-36s # %s", command, kind)) }
 	if len(nodes) > 2 { // suggest killing a node only if the others still form a quorum
-		note(fmt.Sprintf("kill -9 %d", last.PID), "then put and get through the others")
+		kill := "kill -9"
+		if runtime.GOOS == "windows" {
+			kill = "taskkill -f -pid" // with dashes, because Git Bash would take /f for a path
+		}
+		note(fmt.Sprintf("%s %d", kill, last.PID), "then put and get through the others")
 		note(devCommand(first.Serve, base, "start "+last.Name), "restart it")
 	}
 	note(devCommand(first.Serve, base, "add"), "add a node")

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
+	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -145,10 +147,14 @@ func TestRun_ReportsCrashAndManualRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	died := awaitEvent(t, events, Died, "n2")
-	if !strings.Contains(died.Detail, "killed") || died.Serve != ready.Nodes[1].Serve || died.PID != ready.Nodes[1].PID {
+	cause := "killed"
+	if runtime.GOOS == "windows" { // which has no signals
+		cause = "exit status 1"
+	}
+	if !strings.Contains(died.Detail, cause) || died.Serve != ready.Nodes[1].Serve || died.PID != ready.Nodes[1].PID {
 		t.Errorf("got event %+v, want the cause, the pid and the serve command", died)
 	}
-	line := strings.Fields(died.Serve)
+	line := must.ShellWords(died.Serve)
 	byHand := exec.CommandContext(t.Context(), line[0], line[1:]...)
 	if err := byHand.Start(); err != nil {
 		t.Fatal(err)
