@@ -1,4 +1,5 @@
-# Runs the same gate as a developer's machine. .ci/run installs the tools that it needs.
+# The job ci runs the same gate as a developer's machine; .ci/run installs the tools that it needs. The job platforms runs
+# README's test command on the other systems.
 name: CI
 
 on:
@@ -29,3 +30,19 @@ jobs:
       - run: .ci/run
         env:
           HENGE_CHROMIUM: google-chrome # preinstalled; Ubuntu's chromium package only installs a snap
+
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: 1.26.x
+      - run: go test ./...
