@@ -46,7 +46,7 @@ func (c *Cache) Get(key string) (data []byte, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 
-	// Expiry produces no event, so every read must check it.
+	// An expiry event would arrive up to two seconds late, and not at all during an outage.
 	for _, s := range c.latest[key].Value.Siblings {
 		if s.Expires.IsZero() || time.Now().Before(s.Expires) {
 			return s.Data, true

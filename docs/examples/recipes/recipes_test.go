@@ -113,13 +113,52 @@ func TestDirectory_CrashBetweenWrites(t *testing.T) {
 	})
 }
 
+// discardedTimers is a bucket whose events never arrive.
+type discardedTimers struct{ kv.ExtendedBucket }
+
+func (discardedTimers) Put(context.Context, string, []byte, henge.WriteOptions) (henge.Receipt, error) {
+	return henge.Receipt{}, nil
+}
+
+// Stock returns within two seconds of its deadline unless it is paid, also if Run starts after the deadline.
+func TestWarehouse_RunReturnsStock(t *testing.T) {
+	settings := henge.BucketSettings{Linearizable: true, Changes: true, Expiries: true}
+	withBuckets(t, settings, func(t *testing.T, items, orders *henge.Bucket) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		w := Warehouse{Items: kv.JSON[Item]{Bucket: items}, Orders: kv.JSON[OrderState]{Bucket: orders}, Timers: orders}
+		must.Get(w.Items.Create(ctx, "tea", Item{Available: 10}))(t)
+		for order, ttl := range map[string]time.Duration{"missed": time.Second, "abandoned": 3 * time.Minute, "paid": 3 * time.Minute} {
+			must.Do(t, w.Reserve(ctx, order, map[string]int{"tea": 2}, time.Now().Add(ttl)))
+		}
+		must.Do(t, w.Pay(ctx, "paid"))
+
+		time.Sleep(2 * time.Minute)
+		done := make(chan error, 1)
+		go func() { done <- w.Run(ctx) }()
+		for _, want := range []struct{ available, holds int }{{6, 2}, {8, 0}} {
+			time.Sleep(31 * time.Second)
+			item, _, err := w.Items.Get(ctx, "tea")
+			if err != nil || item.Available != want.available || len(item.Holds) != want.holds {
+				t.Errorf("got %+v, %v; want %+v", item, err, want)
+			}
+		}
+
+		cancel()
+		if err := <-done; !errors.Is(err, context.Canceled) {
+			t.Errorf("Run returned %v", err)
+		}
+	})
+}
+
 // Whichever write is preceded by a crash, a sweep or a payment, stock leaves the warehouse only for a paid order.
 func TestWarehouse_StockIsExact(t *testing.T) {
 	withBuckets(t, henge.BucketSettings{Linearizable: true}, func(t *testing.T, items, orders *henge.Bucket) {
 		ctx := t.Context()
+		timers := discardedTimers{}
 		deadline := time.Now().Add(time.Hour)
 		next := &interrupter{}
-		w := Warehouse{kv.JSON[Item]{Bucket: interruptedBucket{items, next}}, kv.JSON[OrderState]{Bucket: interruptedBucket{orders, next}}}
+		w := Warehouse{kv.JSON[Item]{Bucket: interruptedBucket{items, next}}, kv.JSON[OrderState]{Bucket: interruptedBucket{orders, next}}, timers}
 
 		var order string
 		var isPaid bool

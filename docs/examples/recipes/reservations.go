@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api/client"
@@ -41,15 +42,20 @@ const (
 	Expired  OrderState = "expired"
 )
 
-// Warehouse reserves stock for orders. Both buckets must be linearizable, and have no TTL.
+// Warehouse reserves stock for orders. Items and Orders must be linearizable, and have no TTL. Order IDs contain no "/".
 type Warehouse struct {
 	Items  kv.JSON[Item]
 	Orders kv.JSON[OrderState]
+	Timers kv.ExtendedBucket // has expiry events, and the key ORDER/ITEM until the deadline of each hold
 }
 
-// Reserve sets stock aside until the deadline. After an error, start over with a new order ID; Sweep returns whatever
+// Reserve sets stock aside until the deadline. After an error, start over with a new order ID; Run returns whatever
 // the failed order holds.
 func (w Warehouse) Reserve(ctx context.Context, order string, quantities map[string]int, deadline time.Time) error {
+	// A hold must not appear after its timer has expired.
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+
 	// Creating the order ensures that no ID takes stock twice.
 	if _, err := w.Orders.Create(ctx, order, Pending); err != nil {
 		return err
@@ -58,6 +64,11 @@ func (w Warehouse) Reserve(ctx context.Context, order string, quantities map[str
 	for name, quantity := range quantities {
 		if quantity <= 0 {
 			return fmt.Errorf("invalid quantity %d of %q: want a positive number", quantity, name)
+		}
+
+		// The timer comes first, so that a crash leaves no hold without one.
+		if _, err := w.Timers.Put(ctx, order+"/"+name, nil, client.WriteOptions{ExpiresAt: deadline}); err != nil {
+			return err
 		}
 		_, err := w.Items.Update(ctx, name, func(item Item) (Item, error) {
 			if item.Available < quantity {
@@ -74,7 +85,7 @@ func (w Warehouse) Reserve(ctx context.Context, order string, quantities map[str
 	return w.advance(ctx, order, Pending, Reserved)
 }
 
-// Pay makes a reservation permanent, unless Sweep has expired it. It can be repeated after any error.
+// Pay makes a reservation permanent, unless it has expired. It can be repeated after any error.
 func (w Warehouse) Pay(ctx context.Context, order string) error {
 	return w.advance(ctx, order, Reserved, Paid)
 }
@@ -89,8 +100,30 @@ func (w Warehouse) advance(ctx context.Context, order string, from, to OrderStat
 	return err
 }
 
-// Sweep removes the holds whose deadline has passed, and returns their stock unless the order is paid. Call it
-// periodically. It needs no lock, because each step can be repeated.
+// Run removes each hold when its timer expires, and returns its stock unless the order is paid. It needs no lock, because
+// each step can be repeated. Call it again after an error.
+func (w Warehouse) Run(ctx context.Context) error {
+	began := time.Now()
+	if err := w.Sweep(ctx, began); err != nil {
+		return err
+	}
+
+	for change, err := range w.Timers.Changes(ctx, client.ChangeOptions{Since: began.Format(time.RFC3339), Expiries: true}) {
+		switch {
+		case change.Reset:
+			err = w.Sweep(ctx, time.Now())
+		case change.Expired:
+			order, name, _ := strings.Cut(change.Key, "/")
+			err = w.removeHold(ctx, name, order)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Sweep scans all items for the holds whose events Run has missed.
 func (w Warehouse) Sweep(ctx context.Context, now time.Time) error {
 	for item, err := range w.Items.Scan(ctx, client.ScanOptions{}) {
 		if err != nil {
