@@ -267,35 +267,6 @@ func (n *Node) Apply(ctx context.Context, hash string) error {
 	return n.coord.Operator.Apply(ctx, hash)
 }
 
-// Leave decommissions this node: it hands its data to the other members, and returns once its directory is no longer
-// needed. Call it before [Node.Drain] when you scale down, but not for a restart. The node serves requests meanwhile.
-// If several nodes call Leave at once, they take turns.
-//
-// Leave requires a majority of the voters. It returns [ErrUnsafe] if too few members or too little disk space would
-// remain, or if other steps are staged. If ctx ends first, a removal that has started continues, and another call waits
-// for it. A node that has left does not join again by itself, even with AutoJoin.
-func (n *Node) Leave(ctx context.Context) error {
-	if err := n.Err(); err != nil {
-		return err
-	}
-
-	// A node that has stopped receives no further cluster states, and would wait forever.
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		select {
-		case <-n.done:
-			cancel(n.Err())
-		case <-ctx.Done():
-		}
-	}()
-
-	if err := n.coord.Operator.Decommission(ctx); err != nil {
-		return fmt.Errorf("leave the cluster: %w", err)
-	}
-	return nil
-}
-
 // PauseChange pauses the layout change in progress.
 func (n *Node) PauseChange(ctx context.Context) error { return n.coord.Operator.PauseChange(ctx) }
 

@@ -25,7 +25,7 @@ var (
 	// ErrClonedNode means that another process is running with a copy of this node's directory.
 	ErrClonedNode = replication.ErrClonedNode
 	// ErrExpelled means that the cluster has permanently removed this node. It can rejoin as a new node with an empty
-	// directory.
+	// directory or, with Options.AutoManage, when it is opened again.
 	ErrExpelled = request.ErrExpelled
 	// ErrWrongCluster means that the node's data belongs to a different cluster than the nodes in Options.Join. The Go
 	// client returns it if it reaches a node of a different cluster.

@@ -198,6 +198,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 
 	n.member, err = replication.NewMember(replication.MemberOptions{
 		Name: n.opts.Name, Zone: n.opts.Zone, Join: n.opts.Join, Init: n.opts.Init, Expect: n.opts.Expect, AutoJoin: n.opts.AutoJoin,
+		AutoManage: n.opts.AutoManage, RemoveAfter: n.opts.RemoveAfter,
 		Partitions: n.opts.Partitions, Replicas: n.opts.Replicas, Grace: n.opts.Seams.Grace,
 		Store: n.store, Network: rpc.Routed{Network: n.opts.Seams.Network, Routes: n.opts.Seams.Routes}, Guard: n.tls.rpcGuard(),
 		Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Nonce: nonce, Abstain: func() string { return replication.Abstains(n.store) },
@@ -395,10 +396,18 @@ const lameDuckDelay = 300 * time.Millisecond
 //
 // Other calls from your program, and requests to [Node.Handler], are served until [Node.Close]. Shut down your own
 // server between the two.
+//
+// With Options.LeaveOnShutdown, Drain begins with [Node.Leave], so ctx must allow for copying the node's data. If the
+// node cannot leave within 30 seconds of trying, it is drained all the same, and Drain returns the reason.
 func (n *Node) Drain(ctx context.Context) error {
 	if err := n.checkOpen(); err != nil {
 		return err
 	}
+	leaveErr := n.leaveOnShutdown(ctx)
+	return errors.Join(leaveErr, n.drainClients(ctx))
+}
+
+func (n *Node) drainClients(ctx context.Context) error {
 	n.coord.Gate.Leave()
 	n.member.Announce()
 	if err := clock.Sleep(ctx, n.opts.Seams.Clock, lameDuckDelay); err != nil {

@@ -56,11 +56,29 @@ type Options struct {
 	// each other. A node that starts later, or with a new directory, joins that cluster.
 	Expect int
 	// Init makes this node bootstrap a new cluster, regardless of Join, once Expect nodes have discovered each other.
+	// The node first tries every seed in Join, and if one belongs to a cluster, it joins that cluster instead.
 	Init bool
 
 	// AutoJoin adds new nodes to the cluster as soon as they discover it, without an operator. It applies only on the
 	// bootstrapping node; afterwards use the auto_join setting.
 	AutoJoin bool
+
+	// AutoManage makes the cluster manage its own membership, for replicas that an orchestrator runs with the same options
+	// and unique names. It includes AutoJoin. The cluster also expels a member that stays down, rebuilds one that has lost
+	// its disk, and takes a removed node back as a new one. See docs/membership.md for the conditions.
+	//
+	// Without Init or Expect, the nodes bootstrap a cluster once every address to which Join resolves has responded and
+	// none has a cluster, so Join should be a DNS name for all replicas, ready or not.
+	//
+	// The option turns on the cluster setting auto_manage, also in an existing cluster, unless that has been on before.
+	AutoManage bool
+	// RemoveAfter is how long a member must be down, while all others are healthy, before AutoManage expels it. The
+	// default is 30 minutes. It applies when AutoManage is first turned on; afterwards use the remove_after_ms setting.
+	RemoveAfter time.Duration
+	// LeaveOnShutdown makes Node.Drain call Node.Leave first. Set it only if the directory does not outlive the process,
+	// because every restart then copies the node's data. The node never leaves if fewer members than the replication
+	// factor would remain.
+	LeaveOnShutdown bool
 
 	// Partitions and Replicas (the replication factor, N) apply only on the bootstrapping node. Partitions must be a
 	// power of two and at least 8 times Expect, and cannot be changed later. The defaults are 256 and 3.
@@ -259,6 +277,13 @@ func (o *Options) Validate() error {
 		if size.n < 0 {
 			errs = append(errs, fmt.Errorf("%s: %d; want 0 or more", size.what, size.n))
 		}
+	}
+
+	if err := ring.CheckRemoveAfter(o.RemoveAfter.Milliseconds()); err != nil || o.RemoveAfter != 0 && o.RemoveAfter.Milliseconds() == 0 {
+		errs = append(errs, fmt.Errorf("remove after %v: want a second to a year", o.RemoveAfter))
+	}
+	if o.RemoveAfter != 0 && !o.AutoManage {
+		errs = append(errs, errors.New("the time after which a member is removed applies only with AutoManage (--auto-manage)"))
 	}
 
 	if o.Expect > 1 && !o.Init && len(o.Join) == 0 {

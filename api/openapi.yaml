@@ -1947,10 +1947,12 @@ components:
       unevaluatedProperties: false
     Settings:
       type: object
-      required: [auto_buckets, auto_join, r, w, strict, sync, timeout_ms, max_value_bytes, transfer_mibps, silent_ms, skew_ms, grace_ms, hold_level, plain_peers, anonymous, feed_keep_ms, limit_fallbacks]
+      required: [auto_buckets, auto_join, r, w, strict, sync, timeout_ms, max_value_bytes, transfer_mibps, silent_ms, skew_ms, grace_ms, hold_level, plain_peers, anonymous, feed_keep_ms, limit_fallbacks, auto_manage, remove_after_ms]
       properties: &settings
         auto_buckets: {description: Create a bucket automatically on its first put., type: boolean}
         auto_join: {description: Add nodes as members automatically when they join the gossip pool., type: boolean}
+        auto_manage: {description: "Add new nodes, expel a member that stays down, and take removed nodes back as new ones. Requires format level 7.", type: boolean}
+        remove_after_ms: {description: "How long a member must be down, while all others are healthy, before `auto_manage` expels it. At least 1000. 0 selects 30 minutes.", type: integer, minimum: 0}
         r: {$ref: "#/components/schemas/DefaultCount"}
         w: {$ref: "#/components/schemas/DefaultCount"}
         strict: {type: boolean}
@@ -2290,6 +2292,8 @@ components:
         waiting: {description: Why the node is not ready., type: string}
         expelled: {description: The node has been permanently removed from the cluster and serves no requests., type: boolean}
         level: {description: The cluster's format level., type: integer}
+        auto_manage: {description: "What the setting `auto_manage` is about to do, or why it does nothing. Only the member that would act reports it.", type: string}
+        rebuilding: {description: The node is rebuilding corrupt or quarantined data from other replicas., type: boolean}
         held_back: {description: "Why the format level is lower than this node supports, and which nodes to upgrade.", type: string}
         alarms: {type: array, items: {type: string}}
         exposed: {description: Why the node is open to unauthenticated access from other machines., type: string}
@@ -2520,6 +2524,7 @@ components:
         replicas: {description: "For `replicas`: the new replication factor.", type: integer, minimum: 1, maximum: 64}
         with: {description: "For `replace`: the new node.", type: string}
         expel: {description: "For `remove` and `replace`: the node is dead and cannot hand off its data.", type: boolean}
+        allow_fewer_copies: {description: "For `remove` without `expel`: fewer members may remain than the replication factor. Requires format level 7.", type: boolean}
         weight: {type: integer, minimum: 1, maximum: 1000}
         zone: {type: string}
       unevaluatedProperties: false

@@ -27,6 +27,9 @@ type Settings struct {
 	FeedKeep      int64  `json:"feed_keep_ms"`
 
 	LimitFallbacks bool `json:"limit_fallbacks"`
+
+	AutoManage        bool  `json:"auto_manage"`
+	RemoveAfterMillis int64 `json:"remove_after_ms"`
 }
 
 // SettingsOf converts cluster settings to their JSON form.
@@ -36,7 +39,7 @@ func SettingsOf(s ring.Settings) Settings {
 		AutoBuckets: s.AutoBuckets, AutoJoin: s.AutoJoin, R: counts.R, W: counts.W, Strict: s.Strict, Sync: !s.Unsynced,
 		TimeoutMillis: s.TimeoutMillis, MaxValueBytes: s.MaxValueBytes, TransferMiBps: s.TransferMiBps, SilentMillis: s.SilentMillis,
 		SkewMillis: s.SkewMillis, GraceMillis: s.GraceMillis, HoldLevel: s.HoldLevel, PlainPeers: !s.Secured, Anonymous: cmp.Or(s.Anonymous, request.Default.String()),
-		FeedKeep: s.FeedKeepMillis, LimitFallbacks: s.LimitFallbacks,
+		FeedKeep: s.FeedKeepMillis, LimitFallbacks: s.LimitFallbacks, AutoManage: s.AutoManage, RemoveAfterMillis: s.RemoveAfterMillis,
 	}
 }
 
@@ -60,12 +63,17 @@ type SettingsChange struct {
 	FeedKeep      *int64  `json:"feed_keep_ms,omitempty"`
 
 	LimitFallbacks *bool `json:"limit_fallbacks,omitempty"`
+
+	AutoManage        *bool  `json:"auto_manage,omitempty"`
+	RemoveAfterMillis *int64 `json:"remove_after_ms,omitempty"`
 }
 
 // Apply returns s with the change applied. It fails with request.ErrBadValue if R or W is invalid.
 func (c SettingsChange) Apply(s ring.Settings) (ring.Settings, error) {
 	setIfPresent(&s.AutoBuckets, c.AutoBuckets)
 	setIfPresent(&s.AutoJoin, c.AutoJoin)
+	setIfPresent(&s.AutoManage, c.AutoManage)
+	setIfPresent(&s.RemoveAfterMillis, c.RemoveAfterMillis)
 	setIfPresent(&s.Strict, c.Strict)
 	setIfPresent(&s.LimitFallbacks, c.LimitFallbacks)
 	if c.Sync != nil {

@@ -72,7 +72,11 @@ secret, it listens on all interfaces by default.
 Alternatively, start one node with --init and --expect N, and the others with --join and
 that node's gossip address. Such nodes listen on loopback by default, so on separate
 machines add --http :7420 --rpc :7421 --gossip :7422. A restarted node remembers its peers,
-and keeps the name and zone from its first start.`,
+and keeps the name and zone from its first start.
+
+Under an orchestrator, run the same command in every replica, with --auto-manage and a
+--join name that resolves to all of them. The cluster then forms, grows and replaces lost
+members by itself. With a secret, such a node listens on all interfaces by default.`,
 		Example: `  henge serve --data /var/lib/henge --expect 3 --join a:7422 --join b:7422 --join c:7422 --secret-file /etc/henge.secret
   henge serve --data a --name a --init --expect 3
   henge serve --data b --name b --http 127.0.0.1:7430 --rpc 127.0.0.1:7431 --gossip 127.0.0.1:7432 --join 127.0.0.1:7422`,
@@ -102,6 +106,9 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.opts.Init, "init", false, "bootstrap a new cluster once --expect nodes have found each other")
 	flags.IntVar(&f.opts.Expect, "expect", 1, "number of nodes to bootstrap with; without --init, the first node in --join creates the cluster")
 	flags.BoolVar(&f.opts.AutoJoin, "auto-join", false, "new cluster: add joining nodes automatically (later: henge settings set auto_join=on)")
+	flags.BoolVar(&f.opts.AutoManage, "auto-manage", false, "form the cluster, and add, remove and rebuild members, without an operator (see docs/membership.md)")
+	durationVar(flags, &f.opts.RemoveAfter, "remove-after", 0, "with --auto-manage: expel a member that is down this long (default 30m; later: the setting remove_after_ms)")
+	flags.BoolVar(&f.opts.LeaveOnShutdown, "leave-on-shutdown", false, "hand over the data and leave the cluster before exiting; only for nodes without a persistent volume")
 	flags.StringSliceVar(&f.opts.Join, "join", nil, "gossip address of a seed node, which may be this one; may be repeated")
 	flags.IntVar(&f.opts.Partitions, "partitions", 0, "new cluster: number of partitions, a power of two; cannot be changed later (default 256)")
 	flags.IntVar(&f.opts.Replicas, "replicas", 0, "new cluster: number of replicas per key (default 3)")
@@ -158,8 +165,8 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 
 	if unknown := findUnknownHosts(ctx, net.DefaultResolver, f.opts.Join); len(unknown) > 0 {
 		err := errors.Join(unknown...)
-		// With --expect, nodes start together, and their names may not resolve until they have.
-		if f.fresh && f.opts.Expect < 2 && len(unknown) == len(f.opts.Join) {
+		// Nodes that form a cluster start together, and their names may not resolve until they have.
+		if f.fresh && !f.formsClusterWithSeeds() && len(unknown) == len(f.opts.Join) {
 			return exit.With(exit.Peer, fmt.Errorf("--join: %w", err))
 		}
 		logger.Warn("cannot resolve a --join address; will keep trying", slog.String("error", err.Error()))
@@ -190,8 +197,6 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		process.UseHugePages()
 	}
 	process.CheckCgroupMemory(os.DirFS("/"), f.memory*mib, logger)
-	opts.Registry = prometheus.NewRegistry() // the node owns this process, so /metrics includes process metrics
-	opts.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
 	if f.offsetFile != "" {
 		offset, err := openOffsetClock(f.offsetFile)
@@ -203,20 +208,40 @@ func (a *app) runNode(cmd *cobra.Command, f *serveFlags, logger *slog.Logger) er
 		opts.Seams.Clock = offset
 	}
 
+	// A node that the cluster has removed gets a new ID and an empty store when it is opened again.
+	for {
+		err := a.openAndServe(ctx, f, opts)
+		if !errors.Is(err, errReopen) {
+			return err
+		}
+		logger.Info("reopening the node, so that it can join the cluster as a new one")
+	}
+}
+
+// openAndServe opens the node, and runs it until it is stopped or must be reopened.
+func (a *app) openAndServe(ctx context.Context, f *serveFlags, opts henge.Options) error {
+	opts.Registry = prometheus.NewRegistry() // the node owns this process, so /metrics includes process metrics
+	opts.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+
 	exporter := newTracer(f.collector, &opts, a.environ...)
 	node, err := henge.Open(ctx, f.data, opts)
 	if err != nil {
 		return wrapStartError(f.data, err)
 	}
 	defer startTracing(exporter, node)()
-	return serveUntilDone(ctx, node, logger)
+	return serveUntilDone(ctx, node, &opts)
+}
+
+// formsClusterWithSeeds reports whether the node may bootstrap a cluster together with its seeds.
+func (f *serveFlags) formsClusterWithSeeds() bool {
+	return f.opts.Expect > 1 || f.opts.AutoManage && len(f.opts.Join) > 0
 }
 
 // listenOnAllInterfaces changes the default listen addresses from loopback to all interfaces if the node expects to
-// form a cluster with others (--expect of 2 or more, without --init) and a cluster secret protects the ports. Addresses
-// that were set explicitly are kept.
+// form a cluster with others (--expect of 2 or more, or --auto-manage, without --init) and a cluster secret protects the
+// ports. Addresses that were set explicitly are kept.
 func (f *serveFlags) listenOnAllInterfaces(flags *pflag.FlagSet) {
-	if f.opts.Init || f.opts.Expect < 2 || f.opts.SecretFile == "" {
+	if f.opts.Init || !f.formsClusterWithSeeds() || f.opts.SecretFile == "" {
 		return
 	}
 	for name, addr := range map[string]*string{"http": &f.opts.HTTP, "rpc": &f.opts.RPC, "gossip": &f.opts.Gossip} {
@@ -280,7 +305,8 @@ func cancelAtEOF(in io.Reader, cancel context.CancelCauseFunc) {
 }
 
 // serveUntilDone runs an open node until ctx is done or the node fails, and then closes it.
-func serveUntilDone(ctx context.Context, node *henge.Node, logger *slog.Logger) error {
+func serveUntilDone(ctx context.Context, node *henge.Node, opts *henge.Options) error {
+	logger := opts.Logger
 	addrs := node.Addrs()
 	logger.Info("node is open", slog.String("id", node.ID().String()),
 		slog.String("http", addrs.HTTP), slog.String("rpc", addrs.RPC), slog.String("gossip", addrs.Gossip))
@@ -297,12 +323,9 @@ func serveUntilDone(ctx context.Context, node *henge.Node, logger *slog.Logger) 
 	var err error
 	select {
 	case <-ctx.Done():
-		drainNode(context.WithoutCancel(ctx), node, logger)
+		err = drainNode(context.WithoutCancel(ctx), node, opts)
 	case <-node.Done():
-		err = exit.With(exit.Node, fmt.Errorf("the node had to stop: %w", node.Err()))
-		if errors.Is(err, henge.ErrExpelled) {
-			<-ctx.Done() // an expelled node stays up to tell clients why; exiting would cause a restart loop
-		}
+		err = waitIfRemoved(ctx, node, opts)
 	}
 
 	stop()
@@ -316,14 +339,47 @@ func serveUntilDone(ctx context.Context, node *henge.Node, logger *slog.Logger) 
 	return err
 }
 
-// drainNode waits for the requests in flight. A timeout is only logged, because no acknowledged write is at risk.
-func drainNode(ctx context.Context, node *henge.Node, logger *slog.Logger) {
+// reopenDelay is how long a removed node waits before it is reopened. It may have to try many times, because it cannot
+// start over until its data has been copied to the other members.
+const reopenDelay = 10 * time.Second
+
+var errReopen = errors.New("the node must be reopened")
+
+// waitIfRemoved returns the error for a node that has stopped. If the cluster has removed it, the node first stays up to
+// tell clients why, because exiting would cause a restart loop. If it can rejoin, the result is errReopen.
+func waitIfRemoved(ctx context.Context, node *henge.Node, opts *henge.Options) error {
+	stopErr := exit.With(exit.Node, fmt.Errorf("the node had to stop: %w", node.Err()))
+	if !errors.Is(stopErr, henge.ErrExpelled) && !errors.Is(stopErr, henge.ErrLeft) {
+		return stopErr
+	}
+
+	var reopen <-chan time.Time
+	if settings, err := node.Settings(); opts.AutoManage || err == nil && settings.AutoManage {
+		reopen = time.After(reopenDelay)
+	}
+	select {
+	case <-reopen:
+		return errReopen
+	case <-ctx.Done():
+		return stopErr
+	}
+}
+
+// drainNode waits for the requests in flight. A timeout is only logged, because no acknowledged write is at risk. A node
+// that leaves first gets as long as its supervisor allows, and fails if it could not hand over its data.
+func drainNode(ctx context.Context, node *henge.Node, opts *henge.Options) error {
+	logger := opts.Logger
 	logger.Info("draining requests")
+	if opts.LeaveOnShutdown {
+		return exit.With(exit.Node, node.Drain(ctx))
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	if err := node.Drain(ctx); err != nil {
 		logger.Warn("drain incomplete; closing with requests in flight", slog.String("error", err.Error()))
 	}
+	return nil
 }
 
 // allFlagSets returns the flag sets of cmd and all its descendants.

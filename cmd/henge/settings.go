@@ -72,8 +72,25 @@ func (a *app) settingsSet() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("settings: %w", err)
 		}
+		a.warnOfRiskyRemoval(effectiveSettings(s))
 		return a.printSettings(s)
 	})
+}
+
+// minSafeRemoveAfter is about the longest that a machine takes to reboot.
+const minSafeRemoveAfter = 10 * time.Minute
+
+// warnOfRiskyRemoval warns of settings under which auto_manage would expel members needlessly, or lose writes.
+func (a *app) warnOfRiskyRemoval(s client.Settings) {
+	if !s.AutoManage {
+		return
+	}
+	if s.RemoveAfterMillis < minSafeRemoveAfter.Milliseconds() {
+		a.warn("remove_after_ms is below 10 minutes, so a slow restart can get a member expelled and its data copied again")
+	}
+	if s.W == "1" {
+		a.warn("with w=1, the writes that only one member has are lost when auto_manage expels it")
+	}
 }
 
 // printSettings prints the effective settings under their JSON names. The text form marks those that are defaults.
@@ -113,6 +130,7 @@ func effectiveSettings(s client.Settings) client.Settings {
 	s.MaxValueBytes = cmp.Or(s.MaxValueBytes, request.MaxValue)
 	s.TransferMiBps = cmp.Or(s.TransferMiBps, ring.DefaultTransferMiBps)
 	s.SilentMillis = cmp.Or(s.SilentMillis, ring.Settings{}.Silence().Milliseconds())
+	s.RemoveAfterMillis = cmp.Or(s.RemoveAfterMillis, ring.Settings{}.RemoveAfter().Milliseconds())
 	s.SkewMillis = cmp.Or(s.SkewMillis, replication.DefaultMaxSkew.Milliseconds())
 	s.GraceMillis = cmp.Or(s.GraceMillis, ring.Settings{}.Grace().Milliseconds())
 	s.FeedKeep = cmp.Or(s.FeedKeep, ring.Settings{}.FeedKeep().Milliseconds())
@@ -217,6 +235,8 @@ func settingDescriptions() []settingHelp {
 	return []settingHelp{
 		{"auto_buckets", "on", "create a bucket on its first put"},
 		{"auto_join", "off", "add joining nodes to the layout automatically"},
+		{"auto_manage", "off", "add joining nodes, expel a member that stays down, and take removed nodes back as new ones"},
+		{"remove_after_ms", "1800000", "how long a member must be down, while all others are healthy, before auto_manage expels it, in ms; at least 1000"},
 		{"r", "quorum", "read quorum: one, quorum, all or a number"},
 		{"w", "quorum", "write quorum: one, quorum, all or a number"},
 		{"strict", "off", "use strict quorums: count only primary replicas, not fallbacks"},

@@ -108,6 +108,9 @@ func formatStep(s request.LayoutStep) string {
 	if s.Expel {
 		words = append(words, "(expelled)")
 	}
+	if s.AllowFewerCopies {
+		words = append(words, "(fewer copies allowed)")
+	}
 	if s.With != "" {
 		words = append(words, "with", Key(s.With))
 	}

@@ -1,0 +1,79 @@
+package henge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/clock"
+)
+
+// LeaveOptions configure [Node.LeaveWith]. See [request.LeaveOptions] for its fields.
+type LeaveOptions = request.LeaveOptions
+
+// Leave decommissions this node: it hands its data to the other members, and returns once its directory is no longer
+// needed. Call it before [Node.Drain] when you scale down, but not for a restart. The node serves requests meanwhile.
+// If several nodes call Leave at once, they take turns.
+//
+// Leave requires a majority of the voters. It returns [ErrUnsafe] if fewer members than the replication factor or too
+// little disk space would remain, or if other steps are staged. If ctx ends first, a removal that has started continues,
+// and another call waits for it. With Options.AutoManage, a node that has left joins as a new node at its next start.
+// Otherwise it does not join again by itself, even with AutoJoin.
+func (n *Node) Leave(ctx context.Context) error { return n.LeaveWith(ctx, LeaveOptions{}) }
+
+// LeaveWith is [Node.Leave] with options, which can allow the cluster to shrink below its replication factor.
+func (n *Node) LeaveWith(ctx context.Context, o LeaveOptions) error {
+	if err := n.Err(); err != nil {
+		return err
+	}
+
+	// A node that has stopped receives no further cluster states, and would wait forever.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		select {
+		case <-n.done:
+			cancel(n.Err())
+		case <-ctx.Done():
+		}
+	}()
+
+	if err := n.coord.Operator.DecommissionWith(ctx, o); err != nil {
+		return fmt.Errorf("leave the cluster: %w", err)
+	}
+	n.member.MarkIfLeft() // the caller may close the node before the membership loop would do this
+	return nil
+}
+
+// A node that cannot leave at shutdown keeps trying for leaveRetryTimeout. An orchestrator that evicts a replica starts
+// its successor at the same time, and the cluster may be too small to spare a member until that one has joined.
+const (
+	leaveRetryTimeout  = 30 * time.Second
+	leaveRetryInterval = time.Second
+)
+
+// leaveOnShutdown leaves the cluster if Options.LeaveOnShutdown is set and the node is a member.
+func (n *Node) leaveOnShutdown(ctx context.Context) error {
+	if state := n.clusterState(); !n.opts.LeaveOnShutdown || state == nil || !state.IsMember(n.ID()) {
+		return nil
+	}
+	n.log.Info("leaving the cluster before shutdown")
+
+	for waited := time.Duration(0); ; waited += leaveRetryInterval {
+		err := n.Leave(ctx)
+		wasReverted := errors.Is(err, ErrNoChange)
+		if err == nil || wasReverted || n.Err() != nil || waited >= leaveRetryTimeout {
+			return err
+		}
+
+		if waited == 0 {
+			n.log.Warn("cannot leave the cluster yet; retrying", slog.Duration("for", leaveRetryTimeout), slog.String("error", err.Error()))
+		}
+		if clock.Sleep(ctx, n.opts.Seams.Clock, leaveRetryInterval) != nil {
+			return err
+		}
+	}
+}
