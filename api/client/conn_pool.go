@@ -254,6 +254,21 @@ func (p *connPool) discardLocked(fc *frameConn) bool {
 	return true
 }
 
+// discardIdle closes the connections to an endpoint that have no request in flight.
+func (p *connPool) discardIdle(ep endpoint) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	np := p.nodes[ep]
+	if np == nil {
+		return
+	}
+
+	np.idle = slices.DeleteFunc(np.idle, p.discardLocked)
+	if np.shared != nil && !np.shared.hasPending() {
+		p.discardLocked(np.shared)
+	}
+}
+
 // closeIdle closes connections that have been idle for idleTimeout, including those to nodes that have left.
 func (p *connPool) closeIdle() {
 	p.mu.Lock()

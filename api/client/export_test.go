@@ -22,3 +22,6 @@ func (c *Client) FrameConns() (n int) {
 	}
 	return n
 }
+
+// OwnHTTP makes the client treat a custom HTTP client like the one that it would have created.
+func (c *Client) OwnHTTP() { c.ownsHTTP = true }

@@ -339,6 +339,29 @@ func (cl *call) handleNoResponse(t *attemptState) {
 func (c *Client) markFailed(n *node, began time.Duration) {
 	c.sawFailure.Store(true)
 	n.recordFailure(began, c.now(), c.jitter)
+
+	// A node that has served other calls meanwhile is only busy, and one that stays down has no connections left.
+	if !n.hasServedSince(began) && n.mayHaveConns.Swap(false) {
+		c.discardIdleConns(n, began)
+	}
+}
+
+// discardIdleConns closes the idle connections that may have died together with one to the failed node, as all do when
+// the client's address changes. Otherwise each retry and hedge would take the next dead one.
+func (c *Client) discardIdleConns(failed *node, since time.Duration) {
+	if c.ownsHTTP {
+		c.http.CloseIdleConnections() // net/http cannot close only those of some hosts
+	}
+	if c.pool == nil {
+		return
+	}
+
+	c.pool.discardIdle(endpointOf(failed.base))
+	for _, n := range c.topo.Load().nodes {
+		if !n.hasServedSince(since) {
+			c.pool.discardIdle(endpointOf(n.base))
+		}
+	}
 }
 
 // updateHealth backs off from a node whose error shows that it cannot serve requests for now. Any other error response

@@ -228,6 +228,7 @@ type nodeHealth struct {
 	lastServed   [callClasses]atomic.Int64 // when the node last completed a call; 0 if never
 	lastCheck    atomic.Int64              // see call.checkNode
 	reachesPeers atomic.Bool               // the result of that check
+	mayHaveConns atomic.Bool               // it has responded since its failure last caused Client.discardIdleConns
 
 	// legacy is set if the node runs version 0.1, which rejects newer request headers (extendedHeaders). A failure
 	// clears it, because the node may have been restarted for an upgrade.
@@ -253,7 +254,20 @@ func (h *nodeHealth) allowRequest(now time.Duration) bool {
 	return until <= int64(now) && h.backoffUntil.CompareAndSwap(until, int64(now+probeTimeout))
 }
 
+// hasServedSince reports whether the node has completed a call of any class after the given time.
+func (h *nodeHealth) hasServedSince(since time.Duration) bool {
+	for class := range callClasses {
+		if time.Duration(h.lastServed[class].Load()) > since {
+			return true
+		}
+	}
+	return false
+}
+
 func (h *nodeHealth) recordSuccess() {
+	if !h.mayHaveConns.Load() {
+		h.mayHaveConns.Store(true)
+	}
 	if h.backoffUntil.Load() != 0 || h.failures.Load() != 0 {
 		h.failures.Store(0)
 		h.backoffUntil.Store(0)

@@ -1,7 +1,7 @@
 // Failover and retries, as specified in docs/http.md. Times are in milliseconds.
 
 import { HengeError } from './errors.js'
-import { Exchange, parseRecord } from './exchange.js'
+import { BLOCKED_LOOP, Exchange, parseRecord } from './exchange.js'
 import { WriteHistory } from './history.js'
 import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
 import { checkSignal, sleepUntil } from './signals.js'
@@ -267,7 +267,10 @@ export class Call {
     const until = this.#end - Math.min(this.#timeout / 2, MIN_ATTEMPT_TIME)
     this.#permit = await queue.acquire({ size, slots, kind, until, isPreferred }, this.#signals)
     this.#throwIfEnded('none')
-    if (!this.#permit || performance.now() >= this.#end) throw queueError(last)
+
+    // The wait ends well before the call's timeout, unless its timer could not run.
+    const isOverdue = performance.now() >= this.#end
+    if (!this.#permit || isOverdue) throw queueError(last, { isOverdue })
 
     this.#node = this.#permit.node
     this.#hasUsedBudget ||= kind === 'retry'
@@ -485,12 +488,13 @@ function attemptKind(last) {
 
 /**
  * Returns the error of an attempt that has not left the queue in time.
- * @param {HengeError} [last] The error of the attempt before it.
+ * @param {HengeError | undefined} last The error of the attempt before it.
+ * @param {{isOverdue: boolean}} call
  */
-function queueError(last) {
+function queueError(last, { isOverdue }) {
   if (last && last.code !== 'attempt_expired') {
     return new HengeError({ code: last.code, detail: `${last.message}; no retry could be sent in time`, retryable: true })
   }
   const detail = 'timed out in the client, behind calls that the nodes have not completed; send fewer, or raise the timeout'
-  return new HengeError({ code: 'overload', detail, retryable: true })
+  return new HengeError({ code: 'overload', detail: isOverdue ? BLOCKED_LOOP : detail, retryable: true })
 }

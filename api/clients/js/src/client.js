@@ -1,5 +1,6 @@
 // The nodes of a cluster, and what is known about each.
 
+import { Connections } from './connections.js'
 import { HengeError } from './errors.js'
 import { WriteHistories } from './history.js'
 import { SendQueue } from './send_queue.js'
@@ -22,12 +23,15 @@ const MIN_MEASURED_BYTES = 256 << 10
 const UPLOAD_MARGIN = 3
 // Beyond this number, idle queues are discarded with what they have learned.
 const MAX_QUEUES = 1000
+// The ping of an idle connection is answered without any work, so this allows only for the network.
+const PING_TIMEOUT = 1000
 
 /** The state of one URL. Times are in milliseconds, on the monotonic clock unless noted. */
 export class Node {
   avoidUntil = 0 // 0 unless the last attempt failed
   minLatency = Infinity
   uploadRate = MIN_UPLOAD_RATE
+  connections = new Connections()
   #clock = { clusterTime: 0, receivedAt: -Infinity, wallTime: 0 }
 
   /** @param {string} url */
@@ -145,6 +149,23 @@ export class Client {
     queue = new SendQueue(this, limits)
     this.#queues.set(name, queue)
     return queue
+  }
+
+  /**
+   * Takes the connections out of use that may have died together with that of a request.
+   * @param {number} sentAt
+   */
+  checkConnections(sentAt) {
+    for (const { url, connections } of this.nodes) {
+      connections.checkIdle(sentAt, async () => {
+        try {
+          const init = { headers: new Headers(), signal: AbortSignal.timeout(PING_TIMEOUT) }
+          await (await this.fetch(`${url}/livez`, { ...init, redirect: 'manual' })).arrayBuffer()
+        } catch {
+          // The failure has closed the connection, which is the purpose of the ping.
+        }
+      })
+    }
   }
 
   /** Returns the healthy nodes in round-robin order, or else all nodes in the order in which they failed. */

@@ -1,6 +1,7 @@
 // One HTTP request and its response. Times are in milliseconds.
 
 import { HengeError } from './errors.js'
+import { IS_BROWSER } from './send_queue.js'
 import { onAbort } from './signals.js'
 import { decodeText } from './wire.js'
 
@@ -14,6 +15,8 @@ const POLL_INTERVAL = 100
 // The codes of Node.js for failures that precede the request. Browsers do not reveal the cause of a failure.
 const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$/
 const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY/
+
+export const BLOCKED_LOOP = 'timed out while the event loop was blocked or the process was paused; move long computations to a worker'
 
 /**
  * Reports whether the cause of an error is that Node.js limits the header of a response, to 16 KiB by default.
@@ -44,6 +47,7 @@ export class Exchange {
   #node
   #signals
   #waitLimit
+  #wasBlocked = false // the event loop, just before the latest check
   #controller = new AbortController()
 
   /**
@@ -66,12 +70,17 @@ export class Exchange {
    */
   async send(path, request) {
     const sentAt = performance.now()
-    const response = await this.#receive(this.#client.fetch(this.#node.url + path, {
+    const pending = this.#client.fetch(this.#node.url + path, {
       ...request,
       headers: new Headers({ 'Accept-Encoding': 'identity', ...request.headers }),
       redirect: 'manual',
       signal: this.#controller.signal,
-    }))
+    })
+    const response = await this.#receive(this.#node.connections.track(pending)).catch(error => {
+      // A browser notices a change of network by itself.
+      if (this.hasTimedOut && !IS_BROWSER) this.#client.checkConnections(sentAt)
+      throw error
+    })
     this.headers = response.headers
     this.#node.recordResponse(sentAt, Number(response.headers.get('Henge-Time')))
 
@@ -127,7 +136,9 @@ export class Exchange {
     const check = () => {
       // While the event loop was blocked, we could not have noticed a response, so that time is no silence.
       const now = performance.now()
-      since += Math.max(now - checkedAt - POLL_INTERVAL, 0)
+      const blockedTime = Math.max(now - checkedAt - POLL_INTERVAL, 0)
+      since += blockedTime
+      this.#wasBlocked = blockedTime > POLL_INTERVAL
       checkedAt = now
 
       const timeLeft = this.#waitLimit(since) - now
@@ -150,7 +161,7 @@ export class Exchange {
 
   /** @param {{code: string, message: string}} cause */
   #translate(cause) {
-    if (this.hasTimedOut) return this.#node.error('timeout', 'no response in time')
+    if (this.hasTimedOut) return this.#node.error('timeout', this.#wasBlocked ? BLOCKED_LOOP : 'no response in time')
     if (BAD_CERTIFICATE.test(cause.code)) {
       const detail = `${cause.message}; check the host name, and that NODE_EXTRA_CA_CERTS has the output of "henge ca"`
       return this.#node.error('bad_certificate', detail, { outcome: 'none', cause })

@@ -289,7 +289,7 @@ class Call:
         return headers
 
     def _start_exchange(self) -> Exchange:
-        self._exchange = Exchange(self._client, self._node)
+        self._exchange = Exchange(self._client, self._node, self._closed)
         self._exchange.connect(min(self._response_timeout, MAX_CONNECT_TIMEOUT, self._end - monotonic()))
         return self._exchange
 

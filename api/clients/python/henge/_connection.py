@@ -1,6 +1,7 @@
 """HTTP connections whose waits can be interrupted or extended, which the fixed timeouts of urllib3 do not allow."""
 
 import io
+import math
 import socket
 import ssl
 import weakref
@@ -76,6 +77,7 @@ class Connection:
     def __init__(self, http: HTTPConnection, address: str) -> None:
         self.address = address
         self.may_have_sent = False  # the whole of the latest request
+        self.idle_since = math.inf  # when it last entered the pool
         self._http = http
         self._sock: socket.socket = http.sock
         self.close = weakref.finalize(self, self._sock.close)  # a Client need not be closed
@@ -96,6 +98,10 @@ class Connection:
             if self._http.sock:  # unless the node has announced that it closes the connection
                 self._http.sock = self._sock
 
+    @property
+    def is_reused(self) -> bool:
+        return self.idle_since < math.inf
+
     def is_reusable(self) -> bool:
         return self._http.is_connected
 
@@ -108,11 +114,12 @@ class ConnectionPool:
         self._tls = tls
         self._idle: deque[Connection] = deque(maxlen=MAX_IDLE_CONNECTIONS)
         self._failed_at: dict[str, float] = {}  # by IP address
+        self._stale_before = -math.inf
 
     def get(self, timeout: float) -> Connection:
         """Return an idle connection, or else a new one."""
         with suppress(IndexError):
-            while not (connection := self._idle.pop()).is_reusable():
+            while (connection := self._idle.pop()).idle_since <= self._stale_before or not connection.is_reusable():
                 connection.close()
             return connection
 
@@ -127,7 +134,12 @@ class ConnectionPool:
         return self._connect(host, last, timeout)
 
     def put(self, connection: Connection) -> None:
+        connection.idle_since = monotonic()
         self._idle.append(connection)
+
+    def discard_idle(self, since: float) -> None:
+        """Stop using the connections that have been idle since the given time."""
+        self._stale_before = max(self._stale_before, since)
 
     def avoid(self, address: str) -> None:
         """Prefer the host's other addresses, if it has any."""

@@ -2,6 +2,7 @@
 
 import json
 import ssl
+import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from http.client import HTTPException
@@ -10,7 +11,7 @@ from time import monotonic
 from urllib3 import BaseHTTPResponse, exceptions
 
 from ._client import Client, Node
-from ._connection import POLL_INTERVAL
+from ._connection import POLL_INTERVAL, Connection
 from ._errors import HengeError
 from ._wire import Record
 
@@ -56,12 +57,12 @@ def check_size(node: Node, data: bytearray) -> None:
 class Exchange:
     """A request to one node. All its failures are HengeErrors."""
 
-    def __init__(self, client: Client, node: Node) -> None:
+    def __init__(self, client: Client, node: Node, closed: threading.Event) -> None:
         self.headers: Mapping[str, str] = {}  # those of the response, once they have arrived
         self.has_timed_out = False
         self._client = client
         self._node = node
-        self._closed = client._closed
+        self._closed = closed
 
     def connect(self, timeout: float) -> None:
         """Obtain the connection for `send`. This is a separate step, so that a deadline need not cover handshakes."""
@@ -90,7 +91,8 @@ class Exchange:
             raise
         except NETWORK_ERRORS as error:
             response = None
-            pool.avoid(connection.address)
+            if not self._closed.is_set():
+                self._record_broken(connection, sent_at)
 
             # A node does not apply a request whose last byte is missing.
             raise self._translate(error, "unknown" if connection.may_have_sent else "none") from error
@@ -100,6 +102,16 @@ class Exchange:
                 pool.put(connection)
             else:
                 connection.close()
+
+    def _record_broken(self, connection: Connection, sent_at: float) -> None:
+        self._node.pool.avoid(connection.address)
+        if not connection.is_reused:
+            return
+
+        # When the client's address changes, all its connections die, and each retry would take the next of them.
+        self._node.pool.clear()
+        for node in self._client._nodes:
+            node.pool.discard_idle(sent_at)
 
     def _record_response(self, response: BaseHTTPResponse, sent_at: float) -> None:
         self.headers = response.headers

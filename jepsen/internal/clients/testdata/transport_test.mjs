@@ -107,6 +107,15 @@ test('calls that time out while the event loop is blocked are not sent', async t
   assert.ok(unknown <= INITIAL_WINDOW, `${unknown} calls were sent`)
 })
 
+test('a timeout names a blocked event loop', async () => {
+  for (const isSent of [false, true]) {
+    const put = new Bucket(url, 'carts', { fetch: neverRespond, timeout: 500 }).put('key', 1)
+    if (isSent) await setImmediate()
+    blockEventLoop(600)
+    await assert.rejects(put, { message: /event loop was blocked/, outcome: isSent ? 'unknown' : 'none' })
+  }
+})
+
 test('a rebuilt cluster', async () => {
   const client = new Client(url, { token, timeout: 2000 })
   client.clusterID = '0123456789abcdef'

@@ -1,0 +1,51 @@
+// Discards the idle connections of fetch, which has no API for that. Times are in milliseconds.
+
+// Node.js closes a connection after four idle seconds, unless a proxy asks for more.
+const MAX_IDLE_TIME = 10_000
+
+/**
+ * Estimates the connections to one URL. After a change of network they are all dead, and fetch would give the next of
+ * them to each retry.
+ */
+export class Connections {
+  #open = 0
+  #busy = 0
+  #allBusyAt = -Infinity
+  #respondedAt = -Infinity
+
+  /**
+   * Counts a request until the header of its response arrives.
+   * @param {Promise<Response>} request
+   */
+  async track(request) {
+    // The connections of an earlier burst have expired, unless another burst has needed them since.
+    this.#busy++
+    if (this.#busy >= this.#open || performance.now() - this.#allBusyAt > MAX_IDLE_TIME) {
+      this.#open = this.#busy
+      this.#allBusyAt = performance.now()
+    }
+
+    try {
+      const response = await request
+      this.#respondedAt = performance.now()
+      return response
+    } catch (error) {
+      this.#open--
+      throw error
+    } finally {
+      this.#busy--
+    }
+  }
+
+  /**
+   * Occupies each idle connection with a ping, unless the node has responded since the given time. Other requests then
+   * open new connections, and the timeout of a ping closes its connection. Every ping stands for an earlier request, so
+   * a node that stays silent receives no more of them.
+   * @param {number} since
+   * @param {() => void} ping
+   */
+  checkIdle(since, ping) {
+    if (this.#respondedAt >= since || since - this.#respondedAt > MAX_IDLE_TIME) return
+    for (; this.#open > this.#busy; this.#open--) ping()
+  }
+}
