@@ -20,6 +20,8 @@ import * as wire from './wire.js'
 
 // This ends an update whose function always overwrites the key. Waiting for other updates takes no attempts.
 const MAX_UPDATE_ATTEMPTS = 1000
+// The backoff of an update grows by the duration of an attempt, but by at most this many milliseconds per conflict.
+const MAX_BACKOFF_STEP = 1000
 const READ_OPTIONS = ['signal', 'r', 'strict']
 const BATCH_OPTIONS = [...READ_OPTIONS, 'w']
 const UPDATE_OPTIONS = [...BATCH_OPTIONS, 'ttl', 'expiresAt', 'contentType', 'meta']
@@ -186,8 +188,10 @@ export class Bucket {
         }
 
         // Slow functions run concurrently, and two that update each other's keys would conflict forever.
-        const now = performance.now()
-        if (place.hasLeft) await sleepUntil(now + Math.random() * conflicts * (now - attemptBegan), signals)
+        if (place.hasLeft && conflicts > 1) {
+          const step = Math.min(performance.now() - attemptBegan, MAX_BACKOFF_STEP)
+          await sleepUntil(performance.now() + Math.random() * conflicts * step, signals)
+        }
       }
     } finally {
       place.leave()

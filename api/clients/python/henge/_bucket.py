@@ -39,6 +39,8 @@ from ._values import JSON_TYPE, encode_value, restore_numbers, warn
 
 # This ends an update whose function always overwrites the key. Waiting for other updates takes no attempts.
 MAX_UPDATE_ATTEMPTS = 1000
+# The backoff of an update grows by the duration of an attempt, but by at most this many seconds per conflict.
+MAX_BACKOFF_STEP = 1.0
 
 
 class Bucket:
@@ -166,8 +168,8 @@ class Bucket:
                         raise
 
                 # Slow functions run concurrently, and two that update each other's keys would conflict forever.
-                if place.has_left:
-                    closed.wait(random.uniform(0, conflicts * (monotonic() - attempt_began)))
+                if place.has_left and conflicts > 1:
+                    closed.wait(random.uniform(0, conflicts * min(monotonic() - attempt_began, MAX_BACKOFF_STEP)))
         raise HengeError({"code": "precondition_failed", "detail": f"update {key!r}: too many concurrent writes"})
 
     def lock(
