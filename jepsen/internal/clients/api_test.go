@@ -229,27 +229,25 @@ func TestSecurity_TLSAndTokens(t *testing.T) {
 // The packages' own tests cover what is specific to their language, and the examples in the docs run verbatim.
 func TestPackages(t *testing.T) {
 	t.Parallel()
-	for language, l := range scriptLanguages {
-		t.Run(language, func(t *testing.T) {
-			c := startEmptyCluster(t, cluster.Options{Nodes: 1})
-			url := c.Nodes()[0].URL
-			output(t, c.Command(t.Context(), "bucket", "create", "sessions", "--policy=lww", "--changes"))
-			output(t, c.Command(t.Context(), "bucket", "create", "documents", "--policy=merge"))
-			for _, name := range []string{"package_test", "values_test", "service_test", "feed_test"} {
-				output(t, scriptCommand(t, language, readFile(t, "testdata", name+l.extension), url))
-			}
+	forEachPackage(t, func(t *testing.T, language string) {
+		c := startEmptyCluster(t, cluster.Options{Nodes: 1})
+		url := c.Nodes()[0].URL
+		output(t, c.Command(t.Context(), "bucket", "create", "sessions", "--policy=lww", "--changes"))
+		output(t, c.Command(t.Context(), "bucket", "create", "documents", "--policy=merge"))
+		for _, name := range []string{"package_test", "values_test", "service_test", "feed_test"} {
+			output(t, scriptCommand(t, language, readFile(t, "testdata", name+scriptLanguages[language].extension), url))
+		}
 
-			// The example of concurrent writes must merge these siblings.
-			d := startDriver(t, "go", config{URLs: []string{url}})
-			absent := writeOptions{Context: d.get("carts", "carol").Context}
-			d.ok(t, newCommand("put", "carts", "carol", `["apple"]`).with(absent))
-			d.ok(t, newCommand("put", "carts", "carol", `["pear"]`).with(absent))
+		// The example of concurrent writes must merge these siblings.
+		d := startDriver(t, "go", config{URLs: []string{url}})
+		absent := writeOptions{Context: d.get("carts", "carol").Context}
+		d.ok(t, newCommand("put", "carts", "carol", `["apple"]`).with(absent))
+		d.ok(t, newCommand("put", "carts", "carol", `["pear"]`).with(absent))
 
-			for _, page := range []string{"README.md", "docs/concurrent-writes.md"} {
-				output(t, scriptCommand(t, language, examples(t, page, language, url)[0]))
-			}
-			merged := map[string]string{"python": `["apple", "milk", "pear"]`, "js": `["apple","bread","pear"]`}
-			d.get("carts", "carol").wantValues(t, merged[language])
-		})
-	}
+		for _, page := range []string{"README.md", "docs/concurrent-writes.md"} {
+			output(t, scriptCommand(t, language, examples(t, page, language, url)[0]))
+		}
+		merged := map[string]string{"python": `["apple", "milk", "pear"]`, "js": `["apple","bread","pear"]`}
+		d.get("carts", "carol").wantValues(t, merged[language])
+	})
 }

@@ -119,12 +119,9 @@ func writeAtOnce(d driver, op string, calls int, value string) map[string]int {
 // The send windows follow the same traces as that of the Go client.
 func TestCongestion_WindowTraces(t *testing.T) {
 	traces := filepath.Join(repositoryRoot, "api", "client", "testdata", "send_window.json")
-	for _, language := range packageLanguages {
-		t.Run(language, func(t *testing.T) {
-			must.SkipUnlessLong(t)
-			output(t, scriptCommand(t, language, readFile(t, "testdata", "window_test"+scriptLanguages[language].extension), traces))
-		})
-	}
+	forEachPackage(t, func(t *testing.T, language string) {
+		output(t, scriptCommand(t, language, readFile(t, "testdata", "window_test"+scriptLanguages[language].extension), traces))
+	})
 }
 
 // A node serves 200 requests per second, and either queues the rest or rejects it. A burst costs few extra attempts.

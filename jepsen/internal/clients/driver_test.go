@@ -23,6 +23,7 @@ type config struct {
 	Token         string   `json:"token"`
 	CAFile        string   `json:"ca"`
 	TimeoutMillis int      `json:"timeout_ms"`
+	Language      string   `json:"language"` // set by startDriver
 
 	isProxied         bool // the Go client must neither discover the nodes nor leave plain HTTP
 	isSeparateProcess bool // the Go client runs in its own process too, so that it can be paused
@@ -155,6 +156,7 @@ func startDriver(t testing.TB, language string, c config) driver {
 		return startGoDriver(t, c)
 	}
 
+	c.Language = language
 	code := readFile(t, "testdata", "driver"+scriptLanguages[language].extension)
 	cmd := scriptCommand(t, language, code, string(must.Get(json.Marshal(c))(t)))
 	cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS="+c.CAFile)

@@ -29,29 +29,32 @@ func TestMain(m *testing.M) {
 	os.Exit(cluster.Main(m))
 }
 
-// scriptLanguages describes the clients that run in another process, by their directory in api/clients.
-var scriptLanguages = map[string]struct {
+// scriptLanguage describes a client that runs in another process.
+type scriptLanguage struct {
+	directory              string // in api/clients
 	interpreter, extension string
 	requirements           string
 	probe                  []string // arguments with which the interpreter fails unless the requirements are met
 	source, installed      string   // the package, in the client's directory and relative to a script that imports it
-}{
-	"python": {
-		interpreter: "python3", extension: ".py", source: "henge", installed: "henge",
-		requirements: "Python 3.11 and urllib3 2.2",
-		probe:        []string{"-c", "import typing, urllib3; typing.Self, urllib3.HTTPResponse.read1"},
-	},
+}
+
+var python = scriptLanguage{
+	directory: "python", interpreter: "python3", extension: ".py", source: "henge", installed: "henge",
+	requirements: "Python 3.11 and urllib3 2.2",
+	probe:        []string{"-c", "import typing, urllib3; typing.Self, urllib3.HTTPResponse.read1"},
+}
+
+var scriptLanguages = map[string]scriptLanguage{
+	"python":  python,
+	"asyncio": python, // through henge.aio
 	"js": {
-		interpreter: "node", extension: ".mjs", source: ".", installed: "node_modules/henge-client",
+		directory: "js", interpreter: "node", extension: ".mjs", source: ".", installed: "node_modules/henge-client",
 		requirements: "Node.js 20",
 		probe:        []string{"-e", "[].toSorted()"},
 	},
 }
 
-// packageLanguages have a package in api/clients, with tests of its own.
-var packageLanguages = []string{"python", "js"}
-
-var allLanguages = []string{"go", "python", "js"}
+var allLanguages = []string{"go", "python", "asyncio", "js"}
 
 func forEachLanguage(t *testing.T, test func(t *testing.T, language string)) {
 	t.Helper()
@@ -60,11 +63,20 @@ func forEachLanguage(t *testing.T, test func(t *testing.T, language string)) {
 	}
 }
 
+// forEachPackage runs a test for each package in api/clients.
+func forEachPackage(t *testing.T, test func(t *testing.T, language string)) {
+	t.Helper()
+	must.SkipUnlessLong(t)
+	for _, language := range []string{"python", "js"} {
+		t.Run(language, func(t *testing.T) { test(t, language) })
+	}
+}
+
 // scriptCommand returns a command that runs code in a directory from which it can import the language's package.
 func scriptCommand(t testing.TB, language, code string, args ...string) *exec.Cmd {
 	t.Helper()
 	l := scriptLanguages[language]
-	target := filepath.Join(repositoryRoot, "api", "clients", language, l.source)
+	target := filepath.Join(repositoryRoot, "api", "clients", l.directory, l.source)
 	if installed := os.Getenv("HENGE_CLIENTS"); installed != "" {
 		target = filepath.Join(installed, l.installed)
 	} else if err := exec.Command(l.interpreter, l.probe...).Run(); err != nil {

@@ -111,9 +111,15 @@ func TestPackages_Transport(t *testing.T) {
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must.Do(t, os.WriteFile(ca, []byte(output(t, c.Command(t.Context(), "ca"))), 0o600))
 
-	forEachScript(t, func(t *testing.T, language string) {
+	forEachPackage(t, func(t *testing.T, language string) {
 		cmd := scriptCommand(t, language, readFile(t, "testdata", "transport_test"+scriptLanguages[language].extension))
 		cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS="+ca, "HENGE_CA="+ca, "HENGE_TOKEN="+token, "HENGE_URL="+c.Nodes()[0].URL)
 		output(t, cmd)
 	})
+}
+
+// The tests of henge.aio cover cancellation, and 200 coroutines that contend for one lock.
+func TestPackages_Asyncio(t *testing.T) {
+	url := startEmptyCluster(t, cluster.Options{Nodes: 1}).Nodes()[0].URL
+	output(t, scriptCommand(t, "asyncio", readFile(t, "testdata", "aio_test.py"), url))
 }

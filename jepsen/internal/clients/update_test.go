@@ -3,10 +3,12 @@
 package clients
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,12 +21,9 @@ import (
 // The packages' own tests cover 500 callers of one key, nested updates, and what ends the wait.
 func TestUpdates_OneClient(t *testing.T) {
 	url := startEmptyCluster(t, cluster.Options{Nodes: 1}).Nodes()[0].URL
-	for _, language := range packageLanguages {
-		t.Run(language, func(t *testing.T) {
-			code := readFile(t, "testdata", "update_test"+scriptLanguages[language].extension)
-			output(t, scriptCommand(t, language, code, url))
-		})
-	}
+	forEachPackage(t, func(t *testing.T, language string) {
+		output(t, scriptCommand(t, language, readFile(t, "testdata", "update_test"+scriptLanguages[language].extension), url))
+	})
 }
 
 // An update whose turn has not come on the node repeats its read, and states an age that includes the wait so far.
@@ -53,4 +52,47 @@ func TestUpdates_ContendedRead(t *testing.T) {
 		d.ok(t, newCommand("increment", model.CounterBucket, t.Name(), ""))
 		d.get(model.CounterBucket, t.Name()).wantCount(t, 1)
 	})
+}
+
+// BenchmarkUpdates compares the rate of 500 callers of one key with that of 16. Each iteration has a round of both, so
+// that they see the same machine. Run it with -benchtime=3x.
+func BenchmarkUpdates(b *testing.B) {
+	const updates = 500
+	c, _ := startCluster(b, cluster.Options{Nodes: 1})
+
+	for _, language := range allLanguages {
+		b.Run(language, func(b *testing.B) {
+			d := startDriver(b, language, config{URLs: []string{c.Nodes()[0].URL}})
+			increment := newCommand("increment", model.CounterBucket, b.Name(), "")
+			d.ok(b, increment)
+
+			elapsed := make(map[int]time.Duration)
+			for b.Loop() {
+				for _, callers := range []int{16, 500} {
+					began := time.Now()
+					runCalls(b, d, increment, callers, updates)
+					elapsed[callers] += time.Since(began)
+				}
+			}
+
+			for callers, total := range elapsed {
+				b.ReportMetric(float64(b.N*updates)/total.Seconds(), fmt.Sprintf("updates/s-%d-callers", callers))
+			}
+			b.ReportMetric(float64(elapsed[16])/float64(elapsed[500]), "ratio")
+		})
+	}
+}
+
+// runCalls divides a number of calls among concurrent callers.
+func runCalls(t testing.TB, d driver, c command, callers, calls int) {
+	var started atomic.Int64
+	var group sync.WaitGroup
+	for range callers {
+		group.Go(func() {
+			for started.Add(1) <= int64(calls) {
+				d(c).wantValues(t)
+			}
+		})
+	}
+	group.Wait()
 }
