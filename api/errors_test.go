@@ -234,7 +234,7 @@ func TestParams_PassedToCoordinator(t *testing.T) {
 		t.Errorf("put has options %+v", w)
 	}
 	doRequest(t, h, newRequest("GET", "/v1/buckets/b/keys?prefix=a%2F&cursor=YQ&limit=7&values=true&timeout=3s", ""))
-	want := request.ScanOptions{Prefix: "a/", Cursor: "YQ", Limit: 7, Values: true, Timeout: 3e9}
+	want := request.ScanOptions{Prefix: "a/", Cursor: "YQ", Limit: 7, Values: true, Timeout: 3e9, AnyOrder: true}
 	if keys.scan.Page = nil; keys.scan != want || keys.bucket != "b" {
 		t.Errorf("listing has options %+v on %q, want %+v", keys.scan, keys.bucket, want)
 	}
