@@ -116,6 +116,7 @@ func checkerDescriptions() map[string]string {
 		"scan order":      "A scan lists only keys in its range, each once and in order.",
 		"counters":        "No two INCRs return the same result, and a counter includes every acknowledged INCR and no rejected one.",
 		"documents":       "A document has every acknowledged increment and element, and no element that was removed.",
+		"sequential":      "A document with one client has the value and the expiry that it would have on a single server.",
 		"quotas":          "Expired values do not hold a quota.",
 		"feeds":           "The copy that a consumer builds from the change feed ends equal to the bucket.",
 		"backups":         "A backup of the final state succeeds, and restores that state.",

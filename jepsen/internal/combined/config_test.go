@@ -31,6 +31,7 @@ var traitChances = map[string]float64{
 	withBadMachine: 0.8, features.WithSweeps: 0.8, withLateChange: 0.35,
 	withIngestionCrashes: 0.2, features.WithFeedExpiry: 0.15, features.WithHTTP: 0.5, features.WithFieldTTLs: 0.6,
 	features.WithLinearizable: 0.35, features.WithProxy: 0.7, features.WithAutoBuckets: 0.7, features.WithDocumentScope: 0.5,
+	features.WithQuietPeriods: 0.4,
 }
 
 const (

@@ -37,6 +37,13 @@ func TestSimulation_Documents(t *testing.T) {
 	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, only("documents")) })
 }
 
+// Documents that have one client each behave as on a single server, also after quiet periods.
+func TestSimulation_SequentialDocuments(t *testing.T) {
+	forced := only(features.SequentialDocuments)
+	forced[features.WithQuietPeriods] = true
+	checkPreset(t, []string{"sequential: reads", wroteAfterQuiet}, func(seed uint64) config { return drawConfig(seed, forced) })
+}
+
 // Puts are sent just after network partitions that strike during layout changes, and must succeed on any side with
 // enough nodes. This preset also runs at the default level.
 func TestSimulation_Partitions(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/capture"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/features"
@@ -155,12 +156,26 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	}
 
 	s.convergedAt = s.Now()
+	s.countQuietPeriods()
 	s.workload.Finish()
 	if s.causal != nil {
 		s.readCausalKeysFinally()
 	}
 	return dumps, nil
 }
+
+// countQuietPeriods counts the writes that began after no write had been in progress for features.MinQuietPeriod.
+func (s *simulation) countQuietPeriods() {
+	var busyUntil time.Duration
+	for _, o := range s.Operations() {
+		if o.F != history.Get {
+			s.lab.Sometimes.SawIf(busyUntil > 0 && o.Began-busyUntil > features.MinQuietPeriod, wroteAfterQuiet)
+			busyUntil = max(busyUntil, o.Ended)
+		}
+	}
+}
+
+const wroteAfterQuiet = "a write followed a quiet period"
 
 func (s *simulation) setUp() error {
 	first := s.lab.Nodes()[0].Process()
@@ -346,7 +361,7 @@ func (s *simulation) awaitConvergence() (dumps []checker.Dump, err error) {
 	for began := time.Now(); time.Since(began) < features.RepairTimeout; time.Sleep(5 * time.Second) {
 		pending := s.lab.Drain(s.ctx)
 		dumps = nil
-		for _, bucket := range append(s.workload.CheckedBuckets(), model.LockBucket) {
+		for _, bucket := range append(s.workload.CheckedBuckets(), model.LockBucket, model.BasketBucket) {
 			dumps = append(dumps, s.lab.DumpKeys(s.ctx, bucket, s.UsedKeys(bucket))...)
 		}
 		if s.causal != nil {

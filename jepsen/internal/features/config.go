@@ -30,6 +30,7 @@ const (
 	WithDocumentScope   = "document TTL scope"
 	WithLinearizable    = "linearizable buckets"           // the lww bucket and the counters
 	WithAutoBuckets     = "auto buckets"                   // the default, unless a bucket is dropped
+	WithQuietPeriods    = "quiet periods"                  // see Config.drawQuietPeriods
 	WithFavorites       = "favorites"                      // see pickFavorite
 	WithMediumTTLs      = "medium TTLs"                    // only for presets: reclaimable values that expire within the error of a clock
 	WithContenderClocks = "contenders' clocks"             // only for presets: those who compete for a lock have wrong clocks
@@ -157,6 +158,11 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 			b.TTLScope = new(ring.TTLScopeDocument)
 		}
 		return b, c.Enabled["documents"]
+	case model.BasketBucket:
+		b.Policy = new(ring.PolicyMerge)
+		b.TTL = new(model.LongTTL.String())
+		b.TTLScope = new(ring.TTLScopeDocument)
+		return b, c.Enabled[SequentialDocuments]
 	case model.CounterBucket:
 		b.Policy = new(ring.PolicyLWW)
 		return b, c.Enabled["counters"]
@@ -186,7 +192,7 @@ func (c *Config) drawCoordinator(r *rand.Rand, bucket string) string {
 	if c.Zones > 0 {
 		choices = append(choices, "zone:z1")
 	}
-	if slices.Contains([]string{model.LWWBucket, model.DocumentBucket, model.CounterBucket}, bucket) && !c.isLinearizable(bucket) {
+	if slices.Contains([]string{model.LWWBucket, model.DocumentBucket, model.BasketBucket, model.CounterBucket}, bucket) && !c.isLinearizable(bucket) {
 		choices = append(choices, "nearest", "nearest")
 	}
 	return draw.Pick(r, choices...)

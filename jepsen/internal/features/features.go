@@ -39,6 +39,7 @@ func All() []Feature {
 		{Name: "hashes", Chance: 0.25, sweeps: 1, act: useHash},
 		{Name: "scripts", Chance: 0.3, sweeps: 1, act: runScript},
 		{Name: "documents", Chance: 0.3, sweeps: 1, act: useDocument},
+		{Name: SequentialDocuments, Chance: 0.4, sweeps: 1, act: editSequentially, finish: readBasketsFinally},
 		{Name: "locks", Chance: 0.4, act: holdLock, finish: acquireLocksFinally},
 		{Name: "quotas", Chance: 0.25, act: fillQuota, finish: probeQuota},
 		{Name: "near caches", Chance: 0.2, act: readNearCache, finish: readNearCachesFinally},

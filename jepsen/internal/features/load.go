@@ -15,7 +15,15 @@ import (
 func (w *Workload) generateLoad() {
 	r := draw.NewRand(w.Seed, "load")
 	maxInterval := time.Duration(float64(2*actionInterval) / cmp.Or(w.Speedup, 1))
-	for sleep(w.load, draw.Between(r, 0, maxInterval)) {
+
+	// The clients make up for the quiet periods, so that a run has the same number of actions.
+	active := w.Length
+	for _, period := range w.quietPeriods {
+		active -= period.length
+	}
+	maxInterval = time.Duration(float64(maxInterval) * active.Seconds() / w.Length.Seconds())
+
+	for w.think(draw.Between(r, 0, maxInterval)) {
 		bucket, key, clients := w.drawBucket(r), w.drawKey(r), 1
 		if r.IntN(4) == 0 {
 			clients = 2 + r.IntN(3)
@@ -24,6 +32,39 @@ func (w *Workload) generateLoad() {
 			w.startAction(r, w.drawFeature(r), w.DrawNode(r), bucket, key)
 		}
 	}
+}
+
+// quietPeriod is a part of the load in which clients start no actions, apart from the bursts before faults.
+type quietPeriod struct{ from, length time.Duration }
+
+// MinQuietPeriod exceeds the lead of a hybrid clock's persisted bound, so that the next writes find the clocks stopped.
+const MinQuietPeriod = 3 * time.Second
+
+// drawQuietPeriods returns one period in each half of the load, if the run has any. Each is longer than MinQuietPeriod,
+// because the actions that have started still send requests for a while.
+func (c *Config) drawQuietPeriods() (periods []quietPeriod) {
+	if !c.Enabled[WithQuietPeriods] {
+		return nil
+	}
+
+	r := draw.NewRand(c.Seed, WithQuietPeriods+" times")
+	half := c.Length / 2
+	for _, start := range []time.Duration{0, half} {
+		length := draw.Between(r, 2*MinQuietPeriod, 4*MinQuietPeriod)
+		periods = append(periods, quietPeriod{start + draw.Between(r, time.Second, half-length), length})
+	}
+	return periods
+}
+
+// think waits for the given time, and then until the end of any quiet period. It returns false if the load has ended.
+func (w *Workload) think(d time.Duration) bool {
+	resumeAt := w.Now() - w.startsAt + d
+	for _, period := range w.quietPeriods {
+		if period.from <= resumeAt && resumeAt < period.from+period.length {
+			d += period.length // so that the clients do not all resume at the same instant
+		}
+	}
+	return sleep(w.load, d)
 }
 
 // burstSize is the number of actions in a burst.

@@ -70,9 +70,10 @@ func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err err
 		mayHaveFailedOver := o.IsBlind && o.Bucket == model.SiblingsBucket && isSlow
 		isRetriedDelete := (mayBeStored || mayHaveFailedOver) && o.F == history.Delete
 
-		// Likewise, the read before a removal from a document may have given up on the primaries that then acknowledged it.
-		isSlowRemoval := o.Removes != "" && !o.HasContext && (mayBeStored || isSlow)
-		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need && !isRetriedDelete && !isSlowRemoval
+		// Likewise, the read before an edit of a document may have given up on the primaries that then acknowledged it.
+		dependsOnRead := o.Removes != "" && !o.HasContext || o.Edit != nil
+		isSlowEdit := dependsOnRead && (mayBeStored || isSlow)
+		o.UsedNoFallbacks = receipt.Need > 0 && receipt.Primary >= receipt.Need && !isRetriedDelete && !isSlowEdit
 	case (mayBeStored || o.IsReplayed) && !request.IsFinal(err): // only a final rejection speaks for all attempts
 		o.Outcome, o.Side = history.Info, 0
 	}

@@ -35,6 +35,14 @@ func (w *Workload) StartSequences(r *rand.Rand, node Node, within time.Duration,
 	for range burstSize {
 		w.startActionAfter(draw.Between(r, 0, within), r, f, draw.Pick(r, node, w.DrawNode(r)), w.drawBucket(r), "")
 	}
+
+	if w.Enabled[SequentialDocuments] {
+		f := Feature{Name: SequentialDocuments, act: func(c *session) {
+			c.prefersKey = isCoordinator
+			editSequentially(c)
+		}}
+		w.startActionAfter(draw.Between(r, 0, within), r, f, node, model.BasketBucket, "")
+	}
 }
 
 // newKey returns a key that has never been used, and is outside the ranges that other features scan and delete. Its name

@@ -37,11 +37,12 @@ type Workload struct {
 	cancel, markRecovered context.CancelFunc
 	isClosed              bool
 
-	features []Feature
-	startsAt time.Duration // of the load
-	lastID   atomic.Int64
-	actions  sync.WaitGroup // the clients' actions in flight
-	tasks    sync.WaitGroup // the long-running clients, and the requests that the proxy holds
+	features     []Feature
+	startsAt     time.Duration // of the load
+	quietPeriods []quietPeriod
+	lastID       atomic.Int64
+	actions      sync.WaitGroup // the clients' actions in flight
+	tasks        sync.WaitGroup // the long-running clients, and the requests that the proxy holds
 
 	// The state of single features.
 	consumers     []*consumer
@@ -61,6 +62,8 @@ const (
 	BurstLead = 6 * time.Millisecond
 	// RepairTimeout limits the time that the cluster may take to converge, or a client to finish, without faults.
 	RepairTimeout = 6 * time.Minute
+	// finalReadTimeout lets a read wait for all replicas.
+	finalReadTimeout = 10 * time.Second
 )
 
 // New returns a workload that records its operations in r.
@@ -72,6 +75,7 @@ func New(ctx context.Context, c Config, cluster Cluster, r *model.Recorder, log 
 
 	w.ctx, w.cancel = context.WithCancel(ctx)
 	w.recovered, w.markRecovered = context.WithCancel(w.ctx)
+	w.quietPeriods = c.drawQuietPeriods()
 	w.features = slices.DeleteFunc(All(), func(f Feature) bool { return !c.Enabled[f.Name] })
 	return w, nil
 }
@@ -83,7 +87,7 @@ func (w *Workload) CreateBuckets() error {
 	// A put would recreate a dropped bucket with another policy.
 	createsBuckets := w.Enabled[WithAutoBuckets] && !w.Enabled["bucket drops"]
 	err := first.ChangeSettings(w.ctx, wire.SettingsChange{AutoBuckets: &createsBuckets})
-	for _, name := range []string{model.SiblingsBucket, model.LWWBucket, model.DocumentBucket, model.CounterBucket, model.LockBucket, model.QuotaBucket} {
+	for _, name := range []string{model.SiblingsBucket, model.LWWBucket, model.DocumentBucket, model.BasketBucket, model.CounterBucket, model.LockBucket, model.QuotaBucket} {
 		if settings, isUsed := w.bucketSettings(name); isUsed && err == nil {
 			_, err = first.CreateBucket(w.ctx, name, settings)
 		}
@@ -176,7 +180,7 @@ func (w *Workload) readFinally(r *rand.Rand, source, original string, adjust fun
 	for _, key := range w.UsedKeys(original) {
 		c := w.newSession(r, model.FinalRead, w.DrawNode(r), source, key)
 		c.quorums = model.Quorums{R: henge.All, Strict: henge.On}
-		if _, err := c.Get(w.ctx, key, henge.ReadOptions{Timeout: 10 * time.Second}); err != nil && !errors.Is(err, henge.ErrNotFound) {
+		if _, err := c.Get(w.ctx, key, henge.ReadOptions{Timeout: finalReadTimeout}); err != nil && !errors.Is(err, henge.ErrNotFound) {
 			w.AddAnomaly("recovers", c.last, "the final read failed: %v", err)
 		}
 

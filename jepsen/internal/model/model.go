@@ -171,6 +171,7 @@ func (m *Model) runCheckers() checker.Report {
 	m.checkCounters(resultOf("counters"))
 	m.checkHashes(resultOf("hashes"))
 	m.checkDocuments(resultOf("documents"))
+	m.checkSequentialDocuments(resultOf("sequential"))
 	m.checkLocks(resultOf("locks"))
 	m.checkQuota(resultOf("quotas"))
 	m.checkFeeds(resultOf("feeds"))

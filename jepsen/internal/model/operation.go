@@ -69,6 +69,7 @@ type Operation struct {
 	Removes     string          // the element that an update removes from its document
 	RemovesMany bool            // an update that removes more entries than a document remembers
 	Fields      map[string]bool // the expiring fields of a document that a read returned
+	Edit        *DocumentEdit   // what a write does to a document in BasketBucket
 	HeldTo      time.Duration   // when the holder of a lock stopped relying on it
 
 	Quorums         Quorums // in effect, with the bucket's defaults applied

@@ -11,6 +11,7 @@ const (
 	SiblingsBucket = "orders"
 	LWWBucket      = "sessions"
 	DocumentBucket = "carts"
+	BasketBucket   = "baskets" // documents that have one client each, and the default TTL LongTTL
 	CounterBucket  = "counters"
 	LockBucket     = "locks"
 	QuotaBucket    = "cache"

@@ -127,7 +127,7 @@ func (m *Model) mayMissRetry(o *Operation, end time.Duration) bool {
 
 	mayBeCollected := m.Grace > 0 && end-o.Began > m.Grace
 	hasFallbacks := o.Quorums.Strict != henge.On && m.hasFallbacks()
-	failsWithoutRead := o.Bucket == LWWBucket || o.Bucket == RegisterBucket || o.IsBlind
+	failsWithoutRead := o.IsBlind || slices.Contains([]string{LWWBucket, RegisterBucket, DocumentBucket, BasketBucket}, o.Bucket)
 	readsPrimaries := failsWithoutRead && !hasFallbacks && !m.isDisturbed(o.Began, end, isKind("restore"))
 	mayBeUnreachable := o.Quorums.W == 1 || !readsPrimaries && !m.isStable(o.Began, end)
 	return mayBeCollected || mayBeUnreachable || m.isDroppedBefore(o, end)

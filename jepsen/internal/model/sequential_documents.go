@@ -1,0 +1,97 @@
+package model
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// DocumentEdit is the effect of a write on a single server. It describes a document by its leaves: the path and value of
+// each number, and of each element of a set, whose value is 1. A document that is absent has none.
+type DocumentEdit struct {
+	Drops            []string // the prefixes of the paths to remove first
+	Sets, Increments map[string]int64
+}
+
+func (e *DocumentEdit) applyTo(leaves map[string]int64) {
+	for _, prefix := range e.Drops {
+		maps.DeleteFunc(leaves, func(path string, _ int64) bool { return strings.HasPrefix(path, prefix) })
+	}
+	maps.Copy(leaves, e.Sets)
+	for path, delta := range e.Increments {
+		leaves[path] += delta
+	}
+}
+
+// LeafVersions returns the Operation.Shown of a read that has returned a document with the given leaves and expiry.
+func LeafVersions(leaves map[string]int64, expires time.Duration) []Version {
+	var shown []Version
+	for _, path := range slices.Sorted(maps.Keys(leaves)) {
+		shown = append(shown, Version{ID: fmt.Sprint(path, "=", leaves[path]), Expires: expires})
+	}
+	return shown
+}
+
+// checkSequentialDocuments checks that a document with one client behaves as on a single server, for as long as the
+// quorums of its writes intersect, and that each write renews it.
+func (m *Model) checkSequentialDocuments(result *checker.Result) {
+	for _, k := range m.keysOf(BasketBucket) {
+		m.checkSequentialDocument(k, result)
+	}
+}
+
+func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
+	leaves := make(map[string]int64)
+	var writes []*Operation
+	for i, o := range k.all {
+		switch {
+		case o.F == history.Get && o.IsOK() && (o.isStrong || o.IsFinal):
+			result.Stats["reads"]++
+			if !m.checkSequentialRead(result, o, writes, leaves) {
+				return // later reads would only repeat the anomaly
+			}
+		case o.F == history.Get, !o.MayHaveEffect():
+		case !isSequential(o), o.HasContext && !k.all[i-1].isStrong: // a context comes from the read just before
+			result.Stats["sequences cut short"]++
+			return
+		default:
+			result.Stats["writes"]++
+			o.Edit.applyTo(leaves)
+			writes = append(writes, o)
+		}
+	}
+}
+
+// isSequential reports whether a write has seen all earlier strong ones, and precedes all later ones.
+func isSequential(write *Operation) bool {
+	return write.IsOK() && write.isStrong && write.latestEffect == write.Ended
+}
+
+// checkSequentialRead reports whether a read has returned the given leaves, which are the result of the writes.
+func (m *Model) checkSequentialRead(result *checker.Result, read *Operation, writes []*Operation, leaves map[string]int64) bool {
+	involved := append(slices.Clone(writes), read)
+	want := LeafVersions(leaves, 0)
+	if !slices.EqualFunc(read.Shown, want, func(a, b Version) bool { return a.ID == b.ID }) {
+		var edits []string
+		for _, o := range writes {
+			edits = append(edits, fmt.Sprintf("%s %+v", o.ID, *o.Edit))
+		}
+		report(result, fmt.Sprintf("%v returned %v, but a single server would have %v after %q", read, read.Shown, leaves, edits), involved...)
+		return false
+	}
+	if len(want) == 0 {
+		return true
+	}
+
+	last := writes[len(writes)-1]
+	if earliest := last.Began + LongTTL - m.clockError(last.Began, last.Ended); read.Shown[0].Expires < earliest {
+		report(result, fmt.Sprintf("%v returned the expiry %v, although %v had renewed the document until %v", read, read.Shown[0].Expires, last, earliest), involved...)
+		return false
+	}
+	return true
+}
