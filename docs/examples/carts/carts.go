@@ -7,6 +7,8 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"regexp"
+	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -23,8 +25,17 @@ func createCartBucket(ctx context.Context, node *henge.Node) error {
 	return err
 }
 
-// cartAPI serves carts. A cart is a set of items, so a client can repeat any request that has failed. A real shop would
-// also authenticate its users.
+// line is one addition to a cart. The quantity of an item is the sum of its lines.
+type line struct {
+	Item     string `json:"item"`
+	Quantity int    `json:"quantity"`
+}
+
+// validLineID excludes the characters that have a meaning in the path of a document's field.
+var validLineID = regexp.MustCompile(`^[\w-]{1,64}$`)
+
+// cartAPI serves carts. The client chooses the ID of each line, so it can repeat any request that has failed. A real
+// shop would also authenticate its users, and check carts out as "Keep a cart" in docs/go.md does.
 type cartAPI struct {
 	carts *henge.Bucket
 	log   *slog.Logger
@@ -34,8 +45,8 @@ func newCartMux(carts *henge.Bucket, log *slog.Logger) *http.ServeMux {
 	api := cartAPI{carts, log}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /carts/{user}", api.getCart)
-	mux.HandleFunc("PUT /carts/{user}/{item}", api.editCart(henge.Add))
-	mux.HandleFunc("DELETE /carts/{user}/{item}", api.editCart(henge.Remove))
+	mux.HandleFunc("PUT /carts/{user}/{line}", api.addLine)
+	mux.HandleFunc("DELETE /carts/{user}/{line}", api.removeLine)
 	return mux
 }
 
@@ -50,20 +61,32 @@ func (a cartAPI) getCart(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(cart.Latest()) // fails only if the client is gone
 }
 
-func (a cartAPI) editCart(edit func(path string, members ...any) henge.Edit) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		item := r.PathValue("item")
-		if !utf8.ValidString(item) { // JSON could not store it unchanged
-			a.writeError(w, henge.ErrBadUpdate)
-			return
-		}
-
-		if _, err := a.carts.Merge(r.Context(), r.PathValue("user"), edit("items", item)); err != nil {
-			a.writeError(w, err)
-			return
-		}
-		w.WriteHeader(http.StatusNoContent)
+func (a cartAPI) addLine(w http.ResponseWriter, r *http.Request) {
+	item := r.URL.Query().Get("item")
+	isValidItem := item != "" && utf8.ValidString(item) // JSON could not store other bytes unchanged
+	quantity, err := strconv.Atoi(r.URL.Query().Get("quantity"))
+	if !isValidItem || err != nil || quantity <= 0 {
+		a.writeError(w, henge.ErrBadUpdate)
+		return
 	}
+	a.editLine(w, r, henge.Set("lines/"+r.PathValue("line"), line{item, quantity}))
+}
+
+func (a cartAPI) removeLine(w http.ResponseWriter, r *http.Request) {
+	a.editLine(w, r, henge.Drop("lines/"+r.PathValue("line")))
+}
+
+func (a cartAPI) editLine(w http.ResponseWriter, r *http.Request, edit henge.Edit) {
+	if !validLineID.MatchString(r.PathValue("line")) {
+		a.writeError(w, henge.ErrBadUpdate)
+		return
+	}
+
+	if _, err := a.carts.Merge(r.Context(), r.PathValue("user"), edit); err != nil {
+		a.writeError(w, err)
+		return
+	}
+	w.WriteHeader(http.StatusNoContent)
 }
 
 func (a cartAPI) writeError(w http.ResponseWriter, err error) {
@@ -71,7 +94,7 @@ func (a cartAPI) writeError(w http.ResponseWriter, err error) {
 	case henge.IsAbsent(err):
 		http.Error(w, "no such cart", http.StatusNotFound)
 	case errors.Is(err, henge.ErrBadKey), errors.Is(err, henge.ErrBadUpdate), errors.Is(err, henge.ErrTooLarge):
-		http.Error(w, "invalid user or item", http.StatusBadRequest)
+		http.Error(w, "invalid user, line, item or quantity", http.StatusBadRequest)
 	case errors.Is(err, henge.ErrDocumentFull):
 		http.Error(w, "the cart is full", http.StatusConflict)
 	default:

@@ -28,20 +28,21 @@ func TestCarts_NetworkPartition(t *testing.T) {
 		if err := createCartBucket(t.Context(), l.Node("n1").Process()); err != nil {
 			t.Fatal(err)
 		}
-		send("n1", "PUT", "/carts/alice/milk")
-		send("n2", "DELETE", "/carts/alice/milk")
+		send("n1", "PUT", "/carts/alice/a?item=milk&quantity=1")
+		send("n2", "DELETE", "/carts/alice/a")
 
 		l.Net.Split([]string{"n1", "n2", "n3"}, []string{"n4", "n5"})
 		time.Sleep(30 * time.Second) // for the failure detector
 		if err := createCartBucket(t.Context(), l.Node("n5").Process()); err != nil {
 			t.Errorf("a copy on the minority side could not restart: %v", err)
 		}
-		send("n1", "PUT", "/carts/alice/bread")
-		send("n5", "PUT", "/carts/alice/honey")
+		send("n1", "PUT", "/carts/alice/b?item=bread&quantity=2")
+		send("n5", "PUT", "/carts/alice/c?item=honey&quantity=1")
 
 		l.Net.Heal()
 		time.Sleep(time.Minute) // for hinted handoff
-		if got, want := send("n3", "GET", "/carts/alice"), `{"items":["bread","honey"]}`; got != want {
+		const want = `{"lines":{"b":{"item":"bread","quantity":2},"c":{"item":"honey","quantity":1}}}`
+		if got := send("n3", "GET", "/carts/alice"); got != want {
 			t.Errorf("the cart is %s, want %s", got, want)
 		}
 	})

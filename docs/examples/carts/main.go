@@ -9,7 +9,7 @@
 //			-http 127.0.0.1:75${i}0 -rpc 127.0.0.1:75${i}1 -gossip 127.0.0.1:75${i}2 \
 //			-join 127.0.0.1:7512,127.0.0.1:7522,127.0.0.1:7532 &
 //	done
-//	curl -X PUT 127.0.0.1:8081/carts/alice/apple
+//	curl -X PUT '127.0.0.1:8081/carts/alice/line-1?item=apple&quantity=2'
 //	curl 127.0.0.1:8082/carts/alice
 //	henge status --url https://127.0.0.1:7510 --secret-file secret
 //

@@ -75,7 +75,7 @@ func eventually(t *testing.T, try func() error) {
 // Three copies form a cluster with a secret on real sockets. A fourth joins and takes a backup, and the first leaves.
 func TestService_GrowAndShrink(t *testing.T) {
 	must.SkipUnlessLong(t)
-	const anyPort, cart = "127.0.0.1:0", `{"items":["apple"]}`
+	const anyPort, cart = "127.0.0.1:0", `{"lines":{"a":{"item":"apple","quantity":2}}}`
 	c := config{listen: anyPort, node: henge.Options{
 		HTTP: anyPort, RPC: anyPort, Gossip: anyPort, Init: true, Expect: 3, AutoJoin: true, Partitions: 32, LocalGossip: true,
 		Secret: []byte(secret.New()), Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
@@ -87,7 +87,7 @@ func TestService_GrowAndShrink(t *testing.T) {
 		s.send(t, "GET", "/readyz")
 	}
 
-	first.send(t, "PUT", "/carts/alice/apple")
+	first.send(t, "PUT", "/carts/alice/a?item=apple&quantity=2")
 	if metric := `henge_embedded_call_seconds_count{verb="merge"}`; !strings.Contains(first.send(t, "GET", "/metrics"), metric) {
 		t.Errorf("/metrics lacks %s", metric)
 	}
@@ -109,7 +109,7 @@ func TestService_GrowAndShrink(t *testing.T) {
 		t.Errorf("the cart is %s, want %s", got, cart)
 	}
 
-	fourth.send(t, "DELETE", "/carts/alice/apple")
+	fourth.send(t, "DELETE", "/carts/alice/a")
 	must.Do(t, backup.Restore(t.Context(), backup.Embedded(fourth.node), c.backupDir, backup.RestoreOptions{Buckets: []string{cartBucket}, Replace: true}))
 	if got := fourth.send(t, "GET", "/carts/alice"); got != cart {
 		t.Errorf("the restored cart is %s, want %s", got, cart)

@@ -244,6 +244,36 @@ func TestGoPage_LineIsSoldOnce(t *testing.T) {
 	})
 }
 
+// An addition between a checkout's read and its drop stays in the cart, and brings back nothing that was sold.
+func TestGoPage_AdditionDuringCheckout(t *testing.T) {
+	withShop(t, func(t *testing.T, node *henge.Node) {
+		ctx, carts := t.Context(), node.Bucket("carts")
+		must.Do(t, addToCart(ctx, carts, "alice", "a", Line{Item: "eggs", Quantity: 3}))
+
+		// Keep the sales in a cluster that has no majority, so that the checkout must wait after its read.
+		memory := henge.NewMemory(2)
+		salesNode := must.Get(memory.Open(ctx, "a", henge.Options{Partitions: 16}))(t)
+		defer func() { must.Do(t, salesNode.Close()) }()
+		peer := must.Get(memory.Open(ctx, "b", henge.Options{Partitions: 16}))(t)
+		must.Do(t, salesNode.Ready(ctx))
+		must.Do(t, createBuckets(ctx, salesNode))
+		must.Do(t, peer.Close())
+
+		result := make(chan error, 1)
+		go func() { result <- checkOut(ctx, carts, salesNode.Bucket("sales"), "alice", "first") }()
+		time.Sleep(100 * time.Millisecond)
+		added := Line{Item: "eggs", Quantity: 1}
+		must.Do(t, addToCart(ctx, carts, "alice", "b", added))
+
+		peer = must.Get(memory.Open(ctx, "b", henge.Options{Partitions: 16}))(t)
+		defer func() { must.Do(t, peer.Close()) }()
+		must.Do(t, <-result)
+		if got, want := cartLines(t, carts, "alice"), map[string]Line{"b": added}; !maps.Equal(got, want) {
+			t.Errorf("the cart is %v, want %v", got, want)
+		}
+	})
+}
+
 // A session outlives its first TTL only if it was extended.
 func TestGoPage_SessionExpires(t *testing.T) {
 	withShop(t, func(t *testing.T, node *henge.Node) {
