@@ -2,6 +2,7 @@ package henge_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log"
@@ -33,9 +34,11 @@ func openShop(ctx context.Context, node *henge.Node) (*shop, error) {
 	return &shop{node.Bucket("carts"), kv.JSON[int]{Bucket: node.Bucket("stock")}, node.Bucket("locks")}, nil
 }
 
-func (s *shop) addToCart(ctx context.Context, user, item string) error {
+// addToCart gives each addition a line of its own, so that a checkout can drop exactly the lines that it has read.
+func (s *shop) addToCart(ctx context.Context, user, item string, quantity int) error {
+	line := henge.Set("lines/"+rand.Text(), map[string]any{"item": item, "quantity": quantity})
 	_, err := kv.Retry(ctx, henge.WriteOptions{}, func(o henge.WriteOptions) (henge.Receipt, error) {
-		return s.carts.MergeWith(ctx, user, o, henge.Add("items", item))
+		return s.carts.MergeWith(ctx, user, o, line)
 	})
 	return err
 }
@@ -86,7 +89,7 @@ func Example_shop() {
 
 	_, err = s.stock.Create(ctx, "tea", 1)
 	check(err)
-	check(s.addToCart(ctx, "alice", "tea"))
+	check(s.addToCart(ctx, "alice", "tea", 1))
 	check(s.sell(ctx, "tea"))
 	fmt.Println("sold out:", errors.Is(s.sell(ctx, "tea"), errSoldOut))
 	check(s.report(ctx))

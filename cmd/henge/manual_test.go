@@ -4,7 +4,6 @@ package main
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -142,7 +141,7 @@ func lineWaiter(t *testing.T, out io.Reader) func(text string) (line string) {
 }
 
 // All commands of the tutorial run in order: the shop keeps selling while a node is down, picks up a price change, and
-// its carts match the totals.
+// its sales match the totals.
 func TestManual_ShopExample(t *testing.T) {
 	t.Parallel()
 	executable := hengeBinary(t)
@@ -175,14 +174,11 @@ func TestManual_ShopExample(t *testing.T) {
 	must.Do(t, syscall.Kill(-shop.Process.Pid, syscall.SIGINT))
 	closed := waitForLine("closed")
 	_ = shop.Wait() // go run exits with an error when interrupted
-	for customer, text := range map[string]string{"alice": r.runScript(r.nextBlock()), "bob": r.runScript("henge get bob -b baskets")} {
-		var cart struct {
-			Cents int64
-			Items struct{ Apple, Pear int64 }
-		}
-		must.Do(t, json.NewDecoder(strings.NewReader(text)).Decode(&cart))
-		if !regexp.MustCompile(fmt.Sprintf(`\b%s:%d\b`, customer, cart.Cents)).MatchString(closed) || cart.Items.Apple == 0 || cart.Items.Apple != cart.Items.Pear {
-			t.Errorf("cart of %s is %s, but the shop reported %s", customer, text, closed)
+	sumSales := r.nextBlock()
+	for _, customer := range []string{"alice", "bob"} {
+		lines := strings.Fields(r.runScript(strings.ReplaceAll(sumSales, "alice", customer)))
+		if sum := lines[len(lines)-1]; !regexp.MustCompile(fmt.Sprintf(`\b%s:%s\b`, customer, sum)).MatchString(closed) {
+			t.Errorf("the sales of %s add up to %s, but the shop reported %s", customer, sum, closed)
 		}
 	}
 	if got := r.runScript(r.nextBlock()); !strings.HasSuffix(got, "\n2 pears\n1 pear\n") {
