@@ -14,6 +14,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 const (
@@ -158,6 +159,10 @@ func (r *backupRun) inspectCluster(ctx context.Context) (live, selected []wire.B
 	}
 	if cause := r.view.degradation(); cause != "" {
 		r.Notify("warning: " + cause + "; writes that fewer than a majority of their replicas acknowledged may be missing from this backup")
+	}
+	if level := r.view.status().Level; level > ring.Level {
+		r.Notify(fmt.Sprintf("warning: the cluster is at format level %d, but this program supports only level %d, so the backup omits newer settings; "+
+			"upgrade it, and take another backup", level, ring.Level))
 	}
 
 	r.clock = readClusterClock(ctx, r.cluster, r.view)

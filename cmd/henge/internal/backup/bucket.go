@@ -141,7 +141,8 @@ func (b *bucketBackup) newFile() File {
 	full := b.cursor == ""
 	return File{
 		Name: dataFileName(b.settings.Name, b.began, full), Full: full, Began: b.began,
-		Cluster: b.view.status().Cluster, Settings: b.settings, HasFieldExpiry: b.hasFieldExpiry(), WriterLevel: ring.Level,
+		Cluster: b.view.status().Cluster, Settings: b.settings, HasFieldExpiry: b.hasFieldExpiry(),
+		WriterLevel: ring.Level, ClusterLevel: b.view.status().Level,
 	}
 }
 
@@ -251,7 +252,8 @@ func (b *bucketBackup) isRedundant(file File) bool {
 	if last.Cluster != file.Cluster || last.Settings != file.Settings || last.HasFieldExpiry != file.HasFieldExpiry {
 		return false
 	}
-	if last.maybeLinearizable() { // the new file records that it is not
+	// A new file settles what an older program has left open, and ends the warnings of a restore.
+	if last.maybeLinearizable() || last.mayLackTTLScope() || last.mayLackSettings() && !file.mayLackSettings() {
 		return false
 	}
 	if !file.Full {

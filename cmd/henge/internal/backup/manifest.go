@@ -83,6 +83,8 @@ type File struct {
 	// WriterLevel is the highest format level of the program that wrote the file, which omitted the settings of later
 	// levels. Releases up to 0.5.0 leave it at 0.
 	WriterLevel int `json:"writer_level,omitempty"`
+	// ClusterLevel is the cluster's format level when the file was written. Releases up to 0.7.0 leave it at 0.
+	ClusterLevel int `json:"cluster_level,omitempty"`
 	// Dropped is the start time of the first later backup that found the bucket dropped, or zero.
 	Dropped time.Time `json:"dropped,omitzero"`
 }
@@ -111,6 +113,14 @@ func (f File) maybeLinearizable() bool {
 	hasImpliedSettings := s.Policy == ring.PolicyLWW && s.Strict && s.Sync
 	return hasImpliedSettings && !s.Linearizable && f.WriterLevel < formatlevel.Linearizable
 }
+
+// mayLackTTLScope reports whether f is of a merge bucket, and was written by a release that omits its TTL scope.
+func (f File) mayLackTTLScope() bool {
+	return f.Settings.Policy == ring.PolicyMerge && f.WriterLevel < formatlevel.DocumentExpiry
+}
+
+// mayLackSettings reports whether f is known to have been written by a program that was older than its cluster.
+func (f File) mayLackSettings() bool { return f.WriterLevel < f.ClusterLevel }
 
 // linearizability reports whether the bucket of file i was linearizable. The setting is immutable, so any file of the
 // same generation can tell.

@@ -255,12 +255,26 @@ func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestor
 	if h.Files[i].SettingsAssumed {
 		r.Notify(fmt.Sprintf("warning: release 0.3.0 did not record the settings of bucket %s at that time; using later ones", name))
 	}
+	r.warnOfOmittedSettings(p, h.Files[i])
 
 	p.settings.Linearizable, p.maybeLinearizable = h.linearizability(i)
 	r.lowerQuorums("bucket "+p.As, &p.settings.R, &p.settings.W)
 	r.raiseMinorityQuorums(p)
 	r.dropUnusableCoordinator(p)
 	return p, nil
+}
+
+// warnOfOmittedSettings warns if the program that wrote f may not have known all settings of the bucket.
+func (r *restoreRun) warnOfOmittedSettings(p *bucketRestore, f File) {
+	switch {
+	case r.isOriginal(p, p.target): // it still has them
+	case f.mayLackSettings():
+		r.Notify(fmt.Sprintf("warning: bucket %s was backed up from a cluster at format level %d by a program that supports only level %d, so newer settings are missing; check them with: %s",
+			p.Bucket, f.ClusterLevel, f.WriterLevel, humanize.ShellCommand("henge", "bucket", "show", p.As)+r.CommandFlags))
+	case f.mayLackTTLScope() && p.target.TTLScope != ring.TTLScopeDocument:
+		r.Notify(fmt.Sprintf("warning: bucket %s may have had the TTL scope %s, which backups by releases up to 0.6.0 do not record; if it had, set it before the bucket is used: %s",
+			p.Bucket, ring.TTLScopeDocument, humanize.ShellCommand("henge", "bucket", "set", p.As, "--ttl-scope", ring.TTLScopeDocument)+r.CommandFlags))
+	}
 }
 
 // restoreCommand returns the command that restores file i of a bucket.
