@@ -390,10 +390,10 @@ func (n *testNode) recreateRegisterBucket(t *testing.T) {
 func TestLinearizable_RetryAfterBucketDrop(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
 		created := must.Get(p[0].putRegister(t, "old", request.WriteOptions{}))(t)
-		began := time.Now()
 		options := request.WriteOptions{IfMatch: created.ETag, OpID: "op"}
 		must.Get(p[0].putRegister(t, "ours", options))(t)
 		p[0].recreateRegisterBucket(t)
+		recreated := time.Now()
 
 		// A prompt retry does not report its age.
 		if _, err := p[0].putRegister(t, "ours", options); !errors.Is(err, request.ErrPrecondition) || request.IsFinal(err) {
@@ -409,8 +409,9 @@ func TestLinearizable_RetryAfterBucketDrop(t *testing.T) {
 			return changed, nil
 		}))(t)
 
+		// The age of a retry can be understated, so that its first attempt seems to have followed the drop.
 		for _, n := range p {
-			options.RetryAge = time.Since(began)
+			options.RetryAge = time.Since(recreated)
 			if _, err := n.putRegister(t, "ours", options); !errors.Is(err, request.ErrPrecondition) || request.IsFinal(err) {
 				t.Errorf("retry at %s: %v, final=%t", n.host, err, request.IsFinal(err))
 			}

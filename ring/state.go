@@ -42,6 +42,9 @@ type State struct {
 	Buckets    []Bucket `json:"buckets"`    // sorted by name
 	Settings   Settings `json:"settings"`
 	Dropped    uint64   `json:"dropped,omitempty"` // last cluster state version that dropped a bucket, or 0
+	// RecentDrops has the times of the latest drops, oldest first, so that a retry from before one can be rejected. Do not
+	// modify it in place.
+	RecentDrops []BucketDrop `json:"recent_drops,omitempty"`
 	// Reaping is set once tombstone garbage collection has started in the cluster. From then on, a node with a new
 	// store must fetch each partition's GC epoch (its count of completed GC rounds) from another member.
 	Reaping  bool     `json:"reaping,omitempty"`

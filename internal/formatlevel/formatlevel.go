@@ -127,4 +127,6 @@ const (
 	FewerCopies = 7
 	// CurrentAddresses records a member's new addresses in the cluster state.
 	CurrentAddresses = 7
+	// DropTimes records in the cluster state when buckets were dropped.
+	DropTimes = 7
 )

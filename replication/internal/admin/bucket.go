@@ -112,7 +112,7 @@ func (op *Operator) DropBucket(ctx context.Context, name string, generation uint
 		case !exists:
 			return nil, fmt.Errorf("%w: %q", request.ErrNoBucket, name)
 		}
-		return state.WithoutBucket(name)
+		return state.WithoutBucketAt(name, op.opts.Skew.Now())
 	})
 	return err
 }

@@ -27,6 +27,23 @@ func (wp *Path) CheckArrival(attempt request.Attempt) error {
 	return nil
 }
 
+// checkBucketDrop rejects a retry whose first attempt preceded a drop of its bucket. That attempt may have been stored
+// and dropped with the bucket, so the retry would bring it back in a recreated one. A drop that is dated in the future
+// comes from wrong clocks, and is ignored, because it would reject every retry until then.
+func (wp *Path) checkBucketDrop(w *Operation) error {
+	o := &w.req.options
+	if o.RetryAge <= 0 {
+		return nil
+	}
+	droppedAt, wasDropped := w.Placement.State.DropTime(w.Key.Bucket)
+	sinceDrop := wp.ClusterTime.Now().Sub(droppedAt)
+	if wasDropped && -startMargin < sinceDrop && sinceDrop < o.RetryAge+o.Attempt.Delay {
+		return fmt.Errorf("%w: bucket %q was dropped after the first attempt of this write; to write to a new bucket of that name, use a new operation ID",
+			request.ErrWriteConflict, w.Key.Bucket)
+	}
+	return nil
+}
+
 // AttemptDeadline returns the time from which the client may have moved on to another attempt, if that matters to the
 // write's protocol, and otherwise the highest timestamp.
 func (w *Operation) AttemptDeadline() causal.Stamp {

@@ -33,11 +33,17 @@ func (wp *Path) Begin(ctx context.Context, slot *datapath.Slot, op string, key s
 	if err := wp.checkRequest(w); err != nil {
 		return nil, err
 	}
+	if err := wp.checkBucketDrop(w); err != nil {
+		return nil, err
+	}
 	if err := wp.setDeadline(ctx, w); err != nil {
 		return nil, err
 	}
 	if w.Bucket.Generation == 0 {
 		if err := wp.resolveUnknownBucket(ctx, w); err != nil {
+			return nil, err
+		}
+		if err := wp.checkBucketDrop(w); err != nil { // with the newer cluster state
 			return nil, err
 		}
 	}
