@@ -252,6 +252,7 @@ type feedEnv struct {
 	reads   *read.Path
 	scanner *scan.Scanner
 	gate    *Gate
+	get     func(ctx context.Context, bucket, key string, o request.ReadOptions) (request.Value, error)
 }
 
 var _ changefeed.Cluster = feedEnv{}
@@ -293,6 +294,11 @@ func (f feedEnv) Leaving() bool { return f.gate.Leaving() }
 // Read reads a key's object from R primaries, where R is the bucket's read quorum. Fallbacks do not count.
 func (f feedEnv) Read(ctx context.Context, k storage.Key, values bool) (*causal.Object, error) {
 	return f.readObject(ctx, k, request.ReadOptions{Strict: request.On, NoValue: !values})
+}
+
+// Get reads a key as a client would.
+func (f feedEnv) Get(ctx context.Context, k storage.Key, o request.ReadOptions) (request.Value, error) {
+	return f.get(ctx, k.Bucket, k.Key, o)
 }
 
 // ReadQuorum reads a key's object from a majority of its replicas.

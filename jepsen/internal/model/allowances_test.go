@@ -84,6 +84,9 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		return []Operation{rejected, {F: history.Get, IsScan: true, Began: seconds(at), Shown: []Version{{ID: "a"}}}}
 	}
 
+	backedUp := scannedAt(100)
+	backedUp[1].Feature = "backups"
+
 	// In these, a client reads one copy of a put and replaces it, and another copy outlives that and further writes.
 	sloppy := Quorums{Strict: henge.Off}
 	otherCopy := func(dot string, q Quorums, overwrites int) []Operation {
@@ -128,6 +131,7 @@ func TestAllowances_AreNarrow(t *testing.T) {
 		"arrives after the grace period": {DocumentBucket, addedAgain(301), nil, noDeadline},
 		"arrives in the grace period":    {DocumentBucket, addedAgain(299), nil, ""},
 		"scan of a proposal":             {RegisterBucket, scannedAt(100), []evidence.Fault{split}, lostProposal},
+		"backup of a proposal":           {RegisterBucket, backedUp, []evidence.Fault{split}, ""},
 		"scan after the rejection":       {RegisterBucket, scannedAt(101), []evidence.Fault{split}, ""},
 		"scan with one coordinator":      {RegisterBucket, scannedAt(100), nil, ""},
 		"scan of an ordinary rejection":  {LWWBucket, scannedAt(100), []evidence.Fault{split}, ""},

@@ -43,10 +43,12 @@ func (m *Model) markLinearizable(o *Operation) {
 }
 
 // mayShowProposal reports whether a read that is not linearizable may return a write in progress, which a second
-// coordinator then outranks. Once the write has been rejected, a majority has the higher ballot.
+// coordinator then outranks. Once the write has been rejected, a majority has the higher ballot. A backup confirms its
+// values, so it never has such a write.
 func (m *Model) mayShowProposal(read, write *Operation) bool {
 	isInProgress := !read.IsFinal && read.Began <= write.Ended && !m.isStable(write.Began, write.Ended)
-	return write.isLinearizable && !read.isLinearizable && isInProgress && m.allows(lostProposal)
+	isUnconfirmed := !read.isLinearizable && read.Feature != "backups"
+	return write.isLinearizable && isUnconfirmed && isInProgress && m.allows(lostProposal)
 }
 
 // checkLinearizable checks each key until a rolled-back disk voids the guarantee, or an attempt without a deadline that

@@ -429,8 +429,12 @@ func (c *Consumer) consumePage(ctx context.Context, id ring.NodeID, p eventPage)
 			return changes, err
 		}
 
+		// A proposal that a get has not returned may be chosen later, so its further records are no duplicates.
+		if !c.needsChosenValue(e) || isSameVersion(change.Value, e.value) {
+			c.delivered.add(e)
+		}
+
 		// The event's cursor resumes at the next record, not at the end of the page.
-		c.delivered.add(e)
 		c.positions[id] = p.to
 		c.mark = ""
 		if i+1 < len(p.times) {

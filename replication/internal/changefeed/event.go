@@ -305,6 +305,10 @@ func (c *Consumer) materializeEvent(ctx context.Context, e *event, size int) (re
 		}
 	}
 
+	if c.needsChosenValue(e) {
+		return c.readChosenValue(ctx, e)
+	}
+
 	needsMajority := c.opts.UntilNow || c.listing != nil
 	if e.largeBytes == 0 && (!e.isPartial || !needsMajority) {
 		c.noteDelivery(e)

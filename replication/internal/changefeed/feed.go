@@ -31,6 +31,8 @@ type Cluster interface {
 	Read(ctx context.Context, key storage.Key, values bool) (*causal.Object, error)
 	// ReadQuorum reads a key from a majority of its replicas, whatever the bucket's read quorum is.
 	ReadQuorum(ctx context.Context, key storage.Key, values bool) (*causal.Object, error)
+	// Get reads a key as a client would.
+	Get(ctx context.Context, key storage.Key, o request.ReadOptions) (request.Value, error)
 	// ReadAt reads one node's copy of a key.
 	ReadAt(ctx context.Context, at ring.NodeID, key storage.Key, values bool) (*causal.Object, error)
 	// Value converts an object to the form that clients see.

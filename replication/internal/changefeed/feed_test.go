@@ -78,6 +78,10 @@ func (a *singleNode) Value(_ storage.Key, o *causal.Object) (v request.Value) {
 	return v
 }
 
+func (a *singleNode) Get(context.Context, storage.Key, request.ReadOptions) (request.Value, error) {
+	return request.Value{}, errors.ErrUnsupported
+}
+
 func (a *singleNode) Scan(context.Context, string, request.ScanOptions) iter.Seq2[request.Entry, error] {
 	return func(func(request.Entry, error) bool) {}
 }

@@ -48,6 +48,7 @@ type ScanPage struct {
 type Row struct {
 	Pos    ScanPosition
 	Object *causal.Object
+	Voters []ring.NodeID // the responding nodes that have accepted Object, if it is a proposal; set by the coordinator
 }
 
 // Encode returns the wire form of p.

@@ -79,7 +79,21 @@ func (r *Replica) ScanLocal(ctx context.Context, query message.ScanRequest) (mes
 			break
 		}
 	}
+	if query.Values {
+		if err := r.awaitDurableVotes(ctx, page.Rows); err != nil {
+			return message.ScanPage{}, err
+		}
+	}
 	return page, checkIntact()
+}
+
+// awaitDurableVotes returns once a crash can no longer undo this node's votes in the rows, because a scan with values
+// counts them (protocol rule R2).
+func (r *Replica) awaitDurableVotes(ctx context.Context, rows []message.Row) error {
+	if len(rows) == 0 || rows[0].Object.Ballot() == 0 {
+		return nil
+	}
+	return r.opts.Store.Commits.Barrier(ctx)
 }
 
 // maxPageDuration ends a page of keys early, so that a slow disk yields a short page in time rather than a full one
@@ -133,6 +147,11 @@ func (r *Replica) ScanKeysLocal(ctx context.Context, query message.KeyScanReques
 	}
 	if err := l.fillPage(ctx); err != nil {
 		return page, err
+	}
+	if query.Values {
+		if err := r.awaitDurableVotes(ctx, l.rows); err != nil {
+			return page, err
+		}
 	}
 
 	page = message.KeyPage{End: l.end, Rows: l.rows, EpochMismatch: mismatched, Unreadable: quarantined(), Stale: r.stalePartitions(query.Partitions, stateVersion)}

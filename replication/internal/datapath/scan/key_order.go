@@ -197,6 +197,7 @@ func (k *keyOrder) mergePages() []message.Row {
 	// Use a node's row only if its response counts for the row's partition.
 	var rows []message.Row
 	for _, np := range k.pages {
+		recordVotes(np.page.Rows, np.node)
 		for _, row := range np.page.Rows {
 			if np.partitions.Has(row.Pos.Position.Partition(k.Placement.State.Partitions)) && (end == nil || k.compareKeys(row.Pos.Key, end) <= 0) {
 				rows = append(rows, row)

@@ -69,8 +69,10 @@ func (sc *Scanner) Scan(ctx context.Context, bucket string, o request.ScanOption
 				return
 			}
 			_, s.page.Unsorted = s.order.(*ringOrder)
-			if !s.yieldRows(ctx, page, yield) {
-				return
+			for rows := range slices.Chunk(page, maxParallelGets) {
+				if s.remaining != 0 && !s.yieldRows(ctx, rows, yield) {
+					return
+				}
 			}
 		}
 		s.page.More = s.remaining == 0
@@ -206,14 +208,16 @@ func (s *scanRequest) nextPage(ctx context.Context) ([]message.Row, error) {
 	return rows, s.explainQuorumError(err)
 }
 
-// yieldRows yields the rows that have a live value, and reports whether the scan should continue.
+// yieldRows yields those of up to maxParallelGets rows that have a live value, and reports whether the scan should
+// continue.
 func (s *scanRequest) yieldRows(ctx context.Context, rows []message.Row, yield func(request.Entry, error) bool) bool {
-	for _, row := range rows {
+	confirmed := s.getUnconfirmed(ctx, rows)
+	for i, row := range rows {
 		if s.remaining == 0 {
 			return true
 		}
 		key := storage.Key{Bucket: s.Bucket.Name, Key: string(row.Pos.Key)}
-		value, err := s.rowValue(ctx, key, row.Object)
+		value, err := s.rowValue(ctx, key, row.Object, confirmed[i])
 		if err != nil {
 			yield(request.Entry{}, err)
 			return false
@@ -249,18 +253,16 @@ func (s *scanRequest) skipRow(row message.Row) bool {
 	return false
 }
 
-// rowValue converts a scanned object to a Value. Siblings with identical values are returned as one, so if the page
-// omitted values that must be compared for that, rowValue reads the key again with a get.
-func (s *scanRequest) rowValue(ctx context.Context, key storage.Key, o *causal.Object) (request.Value, error) {
-	if !o.NeedsValues(s.scanner.ClusterTime.Time()) {
-		return s.scanner.reads.ToListedValue(s.Placement.State, s.Bucket, key, o)
+// rowValue converts a scanned object to a Value, unless a get has confirmed the key's value. Siblings with identical
+// values are returned as one, so if the page omitted values that must be compared for that, rowValue reads the key again.
+func (s *scanRequest) rowValue(ctx context.Context, key storage.Key, o *causal.Object, confirmed *rowResult) (request.Value, error) {
+	switch {
+	case confirmed != nil:
+		return confirmed.value, confirmed.err
+	case o.NeedsValues(s.scanner.ClusterTime.Time()):
+		return s.get(ctx, key.Key, request.ReadOptions{NoValue: true})
 	}
-	value, err := s.scanner.frontend.Get(ctx, key.Bucket, key.Key, request.ReadOptions{R: s.options.R, NoValue: true, Timeout: s.options.Timeout})
-	if errors.Is(err, request.ErrNotFound) { // deleted since the page was read
-		err = nil
-	}
-	value.Answers = request.Answers{} // scan entries do not report replica results
-	return value, err
+	return s.scanner.reads.ToListedValue(s.Placement.State, s.Bucket, key, o)
 }
 
 // ringOrder scans a bucket in hash order, one partition after another. The keys of all buckets are interleaved on the
@@ -332,13 +334,14 @@ type ringPageRound struct {
 func (pr *ringPageRound) EncodeRequest(*fanout.Call) []byte { return pr.encoded }
 
 // HandleResponse implements fanout.Handler.
-func (pr *ringPageRound) HandleResponse(_ *fanout.Call, body []byte) error {
+func (pr *ringPageRound) HandleResponse(call *fanout.Call, body []byte) error {
 	body, _, err := pr.Dispatcher.Peers.ReceiveEpochs(pr.Ctx, body)
 	if err != nil {
 		return err
 	}
 	page, err := message.DecodePage(body, pr.spec)
 	if err == nil {
+		recordVotes(page.Rows, call.Node)
 		pr.pages = append(pr.pages, page)
 	}
 	return err
@@ -374,6 +377,7 @@ func (s *ringOrder) fetchPages(ctx context.Context, spec message.ScanRequest) ([
 		local.State = quorum.Failed
 		if err == nil {
 			local.State = quorum.OK
+			recordVotes(page.Rows, s.scanner.Self)
 			pr.pages = append(pr.pages, page)
 		}
 	}
@@ -419,6 +423,7 @@ func joinRows(rows []message.Row, compare func(a, b message.ScanPosition) int) [
 	joined := rows[:0]
 	for _, row := range rows {
 		if n := len(joined); n > 0 && compare(joined[n-1].Pos, row.Pos) == 0 {
+			joined[n-1].Voters = joinVoters(joined[n-1], row)
 			joined[n-1].Object = causal.Join(joined[n-1].Object, row.Object)
 			continue
 		}
