@@ -99,6 +99,7 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 	n.warnIfIgnored(partitions, replicas)
 
 	n.tasks.Go(n.member.Follow)
+	n.tasks.Go(n.watchStore)
 	if o.Seams.Membership == nil {
 		n.tasks.Go(func() { n.watchAddress(isAddressMissing) })
 	}
@@ -346,7 +347,7 @@ func (n *Node) ID() ring.NodeID { return n.store.NodeID() }
 func (n *Node) Metrics() prometheus.Gatherer { return n.opts.Registry }
 
 // Done returns a channel that is closed when the node stops, because of either a fatal error or Close. [Node.Err]
-// returns the reason.
+// returns the reason, which is [ErrStoreFailed] after a disk failure.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
 // Err returns nil while the node is running, and afterwards the reason why it stopped: a fatal error or [ErrClosed].
@@ -373,6 +374,19 @@ func (n *Node) fail(err error) {
 			n.tasks.Go(n.stopServing)
 		}
 	})
+}
+
+// watchStore closes Done when the store fails. Unlike fail, it leaves the node connected, because a failed store rejects
+// all reads and writes anyway, and clients and peers learn the cause from those errors and from the node's status.
+func (n *Node) watchStore() {
+	select {
+	case <-n.store.Fault.Done():
+		n.doneOnce.Do(func() {
+			n.fatalErr = fmt.Errorf("%w: %w", ErrStoreFailed, n.store.Fault.Err())
+			close(n.done)
+		})
+	case <-n.done:
+	}
 }
 
 // stopServing drains client requests and then disconnects from all peers.

@@ -320,11 +320,16 @@ func serveUntilDone(ctx context.Context, node *henge.Node, opts *henge.Options) 
 	})
 	announced.Go(func() { notifySystemd(waiting, node, logger) })
 
-	var err error
 	select {
 	case <-ctx.Done():
-		err = drainNode(context.WithoutCancel(ctx), node, opts)
 	case <-node.Done():
+	}
+
+	var err error
+	if reason := node.Err(); reason == nil || errors.Is(reason, henge.ErrStoreFailed) {
+		<-ctx.Done() // a node with a failed disk stays up, so that its status and metrics report that
+		err = drainNode(context.WithoutCancel(ctx), node, opts)
+	} else {
 		err = waitIfRemoved(ctx, node, opts)
 	}
 

@@ -1,6 +1,7 @@
 package s3store
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -29,14 +30,17 @@ func (o Options) findCredentials() (*credentials.Credentials, error) {
 	}
 
 	keys := credentials.New(o.profile())
-	if _, err := keys.GetWithContext(nil); err != nil {
+	switch _, err := keys.GetWithContext(nil); {
+	case errors.Is(err, errProcess):
+		return nil, fmt.Errorf("no S3 credentials: %w", err)
+	case err != nil:
 		return nil, fmt.Errorf("no S3 credentials: %w; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE and AWS_PROFILE", err)
 	}
 	return keys, nil
 }
 
-// profile is a credentials.Provider that reads the files of the AWS CLI. Unless a credential_process reports an expiry,
-// it reads them for every request, so that a running backup uses renewed keys.
+// profile is a credentials.Provider that reads the files of the AWS CLI. Unless the keys come from a
+// credential_process, it reads them for every request, so that a running backup uses renewed keys.
 type profile struct {
 	credentials.Expiry
 	name                        string
@@ -99,7 +103,7 @@ func (p *profile) Retrieve() (credentials.Value, error) {
 		case command != "":
 			return p.runProcess(command)
 		case keys.AccessKeyID != "" && keys.SecretAccessKey != "":
-			return keys, nil
+			return keys, p.checkNoRole(settings)
 		case keys.AccessKeyID != "" || keys.SecretAccessKey != "":
 			return keys, fmt.Errorf("profile %q in %s needs both aws_access_key_id and aws_secret_access_key", p.name, path)
 		case cmp.Or(settings["role_arn"], settings["sso_session"], settings["sso_start_url"]) != "":
@@ -109,27 +113,88 @@ func (p *profile) Retrieve() (credentials.Value, error) {
 	return credentials.Value{}, fmt.Errorf("no valid profile %q in %s or %s", p.name, p.credentialsFile, p.configFile)
 }
 
+// checkNoRole rejects a profile whose keys are only the source of a role, because requests would otherwise run with
+// other permissions than those of the role.
+func (p *profile) checkNoRole(settings map[string]string) error {
+	config, _ := p.read(p.configFile) // optional, since the keys have been found
+	if cmp.Or(settings["role_arn"], config["role_arn"]) != "" {
+		return fmt.Errorf("profile %q uses role_arn, which needs a credential_process", p.name)
+	}
+	return nil
+}
+
+const (
+	// renewalMargin is how long before their expiry the keys of a process are renewed.
+	renewalMargin = time.Minute
+	// longTermKeyTTL is how long keys without an expiry are kept. The process may prompt its user or take seconds, so it
+	// must not run for every request, but a long backup should still pick up rotated keys.
+	longTermKeyTTL = 10 * time.Minute
+	// maxStderrBytes is how much of the end of a failed process's standard error is reported.
+	maxStderrBytes = 500
+)
+
+var errProcess = errors.New("credential_process failed")
+
 // commandWord matches one argument of a credential_process, which may be quoted.
 var commandWord = regexp.MustCompile(`"([^"]*)"|'([^']*)'|(\S+)`)
 
-func (p *profile) runProcess(command string) (credentials.Value, error) {
-	var args []string
+func splitCommand(command string) (args []string) {
+	// The INI parser removes the quotes around a whole value, such as a path with a space and no arguments.
+	if _, err := exec.LookPath(command); err == nil {
+		return []string{command}
+	}
 	for _, match := range commandWord.FindAllStringSubmatch(command, -1) {
 		args = append(args, cmp.Or(match[1:]...))
 	}
+	return args
+}
 
+func (p *profile) runProcess(command string) (credentials.Value, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
+	args := splitCommand(command)
 	out, err := exec.CommandContext(ctx, args[0], args[1:]...).Output()
-	if err != nil {
-		return credentials.Value{}, fmt.Errorf("run the credential_process of profile %q: %w", p.name, err)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && len(exit.Stderr) > 0 {
+		stderr := exit.Stderr[max(0, len(exit.Stderr)-maxStderrBytes):]
+		err = fmt.Errorf("%w: %q", err, bytes.TrimSpace(stderr))
 	}
 
-	// The fields of the output have the names of those of credentials.Value.
-	keys := credentials.Value{SignerType: credentials.SignatureV4}
-	if json.Unmarshal(out, &keys) != nil || keys.AccessKeyID == "" || keys.SecretAccessKey == "" {
-		return keys, fmt.Errorf("the credential_process of profile %q did not print JSON with AccessKeyId and SecretAccessKey", p.name)
+	var keys credentials.Value
+	if err == nil {
+		keys, err = parseProcessOutput(out)
 	}
-	p.SetExpiration(keys.Expiration, time.Minute)
+	if err != nil {
+		return keys, fmt.Errorf("%w for profile %q: %w", errProcess, p.name, err)
+	}
+
+	if keys.Expiration.IsZero() {
+		p.SetExpiration(time.Now().Add(longTermKeyTTL), 0)
+	} else {
+		p.SetExpiration(keys.Expiration, renewalMargin)
+	}
 	return keys, nil
+}
+
+// parseProcessOutput decodes what a credential_process has printed. Its errors do not quote that, because it has secrets.
+func parseProcessOutput(out []byte) (credentials.Value, error) {
+	var fields struct{ AccessKeyID, SecretAccessKey, SessionToken, Expiration string }
+	if json.Unmarshal(out, &fields) != nil || fields.AccessKeyID == "" || fields.SecretAccessKey == "" {
+		return credentials.Value{}, errors.New("it did not print JSON with AccessKeyId and SecretAccessKey")
+	}
+
+	keys := credentials.Value{
+		AccessKeyID: fields.AccessKeyID, SecretAccessKey: fields.SecretAccessKey, SessionToken: fields.SessionToken, SignerType: credentials.SignatureV4,
+	}
+	if fields.Expiration == "" {
+		return keys, nil
+	}
+
+	// ISO 8601 allows an offset with or without a colon.
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05Z0700"} {
+		if expiry, err := time.Parse(layout, fields.Expiration); err == nil {
+			keys.Expiration = expiry
+			return keys, nil
+		}
+	}
+	return credentials.Value{}, errors.New("its Expiration is not a time such as 2030-01-02T15:04:05Z")
 }
