@@ -40,7 +40,7 @@ func citations() map[allowance]string {
 		missedSibling:  "through such a node replaces that one, and the second remains as a sibling",
 		wrongClock:     "Wrong clocks shift expiry and reorder `lww` writes",
 		reservedTime:   "for a few seconds after a crash or a stalled fsync",
-		bucketDrop:     "A node serves a dropped bucket until it learns of the drop, and in a recreated bucket a late attempt is a new write",
+		bucketDrop:     "A node serves a dropped bucket until it learns of the drop, and a delayed attempt without a deadline is a new write in a recreated bucket",
 		rolledBackDisk: "Until it has been repaired, strict reads can be stale",
 		weakWrite:      "A crash can lose a write with `sync=false`, and a lost disk one with `w=1`",
 		sloppyQuorum:   "a sloppy read can be stale",
