@@ -120,6 +120,8 @@ const (
 	ExpiryEvents = 7
 	// PartitionKeys allows buckets whose keys are placed by their partition key, and grants for such buckets.
 	PartitionKeys = 7
+	// BackupRecords lets the cluster state record the last complete backup.
+	BackupRecords = 7
 	// AutoManage allows the settings auto_manage and remove_after_ms, and with them the handshake that makes an expelled
 	// node start over.
 	AutoManage = 7
