@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -30,6 +31,9 @@ type LockOptions struct {
 
 // TryLock acquires a lock, or fails with [ErrHeld]. The lease is renewed until [Lease.Unlock], even if ctx ends.
 // The lock is a key of b, which must have the policy "siblings"; that is checked if b has a method like [Handle.Policy].
+//
+// A call that returns no lease leaves the lock free, as long as it can reach a majority of the lock's replicas. For
+// that it may outlast ctx, usually by a few requests and at most by four seconds.
 func TryLock(ctx context.Context, b Bucket, name string, o LockOptions) (*Lease, error) {
 	return acquire(ctx, o.contender(b, name))
 }
@@ -47,10 +51,17 @@ func Lock(ctx context.Context, b Bucket, name string, o LockOptions) (*Lease, er
 		} else if last == nil || ctx.Err() == nil {
 			last = err
 		}
-		if clock.Sleep(ctx, clock.System{}, delay) != nil {
+		if clock.Sleep(ctx, clock.System{}, jitter(delay)) != nil {
 			return nil, fmt.Errorf("%w: %w", ctx.Err(), last)
 		}
 	}
+}
+
+// jitter returns a quarter to all of delay, so that waiters do not poll together. The time is its only source of
+// randomness, so that a simulation replays.
+func jitter(delay time.Duration) time.Duration {
+	random := mathrand.New(mathrand.NewPCG(uint64(time.Now().UnixNano()), 0))
+	return delay/4 + time.Duration(random.Int64N(int64(delay-delay/4)))
 }
 
 // IsLock reports whether v is the value of a lock's key. A program that loads old data must not overwrite such a key,
@@ -84,7 +95,8 @@ func acquire(ctx context.Context, l lock.Lock) (*Lease, error) {
 	lease := &Lease{lock: l, token: claim.Token, done: make(chan struct{})}
 	lease.ctx, lease.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	if lease.extend(started) <= 0 {
-		return nil, fmt.Errorf("%w: the lease expired before the grant arrived; use a TTL longer than %v", request.ErrTimeout, l.TTL)
+		err := fmt.Errorf("%w: the lease expired before the grant arrived; use a TTL longer than %v", request.ErrTimeout, l.TTL)
+		return nil, l.Withdraw(ctx, claim, time.Time{}, err)
 	}
 	go lease.keepAlive(started)
 	return lease, nil

@@ -20,6 +20,9 @@ import (
 // DefaultTTL outlasts a coordinator failover with several retries.
 const DefaultTTL = 15 * time.Second
 
+// gracePeriod is how long the put of a claim, and then its withdrawal, may each continue after the caller has given up.
+const gracePeriod = 2 * time.Second
+
 // Claim is the value of a lock's key, which has several siblings after a race.
 type Claim struct {
 	Token  int64     `json:"token"`
@@ -48,8 +51,9 @@ type Lock struct {
 	TTL    time.Duration
 }
 
-// Acquire takes the lock, or returns request.ErrLockHeld and the claim that blocks it, if any. A failed call may leave
-// a claim, which blocks other holders until it ends, but not a retry by the same holder.
+// Acquire takes the lock, or returns request.ErrLockHeld and the claim that blocks it, if any. A call that fails, also
+// because ctx has ended, withdraws its claim. If that fails too, the claim blocks other holders until it ends, but not
+// a retry by the same holder.
 func (l Lock) Acquire(ctx context.Context) (Claim, error) {
 	s, err := l.readIfFree(ctx)
 	if err != nil {
@@ -71,21 +75,89 @@ func (l Lock) Acquire(ctx context.Context) (Claim, error) {
 	if len(s.claims) == 0 {
 		o.IfNoneMatch = "*"
 	}
-	putErr := l.write(ctx, claim, s, o)
+
+	// A put that we abandoned could be stored after the withdrawal.
+	putCtx, cancel := withGracePeriod(ctx)
+	defer cancel()
+	putErr := l.write(putCtx, claim, s, o)
+
+	result, err := l.confirm(ctx, claim, putErr)
+	if err == nil || request.OutcomeOf(putErr) == request.None {
+		return result, err
+	}
+
+	// The holder may still rely on an earlier grant, which this claim has replaced.
+	var earlierEnd time.Time
+	if s.own.Token > s.released {
+		earlierEnd = s.own.Until
+	}
+	return result, l.Withdraw(ctx, claim, earlierEnd, err)
+}
+
+// confirm returns the result of Acquire, given that of the put of its claim.
+func (l Lock) confirm(ctx context.Context, claim Claim, putErr error) (Claim, error) {
 	if putErr != nil && !errors.Is(putErr, request.ErrPrecondition) && !errors.Is(putErr, request.ErrWriteConflict) {
 		return Claim{}, putErr
 	}
-	if err := l.waitUntilPast(ctx, token); err != nil {
+	if err := l.waitUntilPast(ctx, claim.Token); err != nil {
 		return Claim{}, err
 	}
 
 	// Of two concurrent contenders, at least one finds the other's claim here.
-	s, err = l.readIfFree(ctx)
-	isOnlyClaim := len(s.claims) == 1 && s.own.Token == token
+	s, err := l.readIfFree(ctx)
+	isOnlyClaim := len(s.claims) == 1 && s.own.Token == claim.Token
 	if err == nil && putErr == nil && isOnlyClaim {
-		return claim, nil
+		return claim, abandonmentError(ctx)
 	}
 	return s.rival, cmp.Or(err, fmt.Errorf("%w: a concurrent claim prevented the grant", request.ErrLockHeld))
+}
+
+// abandonmentError returns an error if the caller is no longer there to receive a grant.
+func abandonmentError(ctx context.Context) error {
+	if request.HungUp(ctx) {
+		return context.Canceled
+	}
+	return ctx.Err()
+}
+
+// withGracePeriod returns a context that ends gracePeriod later than ctx.
+func withGracePeriod(ctx context.Context) (_ context.Context, cancel func()) {
+	extended, cancelExtended := context.WithCancel(context.WithoutCancel(ctx))
+	cancelDeadline := func() {}
+	if deadline, ok := ctx.Deadline(); ok { // a deadline also extends the timeout of a request
+		extended, cancelDeadline = context.WithDeadline(extended, deadline.Add(gracePeriod))
+	}
+
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(gracePeriod, cancelExtended) })
+	return extended, func() {
+		stop()
+		cancelDeadline()
+		cancelExtended()
+	}
+}
+
+// Withdraw ends a claim whose grant the holder has not received, at the time until or, if that is zero, at once. It
+// runs even if ctx has ended. It returns cause, with a remark if the claim may remain.
+func (l Lock) Withdraw(ctx context.Context, claim Claim, until time.Time, cause error) error {
+	if request.HasConnection(ctx) { // a node rejects the writes of a client that has hung up
+		ctx = request.WithConnection(ctx, func() bool { return false })
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gracePeriod)
+	defer cancel()
+
+	// A later claim of this holder may have been granted. So may a rival's, which the put would replace.
+	s, err := l.readIfFree(ctx)
+	isLatest := s.own.Token == claim.Token && s.own.Until.Equal(claim.Until)
+	if err == nil && isLatest {
+		// A release would also end every claim with a lower token, such as that of a rival who has missed this one.
+		ended := Claim{s.highest, l.Holder, cmp.Or(until, time.Unix(0, 0).UTC())}
+		err = l.write(ctx, ended, s, request.WriteOptions{})
+	}
+
+	if err != nil && !errors.Is(err, request.ErrLockHeld) {
+		return fmt.Errorf("%w; cannot withdraw the claim, which may block the lock for %v (%s)", cause, l.TTL, err.Error())
+	}
+	return cause
 }
 
 // waitUntilPast waits for the end of the token's millisecond, which the put has usually outlasted. Without the wait, more
@@ -144,6 +216,11 @@ type snapshot struct {
 	highest, released int64 // the highest token of all claims, and of the released ones
 }
 
+// isLive reports whether one of the claims has not ended. A release also ends older claims that arrive after it.
+func (s snapshot) isLive(c Claim, now time.Time) bool {
+	return c.Token > s.released && c.Until.After(now)
+}
+
 // read is the first step of every operation, so it also validates l.
 func (l Lock) read(ctx context.Context) (s snapshot, err error) {
 	if l.Holder == "" || len(l.Holder) > 256 || !utf8.ValidString(l.Holder) {
@@ -170,11 +247,11 @@ func (l Lock) read(ctx context.Context) (s snapshot, err error) {
 	return s, nil
 }
 
-// readIfFree fails if another holder's claim has not ended. A release also ends older claims that arrive after it.
+// readIfFree fails if another holder's claim has not ended.
 func (l Lock) readIfFree(ctx context.Context) (snapshot, error) {
 	s, err := l.read(ctx)
 	for _, c := range s.claims {
-		if c.Holder != l.Holder && c.Token > s.released && c.Until.After(l.Now()) {
+		if c.Holder != l.Holder && s.isLive(c, l.Now()) {
 			s.rival = c
 			err = fmt.Errorf("%w by %q", request.ErrLockHeld, c.Holder)
 		}
