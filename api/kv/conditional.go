@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/hengedb/henge/replication/request"
 )
@@ -12,23 +13,32 @@ func Create(ctx context.Context, b Bucket, key string, value []byte) (request.Re
 	return CompareAndSwap(ctx, b, key, "", value)
 }
 
+// CreateWith is like [Create], but accepts the options of [CompareAndSwapWith], such as a TTL.
+func CreateWith(ctx context.Context, b Bucket, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
+	return CompareAndSwapWith(ctx, b, key, "", value, o)
+}
+
 // CompareAndSwap stores a value only if the key still has the ETag of an earlier read or write, and otherwise returns
 // [request.ErrPrecondition]. The ETag of an absent key is empty. Like any put, it replaces the metadata and the expiry.
 //
 // Of two calls with the same ETag at most one succeeds, under every conflict policy and during network partitions,
 // unless the bucket has turned sync off or has a w below a majority. Transient failures are retried as by [Retry].
 func CompareAndSwap(ctx context.Context, b Bucket, key, etag string, value []byte) (request.Receipt, error) {
-	return putWithRetry(ctx, b, key, value, ifETag(etag))
+	return CompareAndSwapWith(ctx, b, key, etag, value, request.WriteOptions{})
 }
 
-// ifETag sets no causal context, because that would let both sides of a network partition succeed.
-func ifETag(etag string) request.WriteOptions {
-	if etag == "" {
-		return request.WriteOptions{IfNoneMatch: "*"}
+// CompareAndSwapWith is like [CompareAndSwap], but accepts options such as a TTL. It rejects Context and Strict: Off,
+// with which both sides of a network partition could succeed, and IfMatch and IfNoneMatch, which it sets itself. A W
+// below a majority, or Unsynced, weakens the guarantee as the bucket's settings do.
+func CompareAndSwapWith(ctx context.Context, b Bucket, key, etag string, value []byte, o request.WriteOptions) (request.Receipt, error) {
+	hasCondition := o.IfMatch != "" || o.IfNoneMatch != ""
+	if hasCondition || o.Context != "" || o.Strict == request.Off {
+		return request.Receipt{}, fmt.Errorf("put %q: %w: a create or compare-and-swap accepts no IfMatch, IfNoneMatch, Context or Strict: Off", key, request.ErrBadParam)
 	}
-	return request.WriteOptions{IfMatch: etag}
-}
 
-func putWithRetry(ctx context.Context, b Bucket, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
-	return Retry(ctx, o, func(o request.WriteOptions) (request.Receipt, error) { return b.Put(ctx, key, value, o) })
+	o.IfMatch = etag
+	if etag == "" {
+		o.IfNoneMatch = "*"
+	}
+	return Put(ctx, b, key, value, o)
 }

@@ -6,8 +6,15 @@
 //	Handle ────────────────┘      │
 //	                              └─────▶ JSON[T]  typed values with a custom merge function
 //
-// [Create] and [CompareAndSwap] are writes that have one winner, [Retry] repeats any write safely, and [Lock] holds a
-// lease with a fencing token.
+// Each job has one call:
+//
+//   - Overwrite or delete, with safe retries: [Put], [Delete], [JSON.PutWith], [JSON.Delete]; for other writes, [Retry].
+//   - Write only if nobody else has: [Create], [CompareAndSwap] and the methods of [JSON] with those names. Each has a
+//     variant, such as [CreateWith], that accepts a TTL.
+//   - Read, modify and write: [JSON.Update], or [JSON.UpdateWith] to set a TTL or to detect an absent key.
+//   - Follow one key: [JSON.Watch].
+//   - List one level of a hierarchy: [List].
+//   - Hold a lease with a fencing token: [Lock] and [TryLock]. [Holder] reports who has it.
 //
 // Options and results are defined in package [request]. Importing kv does not link in the storage engine.
 package kv

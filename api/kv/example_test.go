@@ -55,8 +55,8 @@ func ExampleJSON() {
 	// Output: 2 like it
 }
 
-// In a bucket with the default policy, Put replaces exactly the versions that Get returned.
-func ExampleJSON_Put() {
+// In a bucket with the default policy, a put with a causal context replaces exactly the versions that Get returned.
+func ExampleJSON_PutWith() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	node, err := henge.OpenInMemory(ctx, henge.Options{})
@@ -68,14 +68,14 @@ func ExampleJSON_Put() {
 		log.Fatal(err)
 	}
 	names := kv.JSON[string]{Bucket: node.Bucket("names")}
-	if _, err := names.Put(ctx, "user-7", "Ada", ""); err != nil { // creates the key
+	if _, err := names.PutWith(ctx, "user-7", "Ada", henge.WriteOptions{}); err != nil {
 		log.Fatal(err)
 	}
 	name, read, err := names.Get(ctx, "user-7")
 	if err != nil {
 		log.Fatal(err)
 	}
-	if _, err := names.Put(ctx, "user-7", name+" Lovelace", read); err != nil {
+	if _, err := names.PutWith(ctx, "user-7", name+" Lovelace", henge.WriteOptions{Context: read}); err != nil {
 		log.Fatal(err)
 	}
 	name, _, err = names.Get(ctx, "user-7")

@@ -58,16 +58,17 @@ func (h Handle) UpdateWith(ctx context.Context, key string, merge func([]request
 
 // withQueues returns b with the update queues of the bucket that its handles wrap.
 func withQueues(b Bucket) Bucket {
-	for inner := b; ; {
-		switch h := inner.(type) {
-		case Handle:
-			inner = h.Bucket
-		case *Handle:
-			inner = h.Bucket
-		default:
-			return queuedBucket{b, keyqueue.ScopeOf(inner)}
-		}
+	return queuedBucket{b, keyqueue.ScopeOf(unwrapHandles(b))}
+}
+
+func unwrapHandles(b Bucket) Bucket {
+	switch h := b.(type) {
+	case Handle:
+		return unwrapHandles(h.Bucket)
+	case *Handle:
+		return unwrapHandles(h.Bucket)
 	}
+	return b
 }
 
 type queuedBucket struct {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/hengedb/henge/replication/request"
 )
@@ -38,13 +39,16 @@ type Entry[T any] struct {
 	Key     string
 	Value   T
 	ETag    string          // for [JSON.CompareAndSwap]; empty if the key has no value
-	Context request.Context // for [JSON.Put]
+	Context request.Context // for WriteOptions.Context
 }
+
+// Exists reports whether the key has a value. Otherwise Value is the zero value.
+func (e Entry[T]) Exists() bool { return e.ETag != "" }
 
 const contentType = "application/json"
 
-// Get returns a key's value, merging any siblings, and the causal context with which [JSON.Put] replaces them. If the
-// key has no value, Get returns [request.ErrNotFound] and a context for the first Put. Test for that with
+// Get returns a key's value, merging any siblings, and the causal context with which a put replaces them. If the
+// key has no value, Get returns [request.ErrNotFound] and a context for the first put. Test for that with
 // [request.IsAbsent], because the key may exist if the error also matches [request.ErrNoReplica].
 func (j JSON[T]) Get(ctx context.Context, key string) (T, request.Context, error) {
 	entry, err := j.Read(ctx, key)
@@ -82,28 +86,49 @@ func (j JSON[T]) Create(ctx context.Context, key string, value T) (request.Recei
 	return j.CompareAndSwap(ctx, key, "", value)
 }
 
+// CreateWith is [CreateWith] for a typed value.
+func (j JSON[T]) CreateWith(ctx context.Context, key string, value T, o request.WriteOptions) (request.Receipt, error) {
+	return j.CompareAndSwapWith(ctx, key, "", value, o)
+}
+
 // CompareAndSwap is [CompareAndSwap] for a typed value. The ETag comes from [JSON.Read], [JSON.Scan] or a receipt.
 func (j JSON[T]) CompareAndSwap(ctx context.Context, key, etag string, value T) (request.Receipt, error) {
-	return j.PutWith(ctx, key, value, ifETag(etag))
+	return j.CompareAndSwapWith(ctx, key, etag, value, request.WriteOptions{})
+}
+
+// CompareAndSwapWith is [CompareAndSwapWith] for a typed value.
+func (j JSON[T]) CompareAndSwapWith(ctx context.Context, key, etag string, value T, o request.WriteOptions) (request.Receipt, error) {
+	data, err := encodeJSON(key, value, &o)
+	if err != nil {
+		return request.Receipt{}, err
+	}
+	return CompareAndSwapWith(ctx, j.Bucket, key, etag, data, o)
 }
 
 // PutWith stores a value with options such as a TTL. Without a causal context or a condition, it overwrites the key.
 // Transient failures are retried as by [Retry].
 func (j JSON[T]) PutWith(ctx context.Context, key string, value T, o request.WriteOptions) (request.Receipt, error) {
+	data, err := encodeJSON(key, value, &o)
+	if err != nil {
+		return request.Receipt{}, err
+	}
+	return Put(ctx, j.Bucket, key, data, o)
+}
+
+// encodeJSON returns the body of a put, and sets its content type unless o has one.
+func encodeJSON(key string, value any, o *request.WriteOptions) ([]byte, error) {
 	data, err := json.Marshal(value)
 	if err != nil {
-		return request.Receipt{}, fmt.Errorf("put %q: %w: %w", key, request.ErrBadValue, err)
+		return nil, fmt.Errorf("put %q: %w: %w", key, request.ErrBadValue, err)
 	}
 	o.ContentType = cmp.Or(o.ContentType, contentType)
-	return putWithRetry(ctx, j.Bucket, key, data, o)
+	return data, nil
 }
 
 // Delete removes a key, which need not exist. Transient failures are retried as by [Retry]. To delete a key depending on
 // its value, return [request.ErrDelete] to [JSON.Update].
 func (j JSON[T]) Delete(ctx context.Context, key string) (request.Receipt, error) {
-	return Retry(ctx, request.WriteOptions{}, func(o request.WriteOptions) (request.Receipt, error) {
-		return j.Bucket.Delete(ctx, key, o)
-	})
+	return Delete(ctx, j.Bucket, key, request.WriteOptions{})
 }
 
 // Put stores a value, replacing the versions seen by the Get that returned the given causal context. In a bucket with
@@ -111,7 +136,10 @@ func (j JSON[T]) Delete(ctx context.Context, key string) (request.Receipt, error
 // context, Put only creates the key, and returns [request.ErrPrecondition] if it already has a value.
 //
 // In an lww or linearizable bucket, Put overwrites values written since the Get: if two callers read 10 and put 9, both
-// succeed. Use [JSON.Update] or [JSON.CompareAndSwap] there.
+// succeed.
+//
+// Deprecated: Use [JSON.PutWith] to overwrite a key or to pass a causal context, [JSON.Create] to create it, and
+// [JSON.Update] to change it.
 func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Context) (request.Receipt, error) {
 	data, err := json.Marshal(value)
 	if err != nil {
@@ -136,17 +164,37 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. If Update fails
 // and [request.OutcomeOf] returns Unknown, the update may have been stored, so read the key instead of calling Update
 // again, which could apply the change twice.
+//
+// Concurrent updates of a key wait for each other, oldest first, for as long as ctx allows.
 func (j JSON[T]) Update(ctx context.Context, key string, change func(T) (T, error)) (request.Receipt, error) {
+	return j.UpdateWith(ctx, key, UpdateOptions{}, func(value T, _ bool) (T, error) { return change(value) })
+}
+
+// UpdateOptions configure [JSON.UpdateWith]. With the zero value, an existing key keeps its expiry, and a new one gets
+// the bucket's default. Either TTL can be [request.NoTTL].
+type UpdateOptions struct {
+	TTL        time.Duration // restarts the TTL at each write, as for a session
+	InitialTTL time.Duration // applies only if the update creates the key, as for a rate limit; the default is TTL
+}
+
+// UpdateWith is like [JSON.Update], but can set a TTL, and tells change whether the key has a value.
+func (j JSON[T]) UpdateWith(ctx context.Context, key string, o UpdateOptions, change func(value T, exists bool) (T, error)) (request.Receipt, error) {
 	return request.UpdateWith(ctx, withQueues(j.Bucket), key, func(siblings []request.Sibling) (request.Merged, error) {
+		exists := len(siblings) > 0
 		value, err := j.mergeSiblings(siblings)
 		if err == nil {
-			value, err = change(value)
+			value, err = change(value, exists)
 		}
 		if err != nil {
 			return request.Merged{}, err
 		}
+
+		ttl := o.TTL
+		if !exists {
+			ttl = cmp.Or(o.InitialTTL, o.TTL)
+		}
 		data, err := json.Marshal(value)
-		return request.Merged{Data: data, ContentType: contentType}, err
+		return request.Merged{Data: data, ContentType: contentType, TTL: ttl}, err
 	})
 }
 

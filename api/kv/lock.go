@@ -23,6 +23,9 @@ var (
 	ErrLost = request.ErrLockLost // the lease has expired, or another holder has taken the lock
 )
 
+// holderSuffixLength is the number of random characters that make a holder's name unique.
+const holderSuffixLength = 12
+
 // LockOptions configure [Lock] and [TryLock].
 type LockOptions struct {
 	TTL    time.Duration // how long the lock outlasts its last renewal: 1s to 1h; the default is 15s
@@ -72,7 +75,7 @@ func (o LockOptions) contender(b Bucket, name string) lock.Lock {
 	host, _ := os.Hostname() // informational, so it may be empty
 	return lock.Lock{
 		Get: b.Get, Put: b.Put, Name: name, Policy: Handle{Bucket: b}.Policy, Now: time.Now,
-		Holder: cmp.Or(o.Holder, host) + "." + rand.Text()[:12], TTL: cmp.Or(o.TTL, lock.DefaultTTL),
+		Holder: cmp.Or(o.Holder, host) + "." + rand.Text()[:holderSuffixLength], TTL: cmp.Or(o.TTL, lock.DefaultTTL),
 	}
 }
 

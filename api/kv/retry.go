@@ -25,8 +25,11 @@ const (
 //		return carts.Put(ctx, "alice", cart, o)
 //	})
 //
-// Retry sets OpID and RetryAge, so that all attempts count as one write, and none of them undoes a later write. It
-// starts no attempt after ctx has ended or, if ctx has no deadline, after ten seconds.
+// Retry sets OpID and RetryAge, so that all attempts count as one write, and none of them undoes a write that is made
+// after Retry has succeeded. Outside linearizable buckets, a key remembers only its last eight writes, so a retry is
+// applied again if that many have followed the first attempt. The same holds for a second call with the same OpID.
+//
+// Retry starts no attempt after ctx has ended or, if ctx has no deadline, after ten seconds.
 //
 // [request.OutcomeOf] reports the outcome of all attempts together. The error matches [request.ErrPrecondition] only
 // if nothing was stored. If an earlier attempt may be the reason that a condition failed, the error is
@@ -68,6 +71,16 @@ func Retry(ctx context.Context, o request.WriteOptions, write func(request.Write
 			o.RetryAge = max(time.Since(began), time.Since(began.Round(0)))
 		}
 	}
+}
+
+// Put is b.Put, with transient failures retried as by [Retry].
+func Put(ctx context.Context, b Bucket, key string, value []byte, o request.WriteOptions) (request.Receipt, error) {
+	return Retry(ctx, o, func(o request.WriteOptions) (request.Receipt, error) { return b.Put(ctx, key, value, o) })
+}
+
+// Delete is b.Delete, with transient failures retried as by [Retry].
+func Delete(ctx context.Context, b Bucket, key string, o request.WriteOptions) (request.Receipt, error) {
+	return Retry(ctx, o, func(o request.WriteOptions) (request.Receipt, error) { return b.Delete(ctx, key, o) })
 }
 
 // isTransient is like request.Retryable, but includes a client's failure to reach any node, and excludes a node or

@@ -208,6 +208,18 @@ func (l Lock) ReleaseAt(ctx context.Context, token int64, at time.Time) error {
 	return l.write(ctx, claim, s, request.WriteOptions{})
 }
 
+// Current returns the claim with the highest token among those that have not ended, if there is one.
+func (l Lock) Current(ctx context.Context) (current Claim, exists bool, err error) {
+	s, err := l.read(ctx)
+	for _, c := range s.claims {
+		isLater := cmp.Or(cmp.Compare(c.Token, current.Token), c.Until.Compare(current.Until)) > 0
+		if isLater && s.isLive(c, l.Now()) {
+			current = c
+		}
+	}
+	return current, current.Token != 0, err
+}
+
 // snapshot is the result of a strict read of a lock's key.
 type snapshot struct {
 	request.Value
