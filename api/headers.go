@@ -202,7 +202,7 @@ func parseAge(h *inbound.Header, name string) (time.Duration, error) {
 
 	millis, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return 0, problem.Field(wire.RetryAge, fmt.Errorf("%w: %s %.20q: want the milliseconds since the first attempt", request.ErrBadValue, name, text))
+		return 0, problem.Field(name, fmt.Errorf("%w: %s %.20q: want the milliseconds since the first attempt", request.ErrBadValue, name, text))
 	}
 	return time.Duration(max(millis, 1)) * time.Millisecond, nil
 }

@@ -474,6 +474,7 @@ paths:
         - $ref: "#/components/parameters/siblings"
         - $ref: "#/components/parameters/conflicts"
         - $ref: "#/components/parameters/readIntent"
+        - $ref: "#/components/parameters/updateAge"
         - $ref: "#/components/parameters/ifMatch"
         - $ref: "#/components/parameters/ifUnmodifiedSince"
         - $ref: "#/components/parameters/ifNoneMatch"
@@ -484,6 +485,7 @@ paths:
         "304": {$ref: "#/components/responses/NotModified"}
         "400": {$ref: "#/components/responses/BadRead"}
         "404": {$ref: "#/components/responses/NotFound"}
+        "409": {$ref: "#/components/responses/Contended"}
         "412": {$ref: "#/components/responses/Precondition"}
         "500": {$ref: "#/components/responses/Internal"}
         "503": {$ref: "#/components/responses/Unavailable"}
@@ -850,8 +852,9 @@ paths:
       summary: Acquire a lock, without waiting.
       description: |
         Count the TTL on a monotonic clock from before the request was sent. Any failure means that the
-        lock was not granted. Retry with the same holder, because a failed request may have left a claim
-        that blocks other holders for one TTL.
+        lock was not granted. The node withdraws the claim of a request that fails or whose client has
+        disconnected. If it cannot, or the response is lost, that claim blocks other holders for one TTL,
+        so retry with the same holder, and release the grant if you no longer want it.
       requestBody:
         required: true
         content:
@@ -1403,6 +1406,13 @@ components:
         `update` announces a conditional write of the key. While the key is contended, such reads take
         turns, and wait for up to 250 ms. It is ignored without the right to write.
       schema: {type: string}
+    updateAge:
+      name: Update-Age
+      in: header
+      description: |
+        With `Read-Intent`, the milliseconds since the update began. Older updates read first. If its turn
+        has not come in time, a read with this header fails with `contended`, and one without it proceeds.
+      schema: {type: integer, minimum: 0}
     attemptDeadline:
       name: Attempt-Deadline
       in: header
@@ -1569,7 +1579,7 @@ components:
         Retry-After: {$ref: "#/components/headers/RetryAfter"}
       content:
         application/problem+json:
-          schema: {$ref: "#/components/schemas/Problem", required: [field], properties: {code: {enum: [bad_key, bad_bucket, bad_knob]}, outcome: {const: none}}}
+          schema: {$ref: "#/components/schemas/Problem", required: [field], properties: {code: {enum: [bad_key, bad_bucket, bad_knob, bad_value]}, outcome: {const: none}}}
     BadWrite:
       description: The request is invalid. `field` names the part to correct.
       headers: *problem
@@ -1712,6 +1722,13 @@ components:
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [write_conflict, attempt_expired]}}}
+    Contended:
+      description: Older updates of the key are waiting. Repeat the read at once, with its new `Update-Age`.
+      headers:
+        Henge-Problem: {$ref: "#/components/headers/Problem"}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {const: contended}}}
     Precondition:
       description: A precondition failed. `field` names its header.
       headers:

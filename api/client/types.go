@@ -135,6 +135,7 @@ var (
 	ErrBadContext      = request.ErrBadContext      // the causal context is corrupt or belongs to another key
 	ErrBadValue        = request.ErrBadValue        // the content type, metadata or expiry is invalid
 	ErrTooLarge        = request.ErrTooLarge        // the value is too large
+	ErrContended       = request.ErrContended       // a read with an UpdateAge must be repeated; Update does that itself
 	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
 	ErrSiblings        = request.ErrSiblings        // the key has several values where one was expected; merge them
 	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first
