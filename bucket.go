@@ -51,6 +51,8 @@ func (b *Bucket) routed(ctx context.Context) context.Context {
 //
 // The Value returned with ErrNotFound still carries a causal context. A put with that context replaces nothing, so
 // values written concurrently are kept as siblings.
+//
+// The caller owns the Value, and may retain or modify its data without copying it.
 func (b *Bucket) Get(ctx context.Context, key string, o ReadOptions) (Value, error) {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()

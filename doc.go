@@ -53,9 +53,8 @@
 // both implement [kv.Bucket]. Package [kv] also stores Go values as JSON and merges siblings with a function that you
 // supply. The server, cmd/henge, is this package with a command line.
 //
-// Option and result types are aliases of types in package [request], which documents their fields and methods:
-//
-//	go doc github.com/hengedb/henge/replication/request.WriteOptions
+// Option and result types are aliases of types in package [request], which the client shares. The comments of those
+// that most calls use, such as [WriteOptions] and [Value], list their fields and methods.
 //
 // A node is assembled from these layers:
 //

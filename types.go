@@ -3,74 +3,19 @@ package henge
 import (
 	"time"
 
-	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
 
 // "go doc" does not show the fields or methods of an alias, so the comment of every alias links to its target.
-// TestAliases_LinkToTarget in internal/integration enforces this.
-
-// ReadOptions configures a read: quorum, strictness and timeout. Zero fields use the bucket's or cluster's defaults.
-// The usual fields are R, Strict and Timeout. See [request.ReadOptions] for its fields.
-type ReadOptions = request.ReadOptions
-
-// WriteOptions configures a write: quorum, durability, causal context, preconditions, and the value's metadata and
-// expiry. Zero fields use the bucket's or cluster's defaults. The usual fields are TTL, Context, IfMatch, IfNoneMatch,
-// ContentType, Meta and W. See [request.WriteOptions] for its fields.
-type WriteOptions = request.WriteOptions
-
-// ScanOptions selects the keys returned by [Bucket.Scan]. The usual fields are Prefix, From, Before, Reverse, Limit and
-// Values. See [request.ScanOptions] for its fields.
-type ScanOptions = request.ScanOptions
-
-// ScanPage describes a scan that has ended. See [request.ScanPage] for its fields.
-type ScanPage = request.ScanPage
-
-// ChangeOptions selects the events returned by [Bucket.Changes]. The usual fields are Since, Prefix, Values,
-// Renewals, Expiries and Progress. See [request.ChangeOptions] for its fields.
-type ChangeOptions = request.ChangeOptions
-
-// Change is a change feed event: either a change to a key or a notice about the feed itself. It has Key, Value,
-// Deleted, Expired, At, Cursor, Reset, Current and Progress. See [request.Event] for its fields.
-type Change = request.Event
+// TestAliases_LinkToTarget in internal/integration enforces this. The types that most calls use are in
+// request_types.go, whose comments repeat their fields.
 
 // Special values of ChangeOptions.Since, which otherwise holds a time or a cursor.
 const (
 	SinceNow   = request.SinceNow   // start with the next change
 	SinceStart = request.SinceStart // list all existing keys, then follow changes
 )
-
-// Value is the result of a read: one sibling, or several if concurrent writes have not been merged yet. It has
-// Siblings, Context and ETag, and its method One returns the only value or an error. See [request.Value] for its fields
-// and methods.
-type Value = request.Value
-
-// Sibling is one version of a key's value, with its metadata. It has Data, ContentType, Meta, Modified and Expires. See
-// [request.Sibling] for its fields and methods.
-type Sibling = request.Sibling
-
-// Merged is the result of the merge function passed to [Bucket.UpdateWith]. It has Data, ContentType, Meta, TTL and
-// ExpiresAt. See [request.Merged] for its fields.
-type Merged = request.Merged
-
-// Entry is one key returned by [Bucket.Scan]. It has Key, Value and Cursor. See [request.Entry] for its fields.
-type Entry = request.Entry
-
-// Receipt reports how many nodes acknowledged a write, and how durably. Its Context and ETag serve the next write. See
-// [request.Receipt] for its fields.
-type Receipt = request.Receipt
-
-// Item is one operation in a batch. One of Get, Put, Merge and Delete holds its key; a write also has Value or Edits,
-// and its options in Write. See [request.Item] for its fields and methods.
-type Item = request.Item
-
-// BatchOptions applies to every item of a batch. See [request.BatchOptions] for its fields.
-type BatchOptions = request.BatchOptions
-
-// BatchResult is the result of one item of a batch. It has Err, and a Value or a Receipt. See [request.BatchResult] for
-// its fields.
-type BatchResult = request.BatchResult
 
 // MaxBatch is the maximum number of items in a batch.
 const MaxBatch = request.MaxBatch
@@ -115,14 +60,6 @@ type Settings = ring.Settings
 // for its fields.
 type Explanation = request.Explanation
 
-// BucketSettings holds the usual settings of a bucket, such as Policy, Linearizable, TTL, TTLScope and Changes. Its
-// method Change returns the argument of CreateBucket:
-//
-//	henge.BucketSettings{Policy: henge.PolicyLWW, TTL: 30 * time.Minute}.Change()
-//
-// See [wire.BucketSettings] for its fields and methods.
-type BucketSettings = wire.BucketSettings
-
 // Values of BucketSettings.Policy and BucketSettings.TTLScope.
 const (
 	PolicySiblings = ring.PolicySiblings // concurrent writes are all kept; the default
@@ -164,7 +101,8 @@ func Retryable(err error) bool { return request.Retryable(err) }
 // IsFinal reports whether a linearizable bucket has rejected a write together with all its earlier attempts.
 func IsFinal(err error) bool { return request.IsFinal(err) }
 
-// Errors returned by requests. Test for them with [errors.Is].
+// Errors returned by requests. Test for them with [errors.Is]. Most programs need only [IsAbsent] after a read,
+// ErrPrecondition after a conditional write, and [OutcomeOf] after any other failed write.
 var (
 	ErrNotFound        = request.ErrNotFound        // the key has no value
 	ErrNoReplica       = request.ErrNoReplica       // no primary replica responded, so the key may exist despite ErrNotFound
@@ -179,6 +117,7 @@ var (
 	ErrTooLarge        = request.ErrTooLarge        // the value is too large
 	ErrPrecondition    = request.ErrPrecondition    // IfMatch or IfNoneMatch failed; also matches ErrNotFound if the key has no value
 	ErrWriteConflict   = request.ErrWriteConflict   // a conditional write may be stored, but may have lost a race
+	ErrContended       = request.ErrContended       // a read with an UpdateAge must be repeated; Update does that itself
 	ErrContextRequired = request.ErrContextRequired // the bucket requires a causal context with every put
 	ErrSiblings        = request.ErrSiblings        // the key has several values where one was expected; merge them
 	ErrSiblingLimit    = request.ErrSiblingLimit    // the key has too many siblings; merge them first
@@ -223,7 +162,8 @@ func Set(path string, value any) Edit { return request.Set(path, value) }
 // Drop removes fields and everything nested in them. A concurrent write to such a field survives.
 func Drop(paths ...string) Edit { return request.Drop(paths...) }
 
-// Inc adds by to an integer counter. Concurrent increments are all applied, and a retried increment is applied once.
+// Inc adds by to an integer counter. Concurrent increments are all applied, and a retried increment is applied once,
+// with the limits that docs/documents.md describes.
 func Inc(path string, by int64) Edit { return request.Inc(path, by) }
 
 // Add adds members to an array that is treated as a set. An add wins over a concurrent remove.

@@ -42,6 +42,8 @@ type updateQueues = keyqueue.Scope
 //
 // Unlike on an embedded node, the Modified time of a single value has a resolution of one second, and Answers.Replicas
 // is empty.
+//
+// The caller owns the Value, and may retain or modify its data without copying it.
 func (b *Bucket) Get(ctx context.Context, key string, o request.ReadOptions) (request.Value, error) {
 	method := http.MethodGet
 	if o.NoValue {

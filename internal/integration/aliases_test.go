@@ -41,7 +41,11 @@ func TestAliases_LinkToTarget(t *testing.T) {
 // loadDocs returns the documentation of the package in dir, as "go doc" extracts it.
 func loadDocs(t *testing.T, dir string) *doc.Package {
 	t.Helper()
-	fset := token.NewFileSet()
+	return parseDocs(t, token.NewFileSet(), dir)
+}
+
+func parseDocs(t *testing.T, fset *token.FileSet, dir string) *doc.Package {
+	t.Helper()
 	var files []*ast.File
 	for _, name := range must.Get(filepath.Glob(filepath.Join(dir, "*.go")))(t) {
 		if !strings.HasSuffix(name, "_test.go") {

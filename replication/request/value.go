@@ -41,7 +41,8 @@ func (v Value) One() ([]byte, error) {
 	return nil, fmt.Errorf("%w: merge its %d concurrent values with Update", ErrSiblings, len(v.Siblings))
 }
 
-// Bytes returns the data of the only sibling. ok is false if v has no siblings or several.
+// Bytes returns the data of the only sibling. ok is false if v has no siblings or several. Prefer One, whose
+// error tells the two apart.
 func (v Value) Bytes() (data []byte, ok bool) {
 	if len(v.Siblings) != 1 {
 		return nil, false
