@@ -125,7 +125,7 @@ func (b *Bucket) Delete(ctx context.Context, key string, o request.WriteOptions)
 // merged automatically. Edits are built with [Set], [Drop], [Inc], [Add], [Remove], [request.Expire] and
 // [request.Patch]:
 //
-//	carts.Merge(ctx, "alice", client.Inc("items/apple", 1), client.Add("coupons", "X"))
+//	carts.Merge(ctx, "alice", client.Set("lines/"+lineID, line), client.Add("coupons", "X"))
 func (b *Bucket) Merge(ctx context.Context, key string, edits ...request.Edit) (request.Receipt, error) {
 	return b.MergeWith(ctx, key, request.WriteOptions{}, edits...)
 }
@@ -157,8 +157,8 @@ func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (requ
 // succeed, and their results become siblings. See [request.UpdateWith] for the guarantees under node failures.
 //
 // The new value inherits the content type and metadata of the newest sibling and the latest expiry of any sibling; it
-// never expires if one of them does not. merge can return [ErrDelete] to delete the key or [ErrUnchanged] to skip the
-// write.
+// never expires if one of them does not. A document with the TTL scope "document" is renewed instead if its bucket's
+// default TTL ends later. merge can return [ErrDelete] to delete the key or [ErrUnchanged] to skip the write.
 func (b *Bucket) Update(ctx context.Context, key string, merge func([]request.Sibling) ([]byte, error)) (request.Receipt, error) {
 	return request.Update(ctx, b, key, merge)
 }
