@@ -810,6 +810,13 @@ paths:
             events of that value. If a renewal after `since` may be missing, as after a cursor from a feed
             without this parameter, the feed begins with `reset`. Requires format level 3.
           schema: {type: boolean}
+        - name: expiries
+          in: query
+          description: |
+            Follow the bucket's second feed instead, which has an event with `expired` for each key that expires.
+            It lists no keys, so `reset` is followed by `current`. It rejects `since=start`, `renewals` and the
+            cursors of the other feed. Requires the bucket setting `expiries`.
+          schema: {type: boolean}
         - {name: limit, in: query, description: Maximum number of events to send., schema: {type: integer, minimum: 1}}
         - name: wait
           in: query
@@ -818,6 +825,12 @@ paths:
             are none. The final line has the `cursor` to resume from.
           schema: {type: string}
         - {name: Last-Event-ID, in: header, description: A cursor. Takes precedence over `since`., schema: {type: string}}
+        - name: Feed-Progress
+          in: header
+          description: |
+            With `true`, an idle NDJSON feed also sends `cursor` events, about every 15 seconds. Resume from the
+            latest, because the cursor of the last change is too old after a quiet day. Older nodes ignore it.
+          schema: {type: boolean}
       responses: &followChanges
         "200":
           description: |
@@ -1608,8 +1621,8 @@ components:
           schema: {$ref: "#/components/schemas/Bucket"}
     NoChanges:
       description: |
-        `changes_off`: the bucket has no change feed; enable its setting `changes`. `level`: `renewals`
-        was requested below format level 3.
+        `changes_off`: the bucket has no change feed; enable its setting `changes`, or `expiries` for expiry
+        events. `level`: `renewals` was requested below format level 3, or `expiries` below level 7.
       headers: *problem
       content:
         application/problem+json:
@@ -1908,6 +1921,7 @@ components:
         ttl: {$ref: "#/components/schemas/TTL"}
         ttl_scope: {description: "`document` if the documents of a `merge` bucket expire as a whole. Omitted for the default, `field`.", type: string}
         changes: {description: Enables the bucket's change feed., type: boolean}
+        expiries: {description: Enables the bucket's expiry events., type: boolean}
         reclaim_early: {description: Free the space of expired values promptly even if they have only one replica., type: boolean}
         quota_bytes: {description: "Size from which writes that would grow the bucket fail with `quota_exceeded`. Absent if there is no quota.", type: integer, format: int64}
         coordinator: {description: "The replica that coordinates writes: `zone:NAME` or `nearest`. Omitted for the default, which spreads the role evenly.", type: string}
@@ -1956,6 +1970,7 @@ components:
         require_context: {type: boolean}
         ttl: {$ref: "#/components/schemas/TTL"}
         changes: {type: boolean}
+        expiries: {description: Requires `changes` and format level 7., type: boolean}
         ttl_scope: {description: "What a TTL applies to in a `merge` bucket: the fields that a write sets, or the whole document. `document` requires format level 6.", enum: [field, document]}
         reclaim_early: {description: Requires format level 3., type: boolean}
         quota_bytes: {description: "0 removes the quota. Requires format level 3.", type: integer, format: int64, minimum: 0}
@@ -2121,11 +2136,12 @@ components:
       type: object
       required: [cursor]
       properties:
-        event: {description: "`reset`: changes were missed, so discard any state derived from the feed; all keys follow. `current`: all keys have been sent.", enum: [change, reset, current]}
+        event: {description: "`reset`: changes were missed, so discard any state derived from the feed; all keys follow. `current`: all keys have been sent. `cursor`: the feed is idle; only with `Feed-Progress`.", enum: [change, reset, current, cursor]}
         key: {description: "The key, if it is UTF-8.", type: string}
         key_base64: {type: string, contentEncoding: base64}
         at: {description: "Orders the events of one key: a later time means a newer state.", type: string, format: date-time}
         deleted: {description: The key has no value., type: boolean}
+        expired: {description: The key's last value has expired. Only with `expiries`., type: boolean}
         siblings: {description: Number of siblings., type: integer}
         etag: {type: string}
         context: {description: Causal context for a put that replaces the versions in this event., type: string}
