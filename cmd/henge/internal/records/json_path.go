@@ -51,7 +51,7 @@ func findField(object []byte, path string) (json.RawMessage, error) {
 			return raw, nil
 		}
 	}
-	return nil, fmt.Errorf("no field %q%s", path, recordsFlagHint(object))
+	return nil, fmt.Errorf("no field %q%s", path, recordsFlagHint(object, path))
 }
 
 // unwrapTyped returns the inner value if raw is an object whose only field is a string or a number. Otherwise it
@@ -79,15 +79,39 @@ func nestedKeyHint(raw json.RawMessage, path string) string {
 	return ""
 }
 
-// recordsFlagHint returns a suggestion for --records if object contains an array of objects, and "" otherwise.
-func recordsFlagHint(object []byte) string {
+// recordsFlagHint returns a suggestion for --records if object contains an array of objects, and "" otherwise. If
+// the key field is nested in the array's elements, the suggestion leads to it.
+func recordsFlagHint(object []byte, key string) string {
 	members, _ := splitJSON(object)
 	for _, m := range members {
 		if inside, kind := splitJSON(m.json); kind == '[' && len(inside) > 0 && inside[0].json[0] == '{' {
-			return fmt.Sprintf("; if the records are in %q, add --records '%s'", m.name, m.name)
+			nested, _ := pathToField(inside[0].json, key, maxHintDepth)
+			return fmt.Sprintf("; if the records are in %q, add --records '%s'", m.name+nested, m.name+nested)
 		}
 	}
 	return ""
+}
+
+// maxHintDepth limits the search for a key field in nested objects, each level of which parses the record again.
+const maxHintDepth = 3
+
+// pathToField returns the path, such as ".PutRequest.Item", from object to the first object in it that has the field.
+// The path is empty if object itself has the field.
+func pathToField(object []byte, field string, depth int) (path string, found bool) {
+	members, _ := splitJSON(object)
+	if slices.ContainsFunc(members, func(m jsonMember) bool { return m.name == field || strings.HasPrefix(field, m.name+".") }) {
+		return "", true
+	}
+
+	for _, m := range members {
+		if depth == 0 || m.json[0] != '{' {
+			continue
+		}
+		if rest, found := pathToField(m.json, field, depth-1); found {
+			return "." + m.name + rest, true
+		}
+	}
+	return "", false
 }
 
 // pathDecoder decodes records that are nested in larger JSON objects, such as an API response that contains an array.
@@ -133,7 +157,7 @@ func (d *pathDecoder) Next() (Record, error) {
 			// would contain those records too, although they are imported.
 			return Record{}, &BadRecord{Line: d.line, Reason: fmt.Errorf("some elements have no field %q; the other records are still read", d.path)}
 		case !found:
-			return Record{}, &BadRecord{Line: d.line, Raw: o.raw, Reason: fmt.Errorf("no field %q with records%s", d.path, recordsFlagHint(o.raw))}
+			return Record{}, &BadRecord{Line: d.line, Raw: o.raw, Reason: fmt.Errorf("no field %q with records%s", d.path, recordsFlagHint(o.raw, d.key))}
 		}
 	}
 

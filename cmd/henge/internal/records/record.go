@@ -148,7 +148,8 @@ func newInput(t *textReader, o *Options) (*Input, error) {
 	}
 
 	if o.Format == Export {
-		return &Input{Decoder: &jsonDecoder{values: &valueReader{text: text, isExport: true}, decode: decodeLine}}, nil
+		values := &valueReader{text: text, isExport: true}
+		return &Input{Decoder: &jsonDecoder{values: values, decode: warnOfConsulExport(values, o.notifyf)}}, nil
 	}
 	if o.Records != "" {
 		return &Input{Decoder: &pathDecoder{values: &valueReader{text: text}, path: strings.TrimPrefix(o.Records, "."), key: o.Key, notifyf: o.notifyf}}, nil

@@ -23,12 +23,38 @@ var (
 var base64Exports = []struct {
 	store  string
 	fields []string // fields that identify the format
+	others int      // how many other fields an entry may have
+	value  string   // the field that is in base64
 	jq     string
 	note   string
 }{
-	{"etcdctl", []string{"key", "create_revision", "mod_revision", "version"}, `.kvs[] | select((.lease // 0) == 0) | {key_base64: .key, base64: (.value // "")}`,
+	{"etcdctl", []string{"key", "create_revision", "mod_revision", "version"}, 2, "value", `.kvs[] | select((.lease // 0) == 0) | {key_base64: .key, base64: (.value // "")}`,
 		"; this omits keys that have a lease, which would otherwise become permanent"},
-	{"consul kv export", []string{"key", "flags", "value"}, `.[] | {key, base64: (.value // "")}`, ""},
+	{"consul kv export", []string{"key", "flags", "value"}, 2, "value", consulExportFilter, ""},
+	{"Consul's HTTP API", []string{"Key", "Flags", "Value"}, 6, "Value", `.[] | {key: .Key, base64: (.Value // "")}`, ""},
+}
+
+const consulExportFilter = `.[] | {key, base64: (.value // "")}`
+
+// warnOfConsulExport returns a decoder of export lines that warns once if the input looks like a Consul dump without
+// the field "flags". Such a dump is also a valid export with text values, so it cannot be rejected, but "henge export"
+// never writes an array.
+func warnOfConsulExport(values *valueReader, notifyf func(format string, args ...any)) func(object []byte) (Record, error) {
+	hasWarned := false
+	return func(object []byte) (Record, error) {
+		record, err := decodeLine(object)
+		if err != nil || hasWarned || !values.inList {
+			return record, err
+		}
+
+		var entry struct{ Value []byte } // decodes only from base64
+		if json.Unmarshal(object, &entry) == nil && len(entry.Value) > 0 {
+			hasWarned = true
+			notifyf("warning: line %d: the value looks like base64, but is stored as text; if the file is from Consul, convert it with jq -c '%s' and import it again",
+				values.line, consulExportFilter)
+		}
+		return record, nil
+	}
 }
 
 // rejectBase64Export returns an error if a JSON object looks like an entry of an etcd or Consul dump (see
@@ -44,11 +70,11 @@ func rejectBase64Export(object []byte) error {
 			return err
 		}
 
-		if v := fields["value"]; v != nil && json.Unmarshal(v, new([]byte)) != nil {
+		if v := fields[e.value]; v != nil && json.Unmarshal(v, new([]byte)) != nil {
 			continue // the value is not base64, so this is not such a dump
 		}
 		missing := func(name string) bool { return fields[name] == nil }
-		if !slices.ContainsFunc(e.fields, missing) && len(fields) <= len(e.fields)+2 {
+		if !slices.ContainsFunc(e.fields, missing) && len(fields) <= len(e.fields)+e.others {
 			return fmt.Errorf("its value is in base64, as %s writes it: convert the file with jq -c '%s', and import that with --format export%s", e.store, e.jq, e.note)
 		}
 	}
