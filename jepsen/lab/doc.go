@@ -1,7 +1,20 @@
 // Package lab (for applications) runs a simulated Henge cluster with fault injection inside a test. The nodes run in
 // one process under virtual time, so minutes of cluster time take about a second.
 //
-// To test how your program handles faults, give it the buckets of these nodes:
+// To test your program under random faults, run it on the nodes with [Lab.StartApp], so that it crashes and restarts
+// with them. A seed that fails prints its faults, and the command that replays it:
+//
+//	func TestShop_UnderFaults(t *testing.T) {
+//		lab.TestSeeds(t, lab.Options{Nodes: 5}, 20, func(t *testing.T, l *lab.Lab) {
+//			l.StartApp(func(ctx context.Context, node *henge.Node) { NewShop(node).TakeOrders(ctx) })
+//			if err := l.InjectFaults(t.Context(), time.Minute); err != nil { // virtual time
+//				t.Fatal(err)
+//			}
+//			// ... check the orders ...
+//		})
+//	}
+//
+// To test one particular sequence of faults, inject them yourself:
 //
 //	func TestCart_SurvivesPartition(t *testing.T) {
 //		lab.Test(t, lab.Options{Nodes: 5, Seed: 1}, func(t *testing.T, l *lab.Lab) {

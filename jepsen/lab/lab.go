@@ -9,8 +9,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge/jepsen/evidence"
@@ -75,7 +73,7 @@ type Lab struct {
 	changeSem chan struct{} // semaphore that serializes layout changes
 	replicas  atomic.Int64  // see ReplicationFactor; 0 until the first layout change
 	ctx       context.Context
-	cancel    context.CancelFunc // stops layout changes in progress
+	cancel    context.CancelFunc // stops applications, and layout changes in progress
 
 	mu            sync.Mutex // guards the next five fields
 	linksDegraded bool       // a link is lossy or too slow, so availability is not checked
@@ -84,6 +82,7 @@ type Lab struct {
 	voted         map[string]bool   // the members that have been seen to vote
 	hintSeries    []evidence.Series // pending hints over time, by node
 	background    sync.WaitGroup    // background goroutines, including shutdowns of killed processes
+	apps          sync.WaitGroup    // the goroutines of StartApp
 	errMu         sync.Mutex        // guards asyncErrs
 	asyncErrs     []error
 }
@@ -150,17 +149,19 @@ func (l *Lab) Names() []string {
 // Now returns the virtual time since the lab was opened.
 func (l *Lab) Now() time.Duration { return time.Since(l.openedAt) }
 
-// Close stops all nodes and waits for background work. It returns any errors that occurred in the background, and
-// one for each network fault that named an unknown host or cut no link.
+// Close stops the applications and all nodes, and waits for background work. It returns any errors that occurred in the
+// background, and one for each network fault that named an unknown host or cut no link.
 func (l *Lab) Close() error {
 	l.cancel()
+	appErr := l.awaitApps()
 	for _, n := range l.nodes {
 		n.stop()
 	}
 	l.background.Wait()
+
 	l.errMu.Lock()
 	defer l.errMu.Unlock()
-	return errors.Join(append(l.asyncErrs, l.Net.checkFaults(l.Names()))...)
+	return errors.Join(append(l.asyncErrs, appErr, l.Net.checkFaults(l.Names()))...)
 }
 
 // settleTime is how long two nodes must have been connected before a run expects them to cooperate. Stalled data may
@@ -196,23 +197,4 @@ func (l *Lab) Side(n *Node) int {
 func (l *Lab) isLinkSettled(a, b *Node) bool {
 	since, ok := l.Net.Good(a.name, b.name)
 	return ok && time.Since(since) >= settleTime
-}
-
-// Test opens a lab in a testing/synctest bubble, calls f, and closes the lab. The test fails if Open or Close returns
-// an error.
-func Test(t *testing.T, o Options, f func(t *testing.T, l *Lab)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		l, err := Open(t.Context(), o)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { // close the lab even if the test function calls t.Fatal
-			if err := l.Close(); err != nil {
-				t.Errorf("close lab: %v", err)
-			}
-			sleep(t.Context(), time.Minute) // let outstanding timers fire before the synctest bubble ends
-		}()
-		f(t, l)
-	})
 }

@@ -19,7 +19,8 @@ import (
 //
 // It is safe for concurrent use.
 type Network struct {
-	seed uint64
+	seed     uint64
+	faultLog faultLog // also has the faults of the lab's nodes
 
 	mu          sync.Mutex // guards the fields below, and all hosts, links and connections
 	hosts       map[string]*Host
@@ -116,6 +117,11 @@ func (n *Network) checkFaults(nodes []string) error {
 // Cut blocks the link from one host to another. Data sent over it is delayed until Mend. The opposite direction is not
 // affected.
 func (n *Network) Cut(from, to string) {
+	n.faultLog.add(Step{Do: FaultOneWay, From: from, To: to}.String())
+	n.cut(from, to)
+}
+
+func (n *Network) cut(from, to string) {
 	n.mu.Lock()
 	if l := n.faultLinkLocked(from, to); !l.cut {
 		l.cut, l.since = true, time.Now()
@@ -126,6 +132,11 @@ func (n *Network) Cut(from, to string) {
 
 // Mend restores a link after Cut. Stalled data resumes after a retransmission delay, as in TCP.
 func (n *Network) Mend(from, to string) {
+	n.faultLog.add(fmt.Sprintf("%s receives from %s again", to, from))
+	n.mend(from, to)
+}
+
+func (n *Network) mend(from, to string) {
 	n.mu.Lock()
 	if l := n.faultLinkLocked(from, to); l.cut {
 		outage := time.Since(l.since)
@@ -142,6 +153,11 @@ func (n *Network) Mend(from, to string) {
 // Slow adds delay to a link and sets its packet loss probability. Lost packets are retransmitted, so loss appears as
 // additional delay. Zero values remove both faults.
 func (n *Network) Slow(from, to string, delay time.Duration, loss float64) {
+	n.faultLog.add(fmt.Sprintf("link from %s to %s: %v added delay, %.0f%% packet loss", from, to, delay, 100*loss))
+	n.slow(from, to, delay, loss)
+}
+
+func (n *Network) slow(from, to string, delay time.Duration, loss float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.faultLinkLocked(from, to)
@@ -168,6 +184,11 @@ func (n *Network) longestDelay() (longest time.Duration) {
 
 // Reset immediately resets both ends of every connection between two hosts.
 func (n *Network) Reset(a, b string) {
+	n.faultLog.add(fmt.Sprintf("reset the connections between %s and %s", a, b))
+	n.reset(a, b)
+}
+
+func (n *Network) reset(a, b string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range []directedLink{{a, b}, {b, a}} {
@@ -181,6 +202,8 @@ func (n *Network) Reset(a, b string) {
 // Split partitions the network: it cuts all links between groups in both directions, and restores all links within each
 // group. Hosts that are in no group keep their links. If it neither cuts nor restores a link, Lab.Close returns an error.
 func (n *Network) Split(groups ...[]string) {
+	n.faultLog.add(Step{Do: FaultSplit, Groups: groups}.String())
+
 	hasEffect := false
 	for i, group := range groups {
 		for _, from := range group {
@@ -189,11 +212,11 @@ func (n *Network) Split(groups ...[]string) {
 					switch {
 					case i != j:
 						hasEffect = hasEffect || from != to
-						n.Cut(from, to)
+						n.cut(from, to)
 					case from != to:
 						_, wasUp := n.Good(from, to)
 						hasEffect = hasEffect || !wasUp
-						n.Mend(from, to)
+						n.mend(from, to)
 					}
 				}
 			}
@@ -209,6 +232,8 @@ func (n *Network) Split(groups ...[]string) {
 
 // Heal restores all links and removes all added delay and loss.
 func (n *Network) Heal() {
+	n.faultLog.add(Step{Do: EndHeal}.String())
+
 	n.mu.Lock()
 	n.reordering = reordering{}
 	links := slices.SortedFunc(maps.Keys(n.links), compareLinks)
@@ -219,7 +244,7 @@ func (n *Network) Heal() {
 	links = slices.DeleteFunc(links, func(l directedLink) bool { return !n.links[l].cut })
 	n.mu.Unlock()
 	for _, l := range links {
-		n.Mend(l.from, l.to)
+		n.mend(l.from, l.to)
 	}
 }
 

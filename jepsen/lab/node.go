@@ -39,6 +39,7 @@ type Node struct {
 	diskCopy    *memDisk
 	rolledBack  bool          // the node's disk has been replaced by the older snapshot in diskCopy
 	clockOffset time.Duration // set by FaultClock
+	apps        []application // started with each process
 
 	usedPercent atomic.Int64 // how full the disk is reported to be; set by FaultFull
 }
@@ -48,6 +49,9 @@ type nodeProcess struct {
 	host  *Host
 	clock *Clock
 	node  *henge.Node
+
+	ctx    context.Context // of the applications; ends when the process crashes
+	cancel context.CancelFunc
 
 	mu      sync.Mutex // guards readyAt
 	readyAt time.Time  // zero until the process is serving
@@ -98,6 +102,9 @@ func (n *Node) Start(ctx context.Context) error {
 		n.isStarting = false
 	}()
 
+	if n.starts > 0 {
+		n.lab.Net.faultLog.add(Step{Do: EndStart, Node: n.name}.String())
+	}
 	n.starts++
 	start := hashParts(n.id, n.starts)
 	off := n.clockOffset
@@ -118,8 +125,12 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 
 	p.node = node
+	p.ctx, p.cancel = context.WithCancel(n.lab.ctx)
 	n.mu.Lock()
 	n.proc = p
+	for _, app := range n.apps {
+		n.lab.runApp(p, app)
+	}
 	n.mu.Unlock()
 	n.lab.background.Go(func() { p.awaitReady(n.lab) })
 	return nil
@@ -278,9 +289,13 @@ func (n *Node) crash(keptPercent int, power bool) {
 	if p == nil {
 		return
 	}
+
+	p.cancel()
 	if power {
+		n.lab.Net.faultLog.add(Step{Do: FaultPower, Node: n.name, Kept: keptPercent}.String())
 		p.host.PowerOff()
 	} else {
+		n.lab.Net.faultLog.add(Step{Do: FaultKill, Node: n.name}.String())
 		p.host.Kill()
 	}
 	n.mu.Lock()
@@ -308,6 +323,7 @@ func (n *Node) stop() {
 	n.disk.isFull.Store(false)
 	n.mu.Unlock()
 	if p != nil {
+		p.cancel()
 		n.closeAsync(p)
 	}
 }

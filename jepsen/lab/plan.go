@@ -199,7 +199,7 @@ func DrawClocks(seed uint64, nodes []string, d time.Duration) Plan {
 // With returns both plans merged in order of time.
 func (p Plan) With(other Plan) Plan {
 	both := slices.Concat(p, other)
-	slices.SortStableFunc(both, func(a, b Step) int { return int(a.At - b.At) })
+	slices.SortStableFunc(both, func(a, b Step) int { return cmp.Compare(a.At, b.At) })
 	return both
 }
 
@@ -241,11 +241,18 @@ func (l *Lab) Apply(ctx context.Context, plan Plan) error {
 	return nil
 }
 
+// selfLoggedKinds are executed by a method that tests also call directly, and that adds the step to the fault log.
+var selfLoggedKinds = []Kind{FaultSplit, FaultOneWay, FaultKill, FaultPower, FaultStall, FaultSlowDisk, EndStart, EndHeal}
+
 // Do executes one step immediately. Layout changes continue in the background.
 func (l *Lab) Do(ctx context.Context, s Step) error {
 	l.History.Add(history.Op{Process: history.NoProcess, Type: history.Info, F: history.Fault, Value: s.String(), T: l.Now()})
 	l.Sometimes.Saw("fault " + string(s.Do))
 	l.recordStep(ctx, s)
+	if !slices.Contains(selfLoggedKinds, s.Do) {
+		l.Net.faultLog.add(s.String())
+	}
+
 	node := l.Node(s.Node)
 	if s.Node != "" && node == nil {
 		return fmt.Errorf("unknown node %q", s.Node)
@@ -258,8 +265,8 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 		l.Net.Cut(s.From, s.To)
 	case FaultSlow:
 		for _, other := range l.Names() {
-			l.Net.Slow(s.Node, other, s.Delay, s.Loss)
-			l.Net.Slow(other, s.Node, s.Delay, s.Loss)
+			l.Net.slow(s.Node, other, s.Delay, s.Loss)
+			l.Net.slow(other, s.Node, s.Delay, s.Loss)
 		}
 		if s.Loss > 0 || l.Net.longestDelay() > checker.MaxLinkDelay {
 			l.setLinksDegraded(true)
@@ -273,7 +280,7 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 	case FaultReset:
 		for _, other := range l.Names() {
 			if other != s.Node {
-				l.Net.Reset(s.Node, other)
+				l.Net.reset(s.Node, other)
 			}
 		}
 	case FaultKill:

@@ -10,6 +10,7 @@ import (
 // With the ordinary Go runtime, a test hangs in the rare case that Pebble rotates the WAL during such an fsync and a
 // write then waits for Pebble's commit mutex, because virtual time stands still while a goroutine waits for a mutex.
 func (n *Node) SlowDisk(delay time.Duration) {
+	n.lab.Net.faultLog.add(Step{Do: FaultSlowDisk, Node: n.name, Delay: delay}.String())
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.disk.syncDelay.Store(int64(delay))
@@ -18,6 +19,7 @@ func (n *Node) SlowDisk(delay time.Duration) {
 // Stall simulates a process that gets no CPU for the given time, and returns immediately. Until then its timers do not
 // fire, and it neither receives nor sends anything.
 func (n *Node) Stall(d time.Duration) {
+	n.lab.Net.faultLog.add(Step{Do: FaultStall, Node: n.name, Delay: d}.String())
 	if p := n.currentProcess(); p != nil {
 		p.host.stall.extend(d)
 		p.clock.stall.extend(d)

@@ -67,7 +67,7 @@ func (l *Log) Save(t *testing.T, r evidence.Run) {
 	dir = filepath.Join(dir, fmt.Sprintf("%s-%d", t.Name(), r.Seed))
 	r.Test, r.Name = t.Name(), fmt.Sprintf("%s, seed %d", t.Name(), r.Seed)
 	replay := cmp.Or(os.Getenv(EnvReplay), source.JepsenCommand("replay"))
-	r.Replay = fmt.Sprintf("%s --test %s %d", replay, t.Name(), r.Seed)
+	r.Replay = cmp.Or(r.Replay, fmt.Sprintf("%s --test %s %d", replay, t.Name(), r.Seed))
 	if os.Getenv(EnvPlan) != "" {
 		r.Replay = replay + " " + humanize.ShellCommand(filepath.Join(dir, evidence.PlanFile))
 	}

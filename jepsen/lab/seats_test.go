@@ -1,0 +1,189 @@
+package lab_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/jepsen/seeds"
+)
+
+// sellSeats is the example in README.md.
+func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings) {
+	if _, err := l.Node("n1").Process().CreateBucket(t.Context(), "seats", settings.Change()); err != nil {
+		t.Fatal(err)
+	}
+
+	var tickets sync.Map
+	l.StartApp(func(ctx context.Context, node *henge.Node) { // crashes and restarts with each node
+		seats := kv.JSON[bool]{Bucket: node.Bucket("seats")}
+		for ; ctx.Err() == nil; time.Sleep(time.Second) {
+			seat := strconv.Itoa(int(l.Now().Seconds())) // a seat goes on sale every second
+			_, err := seats.Update(ctx, seat, func(isSold bool) (bool, error) {
+				if isSold {
+					return false, errors.New("sold out")
+				}
+				return true, nil
+			})
+			if err != nil {
+				continue
+			}
+			if _, isDuplicate := tickets.LoadOrStore(seat, true); isDuplicate {
+				t.Errorf("seat %s was sold twice", seat)
+			}
+		}
+	})
+
+	if err := l.InjectFaults(t.Context(), 30*time.Second); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// A linearizable bucket sells no seat twice, although it keeps selling.
+func TestSeats_Linearizable(t *testing.T) {
+	lab.TestSeeds(t, lab.Options{Nodes: 5}, seeds.Count(t, 20), func(t *testing.T, l *lab.Lab) {
+		sellSeats(t, l, henge.BucketSettings{Linearizable: true})
+
+		sold := 0
+		for _, err := range l.Node("n1").Process().Bucket("seats").Scan(t.Context(), henge.ScanOptions{}) {
+			must.Do(t, err)
+			sold++
+		}
+		if sold < 15 {
+			t.Errorf("only %d seats were sold", sold)
+		}
+	})
+}
+
+// envFailingTests enables the tests that fail on purpose, which other tests run in a subprocess.
+const envFailingTests = "HENGE_FAILING_TESTS"
+
+func TestSeats(t *testing.T) {
+	if os.Getenv(envFailingTests) == "" {
+		t.Skip("fails on purpose; TestSeats_DoubleSaleIsExplained runs it")
+	}
+	lab.TestSeeds(t, lab.Options{Nodes: 5}, 20, func(t *testing.T, l *lab.Lab) { sellSeats(t, l, henge.BucketSettings{}) })
+}
+
+func TestManualFaults(t *testing.T) {
+	if os.Getenv(envFailingTests) == "" {
+		t.Skip("fails on purpose; TestFailure_ListsManualFaults runs it")
+	}
+	lab.Test(t, lab.Options{Nodes: 2, Seed: 7}, func(t *testing.T, l *lab.Lab) {
+		time.Sleep(20*time.Second - l.Now())
+		l.Net.Split([]string{"n1"}, []string{"n2"})
+		time.Sleep(time.Second)
+		l.Net.Heal()
+		l.Node("n2").Kill()
+		must.Do(t, l.Do(t.Context(), lab.Step{Do: lab.EndStart, Node: "n2"}))
+		must.Do(t, l.Do(t.Context(), lab.Step{Do: lab.FaultReset, Node: "n1"}))
+		t.Fatal("planted")
+	})
+}
+
+// runFailing runs the matching tests in a subprocess, which must fail, and returns its output.
+func runFailing(t *testing.T, pattern string, environ ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), must.Get(os.Executable())(t), "-test.cpu=1", "-test.run="+pattern)
+	cmd.Env = append(append(os.Environ(), envFailingTests+"=1", "HENGE_EVIDENCE="), environ...)
+	out, err := cmd.CombinedOutput()
+	if err == nil {
+		t.Fatalf("%s has passed:\n%s", pattern, out)
+	}
+	return string(out)
+}
+
+// An ordinary bucket sells a seat twice. The failure names the faults, and its replay command fails again.
+func TestSeats_DoubleSaleIsExplained(t *testing.T) {
+	out := runFailing(t, "^TestSeats$")
+	explanation := regexp.MustCompile(`(?s)was sold twice.*seed \d+ failed within .*\ds  \w.*go test -cpu 1 -run '(.*?)'`).FindStringSubmatch(out)
+	if explanation == nil || strings.Count(out, "to replay it") != 1 {
+		t.Fatalf("want one explained failure, got:\n%s", out)
+	}
+
+	if must.IsLong(t) {
+		if replayed := runFailing(t, explanation[1]); !strings.Contains(replayed, "was sold twice") {
+			t.Errorf("the replay printed:\n%s", replayed)
+		}
+	}
+}
+
+// A failure lists each fault once, also those that the test has injected without a plan, and saves the nodes' logs.
+func TestFailure_ListsManualFaults(t *testing.T) {
+	dir := t.TempDir()
+	out := runFailing(t, "^TestManualFaults$", "HENGE_EVIDENCE="+dir)
+
+	const want = "planted seed 7 failed within 21s of virtual time, with these faults: " +
+		"20.000s split n1 | n2 21.000s heal 21.000s kill n2 21.000s start n2 21.000s reset n1 " +
+		"to replay it, run this in the package's directory: go test -cpu 1 -run '^TestManualFaults$'"
+	if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+		t.Errorf("got:\n%s\nwant: %s", out, want)
+	}
+
+	run := must.Get(evidence.Load(filepath.Join(dir, "TestManualFaults-7")))(t)
+	if len(run.Faults) != 5 || len(run.Logs["n2"]) == 0 || !strings.HasPrefix(run.Replay, "go test") {
+		t.Errorf("saved the faults %+v, the logs of %d nodes and the command %q", run.Faults, len(run.Logs), run.Replay)
+	}
+}
+
+// An application's context ends when its node crashes, and a new instance gets the restarted node.
+func TestStartApp_RestartsWithNode(t *testing.T) {
+	events := make(chan string, 10)
+	expect := func(t *testing.T, want ...string) {
+		t.Helper()
+		var got []string
+		for len(events) > 0 {
+			got = append(got, <-events)
+		}
+		if strings.Join(got, ", ") != strings.Join(want, ", ") {
+			t.Errorf("got the events %q, want %q", got, want)
+		}
+	}
+
+	lab.Test(t, lab.Options{Nodes: 1, Replicas: 1}, func(t *testing.T, l *lab.Lab) {
+		l.StartApp(func(ctx context.Context, node *henge.Node) {
+			starts := kv.JSON[int]{Bucket: node.Bucket("default")}
+			_, err := starts.Update(ctx, "starts", func(n int) (int, error) {
+				events <- "start " + strconv.Itoa(n+1)
+				return n + 1, nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			<-ctx.Done()
+			events <- "stop"
+		})
+		time.Sleep(time.Second)
+		expect(t, "start 1")
+
+		l.Node("n1").PowerOff(0)
+		time.Sleep(time.Second)
+		expect(t, "stop")
+
+		must.Do(t, l.Node("n1").Start(t.Context()))
+		time.Sleep(time.Second)
+		expect(t, "start 2")
+	})
+	expect(t, "stop")
+}
+
+// README.md shows sellSeats as it is tested here.
+func TestSeats_MatchesReadme(t *testing.T) {
+	function := regexp.MustCompile(`(?ms)^func sellSeats\(.*?^}$`).Find(must.Get(os.ReadFile("seats_test.go"))(t))
+	if readme := must.Get(os.ReadFile("../../README.md"))(t); len(function) == 0 || !strings.Contains(string(readme), string(function)) {
+		t.Errorf("README.md does not contain:\n%s", function)
+	}
+}

@@ -1,0 +1,138 @@
+package lab
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/internal/capture"
+)
+
+// Test opens a lab in a testing/synctest bubble, calls f, and closes the lab. The test fails if Open or Close returns
+// an error.
+//
+// A failed test logs its seed, its faults with their virtual times, and the command that replays it. If the variable
+// HENGE_EVIDENCE names a directory and o has no Logger, it also saves the nodes' logs there.
+func Test(t *testing.T, o Options, f func(t *testing.T, l *Lab)) {
+	t.Helper()
+	var nodeLogs *capture.Log
+	if o.Logger == nil && os.Getenv(capture.EnvDir) != "" {
+		nodeLogs = new(capture.Log)
+		o.Logger = nodeLogs.Logger()
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		l, err := Open(t.Context(), o)
+		if err != nil {
+			t.Fatalf("open lab with seed %d: %v", o.Seed, err)
+		}
+
+		// Close the lab and explain a failure even if f calls t.Fatal or panics.
+		hasReturned := false
+		defer func() {
+			ended := l.Now()
+			if err := l.Close(); err != nil {
+				t.Errorf("close lab: %v", err)
+			}
+			sleep(t.Context(), time.Minute) // let outstanding timers fire before the synctest bubble ends
+
+			if t.Failed() || !hasReturned && !t.Skipped() {
+				l.explainFailure(t, ended, nodeLogs)
+			}
+		}()
+		f(t, l)
+		hasReturned = true
+	})
+}
+
+// TestSeeds calls [Test] with count seeds, from o.Seed upwards, each in a subtest with a name such as "seed=3". It
+// stops at the first seed that fails.
+func TestSeeds(t *testing.T, o Options, count int, f func(t *testing.T, l *Lab)) {
+	t.Helper()
+	if count < 1 {
+		t.Fatalf("lab.TestSeeds with %d seeds: want at least 1", count)
+	}
+
+	for range count {
+		if !t.Run(fmt.Sprintf("seed=%d", o.Seed), func(t *testing.T) { Test(t, o, f) }) {
+			return
+		}
+		o.Seed++
+	}
+}
+
+// maxPrintedFaults limits the faults that a failed test logs. The latest are kept.
+const maxPrintedFaults = 200
+
+// explainFailure logs what is needed to understand and replay a failed test. nodeLogs is nil unless they are to be saved.
+func (l *Lab) explainFailure(t *testing.T, ended time.Duration, nodeLogs *capture.Log) {
+	faults := l.Net.faultLog.since(l.openedAt)
+	omitted := max(0, len(faults)-maxPrintedFaults)
+	replay := replayCommand(t.Name())
+
+	var text strings.Builder
+	fmt.Fprintf(&text, "seed %d failed within %v of virtual time, with these faults:\n", l.opts.Seed, ended.Round(time.Millisecond))
+	switch {
+	case len(faults) == 0:
+		text.WriteString("  none\n")
+	case omitted > 0:
+		fmt.Fprintf(&text, "  (%d earlier ones are omitted)\n", omitted)
+	}
+	for _, f := range faults[omitted:] {
+		fmt.Fprintf(&text, "  %8.3fs  %s\n", f.From.Seconds(), f.Text)
+	}
+	fmt.Fprintf(&text, "to replay it, run this in the package's directory: %s\n", replay)
+	if _, err := t.Output().Write([]byte(text.String())); err != nil {
+		t.Errorf("explain the failure: %v", err)
+	}
+
+	if nodeLogs != nil {
+		failure := checker.Result{Checker: "test", Valid: checker.Invalid, Anomalies: []checker.Anomaly{{Text: t.Name() + " failed; see the output of go test"}}}
+		nodeLogs.Save(t, evidence.Run{Seed: l.opts.Seed, Replay: replay, Nodes: l.Names(), Faults: faults, Report: checker.Report{failure}})
+	}
+}
+
+// replayCommand returns the command that runs only the named test. It uses one CPU, with which a seed almost always
+// produces the same run.
+func replayCommand(test string) string {
+	levels := strings.Split(regexp.QuoteMeta(test), "/")
+	pattern := "^" + strings.Join(levels, "$/^") + "$"
+	return fmt.Sprintf("go test -cpu 1 -run '%s'", strings.ReplaceAll(pattern, "'", "."))
+}
+
+// faultLog records every fault and every end of one, whether a Plan or the test itself has caused it.
+type faultLog struct {
+	mu      sync.Mutex // guards entries
+	entries []loggedFault
+}
+
+type loggedFault struct {
+	at   time.Time
+	text string
+}
+
+func (f *faultLog) add(text string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.entries = append(f.entries, loggedFault{time.Now(), text})
+}
+
+// since returns the entries as instantaneous faults, with times relative to start.
+func (f *faultLog) since(start time.Time) (faults []evidence.Fault) {
+	f.mu.Lock()
+	entries := slices.Clone(f.entries)
+	f.mu.Unlock()
+
+	for _, e := range entries {
+		faults = append(faults, evidence.Fault{Kind: "fault", Text: e.text, From: e.at.Sub(start), To: e.at.Sub(start)})
+	}
+	return faults
+}
