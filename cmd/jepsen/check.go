@@ -49,7 +49,7 @@ func (a *app) checkCommand() *cobra.Command {
 func (a *app) printVerdicts(r checker.Report) error {
 	for _, result := range r {
 		text := formatResult(result)
-		if result.Valid == checker.Valid && result.IsExercised() {
+		if result.Valid == checker.Valid && len(result.Stats) > 0 {
 			text += formatStats(result.Stats)
 		}
 		if _, err := fmt.Fprintln(a.std.out, text); err != nil {

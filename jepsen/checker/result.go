@@ -55,6 +55,10 @@ func (r Result) String() string {
 
 // IsExercised reports whether the checker had anything to check. If not, the verdict Valid proves nothing.
 func (r Result) IsExercised() bool {
+	if r.Checker == "sessions" { // its other counts are measurements, which cannot fail
+		return r.Stats["strict reads"] > 0 || r.Valid != Valid
+	}
+
 	for _, count := range r.Stats {
 		if count != 0 {
 			return true

@@ -75,6 +75,11 @@ func (k *keyHistory) checkSession(r *Result, pairs []history.Pair, successors ma
 		if len(expected) > 0 {
 			r.Stats["reads"]++
 		}
+		isOwnStrictWrite := func(w *writeOp) bool { return w.Invoke.Session == p.Invoke.Session && w.isAcked() && w.Invoke.Strict }
+		if p.Invoke.Strict && slices.ContainsFunc(expected, isOwnStrictWrite) {
+			r.Stats["strict reads"]++
+		}
+
 		e := readExplainer{read: &p.End, successors: successors, reflected: make(map[*writeOp]bool)}
 		for _, value := range p.End.Values {
 			e.reflected[k.writes[value]] = true

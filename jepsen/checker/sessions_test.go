@@ -41,3 +41,16 @@ func TestSessions_CountsViolations(t *testing.T) {
 		}
 	}
 }
+
+// Only a strict read after its session's strict write can fail, so nothing else exercises the checker.
+func TestSessions_IsExercised(t *testing.T) {
+	for script, want := range map[string]bool{
+		"put a in=s strict ok\nget a in=s strict ok": true,
+		"put a in=s strict ok\nget a in=s ok":        false,
+		"put a in=s ok\nget a in=s strict ok":        false,
+	} {
+		if got := Sessions(parseScript(t, script)).IsExercised(); got != want {
+			t.Errorf("%q: exercised is %t", script, got)
+		}
+	}
+}

@@ -7,7 +7,8 @@ import (
 )
 
 // Lost finds acknowledged writes that are neither in the final read nor superseded. The verdict is Unknown if a written
-// key has no final read or no write was acknowledged.
+// key has no final read or no write was acknowledged. If a lost write had superseded others, only that write is reported,
+// because its loss explains theirs.
 func Lost(h history.History) Result {
 	r := newResult("lost")
 	for _, k := range splitByKey(h) {
@@ -18,22 +19,43 @@ func Lost(h history.History) Result {
 			r.markUnknown("key %s/%s has no final read", k.name.bucket, k.name.key)
 			continue
 		}
-		accounted := k.accountedWrites()
 		for _, w := range k.writesInOrder {
-			if !w.isAcked() {
-				continue
+			if w.isAcked() {
+				r.Stats["acknowledged"]++
 			}
-			r.Stats["acknowledged"]++
-			if !accounted[w] {
-				r.addAnomaly(k.name, []int{w.Invoke.Index, w.End.Index, k.finalRead.Index},
-					"%s %q was acknowledged, but is missing from the final read and was never superseded", w.Invoke.F, w.value)
-			}
+		}
+		for _, w := range k.lastLostWrites() {
+			r.addAnomaly(k.name, []int{w.Invoke.Index, w.End.Index, k.finalRead.Index},
+				"%s %q was acknowledged, but the final read has neither it nor a write that superseded it", w.Invoke.F, w.value)
 		}
 	}
 	if r.Stats["acknowledged"] == 0 {
 		r.markUnknown("no write was acknowledged")
 	}
 	return r
+}
+
+// lastLostWrites returns, in invocation order, the acknowledged writes that are lost and that no later lost write is known
+// to have superseded. The result is empty only if no acknowledged write is lost.
+func (k *keyHistory) lastLostWrites() (last []*writeOp) {
+	accounted := k.accountedWrites()
+	var lost []*writeOp // the reported writes and their ancestors, acknowledged or not
+	for _, w := range slices.Backward(k.writesInOrder) {
+		if accounted[w] || !w.mayHaveHappened() {
+			continue
+		}
+
+		isSuperseded := slices.ContainsFunc(lost, func(later *writeOp) bool { return supersedes(later, w) || receiptCovers(later, w) })
+		if isSuperseded || w.isAcked() {
+			lost = append(lost, w)
+		}
+		if !isSuperseded && w.isAcked() {
+			last = append(last, w)
+		}
+	}
+
+	slices.Reverse(last)
+	return last
 }
 
 // Resurrected finds values in the final read that an acknowledged put or delete had superseded.

@@ -1,6 +1,10 @@
 package checker
 
-import "testing"
+import (
+	"slices"
+	"strings"
+	"testing"
+)
 
 type scriptCases = map[string]struct {
 	script string
@@ -236,6 +240,26 @@ func TestRestored(t *testing.T) {
 	}) {
 		if r := Restored(parseScript(t, c.script), begins); r.Valid() != c.want {
 			t.Errorf("%s: %v, want %s", name, r, c.want)
+		}
+	}
+}
+
+// Of each chain of lost writes, only the last acknowledged one is reported.
+func TestLost_ReportsEndOfChain(t *testing.T) {
+	for script, want := range map[string][]string{
+		"put a ok\nput b saw=a ok\nput c saw=b ok\nfinal":             {"c"},
+		"put a ok\nput b saw=a info\nput c saw=b ok\nfinal":           {"c"},
+		"put a ok\nput b saw=a ok\nput c saw=b info\nfinal":           {"b"},
+		"put a ok\nput b saw=a ok\nput x ok\nput y saw=x fail\nfinal": {"b", "x"},
+		"put a dot=1-1 ok\nput b blind dot=1-2 covers=1-2 ok\nfinal":  {"b"},
+		"put a saw=b ok\nput b saw=a ok\nfinal":                       {"b"},
+	} {
+		var got []string
+		for _, anomaly := range Lost(parseScript(t, script)).Anomalies {
+			got = append(got, strings.Split(anomaly.Text, `"`)[1])
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%q: reported %q, want %q", script, got, want)
 		}
 	}
 }

@@ -83,6 +83,7 @@ var pageTemplate string
 func renderPage(r Result, run evidence.Run) ([]byte, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"seconds":  formatSeconds,
+		"verdict":  verdictLabel,
 		"join":     func(list []string) string { return strings.Join(list, "; ") },
 		"timeline": func(s *Story) *timeline { return newTimeline(run, s) },
 	}).Parse(pageTemplate)

@@ -99,6 +99,57 @@ func TestStory_LostWrite(t *testing.T) {
 	}
 }
 
+// If a crash loses a chain of writes, the first story is about the last of them, and shows the crash.
+func TestStory_LostChain(t *testing.T) {
+	var w historyBuilder
+	w.addOp(1, history.Op{F: history.Put, Value: "a", Node: "n1"}, history.OK, []string{"a"})
+	w.addOp(1, history.Op{F: history.Put, Value: "b", Saw: []string{"a"}, Node: "n1"}, history.OK, []string{"b"})
+	w.t += time.Second
+	w.addOp(9, history.Op{F: history.Get, Session: history.Final, Node: "n1"}, history.OK, nil)
+	h := w.r.History()
+	kill := evidence.Fault{Kind: "kill", Text: "kill n1", From: 500 * time.Millisecond, To: 600 * time.Millisecond, Down: true}
+
+	r := must.Get(Write(t.TempDir(), evidence.Run{Report: checker.Check(h, 2), History: h, Faults: []evidence.Fault{kill}}))(t)
+	story := r.Properties[0].Story
+	showsKill := slices.ContainsFunc(story.Rows, func(row Row) bool { return row.Text == kill.Text })
+	if !strings.Contains(story.Headline, `put "b" was acknowledged`) || !showsKill {
+		t.Errorf("got %+v", story)
+	}
+}
+
+// A checker that had nothing to check is not shown as valid, and the verdicts come before the facts about the run.
+func TestVerdict_NotExercised(t *testing.T) {
+	run := evidence.Run{Facts: map[string]string{"binary": "henge v1"}, Report: checker.Report{
+		{Checker: "expired", Valid: checker.Valid},
+		{Checker: "sessions", Valid: checker.Valid, Stats: map[string]int{"reads": 9}},
+		{Checker: "lost", Valid: checker.Valid, Stats: map[string]int{"acknowledged": 1}},
+	}}
+	dir := t.TempDir()
+	var printed strings.Builder
+	must.Do(t, Print(&printed, must.Get(Write(dir, run))(t)))
+
+	const want = "expired unchecked not exercised by this run sessions unchecked not exercised by strict operations; " +
+		"0 read-your-writes and 0 monotonic-read violations in 9 reads lost valid holds"
+	if !strings.HasSuffix(strings.Join(strings.Fields(printed.String()), " "), want) {
+		t.Errorf("printed:\n%s", &printed)
+	}
+
+	html := string(must.Get(os.ReadFile(filepath.Join(dir, PageFile)))(t))
+	if strings.Count(html, ">unchecked<") != 2 || strings.Index(html, "henge v1") < strings.Index(html, "Verdicts") {
+		t.Errorf("the page is:\n%s", html)
+	}
+}
+
+// The manual of the fault tests describes every checker that a report can show.
+func TestCheckerDescriptions_InReadme(t *testing.T) {
+	_, section, _ := strings.Cut(string(must.Get(os.ReadFile("../README.md"))(t)), "## Checkers")
+	for name := range checkerDescriptions() {
+		if !strings.Contains(section, "`"+name+"`") {
+			t.Errorf("README.md does not describe the checker %q", name)
+		}
+	}
+}
+
 // The explanation of a stale read includes the writes that it missed, although the anomaly lists only the read.
 func TestStory_StaleRead(t *testing.T) {
 	var w historyBuilder

@@ -53,7 +53,7 @@ func Print(w io.Writer, r Result) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n", r.Name, r.Verdict)
 	for _, p := range r.Properties {
-		fmt.Fprintf(&b, "  %-16s %-8s %s\n", p.Checker, p.Verdict, p.Meaning)
+		fmt.Fprintf(&b, "  %-16s %-9s %s\n", p.Checker, verdictLabel(p), p.Meaning)
 	}
 
 	for _, p := range r.Properties {
@@ -78,6 +78,14 @@ func Print(w io.Writer, r Result) error {
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// verdictLabel returns the verdict of p, but does not call it valid if the checker had nothing to check.
+func verdictLabel(p Property) string {
+	if result := (checker.Result{Checker: p.Checker, Valid: p.Verdict, Stats: p.Stats}); !result.IsExercised() {
+		return "unchecked"
+	}
+	return string(p.Verdict)
 }
 
 func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.4f s", d.Seconds()) }
@@ -121,6 +129,7 @@ func checkerDescriptions() map[string]string {
 		"feeds":           "The copy that a consumer builds from the change feed ends equal to the bucket.",
 		"backups":         "A backup of the final state succeeds, and restores that state.",
 		"recovers":        "After the faults, layout changes complete, replicas converge and every key can be read.",
+		"test":            "The assertions of a test that runs in the lab hold.",
 		"level":           "After a rolling upgrade, every member reaches this version's format level.",
 	}
 }
@@ -139,11 +148,15 @@ func describeVerdict(r checker.Result) string {
 	}
 
 	switch {
+	case r.Checker == "sessions" && r.Stats["reads"] > 0:
+		strict := "holds for strict operations"
+		if !r.IsExercised() {
+			strict = "not exercised by strict operations"
+		}
+		return fmt.Sprintf("%s; %d read-your-writes and %d monotonic-read violations in %d reads",
+			strict, r.Stats["read your writes broken"], r.Stats["monotonic reads broken"], r.Stats["reads"])
 	case !r.IsExercised():
 		return "not exercised by this run"
-	case r.Checker == "sessions":
-		return fmt.Sprintf("holds for strict operations; %d read-your-writes and %d monotonic-read violations in %d reads",
-			r.Stats["read your writes broken"], r.Stats["monotonic reads broken"], r.Stats["reads"])
 	case r.Checker == "set-full":
 		return fmt.Sprintf("holds; of %d tracked values, %d were temporarily missing from reads, for at most %.3f s",
 			r.Stats["followed"], r.Stats["stale for a while"], float64(r.Stats["stale most µs"])/1e6)

@@ -57,18 +57,24 @@ func (sb *storyBuilder) buildStory(c checker.Result) *Story {
 
 	// Several checkers often report the same operation, which is explained only once.
 	shown := maps.Clone(marked)
+	var lastChange time.Duration
 	if subject, ok := sb.subjectPair(marked); ok {
 		if earlier := sb.explainedBy[subject]; earlier != "" {
 			s.Headline += fmt.Sprintf(" (explained under %q)", earlier)
 			return s
 		}
 		sb.explainedBy[subject] = c.Checker
-		for _, at := range sb.relatedPairs(subject, values) {
+
+		var related []int
+		related, lastChange = sb.relatedPairs(subject, values)
+		for _, at := range related {
 			shown[at] = true
 		}
 	}
 
+	// If only a final read shows that a value has disappeared, the faults before that read are the likely cause.
 	sb.addOperationRows(s, shown, marked)
+	s.to = max(s.to, lastChange)
 	sb.addFaultRows(s)
 	return s
 }
@@ -96,7 +102,8 @@ func (sb *storyBuilder) subjectPair(marked map[int]bool) (pairIndex int, ok bool
 // relatedPairs returns the operations on the same key that help explain an anomalous operation: the writes just before
 // it, those concurrent with it, and those that wrote one of the given values. If the anomalous operation is a write, it
 // adds the reads between which its value appeared or disappeared, and the writes in flight at those times.
-func (sb *storyBuilder) relatedPairs(subject int, values []string) (list []int) {
+// lastChange is when the last of those reads completed.
+func (sb *storyBuilder) relatedPairs(subject int, values []string) (list []int, lastChange time.Duration) {
 	o := sb.pairs[subject]
 	var onKey []int // operations on the anomalous operation's key, in completion order
 	for i, p := range sb.pairs {
@@ -128,8 +135,9 @@ func (sb *storyBuilder) relatedPairs(subject int, values []string) (list []int) 
 		from, to := sb.pairs[change.last].Invoke.T, sb.pairs[change.first].End.T
 		addWrites(maxConcurrentWrites, func(p history.Pair) bool { return p.End.T >= from && p.Invoke.T <= to })
 		list = append(list, change.last, change.first)
+		lastChange = to
 	}
-	return list
+	return list, lastChange
 }
 
 // visibilityChange marks where a value appeared in responses or disappeared from them. It holds the last operation

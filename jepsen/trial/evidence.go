@@ -43,6 +43,7 @@ func (t *testRun) buildEvidence(atEnd checker.Report, plan nemesis.Plan, skipped
 		Seed: t.opts.Seed, Replay: t.replayCommand(), Nodes: nodeNames(t.opts.Nodes + 1), Need: quorumSize,
 		Facts: map[string]string{
 			"cluster":  fmt.Sprintf("%d processes on one machine, three replicas per key, plus one spare node", t.opts.Nodes),
+			"binary":   t.testbed.version,
 			"network":  t.testbed.networkKind,
 			"workload": fmt.Sprintf("%d clients on %d keys for %v: %s", t.load.Clients, t.load.Keys, t.opts.Length, WorkloadWords(t.opts.Workload)),
 		},

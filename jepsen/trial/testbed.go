@@ -10,8 +10,10 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/api/client"
@@ -27,10 +29,25 @@ type testbed struct {
 	cluster     *cluster.Cluster
 	network     cluster.Network
 	binary      string
+	version     string // as the binary reports it
 	field       *nemesis.Field
 	remotes     []*remoteNode // indexed by node; the last is the standby node that can replace a member
 	networkKind string        // description of the network, for the report
 	cleanups    []func() error
+}
+
+// readVersion returns the first line of "henge version", or why it is unknown. The binary may be a wrapper that only
+// knows how to start a node, so that is no error.
+func readVersion(ctx context.Context, binary string) string {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, binary, "version").Output()
+	if err != nil {
+		return fmt.Sprintf("unknown version (%v)", err)
+	}
+
+	line, _, _ := strings.Cut(string(out), "\n")
+	return line
 }
 
 // newTestbed starts the cluster. On error it releases everything that it has created.
@@ -52,6 +69,8 @@ func newTestbed(ctx context.Context, o Options, host nemesis.Findings, plan neme
 			return s, err
 		}
 	}
+
+	s.version = readVersion(ctx, o.Binary)
 
 	names := nodeNames(o.Nodes + 1)
 	network, links, err := s.setUpNetwork(ctx, o.Seed, host, len(names))
