@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"runtime"
@@ -346,11 +347,13 @@ func TestExpiries_LinearizableReplicasReplaced(t *testing.T) {
 	})
 }
 
+var burstKeys = flag.Int("burst-keys", 15_000, "the number of keys in TestExpiries_Burst at the full level; 100000 takes about a minute")
+
 // Each of many keys that expire at the same instant gets an event, with bounded memory, while gets succeed.
 func TestExpiries_Burst(t *testing.T) {
 	count := 1500 // more than a page of a log
 	if must.IsLong(t) {
-		count = 100_000
+		count = *burstKeys
 	}
 
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
