@@ -128,5 +128,5 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 }
 
 func (c *config) mayHaveChangeLog() bool {
-	return c.Enabled["feeds"] || c.Enabled["near caches"] || c.Enabled["backups"]
+	return c.Enabled["feeds"] || c.Enabled["near caches"] || c.Enabled["backups"] || c.Enabled[features.ExpiryEvents]
 }

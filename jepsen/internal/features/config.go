@@ -134,6 +134,9 @@ func (c *Config) bucketSettings(name string) (henge.BucketChange, bool) {
 		Strict: new(q.Strict == henge.On), Sync: new(q.Unsynced != henge.On), Changes: &hasLog,
 		ReclaimEarly: new(c.Enabled[WithReclaimEarly]),
 	}
+	if c.Enabled[ExpiryEvents] {
+		b.Changes, b.Expiries = new(true), new(true)
+	}
 	if q.R != 0 {
 		b.R, b.W = new(q.R.String()), new(q.W.String())
 	}

@@ -43,6 +43,7 @@ func All() []Feature {
 		{Name: "locks", Chance: 0.4, act: holdLock, finish: acquireLocksFinally},
 		{Name: "quotas", Chance: 0.25, act: fillQuota, finish: probeQuota},
 		{Name: "near caches", Chance: 0.2, act: readNearCache, finish: readNearCachesFinally},
+		{Name: ExpiryEvents, Chance: 0.3, act: putExpiring, run: followExpiries, finish: awaitExpiries},
 		{Name: "feeds", Chance: 0.5, run: followFeeds, finish: catchUpFeeds},
 		{Name: "backups", Chance: 0.4, run: takeBackups, finish: restoreBackups},
 		{Name: "bucket drops", Chance: 0.25, run: dropBucket},

@@ -52,6 +52,7 @@ type Workload struct {
 	hasNewQuorums atomic.Bool // the defaults in Config.quorums no longer apply to the shared buckets
 
 	hasRegisterBucket atomic.Bool // some node has acknowledged its creation
+	expiryConsumers   []*expiryConsumer
 }
 
 const (

@@ -175,6 +175,7 @@ func (m *Model) runCheckers() checker.Report {
 	m.checkLocks(resultOf("locks"))
 	m.checkQuota(resultOf("quotas"))
 	m.checkFeeds(resultOf("feeds"))
+	m.checkExpiryEvents(resultOf("expiry events"))
 	m.checkBackups(resultOf("backups"))
 	m.checkAvailability(resultOf("available"))
 	m.checkDefinite(resultOf("definite"))

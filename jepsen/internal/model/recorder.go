@@ -29,6 +29,7 @@ type Recorder struct {
 	mu          sync.Mutex // guards the fields below
 	ops         []*Operation
 	anomalies   []anomaly
+	expiryFeeds []*ExpiryFeed
 	written     map[string][]string // by bucket: the keys that a client has tried to write
 	baseIndexes []int               // for each entry of the base history, its index in the merged one
 }

@@ -1,0 +1,120 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/history"
+)
+
+// MaxExpiryDelay is how long a consumer waits for an expiry event once the faults have ended. It allows for catching up.
+const MaxExpiryDelay = 15 * time.Second
+
+// ExpiryFeed is what one consumer of a bucket's expiry events has received. It belongs to that consumer until the run ends.
+type ExpiryFeed struct {
+	bucket    string
+	Events    map[string][]ExpiryEvent // by key, in order
+	LastReset time.Duration            // 0 if the feed was never reset
+	Ended     time.Duration            // when the consumer stopped; 0 if the run was aborted
+}
+
+// ExpiryEvent has the bounds of the time at which a node found that a key had no value.
+type ExpiryEvent struct{ Subscribed, Received time.Duration }
+
+// AddExpiryFeed registers a consumer of expiry events, which must start before the first write.
+func (r *Recorder) AddExpiryFeed(bucket string) *ExpiryFeed {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	feed := &ExpiryFeed{bucket: bucket, Events: make(map[string][]ExpiryEvent)}
+	r.expiryFeeds = append(r.expiryFeeds, feed)
+	return feed
+}
+
+// checkExpiryEvents checks that no expiry event is early, and that none is missing.
+func (m *Model) checkExpiryEvents(result *checker.Result) {
+	for _, feed := range m.expiryFeeds {
+		for _, k := range m.keysOf(feed.bucket) {
+			for _, event := range feed.Events[k.key] {
+				m.checkExpiryEvent(k, event, result)
+			}
+			m.checkExpiryReported(k, feed, result)
+		}
+	}
+}
+
+// checkExpiryEvent checks an event as a strict read that has found no value, of a key that had one.
+func (m *Model) checkExpiryEvent(k *keyHistory, event ExpiryEvent, result *checker.Result) {
+	read := &Operation{
+		F: history.Get, Bucket: k.bucket, Key: k.key, Node: AnyNode, Outcome: history.OK, Quorums: StrongQuorums,
+		Began: event.Subscribed, Ended: event.Received, derived: derived{latestEffect: event.Received},
+	}
+	m.classify(k, read)
+	if !read.isStrong {
+		return
+	}
+	result.Stats["events"]++
+
+	explained := m.explain(k, read)
+	if len(explained) == 0 {
+		report(result, fmt.Sprintf("an expiry event arrived at %v, before any value can have expired", event.Received), k.all[0])
+		return
+	}
+	for _, w := range k.writes {
+		if w.F == history.Put && mustSee(read, w) && !explained[w] {
+			report(result, fmt.Sprintf("an expiry event arrived at %v, although %v was still live", event.Received, w), w)
+			return
+		}
+	}
+}
+
+// checkExpiryReported checks that an event or a reset has followed a key's final expiry.
+func (m *Model) checkExpiryReported(k *keyHistory, feed *ExpiryFeed, result *checker.Result) {
+	// While most hybrid clocks are ahead, records appear early, and the feed waits for them.
+	isDelayed := !m.hasRightMajority() && m.highestClock(feed.Ended, m.Faults) > feed.Ended
+	i := slices.IndexFunc(k.reads, func(o *Operation) bool { return o.Feature == FinalRead })
+	if i < 0 || feed.Ended == 0 || isDelayed {
+		return
+	}
+
+	final := k.reads[i]
+	earliest := m.earliestFinalExpiry(k, final, feed.Ended-MaxExpiryDelay)
+	events := feed.Events[k.key]
+	switch {
+	case earliest == Never:
+	case len(events) > 0 && events[len(events)-1].Received >= earliest:
+		result.Stats["reported"]++
+	case feed.LastReset != 0 && feed.LastReset >= earliest:
+		result.Stats["reset"]++
+	default:
+		report(result, fmt.Sprintf("the key expired after %v, but neither an event nor a reset followed by %v", earliest, feed.Ended), final)
+	}
+}
+
+// earliestFinalExpiry returns the first time at which a key's last value may have expired, or Never unless it has
+// certainly done so by the deadline.
+func (m *Model) earliestFinalExpiry(k *keyHistory, final *Operation, deadline time.Duration) time.Duration {
+	var expiry time.Duration
+	for _, v := range final.Shown {
+		expiry = max(expiry, v.Expires)
+	}
+	if expiry > deadline {
+		return Never
+	}
+	if expiry != 0 {
+		return expiry - m.clockError(0, expiry)
+	}
+
+	// The key has no value. It has expired if an acknowledged put was its last write.
+	for _, put := range k.writes {
+		mayFollow := func(w *Operation) bool {
+			return w != put && w.MayHaveEffect() && (!isSettledBefore(w, put) || m.mayBeNewer(w, put))
+		}
+		isDropped := slices.ContainsFunc(k.drops, func(d *Operation) bool { return put.Began <= d.Ended })
+		if put.F == history.Put && mustSee(final, put) && !isDropped && !slices.ContainsFunc(k.writes, mayFollow) {
+			return m.earliestExpiry(k, put, Never)
+		}
+	}
+	return Never
+}
