@@ -30,7 +30,7 @@ func (c *session) runBatch(ctx context.Context, items []henge.Item, retryAge tim
 
 // drawKeys returns a few distinct keys, including the session's.
 func (c *session) drawKeys() []string {
-	keys := []string{c.key, c.drawKey(c.r), c.drawKey(c.r), keyName(c.r.IntN(c.Keys))}
+	keys := []string{c.key, c.drawKey(c.r), c.drawKey(c.r), c.keyName(c.r.IntN(c.Keys))}
 	slices.Sort(keys)
 	return slices.Compact(keys)
 }
@@ -54,7 +54,7 @@ func sendPutBatch(c *session) {
 }
 
 // sendMixedBatch also uses another key than the session's, which may never have been written.
-func sendMixedBatch(c *session) { c.sendItems(c.drawBatch(c.key, keyName(c.r.IntN(c.Keys)))) }
+func sendMixedBatch(c *session) { c.sendItems(c.drawBatch(c.key, c.keyName(c.r.IntN(c.Keys)))) }
 
 func sendKeyBatch(c *session) { c.sendItems(c.drawBatch(c.key)) }
 

@@ -1,7 +1,6 @@
 package features
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"time"
@@ -43,7 +42,7 @@ func (c *session) drawExpiry() henge.WriteOptions {
 
 func get(c *session) {
 	if c.r.IntN(2) == 0 {
-		c.key = keyName(c.r.IntN(c.Keys))
+		c.key = c.keyName(c.r.IntN(c.Keys))
 	}
 	_, _ = c.Get(c.ctx, c.key, henge.ReadOptions{})
 }
@@ -153,11 +152,8 @@ func renew(c *session) {
 
 // drawRange returns a range of the given number of keys that ends with the session's key.
 func (c *session) drawRange(keys int) henge.ScanOptions {
-	var last int
-	if _, err := fmt.Sscanf(c.key, "k%d", &last); err != nil {
-		panic(err) // keyName made the key
-	}
-	return henge.ScanOptions{From: keyName(max(0, last+1-keys)), Before: keyName(last + 1), Reverse: c.r.IntN(2) == 0}
+	last := keyNumber(c.key)
+	return henge.ScanOptions{From: c.keyName(max(0, last+1-keys)), Before: c.keyName(last + 1), Reverse: c.r.IntN(2) == 0}
 }
 
 func scan(c *session) { c.Scan(c.ctx, c.drawRange(1+c.r.IntN(8))) }

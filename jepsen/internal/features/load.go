@@ -2,7 +2,6 @@ package features
 
 import (
 	"cmp"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -101,7 +100,7 @@ func (w *Workload) Sweep(r *rand.Rand, node func() Node) {
 		if r.IntN(4) == 0 {
 			delay = draw.Between(r, 0, BurstLead)
 		}
-		w.startActionAfter(delay, r, f, node(), bucket, keyName(i))
+		w.startActionAfter(delay, r, f, node(), bucket, w.keyName(i))
 	}
 }
 
@@ -162,12 +161,10 @@ func (w *Workload) drawKey(r *rand.Rand) string {
 	const window = 3
 	first := int(time.Duration(w.Keys-window+1) * (w.Now() - w.startsAt) / (w.Length + time.Second))
 	if r.IntN(16) == 0 {
-		return keyName(r.IntN(first + 1))
+		return w.keyName(r.IntN(first + 1))
 	}
-	return keyName(first + r.IntN(window))
+	return w.keyName(first + r.IntN(window))
 }
-
-func keyName(i int) string { return fmt.Sprintf("k%04d", i) }
 
 // DrawNode returns a random node that a client might use. The node is down only if all are.
 func (w *Workload) DrawNode(r *rand.Rand) Node {

@@ -65,7 +65,7 @@ func (l *lockClient) Get(ctx context.Context, key string, o henge.ReadOptions) (
 // Put implements kv.Bucket.
 func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.WriteOptions) (receipt henge.Receipt, err error) {
 	// One lock stores every racing claim, which is the worst that a cluster below format level 3 can do.
-	if key == keyName(0) {
+	if key == l.session.keyName(0) {
 		o.IfMatch, o.IfNoneMatch = "", ""
 	}
 	value, err = shiftClaim(value, l.offset)
@@ -83,7 +83,7 @@ func (l *lockClient) Put(ctx context.Context, key string, value []byte, o henge.
 // holdLock tries to acquire a lock, and then releases it at once, renews it for a while, or dies.
 func holdLock(c *session) {
 	c.bucket, c.quorums = model.LockBucket, model.StrongQuorums
-	client, name := &lockClient{session: c, bucket: model.LockBucket}, keyName(c.r.IntN(lockCount))
+	client, name := &lockClient{session: c, bucket: model.LockBucket}, c.keyName(c.r.IntN(lockCount))
 	if c.Enabled[WithContenderClocks] {
 		client.offset = draw.Between(c.r, -maxContenderOffset, maxContenderOffset)
 	}
@@ -113,7 +113,7 @@ func acquireLocksFinally(w *Workload, r *rand.Rand) { w.acquireAllLocks(r, model
 // the tokens in a restored copy must exceed those that the original has granted since the backup.
 func (w *Workload) acquireAllLocks(r *rand.Rand, bucket string) {
 	for i := range lockCount {
-		c := w.newSession(r, "locks", w.DrawNode(r), model.LockBucket, keyName(i))
+		c := w.newSession(r, "locks", w.DrawNode(r), model.LockBucket, w.keyName(i))
 		o := c.start(history.Lock, c.key)
 
 		ctx, cancel := context.WithTimeout(w.ctx, time.Minute)

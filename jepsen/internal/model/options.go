@@ -6,16 +6,17 @@ import (
 	"github.com/hengedb/henge/jepsen/evidence"
 )
 
-// The buckets. An operation's bucket selects its checkers.
+// The buckets. An operation's bucket selects its checkers. The names with a tilde allow partition keys, which a run uses
+// if its keys have a slash.
 const (
-	SiblingsBucket = "orders"
-	LWWBucket      = "sessions"
-	DocumentBucket = "carts"
+	SiblingsBucket = "orders~owner"
+	LWWBucket      = "sessions~owner"
+	DocumentBucket = "carts~owner"
 	BasketBucket   = "baskets" // documents that have one client each, and the default TTL LongTTL
 	CounterBucket  = "counters"
 	LockBucket     = "locks"
 	QuotaBucket    = "cache"
-	RegisterBucket = "stock" // always linearizable, and created during the run
+	RegisterBucket = "stock~owner" // always linearizable, and created during the run
 )
 
 // SharedBuckets have plain keys, which most features share.
