@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -120,6 +121,7 @@ type nodeMetrics struct {
 	Timeout               time.Duration `metric:"request_timeout_seconds" help:"The cluster's default request timeout."`
 	Crashes               int           `metric:"recent_crashes" help:"Starts after an unclean shutdown in the last 15 minutes."`
 	Overloaded            bool          `metric:"overloaded" help:"1 if the node has queued or rejected client requests for most of the last 20 seconds."`
+	LastBackup            float64       `metric:"last_backup_timestamp_seconds" help:"Unix time at which the last complete backup began, or 0 if none is recorded. Absent below format level 7."`
 }
 
 func (c nodeCollector) nodeMetrics(s request.Status) nodeMetrics {
@@ -133,8 +135,16 @@ func (c nodeCollector) nodeMetrics(s request.Status) nodeMetrics {
 		Ready: s.Ready, StateVersion: n.member.StateVersion(), Alarm: n.coord.Operator.NeedsAttention(s), Exposed: n.tls.exposureReason() != "", Certificate: n.tls.certificateSeconds(), ClockAhead: n.coord.Skew.Ahead(), Hints: s.Hints.Count,
 		OldestHint: s.Hints.Oldest, QuarantinedPartitions: len(n.store.Epochs.Quarantined()), QuarantinedObjects: n.quarantinedObjects(), OldestDirty: s.Dirty.Oldest,
 		UnknownTrees: trees.Held - trees.Known, LogDropped: n.logs.Dropped(), StoreFailed: n.store.Fault.Err() != nil,
-		Timeout: timeout, Crashes: s.Crashes, Overloaded: s.Overload != nil,
+		Timeout: timeout, Crashes: s.Crashes, Overloaded: s.Overload != nil, LastBackup: lastBackupSeconds(s),
 	}
+}
+
+// lastBackupSeconds returns NaN if the cluster cannot record backups yet, so that no alert reports them as missing.
+func lastBackupSeconds(s request.Status) float64 {
+	if s.Level < formatlevel.BackupRecords {
+		return math.NaN()
+	}
+	return float64(max(0, s.LastBackup.Unix()))
 }
 
 // emitTagged emits every field of a struct that has metric and help tags. Names ending in _total are counters, and all

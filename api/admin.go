@@ -52,6 +52,16 @@ func (c *call) handleVerify(admin Admin, opts request.VerifyOptions) int {
 	return c.writeResult(wire.VerificationOf(v), err)
 }
 
+// backupRecorder is an optional interface of an Admin. Without it, /v1/cluster/backup responds with 404.
+type backupRecorder interface {
+	RecordBackup(ctx context.Context, began time.Time) error
+}
+
+// handleRecordBackup records the start time of a complete backup.
+func (c *call) handleRecordBackup(recorder backupRecorder, body wire.BackupRecord) int {
+	return c.writeNoContent(recorder.RecordBackup(c.r.Context, body.Began))
+}
+
 // handleLiveness succeeds whenever the process can serve HTTP.
 func (c *call) handleLiveness() int { return c.writeText("live\n") }
 

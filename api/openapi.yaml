@@ -283,6 +283,32 @@ paths:
         "409": {$ref: "#/components/responses/Level"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/cluster/backup:
+    parameters:
+      - $ref: "#/components/parameters/traceparent"
+      - $ref: "#/components/parameters/cluster"
+    post:
+      operationId: recordBackup
+      tags: [cluster]
+      summary: Record a complete backup.
+      description: |
+        `henge backup` calls this, so that the status and the metrics can report the age of the last backup.
+        An earlier time than the recorded one is ignored. Requires format level 7.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [began]
+              properties: {began: {description: When the backup began., type: string, format: date-time}}
+              unevaluatedProperties: false
+      responses:
+        "204": {description: The cluster has recorded this backup or a later one.}
+        "400": {$ref: "#/components/responses/BadWrite"}
+        "409": {$ref: "#/components/responses/Level"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "503": {$ref: "#/components/responses/Unavailable"}
   /v1/cluster/verify:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -2429,6 +2455,7 @@ components:
               count: {type: integer}
               last: {type: string, format: date-time}
             unevaluatedProperties: false
+        last_backup: {description: When the last complete backup began. Absent if none is recorded., type: string, format: date-time}
         tokens_ending: {description: Number of tokens that expire within a week., type: integer}
         largest_buckets: {description: "The three buckets with the most data on this node, with this node's counts only.", type: array, items: {$ref: "#/components/schemas/BucketUsage"}}
         governor: {$ref: "#/components/schemas/Governor"}

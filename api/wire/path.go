@@ -19,6 +19,7 @@ const (
 	ClusterHistory  = "/v1/cluster/history"
 	ClusterTop      = "/v1/cluster/top"
 	ClusterSettings = "/v1/cluster/settings"
+	ClusterBackup   = "/v1/cluster/backup"
 	NodeGovernor    = "/v1/node/governor"
 	Salvage         = "/v1/node/salvage"
 	SalvageLacking  = Salvage + "/lacking"

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -112,24 +113,53 @@ func TestDeploy_EveryAlertHasRunbook(t *testing.T) {
 	}
 }
 
-// A rate needs several samples. At Prometheus's default interval of a minute, $__rate_interval has them only if the
-// query's minimum step is a minute too, because Grafana otherwise assumes 15 seconds.
-func TestDeploy_DashboardRates(t *testing.T) {
-	var dashboard struct {
-		Panels []struct {
-			Title   string
-			Targets []struct{ Expr, Interval string }
-		}
+// dashboardPanel is a panel, or a collapsed row of them.
+type dashboardPanel struct {
+	Title   string
+	Targets []struct{ Expr, Interval string }
+	Panels  []dashboardPanel
+}
+
+// Every query selects one cluster. A rate needs several samples, which $__rate_interval has only if the query's minimum
+// step is the scrape interval. That must default to Prometheus's minute, because Grafana otherwise assumes 15 seconds.
+func TestDeploy_DashboardQueries(t *testing.T) {
+	var dashboard dashboardPanel
+	text := readManualPage(t, "deploy/grafana.json")
+	must.Do(t, json.Unmarshal([]byte(text), &dashboard))
+	if !regexp.MustCompile(`"name": "scrape_interval".*"value": "1m"`).MatchString(text) {
+		t.Error("the scrape interval does not default to a minute")
 	}
-	must.Do(t, json.Unmarshal([]byte(readManualPage(t, "deploy/grafana.json")), &dashboard))
+
+	panels := dashboard.Panels
+	for _, row := range dashboard.Panels {
+		panels = append(panels, row.Panels...)
+	}
 
 	shortWindow := regexp.MustCompile(`\[(\d+s|[123]m)\]`)
-	for _, panel := range dashboard.Panels {
+	metric := regexp.MustCompile(`\b(henge|process)_\w+`)
+	for _, panel := range panels {
 		for _, query := range panel.Targets {
-			if shortWindow.MatchString(query.Expr) || strings.Contains(query.Expr, "$__rate_interval") && query.Interval != "1m" {
+			if shortWindow.MatchString(query.Expr) || strings.Contains(query.Expr, "$__rate_interval") && query.Interval != "$scrape_interval" {
 				t.Errorf("panel %q is empty with one sample a minute: %+v", panel.Title, query)
 			}
+			if len(metric.FindAllString(query.Expr, -1)) != strings.Count(query.Expr, `{cluster=~"$cluster"`) {
+				t.Errorf("panel %q mixes clusters: %s", panel.Title, query.Expr)
+			}
 		}
+	}
+}
+
+// The backup volume holds the retained daily backups of a full node, the one before them and the one being written.
+func TestDeploy_BackupVolumeFits(t *testing.T) {
+	pattern := regexp.MustCompile(`(?s)storage: (\d+)Gi.*storage: (\d+)Gi.*schedule: "\d+ \d+ \* \* \*".*--keep=(\d+)d`)
+	match := pattern.FindStringSubmatch(readManualPage(t, "deploy/kubernetes.yaml"))
+	if match == nil {
+		t.Fatal("the manifest lacks two volumes and a daily backup")
+	}
+
+	number := func(i int) int { return must.Get(strconv.Atoi(match[i]))(t) }
+	if data, volume, days := number(1), number(2), number(3); volume < (days+2)*data {
+		t.Errorf("%d GiB do not hold the backups of %d GiB for %d days", volume, data, days)
 	}
 }
 

@@ -1,4 +1,4 @@
-# A three-node Henge cluster with hourly backups, for Kubernetes 1.30 or later. See docs/deploy.md.
+# A three-node Henge cluster with daily backups, for Kubernetes 1.30 or later. See docs/deploy.md.
 # Create the cluster secret before you apply this file:
 #   henge secret new > secret; kubectl create secret generic henge --from-file=secret
 # To scale up, raise "replicas"; new pods join automatically. To scale down, first decommission the last pod:
@@ -56,12 +56,15 @@ spec:
         podAntiAffinity: # one pod per machine; remove this to try the manifest on fewer than three
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: henge}}}
+      topologySpreadConstraints:
+        - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {app: henge}}}
       containers:
         - name: henge
           image: henge:VERSION
           args:
             - serve
             - --data=/data
+            - --gossip=[$(POD_IP)]:7422 # the node advertises this address, also if it is not a private one
             - --expect=3
             - --join=henge-0.henge-nodes:7422
             - --join=henge-1.henge-nodes:7422
@@ -71,6 +74,9 @@ spec:
           env:
             - {name: HENGE_SECRET_FILE, value: /secret/secret} # not a flag, so that kubectl exec uses it too
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
+            - {name: HENGE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
           lifecycle:
             preStop: {sleep: {seconds: 5}} # keep serving until proxies have removed the pod from the Service
           ports:
@@ -109,13 +115,14 @@ spec:
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: henge-backups}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 50Gi}}}
+# Holds five full backups of 20Gi: those of the last three days, the one before them, and the one being written.
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 100Gi}}}
 ---
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: henge-backup}
 spec:
-  schedule: "0 * * * *"
+  schedule: "0 3 * * *"
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -128,7 +135,8 @@ spec:
           containers:
             - name: backup
               image: henge:VERSION
-              args: [backup, /backups/henge, --keep=2d, "--url=https://henge:7420", --secret-file=/secret/secret]
+              args: [backup, /backups/henge, --keep=3d, "--url=https://henge:7420", --secret-file=/secret/secret]
+              envFrom: [{secretRef: {name: henge-s3, optional: true}}] # AWS_* variables, if you back up to s3://BUCKET/PREFIX
               resources: {requests: {cpu: 100m, memory: 256Mi}}
               securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
               volumeMounts:

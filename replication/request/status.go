@@ -57,6 +57,8 @@ type Status struct {
 	// reports it.
 	AutoManage string `json:"auto_manage,omitempty"`
 	Rebuilding bool   `json:"rebuilding,omitempty"` // the node is rebuilding corrupt or quarantined data from other replicas
+	// LastBackup is when the last complete backup of all buckets began, or zero if none is recorded.
+	LastBackup time.Time `json:"last_backup,omitzero"`
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists
 	// only running members that the node does not reach, and Work only failing workers. Buckets, Strangers and expiring
 	// tokens are omitted; the first status of the View has them.

@@ -66,6 +66,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Replicas = state.MinReplicas()
 	s.Parts = state.Partitions
 	s.Level = state.Format
+	s.LastBackup = state.LastBackup()
 	s.HeldBack = formatLevelNotice(state, op.opts.Members.Peers())
 	s.Changing = state.Change != nil
 	s.Forced = state.Forced

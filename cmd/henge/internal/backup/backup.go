@@ -125,6 +125,10 @@ func Backup(ctx context.Context, c Cluster, store Store, o Options) (_ RestorePo
 		return r.committed, exit.With(exit.Incomplete, fmt.Errorf("incomplete: %w", errors.Join(failures, err)))
 	}
 
+	if r.dir.Complete.Equal(r.began) {
+		r.recordInCluster(ctx)
+	}
+
 	// Prune again, because the new files may be the first intact ones that supersede the expired ones.
 	unconfirmed, pruneErr := r.applyRetention()
 	if len(unconfirmed) > 0 {

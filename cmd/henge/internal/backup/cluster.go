@@ -43,6 +43,7 @@ type Cluster interface {
 	SetBucket(ctx context.Context, name string, change wire.BucketChange) (wire.Bucket, error)
 	ExportTokens(ctx context.Context) ([]wire.TokenRecord, error)
 	ImportToken(ctx context.Context, record wire.TokenRecord) (wire.ImportedToken, error)
+	RecordBackup(ctx context.Context, began time.Time) error
 	// WithMember calls the given function with a direct connection to member m. It fails if a direct connection is
 	// impossible, for example because the cluster is behind a proxy.
 	WithMember(m request.MemberStatus, use func(Node) error) error

@@ -154,6 +154,9 @@ func (s *Status) footerLines() []string {
 	} else if n > 0 {
 		lines = append(lines, "buckets: "+strings.Join(first.Buckets, ", "))
 	}
+	if at := first.LastBackup; !at.IsZero() {
+		lines = append(lines, fmt.Sprintf("last backup: %s ago, on %s", humanize.ApproxDuration(max(0, s.Now.Sub(at))), at.In(s.Now.Location()).Format("2006-01-02 15:04")))
+	}
 	if !first.Document.IsZero() {
 		lines = append(lines,
 			fmt.Sprintf("%d %s, %d %s of %d partitions", len(first.Members), humanize.Plural(len(first.Members), "member", "members"),
