@@ -1,10 +1,9 @@
 # A three-node Henge cluster with daily backups, for Kubernetes 1.30 or later. See docs/deploy.md.
 # Create the cluster secret before you apply this file:
 #   henge secret new > secret; kubectl create secret generic henge --from-file=secret
-# To scale up, raise "replicas"; new pods join automatically. To scale down, first decommission the last pod:
-#   kubectl exec -it henge-0 -- /henge layout stage remove henge-3
-#   kubectl exec -it henge-0 -- /henge layout apply --wait
-# Then lower "replicas" and delete its volume: kubectl delete pvc data-henge-3
+# To scale up, raise "replicas"; new pods join automatically. To scale down, first let the last pods hand over their data:
+#   kubectl exec henge-0 -- henge leave henge-3 henge-4
+# Then lower "replicas". Keep the number in this file current, or applying it again removes pods that hold data.
 apiVersion: v1
 kind: Service
 metadata:
@@ -69,7 +68,7 @@ spec:
             - --join=henge-0.henge-nodes:7422
             - --join=henge-1.henge-nodes:7422
             - --join=henge-2.henge-nodes:7422
-            - --auto-join
+            - --auto-manage # adds new pods, rebuilds one that has lost its volume, and removes one that stays down
             - --tls-name=henge,henge.$(NAMESPACE),henge.$(NAMESPACE).svc,henge.$(NAMESPACE).svc.cluster.local
           env:
             - {name: HENGE_SECRET_FILE, value: /secret/secret} # not a flag, so that kubectl exec uses it too
