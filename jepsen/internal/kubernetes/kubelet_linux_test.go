@@ -1,0 +1,224 @@
+//go:build long
+
+package kubernetes
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/internal/subprocess"
+	"github.com/hengedb/henge/jepsen/cluster"
+)
+
+// syncInterval is how often the stand-in reads the API server.
+const syncInterval = 500 * time.Millisecond
+
+const volumeTemplate = `{
+	"metadata": {"name": %[1]q},
+	"spec": {
+		"capacity": {"storage": "1Ti"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/%[1]s"},
+		"claimRef": {"namespace": "default", "name": %[2]q, "uid": %[1]q}
+	}
+}`
+
+// metadata is the part of an object's metadata that the stand-in reads.
+type metadata struct {
+	Name, Namespace, UID string
+	Labels               map[string]string
+	DeletionTimestamp    string
+}
+
+// kubelet stands in for the kubelets of all machines, the volume provisioner and the name server.
+type kubelet struct {
+	*controlPlane
+	binary       string
+	nameServer   *subprocess.Child
+	isolatesPods atomic.Bool // new pods cannot reach other pods
+	tasks        sync.WaitGroup
+
+	// Only the goroutine that calls sync uses these.
+	provisioned map[string]bool // by the UID of the claim
+	records     string          // the name server's hosts file
+
+	mu        sync.Mutex
+	pods      []*pod   // in the order of their creation, including those that have ended
+	endpoints []string // the ready addresses of the Service henge
+}
+
+// startKubelet runs the pods of the control plane with the given binary as their image, until the test ends.
+func startKubelet(c *controlPlane, binary string) *kubelet {
+	t := c.t
+	k := &kubelet{controlPlane: c, binary: binary, provisioned: make(map[string]bool)}
+	hosts := must.Get(filepath.Abs("dns.hosts"))(t)
+	must.Do(t, os.WriteFile(hosts, nil, 0o600))
+	k.nameServer = startDaemon(t, "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--log-facility=-", "--user=root",
+		"--no-resolv", "--no-hosts", "--local=/#/", "--addn-hosts="+hosts, "--listen-address="+gateway)
+
+	// SIGHUP would end the name server before it has installed its handler.
+	cluster.Eventually(t, stepTimeout, "the name server has started", func() (bool, string) {
+		log := subprocess.LastLines("dnsmasq.log", 10)
+		return strings.Contains(log, "started"), log
+	})
+
+	k.tasks.Go(func() {
+		for ctx := t.Context(); pause(ctx, syncInterval); {
+			if err := k.sync(ctx); err != nil && ctx.Err() == nil {
+				t.Logf("kubelet: %v; retrying", err)
+			}
+		}
+	})
+	t.Cleanup(func() {
+		k.tasks.Wait()
+		for _, p := range k.pods {
+			if t.Failed() && !p.isDeleted.Load() {
+				t.Logf("end of the log of %s at %s:\n%s", p.Metadata.Name, p.address, subprocess.LastLines(p.log(), 8))
+			}
+		}
+	})
+	return k
+}
+
+func (k *kubelet) sync(ctx context.Context) error {
+	if err := k.provisionVolumes(ctx); err != nil {
+		return err
+	}
+	if err := k.publishEndpoints(ctx); err != nil {
+		return err
+	}
+
+	var list struct{ Items []podObject }
+	if err := k.call(ctx, http.MethodGet, corePath+"pods", "", &list); err != nil {
+		return err
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, object := range list.Items {
+		i := slices.IndexFunc(k.pods, func(p *pod) bool { return p.Metadata.UID == object.Metadata.UID })
+		switch {
+		case i >= 0:
+			k.pods[i].isDeleted.Store(object.Metadata.DeletionTimestamp != "")
+		case object.Spec.NodeName != "":
+			p := newPod(k, object, len(k.pods))
+			k.pods = append(k.pods, p)
+			k.tasks.Go(func() {
+				if err := p.run(ctx); err != nil && ctx.Err() == nil {
+					k.t.Errorf("pod %s: %v", p.Metadata.Name, err)
+				}
+			})
+		}
+	}
+	return nil
+}
+
+// provisionVolumes creates a volume for each new claim.
+func (k *kubelet) provisionVolumes(ctx context.Context) error {
+	var claims struct{ Items []struct{ Metadata metadata } }
+	if err := k.call(ctx, http.MethodGet, corePath+"persistentvolumeclaims", "", &claims); err != nil {
+		return err
+	}
+
+	for _, claim := range claims.Items {
+		uid := claim.Metadata.UID
+		if k.provisioned[uid] {
+			continue
+		}
+		if err := k.call(ctx, http.MethodPost, "/api/v1/persistentvolumes", fmt.Sprintf(volumeTemplate, uid, claim.Metadata.Name), nil); err != nil {
+			return err
+		}
+		k.provisioned[uid] = true
+	}
+	return nil
+}
+
+// publishEndpoints gives the name server the ready endpoints of all Services.
+func (k *kubelet) publishEndpoints(ctx context.Context) error {
+	var list struct {
+		Items []struct {
+			Metadata  metadata
+			Endpoints []struct {
+				Addresses  []string
+				Hostname   string
+				Conditions struct{ Ready bool }
+			}
+		}
+	}
+	if err := k.call(ctx, http.MethodGet, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", "", &list); err != nil {
+		return err
+	}
+
+	records := ""
+	ready := make(map[string]bool)
+	for _, slice := range list.Items {
+		service := slice.Metadata.Labels["kubernetes.io/service-name"]
+		for _, e := range slice.Endpoints {
+			if !e.Conditions.Ready {
+				continue
+			}
+			records += fmt.Sprintf("%s %s.default.svc.cluster.local\n", e.Addresses[0], service)
+			if e.Hostname != "" {
+				records += fmt.Sprintf("%s %s.%s.default.svc.cluster.local\n", e.Addresses[0], e.Hostname, service)
+			}
+			if service == "henge" {
+				ready[e.Addresses[0]] = true
+			}
+		}
+	}
+
+	k.mu.Lock()
+	k.endpoints = slices.Sorted(maps.Keys(ready))
+	k.mu.Unlock()
+	if records == k.records {
+		return nil
+	}
+
+	if err := os.WriteFile("dns.new", []byte(records), 0o600); err != nil {
+		return err
+	}
+	if err := os.Rename("dns.new", "dns.hosts"); err != nil {
+		return err
+	}
+	k.records = records
+	return k.nameServer.Signal(syscall.SIGHUP)
+}
+
+// readyEndpoints returns the addresses to which the Service henge sends requests.
+func (k *kubelet) readyEndpoints() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.endpoints
+}
+
+// pod returns the latest pod with the given name, or nil.
+func (k *kubelet) pod(name string) *pod {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, p := range slices.Backward(k.pods) {
+		if p.Metadata.Name == name {
+			return p
+		}
+	}
+	return nil
+}
+
+// createPodNetwork makes this namespace the router of the pods. Packets for a deleted pod get no response.
+func createPodNetwork(ctx context.Context) error {
+	_, err := output(exec.CommandContext(ctx, "sh", "-ec", `
+		ip link set lo up
+		ip address add $0/32 dev lo
+		ip route add blackhole 10.88.0.0/24
+		echo 1 > /proc/sys/net/ipv4/ip_forward`, gateway))
+	return err
+}
