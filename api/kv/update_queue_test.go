@@ -197,3 +197,26 @@ func TestUpdateQueue_Overload(t *testing.T) {
 		}
 	})
 }
+
+// Two functions update each other's keys, and each takes exactly as long as the other. Only the backoff lets one win.
+func TestUpdateQueue_OppositeOrdersInStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		counters := []kv.JSON[int]{{Bucket: newDistantCounter()}, {Bucket: newDistantCounter()}}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+
+		var wg sync.WaitGroup
+		for i, outer := range counters {
+			wg.Go(func() {
+				_, err := outer.Update(ctx, "k", func(n int) (int, error) {
+					_, err := counters[1-i].Update(ctx, "k", increment)
+					return n + 1, err
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+	})
+}
