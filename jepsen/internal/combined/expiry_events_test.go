@@ -8,10 +8,17 @@ import (
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
-// Expiry events are neither early nor missing, during faults, layout changes and garbage collection.
+// Expiry events are neither early nor missing, during faults, layout changes and garbage collection. Even
+// seeds have only the basic writes, and odd ones any of the other features.
 func TestSimulation_ExpiryEvents(t *testing.T) {
 	must.SkipUnlessLong(t)
-	forced := only(features.ExpiryEvents, "puts", "gets", "deletes", "renewals", "contexts")
-	forced[features.WithTTLs] = true
-	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) { checkSeed(t, seed, forced) })
+	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) {
+		forced := preset{}
+		if seed%2 == 0 {
+			forced = only("puts", "gets", "deletes", "renewals", "contexts")
+		}
+		forced[features.ExpiryEvents] = true
+		forced[features.WithTTLs] = true
+		checkSeed(t, seed, forced)
+	})
 }
