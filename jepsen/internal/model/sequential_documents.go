@@ -67,9 +67,11 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 	}
 }
 
-// isSequential reports whether a write has seen all earlier strong ones, and precedes all later ones.
+// isSequential reports whether a write has seen all earlier strong ones, and precedes all later ones. An attempt whose
+// deadline a wrong clock has extended is harmless, because it reads first, and finds the pin of the attempt that succeeded.
 func isSequential(write *Operation) bool {
-	return write.IsOK() && write.isStrong && write.latestEffect == write.Ended
+	mayBeAppliedLate := write.LacksDeadline && write.latestEffect > write.Ended
+	return write.IsOK() && write.isStrong && !mayBeAppliedLate
 }
 
 // checkSequentialRead reports whether a read has returned the given leaves, which are the result of the writes.
