@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -40,6 +41,9 @@ func TestServe_CreateSecret(t *testing.T) {
 
 // Nodes that share the file and start together all read the same, complete secret.
 func TestServe_CreateSecretConcurrently(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows may refuse to remove a link to a file that another node is reading")
+	}
 	dir := t.TempDir()
 	file := filepath.Join(dir, "secret")
 

@@ -159,7 +159,7 @@ func (k *kubelet) publishEndpoints(ctx context.Context) error {
 		return err
 	}
 
-	records := ""
+	var hosts strings.Builder
 	ready := make(map[string]bool)
 	for _, slice := range list.Items {
 		service := slice.Metadata.Labels["kubernetes.io/service-name"]
@@ -167,9 +167,9 @@ func (k *kubelet) publishEndpoints(ctx context.Context) error {
 			if !e.Conditions.Ready {
 				continue
 			}
-			records += fmt.Sprintf("%s %s.default.svc.cluster.local\n", e.Addresses[0], service)
+			fmt.Fprintf(&hosts, "%s %s.default.svc.cluster.local\n", e.Addresses[0], service)
 			if e.Hostname != "" {
-				records += fmt.Sprintf("%s %s.%s.default.svc.cluster.local\n", e.Addresses[0], e.Hostname, service)
+				fmt.Fprintf(&hosts, "%s %s.%s.default.svc.cluster.local\n", e.Addresses[0], e.Hostname, service)
 			}
 			if service == "henge" {
 				ready[e.Addresses[0]] = true
@@ -180,6 +180,8 @@ func (k *kubelet) publishEndpoints(ctx context.Context) error {
 	k.mu.Lock()
 	k.endpoints = slices.Sorted(maps.Keys(ready))
 	k.mu.Unlock()
+
+	records := hosts.String()
 	if records == k.records {
 		return nil
 	}
