@@ -19,6 +19,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -173,6 +174,42 @@ func TestNginx_FailsOver(t *testing.T) {
 			t.Errorf("read %d returned %s", i, response.Status)
 		}
 	}
+}
+
+// nginx avoids a node only after a timeout of its own. With a frozen node, that must come before the client has given
+// up on the attempt, or every second call is slow for as long as the node is silent.
+func TestNginx_NoticesFrozenNode(t *testing.T) {
+	n := newNginx(t)
+	c := startEmptyCluster(t, cluster.Options{Secret: true})
+	output(t, c.Command(t.Context(), "bucket", "create", "carts"))
+	token := strings.TrimSpace(output(t, c.Command(t.Context(), "token", "create", "web", "--bucket=carts", "--can=read,write")))
+	ca := []byte(output(t, c.Command(t.Context(), "ca")))
+	var urls []string
+	for _, node := range c.Nodes() {
+		urls = append(urls, node.URL)
+	}
+
+	frozen := c.Nodes()[1]
+	must.Do(t, frozen.Pause())
+	defer func() { must.Do(t, frozen.Resume()) }()
+	timeouts := regexp.MustCompile(`upstream timed out .* upstream: "` + regexp.QuoteMeta(frozen.URL) + `/`)
+	countTimeouts := func() int { return len(timeouts.FindAllString(readFile(t, n.dir, "error.log"), -1)) }
+
+	// Each part has its own nginx, which has yet to notice the failure.
+	forEachLanguage(t, func(t *testing.T, language string) {
+		options := n.start(t, urls, ca)
+		options.Token = token
+		d := n.startDriver(t, language, options)
+		before := countTimeouts()
+
+		const calls = 12
+		for range calls {
+			d.ok(t, newCommand("put", "carts", language, "v"))
+		}
+		if countTimeouts() == before {
+			t.Errorf("nginx has counted no timeout against the frozen node in %d calls", calls)
+		}
+	})
 }
 
 // A node that is cut off from its peers stores a put, and its connection to nginx breaks. The key is overwritten and
