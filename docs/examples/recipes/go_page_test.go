@@ -131,9 +131,10 @@ func putAll(ctx context.Context, bucket *henge.Bucket, values map[string][]byte)
 	return errors.Join(errs...)
 }
 
-// Every complete function in docs/go.md is one of those above.
+// Every complete function in docs/go.md is one of those above, or in go_page_replicas_test.go.
 func TestGoPage_QuotesRecipes(t *testing.T) {
 	source := string(must.Get(os.ReadFile("go_page_test.go"))(t))
+	source += string(must.Get(os.ReadFile("go_page_replicas_test.go"))(t))
 	page := string(must.Get(os.ReadFile("../../go.md"))(t))
 	blocks := regexp.MustCompile("(?s)```go\n((?:func|type) .*?)```").FindAllStringSubmatch(page, -1)
 	if len(blocks) == 0 {
