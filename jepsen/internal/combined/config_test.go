@@ -21,6 +21,7 @@ const (
 	withBadMachine       = "bad machine"
 	withLateChange       = "late change" // a layout change after the load, once its deletes have been collected
 	withIngestionCrashes = "ingestion crashes"
+	withAutoManage       = "auto manage"   // see auto_manage_test.go
 	withoutBursts        = "no bursts"     // only for presets whose plans have hundreds of steps
 	withInterruptions    = "interruptions" // only for presets: most layout changes are interrupted, some by a death
 )
@@ -28,10 +29,10 @@ const (
 var traitChances = map[string]float64{
 	withZones: 0.4, withDistance: 0.15, withGC: 0.6, features.WithTTLs: 0.7, features.WithDefaultTTL: 0.15, features.WithLargeValues: 0.15,
 	features.WithStrict: 0.5, features.WithWeakQuorums: 0.25, features.WithCoordinators: 0.25, features.WithReclaimEarly: 0.3, withAllFallbacks: 0.2,
-	withBadMachine: 0.8, features.WithSweeps: 0.8, withLateChange: 0.35,
+	withBadMachine: 0.8, features.WithSweeps: 0.8, withLateChange: 0.35, withAutoManage: 0.2,
 	withIngestionCrashes: 0.2, features.WithFeedExpiry: 0.15, features.WithHTTP: 0.5, features.WithFieldTTLs: 0.6,
 	features.WithPartitionKeys: 0.3,
-	features.WithLinearizable: 0.35, features.WithProxy: 0.7, features.WithAutoBuckets: 0.7, features.WithDocumentScope: 0.5,
+	features.WithLinearizable:  0.35, features.WithProxy: 0.7, features.WithAutoBuckets: 0.7, features.WithDocumentScope: 0.5,
 	features.WithQuietPeriods: 0.4,
 }
 
@@ -52,6 +53,7 @@ type config struct {
 	plan    lab.Plan
 	// drawnFaults names the faults in the plan, whose steps do not show that a split isolates a node or a zone.
 	drawnFaults []drawnFault
+	lostMachine string // see planner.loseMachine
 
 	causal *lab.Workload // see runCausalClients; nil except in some presets
 }
@@ -86,6 +88,7 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 		c.Enabled[name] = draw.NewRand(seed, name).Float64() < chance
 	}
 	maps.Copy(c.Enabled, forced)
+	cluster = c.drawAutoManage(cluster, forced)
 	c.Enabled[withGC] = c.Enabled[withGC] || c.Enabled[withLateChange]
 	c.Enabled["counters"] = c.Enabled["counters"] || c.Enabled["hashes"] // they share a bucket and a checker
 	c.Enabled[features.WithFieldTTLs] = c.Enabled[features.WithFieldTTLs] && c.Enabled["documents"]

@@ -96,6 +96,10 @@ func (c *config) drawPlan(r *rand.Rand) {
 		p.drawIncidents(faults, changes)
 	}
 
+	if c.Enabled[withAutoManage] {
+		p.loseMachine()
+	}
+
 	c.options.Spares = p.named - c.options.Nodes
 	c.plan = c.plan.With(nil)
 
@@ -156,6 +160,11 @@ func (p *planner) drawIncident(in incident, faults, changes []faultKind) time.Du
 	hasChange := len(changes) > 0 && p.r.IntN(4) > 0
 	changeDelay := draw.Pick(p.r, draw.Between(p.r, -time.Second, 0), draw.Between(p.r, 0, time.Second), draw.Between(p.r, 0, time.Second))
 	count := draw.Pick(p.r, 1, 1, 1, 2, 3) // mostly one fault, because a crash hides the effects of the others
+
+	// Most incidents of a cluster that manages itself are long enough for it to expel the victim.
+	if p.Enabled[withAutoManage] && p.r.IntN(4) > 0 {
+		in.to = min(max(in.to, in.from+2*p.options.Detect+2*removeAfter), runLength)
+	}
 
 	// A cluster with fewer nodes than replicas grows first, because only then do the sizes of its quorums change.
 	growth := kindsNamed(changes, "growth")
@@ -366,7 +375,8 @@ func (p *planner) mayLoseDisk() bool {
 
 // wipeDisk relies on auto_join to replace the node, which would also add the spares of a layout change.
 func (p *planner) wipeDisk(in incident) {
-	if p.hasChanges() || !p.mayLoseDisk() {
+	mayBeRemoving := p.Enabled[withAutoManage] && len(p.drawnFaults) > 0 // that would be a second lost disk
+	if p.hasChanges() || mayBeRemoving || !p.mayLoseDisk() {
 		return
 	}
 	p.isFixed = true

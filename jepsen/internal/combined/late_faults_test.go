@@ -74,5 +74,5 @@ func (s *simulation) describeFaults(faults []evidence.Fault) []evidence.Fault {
 			faults[i].To = cmp.Or(s.convergedAt, s.Now()) // only then is the disk known to be repaired
 		}
 	}
-	return append(faults, s.changes...)
+	return slices.Concat(faults, s.changes, s.expulsions)
 }

@@ -47,6 +47,8 @@ type simulation struct {
 	removals []time.Duration
 	resizes  []model.Resize
 	layouts  []layoutSample
+
+	expulsions []evidence.Fault // by the cluster itself
 }
 
 // simulate runs and checks one seed. It must be called in a synctest bubble. A run that cannot be completed is reported
@@ -137,6 +139,9 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	if s.causal != nil {
 		s.tasks.Go(s.runCausalClients)
 	}
+	if s.Enabled[withAutoManage] {
+		s.tasks.Go(s.supervise)
+	}
 	if err := s.applyPlan(); err != nil {
 		return nil, err
 	}
@@ -144,6 +149,11 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	s.countBackgroundWork()
 
 	// End the faults, and wait for the replicas to converge without any reads.
+	if s.Enabled[withAutoManage] {
+		if err := s.awaitSelfRepair(); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.lab.Recover(s.ctx); err != nil {
 		return nil, err
 	}
@@ -189,6 +199,9 @@ func (s *simulation) setUp() error {
 		settings.LimitFallbacks = !s.Enabled[withAllFallbacks]
 		if silent := s.options.Forget.Silent; silent > 0 {
 			settings.AutoJoin, settings.SilentMillis = true, silent.Milliseconds()
+		}
+		if s.Enabled[withAutoManage] {
+			settings.AutoManage, settings.RemoveAfterMillis = true, removeAfter.Milliseconds()
 		}
 		if s.Enabled[features.WithFeedExpiry] {
 			settings.FeedKeepMillis = features.FeedRetention.Milliseconds()
