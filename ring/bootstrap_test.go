@@ -105,7 +105,7 @@ func TestFirst_InvalidOptions(t *testing.T) {
 		"one member twice":                    {func(o *FirstOptions) { o.Members[1].ID = 1 }, "ids must be set, distinct and sorted"},
 		"zero weight":                         {func(o *FirstOptions) { o.Members[1].Weight = 0 }, "weight 0, want 1 to 1000"},
 		"a negative weight":                   {func(o *FirstOptions) { o.Members[1].Weight = -5 }, "weight -5"},
-		"a weight above 1000":                 {func(o *FirstOptions) { o.Members[1].Weight = 1 << 60 }, "want 1 to 1000"},
+		"a weight above 1000":                 {func(o *FirstOptions) { o.Members[1].Weight = 1 << 30 }, "want 1 to 1000"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := firstOf(testMembers(3), 8, 3)
