@@ -11,6 +11,7 @@ import (
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // withExpiryFeed is like withFeed, for a bucket that also has an expiry log.
@@ -83,6 +84,35 @@ func TestExpiries_ReplicaClockFarAhead(t *testing.T) {
 		a.putExpiring(t, "expired", expiry.Add(-a.clockLead))
 		wantNextExpiry(t, c, "expired", expiry)
 	})
+}
+
+// hourBehind is a wall clock that was set back by an hour.
+type hourBehind struct{ clock.System }
+
+func (hourBehind) Now() time.Time { return time.Now().Add(-time.Hour) }
+
+// The feed waits even for a record that is far ahead if no other replica can stand in for it.
+func TestExpiries_NoReplicaHasRightClock(t *testing.T) {
+	for name, tc := range map[string]struct {
+		replicas int
+		wall     clock.Clock
+	}{
+		"single replica":               {1, clock.System{}},
+		"clocks jumped ahead and back": {3, hourBehind{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withExpiryFeed(t, func(t *testing.T, feed *Feed, a *singleNode) {
+				a.cluster.Install(a.cluster.Next(func(state *ring.State) { state.Replicas = tc.replicas }))
+				a.clockLead = time.Hour
+				feed.opts.Clock = tc.wall
+				c := watchExpiries(t, feed, request.SinceNow)
+
+				expiry := time.Now().Add(2 * time.Minute)
+				a.putExpiring(t, "k", expiry.Add(-a.clockLead))
+				wantNextExpiry(t, c, "k", expiry)
+			})
+		})
+	}
 }
 
 // Each expiry of a key is decided by a read of its own.

@@ -104,12 +104,14 @@ func withFeed(t *testing.T, f func(t *testing.T, feed *Feed, a *singleNode)) {
 			Self: a.ID, Store: a.Store, Cluster: a, Lifecycle: node, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		})
 		feed.Start()
+		defer func() { // also after t.Fatal, or the bubble would panic
+			feed.Close()
+			if err := node.Close(); err != nil {
+				t.Error(err)
+			}
+			node.Wait()
+		}()
 		f(t, feed, a)
-		feed.Close()
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
-		node.Wait()
 	})
 }
 
