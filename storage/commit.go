@@ -7,6 +7,7 @@ import (
 	"maps"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,6 +49,13 @@ func (c *Commit) Wait(ctx context.Context) error {
 // engine.enter.
 func (s *Committer) submit(b *pebble.Batch, release, onApplied func()) *Commit {
 	return s.submitLogged(b, leafEntry{}, release, onApplied, nil)
+}
+
+// applyUnsynced is like submit followed by Commit.Applied, but starts no fsync, so b becomes durable with the next write.
+func (s *Committer) applyUnsynced(b *pebble.Batch, release, onApplied func()) error {
+	c := &Commit{commits: s, applied: make(chan struct{})}
+	s.enqueue(pendingCommit{commit: c, batch: b, release: release, onApplied: onApplied, skipsSync: true})
+	return c.Applied(context.Background())
 }
 
 // submitLogged is like submit, but also adds an entry to the leaf log, atomically with b. onDone, if not nil, receives
@@ -128,6 +136,7 @@ type pendingCommit struct {
 	release     func() // releases the key lock
 	onApplied   func() // called under the key lock, once the batch was applied
 	hasCallback bool   // the write has a completion callback
+	skipsSync   bool   // see applyUnsynced
 }
 
 // Committer is the store's commit pipeline. It merges concurrent writes into one Pebble batch, and lets all waiting
@@ -302,7 +311,8 @@ func (s *Committer) applyGroup(group []pendingCommit) {
 
 	// The writes are visible now. They become durable with the next fsync.
 	var next *syncGroup
-	if err == nil {
+	needsSync := slices.ContainsFunc(group, func(c pendingCommit) bool { return !c.skipsSync })
+	if err == nil && needsSync {
 		next = s.joinNextSync(group...)
 	}
 	for i := range group {

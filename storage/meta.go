@@ -75,21 +75,16 @@ func (m *Meta) putAll(ctx context.Context, b *pebble.Batch, values map[string][]
 // putUnsynced writes a numeric record without starting an fsync, so it becomes durable with the next write. It blocks
 // for as long as the disk does. The caller must have called engine.enter.
 func (m *Meta) putUnsynced(name string, n uint64) error {
-	if err := m.recordSem.acquire(context.Background(), m.engine.fault); err != nil {
-		return err
-	}
-	defer m.recordSem.release()
-
 	value := binary.BigEndian.AppendUint64(nil, n)
 	b := m.db.pebble.NewBatch()
-	if err := b.Set(metaKey(name), value, nil); err != nil {
+	err := b.Set(metaKey(name), value, nil)
+	if err == nil {
+		err = m.recordSem.acquire(context.Background(), m.engine.fault)
+	}
+	if err != nil {
 		return errors.Join(err, b.Close())
 	}
-	if err := m.commits.applyBatch(b, pebble.NoSync); err != nil {
-		return err
-	}
-	m.byName[name] = value
-	return nil
+	return m.commits.applyUnsynced(b, m.recordSem.release, func() { m.byName[name] = value })
 }
 
 // Document returns the saved cluster state, or nil if there is none.
