@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -51,31 +53,38 @@ func wantStartedOver(t *testing.T, fs vfs.FS, oldID ring.NodeID) {
 // The power fails before each write to the file system while a store starts over, for the second time in its life. The
 // next start finishes the job, and never mistakes the new store for the old one.
 func TestStartOver_PowerCutAtEachStep(t *testing.T) {
+	must.SkipUnlessLong(t)
 	fs := vfs.NewCrashableMem()
 	openMarkedStore(t, fs)
 	oldID := openMarkedStore(t, fs)
 
-	keptPercents := []int{0, 100}
-	if must.IsLong(t) {
-		keptPercents = append(keptPercents, 30, 50, 70)
-	}
+	// Until the store is set aside, a crash may keep any subset of the unsynced directory entries. Pebble's creation of a
+	// database, which follows, relies on the file system to persist the entries of one directory in order.
+	partialCrashes := 12
 
-	var mu sync.Mutex // guards crashed
+	var mu sync.Mutex // guards the next two variables
 	crashed := make(map[string]*vfs.MemFS)
+	isOpen := false
 	cutPower := errorfs.InjectorFunc(func(op errorfs.Op) error {
 		mu.Lock()
 		defer mu.Unlock()
-		for _, kept := range keptPercents {
-			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
-				step := len(crashed)
-				crashed[fmt.Sprintf("%d %s keeping %d%%", step, op.Path, kept)] = fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(rand.NewPCG(1, uint64(step)))})
-			}
+		if isOpen || op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
+			return nil
+		}
+
+		keptPercents := []int{0, 100}
+		if strings.HasPrefix(op.Path, "node/db/") && op.Path != "node/db/LOCK" {
+			partialCrashes = 0
+		}
+		for _, kept := range append(keptPercents, slices.Repeat([]int{50}, partialCrashes)...) {
+			crash := vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(rand.NewPCG(1, uint64(len(crashed))))}
+			crashed[fmt.Sprintf("%d %s keeping %d%%", len(crashed), op.Path, kept)] = fs.CrashClone(crash)
 		}
 		return nil
 	})
 	s := must.Get(Open("node", Options{FS: errorfs.Wrap(fs, cutPower), CacheBytes: 1 << 20}))(t)
 	mu.Lock()
-	keptPercents = nil
+	isOpen = true
 	mu.Unlock()
 	must.Do(t, s.Close())
 

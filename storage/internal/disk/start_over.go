@@ -100,7 +100,12 @@ func (d *Directory) moveStoreAside() error {
 	if err := d.FS.Rename(d.Pebble(), aside); err != nil {
 		return err
 	}
-	if err := mkdirAllSynced(d.FS, d.Pebble()); err != nil { // also makes the rename durable
+
+	// The rename must be durable first, or a crash could leave the new, empty directory in place of the old store.
+	if err := syncDir(d.FS, d.Path); err != nil {
+		return err
+	}
+	if err := mkdirAllSynced(d.FS, d.Pebble()); err != nil {
 		return err
 	}
 	return d.lockPebble()
