@@ -187,7 +187,7 @@ func (cl *call) recordLoad(t *attemptState) {
 		if isSlow && cl.op.class() == classUpload { // a batch reports overload only in the results of its items
 			cl.window.halve(t.began, now)
 		} else {
-			cl.window.grow(cl.slots, now-t.began)
+			cl.window.grow(cl.slots, t.began, now)
 		}
 		if cl.usedBudget && t != &cl.attempts[0] {
 			cl.window.rewardRetry()

@@ -21,7 +21,7 @@ type Options struct {
 	// path in a URL is used as a prefix.
 	URLs []string
 	// HTTP is the client used to send requests. The default pools up to MaxConns connections per node and uses no
-	// proxy.
+	// proxy. Only the default has its idle connections closed when one of them turns out to be dead.
 	HTTP *http.Client
 	// MaxConns limits the connections per node; further requests wait for one. Half of them are reserved for Henge's
 	// multiplexing protocol ([wire.Frame]), which carries small requests. The default is

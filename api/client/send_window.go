@@ -26,7 +26,8 @@ const (
 const (
 	// maxQueueDelay is the delay beyond which calls are taken to be queueing, on a node or in a window.
 	maxQueueDelay = 50 * time.Millisecond
-	// congestionPeriod is how long after it was halved a window takes no calls from other windows.
+	// congestionPeriod is how long after it was halved a window grows only additively, and takes no calls from other
+	// windows. A node that rejects its excess load stays fast, so its latency would let the window double again at once.
 	congestionPeriod = 250 * time.Millisecond
 
 	// The retry budget of a window. A retry that succeeds earns two more, so a failover to a healthy node speeds up
@@ -173,9 +174,10 @@ func (w *sendWindow) dispatchLocked() {
 }
 
 // grow records that a node has served a call, which still holds its slots.
-func (w *sendWindow) grow(slots int, latency time.Duration) {
+func (w *sendWindow) grow(slots int, began, now time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	latency := now - began
 
 	// A call that was alone has queued behind none of ours, so it shows whether the path itself has become slower.
 	wasAlone := w.inFlight == slots && w.waiters.Len() == 0
@@ -187,7 +189,7 @@ func (w *sendWindow) grow(slots int, latency time.Duration) {
 	}
 
 	step := float64(slots)
-	if latency > 2*w.baseLatency+maxQueueDelay {
+	if latency > 2*w.baseLatency+maxQueueDelay || now < w.halvedAt+congestionPeriod {
 		step /= max(w.limit, minGrowthPeriod)
 	}
 	w.limit = min(w.limit+step, w.maxLimit)

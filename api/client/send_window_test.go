@@ -57,7 +57,7 @@ func (r *windowReplay) runRound(step windowStep) {
 		if step.Overload {
 			r.window.halve(c.began, r.now)
 		} else {
-			r.window.grow(c.slots, r.now-c.began)
+			r.window.grow(c.slots, c.began, r.now)
 		}
 		r.window.release(c.slots)
 		r.calls = r.calls[1:]

@@ -16,6 +16,8 @@ export const UPLOAD_LIMITS = { initial: 4, max: 1024 }
 const MAX_INITIAL_CONNECTIONS = 6
 // A latency that exceeds twice the base latency by this much shows that requests are queueing.
 const MAX_QUEUE_DELAY = 50
+// A node that rejects its excess load stays fast, so a window also counts as congested for this long after a halving.
+const CONGESTION_PERIOD = 250
 // A congested window gains a slot for at least this many successes, or many small windows would double their load.
 const MIN_GROWTH_PERIOD = 8
 // The retry budget is a token bucket. A successful retry returns more than it took, so that a failover speeds up.
@@ -67,7 +69,8 @@ export class SendWindow {
     if (!isLimiting && this.limit >= this.#initialLimit) return
 
     const isQueueing = latency > 2 * this.#baseLatency + MAX_QUEUE_DELAY
-    const growth = isQueueing ? slots / Math.max(this.limit, MIN_GROWTH_PERIOD) : slots
+    const isCongested = isQueueing || this.completedAt < this.#halvedAt + CONGESTION_PERIOD
+    const growth = isCongested ? slots / Math.max(this.limit, MIN_GROWTH_PERIOD) : slots
     this.limit = Math.min(this.limit + growth, this.#maxLimit)
   }
 

@@ -22,6 +22,8 @@ LIMITS = (32, 256)
 UPLOAD_LIMITS = (4, 1024)
 # A latency that exceeds twice the base latency by this much shows that requests are queueing.
 MAX_QUEUE_DELAY = 0.05
+# A node that rejects its excess load stays fast, so a window also counts as congested for this long after a halving.
+CONGESTION_PERIOD = 0.25
 # A congested window gains a slot for at least this many successes, or many small windows would double their load.
 MIN_GROWTH_PERIOD = 8
 # The retry budget is a token bucket. A successful retry returns more than it took, so that a failover speeds up.
@@ -65,7 +67,8 @@ class SendWindow:
             return
 
         is_queueing = latency > 2 * self._base_latency + MAX_QUEUE_DELAY
-        growth = permit.slots / max(self.limit, MIN_GROWTH_PERIOD) if is_queueing else permit.slots
+        is_congested = is_queueing or self.completed_at < self._halved_at + CONGESTION_PERIOD
+        growth = permit.slots / max(self.limit, MIN_GROWTH_PERIOD) if is_congested else permit.slots
         self.limit = min(self.limit + growth, self._max_limit)
 
     def record_congestion(self, permit: "Permit") -> None:
