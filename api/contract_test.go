@@ -91,6 +91,41 @@ func TestContract_ValidOpenAPI(t *testing.T) {
 	}
 }
 
+// Every operation documents the errors that any path may return, so that they have a type in generated clients.
+func TestContract_GlobalErrors(t *testing.T) {
+	h := newServer(t, &fakeNode{})
+	fillPath := strings.NewReplacer("{bucket}", "b", "{key}", "k", "{name}", "n")
+	for path, item := range contractOf(t).Paths.Map() {
+		for method := range item.Operations() {
+			r := newRequest(method, fillPath.Replace(path), "", "Origin", "https://other.example")
+			requireStatus(t, doRequest(t, h, r), http.StatusForbidden)
+		}
+	}
+}
+
+// Every parameter and response header has a type, without which a generated Go client cannot decode a response.
+func TestContract_ParametersAndHeadersHaveTypes(t *testing.T) {
+	for _, item := range contractOf(t).Paths.Map() {
+		for _, op := range item.Operations() {
+			schemas := make(map[string]*openapi3.SchemaRef)
+			for _, p := range slices.Concat(item.Parameters, op.Parameters) {
+				schemas["parameter "+p.Value.Name] = p.Value.Schema
+			}
+			for status, response := range op.Responses.Map() {
+				for name, header := range response.Value.Headers {
+					schemas["header "+name+" of response "+status] = header.Value.Schema
+				}
+			}
+
+			for name, schema := range schemas {
+				if len(schema.Value.Type.Slice()) == 0 {
+					t.Errorf("%s: the %s has no type", op.OperationID, name)
+				}
+			}
+		}
+	}
+}
+
 // doRequest serves r and validates the response against the OpenAPI document.
 func doRequest(t *testing.T, h http.Handler, r *http.Request) *testResponse {
 	t.Helper()
@@ -132,11 +167,11 @@ func checkContract(t *testing.T, r *http.Request, response *testResponse) {
 		checkProblemCode(t, r, response, http.StatusMethodNotAllowed, "method_not_allowed")
 		return
 	}
+	status := strconv.Itoa(response.StatusCode)
 	if codes := globalErrors[response.StatusCode]; codes != nil {
 		checkProblemCode(t, r, response, response.StatusCode, codes...)
-		return
+		status = "4XX" // any other status must be listed by its number
 	}
-	status := strconv.Itoa(response.StatusCode)
 	documented := op.Responses.Value(status)
 	if documented == nil {
 		t.Errorf("%s %s: status %s is not documented: %s", r.Method, path, status, response.body)

@@ -63,6 +63,7 @@ paths:
                 unevaluatedProperties: false
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headBuckets, tags: [buckets], summary: Like GET without the body., responses: *listBuckets}
   /v1/buckets/{bucket}:
     parameters:
@@ -78,6 +79,7 @@ paths:
         "400": {$ref: "#/components/responses/BadRead"}
         "404": {$ref: "#/components/responses/NoBucket"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headBucket, tags: [buckets], summary: Like GET without the body., responses: *getBucket}
     put:
       operationId: putBucket
@@ -103,6 +105,7 @@ paths:
         "409": {$ref: "#/components/responses/BucketExists"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     delete:
       operationId: dropBucket
       tags: [buckets]
@@ -122,6 +125,7 @@ paths:
         "400": {$ref: "#/components/responses/BadWrite"}
         "404": {$ref: "#/components/responses/NoBucket"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/tokens:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -143,6 +147,7 @@ paths:
                 unevaluatedProperties: false
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headTokens, tags: [tokens], summary: Like GET without the body., responses: *listTokens}
   /v1/tokens/{name}:
     parameters:
@@ -194,6 +199,7 @@ paths:
         "412": {$ref: "#/components/responses/Precondition"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     delete:
       operationId: dropToken
       tags: [tokens]
@@ -205,6 +211,7 @@ paths:
         "404": {$ref: "#/components/responses/NoToken"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/token-records:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -226,6 +233,7 @@ paths:
                 unevaluatedProperties: false
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headTokenRecords, tags: [tokens], summary: Like GET without the body., responses: *exportTokens}
     post:
       operationId: importToken
@@ -255,6 +263,7 @@ paths:
         "412": {$ref: "#/components/responses/Precondition"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/cluster/settings:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -267,6 +276,7 @@ paths:
         "200": {$ref: "#/components/responses/Settings"}
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headSettings, tags: [cluster], summary: Like GET without the body., responses: *getSettings}
     put:
       operationId: putSettings
@@ -283,6 +293,7 @@ paths:
         "409": {$ref: "#/components/responses/Level"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/cluster/backup:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -309,6 +320,7 @@ paths:
         "409": {$ref: "#/components/responses/Level"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/cluster/verify:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -342,6 +354,7 @@ paths:
         "400": {$ref: "#/components/responses/BadWrite"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/node/governor:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -353,6 +366,7 @@ paths:
       responses: &getGovernor
         "200": {$ref: "#/components/responses/Governor"}
         "400": {$ref: "#/components/responses/BadRead"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headGovernor, tags: [process], summary: Like GET without the body., responses: *getGovernor}
     put:
       operationId: putGovernor
@@ -367,6 +381,7 @@ paths:
         "200": {$ref: "#/components/responses/Governor"}
         "400": {$ref: "#/components/responses/BadWrite"}
         "413": {$ref: "#/components/responses/TooLarge"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/node/salvage:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -383,6 +398,7 @@ paths:
         "200": {$ref: "#/components/responses/Salvage"}
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headSalvage, tags: [process], summary: Like GET without the body., responses: *getSalvage}
   /v1/node/salvage/lacking:
     parameters:
@@ -419,6 +435,7 @@ paths:
         "400": {$ref: "#/components/responses/BadWrite"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/node/salvage/restore:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -454,6 +471,7 @@ paths:
         "400": {$ref: "#/components/responses/BadWrite"}
         "413": {$ref: "#/components/responses/TooLarge"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/node/salvage/open:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -480,6 +498,7 @@ paths:
         "413": {$ref: "#/components/responses/TooLarge"}
         "422": {$ref: "#/components/responses/Unsafe"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/buckets/{bucket}/keys/{key}:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -516,6 +535,7 @@ paths:
         "500": {$ref: "#/components/responses/Internal"}
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head:
       operationId: headKey
       tags: [keys]
@@ -583,6 +603,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
         "507": {$ref: "#/components/responses/Full"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     patch:
       operationId: patchKey
       tags: [keys]
@@ -643,6 +664,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
         "507": {$ref: "#/components/responses/Full"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     delete:
       operationId: deleteKey
       tags: [keys]
@@ -677,6 +699,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
         "507": {$ref: "#/components/responses/Full"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/buckets/{bucket}/batch:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -715,7 +738,7 @@ paths:
         "200":
           description: An NDJSON stream. The schema describes one line.
           headers:
-            X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {const: "no"}}
+            X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {type: string, const: "no"}}
             Henge-Time: {$ref: "#/components/headers/Time"}
           content:
             application/x-ndjson: {schema: {$ref: "#/components/schemas/BatchResult"}}
@@ -723,6 +746,7 @@ paths:
         "408": {$ref: "#/components/responses/TooLate"}
         "409": {$ref: "#/components/responses/AttemptExpired"}
         "413": {$ref: "#/components/responses/TooLarge"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/buckets/{bucket}/keys:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -760,7 +784,7 @@ paths:
             An NDJSON stream. The schema describes one line. While the scan finds no keys, the node
             sends a blank line every two seconds as a heartbeat, which clients should skip.
           headers:
-            X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {const: "no"}}
+            X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {type: string, const: "no"}}
           content:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/Line"}
@@ -770,6 +794,7 @@ paths:
         "500": {$ref: "#/components/responses/Internal"}
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headKeys, tags: [keys], summary: Like GET without the body., parameters: *listKeysQuery, responses: *listKeys}
     delete:
       operationId: deleteKeys
@@ -805,6 +830,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
         "507": {$ref: "#/components/responses/Full"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/buckets/{bucket}/changes:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -864,7 +890,7 @@ paths:
             server-sent event stream sends a `cursor` event every 15 seconds.
           headers:
             Henge-Cursor: {description: "With `since=now`, the cursor to resume from until the first event.", schema: {type: string}}
-            X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {const: "no"}}
+            X-Accel-Buffering: {description: Disables response buffering in nginx., schema: {type: string, const: "no"}}
           content:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/Event"}
@@ -874,6 +900,7 @@ paths:
         "404": {$ref: "#/components/responses/NoBucket"}
         "409": {$ref: "#/components/responses/NoChanges"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headChanges, tags: [keys], summary: Like GET without the body., parameters: *followChangesQuery, responses: *followChanges}
   /v1/buckets/{bucket}/locks/{key}:
     description: |
@@ -926,6 +953,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
         "507": {$ref: "#/components/responses/Full"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     put:
       operationId: renewLock
       tags: [locks]
@@ -958,6 +986,7 @@ paths:
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
         "507": {$ref: "#/components/responses/Full"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/buckets/{bucket}/explain/{key}:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -980,6 +1009,7 @@ paths:
         "500": {$ref: "#/components/responses/Internal"}
         "503": {$ref: "#/components/responses/Unavailable"}
         "504": {$ref: "#/components/responses/Timeout"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headExplanation, tags: [keys], summary: Like GET without the body., responses: *explainKey}
   /v1/cluster:
     parameters:
@@ -995,6 +1025,7 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Status"}
         "400": {$ref: "#/components/responses/BadRead"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headCluster, tags: [cluster], summary: Like GET without the body., responses: *getCluster}
   /v1/cluster/view:
     parameters:
@@ -1013,6 +1044,7 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/View"}
         "400": {$ref: "#/components/responses/BadRead"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headView, tags: [cluster], summary: Like GET without the body., responses: *getView}
   /v1/cluster/history:
     parameters:
@@ -1037,6 +1069,7 @@ paths:
                 unevaluatedProperties: false
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headHistory, tags: [cluster], summary: Like GET without the body., responses: *getHistory}
   /v1/cluster/top:
     parameters:
@@ -1061,6 +1094,7 @@ paths:
                 unevaluatedProperties: false
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headTop, tags: [cluster], summary: Like GET without the body., responses: *getTop}
   /v1/cluster/usage:
     parameters:
@@ -1078,6 +1112,7 @@ paths:
               schema: {$ref: "#/components/schemas/Usage"}
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headUsage, tags: [cluster], summary: Like GET without the body., responses: *getUsage}
   /v1/cluster/layout:
     parameters:
@@ -1101,6 +1136,7 @@ paths:
               schema: {$ref: "#/components/schemas/Layout"}
         "400": {$ref: "#/components/responses/BadRead"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headLayout, tags: [cluster], summary: Like GET without the body., parameters: *getLayoutQuery, responses: *getLayout}
   /v1/cluster/layout/stage:
     parameters:
@@ -1128,6 +1164,7 @@ paths:
         "413": {$ref: "#/components/responses/TooLarge"}
         "422": {$ref: "#/components/responses/Unsafe"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     delete:
       operationId: unstageLayout
       tags: [layout]
@@ -1152,6 +1189,7 @@ paths:
         "409": {$ref: "#/components/responses/LayoutConflict"}
         "422": {$ref: "#/components/responses/Unsafe"}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headPlan, tags: [layout], summary: Like GET without the body., responses: *planLayout}
   /v1/cluster/layout/apply:
     parameters:
@@ -1259,6 +1297,7 @@ paths:
           description: The metrics, in the format negotiated through `Accept`.
           headers: {Vary: {schema: {type: string}}}
           content: {text/plain: {schema: {type: string}}}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headMetrics, tags: [process], summary: Like GET without the body., responses: *getMetrics}
   /livez:
     get:
@@ -1267,6 +1306,7 @@ paths:
       summary: Liveness probe.
       responses: &getLive
         "200": {description: The process is running., content: {text/plain: {schema: {type: string}}}}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headLive, tags: [process], summary: Like GET without the body., responses: *getLive}
   /readyz:
     get:
@@ -1276,6 +1316,7 @@ paths:
       responses: &getReady
         "200": {description: The node is ready to serve reads and writes., content: {text/plain: {schema: {type: string}}}}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headReady, tags: [process], summary: Like GET without the body., responses: *getReady}
   /joinedz:
     get:
@@ -1288,6 +1329,7 @@ paths:
       responses: &getJoined
         "200": {description: A rolling update may continue with the next node., content: {text/plain: {schema: {type: string}}}}
         "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headJoined, tags: [process], summary: Like GET without the body., responses: *getJoined}
   /openapi.yaml:
     get:
@@ -1296,6 +1338,7 @@ paths:
       summary: Get this OpenAPI document.
       responses: &getContract
         "200": {description: This document., content: {application/yaml: {}}}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headContract, tags: [process], summary: Like GET without the body., responses: *getContract}
   /:
     get:
@@ -1312,6 +1355,7 @@ paths:
             Referrer-Policy: {schema: {type: string}}
           content: {text/html: {}}
         "304": {description: The browser's cached copy is current., headers: *pageHeaders}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headPage, tags: [process], summary: Like GET without the body., responses: *getPage}
   /debug/pprof/:
     get:
@@ -1321,14 +1365,17 @@ paths:
       responses: &getProfiles
         "200": {description: An index of the profiles., content: {text/html: {}}}
         "404": {$ref: "#/components/responses/NoRoute"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
     head: {operationId: headProfiles, tags: [process], summary: Like GET without the body., responses: *getProfiles}
     post: {operationId: postProfiles, tags: [process], summary: Like GET. The `symbol` endpoint reads addresses from the request body., responses: *getProfiles}
+# oapi-codegen puts all sections of `components` into one namespace, so `x-go-name` renames what would collide there.
 components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: A token issued through `/v1/tokens`.}
   parameters:
     bucket:
       name: bucket
+      x-go-name: BucketName
       in: path
       required: true
       schema: {type: string, pattern: "^[a-z0-9][a-z0-9._-]*(~[a-z0-9._-]*)?$", maxLength: 64}
@@ -1395,6 +1442,7 @@ components:
       schema: {type: string}
     sibling:
       name: sibling
+      x-go-name: SiblingID
       in: query
       description: Return only the sibling with this ID, without a context.
       schema: {type: string, minLength: 1}
@@ -1405,7 +1453,7 @@ components:
         `latest`: if the key has siblings, return 200 with the newest instead of 300 with all of them.
         `Henge-Siblings` gives their number. The response has no `Henge-Context` or `ETag`, because a
         write that used them would replace values that the client has not seen.
-      schema: {enum: [latest]}
+      schema: {type: string, enum: [latest]}
     conflicts:
       name: conflicts
       in: query
@@ -1500,6 +1548,7 @@ components:
       schema: {type: string}
     ttl:
       name: Henge-TTL
+      x-go-name: HengeTTL
       in: header
       description: |
         Time to live, from 1s to 100 years, such as `90s`, `12h` or `30d`. `none` disables expiry,
@@ -1522,17 +1571,21 @@ components:
     meta:
       name: Henge-Meta-*
       in: header
+      deprecated: true
+      x-deprecated-reason: Use X-Henge-Meta, because a generated client cannot replace the wildcard.
       description: |
-        User metadata: up to 64 entries and 8 KiB in total. Names consist of a-z, 0-9, `.`, `_` and `-`,
-        and are returned in lower case. nginx drops headers whose names contain `.` or `_`; see
-        `X-Henge-Meta`.
+        Stands for one header per metadata entry, such as `Henge-Meta-Team`. Those headers remain
+        supported. Only this parameter is deprecated, because OpenAPI has no wildcards: a generated client
+        would send the name with its `*`, which is rejected. Use `X-Henge-Meta` instead.
       schema: {type: string}
     metaQuery:
       name: X-Henge-Meta
       in: header
       description: |
-        URL-encoded user metadata, such as `user_id=7&v1.2=x`, for names that a proxy would drop from
-        `Henge-Meta-*`. If a name appears in both headers, this one takes precedence.
+        URL-encoded user metadata, such as `user_id=7&v1.2=x`: up to 64 entries and 8 KiB in total,
+        including those in `Henge-Meta-*`. Names consist of a-z, 0-9, `.`, `_` and `-`, and are returned
+        in lower case. nginx drops a `Henge-Meta-*` header whose name contains `.` or `_`, but not this one.
+        If a name appears in both headers, this one takes precedence.
       schema: {type: string}
   headers:
     Time:
@@ -1550,12 +1603,12 @@ components:
     Siblings: {description: The number of siblings known to the responding node., schema: {type: integer}}
     SiblingId: {description: "The ID of this sibling, for use in the `sibling` parameter.", schema: {type: string}}
     Operation: {description: "The write's `Idempotency-Key`, as supplied or as generated by the node.", schema: {type: string}}
-    Meta: {description: User metadata., schema: {type: string}}
+    Meta: {description: "Stands for one header per metadata entry, such as `Henge-Meta-Team`. In a generated client, read them from the raw response.", schema: {type: string}}
     MetaQuery: {description: "A URL-encoded copy of the metadata whose names contain `.` or `_`, because some proxies drop such headers.", schema: {type: string}}
     LastModified: {schema: {type: string}}
-    Sandbox: {description: Prevents browsers from running scripts in a stored HTML value., schema: {const: sandbox}}
+    Sandbox: {description: Prevents browsers from running scripts in a stored HTML value., schema: {type: string, const: sandbox}}
     ExpiresAt: {description: Expiry time in RFC 3339 format. Omitted if the value does not expire., schema: {type: string, format: date-time}}
-    Applied: {schema: {const: return=representation}}
+    Applied: {schema: {type: string, const: return=representation}}
     Problem: {description: "The `code` of the problem.", schema: {type: string}}
     RetryAfter: {description: Seconds to wait before retrying., schema: {type: integer}}
   responses:
@@ -1574,6 +1627,7 @@ components:
         Content-Security-Policy: {$ref: "#/components/headers/Sandbox"}
       content: {"*/*": {}}
     Siblings:
+      x-go-name: SiblingsResponse
       description: "The key has siblings: concurrent versions that no client has merged yet."
       headers: *described
       content:
@@ -1595,7 +1649,7 @@ components:
         Henge-Context: {$ref: "#/components/headers/Context"}
         Henge-Acks: {$ref: "#/components/headers/Acks"}
         Henge-Need: {$ref: "#/components/headers/Need"}
-        Henge-Created: {description: "Present if the write gave a missing key a value. A retry may lack it.", schema: {enum: ["true"]}}
+        Henge-Created: {description: "Present if the write gave a missing key a value. A retry may lack it.", schema: {type: string, enum: ["true"]}}
         Henge-Siblings: {$ref: "#/components/headers/Siblings"}
         Henge-Operation: {$ref: "#/components/headers/Operation"}
         Henge-Sibling-Id: {$ref: "#/components/headers/SiblingId"}
@@ -1641,6 +1695,7 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {const: no_bucket}}}
     Bucket:
+      x-go-name: BucketResponse
       description: The bucket's settings.
       content:
         application/json:
@@ -1690,16 +1745,19 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {const: unsafe_change}}}
     Settings:
+      x-go-name: SettingsResponse
       description: The cluster settings.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Settings"}
     Governor:
+      x-go-name: GovernorResponse
       description: The rate limit and counters of this node's background work.
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Governor"}
     Salvage:
+      x-go-name: SalvageResponse
       description: This node's quarantined data.
       content:
         application/json:
@@ -1799,7 +1857,7 @@ components:
     Encoding:
       description: "`Content-Encoding` is not supported. Send the value exactly as it should be stored."
       headers:
-        Accept-Encoding: {schema: {const: identity}}
+        Accept-Encoding: {schema: {type: string, const: identity}}
         Henge-Problem: {$ref: "#/components/headers/Problem"}
         Retry-After: {$ref: "#/components/headers/RetryAfter"}
       content:
@@ -1824,6 +1882,7 @@ components:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [no_replica, overload, not_ready, closed, store_failed, corrupt, quorum]}, retryable: {const: true}}}
     Timeout:
+      x-go-name: TimeoutResponse
       description: The request timed out before it reached a quorum.
       headers: *problem
       content:
@@ -1835,6 +1894,19 @@ components:
       content:
         application/problem+json:
           schema: {$ref: "#/components/schemas/Problem", properties: {code: {const: disk_full}}}
+    # Operations list this as 4XX, not as `default`, which oapi-codegen also applies to values and listings in JSON.
+    OtherError:
+      description: |
+        An error that is not specific to the operation: 401 `unauthenticated`, 403 `forbidden` or
+        `cross_origin`, or 421 `wrong_cluster`.
+      headers:
+        Henge-Time: {$ref: "#/components/headers/Time"}
+        Henge-Problem: {$ref: "#/components/headers/Problem"}
+        Retry-After: {$ref: "#/components/headers/RetryAfter"}
+        WWW-Authenticate: {description: The challenge of a 401 response., schema: {type: string}}
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem"}
   schemas:
     BatchItem:
       description: Exactly one of `get`, `put`, `merge` and `delete` is present and contains the key. If the key is not valid UTF-8, that field is empty and the key is in `key_base64`.

@@ -1,5 +1,6 @@
 // Package clients is the conformance suite of the Go, Python and JavaScript clients, and of Python's henge.aio. It runs
 // the same tests with each of them against real processes, and checks their histories under faults with package model.
+// It also tests a Go client that it generates from the OpenAPI document.
 //
 // To add a client, write a driver like those in testdata, and list it in scriptLanguages. A driver reads one command
 // per line, runs the commands concurrently, and prints one result per line; driver_test.go defines both.
