@@ -15,7 +15,7 @@ import (
 
 const repositoryRoot = "../../.."
 
-// Every row of the manual's guarantee tables names a checker or a test, and only ones that exist.
+// Every guarantee that jepsen/README.md lists from the manual names a checker or a test, and only ones that exist.
 func TestManual_GuaranteesNameCheckers(t *testing.T) {
 	known := declaredTests(t)
 	_, report := model.New(&model.Recorder{}, model.Options{}).Check(nil)
@@ -26,22 +26,21 @@ func TestManual_GuaranteesNameCheckers(t *testing.T) {
 
 	table := regexp.MustCompile(`(?m)^\|.*Checked by.*\n.*\n((?:\|.*\n)+)`)
 	rows := 0
-	for _, page := range must.Get(filepath.Glob(repositoryRoot + "/docs/*.md"))(t) {
-		for _, match := range table.FindAllStringSubmatch(string(must.Get(os.ReadFile(page))(t)), -1) {
-			for row := range strings.Lines(match[1]) {
-				rows++
-				cells := strings.Split(row, "|")
-				for name := range strings.SplitSeq(cells[len(cells)-2], ",") {
-					if !known[strings.Trim(name, " `")] {
-						t.Errorf("%s: %q is not a checker or a test, in the row %s", filepath.Base(page), name, row)
-					}
+	readme := string(must.Get(os.ReadFile(repositoryRoot + "/jepsen/README.md"))(t))
+	for _, match := range table.FindAllStringSubmatch(readme, -1) {
+		for row := range strings.Lines(match[1]) {
+			rows++
+			cells := strings.Split(row, "|")
+			for name := range strings.SplitSeq(cells[len(cells)-2], ",") {
+				if !known[strings.Trim(name, " `")] {
+					t.Errorf("%q is not a checker or a test, in the row %s", name, row)
 				}
 			}
 		}
 	}
 
 	if rows < 20 {
-		t.Errorf("found only %d guarantees; has the format of the tables changed?", rows)
+		t.Errorf("found only %d guarantees; has the format of the table changed?", rows)
 	}
 }
 
