@@ -127,7 +127,7 @@ func writeCommandsPage(t *testing.T, md *markdown) {
 	t.Helper()
 	root := (&app{format: output.Human}).rootCommand()
 	md.addBlocks("# Commands", "This page has the same text as `henge COMMAND --help`. Flags can also be set through "+
-		"[environment variables or a file](../configuration.md#flags-environment-variables-and-files). See also the [exit codes](errors.md#exit-codes).")
+		"[environment variables or a file](../deploy.md#flags-environment-variables-and-files). See also the [exit codes](errors.md#exit-codes).")
 	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
 	md.startTable("Command", "Purpose")
 	for _, c := range commands {
@@ -180,7 +180,7 @@ func writeConfigurationPage(t *testing.T, md *markdown) {
 	t.Helper()
 	serve, _, err := (&app{format: output.Human}).rootCommand().Find([]string{"serve"})
 	must.Do(t, err)
-	md.addBlocks("# Flags and settings", "[Configuration](../configuration.md) explains how to set these values and which source takes precedence.",
+	md.addBlocks("# Flags and settings", "[Configuration](../deploy.md#configuration) explains how to set these values and which source takes precedence.",
 		"## Node flags", "These are the flags of `henge serve`. In a configuration file, use the flag's name without the leading dashes.")
 	md.startTable("Flag", "Environment variable", "Default", "Description")
 	for _, f := range visibleFlags(serve) {
