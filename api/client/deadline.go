@@ -88,7 +88,7 @@ type attemptParams struct {
 	left          time.Duration // see call.timeLeft
 	isRetry       bool          // an earlier attempt may have stored the write
 	suspended     time.Duration // how much more cluster time than monotonic time has passed since the first attempt
-	liveUntil     time.Duration // until when a node may apply the write; 0 if it has no deadline or a known outcome
+	liveUntil     time.Duration // until when a node may apply the write; 0 if it has no deadline
 	sendsDeadline bool
 	deadline      int64 // in Unix milliseconds of cluster time; 0 makes the node reject the attempt and report the time
 }
@@ -143,17 +143,9 @@ func (cl *call) lifetimeFor(n *node) time.Duration {
 	return max(min(usual, cl.op.hedgeDelay), latency*3/2, cl.uploadTime(), cl.op.minLifetime)
 }
 
-// untilExpiry returns how much longer a node may apply an attempt whose outcome is not known.
-func (cl *call) untilExpiry() (wait time.Duration) {
-	for i := range cl.attempts {
-		wait = max(wait, cl.attempts[i].liveUntil-cl.c.now())
-	}
-	return wait
-}
-
 // awaitExpiry waits until no node can apply any of the attempts so far.
 func (cl *call) awaitExpiry() error {
-	if wait := cl.untilExpiry(); wait > 0 {
+	if wait := cl.history.liveUntil() - cl.c.now(); wait > 0 {
 		return cl.c.sleep(cl.ctx, wait)
 	}
 	return nil
@@ -169,7 +161,7 @@ func (cl *call) mayHideCopy(t *attemptState, r *reply) bool {
 	}
 
 	// A response without the time comes from a node that has not checked the deadline.
-	mayBeLate := r.header[wire.Time] == nil && cl.c.now() >= t.liveUntil
+	mayBeLate := r.header[wire.Time] == nil && cl.c.now() >= cl.history.expiryOf(t.id)
 	return errors.Is(t.err, request.ErrAttemptExpired) || mayBeLate && request.Retryable(t.err)
 }
 
@@ -202,7 +194,7 @@ func (cl *call) resend() error {
 func (cl *call) conclude(r *reply, err error) (*reply, error) {
 	// No lifetime extends beyond the call's deadline, so only a cancellation can leave an attempt alive.
 	if cause := cl.awaitExpiry(); cause != nil && err == nil && time.Now().Before(cl.deadline) {
-		cl.outcomeUnknown = true
+		cl.history.recordCancel()
 		return nil, cl.finalError(cause)
 	}
 	return r, err

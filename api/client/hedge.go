@@ -40,7 +40,7 @@ func (cl *call) hedge() (time.Duration, error) {
 	}
 
 	// Each attempt beyond the normal number doubles the delay before the next.
-	return cl.hedgeDelay() << max(0, cl.inFlight-normalInFlight), nil
+	return cl.hedgeDelay() << max(0, cl.history.inFlight-normalInFlight), nil
 }
 
 // markUnresponsive marks the nodes of stalled attempts as failed, so that other calls avoid them. If an attempt is
@@ -54,8 +54,9 @@ func (cl *call) markUnresponsive() (wait time.Duration) {
 		}
 
 		remaining := max(t.progress.remainingWait(cl.op.hedgeDelay), cl.busyWait(t))
-		if remaining <= 0 && t.liveUntil > cl.c.now() && !cl.abortUpload(t) {
-			remaining = t.liveUntil - cl.c.now()
+		expiry := cl.history.expiryOf(t.id)
+		if remaining <= 0 && expiry > cl.c.now() && !cl.abortUpload(t) {
+			remaining = expiry - cl.c.now()
 		}
 		if remaining > 0 {
 			wait = max(wait, remaining)
@@ -173,5 +174,5 @@ func (cl *call) canHedge() bool {
 	if cl.op.atMostOnce || len(cl.attempts) >= cl.c.maxAttempts {
 		return false
 	}
-	return cl.inFlight < normalInFlight || len(cl.tried) < len(cl.topo.nodes)
+	return cl.history.inFlight < normalInFlight || len(cl.tried) < len(cl.topo.nodes)
 }

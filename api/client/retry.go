@@ -47,20 +47,20 @@ type call struct {
 	reserve    time.Duration // the part of the call's time in which it does not wait for a window
 	usedBudget bool          // it has taken a retry token
 
-	results        chan attemptResult // buffered for maxAttempts, so senders never block
-	attempts       []attemptState
-	tried          []*node // nodes tried in the current pass over the cluster; the next pass clears it
-	inFlight       int
-	rejections     int
-	outcomeUnknown bool // an attempt may have stored the write
-	backoffs       int
-	expiries       int
-	superseded     int // attempts that have expired after a later one was sent
+	results    chan attemptResult // buffered for maxAttempts, so senders never block
+	attempts   []attemptState
+	tried      []*node // nodes tried in the current pass over the cluster; the next pass clears it
+	history    attemptHistory
+	rejections int
+	backoffs   int
+	expiries   int
+	superseded int // attempts that have expired after a later one was sent
 }
 
 // attemptState records one attempt of a call.
 type attemptState struct {
 	attemptParams
+	id        attemptID
 	node      *node
 	lifetime  time.Duration
 	progress  *attemptProgress
@@ -152,7 +152,6 @@ func (cl *call) run() (*reply, error) {
 	for {
 		select {
 		case a := <-cl.results:
-			cl.inFlight--
 			reply, final, err := cl.handleResult(a)
 			if final {
 				return reply, err
@@ -238,7 +237,7 @@ func (cl *call) startAttempt(n *node, x *frameCall) error {
 	progress := &attemptProgress{c: cl.c, x: x}
 	params := cl.attempts[i].attemptParams
 	cl.attempts[i].progress = progress
-	cl.inFlight++
+	cl.attempts[i].id = cl.history.recordSend(params.liveUntil)
 	started := cl.c.goTracked(func() {
 		if x != nil && !x.hasRun {
 			x.run(cl.ctx, cl.deadline)
@@ -246,12 +245,16 @@ func (cl *call) startAttempt(n *node, x *frameCall) error {
 		reply, err := cl.c.attempt(cl.ctx, cl.op, n, params, progress, x)
 		cl.results <- attemptResult{i, reply, err}
 	})
-	if !started {
-		cl.inFlight--
-		cl.outcomeUnknown = cl.outcomeUnknown || cl.op.write && x != nil && x.sent
-		return cl.finalError(request.ErrClosed)
+	if started {
+		return nil
 	}
-	return nil
+
+	failure := failureRejected
+	if x != nil && x.sent {
+		failure = failureBroken
+	}
+	cl.history.recordFailure(cl.attempts[i].id, failure)
+	return cl.finalError(request.ErrClosed)
 }
 
 // timeLeft returns the time that a node may spend on an attempt, leaving responseGrace for the response to arrive.
@@ -266,14 +269,11 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	t.done = true
 	t.err = a.err
 
-	// If the request was resent after its connection broke, the result says nothing about the first copy.
-	if t.progress.dropped || t.progress.sends.Load() > 1 {
-		cl.outcomeUnknown = cl.op.write
-		t.isRetry = t.isRetry || t.progress.dropped // net/http's own resends lack Retry-Age
-	} else if cl.mayHideCopy(t, a.reply) {
-		cl.outcomeUnknown = true
-	} else if neverSent(a.err) || request.OutcomeOf(a.err) != request.Unknown {
-		t.liveUntil = 0
+	// The request is resent if its connection breaks. Our own resends carry Retry-Age, but those of net/http do not.
+	isResent := t.progress.dropped || t.progress.sends.Load() > 1
+	t.isRetry = t.isRetry || t.progress.dropped
+	if isResent || cl.mayHideCopy(t, a.reply) {
+		cl.history.recordCopy(t.id)
 	}
 
 	if a.reply == nil {
@@ -286,18 +286,21 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	var p *problem.Error
 	if !errors.As(a.err, &p) {
 		t.node.recordSuccess()
-
-		// The write may have a second copy, and only a retry makes the key remember the operation until that appears.
-		if t.deadline != 0 && !t.isRetry && cl.mayHaveWritten() {
+		mayAcknowledge := cl.history.recordSuccess(t.id, t.attemptParams)
+		if !mayAcknowledge {
 			t.err = errLateSuccess
 			cl.tried = cl.tried[:0] // this node is the most likely to succeed
-			cl.outcomeUnknown = true
 			return nil, false, nil
 		}
 		return a.reply, true, a.err
 	}
+
+	failure := failureRejected
+	if p.WriteOutcome() == request.Unknown {
+		failure = failureBroken
+	}
+	cl.history.recordFailure(t.id, failure)
 	if errors.Is(p, request.ErrWrongCluster) {
-		cl.outcomeUnknown = cl.outcomeUnknown || cl.op.write && p.WriteOutcome() == request.Unknown
 		cl.c.markFailed(t.node, t.began)
 		return nil, false, nil
 	}
@@ -310,9 +313,6 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		cl.rejections++
 	}
 	cl.updateHealth(t.node, p)
-	if cl.op.write && p.WriteOutcome() == request.Unknown {
-		cl.outcomeUnknown = true
-	}
 
 	if p.Retryable {
 		return nil, false, nil
@@ -327,9 +327,15 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 // handleNoResponse records an attempt that got no response. A write that was sent may have been stored. The node is not
 // blamed if the attempt was canceled along with the call.
 func (cl *call) handleNoResponse(t *attemptState) {
-	if cl.op.write && !neverSent(t.err) && !cl.abortUpload(t) {
-		cl.outcomeUnknown = true
+	switch {
+	case neverSent(t.err) || cl.abortUpload(t):
+		cl.history.recordFailure(t.id, failureRejected)
+	case request.OutcomeOf(t.err) == request.Unknown:
+		cl.history.recordFailure(t.id, failureBroken)
+	default: // such as a response that exceeds maxResponseSize
+		cl.history.recordFailure(t.id, failureUnreadable)
 	}
+
 	if cl.ctx.Err() == nil {
 		cl.c.markFailed(t.node, t.began)
 	}
@@ -380,7 +386,7 @@ func (cl *call) updateHealth(n *node, p *problem.Error) {
 }
 
 // mayHaveWritten reports whether an attempt of a write had an unknown outcome or is still in flight.
-func (cl *call) mayHaveWritten() bool { return cl.outcomeUnknown || cl.op.write && cl.inFlight > 0 }
+func (cl *call) mayHaveWritten() bool { return cl.op.write && cl.history.mayBeApplied() }
 
 // finalError returns the error for a failed call. If the call made a single attempt and no separate cause (such as a
 // timeout) is given, it returns the node's own error, unless that error would hide that the write may have been stored.
@@ -411,11 +417,11 @@ func (cl *call) retry(last error) error {
 	if errors.Is(last, errLateSuccess) && cl.canHedge() {
 		return cl.startNext() // the hedge's node may be cut off from the other replicas
 	}
-	if cl.inFlight > 0 {
+	if cl.history.inFlight > 0 {
 		return nil // a hedged attempt is still in flight, so wait for it instead of retrying
 	}
 	isExhausted := cl.rejections >= maxRejections || len(cl.attempts) >= cl.attemptLimit()
-	if isExhausted || cl.op.atMostOnce && cl.outcomeUnknown {
+	if isExhausted || cl.op.atMostOnce && cl.mayHaveWritten() {
 		return cl.finalError(nil)
 	}
 	if err := cl.awaitRetryToken(last); err != nil {
@@ -423,7 +429,9 @@ func (cl *call) retry(last error) error {
 	}
 
 	if errors.Is(last, request.ErrOverload) && cl.c.maxAttempts == maxAttempts { // forget earlier attempts, so that overload errors do not count toward the attempt limit
-		cl.attempts = slices.DeleteFunc(cl.attempts, func(t attemptState) bool { return !errors.Is(t.err, last) && t.liveUntil <= cl.c.now() })
+		cl.attempts = slices.DeleteFunc(cl.attempts, func(t attemptState) bool {
+			return !errors.Is(t.err, last) && cl.history.expiryOf(t.id) <= cl.c.now()
+		})
 	}
 	if cl.canFailOver(last) {
 		return cl.startNext()

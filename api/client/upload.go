@@ -75,7 +75,7 @@ func (cl *call) abortUpload(t *attemptState) bool {
 	if t.progress.upload.Load() == uploadComplete {
 		return false
 	}
-	t.liveUntil = 0
+	cl.history.recordAbort(t.id)
 	return true
 }
 
