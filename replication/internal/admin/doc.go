@@ -14,8 +14,9 @@
 //	henge salvage                salvage.go             quarantined data
 //	henge governor               governor.go            throttling of background work
 //
-// Commands that change the cluster state need a majority of the voters. Two kinds of change are also made
-// automatically: adding new nodes (auto_join.go) and raising the format level (format_level.go).
+// Commands that change the cluster state need a majority of the voters. Some changes are also made automatically:
+// adding new nodes (auto_join.go), expelling a dead member (auto_remove.go), recording addresses (addresses.go),
+// replacing voters (voters.go) and raising the format level (format_level.go).
 //
 // Client reads and writes are coordinated by package replication, which this package calls through [Options] and
 // [Node].

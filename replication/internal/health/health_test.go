@@ -68,6 +68,21 @@ func TestMember_UpUntilProbeFails(t *testing.T) {
 	})
 }
 
+// A member that gossip has never reported is probed at the address in the latest cluster state.
+func TestMember_FollowsRecordedAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := make(unreachableNetwork)
+		close(network)
+		h := newHealth(t, Options{Members: emptyGossip{}, Dial: network})
+		for _, addr := range []string{"first:1", "second:1"} {
+			h.SyncMembers(&ring.State{Members: []ring.Member{{ID: 2, RPC: addr}}})
+			if got := h.Target(2).Addr; got != addr {
+				t.Errorf("the address is %s, want %s", got, addr)
+			}
+		}
+	})
+}
+
 // A probe that starts before its node's record is published must still find the node's address, or it would mark the
 // node down without contacting it.
 func TestProbe_UsesUnpublishedAddress(t *testing.T) {
