@@ -98,7 +98,7 @@ func (d *deployment) upgrade(binary string) {
 		n.stop("henge")
 		n.install(binary)
 		n.start("henge", manual(d.t, "bootstrap"))
-		d.awaitProbe(n, "/readyz")
+		d.awaitProbe(n, "/joinedz")
 	}
 	d.awaitStatus("the format level is held", func(s request.Status) bool { return s.Level == previousLevel && s.HeldBack != "" })
 
