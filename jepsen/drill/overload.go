@@ -130,7 +130,8 @@ func (s *scenario) runOverloads(ctx context.Context) error {
 type overloadRun struct {
 	overloadCase
 	target      overloadTarget
-	capacity    float64       // calls per second
+	capacity    float64 // calls per second
+	surgeLength time.Duration
 	busy, quiet loadGenerator // for dealsBucket and checkoutBucket
 }
 
@@ -147,7 +148,7 @@ func (s *scenario) prepareOverload(ctx context.Context, target overloadTarget, c
 	}
 
 	// The quiet bucket alternates between a client of its own and one that also carries the surge.
-	r := &overloadRun{overloadCase: c, target: target}
+	r := &overloadRun{overloadCase: c, target: target, surgeLength: min(s.opts.Phase, maxSurgeLength)}
 	putQuiet := putValue(randomValue(100), keysPerBucket)
 	r.quiet.call = func(ctx context.Context, i int) error {
 		return putQuiet(ctx, clients[i%2].Bucket(checkoutBucket), i)
@@ -184,7 +185,7 @@ func (s *scenario) runOverload(ctx context.Context, r *overloadRun) error {
 	var err error
 	maxRecovery := maxSurgeRecovery
 	if r.factor > 0 {
-		goodput = r.busy.runOpenLoop(ctx, r.factor*r.capacity, min(s.opts.Phase, maxSurgeLength)) / r.capacity
+		goodput = r.busy.runOpenLoop(ctx, r.factor*r.capacity, r.surgeLength) / r.capacity
 	} else {
 		maxRecovery = maxStallRecovery
 		length := min(s.opts.Phase, maxStallLength)

@@ -4,6 +4,7 @@ package drill
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -53,10 +54,12 @@ func TestOverload_Simulated(t *testing.T) {
 		load           overloadCase
 		writes         float64 // on each replica, for one call in a healthy cluster
 		isLinearizable bool
+		surgeLength    time.Duration // 0 is the default
 	}{
 		{name: "small/2x_1_client", load: overloadCase{smallPuts(), 1, 2}, writes: 1},
 		{name: "small/2x_30_clients", load: overloadCase{smallPuts(), 30, 2}, writes: 1},
 		{name: "small/5x_30_clients", load: overloadCase{smallPuts(), 30, 5}, writes: 1},
+		{name: "small/2x_30s", load: overloadCase{smallPuts(), 30, 2}, writes: 1, surgeLength: 30 * time.Second},
 		{name: "small/stall", load: overloadCase{smallPuts(), 30, 0}, writes: 1},
 		{name: "large/5x_1_client", load: overloadCase{large, 1, 5}, writes: 1},
 		{name: "large/2x_30_clients", load: overloadCase{large, 30, 2}, writes: 1},
@@ -79,6 +82,7 @@ func TestOverload_Simulated(t *testing.T) {
 					n.SetCPUCost(slowCPU)
 				}
 				run := must.Get(s.prepareOverload(t.Context(), target, tc.load))(t)
+				run.surgeLength = cmp.Or(tc.surgeLength, run.surgeLength)
 
 				target.attempts.Store(0)
 				writesBefore := sumCounter(t, l, "henge_store_writes_total")
