@@ -1,7 +1,8 @@
 package replication
 
 // silentCoordinator is what a node knows when the coordinator to which it has forwarded a request exceeds the replica
-// timeout. Its methods are the rules of failover in docs/protocol.md, and perform no I/O.
+// timeout. Its methods are the rules of failover in docs/protocol.md, and perform no I/O. How long the coordinator may be
+// awaited, and whether it is marked down, is decided before by fanout.LateCall.
 type silentCoordinator struct {
 	// The request.
 	isWrite             bool

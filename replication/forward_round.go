@@ -284,58 +284,49 @@ func (f *forwardRound) ClassifyFailure(call *fanout.Call, err error) (result req
 	return f.Round.ClassifyFailure(call, err)
 }
 
-// progressTimeout is the longest pause between the writes of a coordinator that is making progress. A write can wait for
-// two fsyncs, so with slower ones it would miss the default timeout anyway.
-const progressTimeout = request.DefaultTimeout / 2
-
 // ReportUnresponsive handles a coordinator that has not responded to a forwarded request in time.
 func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 	d := f.Dispatcher
-	now := f.Dispatcher.Clock.Now()
+	now := d.Clock.Now()
 
-	// A coordinator that has accepted the write and is completing others is making progress. In the little time that is
-	// left, a second one would only turn its success into an unknown outcome.
-	timeLeft := f.failoverAt.Sub(now)
-	isProgressing := call.Receiving && !f.isRelay(call) && d.Health.IsActive(call.Node, health.CoordinatedWrite, progressTimeout)
-	if isProgressing {
-		timeLeft = f.Deadline.Sub(now)
-	} else if call.Receiving && !f.isRelay(call) {
-		// Over a long link, its response may already be on the way.
-		roundTrip, _ := d.RPC.RoundTrip(call.Node)
-		timeLeft = min(timeLeft+roundTrip, f.Deadline.Sub(now))
-	}
+	// Gather the evidence.
 	s := silentCoordinator{
 		isWrite:             f.write != nil,
 		waitsForCoordinator: f.write != nil && f.write.Plan.WaitsForCoordinator,
 		isLarge:             f.Class == rpc.Bulk,
 		isRelayed:           f.isRelay(call),
-		canWait:             timeLeft > 0 && call.State == quorum.Unresponsive,
 		isOvertaken:         f.copies.isOvertaken(call.Tag),
 		sendsKeepAlives:     f.Route.Placement.State.Format >= formatlevel.Relays,
 		hasKeepAlive:        call.Receiving,
 	}
-
-	hasBacklog := f.MayHaveBacklog(call) // before we start a probe ourselves
-
-	// Inform the failure detector first, because the decision depends on its view.
-	if s.owesKeepAlive() {
-		f.Round.ReportUnresponsive(call)
-	} else {
-		d.Health.Suspect(call.Node)
+	roundTrip, _ := d.RPC.RoundTrip(call.Node)
+	late := f.ObserveLateCall(call)
+	late.IsOverdue = s.owesKeepAlive() && f.IsOverdue(call)
+	late.Coordinator = &fanout.LateCoordinator{
+		HasAccepted:   s.hasKeepAlive && !s.isRelayed,
+		SinceWrite:    d.Health.SinceActivity(call.Node, health.CoordinatedWrite),
+		RoundTrip:     roundTrip,
+		UntilFailover: f.failoverAt.Sub(now),
+		UntilDeadline: f.Deadline.Sub(now),
 	}
+	decision := late.Decide()
+
+	// Inform the failure detector first, because the failover depends on its view.
+	d.ApplyReport(call.Node, decision.Report)
 	d.Peers.SlowReplicas.Penalize(call.Node, now)
+	s.canWait = decision.MaxWait > 0 && call.State == quorum.Unresponsive
 	s.isUp = d.Health.Up(call.Node)
 	s.isPartitioned = s.waitsForCoordinator && f.isPartitioned()
 
 	switch s.decide() {
 	case keepWaiting:
-		// The call times out again after another replica timeout, or after timeLeft if that is sooner.
-		hasStalled := !isProgressing && now.Sub(call.Started) >= progressTimeout
-		if hasStalled || !hasBacklog {
+		if decision.YieldsSlot {
 			f.Route.Slot.Yield()
 		}
+
+		// The call times out again after another replica timeout, or after MaxWait if that is sooner.
 		call.State = quorum.Pending
-		call.LastActivity = now.Add(min(0, timeLeft-f.Plan.ReplicaTimeout-call.ExtraTimeout))
+		call.LastActivity = now.Add(min(0, decision.MaxWait-f.Plan.ReplicaTimeout-call.ExtraTimeout))
 	case failOverEarly:
 		f.Route.Slot.Yield()
 		f.copies.failedOverEarly(f.failoverAt)

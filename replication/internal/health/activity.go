@@ -1,6 +1,7 @@
 package health
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -30,12 +31,16 @@ func (h *Health) RecordActivity(id ring.NodeID, kind Activity) {
 	}
 }
 
-// IsActive reports whether a node has shown the given activity within the last period.
-func (h *Health) IsActive(id ring.NodeID, kind Activity, period time.Duration) bool {
+// SinceActivity returns how long ago a node last showed the given activity, or the longest duration if it never has.
+func (h *Health) SinceActivity(id ring.NodeID, kind Activity) time.Duration {
 	log := h.Node(id).activity
 	if log == nil {
-		return false
+		return math.MaxInt64
 	}
+
 	last := time.Duration(log[kind].Load())
-	return last != 0 && (h.opts.Clock.Now().Sub(h.created)-last).Abs() < period
+	if last == 0 {
+		return math.MaxInt64
+	}
+	return (h.opts.Clock.Now().Sub(h.created) - last).Abs()
 }

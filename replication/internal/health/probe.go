@@ -182,7 +182,7 @@ func (h *Health) sendProbe(ctx context.Context, record *nodeRecord, timeout time
 		_, err = h.opts.Dial.Call(ctx, target, ping)
 	}
 
-	if ctx.Err() != nil && h.Up(target.ID) && h.IsActive(target.ID, Responded, timeout) {
+	if ctx.Err() != nil && h.Up(target.ID) && h.SinceActivity(target.ID, Responded) < timeout {
 		return nil
 	}
 	if remote := (*rpc.RemoteError)(nil); errors.As(err, &remote) && remote.Code != CodeStoreFailed {

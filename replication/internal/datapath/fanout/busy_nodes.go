@@ -11,45 +11,53 @@ import (
 	"github.com/hengedb/henge/ring"
 )
 
-// This file keeps an overload from multiplying work. Every reaction to a late response, such as a fallback, a hint or
-// the admission of another request, delays the responses further if its cause was load.
+// This file gathers the evidence for the rules in late_call.go, and applies their decisions.
 
-const (
-	// busyTimeout is how long a node that has been responding may pause during an overload. It exceeds a memtable flush
-	// or a garbage collection on a saturated machine.
-	busyTimeout = 3 * health.MinTimeout
-	// minBacklogDelay is the least queueing in a round trip that shows saturated CPUs or a saturated link.
-	minBacklogDelay = 5 * time.Millisecond
-)
+// minBacklogDelay is the least queueing in a round trip that shows saturated CPUs or a saturated link.
+const minBacklogDelay = 5 * time.Millisecond
 
-// isBusy reports whether a call's node is responding to other requests. We allow it a longer pause while this node is
-// saturated, because leaving it costs more then.
-func (r *Round) isBusy(call *Call) bool {
-	period := health.MinTimeout
-	if r.Dispatcher.HasQueued(health.MinTimeout) {
-		period = max(busyTimeout, 2*r.Dispatcher.Health.Timeout(call.Node))
-	}
-	return r.Dispatcher.Health.IsActive(call.Node, health.Responded, period)
-}
+// IsSaturated reports whether client requests are queueing for admission on this node.
+func (d *Dispatcher) IsSaturated() bool { return d.HasQueued(health.MinTimeout) }
 
-// hasBacklog reports whether a call's node is busy, and further requests would slow it down. That is not so if small
-// writes wait for slow fsyncs, which any number of them can share. Round trips show the difference, because they include
-// no disk.
-func (r *Round) hasBacklog(call *Call) bool {
-	return (r.Class == rpc.Bulk || r.Dispatcher.isQueueing(call.Node)) && r.isBusy(call)
-}
-
-// MayHaveBacklog is like hasBacklog, but also true while a probe has yet to show why the node is late. After a stall or
-// an idle period, a burst delays the first responses, so there is no other evidence.
-func (r *Round) MayHaveBacklog(call *Call) bool {
+func (r *Round) observeLoad(id ring.NodeID) nodeLoad {
 	d := r.Dispatcher
-	if r.hasBacklog(call) {
-		return true
+	return nodeLoad{
+		isSaturated:   d.IsSaturated(),
+		isLarge:       r.Class == rpc.Bulk,
+		isQueueing:    d.isQueueing(id),
+		sinceResponse: d.Health.SinceActivity(id, health.Responded),
+		timeout:       d.Health.Timeout(id),
 	}
+}
 
-	wasJustUp := d.Health.Up(call.Node) || d.Health.IsBrieflyUnresponsive(call.Node)
-	isEarlyInBurst := d.HasQueued(health.MinTimeout) && d.Clock.Now().Sub(call.Started) < busyTimeout
-	return (r.isBusy(call) || wasJustUp && isEarlyInBurst) && d.Health.IsProbing(call.Node)
+// ObserveLateCall returns the evidence about a call, except for the exported fields, which are the caller's to set.
+func (r *Round) ObserveLateCall(call *Call) LateCall {
+	d := r.Dispatcher
+	return LateCall{
+		nodeLoad:      r.observeLoad(call.Node),
+		age:           d.Clock.Now().Sub(call.Started),
+		isProbing:     d.Health.IsProbing(call.Node),
+		wasJustUp:     d.Health.Up(call.Node) || d.Health.IsBrieflyUnresponsive(call.Node),
+		peersHaveRoom: r.peersHaveRoom(),
+		expectsSlow:   r.ExpectSlow,
+	}
+}
+
+// IsOverdue reports whether a call's node has not responded for its whole timeout. A request with a tight deadline gives
+// up on a node sooner, which is too little evidence of a failure. Like Call.idleTime, it records the call's progress.
+func (r *Round) IsOverdue(call *Call) bool {
+	return call.idleTime(r.Dispatcher.Clock.Now()) >= placement.FullReplicaTimeout(r.Size)+r.Dispatcher.extraTimeout(call.Node)
+}
+
+// ApplyReport passes the report about a late node to the failure detector.
+func (d *Dispatcher) ApplyReport(id ring.NodeID, report Report) {
+	switch report {
+	case ReportDown:
+		d.Health.MarkDown(id, health.ReasonUnresponsive)
+	case ReportSuspect:
+		d.Health.Suspect(id)
+	case ReportNothing:
+	}
 }
 
 // isQueueing reports whether round trips to a node take well longer than its distance explains.
@@ -67,18 +75,17 @@ func (d *Dispatcher) HasClearLongLink(p *placement.List) bool {
 // busyAllowance returns how much longer than usual a new call may take. If requests are queueing on this node too, no
 // other is likely to have room, so there is no point in leaving a busy one.
 func (r *Round) busyAllowance(call *Call) time.Duration {
-	if r.Dispatcher.HasQueued(health.MinTimeout) && r.hasBacklog(call) {
+	if r.Dispatcher.IsSaturated() && r.observeLoad(call.Node).hasBacklog() {
 		return busyTimeout
 	}
 	return 0
 }
 
-// waitsForBacklog reports whether the round waits for a node with a backlog. Such a request keeps its admission slot,
-// because the next one would only add to the backlog.
+// waitsForBacklog reports whether the round waits for a node for which it keeps its admission slot.
 func (r *Round) waitsForBacklog() bool {
 	return slices.ContainsFunc(r.Calls, func(call *Call) bool {
 		isOutstanding := call.State == quorum.Pending || call.State == quorum.Unresponsive
-		return isOutstanding && r.MayHaveBacklog(call)
+		return isOutstanding && !r.ObserveLateCall(call).Decide().YieldsSlot
 	})
 }
 

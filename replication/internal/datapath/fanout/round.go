@@ -421,18 +421,11 @@ func (r *Round) ClassifyFailure(call *Call, err error) (result request.Result, d
 	return request.ResultTimeout, ""
 }
 
-// ReportUnresponsive marks a node as down if it has not responded for its whole timeout, unless it is only as busy as
-// the others. A request with a tight deadline gives up on a node sooner, which is too little evidence, so the node is
-// then only probed.
+// ReportUnresponsive tells the failure detector about a call that has exceeded the replica timeout.
 func (r *Round) ReportUnresponsive(call *Call) {
-	isOverdue := call.idleTime(r.Dispatcher.Clock.Now()) >= placement.FullReplicaTimeout(r.Size)+r.Dispatcher.extraTimeout(call.Node)
-	switch {
-	case r.ExpectSlow:
-	case isOverdue && (!r.isBusy(call) || r.peersHaveRoom()):
-		r.Dispatcher.Health.MarkDown(call.Node, health.ReasonUnresponsive)
-	default:
-		r.Dispatcher.Health.Suspect(call.Node)
-	}
+	late := r.ObserveLateCall(call)
+	late.IsOverdue = r.IsOverdue(call)
+	r.Dispatcher.ApplyReport(call.Node, late.Decide().Report)
 }
 
 // LocalCounts reports whether this node's own response counts towards the quorum.

@@ -52,7 +52,7 @@ func (c *coalescers[A]) do(ctx context.Context, rp *Path, q *Request, fetch func
 
 	// Under load, a shared read is late because of queues, which separate reads would only lengthen.
 	timeout := q.Params.ReplicaTimeout(0)
-	if rp.dispatcher.HasQueued(health.MinTimeout) {
+	if rp.dispatcher.IsSaturated() {
 		timeout = q.Params.Timeout / 2
 	}
 
