@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/internal/keyqueue"
+	"github.com/hengedb/henge/internal/metrics"
 	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
@@ -23,7 +24,7 @@ import (
 type Bucket struct {
 	name  string
 	coord *replication.Coordinator
-	calls *callMetrics
+	calls *metrics.Calls
 	near  *nearcache.Cache // read cache that writes must invalidate; nil unless the bucket was created by Bucket.Near
 	updateQueues
 }
@@ -57,7 +58,7 @@ func (b *Bucket) Get(ctx context.Context, key string, o ReadOptions) (Value, err
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()
 	value, err := b.coord.Get(b.routed(ctx), b.name, key, o)
-	return value, b.calls.get.finish(ctx, began, err)
+	return value, b.calls.Get.Finish(ctx, began, err)
 }
 
 // Put stores a value and returns once W nodes have acknowledged it. If o.Context is set, Put replaces exactly the
@@ -73,7 +74,7 @@ func (b *Bucket) Put(ctx context.Context, key string, value []byte, o WriteOptio
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()
 	receipt, err := b.coord.Put(b.routed(ctx), b.name, key, value, o)
-	return receipt, b.calls.put.finish(ctx, began, err)
+	return receipt, b.calls.Put.Finish(ctx, began, err)
 }
 
 // Delete removes a key. If o.Context is set, it removes exactly the versions seen by the read that returned that
@@ -83,7 +84,7 @@ func (b *Bucket) Delete(ctx context.Context, key string, o WriteOptions) (Receip
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()
 	receipt, err := b.coord.Delete(b.routed(ctx), b.name, key, o)
-	return receipt, b.calls.delete.finish(ctx, began, err)
+	return receipt, b.calls.Delete.Finish(ctx, began, err)
 }
 
 // Merge applies edits to a JSON document in a bucket with the "merge" policy. Concurrent edits by other clients are
@@ -104,7 +105,7 @@ func (b *Bucket) MergeWith(ctx context.Context, key string, o WriteOptions, edit
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
 	began := time.Now()
 	receipt, err := b.coord.Merge(b.routed(ctx), b.name, key, update, o)
-	return receipt, b.calls.merge.finish(ctx, began, err)
+	return receipt, b.calls.Merge.Finish(ctx, began, err)
 }
 
 // Renew resets the TTL of a key in a bucket with the "lww" policy. A zero ttl selects the bucket's default, and [NoTTL]
@@ -114,7 +115,7 @@ func (b *Bucket) Renew(ctx context.Context, key string, ttl time.Duration) (Rece
 	defer b.near.Invalidate(key)
 	began := time.Now()
 	receipt, err := b.coord.Renew(b.routed(ctx), b.name, key, WriteOptions{TTL: ttl, Timeout: b.requestTimeout(ctx, 0)})
-	return receipt, b.calls.renew.finish(ctx, began, err)
+	return receipt, b.calls.Renew.Finish(ctx, began, err)
 }
 
 // Batch executes items and returns one result per item. Items for the same key run in order, and different keys run
@@ -135,9 +136,9 @@ func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []Batc
 	// A batch counts as one call, which has failed if any item has.
 	code := ""
 	for i := range results {
-		code = cmp.Or(code, failureCode(results[i].Err))
+		code = cmp.Or(code, metrics.FailureCode(results[i].Err))
 	}
-	b.calls.batch.observe(time.Since(began), code)
+	b.calls.Batch.Observe(time.Since(began), code)
 	return results
 }
 
@@ -147,7 +148,7 @@ func (b *Bucket) Batch(ctx context.Context, items []Item, o BatchOptions) []Batc
 // been created, by [Node.CreateBucket] or by its first put.
 func (b *Bucket) Scan(ctx context.Context, o ScanOptions) iter.Seq2[Entry, error] {
 	o.Timeout = b.requestTimeout(ctx, o.Timeout)
-	return b.calls.measureScan(withContextErr(ctx, b.coord.Scan(ctx, b.name, o)))
+	return b.calls.MeasureScan(withContextErr(ctx, b.coord.Scan(ctx, b.name, o)))
 }
 
 // Changes returns the bucket's change feed. It fails with [ErrNoChanges] unless the bucket has the Changes property.

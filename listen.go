@@ -72,7 +72,10 @@ func closeListener(l net.Listener) error {
 
 // serveClients runs server in the background until it is shut down. A listener failure stops the node.
 func (n *Node) serveClients(protocol string, server *api.Front, l net.Listener) {
-	n.tls.enableTLS(server)
+	if config := n.security.ServerConfig(); config != nil {
+		server.Secure(config, n.security.AcceptsPlaintextClients)
+	}
+
 	n.servers = append(n.servers, server)
 	n.tasks.Go(func() {
 		if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
@@ -106,7 +109,7 @@ func (n *Node) joinGossip() (members replication.Membership, addr string, err er
 	g, err := gossip.Open(gossip.Options{
 		Self: self, Bind: n.opts.Gossip, Seeds: n.opts.Join, Known: n.member.KnownPeers, Local: n.opts.LocalGossip,
 		Sleep: func(ctx context.Context, d time.Duration) error { return clock.Sleep(ctx, n.opts.Seams.Clock, d) },
-		Rand:  n.rand, Logger: n.log, Routes: n.opts.Seams.Routes, Guard: n.tls.gossipGuard(),
+		Rand:  n.rand, Logger: n.log, Routes: n.opts.Seams.Routes, Guard: n.security.GossipGuard(),
 	})
 	if err != nil {
 		return nil, "", err

@@ -15,7 +15,9 @@ import (
 	"github.com/hengedb/henge/api/redis"
 	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/logqueue"
+	"github.com/hengedb/henge/internal/metrics"
 	"github.com/hengedb/henge/internal/redact"
+	"github.com/hengedb/henge/internal/security"
 	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
@@ -31,16 +33,16 @@ import (
 // Most programs need only [Node.Bucket], [Node.CreateBucket], [Node.Done] and [Node.Close], and in a cluster also
 // [Node.Ready] and [Node.Drain]. The other methods serve the HTTP API, or monitor and administer the cluster.
 type Node struct {
-	opts    Options
-	tls     tlsManager
-	store   *storage.Store
-	member  *replication.Member    // cluster membership, consensus and RPC
-	gossip  replication.Membership // liveness and addresses of peers
-	coord   *replication.Coordinator
-	api     *api.Server
-	redis   *redis.Server
-	servers []*api.Front // the client-facing HTTP and Redis servers
-	addrs   Addrs
+	opts     Options
+	security *security.Manager
+	store    *storage.Store
+	member   *replication.Member    // cluster membership, consensus and RPC
+	gossip   replication.Membership // liveness and addresses of peers
+	coord    *replication.Coordinator
+	api      *api.Server
+	redis    *redis.Server
+	servers  []*api.Front // the client-facing HTTP and Redis servers
+	addrs    Addrs
 
 	unsupported redis.UnsupportedCommands // recorded by the Redis server, and reported in the status
 
@@ -50,10 +52,9 @@ type Node struct {
 
 	openedMember atomic.Pointer[replication.Member] // atomic copy of member, for goroutines that run while Open is still setting it
 
-	updates   keyqueue.Set
-	calls     *callMetrics
-	exporter  *exporter        // Prometheus collector; stays registered after Close, but reports nothing
-	openGauge prometheus.Gauge // the henge_open metric, whose registration keeps other nodes out of the registry
+	updates  keyqueue.Set
+	calls    *metrics.Calls
+	exporter *metrics.Exporter
 
 	done     chan struct{} // closed on a fatal error or by Close
 	doneOnce sync.Once
@@ -85,7 +86,7 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 		return nil, fmt.Errorf("%w: %w", ErrBadOptions, err)
 	}
 
-	n := &Node{opts: o, rand: newRand(o.Seams.Seed), logs: logqueue.New(o.Logger.Handler()), calls: newCallMetrics(), exporter: &exporter{}, done: make(chan struct{})}
+	n := &Node{opts: o, rand: newRand(o.Seams.Seed), logs: logqueue.New(o.Logger.Handler()), calls: metrics.NewCalls(), done: make(chan struct{})}
 
 	// Every component logs through the queue, so that a blocked log writer cannot stall a request.
 	n.opts.Logger = slog.New(n.logs)
@@ -106,8 +107,8 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 	if o.Seams.Membership == nil {
 		n.tasks.Go(func() { n.watchAddress(isAddressMissing) })
 	}
-	if n.tls.needsReload() {
-		n.tasks.Go(func() { n.tls.reloadLoop(n.ctx) })
+	if n.security.NeedsReload() {
+		n.tasks.Go(func() { n.security.ReloadLoop(n.ctx) })
 	}
 
 	if err := n.awaitReadyIfAlone(ctx); err != nil {
@@ -195,16 +196,21 @@ func (n *Node) open(ctx context.Context, dir string) error {
 		return err
 	}
 	n.log = n.opts.Logger.With(slog.String("node", n.opts.Name))
-	n.tls = tlsManager{opts: &n.opts, log: n.log, clusterState: n.clusterState}
-	if err := n.tls.load(n.store.NodeID()); err != nil {
-		return err
+
+	n.security, err = security.Load(security.Options{
+		Secret: n.opts.Secret, SecretFile: n.opts.SecretFile, CertFile: n.opts.TLSCert, KeyFile: n.opts.TLSKey, HostNames: n.opts.TLSNames,
+		RequireSecret: n.opts.RequireSecret, HasRPC: n.opts.RPC != "",
+		NodeID: n.store.NodeID(), Clock: n.opts.Seams.Clock, Logger: n.log, ClusterState: n.clusterState,
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrBadOptions, err)
 	}
 
 	n.member, err = replication.NewMember(replication.MemberOptions{
 		Name: n.opts.Name, Zone: n.opts.Zone, Join: n.opts.Join, Init: n.opts.Init, Expect: n.opts.Expect, AutoJoin: n.opts.AutoJoin,
 		AutoManage: n.opts.AutoManage, RemoveAfter: n.opts.RemoveAfter,
 		Partitions: n.opts.Partitions, Replicas: n.opts.Replicas, Grace: n.opts.Seams.Grace,
-		Store: n.store, Network: rpc.Routed{Network: n.opts.Seams.Network, Routes: n.opts.Seams.Routes}, Guard: n.tls.rpcGuard(),
+		Store: n.store, Network: rpc.Routed{Network: n.opts.Seams.Network, Routes: n.opts.Seams.Routes}, Guard: n.security.RPCGuard(),
 		Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Nonce: nonce, Abstain: func() string { return replication.Abstains(n.store) },
 		Ctx: n.ctx, Done: n.done, Stop: n.fail,
 	})
@@ -212,8 +218,8 @@ func (n *Node) open(ctx context.Context, dir string) error {
 		return err
 	}
 	n.openedMember.Store(n.member)
-	if err := n.tls.checkSecretPresent(); err != nil {
-		return err
+	if err := n.security.CheckSecretPresent(); err != nil {
+		return fmt.Errorf("%w: %w", ErrBadOptions, err)
 	}
 
 	if err := context.Cause(ctx); err != nil {
@@ -225,7 +231,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 // listen binds the listeners, builds the components that serve them and starts serving. Serving starts last because the
 // store rejects writes until the cluster state is installed.
 func (n *Node) listen() error {
-	n.tls.warnIfExposed()
+	n.security.WarnIfExposed(n.opts.exposedAddrs())
 
 	// Bind all ports first, because the components advertise the addresses, which may have been given with port 0.
 	httpListener, err := n.listenOn("HTTP", n.opts.HTTP)
@@ -267,9 +273,10 @@ func (n *Node) buildServices() (err error) {
 
 	n.coord, err = replication.New(replication.Options{
 		Name: n.opts.Name, Version: n.opts.Version, Zone: n.opts.Zone, Store: n.store, RPC: n.member.RPC, Agent: n.member.Agent,
-		Members: n.gossip, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Tracer: n.opts.Tracer, MaxInFlight: n.opts.MaxInFlight, MaxBodies: n.opts.MaxBodies,
-		AntiEntropyInterval: n.opts.AntiEntropyInterval, GCInterval: n.opts.GCInterval, Forming: n.member.WaitReason, Exposed: n.tls.exposureReason, Secrets: n.tls.secretNames, Stray: n.member.ForeignSeedAlarm,
-		CertificateExpiry: n.tls.userCertExpiry, UnsupportedCommands: n.unsupported.Recent,
+		Members: n.gossip, Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Tracer: n.opts.Tracer,
+		MaxInFlight: n.opts.MaxInFlight, MaxBodies: n.opts.MaxBodies, AntiEntropyInterval: n.opts.AntiEntropyInterval, GCInterval: n.opts.GCInterval,
+		Forming: n.member.WaitReason, Exposed: n.security.ExposureReason, Secrets: n.security.SecretNames, Stray: n.member.ForeignSeedAlarm,
+		CertificateExpiry: n.security.UserCertExpiry, UnsupportedCommands: n.unsupported.Recent,
 		HandleBroadcast: func(message []byte) []byte { return n.redis.HandlePeerMessage(message) },
 		Update: func(ctx context.Context, state *update.State, command []byte) []byte {
 			return n.redis.Evaluate(ctx, state, command)
@@ -281,16 +288,22 @@ func (n *Node) buildServices() (err error) {
 
 	// Even a node without a Redis listener evaluates the commands on the keys that it coordinates.
 	n.redis = redis.New(redis.Options{
-		Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now, MaxBodies: n.opts.MaxBodies, FormatLevel: n.formatLevel, Unsupported: &n.unsupported,
+		Keys: n.coord, Admin: n.adminBackend(), MaxValue: n.maxValueSize, Logger: n.log, Now: n.coord.Now,
+		MaxBodies: n.opts.MaxBodies, FormatLevel: n.formatLevel, Unsupported: &n.unsupported,
 		Updater: n.coord, Peers: n.coord, DisableScripts: n.opts.DisableScripts,
 	})
 
-	if err := n.registerMetrics(); err != nil {
+	n.exporter, err = metrics.Register(metrics.Options{
+		Registry: n.opts.Registry, IsDefaultRegistry: n.opts.Registry == n.opts.defaultRegistry, Registerer: n.opts.Registerer,
+	})
+	if err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
+
 	n.api, err = api.New(api.Options{
-		Keys: n.coord, Admin: n.adminBackend(), Registry: n.opts.Registry, Logger: n.log, Pprof: n.opts.Pprof, MaxValue: n.maxValueSize, Rand: n.rand, WebHosts: n.opts.WebHosts,
-		Tracer: n.opts.Tracer, MaxBodies: n.opts.MaxBodies, IsAdmin: n.tls.adminVerifier(), IsOwnName: n.tls.isOwnName, CheckClient: n.tls.checkClient,
+		Keys: n.coord, Admin: n.adminBackend(), Registry: n.exporter.Registry(), Logger: n.log, Pprof: n.opts.Pprof,
+		MaxValue: n.maxValueSize, Rand: n.rand, WebHosts: n.opts.WebHosts, Tracer: n.opts.Tracer, MaxBodies: n.opts.MaxBodies,
+		IsAdmin: n.security.AdminVerifier(), IsOwnName: n.security.IsOwnName, CheckClient: n.security.CheckClient,
 	})
 	if err != nil {
 		return err
@@ -302,7 +315,11 @@ func (n *Node) buildServices() (err error) {
 	if err != nil {
 		return err
 	}
-	n.exporter.node.Store(n) // enable metrics scrapes, now that all components exist
+
+	// Enable scrapes, now that all components exist.
+	n.exporter.Start(metrics.Components{
+		Context: n.ctx, Store: n.store, Member: n.member, Coordinator: n.coord, Security: n.security, Logs: n.logs, Calls: n.calls,
+	})
 	return nil
 }
 
@@ -347,7 +364,7 @@ func (n *Node) ID() ring.NodeID { return n.store.NodeID() }
 
 // Metrics returns the node's Prometheus registry, for programs that serve metrics themselves. It is Options.Registry if
 // that was set.
-func (n *Node) Metrics() prometheus.Gatherer { return n.opts.Registry }
+func (n *Node) Metrics() prometheus.Gatherer { return n.exporter.Registry() }
 
 // Done returns a channel that is closed when the node stops, because of either a fatal error or Close. [Node.Err]
 // returns the reason, which is [ErrStoreFailed] after a disk failure.
@@ -475,7 +492,9 @@ func (n *Node) release() error {
 	}()
 
 	n.cancel()
-	n.unregisterMetrics()
+	if n.exporter != nil {
+		n.exporter.Unregister()
+	}
 
 	var errs []error
 	for _, server := range n.servers {

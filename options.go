@@ -12,8 +12,10 @@ import (
 	"math/bits"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -26,6 +28,7 @@ import (
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/replication/trace"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/ring/secret"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -298,6 +301,45 @@ func (o *Options) Validate() error {
 	}
 
 	return errors.Join(append(errs, o.validateSecurity())...)
+}
+
+// validateSecurity returns all problems with the secret and TLS options.
+func (o *Options) validateSecurity() error {
+	var errs []error
+	if len(o.Secret) > 0 && o.SecretFile != "" {
+		errs = append(errs, errors.New("both a secret and a secret file are set: want only one"))
+	}
+	if (o.TLSCert == "") != (o.TLSKey == "") {
+		errs = append(errs, errors.New("the TLS certificate and key must be set together"))
+	}
+	for _, name := range o.TLSNames {
+		if _, err := secret.HostName(name); err != nil {
+			errs = append(errs, fmt.Errorf("TLS name: %w", err))
+		}
+	}
+	if exposed := o.exposedAddrs(); o.RequireSecret && len(exposed) > 0 {
+		errs = append(errs, fmt.Errorf("other machines can reach %s, but the node has no secret: configure one, or listen on 127.0.0.1", strings.Join(exposed, ", ")))
+	}
+	return errors.Join(errs...)
+}
+
+// exposedAddrs returns the non-loopback addresses that the node listens on or advertises, or nil if the node has a secret.
+func (o *Options) exposedAddrs() []string {
+	if o.SecretFile != "" || len(o.Secret) > 0 {
+		return nil
+	}
+	return slices.DeleteFunc([]string{o.HTTP, o.ClientAddr, o.Redis, o.RPC, o.Gossip}, func(addr string) bool { return !isNonLoopback(addr) })
+}
+
+// isNonLoopback reports whether a listener on addr may be reachable from other machines. Any host name but localhost is
+// assumed to be.
+func isNonLoopback(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil || host == "localhost" {
+		return false // a malformed address is rejected elsewhere
+	}
+	ip, err := netip.ParseAddr(host)
+	return err != nil || !ip.IsLoopback()
 }
 
 // newRand returns a random number generator that is safe for concurrent use. Seed 0 uses system entropy, so that a

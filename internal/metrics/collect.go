@@ -1,4 +1,4 @@
-package henge
+package metrics
 
 import (
 	"cmp"
@@ -14,83 +14,40 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/internal/logqueue"
+	"github.com/hengedb/henge/internal/security"
+	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
 
-// exporter is the node's Prometheus collector. It is an unchecked collector, which a registry cannot unregister, so
-// Node.Close clears exporter.node instead: the exporter then reports nothing and does not keep the node alive.
-type exporter struct{ node atomic.Pointer[Node] }
-
-var _ prometheus.Collector = (*exporter)(nil)
-
-// Describe sends no descriptors, because the set of metrics changes with cluster membership.
-func (*exporter) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (e *exporter) Collect(out chan<- prometheus.Metric) {
-	if n := e.node.Load(); n != nil {
-		nodeCollector{n}.collect(out)
-	}
+// Components are the parts of a node whose counters a scrape reads.
+type Components struct {
+	Context     context.Context // canceled when the node closes
+	Store       *storage.Store
+	Member      *replication.Member
+	Coordinator *replication.Coordinator
+	Security    *security.Manager
+	Logs        *logqueue.Handler
+	Calls       *Calls
 }
-
-// registerMetrics adds the node's metrics to its registry. The henge_open gauge reserves the registry for one node at a
-// time, because duplicate metric names from a second node would make every scrape fail.
-func (n *Node) registerMetrics() error {
-	n.openGauge = prometheus.NewGauge(prometheus.GaugeOpts{Name: "henge_open", Help: "1 while the node is open."})
-	n.openGauge.Set(1)
-	err := n.opts.Registry.Register(n.openGauge)
-	// Another node that was opened with the same Options already uses the default registry, so create a separate
-	// registry.
-	if err != nil && n.opts.Registry == n.opts.defaultRegistry {
-		n.opts.Registry = prometheus.NewRegistry()
-		err = n.opts.Registry.Register(n.openGauge)
-	}
-
-	if err != nil {
-		n.openGauge = nil
-		return fmt.Errorf("the Registry is in use by another open node; give each node its own: %w", err)
-	}
-
-	if err := n.opts.Registry.Register(n.exporter); err != nil || n.opts.Registerer == nil {
-		return err
-	}
-	if err := n.opts.Registerer.Register(n.opts.Registry); err != nil {
-		// Forget the Registerer, which another node is using, so that unregisterMetrics does not remove that node's
-		// metrics.
-		n.opts.Registerer = nil
-		return fmt.Errorf("the Registerer is in use by another open node; give each node its own labels with prometheus.WrapRegistererWith: %w", err)
-	}
-	return nil
-}
-
-// unregisterMetrics frees the registry for another node.
-func (n *Node) unregisterMetrics() {
-	n.exporter.node.Store(nil)
-	if n.openGauge != nil {
-		if n.opts.Registerer != nil {
-			n.opts.Registerer.Unregister(n.opts.Registry)
-		}
-		n.opts.Registry.Unregister(n.openGauge)
-	}
-}
-
-// nodeCollector reads the counters that the node's components already maintain.
-type nodeCollector struct{ n *Node }
 
 // collect emits all metrics. Most get their name and help text from struct tags in the component that owns them.
-func (c nodeCollector) collect(out chan<- prometheus.Metric) {
-	coord := c.n.coord
-	status := c.n.Status(c.n.ctx)
+func (c *Components) collect(out chan<- prometheus.Metric) {
+	coord := c.Coordinator
+	status := coord.Operator.Status(c.Context)
 	for _, stats := range []any{
-		c.nodeMetrics(status), &coord.Counters, coord.Gate.Admission(), c.n.member.RPC.Counters(), coord.Work.Governor.Stats(), coord.Work.Handoff.Stats(), coord.Work.Transfer.Stats(),
-		coord.Work.GC.Report(), coord.Work.Quarantine.Stats(), coord.Work.AntiEntropy.Stats(), coord.Work.BucketPurge.Stats(), coord.Work.TableRepair.Stats(), coord.Feed.Stats(), c.n.store.Counters, c.n.store.Space.State(),
+		c.nodeMetrics(status), &coord.Counters, coord.Gate.Admission(), c.Member.RPC.Counters(),
+		coord.Work.Governor.Stats(), coord.Work.Handoff.Stats(), coord.Work.Transfer.Stats(), coord.Work.GC.Report(),
+		coord.Work.Quarantine.Stats(), coord.Work.AntiEntropy.Stats(), coord.Work.BucketPurge.Stats(), coord.Work.TableRepair.Stats(),
+		coord.Feed.Stats(), c.Store.Counters, c.Store.Space.State(),
 	} {
 		emitTagged(out, stats)
 	}
-	c.n.calls.seconds.Collect(out)
-	c.n.calls.failures.Collect(out)
+
+	c.Calls.seconds.Collect(out)
+	c.Calls.failures.Collect(out)
 	c.collectMembers(out)
 	collectWarnings(out, status)
 	collectUnsupportedCommands(out, status)
@@ -124,18 +81,32 @@ type nodeMetrics struct {
 	LastBackup            float64       `metric:"last_backup_timestamp_seconds" help:"Unix time at which the last complete backup began, or 0 if none is recorded. Absent below format level 7."`
 }
 
-func (c nodeCollector) nodeMetrics(s request.Status) nodeMetrics {
-	n := c.n
-	trees := n.store.Trees.Stats()
+func (c *Components) nodeMetrics(s request.Status) nodeMetrics {
+	trees := c.Store.Trees.Stats()
 	timeout := request.DefaultTimeout
-	if state := n.clusterState(); state != nil {
+	if state := c.Member.ClusterState(); state != nil {
 		timeout = cmp.Or(time.Duration(state.Settings.TimeoutMillis)*time.Millisecond, timeout)
 	}
+
 	return nodeMetrics{
-		Ready: s.Ready, StateVersion: n.member.StateVersion(), Alarm: n.coord.Operator.NeedsAttention(s), Exposed: n.tls.exposureReason() != "", Certificate: n.tls.certificateSeconds(), ClockAhead: n.coord.Skew.Ahead(), Hints: s.Hints.Count,
-		OldestHint: s.Hints.Oldest, QuarantinedPartitions: len(n.store.Epochs.Quarantined()), QuarantinedObjects: n.quarantinedObjects(), OldestDirty: s.Dirty.Oldest,
-		UnknownTrees: trees.Held - trees.Known, LogDropped: n.logs.Dropped(), StoreFailed: n.store.Fault.Err() != nil,
-		Timeout: timeout, Crashes: s.Crashes, Overloaded: s.Overload != nil, LastBackup: lastBackupSeconds(s),
+		Ready:                 s.Ready,
+		StateVersion:          c.Member.StateVersion(),
+		Alarm:                 c.Coordinator.Operator.NeedsAttention(s),
+		Exposed:               c.Security.ExposureReason() != "",
+		Certificate:           c.Security.CertificateSeconds(),
+		ClockAhead:            c.Coordinator.Skew.Ahead(),
+		Hints:                 s.Hints.Count,
+		OldestHint:            s.Hints.Oldest,
+		QuarantinedPartitions: len(c.Store.Epochs.Quarantined()),
+		QuarantinedObjects:    c.quarantinedObjects(),
+		OldestDirty:           s.Dirty.Oldest,
+		UnknownTrees:          trees.Held - trees.Known,
+		LogDropped:            c.Logs.Dropped(),
+		StoreFailed:           c.Store.Fault.Err() != nil,
+		Timeout:               timeout,
+		Crashes:               s.Crashes,
+		Overloaded:            s.Overload != nil,
+		LastBackup:            lastBackupSeconds(s),
 	}
 }
 
@@ -188,14 +159,14 @@ func metricValue(v reflect.Value) float64 {
 }
 
 // collectGovernor emits the metrics of the governor, which throttles the node's background work.
-func (c nodeCollector) collectGovernor(out chan<- prometheus.Metric) {
+func (c *Components) collectGovernor(out chan<- prometheus.Metric) {
 	send := func(kind prometheus.ValueType, name, help, label, labelValue string, value float64) {
 		desc := prometheus.NewDesc("henge_governor_"+name, help, []string{label}, nil)
 		out <- prometheus.MustNewConstMetric(desc, kind, value, labelValue)
 	}
 	count := prometheus.CounterValue
 	gauge := prometheus.GaugeValue
-	s := c.n.coord.Operator.GovernorStatus()
+	s := c.Coordinator.Operator.GovernorStatus()
 	for _, r := range s.Requests {
 		send(gauge, "normal_seconds", "Baseline 99th percentile latency of client requests, by verb.", "verb", r.Verb, r.Normal.Seconds())
 		send(gauge, "recent_seconds", "Recent 99th percentile latency of client requests, by verb.", "verb", r.Verb, r.Recent.Seconds())
@@ -207,18 +178,18 @@ func (c nodeCollector) collectGovernor(out chan<- prometheus.Metric) {
 	}
 }
 
-func (c nodeCollector) collectWorkers(out chan<- prometheus.Metric) {
+func (c *Components) collectWorkers(out chan<- prometheus.Metric) {
 	desc := prometheus.NewDesc("henge_work_failing", "1 if this background worker is failing and being retried.", []string{"work"}, nil)
-	for _, w := range c.n.coord.Work.Workers.States() {
+	for _, w := range c.Coordinator.Work.Workers.States() {
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, boolToFloat(w.Error != ""), w.Name)
 	}
 }
 
 // collectPhases emits the number of partitions in each phase of a layout change (rebalance). Partitions that are not
 // moving count as "steady".
-func (c nodeCollector) collectPhases(out chan<- prometheus.Metric) {
+func (c *Components) collectPhases(out chan<- prometheus.Metric) {
 	desc := prometheus.NewDesc("henge_change_partitions", "Partitions in each phase of a layout change; steady partitions are not moving.", []string{"phase"}, nil)
-	state := c.n.clusterState()
+	state := c.Member.ClusterState()
 	if state == nil {
 		return
 	}
@@ -233,17 +204,17 @@ func (c nodeCollector) collectPhases(out chan<- prometheus.Metric) {
 }
 
 // collectMembers emits each member's reachability and the number of hints stored for it.
-func (c nodeCollector) collectMembers(out chan<- prometheus.Metric) {
+func (c *Components) collectMembers(out chan<- prometheus.Metric) {
 	up := prometheus.NewDesc("henge_member_up", "1 if this node can reach the member.", []string{"id", "name"}, nil)
 	hints := prometheus.NewDesc("henge_hints_owed", "Hints stored on this node for the member.", []string{"id", "name"}, nil)
-	state := c.n.clusterState()
+	state := c.Member.ClusterState()
 	if state == nil {
 		return
 	}
-	stats := c.n.store.Hints.Stats()
+	stats := c.Store.Hints.Stats()
 	for _, m := range state.Members {
 		labels := []string{m.ID.String(), m.Name}
-		out <- prometheus.MustNewConstMetric(up, prometheus.GaugeValue, boolToFloat(c.n.coord.Health.Up(m.ID)), labels...)
+		out <- prometheus.MustNewConstMetric(up, prometheus.GaugeValue, boolToFloat(c.Coordinator.Health.Up(m.ID)), labels...)
 		out <- prometheus.MustNewConstMetric(hints, prometheus.GaugeValue, float64(stats.ByTarget[m.ID]), labels...)
 	}
 }
@@ -275,9 +246,9 @@ func collectUnsupportedCommands(out chan<- prometheus.Metric, s request.Status) 
 	}
 }
 
-func (c nodeCollector) collectFeeds(out chan<- prometheus.Metric) {
+func (c *Components) collectFeeds(out chan<- prometheus.Metric) {
 	desc := prometheus.NewDesc("henge_feed_lag_seconds", "Lag of the bucket's change feed consumers behind the reachable nodes, in seconds.", []string{"bucket"}, nil)
-	for bucket, lag := range c.n.coord.Feed.Lags() {
+	for bucket, lag := range c.Coordinator.Feed.Lags() {
 		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, lag.Seconds(), bucket)
 	}
 }
@@ -286,8 +257,8 @@ func (c nodeCollector) collectFeeds(out chan<- prometheus.Metric) {
 const maxBucketSeries = 100
 
 // collectBuckets emits each per-bucket metric for the buckets in which it is highest.
-func (c nodeCollector) collectBuckets(out chan<- prometheus.Metric) {
-	usage := c.n.coord.Operator.LocalUsage()
+func (c *Components) collectBuckets(out chan<- prometheus.Metric) {
+	usage := c.Coordinator.Operator.LocalUsage()
 	type bucket = request.BucketUsage
 	emit := func(kind prometheus.ValueType, name, help string, value func(bucket) float64) {
 		desc := prometheus.NewDesc("henge_bucket_"+name, fmt.Sprintf("%s Only the %d highest buckets.", help, maxBucketSeries), []string{"bucket"}, nil)
@@ -313,10 +284,10 @@ func (c nodeCollector) collectBuckets(out chan<- prometheus.Metric) {
 const storeStatsTimeout = time.Second
 
 // collectStore emits storage engine metrics. They are omitted if the store has failed or its disk is stalled.
-func (c nodeCollector) collectStore(out chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(c.n.ctx, storeStatsTimeout)
+func (c *Components) collectStore(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(c.Context, storeStatsTimeout)
 	defer cancel()
-	s, err := c.n.store.Stats(ctx)
+	s, err := c.Store.Stats(ctx)
 	if err != nil {
 		return
 	}
@@ -344,8 +315,8 @@ func boolToFloat(yes bool) float64 {
 
 // quarantinedObjects returns the number of objects and hints that the store has taken out of service, or NaN if the
 // store has failed.
-func (n *Node) quarantinedObjects() float64 {
-	sets, err := n.store.Quarantine.List()
+func (c *Components) quarantinedObjects() float64 {
+	sets, err := c.Store.Quarantine.List()
 	if err != nil {
 		return math.NaN()
 	}

@@ -78,14 +78,14 @@ func TestSecret_FileReloaded(t *testing.T) {
 	n := openSecured(t, t.TempDir(), Options{SecretFile: file})
 	must.Get(serverCert(t, n, rootsOf(t, first)))(t)
 	writeFile(t, file, []byte("torn"))
-	if err := n.tls.reloadSecret(); err == nil || strings.Contains(err.Error(), "torn") {
+	if err := n.security.Reload(); err == nil || strings.Contains(err.Error(), "torn") {
 		t.Errorf("reload of a partially written file: %v", err)
 	}
 	if _, err := serverCert(t, n, rootsOf(t, first)); err != nil {
 		t.Errorf("handshake after a failed reload: %v", err)
 	}
 	writeFile(t, file, []byte(second+"\n"+first))
-	must.Do(t, n.tls.reloadSecret())
+	must.Do(t, n.security.Reload())
 	if _, err := serverCert(t, n, rootsOf(t, second)); err != nil {
 		t.Error(err)
 	}
@@ -114,74 +114,21 @@ func TestCertificate_FilesReloaded(t *testing.T) {
 	if got, err := serverCert(t, n, roots); err != nil || got.Subject.CommonName != "first" {
 		t.Fatalf("got certificate %v, %v", got, err)
 	}
-	if left := n.tls.certificateSeconds(); left < 3500 || left > 3600 {
+	if left := n.security.CertificateSeconds(); left < 3500 || left > 3600 {
 		t.Errorf("certificate expires in %v seconds, want about 3600", left)
 	}
 	roots = renew("second")
-	must.Do(t, n.tls.reloadUserCert())
+	must.Do(t, n.security.Reload())
 	if got, err := serverCert(t, n, roots); err != nil || got.Subject.CommonName != "second" {
 		t.Errorf("got certificate %v, %v", got, err)
 	}
 	writeFile(t, key, nil)
-	if err := n.tls.reloadUserCert(); err == nil {
+	if err := n.security.Reload(); err == nil {
 		t.Error("an empty key file was accepted")
 	}
 	if _, err := serverCert(t, n, roots); err != nil {
 		t.Errorf("handshake after a failed reload: %v", err)
 	}
-}
-
-// Common mistakes with certificate chains and encrypted keys produce a specific error or warning.
-func TestCertificate_ChainAndKeyErrors(t *testing.T) {
-	root, rootKey := newCert(t, "root", nil, nil)
-	middle, middleKey := newCert(t, "middle", root, rootKey)
-	leaf, leafKey := newCert(t, "leaf", middle, middleKey)
-	private := must.Get(x509.MarshalPKCS8PrivateKey(leafKey))(t)
-	plain, encrypted := &pem.Block{Type: "PRIVATE KEY", Bytes: private}, &pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("sealed")}
-	older := &pem.Block{Type: "EC PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED"}, Bytes: []byte("sealed")}
-	for name, tc := range map[string]struct {
-		chain         []*x509.Certificate
-		key           *pem.Block
-		fails, logged string
-	}{
-		"full chain":            {[]*x509.Certificate{leaf, middle}, plain, "", ""},
-		"missing intermediate":  {[]*x509.Certificate{leaf}, plain, "", "CN=middle"},
-		"wrong order":           {[]*x509.Certificate{root, middle, leaf}, plain, "put it first", ""},
-		"mismatched key":        {[]*x509.Certificate{root, middle}, plain, "does not match", ""},
-		"encrypted PKCS #8 key": {[]*x509.Certificate{leaf, middle}, encrypted, "the key is encrypted", ""},
-		"legacy encrypted key":  {[]*x509.Certificate{leaf, middle}, older, "the key is encrypted", ""},
-		"no certificates":       {nil, plain, "certificate", ""},
-	} {
-		dir, log := t.TempDir(), &bytes.Buffer{}
-		o := Options{TLSCert: filepath.Join(dir, "cert.pem"), TLSKey: filepath.Join(dir, "key.pem")}
-		var chain []byte
-		for _, c := range tc.chain {
-			chain = append(chain, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
-		}
-		writeFile(t, o.TLSCert, chain)
-		writeFile(t, o.TLSKey, pem.EncodeToMemory(tc.key))
-		s := &tlsManager{opts: &o, log: slog.New(slog.NewTextHandler(log, nil))}
-		err := s.load(1)
-		if (err == nil) != (tc.fails == "") || err != nil && !strings.Contains(err.Error(), tc.fails) {
-			t.Errorf("%s: %v, want %q", name, err, tc.fails)
-		}
-		if got := log.String(); (got == "") != (tc.logged == "") || !strings.Contains(got, tc.logged) {
-			t.Errorf("%s: logged %q, want %q", name, got, tc.logged)
-		}
-	}
-}
-
-// newCert returns a certificate signed by parent, or a self-signed one if parent is nil.
-func newCert(t *testing.T, name string, parent *x509.Certificate, parentKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
-	t.Helper()
-	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
-	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: time.Now().Add(time.Hour), IsCA: name != "leaf", BasicConstraintsValid: true}
-	if parent == nil {
-		parent, parentKey = template, key
-	}
-	der := must.Get(x509.CreateCertificate(rand.Reader, template, parent, &key.PublicKey, parentKey))(t)
-	cert := must.Get(x509.ParseCertificate(der))(t)
-	return cert, key
 }
 
 func TestSecret_RequiredAfterRestart(t *testing.T) {
