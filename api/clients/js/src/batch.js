@@ -1,6 +1,6 @@
 // Splitting and retrying of batches.
 
-import { BATCH_WINDOW, Call } from './call.js'
+import { BATCH_LIFETIME, Call } from './call.js'
 import { HengeError } from './errors.js'
 import { encodeText } from './wire.js'
 
@@ -26,8 +26,8 @@ export async function runBatch(client, path, lines, { signal } = {}) {
 
   // Create all calls first, so that Client.close also ends those that have not begun.
   const requests = Array.from(splitBatch(items), part => {
-    const window = part.some(item => !('get' in item.line)) ? BATCH_WINDOW : 0
-    return { part, call: new Call(client, 'batch', { window, signal }) }
+    const lifetime = part.some(item => !('get' in item.line)) ? BATCH_LIFETIME : 0
+    return { part, call: new Call(client, 'batch', { lifetime, signal }) }
   })
 
   /** @type {Map<string, HengeError>} By key. */

@@ -1,7 +1,7 @@
 // The operations on a bucket.
 
 import { runBatch } from './batch.js'
-import { Call, MAX_AGE, WRITE_WINDOW } from './call.js'
+import { Call, MAX_AGE, WRITE_LIFETIME } from './call.js'
 import { Client } from './client.js'
 import { Conflict, HengeError } from './errors.js'
 import { isHeaderOverflow } from './exchange.js'
@@ -418,7 +418,7 @@ export class Bucket {
     const history = this.#client.histories.join(`${method} ${this.name}/${escaped}`, idempotencyKey, body)
     const variant = [w, strict, body ? '' : rest.ttl].join()
     if (!history.receipts[variant]) {
-      const call = new Call(this.#client, name, { window: WRITE_WINDOW, signal, history, retryAge: age })
+      const call = new Call(this.#client, name, { lifetime: WRITE_LIFETIME, signal, history, retryAge: age })
       const { response } = await call.send(this.#path(`keys/${escaped}`, { w, strict }), { method, headers, body })
       history.receipts[variant] = wire.decodeVersion(response.headers)
     }

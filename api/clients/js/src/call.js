@@ -14,13 +14,13 @@ import { checkSignal, sleepUntil } from './signals.js'
 const RESPONSE_TIMEOUT = 900
 // Listings and feeds send a heartbeat every two seconds.
 const STREAM_TIMEOUT = 3000
-// The window is the time until an attempt's deadline. It is short because a crash delays writes in flight that long.
-export const WRITE_WINDOW = 150
-export const BATCH_WINDOW = 500
-const MAX_WINDOW = 60_000
+// An attempt's lifetime is the time until its deadline. It is short because a crash delays writes in flight that long.
+export const WRITE_LIFETIME = 150
+export const BATCH_LIFETIME = 500
+const MAX_LIFETIME = 60_000
 // A call that had to wait for its permit is likely to wait on the node too.
-const CONGESTED_WINDOW = 300
-// Windows and response timeouts grow with a node's recent latency, by at most this much.
+const CONGESTED_LIFETIME = 300
+// Lifetimes and response timeouts grow with a node's recent latency, by at most this much.
 const MAX_LATENCY_ALLOWANCE = 2000
 // They also allow for the upload, but leave part of the call's time for another node.
 const MAX_UPLOAD_SHARE = 0.75
@@ -43,7 +43,7 @@ const EXPIRED_STATUS = IS_BROWSER ? { 'Expired-Status': '409' } : {}
 
 /**
  * @typedef {object} CallOptions
- * @property {number} [window]
+ * @property {number} [lifetime]
  * @property {boolean} [isStream]
  * @property {AbortSignal} [signal] Ends the call with the signal's reason, unless a write may have been stored.
  * @property {WriteHistory} [history] Links the call to earlier ones with the same idempotency key.
@@ -54,13 +54,13 @@ const EXPIRED_STATUS = IS_BROWSER ? { 'Expired-Status': '409' } : {}
  */
 
 /**
- * The retry state of one request, which is a write if it has a window. Attempts are sequential: the caller runs
+ * The retry state of one request, which is a write if it has a lifetime. Attempts are sequential: the caller runs
  * attempt, reads the response, and passes any error to prepareRetry.
  */
 export class Call {
   #client
   #name
-  #window
+  #lifetime
   #isStream
   #timeout
   #wait
@@ -92,12 +92,12 @@ export class Call {
    * @param {CallOptions} [options]
    */
   constructor(client, name, options = {}) {
-    const { window = 0, isStream = false, signal, history, retryAge, timeout, wait = 0, grace = 0 } = options
+    const { lifetime = 0, isStream = false, signal, history, retryAge, timeout, wait = 0, grace = 0 } = options
     checkSignal(signal)
 
     this.#client = client
     this.#name = name
-    this.#window = window
+    this.#lifetime = lifetime
     this.#isStream = isStream
     this.#node = client.nodes[0]
     this.#timeout = (timeout ?? client.timeout) + wait
@@ -226,7 +226,7 @@ export class Call {
     if (error.outcome === 'unknown') await sleepUntil(this.#attemptExpiry, this.#signals)
 
     const isUnknown = error.outcome === 'unknown' || (this.#mayBeStored && !error.problem.final)
-    const outcome = this.#window && isUnknown ? 'unknown' : 'none'
+    const outcome = this.#lifetime && isUnknown ? 'unknown' : 'none'
     return new HengeError({ ...error.problem, outcome, detail: `${this.#name}: ${error.message}` }, error.cause)
   }
 
@@ -259,8 +259,8 @@ export class Call {
     // Classes have separate queues, because a node with a stalled disk still completes reads.
     const size = body?.length ?? 0
     const isBulk = route === 'batch' || size > SLOT_BYTES
-    const name = `${bucket} ${this.#window ? 'write' : 'read'} ${isBulk ? 'bulk' : 'small'}`
-    const queue = this.#client.sendQueue(name, this.#window && isBulk ? UPLOAD_LIMITS : LIMITS)
+    const name = `${bucket} ${this.#lifetime ? 'write' : 'read'} ${isBulk ? 'bulk' : 'small'}`
+    const queue = this.#client.sendQueue(name, this.#lifetime && isBulk ? UPLOAD_LIMITS : LIMITS)
 
     const slots = 1 + Math.floor(size / SLOT_BYTES) + Math.floor((items - 1) / 2)
     const kind = attemptKind(last)
@@ -278,7 +278,7 @@ export class Call {
 
   /** Reports whether a large body would be sent only to fetch the time, or with a long deadline to a silent node. */
   #needsProbe() {
-    if (!this.#window || !this.#permit || this.#permit.size <= SLOT_BYTES) return false
+    if (!this.#lifetime || !this.#permit || this.#permit.size <= SLOT_BYTES) return false
     const clock = this.#node.readClock()
     return !clock || (clock.age > RESPONSE_TIMEOUT && this.#permit.size / this.#node.uploadRate > RESPONSE_TIMEOUT)
   }
@@ -327,17 +327,17 @@ export class Call {
    * @param {number} allowance
    */
   #writeHeaders(allowance) {
-    if (!this.#window) return {}
+    if (!this.#lifetime) return {}
 
     /** @type {Record<string, string>} */
     const headers = { 'Attempt-Deadline': '0', ...EXPIRED_STATUS } // makes the node respond with the time
     const clock = this.#node.readClock()
     if (clock) {
       const now = performance.now()
-      const base = Math.max(this.#window, this.#permit?.hasWaited ? CONGESTED_WINDOW : 0)
-      const window = Math.min(base + Math.max(allowance, 2 * this.#node.minLatency), this.#end - now)
-      headers['Attempt-Deadline'] = String(Math.floor(clock.time + window))
-      this.#attemptExpiry = now + window + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
+      const base = Math.max(this.#lifetime, this.#permit?.hasWaited ? CONGESTED_LIFETIME : 0)
+      const lifetime = Math.min(base + Math.max(allowance, 2 * this.#node.minLatency), this.#end - now)
+      headers['Attempt-Deadline'] = String(Math.floor(clock.time + lifetime))
+      this.#attemptExpiry = now + lifetime + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
       this.#history.liveUntil = this.#attemptExpiry
     }
 
@@ -435,8 +435,8 @@ export class Call {
     const isOverload = error.code === 'overload'
     const isExpired = error.code === 'attempt_expired'
     const hasMissedDeadline = isExpired && this.#attemptExpiry > 0
-    if (hasTimedOut) this.#responseTimeout = Math.min(2 * this.#responseTimeout, MAX_WINDOW)
-    if (hasMissedDeadline) this.#window = Math.min(4 * this.#window, MAX_WINDOW)
+    if (hasTimedOut) this.#responseTimeout = Math.min(2 * this.#responseTimeout, MAX_LIFETIME)
+    if (hasMissedDeadline) this.#lifetime = Math.min(4 * this.#lifetime, MAX_LIFETIME)
     if (hasMissedDeadline || hasTimedOut) this.#client.nodes.forEach(node => node.resetUploadRate())
     if (isExpired) this.#permit?.window.recordExpiry(this.#permit)
     if (hasMissedDeadline || isOverload) this.#permit?.window.recordCongestion(this.#permit)

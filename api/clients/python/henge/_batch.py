@@ -4,7 +4,7 @@ import json
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
-from ._call import BATCH_WINDOW, Call
+from ._call import BATCH_LIFETIME, Call
 from ._client import Client
 from ._errors import HengeError
 from ._wire import Record
@@ -19,8 +19,8 @@ def run_batch(client: Client, path: str, lines: Sequence[Record]) -> list[Record
     # Create all calls first, so that Client.close also ends those that have not begun.
     requests = []
     for part in split_batch(lines):
-        window = BATCH_WINDOW if any("get" not in lines[index] for index in part) else 0
-        requests.append((Call(client, "batch", window=window), part))
+        lifetime = BATCH_LIFETIME if any("get" not in lines[index] for index in part) else 0
+        requests.append((Call(client, "batch", lifetime=lifetime), part))
 
     results: dict[int, Record | HengeError] = {}
     blocked: dict[str, HengeError] = {}  # by key

@@ -13,7 +13,7 @@ from urllib.parse import quote, urlencode
 
 from . import _wire as wire
 from ._batch import run_batch
-from ._call import MAX_AGE_MILLIS, WRITE_WINDOW, Call
+from ._call import MAX_AGE_MILLIS, WRITE_LIFETIME, Call
 from ._client import Client
 from ._errors import HengeError
 from ._lock import Contender, Lease
@@ -326,7 +326,7 @@ class Bucket:
         if receipt := history.receipts.get(variant):
             return receipt
 
-        call = Call(self._client, name, window=WRITE_WINDOW, history=history, retry_age=retry_age)
+        call = Call(self._client, name, lifetime=WRITE_LIFETIME, history=history, retry_age=retry_age)
         response, _ = call.send(method, self._path(f"keys/{escaped}", self._write_params), headers, body)
         history.receipts[variant] = Receipt(**wire.decode_version(response.headers))
         return history.receipts[variant]

@@ -24,13 +24,13 @@ RESPONSE_TIMEOUT = 0.9
 STREAM_TIMEOUT = 3.0
 # Client.close cannot interrupt a handshake, so this also limits how long a call outlasts it.
 MAX_CONNECT_TIMEOUT = 5.0
-# The window is the time until an attempt's deadline. It is short because a crash delays writes in flight that long.
-WRITE_WINDOW = 0.15
-BATCH_WINDOW = 0.5
-MAX_WINDOW = 60.0
+# An attempt's lifetime is the time until its deadline. It is short because a crash delays writes in flight that long.
+WRITE_LIFETIME = 0.15
+BATCH_LIFETIME = 0.5
+MAX_LIFETIME = 60.0
 # A call that had to wait for its permit is likely to wait on the node too.
-CONGESTED_WINDOW = 0.3
-# Windows and response timeouts grow with a node's recent latency, by at most this much.
+CONGESTED_LIFETIME = 0.3
+# Lifetimes and response timeouts grow with a node's recent latency, by at most this much.
 MAX_LATENCY_ALLOWANCE = 2.0
 # They also allow for the upload, but leave part of the call's time for another node.
 MAX_UPLOAD_SHARE = 0.75
@@ -50,7 +50,7 @@ QUEUED_ROUTE = re.compile(r"(/v1/buckets/[^/]+)/(keys/|batch)")
 
 
 class Call:
-    """The retry state of one request, which is a write if it has a window.
+    """The retry state of one request, which is a write if it has a lifetime.
 
     Attempts are sequential: the caller runs `attempt`, and passes any HengeError to `prepare_retry`.
 
@@ -64,7 +64,7 @@ class Call:
         client: Client,
         name: str,
         *,
-        window: float = 0,
+        lifetime: float = 0,
         is_stream: bool = False,
         history: WriteHistory | None = None,
         retry_age: float | None = None,
@@ -79,7 +79,7 @@ class Call:
         self._grace = grace
         self._client = client
         self._name = name
-        self._window = window
+        self._lifetime = lifetime
         self._is_stream = is_stream
         self._has_used_budget = False
         self._last_error: HengeError | None = None
@@ -185,7 +185,7 @@ class Call:
             self._sleep_until(self._attempt_expiry)
 
         is_unknown = error.outcome == "unknown" or (self._may_be_stored and not error.problem.get("final"))
-        outcome = "unknown" if self._window and is_unknown else "none"
+        outcome = "unknown" if self._lifetime and is_unknown else "none"
         return HengeError({**error.problem, "outcome": outcome, "detail": f"{self._name}: {error.detail}"})
 
     def node_error(self, code: str, detail: str, *, outcome: str = "unknown", retryable: bool = True) -> HengeError:
@@ -202,7 +202,7 @@ class Call:
 
         # Classes have separate queues, because a node with a stalled disk still completes reads.
         is_batch = route[2] == "batch"
-        access = "write" if self._window else "read"
+        access = "write" if self._lifetime else "read"
         weight = "bulk" if is_batch or len(body) > SLOT_BYTES else "small"
         limits = UPLOAD_LIMITS if (access, weight) == ("write", "bulk") else LIMITS
         queue = self._client._send_queue(f"{route[1]} {access} {weight}", limits)
@@ -227,7 +227,7 @@ class Call:
 
     def _needs_probe(self) -> bool:
         """Whether a large body would be sent only to fetch the time, or with a long deadline to a silent node."""
-        if not self._window or not self._permit or self._permit.size <= SLOT_BYTES:
+        if not self._lifetime or not self._permit or self._permit.size <= SLOT_BYTES:
             return False
         clock = self._node.read_clock()
         is_long = self._permit.size / self._node.upload_rate > RESPONSE_TIMEOUT
@@ -269,17 +269,17 @@ class Call:
 
     def _write_headers(self, allowance: float) -> dict[str, str]:
         """Choose the deadline of a write's next attempt, and return the headers that are specific to that attempt."""
-        if not self._window:
+        if not self._lifetime:
             return {}
 
         headers = {"Attempt-Deadline": "0"}  # makes the node respond with the time instead of writing
         clock = self._node.read_clock()
         if clock:
             now = monotonic()
-            base = max(self._window, CONGESTED_WINDOW if self._permit and self._permit.has_waited else 0)
-            window = min(base + max(allowance, 2 * self._node.min_latency), self._end - now)
-            headers["Attempt-Deadline"] = str(int(1000 * (clock.time + window)))
-            self._attempt_expiry = now + window + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
+            base = max(self._lifetime, CONGESTED_LIFETIME if self._permit and self._permit.has_waited else 0)
+            lifetime = min(base + max(allowance, 2 * self._node.min_latency), self._end - now)
+            headers["Attempt-Deadline"] = str(int(1000 * (clock.time + lifetime)))
+            self._attempt_expiry = now + lifetime + CLOCK_PRECISION + clock.age * MAX_CLOCK_DRIFT
             self._history.live_until = self._attempt_expiry
 
         self._may_be_stored |= self._history.calls > 1  # a concurrent call with the same key may have overtaken this
@@ -351,9 +351,9 @@ class Call:
         is_expired = error.code == "attempt_expired"
         has_missed_deadline = is_expired and self._attempt_expiry > 0
         if has_timed_out:
-            self._response_timeout = min(2 * self._response_timeout, MAX_WINDOW)
+            self._response_timeout = min(2 * self._response_timeout, MAX_LIFETIME)
         if has_missed_deadline:
-            self._window = min(4 * self._window, MAX_WINDOW)
+            self._lifetime = min(4 * self._lifetime, MAX_LIFETIME)
         if has_missed_deadline or has_timed_out:
             for node in self._client._nodes:
                 node.reset_upload_rate()

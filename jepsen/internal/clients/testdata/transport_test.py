@@ -16,7 +16,7 @@ from unittest import mock
 from urllib3.util.connection import create_connection
 
 from henge import Bucket, Client, HengeError
-from henge._call import WRITE_WINDOW
+from henge._call import WRITE_LIFETIME
 
 URL, CA, TOKEN = (os.environ[f"HENGE_{name}"] for name in ("URL", "CA", "TOKEN"))
 
@@ -89,7 +89,7 @@ class TransportTest(unittest.TestCase):
 
         self.assertEqual(put("none", idempotency_key="a"), ("none", -1))
         self.assertEqual(put("unknown", idempotency_key="a"), ("unknown", -1))
-        self.assertGreaterEqual(put("none", idempotency_key="a"), ("unknown", 1000 * WRITE_WINDOW))
+        self.assertGreaterEqual(put("none", idempotency_key="a"), ("unknown", 1000 * WRITE_LIFETIME))
         self.assertEqual(put("none", idempotency_key="b"), ("none", -1))
         self.assertGreaterEqual(put("none", idempotency_key="c", retry_age=60), ("unknown", 60_000))
 
