@@ -33,7 +33,7 @@ type ProtocolConn struct {
 func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), tlsRequiredReply string, log *slog.Logger) *Front {
 	f := NewServer(http.NotFoundHandler(), log)
 	f.slots = make(chan struct{}, max(1, cap(f.slots)/2))
-	h := &protocolHandler{server: s, protocol: protocol, serve: serve, setConnState: f.trackConnState, guests: make(map[*ProtocolConn]struct{}), workers: workerpool.Pool{MaxIdle: 128}}
+	h := &protocolHandler{server: s, protocol: protocol, serve: serve, setConnState: f.trackConnState, conns: make(map[*ProtocolConn]struct{}), workers: workerpool.Pool{MaxIdle: 128}}
 	shutdown, cancel := context.WithCancel(context.Background())
 	h.shutdown = shutdown
 	h.beginShutdown = sync.OnceFunc(func() { cancel(); h.workers.Stop() })
@@ -43,20 +43,20 @@ func (s *Server) NewProtocolServer(protocol string, serve func(*ProtocolConn), t
 	return f
 }
 
-// Judge returns a function that authorizes requests made with token, which is empty for an anonymous client. Each call
+// Authorizer returns a function that authorizes requests made with token, which is empty for an anonymous client. Each call
 // checks the token's current rights on the bucket, so a revocation also affects open connections.
-func (g *ProtocolConn) Judge(token string) func(request, bucket string, rights ...access.Right) error {
+func (c *ProtocolConn) Authorizer(token string) func(request, bucket string, rights ...access.Right) error {
 	// Authorization and the audit log read the request, so all checks on this connection share one.
-	r := &inbound.Request{Context: context.Background(), Method: g.handler.protocol, RemoteAddr: g.RemoteAddr().String()}
+	r := &inbound.Request{Context: context.Background(), Method: c.handler.protocol, RemoteAddr: c.RemoteAddr().String()}
 	if token != "" {
 		r.Header.Add("Authorization", "Bearer "+token)
 	}
-	g.sender.CompareAndSwap(nil, r)
+	c.sender.CompareAndSwap(nil, r)
 
 	return func(request, bucket string, rights ...access.Right) error {
-		err := (&call{server: g.handler.server, r: r, operation: &operation{path: request}, route: route{bucket: bucket}}).requireRights(rights...)
-		if err == nil && g.sender.Load() != r {
-			g.sender.Store(r)
+		err := (&call{server: c.handler.server, r: r, operation: &operation{path: request}, route: route{bucket: bucket}}).requireRights(rights...)
+		if err == nil && c.sender.Load() != r {
+			c.sender.Store(r)
 		}
 		return err
 	}
@@ -67,75 +67,75 @@ type Use int
 
 // The memory budgets.
 const (
-	Coming  Use = iota // values being received from the client
-	Storing            // values being written to the store
-	Going              // values being sent to the client
+	ReceiveBudget Use = iota // values being received from the client
+	StoreBudget              // values being written to the store
+	SendBudget               // values being sent to the client
 )
 
-// Room returns an empty reservation in the memory budget u.
-func (g *ProtocolConn) Room(u Use) *admission.Reservation {
-	s := g.handler.server
+// NewReservation returns an empty reservation in the memory budget u.
+func (c *ProtocolConn) NewReservation(u Use) *admission.Reservation {
+	s := c.handler.server
 	return s.newReservation([]*admission.MemoryBudget{s.receiveBudget, s.storeBudget, s.sendBudget}[u])
 }
 
 // Go calls run on a pooled goroutine.
-func (g *ProtocolConn) Go(run func()) { g.handler.workers.Go(run) }
+func (c *ProtocolConn) Go(run func()) { c.handler.workers.Go(run) }
 
-// Answered counts a completed request in the metrics. result is "ok" or an error code.
-func (g *ProtocolConn) Answered(request, result string) {
-	g.handler.server.metrics.commands.WithLabelValues(request, result).Inc()
-	if sender := g.sender.Load(); sender != nil {
-		g.handler.server.sampleClient(sender, 1)
+// RecordRequest counts a completed request in the metrics. result is "ok" or an error code.
+func (c *ProtocolConn) RecordRequest(request, result string) {
+	c.handler.server.metrics.commands.WithLabelValues(request, result).Inc()
+	if sender := c.sender.Load(); sender != nil {
+		c.handler.server.sampleClient(sender, 1)
 	}
 }
 
 const (
-	// guestReadTimeout is the time allowed for receiving one request. It is enough for 16 MiB at minTransferRate.
-	guestReadTimeout = 120 * time.Second
-	// guestWriteTimeout is the time in which a client must accept each chunk of at most guestWriteChunk bytes, so that
-	// a stalled client cannot hold memory indefinitely. guestShutdownTimeout replaces it during shutdown.
-	guestWriteTimeout, guestShutdownTimeout = 20 * time.Second, time.Second
-	guestWriteChunk                         = 64 << 10
+	// protocolReadTimeout is the time allowed for receiving one request. It is enough for 16 MiB at minTransferRate.
+	protocolReadTimeout = 120 * time.Second
+	// protocolWriteTimeout is the time in which a client must accept each chunk of at most protocolWriteChunk bytes, so that
+	// a stalled client cannot hold memory indefinitely. protocolShutdownTimeout replaces it during shutdown.
+	protocolWriteTimeout, protocolShutdownTimeout = 20 * time.Second, time.Second
+	protocolWriteChunk                            = 64 << 10
 )
 
 // Await clears the read deadline. Call it before waiting for the next request, which a client may delay indefinitely.
-func (g *ProtocolConn) Await() {
-	_ = g.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
-	g.shortenDeadlinesOnShutdown()
+func (c *ProtocolConn) Await() {
+	_ = c.SetReadDeadline(time.Time{}) // if the connection is closed, the next read reports it
+	c.shortenDeadlinesOnShutdown()
 }
 
-// Rest marks the connection as idle, which allows the server to close it when it nears its connection limit. Call it
+// MarkIdle marks the connection as idle, which allows the server to close it when it nears its connection limit. Call it
 // when no request is being received or in flight.
-func (g *ProtocolConn) Rest() { g.handler.setConnState(g.Conn, http.StateIdle) }
+func (c *ProtocolConn) MarkIdle() { c.handler.setConnState(c.Conn, http.StateIdle) }
 
 // Receive marks the connection as active and sets the read deadline. Call it when a request starts to arrive.
-func (g *ProtocolConn) Receive() {
-	g.handler.setConnState(g.Conn, http.StateActive)
-	_ = g.SetReadDeadline(time.Now().Add(guestReadTimeout)) // if the connection is closed, the next read reports it
-	g.shortenDeadlinesOnShutdown()
+func (c *ProtocolConn) Receive() {
+	c.handler.setConnState(c.Conn, http.StateActive)
+	_ = c.SetReadDeadline(time.Now().Add(protocolReadTimeout)) // if the connection is closed, the next read reports it
+	c.shortenDeadlinesOnShutdown()
 }
 
 // Write sends p in chunks, each with its own write deadline.
-func (g *ProtocolConn) Write(p []byte) (n int, err error) {
+func (c *ProtocolConn) Write(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
-		_ = g.SetWriteDeadline(time.Now().Add(guestWriteTimeout)) // if the connection is closed, the write reports it
-		g.shortenDeadlinesOnShutdown()
+		_ = c.SetWriteDeadline(time.Now().Add(protocolWriteTimeout)) // if the connection is closed, the write reports it
+		c.shortenDeadlinesOnShutdown()
 		var sent int
-		sent, err = g.Conn.Write(p[n:min(len(p), n+guestWriteChunk)])
+		sent, err = c.Conn.Write(p[n:min(len(p), n+protocolWriteChunk)])
 		n += sent
 	}
 	return n, err
 }
 
-// Leaves reports whether the server is shutting down. Requests that have already arrived should still be served.
-func (g *ProtocolConn) Leaves() bool { return g.handler.shutdown.Err() != nil }
+// IsShuttingDown reports whether the server is shutting down. Requests that have already arrived should still be served.
+func (c *ProtocolConn) IsShuttingDown() bool { return c.handler.shutdown.Err() != nil }
 
-// shortenDeadlinesOnShutdown interrupts reads and limits writes to guestShutdownTimeout if the server is shutting down,
+// shortenDeadlinesOnShutdown interrupts reads and limits writes to protocolShutdownTimeout if the server is shutting down,
 // so that the connection closes after its pending responses. Call it after setting any deadline, which may have
 // overwritten the shortened deadlines.
-func (g *ProtocolConn) shortenDeadlinesOnShutdown() {
-	if g.Leaves() {
-		_ = errors.Join(g.SetReadDeadline(time.Now()), g.SetWriteDeadline(time.Now().Add(guestShutdownTimeout))) // the connection may be closed already
+func (c *ProtocolConn) shortenDeadlinesOnShutdown() {
+	if c.IsShuttingDown() {
+		_ = errors.Join(c.SetReadDeadline(time.Now()), c.SetWriteDeadline(time.Now().Add(protocolShutdownTimeout))) // the connection may be closed already
 	}
 }
 
@@ -149,25 +149,25 @@ type protocolHandler struct {
 	shutdown      context.Context // canceled when shutdown begins
 	beginShutdown func()
 
-	mu     sync.Mutex // guards guests, the set of open connections
-	guests map[*ProtocolConn]struct{}
+	mu    sync.Mutex // guards conns, the set of open connections
+	conns map[*ProtocolConn]struct{}
 }
 
 // Take implements connHandler.
 func (h *protocolHandler) Take(raw net.Conn) {
-	g := &ProtocolConn{Conn: raw, handler: h}
-	g.Context, g.End = context.WithCancel(ConnContext(context.Background(), raw))
+	c := &ProtocolConn{Conn: raw, handler: h}
+	c.Context, c.End = context.WithCancel(ConnContext(context.Background(), raw))
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.guests[g] = struct{}{}
+	h.conns[c] = struct{}{}
 	go func() {
 		defer h.setConnState(raw, http.StateClosed)
-		h.serve(g)
-		g.End()
-		_ = g.Close() // the connection may be closed already
+		h.serve(c)
+		c.End()
+		_ = c.Close() // the connection may be closed already
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		delete(h.guests, g)
+		delete(h.conns, c)
 	}()
 }
 
@@ -179,21 +179,21 @@ func (h *protocolHandler) Longest() (end func(), since time.Time) { return nil, 
 // Front.Shutdown does.
 func (h *protocolHandler) Shutdown(context.Context) error {
 	h.beginShutdown()
-	return h.forEachGuest(func(g *ProtocolConn) error { g.shortenDeadlinesOnShutdown(); return nil })
+	return h.forEachConn(func(c *ProtocolConn) error { c.shortenDeadlinesOnShutdown(); return nil })
 }
 
 // Close implements connHandler.
 func (h *protocolHandler) Close() error {
 	h.beginShutdown()
-	return h.forEachGuest(func(g *ProtocolConn) error { g.End(); return g.Close() })
+	return h.forEachConn(func(c *ProtocolConn) error { c.End(); return c.Close() })
 }
 
-func (h *protocolHandler) forEachGuest(do func(*ProtocolConn) error) error {
+func (h *protocolHandler) forEachConn(do func(*ProtocolConn) error) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var errs []error
-	for g := range h.guests {
-		if err := do(g); !errors.Is(err, net.ErrClosed) {
+	for c := range h.conns {
+		if err := do(c); !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, err)
 		}
 	}

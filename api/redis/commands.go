@@ -283,7 +283,7 @@ func (c *conn) login(user, token string) any {
 	if user == "default" {
 		user = defaultBucket
 	}
-	authorize := c.Judge(token)
+	authorize := c.Authorizer(token)
 	if err := request.CheckBucket(user); err != nil {
 		return replyError("WRONGPASS the user name must be a bucket name: " + err.Error())
 	} else if len(token) > maxClientStringLen {

@@ -142,8 +142,8 @@ type conn struct {
 }
 
 // Serve serves commands until the connection closes.
-func (s *Server) Serve(g *api.ProtocolConn) {
-	c := &conn{ProtocolConn: g, Server: s}
+func (s *Server) Serve(client *api.ProtocolConn) {
+	c := &conn{ProtocolConn: client, Server: s}
 	socket := newSocket(c)
 	defer socket.close()
 	c.in = resp.Reader{Reader: bufio.NewReaderSize(socket, resp.BufferSize), Take: c.reserveInput}
@@ -271,7 +271,7 @@ func (c *conn) authorize(name, bucket string, command *command) error {
 // newReservation returns an empty memory reservation for a command. If it is evicted for another client, the connection
 // is closed, which is the only way to interrupt a command in the middle of an argument.
 func (c *conn) newReservation() *reservation {
-	return c.budget.newReservation(c.Room(api.Coming), func() {
+	return c.budget.newReservation(c.NewReservation(api.ReceiveBudget), func() {
 		c.Logger.Warn("closing slow Redis connection to free memory for other clients", slog.String("from", c.RemoteAddr().String()))
 		c.End()
 		_ = c.Close() // the client may have closed it already
@@ -284,7 +284,7 @@ func (c *conn) setAwaitingInput(awaiting bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.awaitingInput = awaiting; awaiting && len(c.inFlight) == 0 {
-		c.Rest()
+		c.MarkIdle()
 	}
 }
 
@@ -406,7 +406,7 @@ func (inv *invocation) finish() {
 		inv.sending, inv.inFlight = false, slices.Delete(inv.inFlight, 0, 1)
 	}
 	if inv.awaitingInput && len(inv.inFlight) == 0 {
-		inv.Rest()
+		inv.MarkIdle()
 	}
 }
 
@@ -444,7 +444,7 @@ func (inv *invocation) recordMetrics() {
 		result = errorCode(err)
 		inv.reportIfUnsupported(err)
 	}
-	inv.Answered(cmp.Or(strings.ToLower(inv.name), "other"), result)
+	inv.RecordRequest(cmp.Or(strings.ToLower(inv.name), "other"), result)
 }
 
 // releaseReply drops the reply and releases its memory.

@@ -48,7 +48,7 @@ func (inv *invocation) scanPage(cursor uint64, filter keyFilter, page int) (keys
 			return nil, 0, nil
 		case err != nil:
 			return nil, 0, err
-		case inv.Leaves():
+		case inv.IsShuttingDown():
 			return nil, 0, request.ErrClosed
 		case n > page:
 			opts.Page.Cursor = request.CursorAt(ring.PositionOf(inv.bucket, entry.Key))

@@ -20,7 +20,7 @@ import (
 
 // newReplyReservation returns an empty reservation in the memory budget for responses, which releaseValues releases.
 func (inv *invocation) newReplyReservation() *admission.Reservation {
-	reservation := inv.Room(api.Going)
+	reservation := inv.NewReservation(api.SendBudget)
 	inv.replyMem = append(inv.replyMem, reservation)
 	return reservation
 }
@@ -56,7 +56,7 @@ func (inv *invocation) Get(ctx context.Context, key string, opts request.ReadOpt
 // Put stores a value. It creates a missing bucket explicitly, because auto-creation would not choose the
 // last-write-wins policy.
 func (inv *invocation) Put(ctx context.Context, key string, value []byte, opts request.WriteOptions) (request.Receipt, error) {
-	reservation := inv.Room(api.Storing)
+	reservation := inv.NewReservation(api.StoreBudget)
 	defer reservation.Leave()
 	err := reservation.Await(ctx, int64(len(value)))
 	if _, lookupErr := inv.Admin.Bucket(inv.bucket); err == nil && errors.Is(lookupErr, request.ErrNoBucket) {

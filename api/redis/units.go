@@ -69,7 +69,7 @@ func (inv *invocation) putChunk(store unitStore, parts []*invocation, seen map[s
 		size += len(op.Value.Data)
 	}
 
-	reservation := inv.Room(api.Storing)
+	reservation := inv.NewReservation(api.StoreBudget)
 	defer reservation.Leave()
 	if reservation.Take(int64(size)) != nil {
 		return false

@@ -48,7 +48,7 @@ func (inv *invocation) readModifyWrite() any {
 // queueUpdate sends the command to its key's coordinator.
 func (inv *invocation) queueUpdate(key string) (any, error) {
 	command := encodeRESP(slices.Concat([][]byte{[]byte(inv.name)}, inv.args))
-	commandMem := inv.Room(api.Storing)
+	commandMem := inv.NewReservation(api.StoreBudget)
 	defer commandMem.Leave()
 	if err := commandMem.Await(inv.Context, int64(len(command))); err != nil {
 		return nil, err
