@@ -4,12 +4,14 @@
 //	/v1/buckets                          GET     properties of all buckets
 //	/v1/buckets/{bucket}                 GET PUT DELETE
 //	/v1/buckets/{bucket}/keys/{key}      GET PUT PATCH DELETE
-//	/v1/buckets/{bucket}/keys            GET     listing, one JSON record per line
+//	/v1/buckets/{bucket}/keys            GET     listing, one JSON record per line; DELETE removes a range
 //	/v1/buckets/{bucket}/batch           POST    many key operations in one request
 //	/v1/buckets/{bucket}/changes         GET     change feed
+//	/v1/buckets/{bucket}/locks/{key}     POST PUT DELETE
 //	/v1/buckets/{bucket}/explain/{key}   GET     replicas and versions of a key
 //	/v1/tokens                           GET     client tokens
 //	/v1/tokens/{name}                    PUT DELETE
+//	/v1/token-records                    GET POST exports and imports tokens
 //	/v1/cluster                          GET     members, health, hints
 //	/v1/cluster/view                     GET     status of every member, and a verdict
 //	/v1/cluster/usage                    GET     keys, bytes, requests and errors of each bucket

@@ -336,7 +336,7 @@ func (ic *idleConns) oldest() (net.Conn, time.Time) {
 	if first == nil {
 		return nil, time.Time{}
 	}
-	oldest := first.Value.(*idleConn) //nolint:errcheck,forcetypeassert // add inserts only this type
+	oldest := first.Value.(*idleConn) //nolint:errcheck // add inserts only this type
 	return oldest.conn, oldest.since
 }
 

@@ -65,14 +65,14 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 
 // admit waits for a slot in the given admission queue, and deducts the time spent waiting from *timeout. The
 // caller must release the slot, and closing the node blocks until it has.
-func (d *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration) (*datapath.Slot, error) {
-	return d.admitRequest(ctx, queue, admission.Request{Bucket: bucket}, timeout)
+func (g *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration) (*datapath.Slot, error) {
+	return g.admitRequest(ctx, queue, admission.Request{Bucket: bucket}, timeout)
 }
 
 // admitRequest is like admit, for any request. It sets r.Timeout.
-func (d *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r admission.Request, timeout *time.Duration) (*datapath.Slot, error) {
+func (g *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r admission.Request, timeout *time.Duration) (*datapath.Slot, error) {
 	var s ring.Settings
-	if state := d.agent.ClusterState(); state != nil {
+	if state := g.agent.ClusterState(); state != nil {
 		s = state.Settings
 	}
 	total := placement.RequestTimeout(*timeout, r.Bytes, s)
@@ -81,9 +81,9 @@ func (d *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r a
 		return nil, err
 	}
 
-	isBulk := queue == d.clients && request.IsBulk(ctx)
+	isBulk := queue == g.clients && request.IsBulk(ctx)
 	if isBulk { // this wait does not count against the timeout
-		if err := d.bulk.waitForRequest(ctx, r.Bytes); err != nil {
+		if err := g.bulk.waitForRequest(ctx, r.Bytes); err != nil {
 			return nil, err
 		}
 	}
@@ -91,38 +91,38 @@ func (d *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r a
 	// A remote client can retry, so it is better rejected than admitted too late to finish, with an unknown outcome.
 	r.Timeout = total
 	if embedded.IsCall(ctx) {
-		r.AlwaysQueue = d.queuesAllEmbedded
+		r.AlwaysQueue = g.queuesAllEmbedded
 	} else {
 		r.MaxWait = min(cmp.Or(r.MaxWait, total), total*2/3)
 	}
-	permit, err := d.acquireSlot(ctx, queue, r)
+	permit, err := g.acquireSlot(ctx, queue, r)
 	if err != nil {
-		if queue == d.clients {
-			d.traffic.Observe(0, err)
+		if queue == g.clients {
+			g.traffic.Observe(0, err)
 		}
 		return nil, err
 	}
 
 	if permit.Waited > 0 {
 		*timeout = max(total-permit.Waited, time.Millisecond)
-		if queue == d.clients {
-			d.lastQueued.Store(new(d.clock.Now()))
+		if queue == g.clients {
+			g.lastQueued.Store(new(g.clock.Now()))
 		}
 	}
-	if !d.lifecycle.Enter() {
+	if !g.lifecycle.Enter() {
 		permit.Release()
 		return nil, request.ErrClosed
 	}
-	return &datapath.Slot{Permit: permit, Lifecycle: d.lifecycle, DefaultTimeout: isDefault, IsBulk: isBulk}, nil
+	return &datapath.Slot{Permit: permit, Lifecycle: g.lifecycle, DefaultTimeout: isDefault, IsBulk: isBulk}, nil
 }
 
 // admitUpload admits a large value or a unit, whose rejection would cause more work than its wait: another upload, or
 // puts that run one by one. It queues for up to maxWait, which does not count against its timeout. The memory budget for
 // request bodies bounds that queue.
-func (d *Gate) admitUpload(ctx context.Context, bucket string, size int, timeout, maxWait time.Duration) (*datapath.Slot, error) {
+func (g *Gate) admitUpload(ctx context.Context, bucket string, size int, timeout, maxWait time.Duration) (*datapath.Slot, error) {
 	maxWait = min(max(maxWait, time.Millisecond), request.MaxTimeout/2)
 	r := admission.Request{Bucket: bucket, Bytes: size, MaxWait: maxWait, AlwaysQueue: true}
-	slot, err := d.admitRequest(ctx, d.clients, r, new(2*maxWait))
+	slot, err := g.admitRequest(ctx, g.clients, r, new(2*maxWait))
 	if err == nil {
 		slot.DefaultTimeout = timeout == 0
 	}
@@ -131,8 +131,8 @@ func (d *Gate) admitUpload(ctx context.Context, bucket string, size int, timeout
 
 // acquireSlot waits for a slot in the bucket's queue; requests without a bucket use "". The name is validated first,
 // because otherwise a client could create queues under arbitrary names and take capacity from real buckets.
-func (d *Gate) acquireSlot(ctx context.Context, queue *admission.Admission, r admission.Request) (*admission.Slot, error) {
-	if err := d.checkServing(); err != nil {
+func (g *Gate) acquireSlot(ctx context.Context, queue *admission.Admission, r admission.Request) (*admission.Slot, error) {
+	if err := g.checkServing(); err != nil {
 		return nil, err
 	}
 	if r.Bucket != "" {
@@ -142,26 +142,26 @@ func (d *Gate) acquireSlot(ctx context.Context, queue *admission.Admission, r ad
 	}
 	permit, err := queue.Admit(ctx, r)
 	if errors.Is(err, admission.ErrOverload) {
-		d.overloads.Add(1)
+		g.overloads.Add(1)
 		return nil, fmt.Errorf("%w: %w", request.ErrOverload, err)
 	}
 	return permit, err
 }
 
 // checkServing returns an error if the node must reject all requests.
-func (d *Gate) checkServing() error {
-	shut := d.shutReason.Load()
+func (g *Gate) checkServing() error {
+	shut := g.shutReason.Load()
 	switch {
-	case d.lifecycle.Context().Err() != nil:
+	case g.lifecycle.Context().Err() != nil:
 		return fmt.Errorf("%w: %w", request.ErrNotReady, request.ErrClosed)
 	case shut != nil:
 		return fmt.Errorf("%w: %w", request.ErrNotReady, *shut)
-	case d.draining.Load():
+	case g.draining.Load():
 		return fmt.Errorf("%w: shutting down", request.ErrNotReady)
-	case d.agent.ClusterState() == nil:
-		return fmt.Errorf("%w: %s", request.ErrNotReady, cmp.Or(d.forming(), "waiting for the cluster state"))
+	case g.agent.ClusterState() == nil:
+		return fmt.Errorf("%w: %s", request.ErrNotReady, cmp.Or(g.forming(), "waiting for the cluster state"))
 	}
-	if err := d.store.Fault.Err(); err != nil {
+	if err := g.store.Fault.Err(); err != nil {
 		return fmt.Errorf("%w: %w", request.ErrStoreFailed, err)
 	}
 	return nil
@@ -171,24 +171,24 @@ func (d *Gate) checkServing() error {
 // governor that throttles background work, and to admission control unless the request gave up its slot: the time spent
 // waiting for distant or unresponsive nodes says nothing about this node's load. Admission control also counts
 // timeouts, because in the worst overload no request is served.
-func (d *Gate) recordLatency(slot *datapath.Slot, op background.Op, started time.Time, err error) time.Duration {
-	now := d.clock.Now()
+func (g *Gate) recordLatency(slot *datapath.Slot, op background.Op, started time.Time, err error) time.Duration {
+	now := g.clock.Now()
 	elapsed := now.Sub(started)
-	d.traffic.Observe(slot.Permit.Waited+elapsed, err)
+	g.traffic.Observe(slot.Permit.Waited+elapsed, err)
 
 	isServed := err == nil || errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrPrecondition)
 	if isServed && !slot.IsBulk {
-		d.governor.Observe(op, now, elapsed)
+		g.governor.Observe(op, now, elapsed)
 	}
 	if (isServed || errors.Is(err, request.ErrTimeout)) && !slot.Permit.HasYielded() {
-		d.clients.Observe(op == background.Write, now, elapsed)
+		g.clients.Observe(op == background.Write, now, elapsed)
 	}
 	return elapsed
 }
 
 // Begin admits a long-running request. The caller must call end when it has completed.
-func (d *Gate) Begin(ctx context.Context) (end func(), err error) {
-	slot, err := d.admit(ctx, d.longRunning, "", new(time.Duration))
+func (g *Gate) Begin(ctx context.Context) (end func(), err error) {
+	slot, err := g.admit(ctx, g.longRunning, "", new(time.Duration))
 	if err != nil {
 		return nil, err
 	}
@@ -196,84 +196,84 @@ func (d *Gate) Begin(ctx context.Context) (end func(), err error) {
 }
 
 // Admission returns the admission control statistics for client requests.
-func (d *Gate) Admission() admission.Stats { return d.clients.Stats() }
+func (g *Gate) Admission() admission.Stats { return g.clients.Stats() }
 
 // hasQueued reports whether client requests have waited for admission within the last period.
-func (d *Gate) hasQueued(period time.Duration) bool {
-	last := d.lastQueued.Load()
-	return d.clients.Stats().Waiting > 0 || last != nil && d.clock.Now().Sub(*last) < period
+func (g *Gate) hasQueued(period time.Duration) bool {
+	last := g.lastQueued.Load()
+	return g.clients.Stats().Waiting > 0 || last != nil && g.clock.Now().Sub(*last) < period
 }
 
 // Backlog returns how many client requests are queued, and how many have been rejected for overload since the start.
-func (d *Gate) Backlog() (queued int, rejected int64) {
-	return d.clients.Stats().Waiting, d.overloads.Load()
+func (g *Gate) Backlog() (queued int, rejected int64) {
+	return g.clients.Stats().Waiting, g.overloads.Load()
 }
 
 // Ready returns nil if clients should send requests to this node, and otherwise the reason why not.
-func (d *Gate) Ready() error {
-	if err := d.checkServing(); err != nil {
+func (g *Gate) Ready() error {
+	if err := g.checkServing(); err != nil {
 		return err
 	}
-	if d.leaving.Load() {
+	if g.leaving.Load() {
 		return fmt.Errorf("%w: shutting down", request.ErrNotReady)
 	}
-	state := d.agent.ClusterState()
-	if err := d.checkMembership(state); err != nil {
+	state := g.agent.ClusterState()
+	if err := g.checkMembership(state); err != nil {
 		return err
 	}
-	return d.startup.checkDone(state)
+	return g.startup.checkDone(state)
 }
 
 // CheckJoined is like Ready, but also fails until the node has reached a quorum since its start, however long that takes,
 // and the layout change that added it is complete.
-func (d *Gate) CheckJoined() error {
-	if err := d.Ready(); err != nil {
+func (g *Gate) CheckJoined() error {
+	if err := g.Ready(); err != nil {
 		return err
 	}
-	return d.startup.checkJoined(d.agent.ClusterState())
+	return g.startup.checkJoined(g.agent.ClusterState())
 }
 
 // checkMembership returns an error, with the remedy, if this node is not a member of the cluster. A non-member still
 // forwards requests to members.
-func (d *Gate) checkMembership(state *ring.State) error {
-	if _, member := state.Member(d.self); member {
+func (g *Gate) checkMembership(state *ring.State) error {
+	if _, member := state.Member(g.self); member {
 		return nil
 	}
-	if slices.Contains(state.Left, d.self) {
+	if slices.Contains(state.Left, g.self) {
 		return fmt.Errorf("%w: %w", request.ErrNotReady, request.ErrLeft)
 	}
 
 	advice := "henge status shows what to do"
-	if published := d.joinAdvice.Load(); published != nil {
+	if published := g.joinAdvice.Load(); published != nil {
 		advice = cmp.Or(*published, advice)
 	}
 	return fmt.Errorf("%w: this node is not a member of the cluster yet: %s", request.ErrNotReady, advice)
 }
 
 // SetJoinAdvice sets the remedy that Ready includes while the node is not a member.
-func (d *Gate) SetJoinAdvice(advice string) { d.joinAdvice.Store(&advice) }
+func (g *Gate) SetJoinAdvice(advice string) { g.joinAdvice.Store(&advice) }
 
 // Started returns a channel that is closed when the node has finished starting: it can reach a quorum for each of its
 // partitions, or has waited 10 seconds for that.
-func (d *Gate) Started() <-chan struct{} { return d.startup.done.Done() }
+func (g *Gate) Started() <-chan struct{} { return g.startup.done.Done() }
 
 // Shut rejects new requests with the given reason until Reopen is called.
-func (d *Gate) Shut(reason error) { d.shutReason.Store(&reason) }
+func (g *Gate) Shut(reason error) { g.shutReason.Store(&reason) }
 
 // Reopen undoes Shut.
-func (d *Gate) Reopen() { d.shutReason.Store(nil) }
+func (g *Gate) Reopen() { g.shutReason.Store(nil) }
 
 // Leave makes Ready report that the node is shutting down. Requests are still served, so that clients have time to
 // switch to another node.
-func (d *Gate) Leave() { d.leaving.Store(true) }
+func (g *Gate) Leave() { g.leaving.Store(true) }
 
 // Leaving reports whether Leave was called.
-func (d *Gate) Leaving() bool { return d.leaving.Load() }
+func (g *Gate) Leaving() bool { return g.leaving.Load() }
 
 // Drain rejects new requests with request.ErrNotReady, and waits until those in flight have completed or ctx is done.
-func (d *Gate) Drain(ctx context.Context) error {
-	d.draining.Store(true)
-	for _, a := range []*admission.Admission{d.clients, d.forwarded, d.longRunning} {
+func (g *Gate) Drain(ctx context.Context) error {
+	g.draining.Store(true)
+	for _, a := range []*admission.Admission{g.clients, g.forwarded, g.longRunning} {
 		if err := a.Idle(ctx); err != nil {
 			return fmt.Errorf("drain: %w", err)
 		}

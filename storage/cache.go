@@ -251,7 +251,7 @@ func (t *Tx) refreshValueCache() {
 		return
 	}
 
-	scratch := encodeBufPool.Get().(*[]byte) //nolint:errcheck,forcetypeassert // the pool has only this type
+	scratch := encodeBufPool.Get().(*[]byte) //nolint:errcheck // the pool has only this type
 	defer encodeBufPool.Put(scratch)
 	*scratch = t.object.At(causal.Epoch{}).Append((*scratch)[:0])
 	cache.Put(uint64(t.pos), t.digest, *scratch)

@@ -302,7 +302,7 @@ func encodeObject(b *pebble.Batch, key []byte, o *causal.Object) (size int, err 
 	if valueBytes(o) > maxEncodeBuf {
 		return encodeLarge(b, key, o)
 	}
-	scratch := encodeBufPool.Get().(*[]byte) //nolint:errcheck,forcetypeassert // the pool has only this type
+	scratch := encodeBufPool.Get().(*[]byte) //nolint:errcheck // the pool has only this type
 	defer encodeBufPool.Put(scratch)
 	value := o.Append((*scratch)[:0])
 	if cap(value) <= maxEncodeBuf {

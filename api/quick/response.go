@@ -35,7 +35,7 @@ var writerPool = sync.Pool{New: func() any { return new(responseWriter) }}
 
 // newResponseWriter returns a writer that the caller must release once the handler has returned.
 func (c *conn) newResponseWriter() *responseWriter {
-	w := writerPool.Get().(*responseWriter) //nolint:errcheck,forcetypeassert // the pool contains only this type
+	w := writerPool.Get().(*responseWriter) //nolint:errcheck // the pool contains only this type
 	w.conn = c
 	return w
 }

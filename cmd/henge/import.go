@@ -332,7 +332,7 @@ func (in *importInput) wrapOpenError(err error) error {
 
 // contextReader is a reader that fails once ctx is done.
 type contextReader struct {
-	ctx context.Context //nolint:containedctx // lives for one pass over the input
+	ctx context.Context // lives for one pass over the input
 	io.Reader
 }
 

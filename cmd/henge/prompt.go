@@ -17,7 +17,7 @@ import (
 // cancelableReader makes reads from stdin return when ctx is done. A blocked read on a terminal or pipe cannot be
 // interrupted, so it runs in a goroutine that is abandoned.
 type cancelableReader struct {
-	ctx  context.Context //nolint:containedctx // lives as long as the command
+	ctx  context.Context // lives as long as the command
 	in   io.Reader
 	once sync.Once
 	pipe *io.PipeReader

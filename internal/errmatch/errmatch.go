@@ -23,7 +23,7 @@ func (s Sentinels) Index(err error) (int, bool) {
 
 // beforeMatch returns the sentinels that precede the first one that err matches.
 //
-//nolint:errorlint,err113 // like errors.Is, it examines one error of the tree at a time
+//nolint:errorlint // like errors.Is, it examines one error of the tree at a time
 func (s Sentinels) beforeMatch(err error) Sentinels {
 	matcher, hasIs := err.(interface{ Is(target error) bool })
 	for i, sentinel := range s {

@@ -79,7 +79,7 @@ func (h *Handler) Wait(ctx context.Context) {
 }
 
 type queuedRecord struct {
-	ctx    context.Context //nolint:containedctx // slog passes a context with each record
+	ctx    context.Context // slog passes a context with each record
 	inner  slog.Handler
 	record slog.Record
 }

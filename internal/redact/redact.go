@@ -58,7 +58,7 @@ func (r Redactor) text(s string) string {
 }
 
 func (r Redactor) attr(a slog.Attr) slog.Attr {
-	switch v := a.Value.Resolve(); v.Kind() { //nolint:exhaustive // numbers and times hold no key
+	switch v := a.Value.Resolve(); v.Kind() { // numbers and times hold no key
 	case slog.KindString:
 		return slog.String(a.Key, r.text(v.String()))
 	case slog.KindGroup:

@@ -58,7 +58,7 @@ type scenario struct {
 	failedChecks int
 	clientCount  int // clients started so far, which is also the next client's process number in the history
 
-	loadCtx  context.Context //nolint:containedctx // cancelled to stop all workloads
+	loadCtx  context.Context // cancelled to stop all workloads
 	stopLoad context.CancelFunc
 	loadWG   sync.WaitGroup
 }

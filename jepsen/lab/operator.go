@@ -135,7 +135,7 @@ func (l *Lab) ReplicationFactor() int { return cmp.Or(int(l.replicas.Load()), l.
 // canApplyChange reports whether the layout change s is possible with the current members.
 func (l *Lab) canApplyChange(s Step) bool {
 	node := l.Node(s.Node)
-	switch s.Do { //nolint:exhaustive // only layout changes get here
+	switch s.Do { // only layout changes get here
 	case ChangeAdd:
 		return !node.isMember() && !node.isLost()
 	case ChangeGo:
@@ -149,7 +149,7 @@ func (l *Lab) canApplyChange(s Step) bool {
 // layoutStepFor converts the fault plan step s to the membership change that the operator submits to the cluster.
 func layoutStepFor(s Step) henge.LayoutStep {
 	step := henge.LayoutStep{Verb: ring.VerbAdd, Node: s.Node}
-	switch s.Do { //nolint:exhaustive // only layout changes get here
+	switch s.Do { // only layout changes get here
 	case ChangeGo:
 		step.Verb = ring.VerbRemove
 	case ChangeSwap:

@@ -132,7 +132,7 @@ func faultIntervals(steps []executedStep, end time.Duration) (list []evidence.Fa
 		if s.Node != "" {
 			f.Nodes = []string{s.Node}
 		}
-		switch s.Do { //nolint:exhaustive // the other kinds leave the node running
+		switch s.Do { // the other kinds leave the node running
 		case nemesis.Kill, nemesis.Stop, nemesis.Power, nemesis.Swap:
 			f.Down = true
 		}

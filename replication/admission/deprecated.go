@@ -17,17 +17,17 @@ func NewRoom(capacity int64, onChange func(by int64)) *MemoryBudget {
 }
 
 // Deprecated: Use [MemoryBudget.Capacity].
-func (r *MemoryBudget) Most() int64 { return r.Capacity() }
+func (b *MemoryBudget) Most() int64 { return b.Capacity() }
 
 // Deprecated: Use [MemoryBudget.Shortages].
-func (r *MemoryBudget) Short() int64 { return r.Shortages() }
+func (b *MemoryBudget) Short() int64 { return b.Shortages() }
 
 // Deprecated: Use [Reservation].
 type Share = Reservation
 
 // Deprecated: Use [Reservation.SetWait].
-func (s *Reservation) Bear(slot *Slot, c clock.Clock, maxWait time.Duration) {
-	s.SetWait(slot, c, maxWait)
+func (r *Reservation) Bear(slot *Slot, c clock.Clock, maxWait time.Duration) {
+	r.SetWait(slot, c, maxWait)
 }
 
 // Deprecated: Use [Slot].

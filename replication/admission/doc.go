@@ -1,7 +1,7 @@
 // Package admission (not needed by applications) implements admission control: it limits how many client requests a
 // node serves concurrently, queues the excess fairly, and sheds load.
 //
-//	Enter ──▶ below the concurrency limit? ──▶ in flight ──▶ Release
+//	Admit ──▶ below the concurrency limit? ──▶ in flight ──▶ Release
 //	             │ no                             ▲
 //	             ▼                                │ round-robin by bucket
 //	          per-bucket queue ───────────────────┘

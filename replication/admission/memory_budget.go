@@ -42,13 +42,13 @@ func NewMemoryBudget(capacity int64, onChange func(by int64)) *MemoryBudget {
 }
 
 // Capacity returns the size of the budget in bytes.
-func (r *MemoryBudget) Capacity() int64 { return r.capacity }
+func (b *MemoryBudget) Capacity() int64 { return b.capacity }
 
 // Shortages returns how many times a reservation found too little free memory.
-func (r *MemoryBudget) Shortages() int64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.shortages
+func (b *MemoryBudget) Shortages() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.shortages
 }
 
 // Reservation is the part of a MemoryBudget that one request holds. Leave releases it. A nil *Reservation is unlimited,
@@ -65,166 +65,166 @@ type Reservation struct {
 }
 
 // Share returns an empty reservation.
-func (r *MemoryBudget) Share() *Reservation { return &Reservation{budget: r} }
+func (b *MemoryBudget) Share() *Reservation { return &Reservation{budget: b} }
 
 // SetWait sets the longest time that Await may wait for memory, and the request's admission slot, which may be nil.
 // Await gives up that slot while it waits, so that another request can run.
-func (s *Reservation) SetWait(slot *Slot, c clock.Clock, maxWait time.Duration) {
-	if s != nil {
-		s.slot = slot
-		s.clock = c
-		s.maxWait = maxWait
+func (r *Reservation) SetWait(slot *Slot, c clock.Clock, maxWait time.Duration) {
+	if r != nil {
+		r.slot = slot
+		r.clock = c
+		r.maxWait = maxWait
 	}
 }
 
 // Take grows the reservation to the given total size; it never shrinks it. If too little memory is free, it fails
 // immediately with request.ErrOverload.
-func (s *Reservation) Take(bytes int64) error {
-	if s == nil {
+func (r *Reservation) Take(bytes int64) error {
+	if r == nil {
 		return nil
 	}
-	s.budget.mu.Lock()
-	defer s.budget.mu.Unlock()
-	if bytes <= s.bytes || s.budget.canSkipQueue(s, bytes) {
-		s.budget.growLocked(s, bytes)
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	if bytes <= r.bytes || r.budget.canSkipQueue(r, bytes) {
+		r.budget.growLocked(r, bytes)
 		return nil
 	}
-	return s.budget.rejectLocked(bytes)
+	return r.budget.rejectLocked(bytes)
 }
 
 // Await is like Take, but waits for memory for up to the time given to SetWait.
-func (s *Reservation) Await(ctx context.Context, bytes int64) error {
-	err := s.Take(bytes)
-	if err == nil || s.maxWait <= 0 {
+func (r *Reservation) Await(ctx context.Context, bytes int64) error {
+	err := r.Take(bytes)
+	if err == nil || r.maxWait <= 0 {
 		return err
 	}
-	if err := s.enqueue(bytes); err != nil {
+	if err := r.enqueue(bytes); err != nil {
 		return err
 	}
-	if s.slot != nil {
-		s.slot.Yield()
+	if r.slot != nil {
+		r.slot.Yield()
 	}
 	expired := make(chan struct{})
-	defer s.clock.AfterFunc(s.maxWait, func() { close(expired) }).Stop()
+	defer r.clock.AfterFunc(r.maxWait, func() { close(expired) }).Stop()
 	select {
-	case <-s.granted:
+	case <-r.granted:
 		return nil
 	case <-expired:
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	if s.cancelWait() {
+	if r.cancelWait() {
 		return err
 	}
 	return nil // the memory was granted just as the wait ended
 }
 
 // Leave releases the reservation.
-func (s *Reservation) Leave() {
-	if s == nil {
+func (r *Reservation) Leave() {
+	if r == nil {
 		return
 	}
-	r := s.budget
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.onChange(-s.bytes)
-	if r.oversized == s {
-		r.oversized = nil
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.onChange(-r.bytes)
+	if b.oversized == r {
+		b.oversized = nil
 	} else {
-		r.reserved -= s.bytes
+		b.reserved -= r.bytes
 	}
-	s.bytes = 0
-	r.dispatchLocked()
+	r.bytes = 0
+	b.dispatchLocked()
 }
 
-// enqueue adds s to the wait queue, unless that is full.
-func (s *Reservation) enqueue(bytes int64) error {
-	r := s.budget
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.queue) >= maxBudgetWaiters {
-		return r.rejectLocked(bytes)
+// enqueue adds r to the wait queue, unless that is full.
+func (r *Reservation) enqueue(bytes int64) error {
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.queue) >= maxBudgetWaiters {
+		return b.rejectLocked(bytes)
 	}
-	s.requested = bytes
-	s.granted = make(chan struct{})
-	r.queue = append(r.queue, s)
-	r.dispatchLocked() // memory may have been released since Take failed
+	r.requested = bytes
+	r.granted = make(chan struct{})
+	b.queue = append(b.queue, r)
+	b.dispatchLocked() // memory may have been released since Take failed
 	return nil
 }
 
-// cancelWait removes s from the wait queue, and reports whether it was still waiting.
-func (s *Reservation) cancelWait() bool {
-	r := s.budget
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	at := slices.Index(r.queue, s)
+// cancelWait removes r from the wait queue, and reports whether it was still waiting.
+func (r *Reservation) cancelWait() bool {
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	at := slices.Index(b.queue, r)
 	if at < 0 {
 		return false
 	}
-	r.queue = slices.Delete(r.queue, at, at+1)
+	b.queue = slices.Delete(b.queue, at, at+1)
 	return true
 }
 
-// canSkipQueue reports whether the reservation s may grow to the given size ahead of the waiting reservations. The
+// canSkipQueue reports whether the reservation r may grow to the given size ahead of the waiting reservations. The
 // budget must have space for it, and the size must be smaller than what each waiting reservation needs. The caller
 // holds mu.
-func (r *MemoryBudget) canSkipQueue(s *Reservation, bytes int64) bool {
-	return r.hasSpaceFor(s, bytes) && !slices.ContainsFunc(r.queue, func(w *Reservation) bool { return w.requested <= bytes })
+func (b *MemoryBudget) canSkipQueue(r *Reservation, bytes int64) bool {
+	return b.hasSpaceFor(r, bytes) && !slices.ContainsFunc(b.queue, func(w *Reservation) bool { return w.requested <= bytes })
 }
 
-// hasSpaceFor reports whether the budget allows the reservation s to grow to the given size. The caller holds mu.
-func (r *MemoryBudget) hasSpaceFor(s *Reservation, bytes int64) bool {
-	if r.isOversized(bytes) {
-		return r.oversized == nil || r.oversized == s
+// hasSpaceFor reports whether the budget allows the reservation r to grow to the given size. The caller holds mu.
+func (b *MemoryBudget) hasSpaceFor(r *Reservation, bytes int64) bool {
+	if b.isOversized(bytes) {
+		return b.oversized == nil || b.oversized == r
 	}
-	return r.reserved-s.bytes+2*bytes <= r.capacity
+	return b.reserved-r.bytes+2*bytes <= b.capacity
 }
 
-func (r *MemoryBudget) isOversized(bytes int64) bool { return 2*bytes > r.capacity }
+func (b *MemoryBudget) isOversized(bytes int64) bool { return 2*bytes > b.capacity }
 
-func (r *MemoryBudget) growLocked(s *Reservation, bytes int64) {
-	by := max(0, bytes-s.bytes)
+func (b *MemoryBudget) growLocked(r *Reservation, bytes int64) {
+	by := max(0, bytes-r.bytes)
 	switch {
-	case by == 0 || r.oversized == s:
-	case r.isOversized(bytes):
-		r.reserved -= s.bytes
-		r.oversized = s
+	case by == 0 || b.oversized == r:
+	case b.isOversized(bytes):
+		b.reserved -= r.bytes
+		b.oversized = r
 	default:
-		r.reserved += by
+		b.reserved += by
 	}
-	s.bytes += by
-	r.onChange(by)
+	r.bytes += by
+	b.onChange(by)
 }
 
 // dispatchLocked grants every waiting reservation that fits in the budget. A reservation that is too large does not
 // block smaller ones behind it in the queue.
-func (r *MemoryBudget) dispatchLocked() {
-	r.queue = slices.DeleteFunc(r.queue, func(s *Reservation) bool {
-		if !r.hasSpaceFor(s, s.requested) {
+func (b *MemoryBudget) dispatchLocked() {
+	b.queue = slices.DeleteFunc(b.queue, func(r *Reservation) bool {
+		if !b.hasSpaceFor(r, r.requested) {
 			return false
 		}
-		r.growLocked(s, s.requested)
-		close(s.granted)
+		b.growLocked(r, r.requested)
+		close(r.granted)
 		return true
 	})
 }
 
 // rejectLocked counts a failed reservation and returns its error.
-func (r *MemoryBudget) rejectLocked(bytes int64) error {
-	r.shortages++
-	return fmt.Errorf("%w: not enough memory for a value of %d bytes: values in flight use %d of %d", request.ErrOverload, bytes, r.reserved, r.capacity)
+func (b *MemoryBudget) rejectLocked(bytes int64) error {
+	b.shortages++
+	return fmt.Errorf("%w: not enough memory for a value of %d bytes: values in flight use %d of %d", request.ErrOverload, bytes, b.reserved, b.capacity)
 }
 
 // WithShare attaches a reservation to a request's context. The store then reserves memory in it before reading a large
 // value.
-func WithShare(ctx context.Context, s *Reservation) context.Context {
-	return storage.WithMemoryBudget(ctx, s)
+func WithShare(ctx context.Context, r *Reservation) context.Context {
+	return storage.WithMemoryBudget(ctx, r)
 }
 
 // ShareOf returns the reservation attached to ctx, or nil.
 func ShareOf(ctx context.Context) *Reservation {
-	s, _ := storage.MemoryBudgetOf(ctx).(*Reservation)
-	return s
+	r, _ := storage.MemoryBudgetOf(ctx).(*Reservation)
+	return r
 }
 
 var _ storage.MemoryBudget = (*Reservation)(nil)

@@ -29,7 +29,7 @@ func (o *Object) Digest(secret []byte, bucket, key string) Digest {
 		return Digest{}
 	}
 
-	h := digestHasherPool.Get().(*digestHasher) //nolint:errcheck,forcetypeassert // the pool contains only this type
+	h := digestHasherPool.Get().(*digestHasher) //nolint:errcheck // the pool contains only this type
 	defer digestHasherPool.Put(h)
 	h.sum.Reset()
 

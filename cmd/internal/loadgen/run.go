@@ -23,7 +23,7 @@ type loadRun struct {
 	Load
 	target    Target
 	modifier  Modifier
-	ctx       context.Context //nolint:containedctx // the struct lives only as long as the call
+	ctx       context.Context // the struct lives only as long as the call
 	allocator *keyAllocator
 	zipf      zipfGenerator
 	values    valueSource
@@ -126,7 +126,7 @@ type worker struct {
 	*loadRun
 	stats *clientStats
 	rng   *rand.Rand
-	ctx   context.Context //nolint:containedctx // for requests, which must complete even if the run is canceled
+	ctx   context.Context // for requests, which must complete even if the run is canceled
 	keys  keyChooser
 }
 

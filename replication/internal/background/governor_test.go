@@ -20,7 +20,7 @@ type testEnv struct {
 	t        *testing.T
 	fullRate float64
 	cancel   context.CancelFunc
-	ctx      context.Context //nolint:containedctx // cancels the simulated work when the test ends
+	ctx      context.Context // cancels the simulated work when the test ends
 	wg       sync.WaitGroup
 }
 

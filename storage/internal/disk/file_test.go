@@ -23,7 +23,7 @@ func newTestFS(t *testing.T) *ErrorFS {
 func mustOpenWAL(t *testing.T, open func() (vfs.File, error)) *walFile {
 	t.Helper()
 	f := must.Get(open())(t)
-	return f.(*walFile) //nolint:errcheck,forcetypeassert // callers use WAL file names
+	return f.(*walFile) //nolint:errcheck // callers use WAL file names
 }
 
 // countGrowths appends records to a WAL and returns how many of the writes grew the file.

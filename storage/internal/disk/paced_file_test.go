@@ -41,7 +41,7 @@ func newPacedFile(t *testing.T) (vfs.File, *recordingFile) {
 	t.Helper()
 	d := newTestFS(t)
 	d.MarkOpen(new(fakeLoad).attach(&d.pacer))
-	f := must.Get(d.Create("1.sst", "pebble-compaction"))(t).(*pacedFile) //nolint:errcheck,forcetypeassert // compactions are paced
+	f := must.Get(d.Create("1.sst", "pebble-compaction"))(t).(*pacedFile) //nolint:errcheck // compactions are paced
 	recorder := &recordingFile{File: f.File}
 	f.File = recorder
 	return f, recorder

@@ -15,7 +15,5 @@
 // retried.go has the rules for a write of which several copies may exist, and unit.go lets plain puts share
 // their messages. quorum_group.go and register_group.go let the writes of a contended key share a commit.
 //
-// The tests that need a cluster are in package replication, because each further test binary with Pebble takes seconds to link.
-//
 // Tests that need a cluster are in package replication, because each test binary that links Pebble costs seconds.
 package write
