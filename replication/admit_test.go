@@ -67,6 +67,7 @@ func TestAdmission_SurgeDoesNotStarveOtherBuckets(t *testing.T) {
 		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 		must.Get(p[0].CreateBucket(t.Context(), ring.Bucket{Name: "surge"}))(t)
 		c.disconnect(p[0], p[1], p[2]) // every request now waits for the replica timeout, which fills all slots
+
 		const surge = 3000
 		var served, rejected, atOnce atomic.Int64
 		var wg sync.WaitGroup
@@ -84,12 +85,14 @@ func TestAdmission_SurgeDoesNotStarveOtherBuckets(t *testing.T) {
 				}
 			})
 		}
+
 		time.Sleep(time.Millisecond)
 		began := time.Now()
 		_, err := p[0].Get(t.Context(), "default", key, request.ReadOptions{R: 1, Timeout: 500 * time.Millisecond})
 		if err != nil {
 			t.Errorf("a get during the surge, after %v: %v", time.Since(began), err)
 		}
+
 		wg.Wait()
 		if rejected.Load() == 0 || served.Load() < 64 {
 			t.Errorf("of %d concurrent requests, %d were served and %d rejected", surge, served.Load(), rejected.Load())

@@ -84,6 +84,7 @@ func TestAutoCreate_BusyMachines(t *testing.T) {
 				return nil
 			}))
 		}
+
 		inClusterWithDisks(t, 12, slowDisk, func(t *testing.T, c *cluster) {
 			c.updateSettings(t, func(s *ring.Settings) { s.AutoBuckets = true }, c.nodes...)
 			c.raiseLevel(t)
@@ -92,9 +93,11 @@ func TestAutoCreate_BusyMachines(t *testing.T) {
 			}))(t)
 			c.nodes[0].agent.WaitForBroadcast(t.Context())
 			nodes := slices.SortedFunc(slices.Values(c.nodes), func(a, b *testNode) int { return cmp.Compare(a.self, b.self) })
+
 			if unreachable > 0 {
 				c.disconnect(nodes[0], nodes[1:]...)
 			}
+
 			syncDelay.Store(int64(300 * time.Millisecond))
 			var clients sync.WaitGroup
 			for i, n := range nodes[unreachable:] {
@@ -106,6 +109,7 @@ func TestAutoCreate_BusyMachines(t *testing.T) {
 			}
 			clients.Wait()
 			syncDelay.Store(0)
+
 			if decided := nodes[1].agent.ClusterState().Version - state.Version; decided > 2 {
 				t.Errorf("the buckets took %d decisions, want at most 2", decided)
 			}
@@ -273,6 +277,7 @@ func TestAutoCreate_StaleNodeLearnsBucket(t *testing.T) {
 				if _, listed := behind.agent.ClusterState().Bucket("new"); listed {
 					t.Fatal("the disconnected node already knows the bucket")
 				}
+
 				c.reconnect(behind, c.nodes[:2]...)
 				if err := use(t, behind); err != nil {
 					t.Error(err)

@@ -75,6 +75,7 @@ func TestDropBucket_RemovesData(t *testing.T) {
 		c.fillCarts(t, n, "old", request.WriteOptions{W: request.All})
 		n.mustPut(t, "bystander", "stays", request.WriteOptions{W: request.All})
 		b := must.Get(n.Bucket("carts"))(t)
+
 		must.Do(t, c.nodes[1].DropBucket(ctx, "carts", b.Generation))
 		settle()
 		for _, n := range c.nodes {
@@ -83,17 +84,20 @@ func TestDropBucket_RemovesData(t *testing.T) {
 				t.Errorf("a put at %s: %v", n.host, err)
 			}
 		}
+
 		must.Get(n.CreateBucket(ctx, ring.Bucket{Name: "carts"}))(t)
 		settle()
 		for _, n := range c.nodes {
 			n.expectRead(t, "", request.All, request.ErrNotFound)
 		}
+
 		if err := n.DropBucket(ctx, "carts", b.Generation); err != nil { // a retry of the drop
 			t.Error(err)
 		}
 		if _, err := n.Bucket("carts"); err != nil {
 			t.Errorf("retrying the drop of the old bucket dropped the new one: %v", err)
 		}
+
 		time.Sleep(time.Minute)
 		for _, n := range c.nodes {
 			if got := n.countCarts(t); len(got) > 0 {
@@ -104,6 +108,7 @@ func TestDropBucket_RemovesData(t *testing.T) {
 			}
 			n.mustGet(t, "bystander", "stays", request.ReadOptions{R: 1})
 		}
+
 		if err := n.DropBucket(ctx, "none", 0); !errors.Is(err, request.ErrNoBucket) {
 			t.Errorf("drop of a missing bucket: %v", err)
 		}
@@ -150,6 +155,7 @@ func TestDropBucket_MissedByNode(t *testing.T) {
 			inCluster(t, 3, func(t *testing.T, c *cluster) {
 				ctx, n, down := t.Context(), c.nodes[0], c.nodes[2]
 				c.fillCarts(t, n, "old", request.WriteOptions{W: request.All})
+
 				c.disconnect(down, c.nodes[:2]...)
 				must.Do(t, n.DropBucket(ctx, "carts", 0))
 				want, fails := "", request.ErrNotFound
@@ -161,6 +167,7 @@ func TestDropBucket_MissedByNode(t *testing.T) {
 				}
 				down.expectRead(t, "old", 1, nil) // it does not know of the drop yet
 				time.Sleep(5 * time.Second)       // until failed dials are retried
+
 				c.reconnect(down, c.nodes[:2]...)
 				time.Sleep(5 * time.Second)
 				n.expectRead(t, want, request.All, fails)
@@ -168,6 +175,7 @@ func TestDropBucket_MissedByNode(t *testing.T) {
 					n.expectRead(t, want, request.All, fails)
 					n.expectRead(t, want, 1, fails)
 				}
+
 				time.Sleep(time.Minute)
 				for _, n := range c.nodes {
 					if got := n.countCarts(t); got["old"] > 0 || len(got) > 1 || (got["new"] == dropKeys) != tc.again {

@@ -32,6 +32,7 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 				}
 				n := c.nodes[0]
 				n.mustPut(t, "k", "v", request.WriteOptions{})
+
 				ctx, cancel := context.WithCancel(t.Context())
 				var clients, importers sync.WaitGroup
 				defer clients.Wait()
@@ -42,6 +43,7 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 					}
 				})
 				time.Sleep(time.Second)
+
 				for worker := range 32 {
 					importers.Go(func() {
 						for i := range 8 {
@@ -53,9 +55,11 @@ func TestBulk_YieldsToClientsOfAnyNode(t *testing.T) {
 					})
 				}
 				importers.Wait()
+
 				if stats := n.Work.Governor.Stats(); stats.BulkDelay > 0 != tc.throttle || stats.Requests[background.Write] != 1 {
 					t.Errorf("bulk puts were delayed by %v, and %d puts count as client requests", stats.BulkDelay, stats.Requests[background.Write])
 				}
+
 				began := time.Now()
 				must.Get(n.Put(ctx, "default", "k", []byte("w"), request.WriteOptions{}))(t)
 				if took := time.Since(began); took > 0 {

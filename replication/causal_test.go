@@ -226,12 +226,14 @@ func TestEqualSiblings_ReturnedAsOneValue(t *testing.T) {
 		key, p, others := c.nthKey(0)
 		o := request.WriteOptions{ContentType: "text/plain", Meta: map[string]string{"a": "b"}}
 		_, receipt := c.putEqualSiblings(t, key, p[0], p[1], o, o)
+
 		if receipt.Siblings != 1 || receipt.Context == "" || receipt.ETag == "" {
 			t.Errorf("receipt of the second put: %+v, want a single value", receipt)
 		}
 		if got := p[2].storedValues(t, key); got != "same+same" {
 			t.Fatalf("a replica stores %q", got)
 		}
+
 		for _, n := range append(p, others...) {
 			for _, o := range []request.ReadOptions{{}, {R: request.All}, {NoValue: true}, {R: request.All, NoValue: true}} {
 				v, err := n.Get(t.Context(), "default", key, o)
@@ -259,6 +261,7 @@ func TestEqualSiblings_ReturnedAsOneValue(t *testing.T) {
 				t.Errorf("put at %s with If-None-Match on the shared ETag: %v", n.host, err)
 			}
 		}
+
 		p[2].mustPut(t, key, "next", request.WriteOptions{IfMatch: receipt.ETag, Context: receipt.Context, W: request.All})
 		if got := p[0].storedValues(t, key); got != "next" {
 			t.Errorf("after a put with the context of both a replica stores %q", got)

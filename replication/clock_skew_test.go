@@ -25,6 +25,7 @@ func TestClockSkew_SkewedNodeForwardsWrites(t *testing.T) {
 				if alarms := p[1].Status(t.Context()).Alarms; len(alarms) > 0 {
 					t.Fatalf("alarms in a healthy cluster: %q", alarms)
 				}
+
 				p[0].setClockOffset(off)
 				time.Sleep(10 * time.Second)
 				for _, n := range p {
@@ -36,6 +37,7 @@ func TestClockSkew_SkewedNodeForwardsWrites(t *testing.T) {
 				if ahead := p[0].Skew.Ahead(); (ahead - off).Abs() > time.Second {
 					t.Errorf("measured offset %v, want %v", ahead, off)
 				}
+
 				before := time.Now().Add(-time.Second)
 				p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All, TTL: time.Hour})
 				v := p[1].mustGet(t, key, "v", request.ReadOptions{R: request.All})
@@ -45,6 +47,7 @@ func TestClockSkew_SkewedNodeForwardsWrites(t *testing.T) {
 				if in := time.Until(v.Siblings[0].Expires); (in - time.Hour).Abs() > time.Second {
 					t.Errorf("it expires in %v, want an hour", in)
 				}
+
 				c.disconnect(p[0], p[1:]...)
 				_, err := p[0].Put(t.Context(), "default", key, nil, request.WriteOptions{W: 1})
 				if !errors.Is(err, request.ErrNotReady) && !errors.Is(err, request.ErrQuorum) {
@@ -53,6 +56,7 @@ func TestClockSkew_SkewedNodeForwardsWrites(t *testing.T) {
 				if err := p[0].clusterTime.CheckSkew(); !errors.Is(err, request.ErrNotReady) || !errors.Is(err, skew.ErrSkewed) || request.OutcomeOf(err) != request.None {
 					t.Errorf("checkSkew returned %v", err)
 				}
+
 				time.Sleep(5 * time.Second)
 				c.reconnect(p[0], p[1:]...)
 				p[0].setClockOffset(0)
@@ -192,6 +196,7 @@ func TestClockSkew_WrongAtStartup(t *testing.T) {
 				n := c.nodes[0]
 				n.mustPut(t, "k", "v", request.WriteOptions{W: request.All, TTL: 2 * time.Hour})
 				state := n.agent.ClusterState()
+
 				for _, off := range []time.Duration{year, 0} {
 					n.stop()
 					n.setClockOffset(off)
@@ -200,12 +205,14 @@ func TestClockSkew_WrongAtStartup(t *testing.T) {
 					if err := n.agent.Adopt(t.Context(), state.Raw()); err != nil {
 						t.Fatal(err)
 					}
+
 					n.store.Clock.Now() // advances the hybrid clock
 					time.Sleep(500 * time.Millisecond)
 					n.setClockOffset(0)
 					if err := n.clusterTime.CheckSkew(); err != nil {
 						t.Errorf("writes are rejected after the clock was corrected: %v", err)
 					}
+
 					c.expectOnEveryNode(t, "k", "v")
 					time.Sleep(10 * time.Second)
 					c.expectOnEveryNode(t, "k", "v")
@@ -216,11 +223,13 @@ func TestClockSkew_WrongAtStartup(t *testing.T) {
 					if alarms := n.Status(t.Context()).Alarms; len(alarms) > 0 {
 						t.Errorf("alarms: %q", alarms)
 					}
+
 					r := n.mustPut(t, "new since "+off.String(), "w", request.WriteOptions{TTL: time.Hour, Return: true})
 					if in := time.Until(r.Value.Siblings[0].Expires); (in - time.Hour).Abs() > time.Second {
 						t.Errorf("a value with a TTL of an hour expires in %v", in)
 					}
 				}
+
 				time.Sleep(2*time.Hour - 2*time.Minute)
 				c.expectOnEveryNode(t, "k", "v")
 				time.Sleep(2 * time.Minute)

@@ -66,15 +66,18 @@ func TestClose_CancelsRequestsInFlight(t *testing.T) {
 				}
 				p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 				n.mustGet(t, key, "v", request.ReadOptions{})
+
 				for _, other := range c.nodes {
 					if other != n {
 						c.disconnect(n, other)
 					}
 				}
+
 				failed := make(chan error, 1)
 				go func() { failed <- tc.do(t.Context(), n, key) }()
 				time.Sleep(50 * time.Millisecond)
 				n.closeImmediately(t)
+
 				if err := <-failed; !errors.Is(err, request.ErrQuorum) || !errors.Is(err, request.ErrClosed) {
 					t.Errorf("request in flight: %v", err)
 				}

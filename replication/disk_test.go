@@ -104,6 +104,7 @@ func TestDiskFailure_LayoutChangeCompletes(t *testing.T) {
 				failed := pick(c.nodes, func(a, b *testNode) int { return cmp.Compare(a.self, b.self) })
 				bad[slices.Index(c.nodes, failed)].Store(true)
 				healthy := slices.DeleteFunc(slices.Clone(c.nodes), func(n *testNode) bool { return n == failed })
+
 				for i := range 20 {
 					healthy[0].mustPut(t, fmt.Sprintf("key-%d", i), "v", request.WriteOptions{})
 				}
@@ -111,6 +112,7 @@ func TestDiskFailure_LayoutChangeCompletes(t *testing.T) {
 				if failed.store.Fault.Err() == nil {
 					t.Fatal("the store has not detected the failure")
 				}
+
 				_, err := healthy[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) {
 					next := d.Clone()
 					next.Version++
@@ -127,6 +129,7 @@ func TestDiskFailure_LayoutChangeCompletes(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				time.Sleep(time.Minute)
 				for p, e := range healthy[0].agent.ClusterState().Layout {
 					if e.Phase != ring.PhaseSteady && e.Phase != ring.PhaseDrop { // where the failed node is a replica, the former owner keeps its copy

@@ -56,6 +56,7 @@ func TestExpiry_HidesValue(t *testing.T) {
 					}))(t)
 					synctest.Wait()
 				}
+
 				o := tc.options()
 				o.W, o.Return = request.All, true
 				start := time.Now()
@@ -64,8 +65,10 @@ func TestExpiry_HidesValue(t *testing.T) {
 				if got := receipt.Value.Siblings[0].Expires; !got.Equal(want) && !tc.never || tc.never && !got.IsZero() {
 					t.Fatalf("it expires at %v, want %v", got, want)
 				}
+
 				time.Sleep(time.Until(want) - time.Millisecond)
 				c.expectOnEveryNode(t, key, "v")
+
 				time.Sleep(time.Millisecond)
 				if tc.never {
 					c.expectOnEveryNode(t, key, "v")
@@ -77,6 +80,7 @@ func TestExpiry_HidesValue(t *testing.T) {
 					}
 				}
 				c.expectOnEveryNode(t, key, "")
+
 				e := must.Get(others[0].Explainer.Explain(t.Context(), "default", key))(t)
 				for _, r := range e.Replicas[:3] {
 					if len(r.Siblings) != 1 || r.Siblings[0].Shown || !r.Siblings[0].Expires.Equal(want) {

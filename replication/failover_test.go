@@ -53,6 +53,7 @@ func TestFailover_LastPutIsOnlyValue(t *testing.T) {
 			t.Run(policy+": "+name, func(t *testing.T) {
 				inBucketCluster(t, policy, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 					p[0].skew.Store(int64(100 * time.Millisecond))
+
 					puts := 0
 					run(c, p, func(n *testNode) {
 						puts++
@@ -60,6 +61,7 @@ func TestFailover_LastPutIsOnlyValue(t *testing.T) {
 							t.Errorf("put %d: %v", puts, err)
 						}
 					})
+
 					time.Sleep(time.Minute)
 					for _, n := range p {
 						v, err := n.Get(t.Context(), key.Bucket, key.Key, request.ReadOptions{})

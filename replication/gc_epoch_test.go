@@ -220,6 +220,7 @@ func TestEpoch_NewStoreFetchesEpochs(t *testing.T) {
 				return storage.Epochs{Raised: want, Committed: want}, true
 			}))
 		}
+
 		c.net.Start(c.net.Add())
 		last := c.nodes[4]
 		c.nodes = c.nodes[:4]
@@ -229,15 +230,18 @@ func TestEpoch_NewStoreFetchesEpochs(t *testing.T) {
 				must.Do(t, n.agent.Adopt(t.Context(), next.Raw()))
 			}
 		}
+
 		next := c.nodes[0].agent.ClusterState().Clone()
 		next.Version, next.Reaping = next.Version+1, true
 		adopt(next)
 		c.nodes[0].Health.SyncMembers(&ring.State{Members: []ring.Member{{ID: last.self, Name: last.host, RPC: last.host + ":1"}}})
 		time.Sleep(gcScanWait)
 		must.Do(t, errors.Join(last.peers.PullEpochs(t.Context(), c.nodes[0].self, 0), c.nodes[0].peers.PullEpochs(t.Context(), last.self, 0)))
+
 		if e := last.store.Epochs.Of(0); !e.Awaited || e.Raised != (causal.Epoch{}) {
 			t.Fatalf("a non-member adopted epochs, although GC rounds do not include it: %+v", e)
 		}
+
 		c.disconnect(last, c.nodes...)
 		next = next.Clone()
 		next.Version++
@@ -245,12 +249,14 @@ func TestEpoch_NewStoreFetchesEpochs(t *testing.T) {
 		slices.SortFunc(next.Members, func(a, b ring.Member) int { return cmp.Compare(a.ID, b.ID) })
 		adopt(next)
 		time.Sleep(gcScanWait)
+
 		if _, err := last.store.Write(t.Context(), storage.Key{Bucket: "default", Key: "k"}, storage.KindHint, func(tx *storage.Tx) error {
 			tx.SetHint(&storage.Hint{Targets: []ring.NodeID{c.nodes[0].self}, Mark: 1})
 			return nil
 		}); !errors.Is(err, storage.ErrNoEpochs) {
 			t.Errorf("storing a hint before fetching the epochs: %v", err)
 		}
+
 		c.reconnect(last, c.nodes...)
 		time.Sleep(gcScanWait)
 		for _, p := range all {

@@ -162,6 +162,7 @@ func TestLimitedFallbacks_RolledBackHint(t *testing.T) {
 		at, partition := slices.Index(c.nodes, excluded), partitionOf(c, key)
 		c.putAsHint(t, excluded, key)
 		older := d.syncedImage(at)
+
 		c.updateSettings(t, func(s *ring.Settings) { s.GraceMillis = 0 }, c.nodes...) // keep the tombstone for now
 		deleteHinted(t, excluded, p[0], key)
 		excluded.Work.Governor.Resume(background.Hints)
@@ -170,16 +171,19 @@ func TestLimitedFallbacks_RolledBackHint(t *testing.T) {
 		for _, n := range c.except(excluded) {
 			n.setEpochs(t, partition, func(e *storage.Epochs) { e.Raised = causal.Epoch{Number: 1} })
 		}
+
 		c.disconnect(excluded, p[2]) // so that the node keeps the hint for this replica
 		c.restartOnDisk(t, d, at, older, func(*storage.Store) {})
 		time.Sleep(gcScanWait)
 		if e := excluded.store.Epochs.Of(partition); e.Raised.Number != 0 || excluded.storedHint(t, key) == nil {
 			t.Fatalf("the node has the epochs %+v and the hint %+v; want the old ones", e, excluded.storedHint(t, key))
 		}
+
 		c.setOneSecondGrace(t)
 		c.awaitPurged(t, key)
 		c.reconnect(excluded, p[2])
 		time.Sleep(2 * gcScanWait)
+
 		sets := must.Get(excluded.store.Quarantine.List())(t)
 		if got := p[2].storedValues(t, key); got != "" || len(sets) != 1 || sets[0].Hints != 1 {
 			t.Errorf("the replica stores %q, and the quarantine has %+v; want the hint there", got, sets)

@@ -59,11 +59,13 @@ func TestGC_PurgesTombstonesAndPrunesContexts(t *testing.T) {
 				must.Get(p[2].Delete(t.Context(), "default", key, request.WriteOptions{W: request.All}))(t)
 			}
 		}
+
 		time.Sleep(2 * gcScanWait)
 		settle()
 		if got, want := c.totalPurged(), int64(3*gcKeys/2); got != want {
 			t.Errorf("%d keys were purged, want %d", got, want)
 		}
+
 		for i := range gcKeys {
 			key, p, _ := c.nthKey(i)
 			for _, n := range p {
@@ -78,11 +80,13 @@ func TestGC_PurgesTombstonesAndPrunesContexts(t *testing.T) {
 				}
 			}
 		}
+
 		for _, n := range c.nodes {
 			if r := n.Work.GC.Report(); r.DeletedOrExpiring != 0 || r.Prunable != 0 || len(r.Blockers) > 0 {
 				t.Errorf("%s has GC work left: %+v", n.host, r)
 			}
 		}
+
 		rounds := func() (n int64) {
 			for _, node := range c.nodes {
 				n += node.Work.GC.Report().Rounds
@@ -94,6 +98,7 @@ func TestGC_PurgesTombstonesAndPrunesContexts(t *testing.T) {
 		if after := rounds(); after != before {
 			t.Errorf("%d more GC rounds ran in an idle cluster", after-before)
 		}
+
 		key, p, _ := c.nthKey(0)
 		p[0].mustPut(t, key, "again", request.WriteOptions{})
 		time.Sleep(2 * gcScanWait)

@@ -35,6 +35,7 @@ func TestKeyIndex_BuiltAfterUpgrade(t *testing.T) {
 		o := (*causal.Object)(nil).Put(causal.Write{Dot: causal.Dot{Actor: 9, Counter: 1}, Stamp: 1, Policy: causal.Siblings, Generation: 1})
 		must.Do(t, s.WriteSynced(t.Context(), k, storage.KindJoin, func(tx *storage.Tx) error { tx.SetObject(o); return nil }))
 		must.Do(t, s.Close())
+
 		db, err := pebble.Open("store/db", &pebble.Options{FS: fs})
 		if err == nil {
 			err = db.DeleteRange([]byte{'i'}, []byte{'i' + 1}, pebble.Sync) // mimics a release without the index
@@ -45,18 +46,22 @@ func TestKeyIndex_BuiltAfterUpgrade(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		s = openSingleNodeStore(t, fs)
 		if s.Index.Ready() {
 			t.Fatal("the index is complete without a build")
 		}
+
 		budget := background.NewGovernor(background.GovernorOptions{Clock: clock.System{}, Budget: func() float64 { return 1 << 20 }})
 		b := repair.NewIndexBuilder(repair.IndexOptions{Store: s, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler), Budget: budget.For(background.Rebuilds)})
 		b.Start()
 		time.Sleep(time.Second)
+
 		keys, more, err := s.Index.Page(t.Context(), k.Bucket, "", "", 9)
 		if err != nil || more || len(keys) != 1 || keys[0] != k.Key {
 			t.Errorf("the index has %q, more=%v, %v", keys, more, err)
 		}
+
 		b.Close()
 		if err := s.Close(); err != nil {
 			t.Error(err)

@@ -99,6 +99,7 @@ func TestLargeValue_WaitsForMemory(t *testing.T) {
 		small, _, _ := c.nthKey(1)
 		p[0].mustPut(t, small, "small", request.WriteOptions{W: request.All})
 		time.Sleep(time.Minute)
+
 		for name, n := range map[string]*testNode{"a replica": p[0], "another node": others[0]} {
 			budget := admission.NewMemoryBudget(32<<20, nil)
 			get := func(key string) (int, error) {
@@ -110,10 +111,12 @@ func TestLargeValue_WaitsForMemory(t *testing.T) {
 				}
 				return len(v.Siblings[0].Data), nil
 			}
+
 			slow := budget.Share()
 			if err := slow.Take(16 << 20); err != nil {
 				t.Fatal(err)
 			}
+
 			began, before := time.Now(), sent.Load()
 			_, err := get(key)
 			if waited := time.Since(began); !errors.Is(err, request.ErrOverload) || waited < request.DefaultTimeout/2 || waited >= request.DefaultTimeout {
@@ -122,9 +125,11 @@ func TestLargeValue_WaitsForMemory(t *testing.T) {
 			if bytes := sent.Load() - before; bytes > 1<<20 {
 				t.Errorf("%s: %d bytes were sent for a rejected read", name, bytes)
 			}
+
 			if size, err := get(small); size != len("small") || err != nil {
 				t.Errorf("%s: a small value: %v", name, err)
 			}
+
 			time.AfterFunc(100*time.Millisecond, slow.Leave)
 			if size, err := get(key); size != len(largeValue()) || err != nil {
 				t.Errorf("%s: after memory was freed: %d bytes, %v", name, size, err)

@@ -71,6 +71,7 @@ func TestLease_NotGrantedForStalePartition(t *testing.T) {
 		for _, key := range []string{key, other} {
 			p[0].mustPut(t, key, "old", request.WriteOptions{W: request.All})
 		}
+
 		leased := func() bool {
 			before := p[0].Counters.ReadsLeased.Load()
 			for range 60 {
@@ -79,9 +80,11 @@ func TestLease_NotGrantedForStalePartition(t *testing.T) {
 			}
 			return p[0].Counters.ReadsLeased.Load() > before
 		}
+
 		if !leased() {
 			t.Fatal("no get used a lease")
 		}
+
 		c.disconnect(p[0], p[1])
 		p[1].mustPut(t, key, "new", request.WriteOptions{})
 		time.Sleep(1100 * time.Millisecond) // after a conflicting write, the grantor grants no lease for a second anyway
@@ -91,6 +94,7 @@ func TestLease_NotGrantedForStalePartition(t *testing.T) {
 		if leased() {
 			t.Error("gets used a lease for a stale partition")
 		}
+
 		p[0].mustGet(t, key, "new", request.ReadOptions{})
 		time.Sleep(time.Second) // read repair has updated the copy, and the grantor's one-second pause is over
 		if !leased() {
@@ -212,8 +216,10 @@ func TestLease_NoStaleReads(t *testing.T) {
 			key, p, _ := c.nthKey(0)
 			m := &staleReadChecker{t: t, key: key, reader: p[0], exclusive: make(chan struct{}, 1)}
 			stop := m.startReading()
+
 			time.Sleep(200 * time.Millisecond)
 			leased += p[0].Counters.ReadsLeased.Load()
+
 			for n := int64(1); n <= 60; n++ {
 				time.Sleep(time.Duration(random.IntN(8)) * time.Millisecond)
 				switch broken := random.IntN(3); random.IntN(12) {
@@ -237,6 +243,7 @@ func TestLease_NoStaleReads(t *testing.T) {
 			stop()
 		})
 	})
+
 	if leased == 0 {
 		t.Error("no get used a lease")
 	}
@@ -292,6 +299,7 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), ring.Bucket{Name: "b", Policy: ring.PolicySiblings, Changes: ring.LogChanges}))(t)
 		time.Sleep(time.Second)
 		key, p := c.leasedKey(t, "b")
+
 		cache := nearcache.New(0, 0)
 		cache.Enable()
 		go func() {
@@ -303,6 +311,7 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 			}
 		}()
 		time.Sleep(5 * time.Second)
+
 		get := func() string {
 			v := must.Get(cache.Get(key.Key, func() (request.Value, error) {
 				return p[0].Get(t.Context(), "b", key.Key, request.ReadOptions{})
@@ -310,10 +319,12 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 			data, _ := v.Bytes()
 			return string(data)
 		}
+
 		for range 100 {
 			must.Get(p[0].Get(t.Context(), "b", key.Key, request.ReadOptions{}))(t)
 			time.Sleep(time.Millisecond)
 		}
+
 		c.disconnect(p[0], p[1])
 		acked := make(chan error)
 		go func() {
@@ -330,6 +341,7 @@ func TestLease_NearCacheDropsStaleValue(t *testing.T) {
 			case <-time.After(time.Millisecond):
 			}
 		}
+
 		time.Sleep(2 * time.Second)
 		if got := get(); got != "1" {
 			t.Errorf("two seconds after the put of 1, the cache returns %q", got)

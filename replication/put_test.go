@@ -156,6 +156,7 @@ func TestPut_SlowPrimaryDirtyDeadPrimaryHinted(t *testing.T) {
 		if h := p[0].storedHint(t, key); h != nil || p[1].storedValues(t, key) != "v" {
 			t.Errorf("the slow primary stores %q, and has the hint %+v", p[1].storedValues(t, key), h)
 		}
+
 		p[0].dropOutgoing.Store(true)
 		p[2].dropOutgoing.Store(true) // or it could learn of the new cluster state and reject the write too
 		next := p[1].agent.ClusterState().Clone()
@@ -166,11 +167,13 @@ func TestPut_SlowPrimaryDirtyDeadPrimaryHinted(t *testing.T) {
 		if next, err := next.Seal(); err != nil || p[1].agent.Adopt(t.Context(), next.Raw()) != nil {
 			t.Fatalf("cannot set up a primary that rejects writes: %v", err)
 		}
+
 		p[0].mustPut(t, key, "refused", request.WriteOptions{})
 		settle()
 		if h := p[0].storedHint(t, key); h != nil || p[0].Counters.Dirty.Load() != 1 {
 			t.Errorf("the rejecting primary has the hint %+v, and %d writes are dirty", h, p[0].Counters.Dirty.Load())
 		}
+
 		c.net.Kill(p[1].host)
 		p[0].mustPut(t, key, "w", request.WriteOptions{})
 		settle()
@@ -266,12 +269,14 @@ func TestPut_LateAckHandling(t *testing.T) {
 				if tc.deliver == nil { // the reply arrives before detach
 					r.Deliver(rpc.Reply{Tag: 1, Body: yes(other)})
 				}
+
 				ended := make(chan bool, 2)
 				r.Detach(func() { ended <- false }, func() { ended <- true })
 				if tc.deliver != nil {
 					tc.deliver(r, other)
 				}
 				settle()
+
 				if len(ended) != 1 {
 					t.Fatalf("%d callbacks ran, want 1", len(ended))
 				}

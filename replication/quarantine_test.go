@@ -27,6 +27,7 @@ func TestQuarantine_RolledBackDiskIsRefilled(t *testing.T) {
 			c.nodes[1].mustPut(t, key, "old", request.WriteOptions{W: request.All})
 		}
 		older := d.syncedImage(0)
+
 		for _, key := range gone {
 			must.Get(c.nodes[2].Delete(t.Context(), "default", key, request.WriteOptions{}))(t)
 		}
@@ -34,11 +35,13 @@ func TestQuarantine_RolledBackDiskIsRefilled(t *testing.T) {
 			c.nodes[3].mustPut(t, key, "new", request.WriteOptions{})
 		}
 		c.awaitPurged(t, gone...)
+
 		state := n.agent.ClusterState()
 		alone := c.keysWithPrimary(n, "alone", 1)[0]
 		c.restartOnDisk(t, d, 0, older, func(s *storage.Store) { storeUniqueVersion(t, s, state, alone, "only here") })
 		n.awaitRefilled(t)
 		time.Sleep(5 * time.Minute)
+
 		for _, other := range c.nodes {
 			for _, key := range append(gone, alone) {
 				if got := other.storedValues(t, key); got != "" {
@@ -52,9 +55,11 @@ func TestQuarantine_RolledBackDiskIsRefilled(t *testing.T) {
 				t.Errorf("the node stores %q for %s; want the other replicas' value", got, key)
 			}
 		}
+
 		if differing, down := n.verifyAll(t); len(differing)+len(down) != 0 {
 			t.Errorf("differing keys: %v; nodes down: %v", differing, down)
 		}
+
 		sets, err := n.store.Quarantine.List()
 		objects := int64(0)
 		for _, set := range sets {
@@ -66,6 +71,7 @@ func TestQuarantine_RolledBackDiskIsRefilled(t *testing.T) {
 		if s := n.Work.Quarantine.Stats(); s.Moved != objects || s.Refilled < int64(len(stay)) || s.Released == 0 {
 			t.Errorf("statistics %+v; want %d quarantined and at least %d refilled", s, objects, len(stay))
 		}
+
 		// GC continues to work afterwards.
 		must.Get(c.nodes[2].Delete(t.Context(), "default", stay[0], request.WriteOptions{}))(t)
 		c.awaitPurged(t, stay[0])
@@ -130,6 +136,7 @@ func TestQuarantine_ReplicaCountsAsDown(t *testing.T) {
 	d := crashableDisks{}
 	inClusterWithDisks(t, 5, d.newDisk, func(t *testing.T, c *cluster) {
 		n, key := quarantinedNode(t, c, d)
+
 		for _, other := range c.nodes {
 			other.mustGet(t, key, "new", request.ReadOptions{})
 			other.mustGet(t, key, "new", request.ReadOptions{Strict: request.On})
@@ -143,6 +150,7 @@ func TestQuarantine_ReplicaCountsAsDown(t *testing.T) {
 					}
 				}
 			}
+
 			if _, err := other.Get(t.Context(), "default", key, request.ReadOptions{R: request.All, Strict: request.On}); err == nil {
 				t.Errorf("%s: a strict read with r=all succeeded with two replicas", other.host)
 			}
@@ -157,6 +165,7 @@ func TestQuarantine_ReplicaCountsAsDown(t *testing.T) {
 				t.Errorf("%s lists %d keys", other.host, listed)
 			}
 		}
+
 		if _, down := c.nodes[1].verifyAll(t); !slices.Contains(down, n.host) {
 			t.Errorf("nodes that verify reports as down: %v", down)
 		}
@@ -166,6 +175,7 @@ func TestQuarantine_ReplicaCountsAsDown(t *testing.T) {
 		if alarms := strings.Join(n.Status(t.Context()).Alarms, "\n"); !strings.Contains(alarms, "rolled back to an older state") {
 			t.Errorf("alarms: %s", alarms)
 		}
+
 		n.Work.Governor.Resume(background.Transfers)
 		n.awaitRefilled(t)
 		time.Sleep(3 * time.Minute) // hints and anti-entropy deliver the writes that it missed
@@ -213,6 +223,7 @@ func TestQuarantine_ResumesAfterCrash(t *testing.T) {
 	inClusterWithDisks(t, 5, d.newDisk, func(t *testing.T, c *cluster) {
 		c.setMinimalGrace(t)
 		n := c.nodes[0]
+
 		const pages = 1500 // several batches in one partition
 		p := partitionOf(c, c.keysWithPrimary(n, "key", 1)[0])
 		var keys []string
@@ -224,9 +235,11 @@ func TestQuarantine_ResumesAfterCrash(t *testing.T) {
 		for _, key := range keys {
 			c.nodes[1].mustPut(t, key, "old", request.WriteOptions{W: request.All})
 		}
+
 		older := d.syncedImage(0)
 		must.Get(c.nodes[2].Delete(t.Context(), "default", keys[0], request.WriteOptions{}))(t)
 		c.awaitPurged(t, keys[0])
+
 		crashes := map[string]bool{}
 		c.restartOnDisk(t, d, 0, older, nil)
 		n.Work.Governor.SetBudget(20 << 10)
@@ -245,9 +258,11 @@ func TestQuarantine_ResumesAfterCrash(t *testing.T) {
 				break
 			}
 		}
+
 		if !crashes["set aside"] || !crashes["refill"] || len(n.store.Epochs.Quarantined()) != 0 {
 			t.Fatalf("crashed during %v; still quarantined: %v", crashes, n.store.Epochs.Quarantined())
 		}
+
 		n.Work.Governor.SetBudget(64 << 20)
 		time.Sleep(3 * time.Minute)
 		sets, err := n.store.Quarantine.List()
@@ -274,6 +289,7 @@ func TestQuarantine_RolledBackHint(t *testing.T) {
 		c.setMinimalGrace(t)
 		key, primaries, others := c.nthKey(0)
 		down, holder := primaries[2], others[0]
+
 		for _, n := range c.nodes {
 			if n != down {
 				c.disconnect(down, n)
@@ -286,6 +302,7 @@ func TestQuarantine_RolledBackHint(t *testing.T) {
 		}
 		at := slices.Index(c.nodes, holder)
 		older := d.syncedImage(at)
+
 		for _, n := range c.nodes {
 			if n != down {
 				c.reconnect(down, n)
@@ -294,11 +311,13 @@ func TestQuarantine_RolledBackHint(t *testing.T) {
 		time.Sleep(time.Minute)
 		must.Get(primaries[0].Delete(t.Context(), "default", key, request.WriteOptions{}))(t)
 		c.awaitPurged(t, key)
+
 		c.restartOnDisk(t, d, at, older, func(*storage.Store) { // check now, because a GC round may quarantine the hint once the node runs
 			if got := holder.storedHint(t, key); got == nil {
 				t.Fatal("the old disk image has no hint")
 			}
 		})
+
 		holder.Work.Governor.Pause(background.Hints)
 		again := ""
 		for i := 0; again == ""; i++ {
@@ -309,9 +328,11 @@ func TestQuarantine_RolledBackHint(t *testing.T) {
 		primaries[0].mustPut(t, again, "v", request.WriteOptions{W: request.All})
 		must.Get(primaries[0].Delete(t.Context(), "default", again, request.WriteOptions{}))(t)
 		c.awaitPurged(t, again)
+
 		holder.Work.Governor.Resume(background.Hints)
 		holder.Work.Handoff.Kick()
 		time.Sleep(3 * time.Minute)
+
 		for _, n := range c.nodes {
 			if got := n.storedValues(t, key); got != "" {
 				t.Errorf("%s stores %q", n.host, got)
@@ -359,6 +380,7 @@ func TestQuarantine_DetectingRequestSucceeds(t *testing.T) {
 			}
 		},
 	}
+
 	for name, do := range on {
 		t.Run(name, func(t *testing.T) {
 			d := crashableDisks{}
@@ -372,23 +394,28 @@ func TestQuarantine_DetectingRequestSucceeds(t *testing.T) {
 						gone = append(gone, k)
 					}
 				}
+
 				for _, k := range append(gone, key) {
 					c.nodes[1].mustPut(t, k, "old", request.WriteOptions{W: request.All})
 				}
 				older := d.syncedImage(0)
+
 				for _, k := range gone {
 					must.Get(c.nodes[2].Delete(t.Context(), "default", k, request.WriteOptions{}))(t)
 				}
 				c.nodes[3].mustPut(t, key, "new", request.WriteOptions{})
 				c.awaitPurged(t, gone...)
+
 				copies := crashableDisks{0: older}
 				for c.restartOnDisk(t, d, 0, copies.syncedImage(0), nil); n.peers.IsQuarantined(partitionOf(c, key)); {
 					c.restartOnDisk(t, d, 0, copies.syncedImage(0), nil) // another node's message revealed it first, so try again
 				}
+
 				do(t, n, key, gone[0])
 				if n.Counters.Fenced.Load() == 0 {
 					t.Error("the request did not reveal the rollback")
 				}
+
 				n.awaitRefilled(t)
 				for _, k := range gone {
 					n.mustGet(t, k, "", request.ReadOptions{R: request.All})

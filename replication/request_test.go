@@ -32,9 +32,11 @@ func TestRequest_UsesBucketSettings(t *testing.T) {
 		} {
 			must.Get(n.CreateBucket(ctx, b))(t)
 		}
+
 		put := func(bucket string, o request.WriteOptions) (request.Receipt, error) {
 			return n.Put(ctx, bucket, "k", []byte("v"), o)
 		}
+
 		for bucket, need := range map[string]int{"all": 3, "one": 1, "strict": 2} {
 			receipt, err := put(bucket, request.WriteOptions{})
 			if err != nil || receipt.Need != need {
@@ -46,9 +48,11 @@ func TestRequest_UsesBucketSettings(t *testing.T) {
 				t.Errorf("%s: a get needs %d (%v), want %d", bucket, v.Answers.Need, err, need)
 			}
 		}
+
 		if receipt, err := put("all", request.WriteOptions{W: 1}); err != nil || receipt.Need != 1 {
 			t.Errorf("the request's w did not override the bucket's: need %d, %v", receipt.Need, err)
 		}
+
 		for strict, bucket := range map[bool]string{true: "strict", false: "one"} {
 			w, err := n.writes.Begin(ctx, nil, datapath.OpPut, storage.Key{Bucket: bucket, Key: "k"}, nil, request.WriteOptions{})
 			if err != nil || w.Params.Strict != strict {
@@ -59,12 +63,14 @@ func TestRequest_UsesBucketSettings(t *testing.T) {
 				t.Errorf("%s: a get is strict: %v (%v)", bucket, q.Params.Strict, err)
 			}
 		}
+
 		if receipt, err := put("unsynced", request.WriteOptions{}); err != nil || receipt.Durable != 0 {
 			t.Errorf("unsynced: %d durable, %v", receipt.Durable, err)
 		}
 		if receipt, err := put("unsynced", request.WriteOptions{Unsynced: request.Off}); err != nil || receipt.Durable < 2 {
 			t.Errorf("the request's sync option did not override the bucket's: %d durable, %v", receipt.Durable, err)
 		}
+
 		first := must.Get(put("context", request.WriteOptions{IfNoneMatch: "*"}))(t)
 		if _, err := put("context", request.WriteOptions{}); !errors.Is(err, request.ErrContextRequired) || !strings.Contains(err.Error(), "owner shop") {
 			t.Errorf("a put without context: %v", err)

@@ -228,6 +228,7 @@ func TestKeyOrder_IncompleteIndex(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		want := c.storeManyKeys(t)
 		n := c.nodes[0]
+
 		var indexing [3]atomic.Bool
 		for i := range c.nodes[1:] {
 			other, builds := c.nodes[i+1], &indexing[i+1]
@@ -238,10 +239,12 @@ func TestKeyOrder_IncompleteIndex(t *testing.T) {
 				return other.replica.HandleKeyScan(ctx, req)
 			})
 		}
+
 		indexing[1].Store(true)
 		if got := n.scanKeys(t, request.ScanOptions{Limit: manyKeys + 1}, nil); !slices.Equal(got, want) {
 			t.Errorf("with one incomplete index: %q", got)
 		}
+
 		indexing[2].Store(true)
 		got := n.scanKeys(t, request.ScanOptions{Limit: manyKeys + 1}, nil)
 		if slices.Equal(got, want) {
@@ -250,6 +253,7 @@ func TestKeyOrder_IncompleteIndex(t *testing.T) {
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("in ring order: %d keys of %d", len(got), len(want))
 		}
+
 		indexing[2].Store(false)
 		got = n.scanKeys(t, request.ScanOptions{Cursor: firstKeyCursor}, func(i int, _ request.Entry) {
 			if i == scan.FirstPageKeys/2 {

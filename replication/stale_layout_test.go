@@ -27,10 +27,12 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 		partition := storage.Key{Bucket: "default", Key: key}.Position().Partition(next.Partitions)
 		next.Layout[partition] = ring.Entry{Serving: []ring.NodeID{p[0].self, p[1].self, others[0].self}, Changed: next.Version}
 		next = must.Get(next.Seal())(t)
+
 		stale := p[0].beginAttempt(t, datapath.OpPut, storage.Key{Bucket: "default", Key: key}, "", request.WriteOptions{})
 		for _, n := range c.nodes {
 			must.Do(t, n.agent.Adopt(t.Context(), next.Raw()))
 		}
+
 		object := sampleObject(old)
 		from := rpc.Peer{ID: p[1].self, Nonce: 1}
 		for name, m := range map[string]*message.Join{
@@ -46,10 +48,12 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 				}
 			}
 		}
+
 		body := (&message.ReadRequest{Key: storage.Key{Bucket: "default", Key: key}}).Encode()
 		if _, err := p[0].replica.HandleRead(t.Context(), &rpc.Request{From: from, Document: old.Version, Body: body}); !errors.Is(err, placement.ErrStaleLayout) {
 			t.Errorf("a read under an older cluster state: %v", err)
 		}
+
 		for _, holds := range []bool{true, false} {
 			stale.w.Placement.IsReplica = holds
 			if err := stale.storeLocally(t); !errors.Is(err, placement.ErrStaleLayout) || p[0].storedValues(t, key) != "" || p[0].storedHint(t, key) != nil {
@@ -59,6 +63,7 @@ func TestStaleLayout_SenderRejected(t *testing.T) {
 		if _, err := p[2].replica.JoinLocal(t.Context(), storage.Key{Bucket: "default", Key: key}, object, storage.KindRepair); !errors.Is(err, placement.ErrStaleLayout) {
 			t.Errorf("repair of a former replica: %v", err)
 		}
+
 		p[2].mustPut(t, key, "v", request.WriteOptions{W: request.All}) // succeeds under the new cluster state
 		if got := others[0].storedValues(t, key); got != "v" {
 			t.Errorf("the new replica stores %q", got)
@@ -119,6 +124,7 @@ func TestStaleLayout_RequestRetried(t *testing.T) {
 				if name != first {
 					p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All})
 				}
+
 				c.setReplicasAt(t, key, []*testNode{p[0], p[1], others[0]}, p[1], p[2], others[0], others[1])
 				do(t, p[0], key)
 				if got := p[0].agent.ClusterState().Version; got != 2 {
