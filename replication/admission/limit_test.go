@@ -105,6 +105,7 @@ func TestLimit_SurgeServedOrRejectedEarly(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a := New(Options{Clock: clock.System{}})
 				runLoad(t, a, 4, time.Millisecond, tc.capacity, 2*time.Second)
+
 				m := &fakeServer{capacity: tc.capacity}
 				var stalls, clients sync.WaitGroup
 				stalls.Go(func() {
@@ -113,6 +114,7 @@ func TestLimit_SurgeServedOrRejectedEarly(t *testing.T) {
 						m.pauseFor(tc.stall)
 					}
 				})
+
 				var served atomic.Int64
 				start, every := time.Now(), time.Second/time.Duration(tc.rate)
 				for range lasts / every {
@@ -135,6 +137,7 @@ func TestLimit_SurgeServedOrRejectedEarly(t *testing.T) {
 				}
 				clients.Wait()
 				stalls.Wait()
+
 				if n := served.Load(); n < int64(tc.served) {
 					t.Errorf("%d were served, want %d", n, tc.served)
 				}

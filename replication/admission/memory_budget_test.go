@@ -67,6 +67,7 @@ func TestShare_Await(t *testing.T) {
 		if err := first.Take(50); err != nil {
 			t.Fatal(err)
 		}
+
 		seat := &Slot{a: New(Options{Clock: clock.System{}})}
 		seat.a.tryAcquire(0)
 		got := make(chan error, 1)
@@ -79,6 +80,7 @@ func TestShare_Await(t *testing.T) {
 		if n := seat.a.Stats().AtWork; n != 0 {
 			t.Errorf("%d requests are active, although the only one is waiting for memory", n)
 		}
+
 		if err := r.Share().Take(1); err != nil {
 			t.Errorf("a small one: %v", err)
 		}
@@ -89,6 +91,7 @@ func TestShare_Await(t *testing.T) {
 		if err := <-got; !errors.Is(err, request.ErrOverload) {
 			t.Errorf("the first that waited: %v", err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { got <- newWaitingShare(r).Await(ctx, 40) }()
 		synctest.Wait()
@@ -96,6 +99,7 @@ func TestShare_Await(t *testing.T) {
 		if err := <-got; !errors.Is(err, context.Canceled) {
 			t.Errorf("canceled request: %v", err)
 		}
+
 		go func() { got <- newWaitingShare(r).Await(t.Context(), 40) }()
 		synctest.Wait()
 		first.Leave()

@@ -92,12 +92,14 @@ func TestPeerClient_ReplacesStalledConn(t *testing.T) {
 		if dials := a.Counters().Dials; dials != 1 {
 			t.Fatalf("%d dials, want 1", dials)
 		}
+
 		try := func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 			defer cancel()
 			_, err := a.Call(ctx, b.target(), Call{Method: methodEcho})
 			return err
 		}
+
 		n.Cut("a", "b")
 		for cut := time.Now(); time.Since(cut) < stallTimeout; {
 			if err := try(); !errors.Is(err, context.DeadlineExceeded) {
@@ -110,11 +112,13 @@ func TestPeerClient_ReplacesStalledConn(t *testing.T) {
 		if dials := a.Counters().Dials; dials != 1 {
 			t.Errorf("%d dials before the connection ended, want 1", dials)
 		}
+
 		synctest.Wait()
 		n.Mend("a", "b")
 		if err := try(); err != nil || a.Counters().Dials != 2 {
 			t.Errorf("after the partition: %v, %d dials, want a new connection", err, a.Counters().Dials)
 		}
+
 		// A slow handler does not count as a stall while other calls get responses.
 		for range 10 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -134,6 +138,7 @@ func TestPeerClient_SlowPeerIsIsolated(t *testing.T) {
 		a := newNode(t, n, "a", 1, func(o *Options) { o.MaxQueue = 4 << 20 })
 		b, c := newNode(t, n, "b", 2, nil), newNode(t, n, "c", 3, nil)
 		mustEcho(t, a, b)
+
 		n.Cut("a", "b")
 		const calls = 100
 		replies := make(chan Reply, calls)
@@ -141,6 +146,7 @@ func TestPeerClient_SlowPeerIsIsolated(t *testing.T) {
 			a.sendAsync(t.Context(), b.target(), Call{Method: methodEcho, Body: make([]byte, chunkSize)}, i, replies)
 			mustEcho(t, a, c)
 		}
+
 		rejected := len(replies)
 		if reserved := a.Counters().Held; rejected == 0 || reserved > 4<<20 {
 			t.Errorf("%d calls were rejected with %d bytes queued, want at most 4 MiB", rejected, reserved)
@@ -150,6 +156,7 @@ func TestPeerClient_SlowPeerIsIsolated(t *testing.T) {
 				t.Errorf("a call above the limit: %v", r.Err)
 			}
 		}
+
 		n.Mend("a", "b")
 		for range calls - rejected {
 			if r := <-replies; r.Err != nil {

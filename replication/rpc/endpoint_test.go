@@ -236,6 +236,7 @@ func TestClose_FailsPendingCalls(t *testing.T) {
 		n.Cut("a", "c")
 		a.sendAsync(t.Context(), Target{ID: 3, Addr: "c:1"}, Call{Method: methodEcho}, 2, replies) // waits for a dial
 		synctest.Wait()
+
 		if err := a.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
@@ -244,17 +245,20 @@ func TestClose_FailsPendingCalls(t *testing.T) {
 				t.Errorf("call %d: %v, want ErrClosed", r.Tag, r.Err)
 			}
 		}
+
 		if err := a.Close(); !errors.Is(err, ErrClosed) {
 			t.Errorf("second close: %v", err)
 		}
 		if _, err := a.Call(t.Context(), b.target(), Call{Method: methodEcho}); !errors.Is(err, ErrClosed) {
 			t.Errorf("a call afterwards: %v", err)
 		}
+
 		for range 2 { // the peer sees the connection close
 			if cause := <-b.hung; !errors.Is(cause, context.Canceled) {
 				t.Errorf("a handler's context ended with %v", cause)
 			}
 		}
+
 		l, err := n.Host("a").Listen("a:1")
 		if err != nil {
 			t.Fatalf("the address is not free: %v", err)

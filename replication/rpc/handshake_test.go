@@ -30,6 +30,7 @@ func TestHandshake_RejectionReachesDialer(t *testing.T) {
 		}
 		return nil
 	}
+
 	for name, tc := range map[string]struct {
 		dialer Hello
 		want   string
@@ -45,6 +46,7 @@ func TestHandshake_RejectionReachesDialer(t *testing.T) {
 					o.Self = func() Hello { return Hello{Node: 2, Cluster: "ours"} }
 					o.Check = check
 				})
+
 				_, err := a.Call(t.Context(), b.target(), Call{Method: methodEcho})
 				if !errors.Is(err, ErrRefused) || !strings.HasSuffix(err.Error(), tc.want) {
 					t.Errorf("dialer got %v, want %q", err, tc.want)
@@ -52,6 +54,7 @@ func TestHandshake_RejectionReachesDialer(t *testing.T) {
 				if a.Counters().Refused != 1 || b.Counters().Refused != 1 || !strings.Contains(b.log.String(), tc.want) {
 					t.Errorf("counted %d and %d, logged %q", a.Counters().Refused, b.Counters().Refused, b.log.String())
 				}
+
 				// The dialer can reject the acceptor too.
 				time.Sleep(redialDelay)
 				a.opts.Check, b.opts.Check = func(Hello) error { return errors.New(tc.want) }, func(Hello) error { return nil }

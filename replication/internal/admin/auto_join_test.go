@@ -26,15 +26,18 @@ func TestAutoJoin_ReplacesWipedNode(t *testing.T) {
 		peers := append(slices.DeleteFunc(slices.Clone(c.Peers()), func(p ring.Peer) bool { return p.ID == old }),
 			ring.Peer{ID: 99, Name: "n2", RPC: "n2:1", Nonce: 2}, ring.Peer{ID: 98, Name: "n2", RPC: "elsewhere:1", Nonce: 3})
 		c.Members.Store(&peers)
+
 		for _, n := range left {
 			want := request.Stranger{ID: 99, Name: "n2", State: request.StrangerEmpty, Former: old}
 			if s := n.Status(ctx); !slices.Contains(s.Strangers, want) || !n.NeedsAttention(s) {
 				t.Errorf("%s lists non-members %+v, want them to include %+v", n.Name, s.Strangers, want)
 			}
 		}
+
 		if err := left[0].AutoJoin(ctx, peers); err != nil || left[0].Layout().Change != nil {
 			t.Fatalf("node was added although auto-join is off: %v", err)
 		}
+
 		c.adoptSettings(t, func(s *ring.Settings) { s.AutoJoin = true }, left...)
 		takeIn := func() {
 			for _, n := range left {
@@ -44,6 +47,7 @@ func TestAutoJoin_ReplacesWipedNode(t *testing.T) {
 		if takeIn(); left[0].Layout().Change != nil {
 			t.Fatal("member was replaced immediately, although it may only be partitioned")
 		}
+
 		time.Sleep(6*time.Minute + 300*time.Millisecond) // avoid coinciding with periodic traffic, which would clear the failures below
 		synctest.Wait()
 		c.cut(left[0], left[1]) // otherwise the immediate probe succeeds before AutoJoin runs
@@ -52,10 +56,12 @@ func TestAutoJoin_ReplacesWipedNode(t *testing.T) {
 		if takeIn(); left[0].Layout().Change != nil || left[1].Layout().Change != nil {
 			t.Fatal("member was replaced without a live majority of replicas")
 		}
+
 		c.heal(left[0], left[1])
 		time.Sleep(time.Minute) // until they detect each other as up
 		takeIn()
 		time.Sleep(time.Second) // until the decision is broadcast
+
 		state := left[0].Agent.ClusterState()
 		if state.Change == nil || len(state.Change.Steps) != 1 || state.Change.Steps[0].Verb != ring.VerbReplace || state.Change.Steps[0].Node != old ||
 			state.Change.Steps[0].Member.ID != 99 || !state.IsExpelled(old) {

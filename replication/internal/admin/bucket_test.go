@@ -24,6 +24,7 @@ func TestBucket_CreateAndSet(t *testing.T) {
 				t.Fatalf("create %d: %+v, %v; want %+v", i, b, err, want)
 			}
 		}
+
 		if _, err := c.nodes[0].CreateBucket(ctx, ring.Bucket{Name: "carts", Policy: ring.PolicyLWW}); !errors.Is(err, request.ErrBucketExists) {
 			t.Errorf("create with different properties: %v", err)
 		}
@@ -33,6 +34,7 @@ func TestBucket_CreateAndSet(t *testing.T) {
 		if b, err := c.nodes[0].CreateBucket(ctx, ring.Bucket{Name: "plain"}); err != nil || b.Policy != ring.PolicySiblings {
 			t.Errorf("create with the default policy: %+v, %v", b, err)
 		}
+
 		owner := func(name string) func(ring.Bucket) (ring.Bucket, error) {
 			return func(b ring.Bucket) (ring.Bucket, error) {
 				b.Owner = name
@@ -43,10 +45,12 @@ func TestBucket_CreateAndSet(t *testing.T) {
 		if want.Owner = "till"; err != nil || b != want {
 			t.Errorf("changed to %+v, %v; want %+v", b, err, want)
 		}
+
 		version := c.nodes[1].Agent.ClusterState().Version
 		if _, err := c.nodes[1].SetBucket(ctx, "carts", owner("till")); err != nil || c.nodes[1].Agent.ClusterState().Version != version {
 			t.Errorf("no-op change: %v, version %d, want %d", err, c.nodes[1].Agent.ClusterState().Version, version)
 		}
+
 		if _, err := c.nodes[1].SetBucket(ctx, "none", owner("me")); !errors.Is(err, request.ErrNoBucket) {
 			t.Errorf("change to a missing bucket: %v", err)
 		}

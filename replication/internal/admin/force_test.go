@@ -21,9 +21,11 @@ func TestForceLayout_LostMajority(t *testing.T) {
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		ctx, n := t.Context(), c.nodes[0]
 		id, lost := n.Agent.ClusterState().Cluster, []string{c.nodes[1].Name, c.nodes[2].Name}
+
 		if err := n.ForceLayout(ctx, lost, id); !errors.Is(err, request.ErrUnsafe) {
 			t.Errorf("with all nodes up: %v", err)
 		}
+
 		c.cut(n, c.nodes[1:]...)
 		if err := n.ForceLayout(ctx, lost, "another"); !errors.Is(err, request.ErrBadValue) {
 			t.Errorf("with a wrong cluster id: %v", err)
@@ -34,20 +36,24 @@ func TestForceLayout_LostMajority(t *testing.T) {
 		if s := n.Status(ctx); s.Forced != nil || s.Document.Era.Number != 0 {
 			t.Fatalf("rejected requests changed the state: %+v, %s", s.Forced, s.Document)
 		}
+
 		must.Do(t, n.ForceLayout(ctx, lost, id))
 		forced := n.Status(ctx)
 		if forced.Forced == nil || forced.Forced.By != n.ID || len(forced.Forced.Lost) != 2 || forced.Document.Era.Number != 1 {
 			t.Fatalf("status reports %+v, %s", forced.Forced, forced.Document)
 		}
+
 		if err := n.ForceLayout(ctx, lost, id); err != nil || n.Status(ctx).Document != forced.Document {
 			t.Errorf("retry: %v, state %s, want %s", err, n.Status(ctx).Document, forced.Document)
 		}
 		if err := n.Stage(ctx, []request.LayoutStep{{Verb: "set", Node: n.Name, Weight: 50}}); err != nil {
 			t.Errorf("the only voter cannot make a change: %v", err)
 		}
+
 		theirs := c.nodes[1]
 		must.Do(t, theirs.Stage(ctx, []request.LayoutStep{{Verb: "set", Node: theirs.Name, Weight: 50}}))
 		gone := theirs.Agent.ClusterState().Name().String()
+
 		time.Sleep(5 * time.Second)
 		c.heal(n, c.nodes[1:]...)
 		theirs.Pull(n.Host)
@@ -118,6 +124,7 @@ func TestOrphanedBuckets_MergedOrKept(t *testing.T) {
 			must.Get(by.CreateBucket(ctx, ring.Bucket{Name: bucket}))(t)
 			must.Get(by.Put(ctx, bucket, "k", []byte(value), request.WriteOptions{W: 1}))(t)
 		}
+
 		get := func(by *testNode, bucket string) (values []string) {
 			t.Helper()
 			v, err := by.Get(ctx, bucket, "k", request.ReadOptions{R: request.All})
@@ -130,17 +137,20 @@ func TestOrphanedBuckets_MergedOrKept(t *testing.T) {
 			slices.Sort(values)
 			return values
 		}
+
 		c.cut(n, c.nodes[1:]...)
 		put(theirs, "both", "theirs")
 		put(theirs, "late", "theirs")
 		must.Do(t, n.ForceLayout(ctx, []string{"n1", "n2"}, n.Agent.ClusterState().Cluster))
 		put(n, "both", "ours")
+
 		time.Sleep(5 * time.Second) // wait out the redial backoff
 		c.heal(n, c.nodes[1:]...)
 		for _, other := range c.nodes[1:] {
 			other.Pull(n.Host)
 		}
 		testcluster.Settle()
+
 		for i, node := range c.nodes {
 			var want []request.KeptBucket
 			if i > 0 {
@@ -156,6 +166,7 @@ func TestOrphanedBuckets_MergedOrKept(t *testing.T) {
 		if got := get(theirs, "late"); got != nil {
 			t.Errorf("orphaned bucket returns %q", got)
 		}
+
 		must.Get(n.CreateBucket(ctx, ring.Bucket{Name: "late"}))(t)
 		testcluster.Settle()
 		if got := get(n, "late"); !slices.Equal(got, []string{"theirs"}) {

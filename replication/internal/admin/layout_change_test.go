@@ -47,12 +47,14 @@ func TestLayout_StagePlanApply(t *testing.T) {
 		if _, err := n.Plan(ctx); !errors.Is(err, request.ErrUnsafe) {
 			t.Errorf("plan without staged steps: %v", err)
 		}
+
 		step := request.LayoutStep{Verb: ring.VerbReplace, Node: "n2", With: "n9", Weight: 50}
 		must.Do(t, n.Stage(ctx, []request.LayoutStep{step}))
 		plan, err := n.Plan(ctx)
 		if err != nil || plan.Moves != 8 || plan.Partitions != 8 || plan.LowestReplicas != 2 || !plan.Survives || len(plan.Nodes) != 4 {
 			t.Fatalf("the plan is %+v, %v", plan, err)
 		}
+
 		for _, node := range plan.Nodes {
 			switch node.Name {
 			case "n2":
@@ -65,12 +67,14 @@ func TestLayout_StagePlanApply(t *testing.T) {
 				}
 			}
 		}
+
 		if err := n.Apply(ctx, "another"); !errors.Is(err, request.ErrStalePlan) {
 			t.Errorf("wrong plan hash: %v", err)
 		}
 		if err := n.PauseChange(ctx); !errors.Is(err, request.ErrNoChange) {
 			t.Errorf("pause without a change: %v", err)
 		}
+
 		must.Do(t, c.nodes[1].Apply(ctx, plan.Hash))
 		if err := c.nodes[1].Apply(ctx, plan.Hash); err != nil { // a client may retry after a lost response
 			t.Errorf("the same plan again: %v", err)
@@ -78,6 +82,7 @@ func TestLayout_StagePlanApply(t *testing.T) {
 		if err := c.nodes[1].Apply(ctx, "another"); !errors.Is(err, request.ErrChanging) {
 			t.Errorf("a second change: %v", err)
 		}
+
 		if err := n.PauseChange(ctx); err != nil {
 			t.Error(err)
 		}
@@ -87,6 +92,7 @@ func TestLayout_StagePlanApply(t *testing.T) {
 		if err := n.ResumeChange(ctx); err != nil || n.Layout().Change.Paused {
 			t.Errorf("resume: %v", err)
 		}
+
 		if err := n.AmendChange(ctx, "n1", ""); !errors.Is(err, request.ErrUnsafe) || !strings.Contains(err.Error(), "is up") {
 			t.Errorf("amend with a live node: %v", err)
 		}

@@ -114,6 +114,7 @@ func TestChangeView_WaitReasons(t *testing.T) {
 			v := &changeView{op: op, state: state, transfers: countTransfers(state), reports: reports}
 			return v.waitReasons()
 		}
+
 		state.Change = &ring.Change{Applied: 1}
 		a, b, c := state.Members[0].ID, state.Members[1].ID, state.Members[2].ID
 		leaver := state.Members[1].Name
@@ -121,6 +122,7 @@ func TestChangeView_WaitReasons(t *testing.T) {
 		full := func() map[ring.NodeID]*rebalance.Report {
 			return map[ring.NodeID]*rebalance.Report{a: {}, b: {}, c: {}}
 		}
+
 		for name, tc := range map[string]struct {
 			change func(map[ring.NodeID]*rebalance.Report)
 			want   []string
@@ -147,12 +149,14 @@ func TestChangeView_WaitReasons(t *testing.T) {
 				t.Errorf("%s: %q, want %q", name, got, tc.want)
 			}
 		}
+
 		op.opts.Health.MarkDown(b, "it died")
 		reports := full()
 		delete(reports, b)
 		if got := waits(reports); !strings.Contains(strings.Join(got, "; "), leaver+" did not respond within a second, and the change is waiting for it") {
 			t.Errorf("node is down: %q", got)
 		}
+
 		state.Layout[0].Phase, state.Layout[1].Phase, state.Layout[1].Former = ring.PhaseCopy, ring.PhaseSwitch, state.Layout[1].Serving
 		state.Layout[3].Phase, state.Layout[3].Next = ring.PhaseBack, state.Layout[3].Serving
 		reports = full()
@@ -161,6 +165,7 @@ func TestChangeView_WaitReasons(t *testing.T) {
 		if got := waits(reports); len(got) > 0 {
 			t.Errorf("node still has partitions to hand over: %q", got)
 		}
+
 		delete(reports, a)
 		delete(reports, c)
 		if got := waits(reports); !strings.Contains(strings.Join(got, "; "), "majority of the old replicas of 3 partitions") {

@@ -49,6 +49,7 @@ func TestLayoutProgress_QueriesAllMembers(t *testing.T) {
 		for i := range 200 {
 			c.nodes[i%4].mustPut(t, fmt.Sprintf("key-%d", i), strings.Repeat("v", 1000), request.WriteOptions{})
 		}
+
 		c.startMove(func(next *ring.State) { next.Change.Paused = true })
 		gains := 0
 		for _, e := range c.nodes[0].Agent.ClusterState().Layout {
@@ -56,6 +57,7 @@ func TestLayoutProgress_QueriesAllMembers(t *testing.T) {
 				gains++
 			}
 		}
+
 		time.Sleep(time.Second)
 		change, nodes := c.changeProgress(c.nodes[1])
 		if n := nodes["n3"]; n.Partitions != gains || n.Done != 0 || n.Moved != 0 || gains == 0 {
@@ -67,6 +69,7 @@ func TestLayoutProgress_QueriesAllMembers(t *testing.T) {
 		if plain := c.nodes[1].Layout().Change; len(plain.Nodes) != 0 || len(plain.Waiting) != 0 {
 			t.Errorf("Layout must not include progress: %+v", plain)
 		}
+
 		given := 0
 		for name, n := range nodes {
 			if name != "n3" {
@@ -76,6 +79,7 @@ func TestLayoutProgress_QueriesAllMembers(t *testing.T) {
 		if given != gains {
 			t.Errorf("%d outgoing partitions, want %d", given, gains)
 		}
+
 		c.nodes[3].governor.SetBudget(256 << 10) // slow enough to observe
 		must.Do(t, c.nodes[0].ResumeChange(t.Context()))
 		taken, seen := false, []request.ChangeNode(nil)
@@ -93,6 +97,7 @@ func TestLayoutProgress_QueriesAllMembers(t *testing.T) {
 			seen = append(seen, n)
 			taken = taken || n.Partitions == gains && n.Moved > int64(gains)*5000 && n.Bytes >= n.Moved && n.Rate > 0
 		}
+
 		if !taken {
 			t.Errorf("n3 never reported the expected bytes and a transfer rate: %+v", seen)
 		}

@@ -47,6 +47,7 @@ func TestVerify_FindsAndRepairsDifferences(t *testing.T) {
 		for i := range all {
 			c.nodes[i%4].mustPut(t, fmt.Sprintf("key-%d", i), "v", request.WriteOptions{W: request.All})
 		}
+
 		keys, _, differing, away := c.nodes[1].verifyAll(t, request.VerifyOptions{})
 		if keys != all || len(differing) != 0 || len(away) != 0 {
 			t.Fatalf("want %d identical keys; compared %d, differing %v, unreachable %q", all, keys, differing, away)
@@ -54,6 +55,7 @@ func TestVerify_FindsAndRepairsDifferences(t *testing.T) {
 		if keys, _, _, _ := c.nodes[1].verifyAll(t, request.VerifyOptions{Bucket: "other"}); keys != 0 {
 			t.Errorf("compared %d keys in an unused bucket", keys)
 		}
+
 		// One key is missing from one replica, and another exists on only one replica.
 		key := "key-1"
 		p := c.primaries(key)
@@ -68,6 +70,7 @@ func TestVerify_FindsAndRepairsDifferences(t *testing.T) {
 		if keys != all+1 || !slices.Equal(named, []string{key, "planted"}) || differing[0].Digests == nil {
 			t.Fatalf("%d keys were compared, and %v differ; want %s and planted", keys, differing, key)
 		}
+
 		if _, repaired, left, _ := c.nodes[2].verifyAll(t, request.VerifyOptions{Repair: true}); repaired != 2 || len(left) != 0 {
 			t.Errorf("%d keys were repaired, and %v still differ", repaired, left)
 		}

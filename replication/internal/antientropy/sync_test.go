@@ -221,6 +221,7 @@ func TestHandle_RejectsAfterPartitionMoves(t *testing.T) {
 		for i := range ring.Segment(ring.SegmentsPerPartition) {
 			all.Add(i)
 		}
+
 		next := env.WithEntry(ring.Entry{Serving: []ring.NodeID{a.ID, c.ID}, Former: []ring.NodeID{b.ID}, Phase: ring.PhaseDrop}, p)
 		b.Install(next)
 		if err := a.syncer.syncPartition(replicaPair{p, b.ID}, &all); !errors.Is(err, background.ErrNotReplica) {
@@ -229,14 +230,17 @@ func TestHandle_RejectsAfterPartitionMoves(t *testing.T) {
 		if err := c.syncer.syncPartition(replicaPair{p, a.ID}, &all); err != nil {
 			t.Errorf("sync between two nodes with the old state: %v", err)
 		}
+
 		a.Install(next)
 		if err := c.syncer.syncPartition(replicaPair{p, a.ID}, &all); !errors.Is(err, background.ErrNotReplica) {
 			t.Errorf("sync with a node whose layout entry is newer: %v, want ErrNotReplica", err)
 		}
+
 		c.Install(next)
 		if err := c.syncer.syncPartition(replicaPair{p, a.ID}, &all); err != nil {
 			t.Errorf("sync between two nodes with the new state: %v", err)
 		}
+
 		before := env.requestCount(kindDigests)
 		if err := a.syncer.syncPartition(replicaPair{p, b.ID}, &all); err != nil || env.requestCount(kindDigests) != before {
 			t.Errorf("sent a request to a former replica, or failed: %v", err)
@@ -244,6 +248,7 @@ func TestHandle_RejectsAfterPartitionMoves(t *testing.T) {
 		if o, err := a.Store.Read(t.Context(), key(1)); o != nil || err != nil {
 			t.Errorf("received an object from a former replica: %v, %v", o, err)
 		}
+
 		if _, err := b.syncer.Handle(t.Context(), next.Version, RootRequest(p)); !errors.Is(err, background.ErrNotReplica) {
 			t.Errorf("root request to a former replica: %v, want ErrNotReplica", err)
 		}
@@ -354,6 +359,7 @@ func TestPush_ReadsObjectsLazily(t *testing.T) {
 			env.nodes[1].Put(key(i), object(tombstone))
 			keys++
 		}
+
 		env.start(Options{Interval: -1})
 		var mu sync.Mutex // guards sent and ahead
 		sent, ahead := 0, 0
@@ -369,6 +375,7 @@ func TestPush_ReadsObjectsLazily(t *testing.T) {
 			sent++
 			return nil
 		})
+
 		env.syncAllKeys()
 		if left := env.countDivergentKeys(); left != 0 || sent != keys {
 			t.Errorf("%d of %d keys differ, %d were sent", left, keys, sent)

@@ -23,12 +23,14 @@ func TestCompactCursor_RoundsDown(t *testing.T) {
 			}
 			state.Members, positions[id] = append(state.Members, ring.Member{ID: id}), logPosition{at: at, copies: at}
 		}
+
 		c := cursor{logNumber: 1000, positions: positions, times: positions.roundingTimes(func(id ring.NodeID) bool { return !down[id] })}
 		text := c.String()
 		parsed, err := parseCursor(text)
 		if err != nil || len(text) > 140 {
 			t.Fatalf("seed %d: %d characters, %v", seed, len(text), err)
 		}
+
 		lowestLive := now
 		for id, p := range positions {
 			if !down[id] {
@@ -40,6 +42,7 @@ func TestCompactCursor_RoundsDown(t *testing.T) {
 				t.Fatalf("seed %d: position %d became %d", seed, want, got.at)
 			}
 		}
+
 		state.Members[7].ID++ // replace a member
 		for _, got := range parsed.resolveMembers(state, 1) {
 			if got.at != 1 || got.copies != 1 {

@@ -184,6 +184,7 @@ func TestFeed_LargeValuesWaitForMemory(t *testing.T) {
 	withFeed(t, func(t *testing.T, feed *Feed, a *singleNode) {
 		const size, capacity, consumers = 1 << 20, 3, 12
 		budget := admission.NewMemoryBudget((capacity+1)*encodingOverhead*size+1<<20, nil)
+
 		var all sync.WaitGroup
 		var mu sync.Mutex // guards holding and peak
 		holding, peak := 0, 0
@@ -193,6 +194,7 @@ func TestFeed_LargeValuesWaitForMemory(t *testing.T) {
 			holding += n
 			peak = max(peak, holding)
 		}
+
 		for range consumers {
 			c := must.Get(feed.Watch("b", request.ChangeOptions{Values: true}))(t)
 			share := budget.Share()
@@ -209,6 +211,7 @@ func TestFeed_LargeValuesWaitForMemory(t *testing.T) {
 				share.Leave()
 			})
 		}
+
 		time.Sleep(time.Second)
 		a.putValue(t, "large", make([]byte, size))
 		if all.Wait(); peak != capacity {

@@ -168,16 +168,19 @@ func TestForce_ConcurrentForcesConflict(t *testing.T) {
 		for _, id := range []ring.NodeID{1, 2} {
 			must.Get(w.agent(id).Force(t.Context(), forceWithout(id, slices.DeleteFunc([]ring.NodeID{1, 2, 3}, func(n ring.NodeID) bool { return n == id })...)))(t)
 		}
+
 		time.Sleep(5 * time.Second)
 		for id := ring.NodeID(1); id <= 3; id++ {
 			w.isolate(id, false)
 		}
+
 		if err := w.pull(1, 2); !errors.Is(err, ErrConflict) || w.agent(1).Alarm() == "" {
 			t.Fatalf("two forced states in one era: %v, alarm %q", err, w.agent(1).Alarm())
 		}
 		if _, err := w.propose(1, "b", time.Second); !errors.Is(err, ErrConflict) {
 			t.Errorf("propose during an alarm: %v", err)
 		}
+
 		other := w.agent(2).ClusterState().Name()
 		state, err := w.agent(1).Force(t.Context(), func(state *ring.State) (*ring.State, error) {
 			return state.ForcedWithout([]ring.NodeID{3}, 1, 2, 7)
@@ -185,6 +188,7 @@ func TestForce_ConcurrentForcesConflict(t *testing.T) {
 		if err != nil {
 			t.Fatalf("force during an alarm: %v", err)
 		}
+
 		time.Sleep(5 * time.Second)
 		if w.agent(1).Alarm() != "" || w.agent(2).Alarm() != "" || w.agent(2).ClusterState().Name() != state.Name() {
 			t.Errorf("after the force: alarms %q and %q, node 2 has state %s", w.agent(1).Alarm(), w.agent(2).Alarm(), w.agent(2).ClusterState().Name())

@@ -24,6 +24,7 @@ func TestPropose_ConcurrentProposersAreLinearizable(t *testing.T) {
 		var history []porcupine.Operation
 		var wg sync.WaitGroup
 		begin := time.Now()
+
 		for id := range w.logs {
 			wg.Go(func() {
 				for i := range each {
@@ -43,9 +44,11 @@ func TestPropose_ConcurrentProposersAreLinearizable(t *testing.T) {
 			})
 		}
 		wg.Wait()
+
 		if len(history) != 5*each || !porcupine.CheckOperations(registerModel, history) {
 			t.Errorf("%d proposals, not linearizable: %+v", len(history), history)
 		}
+
 		time.Sleep(broadcastTimeout)
 		for id := range w.logs {
 			if state := w.agent(id).ClusterState(); state.Version != 1+5*each {

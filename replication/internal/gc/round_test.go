@@ -75,6 +75,7 @@ func TestRound_AbortsOnAnyFailure(t *testing.T) {
 			k := c.defaultKey()
 			k.storeOnReplicas(t, tombstoneObject(1))
 			tc.inject(t, c, k)
+
 			_ = k.replicas[0].runPass()
 			for i, m := range k.replicas {
 				if !m.hasKey(t, k) {
@@ -230,6 +231,7 @@ func TestRound_AdaptsSize(t *testing.T) {
 		c := newCluster(t)
 		k := c.defaultKey()
 		leader := k.replicas[0]
+
 		var mu sync.Mutex
 		var sizes []int
 		fits := 100
@@ -246,21 +248,25 @@ func TestRound_AdaptsSize(t *testing.T) {
 			}
 			return nil
 		})
+
 		add := func(keys, size int) {
 			b := &candidateBatch{gc: leader.Collector, state: c.Nodes[0].ClusterState(), failed: map[ring.Partition]bool{}, reasons: map[string]bool{}}
 			for range keys {
 				must.Do(t, b.add(k.partition, candidateKey{Bucket: k.key.Bucket, Key: []byte(k.key.Key)}, size))
 			}
 		}
+
 		add(2*maxRoundKeys, 1)
 		if want := []int{4096, 2048, 1024, 512, 256, 128, 64}; !slices.Equal(sizes[:7], want) {
 			t.Errorf("round sizes = %v, want prefix %v", sizes, want)
 		}
+
 		fits, sizes = maxRoundKeys, nil
 		add(3*maxRoundKeys, 1)
 		if last := sizes[len(sizes)-1]; last != maxRoundKeys {
 			t.Errorf("round sizes after the member recovered = %v", sizes)
 		}
+
 		sizes = nil
 		add(6, maxRoundBytes/2)
 		if want := []int{2, 2, 2}; !slices.Equal(sizes, want) {

@@ -35,6 +35,7 @@ func TestCover_QuorumPerPartition(t *testing.T) {
 			replicas[p] = rapid.Permutation(nodes).Draw(t, "replicas")[:rapid.IntRange(1, min(3, len(nodes))).Draw(t, "n")]
 			needs[p] = rapid.IntRange(0, len(replicas[p])).Draw(t, "need")
 		}
+
 		c := NewCover(partitions, func(p ring.Partition) (int, []ring.NodeID) { return needs[p], replicas[p] })
 		called, counted, pending := make([][]ring.NodeID, partitions), make([]int, partitions), make([]int, partitions)
 		met := func() bool {
@@ -45,6 +46,7 @@ func TestCover_QuorumPerPartition(t *testing.T) {
 			}
 			return true
 		}
+
 		var inFlight []*Assignment
 		for {
 			if part := c.Next(nodes); part != nil {
@@ -61,12 +63,14 @@ func TestCover_QuorumPerPartition(t *testing.T) {
 				inFlight = append(inFlight, part)
 				continue
 			}
+
 			if c.IsMet() != met() {
 				t.Fatalf("Met = %v with responses %v and quorums %v", c.IsMet(), counted, needs)
 			}
 			if len(inFlight) == 0 {
 				break
 			}
+
 			i := rapid.IntRange(0, len(inFlight)-1).Draw(t, "part")
 			part := inFlight[i]
 			outcome := rapid.SampledFrom([]State{OK, Failed, Unresponsive}).Draw(t, "outcome")
@@ -75,6 +79,7 @@ func TestCover_QuorumPerPartition(t *testing.T) {
 					pending[p]--
 				}
 			}
+
 			switch outcome {
 			case Unresponsive:
 				c.MarkUnresponsive(part)
@@ -94,6 +99,7 @@ func TestCover_QuorumPerPartition(t *testing.T) {
 			}
 			inFlight = slices.Delete(inFlight, i, i+1)
 		}
+
 		for p := range needs {
 			if counted[p] < needs[p] && len(called[p]) < len(replicas[p]) {
 				t.Fatalf("partition %d has %d of %d responses, but only %v of %v were contacted", p, counted[p], needs[p], called[p], replicas[p])

@@ -75,6 +75,7 @@ func TestRound_NextStep(t *testing.T) {
 		return &Round{Serving: Need{2, 3}, Calls: calls}
 	}
 	ok, pending, unresponsive, failed := OK, Pending, Unresponsive, Failed
+
 	for name, tc := range map[string]struct {
 		round  *Round
 		with   func(*Round)
@@ -186,6 +187,7 @@ func TestRound_NextStep(t *testing.T) {
 			if tc.with != nil {
 				tc.with(r)
 			}
+
 			if got := describeSteps(r, tc.at, tc.spares); got != tc.want {
 				t.Errorf("steps:\n%s\nwant:\n%s", got, tc.want)
 			}

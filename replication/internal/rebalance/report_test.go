@@ -69,11 +69,13 @@ func TestQuickReport_ShowsProgress(t *testing.T) {
 			}
 			return r
 		}
+
 		env.putKeys(0, 200, 0, 1, 2)
 		env.nodes[1].Down.Store(true)
 		env.nodes[2].Down.Store(true)
 		env.enterCopyPhase()
 		time.Sleep(2 * time.Second)
+
 		r := quick(3)
 		if r.Copying != 8 || r.Received != 0 || r.Fetched < 200*100 || r.RateIn == 0 || r.StateVersion != 0 || r.Copied != nil {
 			t.Errorf("joining node during the copy: %+v", r)
@@ -81,6 +83,7 @@ func TestQuickReport_ShowsProgress(t *testing.T) {
 		if r := quick(0); r.Sent < 200*100 || r.Copying != 0 {
 			t.Errorf("source node: %+v", r)
 		}
+
 		env.nodes[1].Down.Store(false)
 		env.nodes[2].Down.Store(false)
 		env.enterDropPhase()
@@ -88,6 +91,7 @@ func TestQuickReport_ShowsProgress(t *testing.T) {
 		if r := quick(3); r.Copying != 0 || r.Received != 8 || r.Remaining != 0 || r.RateIn != 0 {
 			t.Errorf("joining node after the switch: %+v", r)
 		}
+
 		env.Install(env.WithEntry(ring.Entry{Serving: env.IDs(0, 1, 3)}))
 		env.Install(env.Next(func(d *ring.State) { d.Change = nil })) // the requester may not know yet that the change is complete
 		if r := quick(2); r.HandedOver != 8 || r.Leftovers != 0 {

@@ -69,6 +69,7 @@ func TestTransfer_ComparesByLeaves(t *testing.T) {
 				env.ignoreNewFields()
 			}
 			env.nearest = env.IDs(1)[0]
+
 			next := 0
 			putInOnePartition := func(n int, at ...int) {
 				for ; n > 0; next++ {
@@ -78,14 +79,17 @@ func TestTransfer_ComparesByLeaves(t *testing.T) {
 					}
 				}
 			}
+
 			putInOnePartition(keys, 0, 1, 2)
 			putInOnePartition(10, 0)
 			joining, former := env.nodes[3], env.nodes[2]
+
 			env.enterCopyPhaseWithTrees()
 			time.Sleep(10 * time.Second)
 			putInOnePartition(10, 2)
 			env.enterDropPhase()
 			time.Sleep(10 * time.Second)
+
 			lookups, ingested := joining.Store.Counters.Reads.Load(), joining.Store.Counters.Ingested.Load()
 			if got := joining.Count(); got != keys+20 || ingested < keys || former.Count() != 0 {
 				t.Errorf("older=%v: %d objects, %d ingested, %d left behind; want %d, nearly all, none", older, got, ingested, former.Count(), keys+20)

@@ -91,6 +91,7 @@ func TestQuarantine_RestartsAfterStaleSource(t *testing.T) {
 		p := key.Position().Partition(c.Nodes[0].ClusterState().Partitions)
 		n := &quarantineNode{Node: c.Nodes[0], cluster: c, onRead: func() { late.Down.Store(false) }, onRelease: func() {}}
 		c.Nodes[1].Put(key, testcluster.Object(testcluster.Write(1, 1, "collected by GC")))
+
 		both := key
 		for i := 2; both == key; i++ {
 			if k := testcluster.Key(i); k.Position().Partition(c.Nodes[0].ClusterState().Partitions) == p {
@@ -102,15 +103,18 @@ func TestQuarantine_RestartsAfterStaleSource(t *testing.T) {
 		for _, other := range c.Nodes[1:] {
 			other.Put(both, testcluster.Object(part))
 		}
+
 		must.Do(t, late.Store.Epochs.Change(t.Context(), []ring.Partition{p}, func(_ ring.Partition, e storage.Epochs) (storage.Epochs, bool) {
 			e.Raised = causal.Epoch{Number: 1}
 			e.Committed = e.Raised
 			return e, true
 		}))
+
 		late.Down.Store(true)
 		n.SetQuarantined(true, p)
 		n.start()
 		time.Sleep(time.Minute)
+
 		if got, epochs := n.Read(key), n.Store.Epochs.Of(p); got != nil || epochs.Raised.Number != 1 {
 			t.Errorf("at epoch %s the node stores %v, which was garbage-collected", epochs.Raised, got)
 		}

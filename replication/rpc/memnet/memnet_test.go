@@ -46,10 +46,12 @@ func TestMemnet_CutAndMend(t *testing.T) {
 				got <- string(buffer[:size])
 			}
 		}()
+
 		_, _ = b.Write([]byte("one"))
 		if text := <-got; text != "one" {
 			t.Errorf("read %q", text)
 		}
+
 		n.Cut("a", "b")
 		_, _ = b.Write([]byte("two"))
 		select {
@@ -62,10 +64,12 @@ func TestMemnet_CutAndMend(t *testing.T) {
 		if _, err := n.Host("b").Dial(ctx, "a:1"); ctx.Err() == nil {
 			t.Errorf("dial returned during a partition: %v", err)
 		}
+
 		n.Mend("a", "b")
 		if text := <-got; text != "two" {
 			t.Errorf("read %q", text)
 		}
+
 		_ = b.Close()
 		if _, open := <-got; open {
 			t.Error("reader did not see the close")

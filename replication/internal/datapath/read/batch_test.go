@@ -25,6 +25,7 @@ func TestCoalescer_NeverJoinsEarlierRead(t *testing.T) {
 		written, reads, shared := 0, 0, 0
 		var mu sync.Mutex // guards the three counters
 		var all sync.WaitGroup
+
 		for range callers {
 			time.Sleep(time.Duration(random.IntN(100)) * time.Microsecond)
 			mu.Lock()
@@ -32,6 +33,7 @@ func TestCoalescer_NeverJoinsEarlierRead(t *testing.T) {
 			before := written
 			mu.Unlock()
 			latency := time.Duration(random.IntN(3000)) * time.Microsecond
+
 			all.Go(func() {
 				got, isShared, err := c.do(t.Context(), "q", time.Second, func() (int, error) {
 					mu.Lock()
@@ -52,6 +54,7 @@ func TestCoalescer_NeverJoinsEarlierRead(t *testing.T) {
 			})
 		}
 		all.Wait()
+
 		if reads > callers/3 || shared < callers/2 {
 			t.Errorf("%d reads ran for %d callers, of which %d shared a result", reads, callers, shared)
 		}

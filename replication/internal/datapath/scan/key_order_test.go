@@ -25,6 +25,7 @@ func TestKeyOrder_MergePages(t *testing.T) {
 		if reverse {
 			slices.Reverse(keys)
 		}
+
 		var copies [3][]string // the keys on each node
 		for _, key := range keys {
 			holders := rapid.IntRange(1, 7).Draw(t, "holders")
@@ -34,9 +35,11 @@ func TestKeyOrder_MergePages(t *testing.T) {
 				}
 			}
 		}
+
 		k := &keyOrder{scanRequest: &scanRequest{Route: placement.Route{Placement: placement.List{State: state}}}}
 		k.options.Reverse = reverse
 		isRead := func(key string) bool { return slices.Index(keys, key) <= slices.Index(keys, string(k.after)) }
+
 		var got []string
 		for pages := 0; k.hasMore(); pages++ {
 			if pages > len(keys)+1 {
@@ -59,6 +62,7 @@ func TestKeyOrder_MergePages(t *testing.T) {
 				}
 				k.pages = append(k.pages, h)
 			}
+
 			for _, row := range k.mergePages() {
 				got = append(got, string(row.Pos.Key))
 				siblings := 0
@@ -72,6 +76,7 @@ func TestKeyOrder_MergePages(t *testing.T) {
 				}
 			}
 		}
+
 		if !slices.Equal(got, keys) {
 			t.Fatalf("listed %q, want %q", got, keys)
 		}
