@@ -272,10 +272,12 @@ func TestRecall_NeverStale(t *testing.T) {
 	writes := uint64(seeds.Count(t, 500))
 	var applied [4]atomic.Uint64 // the last applied write of each key
 	var all sync.WaitGroup
+
 	for i := range applied {
 		k := testKey(i)
 		mustPut(t, s, k, encodeUint(0))
 		stop := make(chan struct{})
+
 		all.Go(func() {
 			defer close(stop)
 			for n := uint64(1); n <= writes; n++ {
@@ -286,6 +288,7 @@ func TestRecall_NeverStale(t *testing.T) {
 				}
 			}
 		})
+
 		all.Go(func() {
 			for {
 				select {
@@ -303,6 +306,7 @@ func TestRecall_NeverStale(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 }
 

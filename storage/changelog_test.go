@@ -128,6 +128,7 @@ func TestChangeLog_OmitsGC(t *testing.T) {
 func TestChangeLog_TailingMissesNothing(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), tinyMemTable)
 	enableChangeLog(t, s, 2)
+
 	const writers, each = 8, 200
 	var busy sync.WaitGroup
 	for w := range writers {
@@ -145,6 +146,7 @@ func TestChangeLog_TailingMissesNothing(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { busy.Wait(); close(done) }()
+
 	f := newLogConsumer(2, minuteAgo(s))
 	for over := false; !over; {
 		select {
@@ -156,6 +158,7 @@ func TestChangeLog_TailingMissesNothing(t *testing.T) {
 		runtime.Gosched() // let the writers run if GOMAXPROCS is 1
 	}
 	f.catchUp(t, s)
+
 	for i := range writers * each {
 		if dot := dotOf(t, s, testKey(i)); f.received[dot] != 1 {
 			t.Errorf("the consumer received %d records of key %d", f.received[dot], i)
@@ -388,27 +391,32 @@ func TestChangeLog_CorruptionResetsConsumers(t *testing.T) {
 		s := openTestStore(t, fs, Options{})
 		enableChangeLog(t, s, 2)
 		f := newLogConsumer(2, minuteAgo(s))
+
 		const keys = 5000
 		for i := range keys {
 			if _, err := s.Write(t.Context(), testKey(i), KindPut, putTx(encodeUint(uint64(i+1)))); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if err := errors.Join(s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false), s.Close()); err != nil {
 			t.Fatal(err)
 		}
 		for _, table := range listTables(t, fs) {
 			corruptByte(t, fs, table, 0.1) // change records sort first
 		}
+
 		s = openTestStore(t, fs, Options{})
 		enableChangeLog(t, s, 2)
 		if _, _, err := s.Changes.Read(t.Context(), f.cursor, keys); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("corrupt log: %v, want ErrCorrupt", err)
 		}
+
 		repairAll(t, s, nil)
 		if _, _, err := s.Changes.Read(t.Context(), f.cursor, keys); !errors.Is(err, ErrForgotten) {
 			t.Errorf("cursor from before the corruption: %v, want ErrForgotten", err)
 		}
+
 		f = newLogConsumer(2, s.Changes.CompleteSince(2))
 		mustPut(t, s, testKey(1), encodeUint(1))
 		if f.catchUp(t, s); len(f.keys) != 1 {
@@ -417,6 +425,7 @@ func TestChangeLog_CorruptionResetsConsumers(t *testing.T) {
 		if all, err := readAll(t, s); err != nil || len(all) != keys {
 			t.Errorf("%d of %d keys are left: %v", len(all), keys, err)
 		}
+
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}
@@ -469,6 +478,7 @@ func TestChangeLog_RenewalPaths(t *testing.T) {
 			tx.SetHint(&Hint{Object: causal.Join(tx.Hint().objectOrNil(), o), Targets: []ring.NodeID{9}, W: 2})
 		},
 	}
+
 	for name, path := range paths {
 		for state, hasValue := range map[string]bool{"known value": true, "new value": false} {
 			t.Run(name+"/"+state, func(t *testing.T) {
@@ -480,6 +490,7 @@ func TestChangeLog_RenewalPaths(t *testing.T) {
 						return nil
 					}))
 				}
+
 				value := lwwValue(s)
 				if hasValue {
 					write(value)
@@ -487,10 +498,12 @@ func TestChangeLog_RenewalPaths(t *testing.T) {
 				if got := must.Get(renewalsFrom(t, s, minuteAgo(s), true))(t); len(got) != 0 {
 					t.Errorf("before any renewal: got %v", got)
 				}
+
 				from, renewed := s.Clock.Now()+1, value.Renew(500)
 				for _, o := range []*causal.Object{renewed, renewed, value} {
 					write(o)
 				}
+
 				if got := must.Get(renewalsFrom(t, s, from, true))(t); len(got) != 1 || got[0] != renewed.Revision() {
 					t.Errorf("got %v, want %v", got, renewed.Revision())
 				}

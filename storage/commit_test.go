@@ -83,6 +83,7 @@ func TestCommit_NothingAcknowledgedBeforeSync(t *testing.T) {
 		d := newBlockingSyncFS()
 		s := openTestStore(t, d.faulty, Options{})
 		mustPut(t, s, testKey(1), encodeUint(1))
+
 		release := d.blockSyncs()
 		c, err := s.Write(t.Context(), testKey(1), KindPut, putTx(encodeUint(2)))
 		if err != nil {
@@ -101,6 +102,7 @@ func TestCommit_NothingAcknowledgedBeforeSync(t *testing.T) {
 			"the cluster state":            runAsync(t, func() error { return s.Meta.SaveDocument(t.Context(), nil) }),
 			"a second barrier":             runAsync(t, func() error { return s.Commits.Barrier(t.Context()) }),
 		}
+
 		synctest.Wait()
 		for name, ended := range acked {
 			if ended.Load() {
@@ -113,6 +115,7 @@ func TestCommit_NothingAcknowledgedBeforeSync(t *testing.T) {
 		if got := d.valueAfterCrash(t); got != 1 {
 			t.Errorf("a crash before the sync leaves %d, want 1", got)
 		}
+
 		release()
 		time.Sleep(time.Second) // some of them need more than one fsync
 		for name, ended := range acked {
@@ -123,6 +126,7 @@ func TestCommit_NothingAcknowledgedBeforeSync(t *testing.T) {
 		if got := d.valueAfterCrash(t); got != 2 {
 			t.Errorf("a crash after the sync leaves %d, want 2", got)
 		}
+
 		if err := s.Meta.BindCluster(t.Context(), "aa"); err != nil {
 			t.Errorf("bind: %v", err)
 		}
@@ -134,6 +138,7 @@ func TestCommit_NothingAcknowledgedBeforeSync(t *testing.T) {
 			t.Error("a repeated BindCluster was acknowledged before a sync")
 		}
 		release()
+
 		if err := s.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}

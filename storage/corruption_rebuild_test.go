@@ -273,11 +273,13 @@ func TestRepair_ResetsActorAndTree(t *testing.T) {
 	if _, err := readAll(t, s); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("scan: %v", err)
 	}
+
 	spans, err := s.Repair.Locate(t.Context(), s.Repair.Corruptions()[0], noThrottle)
 	if err != nil || len(spans) == 0 {
 		t.Fatalf("%d spans, %v", len(spans), err)
 	}
 	first, last, _ := spans[0].Objects()
+
 	inside, outside := testKey(keys), testKey(keys)
 	for i := keys; inside.Position().Partition(testPartitions) != first.Partition(testPartitions) ||
 		outside.Position().Partition(testPartitions) <= last.Partition(testPartitions) && outside.Position().Partition(testPartitions) >= first.Partition(testPartitions); i++ {
@@ -287,10 +289,12 @@ func TestRepair_ResetsActorAndTree(t *testing.T) {
 			outside = testKey(i)
 		}
 	}
+
 	for p := range ring.Partition(testPartitions) {
 		s.Partitions.treeOf(p).built.Store(true)
 	}
 	near, far := nextDot(t, s, inside), nextDot(t, s, outside)
+
 	must.Get(s.Repair.Rebuild(t.Context(), spans[0], func() []Record { return nil }, 1))(t)
 	if got := nextDot(t, s, inside); got.Actor == near.Actor {
 		t.Error("the actor of a rebuilt partition was not retired")

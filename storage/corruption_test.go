@@ -56,10 +56,12 @@ func TestCorruption_NeverReportedAsMissing(t *testing.T) {
 	seed := seeds.Next(t)
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
+
 	for range 5 {
 		fs := flushedFS(t, keys)
 		corruptAllTables(t, fs, rng)
 		s := openTestStore(t, fs, Options{})
+
 		corrupt := 0
 		for i := range keys {
 			o, err := s.Read(t.Context(), testKey(i))
@@ -72,12 +74,14 @@ func TestCorruption_NeverReportedAsMissing(t *testing.T) {
 				t.Errorf("key %d reads as %v", i, o)
 			}
 		}
+
 		if corrupt == 0 || corrupt == keys || s.Counters.CorruptReads.Load() != int64(corrupt) || s.Counters.Corruptions.Load() == 0 {
 			t.Errorf("%d of %d keys are corrupt; counted %d", corrupt, keys, s.Counters.CorruptReads.Load())
 		}
 		if err := s.Fault.Err(); err != nil {
 			t.Errorf("a corrupt block failed the store: %v", err)
 		}
+
 		var scanned error
 		for _, err := range s.Scan(t.Context(), ScanFrom{}, lastPosition) {
 			scanned = err
@@ -85,6 +89,7 @@ func TestCorruption_NeverReportedAsMissing(t *testing.T) {
 		if !errors.Is(scanned, ErrCorrupt) {
 			t.Errorf("scan over a corrupt block ended with %v, want ErrCorrupt", scanned)
 		}
+
 		if err := s.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
@@ -144,6 +149,7 @@ func TestCorruption_RetiresActor(t *testing.T) {
 	} {
 		s, bad, near, far := openWithCorruptBlock(t, flushedFS(t, keys), keys)
 		before, other, hint := nextDot(t, s, near), nextDot(t, s, far), nextHintDot(t, s, testKey(keys))
+
 		if err := meet(s, bad); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %v, want ErrCorrupt", name, err)
 		}
@@ -157,6 +163,7 @@ func TestCorruption_RetiresActor(t *testing.T) {
 		if got := nextHintDot(t, s, testKey(keys)); got.Actor != hint.Actor {
 			t.Errorf("%s of a corrupt object block retired a hint's actor", name)
 		}
+
 		s.actors.hintActors.getOrCreate(bad, s.actors.newOwnership)
 		_, _ = s.Read(t.Context(), bad) // fails again
 		if _, ok := s.actors.hintActors.byKey[bad]; ok {

@@ -189,8 +189,10 @@ func TestLargeObject_BlocksLoadedSerially(t *testing.T) {
 	}
 	mustPut(t, s, testKey(100), large)
 	must.Do(t, s.Close())
+
 	s = openTestStore(t, fs, Options{})
 	must.Do(t, s.db.pebble.Compact(t.Context(), []byte{0}, []byte{0xff}, false))
+
 	s.db.loads.unsized.Add(maxUnsizedReads)
 	s.db.loads.largeSem <- struct{}{}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -200,6 +202,7 @@ func TestLargeObject_BlocksLoadedSerially(t *testing.T) {
 		_, err := s.Read(WithMemoryBudget(ctx, room), testKey(100))
 		read <- err
 	}()
+
 	passed := 0
 	for i := range 100 {
 		// Skip the keys that share a block with the large object.
@@ -211,10 +214,12 @@ func TestLargeObject_BlocksLoadedSerially(t *testing.T) {
 		}
 		passed++
 	}
+
 	cancel()
 	if err := <-read; !errors.Is(err, context.Canceled) || passed < 50 {
 		t.Errorf("large read: %v; %d small reads finished meanwhile", err, passed)
 	}
+
 	<-s.db.loads.largeSem
 	room.requested = nil // the cancelled read may have reserved memory too
 	if _, err := s.Read(WithMemoryBudget(t.Context(), room), testKey(100)); err != nil || len(room.requested) != 1 {

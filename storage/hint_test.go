@@ -18,6 +18,7 @@ import (
 func TestHints_ExactCounts(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openTestStore(t, fs, Options{})
+
 	set := func(n int, h *Hint) {
 		t.Helper()
 		c, err := s.Write(t.Context(), testKey(n), KindHint, func(tx *Tx) error {
@@ -31,6 +32,7 @@ func TestHints_ExactCounts(t *testing.T) {
 			t.Fatalf("write: %v", err)
 		}
 	}
+
 	const step = causal.Stamp(1) << sinceShift
 	set(1, &Hint{Targets: []ring.NodeID{5, 6}, W: 2, Since: 7 * step})
 	set(2, &Hint{Targets: []ring.NodeID{5}, W: 2, Since: 9*step + 3})
@@ -38,14 +40,17 @@ func TestHints_ExactCounts(t *testing.T) {
 	set(1, &Hint{Targets: []ring.NodeID{5, 7}, Noted: []ring.NodeID{5}, W: 2, Since: 7 * step})
 	set(3, nil)
 	set(3, nil)
+
 	want := HintStats{Count: 2, ByTarget: map[ring.NodeID]int64{5: 1, 7: 1}, Oldest: 7 * step}
 	if diff := cmp.Diff(want, s.Hints.Stats()); diff != "" {
 		t.Errorf("hints (-want +got):\n%s", diff)
 	}
+
 	crashed := openTestStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), Options{})
 	if diff := cmp.Diff(want, crashed.Hints.Stats()); diff != "" {
 		t.Errorf("hints after a crash (-want +got):\n%s", diff)
 	}
+
 	set(1, nil)
 	set(2, nil)
 	if diff := cmp.Diff(HintStats{ByTarget: map[ring.NodeID]int64{}}, s.Hints.Stats()); diff != "" {

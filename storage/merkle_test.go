@@ -107,6 +107,7 @@ func TestMerkle_MatchesObjectsUnderConcurrency(t *testing.T) {
 	}
 	installState(t, s, 2, s.NodeID()+1)
 	installState(t, s, 3, s.NodeID()) // gives the existing objects new, unbuilt trees
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var working sync.WaitGroup
 	defer working.Wait()
@@ -121,12 +122,14 @@ func TestMerkle_MatchesObjectsUnderConcurrency(t *testing.T) {
 			}
 		})
 	}
+
 	_, end := ring.Partition(testPartitions - 1).Range(testPartitions)
 	for range 20 { // repeat, because a write rarely races with a first build
 		s.Partitions.resetTrees(0, end)
 		buildAllTrees(t, s)
 		checkTrees(t, s)
 	}
+
 	working.Go(func() {
 		for p := ring.Partition(0); ctx.Err() == nil; p = (p + 1) % testPartitions {
 			if err := s.Trees.Build(ctx, p, noThrottle); err != nil && ctx.Err() == nil {
@@ -143,6 +146,7 @@ func TestMerkle_MatchesObjectsUnderConcurrency(t *testing.T) {
 			t.Fatal("there is no object")
 		}
 	}
+
 	if wrong := s.Counters.WrongLeaves.Load(); wrong != 0 {
 		t.Errorf("rebuilds found %d leaves wrong", wrong)
 	}
@@ -207,6 +211,7 @@ func TestMerkle_BuiltInNewStore(t *testing.T) {
 func TestMerkle_UnknownUntilBuilt(t *testing.T) {
 	s := openAfterCrash(t, testKey(1))
 	p := testKey(1).Position().Partition(testPartitions)
+
 	known := func() bool {
 		_, root := s.Trees.Root(p)
 		_, leaves := s.Trees.Leaves(p)
@@ -215,9 +220,11 @@ func TestMerkle_UnknownUntilBuilt(t *testing.T) {
 		}
 		return root
 	}
+
 	if known() {
 		t.Error("a tree is known at the start")
 	}
+
 	steps := 0
 	err := s.Trees.Build(t.Context(), p, func(context.Context, int) error {
 		if steps++; steps < ring.SegmentsPerPartition/maxStepSegments && known() {
@@ -231,10 +238,12 @@ func TestMerkle_UnknownUntilBuilt(t *testing.T) {
 	if got := s.Trees.Stats(); got.Held != testPartitions || got.Known != 1 {
 		t.Errorf("trees: %+v, want 1 of %d known", got, testPartitions)
 	}
+
 	installState(t, s, 2, s.NodeID())
 	if !known() {
 		t.Error("a cluster state that does not affect the partition reset its tree")
 	}
+
 	installState(t, s, 3, s.NodeID()+1)
 	if known() {
 		t.Error("the tree is known after the partition moved away")
@@ -242,11 +251,13 @@ func TestMerkle_UnknownUntilBuilt(t *testing.T) {
 	if err := s.Trees.Build(t.Context(), p, noThrottle); err != nil || known() {
 		t.Errorf("Build after the partition moved away: %v, known=%v", err, known())
 	}
+
 	must.Do(t, s.Partitions.Drop(t.Context(), p, 3))
 	installState(t, s, 4, s.NodeID())
 	if known() {
 		t.Error("the tree is known right after the partition moved back")
 	}
+
 	buildAllTrees(t, s)
 	if root, _ := s.Trees.Root(p); root != 0 {
 		t.Errorf("the root of a partition that was dropped is %x", root)

@@ -209,9 +209,11 @@ func TestClose_LaterCallsReturnErrClosed(t *testing.T) {
 	if err != nil {
 		t.Fatalf("write: %v", err)
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatalf("close: %v", err)
 	}
+
 	calls := map[string]func() error{
 		"Close":        s.Close,
 		"Write":        func() error { return syncPut(t.Context(), s, testKey(1), nil) },
@@ -239,6 +241,7 @@ func TestClose_LaterCallsReturnErrClosed(t *testing.T) {
 			return nil
 		},
 	}
+
 	for name, call := range calls {
 		if err := call(); !errors.Is(err, ErrClosed) {
 			t.Errorf("%s after Close: %v, want ErrClosed", name, err)

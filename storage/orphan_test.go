@@ -34,6 +34,7 @@ func TestOrphan_AdoptedByNewBucket(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := openTestStore(t, vfs.NewMem(), Options{})
 			k := testKey(0)
+
 			theirs := (*causal.Object)(nil).Put(causal.Write{
 				Dot: causal.Dot{Actor: 1, Counter: 1}, Stamp: 1, Policy: causal.Siblings, Generation: tc.stored, Value: []byte("theirs"),
 			})
@@ -41,6 +42,7 @@ func TestOrphan_AdoptedByNewBucket(t *testing.T) {
 				tx.SetObject(theirs)
 				tx.SetHint(&Hint{Targets: []ring.NodeID{9}, Object: theirs})
 			})
+
 			ours := (*causal.Object)(nil).Put(causal.Write{
 				Dot: causal.Dot{Actor: 2, Counter: 1}, Stamp: 2, Policy: causal.Siblings, Generation: newGeneration, Value: []byte("ours"),
 			})
@@ -52,12 +54,14 @@ func TestOrphan_AdoptedByNewBucket(t *testing.T) {
 					t.Errorf("%s of the new generation before its cluster state is installed: %v, want ErrNoDocument", what, err)
 				}
 			}
+
 			must.Do(t, s.Install(forcedState(t, s, tc.forced, tc.bucket)))
 			for how, o := range readEveryWay(t, s, k) {
 				if o == nil || o.Generation != tc.want || o.Policy != tc.policy || len(o.Siblings) != 1 {
 					t.Errorf("%s: %+v, want generation %d of policy %d", how, o, tc.want, tc.policy)
 				}
 			}
+
 			if tc.want != newGeneration || tc.policy == causal.LWW {
 				return
 			}

@@ -143,6 +143,7 @@ func TestQuarantine_MovesAllData(t *testing.T) {
 			storeHint(t, s, testKey(i))
 		}
 	}
+
 	p := testKey(0).Position().Partition(testPartitions)
 	mine, hinted := map[Key]string{}, 0
 	for i := range all {
@@ -151,10 +152,12 @@ func TestQuarantine_MovesAllData(t *testing.T) {
 			hinted += (i + 1) % 2
 		}
 	}
+
 	must.Get(s.Quarantine.Open(t.Context(), p, ""))(t)
 	if _, err := s.Quarantine.Move(t.Context(), 1); err == nil {
 		t.Fatal("Move succeeded on a partition that is not quarantined")
 	}
+
 	quarantinePartition(t, s, p)
 	// After a crash halfway, the move resumes in the same set, and nothing is lost or counted twice.
 	for range 2 {
@@ -164,6 +167,7 @@ func TestQuarantine_MovesAllData(t *testing.T) {
 	if err := s.Quarantine.Lift(t.Context(), 1); err == nil {
 		t.Fatal("Unfence succeeded before the move was complete")
 	}
+
 	a := moveToQuarantine(t, s, p)
 	if a.Set != 1 || a.Objects != int64(len(mine)) || a.Hints != int64(hinted) || a.Bytes == 0 {
 		t.Errorf("got set %+v; want %d objects and %d hints in set 1", a, len(mine), hinted)
@@ -171,6 +175,7 @@ func TestQuarantine_MovesAllData(t *testing.T) {
 	if got := s.Hints.Stats().Count; got != int64(all/2-hinted) {
 		t.Errorf("%d hints are counted; want %d", got, all/2-hinted)
 	}
+
 	objects, hints := readQuarantineSet(t, s, 1)
 	if len(hints) != hinted || len(objects) != len(mine) {
 		t.Errorf("set has %d objects and %d hints; want %d and %d", len(objects), len(hints), len(mine), hinted)
@@ -185,6 +190,7 @@ func TestQuarantine_MovesAllData(t *testing.T) {
 			t.Errorf("section %c is not empty: %v, %v", section, holds, err)
 		}
 	}
+
 	if err := s.Quarantine.Drop(t.Context(), 1); !errors.Is(err, ErrQuarantined) {
 		t.Errorf("Drop before the partition is refilled: %v, want ErrFenced", err)
 	}
@@ -196,6 +202,7 @@ func TestQuarantine_TreeMatchesAfterRefill(t *testing.T) {
 	for i := range 64 {
 		mustPut(t, s, testKey(i), fmt.Append(nil, i))
 	}
+
 	p := testKey(0).Position().Partition(testPartitions)
 	must.Do(t, s.Trees.Build(t.Context(), p, noPace))
 	want, _ := s.Trees.Root(p)
@@ -203,6 +210,7 @@ func TestQuarantine_TreeMatchesAfterRefill(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// A build that is in progress when the quarantine begins has no effect.
 	steps := 0
 	err = s.Trees.Build(t.Context(), p, func(context.Context, int) error {
@@ -215,6 +223,7 @@ func TestQuarantine_TreeMatchesAfterRefill(t *testing.T) {
 	if err != nil || s.Counters.WrongLeaves.Load() != 0 {
 		t.Fatalf("build across the quarantine: %v, %d wrong leaves", err, s.Counters.WrongLeaves.Load())
 	}
+
 	for _, r := range whole {
 		must.Get(s.Write(t.Context(), r.Key, KindRefill, func(tx *Tx) error {
 			tx.Join(r.Object)
@@ -225,6 +234,7 @@ func TestQuarantine_TreeMatchesAfterRefill(t *testing.T) {
 	if _, known := s.Trees.Root(p); known {
 		t.Error("the root is known before the tree is built")
 	}
+
 	must.Do(t, s.Trees.Build(t.Context(), p, noPace))
 	if got, known := s.Trees.Root(p); !known || got != want || s.Counters.WrongLeaves.Load() != 0 {
 		t.Errorf("root %x, %v, %d wrong leaves; want %x", got, known, s.Counters.WrongLeaves.Load(), want)
@@ -236,6 +246,7 @@ func TestQuarantine_SetsListedUntilDropped(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openTestStore(t, fs, Options{})
 	p := testKey(0).Position().Partition(testPartitions)
+
 	for range 2 {
 		mustPut(t, s, testKey(0), []byte("v"))
 		quarantinePartition(t, s, p)
@@ -245,6 +256,7 @@ func TestQuarantine_SetsListedUntilDropped(t *testing.T) {
 	if err := s.Quarantine.Lift(t.Context(), moveToQuarantine(t, s, p).Set); err != nil { // an empty set
 		t.Fatal(err)
 	}
+
 	s = openTestStore(t, fs.CrashClone(vfs.CrashCloneCfg{}), Options{})
 	if len(s.Epochs.Quarantined()) != 0 {
 		t.Errorf("quarantined after a crash: %v", s.Epochs.Quarantined())
@@ -253,6 +265,7 @@ func TestQuarantine_SetsListedUntilDropped(t *testing.T) {
 	if err != nil || len(sets) != 2 || sets[0].Set != 1 || sets[1].Set != 2 || !sets[1].Ended || sets[1].Objects != 1 || sets[1].Partition != p {
 		t.Fatalf("sets: %+v, %v", sets, err)
 	}
+
 	must.Do(t, s.Quarantine.Drop(t.Context(), 1))
 	sets, err = s.Quarantine.List()
 	if err != nil || len(sets) != 1 || sets[0].Set != 2 {

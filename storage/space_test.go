@@ -99,6 +99,7 @@ func TestDiskFull_RejectsByWriteKind(t *testing.T) {
 		tx.SetHint(&Hint{Targets: []ring.NodeID{9, 10}, W: 2, Since: 1})
 		return nil
 	}
+
 	for name, test := range map[string]struct {
 		kind      WriteKind
 		key       int // key 1 has a 100-byte value and a hint; key 2 does not exist
@@ -136,9 +137,11 @@ func TestDiskFull_RejectsByWriteKind(t *testing.T) {
 						t.Fatalf("write: %v", err)
 					}
 				}
+
 				r.free.Store(map[disk.SpaceLevel]uint64{disk.SpaceOK: 100, disk.SpaceLow: 99, disk.SpaceFull: 19}[level])
 				refreshSpace(t, s, level)
 				fakeStuckL0(s, short.sublevels)
+
 				commits := s.Counters.Commits.Load()
 				c, err := s.Write(t.Context(), testKey(test.key), test.kind, test.change)
 				if allowed && err != nil {
@@ -317,6 +320,7 @@ func TestDiskFull_WritesResume(t *testing.T) {
 			faulty := newFaultyFS(mem)
 			s := openTestStore(t, faulty, tinyMemTable)
 			mustPut(t, s, testKey(0), encodeUint(1))
+
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var rejected atomic.Int64
@@ -327,6 +331,7 @@ func TestDiskFull_WritesResume(t *testing.T) {
 				}
 				return err
 			})
+
 			for i := 0; ctx.Err() == nil; i++ {
 				if err := syncPut(ctx, s, testKey(i%100), incompressible(1<<10)); err != nil && !errors.Is(err, context.Canceled) {
 					t.Fatalf("put on a full disk: %v, want context.Canceled", err)
@@ -335,6 +340,7 @@ func TestDiskFull_WritesResume(t *testing.T) {
 			if err := s.Fault.Err(); err != nil {
 				t.Fatalf("a full disk failed the store: %v", err)
 			}
+
 			faulty.stopInjecting()
 			for i := range 100 {
 				mustPut(t, s, testKey(i), encodeUint(uint64(i)))
@@ -342,6 +348,7 @@ func TestDiskFull_WritesResume(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Errorf("close: %v", err)
 			}
+
 			after := openTestStore(t, mem.CrashClone(vfs.CrashCloneCfg{}), tinyMemTable)
 			for i := range 100 {
 				if got := decodeUint(readValue(t, after, testKey(i))); got != uint64(i) {

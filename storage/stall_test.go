@@ -20,11 +20,13 @@ func TestWriteStall_RejectsWhenCompactionsFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, whole := compactedFS(t, keys)
 		s, bad, near, far := openWithCorruptBlock(t, fs, keys)
+
 		soon := func(do func(context.Context) error) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			return do(ctx)
 		}
+
 		rejected := 0
 		for flushes := 0; rejected < 5; flushes++ {
 			if flushes > 20*l0StallThreshold { // compactions of other key ranges sometimes reduce the count
@@ -46,14 +48,17 @@ func TestWriteStall_RejectsWhenCompactionsFail(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
+
 		if _, err := s.Read(t.Context(), bad); !errors.Is(err, ErrCorrupt) {
 			t.Fatalf("read: %v, want ErrCorrupt", err)
 		}
+
 		if done, _ := repairAll(t, s, whole); done.Fetched == 0 {
 			t.Errorf("rebuilt %+v", done)
 		}
 		time.Sleep(time.Minute) // let compactions catch up
 		mustPut(t, s, near, encodeUint(2))
+
 		if err := s.Close(); err != nil {
 			t.Error(err)
 		}

@@ -138,6 +138,7 @@ func TestWrite_RejectsBadKeyOrMissingState(t *testing.T) {
 
 func TestWrite_LockWaitIsCancellable(t *testing.T) {
 	s := openTestStore(t, vfs.NewMem(), Options{})
+
 	inside, leave := make(chan struct{}), make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -151,6 +152,7 @@ func TestWrite_LockWaitIsCancellable(t *testing.T) {
 		}
 	})
 	<-inside
+
 	cause := errors.New("tired")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	var waiter sync.WaitGroup
@@ -161,11 +163,13 @@ func TestWrite_LockWaitIsCancellable(t *testing.T) {
 	})
 	cancel(cause)
 	waiter.Wait() // while the lock is held
+
 	other := testKey(2)
 	for n := 3; other.Position().Segment(testPartitions) == testKey(1).Position().Segment(testPartitions); n++ {
 		other = testKey(n)
 	}
 	mustPut(t, s, other, encodeUint(1)) // another segment is free
+
 	close(leave)
 	wg.Wait()
 	if got := decodeUint(readValue(t, s, testKey(1))); got != 1 {
@@ -349,6 +353,7 @@ func TestTryWrite_NeverBlocks(t *testing.T) {
 	try := func(k Key, change func(*Tx) error) bool {
 		return s.TryWrite(k, KindJoin, change, func(err error) { onDone <- err })
 	}
+
 	segment := testKey(1).Position().Segment(testPartitions)
 	if !s.Partitions.locks[segment].tryAcquire() {
 		t.Fatal("the key is locked")
@@ -357,6 +362,7 @@ func TestTryWrite_NeverBlocks(t *testing.T) {
 		t.Error("TryWrite succeeded while the key was locked")
 	}
 	s.Partitions.locks[segment].release()
+
 	reads := s.Counters.Reads.Load()
 	if try(testKey(2), join) {
 		t.Error("TryWrite succeeded for a key that is not cached")
@@ -370,6 +376,7 @@ func TestTryWrite_NeverBlocks(t *testing.T) {
 	if got := s.Counters.Reads.Load(); got != reads {
 		t.Errorf("TryWrite read from disk %d times", got-reads)
 	}
+
 	if !try(testKey(1), join) {
 		t.Error("TryWrite failed for a cached, unlocked key")
 	}

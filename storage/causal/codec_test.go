@@ -72,6 +72,7 @@ func TestDecode_RejectsInvalidInput(t *testing.T) {
 		return encode(o)
 	}
 	good := encode(sampleObject())
+
 	cases := map[string][]byte{
 		"nothing":                        {},
 		"wrong version":                  append([]byte{2}, good[1:]...),
@@ -107,6 +108,7 @@ func TestDecode_RejectsInvalidInput(t *testing.T) {
 	for cut := range good {
 		cases["truncated to "+hex.EncodeToString(good[:cut])] = good[:cut]
 	}
+
 	for name, raw := range cases {
 		if o, err := Decode(raw); !errors.Is(err, ErrObject) {
 			t.Errorf("%s: %s, %v; want ErrObject", name, formatObject(o), err)

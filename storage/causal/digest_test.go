@@ -51,6 +51,7 @@ func TestDigest_CoversEveryField(t *testing.T) {
 			t.Errorf("%s: digest did not change", name)
 		}
 	}
+
 	for name, change := range map[string]func(*Object){
 		"another policy":               func(o *Object) { o.Policy = LWW },
 		"another generation":           func(o *Object) { o.Generation++ },
@@ -79,6 +80,7 @@ func TestDigest_CoversEveryField(t *testing.T) {
 			t.Errorf("%s: digest did not change", name)
 		}
 	}
+
 	if got := (*Object)(nil).Digest(testSecret, "bucket", "key"); got != (Digest{}) {
 		t.Errorf("digest of nil is %x", got)
 	}

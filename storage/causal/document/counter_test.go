@@ -174,6 +174,7 @@ func TestCounter_ExactUnderRetriesAndFolds(t *testing.T) {
 			c.nodes[n] = newReplica(causal.Actor(c.r.Uint64()))
 			c.nodes[n].clock = ts
 		}
+
 		for range 2000 {
 			c.step(t)
 			switch c.r.IntN(40) {
@@ -188,6 +189,7 @@ func TestCounter_ExactUnderRetriesAndFolds(t *testing.T) {
 				c.runGCRound(t)
 			}
 		}
+
 		o := causal.Join(causal.Join(c.nodes[0].o, c.nodes[1].o), c.nodes[2].o)
 		if c.hint != nil {
 			o = causal.Join(o, c.hint.o)
@@ -197,6 +199,7 @@ func TestCounter_ExactUnderRetriesAndFolds(t *testing.T) {
 		}
 		duplicates, folds, longest = duplicates+c.duplicates, folds+c.folds, max(longest, c.maxEntries)
 	}
+
 	if duplicates < 40*worlds || folds < 25*worlds {
 		t.Errorf("only %d increments were duplicated, and %d objects folded", duplicates, folds)
 	}

@@ -138,6 +138,7 @@ func TestDuplicates_NoResurrectionInRandomHistories(t *testing.T) {
 		{`{"inc":{"n%d":1}}`, `{"drop":["n%d"]}`},
 		{`{"patch":{"p%d":{"a":1}}}`, `{"patch":{"p%d":null}}`},
 	}
+
 	const items = 100
 	duplicates, removals := 0, 0
 	for seed := range uint64(seeds.Count(t, 20)) {
@@ -146,6 +147,7 @@ func TestDuplicates_NoResurrectionInRandomHistories(t *testing.T) {
 		nodes[1].clock, nodes[2].clock = nodes[0].clock, nodes[0].clock
 		var written, gone [items]bool
 		took := make(map[[2]int]bool)
+
 		for range 600 {
 			at, item := r.IntN(3), r.IntN(items)
 			n, kind := nodes[at], kinds[item%len(kinds)]
@@ -162,9 +164,11 @@ func TestDuplicates_NoResurrectionInRandomHistories(t *testing.T) {
 				n.o = causal.Join(n.o, nodes[r.IntN(3)].o)
 			}
 		}
+
 		for i := range 6 {
 			nodes[i%3].o = causal.Join(nodes[i%3].o, nodes[(i+1)%3].o)
 		}
+
 		want := newReplica(9)
 		for item := range items {
 			if written[item] && !gone[item] {
@@ -180,6 +184,7 @@ func TestDuplicates_NoResurrectionInRandomHistories(t *testing.T) {
 			}
 		}
 	}
+
 	t.Logf("%d writes were duplicated, %d were removed", duplicates, removals)
 }
 

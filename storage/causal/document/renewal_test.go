@@ -175,44 +175,54 @@ func TestRenewal_AcrossPartition(t *testing.T) {
 			for range 1000 {
 				c.write(0, 0, `{"inc":{"n":1}}`)
 			}
+
 			c.converge()
 			c.renew(0, kind, 100)
 			c.renew(1, kind, 200)
+
 			c.expect(199, `{"n":1000}`)
 			c.expect(200, "")
 		},
 		"set and removal stand": func(c *testCluster, kind string) {
 			c.write(0, 0, `{"set":{"note":"old"},"add":{"items":["milk","tea"]}}`)
 			c.converge()
+
 			c.write(0, 0, `{"set":{"note":"new"},"remove":{"items":["tea"]}}`)
 			c.renew(1, kind, 100)
+
 			c.expect(99, `{"items":["milk"],"note":"new"}`)
 		},
 		"last renewal wins": func(c *testCluster, kind string) {
 			c.write(0, 500, `{"a":1}`)
 			c.converge()
+
 			c.renew(0, kind, 300)
 			c.renew(0, kind, 400)
 			c.now = 10
 			c.renew(1, kind, 100)
+
 			c.expect(99, `{"a":1}`)
 			c.expect(100, "")
 		},
 		"edit after a missed renewal": func(c *testCluster, kind string) {
 			c.write(0, 100, `{"set":{"owner":"alice"},"inc":{"n":5},"add":{"items":["milk","tea"]}}`)
 			c.converge()
+
 			c.renew(1, kind, 200)
 			c.now = 150
 			c.write(0, 0, `{"inc":{"n":1}}`)
 			c.write(0, 0, `{"remove":{"items":["tea"]}}`)
+
 			c.expect(199, `{"items":["milk"],"n":6,"owner":"alice"}`)
 		},
 		"put after a missed renewal": func(c *testCluster, kind string) {
 			c.write(0, 100, `{"a":1}`)
 			c.converge()
+
 			c.renew(1, kind, 200)
 			c.now = 150
 			c.write(0, 0, `{"b":1}`)
+
 			c.expect(199, `{"b":1}`)
 			c.expect(999, `{"b":1}`)
 		},

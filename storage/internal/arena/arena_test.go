@@ -24,6 +24,7 @@ func TestCache_ReturnsLatestValue(t *testing.T) {
 		c := newTestCache(t, 0)
 		last := map[string][]byte{}
 		kept := 0
+
 		for step := range seeds.Count(t, 40_000) {
 			name := fmt.Appendf(nil, "name-%d", rng.IntN(8000))
 			value := bytes.Repeat([]byte{byte(step), byte(step >> 8), byte(step >> 16)}, rng.IntN(60))
@@ -53,9 +54,11 @@ func TestCache_ReturnsLatestValue(t *testing.T) {
 				}
 			}
 		}
+
 		if kept == 0 {
 			t.Errorf("seed %d: no lookup was a hit", seed)
 		}
+
 		c.Clear()
 		for name := range last {
 			if _, known := c.Get(nil, []byte(name)); known {

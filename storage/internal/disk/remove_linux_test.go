@@ -30,6 +30,7 @@ func TestRemove_FreesGradually(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "1.sst")
 			must.Do(t, os.WriteFile(path, make([]byte, size), 0o600))
+
 			var stat func() (os.FileInfo, error)
 			if test.linked {
 				must.Do(t, os.Link(path, path+".copy"))
@@ -39,10 +40,12 @@ func TestRemove_FreesGradually(t *testing.T) {
 				defer reader.Close() //nolint:errcheck // read-only
 				stat = reader.Stat
 			}
+
 			synctest.Test(t, func(t *testing.T) {
 				d := newTestFS(t)
 				d.FS, d.onOS = vfs.Default, true
 				d.MarkOpen(test.load.attach(&d.pacer))
+
 				begin := time.Now()
 				must.Do(t, d.Remove(path))
 				if took, want := time.Since(begin).Round(time.Millisecond), time.Duration(test.pauses)*40*time.Millisecond; took != want {
@@ -52,6 +55,7 @@ func TestRemove_FreesGradually(t *testing.T) {
 					t.Errorf("second Remove: %v, want that the file does not exist", err)
 				}
 			})
+
 			if stat != nil && must.Get(stat())(t).Size() != size {
 				t.Error("a file that is still in use was truncated")
 			}
