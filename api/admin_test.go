@@ -269,6 +269,7 @@ func TestSalvage_Operations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, tc := range []struct{ method, path, body, did string }{
 		{"GET", wire.Salvage, "", ""},
 		{"POST", wire.SalvageDiscard, `{"set":1}`, "discard 1"},
@@ -280,6 +281,7 @@ func TestSalvage_Operations(t *testing.T) {
 			t.Errorf("%s %s did %q (-kept +read):\n%s", tc.method, tc.path, s.did, diff)
 		}
 	}
+
 	for path, verb := range map[string]string{wire.SalvageLacking: "look", wire.SalvageRestore: "restore"} {
 		s.did = nil
 		got := decodeJSON[wire.Salvaged](t, requireStatus(t, doRequest(t, h, newRequest("POST", path, `{"set":1,"bucket":"b","prefix":"p","after":"here"}`)), 200))
@@ -290,6 +292,7 @@ func TestSalvage_Operations(t *testing.T) {
 			t.Errorf("%s did %q, want %q", path, s.did, want)
 		}
 	}
+
 	posts := []string{wire.SalvageLacking, wire.SalvageRestore, wire.SalvageDiscard, wire.SalvageOpen}
 	for _, path := range posts {
 		for _, body := range []string{`{"set":-1}`, `{"all":true}`, `[]`} {
@@ -300,6 +303,7 @@ func TestSalvage_Operations(t *testing.T) {
 		requireStatus(t, doRequest(t, h, newRequest("GET", path, "")), 405)
 	}
 	requireStatus(t, doRequest(t, h, newRequest("GET", wire.Salvage+"?set=1", "")), 400)
+
 	s.err = request.ErrNotReady
 	for _, path := range posts {
 		requireStatus(t, doRequest(t, h, newRequest("POST", path, `{}`)), 503)

@@ -46,16 +46,19 @@ func TestChanges_ResumeFromCursor(t *testing.T) {
 		if p := decodeProblem(t, requireStatus(t, doRequest(t, h, newRequest("GET", cartChanges, "")), 409)); p.Code != "changes_off" {
 			t.Errorf("bucket without a change log: %+v", p)
 		}
+
 		requireStatus(t, doRequest(t, h, newRequest("PUT", cartBucket, `{"changes":true}`, "Content-Type", "application/json")), 200)
 		events, cursor := pollChanges(t, h, "start", "&values=true")
 		if len(events) != 2 || events[0].String() != "old" || *events[0].Value != "1" || events[1].Event != wire.EventCurrent {
 			t.Fatalf("from the start: %+v", events)
 		}
+
 		requireStatus(t, doRequest(t, h, newRequest("PUT", cartBucket+"/keys/alice", "two apples")), 204)
 		events, cursor = pollChanges(t, h, cursor, "&values=true")
 		if len(events) != 1 || events[0].String() != "alice" || *events[0].Value != "two apples" || events[0].Count != 1 {
 			t.Fatalf("after a put: %+v", events)
 		}
+
 		requireStatus(t, doRequest(t, h, newRequest("DELETE", cartBucket+"/keys/alice", "")), 204)
 		requireStatus(t, doRequest(t, h, newRequest("PUT", cartBucket+"/keys/bob", "1")), 204)
 		for _, want := range []string{"alice", "bob"} { // one at a time
@@ -66,6 +69,7 @@ func TestChanges_ResumeFromCursor(t *testing.T) {
 		if events, _ = pollChanges(t, h, cursor, ""); len(events) != 0 {
 			t.Errorf("got events although nothing changed: %+v", events)
 		}
+
 		requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/prices", `{"changes":true}`, "Content-Type", "application/json")), 200)
 		for _, since := range []string{cursor, "yesterday", cursor[:10]} {
 			p := decodeProblem(t, requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/buckets/prices/changes?since="+since, "")), 400))
@@ -73,6 +77,7 @@ func TestChanges_ResumeFromCursor(t *testing.T) {
 				t.Errorf("since %s: %+v", since, p)
 			}
 		}
+
 		for _, since := range []string{"2026-12-21T15:52:32+00:00", "2026-12-21T15:52:32%2B00:00", "2026-12-21T15:52:32Z"} {
 			pollChanges(t, h, since, "")
 		}
@@ -90,6 +95,7 @@ func TestChanges_SSE(t *testing.T) {
 	defer server.Close()
 	h := node.Handler()
 	requireStatus(t, doRequest(t, h, newRequest("PUT", cartBucket, `{"changes":true}`, "Content-Type", "application/json")), 200)
+
 	last := ""
 	for i := range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -98,6 +104,7 @@ func TestChanges_SSE(t *testing.T) {
 		if last != "" {
 			r.Header.Set("Last-Event-ID", last)
 		}
+
 		response, err := server.Client().Do(r)
 		if err != nil {
 			t.Fatal(err)
@@ -111,6 +118,7 @@ func TestChanges_SSE(t *testing.T) {
 		if len(response.TransferEncoding) == 0 {
 			t.Error("the response is not chunked, so Python's requests would buffer it")
 		}
+
 		want := fmt.Sprintf("key-%d", i)
 		requireStatus(t, doRequest(t, h, newRequest("PUT", cartBucket+"/keys/"+want, "v")), 204)
 		lines := bufio.NewScanner(response.Body)
@@ -121,6 +129,7 @@ func TestChanges_SSE(t *testing.T) {
 			found = strings.HasPrefix(lines.Text(), "data: ") && strings.Contains(lines.Text(), want)
 		}
 		must.Do(t, lines.Err())
+
 		cancel()
 		_ = response.Body.Close()
 	}

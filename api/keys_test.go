@@ -76,6 +76,7 @@ func TestSiblings_StaleContext(t *testing.T) {
 	if body := doRequest(t, h, newRequest("GET", key, "")).body; body != "2" {
 		t.Fatalf("two plain puts left %q", body)
 	}
+
 	requireStatus(t, doRequest(t, h, newRequest("PUT", key, "3", "Henge-Context", first.Header.Get("Henge-Context"))), 204)
 	many := requireStatus(t, doRequest(t, h, newRequest("GET", key, "")), 300)
 	var set wire.Set
@@ -92,6 +93,7 @@ func TestSiblings_StaleContext(t *testing.T) {
 	if head := requireStatus(t, doRequest(t, h, newRequest("HEAD", key, "")), 300); head.Header.Get("Henge-Siblings") != "2" {
 		t.Errorf("HEAD: %v", head.Header)
 	}
+
 	one := requireStatus(t, doRequest(t, h, newRequest("GET", key+"?sibling="+values["3"].ID, "")), 200)
 	if body := one.body; body != "3" || one.Header.Get("Henge-Context") != "" || one.Header.Get("Etag") != "" {
 		t.Errorf("one sibling: %q with %v; want no context: a write with it would lose the other", body, one.Header)
@@ -100,6 +102,7 @@ func TestSiblings_StaleContext(t *testing.T) {
 	if none.Field != "sibling" {
 		t.Errorf("field %q", none.Field)
 	}
+
 	requireStatus(t, doRequest(t, h, newRequest("PUT", key, "merged", "Henge-Context", many.Header.Get("Henge-Context"))), 204)
 	if body := requireStatus(t, doRequest(t, h, newRequest("GET", key, "")), 200).body; body != "merged" {
 		t.Errorf("after the merge: %q", body)

@@ -50,6 +50,7 @@ func TestList_Pagination(t *testing.T) {
 	}
 	requireStatus(t, doRequest(t, h, newRequest("PUT", "/v1/buckets/default/keys/gone", "v")), 204)
 	requireStatus(t, doRequest(t, h, newRequest("DELETE", "/v1/buckets/default/keys/gone", "")), 204)
+
 	seen := make(map[string]string)
 	cursor := ""
 	for range 10 {
@@ -68,6 +69,7 @@ func TestList_Pagination(t *testing.T) {
 	if fmt.Sprint(seen) != fmt.Sprint(stored) {
 		t.Errorf("listed %q, want %q", seen, stored)
 	}
+
 	entries, last := parseListing(t, doRequest(t, h, newRequest("GET", "/v1/buckets/default/keys?prefix=key-1", "")))
 	if len(entries) != 11 || !*last.Complete {
 		t.Errorf("%d keys begin with key-1, complete %v; want 11", len(entries), *last.Complete)

@@ -47,9 +47,11 @@ func TestSlowClient_ReadDeadlineScalesWithBody(t *testing.T) {
 					release()
 					w.WriteHeader(http.StatusNoContent)
 				}), s.log)
+
 				l, stop := servePipes(t, f)
 				ours, theirs := net.Pipe()
 				l.conns <- theirs
+
 				go func() {
 					_, _ = io.WriteString(ours, "PUT / HTTP/1.1\r\nHost: x\r\n"+c.length+"\r\n\r\n")
 					var body io.Writer = ours
@@ -65,6 +67,7 @@ func TestSlowClient_ReadDeadlineScalesWithBody(t *testing.T) {
 						}
 					}
 				}()
+
 				resp, err := http.ReadResponse(bufio.NewReader(ours), nil)
 				if err != nil {
 					t.Fatal(err)
@@ -72,6 +75,7 @@ func TestSlowClient_ReadDeadlineScalesWithBody(t *testing.T) {
 				if resp.StatusCode != c.status {
 					t.Errorf("status %d, want %d", resp.StatusCode, c.status)
 				}
+
 				_ = resp.Body.Close()
 				_ = ours.Close()
 				stop()
@@ -98,11 +102,13 @@ func TestSlowClient_ReceivesLargeValue(t *testing.T) {
 				} else {
 					go func() { _ = f.Server.Serve(&oneConnListener{conn: theirs}) }()
 				}
+
 				writeRequest(t, ours, "GET /v1/buckets/b/keys/k HTTP/1.1\r\nHost: x\r\n\r\n")
 				resp, err := http.ReadResponse(bufio.NewReader(ours), nil)
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				got, piece := 0, make([]byte, 4<<10)
 				for err == nil {
 					var n int
@@ -113,6 +119,7 @@ func TestSlowClient_ReceivesLargeValue(t *testing.T) {
 				if got != size || !errors.Is(err, io.EOF) {
 					t.Errorf("got %d of %d bytes, then %v", got, size, err)
 				}
+
 				if err := errors.Join(resp.Body.Close(), ours.Close(), f.Close()); err != nil {
 					t.Error(err)
 				}

@@ -326,6 +326,7 @@ func TestFront_StreamLimitsLeaveSlotsForProbes(t *testing.T) {
 			clients = append(clients, ours)
 			return l.statusWithin(5*time.Second, ours, theirs, path)
 		}
+
 		got := make(map[string]int)
 		for _, path := range []string{"/v1/buckets/b/changes", "/v1/buckets/b/changes?wait=1m", "/v1/buckets/b/keys"} {
 			for range 12 {
@@ -339,11 +340,13 @@ func TestFront_StreamLimitsLeaveSlotsForProbes(t *testing.T) {
 		if feeds, listings := got["/v1/buckets/b/changes"], got["/v1/buckets/b/keys"]; feeds != 8 || listings != 4 {
 			t.Errorf("of 16 connections, feeds take %d and listings %d; want 8 and 4", feeds, listings)
 		}
+
 		for _, path := range []string{"/livez", "/readyz"} {
 			if status := statusOf(path); status != http.StatusOK {
 				t.Errorf("%s: status %d", path, status)
 			}
 		}
+
 		for _, client := range clients {
 			_ = client.Close()
 		}
@@ -353,6 +356,7 @@ func TestFront_StreamLimitsLeaveSlotsForProbes(t *testing.T) {
 				t.Errorf("%s after the other clients left: status %d", path, status)
 			}
 		}
+
 		stop()
 	})
 }

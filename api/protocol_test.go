@@ -206,6 +206,7 @@ func TestGuest_LockWaitEndsWithConn(t *testing.T) {
 			l, _, end := serveRedis(t, keys, 2)
 			defer end()
 			defer close(keys.unblock)
+
 			awaits := func(want string) {
 				t.Helper()
 				select {
@@ -217,9 +218,11 @@ func TestGuest_LockWaitEndsWithConn(t *testing.T) {
 					t.Fatalf("timed out waiting for call %s", want)
 				}
 			}
+
 			must.Get(io.WriteString(l.dial(), "INCR k\r\n"))(t)
 			awaits("bucket")
 			awaits("get")
+
 			var client net.Conn
 			if test.pipe {
 				client = l.dial()
@@ -230,6 +233,7 @@ func TestGuest_LockWaitEndsWithConn(t *testing.T) {
 				l.conns <- theirs
 				client = ours
 			}
+
 			must.Get(io.WriteString(client, "INCR k\r\n"))(t)
 			awaits("bucket")
 			must.Do(t, test.end(client, end))

@@ -81,6 +81,7 @@ func TestStream_EndsWhenRightIsLost(t *testing.T) {
 	for i := range 20 {
 		fmt.Fprintf(&items, "{\"get\":\"%ds\"}\n", i+1)
 	}
+
 	for name, change := range map[string]func(*ring.Settings){
 		"revoked": func(s *ring.Settings) { *s = s.WithoutToken("t") },
 		"expired": func(*ring.Settings) {},
@@ -112,14 +113,17 @@ func TestStream_EndsWhenRightIsLost(t *testing.T) {
 						e.settings.Anonymous = ring.AnonymousAll
 						r.Header.Del("Authorization")
 					}
+
 					server, err := api.New(api.Options{Keys: e, Admin: e})
 					if err != nil {
 						t.Fatal(err)
 					}
+
 					ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 					defer cancel()
 					w := httptest.NewRecorder()
 					server.ServeHTTP(w, r.WithContext(ctx))
+
 					if got := w.Body.String(); !strings.Contains(got, `(5)"`) || strings.Contains(got, `(6)"`) || strings.Contains(got, `"complete"`) {
 						t.Errorf("status %d, body %s", w.Code, got)
 					}

@@ -52,8 +52,10 @@ func TestAuth_EveryRoute(t *testing.T) {
 	expired, made := newToken("expired", access.Admin)
 	made.Expires = 1
 	unknown, _ := newToken("unknown", access.Admin)
+
 	for _, r := range api.Routes() {
 		path := strings.NewReplacer("{bucket}", "b", "{key}", "k", "{name}", "t").Replace(r.Path)
+
 		statusWith := func(authorization string) int {
 			q := newRequest(r.Method, path, "")
 			if authorization != "" {
@@ -75,6 +77,7 @@ func TestAuth_EveryRoute(t *testing.T) {
 			}
 			return w.Code
 		}
+
 		for secret, has := range secrets {
 			allowed := r.Right == access.Anyone || r.Right == access.AnyToken || r.Right == has || has == access.Admin
 			if strings.Contains(path, "/locks/") { // no single right on a bucket suffices
@@ -84,6 +87,7 @@ func TestAuth_EveryRoute(t *testing.T) {
 				t.Errorf("%s %s needs %s, but returned %d for a token with %s", r.Method, path, r.Right, code, has)
 			}
 		}
+
 		for _, bad := range []string{"", expired, unknown, "Bearer x", "Basic eDp5"} {
 			if code := statusWith(bad); code == http.StatusUnauthorized == (r.Right == access.Anyone) {
 				t.Errorf("%s %s returned %d for %q", r.Method, path, code, bad)
@@ -139,15 +143,18 @@ func TestToken_CreateRotateRevoke(t *testing.T) {
 		}
 		return decodeJSON[wire.NewToken](t, r)
 	}
+
 	put(`{}`, 400)
 	put(`{}`, 404, "If-Match", "*")
 	put(`{"rights":[{"bucket":"carts","can":["fly"]}]}`, 400)
 	put(`{"rights":[{"bucket":"carts","can":["read"]}],"ttl":"60"}`, 400)
+
 	first := put(`{"rights":[{"bucket":"carts","can":["read"]}],"ttl":"1h"}`, 200, "If-None-Match", "*")
 	if left := time.Until(first.Expires); may(first.Secret) != 200 || left < 50*time.Minute || left > time.Hour {
 		t.Errorf("new token: status %d, expires in %v", may(first.Secret), left)
 	}
 	put(`{"rights":[{"bucket":"carts","can":["read"]}]}`, 412, "If-None-Match", "*")
+
 	second := put(`{"overlap":"24h"}`, 200, "If-Match", "*")
 	if may(first.Secret) != 200 || may(second.Secret) != 200 || !second.FormerExpires.Equal(first.Expires) {
 		t.Errorf("during the overlap: %d and %d; the old secret expires at %v, want %v", may(first.Secret), may(second.Secret), second.FormerExpires, first.Expires)
@@ -156,10 +163,12 @@ func TestToken_CreateRotateRevoke(t *testing.T) {
 	if may(first.Secret) != 401 || may(second.Secret) != 401 || may(third.Secret) != 200 || !third.Expires.IsZero() {
 		t.Errorf("after a rotation without an overlap: %d, %d, %d, until %v", may(first.Secret), may(second.Secret), may(third.Secret), third.Expires)
 	}
+
 	listed := requireStatus(t, doRequest(t, h, newRequest("GET", "/v1/tokens", "", "Authorization", admin)), 200).body
 	if !strings.Contains(listed, `"till"`) || strings.Contains(listed, "hash") || strings.Contains(listed, third.Secret) {
 		t.Errorf("listed: %s", listed)
 	}
+
 	requireStatus(t, doRequest(t, h, newRequest("DELETE", path, "", "Authorization", admin)), 204)
 	requireStatus(t, doRequest(t, h, newRequest("DELETE", path, "", "Authorization", admin)), 404)
 	if code := may(third.Secret); code != 401 {

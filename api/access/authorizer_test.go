@@ -99,6 +99,7 @@ func TestNeed_InvalidTokenIsAnonymous(t *testing.T) {
 	s := restrictedSettings(ring.Token{Name: "a", Hash: hash, Rights: all, Former: formerHash, FormerExpires: now.Add(time.Hour).UnixMilli()})
 	*s = s.WithToken(ring.Token{Name: "b", Hash: endedHash, Rights: all, Expires: now.UnixMilli() - 1})
 	rights := []access.Right{access.Anyone, access.AnyToken, access.Read, access.Write, access.List, access.Own, access.Metrics, access.Admin}
+
 	for _, s.Anonymous = range []string{ring.AnonymousNone, ring.AnonymousMetrics, ring.AnonymousRead, ring.AnonymousAll, "unknown value"} {
 		j := newJudge(s)
 		for _, r := range rights {
@@ -118,6 +119,7 @@ func TestNeed_InvalidTokenIsAnonymous(t *testing.T) {
 			}
 		}
 	}
+
 	s.Anonymous = ring.AnonymousNone
 	j := newJudge(s)
 	*s = s.WithToken(ring.Token{Name: "a", Hash: hash, Rights: all, Former: formerHash, FormerExpires: now.UnixMilli() - 1})

@@ -346,10 +346,12 @@ func TestShutdown_FinishesRequestsInFlight(t *testing.T) {
 	idle, other := net.Pipe()
 	lane.Take(theirs)
 	lane.Take(other)
+
 	if _, err := io.WriteString(busy, "GET /a HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	<-at
+
 	down := make(chan error, 1)
 	go func() { down <- lane.Shutdown(t.Context()) }()
 	if _, err := idle.Read(make([]byte, 1)); err == nil {
@@ -361,6 +363,7 @@ func TestShutdown_FinishesRequestsInFlight(t *testing.T) {
 		t.Fatalf("Shutdown returned before the response: %v", err)
 	default:
 	}
+
 	close(on)
 	response, err := http.ReadResponse(bufio.NewReader(busy), nil)
 	if err != nil || !response.Close {
@@ -369,6 +372,7 @@ func TestShutdown_FinishesRequestsInFlight(t *testing.T) {
 	if err := response.Body.Close(); err != nil {
 		t.Error(err)
 	}
+
 	<-ended
 	if err := <-down; err != nil {
 		t.Error(err)

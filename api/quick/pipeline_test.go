@@ -32,6 +32,7 @@ func TestPipeline_ConcurrentGets(t *testing.T) {
 	lane := &Lane{Server: server, Ended: func() { close(ended) }, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
 	client, theirs := net.Pipe()
 	lane.Take(theirs)
+
 	var all strings.Builder
 	for i := range gets {
 		fmt.Fprintf(&all, "GET /%d HTTP/1.1\r\nHost: x\r\n\r\n", i)
@@ -39,6 +40,7 @@ func TestPipeline_ConcurrentGets(t *testing.T) {
 	if _, err := io.WriteString(client, all.String()); err != nil {
 		t.Fatal(err)
 	}
+
 	in := bufio.NewReader(client)
 	for i := range gets {
 		if i == gets-1 {
@@ -53,6 +55,7 @@ func TestPipeline_ConcurrentGets(t *testing.T) {
 		}
 		_ = response.Body.Close()
 	}
+
 	_ = client.Close()
 	<-ended
 }

@@ -212,6 +212,7 @@ func TestScan_ListingCommands(t *testing.T) {
 			t.Fatal(got)
 		}
 	}
+
 	seen, cursor := make(map[string]bool), "0"
 	for i := 0; i == 0 || cursor != "0"; i++ { // fetch each page from a different node
 		page := strings.Fields(strings.Trim(dial(t, nodes[i%3]).do("SCAN "+cursor+" MATCH s*s/* COUNT 300"), "[]"))
@@ -227,6 +228,7 @@ func TestScan_ListingCommands(t *testing.T) {
 	if len(seen) != all {
 		t.Errorf("SCAN returned %d of %d keys", len(seen), all)
 	}
+
 	for command, want := range map[string]string{"DBSIZE": ":2500", "KEYS sess/[12]?9": "20", "KEYS none*": "[]", "SCAN 0 TYPE hash COUNT 3000": "[0 []]"} {
 		got := c.do(command)
 		if strings.HasPrefix(got, "[sess") {
@@ -236,6 +238,7 @@ func TestScan_ListingCommands(t *testing.T) {
 			t.Errorf("%s: %q, want %q", command, got, want)
 		}
 	}
+
 	if got := c.do("RANDOMKEY"); !strings.HasPrefix(got, "sess/") {
 		t.Errorf("RANDOMKEY: %q", got)
 	}
