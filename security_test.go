@@ -109,6 +109,7 @@ func TestCertificate_FilesReloaded(t *testing.T) {
 		pool.AppendCertsFromPEM(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 		return pool
 	}
+
 	roots := renew("first")
 	n := openSecured(t, t.TempDir(), Options{TLSCert: cert, TLSKey: key})
 	if got, err := serverCert(t, n, roots); err != nil || got.Subject.CommonName != "first" {
@@ -117,11 +118,13 @@ func TestCertificate_FilesReloaded(t *testing.T) {
 	if left := n.security.CertificateSeconds(); left < 3500 || left > 3600 {
 		t.Errorf("certificate expires in %v seconds, want about 3600", left)
 	}
+
 	roots = renew("second")
 	must.Do(t, n.security.Reload())
 	if got, err := serverCert(t, n, roots); err != nil || got.Subject.CommonName != "second" {
 		t.Errorf("got certificate %v, %v", got, err)
 	}
+
 	writeFile(t, key, nil)
 	if err := n.security.Reload(); err == nil {
 		t.Error("an empty key file was accepted")

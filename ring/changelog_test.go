@@ -19,17 +19,20 @@ func TestChangeLog_IDIsEnablingVersion(t *testing.T) {
 		b, _ := d.Bucket(name)
 		return b.Changes
 	}
+
 	carts := Bucket{Name: "carts", Policy: PolicySiblings, Changes: LogChanges}
 	edit(d.WithBucket(carts))
 	first := d.Version
 	if got := number("carts"); got != first {
 		t.Errorf("the log of a new bucket has ID %d, want %d", got, first)
 	}
+
 	carts.Owner = "shop"
 	edit(d.WithBucketSet(carts))
 	if got := number("carts"); got != first {
 		t.Errorf("after changing the owner the log has ID %d, want %d", got, first)
 	}
+
 	carts.Changes = 0
 	edit(d.WithBucketSet(carts))
 	carts.Changes = LogChanges
@@ -37,6 +40,7 @@ func TestChangeLog_IDIsEnablingVersion(t *testing.T) {
 	if got := number("carts"); got != d.Version {
 		t.Errorf("a re-enabled log has ID %d, want %d", got, d.Version)
 	}
+
 	edit(d.WithBucketSet(Bucket{Name: DefaultBucket, Policy: PolicySiblings, Changes: LogChanges}))
 	edit(d.WithoutBucket(DefaultBucket))
 	if got := number(DefaultBucket); got != d.Version {

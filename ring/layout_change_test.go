@@ -152,6 +152,7 @@ func TestAmended_ReplacesDeadMember(t *testing.T) {
 			t.Errorf("repeated amendment: %v", err)
 		}
 		d = finishChange(t, d, []NodeID{1, 2, 3, 4, 6})
+
 		counts := map[NodeID]int{}
 		for _, e := range d.Layout {
 			for _, id := range e.Serving {
@@ -162,12 +163,14 @@ func TestAmended_ReplacesDeadMember(t *testing.T) {
 			t.Errorf("partitions %v, expelled %v; want 9 or 10 of 48 at node 6 and none at 5", counts, d.Expelled)
 		}
 	})
+
 	t.Run("serving member", func(t *testing.T) {
 		d := applied(t, first, addStep(pool[4]))
 		d = edited(t)(d.Advance(d.allOf(PhaseWait)))
 		d = edited(t)(d.Advance(d.allOf(PhaseCopy)))
 		d = edited(t)(d.Advance(d.allOf(PhaseSwitch)[1:]))
 		d = edited(t)(d.Amended(5, &pool[5]))
+
 		if n := len(d.allOf(PhaseSwitch)); n != 1 {
 			t.Fatalf("%d partitions are switching reads, want the 1 that was left unchanged", n)
 		}
@@ -179,11 +182,13 @@ func TestAmended_ReplacesDeadMember(t *testing.T) {
 			}
 		}
 	})
+
 	t.Run("leaving member", func(t *testing.T) {
 		d := applied(t, first, removeStep(4, Leaves))
 		for _, phase := range []Phase{PhaseWait, PhaseCopy, PhaseSwitch} {
 			d = edited(t)(d.Advance(d.movesFrom(phase, nil)))
 		}
+
 		if len(d.allOf(PhaseDrop)) == 0 {
 			t.Fatal("no partition is in the drop phase")
 		}
@@ -278,6 +283,7 @@ func TestLayoutChange_Invariants(t *testing.T) {
 	property.Check(t, func(t *rapid.T) {
 		pool := testMembers(9, "a", "b", "c", "d")
 		d := withFormat(t, must.Get(First(firstOf(pool[:4], 16, 3)))(t), Level)
+
 		step := func(next *State, err error) {
 			if err == nil && next != nil {
 				if next.Version != d.Version+1 {
@@ -295,6 +301,7 @@ func TestLayoutChange_Invariants(t *testing.T) {
 		some := func(moves []Move) []Move {
 			return slices.DeleteFunc(moves, func(Move) bool { return rapid.Bool().Draw(t, "not yet") })
 		}
+
 		for range rapid.IntRange(1, 30).Draw(t, "edits") {
 			m := rapid.SampledFrom(pool).Draw(t, "node")
 			switch rapid.IntRange(0, 10).Draw(t, "edit") {
@@ -323,6 +330,7 @@ func TestLayoutChange_Invariants(t *testing.T) {
 				step(d.Advance(some(d.movesFrom(phase, []NodeID{m.ID}))))
 			}
 		}
+
 		if d.Change == nil {
 			return
 		}
@@ -341,6 +349,7 @@ func TestLayoutChange_Invariants(t *testing.T) {
 			}
 			step(d.Completed())
 		}
+
 		if d.Change != nil {
 			t.Fatalf("the change does not complete: %+v", d.Layout)
 		}

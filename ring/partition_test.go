@@ -106,6 +106,7 @@ func TestPartitionSet(t *testing.T) {
 			}
 			return set, model
 		}
+
 		a, as := draw("a")
 		b, bs := draw("b")
 		same := func(what string, set PartitionSet, model map[Partition]bool) {
@@ -113,6 +114,7 @@ func TestPartitionSet(t *testing.T) {
 				t.Fatalf("%s: %v, want %v", what, got, want)
 			}
 		}
+
 		both, left := maps.Clone(as), maps.Clone(as)
 		maps.Copy(both, bs)
 		maps.DeleteFunc(left, func(p Partition, _ bool) bool { return bs[p] })
@@ -121,10 +123,12 @@ func TestPartitionSet(t *testing.T) {
 		if got, want := a.Shared(b), len(as)-len(left); got != want {
 			t.Fatalf("%d are shared, want %d", got, want)
 		}
+
 		text := must.Get(a.MarshalText())(t)
 		var back PartitionSet
 		must.Do(t, back.UnmarshalText(text))
 		same("after decoding", back, as)
+
 		for p := range bs {
 			a.Remove(p)
 		}

@@ -53,6 +53,7 @@ func TestValidate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := fullState(t).Clone()
 			c.change(d)
+
 			if err := d.Validate(); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}

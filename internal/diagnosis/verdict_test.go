@@ -139,6 +139,7 @@ func TestVerdict_Incidents(t *testing.T) {
 		frozen     = "Start a machine that is off. If the node's process is frozen or hung (state T or D in ps), resume it, or kill it and start it again."
 		replaced   = "If n3 is permanently lost, start a new node that joins the others, then check the status again."
 	)
+
 	down := func(which ...int) map[int]time.Time {
 		since := make(map[int]time.Time)
 		for _, i := range which {
@@ -149,6 +150,7 @@ func TestVerdict_Incidents(t *testing.T) {
 	waits := func(name string) []request.Stranger {
 		return []request.Stranger{{ID: 0xab, Name: name, State: request.StrangerWaits}}
 	}
+
 	for name, tc := range map[string]struct {
 		incident
 		text, why string
@@ -359,6 +361,7 @@ func TestVerdict_Incidents(t *testing.T) {
 			if v.Text != tc.text || v.Why != tc.why {
 				t.Errorf("got  %q, %q\nwant %q, %q", v.Text, v.Why, tc.text, tc.why)
 			}
+
 			var todo []string
 			for _, step := range v.Todo {
 				todo = append(todo, strings.TrimSpace(step.Text+" "+step.Command))

@@ -19,6 +19,7 @@ func TestReadFile_Encodings(t *testing.T) {
 		big = append(big, byte(unit>>8), byte(unit))
 	}
 	path := filepath.Join(t.TempDir(), "f")
+
 	for name, raw := range map[string][]byte{"UTF-8": []byte(text), "UTF-8 with BOM": []byte("\xef\xbb\xbf" + text), "UTF-16": little, "UTF-16 big-endian": big} {
 		if err := os.WriteFile(path, raw, 0o600); err != nil {
 			t.Fatal(err)
@@ -27,6 +28,7 @@ func TestReadFile_Encodings(t *testing.T) {
 			t.Errorf("%s: %q, %v; want %q", name, got, err, text)
 		}
 	}
+
 	for name, raw := range map[string]string{"nothing": "", "only a BOM": "\xff\xfe", "truncated code unit": "\xff\xfe\x00"} {
 		if err := os.WriteFile(path, []byte(raw), 0o600); err != nil {
 			t.Fatal(err)
@@ -35,6 +37,7 @@ func TestReadFile_Encodings(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
+
 	if err := os.WriteFile(path, bytes.Repeat([]byte("x"), maxFileBytes+1), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -71,6 +71,7 @@ func TestChanges_UntilNowNeedsQuorum(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		must.Get(carts.Put(t.Context(), "b", []byte("v"), henge.WriteOptions{}))(t)
 		cursor := awaitChanges(t, carts, "", "b")
+
 		untilNow := func(timeout time.Duration) (delivered []string, err error) {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
@@ -84,14 +85,17 @@ func TestChanges_UntilNowNeedsQuorum(t *testing.T) {
 			}
 			return delivered, nil
 		}
+
 		c.close(2)
 		if delivered, err := untilNow(10 * time.Second); err != nil {
 			t.Errorf("with one of three nodes down, the feed returned %q, %v", delivered, err)
 		}
+
 		c.close(1)
 		if delivered, err := untilNow(time.Minute); err == nil {
 			t.Errorf("the feed claims to be complete with only one of three nodes up: %q", delivered)
 		}
+
 		c.open(1)
 		must.Do(t, c.nodes[1].Ready(t.Context()))
 		if delivered, err := untilNow(10 * time.Second); err != nil {
@@ -107,6 +111,7 @@ func TestChanges_DeliveredOnceAndPromptly(t *testing.T) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), "carts", henge.BucketChange{Changes: &on}))(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		const changes = 50
 		began, delivered, slowest := make([]time.Time, changes), make(map[string]int), time.Duration(0)
 		go func() {
@@ -120,6 +125,7 @@ func TestChanges_DeliveredOnceAndPromptly(t *testing.T) {
 			}
 			cancel()
 		}()
+
 		for change, err := range c.nodes[1].Bucket("carts").Changes(ctx, henge.ChangeOptions{}) {
 			if err != nil {
 				break
@@ -129,6 +135,7 @@ func TestChanges_DeliveredOnceAndPromptly(t *testing.T) {
 			delivered[change.Key]++
 			slowest = max(slowest, time.Since(began[i]))
 		}
+
 		for i := range changes {
 			if n := delivered[fmt.Sprint(i)]; n != 1 {
 				t.Errorf("change %d was delivered %d times", i, n)
@@ -148,12 +155,14 @@ func TestChanges_LargeValues(t *testing.T) {
 	withCluster(t, 5, func(t *testing.T, c *testCluster) {
 		must.Get(c.nodes[0].CreateBucket(t.Context(), "files", henge.BucketChange{Changes: new(true)}))(t)
 		c.waitReady()
+
 		put := func(n int) {
 			for i := range 6 {
 				value := bytes.Repeat([]byte{byte(i), byte(n)}, 300<<10*(i%2)+1)
 				must.Get(c.nodes[0].Bucket("files").Put(t.Context(), fmt.Sprint(i), value, henge.WriteOptions{}))(t)
 			}
 		}
+
 		put(0)
 		for _, node := range c.nodes {
 			current, delivered := false, make(map[string]bool)
@@ -169,6 +178,7 @@ func TestChanges_LargeValues(t *testing.T) {
 					put(1)
 					continue
 				}
+
 				data, single := change.Value.Bytes()
 				var i int
 				if _, err := fmt.Sscan(change.Key, &i); err != nil || !single || len(data) != 2*(300<<10*(i%2)+1) || data[0] != byte(i) {

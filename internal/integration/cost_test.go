@@ -44,6 +44,7 @@ func TestCost_SingleRequest(t *testing.T) {
 			_, err := bucket.Get(t.Context(), key, henge.ReadOptions{R: 2, Strict: henge.On})
 			return err
 		}
+
 		const rounds = 20
 		fresh, unread := keysCoordinatedBy(c.nodes[0], "fresh", rounds), keysCoordinatedBy(c.nodes[0], "unread", rounds)
 		warm, read := keysCoordinatedBy(c.nodes[0], "warm", 1)[0], keysCoordinatedBy(c.nodes[0], "read", 1)[0]
@@ -55,6 +56,7 @@ func TestCost_SingleRequest(t *testing.T) {
 			key, *keys = (*keys)[0], (*keys)[1:]
 			return key
 		}
+
 		for name, tc := range map[string]struct {
 			request                 func() error
 			reads, writes, messages float64
@@ -71,6 +73,7 @@ func TestCost_SingleRequest(t *testing.T) {
 			}
 			synctest.Wait() // no virtual time passes, so no background work runs
 			after := gatherMetrics(t, c.nodes[0])
+
 			want := map[string]float64{
 				"henge_store_reads_total": rounds * tc.reads, "henge_store_writes_total": rounds * tc.writes, "henge_messages_total": rounds * tc.messages,
 			}
@@ -107,6 +110,7 @@ func TestCost_ConcurrentLoad(t *testing.T) {
 	if !must.IsLong(t) { // under the race detector, sync.Pool drops items at random
 		puts, forwarded, gets = math.Inf(1), math.Inf(1), math.Inf(1)
 	}
+
 	var bytes atomic.Int64
 	configure := func(o *henge.Options) {
 		o.AntiEntropyInterval = -1
@@ -128,6 +132,7 @@ func TestCost_ConcurrentLoad(t *testing.T) {
 			all.Wait()
 			synctest.Wait()
 		}
+
 		put := func(b *henge.Bucket, key string) error {
 			_, err := b.Put(t.Context(), key, make([]byte, size), henge.WriteOptions{W: henge.All})
 			return err
@@ -136,6 +141,7 @@ func TestCost_ConcurrentLoad(t *testing.T) {
 			_, err := b.Get(t.Context(), key, henge.ReadOptions{R: 2})
 			return err
 		}
+
 		nodes := make(map[ring.NodeID]*henge.Node)
 		for _, n := range c.nodes {
 			nodes[n.ID()] = n
@@ -147,6 +153,7 @@ func TestCost_ConcurrentLoad(t *testing.T) {
 		}
 		putAtCoordinator := func(_ *henge.Bucket, key string) error { return put(replicaAt(key, 0), key) }
 		putElsewhere := func(_ *henge.Bucket, key string) error { return put(replicaAt(key, 1), key) }
+
 		load(put) // warm up connections and disk latency estimates
 		for _, tc := range []struct {
 			name    string
@@ -242,6 +249,7 @@ func TestCost_BatchedPuts(t *testing.T) {
 		}()
 		must.Get(io.WriteString(conn, wire.Upgrade))(t)
 		must.Get(io.ReadFull(conn, make([]byte, len(wire.Upgraded))))(t)
+
 		var puts []byte
 		segments := map[ring.Segment]bool{}
 		keys := slices.DeleteFunc(keysCoordinatedBy(c.nodes[0], "key", 20), func(key string) bool {
@@ -254,6 +262,7 @@ func TestCost_BatchedPuts(t *testing.T) {
 				return fmt.Appendf(b, "PUT /v1/buckets/default/keys/%s HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\nv", key)
 			})
 		}
+
 		// Expect one write to each other replica, one response from each, and one fsync per node.
 		type cost struct{ responsesPerWrite, writesBetweenNodes, syncs int }
 		want, got := cost{len(keys), 4, 3}, cost{}
@@ -266,11 +275,13 @@ func TestCost_BatchedPuts(t *testing.T) {
 			after := clusterCosts(t, c, &writes)
 			grown := func(name string) int { return int(after[name] - before[name]) }
 			got = cost{0, grown("network"), grown("henge_store_log_sync_seconds")}
+
 			for received, buf := 0, make([]byte, 1<<16); received < len(keys); received += got.responsesPerWrite {
 				n := must.Get(conn.Read(buf))(t)
 				got.responsesPerWrite = strings.Count(string(buf[:n]), "HTTP/1.1 204")
 			}
 		}
+
 		if got != want {
 			t.Errorf("%d puts cost %+v, want %+v", len(keys), got, want)
 		}

@@ -25,6 +25,7 @@ func TestGC_FreesSpaceWithoutResurrection(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	withCluster(t, 3, func(t *testing.T, c *testCluster) {
 		if _, err := c.nodes[0].SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
 			s.GraceMillis = time.Minute.Milliseconds()
@@ -32,11 +33,13 @@ func TestGC_FreesSpaceWithoutResurrection(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
+
 		forEachKey(t, c.nodes, keys, func(b *henge.Bucket, key string) error {
 			_, err := b.Put(t.Context(), key, []byte(rand.Text()+rand.Text()+rand.Text()+rand.Text()), henge.WriteOptions{})
 			return err
 		})
 		before := gatherMetrics(t, c.nodes[0])["henge_store_table_bytes"]
+
 		c.close(2) // has every key, and stays down beyond the grace period
 		forEachKey(t, c.nodes[:2], keys, func(b *henge.Bucket, key string) error {
 			_, err := b.Delete(t.Context(), key, henge.WriteOptions{})
@@ -46,6 +49,7 @@ func TestGC_FreesSpaceWithoutResurrection(t *testing.T) {
 		if purged := gatherMetrics(t, c.nodes[0])["henge_reaped_keys_total"]; purged != 0 {
 			t.Fatalf("%v keys were purged while a member was down", purged)
 		}
+
 		c.open(2)
 		c.waitReady()
 		began := time.Now()
@@ -60,6 +64,7 @@ func TestGC_FreesSpaceWithoutResurrection(t *testing.T) {
 			}
 		}
 		t.Logf("purged %d keys within %v of virtual time after the restart", keys, time.Since(began))
+
 		time.Sleep(15 * time.Minute) // wait for the idle-time compaction
 		for i, n := range c.nodes {
 			if rewritten := gatherMetrics(t, n)["henge_reclaims_total"]; rewritten == 0 {
@@ -71,6 +76,7 @@ func TestGC_FreesSpaceWithoutResurrection(t *testing.T) {
 				t.Errorf("tables still use over a hundredth of their previous size")
 			}
 		}
+
 		for i := range min(keys, 1000) {
 			for _, n := range c.nodes {
 				if _, err := n.Bucket("default").Get(t.Context(), fmt.Sprintf("key-%d", i), henge.ReadOptions{R: henge.All}); !errors.Is(err, henge.ErrNotFound) {

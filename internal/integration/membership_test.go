@@ -55,6 +55,7 @@ func TestCloneDetection_CopiedDirectory(t *testing.T) {
 				if ok, err := vfs.Clone(c.disks[2], copied, "node", "node"); !ok || err != nil {
 					t.Fatal(ok, err)
 				}
+
 				c.open(2)
 				time.Sleep(later)
 				clone, err := henge.Open(t.Context(), "node", henge.Options{
@@ -69,6 +70,7 @@ func TestCloneDetection_CopiedDirectory(t *testing.T) {
 						t.Error(err)
 					}
 				}()
+
 				time.Sleep(time.Minute)
 				gone, stays := clone, c.nodes[2]
 				if later == 0 && gone.Err() == nil {

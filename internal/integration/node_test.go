@@ -49,6 +49,7 @@ func TestOpen_FailureReleasesResources(t *testing.T) {
 	}
 	spare := fmt.Sprintf("127.0.0.1:%d", port)
 	dir := t.TempDir()
+
 	for name, o := range map[string]henge.Options{
 		"HTTP":   {HTTP: busy},
 		"RPC":    {HTTP: spare, RPC: busy, Gossip: "127.0.0.1:0"},
@@ -67,11 +68,13 @@ func TestOpen_FailureReleasesResources(t *testing.T) {
 			}
 		})
 	}
+
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := henge.Open(canceled, dir, henge.Options{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("Open with a canceled context: %v", err)
 	}
+
 	node := openNode(t, dir, henge.Options{HTTP: spare})
 	if err := node.Ready(t.Context()); err != nil {
 		t.Error(err)
@@ -195,6 +198,7 @@ func TestReady_WaitsForQuorum(t *testing.T) {
 		for i := range c.nodes {
 			c.close(i)
 		}
+
 		begun := time.Now()
 		opened := make(chan struct{})
 		time.AfterFunc(3*time.Second, func() { c.open(1); close(opened) })
@@ -206,6 +210,7 @@ func TestReady_WaitsForQuorum(t *testing.T) {
 			t.Errorf("ready after %s, want just after the second node started at 3s", took)
 		}
 		<-opened
+
 		c.close(0)
 		c.close(1)
 		begun = time.Now()
@@ -215,6 +220,7 @@ func TestReady_WaitsForQuorum(t *testing.T) {
 		if err := c.nodes[0].Ready(ctx); !errors.Is(err, henge.ErrNotReady) || !strings.Contains(err.Error(), "n2 (") {
 			t.Errorf("Ready without peers: %v; want the names of the missing nodes", err)
 		}
+
 		if err := c.nodes[0].Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}

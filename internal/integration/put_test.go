@@ -176,6 +176,7 @@ func TestConnContext_DropsAbandonedWrites(t *testing.T) {
 	defer func() { _ = node.Close() }()
 	must.Do(t, node.Ready(t.Context()))
 	l := must.Get((&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0"))(t)
+
 	const keys = 40
 	b := node.Bucket("default")
 	var read sync.WaitGroup
@@ -186,6 +187,7 @@ func TestConnContext_DropsAbandonedWrites(t *testing.T) {
 		must.Do(t, conn.Close())
 		must.Get(b.Put(t.Context(), fmt.Sprint(i), []byte("second"), henge.WriteOptions{}))(t)
 	}
+
 	server := &http.Server{
 		Handler: node.Handler(), ConnContext: henge.ConnContext, ReadHeaderTimeout: time.Minute,
 		ConnState: func(_ net.Conn, s http.ConnState) {
@@ -203,6 +205,7 @@ func TestConnContext_DropsAbandonedWrites(t *testing.T) {
 	if err := <-served; !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)
 	}
+
 	for i := range keys {
 		v, err := b.Get(t.Context(), fmt.Sprint(i), henge.ReadOptions{})
 		if data, one := v.Bytes(); !one || string(data) != "second" {

@@ -130,6 +130,7 @@ func TestScanRange_MatchesSortedMap(t *testing.T) {
 		for _, node := range c.nodes {
 			buckets = append(buckets, bucketsOf(t, node, "b")...)
 		}
+
 		listed := 0
 		for range seeds.Count(t, 150) {
 			o := henge.ScanOptions{
@@ -137,6 +138,7 @@ func TestScanRange_MatchesSortedMap(t *testing.T) {
 				Reverse: r.IntN(2) == 0, Sorted: true, Values: true, Page: new(henge.ScanPage),
 			}
 			want := modelRange(model, o)
+
 			var got []string
 			for o.Page.More = true; o.Page.More && len(got) <= len(want); o.Cursor = o.Page.Cursor {
 				o.Limit = r.IntN(40)
@@ -149,6 +151,7 @@ func TestScanRange_MatchesSortedMap(t *testing.T) {
 			}
 			listed += len(got)
 		}
+
 		t.Logf("listed %d keys", listed)
 		for i, node := range c.nodes {
 			var local []string

@@ -27,6 +27,7 @@ func TestToken_VerifiedLocallyDuringPartition(t *testing.T) {
 				t.Error(err)
 			}
 		}()
+
 		send := func(node, token, method, path, body string) *httptest.ResponseRecorder {
 			r := httptest.NewRequestWithContext(ctx, method, path, strings.NewReader(body))
 			if token != "" {
@@ -36,6 +37,7 @@ func TestToken_VerifiedLocallyDuringPartition(t *testing.T) {
 			l.Node(node).Process().Handler().ServeHTTP(w, r)
 			return w
 		}
+
 		create := func(node, by, name, rights string) string {
 			t.Helper()
 			w := send(node, by, "PUT", "/v1/tokens/"+name, `{"rights":[`+rights+`]}`)
@@ -45,12 +47,14 @@ func TestToken_VerifiedLocallyDuringPartition(t *testing.T) {
 			}
 			return made.Secret
 		}
+
 		root := create("n1", "", "root", `{"can":["admin"]}`)
 		if w := send("n2", root, "PUT", "/v1/cluster/settings", `{"anonymous":"none"}`); w.Code != http.StatusOK {
 			t.Fatalf("disable anonymous access: status %d: %s", w.Code, w.Body)
 		}
 		till := create("n3", root, "till", `{"bucket":"default","can":["read"]}`)
 		const key = "/v1/buckets/default/keys/k"
+
 		checkAccess := func(when string, nodes ...string) {
 			t.Helper()
 			for _, node := range nodes {
@@ -61,14 +65,17 @@ func TestToken_VerifiedLocallyDuringPartition(t *testing.T) {
 				}
 			}
 		}
+
 		checkAccess("together", "n1", "n2", "n3")
 		must.Do(t, l.Do(ctx, lab.Step{Do: lab.FaultSplit, Groups: [][]string{{"n1"}, {"n2", "n3"}}}))
 		time.Sleep(time.Minute)
 		checkAccess("during the partition", "n1", "n2", "n3")
+
 		if w := send("n2", root, "DELETE", "/v1/tokens/till", ""); w.Code != http.StatusNoContent {
 			t.Fatalf("revoke on the majority side: status %d: %s", w.Code, w.Body)
 		}
 		checkAccess("partitioned from the revocation", "n1")
+
 		must.Do(t, l.Do(ctx, lab.Step{Do: lab.EndHeal}))
 		time.Sleep(time.Minute)
 		for _, node := range []string{"n1", "n2", "n3"} {

@@ -82,6 +82,7 @@ func TestTrace_SpansPerReplica(t *testing.T) {
 			}
 			spans, names := l.drain()
 			checkTree(t, spans, sampledTrace, sampledParent)
+
 			coordinator := fmt.Sprintf("n%d", i+1)
 			var want []string
 			if at := slices.IndexFunc(names, func(name string) bool { return strings.Contains(name, "forward") }); at >= 0 {
@@ -99,6 +100,7 @@ func TestTrace_SpansPerReplica(t *testing.T) {
 			if !slices.Equal(names, want) {
 				t.Errorf("a put through n%d has spans\n%q, want\n%q", i+1, names, want)
 			}
+
 			if _, err := node.Bucket("default").Get(t.Context(), "k", henge.ReadOptions{Trace: sampled}); err != nil {
 				t.Fatal(err)
 			}
@@ -108,6 +110,7 @@ func TestTrace_SpansPerReplica(t *testing.T) {
 				t.Errorf("a get has spans %q, want one for a replica", names)
 			}
 		}
+
 		if forwarded != 2 {
 			t.Errorf("%d puts were forwarded, want 2 of 3", forwarded)
 		}

@@ -37,17 +37,20 @@ func TestFilter_ReusedSeedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t)
 		w.startAll(4, withCluster(clusterX))
+
 		w.close(1)
 		w.start(11, withCluster(clusterY), func(o *Options) { o.Bind = testAddr(1) })
 		w.start(12, withCluster(clusterY))
 		w.waitFor(time.Minute, "the other cluster forms", func() bool { return w.peerNames(12) == "n11 n12" })
 		w.waitFor(time.Minute, "n1's departure is detected", func() bool { return w.peerNames(2) == "n2 n3 n4" })
+
 		w.net.takeDialCounts()
 		w.close(4) // a restarted node also finds the foreign node at its seed address
 		w.start(4, withCluster(clusterX), func(o *Options) { o.Self.Nonce++ })
 		w.waitFor(time.Minute, "n4 rejoins", func() bool { return w.peerNames(4) == "n2 n3 n4" && w.peerNames(2) == "n2 n3 n4" })
 		x, y := "n2 n3 n4", "n11 n12"
 		w.mustKeepPeers(3*time.Minute, map[int]string{2: x, 3: x, 4: x, 11: y, 12: y})
+
 		if seed, cluster := w.open[4].Stray(); seed != testAddr(1) || cluster != clusterY {
 			t.Errorf("Stray returned seed %q in cluster %q", seed, cluster)
 		}
@@ -118,6 +121,7 @@ func TestFilter_ForeignNodesInState(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		w.start(11, withCluster(clusterY))
 		time.Sleep(10 * time.Second)
+
 		for i := 12; i <= 14; i++ {
 			w.announceCluster(i, clusterY)
 		}
@@ -133,6 +137,7 @@ func TestFilter_ForeignNodesInState(t *testing.T) {
 			}
 			return foreign == 3
 		})
+
 		w.start(2, withCluster(clusterX), withSeeds(testAddr(1)))
 		w.waitFor(5*time.Second, "a member finds 1", func() bool { return w.peerNames(1) == "n1 n2" && w.peerNames(2) == "n1 n2" })
 		w.start(3, withSeeds(testAddr(1))) // started later: a node that joins during another's broadcast may miss it until the next push/pull

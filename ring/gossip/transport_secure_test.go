@@ -68,6 +68,7 @@ func TestSecureTransport_RollingUpgradeToSenderKeys(t *testing.T) {
 			newer(o)
 			o.Self.Salted, o.Guard = false, legacyGuard{o.Guard}
 		}
+
 		w.startAll(3, older)
 		for step, i := range []int{1, 2, 1, 1, 3} {
 			change := newer
@@ -83,6 +84,7 @@ func TestSecureTransport_RollingUpgradeToSenderKeys(t *testing.T) {
 				}
 			}
 		}
+
 		w.net.mu.Lock()
 		clear(w.net.kinds[:])
 		w.net.mu.Unlock()

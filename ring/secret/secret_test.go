@@ -80,6 +80,7 @@ func TestNames_DistinguishSecrets(t *testing.T) {
 func TestOpen_RequiresCommonSecret(t *testing.T) {
 	one, other := New(), New()
 	packet := []byte("n2 is alive")
+
 	for name, tc := range map[string]struct {
 		from, to *Secret
 		ok       bool
@@ -102,6 +103,7 @@ func TestOpen_RequiresCommonSecret(t *testing.T) {
 			}
 			own[i]--
 		}
+
 		sealed := tc.from.Seal(packet)
 		got, ok := tc.to.Open(sealed)
 		if ok != tc.ok || ok && !bytes.Equal(got, packet) {
@@ -119,6 +121,7 @@ func TestOpen_RequiresCommonSecret(t *testing.T) {
 			sealed[i]--
 		}
 	}
+
 	if a, b := mustParse(t, one).SealOwn(nil), mustParse(t, one).SealOwn(nil); bytes.Equal(a[:1+saltSize], b[:1+saltSize]) {
 		t.Error("two processes have the same salt")
 	}
