@@ -97,6 +97,7 @@ func TestImport_VerifyPinsEachNode(t *testing.T) {
 	member := func(i int) request.MemberStatus {
 		return request.MemberStatus{ID: ring.NodeID(i + 1), HTTP: strings.TrimPrefix(servers[i].URL, "http://"), Health: "up"}
 	}
+
 	for i := range servers {
 		servers[i] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var resp any
@@ -117,11 +118,13 @@ func TestImport_VerifyPinsEachNode(t *testing.T) {
 		}))
 		t.Cleanup(servers[i].Close)
 	}
+
 	target := bucketTarget{clusterFlags: clusterFlags{urls: []string{servers[0].URL}}, bucket: "default"}
 	nodes, err := target.pinnedBuckets(t.Context())
 	if err != nil || len(nodes) != 2 {
 		t.Fatalf("%d nodes, %v; want 2", len(nodes), err)
 	}
+
 	const reads = 200
 	for range reads {
 		if _, err := nodes[1].Get(t.Context(), "k", request.ReadOptions{}); err != nil {

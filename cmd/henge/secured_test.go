@@ -79,17 +79,20 @@ func TestDev_SecureCluster(t *testing.T) {
 	first, last := d.nodes[0], d.nodes[2]
 	wantContains(t, "the first node", first.URL, "https://")
 	s := testShell{t: t, url: first.URL}
+
 	s.run(exit.OK, "put", "color", "blue", "--ca", first.CA, "--token-file", first.TokenFile)
 	wantContains(t, "get", s.run(exit.OK, "get", "color", "--secret-file", first.SecretFile, "--url", last.URL).out, "blue")
 	wantContains(t, "get without the CA", s.run(exit.Usage, "get", "color").err, "--ca")
 	s.run(exit.Usage, "put", "color", "red")
 	otherSecret := writeSecretFile(t, s.run(exit.OK, "secret", "new").out)
 	wantContains(t, "get with another secret", s.run(exit.Usage, "get", "color", "--secret-file", otherSecret).err, "has a different secret")
+
 	status := s.run(exit.OK, "status", "--secret-file", first.SecretFile).out
 	if wantContains(t, "status", status, "All keys can be read and written."); strings.Contains(status, "INSECURE") || strings.Contains(status, "no status from") {
 		t.Errorf("status of a cluster with a secret:\n%s", status)
 	}
 	s.run(exit.OK, "bench", "--target", "http", "--secret-file", first.SecretFile, "--workload", "load", "--keys", "5")
+
 	const path = "/v1/buckets/default/keys/color"
 	token, err := os.ReadFile(first.TokenFile)
 	if err != nil {
@@ -101,10 +104,12 @@ func TestDev_SecureCluster(t *testing.T) {
 	wantContains(t, "curl without TLS", runCurl(t, "-i", strings.Replace(last.URL, "https", "http", 1)+path), "400 Bad Request", "https://")
 	wantContains(t, "a put without TLS", s.tryRun("", "put", "color", "red", "--url", strings.Replace(last.URL, "https", "http", 1)).err, "https")
 	wantContains(t, "metrics", runCurl(t, "--cacert", first.CA, "-H", bearer, first.URL+"/metrics"), "henge_certificate_expiry_seconds 7.7", "henge_exposed 0")
+
 	page := fmt.Sprintf("http://127.0.0.1:%d", port+3) // the web console has administrative rights
 	wantContains(t, "cluster view through the console", runCurl(t, page+"/v1/cluster/view"), "All keys can be read and written.", `"name":"n3"`)
 	wantContains(t, "put through the console", runCurl(t, "-i", "-X", "PUT", "--data", "red", "-H", "Henge-Dev: 1", page+"/dev/any"+path), "204 No Content")
 	wantContains(t, "get through the console", runCurl(t, page+path), "red")
+
 	if state := d.stop(os.Interrupt); !state.Success() {
 		t.Errorf("after Ctrl-C, henge dev exited with %s, want 0", state)
 	}

@@ -94,16 +94,19 @@ func TestIngest_EquivalentToPuts(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	l := loadgen.Load{Keys: 2000, Size: 100, Seed: 1}
 	if err := fillHenge(t.Context(), c, l, t.Logf); err != nil {
 		t.Fatal(err)
 	}
+
 	h, err := dialHenge(c.config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer h.Close() //nolint:errcheck // test cleanup
 	keys := &hengeClient{c: h, keys: h.Bucket(bucketName)}
+
 	checkWarmCaches(t, c, keys, l)
 	for i := range l.Keys {
 		v, err := keys.keys.Get(t.Context(), loadgen.Key(i), request.ReadOptions{})
@@ -114,6 +117,7 @@ func TestIngest_EquivalentToPuts(t *testing.T) {
 	if n, err := keys.List(t.Context(), bucketName); err != nil || n != l.Keys {
 		t.Errorf("%d keys are listed, %v; want %d", n, err, l.Keys)
 	}
+
 	for p := range ring.Partition(256) {
 		v, err := h.Verify(t.Context(), request.VerifyOptions{Partition: p})
 		if err != nil || v.Replicas != nodes || len(v.Differing) > 0 {

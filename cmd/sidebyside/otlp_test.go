@@ -86,6 +86,7 @@ func TestOTLP_PutTrace(t *testing.T) {
 	got := &spanCollector{byTrace: map[string][]nodeSpan{}}
 	server := httptest.NewServer(got)
 	defer server.Close()
+
 	sys, err := findSystem(hengeCommand)
 	if err != nil {
 		t.Fatal(err)
@@ -100,6 +101,7 @@ func TestOTLP_PutTrace(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	const parent = "00f067aa0ba902b7"
 	key := "k\xff" + strings.Repeat("é", 300) // invalid UTF-8, which protobuf strings must not contain
 	names := []string{c.config.name(0), c.config.name(1), c.config.name(2)}
@@ -109,6 +111,7 @@ func TestOTLP_PutTrace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		id := strings.Repeat(fmt.Sprint(i+1), 32)
 		_, err = keys.Bucket(bucketName).Put(t.Context(), key, []byte("v"), request.WriteOptions{Trace: "00-" + id + "-" + parent + "-01"})
 		if err != nil {
@@ -117,6 +120,7 @@ func TestOTLP_PutTrace(t *testing.T) {
 		if err := keys.Close(); err != nil {
 			t.Error(err)
 		}
+
 		missing := "any span"
 		for until := time.Now().Add(time.Minute); missing != "" && time.Now().Before(until); time.Sleep(pollInterval) {
 			missing = got.findMissing(id, parent, names)
@@ -130,6 +134,7 @@ func TestOTLP_PutTrace(t *testing.T) {
 		}
 		got.mu.Unlock()
 	}
+
 	if forwarded != 2 || len(got.invalid) > 0 {
 		t.Errorf("%d puts were forwarded, want 2; invalid requests: %q", forwarded, got.invalid)
 	}

@@ -39,14 +39,17 @@ func TestCorruption_RepairedFromReplicas(t *testing.T) {
 			t.Errorf("put: %d %s %v", status, body, err)
 		}
 	})
+
 	for range 2 { // a restart flushes the WAL to an sstable
 		must.Do(t, n2.Kill())
 		must.Do(t, n2.Start(t.Context()))
 	}
+
 	must.Do(t, n2.Kill())
 	table := corruptLargestTable(t, n2)
 	must.Do(t, n2.Start(t.Context()))
 	waitForMutualHealth(t, c.Nodes())
+
 	cluster.Eventually(t, waitTimeout, "the corruption is repaired", func() (bool, string) {
 		checkAllKeys(t, "", n1, n2, n3)
 		repaired := readMetric(t, n2, "henge_heal_tables_total")
@@ -57,6 +60,7 @@ func TestCorruption_RepairedFromReplicas(t *testing.T) {
 	if readMetric(t, n2, "henge_store_corruptions_total") == 0 || readMetric(t, n2, "henge_heal_fetched_total") == 0 {
 		t.Error("the metrics do not show the corruption")
 	}
+
 	checkAllKeys(t, "r=1", n2) // reads only the local copy
 	if out := runHenge(t, c, "status"); !strings.Contains(out, "ALARM: n2: table "+table+" was corrupt and was rebuilt from the other replicas") {
 		t.Errorf("henge status does not report the repair:\n%s", out)

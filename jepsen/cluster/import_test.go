@@ -63,6 +63,7 @@ func TestImport_SurvivesFaults(t *testing.T) {
 		im.writeRecords(left[:part])
 		left = left[part:]
 	}
+
 	for _, f := range importFaults {
 		feed()
 		healthy := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *cluster.Node) bool { return slices.Contains(f.targets(c), n) })
@@ -83,12 +84,14 @@ func TestImport_SurvivesFaults(t *testing.T) {
 			}
 			<-fed
 		}
+
 		if len(healthy) > 0 {
 			load.routeTo(healthy...)
 			injectFault()
 		} else {
 			load.whilePaused(injectFault)
 		}
+
 		took := cluster.Eventually(t, hintDrainTimeout, "hints drain", func() (bool, string) {
 			n := pendingRepairs(t, c.Nodes())
 			return n == 0, fmt.Sprint(n)
@@ -96,10 +99,12 @@ func TestImport_SurvivesFaults(t *testing.T) {
 		load.routeTo(c.Nodes()...)
 		t.Logf("%s: hints drained after %s", f.name, took.Round(time.Millisecond))
 	}
+
 	im.writeRecords(left)
 	if s := im.closeAndWait(); s.Records != len(all) || s.Acknowledged != len(all) || s.Failed+s.Bad != 0 || !s.Complete {
 		t.Errorf("import summary is %+v, want all %d records acknowledged", s, len(all))
 	}
+
 	load.stopAndCheck()
 	checkRecords(t, importBucket, all, c.Nodes()...)
 }

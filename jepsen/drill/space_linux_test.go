@@ -208,6 +208,7 @@ func TestSpace_Cache(t *testing.T) {
 		keys, ttl = 10*keysPerDisk, 5*time.Second
 	}
 	interval := ttl * 100 / 24 / time.Duration(keysPerDisk)
+
 	began, leastFree, inFlight := time.Now(), d.size, make(chan struct{}, 16)
 	var puts sync.WaitGroup
 	defer puts.Wait()
@@ -215,6 +216,7 @@ func TestSpace_Cache(t *testing.T) {
 		if key == keys/2 {
 			must.Do(t, d.Nodes()[2].Pause())
 		}
+
 		cluster.Eventually(t, spaceTimeout, "half of each disk is free", func() (bool, string) {
 			free := min(d.free(t, 0), d.free(t, 1))
 			if key < keys/2 {
@@ -223,10 +225,12 @@ func TestSpace_Cache(t *testing.T) {
 			leastFree = min(leastFree, free)
 			return d.isLong || free > d.size/2, fmt.Sprint(free, " bytes")
 		})
+
 		if due = due.Add(interval); time.Since(due) > ttl/25 { // catching up would exceed a quarter of the disk
 			due = time.Now()
 		}
 		sleep(t.Context(), time.Until(due))
+
 		inFlight <- struct{}{}
 		puts.Go(func() {
 			// On an overloaded machine, a put can take longer than its TTL.
@@ -236,6 +240,7 @@ func TestSpace_Cache(t *testing.T) {
 			<-inFlight
 		})
 	}
+
 	puts.Wait()
 	for _, n := range d.Nodes()[:2] { // a put also succeeds if only one of three nodes rejects it
 		if refused := must.Get(n.Metrics(t.Context()))(t)["henge_store_refused_total"]; refused > 0 && d.isLong {

@@ -21,6 +21,7 @@ func TestMemDisk_CrashMatchesMemFS(t *testing.T) {
 			files = append(files, must.Get(fs.Create(name, "test"))(t))
 			must.Do(t, must.Get(fs.OpenDir(""))(t).Sync())
 		}
+
 		const steps = 30
 		for step := range steps {
 			kind, at := draw.IntN(4), draw.Int64N(steps)
@@ -36,6 +37,7 @@ func TestMemDisk_CrashMatchesMemFS(t *testing.T) {
 					must.Get(f.Write([]byte{byte('a' + step)}))(t)
 				}
 			}
+
 			if step < steps-1 && draw.IntN(3) > 0 {
 				continue
 			}

@@ -22,6 +22,7 @@ func TestLayoutChange_WaitsForMajority(t *testing.T) {
 		ctx := t.Context()
 		l := must.Get(Open(ctx, Options{Nodes: 4, Spares: 1, Seed: 1, Logger: debugLogger()}))(t)
 		sleep(ctx, workloadStart-l.Now())
+
 		n1, spare := l.Node("n1"), l.Node("n5")
 		spare.setMembership(true, false)
 		must.Do(t, spare.Start(ctx))
@@ -29,11 +30,13 @@ func TestLayoutChange_WaitsForMajority(t *testing.T) {
 			sleep(ctx, time.Second)
 		}
 		sleep(ctx, 50*time.Millisecond) // long enough for the change to propagate, but not to complete
+
 		must.Do(t, l.Do(ctx, Step{Do: FaultSplit, Groups: [][]string{{"n1", "n2"}, {"n3", "n4", "n5"}}}))
 		stop, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
 		w := Workload{Careful: true}
 		must.Do(t, l.Serve(ctx, stop, w))
+
 		for _, n := range l.Members() {
 			change := n.Process().LayoutProgress(ctx).Change
 			if change == nil {
@@ -42,6 +45,7 @@ func TestLayoutChange_WaitsForMajority(t *testing.T) {
 				t.Errorf("%s: the layout change is waiting for %q", n.name, change.Waiting)
 			}
 		}
+
 		must.Do(t, l.Recover(ctx))
 		if !l.isLayoutStable() {
 			t.Error("the layout change did not complete after the partition healed")
@@ -50,6 +54,7 @@ func TestLayoutChange_WaitsForMajority(t *testing.T) {
 		if r := checker.Check(l.History.History(), 2); r.Valid() != checker.Valid {
 			t.Errorf("%v", r)
 		}
+
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}
@@ -63,6 +68,7 @@ func TestChangeFeed_NoReplayAfterRebalance(t *testing.T) {
 		ctx, on := t.Context(), true
 		n1 := l.Node("n1").Process()
 		must.Get(n1.CreateBucket(ctx, "carts", henge.BucketChange{Changes: &on}))(t)
+
 		const keys = 200
 		put := func(i int) {
 			must.Get(n1.Bucket("carts").Put(ctx, fmt.Sprint(i), []byte("v"), henge.WriteOptions{}))(t)
@@ -71,6 +77,7 @@ func TestChangeFeed_NoReplayAfterRebalance(t *testing.T) {
 			put(i)
 		}
 		sleep(ctx, 10*time.Minute)
+
 		received := make(chan string, 10*keys)
 		feedCtx, cancel := context.WithCancel(ctx)
 		go func() {
@@ -81,6 +88,7 @@ func TestChangeFeed_NoReplayAfterRebalance(t *testing.T) {
 				}
 			}
 		}()
+
 		must.Do(t, l.Do(ctx, Step{Do: ChangeAdd, Node: "n4"}))
 		for began := time.Now(); len(n1.Layout().Nodes) < 4 || !l.isLayoutStable(); sleep(ctx, time.Second) {
 			if time.Since(began) > 10*time.Minute {
@@ -90,6 +98,7 @@ func TestChangeFeed_NoReplayAfterRebalance(t *testing.T) {
 		put(keys)
 		sleep(ctx, time.Minute)
 		cancel()
+
 		var gotKeys []string
 		for key := range received {
 			gotKeys = append(gotKeys, key)

@@ -302,6 +302,7 @@ func TestNetwork_CarriesHTTP(t *testing.T) {
 		})}
 		served := make(chan error, 1)
 		go func() { served <- server.Serve(l) }()
+
 		client := n.Host("client")
 		transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return client.Dial(ctx, address) }}
 		body := strings.Repeat("0123456789", 10_000)
@@ -313,6 +314,7 @@ func TestNetwork_CarriesHTTP(t *testing.T) {
 		if err := response.Body.Close(); err != nil {
 			t.Error(err)
 		}
+
 		transport.CloseIdleConnections()
 		if err := server.Close(); err != nil {
 			t.Error(err)

@@ -14,6 +14,7 @@ func TestDraw_DeterministicAndWellFormed(t *testing.T) {
 		if again := Draw(seed, nodes, 2*time.Minute, AllFaults()); len(again) != len(plan) {
 			t.Fatalf("seed %d generated %d steps, then %d", seed, len(plan), len(again))
 		}
+
 		dead := ""
 		for i, step := range plan {
 			kinds[step.Do]++
@@ -47,10 +48,12 @@ func TestDraw_DeterministicAndWellFormed(t *testing.T) {
 			case FaultSlow, FaultReset, EndHeal:
 			}
 		}
+
 		if dead != "" {
 			t.Errorf("seed %d: %s is never restarted", seed, dead)
 		}
 	}
+
 	for _, kind := range append(AllFaults(), EndStart, EndHeal) {
 		if kinds[kind] < 20 {
 			t.Errorf("200 seeds generated only %d steps of kind %q", kinds[kind], kind)

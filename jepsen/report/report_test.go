@@ -173,11 +173,13 @@ func TestPage_SelfContained(t *testing.T) {
 	dir := t.TempDir()
 	must.Get(Write(dir, lostWriteRun()))(t)
 	html := must.Get(os.ReadFile(filepath.Join(dir, PageFile)))(t)
+
 	for _, name := range []string{"run.json", "history.jsonl", "plan.json", "logs/n1.log"} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil || !bytes.Contains(html, []byte(`"`+name+`"`)) {
 			t.Errorf("%s is missing or not linked from the page: %v", name, err)
 		}
 	}
+
 	decoder := xml.NewDecoder(bytes.NewReader(html))
 	decoder.Strict, decoder.AutoClose, decoder.Entity = false, xml.HTMLAutoClose, xml.HTMLEntity
 	svgs := 0
@@ -189,6 +191,7 @@ func TestPage_SelfContained(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		start, ok := token.(xml.StartElement)
 		if !ok {
 			continue
@@ -205,6 +208,7 @@ func TestPage_SelfContained(t *testing.T) {
 			}
 		}
 	}
+
 	if svgs != 4 {
 		t.Errorf("page has %d SVG elements; want 3 plots and a timeline", svgs)
 	}

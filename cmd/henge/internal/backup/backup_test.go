@@ -206,6 +206,7 @@ func TestBackup_NodesDownUnderLoad(t *testing.T) {
 		c.create(t, "orders", withChanges)
 		o := Options{Buckets: []string{"orders"}}
 		must.Do(t, tryBackup(t, c, dir, o).err)
+
 		key := "" // with replicas on n0, n1 and n2, so that it stays readable
 		for i := 0; key == ""; i++ {
 			e := must.Get(c.Explain(t.Context(), "orders", fmt.Sprint(i)))(t)
@@ -213,6 +214,7 @@ func TestBackup_NodesDownUnderLoad(t *testing.T) {
 				key = fmt.Sprint(i)
 			}
 		}
+
 		ctx, stop := context.WithCancel(t.Context())
 		var writer sync.WaitGroup
 		defer writer.Wait()
@@ -226,14 +228,17 @@ func TestBackup_NodesDownUnderLoad(t *testing.T) {
 			}
 		})
 		c.wrap = func(_ string, keys Keys) Keys { return slowFeed{keys} } // so there is always a next event
+
 		time.Sleep(time.Second)
 		if log := tryBackup(t, c, dir, o); log.err != nil || log.results["orders"].File.Full || log.notices != "" {
 			t.Errorf("all nodes up: %+v", log)
 		}
+
 		must.Do(t, c.members[4].Close())
 		log := tryBackup(t, c, dir, o)
 		must.Do(t, log.err)
 		wantContains(t, log.notices, "warning: n4 is down", "may be missing")
+
 		must.Do(t, c.members[3].Close())
 		if err := tryBackup(t, c, dir, o).err; !errors.Is(err, request.ErrQuorum) {
 			t.Errorf("two nodes down: got %v, want a quorum error", err)

@@ -29,6 +29,7 @@ func TestPlain_RoundRobin(t *testing.T) {
 		urls = append(urls, server.URL)
 	}
 	p := must.Get(NewHTTPBucket(client.Options{URLs: urls}, "b"))(t)
+
 	strict := request.WriteOptions{W: 1, Strict: request.On, Unsynced: request.Off, Timeout: request.DefaultTimeout}
 	must.Get(p.Put(t.Context(), "a/key", []byte("value"), strict))(t)
 	v, err := p.Get(t.Context(), "a/key", request.ReadOptions{R: request.Quorum})
@@ -38,6 +39,7 @@ func TestPlain_RoundRobin(t *testing.T) {
 	if _, err := p.Put(t.Context(), "a/key", []byte("next"), request.WriteOptions{Context: v.Context}); err != nil {
 		t.Error(err)
 	}
+
 	for range 2 {
 		if _, err := p.Get(t.Context(), "none", request.ReadOptions{}); !errors.Is(err, request.ErrNotFound) {
 			t.Errorf("get of a missing key: %v, want ErrNotFound", err)
@@ -46,6 +48,7 @@ func TestPlain_RoundRobin(t *testing.T) {
 	if _, err := p.Get(t.Context(), "a/key", request.ReadOptions{R: 3}); errorKind(err) != "usage" {
 		t.Errorf("R exceeds the replica count: kind %s, %v; want usage", errorKind(err), err)
 	}
+
 	if err := p.Close(); err != nil {
 		t.Error(err)
 	}

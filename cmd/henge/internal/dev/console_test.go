@@ -65,6 +65,7 @@ func TestConsole_KillAndStartNodes(t *testing.T) {
 	if got := runningNodes(t, base); got != "n1 n2" {
 		t.Errorf("running nodes %q, want n1 and n2", got)
 	}
+
 	for _, r := range []struct {
 		method, path string
 		header, host string
@@ -90,6 +91,7 @@ func TestConsole_KillAndStartNodes(t *testing.T) {
 			t.Errorf("%s %s with control header %q and host %q: %d %.80s, want %d", r.method, r.path, r.header, r.host, status, body, r.want)
 		}
 	}
+
 	for _, n := range ready.Nodes { // reads must fail over to the other node
 		name := n.Name
 		if status, body := consoleRequest(t, base, "POST", "/dev/kill/"+name, "", controlHeader, "1"); status != http.StatusOK {
@@ -113,6 +115,7 @@ func TestConsole_KillAndStartNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	cancel(exit.ErrInterrupted)
 	if err := <-done; err != nil {
 		t.Errorf("Run returned %v", err)
@@ -129,12 +132,14 @@ func TestConsole_PutFailsOver(t *testing.T) {
 		status, _ := consoleRequest(t, base, "PUT", "/dev/any/v1/buckets/b/keys/k", strings.Repeat("v", size), controlHeader, "1")
 		return status
 	}
+
 	if status := put(maxPut); status != http.StatusNoContent {
 		t.Errorf("put returned %d", status)
 	}
 	if status := put(maxPut + 1); status != http.StatusRequestEntityTooLarge {
 		t.Errorf("put of %d bytes returned %d", maxPut+1, status)
 	}
+
 	if status, body := consoleRequest(t, base, "POST", "/dev/kill/n1", "", controlHeader, "1"); status != http.StatusOK {
 		t.Fatal(status, body)
 	}
@@ -143,6 +148,7 @@ func TestConsole_PutFailsOver(t *testing.T) {
 			t.Errorf("with a dead node, put %d returned %d", i, status)
 		}
 	}
+
 	if status, body := consoleRequest(t, base, "POST", "/dev/kill/n2", "", controlHeader, "1"); status != http.StatusOK {
 		t.Fatal(status, body)
 	}
@@ -152,6 +158,7 @@ func TestConsole_PutFailsOver(t *testing.T) {
 	if got := runningNodes(t, base); got != "" {
 		t.Errorf("running nodes %q, want none", got)
 	}
+
 	cancel(exit.ErrInterrupted)
 	if err := <-done; err != nil {
 		t.Errorf("Run returned %v", err)

@@ -139,6 +139,7 @@ func TestRun_ReportsCrashAndManualRestart(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	events, done := startCluster(ctx, t, Options{Nodes: 2, Dir: dir, Temporary: true, BasePort: freePorts(t, 2)})
 	ready := awaitEvent(t, events, Ready, "")
+
 	victim, err := os.FindProcess(ready.Nodes[1].PID)
 	if err != nil {
 		t.Fatal(err)
@@ -154,6 +155,7 @@ func TestRun_ReportsCrashAndManualRestart(t *testing.T) {
 	if !strings.Contains(died.Detail, cause) || died.Serve != ready.Nodes[1].Serve || died.PID != ready.Nodes[1].PID {
 		t.Errorf("got event %+v, want the cause, the pid and the serve command", died)
 	}
+
 	line := must.ShellWords(died.Serve)
 	byHand := exec.CommandContext(t.Context(), line[0], line[1:]...)
 	if err := byHand.Start(); err != nil {
@@ -162,6 +164,7 @@ func TestRun_ReportsCrashAndManualRestart(t *testing.T) {
 	if back := awaitEvent(t, events, Recovered, "n2"); !strings.Contains(back.Detail, "by hand") {
 		t.Errorf("got event %+v, want a manual restart", back)
 	}
+
 	cancel(exit.ErrInterrupted)
 	if stopped := awaitEvent(t, events, Stopped, "n2"); !strings.Contains(stopped.Detail, "still running") {
 		t.Errorf("got event %+v, want a warning that the node is still running", stopped)
@@ -173,6 +176,7 @@ func TestRun_ReportsCrashAndManualRestart(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Errorf("Run returned %v", err)
 	}
+
 	if err := byHand.Process.Kill(); err != nil {
 		t.Error(err)
 	}
