@@ -105,7 +105,8 @@ func (p *originPolicy) check(r *inbound.Request) error {
 	}
 	// After DNS rebinding, a foreign page has the same origin as the node, so only the Host header reveals it.
 	if host := normalizeHost(r.Host); !p.isRebindSafe(host) {
-		return fmt.Errorf("%w: the page addressed the node as %q, which is not an IP address, localhost, a name in its certificate or one given with --web-host%s", problem.ErrOrigin, r.Host, webHostHint(cmp.Or(from, host)))
+		return fmt.Errorf("%w: the page addressed the node as %q, which is not an IP address, localhost, a name in its certificate or one given with --web-host%s",
+			problem.ErrOrigin, r.Host, webHostHint(cmp.Or(from, host)))
 	}
 
 	if isPreflight(r) || p.crossOrigin.Check(r.HTTP()) != nil {

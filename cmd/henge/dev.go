@@ -141,7 +141,8 @@ the rebalance with henge layout show.`,
 				return fmt.Errorf("dev add: %w", err)
 			}
 			return a.printer().Result(n, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s (pid %d) is serving at %s, with its data in %s\nto follow the rebalance: henge layout show --url %s%s\n", n.Name, n.PID, n.URL, n.Data, n.URL, secretFlag(n))
+				_, err := fmt.Fprintf(w, "%s (pid %d) is serving at %s, with its data in %s\nto follow the rebalance: henge layout show --url %s%s\n",
+					n.Name, n.PID, n.URL, n.Data, n.URL, secretFlag(n))
 				return err
 			})
 		},

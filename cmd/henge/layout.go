@@ -33,7 +33,9 @@ cluster.`,
 		a.layoutActionCommand("unstage", "Remove all staged steps", "staged steps removed", (*client.Client).Unstage),
 		a.layoutActionCommand("pause", "Pause the layout change", "layout change paused; continue with henge layout resume", (*client.Client).PauseChange),
 		a.layoutActionCommand("resume", "Resume a paused layout change", "layout change resumed", (*client.Client).ResumeChange),
-		a.layoutActionCommand("revert", "Cancel the layout change; partitions that have already moved stay", "reverting the layout change; partitions that have already moved stay, unless the replication factor was changing", (*client.Client).RevertChange),
+		a.layoutActionCommand("revert", "Cancel the layout change; partitions that have already moved stay",
+			"reverting the layout change; partitions that have already moved stay, unless the replication factor was changing",
+			(*client.Client).RevertChange),
 	)
 }
 

@@ -95,7 +95,8 @@ func (a *app) salvageDiscard() *cobra.Command {
 		if f.set == 0 {
 			return usageErrorf("salvage discard needs --set with a set number from henge salvage list")
 		}
-		if err := a.confirm(f.yes, "salvage discard", fmt.Sprintf("this permanently deletes set %d, including values that no other node has; to continue, type discard: ", f.set), "discard"); err != nil {
+		if err := a.confirm(f.yes, "salvage discard",
+			fmt.Sprintf("this permanently deletes set %d, including values that no other node has; to continue, type discard: ", f.set), "discard"); err != nil {
 			return err
 		}
 		if err := c.DiscardSet(ctx, f.set); err != nil {

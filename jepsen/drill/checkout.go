@@ -95,7 +95,8 @@ func (s *scenario) checkCheckout() {
 	s.recordTimingCheck(!s.isSlower(baseline, dead), "checkout did not slow down while a node was dead: p99 %s, baseline %s", formatDuration(dead.p99), formatDuration(baseline.p99))
 
 	s.recordCheck(duringOutage.failed > 0 && duringOutage.ok == 0, "recommendations fail while a replica is down: %d failed, %d served", duringOutage.failed, duringOutage.ok)
-	s.recordTimingCheck(duringOutage.failedP90 <= failFastLatency, "from one second after the kill they fail fast: p90 %s, max %s", formatDuration(duringOutage.failedP90), formatDuration(duringOutage.longestFailed))
+	s.recordTimingCheck(duringOutage.failedP90 <= failFastLatency, "from one second after the kill they fail fast: p90 %s, max %s",
+		formatDuration(duringOutage.failedP90), formatDuration(duringOutage.longestFailed))
 
 	again := s.phaseStats("after", recommendationsBucket)
 	s.recordCheck(again.ok > 0, "they recover once the node is back: %d served", again.ok)

@@ -142,7 +142,8 @@ func (s *scenario) checkRules(on, off time.Duration, same bool) {
 		return s.filteredStats(name, pricingBucket, func(p history.Pair) bool { return isPut(p) && p.Invoke.Blind })
 	}
 	with := puts("with")
-	s.recordCheck(with.ok == 0 && with.failed > 0 && with.codes["context_required"] == with.failed, "with the setting on, all blind writes to %s were rejected: %d rejected, %d accepted", pricingBucket, with.failed, with.ok)
+	s.recordCheck(with.ok == 0 && with.failed > 0 && with.codes["context_required"] == with.failed,
+		"with the setting on, all blind writes to %s were rejected: %d rejected, %d accepted", pricingBucket, with.failed, with.ok)
 
 	without := puts("without")
 	again := puts("again without")

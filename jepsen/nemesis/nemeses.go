@@ -192,5 +192,7 @@ func (d *planBuilder) addClockSkew(at, duration time.Duration, n string, offset 
 	if d.rand.IntN(2) == 0 {
 		offset = -offset
 	}
-	return d.addNodeFault(at, duration, Step{Do: Clock, Node: n, Offset: offset, Words: fmt.Sprintf("the clock of %s is skewed by %v", n, offset)}, Step{Do: Clock, Words: "the clock of " + n + " is reset"})
+	return d.addNodeFault(at, duration,
+		Step{Do: Clock, Node: n, Offset: offset, Words: fmt.Sprintf("the clock of %s is skewed by %v", n, offset)},
+		Step{Do: Clock, Words: "the clock of " + n + " is reset"})
 }

@@ -216,7 +216,8 @@ func (op *Operator) findNonMember(state *ring.State, name string) (ring.Peer, er
 	if m, err := op.findMember(state, name); err == nil {
 		return ring.Peer{}, fmt.Errorf("%w: %q is already a member (id %s)", request.ErrUnsafe, name, m.ID)
 	}
-	return ring.Peer{}, fmt.Errorf("%w: no running node named %q has found the cluster; start it with --join and the address of a member, and with an empty directory if it was in another cluster", request.ErrNoNode, name)
+	return ring.Peer{}, fmt.Errorf("%w: no running node named %q has found the cluster; start it with --join and the address of a member, and with an empty directory if it was in another cluster",
+		request.ErrNoNode, name)
 }
 
 // Apply starts the layout change whose plan has the given hash. It returns request.ErrStalePlan if the plan for the
@@ -266,7 +267,8 @@ func (op *Operator) AmendChange(ctx context.Context, gone, with string) error {
 		case m.Going == ring.Expelled:
 			return nil, nil // the member is already expelled, so there is nothing to change
 		case op.opts.Health.Up(m.ID):
-			return nil, fmt.Errorf("%w: %s is up, and expelling it would lose the writes that it has accepted; undo the change with henge layout revert, or switch the node off first", request.ErrUnsafe, m.Name)
+			return nil, fmt.Errorf("%w: %s is up, and expelling it would lose the writes that it has accepted; undo the change with henge layout revert, or switch the node off first",
+				request.ErrUnsafe, m.Name)
 		}
 		if with == "" {
 			return state.Amended(m.ID, nil)

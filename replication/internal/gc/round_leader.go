@@ -313,7 +313,8 @@ func (b *candidateBatch) replicasOf(p ring.Partition) []ring.NodeID { return b.s
 
 // broadcast runs one step of the partitions' GC rounds on all their recipients concurrently, with one message per node
 // and a direct call for this one. It returns the partitions for which every recipient succeeded.
-func (b *candidateBatch) broadcast(ctx context.Context, k messageKind, parts []partitionRound, recipients func(ring.Partition) []ring.NodeID, onResponse func([]partitionRound, *roundResponse)) []partitionRound {
+func (b *candidateBatch) broadcast(ctx context.Context, k messageKind, parts []partitionRound,
+	recipients func(ring.Partition) []ring.NodeID, onResponse func([]partitionRound, *roundResponse)) []partitionRound {
 	// Build each node's message. Only replicas get the keys, and only in the steps that need them.
 	partsByNode := map[ring.NodeID][]partitionRound{}
 	for _, p := range parts {

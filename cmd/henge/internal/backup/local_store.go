@@ -39,7 +39,9 @@ func NewLocalStore(location string) (Store, error) {
 	}
 	if remotePrefix.MatchString(location) && !timeOfDay.MatchString(location) {
 		scheme, _, _ := strings.Cut(location, ":") // the rest may contain a password
-		return nil, exit.With(exit.Usage, fmt.Errorf("unsupported backup location %q: want a directory or, for the command, s3://BUCKET/PREFIX; for a local directory of that name, write ./ before it", scheme+":..."))
+		return nil, exit.With(exit.Usage,
+			fmt.Errorf("unsupported backup location %q: want a directory or, for the command, s3://BUCKET/PREFIX; for a local directory of that name, write ./ before it",
+				scheme+":..."))
 	}
 
 	path, err := filepath.Abs(location)

@@ -105,9 +105,11 @@ func (r Report) footnotes() (notes []string) {
 	switch a := r.Comparison; {
 	case a == nil:
 	case a.Unknown != "":
-		notes = append(notes, fmt.Sprintf("Dynamo reportedly serves a product catalogue at %.0f requests per second on 2 cores. No comparable figure is available for this cluster: %s.", a.Expected, a.Unknown))
+		notes = append(notes, fmt.Sprintf("Dynamo reportedly serves a product catalogue at %.0f requests per second on 2 cores. No comparable figure is available for this cluster: %s.",
+			a.Expected, a.Unknown))
 	default:
-		notes = append(notes, fmt.Sprintf("%.0f requests per second per 2 cores (%d cores, shared with the load generator). Dynamo reportedly reaches %.0f on a product catalogue.", a.RatePerTwoCores, a.Cores, a.Expected))
+		notes = append(notes, fmt.Sprintf("%.0f requests per second per 2 cores (%d cores, shared with the load generator). Dynamo reportedly reaches %.0f on a product catalogue.",
+			a.RatePerTwoCores, a.Cores, a.Expected))
 	}
 	return notes
 }

@@ -53,7 +53,9 @@ func (s *Status) WriteText(w io.Writer) error {
 	if first := s.Views[0].Status; len(first.Members) > 0 && !first.Expelled { // an expelled node's member list is stale
 		lines = append(append(lines, ""), paintStates(w, Align(s.memberTable()), "STATE")...)
 	}
-	notes := slices.Concat([]string{""}, s.problemNotes(), s.formatLevelNotes(), s.forcedLayoutNotes(), s.layoutChangeNotes(), s.hintNotes(), s.antiEntropyNotes(), s.gcNotes(), s.quarantineNotes(), s.pausedWorkNotes(), s.footerLines())
+	notes := slices.Concat([]string{""}, s.problemNotes(), s.formatLevelNotes(), s.forcedLayoutNotes(),
+		s.layoutChangeNotes(), s.hintNotes(), s.antiEntropyNotes(),
+		s.gcNotes(), s.quarantineNotes(), s.pausedWorkNotes(), s.footerLines())
 	return Lines(w, append(lines, wrapLines(notes)...))
 }
 

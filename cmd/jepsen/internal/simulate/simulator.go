@@ -142,7 +142,8 @@ func (s *Simulator) Run(ctx context.Context, seed uint64) Outcome {
 	case loadErr != nil:
 		out.Err = errors.Join(fmt.Errorf("seed %d produced no results: %w", seed, errors.Join(err, loadErr)), s.saveOutput(out.Dir, output))
 	case (err == nil) != (run.Report.Valid() == checker.Valid):
-		out.Run, out.Err = run, errors.Join(fmt.Errorf("seed %d has verdict %s, but its process exited with: %w", seed, run.Report.Valid(), cmp.Or(err, errExitedCleanly)), s.saveOutput(out.Dir, output))
+		out.Run, out.Err = run, errors.Join(fmt.Errorf("seed %d has verdict %s, but its process exited with: %w",
+			seed, run.Report.Valid(), cmp.Or(err, errExitedCleanly)), s.saveOutput(out.Dir, output))
 	default:
 		out.Run = run
 	}
