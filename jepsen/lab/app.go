@@ -17,7 +17,7 @@ import (
 func (l *Lab) StartApp(app func(ctx context.Context, node *henge.Node)) {
 	for _, n := range l.nodes {
 		n.mu.Lock()
-		n.apps = append(n.apps, app)
+		*n.apps = append(*n.apps, app)
 		if n.proc != nil {
 			l.runApp(n.proc, app)
 		}

@@ -37,9 +37,9 @@ type Node struct {
 	isolated    bool         // the node is running, but cut off from all other nodes
 	wiped       bool         // the node's disk has been wiped
 	diskCopy    *memDisk
-	rolledBack  bool          // the node's disk has been replaced by the older snapshot in diskCopy
-	clockOffset time.Duration // set by FaultClock
-	apps        []application // started with each process
+	rolledBack  bool           // the node's disk has been replaced by the older snapshot in diskCopy
+	clockOffset time.Duration  // set by FaultClock
+	apps        *[]application // started with each process; a pointer, so that Node stays comparable
 
 	usedPercent atomic.Int64 // how full the disk is reported to be; set by FaultFull
 }
@@ -71,7 +71,7 @@ var errRunning = errors.New("already running")
 
 func newNode(l *Lab, i int) *Node {
 	name := fmt.Sprintf("n%d", i+1)
-	n := &Node{lab: l, name: name, id: hashParts(l.opts.Seed, hashString(name)), disk: newMemDisk(), member: i < l.opts.Nodes}
+	n := &Node{apps: new([]application), lab: l, name: name, id: hashParts(l.opts.Seed, hashString(name)), disk: newMemDisk(), member: i < l.opts.Nodes}
 	if l.opts.Zones > 0 {
 		n.zone = fmt.Sprintf("z%d", i%l.opts.Zones+1)
 	}
@@ -128,7 +128,7 @@ func (n *Node) Start(ctx context.Context) error {
 	p.ctx, p.cancel = context.WithCancel(n.lab.ctx)
 	n.mu.Lock()
 	n.proc = p
-	for _, app := range n.apps {
+	for _, app := range *n.apps {
 		n.lab.runApp(p, app)
 	}
 	n.mu.Unlock()
