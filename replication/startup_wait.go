@@ -120,7 +120,7 @@ func (s *startupWait) probeUntilReady(id ring.NodeID) {
 		}
 
 		interval := startupProbeInterval
-		if s.done.Err() != nil {
+		if s.isDone() {
 			interval = lateProbeInterval
 		}
 		if clock.Sleep(s.lifecycle.Context(), s.clock, interval) != nil {
@@ -210,10 +210,12 @@ func (s *startupWait) describeMissing(state *ring.State, sets [][]ring.NodeID) s
 	return strings.Join(waits, ", ")
 }
 
+func (s *startupWait) isDone() bool { return s.done.Err() != nil }
+
 // checkDone returns nil once the node has finished starting. Until then, it returns an error that names the replicas
 // that the node has not reached yet.
 func (s *startupWait) checkDone(state *ring.State) error {
-	if s.done.Err() != nil {
+	if s.isDone() {
 		return nil
 	}
 	missing := s.describeMissing(state, s.replicaSets(state))

@@ -11,7 +11,7 @@ import (
 // The record only moves forward, unless it is in the future, and needs a format level that every member knows.
 func TestWithBackup(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
-	hour := func(n time.Duration) time.Time { return now.Add(n * time.Hour) }
+	hour := func(n int) time.Time { return now.Add(time.Duration(n) * time.Hour) }
 	state := mustFirst(t, testMembers(3), 32, 3).Clone()
 
 	state.Format = formatlevel.BackupRecords - 1

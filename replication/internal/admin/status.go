@@ -25,6 +25,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	} else {
 		s.Ready = true
 	}
+
 	dirty := op.opts.AntiEntropy.Stats()
 	s.Hints = op.hintStatus()
 	s.Dirty = request.DirtyStatus{Segments: dirty.Dirty, Oldest: op.timeSince(dirty.DirtyOldest)}
@@ -38,6 +39,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Overload = op.overload.current.Load()
 	s.Governor = new(op.GovernorStatus())
 	s.Deletes = new(op.gcStatus())
+
 	if alarm := op.opts.Agent.Alarm(); alarm != "" {
 		s.Alarms = append(s.Alarms, alarm)
 	}
@@ -45,6 +47,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	if alarm := op.opts.ForeignSeedAlarm(); alarm != "" {
 		s.Alarms = append(s.Alarms, alarm)
 	}
+
 	state := op.opts.Agent.ClusterState()
 	if state == nil {
 		return s
@@ -61,6 +64,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	if s.SetAside, err = op.quarantineTotals(); err != nil {
 		s.Alarms = append(s.Alarms, "cannot list quarantined data: "+err.Error())
 	}
+
 	s.Cluster = state.Cluster
 	s.Document = state.Name()
 	s.Replicas = state.MinReplicas()
@@ -72,27 +76,36 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Forced = state.Forced
 	s.Aside = op.opts.Agent.DiscardedStates()
 	s.Kept = op.orphanedBuckets(state)
+	s.Strangers = op.nonMembers(state)
+	s.Links = op.linkStatus(state)
+	s.Ending = op.countTokensEnding(s.Expiring)
+	s.Members = op.memberStatuses(state)
+	for _, b := range state.Buckets {
+		s.Buckets = append(s.Buckets, b.Name)
+	}
+	return s
+}
+
+func (op *Operator) memberStatuses(state *ring.State) (members []request.MemberStatus) {
 	partitionCounts := make(map[ring.NodeID]int, len(state.Members))
 	for _, entry := range state.Layout {
 		for _, id := range entry.Serving {
 			partitionCounts[id]++
 		}
 	}
-	s.Strangers, s.Links, s.Ending = op.nonMembers(state), op.linkStatus(state), op.countTokensEnding(s.Expiring)
+
 	var parts map[ring.NodeID]transferCounts
 	if state.Change != nil {
 		parts = countTransfers(state)
 	}
+
 	for _, m := range state.Members {
 		status := op.memberStatus(state, m, partitionCounts[m.ID])
 		status.Votes = slices.Contains(state.Voters, m.ID)
 		status.Awaited = m.Going != ring.Expelled && (parts[m.ID].incoming+parts[m.ID].outgoing > 0 || m.Going == ring.Leaves)
-		s.Members = append(s.Members, status)
+		members = append(members, status)
 	}
-	for _, b := range state.Buckets {
-		s.Buckets = append(s.Buckets, b.Name)
-	}
-	return s
+	return members
 }
 
 func (op *Operator) unsupportedCommands() []request.UnsupportedCommand {
