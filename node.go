@@ -70,9 +70,9 @@ type Node struct {
 // Open opens the node whose data is in dir, creating the directory if necessary. ctx applies only to the call, not to
 // the lifetime of the node.
 //
-// A single node can serve requests as soon as Open returns. That is a node without Options.Join, with an Expect of at
-// most 1, whose cluster has no other member. For any other node, Open returns once it is listening, so that the program
-// can go on to open its peers; use [Node.Ready] to wait until it can serve requests.
+// A single node can serve requests as soon as Open returns, unless ctx ends first. That is a node without Options.Join,
+// with an Expect of at most 1, whose cluster has no other member. For any other node, Open returns once it is
+// listening, so that the program can go on to open its peers; use [Node.Ready] to wait until it can serve requests.
 //
 // Open returns [ErrLocked] if another node is using dir, [ErrFormat] if dir was written by a newer version,
 // [ErrStoreFailed] on a disk failure, and [ErrBadOptions] if dir is empty or the options are invalid. If it cannot
@@ -111,21 +111,19 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 		n.tasks.Go(func() { n.security.ReloadLoop(n.ctx) })
 	}
 
-	if err := n.awaitReadyIfAlone(ctx); err != nil {
-		return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), n.Close())
-	}
+	n.awaitReadyIfAlone(ctx)
 	return n, nil
 }
 
-// awaitReadyIfAlone waits until a single node is ready or has stopped, and returns an error only if ctx is done first.
-// It never waits for another node, which the program may open only after this one.
-func (n *Node) awaitReadyIfAlone(ctx context.Context) error {
+// awaitReadyIfAlone waits until a single node is ready or has stopped, or ctx is done. It never waits for another node,
+// which the program may open only after this one.
+func (n *Node) awaitReadyIfAlone(ctx context.Context) {
 	if len(n.opts.Join) > 0 || n.opts.Expect > 1 {
-		return nil
+		return
 	}
 	if state := n.clusterState(); state != nil {
 		if _, isMember := state.Member(n.ID()); !isMember || len(state.Members) > 1 {
-			return nil
+			return
 		}
 	}
 
@@ -141,10 +139,8 @@ func (n *Node) awaitReadyIfAlone(ctx context.Context) error {
 	n.gossip.Subscribe(stopIfDiscovered)
 	stopIfDiscovered()
 
-	if n.Ready(alone) == nil {
-		return nil
-	}
-	return context.Cause(ctx) // the program learns of any other cause from Ready or Err, as for a cluster member
+	// The node is open either way, and the program learns why it is not ready from Ready or Err, as for a cluster member.
+	_ = n.Ready(alone)
 }
 
 // maxReadyWait limits how long Open waits for a single node, which needs only a few fsyncs to become ready.

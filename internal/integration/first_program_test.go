@@ -136,7 +136,8 @@ func TestScan_UnknownBucket(t *testing.T) {
 	})
 }
 
-// If its context ends while Open waits for a single node, Open fails and releases the directory.
+// If its context ends while Open waits for a single node, Open returns the node before it is ready. A process that is
+// told to stop at that moment can thus shut down cleanly.
 func TestOpen_CanceledWhileWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -149,9 +150,11 @@ func TestOpen_CanceledWhileWaiting(t *testing.T) {
 			return peers.Join(self), nil
 		}
 
-		if _, err := henge.Open(ctx, "node", options); !errors.Is(err, context.Canceled) {
-			t.Fatalf("got %v, want the context's error", err)
+		began := time.Now()
+		node := must.Get(henge.Open(ctx, "node", options))(t)
+		if waited, isReady := time.Since(began), node.Status(t.Context()).Ready; waited != time.Second || isReady {
+			t.Errorf("Open returned after %v with ready=%t, want a node that is not ready after 1s", waited, isReady)
 		}
-		openNode(t, "node", henge.Options{Seams: henge.Seams{FS: options.Seams.FS}})
+		must.Do(t, node.Close())
 	})
 }
