@@ -24,7 +24,7 @@ var snippets = map[string]struct{ page, pattern string }{
 	"create token":    {"deploy", `token create shop`},
 	"nginx":           {"deploy", `upstream henge`},
 	"reload nginx":    {"security", `nginx -s reload`},
-	"start new node":  {"membership", `^henge serve .*--data`},
+	"start new node":  {"membership", `^henge serve .*--data /var/lib/henge`},
 	"stage add":       {"membership", `stage add n4`},
 	"stage replace":   {"membership", `stage replace n2 n5 --expel`},
 	"apply":           {"membership", `layout apply --wait`},
