@@ -205,10 +205,14 @@ func (e *engine) pacing() disk.Pacing {
 
 // pebbleOptions returns the options for pebble.Open.
 //
-// Value separation is off, although it would save a quarter of the bytes written for values of 10 KiB and more, because
-// repair could not always find the keys of a corrupt blob file. Pebble reports that file without key bounds and by its
-// number on disk, whereas sstables refer to it by an ID, and the two differ once the file has been rewritten. Blob files
-// also keep deleted values until they are rewritten, which no compaction of a key range can force.
+// Value separation is off, although it would cut the bytes written for 1 GB of 10 KiB values to a quarter, because Pebble
+// 2.1.7 does not survive disk faults in blob files:
+//
+//   - The rewrite that frees a blob file's deleted values panics if it cannot read a value block, whatever error the file
+//     system returns. It runs on a goroutine of Pebble's, so we cannot recover, and it runs again after a restart.
+//     Without those rewrites, only compactions that copy every value free the space.
+//   - A read panics if a blob file is missing or truncated, or its footer is corrupt.
+//   - A flush or rewrite that fails on a full disk leaves its partial blob file behind, and so does every retry.
 func (e *engine) pebbleOptions() *pebble.Options {
 	comparer := *pebble.DefaultComparer // same name and order; only the keys in Pebble's messages differ
 	comparer.FormatKey = func(key []byte) fmt.Formatter { return redactedKey(key) }
