@@ -153,9 +153,15 @@ func (m *boundedMeta) UnmarshalJSON(raw []byte) error {
 // ParseBatch parses and validates an NDJSON batch request. Errors name the zero-based index of the invalid item.
 func ParseBatch(body []byte) ([]request.Item, error) {
 	items := make([]request.Item, 0, min(bytes.Count(body, []byte{'\n'}), request.MaxBatch))
-	d := json.NewDecoder(bytes.NewReader(body))
+	items, rest := parsePlainPuts(items, body)
+	return decodeItems(items, body, len(body)-len(rest))
+}
+
+// decodeItems appends the items of body that follow the given offset.
+func decodeItems(items []request.Item, body []byte, offset int) ([]request.Item, error) {
+	d := json.NewDecoder(bytes.NewReader(body[offset:]))
 	d.DisallowUnknownFields()
-	for n := 1; ; n++ {
+	for n := len(items) + 1; ; n++ {
 		var line struct {
 			BatchItem
 			Meta boundedMeta `json:"meta"`
@@ -166,6 +172,9 @@ func ParseBatch(body []byte) ([]request.Item, error) {
 		}
 		if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			kind.Field = strings.TrimPrefix(kind.Field, "BatchItem.")
+		}
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			syntax.Offset += int64(offset)
 		}
 		var item request.Item
 		if line.BatchItem.Meta = line.Meta; err != nil {
