@@ -28,9 +28,8 @@ import (
 // peer. See "Units" in docs/protocol.md.
 
 const (
-	// A unit is stored by one goroutine, which must finish well within a replica timeout.
-	maxUnitKeys  = 128
-	maxUnitBytes = 64 << 10
+	maxUnitKeys  = write.MaxUnitKeys
+	maxUnitBytes = write.MaxUnitBytes
 	// unitPutCost is the number of bytes that admission control charges for each put of a unit: half a slot.
 	unitPutCost = 8 << 10
 	// unitsPerRequest lets one unit be stored while another waits for fsyncs.
