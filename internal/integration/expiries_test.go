@@ -129,6 +129,8 @@ func TestExpiries_EachKindOfBucket(t *testing.T) {
 				putExpiring(t, sessions, henge.NoTTL, "permanent")
 				must.Get(sessions.Delete(t.Context(), "deleted", henge.WriteOptions{}))(t)
 
+				// The feed would repeat a write that its last replica logs after the cursor.
+				time.Sleep(100 * time.Millisecond)
 				puts := map[string]henge.Change{}
 				var cursor string
 				for change, err := range sessions.Changes(t.Context(), henge.ChangeOptions{UntilNow: true}) {
