@@ -307,9 +307,15 @@ export class Bucket {
   async *#list(range, fixedParams) {
     if (range && typeof range === 'string') throw new TypeError('a listing takes an object, such as { prefix }')
     const { signal, r = this.#quorums.r, ...params } = { ...toOptions('a listing', range), ...fixedParams }
-    if ('limit' in params) throw new TypeError('a listing has no limit option; stop iterating instead')
+    if ('limit' in params) {
+      if (!Number.isSafeInteger(params.limit) || params.limit < 1) {
+        throw new TypeError(`the limit of a listing must be a positive integer, not ${params.limit}`)
+      }
+      params.sorted = true
+    }
+
     const call = new Call(this.#client, `list bucket ${this.name}`, { isStream: true, signal })
-    for (;;) {
+    while (params.limit !== 0) {
       try {
         const response = await call.attempt(this.#path('keys', { ...params, r }))
         let summary
@@ -319,14 +325,17 @@ export class Bucket {
           } else if (record.cursor) {
             call.resetRetries()
             params.cursor = record.cursor
+            if (params.limit) params.limit--
             yield record
           }
         }
 
-        // A listing without a limit has a single page.
         if (summary?.complete) return
         if (summary?.error) throw new HengeError(summary.error)
-        throw call.nodeError('unreachable', 'the listing was truncated')
+        if (!summary?.cursor) throw call.nodeError('unreachable', 'the listing was truncated')
+
+        // A page with a limit also ends after many deleted keys.
+        params.cursor = summary.cursor
       } catch (error) {
         await call.prepareRetry(error)
       }

@@ -127,6 +127,7 @@
  * @property {Key} [before] Exclusive.
  * @property {boolean} [reverse]
  * @property {boolean} [sorted]
+ * @property {number} [limit] The most keys to return.
  */
 
 /**

@@ -244,11 +244,13 @@ class Bucket:
 
     def _list(self, params: wire.Record) -> Iterator[wire.Record]:
         if "limit" in params:
-            raise TypeError("a listing has no limit option; stop iterating instead")
+            if type(params["limit"]) is not int or params["limit"] < 1:
+                raise TypeError(f"the limit of a listing must be a positive integer, not {params['limit']!r}")
+            params["sorted"] = True
         params["from"] = params.pop("start", params.get("from"))
         params.setdefault("r", self._read_params["r"])
         call = Call(self._client, f"list bucket {self.name}", is_stream=True)
-        while True:
+        while params.get("limit") != 0:
             try:
                 with call.attempt("GET", self._path("keys", params), {}) as response:
                     summary: wire.Record = {}
@@ -258,14 +260,19 @@ class Bucket:
                         elif record:
                             call.reset_retries()
                             params["cursor"] = record["cursor"]
+                            if "limit" in params:
+                                params["limit"] -= 1
                             yield record
 
-                # A listing without a limit has a single page.
                 if summary.get("complete"):
                     return
                 if "error" in summary:
                     raise HengeError(summary["error"])
-                raise call.node_error("unreachable", "the listing was truncated")
+                if "cursor" not in summary:
+                    raise call.node_error("unreachable", "the listing was truncated")
+
+                # A page with a limit also ends after many deleted keys.
+                params["cursor"] = summary["cursor"]
             except HengeError as error:
                 call.prepare_retry(error)
 

@@ -101,6 +101,7 @@ class Range(TypedDict, total=False):
     before: Key  # exclusive
     reverse: bool
     sorted: bool
+    limit: int  # the most keys to return
 
 
 @dataclass(frozen=True)

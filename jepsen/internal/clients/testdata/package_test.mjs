@@ -55,6 +55,19 @@ test('range', async () => {
   assert.deepEqual(keys, ['range/2', 'range/1'])
 })
 
+test('the last orders of a customer, behind more deleted keys than one page skips', async () => {
+  const orders = await new Bucket(url, 'orders~js').create({ policy: 'lww' })
+  const deleted = Array.from({ length: 2100 }, (_, i) => `alice/3-${i}`)
+  await orders.batch([0, 1, 2, 3, 4].map(i => ({ put: `alice/${i}`, value: i })))
+  await orders.batch(deleted.map(key => ({ put: key, value: 0 })))
+  await orders.batch(deleted.map(key => ({ delete: key })))
+
+  const values = []
+  for await (const entry of orders.scan({ prefix: 'alice/', reverse: true, limit: 3 })) values.push(entry.value)
+  assert.deepEqual(values, [4, 3, 2])
+  await assert.rejects(orders.keys({ limit: 0 }).next(), TypeError)
+})
+
 test('an invalid write stores nothing', async () => {
   await assert.rejects(sessions.put('invalid', 1, { if_match: 'x' }), TypeError)
   await assert.rejects(sessions.put('invalid', 1, { ifMatch: undefined }), TypeError)

@@ -51,6 +51,17 @@ class PackageTest(unittest.TestCase):
             list(self.sessions.keys(start="range/1", before="range/3", reverse=True)), ["range/2", "range/1"]
         )
 
+    def test_limit(self) -> None:
+        """The last orders of a customer, behind more deleted keys than one page skips."""
+        orders = Bucket(self.client, "orders~python").create(policy="lww")
+        orders.batch({"put": f"alice/{i}", "value": i} for i in range(5))
+        orders.batch({"put": f"alice/3-{i}", "value": i} for i in range(2100))
+        orders.batch({"delete": f"alice/3-{i}"} for i in range(2100))
+
+        self.assertEqual([entry.value for entry in orders.scan(prefix="alice/", reverse=True, limit=3)], [4, 3, 2])
+        self.assertEqual(len(list(orders.keys(prefix="alice/", limit=10))), 5)
+        self.assertRaises(TypeError, list, orders.keys(limit=0))
+
     def test_invalid_write_stores_nothing(self) -> None:
         cases: list[tuple[type[Exception], dict[str, Any]]] = [
             (TypeError, {"ifmatch": "x"}),
