@@ -28,8 +28,9 @@ import (
 // peer. See "Units" in docs/protocol.md.
 
 const (
-	maxUnitKeys  = write.MaxUnitKeys
-	maxUnitBytes = write.MaxUnitBytes
+	// A unit is stored by one goroutine, which must finish well within a replica timeout.
+	maxUnitKeys  = 128
+	maxUnitBytes = 64 << 10
 	// unitPutCost is the number of bytes that admission control charges for each put of a unit: half a slot.
 	unitPutCost = 8 << 10
 	// unitsPerRequest lets one unit be stored while another waits for fsyncs.

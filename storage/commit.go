@@ -61,33 +61,16 @@ func (s *Committer) applyUnsynced(b *pebble.Batch, release, onApplied func()) er
 // submitLogged is like submit, but also adds an entry to the leaf log, atomically with b. onDone, if not nil, receives
 // the result.
 func (s *Committer) submitLogged(b *pebble.Batch, leaf leafEntry, release, onApplied func(), onDone func(error)) *Commit {
-	return s.submitPending(pendingCommit{batch: b, leaf: leaf, release: release, onApplied: onApplied}, onDone)
-}
-
-func (s *Committer) submitPending(pending pendingCommit, onDone func(error)) *Commit {
 	c := &Commit{commits: s, applied: make(chan struct{})}
 	if onDone != nil {
 		s.callbacks.add(c, onDone)
 	}
-	pending.commit = c
-	pending.hasCallback = onDone != nil
-	s.enqueue(pending)
-
+	s.enqueue(pendingCommit{commit: c, batch: b, leaf: leaf, release: release, onApplied: onApplied, hasCallback: onDone != nil})
 	// A disk failure just before onDone was registered would otherwise never reach it.
 	if err := s.engine.fault.Err(); err != nil {
 		s.callbacks.notify(c, err)
 	}
 	return c
-}
-
-// IsApplied reports whether Applied would return nil at once.
-func (c *Commit) IsApplied() bool {
-	select {
-	case <-c.applied:
-		return c.err == nil
-	default:
-		return c.applied == nil
-	}
 }
 
 // Applied returns nil once the write is visible to readers. It fails like Wait.
@@ -150,11 +133,10 @@ type pendingCommit struct {
 	commit      *Commit
 	batch       *pebble.Batch
 	leaf        leafEntry
-	unitLeaves  []leafEntry // in place of leaf, one for each write of a unit
-	release     func()      // releases the key lock
-	onApplied   func()      // called under the key lock, once the batch was applied
-	hasCallback bool        // the write has a completion callback
-	skipsSync   bool        // see applyUnsynced
+	release     func() // releases the key lock
+	onApplied   func() // called under the key lock, once the batch was applied
+	hasCallback bool   // the write has a completion callback
+	skipsSync   bool   // see applyUnsynced
 }
 
 // Committer is the store's commit pipeline. It merges concurrent writes into one Pebble batch, and lets all waiting
@@ -470,7 +452,6 @@ func (s *Committer) joinNextSyncLocked(commits ...pendingCommit) *syncGroup {
 	}
 	q.next.waiters += max(len(commits), 1)
 	for i := range commits {
-		q.next.waiters += max(len(commits[i].unitLeaves)-1, 0) // each write of a unit has a caller of its own
 		if commits[i].hasCallback {
 			q.next.callbacks = append(q.next.callbacks, commits[i].commit)
 		}

@@ -29,8 +29,6 @@ type Tx struct {
 	nonBlocking        bool // disk reads are not allowed; see TryWrite
 	keepActor          bool // the write removes only obsolete versions, so the version vector actor ID stays valid
 	log                txLogState
-
-	preloaded *preloadedObject // if not nil, the stored object, which the transaction need not read
 }
 
 // Object returns the transaction's current object: the stored one, or the one last passed to SetObject. It may be nil,

@@ -73,12 +73,7 @@ var ErrMalformed = errors.New("malformed message")
 
 // Encode returns the wire form of m.
 func (m *Join) Encode() []byte {
-	return m.Append(make([]byte, 0, 64+ballotLen+len(m.Key.Bucket)+len(m.Key.Key)+8*len(m.Targets)+m.Object.Size()))
-}
-
-// Append is like Encode, but appends to b.
-func (m *Join) Append(b []byte) []byte {
-	flagsAt := len(b)
+	b := make([]byte, 0, 64+ballotLen+len(m.Key.Bucket)+len(m.Key.Key)+8*len(m.Targets)+m.Object.Size())
 	b = append(b, bitIf(m.Unsynced, joinUnsynced)|bitIf(m.Repair, joinRepair)|bitIf(m.WantsPrior, joinWantsPrior))
 	b = binary.AppendUvarint(b, uint64(m.W))
 	b = codec.AppendKey(b, m.Key)
@@ -87,7 +82,7 @@ func (m *Join) Append(b []byte) []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(target))
 	}
 	if !m.Ballot.IsZero() {
-		b[flagsAt] |= joinHasBallot
+		b[0] |= joinHasBallot
 		b = appendBallot(b, m.Ballot)
 	}
 	return m.Object.Append(b)

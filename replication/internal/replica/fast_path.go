@@ -28,56 +28,29 @@ func (r *Replica) checkFastPath(req *rpc.Request) (body []byte, p ring.Partition
 // write, it returns nil and responds later through the callback. Otherwise it returns a handler to run on a goroutine:
 // the given slow-path handler, or an equivalent that reuses the decoded message.
 func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow rpc.Handler) rpc.Handler {
-	j := &fastJoin{replica: r, req: req, respond: respond}
-	if !j.decode() {
+	body, p, ok := r.checkFastPath(req)
+	if !ok || r.opts.Tracer.Wants(req.Trace) {
 		return slow
-	}
-	if !j.join.IsProposal() && r.opts.Store.TryWrite(j.join.Key, storage.KindJoin, j.change, j.onDurable) {
-		return nil
-	}
-	return j.blockingHandler()
-}
-
-// fastJoin is a replicated write that is stored without blocking, and acknowledged through a callback.
-type fastJoin struct {
-	replica   *Replica
-	req       *rpc.Request
-	respond   func([]byte, error)
-	join      *message.Join
-	partition ring.Partition
-}
-
-// decode returns false if the request must take the slow path.
-func (j *fastJoin) decode() bool {
-	body, p, ok := j.replica.checkFastPath(j.req)
-	if !ok || j.replica.opts.Tracer.Wants(j.req.Trace) {
-		return false
 	}
 	m, err := message.DecodeJoin(body)
 	if err != nil || m.Unsynced || m.Repair || len(m.Targets) > 0 {
-		return false
+		return slow
 	}
 
-	j.join = m
-	j.partition = p
-	return true
-}
-
-func (j *fastJoin) change(tx *storage.Tx) error { return j.replica.joinTx(tx, j.join, j.req.Document) }
-
-func (j *fastJoin) onDurable(err error) {
-	if err != nil {
-		j.respond(nil, message.Rejection{Err: message.ToClientError(err)})
-		return
+	change := func(tx *storage.Tx) error { return r.joinTx(tx, m, req.Document) }
+	onDurable := func(err error) {
+		if err != nil {
+			respond(nil, message.Rejection{Err: message.ToClientError(err)})
+			return
+		}
+		r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, req.From.ID, func() { respond(r.appendEpochs(m.Ack(), p, req.From.ID), nil) })
 	}
-	r, m, p, from := j.replica, j.join, j.partition, j.req.From.ID
-	r.opts.Leases.AckWhenSafe(p, m.Key.Bucket, from, func() { j.respond(r.appendEpochs(m.Ack(), p, from), nil) })
-}
+	if !m.IsProposal() && r.opts.Store.TryWrite(m.Key, storage.KindJoin, change, onDurable) {
+		return nil
+	}
 
-// blockingHandler returns the handler that continues a write which would block, without decoding it again.
-func (j *fastJoin) blockingHandler() rpc.Handler {
-	r := j.replica
-	return r.WithEpochCheck(func(ctx context.Context, req *rpc.Request) ([]byte, error) { return r.applyJoin(ctx, req, j.join) })
+	// The write would block, so continue on a goroutine, without decoding it again.
+	return r.WithEpochCheck(func(ctx context.Context, req *rpc.Request) ([]byte, error) { return r.applyJoin(ctx, req, m) })
 }
 
 // HandleDigestChecks compares a batch of object digests from a coordinator with the local ones, and responds with a

@@ -37,11 +37,6 @@ type Part struct {
 	index  int
 }
 
-// NewSharedCall returns a call with room for requests of the given total size. The zero value is usable too.
-func NewSharedCall(size int) *SharedCall {
-	return &SharedCall{body: make([]byte, 0, min(size, maxSharedBytes))}
-}
-
 // Add appends a request, unless s is nil or has no room for it. It must precede Send.
 func (s *SharedCall) Add(request []byte) (part Part, ok bool) {
 	if s == nil || len(s.body)+len(request) > maxSharedBytes {

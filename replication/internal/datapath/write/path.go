@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hengedb/henge/internal/workerpool"
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
@@ -29,7 +28,6 @@ type Path struct {
 	reads        *read.Path
 	leaseGrantor *lease.Grantor
 	createBucket createBucketFunc
-	unitWorkers  *workerpool.Pool
 
 	expiryLineage updateLineage // which values recent puts copied their expiry from, to detect lost TTL renewals
 	registerLocks keyLocks      // let one request at a time propose for a linearizable key
@@ -37,17 +35,16 @@ type Path struct {
 	takeovers     takeoverTable
 	undecided     undecidedTable
 	groupSlots    [numGroupSlots]groupSlot
-	unitQueue     unitQueue
 }
 
 // createBucketFunc auto-creates a bucket within the timeout, which it may exceed if canExtend is set.
 type createBucketFunc func(ctx context.Context, name string, timeout time.Duration, canExtend bool) error
 
 // NewPath returns a node's write path.
-func NewPath(d *fanout.Dispatcher, reads *read.Path, grantor *lease.Grantor, createBucket createBucketFunc, unitWorkers *workerpool.Pool) *Path {
+func NewPath(d *fanout.Dispatcher, reads *read.Path, grantor *lease.Grantor, createBucket createBucketFunc) *Path {
 	return &Path{
 		Node: d.Node, locator: d.Locator, dispatcher: d, reads: reads, leaseGrantor: grantor, createBucket: createBucket,
-		unitWorkers: unitWorkers, Turns: Turns{clock: d.Clock},
+		Turns: Turns{clock: d.Clock},
 	}
 }
 
@@ -177,9 +174,6 @@ func (wp *Path) Coordinate(ctx context.Context, w *Operation) (request.Receipt, 
 		return request.Receipt{}, err
 	}
 	if q, ok := attempt.(*quorumWrite); ok && wp.canJoinGroup(w) {
-		if wp.canJoinUnit(w) {
-			return q.commitInUnit(ctx, w)
-		}
 		return q.commitInGroup(ctx, w)
 	}
 	return Commit(ctx, attempt, w)
