@@ -2,6 +2,7 @@ package quick
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net/http"
 	"runtime"
@@ -44,6 +45,9 @@ const (
 	// response.
 	requestOverhead = 32 << 10
 )
+
+// errConnEnded ends a multiplexed connection that must not serve further requests.
+var errConnEnded = errors.New("connection closed after an earlier response")
 
 // serveFrames accepts the client's upgrade to Henge's multiplexing protocol (wire.Frame), and serves requests until the
 // connection ends and all of them have finished.

@@ -14,6 +14,10 @@ import (
 	"github.com/hengedb/henge/internal/workerpool"
 )
 
+// maxIdleWorkers is the number of goroutines that are kept for multiplexed requests, so that their stacks need not grow
+// again.
+const maxIdleWorkers = 32
+
 // Lane is the HTTP fast path: a server that handles small HTTP/1.1 requests without net/http. All exported fields must
 // be set before the first call to Take, and must not change afterwards. A Lane is safe for concurrent use.
 type Lane struct {
@@ -28,7 +32,7 @@ type Lane struct {
 	// Ended is called for each connection that the Lane closes, but not for those that it hands over to Server.
 	Ended func()
 
-	workers        workerpool.Pool // runs pipelined gets and multiplexed (wire.Frame) requests
+	workers        workerpool.Pool // runs multiplexed (wire.Frame) requests
 	inFlightBytes  atomic.Int64    // estimated memory of all multiplexed (wire.Frame) requests in flight
 	stopWorkers    sync.Once
 	shuttingDown   atomic.Bool // connections close after their pending responses
@@ -52,7 +56,7 @@ func (l *Lane) Take(raw net.Conn) {
 	l.mu.Lock()
 	if l.conns == nil {
 		l.conns = make(map[*conn]struct{})
-		l.workers.MaxIdle = maxPipelined
+		l.workers.MaxIdle = maxIdleWorkers
 	}
 	l.conns[c] = struct{}{}
 	l.mu.Unlock()

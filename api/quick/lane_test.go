@@ -154,34 +154,14 @@ var seedRequests = []string{
 	"GET /keys/a HTTP/1.1\r\nHost: x\r\nPragma: no-cache\r\nA_b: c\r\n\r\n", "GET /keys/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
 }
 
-// diffRequests returns the requests that are only in want, and those only in seen. It ignores order, because pipelined
-// gets run concurrently.
-func diffRequests(seen, want []string) (missing, extra []string) {
-	extra = slices.Clone(seen)
-	for _, w := range want {
-		if i := slices.Index(extra, w); i >= 0 {
-			extra = slices.Delete(extra, i, i+1)
-		} else {
-			missing = append(missing, w)
-		}
-	}
-	return missing, extra
-}
-
-// withoutGets filters out the gets, preserving order.
-func withoutGets(seen []string) []string {
-	return slices.DeleteFunc(slices.Clone(seen), func(r string) bool { return strings.HasPrefix(r, "GET ") })
-}
-
-// Neither the client nor the handler can distinguish the fast path from net/http. The one exception is that the handler
-// may see a pipelined get whose response is dropped because an earlier one closed the connection.
+// Neither the client nor the handler can distinguish the fast path from net/http.
 func FuzzLane_MatchesNetHTTP(f *testing.F) {
 	for _, input := range seedRequests {
 		f.Add([]byte(input))
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
 		want, got := runTranscript(t, false, input), runTranscript(t, true, input)
-		if missing, beyond := diffRequests(got.seen, want.seen); len(missing) > 0 || len(withoutGets(beyond)) > 0 || !slices.Equal(withoutGets(got.seen), withoutGets(want.seen)) {
+		if !slices.Equal(got.seen, want.seen) {
 			t.Errorf("%q\nthe handler sees\n%s\nbut with net/http\n%s", input, strings.Join(got.seen, "\n"), strings.Join(want.seen, "\n"))
 		}
 		if withoutDate(got.responses) != withoutDate(want.responses) {

@@ -8,21 +8,18 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/internal/must"
 )
 
-// Pipelined gets run concurrently, and their responses arrive in order. A finished response does not wait for later
-// ones.
-func TestPipeline_ConcurrentGets(t *testing.T) {
+// The responses to pipelined gets arrive in order, and a finished response does not wait for later ones.
+func TestPipeline_ResponsesInOrder(t *testing.T) {
 	const gets = 5
-	var at sync.WaitGroup
-	at.Add(gets)
 	last := make(chan struct{})
 	server := &http.Server{IdleTimeout: time.Minute, WriteTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		at.Done()
-		at.Wait()
 		if r.URL.Path == "/4" {
 			<-last
 		}
@@ -90,4 +87,34 @@ func TestPipeline_DeadlineIsPerResponse(t *testing.T) {
 	}
 	_ = client.Close()
 	<-ended
+}
+
+// A connection that is upgraded after a plain request does not repeat that response among its frames.
+func TestPipeline_UpgradeAfterGet(t *testing.T) {
+	server := &http.Server{IdleTimeout: time.Minute, WriteTimeout: time.Minute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}
+	ended := make(chan struct{})
+	lane := &Lane{Server: server, Ended: func() { close(ended) }, HungUp: func(context.Context) bool { return false }, Takes: func(string) bool { return true }}
+	client, theirs := net.Pipe()
+	lane.Take(theirs)
+	defer func() {
+		_ = client.Close()
+		<-ended
+		_ = lane.Close()
+	}()
+
+	// A read from a pipe returns at most one write.
+	must.Get(io.WriteString(client, getRequest("/a")+wire.Upgrade))(t)
+	buffer := make([]byte, 1<<10)
+	for _, want := range []string{"HTTP/1.1 200", wire.Upgraded} {
+		n := must.Get(client.Read(buffer))(t)
+		if !strings.HasPrefix(string(buffer[:n]), want) {
+			t.Fatalf("received %q, want %q", buffer[:n], want)
+		}
+	}
+
+	must.Get(client.Write(appendRequestFrame(nil, 7, false, getRequest("/b"))))(t)
+	n := must.Get(client.Read(buffer))(t)
+	if frame, size, err := wire.ReadFrame(buffer[:n]); err != nil || size != n || frame.ID != 7 {
+		t.Errorf("received %q, %v; want only the frame with ID 7", buffer[:n], err)
+	}
 }

@@ -16,9 +16,8 @@ const maxBufferedBody = 16 << 10
 // connection.
 type responseWriter struct {
 	conn       *conn
-	slot       *pipelineSlot // nil unless the request is one of several pipelined gets
-	framed     *framedConn   // nil on a plain HTTP connection
-	id         uint32        // wire.Frame.ID of the request
+	framed     *framedConn // nil on a plain HTTP connection
+	id         uint32      // wire.Frame.ID of the request
 	header     responseHeader
 	body       []byte // buffered until the header is sent
 	status     int    // 0 until WriteHeader is called
@@ -123,9 +122,6 @@ func (w *responseWriter) FlushError() error {
 		w.header.set("Connection", "close")
 	}
 	w.sendHeader(true)
-	if w.err == nil && w.framed == nil {
-		w.err = w.conn.flush()
-	}
 	return w.err
 }
 
@@ -150,22 +146,13 @@ func (w *responseWriter) finish() error {
 		w.header.set("Content-Length", strconv.Itoa(len(w.body)))
 	}
 	w.sendHeader(false)
-	if w.err != nil || w.framed != nil {
-		return w.err
-	}
-
-	// Leave a small response to be written together with the next pipelined one.
-	if len(w.conn.out) >= maxBufferedBody || !w.slot.isNextReady() {
-		w.err = w.conn.flush()
-	}
 	return w.err
 }
 
 // errShortBody closes a multiplexed (wire.Frame) connection whose client would otherwise wait for the rest of a body.
 var errShortBody = errors.New("response body does not match its Content-Length")
 
-// sendHeader sends the response header and the buffered body. If more is true, the rest of the body follows later. On a
-// plain HTTP connection the bytes are only appended to conn.out, and the caller must flush.
+// sendHeader sends the response header and the buffered body. If more is true, the rest of the body follows later.
 func (w *responseWriter) sendHeader(more bool) {
 	w.headerSent = true
 	if len(w.body) > 0 && !w.header.has("Content-Type") {
@@ -177,17 +164,14 @@ func (w *responseWriter) sendHeader(more bool) {
 		return
 	}
 
-	w.slot.waitForPrev()
-	if w.conn.ended {
-		w.err = errConnEnded
-		return
-	}
-	w.conn.out = w.appendResponse(w.conn.out)
+	out := w.appendResponse(w.conn.out)
+	_, w.err = w.conn.Write(out)
+	w.conn.out = out[:0]
 }
 
 // appendResponse appends the status line, the header and the buffered body.
 func (w *responseWriter) appendResponse(dst []byte) []byte {
-	if w.conn.fastPath.shuttingDown.Load() && w.slot.isLast() {
+	if w.conn.fastPath.shuttingDown.Load() {
 		w.header.set("Connection", "close")
 	}
 	if value, _ := w.header.get("Connection"); value == "close" {
@@ -225,9 +209,8 @@ func (w *responseWriter) omitsHeader(name string) bool {
 // SetReadDeadline does nothing, because the whole request has already been read.
 func (w *responseWriter) SetReadDeadline(time.Time) error { return nil }
 
-// SetWriteDeadline sets the connection's write deadline, once the earlier pipelined responses are complete.
+// SetWriteDeadline sets the connection's write deadline.
 func (w *responseWriter) SetWriteDeadline(t time.Time) error {
-	w.slot.waitForPrev()
 	if w.framed != nil {
 		w.framed.mu.Lock()
 		defer w.framed.mu.Unlock()
