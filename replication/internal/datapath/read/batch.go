@@ -329,6 +329,9 @@ const (
 // A match is equivalent to a "same" response to a message.ReadRequest. A mismatch is inconclusive, because the replica
 // also reports one if it would have to read from disk, so the get falls back to a readRound.
 //
+// With 64 clients on three nodes, batching lowers the nodes' CPU time per strict get by a fifth (the median of five
+// alternating rounds, which saved 1% to 24%). Gets over plain HTTP showed no gain.
+//
 // A digestBatcher is safe for concurrent use.
 type digestBatcher struct {
 	*datapath.Node
