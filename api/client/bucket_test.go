@@ -274,6 +274,8 @@ func testScan(t *testing.T, b bucket) {
 	for k, v := range want {
 		mustPut(t, b, k, v, henge.WriteOptions{})
 	}
+
+	// Stop a scan partway. Values are appended, so that a key that is returned twice shows in the comparison.
 	got := map[string]string{}
 	cursor := ""
 	for e, err := range b.Scan(t.Context(), henge.ScanOptions{Values: true}) {
@@ -287,6 +289,8 @@ func testScan(t *testing.T, b bucket) {
 			break
 		}
 	}
+
+	// Resume it from the cursor.
 	for e, err := range b.Scan(t.Context(), henge.ScanOptions{Values: true, Cursor: cursor}) {
 		if err != nil {
 			t.Fatal(err)
@@ -297,6 +301,8 @@ func testScan(t *testing.T, b bucket) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("resumed scan (-want +got):\n%s", diff)
 	}
+
+	// A prefix and a limit select keys, and an invalid cursor is rejected.
 	count := func(o henge.ScanOptions) (n int, err error) {
 		for _, err = range b.Scan(t.Context(), o) {
 			if err != nil {
@@ -389,11 +395,15 @@ func TestRenew_SetsExpiry(t *testing.T) {
 func testContextErrors(t *testing.T, b bucket) {
 	errInjected := errors.New("planted")
 	mustPut(t, b, "k", "v", henge.WriteOptions{})
+
+	// Prepare two contexts that have ended.
 	late, cancelLate := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancelLate()
 	gone, cancel := context.WithCancelCause(t.Context())
 	cancel(errInjected)
 	<-late.Done()
+
+	// Every kind of call must report why its context has ended.
 	for name, tc := range map[string]struct {
 		ctx  context.Context
 		want []error

@@ -38,6 +38,8 @@ func TestChanges_ResumesAfterDisconnect(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
+	// After each change, break the connection and write the next key.
 	put(0)
 	next, cursor := 0, ""
 	for change, err := range b.Changes(t.Context(), request.ChangeOptions{Since: request.SinceStart, Values: true}) {
@@ -56,6 +58,8 @@ func TestChanges_ResumesAfterDisconnect(t *testing.T) {
 		server.CloseClientConnections()
 		put(next)
 	}
+
+	// A new feed can also continue from the last cursor.
 	put(4)
 	for change, err := range b.Changes(t.Context(), request.ChangeOptions{Since: cursor}) {
 		if err != nil {

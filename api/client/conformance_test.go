@@ -84,6 +84,7 @@ func (c *caller) call(n int) string {
 	put, other := c.conditions(key), c.conditions(key)
 	put.ContentType, put.TTL = pick(c, "", "text/plain", " text/x "), pick(c, 0, time.Hour)
 	put.Meta = pick(c, nil, nil, map[string]string{"a": " x ", "b_c": "é, +", "d": ""})
+
 	switch op := pick(c, "get", "get", "put", "put", "delete", "merge", "renew", "update", "batch", "scan", "changes"); op {
 	case "get":
 		v, err := c.b.Get(ctx, key, henge.ReadOptions{NoValue: pick(c, false, true)})

@@ -109,6 +109,8 @@ func testMultiplexing(t *testing.T, secure bool) {
 	t.Helper()
 	const callers = 32
 	each := seeds.Count(t, 60)
+
+	// The server holds each caller's first put until all have arrived, so that they are in flight together.
 	var mu sync.Mutex
 	byConn, arrived, begun := make(map[string]int), 0, make(chan struct{}) // counts each caller's first put by connection
 	c := newDiscoveredClient(t, serveFront(t, secure, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -126,6 +128,8 @@ func testMultiplexing(t *testing.T, secure bool) {
 	})))
 	startLoad(t, c)() // establish the shared connection
 	b := c.Bucket("b")
+
+	// Each caller mixes puts, gets of several sizes and missing keys, and must receive its own responses.
 	var all sync.WaitGroup
 	for i := range callers {
 		all.Go(func() {
@@ -150,6 +154,7 @@ func testMultiplexing(t *testing.T, secure bool) {
 		})
 	}
 	all.Wait()
+
 	if most := slices.Max(slices.Collect(maps.Values(byConn))); most < callers-maxDedicatedConns {
 		t.Errorf("at most %d of %d concurrent requests shared a connection; %d connections were used", most, callers, len(byConn))
 	}

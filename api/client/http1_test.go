@@ -101,6 +101,7 @@ func checkMatchesNetHTTP(t *testing.T, raw []byte, head bool) {
 func TestAppendRequest_MatchesNetHTTP(t *testing.T) {
 	c := must.Get(New(Options{URLs: []string{"http://n1:80"}, Cluster: "c", Token: "t"}))(t)
 	t.Cleanup(func() { _ = c.Close() })
+
 	for name, tc := range map[string]struct {
 		o     *operation
 		base  string
@@ -121,6 +122,8 @@ func TestAppendRequest_MatchesNetHTTP(t *testing.T) {
 			base := must.Get(parseBaseURL(tc.base))(t)
 			n := &node{base: base, nodeHealth: &nodeHealth{}}
 			const left = 5 * time.Second
+
+			// appendRequest declines a request that it cannot encode safely.
 			raw, plain := c.appendRequest(nil, tc.o, n, attemptParams{left: left}, true)
 			if plain != tc.plain {
 				t.Fatalf("accepted = %v, want %v", plain, tc.plain)
@@ -128,6 +131,8 @@ func TestAppendRequest_MatchesNetHTTP(t *testing.T) {
 			if !plain {
 				return
 			}
+
+			// Encode the same request with net/http, and compare the parsed results.
 			usual := tc.o.newRequest(t.Context(), n, left)
 			usual.Header["User-Agent"] = []string{""} // nodes ignore these two headers
 			delete(usual.Header, "Accept-Encoding")

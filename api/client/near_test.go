@@ -118,6 +118,7 @@ func dropEvents(h http.Handler) http.Handler {
 // Every kind of write through a near cache is visible to its next read, without waiting for the change event.
 func TestNear_ReadYourWrites(t *testing.T) {
 	one := func(results []request.BatchResult) error { return results[0].Err }
+
 	forEachNear(t, henge.BucketChange{Policy: new("merge"), Changes: new(true)}, dropEvents, func(t *testing.T, prices *henge.Bucket, near nearCache) {
 		for name, write := range map[string]func(ctx context.Context, key string) error{
 			"put": func(ctx context.Context, key string) error {
@@ -146,8 +147,10 @@ func TestNear_ReadYourWrites(t *testing.T) {
 				return one(near.Batch(ctx, []request.Item{{Merge: key, Edits: []request.Edit{request.Inc("cents", 1)}}}, request.BatchOptions{}))
 			},
 		} {
+			// Cache the old value, write through the cache, and read again.
 			mustPut(t, prices, name, `{"cents":1}`, henge.WriteOptions{})
 			warmCache(t, near, name)
+
 			must.Do(t, write(t.Context(), name))
 			if got := cachedValue(t, near, name); got != `{"cents":2}` {
 				t.Errorf("%s: read after own write returned %s", name, got)

@@ -80,11 +80,13 @@ func TestTimeout_ContextDeadline(t *testing.T) {
 				<-r.Context().Done() // never respond
 			}))
 			o.Pinned, o.Timeout = true, tc.client
+
 			ctx, cancel := t.Context(), context.CancelFunc(func() {})
 			if tc.context != 0 {
 				ctx, cancel = context.WithTimeout(ctx, tc.context)
 			}
 			defer cancel()
+
 			began := time.Now()
 			_, err := openClient(t, o).Bucket("b").Put(ctx, "k", []byte("v"), henge.WriteOptions{Timeout: tc.call})
 			if took := time.Since(began); err == nil || took != tc.took {

@@ -45,10 +45,14 @@ func TestProxy_PathCleaning(t *testing.T) {
 		node := openNode(t)
 		c := dialInBubble(t, pathCleaningProxy(node.Handler()))
 		b, direct := c.Bucket("default"), node.Bucket("default")
+
+		// Store the keys at which the rewritten paths would arrive.
 		for _, key := range []string{"y", "a/b", "a", "b", "victim"} {
 			must.Get(direct.Put(t.Context(), key, []byte("before"), henge.WriteOptions{}))(t)
 		}
 		must.Get(node.Bucket("victim").Put(t.Context(), "k", nil, henge.WriteOptions{}))(t)
+
+		// Every request whose path the proxy changes is rejected.
 		for _, key := range []string{"x/../y", "a//b", "/a", "./a", "a/./b", "a/..", "../../victim", "../../victim/keys/k", "..//..//victim", "//"} {
 			_, err := b.Put(t.Context(), key, []byte("after"), henge.WriteOptions{})
 			wantBadKey(t, "put", key, err)
@@ -61,6 +65,8 @@ func TestProxy_PathCleaning(t *testing.T) {
 			_, err = c.Explain(t.Context(), "default", key)
 			wantBadKey(t, "explain", key, err)
 		}
+
+		// None of them has reached another key or bucket.
 		for _, key := range []string{"y", "a/b", "a", "b", "victim"} {
 			value, err := direct.Get(t.Context(), key, henge.ReadOptions{})
 			if data, _ := value.Bytes(); err != nil || string(data) != "before" {
@@ -70,6 +76,8 @@ func TestProxy_PathCleaning(t *testing.T) {
 		if _, err := node.Bucket("victim").Get(t.Context(), "k", henge.ReadOptions{}); err != nil {
 			t.Errorf("key in the bucket targeted by path traversal: %v", err)
 		}
+
+		// Unusual keys work if the proxy does not change them.
 		for _, key := range []string{"a/b", "a/", "user:1", "%2F", "a+b c", "é\xff\x00", "?;#", "...", "a/...b", `\..\`} {
 			if _, err := b.Put(t.Context(), key, []byte(key), henge.WriteOptions{}); err != nil {
 				t.Errorf("put of %q, which the proxy leaves intact: %v", key, err)

@@ -246,6 +246,8 @@ func TestResponse_MalformedOrOversized(t *testing.T) {
 			}
 		}
 	}
+
+	// The error of a get says what is wrong with the response.
 	for name, tc := range map[string]struct {
 		raw  func(http.ResponseWriter)
 		want string
@@ -262,6 +264,8 @@ func TestResponse_MalformedOrOversized(t *testing.T) {
 			}
 		})
 	}
+
+	// A redirect is an error, and is not followed.
 	elsewhere := &fakeNode{raw: func(w http.ResponseWriter) {
 		w.Header().Set("Location", "/login")
 		w.Header().Set("Henge-Siblings", "1")
@@ -274,6 +278,8 @@ func TestResponse_MalformedOrOversized(t *testing.T) {
 	if err := c.DropBucket(t.Context(), "b"); err == nil || henge.OutcomeOf(err) != henge.Unknown {
 		t.Errorf("redirected DropBucket: %v", err)
 	}
+
+	// A success without a receipt does not show that the put was stored.
 	noReceipt := &fakeNode{raw: func(w http.ResponseWriter) { w.WriteHeader(http.StatusNoContent) }}
 	if _, err := dial(t, noReceipt).Bucket("b").Put(t.Context(), "k", nil, henge.WriteOptions{}); err == nil || henge.OutcomeOf(err) != henge.Unknown {
 		t.Errorf("a put without a receipt: %v", err)

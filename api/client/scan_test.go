@@ -101,6 +101,8 @@ func TestScan_ReusesConnection(t *testing.T) {
 				case <-r.Context().Done():
 				}
 			})).Bucket("b")
+
+			// Count the new connections of ten scans.
 			conns, started := 0, time.Now()
 			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 				if !got.Reused {
@@ -114,6 +116,7 @@ func TestScan_ReusesConnection(t *testing.T) {
 					}
 				}
 			}
+
 			took := time.Since(started)
 			time.Sleep(time.Second) // let the handlers return
 			if conns != tc.conns || took > tc.most {

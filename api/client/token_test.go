@@ -67,11 +67,15 @@ func TestToken_FeedAcrossRotationAndRevocation(t *testing.T) {
 			secret.Store(&token.Secret)
 		}
 		renew(admin.CreateToken(t.Context(), "cache", rights))
+
+		// Follow the bucket with a feed and a near cache, which both use the token's current secret.
 		o := serveInMemory(t, node.Handler())
 		o.TokenNow = func() string { return *secret.Load() }
 		follower := openClient(t, o).Bucket("prices")
 		near := follower.Near(client.NearOptions{})
 		defer near.Close()
+
+		// Rotate the token after the first change, and revoke it after the second.
 		mustPut(t, node.Bucket("prices"), "0", "v", henge.WriteOptions{})
 		next, last := 0, error(nil)
 		for change, err := range follower.Changes(t.Context(), request.ChangeOptions{}) {
@@ -88,6 +92,8 @@ func TestToken_FeedAcrossRotationAndRevocation(t *testing.T) {
 		if next != 2 || !errors.Is(last, request.ErrUnauthenticated) {
 			t.Errorf("got %d changes, then %v; want 2, the second with the rotated secret", next, last)
 		}
+
+		// The near cache reports the revocation, and resumes once there is a new token.
 		if time.Sleep(5 * time.Second); !errors.Is(near.Err(), request.ErrUnauthenticated) {
 			t.Errorf("near cache with a revoked token: %v", near.Err())
 		}

@@ -61,6 +61,8 @@ func TestTopology_RoutesToReplica(t *testing.T) {
 	defer func() { _ = c.Close() }()
 	b := c.Bucket("default")
 	opts := henge.WriteOptions{Timeout: 20 * time.Second} // allow for a busy machine
+
+	// Write until the client has learned the layout, after which no put is forwarded.
 	must.Get(b.Put(t.Context(), "first", []byte("v"), opts))(t)
 	settled := false
 	for round := 0; round < 200 && !settled; round++ {
@@ -73,6 +75,8 @@ func TestTopology_RoutesToReplica(t *testing.T) {
 	if !settled {
 		t.Fatal("requests are still being forwarded")
 	}
+
+	// Gets are not forwarded either.
 	before := countForwards(t, nodes)
 	for i := range 100 {
 		must.Get(b.Get(t.Context(), strconv.Itoa(i%20), henge.ReadOptions{Timeout: 20 * time.Second}))(t)
@@ -80,6 +84,7 @@ func TestTopology_RoutesToReplica(t *testing.T) {
 	if more := countForwards(t, nodes) - before; more > 0 {
 		t.Errorf("%d of 100 gets were forwarded", more)
 	}
+
 	// A request sent to a non-replica is forwarded in one hop.
 	for _, node := range nodes {
 		response, err := http.Get("http://" + node.Addrs().HTTP + "/v1/buckets/default/keys/7?timeout=20s")
