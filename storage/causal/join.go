@@ -24,10 +24,28 @@ func Join(a, b *Object) *Object {
 		return b
 	case a.Ballot() > b.Ballot():
 		return a
-	case a.Ballot() < b.Ballot():
+	case a.Ballot() < b.Ballot(), a.isOverwrittenBy(b):
 		return b
 	}
+	return merge(a, b)
+}
 
+// isOverwrittenBy reports whether next is o after further plain writes, each of which has replaced the only value. That
+// is nearly every replicated write, for which merge would allocate four times only to return next.
+func (o *Object) isOverwrittenBy(next *Object) bool {
+	isPlain := o.Policy == next.Policy && o.Policy != Merge && len(o.Pins)+len(next.Pins) == 0
+	if !isPlain || len(o.Siblings) != 1 || len(next.Siblings) != 1 {
+		return false
+	}
+
+	old, value := &o.Siblings[0], &next.Siblings[0]
+	isLater := value.Stamp > old.Stamp && !o.Context.Covers(value.Dot) && next.Context.includesWithMarkers(o.Context)
+	var ops [maxOps]Operation
+	return isLater && slices.Equal(appendNewest(ops[:0], o.Ops, next.Ops, maxOps), next.Ops)
+}
+
+// merge is Join for objects of the same generation and ballot.
+func merge(a, b *Object) *Object {
 	joined := &Object{
 		Policy: min(a.Policy, b.Policy), Generation: a.Generation, Epoch: minEpoch(a.Epoch, b.Epoch),
 		Siblings: joinSiblings(a, b), Context: a.Context.Join(b.Context), Ops: joinOps(a.Ops, b.Ops), Register: a.Register,

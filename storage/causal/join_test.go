@@ -34,6 +34,35 @@ func TestJoin_IsSemilattice(t *testing.T) {
 	})
 }
 
+// The shortcut for an overwritten value applies to a put, and only where merge would return the same object.
+func TestJoin_OverwriteEqualsMerge(t *testing.T) {
+	shortcuts := 0
+	forEachPolicy(t, func(t *rapid.T, policy Policy) {
+		old := anyObject(policy).Draw(t, "old")
+		write := Write{Dot: anyDot.Draw(t, "dot"), Stamp: anyStamp.Draw(t, "stamp"), Op: anyOp.Draw(t, "op"), Generation: old.Generation}
+		next := old.Put(write)
+
+		// A replica may know of more, or of other, writes than the coordinator did.
+		other := anyObject(policy).Draw(t, "other")
+		withOps, withContext := *old, *old
+		withOps.Ops = other.Ops
+		withContext.Context = old.Context.Join(other.Context)
+
+		for _, stored := range []*Object{old, &withOps, &withContext} {
+			if !stored.isOverwrittenBy(next) {
+				continue
+			}
+			shortcuts++
+			if merged := merge(stored, next); merged != next {
+				t.Fatalf("%s\nand %s\nmerge to %s", formatObject(stored), formatObject(next), formatObject(merged))
+			}
+		}
+	})
+	if shortcuts == 0 {
+		t.Error("no put has taken the shortcut")
+	}
+}
+
 // cloneObject returns a deep copy.
 func cloneObject(o *Object) *Object {
 	c, err := Decode(o.Append(nil))

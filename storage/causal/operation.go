@@ -70,8 +70,11 @@ func joinNewest(a, b []Operation, limit int) []Operation {
 	case len(a) == 0:
 		return b
 	}
+	return appendNewest(make([]Operation, 0, min(len(a)+len(b), limit)), a, b, limit)
+}
 
-	out := make([]Operation, 0, min(len(a)+len(b), limit))
+// appendNewest merges a and b into out, which must be empty.
+func appendNewest(out, a, b []Operation, limit int) []Operation {
 	for len(out) < limit && len(a) > 0 && len(b) > 0 {
 		switch order := compareOps(&a[0], &b[0]); {
 		case order > 0:
