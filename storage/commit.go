@@ -61,16 +61,33 @@ func (s *Committer) applyUnsynced(b *pebble.Batch, release, onApplied func()) er
 // submitLogged is like submit, but also adds an entry to the leaf log, atomically with b. onDone, if not nil, receives
 // the result.
 func (s *Committer) submitLogged(b *pebble.Batch, leaf leafEntry, release, onApplied func(), onDone func(error)) *Commit {
+	return s.submitPending(pendingCommit{batch: b, leaf: leaf, release: release, onApplied: onApplied}, onDone)
+}
+
+func (s *Committer) submitPending(pending pendingCommit, onDone func(error)) *Commit {
 	c := &Commit{commits: s, applied: make(chan struct{})}
 	if onDone != nil {
 		s.callbacks.add(c, onDone)
 	}
-	s.enqueue(pendingCommit{commit: c, batch: b, leaf: leaf, release: release, onApplied: onApplied, hasCallback: onDone != nil})
+	pending.commit = c
+	pending.hasCallback = onDone != nil
+	s.enqueue(pending)
+
 	// A disk failure just before onDone was registered would otherwise never reach it.
 	if err := s.engine.fault.Err(); err != nil {
 		s.callbacks.notify(c, err)
 	}
 	return c
+}
+
+// IsApplied reports whether Applied would return nil at once.
+func (c *Commit) IsApplied() bool {
+	select {
+	case <-c.applied:
+		return c.err == nil
+	default:
+		return c.applied == nil
+	}
 }
 
 // Applied returns nil once the write is visible to readers. It fails like Wait.
@@ -133,10 +150,11 @@ type pendingCommit struct {
 	commit      *Commit
 	batch       *pebble.Batch
 	leaf        leafEntry
-	release     func() // releases the key lock
-	onApplied   func() // called under the key lock, once the batch was applied
-	hasCallback bool   // the write has a completion callback
-	skipsSync   bool   // see applyUnsynced
+	unitLeaves  []leafEntry // in place of leaf, one for each write of a unit
+	release     func()      // releases the key lock
+	onApplied   func()      // called under the key lock, once the batch was applied
+	hasCallback bool        // the write has a completion callback
+	skipsSync   bool        // see applyUnsynced
 }
 
 // Committer is the store's commit pipeline. It merges concurrent writes into one Pebble batch, and lets all waiting
@@ -178,16 +196,19 @@ type commitQueue struct {
 	running bool // the draining goroutine is active
 }
 
-// maxMergedBytes bounds the size of a merged batch. A larger write bypasses the queue, so that small writes do not wait
-// for it.
-const maxMergedBytes = 1 << 20
+const (
+	// maxQueuedBytes is the size above which a write bypasses the queue, so that small writes do not wait for it.
+	maxQueuedBytes = 1 << 20
+	// maxMergedBytes bounds the size of a merged batch. Beyond it, the copy costs more than another Apply.
+	maxMergedBytes = 64 << 10
+)
 
 // enqueue queues a write's batch to be applied to Pebble. The caller must have called engine.enter, which holds off
 // Close.
 func (s *Committer) enqueue(c pendingCommit) {
 	s.engine.counters.Commits.Add(1)
 	s.engine.gate.retain()
-	if c.batch.Len() > maxMergedBytes {
+	if c.batch.Len() > maxQueuedBytes {
 		s.engine.workers.Go(func() { s.applyLarge(c) })
 		return
 	}
@@ -260,12 +281,20 @@ func (q *commitQueue) drain(spare []pendingCommit) []pendingCommit {
 	return batches
 }
 
+func (q *commitQueue) startsWithUnit() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.queue) > 0 && len(q.queue[0].unitLeaves) > 0
+}
+
 // applyLoop applies batches until the queue is empty.
 func (s *Committer) applyLoop() {
 	var group []pendingCommit
 	for {
-		// Let runnable writers join this group.
-		runtime.Gosched()
+		// Let runnable writers join this group. A unit is large enough already, and holds many key locks.
+		if !s.commits.startsWithUnit() {
+			runtime.Gosched()
+		}
 		group = s.commits.drain(group)
 		if len(group) == 0 {
 			return
@@ -452,6 +481,7 @@ func (s *Committer) joinNextSyncLocked(commits ...pendingCommit) *syncGroup {
 	}
 	q.next.waiters += max(len(commits), 1)
 	for i := range commits {
+		q.next.waiters += max(len(commits[i].unitLeaves)-1, 0) // each write of a unit has a caller of its own
 		if commits[i].hasCallback {
 			q.next.callbacks = append(q.next.callbacks, commits[i].commit)
 		}

@@ -131,6 +131,9 @@ func (l *leafLog) addGroup(b *pebble.Batch, group []pendingCommit) error {
 	entries := make([]byte, 0, 512)
 	for i := range group {
 		entries = group[i].leaf.appendTo(entries)
+		for j := range group[i].unitLeaves {
+			entries = group[i].unitLeaves[j].appendTo(entries)
+		}
 	}
 	return l.add(b, entries)
 }

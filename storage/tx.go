@@ -29,6 +29,9 @@ type Tx struct {
 	nonBlocking        bool // disk reads are not allowed; see TryWrite
 	keepActor          bool // the write removes only obsolete versions, so the version vector actor ID stays valid
 	log                txLogState
+
+	preloaded *preloadedObject // if not nil, the stored object, which the transaction need not read
+	unitBatch *pebble.Batch    // if not nil, the batch that the transaction shares with the other writes of a unit
 }
 
 // Object returns the transaction's current object: the stored one, or the one last passed to SetObject. It may be nil,
@@ -223,7 +226,10 @@ func (t *Tx) buildBatch() (b *pebble.Batch, grown int, err error) {
 		return nil, 0, err
 	}
 
-	b = t.store.db.newBatch(t.object)
+	b = t.unitBatch
+	if b == nil {
+		b = t.store.db.newBatch(t.object)
+	}
 	if objectChanged {
 		err = checkObject(t.object)
 		var stack [128]byte

@@ -125,7 +125,7 @@ func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) 
 	if err == nil && b != nil {
 		err = t.store.writeCtl.admit(kind, grown, t.hint.objectOrNil() != nil && t.prevHint.objectOrNil() == nil)
 	}
-	if err != nil && b != nil {
+	if err != nil && b != nil && b != t.unitBatch {
 		_ = b.Close() // only frees memory
 	}
 	return b, err
@@ -133,6 +133,13 @@ func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) 
 
 // loadObject loads the stored object: only its metadata if that is cached, and otherwise all of it from disk.
 func (t *Tx) loadObject() error {
+	if t.preloaded != nil {
+		t.prevObject = t.store.Partitions.adoptOrphan(t.key.Bucket, t.preloaded.object)
+		t.prevObjectBytes = t.preloaded.diskSize
+		t.object = t.prevObject
+		return nil
+	}
+
 	cached, ok := t.store.metaCache.get(t.state.tree, t.key)
 	if ok {
 		t.store.engine.counters.Heads.Add(1)
