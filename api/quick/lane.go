@@ -15,8 +15,8 @@ import (
 )
 
 // maxIdleWorkers is the number of goroutines that are kept for multiplexed requests, so that their stacks need not grow
-// again.
-const maxIdleWorkers = 32
+// again. A unit completes its requests together, so as many as one connection can have in flight become idle at once.
+const maxIdleWorkers = maxInFlight
 
 // Lane is the HTTP fast path: a server that handles small HTTP/1.1 requests without net/http. All exported fields must
 // be set before the first call to Take, and must not change afterwards. A Lane is safe for concurrent use.
