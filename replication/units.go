@@ -28,9 +28,8 @@ import (
 // peer. See "Units" in docs/protocol.md.
 
 const (
-	// A unit is stored by one goroutine, which must finish well within a replica timeout.
-	maxUnitKeys  = 128
-	maxUnitBytes = 64 << 10
+	// maxUnitKeys limits the keys of a unit of reads.
+	maxUnitKeys = 128
 	// unitPutCost is the number of bytes that admission control charges for each put of a unit: half a slot.
 	unitPutCost = 8 << 10
 	// unitsPerRequest lets one unit be stored while another waits for fsyncs.
@@ -97,8 +96,8 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 	running := make(chan struct{}, unitsPerRequest)
 	for next := 0; next < len(puts); {
 		first := next
-		for size := 0; next < min(len(puts), first+maxUnitKeys) && size < maxUnitBytes; next++ {
-			size += len(puts[order[next]].Put) + len(puts[order[next]].Value)
+		for size := 0; next < len(puts) && size < write.MaxUnitBytes; next++ {
+			size += write.UnitBytes(puts[order[next]].Put, puts[order[next]].Value)
 		}
 
 		unit := order[first:next]

@@ -161,11 +161,11 @@ func TestCost_ConcurrentLoad(t *testing.T) {
 			want    map[string][2]float64 // minimum and maximum per request
 		}{
 			{"put", putAtCoordinator, map[string][2]float64{
-				"henge_store_writes_total": {3, 3}, "henge_messages_total": {2, 2},
+				"henge_store_writes_total": {3, 3}, "henge_messages_total": {0.01, 2}, // the puts of a unit share theirs
 				"network": {2 * size, 2*size + 600}, "henge_store_log_sync_seconds": {0.01, 2}, "allocations": {1, puts},
 			}},
 			{"forwarded put", putElsewhere, map[string][2]float64{
-				"henge_store_writes_total": {3, 3}, "henge_messages_total": {2, 2}, "henge_forwards_total": {1, 1},
+				"henge_store_writes_total": {3, 3}, "henge_messages_total": {0.01, 2}, "henge_forwards_total": {1, 1},
 				"network": {3 * size, 3*size + 1500}, "henge_store_log_sync_seconds": {0.01, 2}, "allocations": {1, forwarded},
 			}},
 			{"get", get, map[string][2]float64{

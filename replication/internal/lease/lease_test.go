@@ -136,7 +136,7 @@ func TestGrantor_WriteRacesWithGrant(t *testing.T) {
 		f.grantor.merkleRoot = func(p ring.Partition) (uint64, bool) {
 			root, known := f.grantorNode.Store.Trees.Root(p)
 			f.write(f.grantorNode)
-			delay = f.grantor.ackDelay(p, ring.DefaultBucket, f.thirdNode.ID)
+			delay = f.grantor.AckDelay(p, ring.DefaultBucket, f.thirdNode.ID)
 			return root, known
 		}
 		if !f.isGranted(f.holderNode) {

@@ -73,7 +73,12 @@ var ErrMalformed = errors.New("malformed message")
 
 // Encode returns the wire form of m.
 func (m *Join) Encode() []byte {
-	b := make([]byte, 0, 64+ballotLen+len(m.Key.Bucket)+len(m.Key.Key)+8*len(m.Targets)+m.Object.Size())
+	return m.Append(make([]byte, 0, 64+ballotLen+len(m.Key.Bucket)+len(m.Key.Key)+8*len(m.Targets)+m.Object.Size()))
+}
+
+// Append is like Encode, but appends to b.
+func (m *Join) Append(b []byte) []byte {
+	flagsAt := len(b)
 	b = append(b, bitIf(m.Unsynced, joinUnsynced)|bitIf(m.Repair, joinRepair)|bitIf(m.WantsPrior, joinWantsPrior))
 	b = binary.AppendUvarint(b, uint64(m.W))
 	b = codec.AppendKey(b, m.Key)
@@ -82,7 +87,7 @@ func (m *Join) Encode() []byte {
 		b = binary.BigEndian.AppendUint64(b, uint64(target))
 	}
 	if !m.Ballot.IsZero() {
-		b[0] |= joinHasBallot
+		b[flagsAt] |= joinHasBallot
 		b = appendBallot(b, m.Ballot)
 	}
 	return m.Object.Append(b)

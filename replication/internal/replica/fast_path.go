@@ -28,12 +28,8 @@ func (r *Replica) checkFastPath(req *rpc.Request) (body []byte, p ring.Partition
 // write, it returns nil and responds later through the callback. Otherwise it returns a handler to run on a goroutine:
 // the given slow-path handler, or an equivalent that reuses the decoded message.
 func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow rpc.Handler) rpc.Handler {
-	body, p, ok := r.checkFastPath(req)
-	if !ok || r.opts.Tracer.Wants(req.Trace) {
-		return slow
-	}
-	m, err := message.DecodeJoin(body)
-	if err != nil || m.Unsynced || m.Repair || len(m.Targets) > 0 {
+	m, p := r.decodeFastJoin(req)
+	if m == nil {
 		return slow
 	}
 
@@ -51,6 +47,19 @@ func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow r
 
 	// The write would block, so continue on a goroutine, without decoding it again.
 	return r.WithEpochCheck(func(ctx context.Context, req *rpc.Request) ([]byte, error) { return r.applyJoin(ctx, req, m) })
+}
+
+// decodeFastJoin decodes a replicated write, or returns nil if it must take the slow path.
+func (r *Replica) decodeFastJoin(req *rpc.Request) (*message.Join, ring.Partition) {
+	body, p, ok := r.checkFastPath(req)
+	if !ok || r.opts.Tracer.Wants(req.Trace) {
+		return nil, 0
+	}
+	m, err := message.DecodeJoin(body)
+	if err != nil || m.Unsynced || m.Repair || len(m.Targets) > 0 {
+		return nil, 0
+	}
+	return m, p
 }
 
 // HandleDigestChecks compares a batch of object digests from a coordinator with the local ones, and responds with a

@@ -2,7 +2,6 @@ package fanout
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,15 +20,22 @@ const maxSharedBytes = 128 << 10
 // SharedCall is one RPC that carries the requests of several keys to a node. It handles no failures: if the response for
 // a key is late or unusual, that key's Round adopts its Part, and continues as if it had sent the request itself.
 type SharedCall struct {
-	body      []byte
+	body      *[]byte // from bodyPool
 	count     int
 	sentAt    time.Time
 	fragments atomic.Int32
 
-	mu      sync.Mutex  // guards the fields below
-	replies []rpc.Reply // one for each part; nil while the call is in flight
+	// These are set once, before hasEnded.
+	reply    rpc.Reply
+	bodies   [][]byte // the response to each part
+	hasEnded atomic.Bool
+
+	mu      sync.Mutex // guards adopted
 	adopted []*adoptedPart
 }
+
+// bodyPool holds the buffers of calls that have succeeded.
+var bodyPool = sync.Pool{New: func() any { return new([]byte) }}
 
 // Part is one key's request in a SharedCall. The zero value stands for a request that was not added.
 type Part struct {
@@ -39,22 +45,28 @@ type Part struct {
 
 // Add appends a request, unless s is nil or has no room for it. It must precede Send.
 func (s *SharedCall) Add(request []byte) (part Part, ok bool) {
-	if s == nil || len(s.body)+len(request) > maxSharedBytes {
+	if s == nil || len(*s.buffer())+len(request) > maxSharedBytes {
 		return Part{}, false
 	}
-	if cap(s.body)-len(s.body) < len(request) { // append grows by only a quarter, and would copy the body five times
-		s.body = slices.Grow(s.body, len(s.body)+4*len(request))
-	}
-	s.body = codec.Append(s.body, request)
+
+	*s.body = codec.Append(*s.body, request)
 	s.count++
 	return Part{s, s.count - 1}, true
+}
+
+func (s *SharedCall) buffer() *[]byte {
+	if s.body == nil {
+		s.body = bodyPool.Get().(*[]byte) //nolint:errcheck // the pool has only this type
+		*s.body = (*s.body)[:0]
+	}
+	return s.body
 }
 
 // Send starts the call, with the cluster state and the timeout of route, which must be those of all parts. It calls
 // onReply, which must not block, when the call has ended.
 func (s *SharedCall) Send(d *Dispatcher, to ring.NodeID, method rpc.Method, route *placement.Route, onReply func()) *rpc.Sent {
 	call := rpc.Call{
-		Method: method, Class: rpc.Small, Body: s.body, Within: route.Params.Timeout, Pieces: &s.fragments,
+		Method: method, Class: rpc.Small, Body: *s.buffer(), Within: route.Params.Timeout, Pieces: &s.fragments,
 		Document: route.Placement.State.Version,
 	}
 	ctx, cancel := d.Lifecycle.WithTimeout(context.Background(), call.Within)
@@ -63,6 +75,7 @@ func (s *SharedCall) Send(d *Dispatcher, to ring.NodeID, method rpc.Method, rout
 	sent := d.RPC.Send(d.Health.Target(to), call, 0, func(reply rpc.Reply) {
 		if reply.Err == nil {
 			d.Health.RecordActivity(to, health.Responded)
+			bodyPool.Put(s.body) // after an error, the connection may still be sending it
 		}
 		s.complete(reply)
 		cancel()
@@ -79,38 +92,31 @@ func (s *SharedCall) complete(reply rpc.Reply) {
 		reply.Err = message.ErrMalformed
 	}
 
-	replies := make([]rpc.Reply, s.count)
-	for i := range replies {
-		switch {
-		case reply.Err != nil:
-			replies[i] = reply
-		case len(bodies[i]) == 0: // the round resends the request alone, and assumes that this one may have been executed
-			replies[i].Err = rpc.ErrBroken
-		default:
-			replies[i] = rpc.Reply{Body: bodies[i], Elapsed: reply.Elapsed}
-		}
-	}
+	s.reply = reply
+	s.bodies = bodies
+	s.hasEnded.Store(true)
 
 	s.mu.Lock()
-	s.replies = replies
 	adopted := s.adopted
 	s.mu.Unlock()
 	for _, part := range adopted {
-		part.deliver(replies[part.index])
+		reply, _ := part.Reply()
+		part.deliver(reply)
 	}
 }
 
 // Reply returns the reply to the part, if it has arrived.
 func (p Part) Reply() (reply rpc.Reply, ok bool) {
-	if p.shared == nil {
+	switch s := p.shared; {
+	case s == nil || !s.hasEnded.Load():
 		return reply, false
+	case s.reply.Err != nil:
+		return s.reply, true
+	case len(s.bodies[p.index]) == 0: // the round resends the request alone, and assumes that this one may have been executed
+		return rpc.Reply{Err: rpc.ErrBroken}, true
+	default:
+		return rpc.Reply{Body: s.bodies[p.index], Elapsed: s.reply.Elapsed}, true
 	}
-	p.shared.mu.Lock()
-	defer p.shared.mu.Unlock()
-	if p.shared.replies == nil {
-		return reply, false
-	}
-	return p.shared.replies[p.index], true
 }
 
 // Adopt makes a part, which has been sent, the RPC of the given call. The replica timeout counts from the sending.

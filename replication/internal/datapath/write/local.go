@@ -159,13 +159,8 @@ func (q *quorumWrite) writeLocal(ctx context.Context, w *Operation, apply applyF
 	}
 	defer q.Close()
 
-	if err := wp.beginLocalWrite(ctx, &w.Route, local); err != nil {
+	if err := q.beginStore(ctx, w); err != nil {
 		return err
-	}
-	local.canResend = true
-	local.wantsPrior = w.Op == datapath.OpRenew || w.req.keepsExpiry(w.Bucket)
-	if w.Op != datapath.OpRenew && w.Op != datapath.OpUpdate {
-		local.op = w.req.opID
 	}
 
 	if q.member.w != nil {
@@ -179,6 +174,21 @@ func (q *quorumWrite) writeLocal(ctx context.Context, w *Operation, apply applyF
 		w.Outcome.discardVersion() // it may include values whose tombstones have been collected
 	}
 	return wp.endLocalWrite(ctx, &w.Route, local, err)
+}
+
+// beginStore is the part of writeLocal that precedes the key lock.
+func (q *quorumWrite) beginStore(ctx context.Context, w *Operation) error {
+	local := &q.local
+	if err := q.writes.beginLocalWrite(ctx, &w.Route, local); err != nil {
+		return err
+	}
+
+	local.canResend = true
+	local.wantsPrior = w.Op == datapath.OpRenew || w.req.keepsExpiry(w.Bucket)
+	if w.Op != datapath.OpRenew && w.Op != datapath.OpUpdate {
+		local.op = w.req.opID
+	}
+	return nil
 }
 
 // writeTx is the part of writeLocal that runs under the key lock.
