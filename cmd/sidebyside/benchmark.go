@@ -117,6 +117,9 @@ func (b *benchmark) measureSystem(ctx context.Context, sys system, round int) (e
 	if b.goodput {
 		return b.measureGoodput(ctx, c, round)
 	}
+	if b.putsOnly {
+		return nil
+	}
 	return b.measureFailovers(ctx, c, round)
 }
 
@@ -127,7 +130,7 @@ const fillClients = 64
 func (b *benchmark) measureAccessPath(ctx context.Context, c *cluster, d accessPath, t target, round int) error {
 	for _, clients := range b.clients {
 		for _, w := range loads {
-			if b.goodput && w.Name != puts.Name {
+			if (b.goodput || b.putsOnly) && w.Name != puts.Name {
 				continue
 			}
 			if err := b.measureLoad(ctx, c, d.name, t, b.newLoad(w, clients), round); err != nil {

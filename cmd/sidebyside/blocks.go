@@ -231,8 +231,9 @@ func (c *cluster) nodePIDs() (pids []int) {
 
 // usage is what a set of processes has used since they started.
 type usage struct {
-	cpuSeconds float64
-	diskBytes  uint64 // read from the disk rather than from the page cache
+	cpuSeconds   float64
+	diskBytes    uint64 // read from the disk rather than from the page cache
+	writtenBytes uint64
 }
 
 func readUsage(pids []int) (total usage, err error) {
@@ -249,6 +250,7 @@ func readUsage(pids []int) (total usage, err error) {
 
 		total.cpuSeconds += stat.CPUTime()
 		total.diskBytes += io.ReadBytes
+		total.writtenBytes += io.WriteBytes
 	}
 	return total, nil
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -77,6 +78,24 @@ func TestCluster_StartServeStop(t *testing.T) {
 				t.Errorf("failovers %+v, want one for a frozen and one for a killed node", b.failovers)
 			}
 		})
+	}
+}
+
+// Plain HTTP is measured at its capacity and at every multiple of it, and all of these are plotted.
+func TestGoodput_PlainHTTP(t *testing.T) {
+	must.SkipUnlessLong(t)
+	sys := plainHTTPSystem()
+	sys.path = hengeBinary(t)
+	b := runTestRound(t, sys, "-goodput", "-seconds", "0.5", "-warm-up", "0", "-keys", "50", "-clients", "1")
+
+	series := b.goodputChart().Series
+	if len(b.points) != 1 || len(series) != 1 || len(series[0].Points) != 1+len(loadFactors) {
+		t.Fatalf("closed loops %+v, series %+v; want one of each, with a point per load", b.points, series)
+	}
+	for i, factor := range slices.Concat([]float64{1}, loadFactors) {
+		if p := series[0].Points[i]; p.X != factor*b.points[0].Rate {
+			t.Errorf("point %+v, want an offered load of %g times %g", p, factor, b.points[0].Rate)
+		}
 	}
 }
 

@@ -3,7 +3,8 @@
 // several rounds. It writes a table and a chart.
 //
 // With -latency, it instead measures latency at fixed request rates, and with -growth, how the systems scale with the
-// number of keys.
+// number of keys. -goodput measures overload, -catalogue a cluster with more data than memory, and -embedded a single
+// node beside bbolt, Badger and Pebble.
 //
 // Each node is a separate process that runs this program with a hidden argument. That process either embeds the system
 // as a library or starts its binary.

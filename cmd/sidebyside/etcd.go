@@ -77,7 +77,12 @@ func serveEtcd(s nodeConfig) (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func() error { e.Close(); return nil }, nil
+	return func() error {
+		// All nodes stop together, so a leader that tried to hand over its role would wait for a timeout of 7 s.
+		e.Server.HardStop()
+		e.Close()
+		return nil
+	}, nil
 }
 
 // opTimeout is the request timeout for clients that have none by default.
@@ -184,7 +189,7 @@ func newHTTPClient(s nodeConfig) *httpClient {
 	}}
 }
 
-// send sends a request to the next node and returns the response body. Any status other than 200 is an error.
+// send sends a request to the next node and returns the response body. Any status other than 2xx is an error.
 func (w *httpClient) send(ctx context.Context, method, path string, body []byte) ([]byte, error) {
 	at := "http://" + w.addrs[w.counter.Add(1)%uint64(len(w.addrs))] + path
 	r, err := http.NewRequestWithContext(ctx, method, at, bytes.NewReader(body))
@@ -199,7 +204,7 @@ func (w *httpClient) send(ctx context.Context, method, path string, body []byte)
 	if err := errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, err
 	}
-	if resp.StatusCode != http.StatusOK {
+	if resp.StatusCode/100 != 2 {
 		return nil, fmt.Errorf("%s: %s", resp.Status, got)
 	}
 	return got, nil

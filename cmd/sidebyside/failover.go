@@ -24,7 +24,8 @@ const (
 	failoverRate     = 500 // requests per second
 	failoverDeadline = 10 * time.Second
 	secondsBefore    = 1
-	secondsAfter     = 10
+	// secondsAfter covers only the start of requests. Each may still last until its deadline.
+	secondsAfter = 5
 )
 
 // measureFailovers freezes a node, and kills one after the cluster has recovered.

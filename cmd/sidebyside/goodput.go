@@ -11,7 +11,7 @@ import (
 )
 
 // loadFactors are the offered loads of -goodput, as multiples of a system's closed-loop rate of puts.
-var loadFactors = []float64{0.5, 1, 2, 4}
+var loadFactors = []float64{2, 4}
 
 // goodputDeadline is shorter than the default round, so that the backlog of an overloaded system begins to expire in it.
 const goodputDeadline = 5 * time.Second
@@ -35,6 +35,7 @@ func (b *benchmark) measureGoodput(ctx context.Context, c *cluster, round int) e
 		}
 
 		l := b.newOpenLoad(puts, factor*capacity, goodputDeadline)
+		l.Processes = c.processes()
 		r, err := loadgen.Run(ctx, timeoutTarget{t, goodputDeadline}, l)
 		if err := errors.Join(err, context.Cause(ctx), t.Close()); err != nil {
 			return err
@@ -79,8 +80,15 @@ func formatGoodput(rows []medianRow) string {
 	})
 }
 
-// goodputChart plots each system's successful puts against the offered load.
-func goodputChart(rows []medianRow) chart.Chart {
+// goodputChart plots each system's successful puts against the offered load. A series begins at the system's capacity,
+// because a closed loop offers only what succeeds.
+func (b *benchmark) goodputChart() chart.Chart {
+	rows := medianRows(b.points, []string{puts.Name}, []int{b.maxClients()})
+	for i := range rows {
+		rows[i].Offered = rows[i].Rate
+	}
+	rows = append(rows, b.goodputRows()...)
+
 	c := chart.Chart{Title: "Successful puts per second", XLabel: "offered load, puts per second", X: chart.Amount, Y: chart.Amount}
 	for _, path := range allAccessPaths() {
 		series := chart.Series{Name: path.name}

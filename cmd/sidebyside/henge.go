@@ -22,6 +22,8 @@ const (
 	hengeControl = "control"
 	// hengeLinearizable is hengeCommand with a linearizable bucket.
 	hengeLinearizable = "linearizable"
+	// hengeHTTP is hengeCommand through net/http instead of its own client.
+	hengeHTTP = "http"
 )
 
 func hengeSystem(command, title string) system {
@@ -52,6 +54,36 @@ func linearizableSystem() system {
 		name: hengeLinearizable, serve: serveHenge, ready: hengeReady, routesByKey: true, pickVictim: anyNode,
 		accessPaths: []accessPath{{"Henge, linearizable", guarantee, open}},
 	}
+}
+
+// maxPlainConnections limits the connections to each node, so that an open loop does not run out of file descriptors. It
+// is the node's own limit, so the client delays only connections that the node would not accept.
+const maxPlainConnections = 4096
+
+// plainHTTPSystem is Henge with a client that neither routes by key nor reacts to overload.
+func plainHTTPSystem() system {
+	open := func(_ context.Context, s nodeConfig) (target, error) {
+		c := newHTTPClient(s)
+		c.http.Transport = &http.Transport{MaxConnsPerHost: maxPlainConnections, MaxIdleConnsPerHost: maxPlainConnections}
+		return plainClient{c}, nil
+	}
+
+	const guarantee = "as for Henge; requests go to the nodes in turn, and are neither retried nor held back under overload"
+	return system{name: hengeHTTP, serve: serveHenge, ready: hengeReady, accessPaths: []accessPath{{"Henge, plain HTTP", guarantee, open}}}
+}
+
+type plainClient struct{ *httpClient }
+
+const keysPath = "/v1/buckets/" + bucketName + "/keys/"
+
+func (c plainClient) Get(ctx context.Context, key string) error {
+	_, err := c.send(ctx, http.MethodGet, keysPath+key+"?siblings=latest", nil)
+	return err
+}
+
+func (c plainClient) Put(ctx context.Context, key string, value []byte) error {
+	_, err := c.send(ctx, http.MethodPut, keysPath+key, value)
+	return err
 }
 
 // serveHenge runs "henge serve" with default settings.

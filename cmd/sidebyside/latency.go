@@ -106,14 +106,21 @@ type readOnlyTarget struct{ target }
 func (t readOnlyTarget) Put(ctx context.Context, key string, _ []byte) error { return t.Get(ctx, key) }
 
 // fillPageCache reads every file under dir, because the kernel may have evicted them while other systems had their
-// turn. The nodes are running, so files may disappear.
+// turn.
 func fillPageCache(dir string) error {
+	return walkFiles(dir, func(f *os.File) error {
+		_, err := io.Copy(io.Discard, f)
+		return err
+	})
+}
+
+// walkFiles opens every file under dir and passes it to visit. The nodes are running, so files may disappear.
+func walkFiles(dir string, visit func(*os.File) error) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			var f *os.File
 			if f, err = os.Open(path); err == nil {
-				_, err = io.Copy(io.Discard, f)
-				err = errors.Join(err, f.Close())
+				err = errors.Join(visit(f), f.Close())
 			}
 		}
 		if errors.Is(err, fs.ErrNotExist) {

@@ -43,7 +43,10 @@ type options struct {
 	rounds      int
 	peerRounds  int // rounds of the systems other than Henge; 0 means the same as rounds
 	primaryOnly bool
+	putsOnly    bool
 	goodput     bool
+	embedded    bool
+	catalogue   bool
 	void        bool // whether -latency voids noisy blocks
 	seconds     float64
 	warmUp      float64
@@ -60,15 +63,18 @@ type options struct {
 	redis       string
 }
 
-// latencyDefaults replace the defaults of other flags when -latency is set.
-var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "500000", "-rounds", "20", "-warm-up", "0.5"}
+// latencyDefaults replace the defaults of other flags when -latency is set. README.md gives the reasons.
+var latencyDefaults = []string{"-systems", "henge,etcd,nats-sync,floor", "-seconds", "60", "-keys", "50000", "-rounds", "10", "-warm-up", "0.25"}
 
 func (o *options) defineFlags(flags *flag.FlagSet) {
 	flags.IntVar(&o.rounds, "rounds", 3, "number of rounds over all systems, whose medians the table shows; with -latency, of valid blocks")
 	flags.IntVar(&o.peerRounds, "peer-rounds", 0, "measure the systems other than Henge only in this many rounds (default, and always with -latency: in all)")
-	flags.BoolVar(&o.void, "void", true, "with -latency, probe the machine between slices, and repeat the blocks in which it was noisy")
+	flags.BoolVar(&o.void, "void", false, "with -latency, probe the machine between slices, and repeat the blocks in which it was noisy")
 	flags.BoolVar(&o.primaryOnly, "primary-only", false, "measure each system only through its first client and consistency level")
-	flags.BoolVar(&o.goodput, "goodput", false, "measure successful puts at 0.5 to 4 times each system's capacity instead")
+	flags.BoolVar(&o.goodput, "goodput", false, "measure successful puts at 2 and 4 times each system's capacity instead")
+	flags.BoolVar(&o.putsOnly, "puts-only", false, "leave out the workloads with reads, and failover")
+	flags.BoolVar(&o.embedded, "embedded", false, "measure one embedded node beside bbolt, Badger and Pebble instead, with the defaults "+strings.Join(embeddedDefaults, " "))
+	flags.BoolVar(&o.catalogue, "catalogue", false, "measure Henge with more data than memory instead, with the defaults "+strings.Join(catalogueDefaults, " "))
 	flags.Float64Var(&o.seconds, "seconds", 10, "duration of each workload")
 	flags.Float64Var(&o.warmUp, "warm-up", 2, "seconds of warm-up before each workload")
 	flags.IntVar(&o.keys, "keys", 100_000, "number of keys, loaded first and then accessed uniformly")
@@ -94,14 +100,25 @@ func parseFlags(args []string) (o options, err error) {
 	o.defineFlags(flags)
 	growth := flags.String("growth", "", "measure scaling at these numbers of keys instead, such as 10000,1000000,10000000x100 (x100: values of 100 bytes)")
 	latency := flags.Bool("latency", false, "measure latency at fixed rates instead, with the defaults "+strings.Join(latencyDefaults, " "))
-	rates := flags.String("rates", "put:500:30,get:3500:3", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
+	rates := flags.String("rates", "put:500:4,get:3500:1", "comma-separated loads of -latency, each OPERATION:RATE or OPERATION:RATE:SECONDS")
 	chosen := flags.String("systems", strings.Join(all, ","), "comma-separated systems to measure")
 	clients := flags.String("clients", "16,64", "comma-separated numbers of concurrent clients")
 
-	if err = flags.Parse(args); err == nil && *latency {
-		err = flags.Parse(slices.Concat(latencyDefaults, args)) // the last value of a flag applies
+	if err := flags.Parse(args); err != nil {
+		return o, err
 	}
-	if err != nil {
+
+	// Parse again behind the defaults of the chosen mode, because the last value of a flag applies.
+	var defaults []string
+	switch {
+	case *latency:
+		defaults = latencyDefaults
+	case o.embedded:
+		defaults = embeddedDefaults
+	case o.catalogue:
+		defaults = catalogueDefaults
+	}
+	if err := flags.Parse(slices.Concat(defaults, args)); err != nil {
 		return o, err
 	}
 	if flags.NArg() > 0 {
@@ -140,15 +157,22 @@ func parseFlags(args []string) (o options, err error) {
 
 // validate rejects unknown systems and invalid workload settings.
 func (o options) validate() error {
+	modes := 0
+	for _, isSet := range []bool{len(o.datasets) > 0, len(o.openLoops) > 0, o.goodput, o.putsOnly, o.embedded, o.catalogue} {
+		if isSet {
+			modes++
+		}
+	}
+
 	switch {
 	case o.rounds < 1:
 		return fmt.Errorf("-rounds %d: want at least 1", o.rounds)
 	case o.peerRounds < 0 || o.peerRounds > o.rounds:
 		return fmt.Errorf("-peer-rounds %d: want 0 to -rounds, which is %d", o.peerRounds, o.rounds)
-	case len(o.datasets) > 0 && len(o.openLoops) > 0:
-		return errors.New("-growth and -latency cannot be combined")
-	case o.goodput && len(o.datasets)+len(o.openLoops) > 0:
-		return errors.New("-goodput cannot be combined with -growth or -latency")
+	case modes > 1:
+		return errors.New("-growth, -latency, -goodput, -puts-only, -embedded and -catalogue cannot be combined")
+	case o.catalogue && !slices.Equal(o.systems, []string{hengeCommand}):
+		return errors.New("-catalogue measures only one Henge cluster: leave out -systems and -before, and choose its binary with -henge")
 	}
 
 	for _, name := range o.systems {
@@ -185,11 +209,19 @@ func run(ctx context.Context, args []string) (err error) {
 	}
 
 	b := &benchmark{options: o, log: os.Stderr}
+	if b.embedded {
+		failed := b.measureEmbedded(ctx)
+		return errors.Join(failed, b.writeEmbeddedResults())
+	}
+
 	chosen, skipped, err := b.selectSystems(ctx)
 	if err != nil {
 		return err
 	}
 
+	if b.catalogue {
+		return b.measureCatalogue(ctx, chosen[0])
+	}
 	if len(b.datasets) > 0 {
 		failed := b.measureGrowth(ctx, chosen)
 		return errors.Join(failed, b.writeGrowthResults())
@@ -230,11 +262,11 @@ func (b *benchmark) selectSystems(ctx context.Context) (chosen []system, skipped
 // findBinary returns the path of a system's binary, or "" for a system that runs as a library. Henge is built from
 // source unless -henge is set.
 func (b *benchmark) findBinary(ctx context.Context, name string) (string, error) {
-	given := map[string]string{hengeCommand: b.henge, hengeLinearizable: b.henge, hengeBefore: b.before, hengeControl: b.before, "redis": b.redis}[name]
+	given := map[string]string{hengeCommand: b.henge, hengeLinearizable: b.henge, hengeHTTP: b.henge, hengeBefore: b.before, hengeControl: b.before, "redis": b.redis}[name]
 	switch {
 	case given != "":
 		return exec.LookPath(given)
-	case name == hengeCommand, name == hengeLinearizable:
+	case name == hengeCommand, name == hengeLinearizable, name == hengeHTTP:
 		return b.buildHenge(ctx)
 	}
 	return "", nil

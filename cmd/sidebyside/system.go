@@ -61,6 +61,8 @@ type system struct {
 	// system has no automatic failover.
 	pickVictim func(ctx context.Context, s nodeConfig) (int, error)
 	growth     *growthHooks // nil if the system does not take part in -growth
+	// embed opens the system inside this process. The systems of -embedded have only this and a name.
+	embed func(ctx context.Context, dir string) (embeddedStore, error)
 }
 
 // accessPath is a way to use a system: a client, protocol and consistency level. Each has its own rows in the results.
@@ -80,7 +82,7 @@ type target interface {
 func allSystems() []system {
 	return []system{
 		hengeSystem(hengeCommand, "Henge"), hengeSystem(hengeBefore, "Henge before"), hengeSystem(hengeControl, "Henge before, control"),
-		linearizableSystem(), etcdSystem(), natsSystem(false), natsSystem(true), redisSystem(), olricSystem(), floorSystem(),
+		linearizableSystem(), plainHTTPSystem(), etcdSystem(), natsSystem(false), natsSystem(true), redisSystem(), olricSystem(), floorSystem(),
 	}
 }
 

@@ -188,7 +188,7 @@ func (b *benchmark) writeResults(skipped []string) error {
 
 	files := map[string][]byte{"results.json": raw, "rates.svg": picture}
 	if b.goodput {
-		files["goodput.svg"] = []byte(goodputChart(b.goodputRows()).SVG())
+		files["goodput.svg"] = []byte(b.goodputChart().SVG())
 	}
 	return b.writeFiles(b.formatMarkdown(b.describeSetup(), all, skipped), files, "table.md")
 }
