@@ -15,7 +15,7 @@ import (
 // database wraps Pebble's read API. It distinguishes corruption from a missing key, and never reports a key as missing,
 // or a scan as complete, once the store has failed.
 type database struct {
-	pebble     *pebble.DB
+	pebble     *pebbleDB
 	fault      *disk.Fault // the store's fatal disk error, if any; checked after Pebble returns
 	cacheBytes int64       // size of the block cache
 	bloom      bloomHeuristic

@@ -87,9 +87,13 @@ func (e *engine) open(events *pebble.EventListener) error {
 		e.fs.Abandon()
 		return e.fault.Err()
 	}
+	if failure != nil {
+		return failure
+	}
 
-	e.db.pebble = db
-	return failure
+	locker, _ := e.opts.FS.(commitLocker)
+	e.db.pebble = &pebbleDB{DB: db, locker: locker}
+	return nil
 }
 
 // enter registers a call as in flight, so that Close waits for it. It returns an error if the store is closed or has

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -65,7 +62,7 @@ func (n *Node) fillDisk(percent int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.usedPercent.Store(int64(percent))
-	n.disk.isFull.Store(percent >= 100 && n.proc != nil)
+	n.disk.setFull(percent >= 100 && n.proc != nil)
 }
 
 // GetDiskUsage implements vfs.FS. It reports the usage that FaultFull has set, whatever the files hold.
@@ -93,17 +90,18 @@ func (n *Node) isImpaired() bool {
 // file is closed or a crash is simulated.
 type memDisk struct {
 	*vfs.MemFS
+	*walFaults
 	mu   sync.Mutex // guards wals and the fields of each memWAL
 	wals map[*memWAL]struct{}
 
-	syncDelay atomic.Int64             // the duration of a WAL sync, in nanoseconds
-	isFull    atomic.Bool              // WAL writes fail with ENOSPC
-	cpu       atomic.Pointer[resource] // is charged for WAL writes; nil if work is free
+	cpu atomic.Pointer[resource] // is charged for WAL writes; nil if work is free
 }
 
 func newMemDisk() *memDisk { return wrapMemFS(vfs.NewCrashableMem()) }
 
-func wrapMemFS(fs *vfs.MemFS) *memDisk { return &memDisk{MemFS: fs, wals: make(map[*memWAL]struct{})} }
+func wrapMemFS(fs *vfs.MemFS) *memDisk {
+	return &memDisk{MemFS: fs, walFaults: newWALFaults(), wals: make(map[*memWAL]struct{})}
+}
 
 // Link implements vfs.FS. It excludes crashClone, with which MemFS.Link can deadlock because it takes a read lock twice.
 func (d *memDisk) Link(oldname, newname string) error {
@@ -156,8 +154,8 @@ type memWAL struct {
 
 // Write buffers p until the next Sync.
 func (wal *memWAL) Write(p []byte) (int, error) {
-	if wal.disk.isFull.Load() && !isRotatingWAL() {
-		return 0, syscall.ENOSPC
+	if err := wal.disk.checkSpace(); err != nil {
+		return 0, err
 	}
 
 	wal.disk.cpu.Load().reserve(1, len(p))
@@ -181,19 +179,13 @@ func (wal *memWAL) bufferWrite(write func() (int, error)) {
 
 // Sync makes all previous writes durable.
 func (wal *memWAL) Sync() error {
-	if delay := time.Duration(wal.disk.syncDelay.Load()); delay > 0 && !isRotatingWAL() {
-		time.Sleep(delay) //nolint:forbidigo // an fsync cannot be interrupted
-	}
+	wal.disk.delaySync()
 
 	wal.disk.mu.Lock()
 	defer wal.disk.mu.Unlock()
 	wal.syncDeferred = true
 	return wal.flushLocked()
 }
-
-// isRotatingWAL reports whether Pebble is closing a WAL on this goroutine. It then holds a mutex for which other writers
-// wait, and virtual time cannot pass while a goroutine waits for a mutex, so a delay would hang the simulation.
-func isRotatingWAL() bool { return bytes.Contains(debug.Stack(), []byte(".rotateWAL(")) }
 
 // SyncData is equivalent to Sync.
 func (wal *memWAL) SyncData() error { return wal.Sync() }

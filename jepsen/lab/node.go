@@ -301,7 +301,7 @@ func (n *Node) crash(keptPercent int, power bool) {
 	n.mu.Lock()
 	crashed := n.disk
 	n.disk = n.crashCloneLocked(keptPercent)
-	crashed.isFull.Store(false) // only the old process still uses it, which must be able to close its store
+	crashed.setFull(false) // only the old process still uses it, which must be able to close its store
 	n.mu.Unlock()
 	n.closeAsync(p)
 }
@@ -320,7 +320,7 @@ func (n *Node) stop() {
 	n.mu.Lock()
 	p := n.proc
 	n.proc = nil
-	n.disk.isFull.Store(false)
+	n.disk.setFull(false)
 	n.mu.Unlock()
 	if p != nil {
 		p.cancel()

@@ -38,7 +38,7 @@ type delayedTable struct {
 // ReadAt implements vfs.File.
 func (f delayedTable) ReadAt(p []byte, off int64) (int, error) {
 	if _, slow := slowReadDisks.Load(f.disk); slow {
-		time.Sleep(time.Duration(f.disk.syncDelay.Load()))
+		time.Sleep(f.disk.currentSyncDelay())
 	}
 	return f.File.ReadAt(p, off)
 }

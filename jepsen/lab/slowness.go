@@ -6,14 +6,11 @@ import (
 )
 
 // SlowDisk adds a delay to every WAL fsync of the node, until it is called with 0 or the node crashes.
-//
-// With the ordinary Go runtime, a test hangs in the rare case that Pebble rotates the WAL during such an fsync and a
-// write then waits for Pebble's commit mutex, because virtual time stands still while a goroutine waits for a mutex.
 func (n *Node) SlowDisk(delay time.Duration) {
 	n.lab.Net.faultLog.add(Step{Do: FaultSlowDisk, Node: n.name, Delay: delay}.String())
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.disk.syncDelay.Store(int64(delay))
+	n.disk.setSyncDelay(delay)
 }
 
 // Stall simulates a process that gets no CPU for the given time, and returns immediately. Until then its timers do not

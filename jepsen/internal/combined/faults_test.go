@@ -322,25 +322,14 @@ func (p *planner) stall(in incident) {
 	p.add(in.from, lab.Step{Do: lab.FaultStall, Node: in.victim, Delay: min(in.to-in.from, 5*time.Second)})
 }
 
-// slowDisk is not combined with large values. Those rotate the WAL while other writers wait for a mutex in Pebble, during
-// which virtual time cannot pass, so a delayed fsync would hang the simulation.
 func (p *planner) slowDisk(in incident) {
-	if p.Enabled[features.WithLargeValues] {
-		return
-	}
-
 	slow := lab.Step{Do: lab.FaultSlowDisk, Node: in.victim, Delay: draw.Pick(p.r, 20*time.Millisecond, 200*time.Millisecond, model.MaxSyncDelay)}
 	p.during(in, slow, lab.Step{Do: lab.FaultSlowDisk, Node: in.victim})
 }
 
-// fillDisk fills a disk to one of its watermarks, or so far that writes fail. The node then retries its WAL write, which
-// like a slow fsync cannot be combined with large values.
+// fillDisk fills a disk to one of its watermarks, or so far that writes fail.
 func (p *planner) fillDisk(in incident) {
 	used := draw.Pick(p.r, 95, 99, 100, 100)
-	if p.Enabled[features.WithLargeValues] {
-		used = min(used, 99)
-	}
-
 	p.options.DiskBytes = 64 << 20
 	p.during(in, lab.Step{Do: lab.FaultFull, Node: in.victim, Used: used}, lab.Step{Do: lab.FaultFull, Node: in.victim})
 }

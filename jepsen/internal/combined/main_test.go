@@ -41,11 +41,6 @@ func TestSimulation_Documents(t *testing.T) {
 func TestSimulation_SequentialDocuments(t *testing.T) {
 	forced := only(features.SequentialDocuments)
 	forced[features.WithQuietPeriods] = true
-
-	// Thousands of writes rotate the WAL as large values do, which rules out these faults; see planner.slowDisk.
-	forced["slowdisk"] = false
-	forced["full"] = false
-
 	checkPreset(t, []string{"sequential: reads", wroteAfterQuiet}, func(seed uint64) config { return drawConfig(seed, forced) })
 }
 
