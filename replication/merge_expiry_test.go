@@ -213,6 +213,46 @@ func TestDocumentTTL_StaleCoordinator(t *testing.T) {
 	}
 }
 
+// An isolated coordinator whose clock is ahead begins a new document before the old one has expired for the others.
+// Events and scans from that time have only the new one, because nothing reports the end of the old one.
+func TestDocumentTTL_SucceededEarly(t *testing.T) {
+	const newDocument = `{"n":1,"new":1}`
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p := c.createLoggedKey(t, ring.PolicyMerge)
+		must.Get(p[0].SetBucket(t.Context(), key.Bucket, func(b ring.Bucket) (ring.Bucket, error) {
+			b.TTLScope = ring.TTLScopeDocument
+			return b, nil
+		}))(t)
+		settle()
+		var consumer keyFollower
+		consumer.follow(t, p[1])
+		must.Do(t, p[1].mergeUpdate(t, key, `{"set":{"old":1},"inc":{"n":1}}`, request.WriteOptions{TTL: 45 * time.Second, W: request.All}))
+
+		// Let the samples of the other clocks expire, so that the isolated node goes by its own.
+		c.isolateAndMarkDown(p[0], p[1:]...)
+		time.Sleep(25 * time.Second)
+		p[0].setClockOffset(30 * time.Second)
+		must.Do(t, p[0].mergeUpdate(t, key, `{"set":{"new":1},"inc":{"n":1}}`, request.WriteOptions{W: 1}))
+		c.reconnect(p[0], p[1:]...)
+
+		mixture := p[1].wantDocument(t, key, `{"n":2,"new":1,"old":1}`)
+		consumer.follow(t, p[1])
+		consumer.want(t, newDocument)
+		var listed request.Value
+		for entry, err := range p[1].Scan(t.Context(), key.Bucket, request.ScanOptions{Values: true}) {
+			must.Do(t, err)
+			listed = entry.Value
+		}
+		if got := string(listed.Siblings[0].Data); got != newDocument || listed.ETag != mixture.ETag {
+			t.Errorf("a scan returns %s with the ETag %s, want %s with %s", got, listed.ETag, newDocument, mixture.ETag)
+		}
+
+		time.Sleep(20 * time.Second)
+		p[1].wantDocument(t, key, newDocument)
+	})
+}
+
 // snapshotKey returns a function that resets the node's copy of a key to the current one.
 func (n *testNode) snapshotKey(t *testing.T, key storage.Key) (rollBack func()) {
 	t.Helper()

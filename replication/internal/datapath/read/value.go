@@ -44,7 +44,8 @@ func (rp *Path) ToValue(state *ring.State, bucket ring.Bucket, key storage.Key, 
 	return value, nil
 }
 
-// ToListedValue is ToValue for scans and change feeds. It also reports the expiry of a document's fields.
+// ToListedValue is ToValue for scans and change feeds. It also reports the expiry of a document's fields, and omits a
+// document that a new one has succeeded.
 func (rp *Path) ToListedValue(state *ring.State, bucket ring.Bucket, key storage.Key, o *causal.Object) (request.Value, error) {
 	if bucket.Policy != ring.PolicyMerge || state.Format < formatlevel.FieldExpiry {
 		return rp.ToValue(state, bucket, key, o)
@@ -53,10 +54,34 @@ func (rp *Path) ToListedValue(state *ring.State, bucket ring.Bucket, key storage
 	// Take the entries first, so that every field that ToValue finds unexpired is among them.
 	live := o.Live(rp.ClusterTime.Time())
 	value, err := rp.ToValue(state, bucket, key, o)
-	if err == nil && len(value.Siblings) > 0 {
-		value.Siblings[0].FieldExpiry, err = document.FieldExpiryIn(o, live)
+	if err != nil || len(value.Siblings) == 0 {
+		return value, err
 	}
+
+	listed := lastDocument(o, live)
+	if len(listed) < len(live) {
+		if value.Siblings[0], err = renderDocument(o, listed); err != nil {
+			return value, err
+		}
+		value.Siblings[0].ID = value.ETag // conditions are evaluated on what a get returns
+	}
+	value.Siblings[0].FieldExpiry, err = document.FieldExpiryIn(o, listed)
 	return value, err
+}
+
+// lastDocument returns the live entries that belong to the newest document in o.
+//
+// A coordinator whose clock is ahead can begin a new document before the old one has expired for us. A get shows both
+// until then, with the expiry of the new one. A consumer or a backup would keep that mixture, because no event follows
+// when the old one expires. If a write joins the two documents before that, it produces an event.
+func lastDocument(o *causal.Object, live []causal.Sibling) []causal.Sibling {
+	lifetimes := o.Lifetimes()
+	if lifetimes == nil {
+		return live
+	}
+
+	expiry := document.Expiry(o, live)
+	return slices.DeleteFunc(slices.Clone(live), func(s causal.Sibling) bool { return lifetimes.DocumentExpiry(&s) != expiry })
 }
 
 // ContextToken encodes an object's causal context as an authenticated token for clients. For a nil object the context
