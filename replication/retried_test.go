@@ -49,7 +49,7 @@ func (n *testNode) countPins(t *testing.T, key storage.Key) int {
 	t.Helper()
 	object, _, err := n.replica.ReadLocal(t.Context(), key, true)
 	must.Do(t, err)
-	return len(object.Pins)
+	return object.CountPins()
 }
 
 func (n *testNode) attemptWithin(window time.Duration) request.WriteOptions {
@@ -93,8 +93,8 @@ func TestRetried_SiblingIsNotAppliedAgain(t *testing.T) {
 
 		put("x", request.WriteOptions{Context: old, RetryAge: time.Second})
 		put("y", request.WriteOptions{Context: old, RetryAge: time.Second})
-		if stored := must.Get(p[0].store.Read(t.Context(), key))(t); len(stored.Siblings) != 10 || len(stored.Pins) != 2 {
-			t.Errorf("after the retries, the key has %d siblings and %d pins, want 10 and 2", len(stored.Siblings), len(stored.Pins))
+		if stored := must.Get(p[0].store.Read(t.Context(), key))(t); len(stored.Siblings) != 10 || stored.CountPins() != 2 {
+			t.Errorf("after the retries, the key has %d siblings and %d pins, want 10 and 2", len(stored.Siblings), stored.CountPins())
 		}
 		put("z", request.WriteOptions{Context: both})
 		p[2].expectValues(t, key, "concurrent", "z")
@@ -159,7 +159,7 @@ func TestRetried_FailoverPinsEmptyDelete(t *testing.T) {
 		c.disconnect(p[0], p[1:]...)
 		must.Get(p[2].Delete(t.Context(), key.Bucket, key.Key, request.WriteOptions{}))(t)
 
-		if stored := must.Get(p[2].store.Read(t.Context(), key))(t); stored == nil || len(stored.Pins) != 1 {
+		if stored := must.Get(p[2].store.Read(t.Context(), key))(t); stored == nil || stored.CountPins() != 1 {
 			t.Errorf("the key has the object %+v, want a tombstone with a pin", stored)
 		}
 	})
@@ -388,8 +388,9 @@ func TestRetried_FirstAttemptCostsNothing(t *testing.T) {
 		for via := range 2 {
 			before := p[0].Counters.Messages.Load()
 			must.Do(t, p[via].putRetried(t, key, p[via].attemptWithin(time.Second)))
-			if sent := p[0].Counters.Messages.Load() - before; sent != 2 || p[0].countPins(t, key) != 0 {
-				t.Errorf("the coordinator sent %d messages and stored %d pins, want 2 and 0", sent, p[0].countPins(t, key))
+			pins := must.Get(p[0].store.Read(t.Context(), key))(t).Pins
+			if sent := p[0].Counters.Messages.Load() - before; sent != 2 || len(pins) != 0 {
+				t.Errorf("the coordinator sent %d messages and stored %d pins or records, want 2 and 0", sent, len(pins))
 			}
 		}
 	})

@@ -131,4 +131,6 @@ const (
 	CurrentAddresses = 7
 	// DropTimes records in the cluster state when buckets were dropped.
 	DropTimes = 7
+	// ReplayRecords lets objects keep the records of writes without a deadline. Older releases would merge them as pins.
+	ReplayRecords = 7
 )

@@ -79,7 +79,7 @@ func (o *Object) IsPrunable() bool {
 			actors++
 		}
 	}
-	return o.Context.Len() > actors || len(o.Pins) > 0
+	return o.Context.Len() > actors || o.CountPins() > 0
 }
 
 // minActorsToFold is the number of distinct version vector actors in a CRDT document at which GC considers merging

@@ -102,10 +102,11 @@ func (o *Object) pinsOfReplaced(added *Sibling, seen Seen) (pins []Operation) {
 	return pins
 }
 
-// addPins merges pins into those of an object under construction, and evicts the ones beyond the limits. Both limits
+// addPins merges pins into those of an object under construction, and evicts the ones beyond the limits. All limits
 // evict the oldest first, so that Join remains associative.
 func (o *Object) addPins(pins []Operation) {
-	o.Pins = joinNewest(o.Pins, pins, MaxPins)
+	o.Pins = trimReplayRecords(joinNewest(o.Pins, pins, MaxPins+maxReplayRecords))
+	o.Pins = o.Pins[:min(len(o.Pins), MaxPins)]
 	for o.hasOutdatedPin() {
 		o.Pins = o.Pins[:len(o.Pins)-1]
 	}
@@ -130,10 +131,11 @@ func (o *Object) HasMaxPins() bool {
 	return o != nil && (len(o.Pins) == MaxPins || countPinnedMarkers(o.Context.dots) >= maxPinnedMarkers)
 }
 
-// HasRecord reports whether op is among the object's recent operations, its pins or its register's history.
+// HasRecord reports whether op is among the object's recent operations, its pins, its replay records or its register's
+// history.
 func (o *Object) HasRecord(op OpID) bool {
 	_, isRecent := o.Find(op)
-	return isRecent || o.IsPinned(op) || o.Ballot() != 0 && o.Register.Has(op)
+	return isRecent || o.IsPinned(op) || o.hasReplayRecord(op) || o.Ballot() != 0 && o.Register.Has(op)
 }
 
 // isSameWrite reports whether two IDs belong to one client's write. A coordinator changes the first byte when it repeats

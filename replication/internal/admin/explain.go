@@ -145,7 +145,7 @@ func (e *Explainer) replicaState(k keyPlacement, id ring.NodeID, seen inspection
 	if seen.object != nil {
 		digest := seen.object.Digest(k.state.Secret, k.name.Bucket, k.name.Key)
 		state.Digest = fmt.Sprintf("%x", digest[:])
-		state.Pins = len(seen.object.Pins)
+		state.Pins = seen.object.CountPins()
 		for _, dot := range seen.object.Context.Dots() {
 			state.Context = append(state.Context, formatDot(dot))
 		}

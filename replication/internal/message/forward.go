@@ -28,6 +28,8 @@ type Forward struct {
 	RelayTo ring.NodeID `json:"relay_to,omitempty"`
 	// IsRepeatable means that the client chose OpID, and so may also have sent the write elsewhere. Older nodes ignore it.
 	IsRepeatable bool `json:"repeatable,omitempty"`
+	// IsReplayable means that the client also set no deadline, so the write may arrive again at any time. Older nodes ignore it.
+	IsReplayable bool `json:"replayable,omitempty"`
 	// MayHaveCopy means that an earlier attempt may have reached another coordinator. Older nodes ignore it and Successors.
 	MayHaveCopy bool                `json:"may_have_copy,omitempty"`
 	Successors  []request.Successor `json:"successors,omitempty"`

@@ -17,7 +17,7 @@ func (w *Operation) ForwardHeader() message.Forward {
 	req, o := &w.req, &w.req.options
 	header := message.Forward{
 		Op: req.op, Bucket: req.key.Bucket, Key: []byte(req.key.Key), OpID: req.clientOpID, IsRepeatable: req.needsDuplicateCheck, Trace: o.Trace,
-		Successors: o.Attempt.Successors,
+		IsReplayable: req.isReplayable, Successors: o.Attempt.Successors,
 		Write: &message.WriteOptions{
 			W: o.W, Strict: o.Strict, Unsynced: o.Unsynced, Context: o.Context, IfMatch: o.IfMatch, IfNoneMatch: o.IfNoneMatch,
 			ContentType: o.ContentType, Meta: o.Meta, Expiry: req.expiry, Return: o.Return, IfExpires: o.IfExpires,

@@ -55,18 +55,28 @@ type effect struct {
 // applyFunc computes a key's next object under the key lock, usually by means of m.
 type applyFunc func(m mutation, stored *causal.Object) (*causal.Object, effect, error)
 
-// run returns the object to store: the result of apply, with the operation pinned if the write may have another copy.
+// run returns the object to store: the result of apply, with a pin if the write may have another copy, or else a replay
+// record if it may get one.
 func (m *mutation) run(stored *causal.Object, apply applyFunc) (*causal.Object, effect, error) {
 	next, e, err := apply(*m, stored)
-	if err != nil || !m.needsPin() {
-		return next, e, err
+	switch {
+	case err != nil:
+	case m.needsPin():
+		next, err = m.hideIfOverwritten(next.Pin(m.req.opID, causal.StampOf(m.now)))
+	case e.isApplied && m.needsReplayRecord():
+		next = next.AddReplayRecord(m.req.opID)
 	}
-
-	next, err = m.hideIfOverwritten(next.Pin(m.req.opID, causal.StampOf(m.now)))
 	return next, e, err
 }
 
 func (m *mutation) needsPin() bool { return m.mayHaveCopy && m.level >= formatlevel.Pins }
+
+// needsReplayRecord exempts a condition on a version, which its replay must pass again. A record would report success
+// for such a write although it has lost its votes. A linearizable key has its own history.
+func (m *mutation) needsReplayRecord() bool {
+	isExempt := m.req.namesVersion() || m.bucket.Linearizable
+	return m.req.isReplayable && !isExempt && m.level >= formatlevel.ReplayRecords
+}
 
 // apply applies the write to the stored object. It is idempotent: if any copy has the write's operation ID, it creates
 // no version and does not evaluate the preconditions again.

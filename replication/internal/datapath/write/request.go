@@ -36,6 +36,8 @@ type writeRequest struct {
 	// needsDuplicateCheck makes the write look for its operation in a quorum, and record it even if it changes nothing,
 	// because its client may have completed it elsewhere.
 	needsDuplicateCheck bool
+	// isReplayable means that the client chose the operation ID but set no deadline, so the write may arrive again at any time.
+	isReplayable bool
 	// needsOutcomeRecord makes a register record any rejection of the write, and reject it if that record may have been
 	// evicted, because another copy may exist whose condition need not be the same.
 	needsOutcomeRecord bool

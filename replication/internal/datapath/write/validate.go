@@ -73,6 +73,7 @@ func (wp *Path) setRetryState(ctx context.Context, w *Operation) {
 	hasClientID := o.OpID != "" && req.op != datapath.OpUpdate
 	isTimelyFirstAttempt := o.Attempt.Deadline != 0 && !followsAttempt && !wp.ClusterTime.MayHaveRevivedDeadlines()
 	req.needsDuplicateCheck = hasClientID && (!isTimelyFirstAttempt || actsOnCurrentValue(req))
+	req.isReplayable = hasClientID && o.Attempt.Deadline == 0
 
 	req.needsOutcomeRecord = followsAttempt || request.HasDerivedCondition(ctx) || len(o.Attempt.Successors) > 0
 	w.Outcome.mayHaveCopy = followsAttempt
@@ -97,6 +98,7 @@ func (wp *Path) BeginForwarded(ctx context.Context, slot *datapath.Slot, header 
 	req.expiry = header.Write.Expiry
 	req.start = cmp.Or(header.Start, req.start)
 	req.needsDuplicateCheck = header.IsRepeatable
+	req.isReplayable = header.IsReplayable
 	req.needsOutcomeRecord = header.IsRetry
 	w.Forwarded = true
 	w.Outcome.mayHaveCopy = header.MayHaveCopy
@@ -154,6 +156,7 @@ func (req *writeRequest) repeated() *writeRequest {
 	// Without another operation ID, reads would treat the new version as a duplicate of the first. The stored object
 	// still records the original ID, so client retries are recognized.
 	next.opID[0]++
+	next.isReplayable = false
 
 	// Let a TTL renewal apply to the new value, if that has the expiry that the client expects.
 	if next.options.IfExpires != nil {

@@ -1,0 +1,62 @@
+package replication
+
+import (
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// A proxy replays an acknowledged write that has no deadline, after later writes have evicted it from the key's recent
+// operations. It must not undo them, whichever node receives the write or its replay.
+func TestReplay_AfterManyWrites(t *testing.T) {
+	writes := map[string]func(t *testing.T, n *testNode, key storage.Key) error{
+		"put": func(t *testing.T, n *testNode, key storage.Key) error { return n.putRetried(t, key, firstAttempt) },
+		"put if present": func(t *testing.T, n *testNode, key storage.Key) error {
+			return n.putRetried(t, key, request.WriteOptions{OpID: "x", IfMatch: "*"})
+		},
+		"delete": func(t *testing.T, n *testNode, key storage.Key) error {
+			_, err := n.Delete(t.Context(), key.Bucket, key.Key, firstAttempt)
+			return err
+		},
+	}
+	for _, policy := range []string{ring.PolicyLWW, ring.PolicySiblings, ring.PolicyMerge} {
+		for name, write := range writes {
+			t.Run(policy+"/"+name, func(t *testing.T) {
+				for via := range 2 {
+					inSlowCluster(t, 3, policy, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
+						p[0].overwrite(t, key, 1)
+						must.Do(t, write(t, p[via], key))
+						p[0].overwrite(t, key, 20)
+
+						must.Do(t, write(t, p[1-via], key))
+						p[2].expectValues(t, key, laterValue)
+					})
+				}
+			})
+		}
+	}
+}
+
+// A write with a deadline needs no replay record, even if it looks for its operation as a delete does. Below their format
+// level, no write has one, because older nodes would merge the records as pins.
+func TestReplay_RecordsOnlyWhereNeeded(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createBucketAndKey(t, ring.PolicySiblings)
+		must.Do(t, p[0].putRetried(t, key, firstAttempt))
+
+		c.raiseLevel(t)
+		for _, n := range p {
+			o := n.attemptWithin(time.Second)
+			o.OpID = n.host
+			must.Get(n.Delete(t.Context(), key.Bucket, key.Key, o))(t)
+			must.Get(n.Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{}))(t)
+		}
+		if pins := must.Get(p[0].store.Read(t.Context(), key))(t).Pins; len(pins) > 0 {
+			t.Errorf("the key has the records %v", pins)
+		}
+	})
+}
