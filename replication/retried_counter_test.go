@@ -30,7 +30,9 @@ func TestRetriedIncrement_CountsOnce(t *testing.T) {
 			began := time.Now()
 			o := request.WriteOptions{OpID: fmt.Sprint(i)}
 			if tc.isStored {
-				must.Do(t, p[0].mergeUpdate(t, key, incrementByOne, o))
+				first := p[0].attemptWithin(time.Second) // without a deadline, it would leave a replay record
+				first.OpID = o.OpID
+				must.Do(t, p[0].mergeUpdate(t, key, incrementByOne, first))
 			}
 			for range tc.others {
 				must.Do(t, p[0].mergeUpdate(t, key, incrementByOne, request.WriteOptions{}))

@@ -84,8 +84,10 @@ func TestRetried_SiblingIsNotAppliedAgain(t *testing.T) {
 
 		put("old", request.WriteOptions{})
 		old := readContext()
-		put("x", request.WriteOptions{Context: old})
-		put("y", request.WriteOptions{Context: old})
+		first := p[0].attemptWithin(time.Second) // without a deadline, it would leave a replay record
+		first.Context = old
+		put("x", first)
+		put("y", first)
 		both := readContext()
 		for i := range 8 {
 			must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte("concurrent"), request.WriteOptions{Context: old, OpID: fmt.Sprint(i)}))(t)
