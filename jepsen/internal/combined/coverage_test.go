@@ -90,10 +90,9 @@ func possiblePairs() (pairs [][2]string) {
 
 // impossiblePairs has the pairs that no seed draws, with the reasons.
 var impossiblePairs = map[[2]string]string{
-	{"N=1", "wipe"}:                        "it would lose the only copy of a key",
-	{"N=1", "restore"}:                     "it would roll back the only copy of a key",
-	{"N=1", "expulsion"}:                   "it would lose the only copy of a key",
-	{features.WithLargeValues, "slowdisk"}: "the simulation would hang; see planner.slowDisk",
+	{"N=1", "wipe"}:      "it would lose the only copy of a key",
+	{"N=1", "restore"}:   "it would roll back the only copy of a key",
+	{"N=1", "expulsion"}: "it would lose the only copy of a key",
 }
 
 // The generator draws every possible pair often enough that a thousand seeds are unlikely to miss it, and no other.
