@@ -10,7 +10,7 @@ import (
 )
 
 const plainPuts = `{"put":"a","value":"v","content_type":"text/plain","ttl":"1h","operation":"op"}
-{"put":"b","base64":"AP8="}
+{"put":"b","base64":"AP8=","if_none_match":"*"}
 {"put":"c","base64":""}
 `
 

@@ -16,6 +16,7 @@ func FuzzDecodeConditionalWrite(f *testing.F) {
 	f.Add(EncodePrepare(ballot.Ballot{Stamp: 7, Actor: 9, Op: causal.OpID{1}}, ReadRequest{Key: storage.Key{Bucket: "bucket", Key: "key"}}))
 	f.Add(AppendRival((&ReadResponse{Object: sampleObject()}).Encode(), 7))
 	f.Add(AppendRival((&ReadResponse{DigestMatches: true}).Encode(), 0))
+	f.Add(EncodeUnitPromise(causal.Digest{1}, 7))
 	f.Add((&Join{HasConflict: true}).Ack())
 	f.Add((&Join{Unsynced: true, HasConcurrent: true, WantsPrior: true}).Ack())
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -28,6 +29,9 @@ func FuzzDecodeConditionalWrite(f *testing.F) {
 			if resp2, rival2, err := DecodePrepared(AppendRival(resp.Encode(), rival)); err != nil || rival2 != rival || !bytes.Equal(resp2.Encode(), resp.Encode()) {
 				t.Errorf("response %+v, %v became %+v, %v, %v", resp, rival, resp2, rival2, err)
 			}
+		}
+		if digest, rival, err := DecodeUnitPromise(b); err == nil && !bytes.Equal(EncodeUnitPromise(digest, rival), b) {
+			t.Errorf("promise %x became %x, %v", b, digest, rival)
 		}
 		if ack, ok := decodeAck(b); ok {
 			if again, ok := decodeAck(ack.Ack()); !ok || !reflect.DeepEqual(again, ack) || len(ack.Ack()) != len(b) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/codec"
+	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -54,6 +55,24 @@ func DecodePrepared(body []byte) (resp *ReadResponse, rival causal.Stamp, err er
 		return nil, 0, err
 	}
 	return resp, causal.Stamp(binary.BigEndian.Uint64(body[at:])), CheckHasValues(resp.Object)
+}
+
+// MethodPrepareUnit carries several requests of MethodPrepare, like the other methods for units, and requires format
+// level 7. Each response is the result of EncodeUnitPromise, followed by the GC epochs.
+const MethodPrepareUnit rpc.Method = 49
+
+// EncodeUnitPromise returns the digest of a replica's object, which is zero if it has none, and the timestamp of the
+// highest competing ballot.
+func EncodeUnitPromise(digest causal.Digest, rival causal.Stamp) []byte {
+	return AppendRival(digest[:], rival)
+}
+
+// DecodeUnitPromise is the inverse of EncodeUnitPromise.
+func DecodeUnitPromise(body []byte) (digest causal.Digest, rival causal.Stamp, err error) {
+	r := codec.NewReader(body, ErrMalformed)
+	copy(digest[:], r.Take(len(digest)))
+	rival = causal.Stamp(r.Uint64())
+	return digest, rival, r.End()
 }
 
 // AckHasConflict reports whether the flags of an ack indicate that the replica votes against a conditional write.

@@ -29,7 +29,7 @@ func (r *Replica) HandlePrepare(ctx context.Context, req *rpc.Request) ([]byte, 
 	case b.IsLinearizable():
 		rival, err = r.PromiseRegister(ctx, read.Key, b.Stamp)
 	default:
-		err = r.promise(ctx, read.Key, b)
+		_, err = r.promise(ctx, read.Key, b)
 	}
 	if err != nil {
 		return nil, message.Rejection{Err: message.ToClientError(err)}
@@ -45,21 +45,24 @@ func (r *Replica) HandlePrepare(ctx context.Context, req *rpc.Request) ([]byte, 
 	return message.AppendRival(resp, rival), nil
 }
 
-func (r *Replica) promise(ctx context.Context, key storage.Key, b ballot.Ballot) error {
+// promise records a ballot, and returns the key's object at that moment, possibly without its values.
+func (r *Replica) promise(ctx context.Context, key storage.Key, b ballot.Ballot) (stored *causal.Object, err error) {
 	if err := r.CoverBallot(ctx, b.Stamp); err != nil {
-		return err
+		return nil, err
 	}
 
 	horizon := r.ballotHorizon()
 
 	// The transaction changes nothing. It only holds the key lock.
-	_, err := r.opts.Store.Write(ctx, key, storage.KindJoin, func(*storage.Tx) error {
+	_, err = r.opts.Store.Write(ctx, key, storage.KindJoin, func(tx *storage.Tx) error {
+		stored = tx.Metadata()
+
 		r.acceptorMu.Lock()
 		defer r.acceptorMu.Unlock()
 		r.acceptor.Promise(key.Position(), b, horizon)
 		return nil
 	})
-	return err
+	return stored, err
 }
 
 // RivalBallot is ballot.Acceptor.Rival for this node.

@@ -35,20 +35,11 @@ func (v *votedWrite) Prepare(ctx context.Context, w *Operation) error {
 	if err := v.quorumWrite.Prepare(ctx, w); err != nil || v.noop != nil {
 		return err
 	}
-	if err := wp.ClusterTime.CheckSkew(); err != nil {
+	b, err := v.beginBallot(ctx, w)
+	if err != nil {
 		return err
 	}
-
-	// The ballot becomes the write's timestamp, so it must not come from a clock that stopped while the node was idle.
-	if err := wp.awaitClock(ctx, &w.Route); err != nil {
-		return err
-	}
-	b := w.proposer.Begin(wp.Store.Clock.Now(), wp.Store.Partitions.Actor(p.Partition), w.req.opID)
 	if p.IsReplica {
-		// Our stored version serves as our promise, but a crash may lose it while the other replicas keep theirs.
-		if err := wp.Replica.CoverBallot(ctx, b.Stamp); err != nil {
-			return message.ToClientError(err)
-		}
 		v.digest = wp.localDigest(ctx, w)
 	}
 
@@ -68,6 +59,26 @@ func (v *votedWrite) Prepare(ctx context.Context, w *Operation) error {
 	return ballotError(w.Key, w.proposer.CheckRank())
 }
 
+// beginBallot returns the attempt's ballot, once this node may count towards the majority that prepares it.
+func (v *votedWrite) beginBallot(ctx context.Context, w *Operation) (ballot.Ballot, error) {
+	wp, p := v.writes, &w.Placement
+	if err := wp.ClusterTime.CheckSkew(); err != nil {
+		return ballot.Ballot{}, err
+	}
+
+	// The ballot becomes the write's timestamp, so it must not come from a clock that stopped while the node was idle.
+	if err := wp.awaitClock(ctx, &w.Route); err != nil {
+		return ballot.Ballot{}, err
+	}
+	b := w.proposer.Begin(wp.Store.Clock.Now(), wp.Store.Partitions.Actor(p.Partition), w.req.opID)
+	if !p.IsReplica {
+		return b, nil
+	}
+
+	// Our stored version serves as our promise, but a crash may lose it while the other replicas keep theirs.
+	return b, message.ToClientError(wp.Replica.CoverBallot(ctx, b.Stamp))
+}
+
 // localDigest returns the digest of this node's copy of the key, so that replicas with the same copy need not send
 // theirs. If the copy cannot be read it returns that of an absent key, and the local write then reports the error.
 func (wp *Path) localDigest(ctx context.Context, w *Operation) causal.Digest {
@@ -84,9 +95,13 @@ func (wp *Path) localDigest(ctx context.Context, w *Operation) causal.Digest {
 
 // Store implements Attempt.
 func (v *votedWrite) Store(ctx context.Context, w *Operation) error {
-	return v.storeVersion(ctx, w, func(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
+	return v.storeVersion(ctx, w, v.applyFuncFor(w))
+}
+
+func (v *votedWrite) applyFuncFor(w *Operation) applyFunc {
+	return func(m mutation, stored *causal.Object) (*causal.Object, effect, error) {
 		return v.applyWithBallot(w, &m, causal.Join(stored, v.read))
-	})
+	}
 }
 
 // applyWithBallot applies the write with its ballot as its timestamp, and casts this node's own vote. It runs under the
@@ -139,9 +154,7 @@ func (v *votedWrite) Replicate(ctx context.Context, w *Operation) (request.Recei
 		return *v.noop, nil
 	}
 
-	v.local.proposer = w.proposer
-	stamp := w.proposer.Ballot().Stamp
-	v.writes.undecided.add(w.Key, stamp)
+	stamp := v.beginVote(w)
 	acks, err := v.collectAcks(ctx, w, v.awaitVotes)
 	if err != nil {
 		return acks.receipt, err
@@ -149,6 +162,20 @@ func (v *votedWrite) Replicate(ctx context.Context, w *Operation) (request.Recei
 
 	v.writes.undecided.remove(w.Key, stamp)
 	return v.writes.runFollowUps(ctx, w, &acks)
+}
+
+// beginVote makes the replicas vote on the version that has been stored, and returns its timestamp. It is idempotent.
+func (v *votedWrite) beginVote(w *Operation) causal.Stamp {
+	v.local.proposer = w.proposer
+	stamp := w.proposer.Ballot().Stamp
+	v.writes.undecided.add(w.Key, stamp)
+	return stamp
+}
+
+// endAsWinner takes the place of Replicate and Close if a unit has collected the votes of a majority.
+func (v *votedWrite) endAsWinner(w *Operation) {
+	v.takeover.end(ballot.Won)
+	v.writes.undecided.remove(w.Key, w.proposer.Ballot().Stamp)
 }
 
 // awaitVotes runs once the write has W acks. If a replica has voted against it, it waits for a majority to vote for it.
