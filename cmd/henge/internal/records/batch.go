@@ -2,14 +2,15 @@ package records
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/hengedb/henge/replication/request"
 )
 
-// This file combines the workers' small unconditional puts into batches, as a WAL combines commits: the puts that arrive
-// while one batch is in flight form the next. A worker waits for its put, so a batch has distinct keys and preserves the
+// This file combines the workers' small puts into batches, as a WAL combines commits: the puts that arrive while
+// one batch is in flight form the next. A worker waits for its put, so a batch has distinct keys and preserves the
 // order per key. A put that fails in a batch is repeated alone, which gives it its own error and the usual retries.
 
 const (
@@ -31,10 +32,10 @@ type batchedPut struct {
 	err  error
 }
 
-// maxBatchSize returns the maximum number of puts in a batch, or 0 if the import uses no batches. Conditional puts and
-// documents would gain nothing, because a node executes them one by one.
+// maxBatchSize returns the maximum number of puts in a batch, or 0 if the import uses no batches. Documents would gain
+// nothing, because a node executes them one by one.
 func (o *ImportOptions) maxBatchSize() int {
-	if o.Concurrency == 1 || o.KeepExisting || o.Documents {
+	if o.Concurrency == 1 || o.Documents {
 		return 0
 	}
 	return min(maxBatchFactor*o.Concurrency, request.MaxBatch)
@@ -48,9 +49,12 @@ func (im *importer) fitsBatch(t *importTask) bool {
 	return usesBatches && isPlain && isSmall && !mayBeClaim(t.Record) && !im.expiresWithin(t.Record, maxClockLag)
 }
 
-// storeInBatch makes the first attempt to write t, and reports whether it was acknowledged.
+// storeInBatch makes the first attempt to write t, and reports whether it was acknowledged or its key was kept.
 func (im *importer) storeInBatch(t *importTask) bool {
 	o := im.writeOptions(t.Record, im.operationID(t))
+	if im.opts.KeepExisting {
+		o.IfNoneMatch = "*"
+	}
 	put := &batchedPut{item: request.Item{Put: t.Key, Value: t.Value, Write: o}, done: make(chan struct{})}
 	im.puts <- put
 	<-put.done
@@ -60,6 +64,9 @@ func (im *importer) storeInBatch(t *importTask) bool {
 	case put.err == nil:
 		im.tally.acked.Add(1)
 		im.opts.Ledger.recordAck(t.Key, t.Value, expiryTime(o, put.sent))
+		return true
+	case errors.Is(put.err, request.ErrPrecondition):
+		im.tally.kept.Add(1)
 		return true
 	case request.OutcomeOf(put.err) != request.None:
 		t.unknownSince = put.sent
@@ -112,5 +119,7 @@ func (im *importer) sendBatch(ctx context.Context, batch []*batchedPut) (hasFail
 	for i, result := range im.bucket.Batch(ctx, items, request.BatchOptions{W: w.W, Strict: w.Strict, Unsynced: w.Unsynced, Timeout: w.Timeout, Trace: w.Trace}) {
 		batch[i].err = result.Err
 	}
-	return slices.ContainsFunc(batch, func(put *batchedPut) bool { return put.err != nil })
+	return slices.ContainsFunc(batch, func(put *batchedPut) bool {
+		return put.err != nil && !errors.Is(put.err, request.ErrPrecondition)
+	})
 }

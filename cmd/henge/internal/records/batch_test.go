@@ -40,13 +40,11 @@ func TestBatch_AdaptsToCluster(t *testing.T) {
 	for name, tc := range map[string]struct {
 		latency                         time.Duration
 		err                             error
-		keepExisting                    bool
 		minBatched, maxBatched, maxSize int
 	}{
 		"idle":        {minBatched: records - concurrency, maxBatched: records, maxSize: maxBatchFactor * concurrency},
 		"throttled":   {latency: 200 * time.Millisecond, maxBatched: records / 5, maxSize: concurrency},
 		"release 0.1": {latency: time.Millisecond, err: problem.ErrNoRoute, maxBatched: records / 2, maxSize: maxBatchFactor * concurrency},
-		"conditional": {keepExisting: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -60,7 +58,7 @@ func TestBatch_AdaptsToCluster(t *testing.T) {
 					return tc.err
 				}
 
-				o := ImportOptions{Concurrency: concurrency, KeepExisting: tc.keepExisting}
+				o := ImportOptions{Concurrency: concurrency}
 				must.Do(t, Import(t.Context(), openNDJSON(t, generateRecords(records, records)), s, tally, o))
 				if acked := tally.Counts().Acked; acked != records || len(s.values) != records {
 					t.Errorf("%d acknowledged and %d stored, want %d", acked, len(s.values), records)
@@ -87,6 +85,36 @@ func TestBatch_FailedPutContinuesAlone(t *testing.T) {
 		got := fmt.Sprint(s.batches, s.ops["key0"], s.retryAges, lines)
 		if want := "[1] [r-1 r-2 r-3 r-3 r-4] [0s 0s 0s 1ms 0s] [3]"; got != want {
 			t.Errorf("batches, operations, retry ages and failed lines: %s, want %s", got, want)
+		}
+	})
+}
+
+// With KeepExisting, every put has a condition. One that fails counts as kept, is not repeated, and suspends no batches.
+func TestBatch_KeepsExistingKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const records, concurrency = 200, 4
+		s := newFakeBucket(nil)
+		for i := 0; i < records; i += 2 {
+			s.values[fmt.Sprint("key", i)] = []byte("existing")
+		}
+		batched := 0
+		s.batch = func(size int) error {
+			batched += size
+			return nil
+		}
+
+		tally := &Tally{}
+		o := ImportOptions{Concurrency: concurrency, KeepExisting: true}
+		must.Do(t, Import(t.Context(), openNDJSON(t, generateRecords(records, records)), s, tally, o))
+
+		checkCounts(t, tally, Counts{Records: records, Acked: records / 2, Kept: records / 2})
+		if batched != records-concurrency {
+			t.Errorf("%d puts were batched, want %d", batched, records-concurrency)
+		}
+		for key, attempts := range s.ops {
+			if len(attempts) != 1 {
+				t.Errorf("%s was sent %d times", key, len(attempts))
+			}
 		}
 	})
 }

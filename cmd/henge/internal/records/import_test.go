@@ -62,6 +62,9 @@ func (s *fakeBucket) Put(_ context.Context, key string, value []byte, o request.
 			return request.Receipt{}, err
 		}
 	}
+	if _, exists := s.values[key]; exists && o.IfNoneMatch == "*" {
+		return request.Receipt{}, request.ErrPrecondition
+	}
 	s.values[key] = value
 	return request.Receipt{}, nil
 }
