@@ -4,12 +4,14 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/internal/disk"
 )
 
 // testUnit is a unit whose writes must all become durable if they are stored.
@@ -133,5 +135,27 @@ func TestWriteUnit_StalePreload(t *testing.T) {
 			t.Error("the unit has not seen the write that followed its preload")
 		}
 		checkBuiltTrees(t, s, testPartitions)
+	})
+}
+
+// A write that is rejected after it has joined the unit's batch is not committed with the others.
+func TestWriteUnit_LowOnSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		space := &fakeSpace{}
+		space.free.Store(1000)
+		s := openWithSpace(t, space, vfs.NewMem(), -1)
+		must.Do(t, s.WriteSynced(t.Context(), testKey(1), KindJoin, setObjectTx(1, 100)))
+		space.free.Store(10)
+		refreshSpace(t, s, disk.SpaceFull)
+
+		shrinks := &UnitWrite{Key: testKey(1), Change: setObjectTx(2, 10)}
+		grows := &UnitWrite{Key: testKey(2), Change: setObjectTx(1, 100)}
+		s.Preload(grows, false)
+		s.WriteUnit(t.Context(), KindJoin, []*UnitWrite{shrinks, grows})
+		must.Do(t, s.WriteSynced(t.Context(), shrinks.Key, KindJoin, setObjectTx(3, 5))) // needs the key lock
+
+		if stored := must.Get(s.Read(t.Context(), grows.Key))(t); stored != nil || grows.Commit != nil {
+			t.Errorf("a full disk has accepted %+v", stored)
+		}
 	})
 }
