@@ -115,9 +115,14 @@ func (c *cluster) newCoordinator(net *testcluster.Network, h *testcluster.Host) 
 // raiseLevel raises the cluster to the current format level.
 func (c *cluster) raiseLevel(t *testing.T) {
 	t.Helper()
+	c.raiseLevelTo(t, ring.Level)
+}
+
+func (c *cluster) raiseLevelTo(t *testing.T, level int) {
+	t.Helper()
 	reported := map[ring.NodeID]int{}
 	for _, n := range c.nodes {
-		reported[n.self] = ring.Level
+		reported[n.self] = level
 	}
 	must.Get(c.nodes[0].agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) { return d.WithLevels(reported, 0) }))(t)
 	c.nodes[0].agent.WaitForBroadcast(t.Context())

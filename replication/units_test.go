@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
@@ -360,4 +361,28 @@ func TestUnit_ReadsIgnoreDroppedBucket(t *testing.T) {
 			t.Errorf("served %q", got)
 		}
 	})
+}
+
+// From format level 7, only the coordinator of a new key looks it up. Older releases cannot decode a delta.
+func TestDelta_SavesLookups(t *testing.T) {
+	for level, lookupsPerKey := range map[int]int64{formatlevel.Deltas - 1: 3, formatlevel.Deltas: 1} {
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
+			c.raiseLevelTo(t, level)
+			time.Sleep(2 * time.Second)
+			countLookups := func() (sum int64) {
+				for _, n := range c.nodes {
+					sum += n.store.Counters.Reads.Load()
+				}
+				return sum
+			}
+
+			before := countLookups()
+			c.nodes[0].mustPutAll(t, unitPuts("v"))
+			settle()
+			if got := countLookups() - before; got != lookupsPerKey*unitTestKeys {
+				t.Errorf("at level %d, %d new keys took %d lookups", level, unitTestKeys, got)
+			}
+			c.checkUnitStored(t, "v", nil)
+		})
+	}
 }

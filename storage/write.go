@@ -135,6 +135,7 @@ func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) 
 func (t *Tx) loadObject() error {
 	if t.preloaded != nil {
 		t.prevObject = t.store.Partitions.adoptOrphan(t.key.Bucket, t.preloaded.object)
+		t.prevDigest = t.preloaded.digest
 		t.prevObjectBytes = t.preloaded.diskSize
 		t.object = t.prevObject
 		return nil

@@ -133,4 +133,8 @@ const (
 	DropTimes = 7
 	// ReplayRecords lets objects keep the records of writes without a deadline. Older releases would merge them as pins.
 	ReplayRecords = 7
+	// PrepareUnits lets the conditional puts of a batch share the messages of their first phase.
+	PrepareUnits = 7
+	// Deltas lets the writes of a unit describe the objects that they replace.
+	Deltas = 7
 )

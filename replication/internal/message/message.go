@@ -33,6 +33,9 @@ type Join struct {
 	// Ballot is set for a conditional write on which the replica must vote. It requires format level 3.
 	Ballot ballot.Ballot
 
+	// Delta lets the replica skip reading its copy; see storage.UnitWrite.AppendDelta. It requires format level 7.
+	Delta []byte
+
 	HasConflict   bool            // set by the replica for its ack: it votes against the conditional write
 	HasConcurrent bool            // set by the replica for its ack: it stores versions that are concurrent with this write
 	Prior         causal.Revision // set by the replica for its ack: identifies the value and expiry that it had before this write
@@ -57,6 +60,7 @@ const (
 	joinRepair       = 1 << 1
 	joinWantsPrior   = 1 << 2
 	joinHasBallot    = 1 << 3
+	joinHasDelta     = 1 << 4
 	readNoValue      = 1 << 0
 	ackSynced        = 1 << 0
 	ackHasConcurrent = 1 << 1 // ack flag: the replica has versions concurrent with the write; older nodes ignore it
@@ -90,6 +94,10 @@ func (m *Join) Append(b []byte) []byte {
 		b[flagsAt] |= joinHasBallot
 		b = appendBallot(b, m.Ballot)
 	}
+	if len(m.Delta) > 0 {
+		b[flagsAt] |= joinHasDelta
+		b = codec.Append(b, m.Delta)
+	}
 	return m.Object.Append(b)
 }
 
@@ -105,6 +113,9 @@ func DecodeJoin(b []byte) (*Join, error) {
 	}
 	if flags&joinHasBallot != 0 {
 		m.Ballot = readBallot(&r)
+	}
+	if flags&joinHasDelta != 0 {
+		m.Delta = r.Bytes(len(b))
 	}
 	if err := r.Err(); err != nil {
 		return nil, err

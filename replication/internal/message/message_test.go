@@ -146,9 +146,9 @@ func TestReply_RoundTripsErrors(t *testing.T) {
 }
 
 func TestJoin_RoundTrip(t *testing.T) {
-	m := Join{Repair: true, W: 3, Key: storage.Key{Bucket: "b", Key: "k"}, Targets: []ring.NodeID{5}, Object: sampleObject()}
+	m := Join{Repair: true, W: 3, Key: storage.Key{Bucket: "b", Key: "k"}, Targets: []ring.NodeID{5}, Object: sampleObject(), Delta: []byte("d")}
 	got := must.Get(DecodeJoin(m.Encode()))(t)
-	if !got.Repair || got.Unsynced || got.W != 3 || got.Key != m.Key || len(got.Targets) != 1 || got.Targets[0] != 5 {
+	if !got.Repair || got.Unsynced || got.W != 3 || got.Key != m.Key || len(got.Targets) != 1 || got.Targets[0] != 5 || string(got.Delta) != "d" {
 		t.Errorf("decoded %+v from %+v", got, m)
 	}
 }

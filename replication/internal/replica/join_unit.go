@@ -80,6 +80,7 @@ func (r *Replica) storeUnit(ctx context.Context, req *rpc.Request, bodies [][]by
 		}
 
 		j.write.Key = j.join.Key
+		j.write.Delta = j.join.Delta
 		j.write.Change = func(tx *storage.Tx) error { return r.joinTx(tx, j.join, req.Document) }
 		writes = append(writes, &j.write)
 		if canPreload && r.opts.Store.Preload(&j.write, false) {
