@@ -35,12 +35,16 @@ func (c *session) drawKeys() []string {
 	return slices.Compact(keys)
 }
 
-// sendPutBatch sends plain puts of distinct keys, which nodes run as a unit. Only the Go client retries them.
+// sendPutBatch sends puts of distinct keys, which nodes run as a unit. They are either plain or, like those of a restore,
+// only for absent keys. Only the Go client retries them.
 func sendPutBatch(c *session) {
+	ifNoneMatch := draw.Pick(c.r, "", "", "*")
+
 	var items []henge.Item
 	var puts []*model.Operation
 	for _, key := range c.drawKeys() {
 		item := henge.Item{Put: key, Value: c.newValue(), Write: c.drawExpiry()}
+		item.Write.IfNoneMatch = ifNoneMatch
 		if c.route != viaProcess { // on an embedded node, a put with an ID reads first, and so runs alone
 			item.Write.OpID = idOf(item.Value)
 		}
