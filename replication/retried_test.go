@@ -230,7 +230,11 @@ func TestRetried_LateSuccessIsPinned(t *testing.T) {
 				defer p[0].machine.Hold(message.MethodJoin).Release()
 			}
 
+			released := time.Now()
 			err := <-result
+			if waited := time.Since(released); canPin && waited > request.DefaultTimeout/3 {
+				t.Errorf("the put waited %v for its second coordinator, although the first had succeeded", waited)
+			}
 			if canPin && (err != nil || p[0].countPins(t, key) == 0) {
 				t.Errorf("the put returned %v, and its first coordinator has %d pins", err, p[0].countPins(t, key))
 			}
