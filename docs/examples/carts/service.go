@@ -60,8 +60,8 @@ func openService(ctx context.Context, c config) (*service, error) {
 	mux := newCartMux(node.Bucket(cartBucket), c.node.Logger)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		if status := node.Status(r.Context()); !status.Ready {
-			http.Error(w, status.Waiting, http.StatusServiceUnavailable)
+		if err := node.CheckJoined(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
 	return &service{config: c, node: node, listener: listener, server: &http.Server{Handler: mux, ReadHeaderTimeout: headerTimeout}}, nil
