@@ -108,17 +108,24 @@ func (c metaCache) warm(all []encodedMeta) {
 // put caches the metadata of an object that is now the stored version of k, or removes the entry if o is nil. The
 // caller holds the key lock.
 func (c metaCache) put(t *merkleTree, k Key, o *causal.Object, digest causal.Digest, diskSize int) {
-	var name [128]byte
-	key := appendMetaCacheKey(name[:0], t, k)
 	if o == nil {
-		c.cache.Remove(key)
+		c.remove(t, k)
 		return
 	}
 	var stack metaBuf
-	c.cache.Set(key, (&objectMeta{o, digest, diskSize}).appendTo(stack[:0]))
+	c.putEncoded(t, k, (&objectMeta{o, digest, diskSize}).appendTo(stack[:0]))
 }
 
-func (c metaCache) remove(t *merkleTree, k Key) { c.put(t, k, nil, causal.Digest{}, 0) }
+// putEncoded is put for the result of objectMeta.appendTo.
+func (c metaCache) putEncoded(t *merkleTree, k Key, entry []byte) {
+	var name [128]byte
+	c.cache.Set(appendMetaCacheKey(name[:0], t, k), entry)
+}
+
+func (c metaCache) remove(t *merkleTree, k Key) {
+	var name [128]byte
+	c.cache.Remove(appendMetaCacheKey(name[:0], t, k))
+}
 
 // objectSize returns the encoded size of k's object, or 0 if it is not cached.
 func (c metaCache) objectSize(t *merkleTree, k Key) (bytes int64) {

@@ -52,12 +52,14 @@ func (t *Tx) beginLog(segment ring.Segment) {
 // endLog lets change log readers advance past the write, which has been applied or aborted, and wakes them. The caller
 // still holds the key lock.
 func (t *Tx) endLog(segment ring.Segment) {
-	if t.log.number == 0 {
-		return
+	if t.log.number != 0 {
+		t.store.Changes.endWrite(segment)
 	}
-	c := t.store.Changes
-	c.inFlight[segment].Store(0)
-	if ch := c.changed.Load(); ch != nil && c.changed.CompareAndSwap(ch, nil) {
+}
+
+func (cs *Changes) endWrite(segment ring.Segment) {
+	cs.inFlight[segment].Store(0)
+	if ch := cs.changed.Load(); ch != nil && cs.changed.CompareAndSwap(ch, nil) {
 		close(*ch)
 	}
 }

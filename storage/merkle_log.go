@@ -169,8 +169,7 @@ func (t *Tx) leafEntry(segment ring.Segment) leafEntry {
 	if tree == nil {
 		return leafEntry{kind: leafReset, partition: t.state.Partition}
 	}
-	leaf := tree.leafAt(segment).plus(leafFor(t.object, t.digest)).minus(leafFor(t.prevObject, t.prevDigest))
-	return leafEntry{leafValue, t.state.Partition, segment, leaf}
+	return leafEntry{leafValue, t.state.Partition, segment, tree.leafAt(segment).plus(t.leafChange())}
 }
 
 // openLog replays the leaf log, for the first Install to restore the trees from, and adds the header for this run to b.

@@ -31,6 +31,7 @@ type Tx struct {
 	log                txLogState
 
 	preloaded *preloadedObject // if not nil, the stored object, which the transaction need not read
+	hasDelta  bool             // the stored object and both digests are from a delta; see UnitWrite.Delta
 	unitBatch *pebble.Batch    // if not nil, the batch that the transaction shares with the other writes of a unit
 }
 
@@ -80,6 +81,10 @@ func (t *Tx) Whole(o *causal.Object) *causal.Object {
 
 // Join merges o into the transaction's object.
 func (t *Tx) Join(o *causal.Object) {
+	if t.hasDelta {
+		t.SetObject(o)
+		return
+	}
 	if t.object.Stripped() && t.object.Shares(o) { // load the values: if two writes got the same dot, only their values tell them apart
 		t.Object()
 	}

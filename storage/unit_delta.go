@@ -4,62 +4,71 @@ import (
 	"encoding/binary"
 	"math"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// A delta saves the replicas of a unit's write the lookup that its coordinator has made. It describes the object that
-// the write replaces, and the Merkle leaf of which that was a part:
+// A delta saves the replicas of a write the work that its coordinator has done: the lookup of the previous object, the
+// merge and the digest. It is sent together with the new object:
 //
-//	+----------------------------------+-----------------------------------------------------+
-//	| leaf hash ^ xxhash of the rest: 8 | digest: 16 | size: uvarint | object without values |
-//	+----------------------------------+-----------------------------------------------------+
-//	                                     omitted if the key had no object
+//	+------------------+----------------+------------------+---------------+-----------------+
+//	| previous leaf: 8 | new digest: 16 | previous hash: 8 | previous size | previous object |
+//	+------------------+----------------+------------------+---------------+-----------------+
+//	                                      these three are omitted if the key had no object
 //
-// A replica with the same leaf has the same object, by the hash that anti-entropy and read leases rely on. The delta
-// only stands in for reading that object: the write's transaction, with all its checks, is the same with or without
-// it. A delta that arrives late or twice therefore has the effect that its write would have had alone. The checksum
-// makes a damaged delta mismatch, because a wrong digest would corrupt the replica's leaf.
+// A replica whose Merkle leaf equals the coordinator's previous one has the same previous object, by the hash that
+// anti-entropy and read leases rely on. The coordinator has verified that joining the two objects yields the new one. The
+// replica's transaction is otherwise unchanged and makes all its checks, so a delta that arrives late or twice has the
+// effect that its write would have had alone. The message needs a checksum, because a wrong digest would hide a damaged
+// value from anti-entropy.
 //
-// For a batch of new keys, deltas save 15% of the nodes' CPU. They are not sent for objects in the metadata cache, where
-// even skipping the replicas' digests saved only 4%.
+// The previous object is sent without its value and its operations, which only a merge would need.
 
-// AppendDelta appends the delta of a write that WriteUnit has stored. It appends nothing unless the write has used what
-// Preload read from disk.
-func (w *UnitWrite) AppendDelta(dst []byte) []byte {
-	t := &w.tx
-	if t.preloaded == nil {
+// appendDelta appends the delta of a transaction that has run, unless its change is too complex for one.
+func (t *Tx) appendDelta(dst []byte, prevLeaf uint64) []byte {
+	start := len(dst)
+	dst = append(binary.BigEndian.AppendUint64(dst, prevLeaf), t.digest[:]...)
+	if t.prevObject == nil {
 		return dst
 	}
 
-	start := len(dst)
-	dst = binary.BigEndian.AppendUint64(dst, 0)
-	if t.prevObject != nil {
-		dst = binary.AppendUvarint(append(dst, t.prevDigest[:]...), uint64(t.prevObjectBytes))
-		dst = t.prevObject.Strip().At(causal.Epoch{}).Append(dst)
+	prev := t.prevObject
+	if !prev.Stripped() {
+		prev = prev.Strip()
 	}
-	binary.BigEndian.PutUint64(dst[start:], t.preloaded.version.hash^xxhash.Sum64(dst[start+8:]))
-	return dst
+	summary := *prev
+	summary.Ops = nil
+	summary.Epoch = causal.Epoch{}
+
+	// The operations also decide which of several siblings are visible, and whether GC may prune the object.
+	needsOps := len(prev.Siblings) > 1 || prev.Policy == causal.Merge || prev.IsPrunable() != summary.IsPrunable()
+	if needsOps || causal.Join(t.prevObject, t.object) != t.object {
+		return dst[:start]
+	}
+
+	dst = binary.BigEndian.AppendUint64(dst, LeafHash(t.prevDigest))
+	dst = binary.AppendUvarint(dst, uint64(t.prevObjectBytes))
+	return summary.Append(dst)
 }
 
-// decodeDelta returns the object that a delta describes, or nil unless the delta is valid for the given leaf.
-func decodeDelta(delta []byte, version leafVersion) *preloadedObject {
-	if len(delta) < 8 || binary.BigEndian.Uint64(delta)^xxhash.Sum64(delta[8:]) != version.hash {
-		return nil
-	}
-	p := &preloadedObject{version: version}
-	r := newCompactDecoder(delta[8:])
-	if !r.More() {
-		return p
+// loadDelta takes the previous object and both digests from a delta, and decodes that object into prev. It returns false
+// unless the delta is valid and applies to the given leaf.
+func (t *Tx) loadDelta(delta []byte, leaf uint64, prev *causal.Object) bool {
+	r := newCompactDecoder(delta)
+	isSameLeaf := r.Uint64() == leaf
+	copy(t.digest[:], r.Take(len(t.digest)))
+	t.hasDelta = true
+	if !isSameLeaf || !r.More() {
+		return isSameLeaf && r.Err() == nil
 	}
 
-	copy(p.digest[:], r.Take(len(p.digest)))
-	p.diskSize = int(r.Uvarint(math.MaxInt32))
-	object, err := causal.Decode(r.Rest())
-	if err != nil || r.Err() != nil {
-		return nil
+	copy(t.prevDigest[:], r.Take(8)) // the part that LeafHash uses
+	t.prevObjectBytes = int(r.Uvarint(math.MaxInt32))
+	if causal.DecodeInto(prev, r.Rest()) != nil || r.Err() != nil {
+		return false
 	}
-	p.object = object.At(version.epochs.Raised)
-	return p
+
+	prev.Epoch = t.state.Epochs.Raised
+	t.prevObject = prev
+	t.object = prev
+	return true
 }

@@ -1,18 +1,20 @@
 package storage
 
 import (
-	"slices"
+	"bytes"
+	"maps"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
+	"time"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// deltaPair is a coordinator and a replica whose metadata caches are empty before each write.
+// deltaPair is a coordinator and a replica.
 type deltaPair struct {
 	coordinator, replica *Store
 	replicaFS            *vfs.MemFS
@@ -35,108 +37,145 @@ func runWithDeltaPair(t *testing.T, f func(t *testing.T, p *deltaPair)) {
 	})
 }
 
-// writeUncached runs w as a unit, and returns the number of lookups that it took.
-func writeUncached(t *testing.T, s *Store, w *UnitWrite) (lookups int64) {
+func (p *deltaPair) write(t *testing.T, k Key, change func(*Tx) error) replicatedWrite {
 	t.Helper()
-	s.metaCache.cache.Clear()
-	before := s.Counters.Reads.Load()
-	s.Preload(w, false)
-	s.WriteUnit(t.Context(), KindJoin, []*UnitWrite{w})
-	if w.Commit != nil {
-		must.Do(t, w.Commit.Wait(t.Context()))
+	w := &UnitWrite{Key: k, Change: change, WantsDelta: true}
+	p.coordinator.Preload(w, true)
+	p.coordinator.WriteUnit(t.Context(), KindPut, []*UnitWrite{w})
+	if w.Commit == nil || w.Commit.Wait(t.Context()) != nil {
+		t.Fatalf("the coordinator has skipped %s", k.Key)
 	}
-	return s.Counters.Reads.Load() - before
+	return replicatedWrite{k, must.Get(p.coordinator.Read(t.Context(), k))(t), w.Delta}
 }
 
-func (p *deltaPair) put(t *testing.T, k Key, value uint64) replicatedWrite {
+// install reports whether the replica has stored the write by its delta. It then overwrites the object, as a caller may.
+func (p *deltaPair) install(t *testing.T, sent replicatedWrite) bool {
 	t.Helper()
-	w := &UnitWrite{Key: k, Change: putTx(encodeUint(value))}
-	writeUncached(t, p.coordinator, w)
-	return replicatedWrite{k, must.Get(p.coordinator.Read(t.Context(), k))(t), w.AppendDelta(nil)}
-}
-
-func (p *deltaPair) deliver(t *testing.T, sent replicatedWrite) (lookups int64) {
-	t.Helper()
-	join := func(tx *Tx) error {
-		tx.Join(sent.object)
+	object := must.Get(causal.Decode(sent.object.Append(nil)))(t)
+	w := &UnitWrite{Key: sent.key, Delta: sent.delta, Change: func(tx *Tx) error {
+		tx.Join(object)
 		return nil
+	}}
+	next := &UnitWrite{Key: Key{Bucket: sent.key.Bucket, Key: "skipped"}, Change: func(*Tx) error {
+		return causal.DecodeInto(object, sizedObject(9, 9).Append(nil))
+	}}
+
+	p.replica.Preload(next, false)
+	reads := p.replica.Counters.Reads.Load() + p.replica.Counters.Heads.Load()
+	p.replica.WriteUnit(t.Context(), KindJoin, []*UnitWrite{w, next})
+	if sent.delta != nil && p.replica.Counters.Reads.Load()+p.replica.Counters.Heads.Load() != reads {
+		t.Error("the replica has looked up a key that has a delta")
 	}
-	return writeUncached(t, p.replica, &UnitWrite{Key: sent.key, Change: join, Delta: sent.delta})
+	return w.Commit != nil && w.Commit.Wait(t.Context()) == nil
 }
 
-// A delta replaces the lookup of a new and of an old key. The replica's change log and Merkle tree are right, also after
-// a power cut.
-func TestDelta_EqualsLookup(t *testing.T) {
-	runWithDeltaPair(t, func(t *testing.T, p *deltaPair) {
-		enableChangeLog(t, p.replica, 2)
-		feed := newLogConsumer(2, p.replica.Clock.Now())
-		k := testKey(1)
+// anyWrite returns a put or delete with a random size and expiry. A put is sometimes concurrent with the stored values.
+func anyWrite(r *rand.Rand, policy causal.Policy) func(*Tx) error {
+	w := causal.Write{Policy: policy, Generation: 1, Op: causal.OpID{1, byte(r.IntN(20))}, Tombstone: r.IntN(5) == 0}
+	if !w.Tombstone {
+		w.Value = make([]byte, r.IntN(100))
+		w.Expiry = int64(r.IntN(2)) * time.Now().Add(time.Hour).UnixMilli()
+	}
+	if r.IntN(5) == 0 {
+		w.Seen = &causal.Seen{}
+	}
 
-		for value := range uint64(3) {
-			if lookups := p.deliver(t, p.put(t, k, value)); lookups != 0 {
-				t.Errorf("write %d took %d lookups on the replica", value, lookups)
-			}
-			feed.catchUp(t, p.replica)
-			if n := feed.received[dotOf(t, p.replica, k)]; n != 1 {
-				t.Errorf("write %d has %d change log records", value, n)
-			}
-		}
-
-		restarted := openTestStore(t, p.replicaFS.CrashClone(vfs.CrashCloneCfg{}), smallMemTable)
-		checkBuiltTrees(t, restarted, testPartitions)
-		if got := decodeUint(readValue(t, restarted, k)); got != 2 {
-			t.Errorf("the replica holds %d after a crash", got)
-		}
-	})
+	return func(tx *Tx) (err error) {
+		w.Dot, w.Stamp, err = tx.NextDot(causal.Context{})
+		tx.SetObject(tx.Object().Put(w))
+		return err
+	}
 }
 
-// A delta that arrives early, late or twice describes an object that the replica does not have, so it is ignored.
+// A replica that installs deltas ends with its coordinator's objects, cached metadata, sizes and Merkle leaves, also after
+// a power cut, and logs every change.
+func TestDelta_EqualsJoin(t *testing.T) {
+	for _, policy := range []causal.Policy{causal.Siblings, causal.LWW} {
+		runWithDeltaPair(t, func(t *testing.T, p *deltaPair) {
+			enableChangeLog(t, p.replica, 2)
+			feed := newLogConsumer(2, p.replica.Clock.Now())
+			r := rand.New(rand.NewPCG(1, uint64(policy)))
+
+			const writes = 300
+			installed := 0
+			for range writes {
+				k := testKey(r.IntN(10))
+				sent := p.write(t, k, anyWrite(r, policy))
+				if sent.delta == nil {
+					must.Do(t, p.replica.WriteSynced(t.Context(), k, KindJoin, func(tx *Tx) error { tx.Join(sent.object); return nil }))
+				} else if p.install(t, sent) {
+					installed++
+				}
+
+				want, got := p.coordinator.CachedDigest(k), p.replica.CachedDigest(k)
+				cached := must.Get(p.replica.ReadMetadata(t.Context(), k))(t)
+				if got.Digest != want.Digest || !bytes.Equal(cached.Append(nil), sent.object.Strip().Append(nil)) {
+					t.Fatalf("the replica caches %+v, want %+v", cached, sent.object)
+				}
+				feed.catchUp(t, p.replica)
+				if newest := sent.object.Ops[0].Dot; feed.received[newest] == 0 {
+					t.Fatalf("%v has no change log record", newest)
+				}
+			}
+
+			want, _ := p.coordinator.Usage.Sizes()
+			got, _ := p.replica.Usage.Sizes()
+			if installed < writes/2 || len(want) == 0 || !maps.Equal(got, want) {
+				t.Errorf("after %d deltas, the replica counts %v, want %v", installed, got, want)
+			}
+			checkBuiltTrees(t, openTestStore(t, p.replicaFS.CrashClone(vfs.CrashCloneCfg{}), smallMemTable), testPartitions)
+		})
+	}
+}
+
+// A delta that arrives early, late or twice describes an object that the replica does not have, so its write is skipped.
 func TestDelta_ReplicaDiffers(t *testing.T) {
 	runWithDeltaPair(t, func(t *testing.T, p *deltaPair) {
 		k := testKey(1)
-		first := p.put(t, k, 1)
-		second := p.put(t, k, 2)
+		first := p.write(t, k, putTx(encodeUint(1)))
+		second := p.write(t, k, putTx(encodeUint(2)))
 
-		for i, sent := range []replicatedWrite{second, first, second} {
-			lookups := p.deliver(t, sent)
-			if got := decodeUint(readValue(t, p.replica, k)); got != 2 || lookups != 1 {
-				t.Errorf("after delivery %d and %d lookups, the replica holds %d", i, lookups, got)
+		for _, step := range []struct {
+			name     string
+			sent     replicatedWrite
+			isStored bool
+		}{
+			{"early", second, false}, {"in order", first, true}, {"twice", first, false}, {"next", second, true}, {"late", first, false},
+		} {
+			if got := p.install(t, step.sent); got != step.isStored {
+				t.Errorf("%s: stored %v, want %v", step.name, got, step.isStored)
 			}
+		}
+		if got := decodeUint(readValue(t, p.replica, k)); got != 2 {
+			t.Errorf("the replica holds %d, want 2", got)
 		}
 		checkBuiltTrees(t, p.replica, testPartitions)
 	})
 }
 
-// A replica ignores a delta that has any byte changed or is cut short.
-func TestDelta_Damaged(t *testing.T) {
+// A replica would store the object of a delta without a merge, so a write that a merge would change gets none.
+func TestDelta_OnlyForSuccessor(t *testing.T) {
 	runWithDeltaPair(t, func(t *testing.T, p *deltaPair) {
-		k := testKey(1)
-		p.deliver(t, p.put(t, k, 1))
-		delta := p.put(t, k, 2).delta
-		p.replica.metaCache.cache.Clear()
-
-		isUsed := func(delta []byte) bool { return !p.replica.Preload(&UnitWrite{Key: k, Delta: delta}, false) }
-		if !isUsed(delta) {
-			t.Fatal("the intact delta is not used")
+		p.write(t, testKey(1), putTx(encodeUint(1)))
+		dropsOperations := func(tx *Tx) error {
+			next := *tx.Object()
+			next.Ops = nil
+			tx.SetObject(&next)
+			return nil
 		}
-		for i := range delta {
-			changed := slices.Clone(delta)
-			changed[i]++
-			if isUsed(changed) || isUsed(delta[:i]) {
-				t.Errorf("the delta is used although it is damaged at byte %d", i)
-			}
+		if sent := p.write(t, testKey(1), dropsOperations); sent.delta != nil {
+			t.Errorf("the write has the delta %x", sent.delta)
 		}
 	})
 }
 
-func FuzzDecodeDelta(f *testing.F) {
+func FuzzLoadDelta(f *testing.F) {
 	f.Add([]byte{})
-	f.Add(sizedObject(1, 10).Strip().Append(make([]byte, 16+1)))
-	f.Fuzz(func(t *testing.T, described []byte) {
-		delta := append(make([]byte, 8), described...)
-		p := decodeDelta(delta, leafVersion{hash: xxhash.Sum64(described)})
-		if p != nil && p.object.Invariant() != nil {
-			t.Errorf("decoded an invalid object: %v", p.object.Invariant())
+	f.Add(sizedObject(1, 10).Strip().Append(make([]byte, 8+16+8+1)))
+	f.Fuzz(func(t *testing.T, delta []byte) {
+		tx := Tx{state: new(PartitionState)}
+		if tx.loadDelta(delta, 0, new(causal.Object)) && tx.prevObject.Invariant() != nil {
+			t.Errorf("decoded an invalid object: %v", tx.prevObject.Invariant())
 		}
 	})
 }

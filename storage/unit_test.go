@@ -151,8 +151,10 @@ func TestWriteUnit_LowOnSpace(t *testing.T) {
 		shrinks := &UnitWrite{Key: testKey(1), Change: setObjectTx(2, 10)}
 		grows := &UnitWrite{Key: testKey(2), Change: setObjectTx(1, 100)}
 		s.Preload(grows, false)
-		s.WriteUnit(t.Context(), KindJoin, []*UnitWrite{shrinks, grows})
-		must.Do(t, s.WriteSynced(t.Context(), shrinks.Key, KindJoin, setObjectTx(3, 5))) // needs the key lock
+		s.WriteUnit(t.Context(), KindJoin, []*UnitWrite{grows, shrinks})
+		if shrinks.Commit == nil || shrinks.Commit.Wait(t.Context()) != nil {
+			t.Fatal("a full disk has rejected a write that frees space")
+		}
 
 		if stored := must.Get(s.Read(t.Context(), grows.Key))(t); stored != nil || grows.Commit != nil {
 			t.Errorf("a full disk has accepted %+v", stored)

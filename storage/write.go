@@ -133,9 +133,11 @@ func (t *Tx) run(kind WriteKind, change func(*Tx) error) (*pebble.Batch, error) 
 
 // loadObject loads the stored object: only its metadata if that is cached, and otherwise all of it from disk.
 func (t *Tx) loadObject() error {
+	if t.hasDelta {
+		return nil
+	}
 	if t.preloaded != nil {
 		t.prevObject = t.store.Partitions.adoptOrphan(t.key.Bucket, t.preloaded.object)
-		t.prevDigest = t.preloaded.digest
 		t.prevObjectBytes = t.preloaded.diskSize
 		t.object = t.prevObject
 		return nil
@@ -178,7 +180,7 @@ func (t *Tx) loadFromDisk(get func(keySection, ring.Position, Key) ([]byte, erro
 // keep hashing out of the single goroutine that applies all batches.
 func (t *Tx) computeDigests() {
 	tree := t.state.tree
-	if tree == nil || t.object == t.prevObject {
+	if tree == nil || t.object == t.prevObject || t.hasDelta {
 		return
 	}
 	if t.prevDigest == (causal.Digest{}) {
@@ -190,17 +192,13 @@ func (t *Tx) computeDigests() {
 // onApplied updates the in-memory state that is derived from objects and hints: the Merkle tree, the caches,
 // the actors and the hint counts. It runs under the key lock, after the batch has been applied.
 func (t *Tx) onApplied() {
+	segment := t.pos.Segment(len(t.store.Partitions.layout.Load().states))
 	if tree := t.state.tree; tree != nil && t.object != t.prevObject {
-		delta := leafFor(t.object, t.digest).minus(leafFor(t.prevObject, t.prevDigest))
-		segment := t.pos.Segment(len(t.store.Partitions.layout.Load().states))
-		tree.applyDelta(segment, delta)
-		t.store.Usage.add(tree.id.Load(), segment, t.key, t.prevObject, -1)
-		t.store.Usage.add(tree.id.Load(), segment, t.key, t.object, 1)
+		tree.applyDelta(segment, t.leafChange())
 		t.store.metaCache.put(tree, t.key, t.object, t.digest, t.newObjectBytes)
-		t.refreshValueCache()
 	}
+	t.account(segment)
 
-	t.trackSpace()
 	// An actor must not outlive the knowledge of its writes (protocol rule R1).
 	if !t.keepActor && losesHistory(t.prevObject, t.object) {
 		t.store.Partitions.retireActorsIn(t.pos, t.pos)
@@ -213,6 +211,21 @@ func (t *Tx) onApplied() {
 	if t.hint.objectOrNil() == nil || losesHistory(t.prevHint.objectOrNil(), t.hint.objectOrNil()) {
 		t.store.actors.hintActors.retire(t.key)
 	}
+}
+
+func (t *Tx) leafChange() merkleLeaf {
+	return leafFor(t.object, t.digest).minus(leafFor(t.prevObject, t.prevDigest))
+}
+
+// account updates the state that may be ahead of Pebble: the sizes, and the value cache, whose entries are found by
+// their digest. The caller holds the key lock, and the transaction's batch is certain to be applied.
+func (t *Tx) account(segment ring.Segment) {
+	if tree := t.state.tree; tree != nil && t.object != t.prevObject {
+		t.store.Usage.add(tree.id.Load(), segment, t.key, t.prevObject, -1)
+		t.store.Usage.add(tree.id.Load(), segment, t.key, t.object, 1)
+		t.refreshValueCache()
+	}
+	t.trackSpace()
 }
 
 // WriteThen is the asynchronous form of WriteSynced. It returns as soon as the write is queued, and later calls onDone

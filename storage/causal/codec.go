@@ -156,6 +156,16 @@ func appendString(dst []byte, s string) []byte {
 // Decode is the inverse of Append. The values in the returned object alias b, so the caller must not modify b while the
 // object is in use. Decode returns ErrObject unless b is the canonical encoding of an object that satisfies Invariant.
 func Decode(b []byte) (*Object, error) {
+	o := new(Object)
+	if err := DecodeInto(o, b); err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
+// DecodeInto is like Decode, but reuses the memory of o. Neither o nor any object that was derived from it may still be
+// in use. After an error, o is not a valid object.
+func DecodeInto(o *Object, b []byte) error {
 	d := newDecoder(b)
 	var epoch Epoch
 	switch v := d.Byte(); {
@@ -166,7 +176,7 @@ func Decode(b []byte) (*Object, error) {
 	case v == 0: // no release writes version 0, so this is corruption and not ErrNewer
 		d.Check(false)
 	default:
-		return nil, fmt.Errorf("%w: %w: version %d", ErrObject, ErrNewer, v)
+		return fmt.Errorf("%w: %w: version %d", ErrObject, ErrNewer, v)
 	}
 
 	policy := Policy(d.Byte())
@@ -178,21 +188,20 @@ func Decode(b []byte) (*Object, error) {
 		register = d.readRegister()
 	}
 	if d.Err() == nil && policy > Merge {
-		return nil, fmt.Errorf("%w: %w: policy %d", ErrObject, ErrNewer, policy)
+		return fmt.Errorf("%w: %w: policy %d", ErrObject, ErrNewer, policy)
 	}
 
-	o := &Object{Policy: policy, Generation: d.Uint(), Epoch: epoch, Register: register}
-	o.Context = d.readContext()
-	o.Ops = d.readOps(maxOps)
+	*o = Object{
+		Policy: policy, Epoch: epoch, Register: register, Generation: d.Uint(),
+		Context: d.readContext(o.Context.dots), Ops: d.readOps(o.Ops, maxOps), Siblings: o.Siblings,
+	}
 	if hasPins {
-		o.Pins = d.readOps(MaxPins)
+		o.Pins = d.readOps(nil, MaxPins)
 		d.Check(len(o.Pins) > 0)
 	}
-	if n := d.readCount(minSiblingSize, math.MaxInt); n > 0 {
-		o.Siblings = make([]Sibling, n)
-		for i := range o.Siblings {
-			d.readSibling(&o.Siblings[i])
-		}
+	o.Siblings = resize(o.Siblings, d.readCount(minSiblingSize, math.MaxInt))
+	for i := range o.Siblings {
+		d.readSibling(&o.Siblings[i])
 	}
 
 	// Errors of the decoder are sticky, so one check covers all the fields above.
@@ -200,12 +209,21 @@ func Decode(b []byte) (*Object, error) {
 		d.Fail(fmt.Errorf("%w: %d trailing bytes", ErrObject, d.Len()))
 	}
 	if d.Err() != nil {
-		return nil, d.Err()
+		return d.Err()
 	}
 	if err := o.Invariant(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrObject, err)
+		return fmt.Errorf("%w: %w", ErrObject, err)
 	}
-	return o, nil
+	return nil
+}
+
+// resize returns n zero elements, in the memory of s if that suffices.
+func resize[T any](s []T, n int) []T {
+	if n > cap(s) {
+		return make([]T, n)
+	}
+	clear(s[:n])
+	return s[:n]
 }
 
 var errTruncated = fmt.Errorf("%w: truncated or out of range", ErrObject)
@@ -238,13 +256,9 @@ func (d *decoder) readString() string { return string(d.Take(d.readSize())) }
 
 func (d *decoder) readDot() Dot { return Dot{Actor: Actor(d.Uint64()), Counter: d.Uint()} }
 
-func (d *decoder) readContext() Context {
+func (d *decoder) readContext(spare []Dot) Context {
 	c := Context{timestamp: Stamp(d.Uint64())}
-	n := d.readCount(minDotSize, math.MaxInt)
-	if n == 0 {
-		return c
-	}
-	c.dots = make([]Dot, n)
+	c.dots = resize(spare, d.readCount(minDotSize, math.MaxInt))
 	for i := range c.dots {
 		c.dots[i] = d.readDot()
 		if c.dots[i].Counter == 0 || (i > 0 && c.dots[i-1].Actor >= c.dots[i].Actor) {
@@ -260,12 +274,8 @@ func (d *decoder) readOperation(o *Operation) {
 	copy(o.Op[:], d.Take(len(o.Op)))
 }
 
-func (d *decoder) readOps(limit int) []Operation {
-	n := d.readCount(minOpSize, limit)
-	if n == 0 {
-		return nil
-	}
-	ops := make([]Operation, n)
+func (d *decoder) readOps(spare []Operation, limit int) []Operation {
+	ops := resize(spare, d.readCount(minOpSize, limit))
 	for i := range ops {
 		d.readOperation(&ops[i])
 	}

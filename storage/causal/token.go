@@ -75,7 +75,7 @@ func ParseToken(token string, secret []byte, bucket string, generation uint64, k
 	}
 
 	d := newDecoder(body[1:])
-	seen := Seen{d.readContext(), d.readOps(maxOps)}
+	seen := Seen{d.readContext(nil), d.readOps(nil, maxOps)}
 	if d.End() != nil {
 		return Seen{}, fmt.Errorf("%w: malformed token", ErrToken)
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/codec"
 	"github.com/hengedb/henge/replication/internal/health"
@@ -33,7 +35,7 @@ type Join struct {
 	// Ballot is set for a conditional write on which the replica must vote. It requires format level 3.
 	Ballot ballot.Ballot
 
-	// Delta lets the replica skip reading its copy; see storage.UnitWrite.AppendDelta. It requires format level 7.
+	// Delta is storage.UnitWrite.Delta. It requires format level 7, and makes the message end with a checksum.
 	Delta []byte
 
 	HasConflict   bool            // set by the replica for its ack: it votes against the conditional write
@@ -94,18 +96,33 @@ func (m *Join) Append(b []byte) []byte {
 		b[flagsAt] |= joinHasBallot
 		b = appendBallot(b, m.Ballot)
 	}
-	if len(m.Delta) > 0 {
-		b[flagsAt] |= joinHasDelta
-		b = codec.Append(b, m.Delta)
+	if len(m.Delta) == 0 {
+		return m.Object.Append(b)
 	}
-	return m.Object.Append(b)
+
+	b[flagsAt] |= joinHasDelta
+	b = m.Object.Append(codec.Append(b, m.Delta))
+	return binary.BigEndian.AppendUint64(b, xxhash.Sum64(b[flagsAt:]))
 }
 
 // DecodeJoin is the inverse of Encode. It rejects an object whose values were stripped.
 func DecodeJoin(b []byte) (*Join, error) {
+	m := new(Join)
+	object, err := m.DecodeHeader(b)
+	if err == nil {
+		err = m.DecodeObject(object, new(causal.Object))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
+// DecodeHeader decodes all fields except Object, and returns the encoding of that.
+func (m *Join) DecodeHeader(b []byte) (object []byte, err error) {
 	r := codec.NewReader(b, ErrMalformed)
 	flags := r.Byte()
-	m := &Join{Unsynced: flags&joinUnsynced != 0, Repair: flags&joinRepair != 0, W: int(r.Uvarint(maxTargets))}
+	*m = Join{Unsynced: flags&joinUnsynced != 0, Repair: flags&joinRepair != 0, W: int(r.Uvarint(maxTargets))}
 	m.WantsPrior = flags&joinWantsPrior != 0
 	m.Key = readKey(&r)
 	for range r.Uvarint(maxTargets) {
@@ -114,20 +131,27 @@ func DecodeJoin(b []byte) (*Join, error) {
 	if flags&joinHasBallot != 0 {
 		m.Ballot = readBallot(&r)
 	}
-	if flags&joinHasDelta != 0 {
-		m.Delta = r.Bytes(len(b))
-	}
-	if err := r.Err(); err != nil {
-		return nil, err
+	if flags&joinHasDelta == 0 {
+		return r.Rest(), r.Err()
 	}
 
-	// The object takes up the rest of the message.
-	object, err := causal.Decode(r.Rest())
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+	const checksumLen = 8
+	m.Delta = r.Bytes(len(b))
+	r.Check(len(m.Delta) > 0 && r.Len() > checksumLen)
+	object = r.Take(max(r.Len()-checksumLen, 0))
+	if checksum := r.Uint64(); r.Err() == nil && checksum != xxhash.Sum64(b[:len(b)-checksumLen]) {
+		return nil, fmt.Errorf("%w: checksum mismatch", ErrMalformed)
 	}
-	m.Object = object
-	return m, CheckHasValues(object)
+	return object, r.Err()
+}
+
+// DecodeObject sets Object to the object that DecodeHeader has returned, for which it reuses the memory of into.
+func (m *Join) DecodeObject(object []byte, into *causal.Object) error {
+	if err := causal.DecodeInto(into, object); err != nil {
+		return fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	m.Object = into
+	return CheckHasValues(into)
 }
 
 // CheckHasValues returns an error if the object has only metadata, because storing it would destroy the key's values.

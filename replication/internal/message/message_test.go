@@ -30,6 +30,8 @@ func FuzzDecodeJoin(f *testing.F) {
 	m := Join{Unsynced: true, W: 2, Key: storage.Key{Bucket: "b", Key: "k"}, Targets: []ring.NodeID{1, 2}, Object: sampleObject()}
 	f.Add(m.Encode())
 	f.Add([]byte{})
+	m.Delta = []byte("delta")
+	f.Add(m.Encode())
 	f.Add([]byte{3, 1, 1, 'b', 1, 'k', 0xff})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := DecodeJoin(b)
@@ -150,6 +152,18 @@ func TestJoin_RoundTrip(t *testing.T) {
 	got := must.Get(DecodeJoin(m.Encode()))(t)
 	if !got.Repair || got.Unsynced || got.W != 3 || got.Key != m.Key || len(got.Targets) != 1 || got.Targets[0] != 5 || string(got.Delta) != "d" {
 		t.Errorf("decoded %+v from %+v", got, m)
+	}
+}
+
+// A replica does not hash the object of a delta, so no damaged byte of such a message may go unnoticed.
+func TestJoin_DeltaHasChecksum(t *testing.T) {
+	raw := (&Join{W: 2, Key: storage.Key{Bucket: "b", Key: "k"}, Object: sampleObject(), Delta: []byte("delta")}).Encode()
+	for i := range raw {
+		damaged := bytes.Clone(raw)
+		damaged[i] ^= 1
+		if _, err := DecodeJoin(damaged); !errors.Is(err, ErrMalformed) {
+			t.Errorf("with byte %d changed: got %v, want ErrMalformed", i, err)
+		}
 	}
 }
 

@@ -28,8 +28,12 @@ func (r *Replica) checkFastPath(req *rpc.Request) (body []byte, p ring.Partition
 // write, it returns nil and responds later through the callback. Otherwise it returns a handler to run on a goroutine:
 // the given slow-path handler, or an equivalent that reuses the decoded message.
 func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow rpc.Handler) rpc.Handler {
-	m, p := r.decodeFastJoin(req)
-	if m == nil {
+	body, p, ok := r.checkFastPath(req)
+	if !ok || r.opts.Tracer.Wants(req.Trace) {
+		return slow
+	}
+	m, err := message.DecodeJoin(body)
+	if err != nil || !isClientWrite(m) {
 		return slow
 	}
 
@@ -49,18 +53,8 @@ func (r *Replica) FastJoin(req *rpc.Request, respond func([]byte, error), slow r
 	return r.WithEpochCheck(func(ctx context.Context, req *rpc.Request) ([]byte, error) { return r.applyJoin(ctx, req, m) })
 }
 
-// decodeFastJoin decodes a replicated write, or returns nil if it must take the slow path.
-func (r *Replica) decodeFastJoin(req *rpc.Request) (*message.Join, ring.Partition) {
-	body, p, ok := r.checkFastPath(req)
-	if !ok || r.opts.Tracer.Wants(req.Trace) {
-		return nil, 0
-	}
-	m, err := message.DecodeJoin(body)
-	if err != nil || m.Unsynced || m.Repair || len(m.Targets) > 0 {
-		return nil, 0
-	}
-	return m, p
-}
+// isClientWrite reports whether a replicated write is a synced write of a client to a primary.
+func isClientWrite(m *message.Join) bool { return !m.Unsynced && !m.Repair && len(m.Targets) == 0 }
 
 // HandleDigestChecks compares a batch of object digests from a coordinator with the local ones, and responds with a
 // bitmap of the matches. It consults only the metadata cache, so a clear bit does not prove that the copies differ.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/clock"
 )
 
@@ -19,7 +21,8 @@ const preloadTimeout = 5 * time.Millisecond
 
 // unitJoin is a replicated write of a unit.
 type unitJoin struct {
-	join      *message.Join
+	join      message.Join
+	object    []byte // the encoding of join.Object
 	partition ring.Partition
 	write     storage.UnitWrite
 	ownAck    []byte // the response of a write that has run alone; empty if it has failed
@@ -67,27 +70,78 @@ func (r *Replica) HandleJoinUnit(ctx context.Context, req *rpc.Request) ([]byte,
 	return response, nil
 }
 
-// storeUnit decodes the requests into joins, and commits those that FastJoin would accept once their objects are loaded.
+// storeUnit decodes the requests into joins, and commits those that need not block.
 func (r *Replica) storeUnit(ctx context.Context, req *rpc.Request, bodies [][]byte, joins []unitJoin) {
-	writes := make([]*storage.UnitWrite, 0, len(joins))
-	preloadUntil := r.opts.Clock.Now().Add(preloadTimeout)
-	canPreload := true
+	var shared causal.Object // holds the object of each delta in turn
+	deltas := make([]*storage.UnitWrite, 0, len(joins))
 	for i := range joins {
 		j := &joins[i]
-		j.join, j.partition = r.decodeFastJoin(&rpc.Request{Document: req.Document, Body: bodies[i]})
-		if j.join == nil || j.join.IsProposal() {
+		if !r.decodeUnitJoin(j, &rpc.Request{Document: req.Document, Body: bodies[i]}) {
 			continue
 		}
 
-		j.write.Key = j.join.Key
-		j.write.Delta = j.join.Delta
-		j.write.Change = func(tx *storage.Tx) error { return r.joinTx(tx, j.join, req.Document) }
-		writes = append(writes, &j.write)
-		if canPreload && r.opts.Store.Preload(&j.write, false) {
+		j.write.Change = func(tx *storage.Tx) error { return r.joinInUnit(tx, j, req.Document, &shared) }
+		if j.write.Delta != nil {
+			deltas = append(deltas, &j.write)
+		}
+	}
+	r.opts.Store.WriteUnit(ctx, storage.KindJoin, deltas)
+
+	// The other writes are merged with the stored objects.
+	var merges []*storage.UnitWrite
+	preloadUntil := r.opts.Clock.Now().Add(preloadTimeout)
+	canPreload := true
+	for i := range joins {
+		w := &joins[i].write
+		if w.Change == nil || w.Commit != nil {
+			continue
+		}
+
+		w.Delta = nil
+		merges = append(merges, w)
+		if canPreload && r.opts.Store.Preload(w, false) {
 			canPreload = r.opts.Clock.Now().Before(preloadUntil)
 		}
 	}
-	r.opts.Store.WriteUnit(ctx, storage.KindJoin, writes)
+	r.opts.Store.WriteUnit(ctx, storage.KindJoin, merges)
+}
+
+// decodeUnitJoin decodes a request except for its object. It returns false if the request must take the slow path.
+func (r *Replica) decodeUnitJoin(j *unitJoin, req *rpc.Request) bool {
+	body, partition, ok := r.checkFastPath(req)
+	if !ok {
+		return false
+	}
+	object, err := j.join.DecodeHeader(body)
+	if err != nil || !isClientWrite(&j.join) {
+		return false
+	}
+
+	j.object = object
+	j.partition = partition
+	j.write = storage.UnitWrite{Key: j.join.Key, Delta: j.join.Delta}
+	return true
+}
+
+var errNotInUnit = errors.New("the write cannot be stored in this commit")
+
+// joinInUnit decodes a write's object and joins it. The store does not retain the object of a delta, so those share
+// their memory.
+func (r *Replica) joinInUnit(tx *storage.Tx, j *unitJoin, senderVersion uint64, object *causal.Object) error {
+	m := &j.join
+	if j.write.Delta == nil {
+		object = new(causal.Object)
+	} else if !m.Ballot.IsZero() && tx.Metadata() != nil { // a vote needs the operations, which a delta omits
+		return errNotInUnit
+	}
+
+	if err := m.DecodeObject(j.object, object); err != nil {
+		return err
+	}
+	if m.IsProposal() {
+		return errNotInUnit
+	}
+	return r.joinTx(tx, m, senderVersion)
 }
 
 // awaitUnit returns nil once the stored writes of a unit may be acknowledged: they are durable (protocol rule R2), and
