@@ -6,7 +6,6 @@ package workerpool
 import (
 	"runtime"
 	"sync"
-	"sync/atomic"
 )
 
 // Pool is an unbounded worker pool: a job runs on an idle worker if there is one, and on a new goroutine otherwise. The
@@ -14,25 +13,27 @@ import (
 type Pool struct {
 	MaxIdle int64 // maximum number of idle workers
 
-	once    sync.Once
-	jobs    chan func()
-	done    chan struct{}
-	waiting atomic.Int64
 	workers sync.WaitGroup
-}
 
-func (c *Pool) lazyInit() {
-	c.once.Do(func() { c.jobs, c.done = make(chan func()), make(chan struct{}) })
+	mu        sync.Mutex    // guards the fields below
+	idle      []chan func() // the worker that became idle last is used first, because its stack is in the processor's cache
+	isStopped bool
 }
 
 // Go runs job asynchronously. It must not be called after Close.
 func (c *Pool) Go(job func()) {
-	c.lazyInit()
-	select {
-	case c.jobs <- job:
-	default:
+	c.mu.Lock()
+	last := len(c.idle) - 1
+	if last < 0 {
+		c.mu.Unlock()
 		c.workers.Go(func() { c.runWorker(job) })
+		return
 	}
+
+	worker := c.idle[last]
+	c.idle = c.idle[:last]
+	c.mu.Unlock()
+	worker <- job
 }
 
 // GoIn is like group.Go, except that job runs on a worker. It may be called after Stop.
@@ -46,8 +47,13 @@ func (c *Pool) GoIn(group *sync.WaitGroup, job func()) {
 
 // Stop ends idle workers now, and busy ones when their job is done. It does not wait for them.
 func (c *Pool) Stop() {
-	c.lazyInit()
-	close(c.done)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, worker := range c.idle {
+		close(worker)
+	}
+	c.idle = nil
+	c.isStopped = true
 }
 
 // Close is like Stop, but waits for all workers to exit.
@@ -70,17 +76,23 @@ func growStack() byte {
 
 func (c *Pool) runWorker(job func()) {
 	growStack()
-	for {
+	jobs := make(chan func(), 1)
+	for job != nil {
 		job()
-		if c.waiting.Add(1) > c.MaxIdle {
-			c.waiting.Add(-1)
+		if !c.markIdle(jobs) {
 			return
 		}
-		select {
-		case job = <-c.jobs:
-			c.waiting.Add(-1)
-		case <-c.done:
-			return
-		}
+		job = <-jobs
 	}
+}
+
+// markIdle offers a worker for the next job, or returns false if it must exit.
+func (c *Pool) markIdle(worker chan func()) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.isStopped || int64(len(c.idle)) >= c.MaxIdle {
+		return false
+	}
+	c.idle = append(c.idle, worker)
+	return true
 }
