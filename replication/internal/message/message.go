@@ -5,8 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-
-	"github.com/cespare/xxhash/v2"
+	"hash/crc32"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/codec"
@@ -35,7 +34,7 @@ type Join struct {
 	// Ballot is set for a conditional write on which the replica must vote. It requires format level 3.
 	Ballot ballot.Ballot
 
-	// Delta is storage.UnitWrite.Delta. It requires format level 7, and makes the message end with a checksum.
+	// Delta is storage.UnitWrite.Delta. It requires format level 7, and makes the message end with a CRC-32C.
 	Delta []byte
 
 	HasConflict   bool            // set by the replica for its ack: it votes against the conditional write
@@ -74,6 +73,8 @@ const (
 // maxTargets bounds the number of hint targets and the write quorum W in a decoded message. No key has more replicas.
 const maxTargets = 64
 
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
 // ErrMalformed means that a message cannot be decoded.
 var ErrMalformed = errors.New("malformed message")
 
@@ -102,7 +103,7 @@ func (m *Join) Append(b []byte) []byte {
 
 	b[flagsAt] |= joinHasDelta
 	b = m.Object.Append(codec.Append(b, m.Delta))
-	return binary.BigEndian.AppendUint64(b, xxhash.Sum64(b[flagsAt:]))
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[flagsAt:], castagnoli))
 }
 
 // DecodeJoin is the inverse of Encode. It rejects an object whose values were stripped.
@@ -135,11 +136,10 @@ func (m *Join) DecodeHeader(b []byte) (object []byte, err error) {
 		return r.Rest(), r.Err()
 	}
 
-	const checksumLen = 8
 	m.Delta = r.Bytes(len(b))
-	r.Check(len(m.Delta) > 0 && r.Len() > checksumLen)
-	object = r.Take(max(r.Len()-checksumLen, 0))
-	if checksum := r.Uint64(); r.Err() == nil && checksum != xxhash.Sum64(b[:len(b)-checksumLen]) {
+	r.Check(len(m.Delta) > 0 && r.Len() > crc32.Size)
+	object = r.Take(max(r.Len()-crc32.Size, 0))
+	if r.Err() == nil && binary.BigEndian.Uint32(r.Rest()) != crc32.Checksum(b[:len(b)-crc32.Size], castagnoli) {
 		return nil, fmt.Errorf("%w: checksum mismatch", ErrMalformed)
 	}
 	return object, r.Err()
