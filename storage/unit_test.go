@@ -5,6 +5,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -69,7 +70,7 @@ func TestWriteUnit_SharesCommits(t *testing.T) {
 		for _, w := range u.writes {
 			commits[w.Commit] = true
 		}
-		if stored != count || len(commits) > maxUnitCommits {
+		if stored != count || len(commits) > 3 {
 			t.Fatalf("%d of %d writes are stored, in %d commits", stored, count, len(commits))
 		}
 
@@ -113,6 +114,28 @@ func TestWriteUnit_SkipsWrites(t *testing.T) {
 				t.Errorf("the skipped key %d holds %d", i, got)
 			}
 			mustPut(t, s, testKey(i), encodeUint(3)) // needs the key lock
+		}
+	})
+}
+
+// A write whose key lock is busy for a moment stays in its unit, because alone it would repeat its lookup and lose its
+// delta. Meanwhile, the unit holds no lock.
+func TestWriteUnit_WaitsForBusyLock(t *testing.T) {
+	runWithStore(t, func(t *testing.T, s *Store, _ *vfs.MemFS) {
+		var u testUnit
+		u.add(t, s, testKey(1), putTx(encodeUint(2)))
+		u.add(t, s, testKey(2), putTx(encodeUint(2)))
+		lock := s.Partitions.locks[testKey(2).Position().Segment(testPartitions)]
+		must.Do(t, lock.acquire(t.Context(), s.engine.fault))
+
+		stored := make(chan int)
+		go func() { stored <- u.write(t, s) }()
+		time.Sleep(time.Millisecond)
+		mustPut(t, s, testKey(1), encodeUint(3))
+		lock.release()
+
+		if n := <-stored; n != 2 {
+			t.Errorf("%d of 2 writes are stored", n)
 		}
 	})
 }
