@@ -45,6 +45,7 @@ type Gate struct {
 	queuesAllEmbedded bool
 
 	lastQueued atomic.Pointer[time.Time] // when a client request was last admitted after a wait; or nil
+	lastBusy   atomic.Pointer[time.Time] // when more than busySlots were last in use, to within a second; or nil
 	leaving    atomic.Bool               // shutdown has begun: readiness checks fail, but requests are still served
 	draining   atomic.Bool               // new requests are rejected
 	shutReason atomic.Pointer[error]     // the reason passed to Shut, or nil
@@ -109,6 +110,10 @@ func (g *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r a
 			g.lastQueued.Store(new(g.clock.Now()))
 		}
 	}
+	if queue.Stats().AtWork > busySlots && !g.isRecent(g.lastBusy.Load(), time.Second) {
+		g.lastBusy.Store(new(g.clock.Now()))
+	}
+
 	if !g.lifecycle.Enter() {
 		permit.Release()
 		return nil, request.ErrClosed
@@ -200,8 +205,20 @@ func (g *Gate) Admission() admission.Stats { return g.clients.Stats() }
 
 // hasQueued reports whether client requests have waited for admission within the last period.
 func (g *Gate) hasQueued(period time.Duration) bool {
-	last := g.lastQueued.Load()
-	return g.clients.Stats().Waiting > 0 || last != nil && g.clock.Now().Sub(*last) < period
+	return g.clients.Stats().Waiting > 0 || g.isRecent(g.lastQueued.Load(), period)
+}
+
+// busySlots is the floor of the admission limit. With more requests in flight, messages may wait for a processor although
+// no request waits for admission, because the limit grows for as long as concurrency raises the throughput.
+const busySlots = 32
+
+// wasBusy reports whether the node's own load may have delayed all its messages within the last period.
+func (g *Gate) wasBusy(period time.Duration) bool {
+	return g.isRecent(g.lastBusy.Load(), period) || g.hasQueued(period)
+}
+
+func (g *Gate) isRecent(at *time.Time, period time.Duration) bool {
+	return at != nil && g.clock.Now().Sub(*at) < period
 }
 
 // Backlog returns how many client requests are queued, and how many have been rejected for overload since the start.

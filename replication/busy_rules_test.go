@@ -274,9 +274,10 @@ func TestBusyCoordinator_ProgressPreventsFailover(t *testing.T) {
 	}
 }
 
-// Long round trips do not make a peer distant while the node is saturated, unless they are too steady for a queue.
+// Long round trips do not make a peer distant while the node is busy, unless they are too steady for a queue.
 func TestBusyPeer_IsNotDistant(t *testing.T) {
-	for name, tc := range map[string]struct{ isSaturated, isSteady, isDistant bool }{
+	for name, tc := range map[string]struct{ isSaturated, hasManyRequests, isSteady, isDistant bool }{
+		"many requests":        {hasManyRequests: true},
 		"saturated":            {isSaturated: true},
 		"saturated and steady": {isSaturated: true, isSteady: true, isDistant: true},
 		"idle":                 {isDistant: true},
@@ -288,6 +289,11 @@ func TestBusyPeer_IsNotDistant(t *testing.T) {
 
 			if tc.isSaturated {
 				c.saturate()
+			}
+			if tc.hasManyRequests {
+				for range busySlots + 1 {
+					defer must.Get(c.node.Gate.admit(t.Context(), c.node.Gate.clients, "default", new(time.Duration)))(t).Release()
+				}
 			}
 			c.lengthenLinks(10 * time.Millisecond)
 			if !tc.isSteady {

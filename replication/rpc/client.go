@@ -253,9 +253,11 @@ func (c *peerClient) readResponses(fc *framedConn) error {
 		}
 
 		// A large call spends most of its time in transfer, so its keep-alive does not measure the round trip.
+		now := c.e.opts.Clock.Now()
 		if s.call.Immediate || f.kind == kindKeepAlive && len(s.call.Body) <= chunkSize {
-			now := c.e.opts.Clock.Now()
 			c.e.roundTrips.observe(c.to.ID, now.Sub(s.queued)-f.timeout, now)
+		} else {
+			c.e.roundTrips.observeUpperBound(c.to.ID, now.Sub(s.queued), now)
 		}
 
 		if f.kind == kindKeepAlive {

@@ -18,6 +18,7 @@ type roundTrips struct {
 // roundTripEstimate holds SRTT and RTTVAR of RFC 6298 and a windowed minimum, in nanoseconds.
 type roundTripEstimate struct {
 	smoothed, deviation, minimum atomic.Int64
+	newest                       atomic.Int64 // the last of lowest, and so the highest
 
 	// The fields below are guarded by roundTrips.mu.
 	samples   int               // the number of samples so far
@@ -28,7 +29,7 @@ type roundTripEstimate struct {
 type roundTripSample struct {
 	roundTrip time.Duration
 	at        time.Time
-	number    int // the value of roundTripEstimate.samples that it raised
+	number    int // the value of roundTripEstimate.samples when it was added
 }
 
 // minOutlierMargin is the least by which a sample must exceed the smoothed round trip to be an outlier. It equals the
@@ -73,13 +74,13 @@ func (e *roundTripEstimate) updateMinimum(sample time.Duration, now time.Time) {
 	for len(e.lowest) > 0 && e.lowest[len(e.lowest)-1].roundTrip >= sample {
 		e.lowest = e.lowest[:len(e.lowest)-1]
 	}
-	e.samples++
 	e.lowest = append(e.lowest, roundTripSample{sample, now, e.samples})
 
 	for now.Sub(e.lowest[0].at) >= minimumWindow && e.samples-e.lowest[0].number >= minLaterSamples {
 		e.lowest = e.lowest[1:]
 	}
 	e.minimum.Store(int64(e.lowest[0].roundTrip))
+	e.newest.Store(int64(sample))
 }
 
 // RoundTrip returns the smoothed round-trip time to a peer and its mean deviation, or zeros if there is no sample yet.
@@ -100,6 +101,20 @@ func (r *roundTrips) find(id ring.NodeID) *roundTripEstimate {
 	return nil
 }
 
+// observeUpperBound adds the duration of a call that includes its handler's work, and so counts only towards the minimum.
+// Pings alone are too few to filter out queueing: on a busy node three in a row can be slow, and the peer would then pass
+// for a distant one. Only a new low since the last sample takes the lock.
+func (r *roundTrips) observeUpperBound(id ring.NodeID, bound time.Duration, now time.Time) {
+	estimate := r.find(id)
+	if estimate == nil || bound < 0 || int64(bound) >= estimate.newest.Load() {
+		return
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	estimate.updateMinimum(bound, now)
+}
+
 // observe adds a sample to a peer's estimate.
 func (r *roundTrips) observe(id ring.NodeID, sample time.Duration, now time.Time) {
 	sample = max(sample, 0)
@@ -112,6 +127,7 @@ func (r *roundTrips) observe(id ring.NodeID, sample time.Duration, now time.Time
 			estimate.deviation.Add((int64(diff.Abs()) - estimate.deviation.Load()) / 4)
 			estimate.smoothed.Add(int64(diff) / 8)
 		}
+		estimate.samples++
 		estimate.updateMinimum(sample, now)
 		return
 	}

@@ -39,3 +39,32 @@ func TestRoundTrip_Samples(t *testing.T) {
 		expect("after a second handshake and a call that took no time", 77656250, 52187500)
 	})
 }
+
+// On a busy node, the few pings can all be delayed. One fast response to any other call shows that the link is short.
+// Without such responses, the minimum follows the pings.
+func TestMinRoundTrip_CountsEveryResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const methodSleep Method = 9
+		n := memnet.New()
+		a := newNode(t, n, "a", 1, nil)
+		b := newNode(t, n, "b", 2, nil)
+		b.Handle(methodSleep, Spawn, func(_ context.Context, req *Request) ([]byte, error) {
+			time.Sleep(time.Duration(req.Body[0]) * time.Millisecond)
+			return nil, nil
+		})
+
+		const pingMillis = 20
+		for _, callMillis := range []byte{2, 50} {
+			for range 6 {
+				time.Sleep(5 * time.Second)
+				must.Get(a.Call(t.Context(), b.target(), Call{Method: methodSleep, Body: []byte{callMillis}}))(t)
+				must.Get(a.Call(t.Context(), b.target(), Call{Method: methodSleep, Body: []byte{pingMillis}, Immediate: true}))(t)
+			}
+
+			want := time.Duration(min(callMillis, pingMillis)) * time.Millisecond
+			if got := a.MinRoundTrip(2); got != want {
+				t.Errorf("with calls of %d ms, the minimum is %v, want %v", callMillis, got, want)
+			}
+		}
+	})
+}

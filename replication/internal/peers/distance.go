@@ -28,7 +28,7 @@ func (p *Peers) Distance(id ring.NodeID) time.Duration {
 	return p.opts.RPC.MinRoundTrip(id)
 }
 
-// UnloadedDistance is like Distance, but does not rise while this node is overloaded, unless round trips are too steady
+// UnloadedDistance is like Distance, but does not rise while this node is busy, unless round trips are too steady
 // for a queue. If busy peers passed for distant ones, requests would bypass admission control and use no units.
 func (p *Peers) UnloadedDistance(id ring.NodeID) time.Duration {
 	distance := p.Distance(id)
@@ -38,7 +38,7 @@ func (p *Peers) UnloadedDistance(id ring.NodeID) time.Duration {
 		return distance
 	}
 
-	if distance > unloaded && stored != nil && p.opts.HasQueued(distanceMemory) {
+	if distance > unloaded && stored != nil && p.opts.WasBusy(distanceMemory) {
 		roundTrip, deviation := p.opts.RPC.RoundTrip(id)
 		if max(deviation, (roundTrip-distance).Abs()) >= distance/32 {
 			return unloaded

@@ -24,8 +24,8 @@ import (
 
 // Options configure Peers. All fields are required.
 type Options struct {
-	// HasQueued reports whether client requests have waited for admission within the last period.
-	HasQueued func(period time.Duration) bool
+	// WasBusy reports whether many requests have been in flight, or have waited for admission, within the last period.
+	WasBusy func(period time.Duration) bool
 
 	Store        *storage.Store
 	RPC          *rpc.Endpoint
