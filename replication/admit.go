@@ -208,7 +208,7 @@ func (g *Gate) hasQueued(period time.Duration) bool {
 	return g.clients.Stats().Waiting > 0 || g.isRecent(g.lastQueued.Load(), period)
 }
 
-// busySlots is the floor of the admission limit. With more requests in flight, messages may wait for a processor although
+// busySlots equals the floor of the admission limit. With more requests in flight, messages may wait for a processor although
 // no request waits for admission, because the limit grows for as long as concurrency raises the throughput.
 const busySlots = 32
 

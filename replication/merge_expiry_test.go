@@ -229,7 +229,7 @@ func TestDocumentTTL_SucceededEarly(t *testing.T) {
 		consumer.follow(t, p[1])
 		must.Do(t, p[1].mergeUpdate(t, key, `{"set":{"old":1},"inc":{"n":1}}`, request.WriteOptions{TTL: 45 * time.Second, W: request.All}))
 
-		// Let the samples of the other clocks expire, so that the isolated node goes by its own.
+		// Let the samples of the other clocks expire, so that the isolated node uses its own.
 		c.isolateAndMarkDown(p[0], p[1:]...)
 		time.Sleep(25 * time.Second)
 		p[0].setClockOffset(30 * time.Second)
