@@ -103,13 +103,23 @@ func (g *writeGroup) awaitAcks(ctx context.Context) bool {
 	}
 }
 
+// groupSlotOf gives blind writes another slot than those with a causal context, so that a mix of both forms groups too.
+func (wp *Path) groupSlotOf(w *Operation) *groupSlot {
+	index := uint64(w.Key.Position()) + uint64(datapath.BoolToInt(w.req.isBlind()))
+	return &wp.groupSlots[index%numGroupSlots]
+}
+
+// hasWaitingLeader reports whether a write of the same key is waiting for the key lock, so that w may join its group.
+func (wp *Path) hasWaitingLeader(w *Operation) bool {
+	slot := wp.groupSlotOf(w)
+	slot.mu.Lock()
+	defer slot.mu.Unlock()
+	return slot.leader != nil && slot.leader.member.w.Key == w.Key
+}
+
 // storeInGroup submits the write to the store, in its own transaction or in that of a leader.
 func (q *quorumWrite) storeInGroup(ctx context.Context) error {
-	// Blind writes have another slot than those with a causal context, so that a mix of both forms groups too.
-	w := q.member.w
-	index := uint64(w.Key.Position()) + uint64(datapath.BoolToInt(w.req.isBlind()))
-	slot := &q.writes.groupSlots[index%numGroupSlots]
-
+	slot := q.writes.groupSlotOf(q.member.w)
 	for {
 		g := slot.join(q)
 		if g == nil {

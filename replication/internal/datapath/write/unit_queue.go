@@ -54,7 +54,7 @@ func (q *quorumWrite) commitInUnit(ctx context.Context, w *Operation) (request.R
 	if queue.puts.Add(1) == 1 {
 		runtime.Gosched() // the other puts of the same socket read have not started yet
 	}
-	if queue.puts.Load() == 1 {
+	if queue.puts.Load() == 1 || q.writes.hasWaitingLeader(w) {
 		return q.commitInGroup(ctx, w)
 	}
 
