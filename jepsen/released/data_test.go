@@ -23,7 +23,7 @@ import (
 )
 
 // releaseLevels maps each release in testdata to its format level.
-var releaseLevels = map[string]int{"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6}
+var releaseLevels = map[string]int{"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6, "0.8.0": 7}
 
 // settleDelay is ample virtual time for nodes to discover each other's new addresses and to agree
 // on a format level.
@@ -58,7 +58,7 @@ func TestData_HoldLevel(t *testing.T) {
 	for _, tc := range []struct {
 		version string
 		hold    int
-	}{{"0.1.0", 1}, {"0.1.0", 2}, {"0.3.0", 2}, {"0.4.0", 3}, {"0.5.0", 4}, {"0.6.0", 5}, {"0.7.0", 6}} {
+	}{{"0.1.0", 1}, {"0.1.0", 2}, {"0.3.0", 2}, {"0.4.0", 3}, {"0.5.0", 4}, {"0.6.0", 5}, {"0.7.0", 6}, {"0.8.0", 7}} {
 		t.Run(fmt.Sprintf("%s at level %d", tc.version, tc.hold), func(t *testing.T) {
 			withCluster(t, tc.version, func(ctx context.Context, c *cluster) {
 				c.setHoldLevel(ctx, tc.hold)

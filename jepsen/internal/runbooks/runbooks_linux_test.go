@@ -18,8 +18,8 @@ import (
 
 // The release from which docs/upgrade.md upgrades.
 const (
-	previousCommit = "9ee7898e" // 0.7.0
-	previousLevel  = 6
+	previousCommit = "22d1e706" // 0.8.0
+	previousLevel  = 7
 )
 
 // An operator follows the manual from the installation to a disaster, while an application writes. No acknowledged write
