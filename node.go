@@ -30,7 +30,7 @@ import (
 // Node is a member of a cluster, or a standalone single-node cluster. It is safe for concurrent use. Call [Node.Close]
 // to release its directory, listeners and goroutines.
 //
-// Most programs need only [Node.Bucket], [Node.CreateBucket], [Node.Done] and [Node.Close], and in a cluster also
+// Most programs need only [Node.OpenBucket], [Node.Done] and [Node.Close], and in a cluster also
 // [Node.Ready] and [Node.Drain]. The other methods serve the HTTP API, or monitor and administer the cluster.
 type Node struct {
 	opts     Options

@@ -86,6 +86,15 @@ func (c *Client) CreateBucket(ctx context.Context, name string, p BucketChange) 
 	return c.putBucket(ctx, "create bucket", name, http.Header{"If-None-Match": {"*"}}, p)
 }
 
+// OpenBucket creates a bucket unless it exists, as [Client.CreateBucket] does, and returns a handle to it. Prefer it to
+// [Client.Bucket], with which a misspelled name yields a bucket that has the default settings. It needs the right own.
+func (c *Client) OpenBucket(ctx context.Context, name string, s BucketSettings) (*Bucket, error) {
+	if _, err := c.CreateBucket(ctx, name, s.Change()); err != nil {
+		return nil, err
+	}
+	return c.Bucket(name), nil
+}
+
 // EnsureBucket is like [Client.CreateBucket], but updates a bucket that exists, as [Client.SetBucket] does.
 func (c *Client) EnsureBucket(ctx context.Context, name string, p BucketChange) (BucketProperties, error) {
 	return c.putBucket(ctx, "ensure bucket", name, nil, p)
