@@ -43,7 +43,7 @@ const nearRetryDelay = time.Second
 
 // Near returns a cached view of the bucket. The caller must close it.
 func (b *Bucket) Near(o NearOptions) *Near {
-	n := &Near{Bucket: &Bucket{name: b.name, coord: b.coord, calls: b.calls, near: nearcache.New(o.Keys, o.MaxAge), updateQueues: b.updateQueues}}
+	n := &Near{Bucket: &Bucket{name: b.name, coord: b.coord, calls: b.calls, seams: b.seams, near: nearcache.New(o.Keys, o.MaxAge), updateQueues: b.updateQueues}}
 	n.ctx, n.stop = context.WithCancel(b.coord.Feed.Context())
 	n.done.Go(n.followChanges)
 	return n

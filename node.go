@@ -349,7 +349,16 @@ func (n *Node) Ready(ctx context.Context) error {
 // Bucket returns a handle to the named bucket, without any I/O. If the name is invalid, every method of the handle
 // returns [ErrBadBucket].
 func (n *Node) Bucket(name string) *Bucket {
-	return &Bucket{name: name, coord: n.coord, calls: n.calls, updateQueues: n.updates.Scope(name)}
+	return &Bucket{name: name, coord: n.coord, calls: n.calls, seams: &n.opts.Seams, updateQueues: n.updates.Scope(name)}
+}
+
+// OpenBucket creates a bucket unless it exists, as [Node.CreateBucket] does, and returns a handle to it. Prefer it to
+// [Node.Bucket], with which a misspelled name yields a bucket that has the default settings.
+func (n *Node) OpenBucket(ctx context.Context, name string, s BucketSettings) (*Bucket, error) {
+	if _, err := n.CreateBucket(ctx, name, s.Change()); err != nil {
+		return nil, err
+	}
+	return n.Bucket(name), nil
 }
 
 // Addrs returns the addresses that the node listens on.

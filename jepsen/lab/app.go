@@ -60,7 +60,7 @@ func (l *Lab) awaitApps() error {
 
 // InjectFaults injects random faults for d of virtual time: network partitions, slow links, connection resets, crashes
 // and power failures, as [Draw] generates them for the lab's seed. It then calls [Lab.Recover], so that the cluster is
-// healthy when it returns.
+// healthy when it returns. With Options.InterruptWrites, it also injects pauses and crashes between writes.
 func (l *Lab) InjectFaults(ctx context.Context, d time.Duration) error {
 	var members []string
 	for _, n := range l.Members() {
@@ -76,6 +76,8 @@ func (l *Lab) InjectFaults(ctx context.Context, d time.Duration) error {
 	plan = slices.DeleteFunc(plan, func(s Step) bool { return s.At >= d })
 
 	end := time.Now().Add(d)
+	l.writeFaults.setEnd(end)
+	defer l.writeFaults.setEnd(time.Time{})
 	if err := l.Apply(ctx, plan); err != nil {
 		return err
 	}

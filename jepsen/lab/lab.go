@@ -34,6 +34,13 @@ type Options struct {
 	// DiskBytes is the size that each disk reports, which FaultFull requires. If it is 0, disks report no size, and
 	// nodes do not monitor their free space.
 	DiskBytes uint64
+
+	// InterruptWrites makes InjectFaults also pause the application before some of its writes, and kill its process just
+	// before or after others. Faults at random times rarely hit the few milliseconds between two writes. It applies to
+	// the buckets of the nodes, not to those of an HTTP client.
+	InterruptWrites bool
+	// KeepGoing makes TestSeeds continue after a seed has failed, and report how many did.
+	KeepGoing bool
 }
 
 // EnsureDefaults sets unset fields to their defaults.
@@ -74,6 +81,8 @@ type Lab struct {
 	replicas  atomic.Int64  // see ReplicationFactor; 0 until the first layout change
 	ctx       context.Context
 	cancel    context.CancelFunc // stops applications, and layout changes in progress
+
+	writeFaults writeFaults
 
 	mu            sync.Mutex // guards the next five fields
 	linksDegraded bool       // a link is lossy or too slow, so availability is not checked

@@ -147,6 +147,11 @@ func (n *Node) processOptions(p *nodeProcess, seed uint64) henge.Options {
 			Membership: func(self ring.Peer) (replication.Membership, error) { return l.Table.Join(p.host, self), nil },
 		},
 	}
+	if l.opts.InterruptWrites {
+		interrupter := writeInterrupter{node: n, process: p}
+		o.Seams.BeforeWrite = interrupter.beforeWrite
+		o.Seams.AfterWrite = interrupter.afterWrite
+	}
 	if l.opts.Forget.Grace > 0 {
 		o.GCInterval, o.AntiEntropyInterval = l.opts.Forget.ReapEvery, l.opts.Forget.ExchangeEvery
 	}

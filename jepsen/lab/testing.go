@@ -54,28 +54,50 @@ func Test(t *testing.T, o Options, f func(t *testing.T, l *Lab)) {
 }
 
 // TestSeeds calls [Test] with count seeds, from o.Seed upwards, each in a subtest with a name such as "seed=3". It
-// stops at the first seed that fails.
+// stops at the first seed that fails, unless o.KeepGoing is set.
 func TestSeeds(t *testing.T, o Options, count int, f func(t *testing.T, l *Lab)) {
 	t.Helper()
 	if count < 1 {
 		t.Fatalf("lab.TestSeeds with %d seeds: want at least 1", count)
 	}
 
+	var failed []uint64
 	for range count {
 		if !t.Run(fmt.Sprintf("seed=%d", o.Seed), func(t *testing.T) { Test(t, o, f) }) {
-			return
+			if !o.KeepGoing {
+				return
+			}
+			failed = append(failed, o.Seed)
 		}
 		o.Seed++
 	}
+	if len(failed) > 0 {
+		t.Errorf("%d of %d seeds failed: %v", len(failed), count, failed)
+	}
 }
 
-// maxPrintedFaults limits the faults that a failed test logs. The latest are kept.
+// maxPrintedFaults limits the faults that a failed test logs. See selectFaults.
 const maxPrintedFaults = 200
+
+// selectFaults returns the faults to log. It omits the earliest, beginning with the pauses of writes, which are so
+// frequent that they would displace all others.
+func selectFaults(faults []evidence.Fault) (selected []evidence.Fault) {
+	excess := max(0, len(faults)-maxPrintedFaults)
+	for _, f := range faults {
+		if excess > 0 && strings.HasPrefix(f.Text, pausePrefix) {
+			excess--
+			continue
+		}
+		selected = append(selected, f)
+	}
+	return selected[excess:]
+}
 
 // explainFailure logs what is needed to understand and replay a failed test. nodeLogs is nil unless they are to be saved.
 func (l *Lab) explainFailure(t *testing.T, ended time.Duration, nodeLogs *capture.Log) {
 	faults := l.Net.faultLog.since(l.openedAt)
-	omitted := max(0, len(faults)-maxPrintedFaults)
+	printed := selectFaults(faults)
+	omitted := len(faults) - len(printed)
 	replay := replayCommand(t.Name())
 
 	var text strings.Builder
@@ -86,7 +108,7 @@ func (l *Lab) explainFailure(t *testing.T, ended time.Duration, nodeLogs *captur
 	case omitted > 0:
 		fmt.Fprintf(&text, "  (%d earlier ones are omitted)\n", omitted)
 	}
-	for _, f := range faults[omitted:] {
+	for _, f := range printed {
 		fmt.Fprintf(&text, "  %8.3fs  %s\n", f.From.Seconds(), f.Text)
 	}
 	fmt.Fprintf(&text, "to replay it, run this in the package's directory: %s\n", replay)
