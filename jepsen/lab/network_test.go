@@ -83,6 +83,29 @@ func TestNetwork_DeliversInOrder(t *testing.T) {
 	})
 }
 
+// TCP sends a backlog as one window, so its segments do not each take the link's delay.
+func TestNetwork_BacklogDrainsAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const segments, roundTrip = 100, 60 * time.Millisecond
+		n, _, _, connA, connB := connectHosts(t)
+		n.SetDistance("a", "b", roundTrip)
+
+		n.Cut("a", "b")
+		for range segments {
+			mustWrite(t, connA, "x")
+			time.Sleep(10 * time.Millisecond)
+		}
+		n.Mend("a", "b")
+
+		expectRead(t, connB, "x")
+		resumed := time.Now()
+		expectRead(t, connB, strings.Repeat("x", segments-1))
+		if took := time.Since(resumed); took > 3*roundTrip {
+			t.Errorf("the backlog took %v, want at most three round trips of %v", took, roundTrip)
+		}
+	})
+}
+
 func TestNetwork_CoalescesSimultaneousWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, _, connA, connB := connectHosts(t)
