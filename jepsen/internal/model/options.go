@@ -42,6 +42,7 @@ type Options struct {
 	HasWrongClientClocks    bool          // leases may overlap, but tokens must still grow
 	SyncDelay               time.Duration // the longest fsync, if that exceeds MaxSyncDelay
 	Grace                   time.Duration // of garbage collection; 0 if it is longer than the run
+	LevelRaised             time.Duration // by when every node had the current format level; 0 if the run began with it
 
 	Faults     []evidence.Fault // with the kinds of package lab, and including Changes
 	Changes    []evidence.Fault // layout changes, for as long as they were in progress
