@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hengedb/henge/cmd/jepsen/internal/simulate"
-	"github.com/hengedb/henge/internal/source"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/report"
@@ -32,10 +31,14 @@ type simOptions struct {
 	timeout           time.Duration
 }
 
+func (o *simOptions) addTestFlag(c *cobra.Command) {
+	c.Flags().StringVar(&o.test, "test", "swarm", "simulation to run: "+strings.Join(sortedKeys(simulate.Tests()), ", "))
+}
+
 // addFlags registers the flags that sim and replay share.
 func (o *simOptions) addFlags(c *cobra.Command) {
-	c.Flags().StringVar(&o.test, "test", "swarm", "simulation to run: "+strings.Join(sortedKeys(simulate.Tests()), ", "))
-	c.Flags().StringVar(&o.binary, "binary", "", "test binary of the simulation's package, from go test -c (default: build it from source, with a deterministic scheduler)")
+	o.addTestFlag(c)
+	c.Flags().StringVar(&o.binary, "binary", "", "the simulation, from jepsen build or an earlier run (default: build it from source, and keep it with the reports)")
 	c.Flags().StringVar(&o.out, "out", "jepsen-runs", "directory for reports")
 	c.Flags().DurationVar(&o.timeout, "patience", 5*time.Minute, "timeout for one seed")
 }
@@ -58,42 +61,19 @@ the faults and the workload of one run. A report is written for every seed that 
 	return c
 }
 
-// newSimulator returns a simulator, building the test binary if none was given. The caller must call done to remove the
-// temporary files.
-func (a *app) newSimulator(ctx context.Context, o simOptions) (s *simulate.Simulator, done func() error, err error) {
-	test, err := simulate.ResolveTest(o.test)
-	if err != nil {
-		return nil, nil, err
-	}
-	dir, err := os.MkdirTemp("", "jepsen-")
-	if err != nil {
-		return nil, nil, err
-	}
-	s = &simulate.Simulator{Binary: o.binary, Test: test, Dir: o.out, All: o.all, Timeout: o.timeout}
-	s.Replay = source.JepsenCommand("replay", "--binary", o.binary)
-	if s.Binary == "" {
-		s.Replay = source.JepsenCommand("replay")
-		a.logf("building the simulation")
-		s.Binary = filepath.Join(dir, "lab.test")
-		warn := func(err error) { a.logf("seeds may not replay to the same history: %v", err) }
-		if err := simulate.Build(ctx, test, s.Binary, warn); err != nil {
-			return nil, nil, errors.Join(err, os.RemoveAll(dir))
-		}
-	}
-	return s, func() error { return os.RemoveAll(dir) }, nil
-}
-
 func (a *app) runSimulations(ctx context.Context, o simOptions) (err error) {
-	s, done, err := a.newSimulator(ctx, o)
+	s, err := a.newSimulator(ctx, o)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, done()) }()
+	defer func() { err = errors.Join(err, s.close()) }()
+
 	began := time.Now()
 	var tally simulate.Tally
 	show := a.newProgressPrinter(o.seeds)
 	var reportErr error // errors from building reports
 	s.RunSeeds(ctx, o.from, o.seeds, o.parallel, func(out simulate.Outcome) {
+		s.observe(out)
 		tally.Add(out)
 		if out.Dir != "" && out.Err == nil {
 			if _, err := report.Build(out.Dir); err != nil {
@@ -190,7 +170,8 @@ func describeFailure(o simulate.Outcome) string {
 			lines = append(lines, fmt.Sprintf("  %s: %s, %d anomalies: %s", r.Checker, r.Valid, len(r.Anomalies), text))
 		}
 	}
-	return strings.Join(append(lines, "  "+filepath.Join(o.Dir, report.PageFile)), "\n")[2:]
+	lines = append(lines, "  "+filepath.Join(o.Dir, report.PageFile), "  "+o.Run.Replay)
+	return strings.Join(lines, "\n")[2:]
 }
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
@@ -265,16 +246,17 @@ func (o *simOptions) resolveReplayArg(arg string) (seed uint64, plan string, err
 }
 
 func (a *app) runReplay(ctx context.Context, o simOptions, seed uint64, plan string) (err error) {
-	s, done, err := a.newSimulator(ctx, o)
+	s, err := a.newSimulator(ctx, o)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, done()) }()
+	defer func() { err = errors.Join(err, s.close()) }()
 	s.Plan = plan
 	if plan != "" {
 		s.Dir = filepath.Join(s.Dir, "replayed") // keep the original results for comparison
 	}
 	out := s.Run(ctx, seed)
+	s.observe(out)
 	if out.Err != nil {
 		return out.Err
 	}

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -27,6 +28,12 @@ const (
 	EnvAll    = "HENGE_EVIDENCE_ALL" // if set, save full results for every run
 	EnvPlan   = "HENGE_PLAN"         // plan file that replaces the seed's faults
 	EnvReplay = "HENGE_REPLAY"       // the command that replays a run, without the arguments that select it
+)
+
+// How the test binary was built. cmd/jepsen sets these through the linker.
+var (
+	commit    = "unknown"
+	goRuntime = "ordinary"
 )
 
 // PlanOrOverride returns the plan in the file named by HENGE_PLAN, or plan if that variable is unset.
@@ -71,6 +78,10 @@ func (l *Log) Save(t *testing.T, r evidence.Run) {
 	if os.Getenv(EnvPlan) != "" {
 		r.Replay = replay + " " + humanize.ShellCommand(filepath.Join(dir, evidence.PlanFile))
 	}
+
+	facts := map[string]string{"commit": commit, "runtime": goRuntime}
+	maps.Copy(facts, r.Facts)
+	r.Facts = facts
 
 	if !failed && os.Getenv(EnvAll) == "" {
 		must.Do(t, evidence.SaveSummary(dir, r))

@@ -25,7 +25,7 @@ func TestRuntimeOverlay_FixesGoroutineOrder(t *testing.T) {
 	must.SkipUnlessLong(t) // the patches apply, but compiling the runtime takes a minute
 
 	binary := filepath.Join(dir, "scheduler.test")
-	must.Do(t, compileTest(t.Context(), ".", "./testdata/scheduler", overlay, binary))
+	must.Do(t, compileTest(t.Context(), ".", "./testdata/scheduler", binary, "-overlay="+overlay))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

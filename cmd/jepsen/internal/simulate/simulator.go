@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -85,12 +86,33 @@ func Build(ctx context.Context, test, binary string, warn func(error)) (err erro
 		return err
 	}
 
-	return compileTest(ctx, module, packageOf(test), overlay, binary)
+	// Each run records these, because it replays only with the same source and runtime.
+	stamp := "-ldflags=-X " + capturePackage + ".commit=" + describeCommit(ctx, module)
+	if overlay != "" {
+		stamp += " -X " + capturePackage + ".goRuntime=" + patchedRuntime
+	}
+	return compileTest(ctx, module, packageOf(test), binary, "-overlay="+overlay, stamp)
 }
 
-// compileTest builds the test binary of a package, in the directory module. The overlay file may be empty.
-func compileTest(ctx context.Context, module, pkg, overlay, binary string) error {
-	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-overlay="+overlay, "-o", binary, pkg)
+const (
+	capturePackage = "github.com/hengedb/henge/jepsen/internal/capture"
+	patchedRuntime = "patched"
+)
+
+// describeCommit returns the commit of a checkout, or else the name of its directory, which for a downloaded module
+// includes the version.
+func describeCommit(ctx context.Context, module string) string {
+	commit, err := exec.CommandContext(ctx, "git", "-C", module, "describe", "--always", "--dirty").Output()
+	if err != nil {
+		return url.PathEscape(filepath.Base(module))
+	}
+	return strings.TrimSpace(string(commit))
+}
+
+// compileTest builds the test binary of a package, in the directory module.
+func compileTest(ctx context.Context, module, pkg, binary string, flags ...string) error {
+	args := slices.Concat([]string{"test", "-c", "-vet=off", "-o", binary}, flags, []string{pkg})
+	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = module
 	output, err := cmd.CombinedOutput()
 	if err != nil {
@@ -124,6 +146,11 @@ type Outcome struct {
 
 // Failed reports whether the seed had an error or a verdict other than valid.
 func (o Outcome) Failed() bool { return o.Err != nil || o.Run.Report.Valid() != checker.Valid }
+
+// HasOrdinaryRuntime reports whether the seed has completed without the patches that make it replay exactly.
+func (o Outcome) HasOrdinaryRuntime() bool {
+	return o.Err == nil && o.Run.Facts["runtime"] != patchedRuntime
+}
 
 // outputFile is the file that receives a simulation's output if the process produced no results, or exited with a
 // status that contradicts its verdict.
