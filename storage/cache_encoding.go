@@ -31,6 +31,7 @@ const (
 	flagExpiry
 	flagContentType
 	flagMeta
+	flagCopy
 )
 
 // maxCachedHistory is the longest history of a linearizable key that is cached. A longer one is omitted like a value,
@@ -125,6 +126,10 @@ func appendSibling(dst []byte, ops []causal.Operation, s *causal.Sibling) []byte
 		for _, pair := range s.Meta {
 			dst = appendString(appendString(dst, pair.Name), pair.Value)
 		}
+	}
+	if s.CopyOf != 0 {
+		flags |= flagCopy
+		dst = binary.BigEndian.AppendUint64(dst, uint64(s.CopyOf))
 	}
 	dst[at] = flags
 	return dst
@@ -246,5 +251,8 @@ func (r *compactDecoder) readSibling(ops []causal.Operation, s *causal.Sibling) 
 		for i := range s.Meta {
 			s.Meta[i] = causal.Pair{Name: r.readString(), Value: r.readString()}
 		}
+	}
+	if flags&flagCopy != 0 {
+		s.CopyOf = causal.Stamp(r.Uint64())
 	}
 }

@@ -35,6 +35,8 @@ func randomObject(rng *rand.Rand, policy causal.Policy) (o *causal.Object) {
 			w.Op = causal.OpID{}
 		case 6:
 			w.Stamp = causal.Stamp(rng.Uint64N(3))
+		case 7:
+			w.CopyOf = w.Stamp - 1
 		}
 		o = o.Put(w)
 		if rng.IntN(20) == 0 && len(o.Siblings) == 1 && !o.Siblings[0].Tombstone {

@@ -24,6 +24,7 @@ const (
 	policyHasPins  = 0x40       // added to the policy if pins follow the operations
 	flagTombstone  = 1 << 0
 	flagStripped   = 1 << 1
+	flagCopy       = 1 << 2
 	// Minimum encoded sizes of list elements. The decoder uses them to reject a count that the remaining input cannot
 	// hold, before it allocates.
 	minDotSize     = 9
@@ -121,6 +122,9 @@ func (s *Sibling) appendTo(dst []byte) []byte {
 	dst = appendDot(append(dst, s.encodedFlags()), s.Dot)
 	dst = append(dst, s.Op[:]...)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(s.Stamp))
+	if s.CopyOf != 0 {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(s.CopyOf))
+	}
 	dst = binary.AppendUvarint(dst, uint64(s.Expiry))
 	dst = appendString(dst, s.ContentType)
 	dst = binary.AppendUvarint(dst, uint64(len(s.Meta)))
@@ -141,6 +145,9 @@ func (s *Sibling) encodedFlags() byte {
 	}
 	if s.Stripped {
 		flags |= flagStripped
+	}
+	if s.CopyOf != 0 {
+		flags |= flagCopy
 	}
 	return flags
 }
@@ -284,7 +291,7 @@ func (d *decoder) readOps(spare []Operation, limit int) []Operation {
 
 func (d *decoder) readSibling(s *Sibling) {
 	flags := d.Byte()
-	if flags&^(flagTombstone|flagStripped) != 0 {
+	if flags&^(flagTombstone|flagStripped|flagCopy) != 0 {
 		d.Check(false)
 	}
 
@@ -293,6 +300,10 @@ func (d *decoder) readSibling(s *Sibling) {
 	s.Dot = d.readDot()
 	copy(s.Op[:], d.Take(len(s.Op)))
 	s.Stamp = Stamp(d.Uint64())
+	if flags&flagCopy != 0 {
+		s.CopyOf = Stamp(d.Uint64())
+		d.Check(s.CopyOf != 0)
+	}
 	s.Expiry = int64(d.Uint())
 	s.ContentType = d.readString()
 	if n := d.readCount(minPairSize, math.MaxInt); n > 0 {

@@ -103,7 +103,7 @@ func TestDecode_RejectsInvalidInput(t *testing.T) {
 		"context out of order":       changed(func(o *Object) { o.Context.dots = []Dot{{8, 1}, {7, 9}} }),
 		"duplicate actor in context": changed(func(o *Object) { o.Context.dots = []Dot{{7, 9}, {7, 9}} }),
 		"zero counter in context":    changed(func(o *Object) { o.Context.dots = []Dot{{6, 0}, {7, 9}} }),
-		"unknown flag":               bytes.Replace(good, []byte{0, 0, 0, 0, 0, 0, 0, 0, 7, 8, 0xa1}, []byte{4, 0, 0, 0, 0, 0, 0, 0, 7, 8, 0xa1}, 1),
+		"unknown flag":               bytes.Replace(good, []byte{0, 0, 0, 0, 0, 0, 0, 0, 7, 8, 0xa1}, []byte{8, 0, 0, 0, 0, 0, 0, 0, 7, 8, 0xa1}, 1),
 	}
 	for cut := range good {
 		cases["truncated to "+hex.EncodeToString(good[:cut])] = good[:cut]

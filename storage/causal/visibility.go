@@ -126,6 +126,9 @@ func (o *Object) supersededDuplicate(s Sibling) (_ Stamp, found bool) {
 		return 0, false
 	}
 
+	if s.CopyOf != 0 && !o.hasOriginal(s) {
+		return s.CopyOf, true
+	}
 	for _, known := range o.Ops {
 		if known.Op == s.Op && known.Dot != s.Dot && o.Context.Covers(known.Dot) && !o.hasSibling(known.Dot) {
 			return known.Stamp, true
@@ -159,4 +162,12 @@ func (o *Object) isLastOfCycle(s Sibling) bool {
 
 func (o *Object) hasSibling(d Dot) bool {
 	return slices.ContainsFunc(o.Siblings, func(s Sibling) bool { return s.Dot == d })
+}
+
+// hasOriginal reports whether s is a copy of one of the siblings. A copy is created beside its original and objects are
+// replicated whole, so an original that is absent has been replaced.
+func (o *Object) hasOriginal(s Sibling) bool {
+	return s.CopyOf != 0 && slices.ContainsFunc(o.Siblings, func(t Sibling) bool {
+		return t.CopyOf == 0 && t.Stamp == s.CopyOf && t.Op == s.Op
+	})
 }

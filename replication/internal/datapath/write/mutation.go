@@ -48,6 +48,7 @@ type effect struct {
 	created          bool         // a key without a live value has got one
 	wasAbsent        bool         // a delete has found no live value
 	replacedDocument bool         // a put has edited a JSON CRDT
+	addedCopy        bool         // a repeat has the operation ID of the client's write; see mutation.addCopy
 	seen             *causal.Seen // the client's causal context, with any duplicates of what it covers
 	copiedExpiry     lineageLink  // set if a put has kept the expiry of the value that it replaced
 }

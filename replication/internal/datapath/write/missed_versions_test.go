@@ -1,0 +1,99 @@
+package write
+
+import (
+	"testing"
+
+	"github.com/hengedb/henge/internal/formatlevel"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// missedPut returns a put of the given size in a siblings bucket, whose read has its first version and older siblings.
+func missedPut(t *testing.T, size, missed int) *mutation {
+	t.Helper()
+	m := new(keyHistory).mutationOf(datapath.OpPut, "y", request.WriteOptions{})
+	m.req.value = make([]byte, size)
+	m.bucket.Policy = ring.PolicySiblings
+	m.level = formatlevel.LinkedCopies
+
+	first, _, err := m.apply(nil)
+	must.Do(t, err)
+	m.read = first
+	for i := range missed {
+		m.read = m.read.Put(causal.Write{
+			Dot: causal.Dot{Actor: 2, Counter: uint64(i + 1)}, Stamp: 1, Op: causal.OpID{0, 1, byte(i)}, Seen: &causal.Seen{}, Value: []byte{byte(i)},
+		})
+	}
+	return m
+}
+
+// A repeat replaces the missed versions within the quota and the limits on siblings, and adds no pins.
+func TestRepeat_Limits(t *testing.T) {
+	for name, tc := range map[string]struct {
+		size, missed, level int
+		quotaErr            error
+		wantVersions        int
+	}{
+		"full bucket":        {100, 1, formatlevel.LinkedCopies, request.ErrQuotaExceeded, 2},
+		"too many siblings":  {100, request.MaxSiblings, formatlevel.LinkedCopies, nil, 2},
+		"no room for a copy": {request.MaxSiblingBytes/2 + 1, 1, formatlevel.LinkedCopies, nil, 1},
+		"older nodes":        {100, 1, formatlevel.LinkedCopies - 1, nil, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := missedPut(t, tc.size, tc.missed)
+			m.level = tc.level
+			m.quotaErr = tc.quotaErr
+			first, _ := m.read.Find(m.req.opID)
+
+			w := &Operation{req: *m.req}
+			next, _, ok := w.tryRepeat(m.withRequest(m.req.repeated()), nil, first)
+			if !ok {
+				t.Fatal("the put was not repeated")
+			}
+			if len(next.Siblings) != tc.wantVersions || len(next.Live(0)) != 1 || len(next.Pins) > 0 {
+				t.Errorf("got %d versions, %d values and %d pins, want %d, 1 and 0", len(next.Siblings), len(next.Live(0)), len(next.Pins), tc.wantVersions)
+			}
+			if got := storage.LiveSize(storage.Key{}, next, 0).Bytes; got != int64(tc.size) {
+				t.Errorf("%d bytes count towards the quota, want %d", got, tc.size)
+			}
+		})
+	}
+}
+
+// A late copy does not take a key beyond the limit on siblings, and older nodes can decode it.
+func TestReplaceOlder_Limits(t *testing.T) {
+	m := missedPut(t, request.MaxSiblingBytes/2+1, 1)
+	if next := must.Get(m.replaceOlder(m.read, m.req.firstStampIn(m.read)))(t); next != m.read {
+		t.Errorf("the siblings have grown to %d bytes", sumSiblings(next).bytes)
+	}
+
+	m = missedPut(t, 100, 1)
+	m.level--
+	next := must.Get(m.replaceOlder(m.read, m.req.firstStampIn(m.read)))(t)
+	if len(next.Live(0)) != 1 || next.Siblings[1].CopyOf != 0 {
+		t.Errorf("got the siblings %+v, want one value in the encoding of level %d", next.Siblings, m.level)
+	}
+}
+
+// A retry finds only the hidden copy of its put. It must not remove the write that has replaced the original, even if the
+// key has forgotten the original's operation.
+func TestRepeat_OriginalIsReplaced(t *testing.T) {
+	m := missedPut(t, 100, 1)
+	first, _ := m.read.Find(m.req.opID)
+	copied := m.addCopy(m.read, causal.Context{}, causal.Dot{Actor: 1, Counter: 9}, first.Stamp+9)
+	later := m.read.Put(causal.Write{Dot: causal.Dot{Actor: 3, Counter: 1}, Stamp: first.Stamp + 1, Op: causal.OpID{0, 2}, Value: []byte("z")})
+	m.read = causal.Join(copied, later)
+	m.read.Ops = nil
+
+	w := &Operation{req: *m.req}
+	if _, _, ok := w.tryRepeat(m.withRequest(m.req.repeated()), nil, first); ok {
+		t.Error("the put was repeated")
+	}
+	if got := liveValue(must.Get(m.replaceOlder(m.read, m.req.firstStampIn(m.read)))(t)); got != "z" {
+		t.Errorf("the key shows %q, want z", got)
+	}
+}
