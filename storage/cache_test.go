@@ -172,7 +172,7 @@ func TestMetaCache_BuildSkipsOversizedEntries(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, want := len(seen[testKey(i).Position().Segment(testPartitions)]), 1-i; got != want {
+		if got, want := len(seen.bySegment[testKey(i).Position().Segment(testPartitions)]), 1-i; got != want {
 			t.Errorf("the build buffered %d entries for an object of %d bytes, want %d", got, size, want)
 		}
 	}

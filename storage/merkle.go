@@ -230,7 +230,8 @@ func (ts *Trees) Stats() TreeStats {
 }
 
 // These limits bound the number of leaves and the bytes that one step of Trees.Build scans. A step is large enough to
-// amortize the seek, and small enough that its locks and its iterator are held only briefly.
+// amortize the seek, and small enough that its locks and its iterator are held only briefly. A step with a
+// large partition key reads more, because a leaf needs one snapshot, and a paused scan must not pin its sstables.
 const (
 	maxStepSegments = 64
 	maxStepBytes    = 4 << 20
@@ -338,7 +339,7 @@ func (ts *Trees) buildLeaves(ctx context.Context, t *merkleTree, r segmentRange)
 		}
 		// Cache the scanned metadata only if no write has changed this Merkle leaf since.
 		if t.leafAt(segment) == copied[i] {
-			ts.metaCache.warm(metas[i])
+			ts.metaCache.warm(metas.bySegment[i])
 		}
 		t.applyDelta(segment, scanned[i].minus(copied[i]))
 
@@ -386,10 +387,10 @@ func (ts *Trees) snapshotSegments(ctx context.Context, r segmentRange, whileLock
 
 // scanLeaves computes the Merkle leaves of r from an iterator, which it closes. If the tree is not built yet, it also
 // returns the metadata of each leaf's objects, to warm the metadata cache.
-func (ts *Trees) scanLeaves(ctx context.Context, t *merkleTree, r segmentRange, it *pebble.Iterator) (leaves []merkleLeaf, metas [][]encodedMeta, read int, err error) {
+func (ts *Trees) scanLeaves(ctx context.Context, t *merkleTree, r segmentRange, it *pebble.Iterator) (leaves []merkleLeaf, metas *scannedMetas, read int, err error) {
 	q := len(ts.partitions.layout.Load().states)
 	leaves = make([]merkleLeaf, r.last-r.first+1)
-	metas = make([][]encodedMeta, r.last-r.first+1)
+	metas = newScannedMetas(r)
 	err = ts.db.drainIter(ctx, it, func(key, value []byte) error {
 		pos, k, err := parseKey(key, sectionObject)
 		if err != nil {
@@ -403,11 +404,8 @@ func (ts *Trees) scanLeaves(ctx context.Context, t *merkleTree, r segmentRange, 
 		i := pos.Segment(q) - r.first
 		h := objectMeta{o, o.Digest(t.secret, k.Bucket, k.Key), len(value)}
 		leaves[i] = leaves[i].plus(leafFor(o, h.digest))
-		if !t.built.Load() {
-			// A JSON CRDT document is cached with its value, so it may not fit.
-			if entry := h.encode(t, k); ts.metaCache.fits(entry) {
-				metas[i] = append(metas[i], entry)
-			}
+		if !t.built.Load() && !metas.isFull() {
+			metas.add(ts.metaCache, i, h.encode(t, k))
 		}
 		read += len(value) + RecordCost
 		return nil
