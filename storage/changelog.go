@@ -20,8 +20,8 @@ import (
 // log record to its own Pebble batch, so the record is durable if and only if the write is.
 //
 // A record is keyed by the time at which its write began. Writes can finish out of order, so a reader may only read up
-// to the start time of the oldest write in flight. There is at most one such write per key lock stripe, and inFlight
-// has its start time.
+// to the start time of the oldest write in flight. Such writes hold their key lock, and inFlight has the earliest
+// start time for each lock.
 type Changes struct {
 	engine     *engine
 	db         *database

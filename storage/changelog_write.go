@@ -43,10 +43,12 @@ func (t *Tx) beginLog(segment ring.Segment) {
 	if t.log.number == 0 {
 		return
 	}
+
+	// If an earlier write of a unit shares the lock, its timestamp stays registered and covers this write too.
 	inFlight := &t.store.Changes.inFlight[segment]
-	inFlight.Store(timestampPending)
+	inFlight.CompareAndSwap(0, timestampPending)
 	t.log.at = t.store.Clock.hybrid.Next(0)
-	inFlight.Store(uint64(t.log.at))
+	inFlight.CompareAndSwap(timestampPending, uint64(t.log.at))
 }
 
 // endLog lets change log readers advance past the write, which has been applied or aborted, and wakes them. The caller
