@@ -253,7 +253,8 @@ func (b *bucketBackup) isRedundant(file File) bool {
 		return false
 	}
 	// A new file settles what an older program has left open, and ends the warnings of a restore.
-	if last.maybeLinearizable() || last.mayLackTTLScope() || last.mayLackSettings() && !file.mayLackSettings() {
+	isInDoubt := last.maybeLinearizable() || last.mayLackTTLScope() || last.wasRewritten()
+	if isInDoubt || last.mayLackSettings() && !file.mayLackSettings() {
 		return false
 	}
 	if !file.Full {

@@ -122,6 +122,12 @@ func (f File) mayLackTTLScope() bool {
 // mayLackSettings reports whether f is known to have been written by a program that was older than its cluster.
 func (f File) mayLackSettings() bool { return f.WriterLevel < f.ClusterLevel }
 
+// wasRewritten reports whether an older program has saved the manifest since f was written, and so has removed the
+// settings that it does not know. The evidence is a missing field that the writer of f always sets.
+func (f File) wasRewritten() bool {
+	return f.WriterLevel >= formatlevel.ExpiryEvents && f.ClusterLevel == 0
+}
+
 // linearizability reports whether the bucket of file i was linearizable. The setting is immutable, so any file of the
 // same generation can tell.
 func (h *History) linearizability(i int) (isLinearizable, isUnknown bool) {

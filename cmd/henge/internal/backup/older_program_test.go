@@ -81,3 +81,29 @@ func TestRestore_TTLScopeFromOldRelease(t *testing.T) {
 		}
 	})
 }
+
+// An older program drops the fields that it does not know when it saves the manifest. A restore says so, until a current
+// program has backed up the bucket again.
+func TestRestore_RewrittenByOldRelease(t *testing.T) {
+	for release, unknownFields := range map[string]string{
+		"0.7.0": `,\s*"cluster_level": \d+`,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, dir := startCluster(t, 0), t.TempDir()
+			c.create(t, "carts", wire.BucketChange{})
+			mustBackup(t, c, dir)
+			notices := restoreNotices(t, c, dir, "carts", "before")
+
+			path := filepath.Join(dir, "backup.json")
+			rewritten := regexp.MustCompile(unknownFields).ReplaceAll(must.Get(os.ReadFile(path))(t), nil)
+			must.Do(t, os.WriteFile(path, rewritten, 0o600))
+			wantContains(t, restoreNotices(t, c, dir, "carts", "copy"), "warning: an older henge command has rewritten the backup")
+
+			mustBackup(t, c, dir)
+			notices += restoreNotices(t, c, dir, "carts", "later")
+			if strings.Contains(notices, "rewritten") {
+				t.Errorf("release %s: needless notices: %s", release, notices)
+			}
+		})
+	}
+}

@@ -264,13 +264,16 @@ func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestor
 	return p, nil
 }
 
-// warnOfOmittedSettings warns if the program that wrote f may not have known all settings of the bucket.
+// warnOfOmittedSettings warns if a program that wrote f or its manifest may not have known all settings of the bucket.
 func (r *restoreRun) warnOfOmittedSettings(p *bucketRestore, f File) {
 	switch {
 	case r.isOriginal(p, p.target): // it still has them
 	case f.mayLackSettings():
 		r.Notify(fmt.Sprintf("warning: bucket %s was backed up from a cluster at format level %d by a program that supports only level %d, so newer settings are missing; check them with: %s",
 			p.Bucket, f.ClusterLevel, f.WriterLevel, humanize.ShellCommand("henge", "bucket", "show", p.As)+r.CommandFlags))
+	case f.wasRewritten():
+		r.Notify(fmt.Sprintf("warning: an older henge command has rewritten the backup, which removes newer settings of bucket %s, such as its indexes or --expiries; "+
+			"upgrade that command, and if the bucket had such settings, create %s with them and restore it again", p.Bucket, p.As))
 	case f.mayLackTTLScope() && p.target.TTLScope != ring.TTLScopeDocument:
 		r.Notify(fmt.Sprintf("warning: bucket %s may have had the TTL scope %s, which backups by releases up to 0.6.0 do not record; if it had, set it before the bucket is used: %s",
 			p.Bucket, ring.TTLScopeDocument, humanize.ShellCommand("henge", "bucket", "set", p.As, "--ttl-scope", ring.TTLScopeDocument)+r.CommandFlags))
