@@ -36,14 +36,19 @@ type csvDecoder struct {
 	searchedLine  int      // last line that was searched in vain for a closing quote
 }
 
-// newCSVDecoder reads the header. It fails if there is none or if the key column is missing.
+// newCSVDecoder reads the header, unless o.Columns replaces it. It fails if the key column is missing.
 func newCSVDecoder(text *lookaheadBuffer, o Options) (*csvDecoder, error) {
 	d := &csvDecoder{text: text, opts: o}
 	delimiters, err := d.candidateDelimiters(o.Delimiter)
 	if err != nil {
 		return nil, err
 	}
-	if err := d.findHeader(delimiters, o.Key); err != nil {
+	if len(o.Columns) > 0 {
+		err = d.useColumns(delimiters)
+	} else {
+		err = d.findHeader(delimiters, o.Key)
+	}
+	if err != nil {
 		return nil, err
 	}
 
@@ -136,6 +141,7 @@ func (d *csvDecoder) findHeader(delimiters []string, key string) error {
 		from += size
 		if d.names != nil {
 			d.preamble = append(d.preamble, d.text.consume(from)...)
+			d.warnOfNumericHeader()
 			return nil
 		}
 		if strings.HasPrefix(first[0], "```") {
@@ -145,8 +151,46 @@ func (d *csvDecoder) findHeader(delimiters []string, key string) error {
 	return missingKeyError(key, first)
 }
 
+const columnsHint = "if the file has no header, name its columns, as in --columns id,name,amount"
+
 func missingKeyError(key string, first []string) error {
-	return fmt.Errorf("the first row names no field %q; it names %.100q", key, first[:min(len(first), 100)])
+	return fmt.Errorf("the first row names no field %q; it names %.100q; %s", key, first[:min(len(first), 100)], columnsHint)
+}
+
+// warnOfNumericHeader warns if a key column is named by a number, which suggests that a key such as 1 was meant as a
+// position and has matched a row of data.
+func (d *csvDecoder) warnOfNumericHeader() {
+	if slices.ContainsFunc(d.keyColumns, func(at int) bool { return isDigits(d.names[at]) }) {
+		d.opts.notifyf("warning: line %d is used as the header, although a key column's name is a number; %s", d.text.line-1, columnsHint)
+	}
+}
+
+// useColumns takes the column names from the options, and chooses the delimiter that gives the first row that many
+// fields. It consumes no input.
+func (d *csvDecoder) useColumns(delimiters []string) error {
+	for _, name := range d.opts.Columns {
+		d.names = append(d.names, strings.TrimSpace(name))
+	}
+	d.width = len(d.names)
+	d.keyColumns = findKeyColumns(withDefaultNames(d.names), d.opts.Key)
+	if d.keyColumns == nil {
+		return fmt.Errorf("--columns names no field %q", d.opts.Key)
+	}
+
+	mostFields := 0
+	for _, comma := range delimiters {
+		r, _, err := d.peekRow([]byte(comma), 0)
+		fits := err == nil && len(r.headerNames()) <= d.width && d.width <= len(r.fields)
+		// A single column would fit any delimiter that the row lacks. Next reports the errors of single rows.
+		if fits || len(delimiters) == 1 || d.width == 1 || errors.Is(err, io.EOF) {
+			d.delimiter = []byte(comma)
+			d.padded = r.isPadded()
+			return nil
+		}
+		mostFields = max(mostFields, len(r.fields))
+	}
+	return fmt.Errorf("--columns names %d fields, but line %d has %d; correct the list, or add --delimiter if only that line differs",
+		d.width, d.text.line, mostFields)
 }
 
 // findKeyColumns returns the index of the column named key or, if key is a comma-separated list, of each column in it.
@@ -387,7 +431,11 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 		r.fields = r.fields[:len(r.fields)-1]
 	}
 	if len(r.fields) > len(d.names) {
-		return fmt.Errorf("%d fields, but the first row names %d", len(r.fields), len(d.names))
+		source := "the first row"
+		if len(d.opts.Columns) > 0 {
+			source = "--columns"
+		}
+		return fmt.Errorf("%d fields, but %s names %d", len(r.fields), source, len(d.names))
 	}
 	for len(r.fields) < len(d.names) {
 		r.fields = append(r.fields, csvField{})
@@ -403,14 +451,11 @@ func (d *csvDecoder) fillRecord(record *Record, r csvRow) error {
 		r.fields[i].text = unescapeFormula(f.text)
 	}
 
-	for i, at := range d.keyColumns {
+	for _, at := range d.keyColumns {
 		if len(r.fields[at].text) == 0 {
 			return errors.New("the key is empty")
 		}
-		if i > 0 {
-			record.Key += keySeparator
-		}
-		record.Key += string(r.fields[at].text)
+		record.keyParts = append(record.keyParts, string(r.fields[at].text))
 	}
 
 	record.Value = d.encodeObject(r.fields, len(record.Raw))

@@ -40,27 +40,32 @@ func (d *jsonDecoder) Next() (Record, error) {
 // keyFieldDecoder returns a decode function that stores the whole object as the value and takes the key from field.
 func keyFieldDecoder(field string) func(object []byte) (Record, error) {
 	return func(object []byte) (Record, error) {
-		key, err := extractKey(object, field)
+		parts, err := extractKey(object, field)
 		if err == nil {
 			err = rejectBase64Export(object)
 		}
-		return Record{Key: key, Value: object, ContentType: JSONType}, err
+		return Record{keyParts: parts, Value: object, ContentType: JSONType}, err
 	}
 }
 
-// extractKey returns the key at path in a JSON object. It must be a string or a number; numbers keep their original
-// notation. A comma-separated list of paths yields a composite key.
-func extractKey(object []byte, path string) (string, error) {
+// extractKey returns the parts of a JSON object's key, one for each path in a comma-separated list.
+func extractKey(object []byte, path string) ([]string, error) {
 	raw, err := lookupField(object, path)
 	if first, rest, several := strings.Cut(path, ","); err != nil && several {
 		one, err := extractKey(object, first)
 		others, oerr := extractKey(object, rest)
-		return one + keySeparator + others, cmp.Or(err, oerr)
+		return append(one, others...), cmp.Or(err, oerr)
 	}
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 
+	part, err := decodeKeyPart(raw, path)
+	return []string{part}, err
+}
+
+// decodeKeyPart returns the text of a key field. It must be a string or a number; numbers keep their original notation.
+func decodeKeyPart(raw json.RawMessage, path string) (string, error) {
 	var key string
 	if hasLoneSurrogate(raw) {
 		return "", fmt.Errorf("field %q cannot be used as the key: %w", path, errLoneSurrogate)

@@ -14,9 +14,6 @@ import (
 // JSONType is the content type of values made from NDJSON and CSV.
 const JSONType = "application/json"
 
-// keySeparator joins the parts of a composite key.
-const keySeparator = "/"
-
 // Record is one key and value to be stored.
 type Record struct {
 	Line         int    // first line in the input, starting at 1
@@ -31,6 +28,8 @@ type Record struct {
 	Deleted      bool      // the record deletes the key
 	At           time.Time // time of the change; backups and siblings only
 	Siblings     []Record  // set instead of Value if there are several; their Key is empty
+
+	keyParts []string // the values of the key fields, until keyDecoder joins them
 }
 
 // BadRecord is the error for a malformed record. Decoding can continue after it.
@@ -83,6 +82,15 @@ type Options struct {
 	Backslashes  bool         // in CSV, a backslash escapes the next character
 	ExpiresField string       // field that holds each record's expiry; in JSON, a dotted path
 	Notify       func(string) // receives warnings about the input; optional
+
+	Columns []string // names for the columns of a CSV file that has no header
+
+	// These change how the key fields are written in the key. The value keeps them as they are.
+	EscapeSlashes bool              // percent-encode '/' and '%'
+	Pad           map[string]int    // by key field, the digits to which its numbers are padded
+	Dates         map[string]string // by key field, the order of its dates: mdy, dmy or ymd
+
+	HasPartitionKeys bool // the target bucket has partition keys, so warn of keys that partition or sort wrongly
 }
 
 func (o Options) notifyf(format string, args ...any) {
@@ -95,8 +103,6 @@ func (o Options) notifyf(format string, args ...any) {
 type Input struct {
 	Decoder
 	Preamble []byte // BOM and CSV header, which must precede Record.Raw to import it again
-
-	warnRoundedKey func(format string, args ...any) // nil in the export format, and after the first warning
 }
 
 // Open returns a decoder for r. In NDJSON and CSV, the key of each record comes from the field o.Key; if only o.Records
@@ -114,6 +120,11 @@ func Open(r io.Reader, o Options) (*Input, error) {
 		return nil, fmt.Errorf("the records path %q applies only to JSON, but the format is %s", o.Records, o.Format)
 	case o.Format != Export && o.Key == "" && o.Records == "":
 		return nil, errors.New("name the field that holds the key with --key; if the names in a JSON object are the keys, leave --key out and add --records . instead; read a file of henge export with --format export")
+	case len(o.Columns) > 0 && (o.Records != "" || o.Format != "" && o.Format != CSV):
+		return nil, errors.New("--columns applies only to CSV")
+	}
+	if err := o.validateKeyFormat(); err != nil {
+		return nil, err
 	}
 
 	// Reject a wrong encoding before any record is read.
@@ -130,11 +141,11 @@ func Open(r io.Reader, o Options) (*Input, error) {
 	if err == nil && t.needsBOM {
 		in.Preamble = slices.Concat([]byte(byteOrderMark), in.Preamble)
 	}
+	if err == nil && o.Format != Export {
+		in.Decoder = &keyDecoder{Decoder: in.Decoder, opts: o, digits: map[string]int{}, hasWarned: map[keyWarning]bool{}}
+	}
 	if err == nil && o.ExpiresField != "" {
 		in.Decoder = &expiryDecoder{Decoder: in.Decoder, field: o.ExpiresField, notifyf: o.notifyf}
-	}
-	if err == nil && o.Format != Export {
-		in.warnRoundedKey = o.notifyf
 	}
 	return in, err
 }
@@ -156,7 +167,7 @@ func newInput(t *textReader, o *Options) (*Input, error) {
 	}
 
 	// Try CSV first. Unless the input is known to be a table, a failure falls back to JSON.
-	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes)
+	sure := o.Format == CSV || o.Format == "" && (o.Delimiter != "" || o.Backslashes || len(o.Columns) > 0)
 	if sure || o.Format == "" && !looksLikeJSON(text.unread()) {
 		d, err := newCSVDecoder(text, *o)
 		switch {
@@ -184,18 +195,4 @@ var beginsJSON = regexp.MustCompile(`^\s*(\{\s*["}]|\[\s*[\[{\]])`)
 func hasTableExtension(name string) bool {
 	name = strings.TrimSuffix(strings.ToLower(name), ".gz")
 	return slices.Contains([]string{".csv", ".tsv", ".tab"}, filepath.Ext(name))
-}
-
-// roundedNumber matches a long number as a spreadsheet saves it, with only its first few digits. A part of a composite
-// key matches too.
-var roundedNumber = regexp.MustCompile(`(^|/)\d([.,]\d{1,8})?E\+\d\d($|/)`)
-
-// Next returns the next record. It warns about the first key that a spreadsheet has rounded.
-func (in *Input) Next() (Record, error) {
-	r, err := in.Decoder.Next()
-	if in.warnRoundedKey != nil && strings.Contains(r.Key, "E+") && roundedNumber.MatchString(r.Key) {
-		in.warnRoundedKey("warning: line %d: a spreadsheet seems to have rounded the key %.40q; format the column as text and save the file again", r.Line, r.Key)
-		in.warnRoundedKey = nil
-	}
-	return r, err
 }
