@@ -28,7 +28,7 @@ happens to concurrent writes of a key: siblings keeps all values until a client 
 lww keeps the last write, and merge treats values as JSON CRDTs and merges them field by
 field. The conflict policy, and whether the bucket is linearizable, are fixed at creation;
 all other settings can be changed.`,
-	}, a.bucketCreate(), a.bucketSet(), a.bucketShow(), a.bucketList(), a.bucketDrop())
+	}, a.bucketCreate(), a.bucketSet(), a.bucketShow(), a.bucketList(), a.bucketPartitionKeys(), a.bucketDrop())
 }
 
 // bucketFlags holds the bucket settings of "bucket create" and "bucket set".

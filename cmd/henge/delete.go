@@ -14,6 +14,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/output"
 	"github.com/hengedb/henge/internal/humanize"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 type deleteFlags struct {
@@ -35,7 +36,10 @@ func (a *app) deleteCommand() *cobra.Command {
 read returns now. Concurrent writes are kept. Deleting a key that does not exist succeeds.
 
 Without a key, it counts the keys that --prefix, --from and --before select, and deletes them
-after confirmation. That is not atomic, and keeps keys that are written after they were listed.`,
+after confirmation. That is not atomic, and keeps keys that are written after they were listed.
+
+A bound is a whole key: --prefix 1042/ --before 1042/2025. In a bucket with partition keys,
+the command refuses a bound that lacks the partition key of the prefix.`,
 		Aliases: []string{"rm"},
 		Args: func(cmd *cobra.Command, args []string) error {
 			// An empty bound counts too, so that checkEmptyFlags can name it.
@@ -111,8 +115,13 @@ func (a *app) runDeleteRange(cmd *cobra.Command, f *deleteFlags) error {
 		return err
 	}
 
+	if problem := describePartialBounds(f.keys); problem != "" && ring.HasPartitionKeys(f.bucket) {
+		return usageErrorf("delete: %s", problem)
+	}
+	a.warnOfPartialBounds(f.keys)
+
 	f.keys.Timeout = f.timeout
-	listing := &scanFlags{f.bucketTarget, f.keys}
+	listing := &scanFlags{bucketTarget: f.bucketTarget, options: f.keys}
 	if f.dryRun {
 		listed, err := a.listKeys(cmd, &keysFlags{scanFlags: *listing})
 		if err == nil && a.format != output.JSON {

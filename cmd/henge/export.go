@@ -65,6 +65,7 @@ func (a *app) runExport(cmd *cobra.Command, f *exportFlags) error {
 	if !slices.Contains(records.OutFormats(), f.format) {
 		return usageErrorf("export: --format %s: want one of %v", f.format, records.OutFormats())
 	}
+	a.warnOfPartialBounds(f.scanOptions(true))
 
 	if f.out == "" {
 		flat, err := a.exportTo(cmd, f, a.std.out)

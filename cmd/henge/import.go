@@ -47,7 +47,8 @@ func (a *app) importCommand() *cobra.Command {
 record's key. The supported formats are
 
   CSV     fields separated by commas, tabs, semicolons or pipes. The first row is the
-          header; every other row is stored as a JSON object of strings.
+          header, unless --columns is given; every other row is stored as a JSON object of
+          strings.
   JSON    objects: one per line (NDJSON), spanning several lines, or in arrays. --key and
           --records accept dotted paths, such as _id.sku.
   export  the output of henge export (--format export). Records carry their own key and
@@ -71,6 +72,7 @@ To resume an interrupted import, run it again; it rewrites every record.
 reports any that are missing. It needs about 100 bytes of memory per key.`,
 		Example: `  henge import packages.ndjson --bucket packages --key Package --verify
   henge import prices.csv --key sku --encoding windows-1252 --failed left.csv
+  henge import orders.csv --bucket orders~customer --key customer,order --pad order=8
   henge import scan.json --records Items --key sku --expires-field expires
   henge export --bucket a | henge import - --bucket b --format export`,
 		Args: cobra.MaximumNArgs(1),
@@ -82,6 +84,12 @@ reports any that are missing. It needs about 100 bytes of memory per key.`,
 	f.addExpiry(cmd)
 	flags := cmd.Flags()
 	flags.StringVarP(&f.input.Key, "key", "k", "", "field that contains the key; several fields, as in date,symbol, are joined with slashes")
+	flags.BoolVar(&f.input.EscapeSlashes, "escape-slashes", false, "write / as %2F and % as %25 within each key field, so that only the slashes between fields remain")
+	flags.StringToIntVar(&f.input.Pad, "pad", nil, "pad the numbers in a key field with zeros, so that they sort by value: `FIELD=DIGITS`; may be repeated")
+	flags.StringToStringVar(&f.input.Dates, "date-order", nil, "write the dates in a key field as 2026-01-31, so that they sort by time: `FIELD=ORDER`, where the file's order is mdy, dmy or ymd; may be repeated")
+	flags.Lookup("pad").DefValue = "" // or the help would show an empty map
+	flags.Lookup("date-order").DefValue = ""
+	flags.StringSliceVar(&f.input.Columns, "columns", nil, "`names` for the columns of a CSV file that has no header, as in id,name,amount")
 	flags.StringVar(&f.input.Records, "records", "", "path to the records in a JSON file, or . for the top level; without --key, the field names at that path are the keys")
 	flags.StringVar((*string)(&f.input.Format), "format", "", "ndjson, csv or export (default: ndjson or csv, detected from the file name and contents)")
 	flags.StringVar(&f.input.Delimiter, "delimiter", "", "CSV field separator: one character, or tab (default: detected from the first row)")
@@ -126,6 +134,7 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 
 	report := func(line string) { a.notef("%s", line) } // goes through the progress display once that has started
 	f.input.Name = in.name
+	f.input.HasPartitionKeys = ring.HasPartitionKeys(f.bucket)
 	f.input.Notify = func(line string) { report(line) }
 	dec, err := in.openRecords(cmd.Context(), f.input)
 	if err != nil {

@@ -45,6 +45,7 @@ If some keys are unavailable, the exit code is %d. With --output json, each line
 }
 
 func (a *app) runKeys(cmd *cobra.Command, f *keysFlags) error {
+	a.warnOfPartialBounds(f.scanOptions(false))
 	l, err := a.listKeys(cmd, f)
 	if err == nil && !l.Complete && a.format != output.JSON {
 		a.notef("%s: limit reached; continue with --cursor %s", humanize.Count(l.Keys, "key"), humanize.ShellCommand(l.Cursor))

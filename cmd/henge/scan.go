@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -32,13 +33,45 @@ func (f *scanFlags) addFlags(cmd *cobra.Command) {
 // addRangeFlags adds the flags that select keys, and the quorum with which they are listed.
 func addRangeFlags(cmd *cobra.Command, o *request.ScanOptions) {
 	cmd.Flags().StringVar(&o.Prefix, "prefix", "", "only keys with this prefix")
-	cmd.Flags().StringVar(&o.From, "from", "", "only this key and higher ones")
-	cmd.Flags().StringVar(&o.Before, "before", "", "only keys lower than this one")
+	cmd.Flags().StringVar(&o.From, "from", "", "only this key and higher ones; a whole key, including any --prefix")
+	cmd.Flags().StringVar(&o.Before, "before", "", "only keys lower than this one; a whole key, including any --prefix")
 	cmd.Flags().Var(quorumFlag{&o.R}, "r", "read quorum of the listing: one, quorum, all or a number (default: the bucket's)")
 	completeFlag(cmd, "r", "one", "quorum", "all")
 }
 
 func hasRange(o request.ScanOptions) bool { return o.Prefix != "" || o.From != "" || o.Before != "" }
+
+// describePartialBounds explains the bounds that do not share the prefix's part up to its first slash, or returns "" if
+// there are none. Such a bound excludes either all keys or none, and is usually meant as a sort key.
+func describePartialBounds(o request.ScanOptions) string {
+	partitionKey := o.Prefix[:strings.Index(o.Prefix, "/")+1]
+	parent := o.Prefix[:strings.LastIndex(o.Prefix, "/")+1]
+
+	var given, whole []string
+	for _, bound := range []struct{ flag, key string }{{"--from", o.From}, {"--before", o.Before}} {
+		if bound.key == "" || strings.HasPrefix(bound.key, partitionKey) {
+			continue
+		}
+		key := partitionKey + bound.key
+		if !strings.HasPrefix(key, parent) {
+			key = parent + bound.key
+		}
+		given = append(given, bound.flag, bound.key)
+		whole = append(whole, bound.flag, key)
+	}
+
+	if given == nil {
+		return ""
+	}
+	return fmt.Sprintf("a bound is a whole key, so %s selects either all keys with the prefix %q or none; if you meant the part after %q, use %s",
+		humanize.ShellCommand(given...), o.Prefix, parent, humanize.ShellCommand(whole...))
+}
+
+func (a *app) warnOfPartialBounds(o request.ScanOptions) {
+	if problem := describePartialBounds(o); problem != "" {
+		a.warn(problem)
+	}
+}
 
 func (f *scanFlags) scanOptions(values bool) request.ScanOptions {
 	opts := f.options
