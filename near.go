@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage/clock"
@@ -43,7 +44,8 @@ const nearRetryDelay = time.Second
 
 // Near returns a cached view of the bucket. The caller must close it.
 func (b *Bucket) Near(o NearOptions) *Near {
-	n := &Near{Bucket: &Bucket{name: b.name, coord: b.coord, calls: b.calls, seams: b.seams, near: nearcache.New(o.Keys, o.MaxAge), updateQueues: b.updateQueues}}
+	queues := keyqueue.Unshared(b.updateQueues) // another handle's write would not invalidate the cache
+	n := &Near{Bucket: &Bucket{name: b.name, coord: b.coord, calls: b.calls, seams: b.seams, near: nearcache.New(o.Keys, o.MaxAge), updateQueues: queues}}
 	n.ctx, n.stop = context.WithCancel(b.coord.Feed.Context())
 	n.done.Go(n.followChanges)
 	return n

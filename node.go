@@ -349,7 +349,8 @@ func (n *Node) Ready(ctx context.Context) error {
 // Bucket returns a handle to the named bucket, without any I/O. If the name is invalid, every method of the handle
 // returns [ErrBadBucket].
 func (n *Node) Bucket(name string) *Bucket {
-	return &Bucket{name: name, coord: n.coord, calls: n.calls, seams: &n.opts.Seams, updateQueues: n.updates.Scope(name)}
+	queues := keyqueue.Shared[*Bucket](n.updates.Scope(name), keyqueue.Options{})
+	return &Bucket{name: name, coord: n.coord, calls: n.calls, seams: &n.opts.Seams, updateQueues: queues}
 }
 
 // OpenBucket creates a bucket unless it exists, as [Node.CreateBucket] does, and returns a handle to it. Prefer it to

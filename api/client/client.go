@@ -95,7 +95,7 @@ func New(o Options) (*Client, error) {
 // Bucket returns a handle to the named bucket, without any I/O. If the name is invalid, every method of the handle
 // returns [request.ErrBadBucket].
 func (c *Client) Bucket(name string) *Bucket {
-	return &Bucket{c: c, name: name, updateQueues: c.updates.Scope(name)}
+	return &Bucket{c: c, name: name, updateQueues: keyqueue.Shared[*Bucket](c.updates.Scope(name), keyqueue.Options{})}
 }
 
 // Close cancels all calls in flight, which return [request.ErrClosed], and waits for the client's goroutines to exit.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/nearcache"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -46,7 +47,8 @@ func (b *Bucket) Near(o NearOptions) *Near {
 	ctx, stop := context.WithCancel(b.c.ctx)
 	// A replica that has not received a write yet could refill the cache with the old value after its invalidation,
 	// so reads and writes all use the same replica.
-	n := &Near{Bucket: &Bucket{c: b.c, name: b.name, atCoordinator: true, near: nearcache.New(o.Keys, o.MaxAge), updateQueues: b.updateQueues}, stop: stop}
+	queues := keyqueue.Unshared(b.updateQueues) // another handle's write would not invalidate the cache
+	n := &Near{Bucket: &Bucket{c: b.c, name: b.name, atCoordinator: true, near: nearcache.New(o.Keys, o.MaxAge), updateQueues: queues}, stop: stop}
 	n.done.Go(func() { n.followChanges(ctx) })
 	return n
 }

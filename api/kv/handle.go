@@ -58,21 +58,32 @@ func (h Handle) UpdateWith(ctx context.Context, key string, merge func([]request
 
 // withQueues returns b with the update queues of the bucket that its handles wrap.
 func withQueues(b Bucket) Bucket {
-	return queuedBucket{b, keyqueue.ScopeOf(unwrapHandles(b))}
+	h := Handle{Bucket: b}.flatten()
+	scope := keyqueue.ScopeOf(h.Bucket)
+	if keyqueue.CanShare(h.Bucket) {
+		scope = keyqueue.Shared[queuedBucket](scope, keyqueue.Options{R: int(h.R), W: int(h.W), Timeout: h.Timeout})
+	}
+	return queuedBucket{h, scope}
 }
 
-func unwrapHandles(b Bucket) Bucket {
-	switch h := b.(type) {
+func unwrapHandles(b Bucket) Bucket { return Handle{Bucket: b}.flatten().Bucket }
+
+// flatten returns an equivalent handle whose bucket is not another handle.
+func (h Handle) flatten() Handle {
+	var inner Handle
+	switch b := h.Bucket.(type) {
 	case Handle:
-		return unwrapHandles(h.Bucket)
+		inner = b
 	case *Handle:
-		return unwrapHandles(h.Bucket)
+		inner = *b
+	default:
+		return h
 	}
-	return b
+	return Handle{Bucket: inner.Bucket, R: cmp.Or(h.R, inner.R), W: cmp.Or(h.W, inner.W), Timeout: cmp.Or(h.Timeout, inner.Timeout)}.flatten()
 }
 
 type queuedBucket struct {
-	Bucket
+	Handle
 	keyqueue.Scope
 }
 

@@ -1,105 +1,86 @@
-// Package keyqueue makes one process's optimistic updates of a key wait for each other, in order of arrival, because
-// each write would otherwise fail the conditions of all the others.
+// Package keyqueue makes one process's optimistic updates of a key wait for each other, because each write would
+// otherwise fail the conditions of all the others.
 //
-// A queue is like a mutex, except that it admits more callers wherever waiting would not help:
-//
-//   - Callers that write nothing do not conflict, so each of a series of them makes room for one more. A burst of such
-//     callers, or of callers whose requests fail, takes a logarithmic number of rounds.
-//   - A caller whose function runs for long loses its place, because that function may be waiting for a nested update.
-//
-// The writes are conditional, so safety does not depend on the queue.
+// The queue admits a caller as the leader of a group, which makes one read and at most one write. The leader can invite
+// the next waiters to share these requests. The rules are in the section "Shared updates" of docs/protocol.md, and
+// testdata/traces.json defines them by examples for this package and for the Python and JavaScript clients.
 package keyqueue
 
 import (
-	"container/list"
+	"cmp"
 	"context"
-	"sync"
+	"slices"
 	"time"
 )
 
-const (
-	// maxHoldTime is how long a caller's function may delay the callers behind it.
-	maxHoldTime = 250 * time.Millisecond
-	// toleratedUnwritten delays the growth of a queue's limit, so that a few callers without a write do not make the
-	// writers behind them race.
-	toleratedUnwritten = 2
-)
+// toleratedUnwritten delays the growth of a queue's limit, so that a few groups without a write do not make the writers
+// behind them race.
+const toleratedUnwritten = 2
 
-// Set holds the queues of a node or a client. The zero value is empty.
-type Set struct {
-	mu     sync.Mutex // also guards all queues and places
-	queues map[queueKey]*queue
-}
-
-type queueKey struct{ bucket, key string }
-
-// Scope returns the queues of a bucket.
-func (s *Set) Scope(bucket string) Scope { return Scope{s, bucket} }
-
-// Scope is the queues of one bucket. It has no exported methods, so that a public type can embed it for ScopeOf without
-// adding to its API. The zero value admits every caller at once.
-type Scope struct {
-	set    *Set
-	bucket string
-}
-
-func (s Scope) scope() Scope { return s }
-
-// ScopeOf returns the Scope that bucket embeds, or the zero value.
-func ScopeOf(bucket any) Scope {
-	if b, ok := bucket.(interface{ scope() Scope }); ok {
-		return b.scope()
-	}
-	return Scope{}
-}
-
-// queue exists as long as it has an active caller.
+// queue exists as long as it has a caller or a group, or is lingering.
 type queue struct {
-	active      int
-	waiting     list.List     // of *Place
-	unwritten   int           // consecutive callers that have left without a write
-	serviceTime time.Duration // for which the last writer was active
+	set  *Set
+	key  queueKey
+	info KeyInfo
+
+	callers    int // that have joined and not left
+	groups     int // in progress
+	lastTicket int
+	waiting    []*Place // by ticket
+
+	unwritten    int              // consecutive groups that have ended without a write
+	failedTicket int              // lastTicket at the latest failure; 0 if a request has succeeded since
+	giveUpAges   [2]time.Duration // of the last two callers that gave up, latest first
+
+	// The duration of the last group that wrote, and the part of it that followed the read.
+	serviceTime, commitTime time.Duration
+
+	lingerTicket int // no leader is admitted until this ticket has been drawn; see Group.Linger
 }
 
 // Place is a caller's place in a queue.
 type Place struct {
-	set      *Set
-	key      queueKey
-	deadline time.Time // zero if the caller has none
-	ready    chan struct{}
+	queue     *queue
+	ticket    int // the order of arrival, from 1
+	arrivedAt time.Time
+	deadline  time.Time // zero if the caller has none
+	canCancel bool
+	canShare  bool
+	options   Options
+	turns     chan Turn // holds the turn that the caller has yet to receive
 
-	queue      *queue    // nil once the caller has left
-	admittedAt time.Time // zero while it waits
+	isAlone bool // see StopSharing
+	hasLeft bool
+	group   *Group // that ends when the caller leaves
 }
 
-// Join waits until the caller may update the key, or returns ctx.Err(). After a success, the caller must call Leave.
-func Join(ctx context.Context, scope Scope, key string) (*Place, error) {
+// Turn ends a caller's wait. Exactly one field is set.
+type Turn struct {
+	Group      *Group // the caller leads this group
+	Invitation any    // see Group.Invite
+	Err        error  // the error of the caller's context, or see Group.RecordFailure
+}
+
+// Join adds a caller to the queue of a key. The caller must call Leave.
+func Join(ctx context.Context, bucket any, key string) *Place {
+	scope := ScopeOf(bucket)
 	s := scope.set
 	if s == nil {
 		s = new(Set)
 	}
-	p := &Place{set: s, key: queueKey{scope.bucket, key}, ready: make(chan struct{})}
+	p := &Place{arrivedAt: time.Now(), canCancel: ctx.Done() != nil, canShare: CanShare(bucket), options: scope.options, turns: make(chan Turn, 1)}
 	p.deadline, _ = ctx.Deadline()
 
 	s.mu.Lock()
-	q := s.queueLocked(p.key)
-	p.queue = q
-	entry := q.waiting.PushBack(p)
-	q.dispatch()
-	s.mu.Unlock()
-
-	select {
-	case <-p.ready:
-	case <-ctx.Done():
-	}
-
-	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.admittedAt.IsZero() {
-		q.waiting.Remove(entry)
-		return nil, ctx.Err()
-	}
-	return p, nil
+	q := s.queueLocked(queueKey{scope.bucket, key})
+	q.callers++
+	q.lastTicket++
+	p.queue = q
+	p.ticket = q.lastTicket
+	q.waiting = append(q.waiting, p)
+	q.dispatch()
+	return p
 }
 
 func (s *Set) queueLocked(key queueKey) *queue {
@@ -107,73 +88,132 @@ func (s *Set) queueLocked(key queueKey) *queue {
 		s.queues = make(map[queueKey]*queue)
 	}
 	if s.queues[key] == nil {
-		s.queues[key] = new(queue)
+		s.queues[key] = &queue{set: s, key: key}
 	}
 	return s.queues[key]
 }
 
-// dispatch admits waiting callers up to the queue's limit.
-func (q *queue) dispatch() {
-	for q.waiting.Len() > 0 && q.active < max(1, q.unwritten-toleratedUnwritten) {
-		p, _ := q.waiting.Remove(q.next()).(*Place)
-		p.admittedAt = time.Now()
-		q.active++
-		close(p.ready)
+// Wait returns the caller's next turn.
+func (p *Place) Wait(ctx context.Context) Turn {
+	p.Requeue()
+	select {
+	case turn := <-p.turns:
+		return turn
+	case <-ctx.Done():
+	}
+
+	// Prefer a turn, because a group may be waiting for the reply to its invitation.
+	select {
+	case turn := <-p.turns:
+		return turn
+	default:
+		return Turn{Err: ctx.Err()}
 	}
 }
 
-// next returns the first waiter that has enough time left for an update, or else the last one. In a queue that is too
-// long for its callers' deadlines, the first waiter is always about to give up, so strict order would complete nothing.
-func (q *queue) next() *list.Element {
-	needed := time.Now().Add(2 * q.serviceTime)
-	for entry := q.waiting.Front(); entry != nil; entry = entry.Next() {
-		if p, _ := entry.Value.(*Place); p.deadline.IsZero() || p.deadline.After(needed) {
-			return entry
-		}
-	}
-	return q.waiting.Back()
-}
-
-// Run calls the user's function f, and leaves the queue if that takes too long.
-func (p *Place) Run(f func()) {
-	timer := time.AfterFunc(maxHoldTime, p.Leave)
-	defer timer.Stop()
-	f()
-}
-
-// HasLeft reports whether the caller is no longer in the queue.
-func (p *Place) HasLeft() bool {
-	p.set.mu.Lock()
-	defer p.set.mu.Unlock()
-	return p.queue == nil
-}
-
-// LeaveAfterWrite is Leave for a caller that has written the key.
-func (p *Place) LeaveAfterWrite() {
-	p.leave(func(q *queue) {
-		q.unwritten = 0
-		q.serviceTime = time.Since(p.admittedAt)
-	})
-}
-
-// Leave admits the next callers. It does nothing if the caller has left already.
-func (p *Place) Leave() {
-	p.leave(func(q *queue) { q.unwritten++ })
-}
-
-func (p *Place) leave(record func(*queue)) {
-	p.set.mu.Lock()
-	defer p.set.mu.Unlock()
+// Requeue returns a caller that needs another turn to its original position. Wait does that too, but a later caller
+// could be admitted between the end of the group and that call.
+func (p *Place) Requeue() {
 	q := p.queue
-	if q == nil {
+	q.set.mu.Lock()
+	defer q.set.mu.Unlock()
+	if i, isWaiting := q.find(p); !isWaiting && !p.hasLeft && len(p.turns) == 0 {
+		q.waiting = slices.Insert(q.waiting, i, p)
+		q.dispatch()
+	}
+}
+
+// StopSharing makes the caller the only member of its future groups.
+func (p *Place) StopSharing() {
+	p.queue.set.mu.Lock()
+	defer p.queue.set.mu.Unlock()
+	p.isAlone = true
+}
+
+// Leave removes the caller, which has given up if ctx has ended.
+func (p *Place) Leave(ctx context.Context) {
+	hasGivenUp := ctx.Err() != nil
+	q := p.queue
+	q.set.mu.Lock()
+	defer q.set.mu.Unlock()
+
+	if hasGivenUp {
+		q.giveUpAges = [2]time.Duration{time.Since(p.arrivedAt), q.giveUpAges[0]}
+	}
+	p.hasLeft = true
+	q.remove(p)
+	if p.group != nil {
+		p.group.finishLocked(Abandoned)
+	}
+	q.callers--
+	q.dispatch()
+}
+
+func (q *queue) find(p *Place) (index int, isWaiting bool) {
+	return slices.BinarySearchFunc(q.waiting, p, func(a, b *Place) int { return cmp.Compare(a.ticket, b.ticket) })
+}
+
+func (q *queue) remove(p *Place) {
+	switch i, isWaiting := q.find(p); {
+	case isWaiting && i == 0: // the usual case, which must not copy a long queue
+		q.waiting[0] = nil
+		q.waiting = q.waiting[1:]
+	case isWaiting:
+		q.waiting = slices.Delete(q.waiting, i, i+1)
+	}
+}
+
+// dispatch admits leaders up to the queue's limit, and deletes an idle queue.
+func (q *queue) dispatch() {
+	if q.lastTicket < q.lingerTicket {
 		return
 	}
 
-	p.queue = nil
-	q.active--
-	record(q)
-	q.dispatch()
-	if q.active == 0 {
-		delete(p.set.queues, p.key)
+	for len(q.waiting) > 0 && q.groups < max(1, q.unwritten-toleratedUnwritten) {
+		// If no waiter is likely to finish, the newest has the best chance.
+		q.admit(cmp.Or(q.firstLasting(time.Now().Add(2*q.serviceTime)), q.waiting[len(q.waiting)-1]))
 	}
+	if q.callers == 0 && q.groups == 0 && q.set.queues[q.key] == q {
+		delete(q.set.queues, q.key)
+	}
+}
+
+func (q *queue) admit(leader *Place) {
+	q.groups++
+	leader.group = &Group{queue: q, leader: leader, admittedAt: time.Now()}
+	q.wake(leader, Turn{Group: leader.group})
+}
+
+func (q *queue) wake(p *Place, turn Turn) {
+	q.remove(p)
+	p.turns <- turn // a waiter's channel is empty
+}
+
+// firstLasting returns the first waiter that is not expected to give up before the given time, or nil. In a queue that
+// is too long for its callers' deadlines, the first waiter is always about to, so strict order would complete nothing.
+func (q *queue) firstLasting(until time.Time) *Place {
+	now := time.Now()
+	for _, p := range q.waiting {
+		if deadline := q.expectedDeadline(p, now); deadline.IsZero() || deadline.After(until) {
+			return p
+		}
+	}
+	return nil
+}
+
+// expectedDeadline returns when a waiter will probably give up, or zero. Without a deadline, it is expected to wait as
+// long as the last two callers that gave up, unless it has already waited longer.
+func (q *queue) expectedDeadline(p *Place, now time.Time) time.Time {
+	if !p.deadline.IsZero() || !p.canCancel || q.giveUpAges[1] == 0 {
+		return p.deadline
+	}
+	if estimate := p.arrivedAt.Add(max(q.giveUpAges[0], q.giveUpAges[1])); !estimate.Before(now) {
+		return estimate
+	}
+	return time.Time{}
+}
+
+// hasSameRequests reports whether two callers would send the same requests.
+func (p *Place) hasSameRequests(other *Place) bool {
+	return p.canShare && other.canShare && p.options == other.options
 }

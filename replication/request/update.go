@@ -47,6 +47,8 @@ const (
 	// maxUpdateAttempts bounds the read-modify-write cycles of an update without a deadline, which would otherwise never
 	// end if its merge function overwrites the key. Waiting for other updates takes no attempts.
 	maxUpdateAttempts = 1000
+	// maxSharedAttempts bounds the conflicts that an update suffers from another whose function overwrites the key.
+	maxSharedAttempts = 4
 	// maxUpdateSends bounds how often UpdateWith sends the same write while it is unknown whether that write was
 	// stored.
 	maxUpdateSends = 4
@@ -78,31 +80,38 @@ func Change(ctx context.Context, keys Keys, key string, merge func([]Sibling) (M
 // that may have lost a race after it was stored fails with ErrWriteConflict, and is not repeated because it may also
 // have taken effect. In a linearizable bucket, UpdateWith finds out whether it has, as long as a majority is reachable.
 //
-// Concurrent updates of a key wait for each other, oldest first, and only ctx limits that wait. If ctx has no deadline,
-// UpdateWith returns ErrPrecondition after 1,000 conflicts.
+// Concurrent updates of a key wait for each other, oldest first, until ctx ends or the cluster is found unavailable. If
+// ctx has no deadline, UpdateWith returns ErrPrecondition after 1,000 conflicts.
+//
+// The waiting updates of one node or client can share a read and a write. merge then receives the result of the previous
+// update before that is stored, and runs again if it never is. The receipt of an update that another has followed in the
+// same write is that of a replaced version: its ETag never matches.
 func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, err error) {
-	u := optimisticUpdate{keys: keys, key: key, merge: merge, began: time.Now()}
-	u.place, err = keyqueue.Join(ctx, keyqueue.ScopeOf(keys), key)
-	if err != nil {
-		return Receipt{}, u.waitError(ctx)
-	}
-	defer u.place.Leave()
+	u := optimisticUpdate{keys: keys, key: key, merge: merge, began: time.Now(), place: keyqueue.Join(ctx, keys, key)}
+	defer u.place.Leave(ctx)
 
 	_, hasDeadline := ctx.Deadline()
 	for attempts := 1; ; attempts++ {
 		started := time.Now()
-		receipt, retry, err := u.attempt(ctx)
-		if !retry || !hasDeadline && attempts == maxUpdateAttempts {
-			return receipt, err
+		result := u.attempt(ctx)
+		if !result.retry || !hasDeadline && attempts == maxUpdateAttempts {
+			return result.receipt, result.err
+		}
+		if attempts == maxSharedAttempts {
+			u.place.StopSharing()
 		}
 
 		// Slow functions run concurrently, and those that update each other's keys would fail each other forever.
-		if attempts > 1 && u.place.HasLeft() {
+		if attempts > 1 && u.lateGroup != nil {
 			step := min(time.Since(started), maxUpdateBackoffStep)
 			sleep(ctx, rand.N(1+time.Duration(attempts)*step))
 		}
-		if ctx.Err() != nil {
-			return receipt, fmt.Errorf("%w; stopped retrying: %w", err, ctx.Err())
+		switch {
+		case ctx.Err() == nil:
+		case result.err == nil:
+			return Receipt{}, u.waitError(ctx.Err(), None)
+		default:
+			return result.receipt, fmt.Errorf("%w; stopped retrying: %w", result.err, ctx.Err())
 		}
 	}
 }
@@ -114,37 +123,162 @@ type optimisticUpdate struct {
 	merge func([]Sibling) (Merged, error)
 	began time.Time
 	place *keyqueue.Place // among this process's updates of the key
+
+	// lateGroup has ended because merge was slow. The update makes its further attempts in it, outside the queue.
+	lateGroup *keyqueue.Group
+}
+
+// attemptResult is the result of one read-modify-write cycle.
+type attemptResult struct {
+	receipt Receipt
+	err     error
+	retry   bool // the update has stored nothing, and must start over; err may be nil
+}
+
+// attempt waits for the update's turn, and runs one read-modify-write cycle.
+func (u *optimisticUpdate) attempt(ctx context.Context) attemptResult {
+	if u.lateGroup != nil {
+		return u.lead(ctx, u.lateGroup)
+	}
+
+	turn := u.place.Wait(ctx)
+	if turn.Err != nil {
+		return attemptResult{err: u.waitError(turn.Err, None)}
+	}
+	if m, ok := turn.Invitation.(*groupMember); ok {
+		return u.follow(ctx, m)
+	}
+	return u.lead(ctx, turn.Group)
+}
+
+// lead reads the key and calls merge. If no waiter can share the write, it sends that too.
+func (u *optimisticUpdate) lead(ctx context.Context, group *keyqueue.Group) attemptResult {
+	g := &updateGroup{Group: group, keys: u.keys, key: u.key}
+	value, err := u.read(ctx, group)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		g.observe(ctx, err)
+		return attemptResult{err: err}
+	}
+	g.setRead(value)
+	g.hasNoReplica = errors.Is(err, ErrNoReplica)
+
+	siblings := value.Siblings
+	mayShare := g.CanInvite() && g.canPredictValue(ctx)
+	if mayShare {
+		siblings = g.siblings()
+	}
+	var p proposal
+	isTimely := g.Run(func() { p = u.propose(ctx, siblings) })
+	if !isTimely {
+		u.lateGroup = group
+	}
+	g.isLate = u.lateGroup != nil
+
+	m := newGroupMember(u.place)
+	isShareable := mayShare && !p.needsOwnWrite() && ctx.Err() == nil
+	if !isShareable || !g.CanInvite() {
+		g.add(m, p)
+		g.commit(ctx)
+		return <-m.results
+	}
+
+	g.add(m, p.clone())
+	g.Detach()
+	go g.runShared(ctx) // ends within the timeouts of its write, or when the node or client is closed
+	return u.awaitResult(ctx, m, p)
+}
+
+// errMergePanicked is the proposal of a member whose function has not returned.
+var errMergePanicked = errors.New("the merge function has panicked")
+
+// follow calls merge as a member of another update's group.
+func (u *optimisticUpdate) follow(ctx context.Context, m *groupMember) (result attemptResult) {
+	siblings := m.siblings
+	m.siblings = nil // or the group would retain a copy of the value for each member
+
+	// A panic is a result like any other: it is discarded if the value that caused it is not stored.
+	p := proposal{err: errMergePanicked}
+	defer func() {
+		m.proposals <- p
+		result = u.awaitResult(ctx, m, p)
+		if result.retry {
+			_ = recover()
+		}
+	}()
+
+	proposed := u.propose(ctx, siblings)
+	if ctx.Err() == nil {
+		p = proposed.clone()
+	} else {
+		p.err = u.waitError(ctx.Err(), None)
+	}
+	return result
+}
+
+// propose calls merge.
+func (u *optimisticUpdate) propose(ctx context.Context, siblings []Sibling) (p proposal) {
+	meta := inheritedAttributes(siblings).Meta // merge may edit this map in place
+	p.deadline, _ = ctx.Deadline()
+	p.Merged, p.err = u.merge(siblings)
+	if p.Meta == nil {
+		p.Meta = meta
+	}
+	return p
+}
+
+// awaitResult waits for the result of a member that has proposed p.
+func (u *optimisticUpdate) awaitResult(ctx context.Context, m *groupMember, p proposal) attemptResult {
+	select {
+	case result := <-m.results:
+		return result
+	case <-ctx.Done():
+	}
+
+	switch {
+	case len(m.results) > 0:
+		return <-m.results
+	case p.err != nil || p.needsOwnWrite():
+		return attemptResult{err: u.waitError(ctx.Err(), None)}
+	}
+	return attemptResult{err: u.waitError(ctx.Err(), Unknown)}
 }
 
 // read reads the key once it is the update's turn among those of all processes.
-func (u *optimisticUpdate) read(ctx context.Context) (Value, error) {
+func (u *optimisticUpdate) read(ctx context.Context, group *keyqueue.Group) (Value, error) {
 	for {
+		group.BeginRead()
 		value, err := u.keys.Get(ctx, u.key, ReadOptions{ForUpdate: true, UpdateAge: max(time.Since(u.began), time.Millisecond)})
 		if !errors.Is(err, ErrContended) {
 			return value, err
 		}
 		if ctx.Err() != nil {
-			return Value{}, u.waitError(ctx)
+			return Value{}, u.waitError(ctx.Err(), None)
 		}
 	}
 }
 
-// waitError returns the error of an update whose context has ended while it was waiting for others.
-func (u *optimisticUpdate) waitError(ctx context.Context) error {
-	cause := ctx.Err()
-	if errors.Is(cause, context.DeadlineExceeded) {
+// waitError returns the error of an update that has stopped waiting for others, or for the write that it shares with them.
+func (u *optimisticUpdate) waitError(cause error, outcome Outcome) error {
+	if errors.Is(cause, context.DeadlineExceeded) && !errors.Is(cause, ErrTimeout) {
 		cause = fmt.Errorf("%w: %w", ErrTimeout, cause)
 	}
-	return notStoredError{fmt.Errorf("update %q: waiting for other updates of the key: %w", u.key, cause)}
+	awaited := "other updates of the key"
+	if outcome == Unknown {
+		awaited = "a shared write, which may store the change"
+	}
+	return updateError{fmt.Errorf("update %q: waiting for %s: %w", u.key, awaited, cause), outcome}
 }
 
-// notStoredError is an error with the outcome None.
-type notStoredError struct{ error }
+// updateError is an error with an explicit outcome.
+type updateError struct {
+	error
+	outcome Outcome
+}
 
-func (e notStoredError) Unwrap() error { return e.error }
+func (e updateError) Unwrap() error { return e.error }
 
 // WriteOutcome implements the interface of ExplicitOutcome.
-func (notStoredError) WriteOutcome() Outcome { return None }
+func (e updateError) WriteOutcome() Outcome { return e.outcome }
 
 // sleep waits for d, or until ctx ends.
 func sleep(ctx context.Context, d time.Duration) {
@@ -152,68 +286,6 @@ func sleep(ctx context.Context, d time.Duration) {
 	case <-time.After(d):
 	case <-ctx.Done():
 	}
-}
-
-// write sends the update's put or delete.
-func (u *optimisticUpdate) write(ctx context.Context, o WriteOptions, send func(WriteOptions) (Receipt, error)) (Receipt, error) {
-	receipt, err := writeUntilKnown(ctx, o, send)
-	if err == nil {
-		u.place.LeaveAfterWrite()
-	}
-	return receipt, err
-}
-
-// attempt runs one read-modify-write cycle. retry reports that nothing was stored because the key has changed.
-func (u *optimisticUpdate) attempt(ctx context.Context) (receipt Receipt, retry bool, err error) {
-	keys, key := u.keys, u.key
-	value, readErr := u.read(ctx)
-	if readErr != nil && !errors.Is(readErr, ErrNotFound) {
-		return Receipt{}, false, readErr
-	}
-
-	inherited := inheritedAttributes(value.Siblings)
-	// Make the write conditional on the expiry that was read, because a concurrent TTL renewal does not change the ETag.
-	// Only a key with a single version can be renewed.
-	var ifExpires *time.Time
-	if len(value.Siblings) == 1 && value.ETag != "" {
-		ifExpires = new(value.Siblings[0].Expires)
-	}
-
-	var merged Merged
-	u.place.Run(func() { merged, err = u.merge(value.Siblings) })
-	del, canDelete := keys.(deleter)
-	switch {
-	case errors.Is(err, ErrDelete) && errors.Is(readErr, ErrNoReplica):
-		return Receipt{}, false, fmt.Errorf("delete %q: %w", key, ErrNoReplica) // the key may exist
-	case errors.Is(err, ErrUnchanged), errors.Is(err, ErrDelete) && len(value.Siblings) == 0:
-		return Receipt{Context: value.Context, ETag: value.ETag, Siblings: len(value.Siblings)}, false, nil
-	case errors.Is(err, ErrDelete) && canDelete:
-		receipt, err = u.write(ctx, WriteOptions{Context: value.Context, IfMatch: value.ETag, IfExpires: ifExpires}, func(o WriteOptions) (Receipt, error) {
-			return del.Delete(ctx, key, o)
-		})
-		return receipt, errors.Is(err, ErrPrecondition) && OutcomeOf(err) == None, err
-	case err != nil:
-		return Receipt{}, false, fmt.Errorf("merge %q: %w", key, err)
-	}
-
-	o := merged.writeOptions(inherited)
-	o.Context = value.Context
-	o.IfMatch = value.ETag
-	o.IfExpires = ifExpires
-	if err := CheckWrite(o); err != nil {
-		return Receipt{}, false, err
-	}
-	if len(value.Siblings) == 0 {
-		o.IfNoneMatch = "*" // if two clients create the key, the second must merge with the first
-	}
-
-	receipt, err = u.write(ctx, o, func(o WriteOptions) (Receipt, error) { return keys.Put(ctx, key, merged.Data, o) })
-	if err == nil || OutcomeOf(err) != None { // the write may have been stored, so merging again could apply the update twice
-		return receipt, false, err
-	}
-	// The write was rejected because the expiry that it inherited from the old value has passed.
-	expired := errors.Is(err, ErrBadValue) && merged.ExpiresAt.IsZero() && !o.ExpiresAt.IsZero()
-	return receipt, expired || errors.Is(err, ErrPrecondition), err
 }
 
 // writeUntilKnown performs a write, and repeats it with the same operation ID while its outcome is unknown. If no
@@ -268,16 +340,12 @@ func inheritedAttributes(siblings []Sibling) (inherited Merged) {
 	return inherited
 }
 
-// writeOptions returns the options for writing the merged value. If m sets no content type, metadata or expiry, that
-// attribute is inherited from the key's current versions.
-func (m Merged) writeOptions(inherited Merged) WriteOptions {
-	o := WriteOptions{ContentType: cmp.Or(m.ContentType, inherited.ContentType), Meta: m.Meta, TTL: m.TTL, ExpiresAt: m.ExpiresAt}
-	if o.Meta == nil {
-		o.Meta = inherited.Meta
+// inherit returns m with the content type and the expiry of the value that it replaces, unless it sets its own.
+func (m Merged) inherit(inherited Merged) Merged {
+	m.ContentType = cmp.Or(m.ContentType, inherited.ContentType)
+	if m.TTL == 0 && m.ExpiresAt.IsZero() {
+		m.TTL = inherited.TTL
+		m.ExpiresAt = inherited.ExpiresAt
 	}
-	if o.TTL == 0 && o.ExpiresAt.IsZero() {
-		o.TTL = inherited.TTL
-		o.ExpiresAt = inherited.ExpiresAt
-	}
-	return o
+	return m
 }
