@@ -6,12 +6,15 @@
 //	Handle ────────────────┘      │
 //	                              └─────▶ JSON[T]  typed values with a custom merge function
 //
-// Each job has one call:
+// Choose a call by its job:
 //
 //   - Overwrite or delete, with safe retries: [Put], [Delete], [JSON.PutWith], [JSON.Delete]; for other writes, [Retry].
 //   - Write only if nobody else has: [Create], [CompareAndSwap] and the methods of [JSON] with those names. Each has a
 //     variant, such as [CreateWith], that accepts a TTL.
 //   - Read, modify and write: [JSON.Update], or [JSON.UpdateWith] to set a TTL or to detect an absent key.
+//   - Give each record a value that no other has, such as an email address: [OpenUnique].
+//   - Build keys that sort by their parts: [KeyString], [KeyInt] and [KeyTime].
+//   - Delete many keys: [DeleteRange].
 //   - Follow one key: [JSON.Watch].
 //   - List one level of a hierarchy: [List].
 //   - Hold a lease with a fencing token: [Lock] and [TryLock]. [Holder] reports who has it.
