@@ -17,16 +17,16 @@
 // Put can overwrite a concurrent write, so use Update, which calls your function again after a conflict. Package
 // [github.com/hengedb/henge/api/kv] provides it for Go types:
 //
-//	_, err = node.CreateBucket(ctx, "stock", henge.BucketSettings{Linearizable: true}.Change())
-//	stock := kv.JSON[int]{Bucket: node.Bucket("stock")}
+//	bucket, err := node.OpenBucket(ctx, "stock", henge.BucketSettings{Linearizable: true})
+//	stock := kv.JSON[int]{Bucket: bucket}
 //	_, err = stock.Create(ctx, "tea", 10) // henge.ErrPrecondition if the key exists
 //	_, err = stock.Update(ctx, "tea", func(n int) (int, error) { return n - 1, nil })
 //	for item, err := range stock.Scan(ctx, henge.ScanOptions{Prefix: "t"}) { ... }
 //
 // In a bucket with [PolicyMerge], concurrent edits of a JSON document are merged, even across a network partition:
 //
-//	_, err = node.CreateBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge}.Change())
-//	_, err = node.Bucket("carts").Merge(ctx, "alice", henge.Set("lines/"+lineID, line))
+//	carts, err := node.OpenBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge})
+//	_, err = carts.Merge(ctx, "alice", henge.Set("lines/"+lineID, line))
 //
 // A write that has failed may be stored nevertheless; see [OutcomeOf]. [kv.Retry] repeats it safely. That package also
 // has [kv.CompareAndSwap] and [kv.Lock].
@@ -40,7 +40,7 @@
 // key are kept as siblings until a client merges them, for example with [Bucket.Update].
 //
 // For data that must have one current value, such as a stock count, create a bucket with the property Linearizable (see
-// [Node.CreateBucket]). Its reads and writes need a majority of the key's replicas, and fail without one.
+// [Node.OpenBucket]). Its reads and writes need a majority of the key's replicas, and fail without one.
 //
 // # Testing
 //

@@ -22,16 +22,19 @@ type shop struct {
 }
 
 func openShop(ctx context.Context, node *henge.Node) (*shop, error) {
-	for name, settings := range map[string]henge.BucketSettings{
-		"carts": {Policy: henge.PolicyMerge, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument},
-		"stock": {Linearizable: true},
-		"locks": {Policy: henge.PolicySiblings},
-	} {
-		if _, err := node.CreateBucket(ctx, name, settings.Change()); err != nil {
-			return nil, err
-		}
+	carts, err := node.OpenBucket(ctx, "carts", henge.BucketSettings{Policy: henge.PolicyMerge, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument})
+	if err != nil {
+		return nil, err
 	}
-	return &shop{node.Bucket("carts"), kv.JSON[int]{Bucket: node.Bucket("stock")}, node.Bucket("locks")}, nil
+	stock, err := node.OpenBucket(ctx, "stock", henge.BucketSettings{Linearizable: true})
+	if err != nil {
+		return nil, err
+	}
+	locks, err := node.OpenBucket(ctx, "locks", henge.BucketSettings{Policy: henge.PolicySiblings})
+	if err != nil {
+		return nil, err
+	}
+	return &shop{carts, kv.JSON[int]{Bucket: stock}, locks}, nil
 }
 
 // addToCart gives each addition a line of its own, so that a checkout can drop exactly the lines that it has read.

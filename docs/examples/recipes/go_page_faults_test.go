@@ -18,7 +18,7 @@ import (
 	"github.com/hengedb/henge/jepsen/lab"
 )
 
-// The cart, stock and session recipes of docs/go.md keep the invariants that the page states, through a rolling restart,
+// The cart, stock and session recipes of docs/recipes.md keep the invariants that the page states, through a rolling restart,
 // a network partition and a burst of callers.
 func TestGoPage_RecipesUnderFaults(t *testing.T) {
 	must.SkipUnlessLong(t)

@@ -20,7 +20,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 )
 
-// The functions before the tests are the recipes of docs/go.md.
+// docs/go.md and docs/recipes.md quote the functions between createBuckets and the tests.
 
 func createBuckets(ctx context.Context, node *henge.Node) error {
 	buckets := map[string]henge.BucketSettings{
@@ -131,11 +131,12 @@ func putAll(ctx context.Context, bucket *henge.Bucket, values map[string][]byte)
 	return errors.Join(errs...)
 }
 
-// Every complete function in docs/go.md is one of those above, or in go_page_replicas_test.go.
+// Every complete function on those pages is one of those above, or in go_page_replicas_test.go.
 func TestGoPage_QuotesRecipes(t *testing.T) {
 	source := string(must.Get(os.ReadFile("go_page_test.go"))(t))
 	source += string(must.Get(os.ReadFile("go_page_replicas_test.go"))(t))
 	page := string(must.Get(os.ReadFile("../../go.md"))(t))
+	page += string(must.Get(os.ReadFile("../../recipes.md"))(t))
 	blocks := regexp.MustCompile("(?s)```go\n((?:func|type) .*?)```").FindAllStringSubmatch(page, -1)
 	if len(blocks) == 0 {
 		t.Fatal("go.md has no recipes")
@@ -143,7 +144,7 @@ func TestGoPage_QuotesRecipes(t *testing.T) {
 
 	for _, block := range blocks {
 		if !strings.Contains(source, block[1]) {
-			t.Errorf("this recipe of go.md is not tested:\n%s", block[1])
+			t.Errorf("this recipe is not tested:\n%s", block[1])
 		}
 	}
 }
