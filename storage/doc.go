@@ -99,7 +99,15 @@
 //
 // # Write path
 //
-// Write is the only way to modify a stored object or a hint. It takes the key lock, reads the object, calls
+// Five paths add or remove objects, and each gets their index entries from updateEntries:
+//
+//	Write and WriteUnit   Tx.updateIndex
+//	Merge, by ingestion   ingestion.prepare
+//	Partitions.Drop       dropIndexEntries
+//	Quarantine.Move       movePage
+//	Repair.Rebuild        joinReplicas
+//
+// Write is the usual way to modify a stored object or a hint. It takes the key lock, reads the object, calls
 // the caller's function and applies the result to the memtable. The WAL fsync follows after the lock has
 // been released:
 //

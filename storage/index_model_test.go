@@ -2,6 +2,8 @@ package storage
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -32,6 +34,8 @@ func TestIndex_MatchesModel(t *testing.T) {
 			"":           m.checkIndex,
 			"put":        m.put,
 			"remove":     m.remove,
+			"unit":       m.writeUnit,
+			"merge":      m.merge,
 			"drop":       m.dropPartition,
 			"quarantine": m.quarantine,
 			"rebuild":    m.rebuildSpan,
@@ -47,6 +51,7 @@ func TestIndex_MatchesModel(t *testing.T) {
 type indexModel struct {
 	*storeModel
 	version    uint64
+	lastActor  causal.Actor
 	needsBuild bool // the last operation should have invalidated the index
 }
 
@@ -86,6 +91,55 @@ func (m *indexModel) checkIndex(r *rapid.T) {
 			r.Fatalf("keys of bucket %q (-want +got):\n%s", bucket, diff)
 		}
 	}
+}
+
+// writeUnit stores a put as a replica does: in a unit, with or without a delta, and alone if the unit skips it.
+func (m *indexModel) writeUnit(r *rapid.T) {
+	k, v := anyKey.Draw(r, "key"), anyValue.Draw(r, "value")
+	s := m.store
+	pos := k.Position()
+	if err := s.Trees.Build(m.ctx, pos.Partition(testPartitions), noThrottle); err != nil {
+		r.Fatalf("build tree: %v", err)
+	}
+
+	// A transaction that is never committed stands in for the coordinator.
+	sent := &Tx{store: s, key: k, pos: pos, state: s.Partitions.stateOf(pos)}
+	if err := errors.Join(sent.loadObject(), putTx(v)(sent)); err != nil {
+		r.Fatalf("coordinate: %v", err)
+	}
+	w := &UnitWrite{Key: k, Change: func(tx *Tx) error { tx.Join(sent.object); return nil }}
+	if rapid.Bool().Draw(r, "with a delta") {
+		sent.computeDigests()
+		w.Delta = sent.appendDelta(nil, sent.state.tree.leaves[pos.Segment(testPartitions)].Load())
+	} else {
+		s.Preload(w, false)
+	}
+
+	s.WriteUnit(m.ctx, KindJoin, []*UnitWrite{w})
+	m.write(r, k, w.Change) // only waits for the fsync if the unit has stored the put
+	m.values[k] = v
+}
+
+// remoteObject returns an object that is concurrent with all others, and large enough to be ingested alone.
+func (m *indexModel) remoteObject(value []byte) *causal.Object {
+	m.lastActor++
+	return (*causal.Object)(nil).Put(causal.Write{
+		Dot: causal.Dot{Actor: 100 + m.lastActor, Counter: 1}, Stamp: 1, Policy: causal.Siblings, Generation: 1, Value: fmt.Appendf(nil, "%-100s", value),
+	})
+}
+
+// merge merges an object from another replica, by ingestion if its key is absent.
+func (m *indexModel) merge(r *rapid.T) {
+	k, v := anyKey.Draw(r, "key"), anyValue.Draw(r, "value")
+	before := m.store.Counters.Ingested.Load()
+	_, err := m.store.Merge(m.ctx, []Record{{k, k.Position(), m.remoteObject(v)}}, mergeAll)
+	if err := errors.Join(err, m.store.Commits.Barrier(m.ctx)); err != nil {
+		r.Fatalf("merge: %v", err)
+	}
+	if _, exists := m.values[k]; !exists && m.store.Counters.Ingested.Load() == before {
+		r.Fatalf("%v was not ingested", k)
+	}
+	m.values[k] = v
 }
 
 // removePartitionKeys removes a partition's keys from the model.
@@ -142,22 +196,19 @@ func (m *indexModel) quarantine(r *rapid.T) {
 	m.removePartitionKeys(p)
 }
 
-// rebuildSpan runs a rebuild that adds an object from another replica.
+// rebuildSpan runs a rebuild that adds an object or a sibling from another replica.
 func (m *indexModel) rebuildSpan(r *rapid.T) {
-	k := anyKey.Draw(r, "key")
-	if _, ok := m.values[k]; ok {
-		return
-	}
+	k, v := anyKey.Draw(r, "key"), anyValue.Draw(r, "value")
 	sp := Span{lower: appendPosition(nil, sectionObject, k.Position()), upper: positionEnd(sectionObject, k.Position())}
 	if m.needsBuild = rapid.Bool().Draw(r, "with the index"); m.needsBuild {
 		sp.lower = []byte{byte(sectionIndex)}
 	}
-	o := (*causal.Object)(nil).Put(causal.Write{Dot: causal.Dot{Actor: 9, Counter: 1}, Stamp: 1, Policy: causal.Siblings, Generation: 1, Value: []byte("fetched")})
+	o := m.remoteObject(v)
 	others := func() []Record { return []Record{{Key: k, Position: k.Position(), Object: o}} }
 	if _, err := m.store.Repair.Rebuild(m.ctx, sp, others, m.version); err != nil {
 		r.Fatalf("rebuild: %v", err)
 	}
-	m.values[k] = []byte("fetched")
+	m.values[k] = v
 }
 
 // runOldRelease simulates a run of a release without the index, which writes one object.
