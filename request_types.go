@@ -99,7 +99,8 @@ type WriteOptions = request.WriteOptions
 //	    R   Count
 //
 //	    // From and Before restrict the scan to the keys in [From, Before), in either direction. An empty string leaves that
-//	    // end open, and an empty range is no error. Like Reverse, they fail with ErrLevel below format level 3.
+//	    // end open, and an empty range is no error. Like Reverse, they fail with ErrLevel below format level 3. A bound is a
+//	    // whole key, including any prefix.
 //	    From, Before string
 //	    Reverse      bool // list the highest key first
 //	    // Sorted guarantees byte order. While a key index is being built, the scan waits until Timeout, and then fails with
@@ -113,6 +114,9 @@ type WriteOptions = request.WriteOptions
 //	    // Page, if not nil, receives a summary of the scan. With a Limit, it also bounds the work: the scan then ends early,
 //	    // possibly without any key, once it has skipped 2,048 deleted or expired keys, or Limit of them if that is more.
 //	    Page *ScanPage
+//	    // Query, if not nil, selects and orders the keys by a secondary index. Prefix, From and Before must then be empty. It
+//	    // needs the right read. While the index is being built, the scan waits until Timeout, and then fails with ErrNotReady.
+//	    Query *Query
 //	}
 type ScanOptions = request.ScanOptions
 
@@ -127,6 +131,25 @@ type ScanOptions = request.ScanOptions
 //	    Unsorted bool   // the keys were in hash order; nodes up to release 0.3.0 report neither this nor Skipped
 //	}
 type ScanPage = request.ScanPage
+
+// Query selects keys by a secondary index, and orders them by its fields and then by key. See ScanOptions.Query.
+//
+// A value may be anything whose JSON is a string, a number or a boolean, such as a time.Time.
+//
+// It is an alias of [request.Query]:
+//
+//	type Query struct {
+//	    Index string // the name of the index
+//	    Equal []any  // the values of its first fields
+//
+//	    // Prefix, From and Before apply to the field after those. It must begin with Prefix, which requires a string field,
+//	    // and lie in [From, Before). Nil and the empty string set no condition.
+//	    Prefix       string
+//	    From, Before any
+//
+//	    AllSiblings bool // list a key only if all its siblings match, instead of any
+//	}
+type Query = request.Query
 
 // ChangeOptions configure a change feed.
 //

@@ -110,6 +110,8 @@ var (
 	ErrBadBucket       = request.ErrBadBucket       // the bucket name is invalid
 	ErrNoBucket        = request.ErrNoBucket        // the bucket does not exist and is not created automatically
 	ErrBucketExists    = request.ErrBucketExists    // the bucket exists with different properties
+	ErrNoIndex         = request.ErrNoIndex         // the bucket has no secondary index of that name
+	ErrIndexExists     = request.ErrIndexExists     // an index of that name has other fields
 	ErrNoChanges       = request.ErrNoChanges       // the bucket has no change log
 	ErrBadParam        = request.ErrBadParam        // an option is invalid, or invalid for this cluster
 	ErrBadContext      = request.ErrBadContext      // the causal context is corrupt or belongs to another key

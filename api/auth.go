@@ -75,5 +75,8 @@ func (c *call) writeAuditLog(message string, attrs ...slog.Attr) {
 	if name := cmp.Or(c.route.bucket, c.route.token); name != "" {
 		attrs = append(attrs, slog.String("name", name[:min(len(name), 80)]))
 	}
+	if c.operation.path == pathIndex {
+		attrs = append(attrs, slog.String("index", c.route.key[:min(len(c.route.key), 80)]))
+	}
 	c.server.log.LogAttrs(c.r.Context, slog.LevelInfo, message, attrs...) //nolint:sloglint // all callers pass constant messages
 }

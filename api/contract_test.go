@@ -225,8 +225,12 @@ func templateOf(path string) (template string, params map[string]string) {
 	params = map[string]string{"bucket": bucket}
 	template = "/v1/buckets/{bucket}/" + verb
 	if hasKey {
-		template += "/{key}"
-		params["key"] = key
+		name := "key"
+		if verb == "indexes" {
+			name = "name"
+		}
+		template += "/{" + name + "}"
+		params[name] = key
 	}
 	return template, params
 }

@@ -126,6 +126,87 @@ paths:
         "404": {$ref: "#/components/responses/NoBucket"}
         "503": {$ref: "#/components/responses/Unavailable"}
         "4XX": {$ref: "#/components/responses/OtherError"}
+  /v1/buckets/{bucket}/indexes:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/traceparent"
+      - $ref: "#/components/parameters/cluster"
+    get:
+      operationId: listIndexes
+      tags: [buckets]
+      summary: List a bucket's secondary indexes.
+      responses: &listIndexes
+        "200":
+          description: The indexes, sorted by name.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [indexes]
+                properties:
+                  indexes: {type: array, items: {$ref: "#/components/schemas/Index"}}
+                unevaluatedProperties: false
+        "400": {$ref: "#/components/responses/BadRead"}
+        "404": {$ref: "#/components/responses/NoBucket"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
+    head: {operationId: headIndexes, tags: [buckets], summary: Like GET without the body., responses: *listIndexes}
+  /v1/buckets/{bucket}/indexes/{name}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/traceparent"
+      - $ref: "#/components/parameters/cluster"
+      - {name: name, in: path, required: true, description: "The index's name: 1 to 64 of `a-z`, `0-9`, `.`, `_` and `-`.", schema: {type: string}}
+    get:
+      operationId: getIndex
+      tags: [buckets]
+      summary: Get a secondary index, with the progress of its build.
+      responses: &getIndex
+        "200": {$ref: "#/components/responses/Index"}
+        "400": {$ref: "#/components/responses/BadRead"}
+        "404": {$ref: "#/components/responses/NoIndex"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
+    head: {operationId: headIndex, tags: [buckets], summary: Like GET without the body., responses: *getIndex}
+    put:
+      operationId: putIndex
+      tags: [buckets]
+      summary: Create a secondary index.
+      description: |
+        Requires format level 8 and a majority of the voting members. It succeeds if the same index exists.
+        The nodes build the index in the background; poll it until `ready` is true.
+      requestBody:
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [fields]
+              properties:
+                fields: {$ref: "#/components/schemas/IndexFields"}
+              unevaluatedProperties: false
+      responses:
+        "200": {$ref: "#/components/responses/Index"}
+        "400": {$ref: "#/components/responses/BadWrite"}
+        "404": {$ref: "#/components/responses/NoIndex"}
+        "409": {$ref: "#/components/responses/IndexExists"}
+        "413": {$ref: "#/components/responses/TooLarge"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
+    delete:
+      operationId: dropIndex
+      tags: [buckets]
+      summary: Drop a secondary index.
+      parameters:
+        - name: generation
+          in: query
+          description: Drop the index only if it has this generation. Otherwise the request succeeds without effect, so that it can be retried.
+          schema: {type: integer, minimum: 1}
+      responses:
+        "204": {description: The index was dropped.}
+        "400": {$ref: "#/components/responses/BadWrite"}
+        "404": {$ref: "#/components/responses/NoIndex"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        "4XX": {$ref: "#/components/responses/OtherError"}
   /v1/tokens:
     parameters:
       - $ref: "#/components/parameters/traceparent"
@@ -766,9 +847,13 @@ paths:
 
         `sorted`, `from`, `before` and `reverse` guarantee byte order. Otherwise the final record says
         whether the listing was sorted. `from`, `before` and `reverse` need format level 3.
+
+        With `index`, the listing is a query, which also needs the right `read`. Each `eq` fixes the next field of
+        the index, and `prefix`, `from` and `before` apply to the field after those instead of the key. The keys
+        are ordered by the fields, and then by key.
       parameters: &listKeysQuery
         - &keyPrefix {name: prefix, in: query, description: Only keys with this prefix., schema: {type: string}}
-        - &keyFrom {name: from, in: query, description: Only this key and higher ones., schema: {type: string}}
+        - &keyFrom {name: from, in: query, description: "Only this key and higher ones. A bound is a whole key, including any prefix.", schema: {type: string}}
         - &keyBefore {name: before, in: query, description: Only keys lower than this one., schema: {type: string}}
         - &keyCursor {name: cursor, in: query, description: "Resume after the record that had this `cursor`, with the same range and order.", schema: {type: string}}
         - {name: reverse, in: query, description: List the highest key first., schema: {type: boolean}}
@@ -778,6 +863,9 @@ paths:
         - {name: values, in: query, description: Include values., schema: {type: boolean}}
         - {$ref: "#/components/parameters/r", description: Read quorum for each key.}
         - {$ref: "#/components/parameters/timeout", description: Timeout for each page.}
+        - {name: index, in: query, description: Query the secondary index with this name., schema: {type: string}}
+        - {name: eq, in: query, description: The values of the index's first fields. An empty one is the empty string., schema: {type: array, maxItems: 4, items: {type: string}}}
+        - {name: all_siblings, in: query, description: List a key only if all its siblings match the query., schema: {type: boolean}}
       responses: &listKeys
         "200":
           description: |
@@ -789,7 +877,7 @@ paths:
             application/x-ndjson:
               schema: {$ref: "#/components/schemas/Line"}
         "400": {$ref: "#/components/responses/BadRead"}
-        "404": {$ref: "#/components/responses/NoBucket"}
+        "404": {$ref: "#/components/responses/NoIndex"}
         "409": {$ref: "#/components/responses/Level"}
         "500": {$ref: "#/components/responses/Internal"}
         "503": {$ref: "#/components/responses/Unavailable"}
@@ -1700,6 +1788,24 @@ components:
       content:
         application/json:
           schema: {$ref: "#/components/schemas/Bucket"}
+    Index:
+      x-go-name: IndexResponse
+      description: The index.
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/Index"}
+    NoIndex:
+      description: The bucket or the index does not exist.
+      headers: *problem
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [no_bucket, no_index]}}}
+    IndexExists:
+      description: "`index_exists`: the index has other fields, which cannot be changed. `level`: the cluster is below format level 8."
+      headers: *problem
+      content:
+        application/problem+json:
+          schema: {$ref: "#/components/schemas/Problem", properties: {code: {enum: [index_exists, level]}}}
     NoChanges:
       description: |
         `changes_off`: the bucket has no change feed; enable its setting `changes`, or `expiries` for expiry
@@ -2002,6 +2108,24 @@ components:
       description: A duration in the syntax of `Henge-TTL`, or `none` for no expiry. On a bucket, the default for puts that specify no TTL.
       type: string
       pattern: "^(none|([0-9.]+(ns|us|µs|ms|s|m|h|d|w))+)$"
+    IndexFields:
+      description: Paths in the JSON values, such as `address/city` or `tags/*`, each optionally followed by `:number` or `:time`. The first may be `@partition`.
+      type: array
+      minItems: 1
+      maxItems: 4
+      items: {type: string}
+    Index:
+      type: object
+      required: [name, fields, generation, ready, progress]
+      properties:
+        name: {type: string}
+        fields: {$ref: "#/components/schemas/IndexFields"}
+        generation: {description: Distinguishes the index from a dropped one of the same name., type: integer}
+        ready: {description: Enough live nodes have built the index for a query with the bucket's read quorum., type: boolean}
+        progress: {description: The estimated fraction of the build that the live nodes have done., type: number}
+        building: {description: The nodes that are still building the index., type: array, items: {type: string}}
+        warning: {description: Why the index is empty although the bucket has values. Needs the right `read`., type: string}
+      unevaluatedProperties: false
     Bucket:
       type: object
       required: [name, generation, policy, owner, r, w, strict, sync, require_context, ttl]
@@ -2514,6 +2638,19 @@ components:
               kind: {description: "`certificate` or `token`.", type: string}
               name: {description: "The token's name, or the certificate's file.", type: string}
               at: {type: string, format: date-time}
+            unevaluatedProperties: false
+        indexes:
+          description: The secondary indexes that the node is building, or in which it has overflows.
+          type: array
+          items:
+            type: object
+            required: [bucket, name, built, progress]
+            properties:
+              bucket: {type: string}
+              name: {type: string}
+              built: {type: boolean}
+              progress: {type: number}
+              overflows: {description: "Some values have too many elements to index, so every query reads them.", type: boolean}
             unevaluatedProperties: false
         unsupported_commands:
           description: The unsupported Redis commands that the node has received within the last hour; at most 32.

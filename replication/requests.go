@@ -225,7 +225,15 @@ func (c *Coordinator) coordinate(ctx context.Context, w *write.Operation) (recei
 // Unless o requires byte order, a scan uses ring order in three cases: o.AnyOrder is set and ring order is faster; the
 // cluster has a node older than release 0.3.0; or a key index is still being built. The cursor records the order.
 func (c *Coordinator) Scan(ctx context.Context, bucket string, o request.ScanOptions) iter.Seq2[request.Entry, error] {
-	return c.scanner.Scan(ctx, bucket, o, 0)
+	return func(yield func(request.Entry, error) bool) {
+		if o.Query != nil && o.Query.Index != "" {
+			if _, err := c.Operator.FindIndex(ctx, bucket, o.Query.Index); err != nil {
+				yield(request.Entry{}, err)
+				return
+			}
+		}
+		c.scanner.Scan(ctx, bucket, o, 0)(yield)
+	}
 }
 
 // AtCoordinator returns a context under which one node coordinates both the reads and the writes of a key. A read then

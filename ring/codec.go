@@ -111,7 +111,7 @@ func (st *State) Editable() error {
 }
 
 // Clone returns a copy of the cluster state that may be edited and then passed to Seal. It shares only the access
-// tokens with st, which are never modified in place.
+// tokens and the fields of indexes with st, which are never modified in place.
 func (st *State) Clone() *State {
 	c := *st
 	c.raw = nil
@@ -124,6 +124,7 @@ func (st *State) Clone() *State {
 	c.Voters = append([]NodeID(nil), st.Voters...)
 	c.Buckets = append([]Bucket(nil), st.Buckets...)
 	c.Expelled = append([]NodeID(nil), st.Expelled...)
+	c.Indexes = slices.Clone(st.Indexes)
 	c.Left = slices.Clone(st.Left)
 	c.Levels = maps.Clone(st.Levels)
 	c.Staged = cloneSteps(st.Staged)

@@ -30,7 +30,7 @@ var clusterID = regexp.MustCompile(`^[0-9a-f]{32}$`)
 // Validate checks the invariants of the cluster state. It reports only the first violation in each section, since there
 // may be very many.
 func (st *State) Validate() error {
-	return errors.Join(st.validateShape(), st.validateVoters(), st.validateLayout(), st.validateBuckets(), st.validateTokens(), st.validateExpelled(), st.validateForced())
+	return errors.Join(st.validateShape(), st.validateVoters(), st.validateLayout(), st.validateBuckets(), st.validateIndexes(), st.validateTokens(), st.validateExpelled(), st.validateForced())
 }
 
 // validateShape checks the parts of the cluster state that are needed to compute a partition layout.
@@ -201,7 +201,7 @@ func (st *State) validateExpelled() error {
 	return nil
 }
 
-// hasMember is IsMember for a state that has no indexes yet.
+// hasMember is IsMember for a state that has no lookup tables yet.
 func (st *State) hasMember(id NodeID) bool {
 	_, ok := slices.BinarySearchFunc(st.Members, id, func(m Member, id NodeID) int { return cmp.Compare(m.ID, id) })
 	return ok

@@ -92,6 +92,7 @@
 //	Trees            Merkle trees
 //	Usage            keys and bytes of each bucket
 //	Index            key index, ordered by bucket and key
+//	Secondaries      secondary indexes
 //	Quarantine       quarantine sets
 //	Repair           locates and rebuilds corrupt key ranges
 //
@@ -172,6 +173,13 @@
 //
 // An entry can be stale, if its object was removed during a build or lost in a corrupt block. A reader
 // that finds no object reports the key to Index.Stale.
+//
+// # Secondary indexes
+//
+// A secondary index is stored in the key index, as a bucket whose name is a zero byte and the index's ID, and
+// whose keys are the entries of package term. Its empty key holds the progress of its build or check: the
+// end of the last pass (8 bytes), the number of keys visited (8 bytes) and the last of them. Whatever resets
+// the key index deletes the secondary indexes too, and Secondaries.Maintain builds them again.
 //
 // # Caches
 //

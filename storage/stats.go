@@ -28,6 +28,7 @@ type Counters struct {
 	BackgroundErrors atomic.Int64 `metric:"store_background_errors_total" help:"Errors in flushes and compactions."`
 	SlowDisk         atomic.Int64 `metric:"store_slow_total" help:"Disk operations that took more than 5 s."`
 	Stalls           atomic.Int64 `metric:"store_stalls_total" help:"Write stalls, in which writes waited for flushes or compactions."`
+	MissingEntries   atomic.Int64 `metric:"index_entries_missing_total" help:"Entries of secondary indexes that the weekly check found missing, and restored."`
 	WrongLeaves      atomic.Int64 `metric:"exchange_wrong_leaves_total" help:"Merkle leaves that did not match the objects on disk when the tree was verified."`
 }
 

@@ -25,19 +25,20 @@ type Store struct {
 	Fault     *disk.Fault
 	Counters  *Counters
 
-	WAL        *WALMonitor
-	Commits    *Committer
-	Meta       *Meta
-	Clock      *Clock
-	Partitions *Partitions
-	Changes    *Changes
-	Epochs     *EpochTable
-	Hints      *Hints
-	Trees      *Trees
-	Usage      *Usage
-	Index      *Index
-	Quarantine *Quarantine
-	Repair     *Repair
+	WAL         *WALMonitor
+	Commits     *Committer
+	Meta        *Meta
+	Clock       *Clock
+	Partitions  *Partitions
+	Changes     *Changes
+	Epochs      *EpochTable
+	Hints       *Hints
+	Trees       *Trees
+	Usage       *Usage
+	Index       *Index
+	Secondaries *Secondaries
+	Quarantine  *Quarantine
+	Repair      *Repair
 
 	// Deprecated: Use Quarantine.
 	Asides *Quarantine
@@ -279,6 +280,9 @@ func newStore(e *engine) *Store {
 	s.Commits.leafLog.onFull = s.Trees.requestCheckpoint
 	s.Usage = &Usage{trees: s.Trees, byTree: map[uint64]*partitionUsage{}, totals: map[BucketID]BucketSize{}}
 	s.Index = &Index{db: e.db, engine: e, commits: s.Commits, writeCtl: s.writeCtl, partitions: s.Partitions, reader: s.reader, buildSem: newSemaphore()}
+	s.Secondaries = &Secondaries{
+		db: e.db, engine: e, commits: s.Commits, writeCtl: s.writeCtl, partitions: s.Partitions, usage: s.Usage, keys: s.Index, maintainSem: newSemaphore(),
+	}
 
 	s.Quarantine = &Quarantine{
 		db: e.db, engine: e, writeCtl: s.writeCtl, meta: s.Meta, actors: s.actors, partitions: s.Partitions,

@@ -24,13 +24,18 @@ type ScanDeleter interface {
 }
 
 // DeleteRange deletes the keys that a scan with o lists, and returns how many deletes succeeded, even if it fails.
-// Empty options select the whole bucket. Over the client it needs the rights list, read and write.
+// Empty options select the whole bucket. Over the client it needs the rights list, read and write. With a Query, a
+// key is kept unless all its siblings match. From and Before are whole keys, including any prefix.
 //
 // It is not atomic: each key gets its own tombstone, and a key that is written after it was listed is kept. After an
 // error, call it again to delete the rest.
 func DeleteRange(ctx context.Context, b ScanDeleter, o request.ScanOptions) (int, error) {
 	o.Metadata, o.Values = true, false
 	o.AnyOrder = true
+	if o.Query != nil {
+		o.Query = new(*o.Query)
+		o.Query.AllSiblings = true
+	}
 
 	var deleted atomic.Int64
 	deletes, ctx := errgroup.WithContext(ctx)

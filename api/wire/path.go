@@ -74,6 +74,14 @@ func ExplainPath(bucket, key string) (path, raw string) {
 // ListPath returns the path that lists a bucket's keys.
 func ListPath(bucket string) (path, raw string) { return bucketSubpath(bucket, "/keys", "") }
 
+// IndexesPath returns the path that lists a bucket's secondary indexes.
+func IndexesPath(bucket string) (path, raw string) { return bucketSubpath(bucket, "/indexes", "") }
+
+// IndexPath returns the path of a secondary index.
+func IndexPath(bucket, name string) (path, raw string) {
+	return bucketSubpath(bucket, "/indexes/", name)
+}
+
 // BatchPath returns the path of a bucket's batch endpoint.
 func BatchPath(bucket string) (path, raw string) { return bucketSubpath(bucket, "/batch", "") }
 

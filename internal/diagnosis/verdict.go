@@ -102,6 +102,7 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		vb.addRemedies()
 		vb.adviseExpiries()
 		vb.explainUnsupportedCommands()
+		vb.explainIndexes()
 		for _, g := range vb.outages.gray {
 			v.Degraded = append(v.Degraded, g.Degraded)
 		}

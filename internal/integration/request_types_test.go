@@ -26,6 +26,7 @@ var requestTypes = []struct{ alias, target string }{
 	{"WriteOptions", "request.WriteOptions"},
 	{"ScanOptions", "request.ScanOptions"},
 	{"ScanPage", "request.ScanPage"},
+	{"Query", "request.Query"},
 	{"ChangeOptions", "request.ChangeOptions"},
 	{"Change", "request.Event"},
 	{"Value", "request.Value"},

@@ -59,6 +59,8 @@ var (
 	ErrLockHeld        = errors.New("the lock is held")                    // another holder has the lock
 	ErrLockLost        = errors.New("the lock was lost")                   // the lease has expired, or another holder has the lock
 	ErrNotLock         = errors.New("the key is not a lock")               // the lock's key has another kind of value
+	ErrNoIndex         = errors.New("no such index")                       // the bucket has no secondary index of that name
+	ErrIndexExists     = errors.New("index already exists")                // an index of that name has other fields
 	ErrNoChanges       = errors.New("the bucket's change log is disabled") // change feeds must be enabled per bucket
 )
 

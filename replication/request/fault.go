@@ -38,6 +38,8 @@ var faults = []Fault{
 	{Err: ErrTooLarge, Code: "too_large", Status: http.StatusRequestEntityTooLarge, Title: "The value is too large", Field: "body"},
 	{Err: ErrNoBucket, Code: "no_bucket", Status: http.StatusNotFound, Title: "The bucket does not exist", Field: "bucket"},
 	{Err: ErrBucketExists, Code: "bucket_exists", Status: http.StatusConflict, Title: "The bucket already exists with different properties", Field: "bucket"},
+	{Err: ErrNoIndex, Code: "no_index", Status: http.StatusNotFound, Title: "The index does not exist", Field: "name"},
+	{Err: ErrIndexExists, Code: "index_exists", Status: http.StatusConflict, Title: "The index already exists with different fields", Field: "name"},
 	{Err: ErrNoChanges, Code: "changes_off", Status: http.StatusConflict, Title: "The bucket's change log is disabled", Field: "bucket"},
 	{Err: ErrUnauthenticated, Code: "unauthenticated", Status: http.StatusUnauthorized, Title: "The request needs a token", Field: "Authorization"},
 	{Err: ErrForbidden, Code: "forbidden", Status: http.StatusForbidden, Title: "The token lacks a required right", Field: "Authorization"},

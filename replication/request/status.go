@@ -57,6 +57,8 @@ type Status struct {
 	// reports it.
 	AutoManage string `json:"auto_manage,omitempty"`
 	Rebuilding bool   `json:"rebuilding,omitempty"` // the node is rebuilding corrupt or quarantined data from other replicas
+	// Indexes lists the secondary indexes that this node is building, or in which it has overflows.
+	Indexes []IndexStatus `json:"indexes,omitempty"`
 	// LastBackup is when the last complete backup of all buckets began, or zero if none is recorded.
 	LastBackup time.Time `json:"last_backup,omitzero"`
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists

@@ -31,6 +31,7 @@ func (op *Operator) Status(context.Context) request.Status {
 	s.Dirty = request.DirtyStatus{Segments: dirty.Dirty, Oldest: op.timeSince(dirty.DirtyOldest)}
 	s.Room = op.diskSpaceLevel()
 	s.LargestBuckets = op.largestBuckets()
+	s.Indexes = op.indexStatuses()
 	s.Disk = op.diskStatus()
 	s.Crashes = op.recentCrashes()
 	s.Expiring = op.expiring()

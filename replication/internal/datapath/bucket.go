@@ -31,3 +31,8 @@ func CheckQuota(usage *storage.Usage, b ring.Bucket) error {
 	return fmt.Errorf("%w: %s has reached its quota of %s; delete keys, or raise it with \"henge bucket set %s --quota SIZE\"",
 		request.ErrQuotaExceeded, DescribeBucket(b), request.Size(b.QuotaBytes), b.Name)
 }
+
+// NoIndexError returns a request.ErrNoIndex that explains how to find the bucket's indexes.
+func NoIndexError(bucket, name string) error {
+	return fmt.Errorf("%w: %.64q; \"henge index list -b %s\" lists the indexes of the bucket", request.ErrNoIndex, name, bucket)
+}

@@ -1,6 +1,7 @@
 package document
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -142,4 +143,14 @@ func (e *entry) encode() {
 
 func (e *entry) listsOp(id [8]byte) bool {
 	return slices.ContainsFunc(e.ops, func(op counterOp) bool { return op.id == id })
+}
+
+// IsInField reports whether a sibling is an entry of the top-level field with the given name, at any depth.
+func IsInField(s *causal.Sibling, name string) bool {
+	n, used := binary.Uvarint(s.Value)
+	if used <= 0 || n > uint64(len(s.Value)-used) {
+		return false
+	}
+	rest, found := bytes.CutPrefix(s.Value[used:][:n], []byte(path("").childPath(name)))
+	return found && (len(rest) == 0 || rest[0] == '/')
 }

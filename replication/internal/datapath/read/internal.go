@@ -36,6 +36,34 @@ func (rp *Path) ReadObject(ctx context.Context, key storage.Key, o request.ReadO
 	return res.object, nil
 }
 
+// ReadListed reads a key from R primaries, and returns its value as a scan lists it.
+func (rp *Path) ReadListed(ctx context.Context, key storage.Key, r request.Count, timeout time.Duration) (request.Value, error) {
+	if !rp.Lifecycle.Enter() {
+		return request.Value{}, request.ErrClosed
+	}
+	defer rp.Lifecycle.Done()
+
+	q, err := rp.NewRequest(key, request.ReadOptions{R: r, Strict: request.On, Timeout: timeout})
+	if err != nil {
+		return request.Value{}, err
+	}
+	res, err := rp.readStrict(ctx, q)
+	if err != nil {
+		return request.Value{}, err
+	}
+	return rp.ToListedValue(q.Placement.State, q.Bucket, key, res.object)
+}
+
+// readStrict coordinates a strict read, whatever this node's role for the key is.
+func (rp *Path) readStrict(ctx context.Context, q *Request) (*readResult, error) {
+	ctx, cancel := rp.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
+	defer cancel()
+	return WithRetries(ctx, rp, q, func(ctx context.Context, q *Request) (*readResult, error) {
+		q.Placement.SecondSetOnly = false // a strict read does not count the copy of such a node
+		return rp.coordinateRead(ctx, q)
+	})
+}
+
 // newReadForWrite returns a read that runs as part of the write with the given route, and shares its admission slot.
 func (rp *Path) newReadForWrite(route *placement.Route, o request.ReadOptions) (*Request, error) {
 	o.Strict = request.SwitchOf(route.Params.Strict)
@@ -103,12 +131,7 @@ func (rp *Path) ProbeBucket(ctx context.Context, key storage.Key, timeout time.D
 		return false, err
 	}
 
-	ctx, cancel := rp.Lifecycle.WithTimeout(ctx, q.Params.Timeout)
-	defer cancel()
-	_, err = WithRetries(ctx, rp, q, func(ctx context.Context, q *Request) (*readResult, error) {
-		q.Placement.SecondSetOnly = false // such a node may probe, because a strict read does not count its copy
-		return rp.coordinateRead(ctx, q)
-	})
+	_, err = rp.readStrict(ctx, q)
 	if errors.Is(err, request.ErrQuorum) {
 		return false, placement.NoReplicaError(key, "a node that does not know the bucket")
 	}

@@ -47,6 +47,9 @@ func (s *scanRequest) explainQuorumError(err error) error {
 	}
 
 	remedy := `this scan needs a quorum in every partition, but a scan of one partition key, in a bucket named like "orders~customer", does not`
+	if s.query != nil {
+		remedy = "a query needs a quorum in every partition, unless its index begins with @partition and it selects one partition key"
+	}
 	if lost.Need > 1 && !s.Bucket.Linearizable {
 		remedy += "; with r=1, one replica of each partition is enough, but the result can be stale"
 	}

@@ -1,0 +1,120 @@
+// Package indexes has the parts of the API of secondary indexes that an embedded node and the Go client share.
+package indexes
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+)
+
+// QueryError is a query that is invalid. It matches request.ErrBadParam.
+type QueryError struct{ Index, Reason string }
+
+// Error implements error.
+func (e *QueryError) Error() string {
+	return fmt.Sprintf("%v: query of index %.64q: %s", request.ErrBadParam, e.Index, e.Reason)
+}
+
+// Unwrap returns request.ErrBadParam.
+func (*QueryError) Unwrap() error { return request.ErrBadParam }
+
+// Conditions are the values of a request.Query as text.
+type Conditions struct {
+	Equal                []string
+	Prefix, From, Before string
+}
+
+// FormatQuery validates the query in o and returns its conditions.
+func FormatQuery(o *request.ScanOptions) (c Conditions, err error) {
+	q := o.Query
+	switch {
+	case q.Index == "":
+		return c, &QueryError{q.Index, "the name of the index is missing"}
+	case o.Prefix+o.From+o.Before != "":
+		return c, &QueryError{q.Index, "it cannot be combined with a range of keys; set Prefix, From and Before in the Query"}
+	}
+
+	format := func(value any) string {
+		text, ok := formatValue(value)
+		if !ok {
+			err = &QueryError{q.Index, fmt.Sprintf("unsupported value of type %T: want a string, a finite number, a boolean or a time", value)}
+		}
+		return text
+	}
+	for _, value := range q.Equal {
+		c.Equal = append(c.Equal, format(value))
+	}
+	c.Prefix = q.Prefix
+	c.From = format(cmp.Or[any](q.From, ""))
+	c.Before = format(cmp.Or[any](q.Before, ""))
+	return c, err
+}
+
+// formatValue returns the text that an index would find in the JSON of value.
+func formatValue(value any) (text string, ok bool) {
+	if text, ok := value.(string); ok {
+		return text, true
+	}
+
+	raw, err := json.Marshal(value)
+	if err != nil {
+		return "", false
+	}
+	switch raw[0] {
+	case 'n', '[', '{':
+		return "", false
+	case '"':
+		err = json.Unmarshal(raw, &text)
+		return text, err == nil
+	}
+	return string(raw), true
+}
+
+// Admin is implemented by a node and by the client.
+type Admin interface {
+	// CreateIndex succeeds if the same index exists.
+	CreateIndex(ctx context.Context, bucket, name string, fields ...string) (request.Index, error)
+	// Index returns the state of an index.
+	Index(ctx context.Context, bucket, name string) (request.Index, error)
+}
+
+// The bounds of the interval at which Ensure polls. The index of a new bucket is ready within milliseconds.
+const (
+	minPollInterval = 10 * time.Millisecond
+	maxPollInterval = time.Second
+)
+
+// Ensure creates an index and waits until it is ready. A build can take hours, so the wait outlasts transient errors.
+func Ensure(ctx context.Context, admin Admin, isTransient func(error) bool, bucket, name string, fields []string) error {
+	index, err := admin.CreateIndex(ctx, bucket, name, fields...)
+	if err != nil {
+		return err
+	}
+
+	for interval := minPollInterval; !index.Ready; interval = min(2*interval, maxPollInterval) {
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return fmt.Errorf("%w: index %s of bucket %q is %.0f%% built, and the build continues: %w",
+				request.ErrNotReady, name, bucket, 100*index.Progress, errors.Join(context.Cause(ctx), err))
+		}
+
+		var latest request.Index
+		latest, err = admin.Index(ctx, bucket, name)
+		switch {
+		case err == nil && !slices.Equal(latest.Fields, index.Fields):
+			return fmt.Errorf("%w: index %s of bucket %q was replaced during its build", request.ErrIndexExists, name, bucket)
+		case err == nil:
+			index = latest
+		case ctx.Err() == nil && !isTransient(err):
+			return err
+		}
+	}
+	return nil
+}

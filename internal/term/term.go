@@ -1,0 +1,226 @@
+// Package term derives the entries of secondary indexes from objects, and evaluates queries on values. It has no I/O,
+// clocks or locks. Its results are stored, so they are part of the format on disk; see testdata/entries.txt.
+//
+// A term is the encoded fields of one value, and an entry is a term with the object's key:
+//
+//	entry      +-----------+---+-----+-----------+---+---+-----+
+//	           | component | 1 | ... | component | 1 | 0 | key |
+//	           +-----------+---+-----+-----------+---+---+-----+
+//	overflow   +---+-----+
+//	entry      | 0 | key |
+//	           +---+-----+
+//
+// A component contains no byte below 2, so entries sort by their fields and then by key.
+package term
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/causal/document"
+)
+
+const (
+	componentEnd = "\x01"
+	termEnd      = "\x00"
+	wildcard     = "*"
+
+	// maxEntryBytes bounds the entries of one object in one index, and thus the batch of a write.
+	maxEntryBytes = 1 << 20
+	// maxRendered bounds the document entries that are rendered to find the terms that a document has at different times.
+	maxRendered = 20_000
+
+	// OverflowPrefix begins the only entry of an object that exceeds these bounds. Every query examines such objects.
+	OverflowPrefix = termEnd
+	// MaxEntry is an upper bound on the length of an entry.
+	MaxEntry = 4096
+)
+
+// Index is a parsed ring.Index.
+type Index struct {
+	ring.Index
+	// ID names the index on disk and in messages, and is never 0. It changes with the era, because a forced layout can
+	// reuse generations and reinterpret objects.
+	ID uint64
+
+	fields   []field
+	repeated int // the only field that can have several components
+}
+
+type field struct {
+	name   string // the path, as in the definition
+	path   []string
+	kind   string
+	encode func(text string) (component string, ok bool)
+}
+
+var pathUnescaper = strings.NewReplacer("~1", "/", "~0", "~")
+
+// Parse parses a definition that the cluster state has accepted.
+func Parse(era ring.Era, def ring.Index) *Index {
+	id := fnv.New64a()
+	_, _ = fmt.Fprintf(id, "%d %d %d %s %s", era.Number, era.Random, def.Generation, def.Bucket, def.Name) // cannot fail
+	ix := &Index{Index: def, ID: max(id.Sum64(), 1)}
+
+	for i, text := range def.Fields {
+		path, kind, _ := strings.Cut(text, ":")
+		kind = cmp.Or(kind, kindString)
+		f := field{name: path, kind: kind, encode: encoders[kind]}
+		for name := range strings.SplitSeq(path, "/") {
+			f.path = append(f.path, pathUnescaper.Replace(name))
+		}
+		if slices.Contains(f.path, wildcard) {
+			ix.repeated = i
+		}
+		ix.fields = append(ix.fields, f)
+	}
+	return ix
+}
+
+// KeyOf returns the key in an entry.
+func KeyOf(entry string) string {
+	_, key, _ := strings.Cut(entry, termEnd)
+	return key
+}
+
+// Entries returns the sorted entries of an object, which may be nil. They cover every value that a read of this copy can
+// return at any time, so they do not depend on a clock, and a later write can derive them again in order to delete them.
+func (ix *Index) Entries(key string, o *causal.Object) (entries []string) {
+	seen := map[string]bool{}
+	size := 0
+	isComplete := ix.visitValues(o, func(value []byte) bool {
+		for entry := range ix.valueEntries(key, value) {
+			if seen[entry] {
+				continue
+			}
+			seen[entry] = true
+			entries = append(entries, entry)
+			size += len(entry)
+			if size > maxEntryBytes {
+				return false
+			}
+		}
+		return true
+	})
+	if !isComplete {
+		return []string{OverflowPrefix + key}
+	}
+
+	slices.Sort(entries)
+	return entries
+}
+
+// visitValues calls visit with each value that o can show, of which a document has only the indexed fields. It returns
+// false if visit does, or if a document needs too much rendering.
+func (ix *Index) visitValues(o *causal.Object, visit func(value []byte) bool) bool {
+	if o == nil || o.Policy != causal.Merge {
+		return !slices.ContainsFunc(o.EffectiveSiblings(), func(s causal.Sibling) bool { return !s.Tombstone && !visit(s.Value) })
+	}
+
+	var live []causal.Sibling
+	for _, s := range o.EffectiveSiblings() {
+		isIndexed := slices.ContainsFunc(ix.fields, func(f field) bool { return f.path[0] == wildcard || document.IsInField(&s, f.path[0]) })
+		if isIndexed && !s.Tombstone {
+			live = append(live, s)
+		}
+	}
+
+	// An expiry can change a counter or reveal a concurrent value, so render the document again after each.
+	for rendered := len(live); len(live) > 0; rendered += len(live) {
+		if rendered > maxRendered {
+			return false
+		}
+		value, _ := document.Show(live) // a malformed document cannot be read either
+		if !visit(value) {
+			return false
+		}
+		next := slices.MinFunc(live, compareExpiries).Expiry
+		live = slices.DeleteFunc(live, func(s causal.Sibling) bool { return s.Expiry == next })
+	}
+	return true
+}
+
+// compareExpiries sorts the expiry 0, which means never, last.
+func compareExpiries(s, t causal.Sibling) int {
+	return cmp.Compare(uint64(s.Expiry-1), uint64(t.Expiry-1))
+}
+
+// valueEntries yields the entries of one value, which has none unless it has every field. A large array has millions, so
+// they are not collected. The value is not validated, which would cost a write more than a surplus entry costs a query.
+func (ix *Index) valueEntries(key string, value []byte) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		parts := make([]string, 0, 8)
+		for i, f := range ix.fields {
+			component, ok := "", true
+			if i != ix.repeated {
+				component, ok = f.firstComponent(key, value)
+			}
+			if !ok {
+				return
+			}
+			parts = append(parts, component)
+		}
+		parts = append(parts, termEnd+key)
+
+		ix.fields[ix.repeated].visitComponents(key, value, func(component string) bool {
+			parts[ix.repeated] = component
+			return yield(strings.Join(parts, componentEnd))
+		})
+	}
+}
+
+// visitComponents calls visit with each of the field's values that has its type, until visit returns false.
+func (f *field) visitComponents(key string, value []byte, visit func(component string) bool) {
+	visitText := func(text string) bool {
+		component, ok := f.encode(text)
+		return !ok || visit(component)
+	}
+	if f.name == ring.PartitionField {
+		partitionKey, _, _ := strings.Cut(key, "/")
+		visitText(partitionKey)
+		return
+	}
+	visitPath(value, f.path, func(found []byte) bool { return !isScalar(found) || visitText(string(unquote(found))) })
+}
+
+func (f *field) firstComponent(key string, value []byte) (first string, ok bool) {
+	f.visitComponents(key, value, func(component string) bool {
+		first, ok = component, true
+		return false
+	})
+	return first, ok
+}
+
+// ExplainAbsence says why a value is not in the index, without quoting it, or returns "" if it is.
+func (ix *Index) ExplainAbsence(value []byte) string {
+	if !json.Valid(value) {
+		return "it is not JSON"
+	}
+	for _, f := range ix.fields {
+		if _, ok := f.firstComponent("", value); ok {
+			continue
+		}
+
+		reason := "is missing (paths are case-sensitive, and written like address/city or lines/*/item)"
+		visitPath(value, f.path, func(found []byte) bool {
+			switch found[0] {
+			case 'n':
+				reason = "is null"
+			case '[', '{':
+				reason = fmt.Sprintf("is an array or object (%s/* selects its elements)", f.name)
+			default:
+				reason = "is not " + descriptions[f.kind]
+			}
+			return false
+		})
+		return fmt.Sprintf("field %q %s", f.name, reason)
+	}
+	return ""
+}
