@@ -24,6 +24,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 		"Node.CheckSafeToStop":  func() error { return n.CheckSafeToStop(ctx) },
 		"Node.Close":            n.Close,
 		"Node.CreateBucket":     func() error { return second(n.CreateBucket(ctx, "carts", henge.BucketChange{})) },
+		"Node.OpenBucket":       func() error { return second(n.OpenBucket(ctx, "carts", henge.BucketSettings{})) },
 		"Node.EnsureBucket":     func() error { return second(n.EnsureBucket(ctx, "carts", henge.BucketChange{})) },
 		"Node.Drain":            func() error { return n.Drain(ctx) },
 		"Node.DropBucket":       func() error { return n.DropBucket(ctx, "default") },

@@ -1,3 +1,3 @@
-// Package recipes holds the code of docs/recipes.md: a cache, a secondary index and stock reservations. It is meant to
-// be copied and adapted, not imported. Each recipe works with an embedded node and with the client.
+// Package recipes holds the code of docs/recipes.md. It is meant to be copied and adapted, not imported. Each recipe
+// works with an embedded node and with the client.
 package recipes
