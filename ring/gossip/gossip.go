@@ -40,6 +40,8 @@ type Options struct {
 	// Routes maps a peer's address to the address to dial instead, so that tests can put a proxy between nodes. It is
 	// ignored if Transport is set.
 	Routes map[string]string
+
+	lookup lookupFunc // nil uses net.DefaultResolver
 }
 
 // defaultRejoinInterval is short enough for the cluster to merge within seconds after a partition heals, and long
@@ -58,6 +60,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.Rand == nil {
 		o.Rand = rand.Uint64
+	}
+	if o.lookup == nil {
+		o.lookup = net.DefaultResolver.LookupIPAddr
 	}
 }
 
@@ -105,10 +110,11 @@ var ErrClosed = errors.New("gossip is closed")
 
 // Gossip is one process's participation in the gossip protocol. It is safe for concurrent use.
 type Gossip struct {
-	opts Options
-	list *memberlist.Memberlist
-	log  *slog.Logger
-	addr string
+	opts     Options
+	list     *memberlist.Memberlist
+	log      *slog.Logger
+	addr     string
+	resolver *resolver
 
 	malformed atomic.Int64
 	self      atomic.Pointer[ring.Peer]
@@ -119,6 +125,7 @@ type Gossip struct {
 	subscribers []func()
 	members     map[string]member // by member name
 	seenAddrs   map[string]bool   // gossip addresses of current and former members; at most maxSeenAddrs
+	seedAliases map[string]bool   // see findAliases
 	progress    seedProgress
 	peerFilter
 
@@ -137,7 +144,13 @@ type member struct {
 
 // Open listens on o.Bind and starts looking for other nodes in the background, retrying unreachable seeds indefinitely.
 // It fails if Bind is invalid or in use, or if Self does not fit in the gossip metadata.
-func Open(o Options) (*Gossip, error) {
+//
+// If Bind names no host and the machine has several addresses, Open may wait half a minute for a seed's name to resolve,
+// because the route to the seeds shows which address to advertise.
+func Open(o Options) (*Gossip, error) { return OpenContext(context.Background(), o) }
+
+// OpenContext is like [Open], but fails if ctx ends while it waits for DNS.
+func OpenContext(ctx context.Context, o Options) (*Gossip, error) {
 	o.EnsureDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -158,8 +171,10 @@ func Open(o Options) (*Gossip, error) {
 	}
 
 	g.ctx, g.cancel = context.WithCancel(context.Background())
-	if err := g.startMemberlist(); err != nil {
+	g.resolver = newResolver(o.lookup)
+	if err := g.startMemberlist(ctx); err != nil {
 		g.cancel()
+		g.resolver.close()
 		return nil, err
 	}
 
@@ -180,8 +195,8 @@ func checkMetaSize(self ring.Peer) error {
 	return nil
 }
 
-func (g *Gossip) startMemberlist() error {
-	config, err := g.memberlistConfig()
+func (g *Gossip) startMemberlist(ctx context.Context) error {
+	config, err := g.memberlistConfig(ctx)
 	if err != nil {
 		return err
 	}
@@ -195,7 +210,7 @@ func (g *Gossip) startMemberlist() error {
 	return nil
 }
 
-func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
+func (g *Gossip) memberlistConfig(ctx context.Context) (*memberlist.Config, error) {
 	host, portText, err := net.SplitHostPort(g.opts.Bind)
 	if err != nil {
 		return nil, fmt.Errorf("gossip address %q: want host:port", g.opts.Bind)
@@ -204,7 +219,7 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip address %q: %q is not a port", g.opts.Bind, portText)
 	}
-	ips, err := g.lookupHost(cmp.Or(host, net.IPv4zero.String()))
+	ips, err := g.resolver.resolve(ctx, cmp.Or(host, net.IPv4zero.String()), lookupTimeout)
 	if err != nil {
 		return nil, fmt.Errorf("gossip address %q: %w", g.opts.Bind, err)
 	}
@@ -241,7 +256,10 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	if c.Transport == nil {
 		var advertise netip.Addr
 		if wildcard {
-			advertise = g.advertiseAddr()
+			advertise = g.advertiseAddr(ctx, systemNetwork{})
+			if err := context.Cause(ctx); err != nil {
+				return nil, fmt.Errorf("choose the address to advertise: %w", err)
+			}
 		}
 		c.Transport, err = newRoutedTransport(c, g.opts.Routes, advertise)
 		if err != nil {
@@ -331,6 +349,7 @@ func (g *Gossip) Close() error {
 	}
 	g.cancel()
 	g.tasks.Wait()
+	g.resolver.close()
 	if err := g.list.Leave(leaveTimeout); err != nil {
 		g.log.Info("cannot notify other nodes of shutdown", slog.String("error", err.Error()))
 	}

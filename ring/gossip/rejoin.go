@@ -1,12 +1,9 @@
 package gossip
 
 import (
-	"context"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,10 +123,12 @@ func (g *Gossip) joinAll(seeds, others []string) error {
 // missingAddrs picks the addresses for one round of the rejoin loop: a random sample of the seeds and previously known
 // peers that are not in the member list.
 func (g *Gossip) missingAddrs() (seeds, others []string) {
-	seeds = g.resolveSeeds(g.opts.Seeds)
+	resolved := g.resolveSeeds(g.ctx)
+	seeds = slices.Concat(resolved...)
 	known := g.opts.Known()
 	g.mu.Lock()
 	g.seeds = withoutAddr(seeds, g.addr)
+	g.seedAliases = findAliases(resolved, g.addr)
 	seen := slices.Collect(maps.Keys(g.seenAddrs))
 	g.mu.Unlock()
 
@@ -178,42 +177,4 @@ func (g *Gossip) joinState() (alone, clusterless bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return len(g.members) <= 1, g.cluster == ""
-}
-
-// resolveSeeds expands host names to IP addresses, so that seeds can be matched against members. A name that cannot be
-// resolved is kept, and joinAddr reports it. Lookups run in parallel, so that an unresponsive DNS server costs one
-// dialTimeout in total.
-func (g *Gossip) resolveSeeds(seeds []string) []string {
-	addrs := make([][]string, len(seeds))
-	var wg sync.WaitGroup
-	for i, seed := range seeds {
-		wg.Go(func() { addrs[i] = g.resolveSeed(seed) })
-	}
-	wg.Wait()
-	return slices.Concat(addrs...)
-}
-
-// resolveSeed returns a seed's IP addresses with their port, or the seed itself if it cannot be resolved.
-func (g *Gossip) resolveSeed(seed string) []string {
-	host, port, err := net.SplitHostPort(seed)
-	if err != nil { // the seed address has no port, so use this process's gossip port
-		host = strings.Trim(seed, "[]")
-		_, port, _ = net.SplitHostPort(g.addr)
-	}
-	ips, err := g.lookupHost(host)
-	if err != nil {
-		g.log.Debug("cannot resolve seed", slog.String("seed", seed), slog.String("error", err.Error()))
-		return []string{seed}
-	}
-	for i, ip := range ips {
-		ips[i] = net.JoinHostPort(ip, port)
-	}
-	return ips
-}
-
-// lookupHost resolves a host name. An IP address resolves to itself.
-func (g *Gossip) lookupHost(host string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(g.ctx, dialTimeout)
-	defer cancel()
-	return net.DefaultResolver.LookupHost(ctx, host)
 }

@@ -17,11 +17,30 @@ type seedProgress struct {
 
 // Seeds reports the outcome of the attempts to reach the seeds, so that a new node can avoid bootstrapping a second
 // cluster. untried lists the addresses that have not been dialed yet, and unreachable those that did not respond,
-// including host names that did not resolve. cluster is the ID of a cluster that this process has found, or "".
+// including host names that did not resolve, but not a machine's further addresses. cluster is the ID of a cluster that
+// this process has found, or "".
 func (g *Gossip) Seeds() (untried, unreachable []string, cluster string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Clone(g.progress.untried), slices.Clone(g.progress.unreachable), cmp.Or(g.cluster, g.progress.cluster)
+}
+
+// findAliases returns the seed addresses that need not respond, because they belong to a machine that is also known by
+// another address. resolved has the addresses of each seed, and self is this process's address.
+//
+// A dual-stack name lists each machine in both address families, although a node may listen in only one. If a name has
+// more addresses in the other family than in ours, some of them must be further machines, so none counts as an alias.
+func findAliases(resolved [][]string, self string) map[string]bool {
+	aliases := make(map[string]bool)
+	isOwnFamily := func(addr string) bool { return ipOf(addr).BitLen() == ipOf(self).BitLen() }
+	for _, addrs := range resolved {
+		otherFamily := slices.DeleteFunc(slices.Clone(addrs), isOwnFamily)
+		isDualStack := 2*len(otherFamily) <= len(addrs)
+		for _, addr := range addrs {
+			aliases[addr] = isDualStack && !isOwnFamily(addr) || isLoopbackAlias(addr, self)
+		}
+	}
+	return aliases
 }
 
 func (g *Gossip) recordSeedDial(addr string, err error) {
@@ -52,6 +71,7 @@ func (g *Gossip) publishSeedProgress() {
 		case isForeign:
 			next.cluster = foreign.cluster
 		case isMember[addr], responded:
+		case wasDialed && g.seedAliases[addr]:
 		case wasDialed:
 			next.unreachable = append(next.unreachable, addr)
 		default:

@@ -59,3 +59,30 @@ func TestSeeds_ExistingCluster(t *testing.T) {
 		})
 	}
 }
+
+// A replica that responds at one of its addresses is not missing, but no other replica passes for such an address.
+func TestSeeds_SeveralAddressesPerReplica(t *testing.T) {
+	for name, tc := range map[string]struct{ records, wantUnreachable string }{
+		"dual-stack":              {"10.0.0.1 10.0.0.2 fd00::1 fd00::2", ""},
+		"dual-stack, one is down": {"10.0.0.1 10.0.0.3 fd00::1 fd00::3", "10.0.0.3:7422"},
+		"one has only IPv6":       {"10.0.0.1 fd00::1 fd00::3", "[fd00::1]:7422 [fd00::3]:7422"},
+		"all have only IPv6":      {"fd00::3", "[fd00::3]:7422"},
+		"own name is loopback":    {"127.0.1.1", ""},
+		"unknown name":            {"", "replicas:7422"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				dns := &testDNS{}
+				dns.set("replicas", strings.Fields(tc.records)...)
+				w := newTestCluster(t)
+				w.start(2)
+				g := w.start(1, withSeeds("replicas:7422", testAddr(2)), withDNS(dns))
+
+				time.Sleep(10 * time.Second)
+				if untried, unreachable, _ := g.Seeds(); len(untried) > 0 || strings.Join(unreachable, " ") != tc.wantUnreachable {
+					t.Errorf("untried: %v; unreachable: %v, want %q", untried, unreachable, tc.wantUnreachable)
+				}
+			})
+		})
+	}
+}
