@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -50,16 +51,17 @@ func (n *Node) maybeBootstrap(peers []ring.Peer) {
 	}
 	members = slices.DeleteFunc(members, n.isInvalidMember)
 
-	// Without Init or Expect, the seeds' addresses stand for all replicas, and every one of them must take part.
+	// An orchestrator can start Expect empty replicas beside a cluster that they cannot reach. With AutoManage, the seeds
+	// must therefore respond too, and every discovered node must take part.
 	seeds := n.reportSeeds(peers)
 	expect := n.opts.Expect
 	waitReason := ""
-	switch {
-	case isSizeUnknown:
-		expect = max(1, len(members))
-		waitReason = seeds.unanimityWaitReason(n.opts.Join)
-	case !designated:
+	if !designated && !isSizeUnknown {
 		waitReason = n.firstSeedWaitReason(peers)
+	}
+	if !designated && n.opts.AutoManage {
+		expect = max(expect, len(members))
+		waitReason = cmp.Or(waitReason, n.unanimityWaitReason(seeds))
 	}
 
 	found := fmt.Sprintf("%d of %d nodes found", len(members), expect)

@@ -48,16 +48,22 @@ func (r seedReport) waitReason() string {
 	return ""
 }
 
-// unanimityWaitReason returns "" if nodes that have neither Init nor Expect may bootstrap a cluster, and otherwise text
-// to append to WaitReason. They may if every address to which the seeds resolve has responded. That rules out an existing
-// cluster only if the seeds cover all replicas, as the DNS name of a service does, but a fixed address need not.
-func (r seedReport) unanimityWaitReason(seeds []string) string {
-	for _, seed := range seeds {
-		if _, err := netip.ParseAddrPort(seed); err == nil {
+// unanimityWaitReason returns "" if nodes with AutoManage and without Init may bootstrap a cluster, and otherwise text to
+// append to WaitReason. They may if every address to which the seeds resolve has responded.
+func (n *Node) unanimityWaitReason(r seedReport) string {
+	// Without Expect, the seeds must cover all replicas, as the DNS name of a service does, but a fixed address need not.
+	for _, seed := range n.opts.Join {
+		if _, err := netip.ParseAddrPort(seed); err == nil && n.opts.Expect == 1 {
 			return "; waiting for a cluster, because with an IP address in --join, only --init or --expect creates one"
 		}
 	}
-	if len(r.unreachable) > 0 {
+
+	// A list with more entries than Expect includes spares, which need not exist yet.
+	spares := 0
+	if n.opts.Expect > 1 {
+		spares = max(0, len(n.opts.Join)-n.opts.Expect)
+	}
+	if len(r.unreachable) > spares {
 		return "; cannot resolve or reach " + humanize.List(r.unreachable) + ", which may belong to an existing cluster"
 	}
 	return ""
