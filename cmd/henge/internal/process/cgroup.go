@@ -27,11 +27,11 @@ func FitMemoryToCgroup(root fs.FS, memory int64, logger *slog.Logger) int64 {
 	return fitted
 }
 
-// CheckCgroupMemory warns if the kernel could kill the process for using its memory budget. root is the root of the
-// file system.
+// CheckCgroupMemory warns if the kernel could kill or throttle the process for using its memory budget. root is the root
+// of the file system.
 func CheckCgroupMemory(root fs.FS, memory int64, logger *slog.Logger) {
 	if limit := cgroupMemoryLimit(root); limit < PeakMemory(memory) {
-		logger.Warn("cgroup memory limit is too low and the node may be OOM-killed; raise the limit or lower --memory-mib",
+		logger.Warn("cgroup memory limit is too low and the node may be OOM-killed or throttled; raise the limit or lower --memory-mib",
 			slog.Int64("limit_mib", limit/mib), slog.Int64("memory_mib", memory/mib), slog.Int64("needed_mib", PeakMemory(memory)/mib))
 	}
 }
@@ -60,23 +60,32 @@ func cgroupMemoryLimit(root fs.FS) int64 {
 
 		// The v2 hierarchy lists no controllers. Of the v1 hierarchies, only the memory controller's matters.
 		mount := "sys/fs/cgroup"
-		file := "memory.max"
+		files := []string{"memory.max", "memory.high"} // above memory.high, the kernel throttles the process
 		if slices.Contains(strings.Split(controllers, ","), "memory") {
 			mount = "sys/fs/cgroup/memory"
-			file = "memory.limit_in_bytes"
+			files = []string{"memory.limit_in_bytes"}
 		} else if controllers != "" {
 			continue
 		}
 
 		for dir := path.Join(mount, group); strings.HasPrefix(dir, mount); dir = path.Dir(dir) {
-			text, err := fs.ReadFile(root, path.Join(dir, file))
-			if err != nil {
-				continue
-			}
-			if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil { // "max" means no limit
-				lowest = min(lowest, limit)
+			for _, file := range files {
+				lowest = min(lowest, readCgroupLimit(root, path.Join(dir, file)))
 			}
 		}
 	}
 	return lowest
+}
+
+// readCgroupLimit returns the number in a file, or math.MaxInt64 if the file is missing or contains "max".
+func readCgroupLimit(root fs.FS, file string) int64 {
+	text, err := fs.ReadFile(root, file)
+	if err != nil {
+		return math.MaxInt64
+	}
+	limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	if err != nil {
+		return math.MaxInt64
+	}
+	return limit
 }

@@ -22,6 +22,7 @@ func TestCgroup_WarnsAboutLowMemoryLimit(t *testing.T) {
 		"v2, enough":         {v2, map[string]string{"pod/app/memory.max": enough}, false},
 		"v2, unlimited":      {v2, map[string]string{"pod/app/memory.max": "max\n"}, false},
 		"v2, on the parent":  {v2, map[string]string{"pod/app/memory.max": enough, "pod/memory.max": low}, true},
+		"v2, memory.high":    {v2, map[string]string{"pod/app/memory.max": enough, "pod/app/memory.high": low}, true},
 		"v2, in a namespace": {"0::/\n", map[string]string{"memory.max": low}, true},
 		"v1":                 {v1, map[string]string{"memory/pod/app/memory.limit_in_bytes": low}, true},
 		"v1, in a container": {v1, map[string]string{"memory/memory.limit_in_bytes": low}, true},
