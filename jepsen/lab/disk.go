@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -110,6 +111,13 @@ func (d *memDisk) Link(oldname, newname string) error {
 	return d.MemFS.Link(oldname, newname)
 }
 
+// Lock implements vfs.FS. It excludes crashClone for the same reason as Link.
+func (d *memDisk) Lock(name string) (io.Closer, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.MemFS.Lock(name)
+}
+
 // crashClone returns the disk as it would be after a crash at this moment.
 func (d *memDisk) crashClone(cfg vfs.CrashCloneCfg) (crashed *memDisk, err error) {
 	d.mu.Lock()
@@ -126,9 +134,11 @@ func (d *memDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	return d.wrapIfWAL(name, f), err
 }
 
-// ReuseForWrite implements vfs.FS. Pebble uses it to recycle WAL files.
+// ReuseForWrite implements vfs.FS. Pebble uses it to recycle WAL files. It excludes crashClone for the same reason as Link.
 func (d *memDisk) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	d.mu.Lock()
 	f, err := d.MemFS.ReuseForWrite(oldname, newname, category)
+	d.mu.Unlock()
 	return d.wrapIfWAL(newname, f), err
 }
 

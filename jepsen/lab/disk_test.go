@@ -3,6 +3,7 @@ package lab
 import (
 	"io"
 	"math/rand/v2"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -46,5 +47,28 @@ func TestMemDisk_CrashMatchesMemFS(t *testing.T) {
 				t.Fatalf("seed %d, step %d: a crash leaves %q, want %q", seed, step, got, want)
 			}
 		}
+	}
+}
+
+// A crash does not deadlock with the operations in which MemFS takes its read lock twice.
+func TestMemDisk_CrashDuringNestedLock(t *testing.T) {
+	disk := newMemDisk()
+	must.Do(t, must.Get(disk.Create("1.log", "test"))(t).Close())
+
+	const rounds = 5000
+	var crashes sync.WaitGroup
+	defer crashes.Wait()
+	crashes.Go(func() {
+		for range rounds {
+			if _, err := disk.crashClone(vfs.CrashCloneCfg{}); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+
+	for range rounds {
+		must.Do(t, must.Get(disk.Lock("LOCK"))(t).Close())
+		must.Do(t, disk.Link("1.log", "2.log"))
+		must.Do(t, must.Get(disk.ReuseForWrite("2.log", "1.log", "test"))(t).Close())
 	}
 }
