@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
@@ -58,9 +57,8 @@ func TestStartOver_PowerCutAtEachStep(t *testing.T) {
 	openMarkedStore(t, fs)
 	oldID := openMarkedStore(t, fs)
 
-	// Until the store is set aside, a crash may keep any subset of the unsynced directory entries. Pebble's creation of a
-	// database, which follows, relies on the file system to persist the entries of one directory in order.
-	partialCrashes := 12
+	// A crash may keep any subset of the unsynced directory entries.
+	keptPercents := append([]int{0, 100}, slices.Repeat([]int{50}, 12)...)
 
 	var mu sync.Mutex // guards the next two variables
 	crashed := make(map[string]*vfs.MemFS)
@@ -72,11 +70,7 @@ func TestStartOver_PowerCutAtEachStep(t *testing.T) {
 			return nil
 		}
 
-		keptPercents := []int{0, 100}
-		if strings.HasPrefix(op.Path, "node/db/") && op.Path != "node/db/LOCK" {
-			partialCrashes = 0
-		}
-		for _, kept := range append(keptPercents, slices.Repeat([]int{50}, partialCrashes)...) {
+		for _, kept := range keptPercents {
 			crash := vfs.CrashCloneCfg{UnsyncedDataPercent: kept, RNG: rand.New(rand.NewPCG(1, uint64(len(crashed))))}
 			crashed[fmt.Sprintf("%d %s keeping %d%%", len(crashed), op.Path, kept)] = fs.CrashClone(crash)
 		}
