@@ -7,6 +7,7 @@ x-node: &node
   image: henge:VERSION
   restart: unless-stopped
   read_only: true
+  tmpfs: ["/tmp:mode=1777"] # for henge export --format csv
   cap_drop: [ALL]
   environment:
     HENGE_EXPECT: "3"
