@@ -72,7 +72,8 @@ func (l *Lab) InjectFaults(ctx context.Context, d time.Duration) error {
 	}
 
 	// The time is part of the seed, so that a second call injects other faults. Recover ends those that outlast d.
-	plan := Draw(hashParts(l.opts.Seed, uint64(l.Now()/time.Second)), members, d, faults)
+	seed := hashParts(l.opts.Seed, uint64(l.Now()/time.Second))
+	plan := Draw(seed, members, d, faults).With(l.drawMachineLoss(seed, members, d))
 	plan = slices.DeleteFunc(plan, func(s Step) bool { return s.At >= d })
 
 	end := time.Now().Add(d)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/ring"
 )
 
 // Options configures a Lab. The zero value is five nodes with a replication factor of three.
@@ -35,6 +36,10 @@ type Options struct {
 	// nodes do not monitor their free space.
 	DiskBytes uint64
 
+	// AutoManage opens the nodes with henge.Options.AutoManage, and a RemoveAfter of one minute. A spare joins when you
+	// start it, and a node that has stopped is restarted with its applications. InjectFaults then sometimes loses a machine
+	// with its disk, and with it the writes that no other node has stored.
+	AutoManage bool
 	// InterruptWrites makes InjectFaults also pause the application before some of its writes, and kill its process just
 	// before or after others. Faults at random times rarely hit the few milliseconds between two writes. It applies to
 	// the buckets of the nodes, not to those of an HTTP client.
@@ -84,9 +89,10 @@ type Lab struct {
 
 	writeFaults writeFaults
 
-	mu            sync.Mutex // guards the next five fields
+	mu            sync.Mutex // guards the next six fields
 	linksDegraded bool       // a link is lossy or too slow, so availability is not checked
 	degradedUntil time.Time  // when linksDegraded was last cleared
+	followed      ring.Name  // the cluster state from which followLayout took the members
 	steps         []executedStep
 	voted         map[string]bool   // the members that have been seen to vote
 	hintSeries    []evidence.Series // pending hints over time, by node
@@ -133,6 +139,9 @@ func (l *Lab) Nodes() []*Node { return l.nodes }
 
 // Members returns the nodes that currently belong to the cluster, including stopped ones.
 func (l *Lab) Members() []*Node {
+	if l.opts.AutoManage {
+		l.followLayout()
+	}
 	return slices.DeleteFunc(slices.Clone(l.nodes), func(n *Node) bool { return !n.isMember() })
 }
 

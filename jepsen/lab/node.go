@@ -133,6 +133,9 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	n.mu.Unlock()
 	n.lab.background.Go(func() { p.awaitReady(n.lab) })
+	if n.lab.opts.AutoManage {
+		n.lab.apps.Go(func() { n.supervise(p) }) // Close waits for this group before it stops the nodes
+	}
 	return nil
 }
 
@@ -146,6 +149,10 @@ func (n *Node) processOptions(p *nodeProcess, seed uint64) henge.Options {
 			FS: &ingestionFS{memDisk: n.disk, node: n, seed: seed}, Network: p.host, Clock: p.clock, Seed: seed | 1, Grace: l.opts.Forget.Grace,
 			Membership: func(self ring.Peer) (replication.Membership, error) { return l.Table.Join(p.host, self), nil },
 		},
+	}
+	if l.opts.AutoManage {
+		o.AutoManage = true
+		o.RemoveAfter = removeAfter
 	}
 	if l.opts.InterruptWrites {
 		interrupter := writeInterrupter{node: n, process: p}

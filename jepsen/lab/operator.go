@@ -302,7 +302,7 @@ func (l *Lab) applyLayoutStep(ctx context.Context, node *henge.Node, steps ...he
 }
 
 // isLayoutStable reports whether all members are running and have the same cluster state, with no layout change in
-// progress.
+// progress or about to begin.
 func (l *Lab) isLayoutStable() bool {
 	var version ring.Name
 	for _, n := range l.Members() {
@@ -316,7 +316,7 @@ func (l *Lab) isLayoutStable() bool {
 		}
 		version = layout.Document
 	}
-	return true
+	return len(l.pendingJoins()) == 0
 }
 
 // AwaitStableLayout waits until all requested layout changes are complete.
@@ -340,7 +340,7 @@ func (l *Lab) AwaitStableLayout(ctx context.Context) error {
 // describeLayouts returns each member's cluster state version and what its layout change is waiting for, for error
 // messages.
 func (l *Lab) describeLayouts() string {
-	var lines []string
+	lines := l.pendingJoins()
 	for _, n := range l.Members() {
 		p := n.Process()
 		if p == nil {

@@ -117,7 +117,7 @@ func (s Step) String() string {
 		return fmt.Sprintf("add %v, remove %v%s", s.Joining, s.Leaving, s.Twist.descriptionSuffix())
 	case FaultReturn:
 		return s.Node + " comes back with its old data"
-	case FaultReset, FaultKill, EndStart, ChangeAdd, ChangeGo:
+	case FaultReset, FaultKill, faultLoseMachine, EndStart, ChangeAdd, ChangeGo:
 		return fmt.Sprintf("%s %s%s", s.Do, s.Node, s.Twist.descriptionSuffix())
 	case EndHeal:
 	}
@@ -242,10 +242,14 @@ func (l *Lab) Apply(ctx context.Context, plan Plan) error {
 }
 
 // selfLoggedKinds are executed by a method that tests also call directly, and that adds the step to the fault log.
-var selfLoggedKinds = []Kind{FaultSplit, FaultOneWay, FaultKill, FaultPower, FaultStall, FaultSlowDisk, EndStart, EndHeal}
+var selfLoggedKinds = []Kind{FaultSplit, FaultOneWay, FaultKill, FaultPower, FaultStall, FaultSlowDisk, faultLoseMachine, EndStart, EndHeal}
 
 // Do executes one step immediately. Layout changes continue in the background.
 func (l *Lab) Do(ctx context.Context, s Step) error {
+	if l.opts.AutoManage && slices.Contains([]Kind{ChangeAdd, ChangeGo, ChangeSwap, ChangeMembers}, s.Do) {
+		return errAutoManaged
+	}
+
 	l.History.Add(history.Op{Process: history.NoProcess, Type: history.Info, F: history.Fault, Value: s.String(), T: l.Now()})
 	l.Sometimes.Saw("fault " + string(s.Do))
 	l.recordStep(ctx, s)
@@ -301,8 +305,10 @@ func (l *Lab) Do(ctx context.Context, s Step) error {
 		return node.copyDisk()
 	case FaultRestore:
 		return node.restoreDisk()
+	case faultLoseMachine:
+		return l.loseMachine(ctx, node)
 	case EndStart:
-		if !node.isMember() {
+		if !node.shouldRestart() {
 			return nil
 		}
 		if err := node.Start(ctx); !errors.Is(err, errRunning) {
