@@ -91,6 +91,7 @@ func (vb *verdictBuilder) adviseNetwork() {
 	}
 
 	for _, l := range vb.outages.links[:min(maxReportedLinks, len(vb.outages.links))] {
-		vb.addTodo("", "Leave %s and %s on: both are running. Check the route, firewalls and MTU for RPC over TCP from %[1]s to %[3]s.", l.from, l.to, l.address)
+		vb.addTodo("", "Leave %s and %s on: both are running. Check the route, firewalls and MTU for RPC over TCP from %[1]s to %[3]s. "+
+			"If that address is on the wrong network, restart %[2]s with the right one in --gossip (Options.Gossip).", l.from, l.to, l.address)
 	}
 }

@@ -223,13 +223,15 @@ func TestVerdict_Incidents(t *testing.T) {
 				first.Members[1].Health, first.Members[1].Cause, nodes[1].ReachedBy = "down", request.CauseSilent, "n3"
 				nodes[1].Status.Members = []request.MemberStatus{{ID: 1, Name: "n1", Health: "down"}}
 			}}, served, "n1 and n2 do not reach each other; n3 reaches both. If a node fails, no key can be read or written.",
-			[]string{"Leave n1 and n2 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n1 to n2:7421."},
+			[]string{"Leave n1 and n2 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n1 to n2:7421. " +
+				"If that address is on the wrong network, restart n2 with the right one in --gossip (Options.Gossip)."},
 		},
 		"a link between two others is cut": {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
 				nodes[1].Status.Members = []request.MemberStatus{{ID: 3, Name: "n3", RPC: "n3:7421", Health: "down"}}
 			}}, served, "n2 does not reach n3; n1 does. Do not switch off any node until that is fixed.",
-			[]string{"Leave n2 and n3 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n2 to n3:7421."},
+			[]string{"Leave n2 and n3 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n2 to n3:7421. " +
+				"If that address is on the wrong network, restart n3 with the right one in --gossip (Options.Gossip)."},
 		},
 		"the RPC port of another node is blocked": {
 			incident{testCluster{nodes: 3}, func(first *request.Status, nodes []request.NodeView, _ *request.Layout) {
@@ -242,7 +244,8 @@ func TestVerdict_Incidents(t *testing.T) {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
 				nodes[1].Status.Members = []request.MemberStatus{{ID: 1, Name: "n1", RPC: "n1:7421", Health: "down"}}
 			}}, served, "n2 does not reach n1, which is running. Do not switch off any node until that is fixed.",
-			[]string{"Leave n2 and n1 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n2 to n1:7421."},
+			[]string{"Leave n2 and n1 on: both are running. Check the route, firewalls and MTU for RPC over TCP from n2 to n1:7421. " +
+				"If that address is on the wrong network, restart n1 with the right one in --gossip (Options.Gossip)."},
 		},
 		"members are up but have no status": {
 			incident{testCluster{nodes: 3}, func(_ *request.Status, nodes []request.NodeView, _ *request.Layout) {
