@@ -33,7 +33,14 @@
 //
 // # Clusters
 //
-// Set the RPC and Gossip addresses and Options.Join to form a cluster, and wait for [Node.Ready] after [Open].
+// Give each node its own name and addresses, and all of them the same Join and Expect. The cluster forms once that many
+// nodes have found each other. With AutoManage, it also adds later nodes and replaces lost ones:
+//
+//	node, err := henge.Open(ctx, dir, henge.Options{
+//		Name: "n1", RPC: "10.0.0.1:7421", Gossip: "10.0.0.1:7422", SecretFile: secretFile, Logger: slog.Default(),
+//		Join: []string{"10.0.0.1:7422", "10.0.0.2:7422", "10.0.0.3:7422"}, Expect: 3, AutoManage: true,
+//	})
+//	err = node.Ready(ctx) // if ctx ends first, the error says what the node is waiting for
 //
 // Each key is stored on N replicas. Sloppy quorums keep the cluster available while some replicas are down; hinted
 // handoff, read repair and anti-entropy bring those replicas up to date afterwards. By default, concurrent writes to a

@@ -96,7 +96,7 @@ func (n *Node) shutdownServers(ctx context.Context) error {
 }
 
 // joinGossip announces the node to its peers, and returns the membership list and the bound gossip address.
-func (n *Node) joinGossip() (members replication.Membership, addr string, err error) {
+func (n *Node) joinGossip(ctx context.Context) (members replication.Membership, addr string, err error) {
 	self := n.member.GossipEntry(cmp.Or(n.opts.ClientAddr, n.addrs.HTTP), n.addrs.RPC)
 	self.Gossip = n.opts.Gossip
 	switch {
@@ -106,7 +106,7 @@ func (n *Node) joinGossip() (members replication.Membership, addr string, err er
 	case n.opts.Gossip == "":
 		return new(roster.Roster).Join(self), "", nil // a single-node cluster
 	}
-	g, err := gossip.Open(gossip.Options{
+	g, err := gossip.OpenContext(ctx, gossip.Options{
 		Self: self, Bind: n.opts.Gossip, Seeds: n.opts.Join, Known: n.member.KnownPeers, Local: n.opts.LocalGossip,
 		Sleep: func(ctx context.Context, d time.Duration) error { return clock.Sleep(ctx, n.opts.Seams.Clock, d) },
 		Rand:  n.rand, Logger: n.log, Routes: n.opts.Seams.Routes, Guard: n.security.GossipGuard(),

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/redis"
+	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/logqueue"
 	"github.com/hengedb/henge/internal/metrics"
@@ -73,6 +74,8 @@ type Node struct {
 // A single node can serve requests as soon as Open returns, unless ctx ends first. That is a node without Options.Join,
 // with an Expect of at most 1, whose cluster has no other member. For any other node, Open returns once it is
 // listening, so that the program can go on to open its peers; use [Node.Ready] to wait until it can serve requests.
+// If Options.Gossip has no host and the machine has several addresses, Open first waits up to 30 seconds for a name in
+// Join to resolve, which shows the address to advertise.
 //
 // Open returns [ErrLocked] if another node is using dir, [ErrFormat] if dir was written by a newer version,
 // [ErrStoreFailed] on a disk failure, and [ErrBadOptions] if dir is empty or the options are invalid. If it cannot
@@ -208,7 +211,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 		Partitions: n.opts.Partitions, Replicas: n.opts.Replicas, Grace: n.opts.Seams.Grace,
 		Store: n.store, Network: rpc.Routed{Network: n.opts.Seams.Network, Routes: n.opts.Seams.Routes}, Guard: n.security.RPCGuard(),
 		Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Nonce: nonce, Abstain: func() string { return replication.Abstains(n.store) },
-		Ctx: n.ctx, Done: n.done, Stop: n.fail,
+		Ctx: n.ctx, Done: n.done, Stop: n.fail, HasFlags: embedded.IsCommandLine(ctx),
 	})
 	if err != nil {
 		return err
@@ -221,12 +224,12 @@ func (n *Node) open(ctx context.Context, dir string) error {
 	if err := context.Cause(ctx); err != nil {
 		return fmt.Errorf("open %s: %w", dir, err)
 	}
-	return n.listen()
+	return n.listen(ctx)
 }
 
 // listen binds the listeners, builds the components that serve them and starts serving. Serving starts last because the
 // store rejects writes until the cluster state is installed.
-func (n *Node) listen() error {
+func (n *Node) listen(ctx context.Context) error {
 	n.security.WarnIfExposed(n.opts.exposedAddrs())
 
 	// Bind all ports first, because the components advertise the addresses, which may have been given with port 0.
@@ -241,7 +244,7 @@ func (n *Node) listen() error {
 	rpcListener, err := n.listenOn("RPC", n.opts.RPC)
 	if err == nil {
 		n.addrs = Addrs{HTTP: addrOf(httpListener), Redis: addrOf(redisListener), RPC: addrOf(rpcListener)}
-		err = n.buildServices()
+		err = n.buildServices(ctx)
 	}
 	if err != nil {
 		return errors.Join(err, closeListener(httpListener), closeListener(redisListener), closeListener(rpcListener))
@@ -261,8 +264,8 @@ func (n *Node) listen() error {
 }
 
 // buildServices creates the gossip layer, the coordinator and the HTTP API, and joins the cluster.
-func (n *Node) buildServices() (err error) {
-	n.gossip, n.addrs.Gossip, err = n.joinGossip()
+func (n *Node) buildServices(ctx context.Context) (err error) {
+	n.gossip, n.addrs.Gossip, err = n.joinGossip(ctx)
 	if err != nil {
 		return err
 	}

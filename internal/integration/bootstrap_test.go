@@ -112,7 +112,7 @@ func TestBootstrap_WaitsForFirstSeed(t *testing.T) {
 		}
 		c.open(1)
 		c.open(2)
-		waits(1, "2 of 3 nodes found; n1:7422, the first --join address, must bootstrap the cluster but has not been found")
+		waits(1, "2 of 3 nodes found; n1:7422, the first Options.Join address, must bootstrap the cluster but has not been found")
 		if _, err := c.nodes[1].Bucket("default").Get(t.Context(), "k", henge.ReadOptions{}); !errors.Is(err, henge.ErrNotReady) || !strings.Contains(err.Error(), "2 of 3 nodes found") {
 			t.Errorf("get before bootstrap: %v", err)
 		}

@@ -327,9 +327,9 @@ func (n *Node) firstSeedWaitReason(peers []ring.Peer) string {
 		n.wait.isFirstSeed = true
 		return ""
 	case other:
-		return fmt.Sprintf("; waiting for %s, the first --join address, to bootstrap the cluster", first)
+		return fmt.Sprintf("; waiting for %s, the first %s address, to bootstrap the cluster", first, n.optionName("Join"))
 	}
-	return fmt.Sprintf("; %s, the first --join address, must bootstrap the cluster but has not been found", first)
+	return fmt.Sprintf("; %s, the first %s address, must bootstrap the cluster but has not been found", first, n.optionName("Join"))
 }
 
 // setJoinWaitReason records why a node that only joins, and never bootstraps, is still waiting for a cluster.
@@ -338,5 +338,14 @@ func (n *Node) setJoinWaitReason(peers []ring.Peer) {
 		n.setWaitReason("no other node found yet; trying " + strings.Join(n.opts.Join, ", "))
 		return
 	}
-	n.setWaitReason(fmt.Sprintf("%d nodes found; waiting for the one with --init to bootstrap the cluster", len(peers)))
+	n.setWaitReason(fmt.Sprintf("%d nodes found; waiting for the one with %s to bootstrap the cluster; if there is none, set %s on all of them",
+		len(peers), n.optionName("Init"), n.optionName("Expect")))
+}
+
+// optionName returns the name by which the user knows a one-word field of henge.Options.
+func (n *Node) optionName(field string) string {
+	if n.opts.HasFlags {
+		return "--" + strings.ToLower(field)
+	}
+	return "Options." + field
 }

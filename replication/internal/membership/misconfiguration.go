@@ -114,7 +114,7 @@ func (n *Node) ForeignSeedAlarm() string {
 		return ""
 	}
 	return fmt.Sprintf("there are two clusters: this node belongs to %s, but its seed %s belongs to %s. "+
-		"Restart the nodes of one cluster with empty directories, or remove that address from --join", n.Agent.ClusterState().Cluster, seed, cluster)
+		"Restart the nodes of one cluster with empty directories, or remove that address from %s", n.Agent.ClusterState().Cluster, seed, cluster, n.optionName("Join"))
 }
 
 // logForeignSeed logs the alarm about a seed that belongs to another cluster, once per occurrence.

@@ -24,6 +24,8 @@ type Options struct {
 	Zone string
 	Join []string // gossip addresses of the seeds; may be empty
 
+	HasFlags bool // the options were given as flags of henge serve
+
 	// Bootstrap settings. See henge.Options.
 	Init       bool
 	Expect     int

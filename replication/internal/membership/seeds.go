@@ -54,7 +54,8 @@ func (n *Node) unanimityWaitReason(r seedReport) string {
 	// Without Expect, the seeds must cover all replicas, as the DNS name of a service does, but a fixed address need not.
 	for _, seed := range n.opts.Join {
 		if _, err := netip.ParseAddrPort(seed); err == nil && n.opts.Expect == 1 {
-			return "; waiting for a cluster, because with an IP address in --join, only --init or --expect creates one"
+			return fmt.Sprintf("; waiting for a cluster, because with an IP address in %s, only %s or %s creates one",
+				n.optionName("Join"), n.optionName("Init"), n.optionName("Expect"))
 		}
 	}
 

@@ -38,6 +38,7 @@ func TestBootstrap_DependsOnSeeds(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			withBareNode(t, nil, func(t *testing.T, n *Node) {
 				n.opts.Join = []string{tc.seed}
+				n.opts.HasFlags = true
 				n.opts.Init = tc.isInit
 				n.opts.AutoManage = !tc.isInit
 				n.parts.Members = fixedSeeds{report: tc.report}
