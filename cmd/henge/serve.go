@@ -28,6 +28,7 @@ import (
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/cmd/henge/internal/otlp"
 	"github.com/hengedb/henge/cmd/henge/internal/process"
+	"github.com/hengedb/henge/internal/embedded"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 )
@@ -55,6 +56,7 @@ type serveFlags struct {
 	offsetFile string // path of the clock offset file, for tests
 
 	createSecret bool
+	stopTimeout  time.Duration // limits Node.AwaitSafeToStop; 0 skips it
 }
 
 func (a *app) serveCommand() *cobra.Command {
@@ -109,6 +111,7 @@ func (f *serveFlags) addFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.opts.AutoManage, "auto-manage", false, "form the cluster, and add, remove and rebuild members, without an operator (see docs/membership.md)")
 	durationVar(flags, &f.opts.RemoveAfter, "remove-after", 0, "with --auto-manage: expel a member that is down this long (default 30m; later: the setting remove_after_ms)")
 	flags.BoolVar(&f.opts.LeaveOnShutdown, "leave-on-shutdown", false, "hand over the data and leave the cluster before exiting; only for nodes without a persistent volume")
+	durationVar(flags, &f.stopTimeout, "wait-on-shutdown", 0, "at SIGTERM, keep serving for 5s, and for up to this long while another member is down and this node is needed")
 	flags.StringSliceVar(&f.opts.Join, "join", nil, "gossip address of a seed node, which may be this one; may be repeated")
 	flags.IntVar(&f.opts.Partitions, "partitions", 0, "new cluster: number of partitions, a power of two; cannot be changed later (default 256)")
 	flags.IntVar(&f.opts.Replicas, "replicas", 0, "new cluster: number of replicas per key (default 3)")
@@ -224,12 +227,12 @@ func (a *app) openAndServe(ctx context.Context, f *serveFlags, opts henge.Option
 	opts.Registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
 	exporter := newTracer(f.collector, &opts, a.environ...)
-	node, err := henge.Open(ctx, f.data, opts)
+	node, err := henge.Open(embedded.WithCommandLine(ctx), f.data, opts)
 	if err != nil {
 		return wrapStartError(f.data, err)
 	}
 	defer startTracing(exporter, node)()
-	return serveUntilDone(ctx, node, &opts)
+	return serveUntilDone(ctx, node, &opts, f.stopTimeout)
 }
 
 // formsClusterWithSeeds reports whether the node may bootstrap a cluster together with its seeds.
@@ -271,6 +274,9 @@ func (f *serveFlags) validate() error {
 		}
 	}
 
+	if f.stopTimeout < 0 {
+		return usageErrorf("--wait-on-shutdown %v: want 0 or more", f.stopTimeout)
+	}
 	if f.memory < process.MinMemory {
 		return usageErrorf("--memory-mib %d: want %d or more", f.memory, process.MinMemory)
 	}
@@ -305,7 +311,7 @@ func cancelAtEOF(in io.Reader, cancel context.CancelCauseFunc) {
 }
 
 // serveUntilDone runs an open node until ctx is done or the node fails, and then closes it.
-func serveUntilDone(ctx context.Context, node *henge.Node, opts *henge.Options) error {
+func serveUntilDone(ctx context.Context, node *henge.Node, opts *henge.Options, stopTimeout time.Duration) error {
 	logger := opts.Logger
 	addrs := node.Addrs()
 	logger.Info("node is open", slog.String("id", node.ID().String()),
@@ -328,6 +334,7 @@ func serveUntilDone(ctx context.Context, node *henge.Node, opts *henge.Options) 
 	var err error
 	if reason := node.Err(); reason == nil || errors.Is(reason, henge.ErrStoreFailed) {
 		<-ctx.Done() // a node with a failed disk stays up, so that its status and metrics report that
+		awaitSafeToStop(context.WithoutCancel(ctx), node, stopTimeout, logger)
 		err = drainNode(context.WithoutCancel(ctx), node, opts)
 	} else {
 		err = waitIfRemoved(ctx, node, opts)
@@ -367,6 +374,18 @@ func waitIfRemoved(ctx context.Context, node *henge.Node, opts *henge.Options) e
 		return errReopen
 	case <-ctx.Done():
 		return stopErr
+	}
+}
+
+// awaitSafeToStop implements --wait-on-shutdown. A timeout is only logged, because no acknowledged write is at risk.
+func awaitSafeToStop(ctx context.Context, node *henge.Node, timeout time.Duration, logger *slog.Logger) {
+	if timeout == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if err := node.AwaitSafeToStop(ctx); err != nil {
+		logger.Warn("shutting down without waiting any longer", slog.String("error", err.Error()))
 	}
 }
 

@@ -33,7 +33,7 @@ func TestServe_StoreFailure(t *testing.T) {
 		node := must.Get(henge.Open(t.Context(), "node", opts))(t)
 		ctx, stop := context.WithCancel(t.Context())
 		served := make(chan error, 1)
-		go func() { served <- serveUntilDone(ctx, node, &opts) }()
+		go func() { served <- serveUntilDone(ctx, node, &opts, time.Hour) }()
 
 		isBroken.Store(true)
 		bucket := node.Bucket("default")

@@ -18,6 +18,7 @@ func closedCalls(ctx context.Context, n *henge.Node, b *henge.Bucket) map[string
 	return map[string]func() error{
 		"Node.AmendChange":      func() error { return n.AmendChange(ctx, "n2", "") },
 		"Node.Apply":            func() error { return n.Apply(ctx, "") },
+		"Node.AwaitSafeToStop":  func() error { return n.AwaitSafeToStop(ctx) },
 		"Node.BucketProperties": func() error { return second(n.BucketProperties(ctx, "default")) },
 		"Node.Buckets":          func() error { return second(n.Buckets(ctx)) },
 		"Node.CheckJoined":      n.CheckJoined,

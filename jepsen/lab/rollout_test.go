@@ -149,3 +149,44 @@ func TestRollout_JoinWaitsForCopy(t *testing.T) {
 		}
 	})
 }
+
+// A node waits to stop while a member that is down makes it indispensable, and in no other case.
+func TestRollout_AwaitSafeToStop(t *testing.T) {
+	const hold, limit = 5 * time.Second, 45 * time.Second
+	for name, tc := range map[string]struct {
+		nodes, replicas, down int
+		returnsAfter          time.Duration // when n1 is started again, if it is
+		wantWait              time.Duration // at least
+		wantErr               error
+	}{
+		"all are up":              {nodes: 3, wantWait: hold},
+		"never safe":              {nodes: 2, wantWait: hold},
+		"one returns":             {nodes: 3, down: 1, returnsAfter: 15 * time.Second, wantWait: 15 * time.Second},
+		"one stays down":          {nodes: 3, down: 1, wantWait: limit, wantErr: context.DeadlineExceeded},
+		"five copies":             {nodes: 5, replicas: 5, down: 1, wantWait: hold},
+		"all others have stopped": {nodes: 3, down: 2, wantWait: 30 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLab(t, Options{Nodes: tc.nodes, Replicas: tc.replicas, Seed: 1}, func(t *testing.T, l *Lab) {
+				for _, n := range l.Nodes()[:tc.down] {
+					n.PowerOff(0)
+				}
+				if tc.returnsAfter > 0 {
+					time.AfterFunc(tc.returnsAfter, func() {
+						if err := l.Node("n1").Start(t.Context()); err != nil {
+							t.Error(err)
+						}
+					})
+				}
+
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				began := time.Now()
+				err := l.Nodes()[tc.nodes-1].Process().AwaitSafeToStop(ctx)
+				if waited := time.Since(began); !errors.Is(err, tc.wantErr) || waited < tc.wantWait || waited > tc.wantWait+10*time.Second {
+					t.Errorf("got %v after %v, want %v after about %v", err, waited, tc.wantErr, tc.wantWait)
+				}
+			})
+		})
+	}
+}

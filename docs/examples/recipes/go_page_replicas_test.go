@@ -45,7 +45,10 @@ func runReplica(ctx context.Context, options henge.Options, l net.Listener, app 
 	shutdown := context.WithoutCancel(ctx) // the pod's grace period limits it
 	select {
 	case <-ctx.Done(): // SIGTERM
-		err = node.Drain(shutdown)
+		wait, cancel := context.WithTimeout(shutdown, 59*time.Minute)
+		defer cancel()
+		err = node.AwaitSafeToStop(wait) // holds a rollout while another pod is down
+		err = errors.Join(err, node.Drain(shutdown))
 	case <-node.Done(): // exit, so that the pod is restarted
 		err = node.Err()
 	case err = <-failed:
