@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,7 +30,9 @@ func (n *testNode) scanRegister(t *testing.T, cursor string) (value string) {
 // watchRegister returns the last value of registerKey that a feed sends before it is current, and its last cursor.
 func (n *testNode) watchRegister(t *testing.T, since string) (value, cursor string) {
 	t.Helper()
-	for event, err := range n.Changes(t.Context(), registerKey.Bucket, request.ChangeOptions{Since: since, Values: true, UntilNow: true}) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for event, err := range n.Changes(ctx, registerKey.Bucket, request.ChangeOptions{Since: since, Values: true, UntilNow: true}) {
 		must.Do(t, err)
 		if event.Current {
 			return value, event.Cursor
@@ -52,28 +55,30 @@ func (n *testNode) logRegisterChanges(t *testing.T) (cursor string) {
 	return cursor
 }
 
+// backupSources are the ways in which a backup reads registerKey.
+var backupSources = map[string]func(t *testing.T, n *testNode, since string) string{
+	"key order":  func(t *testing.T, n *testNode, _ string) string { return n.scanRegister(t, "") },
+	"ring order": func(t *testing.T, n *testNode, _ string) string { return n.scanRegister(t, request.CursorAt(0)) },
+	"listing": func(t *testing.T, n *testNode, _ string) string {
+		value, _ := n.watchRegister(t, request.SinceStart)
+		return value
+	},
+	"changes": func(t *testing.T, n *testNode, since string) string {
+		value, _ := n.watchRegister(t, since)
+		return value
+	},
+}
+
 // One replica has accepted a put or a delete whose coordinator has gone. Whatever a backup's source then returns must
 // remain the key's value, even if that replica is cut off afterwards.
 func TestLinearizable_BackupSourcesOmitLostProposal(t *testing.T) {
-	sources := map[string]func(t *testing.T, n *testNode, since string) string{
-		"key order":  func(t *testing.T, n *testNode, _ string) string { return n.scanRegister(t, "") },
-		"ring order": func(t *testing.T, n *testNode, _ string) string { return n.scanRegister(t, request.CursorAt(0)) },
-		"listing": func(t *testing.T, n *testNode, _ string) string {
-			value, _ := n.watchRegister(t, request.SinceStart)
-			return value
-		},
-		"changes": func(t *testing.T, n *testNode, since string) string {
-			value, _ := n.watchRegister(t, since)
-			return value
-		},
-	}
 	proposals := map[string]struct{ op, value string }{
 		"put":       {datapath.OpPut, "proposed"},
 		"large put": {datapath.OpPut, strings.Repeat("p", 300<<10)},
 		"delete":    {datapath.OpDelete, ""},
 	}
 
-	for source, read := range sources {
+	for source, read := range backupSources {
 		for kind, proposal := range proposals {
 			t.Run(source+"/"+kind, func(t *testing.T) {
 				inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
@@ -191,4 +196,34 @@ func TestLinearizable_BackupFeedSendsLateProposal(t *testing.T) {
 		c.healAround(p[0], p[1:]...)
 		expectValue("late")
 	})
+}
+
+// A coordinator cannot send large packets, and so is left with a proposal that it can neither get chosen nor ignore. Its
+// scans report that, and a backup that fails over to another node gets the chosen value.
+func TestLinearizable_BackupBehindBlackHole(t *testing.T) {
+	for source, read := range backupSources {
+		t.Run(source, func(t *testing.T) {
+			inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+				since := p[0].logRegisterChanges(t)
+				must.Get(p[0].putRegister(t, "chosen", request.WriteOptions{W: request.All}))(t)
+
+				p[0].machine.MaxPacketBytes.Store(1400)
+				if _, err := p[0].putRegister(t, strings.Repeat("p", 70<<10), request.WriteOptions{}); request.OutcomeOf(err) != request.Unknown {
+					t.Fatalf("the large put returned %v, want an unknown outcome", err)
+				}
+				time.Sleep(5 * time.Second)
+
+				var scanErr error
+				for _, err := range p[0].Scan(t.Context(), registerKey.Bucket, request.ScanOptions{Values: true}) {
+					scanErr = err
+				}
+				if scanErr == nil {
+					t.Error("the coordinator's scan has succeeded")
+				}
+				if got := read(t, p[1], since); got != "chosen" {
+					t.Errorf("the backup has %.10q, want the chosen value", got)
+				}
+			})
+		})
+	}
 }

@@ -61,6 +61,7 @@ type Host struct {
 	Stop           func()                       // stops the host, which a test may then reopen and restart
 	DropOutgoing   atomic.Bool                  // fails outgoing consensus messages, so the host cannot pull a cluster state
 	IgnoreIncoming atomic.Bool                  // leaves incoming consensus messages unanswered
+	MaxPacketBytes atomic.Int64                 // if not 0, a larger write stalls its connection, as in an MTU black hole
 
 	coordinator Coordinator
 	holds       holdSet
@@ -124,7 +125,7 @@ func (*Network) Close() error { return nil }
 // Start starts a host's RPC endpoint, consensus agent and coordinator on its open store.
 func (n *Network) Start(h *Host) {
 	n.t.Helper()
-	var network rpc.Network = holdingNetwork{n.Host(h.Name), &h.holds}
+	var network rpc.Network = holdingNetwork{blackHoleNetwork{n.Host(h.Name), h}, &h.holds}
 	if n.opts.Write != nil {
 		network = testnet.Watched{Network: network, Write: n.opts.Write}
 	}

@@ -290,7 +290,7 @@ func (r *backupRun) backUpBucket(ctx context.Context, settings wire.Bucket) erro
 
 	file, err := b.run(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
-		return errStalled
+		return errors.Join(errStalled, b.stallCause)
 	}
 	if err != nil {
 		return err

@@ -44,6 +44,7 @@ type bucketBackup struct {
 	reason     string        // why this backup is full instead of incremental
 
 	expectedBytes int64 // of a full backup
+	stallCause    error // see reportUnreadable
 
 	out     io.Writer
 	written int // keys written in the current attempt
@@ -150,9 +151,7 @@ func (b *bucketBackup) newFile() File {
 // returns nil if nothing has changed since the last backup.
 func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 	if b.settings.Policy == ring.PolicyMerge && !b.hasFieldExpiry() {
-		b.mu.Lock()
-		b.Notify(fmt.Sprintf("warning: bucket %s: the expiry of single fields is not backed up below format level %d", b.settings.Name, formatlevel.FieldExpiry))
-		b.mu.Unlock()
+		b.warn(fmt.Sprintf("the expiry of single fields is not backed up below format level %d", formatlevel.FieldExpiry))
 	}
 
 	for attempt := 1; ; attempt++ {

@@ -37,7 +37,7 @@ func lineOf(event request.Event) records.Line {
 // readFeedFromStart writes a full backup from the listing of all keys with which a new change feed begins. That listing
 // is read from a majority of the replicas, and ends with the cursor for the next incremental backup.
 func (b *bucketBackup) readFeedFromStart(ctx context.Context) error {
-	for event, err := range b.keys.Changes(ctx, request.ChangeOptions{Since: request.SinceStart, Values: true, Renewals: b.renewals}) {
+	for event, err := range b.changes(ctx, request.ChangeOptions{Since: request.SinceStart, Values: true, Renewals: b.renewals}) {
 		switch {
 		case err != nil:
 			return err
@@ -85,7 +85,7 @@ func (b *bucketBackup) readChanges(ctx context.Context) error {
 	}
 
 	reader := majorityReader{keys: b.keys, emit: emit}
-	for event, err := range b.keys.Changes(ctx, request.ChangeOptions{Since: b.cursor, Values: true, UntilNow: true, Renewals: b.renewals}) {
+	for event, err := range b.changes(ctx, request.ChangeOptions{Since: b.cursor, Values: true, UntilNow: true, Renewals: b.renewals}) {
 		switch {
 		case err != nil:
 		case event.Reset:

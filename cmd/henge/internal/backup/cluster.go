@@ -99,6 +99,13 @@ func (v clusterView) isUp(m request.MemberStatus) bool {
 	return slices.ContainsFunc(v.Nodes, func(n request.NodeView) bool { return n.ID == m.ID && n.Status != nil })
 }
 
+// otherLiveMembers returns the members that are up, except the one that has reported the view.
+func (v clusterView) otherLiveMembers() []request.MemberStatus {
+	return slices.DeleteFunc(slices.Clone(v.status().Members), func(m request.MemberStatus) bool {
+		return m.ID == v.status().Node || !v.isUp(m)
+	})
+}
+
 func (v clusterView) downNodes() (names []string) {
 	for _, n := range v.Nodes {
 		if n.Status == nil {
@@ -210,9 +217,7 @@ func readClusterClock(ctx context.Context, c Cluster, v clusterView) clusterCloc
 	ctx, cancel := context.WithTimeout(ctx, clockSampleTimeout)
 	defer cancel()
 
-	others := slices.DeleteFunc(slices.Clone(v.status().Members), func(m request.MemberStatus) bool {
-		return m.ID == v.status().Node || !v.isUp(m)
-	})
+	others := v.otherLiveMembers()
 	offsets := []time.Duration{v.offset}
 	var mu sync.Mutex // guards offsets
 	var wg sync.WaitGroup
