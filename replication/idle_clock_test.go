@@ -10,9 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/hengedb/henge/internal/must"
-	"github.com/hengedb/henge/replication/internal/testcluster"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/storage"
 )
 
 const (
@@ -24,6 +22,8 @@ const (
 type delayedDisk struct {
 	mem   *vfs.MemFS
 	delay atomic.Int64
+
+	rotationDelay atomic.Int64 // of the creation of a WAL file, during which no commit becomes visible
 }
 
 func (d *delayedDisk) setDelay(delay time.Duration) { d.delay.Store(int64(delay)) }
@@ -32,13 +32,21 @@ func (d *delayedDisk) setDelay(delay time.Duration) { d.delay.Store(int64(delay)
 // and disks are in its preference order.
 func inIdleCluster(t *testing.T, f func(t *testing.T, key string, p []*testNode, disks []*delayedDisk)) {
 	t.Helper()
-	var byIndex [3]delayedDisk
+	inIdleClusterOf(t, 3, func(t *testing.T, _ *cluster, key string, p []*testNode, disks []*delayedDisk) { f(t, key, p, disks) })
+}
+
+func inIdleClusterOf(t *testing.T, size int, f func(t *testing.T, c *cluster, key string, p []*testNode, disks []*delayedDisk)) {
+	t.Helper()
+	byIndex := make([]delayedDisk, size)
 	newDisk := func(i int) vfs.FS {
 		d := &byIndex[i]
 		d.mem = vfs.NewCrashableMem()
 		return errorfs.Wrap(d.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if strings.HasSuffix(op.Path, ".log") && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
 				time.Sleep(time.Duration(d.delay.Load()))
+			}
+			if strings.HasSuffix(op.Path, ".log") && (op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpReuseForWrite) {
+				time.Sleep(time.Duration(d.rotationDelay.Swap(0)))
 			}
 			return nil
 		}))
@@ -58,23 +66,13 @@ func inIdleCluster(t *testing.T, f func(t *testing.T, key string, p []*testNode,
 		}
 
 		time.Sleep(idlePeriod)
-		f(t, key, p, disks)
+		f(t, c, key, p, disks)
 	})
-}
-
-// idlePuts are the ways in which a put can reach its acknowledgement. Each writes "v" to the key through n.
-var idlePuts = map[string]func(t *testing.T, n *testNode, key string){
-	"plain":        func(t *testing.T, n *testNode, key string) { n.mustPut(t, key, "v", request.WriteOptions{}) },
-	"operation ID": func(t *testing.T, n *testNode, key string) { n.mustPut(t, key, "v", request.WriteOptions{OpID: "op"}) },
-	"unsynced": func(t *testing.T, n *testNode, key string) {
-		n.mustPut(t, key, "v", request.WriteOptions{Unsynced: request.On})
-	},
-	"unit": func(t *testing.T, n *testNode, _ string) { n.mustPutAll(t, unitPuts("v")[:2]) },
 }
 
 // A put on an idle cluster waits for one fsync, and is dated at its arrival.
 func TestIdleClock_PutWaitsForOneFsync(t *testing.T) {
-	for _, name := range []string{"plain", "operation ID", "unsynced"} {
+	for name, o := range map[string]request.WriteOptions{"plain": {}, "operation ID": {OpID: "op"}, "unsynced": {Unsynced: request.On}} {
 		t.Run(name, func(t *testing.T) {
 			inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
 				for _, d := range disks {
@@ -82,7 +80,7 @@ func TestIdleClock_PutWaitsForOneFsync(t *testing.T) {
 				}
 
 				began := time.Now()
-				idlePuts[name](t, p[0], key)
+				p[0].mustPut(t, key, "v", o)
 				if fsyncs := int(time.Since(began) / slowFsync); fsyncs != 1 {
 					t.Errorf("the put waited for %d fsyncs, want 1", fsyncs)
 				}
@@ -90,31 +88,6 @@ func TestIdleClock_PutWaitsForOneFsync(t *testing.T) {
 				v := p[0].mustGet(t, key, "v", request.ReadOptions{})
 				if age := began.Sub(v.Siblings[0].Modified); age > time.Millisecond {
 					t.Errorf("the put is dated %v before it began", age)
-				}
-			})
-		})
-	}
-}
-
-// The other replicas supply W acks before the coordinator's fsync has ended. If the coordinator crashes just after its
-// acknowledgement and restarts with an earlier wall clock, its hybrid clock must still be past the write.
-func TestIdleClock_AckSurvivesCrash(t *testing.T) {
-	for name, put := range idlePuts {
-		t.Run(name, func(t *testing.T) {
-			inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
-				disks[0].setDelay(slowFsync)
-				put(t, p[0], key)
-				crashed := disks[0].mem.CrashClone(vfs.CrashCloneCfg{})
-
-				var wall testcluster.Clock
-				wall.Ahead.Store(int64(-time.Hour))
-				restarted := must.Get(storage.Open("store", storage.Options{FS: crashed, Clock: &wall}))(t)
-				resumed := restarted.Clock.Now()
-				must.Do(t, restarted.Close())
-
-				stored := must.Get(p[1].store.Read(t.Context(), storage.Key{Bucket: "default", Key: key}))(t)
-				if stored == nil || resumed < stored.MaxStamp() {
-					t.Errorf("the clock resumes at %v, but the acknowledged write is dated %v", resumed.Time(), stored.MaxStamp().Time())
 				}
 			})
 		})

@@ -149,17 +149,6 @@ func TestUnit_ReplicasHaveNewerLayout(t *testing.T) {
 	})
 }
 
-// A put replaces a version that its coordinator has missed.
-func TestUnit_ReplacesMissedVersion(t *testing.T) {
-	inUnitCluster(t, 3, func(t *testing.T, c *cluster) {
-		key, p, _ := c.nthKey(0)
-		storeVersion(t, key, "missed", 77, p[1:]...)
-
-		p[0].mustPutAll(t, unitPuts("v"))
-		p[0].mustGet(t, key, "v", request.ReadOptions{R: request.All})
-	})
-}
-
 // A forwarded unit that arrives after its sender has failed over does not undo later writes.
 func TestUnit_LateForward(t *testing.T) {
 	inUnitCluster(t, 3, func(t *testing.T, c *cluster) {

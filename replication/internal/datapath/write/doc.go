@@ -15,5 +15,8 @@
 // retried.go has the rules for a write of which several copies may exist, and unit.go lets plain puts share
 // their messages. quorum_group.go and register_group.go let the writes of a contended key share a commit.
 //
+// collectAcks, awaitSingleReplica and unit.run each decide that a put may be acknowledged. ack_conditions_test.go runs
+// every condition for that against every way to commit.
+//
 // Tests that need a cluster are in package replication, because each test binary that links Pebble costs seconds.
 package write

@@ -47,6 +47,14 @@ func (local *localWrite) isIncludedIn(o *causal.Object) bool {
 	return o.HasRecord(local.op)
 }
 
+// joinRequest returns the message that replicates the write, alone or in a unit.
+func (local *localWrite) joinRequest(route *placement.Route) message.Join {
+	return message.Join{
+		Unsynced: route.Params.SkipFsync, W: route.Params.Quorum, Key: route.Key,
+		Object: local.object, WantsPrior: local.wantsPrior, Ballot: local.proposer.Ballot(),
+	}
+}
+
 // beginLocalWrite chooses the write's targets, and checks everything that can reject it before the key lock is taken.
 func (wp *Path) beginLocalWrite(ctx context.Context, route *placement.Route, local *localWrite) error {
 	*local = localWrite{writeTargets: wp.chooseTargets(route), epochs: wp.Store.Epochs.Of(route.Placement.Partition)}

@@ -88,10 +88,7 @@ func (wp *Path) startRound(route *placement.Route, local *localWrite) *writeRoun
 // EncodeRequest returns the write request for one node. It carries the partition's GC epochs, so that the receiver can
 // reject an object that was read before the latest GC round began and could resurrect deleted data (protocol rule R5).
 func (wr *writeRound) EncodeRequest(call *fanout.Call) []byte {
-	msg := message.Join{
-		Unsynced: wr.Route.Params.SkipFsync, W: wr.Route.Params.Quorum, Key: wr.Route.Key,
-		Object: wr.local.object, WantsPrior: wr.local.wantsPrior, Ballot: wr.local.proposer.Ballot(),
-	}
+	msg := wr.local.joinRequest(wr.Route)
 	if resend := wr.acks.Of(call).resendObject; resend != nil || len(call.HintedFor) > 0 {
 		msg.Targets = call.HintedFor
 		msg.Object = cmp.Or(resend, wr.local.object)
