@@ -76,7 +76,7 @@ func (t *Tx) logExpiry(b *pebble.Batch) (size int, err error) {
 	expiry := t.object.FinalExpiry()
 
 	// Delete a record that is not due yet, so that a key has only one however often it is renewed.
-	if at := t.expiryRecordTime(previous); expiry != previous && at > t.log.at && !t.mayRemoveExpiredValue() {
+	if at := t.expiryRecordTime(previous); expiry != previous && at > t.log.at && !t.mayRemoveExpiredValue(previous) {
 		if err := b.Delete(t.expiryRecordKey(at), nil); err != nil {
 			return 0, err
 		}
@@ -94,12 +94,12 @@ func (t *Tx) logExpiry(b *pebble.Batch) (size int, err error) {
 	return len(key) + len(value), b.Set(key, value, nil)
 }
 
-// mayRemoveExpiredValue reports whether the transaction removes the stored value without a later write, so that its
-// expiry must still be reported. Garbage collection does that, and so does a linearizable bucket, which turns an expired
-// value into a tombstone with the same dot and no expiry.
-func (t *Tx) mayRemoveExpiredValue() bool {
+// mayRemoveExpiredValue reports whether the transaction removes the stored value without a later one, so that its
+// expiry must still be reported. Garbage collection and a late delete do that, and so does a linearizable bucket, which
+// turns an expired value into a tombstone with the same dot and no expiry.
+func (t *Tx) mayRemoveExpiredValue(expiry int64) bool {
 	if t.object.Ballot() == 0 {
-		return t.object == nil
+		return t.object == nil || expiry <= t.log.at.Time().UnixMilli() && len(t.object.Live(expiry)) == 0
 	}
 	return t.object.Siblings[0].Tombstone && t.object.Shares(t.prevObject)
 }

@@ -105,16 +105,18 @@ func numberedKeys(prefix string, count int) (keys []string) {
 	return keys
 }
 
+var expiringBuckets = map[string]henge.BucketSettings{
+	"siblings":       {},
+	"lww":            {Policy: henge.PolicyLWW},
+	"linearizable":   {Linearizable: true},
+	"field scope":    {Policy: henge.PolicyMerge},
+	"document scope": {Policy: henge.PolicyMerge, TTLScope: henge.TTLScopeDocument},
+}
+
 // In every kind of bucket, a key gets one event within two seconds of its expiry, and none if it was replaced or deleted
 // in time. The event is ordered like that of the put, and the ordinary feed has nothing new.
 func TestExpiries_EachKindOfBucket(t *testing.T) {
-	for name, settings := range map[string]henge.BucketSettings{
-		"siblings":       {},
-		"lww":            {Policy: henge.PolicyLWW},
-		"linearizable":   {Linearizable: true},
-		"field scope":    {Policy: henge.PolicyMerge},
-		"document scope": {Policy: henge.PolicyMerge, TTLScope: henge.TTLScopeDocument},
-	} {
+	for name, settings := range expiringBuckets {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, 3, func(t *testing.T, c *testCluster) {
 				sessions, consumer := c.createExpiring(settings)

@@ -32,6 +32,9 @@ func (o *Object) Reclaimed() *Object {
 	reclaimed.Siblings = slices.Clone(o.Siblings)
 	for i, s := range o.Siblings {
 		reclaimed.Siblings[i] = Sibling{Dot: s.Dot, Op: s.Op, Stamp: s.Stamp, Expiry: s.Expiry, Tombstone: true, CopyOf: s.CopyOf}
+		if removalOf(&s) != (removal{}) {
+			reclaimed.Siblings[i].Meta = s.Meta
+		}
 	}
 	return &reclaimed
 }

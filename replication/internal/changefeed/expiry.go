@@ -48,8 +48,10 @@ func (s *stream) readExpiry(ctx context.Context, c storage.Change) (*event, erro
 		return nil, fmt.Errorf("read expired key: %w", err)
 	}
 
-	// A value that has outlived this expiry has a record of its own.
-	e.isSkipped = len(o.Live(c.Expiry)) > 0 || isDeletedBefore(o, c.Expiry)
+	// A value that has outlived this expiry has a record of its own. A removal says nothing about a later version than
+	// the one that it has found.
+	wasRemovedLive := c.Version <= o.RemovedVersion()
+	e.isSkipped = len(o.Live(c.Expiry)) > 0 || wasRemovedLive || isDeletedBefore(o, c.Expiry)
 	e.at = s.eventTime(o, c)
 	return e, nil
 }
@@ -64,8 +66,8 @@ func (s *stream) mustAwaitExpiry(early time.Duration) bool {
 	return early <= state.Settings.FeedSkew()+lead || state.Replicas == 1
 }
 
-// isDeletedBefore reports whether o shows that its key was deleted before an expiry. In a linearizable bucket it cannot,
-// because an expired value leaves the same tombstone as a delete.
+// isDeletedBefore reports whether the timestamp of a delete precedes an expiry, unless the delete has recorded that the
+// key had expired. In a linearizable bucket that shows nothing, because an expired value leaves a tombstone too.
 func isDeletedBefore(o *causal.Object, expiry int64) bool {
 	return o != nil && o.Ballot() == 0 && o.FinalExpiry() == 0 && o.MaxStamp().Time().UnixMilli() < expiry
 }

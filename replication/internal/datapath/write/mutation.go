@@ -135,7 +135,30 @@ func (m *mutation) applyNew(current *causal.Object) (next *causal.Object, e effe
 	if err != nil {
 		return nil, effect{}, err
 	}
-	return next, e, m.checkQuota(current, next)
+	return m.recordRemoval(current, next), e, m.checkQuota(current, next)
+}
+
+// recordRemoval lets a delete, or an edit that empties its document, record whether the key had expired. The feed of
+// expiry events depends on that.
+func (m *mutation) recordRemoval(found, next *causal.Object) *causal.Object {
+	if !recordsRemovals(m.bucket, m.level) {
+		return next
+	}
+	if m.bucket.Linearizable {
+		found = m.read // still has the expiry that withoutExpiredValue has dropped
+	}
+
+	now := m.now.UnixMilli()
+	isRemoval := m.req.isDelete() || hasDocuments(m.bucket) && len(next.Live(now)) == 0
+	mayBeRenewed := m.isFallback && found.FinalExpiry() != 0 && len(found.Live(now)) == 0 // a hint proves no expiry
+	if !isRemoval || mayBeRenewed {
+		return next
+	}
+	return next.RecordRemoval(m.req.opID, found, now)
+}
+
+func recordsRemovals(b ring.Bucket, level int) bool {
+	return b.Expiries != 0 && level >= formatlevel.RemovalRecords
 }
 
 // checkConditions returns an error unless the write is still wanted, and its preconditions hold.

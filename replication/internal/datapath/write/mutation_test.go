@@ -192,3 +192,26 @@ func TestRequest_IsImmutable(t *testing.T) {
 		}
 	}
 }
+
+// Only a bucket with expiry events stores removal records, and only once every node knows them.
+func TestMutation_RemovalRecord(t *testing.T) {
+	for name, tc := range map[string]struct {
+		level    int
+		expiries uint64
+		want     bool
+	}{
+		"recorded":         {formatlevel.RemovalRecords, 1, true},
+		"older nodes":      {formatlevel.RemovalRecords - 1, 1, false},
+		"no expiry events": {formatlevel.RemovalRecords, 0, false},
+	} {
+		var h keyHistory
+		m := h.mutationOf(datapath.OpDelete, "", request.WriteOptions{})
+		m.level = tc.level
+		m.bucket.Expiries = tc.expiries
+
+		next, _, err := m.apply(h.write(t, nil, datapath.OpPut, "v"))
+		if got := next.RemovedVersion() != 0; err != nil || got != tc.want {
+			t.Errorf("%s: has a record: %t, %v", name, got, err)
+		}
+	}
+}

@@ -135,6 +135,11 @@ func selectProtocol(req *writeRequest, in *planInput) (Plan, error) {
 	editsDocument := hasDocuments(in.bucket) && hasMajority
 
 	plan.needsCurrentCopy = needsCurrentCopy(req, in.bucket) || mayBeCompleted || editsDocument
+
+	// On a copy that has missed a renewal, a delete would record that the key had expired.
+	if req.isDelete() && hasMajority && recordsRemovals(in.bucket, in.level) {
+		plan.needsCurrentCopy = true
+	}
 	if plan.read == noRead && plan.needsCurrentCopy {
 		plan.read = readUnlessLeased
 	}
