@@ -3,10 +3,12 @@ package features
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
@@ -36,8 +38,13 @@ func (c *Config) maxTTL() time.Duration {
 	return 90 * time.Second
 }
 
-// putExpiring writes a key that nobody replaces, unlike the shared ones, and sometimes renews it.
+// putExpiring writes a key that nobody replaces, unlike the shared ones, and sometimes renews or deletes it.
 func putExpiring(c *session) {
+	if c.Enabled["documents"] && c.r.IntN(5) == 0 {
+		checkOut(c)
+		return
+	}
+
 	c.key = c.newID("expiring")
 	ttl := draw.Between(c.r, time.Second, draw.Pick(c.r, 5*time.Second, min(c.Length, c.maxTTL())))
 	if c.r.IntN(4) == 0 {
@@ -49,6 +56,34 @@ func putExpiring(c *session) {
 		c.pause(draw.Between(c.r, 0, 3*time.Second))
 		renew(c)
 	}
+	if c.r.IntN(3) == 0 && sleep(c.load, draw.Between(c.r, 0, 6*time.Second)) {
+		deleteKey(c.drawSession(c.r, c.feature, c.DrawNode(c.r), c.bucket, c.key))
+	}
+}
+
+// checkOut fills a cart, lets its discount code expire, and drops its items. The key never expires, so the model takes the
+// two updates for a put without a TTL and a delete.
+func checkOut(c *session) {
+	c.bucket = model.DocumentBucket
+	c.key = c.newID("checkout")
+	send := func(o *model.Operation, edits ...henge.Edit) {
+		o.IsBlind = true
+		_, _ = c.sendWrite(c.ctx, o, henge.WriteOptions{}, func(ctx context.Context, b kv.ExtendedBucket, options henge.WriteOptions) (henge.Receipt, error) {
+			return b.MergeWith(ctx, c.key, options, edits...)
+		})
+	}
+
+	fill := c.start(history.Put, c.key)
+	fill.ID = c.key
+	fill.ExpiresAt = model.Never
+	send(fill, henge.Add("elements", fill.ID), henge.Set("code", true), henge.Expire("code", time.Second))
+
+	if !fill.IsOK() || !sleep(c.load, 2*time.Second) {
+		return
+	}
+	drop := c.start(history.Delete, c.key)
+	drop.Removes = fill.ID
+	send(drop, henge.Drop("elements"))
 }
 
 // followExpiries runs consumers that resume on random nodes, and may be away for most of the run.
@@ -56,7 +91,11 @@ func followExpiries(w *Workload, r *rand.Rand) {
 	var running sync.WaitGroup
 	defer running.Wait()
 
-	for _, bucket := range model.SharedBuckets {
+	buckets := slices.Clone(model.SharedBuckets)
+	if w.Enabled["documents"] {
+		buckets = append(buckets, model.DocumentBucket)
+	}
+	for _, bucket := range buckets {
 		c := &expiryConsumer{
 			session: w.newSession(rand.New(rand.NewPCG(r.Uint64(), 0)), ExpiryEvents, nil, bucket, ""),
 			cursor:  time.Now().Format(time.RFC3339), feed: w.AddExpiryFeed(bucket),

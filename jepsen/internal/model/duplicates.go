@@ -72,10 +72,27 @@ func (m *Model) isUnseenRepeat(k *keyHistory, w *Operation, v Version) bool {
 	isFirst := func(seen Version) bool {
 		return seen.ID == v.ID && slices.ContainsFunc(w.Seen, func(s Version) bool { return s.Dot == seen.Dot }) && precedes(seen.Dot, v.Dot)
 	}
-	return m.allows(missedSibling) && k.bucket == SiblingsBucket && slices.ContainsFunc(k.reads, func(read *Operation) bool {
+	mayBeUnlinked := k.bucket == SiblingsBucket && k.byID[v.ID].Began < m.LevelRaised
+	return mayBeUnlinked && m.allows(missedSibling) && slices.ContainsFunc(k.reads, func(read *Operation) bool {
 		mayBeStale := !mustSee(read, k.byID[v.ID]) && !m.isStable(read.Began, read.Ended)
 		return mayBeStale && read.Ended <= w.Began && slices.ContainsFunc(read.Shown, isFirst)
 	})
+}
+
+// hasSeenOriginal reports whether v is a coordinator's copy of a put whose first version w has replaced. From format level
+// 8 that hides the copy, even before the put is acknowledged. The same coordinator creates an unrelated second version only
+// if it has forgotten the first, and concurrent writes can take two of its records each.
+func (m *Model) hasSeenOriginal(k *keyHistory, w *Operation, v Version) bool {
+	put := k.byID[v.ID]
+	isOriginal := func(seen Version) bool { return seen.ID == v.ID && precedes(seen.Dot, v.Dot) }
+	if k.bucket != SiblingsBucket || put.Began < m.LevelRaised || !slices.ContainsFunc(w.Seen, isOriginal) {
+		return false
+	}
+
+	concurrent := slices.DeleteFunc(slices.Clone(k.writes), func(o *Operation) bool {
+		return o.latestStamp < put.earliestStamp || o.Began > put.latestEffect
+	})
+	return len(concurrent) <= RecentOperations/2 && !put.mayBeAppliedAsNew
 }
 
 // precedes reports whether two dots have the same actor, and a has the lower counter.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -40,6 +41,48 @@ func TestModel_ExpiryEvents(t *testing.T) {
 
 		result := checker.Result{Valid: checker.Valid, Stats: make(map[string]int)}
 		New(&r, Options{}).checkExpiryEvents(&result)
+		if result.Valid != tc.want {
+			t.Errorf("%s: got %v, want %s", name, result, tc.want)
+		}
+	}
+}
+
+// A key that expires after 21 seconds has no event if it is deleted before that, and needs one if it is deleted afterwards.
+func TestModel_ExpiryEventsOfDeletedKey(t *testing.T) {
+	const inTime, late = 10 * time.Second, 25 * time.Second
+	outage := []evidence.Fault{{Kind: "kill", From: time.Second, To: 15 * time.Second}}
+	for name, tc := range map[string]struct {
+		deletedAt time.Duration
+		hasEvent  bool
+		options   Options
+		want      checker.Verdict
+	}{
+		"no event":             {inTime, false, Options{}, checker.Valid},
+		"false event":          {inTime, true, Options{}, checker.Invalid},
+		"replica was down":     {inTime, true, Options{Faults: outage}, checker.Invalid},
+		"tombstone collected":  {inTime, true, Options{Faults: outage, Grace: time.Second}, checker.Valid},
+		"collected, no outage": {inTime, true, Options{Grace: time.Second}, checker.Invalid},
+		"below level 8":        {inTime, true, Options{LevelRaised: Never}, checker.Valid},
+		"expired first":        {late, true, Options{}, checker.Valid},
+		"event lost":           {late, false, Options{}, checker.Invalid},
+	} {
+		r := Recorder{ops: []*Operation{
+			{F: history.Put, ID: "a", IsBlind: true, TTL: 21 * time.Second},
+			{F: history.Delete, ID: "d", IsBlind: true, Began: tc.deletedAt, Ended: tc.deletedAt},
+			{F: history.Get, Feature: FinalRead, IsFinal: true, Began: time.Minute, Ended: time.Minute},
+		}}
+		for _, o := range r.ops {
+			o.Bucket, o.Key, o.Quorums, o.Outcome = LWWBucket, "k", StrongQuorums, history.OK
+		}
+
+		feed := r.AddExpiryFeed(LWWBucket)
+		feed.Ended = 2 * time.Minute
+		if tc.hasEvent {
+			feed.Events["k"] = []ExpiryEvent{{Received: 30 * time.Second}}
+		}
+
+		result := checker.Result{Valid: checker.Valid, Stats: make(map[string]int)}
+		New(&r, tc.options).checkExpiryEvents(&result)
 		if result.Valid != tc.want {
 			t.Errorf("%s: got %v, want %s", name, result, tc.want)
 		}

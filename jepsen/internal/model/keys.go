@@ -176,7 +176,7 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 	// from the timestamps, which are compared below.
 	hasSeenPut := isSettled && hasID(w.Seen, v.ID) && (k.bucket == SiblingsBucket || w.isLinearizable)
 	replacesAll := hasSeenPut && !m.mayForgetCopy(k, put, w) && !m.isUnseenRepeat(k, w, v)
-	if replacesAll || m.hasSeen(k, w, v) {
+	if replacesAll || m.hasSeen(k, w, v) || m.hasSeenOriginal(k, w, v) {
 		return true
 	}
 
