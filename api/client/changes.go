@@ -67,7 +67,7 @@ func (f *feedReader) run(ctx context.Context) error {
 
 		// A feed that has never connected gives up. One that has keeps retrying.
 		f.failures++
-		if !f.connected && f.failures >= maxRejections {
+		if !f.connected && f.failures >= f.b.c.streamAttemptLimit(err) {
 			return err
 		}
 		if err := f.b.c.sleep(ctx, f.b.c.jitter(min(initialBackoff<<min(f.failures, 10), maxFeedBackoff))); err != nil {

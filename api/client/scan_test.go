@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,23 @@ func TestScan_Heartbeats(t *testing.T) {
 			}
 			synctest.Wait()
 		}))
+	}
+}
+
+// A scan finds the one node that works, wherever it is in the list.
+func TestScan_ManyDeadNodes(t *testing.T) {
+	const nodes = 8
+	dead := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	for live := range nodes {
+		inBubble(func(t *testing.T) {
+			handlers := slices.Repeat([]http.Handler{dead}, nodes)
+			handlers[live] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				_, _ = io.WriteString(w, `{"complete":true}`+"\n")
+			})
+			for _, err := range dialInBubble(t, handlers...).Bucket("b").Scan(t.Context(), henge.ScanOptions{}) {
+				t.Errorf("node %d is alive, but the scan returned %v", live, err)
+			}
+		})(t)
 	}
 }
 
