@@ -184,6 +184,13 @@ func TestManual_ShopExample(t *testing.T) {
 	if got := r.runScript(r.nextBlock()); !strings.HasSuffix(got, "\n2 pears\n1 pear\n") {
 		t.Errorf("the latest orders are %s", got)
 	}
+
+	r.writeFile("orders.go", r.nextBlock())
+	listed := r.runScript(r.nextBlock())
+	if ids := regexp.MustCompile(`^(\w+)/\w+ open\n(\w+)/\w+ open\n$`).FindStringSubmatch(listed); ids == nil || ids[1] != ids[2] {
+		t.Errorf("the open orders are %s", listed)
+	}
+
 	removal := fmt.Sprintf("henge dev remove n1 --base-port %d --token-file till.token 2>&1 || true", port)
 	if got := r.runScript(removal); !strings.Contains(got, `the token "till" lacks the right admin`) {
 		t.Errorf("henge dev remove does not use its token: %s", got)
