@@ -95,3 +95,15 @@ func TestFewerCopies_Revert(t *testing.T) {
 		t.Errorf("members are %+v, and the layout is %+v", st.Members, st.Layout)
 	}
 }
+
+// A cluster does not shrink below a default quorum, with which every request would then fail.
+func TestFewerCopies_NumericQuorum(t *testing.T) {
+	st := newThreeMembers(t, Level)
+	st.Buckets[0].W = 2
+	st = must.Get(st.WithStaged(Step{Verb: VerbRemove, Node: 3, Going: Leaves, AllowFewerCopies: true}))(t)
+
+	_, err := st.WithStaged(Step{Verb: VerbRemove, Node: 2, Going: Leaves, AllowFewerCopies: true})
+	if !errors.Is(err, ErrStep) || !strings.Contains(err.Error(), `bucket "default"`) {
+		t.Errorf("shrinking to one member: %v", err)
+	}
+}

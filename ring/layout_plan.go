@@ -128,6 +128,8 @@ func (st *State) checkRemaining(t targetMembers) error {
 	case remaining < copies && needsAllCopies:
 		return fmt.Errorf("%w: only %d members would remain, but each partition needs %d replicas; add nodes first, or replace the node instead. "+
 			"To go below the replication factor, use henge leave --allow-fewer-copies, or Node.LeaveWith", ErrStep, remaining, copies)
+	case remaining < copies:
+		return st.checkQuorumsFit(remaining, fmt.Sprintf("the number of members that would remain (%d)", remaining))
 	}
 	return nil
 }

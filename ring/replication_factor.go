@@ -51,13 +51,17 @@ func (st *State) checkReplicas(n int) error {
 	if err := st.checkLevel(formatlevel.ReplicaChanges, "changing the replication factor"); err != nil {
 		return err
 	}
+	return st.checkQuorumsFit(n, fmt.Sprintf("the replication factor %d", n))
+}
 
+// checkQuorumsFit returns an error if a default quorum is invalid with n replicas, which limit describes.
+func (st *State) checkQuorumsFit(n int, limit string) error {
 	if count := max(st.Settings.R, st.Settings.W); count > n {
-		return fmt.Errorf("%w: the cluster's default r or w is %d, which exceeds the replication factor %d; set it to quorum with henge settings set", ErrStep, count, n)
+		return fmt.Errorf("%w: the cluster's default r or w is %d, which exceeds %s; set it to quorum with henge settings set", ErrStep, count, limit)
 	}
 	for _, b := range st.Buckets {
 		if count := max(b.R, b.W); count > n {
-			return fmt.Errorf("%w: bucket %q has an r or w of %d, which exceeds the replication factor %d; set it to quorum with henge bucket set", ErrStep, b.Name, count, n)
+			return fmt.Errorf("%w: bucket %q has an r or w of %d, which exceeds %s; set it to quorum with henge bucket set", ErrStep, b.Name, count, limit)
 		}
 		if b.Linearizable && b.hasMinorityQuorum(n) {
 			return fmt.Errorf("%w: bucket %q is linearizable, and its r or w is below a majority of %d replicas; set it to quorum with henge bucket set", ErrStep, b.Name, n)
