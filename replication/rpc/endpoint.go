@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -140,7 +141,7 @@ type Endpoint struct {
 
 	mu        sync.Mutex // guards the fields below
 	clients   map[clientKey]*peerClient
-	served    map[*framedConn]struct{}
+	served    map[*framedConn]ring.NodeID
 	listeners []net.Listener
 	closed    bool
 
@@ -161,7 +162,7 @@ func New(o Options) (*Endpoint, error) {
 	}
 	e := &Endpoint{
 		opts: o, limits: connLimits{message: 256 << 20, queue: cmp.Or(o.MaxQueue, 256<<20), memory: 1 << 30, inFlight: 4096},
-		clients: make(map[clientKey]*peerClient), served: make(map[*framedConn]struct{}),
+		clients: make(map[clientKey]*peerClient), served: make(map[*framedConn]ring.NodeID),
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.workers.MaxIdle = idleHandlers
@@ -239,6 +240,29 @@ func (e *Endpoint) Probe(ctx context.Context, addr string) (Hello, error) {
 	fc.closeWithError(ErrClosed)
 	return peer, nil
 }
+
+// Disconnect closes the open connections to and from the nodes that match. Options.Check decides about new ones.
+func (e *Endpoint) Disconnect(matches func(ring.NodeID) bool) {
+	e.mu.Lock()
+	conns := maps.Clone(e.served)
+	clients := slices.Collect(maps.Values(e.clients))
+	e.mu.Unlock()
+
+	for _, client := range clients {
+		client.mu.Lock()
+		if client.conn != nil {
+			conns[client.conn] = client.to.ID
+		}
+		client.mu.Unlock()
+	}
+	for fc, id := range conns {
+		if matches(id) {
+			fc.closeWithError(errDisconnected)
+		}
+	}
+}
+
+var errDisconnected = errors.New("the node is no longer accepted")
 
 // Close closes all connections and waits for all goroutines. Calls in flight fail with ErrClosed. A second Close
 // returns ErrClosed.

@@ -146,7 +146,7 @@ func (e *Endpoint) handleConn(conn net.Conn) {
 func (e *Endpoint) serveCalls(fc *framedConn, hello Hello) {
 	e.mu.Lock()
 	closed := e.closed
-	e.served[fc] = struct{}{}
+	e.served[fc] = hello.Node
 	e.mu.Unlock()
 	// Close may have run during the handshake, and then did not see this connection.
 	if closed {
