@@ -126,6 +126,7 @@ func (st *State) Clone() *State {
 	c.Expelled = append([]NodeID(nil), st.Expelled...)
 	c.Indexes = slices.Clone(st.Indexes)
 	c.Left = slices.Clone(st.Left)
+	c.LeftNames = slices.Clone(st.LeftNames)
 	c.Levels = maps.Clone(st.Levels)
 	c.Staged = cloneSteps(st.Staged)
 

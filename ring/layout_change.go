@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+
+	"github.com/hengedb/henge/internal/formatlevel"
 )
 
 // maxStaged limits the number of steps in one layout change.
@@ -242,6 +244,7 @@ func (st *State) Completed(down ...NodeID) (*State, error) {
 				// timed out while joining.
 				if !st.isAbandonedJoiner(m.ID) {
 					next.Left = append(next.Left, m.ID)
+					next.recordLeftName(m.Name)
 				}
 			case !st.IsLost(m.ID) || !isDown(m.ID):
 				eligible = append(eligible, m.ID)
@@ -260,6 +263,16 @@ func (st *State) Completed(down ...NodeID) (*State, error) {
 		slices.Sort(next.Expelled)
 		next.Left = next.Left[max(0, len(next.Left)-maxLeft):]
 	})
+}
+
+// maxLeftNames is enough to repeat any recent "henge leave".
+const maxLeftNames = 100
+
+func (st *State) recordLeftName(name string) {
+	if st.Format >= formatlevel.LeftNames {
+		st.LeftNames = append(st.LeftNames, name)
+		st.LeftNames = st.LeftNames[max(0, len(st.LeftNames)-maxLeftNames):]
+	}
 }
 
 // nextVersion returns the successor of the cluster state st: a copy with the next version number, edited by f and then
