@@ -2,13 +2,9 @@ package henge
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
-	"time"
 
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/storage/clock"
 )
 
 // LeaveOptions configure [Node.LeaveWith]. See [request.LeaveOptions] for its fields.
@@ -16,7 +12,8 @@ type LeaveOptions = request.LeaveOptions
 
 // Leave decommissions this node: it hands its data to the other members, and returns once its directory is no longer
 // needed. Call it before [Node.Drain] when you scale down, but not for a restart. The node serves requests meanwhile.
-// If several nodes call Leave at once, they take turns.
+// If several nodes call Leave at once, they take turns. A member that is down delays it until that member returns or is
+// removed.
 //
 // Leave requires a majority of the voters. It returns [ErrUnsafe] if fewer members than the replication factor or too
 // little disk space would remain, or if other steps are staged. If ctx ends first, a removal that has started continues,
@@ -26,6 +23,11 @@ func (n *Node) Leave(ctx context.Context) error { return n.LeaveWith(ctx, LeaveO
 
 // LeaveWith is [Node.Leave] with options, which can allow the cluster to shrink below its replication factor.
 func (n *Node) LeaveWith(ctx context.Context, o LeaveOptions) error {
+	return n.runLeave(ctx, func(ctx context.Context) error { return n.coord.Operator.DecommissionWith(ctx, o) })
+}
+
+// runLeave calls leave with a context that ends if the node stops.
+func (n *Node) runLeave(ctx context.Context, leave func(context.Context) error) error {
 	if err := n.Err(); err != nil {
 		return err
 	}
@@ -41,19 +43,12 @@ func (n *Node) LeaveWith(ctx context.Context, o LeaveOptions) error {
 		}
 	}()
 
-	if err := n.coord.Operator.DecommissionWith(ctx, o); err != nil {
+	if err := leave(ctx); err != nil {
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	n.member.MarkIfLeft() // the caller may close the node before the membership loop would do this
 	return nil
 }
-
-// A node that cannot leave at shutdown keeps trying for leaveRetryTimeout. An orchestrator that evicts a replica starts
-// its successor at the same time, and the cluster may be too small to spare a member until that one has joined.
-const (
-	leaveRetryTimeout  = 30 * time.Second
-	leaveRetryInterval = time.Second
-)
 
 // leaveOnShutdown leaves the cluster if Options.LeaveOnShutdown is set and the node is a member.
 func (n *Node) leaveOnShutdown(ctx context.Context) error {
@@ -61,19 +56,5 @@ func (n *Node) leaveOnShutdown(ctx context.Context) error {
 		return nil
 	}
 	n.log.Info("leaving the cluster before shutdown")
-
-	for waited := time.Duration(0); ; waited += leaveRetryInterval {
-		err := n.Leave(ctx)
-		wasReverted := errors.Is(err, ErrNoChange)
-		if err == nil || wasReverted || n.Err() != nil || waited >= leaveRetryTimeout {
-			return err
-		}
-
-		if waited == 0 {
-			n.log.Warn("cannot leave the cluster yet; retrying", slog.Duration("for", leaveRetryTimeout), slog.String("error", err.Error()))
-		}
-		if clock.Sleep(ctx, n.opts.Seams.Clock, leaveRetryInterval) != nil {
-			return err
-		}
-	}
+	return n.runLeave(ctx, n.coord.Operator.LeaveAtShutdown)
 }

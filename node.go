@@ -207,7 +207,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 
 	n.member, err = replication.NewMember(replication.MemberOptions{
 		Name: n.opts.Name, Zone: n.opts.Zone, Join: n.opts.Join, Init: n.opts.Init, Expect: n.opts.Expect, AutoJoin: n.opts.AutoJoin,
-		AutoManage: n.opts.AutoManage, RemoveAfter: n.opts.RemoveAfter,
+		AutoManage: n.opts.AutoManage, RemoveAfter: n.opts.RemoveAfter, LeaveOnShutdown: n.opts.LeaveOnShutdown,
 		Partitions: n.opts.Partitions, Replicas: n.opts.Replicas, Grace: n.opts.Seams.Grace,
 		Store: n.store, Network: rpc.Routed{Network: n.opts.Seams.Network, Routes: n.opts.Seams.Routes}, Guard: n.security.RPCGuard(),
 		Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Nonce: nonce, Abstain: func() string { return replication.Abstains(n.store) },
@@ -441,7 +441,8 @@ const lameDuckDelay = 300 * time.Millisecond
 // server between the two.
 //
 // With Options.LeaveOnShutdown, Drain begins with [Node.Leave], so ctx must allow for copying the node's data. If the
-// node cannot leave within 30 seconds of trying, it is drained all the same, and Drain returns the reason.
+// leave cannot begin, the node keeps trying until the deadline of ctx, for ten minutes if there is none, or for 30 seconds
+// if all members are shutting down. It is then drained all the same, and Drain returns the reason.
 func (n *Node) Drain(ctx context.Context) error {
 	if err := n.checkOpen(); err != nil {
 		return err

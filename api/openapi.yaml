@@ -2548,6 +2548,9 @@ components:
         expelled: {description: The node has been permanently removed from the cluster and serves no requests., type: boolean}
         level: {description: The cluster's format level., type: integer}
         auto_manage: {description: "What the setting `auto_manage` is about to do, or why it does nothing. Only the member that would act reports it.", type: string}
+        automatic_membership: {description: The setting `auto_manage` is on., type: boolean}
+        removing: {description: "The ID of the member that `auto_manage` will remove, if nothing but its countdown delays that.", type: string}
+        stopping_since: {description: "When the node began to shut down, while it leaves the cluster first or waits to do so.", type: string, format: date-time}
         rebuilding: {description: The node is rebuilding corrupt or quarantined data from other replicas., type: boolean}
         held_back: {description: "Why the format level is lower than this node supports, and which nodes to upgrade.", type: string}
         alarms: {type: array, items: {type: string}}
@@ -2779,6 +2782,7 @@ components:
         coordinators: {description: "The `coordinator` setting of each bucket that has one. With `zone:NAME`, the primaries in that zone come first.", type: object, additionalProperties: {type: string}}
         staged: {description: Steps that are staged but not yet applied., type: array, items: {$ref: "#/components/schemas/LayoutStep"}}
         change: {$ref: "#/components/schemas/Change"}
+        left_names: {description: "The last 100 nodes that have left, whether or not they are running.", type: array, items: {type: string}}
         left: {description: Nodes that have left the cluster and can be shut down., type: array, items: {type: string}}
       unevaluatedProperties: false
     LayoutStep:

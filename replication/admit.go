@@ -247,7 +247,13 @@ func (g *Gate) CheckJoined() error {
 	if err := g.Ready(); err != nil {
 		return err
 	}
-	return g.startup.checkJoined(g.agent.ClusterState())
+
+	state := g.agent.ClusterState()
+	err := g.startup.checkJoined(state)
+	if reason := g.joinAdvice.Load(); err != nil && state.IsJoining(g.self) && reason != nil && *reason != "" {
+		return fmt.Errorf("%w: the layout change that adds this node is not complete: %s", request.ErrNotReady, *reason)
+	}
+	return err
 }
 
 // checkMembership returns an error, with the remedy, if this node is not a member of the cluster. A non-member still
@@ -267,7 +273,7 @@ func (g *Gate) checkMembership(state *ring.State) error {
 	return fmt.Errorf("%w: this node is not a member of the cluster yet: %s", request.ErrNotReady, advice)
 }
 
-// SetJoinAdvice sets the remedy that Ready includes while the node is not a member.
+// SetJoinAdvice sets the remedy that Ready includes while the node is not a member, and CheckJoined while it joins.
 func (g *Gate) SetJoinAdvice(advice string) { g.joinAdvice.Store(&advice) }
 
 // Started returns a channel that is closed when the node has finished starting: it can reach a quorum for each of its

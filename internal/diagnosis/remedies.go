@@ -11,7 +11,7 @@ import (
 
 // addRemedies adds the operator's options. Harmless ones come before those that cannot be undone.
 func (vb *verdictBuilder) addRemedies() {
-	vb.adviseRestarts()
+	vb.adviseOnMissing(vb.adviseRestarts)
 	vb.adviseNetwork()
 
 	switch names := memberNames(vb.outages.wrongSecret); {
@@ -76,7 +76,7 @@ func (vb *verdictBuilder) adviseLayoutChanges() {
 	gone := slices.Concat(vb.outages.down, vb.outages.unresponsive)
 	waiting := vb.checkNonMembers()
 	if len(gone)+len(vb.outages.wiped) > 0 {
-		waiting = vb.adviseLostNodes(gone, waiting)
+		vb.adviseOnMissing(func() { waiting = vb.adviseLostNodes(gone, waiting) })
 	}
 	vb.adviseAddNodes(waiting)
 }
@@ -236,7 +236,7 @@ func (vb *verdictBuilder) adviseRebuild() {
 }
 
 func (vb *verdictBuilder) adviseAddNodes(waiting []request.Stranger) {
-	if len(waiting) == 0 || vb.local.Changing {
+	if len(waiting) == 0 || vb.local.Changing || vb.local.AutomaticMembership {
 		return
 	}
 	var names, commands []string

@@ -81,6 +81,7 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		vb.addAlarms()
 	default:
 		vb.outages = vb.classifyOutages()
+		vb.explainAutoManage()
 
 		// A member that only this node cannot reach still takes part in the majorities of other coordinators.
 		running := vb.nodeCapabilities(func(m request.MemberStatus) bool { return !vb.hasFailed(m) })
@@ -98,7 +99,6 @@ func (vb *verdictBuilder) diagnose() request.Verdict {
 		if change := vb.Layout.Change; change != nil && change.Paused { // not a todo, because the operator chose it
 			vb.addReason("The layout change is paused: to continue, run henge layout resume.")
 		}
-		vb.explainAutoManage()
 		vb.addRemedies()
 		vb.adviseExpiries()
 		vb.explainUnsupportedCommands()
@@ -125,6 +125,22 @@ func (vb *verdictBuilder) explainAutoManage() {
 			vb.addReason("%s.", s.AutoManage)
 			return
 		}
+	}
+}
+
+// adviseOnMissing adds advice about missing members, and marks it as optional if the cluster is about to remove the
+// only one by itself.
+func (vb *verdictBuilder) adviseOnMissing(advise func()) {
+	first := len(vb.todo)
+	advise()
+
+	missing := slices.Concat(vb.outages.down, vb.outages.unresponsive, vb.outages.wiped)
+	isRemoving := func(n request.NodeView) bool { return n.Status != nil && n.Status.Removing == missing[0].ID }
+	if len(missing) != 1 || !slices.ContainsFunc(vb.Nodes, isRemoving) {
+		return
+	}
+	for i := first; i < len(vb.todo); i++ {
+		vb.todo[i].Text = "Optional: " + humanize.LowerFirst(vb.todo[i].Text)
 	}
 }
 

@@ -271,11 +271,11 @@ func TestAutoManage_RolloutOutlastsGracePeriod(t *testing.T) {
 	})
 }
 
-// An evicted replica of a cluster of three waits for its successor, and then leaves.
+// An evicted replica of a cluster of three waits for its successor, even a late one, and then leaves.
 func TestAutoManage_Eviction(t *testing.T) {
 	must.SkipUnlessLong(t)
 	withOrchestrator(t, 3, leaveOnShutdown, func(t *testing.T, o *orchestrator) {
-		time.AfterFunc(10*time.Second, func() { o.create("n4") })
+		time.AfterFunc(40*time.Second, func() { o.create("n4") })
 		must.Do(t, o.terminate(o.list()[0], gracePeriod))
 		o.awaitMembers(3)
 		o.wantNoFailures()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,6 +36,8 @@ type orchestrator struct {
 	stopLoad  context.CancelFunc
 	loadTasks sync.WaitGroup
 	restarts  sync.WaitGroup
+
+	expectsFailedStore atomic.Bool // a node whose store fails stays up, as under "henge serve"
 
 	mu       sync.Mutex // guards the fields below, and those of each pod
 	pods     []*pod     // those in DNS
@@ -158,7 +161,7 @@ func (o *orchestrator) start(p *pod) *pod {
 // restartIfStopped restarts a pod whose node stops by itself.
 func (o *orchestrator) restartIfStopped(p *pod, node *henge.Node) {
 	<-node.Done()
-	if errors.Is(node.Err(), henge.ErrClosed) {
+	if errors.Is(node.Err(), henge.ErrClosed) || o.hasExpectedFailure(node) {
 		return
 	}
 	if !errors.Is(node.Err(), henge.ErrExpelled) && !errors.Is(node.Err(), henge.ErrLeft) {
@@ -170,6 +173,10 @@ func (o *orchestrator) restartIfStopped(p *pod, node *henge.Node) {
 	if slices.Contains(o.list(), p) {
 		o.start(p)
 	}
+}
+
+func (o *orchestrator) hasExpectedFailure(node *henge.Node) bool {
+	return o.expectsFailedStore.Load() && errors.Is(node.Err(), henge.ErrStoreFailed)
 }
 
 // kill ends a pod's process without warning. The pod stays in DNS.
@@ -184,7 +191,7 @@ func (o *orchestrator) kill(p *pod) {
 
 	host.PowerOff()
 	cluster := node.Layout().Cluster
-	if err := node.Close(); err != nil {
+	if err := node.Close(); err != nil && !o.hasExpectedFailure(node) {
 		o.t.Errorf("close %s: %v", p.name, err)
 	}
 

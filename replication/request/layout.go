@@ -21,6 +21,8 @@ type Layout struct {
 	Staged []LayoutStep  `json:"staged,omitempty"` // node additions, removals and changes that are queued for the next rebalance
 	Change *ChangeStatus `json:"change,omitempty"` // the layout change in progress, or nil
 	Left   []string      `json:"left,omitempty"`   // nodes that have left the cluster and can be shut down
+	// LeftNames lists the last 100 nodes that have left, whether or not they are running.
+	LeftNames []string `json:"left_names,omitempty"`
 }
 
 // LayoutNode is one member in a Layout.

@@ -59,6 +59,12 @@ type Status struct {
 	Rebuilding bool   `json:"rebuilding,omitempty"` // the node is rebuilding corrupt or quarantined data from other replicas
 	// Indexes lists the secondary indexes that this node is building, or in which it has overflows.
 	Indexes []IndexStatus `json:"indexes,omitempty"`
+	// AutomaticMembership is true if the setting auto_manage is on.
+	AutomaticMembership bool `json:"automatic_membership,omitempty"`
+	// Removing is the member that AutoManage says will be removed, if nothing but its countdown delays that.
+	Removing ring.NodeID `json:"removing,omitzero"`
+	// StoppingSince is when the node began to shut down, while it leaves the cluster first or waits to do so.
+	StoppingSince time.Time `json:"stopping_since,omitzero"`
 	// LastBackup is when the last complete backup of all buckets began, or zero if none is recorded.
 	LastBackup time.Time `json:"last_backup,omitzero"`
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists

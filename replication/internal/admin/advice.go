@@ -11,6 +11,7 @@ import (
 
 	"github.com/hengedb/henge/internal/diagnosis"
 	"github.com/hengedb/henge/internal/humanize"
+	"github.com/hengedb/henge/replication/internal/automanage"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -36,20 +37,14 @@ func (op *Operator) AdviseNonMembers(ctx context.Context) {
 	strangers := op.nonMembers(state)
 	isWiped := slices.ContainsFunc(strangers, func(s request.Stranger) bool { return s.State == request.StrangerEmpty })
 	isWaiting := slices.ContainsFunc(strangers, func(s request.Stranger) bool { return s.ID == op.self && s.State == request.StrangerWaits })
-	if !isWiped && !isWaiting {
-		op.joinAdvice = joinAdvice{}
-		if addsNodes(state) && !hasMemberNamed(state, op.opts.Name) {
-			op.opts.Gate.SetJoinAdvice("it is added automatically as soon as no layout change is staged or in progress")
-		}
+	if state.Settings.AutoManage || !isWiped && !isWaiting {
+		op.relayLeaderNotice(ctx, state)
 		return
 	}
 
 	status := op.Status(ctx)
 	facts := op.diagnosisFacts(state, []request.NodeView{{ID: op.self, Name: op.opts.Name, Status: &status}})
 	var sentences []string
-	if isWiped && state.Settings.AutoManage {
-		sentences = append(sentences, "The cluster rebuilds an empty disk automatically once that is safe; henge status says when.")
-	}
 	var command string
 	for _, todo := range diagnosis.MembershipAdvice(facts) {
 		sentences = append(sentences, strings.TrimSpace(todo.Text+" "+todo.Command))
@@ -75,6 +70,39 @@ func (op *Operator) AdviseNonMembers(ctx context.Context) {
 	}
 }
 
+// noticePollInterval is how often a node that waits to join fetches the reason from the layout leader.
+const noticePollInterval = 3 * time.Second
+
+// relayLeaderNotice puts the layout leader's reason into the readiness error and the log, while this node waits for an
+// automatic join to begin or to complete.
+func (op *Operator) relayLeaderNotice(ctx context.Context, state *ring.State) {
+	isEstablished := state.IsMember(op.self) && !state.IsJoining(op.self)
+	if !addsNodes(state) || isEstablished || slices.Contains(state.Left, op.self) {
+		op.joinAdvice = joinAdvice{}
+		op.opts.Gate.SetJoinAdvice("")
+		return
+	}
+	now := op.opts.Clock.Now()
+	if now.Sub(op.joinAdvice.since).Abs() < noticePollInterval {
+		return
+	}
+
+	var text string
+	switch status, err := op.statusOf(ctx, op.layoutLeader(state)); {
+	case err != nil:
+		text = "the member that adds new nodes does not respond"
+	case status.AutoManage != "":
+		text = humanize.EscapeUnprintable(status.AutoManage)
+		if text != op.joinAdvice.text {
+			op.opts.Logger.Info("waiting to join the cluster", slog.String("reason", text))
+		}
+	case !state.IsMember(op.self):
+		text = "it is added automatically"
+	}
+	op.joinAdvice = joinAdvice{text: text, since: now}
+	op.opts.Gate.SetJoinAdvice(text)
+}
+
 // checkJoiningNodes rejects steps that add a node in the place of a member that they do not expel. That member could
 // never hand over its data, so the layout change would wait forever.
 func (op *Operator) checkJoiningNodes(state *ring.State, steps []ring.Step) error {
@@ -83,7 +111,7 @@ func (op *Operator) checkJoiningNodes(state *ring.State, steps []ring.Step) erro
 			continue
 		}
 		for _, s := range steps {
-			if s.Member == nil || !op.hasDisplaced(*s.Member, m) {
+			if s.Member == nil || !automanage.Displaces(ring.Settings{}, *s.Member, m, op.opts.Health.Up) {
 				continue
 			}
 			return fmt.Errorf("%w: node %s has the name or address of member %s (id %s), for which the change would wait forever. "+
@@ -94,23 +122,9 @@ func (op *Operator) checkJoiningNodes(state *ring.State, steps []ring.Step) erro
 	return nil
 }
 
-// displacesMember reports whether adding p would leave a layout change waiting for the member whose place it has taken,
-// as when a pod returns with an empty volume and a new address. With the setting auto_manage only names matter, because
-// a new pod may get the address of a dead one, for which AutoRemove ends the wait.
+// displacesMember reports whether p has taken the place of a member, as when a pod returns with an empty volume.
 func (op *Operator) displacesMember(state *ring.State, p ring.Peer) bool {
-	if state.Settings.AutoManage {
-		return hasMemberNamed(state, p.Name)
-	}
-	return slices.ContainsFunc(state.Members, func(m ring.Member) bool { return op.hasDisplaced(MemberFromPeer(p), m) })
-}
-
-// hasDisplaced reports whether a joining node has taken the place of a member. If both name and address are the same,
-// we need not wait for the failure detector.
-func (op *Operator) hasDisplaced(joining, member ring.Member) bool {
-	sameName := joining.Name == member.Name
-	sameAddress := joining.RPC == member.RPC
-	if op.opts.Health.Up(member.ID) {
-		return sameName && sameAddress
-	}
-	return sameName || sameAddress
+	return slices.ContainsFunc(state.Members, func(m ring.Member) bool {
+		return automanage.Displaces(state.Settings, MemberFromPeer(p), m, op.opts.Health.Up)
+	})
 }

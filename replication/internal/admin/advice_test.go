@@ -37,7 +37,7 @@ func TestStage_RejectsNamesakeOfDeadMember(t *testing.T) {
 		c.Members.Store(new(append(slices.Clone(c.Peers()), fresh)))
 		remedy := diagnosis.ReplaceCommand(lost.ID, fresh.ID)
 
-		must.Do(t, n.AutoJoin(t.Context(), []ring.Peer{fresh}))
+		must.Do(t, n.ManageMembers(t.Context(), []ring.Peer{fresh}))
 		if change := n.Layout().Change; change != nil {
 			t.Fatalf("auto-join started %+v", change)
 		}

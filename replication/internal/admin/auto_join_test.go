@@ -34,14 +34,14 @@ func TestAutoJoin_ReplacesWipedNode(t *testing.T) {
 			}
 		}
 
-		if err := left[0].AutoJoin(ctx, peers); err != nil || left[0].Layout().Change != nil {
+		if err := left[0].ManageMembers(ctx, peers); err != nil || left[0].Layout().Change != nil {
 			t.Fatalf("node was added although auto-join is off: %v", err)
 		}
 
 		c.adoptSettings(t, func(s *ring.Settings) { s.AutoJoin = true }, left...)
 		takeIn := func() {
 			for _, n := range left {
-				must.Do(t, n.AutoJoin(ctx, peers[:3]))
+				must.Do(t, n.ManageMembers(ctx, peers[:3]))
 			}
 		}
 		if takeIn(); left[0].Layout().Change != nil {
@@ -50,7 +50,7 @@ func TestAutoJoin_ReplacesWipedNode(t *testing.T) {
 
 		time.Sleep(6*time.Minute + 300*time.Millisecond) // avoid coinciding with periodic traffic, which would clear the failures below
 		synctest.Wait()
-		c.cut(left[0], left[1]) // otherwise the immediate probe succeeds before AutoJoin runs
+		c.cut(left[0], left[1]) // otherwise the immediate probe succeeds before ManageMembers runs
 		left[1].health.MarkDown(left[0].ID, "it died too")
 		left[0].health.MarkDown(left[1].ID, "it died too")
 		if takeIn(); left[0].Layout().Change != nil || left[1].Layout().Change != nil {
@@ -104,7 +104,7 @@ func TestAutoJoin_DoesNotAddWipedNodeAsNew(t *testing.T) {
 			if !n.health.Up(lost.ID) {
 				t.Fatalf("%s already considers the member down", n.Name)
 			}
-			if err := n.AutoJoin(t.Context(), []ring.Peer{fresh}); err != nil || n.Layout().Change != nil {
+			if err := n.ManageMembers(t.Context(), []ring.Peer{fresh}); err != nil || n.Layout().Change != nil {
 				t.Errorf("%s added the node: %v, %+v", n.Name, err, n.Layout().Change)
 			}
 		}

@@ -24,7 +24,7 @@
 //	henge governor               governor.go            throttling of background work
 //
 // Commands that change the cluster state need a majority of the voters. Some changes are also made automatically:
-// adding new nodes (auto_join.go), expelling a dead member (auto_remove.go), recording addresses (addresses.go),
+// adding and expelling members as package automanage decides (auto_manage.go), recording addresses (addresses.go),
 // replacing voters (voters.go) and raising the format level (format_level.go).
 //
 // # Monitoring

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -102,7 +103,7 @@ func (op *Operator) recordHistory(background.Event) (time.Duration, error) {
 		return end.Sub(now), nil
 	}
 	for _, text := range describeChanges(cmp.Or(l.state, state), state) {
-		l.addEvent(&l.observed, request.ClusterEvent{At: now, Text: text})
+		l.addEvent(&l.observed, request.ClusterEvent{At: now, Text: text, Warning: strings.HasPrefix(text, eventExpelled)})
 	}
 	conditions := op.currentConditions(state)
 	for _, c := range slices.Concat(l.conditions, conditions) {
@@ -135,6 +136,8 @@ func (op *Operator) currentConditions(state *ring.State) (found []condition) {
 	return found
 }
 
+const eventExpelled = "Expelled from the cluster"
+
 // describeChanges returns a sentence for each kind of difference between two cluster states.
 func describeChanges(before, after *ring.State) (texts []string) {
 	add := func(kind string, names []string) {
@@ -143,7 +146,20 @@ func describeChanges(before, after *ring.State) (texts []string) {
 		}
 	}
 	joined, created, changed := diffStates(after, before)
-	left, dropped, _ := diffStates(before, after)
+	_, dropped, _ := diffStates(before, after)
+
+	var left, expelled []string
+	for _, m := range before.Members {
+		switch {
+		case before.IsExpelled(m.ID): // this was an event already
+		case after.IsExpelled(m.ID):
+			expelled = append(expelled, before.NameOf(m.ID))
+		case !after.IsMember(m.ID):
+			left = append(left, before.NameOf(m.ID))
+		}
+	}
+
+	add(eventExpelled, expelled)
 	add("Joined the cluster", joined)
 	add("Left the cluster", left)
 	add("Bucket dropped", dropped)

@@ -60,6 +60,7 @@ func (op *Operator) buildLayout(state *ring.State) request.Layout {
 			l.Left = append(l.Left, p.Name)
 		}
 	}
+	l.LeftNames = slices.Clone(state.LeftNames)
 	l.Staged = describeSteps(state, state.Staged)
 	l.Change = changeStatus(state)
 	return l
@@ -304,13 +305,20 @@ func (v *changeView) memberWaitReasons(m ring.Member) []string {
 	if r.Space.Low {
 		add("is low on disk space: %s free (watermark %s)", request.Size(r.Space.Free), request.Size(r.Space.Watermark))
 	}
-	if r.Error != "" {
+	if r.Error != "" && !v.isAboutDownMember(r.Error) {
 		add("is retrying: %s", truncateReason(r.Error))
 	}
 	if m.Going == ring.Leaves && v.transfers[m.ID].outgoing == 0 && (r.Hints > 0 || r.Leftovers > 0) {
 		add("can leave once it has handed over %s and %s", humanize.Count(r.Hints, "hint"), formatLeftovers(r.Leftovers))
 	}
 	return reasons
+}
+
+// isAboutDownMember reports whether a transfer's error only repeats that a member is down, which has its own reason.
+func (v *changeView) isAboutDownMember(text string) bool {
+	return slices.ContainsFunc(v.op.observeMembers(v.state).Down(), func(m ring.Member) bool {
+		return strings.Contains(text, m.ID.String()) || strings.Contains(text, m.RPC+":")
+	})
 }
 
 // describeUnresponsive reports how long a member has been unresponsive, and whether that blocks the layout change.
@@ -332,7 +340,7 @@ func (v *changeView) describeUnresponsive(m ring.Member) string {
 	}
 	if p := v.transfers[m.ID]; p.incoming+p.outgoing > 0 || m.Going == ring.Leaves {
 		text += ", and the change is waiting for it"
-		if downtime > amendAdviceDelay {
+		if downtime > amendAdviceDelay && !v.state.Settings.AutoManage { // with that setting, the status says whether to act
 			ref := m.Name
 			if _, err := v.op.findMember(v.state, ref); err != nil {
 				ref = m.ID.String() // the name is ambiguous

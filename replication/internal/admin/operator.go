@@ -123,8 +123,12 @@ type Operator struct {
 	viewCache viewCache
 	topSample atomic.Pointer[topSample] // nil unless a sample is being taken
 
-	countdown    removalCountdown // only AutoRemove accesses it
+	isManaging   atomic.Bool // a call of ManageMembers is running, and owns leader
+	leader       leaderMemory
 	manageNotice atomic.Pointer[manageNotice]
+
+	wantsToLeave  atomic.Bool
+	stoppingSince atomic.Pointer[time.Time] // nil except during LeaveAtShutdown
 
 	joinAdvice joinAdvice // only AdviseNonMembers accesses it
 	// holdLevel is a copy of the hold_level setting, which caps the version of the cluster's wire and disk formats. We

@@ -208,12 +208,20 @@ func (p *planBuilder) checkDiskSpace(n *request.PlanNode) string {
 	}
 	n.Free = r.Space.Free
 	n.Mark = r.Space.Watermark
-	shortfall := n.BytesIn + n.Mark - n.Free
-	if n.Gains == 0 || shortfall <= 0 {
+	if n.Gains == 0 {
+		return ""
+	}
+	return describeShortfall(n.Name, n.BytesIn, r.Space)
+}
+
+// describeShortfall returns why a node cannot receive the given bytes, or "".
+func describeShortfall(name string, incoming int64, space rebalance.Space) string {
+	shortfall := incoming + space.Watermark - space.Free
+	if !space.Known || shortfall <= 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s needs %s more disk space: it would receive about %s, has %s free, and rejects puts below %s",
-		n.Name, request.Size(shortfall), request.Size(n.BytesIn), request.Size(n.Free), request.Size(n.Mark))
+		name, request.Size(shortfall), request.Size(incoming), request.Size(space.Free), request.Size(space.Watermark))
 }
 
 // computeBalance returns the extremes of the members' deviation from their weighted share of partitions.
@@ -241,8 +249,14 @@ func remainingMembers(members []ring.Member) []ring.Member {
 }
 
 // checkLeavingNodes returns a reason to reject the rebalance plan for each leaving node that is down, because the
-// rebalance would wait indefinitely for its data.
+// rebalance would wait indefinitely for its data, and for a leave that would block the removal of a member that is down.
 func (p *planBuilder) checkLeavingNodes() (refusals []string) {
+	if slices.ContainsFunc(p.steps, func(s ring.Step) bool { return s.Verb == ring.VerbRemove && s.Going == ring.Leaves }) {
+		if obstacle := p.op.observeMembers(p.state).CheckLeave(remainingMembers(p.staged.Members)); obstacle != nil {
+			refusals = append(refusals, obstacle.Cause+"; start or replace the members that are down first")
+		}
+	}
+
 	for _, s := range p.steps {
 		if s.Going != ring.Leaves || slices.Contains(p.running, s.Node) {
 			continue

@@ -54,11 +54,16 @@ func (op *Operator) Status(context.Context) request.Status {
 		return s
 	}
 	s.Alarms = slices.Concat(s.Alarms, op.opts.Skew.Alarms(), op.quarantineAlarms(state), singleVoterAlarm(state), op.quotaAlarms(state))
-	if notice := op.manageNotice.Load(); notice != nil {
+	if notice := op.manageNotice.Load(); notice != nil && op.opts.Store.Fault.Err() == nil { // a failed node no longer decides
 		s.AutoManage = notice.text
+		s.Removing = notice.removing
 		if notice.isAlarm {
 			s.Alarms = append(s.Alarms, notice.text)
 		}
+	}
+	s.AutomaticMembership = state.Settings.AutoManage
+	if since := op.stoppingSince.Load(); since != nil {
+		s.StoppingSince = *since
 	}
 	s.Rebuilding = len(op.opts.Quarantiner.States()) > 0 || len(op.opts.Store.Repair.Corruptions()) > 0
 	var err error
@@ -230,6 +235,20 @@ func (op *Operator) nonMembers(state *ring.State) (found []request.Stranger) {
 		found = append(found, s)
 	}
 	return found
+}
+
+// findFormerSelf returns the member that p was before it lost its disk: one with p's name and RPC address but a different
+// ID. With the setting auto_manage, names are unique and so suffice. That member may still count as up, because failure
+// detection takes time.
+func findFormerSelf(state *ring.State, p ring.Peer) (ring.Member, bool) {
+	i := slices.IndexFunc(state.Members, func(m ring.Member) bool {
+		isSameNode := m.Name == p.Name && (m.RPC == p.RPC || state.Settings.AutoManage)
+		return m.ID != p.ID && m.Going == "" && isSameNode
+	})
+	if i < 0 || p.Name == "" || p.RPC == "" {
+		return ring.Member{}, false
+	}
+	return state.Members[i], true
 }
 
 // countTokensEnding counts the tokens that expire within a week, for Status.Ending.

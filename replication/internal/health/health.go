@@ -49,6 +49,8 @@ type Node struct {
 	Detail    string        // the error message, if the node rejected the last probe
 	Since     time.Time     // when the node went down, if it is down
 	ChangedAt time.Time     // when the node last started, went down or came up
+	// HasFailedStore is set from a probe that returns CodeStoreFailed until the node restarts.
+	HasFailedStore bool
 
 	activity *activityLog // shared by all snapshots
 }
@@ -280,6 +282,7 @@ func (h *Health) observePeerLocked(p ring.Peer, peers []ring.Peer) {
 	}
 	if record.Peer.Nonce != p.Nonce {
 		record.ChangedAt = h.opts.Clock.Now()
+		record.HasFailedStore = false
 	}
 
 	restarted := record.Peer.Nonce != p.Nonce || !record.InGossip

@@ -122,6 +122,7 @@ func (h *Health) recordProbe(record *nodeRecord, failure error) (done bool) {
 		h.queueDownLogLocked(record)
 	case changed && usable:
 		record.Up = true
+		record.HasFailedStore = false
 		record.Reason = ""
 		record.Since = time.Time{}
 		record.ChangedAt = h.opts.Clock.Now()
@@ -153,6 +154,10 @@ func (h *Health) recordProbe(record *nodeRecord, failure error) (done bool) {
 // recordCauseLocked records why a probe failed. If the cause has changed to a mismatched secret or a rejected
 // handshake, which an operator must fix, the "node is down" log line is repeated with the new cause.
 func (r *nodeRecord) recordCauseLocked(failure error) {
+	if remote, ok := errors.AsType[*rpc.RemoteError](failure); ok && remote.Code == CodeStoreFailed {
+		r.HasFailedStore = true
+	}
+
 	before := r.Cause
 	r.Cause, r.Detail = classifyProbeError(failure)
 	needsOperator := r.Cause == request.CauseSecret || r.Cause == request.CauseRefused

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/automanage"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
 )
@@ -16,6 +17,8 @@ func (n *Node) onStateAdopted(state *ring.State) {
 		n.opts.Stop(err)
 		return
 	}
+	n.RPC.Disconnect(state.IsExpelled) // checkPeer rejects only new connections
+	n.trackLeave(state)
 	n.parts.Adopted(state)
 	if n.shouldAnnounce(state) {
 		n.Announce()
@@ -35,6 +38,7 @@ func (n *Node) onStateAdopted(state *ring.State) {
 		n.markJoined()
 	}
 	n.logIfLeft(state)
+	n.checkRemovalTime(state)
 	if n.formatLevel != 0 && state.Format > n.formatLevel {
 		n.opts.Logger.Warn("cluster format level raised; older versions that do not support it can no longer join", slog.Int("level", state.Format))
 	}
@@ -55,6 +59,30 @@ func (n *Node) logIfLeft(state *ring.State) {
 			slog.String("command", "henge layout stage add "+self.String()+" && henge layout apply"))
 	}
 	n.hasLeft = hasLeft
+}
+
+// maxDelayDuringShutdown is the longest wait for a removal that leaves room for the copies in the recommended grace
+// period of 20 minutes. A node cannot know the actual one.
+const maxDelayDuringShutdown = 10 * time.Minute
+
+// checkRemovalTime warns, once per start, if the cluster's removal time does not fit this node's options.
+func (n *Node) checkRemovalTime(state *ring.State) {
+	if n.hasCheckedRemovalTime || !state.Settings.AutoManage {
+		return
+	}
+	n.hasCheckedRemovalTime = true
+
+	removeAfter := state.Settings.RemoveAfter()
+	if option := n.opts.RemoveAfter; option != 0 && option.Truncate(time.Millisecond) != removeAfter {
+		n.opts.Logger.Warn("ignoring new removal time; the option applies only when automatic membership is first turned on",
+			slog.Duration("remove_after", removeAfter), slog.Duration("ignored", option),
+			slog.String("hint", "to change it, run henge settings set remove_after_ms=N"))
+	}
+	if delay := automanage.DelayDuringShutdown(state.Settings); n.opts.LeaveOnShutdown && delay > maxDelayDuringShutdown {
+		n.opts.Logger.Warn("removal time may exceed the grace period; if a member is down at shutdown, this node cannot leave until it is removed",
+			slog.Duration("removal_time", delay),
+			slog.String("hint", "keep remove_after_ms and silent_ms at or below their defaults, or allow this much more time after SIGTERM"))
+	}
 }
 
 // followInterval is how often Follow runs without a gossip event, in case an event was lost or a pull failed.
@@ -83,7 +111,6 @@ func (n *Node) Follow() {
 		n.pullNewerState(peers)
 		n.pollState(peers)
 		n.MarkIfLeft()
-		n.stopIfLeftEarlier()
 		n.manageMembers(peers)
 		n.parts.Operator.AdviseNonMembers(n.opts.Ctx)
 		n.updateFormatLevel(peers)
@@ -170,11 +197,8 @@ func (n *Node) manageMembers(peers []ring.Peer) {
 	if err := op.UpdateAddresses(ctx, stable); err != nil && ctx.Err() == nil {
 		n.opts.Logger.Warn("cannot record a member's new address; will retry", slog.String("error", err.Error()))
 	}
-	if err := op.AutoJoin(ctx, stable); err != nil && ctx.Err() == nil {
-		n.opts.Logger.Warn("cannot auto-join new node; will retry", slog.String("error", err.Error()))
-	}
-	if err := op.AutoRemove(ctx, stable); err != nil && ctx.Err() == nil {
-		n.opts.Logger.Warn("cannot remove a member that is down; will retry", slog.String("error", err.Error()))
+	if err := op.ManageMembers(ctx, stable); err != nil && ctx.Err() == nil {
+		n.opts.Logger.Warn("cannot add or remove a member automatically; will retry", slog.String("error", err.Error()))
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/admin"
@@ -34,8 +35,9 @@ type Options struct {
 	Replicas   int
 	Grace      time.Duration
 
-	AutoManage  bool
-	RemoveAfter time.Duration
+	AutoManage      bool
+	RemoveAfter     time.Duration
+	LeaveOnShutdown bool
 
 	Store   *storage.Store
 	Network rpc.Network
@@ -95,6 +97,10 @@ type Node struct {
 	hasLeft     bool      // that state lists this node as decommissioned
 	expelledBy  ring.Name // the cluster state that expelled this node in an earlier run; zero if none
 
+	versionAtStart        uint64 // of the stored cluster state; immutable after New
+	wasLeavingAtStart     atomic.Bool
+	hasCheckedRemovalTime bool // only onStateAdopted accesses it
+
 	joined     context.Context // canceled once the cluster state lists this node as a member
 	markJoined context.CancelFunc
 	// lastSeenNonces holds each peer's Nonce, which changes when the peer restarts, as of the previous iteration of the
@@ -133,6 +139,7 @@ func New(opts Options) (*Node, error) {
 	if err != nil {
 		return nil, errors.Join(err, n.RPC.Close())
 	}
+	n.versionAtStart = n.StateVersion()
 	return n, nil
 }
 

@@ -6,12 +6,12 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"time"
 
+	"github.com/hengedb/henge/replication/internal/admin"
+	"github.com/hengedb/henge/replication/internal/automanage"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
-	"github.com/hengedb/henge/storage/clock"
 )
 
 // With the setting auto_manage, a node that was expelled or has left starts over: its next start sets its store aside,
@@ -114,40 +114,34 @@ func (n *Node) isMarkedRemoved() bool {
 	return n.markers.version != 0
 }
 
-// confirmLeaveTimeout bounds the handshakes with which MarkIfLeft looks for a member that knows of the leave.
-const confirmLeaveTimeout = time.Second
-
-// MarkIfLeft makes the node start over at its next start, if it has left a cluster that has the setting auto_manage.
-// It does so only once a member has the cluster state without this node. Until then, this node's copy of that state, or
-// its vote for it, may be needed for the cluster to learn the decision.
+// MarkIfLeft makes the node start over at its next start, if it has left a cluster that has the setting auto_manage and
+// the members have confirmed that. It also stops a node that should start over now. Any other keeps forwarding requests
+// until it is shut down.
 func (n *Node) MarkIfLeft() {
 	state := n.Agent.ClusterState()
 	if state == nil || !state.Settings.AutoManage || !slices.Contains(state.Left, n.opts.Store.NodeID()) || n.isMarkedRemoved() {
 		return
 	}
 
-	ctx, cancel := clock.WithTimeout(n.opts.Ctx, n.opts.Clock, confirmLeaveTimeout)
-	defer cancel()
-	hasState := func(p ring.Peer) bool {
-		if !state.IsMember(p.ID) {
-			return false
-		}
-		hello, err := n.RPC.Probe(ctx, p.RPC)
-		return err == nil && hello.Node == p.ID && hello.Document >= state.Version
-	}
-	if !slices.ContainsFunc(n.parts.Members.Peers(), hasState) {
+	action := admin.DecideAfterLeave(n.opts.Ctx, n.parts.Operator, automanage.Self{
+		View: automanage.View{State: state}, LeavesOnShutdown: n.opts.LeaveOnShutdown, WasLeavingAtStart: n.wasLeavingAtStart.Load(),
+	})
+	if action == automanage.KeepWaiting {
 		return
 	}
 
 	if err := n.markRemoved(state.Cluster, state.Version); err != nil {
 		n.opts.Logger.Warn("cannot prepare to rejoin the cluster; will retry", slog.String("error", err.Error()))
 	}
+	if action == automanage.StartOver && n.isMarkedRemoved() {
+		n.opts.Stop(fmt.Errorf("%w; at its next start, it joins as a new node", request.ErrLeft))
+	}
 }
 
-// stopIfLeftEarlier stops the node if it has left the cluster before this start, but could not mark its store then. A node
-// that has left during this run keeps forwarding requests until it is shut down.
-func (n *Node) stopIfLeftEarlier() {
-	if n.joined.Err() == nil && n.isMarkedRemoved() {
-		n.opts.Stop(fmt.Errorf("%w; at its next start, it joins as a new node", request.ErrLeft))
+// trackLeave records whether an earlier process began this node's leave. That process may have been killed between
+// proposing the leave and storing the decision, which is then the version after the stored one.
+func (n *Node) trackLeave(state *ring.State) {
+	if self, isMember := state.Member(n.opts.Store.NodeID()); isMember {
+		n.wasLeavingAtStart.Store(self.Going == ring.Leaves && state.Change.Applied <= n.versionAtStart+1)
 	}
 }

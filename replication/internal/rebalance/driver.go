@@ -108,23 +108,33 @@ func (rb *Rebalancer) proposeStep(state *ring.State, unresponsive sinceByNode) e
 	if id, ok := rb.findUnresponsiveJoiner(v, unresponsive); ok && rb.shouldDrive(state, 0) {
 		return rb.propose(func(d *ring.State) (*ring.State, error) { return d.WithoutJoiner(id) })
 	}
+	if edit := NextEdit(state, v.up, v.reports); edit != nil {
+		return rb.propose(edit)
+	}
+	return nil
+}
+
+// NextEdit returns the edit that advances or completes the layout change of state, or nil if the members' reports allow
+// none. It has no side effects.
+func NextEdit(state *ring.State, up func(ring.NodeID) bool, reports map[ring.NodeID]*Report) func(*ring.State) (*ring.State, error) {
+	v := clusterView{state: state, up: up, reports: reports}
 	if id, ok := v.findReplaceableExpelled(); ok {
-		return rb.propose(func(d *ring.State) (*ring.State, error) { return d.Amended(id, nil) })
+		return func(d *ring.State) (*ring.State, error) { return d.Amended(id, nil) }
 	}
 
 	moves := v.readyMoves()
 	switch {
 	case len(moves) > 0:
-		return rb.propose(func(d *ring.State) (*ring.State, error) { return d.Advance(moves) })
+		return func(d *ring.State) (*ring.State, error) { return d.Advance(moves) }
 	case v.isChangeComplete():
-		return rb.propose(func(d *ring.State) (*ring.State, error) {
+		return func(d *ring.State) (*ring.State, error) {
 			if d.Version != state.Version {
 				// Do not mark the rebalance as complete yet: the cluster state has changed since the members' progress
 				// reports were collected, so the reports may be out of date.
 				return nil, nil
 			}
 			return d.Completed(v.unresponsiveMembers()...)
-		})
+		}
 	}
 	return nil
 }

@@ -87,7 +87,8 @@ type Rebalancer struct {
 	bytesIn  rateMeter
 	bytesOut rateMeter
 
-	pageScale atomic.Int64 // see adaptPageScale
+	pageScale     atomic.Int64 // see adaptPageScale
+	hasHandedOver atomic.Bool
 
 	mu      sync.Mutex // guards the fields below
 	running map[ring.Partition]bool
@@ -156,6 +157,11 @@ func (rb *Rebalancer) scheduleJobs(events background.Event) (time.Duration, erro
 				rb.retryAt[p] = now
 			}
 		}
+	}
+
+	// Back off from all copies after one has failed for lack of space, because each retry fetches a page in vain.
+	if errors.Is(rb.lastFailure.err, storage.ErrFull) && !rb.lastFailure.push && now.Sub(rb.lastFailure.at).Abs() < failureTTL {
+		jobs = slices.DeleteFunc(jobs, func(j transferJob) bool { return !j.push })
 	}
 
 	slices.SortStableFunc(jobs, func(a, b transferJob) int { return rb.retryAt[a.partition].Compare(rb.retryAt[b.partition]) })

@@ -76,6 +76,7 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 
 	// A leaving node may be shut down once it reports no hints, so confirm a zero count against the store itself.
 	if me, _ := state.Member(rb.self); me.Going != "" && r.Hints == 0 {
+		rb.hasHandedOver.Store(true)
 		if none, err := rb.opts.Store.Hints.Empty(); err != nil {
 			return nil, err
 		} else if !none {
@@ -94,6 +95,10 @@ func (rb *Rebalancer) Report(ctx context.Context) (*Report, error) {
 	// The fsync must follow the collection, so that all that we report is durable.
 	return r, rb.opts.Store.Commits.Barrier(ctx)
 }
+
+// HasHandedOver reports whether this process has sent a Report on which the completion of its node's leave may rest.
+// If the node has left without one, it did so before this process started.
+func (rb *Rebalancer) HasHandedOver() bool { return rb.hasHandedOver.Load() }
 
 // baseReport collects the fields that Report and QuickReport have in common.
 func (rb *Rebalancer) baseReport(ctx context.Context, state *ring.State, leftovers int) (*Report, error) {
