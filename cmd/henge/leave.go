@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -64,7 +66,7 @@ func (a *app) runLeave(ctx context.Context, c *client.Client, f *leaveFlags, nam
 			return !slices.ContainsFunc(layout.Nodes, func(member request.LayoutNode) bool { return member.ID == n.ID })
 		})
 		if len(leaving) == 0 {
-			return nil
+			return a.waitForVoters(ctx, c, layout.Document)
 		}
 		if hasStarted {
 			return fmt.Errorf("%w: %s is still a member, because the removal was reverted", request.ErrNoChange, leaving[0].Name)
@@ -90,6 +92,46 @@ func (a *app) runLeave(ctx context.Context, c *client.Client, f *leaveFlags, nam
 	}
 }
 
+// waitForVoters waits until half of the remaining voters have the given cluster state, as Node.Leave does. Until then,
+// the cluster may be able to learn of the removal only from the nodes that have left.
+func (a *app) waitForVoters(ctx context.Context, c *client.Client, final ring.Name) error {
+	display := a.startProgress(func() []progressLine { return nil })
+	defer display.finish()
+
+	lastWarning := time.Now()
+	for {
+		view, err := c.View(ctx)
+		if err == nil && haveVotersAdopted(view, final) {
+			return nil
+		}
+		reason := cmp.Or(err, errors.New("the remaining members have not confirmed the removal"))
+		if time.Since(lastWarning) >= logInterval {
+			display.printAbove(fmt.Sprintf("%v; retrying", reason))
+			lastWarning = time.Now()
+		}
+
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%w, so keep the nodes running: %w", reason, context.Cause(ctx))
+		case <-time.After(layoutPollInterval):
+		}
+	}
+}
+
+func haveVotersAdopted(view request.View, final ring.Name) bool {
+	hasAdopted := make(map[ring.NodeID]bool)
+	for _, n := range view.Nodes {
+		hasAdopted[n.ID] = n.Status != nil && n.Status.Document.Compare(final) >= 0
+	}
+	if len(view.Nodes) == 0 || !hasAdopted[view.Nodes[0].ID] {
+		return false // its list of voters is out of date
+	}
+
+	voters := slices.DeleteFunc(slices.Clone(view.Nodes[0].Status.Members), func(m request.MemberStatus) bool { return !m.Votes })
+	informed := slices.DeleteFunc(slices.Clone(voters), func(m request.MemberStatus) bool { return !hasAdopted[m.ID] })
+	return 2*len(informed) >= len(voters)
+}
+
 // findLeavingNodes returns the members with the given names or IDs. It skips nodes that have already left.
 func findLeavingNodes(layout request.Layout, names []string) (leaving []request.LayoutNode, err error) {
 	for _, name := range names {
@@ -97,7 +139,7 @@ func findLeavingNodes(layout request.Layout, names []string) (leaving []request.
 		switch {
 		case len(found) > 1:
 			return nil, usageErrorf("%d members are named %q; specify one by its id", len(found), name)
-		case len(found) == 0 && !slices.Contains(layout.Left, name):
+		case len(found) == 0 && !slices.Contains(slices.Concat(layout.Left, layout.LeftNames), name):
 			return nil, fmt.Errorf("%w: no member is named %q", request.ErrNoNode, name)
 		case len(found) == 1 && !slices.Contains(leaving, found[0]):
 			leaving = append(leaving, found[0])

@@ -12,6 +12,8 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 // The command refuses what is unsafe without leaving steps staged, shrinks a cluster with consent, and can be repeated.
@@ -55,6 +57,21 @@ func TestLeave_ScalesDown(t *testing.T) {
 		wantLayout(2, 0)
 	}
 	wantContains(t, "value", s.run(exit.OK, "get", "k").out, "v")
+
+	must.Do(t, nodes[3].Close())
+	s.run(exit.OK, "leave", "n4")
+}
+
+// Nodes that have left may be switched off only once the member that remains knows of their removal.
+func TestLeave_NeedsRemainingVoter(t *testing.T) {
+	final := ring.Name{Version: 9}
+	leaver := request.NodeView{ID: 2, Status: &request.Status{Document: final, Members: []request.MemberStatus{{ID: 1, Votes: true}}}}
+	for survivor, want := range map[*request.Status]bool{nil: false, {Document: ring.Name{Version: 8}}: false, {Document: final}: true} {
+		view := request.View{Nodes: []request.NodeView{leaver, {ID: 1, Status: survivor}}}
+		if got := haveVotersAdopted(view, final); got != want {
+			t.Errorf("with the survivor's status %+v, the result is %v", survivor, got)
+		}
+	}
 }
 
 // With --auto-manage, an expelled node reopens itself and joins as a new node. With --leave-on-shutdown, it then leaves.
