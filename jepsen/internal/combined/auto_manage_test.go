@@ -177,7 +177,7 @@ func (v *supervisor) trackLayout() {
 			v.change = &evidence.Fault{Kind: "growth", Text: "in progress: a layout change by the cluster", From: v.Now() - superviseInterval}
 		}
 		for _, m := range v.layout.Nodes {
-			if isExpelling(layout, m.Name) && v.expulsions[m.ID] == nil && !v.replacesExpelled(m) {
+			if v.expulsions[m.ID] == nil && v.hasUnrecordedExpulsion(layout, m.Name) {
 				v.recordExpulsion(m)
 			}
 		}
@@ -189,13 +189,15 @@ func (v *supervisor) trackLayout() {
 	}
 }
 
-// replacesExpelled reports whether a member has the name of another one that is being expelled.
-func (v *supervisor) replacesExpelled(m request.LayoutNode) bool {
-	return slices.ContainsFunc(v.layout.Nodes, func(old request.LayoutNode) bool { return old.Name == m.Name && v.expulsions[old.ID] != nil })
-}
-
-func isExpelling(layout henge.Layout, name string) bool {
-	return layout.Change != nil && slices.ContainsFunc(layout.Change.Steps, func(s henge.LayoutStep) bool { return s.Expel && s.Node == name })
+// hasUnrecordedExpulsion reports whether a layout change expels more members of a name than have been recorded. Steps
+// have only names, which a member shares with its successors.
+func (v *supervisor) hasUnrecordedExpulsion(layout henge.Layout, name string) bool {
+	if layout.Change == nil {
+		return false
+	}
+	steps := slices.DeleteFunc(slices.Clone(layout.Change.Steps), func(s henge.LayoutStep) bool { return !s.Expel || s.Node != name })
+	recorded := slices.DeleteFunc(slices.Clone(layout.Nodes), func(m request.LayoutNode) bool { return m.Name != name || v.expulsions[m.ID] == nil })
+	return len(steps) > len(recorded)
 }
 
 // isStable reports whether a layout has no change in progress, and all its members run with it.
@@ -294,15 +296,9 @@ func (s *simulation) awaitSelfRepair() error {
 	}
 
 	if s.lostMachine != "" && s.lab.Node(s.lostMachine).Process() == nil {
-		// A member that fails during the expulsion of another is not removed.
-		isBlocked := func() bool {
-			layout := s.newestLayout()
-			isListed := slices.ContainsFunc(layout.Nodes, func(m request.LayoutNode) bool { return m.Name == s.lostMachine })
-			return isListed && !isExpelling(layout, s.lostMachine) && slices.ContainsFunc(s.lab.Names(), func(name string) bool { return isExpelling(layout, name) })
-		}
 		isExcused := func() bool {
 			wasRestarted := s.lab.Node(s.lostMachine).Process() != nil // by a call of restart that was still running
-			return wasRestarted || isBlocked() || s.isZoneLost()
+			return wasRestarted || isBlocked(s.newestLayout(), s.lostMachine) || s.isZoneLost()
 		}
 		if err := s.awaitMembers(s.options.Nodes-1, isExcused); err != nil {
 			return fmt.Errorf("after the loss of %s: %w", s.lostMachine, err)
@@ -310,6 +306,27 @@ func (s *simulation) awaitSelfRepair() error {
 		s.do(lab.Step{Do: lab.EndStart, Node: s.lostMachine})
 	}
 	return s.awaitMembers(s.options.Nodes, func() bool { return false })
+}
+
+// isBlocked reports whether a member must not be removed because it served together with one that is still being
+// expelled. That does not excuse a member that was added in or after the last expulsion.
+func isBlocked(layout henge.Layout, name string) bool {
+	if layout.Change == nil || !slices.ContainsFunc(layout.Nodes, func(m request.LayoutNode) bool { return m.Name == name }) {
+		return false
+	}
+
+	isServing, hasServedWithExpelled := true, false
+	for _, step := range layout.Change.Steps {
+		switch {
+		case step.With == name, step.Verb == ring.VerbAdd && step.Node == name:
+			isServing, hasServedWithExpelled = true, false
+		case step.Expel && step.Node == name:
+			isServing = false
+		case step.Expel:
+			hasServedWithExpelled = true
+		}
+	}
+	return isServing && hasServedWithExpelled
 }
 
 // isZoneLost reports whether the lost machine was the only one in its zone. The lab has at most as many zones as replicas.
