@@ -130,7 +130,8 @@ func (d *keyDecoder) checkSortKey(line int, field, text string) {
 	case d.digits[field] == 0:
 		d.digits[field] = digits
 	case d.digits[field] != digits:
-		d.warnOnce(line, field, "field %q has numbers of different lengths, which sort as text (10 before 9); add --pad %s=DIGITS", field, humanize.ShellCommand(field))
+		d.warnOnce(line, field, "field %q has numbers of different lengths, which sort as text (10 before 9); "+
+			"add --pad %s=DIGITS if they are integers, or query them with a secondary index", field, humanize.ShellCommand(field))
 	}
 }
 
@@ -152,12 +153,12 @@ func countWholeDigits(text string) int {
 	return len(whole)
 }
 
+// padNumber rejects a decimal point, because 1.010 may mean 1010, and "4.5/a" would sort before "4/a".
 func padNumber(text string, width int) (string, error) {
-	digits := countWholeDigits(text)
-	if digits == 0 || digits > width {
-		return "", fmt.Errorf("cannot pad %.40q: want an unsigned number of at most %d digits", text, width)
+	if !isDigits(text) || len(text) > width {
+		return "", fmt.Errorf("cannot pad %.40q: want at most %d digits, without a sign or separators", text, width)
 	}
-	return strings.Repeat("0", width-digits) + text, nil
+	return strings.Repeat("0", width-len(text)) + text, nil
 }
 
 // formatDate rewrites a date, with or without a time of day, in ISO 8601.

@@ -71,8 +71,8 @@ func TestKey_Options(t *testing.T) {
 
 	for name, c := range map[string]keyCase{
 		"escape":        {"a,b\nR/D,9\nR,D/9\nR%2FD,9", Options{Key: "a,b", EscapeSlashes: true}, "R%2FD/9 R/D%2F9 R%252FD/9", nil},
-		"pad":           {"a,b\n1,9\n1,10.5\n1,100", pad("b", 3), "1/009 1/010.5 1/100", nil},
-		"cannot pad":    {"a,b\n1,1000\n1,-1\n1,1e2\n1,2", pad("b", 3), "1/002", []string{`line 2: key field "b": cannot pad`, "line 3", "line 4"}},
+		"pad":           {"a,b\n1,9\n1,10\n1,100", pad("b", 3), "1/009 1/010 1/100", nil},
+		"cannot pad":    {"a,b\n1,1000\n1,-1\n1,1.5\n1,2", pad("b", 3), "1/002", []string{`line 2: key field "b": cannot pad`, "line 3", "line 4"}},
 		"unknown field": {"a,b,c", pad("c", 3), "", []string{"--pad c=3: want a field of --key"}},
 		"no digits":     {"a,b", pad("b", 0), "", []string{"--pad b=0"}},
 		"month first":   {"a\n1/5/2026\n12/1/2026 8:26 pm", dates("mdy"), "2026-01-05 2026-12-01T20:26:00", nil},
