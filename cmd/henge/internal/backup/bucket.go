@@ -10,6 +10,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/cmd/henge/internal/records"
@@ -32,6 +34,7 @@ var (
 type bucketBackup struct {
 	*backupRun
 	settings wire.Bucket
+	indexes  map[string][]string // see File.Indexes
 	keys     Keys
 	history  History // the bucket's earlier backups
 	progress func(keys int)
@@ -143,7 +146,7 @@ func (b *bucketBackup) newFile() File {
 	return File{
 		Name: dataFileName(b.settings.Name, b.began, full), Full: full, Began: b.began,
 		Cluster: b.view.status().Cluster, Settings: b.settings, HasFieldExpiry: b.hasFieldExpiry(),
-		WriterLevel: ring.Level, ClusterLevel: b.view.status().Level,
+		WriterLevel: ring.Level, ClusterLevel: b.view.status().Level, Indexes: b.indexes,
 	}
 }
 
@@ -152,6 +155,10 @@ func (b *bucketBackup) newFile() File {
 func (b *bucketBackup) run(ctx context.Context) (*File, error) {
 	if b.settings.Policy == ring.PolicyMerge && !b.hasFieldExpiry() {
 		b.warn(fmt.Sprintf("the expiry of single fields is not backed up below format level %d", formatlevel.FieldExpiry))
+	}
+
+	if err := b.readIndexes(ctx); err != nil {
+		return nil, err
 	}
 
 	for attempt := 1; ; attempt++ {
@@ -249,6 +256,9 @@ func (b *bucketBackup) isRedundant(file File) bool {
 	}
 	last := b.history.Files[len(b.history.Files)-1]
 	if last.Cluster != file.Cluster || last.Settings != file.Settings || last.HasFieldExpiry != file.HasFieldExpiry {
+		return false
+	}
+	if !maps.EqualFunc(last.Indexes, file.Indexes, slices.Equal) {
 		return false
 	}
 	// A new file settles what an older program has left open, and ends the warnings of a restore.

@@ -41,6 +41,8 @@ type Cluster interface {
 	BucketProperties(ctx context.Context, name string) (wire.Bucket, error)
 	CreateBucket(ctx context.Context, name string, change wire.BucketChange) (wire.Bucket, error)
 	SetBucket(ctx context.Context, name string, change wire.BucketChange) (wire.Bucket, error)
+	Indexes(ctx context.Context, bucket string) ([]request.Index, error)
+	CreateIndex(ctx context.Context, bucket, name string, fields ...string) (request.Index, error)
 	ExportTokens(ctx context.Context) ([]wire.TokenRecord, error)
 	ImportToken(ctx context.Context, record wire.TokenRecord) (wire.ImportedToken, error)
 	RecordBackup(ctx context.Context, began time.Time) error

@@ -85,6 +85,9 @@ type File struct {
 	WriterLevel int `json:"writer_level,omitempty"`
 	// ClusterLevel is the cluster's format level when the file was written. Releases up to 0.7.0 leave it at 0.
 	ClusterLevel int `json:"cluster_level,omitempty"`
+	// Indexes has the fields of the bucket's secondary indexes, by name. From WriterLevel 8 it is written even if it is
+	// empty; see wasRewritten.
+	Indexes map[string][]string `json:"indexes,omitzero"`
 	// Dropped is the start time of the first later backup that found the bucket dropped, or zero.
 	Dropped time.Time `json:"dropped,omitzero"`
 }
@@ -125,7 +128,9 @@ func (f File) mayLackSettings() bool { return f.WriterLevel < f.ClusterLevel }
 // wasRewritten reports whether an older program has saved the manifest since f was written, and so has removed the
 // settings that it does not know. The evidence is a missing field that the writer of f always sets.
 func (f File) wasRewritten() bool {
-	return f.WriterLevel >= formatlevel.ExpiryEvents && f.ClusterLevel == 0
+	lostLevel := f.WriterLevel >= formatlevel.ExpiryEvents && f.ClusterLevel == 0
+	lostIndexes := min(f.WriterLevel, f.ClusterLevel) >= formatlevel.Indexes && f.Indexes == nil
+	return lostLevel || lostIndexes
 }
 
 // linearizability reports whether the bucket of file i was linearizable. The setting is immutable, so any file of the

@@ -87,6 +87,7 @@ func TestRestore_TTLScopeFromOldRelease(t *testing.T) {
 func TestRestore_RewrittenByOldRelease(t *testing.T) {
 	for release, unknownFields := range map[string]string{
 		"0.7.0": `,\s*"cluster_level": \d+`,
+		"0.8.0": `,\s*"indexes": \{\}`,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, dir := startCluster(t, 0), t.TempDir()

@@ -94,14 +94,16 @@ type bucketRestore struct {
 	RestoreResult
 	file     int // index in History.Files of the last file of chain
 	chain    []File
-	catchUp  *catchUp    // nil if the whole chain is restored
-	settings wire.Bucket // settings to give the target bucket
+	catchUp  *catchUp            // nil if the whole chain is restored
+	settings wire.Bucket         // settings to give the target bucket
+	indexes  map[string][]string // see File.Indexes
 
 	target   wire.Bucket    // zero until the bucket exists
 	record   *restoreRecord // of target before the restore; may be nil
 	wasEmpty bool           // target had no keys before the whole chain was restored
 
 	maybeLinearizable bool // see File.maybeLinearizable
+	keepsIndexes      bool // somebody has configured target, so its missing indexes are only reported
 }
 
 // Restore writes a restore point of store to the cluster. It verifies all files and checks all
@@ -227,7 +229,7 @@ func (r *restoreRun) planBucket(ctx context.Context, name string) (*bucketRestor
 		return nil, fmt.Errorf("no backup had ended by then; the oldest is %s", FormatTime(h.Files[0].Began))
 	}
 
-	p := &bucketRestore{file: i, chain: h.chainTo(i), settings: h.Files[i].Settings}
+	p := &bucketRestore{file: i, chain: h.chainTo(i), settings: h.Files[i].Settings, indexes: h.Files[i].Indexes}
 	p.Bucket = name
 	p.As = cmp.Or(r.As, name)
 	p.Of = r.dir.currentAsOf(name, i, r.at)

@@ -156,7 +156,7 @@ func (r *restoreRun) commandLine() []string {
 	return args
 }
 
-// prepareBucket creates the target bucket, or reconciles the settings of an existing one.
+// prepareBucket creates the target bucket with its indexes, or reconciles the settings of an existing one.
 func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error {
 	live, err := r.cluster.BucketProperties(ctx, p.As)
 	if _, existed := r.targets[p.As]; err == nil && !existed {
@@ -167,7 +167,8 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 			p.Bucket, p.As, humanize.ShellCommand("henge", "bucket", "create", p.As, "--linearizable")+r.CommandFlags))
 	}
 
-	if errors.Is(err, request.ErrNoBucket) {
+	isNew := errors.Is(err, request.ErrNoBucket)
+	if isNew {
 		if r.DryRun {
 			return nil
 		}
@@ -198,7 +199,18 @@ func (r *restoreRun) prepareBucket(ctx context.Context, p *bucketRestore) error 
 		p.settings.Coordinator = live.Coordinator
 	}
 	r.dropUnusableCoordinator(p)
-	return r.reconcileSettings(ctx, p, live)
+	if err := r.reconcileSettings(ctx, p, live); err != nil {
+		return err
+	}
+
+	// A bucket with equal settings may be from a restore that was interrupted before it created the indexes.
+	hasOwnSettings := !hasDefaultSettings(live) && len(settingsFlags(live, p.settings)) > 0
+	p.keepsIndexes = !isNew && (hasOwnSettings || r.isOriginal(p, live) || r.Prefix != "")
+	return r.restoreIndexes(ctx, p)
+}
+
+func hasDefaultSettings(b wire.Bucket) bool {
+	return len(settingsFlags(b, wire.BucketOf(ring.Bucket{}))) == 0
 }
 
 // isOriginal reports whether live is the very bucket that was backed up.
@@ -221,8 +233,7 @@ func (r *restoreRun) reconcileSettings(ctx context.Context, p *bucketRestore, li
 	command := humanize.ShellCommand(append([]string{"henge", "bucket", "set", p.As}, flags...)...) + r.CommandFlags
 
 	// Default settings were chosen on purpose if this is the very bucket that was backed up.
-	isDefault := len(settingsFlags(live, wire.BucketOf(ring.Bucket{}))) == 0
-	if isDefault && !r.isOriginal(p, live) && r.Prefix == "" {
+	if hasDefaultSettings(live) && !r.isOriginal(p, live) && r.Prefix == "" {
 		if r.DryRun {
 			r.Notify(fmt.Sprintf("bucket %s has default settings; restore would apply those of the backup: %s", p.As, command))
 			return nil
