@@ -102,6 +102,10 @@ type bucketTarget struct {
 // addFlags adds the connection flags and --bucket, with the given help text.
 func (t *bucketTarget) addFlags(cmd *cobra.Command, help string) {
 	t.clusterFlags.addFlags(cmd)
+	t.addBucketFlag(cmd, help)
+}
+
+func (t *bucketTarget) addBucketFlag(cmd *cobra.Command, help string) {
 	cmd.Flags().StringVarP(&t.bucket, "bucket", "b", "default", help)
 	if err := cmd.RegisterFlagCompletionFunc("bucket", t.completeBucket); err != nil {
 		panic("complete: " + err.Error())

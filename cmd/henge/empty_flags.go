@@ -46,10 +46,10 @@ func isEmptyFlag(f *pflag.Flag) bool {
 	return f.Value.Type() == "string" && f.Value.String() == ""
 }
 
-// acceptsEmpty reports whether an empty value has a meaning of its own: it clears a property, or disables a feature of
-// a node.
+// acceptsEmpty reports whether an empty value has a meaning of its own: it clears a property, disables a feature of a
+// node, or is a value to query for.
 func acceptsEmpty(cmd *cobra.Command, flag string) bool {
-	return cmd.Name() == "serve" || flag == "owner" || flag == "zone" || flag == "ttl-scope"
+	return cmd.Name() == "serve" || slices.Contains([]string{"owner", "zone", "ttl-scope", "eq"}, flag)
 }
 
 // isSelector reports whether a flag determines which data a command affects.
@@ -64,7 +64,7 @@ func isSelector(flag string) bool {
 // isDestructive reports whether a command, with the flags that it was given, can overwrite or delete data.
 func isDestructive(cmd *cobra.Command) bool {
 	switch cmd.CommandPath() {
-	case "henge put", "henge merge", "henge delete", "henge import", "henge bucket drop":
+	case "henge put", "henge merge", "henge delete", "henge import", "henge bucket drop", "henge index drop":
 		return true
 	case "henge restore":
 		return cmd.Flag("replace").Value.String() == "true" || cmd.Flag("catch-up").Changed || cmd.Flag("catch-up-from").Changed

@@ -48,7 +48,8 @@ is %d. csv and ndjson first spool all keys to a temporary file.
 A final line on standard error reports whether the export is complete. If it is not, the
 exit code is %d, and you can resume with --cursor.`, exit.Incomplete, exit.Incomplete),
 		Example: `  henge export --bucket packages --out packages.export
-  henge export --bucket prices --format csv --out sheet.csv`,
+  henge export --bucket prices --format csv --out sheet.csv
+  henge export --bucket orders --index by-status --eq paid --format ndjson`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.runExport(cmd, &f) },
 	}
@@ -65,14 +66,17 @@ func (a *app) runExport(cmd *cobra.Command, f *exportFlags) error {
 	if !slices.Contains(records.OutFormats(), f.format) {
 		return usageErrorf("export: --format %s: want one of %v", f.format, records.OutFormats())
 	}
-	a.warnOfPartialBounds(f.scanOptions(true))
+	if err := a.checkScanFlags(&f.scanFlags); err != nil {
+		return err
+	}
 
 	if f.out == "" {
 		flat, err := a.exportTo(cmd, f, a.std.out)
 		return errors.Join(err, flat.exitError())
 	}
 
-	isPartial := f.options.Cursor != "" || hasRange(f.options) || f.options.Limit != 0
+	isFiltered := hasRange(f.options) || f.index != ""
+	isPartial := isFiltered || f.options.Cursor != "" || f.options.Limit != 0
 	if _, err := os.Stat(f.out); err == nil && isPartial {
 		return usageErrorf("export: will not overwrite %s with a partial export: use another file", f.out)
 	}

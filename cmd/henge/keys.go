@@ -34,6 +34,7 @@ If some keys are unavailable, the exit code is %d. With --output json, each line
 {"key":...}, and a final {"end":{...}} reports whether the listing is complete.`, exit.Incomplete),
 		Example: `  henge keys --bucket orders --prefix alice/ --reverse --limit 10
   henge keys --bucket orders --from alice/2026-11 --before alice/2026-12
+  henge keys --bucket orders --index by-status --eq paid --from 2026-12-01
   henge keys --prefix alice/ --null | xargs -0 -n 1 henge get --`,
 		Aliases: []string{"ls"},
 		Args:    noArgs,
@@ -45,7 +46,10 @@ If some keys are unavailable, the exit code is %d. With --output json, each line
 }
 
 func (a *app) runKeys(cmd *cobra.Command, f *keysFlags) error {
-	a.warnOfPartialBounds(f.scanOptions(false))
+	if err := a.checkScanFlags(&f.scanFlags); err != nil {
+		return err
+	}
+
 	l, err := a.listKeys(cmd, f)
 	if err == nil && !l.Complete && a.format != output.JSON {
 		a.notef("%s: limit reached; continue with --cursor %s", humanize.Count(l.Keys, "key"), humanize.ShellCommand(l.Cursor))

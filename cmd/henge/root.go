@@ -103,8 +103,8 @@ over the environment, and the environment over the file.`,
 	addGroup(root, "Run nodes:", "run", a.devCommand(), a.serveCommand(), a.secretCommand(), a.caCommand())
 	addGroup(root, "Use a cluster:", "use", a.putCommand(), a.getCommand(), a.mergeCommand(), a.deleteCommand(),
 		a.keysCommand(), a.lockCommand(), a.watchCommand(), a.explainCommand(), a.statusCommand())
-	addGroup(root, "Manage a cluster:", "setup", a.layoutCommand(), a.leaveCommand(), a.bucketCommand(), a.tokenCommand(),
-		a.settingsCommand(), a.topCommand(), a.verifyCommand(), a.salvageCommand(), a.governorCommand())
+	addGroup(root, "Manage a cluster:", "setup", a.layoutCommand(), a.leaveCommand(), a.bucketCommand(), a.indexCommand(),
+		a.tokenCommand(), a.settingsCommand(), a.topCommand(), a.verifyCommand(), a.salvageCommand(), a.governorCommand())
 	addGroup(root, "Back up, import, export and benchmark:", "move", a.backupCommand(), a.restoreCommand(), a.importCommand(), a.exportCommand(), a.benchCommand())
 	root.AddCommand(a.versionCommand(), exitCodesTopic(), manCommand())
 	rejectUnknownTopics(root)

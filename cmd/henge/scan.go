@@ -17,12 +17,16 @@ import (
 type scanFlags struct {
 	bucketTarget
 	options request.ScanOptions
+	index   string
+	equal   []string
 }
 
 func (f *scanFlags) addFlags(cmd *cobra.Command) {
 	f.bucketTarget.addFlags(cmd, "bucket to read")
 	flags := cmd.Flags()
 	addRangeFlags(cmd, &f.options)
+	flags.StringVar(&f.index, "index", "", "query this secondary index, in its order; --prefix, --from and --before then apply to the first field without an --eq")
+	flags.StringArrayVar(&f.equal, "eq", nil, "with --index, only keys whose next field has this `value`; may be repeated")
 	flags.BoolVar(&f.options.Reverse, "reverse", false, "start at the highest key")
 	flags.BoolVar(&f.options.Sorted, "sorted", false, "guarantee byte order; implied by --from, --before and --reverse")
 	flags.StringVar(&f.options.Cursor, "cursor", "", "resume from the cursor that an earlier run printed")
@@ -73,12 +77,32 @@ func (a *app) warnOfPartialBounds(o request.ScanOptions) {
 	}
 }
 
+// checkScanFlags rejects a query without an index, which would otherwise list the whole bucket, and warns of bounds that
+// are not whole keys.
+func (a *app) checkScanFlags(f *scanFlags) error {
+	if f.index == "" && (f.isSet("index") || f.isSet("eq")) {
+		return usageErrorf("a query needs the name of an index in --index; see henge index list")
+	}
+	if f.index == "" {
+		a.warnOfPartialBounds(f.options)
+	}
+	return nil
+}
+
 func (f *scanFlags) scanOptions(values bool) request.ScanOptions {
 	opts := f.options
 	opts.Values = values
-	opts.AnyOrder = true // unless --sorted or a range is given
+	opts.AnyOrder = true // unless --sorted, a range or an index is given
 	if values && opts.Timeout == 0 {
 		opts.Timeout = backup.PageTimeout
+	}
+
+	if f.index != "" {
+		opts.Query = &request.Query{Index: f.index, Prefix: opts.Prefix, From: opts.From, Before: opts.Before}
+		opts.Prefix, opts.From, opts.Before = "", "", ""
+		for _, value := range f.equal {
+			opts.Query.Equal = append(opts.Query.Equal, value)
+		}
 	}
 	return opts
 }
