@@ -23,11 +23,13 @@ import (
 	"github.com/hengedb/henge/storage/causal"
 )
 
-// The index matches a model of the stored keys, under every operation that can create or remove an object.
+// The key index matches a model of the stored keys, and the secondary indexes match the stored values, under every
+// operation that can create or remove an object.
 func TestIndex_MatchesModel(t *testing.T) {
 	reduceRapidChecks(t)
 	property.Check(t, func(r *rapid.T) {
 		m := &indexModel{version: 1, storeModel: &storeModel{ctx: t.Context(), fs: vfs.NewCrashableMem(), values: map[Key][]byte{}, hints: map[Key]Hint{}}}
+		m.indexes = []ring.Index{tagIndex("a", 1), tagIndex("b", 1)}
 		m.open(r)
 		defer m.close(r)
 		r.Repeat(map[string]func(*rapid.T){
@@ -36,6 +38,7 @@ func TestIndex_MatchesModel(t *testing.T) {
 			"remove":     m.remove,
 			"unit":       m.writeUnit,
 			"merge":      m.merge,
+			"redefine":   m.redefine,
 			"drop":       m.dropPartition,
 			"quarantine": m.quarantine,
 			"rebuild":    m.rebuildSpan,
@@ -77,10 +80,14 @@ func (m *indexModel) checkIndex(r *rapid.T) {
 	if m.needsBuild && m.store.Index.Ready() {
 		r.Fatalf("the index is ready, though entries are missing")
 	}
-	if err := m.store.Index.Build(m.ctx, noThrottle); err != nil {
+	if err := m.store.Secondaries.Maintain(m.ctx, noThrottle); err != nil {
 		r.Fatalf("build: %v", err)
 	}
 	m.needsBuild = false
+	if diff := diffEntries(m.ctx, m.store); diff != "" {
+		r.Fatalf("secondary indexes (-want +got):\n%s", diff)
+	}
+
 	want := map[string][]string{}
 	for k := range m.values {
 		want[k.Bucket] = append(want[k.Bucket], k.Key)
@@ -90,6 +97,19 @@ func (m *indexModel) checkIndex(r *rapid.T) {
 		if diff := cmp.Diff(want[bucket], listAllKeys(r, m.storeModel, bucket), cmpopts.EquateEmpty()); diff != "" {
 			r.Fatalf("keys of bucket %q (-want +got):\n%s", bucket, diff)
 		}
+	}
+}
+
+// redefine drops the secondary index of bucket b, or creates it again.
+func (m *indexModel) redefine(r *rapid.T) {
+	m.version++
+	if len(m.indexes) == 1 {
+		m.indexes = append(m.indexes, tagIndex("b", m.version))
+	} else {
+		m.indexes = m.indexes[:1]
+	}
+	if err := m.store.Install(indexedState(m.version, m.store, m.indexes...)); err != nil {
+		r.Fatalf("install: %v", err)
 	}
 }
 
@@ -157,7 +177,7 @@ var anyPartition = rapid.Uint32Range(0, testPartitions-1)
 func (m *indexModel) dropPartition(r *rapid.T) {
 	p := ring.Partition(anyPartition.Draw(r, "partition"))
 	m.version++
-	without := clusterState(m.version, m.store.NodeID())
+	without := indexedState(m.version, m.store, m.indexes...)
 	without.Layout[p].Serving = []ring.NodeID{m.store.NodeID() + 1}
 	err := m.store.Install(without)
 	if err == nil {
@@ -165,7 +185,7 @@ func (m *indexModel) dropPartition(r *rapid.T) {
 	}
 	if err == nil {
 		m.version++
-		err = m.store.Install(clusterState(m.version, m.store.NodeID()))
+		err = m.store.Install(indexedState(m.version, m.store, m.indexes...))
 	}
 	if err != nil {
 		r.Fatalf("drop: %v", err)

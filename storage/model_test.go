@@ -23,6 +23,7 @@ type storeModel struct {
 	values  map[Key][]byte
 	hints   map[Key]Hint
 	records map[string][]byte
+	indexes []ring.Index
 }
 
 var (
@@ -32,7 +33,7 @@ var (
 			Key:    rapid.SampledFrom([]string{"a", "b", "\x00", "\xff\xff", "\x00b", "long and longer"}).Draw(t, "key"),
 		}
 	})
-	anyValue = rapid.SliceOfN(rapid.Byte(), 0, 40)
+	anyValue = rapid.OneOf(rapid.SliceOfN(rapid.Byte(), 0, 40), rapid.SliceOfBytesMatching(`\{"tags":\["[a-c]"(,"[a-c]")?\]\}`))
 )
 
 // reduceRapidChecks lowers rapid's number of checks, unless it is set on the command line, because each check opens a
@@ -70,7 +71,7 @@ func TestStore_MatchesModel(t *testing.T) {
 func (m *storeModel) open(r *rapid.T) {
 	s, err := Open("store", Options{FS: m.fs, CacheBytes: 1 << 20, MemTableBytes: 64 << 10})
 	if err == nil {
-		err = s.Install(clusterState(1, s.NodeID()))
+		err = s.Install(indexedState(1, s, m.indexes...))
 	}
 	if err != nil {
 		r.Fatalf("open: %v", err)

@@ -1,0 +1,197 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/background"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+var wholeIndex = request.ScanOptions{Query: &request.Query{Index: "ix"}}
+
+// putNumbered stores count keys in bucket b, and returns them in the order of their field n, which is not that of the keys.
+func (n *testNode) putNumbered(t *testing.T, count int) (keys []string) {
+	t.Helper()
+	for i := range count {
+		keys = append(keys, fmt.Sprint("k", i))
+		must.Get(n.Put(t.Context(), "b", keys[i], fmt.Appendf(nil, `{"n":%d}`, i), request.WriteOptions{W: request.All}))(t)
+	}
+	return keys
+}
+
+func (n *testNode) expectIndexed(t *testing.T, r request.Count, want []string) {
+	t.Helper()
+	if got := n.find(t, r); got != strings.Join(want, " ") {
+		t.Errorf("%s lists %s, want %s", n.host, got, want)
+	}
+}
+
+func TestIndex_LevelAndLimit(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.raiseLevelTo(t, 7)
+		if _, err := c.nodes[0].CreateIndex(t.Context(), "default", "ix", "a"); !errors.Is(err, request.ErrLevel) {
+			t.Fatalf("at level 7: %v, want ErrLevel", err)
+		}
+
+		c.raiseLevel(t)
+		for i := range 8 {
+			must.Get(c.nodes[0].CreateIndex(t.Context(), "default", fmt.Sprint(9-i), "a"))(t)
+		}
+		if _, err := c.nodes[0].CreateIndex(t.Context(), "default", "ninth", "a"); !errors.Is(err, request.ErrBadValue) {
+			t.Errorf("the ninth index: %v, want ErrBadValue", err)
+		}
+	})
+}
+
+// An index is ready, and a query succeeds, once R replicas have built it. The status names the others.
+func TestQuery_WaitsForBuild(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
+		c.raiseLevel(t)
+		keys := p[0].putNumbered(t, 100)
+		p[0].Work.Governor.Pause(background.Rebuilds)
+		p[1].Work.Governor.Pause(background.Rebuilds)
+		c.createIndex(t, "n:number")
+
+		index := must.Get(p[0].Index(t.Context(), "b", "ix"))(t)
+		if _, err := queryPages(t, p, wholeIndex, 10); !errors.Is(err, request.ErrNotReady) || index.Ready || len(index.Building) != 2 {
+			t.Errorf("with one copy: %+v, %v", index, err)
+		}
+
+		p[1].Work.Governor.Resume(background.Rebuilds)
+		p[0].expectIndexed(t, 0, keys)
+		if index := must.Get(p[0].Index(t.Context(), "b", "ix"))(t); !index.Ready || len(index.Building) != 1 {
+			t.Errorf("with two copies: %+v", index)
+		}
+		if why := must.Get(p[2].View(t.Context()))(t).Verdict.Why; !strings.Contains(why, "Index ix of bucket b is being built on "+p[0].host+" (64%)") {
+			t.Errorf("the status says %q", why)
+		}
+	})
+}
+
+// A running query fails at its next page, without waiting for its timeout.
+func TestQuery_IndexDropped(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
+		c.raiseLevel(t)
+		p[0].putNumbered(t, 100)
+		c.createIndex(t, "n:number")
+
+		var dropped time.Time
+		var last error
+		for _, last = range p[0].Scan(t.Context(), "b", wholeIndex) {
+			if dropped.IsZero() {
+				must.Do(t, p[1].DropIndex(t.Context(), "b", "ix", 0))
+				dropped = time.Now()
+			}
+		}
+		if !errors.Is(last, request.ErrNoIndex) || time.Since(dropped) > 0 {
+			t.Errorf("after %v: %v, want ErrNoIndex", time.Since(dropped), last)
+		}
+	})
+}
+
+// A node that has missed the creation of an index never reports that it does not exist, and indexes its own writes later.
+func TestQuery_NodeMissedDefinition(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
+		c.raiseLevel(t)
+		c.missWrite(p, func() {
+			must.Get(p[1].CreateIndex(t.Context(), "b", "ix", "n"))(t)
+			must.Get(p[0].Put(t.Context(), "b", "k", []byte(`{"n":1}`), request.WriteOptions{W: 1}))(t)
+			if _, err := queryPages(t, p[:1], wholeIndex, 10); !errors.Is(err, request.ErrNotReady) {
+				t.Errorf("on the isolated node: %v, want ErrNotReady", err)
+			}
+		})
+		p[0].expectIndexed(t, 0, []string{"k"})
+	})
+}
+
+// Objects with too many entries are listed in their place, on pages of any size, and the status reports them.
+func TestQuery_Overflows(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
+		c.raiseLevel(t)
+		var keys []string
+		for i, extra := range []int{1100, 0, 1100, 1100, 0} {
+			value := fmt.Appendf(nil, "[%d", i)
+			for n := range extra {
+				value = fmt.Appendf(value, ",%d", 100+n)
+			}
+			keys = append(keys, fmt.Sprintf("%-1000d", 9-i))
+			must.Get(p[0].Put(t.Context(), "b", keys[i], append(value, ']'), request.WriteOptions{W: request.All}))(t)
+		}
+		c.createIndex(t, "*:number")
+
+		for _, isReverse := range []bool{false, true} {
+			for _, pageSize := range []int{1, 3} {
+				o := request.ScanOptions{Query: &request.Query{Index: "ix", Before: 100}, Reverse: isReverse}
+				if got := must.Get(queryPages(t, p, o, pageSize))(t); !slices.Equal(got, keys) {
+					t.Errorf("pages of %d: got %.1q, want %.1q", pageSize, got, keys)
+				}
+			}
+			slices.Reverse(keys)
+		}
+		if why := must.Get(p[2].View(t.Context()))(t).Verdict.Why; strings.Count(why, "too many elements") != 1 {
+			t.Errorf("the status says %q", why)
+		}
+	})
+}
+
+// Garbage collection removes the entries of expired values. A node whose disk is then rolled back quarantines its
+// partitions, and neither lists the collected keys meanwhile nor keeps their entries.
+func TestQuery_CollectionAndQuarantine(t *testing.T) {
+	d := crashableDisks{}
+	inClusterWithDisks(t, 3, d.newDisk, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		c.createBucketAndKey(t, ring.PolicySiblings)
+		c.createIndex(t, "n:number")
+		n := c.nodes[0]
+		keys := n.putNumbered(t, 40)
+		older := d.syncedImage(0)
+
+		for i := range 10 {
+			must.Get(n.Delete(t.Context(), "b", keys[i], request.WriteOptions{}))(t)
+			must.Get(n.Put(t.Context(), "b", keys[10+i], []byte(`{"n":-1}`), request.WriteOptions{TTL: time.Second}))(t)
+		}
+		for _, key := range keys[:20] {
+			c.awaitCollected(t, storage.Key{Bucket: "b", Key: key})
+		}
+		n.checkEntries(t)
+
+		c.restartOnDisk(t, d, 0, older, nil)
+		n.Work.Governor.Pause(background.Transfers)
+		time.Sleep(5 * time.Second)
+		n.expectIndexed(t, 0, keys[20:])
+		if len(n.store.Epochs.Quarantined()) == 0 {
+			t.Fatal("no partition is quarantined")
+		}
+
+		n.Work.Governor.Resume(background.Transfers)
+		time.Sleep(2 * time.Minute)
+		n.expectIndexed(t, request.All, keys[20:])
+		n.checkEntries(t)
+	})
+}
+
+// Keys that no longer match cost a query no reads of objects.
+func TestQuery_CostIndependentOfFormerMatches(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
+		c.raiseLevel(t)
+		c.createIndex(t, "n:number")
+		keys := p[0].putNumbered(t, 100)
+		for _, key := range keys[:90] {
+			must.Get(p[0].Put(t.Context(), "b", key, []byte("{}"), request.WriteOptions{W: request.All}))(t)
+		}
+
+		before := p[0].store.Counters.Reads.Load()
+		p[0].expectIndexed(t, 0, keys[90:])
+		if reads := p[0].store.Counters.Reads.Load() - before; reads != 10 {
+			t.Errorf("%d reads for ten keys", reads)
+		}
+	})
+}
