@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 var wholeIndex = request.ScanOptions{Query: &request.Query{Index: "ix"}}
@@ -193,5 +194,32 @@ func TestQuery_CostIndependentOfFormerMatches(t *testing.T) {
 		if reads := p[0].store.Counters.Reads.Load() - before; reads != 10 {
 			t.Errorf("%d reads for ten keys", reads)
 		}
+	})
+}
+
+// An entry that has outlived its value is never listed, and queries remove it.
+func TestQuery_StaleEntry(t *testing.T) {
+	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.raiseLevel(t)
+		c.createIndex(t, "n")
+		n := p[0]
+
+		// An ingestion that is abandoned at its last step leaves its entries behind.
+		o := (*causal.Object)(nil).Put(causal.Write{
+			Dot: causal.Dot{Actor: 9, Counter: 1}, Stamp: 1, Policy: causal.LWW, Generation: 1, Value: fmt.Appendf(nil, `{"n":%20000d}`, 1),
+		})
+		_, err := n.store.Merge(t.Context(), []storage.Record{{Key: key, Position: key.Position(), Object: o}}, storage.MergeOptions{
+			Kind: storage.KindRepair, Check: func(storage.PartitionState) error { return storage.ErrMoved }, IsDropped: func(string, uint64) bool { return false },
+		})
+		if !errors.Is(err, storage.ErrMoved) {
+			t.Fatal(err)
+		}
+		must.Get(n.Put(t.Context(), "b", key.Key, []byte(`{"n":2}`), request.WriteOptions{}))(t)
+
+		for range 10 {
+			n.expectIndexed(t, 1, []string{key.Key})
+			time.Sleep(time.Millisecond)
+		}
+		n.checkEntries(t)
 	})
 }
