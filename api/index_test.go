@@ -2,12 +2,12 @@ package api_test
 
 import (
 	"context"
+	_ "embed"
 	"encoding/json"
 	"errors"
 	"math"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -84,6 +84,9 @@ func scanKeys(t *testing.T, b kv.Bucket, o request.ScanOptions) (keys []string, 
 	return keys, nil
 }
 
+//go:embed client/testdata/indexes.json
+var indexCases []byte
+
 // The command and the other clients pass the same cases.
 func TestIndex_Conformance(t *testing.T) {
 	var file struct {
@@ -99,7 +102,7 @@ func TestIndex_Conformance(t *testing.T) {
 			}
 		}
 	}
-	must.Do(t, json.Unmarshal(must.Get(os.ReadFile("client/testdata/indexes.json"))(t), &file))
+	must.Do(t, json.Unmarshal(indexCases, &file))
 
 	withNodeAndClient(t, func(t *testing.T, admin indexAdmin, create func(string) kv.Bucket) {
 		for _, c := range file.Cases {
