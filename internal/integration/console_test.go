@@ -45,7 +45,9 @@ func TestConsole_Chromium(t *testing.T) {
 	b.await(`/\d+ (second|minute)s?\d+(\.\d)? [MG]iB/.test(textOf('#nodes'))`) // uptime and memory
 	b.awaitText("#buckets", "coordinator nearest · owner "+markup)
 	b.await(`/^27 [\d.]+ (B|KiB) \d+% of 64 KiB$/.test([...document.querySelectorAll('#buckets td')].slice(0, 3).map(e => e.textContent).join(' '))`) // keys, size and quota
+	b.awaitText("#buckets", "strict quorum · partition keys")
 	browseKeys(b)
+	queryIndexes(b)
 	b.await(`/peak [\d.]*[1-9]/.test(textOf('figure')) && document.querySelector('figure path').getAttribute('d')`)
 	audit(b, "healthy")
 
@@ -93,7 +95,11 @@ func openConsoleCluster(t *testing.T) *testCluster {
 	})
 	values := map[string]string{markup: markup, "order": storedJSON}
 	for i := range 25 {
-		values[fmt.Sprintf("user/%02d", i)] = "{}"
+		status := "open"
+		if i%2 == 0 {
+			status = "paid & sent"
+		}
+		values[fmt.Sprintf("user/%02d", i)] = fmt.Sprintf(`{"status":%q,"total":%d}`, status, 25-i)
 	}
 	for key, value := range values {
 		retry(func() error {
@@ -101,6 +107,15 @@ func openConsoleCluster(t *testing.T) *testCluster {
 			return err
 		})
 	}
+
+	retry(func() error {
+		return c.nodes[0].EnsureIndex(t.Context(), "carts", "by-status", "status", "total:number")
+	})
+	retry(func() error { return c.nodes[0].EnsureIndex(t.Context(), "carts", "misspelled", "stauts", markup) })
+	retry(func() error {
+		_, err := c.nodes[0].CreateBucket(t.Context(), "orders~customer", henge.BucketChange{Strict: new(true)})
+		return err
+	})
 	return c
 }
 
@@ -109,17 +124,40 @@ func (b *browser) awaitText(selector, text string) {
 	b.await(fmt.Sprintf("textOf(%q).includes(%q)", selector, text))
 }
 
+// until repeats an action, because on a busy machine the request that it causes can time out.
+func (b *browser) until(action, condition string) {
+	b.t.Helper()
+	b.await(fmt.Sprintf("%s || (Date.now() - (window.actedAt ?? 0) > 5000 && (window.actedAt = Date.now(), %s, false))", condition, action))
+	b.eval("window.actedAt = 0")
+}
+
+// listed is the condition that the key browser shows exactly the given keys.
+const listed = `[...document.querySelectorAll('#keys a')].map(a => a.textContent).join(' ') === %q`
+
+// queryIndexes sees the warning of an empty index, and then pages through a query and narrows it.
+func queryIndexes(b *browser) {
+	b.t.Helper()
+	enter := func(selector, value string) string {
+		return fmt.Sprintf(`Object.assign(document.querySelector(%q), {value: %q}).dispatchEvent(new Event('input', {bubbles: true}))`, selector, value)
+	}
+	b.awaitText("#index", "misspelled")
+	b.until(enter("#index", "misspelled"), `textOf('#index-note').includes('index is empty') && textOf('#keys') === 'No key matches.'`)
+
+	b.eval(enter("#index", "by-status"))
+	paid := enter("#fields input", "paid & sent")
+	b.until(paid, `textOf('#keys a') === 'user/24'`)
+	b.until("next.disabled ? "+paid+" : next.click()", fmt.Sprintf(listed, "user/04 user/02 user/00"))
+	b.until(enter("#from", "ten"), `textOf('#keys').includes('not a decimal number')`)
+
+	b.eval(enter("#from", "7"))
+	b.until(enter("#before", "13"), fmt.Sprintf(listed, "user/18 user/16 user/14"))
+	b.until(enter("#reverse", "true"), fmt.Sprintf(listed, "user/14 user/16 user/18"))
+}
+
 // browseKeys pages through a prefix in both directions, and opens two values.
 func browseKeys(b *browser) {
 	b.t.Helper()
-	// until repeats an action, because on a busy machine the request that it causes can time out.
-	until := func(action, condition string) {
-		b.t.Helper()
-		b.await(fmt.Sprintf("%s || (Date.now() - (window.actedAt ?? 0) > 5000 && (window.actedAt = Date.now(), %s, false))", condition, action))
-		b.eval("window.actedAt = 0")
-	}
 	const search = `key.value = %q, key.dispatchEvent(new Event('input'))`
-	const listed = `[...document.querySelectorAll('#keys a')].map(a => a.textContent).join(' ') === %q`
 	users := func(from, to int) (keys string) {
 		for i := from; i < to; i++ {
 			keys += fmt.Sprintf(" user/%02d", i)
@@ -127,14 +165,14 @@ func browseKeys(b *browser) {
 		return fmt.Sprintf(listed, keys[1:])
 	}
 	b.eval(`[...document.querySelectorAll('#buckets a')].find(a => a.textContent === 'carts').click()`)
-	until(fmt.Sprintf(search, "user/"), users(0, 10)+" && previous.disabled")
+	b.until(fmt.Sprintf(search, "user/"), users(0, 10)+" && previous.disabled")
 	forward := "next.disabled ? key.dispatchEvent(new Event('input')) : next.click()" // after a failed listing, start over
-	until(forward, users(10, 20))
-	until(forward, users(20, 25)+" && next.disabled")
-	until("previous.disabled ? "+forward+" : previous.click()", users(10, 20))
-	until(fmt.Sprintf(search, ""), fmt.Sprintf("textOf('#keys a') === %q", markup))
-	until(`document.querySelector('#keys a').click()`, fmt.Sprintf("textOf('#explained pre') === %q", markup))
-	until(`document.querySelectorAll('#keys a')[1].click()`, fmt.Sprintf("textOf('#explained pre') === %q", shownJSON))
+	b.until(forward, users(10, 20))
+	b.until(forward, users(20, 25)+" && next.disabled")
+	b.until("previous.disabled ? "+forward+" : previous.click()", users(10, 20))
+	b.until(fmt.Sprintf(search, ""), fmt.Sprintf("textOf('#keys a') === %q", markup))
+	b.until(`document.querySelector('#keys a').click()`, fmt.Sprintf("textOf('#explained pre') === %q", markup))
+	b.until(`document.querySelectorAll('#keys a')[1].click()`, fmt.Sprintf("textOf('#explained pre') === %q", shownJSON))
 }
 
 // runAxe returns the findings of axe-core. It repeats a failed run, because a refresh can replace an element under analysis.
