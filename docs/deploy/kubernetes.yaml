@@ -47,7 +47,7 @@ spec:
     metadata:
       labels: {app: henge}
     spec:
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 3600 # for --wait-on-shutdown; a pod of a healthy cluster exits within seconds
       automountServiceAccountToken: false
       enableServiceLinks: false # Kubernetes would set HENGE_* variables, which Henge reads as flags
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
@@ -69,6 +69,7 @@ spec:
             - --join=henge-1.henge-nodes:7422
             - --join=henge-2.henge-nodes:7422
             - --auto-manage # adds new pods, rebuilds one that has lost its volume, and removes one that stays down
+            - --wait-on-shutdown=59m # holds a rollout while another pod is down; longer than the 30 minutes until a removal
             - --tls-name=henge,henge.$(NAMESPACE),henge.$(NAMESPACE).svc,henge.$(NAMESPACE).svc.cluster.local
           env:
             - {name: HENGE_SECRET_FILE, value: /secret/secret} # not a flag, so that kubectl exec uses it too
@@ -76,8 +77,6 @@ spec:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             # Kubernetes 1.35 and later copy this label from the machine. Without it, the node has no zone.
             - {name: HENGE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
-          lifecycle:
-            preStop: {sleep: {seconds: 5}} # keep serving until proxies have removed the pod from the Service
           ports:
             - {name: https, containerPort: 7420}
             - {name: rpc, containerPort: 7421}
@@ -94,13 +93,16 @@ spec:
             httpGet: {path: /livez, port: https, scheme: HTTPS}
             periodSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30 # do not wait an hour for a process that hangs
           resources:
             requests: {cpu: 500m, memory: 768Mi}
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
+            - {name: tmp, mountPath: /tmp} # for henge export --format csv
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: secret
           secret: {secretName: henge, defaultMode: 0440}
   volumeClaimTemplates:
@@ -125,6 +127,7 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      activeDeadlineSeconds: 82800 # 23 hours, so that a pod that never starts does not block the next backups
       template: # without the label app: henge, which would add the pod to the Services
         spec:
           restartPolicy: Never

@@ -45,7 +45,8 @@ type kubelet struct {
 	*controlPlane
 	binary       string
 	nameServer   *subprocess.Child
-	isolatesPods atomic.Bool // new pods cannot reach other pods
+	isolatedName atomic.Value // a new pod with this name cannot reach other pods
+	heldPrefixes sync.Map     // new pods whose names begin with one of its keys wait, as for an image
 	tasks        sync.WaitGroup
 
 	// Only the goroutine that calls sync uses these.
@@ -213,6 +214,22 @@ func (k *kubelet) pod(name string) *pod {
 		}
 	}
 	return nil
+}
+
+// podsWithPrefix returns the pods whose names begin with prefix, oldest first, including those that have ended.
+func (k *kubelet) podsWithPrefix(prefix string) []*pod {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(k.pods), func(p *pod) bool { return !strings.HasPrefix(p.Metadata.Name, prefix) })
+}
+
+func (k *kubelet) isHeld(name string) bool {
+	for prefix := range k.heldPrefixes.Range {
+		if strings.HasPrefix(name, fmt.Sprint(prefix)) {
+			return true
+		}
+	}
+	return false
 }
 
 // createPodNetwork makes this namespace the router of the pods. Packets for a deleted pod get no response.

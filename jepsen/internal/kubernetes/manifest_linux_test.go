@@ -57,8 +57,9 @@ func TestManifest_Lifecycle(t *testing.T) {
 		run  func()
 	}{
 		{"install", d.install},
+		{"eviction", d.evictShopPod},
 		{"rolling update", d.rollOut},
-		{"cut-off rollout", d.rollOutCutOff},
+		{"late successor", d.startLateSuccessor},
 		{"lost volume", d.loseVolume},
 		{"3 to 5 to 3", d.scale},
 		{"restore", d.restore},
@@ -108,6 +109,8 @@ type drill struct {
 	token    string
 	stopLoad func()
 	written  []string // the paths of the acknowledged puts; the load owns it until stopLoad returns
+
+	evictedAt time.Time // see evictShopPod
 }
 
 func manifestPath(name string) string {
@@ -118,35 +121,60 @@ func manifestPath(name string) string {
 func (d *drill) install() {
 	d.kubectl("create", "secret", "generic", "henge", "--from-literal=secret="+secret.New())
 	d.kubectl("apply", "--validate=strict", "--filename", manifestPath("kubernetes.yaml"))
+	d.installShop()
 	d.awaitCluster(3)
 
 	// The format level rises shortly after the start.
 	await(d.t, "a linearizable bucket exists", func() error {
-		_, err := d.tryHenge("bucket", "create", "linearizable", "--linearizable")
+		_, err := d.tryHenge(d.pod("henge-0"), "bucket", "create", "linearizable", "--linearizable")
 		return err
 	})
 	d.henge("bucket", "create", "ordinary")
 	d.henge("settings", "set", "timeout_ms=20000") // for a busy machine
 	d.token = strings.TrimSpace(d.henge("token", "create", "drill", "--bucket", "*", "--can", "read,write"))
 	d.service = newTLSClient([]byte(d.henge("ca")), "henge")
+
+	// A CSV export needs a temporary file.
+	d.henge("put", "row", `{"n": 1}`)
+	d.henge("export", "--format", "csv")
 	d.startLoad()
 }
 
+// rollOut performs one rolling update, which must halt twice: it begins while henge-0 is down, and the first new pod
+// cannot reach other pods.
 func (d *drill) rollOut() {
-	before := d.pod("henge-0")
+	d.heldPrefixes.Store("henge-0", true)
+	d.kubectl("delete", "pod/henge-0")
+	d.kubectl("wait", "pod/henge-0", "--for=create", "--timeout="+stepTimeout.String())
+	d.isolatedName.Store("henge-2")
+	first := d.pod("henge-2")
 	d.kubectl("rollout", "restart", "statefulset/henge")
+
+	d.checkWaitsForDownPod(first)
+	old := []*pod{d.pod("henge-0"), d.pod("henge-1"), first}
+	d.heldPrefixes.Delete("henge-0")
+	d.checkStopsAtIsolatedPod(old)
+
 	d.awaitCluster(3)
-	if d.pod("henge-0") == before {
+	if d.pod("henge-0") == old[0] {
 		d.t.Error("the rollout did not replace henge-0")
 	}
 }
 
-// rollOutCutOff starts a rollout whose pods cannot reach other pods, which must stop at the first of them.
-func (d *drill) rollOutCutOff() {
+// checkWaitsForDownPod checks that a pod keeps running after the controller has deleted it.
+func (d *drill) checkWaitsForDownPod(p *pod) {
+	cluster.Eventually(d.t, stepTimeout, "the deleted pod has received SIGTERM", func() (bool, string) {
+		return p.isDeleted.Load() && !p.isReady.Load(), ""
+	})
+	pause(d.t.Context(), 8*time.Second) // longer than an ordinary shutdown
+	if p.hasExited.Load() {
+		d.t.Fatal("the rollout has stopped a second pod")
+	}
+}
+
+// checkStopsAtIsolatedPod checks that the rollout replaces only the last of the old pods, and then repairs the network.
+func (d *drill) checkStopsAtIsolatedPod(old []*pod) {
 	t := d.t
-	old := []*pod{d.pod("henge-0"), d.pod("henge-1"), d.pod("henge-2")}
-	d.isolatesPods.Store(true)
-	d.kubectl("rollout", "restart", "statefulset/henge")
 
 	// Once the node has given up waiting for its peers, allow several more probes.
 	readyz := &probe{}
@@ -166,15 +194,14 @@ func (d *drill) rollOutCutOff() {
 		t.Errorf("the disruption budget allows %s evictions", allowed)
 	}
 
-	d.isolatesPods.Store(false)
+	d.isolatedName.Store("")
 	must.Do(t, d.pod("henge-2").setIsolated(false))
-	d.awaitCluster(3)
 }
 
 // loseVolume replaces the first seed by a pod with an empty volume, which must be rebuilt without any command.
 func (d *drill) loseVolume() {
 	d.henge("settings", "set", "silent_ms=10000") // instead of five minutes
-	before := d.status()
+	before := d.statusOf(d.pod("henge-0"))
 
 	d.kubectl("delete", "persistentvolumeclaim/data-henge-0", "--wait=false")
 	d.kubectl("delete", "pod/henge-0")
@@ -211,7 +238,7 @@ func (d *drill) restore() {
 		d.t.Errorf("the cluster has not recorded the backup:\n%s", status)
 	}
 
-	before := d.status()
+	before := d.statusOf(d.pod("henge-0"))
 	d.kubectl("delete", "statefulset/henge", "--cascade=foreground")
 	d.kubectl("delete", "persistentvolumeclaims", "--selector=app=henge")
 	d.kubectl("apply", "--filename", manifestPath("kubernetes.yaml"))
@@ -227,7 +254,7 @@ func (d *drill) restore() {
 
 // awaitCluster waits until the StatefulSet is up to date, and its pods are the only members. It returns the status of
 // henge-0.
-func (d *drill) awaitCluster(size int) (status request.Status) {
+func (d *drill) awaitCluster(size int) request.Status {
 	d.t.Helper()
 	await(d.t, fmt.Sprintf("the StatefulSet has %d ready pods", size), func() error {
 		var set struct {
@@ -245,35 +272,44 @@ func (d *drill) awaitCluster(size int) (status request.Status) {
 		}
 		return nil
 	})
+	return d.awaitMembers(d.pod("henge-0"), size)
+}
 
+// awaitMembers waits until the cluster of a pod has the given number of members, all up, and returns that pod's status.
+func (d *drill) awaitMembers(p *pod, size int) (status request.Status) {
+	d.t.Helper()
 	await(d.t, fmt.Sprintf("the cluster has %d members", size), func() error {
-		status = d.status()
+		status = d.statusOf(p)
 		isDown := func(m request.MemberStatus) bool { return m.Health != request.HealthUp }
 		if len(status.Members) != size || status.Changing || slices.ContainsFunc(status.Members, isDown) {
-			return errors.New(d.henge("status"))
+			return errors.New(d.hengeIn(p, "status"))
 		}
 		return nil
 	})
 	return status
 }
 
-// tryHenge runs a command in henge-0, like kubectl exec.
-func (d *drill) tryHenge(args ...string) (string, error) {
+// tryHenge runs a command in a pod, like kubectl exec.
+func (d *drill) tryHenge(p *pod, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(d.t.Context(), stepTimeout)
 	defer cancel()
-	return output(d.pod("henge-0").command(ctx, args...))
+	return output(p.command(ctx, args...))
 }
 
 func (d *drill) henge(args ...string) string {
 	d.t.Helper()
-	return must.Get(d.tryHenge(args...))(d.t)
+	return d.hengeIn(d.pod("henge-0"), args...)
 }
 
-// status returns the status of henge-0.
-func (d *drill) status() request.Status {
+func (d *drill) hengeIn(p *pod, args ...string) string {
+	d.t.Helper()
+	return must.Get(d.tryHenge(p, args...))(d.t)
+}
+
+func (d *drill) statusOf(p *pod) request.Status {
 	d.t.Helper()
 	var view struct{ Nodes []request.NodeView }
-	must.Do(d.t, json.Unmarshal([]byte(d.henge("status", "--pinned", "--output", "json")), &view))
+	must.Do(d.t, json.Unmarshal([]byte(d.hengeIn(p, "status", "--pinned", "--output", "json")), &view))
 	return *view.Nodes[0].Status
 }
 

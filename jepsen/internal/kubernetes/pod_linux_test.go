@@ -40,9 +40,6 @@ type podObject struct {
 			}
 			VolumeMounts                 []struct{ Name, MountPath string }
 			StartupProbe, ReadinessProbe *probe
-			Lifecycle                    struct {
-				PreStop struct{ Sleep struct{ Seconds int } }
-			}
 		}
 		Volumes []volume
 	}
@@ -55,6 +52,7 @@ type probe struct {
 
 type volume struct {
 	Name                  string
+	EmptyDir              *struct{}
 	PersistentVolumeClaim struct{ ClaimName string }
 	Secret                struct {
 		SecretName  string
@@ -70,6 +68,7 @@ type pod struct {
 	address   string
 	isDeleted atomic.Bool
 	isReady   atomic.Bool
+	hasExited atomic.Bool
 }
 
 func newPod(k *kubelet, object podObject, number int) *pod {
@@ -80,6 +79,12 @@ func (p *pod) log() string { return p.sandbox + ".log" }
 
 // run runs the pod's container, and removes the pod once it has been deleted.
 func (p *pod) run(ctx context.Context) error {
+	for p.kubelet.isHeld(p.Metadata.Name) {
+		if !pause(ctx, syncInterval) {
+			return nil
+		}
+	}
+
 	if err := p.connect(ctx); err != nil {
 		return err
 	}
@@ -102,6 +107,7 @@ func (p *pod) run(ctx context.Context) error {
 		phase = "Failed"
 		p.kubelet.t.Errorf("the container of %s %v:\n%s", p.Metadata.Name, container.Err(), subprocess.LastLines(p.log(), 8))
 	}
+	p.hasExited.Store(true)
 	if err := p.report(ctx, phase); err != nil {
 		return err
 	}
@@ -155,13 +161,13 @@ func (p *pod) supervise(ctx context.Context, container *subprocess.Child) error 
 	return p.terminate(ctx, container)
 }
 
-// terminate runs the preStop hook, sends SIGTERM, and waits for the rest of the grace period.
+// terminate sends SIGTERM, and waits for the grace period.
 func (p *pod) terminate(ctx context.Context, container *subprocess.Child) error {
-	// The hook exists to outlast the removal of the endpoint, which can take longer on a busy machine.
-	hook := time.Duration(p.Spec.Containers[0].Lifecycle.PreStop.Sleep.Seconds) * time.Second
-	for delay := hook; delay > 0 && pause(ctx, delay); delay = syncInterval {
-		if !slices.Contains(p.kubelet.readyEndpoints(), p.address) {
-			break
+	// With this flag, a node keeps serving to outlast the removal of its endpoint, which can take longer on a busy machine.
+	hasDelay := slices.ContainsFunc(p.Spec.Containers[0].Args, func(arg string) bool { return strings.HasPrefix(arg, "--wait-on-shutdown") })
+	for hasDelay && slices.Contains(p.kubelet.readyEndpoints(), p.address) {
+		if !pause(ctx, syncInterval) {
+			return ctx.Err()
 		}
 	}
 
@@ -171,9 +177,10 @@ func (p *pod) terminate(ctx context.Context, container *subprocess.Child) error 
 	}
 	select {
 	case <-container.Done():
-	case <-time.After(time.Duration(p.Spec.TerminationGracePeriodSeconds)*time.Second - hook):
+	case <-time.After(time.Duration(p.Spec.TerminationGracePeriodSeconds) * time.Second):
+	case <-ctx.Done():
 	}
-	return nil
+	return ctx.Err()
 }
 
 // probe sends an HTTP probe. Like the kubelet, it does not verify the certificate.
@@ -214,7 +221,7 @@ func (p *pod) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return p.setIsolated(p.kubelet.isolatesPods.Load())
+	return p.setIsolated(p.kubelet.isolatedName.Load() == p.Metadata.Name)
 }
 
 // setIsolated drops or forwards the pod's packets to other pods. Probes, clients and the name server still reach it.
@@ -244,13 +251,16 @@ func (p *pod) createRoot(ctx context.Context) error {
 	return err
 }
 
-// mount provides a secret or a claim at the target, to the pod's fsGroup.
+// mount provides an empty directory, a secret or a claim at the target, to the pod's fsGroup.
 func (p *pod) mount(ctx context.Context, v volume, target string) error {
 	if err := os.MkdirAll(target, 0o755); err != nil {
 		return err
 	}
 	group := p.Spec.SecurityContext.FSGroup
 
+	if v.EmptyDir != nil {
+		return errors.Join(os.Chmod(target, 0o770), os.Chown(target, 0, group))
+	}
 	if v.Secret.SecretName != "" {
 		var secret struct{ Data map[string][]byte }
 		err := p.kubelet.call(ctx, http.MethodGet, corePath+"secrets/"+v.Secret.SecretName, "", &secret)
