@@ -30,6 +30,7 @@ jobs:
       - run: .ci/run
         env:
           HENGE_CHROMIUM: google-chrome # preinstalled; Ubuntu's chromium package only installs a snap
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run kubernetes # the step above skips this drill, which needs root
 
   platforms:
     strategy:
