@@ -216,7 +216,7 @@ func (op *Operator) findNonMember(state *ring.State, name string) (ring.Peer, er
 	if m, err := op.findMember(state, name); err == nil {
 		return ring.Peer{}, fmt.Errorf("%w: %q is already a member (id %s)", request.ErrUnsafe, name, m.ID)
 	}
-	return ring.Peer{}, fmt.Errorf("%w: no running node named %q has found the cluster; start it with --join and the address of a member, and with an empty directory if it was in another cluster",
+	return ring.Peer{}, fmt.Errorf("%w: no running node named %q has found the cluster; start it with the address of a member in --join (Options.Join), and with an empty directory if it was in another cluster",
 		request.ErrNoNode, name)
 }
 

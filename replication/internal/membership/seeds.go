@@ -65,6 +65,7 @@ func (n *Node) unanimityWaitReason(r seedReport) string {
 		spares = max(0, len(n.opts.Join)-n.opts.Expect)
 	}
 	if len(r.unreachable) > spares {
+		slices.Sort(r.unreachable) // name servers rotate their answers, and each new reason is logged
 		return "; cannot resolve or reach " + humanize.List(r.unreachable) + ", which may belong to an existing cluster"
 	}
 	return ""
