@@ -165,7 +165,8 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // and [request.OutcomeOf] returns Unknown, the update may have been stored, so read the key instead of calling Update
 // again, which could apply the change twice.
 //
-// Concurrent updates of a key wait for each other, oldest first, for as long as ctx allows.
+// Concurrent updates of a key wait for each other, oldest first, for as long as ctx allows. They share their reads and
+// writes as [request.UpdateWith] describes.
 func (j JSON[T]) Update(ctx context.Context, key string, change func(T) (T, error)) (request.Receipt, error) {
 	return j.UpdateWith(ctx, key, UpdateOptions{}, func(value T, _ bool) (T, error) { return change(value) })
 }
