@@ -40,8 +40,8 @@ type scriptLanguage struct {
 
 var python = scriptLanguage{
 	directory: "python", interpreter: "python3", extension: ".py", source: "henge", installed: "henge",
-	requirements: "Python 3.11 and urllib3 2.2",
-	probe:        []string{"-c", "import typing, urllib3; typing.Self, urllib3.HTTPResponse.read1"},
+	requirements: "Python 3.11",
+	probe:        []string{"-c", "from typing import Self"},
 }
 
 var scriptLanguages = map[string]scriptLanguage{

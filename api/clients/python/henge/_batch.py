@@ -14,7 +14,7 @@ MAX_ITEMS = 1000
 MAX_BYTES = 8 << 20
 
 
-def run_batch(client: Client, path: str, lines: Sequence[Record]) -> list[Record | HengeError]:
+async def run_batch(client: Client, path: str, lines: Sequence[Record]) -> list[Record | HengeError]:
     """Run the lines of a batch, and return their results in the same order."""
     # Create all calls first, so that Client.close also ends those that have not begun.
     requests = []
@@ -33,7 +33,8 @@ def run_batch(client: Client, path: str, lines: Sequence[Record]) -> list[Record
 
         # The caller may resend an undecided write, which would undo any later item that had overtaken it.
         call.reset_retries()
-        for index, error in send_part(call, path, ready, results).items():
+        undecided = await send_part(call, path, ready, results)
+        for index, error in undecided.items():
             if "get" not in lines[index]:
                 blocked[keys[index]] = blocked_error(error)
     return [results[index] for index in range(len(lines))]
@@ -70,7 +71,7 @@ def split_batch(lines: Sequence[Record]) -> Iterator[dict[int, bytes]]:
         yield part
 
 
-def send_part(
+async def send_part(
     call: Call, path: str, pending: dict[int, bytes], results: dict[int, Record | HengeError]
 ) -> dict[int, HengeError]:
     """Send one request, resend the items that have a retryable error, and add the outcome of each to `results`.
@@ -79,7 +80,7 @@ def send_part(
     """
     undecided: dict[int, HengeError] = {}
     while True:
-        received, request_error = attempt_part(call, path, list(pending.values()))
+        received, request_error = await attempt_part(call, path, list(pending.values()))
         failed: dict[int, HengeError] = {}
         for n, index in enumerate(pending):
             result = received.get(n, request_error)
@@ -88,7 +89,7 @@ def send_part(
                 results[index] = result
                 continue
 
-            results[index] = call.final_error(result)
+            results[index] = await call.final_error(result)
             if result.retryable:
                 failed[index] = result
             if result.retryable or result is request_error:
@@ -99,18 +100,21 @@ def send_part(
         # If any item may have been stored, the next request must count as a retry.
         worst = max(failed.values(), key=lambda error: error.outcome == "unknown")
         try:
-            call.prepare_retry(worst)
+            await call.prepare_retry(worst)
         except HengeError:
             return undecided  # each item has its own error
         pending = {index: pending[index] for index in failed}
 
 
-def attempt_part(call: Call, path: str, lines: Sequence[bytes]) -> tuple[dict[int, Record | HengeError], HengeError]:
+async def attempt_part(
+    call: Call, path: str, lines: Sequence[bytes]
+) -> tuple[dict[int, Record | HengeError], HengeError]:
     """Send items to one node. Return the results in its response by position, and the error of the other items."""
     results: dict[int, Record | HengeError] = {}
     try:
-        with call.attempt("POST", path, {"Content-Type": "application/x-ndjson"}, b"\n".join(lines)) as response:
-            for record in call.records(response):
+        with call.attempt():
+            response = await call.request("POST", path, {"Content-Type": "application/x-ndjson"}, b"\n".join(lines))
+            while (record := await call.read_record(response)) is not None:
                 if "problem" in record:
                     results[record["n"]] = HengeError({**record["problem"], "context": record.get("context")})
                 elif "n" in record:

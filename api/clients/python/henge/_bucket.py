@@ -1,25 +1,19 @@
-"""The operations on a bucket."""
+"""The blocking interface of a bucket."""
 
-import json
 import math
-import random
-import re
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from datetime import datetime, timedelta
-from time import monotonic
 from typing import Any, Self, Unpack
-from urllib.parse import quote, urlencode
 
 from . import _wire as wire
-from ._batch import run_batch
-from ._call import MAX_AGE_MILLIS, WRITE_LIFETIME, Call
 from ._client import Client
+from ._drivers import iterate, run
 from ._errors import HengeError
 from ._lock import Contender, Lease
+from ._requests import Requests
 from ._types import (
-    DELETE,
-    UNCHANGED,
     BatchItem,
     BucketSettings,
     Change,
@@ -27,20 +21,14 @@ from ._types import (
     Duration,
     Edits,
     Entry,
+    Index,
     Key,
     Range,
     Receipt,
     RetryOptions,
-    Sibling,
     WriteOptions,
 )
-from ._update import apply_change, conditions, inherited_attributes, inherited_expiry
-from ._values import JSON_TYPE, encode_value, restore_numbers, warn
-
-# This ends an update whose function always overwrites the key. Waiting for other updates takes no attempts.
-MAX_UPDATE_ATTEMPTS = 1000
-# The backoff of an update grows by the duration of an attempt, but by at most this many seconds per conflict.
-MAX_BACKOFF_STEP = 1.0
+from ._update import Update
 
 
 class Bucket:
@@ -64,9 +52,6 @@ class Bucket:
         w: int | str | None = None,
         strict: bool | None = None,
     ) -> None:
-        if not re.fullmatch(r"[a-z0-9][a-z0-9._-]*(~[a-z0-9._-]*)?", name):
-            allowed = "a-z and 0-9, and after those also '.', '_', '-' and one '~'"
-            raise ValueError(f"invalid bucket name {name!r}: want {allowed}")
         if not isinstance(node, Client):
             node = Client(node, token=token) if timeout is None else Client(node, token=token, timeout=timeout)
         elif token is not None or timeout is not None:
@@ -75,24 +60,38 @@ class Bucket:
         self.name = name
         self.merge = merge
         self._client = node
-        self._raw = raw
-        self._read_params = {"r": r, "strict": strict}
-        self._write_params = {"w": w, "strict": strict}
+        self._options = Requests(node, name, Decoder(raw, merge), r=r, w=w, strict=strict)
+
+    @property
+    def _requests(self) -> Requests:
+        """The bucket's requests. A program may have assigned another name or merge function."""
+        if (self.name, self.merge) != (self._options.name, self._options.decoder.merge):
+            self._options = replace(self._options, name=self.name, decoder=Decoder(self._options.raw, self.merge))
+        return self._options
 
     def create(self, **settings: Unpack[BucketSettings]) -> Self:
         """Create the bucket unless it exists, and return it. Call this at every start of a service.
 
         An existing bucket is not changed. If one of the given settings differs, the error has the code "bucket_exists".
         """
-        call = Call(self._client, f"create bucket {self.name}")
-        headers = {"If-None-Match": "*", "Content-Type": JSON_TYPE}
-        try:
-            call.send("PUT", f"/v1/buckets/{self.name}", headers, wire.encode_settings(settings))
-        except HengeError as error:
-            if error.retryable or call.is_closed:  # Call tracks the outcome only for writes of keys
-                raise HengeError({**error.problem, "outcome": "unknown"}) from error.__cause__
-            raise
+        run(self._requests.create(settings))
         return self
+
+    def ensure_index(self, name: str, *fields: str) -> None:
+        """Create a secondary index unless it exists, and wait until it is ready, however long its build takes.
+
+        A field is a path with an optional type, such as "created:time". If the index exists with other fields, the
+        error has the code "index_exists".
+        """
+        run(self._requests.ensure_index(name, fields))
+
+    def indexes(self) -> list[Index]:
+        """Return the bucket's secondary indexes."""
+        return run(self._requests.list_indexes())
+
+    def drop_index(self, name: str) -> None:
+        """Drop a secondary index. If there is none, the error has the code "no_index"."""
+        run(self._requests.drop_index(name))
 
     def get(self, key: Key) -> Any:
         """Return the key's value, or None if it is absent. Siblings are merged, or else raise Conflict."""
@@ -100,7 +99,7 @@ class Bucket:
 
     def read(self, key: Key) -> Entry:
         """Return the key's siblings, causal context and ETag."""
-        return self._read(key, {})
+        return run(self._requests.read(key, {}))
 
     def put(self, key: Key, value: Any, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
         """Store bytes unchanged, and any other value as JSON. With `raw`, a string is stored as UTF-8.
@@ -108,23 +107,19 @@ class Bucket:
         With the context of a read, writes since that read survive as siblings. An lww or linearizable bucket has no
         siblings, so use `if_match` or `update` there.
         """
-        body, content_type = encode_value(value, raw=self._raw)
-        return self._write("PUT", key, {"context": context, "content_type": content_type, **options}, body)
+        return run(self._requests.put(key, value, {"context": context, **options}))
 
     def delete(self, key: Key, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
         """Delete a key, which need not exist."""
-        return self._write("DELETE", key, {"context": context, **options})
+        return run(self._requests.write("DELETE", key, {"context": context, **options}))
 
     def patch(self, key: Key, edits: Edits, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
         """Edit a CRDT document in a bucket with the merge policy."""
-        if options.get("content_type"):
-            warn("patch ignores content_type, because a document is always JSON")
-        options["content_type"] = "application/vnd.henge.update+json"
-        return self._write("PATCH", key, {"context": context, **options}, wire.encode_edits(edits))
+        return run(self._requests.patch(key, edits, {"context": context, **options}))
 
     def renew(self, key: Key, ttl: Duration, **options: Unpack[RetryOptions]) -> Receipt:
         """Reset the TTL of a key in an lww bucket."""
-        return self._write("PATCH", key, {**options, "ttl": ttl})
+        return run(self._requests.write("PATCH", key, {**options, "ttl": ttl}))
 
     def update(
         self,
@@ -139,38 +134,10 @@ class Bucket:
         `change` returns a value, UNCHANGED or DELETE. The write is conditional, and `change` runs again if the key was
         written in the meantime. The key keeps its metadata, and its expiry unless another is given.
 
-        Updates of one key wait for each other in order, and the client's timeout does not limit that wait.
+        Updates of one key wait for each other in order, and share their reads and writes. The client's timeout limits
+        that wait only during an outage.
         """
-        expiry = wire.check_options({"ttl": ttl, "expires_at": expires_at})
-        began = monotonic()
-        closed = self._client._signal()
-        self._client._reset_after_fork()
-
-        with self._client._updates.join(self.name, wire.encode_key(key), closed) as place:
-            for conflicts in range(1, MAX_UPDATE_ATTEMPTS + 1):
-                attempt_began = monotonic()
-                entry, read_error = self._read_for_update(key, began)
-                with place.limit_hold_time():
-                    value = apply_change(entry, change)
-                if value is UNCHANGED or (value is DELETE and not entry.siblings):
-                    if read_error:
-                        raise read_error
-                    return entry._resolve(entry)  # `change` may have edited entry.value
-
-                try:
-                    self._replace(entry, value, expiry or inherited_expiry(entry))
-                    place.has_written = True
-                    return None if value is DELETE else value
-                except HengeError as error:
-                    # Starting over after a write that may be stored could apply the change twice.
-                    has_expired = not expiry and error.problem.get("field") == "Henge-Expires-At"
-                    if error.outcome != "none" or not (error.code == "precondition_failed" or has_expired):
-                        raise
-
-                # Slow functions run concurrently, and two that update each other's keys would conflict forever.
-                if place.has_left and conflicts > 1:
-                    closed.wait(random.uniform(0, conflicts * min(monotonic() - attempt_began, MAX_BACKOFF_STEP)))
-        raise HengeError({"code": "precondition_failed", "detail": f"update {key!r}: too many concurrent writes"})
+        return run(Update(self._requests, key, change, {"ttl": ttl, "expires_at": expires_at}).run()).unwrap()
 
     def lock(
         self, name: Key, *, ttl: Duration = 15, wait: Duration = math.inf, holder: str | None = None
@@ -189,18 +156,15 @@ class Bucket:
 
         A batch is not atomic. Items for the same key run in order, with one round trip each.
         """
-        items = list(items)
-        path = self._path("batch", self._read_params | self._write_params)
-        results = run_batch(self._client, path, [wire.encode_item(item, raw=self._raw) for item in items])
-        return [self._batch_result(item, result) for item, result in zip(items, results, strict=True)]
+        return run(self._requests.batch(items))
 
     def keys(self, **selection: Unpack[Range]) -> Iterator[Key]:
-        """Iterate over keys. If a node fails, the listing continues on another."""
-        return map(wire.decode_key, self._list({**selection}))
+        """Iterate over a range of keys, or of an index. If a node fails, the listing continues on another."""
+        return iterate(lambda: self._requests.keys(selection, self._client._closed))
 
     def scan(self, **selection: Unpack[Range]) -> Iterator[Entry]:
         """Like `keys`, but with the values."""
-        return map(self._decode_entry, self._list({**selection, "values": True}))
+        return iterate(lambda: self._requests.scan(selection, self._client._closed))
 
     def changes(
         self,
@@ -217,146 +181,4 @@ class Bucket:
         TTL is a change too. With `expiries`, the feed reports the keys that expire instead of those that are written.
         With `progress`, an idle feed yields "cursor" events, so that a stored cursor does not become too old.
         """
-        # The call is created outside the generator, so that a close before its first iteration ends it too.
-        call = Call(self._client, f"watch bucket {self.name}", is_stream=True)
-        params = {"prefix": prefix, "renewals": renewals or None, "expiries": expiries or None, "values": True}
-        return self._follow(call, since, params, progress=progress)
-
-    def _follow(self, call: Call, since: str, params: wire.Record, *, progress: bool) -> Generator[Change, None, None]:
-        while True:
-            path = self._path("changes", {**params, "since": since})
-            try:
-                with call.attempt("GET", path, {"Feed-Progress": "true"}) as response:
-                    call.disable_timeout()
-                    since = response.headers.get("Henge-Cursor", since)  # in case no event arrives
-                    for record in call.records(response):
-                        call.reset_retries()
-                        since = record.get("cursor", since)
-                        event = record.get("event")
-                        if event and (progress or event != "cursor"):
-                            entry = self._decode_entry(record) if event == "change" else None
-                            yield Change(event, since, record.get("at"), entry, record.get("expired", False))
-                raise call.node_error("unreachable", "the node closed the feed")
-            except HengeError as error:
-                if call.is_closed:
-                    return
-                call.prepare_retry(error)
-
-    def _list(self, params: wire.Record) -> Iterator[wire.Record]:
-        if "limit" in params:
-            if type(params["limit"]) is not int or params["limit"] < 1:
-                raise TypeError(f"the limit of a listing must be a positive integer, not {params['limit']!r}")
-            params["sorted"] = True
-        params["from"] = params.pop("start", params.get("from"))
-        params.setdefault("r", self._read_params["r"])
-        call = Call(self._client, f"list bucket {self.name}", is_stream=True)
-        while params.get("limit") != 0:
-            try:
-                with call.attempt("GET", self._path("keys", params), {}) as response:
-                    summary: wire.Record = {}
-                    for record in call.records(response):
-                        if "complete" in record:
-                            summary = record
-                        elif record:
-                            call.reset_retries()
-                            params["cursor"] = record["cursor"]
-                            if "limit" in params:
-                                params["limit"] -= 1
-                            yield record
-
-                if summary.get("complete"):
-                    return
-                if "error" in summary:
-                    raise HengeError(summary["error"])
-                if "cursor" not in summary:
-                    raise call.node_error("unreachable", "the listing was truncated")
-
-                # A page with a limit also ends after many deleted keys.
-                params["cursor"] = summary["cursor"]
-            except HengeError as error:
-                call.prepare_retry(error)
-
-    def _read_for_update(self, key: Key, began: float) -> tuple[Entry, HengeError | None]:
-        """Read a key once it is the update's turn among those of all clients.
-
-        Without a reachable replica, return an absent entry together with the error. A put can then proceed, because it
-        either becomes a sibling or fails for lack of a majority.
-        """
-        while True:
-            age = min(1 + int(1000 * (monotonic() - began)), MAX_AGE_MILLIS)
-            try:
-                return self._read(key, {"Read-Intent": "update", "Update-Age": str(age)}), None
-            except HengeError as error:
-                if error.code == "no_replica":
-                    return self._entry(key, [], error.problem), error
-                if error.code != "contended":  # the node has held the read for a while, so we need no backoff
-                    raise
-
-    def _replace(self, entry: Entry, value: Any, expiry: wire.Record) -> Receipt:
-        if value is DELETE:
-            return self._write("DELETE", entry.key, conditions(entry))
-
-        body, content_type = encode_value(value, raw=self._raw)
-        if content_type == JSON_TYPE and not self._raw:
-            body = restore_numbers(body, [sibling.data for sibling in entry.siblings])
-        options = conditions(entry) | inherited_attributes(entry, content_type) | expiry
-        return self._write("PUT", entry.key, options, body)
-
-    def _read(self, key: Key, headers: Mapping[str, str]) -> Entry:
-        escaped = quote(wire.encode_key(key), safe="")
-        call = Call(self._client, f"GET {key!r} in bucket {self.name}")
-        path = self._path(f"keys/{escaped}", self._read_params)
-        try:
-            response, body = call.send("GET", path, {**headers, "Henge-Key": escaped})
-        except HengeError as error:
-            if error.code != "not_found":
-                raise
-            return self._entry(key, [], error.problem)
-
-        if response.status == 300:
-            siblings = wire.decode_siblings(call.parse(body))
-        else:
-            siblings = [wire.decode_sibling(response.headers, body)]
-        return self._entry(key, siblings, wire.decode_version(response.headers))
-
-    def _write(self, method: str, key: Key, options: wire.Record, body: bytes = b"") -> Receipt:
-        idempotency_key, retry_age = wire.pop_retry_options(options)
-
-        # Henge-Key lets the node detect a proxy that has rewritten the path.
-        escaped = quote(wire.encode_key(key), safe="")
-        headers = {**wire.encode_headers(options, idempotency_key), "Henge-Key": escaped}
-        name = f"{method} {key!r} in bucket {self.name}"
-
-        # An acknowledgement holds only for its quorum, and the value of a renewal is its TTL.
-        history = self._client._histories.join(name, idempotency_key, body)
-        variant = (*self._write_params.values(), None if body else options.get("ttl"))
-        if receipt := history.receipts.get(variant):
-            return receipt
-
-        call = Call(self._client, name, lifetime=WRITE_LIFETIME, history=history, retry_age=retry_age)
-        response, _ = call.send(method, self._path(f"keys/{escaped}", self._write_params), headers, body)
-        history.receipts[variant] = Receipt(**wire.decode_version(response.headers))
-        return history.receipts[variant]
-
-    def _path(self, route: str, params: Mapping[str, Any]) -> str:
-        query = {
-            name: json.dumps(value) if isinstance(value, bool) else value
-            for name, value in params.items()
-            if value not in (None, "", b"")
-        }
-        return f"/v1/buckets/{self.name}/{route}?{urlencode(query)}".removesuffix("?")
-
-    def _batch_result(self, item: BatchItem, result: wire.Record | HengeError) -> Entry | Receipt | HengeError:
-        if "get" not in item:
-            return result if isinstance(result, HengeError) else Receipt(result.get("context"), result.get("etag", ""))
-        if not isinstance(result, HengeError):
-            return self._entry(item["get"], wire.decode_siblings(result), result)
-        if result.code == "not_found":
-            return self._entry(item["get"], [], result.problem)
-        return HengeError({**result.problem, "outcome": "none"})
-
-    def _decode_entry(self, record: wire.Record) -> Entry:
-        return self._entry(wire.decode_key(record), wire.decode_siblings(record), record)
-
-    def _entry(self, key: Key, siblings: Sequence[Sibling], version: Mapping[str, Any]) -> Entry:
-        return Entry(key, siblings, version.get("context"), version.get("etag", ""), Decoder(self._raw, self.merge))
+        return iterate(self._requests.changes(since, prefix, renewals=renewals, expiries=expiries, progress=progress))

@@ -3,26 +3,26 @@
 import math
 import random
 import re
-import threading
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from time import monotonic
 
-from urllib3 import BaseHTTPResponse
-
 from ._client import Client, Node
+from ._connection import WaitLimit
 from ._errors import HengeError
-from ._exchange import Exchange, parse_record, read_body, read_records
+from ._exchange import Exchange, parse_record
 from ._history import WriteHistory
 from ._send_queue import LIMITS, SLOT_BYTES, UPLOAD_LIMITS, AttemptKind, Permit, Waiter
+from ._signals import Signal
+from ._steps import POLL_INTERVAL, wait_for
 from ._wire import Record
 
 # A healthy node may wait 750 ms for a silent coordinator before it fails over.
 RESPONSE_TIMEOUT = 0.9
 # Listings and feeds send a heartbeat every two seconds.
 STREAM_TIMEOUT = 3.0
-# Client.close cannot interrupt a handshake, so this also limits how long a call outlasts it.
+# Unlike a response, a handshake does not take longer on a busy node.
 MAX_CONNECT_TIMEOUT = 5.0
 # An attempt's lifetime is the time until its deadline. It is short because a crash delays writes in flight that long.
 WRITE_LIFETIME = 0.15
@@ -52,7 +52,8 @@ QUEUED_ROUTE = re.compile(r"(/v1/buckets/[^/]+)/(keys/|batch)")
 class Call:
     """The retry state of one request, which is a write if it has a lifetime.
 
-    Attempts are sequential: the caller runs `attempt`, and passes any HengeError to `prepare_retry`.
+    Attempts are sequential: the caller runs `request` and reads the response inside `attempt`, and passes any
+    HengeError to `prepare_retry`.
 
     `history` links the call to earlier ones with the same idempotency key, and `retry_age` to one that this client does
     not know. `wait` is how long the node may hold the request on purpose. `closed` replaces the client's signal to end
@@ -70,12 +71,12 @@ class Call:
         retry_age: float | None = None,
         timeout: float | None = None,
         wait: float = 0,
-        closed: threading.Event | None = None,
+        closed: Signal | None = None,
         grace: float = 0,
     ) -> None:
         self._timeout = (client._timeout if timeout is None else timeout) + wait
         self._wait = wait
-        self._closed = closed or client._signal()
+        self._closed = closed or client._closed
         self._grace = grace
         self._client = client
         self._name = name
@@ -112,57 +113,62 @@ class Call:
         """Keep retrying for as long as the errors are retryable."""
         self._timeout = self._end = math.inf
 
-    def send(
+    async def send(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
-    ) -> tuple[BaseHTTPResponse, bytes]:
+    ) -> tuple[Exchange, bytes]:
         """Send a request until it succeeds, and return the response with its body."""
-        self._sleep_until(self._history.live_until)  # an interrupted call may have left an attempt in flight
+        await self._sleep_until(self._history.live_until)  # an interrupted call may have left an attempt in flight
         while True:
             try:
-                with self.attempt(method, path, headers, body) as response:
-                    return response, read_body(self._node, response)
+                with self.attempt():
+                    response = await self.request(method, path, headers, body)
+                    return response, await response.read_body()
             except HengeError as error:
-                self.prepare_retry(error)
+                await self.prepare_retry(error)
 
     @contextmanager
-    def attempt(
-        self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
-    ) -> Iterator[BaseHTTPResponse]:
-        """Send a request to one node, and provide its response if it is successful."""
+    def attempt(self) -> Iterator[None]:
+        """Surround one request and the reading of its response."""
         self._client._reset_after_fork()
         self._permit = None
         self._exchange = None
         self._attempt_expiry = 0
         try:
-            self._select_node(path, body)
-            if self._needs_probe():
-                self._probe(path)
-            with self._send_request(method, path, headers, body) as response:
-                self._node.avoid_until = 0
-                yield response
+            yield
             self._record_completion()
         except HengeError as error:
             self._fail_attempt(error)
             raise
         finally:
+            self._close_exchange()
             self._release_permit()  # last, so that the next call avoids a failed node
 
-    def records(self, response: BaseHTTPResponse) -> Iterator[Record]:
-        """Yield the complete lines of an NDJSON response. A heartbeat is an empty record."""
-        for record in read_records(self._node, response):
+    async def request(self, method: str, path: str, headers: Mapping[str, str], body: bytes = b"") -> Exchange:
+        """Send a request to one node, and return its response if it is successful."""
+        await self._select_node(path, body)
+        if self._needs_probe():
+            await self._probe(path)
+        response = await self._send_request(method, path, headers, body)
+        self._node.avoid_until = 0
+        return response
+
+    async def read_record(self, response: Exchange) -> Record | None:
+        """Like Exchange.read_record, but a close also discards the records that have arrived."""
+        record = await response.read_record()
+        if record is not None:
             self._raise_if_closed("unknown")
-            yield record
+        return record
 
     def parse(self, text: bytes) -> Record:
         """Parse a JSON object from a response."""
         return parse_record(self._node, text)
 
-    def prepare_retry(self, error: HengeError) -> None:
+    async def prepare_retry(self, error: HengeError) -> None:
         """Wait until the next attempt may start, or raise the call's error."""
         if not self._last_error or error.problem is not self._last_error.problem:
             self._record_failure(error)  # the caller has found it in a response
         self._end = min(self._end, monotonic() + self._timeout)
-        final_error = self.final_error(error)
+        final_error = await self.final_error(error)
         self._may_be_stored = final_error.outcome == "unknown"
 
         # Fetching the time is no failure, but a node that keeps rejecting deadlines must not cause a busy loop.
@@ -177,12 +183,12 @@ class Call:
             if not self._may_be_stored:
                 self._client._histories.leave(self._history)
             raise final_error from error.__cause__
-        self._sleep_until(retry_at)
+        await self._sleep_until(retry_at)
 
-    def final_error(self, error: HengeError) -> HengeError:
+    async def final_error(self, error: HengeError) -> HengeError:
         """Return the error with the outcome of all attempts, after waiting until none of them can still be applied."""
         if error.outcome == "unknown":
-            self._sleep_until(self._attempt_expiry)
+            await self._sleep_until(self._attempt_expiry)
 
         is_unknown = error.outcome == "unknown" or (self._may_be_stored and not error.problem.get("final"))
         outcome = "unknown" if self._lifetime and is_unknown else "none"
@@ -192,7 +198,7 @@ class Call:
         """Return the error of an attempt that received no problem document."""
         return self._node.error(code, detail, outcome=outcome, retryable=retryable)
 
-    def _select_node(self, path: str, body: bytes) -> None:
+    async def _select_node(self, path: str, body: bytes) -> None:
         """Select the node of the next attempt, after waiting for a permit if the route is queued."""
         self._raise_if_closed("none")
         route = QUEUED_ROUTE.match(path)
@@ -210,7 +216,14 @@ class Call:
         slots = 1 + len(body) // SLOT_BYTES + (body.count(b"\n") // 2 if is_batch else 0)
         kind = attempt_kind(self._last_error)
         until = self._end - min(self._timeout / 2, MIN_ATTEMPT_TIME)
-        self._permit = queue.acquire(Waiter(len(body), slots, kind, until, self._is_preferred), self._closed)
+        waiter = Waiter(len(body), slots, kind, until, self._is_preferred)
+
+        # Tasks are cheap, so a program may start more calls than a bucket can complete within one timeout.
+        if self._client._is_async and kind == "first":
+            waiter.stall_timeout = until - monotonic()
+        self._permit = await queue.acquire(waiter, self._closed)
+        if waiter.until > until:
+            self._end += waiter.until - until
         self._raise_if_closed("none")
         if not self._permit or monotonic() >= self._end:
             raise queue_error(self._last_error)
@@ -233,27 +246,24 @@ class Call:
         is_long = self._permit.size / self._node.upload_rate > RESPONSE_TIMEOUT
         return not clock or (clock.age > RESPONSE_TIMEOUT and is_long)
 
-    def _probe(self, path: str) -> None:
+    async def _probe(self, path: str) -> None:
         """Fetch the cluster time with an empty batch.
 
         A put without its body would not do, because releases before 0.6.0 ignore the deadline, and would store it.
         """
         batch_path = QUEUED_ROUTE.split(path)[1] + "/batch"
-        exchange = self._start_exchange()
-        wait_limit = partial(self._wait_limit, monotonic())
+        exchange = await self._start_exchange()
+        limit = WaitLimit(partial(self._wait_limit, monotonic()), self._closed)
         try:
-            with exchange.send("POST", batch_path, {"Attempt-Deadline": "0"}, b"", wait_limit) as response:
-                read_body(self._node, response)
+            await exchange.send("POST", batch_path, {"Attempt-Deadline": "0"}, b"", limit)
+            await exchange.read_body()
         except HengeError as error:
             # Whatever the node has responded, the write itself will get the more accurate error.
             if not exchange.headers:
                 raise HengeError({**error.problem, "outcome": "none"}) from error.__cause__
 
-    @contextmanager
-    def _send_request(
-        self, method: str, path: str, headers: Mapping[str, str], body: bytes
-    ) -> Iterator[BaseHTTPResponse]:
-        exchange = self._start_exchange()
+    async def _send_request(self, method: str, path: str, headers: Mapping[str, str], body: bytes) -> Exchange:
+        exchange = await self._start_exchange()
 
         sent_at = monotonic()
         size = self._permit.queue.shared_bytes(self._permit) if body and self._permit else 0
@@ -262,10 +272,10 @@ class Call:
         allowance = min(upload_time + latency, MAX_UPLOAD_SHARE * (self._end - sent_at))
         headers = {**headers, **self._write_headers(allowance)}
 
-        wait_limit = partial(self._wait_limit, sent_at + allowance + self._wait)
-        with exchange.send(method, path, headers, body, wait_limit) as response:
-            self._node.record_upload(size, monotonic() - sent_at)
-            yield response
+        limit = WaitLimit(partial(self._wait_limit, sent_at + allowance + self._wait), self._closed)
+        await exchange.send(method, path, headers, body, limit)
+        self._node.record_upload(size, monotonic() - sent_at)
+        return exchange
 
     def _write_headers(self, allowance: float) -> dict[str, str]:
         """Choose the deadline of a write's next attempt, and return the headers that are specific to that attempt."""
@@ -288,10 +298,22 @@ class Call:
             headers["Retry-Age"] = str(min(math.ceil(1000 * retry_age), MAX_AGE_MILLIS))
         return headers
 
-    def _start_exchange(self) -> Exchange:
+    async def _start_exchange(self) -> Exchange:
+        self._close_exchange()
         self._exchange = Exchange(self._client, self._node, self._closed)
-        self._exchange.connect(min(self._response_timeout, MAX_CONNECT_TIMEOUT, self._end - monotonic()))
+
+        # A lookup gets all the time that is left, because a resolver waits 5 s before it asks its second server.
+        await self._exchange.connect(WaitLimit(self._connect_limit, self._closed), self._end)
+        self._raise_if_closed("none")
         return self._exchange
+
+    def _close_exchange(self) -> None:
+        if self._exchange:
+            self._exchange.close()
+
+    def _connect_limit(self, since: float) -> float:
+        timeout = min(self._response_timeout, MAX_CONNECT_TIMEOUT, self._end - since)
+        return -math.inf if self.is_closed else since + max(timeout, POLL_INTERVAL)
 
     def _wait_limit(self, due_at: float, since: float) -> float:
         """Return when to give up a read or write. Silence counts from the last progress, but not before `due_at`."""
@@ -388,9 +410,8 @@ class Call:
         if self.is_closed:
             raise HengeError({"code": "closed", "detail": "the client was closed", "outcome": outcome})
 
-    def _sleep_until(self, time: float) -> None:
-        if time > monotonic():
-            self._closed.wait(time - monotonic())
+    async def _sleep_until(self, time: float) -> None:
+        await wait_for(self._closed, until=time)
 
 
 def attempt_kind(last: HengeError | None) -> AttemptKind:

@@ -17,7 +17,7 @@ from ._connection import ConnectionPool
 from ._errors import HengeError
 from ._history import WriteHistories
 from ._send_queue import SendQueue
-from ._signals import TASK_SIGNAL, Signal
+from ._signals import Signal
 from ._update_queue import UpdateQueues
 
 # A node that stays unresponsive delays one call in each such interval.
@@ -121,6 +121,10 @@ class Client:
             raise ValueError(f"invalid timeout {timeout}: want a positive number of seconds")
 
         tls = load_ca(ca) if ca else None
+        if not tls and any(url.startswith("https:") for url in urls):
+            tls = ssl.create_default_context()
+
+        self._is_async = False  # set by henge.aio
         self._timeout = timeout
         self._nodes = [Node(url.rstrip("/"), ConnectionPool(url.rstrip("/"), tls)) for url in urls]
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
@@ -137,9 +141,10 @@ class Client:
         A later call opens new connections.
         """
         with self._lock:
-            self._closed.set()
-            self._closed = Signal()
-            self._clear_pools()
+            closed, self._closed = self._closed, Signal()
+            closed.set()
+            for node in self._nodes:
+                node.pool.clear()
 
     def __enter__(self) -> Self:
         return self
@@ -147,21 +152,14 @@ class Client:
     def __exit__(self, *exception: object) -> None:
         self.close()
 
-    def _signal(self) -> Signal:
-        """Return the signal that ends a call that begins now."""
-        return TASK_SIGNAL.get() or self._closed
-
-    def _clear_pools(self) -> None:
-        for node in self._nodes:
-            node.pool.clear()
-
     def _reset_after_fork(self) -> None:
         """Drop what a forked worker has inherited: its parent's connections, and the queues and lock of its threads."""
         if self._pid != os.getpid():
             self._lock = threading.RLock()
             self._queues = {}
             self._updates = UpdateQueues()
-            self._clear_pools()
+            for node in self._nodes:
+                node.pool.reset_after_fork()
             self._pid = os.getpid()
 
     def _send_queue(self, name: str, limits: tuple[int, int]) -> SendQueue:

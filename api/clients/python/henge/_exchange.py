@@ -2,23 +2,20 @@
 
 import json
 import ssl
-import threading
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from http.client import HTTPException
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
 from time import monotonic
 
-from urllib3 import BaseHTTPResponse, exceptions
-
 from ._client import Client, Node
-from ._connection import POLL_INTERVAL, Connection
+from ._connection import Connection, WaitLimit
 from ._errors import HengeError
+from ._http import Response, encode_request
+from ._signals import Signal
 from ._wire import Record
 
 # Allows for 64 MiB of siblings in base64, plus their metadata.
 MAX_RECORD_BYTES = 96 << 20
-CHUNK_BYTES = 64 << 10
-NETWORK_ERRORS = (OSError, HTTPException, exceptions.HTTPError)
 
 
 def parse_record(node: Node, text: bytes) -> Record:
@@ -29,81 +26,107 @@ def parse_record(node: Node, text: bytes) -> Record:
         raise node.error("bad_response", "the response is not a JSON object") from error
 
 
-def read_records(node: Node, response: BaseHTTPResponse) -> Iterator[Record]:
-    """Yield the complete lines of an NDJSON response. A heartbeat is an empty record."""
-    line = bytearray()
-    while chunk := response.read1(CHUNK_BYTES):
-        *endings, rest = chunk.split(b"\n")
-        for ending in endings:
-            yield parse_record(node, bytes(line) + ending or b"{}")
-            line.clear()
-        line += rest
-        check_size(node, line)
-
-
-def read_body(node: Node, response: BaseHTTPResponse) -> bytes:
-    body = bytearray()
-    while chunk := response.read1(CHUNK_BYTES):
-        body += chunk
-        check_size(node, body)
-    return bytes(body)
-
-
 def check_size(node: Node, data: bytearray) -> None:
     if len(data) > MAX_RECORD_BYTES:
         raise node.error("bad_response", f"the response exceeds {MAX_RECORD_BYTES} bytes", retryable=False)
 
 
 class Exchange:
-    """A request to one node. All its failures are HengeErrors."""
+    """A request to one node. All its failures are HengeErrors. Call `connect` and `send`, read, and call `close`."""
 
-    def __init__(self, client: Client, node: Node, closed: threading.Event) -> None:
+    def __init__(self, client: Client, node: Node, closed: Signal) -> None:
+        self.status = 0
         self.headers: Mapping[str, str] = {}  # those of the response, once they have arrived
         self.has_timed_out = False
         self._client = client
         self._node = node
         self._closed = closed
+        self._sent_at = 0.0
+        self._connection: Connection | None = None
+        self._response: Response | None = None
+        self._lines: deque[bytes] = deque()
+        self._partial_line = bytearray()
 
-    def connect(self, timeout: float) -> None:
+    async def connect(self, limit: WaitLimit, lookup_deadline: float) -> None:
         """Obtain the connection for `send`. This is a separate step, so that a deadline need not cover handshakes."""
         try:
-            self._connection = self._node.pool.get(max(timeout, POLL_INTERVAL))
-        except NETWORK_ERRORS as error:
+            self._connection = await self._node.pool.get(limit, lookup_deadline)
+        except OSError as error:
             raise self._translate(error, "none") from error
 
-    @contextmanager
-    def send(
-        self, method: str, path: str, headers: Mapping[str, str], body: bytes, wait_limit: Callable[[float], float]
-    ) -> Iterator[BaseHTTPResponse]:
-        """Send the request, and provide its response if it is successful."""
+    async def send(self, method: str, path: str, headers: Mapping[str, str], body: bytes, limit: WaitLimit) -> None:
+        """Send the request, and return when the header of a successful response has arrived."""
+        assert self._connection
         pool = self._node.pool
-        connection = self._connection
-        headers = {"Host": pool.url.netloc or "", **self._client._headers, **headers}
-        sent_at = monotonic()
+        headers = {"Host": pool.authority, **self._client._headers, **headers}
+        request = encode_request(method, pool.path_prefix + path, headers, body)
 
-        response = None
+        self._sent_at = monotonic()
+        self._response = Response(self._connection, limit)
         try:
-            response = connection.request(method, (pool.url.path or "") + path, headers, body, wait_limit)
-            self._record_response(response, sent_at)
-            self._check_status(response)
-            yield response
-        except HengeError:  # which is an OSError too
-            raise
-        except NETWORK_ERRORS as error:
-            response = None
-            if not self._closed.is_set():
-                self._record_broken(connection, sent_at)
+            # A node that rejects a request may close the connection before it has read the body.
+            with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
+                await self._connection.send(request, limit)
+            await self._response.read_header()
+        except OSError as error:
+            raise self._fail(error) from error
 
-            # A node does not apply a request whose last byte is missing.
-            raise self._translate(error, "unknown" if connection.may_have_sent else "none") from error
-        finally:
-            is_complete = response is not None and response.closed and connection.may_have_sent
-            if is_complete and not self._closed.is_set():
-                pool.put(connection)
-            else:
-                connection.close()
+        self._record_response(self._response)
+        await self._check_status(self._response)
 
-    def _record_broken(self, connection: Connection, sent_at: float) -> None:
+    async def read_body(self) -> bytes:
+        body = bytearray()
+        while part := await self._read():
+            body += part
+            check_size(self._node, body)
+        return bytes(body)
+
+    async def read_record(self) -> Record | None:
+        """Return the next complete line of an NDJSON response, or None at its end. A heartbeat is an empty record."""
+        while not self._lines:
+            part = await self._read()
+            if not part:
+                return None
+
+            *lines, rest = part.split(b"\n")
+            if lines:
+                lines[0] = bytes(self._partial_line) + lines[0]
+                self._partial_line.clear()
+            self._lines.extend(lines)
+            self._partial_line += rest
+            check_size(self._node, self._partial_line)
+        return parse_record(self._node, self._lines.popleft() or b"{}")
+
+    def close(self) -> None:
+        """Release the connection, if there is one."""
+        connection = self._connection
+        is_idle = self._response is not None and self._response.leaves_connection_idle
+        self._connection = None
+        self._response = None  # its limit refers to the call, and a cycle would keep a discarded client connected
+        if not connection:
+            return
+
+        if is_idle and connection.may_have_sent and not self._closed.is_set():
+            self._node.pool.put(connection)
+        else:
+            connection.close()
+
+    async def _read(self) -> bytes:
+        assert self._response
+        try:
+            return await self._response.read()
+        except OSError as error:
+            raise self._fail(error) from error
+
+    def _fail(self, error: OSError) -> HengeError:
+        assert self._connection
+        if not self._closed.is_set():
+            self._record_broken(self._connection)
+
+        # A node does not apply a request whose last byte is missing.
+        return self._translate(error, "unknown" if self._connection.may_have_sent else "none")
+
+    def _record_broken(self, connection: Connection) -> None:
         self._node.pool.avoid(connection.address)
         if not connection.is_reused:
             return
@@ -111,21 +134,22 @@ class Exchange:
         # When the client's address changes, all its connections die, and each retry would take the next of them.
         self._node.pool.clear()
         for node in self._client._nodes:
-            node.pool.discard_idle(sent_at)
+            node.pool.discard_idle(self._sent_at)
 
-    def _record_response(self, response: BaseHTTPResponse, sent_at: float) -> None:
+    def _record_response(self, response: Response) -> None:
+        self.status = response.status
         self.headers = response.headers
         millis = response.headers.get("Henge-Time", "")
-        self._node.record_response(sent_at, int(millis) / 1000 if millis.isdecimal() else None)
+        self._node.record_response(self._sent_at, int(millis) / 1000 if millis.isdecimal() else None)
 
         # From now on, the nodes of other clusters reject this client's requests.
         if cluster := response.headers.get("Henge-Cluster"):
             self._client._headers.setdefault("Henge-Cluster", cluster)
 
-    def _check_status(self, response: BaseHTTPResponse) -> None:
+    async def _check_status(self, response: Response) -> None:
         headers = response.headers
         if code := headers.get("Henge-Problem"):
-            problem = parse_record(self._node, read_body(self._node, response))
+            problem = parse_record(self._node, await self.read_body())
             if code == "wrong_cluster":
                 problem["detail"] = f"{problem.get('detail')}; if the cluster was rebuilt, create a new Client"
             raise HengeError({**problem, "code": code, "context": headers.get("Henge-Context")})
@@ -146,8 +170,7 @@ class Exchange:
             detail = f'{error}; check the host name, and that the ca file has the output of "henge ca"'
             return self._node.error("bad_certificate", detail, outcome=outcome)
 
-        is_refused = isinstance(error, exceptions.NewConnectionError)  # which urllib3 derives from its TimeoutError
-        self.has_timed_out = isinstance(error, TimeoutError | exceptions.TimeoutError) and not is_refused
+        self.has_timed_out = isinstance(error, TimeoutError)
         if self.has_timed_out:
             return self._node.error("timeout", "no response in time", outcome=outcome)
         return self._node.error("unreachable", str(error), outcome=outcome)

@@ -4,13 +4,15 @@ Times are in seconds.
 """
 
 import math
-import threading
 import weakref
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 from time import monotonic
 from typing import TYPE_CHECKING, Literal
+
+from ._signals import Signal
+from ._steps import Wait
 
 if TYPE_CHECKING:
     from ._client import Client, Node
@@ -101,7 +103,8 @@ class Waiter:
     until: float  # when to stop waiting
     is_preferred: Callable[["Node"], bool]
     permit: Permit | None = None
-    granted: threading.Condition | None = None
+    granted: Signal | None = None
+    stall_timeout: float = 0  # if set, each completion in the queue extends the wait to this long after it
 
 
 class SendQueue:
@@ -128,23 +131,29 @@ class SendQueue:
     def is_idle(self) -> bool:
         return not self._permits and not self._waiters["retry"]
 
-    def acquire(self, waiter: Waiter, closed: threading.Event) -> Permit | None:
+    async def acquire(self, waiter: Waiter, closed: Signal) -> Permit | None:
         """Wait for a permit. Return none if the waiter's time passes or the client is closed first."""
-        with self._lock:
-            try:
-                self._waiters[waiter.kind][waiter] = None
-                self._dispatch()
-                while not waiter.permit and monotonic() < waiter.until and not closed.is_set():
-                    waiter.granted = waiter.granted or threading.Condition(self._lock)
-                    waiter.granted.wait(min(waiter.until - monotonic(), REFILL_INTERVAL))
+        waiters = self._waiters[waiter.kind]
+        try:
+            with self._lock:
+                waiters[waiter] = None
+            while True:
+                with self._lock:
                     self._dispatch()
-                return waiter.permit
-            except BaseException:  # such as KeyboardInterrupt
+                    if waiter.permit or not self._extend_wait(waiter) or closed.is_set():
+                        waiters.pop(waiter, None)
+                        return waiter.permit
+                    waiter.granted = waiter.granted or Signal()
+
+                # Only a retry can be waiting for something other than the release of a permit.
+                refill_at = monotonic() + REFILL_INTERVAL if waiter.kind == "retry" else math.inf
+                await Wait(min(waiter.until, refill_at), (waiter.granted, closed))
+        except BaseException:  # such as KeyboardInterrupt or a cancellation
+            with self._lock:
+                waiters.pop(waiter, None)
                 if waiter.permit:
                     self.release(waiter.permit)
-                raise
-            finally:
-                self._waiters[waiter.kind].pop(waiter, None)
+            raise
 
     def release(self, permit: Permit) -> None:
         with self._lock:
@@ -184,9 +193,17 @@ class SendQueue:
                 if not nodes:
                     return
                 waiter, _ = waiters.popitem(last=False)
-                if waiter.granted and now >= waiter.until:
-                    continue  # its thread has yet to notice
+                if waiter.granted and not self._extend_wait(waiter):
+                    waiter.stall_timeout = 0  # its caller has yet to notice
+                    continue
                 self._grant(waiter, self._client._pick_node(nodes, waiter.is_preferred))
+
+    def _extend_wait(self, waiter: Waiter) -> bool:
+        """Apply a waiter's stall timeout, and return whether it has time left."""
+        if waiter.stall_timeout:
+            completed_at = max(window.completed_at for window in self._windows.values())
+            waiter.until = max(waiter.until, completed_at + waiter.stall_timeout)
+        return monotonic() < waiter.until
 
     def _can_send(self, kind: AttemptKind) -> bool:
         return kind != "retry" or self._tokens >= 1
@@ -201,4 +218,4 @@ class SendQueue:
 
         waiter.permit = permit
         if waiter.granted:
-            waiter.granted.notify()
+            waiter.granted.set()

@@ -1,27 +1,28 @@
-"""The signals that end calls."""
+"""Events that threads and asyncio tasks can both wait for."""
 
-import threading
-import weakref
-from contextvars import ContextVar
+from collections.abc import Callable
 
 
-class Signal(threading.Event):
-    """An event that is also set when its parent is, so that a thread can wait for either."""
+class Signal:
+    """An event that stays set. It has no lock, so that a handler of operating system signals can set it."""
 
-    def __init__(self, parent: "Signal | None" = None) -> None:
-        super().__init__()
-        self._children: set[weakref.ref[Signal]] = set()  # unlike a WeakSet, a set is copied atomically
-        if parent:
-            parent._children.add(weakref.ref(self, parent._children.discard))
-            if parent.is_set():
-                self.set()
+    def __init__(self) -> None:
+        self._is_set = False
+        self._listeners: set[Callable[[], object]] = set()
+
+    def is_set(self) -> bool:
+        return self._is_set
 
     def set(self) -> None:
-        super().set()
-        for reference in self._children.copy():
-            if child := reference():
-                child.set()
+        self._is_set = True
+        for listener in self._listeners.copy():
+            listener()
 
+    def subscribe(self, listener: Callable[[], object]) -> None:
+        """Call the listener at least once, in any thread, as soon as the signal is set."""
+        self._listeners.add(listener)
+        if self._is_set:
+            listener()
 
-TASK_SIGNAL: ContextVar[Signal | None] = ContextVar("henge_task_signal", default=None)
-"""Replaces the client's signal in the thread of an asyncio task, so that a cancellation ends only that task's calls."""
+    def unsubscribe(self, listener: Callable[[], object]) -> None:
+        self._listeners.discard(listener)

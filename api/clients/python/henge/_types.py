@@ -2,7 +2,8 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
+from decimal import Decimal
 from enum import Enum
 from typing import Any, Final, Literal, TypedDict
 
@@ -14,6 +15,9 @@ Key = str | bytes
 
 Duration = timedelta | float | str
 """A timedelta, a number of seconds, or a text with a unit such as "30m"."""
+
+QueryValue = str | int | float | Decimal | date
+"""The value of an indexed field. A bool is an int, and a datetime, which needs a time zone, is a date."""
 
 
 class Action(Enum):
@@ -94,11 +98,18 @@ class Edits(TypedDict, total=False):
 
 
 class Range(TypedDict, total=False):
-    """Selects the keys of a listing. Any option other than prefix makes it sorted."""
+    """Selects the keys of a listing. Any option other than prefix makes it sorted.
+
+    With an index, `prefix`, `start` and `before` apply to the field that follows those in `equal`, and not to the key.
+    """
 
     prefix: Key
-    start: Key  # inclusive
-    before: Key  # exclusive
+    start: Key | QueryValue  # inclusive; a whole key, including the prefix
+    before: Key | QueryValue  # exclusive; a whole key, including the prefix
+    after: Key | None  # the last key of the previous page, in either direction
+    cursor: str | None  # the same, as the Entry.cursor of a scan with the same options
+    index: str  # the name of a secondary index
+    equal: Sequence[QueryValue]  # the values of its first fields
     reverse: bool
     sorted: bool
     limit: int  # the most keys to return
@@ -123,6 +134,7 @@ class Entry:
     context: str | None
     etag: str
     _resolve: Callable[["Entry"], Any] = field(repr=False, compare=False)
+    cursor: str | None = field(default=None, repr=False, compare=False)  # resumes a scan after this entry
 
     @property
     def value(self) -> Any:
@@ -165,6 +177,17 @@ class Receipt:
 
     context: str | None
     etag: str
+
+
+@dataclass(frozen=True)
+class Index:
+    """A secondary index, as described in docs/indexes.md."""
+
+    name: str
+    fields: Sequence[str]
+    ready: bool
+    progress: float  # of its build, from 0 to 1
+    warning: str | None  # why it has no entries, although the bucket has values
 
 
 @dataclass(frozen=True)

@@ -1,35 +1,42 @@
-"""The client for asyncio. Its methods are those of henge.Bucket, which they run in threads.
+"""The client for asyncio. Its methods are those of henge.Bucket, and run in the calling task.
 
-Cancelling a task ends its call. A write that has been sent may still be stored, but no lock stays held.
+Cancelling a task ends its call. A write that has been sent may still be stored, but no lock stays held. A listing or
+feed can continue after a cancelled wait, and ends when it is closed or no longer referenced.
 """
 
-import asyncio
-import functools
-import inspect
+import copy
 import math
 import os
-import threading
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+import weakref
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
+from functools import partial
+from typing import Any, Self, Unpack
 
-from . import _bucket, _client, _lock
+from . import _client, _lock
 from . import _wire as wire
-from ._signals import Signal
-from ._types import BucketSettings, Duration, Key
-from ._worker import HandOver, Worker, task_context
+from ._drivers import AsyncStream, Starter, run_async
+from ._errors import HengeError
+from ._requests import Requests
+from ._types import (
+    BatchItem,
+    BucketSettings,
+    Change,
+    Decoder,
+    Duration,
+    Edits,
+    Entry,
+    Index,
+    Key,
+    Range,
+    Receipt,
+    RetryOptions,
+    WriteOptions,
+)
+from ._update import Update
 
 __all__ = ["Bucket", "Client", "Lease"]
-
-P = ParamSpec("P")
-R = TypeVar("R")
-
-# This is the limit of a send window. Further calls wait for a thread, and their timeout begins once they have one.
-MAX_CALL_THREADS = 256
-# How often wait_lost checks the lease, in seconds.
-LEASE_POLL_INTERVAL = 0.02
 
 
 class Client:
@@ -44,11 +51,18 @@ class Client:
         ca: str | os.PathLike[str] | None = None,
     ) -> None:
         self._sync = _client.Client(urls, token=token, timeout=timeout, ca=ca)
-        self._executors: dict[int, ThreadPoolExecutor] = {}  # by process, because threads do not survive a fork
+        self._sync._is_async = True
+        self._streams: set[weakref.ref[AsyncStream[Any]]] = set()  # unlike a WeakSet, a set is copied atomically
 
     async def close(self) -> None:
         """End all feeds, fail the calls in flight with the code "closed", and release the connections."""
+        streams = self._streams.copy()
         self._sync.close()  # which does not wait for the network
+
+        # A stream that nobody is reading would notice the close only at its next item.
+        for reference in streams:
+            if stream := reference():
+                stream.disconnect()
 
     async def __aenter__(self) -> Self:
         return self
@@ -56,20 +70,10 @@ class Client:
     async def __aexit__(self, *exception: object) -> None:
         await self.close()
 
-    def _new_signal(self) -> Signal:
-        return Signal(self._sync._closed)
-
-    async def _run(self, call: Callable[[], R]) -> R:
-        """Run a call that the client's timeout limits. Any other needs a Worker, or it could starve the rest."""
-        if os.getpid() not in self._executors:
-            self._executors[os.getpid()] = ThreadPoolExecutor(MAX_CALL_THREADS, "henge")
-
-        signal = self._new_signal()
-        try:
-            return await asyncio.wrap_future(self._executors[os.getpid()].submit(task_context(signal).run, call))
-        except asyncio.CancelledError:
-            signal.set()
-            raise
+    def _open_stream(self, start: Starter) -> AsyncGenerator[Any, None]:
+        stream: AsyncStream[Any] = AsyncStream(start)
+        self._streams.add(weakref.ref(stream, self._streams.discard))
+        return stream
 
 
 class Lease:
@@ -90,47 +94,11 @@ class Lease:
 
     async def wait_lost(self, timeout: float = math.inf) -> bool:
         """Sleep until the lease ends or `timeout` seconds have passed, and return whether it has ended."""
-        now = asyncio.get_running_loop().time
-        end = now() + timeout
-        while self.held and now() < end:
-            await asyncio.sleep(min(end - now(), LEASE_POLL_INTERVAL))
-        return not self.held
-
-
-def _awaitable(
-    method: Callable[Concatenate[_bucket.Bucket, P], R],
-) -> Callable[Concatenate["Bucket", P], Coroutine[Any, Any, R]]:
-    @functools.wraps(method)
-    async def call(self: "Bucket", /, *args: P.args, **options: P.kwargs) -> R:
-        return await self._client._run(lambda: method(self._sync, *args, **options))
-
-    return call
-
-
-def _iterable(
-    method: Callable[Concatenate[_bucket.Bucket, P], Iterator[R]],
-) -> Callable[Concatenate["Bucket", P], AsyncGenerator[R, None]]:
-    @functools.wraps(method)
-    def call(self: "Bucket", /, *args: P.args, **options: P.kwargs) -> AsyncGenerator[R, None]:
-        # Creating an iterator sends nothing. Doing it now lets a close before the first iteration end it too.
-        signal = self._client._new_signal()
-        return _iterate(signal, task_context(signal).run(method, self._sync, *args, **options))
-
-    return call
-
-
-async def _iterate(signal: Signal, items: Iterator[R]) -> AsyncGenerator[R, None]:
-    def produce(hand_over: HandOver) -> None:
-        for item in items:
-            hand_over(item)
-
-    async with Worker(signal, produce) as worker:
-        async for item in worker:
-            yield item
+        return await run_async(self._sync._wait_lost(timeout))
 
 
 class Bucket:
-    """Like henge.Bucket, but the token and the timeout belong to the Client. `merge` can run in any thread."""
+    """Like henge.Bucket, but the token and the timeout belong to the Client."""
 
     def __init__(
         self,
@@ -148,23 +116,78 @@ class Bucket:
 
         self.name = name
         self._client = node if isinstance(node, Client) else Client(node)
-        self._sync = _bucket.Bucket(self._client._sync, name, merge, raw=raw, r=r, w=w, strict=strict)
-
-    get = _awaitable(_bucket.Bucket.get)
-    read = _awaitable(_bucket.Bucket.read)
-    put = _awaitable(_bucket.Bucket.put)
-    delete = _awaitable(_bucket.Bucket.delete)
-    patch = _awaitable(_bucket.Bucket.patch)
-    renew = _awaitable(_bucket.Bucket.renew)
-    batch = _awaitable(_bucket.Bucket.batch)
-    keys = _iterable(_bucket.Bucket.keys)
-    scan = _iterable(_bucket.Bucket.scan)
-    changes = _iterable(_bucket.Bucket.changes)
+        self._requests = Requests(self._client._sync, name, Decoder(raw, merge), r=r, w=w, strict=strict)
 
     async def create(self, **settings: Unpack[BucketSettings]) -> Self:
         """Like henge.Bucket.create."""
-        await self._client._run(lambda: self._sync.create(**settings))
+        await run_async(self._requests.create(settings))
         return self
+
+    async def ensure_index(self, name: str, *fields: str) -> None:
+        """Like henge.Bucket.ensure_index."""
+        await run_async(self._requests.ensure_index(name, fields))
+
+    async def indexes(self) -> list[Index]:
+        """Like henge.Bucket.indexes."""
+        return await run_async(self._requests.list_indexes())
+
+    async def drop_index(self, name: str) -> None:
+        """Like henge.Bucket.drop_index."""
+        await run_async(self._requests.drop_index(name))
+
+    async def get(self, key: Key) -> Any:
+        """Like henge.Bucket.get."""
+        entry = await run_async(self._requests.read(key, {}))
+        return entry.value
+
+    async def read(self, key: Key) -> Entry:
+        """Like henge.Bucket.read."""
+        return await run_async(self._requests.read(key, {}))
+
+    async def put(self, key: Key, value: Any, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
+        """Like henge.Bucket.put."""
+        return await run_async(self._requests.put(key, value, {"context": context, **options}))
+
+    async def delete(self, key: Key, context: str | None = None, **options: Unpack[WriteOptions]) -> Receipt:
+        """Like henge.Bucket.delete."""
+        return await run_async(self._requests.write("DELETE", key, {"context": context, **options}))
+
+    async def patch(
+        self, key: Key, edits: Edits, context: str | None = None, **options: Unpack[WriteOptions]
+    ) -> Receipt:
+        """Like henge.Bucket.patch."""
+        return await run_async(self._requests.patch(key, edits, {"context": context, **options}))
+
+    async def renew(self, key: Key, ttl: Duration, **options: Unpack[RetryOptions]) -> Receipt:
+        """Like henge.Bucket.renew."""
+        return await run_async(self._requests.write("PATCH", key, {**options, "ttl": ttl}))
+
+    async def batch(self, items: Iterable[BatchItem]) -> list[Entry | Receipt | HengeError]:
+        """Like henge.Bucket.batch."""
+        return await run_async(self._requests.batch(items))
+
+    def keys(self, **selection: Unpack[Range]) -> AsyncGenerator[Key, None]:
+        """Like henge.Bucket.keys."""
+        start = partial(self._requests.keys, copy.deepcopy(selection), self._client._sync._closed)
+        return self._client._open_stream(start)
+
+    def scan(self, **selection: Unpack[Range]) -> AsyncGenerator[Entry, None]:
+        """Like henge.Bucket.scan."""
+        start = partial(self._requests.scan, copy.deepcopy(selection), self._client._sync._closed)
+        return self._client._open_stream(start)
+
+    def changes(
+        self,
+        since: str = "now",
+        *,
+        prefix: Key | None = None,
+        renewals: bool = False,
+        expiries: bool = False,
+        progress: bool = False,
+    ) -> AsyncGenerator[Change, None]:
+        """Like henge.Bucket.changes."""
+        start = self._requests.changes(since, prefix, renewals=renewals, expiries=expiries, progress=progress)
+        return self._client._open_stream(start)
 
     async def update(
         self,
@@ -175,28 +198,14 @@ class Bucket:
         expires_at: datetime | str | None = None,
     ) -> Any:
         """Like henge.Bucket.update. `change` runs in the calling task, and may be a coroutine function."""
-
-        def update(hand_over: HandOver) -> Any:
-            return self._sync.update(key, hand_over, ttl=ttl, expires_at=expires_at)
-
-        async with Worker(self._client._new_signal(), update) as worker:
-            async for value in worker:
-                changed = change(value)
-                worker.reply = await changed if inspect.isawaitable(changed) else changed
-            return worker.result
+        result = await run_async(Update(self._requests, key, change, {"ttl": ttl, "expires_at": expires_at}).run())
+        return result.unwrap()
 
     @asynccontextmanager
     async def lock(
         self, name: Key, *, ttl: Duration = 15, wait: Duration = math.inf, holder: str | None = None
     ) -> AsyncIterator[Lease]:
         """Like henge.Bucket.lock, for `async with`. A thread renews the lease, even while the event loop is busy."""
-        owner = _lock.Owner(os.getpid(), threading.current_thread(), asyncio.current_task())
-
-        def hold(hand_over: HandOver) -> None:
-            contender = _lock.Contender(self._client._sync, self.name, name, wire.to_seconds("ttl", ttl), holder)
-            with contender.hold(wire.to_seconds("wait", wait), owner) as lease:
-                hand_over(Lease(lease))
-
-        async with Worker(self._client._new_signal(), hold) as worker:
-            async for lease in worker:  # runs once, and then waits for the release
-                yield lease
+        contender = _lock.Contender(self._client._sync, self.name, name, wire.to_seconds("ttl", ttl), holder)
+        async with contender.hold_async(wire.to_seconds("wait", wait)) as lease:
+            yield Lease(lease)

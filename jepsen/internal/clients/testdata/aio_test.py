@@ -11,7 +11,7 @@ from typing import Any
 from unittest.mock import patch
 
 from henge import HengeError
-from henge._connection import Connection
+from henge._http import Response
 from henge.aio import Bucket, Client
 
 URL = sys.argv.pop()
@@ -60,23 +60,22 @@ class AioTest(unittest.IsolatedAsyncioTestCase):
         await self.assert_lock_is_free()
 
     async def test_cancellation_during_grant_leaves_lock_free(self) -> None:
-        request = Connection.request
+        request = Response.read_header
         loop = asyncio.get_running_loop()
         is_cancelled = threading.Event()
 
-        def request_and_cancel(*args: Any) -> Any:
-            response = request(*args)
+        async def request_and_cancel(*args: Any) -> None:
+            await request(*args)
             if not is_cancelled.is_set():
                 loop.call_soon_threadsafe(task.cancel)
                 loop.call_soon_threadsafe(is_cancelled.set)
                 is_cancelled.wait()
-            return response
 
         async def hold() -> None:
             async with self.locks.lock(self.id(), ttl="1h"):
                 self.fail("the block has run")
 
-        with patch.object(Connection, "request", request_and_cancel):
+        with patch.object(Response, "read_header", request_and_cancel):
             task = asyncio.create_task(hold())
             await asyncio.wait([task], timeout=HANG_TIMEOUT)
         self.assertTrue(task.cancelled())

@@ -51,6 +51,17 @@ class PackageTest(unittest.TestCase):
             list(self.sessions.keys(start="range/1", before="range/3", reverse=True)), ["range/2", "range/1"]
         )
 
+    def test_listing_resumes_after_key(self) -> None:
+        pages = Bucket(self.client, "python-pages").create()
+        keys = ["a", "a\0", "b" * 1024, "é"]
+        pages.batch({"put": key, "value": 1} for key in ["0", *keys, "ü"])
+
+        for reverse in (False, True):
+            listed: list[Any] = [None]
+            for _ in range(len(keys) + 1):
+                listed += pages.keys(start="a", before="ü", after=listed[-1], limit=1, reverse=reverse)
+            self.assertEqual(listed[1:], sorted(keys, reverse=reverse))
+
     def test_limit(self) -> None:
         """The last orders of a customer, behind more deleted keys than one page skips."""
         orders = Bucket(self.client, "orders~python").create(policy="lww")

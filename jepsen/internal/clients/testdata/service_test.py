@@ -15,7 +15,7 @@ from typing import Any
 from unittest.mock import patch
 
 from henge import Bucket, Client, HengeError
-from henge._connection import Connection
+from henge._http import Response
 
 URL = sys.argv.pop()
 HANG_TIMEOUT = 60
@@ -58,7 +58,7 @@ class ServiceTest(unittest.TestCase):
             self.assertRaisesRegex(HengeError, "code closed", waiter.result, HANG_TIMEOUT)
 
     def test_abandoned_acquisition_leaves_lock_free(self) -> None:
-        request = Connection.request
+        request = Response.read_header
 
         def interrupt() -> None:
             raise KeyboardInterrupt
@@ -67,13 +67,12 @@ class ServiceTest(unittest.TestCase):
             """Give up once, after a node has granted the lock and before the client has seen that."""
             pending = [give_up]
 
-            def request_and_give_up(*args: Any) -> Any:
-                response = request(*args)
+            async def request_and_give_up(*args: Any) -> None:
+                await request(*args)
                 if pending:
                     pending.pop()()
-                return response
 
-            with patch.object(Connection, "request", request_and_give_up), self.locks.lock(self.id(), ttl="1h"):
+            with patch.object(Response, "read_header", request_and_give_up), self.locks.lock(self.id(), ttl="1h"):
                 self.fail("the block has run")
 
         for give_up, error in [(interrupt, KeyboardInterrupt), (self.client.close, HengeError)]:

@@ -13,10 +13,9 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from urllib3.util.connection import create_connection
-
 from henge import Bucket, Client, HengeError
 from henge._call import WRITE_LIFETIME
+from henge._connection import Connection
 
 URL, CA, TOKEN = (os.environ[f"HENGE_{name}"] for name in ("URL", "CA", "TOKEN"))
 
@@ -66,7 +65,7 @@ class TransportTest(unittest.TestCase):
     def test_connection_is_reused_until_close(self) -> None:
         client = Client(URL, ca=CA, token=TOKEN)
         carts = Bucket(client, "carts")
-        with mock.patch("urllib3.util.connection.create_connection", wraps=create_connection) as connect:
+        with mock.patch("henge._connection.Connection", wraps=Connection) as connect:
             for _ in range(2):
                 carts.get("absent")
                 carts.put("reused", "x" * 200_000)

@@ -10,6 +10,7 @@ from typing import Any
 from unittest.mock import patch
 
 from henge import UNCHANGED, Bucket, Client, HengeError
+from henge._requests import Requests
 
 URL = sys.argv.pop()
 CALLERS = 500
@@ -47,8 +48,20 @@ class UpdateTest(unittest.TestCase):
         self.assertLess(self.update_at_once(increment), 2 * CALLERS)
         self.assertEqual(self.stock.get(self.id()), CALLERS)
 
+    def test_threads_share_writes(self) -> None:
+        write = Requests.write
+
+        async def slow_write(*args: Any) -> Any:
+            time.sleep(0.05)
+            return await write(*args)
+
+        with patch.object(Requests, "write", autospec=True, side_effect=slow_write) as writes:
+            self.update_at_once(increment)
+        self.assertEqual(self.stock.get(self.id()), CALLERS)
+        self.assertLess(writes.call_count, CALLERS / 2)
+
     def test_callers_that_write_nothing_run_concurrently(self) -> None:
-        read = self.stock._read
+        read = Requests.read
         readers: list[None] = []
         concurrency = []
 
@@ -59,7 +72,7 @@ class UpdateTest(unittest.TestCase):
             readers.pop()
             return read(*args)
 
-        with patch.object(self.stock, "_read", slow_read):
+        with patch.object(Requests, "read", slow_read):
             self.assertEqual(self.update_at_once(lambda _: UNCHANGED), CALLERS)
         self.assertGreater(max(concurrency), 4)
 
@@ -102,7 +115,7 @@ class UpdateTest(unittest.TestCase):
             resume.wait()
             raise LookupError
 
-        with patch.object(stock, "_read", stall):
+        with patch.object(Requests, "read", stall):
             self.threads.submit(stock.update, self.id(), increment)
             is_reading.wait(HANG_TIMEOUT)
         waiters = [self.threads.submit(stock.update, self.id(), increment) for _ in range(3)]
