@@ -121,5 +121,17 @@ func TestPackages_Transport(t *testing.T) {
 // The tests of henge.aio cover cancellation, and 200 coroutines that contend for one lock.
 func TestPackages_Asyncio(t *testing.T) {
 	url := startEmptyCluster(t, cluster.Options{Nodes: 1}).Nodes()[0].URL
-	output(t, scriptCommand(t, "asyncio", readFile(t, "testdata", "aio_test.py"), url))
+	for _, name := range []string{"aio_test.py", "event_loop_test.py"} {
+		output(t, scriptCommand(t, "asyncio", readFile(t, "testdata", name), url))
+	}
+}
+
+func TestPackages_HTTPParser(t *testing.T) {
+	output(t, scriptCommand(t, "python", readFile(t, "testdata", "http_test.py")))
+}
+
+// The timeouts of fetch include the DNS lookup, unlike those of the other clients.
+func TestPackages_SlowLookup(t *testing.T) {
+	url := startEmptyCluster(t, cluster.Options{Nodes: 1}).Nodes()[0].URL
+	output(t, scriptCommand(t, "js", readFile(t, "testdata", "lookup_test.mjs"), url))
 }

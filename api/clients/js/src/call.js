@@ -1,7 +1,7 @@
 // Failover and retries, as specified in docs/http.md. Times are in milliseconds.
 
 import { HengeError } from './errors.js'
-import { BLOCKED_LOOP, Exchange, parseRecord } from './exchange.js'
+import { BLOCKED_LOOP, Exchange, LOOKUP_TIMEOUT, parseRecord } from './exchange.js'
 import { WriteHistory } from './history.js'
 import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
 import { checkSignal, sleepUntil } from './signals.js'
@@ -31,8 +31,8 @@ const MAX_CLOCK_DRIFT = 0.001
 const CLOCK_PRECISION = 2
 // Nodes reject a larger Retry-Age or Update-Age.
 export const MAX_AGE = 2 ** 32 - 1
-const INITIAL_BACKOFF = 20
-const MAX_BACKOFF = 1000
+export const INITIAL_BACKOFF = 20
+export const MAX_BACKOFF = 1000
 // After these errors another node may succeed, but waiting is unlikely to help.
 const ONCE_PER_NODE = ['no_replica', 'bad_certificate']
 // Only these routes are queued, so that a burst cannot delay a feed or the renewal of a lock.
@@ -73,6 +73,7 @@ export class Call {
   #responseTimeout = 0
   #backoff = 0
   #failures = 0
+  #timeouts = 0
   #mayBeStored = false
   #hasUsedBudget = false
   /** @type {HengeError | undefined} */
@@ -124,6 +125,7 @@ export class Call {
     this.#responseTimeout = this.#isStream ? STREAM_TIMEOUT : RESPONSE_TIMEOUT
     this.#backoff = INITIAL_BACKOFF
     this.#failures = 0
+    this.#timeouts = 0
   }
 
   /** Makes the call retry for as long as the errors are retryable. */
@@ -215,7 +217,9 @@ export class Call {
 
     const retryAt = performance.now() + this.#nextBackoff(error)
     if (retryAt + CLOCK_PRECISION >= this.#end) throw this.#giveUp(finalError)
-    await sleepUntil(retryAt, this.#signals)
+
+    // fetch frees a connection only in the next turn of the event loop, and a new one would need another lookup.
+    await sleepUntil(this.#timeouts > 0 ? retryAt + CLOCK_PRECISION : retryAt, this.#signals)
   }
 
   /**
@@ -317,7 +321,11 @@ export class Call {
     const cache = IS_BROWSER && this.#permit ? undefined : 'no-store'
     if (!cache) headers['Cache-Control'] = 'no-cache, no-store'
 
-    const response = await this.#startExchange(allowance + this.#wait).send(path, { method, headers, body, cache })
+    // A small request with a permit is a read or has a deadline, so it does no harm if it is sent late.
+    const exchange = this.#startExchange(allowance + this.#wait)
+    const isHarmless = this.#permit !== undefined && this.#permit.size <= SLOT_BYTES
+    exchange.mayOutliveTimeout = isHarmless && this.#node.hasHostName && !IS_BROWSER
+    const response = await exchange.send(path, { method, headers, body, cache })
     this.#node.recordUpload(bytes, performance.now() - sentAt)
     return response
   }
@@ -349,7 +357,7 @@ export class Call {
 
   /** @param {number} allowance How much longer than usual the response may take to begin. */
   #startExchange(allowance) {
-    const dueAt = performance.now() + allowance
+    const dueAt = performance.now() + allowance + (this.#mayAwaitLookup() ? LOOKUP_TIMEOUT : 0)
     this.#exchange = new Exchange(this.#client, this.#node, this.#grace ? [] : this.#signals, since => {
       const isEnding = this.#grace && this.#signals.some(signal => signal.aborted)
       if (isEnding) this.#end = Math.min(this.#end, performance.now() + this.#grace)
@@ -360,6 +368,14 @@ export class Call {
       return this.#isStream ? limit : Math.min(limit, this.#end)
     })
     return this.#exchange
+  }
+
+  /**
+   * Reports whether a slow DNS lookup, which fetch does not reveal, may have caused the earlier timeouts. After a recent
+   * response, a dead connection is more likely, so that case gets a second short attempt.
+   */
+  #mayAwaitLookup() {
+    return this.#node.hasHostName && this.#timeouts >= (this.#node.connections.mayBeOpen ? 2 : 1)
   }
 
   /** Reports whether the node has recently completed other calls of the same bucket and class. */
@@ -435,6 +451,7 @@ export class Call {
     const isOverload = error.code === 'overload'
     const isExpired = error.code === 'attempt_expired'
     const hasMissedDeadline = isExpired && this.#attemptExpiry > 0
+    if (hasTimedOut) this.#timeouts++
     if (hasTimedOut) this.#responseTimeout = Math.min(2 * this.#responseTimeout, MAX_LIFETIME)
     if (hasMissedDeadline) this.#lifetime = Math.min(4 * this.#lifetime, MAX_LIFETIME)
     if (hasMissedDeadline || hasTimedOut) this.#client.nodes.forEach(node => node.resetUploadRate())

@@ -41,6 +41,7 @@ export class Node {
       throw new TypeError('invalid node URL: want a URL such as http://127.0.0.1:7420, or an array of them')
     }
     this.url = url.replace(/\/$/, '')
+    this.hasHostName = !/^(localhost|[\d.]+|\[.*\])$/.test(new URL(url, globalThis.location?.href).hostname)
   }
 
   avoid() {

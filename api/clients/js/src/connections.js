@@ -1,6 +1,7 @@
 // Discards the idle connections of fetch, which has no API for that. Times are in milliseconds.
 
 // Node.js closes a connection after four idle seconds, unless a proxy asks for more.
+const DEFAULT_IDLE_TIME = 4000
 const MAX_IDLE_TIME = 10_000
 
 /**
@@ -12,6 +13,11 @@ export class Connections {
   #busy = 0
   #allBusyAt = -Infinity
   #respondedAt = -Infinity
+
+  /** Whether a request may find a connection that an earlier one has left open. */
+  get mayBeOpen() {
+    return performance.now() - this.#respondedAt < DEFAULT_IDLE_TIME
+  }
 
   /**
    * Counts a request until the header of its response arrives.

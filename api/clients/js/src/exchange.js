@@ -12,6 +12,8 @@ import { decodeText } from './wire.js'
 const MAX_RECORD_BYTES = 96 << 20
 // How often a request checks whether to keep waiting.
 const POLL_INTERVAL = 100
+// A resolver waits this long for its first name server before it asks the second.
+export const LOOKUP_TIMEOUT = 5000
 // The codes of Node.js for failures that precede the request. Browsers do not reveal the cause of a failure.
 const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ERR_SSL_WRONG_VERSION_NUMBER)$/
 const BAD_CERTIFICATE = /CERT|UNABLE_TO_VERIFY/
@@ -43,12 +45,14 @@ export class Exchange {
   /** @type {Headers | undefined} Those of the response, once they have arrived. */
   headers
   hasTimedOut = false
+  mayOutliveTimeout = false // see #finishInBackground
   #client
   #node
   #signals
   #waitLimit
   #wasBlocked = false // the event loop, just before the latest check
   #controller = new AbortController()
+  #onTimeout = () => this.#controller.abort()
 
   /**
    * @param {Client} client
@@ -76,7 +80,8 @@ export class Exchange {
       redirect: 'manual',
       signal: this.#controller.signal,
     })
-    const response = await this.#receive(this.#node.connections.track(pending)).catch(error => {
+    const tracked = this.#node.connections.track(pending)
+    const response = await this.#receive(this.mayOutliveTimeout ? this.#finishInBackground(tracked) : tracked).catch(error => {
       // A browser notices a change of network by itself.
       if (this.hasTimedOut && !IS_BROWSER) this.#client.checkConnections(sentAt)
       throw error
@@ -125,6 +130,28 @@ export class Exchange {
   }
 
   /**
+   * Makes a timeout reject the request without aborting it at once. If it is waiting for a slow DNS lookup, an abort would
+   * discard its connection, and each later attempt would begin another lookup.
+   * @param {Promise<Response>} request
+   * @returns {Promise<Response>}
+   */
+  #finishInBackground(request) {
+    const abort = this.#onTimeout
+    const timedOut = new Promise((_, reject) => {
+      this.#onTimeout = () => {
+        reject(new Error('no response in time'))
+        const timer = setTimeout(abort, LOOKUP_TIMEOUT)
+        const unsubscribe = onAbort(this.#signals, abort)
+        request.then(response => response.body?.pipeTo(new WritableStream())).catch(abort).finally(() => {
+          clearTimeout(timer)
+          unsubscribe()
+        })
+      }
+    })
+    return Promise.race([request, timedOut]).finally(() => { this.#onTimeout = abort })
+  }
+
+  /**
    * Waits for the next part of the response.
    * @template T
    * @param {Promise<T>} pending
@@ -143,7 +170,7 @@ export class Exchange {
 
       const timeLeft = this.#waitLimit(since) - now
       this.hasTimedOut = timeLeft <= 0
-      if (this.hasTimedOut) this.#controller.abort()
+      if (this.hasTimedOut) this.#onTimeout()
       else timer = setTimeout(check, Math.min(timeLeft, POLL_INTERVAL))
     }
     check()
