@@ -1,27 +1,25 @@
 // The operations on a bucket.
 
 import { runBatch } from './batch.js'
-import { Call, MAX_AGE, WRITE_LIFETIME } from './call.js'
+import { Call, INITIAL_BACKOFF, MAX_BACKOFF, WRITE_LIFETIME } from './call.js'
 import { Client } from './client.js'
 import { Conflict, HengeError } from './errors.js'
 import { isHeaderOverflow } from './exchange.js'
+import { encodeRange, explainOldNode, indexRoute, isUnset } from './listing.js'
 import { Contender } from './lock.js'
 import { pickOptions, toOptions, typeName, warn } from './options.js'
-import { checkSignal, sleepUntil } from './signals.js'
-import { DELETE, UNCHANGED, conditions, inheritedAttributes, inheritedExpiry } from './update.js'
-import { Place } from './update_queue.js'
-import { decodeJSON, encodeValue } from './values.js'
+import { sleepUntil } from './signals.js'
+import { Update } from './update.js'
+import { JSON_TYPE, decodeJSON, encodeValue } from './values.js'
 import * as wire from './wire.js'
 
 /** @import { BatchItem, BucketOptions, ClientOptions, Edits, Key, Range, WriteCallOptions } from './types.js' */
-/** @import { BatchOptions, CallOptions, Duration, Quorum, ReadOptions, UpdateOptions } from './types.js' */
+/** @import { BatchOptions, CallOptions, Duration, Index, Quorum, ReadOptions, UpdateOptions } from './types.js' */
 /** @import { BucketSettings, Change, Entry, Lease, LockOptions, Receipt, RetryOptions, Sibling } from './types.js' */
+/** @import { RequestOptions } from './call.js' */
+/** @import { KeyAccess } from './update.js' */
 /** @import { WireRecord } from './wire.js' */
 
-// This ends an update whose function always overwrites the key. Waiting for other updates takes no attempts.
-const MAX_UPDATE_ATTEMPTS = 1000
-// The backoff of an update grows by the duration of an attempt, but by at most this many milliseconds per conflict.
-const MAX_BACKOFF_STEP = 1000
 const READ_OPTIONS = ['signal', 'r', 'strict']
 const BATCH_OPTIONS = [...READ_OPTIONS, 'w']
 const UPDATE_OPTIONS = [...BATCH_OPTIONS, 'ttl', 'expiresAt', 'contentType', 'meta']
@@ -65,16 +63,52 @@ export class Bucket {
   async create(settings = {}) {
     if (typeName(settings) !== 'Object') throw new TypeError("create takes an object, such as { policy: 'lww' }")
     const { signal, ...fields } = settings
-    const call = new Call(this.#client, `create bucket ${this.name}`, { signal })
-    const headers = { 'If-None-Match': '*', 'Content-Type': 'application/json' }
-    try {
-      await call.send(`/v1/buckets/${this.name}`, { method: 'PUT', headers, body: wire.encodeSettings(fields) })
-    } catch (error) {
-      // Call tracks the outcome only for writes of keys.
-      const mayBeCreated = error instanceof HengeError && (error.retryable || call.isClosed)
-      throw mayBeCreated ? new HengeError({ ...error.problem, outcome: 'unknown' }, error.cause) : error
-    }
+    const headers = { 'If-None-Match': '*', 'Content-Type': JSON_TYPE }
+    await this.#administer('create', '', { signal, method: 'PUT', headers, body: wire.encodeSettings(fields) })
     return this
+  }
+
+  /**
+   * Creates a secondary index unless it exists, and waits until it is ready, however long its build takes. If the index
+   * exists with other fields, the error has the code "index_exists".
+   * @param {string} name
+   * @param {string[]} fields Paths with optional types, such as "created:time".
+   * @param {CallOptions} [options]
+   */
+  async ensureIndex(name, fields, options) {
+    if (!Array.isArray(fields)) throw new TypeError("the fields of an index must be an array, such as ['status']")
+    const { signal } = pickOptions('ensureIndex', options, ['signal'])
+    const { closed } = this.#client
+    const request = { signal, method: 'PUT', headers: { 'Content-Type': JSON_TYPE }, body: wire.encodeText(JSON.stringify({ fields })) }
+    let index = await this.#administer(`create index ${name} of`, indexRoute(name), request)
+
+    for (let delay = INITIAL_BACKOFF; !index.ready; delay = Math.min(2 * delay, MAX_BACKOFF)) {
+      await sleepUntil(performance.now() + delay, signal ? [signal, closed] : [closed])
+      if (closed.aborted) throw new HengeError({ code: 'closed', detail: `wait for index ${name}: the client was closed` })
+      index = await this.#administer(`wait for index ${name} of`, indexRoute(name), { signal })
+    }
+    if (index.warning) warn(`index ${name} of bucket ${this.name}: ${index.warning}`)
+  }
+
+  /**
+   * Returns the bucket's secondary indexes.
+   * @param {CallOptions} [options]
+   * @returns {Promise<Index[]>}
+   */
+  async indexes(options) {
+    return (await this.#administer('list the indexes of', '/indexes', pickOptions('indexes', options, ['signal']))).indexes
+  }
+
+  /**
+   * Drops a secondary index. If there is none, the error has the code "no_index".
+   * @param {string} name
+   * @param {CallOptions} [options]
+   */
+  async dropIndex(name, options) {
+    // With the generation, a retry cannot drop an index that has been created again.
+    const { signal } = pickOptions('dropIndex', options, ['signal'])
+    const { generation } = await this.#administer(`drop index ${name} of`, indexRoute(name), { signal })
+    await this.#administer(`drop index ${name} of`, `${indexRoute(name)}?generation=${Number(generation)}`, { signal, method: 'DELETE' })
   }
 
   /**
@@ -145,7 +179,8 @@ export class Bucket {
    * value, UNCHANGED or DELETE. The write is conditional, and the function runs again if the key was written in the
    * meantime. The key keeps its metadata and its expiry, unless the options replace them.
    *
-   * Updates of one key wait for each other in order. The signal limits that wait, but the client's timeout does not.
+   * Updates of one key wait for each other in order, and share their reads and writes. The signal limits that wait, and
+   * the client's timeout does so only during an outage.
    * @template {T | symbol} [R=T]
    * @param {Key} key
    * @param {(value: T | null) => R | Promise<R>} change
@@ -153,50 +188,17 @@ export class Bucket {
    * @returns {Promise<[R] extends [T] ? T : T | null>}
    */
   async update(key, change, options) {
-    const { r, ...writeOptions } = pickOptions('update', options, UPDATE_OPTIONS)
-    const { signal } = writeOptions
-    const { closed } = this.#client
-    const signals = signal ? [signal, closed] : [closed]
-    const began = performance.now()
-    checkSignal(signal)
-
-    const place = new Place(this.#client.updates, `${this.name}/${wire.percentEncode(wire.checkKey(key))}`)
-    try {
-      await place.wait(signals)
-      for (let conflicts = 1; conflicts <= MAX_UPDATE_ATTEMPTS; conflicts++) {
-        signal?.throwIfAborted()
-        if (closed.aborted) throw new HengeError({ code: 'closed', detail: `update "${key}": the client was closed` })
-
-        const attemptBegan = performance.now()
-        const { entry, readError } = await this.#readForUpdate(key, began, { r, strict: writeOptions.strict, signal })
-        /** @type {any} */
-        const value = await place.run(async () => change(await entry.value))
-        if (value === UNCHANGED || (value === DELETE && entry.siblings.length === 0)) {
-          if (readError) throw readError
-          return this.#resolve(key, entry.siblings) // the function may have edited entry.value
-        }
-
-        try {
-          await this.#replace(entry, value, writeOptions)
-          place.leave({ hasWritten: true })
-          return /** @type {any} */ (value === DELETE ? null : value)
-        } catch (error) {
-          // Starting over after a write that may be stored could apply the change twice.
-          if (!(error instanceof HengeError) || error.outcome !== 'none') throw error
-          const hasExpired = !('expiresAt' in writeOptions) && error.problem.field === 'Henge-Expires-At'
-          if (error.code !== 'precondition_failed' && !hasExpired) throw error
-        }
-
-        // Slow functions run concurrently, and two that update each other's keys would conflict forever.
-        if (place.hasLeft && conflicts > 1) {
-          const step = Math.min(performance.now() - attemptBegan, MAX_BACKOFF_STEP)
-          await sleepUntil(performance.now() + Math.random() * conflicts * step, signals)
-        }
-      }
-    } finally {
-      place.leave()
+    /** @type {KeyAccess} */
+    const access = {
+      bucket: this.name,
+      key,
+      raw: this.#raw,
+      read: (readOptions, headers) => this.#read(key, readOptions, headers),
+      write: (method, writeOptions, body) => this.#write(method, key, writeOptions, body),
+      readPolicy: async signal => (await this.#administer('read the settings of', '', { signal })).policy,
+      resolve: siblings => this.#resolve(key, siblings),
     }
-    throw new HengeError({ code: 'precondition_failed', detail: `update "${key}": too many concurrent writes` })
+    return new Update(this.#client, access, change, { ...this.#quorums, ...pickOptions('update', options, UPDATE_OPTIONS) }).run()
   }
 
   /**
@@ -237,7 +239,7 @@ export class Bucket {
   }
 
   /**
-   * Iterates over keys. If a node fails, the listing continues on another.
+   * Iterates over a range of keys, or of an index. If a node fails, the listing continues on another.
    * @param {Range & CallOptions & {r?: Quorum}} [range]
    */
   async *keys(range) {
@@ -306,13 +308,7 @@ export class Bucket {
    */
   async *#list(range, fixedParams) {
     if (range && typeof range === 'string') throw new TypeError('a listing takes an object, such as { prefix }')
-    const { signal, r = this.#quorums.r, ...params } = { ...toOptions('a listing', range), ...fixedParams }
-    if ('limit' in params) {
-      if (!Number.isSafeInteger(params.limit) || params.limit < 1) {
-        throw new TypeError(`the limit of a listing must be a positive integer, not ${params.limit}`)
-      }
-      params.sorted = true
-    }
+    const { signal, r = this.#quorums.r, ...params } = encodeRange({ ...toOptions('a listing', range), ...fixedParams })
 
     const call = new Call(this.#client, `list bucket ${this.name}`, { isStream: true, signal })
     while (params.limit !== 0) {
@@ -337,45 +333,28 @@ export class Bucket {
         // A page with a limit also ends after many deleted keys.
         params.cursor = summary.cursor
       } catch (error) {
-        await call.prepareRetry(error)
+        await call.prepareRetry(params.index ? explainOldNode(error) : error)
       }
     }
   }
 
   /**
-   * Reads a key once it is the update's turn among those of all clients. Without a reachable replica, it returns an
-   * absent entry together with the error. A put can then proceed, because it either becomes a sibling or fails for lack
-   * of a majority.
-   * @param {Key} key
-   * @param {number} began
-   * @param {ReadOptions} options
+   * Sends a request about the bucket itself or its indexes.
+   * @param {string} action
+   * @param {string} route
+   * @param {CallOptions & RequestOptions} request
    */
-  async #readForUpdate(key, began, options) {
-    for (;;) {
-      const age = Math.min(1 + Math.floor(performance.now() - began), MAX_AGE)
-      try {
-        return { entry: await this.#read(key, options, { 'Read-Intent': 'update', 'Update-Age': String(age) }) }
-      } catch (error) {
-        if (!(error instanceof HengeError)) throw error
-        if (error.code === 'no_replica') return { entry: this.#entry(key, [], error.problem), readError: error }
-        if (error.code !== 'contended') throw error // the node has held the read for a while, so we need no backoff
-      }
+  async #administer(action, route, { signal, ...request }) {
+    const call = new Call(this.#client, `${action} bucket ${this.name}`, { signal })
+    try {
+      const { body } = await call.send(`/v1/buckets/${this.name}${route}`, request)
+      return call.parse(wire.decodeText(body) || '{}')
+    } catch (error) {
+      // Call tracks the outcome only for writes of keys.
+      const isInterrupted = error instanceof HengeError && (error.retryable || call.isClosed)
+      if (request.method && isInterrupted) throw new HengeError({ ...error.problem, outcome: 'unknown' }, error.cause)
+      throw route ? explainOldNode(error) : error
     }
-  }
-
-  /**
-   * @param {Entry} entry
-   * @param {unknown} value
-   * @param {UpdateOptions} options
-   */
-  async #replace(entry, value, { signal, w, strict, ...attributes }) {
-    const options = { signal, w, strict, ...conditions(entry) }
-    if (value === DELETE) return this.#write('DELETE', entry.key, options)
-
-    const { body, contentType } = encodeValue(value, { raw: this.#raw, sources: entry.siblings.map(s => s.data) })
-    const inherited = inheritedAttributes(entry, contentType)
-    const expiry = 'ttl' in attributes || 'expiresAt' in attributes ? {} : inheritedExpiry(entry)
-    return this.#write('PUT', entry.key, { ...options, ...inherited, ...expiry, ...attributes }, body)
   }
 
   /**
@@ -440,7 +419,8 @@ export class Bucket {
    */
   #path(route, params) {
     const query = Object.entries(params)
-      .filter(([, value]) => value != null && value.length !== 0)
+      .filter(([, value]) => !isUnset(value))
+      .flatMap(([name, value]) => (name === 'eq' ? [value].flat() : [value]).map(item => [name, item]))
       .map(([name, value]) => `${wire.percentEncode(name)}=${wire.percentEncode(value)}`)
       .join('&')
     return `/v1/buckets/${this.name}/${route}${query && '?'}${query}`
@@ -457,7 +437,7 @@ export class Bucket {
    * @param {WireRecord} version
    * @returns {Entry<T>}
    */
-  #entry(key, siblings, { context, etag = '' }) {
+  #entry(key, siblings, { context, etag = '', cursor }) {
     // Decode on first use, so that the siblings are available even if they are not JSON or cannot be merged.
     /** @type {{value: T | null} | undefined} */
     let decoded
@@ -467,6 +447,7 @@ export class Bucket {
       siblings,
       context,
       etag,
+      ...(cursor && { cursor }),
       get value() { return decode().value },
       set value(value) { decoded = { value } },
     }

@@ -54,3 +54,16 @@ export async function sleepUntil(time, signals) {
     })
   }
 }
+
+/**
+ * Returns the result of a promise, or nothing if a signal aborts first.
+ * @template T
+ * @param {Promise<T>} promise
+ * @param {AbortSignal[]} signals
+ * @returns {Promise<T | undefined>}
+ */
+export function untilAborted(promise, signals) {
+  let unsubscribe = () => {}
+  const aborted = new Promise(resolve => { unsubscribe = onAbort(signals, () => resolve(undefined)) })
+  return Promise.race([promise, aborted]).finally(unsubscribe)
+}

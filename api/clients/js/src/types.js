@@ -120,11 +120,31 @@
  */
 
 /**
- * Selects the keys of a listing. Any option other than prefix makes it sorted.
+ * The value of an indexed field.
+ * @typedef {string | number | bigint | boolean | Date} QueryValue
+ */
+
+/**
+ * A secondary index, as described in docs/indexes.md.
+ * @typedef {object} Index
+ * @property {string} name
+ * @property {string[]} fields
+ * @property {boolean} ready
+ * @property {number} progress Of its build, from 0 to 1.
+ * @property {string} [warning] Why it has no entries, although the bucket has values.
+ */
+
+/**
+ * Selects the keys of a listing. Any option other than prefix makes it sorted. With an index, prefix, from and before
+ * apply to the field that follows those in equal, and not to the key.
  * @typedef {object} Range
  * @property {Key} [prefix]
- * @property {Key} [from] Inclusive.
- * @property {Key} [before] Exclusive.
+ * @property {Key | QueryValue} [from] Inclusive. It is a whole key, including the prefix.
+ * @property {Key | QueryValue} [before] Exclusive. It is a whole key, including the prefix.
+ * @property {Key} [after] The last key of the previous page, in either direction.
+ * @property {string} [cursor] The same, as the cursor of an entry from a scan with the same options.
+ * @property {string} [index] The name of a secondary index.
+ * @property {QueryValue[]} [equal] The values of its first fields.
  * @property {boolean} [reverse]
  * @property {boolean} [sorted]
  * @property {number} [limit] The most keys to return.
@@ -147,6 +167,7 @@
  * @property {Sibling[]} siblings From oldest to newest. An absent key has none.
  * @property {string} [context]
  * @property {string} etag Empty if the key is absent.
+ * @property {string} [cursor] Resumes a scan after this entry.
  * @property {T | null} value As Bucket.get returns it. It is decoded once, so it can be edited and then stored.
  */
 

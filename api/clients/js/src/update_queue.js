@@ -1,62 +1,183 @@
 // Makes a client's updates of a key wait in order, because each write would fail the conditions of all the others.
-// The writes are conditional, so safety does not depend on the queue. Times are in milliseconds.
+//
+// The queue admits a caller as the leader of a group, which can invite the next waiters to share its read and its write.
+// It follows the same rules as the Go package internal/keyqueue, whose testdata/traces.json defines them by examples.
+// Times are in milliseconds.
 
-import { onAbort } from './signals.js'
+import { untilAborted } from './signals.js'
 
-// A function that runs for longer loses its place, because it may be waiting for a nested update.
+/** @import { HengeError } from './errors.js' */
+
+// How long after its first function a group invites waiters, and how long it waits for the function of each.
+export const MAX_SHARE_TIME = 25
+// A leader whose function runs for longer loses its place, because it may be waiting for a nested update.
 const MAX_HOLD_TIME = 250
-// Callers that write nothing do not conflict, so after this many in a row, each makes room for one more.
+// Groups that write nothing do not conflict, so after this many in a row, each makes room for one more.
 const TOLERATED_UNWRITTEN = 2
 
 /**
- * The updates of one key. It exists as long as it has an active caller.
- * @typedef {object} UpdateQueue
- * @property {Set<Place>} active
- * @property {Set<Place>} waiting
- * @property {number} unwritten Consecutive callers that have left without a write.
+ * How a group has ended. It is abandoned if a request has failed or its leader has left.
+ * @typedef {'written' | 'rejected' | 'unwritten' | 'abandoned'} Outcome
  */
+
+/** The updates of one key. It exists as long as it has a caller or a group. */
+export class UpdateQueue {
+  callers = 0
+  groups = 0
+  lastTicket = 0
+  /** @type {Place[]} By ticket. */
+  waiting = []
+
+  unwritten = 0 // consecutive groups that have ended without a write
+  failedTicket = 0 // lastTicket at the latest failure; 0 if a request has succeeded since
+  giveUpAges = [Infinity, Infinity] // of the last two callers that gave up
+  serviceTime = 0 // the duration of the last group that wrote
+  commitTime = 0 // the part of it that followed the read
+
+  // What the groups have learned about the key.
+  policy = ''
+  maxSize = 0 // of the values that were read
+
+  #onIdle
+
+  /** @param {() => void} onIdle */
+  constructor(onIdle) {
+    this.#onIdle = onIdle
+  }
+
+  /** Admits leaders up to the queue's limit. */
+  dispatch() {
+    while (this.waiting.length > 0 && this.groups < Math.max(1, this.unwritten - TOLERATED_UNWRITTEN)) {
+      // If no waiter is likely to finish, the newest has the best chance.
+      const leader = this.firstLasting(performance.now() + 2 * this.serviceTime) ?? this.waiting[this.waiting.length - 1]
+      leader.admit()
+    }
+    if (this.callers === 0 && this.groups === 0) this.#onIdle()
+  }
+
+  /**
+   * Returns the first waiter that is not expected to give up before the given time. A signal does not reveal its
+   * deadline, so a waiter is expected to wait as long as the last two that gave up, unless it has already waited longer.
+   * @param {number} until
+   */
+  firstLasting(until) {
+    const now = performance.now()
+    const timeout = Math.max(...this.giveUpAges)
+    return this.waiting.find(({ canCancel, arrivedAt }) => !canCancel || arrivedAt + timeout <= now || arrivedAt + timeout > until)
+  }
+}
 
 /** A caller's place in the queue of a key, which it must leave. */
 export class Place {
-  hasLeft = false
-  #queues
-  #name
-  #queue
-  #wake = () => {}
+  arrivedAt = performance.now()
+  isAlone = false // it is the only member of its groups
+  /** @type {object | undefined} The turn that the caller has yet to receive. */
+  turn
+  /** @type {Group | undefined} Ends when the caller leaves. */
+  group
+  #isWaiting = false
+  #hasLeft = false
+  #resume = () => {}
 
   /**
    * @param {Map<string, UpdateQueue>} queues
    * @param {string} name
+   * @param {{options: string, canCancel: boolean}} caller Callers share only if their options are equal.
    */
-  constructor(queues, name) {
-    this.#queues = queues
-    this.#name = name
-    this.#queue = queues.get(name) ?? { active: new Set(), waiting: new Set(), unwritten: 0 }
-    queues.set(name, this.#queue)
-    this.#queue.waiting.add(this)
-    this.#dispatch()
+  constructor(queues, name, { options, canCancel }) {
+    this.queue = queues.get(name) ?? new UpdateQueue(() => queues.delete(name))
+    queues.set(name, this.queue)
+    this.queue.callers++
+    this.ticket = ++this.queue.lastTicket
+    this.options = options
+    this.canCancel = canCancel
+    this.requeue()
   }
 
   /**
-   * Waits until the caller may update the key, or a signal aborts.
+   * Returns a Group to lead, an invitation, the HengeError of an outage, or nothing if a signal has aborted.
    * @param {AbortSignal[]} signals
    */
   async wait(signals) {
-    if (this.#queue.active.has(this)) return
+    this.requeue()
+    if (!this.turn) await untilAborted(new Promise(resolve => { this.#resume = () => resolve(undefined) }), signals)
 
-    const woken = new Promise(resolve => { this.#wake = () => resolve(undefined) })
-    const unsubscribe = onAbort(signals, this.#wake)
-    await woken
-    unsubscribe()
+    const { turn } = this
+    this.turn = undefined
+    return turn
+  }
+
+  /** Returns a caller that needs another turn to its original position. */
+  requeue() {
+    if (this.#isWaiting || this.turn || this.#hasLeft) return
+
+    const { waiting } = this.queue
+    waiting.splice(waiting.findLastIndex(other => other.ticket < this.ticket) + 1, 0, this)
+    this.#isWaiting = true
+    this.queue.dispatch()
+  }
+
+  admit() {
+    this.queue.groups++
+    this.group = new Group(this)
+    this.wake(this.group)
+  }
+
+  /** @param {object} turn */
+  wake(turn) {
+    this.#stopWaiting()
+    this.turn = turn
+    this.#resume()
+  }
+
+  /** @param {{hasGivenUp: boolean}} caller */
+  leave({ hasGivenUp }) {
+    const { queue } = this
+    if (hasGivenUp) queue.giveUpAges = [performance.now() - this.arrivedAt, queue.giveUpAges[0]]
+    this.#hasLeft = true
+    this.#stopWaiting()
+    this.group?.finish('abandoned')
+    queue.callers--
+    queue.dispatch()
+  }
+
+  #stopWaiting() {
+    if (this.#isWaiting) this.queue.waiting.splice(this.queue.waiting.indexOf(this), 1)
+    this.#isWaiting = false
+  }
+}
+
+/** One read of a key, the functions of its members, and at most one write. */
+export class Group {
+  isLate = false // it has ended because the leader's function was slow
+  #leader
+  #lastTicket = 0
+  #admittedAt = performance.now()
+  #ranAt = Infinity // when the leader's function began
+  #hasEnded = false
+
+  /** @param {Place} leader */
+  constructor(leader) {
+    this.#leader = leader
+    this.queue = leader.queue
+  }
+
+  /** Excludes later arrivals from the group, because the read may miss a write that precedes their call. */
+  beginRead() {
+    this.#lastTicket = this.queue.lastTicket
   }
 
   /**
-   * Runs the caller's function, and leaves the queue if that takes too long.
+   * Runs the leader's function, and ends the group if that takes too long.
    * @template R
-   * @param {() => R | Promise<R>} change
+   * @param {() => Promise<R>} change
    */
   async run(change) {
-    const timer = setTimeout(() => this.leave(), MAX_HOLD_TIME)
+    this.#ranAt = performance.now()
+    const timer = setTimeout(() => {
+      this.isLate = true
+      this.finish('unwritten')
+    }, MAX_HOLD_TIME)
     try {
       return await change()
     } finally {
@@ -64,25 +185,53 @@ export class Place {
     }
   }
 
-  /** Admits the next callers. It does nothing if the caller has left already. */
-  leave({ hasWritten = false } = {}) {
-    if (this.hasLeft) return
-    this.hasLeft = true
+  /** Returns the next waiter, if it can join the group. Wake it with an invitation. */
+  candidate() {
+    const now = performance.now()
+    const ranAt = Math.min(this.#ranAt, now)
+    if (this.#hasEnded || this.#leader.isAlone || now - ranAt >= MAX_SHARE_TIME) return undefined
 
-    const queue = this.#queue
-    queue.waiting.delete(this)
-    if (queue.active.delete(this)) queue.unwritten = hasWritten ? 0 : queue.unwritten + 1
-    this.#dispatch()
-    if (queue.active.size === 0) this.#queues.delete(this.#name)
+    const place = this.queue.firstLasting(ranAt + 2 * this.queue.commitTime)
+    if (!place || place.ticket > this.#lastTicket) return undefined
+    return place.options === this.#leader.options && !place.isAlone ? place : undefined
   }
 
-  #dispatch() {
-    const { active, waiting, unwritten } = this.#queue
-    for (const place of waiting) {
-      if (active.size >= Math.max(1, unwritten - TOLERATED_UNWRITTEN)) return
-      waiting.delete(place)
-      active.add(place)
-      place.#wake()
+  /** Lets the group continue after its leader has left. */
+  detach() {
+    this.#leader.group = undefined
+  }
+
+  /**
+   * Records that a request has found the cluster unavailable. A caller that has waited through two such failures in a
+   * row receives the error, or is admitted at once if its own requests would differ.
+   * @param {HengeError} error
+   */
+  recordFailure(error) {
+    const { queue } = this
+    for (const place of queue.waiting.filter(({ ticket }) => ticket <= queue.failedTicket)) {
+      if (place.options === this.#leader.options) place.wake(error)
+      else place.admit()
     }
+    queue.failedTicket = queue.lastTicket
+  }
+
+  /**
+   * Ends the group unless it has ended, and admits the next leaders.
+   * @param {Outcome} outcome
+   */
+  finish(outcome) {
+    if (this.#hasEnded) return
+    this.#hasEnded = true
+
+    const { queue } = this
+    if (outcome !== 'abandoned') queue.failedTicket = 0
+    if (outcome === 'unwritten') queue.unwritten++
+    if (outcome === 'written') {
+      queue.unwritten = 0
+      queue.serviceTime = performance.now() - this.#admittedAt
+      queue.commitTime = performance.now() - this.#ranAt
+    }
+    queue.groups--
+    queue.dispatch()
   }
 }

@@ -126,7 +126,7 @@ export function encodeEdits(edits) {
  * @param {string} name
  * @param {any} value
  */
-function encodeOption(name, value) {
+export function encodeOption(name, value) {
   if (name === 'ttl') return encodeDuration(value)
   if (name === 'meta' && typeName(value) !== 'Object') return Object.fromEntries(new URLSearchParams(value))
   return typeName(value) === 'Date' ? value.toISOString() : value

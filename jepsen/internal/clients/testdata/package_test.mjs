@@ -113,3 +113,17 @@ test('a key without reachable replicas is not absent', async () => {
   const fetch = async () => Response.json({ no_replica: true }, { status: 404, headers: { 'Henge-Problem': 'not_found' } })
   await assert.rejects(new Bucket(url, 'carts', { fetch }).get('key'), { code: 'no_replica' })
 })
+
+test('a listing resumes after a key', async () => {
+  const pages = await new Bucket(url, 'pages').create()
+  const keys = ['a', 'a\0', 'b'.repeat(1024), 'é']
+  await pages.batch(['0', ...keys, 'ü'].map(key => ({ put: key, value: 1 })))
+
+  for (const reverse of [false, true]) {
+    const listed = []
+    for (let page = 0; page <= keys.length; page++) {
+      for await (const key of pages.keys({ from: 'a', before: 'ü', after: listed.at(-1), limit: 1, reverse })) listed.push(key)
+    }
+    assert.deepEqual(listed, reverse ? keys.toReversed() : keys)
+  }
+})
