@@ -30,7 +30,7 @@ type queue struct {
 
 	unwritten    int              // consecutive groups that have ended without a write
 	failedTicket int              // lastTicket at the latest failure; 0 if a request has succeeded since
-	giveUpAges   [2]time.Duration // of the last two callers that gave up, latest first
+	giveUpAges   [2]time.Duration // of the last two callers that gave up, latest first; 0 for none
 
 	// The duration of the last group that wrote, and the part of it that followed the read.
 	serviceTime, commitTime time.Duration
@@ -138,7 +138,7 @@ func (p *Place) Leave(ctx context.Context) {
 	defer q.set.mu.Unlock()
 
 	if hasGivenUp {
-		q.giveUpAges = [2]time.Duration{time.Since(p.arrivedAt), q.giveUpAges[0]}
+		q.giveUpAges = [2]time.Duration{max(time.Since(p.arrivedAt), time.Nanosecond), q.giveUpAges[0]}
 	}
 	p.hasLeft = true
 	q.remove(p)
@@ -207,7 +207,7 @@ func (q *queue) expectedDeadline(p *Place, now time.Time) time.Time {
 	if !p.deadline.IsZero() || !p.canCancel || q.giveUpAges[1] == 0 {
 		return p.deadline
 	}
-	if estimate := p.arrivedAt.Add(max(q.giveUpAges[0], q.giveUpAges[1])); !estimate.Before(now) {
+	if estimate := p.arrivedAt.Add(max(q.giveUpAges[0], q.giveUpAges[1])); estimate.After(now) {
 		return estimate
 	}
 	return time.Time{}

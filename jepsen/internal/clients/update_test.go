@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,11 +19,21 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
 
-// The packages' own tests cover 500 callers of one key, nested updates, and what ends the wait.
+// The packages' own tests cover 500 callers of one key, shared writes, nested updates, and what ends the wait.
 func TestUpdates_OneClient(t *testing.T) {
 	url := startEmptyCluster(t, cluster.Options{Nodes: 1}).Nodes()[0].URL
 	forEachPackage(t, func(t *testing.T, language string) {
-		output(t, scriptCommand(t, language, readFile(t, "testdata", "update_test"+scriptLanguages[language].extension), url))
+		for _, name := range []string{"update_test", "shared_update_test"} {
+			output(t, scriptCommand(t, language, readFile(t, "testdata", name+scriptLanguages[language].extension), url))
+		}
+	})
+}
+
+// The packages' update queues follow the same traces as that of Go.
+func TestUpdates_QueueTraces(t *testing.T) {
+	traces := filepath.Join(repositoryRoot, "internal", "keyqueue", "testdata", "traces.json")
+	forEachPackage(t, func(t *testing.T, language string) {
+		output(t, scriptCommand(t, language, readFile(t, "testdata", "queue_test"+scriptLanguages[language].extension), traces))
 	})
 }
 
