@@ -104,7 +104,10 @@ func (p *bulkPacer) lowestPeerRate() float64 {
 
 // poll records a member's rate. A member that does not respond sets no limit, because it serves no clients either.
 func (p *bulkPacer) poll(id ring.NodeID) {
-	resp, err := p.peers.Call(p.lifecycle.Context(), id, rpc.Call{Method: message.MethodBulkRate, Class: rpc.Small, Within: bulkPollTimeout})
+	ctx, cancel := clock.WithTimeout(p.lifecycle.Context(), p.clock, bulkPollTimeout)
+	defer cancel()
+
+	resp, err := p.peers.Call(ctx, id, rpc.Call{Method: message.MethodBulkRate, Class: rpc.Small, Within: bulkPollTimeout})
 	r := codec.NewReader(resp, message.ErrMalformed)
 	rate := r.Uint64()
 	p.mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // This file queues atomic updates on their key's coordinator. Each key with queued updates has a goroutine that commits
@@ -209,6 +210,9 @@ func (qs *Queues) sendOffers(ctx context.Context, origin ring.NodeID, offers []m
 	// The whole batch waits for this call, so leave the other origins' updates time to be committed without it.
 	body := message.EncodeOffers(offers)
 	timeout := wp.Health.Timeout(origin) + placement.FullReplicaTimeout(len(body))
+	ctx, cancel := clock.WithTimeout(ctx, wp.Clock, timeout)
+	defer cancel()
+
 	accepted, err := wp.Peers.Call(ctx, origin, rpc.Call{Method: message.MethodOffer, Class: message.ClassOf(len(body)), Body: body, Within: timeout})
 	if err != nil {
 		wp.Health.Suspect(origin)
