@@ -1,13 +1,17 @@
 package gc
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // forgetExcludedEpochs deletes the GC epochs of the partitions whose rounds proceed without this node, so that missing
@@ -35,8 +39,7 @@ func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
 		return true
 	}
 
-	// awaited maps each partition to the other members that do not know its epochs either.
-	awaited := map[ring.Partition][]ring.NodeID{}
+	awaited := make(awaitedEpochs)
 	for i := range state.Layout {
 		if p := ring.Partition(i); gc.opts.Store.Epochs.Of(p).Awaited && !state.Excludes(p, gc.opts.Self) {
 			awaited[p] = nil
@@ -44,23 +47,8 @@ func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
 	}
 
 	others := slices.DeleteFunc(slices.Clone(state.Members), func(m ring.Member) bool { return m.ID == gc.opts.Self || m.Going == ring.Expelled })
-	// If fallbacks are limited, most members do not know a partition's epochs, so ask its replicas first.
-	for _, replicasOnly := range []bool{state.LimitsFallbacks(), false} {
-		for _, m := range others {
-			wanted := slices.DeleteFunc(slices.Sorted(maps.Keys(awaited)), func(p ring.Partition) bool {
-				return slices.Contains(awaited[p], m.ID) || replicasOnly && !state.IsPrimary(p, m.ID)
-			})
-			for i, e := range gc.fetchEpochs(state, m.ID, wanted) {
-				switch p := wanted[i]; {
-				case e.Awaited:
-					awaited[p] = append(awaited[p], m.ID)
-				case gc.adoptEpochs(p, e):
-					delete(awaited, p)
-				default:
-					return false
-				}
-			}
-		}
+	if len(awaited) > 0 && !gc.queryMembers(state, others, awaited) {
+		return false
 	}
 
 	// The remaining partitions start at zero, but only if every other member has confirmed that it has no epochs.
@@ -72,17 +60,91 @@ func (gc *Collector) fetchAwaitedEpochs(state *ring.State) bool {
 	return true
 }
 
-// fetchEpochs returns a member's GC epochs for the given partitions, or nil if it does not respond.
-func (gc *Collector) fetchEpochs(state *ring.State, from ring.NodeID, partitions []ring.Partition) []epochPair {
-	if len(partitions) == 0 || !gc.opts.Cluster.Up(from) {
-		return nil
+// awaitedEpochs maps each partition whose epochs this node lacks to the other members that do not know them either.
+type awaitedEpochs map[ring.Partition][]ring.NodeID
+
+// epochReply is the result of fetchEpochs.
+type epochReply struct {
+	from       ring.NodeID
+	partitions []ring.Partition
+	epochs     []epochPair
+}
+
+// epochHedgeDelay is how long a node waits for one member's epochs before it also queries the next. It rejects writes
+// meanwhile, and a node that has just joined does not know yet which members are unreachable.
+const epochHedgeDelay = 25 * time.Millisecond
+
+// queryMembers requests the awaited epochs from one member after another. It returns false if it cannot adopt some.
+func (gc *Collector) queryMembers(state *ring.State, members []ring.Member, awaited awaitedEpochs) bool {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancel := context.WithCancel(gc.Context())
+	defer cancel()
+
+	replies := make(chan epochReply, 2*len(members))
+	inFlight := 0
+	awaitReply := func(timeout time.Duration) bool {
+		waitCtx, stop := clock.WithTimeout(ctx, gc.opts.Clock, timeout)
+		defer stop()
+		select {
+		case reply := <-replies:
+			inFlight--
+			return gc.adoptReply(reply, awaited)
+		case <-waitCtx.Done():
+			return ctx.Err() == nil
+		}
 	}
 
+	// If fallbacks are limited, most members do not know a partition's epochs, so query its replicas first.
+	for _, replicasOnly := range []bool{state.LimitsFallbacks(), false} {
+		for _, m := range members {
+			wanted := slices.DeleteFunc(slices.Sorted(maps.Keys(awaited)), func(p ring.Partition) bool {
+				return slices.Contains(awaited[p], m.ID) || replicasOnly && !state.IsPrimary(p, m.ID)
+			})
+			if len(wanted) == 0 || !gc.opts.Cluster.Up(m.ID) {
+				continue
+			}
+
+			inFlight++
+			calls.Go(func() { replies <- epochReply{m.ID, wanted, gc.fetchEpochs(ctx, state, m.ID, wanted)} })
+			if !awaitReply(epochHedgeDelay) {
+				return false
+			}
+		}
+	}
+
+	for inFlight > 0 && len(awaited) > 0 {
+		if !awaitReply(rpcTimeout) {
+			return false
+		}
+	}
+	return true
+}
+
+// adoptReply updates awaited with a member's reply. It returns false if it cannot adopt some epochs.
+func (gc *Collector) adoptReply(reply epochReply, awaited awaitedEpochs) bool {
+	for i, e := range reply.epochs {
+		p := reply.partitions[i]
+		switch unaware, isAwaited := awaited[p]; {
+		case !isAwaited, slices.Contains(unaware, reply.from): // another reply has overtaken this one
+		case e.Awaited:
+			awaited[p] = append(unaware, reply.from)
+		case gc.adoptEpochs(p, e):
+			delete(awaited, p)
+		default:
+			return false
+		}
+	}
+	return true
+}
+
+// fetchEpochs returns a member's GC epochs for the given partitions, or nil if it does not respond.
+func (gc *Collector) fetchEpochs(ctx context.Context, state *ring.State, from ring.NodeID, partitions []ring.Partition) []epochPair {
 	req := roundRequest{Kind: kindEpochTable}
 	if state.LimitsFallbacks() {
 		req.Partitions = partitions
 	}
-	resp, err := gc.callMember(gc.Context(), from, req)
+	resp, err := gc.callMember(ctx, from, req)
 	switch {
 	case err == nil && len(resp.Epochs) == len(partitions):
 		return resp.Epochs
