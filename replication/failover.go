@@ -1,5 +1,11 @@
 package replication
 
+import (
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/health"
+)
+
 // silentCoordinator is what a node knows when the coordinator to which it has forwarded a request exceeds the replica
 // timeout. Its methods are the rules of failover in docs/protocol.md, and perform no I/O. How long the coordinator may be
 // awaited, and whether it is marked down, is decided before by fanout.LateCall.
@@ -56,4 +62,27 @@ func (s silentCoordinator) decide() failoverAction {
 		return keepWaiting
 	}
 	return failOver
+}
+
+// failoverSchedule is what a write does about a silent coordinator before it fails over.
+type failoverSchedule struct {
+	wait       time.Duration
+	triesRelay bool // after the wait
+}
+
+// betweenRegions adapts the schedule of a conditional write to long round trips, so that the next coordinator can still
+// complete it. The first keeps at least half of the timeout, because it is far more often slow than dead.
+func (s failoverSchedule) betweenRegions(timeout, roundTrip time.Duration) failoverSchedule {
+	// The next coordinator receives, prepares and replicates the write, and may first wait for the silent one too.
+	takeover := 3*roundTrip + (health.MinTimeout + roundTrip)
+	// A relay's keep-alive earns it a second timeout.
+	relay := 2 * (health.MinTimeout + 2*roundTrip)
+
+	switch {
+	case takeover+relay <= timeout/2:
+		return failoverSchedule{wait: min(s.wait, timeout-takeover-relay), triesRelay: true}
+	case takeover <= timeout/2:
+		return failoverSchedule{wait: timeout / 2}
+	}
+	return s
 }

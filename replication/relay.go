@@ -54,7 +54,7 @@ func (c *Coordinator) addRelay(w *write.Operation, coordinators []ring.NodeID) (
 			break
 		}
 	}
-	if route.to == c.self || route.at == 1 && !w.Plan.WaitsForCoordinator {
+	if route.to == c.self || route.at == 1 && !c.scheduleFailover(w).triesRelay {
 		return coordinators, relayRoute{}
 	}
 

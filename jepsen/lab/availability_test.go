@@ -3,6 +3,7 @@ package lab
 import (
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -115,4 +116,51 @@ func TestSlowLinks_AvailabilityIsChecked(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Between regions, a conditional write stops waiting for a silent coordinator while its successor still has the time
+// for both phases.
+func TestConditionalWrite_FailsOverBetweenRegions(t *testing.T) {
+	for _, roundTrip := range []time.Duration{10 * time.Millisecond, 20 * time.Millisecond, 40 * time.Millisecond, 80 * time.Millisecond} {
+		t.Run(roundTrip.String(), func(t *testing.T) { createWithoutCoordinator(t, roundTrip) })
+	}
+}
+
+func createWithoutCoordinator(t *testing.T, roundTrip time.Duration) {
+	t.Helper()
+	withLab(t, Options{Nodes: 3, Seed: 6}, func(t *testing.T, l *Lab) {
+		for _, pair := range [][2]string{{"n1", "n2"}, {"n1", "n3"}, {"n2", "n3"}} {
+			l.Net.SetDistance(pair[0], pair[1], roundTrip)
+		}
+		time.Sleep(time.Minute) // until the nodes have measured their distances
+		l.Node("n1").PowerOff(0)
+
+		var puts sync.WaitGroup
+		for i := range 16 {
+			puts.Go(func() {
+				_, err := l.Node("n2").Process().Bucket("default").Put(t.Context(), fmt.Sprint("k", i), nil, henge.WriteOptions{IfNoneMatch: "*"})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		puts.Wait()
+	})
+}
+
+// A coordinator with a wrong clock prepares a ballot before it rejects a linearizable write. The next one must not lose to
+// that ballot in every retry.
+func TestLinearizableWrite_FailsOverFromWrongClock(t *testing.T) {
+	withLab(t, Options{Nodes: 5, Replicas: 5, Seed: 7}, func(t *testing.T, l *Lab) {
+		must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "stock", henge.BucketChange{Linearizable: new(true)}))(t)
+		must.Do(t, l.Do(t.Context(), Step{Do: FaultClock, Node: "n1", Offset: 3 * time.Minute}))
+		time.Sleep(settleTime)
+
+		for i := range 64 {
+			n := l.Nodes()[1+i%4]
+			if _, err := n.Process().Bucket("stock").Put(t.Context(), fmt.Sprint("k", i), nil, henge.WriteOptions{}); err != nil {
+				t.Errorf("through %s: %v", n.Name(), err)
+			}
+		}
+	})
 }
