@@ -26,7 +26,10 @@ func (n *Node) Stall(d time.Duration) {
 // stallPeriod is the end of a stall, in Unix nanoseconds of true time. The zero value is no stall.
 type stallPeriod struct{ until atomic.Int64 }
 
-func (s *stallPeriod) extend(d time.Duration) { s.until.Store(time.Now().Add(d).UnixNano()) }
+// extend never shortens a stall, because the timers that it has postponed would stay behind the rest of the process.
+func (s *stallPeriod) extend(d time.Duration) {
+	s.until.Store(max(s.until.Load(), time.Now().Add(d).UnixNano()))
+}
 
 // remaining returns the time until the stall ends, which is not positive if there is none.
 func (s *stallPeriod) remaining() time.Duration { return time.Until(time.Unix(0, s.until.Load())) }
