@@ -27,6 +27,10 @@ type Options struct {
 	Skew     time.Duration // maximum clock offset, chosen at random at each node start
 	Logger   *slog.Logger  // receives the nodes' logs; nil discards them
 
+	// HoldLevel is the initial value of the setting hold_level. The cluster stays at that format level, as during a
+	// rolling upgrade, until the setting is changed.
+	HoldLevel int
+
 	// CrashIngestions is how long after the start of the workload nodes may crash while they ingest an sstable.
 	CrashIngestions time.Duration
 
@@ -115,6 +119,7 @@ func Open(ctx context.Context, o Options) (*Lab, error) {
 	l.ctx, l.cancel = context.WithCancel(ctx)
 	l.voted = make(map[string]bool)
 	l.Table = NewTable(l.Net, o.Seed, o.Detect)
+	l.Table.setMaxLevel(o.HoldLevel)
 	for i := range o.Nodes + o.Spares {
 		l.nodes = append(l.nodes, newNode(l, i))
 	}
@@ -129,6 +134,9 @@ func Open(ctx context.Context, o Options) (*Lab, error) {
 		if err := n.AwaitReady(ctx); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
+	}
+	if err := l.holdFormatLevel(ctx); err != nil {
+		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
 }

@@ -16,8 +16,9 @@ type Table struct {
 	seed   uint64
 	detect time.Duration
 
-	mu      sync.Mutex // guards members and the state of each Member
-	members []*Member  // including dead processes, in join order
+	mu       sync.Mutex // guards the fields below and the state of each Member
+	members  []*Member  // including dead processes, in join order
+	maxLevel int        // see setMaxLevel
 }
 
 // Upper bounds on how long gossip takes to spread an update, and to rediscover a peer that has become reachable again.
@@ -72,6 +73,9 @@ func (m *Member) Peers() []ring.Peer {
 	peers := []ring.Peer{m.self}
 	for _, peer := range m.view {
 		peers = append(peers, peer)
+	}
+	for i := range peers {
+		peers[i].Level = min(peers[i].Level, cmp.Or(m.table.maxLevel, peers[i].Level))
 	}
 	slices.SortFunc(peers, func(a, b ring.Peer) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Nonce, b.Nonce))
