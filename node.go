@@ -14,6 +14,7 @@ import (
 	"github.com/hengedb/henge/api"
 	"github.com/hengedb/henge/api/redis"
 	"github.com/hengedb/henge/internal/embedded"
+	"github.com/hengedb/henge/internal/inspect"
 	"github.com/hengedb/henge/internal/keyqueue"
 	"github.com/hengedb/henge/internal/logqueue"
 	"github.com/hengedb/henge/internal/metrics"
@@ -104,6 +105,7 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 		return nil, errors.Join(err, n.release())
 	}
 	n.warnIfIgnored(partitions, replicas)
+	inspect.Publish(ctx, inspect.Node{Name: n.opts.Name, Store: n.store, ClusterState: n.clusterState})
 
 	n.tasks.Go(n.member.Follow)
 	n.tasks.Go(n.watchStore)

@@ -47,6 +47,11 @@ type Fault struct {
 	Down  bool          `json:"down,omitempty"` // the nodes are not running during the fault
 
 	Offset time.Duration `json:"offset,omitempty"` // of a wrong clock, from true time
+
+	// The parameters of a simulated fault. They are not saved, because Text states them.
+	Groups [][]string    `json:"-"` // the sides of a network partition
+	Delay  time.Duration `json:"-"` // of a link or a disk
+	Loss   float64       `json:"-"` // the share of a link's messages that are affected
 }
 
 // Series is a time series.

@@ -224,6 +224,9 @@ func faultIntervals(steps []executedStep, end time.Duration) []evidence.Fault {
 	}
 	for _, s := range steps {
 		f := evidence.Fault{Kind: string(s.Do), Text: s.String(), From: s.at, To: s.at, Nodes: s.affectedNodes(), Offset: s.Offset}
+		f.Groups = s.Groups
+		f.Delay = s.Delay
+		f.Loss = s.Loss
 		switch s.Do {
 		case EndHeal:
 			finish("", s.at)

@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/jepsen/internal/features"
 	"github.com/hengedb/henge/jepsen/internal/model"
 	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/ring"
 )
 
 // The traits that only a simulated cluster has. Like features, they are drawn independently.
@@ -33,12 +34,14 @@ var traitChances = map[string]float64{
 	withIngestionCrashes: 0.2, features.WithFeedExpiry: 0.15, features.WithHTTP: 0.5, features.WithFieldTTLs: 0.6,
 	features.WithPartitionKeys: 0.3,
 	features.WithLinearizable:  0.35, features.WithProxy: 0.7, features.WithAutoBuckets: 0.7, features.WithDocumentScope: 0.5,
-	features.WithQuietPeriods: 0.4,
+	features.WithQuietPeriods: 0.4, features.WithUpgrade: 0.25,
 }
 
 const (
 	// runLength is how long clients and faults run.
 	runLength = 40 * time.Second
+	// distanceDelay is how long nodes take to measure a route that has become longer.
+	distanceDelay = 20 * time.Second
 	// minGrace is the shortest grace period that an operator can set.
 	minGrace = time.Minute
 	// maxNodes bounds the members and spares together, and with them the cost of a seed. A preset with that many members
@@ -108,11 +111,18 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	if c.Enabled[withGC] {
 		c.options.Forget = lab.ForgetSoon()
 	}
+	if c.Enabled[withDistance] {
+		c.options.CrashIngestions = distanceDelay
+	}
 	if !c.Enabled[withIngestionCrashes] {
 		c.options.CrashIngestions = -time.Hour // by default they occur in the first half minute, in which a lab forms
 	}
 	if c.Enabled[withZones] {
 		c.options.Zones = draw.Pick(r, 2, 3, 3)
+	}
+
+	if c.Enabled[features.WithUpgrade] {
+		c.options.HoldLevel = ring.Level - 1
 	}
 
 	c.Zones = c.options.Zones

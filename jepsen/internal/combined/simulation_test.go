@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/inspect"
 	"github.com/hengedb/henge/jepsen/checker"
 	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
@@ -35,6 +36,7 @@ type simulation struct {
 	recovered context.Context // ends when all faults have ended
 	lab       *lab.Lab
 	cluster   *labCluster
+	inspector *inspector
 	workload  *features.Workload
 
 	startsAt    time.Duration // of the load
@@ -57,17 +59,20 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	c.options.Logger = log
 	c.BackupDir = dir
 	opened := time.Now()
+	var in inspector
+	ctx = inspect.WithObserver(ctx, in.observe)
 	l, err := lab.Open(ctx, c.options)
 	if err != nil {
 		return evidence.Run{}, err
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
-	s := &simulation{config: c, ctx: ctx, lab: l}
+	s := &simulation{config: c, ctx: ctx, lab: l, inspector: &in}
 	s.Opened = opened
 	s.cluster = &labCluster{Sometimes: l.Sometimes, Host: l.Net.Host(clientHost), lab: l}
 	dumps, runErr := s.run(log)
 	out := l.Evidence()
+	in.readCopies(ctx, l, s.Operations())
 
 	cancel()
 	s.tasks.Wait()
@@ -95,6 +100,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 		out.Excused = m.CountExcused()
 	}
 	out.Pairs = s.coverPairs(out.Faults)
+	in.logFailingKeys(log, out.Report)
 
 	out.Plan, err = json.MarshalIndent(c.plan, "", "\t")
 	return out, errors.Join(err, out.History.Check())
@@ -105,9 +111,10 @@ func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 		Nodes: s.options.Nodes, Spares: s.options.Spares, Replicas: s.options.Replicas,
 		Linearizable: s.Enabled[features.WithLinearizable], MayFailOver: s.Enabled[withDistance],
 		Grace: s.options.Forget.Grace, HasWrongClientClocks: s.Enabled[features.WithContenderClocks],
-		Faults: faults, Changes: s.changes, Removals: s.removals,
+		Faults: faults, Changes: s.changes, Removals: s.removals, Views: s.inspector.views,
 		Resizes: slices.SortedFunc(slices.Values(s.resizes), func(a, b model.Resize) int { return cmp.Compare(a.From, b.From) }),
 	}
+	_, options.LevelRaised = s.levelTransition()
 	for _, step := range s.plan {
 		options.MaxLeaving = max(options.MaxLeaving, len(step.Leaving))
 		if step.Do == lab.FaultSlowDisk {
@@ -135,7 +142,11 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 
 	// Run the clients and the faults.
 	s.startsAt = s.Now()
+	s.tasks.Go(func() { s.inspector.sampleViews(s.recovered, s.lab) })
 	s.workload.Start()
+	if s.Enabled[features.WithUpgrade] {
+		s.tasks.Go(s.upgrade)
+	}
 	if s.causal != nil {
 		s.tasks.Go(s.runCausalClients)
 	}
@@ -167,6 +178,8 @@ func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 
 	s.convergedAt = s.Now()
 	s.countQuietPeriods()
+	firstRaised, allRaised := s.levelTransition()
+	s.lab.Sometimes.SawIf(allRaised > firstRaised+time.Second, levelsDiffered)
 	s.workload.Finish()
 	if s.causal != nil {
 		s.readCausalKeysFinally()
@@ -189,7 +202,7 @@ const wroteAfterQuiet = "a write followed a quiet period"
 
 func (s *simulation) setUp() error {
 	first := s.lab.Nodes()[0].Process()
-	for began := time.Now(); first.Status(s.ctx).Level < ring.Level; time.Sleep(time.Second) {
+	for began := time.Now(); first.Status(s.ctx).Level < cmp.Or(s.options.HoldLevel, ring.Level); time.Sleep(time.Second) {
 		if time.Since(began) > time.Minute {
 			return errors.New("the format level does not rise")
 		}
@@ -220,7 +233,7 @@ func (s *simulation) setUp() error {
 				}
 			}
 		}
-		time.Sleep(3 * time.Second) // until the nodes have measured their distances
+		time.Sleep(distanceDelay)
 	}
 
 	s.sampleLayout()

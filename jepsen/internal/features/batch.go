@@ -75,6 +75,9 @@ func (c *session) sendItems(items []henge.Item, ops []*model.Operation) {
 			retryAge = max(c.Now()-ops[0].Began, time.Millisecond)
 		}
 		c.cluster.SawIf(len(pending) < len(ops), "a part of a batch was resent")
+		for _, o := range pending {
+			o.ResentAt = c.Now()
+		}
 		results := c.runBatch(ctx, items, retryAge)
 
 		var nextItems []henge.Item

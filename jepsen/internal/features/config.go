@@ -31,6 +31,7 @@ const (
 	WithLinearizable    = "linearizable buckets"           // the lww bucket and the counters
 	WithAutoBuckets     = "auto buckets"                   // the default, unless a bucket is dropped
 	WithQuietPeriods    = "quiet periods"                  // see Config.drawQuietPeriods
+	WithUpgrade         = "upgrade"                        // the cluster reaches the current format level only during the run
 	WithFavorites       = "favorites"                      // see pickFavorite
 	WithMediumTTLs      = "medium TTLs"                    // only for presets: reclaimable values that expire within the error of a clock
 	WithContenderClocks = "contenders' clocks"             // only for presets: those who compete for a lock have wrong clocks

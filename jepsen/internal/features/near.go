@@ -34,6 +34,7 @@ func readNearCache(c *session) {
 
 // readCached reads through the near cache of the session's node. MaxAge is long, so only the feed can invalidate it.
 func (c *session) readCached() *model.Operation {
+	c.route = viaProcess
 	o := c.start(history.Get, c.key)
 	o.IsCache, o.Side = true, 0
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/wire"
+	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
 	"github.com/hengedb/henge/jepsen/internal/model"
 )
@@ -80,15 +81,31 @@ func (c *session) throughProxy(ctx context.Context, ops ...*model.Operation) con
 		return ctx
 	}
 
-	// Without a deadline, only a key's last few operations are recognized if they are replayed.
 	call := &proxiedCall{proxyPlan: *c.proxy, ops: ops}
 	if call.fault == replayLater && c.route == viaPlainHTTP && !c.hasFewWrites {
-		call.fault = replayAtOnce
+		c.limitLateReplay(call)
 	}
 	for _, o := range ops {
 		o.IsReplayed = call.fault == replayAtOnce || call.fault == replayLater
+		o.HasProxyFault = call.fault != forwardAtOnce || cmp.Or(call.retryFault, forwardAtOnce) != forwardAtOnce
 	}
 	return context.WithValue(ctx, proxiedCallKey{}, call)
+}
+
+// limitLateReplay adapts the late replay of a write without a deadline to a busy key, which soon forgets the write.
+func (c *session) limitLateReplay(call *proxiedCall) {
+	// A condition leaves no replay record, and the model cannot check a document or a batch that is applied again.
+	o := call.ops[0]
+	isPlainWrite := (o.F == history.Put || o.F == history.Delete) && !o.IsConditional
+	if len(call.ops) > 1 || !isPlainWrite {
+		call.fault = replayAtOnce
+		c.cluster.SawIf(true, "a late replay was sent at once, because its key is busy")
+		return
+	}
+
+	// Once the record has been evicted, the replay explains the loss of all writes before it, so keep that period short.
+	call.delay = min(call.delay, time.Second)
+	call.release = nil
 }
 
 // proxy is a faulty load balancer between the HTTP clients and the nodes. Like HAProxy, it hides a client's disconnect

@@ -20,6 +20,7 @@ const (
 // fillQuota puts values that expire within seconds under new keys.
 func fillQuota(c *session) {
 	c.bucket = model.QuotaBucket
+	c.route = viaProcess
 	for range 2 {
 		c.putExpiring(c.valueSizes[0] + 100)
 	}

@@ -3,9 +3,12 @@ package features
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/kv"
 	"github.com/hengedb/henge/jepsen/history"
 	"github.com/hengedb/henge/jepsen/internal/draw"
@@ -24,6 +27,7 @@ func (c *session) sendWrite(ctx context.Context, o *model.Operation, options hen
 	}
 
 	c.retry(func() bool {
+		o.ResentAt = c.Now()
 		options.RetryAge = c.retryAge(o)
 		err = c.callBucket(func(b kv.ExtendedBucket) (err error) {
 			receipt, err = send(ctx, b, c.writeOptions(options))
@@ -77,4 +81,43 @@ func (c *session) finishWrite(o *model.Operation, receipt henge.Receipt, err err
 	case (mayBeStored || o.IsReplayed) && !request.IsFinal(err): // only a final rejection speaks for all attempts
 		o.Outcome, o.Side = history.Info, 0
 	}
+}
+
+// recordRequest records the attempt that has just ended.
+func (c *session) recordRequest(o *model.Operation, err error) {
+	r := model.Request{Node: c.node.Name(), Session: c.id, Began: max(o.Began, o.ResentAt), Ended: o.Ended}
+	if o.Node == model.AnyNode {
+		r.Node = model.AnyNode
+	}
+
+	defaults, q := c.Config.quorums[c.bucket], c.requestQuorums()
+	if c.hasNewQuorums.Load() && slices.Contains(model.SharedBuckets, c.bucket) {
+		defaults = model.Quorums{R: atLeastMajority(defaults.R), W: atLeastMajority(defaults.W), Strict: henge.On}
+	}
+	if o.IsCache { // a miss is read with the defaults
+		q = model.Quorums{}
+	}
+	if o.F != history.Get { // a write has no option for the read that it may make first
+		q.R = 0
+	}
+	r.Quorums = q.Or(defaults)
+
+	// The Go client reports a rejection that follows an unknown outcome under the code of the latter.
+	if callErr, ok := errors.AsType[*client.Error](err); ok && callErr.Cause == nil && len(callErr.Tries) > 0 {
+		err = cmp.Or(callErr.Tries[len(callErr.Tries)-1].Err, err)
+	}
+	if err != nil {
+		r.Code, r.Detail = request.CodeOf(err), err.Error()
+	}
+	if errors.Is(err, henge.ErrNoReplica) { // it may also match ErrNotFound
+		r.Code = request.CodeOf(henge.ErrNoReplica)
+	}
+	o.Requests = append(o.Requests, r)
+}
+
+func atLeastMajority(count henge.Count) henge.Count {
+	if count == henge.All {
+		return count
+	}
+	return henge.Quorum
 }

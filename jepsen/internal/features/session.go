@@ -27,6 +27,7 @@ import (
 // library code such as Update and DeleteRange can run on it.
 type session struct {
 	*Workload
+	id          int64
 	r           *rand.Rand
 	feature     string
 	node        Node
@@ -48,7 +49,7 @@ type session struct {
 
 func (w *Workload) newSession(r *rand.Rand, feature string, node Node, bucket, key string) *session {
 	return &session{
-		Workload: w, r: r, feature: feature, node: node, bucket: bucket, key: key,
+		Workload: w, id: w.lastSession.Add(1), r: r, feature: feature, node: node, bucket: bucket, key: key,
 		reads: make(map[string][]model.Version), puts: make(map[string]*model.Operation),
 	}
 }
@@ -112,6 +113,7 @@ func (c *session) requestQuorums() model.Quorums {
 // finish records the completion of an operation.
 func (c *session) finish(o *model.Operation, err error) {
 	c.End(o)
+	c.recordRequest(o, err)
 	if o.Side != c.node.Side() {
 		o.Side = 0
 	}
@@ -120,10 +122,7 @@ func (c *session) finish(o *model.Operation, err error) {
 	if c.hasNewQuorums.Load() && slices.Contains(model.SharedBuckets, c.bucket) && !c.isLinearizable(c.bucket) {
 		defaults = model.Quorums{R: 1, W: 1, Unsynced: henge.On} // the weakest that may be in effect
 	}
-	o.Quorums = model.Quorums{
-		R: cmp.Or(q.R, defaults.R, henge.Quorum), W: cmp.Or(q.W, defaults.W, henge.Quorum),
-		Strict: cmp.Or(q.Strict, defaults.Strict), Unsynced: cmp.Or(q.Unsynced, defaults.Unsynced),
-	}
+	o.Quorums = q.Or(defaults)
 
 	// In a bucket that sets a coordinator, an inherited W does not exempt a condition from having one winner.
 	inheritsLowW := q.W == 0 && defaults.W == 1 && o.Quorums.Unsynced != henge.On

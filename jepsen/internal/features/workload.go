@@ -40,6 +40,7 @@ type Workload struct {
 	features     []Feature
 	startsAt     time.Duration // of the load
 	quietPeriods []quietPeriod
+	lastSession  atomic.Int64
 	lastID       atomic.Int64
 	actions      sync.WaitGroup // the clients' actions in flight
 	tasks        sync.WaitGroup // the long-running clients, and the requests that the proxy holds

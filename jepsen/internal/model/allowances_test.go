@@ -205,4 +205,11 @@ func TestAllowances_CiteLimitsPage(t *testing.T) {
 			t.Errorf("docs/limits.md does not say %q; update the citation, or remove the allowance %q", words, a)
 		}
 	}
+
+	page += string(must.Get(os.ReadFile("../../../docs/consistency.md"))(t))
+	for a, words := range exemptionCitations() {
+		if !strings.Contains(page, words) {
+			t.Errorf("the manual does not say %q; update the citation, or remove the exemption %q", words, a)
+		}
+	}
 }

@@ -30,6 +30,7 @@ func (m *Model) checkCopies(feature string, result *checker.Result) {
 				continue
 			}
 			result.Stats["keys"]++
+			m.countJudged(result, copied)
 			if got, want := lastingState(copied), lastingState(final); got != want && !m.mayShowVanishedWrite(k, copied, final) {
 				report(result, fmt.Sprintf("the copy has %s, but the cluster has %s", got, want), final, copied)
 			}

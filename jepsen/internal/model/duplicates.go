@@ -15,13 +15,8 @@ import (
 const RecentOperations = 8
 
 // checkLateCopies checks that no version was created after its put had been acknowledged, or after the deadlines of all
-// its attempts. Its timestamp shows that even if no later write happens to be undone. A ballot can be ahead of the clock,
-// so keys that have had one are not checked.
+// its attempts. Its timestamp shows that even if no later write happens to be undone.
 func (m *Model) checkLateCopies(k *keyHistory, result *checker.Result) {
-	if slices.ContainsFunc(k.all, (*Operation).mayHaveBallot) {
-		return
-	}
-
 	for _, read := range k.reads {
 		for _, v := range read.Shown {
 			put := k.byID[v.ID]
@@ -29,9 +24,10 @@ func (m *Model) checkLateCopies(k *keyHistory, result *checker.Result) {
 				continue
 			}
 			result.Stats["values"]++
+			m.countJudged(result, put)
 
 			bounded := *put
-			if put.LastDeadline > 0 {
+			if put.LastDeadline > 0 && !put.mayHaveBallot() { // a write with a ballot checks its deadline only on arrival
 				bounded.latestEffect = min(put.latestEffect, put.LastDeadline+m.clockOffset(put.Began, put.latestEffect))
 			}
 			if v.Modified <= bounded.latestEffect+estimateError {

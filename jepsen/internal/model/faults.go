@@ -9,12 +9,51 @@ import (
 	"github.com/hengedb/henge/replication"
 )
 
-// settleTime is how long a fault has effects after it has ended: stalled connections resume, and nodes notice that.
-const settleTime = 13 * time.Second
+const (
+	// maxRetransmitDelay is the longest that a simulated connection stays stalled after its link has healed.
+	maxRetransmitDelay = 10 * time.Second
+	// detectionTime is how long gossip and probes take to find a node that has returned.
+	detectionTime = 3 * time.Second
+	// settleTime is the longest that any fault has effects after it has ended.
+	settleTime = maxRetransmitDelay + detectionTime
+	// resumeTime is how long a node rejects writes after a stall: two ticks of its pause detector, and a margin.
+	resumeTime = 1500 * time.Millisecond
+	// replicaTimeout is the shortest silence after which a request turns to another node.
+	replicaTimeout = 100 * time.Millisecond
+)
+
+// settleTimeOf returns how long a fault has effects after it has ended. Only a simulation bounds that for each kind.
+func (m *Model) settleTimeOf(f evidence.Fault) time.Duration {
+	if len(m.Views) == 0 {
+		return settleTime
+	}
+
+	switch f.Kind {
+	case "split", "oneway", ClientLinkFault: // TCP has backed off for at most as long as the outage
+		return min(f.To-f.From, maxRetransmitDelay) + detectionTime
+	case "reorder", "slowdisk":
+		return f.Delay + detectionTime
+	case "keyisolation":
+		return 2*f.Delay + detectionTime
+	case "power", "clock", "full":
+		return settleTime
+	}
+	return detectionTime
+}
+
+// resumeTimeOf is like settleTimeOf, but only for the effects of a fault on its own node.
+func resumeTimeOf(f evidence.Fault) time.Duration {
+	if f.Kind == "stall" {
+		return resumeTime
+	}
+	return 0
+}
 
 // isDisturbed reports whether a fault for which the filter holds had effects between two times.
 func (m *Model) isDisturbed(from, to time.Duration, filter func(evidence.Fault) bool) bool {
-	return slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool { return f.From <= to && from <= f.To+settleTime && filter(f) })
+	return slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool {
+		return f.From <= to && from <= f.To+settleTime && filter(f) && from <= f.To+m.settleTimeOf(f)
+	})
 }
 
 func (m *Model) removesMember(f evidence.Fault) bool { return slices.Contains(m.Removals, f.From) }
@@ -42,6 +81,22 @@ func causesFailover(f evidence.Fault) bool {
 		return f.Offset.Abs() > replication.DefaultMaxSkew
 	}
 	return f.Kind != "copy" && f.Kind != ClientLinkFault
+}
+
+// isOutage selects the faults that stop, delay or separate nodes. Wrong clocks and layout changes are not among them.
+func isOutage(f evidence.Fault) bool {
+	return IsNetworkFault(f.Kind) || isKind("kill", "power", "stall", "slowdisk", "full")(f)
+}
+
+// impairsNode selects the faults whose nodes need not serve requests, and count towards no quorum.
+func impairsNode(f evidence.Fault) bool {
+	switch f.Kind {
+	case "clock":
+		return causesFailover(f)
+	case "slowdisk":
+		return f.Delay >= replicaTimeout
+	}
+	return isKind("kill", "power", "swap", "stall", "full", "restore")(f)
 }
 
 // isOtherFault selects the causes of a failover that do more than make nodes unreachable.

@@ -48,6 +48,7 @@ func (m *Model) checkPhantoms(k *keyHistory, result *checker.Result) {
 	for _, read := range k.observations() {
 		for _, v := range read.Shown {
 			result.Stats["values"]++
+			m.countJudged(result, read)
 			switch w := k.byID[v.ID]; {
 			case w == nil || w.Began > read.Ended:
 				report(result, fmt.Sprintf("%v returned %s, which nobody had written", read, v.ID), read)
@@ -73,6 +74,7 @@ func (m *Model) checkLost(k *keyHistory, result *checker.Result) {
 				continue
 			}
 			result.Stats["required"]++
+			m.countJudged(result, read)
 			if !explained[w] {
 				report(result, fmt.Sprintf("%v returned %v, and nothing can have replaced %v", read, idsOf(read.Shown), w), w, read)
 				break
@@ -137,6 +139,7 @@ func (m *Model) checkResurrected(k *keyHistory, result *checker.Result) {
 				continue
 			}
 			result.Stats["values"]++
+			m.countJudged(result, read)
 
 			// Deleting an expired value produces no event, and a consumer that ignores renewals is recorded with its
 			// expired values (see package features). It does not know of a renewal that has shortened the TTL.
@@ -227,6 +230,7 @@ func (m *Model) checkWinners(k *keyHistory, result *checker.Result) {
 			continue
 		}
 		result.Stats["winners"]++
+		m.countJudged(result, winner)
 
 		for _, rival := range k.writes {
 			if rival == winner || !rival.isExclusive || !rival.MayHaveEffect() {

@@ -17,7 +17,15 @@ const MaxResolveAttempts = 5
 // after retries while a minority of its replicas is killed.
 func (m *Model) checkDefinite(result *checker.Result) {
 	for _, o := range m.ops {
-		if !o.isLinearizable || o.F == history.Get || !o.isStrong || m.MayFailOver || o.LastDelivery > 0 {
+		if !o.isLinearizable || o.F == history.Get || !o.isStrong {
+			continue
+		}
+		if m.MayFailOver && len(m.Views) == 0 {
+			m.countExempt(result, sharedHost, o)
+			continue
+		}
+		if o.HasProxyFault {
+			m.countExempt(result, clientFault, o)
 			continue
 		}
 		result.Stats["writes"]++
@@ -25,7 +33,13 @@ func (m *Model) checkDefinite(result *checker.Result) {
 		toleratesKill := min(m.Nodes, slices.Min(m.factorsDuring(o))) >= 3
 		isOtherThanKill := func(f evidence.Fault) bool { return f.Kind != "kill" || !toleratesKill }
 		isRetried := o.Attempts >= MaxResolveAttempts && !m.isDisturbed(o.Began, o.Ended, isOtherThanKill)
-		if o.Outcome == history.Info && (isRetried || !m.isDisturbed(o.Began, o.Ended, isAnyFault)) {
+		if !isRetried && m.isDisturbed(o.Began, o.Ended, isAnyFault) {
+			m.countExempt(result, unknownOutcome, o)
+			continue
+		}
+
+		m.countJudged(result, o)
+		if o.Outcome == history.Info {
 			report(result, fmt.Sprintf("%v has an unknown outcome although a majority was reachable: %s", o, o.Detail), o)
 		}
 	}
@@ -54,6 +68,7 @@ func (m *Model) mayShowProposal(read, write *Operation) bool {
 // checkLinearizable checks each key until a rolled-back disk voids the guarantee, or an attempt without a deadline that
 // is older than the grace period. A dropped bucket and the one that replaces it are checked separately.
 func (m *Model) checkLinearizable(h history.History) checker.Result {
+	counts := checker.Result{Checker: "linearizable", Valid: checker.Valid, Stats: make(map[string]int)}
 	original, recreated := slices.Clone(h), slices.Clone(h)
 	for _, k := range m.keys {
 		dropBegan, dropEnded := Never, Never
@@ -74,9 +89,23 @@ func (m *Model) checkLinearizable(h history.History) checker.Result {
 			if o.latestEffect < dropBegan {
 				recreated[o.index].Linearizable = false
 			}
+
+			switch {
+			case !o.isLinearizable:
+			case o.Ended >= k.rolledBackAt:
+				m.countExempt(&counts, rolledBackDisk, o)
+			case o.Ended >= validUntil:
+				m.countExempt(&counts, noDeadline, o)
+			case o.Ended >= dropBegan && o.Began <= dropEnded:
+				m.countExempt(&counts, bucketDrop, o)
+			default:
+				m.countJudged(&counts, o)
+			}
 		}
 	}
-	return MergeResults(checker.Report{checker.Linearizable(original)}, "recreated ", checker.Linearizable(recreated))[0]
+
+	results := MergeResults(checker.Report{checker.Linearizable(original)}, "recreated ", checker.Linearizable(recreated))
+	return MergeResults(results, "", counts)[0]
 }
 
 // restrict adapts the entries of o to a check of the given period. If o is not entirely within it, its response says

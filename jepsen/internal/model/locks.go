@@ -11,6 +11,7 @@ func (m *Model) checkLocks(result *checker.Result) {
 	for _, k := range m.keysOf(LockBucket) {
 		for i, a := range k.grants {
 			result.Stats["grants"]++
+			m.countJudged(result, a)
 			for _, b := range k.grants[i+1:] {
 				switch {
 				case max(a.Ended, b.Ended) >= k.rolledBackAt:

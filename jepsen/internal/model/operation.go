@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -75,11 +76,24 @@ type Operation struct {
 	Quorums         Quorums // in effect, with the bucket's defaults applied
 	UsedNoFallbacks bool
 
+	Requests      []Request     // one for each attempt by the application
+	ResentAt      time.Duration // when the latest of those began; may be 0 for the first
+	HasProxyFault bool          // a proxy may have delayed or dropped an attempt or its response
+
 	// Set by the model.
 	isLinearizable  bool
 	clockError      time.Duration // of the expiry that it sets
 	index, endIndex int           // of the invocation and the completion in the history
 	derived
+}
+
+// Request is one attempt of an operation, as the checker of availability sees it.
+type Request struct {
+	Node         string
+	Session      int64 // the requests that a session begins at one instant are a batch or a pipeline
+	Began, Ended time.Duration
+	Quorums      Quorums // the most demanding that may have been in effect
+	Code, Detail string  // of its error, if any
 }
 
 // derived is what the model concludes about an operation from the faults and the allowances.
@@ -88,6 +102,7 @@ type derived struct {
 	latestEffect                     time.Duration // see Model.findLatestEffect
 	mayBeAppliedAsNew                bool          // see Model.mayOutliveBucket and Model.mayOutliveRecord
 	mayMissEarlierItems              bool          // of its batch, which had not succeeded when its condition was evaluated
+	isOrdered                        bool          // see Model.isOrdered
 	earliestStamp, latestStamp       time.Duration
 	timeError                        time.Duration // see Model.clockErrorOf
 	earliestExpiry                   time.Duration // caches Model.earliestExpiry
@@ -111,6 +126,12 @@ func (o *Operation) mayHaveBallot() bool {
 	return o.IsConditional || o.IsAtomic || o.KeepsExpiry || o.isLinearizable
 }
 
+// hasCondition reports whether the operation is a conditional write, or a command that is built on one.
+func (o *Operation) hasCondition() bool {
+	isUpdate := o.F == history.Update && (o.Bucket == CounterBucket || o.Edit != nil && o.HasContext)
+	return o.IsConditional || o.IsAtomic || o.KeepsExpiry || isUpdate
+}
+
 // String describes the operation for an anomaly.
 func (o *Operation) String() string {
 	return fmt.Sprintf("%s %s (%s) at %.3fs", o.F, o.ID, o.Feature, o.Began.Seconds())
@@ -120,6 +141,14 @@ func (o *Operation) String() string {
 type Quorums struct {
 	R, W             henge.Count
 	Strict, Unsynced henge.Switch
+}
+
+// Or returns the quorums that a request has in a bucket with the given defaults.
+func (q Quorums) Or(defaults Quorums) Quorums {
+	return Quorums{
+		R: cmp.Or(q.R, defaults.R, henge.Quorum), W: cmp.Or(q.W, defaults.W, henge.Quorum),
+		Strict: cmp.Or(q.Strict, defaults.Strict), Unsynced: cmp.Or(q.Unsynced, defaults.Unsynced),
+	}
 }
 
 // StrongQuorums are strict, synced majorities.

@@ -49,6 +49,8 @@ type Options struct {
 	Removals   []time.Duration  // when those that remove a member began
 	MaxLeaving int              // the most members that one of them removes
 	Resizes    []Resize         // those that change Replicas, in the order in which they began
+
+	Views []*View // in the order in which they began; only a simulation knows them
 }
 
 // MayBeLinearizable reports whether Options.Linearizable applies to a bucket.

@@ -52,15 +52,20 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 		switch {
 		case o.F == history.Get && o.IsOK() && (o.isStrong || o.IsFinal):
 			result.Stats["reads"]++
+			m.countJudged(result, o)
 			if !m.checkSequentialRead(result, o, writes, leaves) {
 				return // later reads would only repeat the anomaly
 			}
 		case o.F == history.Get, !o.MayHaveEffect():
 		case !isSequential(o), o.HasContext && !k.all[i-1].isStrong: // a context comes from the read just before
 			result.Stats["sequences cut short"]++
+			for _, skipped := range k.all[i:] {
+				m.countExempt(result, whyNotSequential(k, o), skipped)
+			}
 			return
 		default:
 			result.Stats["writes"]++
+			m.countJudged(result, o)
 			o.Edit.applyTo(leaves)
 			writes = append(writes, o)
 		}
@@ -72,6 +77,19 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 func isSequential(write *Operation) bool {
 	mayBeAppliedLate := write.LacksDeadline && write.latestEffect > write.Ended
 	return write.IsOK() && write.isStrong && !mayBeAppliedLate
+}
+
+// whyNotSequential returns the allowance under which a write ends the check of its document.
+func whyNotSequential(k *keyHistory, write *Operation) allowance {
+	switch {
+	case !write.IsOK():
+		return unknownOutcome
+	case write.Ended >= k.rolledBackAt:
+		return rolledBackDisk
+	case write.isStrong && !isSequential(write):
+		return noDeadline
+	}
+	return sloppyQuorum
 }
 
 // checkSequentialRead reports whether a read has returned the given leaves, which are the result of the writes.

@@ -27,6 +27,7 @@ func (m *Model) checkCounters(result *checker.Result) {
 
 			acknowledged++
 			result.Stats["increments"]++
+			m.countJudged(result, o)
 			if other := byResult[o.Number]; other != nil {
 				report(result, fmt.Sprintf("two increments returned %d", o.Number), other, o)
 			}
@@ -48,6 +49,7 @@ func (m *Model) checkHashes(result *checker.Result) {
 			for _, read := range k.reads {
 				if o.EditsField && o.Removes == "" && read.Ended < k.rolledBackAt {
 					result.Stats["fields"]++
+					m.countJudged(result, read)
 					m.checkElement(result, k, read, o)
 				}
 			}
@@ -60,6 +62,7 @@ func (m *Model) checkDocuments(result *checker.Result) {
 	for _, k := range m.keysOf(DocumentBucket) {
 		for _, read := range k.reads {
 			result.Stats["reads"]++
+			m.countJudged(result, read)
 			if strings.HasPrefix(k.key, ExpiringPrefix) && m.checkDocumentExpiry(result, k, read) {
 				continue
 			}

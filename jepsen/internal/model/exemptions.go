@@ -1,0 +1,211 @@
+package model
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/jepsen/evidence"
+	"github.com/hengedb/henge/jepsen/history"
+	"github.com/hengedb/henge/replication"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage/causal"
+)
+
+// The allowances that exempt a request from the checker of availability.
+const (
+	clientFault     allowance = "fault between client and node"
+	slowMessages    allowance = "slow or lossy links"
+	impairedNode    allowance = "impaired node"
+	faultInFlight   allowance = "fault began in flight"
+	noQuorum        allowance = "no quorum"
+	reconnection    allowance = "quorum is reconnecting"
+	movingPartition allowance = "quorum of joining or leaving members"
+	noPrimary       allowance = "no primary"
+	competingWrites allowance = "competing writes"
+	unseenContext   allowance = "context from an unreachable node"
+	forgottenRetry  allowance = "retry after 30 seconds"
+	clientBacklog   allowance = "backlog in the client"
+	batchRead       allowance = "read in a batch of the Go client"
+	manyRequests    allowance = "call of many requests"
+	resentBatch     allowance = "conflict in a resent batch"
+	sharedHost      allowance = "processes on a shared host"
+)
+
+// exemptionCitations is like citations, but the words may also be in docs/consistency.md.
+func exemptionCitations() map[allowance]string {
+	return map[allowance]string{
+		clientFault:     "The client must be able to reach a node of that side",
+		slowMessages:    "Links that lose packets, or whose round trips take a large part of the timeout",
+		impairedNode:    "That node forwards or rejects requests",
+		faultInFlight:   "The request was in flight when",
+		noQuorum:        "When too few nodes are up, a request fails immediately",
+		reconnection:    "A node counts again once its connections have resumed",
+		movingPartition: "A member that is being removed is no fallback",
+		noPrimary:       "If none of a key's primaries is reachable",
+		competingWrites: "they can also fail with `quorum` or the outcome `unknown`, and possibly none succeeds",
+		unseenContext:   "covers writes that only an unreachable node has",
+		forgottenRetry:  "If the key may have forgotten the write",
+		clientBacklog:   "Requests can still fail under [overload]",
+		batchRead:       "resends only the writes of a batch",
+		manyRequests:    "The table applies to each request for one key",
+		resentBatch:     "A batch was resent after later items of the same key had been applied",
+		sharedHost:      "while one node is starved of CPU",
+	}
+}
+
+// findExemption returns why the manual does not promise that a request succeeds, or "" if it does.
+func (m *Model) findExemption(a attempt) allowance {
+	if len(m.Views) == 0 {
+		return m.findExemptionBySize(a)
+	}
+
+	for _, find := range []func(attempt) allowance{m.findExemptionByFault, m.findExemptionBySide, m.findExemptionByError} {
+		if exemption := find(a); exemption != "" {
+			return exemption
+		}
+	}
+	return ""
+}
+
+// findExemptionByFault looks for a fault that has struck the request itself.
+func (m *Model) findExemptionByFault(a attempt) allowance {
+	cutsClient := func(f evidence.Fault) bool {
+		return f.Kind == ClientLinkFault && (a.Node == AnyNode || slices.Contains(f.Nodes, a.Node))
+	}
+
+	// The timeout covers the round trips of a plain put or get over any slow link, but not those of every request.
+	isPlain := (a.op.Feature == "puts" || a.op.Feature == "gets") && !a.isStrict()
+	delaysMessages := func(f evidence.Fault) bool {
+		isTooSlow := f.Loss > 0 || !isPlain && 2*f.Delay > replicaTimeout/2
+		return f.Kind == "slow" && isTooSlow || f.Kind == "reorder" || f.Kind == "keyisolation"
+	}
+
+	isInFlight := func(t time.Duration) bool { return a.Began <= t && t <= a.Ended }
+	interrupts := func(f evidence.Fault) bool {
+		if f.Kind == "clock" {
+			return isInFlight(f.From) || isInFlight(f.To)
+		}
+		return isInFlight(f.From) && (isOutage(f) || f.Kind == "swap")
+	}
+
+	switch {
+	case a.op.HasProxyFault, m.isDisturbed(a.Began, a.Ended, cutsClient):
+		return clientFault
+	case m.isDisturbed(a.Began, a.Ended, delaysMessages):
+		return slowMessages
+	case a.Node != AnyNode && !m.isHealthy(a.Node, a, resumeTimeOf):
+		return impairedNode
+	case slices.ContainsFunc(m.Faults, interrupts):
+		return faultInFlight
+	case slices.ContainsFunc(a.key.drops, func(d *Operation) bool { return a.op.Began <= d.Ended && d.Began <= a.Ended }):
+		return bucketDrop
+	}
+	return ""
+}
+
+// findExemptionBySide returns which nodes the side of a request has lacked.
+func (m *Model) findExemptionBySide(a attempt) allowance {
+	switch {
+	case m.findSide(a, m.settleTimeOf, side.hasSteadyQuorum):
+		return ""
+	case m.findSide(a, m.settleTimeOf, side.hasQuorum):
+		return movingPartition
+	case m.findSide(a, func(evidence.Fault) time.Duration { return 0 }, side.hasQuorum):
+		return reconnection
+	}
+	return noQuorum
+}
+
+// findExemptionByError returns why a request may have failed although it had its quorum.
+func (m *Model) findExemptionByError(a attempt) allowance {
+	if !a.isUnavailable() {
+		return ""
+	}
+
+	o := a.op
+	hasFault := m.isDisturbed(o.Began, a.Ended, causesFailover)
+	isConflict := a.hasError(request.ErrWriteConflict)
+	isRival := func(w *Operation) bool {
+		return w != o && w.F != history.Get && w.Began <= a.Ended && o.Began <= w.latestEffect
+	}
+
+	// A batch repeats a delete that finds no primary until its client gives up.
+	needsPrimary := a.hasError(request.ErrNoReplica) || o.F == history.Delete && o.IsBlind && o.Bucket == SiblingsBucket
+
+	switch {
+	case needsPrimary && !m.findSide(a, m.settleTimeOf, side.hasPrimary):
+		return noPrimary
+	case o.hasCondition() && (hasFault || isConflict) && slices.ContainsFunc(a.key.all, isRival):
+		return competingWrites
+	case isConflict && strings.Contains(a.Detail, " of the batch "):
+		return resentBatch
+	case o.Removes != "" && o.HasContext && hasFault:
+		return unseenContext
+	case o.isLinearizable && isConflict && a.Ended-o.Began > causal.HistoryWindow-estimateError:
+		return forgottenRetry
+	case a.Node == AnyNode && hasFault:
+		return cmp.Or(m.findExemptionByClock(a), findExemptionOfClient(a))
+	}
+	return m.findExemptionByClock(a)
+}
+
+// findExemptionByClock exempts the errors that another node's clock can cause, unless a majority outvotes that clock.
+func (m *Model) findExemptionByClock(a attempt) allowance {
+	isSkewed := a.op.timeError > replication.DefaultMaxSkew && strings.Contains(a.Detail, "clock skew exceeds the limit")
+	seemsForgotten := a.op.timeError > causal.HistoryWindow && a.op.isLinearizable && a.hasError(request.ErrWriteConflict)
+	if isSkewed || seemsForgotten {
+		return wrongClock
+	}
+	return ""
+}
+
+// findExemptionOfClient returns why the Go client may not have reached the side that had a quorum.
+func findExemptionOfClient(a attempt) allowance {
+	switch {
+	case a.op.F == history.Get && a.hasError(request.ErrNoReplica): // it is a final response
+		return noPrimary
+	case a.op.F == history.Get && a.isInBatch:
+		return batchRead
+	case strings.Contains(a.Detail, "earlier calls have used up its time"):
+		return clientBacklog
+	}
+	return ""
+}
+
+// findExemptionBySize is findExemption for real processes, of which only the size of a side is known. They share a host,
+// so only the cheapest requests can be expected to meet their timeouts.
+func (m *Model) findExemptionBySize(a attempt) allowance {
+	o, q := a.op, a.Quorums
+	isPlain := o.Feature == "puts" || o.Feature == "gets"
+	isSloppy := q.Strict != henge.On && q.R == henge.Quorum && q.W == henge.Quorum
+	isSlow := isKind("stall", "slowdisk", "full", "clock", "wipe", "restore")
+
+	switch {
+	case !isPlain, !isSloppy, len(o.Requests) > 1, m.isDisturbed(o.Began, o.Ended, isSlow):
+		return sharedHost
+	case a.isUnavailable() && o.Code != "quorum" && o.Code != "timeout":
+		return sharedHost
+	case m.usableNodes(o.Side, o.Began, o.Ended) < m.minSide(m.factorsDuring(o)...):
+		return noQuorum
+	}
+	return ""
+}
+
+// minSide returns how many nodes a side needs: a majority of the replicas, plus those that a preference list may omit.
+// It takes the worst case of the given replication factors.
+func (m *Model) minSide(factors ...int) int {
+	return slices.Max(factors)/2 + 1 + max(0, m.Nodes+m.Spares-3*slices.Min(factors))
+}
+
+// usableNodes returns how many nodes of a side a request can rely on. A member that is being removed counts towards its
+// side, although it is no fallback.
+func (m *Model) usableNodes(side int, from, to time.Duration) int {
+	if !m.isDisturbed(from, to, m.removesMember) {
+		return side
+	}
+
+	return side - m.MaxLeaving
+}
