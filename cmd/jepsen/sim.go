@@ -113,7 +113,7 @@ func (a *app) printSummary(o simOptions, t simulate.Tally, took time.Duration) e
 	for _, name := range sortedKeys(t.Excused) {
 		fmt.Fprintf(w, "%s\t%d\t%.3f%%\n", name, t.Excused[name], 100*float64(t.Excused[name])/float64(t.Operations)) //nolint:errcheck // Flush returns the error
 	}
-	if err := errors.Join(w.Flush(), a.printPairs(o, t)); err != nil {
+	if err := errors.Join(w.Flush(), a.printPairs(o, t), a.printJudged(t)); err != nil {
 		return err
 	}
 	slices.SortFunc(t.Failed, func(a, b simulate.Outcome) int { return int(int64(a.Seed) - int64(b.Seed)) })
@@ -125,6 +125,40 @@ func (a *app) printSummary(o simOptions, t simulate.Tally, took time.Duration) e
 	_, err := fmt.Fprintf(a.std.out, "\n%d seeds of %s from %d, %d operations, in %v: %d failed\n",
 		t.Seeds, o.test, o.from, t.Operations, took.Round(time.Second), len(t.Failed))
 	return err
+}
+
+// printJudged prints how many of all operations each checker has judged and exempted, because one that judges nothing
+// passes too.
+func (a *app) printJudged(t simulate.Tally) error {
+	share := func(count, total int) string {
+		return fmt.Sprintf("%d (%.1f%%)", count, 100*float64(count)/float64(max(total, 1)))
+	}
+
+	var judged, exempt, text strings.Builder
+	for _, name := range sortedKeys(t.Stats) {
+		stats := t.Stats[name]
+		if stats["judged"] > 0 {
+			fmt.Fprintf(&judged, "%s\t%s\t%s\n", name, share(stats["judged"], t.Operations), share(stats["judged during faults"], t.Operations))
+		}
+		for _, stat := range sortedKeys(stats) {
+			if reason, ok := strings.CutPrefix(stat, "exempt: "); ok {
+				fmt.Fprintf(&exempt, "%s\t%s\t%s\n", name, reason, share(stats[stat], t.Operations))
+			}
+		}
+	}
+
+	// Only the model of the combined simulation has these statistics.
+	order := t.Stats["resurrected"]
+	if order["acknowledged writes"] == 0 {
+		return nil
+	}
+	fmt.Fprintf(&text, "\nchecker\texemption\toperations\n%s", &exempt)
+	fmt.Fprintf(&text, "\nchecker\toperations judged\tduring faults\n%s", &judged)
+	fmt.Fprintf(&text, "\nacknowledged writes checked for their order: %s\n", share(order["ordered writes"], order["acknowledged writes"]))
+
+	w := tabwriter.NewWriter(a.std.out, 0, 0, 2, ' ', 0)
+	_, err := fmt.Fprint(w, text.String())
+	return errors.Join(err, w.Flush())
 }
 
 // maxPrintedPairs is the number of pairs in the summary. There are more than a thousand.

@@ -46,8 +46,9 @@ type Tally struct {
 	Operations int
 	Failed     []Outcome
 	Events     map[string]Event
-	Pairs      map[string]int // for each possible pair of features and faults, the seeds in which the two overlapped
-	Excused    map[string]int // see evidence.Run.Excused
+	Pairs      map[string]int            // for each possible pair of features and faults, the seeds in which the two overlapped
+	Excused    map[string]int            // see evidence.Run.Excused
+	Stats      map[string]map[string]int // by checker: the sums of its statistics
 }
 
 // Event counts how often one kind of event occurred across the simulated runs.
@@ -65,6 +66,7 @@ func (t *Tally) Add(o Outcome) {
 	if t.Events == nil {
 		t.Events = make(map[string]Event)
 		t.Pairs = make(map[string]int)
+		t.Stats = make(map[string]map[string]int)
 		t.Excused = make(map[string]int)
 	}
 
@@ -86,8 +88,12 @@ func (t *Tally) Add(o Outcome) {
 		}
 	}
 	for _, r := range o.Run.Report {
-		if r.Checker == "progress" {
-			for _, n := range r.Stats {
+		if t.Stats[r.Checker] == nil {
+			t.Stats[r.Checker] = make(map[string]int)
+		}
+		for name, n := range r.Stats {
+			t.Stats[r.Checker][name] += n
+			if r.Checker == "progress" {
 				t.Operations += n
 			}
 		}
