@@ -49,7 +49,10 @@ func (b *bucketBackup) changes(ctx context.Context, o request.ChangeOptions) ite
 // resumeOnOtherMembers reports whether a direct connection to another member has completed the feed. An error that is not
 // specific to such a connection occurs again on the backup's own.
 func (b *bucketBackup) resumeOnOtherMembers(ctx context.Context, f *resumableFeed) bool {
+	// The view may come from the impaired node, to which healthy members seem down.
 	others := b.view.otherLiveMembers()
+	others = append(others, slices.DeleteFunc(slices.Clone(b.view.status().Members), b.view.isUp)...)
+
 	return slices.ContainsFunc(others[:min(len(others), maxFeedFailovers)], func(m request.MemberStatus) bool {
 		err := b.cluster.WithMember(m, func(n Node) error {
 			b.warn(fmt.Sprintf("%v; continuing through %s", errFeedIdle, m.Name))

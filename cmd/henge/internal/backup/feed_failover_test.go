@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,6 +43,16 @@ func (k impairedKeys) Changes(ctx context.Context, o request.ChangeOptions) iter
 type impairedEntry struct{ *testCluster }
 
 func (c impairedEntry) Keys(bucket string) Keys { return impairedKeys{c.Bucket(bucket)} }
+
+// View reports all other members as down, because their status does not reach the impaired node.
+func (c impairedEntry) View(ctx context.Context) (request.View, error) {
+	view, err := c.testCluster.View(ctx)
+	view.Nodes = slices.Clone(view.Nodes)
+	for i := 1; i < len(view.Nodes); i++ {
+		view.Nodes[i].Status = nil
+	}
+	return view, err
+}
 
 // Full and incremental backups resume through another member where their feed has stopped.
 func TestBackup_FeedFailsOver(t *testing.T) {
