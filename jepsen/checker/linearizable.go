@@ -179,7 +179,7 @@ func observedValues(ops []*registerOp) map[string]bool {
 func searchOrders(operations []porcupine.Operation, observers map[string]int) (porcupine.CheckResult, porcupine.LinearizationInfo) {
 	steps := 0
 	model := porcupine.NondeterministicModel{
-		Init: func() []any { return []any{searchState{}} },
+		Init: func() []any { return []any{searchState{observersLeft: observers[""]}} },
 		Step: func(state, input, _ any) []any {
 			if steps++; steps > maxSearchSteps {
 				return nil // rejecting every further step makes Porcupine give up
@@ -201,8 +201,8 @@ func countObservers(ops []*registerOp) map[string]int {
 	writers := make(map[string]int)
 	observers := make(map[string]int)
 	for _, op := range ops {
-		if op.Invoke.F == history.Update { // a counter returns to its values after a delete
-			return nil
+		if op.Invoke.F == history.Update {
+			return countCounterObservers(ops)
 		}
 		if op.Invoke.F == history.Put {
 			writers[op.Invoke.Value]++
@@ -211,6 +211,21 @@ func countObservers(ops []*registerOp) map[string]int {
 	}
 
 	maps.DeleteFunc(observers, func(value string, _ int) bool { return value == "" || writers[value] != 1 })
+	return observers
+}
+
+// countCounterObservers is countObservers for a counter, including its initial absence. It returns nil unless the counter
+// only grows, because after a put or delete it can return to its values.
+func countCounterObservers(ops []*registerOp) map[string]int {
+	observers := make(map[string]int)
+	for _, op := range ops {
+		if op.Invoke.F != history.Update && op.Invoke.F != history.Get {
+			return nil
+		}
+		if op.End.Type == history.OK {
+			observers[op.observedValue()]++
+		}
+	}
 	return observers
 }
 
@@ -252,7 +267,7 @@ func (s searchState) follow(op *registerOp, observers map[string]int) (states []
 	canPostponeUnknown := !op.isUnknown() && slices.Contains(withoutUnknown, s.beforeUnknown)
 
 	observersLeft := s.observersLeft
-	if observersLeft > 0 && op.observedValue() == s.value {
+	if observersLeft > 0 && op.End.Type == history.OK && op.observedValue() == s.value {
 		observersLeft--
 	}
 
@@ -309,6 +324,10 @@ func (op *registerOp) observedValue() string {
 		return ""
 	case op.Invoke.F == history.Get:
 		return encodeState(op.End.Values)
+	case op.Invoke.F == history.Update:
+		if count, err := strconv.Atoi(encodeState(op.End.Values)); err == nil && count > 1 {
+			return strconv.Itoa(count - 1)
+		}
 	case op.Invoke.Writes() && op.Invoke.Tagged:
 		return encodeState(op.Invoke.Saw)
 	}

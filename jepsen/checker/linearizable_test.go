@@ -152,10 +152,19 @@ func TestLinearizable_OneUnknownRenewalIsNeeded(t *testing.T) {
 
 // The orders that the search skips never change its verdict.
 func TestLinearizable_AgreesWithExhaustiveSearch(t *testing.T) {
+	compareWithExhaustiveSearch(t, history.Get, history.Put, history.Delete, history.Renew, history.Update)
+}
+
+// The same holds for counters that only grow, for which the search skips more.
+func TestLinearizable_CountersAgreeWithExhaustiveSearch(t *testing.T) {
+	compareWithExhaustiveSearch(t, history.Get, history.Update)
+}
+
+func compareWithExhaustiveSearch(t *testing.T, kinds ...history.F) {
 	histories := seeds.Count(t, 20_000)
 	valid := 0
 	for seed := range uint64(histories) {
-		ops, end := drawRegisterOps(rand.New(rand.NewPCG(seed, 0)))
+		ops, end := drawRegisterOps(rand.New(rand.NewPCG(seed, 0)), kinds)
 		want := hasLinearization(register{}, ops)
 		if got, _ := linearize(ops, end); (got == porcupine.Ok) != want {
 			t.Fatalf("seed %d: the verdict is %s, but the exhaustive search returned %t", seed, got, want)
@@ -171,9 +180,8 @@ func TestLinearizable_AgreesWithExhaustiveSearch(t *testing.T) {
 }
 
 // drawRegisterOps returns overlapping operations with arbitrary results, and the end of their history.
-func drawRegisterOps(r *rand.Rand) (ops []*registerOp, end int) {
+func drawRegisterOps(r *rand.Rand, kinds []history.F) (ops []*registerOp, end int) {
 	const count = 7
-	kinds := []history.F{history.Get, history.Put, history.Delete, history.Renew, history.Update}
 	outcomes := []history.Type{history.OK, history.Info, history.Info, history.Fail}
 	values := [][]string{nil, {"1"}, {"2"}}
 
