@@ -258,6 +258,8 @@ func (g *updateGroup) commit(ctx context.Context) {
 	if g.changes > 0 {
 		written = g.write(ctx)
 		outcome = groupOutcome(written.err)
+	} else if ctx.Err() != nil { // the function has probably failed because its caller gave up
+		outcome = keyqueue.Abandoned
 	}
 
 	// Requeue members before the next group begins, so that they keep their order.
