@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -161,6 +162,29 @@ func TestLinearizableWrite_FailsOverFromWrongClock(t *testing.T) {
 			if _, err := n.Process().Bucket("stock").Put(t.Context(), fmt.Sprint("k", i), nil, henge.WriteOptions{}); err != nil {
 				t.Errorf("through %s: %v", n.Name(), err)
 			}
+		}
+	})
+}
+
+// A request that is on its way to the old replicas while they hand its partition over is retried at the new ones.
+func TestForward_FollowsMovedPartition(t *testing.T) {
+	withLab(t, Options{Nodes: 3, Replicas: 1, Seed: 8}, func(t *testing.T, l *Lab) {
+		l.Net.SetDistance("n1", "n2", 40*time.Millisecond)
+		l.Net.SetDistance("n2", "n3", 40*time.Millisecond)
+		l.Net.SetDistance("n1", "n3", 40*time.Millisecond)
+		time.Sleep(settleTime) // just after a node has started, requests are retried anyway
+		must.Do(t, l.Do(t.Context(), Step{Do: ChangeMembers, Leaving: []string{"n3"}}))
+
+		var gets sync.WaitGroup
+		defer gets.Wait()
+		for i := 0; len(l.Node("n1").Process().Layout().Nodes) > 2; i++ {
+			gets.Go(func() {
+				bucket := l.Nodes()[i%2].Process().Bucket("default")
+				if _, err := bucket.Get(t.Context(), fmt.Sprint("k", i), henge.ReadOptions{Strict: henge.On}); !errors.Is(err, henge.ErrNotFound) {
+					t.Error(err)
+				}
+			})
+			time.Sleep(2 * time.Millisecond)
 		}
 	})
 }

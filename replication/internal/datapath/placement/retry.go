@@ -72,6 +72,8 @@ func (loc *Locator) waitToRetry(ctx context.Context, t *Route, err error) bool {
 		return false
 	case loc.missedLiveReplica(&t.Placement, err): // it may only have been slow
 	case isUnavailable(err) && loc.healthChangedRecently(&t.Placement, err): // the failure detector is still converging
+	case loc.mayHaveMoved(t, err):
+		t.staleRetries++
 	default:
 		return false
 	}
@@ -86,6 +88,16 @@ func (loc *Locator) waitToRetry(ctx context.Context, t *Route, err error) bool {
 // partition has since been quarantined, that is, taken out of service because the disk was rolled back.
 func (loc *Locator) WasQuarantined(t *Route, err error) bool {
 	return t.Placement.IsReplica && (loc.Peers.IsQuarantined(t.Placement.Partition) || errors.Is(err, storage.ErrQuarantined))
+}
+
+// mayHaveMoved reports whether the coordinators may have rejected a request because they have just handed its partition
+// over. Their ErrStaleLayout reaches the forwarding node only as ErrNotReady, and possibly before the new cluster state.
+func (loc *Locator) mayHaveMoved(t *Route, err error) bool {
+	if !errors.Is(err, request.ErrNotReady) || !t.CanRetryStale() {
+		return false
+	}
+	p := &t.Placement
+	return p.State.Entry(p.Partition).Phase != ring.PhaseSteady || loc.Peers.LayoutChangedSince(p.State, p.Partition)
 }
 
 // missedLiveReplica reports whether a request failed because only fallbacks responded, although the failure detector
