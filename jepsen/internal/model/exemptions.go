@@ -31,6 +31,7 @@ const (
 	batchRead       allowance = "read in a batch of the Go client"
 	manyRequests    allowance = "call of many requests"
 	resentBatch     allowance = "conflict in a resent batch"
+	staleRouting    allowance = "client routed to the other side"
 	sharedHost      allowance = "processes on a shared host"
 )
 
@@ -52,6 +53,7 @@ func exemptionCitations() map[allowance]string {
 		batchRead:       "resends only the writes of a batch",
 		manyRequests:    "The table applies to each request for one key",
 		resentBatch:     "A batch was resent after later items of the same key had been applied",
+		staleRouting:    "The Go client routes by a layout that can be 30 seconds old",
 		sharedHost:      "while one node is starved of CPU",
 	}
 }
@@ -128,8 +130,11 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 	o := a.op
 	hasFault := m.isDisturbed(o.Began, a.Ended, causesFailover)
 	isConflict := a.hasError(request.ErrWriteConflict)
+
+	// A condition that an earlier write has made false is reported as a conflict if a fault has caused a resend.
+	mayBeResent := isConflict && m.isDisturbed(o.Began, a.Ended, isAnyFault)
 	isRival := func(w *Operation) bool {
-		return w != o && w.F != history.Get && w.Began <= a.Ended && o.Began <= w.latestEffect
+		return w != o && w.F != history.Get && w.Began <= a.Ended && (o.Began <= w.latestEffect || mayBeResent)
 	}
 
 	// A batch repeats a delete that finds no primary until its client gives up.
@@ -147,7 +152,7 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 	case o.isLinearizable && isConflict && a.Ended-o.Began > causal.HistoryWindow-estimateError:
 		return forgottenRetry
 	case a.Node == AnyNode && hasFault:
-		return cmp.Or(m.findExemptionByClock(a), findExemptionOfClient(a))
+		return cmp.Or(m.findExemptionByClock(a), m.findExemptionOfClient(a))
 	}
 	return m.findExemptionByClock(a)
 }
@@ -163,7 +168,18 @@ func (m *Model) findExemptionByClock(a attempt) allowance {
 }
 
 // findExemptionOfClient returns why the Go client may not have reached the side that had a quorum.
-func findExemptionOfClient(a attempt) allowance {
+func (m *Model) findExemptionOfClient(a attempt) allowance {
+	const maxLayoutAge = 30 * time.Second
+	isRecent := func(change evidence.Fault) bool { return change.From <= a.Ended && a.Began <= change.To+maxLayoutAge }
+	isMajority := func(s side, a attempt) bool {
+		hasMostMembers := func(l *Layout, _ Placement) bool { return 2*s.count(l.Members) > len(l.Members) }
+		return s.hasQuorum(a) && s.hasPrimary(a) && s.holdsForLayouts(a.op, hasMostMembers)
+	}
+
+	// Its layout may be outdated, or come from a side that lists the primaries as down.
+	mayBeMisled := slices.ContainsFunc(m.Changes, isRecent) || !m.findSide(a, m.settleTimeOf, isMajority)
+	lacksPrimaries := a.hasError(request.ErrNoReplica) || a.isStrict() && a.hasError(request.ErrQuorum)
+
 	switch {
 	case a.op.F == history.Get && a.hasError(request.ErrNoReplica): // it is a final response
 		return noPrimary
@@ -171,6 +187,8 @@ func findExemptionOfClient(a attempt) allowance {
 		return batchRead
 	case strings.Contains(a.Detail, "earlier calls have used up its time"):
 		return clientBacklog
+	case lacksPrimaries && mayBeMisled && m.isDisturbed(a.Began, a.Ended, isKind("split", "oneway")):
+		return staleRouting
 	}
 	return ""
 }
