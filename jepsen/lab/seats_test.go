@@ -21,7 +21,7 @@ import (
 	"github.com/hengedb/henge/jepsen/seeds"
 )
 
-// sellSeats is the example in README.md.
+// sellSeats is the example in docs/go.md.
 func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings) {
 	if _, err := l.Node("n1").Process().CreateBucket(t.Context(), "seats", settings.Change()); err != nil {
 		t.Fatal(err)
@@ -180,10 +180,10 @@ func TestStartApp_RestartsWithNode(t *testing.T) {
 	expect(t, "stop")
 }
 
-// README.md shows sellSeats as it is tested here.
-func TestSeats_MatchesReadme(t *testing.T) {
+// docs/go.md shows sellSeats as it is tested here.
+func TestSeats_MatchesManual(t *testing.T) {
 	function := regexp.MustCompile(`(?ms)^func sellSeats\(.*?^}$`).Find(must.Get(os.ReadFile("seats_test.go"))(t))
-	if readme := must.Get(os.ReadFile("../../README.md"))(t); len(function) == 0 || !strings.Contains(string(readme), string(function)) {
-		t.Errorf("README.md does not contain:\n%s", function)
+	if page := must.Get(os.ReadFile("../../docs/go.md"))(t); len(function) == 0 || !strings.Contains(string(page), string(function)) {
+		t.Errorf("docs/go.md does not contain:\n%s", function)
 	}
 }
