@@ -48,6 +48,7 @@ func (o *Options) featureConfig() features.Config {
 	for _, f := range features.All() {
 		c.Enabled[f.Name] = f.Name != "setting changes" // the model would have to assume the weakest quorums throughout
 	}
+	c.Enabled[features.Indexes] = false // it reads the stores of the nodes
 
 	// The cost of checking a key grows with the cube of its operations, so a longer run has more keys.
 	c.DrawSettings(draw.NewRand(o.Seed, "config"))

@@ -127,6 +127,7 @@ func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 func (s *simulation) run(log *slog.Logger) (dumps []checker.Dump, err error) {
 	s.DropAt = s.drawDropTime(draw.NewRand(s.Seed, "drop time"))
 	s.CreateAt = s.drawCreationTime(draw.NewRand(s.Seed, "creation time"))
+	s.Inspect = s.inspectNode
 	s.workload, err = features.New(s.ctx, s.Config, s.cluster, &s.Recorder, log)
 	if err != nil {
 		return nil, err

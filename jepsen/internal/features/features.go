@@ -31,6 +31,7 @@ func All() []Feature {
 		{Name: "hot keys", Chance: 0.25, act: crowdKey},
 		{Name: "batches", Chance: 0.4, sweeps: 1, act: sendBatch},
 		{Name: "scans", Chance: 0.3, act: scan},
+		{Name: Indexes, Chance: 0.25, act: queryIndex, run: manageIndexes, finish: checkIndexesFinally},
 		{Name: "range deletes", Chance: 0.25, act: deleteRange},
 		{Name: "redis", Chance: 0.5, sweeps: 1, act: sendRedisCommand},
 		{Name: "transactions", Chance: 0.25, act: sendTransaction},

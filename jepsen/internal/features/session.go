@@ -175,12 +175,18 @@ func (c *session) newValue() []byte {
 		size = draw.Pick(c.r, sizes...) + draw.Pick(c.r, -512, 1)
 	}
 
+	if c.Enabled[Indexes] {
+		return encodeIndexed(c.newID("v"), size)
+	}
 	value := fmt.Appendf(nil, "%s %d ", c.newID("v"), size)
 	return append(value, bytes.Repeat([]byte{'.'}, size-len(value))...)
 }
 
 // idOf returns the ID of a value. A damaged value has an ID that no write has.
 func idOf(value []byte) string {
+	if id, ok := decodeIndexed(value); ok {
+		return id
+	}
 	fields := bytes.SplitN(value, []byte{' '}, 3)
 	if len(fields) < 3 || string(fields[1]) != strconv.Itoa(len(value)) || len(bytes.Trim(fields[2], ".")) > 0 {
 		return fmt.Sprintf("damaged value %.40q", value)

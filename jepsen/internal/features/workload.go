@@ -47,6 +47,7 @@ type Workload struct {
 
 	// The state of single features.
 	consumers     []*consumer
+	indexTimes    indexTimes
 	restorePoints []restorePoint
 	nearMu        sync.Mutex // guards nearCaches during the load
 	nearCaches    map[nearCacheKey]NearCache

@@ -61,7 +61,7 @@ func (m *Model) markLinearizable(o *Operation) {
 // values, so it never has such a write.
 func (m *Model) mayShowProposal(read, write *Operation) bool {
 	isInProgress := !read.IsFinal && read.Began <= write.Ended && !m.isStable(write.Began, write.Ended)
-	isUnconfirmed := !read.isLinearizable && read.Feature != "backups"
+	isUnconfirmed := !read.isLinearizable && !read.IsConfirmed && read.Feature != "backups"
 	return write.isLinearizable && isUnconfirmed && isInProgress && m.allows(lostProposal)
 }
 

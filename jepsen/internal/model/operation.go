@@ -65,6 +65,9 @@ type Operation struct {
 	IsFinal bool // a read of the converged state
 	IsCache bool // a read that may miss the expiry of a value, and TTL renewals
 
+	Query       *Query // set for the query of an index, which has no Key
+	IsConfirmed bool   // a read by a query, which never returns a proposal that loses
+
 	Number      int64           // a counter's value, or a fencing token
 	EditsField  bool            // an update of a hash that leaves its counter unchanged
 	Removes     string          // the element that an update removes from its document

@@ -36,6 +36,7 @@ func Tests() map[string]string {
 		"partitions":   "TestSimulation_Partitions",        // a preset of combined
 		"linearizable": "TestSimulation_Linearizable",      // a preset of combined
 		"replicas":     "TestSimulation_ReplicationFactor", // a preset of combined
+		"indexes":      "TestSimulation_Indexes",           // a preset of combined
 		"retries":      "TestSimulation_Retries",           // a preset of combined
 		"brief":        "TestSimulation_Brief",             // three nodes for ten seconds, to cover many seeds
 		"swarm":        "TestSimulation_Swarm",             // a preset: five nodes, with a subset of the basic faults
