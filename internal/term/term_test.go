@@ -126,7 +126,7 @@ func FuzzEntries(f *testing.F) {
 		ix := indexOf("a/*/b")
 		var want []string
 		for _, element := range elements {
-			object, _ := element.(map[string]any) //nolint:errcheck // any other element has no fields
+			object, _ := element.(map[string]any) // any other element has no fields
 			switch b := object["b"].(type) {
 			case string, json.Number, bool:
 				r, err := ix.Select([]string{fmt.Sprint(b)}, Range{})

@@ -263,9 +263,9 @@ func (g *updateGroup) commit(ctx context.Context) {
 	}
 
 	// Requeue members before the next group begins, so that they keep their order.
-	results := make([]attemptResult, len(g.members))
-	for i, m := range g.members {
-		results[i] = g.resultOf(m, written)
+	results := make([]attemptResult, 0, len(g.members))
+	for _, m := range g.members {
+		results = append(results, g.resultOf(m, written))
 	}
 	if outcome == keyqueue.Written && len(g.members) > 1 {
 		g.Linger(len(g.members))

@@ -54,17 +54,7 @@ func (op *Operator) Status(context.Context) request.Status {
 		return s
 	}
 	s.Alarms = slices.Concat(s.Alarms, op.opts.Skew.Alarms(), op.quarantineAlarms(state), singleVoterAlarm(state), op.quotaAlarms(state))
-	if notice := op.manageNotice.Load(); notice != nil && op.opts.Store.Fault.Err() == nil { // a failed node no longer decides
-		s.AutoManage = notice.text
-		s.Removing = notice.removing
-		if notice.isAlarm {
-			s.Alarms = append(s.Alarms, notice.text)
-		}
-	}
-	s.AutomaticMembership = state.Settings.AutoManage
-	if since := op.stoppingSince.Load(); since != nil {
-		s.StoppingSince = *since
-	}
+	op.addMembershipStatus(&s, state)
 	s.Rebuilding = len(op.opts.Quarantiner.States()) > 0 || len(op.opts.Store.Repair.Corruptions()) > 0
 	var err error
 	if s.SetAside, err = op.quarantineTotals(); err != nil {
@@ -90,6 +80,22 @@ func (op *Operator) Status(context.Context) request.Status {
 		s.Buckets = append(s.Buckets, b.Name)
 	}
 	return s
+}
+
+// addMembershipStatus fills in what automatic membership is doing.
+func (op *Operator) addMembershipStatus(s *request.Status, state *ring.State) {
+	if notice := op.manageNotice.Load(); notice != nil && op.opts.Store.Fault.Err() == nil { // a failed node no longer decides
+		s.AutoManage = notice.text
+		s.Removing = notice.removing
+		if notice.isAlarm {
+			s.Alarms = append(s.Alarms, notice.text)
+		}
+	}
+
+	s.AutomaticMembership = state.Settings.AutoManage
+	if since := op.stoppingSince.Load(); since != nil {
+		s.StoppingSince = *since
+	}
 }
 
 func (op *Operator) memberStatuses(state *ring.State) (members []request.MemberStatus) {

@@ -37,6 +37,7 @@ type blackHoleListener struct {
 	host *Host
 }
 
+// Accept implements net.Listener.
 func (l blackHoleListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
