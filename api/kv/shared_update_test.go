@@ -187,8 +187,7 @@ func TestSharedUpdate_Order(t *testing.T) {
 // A caller does not see a read that began before its call.
 func TestSharedUpdate_LateCaller(t *testing.T) {
 	withSharedText(t, func(t *testing.T, b *sharedText) {
-		b.start(failWith(errDeclined))
-		time.Sleep(duringRead)
+		time.Sleep(duringRead - roundTrip) // that of the update that occupies the key
 		b.edit(func() { b.history = append(b.history, "new") })
 		late := b.start(failWith(errDeclined))
 
