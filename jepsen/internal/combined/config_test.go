@@ -93,7 +93,7 @@ func drawShapedConfig(seed uint64, cluster shape, forced preset) config {
 	maps.Copy(c.Enabled, forced)
 	cluster = c.drawAutoManage(cluster, forced)
 	c.Enabled[withGC] = c.Enabled[withGC] || c.Enabled[withLateChange]
-	c.Enabled["counters"] = c.Enabled["counters"] || c.Enabled["hashes"] // they share a bucket and a checker
+	c.Enabled["counters"] = c.Enabled["counters"] || c.Enabled["hashes"] || c.Enabled[features.SharedUpdates] // they share a bucket and a checker
 	c.Enabled[features.WithFieldTTLs] = c.Enabled[features.WithFieldTTLs] && c.Enabled["documents"]
 	c.Enabled[features.WithProxy] = c.Enabled[features.WithProxy] && c.Enabled[features.WithHTTP]
 

@@ -38,6 +38,7 @@ func All() []Feature {
 		{Name: "pipelines", Chance: 0.35, sweeps: 1, act: sendPipeline},
 		{Name: "counters", Chance: 0.2, sweeps: 1, act: useCounter},
 		{Name: "hashes", Chance: 0.25, sweeps: 1, act: useHash},
+		{Name: SharedUpdates, Chance: 0.2, sweeps: 1, act: updateTogether},
 		{Name: "scripts", Chance: 0.3, sweeps: 1, act: runScript},
 		{Name: "documents", Chance: 0.3, sweeps: 1, act: useDocument},
 		{Name: SequentialDocuments, Chance: 0.4, sweeps: 1, act: editSequentially, finish: readBasketsFinally},

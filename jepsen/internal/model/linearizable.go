@@ -28,6 +28,10 @@ func (m *Model) checkDefinite(result *checker.Result) {
 			m.countExempt(result, clientFault, o)
 			continue
 		}
+		if o.IsCanceled {
+			result.Stats["canceled"]++
+			continue
+		}
 		result.Stats["writes"]++
 
 		toleratesKill := min(m.Nodes, slices.Min(m.factorsDuring(o))) >= 3

@@ -49,6 +49,7 @@ type Operation struct {
 
 	Attempts      int           // by the application; those of the Go client count as one
 	LacksDeadline bool          // its attempts went over HTTP without Attempt-Deadline
+	IsCanceled    bool          // its caller did not wait for the result
 	IsReplayed    bool          // a proxy sent it again, unknown to the client
 	LastDeadline  time.Duration // the latest deadline of its attempts; 0 if no proxy has seen one
 	LastDelivery  time.Duration // when a proxy had delivered all its attempts; 0 without a proxy
