@@ -353,3 +353,26 @@ func TestBudget_BlocksTransfers(t *testing.T) {
 		}
 	})
 }
+
+// A node whose disk is full does not keep fetching pages that it cannot store, and continues once it has space.
+func TestTransfer_BacksOffOnFullDisk(t *testing.T) {
+	runTest(t, func(t *testing.T, env *testEnv) {
+		const keys, rounds = 100, 4
+		joining := env.nodes[3]
+		free := joining.Free.Swap(0)
+		time.Sleep(3 * time.Second) // until the store has noticed
+
+		env.putKeys(0, keys, 0, 1, 2)
+		env.enterCopyPhase()
+		time.Sleep(rounds * failureTTL)
+		if failed := joining.rb.Stats().Failed; failed == 0 || failed > (rounds+1)*maxConcurrentJobs {
+			t.Errorf("%d copies have failed", failed)
+		}
+
+		joining.Free.Store(free)
+		time.Sleep(rounds * failureTTL)
+		if got := joining.Count(); got != keys {
+			t.Errorf("the node has %d objects, want %d", got, keys)
+		}
+	})
+}
