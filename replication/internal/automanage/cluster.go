@@ -4,8 +4,8 @@
 // [Cluster.Decide] is the layout leader's decision about the other nodes, and [Self.Decide] is a node's decision about
 // itself. When in doubt, both do nothing, and return a [Wait] that says why.
 //
-// Each wait is safe by itself, but two can depend on each other, or outlast an orchestrator's grace period. TestSearch
-// therefore runs both functions through every order of events, and must pass after any change to a rule.
+// Each wait is safe by itself, but two can depend on each other, or outlast an orchestrator's grace period. The tests
+// therefore run both functions through every order of events, and must pass after any change to a rule.
 package automanage
 
 import (

@@ -17,13 +17,14 @@ import (
 // In every order of planned operations and one replica's failure, no write is given up, and all running replicas end as
 // ready members. The only exception is a cluster in which the orchestrator does not replace the failed replica, and
 // fewer than three others stay.
-func TestSearch(t *testing.T) {
-	operations := uint8(1)
-	sizes := []int{3, 4}
-	if must.IsLong(t) {
-		operations = 2
-		sizes = append(sizes, 5)
-	}
+func TestSearch_OneOperation(t *testing.T) { searchAll(t, 1, []int{3, 4}) }
+
+func TestSearch_TwoOperations(t *testing.T) {
+	must.SkipUnlessLong(t)
+	searchAll(t, 2, []int{3, 4, 5})
+}
+
+func searchAll(t *testing.T, operations uint8, sizes []int) {
 	for _, replicas := range sizes {
 		for _, names := range []string{"new", "stable"} {
 			t.Run(fmt.Sprintf("%d replicas with %s names", replicas, names), func(t *testing.T) {
@@ -219,15 +220,20 @@ func (s *search) checkSettled(w *world, d Decision) {
 	}
 	wait := d.Waits[0]
 	s.stuck[wait.Reason]++
-	if s.stuck[wait.Reason] > 1 {
-		return
+	if !strings.Contains(wait.Cause, manualEntries[wait.Reason]) {
+		s.fail("the manual does not list the reason %q", wait.Cause)
 	}
+	if s.stuck[wait.Reason] == 1 {
+		s.t.Logf("%v: %s", wait, s.schedule())
+	}
+}
 
-	s.t.Logf("%v: %s", wait, s.schedule())
-	entry := manualEntries[wait.Reason]
-	manual := string(must.Get(os.ReadFile("../../../docs/membership.md"))(s.t))
-	if !strings.Contains(wait.Cause, entry) || !strings.Contains(manual, entry) {
-		s.t.Errorf("the manual does not list the reason %q", wait.Cause)
+func TestManual_ListsReasons(t *testing.T) {
+	manual := string(must.Get(os.ReadFile("../../../docs/membership.md"))(t))
+	for _, entry := range manualEntries {
+		if !strings.Contains(manual, entry) {
+			t.Errorf("the manual does not list the reason %q", entry)
+		}
 	}
 }
 
