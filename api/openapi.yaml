@@ -2550,6 +2550,7 @@ components:
         auto_manage: {description: "What the setting `auto_manage` is about to do, or why it does nothing. Only the member that would act reports it.", type: string}
         automatic_membership: {description: The setting `auto_manage` is on., type: boolean}
         removing: {description: "The ID of the member that `auto_manage` will remove, if nothing but its countdown delays that.", type: string}
+        leave_obstacle: {description: "Why the node cannot leave the cluster yet, while it tries to.", type: string}
         stopping_since: {description: "When the node began to shut down, while it leaves the cluster first or waits to do so.", type: string, format: date-time}
         rebuilding: {description: The node is rebuilding corrupt or quarantined data from other replicas., type: boolean}
         held_back: {description: "Why the format level is lower than this node supports, and which nodes to upgrade.", type: string}

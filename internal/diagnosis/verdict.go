@@ -123,7 +123,12 @@ func (vb *verdictBuilder) explainAutoManage() {
 	for _, n := range vb.Nodes {
 		if s := n.Status; s != nil && s.AutoManage != "" && !slices.Contains(s.Alarms, s.AutoManage) {
 			vb.addReason("%s.", s.AutoManage)
-			return
+			break
+		}
+	}
+	for _, n := range vb.Nodes {
+		if n.Status != nil && n.Status.LeaveObstacle != "" {
+			vb.addReason("%s waits to leave the cluster (%s).", n.Name, n.Status.LeaveObstacle)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -215,7 +217,7 @@ func TestLeave_WaitsForRemainingMember(t *testing.T) {
 	})
 }
 
-// The connections of an expelled node can outlast a short network partition, but must deliver none of its writes.
+// The connections of an expelled node can outlast a short network partition, but must serve none of its calls.
 func TestAutoManage_ExpulsionClosesConnections(t *testing.T) {
 	must.SkipUnlessLong(t)
 	withOrchestrator(t, 4, nil, func(t *testing.T, o *orchestrator) {
@@ -239,7 +241,11 @@ func TestAutoManage_ExpulsionClosesConnections(t *testing.T) {
 
 		o.await("the expulsion is complete", func() bool { return len(node.Layout().Nodes) == 3 })
 		o.net.Heal()
-		time.Sleep(5 * time.Second)
+		time.Sleep(10 * time.Second)
+		if len(isolated.Layout().Nodes) != 4 {
+			t.Error("a member has sent the cluster state to the expelled node")
+		}
+
 		o.awaitMembers(4)
 		for i := range keys {
 			if _, err := node.Bucket("default").Get(t.Context(), usageKey(i), henge.ReadOptions{R: henge.All}); !errors.Is(err, henge.ErrNotFound) {
@@ -271,7 +277,13 @@ func TestAutoManage_ExplainsWait(t *testing.T) {
 		if slices.ContainsFunc(waiting, func(text string) bool { return strings.Contains(text, "retrying") }) {
 			t.Errorf("the change waits for %q", waiting)
 		}
+
 		o.awaitMembers(3)
+		history := httptest.NewRecorder()
+		node.Handler().ServeHTTP(history, httptest.NewRequest(http.MethodGet, "http://localhost/v1/cluster/history", nil))
+		if !strings.Contains(history.Body.String(), `"Expelled from the cluster: n3.","warning":true`) {
+			t.Errorf("the history is %s", history.Body)
+		}
 	})
 }
 

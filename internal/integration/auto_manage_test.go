@@ -275,8 +275,16 @@ func TestAutoManage_RolloutOutlastsGracePeriod(t *testing.T) {
 func TestAutoManage_Eviction(t *testing.T) {
 	must.SkipUnlessLong(t)
 	withOrchestrator(t, 3, leaveOnShutdown, func(t *testing.T, o *orchestrator) {
-		time.AfterFunc(40*time.Second, func() { o.create("n4") })
-		must.Do(t, o.terminate(o.list()[0], gracePeriod))
+		pods := o.list()
+		drained := make(chan error, 1)
+		go func() { drained <- o.terminate(pods[0], gracePeriod) }()
+		time.Sleep(40 * time.Second)
+		if text := o.statusText(o.nodeOf(pods[1])); !strings.HasPrefix(text, "All keys can be read and written. n1 waits to leave") {
+			t.Errorf("the status says: %s", text)
+		}
+
+		o.create("n4")
+		must.Do(t, <-drained)
 		o.awaitMembers(3)
 		o.wantNoFailures()
 	})

@@ -65,6 +65,8 @@ type Status struct {
 	Removing ring.NodeID `json:"removing,omitzero"`
 	// StoppingSince is when the node began to shut down, while it leaves the cluster first or waits to do so.
 	StoppingSince time.Time `json:"stopping_since,omitzero"`
+	// LeaveObstacle says why the node cannot leave the cluster yet, while it tries to.
+	LeaveObstacle string `json:"leave_obstacle,omitempty"`
 	// LastBackup is when the last complete backup of all buckets began, or zero if none is recorded.
 	LastBackup time.Time `json:"last_backup,omitzero"`
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists

@@ -70,8 +70,12 @@ func (op *Operator) AdviseNonMembers(ctx context.Context) {
 	}
 }
 
-// noticePollInterval is how often a node that waits to join fetches the reason from the layout leader.
-const noticePollInterval = 3 * time.Second
+// A node that waits to join fetches the reason from the layout leader every noticePollInterval, or less often if the
+// leader could otherwise receive more than maxNoticePollRate requests per second.
+const (
+	noticePollInterval = 3 * time.Second
+	maxNoticePollRate  = 10
+)
 
 // relayLeaderNotice puts the layout leader's reason into the readiness error and the log, while this node waits for an
 // automatic join to begin or to complete.
@@ -83,7 +87,8 @@ func (op *Operator) relayLeaderNotice(ctx context.Context, state *ring.State) {
 		return
 	}
 	now := op.opts.Clock.Now()
-	if now.Sub(op.joinAdvice.since).Abs() < noticePollInterval {
+	interval := max(noticePollInterval, time.Duration(len(op.opts.Members.Peers()))*time.Second/maxNoticePollRate)
+	if now.Sub(op.joinAdvice.since).Abs() < interval {
 		return
 	}
 

@@ -291,6 +291,25 @@ func (op *Operator) publishWaits(waits []*automanage.Wait) {
 	op.manageNotice.Store(&notice)
 }
 
+// addMembershipStatus adds this node's latest decisions to its status.
+func (op *Operator) addMembershipStatus(s *request.Status, state *ring.State) {
+	s.AutomaticMembership = state.Settings.AutoManage
+	if notice := op.manageNotice.Load(); notice != nil && op.opts.Store.Fault.Err() == nil { // a failed node no longer decides
+		s.AutoManage = notice.text
+		s.Removing = notice.removing
+		if notice.isAlarm {
+			s.Alarms = append(s.Alarms, notice.text)
+		}
+	}
+
+	if since := op.stoppingSince.Load(); since != nil {
+		s.StoppingSince = *since
+	}
+	if wait := op.leaveWait.Load(); wait != nil && wait.Reason != automanage.ChangeInProgress {
+		s.LeaveObstacle = wait.Cause
+	}
+}
+
 // applyDecision makes every automatic join and removal. If some of the nodes that the steps add fail the checks, it
 // returns those instead.
 func (op *Operator) applyDecision(ctx context.Context, c automanage.Cluster, steps []ring.Step) (refused map[ring.NodeID]*automanage.Wait, err error) {

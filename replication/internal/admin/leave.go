@@ -54,6 +54,7 @@ func (op *Operator) leave(ctx context.Context, self automanage.Self, o request.L
 		return err
 	}
 	op.wantsToLeave.Store(true)
+	defer op.leaveWait.Store(nil)
 	op.catchUpWithMembers(ctx) // an operator may just have added this node again
 
 	self.ID = op.self
@@ -71,6 +72,7 @@ func (op *Operator) leave(ctx context.Context, self automanage.Self, o request.L
 			return err
 		}
 
+		op.leaveWait.Store(wait)
 		interval := leaveRetryInterval
 		switch wait.Reason {
 		case automanage.ChangeInProgress:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/antientropy"
+	"github.com/hengedb/henge/replication/internal/automanage"
 	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/replication/internal/consensus"
 	"github.com/hengedb/henge/replication/internal/gc"
@@ -128,7 +129,8 @@ type Operator struct {
 	manageNotice atomic.Pointer[manageNotice]
 
 	wantsToLeave  atomic.Bool
-	stoppingSince atomic.Pointer[time.Time] // nil except during LeaveAtShutdown
+	leaveWait     atomic.Pointer[automanage.Wait] // nil unless the node waits to leave
+	stoppingSince atomic.Pointer[time.Time]       // nil except during LeaveAtShutdown
 
 	joinAdvice joinAdvice // only AdviseNonMembers accesses it
 	// holdLevel is a copy of the hold_level setting, which caps the version of the cluster's wire and disk formats. We

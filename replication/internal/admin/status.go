@@ -82,22 +82,6 @@ func (op *Operator) Status(context.Context) request.Status {
 	return s
 }
 
-// addMembershipStatus fills in what automatic membership is doing.
-func (op *Operator) addMembershipStatus(s *request.Status, state *ring.State) {
-	if notice := op.manageNotice.Load(); notice != nil && op.opts.Store.Fault.Err() == nil { // a failed node no longer decides
-		s.AutoManage = notice.text
-		s.Removing = notice.removing
-		if notice.isAlarm {
-			s.Alarms = append(s.Alarms, notice.text)
-		}
-	}
-
-	s.AutomaticMembership = state.Settings.AutoManage
-	if since := op.stoppingSince.Load(); since != nil {
-		s.StoppingSince = *since
-	}
-}
-
 func (op *Operator) memberStatuses(state *ring.State) (members []request.MemberStatus) {
 	partitionCounts := make(map[ring.NodeID]int, len(state.Members))
 	for _, entry := range state.Layout {
