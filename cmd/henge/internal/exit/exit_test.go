@@ -63,12 +63,12 @@ func TestOf_ClassifiesErrors(t *testing.T) {
 // Scripts depend on these exit codes.
 func TestOf_Sentinels(t *testing.T) {
 	codes := map[exit.Code][]error{
-		exit.NotFound: {request.ErrNotFound, request.ErrNoBucket, request.ErrNoNode, request.ErrNoToken},
+		exit.NotFound: {request.ErrNotFound, request.ErrNoBucket, request.ErrNoNode, request.ErrNoToken, request.ErrNoIndex},
 		exit.Conflict: {
 			request.ErrBucketExists, request.ErrChanging, request.ErrNoChange, request.ErrStalePlan, request.ErrUnsafe, request.ErrLevel,
 			request.ErrPrecondition, request.ErrContextRequired, request.ErrSiblingLimit, request.ErrNoChanges,
 			request.ErrNotMergeable, request.ErrNotDocument, request.ErrBadUpdate, request.ErrOverflow, request.ErrDocumentFull, request.ErrPolicy,
-			request.ErrLockHeld, request.ErrLockLost, request.ErrNotLock, request.ErrQuotaExceeded, request.ErrContended,
+			request.ErrLockHeld, request.ErrLockLost, request.ErrNotLock, request.ErrQuotaExceeded, request.ErrContended, request.ErrIndexExists,
 		},
 		exit.Usage: {
 			request.ErrBadKey, request.ErrBadBucket, request.ErrBadParam, request.ErrBadContext, request.ErrBadValue, request.ErrTooLarge,
