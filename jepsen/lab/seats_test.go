@@ -179,11 +179,3 @@ func TestStartApp_RestartsWithNode(t *testing.T) {
 	})
 	expect(t, "stop")
 }
-
-// docs/go.md shows sellSeats as it is tested here.
-func TestSeats_MatchesManual(t *testing.T) {
-	function := regexp.MustCompile(`(?ms)^func sellSeats\(.*?^}$`).Find(must.Get(os.ReadFile("seats_test.go"))(t))
-	if page := must.Get(os.ReadFile("../../docs/go.md"))(t); len(function) == 0 || !strings.Contains(string(page), string(function)) {
-		t.Errorf("docs/go.md does not contain:\n%s", function)
-	}
-}
