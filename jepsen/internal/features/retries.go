@@ -100,6 +100,9 @@ func (c *session) recordRequest(o *model.Operation, err error) {
 	if o.F != history.Get { // a write has no option for the read that it may make first
 		q.R = 0
 	}
+	if isUpdateRead := o.F == history.Get && c.feature == "updates"; isUpdateRead && defaults.W != 1 {
+		defaults.R = atLeastMajority(defaults.R) // see ReadOptions.ForUpdate
+	}
 	r.Quorums = q.Or(defaults)
 
 	// The Go client reports a rejection that follows an unknown outcome under the code of the latter.
