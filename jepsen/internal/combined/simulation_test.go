@@ -51,6 +51,8 @@ type simulation struct {
 	layouts  []layoutSample
 
 	expulsions []evidence.Fault // by the cluster itself
+
+	roundTrip time.Duration // between regions
 }
 
 // simulate runs and checks one seed. It must be called in a synctest bubble. A run that cannot be completed is reported
@@ -109,7 +111,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 func (s *simulation) modelOptions(faults []evidence.Fault) model.Options {
 	options := model.Options{
 		Nodes: s.options.Nodes, Spares: s.options.Spares, Replicas: s.options.Replicas,
-		Linearizable: s.Enabled[features.WithLinearizable], MayFailOver: s.Enabled[withDistance],
+		Linearizable: s.Enabled[features.WithLinearizable], MayFailOver: s.Enabled[withDistance], RoundTrip: s.roundTrip,
 		Grace: s.options.Forget.Grace, HasWrongClientClocks: s.Enabled[features.WithContenderClocks],
 		Faults: faults, Changes: s.changes, Removals: s.removals, Views: s.inspector.views,
 		Resizes: slices.SortedFunc(slices.Values(s.resizes), func(a, b model.Resize) int { return cmp.Compare(a.From, b.From) }),
@@ -226,11 +228,11 @@ func (s *simulation) setUp() error {
 
 	if s.Enabled[withDistance] {
 		r, names, regions := draw.NewRand(s.Seed, "distances"), s.lab.Names(), max(2, s.options.Zones)
-		roundTrip := draw.Between(r, 5*time.Millisecond, 80*time.Millisecond)
+		s.roundTrip = draw.Between(r, 5*time.Millisecond, 80*time.Millisecond)
 		for i, a := range names {
 			for j, b := range names {
 				if i%regions != j%regions {
-					s.lab.Net.SetDistance(a, b, roundTrip)
+					s.lab.Net.SetDistance(a, b, s.roundTrip)
 				}
 			}
 		}

@@ -78,6 +78,40 @@ func TestAvailability_ExemptionsAreNarrow(t *testing.T) {
 	}
 }
 
+// A move excuses a conditional write only together with long round trips, or with a restart under a wrong clock.
+func TestAvailability_MovingPartition(t *testing.T) {
+	steady := fiveViews(nil, nil)
+	moving := fiveViews([]ring.NodeID{1, 2, 4}, nil)
+	changing := slices.Concat(steady, moving)
+	clock := evidence.Fault{Kind: "clock", To: time.Hour, Offset: 50 * time.Second}
+	killAt := func(at float64) evidence.Fault {
+		return evidence.Fault{Kind: "kill", From: seconds(at), To: seconds(at + 1)}
+	}
+	const distant = 80 * time.Millisecond
+
+	for name, tc := range map[string]struct {
+		code    string
+		options Options
+		want    allowance
+	}{
+		"between regions":     {"timeout", Options{Linearizable: true, RoundTrip: distant, Views: changing}, distantMove},
+		"short round trips":   {"timeout", Options{Linearizable: true, RoundTrip: distant / 2, Views: changing}, ""},
+		"no step in flight":   {"timeout", Options{Linearizable: true, RoundTrip: distant, Views: moving}, ""},
+		"not linearizable":    {"timeout", Options{RoundTrip: distant, Views: changing}, ""},
+		"bound in the future": {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(60)}, Views: moving}, copiedPromises},
+		"bound in the past":   {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(40)}, Views: moving}, ""},
+		"no move":             {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(60)}, Views: steady}, ""},
+		"no restart":          {"write_conflict", Options{Faults: []evidence.Fault{clock}, Views: moving}, ""},
+		"no wrong clock":      {"write_conflict", Options{Faults: []evidence.Fault{killAt(60)}, Views: moving}, ""},
+	} {
+		put := &Operation{F: history.Put, Bucket: LWWBucket, Key: "k", IsConditional: true, isLinearizable: tc.options.Linearizable}
+		failed := attempt{Request: Request{Began: seconds(100), Ended: seconds(101), Code: tc.code}, op: put}
+		if got := New(&Recorder{}, tc.options).findExemptionByMove(failed); got != tc.want {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
 // A put that neither fails over nor is retried must replace its predecessor, despite a fault and a wrong clock.
 func TestOrder_PromptWriteDuringFault(t *testing.T) {
 	faults := []evidence.Fault{{Kind: "split", To: time.Minute}, {Kind: "clock", To: time.Minute, Offset: 50 * time.Second}}

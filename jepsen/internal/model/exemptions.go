@@ -32,6 +32,8 @@ const (
 	manyRequests    allowance = "call of many requests"
 	resentBatch     allowance = "conflict in a resent batch"
 	staleRouting    allowance = "client routed to the other side"
+	distantMove     allowance = "partition moved between regions"
+	copiedPromises  allowance = "promises copied after a restart"
 	sharedHost      allowance = "processes on a shared host"
 )
 
@@ -54,6 +56,8 @@ func exemptionCitations() map[allowance]string {
 		manyRequests:    "The table applies to each request for one key",
 		resentBatch:     "A batch was resent after later items of the same key had been applied",
 		staleRouting:    "The Go client routes by a layout that can be 30 seconds old",
+		distantMove:     "starts over at each step of its partition's move",
+		copiedPromises:  "a new replica inherits that limit",
 		sharedHost:      "while one node is starved of CPU",
 	}
 }
@@ -64,7 +68,7 @@ func (m *Model) findExemption(a attempt) allowance {
 		return m.findExemptionBySize(a)
 	}
 
-	for _, find := range []func(attempt) allowance{m.findExemptionByFault, m.findExemptionBySide, m.findExemptionByError} {
+	for _, find := range []func(attempt) allowance{m.findExemptionByFault, m.findExemptionBySide, m.findExemptionByError, m.findExemptionByMove} {
 		if exemption := find(a); exemption != "" {
 			return exemption
 		}
@@ -155,6 +159,29 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return cmp.Or(m.findExemptionByClock(a), m.findExemptionOfClient(a))
 	}
 	return m.findExemptionByClock(a)
+}
+
+// findExemptionByMove returns why the move of its partition may have failed a request with a ballot.
+func (m *Model) findExemptionByMove(a attempt) allowance {
+	if !a.isUnavailable() {
+		return ""
+	}
+
+	placements := m.placementsDuring(a)
+	isMoving := slices.ContainsFunc(placements, func(p Placement) bool { return len(p.Second) > 0 })
+	hasChanged := slices.ContainsFunc(placements, func(p Placement) bool {
+		return !slices.Equal(p.Serving, placements[0].Serving) || !slices.Equal(p.Second, placements[0].Second)
+	})
+	hasTimedOut := a.Ended-a.Began >= request.DefaultTimeout
+	hasLostVote := a.op.hasCondition() && !a.op.isLinearizable && a.hasError(request.ErrWriteConflict)
+
+	switch {
+	case a.op.isLinearizable && hasTimedOut && hasChanged && m.RoundTrip > replicaTimeout/2:
+		return distantMove
+	case hasLostVote && isMoving && m.mayHaveFutureBallotBound(a.Began):
+		return copiedPromises
+	}
+	return ""
 }
 
 // findExemptionByClock exempts the errors that another node's clock can cause, unless a majority outvotes that clock.

@@ -127,6 +127,18 @@ func (m *Model) isFollowedByDiskLoss(write *Operation) bool {
 	})
 }
 
+// mayHaveFutureBallotBound reports whether a node may have restarted with a bound on its ballots that is still in the
+// future at the given time, because a clock was ahead before its crash.
+func (m *Model) mayHaveFutureBallotBound(at time.Duration) bool {
+	const boundLead = time.Second // see ballotBoundLead in package replica
+	return slices.ContainsFunc(m.Faults, func(clock evidence.Fault) bool {
+		return clock.Kind == "clock" && clock.Offset > 0 && slices.ContainsFunc(m.Faults, func(crash evidence.Fault) bool {
+			hasRestarted := isCrash(crash) && clock.From <= crash.From && crash.To <= at
+			return hasRestarted && at <= min(crash.From, clock.To)+clock.Offset+boundLead
+		})
+	})
+}
+
 // findRollback returns when a disk that may have changed a key since it was copied was rolled back, or Never.
 func (m *Model) findRollback(k *keyHistory) time.Duration {
 	var copiedAt time.Duration

@@ -99,6 +99,17 @@ func (m *Model) isHealthy(node string, a attempt, settle settleFunc) bool {
 	})
 }
 
+// placementsDuring returns the placement of a request's key in each view that overlaps the request.
+func (m *Model) placementsDuring(a attempt) (placements []Placement) {
+	position := ring.PositionOf(a.op.Bucket, a.op.Key)
+	for _, v := range m.Views {
+		if v.From <= a.Ended && a.Began <= v.To {
+			placements = append(placements, v.Layout.Partitions[position.Partition(len(v.Layout.Partitions))])
+		}
+	}
+	return placements
+}
+
 // holdsForLayouts reports whether a condition holds for a key under every layout that a node of the side has used.
 func (s side) holdsForLayouts(o *Operation, condition func(*Layout, Placement) bool) bool {
 	position := ring.PositionOf(o.Bucket, o.Key)
