@@ -43,7 +43,7 @@ func TestDecode_BoundedMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 			var text *lookaheadBuffer
-			switch d := in.Decoder.(type) {
+			switch d := in.Decoder.(*keyDecoder).Decoder.(type) {
 			case *csvDecoder:
 				text = d.text
 			case *jsonDecoder:
