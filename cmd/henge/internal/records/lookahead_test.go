@@ -42,8 +42,12 @@ func TestDecode_BoundedMemory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			keys, ok := in.Decoder.(*keyDecoder)
+			if !ok {
+				t.Fatalf("got a %T, want a keyDecoder", in.Decoder)
+			}
 			var text *lookaheadBuffer
-			switch d := in.Decoder.(*keyDecoder).Decoder.(type) {
+			switch d := keys.Decoder.(type) {
 			case *csvDecoder:
 				text = d.text
 			case *jsonDecoder:
