@@ -63,7 +63,7 @@ type Unique[T any] struct {
 }
 
 // BucketOpener is an embedded node or the HTTP client.
-type BucketOpener[B Bucket] interface {
+type BucketOpener[B any] interface {
 	// OpenBucket creates a bucket unless it exists with the same settings, and returns it.
 	OpenBucket(ctx context.Context, name string, s wire.BucketSettings) (B, error)
 }
