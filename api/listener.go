@@ -191,20 +191,17 @@ func (f *Front) waitForConns(ctx context.Context) {
 // Close closes all connections immediately.
 func (f Front) Close() error { return errors.Join(f.Server.Close(), f.handler.Close()) }
 
-// evictIdleConn closes the connection that has been idle longest, whether net/http or package quick serves it, provided
-// that it has been idle for minIdleBeforeEviction.
-func (f *Front) evictIdleConn() {
+// longestIdle is like connHandler.Longest, but includes the connections that net/http serves.
+func (f *Front) longestIdle() (end func(), since time.Time) {
 	conn, since := f.idle.oldest()
 	closeFastConn, fastSince := f.handler.Longest()
-	switch {
-	case closeFastConn != nil && (conn == nil || fastSince.Before(since)):
-		if time.Since(fastSince) >= minIdleBeforeEviction {
-			closeFastConn()
-		}
-	case conn != nil && time.Since(since) >= minIdleBeforeEviction:
+	if conn == nil || closeFastConn != nil && fastSince.Before(since) {
+		return closeFastConn, fastSince
+	}
+	return func() {
 		f.idle.remove(conn)
 		_ = conn.Close() // ends the connection's goroutine, which releases its slot in Front.slots
-	}
+	}, since
 }
 
 // Wait blocks until all connection goroutines have exited. Call it after Close.
@@ -223,6 +220,7 @@ type limitListener struct {
 	closed        chan struct{}
 	closeOnce     sync.Once
 	closeListener func() error // idempotent
+	nextEviction  time.Time    // until then, no connection can have been idle for minIdleBeforeEviction
 }
 
 // Accept returns the next connection for net/http. Connections that package quick serves, or that use a protocol other
@@ -243,7 +241,7 @@ func (ll *limitListener) Accept() (net.Conn, error) {
 		}
 
 		if len(ll.front.slots) > cap(ll.front.slots)*3/4 {
-			ll.front.evictIdleConn()
+			ll.evictIdleConn()
 		}
 		if !reflect.ValueOf(conn).Comparable() { // wrap an unhashable connection, because idleConns uses connections as map keys
 			conn = &struct{ net.Conn }{conn}
@@ -281,9 +279,30 @@ func (ll *limitListener) acquireSlot() bool {
 		case <-ll.closed:
 			return false
 		case <-ticker.C:
-			ll.front.evictIdleConn()
+			ll.evictIdleConn()
 		}
 	}
+}
+
+// evictIdleConn closes the connection that has been idle longest, provided that it has been idle for
+// minIdleBeforeEviction. It searches only if there can be one, because a search for each new connection takes a third of
+// the node's CPU in a surge.
+func (ll *limitListener) evictIdleConn() {
+	now := time.Now()
+	if now.Before(ll.nextEviction) {
+		return
+	}
+
+	end, since := ll.front.longestIdle()
+	var idle time.Duration
+	if end != nil {
+		idle = max(now.Sub(since), 0) // package quick uses the wall clock, which can step back
+	}
+	if idle < minIdleBeforeEviction {
+		ll.nextEviction = now.Add(minIdleBeforeEviction - idle)
+		return
+	}
+	end()
 }
 
 // Close closes the listener, and interrupts an Accept that is blocked by the connection limit.

@@ -188,6 +188,50 @@ func TestFront_EvictsOldestIdleConn(t *testing.T) {
 	})
 }
 
+// searchCounter counts the searches for an idle connection.
+type searchCounter struct {
+	connHandler
+	searches atomic.Int64
+}
+
+func (s *searchCounter) Longest() (end func(), since time.Time) {
+	s.searches.Add(1)
+	return s.connHandler.Longest()
+}
+
+// New connections cause no further search until the oldest idle one can be evicted.
+func TestFront_SurgeSearchesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
+		f.slots = make(chan struct{}, 100)
+		counter := &searchCounter{connHandler: f.handler}
+		f.handler = counter
+		l, stop := servePipes(t, f)
+		defer stop()
+		connect := func() {
+			_, theirs := net.Pipe()
+			l.conns <- theirs
+			synctest.Wait()
+		}
+
+		began := time.Now()
+		for range 95 {
+			connect()
+			time.Sleep(time.Millisecond)
+		}
+		if n := counter.searches.Load(); n != 1 {
+			t.Errorf("%d searches during the surge, want 1", n)
+		}
+
+		time.Sleep(minIdleBeforeEviction - time.Since(began))
+		open := len(f.slots)
+		connect()
+		if len(f.slots) != open {
+			t.Error("the first connection was not evicted as soon as it was old enough")
+		}
+	})
+}
+
 // Shutdown serves every request that has started to arrive, however late the rest is, and the first request on a
 // connection that was already open.
 func TestFront_ShutdownServesPartialRequests(t *testing.T) {

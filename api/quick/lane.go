@@ -1,11 +1,13 @@
 package quick
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,6 +42,13 @@ type Lane struct {
 	mu             sync.Mutex // guards the fields below
 	conns          map[*conn]struct{}
 	drained        chan struct{} // closed when the last connection is gone during Shutdown
+	idleOrder      []idleConn    // the connections that were idle at the last search of Longest, oldest first
+}
+
+// idleConn is a connection with the value that its idleSince had. It is stale once that has changed.
+type idleConn struct {
+	conn  *conn
+	since int64
 }
 
 // Take starts serving a connection in the background.
@@ -73,6 +82,9 @@ func (l *Lane) serve(c *conn) {
 	}
 	l.mu.Lock()
 	delete(l.conns, c)
+	if len(l.conns) < len(l.idleOrder)/2 {
+		l.idleOrder = nil // it would keep the buffers of closed connections alive
+	}
 	if len(l.conns) == 0 && l.drained != nil {
 		close(l.drained)
 		l.drained = nil
@@ -174,17 +186,38 @@ func (l *Lane) snapshotConns() []*conn {
 // Longest returns a function that closes the connection that has been idle longest, and the time when it became idle.
 // The function does nothing if a request has arrived in the meantime, and is nil if no connection is idle.
 func (l *Lane) Longest() (end func(), since time.Time) {
-	var longest *conn
-	var first int64
-	for _, c := range l.snapshotConns() {
-		if idle := c.idleSince.Load(); idle > stateBusy && (longest == nil || idle < first) {
-			longest, first = c, idle
-		}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	// A connection that has become idle since the last search is younger than all that it found, so one search serves
+	// until those are used up.
+	for len(l.idleOrder) > 0 && l.isStaleLocked(l.idleOrder[0]) {
+		l.idleOrder[0] = idleConn{}
+		l.idleOrder = l.idleOrder[1:]
 	}
-	if longest == nil {
+	if len(l.idleOrder) == 0 {
+		l.idleOrder = l.sortIdleConnsLocked()
+	}
+
+	if len(l.idleOrder) == 0 {
 		return nil, time.Time{}
 	}
-	return longest.closeIfIdle, time.Unix(0, first)
+	return l.idleOrder[0].conn.closeIfIdle, time.Unix(0, l.idleOrder[0].since)
+}
+
+func (l *Lane) isStaleLocked(idle idleConn) bool {
+	_, isOpen := l.conns[idle.conn]
+	return !isOpen || idle.conn.idleSince.Load() != idle.since
+}
+
+func (l *Lane) sortIdleConnsLocked() (idle []idleConn) {
+	for c := range l.conns {
+		if since := c.idleSince.Load(); since > stateBusy {
+			idle = append(idle, idleConn{c, since})
+		}
+	}
+	slices.SortFunc(idle, func(a, b idleConn) int { return cmp.Compare(a.since, b.since) })
+	return idle
 }
 
 // beginShutdown makes each connection close after its pending responses.

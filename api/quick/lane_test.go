@@ -358,3 +358,31 @@ func TestShutdown_FinishesRequestsInFlight(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// One search serves many evictions, which skip the connections that have been used or closed since.
+func TestLane_LongestReusesSearch(t *testing.T) {
+	l := &Lane{conns: make(map[*conn]struct{})}
+	conns := make([]*conn, 8)
+	for since := 1; since < len(conns); since++ {
+		raw, _ := net.Pipe()
+		conns[since] = &conn{Conn: raw}
+		conns[since].idleSince.Store(int64(since))
+		l.conns[conns[since]] = struct{}{}
+	}
+	if allocs := testing.AllocsPerRun(100, func() { l.Longest() }); allocs > 1 {
+		t.Errorf("%v allocations per call, want only that of the result", allocs)
+	}
+
+	conns[1].markBusy()
+	conns[3].idleSince.Store(9)
+	delete(l.conns, conns[5])
+
+	var evicted []int64
+	for end, since := l.Longest(); end != nil; end, since = l.Longest() {
+		evicted = append(evicted, since.UnixNano())
+		end()
+	}
+	if want := []int64{2, 4, 6, 7, 9}; !slices.Equal(evicted, want) {
+		t.Errorf("evicted the connections idle since %v, want %v", evicted, want)
+	}
+}
