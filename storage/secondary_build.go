@@ -17,27 +17,39 @@ import (
 )
 
 // This file builds and checks secondary indexes. Both are a pass over the keys of the index's bucket: the first pass
-// writes their entries, and later ones look them up.
+// writes their entries, and later ones look them up. A pass visits the keys in one of two orders:
+//
+//   - In key order, it lists the bucket in the key index and makes a random read for each object.
+//   - In disk order, it reads sequentially, but also the objects of all other buckets, which are interleaved with its own.
 
 const (
 	// indexCheckInterval is the time between two passes. It is the same as for the scans that verify Merkle trees.
 	indexCheckInterval = 7 * 24 * time.Hour
-	// buildPageKeys keeps a page to about two milliseconds of CPU, because a pass yields only between pages.
+	// buildPageKeys keeps a page in key order to about two milliseconds of CPU, because a pass yields only
+	// between pages.
 	buildPageKeys = 64
 	// lookupCost is RecordCost for a point lookup, which reads a whole block.
 	lookupCost = 4 << 10
+	// randomReadCost replaces lookupCost in the choice of an order, which matters most if the blocks are not cached.
+	randomReadCost = 4 * lookupCost
+	// diskOrderFlag is set in the encoded indexProgress.keysVisited of a pass in disk order.
+	diskOrderFlag = 1 << 62
 )
 
 // indexProgress is stored in the batches that add the entries, so a pass resumes after a restart.
 type indexProgress struct {
-	lastPassEnd int64  // in Unix seconds; 0 until the index is built
-	keysVisited int64  // the keys with a value that the current pass has visited
-	after       string // the last key that it has visited
+	lastPassEnd int64 // in Unix seconds; 0 until the index is built
+	keysVisited int64 // the keys with a value that the current pass has visited
+	inDiskOrder bool
+	after       string // the last key that it has visited; in disk order, the Pebble key of an object of any bucket
 }
 
 func (p indexProgress) isBuilt() bool { return p.lastPassEnd != 0 }
 
 func (p indexProgress) encode() []byte {
+	if p.inDiskOrder {
+		p.keysVisited |= diskOrderFlag
+	}
 	raw := binary.BigEndian.AppendUint64(nil, uint64(p.lastPassEnd))
 	return append(binary.BigEndian.AppendUint64(raw, uint64(p.keysVisited)), p.after...)
 }
@@ -47,7 +59,13 @@ func (ss *Secondaries) loadProgress(index *secondaryIndex) (p indexProgress, err
 	generation := ss.keys.generation.Load() // before the read, which a reset may follow
 	raw, err := ss.db.get(index.progressKey())
 	if len(raw) >= 16 {
-		p = indexProgress{int64(binary.BigEndian.Uint64(raw)), int64(binary.BigEndian.Uint64(raw[8:])), string(raw[16:])}
+		visited := int64(binary.BigEndian.Uint64(raw[8:]))
+		p = indexProgress{
+			lastPassEnd: int64(binary.BigEndian.Uint64(raw)),
+			keysVisited: visited &^ diskOrderFlag,
+			inDiskOrder: visited&diskOrderFlag != 0,
+			after:       string(raw[16:]),
+		}
 	}
 
 	index.keysVisited.Store(p.keysVisited)
@@ -218,44 +236,113 @@ func (ss *Secondaries) fillPage(ctx context.Context, b *pebble.Batch, index *sec
 	if err != nil {
 		return err
 	}
-	keys, more, err := ss.keys.Range(ctx, index.Bucket, KeyRange{After: progress.after}, buildPageKeys)
+
+	// The order is normally chosen at the first page. After a crash the sizes of the buckets are not known yet, so a
+	// pass may also start over later.
+	if !progress.inDiskOrder && ss.isDiskOrderCheaper(index.Bucket, progress.keysVisited) {
+		first := appendPosition(nil, sectionObject, 0)
+		progress = indexProgress{lastPassEnd: progress.lastPassEnd, inDiskOrder: true, after: string(first)}
+	}
+	readPage := ss.readInKeyOrder
+	if progress.inDiskOrder {
+		readPage = ss.readInDiskOrder
+	}
+
+	progress.after, err = readPage(ctx, index.Bucket, progress.after, page, func(k Key, o *causal.Object) error {
+		if slices.ContainsFunc(o.EffectiveSiblings(), func(s causal.Sibling) bool { return !s.Tombstone }) {
+			progress.keysVisited++
+		}
+		entries := index.Entries(k.Key, o)
+		page.cost += RecordCost * len(entries)
+		if !progress.isBuilt() {
+			return index.setEntries(b, entries)
+		}
+
+		missing, err := ss.missingEntries(index, entries)
+		if len(missing) > 0 {
+			page.suspects = append(page.suspects, k)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
 
-	for ; len(keys) > 0 && page.cost < pageBytes; keys = keys[1:] {
-		k := Key{index.Bucket, keys[0]}
-		o, err := ss.keys.storedObject(k)
-		if err != nil {
-			return err
-		}
-		page.cost += lookupCost + o.Size()
-
-		entries := index.Entries(k.Key, o)
-		page.cost += RecordCost * len(entries)
-		if progress.isBuilt() {
-			entries, err = ss.missingEntries(index, entries)
-			if len(entries) > 0 {
-				page.suspects = append(page.suspects, k)
-			}
-		} else {
-			err = index.setEntries(b, entries)
-		}
-		if err != nil {
-			return err
-		}
-
-		progress.after = k.Key
-		if slices.ContainsFunc(o.EffectiveSiblings(), func(s causal.Sibling) bool { return !s.Tombstone }) {
-			progress.keysVisited++
-		}
-	}
-
-	page.hasMore = more || len(keys) > 0
 	if !page.hasMore {
 		progress = indexProgress{lastPassEnd: max(ss.engine.opts.Clock.Now().Unix(), 1)}
 	}
 	return errors.Join(b.Set(index.progressKey(), progress.encode(), nil), ss.writeCtl.admit(KindRepair, b.Len(), false))
+}
+
+// isDiskOrderCheaper reports whether reading all objects costs less than looking up the remaining keys of a bucket. With
+// values of 1 KiB, that is so if those are an eighth of the store.
+func (ss *Secondaries) isDiskOrderCheaper(bucket string, keysVisited int64) bool {
+	var sequential, random int64
+	sizes, _ := ss.usage.Sizes()
+	for id, size := range sizes {
+		sequential += size.Bytes + size.Keys*RecordCost
+		if id.Name == bucket && size.Keys > keysVisited {
+			random += (size.Keys - keysVisited) * (size.Bytes/size.Keys + randomReadCost)
+		}
+	}
+	if random <= sequential {
+		return false
+	}
+
+	// The sizes omit tombstones, and partitions that have not been counted. The estimate fails if an sstable is
+	// unreadable, which lookups may not need.
+	onDisk, err := ss.db.pebble.EstimateDiskUsage(sectionObject.bounds())
+	return err == nil && random > int64(onDisk)
+}
+
+// objectVisitor processes one key of a pass. The object is nil if it has been removed.
+type objectVisitor func(Key, *causal.Object) error
+
+// readInKeyOrder visits a bucket's next objects until the page is full, and returns the new indexProgress.after.
+func (ss *Secondaries) readInKeyOrder(ctx context.Context, bucket, after string, page *passPage, visit objectVisitor) (string, error) {
+	keys, more, err := ss.keys.Range(ctx, bucket, KeyRange{After: after}, buildPageKeys)
+	for ; err == nil && len(keys) > 0 && page.cost < pageBytes; keys = keys[1:] {
+		k := Key{bucket, keys[0]}
+		after = k.Key
+
+		var o *causal.Object
+		o, err = ss.keys.storedObject(k)
+		if err == nil {
+			page.cost += lookupCost + o.Size()
+			err = visit(k, o)
+		}
+	}
+
+	page.hasMore = more || len(keys) > 0
+	return after, err
+}
+
+// readInDiskOrder is like readInKeyOrder. It too includes quarantined partitions; see Index.storedObject.
+func (ss *Secondaries) readInDiskOrder(ctx context.Context, bucket, after string, page *passPage, visit objectVisitor) (string, error) {
+	if !ss.keys.Ready() { // a corruption repair has reset the indexes, and Maintain must begin with the key index
+		return "", ErrIndexing
+	}
+
+	last := []byte(after)
+	_, upper := sectionObject.bounds()
+	records, next, err := ss.keys.reader.readPage(ctx, sectionObject, []byte(after+"\x00"), upper, pageLimits{pageRecords, pageBytes})
+	for ; err == nil && len(records) > 0 && page.cost < pageBytes; records = records[1:] {
+		raw := records[0]
+		last = appendKey(last[:0], sectionObject, raw.pos, raw.key)
+		page.cost += RecordCost + len(raw.value)
+		if raw.key.Bucket != bucket {
+			continue
+		}
+
+		var r Record
+		r, err = ss.keys.reader.decodeRecord(raw)
+		if err == nil {
+			err = visit(r.Key, r.Object)
+		}
+	}
+
+	page.hasMore = next != nil || len(records) > 0
+	return string(last), err
 }
 
 func (index *secondaryIndex) setEntries(b *pebble.Batch, entries []string) (err error) {

@@ -104,28 +104,91 @@ func runWithTags(t *testing.T, f func(t *testing.T, s *Store, fs *vfs.MemFS)) {
 	})
 }
 
+// putTagged stores n keys in a bucket, each with the given number of tags.
+func putTagged(t *testing.T, s *Store, bucket string, n, tags int) {
+	t.Helper()
+	for i := range n {
+		list := make([]string, tags)
+		for j := range list {
+			list[j] = fmt.Sprint(i + j)
+		}
+		mustPut(t, s, Key{bucket, testKey(i).Key}, tagged(strings.Join(list, `","`)))
+	}
+}
+
+// addLargerBucket makes the bucket of testKey so small a part of the store that it is read in key order.
+func addLargerBucket(t *testing.T, s *Store) {
+	t.Helper()
+	mustPut(t, s, Key{"large", "key"}, make([]byte, taggedKeys*randomReadCost))
+}
+
+// buildOnePage runs a page of a build that has further ones.
+func buildOnePage(t *testing.T, s *Store) {
+	t.Helper()
+	stop := errors.New("stop")
+	if err := s.Secondaries.Maintain(t.Context(), func(context.Context, int) error { return stop }); !errors.Is(err, stop) {
+		t.Fatalf("the page was not paced: %v", err)
+	}
+}
+
 // A build reports its progress, serves no query before its end, and continues where a crash has interrupted it.
 func TestSecondary_BuildResumesAfterCrash(t *testing.T) {
-	runWithTags(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
-		index := installTagIndex(t, s)
-		stop := errors.New("stop")
-		for page := 1; page <= 2; page++ {
-			if err := s.Secondaries.Maintain(t.Context(), func(context.Context, int) error { return stop }); !errors.Is(err, stop) {
-				t.Fatalf("page %d was not paced: %v", page, err)
-			}
-			_, _, err := s.Secondaries.Range(t.Context(), index.Index, KeyRange{}, 1)
-			if state := s.Secondaries.States()[0]; !errors.Is(err, ErrIndexing) || state.Progress != float64(page*buildPageKeys)/taggedKeys {
-				t.Errorf("after page %d: %+v, %v", page, state, err)
-			}
-			mustPut(t, s, testKey(0), tagged(-page))  // behind the build
-			mustPut(t, s, testKey(99), tagged(-page)) // ahead of it
-		}
+	for _, test := range []struct {
+		name                       string
+		prepare                    func(*testing.T, *Store)
+		pageKeys                   int
+		wantLookups, wantScanPages int64 // after the crash
+	}{
+		{"key order", addLargerBucket, buildPageKeys, buildPageKeys + 1, 0},
+		{"disk order", func(t *testing.T, s *Store) { putTagged(t, s, testKey(0).Bucket, 3*pageRecords+1, 1) }, pageRecords, 0, 2},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			runWithTags(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
+				test.prepare(t, s)
+				index := installTagIndex(t, s)
+				for page := 1; page <= 2; page++ {
+					buildOnePage(t, s)
+					_, _, err := s.Secondaries.Range(t.Context(), index.Index, KeyRange{}, 1)
+					want := float64(page*test.pageKeys) / float64(3*test.pageKeys+1)
+					if state := s.Secondaries.States()[0]; !errors.Is(err, ErrIndexing) || state.Progress != want {
+						t.Errorf("after page %d: %+v, %v", page, state, err)
+					}
+					for i := 0; i < 100; i += 9 { // behind the build and ahead of it
+						mustPut(t, s, testKey(i), tagged(-page))
+					}
+				}
 
+				s = crashed(t, s, fs)
+				installTagIndex(t, s)
+				earlierPages := s.Counters.Pages.Load()
+				must.Do(t, s.Secondaries.Maintain(t.Context(), noThrottle))
+				lookups, pages := s.Counters.Reads.Load(), s.Counters.Pages.Load()-earlierPages
+				if lookups != test.wantLookups || pages != test.wantScanPages {
+					t.Errorf("the resumed build made %d lookups and scanned %d pages, want %d and %d", lookups, pages, test.wantLookups, test.wantScanPages)
+				}
+				maintainAndCompare(t, s)
+			})
+		})
+	}
+}
+
+// A build that began before the buckets were counted starts over in disk order. It skips other buckets, and loses no key
+// where the entries fill a page before its last object.
+func TestSecondary_BuildChangesOrder(t *testing.T) {
+	runWithTags(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
+		putTagged(t, s, testKey(0).Bucket, taggedKeys, 20)
+		putTagged(t, s, "other", 2*taggedKeys, 1)
 		s = crashed(t, s, fs)
 		installTagIndex(t, s)
+		buildOnePage(t, s)
+
+		lookups := s.Counters.Reads.Load()
+		for p := range ring.Partition(testPartitions) {
+			must.Do(t, s.Usage.Count(t.Context(), p, noThrottle))
+		}
 		maintainAndCompare(t, s)
-		if reads := s.Counters.Reads.Load(); reads != buildPageKeys+1 {
-			t.Errorf("the resumed build has read %d objects, want %d", reads, buildPageKeys+1)
+		if later := s.Counters.Reads.Load() - lookups; lookups == 0 || later != 0 {
+			t.Errorf("%d lookups before the count and %d after it, want some and none", lookups, later)
 		}
 	})
 }
