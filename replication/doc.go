@@ -9,6 +9,11 @@
 //     unrelated: it is a client's partial update of a JSON document.
 //   - A renewal changes only the TTL of a value, so a dot does not show whether a replica has seen it. A revision does:
 //     it is a value's dot plus the state of its expiry.
+//   - A batch is a client's request with several items. A unit is a set of requests for distinct keys, from a batch or
+//     from concurrent callers, that share one message per replica and, if they write, one commit. A group is a set of
+//     waiting writes of one key that share a commit.
+//   - A delta accompanies a write in a unit, and lets a replica that has the same previous object skip the lookup and
+//     the join. It is not the delta of a delta-state CRDT: the whole object is still sent.
 //   - A bucket's generation distinguishes it from dropped buckets of the same name.
 //   - GC epochs number the rounds in which a partition's tombstones are collected. A node keeps two (storage.Epochs):
 //     of the latest round that has begun, and of the latest that has committed. Messages between replicas carry both.
@@ -26,6 +31,16 @@
 //	    ▼        ▼        ▼
 //	 replica  replica  fallback  package replica: merge, fsync, acknowledge (protocol rule R2)
 //	    └─ R or W responses ─┘   package quorum: whom to try next, when to stop
+//
+// Forwarding is divided among these files:
+//
+//	forward.go         chooses between coordinating locally and forwarding
+//	forward_round.go   tries one candidate coordinator after another
+//	failover.go        decides what to do about a silent coordinator (no I/O)
+//	relay.go           keep-alives, and the route through a third node if a link is cut
+//	copy_tracker.go    decides when a write that went to several coordinators may be acknowledged (no I/O)
+//	forward_copies.go  reports a round's calls to that tracker, and waits as long as it requires
+//	forward_serve.go   the receiving side
 //
 // # Failures
 //

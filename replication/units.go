@@ -215,7 +215,7 @@ func (c *Coordinator) forwardUnit(ctx context.Context, to ring.NodeID, writes []
 
 // serveForwardUnit is serveForward for a unit. It returns an error only if it has stored nothing.
 func (c *Coordinator) serveForwardUnit(ctx context.Context, req *rpc.Request) (response []byte, err error) {
-	bodies, err := message.SplitJoinBatch(req.Body)
+	bodies, err := message.SplitLengthPrefixed(req.Body)
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}

@@ -15,7 +15,7 @@ const maxConcurrentJoins = 32
 // HandleJoinBatch handles a batch of hint deliveries. The response does not say why a write failed, because the sender
 // repeats that write alone and gets the error then.
 func (r *Replica) HandleJoinBatch(ctx context.Context, req *rpc.Request) ([]byte, error) {
-	joins, err := message.SplitJoinBatch(req.Body)
+	joins, err := message.SplitLengthPrefixed(req.Body)
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}

@@ -31,7 +31,7 @@ type unitJoin struct {
 // HandleJoinUnit handles the replicated writes of a unit. They share a commit, but each is checked as if it had arrived
 // alone. The ack of a write that has failed is empty, because the sender repeats that write and gets the error then.
 func (r *Replica) HandleJoinUnit(ctx context.Context, req *rpc.Request) ([]byte, error) {
-	bodies, err := message.SplitJoinBatch(req.Body)
+	bodies, err := message.SplitLengthPrefixed(req.Body)
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}

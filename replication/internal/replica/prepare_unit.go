@@ -15,7 +15,7 @@ const prepareUnitTimeout = 50 * time.Millisecond
 
 // HandlePrepareUnit handles the first phase of a unit's conditional writes.
 func (r *Replica) HandlePrepareUnit(ctx context.Context, req *rpc.Request) (response []byte, err error) {
-	bodies, err := message.SplitJoinBatch(req.Body)
+	bodies, err := message.SplitLengthPrefixed(req.Body)
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}

@@ -22,7 +22,7 @@ const (
 
 // HandleReadUnit handles the reads of a unit.
 func (r *Replica) HandleReadUnit(ctx context.Context, req *rpc.Request) (response []byte, err error) {
-	reads, err := message.SplitJoinBatch(req.Body)
+	reads, err := message.SplitLengthPrefixed(req.Body)
 	if err != nil {
 		return nil, message.Rejection{Err: err}
 	}

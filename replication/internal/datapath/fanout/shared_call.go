@@ -87,7 +87,7 @@ func (s *SharedCall) Send(d *Dispatcher, to ring.NodeID, method rpc.Method, rout
 
 // complete splits the reply, and delivers the parts that rounds have adopted.
 func (s *SharedCall) complete(reply rpc.Reply) {
-	bodies, err := message.SplitJoinBatch(reply.Body)
+	bodies, err := message.SplitLengthPrefixed(reply.Body)
 	if reply.Err == nil && (err != nil || len(bodies) != s.count) {
 		reply.Err = message.ErrMalformed
 	}

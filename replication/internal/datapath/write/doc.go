@@ -13,7 +13,8 @@
 // the first phase (prepare_round.go), the local commit (local.go) and the fan-out to the replicas (round.go).
 // missed_versions.go makes a put replace what its coordinator had missed.
 // retried.go has the rules for a write of which several copies may exist, and unit.go lets plain puts share
-// their messages. quorum_group.go and register_group.go let the writes of a contended key share a commit.
+// their messages, as voted_unit.go does for creates. quorum_group.go and register_group.go let the writes of a contended
+// key share a commit, and turns.go makes its optimistic updates read one after another.
 //
 // collectAcks, awaitSingleReplica and unit.run each decide that a put may be acknowledged. ack_conditions_test.go runs
 // every condition for that against every way to commit.
