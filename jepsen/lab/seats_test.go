@@ -23,7 +23,7 @@ import (
 
 // sellSeats is the example in docs/go.md.
 func sellSeats(t *testing.T, l *lab.Lab, settings henge.BucketSettings) {
-	if _, err := l.Node("n1").Process().CreateBucket(t.Context(), "seats", settings.Change()); err != nil {
+	if _, err := l.Node("n1").Process().OpenBucket(t.Context(), "seats", settings); err != nil {
 		t.Fatal(err)
 	}
 

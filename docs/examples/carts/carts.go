@@ -21,7 +21,7 @@ const cartBucket = "carts"
 // log makes backups incremental. A cart expires as a whole, 30 days after its last change.
 func createCartBucket(ctx context.Context, node *henge.Node) error {
 	settings := henge.BucketSettings{Policy: henge.PolicyMerge, Changes: true, TTL: 30 * 24 * time.Hour, TTLScope: henge.TTLScopeDocument}
-	_, err := node.CreateBucket(ctx, cartBucket, settings.Change())
+	_, err := node.OpenBucket(ctx, cartBucket, settings)
 	return err
 }
 
@@ -35,7 +35,7 @@ type line struct {
 var validLineID = regexp.MustCompile(`^[\w-]{1,64}$`)
 
 // cartAPI serves carts. The client chooses the ID of each line, so it can repeat any request that has failed. A real
-// shop would also authenticate its users, and check carts out as "Keep a cart" in docs/go.md does.
+// shop would also authenticate its users, and check carts out as "Keep a cart" in docs/recipes.md does.
 type cartAPI struct {
 	carts *henge.Bucket
 	log   *slog.Logger

@@ -77,7 +77,7 @@ func TestService_GrowAndShrink(t *testing.T) {
 	must.SkipUnlessLong(t)
 	const anyPort, cart = "127.0.0.1:0", `{"lines":{"a":{"item":"apple","quantity":2}}}`
 	c := config{listen: anyPort, node: henge.Options{
-		HTTP: anyPort, RPC: anyPort, Gossip: anyPort, Init: true, Expect: 3, AutoJoin: true, Partitions: 32, LocalGossip: true,
+		HTTP: anyPort, RPC: anyPort, Gossip: anyPort, Init: true, Expect: 3, AutoManage: true, Partitions: 32, LocalGossip: true,
 		Secret: []byte(secret.New()), Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	}}
 	first := startCopy(t, c)

@@ -32,7 +32,7 @@ func main() {
 }
 
 func parseFlags(args []string) (dir string, options henge.Options) {
-	options.AutoJoin = true
+	options.AutoManage = true
 	options.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 
 	flags := flag.NewFlagSet("wishlist", flag.ExitOnError)
@@ -66,7 +66,7 @@ func openNode(ctx context.Context, dir string, options henge.Options) (*henge.No
 	}
 
 	settings := henge.BucketSettings{Policy: henge.PolicyMerge}
-	if _, err := node.CreateBucket(ctx, "wishes", settings.Change()); err != nil {
+	if _, err := node.OpenBucket(ctx, "wishes", settings); err != nil {
 		return nil, errors.Join(err, node.Close())
 	}
 	return node, nil
