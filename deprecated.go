@@ -2,11 +2,11 @@ package henge
 
 // This file keeps the names that earlier releases exported.
 
-// Deprecated: Use [ErrBadParam].
-var ErrBadKnob = ErrBadParam
-
-// Deprecated: Use [ErrClonedNode].
-var ErrTwin = ErrClonedNode
-
-// Deprecated: Use [ErrConsensusRecord].
-var ErrRecord = ErrConsensusRecord
+// Former names of errors.
+//
+// Deprecated: Use [ErrBadParam], [ErrClonedNode] and [ErrConsensusRecord].
+var (
+	ErrBadKnob = ErrBadParam
+	ErrTwin    = ErrClonedNode
+	ErrRecord  = ErrConsensusRecord
+)

@@ -1,4 +1,4 @@
-// Package henge (for applications) embeds a node of a leaderless, Dynamo-style key-value store in a Go program. Every
+// Package henge embeds a node of a leaderless, Dynamo-style key-value store in a Go program. Every
 // node accepts reads and writes, even while other nodes are down.
 //
 // The zero [Options] open a single node with no network listeners:
@@ -30,6 +30,15 @@
 //
 // A write that has failed may be stored nevertheless; see [OutcomeOf]. [kv.Retry] repeats it safely. That package also
 // has [kv.CompareAndSwap] and [kv.Lock].
+//
+// # Finding values
+//
+// A secondary index finds keys by the fields of their JSON values. For a field that must be unique, such as an email
+// address, use [kv.OpenUnique] instead.
+//
+//	err = node.EnsureIndex(ctx, "orders", "by-status", "status") // at every start
+//	open := &henge.Query{Index: "by-status", Equal: []any{"open"}}
+//	for order, err := range orders.Scan(ctx, henge.ScanOptions{Query: open}) { ... }
 //
 // # Clusters
 //

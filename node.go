@@ -32,8 +32,14 @@ import (
 // Node is a member of a cluster, or a standalone single-node cluster. It is safe for concurrent use. Call [Node.Close]
 // to release its directory, listeners and goroutines.
 //
-// Most programs need only [Node.OpenBucket], [Node.Done] and [Node.Close], and in a cluster also
-// [Node.Ready] and [Node.Drain]. The other methods serve the HTTP API, or monitor and administer the cluster.
+// Most programs need only these methods:
+//
+//   - At startup: [Node.Ready], [Node.OpenBucket] and [Node.EnsureIndex]. Reads and writes are methods of [Bucket].
+//   - While running: [Node.CheckJoined] for a readiness probe, and [Node.Done] and [Node.Err] to notice a failure.
+//   - At shutdown: [Node.Drain] and [Node.Close].
+//
+// The others serve the HTTP API, or monitor and administer the cluster. For example, [Node.View] and [Node.Top] report on
+// the cluster, and [Node.Stage], [Node.Plan] and [Node.Apply] change its membership.
 type Node struct {
 	opts     Options
 	security *security.Manager

@@ -51,7 +51,7 @@ type ReadOptions = request.ReadOptions
 //	    IfNoneMatch string // write only if the key does not have this ETag; "*" requires that no value exists
 //	    // IfExpires is an additional condition for a write with IfMatch: the value must still have this expiry time, where
 //	    // zero means never. It detects a TTL renewal, which does not change the ETag. A siblings bucket has no
-//	    // renewals, so it has no effect there. Nodes of 0.3.0 and earlier ignore it.
+//	    // renewals, so it has no effect there.
 //	    IfExpires *time.Time
 //
 //	    ContentType string            // the value's media type; the default is application/octet-stream
@@ -94,13 +94,11 @@ type WriteOptions = request.WriteOptions
 //	    Values bool   // include the data of the values
 //	    // Timeout limits the read of each page of keys, not the whole listing. Zero selects the default.
 //	    Timeout time.Duration
-//	    // R is the number of replicas that each key is read from. The default is the bucket's read quorum. Nodes up to
-//	    // release 0.3.0 support only the default, and otherwise return ErrBadParam.
+//	    // R is the number of replicas that each key is read from. The default is the bucket's read quorum.
 //	    R   Count
 //
 //	    // From and Before restrict the scan to the keys in [From, Before), in either direction. An empty string leaves that
-//	    // end open, and an empty range is no error. Like Reverse, they fail with ErrLevel below format level 3. A bound is a
-//	    // whole key, including any prefix.
+//	    // end open, and an empty range is no error. A bound is a whole key, including any prefix.
 //	    From, Before string
 //	    Reverse      bool // list the highest key first
 //	    // Sorted guarantees byte order. While a key index is being built, the scan waits until Timeout, and then fails with
@@ -128,7 +126,7 @@ type ScanOptions = request.ScanOptions
 //	    More     bool   // the scan did not reach the end of its range
 //	    Cursor   string // resumes the scan, as ScanOptions.Cursor
 //	    Skipped  int    // the number of deleted and expired keys that were skipped
-//	    Unsorted bool   // the keys were in hash order; nodes up to release 0.3.0 report neither this nor Skipped
+//	    Unsorted bool   // the keys were in hash order
 //	}
 type ScanPage = request.ScanPage
 
@@ -168,15 +166,15 @@ type Query = request.Query
 //	    // Renewals adds an event each time that a value's TTL is renewed. Such an event has the new expiry but the
 //	    // timestamp (Event.At) of the original write, so among events with equal timestamps the last to arrive is current.
 //	    // If the feed may have missed a renewal, for example because its cursor came from a feed without this option, it
-//	    // begins with a Reset event. Until the cluster is upgraded to format level 3, the feed fails with ErrLevel.
+//	    // begins with a Reset event.
 //	    Renewals bool
 //	    // Expiries selects the bucket's second feed, which has an Event with Expired set for each key that expires, and no
 //	    // other changes. It requires the bucket setting Expiries, and cannot be combined with Renewals or SinceStart. After a
-//	    // Reset event it lists no keys. Until the cluster is upgraded to format level 7, the feed fails with ErrLevel.
+//	    // Reset event it lists no keys.
 //	    Expiries bool
 //	    // Progress adds an Event with Progress set while the feed is idle: after a few seconds, and then every 15. A
 //	    // consumer that stores cursors needs it, because the cursor of the last change becomes too old to resume from once
-//	    // the bucket or prefix has been quiet for the retention of the change logs. Nodes up to release 0.7.0 send none.
+//	    // the bucket or prefix has been quiet for the retention of the change logs.
 //	    Progress bool
 //	}
 type ChangeOptions = request.ChangeOptions
@@ -252,7 +250,7 @@ type Value = request.Value
 //	    Data        []byte            // the value itself; nil if it was not requested
 //
 //	    // FieldExpiry lists the fields of a document that have their own expiry, as a JSON array. Only scans and change feeds
-//	    // with values set it, from format level 4, so that backups can restore these times.
+//	    // with values set it, so that backups can restore these times.
 //	    FieldExpiry []byte
 //	}
 //
@@ -307,7 +305,7 @@ type Entry = request.Entry
 //	    Value    *Value          // the value after the write; only with WriteOptions.Return
 //	    Results  []ReplicaResult // the result of each node
 //
-//	    // WasAbsent reports that a delete found no value. It is set only by embedded nodes from format level 5 on, and can
+//	    // WasAbsent reports that a delete found no value. It is set only by embedded nodes, and can
 //	    // be wrong after a retry or during a network partition.
 //	    WasAbsent bool
 //	}

@@ -1,4 +1,4 @@
-// Package client (for applications) is the Go client for a Henge cluster's HTTP API. Its buckets have the same methods
+// Package client is the Go client for a Henge cluster's HTTP API. Its buckets have the same methods
 // and errors as those of an embedded node.
 //
 //	c, err := client.New(client.Options{URLs: []string{"http://127.0.0.1:7420"}})

@@ -49,7 +49,7 @@ type Options struct {
 	// node's response to a single request; writes then carry no deadline, and calls never wait for a send window.
 	Attempts int
 	// Bulk marks all requests as bulk work, such as an import. The nodes delay them while they would slow down other
-	// requests. Nodes before release 0.4.0 ignore the mark.
+	// requests.
 	Bulk bool
 	// Rand is the source of operation IDs and jitter. It must be safe for concurrent use. The default is math/rand/v2.
 	Rand func() uint64

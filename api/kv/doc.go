@@ -1,4 +1,4 @@
-// Package kv (for applications) defines the [Bucket] interface shared by embedded nodes and the HTTP client, and
+// Package kv defines the [Bucket] interface shared by embedded nodes and the HTTP client, and
 // helpers built on it. Code that accepts a Bucket works with both, and can be tested against an in-memory node.
 //
 //	henge.Node.Bucket ─────┐

@@ -9,6 +9,15 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
+// In a testing/synctest bubble, time advances only when every goroutine is blocked, so all work at one instant finishes
+// before the next instant begins. A run is therefore determined by its seed as long as no two events share an instant.
+// To separate events, the lab adds a small jitter to every network delivery, timer and client think time.
+//
+// The jitter is a hash of the event's identity and does not come from a shared generator, so it is independent of
+// goroutine scheduling. A delivery is identified by its connection and the time of the write, and a timer by its node,
+// creation time, duration and sequence number among identical timers. All data written to a connection at one instant
+// is delivered together.
+
 // maxTimerJitter is large enough to separate timers that would otherwise expire together, and too small to affect any
 // timeout.
 const maxTimerJitter = 1 << 16 * time.Nanosecond

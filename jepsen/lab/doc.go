@@ -1,5 +1,12 @@
-// Package lab (for applications) runs a simulated Henge cluster with fault injection inside a test. The nodes run in
+// Package lab runs a simulated Henge cluster with fault injection inside a test. The nodes run in
 // one process under virtual time, so minutes of cluster time take about a second.
+//
+// An application's test needs only these names; the rest of the package serves Henge's own fault tests:
+//
+//   - [TestSeeds] or [Test] starts the cluster that [Options] describes.
+//   - [Lab.StartApp] runs your program on every node, and [Node.Process] returns one embedded node.
+//   - [Lab.InjectFaults] injects random faults.
+//   - [Network.Split], [Network.Heal], [Node.Kill], [Node.PowerOff] and [Node.Start] inject and end particular faults.
 //
 // To test your program under random faults, run it on the nodes with [Lab.StartApp], so that it crashes and restarts
 // with them. A seed that fails prints its faults, and the command that replays it:
@@ -55,19 +62,10 @@
 //
 // # Determinism
 //
-// In a testing/synctest bubble, time advances only when every goroutine is blocked, so all work at one instant finishes
-// before the next instant begins. A run is therefore determined by its seed as long as no two events share an instant.
-// To separate events, the lab adds a small jitter to every network delivery, timer and client think time.
-//
-// The jitter is a hash of the event's identity and does not come from a shared generator, so it is independent of
-// goroutine scheduling. A delivery is identified by its connection and the time of the write, and a timer by its node,
-// creation time, duration and sequence number among identical timers. All data written to a connection at one instant
-// is delivered together.
-//
-// Go offers no control over the order in which one node's goroutines run within one instant, which varies with
-// preemption, garbage collection and select. That order rarely affects the history: about 99 in 100 seeds replay
-// exactly with GOMAXPROCS=1, and fewer with more CPUs or more requests in flight. The command "jepsen sim" fixes that
-// order too, with a patched runtime.
+// The seed determines the faults, delays and random choices. Go offers no control over the order in which one node's
+// goroutines run within one instant, but that order rarely affects the history: about 99 in 100 seeds replay exactly
+// with GOMAXPROCS=1, and fewer with more CPUs or more requests in flight. The command "jepsen sim" fixes that order too,
+// with a patched runtime.
 //
 // # Fault model
 //

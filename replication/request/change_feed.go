@@ -27,15 +27,15 @@ type ChangeOptions struct {
 	// Renewals adds an event each time that a value's TTL is renewed. Such an event has the new expiry but the
 	// timestamp (Event.At) of the original write, so among events with equal timestamps the last to arrive is current.
 	// If the feed may have missed a renewal, for example because its cursor came from a feed without this option, it
-	// begins with a Reset event. Until the cluster is upgraded to format level 3, the feed fails with ErrLevel.
+	// begins with a Reset event.
 	Renewals bool
 	// Expiries selects the bucket's second feed, which has an Event with Expired set for each key that expires, and no
 	// other changes. It requires the bucket setting Expiries, and cannot be combined with Renewals or SinceStart. After a
-	// Reset event it lists no keys. Until the cluster is upgraded to format level 7, the feed fails with ErrLevel.
+	// Reset event it lists no keys.
 	Expiries bool
 	// Progress adds an Event with Progress set while the feed is idle: after a few seconds, and then every 15. A
 	// consumer that stores cursors needs it, because the cursor of the last change becomes too old to resume from once
-	// the bucket or prefix has been quiet for the retention of the change logs. Nodes up to release 0.7.0 send none.
+	// the bucket or prefix has been quiet for the retention of the change logs.
 	Progress bool
 }
 

@@ -1,4 +1,4 @@
-// Package request (for applications) defines the options, results and errors of Henge requests, and the types that the
+// Package request defines the options, results and errors of Henge requests, and the types that the
 // administration API returns. Packages henge and api/client alias most of them, so that an embedded node and a remote
 // client are used in the same way.
 //

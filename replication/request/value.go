@@ -83,7 +83,7 @@ type Sibling struct {
 	Data        []byte            // the value itself; nil if it was not requested
 
 	// FieldExpiry lists the fields of a document that have their own expiry, as a JSON array. Only scans and change feeds
-	// with values set it, from format level 4, so that backups can restore these times.
+	// with values set it, so that backups can restore these times.
 	FieldExpiry []byte `json:",omitempty"`
 }
 
@@ -117,7 +117,7 @@ type Receipt struct {
 	Value    *Value          // the value after the write; only with WriteOptions.Return
 	Results  []ReplicaResult // the result of each node
 
-	// WasAbsent reports that a delete found no value. It is set only by embedded nodes from format level 5 on, and can
+	// WasAbsent reports that a delete found no value. It is set only by embedded nodes, and can
 	// be wrong after a retry or during a network partition.
 	WasAbsent bool `json:",omitempty"`
 }

@@ -1,4 +1,4 @@
-// Package trace (for applications) reports the steps of a request as spans of a W3C trace. The application supplies a
+// Package trace reports the steps of a request as spans of a W3C trace. The application supplies a
 // [Tracer] and exports the spans itself; this package implements no collector protocol.
 //
 //	client ── put ──▶ node 1                              put

@@ -1,4 +1,4 @@
-// Package admin (for applications) creates clients from the cluster secret. Such a client trusts the cluster's
+// Package admin creates clients from the cluster secret. Such a client trusts the cluster's
 // certificate authority and has administrator rights. Programs without the secret need a CA certificate and a token
 // instead; see [client.Options].
 package admin
