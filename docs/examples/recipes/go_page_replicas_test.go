@@ -23,7 +23,7 @@ import (
 	"github.com/hengedb/henge/ring/roster"
 )
 
-// The functions before the type podSet are the recipes of docs/go.md for Kubernetes.
+// The functions before the type podSet are the recipes of docs/embedded-service.md for Kubernetes.
 
 func runReplica(ctx context.Context, options henge.Options, l net.Listener, app func(*henge.Node) http.Handler) error {
 	node, err := henge.Open(ctx, "/data", options)

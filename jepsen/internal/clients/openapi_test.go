@@ -13,7 +13,7 @@ import (
 	"github.com/hengedb/henge/jepsen/cluster"
 )
 
-// clientGenerator is the version that docs/http.md names. The go.mod in testdata/openapi pins its runtime library.
+// clientGenerator is the version that docs/writing-clients.md names. The go.mod in testdata/openapi pins its runtime library.
 const clientGenerator = "github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen@v2.9.0"
 
 // A Go client that is generated from the OpenAPI document with default options passes the tests in testdata/openapi.

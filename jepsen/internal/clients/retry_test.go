@@ -23,7 +23,7 @@ import (
 
 var errDisconnect = errors.New("injected disconnect")
 
-// All clients follow the retry rules of docs/http.md. Their URLs are two proxies for one node, so that no other fault
+// All clients follow the retry rules of docs/writing-clients.md. Their URLs are two proxies for one node, so that no other fault
 // than the injected one occurs.
 func TestRetries(t *testing.T) {
 	t.Parallel()

@@ -15,7 +15,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 )
 
-// shopContainer completes the Deployment of docs/go.md, with the flags that correspond to its options.
+// shopContainer completes the Deployment of docs/embedded-service.md, with the flags that correspond to its options.
 const shopContainer = `
       automountServiceAccountToken: false
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
@@ -41,7 +41,7 @@ const (
 
 // installShop applies the YAML of the recipe for a Deployment.
 func (d *drill) installShop() {
-	page := must.Get(os.ReadFile(filepath.Join(os.Getenv("HENGE_MANUAL"), "go.md")))(d.t)
+	page := must.Get(os.ReadFile(filepath.Join(os.Getenv("HENGE_MANUAL"), "embedded-service.md")))(d.t)
 	var objects []string
 	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		objects = append(objects, block[1])

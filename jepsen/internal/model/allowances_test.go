@@ -198,15 +198,18 @@ func TestAllowances_AreNarrow(t *testing.T) {
 	}
 }
 
-func TestAllowances_CiteLimitsPage(t *testing.T) {
-	page := string(must.Get(os.ReadFile("../../../docs/limits.md"))(t))
+func TestAllowances_CiteManual(t *testing.T) {
+	var page string
+	for _, name := range []string{"limits.md", "consistency.md", "changes.md", "protocol.md"} {
+		page += string(must.Get(os.ReadFile("../../../docs/" + name))(t))
+	}
+
 	for a, words := range citations() {
 		if words == "" || !strings.Contains(page, words) {
-			t.Errorf("docs/limits.md does not say %q; update the citation, or remove the allowance %q", words, a)
+			t.Errorf("the manual does not say %q; update the citation, or remove the allowance %q", words, a)
 		}
 	}
 
-	page += string(must.Get(os.ReadFile("../../../docs/consistency.md"))(t))
 	for a, words := range exemptionCitations() {
 		if !strings.Contains(page, words) {
 			t.Errorf("the manual does not say %q; update the citation, or remove the exemption %q", words, a)

@@ -37,7 +37,7 @@ const (
 	sharedHost      allowance = "processes on a shared host"
 )
 
-// exemptionCitations is like citations, but the words may also be in docs/consistency.md.
+// exemptionCitations is like citations, but for the requests that may fail.
 func exemptionCitations() map[allowance]string {
 	return map[allowance]string{
 		clientFault:     "The client must be able to reach a node of that side",

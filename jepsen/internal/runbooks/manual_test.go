@@ -34,7 +34,7 @@ var snippets = map[string]struct{ page, pattern string }{
 	"remove secret":   {"security", `sed -i 2d`},
 	"hold level":      {"upgrade", `set hold_level=[1-9]`},
 	"release level":   {"upgrade", `set hold_level=0`},
-	"back up":         {"backup", `^henge backup s3://backups/shop`},
+	"back up":         {"backup-s3", `^henge backup s3://backups/shop`},
 	"verify backup":   {"backup", `^henge backup verify DIR$`},
 	"restore cluster": {"backup", `^henge restore DIR --tokens`},
 }

@@ -1,4 +1,4 @@
-// Failover and retries, as specified in docs/http.md. Times are in milliseconds.
+// Failover and retries, as specified in docs/writing-clients.md. Times are in milliseconds.
 
 import { HengeError } from './errors.js'
 import { BLOCKED_LOOP, Exchange, LOOKUP_TIMEOUT, parseRecord } from './exchange.js'

@@ -1,4 +1,4 @@
-"""Failover and retries, as specified in docs/http.md. Times are in seconds."""
+"""Failover and retries, as specified in docs/writing-clients.md. Times are in seconds."""
 
 import math
 import random
