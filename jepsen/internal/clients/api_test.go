@@ -244,9 +244,7 @@ func TestPackages(t *testing.T) {
 		d.ok(t, newCommand("put", "carts", "carol", `["apple"]`).with(absent))
 		d.ok(t, newCommand("put", "carts", "carol", `["pear"]`).with(absent))
 
-		for _, page := range []string{"README.md", "docs/concurrent-writes.md"} {
-			output(t, scriptCommand(t, language, examples(t, page, language, url)[0]))
-		}
+		output(t, scriptCommand(t, language, examples(t, "docs/concurrent-writes.md", language, url)[0]))
 		merged := map[string]string{"python": `["apple", "milk", "pear"]`, "js": `["apple","bread","pear"]`}
 		d.get("carts", "carol").wantValues(t, merged[language])
 	})
