@@ -838,9 +838,10 @@ paths:
       tags: [keys]
       summary: List a bucket's keys as NDJSON.
       description: |
-        The cost of a listing is proportional to the number of keys returned. It reads only from
-        primaries, never from fallbacks. The final record has `complete`, and `error` if the listing
-        failed; a stream without that record was truncated. To resume after a record, send its `cursor`.
+        The cost of a listing is proportional to the keys returned and the deleted keys that it passes.
+        It reads only from primaries, never from fallbacks. The final record has `complete`, and `error`
+        if the listing failed; a stream without that record was truncated. To resume after a record, send
+        its `cursor`.
 
         A listing with a `limit` also ends, possibly without any key, after skipping 2,048 deleted or
         expired keys, or `limit` of them if that is more. Follow `cursor` until `complete` is true.
