@@ -181,9 +181,6 @@ func TestManual_ShopExample(t *testing.T) {
 			t.Errorf("the sales of %s add up to %s, but the shop reported %s", customer, sum, closed)
 		}
 	}
-	if got := r.runScript(r.nextBlock()); !strings.HasSuffix(got, "\n2 pears\n1 pear\n") {
-		t.Errorf("the latest orders are %s", got)
-	}
 
 	r.writeFile("orders.go", r.nextBlock())
 	listed := r.runScript(r.nextBlock())

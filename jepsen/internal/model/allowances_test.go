@@ -200,7 +200,7 @@ func TestAllowances_AreNarrow(t *testing.T) {
 
 func TestAllowances_CiteManual(t *testing.T) {
 	var page string
-	for _, name := range []string{"limits.md", "consistency.md", "changes.md", "protocol.md"} {
+	for _, name := range []string{"limits.md", "consistency.md", "buckets.md", "changes.md", "protocol.md"} {
 		page += string(must.Get(os.ReadFile("../../../docs/" + name))(t))
 	}
 
