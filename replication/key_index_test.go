@@ -53,7 +53,7 @@ func TestKeyIndex_BuiltAfterUpgrade(t *testing.T) {
 		}
 
 		budget := background.NewGovernor(background.GovernorOptions{Clock: clock.System{}, Budget: func() float64 { return 1 << 20 }})
-		b := repair.NewIndexBuilder(repair.IndexOptions{Store: s, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler), Budget: budget.For(background.Rebuilds)})
+		b := repair.NewIndexBuilder(repair.IndexOptions{Store: s, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler), Governor: budget})
 		b.Start()
 		time.Sleep(time.Second)
 

@@ -56,7 +56,7 @@ func TestIndex_LevelAndLimit(t *testing.T) {
 func TestQuery_WaitsForBuild(t *testing.T) {
 	inBucketCluster(t, ring.PolicyLWW, func(t *testing.T, c *cluster, _ storage.Key, p []*testNode) {
 		c.raiseLevel(t)
-		keys := p[0].putNumbered(t, 400) // more than one page of the build
+		keys := p[0].putNumbered(t, 100)
 		p[0].Work.Governor.Pause(background.Rebuilds)
 		p[1].Work.Governor.Pause(background.Rebuilds)
 		c.createIndex(t, "n:number")

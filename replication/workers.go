@@ -82,7 +82,7 @@ func newWork(o *Options, p *peers.Peers, r *replica.Replica, t *datapath.Cluster
 		Store: o.Store, Cluster: antiEntropyEnv{p}, Clock: o.Clock, Logger: o.Logger, Interval: o.AntiEntropyInterval,
 		SyncBudget: w.Governor.For(background.AntiEntropy), TreeBudget: w.Governor.For(background.Rebuilds),
 	})
-	w.Index = repair.NewIndexBuilder(repair.IndexOptions{Store: o.Store, Clock: o.Clock, Logger: o.Logger, Budget: w.Governor.For(background.Rebuilds)})
+	w.Index = repair.NewIndexBuilder(repair.IndexOptions{Store: o.Store, Clock: o.Clock, Logger: o.Logger, Governor: w.Governor})
 
 	w.BucketPurge = gc.NewBucketPurger(gc.PurgeOptions{
 		Store: o.Store, Cluster: p, Clock: o.Clock, Logger: o.Logger, OnPurged: func() { w.GC.Reclaimer.Expedite() },

@@ -25,13 +25,10 @@ import (
 const (
 	// indexCheckInterval is the time between two passes. It is the same as for the scans that verify Merkle trees.
 	indexCheckInterval = 7 * 24 * time.Hour
-	// buildPageKeys keeps a page in key order to about two milliseconds of CPU, because a pass yields only
-	// between pages.
+	// buildPageKeys keeps a page to about two milliseconds of CPU at most, because a pass yields only between pages.
 	buildPageKeys = 64
-	// lookupCost is RecordCost for a point lookup, which reads a whole block.
-	lookupCost = 4 << 10
-	// randomReadCost replaces lookupCost in the choice of an order, which matters most if the blocks are not cached.
-	randomReadCost = 4 * lookupCost
+	// lookupCost is RecordCost for a point lookup, which takes about 24 µs even if its block is in the page cache.
+	lookupCost = 12 << 10
 	// diskOrderFlag is set in the encoded indexProgress.keysVisited of a pass in disk order.
 	diskOrderFlag = 1 << 62
 )
@@ -275,14 +272,14 @@ func (ss *Secondaries) fillPage(ctx context.Context, b *pebble.Batch, index *sec
 }
 
 // isDiskOrderCheaper reports whether reading all objects costs less than looking up the remaining keys of a bucket. With
-// values of 1 KiB, that is so if those are an eighth of the store.
+// values of 1 KiB, that is so if those are a sixth of the store.
 func (ss *Secondaries) isDiskOrderCheaper(bucket string, keysVisited int64) bool {
 	var sequential, random int64
 	sizes, _ := ss.usage.Sizes()
 	for id, size := range sizes {
 		sequential += size.Bytes + size.Keys*RecordCost
 		if id.Name == bucket && size.Keys > keysVisited {
-			random += (size.Keys - keysVisited) * (size.Bytes/size.Keys + randomReadCost)
+			random += (size.Keys - keysVisited) * (size.Bytes/size.Keys + lookupCost)
 		}
 	}
 	if random <= sequential {
@@ -325,7 +322,7 @@ func (ss *Secondaries) readInDiskOrder(ctx context.Context, bucket, after string
 
 	last := []byte(after)
 	_, upper := sectionObject.bounds()
-	records, next, err := ss.keys.reader.readPage(ctx, sectionObject, []byte(after+"\x00"), upper, pageLimits{pageRecords, pageBytes})
+	records, next, err := ss.keys.reader.readPage(ctx, sectionObject, []byte(after+"\x00"), upper, pageLimits{buildPageKeys, pageBytes})
 	for ; err == nil && len(records) > 0 && page.cost < pageBytes; records = records[1:] {
 		raw := records[0]
 		last = appendKey(last[:0], sectionObject, raw.pos, raw.key)

@@ -119,7 +119,7 @@ func putTagged(t *testing.T, s *Store, bucket string, n, tags int) {
 // addLargerBucket makes the bucket of testKey so small a part of the store that it is read in key order.
 func addLargerBucket(t *testing.T, s *Store) {
 	t.Helper()
-	mustPut(t, s, Key{"large", "key"}, make([]byte, taggedKeys*randomReadCost))
+	mustPut(t, s, Key{"large", "key"}, make([]byte, taggedKeys*lookupCost))
 }
 
 // buildOnePage runs a page of a build that has further ones.
@@ -136,11 +136,10 @@ func TestSecondary_BuildResumesAfterCrash(t *testing.T) {
 	for _, test := range []struct {
 		name                       string
 		prepare                    func(*testing.T, *Store)
-		pageKeys                   int
 		wantLookups, wantScanPages int64 // after the crash
 	}{
-		{"key order", addLargerBucket, buildPageKeys, buildPageKeys + 1, 0},
-		{"disk order", func(t *testing.T, s *Store) { putTagged(t, s, testKey(0).Bucket, 3*pageRecords+1, 1) }, pageRecords, 0, 2},
+		{"key order", addLargerBucket, buildPageKeys + 1, 0},
+		{"disk order", func(*testing.T, *Store) {}, 0, 2},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			runWithTags(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
@@ -149,7 +148,7 @@ func TestSecondary_BuildResumesAfterCrash(t *testing.T) {
 				for page := 1; page <= 2; page++ {
 					buildOnePage(t, s)
 					_, _, err := s.Secondaries.Range(t.Context(), index.Index, KeyRange{}, 1)
-					want := float64(page*test.pageKeys) / float64(3*test.pageKeys+1)
+					want := float64(page*buildPageKeys) / taggedKeys
 					if state := s.Secondaries.States()[0]; !errors.Is(err, ErrIndexing) || state.Progress != want {
 						t.Errorf("after page %d: %+v, %v", page, state, err)
 					}
@@ -176,8 +175,8 @@ func TestSecondary_BuildResumesAfterCrash(t *testing.T) {
 // where the entries fill a page before its last object.
 func TestSecondary_BuildChangesOrder(t *testing.T) {
 	runWithTags(t, func(t *testing.T, s *Store, fs *vfs.MemFS) {
-		putTagged(t, s, testKey(0).Bucket, taggedKeys, 20)
-		putTagged(t, s, "other", 2*taggedKeys, 1)
+		putTagged(t, s, testKey(0).Bucket, taggedKeys, 50)
+		putTagged(t, s, "other", taggedKeys/2, 1)
 		s = crashed(t, s, fs)
 		installTagIndex(t, s)
 		buildOnePage(t, s)

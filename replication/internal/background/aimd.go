@@ -33,6 +33,7 @@ const (
 
 	// Once partition transfers have run for longTransfer, background work keeps minTransferFactor of its budget. The
 	// cluster may be short of a replica until they end, and at minFactor the replacement of a large node takes days.
+	// An index build counts as a transfer, because its queries fail until it ends.
 	longTransfer      = 30 * time.Second
 	minTransferFactor = 1.0 / 4
 )
@@ -65,7 +66,7 @@ type aimdController struct {
 	hasTraffic  bool          // clients are active: the last latency measurement window had at least minSamples requests
 	windowStart time.Duration // start of the current measurement window, relative to Governor.created
 	windowCost  float64       // bytes charged for background work in the current measurement window
-	transferred time.Duration // how long partition transfers have run, without a pause of maxWindow
+	transferred time.Duration // how long transfers or index builds have run, without a pause of maxWindow
 	baselines   [numOps]latencyBaseline
 }
 
@@ -93,11 +94,11 @@ func (g *Governor) closeWindow(now time.Time) {
 		return
 	}
 
-	// Find the lowest fraction to which the budget may be cut. A long partition transfer raises it.
+	// Find the lowest fraction to which the budget may be cut. A long partition transfer or index build raises it.
 	full := g.fullRate()
 	floor := min(1, max(minFactor, minRate/full))
 	p.transferred += elapsed
-	if now.Sub(g.buckets[Transfers].lastUsed) > maxWindow || elapsed > 2*maxWindow {
+	if min(now.Sub(g.buckets[Transfers].lastUsed), now.Sub(g.lastIndexBuild)) > maxWindow || elapsed > 2*maxWindow {
 		p.transferred = 0
 	} else if p.transferred > longTransfer {
 		floor = max(floor, minTransferFactor)

@@ -37,6 +37,7 @@ type Governor struct {
 	budgetOverride float64       // bytes per second, from SetBudget; 0 means that opts.Budget applies
 	buckets        [numClasses]tokenBucket
 	lastRefill     time.Time
+	lastIndexBuild time.Time
 	bulk           bulkLimiter
 }
 
@@ -146,6 +147,13 @@ func (cb ClassBudget) Pay(n int) {
 	b.lastUsed = now
 	b.bytes += int64(n)
 	g.aimd.windowCost += cost
+}
+
+// NoteIndexBuild records that an index build has just made progress. See longTransfer.
+func (g *Governor) NoteIndexBuild() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.lastIndexBuild = g.opts.Clock.Now()
 }
 
 // Pause blocks further work in the given classes until Resume.

@@ -156,14 +156,19 @@ func TestGovernor_UnrelatedLatencyBecomesBaseline(t *testing.T) {
 	})
 }
 
-// If client latency keeps rising, other work stays at the minimum rate, but a long transfer does not.
+// If client latency keeps rising, other work stays at the minimum rate, but a long transfer or index build does not.
 func TestGovernor_LongTransferKeepsQuarterOfBudget(t *testing.T) {
-	for class, want := range map[Class]float64{Transfers: minTransferFactor, AntiEntropy: minFactor} {
+	for class, want := range map[Class]float64{Transfers: minTransferFactor, Rebuilds: minTransferFactor, AntiEntropy: minFactor} {
 		runTest(t, func(t *testing.T, env *testEnv) {
 			env.runCalmRequests(5 * time.Second)
 			env.startWork(class, mib/4)
 			for latency := 20 * time.Millisecond; latency < 5*time.Second; latency *= 2 {
-				env.runRequests(Write, 10*time.Millisecond, latency, 5*time.Second)
+				for range 5 {
+					if class == Rebuilds {
+						env.NoteIndexBuild()
+					}
+					env.runRequests(Write, 10*time.Millisecond, latency, time.Second)
+				}
 			}
 			if got := env.Stats().Factor; got != want {
 				t.Errorf("%v: factor = %v, want %v", class, got, want)
