@@ -100,12 +100,13 @@ type supervisor struct {
 	absentSince map[ring.NodeID]time.Duration
 	aloneFor    map[ring.NodeID]time.Duration // how long, in total, each member has been the only one that was absent
 	expulsions  map[ring.NodeID]*evidence.Fault
+	formerPeers map[ring.NodeID][]request.LayoutNode // the members just before each expulsion
 }
 
 // supervise runs until all faults have ended.
 func (s *simulation) supervise() {
 	v := &supervisor{
-		simulation: s, r: draw.NewRand(s.Seed, "supervisor"), layout: s.newestLayout(),
+		simulation: s, r: draw.NewRand(s.Seed, "supervisor"), layout: s.newestLayout(), formerPeers: map[ring.NodeID][]request.LayoutNode{},
 		absentSince: map[ring.NodeID]time.Duration{}, aloneFor: map[ring.NodeID]time.Duration{}, expulsions: map[ring.NodeID]*evidence.Fault{},
 	}
 	v.clusterID = v.layout.Cluster
@@ -156,7 +157,8 @@ func (v *supervisor) trackAbsences() {
 		})
 		for _, m := range missing {
 			absent[m.ID] = true
-			alone[m.ID] = alone[m.ID] || len(missing) == 1 && v.processOf(from) != nil
+			isSecondOutage := func(other request.LayoutNode) bool { return other.ID != m.ID && !v.hasJoinedAfterExpulsion(m.ID, other.ID) }
+			alone[m.ID] = alone[m.ID] || !slices.ContainsFunc(missing, isSecondOutage) && v.processOf(from) != nil
 		}
 	}
 
@@ -168,6 +170,12 @@ func (v *supervisor) trackAbsences() {
 			v.absentSince[m.ID] = v.Now()
 		}
 	}
+}
+
+// hasJoinedAfterExpulsion reports whether two members have never served together, so that no write can be on only them.
+func (v *supervisor) hasJoinedAfterExpulsion(joiner, expelled ring.NodeID) bool {
+	peers, isExpelled := v.formerPeers[expelled]
+	return isExpelled && !slices.ContainsFunc(peers, func(m request.LayoutNode) bool { return m.ID == joiner })
 }
 
 // trackLayout records the layout changes that the cluster makes.
@@ -212,6 +220,7 @@ func (s *simulation) isStable(layout henge.Layout) bool {
 func (v *supervisor) recordExpulsion(m request.LayoutNode) {
 	v.lab.Sometimes.Saw("a member was expelled automatically")
 	v.change.Kind = "expulsion"
+	v.formerPeers[m.ID] = v.layout.Nodes
 	v.expulsions[m.ID] = &evidence.Fault{
 		Kind: string(lab.ChangeSwap), Text: m.Name + " is expelled automatically", From: v.absentSince[m.ID], Nodes: []string{m.Name}, Down: true,
 	}
