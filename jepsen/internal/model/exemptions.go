@@ -91,8 +91,9 @@ func (m *Model) findExemptionByFault(a attempt) allowance {
 
 	isInFlight := func(t time.Duration) bool { return a.Began <= t && t <= a.Ended }
 	interrupts := func(f evidence.Fault) bool {
-		if f.Kind == "clock" {
-			return isInFlight(f.From) || isInFlight(f.To)
+		if f.Kind == "clock" { // the cluster time steps once the node has measured its peers' clocks again
+			mayStepInFlight := func(t time.Duration) bool { return a.Began <= t+m.RoundTrip+replicaTimeout && t <= a.Ended }
+			return mayStepInFlight(f.From) || mayStepInFlight(f.To)
 		}
 		return isInFlight(f.From) && (isOutage(f) || f.Kind == "swap")
 	}
@@ -151,6 +152,8 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return competingWrites
 	case isConflict && strings.Contains(a.Detail, " of the batch "):
 		return resentBatch
+	case strings.Contains(a.Detail, "batch was sent twice") && m.mayHaveStaleClientTime(a):
+		return batchRead
 	case o.Removes != "" && o.HasContext && hasFault:
 		return unseenContext
 	case o.isLinearizable && isConflict && a.Ended-o.Began > causal.HistoryWindow-estimateError:
@@ -159,6 +162,14 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return cmp.Or(m.findExemptionByClock(a), m.findExemptionOfClient(a))
 	}
 	return m.findExemptionByClock(a)
+}
+
+// mayHaveStaleClientTime reports whether the proxy has recently disturbed a call of the Go client. That client derives its
+// deadlines from the times in responses, so after a delayed one its next attempt can expire on arrival.
+func (m *Model) mayHaveStaleClientTime(a attempt) bool {
+	return slices.ContainsFunc(m.ops, func(o *Operation) bool {
+		return o.HasProxyFault && o.Node == AnyNode && o.Began <= a.Began && a.Began <= o.Ended+settleTime
+	})
 }
 
 // findExemptionByMove returns why the move of its partition may have failed a request with a ballot.
