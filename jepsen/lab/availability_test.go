@@ -188,3 +188,48 @@ func TestForward_FollowsMovedPartition(t *testing.T) {
 		}
 	})
 }
+
+// With limit_fallbacks=off, a node that has just been cut off accepts writes with W=1, even as a key's last fallback.
+func TestPartition_LastFallbackCoordinates(t *testing.T) {
+	withLab(t, Options{Nodes: 5, Replicas: 1, Seed: 8}, func(t *testing.T, l *Lab) {
+		time.Sleep(settleTime)
+		must.Get(l.Node("n1").Process().SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
+			s.LimitFallbacks = false
+			return s, nil
+		}))(t)
+		time.Sleep(settleTime)
+		must.Do(t, l.Do(t.Context(), Step{Do: FaultSplit, Groups: [][]string{{"n1"}, {"n2", "n3", "n4", "n5"}}}))
+
+		var puts sync.WaitGroup
+		for i := range 16 {
+			puts.Go(func() {
+				if _, err := l.Node("n1").Process().Bucket("default").Put(t.Context(), fmt.Sprint("k", i), nil, henge.WriteOptions{}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		puts.Wait()
+	})
+}
+
+// A forwarded linearizable write stays with a coordinator whose first phase exceeds the replica timeout, because the
+// next one would be as slow.
+func TestLinearizableWrite_SlowFirstPhase(t *testing.T) {
+	withLab(t, Options{Nodes: 3, Seed: 9}, func(t *testing.T, l *Lab) {
+		must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "stock", henge.BucketChange{Linearizable: new(true)}))(t)
+		for _, name := range l.Names() {
+			must.Do(t, l.Do(t.Context(), Step{Do: FaultSlowDisk, Node: name, Delay: 120 * time.Millisecond}))
+		}
+
+		node := l.Node("n1").Process()
+		for i := range 8 {
+			time.Sleep(2 * time.Second) // so that each promise needs an fsync
+			key := fmt.Sprint("k", i)
+			receipt := must.Get(node.Bucket("stock").Put(t.Context(), key, nil, henge.WriteOptions{}))(t)
+			want := must.Get(node.Explain(t.Context(), "stock", key))(t).Preference[0].Node
+			if got := receipt.Results[0].Node; got != want {
+				t.Errorf("%s has coordinated the put of %s, want %s", got, key, want)
+			}
+		}
+	})
+}

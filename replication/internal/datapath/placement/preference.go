@@ -98,14 +98,28 @@ func (loc *Locator) WriteCoordinators(p *List, strict bool) []ring.NodeID {
 // fallback coordinates only if no primary is reachable.
 func (loc *Locator) ReadCoordinators(p *List, strict bool) []ring.NodeID {
 	coordinators := slices.DeleteFunc(slices.Clone(p.Up), func(id ring.NodeID) bool { return !slices.Contains(p.Replicas, id) })
-	if p.IsReplica {
+	if p.IsReplica || strict {
 		return coordinators
 	}
-	if !strict {
-		loc.LoadFallbacks(p)
-		coordinators = append(coordinators, p.Fallbacks...)
+
+	// As a network partition begins, the first fallbacks still count as live, and may all be on the other side.
+	loc.LoadFallbacks(p)
+	coordinators = append(coordinators, p.Fallbacks...)
+	if loc.isUnlistedFallback(p) {
+		coordinators = append(coordinators, loc.Self)
 	}
 	return coordinators
+}
+
+// isUnlistedFallback reports whether this node is a fallback beyond those that LoadFallbacks has listed.
+func (loc *Locator) isUnlistedFallback(p *List) bool {
+	storesPartition := p.SecondSetOnly || slices.Contains(p.Replicas, loc.Self)
+	if storesPartition || p.State.LimitsFallbacks() || slices.Contains(p.Fallbacks, loc.Self) {
+		return false
+	}
+
+	self, isMember := p.State.Member(loc.Self)
+	return isMember && self.Going == "" && loc.Peers.CanServe(loc.Self, p.Partition)
 }
 
 // PreferenceRank returns a node's index among the key's replicas. Any other node ranks last.

@@ -111,7 +111,7 @@ func (wp *Path) newMutation(w *Operation, read *causal.Object, epoch causal.Epoc
 	stamp := causal.StampOf(now.Add(wp.ClusterTime.StepBackSince(w.req.deadline)))
 
 	// A forwarding node's deadline is rounded down to a millisecond, so it may fail over at any time within that.
-	hasFailedOver := w.Forwarded && !w.wasQueuedInTime && stamp >= w.req.forwardDeadline
+	hasFailedOver := w.Forwarded && !w.hasBegunInTime && stamp >= w.req.forwardDeadline
 	isPastDeadline := causal.StampOf(now) > wp.ClusterTime.DeadlineTimestamp(w.req.deadline) || hasFailedOver
 
 	return mutation{

@@ -47,13 +47,17 @@ type queuedWrite struct {
 // is in no group after half of its timeout is rejected, because it would otherwise fail over and preempt this node.
 func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error {
 	wp := r.writes
-	if w.Op == datapath.OpUpdate || !wp.registerLocks.isBusy(w.Key) {
+	if w.Op == datapath.OpUpdate {
+		return r.lock(ctx, nil)
+	}
+
+	w.hasBegunInTime = w.hasBegunInTime || causal.StampOf(wp.ClusterTime.Now()) < w.req.forwardDeadline
+	if !wp.registerLocks.isBusy(w.Key) {
 		return r.lock(ctx, nil)
 	}
 
 	// The write waits for its key, so it must not keep other keys from being admitted.
 	w.Slot.Yield()
-	w.wasQueuedInTime = w.wasQueuedInTime || causal.StampOf(wp.ClusterTime.Now()) < w.req.forwardDeadline
 	queued := &queuedWrite{ctx: ctx, w: *w}
 	withdraw := sync.OnceValue(func() bool { return queued.isClaimed.CompareAndSwap(false, true) })
 
