@@ -239,35 +239,53 @@ func TestGroupCommit_SharesOneSync(t *testing.T) {
 	})
 }
 
-// On a disk with zero latency, the fsyncs of concurrent writers are minSyncInterval apart, and a lone writer is never
-// delayed.
+// On a disk with zero latency, concurrent writers share their fsyncs, and wait only for each other. Writes that nobody
+// waits for get one fsync per minSyncInterval.
 func TestGroupCommit_MinSyncInterval(t *testing.T) {
-	for _, tc := range []struct {
-		writers int
-		want    time.Duration // for 50 writes per writer
-	}{{1, 0}, {8, 49 * minSyncInterval}} {
+	const rounds, step = 50, 5 * time.Microsecond
+	for name, tc := range map[string]struct {
+		writers     int
+		isUnawaited bool
+		maxSyncs    int
+	}{
+		"one writer":   {writers: 1, maxSyncs: rounds},
+		"two writers":  {writers: 2, maxSyncs: rounds},
+		"many writers": {writers: 8, maxSyncs: rounds},
+		"unawaited":    {writers: 4, isUnawaited: true, maxSyncs: 2},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newBlockingSyncFS()
 			s := openTestStore(t, d.faulty, Options{})
-			begin, release := time.Now(), d.blockSyncs()
+			mustPut(t, s, testKey(0), nil)
+			time.Sleep(minSyncInterval)
+			began := time.Now()
+
+			// The writers begin together, and then pause for different times.
 			var writers sync.WaitGroup
 			for w := range tc.writers {
 				writers.Go(func() {
-					for range 50 {
-						mustPut(t, s, testKey(w), nil)
-						time.Sleep(time.Nanosecond) // fsyncs at one instant count as one
+					for range rounds {
+						commit := must.Get(s.Write(t.Context(), testKey(w), KindPut, putTx(nil)))(t)
+						if tc.isUnawaited {
+							s.Commits.MarkUnawaited()
+						} else {
+							must.Do(t, commit.Wait(t.Context()))
+						}
+						time.Sleep(time.Duration(w+1) * step)
 					}
 				})
 			}
-			synctest.Wait() // until every writer is blocked
-			release()
+			synctest.Wait()
+			before := d.syncs.Load()
 			writers.Wait()
-			if took := time.Since(begin); took < tc.want || took > tc.want+2*minSyncInterval {
-				t.Errorf("%d writers took %v for 50 writes each, want %v", tc.writers, took, tc.want)
+
+			if took, limit := time.Since(began), time.Duration(rounds*tc.writers)*step; took > limit {
+				t.Errorf("%s: the writes took %v, want at most %v", name, took, limit)
 			}
-			if err := s.Close(); err != nil {
-				t.Errorf("close: %v", err)
+			if syncs := int(d.syncs.Load() - before); syncs > tc.maxSyncs {
+				t.Errorf("%s: %d fsyncs, want at most %d", name, syncs, tc.maxSyncs)
 			}
+			must.Do(t, s.Close())
 		})
 	}
 }

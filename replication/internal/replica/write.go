@@ -43,6 +43,7 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 
 		change := func(tx *storage.Tx) error { return r.joinTx(tx, m, req.Document) }
 		if m.Unsynced {
+			r.opts.Store.Commits.MarkUnawaited()
 			_, err = r.opts.Store.Write(ctx, m.Key, kind, change)
 			return err
 		}

@@ -129,6 +129,7 @@ func (wp *Path) endLocalWrite(ctx context.Context, route *placement.Route, local
 		return NotWritten(message.ToClientError(err))
 	}
 	if err == nil && route.Params.SkipFsync { // without an fsync to wait for, the write counts once it is visible to reads
+		wp.Store.Commits.MarkUnawaited()
 		err = local.commit.Applied(ctx)
 	}
 
