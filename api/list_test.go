@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -120,7 +121,7 @@ func (w *deadlineRecorder) Write(b []byte) (int, error) {
 // chunk gets its own.
 func TestList_OutlastsServerTimeouts(t *testing.T) {
 	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
-	keys := &fakeNode{entries: []request.Entry{{Key: "a", Cursor: "YQ"}}}
+	keys := &fakeNode{entries: []request.Entry{{Key: strings.Repeat("a", 32<<10), Cursor: "YQ"}}} // fills the first chunk
 	keys.before = func() {
 		if len(w.read) != 1 || !w.read[0].IsZero() || len(w.write) != 1 || !w.write[0].IsZero() {
 			t.Errorf("before the scan: read deadlines %v, write deadlines %v; want both cleared", w.read, w.write)
@@ -130,6 +131,18 @@ func TestList_OutlastsServerTimeouts(t *testing.T) {
 	if len(w.write) != 3 || w.write[1].IsZero() || w.write[2].IsZero() {
 		t.Errorf("write deadlines %v; want one per chunk", w.write)
 	}
+}
+
+// A short listing takes one write, and has a length instead of chunks.
+func TestList_ShortListingInOneWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := httptest.NewRecorder()
+		keys := &fakeNode{entries: []request.Entry{{Key: "a", Cursor: "YQ"}, {Key: "b", Cursor: "Yg"}}}
+		newServer(t, keys).ServeHTTP(w, newRequest("GET", "/v1/buckets/b/keys", ""))
+		if got := w.Header().Get("Content-Length"); got != strconv.Itoa(w.Body.Len()) {
+			t.Errorf("Content-Length is %q for a body of %d bytes", got, w.Body.Len())
+		}
+	})
 }
 
 // A large value is sent in several chunks, because on a slow link it would exceed a single chunk's deadline.

@@ -2782,6 +2782,7 @@ components:
           type: array
           items: {type: array, items: {type: integer}}
         coordinators: {description: "The `coordinator` setting of each bucket that has one. With `zone:NAME`, the primaries in that zone come first.", type: object, additionalProperties: {type: string}}
+        partition_indexes: {description: "The names of each bucket's indexes that begin with `@partition`. A query of one is cheapest on a primary of its first `eq` value.", type: object, additionalProperties: {type: array, items: {type: string}}}
         staged: {description: Steps that are staged but not yet applied., type: array, items: {$ref: "#/components/schemas/LayoutStep"}}
         change: {$ref: "#/components/schemas/Change"}
         left_names: {description: "The last 100 nodes that have left, whether or not they are running.", type: array, items: {type: string}}

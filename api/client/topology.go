@@ -25,6 +25,8 @@ type topology struct {
 	replicas     [][]*node         // each partition's replicas; nil until the layout has been fetched
 	coordinators map[string]string // see request.Layout.Coordinators
 	level        int               // the format level; 0 until the layout has been fetched
+
+	partitionIndexes map[string][]string // see request.Layout.PartitionIndexes
 }
 
 // replicasOf returns a key's replicas with the coordinator first, or nil if they are unknown.
@@ -147,7 +149,7 @@ func (c *Client) newTopology(l *request.Layout) (*topology, error) {
 	}
 
 	known := c.topo.Load().nodes
-	v := &topology{replicas: make([][]*node, q), coordinators: l.Coordinators, level: l.Level}
+	v := &topology{replicas: make([][]*node, q), coordinators: l.Coordinators, level: l.Level, partitionIndexes: l.PartitionIndexes}
 	members := make([]*node, len(l.Nodes))
 	for i, m := range l.Nodes {
 		members[i] = c.nodeFor(m, known)

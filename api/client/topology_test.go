@@ -5,7 +5,9 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -98,5 +100,59 @@ func TestTopology_RoutesToReplica(t *testing.T) {
 	}
 	if more := countForwards(t, nodes) - before; more != 2 {
 		t.Errorf("%d of three requests were forwarded, want 2", more)
+	}
+}
+
+// listingRecorder is a transport that records the node of the last listing.
+type listingRecorder struct{ host atomic.Value }
+
+func (l *listingRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Query().Has("limit") {
+		l.host.Store(r.URL.Host)
+	}
+	return http.DefaultTransport.RoundTrip(r)
+}
+
+// Scans and queries within a partition key go to its replica, and the others to all nodes in turn.
+func TestTopology_RoutesPartitionQueries(t *testing.T) {
+	const bucket = "orders~customer"
+	nodes := openThreeNodes(t)
+	must.Get(nodes[0].CreateBucket(t.Context(), bucket, henge.BucketChange{}))(t)
+	must.Do(t, nodes[0].EnsureIndex(t.Context(), bucket, "by-total", "@partition", "total"))
+	must.Do(t, nodes[0].EnsureIndex(t.Context(), bucket, "by-status", "status"))
+
+	var recorder listingRecorder
+	c := must.Get(client.New(client.Options{URLs: []string{"http://" + nodes[0].Addrs().HTTP}, HTTP: &http.Client{Transport: &recorder}}))(t)
+	defer func() { must.Do(t, c.Close()) }()
+	hostsOf := func(o henge.ScanOptions) map[any]bool {
+		o.Limit = 1
+		o.Timeout = 20 * time.Second // allow for a busy machine
+		hosts := make(map[any]bool)
+		for range 6 {
+			for _, err := range c.Bucket(bucket).Scan(t.Context(), o) {
+				must.Do(t, err)
+			}
+			hosts[recorder.host.Load()] = true
+		}
+		return hosts
+	}
+
+	// Query until the client has learned the layout.
+	for round := 0; len(hostsOf(henge.ScanOptions{Query: &henge.Query{Index: "by-status", Equal: []any{"open"}}})) < len(nodes); round++ {
+		if round == 1000 {
+			t.Fatal("queries of all partitions are not spread over the nodes")
+		}
+	}
+
+	replica := must.Get(nodes[0].Explain(t.Context(), bucket, "alice/1"))(t).Preference[0].Node
+	want := nodes[slices.IndexFunc(nodes, func(n *henge.Node) bool { return n.ID() == replica })].Addrs().HTTP
+	for name, o := range map[string]henge.ScanOptions{
+		"prefix": {Prefix: "alice/"},
+		"range":  {From: "alice/1", Before: "alice/5"},
+		"index":  {Query: &henge.Query{Index: "by-total", Equal: []any{"alice"}}},
+	} {
+		if hosts := hostsOf(o); len(hosts) != 1 || !hosts[want] {
+			t.Errorf("%s: sent to %v, want only %s", name, hosts, want)
+		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package indexes has the parts of the API of secondary indexes that an embedded node and the Go client share.
+// Package indexes has the parts of the API of indexes and queries that an embedded node and the Go client share.
 package indexes
 
 import (

@@ -17,6 +17,8 @@ type Layout struct {
 	Replicas   [][]int      `json:"replicas"`          // for each partition, its replicas as indexes into Nodes, with the coordinator first
 	// Coordinators has the coordinator setting of each bucket that does not use the default.
 	Coordinators map[string]string `json:"coordinators,omitempty"`
+	// PartitionIndexes has the names of each bucket's indexes that begin with @partition, so that clients can route queries.
+	PartitionIndexes map[string][]string `json:"partition_indexes,omitempty"`
 
 	Staged []LayoutStep  `json:"staged,omitempty"` // node additions, removals and changes that are queued for the next rebalance
 	Change *ChangeStatus `json:"change,omitempty"` // the layout change in progress, or nil

@@ -41,6 +41,17 @@ func (op *Operator) buildLayout(state *ring.State) request.Layout {
 		}
 		l.Coordinators[b.Name] = b.Coordinator
 	}
+
+	for _, ix := range state.Indexes {
+		if ix.Fields[0] != ring.PartitionField {
+			continue
+		}
+		if l.PartitionIndexes == nil {
+			l.PartitionIndexes = make(map[string][]string)
+		}
+		l.PartitionIndexes[ix.Bucket] = append(l.PartitionIndexes[ix.Bucket], ix.Name)
+	}
+
 	index := make(map[ring.NodeID]int, len(state.Members))
 	for i, m := range state.Members {
 		index[m.ID] = i

@@ -3,8 +3,8 @@ package scan
 import (
 	"errors"
 	"fmt"
-	"strings"
 
+	"github.com/hengedb/henge/internal/indexes"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 )
@@ -17,25 +17,13 @@ func (r partitionRange) contains(p ring.Partition) bool { return r.first <= p &&
 // partitionsToScan returns the partitions that can hold a scan's keys: one if the scan stays within a partition key,
 // and otherwise all.
 func partitionsToScan(bucket string, o *request.ScanOptions, partitions int) partitionRange {
-	partitionKey, isShared := sharedPartitionKey(o)
+	partitionKey, isShared := indexes.SharedPartitionKey(o)
 	if !isShared || !ring.HasPartitionKeys(bucket) {
 		return partitionRange{0, ring.Partition(partitions - 1)}
 	}
 
 	p := ring.PositionOf(bucket, partitionKey).Partition(partitions)
 	return partitionRange{p, p}
-}
-
-// sharedPartitionKey returns the partition key that all keys selected by o have, if there is one. The prefix "alice"
-// has none, because it also selects "alice2/1".
-func sharedPartitionKey(o *request.ScanOptions) (partitionKey string, isShared bool) {
-	if partitionKey, _, found := strings.Cut(o.Prefix, "/"); found {
-		return partitionKey, true
-	}
-
-	// The byte after '/' is '0', so the keys that begin with "alice/" end before "alice0".
-	partitionKey, _, found := strings.Cut(o.From, "/")
-	return partitionKey, found && o.Before != "" && o.Before <= partitionKey+"0"
 }
 
 // explainQuorumError adds the remedies to the error of a client's scan that lacks its quorum in one of many partitions.
