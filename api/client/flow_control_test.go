@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -92,6 +93,48 @@ func TestWindow_ExcessIsNotSent(t *testing.T) {
 		outcomes := putAtOnce(t, c.Bucket("b"), 2000)
 		if outcomes[request.Unknown] > 0 || outcomes[request.Done] < 850 || node.requests != outcomes[request.Done]+1 {
 			t.Errorf("outcomes %v after %d executions; the node has time for 1,000", outcomes, node.requests)
+		}
+	})
+}
+
+// At twice a node's capacity, puts succeed within a second or fail early and unsent. Those with a later deadline succeed.
+func TestWindow_ShedsSustainedOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity, seconds = 100, 10
+		node := newLimitedNode(time.Second/capacity, 16)
+		b := dialInBubble(t, node).Bucket("b")
+
+		var succeeded, timely atomic.Int64
+		var wg sync.WaitGroup
+		for i := range 2 * capacity * seconds {
+			timeout := 3 * time.Second
+			if i%10 == 0 {
+				timeout = 10 * time.Second
+			}
+
+			time.Sleep(time.Second / (2 * capacity))
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				began := time.Now()
+				_, err := b.Put(ctx, fmt.Sprint(i), nil, request.WriteOptions{})
+
+				isUnsent := errors.Is(err, request.ErrOverload) && request.OutcomeOf(err) == request.None
+				switch {
+				case err == nil:
+					succeeded.Add(1)
+					if time.Since(began) < time.Second {
+						timely.Add(1)
+					}
+				case !isUnsent, timeout > 3*time.Second, time.Since(began) >= 2*time.Second:
+					t.Errorf("put %d failed after %v of %v: %v", i, time.Since(began), timeout, err)
+				}
+			})
+		}
+		wg.Wait()
+
+		if timely.Load() < capacity*seconds*8/10 || int64(node.requests) != succeeded.Load() {
+			t.Errorf("%d executions, %d successes, %d within a second", node.requests, succeeded.Load(), timely.Load())
 		}
 	})
 }

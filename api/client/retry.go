@@ -42,10 +42,11 @@ type call struct {
 	topo      *topology
 	offset    uint32
 
-	window     *sendWindow   // in which the call holds slots; or nil
-	slots      int           // its cost there
-	reserve    time.Duration // the part of the call's time in which it does not wait for a window
-	usedBudget bool          // it has taken a retry token
+	window       *sendWindow   // in which the call holds slots; or nil
+	slots        int           // its cost there
+	reserve      time.Duration // the part of the call's time in which it does not wait for a window
+	usedBudget   bool          // it has taken a retry token
+	writesHotKey bool          // see sendWindow.recordWrite
 
 	results    chan attemptResult // buffered for maxAttempts, so senders never block
 	attempts   []attemptState

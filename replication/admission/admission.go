@@ -73,7 +73,7 @@ type Request struct {
 	MaxWait time.Duration // the longest that it may be queued; 0 leaves that to Timeout
 	Bytes   int           // the size of the value that it writes
 	// AlwaysQueue exempts the request from the limits on the length of the queue. It still waits no longer than its
-	// timeout.
+	// timeout. Unless it has a MaxWait, it can also be shed in a sustained overload.
 	AlwaysQueue bool
 }
 

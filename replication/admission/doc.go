@@ -23,5 +23,7 @@
 // request is rejected only when too little time remains to serve it, so a node that was briefly paused still serves the
 // requests that arrived during the pause.
 //
+// Embedded calls have no client to queue in, so any number of them may wait here, and package shed rejects their excess.
+//
 // Separately, MemoryBudget limits the memory used by the values of requests in flight.
 package admission

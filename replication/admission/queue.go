@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/hengedb/henge/internal/shed"
 )
 
 // This file queues the requests that find no free slot, and decides which of them to shed.
@@ -14,21 +16,28 @@ import (
 // together, but if they keep arriving faster than it drains, it only adds latency.
 const standingInterval = 250 * time.Millisecond
 
-// bucketQueue is the FIFO queue of one bucket's waiting requests. It exists only while it is not empty.
+var errShed = fmt.Errorf("%w: requests keep arriving faster than this node serves them", ErrOverload)
+
+// bucketQueue is the FIFO queue of one bucket's waiting requests. It is discarded when it becomes empty, except
+// during an overload.
 type bucketQueue struct {
 	bucket  string
 	since   time.Time // when it was last empty
 	waiters list.List // of *waiter
 	slots   int64     // that the waiters need
+
+	shedding shed.Policy
+	created  time.Time // the origin of the times in shedding
 }
 
 // waiter is a queued request.
 type waiter struct {
 	Request
-	since  time.Time
-	result chan error // buffered; nil admits the request, and an error rejects it
-	queue  *bucketQueue
-	entry  *list.Element // nil once it has left the queue
+	since   time.Time
+	maxWait time.Duration // for bucketQueue.shedding
+	result  chan error    // buffered; nil admits the request, and an error rejects it
+	queue   *bucketQueue
+	entry   *list.Element // nil once it has left the queue
 }
 
 func waiterAt(entry *list.Element) *waiter {
@@ -36,15 +45,28 @@ func waiterAt(entry *list.Element) *waiter {
 	return w
 }
 
+// maxWaitFor returns the longest wait that leaves enough of a timeout to serve the request.
+func (a *Admission) maxWaitFor(timeout time.Duration) time.Duration {
+	return max(timeout/2, timeout-time.Duration(a.mean.Load()))
+}
+
 // waitForSlot queues the request, and returns nil once it has a slot.
 func (a *Admission) waitForSlot(ctx context.Context, r Request) error {
-	// Leave enough time to serve the request.
-	maxWait := max(r.Timeout/2, r.Timeout-time.Duration(a.mean.Load()))
+	maxWait := a.maxWaitFor(r.Timeout)
 	if r.MaxWait > 0 {
 		maxWait = min(maxWait, r.MaxWait)
 	}
 
-	w := &waiter{Request: r, since: a.clock.Now(), result: make(chan error, 1)}
+	w := &waiter{Request: r, since: a.clock.Now(), maxWait: shed.Never, result: make(chan error, 1)}
+	if r.AlwaysQueue && r.MaxWait == 0 {
+		// Nothing else keeps this queue short. If it filled, every request would start with too little time for its replicas
+		// to respond, and the failovers and hints would take the remaining capacity.
+		w.maxWait = maxWait
+		if deadline, ok := ctx.Deadline(); ok {
+			w.maxWait = min(maxWait, a.maxWaitFor(time.Until(deadline)))
+		}
+	}
+
 	if err := a.enqueue(w, maxWait); err != nil {
 		return err
 	}
@@ -74,13 +96,20 @@ func (a *Admission) enqueue(w *waiter, maxWait time.Duration) error {
 
 	q := a.queues[w.Bucket]
 	if q == nil {
-		q = &bucketQueue{bucket: w.Bucket, since: w.since}
+		q = &bucketQueue{bucket: w.Bucket, created: w.since}
+	}
+	if q.waiters.Len() == 0 {
+		q.since = w.since
 	}
 	w.queue = q
+
 	if !w.AlwaysQueue {
 		if err := a.shedLocked(w, maxWait); err != nil {
 			return err
 		}
+	}
+	if !q.shedding.Enqueue(w.since.Sub(q.created), w.maxWait, q.waiters.Len()) {
+		return errShed
 	}
 
 	if q.waiters.Len() == 0 {
@@ -163,8 +192,22 @@ func (a *Admission) dispatchLocked() {
 		if !a.tryAcquire(w.extraSlots()) {
 			return
 		}
+
+		if !q.shedding.Dequeue(a.clock.Now().Sub(q.created), w.since.Sub(q.created), w.maxWait, q.waiters.Len()) {
+			a.returnSlotLocked(w.Request)
+			a.dequeueLocked(w, errShed)
+			continue
+		}
 		a.roundRobin = append(a.roundRobin[1:], q)
 		a.dequeueLocked(w, nil)
+	}
+}
+
+// returnSlotLocked undoes tryAcquire.
+func (a *Admission) returnSlotLocked(r Request) {
+	a.newSlot(r).free()
+	if a.admitted.Add(-1) == 0 && a.waiting.Load() == 1 { // no other waiter will take the slot
+		a.notifyIdleLocked()
 	}
 }
 
@@ -186,7 +229,9 @@ func (a *Admission) dequeueLocked(w *waiter, result error) {
 	a.waiting.Add(-1)
 
 	if q.waiters.Len() == 0 {
-		delete(a.queues, q.bucket)
+		if !q.shedding.IsOverloaded(a.clock.Now().Sub(q.created)) {
+			delete(a.queues, q.bucket)
+		}
 		a.roundRobin = slices.DeleteFunc(a.roundRobin, func(other *bucketQueue) bool { return other == q })
 	}
 	w.result <- result

@@ -1,8 +1,10 @@
 package admission
 
 import (
+	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -115,4 +117,66 @@ func TestAdmit_AlwaysQueue(t *testing.T) {
 		first.Release()
 		wg.Wait()
 	})
+}
+
+// At twice the capacity, the requests of an unbounded queue start with time to spare. Uploads and requests with a longer
+// timeout are all served.
+func TestAdmit_ShedsSustainedOverload(t *testing.T) {
+	const capacity, seconds = 200, 10
+	for name, tc := range map[string]struct {
+		timeout, deadline time.Duration
+		pause             time.Duration // of the arrivals, which empties the queue
+		timelyWait        time.Duration
+	}{
+		"request timeout":  {timeout: 3 * time.Second, deadline: time.Hour, timelyWait: time.Second},
+		"context deadline": {timeout: time.Second, deadline: 200 * time.Millisecond, timelyWait: 150 * time.Millisecond},
+		"uneven arrivals":  {timeout: 3 * time.Second, deadline: time.Hour, pause: 1500 * time.Millisecond, timelyWait: time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a := New(Options{Clock: clock.System{}, Most: 2})
+			var timely atomic.Int64
+			serve := func(ctx context.Context, r Request) error {
+				r.AlwaysQueue = true
+				slot, err := a.Admit(ctx, r)
+				if err != nil {
+					return err
+				}
+				defer slot.Release()
+				if slot.Waited < tc.timelyWait {
+					timely.Add(1)
+				}
+				time.Sleep(2 * time.Second / capacity)
+				return nil
+			}
+
+			var wg sync.WaitGroup
+			for i := range 2 * capacity * seconds {
+				time.Sleep(time.Second / (2 * capacity))
+				if i == capacity*seconds {
+					time.Sleep(tc.pause)
+				}
+
+				wg.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), tc.deadline)
+					defer cancel()
+					switch i % 40 {
+					case 0:
+						must.Do(t, serve(t.Context(), Request{Timeout: 2 * tc.timeout}))
+					case 1:
+						must.Do(t, serve(t.Context(), Request{Timeout: 2 * tc.timeout, MaxWait: tc.timeout}))
+					default:
+						if err := serve(ctx, Request{Timeout: tc.timeout}); !errors.Is(err, ErrOverload) && ctx.Err() == nil {
+							must.Do(t, err)
+						}
+					}
+				})
+			}
+			wg.Wait()
+
+			must.Do(t, a.Idle(t.Context()))
+			if timely.Load() < capacity*seconds*9/10 || a.Stats().AtWork != 0 {
+				t.Errorf("%s: %d requests started in time; %+v", name, timely.Load(), a.Stats())
+			}
+		})
+	}
 }
