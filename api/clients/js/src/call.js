@@ -272,6 +272,12 @@ export class Call {
     this.#permit = await queue.acquire({ size, slots, kind, until, isPreferred }, this.#signals)
     this.#throwIfEnded('none')
 
+    const isShed = !this.#permit && performance.now() < until
+    if (isShed) {
+      const detail = 'the request was not sent, because calls keep arriving faster than the cluster serves them'
+      throw new HengeError({ code: 'overload', detail, retryable: true })
+    }
+
     // The wait ends well before the call's timeout, unless its timer could not run.
     const isOverdue = performance.now() >= this.#end
     if (!this.#permit || isOverdue) throw queueError(last, { isOverdue })

@@ -1,6 +1,7 @@
 // Congestion control. Calls wait here before an attempt's timers start, so that a burst is slow instead of failing.
 // Times are in milliseconds.
 
+import { SheddingPolicy } from './shedding.js'
 import { sleepUntil } from './signals.js'
 
 /** @import { Client, Node } from './client.js' */
@@ -114,7 +115,10 @@ export class SendWindow {
  * @property {(node: Node) => boolean} isPreferred
  */
 
-/** @typedef {PermitRequest & {permit?: Permit, granted?: AbortController}} Waiter */
+/**
+ * queuedAt is set for a first attempt that has had to wait.
+ * @typedef {PermitRequest & {permit?: Permit, granted?: AbortController, queuedAt?: number}} Waiter
+ */
 
 /**
  * The calls of one bucket and class. A call is assigned to a node only when that has room, so none waits behind a
@@ -125,6 +129,7 @@ export class SendQueue {
   #windows
   /** @type {Record<PermitRequest['kind'], Set<Waiter>>} In order of priority. */
   #waiters = { retry: new Set(), resend: new Set(), first: new Set() }
+  #shedding = new SheddingPolicy()
   /** @type {Set<Permit>} */
   #permits = new Set()
   #tokens = MAX_TOKENS
@@ -150,7 +155,7 @@ export class SendQueue {
   }
 
   /**
-   * Waits for a permit. It returns none if the request's time passes or a signal aborts first.
+   * Waits for a permit. It returns none if the request is shed, its time passes or a signal aborts first.
    * @param {PermitRequest} request
    * @param {AbortSignal[]} signals
    */
@@ -160,7 +165,13 @@ export class SendQueue {
     this.#waiters[request.kind].add(waiter)
     this.#dispatch()
 
-    while (!waiter.permit && performance.now() < request.until && !signals.some(signal => signal.aborted)) {
+    if (!waiter.permit && request.kind === 'first') {
+      const now = performance.now()
+      waiter.queuedAt = now
+      if (!this.#shedding.enqueue(now, request.until - now, this.#waiters.first.size - 1)) this.#shed(waiter)
+    }
+
+    while (!waiter.permit && performance.now() < waiter.until && !signals.some(signal => signal.aborted)) {
       waiter.granted ??= new AbortController()
       const refillAt = request.kind === 'retry' ? performance.now() + REFILL_INTERVAL : Infinity
       await sleepUntil(Math.min(request.until, refillAt), [...signals, waiter.granted.signal])
@@ -207,9 +218,19 @@ export class SendQueue {
 
         waiters.delete(waiter)
         if (waiter.granted && now >= waiter.until) continue // its timer is overdue
-        this.#grant(waiter, this.#client.pickNode(nodes, waiter.isPreferred))
+
+        const { queuedAt, until } = waiter
+        const isServed = queuedAt === undefined || this.#shedding.dequeue(now, queuedAt, until - queuedAt, waiters.size + 1)
+        if (isServed) this.#grant(waiter, this.#client.pickNode(nodes, waiter.isPreferred))
+        else this.#shed(waiter)
       }
     }
+  }
+
+  /** @param {Waiter} waiter */
+  #shed(waiter) {
+    waiter.until = -Infinity
+    waiter.granted?.abort(null)
   }
 
   /**

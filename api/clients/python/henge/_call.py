@@ -225,6 +225,9 @@ class Call:
         if waiter.until > until:
             self._end += waiter.until - until
         self._raise_if_closed("none")
+        if waiter.is_shed:
+            detail = "the request was not sent, because calls keep arriving faster than the cluster serves them"
+            raise HengeError({"code": "overload", "detail": detail, "retryable": True})
         if not self._permit or monotonic() >= self._end:
             raise queue_error(self._last_error)
 

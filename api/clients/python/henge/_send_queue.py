@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import TYPE_CHECKING, Literal
 
+from ._shedding import SheddingPolicy
 from ._signals import Signal
 from ._steps import Wait
 
@@ -105,6 +106,11 @@ class Waiter:
     permit: Permit | None = None
     granted: Signal | None = None
     stall_timeout: float = 0  # if set, each completion in the queue extends the wait to this long after it
+    queued_at: float | None = None  # set if it is a first attempt that has had to wait
+    is_shed: bool = False
+
+    def max_wait(self, since: float) -> float:
+        return math.inf if self.stall_timeout else self.until - since
 
 
 class SendQueue:
@@ -123,6 +129,7 @@ class SendQueue:
             "resend": OrderedDict(),
             "first": OrderedDict(),
         }
+        self._shedding = SheddingPolicy()
         self._permits: set[Permit] = set()
         self._tokens: float = MAX_TOKENS
         self._refilled_at = monotonic()
@@ -132,15 +139,16 @@ class SendQueue:
         return not self._permits and not self._waiters["retry"]
 
     async def acquire(self, waiter: Waiter, closed: Signal) -> Permit | None:
-        """Wait for a permit. Return none if the waiter's time passes or the client is closed first."""
+        """Wait for a permit. Return none if the waiter is shed, its time passes or the client is closed first."""
         waiters = self._waiters[waiter.kind]
         try:
             with self._lock:
-                waiters[waiter] = None
+                self._enqueue(waiter)
             while True:
                 with self._lock:
                     self._dispatch()
-                    if waiter.permit or not self._extend_wait(waiter) or closed.is_set():
+                    has_result = waiter.permit or waiter.is_shed
+                    if has_result or not self._extend_wait(waiter) or closed.is_set():
                         waiters.pop(waiter, None)
                         return waiter.permit
                     waiter.granted = waiter.granted or Signal()
@@ -182,6 +190,19 @@ class SendQueue:
         with self._lock:
             return sum(min(other.size, permit.size) for other in self._permits)
 
+    def _enqueue(self, waiter: Waiter) -> None:
+        waiters = self._waiters[waiter.kind]
+        waiters[waiter] = None
+        self._dispatch()
+        if waiter.permit or waiter.kind != "first":
+            return
+
+        now = monotonic()
+        waiter.queued_at = now
+        if not self._shedding.enqueue(now, waiter.max_wait(now), len(waiters) - 1):
+            waiter.is_shed = True
+            del waiters[waiter]
+
     def _dispatch(self) -> None:
         now = monotonic()
         self._tokens = min(self._tokens + (now - self._refilled_at) / REFILL_INTERVAL, MAX_TOKENS)
@@ -196,7 +217,14 @@ class SendQueue:
                 if waiter.granted and not self._extend_wait(waiter):
                     waiter.stall_timeout = 0  # its caller has yet to notice
                     continue
-                self._grant(waiter, self._client._pick_node(nodes, waiter.is_preferred))
+
+                since = waiter.queued_at
+                if since is None or self._shedding.dequeue(now, since, waiter.max_wait(since), len(waiters) + 1):
+                    self._grant(waiter, self._client._pick_node(nodes, waiter.is_preferred))
+                else:
+                    waiter.is_shed = True
+                if waiter.granted:
+                    waiter.granted.set()
 
     def _extend_wait(self, waiter: Waiter) -> bool:
         """Apply a waiter's stall timeout, and return whether it has time left."""
@@ -215,7 +243,4 @@ class SendQueue:
         self._permits.add(permit)
         if waiter.kind == "retry":
             self._tokens -= 1
-
         waiter.permit = permit
-        if waiter.granted:
-            waiter.granted.set()
