@@ -53,6 +53,7 @@ type writeController struct {
 	compactionFailing atomic.Bool // the last compaction out of L0 failed
 	sublevels         atomic.Int32
 	pendingUpdates    atomic.Int32 // pending requests to refresh the L0 sublevel count
+	largeWriteSem     semaphore    // see waitIfLarge; acquired before key locks
 }
 
 var errTooManySublevels = errors.New("too many L0 sublevels")

@@ -29,6 +29,7 @@ func (r *Replica) applyJoin(ctx context.Context, req *rpc.Request, m *message.Jo
 		return nil, message.Rejection{Err: err}
 	}
 
+	ctx = storage.WithWriteSize(ctx, m.Object.Size())
 	kind := storage.KindJoin
 	switch {
 	case m.Repair:
@@ -130,7 +131,7 @@ func (r *Replica) IsLeaving() bool {
 // JoinLocal merges an object into the local copy. It returns message.ErrStale if this node no longer serves the
 // partition.
 func (r *Replica) JoinLocal(ctx context.Context, key storage.Key, object *causal.Object, kind storage.WriteKind) (*storage.Commit, error) {
-	return r.opts.Store.Write(ctx, key, kind, func(tx *storage.Tx) error {
+	return r.opts.Store.Write(storage.WithWriteSize(ctx, object.Size()), key, kind, func(tx *storage.Tx) error {
 		if !slices.Contains(tx.Partition().Entry.Serving, r.self) {
 			return message.ErrStale
 		}

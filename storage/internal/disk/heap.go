@@ -10,6 +10,8 @@ const (
 	largeBlockBytes = 1 << 20
 	// blockCopies is about how many times Pebble copies a block on the Go heap to read it and write it again.
 	blockCopies = 6
+	// blockDecayFactor is how many times its size must be written in smaller blocks before a large one is forgotten.
+	blockDecayFactor = 16
 )
 
 // AwaitHeap is called before a block of the given size is read or written. If the block is large and its copies would
@@ -27,4 +29,24 @@ func AwaitHeap(blockBytes int64) {
 	if used+blockCopies*uint64(blockBytes) > limit {
 		runtime.GC()
 	}
+}
+
+// recordBlock maintains a decaying maximum of the sizes of the blocks that flushes and compactions write.
+func (d *ErrorFS) recordBlock(size int64) {
+	for {
+		old := d.largestBlock.Load()
+		if d.largestBlock.CompareAndSwap(old, max(size, old-size/blockDecayFactor)) {
+			return
+		}
+	}
+}
+
+// LimitCompactions lowers a number of concurrent compactions, but not below one, until their copies of the largest recent
+// block fit in the given memory.
+func (d *ErrorFS) LimitCompactions(compactions int, memoryBytes int64) int {
+	block := d.largestBlock.Load()
+	if block < largeBlockBytes {
+		return compactions
+	}
+	return max(min(compactions, int(memoryBytes/(blockCopies*block))), 1)
 }

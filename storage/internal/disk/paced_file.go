@@ -27,6 +27,7 @@ type pacedFile struct {
 
 // Write implements vfs.File.
 func (f *pacedFile) Write(p []byte) (int, error) {
+	f.fs.recordBlock(int64(len(p)))
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), chunkBytes-len(f.buffer))
 		f.buffer = append(f.buffer, rest[:n]...)

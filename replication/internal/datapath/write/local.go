@@ -172,6 +172,7 @@ func (q *quorumWrite) writeLocal(ctx context.Context, w *Operation, apply applyF
 		return err
 	}
 
+	ctx = storage.WithWriteSize(ctx, len(w.req.value))
 	if q.member.w != nil {
 		err = q.storeInGroup(ctx)
 	} else {

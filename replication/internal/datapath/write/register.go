@@ -231,7 +231,7 @@ func (r *registerWrite) Store(ctx context.Context, w *Operation) error {
 	}
 
 	r.claimGroup(w)
-	err := r.acceptLocally(ctx, w.req.writeKind(), func(nextDot dotSource) (_ *causal.Object, err error) {
+	err := r.acceptLocally(storage.WithWriteSize(ctx, len(w.req.value)), w.req.writeKind(), func(nextDot dotSource) (_ *causal.Object, err error) {
 		r.proposal, r.object, err = r.applyWrite(w, r.highest, nextDot)
 		if err != nil {
 			return nil, err
