@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/memlimit"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
@@ -20,7 +21,7 @@ const maxBudgetWaiters = 64
 //
 // A reservation succeeds only if twice its size is free, so that large values cannot starve small ones, however many or
 // slow their clients are. A value larger than half of the budget is accounted for separately, one at a time, because a
-// small node could otherwise never serve it.
+// small node could otherwise never serve it. Fewer large values fit while the process is at its memory limit.
 type MemoryBudget struct {
 	capacity int64
 	onChange func(by int64)
@@ -177,7 +178,7 @@ func (b *MemoryBudget) hasSpaceFor(r *Reservation, bytes int64) bool {
 	if b.isOversized(bytes) {
 		return b.oversized == nil || b.oversized == r
 	}
-	return b.reserved-r.bytes+2*bytes <= b.capacity
+	return b.reserved-r.bytes+2*bytes <= b.capacity && memlimit.CanAdmit(b.reserved-r.bytes, bytes)
 }
 
 func (b *MemoryBudget) isOversized(bytes int64) bool { return 2*bytes > b.capacity }

@@ -3,6 +3,8 @@ package admission
 import (
 	"context"
 	"errors"
+	"math"
+	"runtime/debug"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -125,4 +127,20 @@ func TestShare_WaitersAreBounded(t *testing.T) {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})
+}
+
+// At the memory limit, a budget admits two values of the maximum size, and still any small ones.
+func TestMemoryBudget_AtMemoryLimit(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for limit, want := range map[int64]int{math.MaxInt64: 5, 32 << 20: 2} {
+		debug.SetMemoryLimit(limit)
+		b := NewMemoryBudget(6*request.MaxValue, nil)
+		admitted := 0
+		for b.Share().Take(request.MaxValue) == nil {
+			admitted++
+		}
+		if err := b.Share().Take(64 << 10); admitted != want || err != nil {
+			t.Errorf("limit %d: %d large values, want %d; small value: %v", limit, admitted, want, err)
+		}
+	}
 }

@@ -141,6 +141,7 @@ func (fc *framedConn) nextBatch(buffer []byte) []byte {
 	fc.addQueuedLocked(-int64(len(fc.small)))
 	fc.small = fc.small[:0]
 	m := fc.large[0]
+	fc.large[0] = nil // otherwise the array keeps the last message alive after it has been sent
 	fc.large = fc.large[1:]
 	if len(m.rest) > chunkSize {
 		buffer = appendFrame(buffer, &frame{kind: kindChunk, id: m.final.id, body: m.rest[:chunkSize]})

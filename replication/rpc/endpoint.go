@@ -126,10 +126,11 @@ type Counters struct {
 
 // Endpoint is a node's RPC client and server. It is safe for concurrent use.
 type Endpoint struct {
-	opts      Options
-	limits    connLimits
-	memUsed   atomic.Int64
-	openConns atomic.Int64 // incoming connections
+	opts         Options
+	limits       connLimits
+	memUsed      atomic.Int64
+	handlerBytes atomic.Int64 // the part of memUsed that spawned handlers hold
+	openConns    atomic.Int64 // incoming connections
 
 	calls, dials, dialsFailed, accepted, malformed, rejected, overloads atomic.Int64
 	lastLog                                                             atomic.Int64

@@ -68,7 +68,7 @@ func (e *RemoteError) Is(target error) bool {
 	return false
 }
 
-// CodeOverload means that the peer did not execute the call, because too many calls from this connection are running.
+// CodeOverload means that the peer did not execute the call, because too many calls are running.
 // This and all higher codes are reserved for package rpc.
 const CodeOverload uint16 = 0xff00
 

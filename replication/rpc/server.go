@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/internal/memlimit"
 	"github.com/hengedb/henge/internal/rawio"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/clock"
@@ -228,21 +229,27 @@ func (s *serverConn) tryQuick(q Quick, f *frame) (fallback Handler) {
 	return fallback
 }
 
-// spawnHandler runs h on a worker goroutine, or rejects the call if the connection already has too many in flight.
+// spawnHandler runs h on a worker goroutine. It rejects the call if the connection already has too many in flight, or if
+// the call is large and memory is short. Pausing the connection instead could deadlock, because the handler of a
+// forwarded write waits for calls in the opposite direction.
 func (s *serverConn) spawnHandler(h Handler, f frame) {
+	if !memlimit.CanAdmit(s.e.handlerBytes.Load(), f.reserved) {
+		s.rejectCall(f, fmt.Errorf("%w: the node is at its memory limit", overloadError{}))
+		return
+	}
 	select {
 	case s.slots <- struct{}{}:
 	default:
-		s.e.overloads.Add(1)
-		s.e.memUsed.Add(-f.reserved)
-		s.sendResponse(f.id, nil, overloadError{})
+		s.rejectCall(f, overloadError{})
 		return
 	}
 
+	s.e.handlerBytes.Add(f.reserved)
 	s.tasks.Add(1)
 	s.e.workers.Go(func() {
 		defer s.tasks.Done()
 		defer func() { <-s.slots }()
+		defer s.e.handlerBytes.Add(-f.reserved)
 
 		ctx := s.ctx
 		if f.timeout > 0 {
@@ -252,6 +259,12 @@ func (s *serverConn) spawnHandler(h Handler, f frame) {
 		}
 		s.runHandler(ctx, h, f)
 	})
+}
+
+func (s *serverConn) rejectCall(f frame, cause error) {
+	s.e.overloads.Add(1)
+	s.e.memUsed.Add(-f.reserved)
+	s.sendResponse(f.id, nil, cause)
 }
 
 func (s *serverConn) runHandler(ctx context.Context, h Handler, f frame) {

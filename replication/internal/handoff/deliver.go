@@ -107,6 +107,10 @@ func (s *batchSender) add(d delivery) {
 	if d.object != nil && s.h.opts.Cluster.ClusterState().Discarded(d.record.Key.Bucket, d.object.Generation) {
 		return // the bucket was dropped, and gc.BucketPurger will delete the hint
 	}
+	if d.object.Size() >= maxBatchBytes {
+		s.flush() // a large object goes alone, because a batch would copy it once more
+	}
+
 	s.batch = append(s.batch, d)
 	s.bytes += d.object.Size()
 	isFull := len(s.batch) == message.MaxBatchJoins || s.bytes >= maxBatchBytes
