@@ -79,3 +79,17 @@ func TestBatch_UndecidedWriteBlocksLaterRequests(t *testing.T) {
 		}
 	})
 }
+
+// Items that have missed their quorum are resent to another node, which may be on the other side of a network partition.
+func TestBatch_ResendsToAnotherNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := openNode(t).Handler()
+		cutOff := &writeProxy{node: node, fault: func(_ int, w http.ResponseWriter, r *http.Request) { failDeletes(t, w, r) }}
+
+		b := dialInBubble(t, cutOff, node).Bucket("default")
+		must.Do(t, b.Batch(t.Context(), []request.Item{{Delete: "k"}}, request.BatchOptions{})[0].Err)
+		if attempts := len(cutOff.retries()); attempts != 1 {
+			t.Errorf("the node without a quorum got %d requests, want 1", attempts)
+		}
+	})
+}

@@ -46,6 +46,9 @@ type operation struct {
 	minLifetime time.Duration // see call.lifetimeFor; it grows whenever an attempt expires
 	liveUntil   time.Duration // the latest deadline of any attempt, by Client.now
 	end         time.Time     // when the call times out; set by Client.do, unless the call continues an earlier one
+
+	failedNodes []*node // on which the items of a resent batch have failed, and which are therefore tried last
+	lastNode    *node   // of the latest attempt; set by Client.do
 }
 
 // writesKeys reports whether the operation is a write of a key or a batch.

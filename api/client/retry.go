@@ -81,7 +81,7 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	var ctxDeadline time.Time
 	ctxDeadline, o.hasDeadline = ctx.Deadline()
 	o.end = c.callDeadline(o, ctxDeadline)
-	cl := &call{c: c, op: o, deadline: o.end, offset: c.callCount.Add(1)}
+	cl := &call{c: c, op: o, deadline: o.end, offset: c.callCount.Add(1), tried: slices.Clone(o.failedNodes)}
 	if o.hasDeadline && ctxDeadline.Before(o.end) {
 		cl.deadline = ctxDeadline
 	}
@@ -221,6 +221,7 @@ func (cl *call) pickNode() *node {
 	}
 	cl.attempts = append(cl.attempts, cl.newAttempt(n))
 	cl.tried = append(cl.tried, n)
+	cl.op.lastNode = n
 	return n
 }
 
