@@ -319,7 +319,11 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 
 	// Inform the failure detector first, because the failover depends on its view.
 	d.ApplyReport(call.Node, decision.Report)
-	d.Peers.SlowReplicas.Penalize(call.Node, now)
+	slowNode := call.Node
+	if s.isRelayed && s.hasKeepAlive { // the relay is responsive, and the next coordinator needs it for its quorum
+		slowNode = f.relay.to
+	}
+	d.Peers.SlowReplicas.Penalize(slowNode, now)
 	s.canWait = decision.MaxWait > 0 && call.State == quorum.Unresponsive
 	s.isUp = d.Health.Up(call.Node)
 	s.isPartitioned = s.waitsForCoordinator && f.isPartitioned()

@@ -233,3 +233,24 @@ func TestLinearizableWrite_SlowFirstPhase(t *testing.T) {
 		}
 	})
 }
+
+// A linearizable write fails over if it waits behind another one on a coordinator whose disk has stalled.
+func TestLinearizableWrite_FailsOverFromStalledQueue(t *testing.T) {
+	withLab(t, Options{Nodes: 3, Seed: 10}, func(t *testing.T, l *Lab) {
+		must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "stock", henge.BucketChange{Linearizable: new(true)}))(t)
+		time.Sleep(settleTime)
+		replicas := must.Get(l.Node("n1").Process().Explain(t.Context(), "stock", "k"))(t).Preference
+		must.Do(t, l.Do(t.Context(), Step{Do: FaultSlowDisk, Node: replicas[0].Name, Delay: 1500 * time.Millisecond}))
+
+		var puts sync.WaitGroup
+		for range 3 {
+			puts.Go(func() {
+				if _, err := l.Node(replicas[1].Name).Process().Bucket("stock").Put(t.Context(), "k", nil, henge.WriteOptions{}); err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		puts.Wait()
+	})
+}

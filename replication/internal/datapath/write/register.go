@@ -150,6 +150,10 @@ func (r *register) collectVotes(ctx context.Context, onChosen func(*writeRound))
 	if err != nil || wr.awaitDecision(ctx, r.writes.Clock.Now().Add(wr.Plan.ReplicaTimeout)) != ballot.Won {
 		return placement.ErrOutranked
 	}
+
+	for _, queued := range r.writes.registerLocks.queuedWrites(r.route.Key) {
+		queued.hasAdvanced.Store(true)
+	}
 	onChosen(wr)
 	return nil
 }

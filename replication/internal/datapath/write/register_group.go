@@ -31,8 +31,9 @@ const (
 
 // queuedWrite is a write that waits for the lock of a linearizable key.
 type queuedWrite struct {
-	ctx       context.Context
-	isClaimed atomic.Bool // by the holder that adds it to a group, or by its own goroutine to prevent that
+	ctx         context.Context
+	isClaimed   atomic.Bool // by the holder that adds it to a group, or by its own goroutine to prevent that
+	hasAdvanced atomic.Bool // a proposal for the key has been chosen while the write waited
 
 	// The holder that has claimed the write owns these until it unlocks.
 	w        Operation // a copy, because the write's own goroutine may give up at any time
@@ -44,7 +45,8 @@ type queuedWrite struct {
 }
 
 // lockOrJoinGroup takes the key's lock. If an earlier holder has completed w meanwhile, it sets r.completed. A write that
-// is in no group after half of its timeout is rejected, because it would otherwise fail over and preempt this node.
+// is in no group after half of its timeout is rejected, because it would otherwise fail over and preempt this node. If
+// no proposal has been chosen in that time, this node's disk or links are the likelier cause, so the write does fail over.
 func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error {
 	wp := r.writes
 	if w.Op == datapath.OpUpdate {
@@ -69,9 +71,12 @@ func (r *registerWrite) lockOrJoinGroup(ctx context.Context, w *Operation) error
 		}
 	}).Stop()
 	err := r.lock(waitCtx, queued)
+	hasWaitedTooLong := err != nil && ctx.Err() == nil
 
 	switch isWithdrawn := withdraw(); {
-	case isWithdrawn && err != nil && ctx.Err() == nil:
+	case isWithdrawn && hasWaitedTooLong && w.Forwarded && !queued.hasAdvanced.Load():
+		return fmt.Errorf("%w: an earlier request for %q in bucket %q has stalled on its coordinator", request.ErrNotReady, w.Key.Key, w.Key.Bucket)
+	case isWithdrawn && hasWaitedTooLong:
 		wp.Counters.Overloads.Add(1)
 		return fmt.Errorf("%w: too many writes are waiting for %q in bucket %q", request.ErrOverload, w.Key.Key, w.Key.Bucket)
 	case isWithdrawn:
