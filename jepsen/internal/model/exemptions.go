@@ -34,6 +34,8 @@ const (
 	staleRouting    allowance = "client routed to the other side"
 	distantMove     allowance = "partition moved between regions"
 	copiedPromises  allowance = "promises copied after a restart"
+	unknownBucket   allowance = "bucket created on the other side"
+	slowCoordinator allowance = "coordinator with a slow disk"
 	sharedHost      allowance = "processes on a shared host"
 )
 
@@ -58,6 +60,8 @@ func exemptionCitations() map[allowance]string {
 		staleRouting:    "The Go client routes by a layout that can be 30 seconds old",
 		distantMove:     "starts over at each step of its partition's move",
 		copiedPromises:  "a new replica inherits that limit",
+		unknownBucket:   "The bucket was created on the other side",
+		slowCoordinator: "A linearizable write stays with a coordinator that still completes other writes",
 		sharedHost:      "while one node is starved of CPU",
 	}
 }
@@ -148,6 +152,10 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 	switch {
 	case needsPrimary && !m.findSide(a, m.settleTimeOf, side.hasPrimary):
 		return noPrimary
+	case strings.Contains(a.Detail, "cannot create bucket") && !m.findSide(a, m.settleTimeOf, side.isMajority):
+		return unknownBucket
+	case m.hasStayedWithSlowDisk(a):
+		return slowCoordinator
 	case o.hasCondition() && (hasFault || isConflict) && slices.ContainsFunc(a.key.all, isRival):
 		return competingWrites
 	case isConflict && strings.Contains(a.Detail, " of the batch "):
@@ -162,6 +170,17 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return cmp.Or(m.findExemptionByClock(a), m.findExemptionOfClient(a))
 	}
 	return m.findExemptionByClock(a)
+}
+
+// hasStayedWithSlowDisk reports whether a linearizable write has failed on a coordinator with slow fsyncs, without a failover.
+func (m *Model) hasStayedWithSlowDisk(a attempt) bool {
+	return a.op.isLinearizable && m.isDisturbed(a.Began, a.Ended, func(f evidence.Fault) bool {
+		if f.Kind != "slowdisk" || f.Delay < request.DefaultTimeout/2 {
+			return false
+		}
+		wasOnlyCoordinator := strings.Contains(a.Detail, "acknowledged: "+f.Nodes[0]+" did not respond in time; the bucket")
+		return wasOnlyCoordinator || strings.Contains(a.Detail, "too many writes are waiting")
+	})
 }
 
 // mayHaveStaleClientTime reports whether the proxy has recently disturbed a call of the Go client. That client derives its
@@ -183,11 +202,12 @@ func (m *Model) findExemptionByMove(a attempt) allowance {
 	hasChanged := slices.ContainsFunc(placements, func(p Placement) bool {
 		return !slices.Equal(p.Serving, placements[0].Serving) || !slices.Equal(p.Second, placements[0].Second)
 	})
+	mayStartOver := hasChanged || isMoving && m.isDisturbed(a.Began, a.Ended, causesFailover)
 	hasTimedOut := a.Ended-a.Began >= request.DefaultTimeout
 	hasLostVote := a.op.hasCondition() && !a.op.isLinearizable && a.hasError(request.ErrWriteConflict)
 
 	switch {
-	case a.op.isLinearizable && hasTimedOut && hasChanged && m.RoundTrip > replicaTimeout/2:
+	case a.op.isLinearizable && hasTimedOut && mayStartOver && m.RoundTrip > replicaTimeout/2:
 		return distantMove
 	case hasLostVote && isMoving && m.mayHaveFutureBallotBound(a.Began):
 		return copiedPromises
@@ -209,13 +229,9 @@ func (m *Model) findExemptionByClock(a attempt) allowance {
 func (m *Model) findExemptionOfClient(a attempt) allowance {
 	const maxLayoutAge = 30 * time.Second
 	isRecent := func(change evidence.Fault) bool { return change.From <= a.Ended && a.Began <= change.To+maxLayoutAge }
-	isMajority := func(s side, a attempt) bool {
-		hasMostMembers := func(l *Layout, _ Placement) bool { return 2*s.count(l.Members) > len(l.Members) }
-		return s.hasQuorum(a) && s.hasPrimary(a) && s.holdsForLayouts(a.op, hasMostMembers)
-	}
 
 	// Its layout may be outdated, or come from a side that lists the primaries as down.
-	mayBeMisled := slices.ContainsFunc(m.Changes, isRecent) || !m.findSide(a, m.settleTimeOf, isMajority)
+	mayBeMisled := slices.ContainsFunc(m.Changes, isRecent) || !m.findSide(a, m.settleTimeOf, side.isMajority)
 	lacksPrimaries := a.hasError(request.ErrNoReplica) || a.isStrict() && a.hasError(request.ErrQuorum)
 
 	switch {

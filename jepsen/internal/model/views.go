@@ -169,6 +169,12 @@ func (s side) hasPrimary(a attempt) bool {
 	return s.holdsForLayouts(a.op, func(_ *Layout, p Placement) bool { return s.count(p.Serving) > 0 })
 }
 
+// isMajority reports whether the side has the request's quorum, one of its primaries, and most of the members.
+func (s side) isMajority(a attempt) bool {
+	hasMostMembers := func(l *Layout, _ Placement) bool { return 2*s.count(l.Members) > len(l.Members) }
+	return s.hasQuorum(a) && s.hasPrimary(a) && s.holdsForLayouts(a.op, hasMostMembers)
+}
+
 // isStrict reports whether only primaries count towards the request's quorum.
 func (a attempt) isStrict() bool {
 	keepsLoser := a.op.HasContext && (a.op.Bucket == SiblingsBucket || a.op.Bucket == BasketBucket)
