@@ -85,11 +85,14 @@ func TestBatch_ResendsToAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := openNode(t).Handler()
 		cutOff := &writeProxy{node: node, fault: func(_ int, w http.ResponseWriter, r *http.Request) { failDeletes(t, w, r) }}
+		expiring := &writeProxy{node: node, fault: func(_ int, w http.ResponseWriter, _ *http.Request) {
+			must.Do(t, json.NewEncoder(w).Encode(wire.ResultOf(0, &request.Item{Delete: "k"}, request.BatchResult{Err: request.ErrAttemptExpired})))
+		}}
 
-		b := dialInBubble(t, cutOff, node).Bucket("default")
+		b := dialInBubble(t, cutOff, expiring, node).Bucket("default")
 		must.Do(t, b.Batch(t.Context(), []request.Item{{Delete: "k"}}, request.BatchOptions{})[0].Err)
-		if attempts := len(cutOff.retries()); attempts != 1 {
-			t.Errorf("the node without a quorum got %d requests, want 1", attempts)
+		if attempts := len(cutOff.retries()) + len(expiring.retries()); attempts != 2 {
+			t.Errorf("the nodes without a quorum got %d requests, want one each", attempts)
 		}
 	})
 }
