@@ -36,6 +36,7 @@ const (
 	copiedPromises  allowance = "promises copied after a restart"
 	unknownBucket   allowance = "bucket created on the other side"
 	slowCoordinator allowance = "coordinator with a slow disk"
+	distantRivals   allowance = "competing coordinators between regions"
 	sharedHost      allowance = "processes on a shared host"
 )
 
@@ -62,6 +63,7 @@ func exemptionCitations() map[allowance]string {
 		copiedPromises:  "a new replica inherits that limit",
 		unknownBucket:   "The bucket was created on the other side",
 		slowCoordinator: "A linearizable write stays with a coordinator that still completes other writes",
+		distantRivals:   "two coordinators can keep preempting each other's ballots",
 		sharedHost:      "while one node is starved of CPU",
 	}
 }
@@ -146,6 +148,9 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return w != o && w.F != history.Get && w.Began <= a.Ended && (o.Began <= w.latestEffect || mayBeResent)
 	}
 
+	// The two phases of a ballot take longer than the longest backoff of its rival.
+	canDuel := o.isLinearizable && hasFault && m.RoundTrip > replicaTimeout/2
+
 	// A batch repeats a delete that finds no primary until its client gives up.
 	needsPrimary := a.hasError(request.ErrNoReplica) || o.F == history.Delete && o.IsBlind && o.Bucket == SiblingsBucket
 
@@ -158,6 +163,8 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return slowCoordinator
 	case o.hasCondition() && (hasFault || isConflict) && slices.ContainsFunc(a.key.all, isRival):
 		return competingWrites
+	case canDuel && slices.ContainsFunc(a.key.all, isRival):
+		return distantRivals
 	case isConflict && strings.Contains(a.Detail, " of the batch "):
 		return resentBatch
 	case strings.Contains(a.Detail, "batch was sent twice") && m.mayHaveStaleClientTime(a):
