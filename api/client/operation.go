@@ -47,8 +47,8 @@ type operation struct {
 	liveUntil   time.Duration // the latest deadline of any attempt, by Client.now
 	end         time.Time     // when the call times out; set by Client.do, unless the call continues an earlier one
 
-	failedNodes []*node // on which the items of a resent batch have failed, and which are therefore tried last
-	lastNode    *node   // of the latest attempt; set by Client.do
+	failedHosts []string // on which the items of a resent batch have failed, and which are therefore tried last
+	lastHost    string   // of the latest attempt; set by Client.do
 }
 
 // writesKeys reports whether the operation is a write of a key or a batch.

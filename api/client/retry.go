@@ -81,7 +81,7 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	var ctxDeadline time.Time
 	ctxDeadline, o.hasDeadline = ctx.Deadline()
 	o.end = c.callDeadline(o, ctxDeadline)
-	cl := &call{c: c, op: o, deadline: o.end, offset: c.callCount.Add(1), tried: slices.Clone(o.failedNodes)}
+	cl := &call{c: c, op: o, deadline: o.end, offset: c.callCount.Add(1)}
 	if o.hasDeadline && ctxDeadline.Before(o.end) {
 		cl.deadline = ctxDeadline
 	}
@@ -90,6 +90,9 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	defer cl.leaveWindow()
 	if err := cl.enterWindow(ctx); err != nil {
 		return nil, request.WithContextErr(ctx, cl.finalError(err))
+	}
+	if o.failedHosts != nil {
+		cl.tried = slices.DeleteFunc(slices.Clone(cl.topo.nodes), func(n *node) bool { return !slices.Contains(o.failedHosts, n.base.Host) })
 	}
 	n := cl.pickNode()
 	defer cl.measureReplicas(cl.attempts[0].began)
@@ -221,7 +224,7 @@ func (cl *call) pickNode() *node {
 	}
 	cl.attempts = append(cl.attempts, cl.newAttempt(n))
 	cl.tried = append(cl.tried, n)
-	cl.op.lastNode = n
+	cl.op.lastHost = n.base.Host
 	return n
 }
 
