@@ -157,7 +157,9 @@ func (v *supervisor) trackAbsences() {
 		})
 		for _, m := range missing {
 			absent[m.ID] = true
-			isSecondOutage := func(other request.LayoutNode) bool { return other.ID != m.ID && !v.hasJoinedAfterExpulsion(m.ID, other.ID) }
+			isSecondOutage := func(other request.LayoutNode) bool {
+				return other.ID != m.ID && !v.hasJoinedAfterExpulsion(m.ID, other.ID)
+			}
 			alone[m.ID] = alone[m.ID] || !slices.ContainsFunc(missing, isSecondOutage) && v.processOf(from) != nil
 		}
 	}
