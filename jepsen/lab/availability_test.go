@@ -254,3 +254,29 @@ func TestLinearizableWrite_FailsOverFromStalledQueue(t *testing.T) {
 		puts.Wait()
 	})
 }
+
+// The linearizable reads that have waited for a proposal do not take a round trip each, one after another.
+func TestLinearizableRead_WaitersRunInParallel(t *testing.T) {
+	const roundTrip = 60 * time.Millisecond
+	withLab(t, Options{Nodes: 2, Seed: 11}, func(t *testing.T, l *Lab) {
+		must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "stock", henge.BucketChange{Linearizable: new(true)}))(t)
+		l.Net.SetDistance("n1", "n2", roundTrip)
+		time.Sleep(time.Minute) // until the nodes have measured their distance
+		coordinator := must.Get(l.Node("n1").Process().Explain(t.Context(), "stock", "k"))(t).Preference[0].Name
+		stock := l.Node(coordinator).Process().Bucket("stock")
+
+		// The first read after the expiry has to propose it.
+		must.Get(stock.Put(t.Context(), "k", nil, henge.WriteOptions{TTL: time.Second}))(t)
+		time.Sleep(time.Second)
+		var gets sync.WaitGroup
+		for range 24 {
+			gets.Go(func() {
+				if _, err := stock.Get(t.Context(), "k", henge.ReadOptions{}); !henge.IsAbsent(err) {
+					t.Errorf("get: %v, want not found", err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		gets.Wait()
+	})
+}

@@ -37,7 +37,19 @@ func (r *register) readValue(ctx context.Context) (request.Value, error) {
 		return value, err
 	}
 
-	// The usual cause is a write in flight, so wait for it and look again before paying for an fsync.
+	// The usual cause is a proposal in flight, so wait for it and look again before paying for an fsync. That look does not
+	// hold the lock, or each waiting read would delay the writes by a round trip. The next write changes no vote until its
+	// second phase.
+	if r.writes.registerLocks.isBusy(r.route.Key) {
+		if err := r.lock(ctx, nil); err != nil {
+			return request.Value{}, err
+		}
+		r.Close()
+		if value, err := r.readChosen(ctx); !errors.Is(err, errNotChosen) {
+			return value, err
+		}
+	}
+
 	if err := r.lock(ctx, nil); err != nil {
 		return request.Value{}, err
 	}
