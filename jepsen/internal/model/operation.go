@@ -86,6 +86,7 @@ type Operation struct {
 
 	// Set by the model.
 	isLinearizable  bool
+	isOnRegister    bool          // its bucket is linearizable, even if it may return a cached copy
 	clockError      time.Duration // of the expiry that it sets
 	index, endIndex int           // of the invocation and the completion in the history
 	derived

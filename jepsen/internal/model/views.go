@@ -161,7 +161,7 @@ func (s side) hasQuorumIn(a attempt, p Placement) bool {
 		return s.count(p.Usable) >= a.quorumOf(len(replicas))
 	}
 
-	needsSecond := len(p.Second) > 0 && (a.op.F != history.Get || a.op.isLinearizable)
+	needsSecond := len(p.Second) > 0 && (a.op.F != history.Get || a.op.isOnRegister)
 	return isMet(p.Serving) && (!needsSecond || isMet(p.Second))
 }
 
