@@ -246,7 +246,7 @@ func (m *Model) findExemptionOfClient(a attempt) allowance {
 		return noPrimary
 	case a.op.F == history.Get && a.isInBatch:
 		return batchRead
-	case strings.Contains(a.Detail, "earlier calls have used up its time"):
+	case strings.Contains(a.Detail, "the request was not sent, because"):
 		return clientBacklog
 	case lacksPrimaries && mayBeMisled && m.isDisturbed(a.Began, a.Ended, isKind("split", "oneway")):
 		return staleRouting
