@@ -97,7 +97,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 	switch {
 	case primary:
 		// Compare before merging, because the ack reports what the coordinator had missed.
-		m.HasConcurrent = hasMissed(m.Object, tx.Metadata())
+		m.HasConcurrent = HasMissed(m.Object, tx.Metadata())
 		m.Prior = tx.Metadata().Revision()
 		m.HasConflict = r.votesAgainst(m, tx.Metadata())
 		tx.Join(m.Object)
@@ -110,7 +110,7 @@ func (r *Replica) joinTx(tx *storage.Tx, m *message.Join, senderVersion uint64) 
 		}
 
 		existing := tx.Hint()
-		m.HasConcurrent = existing != nil && hasMissed(m.Object, existing.Object)
+		m.HasConcurrent = existing != nil && HasMissed(m.Object, existing.Object)
 		if existing != nil {
 			m.Prior = existing.Object.Revision()
 		}
@@ -193,10 +193,10 @@ func AddHintTargets(existing *storage.Hint, targets []ring.NodeID, w int, now ca
 	return &next
 }
 
-// hasMissed reports whether the coordinator of the incoming object had missed a write that is stored here. Unlike
+// HasMissed reports whether the coordinator of the incoming object had missed a write that is stored here. Unlike
 // causal.Object.Misses, it also finds an older write if the incoming one has arrived before by another route, and one that
 // has only removed entries from a document.
-func hasMissed(incoming, stored *causal.Object) bool {
+func HasMissed(incoming, stored *causal.Object) bool {
 	if incoming.Misses(stored) {
 		return true
 	}

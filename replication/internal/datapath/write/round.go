@@ -15,6 +15,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/lease"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/internal/quorum"
+	"github.com/hengedb/henge/replication/internal/replica"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
@@ -133,6 +134,9 @@ func (wr *writeRound) HandleResponse(call *fanout.Call, raw []byte) error {
 		return err
 	}
 	err = ack.decode(body, wr.Route.Params)
+
+	// A replica compares its copy with the resent object, which may have merged what the write itself had missed.
+	ack.hasConcurrent = ack.hasConcurrent || replica.HasMissed(wr.local.object, ack.resendObject)
 	ack.votedAgainst = ack.votedAgainst || wr.local.proposer.ResendHidesRival(ack.resendObject, wr.local.object)
 	return err
 }
