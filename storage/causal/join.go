@@ -210,8 +210,9 @@ func (o *Object) Misses(stored *Object) bool {
 // Under LWW, the absence of op's value proves nothing, because the write that won may have happened before or after op.
 // Only writes by the same actor are known to be ordered.
 func (o *Object) IsReplaced(op OpID, remote *Object) bool {
-	// Test every record of op, because the newest one is usually that of o's own attempt.
-	isOtherAttempt := func(known Operation) bool { return known.Op == op && !o.Context.Covers(known.Dot) }
+	// Test every record of op, because the newest one is usually that of o's own attempt. Either coordinator may
+	// have repeated the write, so the IDs need not be equal.
+	isOtherAttempt := func(known Operation) bool { return known.Op.isSameWrite(op) && !o.Context.Covers(known.Dot) }
 	if remote != nil && slices.ContainsFunc(slices.Concat(remote.Ops, remote.Pins), isOtherAttempt) {
 		return true // treat op as replaced: another coordinator applied it too, and may have overwritten it since
 	}

@@ -211,7 +211,7 @@ func TestJoin_SameDotIsDeterministic(t *testing.T) {
 // putValue applies a write whose timestamp grows with the actor ID.
 func putValue(o *Object, p Policy, dot Dot, value string, seen *Seen) *Object {
 	return o.Put(Write{
-		Dot: dot, Stamp: Stamp(100*uint64(dot.Actor) + dot.Counter), Op: OpID{byte(dot.Actor), byte(dot.Counter)},
+		Dot: dot, Stamp: Stamp(100*uint64(dot.Actor) + dot.Counter), Op: OpID{0, byte(dot.Actor), byte(dot.Counter)},
 		Policy: p, ContentType: Register, Value: []byte(value), Seen: seen,
 	})
 }
@@ -257,7 +257,7 @@ func TestIsReplaced_LaterWrite(t *testing.T) {
 			"later write on another node":                    {putValue(local, p, Dot{2, 1}, "later", nil), p != LWW},
 			"no remote object":                               {nil, false},
 		} {
-			if got := local.IsReplaced(OpID{1, 1}, tc.found); got != tc.want {
+			if got := local.IsReplaced(OpID{0, 1, 1}, tc.found); got != tc.want {
 				t.Errorf("policy %d, %s: %v, want %v", p, name, got, tc.want)
 			}
 		}

@@ -97,3 +97,25 @@ func TestRepeat_OriginalIsReplaced(t *testing.T) {
 		t.Errorf("the key shows %q, want z", got)
 	}
 }
+
+// A put that two coordinators have applied stays visible beside a concurrent delete, however its follow-up is written.
+func TestRepeat_OtherCoordinatorHasPinnedCopy(t *testing.T) {
+	for _, level := range []int{formatlevel.LinkedCopies - 1, formatlevel.LinkedCopies} {
+		m := missedPut(t, 100, 1)
+		m.level = level
+		first, _ := m.read.Find(m.req.opID)
+		m.read = m.read.Put(causal.Write{Dot: causal.Dot{Actor: 3, Counter: 1}, Stamp: first.Stamp, Op: first.Op, Seen: &causal.Seen{}, Value: m.req.value})
+		m.read = m.read.Pin(first.Op, first.Stamp)
+
+		w := &Operation{req: *m.req}
+		next, _, ok := w.tryRepeat(m.withRequest(m.req.repeated()), nil, first)
+		if !ok {
+			next = must.Get(m.replaceOlder(m.read, first.Stamp))(t)
+		}
+
+		next = next.Put(causal.Write{Dot: causal.Dot{Actor: 4, Counter: 1}, Stamp: next.MaxStamp().Next(), Op: causal.OpID{0, 2}, Seen: &causal.Seen{}, Tombstone: true})
+		if live := next.Live(0); len(live) != 1 || !isSameWrite(live[0].Op, first.Op) {
+			t.Errorf("level %d: the key shows %+v, want only the put", level, live)
+		}
+	}
+}
