@@ -6,8 +6,12 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
@@ -76,6 +80,45 @@ func TestBatch_UndecidedWriteBlocksLaterRequests(t *testing.T) {
 		must.Do(t, results[request.MaxBatch+1].Err)
 		if sent := len(p.retries()); sent > 4 {
 			t.Errorf("the client sent %d requests, want two and at most two retries", sent)
+		}
+	})
+}
+
+// When the client sheds the first request of a batch, it does not send the later items of the same key.
+func TestBatch_SheddingKeepsKeyOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turn := make(chan struct{}, 1)
+		p := &writeProxy{node: openNode(t).Handler()}
+		p.fault = func(_ int, w http.ResponseWriter, r *http.Request) {
+			turn <- struct{}{}
+			time.Sleep(200 * time.Millisecond)
+			<-turn
+			failDeletes(t, w, r)
+		}
+		b := dialInBubble(t, p).Bucket("default")
+		items := slices.Repeat([]request.Item{{Put: "k"}}, request.MaxBatch+1)
+
+		var shed atomic.Int64
+		var wg sync.WaitGroup
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			wg.Go(func() {
+				results := b.Batch(t.Context(), items, request.BatchOptions{})
+				first, last := results[0].Err, results[request.MaxBatch].Err
+				if first == nil || !strings.Contains(first.Error(), "calls keep arriving") {
+					return
+				}
+
+				shed.Add(1)
+				if !errors.Is(last, first) || request.OutcomeOf(last) != request.None {
+					t.Errorf("the first item was shed, but the last one returned %v", last)
+				}
+			})
+		}
+		wg.Wait()
+
+		if shed.Load() == 0 {
+			t.Error("no batch was shed")
 		}
 	})
 }

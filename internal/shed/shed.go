@@ -19,15 +19,18 @@ const (
 	// samplePeriod is the shortest period over which arrivals are compared with served calls. A period ends only when a
 	// call can be served, so a stall of any length is a single period.
 	samplePeriod = 200 * time.Millisecond
+	// maxPeriod is the longest period that says anything about the current load. A longer one contains a stall, or a time
+	// in which only retries were served.
+	maxPeriod = 3 * time.Second
 	// noiseDivisor makes an excess of up to 5 % of the served calls count as none.
 	noiseDivisor = 20
 	// rateDecay is applied to the best rate in each period, so that one fast period counts for about a second.
 	rateDecay = 0.9
-	// minExcessPeriods tells an overload from a burst. One period without an excess halves the count, which takes it from
-	// maxExcessPeriods to below the minimum.
+	// minExcessPeriods distinguishes an overload from a burst. One period without an excess halves the count, which
+	// takes it from maxExcessPeriods to below the minimum.
 	minExcessPeriods = 4
 	maxExcessPeriods = 6
-	// minGrowthPeriods tells a lasting overload from a fixed number of callers, who refill a trimmed queue at once.
+	// minGrowthPeriods distinguishes a lasting overload from a fixed number of callers, who refill a trimmed queue at once.
 	minGrowthPeriods = 2
 
 	// During an overload, the delay varies between these bounds. The lower one keeps the servers busy.
@@ -69,9 +72,7 @@ type Policy struct {
 // Enqueue reports whether a call that can wait for maxWait may join a queue of the given length.
 func (p *Policy) Enqueue(now, maxWait time.Duration, length int) bool {
 	if wasIdle := length == 0 && now-p.periodStart > 2*samplePeriod; wasIdle {
-		p.excessPeriods = 0
-		p.growthPeriods = 0
-		p.startPeriod(now, 0)
+		p.restart(now, 0)
 	}
 
 	if p.excessPeriods >= minExcessPeriods && p.lastWait > maxWait && p.isTooLong(length, maxWait) {
@@ -84,7 +85,9 @@ func (p *Policy) Enqueue(now, maxWait time.Duration, length int) bool {
 // Dequeue reports whether the oldest call, for which there is room now, is to be served rather than rejected. The length
 // of the queue includes that call.
 func (p *Policy) Dequeue(now, arrivedAt, maxWait time.Duration, length int) bool {
-	if now-p.periodStart >= samplePeriod {
+	if elapsed := now - p.periodStart; elapsed > maxPeriod {
+		p.restart(now, length)
+	} else if elapsed >= samplePeriod {
 		p.endPeriod(now, length)
 	}
 
@@ -148,6 +151,13 @@ func (p *Policy) endPeriod(now time.Duration, length int) {
 	} else {
 		p.growthPeriods = 0
 	}
+	p.startPeriod(now, length)
+}
+
+// restart discards the evidence of earlier periods.
+func (p *Policy) restart(now time.Duration, length int) {
+	p.excessPeriods = 0
+	p.growthPeriods = 0
 	p.startPeriod(now, length)
 }
 

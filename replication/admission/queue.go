@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -229,10 +230,16 @@ func (a *Admission) dequeueLocked(w *waiter, result error) {
 	a.waiting.Add(-1)
 
 	if q.waiters.Len() == 0 {
-		if !q.shedding.IsOverloaded(a.clock.Now().Sub(q.created)) {
-			delete(a.queues, q.bucket)
-		}
+		a.discardEmptyQueuesLocked()
 		a.roundRobin = slices.DeleteFunc(a.roundRobin, func(other *bucketQueue) bool { return other == q })
 	}
 	w.result <- result
+}
+
+// discardEmptyQueuesLocked visits all buckets, because one whose overload has ended may never queue a request again.
+func (a *Admission) discardEmptyQueuesLocked() {
+	now := a.clock.Now()
+	maps.DeleteFunc(a.queues, func(_ string, q *bucketQueue) bool {
+		return q.waiters.Len() == 0 && !q.shedding.IsOverloaded(now.Sub(q.created))
+	})
 }

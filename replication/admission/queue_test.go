@@ -177,6 +177,16 @@ func TestAdmit_ShedsSustainedOverload(t *testing.T) {
 			if timely.Load() < capacity*seconds*9/10 || a.Stats().AtWork != 0 {
 				t.Errorf("%s: %d requests started in time; %+v", name, timely.Load(), a.Stats())
 			}
+
+			// The bucket's queue does not stay in memory after the overload.
+			time.Sleep(time.Minute)
+			for range 3 {
+				wg.Go(func() { must.Do(t, serve(t.Context(), Request{Bucket: "other", Timeout: tc.timeout})) })
+			}
+			wg.Wait()
+			if len(a.queues) != 0 {
+				t.Errorf("%s: %d queues remain", name, len(a.queues))
+			}
 		})
 	}
 }

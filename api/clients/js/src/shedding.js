@@ -2,6 +2,7 @@
 // explains the rules and constants, and api/client/testdata/send_window.json has examples.
 
 const SAMPLE_PERIOD = 200
+const MAX_PERIOD = 3000
 const NOISE_DIVISOR = 20
 const RATE_DECAY = 0.9
 const MIN_EXCESS_PERIODS = 4
@@ -40,11 +41,7 @@ export class SheddingPolicy {
    * @param {number} length
    */
   enqueue(now, maxWait, length) {
-    if (length === 0 && now - this.#period.start > 2 * SAMPLE_PERIOD) {
-      this.#excessPeriods = 0
-      this.#growthPeriods = 0
-      this.#period = newPeriod(now, 0)
-    }
+    if (length === 0 && now - this.#period.start > 2 * SAMPLE_PERIOD) this.#restart(now, 0)
 
     const isTooLong = this.#lastWait > maxWait && length > this.#bestRate * maxWait
     if (isTooLong && this.#excessPeriods >= MIN_EXCESS_PERIODS) return false
@@ -60,7 +57,9 @@ export class SheddingPolicy {
    * @param {number} length
    */
   dequeue(now, arrivedAt, maxWait, length) {
-    if (now - this.#period.start >= SAMPLE_PERIOD) this.#endPeriod(now, length)
+    const elapsed = now - this.#period.start
+    if (elapsed > MAX_PERIOD) this.#restart(now, length)
+    else if (elapsed >= SAMPLE_PERIOD) this.#endPeriod(now, length)
 
     // The best rate is optimistic, so a call that has nearly expired is evidence too.
     const waited = now - arrivedAt
@@ -109,6 +108,16 @@ export class SheddingPolicy {
     this.#trimmedAt = now
     this.#dropBefore = now - Math.min(TRIMMED_DELAY, maxWait / 4)
     this.#growthPeriods = 0
+  }
+
+  /**
+   * @param {number} now
+   * @param {number} length
+   */
+  #restart(now, length) {
+    this.#excessPeriods = 0
+    this.#growthPeriods = 0
+    this.#period = newPeriod(now, length)
   }
 
   /**

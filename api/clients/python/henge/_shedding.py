@@ -7,6 +7,7 @@ import math
 from dataclasses import dataclass
 
 SAMPLE_PERIOD = 0.2
+MAX_PERIOD = 3
 NOISE_DIVISOR = 20
 RATE_DECAY = 0.9
 MIN_EXCESS_PERIODS = 4
@@ -46,9 +47,7 @@ class SheddingPolicy:
     def enqueue(self, now: float, max_wait: float, length: int) -> bool:
         """Return whether a call may join a queue of the given length."""
         if length == 0 and now - self._period.start > 2 * SAMPLE_PERIOD:
-            self._excess_periods = 0
-            self._growth_periods = 0
-            self._period = Period(now, 0)
+            self._restart(now, 0)
 
         is_too_long = self._last_wait > max_wait and length > self._best_rate * max_wait
         if is_too_long and self._excess_periods >= MIN_EXCESS_PERIODS:
@@ -58,7 +57,10 @@ class SheddingPolicy:
 
     def dequeue(self, now: float, arrived_at: float, max_wait: float, length: int) -> bool:
         """Return whether the oldest call, which the length includes, is to be served rather than rejected."""
-        if now - self._period.start >= SAMPLE_PERIOD:
+        elapsed = now - self._period.start
+        if elapsed > MAX_PERIOD:
+            self._restart(now, length)
+        elif elapsed >= SAMPLE_PERIOD:
             self._end_period(now, length)
 
         # The best rate is optimistic, so a call that has nearly expired is evidence too.
@@ -93,6 +95,11 @@ class SheddingPolicy:
         self._trimmed_at = now
         self._drop_before = now - min(TRIMMED_DELAY, max_wait / 4)
         self._growth_periods = 0
+
+    def _restart(self, now: float, length: int) -> None:
+        self._excess_periods = 0
+        self._growth_periods = 0
+        self._period = Period(now, length)
 
     def _end_period(self, now: float, length: int) -> None:
         period = self._period
