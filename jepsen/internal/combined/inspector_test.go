@@ -120,6 +120,26 @@ func (in *inspector) readCopies(ctx context.Context, l *lab.Lab, ops []*model.Op
 	}
 }
 
+// checkConcurrentDelete checks that the final values would survive a delete that has seen none of them. Reads never hide
+// all siblings as duplicates, so a value that is wrongly taken for one disappears only when its key gets another sibling.
+func (in *inspector) checkConcurrentDelete(r *model.Recorder) {
+	now := time.Now().UnixMilli()
+	wouldLoseValue := func(c storedCopy) bool {
+		o := c.object
+		if o == nil || o.Policy != causal.Siblings {
+			return false
+		}
+		deleted := o.Put(causal.Write{Dot: causal.Dot{Actor: 1, Counter: 1}, Stamp: o.MaxStamp().Next(), Seen: &causal.Seen{}, Tombstone: true})
+		return len(deleted.Live(now)) < len(o.Live(now))
+	}
+
+	for _, o := range r.Operations() {
+		if o.Feature == model.FinalRead && slices.ContainsFunc(in.copies[storage.Key{Bucket: o.Bucket, Key: o.Key}], wouldLoseValue) {
+			r.AddAnomaly("lost", o, "%v returned a value that a concurrent write would hide", o)
+		}
+	}
+}
+
 // logFailingKeys writes the copies of each key that has an anomaly to the log "replicas".
 func (in *inspector) logFailingKeys(log *slog.Logger, report checker.Report) {
 	for _, result := range report {
@@ -155,7 +175,7 @@ func logObject(log *slog.Logger, o *causal.Object) {
 	log.Info("object", "context", fmt.Sprintf("%x", o.Context), "epoch", o.Epoch, "register", o.Register)
 	for _, s := range o.Siblings {
 		version := causal.Operation{Stamp: s.Stamp, Dot: s.Dot, Op: s.Op}
-		withVersion(version).Info("sibling", "tombstone", s.Tombstone, "expiry", s.Expiry, "value", fmt.Sprintf("%.40s", s.Value))
+		withVersion(version).Info("sibling", "tombstone", s.Tombstone, "expiry", s.Expiry, "is_copy", s.CopyOf != 0, "value", fmt.Sprintf("%.40s", s.Value))
 	}
 	for _, op := range o.Ops {
 		withVersion(op).Info("recent operation")

@@ -75,6 +75,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	dumps, runErr := s.run(log)
 	out := l.Evidence()
 	in.readCopies(ctx, l, s.Operations())
+	in.checkConcurrentDelete(&s.Recorder)
 
 	cancel()
 	s.tasks.Wait()
