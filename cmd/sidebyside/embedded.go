@@ -31,6 +31,7 @@ func (b *benchmark) embeddedLoads() []embeddedLoad {
 		{name: "cached get", workload: gets, callers: 1},
 		{name: "scanned key", workload: gets, callers: 1, isScan: true},
 		{name: "synced put, one caller", workload: puts, callers: 1},
+		{name: "synced put, four callers", workload: puts, callers: 4},
 		{name: fmt.Sprintf("synced put, %d callers", b.maxClients()), workload: puts, callers: b.maxClients()},
 	}
 }

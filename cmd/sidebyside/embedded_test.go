@@ -42,8 +42,8 @@ func TestEmbedded_MeasuresEveryLoad(t *testing.T) {
 
 	table := string(must.Get(os.ReadFile(filepath.Join(out, "embedded.md")))(t))
 	for _, sys := range embeddedSystems() {
-		if rows := strings.Count(table, "\n| "+sys.name+" |"); rows != 4 {
-			t.Errorf("%s has %d rows, want 4:\n%s", sys.name, rows, table)
+		if rows := strings.Count(table, "\n| "+sys.name+" |"); rows != 5 {
+			t.Errorf("%s has %d rows, want 5:\n%s", sys.name, rows, table)
 		}
 	}
 }
