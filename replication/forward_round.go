@@ -378,6 +378,14 @@ func (f *forwardRound) AvoidSilentNodes(silent *fanout.Call) {
 	f.TryDownNodesLast()
 }
 
+// ShouldStopWaiting reports whether the last candidate has rejected the request after its partition has moved. The silent
+// candidates would do the same, so the remaining time is better spent on the new replicas.
+func (f *forwardRound) ShouldStopWaiting() bool {
+	p := &f.Route.Placement
+	isRejected := errors.Is(f.lastErr, request.ErrNotReady) && f.Calls[len(f.Calls)-1].State == quorum.Failed
+	return isRejected && f.Dispatcher.Peers.LayoutChangedSince(p.State, p.Partition)
+}
+
 // isPartitioned reports whether several of the request's candidates are down, while enough are left for its quorum. A
 // silent coordinator is then more likely cut off than stalled, and its successor needs time to find the live nodes.
 func (f *forwardRound) isPartitioned() bool {

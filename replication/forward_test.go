@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"testing"
 	"time"
 
@@ -172,5 +173,23 @@ func TestForward_ReleasedNodeOmitsNoReplica(t *testing.T) {
 		if f.reply == nil || !errors.Is(f.reply.Err, request.ErrNotFound) || !errors.Is(f.reply.Err, request.ErrNoReplica) {
 			t.Errorf("reply of a released node: %+v", f.reply)
 		}
+	})
+}
+
+// A write whose partition moves while its first coordinator is silent is retried at the new replicas in time.
+func TestForward_MovesWhileCoordinatorIsSilent(t *testing.T) {
+	inCluster(t, 5, func(t *testing.T, c *cluster) {
+		key, p, others := c.nthKey(0)
+		strict := request.WriteOptions{Strict: request.On}
+		others[0].mustPut(t, key, "old", strict)
+		c.disconnect(p[0], c.except(p[0])...)
+
+		var put sync.WaitGroup
+		put.Go(func() { others[0].mustPut(t, key, "new", strict) })
+		time.Sleep(50 * time.Millisecond)
+		c.setReplicasAt(t, key, others, c.except(p[0])...)
+		put.Wait()
+
+		others[1].mustGet(t, key, "new", request.ReadOptions{})
 	})
 }

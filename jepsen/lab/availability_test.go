@@ -280,3 +280,30 @@ func TestLinearizableRead_WaitersRunInParallel(t *testing.T) {
 		gets.Wait()
 	})
 }
+
+// A coordinator that has lost its links to the other replicas lets a strict write fail over, although it keeps completing
+// sloppy writes for the same sender.
+func TestStrictWrite_FailsOverFromCutOffCoordinator(t *testing.T) {
+	withLab(t, Options{Nodes: 4, Seed: 12}, func(t *testing.T, l *Lab) {
+		time.Sleep(settleTime)
+		nodes := must.Get(l.Node("n1").Process().Explain(t.Context(), "default", "k"))(t).Preference
+		for _, replica := range nodes[1:3] {
+			must.Do(t, l.Do(t.Context(), Step{Do: FaultOneWay, From: replica.Name, To: nodes[0].Name}))
+		}
+
+		b := l.Node(nodes[3].Name).Process().Bucket("default")
+		var puts sync.WaitGroup
+		for i := range 100 {
+			must.Get(b.Put(t.Context(), "k", nil, henge.WriteOptions{}))(t)
+			time.Sleep(100 * time.Millisecond)
+			if isDetected := i >= 30; isDetected && i%10 == 0 {
+				puts.Go(func() {
+					if _, err := b.Put(t.Context(), "k", nil, henge.WriteOptions{Strict: henge.On}); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+		}
+		puts.Wait()
+	})
+}

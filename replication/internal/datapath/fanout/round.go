@@ -94,6 +94,8 @@ type Handler interface {
 	ReportUnresponsive(*Call)
 	// AvoidSilentNodes is called next, unless the call has failed, to revise the order of the remaining candidates.
 	AvoidSilentNodes(*Call)
+	// ShouldStopWaiting reports whether to fail a round whose quorum depends on nodes that have timed out.
+	ShouldStopWaiting() bool
 	// WaitsForDistantPeer reports whether the round cannot end without a response from another region.
 	WaitsForDistantPeer() bool
 	// SpanName returns the name of the span of a call to the given node.
@@ -321,6 +323,10 @@ func (r *Round) RunUntilQuorum(ctx context.Context) error {
 
 		switch step := r.Plan.Next(r.processedUntil); step.Action {
 		case quorum.Wait:
+			if step.Stalled && r.handler.ShouldStopWaiting() {
+				r.MarkUnfinished(request.ErrTimeout)
+				return request.ErrQuorum
+			}
 			r.AwaitResponse(ctx, step, r.Plan.MissingResponses())
 		case quorum.Abort:
 			if !r.Dispatcher.Clock.Now().Before(r.Deadline) {
