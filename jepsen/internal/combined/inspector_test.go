@@ -89,6 +89,10 @@ func describeLayout(state *ring.State) *model.Layout {
 		}
 	}
 
+	for _, b := range state.Buckets {
+		layout.Buckets = append(layout.Buckets, b.Name)
+	}
+
 	for p, entry := range state.Layout {
 		placement := model.Placement{Serving: entry.Serving, Second: entry.Second(), Usable: layout.Members}
 		if state.LimitsFallbacks() && len(state.Members) > len(entry.Serving)+2*state.Replicas {
@@ -120,9 +124,9 @@ func (in *inspector) readCopies(ctx context.Context, l *lab.Lab, ops []*model.Op
 	}
 }
 
-// checkConcurrentDelete checks that the final values would survive a delete that has seen none of them. Reads never hide
-// all siblings as duplicates, so a value that is wrongly taken for one disappears only when its key gets another sibling.
-func (in *inspector) checkConcurrentDelete(r *model.Recorder) {
+// markDuplicates marks the final reads whose values would not survive a concurrent delete. Reads never hide all siblings,
+// so a value that is wrongly taken for a duplicate disappears only when its key gets another sibling.
+func (in *inspector) markDuplicates(ops []*model.Operation) {
 	now := time.Now().UnixMilli()
 	wouldLoseValue := func(c storedCopy) bool {
 		o := c.object
@@ -133,10 +137,9 @@ func (in *inspector) checkConcurrentDelete(r *model.Recorder) {
 		return len(deleted.Live(now)) < len(o.Live(now))
 	}
 
-	for _, o := range r.Operations() {
-		if o.Feature == model.FinalRead && slices.ContainsFunc(in.copies[storage.Key{Bucket: o.Bucket, Key: o.Key}], wouldLoseValue) {
-			r.AddAnomaly("lost", o, "%v returned a value that a concurrent write would hide", o)
-		}
+	for _, o := range ops {
+		copies := in.copies[storage.Key{Bucket: o.Bucket, Key: o.Key}]
+		o.ShowsDuplicate = o.Feature == model.FinalRead && slices.ContainsFunc(copies, wouldLoseValue)
 	}
 }
 

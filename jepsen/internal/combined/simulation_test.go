@@ -75,7 +75,7 @@ func simulate(ctx context.Context, c config, dir string, log *slog.Logger) (evid
 	dumps, runErr := s.run(log)
 	out := l.Evidence()
 	in.readCopies(ctx, l, s.Operations())
-	in.checkConcurrentDelete(&s.Recorder)
+	in.markDuplicates(s.Operations())
 
 	cancel()
 	s.tasks.Wait()

@@ -98,7 +98,7 @@ func TestAvailability_MovingPartition(t *testing.T) {
 		"short round trips":   {"timeout", Options{Linearizable: true, RoundTrip: distant / 2, Views: changing}, ""},
 		"no step in flight":   {"timeout", Options{Linearizable: true, RoundTrip: distant, Views: moving}, ""},
 		"not linearizable":    {"timeout", Options{RoundTrip: distant, Views: changing}, ""},
-		"bound in the future": {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(60)}, Views: moving}, copiedPromises},
+		"bound in the future": {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(60)}, Views: moving}, lostPromises},
 		"bound in the past":   {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(40)}, Views: moving}, ""},
 		"no move":             {"write_conflict", Options{Faults: []evidence.Fault{clock, killAt(60)}, Views: steady}, ""},
 		"no restart":          {"write_conflict", Options{Faults: []evidence.Fault{clock}, Views: moving}, ""},

@@ -33,7 +33,7 @@ const (
 	resentBatch     allowance = "conflict in a resent batch"
 	staleRouting    allowance = "client routed to the other side"
 	distantMove     allowance = "partition moved between regions"
-	copiedPromises  allowance = "promises copied after a restart"
+	lostPromises    allowance = "promises lost in a restart"
 	unknownBucket   allowance = "bucket created on the other side"
 	slowCoordinator allowance = "coordinator with a slow disk"
 	distantRivals   allowance = "competing coordinators between regions"
@@ -60,7 +60,7 @@ func exemptionCitations() map[allowance]string {
 		resentBatch:     "A batch was resent after later items of the same key had been applied",
 		staleRouting:    "The Go client routes by a layout that can be 30 seconds old",
 		distantMove:     "starts over at each step of its partition's move",
-		copiedPromises:  "a new replica inherits that limit",
+		lostPromises:    "A replica that has restarted votes against writes that are older",
 		unknownBucket:   "The bucket was created on the other side",
 		slowCoordinator: "A linearizable write stays with a coordinator that still completes other writes",
 		distantRivals:   "two coordinators can keep preempting each other's ballots",
@@ -74,7 +74,7 @@ func (m *Model) findExemption(a attempt) allowance {
 		return m.findExemptionBySize(a)
 	}
 
-	for _, find := range []func(attempt) allowance{m.findExemptionByFault, m.findExemptionBySide, m.findExemptionByError, m.findExemptionByMove} {
+	for _, find := range []func(attempt) allowance{m.findExemptionByFault, m.findExemptionBySide, m.findExemptionByError, m.findExemptionOfBallot} {
 		if exemption := find(a); exemption != "" {
 			return exemption
 		}
@@ -151,13 +151,15 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 	// The two phases of a ballot take longer than the longest backoff of its rival.
 	canDuel := o.isLinearizable && hasFault && m.RoundTrip > replicaTimeout/2
 
-	// A batch repeats a delete that finds no primary until its client gives up.
-	needsPrimary := a.hasError(request.ErrNoReplica) || o.F == history.Delete && o.IsBlind && o.Bucket == SiblingsBucket
+	// A batch repeats a delete that finds no primary until its client gives up. The Go client goes on to the primary
+	// itself, and reports that node's error.
+	mayHideError := a.Node == AnyNode && o.F == history.Update && !o.HasContext
+	needsPrimary := a.hasError(request.ErrNoReplica) || mayHideError || o.F == history.Delete && o.IsBlind && o.Bucket == SiblingsBucket
 
 	switch {
 	case needsPrimary && !m.findSide(a, m.settleTimeOf, side.hasPrimary):
 		return noPrimary
-	case strings.Contains(a.Detail, "cannot create bucket") && !m.findSide(a, m.settleTimeOf, side.isMajority):
+	case m.mayLackBucket(a) && !m.findSide(a, m.settleTimeOf, side.isMajority):
 		return unknownBucket
 	case m.hasStayedWithSlowDisk(a):
 		return slowCoordinator
@@ -167,16 +169,26 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return distantRivals
 	case isConflict && strings.Contains(a.Detail, " of the batch "):
 		return resentBatch
-	case strings.Contains(a.Detail, "batch was sent twice") && m.mayHaveStaleClientTime(a):
+	case strings.Contains(a.Detail, "batch was sent twice") && m.followsProxyFault(a):
 		return batchRead
 	case o.Removes != "" && o.HasContext && hasFault:
 		return unseenContext
 	case o.isLinearizable && isConflict && a.Ended-o.Began > causal.HistoryWindow-estimateError:
 		return forgottenRetry
+	case strings.Contains(a.Detail, "the request was not sent, because") && (hasFault || m.followsProxyFault(a)):
+		return clientBacklog
+	case o.Feature == "range deletes" && strings.Contains(a.Detail, "context canceled"): // because another delete has failed
+		return manyRequests
 	case a.Node == AnyNode && hasFault:
 		return cmp.Or(m.findExemptionByClock(a), m.findExemptionOfClient(a))
 	}
 	return m.findExemptionByClock(a)
+}
+
+// mayLackBucket reports whether a write has waited for its bucket to be created. Its client may give up before it gets that error.
+func (m *Model) mayLackBucket(a attempt) bool {
+	hasGivenUp := strings.Contains(a.Detail, "i/o timeout")
+	return strings.Contains(a.Detail, "cannot create bucket") || hasGivenUp && !m.findSide(a, m.settleTimeOf, side.knowsBucket)
 }
 
 // hasStayedWithSlowDisk reports whether a linearizable write has failed on a coordinator with slow fsyncs, without a failover.
@@ -190,16 +202,16 @@ func (m *Model) hasStayedWithSlowDisk(a attempt) bool {
 	})
 }
 
-// mayHaveStaleClientTime reports whether the proxy has recently disturbed a call of the Go client. That client derives its
-// deadlines from the times in responses, so after a delayed one its next attempt can expire on arrival.
-func (m *Model) mayHaveStaleClientTime(a attempt) bool {
+// followsProxyFault reports whether the proxy has recently disturbed a call of the Go client. That shrinks the client's
+// send window. It can also make the next attempt expire on arrival, because deadlines derive from the times in responses.
+func (m *Model) followsProxyFault(a attempt) bool {
 	return slices.ContainsFunc(m.ops, func(o *Operation) bool {
 		return o.HasProxyFault && o.Node == AnyNode && o.Began <= a.Began && a.Began <= o.Ended+settleTime
 	})
 }
 
-// findExemptionByMove returns why the move of its partition may have failed a request with a ballot.
-func (m *Model) findExemptionByMove(a attempt) allowance {
+// findExemptionOfBallot returns why the move of its partition or a restart may have failed a request with a ballot.
+func (m *Model) findExemptionOfBallot(a attempt) allowance {
 	if !a.isUnavailable() {
 		return ""
 	}
@@ -212,12 +224,13 @@ func (m *Model) findExemptionByMove(a attempt) allowance {
 	mayStartOver := hasChanged || isMoving && m.isDisturbed(a.Began, a.Ended, causesFailover)
 	hasTimedOut := a.Ended-a.Began >= request.DefaultTimeout
 	hasLostVote := a.op.hasCondition() && !a.op.isLinearizable && a.hasError(request.ErrWriteConflict)
+	followsFirstAttempt := func(f evidence.Fault) bool { return isCrash(f) && a.op.Began <= f.From && f.From <= a.Ended }
 
 	switch {
 	case a.op.isLinearizable && hasTimedOut && mayStartOver && m.RoundTrip > replicaTimeout/2:
 		return distantMove
-	case hasLostVote && isMoving && m.mayHaveFutureBallotBound(a.Began):
-		return copiedPromises
+	case hasLostVote && isMoving && m.mayHaveFutureBallotBound(a.Began), hasLostVote && slices.ContainsFunc(m.Faults, followsFirstAttempt):
+		return lostPromises
 	}
 	return ""
 }
@@ -246,8 +259,6 @@ func (m *Model) findExemptionOfClient(a attempt) allowance {
 		return noPrimary
 	case a.op.F == history.Get && a.isInBatch:
 		return batchRead
-	case strings.Contains(a.Detail, "the request was not sent, because"):
-		return clientBacklog
 	case lacksPrimaries && mayBeMisled && m.isDisturbed(a.Began, a.Ended, isKind("split", "oneway")):
 		return staleRouting
 	}

@@ -68,6 +68,12 @@ func (m *Model) checkLost(k *keyHistory, result *checker.Result) {
 			continue
 		}
 
+		// Only an attempt that was applied after its call had ended can be a duplicate that has replaced all other values.
+		mayBeLate := func(v Version) bool { return k.byID[v.ID] != nil && k.byID[v.ID].latestEffect > k.byID[v.ID].Ended }
+		if read.ShowsDuplicate && !slices.ContainsFunc(read.Shown, mayBeLate) {
+			report(result, fmt.Sprintf("%v returned %v, which a concurrent write would hide", read, idsOf(read.Shown)), read)
+		}
+
 		explained := m.explain(k, read)
 		for _, w := range k.writes {
 			if w.F != history.Put || !mustSee(read, w) {
@@ -197,7 +203,8 @@ func (m *Model) replaces(k *keyHistory, w *Operation, v Version) bool {
 	// A delete reads a quorum first. A put whose quorum intersects the previous one's finds that too, but after a
 	// failover it may have only the timestamps to show which of the two is older.
 	findsPut := w.F == history.Delete || m.isStable(w.Began, w.Ended) || !m.mayBeNewer(put, w)
-	return w.IsBlind && isSettled && mustSee(w, put) && findsPut
+	hasFoundPut := isSettled && mustSee(w, put) && findsPut
+	return w.IsBlind && hasFoundPut && !m.mayForgetCopy(k, put, w)
 }
 
 // hasSeen reports whether the context or condition of a write covers this very copy of a value.

@@ -24,6 +24,7 @@ type Layout struct {
 	Level      int
 	Members    []ring.NodeID // without those that are being expelled
 	Leaving    []ring.NodeID
+	Buckets    []string
 	Partitions []Placement
 }
 
@@ -167,6 +168,10 @@ func (s side) hasQuorumIn(a attempt, p Placement) bool {
 
 func (s side) hasPrimary(a attempt) bool {
 	return s.holdsForLayouts(a.op, func(_ *Layout, p Placement) bool { return s.count(p.Serving) > 0 })
+}
+
+func (s side) knowsBucket(a attempt) bool {
+	return s.hasQuorum(a) && s.holdsForLayouts(a.op, func(l *Layout, _ Placement) bool { return slices.Contains(l.Buckets, a.op.Bucket) })
 }
 
 // isMajority reports whether the side has the request's quorum, one of its primaries, and most of the members.
