@@ -266,3 +266,53 @@ func TestEpoch_NewStoreFetchesEpochs(t *testing.T) {
 		}
 	})
 }
+
+// A read does not return a deleted value if it gets one response before the stale replica is repaired, and the other after
+// the tombstone has been purged.
+func TestEpoch_ReadSpansRound(t *testing.T) {
+	get := func(t *testing.T, n *testNode, key string) (isFound bool) {
+		_, err := n.Get(t.Context(), "default", key, request.ReadOptions{Strict: request.On})
+		return !errors.Is(err, request.ErrNotFound)
+	}
+	scanFrom := func(cursor string) func(*testing.T, *testNode, string) bool {
+		return func(t *testing.T, n *testNode, _ string) bool {
+			return len(n.scanKeys(t, request.ScanOptions{Cursor: cursor}, nil)) > 0
+		}
+	}
+
+	for name, tc := range map[string]struct {
+		method rpc.Method
+		finds  func(*testing.T, *testNode, string) bool
+	}{
+		"get":        {message.MethodRead, get},
+		"key order":  {message.MethodKeyScan, scanFrom(firstKeyCursor)},
+		"ring order": {message.MethodScan, scanFrom(request.CursorAt(storage.Key{Bucket: "default", Key: "key-0"}.Position()))},
+	} {
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
+			keyName, p, _ := c.nthKey(0)
+			key := storage.Key{Bucket: "default", Key: keyName}
+			storeVersion(t, key.Key, "deleted", 1, p[0])
+
+			hold := p[0].machine.Hold(tc.method)
+			isFound := make(chan bool, 1)
+			go func() { isFound <- tc.finds(t, p[0], key.Key) }()
+			hold.Await()
+			synctest.Wait()
+
+			// Leave the replicas as they are after the repair and a GC round.
+			partition := key.Position().Partition(p[0].agent.ClusterState().Partitions)
+			for _, n := range p {
+				n.setEpochs(t, partition, func(e *storage.Epochs) { e.Raised.Number++ })
+			}
+			must.Get(p[0].store.Write(t.Context(), key, storage.KindRepair, func(tx *storage.Tx) error {
+				tx.SetObject(nil)
+				return nil
+			}))(t)
+
+			hold.Release()
+			if <-isFound {
+				t.Errorf("%s: the deleted value was returned", name)
+			}
+		})
+	}
+}

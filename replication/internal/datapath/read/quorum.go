@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -137,9 +138,18 @@ func (rp *Path) coordinateRead(ctx context.Context, q *Request) (*readResult, er
 	if q.bypassDisk {
 		collect = rp.collectBypassingDisk
 	}
+	epoch := rp.Peers.Epochs(q.Placement.Partition).Raised
 	if err := collect(ctx, q, res); err != nil {
 		return nil, err
 	}
+
+	// If a GC round has begun between two responses, the later one may lack the tombstone that replaces the earlier one's
+	// value (protocol rule R5).
+	differs := func(call *fanout.Call) bool { return call.State == quorum.OK && call.Result != request.ResultSame }
+	if slices.ContainsFunc(res.calls, differs) && epoch != rp.Peers.Epochs(q.Placement.Partition).Raised {
+		return rp.coordinateRead(ctx, q)
+	}
+
 	res.object = res.mergeResponses(q.minGeneration())
 	switch {
 	case q.Bucket.Generation == 0 && res.object != nil:
