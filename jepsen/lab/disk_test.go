@@ -3,6 +3,7 @@ package lab
 import (
 	"io"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"testing"
 
@@ -52,6 +53,7 @@ func TestMemDisk_CrashMatchesMemFS(t *testing.T) {
 
 // A crash does not deadlock with the operations in which MemFS takes its read lock twice.
 func TestMemDisk_CrashDuringNestedLock(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2)) // on one CPU, nothing runs between the two locks
 	disk := newMemDisk()
 	must.Do(t, must.Get(disk.Create("1.log", "test"))(t).Close())
 

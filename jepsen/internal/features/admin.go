@@ -37,8 +37,11 @@ func dropBucket(w *Workload, r *rand.Rand) {
 		if p == nil {
 			return slices.Contains(w.cluster.Members(), n)
 		}
+
+		// A member that has restarted accepts requests before it is ready.
+		mayServe := n.Serving() || slices.Contains(w.cluster.Members(), n)
 		properties, err := p.BucketProperties(w.ctx, c.bucket)
-		return n.Serving() && (err != nil || properties.Owner != *settings.Owner)
+		return mayServe && (err != nil || properties.Owner != *settings.Owner)
 	}
 
 	// After a power failure no node may be serving, and then none is outdated although the bucket was not dropped.
