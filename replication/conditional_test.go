@@ -239,22 +239,43 @@ func TestConditional_Rebalance(t *testing.T) {
 	})
 }
 
+// storeLoserAndWinner gives the nodes a version of createOnce("loser"), and a later one by another coordinator.
+func storeLoserAndWinner(t *testing.T, key storage.Key, p []*testNode) {
+	t.Helper()
+	state := p[0].agent.ClusterState()
+	bucket, _ := state.Bucket(key.Bucket)
+	var merged *causal.Object
+	for i, op := range []causal.OpID{causal.NewOpID(string(state.Secret), "loser", datapath.OpPut, []byte("loser")), {1}} {
+		merged = causal.Join(merged, (*causal.Object)(nil).Put(causal.Write{
+			Dot: causal.Dot{Actor: causal.Actor(i + 1), Counter: 1}, Stamp: causal.StampOf(time.Now().Add(time.Duration(i-2) * time.Second)),
+			Op: op, Policy: causal.Siblings, Generation: bucket.Generation, Value: op[:],
+		}))
+	}
+	for _, n := range p {
+		must.Get(n.replica.JoinLocal(t.Context(), key, merged, storage.KindJoin))(t)
+	}
+}
+
+// A loser's retry also fails after the replication factor has been lowered to one.
+func TestConditional_LoserIsRetriedOnSoleReplica(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, c *cluster, _ storage.Key, _ []*testNode) {
+		key, p, _ := c.nthKey(0)
+		storeLoserAndWinner(t, storage.Key{Bucket: "default", Key: key}, p)
+		c.setReplicasAt(t, key, p[:1], p...)
+
+		if _, err := p[0].Put(t.Context(), "default", key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
+			t.Errorf("retry: %v, want %v", err, request.ErrWriteConflict)
+		}
+		etag := must.Get(p[0].Get(t.Context(), "default", key, request.ReadOptions{}))(t).ETag
+		p[0].mustPut(t, key, "next", request.WriteOptions{IfMatch: etag})
+	})
+}
+
 // Once the replicas have merged a loser with the winner, none has a version to object with, and in time none has
 // the winner's ballot. The loser's retry must fail nevertheless.
 func TestConditional_LoserIsRetried(t *testing.T) {
 	inSlowCluster(t, 3, ring.PolicySiblings, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
-		state := p[0].agent.ClusterState()
-		bucket, _ := state.Bucket(key.Bucket)
-		var merged *causal.Object
-		for i, op := range []causal.OpID{causal.NewOpID(string(state.Secret), "loser", datapath.OpPut, []byte("loser")), {1}} {
-			merged = causal.Join(merged, (*causal.Object)(nil).Put(causal.Write{
-				Dot: causal.Dot{Actor: causal.Actor(i + 1), Counter: 1}, Stamp: causal.StampOf(time.Now().Add(time.Duration(i-2) * time.Second)),
-				Op: op, Policy: causal.Siblings, Generation: bucket.Generation, Value: op[:],
-			}))
-		}
-		for _, n := range p {
-			must.Get(n.replica.JoinLocal(t.Context(), key, merged, storage.KindJoin))(t)
-		}
+		storeLoserAndWinner(t, key, p)
 		for _, n := range p {
 			if _, err := n.Put(t.Context(), key.Bucket, key.Key, []byte("loser"), createOnce("loser")); !errors.Is(err, request.ErrWriteConflict) {
 				t.Errorf("retry through %s: %v, want %v", n.host, err, request.ErrWriteConflict)

@@ -104,7 +104,7 @@ type ackSummary struct {
 // also pass that.
 func (q *quorumWrite) collectAcks(ctx context.Context, w *Operation, afterQuorum func(context.Context, *writeRound) error) (ackSummary, error) {
 	wp := q.writes
-	if w.Placement.IsSingleReplica() {
+	if w.Placement.IsSingleReplica() && afterQuorum == nil {
 		if receipt, ok := wp.awaitSingleReplica(ctx, w, &q.local); ok {
 			return ackSummary{receipt: receipt}, wp.awaitDurableStamp(ctx, w, &q.local)
 		}

@@ -9,6 +9,13 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
+// mayHaveRival reports whether another node can have coordinated a conditional write to the key. Otherwise the key lock
+// suffices. After a layout change, even a single replica can store a write that has lost, whose retry must not succeed.
+func (w *Operation) mayHaveRival() bool {
+	p := &w.Placement
+	return !p.IsSingleReplica() || p.State.Entry(p.Partition).Changed > w.Bucket.Generation
+}
+
 // awaitSingleReplica completes a write on the key's only replica without a quorum round, which saves a seventh of its
 // CPU time. It handles only a prompt success. Otherwise it returns false, and the caller must run the round, which
 // involves fallbacks or reports the failure.
