@@ -231,6 +231,7 @@ func (c *session) drawCommands() (commands [][]string, ops []*model.Operation) {
 	for _, name := range draw.Pick(c.r, []string{"SET", "GET"}, []string{"GET", "SET"}, []string{"SET", "SET"}) {
 		for _, key := range c.drawKeys() {
 			command, o := c.startCommand(name, key)
+			o.EarlierCommands = len(commands)
 			o.Follows = previous[key]
 			previous[key] = o
 			commands = append(commands, command)

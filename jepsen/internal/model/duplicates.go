@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
 )
@@ -33,12 +34,20 @@ func (m *Model) checkLateCopies(k *keyHistory, result *checker.Result) {
 			if v.Modified <= bounded.latestEffect+estimateError {
 				continue
 			}
-			if _, latest := m.findTimestamps(k, &bounded); v.Modified > latest+estimateError {
+			if _, latest := m.findTimestamps(k, &bounded); v.Modified > latest+estimateError && !m.mayRewriteValue(k, v.Modified) {
 				report(result, fmt.Sprintf("%v returned a version from %.3fs of %v, whose attempts had ended by %.3fs",
 					read, v.Modified.Seconds(), put, bounded.latestEffect.Seconds()), put, read)
 			}
 		}
 	}
+}
+
+// mayRewriteValue reports whether an atomic update may have written a contested value again at the given time, which it
+// does before it reports that its condition is false.
+func (m *Model) mayRewriteValue(k *keyHistory, at time.Duration) bool {
+	return slices.ContainsFunc(k.all, func(o *Operation) bool {
+		return o.IsAtomic && !o.isLinearizable && o.earliestStamp-estimateError <= at && at <= o.latestStamp && !m.isStable(o.Began, o.Ended)
+	})
 }
 
 // isPinnedBefore reports whether w has seen the pin of a retried write. No late attempt of that write can then replace w,

@@ -161,6 +161,8 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return noPrimary
 	case m.mayLackBucket(a) && !m.findSide(a, m.settleTimeOf, side.isMajority):
 		return unknownBucket
+	case m.hasWaitedForReconnection(a):
+		return reconnection
 	case m.hasStayedWithSlowDisk(a):
 		return slowCoordinator
 	case o.hasCondition() && (hasFault || isConflict) && slices.ContainsFunc(a.key.all, isRival):
@@ -189,6 +191,14 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 func (m *Model) mayLackBucket(a attempt) bool {
 	hasGivenUp := strings.Contains(a.Detail, "i/o timeout")
 	return strings.Contains(a.Detail, "cannot create bucket") || hasGivenUp && !m.findSide(a, m.settleTimeOf, side.knowsBucket)
+}
+
+// hasWaitedForReconnection reports whether a conditional write has used up its timeout on two coordinators and a relay,
+// just after a network partition has healed. Nodes can then respond to probes while their other connections are stalled.
+func (m *Model) hasWaitedForReconnection(a attempt) bool {
+	hasHealed := func(f evidence.Fault) bool { return len(cutLinks(f)) > 0 && f.To < a.Began }
+	hasTriedThree := strings.Contains(a.Detail, "0 of 1 needed") && strings.Count(a.Detail, "did not respond in time") >= 3
+	return a.op.hasCondition() && hasTriedThree && m.isDisturbed(a.Began, a.Ended, hasHealed)
 }
 
 // hasStayedWithSlowDisk reports whether a linearizable write has failed on a coordinator with slow fsyncs, without a failover.

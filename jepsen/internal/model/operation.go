@@ -59,13 +59,14 @@ type Operation struct {
 	DocumentTTL    time.Duration // what an update or renewal sets on its whole document; 0 keeps the expiry
 	KeepsExpiry    bool          // a put that inherits the expiry of the value that it replaces
 
-	Shown          []Version     // what a read returned
-	ShowsDuplicate bool          // a concurrent write would hide a shown value as the duplicate of a replaced one
-	Follows        *Operation    // the previous operation on the key in the same batch or transaction
-	AsOf           time.Duration // when a read judged expiry, if later than it ended
-	IsScan         bool
-	IsFinal        bool // a read of the converged state
-	IsCache        bool // a read that may miss the expiry of a value, and TTL renewals
+	Shown           []Version     // what a read returned
+	ShowsDuplicate  bool          // a concurrent write would hide a shown value as the duplicate of a replaced one
+	Follows         *Operation    // the previous operation on the key in the same batch or transaction
+	EarlierCommands int           // in its Redis pipeline or transaction
+	AsOf            time.Duration // when a read judged expiry, if later than it ended
+	IsScan          bool
+	IsFinal         bool // a read of the converged state
+	IsCache         bool // a read that may miss the expiry of a value, and TTL renewals
 
 	Query       *Query // set for the query of an index, which has no Key
 	IsConfirmed bool   // a read by a query, which never returns a proposal that loses
