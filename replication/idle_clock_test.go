@@ -116,6 +116,19 @@ func TestIdleClock_StalledCoordinatorFailsOver(t *testing.T) {
 	}
 }
 
+// A conditional write fails over from a coordinator that cannot persist its promise.
+func TestPromise_StalledCoordinatorFailsOver(t *testing.T) {
+	for entry := range 2 {
+		inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
+			etag := p[entry].mustPut(t, key, "old", request.WriteOptions{W: request.All}).ETag // makes the clocks current
+			disks[0].setDelay(10 * time.Second)
+
+			p[entry].mustPut(t, key, "new", request.WriteOptions{IfMatch: etag})
+			p[2].mustGet(t, key, "new", request.ReadOptions{})
+		})
+	}
+}
+
 // A write to a linearizable bucket is dated at its arrival, and not when the coordinator's clock stopped.
 func TestIdleClock_LinearizablePutIsCurrent(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {

@@ -81,13 +81,12 @@ func (r *Round) TryDownNodesLast() {
 // ShouldStopWaiting reports whether a round on behalf of another node waits only for nodes that have been down for
 // longer than a probe takes. That node may still reach them, but it waits for as long as we complete its other writes.
 func (r *Round) ShouldStopWaiting() bool {
-	mayBeForwarded := r.Route.Forwarded || r.Route.Op == datapath.OpUpdate // a batch has the updates of all nodes
 	mayRespond := func(call *Call) bool {
 		h := r.Dispatcher.Health
 		mayBeUp := h.Up(call.Node) || h.IsBrieflyUnresponsive(call.Node)
 		return call.State == quorum.Pending || call.State == quorum.Unresponsive && mayBeUp
 	}
-	return mayBeForwarded && !slices.ContainsFunc(r.Calls, mayRespond)
+	return r.Route.MayBeForwarded() && !slices.ContainsFunc(r.Calls, mayRespond)
 }
 
 // SpareNodes returns further nodes that the request can try in order to reach its quorum, best first: replicas that

@@ -31,6 +31,9 @@ type Route struct {
 	quorumErr    error // the error of the last attempt that failed because nodes were unavailable
 }
 
+// MayBeForwarded is like Forwarded, but includes a batch of atomic updates, which come from any nodes.
+func (t *Route) MayBeForwarded() bool { return t.Forwarded || t.Op == datapath.OpUpdate }
+
 // LookupBucket finds a bucket in the cluster state. A bucket's generation distinguishes it from dropped buckets of the
 // same name. If the given generation is not 0 and differs from the bucket's, the bucket was dropped after the request
 // began, which is an error. A bucket that has yet to be auto-created is returned with generation 0.

@@ -2,16 +2,18 @@ package write
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
 )
 
-// This file has a coordinator's waits for the upper bound of its hybrid clock. "Time" in docs/protocol.md argues why
-// they suffice.
+// This file has a coordinator's waits for the upper bounds of its hybrid clock and its ballots. "Time" in
+// docs/protocol.md argues why they suffice.
 
 // stallLimit returns how long a write waits for the local disk before another coordinator has a better chance. The
 // last candidate waits for the whole timeout, because all disks may be slow.
@@ -20,6 +22,23 @@ func stallLimit(route *placement.Route) time.Duration {
 		return route.Params.Timeout / 2
 	}
 	return storage.NoStallLimit
+}
+
+// persistPromise runs this node's own promise of a ballot, which can take an fsync. If that stalls, it fails in time for
+// another replica to coordinate. That costs nothing if all disks are as slow, because the write needs further fsyncs.
+func (wp *Path) persistPromise(ctx context.Context, route *placement.Route, promise func(context.Context) error) error {
+	canFailOver := route.HasNextCoordinator || route.MayBeForwarded() && len(route.Placement.Up) > 1
+	if !canFailOver {
+		return message.ToClientError(promise(ctx))
+	}
+
+	limited, cancel := clock.WithTimeout(ctx, wp.Clock, route.Params.Timeout/2)
+	defer cancel()
+	err := promise(limited)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		err = fmt.Errorf("persist a promise: %w", storage.ErrStalled)
+	}
+	return message.ToClientError(err)
 }
 
 // awaitClock waits until the hybrid clock issues durable timestamps, which takes an fsync on an idle node.

@@ -77,9 +77,13 @@ func (r *register) collectPromises(ctx context.Context) error {
 	b := r.proposer.Begin(max(now, wp.Replica.PromisedBallot(key).Next()), 0, causal.OpID{})
 
 	// This node is an acceptor like the others.
-	rival, err := wp.Replica.PromiseRegister(ctx, key, b.Stamp)
+	var rival causal.Stamp
+	err = wp.persistPromise(ctx, r.route, func(ctx context.Context) (err error) {
+		rival, err = wp.Replica.PromiseRegister(ctx, key, b.Stamp)
+		return err
+	})
 	if err != nil {
-		return NotWritten(message.ToClientError(err))
+		return NotWritten(err)
 	}
 	r.proposer.ObserveRival(rival)
 	own, err := r.readOwnCopy(ctx)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
-	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
@@ -76,7 +75,7 @@ func (v *votedWrite) beginBallot(ctx context.Context, w *Operation) (ballot.Ball
 	}
 
 	// Our stored version serves as our promise, but a crash may lose it while the other replicas keep theirs.
-	return b, message.ToClientError(wp.Replica.CoverBallot(ctx, b.Stamp))
+	return b, wp.persistPromise(ctx, &w.Route, func(ctx context.Context) error { return wp.Replica.CoverBallot(ctx, b.Stamp) })
 }
 
 // localDigest returns the digest of this node's copy of the key, so that replicas with the same copy need not send
