@@ -40,7 +40,8 @@ type forwardRound struct {
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
 	part   fanout.Part        // the request in that call
 
-	copies copyTracker
+	copies              copyTracker
+	hasRequeuedFallback bool
 }
 
 // newForwardRound prepares to send a request to the given coordinators. If this node is next in the failover order, the
@@ -229,7 +230,23 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	if request.OutcomeOf(reply.Err) == request.Unknown {
 		f.markStarted()
 	}
+	if f.write != nil && errors.Is(reply.Err, request.ErrTimeout) {
+		f.requeueLateFallback(call)
+	}
 	return failoverError{reply.Err}
+}
+
+// requeueLateFallback gives a fallback that has missed its deadline a second attempt after the other candidates, which
+// may all be unreachable. It has usually spent the first on a read from the silent primaries. One fallback suffices, and
+// more would multiply the work in an overload.
+func (f *forwardRound) requeueLateFallback(call *fanout.Call) {
+	if f.hasRequeuedFallback || len(f.Plan.Spares) == 0 || slices.Contains(f.Route.Placement.Replicas, call.Node) {
+		return
+	}
+
+	f.hasRequeuedFallback = true
+	f.Plan.Spares = append(f.Plan.Spares, call.Member)
+	f.Plan.MaxCalls++
 }
 
 // requeueCoordinator makes the call's coordinator, which has succeeded after a failover, the next candidate. It is known

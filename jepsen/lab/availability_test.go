@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -305,5 +306,25 @@ func TestStrictWrite_FailsOverFromCutOffCoordinator(t *testing.T) {
 			}
 		}
 		puts.Wait()
+	})
+}
+
+// As a network partition begins, an update succeeds on its only reachable fallback, although that node uses up its first
+// attempt on a read from the primary.
+func TestPartition_LateFallbackIsTriedAgain(t *testing.T) {
+	withLab(t, Options{Nodes: 4, Replicas: 1, Seed: 13}, func(t *testing.T, l *Lab) {
+		must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "carts", henge.BucketChange{Policy: new("merge")}))(t)
+		must.Get(l.Node("n1").Process().SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {
+			s.LimitFallbacks = true
+			return s, nil
+		}))(t)
+		time.Sleep(settleTime)
+
+		nodes := must.Get(l.Node("n1").Process().Explain(t.Context(), "carts", "k"))(t).Preference
+		unreachable := []string{nodes[0].Name, nodes[2].Name}
+		sender := slices.DeleteFunc(l.Names(), func(name string) bool { return name == nodes[1].Name || slices.Contains(unreachable, name) })[0]
+		must.Do(t, l.Do(t.Context(), Step{Do: FaultSplit, Groups: [][]string{unreachable, {nodes[1].Name, sender}}}))
+
+		must.Get(l.Node(sender).Process().Bucket("carts").Merge(t.Context(), "k", henge.Inc("n", 1)))(t)
 	})
 }
