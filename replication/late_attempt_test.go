@@ -1,14 +1,17 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
@@ -120,4 +123,30 @@ func TestLowReadQuorum_UpdateReadsMajority(t *testing.T) {
 			}
 		})
 	}
+}
+
+// While the response to a first attempt's read is delayed, a retry succeeds elsewhere, and the client's next write reaches
+// the first coordinator. That write stays.
+func TestLateAttempt_OvertakenDuringRead(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.splitNetwork(p[:1], p[1:2])
+		read := p[2].replica.WithEpochCheck(p[2].replica.HandleRead)
+		delays := make(chan time.Duration, 1)
+		delays <- 80 * time.Millisecond
+		close(delays)
+		p[2].rpc.Handle(message.MethodRead, rpc.Spawn, func(ctx context.Context, req *rpc.Request) ([]byte, error) {
+			defer time.Sleep(<-delays)
+			return read(ctx, req)
+		})
+
+		x := request.WriteOptions{OpID: "x", Strict: request.On}
+		var first sync.WaitGroup
+		first.Go(func() { must.Get(p[0].coordinateHere(t, key, "x", x))(t) })
+		time.Sleep(20 * time.Millisecond)
+		must.Get(p[1].coordinateHere(t, key, "x", x))(t)
+		must.Get(p[0].coordinateHere(t, key, "y", request.WriteOptions{}))(t)
+		first.Wait()
+
+		p[2].expectValues(t, key, "y")
+	})
 }

@@ -43,6 +43,24 @@ func (q *quorumWrite) Prepare(ctx context.Context, w *Operation) (err error) {
 		}
 	}
 
+	if err := q.readPlanned(ctx, w); err != nil || !q.mayBeOvertaken(ctx, w) {
+		return err
+	}
+	return q.readPlanned(ctx, w)
+}
+
+// mayBeOvertaken reports whether this node has stored another write during the read of an attempt without a deadline. The
+// responses may then predate a retry that has been acknowledged elsewhere, and that write may be the client's next.
+// Prepare reads only once more, because a hot key changes during every read.
+func (q *quorumWrite) mayBeOvertaken(ctx context.Context, w *Operation) bool {
+	if !w.req.isReplayable || !w.Plan.isDatedByRead || !w.Placement.IsReplica || w.Placement.IsSingleReplica() {
+		return false
+	}
+	stored, err := q.writes.Store.ReadMetadata(ctx, w.Key)
+	return err == nil && stored.MaxStamp() > q.readAt // the write itself reports an unreadable copy
+}
+
+func (q *quorumWrite) readPlanned(ctx context.Context, w *Operation) (err error) {
 	switch {
 	case w.Outcome.version != nil: // an earlier attempt has evaluated the write
 	case w.Plan.read == readRequired:
