@@ -106,7 +106,7 @@ func TestAvailability_MovingPartition(t *testing.T) {
 	} {
 		put := &Operation{F: history.Put, Bucket: LWWBucket, Key: "k", IsConditional: true, isLinearizable: tc.options.Linearizable}
 		failed := attempt{Request: Request{Began: seconds(100), Ended: seconds(101), Code: tc.code}, op: put}
-		if got := New(&Recorder{}, tc.options).findExemptionByMove(failed); got != tc.want {
+		if got := New(&Recorder{}, tc.options).findExemptionOfBallot(failed); got != tc.want {
 			t.Errorf("%s: got %q, want %q", name, got, tc.want)
 		}
 	}
