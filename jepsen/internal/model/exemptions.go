@@ -234,7 +234,9 @@ func (m *Model) findExemptionOfBallot(a attempt) allowance {
 	mayStartOver := hasChanged || isMoving && m.isDisturbed(a.Began, a.Ended, causesFailover)
 	hasTimedOut := a.Ended-a.Began >= request.DefaultTimeout
 	hasLostVote := a.op.hasCondition() && !a.op.isLinearizable && a.hasError(request.ErrWriteConflict)
-	followsFirstAttempt := func(f evidence.Fault) bool { return isCrash(f) && a.op.Began <= f.From && f.From <= a.Ended }
+	followsFirstAttempt := func(f evidence.Fault) bool {
+		return a.op.Attempts > 1 && isCrash(f) && a.op.Began <= f.From && f.From <= a.Ended
+	}
 
 	switch {
 	case a.op.isLinearizable && hasTimedOut && mayStartOver && m.RoundTrip > replicaTimeout/2:
