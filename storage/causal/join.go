@@ -212,7 +212,12 @@ func (o *Object) Misses(stored *Object) bool {
 func (o *Object) IsReplaced(op OpID, remote *Object) bool {
 	// Test every record of op, because the newest one is usually that of o's own attempt. Either coordinator may
 	// have repeated the write, so the IDs need not be equal.
-	isOtherAttempt := func(known Operation) bool { return known.Op.isSameWrite(op) && !o.Context.Covers(known.Dot) }
+	isOtherAttempt := func(known Operation) bool {
+		if known.Op == op.replayID() {
+			return !slices.Contains(o.Pins, known)
+		}
+		return known.Op.isSameWrite(op) && !o.Context.Covers(known.Dot)
+	}
 	if remote != nil && slices.ContainsFunc(slices.Concat(remote.Ops, remote.Pins), isOtherAttempt) {
 		return true // treat op as replaced: another coordinator applied it too, and may have overwritten it since
 	}

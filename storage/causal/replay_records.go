@@ -44,6 +44,19 @@ func (o *Object) hasReplayRecord(op OpID) bool {
 	return o != nil && len(o.Pins) > 0 && o.IsPinned(op.replayID())
 }
 
+// FindReplayRecord returns the timestamp of the earliest version of op that has left a replay record.
+func (o *Object) FindReplayRecord(op OpID) (_ Stamp, found bool) {
+	if o == nil {
+		return 0, false
+	}
+	for _, pin := range slices.Backward(o.Pins) {
+		if pin.Op == op.replayID() {
+			return pin.Stamp, true
+		}
+	}
+	return 0, false
+}
+
 // CountPins returns the number of pins, without the replay records.
 func (o *Object) CountPins() (count int) {
 	for _, pin := range o.Pins {

@@ -119,3 +119,28 @@ func TestRepeat_OtherCoordinatorHasPinnedCopy(t *testing.T) {
 		}
 	}
 }
+
+// A second coordinator applies a put whose first version has been overwritten so often that only its replay record is left.
+// A late copy that finds the record hides the put, so the put must not replace the writes in between.
+func TestRepeat_OnlyReplayRecordIsLeft(t *testing.T) {
+	m := missedPut(t, 100, 0)
+	op := m.req.opID
+
+	var remote *causal.Object
+	remote = remote.Put(causal.Write{Dot: causal.Dot{Actor: 2, Counter: 1}, Stamp: 1, Op: op, Policy: causal.Siblings, Generation: m.read.Generation})
+	remote = remote.AddReplayRecord(op)
+	for i := range 20 {
+		remote = remote.Put(causal.Write{
+			Dot: causal.Dot{Actor: 2, Counter: uint64(i + 2)}, Stamp: remote.MaxStamp().Next(), Op: causal.OpID{0, 2, byte(i)}, Value: []byte("z"),
+		})
+	}
+
+	if !m.read.IsReplaced(op, remote) {
+		t.Error("the put may be repeated")
+	}
+	next := must.Get(m.replaceOlder(causal.Join(m.read, remote), m.req.firstStampIn(m.read, remote)))(t)
+	next = causal.Join(next, remote.Pin(op, next.MaxStamp()))
+	if got := liveValue(next); got != "z" {
+		t.Errorf("the key shows %q, want z", got)
+	}
+}
