@@ -37,17 +37,23 @@ func (rp *Path) ReadObject(ctx context.Context, key storage.Key, o request.ReadO
 }
 
 // ReadListed reads a key from R primaries, and returns its value as a scan lists it.
-func (rp *Path) ReadListed(ctx context.Context, key storage.Key, r request.Count, timeout time.Duration) (request.Value, error) {
+func (rp *Path) ReadListed(ctx context.Context, key storage.Key, o request.ReadOptions) (request.Value, error) {
 	if !rp.Lifecycle.Enter() {
 		return request.Value{}, request.ErrClosed
 	}
 	defer rp.Lifecycle.Done()
 
-	q, err := rp.NewRequest(key, request.ReadOptions{R: r, Strict: request.On, Timeout: timeout})
+	o.Strict = request.On
+	q, err := rp.NewRequest(key, o)
 	if err != nil {
 		return request.Value{}, err
 	}
+
 	res, err := rp.readStrict(ctx, q)
+	if err == nil && o.NoValue && res.object.NeedsValues(rp.ClusterTime.Time()) {
+		o.NoValue = false
+		return rp.ReadListed(ctx, key, o)
+	}
 	if err != nil {
 		return request.Value{}, err
 	}
