@@ -317,3 +317,27 @@ func TestLock_WritesAreStrictAndSynced(t *testing.T) {
 		must.Do(t, lease.Unlock(t.Context()))
 	})
 }
+
+// A sloppy read could miss the latest grant, whose token would then be issued again.
+func TestLock_ReadsAreStrict(t *testing.T) {
+	withLockNode(t, func(t *testing.T, _ *henge.Node, b kv.Bucket) {
+		reads := &getRecorder{Bucket: b}
+		lease := must.Get(tryLock(t, reads))(t)
+		must.Do(t, lease.Unlock(t.Context()))
+
+		if o := reads.last; o.R != henge.Quorum || o.Strict != henge.On {
+			t.Errorf("get with %+v", o)
+		}
+	})
+}
+
+// getRecorder records the options of a bucket's latest get.
+type getRecorder struct {
+	kv.Bucket
+	last henge.ReadOptions
+}
+
+func (r *getRecorder) Get(ctx context.Context, key string, o henge.ReadOptions) (henge.Value, error) {
+	r.last = o
+	return r.Bucket.Get(ctx, key, o)
+}
