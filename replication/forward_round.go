@@ -40,8 +40,8 @@ type forwardRound struct {
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
 	part   fanout.Part        // the request in that call
 
-	copies              copyTracker
-	hasRequeuedFallback bool
+	copies          copyTracker
+	hasRequeuedLate bool
 }
 
 // newForwardRound prepares to send a request to the given coordinators. If this node is next in the failover order, the
@@ -231,20 +231,23 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		f.markStarted()
 	}
 	if f.write != nil && errors.Is(reply.Err, request.ErrTimeout) {
-		f.requeueLateFallback(call)
+		f.requeueLateCoordinator(call)
+	}
+	if call.Node == f.relay.to && isLocalFailure(reply.Err) {
+		f.skipRelay()
 	}
 	return failoverError{reply.Err}
 }
 
-// requeueLateFallback gives a fallback that has missed its deadline a second attempt after the other candidates, which
-// may all be unreachable. It has usually spent the first on a read from the silent primaries. One fallback suffices, and
-// more would multiply the work in an overload.
-func (f *forwardRound) requeueLateFallback(call *fanout.Call) {
-	if f.hasRequeuedFallback || len(f.Plan.Spares) == 0 || slices.Contains(f.Route.Placement.Replicas, call.Node) {
+// requeueLateCoordinator gives a coordinator that has missed its deadline a second attempt after the other candidates,
+// which may all be unreachable. It has usually spent the first on a read from those silent nodes. One such attempt suffices,
+// and more would multiply the work in an overload.
+func (f *forwardRound) requeueLateCoordinator(call *fanout.Call) {
+	if f.hasRequeuedLate || len(f.Plan.Spares) == 0 || f.isRelay(call) {
 		return
 	}
 
-	f.hasRequeuedFallback = true
+	f.hasRequeuedLate = true
 	f.Plan.Spares = append(f.Plan.Spares, call.Member)
 	f.Plan.MaxCalls++
 }

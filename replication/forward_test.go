@@ -193,3 +193,17 @@ func TestForward_MovesWhileCoordinatorIsSilent(t *testing.T) {
 		others[1].mustGet(t, key, "new", request.ReadOptions{})
 	})
 }
+
+// A primary whose read has outlasted its deadline is tried again if the sender reaches no other primary.
+func TestForward_LatePrimaryIsTriedAgain(t *testing.T) {
+	inCluster(t, 4, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p, others := c.nthKey(0)
+		others[0].mustPut(t, key, "old", request.WriteOptions{W: request.All})
+
+		c.disconnect(others[0], p[1:]...)
+		time.AfterFunc(150*time.Millisecond, p[0].machine.Hold(message.MethodRead).Release)
+		time.AfterFunc(150*time.Millisecond, p[0].machine.Hold(message.MethodDigestCheck).Release)
+		others[0].mustPut(t, key, "new", request.WriteOptions{OpID: "new", Strict: request.On})
+	})
+}

@@ -316,3 +316,28 @@ func TestEpoch_ReadSpansRound(t *testing.T) {
 		})
 	}
 }
+
+// A write that needs the ack of a new replica waits until that node has fetched the GC epochs.
+func TestEpoch_WriteWaitsForNewReplica(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p, _ := c.nthKey(0)
+		c.net.Start(c.net.Add())
+		joiner := c.nodes[3]
+		hold := joiner.machine.Hold(message.MethodGC)
+
+		next := p[0].agent.ClusterState().Clone()
+		next.Version++
+		next.Reaping = true
+		next.Members = append(next.Members, ring.Member{ID: joiner.self, Name: joiner.host, Weight: 100, RPC: joiner.host + ":1"})
+		slices.SortFunc(next.Members, func(a, b ring.Member) int { return cmp.Compare(a.ID, b.ID) })
+		next = must.Get(next.Seal())(t)
+		for _, n := range c.nodes {
+			must.Do(t, n.agent.Adopt(t.Context(), next.Raw()))
+		}
+		hold.Await()
+		c.setLayoutEntry(key, ring.Entry{Serving: c.layoutEntry(key).Serving, Next: []ring.NodeID{p[0].self, p[1].self, joiner.self}, Phase: ring.PhaseCopy})
+
+		time.AfterFunc(50*time.Millisecond, hold.Release)
+		p[0].mustPut(t, key, "v", request.WriteOptions{W: request.All, Strict: request.On})
+	})
+}

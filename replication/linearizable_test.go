@@ -783,3 +783,14 @@ func TestLinearizable_HintForDownReplica(t *testing.T) {
 		}
 	})
 }
+
+// A write fails over if the write before it keeps the key on its coordinator without making progress.
+func TestLinearizable_FailsOverBehindStalledWrite(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		stalled := p[0].beginAttempt(t, datapath.OpPut, registerKey, "stalled", request.WriteOptions{})
+		defer stalled.attempt.Close()
+		must.Do(t, stalled.attempt.Prepare(t.Context(), stalled.w))
+
+		must.Get(p[1].putRegister(t, "v", request.WriteOptions{}))(t)
+	})
+}

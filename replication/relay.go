@@ -143,3 +143,12 @@ func (f *forwardRound) dropUnreachableRelay() {
 		f.relay = relayRoute{}
 	}
 }
+
+// skipRelay removes the write's relay if it is the next candidate.
+func (f *forwardRound) skipRelay() {
+	if f.relay.at == len(f.Calls) && len(f.Plan.Spares) > 0 {
+		f.relay = relayRoute{}
+		f.Plan.Spares = f.Plan.Spares[1:]
+		f.Plan.MaxCalls--
+	}
+}

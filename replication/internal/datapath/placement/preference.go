@@ -130,6 +130,13 @@ func (p *List) PreferenceRank(id ring.NodeID) int {
 	return len(p.Replicas)
 }
 
+// HasLiveSuccessor reports whether a replica that follows the given node in the preference list is up.
+func (p *List) HasLiveSuccessor(id ring.NodeID) bool {
+	return slices.ContainsFunc(p.Replicas[p.PreferenceRank(id):], func(next ring.NodeID) bool {
+		return next != id && slices.Contains(p.Up, next)
+	})
+}
+
 // LoadFallbacks fills in p.fallbacks with live nodes that are not replicas of the partition, old or new. It is a
 // separate step because most requests never need them.
 func (loc *Locator) LoadFallbacks(p *List) {

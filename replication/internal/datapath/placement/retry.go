@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
@@ -92,12 +93,20 @@ func (loc *Locator) WasQuarantined(t *Route, err error) bool {
 
 // mayHaveMoved reports whether the coordinators may have rejected a request because they have just handed its partition
 // over. Their ErrStaleLayout reaches the forwarding node only as ErrNotReady, and possibly before the new cluster state.
+// A new replica likewise rejects writes until it has fetched the partition's GC epochs.
 func (loc *Locator) mayHaveMoved(t *Route, err error) bool {
-	if !errors.Is(err, request.ErrNotReady) || !t.CanRetryStale() {
+	if !isNotReady(err) || !t.CanRetryStale() {
 		return false
 	}
 	p := &t.Placement
 	return p.State.Entry(p.Partition).Phase != ring.PhaseSteady || loc.Peers.LayoutChangedSince(p.State, p.Partition)
+}
+
+// isNotReady reports whether the coordinator or a replica was not ready. A replica's result has only the text of its error.
+func isNotReady(err error) bool {
+	lacksEpochs := func(r request.ReplicaResult) bool { return strings.HasSuffix(r.Detail, storage.ErrNoEpochs.Error()) }
+	quorumErr, isQuorumErr := errors.AsType[*request.QuorumError](err)
+	return errors.Is(err, request.ErrNotReady) || isQuorumErr && slices.ContainsFunc(quorumErr.Replicas, lacksEpochs)
 }
 
 // missedLiveReplica reports whether a request failed because only fallbacks responded, although the failure detector

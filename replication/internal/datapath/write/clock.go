@@ -7,6 +7,7 @@ import (
 
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/clock"
@@ -24,12 +25,20 @@ func stallLimit(route *placement.Route) time.Duration {
 	return storage.NoStallLimit
 }
 
+// errNoSpaceForBallot makes a request fail over before its first phase. This node probably could not store the proposal, and
+// its ballot would preempt those of the next coordinator. The last live replica tries anyway, so that keys can be read and
+// deleted while all disks are full.
+var errNoSpaceForBallot = fmt.Errorf("%w: free space is below the low watermark, so another replica must coordinate", request.ErrFull)
+
 // persistPromise runs this node's own promise of a ballot, which can take an fsync. If that stalls, it fails in time for
 // another replica to coordinate. That costs nothing if all disks are as slow, because the write needs further fsyncs.
 func (wp *Path) persistPromise(ctx context.Context, route *placement.Route, promise func(context.Context) error) error {
 	canFailOver := route.HasNextCoordinator || route.MayBeForwarded() && len(route.Placement.Up) > 1
 	if !canFailOver {
 		return message.ToClientError(promise(ctx))
+	}
+	if wp.Store.Space.State().Level != storage.SpaceOK && route.Placement.HasLiveSuccessor(wp.Self) {
+		return errNoSpaceForBallot
 	}
 
 	limited, cancel := clock.WithTimeout(ctx, wp.Clock, route.Params.Timeout/2)
