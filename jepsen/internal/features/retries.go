@@ -34,6 +34,7 @@ func (c *session) sendWrite(ctx context.Context, o *model.Operation, options hen
 			return err
 		})
 		c.finishWrite(o, receipt, err)
+		o.Requests[len(o.Requests)-1].IsCanceled = ctx.Err() != nil
 		return isUnknown(o)
 	})
 	return receipt, err

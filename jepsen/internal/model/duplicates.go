@@ -45,7 +45,7 @@ func (m *Model) checkLateCopies(k *keyHistory, result *checker.Result) {
 // mayRewriteValue reports whether an atomic update may have written a contested value again at the given time, which it
 // does before it reports that its condition is false.
 func (m *Model) mayRewriteValue(k *keyHistory, at time.Duration) bool {
-	return slices.ContainsFunc(k.all, func(o *Operation) bool {
+	return m.allows(contestedValue) && slices.ContainsFunc(k.all, func(o *Operation) bool {
 		return o.IsAtomic && !o.isLinearizable && o.earliestStamp-estimateError <= at && at <= o.latestStamp && !m.isStable(o.Began, o.Ended)
 	})
 }

@@ -37,6 +37,7 @@ const (
 	unknownBucket   allowance = "bucket created on the other side"
 	slowCoordinator allowance = "coordinator with a slow disk"
 	distantRivals   allowance = "competing coordinators between regions"
+	unmeasuredStep  allowance = "clock step not measured yet"
 	sharedHost      allowance = "processes on a shared host"
 )
 
@@ -64,6 +65,7 @@ func exemptionCitations() map[allowance]string {
 		unknownBucket:   "The bucket was created on the other side",
 		slowCoordinator: "A linearizable write stays with a coordinator that still completes other writes",
 		distantRivals:   "two coordinators can keep preempting each other's ballots",
+		unmeasuredStep:  "for up to 5 seconds after the cluster time has stepped back",
 		sharedHost:      "while one node is starved of CPU",
 	}
 }
@@ -179,7 +181,7 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return forgottenRetry
 	case strings.Contains(a.Detail, "the request was not sent, because") && (hasFault || m.followsProxyFault(a)):
 		return clientBacklog
-	case o.Feature == "range deletes" && strings.Contains(a.Detail, "context canceled"): // because another delete has failed
+	case o.Feature == "range deletes" && a.IsCanceled: // because another delete has failed
 		return manyRequests
 	case a.Node == AnyNode && hasFault:
 		return cmp.Or(m.findExemptionByClock(a), m.findExemptionOfClient(a))
@@ -254,7 +256,26 @@ func (m *Model) findExemptionByClock(a attempt) allowance {
 	if isSkewed || seemsForgotten {
 		return wrongClock
 	}
+
+	// The sender has adopted the new cluster time before its coordinator, or while another copy of the write was live.
+	seemsLate := a.isStrict() && strings.Contains(a.Detail, "deadline exceeded before the write was applied")
+	hasAwaitedCopy := strings.HasPrefix(a.Detail, "timed out; an earlier attempt")
+	if (seemsLate || hasAwaitedCopy) && a.op.timeError > replicaTimeout && m.followsStepBack(a) {
+		return unmeasuredStep
+	}
 	return ""
+}
+
+// followsStepBack reports whether a clock has stepped back so recently that some node may not have measured it yet.
+func (m *Model) followsStepBack(a attempt) bool {
+	const clockProbeInterval = 5 * time.Second
+	return slices.ContainsFunc(m.Faults, func(f evidence.Fault) bool {
+		step := f.From
+		if f.Offset > 0 {
+			step = f.To
+		}
+		return f.Kind == "clock" && step <= a.Ended && a.Began <= step+clockProbeInterval
+	})
 }
 
 // findExemptionOfClient returns why the Go client may not have reached the side that had a quorum.
@@ -264,7 +285,8 @@ func (m *Model) findExemptionOfClient(a attempt) allowance {
 
 	// Its layout may be outdated, or come from a side that lists the primaries as down.
 	mayBeMisled := slices.ContainsFunc(m.Changes, isRecent) || !m.findSide(a, m.settleTimeOf, side.isMajority)
-	lacksPrimaries := a.hasError(request.ErrNoReplica) || a.isStrict() && a.hasError(request.ErrQuorum)
+	hasNoFallback := a.isStrict() || strings.Contains(a.Detail, "0 of 1 needed replicas responded")
+	lacksPrimaries := a.hasError(request.ErrNoReplica) || hasNoFallback && a.hasError(request.ErrQuorum)
 
 	switch {
 	case a.op.F == history.Get && a.hasError(request.ErrNoReplica): // it is a final response

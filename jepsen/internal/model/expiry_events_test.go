@@ -88,3 +88,26 @@ func TestModel_ExpiryEventsOfDeletedKey(t *testing.T) {
 		}
 	}
 }
+
+// A key that is deleted after its last put has expired needs an event, unless an earlier put may have remained as a sibling.
+func TestModel_ExpiryEventsWithSibling(t *testing.T) {
+	for outcome, want := range map[history.Type]checker.Verdict{history.OK: checker.Invalid, history.Info: checker.Valid} {
+		r := Recorder{ops: []*Operation{
+			{F: history.Put, ID: "earlier", IsBlind: true},
+			{F: history.Put, ID: "last", IsBlind: true, TTL: time.Second, Began: 20 * time.Second, Ended: 20 * time.Second},
+			{F: history.Delete, ID: "d", IsBlind: true, Began: 30 * time.Second, Ended: 30 * time.Second},
+			{F: history.Get, Feature: FinalRead, IsFinal: true, Began: time.Minute, Ended: time.Minute},
+		}}
+		for _, o := range r.ops {
+			o.Bucket, o.Key, o.Quorums, o.Outcome = SiblingsBucket, "k", StrongQuorums, history.OK
+		}
+		r.ops[0].Outcome = outcome
+		r.AddExpiryFeed(SiblingsBucket).Ended = 2 * time.Minute
+
+		result := checker.Result{Valid: checker.Valid, Stats: make(map[string]int)}
+		New(&r, Options{}).checkExpiryEvents(&result)
+		if result.Valid != want {
+			t.Errorf("earlier put with the outcome %s: got %v, want %s", outcome, result, want)
+		}
+	}
+}

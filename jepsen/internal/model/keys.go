@@ -68,9 +68,8 @@ func (m *Model) checkLost(k *keyHistory, result *checker.Result) {
 			continue
 		}
 
-		// Only an attempt that was applied after its call had ended can be a duplicate that has replaced all other values.
-		mayBeLate := func(v Version) bool { return k.byID[v.ID] != nil && k.byID[v.ID].latestEffect > k.byID[v.ID].Ended }
-		if read.ShowsDuplicate && !slices.ContainsFunc(read.Shown, mayBeLate) {
+		mayBeDuplicate := func(v Version) bool { return k.byID[v.ID] != nil && m.mayOutliveOriginal(k, k.byID[v.ID]) }
+		if read.ShowsDuplicate && !slices.ContainsFunc(read.Shown, mayBeDuplicate) {
 			report(result, fmt.Sprintf("%v returned %v, which a concurrent write would hide", read, idsOf(read.Shown)), read)
 		}
 
@@ -282,4 +281,17 @@ func (m *Model) haveSameCondition(k *keyHistory, a, b *Operation) bool {
 		return m.explain(k, read)[first]
 	}
 	return !mayBeGone(a, b) && !mayBeGone(b, a)
+}
+
+// mayOutliveOriginal reports whether reads may show a second version of a put although its first has been replaced. That
+// takes an attempt that was applied after its call had ended or, below format level 8, a repeat that a delete has missed.
+func (m *Model) mayOutliveOriginal(k *keyHistory, put *Operation) bool {
+	if put.latestEffect > put.Ended {
+		return true
+	}
+
+	isRacingDelete := func(d *Operation) bool {
+		return d.F == history.Delete && d.Began <= put.Ended && put.Began <= d.latestEffect
+	}
+	return put.Began < m.LevelRaised && slices.ContainsFunc(k.writes, isRacingDelete) && m.allows(missedSibling)
 }

@@ -101,6 +101,7 @@ type Request struct {
 	Began, Ended time.Duration
 	Quorums      Quorums // the most demanding that may have been in effect
 	Code, Detail string  // of its error, if any
+	IsCanceled   bool    // by its caller
 }
 
 // derived is what the model concludes about an operation from the faults and the allowances.
