@@ -8,6 +8,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 )
 
 // A feed with UntilNow is the source of incremental backups, which restore the last event of each key. It must not
@@ -93,4 +94,30 @@ func (c *cluster) expel(t *testing.T, lost, operator *testNode) {
 			t.Fatal("the node is still a member")
 		}
 	}
+}
+
+// A late attempt finds that a later item of its batch has missed its value, and hides that with a pin. The feed sends the
+// key again, although it has no new version.
+func TestFeed_PinHidesSibling(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p := c.createLoggedKey(t, ring.PolicySiblings)
+		absent := p[0].mustMiss(t, key.Bucket, key.Key)
+		for _, value := range []string{"hidden", "kept"} {
+			must.Get(p[0].Put(t.Context(), key.Bucket, key.Key, []byte(value), request.WriteOptions{Context: absent, W: request.All}))(t)
+		}
+
+		feed := must.Get(p[1].Watch(key.Bucket, request.ChangeOptions{}))(t)
+		defer feed.Close()
+		expectSiblings := func(want int) {
+			t.Helper()
+			if events := must.Get(feed.Next(t.Context(), 3*time.Second))(t); len(events) == 0 || len(events[0].Value.Siblings) != want {
+				t.Fatalf("got the events %+v, want one with %d siblings", events, want)
+			}
+		}
+		expectSiblings(2)
+
+		stored := must.Get(p[0].store.Read(t.Context(), key))(t)
+		must.Get(p[2].replica.JoinLocal(t.Context(), key, stored.HideVersions(stored.Siblings[0].Op), storage.KindJoin))(t)
+		expectSiblings(1)
+	})
 }

@@ -80,6 +80,7 @@ func (t *Tx) logChange(b *pebble.Batch) (size int, err error) {
 		dots, newest = appendNewDots(dots, newest, t.prevObject, t.object)
 		dots = appendConcurrentDots(dots, t.object)
 		dots = appendReversalDot(dots, t.prevObject, t.object)
+		dots = appendPinDot(dots, t.prevObject, t.object)
 	}
 	if t.hint != t.prevHint {
 		dots, newest = appendNewDots(dots, newest, t.prevHint.objectOrNil(), t.hint.objectOrNil())
@@ -163,6 +164,22 @@ func appendReversalDot(dots []causal.Dot, prev, next *causal.Object) []causal.Do
 		return dots
 	}
 	return append(dots, causal.Dot{Actor: causal.Actor(next.Ballot()), Counter: 1})
+}
+
+// appendPinDot appends a dot if new pins change which siblings are visible, which takes no new version. As in
+// appendReversalDot, no object covers the dot.
+func appendPinDot(dots []causal.Dot, prev, next *causal.Object) []causal.Dot {
+	hasSiblings := next != nil && next.Policy == causal.Siblings && len(next.Siblings) > 1
+	if prev == nil || !hasSiblings || slices.Equal(prev.Pins, next.Pins) {
+		return dots
+	}
+
+	withOldPins := *next
+	withOldPins.Pins = prev.Pins
+	if slices.EqualFunc(withOldPins.Live(0), next.Live(0), func(a, b causal.Sibling) bool { return a.Dot == b.Dot }) {
+		return dots
+	}
+	return append(dots, causal.Dot{Actor: causal.Actor(next.MaxStamp()), Counter: 1})
 }
 
 // appendConcurrentDots appends the dots of the versions that remain in o beside the new ones in dots, if there are any

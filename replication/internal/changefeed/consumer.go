@@ -588,7 +588,7 @@ func (t *deliveredSet) contains(e *event) bool {
 
 	for _, half := range []map[string]keyState{t.current, t.previous} {
 		if last, ok := half[e.key]; ok && e.seen.Len() > 0 && last.seen.Includes(e.seen) && !e.revision.Renews(last.revision) {
-			return true
+			return !e.mayHaveNewPins || !e.seen.Includes(last.seen)
 		}
 	}
 	return false

@@ -32,6 +32,8 @@ type event struct {
 	hasRecordTime bool
 	// isReversal means that a proposal in a linearizable bucket has lost, so the value may be older than the last event's.
 	isReversal bool
+	// mayHaveNewPins means that pins may have hidden a sibling, so the value can differ from an event with the same versions.
+	mayHaveNewPins bool
 	// isLinearizableDelete means that the key is absent in a linearizable bucket. Expiry there leaves a tombstone with
 	// the value's dot but without its last renewal, so neither seen nor revision shows that the event is new.
 	isLinearizableDelete bool
@@ -140,6 +142,7 @@ func (s *stream) readEvent(ctx context.Context, member ring.NodeID, c storage.Ch
 	if o != nil {
 		e.seen = o.Context
 		e.size += o.Size()
+		e.mayHaveNewPins = o.Policy == causal.Siblings && len(o.Siblings) > 1 && !objectReflects(o, c)
 	}
 	if o.Ballot() != 0 {
 		e.isReversal = !objectReflects(o, c)
