@@ -96,7 +96,8 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 	readsFirst := f.write != nil && f.write.Plan.ReadsFirst()
 	readsRemotely := f.write == nil && f.Route.Placement.NeedsDistantReplica(f.params.Quorum)
 	if !call.Resent && (readsFirst || readsRemotely) {
-		call.ExtraTimeout += f.Dispatcher.FarthestReplica(&f.Route.Placement)
+		smoothed, _ := f.Dispatcher.RPC.RoundTrip(call.Node) // distances take 15 seconds to follow a longer route
+		call.ExtraTimeout += max(smoothed, f.Dispatcher.FarthestReplica(&f.Route.Placement))
 	}
 
 	// Only the first candidate orders the key's updates.

@@ -328,3 +328,36 @@ func TestPartition_LateFallbackIsTriedAgain(t *testing.T) {
 		must.Get(l.Node(sender).Process().Bucket("carts").Merge(t.Context(), "k", henge.Inc("n", 1)))(t)
 	})
 }
+
+// When all routes become longer, puts that read first succeed as soon as the nodes have measured a few round trips, although
+// they consider each other near for much longer.
+func TestSlowLinks_AllRoutesLengthen(t *testing.T) {
+	const measuringTime = 2 * time.Second
+	withLab(t, Options{Nodes: 5, Seed: 14}, func(t *testing.T, l *Lab) {
+		time.Sleep(settleTime)
+		names := l.Names()
+		putKeys := func(opID string, mustSucceedFrom time.Duration) {
+			var puts sync.WaitGroup
+			for i := range 80 {
+				began := l.Now()
+				bucket := l.Node(names[i%len(names)]).Process().Bucket("default")
+				puts.Go(func() {
+					_, err := bucket.Put(t.Context(), fmt.Sprint(i), nil, henge.WriteOptions{OpID: opID})
+					if err != nil && began >= mustSucceedFrom {
+						t.Errorf("put at %v: %v", began, err)
+					}
+				})
+				time.Sleep(100 * time.Millisecond)
+			}
+			puts.Wait()
+		}
+		putKeys("near", 0)
+
+		for i, a := range names {
+			for _, b := range names[:i] {
+				l.Net.SetDistance(a, b, 210*time.Millisecond)
+			}
+		}
+		putKeys("far", l.Now()+measuringTime)
+	})
+}
