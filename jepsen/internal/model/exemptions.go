@@ -191,7 +191,7 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 
 // mayLackBucket reports whether a write has waited for its bucket to be created. Its client may give up before it gets that error.
 func (m *Model) mayLackBucket(a attempt) bool {
-	hasGivenUp := strings.Contains(a.Detail, "i/o timeout")
+	hasGivenUp := strings.Contains(a.Detail, "i/o timeout") || strings.Contains(a.Detail, "no response after")
 	return strings.Contains(a.Detail, "cannot create bucket") || hasGivenUp && !m.findSide(a, m.settleTimeOf, side.knowsBucket)
 }
 

@@ -57,10 +57,10 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 				return // later reads would only repeat the anomaly
 			}
 		case o.F == history.Get, !o.MayHaveEffect():
-		case !isSequential(o), o.HasContext && !k.all[i-1].isStrong: // a context comes from the read just before
+		case !m.isSequential(o), o.HasContext && !k.all[i-1].isStrong: // a context comes from the read just before
 			result.Stats["sequences cut short"]++
 			for _, skipped := range k.all[i:] {
-				m.countExempt(result, whyNotSequential(k, o), skipped)
+				m.countExempt(result, m.whyNotSequential(k, o), skipped)
 			}
 			return
 		default:
@@ -74,22 +74,26 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 
 // isSequential reports whether a write has seen all earlier strong ones, and precedes all later ones. An attempt whose
 // deadline a wrong clock has extended is harmless, because it reads first, and finds the pin of the attempt that succeeded.
-func isSequential(write *Operation) bool {
-	mayBeAppliedLate := write.LacksDeadline && write.latestEffect > write.Ended
+// A proxy's replay has no pin to find, and garbage collection may have removed the record of its write.
+func (m *Model) isSequential(write *Operation) bool {
+	mayBeForgotten := write.IsReplayed && m.Grace > 0 && write.latestEffect > write.Began+m.Grace
+	mayBeAppliedLate := (write.LacksDeadline || mayBeForgotten) && write.latestEffect > write.Ended
 	return write.IsOK() && write.isStrong && !mayBeAppliedLate
 }
 
 // whyNotSequential returns the allowance under which a write ends the check of its document.
-func whyNotSequential(k *keyHistory, write *Operation) allowance {
+func (m *Model) whyNotSequential(k *keyHistory, write *Operation) allowance {
 	switch {
 	case !write.IsOK():
 		return unknownOutcome
 	case write.Ended >= k.rolledBackAt:
 		return rolledBackDisk
-	case write.isStrong && !isSequential(write):
+	case !write.isStrong || m.isSequential(write):
+		return sloppyQuorum
+	case write.LacksDeadline:
 		return noDeadline
 	}
-	return sloppyQuorum
+	return wrongClock
 }
 
 // checkSequentialRead reports whether a read has returned the given leaves, which are the result of the writes.
