@@ -195,6 +195,8 @@ func (n *testNode) storedHint(t *testing.T, key string) *storage.Hint {
 	return must.Get(n.store.ReadHint(t.Context(), storage.Key{Bucket: "default", Key: key}))(t)
 }
 
+// joinValues lists the siblings, except for the copy that a put adds beside its first version. Whether it needs one
+// depends on a race between the put and the replication of its predecessor.
 func joinValues(o *causal.Object) string {
 	if o == nil {
 		return ""
@@ -205,7 +207,11 @@ func joinValues(o *causal.Object) string {
 			all = append(all, "†")
 			continue
 		}
-		all = append(all, string(o.Siblings[i].Value))
+
+		isOriginal := func(s causal.Sibling) bool { return s.Op == o.Siblings[i].Op && s.Stamp == o.Siblings[i].CopyOf }
+		if o.Siblings[i].CopyOf == 0 || !slices.ContainsFunc(o.Siblings, isOriginal) {
+			all = append(all, string(o.Siblings[i].Value))
+		}
 	}
 	slices.Sort(all)
 	return strings.Join(all, "+")
