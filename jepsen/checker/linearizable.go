@@ -48,7 +48,7 @@ func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) 
 	// Most writes with unknown outcomes leave no trace. An order in which they never took effect is valid, and is much
 	// cheaper to find.
 	fewer := withoutUnobserved(ops)
-	verdict, stuckAt := linearizeMerged(fewer, end)
+	verdict, stuckAt := linearizeMerged(fewer, 0, end)
 
 	for verdict == porcupine.Illegal {
 		needed := findExplanation(stuckAt, fewer, ops, end)
@@ -56,7 +56,7 @@ func linearize(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) 
 			break
 		}
 		fewer = append(fewer, needed)
-		verdict, stuckAt = linearizeMerged(fewer, end)
+		verdict, stuckAt = linearizeMerged(fewer, 0, end)
 	}
 
 	if verdict == porcupine.Ok || len(fewer) == len(ops) {
@@ -72,7 +72,7 @@ func findExplanation(stuckAt *registerOp, kept, all []*registerOp, end int) *reg
 		if op.Invoke.Index > stuckAt.End.Index || slices.Contains(kept, op) {
 			continue
 		}
-		verdict, next := linearizeMerged(append(slices.Clip(kept), op), end)
+		verdict, next := linearizeMerged(append(slices.Clip(kept), op), 0, end)
 		if verdict != porcupine.Illegal || next.End.Index > stuckAt.End.Index {
 			return op
 		}
@@ -81,11 +81,17 @@ func findExplanation(stuckAt *registerOp, kept, all []*registerOp, end int) *reg
 }
 
 // linearizeMerged is linearizeExactly, but first tries the orders in which concurrent puts that no operation has observed
-// are adjacent.
-func linearizeMerged(ops []*registerOp, end int) (porcupine.CheckResult, *registerOp) {
-	if merged := mergeUnobserved(ops); len(merged) < len(ops) {
-		if verdict, _ := linearizeMerged(merged, end); verdict == porcupine.Ok {
+// are adjacent. That applies to the puts from the history index mergeFrom on.
+func linearizeMerged(ops []*registerOp, mergeFrom, end int) (porcupine.CheckResult, *registerOp) {
+	if merged := mergeUnobserved(ops, mergeFrom); len(merged) < len(ops) {
+		verdict, stuckAt := linearizeMerged(merged, mergeFrom, end)
+		if verdict == porcupine.Ok {
 			return verdict, nil
+		}
+
+		// A failed condition can depend on a put without observing its value. The later puts can still be merged.
+		if verdict == porcupine.Illegal && stuckAt.End.Index > mergeFrom {
+			return linearizeMerged(ops, stuckAt.End.Index, end)
 		}
 	}
 	return linearizeExactly(ops, end)
@@ -134,22 +140,38 @@ func linearizeExactly(ops []*registerOp, end int) (porcupine.CheckResult, *regis
 	return porcupine.Illegal, anomaly
 }
 
-// withoutUnobserved omits the puts and renewals with unknown outcomes, except puts whose value an operation has found.
+// withoutUnobserved omits the puts and renewals with unknown outcomes, except those whose value or expiry an
+// operation has found.
 func withoutUnobserved(ops []*registerOp) []*registerOp {
 	isObserved := observedValues(ops)
 	return slices.DeleteFunc(slices.Clone(ops), func(op *registerOp) bool {
-		return op.isUnknown() && (op.Invoke.F == history.Renew || op.Invoke.F == history.Put && !isObserved[op.Invoke.Value])
+		if op.Invoke.F == history.Renew {
+			return op.isUnknown() && !isExpiryObserved(op, ops)
+		}
+		return op.isUnknown() && op.Invoke.F == history.Put && !isObserved[op.Invoke.Value]
+	})
+}
+
+// isExpiryObserved reports whether a read has found an expiry that only the given renewal can have set.
+func isExpiryObserved(renewal *registerOp, ops []*registerOp) bool {
+	return slices.ContainsFunc(ops, func(read *registerOp) bool {
+		mayHaveSet := func(op *registerOp) bool {
+			delay := read.End.Expires - op.Invoke.Expires
+			return op.Invoke.Expires != 0 && -op.Invoke.ClockError <= delay && delay <= read.End.T-op.Invoke.T+op.Invoke.ClockError
+		}
+		isOtherSource := func(op *registerOp) bool { return op != renewal && mayHaveSet(op) }
+		return read.End.Expires != 0 && mayHaveSet(renewal) && !slices.ContainsFunc(ops, isOtherSource)
 	})
 }
 
 // mergeUnobserved replaces overlapping blind puts whose values no operation has found by the last of them, within the
 // period that they share. Any order of the result is valid for ops too, with the omitted puts just before that one.
-func mergeUnobserved(ops []*registerOp) (merged []*registerOp) {
+func mergeUnobserved(ops []*registerOp, from int) (merged []*registerOp) {
 	isObserved := observedValues(ops)
 	var group *registerOp
 	for _, op := range ops {
 		isBlindPut := op.Invoke.F == history.Put && !op.Invoke.Tagged && !op.Invoke.KeepsExpiry
-		if !isBlindPut || op.End.Type != history.OK || isObserved[op.Invoke.Value] {
+		if !isBlindPut || op.End.Type != history.OK || isObserved[op.Invoke.Value] || op.Invoke.Index < from {
 			merged = append(merged, op)
 			continue
 		}

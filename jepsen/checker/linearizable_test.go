@@ -228,3 +228,33 @@ func hasLinearization(current register, ops []*registerOp) bool {
 	}
 	return false
 }
+
+// A burst of concurrent puts has too many orders to try, so it must not be searched because of what surrounds it: a slow
+// put that only a failed condition has observed, and a renewal with an unknown outcome that a read has.
+func TestLinearizable_BurstBetweenIndirectObservations(t *testing.T) {
+	var ops []*registerOp
+	add := func(invoked, returned int, invoke, end history.Op) {
+		invoke.Index, end.Index = invoked, returned
+		ops = append(ops, &registerOp{Pair: history.Pair{Invoke: invoke, End: end}})
+	}
+	ok := history.Op{Type: history.OK}
+
+	add(1, 6, history.Op{F: history.Put, Value: "slow"}, ok)
+	add(2, 3, history.Op{F: history.Put, Value: "fast"}, ok)
+	add(4, 5, history.Op{F: history.Delete}, ok)
+	add(7, 8, history.Op{F: history.Put, Value: "create", Tagged: true}, history.Op{Type: history.Fail, Err: "precondition_failed"})
+	add(9, 10, history.Op{F: history.Delete}, ok)
+
+	for i := range 30 {
+		add(100+i, 200+i, history.Op{F: history.Put, Value: fmt.Sprint(i)}, ok)
+	}
+	add(150, 151, history.Op{F: history.Get}, ok)
+
+	add(300, 301, history.Op{F: history.Put, Value: "last"}, ok)
+	add(302, 303, history.Op{F: history.Renew, Expires: time.Hour}, history.Op{Type: history.Info})
+	add(304, 305, history.Op{F: history.Get}, history.Op{Type: history.OK, Values: []string{"last"}, Expires: time.Hour})
+
+	if verdict, _ := linearize(ops, 400); verdict != porcupine.Ok {
+		t.Errorf("the verdict is %s", verdict)
+	}
+}
