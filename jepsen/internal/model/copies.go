@@ -31,7 +31,8 @@ func (m *Model) checkCopies(feature string, result *checker.Result) {
 			}
 			result.Stats["keys"]++
 			m.countJudged(result, copied)
-			if got, want := lastingState(copied), lastingState(final); got != want && !m.mayShowVanishedWrite(k, copied, final) {
+			got, want := lastingState(copied), lastingState(final)
+			if got != want && !m.mayShowVanishedWrite(k, copied, final) && !m.mayHaveExpiredAgain(copied, final) {
 				report(result, fmt.Sprintf("the copy has %s, but the cluster has %s", got, want), final, copied)
 			}
 		}
@@ -47,6 +48,13 @@ func (m *Model) mayShowVanishedWrite(k *keyHistory, copied, final *Operation) bo
 		// Only a put that has not expired can be recognized in the copy.
 		return mayHaveVanished && (o.F != history.Put || hasID(copied.Shown, o.ID) || m.mayHaveExpired(k, o, copied))
 	})
+}
+
+// mayHaveExpiredAgain reports whether a copy may lack a document's expired elements that the final read has shown, because
+// the cluster time had stepped back before their expiry.
+func (m *Model) mayHaveExpiredAgain(copied, final *Operation) bool {
+	hasOthers := slices.ContainsFunc(copied.Shown, func(v Version) bool { return !hasID(final.Shown, v.ID) })
+	return strings.HasPrefix(final.Key, ExpiringPrefix) && !hasOthers && m.clockOffset(final.Began, final.Ended) > 0
 }
 
 // lastingState describes what a read returned, without the values that expire during the run.

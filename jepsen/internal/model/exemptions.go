@@ -165,6 +165,8 @@ func (m *Model) findExemptionByError(a attempt) allowance {
 		return unknownBucket
 	case m.hasWaitedForReconnection(a):
 		return reconnection
+	case m.hasTooManyRoundTrips(a):
+		return slowMessages
 	case m.hasStayedWithSlowDisk(a):
 		return slowCoordinator
 	case o.hasCondition() && (hasFault || isConflict) && slices.ContainsFunc(a.key.all, isRival):
@@ -201,6 +203,19 @@ func (m *Model) hasWaitedForReconnection(a attempt) bool {
 	hasHealed := func(f evidence.Fault) bool { return len(cutLinks(f)) > 0 && f.To < a.Began }
 	hasTriedThree := strings.Contains(a.Detail, "0 of 1 needed") && strings.Count(a.Detail, "did not respond in time") >= 3
 	return a.op.hasCondition() && hasTriedThree && m.isDisturbed(a.Began, a.Ended, hasHealed)
+}
+
+// hasTooManyRoundTrips reports whether a client has given up on a batch before the items of one key, which run one after
+// another, could have finished.
+func (m *Model) hasTooManyRoundTrips(a attempt) bool {
+	const roundTripsPerWrite = 4 // to a relay, to the coordinator, for its read, and to the replicas
+	var needed time.Duration
+	for _, o := range a.key.all {
+		if slices.ContainsFunc(o.Requests, func(r Request) bool { return r.Session == a.Session && r.Began == a.Began }) {
+			needed += roundTripsPerWrite * m.RoundTrip
+		}
+	}
+	return a.isInBatch && strings.Contains(a.Detail, "no response after") && needed > a.Ended-a.Began
 }
 
 // hasStayedWithSlowDisk reports whether a linearizable write has failed on a coordinator with slow fsyncs, without a failover.
@@ -286,7 +301,7 @@ func (m *Model) findExemptionOfClient(a attempt) allowance {
 	// Its layout may be outdated, or come from a side that lists the primaries as down.
 	needsMinority := !m.findSide(a, m.settleTimeOf, side.isMajority)
 	mayBeMisled := slices.ContainsFunc(m.Changes, isRecent) || needsMinority
-	hasNoFallback := a.isStrict() || strings.Contains(a.Detail, "0 of 1 needed replicas responded")
+	hasNoFallback := a.isStrict() || strings.Contains(a.Detail, "0 of 1 needed replicas")
 	lacksPrimaries := a.hasError(request.ErrNoReplica) || hasNoFallback && a.hasError(request.ErrQuorum)
 
 	// A node retries the items of a batch, so the client can time out before it gets their errors.
