@@ -130,7 +130,7 @@ func TestMerge_CallsPerIncrement(t *testing.T) {
 		"steady":          {callers: 1, each: 100, maxCalls: 2.2},
 		"steady, strict":  {callers: 1, each: 20, options: request.WriteOptions{Strict: request.On}, maxCalls: 3},
 		"hot key":         {callers: 64, each: 5, maxCalls: 1},
-		"hot key, strict": {callers: 64, each: 5, options: request.WriteOptions{Strict: request.On}, maxCalls: 1},
+		"hot key, strict": {callers: 64, each: 5, options: request.WriteOptions{Strict: request.On}, maxCalls: 0.7},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSlowCluster(t, 3, ring.PolicyMerge, func(t *testing.T, _ *cluster, key storage.Key, p []*testNode) {
