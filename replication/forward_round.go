@@ -35,7 +35,7 @@ type forwardRound struct {
 	reply      *message.Reply // the reply to return to the client; nil until a coordinator gives a final one
 	lastErr    error          // the error of the last failed coordinator; nil if that node never responded
 	failoverAt time.Time      // when a write stops waiting for a slow coordinator
-	relay      relayRoute     // the candidate that only relays the write
+	relay      relayRoute     // the candidate that only relays the request
 
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
 	part   fanout.Part        // the request in that call
@@ -98,6 +98,10 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 	if !call.Resent && (readsFirst || readsRemotely) {
 		smoothed, _ := f.Dispatcher.RPC.RoundTrip(call.Node) // distances take 15 seconds to follow a longer route
 		call.ExtraTimeout += max(smoothed, f.Dispatcher.FarthestReplica(&f.Route.Placement))
+	}
+
+	if f.isRelay(call) && !call.Resent {
+		f.adjustRelayTimeout(call)
 	}
 
 	// Only the first candidate orders the key's updates.

@@ -32,6 +32,9 @@ func (c *Coordinator) serveForward(ctx context.Context, req *rpc.Request) ([]byt
 	if header.Op != datapath.OpGet && c.agent.ClusterState().Format >= formatlevel.Relays { // a keep-alive would only delay a read's failover
 		defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
 	}
+	if header.RelayTo != 0 && header.Op == datapath.OpGet {
+		return c.relayRead(ctx, req, header)
+	}
 	if header.RelayTo != 0 {
 		return c.relay(ctx, req, header, value)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
+	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -30,10 +31,10 @@ const (
 	keepAliveDelay = health.MinTimeout / 5
 )
 
-// relayRoute marks one of a write's candidate coordinators as a relay. The zero value marks none.
+// relayRoute marks one of a request's candidate coordinators as a relay. The zero value marks none.
 type relayRoute struct {
 	at int         // the relay's index among the candidates
-	to ring.NodeID // the coordinator that it must send the write to
+	to ring.NodeID // the coordinator that it must send the request to
 }
 
 // addRelay returns the candidate coordinators of a write with a relay inserted, if one is of use. It comes first if
@@ -64,6 +65,23 @@ func (c *Coordinator) addRelay(w *write.Operation, coordinators []ring.NodeID) (
 		return slices.Insert(coordinators, route.at, p.Up[via]), route
 	case route.at == 0 && w.Plan.WaitsForCoordinator && c.Health.IsBrieflyUnresponsive(route.to): // no relay, so try it directly
 		return slices.Insert(coordinators, 0, route.to), relayRoute{}
+	}
+	return coordinators, relayRoute{}
+}
+
+// addReadRelay puts a relay first if a linearizable read keeps losing its ballots, which shows that a coordinator that is
+// down for this node still works. A single loss may be to the last ballot of a dead one.
+func (c *Coordinator) addReadRelay(q *read.Request, coordinators []ring.NodeID) ([]ring.NodeID, relayRoute) {
+	p := &q.Placement
+	if q.LostBallots < 2 || p.State.Format < formatlevel.RelayedReads {
+		return coordinators, relayRoute{}
+	}
+
+	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != c.self })
+	for _, id := range p.Replicas[:p.PreferenceRank(c.self)] {
+		if via >= 0 && slices.Contains(p.Down, id) && c.Health.Node(id).InGossip {
+			return slices.Insert(coordinators, 0, p.Up[via]), relayRoute{to: id}
+		}
 	}
 	return coordinators, relayRoute{}
 }
@@ -131,7 +149,44 @@ func (c *Coordinator) relay(ctx context.Context, req *rpc.Request, header messag
 	return message.Reply{Err: write.MayBeWritten(fmt.Errorf("%w: %w", unreachable, err))}.Encode(encoding)
 }
 
-// isRelay reports whether the call's node is to relay the write, instead of coordinating it.
+// relayRead is relay for a read, which needs no deadline and gets no keep-alive.
+func (c *Coordinator) relayRead(ctx context.Context, req *rpc.Request, header message.Forward) ([]byte, error) {
+	to := header.RelayTo
+	header.RelayTo = 0
+	unreachable := fmt.Errorf("%w: cannot relay the read to its coordinator %s", request.ErrNotReady, to)
+	if !c.Health.Up(to) {
+		return message.Reply{Err: unreachable}.Encode(message.EncodingOf(req.Body))
+	}
+
+	body, err := header.Encode(message.Binary, nil)
+	if err != nil {
+		return nil, err
+	}
+	reply, err := c.peers.Call(ctx, to, rpc.Call{
+		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
+		Within: header.Timeout, Trace: req.Trace, Document: req.Document,
+	})
+	if err != nil {
+		return message.Reply{Err: fmt.Errorf("%w: %w", unreachable, err)}.Encode(message.EncodingOf(req.Body))
+	}
+	return reply, nil
+}
+
+// adjustRelayTimeout sets how long the sender waits for a relay before it fails over.
+func (f *forwardRound) adjustRelayTimeout(call *fanout.Call) {
+	if f.write == nil { // the read may wait for several proposals, and this node has already failed to serve it
+		call.ExtraTimeout += f.params.Timeout / 4
+		return
+	}
+
+	// A relay's keep-alive earns it a second timeout. Both must leave a fifth of the time to the next coordinator.
+	if call.Tag > 0 {
+		maxTimeout := f.Deadline.Sub(call.Started) * 2 / 5
+		call.ExtraTimeout = min(call.ExtraTimeout, max(0, maxTimeout-f.Plan.ReplicaTimeout))
+	}
+}
+
+// isRelay reports whether the call's node is to relay the request, instead of coordinating it.
 func (f *forwardRound) isRelay(call *fanout.Call) bool {
 	return f.relay.to != 0 && call.Tag == f.relay.at
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -238,4 +239,50 @@ func TestForward_CanceledWithForeignCause(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A linearizable read cannot outrank the writes of a coordinator whose clock is ahead, so it must reach that node.
+func TestRelay_OutrankedRead(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
+		p[0].setClockOffset(50 * time.Second)
+		time.Sleep(6 * time.Second)
+		c.splitNetwork(p[:1], p[1:2])
+		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+
+		var isDone atomic.Bool
+		var writer sync.WaitGroup
+		defer writer.Wait()
+		defer isDone.Store(true)
+		writer.Go(func() {
+			for !isDone.Load() {
+				if _, err := p[0].putRegister(t, "v", request.WriteOptions{}); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+
+		for range 5 {
+			p[1].expectRegister(t, "v")
+		}
+	})
+}
+
+// The wait for a relay leaves time to fail over, also while earlier delays still lengthen the timeouts.
+func TestRelay_LeavesTimeToFailOver(t *testing.T) {
+	var delay atomic.Int64
+	env := clusterEnv{write: func(int) { time.Sleep(time.Duration(delay.Load())) }}
+	inClusterWithEnv(t, 3, env, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
+
+		// The first fast probe resets the distance, whereas the smoothed round trip falls slowly.
+		delay.Store(int64(40 * time.Millisecond))
+		time.Sleep(22 * time.Second)
+		delay.Store(0)
+		time.Sleep(6 * time.Second)
+
+		c.disconnect(p[0], p[1:]...)
+		must.Get(p[2].Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{IfNoneMatch: "*"}))(t)
+	})
 }

@@ -309,9 +309,9 @@ func TestStrictWrite_FailsOverFromCutOffCoordinator(t *testing.T) {
 	})
 }
 
-// As a network partition begins, an update succeeds on its only reachable fallback, although that node uses up its first
-// attempt on a read from the primary.
-func TestPartition_LateFallbackIsTriedAgain(t *testing.T) {
+// As a network partition begins, an update succeeds on its only reachable fallback, although that node first waits for a
+// read from the primary.
+func TestPartition_UpdateOnOnlyFallback(t *testing.T) {
 	withLab(t, Options{Nodes: 4, Replicas: 1, Seed: 13}, func(t *testing.T, l *Lab) {
 		must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "carts", henge.BucketChange{Policy: new("merge")}))(t)
 		must.Get(l.Node("n1").Process().SetSettings(t.Context(), func(s henge.Settings) (henge.Settings, error) {

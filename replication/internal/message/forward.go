@@ -24,7 +24,8 @@ type Forward struct {
 	Write    *WriteOptions    `json:"write,omitempty"`
 	Attached *AttachedVersion `json:"carried,omitempty"`
 	Trace    string           `json:"trace,omitempty"`
-	// RelayTo asks the receiver to send the write on to this node instead of coordinating it. It requires format level 3.
+	// RelayTo asks the receiver to send the request on to this node instead of coordinating it. It requires format
+	// level 3, or 8 for a read.
 	RelayTo ring.NodeID `json:"relay_to,omitempty"`
 	// IsRepeatable means that the client chose OpID, and so may also have sent the write elsewhere. Older nodes ignore it.
 	IsRepeatable bool `json:"repeatable,omitempty"`
