@@ -317,6 +317,32 @@ func TestEpoch_ReadSpansRound(t *testing.T) {
 	}
 }
 
+// A listing without values has reserved no memory for them, so the read that confirms a key after a GC round must not
+// fetch its value.
+func TestEpoch_ListingConfirmsWithoutValue(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		key, p, _ := c.nthKey(0)
+		storeVersion(t, key, "value", 1, p[1])
+		partition := ring.PositionOf("default", key).Partition(p[0].agent.ClusterState().Partitions)
+		hold := p[0].machine.Hold(message.MethodKeyScan)
+
+		listed := make(chan []string, 1)
+		go func() { listed <- p[0].scanKeys(t, request.ScanOptions{Cursor: firstKeyCursor, R: request.All}, nil) }()
+		hold.Await()
+		synctest.Wait()
+		p[0].setEpochs(t, partition, func(e *storage.Epochs) { e.Raised.Number++ })
+		hold.Release()
+
+		if got := <-listed; !slices.Equal(got, []string{key}) {
+			t.Errorf("listed %q, want %q", got, key)
+		}
+		synctest.Wait()
+		if reads, repairs := p[0].Counters.Messages.Load(), p[0].Counters.Repairs.Load(); reads == 0 || repairs > 0 {
+			t.Errorf("%d reads and %d repairs; want reads without the value, which cannot repair", reads, repairs)
+		}
+	})
+}
+
 // A write that needs the ack of a new replica waits until that node has fetched the GC epochs.
 func TestEpoch_WriteWaitsForNewReplica(t *testing.T) {
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
