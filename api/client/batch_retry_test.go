@@ -86,12 +86,16 @@ func TestBatch_UndecidedWriteBlocksLaterRequests(t *testing.T) {
 
 // When the client sheds the first request of a batch, it does not send the later items of the same key.
 func TestBatch_SheddingKeepsKeyOrder(t *testing.T) {
+	// The node must serve a full send window within the timeout of an attempt. Otherwise the client sends only retries,
+	// which it never sheds.
+	const serviceTime = 50 * time.Millisecond
+
 	synctest.Test(t, func(t *testing.T) {
 		turn := make(chan struct{}, 1)
 		p := &writeProxy{node: openNode(t).Handler()}
 		p.fault = func(_ int, w http.ResponseWriter, r *http.Request) {
 			turn <- struct{}{}
-			time.Sleep(200 * time.Millisecond)
+			time.Sleep(serviceTime)
 			<-turn
 			failDeletes(t, w, r)
 		}
@@ -100,8 +104,8 @@ func TestBatch_SheddingKeepsKeyOrder(t *testing.T) {
 
 		var shed atomic.Int64
 		var wg sync.WaitGroup
-		for range 100 {
-			time.Sleep(100 * time.Millisecond)
+		for range 350 {
+			time.Sleep(serviceTime / 2)
 			wg.Go(func() {
 				results := b.Batch(t.Context(), items, request.BatchOptions{})
 				first, last := results[0].Err, results[request.MaxBatch].Err
@@ -117,6 +121,7 @@ func TestBatch_SheddingKeepsKeyOrder(t *testing.T) {
 		}
 		wg.Wait()
 
+		t.Logf("%d batches were shed", shed.Load())
 		if shed.Load() == 0 {
 			t.Error("no batch was shed")
 		}
