@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -96,7 +98,10 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 	readsFirst := f.write != nil && f.write.Plan.ReadsFirst()
 	readsRemotely := f.write == nil && f.Route.Placement.NeedsDistantReplica(f.params.Quorum)
 	if !call.Resent && (readsFirst || readsRemotely) {
-		smoothed, _ := f.Dispatcher.RPC.RoundTrip(call.Node) // distances take 15 seconds to follow a longer route
+		// Distances take 15 seconds to follow a longer route. The smoothed round trip is faster, but stays high after
+		// packet loss, so it must leave time to fail over.
+		smoothed, _ := f.Dispatcher.RPC.RoundTrip(call.Node)
+		smoothed = min(smoothed, f.params.Timeout*2/5-f.Plan.ReplicaTimeout-call.ExtraTimeout)
 		call.ExtraTimeout += max(smoothed, f.Dispatcher.FarthestReplica(&f.Route.Placement))
 	}
 
@@ -238,7 +243,10 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 	if f.write != nil && errors.Is(reply.Err, request.ErrTimeout) {
 		f.requeueLateCoordinator(call)
 	}
-	if call.Node == f.relay.to && isLocalFailure(reply.Err) {
+
+	// A relay would only return the write to a coordinator that cannot store it. A stall has no error code of its own.
+	hasStalled := strings.Contains(reply.Err.Error(), storage.ErrStalled.Error())
+	if call.Node == f.relay.to && (hasStalled || isLocalFailure(reply.Err)) {
 		f.skipRelay()
 	}
 	return failoverError{reply.Err}

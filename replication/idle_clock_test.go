@@ -125,6 +125,9 @@ func TestPromise_StalledCoordinatorFailsOver(t *testing.T) {
 
 			p[entry].mustPut(t, key, "new", request.WriteOptions{IfMatch: etag})
 			p[2].mustGet(t, key, "new", request.ReadOptions{})
+			if p[2].Counters.Relays.Load() > 0 {
+				t.Error("the write was relayed to the stalled coordinator")
+			}
 		})
 	}
 }

@@ -268,8 +268,9 @@ func TestRelay_OutrankedRead(t *testing.T) {
 	})
 }
 
-// The wait for a relay leaves time to fail over, also while earlier delays still lengthen the timeouts.
-func TestRelay_LeavesTimeToFailOver(t *testing.T) {
+// afterSlowLinks runs f on a cluster whose links have had the given round trip until a few seconds ago.
+func afterSlowLinks(t *testing.T, roundTrip time.Duration, f func(t *testing.T, c *cluster, key storage.Key, p []*testNode)) {
+	t.Helper()
 	var delay atomic.Int64
 	env := clusterEnv{write: func(int) { time.Sleep(time.Duration(delay.Load())) }}
 	inClusterWithEnv(t, 3, env, func(t *testing.T, c *cluster) {
@@ -277,12 +278,30 @@ func TestRelay_LeavesTimeToFailOver(t *testing.T) {
 		key, p := c.createBucketAndKey(t, ring.PolicyLWW)
 
 		// The first fast probe resets the distance, whereas the smoothed round trip falls slowly.
-		delay.Store(int64(40 * time.Millisecond))
-		time.Sleep(22 * time.Second)
+		delay.Store(int64(roundTrip / 2))
+		time.Sleep(62 * time.Second)
 		delay.Store(0)
 		time.Sleep(6 * time.Second)
+		f(t, c, key, p)
+	})
+}
 
+// The wait for a relay leaves time to fail over, also while earlier delays still lengthen the timeouts.
+func TestRelay_LeavesTimeToFailOver(t *testing.T) {
+	afterSlowLinks(t, 80*time.Millisecond, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
 		c.disconnect(p[0], p[1:]...)
 		must.Get(p[2].Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{IfNoneMatch: "*"}))(t)
+	})
+}
+
+// Earlier delays do not make a write that reads first wait for a dead coordinator for most of its timeout.
+func TestForward_ReadingWriteFailsOverAfterSlowLinks(t *testing.T) {
+	afterSlowLinks(t, 300*time.Millisecond, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		c.disconnect(p[0], p[1:]...)
+		began := time.Now()
+		must.Get(p[1].Put(t.Context(), key.Bucket, key.Key, nil, request.WriteOptions{OpID: "put"}))(t)
+		if elapsed := time.Since(began); elapsed > request.DefaultTimeout/2 {
+			t.Errorf("the put took %v of virtual time", elapsed)
+		}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/internal/quorum"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
@@ -152,6 +153,7 @@ func (r *register) collectVotes(ctx context.Context, onChosen func(*writeRound))
 	// A replica votes against proposals for a while after its restart, so wait for the remaining votes. Give up after a
 	// replica timeout, because preparing again is always safe.
 	if err != nil || wr.awaitDecision(ctx, r.writes.Clock.Now().Add(wr.Plan.ReplicaTimeout)) != ballot.Won {
+		wr.penalizeFailedReplicas()
 		return placement.ErrOutranked
 	}
 
@@ -300,4 +302,14 @@ func (r *registerWrite) Current(_ context.Context, _ *Operation, now time.Time) 
 func (r *registerWrite) Confirm(ctx context.Context, _ *Operation) error {
 	_, err := r.proposeAgain(ctx)
 	return err
+}
+
+// penalizeFailedReplicas makes the next first phase prefer the replicas that have voted. One with a full disk can still
+// promise, so it would keep this node from learning the ballot that the others require.
+func (wr *writeRound) penalizeFailedReplicas() {
+	for _, call := range wr.Calls {
+		if call.State == quorum.Failed && call.Node != wr.writes.Self && !wr.acks.Of(call).votedAgainst {
+			wr.writes.Peers.SlowReplicas.Penalize(call.Node, wr.writes.Clock.Now())
+		}
+	}
 }
