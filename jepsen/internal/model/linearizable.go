@@ -83,7 +83,7 @@ func (m *Model) checkLinearizable(h history.History) checker.Result {
 		validUntil := k.rolledBackAt
 		for _, o := range k.all {
 			if m.mayOutliveRecord(o) {
-				validUntil = min(validUntil, o.Began+m.Grace)
+				validUntil = min(validUntil, m.endOfGrace(o))
 			}
 		}
 
