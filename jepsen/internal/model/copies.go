@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/jepsen/checker"
+	"github.com/hengedb/henge/jepsen/evidence"
 	"github.com/hengedb/henge/jepsen/history"
 )
 
@@ -54,7 +55,9 @@ func (m *Model) mayShowVanishedWrite(k *keyHistory, copied, final *Operation) bo
 // the cluster time had stepped back before their expiry.
 func (m *Model) mayHaveExpiredAgain(copied, final *Operation) bool {
 	hasOthers := slices.ContainsFunc(copied.Shown, func(v Version) bool { return !hasID(final.Shown, v.ID) })
-	return strings.HasPrefix(final.Key, ExpiringPrefix) && !hasOthers && m.clockOffset(final.Began, final.Ended) > 0
+	hasFewer := len(copied.Shown) < len(final.Shown) && !hasOthers
+	wasAhead := func(f evidence.Fault) bool { return f.Offset > 0 && final.Began < f.To+f.Offset }
+	return strings.HasPrefix(final.Key, ExpiringPrefix) && hasFewer && slices.ContainsFunc(m.Faults, wasAhead) && m.allows(wrongClock)
 }
 
 // lastingState describes what a read returned, without the values that expire during the run.
