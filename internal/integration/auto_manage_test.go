@@ -264,7 +264,8 @@ func TestAutoManage_Rollout(t *testing.T) {
 func TestAutoManage_RolloutOutlastsGracePeriod(t *testing.T) {
 	must.SkipUnlessLong(t)
 	withOrchestrator(t, 3, leaveOnShutdown, func(t *testing.T, o *orchestrator) {
-		if errs := o.rollOut(300 * time.Millisecond); slices.Contains(errs, nil) {
+		// A node first checks after 200 ms whether it has left, and a handover of so few keys can be complete by then.
+		if errs := o.rollOut(100 * time.Millisecond); slices.Contains(errs, nil) {
 			t.Errorf("a replica has left in time: %v", errs)
 		}
 		o.awaitMembers(3)
