@@ -10,6 +10,7 @@ import (
 
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 // Retry limits of a call.
@@ -50,7 +51,8 @@ type call struct {
 
 	results    chan attemptResult // buffered for maxAttempts, so senders never block
 	attempts   []attemptState
-	tried      []*node // nodes tried in the current pass over the cluster; the next pass clears it
+	tried      []*node       // nodes tried in the current pass over the cluster; the next pass clears it
+	unreached  []ring.NodeID // nodes that may be on the other side of a network partition, which the next attempt prefers
 	history    attemptHistory
 	rejections int
 	backoffs   int
@@ -93,6 +95,7 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	}
 	if o.failedHosts != nil {
 		cl.tried = slices.DeleteFunc(slices.Clone(cl.topo.nodes), func(n *node) bool { return !slices.Contains(o.failedHosts, n.base.Host) })
+		cl.unreached = downMajority(cl.replicas)
 	}
 	n := cl.pickNode()
 	defer cl.measureReplicas(cl.attempts[0].began)
@@ -216,7 +219,11 @@ func (cl *call) startNext() error {
 
 // pickNode selects the next node and records an attempt for it.
 func (cl *call) pickNode() *node {
-	n := cl.topo.pickNode(cl.replicas, cl.tried, cl.offset, cl.c.now())
+	n := cl.topo.pickAmong(cl.unreached, cl.tried, cl.c.now())
+	cl.unreached = nil
+	if n == nil {
+		n = cl.topo.pickNode(cl.replicas, cl.tried, cl.offset, cl.c.now())
+	}
 	if n == nil { // all nodes were tried; start a new pass with the latest topology
 		cl.tried = cl.tried[:0]
 		cl.loadTopology()
@@ -318,6 +325,7 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		cl.rejections++
 	}
 	cl.updateHealth(t.node, p)
+	cl.unreached = unreachedQuorum(p)
 
 	if p.Retryable {
 		return nil, false, nil
