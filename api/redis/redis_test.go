@@ -534,3 +534,24 @@ func TestExpiry_PassesInFlight(t *testing.T) {
 		c.expect(command, want)
 	}
 }
+
+// A write succeeds if its node learns of the bucket only when it tries to create it, unless the policy is wrong.
+func TestBuckets_CreatedOnOtherSide(t *testing.T) {
+	for policy, want := range map[string]string{"lww": "+OK", "siblings": "-ERR"} {
+		lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
+			l.Net.Split([]string{"n1", "n2"}, []string{"n3"})
+			properties := henge.BucketChange{Policy: &policy, TTL: new("1h")}
+			must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "sessions", properties))(t)
+
+			conn := must.Get(l.Net.Host("client").Dial(t.Context(), l.Node("n3").RedisAddr()))(t)
+			defer conn.Close()
+			c := &client{conn, t, bufio.NewReader(conn)}
+			c.expect("AUTH sessions any", "+OK")
+
+			time.AfterFunc(10*time.Millisecond, l.Net.Heal)
+			if got := c.do("SET k v"); !strings.HasPrefix(got, want) {
+				t.Errorf("with the policy %s, SET returns %q, want %q", policy, got, want)
+			}
+		})
+	}
+}
