@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
@@ -133,12 +134,7 @@ func (c *Coordinator) relay(ctx context.Context, req *rpc.Request, header messag
 		}
 	}).Stop()
 
-	c.Counters.Relays.Add(1)
-	reply, err := c.peers.Call(ctx, to, rpc.Call{
-		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
-		Within: header.Timeout, Trace: req.Trace, Document: req.Document, Pieces: &keepAlives,
-	})
-
+	reply, err := c.callCoordinator(ctx, to, req, body, header.Timeout, &keepAlives)
 	switch {
 	case err == nil:
 		return reply, nil
@@ -162,14 +158,20 @@ func (c *Coordinator) relayRead(ctx context.Context, req *rpc.Request, header me
 	if err != nil {
 		return nil, err
 	}
-	reply, err := c.peers.Call(ctx, to, rpc.Call{
-		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
-		Within: header.Timeout, Trace: req.Trace, Document: req.Document,
-	})
+	reply, err := c.callCoordinator(ctx, to, req, body, header.Timeout, nil)
 	if err != nil {
 		return message.Reply{Err: fmt.Errorf("%w: %w", unreachable, err)}.Encode(message.EncodingOf(req.Body))
 	}
 	return reply, nil
+}
+
+// callCoordinator sends a relayed request on, with a new body. It counts the keep-alives unless keepAlives is nil.
+func (c *Coordinator) callCoordinator(ctx context.Context, to ring.NodeID, req *rpc.Request, body []byte, timeout time.Duration, keepAlives *atomic.Int32) ([]byte, error) {
+	c.Counters.Relays.Add(1)
+	return c.peers.Call(ctx, to, rpc.Call{
+		Method: message.MethodForward, Class: message.ClassOf(len(body)), Body: body,
+		Within: timeout, Trace: req.Trace, Document: req.Document, Pieces: keepAlives,
+	})
 }
 
 // adjustRelayTimeout sets how long the sender waits for a relay before it fails over.

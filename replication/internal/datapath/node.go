@@ -40,7 +40,7 @@ type Node struct {
 type Counters struct {
 	Messages       atomic.Int64 `metric:"messages_total" help:"Reads and writes sent to other replicas."`
 	Forwards       atomic.Int64 `metric:"forwards_total" help:"Client requests forwarded to a replica of their key."`
-	Relays         atomic.Int64 `metric:"relays_total" help:"Writes relayed to their coordinator for a node that could not reach it."`
+	Relays         atomic.Int64 `metric:"relays_total" help:"Requests relayed to their coordinator for a node that could not reach it."`
 	WriteConflicts atomic.Int64 `metric:"write_conflicts_total" help:"Conditional writes that failed with write_conflict, because they may have been stored but may have lost a race."`
 	Updates        atomic.Int64 `metric:"updates_total" help:"Atomic updates, such as INCR, that this node has completed as their key's coordinator."`
 	UpdateBatches  atomic.Int64 `metric:"update_batches_total" help:"Batches in which those updates were completed, each with one ballot and at most one write."`
