@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -357,6 +358,8 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 		slowNode = f.relay.to
 	}
 	d.Peers.SlowReplicas.Penalize(slowNode, now)
+	f.Route.SilentCoordinator = cmp.Or(f.Route.SilentCoordinator, slowNode)
+
 	s.canWait = decision.MaxWait > 0 && call.State == quorum.Unresponsive
 	s.isUp = d.Health.Up(call.Node)
 	s.isPartitioned = s.waitsForCoordinator && f.isPartitioned()

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -206,4 +207,31 @@ func TestForward_LatePrimaryIsTriedAgain(t *testing.T) {
 		time.AfterFunc(150*time.Millisecond, p[0].machine.Hold(message.MethodDigestCheck).Release)
 		others[0].mustPut(t, key, "new", request.WriteOptions{OpID: "new", Strict: request.On})
 	})
+}
+
+// A node that takes over a write does not prepare its ballot on the silent coordinator, even if the other replica counts as
+// slow too.
+func TestForward_SuccessorAvoidsSilentCoordinator(t *testing.T) {
+	for n := range 4 { // the replicas of each key have another order
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
+			c.raiseLevel(t)
+			key, p, _ := c.nthKey(n)
+			p[1].mustPut(t, key, "old", request.WriteOptions{W: request.All})
+			p[1].peers.SlowReplicas.Penalize(p[2].self, p[1].clock.Now().Add(time.Minute))
+
+			// The coordinator stays up for the failure detector, but completes nothing.
+			p[0].rpc.Handle(message.MethodForward, rpc.Spawn, func(ctx context.Context, req *rpc.Request) ([]byte, error) {
+				defer req.SendKeepAliveAfter(keepAliveDelay).Stop()
+				<-ctx.Done()
+				return nil, ctx.Err()
+			})
+			p[0].rpc.Handle(message.MethodPrepare, rpc.Spawn, func(context.Context, *rpc.Request) ([]byte, error) {
+				t.Errorf("the ballot for %s was sent to the silent coordinator", key)
+				return nil, storage.ErrStalled
+			})
+
+			etag := p[1].mustGet(t, key, "old", request.ReadOptions{}).ETag
+			p[1].mustPut(t, key, "new", request.WriteOptions{IfMatch: etag})
+		})
+	}
 }

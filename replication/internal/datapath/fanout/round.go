@@ -140,10 +140,17 @@ func (r *Round) Init(ctx context.Context, d *Dispatcher, handler Handler, route 
 // OfferReplicas makes the other live replicas the candidates for a read. Only as many of them are contacted as the read
 // quorum needs.
 func (r *Round) OfferReplicas() {
-	for _, id := range r.Route.Placement.Up {
-		if id != r.Dispatcher.Self {
-			r.Plan.Spares = append(r.Plan.Spares, r.Route.Placement.MemberFor(id))
+	p, silent := &r.Route.Placement, r.Route.SilentCoordinator
+	for _, id := range p.Up {
+		if id != r.Dispatcher.Self && id != silent {
+			r.Plan.Spares = append(r.Plan.Spares, p.MemberFor(id))
 		}
+	}
+
+	// After a failover there is no time to wait for the same node again. The order of p.Up does not prevent that, because
+	// the replicas that wait for a stalled node count as slow too.
+	if silent != r.Dispatcher.Self && slices.Contains(p.Up, silent) {
+		r.Plan.Spares = append(r.Plan.Spares, p.MemberFor(silent))
 	}
 }
 

@@ -26,6 +26,8 @@ type Route struct {
 	Params             Params
 	HasNextCoordinator bool // another node can coordinate the request if this one fails
 
+	SilentCoordinator ring.NodeID // the first node to which the request was forwarded without a timely response; or 0
+
 	staleRetries int // attempts that failed because the layout changed
 	backoff      time.Duration
 	quorumErr    error // the error of the last attempt that failed because nodes were unavailable
