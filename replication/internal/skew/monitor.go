@@ -105,6 +105,11 @@ func (m *Monitor) probePeers() {
 		return
 	}
 
+	// The last samples of former members would miss a later step of all clocks, and could outvote it on this node alone.
+	m.mu.Lock()
+	maps.DeleteFunc(m.samples, func(id ring.NodeID, _ clockSample) bool { return !state.IsMember(id) })
+	m.mu.Unlock()
+
 	m.lastRound = m.opts.Clock.Now()
 	var wg sync.WaitGroup
 	for _, id := range m.nextMembers(state) {

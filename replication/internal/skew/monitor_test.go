@@ -174,3 +174,18 @@ func TestMonitor_ProbesAreSpread(t *testing.T) {
 		}
 	}
 }
+
+// The clocks of former members do not count, although their samples have not expired.
+func TestMonitor_ForgetsFormerMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := NewMonitor(Options{Self: 1, Cluster: fakeCluster{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
+		m.samples[4] = clockSample{at: time.Now()}
+		m.Start()
+		defer m.Close()
+
+		synctest.Wait()
+		if got := m.ClusterOffset(time.Now()); got != 5*time.Second {
+			t.Errorf("cluster offset = %v, want 5s", got)
+		}
+	})
+}
