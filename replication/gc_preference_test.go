@@ -22,12 +22,17 @@ const limitedClusterSize = 10
 // setFallbackLimit changes the setting limit_fallbacks through n, and gives the members time to drain.
 func (c *cluster) setFallbackLimit(t *testing.T, n *testNode, on bool) {
 	t.Helper()
+	n.proposeFallbackLimit(t, on)
+	time.Sleep(gcScanWait)
+}
+
+func (n *testNode) proposeFallbackLimit(t *testing.T, on bool) {
+	t.Helper()
 	must.Get(n.agent.Propose(t.Context(), func(d *ring.State) (*ring.State, error) {
 		settings := d.Settings
 		settings.LimitFallbacks = on
 		return d.WithSettings(settings)
 	}))(t)
-	time.Sleep(gcScanWait)
 }
 
 // excludedNode returns the node that limiting the fallbacks removes from the first test key's preference list, with
@@ -189,4 +194,43 @@ func TestLimitedFallbacks_RolledBackHint(t *testing.T) {
 			t.Errorf("the replica stores %q, and the quarantine has %+v; want the hint there", got, sets)
 		}
 	})
+}
+
+// A node that enters a preference list fetches its epochs at once, even while a round that it leads waits for a member.
+func TestLimitedFallbacks_RoundDoesNotDelayEpochs(t *testing.T) {
+	inCluster(t, limitedClusterSize, func(t *testing.T, c *cluster) {
+		c.raiseLevel(t)
+		c.setOneSecondGrace(t)
+		c.setFallbackLimit(t, c.nodes[0], true)
+		time.Sleep(gcScanWait)
+		n, ownKey, key := c.excludedLeader(t)
+
+		round := n.machine.Hold(message.MethodGC)
+		defer round.Release()
+		n.putAndDelete(t, ownKey)
+		round.Await()
+		round.PassLaterCalls()
+
+		n.proposeFallbackLimit(t, false)
+		time.Sleep(time.Second)
+		if n.store.Epochs.Of(partitionOf(c, key)).Awaited {
+			t.Error("the node still rejects writes to the partition")
+		}
+	})
+}
+
+// excludedLeader returns a node that leads the GC rounds of one key, and has no epochs for another.
+func (c *cluster) excludedLeader(t *testing.T) (leader *testNode, ownKey, otherKey string) {
+	t.Helper()
+	const keys = 40
+	for i := range keys {
+		own, p, _ := c.nthKey(i)
+		for j := range keys {
+			if other, _, _ := c.nthKey(j); p[0].store.Epochs.Of(partitionOf(c, other)).Awaited {
+				return p[0], own, other
+			}
+		}
+	}
+	t.Fatal("every leader is in every preference list")
+	return nil, "", ""
 }

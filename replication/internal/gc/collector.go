@@ -71,8 +71,11 @@ type Collector struct {
 	*background.Worker
 	background.Counters[Report]
 	Reclaimer *Reclaimer // has two workers of its own, which must be started too
-	opts      Options
+	// EpochFetcher must be started too. It is a separate worker because writes need the epochs, whereas a round can wait
+	// for an unreachable member for rpcTimeout.
+	EpochFetcher *background.Worker
 
+	opts    Options
 	started time.Time
 
 	mu sync.Mutex // guards the fields from raised to blockers
@@ -112,6 +115,10 @@ func NewCollector(opts Options) *Collector {
 	}
 	gc.Worker = background.NewWorker(background.WorkerOptions{
 		Name: "garbage-collection", Clock: opts.Clock, Logger: opts.Logger, Work: gc.runOnce, WakeOn: background.NodeUp | background.StateChanged,
+	})
+	gc.EpochFetcher = background.NewWorker(background.WorkerOptions{
+		Name: "gc-epochs", Clock: opts.Clock, Logger: opts.Logger, Work: gc.maintainEpochs, WakeOn: background.NodeUp | background.StateChanged,
+		ShareLifetimeWith: gc.Worker,
 	})
 	gc.Reclaimer = newReclaimer(gc)
 	return gc
@@ -177,11 +184,7 @@ func (gc *Collector) runOnce(background.Event) (time.Duration, error) {
 		return pause, nil
 	}
 
-	// Epochs are maintained from the start, because writes wait for them. Only the scans are delayed.
-	if !gc.fetchAwaitedEpochs(state) {
-		pause = min(pause, epochRetryDelay)
-	}
-	err := errors.Join(gc.forgetExcludedEpochs(state), gc.confirmDrained(state))
+	err := gc.confirmDrained(state)
 	if gc.opts.Clock.Now().Before(gc.started.Add(min(firstScanDelay, state.Settings.Grace()/firstScanGraceDivisor))) {
 		return pause, err
 	}

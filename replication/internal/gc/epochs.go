@@ -9,10 +9,25 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/background"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
 )
+
+// maintainEpochs makes the store's GC epochs follow the preference lists, and returns when to do so again.
+func (gc *Collector) maintainEpochs(background.Event) (time.Duration, error) {
+	pause := gc.opts.Interval
+	state := gc.opts.Cluster.ClusterState()
+	if state == nil {
+		return pause, nil
+	}
+
+	if !gc.fetchAwaitedEpochs(state) {
+		pause = min(pause, epochRetryDelay)
+	}
+	return pause, gc.forgetExcludedEpochs(state)
+}
 
 // forgetExcludedEpochs deletes the GC epochs of the partitions whose rounds proceed without this node, so that missing
 // a round is not mistaken for a disk rollback. It waits for the end of a layout change, during which the node may
