@@ -544,7 +544,7 @@ func TestBuckets_CreatedOnOtherSide(t *testing.T) {
 			must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "sessions", properties))(t)
 
 			conn := must.Get(l.Net.Host("client").Dial(t.Context(), l.Node("n3").RedisAddr()))(t)
-			defer conn.Close()
+			defer func() { must.Do(t, conn.Close()) }()
 			c := &client{conn, t, bufio.NewReader(conn)}
 			c.expect("AUTH sessions any", "+OK")
 
