@@ -133,3 +133,17 @@ func TestOrder_PromptWriteDuringFault(t *testing.T) {
 		}
 	}
 }
+
+// Round trips excuse a batch only if those of one key's items exceed the time for which its client has waited.
+func TestAvailability_RoundTripsOfBatch(t *testing.T) {
+	m := New(&Recorder{}, Options{RoundTrip: 50 * time.Millisecond})
+	batch := Request{Began: seconds(100), Ended: seconds(101), Detail: "no response after 1s"}
+	earlier := &Operation{Requests: []Request{{Began: seconds(99)}}}
+
+	for items, want := range map[int]bool{5: false, 6: true} {
+		key := &keyHistory{all: append(slices.Repeat([]*Operation{{Requests: []Request{batch}}}, items), earlier)}
+		if got := m.hasTooManyRoundTrips(attempt{Request: batch, key: key, isInBatch: true}); got != want {
+			t.Errorf("%d items: excused is %t, want %t", items, got, want)
+		}
+	}
+}

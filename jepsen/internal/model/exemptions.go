@@ -301,13 +301,8 @@ func (m *Model) findExemptionOfClient(a attempt) allowance {
 	// Its layout may be outdated, or come from a side that lists the primaries as down.
 	needsMinority := !m.findSide(a, m.settleTimeOf, side.isMajority)
 	mayBeMisled := slices.ContainsFunc(m.Changes, isRecent) || needsMinority
-	hasNoFallback := a.isStrict() || strings.Contains(a.Detail, "0 of 1 needed replicas")
+	hasNoFallback := a.isStrict() || strings.Contains(a.Detail, "0 of 1 needed replicas responded")
 	lacksPrimaries := a.hasError(request.ErrNoReplica) || hasNoFallback && a.hasError(request.ErrQuorum)
-
-	// A node retries the items of a batch, so the client can time out before it gets their errors.
-	if a.isInBatch && a.isStrict() && needsMinority && a.hasError(request.ErrTimeout) {
-		lacksPrimaries = true
-	}
 
 	switch {
 	case a.op.F == history.Get && a.hasError(request.ErrNoReplica): // it is a final response
