@@ -88,14 +88,19 @@ func (h *nodeHealth) recordResponse(elapsed time.Duration) {
 func (c *Client) ping(n *node) time.Duration {
 	ctx, cancel := context.WithTimeout(c.ctx, pingsPerMeasurement*probeTimeout)
 	defer cancel()
-	op := &operation{name: "ping", method: http.MethodGet, path: pathLive, rawPath: pathLive}
 	fastest := probeTimeout
 	for range pingsPerMeasurement {
 		began := c.now()
-		if _, err := c.attempt(ctx, op, n, attemptParams{left: probeTimeout}, &attemptProgress{c: c}, nil); err != nil {
+		if c.pingOnce(ctx, n) != nil {
 			break
 		}
 		fastest = min(fastest, max(c.now()-began, 1)) // zero would mean unknown
 	}
 	return fastest
+}
+
+func (c *Client) pingOnce(ctx context.Context, n *node) error {
+	op := &operation{name: "ping", method: http.MethodGet, path: pathLive, rawPath: pathLive}
+	_, err := c.attempt(ctx, op, n, attemptParams{left: probeTimeout}, &attemptProgress{c: c}, nil)
+	return err
 }

@@ -51,13 +51,15 @@ type call struct {
 
 	results    chan attemptResult // buffered for maxAttempts, so senders never block
 	attempts   []attemptState
-	tried      []*node       // nodes tried in the current pass over the cluster; the next pass clears it
-	unreached  []ring.NodeID // nodes that may be on the other side of a network partition, which the next attempt prefers
+	tried      []*node // nodes tried in the current pass over the cluster; the next pass clears it
 	history    attemptHistory
 	rejections int
 	backoffs   int
 	expiries   int
 	superseded int // attempts that have expired after a later one was sent
+
+	unreached      []ring.NodeID // nodes that may be on the other side of a network partition, which the next attempt prefers
+	hasProbeFailed bool          // one of them has not responded to a ping
 }
 
 // attemptState records one attempt of a call.
@@ -97,7 +99,7 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 		cl.tried = slices.DeleteFunc(slices.Clone(cl.topo.nodes), func(n *node) bool { return !slices.Contains(o.failedHosts, n.base.Host) })
 		cl.unreached = downMajority(cl.replicas)
 	}
-	n := cl.pickNode()
+	n := cl.pickNode(ctx)
 	defer cl.measureReplicas(cl.attempts[0].began)
 
 	// Most calls end with their first attempt, which runs on this goroutine and needs no context or channel.
@@ -214,13 +216,12 @@ func (cl *call) startNext() error {
 	if err := cl.awaitExpiry(); err != nil {
 		return cl.finalError(err)
 	}
-	return cl.startAttempt(cl.pickNode(), nil)
+	return cl.startAttempt(cl.pickNode(cl.ctx), nil)
 }
 
 // pickNode selects the next node and records an attempt for it.
-func (cl *call) pickNode() *node {
-	n := cl.topo.pickAmong(cl.unreached, cl.tried, cl.c.now())
-	cl.unreached = nil
+func (cl *call) pickNode(ctx context.Context) *node {
+	n := cl.pickUnreached(ctx)
 	if n == nil {
 		n = cl.topo.pickNode(cl.replicas, cl.tried, cl.offset, cl.c.now())
 	}
@@ -459,7 +460,7 @@ func (cl *call) retry(last error) error {
 	if err := cmp.Or(cl.awaitExpiry(), cl.reenterWindow()); err != nil {
 		return cl.finalError(err)
 	}
-	return cl.startResend(cl.pickNode())
+	return cl.startResend(cl.pickNode(cl.ctx))
 }
 
 // attemptLimit allows two attempts per node, the second after a backoff, but at least maxRejections and at most
