@@ -299,6 +299,7 @@ type invocation struct {
 	argsMem      *reservation             // memory reserved for args
 	priorExpiry  *time.Time               // see readPriorExpiries
 	hasRead      bool                     // the latest attempt of a conditional write has read the key
+	lackedBucket bool                     // this node did not know the bucket during the latest evaluation
 	copiesDiffer bool                     // in the latest read, a replica has not confirmed the coordinator's digest
 	replyBytes   int64                    // size of the values that the command has read
 	reply        any                      // any type that resp.Encode accepts

@@ -535,13 +535,26 @@ func TestExpiry_PassesInFlight(t *testing.T) {
 	}
 }
 
-// A write succeeds if its node learns of the bucket only when it tries to create it, unless the policy is wrong.
+// If a node learns of a bucket only when it tries to create it, the command still follows the bucket's properties, and
+// sees its keys.
 func TestBuckets_CreatedOnOtherSide(t *testing.T) {
-	for policy, want := range map[string]string{"lww": "+OK", "siblings": "-ERR"} {
+	for _, tc := range []struct{ policy, ttl, command, want string }{
+		{"lww", "1h", "SET k v", "+OK"},
+		{"lww", "1h", "MSET k v other v", "+OK"},
+		{"lww", "1h", "INCR k", ":1"},
+		{"lww", "1h", "INCR old", ":8"},
+		{"lww", "", "INCR old", ":8"},
+		{"siblings", "", "SET k v", "-ERR"},
+	} {
 		lab.Test(t, lab.Options{Nodes: 3, Seed: 1}, func(t *testing.T, l *lab.Lab) {
 			l.Net.Split([]string{"n1", "n2"}, []string{"n3"})
-			properties := henge.BucketChange{Policy: &policy, TTL: new("1h")}
+			properties := henge.BucketChange{Policy: &tc.policy, Linearizable: new(tc.policy == "lww")}
+			if tc.ttl != "" {
+				properties.TTL = &tc.ttl
+			}
 			must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "sessions", properties))(t)
+			bucket := l.Node("n1").Process().Bucket("sessions")
+			must.Get(bucket.Put(t.Context(), "old", []byte("7"), henge.WriteOptions{}))(t)
 
 			conn := must.Get(l.Net.Host("client").Dial(t.Context(), l.Node("n3").RedisAddr()))(t)
 			defer func() { must.Do(t, conn.Close()) }()
@@ -549,8 +562,14 @@ func TestBuckets_CreatedOnOtherSide(t *testing.T) {
 			c.expect("AUTH sessions any", "+OK")
 
 			time.AfterFunc(10*time.Millisecond, l.Net.Heal)
-			if got := c.do("SET k v"); !strings.HasPrefix(got, want) {
-				t.Errorf("with the policy %s, SET returns %q, want %q", policy, got, want)
+			if got := c.do(tc.command); !strings.HasPrefix(got, tc.want) {
+				t.Fatalf("%+v: the reply is %q", tc, got)
+			}
+			if tc.ttl == "" {
+				return
+			}
+			if value := must.Get(bucket.Get(t.Context(), strings.Fields(tc.command)[1], henge.ReadOptions{}))(t); value.Siblings[0].Expires.IsZero() {
+				t.Errorf("%+v: the value lacks the default TTL", tc)
 			}
 		})
 	}

@@ -65,6 +65,14 @@ func (inv *invocation) Put(ctx context.Context, key string, value []byte, opts r
 	if err != nil {
 		return request.Receipt{}, err
 	}
+
+	// A bucket that another node has created may have a default TTL, so the command must be evaluated again.
+	if inv.lackedBucket {
+		if b, _ := inv.Admin.Bucket(inv.bucket); b.TTLMillis != 0 {
+			return request.Receipt{}, errChangedSinceRead
+		}
+	}
+
 	receipt, err := inv.Keys.Put(ctx, inv.bucket, key, value, opts)
 	inv.lastReplicaAcks.Store(int64(max(0, receipt.Acks-1)))
 	return receipt, err
@@ -87,7 +95,8 @@ func (inv *invocation) Delete(ctx context.Context, key string, opts request.Writ
 
 // newOperation returns the command's evaluation on a key that has the given versions, of which there is at most one.
 func (inv *invocation) newOperation(versions []request.Sibling) *operation {
-	b, _ := inv.Admin.Bucket(inv.bucket) // a bucket that does not exist yet has no default TTL
+	b, err := inv.Admin.Bucket(inv.bucket) // a bucket that does not exist yet has no default TTL
+	inv.lackedBucket = err != nil
 	state := &update.State{
 		Bucket: inv.bucket, Key: string(inv.args[0]), Now: inv.Now().Truncate(time.Millisecond),
 		DefaultTTL: time.Duration(b.TTLMillis) * time.Millisecond, MaxValue: inv.MaxValue(),
@@ -145,6 +154,8 @@ func (inv *invocation) writeBlind() any {
 		}
 
 		switch {
+		case errors.Is(err, errChangedSinceRead):
+			return inv.writeBlind()
 		case inv.expiredInFlight(next, err): // the write has become a delete
 		case next.ID == "":
 			return replyOrError(reply, writeError(err))
@@ -202,7 +213,7 @@ func (inv *invocation) updateConditionally(key string) (reply any) {
 // cluster's request timeout is longer. It is below the read timeout of go-redis, which would then send the command again.
 const minContentionTimeout = 2 * time.Second
 
-// errChangedSinceRead makes updateConditionally retry the command, and is the reply if it runs out of time.
+// errChangedSinceRead makes the command be evaluated again, and is the reply if it runs out of time.
 const errChangedSinceRead = replyError(codeTryAgain + " concurrent commands keep changing the key" + notStored)
 
 // tryUpdate runs the command on the key's current value, and stores the result if the key has not changed. It begins no
@@ -245,10 +256,10 @@ func (inv *invocation) tryUpdate(key string, deadline time.Time) (reply any) {
 	}
 
 	// The command has no condition that the client has asked for, so no error may turn into the reply "not applied".
-	renewalErr, isReply := errors.AsType[replyError](err)
+	replyErr, isReply := errors.AsType[replyError](err)
 	switch {
-	case isReply: // from renewIfUnchanged
-		return renewalErr
+	case isReply: // from Put or renewIfUnchanged
+		return replyErr
 	case err != nil && !inv.hasRead:
 		return toReplyError(err) + notStored
 	case errors.Is(err, request.ErrPrecondition) && request.OutcomeOf(err) == request.None:
