@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// catcherTimeout stops a test that hangs on the mutated code. The slowest of the tests that catch mutants takes 30
-// seconds on two busy cores.
-const catcherTimeout = 3 * time.Minute
+// catcherTimeout stops a test that hangs on the mutated code. It must allow for the slowest control run, whose 20 seeds
+// of the combined simulation take up to five minutes on two busy cores.
+const catcherTimeout = 15 * time.Minute
 
 // Try builds the mutant in an empty scratch directory and runs the test that should catch it. It returns nil if the
 // mutant was caught, and otherwise an error that wraps ErrText, ErrBuild, ErrSurvived or ErrMissed. An ErrMissed error
