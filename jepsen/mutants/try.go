@@ -13,7 +13,7 @@ import (
 )
 
 // catcherTimeout stops a test that hangs on the mutated code. It must allow for the slowest control run, whose 20 seeds
-// of the combined simulation take up to five minutes on two busy cores.
+// of the combined simulation take up to eight minutes on two busy cores.
 const catcherTimeout = 15 * time.Minute
 
 // Try builds the mutant in an empty scratch directory and runs the test that should catch it. It returns nil if the
