@@ -401,7 +401,7 @@ func TestFormat_LevelRecordedInFile(t *testing.T) {
 	for _, step := range []struct {
 		raise int
 		want  string
-	}{{ring.FirstLevel, "henge store format 1\n"}, {ring.Level, "henge store format 8\n"}, {ring.FirstLevel, "henge store format 8\n"}} {
+	}{{ring.FirstLevel, "henge store format 1\n"}, {ring.Level, "henge store format 9\n"}, {ring.FirstLevel, "henge store format 9\n"}} {
 		must.Do(t, s.Directory.RaiseLevel(step.raise))
 		if text, err := readText(fs, fs.PathJoin("store", "FORMAT")); err != nil || text != step.want {
 			t.Errorf("after raising to %d, the file contains %q: %v", step.raise, text, err)

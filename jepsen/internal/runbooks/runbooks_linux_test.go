@@ -18,8 +18,8 @@ import (
 
 // The release from which docs/upgrade.md upgrades.
 const (
-	previousCommit = "22d1e706" // 0.8.0
-	previousLevel  = 7
+	previousCommit = "8be013c5" // 0.9.0
+	previousLevel  = 8
 )
 
 // An operator follows the manual from the installation to a disaster, while an application writes. No acknowledged write
