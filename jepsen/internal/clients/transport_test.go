@@ -126,6 +126,14 @@ func TestPackages_Asyncio(t *testing.T) {
 	}
 }
 
+// Every option of every call changes its request, or causes an error or a warning.
+func TestPackages_Options(t *testing.T) {
+	document := filepath.Join(repositoryRoot, "api", "openapi.yaml")
+	forEachPackage(t, func(t *testing.T, language string) {
+		output(t, scriptCommand(t, language, readFile(t, "testdata", "options_test"+scriptLanguages[language].extension), document))
+	})
+}
+
 func TestPackages_HTTPParser(t *testing.T) {
 	output(t, scriptCommand(t, "python", readFile(t, "testdata", "http_test.py")))
 }

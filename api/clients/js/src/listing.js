@@ -12,7 +12,12 @@ import { checkKey, encodeText, percentEncode } from './wire.js'
  * @param {WireRecord} range
  * @returns {WireRecord}
  */
-export function encodeRange({ ...params }) {
+export function encodeRange({ eq, ...params }) {
+  if (eq !== undefined) {
+    if (params.equal !== undefined) throw new TypeError('the options eq and equal of a listing are synonyms; pass only one')
+    params.equal = eq
+  }
+
   if ('limit' in params) {
     if (!Number.isSafeInteger(params.limit) || params.limit < 1) {
       throw new TypeError(`the limit of a listing must be a positive integer, not ${params.limit}`)

@@ -145,6 +145,7 @@
  * @property {string} [cursor] The same, as the cursor of an entry from a scan with the same options.
  * @property {string} [index] The name of a secondary index.
  * @property {QueryValue[]} [equal] The values of its first fields.
+ * @property {QueryValue[]} [eq] A synonym of equal.
  * @property {boolean} [reverse]
  * @property {boolean} [sorted]
  * @property {number} [limit] The most keys to return.

@@ -16,13 +16,25 @@ def encode_range(selection: Range) -> Record:
         if type(params["limit"]) is not int or params["limit"] < 1:
             raise TypeError(f"the limit of a listing must be a positive integer, not {params['limit']!r}")
         params["sorted"] = True
-    params["from"] = params.pop("start", params.get("from"))
+    rename_option(params, "start", "from")
+    rename_option(params, "eq", "equal")
 
     if "index" in params or "equal" in params:
         encode_query(params)
     elif "after" in params:
         encode_after(params)
     return params
+
+
+def rename_option(params: Record, synonym: str, name: str) -> None:
+    """Move an option to its other name. If one replaced the other, the listing would ignore a condition."""
+    if synonym not in params:
+        return
+    value = params.pop(synonym)
+    if params.get(name) is None:
+        params[name] = value
+    elif value is not None:
+        raise TypeError(f"the options {synonym} and {name} of a listing are synonyms; pass only one")
 
 
 def encode_after(params: Record) -> None:

@@ -110,6 +110,7 @@ class Range(TypedDict, total=False):
     cursor: str | None  # the same, as the Entry.cursor of a scan with the same options
     index: str  # the name of a secondary index
     equal: Sequence[QueryValue]  # the values of its first fields
+    eq: Sequence[QueryValue]  # a synonym of equal
     reverse: bool
     sorted: bool
     limit: int  # the most keys to return

@@ -55,6 +55,13 @@ test('typed values and pages', async () => {
   }
 })
 
+test('eq is a synonym', async () => {
+  const orders = await create('synonym')
+  for (const status of ['open', 'paid']) await orders.put(status, { status })
+  await orders.ensureIndex('ix', ['status'])
+  assert.deepEqual(await collect(orders.keys({ index: 'ix', eq: ['paid'] })), ['paid'])
+})
+
 test('list and drop', async t => {
   const warn = t.mock.method(console, 'warn', () => {})
   const orders = await create('dropped')

@@ -71,6 +71,13 @@ class BlockingTest(unittest.IsolatedAsyncioTestCase):
             with self.assertRaises((TypeError, ValueError)):
                 await complete(orders.keys(**{"index": "ix", **options}))
 
+    async def test_eq_is_a_synonym(self) -> None:
+        orders = await self.create("synonym")
+        for status in ("open", "paid"):
+            await complete(orders.put(status, {"status": status}))
+        await complete(orders.ensure_index("ix", "status"))
+        self.assertEqual(await complete(orders.keys(index="ix", eq=["paid"])), ["paid"])
+
     async def test_list_and_drop(self) -> None:
         orders = await self.create("dropped")
         await complete(orders.put("o1", {"status": "paid"}))
