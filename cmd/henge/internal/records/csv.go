@@ -178,19 +178,37 @@ func (d *csvDecoder) useColumns(delimiters []string) error {
 	}
 
 	mostFields := 0
-	for _, comma := range delimiters {
+	for i, comma := range delimiters {
 		r, _, err := d.peekRow([]byte(comma), 0)
-		fits := err == nil && len(r.headerNames()) <= d.width && d.width <= len(r.fields)
+		fits := err == nil && d.fitsColumns(r)
 		// A single column would fit any delimiter that the row lacks. Next reports the errors of single rows.
 		if fits || len(delimiters) == 1 || d.width == 1 || errors.Is(err, io.EOF) {
 			d.delimiter = []byte(comma)
 			d.padded = r.isPadded()
+			d.warnOfOtherDelimiters(delimiters[i+1:])
 			return nil
 		}
 		mostFields = max(mostFields, len(r.fields))
 	}
 	return fmt.Errorf("--columns names %d fields, but line %d has %d; correct the list, or add --delimiter if only that line differs",
 		d.width, d.text.line, mostFields)
+}
+
+// fitsColumns reports whether r has a field for each column, and any further fields are empty.
+func (d *csvDecoder) fitsColumns(r csvRow) bool {
+	return len(r.headerNames()) <= d.width && d.width <= len(r.fields)
+}
+
+// warnOfOtherDelimiters warns of each candidate that fits the first row as well as the chosen delimiter. Later rows
+// cannot settle that, because a key followed by numbers with decimal commas, as in 1;4,50, always fits two.
+func (d *csvDecoder) warnOfOtherDelimiters(candidates []string) {
+	for _, other := range candidates {
+		r, _, err := d.peekRow([]byte(other), 0)
+		if err == nil && d.width > 1 && d.fitsColumns(r) {
+			d.opts.notifyf("warning: line %d fits --columns with both %q and %q as the delimiter; using %[2]q; if that is wrong, "+
+				"delete the imported keys and add --delimiter %[3]q", d.text.line, d.delimiter, other)
+		}
+	}
 }
 
 // findKeyColumns returns the index of the column named key or, if key is a comma-separated list, of each column in it.

@@ -108,3 +108,23 @@ func TestCSV_WithoutHeader(t *testing.T) {
 		t.Run(name, c.run)
 	}
 }
+
+// Without a header, a first row that fits several delimiters causes a warning that names the remedy.
+func TestCSV_AmbiguousDelimiter(t *testing.T) {
+	const amounts = "1;4,50\n2;3,10\n"
+	const warning = `warning: line 1 fits --columns with both "," and `
+	columns := []string{"id", "amount"}
+	named := Options{Key: "id", Columns: columns}
+
+	for name, c := range map[string]keyCase{
+		"decimal commas": {amounts, named, "1;4 2;3", []string{
+			warning + `";" as the delimiter; using ","; if that is wrong, delete the imported keys and add --delimiter ";"`,
+		}},
+		"tab":        {"1\tSmith, Ann\n", named, "1\tSmith", []string{warning + `"\t"`}},
+		"explicit":   {amounts, Options{Key: "id", Columns: columns, Delimiter: ";"}, "1 2", nil},
+		"sep line":   {"sep=;\n" + amounts, named, "1 2", nil},
+		"one column": {"1\n2\n", Options{Key: "id", Columns: columns[:1]}, "1 2", nil},
+	} {
+		t.Run(name, c.run)
+	}
+}
