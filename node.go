@@ -23,7 +23,6 @@ import (
 	"github.com/hengedb/henge/internal/update"
 	"github.com/hengedb/henge/replication"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/clock"
@@ -111,6 +110,7 @@ func Open(ctx context.Context, dir string, o Options) (*Node, error) {
 		return nil, errors.Join(err, n.release())
 	}
 	n.warnIfIgnored(partitions, replicas)
+	n.warnIfStandaloneMember()
 	inspect.Publish(ctx, inspect.Node{Name: n.opts.Name, Store: n.store, ClusterState: n.clusterState})
 
 	n.tasks.Go(n.member.Follow)
@@ -217,7 +217,7 @@ func (n *Node) open(ctx context.Context, dir string) error {
 		Name: n.opts.Name, Zone: n.opts.Zone, Join: n.opts.Join, Init: n.opts.Init, Expect: n.opts.Expect, AutoJoin: n.opts.AutoJoin,
 		AutoManage: n.opts.AutoManage, RemoveAfter: n.opts.RemoveAfter, LeaveOnShutdown: n.opts.LeaveOnShutdown,
 		Partitions: n.opts.Partitions, Replicas: n.opts.Replicas, Grace: n.opts.Seams.Grace,
-		Store: n.store, Network: rpc.Routed{Network: n.opts.Seams.Network, Routes: n.opts.Seams.Routes}, Guard: n.security.RPCGuard(),
+		Store: n.store, Network: n.opts.peerNetwork(), Guard: n.security.RPCGuard(),
 		Clock: n.opts.Seams.Clock, Rand: n.rand, Logger: n.log, Nonce: nonce, Abstain: func() string { return replication.Abstains(n.store) },
 		Ctx: n.ctx, Done: n.done, Stop: n.fail, HasFlags: embedded.IsCommandLine(ctx),
 	})

@@ -87,6 +87,8 @@ type Options struct {
 	Quarantiner *repair.Quarantiner
 	Repairer    *repair.TableRepairer
 	Skew        *skew.Monitor
+
+	IsStandalone bool // this node has no RPC address
 }
 
 // Operator executes administrative commands on one node. It is safe for concurrent use.

@@ -142,6 +142,8 @@ func (op *Operator) memberStatus(state *ring.State, m ring.Member, partitions in
 		status.HTTP = known.Peer.HTTP
 		status.RPC = known.Peer.RPC
 		status.Document = known.Peer.Doc
+	} else if op.opts.IsStandalone {
+		status.HTTP = "" // or the clients of a copied directory would discover the live members, and write to them
 	}
 	if status.Health != request.HealthUp {
 		status.Reason = known.DownReason()

@@ -75,6 +75,8 @@ const (
 	reasonGossip  = "missing from gossip"
 	reasonLeaving = "shutting down"
 	reasonProbe   = "not responding"
+	// reasonStandalone is the permanent reason for all other members if Options.IsStandalone is set.
+	reasonStandalone = "this node runs standalone and contacts no other"
 	// ReasonUnresponsive is the reason for a node that exceeded the per-replica timeout of a request.
 	ReasonUnresponsive = "stopped responding"
 )
@@ -94,6 +96,8 @@ type Options struct {
 	Logger   *slog.Logger
 	OnUp     func(ring.NodeID) // called when a node that was down is up again; must not block
 	OnOutage func(Node)        // called at the start and at the end of each outage that is long enough to be logged; must not block
+
+	IsStandalone bool // this node has no RPC address
 }
 
 // New returns a Health that knows no nodes until it is started or given a cluster state.
@@ -169,6 +173,8 @@ func (h *Health) SyncMembers(state *ring.State) {
 		peer := ring.Peer{ID: m.ID, Name: m.Name, Zone: m.Zone, HTTP: m.HTTP, RPC: m.RPC, Gossip: m.Gossip}
 		switch record := h.nodes[m.ID]; {
 		case m.ID == h.opts.Self:
+		case h.opts.IsStandalone:
+			h.nodes[m.ID] = &nodeRecord{Node: Node{Peer: peer, Reason: reasonStandalone, Since: h.created, activity: new(activityLog)}}
 		case record == nil:
 			record = &nodeRecord{Node: Node{Peer: peer, Up: true, ChangedAt: h.opts.Clock.Now(), activity: new(activityLog)}}
 			h.nodes[m.ID] = record
