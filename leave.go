@@ -33,15 +33,8 @@ func (n *Node) runLeave(ctx context.Context, leave func(context.Context) error) 
 	}
 
 	// A node that has stopped receives no further cluster states, and would wait forever.
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		select {
-		case <-n.done:
-			cancel(n.Err())
-		case <-ctx.Done():
-		}
-	}()
+	ctx, cancel := n.whileRunning(ctx)
+	defer cancel()
 
 	if err := leave(ctx); err != nil {
 		return fmt.Errorf("leave the cluster: %w", err)

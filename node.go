@@ -397,6 +397,19 @@ func (n *Node) Err() error {
 	}
 }
 
+// whileRunning returns a context that also ends when the node stops, with Node.Err as its cause.
+func (n *Node) whileRunning(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		select {
+		case <-n.done:
+			cancel(n.Err())
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
 // fail stops the node after an error that requires operator action. The node stops serving even if the embedding
 // program ignores [Node.Done], because it may be unsafe to continue. For example, a node started from a copy of another
 // node's directory must neither vote nor count toward quorums.

@@ -1,13 +1,6 @@
 package henge
 
-import (
-	"context"
-	"fmt"
-	"log/slog"
-	"time"
-
-	"github.com/hengedb/henge/storage/clock"
-)
+import "context"
 
 // CheckJoined is the readiness probe for an orchestrator, and does not block. It returns nil once the node has reached a
 // quorum for each of its partitions since it started, and the layout change that added it is complete. Until then the error wraps
@@ -27,66 +20,24 @@ func (n *Node) CheckSafeToStop(ctx context.Context) error {
 	return n.coord.Operator.CheckSafeToStop(ctx)
 }
 
-const (
-	// minStopDelay is how long AwaitSafeToStop takes at least.
-	minStopDelay = 5 * time.Second
-	// A node that finds no other member ready for isolationTimeout stops waiting, because it keeps no quorum alive. It is
-	// either cut off, or the last one of a cluster that is shutting down.
-	isolationTimeout  = 30 * time.Second
-	stopCheckInterval = time.Second
-)
-
-// AwaitSafeToStop blocks while another member is down or not ready, and [Node.CheckSafeToStop] fails. Call it at SIGTERM,
-// before [Node.Drain], if your orchestrator continues a rolling update although a replica is down, as Kubernetes does. The
-// node serves requests meanwhile. If ctx ends first, the error says why the node is still needed.
+// AwaitSafeToStop blocks while the cluster needs this node because another member is down, is not ready or has begun
+// to stop earlier. Call it at SIGTERM, before [Node.Drain], if your orchestrator continues a rolling update although a
+// replica is down, as Kubernetes does. The node serves requests meanwhile. If ctx ends first, the error says why the node
+// is still needed. After a success the other members no longer rely on this node, so it must then be stopped.
 //
-// It takes at least five seconds, so that nodes that are stopped together do not wait for each other, and load balancers
-// have time to remove this one. It gives up, and returns nil, once no other member has been ready for 30 seconds. With
-// Options.LeaveOnShutdown it returns immediately, because Drain then waits until the node is no longer needed.
+// It takes at least five seconds, so that the other members learn of the shutdown, and load balancers have time to
+// remove this node. It also returns nil once all ready members have been waiting to stop for five seconds, or no other
+// member has been ready for 30 seconds. With Options.LeaveOnShutdown it returns immediately, because Drain then waits
+// until the node is no longer needed.
 func (n *Node) AwaitSafeToStop(ctx context.Context) error {
 	if err := n.Err(); err != nil || n.opts.LeaveOnShutdown {
 		return err
 	}
-	clk := n.opts.Seams.Clock
-	began := clk.Now()
-	lastContact := began
 
-	for attempt := 0; n.Err() == nil; attempt++ {
-		ready, others, err := n.countReadyPeers(ctx)
-		if err != nil {
-			return fmt.Errorf("wait until the node may stop: %w", err)
-		}
-		if ready > 0 {
-			lastContact = clk.Now()
-		}
-
-		// Waiting cannot help if all are ready, as in a cluster of two, which never passes the check.
-		reason := n.CheckSafeToStop(ctx)
-		if reason == nil || ready == others || clk.Now().Sub(lastContact) >= isolationTimeout {
-			return clock.Sleep(ctx, clk, max(0, minStopDelay-clk.Now().Sub(began)))
-		}
-
-		if attempt == 0 {
-			n.log.Warn("delaying shutdown until the other members are ready", slog.String("reason", reason.Error()))
-		}
-		if err := clock.Sleep(ctx, clk, stopCheckInterval); err != nil {
-			return fmt.Errorf("the node is still needed (%w): %w", reason, err)
-		}
+	ctx, cancel := n.whileRunning(ctx)
+	defer cancel()
+	if err := n.coord.Operator.AwaitSafeToStop(ctx); n.Err() == nil {
+		return err
 	}
 	return n.Err()
-}
-
-// countReadyPeers returns how many of the other members are ready, and how many there are. An expelled member counts as
-// not ready until its data has been copied.
-func (n *Node) countReadyPeers(ctx context.Context) (ready, others int, err error) {
-	view, err := n.View(ctx)
-	if err != nil {
-		return 0, 0, err
-	}
-	for _, peer := range view.Nodes[1:] {
-		if peer.Status != nil && peer.Status.Ready {
-			ready++
-		}
-	}
-	return ready, max(0, len(view.Nodes[0].Status.Members)-1), nil
 }

@@ -2552,6 +2552,8 @@ components:
         automatic_membership: {description: The setting `auto_manage` is on., type: boolean}
         removing: {description: "The ID of the member that `auto_manage` will remove, if nothing but its countdown delays that.", type: string}
         leave_obstacle: {description: "Why the node cannot leave the cluster yet, while it tries to.", type: string}
+        stop_requested_at: {description: "When the node began a shutdown in which it remains a member, and first waits until it is not needed.", type: string, format: date-time}
+        stop_obstacle: {description: "Why that wait continues. It is absent once the node may stop.", type: string}
         stopping_since: {description: "When the node began to shut down, while it leaves the cluster first or waits to do so.", type: string, format: date-time}
         rebuilding: {description: The node is rebuilding corrupt or quarantined data from other replicas., type: boolean}
         held_back: {description: "Why the format level is lower than this node supports, and which nodes to upgrade.", type: string}

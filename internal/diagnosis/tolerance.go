@@ -69,6 +69,7 @@ func (vb *verdictBuilder) explainSwitchingOff(allUp bool) {
 		vb.addReason("A further node may fail.")
 	case warning != "":
 		vb.addReason("%s", warning)
+	case slices.ContainsFunc(vb.Nodes, func(n request.NodeView) bool { return isStopping(n.Status) }): // say nothing: that node may be the only one to spare
 	case allUp:
 		vb.addReason("Any node may be switched off.")
 	default:
@@ -107,8 +108,13 @@ func (vb *verdictBuilder) warnAgainstStopping() string {
 }
 
 // CheckSafeToStop returns nil if every kind of request would still succeed without the given node. Otherwise it returns
-// the reason why that node must keep running.
-func CheckSafeToStop(f Facts, id ring.NodeID) error {
+// the reason why that node must keep running. It does not rely on members that wait to stop.
+func CheckSafeToStop(f Facts, id ring.NodeID) error { return CheckSafeToStopAfter(f, id, isStopping) }
+
+func isStopping(s *request.Status) bool { return s != nil && !s.StopRequestedAt.IsZero() }
+
+// CheckSafeToStopAfter is like CheckSafeToStop, but stopsFirst selects the ready members that cannot be relied on.
+func CheckSafeToStopAfter(f Facts, id ring.NodeID, stopsFirst func(*request.Status) bool) error {
 	vb := &verdictBuilder{Facts: f}
 	vb.indexStatuses()
 	if vb.local.Document.IsZero() || vb.local.Expelled {
@@ -121,7 +127,8 @@ func CheckSafeToStop(f Facts, id ring.NodeID) error {
 	// A member that is starting or shutting down responds, but cannot be relied on.
 	remaining := vb.nodeCapabilities(func(m request.MemberStatus) bool {
 		status := vb.statusOf(m.ID)
-		return m.ID != id && isUp(m) && (status == nil || status.Waiting == "")
+		isUnreliable := status != nil && (status.Waiting != "" || stopsFirst(status))
+		return m.ID != id && isUp(m) && !isUnreliable
 	})
 	if impact := vb.describeUnavailability(vb.groupByUnavailability(remaining), remaining.countWithoutMajority(vb.Layout)); impact != "" {
 		return fmt.Errorf("without this node, %s", impact)

@@ -34,6 +34,9 @@ func TestCheckSafeToStop(t *testing.T) {
 		"another is not ready": {
 			cluster: healthy, modify: func(f Facts) { f.Nodes[2].Status.Waiting = "shutting down" }, stop: 2, want: "no key can be read or written",
 		},
+		"another waits to stop": {
+			cluster: healthy, modify: func(f Facts) { f.Nodes[2].Status.StopRequestedAt = f.Now }, stop: 2, want: "no key can be read or written",
+		},
 		"a status is missing": {
 			cluster: healthy, modify: func(f Facts) { f.Nodes[2].Status = nil }, stop: 2, want: "the status of n3 is missing",
 		},

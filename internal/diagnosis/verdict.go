@@ -130,6 +130,9 @@ func (vb *verdictBuilder) explainAutoManage() {
 		if n.Status != nil && n.Status.LeaveObstacle != "" {
 			vb.addReason("%s waits to leave the cluster (%s).", n.Name, n.Status.LeaveObstacle)
 		}
+		if n.Status != nil && n.Status.StopObstacle != "" {
+			vb.addReason("%s waits to shut down (%s).", n.Name, n.Status.StopObstacle)
+		}
 	}
 }
 

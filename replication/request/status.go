@@ -67,6 +67,10 @@ type Status struct {
 	StoppingSince time.Time `json:"stopping_since,omitzero"`
 	// LeaveObstacle says why the node cannot leave the cluster yet, while it tries to.
 	LeaveObstacle string `json:"leave_obstacle,omitempty"`
+	// StopRequestedAt is when the node began a shutdown in which it remains a member, and first waits until it is not needed.
+	StopRequestedAt time.Time `json:"stop_requested_at,omitzero"`
+	// StopObstacle says why that wait continues. It is empty once the node may stop.
+	StopObstacle string `json:"stop_obstacle,omitempty"`
 	// LastBackup is when the last complete backup of all buckets began, or zero if none is recorded.
 	LastBackup time.Time `json:"last_backup,omitzero"`
 	// Abridged marks the other members' status in the View of a cluster with more than 12 members. Members then lists

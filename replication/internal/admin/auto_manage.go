@@ -243,18 +243,25 @@ func (op *Operator) pollMembers(ctx context.Context, state *ring.State) map[ring
 			return err
 		}
 
-		report := automanage.Report{StateName: status.Document, StoppingSince: status.StoppingSince, IsRebuilding: status.Rebuilding, IsLowOnDisk: status.Room != ""}
-		for _, other := range status.Members {
-			if other.Health != request.HealthUp {
-				report.SeesDown = append(report.SeesDown, other.ID)
-			}
-		}
 		mu.Lock()
 		defer mu.Unlock()
-		reports[m.ID] = report
+		reports[m.ID] = reportOf(status)
 		return nil
 	})
 	return reports
+}
+
+func reportOf(status *request.Status) automanage.Report {
+	report := automanage.Report{
+		StateName: status.Document, StoppingSince: status.StoppingSince, IsRebuilding: status.Rebuilding, IsLowOnDisk: status.Room != "",
+		IsReady: status.Ready, StopRequestedAt: status.StopRequestedAt, IsWaitingToStop: status.StopObstacle != "",
+	}
+	for _, other := range status.Members {
+		if other.Health != request.HealthUp {
+			report.SeesDown = append(report.SeesDown, other.ID)
+		}
+	}
+	return report
 }
 
 // statusOf returns the status of a member, which may be this node.
@@ -307,6 +314,10 @@ func (op *Operator) addMembershipStatus(s *request.Status, state *ring.State) {
 	}
 	if wait := op.leaveWait.Load(); wait != nil && wait.Reason != automanage.ChangeInProgress {
 		s.LeaveObstacle = wait.Cause
+	}
+	if notice := op.stopNotice.Load(); notice != nil {
+		s.StopRequestedAt = notice.requestedAt
+		s.StopObstacle = notice.obstacle
 	}
 }
 

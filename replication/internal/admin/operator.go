@@ -133,6 +133,7 @@ type Operator struct {
 	wantsToLeave  atomic.Bool
 	leaveWait     atomic.Pointer[automanage.Wait] // nil unless the node waits to leave
 	stoppingSince atomic.Pointer[time.Time]       // nil except during LeaveAtShutdown
+	stopNotice    atomic.Pointer[stopNotice]      // nil unless AwaitSafeToStop is running or has succeeded
 
 	joinAdvice joinAdvice // only AdviseNonMembers accesses it
 	// holdLevel is a copy of the hold_level setting, which caps the version of the cluster's wire and disk formats. We

@@ -2,10 +2,11 @@
 // clock or lock: package admin makes the observations and carries out the decisions.
 //
 // [Cluster.Decide] is the layout leader's decision about the other nodes, and [Self.Decide] is a node's decision about
-// itself. When in doubt, both do nothing, and return a [Wait] that says why.
+// itself. [Shutdown.Decide] says when a node that remains a member may stop. When in doubt, they do nothing, and return
+// a [Wait] that says why.
 //
 // Each wait is safe by itself, but two can depend on each other, or outlast an orchestrator's grace period. The tests
-// therefore run both functions through every order of events, and must pass after any change to a rule.
+// therefore run these functions through every order of events, and must pass after any change to a rule.
 package automanage
 
 import (
@@ -42,6 +43,10 @@ type Report struct {
 	StoppingSince time.Time // by its own clock; zero unless it is shutting down and must leave first
 	IsRebuilding  bool
 	IsLowOnDisk   bool
+	IsReady       bool
+
+	StopRequestedAt time.Time // by its own clock; zero unless it is shutting down and remains a member
+	IsWaitingToStop bool      // it has yet to decide that it may stop
 }
 
 func (v View) isUp(id ring.NodeID) bool { return v.Liveness[id] == Up }

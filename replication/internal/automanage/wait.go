@@ -16,6 +16,7 @@ const (
 	Countdown        Reason = "countdown"
 	ChangeInProgress Reason = "change in progress"
 	EarlierLeave     Reason = "earlier leave"
+	EarlierStop      Reason = "earlier stop"
 	LeaveUnconfirmed Reason = "leave unconfirmed"
 	NoResponse       Reason = "no response" // from a new node
 )
@@ -34,9 +35,10 @@ const (
 	LastInZone          Reason = "last in its zone"
 	DuplicateName       Reason = "duplicate name"
 	PlanRefused         Reason = "plan refused"
+	StillNeeded         Reason = "still needed" // see docs/deploy.md
 )
 
-// Wait says why a node is not added or removed, or does not leave. It is the only source of that explanation in the
+// Wait says why a node is not added or removed, or does not leave or stop. It is the only source of that explanation in the
 // status, the alarms, the readiness error and the log.
 type Wait struct {
 	Reason Reason

@@ -118,6 +118,8 @@ func (s *Status) memberState(m request.MemberStatus) string {
 		return "up, not reached"
 	case m.Health == healthUp && i >= 0 && !s.Views[i].Status.Ready:
 		return "up, not ready"
+	case m.Health == healthUp && i >= 0 && !s.Views[i].Status.StopRequestedAt.IsZero():
+		return "up, stopping"
 	case m.Health == healthUp:
 		return m.Health
 	case i >= 0: // the member is running, but the queried node cannot reach it
