@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -23,7 +24,7 @@ import (
 )
 
 // releaseLevels maps each release in testdata to its format level.
-var releaseLevels = map[string]int{"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6, "0.8.0": 7}
+var releaseLevels = map[string]int{"0.1.0": 1, "0.2.0": 2, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5, "0.7.0": 6, "0.8.0": 7, "0.9.0": 8}
 
 // settleDelay is ample virtual time for nodes to discover each other's new addresses and to agree
 // on a format level.
@@ -44,6 +45,7 @@ func TestData_Upgrade(t *testing.T) {
 					c.checkKeys(ctx, name)
 				}
 				c.checkScans(ctx)
+				c.checkQueries(ctx)
 				c.checkFeeds(ctx)
 				c.checkLocks(ctx)
 				c.checkLevel(ctx, ring.Level, "")
@@ -58,7 +60,7 @@ func TestData_HoldLevel(t *testing.T) {
 	for _, tc := range []struct {
 		version string
 		hold    int
-	}{{"0.1.0", 1}, {"0.1.0", 2}, {"0.3.0", 2}, {"0.4.0", 3}, {"0.5.0", 4}, {"0.6.0", 5}, {"0.7.0", 6}, {"0.8.0", 7}} {
+	}{{"0.1.0", 1}, {"0.1.0", 2}, {"0.3.0", 2}, {"0.4.0", 3}, {"0.5.0", 4}, {"0.6.0", 5}, {"0.7.0", 6}, {"0.8.0", 7}, {"0.9.0", 8}} {
 		t.Run(fmt.Sprintf("%s at level %d", tc.version, tc.hold), func(t *testing.T) {
 			withCluster(t, tc.version, func(ctx context.Context, c *cluster) {
 				c.setHoldLevel(ctx, tc.hold)
@@ -205,6 +207,35 @@ func (c *cluster) checkScans(ctx context.Context) {
 		want := c.snapshot.liveKeys(bucket.Name)
 		if missing, extra := Missing(want, got), Missing(got, want); len(missing)+len(extra) > 0 {
 			c.t.Errorf("scan of %s: missing keys %q, unexpected keys %q", bucket.Name, missing, extra)
+		}
+	}
+}
+
+// checkQueries checks that the stored indexes give the release's results, also from its cursors.
+func (c *cluster) checkQueries(ctx context.Context) {
+	c.t.Helper()
+	for _, q := range c.snapshot.Queries {
+		query := &henge.Query{Index: q.Params["index"], Prefix: q.Params["prefix"]}
+		if value, ok := q.Params["eq"]; ok {
+			query.Equal = []any{value}
+		}
+		if value, ok := q.Params["from"]; ok {
+			query.From = value
+		}
+		if value, ok := q.Params["before"]; ok {
+			query.Before = value
+		}
+
+		for cursor, want := range map[string][]string{"": q.Keys, q.Cursor: q.Keys[3:]} {
+			var got []string
+			o := henge.ScanOptions{Query: query, Reverse: q.Params["reverse"] != "", Cursor: cursor}
+			for entry, err := range c.nodes["n2"].Bucket(q.Bucket).Scan(ctx, o) {
+				must.Do(c.t, err)
+				got = append(got, entry.Key)
+			}
+			if !slices.Equal(got, want) {
+				c.t.Errorf("query %v of %s from cursor %q lists %q, want %q", q.Params, q.Bucket, cursor, got, want)
+			}
 		}
 	}
 }

@@ -42,6 +42,15 @@ type snapshot struct {
 	Feeds     []feedPosition        `json:"feeds"`
 	Keys      []expectedKey         `json:"keys"`
 	Locks     []freeLock            `json:"locks"`
+	Queries   []expectedQuery       `json:"queries"`
+}
+
+// expectedQuery is a query by a secondary index, its result, and the cursor of its third key.
+type expectedQuery struct {
+	Bucket string            `json:"bucket"`
+	Params map[string]string `json:"query"`
+	Keys   []string          `json:"keys"`
+	Cursor string            `json:"cursor"`
 }
 
 // freeLock is a lock that was released or has expired, and its last fencing token.
