@@ -29,6 +29,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2 # with which .ci/run installs MinIO
       - run: .ci/run
         env:
+          HENGE_CI_BASE: ${{ github.event.pull_request.base.sha }}
           HENGE_CHROMIUM: google-chrome # preinstalled; Ubuntu's chromium package only installs a snap
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run kubernetes # the step above skips this drill, which needs root
 

@@ -37,7 +37,7 @@
 //
 // CI runs HENGE_MUTANTS=rotate: six mutants, chosen by a hash of the Go sources, two of which need a simulation. It
 // prints the rotate:N that selects them again. Mutants whose catcher has random input or racing goroutines are left to
-// ".ci/run release", which runs all.
+// ".ci/run release", which runs all. So are those that need the combined simulation, whose control run takes minutes.
 //
 // TestMutants_FoundBySimulation runs the selected mutants against HENGE_MUTANT_SEEDS seeds of the combined simulation
 // instead of their catchers, or of the preset that HENGE_MUTANT_TEST names.
