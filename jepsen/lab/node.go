@@ -321,7 +321,8 @@ func (n *Node) crash(keptPercent int, power bool) {
 // closeAsync shuts down, in the background, a process that is no longer the node's current one.
 func (n *Node) closeAsync(p *nodeProcess) {
 	n.lab.background.Go(func() {
-		if err := p.node.Close(); err != nil {
+		// The test may have shut the node down itself.
+		if err := p.node.Close(); err != nil && !errors.Is(err, henge.ErrClosed) {
 			n.lab.recordAsyncError(fmt.Errorf("close %s: %w", n.name, err))
 		}
 	})

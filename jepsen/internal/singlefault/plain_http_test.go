@@ -193,14 +193,19 @@ func (b *plainBucket) Get(ctx context.Context, key string, o henge.ReadOptions) 
 
 func (b *plainBucket) write(ctx context.Context, method, key string, body []byte, o henge.WriteOptions) (henge.Receipt, error) {
 	id := cmp.Or(o.OpID, b.client.newOperationID())
-	header, err := b.do(ctx, &plainRequest{
+	r := &plainRequest{
 		method: method, path: "/keys/" + url.PathEscape(key), body: body, isWrite: true, retryAge: o.RetryAge,
 		params: map[string]string{"strict": formatStrict(o.Strict)},
 		header: map[string]string{
 			"Idempotency-Key": id, "Content-Type": o.ContentType, "Henge-Context": string(o.Context),
-			"If-Match": o.IfMatch, "If-None-Match": o.IfNoneMatch, wire.Meta: wire.FormatMeta(o.Meta),
+			"If-Match": o.IfMatch, "If-None-Match": o.IfNoneMatch,
 		},
-	})
+	}
+	for name, value := range o.Meta {
+		r.header[wire.MetaPrefix+name] = value
+	}
+
+	header, err := b.do(ctx, r)
 	return henge.Receipt{OpID: id, ETag: header.Get("ETag"), Context: request.Context(header.Get("Henge-Context"))}, err
 }
 
