@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -22,7 +21,6 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
 
@@ -245,9 +243,8 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		f.requeueLateCoordinator(call)
 	}
 
-	// A relay would only return the write to a coordinator that cannot store it. A stall has no error code of its own.
-	hasStalled := strings.Contains(reply.Err.Error(), storage.ErrStalled.Error())
-	if call.Node == f.relay.to && (hasStalled || isLocalFailure(reply.Err)) {
+	// A relay would only return the write to a coordinator that cannot store it.
+	if call.Node == f.relay.to && (message.IsStalled(reply.Err) || isLocalFailure(reply.Err)) {
 		f.skipRelay()
 	}
 	return failoverError{reply.Err}

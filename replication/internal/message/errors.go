@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/request"
@@ -72,6 +73,19 @@ func IsIndexing(err error) bool { return hasCode(err, codeIndexing) }
 func IsTimeout(err error) bool {
 	return hasCode(err, codeTimeout) || errors.Is(err, context.DeadlineExceeded)
 }
+
+// Two errors have no code of their own, and released nodes send and match only their text. These texts are therefore part
+// of the wire format. Any further error on which a node acts needs a code.
+const (
+	textStalled  = "disk is stalled"
+	textNoEpochs = "the partition's GC epochs are not known yet"
+)
+
+// IsStalled reports whether the error of a Reply was storage.ErrStalled on the coordinator.
+func IsStalled(err error) bool { return strings.Contains(err.Error(), textStalled) }
+
+// LacksEpochs reports whether a replica rejected a write with storage.ErrNoEpochs.
+func LacksEpochs(r request.ReplicaResult) bool { return strings.HasSuffix(r.Detail, textNoEpochs) }
 
 func hasCode(err error, code uint16) bool {
 	remote, ok := errors.AsType[*rpc.RemoteError](err)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
@@ -102,11 +101,10 @@ func (loc *Locator) mayHaveMoved(t *Route, err error) bool {
 	return p.State.Entry(p.Partition).Phase != ring.PhaseSteady || loc.Peers.LayoutChangedSince(p.State, p.Partition)
 }
 
-// isNotReady reports whether the coordinator or a replica was not ready. A replica's result has only the text of its error.
+// isNotReady reports whether the coordinator or a replica was not ready.
 func isNotReady(err error) bool {
-	lacksEpochs := func(r request.ReplicaResult) bool { return strings.HasSuffix(r.Detail, storage.ErrNoEpochs.Error()) }
 	quorumErr, isQuorumErr := errors.AsType[*request.QuorumError](err)
-	return errors.Is(err, request.ErrNotReady) || isQuorumErr && slices.ContainsFunc(quorumErr.Replicas, lacksEpochs)
+	return errors.Is(err, request.ErrNotReady) || isQuorumErr && slices.ContainsFunc(quorumErr.Replicas, message.LacksEpochs)
 }
 
 // missedLiveReplica reports whether a request failed because only fallbacks responded, although the failure detector
