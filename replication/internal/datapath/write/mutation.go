@@ -22,12 +22,13 @@ type dotSource = func(seen causal.Context) (causal.Dot, causal.Stamp, error)
 // A mutation computes the object that results from a write. It is pure: all its inputs are its fields and the current
 // object, and it changes none of them. It runs under the key lock.
 type mutation struct {
-	req     *writeRequest
-	bucket  ring.Bucket
-	now     time.Time // the cluster time
-	level   int       // the cluster's format level
-	epoch   causal.Epoch
-	nextDot dotSource
+	req      *writeRequest
+	protocol Protocol
+	bucket   ring.Bucket
+	now      time.Time // the cluster time
+	level    int       // the cluster's format level
+	epoch    causal.Epoch
+	nextDot  dotSource
 
 	read  *causal.Object // the result of the read before the write, if any
 	prior *causal.Object // the object that an earlier attempt has created, if any
@@ -75,7 +76,7 @@ func (m *mutation) needsPin() bool { return m.mayHaveCopy && m.level >= formatle
 // needsReplayRecord exempts a condition on a version, which its replay must pass again. A record would report success
 // for such a write although it has lost its votes. A linearizable key has its own history.
 func (m *mutation) needsReplayRecord() bool {
-	isExempt := m.req.namesVersion() || m.bucket.Linearizable
+	isExempt := m.req.namesVersion() || m.protocol == ProtocolRegister
 	return m.req.isReplayable && !isExempt && m.level >= formatlevel.ReplayRecords
 }
 
@@ -144,7 +145,7 @@ func (m *mutation) recordRemoval(found, next *causal.Object) *causal.Object {
 	if !recordsRemovals(m.bucket, m.level) {
 		return next
 	}
-	if m.bucket.Linearizable {
+	if m.protocol == ProtocolRegister {
 		found = m.read // still has the expiry that withoutExpiredValue has dropped
 	}
 
