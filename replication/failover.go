@@ -3,6 +3,7 @@ package replication
 import (
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/health"
 )
 
@@ -85,4 +86,52 @@ func (s failoverSchedule) betweenRegions(timeout, roundTrip time.Duration) failo
 		return failoverSchedule{wait: timeout / 2}
 	}
 	return s
+}
+
+// forwardAttempt is all that the times of one call of a forwarded request depend on.
+type forwardAttempt struct {
+	// The request.
+	timeout         time.Duration
+	remaining       time.Duration // of timeout
+	minWait         time.Duration // what remains of failoverSchedule.wait, if the write waits for its coordinator
+	replicaTimeout  time.Duration
+	transferTimeout time.Duration // the replica timeout for the value of a write
+	isWrite         bool
+	readsReplicas   bool // the coordinator needs a round trip before it applies the write, or a long one for the read
+	takesTurn       bool // see write.Turns
+
+	// The candidate.
+	isFirst         bool
+	isRelayed       bool
+	linkAllowance   time.Duration // see fanout.Round.AddCall
+	roundTrip       time.Duration // smoothed
+	farthestReplica time.Duration
+}
+
+// attemptTimes are the times of one call of a forwarded request.
+type attemptTimes struct {
+	extraTimeout time.Duration // how much longer than the replica timeout the candidate may be silent
+	lifetime     time.Duration // how long it may apply a write, unless it is the last candidate
+}
+
+func (a forwardAttempt) times() attemptTimes {
+	extra := a.linkAllowance
+	if a.readsReplicas {
+		// Distances take 15 seconds to follow a longer route. The smoothed round trip is faster, but stays high after
+		// packet loss, so it must leave time to fail over.
+		smoothed := min(a.roundTrip, a.timeout*2/5-a.replicaTimeout-extra)
+		extra += max(smoothed, a.farthestReplica)
+	}
+	if a.takesTurn {
+		extra += write.MaxTurnWait(a.timeout)
+	}
+	if a.isRelayed && !a.isWrite { // the read may wait for several proposals, and this node has already failed to serve it
+		extra += a.timeout / 4
+	}
+
+	// A relay's keep-alive earns it a second timeout. Both must leave a fifth of the time to the next coordinator.
+	if a.isRelayed && !a.isFirst {
+		extra = min(extra, max(0, a.remaining*2/5-a.replicaTimeout))
+	}
+	return attemptTimes{extraTimeout: extra, lifetime: max(a.transferTimeout+extra, a.minWait)}
 }

@@ -58,18 +58,32 @@ func (f *forwardRound) localTime(at causal.Stamp) time.Time {
 	return f.Dispatcher.Clock.Now().Add(left)
 }
 
-// markSent records that a call is about to be sent to another node.
+// markSent records that a call is about to be sent to another node, and sets its times unless it is resent.
 func (f *forwardRound) markSent(call *fanout.Call) {
-	switch {
-	case call.Resent:
+	if call.Resent {
 		f.markStarted()
 		f.copies.resent(call.Tag)
-	case f.write == nil:
-		f.copies.sent(forwardedCopy{})
-	default:
-		deadline := min(f.failoverDeadline(call), f.write.AttemptDeadline())
-		f.copies.sent(forwardedCopy{deadline: deadline, isUnpinned: !f.write.Outcome.MayHaveCopy()})
+		return
 	}
+
+	times := f.describeAttempt(call).times()
+	call.ExtraTimeout = times.extraTimeout
+	if f.write == nil {
+		f.copies.sent(forwardedCopy{})
+		return
+	}
+	f.copies.sent(forwardedCopy{deadline: f.copyDeadline(call.Started.Add(times.lifetime)), isUnpinned: !f.write.Outcome.MayHaveCopy()})
+}
+
+// copyDeadline returns the time from which a coordinator must not apply the write: when we may fail over to another or, for
+// the last candidate, when the client gives up.
+func (f *forwardRound) copyDeadline(failoverAt time.Time) causal.Stamp {
+	d := f.Dispatcher
+	deadline := min(d.ClusterTime.DeadlineTimestamp(f.write.Deadline()), f.write.AttemptDeadline())
+	if !f.candidates.hasNext() {
+		return deadline
+	}
+	return min(deadline, causal.StampOf(d.ClusterTime.Now().Add(failoverAt.Sub(d.Clock.Now()))))
 }
 
 // markAnswered records that the call's coordinator has responded with the given error, or with a success if it is nil.
@@ -80,7 +94,7 @@ func (f *forwardRound) markAnswered(call *fanout.Call, err error) (isComplete bo
 	}
 
 	// A relay may have lost only its connection to the coordinator.
-	if !f.isRelay(call) || request.OutcomeOf(err) != request.Unknown {
+	if !isRelay(call) || request.OutcomeOf(err) != request.Unknown {
 		f.copies.rejected(call.Tag)
 	}
 	return false

@@ -21,11 +21,9 @@ import (
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
-	"github.com/hengedb/henge/storage/causal"
 )
 
-// forwardRound forwards a request to one candidate coordinator after another, until any of them responds. Plan.Spares
-// holds the candidates that have not been tried yet.
+// forwardRound forwards a request to one candidate coordinator after another, until any of them responds.
 type forwardRound struct {
 	fanout.Round
 	pending    *updatequeue.PendingUpdates
@@ -36,18 +34,17 @@ type forwardRound struct {
 	reply      *message.Reply // the reply to return to the client; nil until a coordinator gives a final one
 	lastErr    error          // the error of the last failed coordinator; nil if that node never responded
 	failoverAt time.Time      // when a write stops waiting for a slow coordinator
-	relay      relayRoute     // the candidate that only relays the request
 
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
 	part   fanout.Part        // the request in that call
 
-	copies          copyTracker
-	hasRequeuedLate bool
+	copies     copyTracker
+	candidates candidateList
 }
 
 // newForwardRound prepares to send a request to the given coordinators. If this node is next in the failover order, the
 // round calls the function local instead of sending an RPC.
-func (c *Coordinator) newForwardRound(ctx context.Context, route *placement.Route, coordinators []ring.NodeID, header message.Forward, local func(context.Context) message.Reply) *forwardRound {
+func (c *Coordinator) newForwardRound(ctx context.Context, route *placement.Route, coordinators []ring.NodeID, detour candidate, header message.Forward, local func(context.Context) message.Reply) *forwardRound {
 	params := route.Params
 	f := &forwardRound{pending: &c.pending, params: params, header: header, local: local}
 	f.Init(ctx, c.dispatcher, f, route, &fanout.Options{
@@ -55,11 +52,7 @@ func (c *Coordinator) newForwardRound(ctx context.Context, route *placement.Rout
 		Plan:   quorum.Round{Serving: quorum.Need{Quorum: 1, Target: 1}, Strict: params.Strict, ReplicaTimeout: params.ReplicaTimeout(0)},
 	})
 	f.failoverAt = f.Deadline.Add(params.MaxCoordinatorWait() - params.Timeout)
-
-	f.Plan.MaxCalls = len(coordinators)
-	for _, id := range coordinators {
-		f.Plan.Spares = append(f.Plan.Spares, quorum.Member{Node: id, Role: request.Primary, In: quorum.InServing})
-	}
+	f.candidates = newCandidateList(&f.Plan, coordinators, detour)
 	return f
 }
 
@@ -88,32 +81,9 @@ func (f *forwardRound) markStarted() {
 // EncodeRequest encodes the request to forward, with its remaining timeout and any version that an earlier attempt has
 // created. If encoding fails, it ends the failover with that error and returns nil.
 func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
-	f.header.RelayTo = 0
-	if f.isRelay(call) {
-		f.header.RelayTo = f.relay.to
-	}
-
-	// Allow for the coordinator's round trip to other regions, before it applies the write or responds to the read.
-	readsFirst := f.write != nil && f.write.Plan.ReadsFirst()
-	readsRemotely := f.write == nil && f.Route.Placement.NeedsDistantReplica(f.params.Quorum)
-	if !call.Resent && (readsFirst || readsRemotely) {
-		// Distances take 15 seconds to follow a longer route. The smoothed round trip is faster, but stays high after
-		// packet loss, so it must leave time to fail over.
-		smoothed, _ := f.Dispatcher.RPC.RoundTrip(call.Node)
-		smoothed = min(smoothed, f.params.Timeout*2/5-f.Plan.ReplicaTimeout-call.ExtraTimeout)
-		call.ExtraTimeout += max(smoothed, f.Dispatcher.FarthestReplica(&f.Route.Placement))
-	}
-
-	if f.isRelay(call) && !call.Resent {
-		f.adjustRelayTimeout(call)
-	}
-
-	// Only the first candidate orders the key's updates.
-	if opts := f.header.Read; opts != nil && opts.ForUpdate && !call.Resent {
-		opts.ForUpdate = call.Tag == 0
-		if opts.ForUpdate {
-			call.ExtraTimeout += write.MaxTurnWait(f.params.Timeout)
-		}
+	f.header.RelayTo = call.RelayTo
+	if f.header.Read != nil && call.Tag > 0 { // only the first candidate orders the key's updates
+		f.header.Read.ForUpdate = false
 	}
 
 	f.markSent(call)
@@ -124,17 +94,19 @@ func (f *forwardRound) EncodeRequest(call *fanout.Call) []byte {
 		return nil
 	}
 
-	// The timeout for a forwarded request allows for the body to travel twice: to the coordinator, and from there to
-	// the replicas.
-	f.Plan.ReplicaTimeout = f.params.ReplicaTimeout(2 * len(body))
-	f.Class = message.ClassOf(len(body))
-
+	f.setRequestSize(len(body))
 	if part, ok := f.shared.Add(body); ok {
 		f.part = part
 		f.CountRequest(call)
 		return nil
 	}
 	return body
+}
+
+// setRequestSize allows for a request to travel twice: to the coordinator, and from there to the replicas.
+func (f *forwardRound) setRequestSize(bytes int) {
+	f.Plan.ReplicaTimeout = f.params.ReplicaTimeout(2 * bytes)
+	f.Class = message.ClassOf(bytes)
 }
 
 func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
@@ -164,25 +136,38 @@ func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
 	return f.header.Encode(encoding, body)
 }
 
-// failoverDeadline returns the time from which the call's coordinator must not apply the write: when we would fail over
-// to another or, for the last candidate, when the client gives up.
-func (f *forwardRound) failoverDeadline(call *fanout.Call) causal.Stamp {
-	deadline := f.Dispatcher.ClusterTime.DeadlineTimestamp(f.write.Deadline())
-	if len(f.Plan.Spares) == 0 {
-		return deadline
+// describeAttempt gathers what the times of a new call depend on.
+func (f *forwardRound) describeAttempt(call *fanout.Call) forwardAttempt {
+	p := &f.Route.Placement
+	a := forwardAttempt{
+		timeout: f.params.Timeout, remaining: f.Deadline.Sub(call.Started),
+		replicaTimeout: f.Plan.ReplicaTimeout, linkAllowance: call.ExtraTimeout,
+		isWrite: f.write != nil, isFirst: call.Tag == 0, isRelayed: isRelay(call),
 	}
-	at := call.Started.Add(f.params.ReplicaTimeout(2*len(f.write.Body())) + call.ExtraTimeout)
-	if f.write.Plan.WaitsForCoordinator && f.failoverAt.After(at) {
-		at = f.failoverAt
+
+	if a.isWrite {
+		a.readsReplicas = f.write.Plan.ReadsFirst()
+		a.transferTimeout = f.params.ReplicaTimeout(2 * len(f.write.Body()))
+		if f.write.Plan.WaitsForCoordinator {
+			a.minWait = f.failoverAt.Sub(call.Started)
+		}
+	} else {
+		a.readsReplicas = p.NeedsDistantReplica(f.params.Quorum)
+		a.takesTurn = f.header.Read != nil && f.header.Read.ForUpdate
 	}
-	return min(deadline, causal.StampOf(f.Dispatcher.ClusterTime.Now().Add(at.Sub(f.Dispatcher.Clock.Now()))))
+
+	if a.readsReplicas {
+		a.roundTrip, _ = f.Dispatcher.RPC.RoundTrip(call.Node)
+		a.farthestReplica = f.Dispatcher.FarthestReplica(p)
+	}
+	return a
 }
 
 // ServeLocal coordinates the request on this node, when failover among the candidate coordinators reaches it. After a
 // failure that is specific to this node, such as a full disk, failover continues with the next candidate, if any.
 func (f *forwardRound) ServeLocal(tag int) {
 	if f.write != nil {
-		f.write.HasNextCoordinator = len(f.Plan.Spares) > 0
+		f.write.HasNextCoordinator = f.candidates.hasNext()
 	}
 	f.copies.sent(forwardedCopy{})
 
@@ -194,7 +179,7 @@ func (f *forwardRound) ServeLocal(tag int) {
 		reply = f.local(f.Ctx)
 	}
 
-	if isLocalFailure(reply.Err) && len(f.Plan.Spares) > 0 {
+	if isLocalFailure(reply.Err) && f.candidates.hasNext() {
 		call.State = quorum.Failed
 		call.Result = request.ResultRefused
 		call.Detail = reply.Err.Error()
@@ -211,13 +196,15 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		return err
 	}
 
-	if reply.Err == nil && f.write != nil && !f.isRelay(call) {
+	if reply.Err == nil && f.write != nil && !isRelay(call) {
 		f.Dispatcher.Health.RecordActivity(call.Node, health.CoordinatedWrite)
 	}
 
 	isComplete := f.markAnswered(call, reply.Err)
 	if reply.Err == nil && !isComplete {
-		f.requeueCoordinator(call)
+		// This coordinator is known to reach a quorum, whereas its successors may be cut off from the other replicas.
+		f.markStarted()
+		f.candidates.retryNext(call.Member)
 		return failoverError{write.ErrDeadlinePassed}
 	}
 
@@ -240,39 +227,12 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		f.markStarted()
 	}
 	if f.write != nil && errors.Is(reply.Err, request.ErrTimeout) {
-		f.requeueLateCoordinator(call)
+		f.candidates.missedDeadline(call.Member)
 	}
-
-	// A relay would only return the write to a coordinator that cannot store it.
-	if call.Node == f.relay.to && (message.IsStalled(reply.Err) || isLocalFailure(reply.Err)) {
-		f.skipRelay()
+	if message.IsStalled(reply.Err) || isLocalFailure(reply.Err) {
+		f.candidates.dropRelayTo(call.Node)
 	}
 	return failoverError{reply.Err}
-}
-
-// requeueLateCoordinator gives a coordinator that has missed its deadline a second attempt after the other candidates,
-// which may all be unreachable. It has usually spent the first on a read from those silent nodes. One such attempt suffices,
-// and more would multiply the work in an overload.
-func (f *forwardRound) requeueLateCoordinator(call *fanout.Call) {
-	if f.hasRequeuedLate || len(f.Plan.Spares) == 0 || f.isRelay(call) {
-		return
-	}
-
-	f.hasRequeuedLate = true
-	f.Plan.Spares = append(f.Plan.Spares, call.Member)
-	f.Plan.MaxCalls++
-}
-
-// requeueCoordinator makes the call's coordinator, which has succeeded after a failover, the next candidate. It is known
-// to reach a quorum, whereas its successors may be alive but cut off from the other replicas.
-func (f *forwardRound) requeueCoordinator(call *fanout.Call) {
-	f.markStarted()
-	if f.isRelay(call) {
-		f.relay.at = len(f.Calls)
-	}
-
-	f.Plan.Spares = slices.Insert(f.Plan.Spares, 0, call.Member)
-	f.Plan.MaxCalls++
 }
 
 // CountRequest counts a forwarded request once, even if it is resent.
@@ -311,7 +271,7 @@ func (f *forwardRound) ClassifyFailure(call *fanout.Call, err error) (result req
 	case errors.As(err, &remote):
 		f.lastErr = err
 		f.copies.rejected(call.Tag)
-	case errors.Is(err, syscall.ECONNREFUSED) && !f.isRelay(call):
+	case errors.Is(err, syscall.ECONNREFUSED) && !isRelay(call):
 		f.copies.refused(call.Tag)
 	case errors.Is(err, rpc.ErrUnreachable), errors.Is(err, rpc.ErrRefused):
 		f.copies.rejected(call.Tag)
@@ -331,7 +291,7 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 		isWrite:             f.write != nil,
 		waitsForCoordinator: f.write != nil && f.write.Plan.WaitsForCoordinator,
 		isLarge:             f.Class == rpc.Bulk,
-		isRelayed:           f.isRelay(call),
+		isRelayed:           isRelay(call),
 		isOvertaken:         f.copies.isOvertaken(call.Tag),
 		sendsKeepAlives:     f.Route.Placement.State.Format >= formatlevel.Relays,
 		hasKeepAlive:        call.Receiving,
@@ -352,7 +312,7 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 	d.ApplyReport(call.Node, decision.Report)
 	slowNode := call.Node
 	if s.isRelayed && s.hasKeepAlive { // the relay is responsive, and the next coordinator needs it for its quorum
-		slowNode = f.relay.to
+		slowNode = call.RelayTo
 	}
 	d.Peers.SlowReplicas.Penalize(slowNode, now)
 	f.Route.SilentCoordinator = cmp.Or(f.Route.SilentCoordinator, slowNode)
@@ -404,11 +364,10 @@ func (f *forwardRound) AvoidSilentNodes(silent *fanout.Call) {
 	if silent.Node == f.Dispatcher.Self {
 		return
 	}
-	if !silent.Receiving || f.isRelay(silent) { // a relay's keep-alive says nothing about the coordinator
+	if !silent.Receiving || isRelay(silent) { // a relay's keep-alive says nothing about the coordinator
 		f.ProbeCandidates()
 	}
-	f.dropUnreachableRelay()
-	f.TryDownNodesLast()
+	f.candidates.tryDownNodesLast(f.Dispatcher.Health.Up)
 }
 
 // ShouldStopWaiting reports whether the last candidate has rejected the request after its partition has moved. The silent

@@ -32,7 +32,7 @@ func TestForward_ResendsAfterBrokenConnection(t *testing.T) {
 		header := message.Forward{Op: datapath.OpGet, Bucket: "default", Key: []byte(key), Read: &message.ReadOptions{}}
 		for broken, want := range map[int]bool{1: true, 2: false} {
 			q := must.Get(n.reads.NewRequest(storage.Key{Bucket: "default", Key: key}, request.ReadOptions{}))(t)
-			f := n.newForwardRound(t.Context(), &q.Route, []ring.NodeID{p[0].self}, header, nil)
+			f := n.newForwardRound(t.Context(), &q.Route, []ring.NodeID{p[0].self}, candidate{}, header, nil)
 			f.SendRequests()
 			for range broken {
 				f.ProcessReply(rpc.Reply{Err: rpc.ErrBroken}) // ahead of the real reply
@@ -74,7 +74,7 @@ func TestForward_OverloadedCoordinator(t *testing.T) {
 		_, p, others := c.nthKey(0)
 		for _, busy := range []error{&rpc.RemoteError{Code: rpc.CodeOverload}, rpc.ErrBusy} {
 			w := must.Get(others[0].writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
-			f := others[0].newForwardRound(t.Context(), &w.Route, nil, w.ForwardHeader(), nil)
+			f := others[0].newForwardRound(t.Context(), &w.Route, nil, candidate{}, w.ForwardHeader(), nil)
 			f.write = w
 			f.markSent(f.AddCall(quorum.Member{Node: p[0].self, In: quorum.InServing}, nil))
 			f.ProcessReply(rpc.Reply{Err: busy})
@@ -96,7 +96,7 @@ func TestForward_DeadlineEndsAtFailover(t *testing.T) {
 		n, began := c.nodes[0], time.Now()
 		w := must.Get(n.writes.Begin(t.Context(), nil, datapath.OpPut, storage.Key{Bucket: "default", Key: "k"}, nil, request.WriteOptions{}))(t)
 		for left, want := range map[int]causal.Stamp{1: causal.StampOf(n.clusterTime.Now().Add(baseReplicaTimeout)), 0: n.clusterTime.DeadlineTimestamp(w.Deadline())} {
-			f := n.newForwardRound(t.Context(), &w.Route, make([]ring.NodeID, left), message.Forward{}, nil)
+			f := n.newForwardRound(t.Context(), &w.Route, make([]ring.NodeID, left), candidate{}, message.Forward{}, nil)
 			f.write = w
 			call := &fanout.Call{Started: began}
 			for _, call.Resent = range []bool{false, true} {
@@ -168,7 +168,7 @@ func TestForward_ReleasedNodeOmitsNoReplica(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		n := c.nodes[0]
 		body := must.Get(message.Reply{Value: request.Value{Answers: request.Answers{Need: 2, Got: 2}}, Err: request.ErrNotFound}.Encode(message.JSON))(t)
-		f := n.newForwardRound(t.Context(), &placement.Route{Placement: placement.List{State: n.agent.ClusterState()}}, nil, message.Forward{Op: datapath.OpGet, Bucket: "default", Key: []byte("k")}, nil)
+		f := n.newForwardRound(t.Context(), &placement.Route{Placement: placement.List{State: n.agent.ClusterState()}}, nil, candidate{}, message.Forward{Op: datapath.OpGet, Bucket: "default", Key: []byte("k")}, nil)
 		f.markSent(f.AddCall(quorum.Member{}, nil))
 		f.ProcessReply(rpc.Reply{Body: body})
 		if f.reply == nil || !errors.Is(f.reply.Err, request.ErrNotFound) || !errors.Is(f.reply.Err, request.ErrNoReplica) {

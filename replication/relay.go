@@ -32,59 +32,52 @@ const (
 	keepAliveDelay = health.MinTimeout / 5
 )
 
-// relayRoute marks one of a request's candidate coordinators as a relay. The zero value marks none.
-type relayRoute struct {
-	at int         // the relay's index among the candidates
-	to ring.NodeID // the coordinator that it must send the request to
-}
-
-// addRelay returns the candidate coordinators of a write with a relay inserted, if one is of use. It comes first if
-// this node cannot reach the key's coordinator, and second for a conditional write, which tries both routes before it
-// fails over.
-func (c *Coordinator) addRelay(w *write.Operation, coordinators []ring.NodeID) ([]ring.NodeID, relayRoute) {
+// findDetour returns a further route to the coordinator of a write, or the zero value if none is of use. A write needs one
+// if this node cannot reach the key's coordinator. A conditional write also tries a second route before it fails over.
+func (c *Coordinator) findDetour(w *write.Operation, coordinators []ring.NodeID) candidate {
 	p := &w.Placement
 	if len(coordinators) == 0 || p.State.Format < formatlevel.Relays {
-		return coordinators, relayRoute{}
+		return candidate{}
 	}
 
-	// Prefer a coordinator that only this node considers down. Otherwise the relay is a second route to the first
-	// candidate.
-	route := relayRoute{at: 1, to: coordinators[0]}
-	for _, id := range p.Replicas[:p.PreferenceRank(route.to)] {
+	// Prefer a coordinator that only this node considers down.
+	to := coordinators[0]
+	for _, id := range p.Replicas[:p.PreferenceRank(to)] {
 		if slices.Contains(p.Down, id) && c.mayBeAlive(id, w) {
-			route = relayRoute{at: 0, to: id}
+			to = id
 			break
 		}
 	}
-	if route.to == c.self || route.at == 1 && !c.scheduleFailover(w).triesRelay {
-		return coordinators, relayRoute{}
+	isSecondRoute := to == coordinators[0]
+	if to == c.self || isSecondRoute && !c.scheduleFailover(w).triesRelay {
+		return candidate{}
 	}
 
-	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != c.self && id != route.to })
+	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != c.self && id != to })
 	switch {
 	case via >= 0:
-		return slices.Insert(coordinators, route.at, p.Up[via]), route
-	case route.at == 0 && w.Plan.WaitsForCoordinator && c.Health.IsBrieflyUnresponsive(route.to): // no relay, so try it directly
-		return slices.Insert(coordinators, 0, route.to), relayRoute{}
+		return newCandidate(p.Up[via], to)
+	case !isSecondRoute && w.Plan.WaitsForCoordinator && c.Health.IsBrieflyUnresponsive(to): // no relay, so try it directly
+		return newCandidate(to, 0)
 	}
-	return coordinators, relayRoute{}
+	return candidate{}
 }
 
-// addReadRelay puts a relay first if a linearizable read keeps losing its ballots, which shows that a coordinator that is
+// findReadRelay returns a relay if a linearizable read keeps losing its ballots, which shows that a coordinator that is
 // down for this node still works. A single loss may be to the last ballot of a dead one.
-func (c *Coordinator) addReadRelay(q *read.Request, coordinators []ring.NodeID) ([]ring.NodeID, relayRoute) {
+func (c *Coordinator) findReadRelay(q *read.Request) candidate {
 	p := &q.Placement
 	if q.LostBallots < 2 || p.State.Format < formatlevel.RelayedReads {
-		return coordinators, relayRoute{}
+		return candidate{}
 	}
 
 	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != c.self })
 	for _, id := range p.Replicas[:p.PreferenceRank(c.self)] {
 		if via >= 0 && slices.Contains(p.Down, id) && c.Health.Node(id).InGossip {
-			return slices.Insert(coordinators, 0, p.Up[via]), relayRoute{to: id}
+			return newCandidate(p.Up[via], id)
 		}
 	}
-	return coordinators, relayRoute{}
+	return candidate{}
 }
 
 // mayBeAlive reports whether other nodes may still reach a node that is down for this one. Gossip keeps listing such a
@@ -174,38 +167,5 @@ func (c *Coordinator) callCoordinator(ctx context.Context, to ring.NodeID, req *
 	})
 }
 
-// adjustRelayTimeout sets how long the sender waits for a relay before it fails over.
-func (f *forwardRound) adjustRelayTimeout(call *fanout.Call) {
-	if f.write == nil { // the read may wait for several proposals, and this node has already failed to serve it
-		call.ExtraTimeout += f.params.Timeout / 4
-		return
-	}
-
-	// A relay's keep-alive earns it a second timeout. Both must leave a fifth of the time to the next coordinator.
-	if call.Tag > 0 {
-		maxTimeout := f.Deadline.Sub(call.Started) * 2 / 5
-		call.ExtraTimeout = min(call.ExtraTimeout, max(0, maxTimeout-f.Plan.ReplicaTimeout))
-	}
-}
-
 // isRelay reports whether the call's node is to relay the request, instead of coordinating it.
-func (f *forwardRound) isRelay(call *fanout.Call) bool {
-	return f.relay.to != 0 && call.Tag == f.relay.at
-}
-
-// dropUnreachableRelay gives up the write's relay if it is the next candidate and is down. The relay is identified by
-// its position, which another node is about to take.
-func (f *forwardRound) dropUnreachableRelay() {
-	if f.relay.at == len(f.Calls) && len(f.Plan.Spares) > 0 && !f.Dispatcher.Health.Up(f.Plan.Spares[0].Node) {
-		f.relay = relayRoute{}
-	}
-}
-
-// skipRelay removes the write's relay if it is the next candidate.
-func (f *forwardRound) skipRelay() {
-	if f.relay.at == len(f.Calls) && len(f.Plan.Spares) > 0 {
-		f.relay = relayRoute{}
-		f.Plan.Spares = f.Plan.Spares[1:]
-		f.Plan.MaxCalls--
-	}
-}
+func isRelay(call *fanout.Call) bool { return call.RelayTo != 0 }

@@ -177,7 +177,7 @@ func (c *Coordinator) forwardUnit(ctx context.Context, to ring.NodeID, writes []
 	hasHungUp := request.HungUp(ctx)
 	for i, w := range writes {
 		coordinators := c.locator.WriteCoordinators(&w.Placement, w.Params.Strict)
-		f := c.newWriteForward(ctx, w.Operation, coordinators)
+		f := c.newWriteForward(ctx, w.Operation, coordinators, candidate{})
 		rounds[i] = f
 		if len(coordinators) > 0 && coordinators[0] == to && !hasHungUp {
 			f.shared = &shared

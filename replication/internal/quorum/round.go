@@ -18,6 +18,8 @@ type Member struct {
 	In   Sets
 	// IsDown marks a spare that the failure detector considers down. It is tried only after MergeSets.
 	IsDown bool
+	// RelayTo is set if Node only passes a forwarded request on to this coordinator.
+	RelayTo ring.NodeID
 }
 
 // A Call is the request to one node within a Round.
@@ -82,6 +84,21 @@ func (r *Round) AddSpares(members []Member) {
 		}
 		r.Spares = append(r.Spares, m)
 	}
+}
+
+// TryDownNodesLast moves the spares that have been found down behind the others. It does not sort them, because
+// the failure detector's view can change meanwhile.
+func (r *Round) TryDownNodesLast(isUp func(ring.NodeID) bool) {
+	var live, down []Member
+	for _, m := range r.Spares {
+		m.IsDown = !isUp(m.Node)
+		if m.IsDown {
+			down = append(down, m)
+		} else {
+			live = append(live, m)
+		}
+	}
+	r.Spares = slices.Concat(live, down)
 }
 
 // RequestExtraCall makes Next contact one more node than the quorum requires.

@@ -46,7 +46,7 @@ func (r *Round) AvoidSilentNodes(silent *Call) {
 	if !silent.Receiving {
 		r.ProbeCandidates()
 	}
-	r.TryDownNodesLast()
+	r.Plan.TryDownNodesLast(r.Dispatcher.Health.Up)
 }
 
 // ProbeCandidates probes in parallel all candidates that the round has not contacted, unless it has done so before.
@@ -61,21 +61,6 @@ func (r *Round) ProbeCandidates() {
 			r.Dispatcher.Health.Suspect(id)
 		}
 	}
-}
-
-// TryDownNodesLast moves the candidates that have been found down behind the others. It does not sort them, because
-// the failure detector's view can change meanwhile.
-func (r *Round) TryDownNodesLast() {
-	var live, down []quorum.Member
-	for _, m := range r.Plan.Spares {
-		m.IsDown = !r.Dispatcher.Health.Up(m.Node)
-		if m.IsDown {
-			down = append(down, m)
-		} else {
-			live = append(live, m)
-		}
-	}
-	r.Plan.Spares = slices.Concat(live, down)
 }
 
 // ShouldStopWaiting reports whether a round on behalf of another node waits only for nodes that have been down for
