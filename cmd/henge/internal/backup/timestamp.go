@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/hengedb/henge/internal/isotime"
 )
 
 // fileTimeLayout is the timestamp in the name of a data file.
@@ -30,18 +32,19 @@ func SelectTime(t time.Time) Selector { return Selector{at: t} }
 // and the offset are optional. Without an offset the time is local.
 func ParseSelector(text string) (Selector, error) {
 	normalized := strings.Replace(strings.TrimSpace(text), " ", "T", 1)
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", fileTimeLayout} {
-		if t, err := time.Parse(layout, normalized); err == nil {
-			return Selector{at: t}, nil
-		}
+	if t, err := time.Parse(fileTimeLayout, normalized); err == nil {
+		return Selector{at: t}, nil
 	}
-	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
-		if t, err := time.Parse(layout, normalized); err == nil {
-			local := time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), time.Local)
-			return Selector{at: local, asUTC: t}, nil
-		}
+
+	t, layout, ok := isotime.Parse(normalized)
+	switch {
+	case !ok || layout.IsDate():
+		return Selector{}, fmt.Errorf("invalid time %q: want a restore point from \"henge backup list\", or a time such as 2026-12-20T18:00:00Z", text)
+	case layout.HasOffset():
+		return Selector{at: t}, nil
 	}
-	return Selector{}, fmt.Errorf("invalid time %q: want a restore point from \"henge backup list\", or a time such as 2026-12-20T18:00:00Z", text)
+	local := time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), t.Second(), t.Nanosecond(), time.Local)
+	return Selector{at: local, asUTC: t}, nil
 }
 
 // resolve returns the time by which the files to restore must have ended; zero means no limit.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/internal/isotime"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -129,10 +130,8 @@ func parseExpiry(text string) (time.Time, error) {
 		return time.UnixMilli(int64(n)).UTC(), nil
 	}
 
-	for _, zone := range []string{"Z07:00", "Z0700", "Z07"} { // RFC 3339, cqlsh, psql
-		if t, err := time.Parse("2006-01-02T15:04:05"+zone, strings.Replace(text, " ", "T", 1)); err == nil && t.Unix() > 0 {
-			return t, nil
-		}
+	if t, layout, ok := isotime.Parse(text); ok && layout.HasOffset() && t.Unix() > 0 {
+		return t, nil
 	}
 	return time.Time{}, fmt.Errorf("invalid time %.40q: want Unix seconds or milliseconds, a time with a zone, such as 2026-01-02T15:04:05Z, or never", text)
 }
