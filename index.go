@@ -12,13 +12,13 @@ type Index = request.Index
 
 // EnsureIndex creates a secondary index unless it exists, and waits until it is ready or ctx ends. A field is a path in
 // the bucket's JSON values, such as "address/city" or "tags/*", optionally followed by ":number" or ":time". To query
-// the index, scan with a [Query].
+// the index, scan with a [Query]. If the index has a warning, the node logs it.
 //
 // It returns [ErrNoBucket] if the bucket does not exist, and [ErrIndexExists] if the index has other fields. Creating an
 // index requires format level 8 and a majority of the voters.
 func (n *Node) EnsureIndex(ctx context.Context, bucket, name string, fields ...string) error {
 	isTransient := func(err error) bool { return request.Retryable(err) && n.checkOpen() == nil }
-	return indexes.Ensure(ctx, n, isTransient, bucket, name, fields)
+	return indexes.Ensure(ctx, n, n.log, isTransient, bucket, name, fields)
 }
 
 // CreateIndex is like [Node.EnsureIndex], but does not wait for the build.

@@ -32,7 +32,7 @@ func (c *call) handleDeleteRange() int {
 		return c.fail(err)
 	}
 
-	opts := p.scanOptions()
+	opts := p.scanOptions(&c.r.Header)
 	opts.Limit = min(cmp.Or(opts.Limit, maxRangeDeletes), maxRangeDeletes)
 	n, err := kv.DeleteRange(c.r.Context, callBucket{c}, opts)
 

@@ -38,10 +38,14 @@ func (c *call) handleDropIndex(node indexer) int {
 	return c.writeNoContent(node.DropIndex(c.r.Context, c.route.bucket, c.route.key, c.params.generation))
 }
 
-// visibleIndex removes the warning, which describes a value, unless the caller may read values.
+// visibleIndex removes the warning, which describes values, unless the caller may read them. Its example also reveals a
+// key, so it needs the same rights as a query.
 func (c *call) visibleIndex(index request.Index) request.Index {
 	if c.caller.Need(access.Read, c.route.bucket) != nil {
 		index.Warning = ""
+	}
+	if index.Warning == "" || c.caller.Need(access.List, c.route.bucket) != nil {
+		index.Example = ""
 	}
 	return index
 }

@@ -249,7 +249,7 @@ func TestIndex_Routes(t *testing.T) {
 type fakeIndexer struct{ *fakeNode }
 
 func (f fakeIndexer) Index(context.Context, string, string) (request.Index, error) {
-	return request.Index{Fields: []string{"a"}, Warning: "about a value"}, f.err
+	return request.Index{Fields: []string{"a"}, Warning: "about a value", Example: "a key"}, f.err
 }
 
 func (f fakeIndexer) CreateIndex(ctx context.Context, bucket, name string, _ ...string) (request.Index, error) {
@@ -283,6 +283,23 @@ func TestAuth_QueryRequiresReadRight(t *testing.T) {
 	for _, path := range []string{"indexes", "indexes/ix"} {
 		if r := doRequest(t, h, newRequest("GET", "/v1/buckets/b/"+path, "", "Authorization", lists)); r.StatusCode != 200 || strings.Contains(r.body, "warning") {
 			t.Errorf("%s: %d %s", path, r.StatusCode, r.body)
+		}
+	}
+}
+
+// The example of a warning has a key and part of its value, so neither of the rights list and read reveals it alone.
+func TestAuth_IndexExample(t *testing.T) {
+	for _, rights := range [][]string{{"list"}, {"read"}, {"list", "read"}} {
+		bearer, token := newToken("t", access.List)
+		token.Rights[0].Can = rights
+		node := fakeIndexer{restrictedNode(token)}
+		h := must.Get(api.New(api.Options{Keys: node, Admin: node}))(t)
+
+		for _, path := range []string{"indexes", "indexes/ix"} {
+			r := doRequest(t, h, newRequest("GET", "/v1/buckets/b/"+path, "", "Authorization", bearer))
+			if r.StatusCode != 200 || strings.Contains(r.body, "a key") != (len(rights) == 2) {
+				t.Errorf("%s with %v: %d %s", path, rights, r.StatusCode, r.body)
+			}
 		}
 	}
 }

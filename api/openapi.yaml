@@ -867,6 +867,8 @@ paths:
         - {name: index, in: query, description: Query the secondary index with this name., schema: {type: string}}
         - {name: eq, in: query, description: The values of the index's first fields. An empty one is the empty string., schema: {type: array, maxItems: 4, items: {type: string}}}
         - {name: all_siblings, in: query, description: List a key only if all its siblings match the query., schema: {type: boolean}}
+        - {name: From-Type, in: header, description: "The type of `from` in a query, `number` or `time`. If the field has no type, the query fails before it lists a value that is outside the bound by this type.", schema: {type: string}}
+        - {name: Before-Type, in: header, description: "Like `From-Type`, for `before`.", schema: {type: string}}
       responses: &listKeys
         "200":
           description: |
@@ -2125,7 +2127,8 @@ components:
         ready: {description: Enough live nodes have built the index for a query with the bucket's read quorum., type: boolean}
         progress: {description: The estimated fraction of the build that the live nodes have done., type: number}
         building: {description: The nodes that are still building the index., type: array, items: {type: string}}
-        warning: {description: Why the index is empty although the bucket has values. Needs the right `read`., type: string}
+        warning: {description: "What a sample shows to be omitted or sorted wrongly, and why. Needs the right `read`.", type: string}
+        example: {description: Describes an omitted key with its field. Needs the rights `read` and `list`., type: string}
       unevaluatedProperties: false
     Bucket:
       type: object
@@ -2471,6 +2474,7 @@ components:
         requests: {description: Reads and writes of keys since each node started., type: integer, format: int64}
         errors: {description: "Failed requests, except missing keys and failed preconditions.", type: integer, format: int64}
         quota_bytes: {description: The bucket's quota. Absent if it has none., type: integer, format: int64}
+        indexes: {description: The number of the bucket's secondary indexes., type: integer}
     View:
       type: object
       required: [at, verdict, nodes]

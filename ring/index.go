@@ -16,6 +16,9 @@ type Index struct {
 	Name       string   `json:"name"`
 	Fields     []string `json:"fields"`     // each a path, optionally followed by ":number" or ":time"
 	Generation uint64   `json:"generation"` // the version of the cluster state that created the index
+	// Level is the format level whose rules derive the entries, or 0 for those of level 8. Entries are stored, so an
+	// index keeps its rules when the cluster's level rises.
+	Level int `json:"level,omitempty"`
 }
 
 // PartitionField stands for the key's partition key, as the first field of an index.
@@ -51,13 +54,18 @@ func (st *State) IndexesOf(bucket string) []Index {
 	return st.Indexes[first:end]
 }
 
-// WithIndex returns the next cluster state, with a new index.
+// WithIndex returns the next cluster state, with a new index. It sets the index's Generation and Level.
 func (st *State) WithIndex(ix Index) (*State, error) {
 	if err := cmp.Or(st.checkLevel(formatlevel.Indexes, "an index"), ix.validate()); err != nil {
 		return nil, err
 	}
 	if len(st.Indexes) >= maxIndexes || len(st.IndexesOf(ix.Bucket)) >= maxIndexesPerBucket {
 		return nil, fmt.Errorf("too many indexes: a bucket can have %d, and a cluster %d", maxIndexesPerBucket, maxIndexes)
+	}
+
+	ix.Level = 0
+	if st.Format >= formatlevel.TimeLayouts {
+		ix.Level = formatlevel.TimeLayouts
 	}
 
 	at, _ := st.findIndex(ix.Bucket, ix.Name)

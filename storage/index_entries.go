@@ -21,6 +21,8 @@ type secondaryIndex struct {
 	builtIn      atomic.Uint64 // the Index.generation in which it was last found complete
 	keysVisited  atomic.Int64  // see indexProgress
 	hasOverflows atomic.Bool
+	writes       atomic.Int64 // counts the changes to objects of its bucket, which outdate sample
+	sample       atomic.Pointer[cachedSample]
 }
 
 // reservedPrefix begins the reserved names. No bucket's name contains it.
@@ -94,6 +96,7 @@ func (set *indexSet) updateEntries(b *pebble.Batch, k Key, before, after *causal
 	}
 
 	for _, index := range set.of(k.Bucket) {
+		index.writes.Add(1)
 		old := index.Entries(k.Key, before)
 		current := index.Entries(k.Key, after)
 		for _, entry := range old {

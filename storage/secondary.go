@@ -111,27 +111,3 @@ func (ss *Secondaries) States() (states []SecondaryState) {
 	}
 	return states
 }
-
-// ExplainEmpty reports whether a complete index has no entries. If so, it also says why one of the bucket's values has
-// none, or returns "" if it finds no value.
-func (ss *Secondaries) ExplainEmpty(ctx context.Context, def *term.Index) (isEmpty bool, reason string, err error) {
-	if err := ss.engine.enter(); err != nil {
-		return false, "", err
-	}
-	defer ss.engine.gate.leave()
-
-	entries, _, err := ss.Range(ctx, def, KeyRange{}, 1)
-	if err != nil || len(entries) > 0 {
-		return false, "", err
-	}
-
-	keys, _, err := ss.keys.Range(ctx, def.Bucket, KeyRange{}, buildPageKeys)
-	for _, key := range keys {
-		o, readErr := ss.keys.storedObject(Key{def.Bucket, key})
-		if values := term.LiveValues(o, 0); len(values) > 0 {
-			return true, def.ExplainAbsence(values[0]), nil
-		}
-		err = errors.Join(err, readErr)
-	}
-	return true, "", err
-}

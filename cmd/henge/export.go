@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -129,7 +130,7 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 		l, err := f.scanKeys(cmd, bucket, true, flat.add)
 		err = errors.Join(err, flat.finish(to))
 		l.Keys -= flat.skipped
-		return flat, errors.Join(err, a.reportExport(&f.scanFlags, l))
+		return flat, errors.Join(err, a.reportExport(cmd.Context(), &f.scanFlags, l))
 	}
 
 	w := bufio.NewWriterSize(to, 1<<20)
@@ -139,11 +140,15 @@ func (a *app) exportTo(cmd *cobra.Command, f *exportFlags, to io.Writer) (*flatW
 	if ferr := w.Flush(); ferr != nil {
 		return nil, errors.Join(ferr, err)
 	}
-	return nil, errors.Join(err, a.reportExport(&f.scanFlags, l))
+	return nil, errors.Join(err, a.reportExport(cmd.Context(), &f.scanFlags, l))
 }
 
 // reportExport prints to stderr whether the export is complete.
-func (a *app) reportExport(f *scanFlags, l scanResult) error {
+func (a *app) reportExport(ctx context.Context, f *scanFlags, l scanResult) error {
+	if f.index != "" && (l.Complete || l.Keys > 0) {
+		a.warnOfIndexes(ctx, &f.bucketTarget, f.index)
+	}
+
 	if a.format == output.JSON {
 		return records.Encode(a.std.err, map[string]scanResult{"end": l})
 	}

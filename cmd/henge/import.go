@@ -194,6 +194,9 @@ func (a *app) runImport(cmd *cobra.Command, f *importFlags, args []string) (err 
 		s.Verified = &v
 		err = errors.Join(err, verr)
 	}
+	if s.Acked > 0 {
+		a.warnOfIndexes(cmd.Context(), &f.bucketTarget, "")
+	}
 	return errors.Join(a.printer().Result(s, s.writeText), s.exitError(err))
 }
 

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -40,12 +42,12 @@ path in the values, with an optional type:
 
   address/city   a string, compared by its bytes
   total:number   a number, or a string that contains one
-  created:time   a time in RFC 3339, or a date
+  created:time   a date or time in ISO 8601
   'tags/*'       every element of an array, or field of an object
   @partition     the key's partition key, as the first field
 
 A value is not in the index if it lacks one of the fields, or if that has another type. The
-command warns if this leaves the index empty.
+command warns if a sample of the values suggests a mistake.
 
 The nodes build the index in the background, so interrupting the command does not stop them.
 Run it again to continue waiting. It fails if the index exists with other fields.`,
@@ -109,7 +111,7 @@ func (a *app) awaitIndex(ctx context.Context, c *client.Client, bucket string, i
 	defer display.finish()
 
 	isTransient := func(err error) bool { return exit.Of(err).IsTransient() }
-	err := indexes.Ensure(ctx, watcher, isTransient, bucket, index.Name, index.Fields)
+	err := indexes.Ensure(ctx, watcher, slog.New(slog.DiscardHandler), isTransient, bucket, index.Name, index.Fields) // the caller prints the warning
 	if err != nil && ctx.Err() != nil {
 		err = exit.With(exit.Interrupted, errors.New("interrupted, but the build continues; see henge index list"))
 	}
@@ -172,11 +174,37 @@ func (a *app) showIndexes(result any, all []bucketIndex) error {
 	for _, index := range all {
 		fields := humanize.EscapeUnprintable(humanize.ShellCommand(index.Fields...))
 		rows = append(rows, []string{index.Bucket, index.Name, fields, describeIndexState(index.Index)})
-		if index.Warning != "" {
-			a.warn(fmt.Sprintf("%s in %s: %s", index.Name, index.Bucket, humanize.EscapeUnprintable(index.Warning)))
-		}
+		a.printIndexWarning(index.Bucket, index.Index)
 	}
 	return a.printer().Result(result, func(w io.Writer) error { return output.Table(w, rows) })
+}
+
+func (a *app) printIndexWarning(bucket string, index request.Index) {
+	if index.Warning != "" {
+		a.warn(indexes.FormatWarning(bucket, index))
+	}
+}
+
+// indexWarningTimeout bounds what warnOfIndexes adds to a command. A node waits a second for its slowest peer.
+const indexWarningTimeout = 3 * time.Second
+
+// warnOfIndexes prints the warning of the named index, or those of all the bucket's indexes if name is empty.
+func (a *app) warnOfIndexes(ctx context.Context, t *bucketTarget, name string) {
+	ctx, cancel := context.WithTimeout(ctx, indexWarningTimeout)
+	defer cancel()
+
+	// The warnings are only advice, so a command that has done its work does not fail without them.
+	c, err := t.connect()
+	if err != nil {
+		return
+	}
+	all, _ := c.Indexes(ctx, t.bucket)
+
+	for _, index := range all {
+		if name == "" || index.Name == name {
+			a.printIndexWarning(t.bucket, index)
+		}
+	}
 }
 
 func describeIndexState(index request.Index) string {

@@ -87,7 +87,8 @@ func checkQuery(s testShell, q indexQuery, args []string) {
 			keys = append(keys, record.Key)
 		}
 	}
-	if !slices.Equal(keys, q.Keys) || strings.Contains(r.err, "warning") {
+	omitsValues := slices.Contains(args, "ix-sparse")
+	if !slices.Equal(keys, q.Keys) || strings.Contains(r.err, "warning") != omitsValues {
 		s.t.Errorf("%q: got %q and %q, want %q", args, keys, r.err, q.Keys)
 	}
 }
@@ -139,4 +140,23 @@ func TestIndex_CreateWaits(t *testing.T) {
 	wantContains(t, "no wait", s.run(exit.OK, "index", "create", "ix", "a", "--pinned", "--wait=false").out, "building on n1 and n3 (42%)")
 	r := s.run(exit.OK, "index", "create", "ix", "a", "--pinned")
 	wantContains(t, "result", r.out+r.err, "ready; still building on n3", "it is empty")
+}
+
+// An import, and each query after it, warns of the values that an existing index omits.
+func TestIndex_WarnsAfterImport(t *testing.T) {
+	s := startNode(t)
+	s.run(exit.OK, "index", "create", "by-total", "total:number")
+	s.run(exit.OK, "index", "create", "by-id", "id")
+	if r := s.runStdin(exit.OK, "id,total\na,950\n", "import", "-", "--key", "id"); strings.Contains(r.err, "warning") {
+		t.Errorf("needless warning: %s", r.err)
+	}
+
+	warning := []string{"warning: by-total in default", "omits 1 of 2", `key "b", which has "1,200"`}
+	wantContains(t, "import", s.runStdin(exit.OK, "id,total\nb,\"1,200\"\n", "import", "-", "--key", "id").err, warning...)
+	for _, command := range []string{"keys", "export"} {
+		wantContains(t, command, s.run(exit.OK, command, "--index", "by-total", "--from", "100").err, warning...)
+		if r := s.run(exit.OK, command, "--index", "by-id"); strings.Contains(r.err, "warning") {
+			t.Errorf("%s warns of another index: %s", command, r.err)
+		}
+	}
 }

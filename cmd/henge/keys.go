@@ -51,6 +51,9 @@ func (a *app) runKeys(cmd *cobra.Command, f *keysFlags) error {
 	}
 
 	l, err := a.listKeys(cmd, f)
+	if err == nil && f.index != "" {
+		a.warnOfIndexes(cmd.Context(), &f.bucketTarget, f.index)
+	}
 	if err == nil && !l.Complete && a.format != output.JSON {
 		a.notef("%s: limit reached; continue with --cursor %s", humanize.Count(l.Keys, "key"), humanize.ShellCommand(l.Cursor))
 	}

@@ -7,9 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
+	"reflect"
 	"slices"
 	"time"
+	"unicode"
 
+	"github.com/hengedb/henge/internal/humanize"
+	"github.com/hengedb/henge/internal/isotime"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -28,7 +33,20 @@ func (*QueryError) Unwrap() error { return request.ErrBadParam }
 type Conditions struct {
 	Equal                []string
 	Prefix, From, Before string
+	FromType, BeforeType string // TypeNumber, TypeTime, or "" for any other bound
 }
+
+// The types of bounds whose order is not that of their text.
+const (
+	TypeNumber = "number"
+	TypeTime   = "time"
+)
+
+// Number and Time are bounds that have arrived as text, with their type in a header.
+type (
+	Number string
+	Time   string
+)
 
 // FormatQuery validates the query in o and returns its conditions.
 func FormatQuery(o *request.ScanOptions) (c Conditions, err error) {
@@ -53,7 +71,34 @@ func FormatQuery(o *request.ScanOptions) (c Conditions, err error) {
 	c.Prefix = q.Prefix
 	c.From = format(cmp.Or[any](q.From, ""))
 	c.Before = format(cmp.Or[any](q.Before, ""))
+	c.FromType = boundType(q.From, c.From)
+	c.BeforeType = boundType(q.Before, c.Before)
 	return c, err
+}
+
+// boundType returns the type of a bound, given the result of formatValue.
+func boundType(bound any, text string) string {
+	if text == "" {
+		return ""
+	}
+	switch bound.(type) {
+	case string:
+		return ""
+	case Number:
+		return TypeNumber
+	case Time:
+		return TypeTime
+	}
+
+	// Decide by the JSON, which also covers pointers, big.Int, and types that wrap a time.Time.
+	if raw, err := json.Marshal(bound); err == nil && (raw[0] == '-' || unicode.IsDigit(rune(raw[0]))) {
+		return TypeNumber
+	}
+	_, layout, isTime := isotime.Parse(text)
+	if isTime && !layout.IsDate() && reflect.Indirect(reflect.ValueOf(bound)).Kind() != reflect.String {
+		return TypeTime
+	}
+	return ""
 }
 
 // formatValue returns the text that an index would find in the JSON of value.
@@ -90,8 +135,9 @@ const (
 	maxPollInterval = time.Second
 )
 
-// Ensure creates an index and waits until it is ready. A build can take hours, so the wait outlasts transient errors.
-func Ensure(ctx context.Context, admin Admin, isTransient func(error) bool, bucket, name string, fields []string) error {
+// Ensure creates an index, waits until it is ready, and logs its warning. A build can take hours, so the wait outlasts
+// transient errors.
+func Ensure(ctx context.Context, admin Admin, log *slog.Logger, isTransient func(error) bool, bucket, name string, fields []string) error {
 	index, err := admin.CreateIndex(ctx, bucket, name, fields...)
 	if err != nil {
 		return err
@@ -116,5 +162,18 @@ func Ensure(ctx context.Context, admin Admin, isTransient func(error) bool, buck
 			return err
 		}
 	}
+
+	if index.Warning != "" { // without the example, because keys and values can be secret
+		log.Warn("index may not fit the values of its bucket", "bucket", bucket, "index", name, "warning", index.Warning)
+	}
 	return nil
+}
+
+// FormatWarning returns the warning of an index with its example, for a terminal.
+func FormatWarning(bucket string, index request.Index) string {
+	text := fmt.Sprintf("%s in %s: %s", index.Name, bucket, index.Warning)
+	if index.Example != "" {
+		text += " One omitted value is at " + index.Example + "."
+	}
+	return humanize.EscapeUnprintable(text)
 }

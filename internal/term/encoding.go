@@ -1,9 +1,11 @@
 package term
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/hengedb/henge/internal/isotime"
 )
 
 // This file encodes the text of a field as a component, whose byte order is the order of the field's type.
@@ -15,10 +17,39 @@ const (
 	kindTime   = "time"
 )
 
-var (
-	encoders     = map[string]func(string) (string, bool){kindString: encodeString, kindNumber: encodeNumber, kindTime: encodeTime}
-	descriptions = map[string]string{kindNumber: "a decimal number", kindTime: "a time such as 2026-12-01 or 2026-12-01T09:30:00Z"}
-)
+var descriptions = map[string]string{kindNumber: "a decimal number", kindTime: "a time such as 2026-12-01 or 2026-12-01T09:30:00Z"}
+
+// encoder returns the component of a text, if that has the encoder's type.
+type encoder func(text string) (component string, ok bool)
+
+// encoderFor returns the encoder of a type in an index with the given ring.Index.Level.
+func encoderFor(kind string, level int) encoder {
+	switch kind {
+	case kindNumber:
+		return encodeNumber
+	case kindTime:
+		return func(text string) (string, bool) { return encodeTime(text, level) }
+	}
+	return encodeString
+}
+
+func (encode encoder) accepts(text string) bool {
+	_, ok := encode(text)
+	return ok
+}
+
+// describeMismatch completes a sentence about a text that the field cannot encode, without quoting it.
+func (f *field) describeMismatch(text string) string {
+	if f.kind == kindTime {
+		if _, layout, isTime := isotime.Parse(text); isTime {
+			return fmt.Sprintf("is a time in a form that this index is too old to read (recreate the index at format level %d or later)", layout.Level)
+		}
+		if _, isNumber := encodeNumber(text); isNumber {
+			return "is not a time but a number (Unix times need the type :number)"
+		}
+	}
+	return "is not " + descriptions[f.kind]
+}
 
 // maxTextBytes is where strings are truncated. Queries accept only shorter ones, so their comparisons stay exact.
 const maxTextBytes = 256
@@ -65,16 +96,12 @@ func encodeNumber(text string) (string, bool) {
 // secondsBias gives the Unix times of the years 0 to 9999 twelve digits.
 const secondsBias = 2e11
 
-var timeLayouts = []string{time.RFC3339, "2006-01-02T15:04:05", time.DateOnly}
-
-// encodeTime encodes an instant as its seconds and their fraction. A time without an offset is in UTC.
-func encodeTime(text string) (string, bool) {
-	text = strings.ToUpper(strings.Replace(text, " ", "T", 1)) // RFC 3339 allows both variants, and SQL uses the space
-	for _, layout := range timeLayouts {
-		if t, err := time.Parse(layout, text); err == nil {
-			fraction := strconv.Itoa(1e9 + t.Nanosecond())[1:]
-			return strconv.FormatInt(t.Unix()+secondsBias, 10) + strings.TrimRight(fraction, "0"), true
-		}
+// encodeTime encodes an instant as its seconds and their fraction, if an index of the given level reads its layout.
+func encodeTime(text string, level int) (string, bool) {
+	t, layout, ok := isotime.Parse(text)
+	if !ok || layout.Level > level {
+		return "", false
 	}
-	return "", false
+	fraction := strconv.Itoa(1e9 + t.Nanosecond())[1:]
+	return strconv.FormatInt(t.Unix()+secondsBias, 10) + strings.TrimRight(fraction, "0"), true
 }

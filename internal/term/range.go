@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 	"github.com/hengedb/henge/storage/causal/document"
 )
@@ -33,7 +34,7 @@ func (ix *Index) Select(equal []string, next Range) (r Range, err error) {
 	hasBounds := next != Range{Reverse: next.Reverse}
 	switch n := len(equal); {
 	case n > len(ix.fields) || n == len(ix.fields) && hasBounds:
-		return r, fmt.Errorf("it has conditions on more fields than the index has (%s)", strings.Join(ix.Fields, ", "))
+		return r, fmt.Errorf("it has conditions on more fields than the index has: %q", ix.Fields)
 	case next.Prefix != "" && ix.fields[n].kind != kindString:
 		return r, fmt.Errorf("field %q is a %s, which has no prefix; use from and before", ix.fields[n].name, ix.fields[n].kind)
 	}
@@ -41,20 +42,26 @@ func (ix *Index) Select(equal []string, next Range) (r Range, err error) {
 	encode := func(i int, text string) string {
 		f := &ix.fields[i]
 		component, ok := f.encode(text)
+		space := strings.LastIndexByte(text, ' ')
 		switch {
 		case len(text) >= maxTextBytes:
 			err = fmt.Errorf("the value for field %q has %d bytes: want at most %d", f.name, len(text), maxTextBytes-1)
-		case !ok && strings.Contains(text, " "):
+		case !ok && space >= 0 && f.encode.accepts(text[:space]+"+"+text[space+1:]):
 			err = fmt.Errorf("the value for field %q is not %s; in a URL, write + as %%2B", f.name, descriptions[f.kind])
 		case !ok:
-			err = fmt.Errorf("the value for field %q is not %s", f.name, descriptions[f.kind])
+			err = fmt.Errorf("the value for field %q %s", f.name, f.describeMismatch(text))
+		}
+
+		// A slash ends a partition key, as in the parts that kv.KeyString and kv.KeyInt return.
+		if whole, hasSlash := strings.CutSuffix(component, "/"); hasSlash && f.name == ring.PartitionField {
+			return whole + componentEnd
 		}
 		return component
 	}
 
 	r = Range{From: componentEnd, Reverse: next.Reverse} // above the overflow entries
 	for i, text := range equal {
-		r.Prefix += encode(i, text) + componentEnd
+		r.Prefix += strings.TrimSuffix(encode(i, text), componentEnd) + componentEnd
 	}
 	if next.From != "" {
 		r.From = r.Prefix + encode(len(equal), next.From)

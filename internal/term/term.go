@@ -15,7 +15,6 @@ package term
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"iter"
@@ -58,7 +57,7 @@ type field struct {
 	name   string // the path, as in the definition
 	path   []string
 	kind   string
-	encode func(text string) (component string, ok bool)
+	encode encoder
 }
 
 var pathUnescaper = strings.NewReplacer("~1", "/", "~0", "~")
@@ -72,7 +71,7 @@ func Parse(era ring.Era, def ring.Index) *Index {
 	for i, text := range def.Fields {
 		path, kind, _ := strings.Cut(text, ":")
 		kind = cmp.Or(kind, kindString)
-		f := field{name: path, kind: kind, encode: encoders[kind]}
+		f := field{name: path, kind: kind, encode: encoderFor(kind, def.Level)}
 		for name := range strings.SplitSeq(path, "/") {
 			f.path = append(f.path, pathUnescaper.Replace(name))
 		}
@@ -196,31 +195,4 @@ func (f *field) firstComponent(key string, value []byte) (first string, ok bool)
 		return false
 	})
 	return first, ok
-}
-
-// ExplainAbsence says why a value is not in the index, without quoting it, or returns "" if it is.
-func (ix *Index) ExplainAbsence(value []byte) string {
-	if !json.Valid(value) {
-		return "it is not JSON"
-	}
-	for _, f := range ix.fields {
-		if _, ok := f.firstComponent("", value); ok {
-			continue
-		}
-
-		reason := "is missing (paths are case-sensitive, and written like address/city or lines/*/item)"
-		visitPath(value, f.path, func(found []byte) bool {
-			switch found[0] {
-			case 'n':
-				reason = "is null"
-			case '[', '{':
-				reason = fmt.Sprintf("is an array or object (%s/* selects its elements)", f.name)
-			default:
-				reason = "is not " + descriptions[f.kind]
-			}
-			return false
-		})
-		return fmt.Sprintf("field %q %s", f.name, reason)
-	}
-	return ""
 }

@@ -23,7 +23,8 @@ type Index struct {
 	Ready      bool     `json:"ready"`              // enough live nodes have built it for a query with the bucket's read quorum
 	Progress   float64  `json:"progress"`           // the estimated fraction of the build that the live nodes have done
 	Building   []string `json:"building,omitempty"` // the names of the nodes that are still building it
-	Warning    string   `json:"warning,omitempty"`  // why the index is empty although the bucket has values; needs the right read
+	Warning    string   `json:"warning,omitempty"`  // what a sample shows to be omitted or sorted wrongly, and why; needs the right read
+	Example    string   `json:"example,omitempty"`  // describes an omitted key with its field; needs the rights read and list
 }
 
 // IndexStatus describes one node's copy of a secondary index.

@@ -17,4 +17,5 @@ type BucketUsage struct {
 	Requests   int64  `json:"requests"`              // reads and writes of keys, since each node started
 	Errors     int64  `json:"errors"`                // failed requests, except missing keys and failed preconditions
 	QuotaBytes int64  `json:"quota_bytes,omitempty"` // the size from which puts fail with ErrQuotaExceeded; 0 means no limit
+	Indexes    int    `json:"indexes,omitempty"`     // the number of its secondary indexes
 }

@@ -131,6 +131,7 @@ func (op *Operator) Usage(ctx context.Context) (request.Usage, error) {
 	for _, b := range state.Buckets {
 		s := sums[b.Name]
 		s.Name, s.QuotaBytes, s.Keys, s.Bytes = b.Name, b.QuotaBytes, perCopy(s.Keys), perCopy(s.Bytes)
+		s.Indexes = len(state.IndexesOf(b.Name))
 		usage.Buckets = append(usage.Buckets, s)
 	}
 	return usage, context.Cause(ctx)

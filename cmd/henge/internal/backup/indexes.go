@@ -9,18 +9,19 @@ import (
 
 	"github.com/hengedb/henge/cmd/henge/internal/exit"
 	"github.com/hengedb/henge/internal/humanize"
+	"github.com/hengedb/henge/internal/indexes"
 	"github.com/hengedb/henge/replication/request"
 )
 
 // indexDefinitions returns the fields of a bucket's secondary indexes, by name. Nodes up to release 0.8.0 have none.
 func indexDefinitions(ctx context.Context, c Cluster, bucket string) (map[string][]string, error) {
-	indexes, err := c.Indexes(ctx, bucket)
+	all, err := c.Indexes(ctx, bucket)
 	if err != nil && !errors.Is(err, request.ErrLevel) {
 		return nil, fmt.Errorf("list indexes: %w", err)
 	}
 
 	definitions := map[string][]string{}
-	for _, index := range indexes {
+	for _, index := range all {
 		definitions[index.Name] = index.Fields
 	}
 	return definitions, nil
@@ -67,4 +68,18 @@ func (r *restoreRun) restoreIndexes(ctx context.Context, p *bucketRestore) error
 		}
 	}
 	return nil
+}
+
+// reportIndexWarnings passes on the warnings of a restored bucket's indexes. An index has the rules of the format level at
+// which the target created it, so it may omit values that the original had.
+func (r *restoreRun) reportIndexWarnings(ctx context.Context, p *bucketRestore) {
+	if len(p.indexes) == 0 || r.DryRun {
+		return
+	}
+	all, _ := r.cluster.Indexes(ctx, p.As) // the warnings are only advice, so the restore does not fail without them
+	for _, index := range all {
+		if index.Warning != "" {
+			r.Notify("warning: index " + indexes.FormatWarning(p.As, index))
+		}
+	}
 }

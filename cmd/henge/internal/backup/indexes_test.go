@@ -98,3 +98,19 @@ func TestRestore_IndexNotCreated(t *testing.T) {
 		wantIndexes(t, c, "copy", "map[status:[status]]")
 	})
 }
+
+// A restore passes on the warning of an index, because the target may have older rules than the source.
+func TestRestore_IndexWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := startCluster(t, 0), t.TempDir()
+		c.create(t, "rentals", wire.BucketChange{})
+		c.put(t, "rentals", "1", `{"at":"2026-03-01 10:00:00+00"}`)
+		c.put(t, "rentals", "2", `{"at":"soon"}`)
+		must.Do(t, c.EnsureIndex(t.Context(), "rentals", "at", "at:time"))
+		mustBackup(t, c, dir)
+
+		c.create(t, "copy", wire.BucketChange{})
+		must.Do(t, c.EnsureIndex(t.Context(), "copy", "at", "at:time"))
+		wantContains(t, restoreNotices(t, c, dir, "rentals", "copy"), "warning: index at in copy", "omits 1 of 2")
+	})
+}

@@ -150,6 +150,7 @@ func Restore(ctx context.Context, c Cluster, store Store, o RestoreOptions) erro
 	for _, p := range plans {
 		if ctx.Err() == nil {
 			r.recordFailure(p.Bucket, r.restoreKeys(ctx, p))
+			r.reportIndexWarnings(ctx, p)
 		}
 	}
 	if ctx.Err() != nil {
