@@ -16,20 +16,26 @@ import (
 type slowNode struct {
 	BatchKeys // nil: the tests call no other methods
 
-	err       error
-	mu        sync.Mutex
-	calls     int
-	completed map[string][]string
+	err         error
+	replicas    int
+	mu          sync.Mutex
+	calls       int
+	inFlight    int
+	maxInFlight int
+	completed   map[string][]string
 }
 
 func (n *slowNode) serve(ctx context.Context, key, op string) error {
 	n.mu.Lock()
 	latency := 10*time.Millisecond - time.Duration(n.calls)*time.Microsecond
 	n.calls++
+	n.inFlight++
+	n.maxInFlight = max(n.maxInFlight, n.inFlight)
 	n.mu.Unlock()
 	time.Sleep(latency)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.inFlight--
 	if n.completed == nil {
 		n.completed = make(map[string][]string)
 	}
@@ -42,11 +48,43 @@ func (n *slowNode) Get(ctx context.Context, _, key string, _ ReadOptions) (Value
 }
 
 func (n *slowNode) Put(ctx context.Context, _, key string, value []byte, _ WriteOptions) (Receipt, error) {
-	return Receipt{}, n.serve(ctx, key, string(value))
+	return Receipt{Replicas: n.replicas}, n.serve(ctx, key, string(value))
 }
 
 func (n *slowNode) Delete(ctx context.Context, _, key string, _ WriteOptions) (Receipt, error) {
 	return Receipt{}, n.serve(ctx, key, "delete")
+}
+
+// A batch gets more workers only while small replicated writes succeed.
+func TestRunBatch_Concurrency(t *testing.T) {
+	for name, tc := range map[string]struct {
+		node   *slowNode
+		size   int
+		isBulk bool
+		want   int
+	}{
+		"replicated":   {node: &slowNode{replicas: 3}, want: maxBatchConcurrency},
+		"single node":  {node: &slowNode{replicas: 1}, want: batchConcurrency},
+		"rejected":     {node: &slowNode{replicas: 3, err: ErrPrecondition}, want: batchConcurrency},
+		"large values": {node: &slowNode{replicas: 3}, size: MaxUnitValue + 1, want: batchConcurrency},
+		"bulk":         {node: &slowNode{replicas: 3}, isBulk: true, want: batchConcurrency},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx := t.Context()
+			if tc.isBulk {
+				ctx = WithBulk(ctx)
+			}
+			items := make([]Item, 500)
+			for i := range items {
+				items[i] = Item{Put: fmt.Sprint(i), Value: make([]byte, tc.size)}
+			}
+
+			RunBatch(ctx, tc.node, "b", items, BatchOptions{}, func(int, BatchResult) {})
+			if n := tc.node; n.maxInFlight != tc.want || len(n.completed) != len(items) {
+				t.Errorf("%s: %d puts completed, up to %d at once; want all, and %d", name, len(n.completed), n.maxInFlight, tc.want)
+			}
+		})
+	}
 }
 
 func TestRunBatch_PreservesPerKeyOrder(t *testing.T) {
