@@ -1,0 +1,180 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// IndexEnsurer is an embedded node or the HTTP client.
+type IndexEnsurer interface {
+	// EnsureIndex creates a secondary index unless it exists, and waits until it is ready.
+	EnsureIndex(ctx context.Context, bucket, name string, fields ...string) error
+}
+
+// EnsureIndex creates a secondary index on records of type T unless it exists, and waits until it is ready. It first
+// checks the fields against the JSON of T, and returns [request.ErrBadParam] for one that would give wrong results:
+//
+//   - A path that T does not have, such as a Go name instead of its tag, or one that ends at an object or an array.
+//   - A number without ":number", or a time without ":time". Write ":string" if you want the order of text.
+//   - A number or a boolean with omitempty or omitzero, because no query would find 0 or false. Use a pointer if the
+//     index should omit some records.
+//
+// It accepts any key of a map, and anything in an interface or in a type with its own marshaller.
+func EnsureIndex[T any](ctx context.Context, store IndexEnsurer, bucket, name string, fields ...string) error {
+	record := jsonField{typ: reflect.TypeFor[T]()}
+	for _, field := range fields {
+		path, kind, _ := strings.Cut(field, ":")
+		if path == ring.PartitionField {
+			continue
+		}
+		if err := record.checkPath(strings.Split(path, "/"), kind); err != nil {
+			return fmt.Errorf("%w: field %q of index %q does not match %v: %w", request.ErrBadParam, field, name, record.typ, err)
+		}
+	}
+	return store.EnsureIndex(ctx, bucket, name, fields...)
+}
+
+// jsonField is a Go value that encoding/json writes.
+type jsonField struct {
+	typ       reflect.Type
+	omitsZero bool
+	// rank orders the fields of a struct that have the same name. The lowest wins, and a tie hides them all.
+	rank int
+}
+
+// checkPath returns an error unless the path leads from f to a value that suits the kind of an index's field.
+func (f jsonField) checkPath(path []string, kind string) error {
+	t := indirect(f.typ)
+	isTime := t == reflect.TypeFor[time.Time]()
+	isOpaque := t.Kind() == reflect.Interface || hasMarshaller(t)
+	isList := t.Kind() == reflect.Array || t.Kind() == reflect.Slice && !isBase64(t)
+	hasMembers := isList || t.Kind() == reflect.Map || t.Kind() == reflect.Struct && !isTime
+
+	switch {
+	case isOpaque && !isTime:
+		return nil
+	case len(path) == 0 && hasMembers:
+		return fmt.Errorf("%v is an object or an array; append /* or the name of a field", t)
+	case len(path) == 0:
+		return f.checkScalar(kind)
+	case !hasMembers:
+		return fmt.Errorf("%v has no fields or elements; remove /%s", t, path[0])
+	case isList && path[0] != "*":
+		return fmt.Errorf("%v is an array; select its elements with *", t)
+	case t.Kind() != reflect.Struct:
+		return jsonField{typ: t.Elem()}.checkPath(path[1:], kind)
+	}
+
+	// A wildcard needs only one field of the struct that suits it.
+	fields := jsonFields(t)
+	names := slices.Sorted(maps.Keys(fields))
+	wanted := strings.NewReplacer("~1", "/", "~0", "~").Replace(path[0])
+	err := fmt.Errorf("the JSON has no field %q; want one of %q", wanted, names)
+	for _, name := range names {
+		if err != nil && (wanted == name || wanted == "*") {
+			field := fields[name]
+			field.omitsZero = field.omitsZero || f.omitsZero && f.typ.Kind() == reflect.Struct
+			err = field.checkPath(path[1:], kind)
+		}
+	}
+	return err
+}
+
+func (f jsonField) checkScalar(kind string) error {
+	t := indirect(f.typ)
+	zero := reflect.Zero(t)
+	isNumber := zero.CanInt() || zero.CanUint() || zero.CanFloat()
+	isBool := t.Kind() == reflect.Bool
+
+	switch {
+	case (isNumber || isBool) && f.omitsZero && f.typ.Kind() != reflect.Pointer:
+		return fmt.Errorf("no query would find the value %#v; remove omitempty or omitzero, or use a pointer", zero)
+	case kind == "string":
+	case (isNumber || t == reflect.TypeFor[json.Number]()) && kind != "number":
+		return errors.New("it is a number; give it the type :number, or :string for the order of text")
+	case t == reflect.TypeFor[time.Time]() && kind != "time":
+		return errors.New("it is a time; give it the type :time, or :string for the order of text")
+	case isBool && kind != "":
+		return fmt.Errorf("it is a boolean; remove :%s", kind)
+	}
+	return nil
+}
+
+// jsonFields returns the fields that encoding/json writes for a struct, by name.
+func jsonFields(t reflect.Type) map[string]jsonField {
+	candidates := make(map[string][]jsonField)
+	collectFields(candidates, t, nil)
+
+	fields := make(map[string]jsonField)
+	for name, all := range candidates {
+		slices.SortFunc(all, func(a, b jsonField) int { return a.rank - b.rank })
+		if len(all) == 1 || all[0].rank < all[1].rank {
+			fields[name] = all[0]
+		}
+	}
+	return fields
+}
+
+// collectFields adds the fields of t, which is embedded in parents, and those of the structs that it embeds.
+func collectFields(candidates map[string][]jsonField, t reflect.Type, parents []reflect.Type) {
+	if slices.Contains(parents, t) {
+		return
+	}
+
+	for field := range t.Fields() {
+		tag := field.Tag.Get("json")
+		parts := strings.Split(tag, ",")
+		name, options := parts[0], parts[1:]
+		embedsStruct := field.Anonymous && indirect(field.Type).Kind() == reflect.Struct
+		if tag == "-" || !field.IsExported() && !embedsStruct {
+			continue
+		}
+		if embedsStruct && name == "" {
+			collectFields(candidates, indirect(field.Type), append(parents, t))
+			continue
+		}
+
+		// The shallowest field wins, and at one depth, the one whose tag names it.
+		rank := 2 * len(parents)
+		if name == "" {
+			rank++
+		}
+		omitsZero := slices.Contains(options, "omitzero") || slices.Contains(options, "omitempty") && field.Type.Kind() != reflect.Struct
+		name = cmp.Or(name, field.Name)
+		candidates[name] = append(candidates[name], jsonField{typ: field.Type, omitsZero: omitsZero, rank: rank})
+	}
+}
+
+// isBase64 reports whether a slice is encoded as a string.
+func isBase64(slice reflect.Type) bool {
+	elem := slice.Elem()
+	return elem.Kind() == reflect.Uint8 && !hasMarshaller(elem)
+}
+
+func hasMarshaller(t reflect.Type) bool {
+	return implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)
+}
+
+// implements reports whether t or a pointer to it implements I.
+func implements[I any](t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
+}
+
+func indirect(t reflect.Type) reflect.Type {
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t
+}

@@ -1,0 +1,97 @@
+package kv_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/api/kv"
+	"github.com/hengedb/henge/internal/must"
+)
+
+type postAudit struct {
+	Editor, Ambiguous string
+	Title             int // hidden by that of indexedPost
+	Label             int // hidden by the tag in postSource
+}
+
+type postSource struct {
+	*indexedPost
+	Ambiguous string
+	Name      string `json:"Label"`
+}
+
+type indexedPost struct {
+	postAudit
+	*postSource
+	Title   string
+	Status  string             `json:"status,omitempty"`
+	Likes   int                `json:"likes"`
+	Views   uint               `json:"views,omitzero"`
+	Rank    *float64           `json:"rank,omitempty"`
+	Price   json.Number        `json:"price,omitempty"`
+	Draft   bool               `json:"draft,omitempty"`
+	Pinned  bool               `json:"a/b"`
+	At      *time.Time         `json:"at,omitzero"`
+	Replies []indexedPost      `json:"replies"`
+	Scores  map[string]int     `json:"scores,omitempty"`
+	Size    struct{ Rows int } `json:"size,omitzero"`
+	Hash    []byte             `json:"hash"`
+	Extra   map[string]any     `json:"extra"`
+	Raw     json.RawMessage    `json:"raw"`
+	Addr    netip.Addr         `json:"addr"`
+	Secret  string             `json:"-"`
+}
+
+type indexCounter int
+
+func (c *indexCounter) EnsureIndex(context.Context, string, string, ...string) error {
+	*c++
+	return nil
+}
+
+// An index is created only if its fields suit the type. Otherwise the error has the remedy.
+func TestEnsureIndex_ChecksFields(t *testing.T) {
+	const accepted = ""
+	for remedy, fields := range map[string]string{
+		accepted: "status status:time Title Editor Label likes:number likes:string rank:number price:number a~1b at:time " +
+			"replies/*/replies/*/status scores/*:number scores/x:number hash extra/x/y raw/x:time addr * @partition",
+		`want one of ["Editor" "Label" "Title" "a/b"`: "Status title Secret - Ambiguous postAudit replies/*/Status",
+
+		"the type :number":           "likes likes:time rank price scores/* replies/*/likes",
+		"the type :time":             "at at:number",
+		"remove omitempty":           "draft views:number views:string size/Rows:number",
+		"remove :number":             "a~1b:number",
+		"append /*":                  "replies replies/* scores size",
+		"select its elements with *": "replies/0/status replies/status",
+		"has no fields or elements":  "status/* at/wall hash/*",
+	} {
+		for field := range strings.FieldsSeq(fields) {
+			var created indexCounter
+			err := kv.EnsureIndex[*indexedPost](t.Context(), &created, "posts", "ix", "status", field)
+			isRight := err == nil && created == 1
+			if remedy != accepted {
+				isRight = errors.Is(err, henge.ErrBadParam) && strings.Contains(err.Error(), remedy) && created == 0
+			}
+			if !isRight {
+				t.Errorf("%s: created %d indexes and returned %v, want %q", field, created, err, remedy)
+			}
+		}
+	}
+}
+
+// A program can keep an index on a number without a type, because ":string" names the same definition.
+func TestEnsureIndex_ExistingUntypedIndex(t *testing.T) {
+	node, c := startNodeAndClient(t)
+	must.Get(node.OpenBucket(t.Context(), "posts", henge.BucketSettings{}))(t)
+	must.Do(t, node.EnsureIndex(t.Context(), "posts", "ix", "likes"))
+	for _, store := range []kv.IndexEnsurer{node, c} {
+		must.Do(t, kv.EnsureIndex[indexedPost](t.Context(), store, "posts", "ix", "likes:string"))
+		wantError(t, kv.EnsureIndex[indexedPost](t.Context(), store, "posts", "ix", "likes:number"), henge.ErrIndexExists)
+	}
+}
