@@ -12,7 +12,9 @@
 //   - Write only if nobody else has: [Create], [CompareAndSwap] and the methods of [JSON] with those names. Each has a
 //     variant, such as [CreateWith], that accepts a TTL.
 //   - Read, modify and write: [JSON.Update], or [JSON.UpdateWith] to set a TTL or to detect an absent key.
-//   - Give each record a value that no other has, such as an email address: [OpenUnique].
+//   - Give each record values that no other has, such as an email address: [OpenUnique].
+//   - Read a list of keys: [JSON.ReadMany].
+//   - Create a secondary index that is checked against the record's type: [EnsureIndex].
 //   - Build keys that sort by their parts: [KeyString], [KeyInt] and [KeyTime].
 //   - Delete many keys: [DeleteRange].
 //   - Follow one key: [JSON.Watch].

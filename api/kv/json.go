@@ -20,8 +20,7 @@ import (
 //		return c, nil
 //	})
 //
-// If a sibling cannot be decoded or merged, methods return an error and change nothing. Stored fields that T does not
-// have, such as those written by a newer version of your program, are dropped by the next Update.
+// If a sibling cannot be decoded or merged, methods return an error and change nothing.
 type JSON[T any] struct {
 	Bucket Bucket
 	// Merge reduces siblings, which were written concurrently (for example on both sides of a network partition), to
@@ -29,6 +28,14 @@ type JSON[T any] struct {
 	// would double them on every merge; use Union instead. If Merge is nil, reading a key with siblings fails with
 	// ErrSiblings.
 	Merge func(values []T) (T, error)
+	// KeepUnknown makes Update and UpdateWith keep the stored fields that T does not have, such as those that a newer
+	// release of your program writes during a rollout. Otherwise they are dropped, as they always are by a put or a
+	// compare-and-swap.
+	//
+	// A field of T that contains unknown fields, such as a list of structs, can be left alone or set to nil. Any other
+	// change to it fails with ErrBadValue, and siblings whose unknown fields differ fail with ErrSiblings. A field with an
+	// UnmarshalJSON method must preserve its own content, and T itself must not be a struct with that method.
+	KeepUnknown bool
 }
 
 // ErrSiblings is returned for a key with several siblings if JSON.Merge is nil.
@@ -66,6 +73,8 @@ func (j JSON[T]) Read(ctx context.Context, key string) (Entry[T], error) {
 
 // Scan iterates over the keys that o selects, with their values. For a value that cannot be decoded or merged, it yields
 // the key and an error, after which the caller may continue. Any other error ends the iteration.
+//
+// To read in pages, set o.Limit and o.Page. While the page reports More, pass its Cursor as o.Cursor of the next scan.
 func (j JSON[T]) Scan(ctx context.Context, o request.ScanOptions) iter.Seq2[Entry[T], error] {
 	o.Values = true
 	return func(yield func(Entry[T], error) bool) {
@@ -195,6 +204,9 @@ func (j JSON[T]) UpdateWith(ctx context.Context, key string, o UpdateOptions, ch
 			ttl = cmp.Or(o.InitialTTL, o.TTL)
 		}
 		data, err := json.Marshal(value)
+		if err == nil && j.KeepUnknown {
+			data, err = keepUnknownOfSiblings[T](siblings, data)
+		}
 		return request.Merged{Data: data, ContentType: contentType, TTL: ttl}, err
 	})
 }

@@ -2,16 +2,12 @@ package kv
 
 import (
 	"context"
-	cryptorand "crypto/rand"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"maps"
 	"math/rand/v2"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
@@ -19,13 +15,13 @@ import (
 	"github.com/hengedb/henge/storage/clock"
 )
 
-// A claim is a key that names the only record that may have a value. A record gets a value in three writes:
+// A claim is a key that names the only record that may have a value. A record gets new values in three steps:
 //
-//  1. It stores a random intent for the value in its metadata.
-//  2. It swaps the value's claim, after clearing the intent of the record that the claim named.
-//  3. It stores the value, if it still has that intent.
+//  1. It stores a random intent for those values in its metadata.
+//  2. It swaps each value's claim, after clearing the intent of the record that the claim named.
+//  3. It stores the values, if it still has that intent.
 //
-// The third write and a rival's clearing of the intent race on one linearizable key, so exactly one of them wins, and
+// The third step and a rival's clearing of the intent race on one linearizable key, so exactly one of them wins, and
 // nobody has to find out whether a writer has crashed. docs/protocol.md specifies the format for other languages.
 
 const (
@@ -33,33 +29,50 @@ const (
 	// placeholder is the data of a key that has an intent, but no record yet.
 	placeholder = "null"
 
+	// maxUniqueValues bounds the writes of a call, and keeps an intent, which is sent as an HTTP header, near 1 KiB.
+	maxUniqueValues = 16
+
 	// Rivals can clear each other's intents, so they back off. With this many attempts, a call gives up only if its
 	// function returns another value each time.
 	maxClaimAttempts = 40
 	claimBackoffStep = 20 * time.Millisecond
 )
 
-// ErrTaken means that another record has the unique value. The record was not changed.
-var ErrTaken error = takenError{}
+// ErrTaken means that another record has a unique value. The record was not changed. [TakenError] has the value.
+var ErrTaken error = &TakenError{}
 
-type takenError struct{}
+// TakenError reports which unique value another record has. It matches [ErrTaken].
+type TakenError struct {
+	Value string // as returned by Unique.Value or Unique.More
+}
 
-func (takenError) Error() string { return "another record has the same unique value" }
+// Error omits the value, which is often personal data.
+func (*TakenError) Error() string { return "another record has the same unique value" }
+
+// Is reports whether target is [ErrTaken].
+func (*TakenError) Is(target error) bool { return target == ErrTaken }
 
 // WriteOutcome implements the interface of request.ExplicitOutcome.
-func (takenError) WriteOutcome() request.Outcome { return request.None }
+func (*TakenError) WriteOutcome() request.Outcome { return request.None }
 
-// Unique stores records of type T as JSON, each with a value that no other record has, such as an email address. A
-// caller that crashes or stalls blocks no value.
+// Unique stores records of type T as JSON, each with values that no other record has, such as an email address and a
+// user name. A caller that crashes or stalls blocks no value.
 //
-// The guarantee covers only writes through Unique. After an import or a restore, call [Unique.Repair]. Other readers of
+// The guarantee covers only values that were written through Unique. Call [Unique.RepairAll] if Records already has
+// data, after an import or a restore, and after a change of Value or More has reached every writer. Other readers of
 // Records must skip the value null, which a key has while its record is being created, or if that was interrupted.
 type Unique[T any] struct {
-	// Records and Claims must be two linearizable buckets, which [OpenUnique] ensures. Do not share them with a Unique
-	// that has another Value function, or read them through a near cache.
+	// Records and Claims must be two linearizable buckets, which [OpenUnique] ensures. A claim names a key but no bucket,
+	// so each bucket of records needs its own bucket of claims. Do not open a second Unique on the same records for
+	// another value, which belongs in More, or read either bucket through a near cache.
 	Records, Claims Bucket
 	// Value returns a record's unique value, or "" if it has none. Values are compared by their bytes.
 	Value func(T) string
+	// More, if not nil, returns further unique values, of which empty ones are ignored. A record can have 16 values in
+	// total. They share one namespace with those of Value, so give each kind a prefix, as in "name:alice".
+	More func(T) []string
+	// KeepUnknown makes Update keep the stored fields that T does not have, like the option of [JSON].
+	KeepUnknown bool
 }
 
 // BucketOpener is an embedded node or the HTTP client.
@@ -96,15 +109,32 @@ func (u Unique[T]) Read(ctx context.Context, key string) (Entry[T], error) {
 	return dereference(entry), err
 }
 
+// ReadMany is [JSON.ReadMany] for the records.
+func (u Unique[T]) ReadMany(ctx context.Context, keys []string) ([]Entry[T], error) {
+	stored, err := JSON[*T]{Bucket: u.Records}.ReadMany(ctx, keys)
+	if err != nil {
+		return nil, err
+	}
+
+	entries := make([]Entry[T], len(stored))
+	for i, entry := range stored {
+		entries[i] = dereference(entry)
+	}
+	return entries, nil
+}
+
 // Find returns the record with a unique value, or [request.ErrNotFound]. It takes two gets, and is linearizable.
 func (u Unique[T]) Find(ctx context.Context, value string) (Entry[T], error) {
 	claim, err := u.Claims.Get(ctx, claimKey(value), request.ReadOptions{})
+	if request.IsAbsent(err) {
+		return Entry[T]{}, request.ErrNotFound // without the claim's key, which means nothing to the caller
+	}
 	if err != nil {
 		return Entry[T]{}, err
 	}
 
 	entry, err := u.Read(ctx, string(claim.Latest()))
-	if request.IsAbsent(err) || err == nil && u.Value(entry.Value) != value {
+	if request.IsAbsent(err) || err == nil && !u.valuesOf(entry.Value).has(value) {
 		return Entry[T]{}, request.ErrNotFound // without the key of the former owner
 	}
 	return entry, err
@@ -130,8 +160,11 @@ func dereference[T any](e Entry[*T]) Entry[T] {
 }
 
 // Create stores a new record. It returns [request.ErrPrecondition] if the key has one, and [ErrTaken] if another record
-// has its unique value.
+// has one of its unique values. Without a conflict, it takes two requests and one for each value.
 func (u Unique[T]) Create(ctx context.Context, key string, record T) error {
+	if err := u.createWithoutReads(ctx, key, record); !errors.Is(err, request.ErrPrecondition) {
+		return err
+	}
 	return u.Update(ctx, key, func(_ T, exists bool) (T, error) {
 		if exists {
 			return record, fmt.Errorf("%w: the record exists", request.ErrPrecondition)
@@ -140,13 +173,63 @@ func (u Unique[T]) Create(ctx context.Context, key string, record T) error {
 	})
 }
 
-// Delete removes a record, which need not exist, and frees its unique value.
-func (u Unique[T]) Delete(ctx context.Context, key string) error {
-	return u.Update(ctx, key, func(record T, _ bool) (T, error) { return record, request.ErrDelete })
+// createWithoutReads assumes that neither the key nor its claims exist, which saves half of the requests and a third of
+// the time. It returns ErrPrecondition if Update must take over, and has then left only what a crashed caller would.
+func (u Unique[T]) createWithoutReads(ctx context.Context, key string, record T) error {
+	next, err := u.encodeRecord(record, storedRecord[T]{})
+	wanted := next.values.all
+	if err != nil || len(wanted) == 0 {
+		return request.ErrPrecondition
+	}
+
+	intent := newIntent(wanted)
+	o := request.WriteOptions{ContentType: contentType, Meta: map[string]string{intentMeta: intent}, Return: true}
+	receipt, err := CreateWith(ctx, u.Records, key, []byte(placeholder), o)
+	if err != nil {
+		return err
+	}
+
+	// A retried put returns the key's current version, which another caller may have written since the first attempt.
+	if receipt.Value == nil || len(receipt.Value.Siblings) != 1 {
+		return request.ErrPrecondition
+	}
+	stored := receipt.Value.Siblings[0]
+	if stored.Meta[intentMeta] != intent || string(stored.Data) != placeholder {
+		return request.ErrPrecondition
+	}
+
+	for _, value := range wanted {
+		if _, err := CreateWith(ctx, u.Claims, claimKey(value), []byte(key), request.WriteOptions{TTL: request.NoTTL}); err != nil {
+			return fmt.Errorf("claim the unique value of %q: %w", key, err)
+		}
+	}
+
+	// As in Update, the record inherits the placeholder's expiry, and the call starts over if that has passed.
+	o = request.WriteOptions{ContentType: contentType, ExpiresAt: stored.Expires}
+	_, err = CompareAndSwapWith(ctx, u.Records, key, receipt.ETag, next.data, o)
+	if errors.Is(err, request.ErrBadValue) && request.OutcomeOf(err) == request.None {
+		return request.ErrPrecondition
+	}
+	return err
 }
 
-// Update is like [JSON.UpdateWith], but returns [ErrTaken] if another record has the new unique value. change runs at
-// least twice if it changes that value, and must choose the same one each time. Any other update costs no more than usual.
+// Delete removes a record, which need not exist or be decodable, and frees its unique values.
+func (u Unique[T]) Delete(ctx context.Context, key string) error {
+	var freed []string
+	err := u.mergeVersion(ctx, key, func(version request.Sibling) (request.Merged, error) {
+		stored, _ := u.decodeRecord(version.Data) // the claims of an undecodable record remain, but block nothing
+		freed = stored.values.all
+		return request.Merged{}, request.ErrDelete
+	})
+	if err == nil {
+		u.release(ctx, freed)
+	}
+	return err
+}
+
+// Update is like [JSON.UpdateWith], but returns [ErrTaken] if another record has one of the new unique values. The record
+// gets all of them or none. change runs at least twice if it adds values, and must choose the same ones each time. An
+// update that keeps the values costs no more than usual.
 func (u Unique[T]) Update(ctx context.Context, key string, change func(record T, exists bool) (T, error)) error {
 	var claimedIntent string
 	for attempt := range maxClaimAttempts {
@@ -164,11 +247,10 @@ func (u Unique[T]) Update(ctx context.Context, key string, change func(record T,
 			return fmt.Errorf("update %q: %w", key, err)
 		}
 
-		switch err := u.claim(ctx, key, result.wanted); {
+		switch err := u.claimAll(ctx, key, result.wanted); {
 		case err == nil:
 			claimedIntent = result.intent
 		case errors.Is(err, ErrTaken):
-			_ = u.clearIntent(ctx, key, result.wanted) // an intent that remains blocks nothing, as after a crash
 			return fmt.Errorf("update %q: %w", key, err)
 		case !errors.Is(err, request.ErrPrecondition):
 			return fmt.Errorf("claim the unique value of %q: %w", key, err)
@@ -177,48 +259,45 @@ func (u Unique[T]) Update(ctx context.Context, key string, change func(record T,
 	return fmt.Errorf("update %q: %w: cannot claim its unique value in %d attempts; the function must choose the same value each time", key, request.ErrContended, maxClaimAttempts)
 }
 
-// Repair claims the value of a record that was not written through Unique, so that [Unique.Find] finds it and no other
-// record can take it. It returns [ErrTaken] if another record has the value too; change or delete one of them.
-func (u Unique[T]) Repair(ctx context.Context, key string) error {
-	entry, err := u.Read(ctx, key)
-	if err != nil || u.Value(entry.Value) == "" {
-		return err
-	}
-	return u.claim(ctx, key, u.Value(entry.Value))
-}
-
 // recordUpdate is the result of updateRecord.
 type recordUpdate struct {
-	wanted, intent string // set if only an intent was stored, because the value must be claimed first
-	freed          string // the value that the record no longer has, if any
+	intent string   // set if the record was not stored, because wanted must be claimed first
+	wanted []string // the values of that intent
+	freed  []string // the values that the record no longer has
 }
 
-// updateRecord stores the result of change, or only an intent if that has a new value which claimedIntent does not cover.
+// updateRecord stores the result of change, or only an intent if that has new values which claimedIntent does not cover.
 func (u Unique[T]) updateRecord(ctx context.Context, key, claimedIntent string, change func(T, bool) (T, error)) (result recordUpdate, err error) {
 	err = u.mergeRecord(ctx, key, func(old storedRecord[T]) (request.Merged, error) {
 		result = recordUpdate{}
 		record, err := change(old.record, old.exists)
 		if errors.Is(err, request.ErrDelete) {
-			result.freed = old.value
+			result.freed = old.values.all
 		}
 		if err != nil {
 			return request.Merged{}, err
 		}
 
-		next, err := u.encodeRecord(record)
+		next, err := u.encodeRecord(record, old)
 		if err != nil {
 			return request.Merged{}, err
 		}
 
-		isClaimed := old.intends(next.value) && old.meta[intentMeta] == claimedIntent
+		wanted := next.values.toClaim(old.values)
+		isIntended := old.intendsExactly(wanted)
+		isClaimed := isIntended && old.meta[intentMeta] == claimedIntent
 		switch {
-		case next.value == old.value: // keep the intent of a concurrent call
-		case next.value == "" || isClaimed:
-			result.freed = old.value
+		case len(wanted) == 0 && slices.Equal(next.values.all, old.values.all): // keep the intent of a concurrent call
+		case len(wanted) == 0 || isClaimed:
+			result.freed = slices.DeleteFunc(old.values.all, next.values.has)
 			delete(old.meta, intentMeta)
+		case isIntended:
+			// Adopt the intent, because callers that agree would otherwise replace each other's forever. Its author may
+			// not have swapped any claim, so this caller still swaps them all.
+			result = recordUpdate{intent: old.meta[intentMeta], wanted: wanted}
+			return request.Merged{}, request.ErrUnchanged
 		default:
-			result.wanted = next.value
-			result.intent = claimKey(next.value) + ":" + cryptorand.Text()
+			result = recordUpdate{intent: newIntent(wanted), wanted: wanted}
 			old.meta[intentMeta] = result.intent
 			next = old
 		}
@@ -227,10 +306,19 @@ func (u Unique[T]) updateRecord(ctx context.Context, key, claimedIntent string, 
 	return result, err
 }
 
-// claimKey hashes a value, so that it can have any length, and does not remain readable in the key of a tombstone.
-func claimKey(value string) string {
-	sum := sha256.Sum256([]byte(value))
-	return hex.EncodeToString(sum[:])
+// claimAll claims the values of a record's intent. If one is taken, it removes the intent and the earlier claims.
+func (u Unique[T]) claimAll(ctx context.Context, key string, values []string) error {
+	for i, value := range values {
+		err := u.claim(ctx, key, value)
+		if errors.Is(err, ErrTaken) {
+			_ = u.clearIntent(ctx, key, value) // an intent that remains blocks nothing, as after a crash
+			u.release(ctx, values[:i])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // claim makes key the owner of a value's claim. It returns ErrPrecondition if a rival has swapped the claim meanwhile.
@@ -251,18 +339,20 @@ func (u Unique[T]) claim(ctx context.Context, key, value string) error {
 	return err
 }
 
-// release deletes the claim of a value that no record has, with the steps of a rival. It only saves space, because anyone
-// can take over such a claim, so its errors do not fail the update that has freed the value.
-func (u Unique[T]) release(ctx context.Context, value string) {
-	if value == "" {
-		return
-	}
-	claim, err := u.Claims.Get(ctx, claimKey(value), request.ReadOptions{})
-	if err == nil {
-		err = u.clearIntent(ctx, string(claim.Latest()), value)
-	}
-	if err == nil {
-		_, _ = u.Claims.Delete(ctx, claimKey(value), request.WriteOptions{IfMatch: claim.ETag})
+// release deletes the claims of values that no record has, with the steps of a rival. It only saves space, because anyone
+// can take over such a claim, so its errors do not fail the update that has freed the values.
+func (u Unique[T]) release(ctx context.Context, values []string) {
+	for _, value := range values {
+		claim, err := u.Claims.Get(ctx, claimKey(value), request.ReadOptions{})
+		if err == nil {
+			err = u.clearIntent(ctx, string(claim.Latest()), value)
+		}
+		if err == nil {
+			_, err = u.Claims.Delete(ctx, claimKey(value), request.WriteOptions{IfMatch: claim.ETag})
+		}
+		if isTransient(err) && !errors.Is(err, ErrTaken) {
+			return // rather than wait for one timeout per value
+		}
 	}
 }
 
@@ -271,7 +361,7 @@ func (u Unique[T]) release(ctx context.Context, value string) {
 func (u Unique[T]) clearIntent(ctx context.Context, key, value string) error {
 	err := u.mergeRecord(ctx, key, func(stored storedRecord[T]) (request.Merged, error) {
 		switch {
-		case stored.value == value:
+		case stored.values.has(value):
 			return request.Merged{}, ErrTaken
 		case !stored.intends(value):
 			return request.Merged{}, request.ErrUnchanged
@@ -282,68 +372,33 @@ func (u Unique[T]) clearIntent(ctx context.Context, key, value string) error {
 		return request.Merged{Data: stored.data, Meta: stored.meta}, nil
 	})
 	if errors.Is(err, ErrTaken) {
-		return ErrTaken // without the owner's key, because programs show this error to their users
+		return &TakenError{Value: value} // without the owner's key, because programs show this error to their users
 	}
 	return err
-}
-
-// storedRecord is the state of a key in Unique.Records.
-type storedRecord[T any] struct {
-	data   []byte
-	meta   map[string]string // a copy, which is never nil
-	exists bool
-	record T
-	value  string
-}
-
-func (r storedRecord[T]) intends(value string) bool {
-	return strings.HasPrefix(r.meta[intentMeta], claimKey(value))
 }
 
 // mergeRecord performs an optimistic update of a key in Records.
 func (u Unique[T]) mergeRecord(ctx context.Context, key string, merge func(storedRecord[T]) (request.Merged, error)) error {
-	_, err := Handle{Bucket: u.Records}.UpdateWith(ctx, key, func(siblings []request.Sibling) (request.Merged, error) {
-		if len(siblings) > 1 {
-			return request.Merged{}, fmt.Errorf("%w; unique values need linearizable buckets", ErrSiblings)
-		}
-		if len(siblings) == 0 {
-			siblings = []request.Sibling{{Data: []byte(placeholder)}}
-		}
-
-		stored, err := u.decodeRecord(siblings[0].Data)
+	return u.mergeVersion(ctx, key, func(version request.Sibling) (request.Merged, error) {
+		stored, err := u.decodeRecord(version.Data)
 		if err != nil {
 			return request.Merged{}, err
 		}
-		maps.Copy(stored.meta, siblings[0].Meta)
+		maps.Copy(stored.meta, version.Meta)
 		return merge(stored)
 	})
+}
+
+// mergeVersion is like mergeRecord, but does not decode the record. An absent key appears as a placeholder.
+func (u Unique[T]) mergeVersion(ctx context.Context, key string, merge func(request.Sibling) (request.Merged, error)) error {
+	_, err := Handle{Bucket: u.Records}.UpdateWith(ctx, key, func(siblings []request.Sibling) (request.Merged, error) {
+		switch len(siblings) {
+		case 0:
+			return merge(request.Sibling{Data: []byte(placeholder)})
+		case 1:
+			return merge(siblings[0])
+		}
+		return request.Merged{}, fmt.Errorf("%w; unique values need linearizable buckets", ErrSiblings)
+	})
 	return err
-}
-
-func (u Unique[T]) decodeRecord(data []byte) (storedRecord[T], error) {
-	stored := storedRecord[T]{data: data, meta: make(map[string]string)}
-	var record *T
-	if err := json.Unmarshal(data, &record); err != nil {
-		return stored, fmt.Errorf("cannot decode the record: %w", err)
-	}
-	if record != nil {
-		stored.exists = true
-		stored.record = *record
-		stored.value = u.Value(*record)
-	}
-	return stored, nil
-}
-
-// encodeRecord rejects a record whose value would be different once it is read, because JSON omits the field or replaces
-// invalid UTF-8.
-func (u Unique[T]) encodeRecord(record T) (storedRecord[T], error) {
-	data, err := json.Marshal(record)
-	if err != nil {
-		return storedRecord[T]{}, fmt.Errorf("%w: %w", request.ErrBadValue, err)
-	}
-	stored, err := u.decodeRecord(data)
-	if err == nil && (!stored.exists || stored.value != u.Value(record)) {
-		err = fmt.Errorf("%w: the record is null, or JSON does not preserve its unique value; use valid UTF-8 in an exported field", request.ErrBadValue)
-	}
-	return stored, err
 }

@@ -44,13 +44,14 @@ func ExampleUnique() {
 
 type account struct {
 	Email   string
+	Names   []string
 	Updates int
 }
 
 func emailOf(a account) string { return a.Email }
 
 func setEmail(email string) func(account, bool) (account, error) {
-	return func(a account, _ bool) (account, error) { return account{email, a.Updates + 1}, nil }
+	return func(a account, _ bool) (account, error) { return account{Email: email, Updates: a.Updates + 1}, nil }
 }
 
 // withAccounts runs f in virtual time.
@@ -188,7 +189,7 @@ func beforeRequests(accounts kv.Unique[account], before func()) kv.Unique[accoun
 // second until the first has finished. To the other, a stalled caller is the same as one that has crashed.
 //
 // In a script, "a" gives the contested value to the record a, "a=" gives it another, "-a" deletes it, and "!a" deletes it
-// without releasing its claim.
+// without releasing its claim. "+a" is like "a", but calls Create.
 func TestUnique_Interleavings(t *testing.T) {
 	must.SkipUnlessLong(t)
 	for _, race := range []uniqueRace{
@@ -197,6 +198,9 @@ func TestUnique_Interleavings(t *testing.T) {
 		{name: "two existing records", setup: "a= b=", first: "a", second: "b"},
 		{name: "release and recreation", setup: "a", first: "-a", second: "-a a"},
 		{name: "recreation during an intent", first: "a", second: "-a b a"},
+		{name: "adopted intent", first: "a", second: "a -a b"},
+		{name: "creations without reads", first: "+a", second: "+b"},
+		{name: "release and creation without reads", setup: "a", first: "-a", second: "-a +b"},
 	} {
 		t.Run(race.name, func(t *testing.T) {
 			withAccounts(t, func(t *testing.T, accounts kv.Unique[account]) {
@@ -227,7 +231,9 @@ func (race uniqueRace) run(t *testing.T, accounts kv.Unique[account], firstStall
 		})
 		for step := range strings.FieldsSeq(script) {
 			var err error
-			switch key := strings.Trim(step, "-!=") + email; strings.Trim(step, "ab") {
+			switch key := strings.Trim(step, "+-!=") + email; strings.Trim(step, "ab") {
+			case "+":
+				err = caller.Create(ctx, key, account{Email: email})
 			case "-":
 				err = caller.Delete(ctx, key)
 			case "!":

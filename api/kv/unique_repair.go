@@ -1,0 +1,114 @@
+package kv
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hengedb/henge/replication/request"
+)
+
+// maxConcurrentRepairs is high enough for the writes of claims to share fsyncs.
+const maxConcurrentRepairs = 32
+
+// Repair claims the values of a record that was not written through Unique, so that [Unique.Find] finds it and no other
+// record can take them. If another record has one of them too, it claims the others and returns [ErrTaken]. Change or
+// delete one of the two records, and then repair the remaining one again, because the value may be left without a claim.
+func (u Unique[T]) Repair(ctx context.Context, key string) error {
+	entry, err := u.Read(ctx, key)
+	if err != nil {
+		return err
+	}
+
+	var taken error
+	for _, value := range u.valuesOf(entry.Value).all {
+		switch err := u.repairClaim(ctx, key, value); {
+		case errors.Is(err, ErrTaken):
+			taken = cmp.Or(taken, err)
+		case err != nil:
+			return err
+		}
+	}
+	if taken != nil && u.More == nil {
+		return ErrTaken // programs for release 0.9.0 may compare it with ==
+	}
+	return taken
+}
+
+// repairClaim claims a value that the record had when it was read.
+func (u Unique[T]) repairClaim(ctx context.Context, key, value string) error {
+	for range maxClaimAttempts {
+		claimErr := u.claim(ctx, key, value)
+		if errors.Is(claimErr, request.ErrPrecondition) {
+			continue
+		}
+		if !errors.Is(claimErr, ErrTaken) {
+			return claimErr
+		}
+
+		// It is no duplicate if the record has given up the value meanwhile.
+		entry, err := u.Read(ctx, key)
+		if request.IsAbsent(err) || err == nil && !u.valuesOf(entry.Value).has(value) {
+			return nil
+		}
+		return cmp.Or(err, claimErr)
+	}
+	return fmt.Errorf("%w: other callers keep swapping the claim; try again", request.ErrContended)
+}
+
+// RepairAll scans the records, and calls [Unique.Repair] for those that lack a claim. It returns the sorted keys of the
+// records with a value that another record has claimed. Resolve those, and call it again until it returns none.
+//
+// Other callers may keep writing, but can take a value until its record is repaired, which makes that record a duplicate.
+// If records cannot be decoded, RepairAll repairs the others and returns the first such error. It is safe to repeat.
+func (u Unique[T]) RepairAll(ctx context.Context) (duplicates []string, err error) {
+	var mu sync.Mutex // guards duplicates
+	repairs, ctx := errgroup.WithContext(ctx)
+	repairs.SetLimit(maxConcurrentRepairs)
+
+	var decodeErr, scanErr error
+	for entry, err := range u.Scan(ctx, request.ScanOptions{AnyOrder: true}) {
+		if err != nil && entry.Key != "" {
+			decodeErr = cmp.Or(decodeErr, err)
+			continue
+		}
+		if err != nil {
+			scanErr = err
+			break
+		}
+
+		repairs.Go(func() error {
+			switch err := u.repairIfUnclaimed(ctx, entry); {
+			case errors.Is(err, ErrTaken):
+				mu.Lock()
+				defer mu.Unlock()
+				duplicates = append(duplicates, entry.Key)
+			case err != nil && !request.IsAbsent(err):
+				return fmt.Errorf("repair %q: %w", entry.Key, err)
+			}
+			return nil
+		})
+	}
+
+	err = cmp.Or(repairs.Wait(), scanErr, decodeErr)
+	slices.Sort(duplicates)
+	return duplicates, err
+}
+
+func (u Unique[T]) repairIfUnclaimed(ctx context.Context, entry Entry[T]) error {
+	for _, value := range u.valuesOf(entry.Value).all {
+		claim, err := u.Claims.Get(ctx, claimKey(value), request.ReadOptions{})
+		if err != nil && !request.IsAbsent(err) {
+			return err
+		}
+		if string(claim.Latest()) != entry.Key {
+			return u.Repair(ctx, entry.Key)
+		}
+	}
+	return nil
+}
