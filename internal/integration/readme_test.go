@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -32,18 +33,26 @@ func openReadmeReplica(ctx context.Context, dir, name, rpcAddr, gossipAddr strin
 
 // payReadmeOrder is the second Go example of README.md.
 func payReadmeOrder(ctx context.Context, node *henge.Node, id string, ship func(id string)) error {
-	type Order struct{ Status string }
+	type Order struct {
+		Status string `json:"status"`
+	}
 
 	bucket, err := node.OpenBucket(ctx, "orders", henge.BucketSettings{Linearizable: true})
 	if err != nil {
 		return err
 	}
-	if err := node.EnsureIndex(ctx, "orders", "by-status", "Status"); err != nil {
+	if err := kv.EnsureIndex[Order](ctx, node, "orders", "by-status", "status"); err != nil {
 		return err
 	}
 
-	orders := kv.JSON[Order]{Bucket: bucket}
+	orders := kv.JSON[Order]{Bucket: bucket, KeepUnknown: true} // keeps the fields that a later release adds
+	if _, err := orders.Create(ctx, id, Order{Status: "open"}); err != nil {
+		return err
+	}
 	_, err = orders.Update(ctx, id, func(order Order) (Order, error) { // runs again after a conflict
+		if order.Status != "open" { // an absent key gives the zero value
+			return order, errors.New("no such open order")
+		}
 		order.Status = "paid"
 		return order, nil
 	})

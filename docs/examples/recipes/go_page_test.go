@@ -105,15 +105,54 @@ func extendSession(ctx context.Context, sessions *henge.Bucket, id string) error
 	return err // henge.IsAbsent(err) if the session has expired
 }
 
-func latestOrders(ctx context.Context, orders *henge.Bucket, user string, limit int) ([]string, error) {
-	var keys []string
-	for entry, err := range orders.Scan(ctx, henge.ScanOptions{Prefix: user + "/", Reverse: true, Limit: limit}) {
-		if err != nil {
-			return nil, err // the listing is incomplete
+type Article struct {
+	Title string `json:"title"`
+	Likes int    `json:"likes"`
+}
+
+func openArticles(ctx context.Context, node *henge.Node) (kv.JSON[Article], error) {
+	bucket, err := node.OpenBucket(ctx, "articles", henge.BucketSettings{Linearizable: true})
+	return kv.JSON[Article]{Bucket: bucket, KeepUnknown: true}, err
+}
+
+func like(ctx context.Context, articles kv.JSON[Article], key string) error {
+	_, err := articles.UpdateWith(ctx, key, kv.UpdateOptions{}, func(a Article, exists bool) (Article, error) {
+		if !exists {
+			return a, henge.ErrNotFound
 		}
-		keys = append(keys, entry.Key)
+		a.Likes++
+		return a, nil
+	})
+	return err
+}
+
+func latestArticles(ctx context.Context, articles kv.JSON[Article], author, cursor string) (list []Article, page henge.ScanPage, _ error) {
+	o := henge.ScanOptions{Prefix: author + "/", Reverse: true, Limit: 20, Cursor: cursor, Page: &page}
+	for entry, err := range articles.Scan(ctx, o) {
+		if err != nil {
+			return nil, page, err // the listing is incomplete
+		}
+		list = append(list, entry.Value)
 	}
-	return keys, nil
+	return list, page, nil
+}
+
+func publish(ctx context.Context, articles kv.JSON[Article], key string) error {
+	receipt, err := articles.Create(ctx, key, Article{Title: "Draft"}) // ErrPrecondition if the key exists
+	if err != nil {
+		return err
+	}
+	_, err = articles.CompareAndSwap(ctx, key, receipt.ETag, Article{Title: "Tea"}) // ErrPrecondition if it has changed
+	return err
+}
+
+func newTestNode(t *testing.T) *henge.Node {
+	node, err := henge.OpenInMemory(t.Context(), henge.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = node.Close() })
+	return node
 }
 
 func putAll(ctx context.Context, bucket *henge.Bucket, values map[string][]byte) error {
@@ -136,9 +175,11 @@ func TestGoPage_QuotesRecipes(t *testing.T) {
 	source := string(must.Get(os.ReadFile("go_page_test.go"))(t))
 	source += string(must.Get(os.ReadFile("go_page_replicas_test.go"))(t))
 	source += string(must.Get(os.ReadFile("../../../jepsen/lab/seats_test.go"))(t))
+	source += string(must.Get(os.ReadFile("accounts_test.go"))(t))
 	page := string(must.Get(os.ReadFile("../../go.md"))(t))
 	page += string(must.Get(os.ReadFile("../../recipes.md"))(t))
 	page += string(must.Get(os.ReadFile("../../embedded-service.md"))(t))
+	page += string(must.Get(os.ReadFile("../../data-modelling.md"))(t))
 	blocks := regexp.MustCompile("(?s)```go\n((?:func|type) .*?)```").FindAllStringSubmatch(page, -1)
 	if len(blocks) == 0 {
 		t.Fatal("go.md has no recipes")
@@ -295,18 +336,57 @@ func TestGoPage_SessionExpires(t *testing.T) {
 	})
 }
 
+func TestGoPage_Publish(t *testing.T) {
+	withShop(t, func(t *testing.T, node *henge.Node) {
+		articles := must.Get(openArticles(t.Context(), node))(t)
+		must.Do(t, publish(t.Context(), articles, "tea"))
+		err := publish(t.Context(), articles, "tea")
+		if entry := must.Get(articles.Read(t.Context(), "tea"))(t); entry.Value.Title != "Tea" || !errors.Is(err, henge.ErrPrecondition) {
+			t.Errorf("publishing again returned %v, and left %+v", err, entry.Value)
+		}
+	})
+}
+
 // A batch reports its invalid item and stores the others, and a scan lists the latest of them first.
 func TestGoPage_BatchAndScan(t *testing.T) {
-	withShop(t, func(t *testing.T, node *henge.Node) {
-		orders := node.Bucket("orders")
-		values := map[string][]byte{"alice/1": nil, "alice/2": nil, "alice/3": nil, "bob/4": nil, strings.Repeat("k", 2000): nil}
-		if err := putAll(t.Context(), orders, values); !errors.Is(err, henge.ErrBadKey) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		node := newTestNode(t)
+		articles := must.Get(openArticles(ctx, node))(t)
+		values := map[string][]byte{strings.Repeat("k", 2000): nil, "alice2/00": []byte("{}")}
+		var want []Article
+		for i := 44; i >= 0; i-- {
+			values[fmt.Sprintf("alice/%02d", i)] = fmt.Appendf(nil, `{"likes":%d}`, i)
+			want = append(want, Article{Likes: i})
+		}
+		if err := putAll(ctx, node.Bucket("articles"), values); !errors.Is(err, henge.ErrBadKey) {
 			t.Errorf("putAll returned %v, want ErrBadKey", err)
 		}
 
-		keys := must.Get(latestOrders(t.Context(), orders, "alice", 2))(t)
-		if want := []string{"alice/3", "alice/2"}; !slices.Equal(keys, want) {
-			t.Errorf("latest orders = %v, want %v", keys, want)
+		must.Do(t, like(ctx, articles, "alice/44"))
+		want[0].Likes++
+		if err := like(ctx, articles, "alice/45"); !henge.IsAbsent(err) {
+			t.Errorf("liking an absent article returned %v", err)
+		}
+
+		// The pages of a scan and of a query have every article once.
+		must.Do(t, kv.EnsureIndex[Article](ctx, node, "articles", "by-likes", "likes:number"))
+		var scanned, queried []Article
+		for page := (henge.ScanPage{More: true}); page.More; {
+			list, next, err := latestArticles(ctx, articles, "alice", page.Cursor)
+			must.Do(t, err)
+			scanned = append(scanned, list...)
+			page = next
+		}
+		for page := (henge.ScanPage{More: true}); page.More; {
+			o := henge.ScanOptions{Query: &henge.Query{Index: "by-likes"}, Reverse: true, Limit: 20, Cursor: page.Cursor, Page: &page}
+			for entry, err := range articles.Scan(ctx, o) {
+				must.Do(t, err)
+				queried = append(queried, entry.Value)
+			}
+		}
+		if !slices.Equal(scanned, want) || !slices.Equal(queried, want) {
+			t.Errorf("the scan lists %v and the query %v, want %v", scanned, queried, want)
 		}
 	})
 }

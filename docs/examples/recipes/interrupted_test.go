@@ -94,14 +94,14 @@ func TestLargeOrders_AllLinesOrNone(t *testing.T) {
 }
 
 func inventoryOf(node *henge.Node) Inventory {
-	return Inventory{kv.JSON[Stock]{Bucket: node.Bucket("stock")}}
+	return Inventory{kv.JSON[Stock]{Bucket: node.Bucket("stock"), KeepUnknown: true}}
 }
 
 // moveStock moves units among a few keys, and then calls finish. It returns by how much their sum has changed.
 func moveStock(t *testing.T, l *lab.Lab, deliver func(Inventory, context.Context, string) error, finish func(Inventory, context.Context) error) (surplus, transfers int) {
 	const keys, unitsPerKey = 4, 50
 	createOnAllNodes(t, l, linearizable, "stock")
-	must.Do(t, firstNode(l).EnsureIndex(t.Context(), "stock", OutgoingIndex, OutgoingField))
+	must.Do(t, kv.EnsureIndex[Stock](t.Context(), firstNode(l), "stock", OutgoingIndex, OutgoingField))
 	for key := range keys {
 		must.Get(inventoryOf(firstNode(l)).Stocks.Create(t.Context(), strconv.Itoa(key), Stock{Count: unitsPerKey}))(t)
 	}

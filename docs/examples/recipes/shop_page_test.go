@@ -142,7 +142,7 @@ func (log *orderLog) listOpen(ctx context.Context, t *testing.T, orders kv.JSON[
 func TestShopPage_OpenOrders(t *testing.T) {
 	overSeeds(t, func(t *testing.T, l *lab.Lab) int {
 		createOnAllNodes(t, l, linearizable, "orders")
-		must.Do(t, firstNode(l).EnsureIndex(t.Context(), "orders", "by-status", "status", "created:time"))
+		must.Do(t, kv.EnsureIndex[Order](t.Context(), firstNode(l), "orders", "by-status", "status", "created:time"))
 
 		var log orderLog
 		serveUnderFaults(t, l, func(ctx context.Context, node *henge.Node, request int) error {
