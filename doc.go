@@ -36,7 +36,7 @@
 // A secondary index finds keys by the fields of their JSON values. For a field that must be unique, such as an email
 // address, use [kv.OpenUnique] instead.
 //
-//	err = node.EnsureIndex(ctx, "orders", "by-status", "status") // at every start
+//	err = kv.EnsureIndex[Order](ctx, node, "orders", "by-status", "status") // at every start
 //	open := &henge.Query{Index: "by-status", Equal: []any{"open"}}
 //	for order, err := range orders.Scan(ctx, henge.ScanOptions{Query: open}) { ... }
 //
