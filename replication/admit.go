@@ -67,7 +67,24 @@ func newGate(o *Options, l *background.Lifecycle, g *background.Governor, s *sta
 // admit waits for a slot in the given admission queue, and deducts the time spent waiting from *timeout. The
 // caller must release the slot, and closing the node blocks until it has.
 func (g *Gate) admit(ctx context.Context, queue *admission.Admission, bucket string, timeout *time.Duration) (*datapath.Slot, error) {
-	return g.admitRequest(ctx, queue, admission.Request{Bucket: bucket}, timeout)
+	return g.admitRequest(ctx, queue, admission.Request{Bucket: bucket, IsUntimed: g.isUntimed(ctx, *timeout)}, timeout)
+}
+
+// isUntimed reports whether a request is an embedded call that neither its context, its own timeout nor the cluster
+// settings limit. Remote clients queue such calls themselves.
+func (g *Gate) isUntimed(ctx context.Context, timeout time.Duration) bool {
+	if timeout != 0 || !g.queuesAllEmbedded || !embedded.IsCall(ctx) {
+		return false
+	}
+	_, hasDeadline := ctx.Deadline()
+	state := g.agent.ClusterState()
+	return !hasDeadline && state != nil && state.Settings.TimeoutMillis == 0
+}
+
+// newWriteRequest describes a write to admission control. A retry is never untimed, because its key remembers the first
+// attempt only for a limited time.
+func (g *Gate) newWriteRequest(ctx context.Context, bucket string, size int, o *request.WriteOptions) admission.Request {
+	return admission.Request{Bucket: bucket, Bytes: size, IsWrite: true, IsUntimed: o.RetryAge <= 0 && g.isUntimed(ctx, o.Timeout)}
 }
 
 // admitRequest is like admit, for any request. It sets r.Timeout.
@@ -105,7 +122,7 @@ func (g *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r a
 	}
 
 	if permit.Waited > 0 {
-		*timeout = max(total-permit.Waited, time.Millisecond)
+		*timeout = max(total-permit.Charged, time.Millisecond)
 		if queue == g.clients {
 			g.lastQueued.Store(new(g.clock.Now()))
 		}
@@ -122,12 +139,12 @@ func (g *Gate) admitRequest(ctx context.Context, queue *admission.Admission, r a
 }
 
 // admitUpload admits a large value or a unit, whose rejection would cause more work than its wait: another upload, or
-// puts that run one by one. It queues for up to maxWait, which does not count against its timeout. The memory budget for
-// request bodies bounds that queue.
-func (g *Gate) admitUpload(ctx context.Context, bucket string, size int, timeout, maxWait time.Duration) (*datapath.Slot, error) {
-	maxWait = min(max(maxWait, time.Millisecond), request.MaxTimeout/2)
-	r := admission.Request{Bucket: bucket, Bytes: size, MaxWait: maxWait, AlwaysQueue: true}
-	slot, err := g.admitRequest(ctx, g.clients, r, new(2*maxWait))
+// puts that run one by one. It queues for up to r.MaxWait, which does not count against its timeout. The memory budget
+// for request bodies bounds that queue.
+func (g *Gate) admitUpload(ctx context.Context, r admission.Request, timeout time.Duration) (*datapath.Slot, error) {
+	r.MaxWait = min(max(r.MaxWait, time.Millisecond), request.MaxTimeout/2)
+	r.AlwaysQueue = true
+	slot, err := g.admitRequest(ctx, g.clients, r, new(2*r.MaxWait))
 	if err == nil {
 		slot.DefaultTimeout = timeout == 0
 	}
@@ -145,10 +162,19 @@ func (g *Gate) acquireSlot(ctx context.Context, queue *admission.Admission, r ad
 			return nil, err
 		}
 	}
+
 	permit, err := queue.Admit(ctx, r)
 	if errors.Is(err, admission.ErrOverload) {
 		g.overloads.Add(1)
 		return nil, fmt.Errorf("%w: %w", request.ErrOverload, err)
+	}
+
+	// The backlog of untimed requests must not delay a shutdown for longer than other requests can.
+	if err == nil && permit.Waited > r.Timeout {
+		if err := g.checkServing(); err != nil {
+			permit.Release()
+			return nil, err
+		}
 	}
 	return permit, err
 }
@@ -180,6 +206,9 @@ func (g *Gate) recordLatency(slot *datapath.Slot, op background.Op, started time
 	now := g.clock.Now()
 	elapsed := now.Sub(started)
 	g.traffic.Observe(slot.Permit.Waited+elapsed, err)
+	if _, isKnown := request.FaultOf(err); err == nil || isKnown && !request.Retryable(err) {
+		slot.Permit.RecordCompletion()
+	}
 
 	isServed := err == nil || errors.Is(err, request.ErrNotFound) && !errors.Is(err, request.ErrPrecondition)
 	if isServed && !slot.IsBulk {

@@ -128,6 +128,7 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 
 	c.Operator.SampleKey(background.Write, key.Bucket, key.Key)
 	defer func() { c.Operator.RecordRequest(key.Bucket, err) }()
+	arrived := c.clock.Now()
 	slot, err := c.admitWrite(ctx, key.Bucket, len(value), &o)
 	if err != nil {
 		return request.Receipt{}, err
@@ -135,6 +136,7 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	defer slot.Release()
 
 	started := c.clock.Now()
+	adjustAge(ctx, &o, started.Sub(arrived))
 	if op == datapath.OpPut && embedded.IsCall(ctx) {
 		value = bytes.Clone(value)
 	}
@@ -149,17 +151,31 @@ func (c *Coordinator) serveWrite(ctx context.Context, op string, key storage.Key
 	return c.finishWrite(ctx, writeCtx, w, started, receipt, err)
 }
 
+// adjustAge corrects the age of a write that has been admitted after the given wait.
+func adjustAge(ctx context.Context, o *request.WriteOptions, waited time.Duration) {
+	switch {
+	case o.RetryAge > 0:
+		// A key that has forgotten the first attempt meanwhile would otherwise seem to prove that it was never applied.
+		o.RetryAge = max(o.RetryAge, o.RetryAge+waited) // the clock may have been set back
+	case o.OpID == "" && embedded.IsCall(ctx):
+		// A batch can wait for longer than a linearizable key remembers writes, but this item is yet to get its operation
+		// ID, so no other run of the batch can have applied it.
+		o.Attempt.Delay = 0
+	}
+}
+
 // minUploadBytes is the size from which receiving a value is much of the cost of its write.
 const minUploadBytes = 16 << 10
 
 // admitWrite waits for a write's admission slot, but not for so long that its attempt would expire on the way to its
 // coordinator.
 func (c *Coordinator) admitWrite(ctx context.Context, bucket string, size int, o *request.WriteOptions) (*datapath.Slot, error) {
-	maxWait := c.timeToExpiry(o.Attempt) * 3 / 4
-	if size > minUploadBytes && maxWait > 0 {
-		return c.Gate.admitUpload(ctx, bucket, size, o.Timeout, maxWait)
+	r := c.Gate.newWriteRequest(ctx, bucket, size, o)
+	r.MaxWait = c.timeToExpiry(o.Attempt) * 3 / 4
+	if size > minUploadBytes && r.MaxWait > 0 {
+		return c.Gate.admitUpload(ctx, r, o.Timeout)
 	}
-	return c.Gate.admitRequest(ctx, c.Gate.clients, admission.Request{Bucket: bucket, Bytes: size, MaxWait: maxWait}, &o.Timeout)
+	return c.Gate.admitRequest(ctx, c.Gate.clients, r, &o.Timeout)
 }
 
 // timeToExpiry returns the time until an attempt's deadline, or 0 if it has none.

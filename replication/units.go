@@ -81,6 +81,7 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 	if !c.canUseUnits(ctx, bucket) {
 		return
 	}
+	arrived := c.clock.Now()
 
 	// The store orders keys by ring position, so in that order, each search of the memtable resembles the last. This
 	// and the presized stacks of unitWorkers save 5 to 27 % of an embedded batch's CPU.
@@ -103,7 +104,7 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 		unit := order[first:next]
 		running <- struct{}{}
 		c.unitWorkers.GoIn(&units, func() {
-			for i, w := range c.putUnit(ctx, bucket, puts, unit) {
+			for i, w := range c.putUnit(ctx, bucket, puts, unit, arrived) {
 				if w.Operation != nil {
 					done(unit[i], request.BatchResult{Receipt: w.Receipt, Err: w.Err})
 				}
@@ -115,10 +116,11 @@ func (c *Coordinator) PutUnits(ctx context.Context, bucket string, puts []reques
 }
 
 // putUnit is serveWrite for the puts with the given indexes. A put that was not attempted has no Operation.
-func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request.Item, indexes []int) []write.UnitWrite {
+func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request.Item, indexes []int, arrived time.Time) []write.UnitWrite {
 	timeout := puts[0].Write.Timeout
-	maxWait := cmp.Or(c.timeToExpiry(puts[0].Write.Attempt), request.DefaultTimeout)
-	slot, err := c.Gate.admitUpload(ctx, bucket, len(indexes)*unitPutCost, timeout, maxWait)
+	r := c.Gate.newWriteRequest(ctx, bucket, len(indexes)*unitPutCost, &puts[0].Write)
+	r.MaxWait = cmp.Or(c.timeToExpiry(puts[0].Write.Attempt), request.DefaultTimeout)
+	slot, err := c.Gate.admitUpload(ctx, r, timeout)
 	if err != nil {
 		return nil
 	}
@@ -133,6 +135,7 @@ func (c *Coordinator) putUnit(ctx context.Context, bucket string, puts []request
 		put := &puts[index]
 		o := put.Write
 		o.Timeout = timeout
+		adjustAge(ctx, &o, started.Sub(arrived))
 		w, err := c.writes.Begin(ctx, slot, datapath.OpPut, storage.Key{Bucket: bucket, Key: put.Put}, bytes.Clone(put.Value), o)
 		if c.agent.ClusterState() != state { // the bucket may be gone, and each Begin would wait for its creation
 			break

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -107,7 +108,9 @@ func TestBatch_SheddingKeepsKeyOrder(t *testing.T) {
 		for range 350 {
 			time.Sleep(serviceTime / 2)
 			wg.Go(func() {
-				results := b.Batch(t.Context(), items, request.BatchOptions{})
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				results := b.Batch(ctx, items, request.BatchOptions{})
 				first, last := results[0].Err, results[request.MaxBatch].Err
 				if first == nil || !strings.Contains(first.Error(), "calls keep arriving") {
 					return

@@ -79,11 +79,79 @@ func TestWindow_AdaptsToNode(t *testing.T) {
 	})
 }
 
+// dialWithTimeout is like dialInBubble, but sets the default timeout explicitly.
+func dialWithTimeout(t *testing.T, node http.Handler) *client.Client {
+	o := serveInMemory(t, node)
+	o.Pinned = true
+	o.Timeout = client.DefaultTimeout
+	return openClient(t, o)
+}
+
+// A burst without deadlines succeeds although it takes three times the default timeout, and lets a call with a timeout pass.
+func TestWindow_UntimedBurstSucceeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 1500
+		b := dialInBubble(t, newLimitedNode(3*client.DefaultTimeout/calls, 16)).Bucket("b")
+		time.AfterFunc(5*time.Second, func() {
+			if _, err := b.Put(t.Context(), "k", nil, request.WriteOptions{Timeout: 2 * time.Second}); err != nil {
+				t.Errorf("the put with a timeout: %v", err)
+			}
+		})
+		if outcomes := putAtOnce(t, b, calls); outcomes[request.Done] != calls {
+			t.Errorf("outcomes %v", outcomes)
+		}
+	})
+}
+
+// In an outage, calls without deadlines fail within the default timeout, even if responses keep arriving.
+func TestWindow_OutageFailsUntimedCalls(t *testing.T) {
+	for name, tc := range map[string]struct {
+		isBatch bool
+		respond http.HandlerFunc
+	}{
+		"silence":   {respond: func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
+		"no quorum": {respond: func(w http.ResponseWriter, _ *http.Request) { problem.Write(w, problem.Of(request.ErrQuorum)) }},
+		"proxy":     {respond: func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }},
+		"failed items": {isBatch: true, respond: func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, `{"n":0,"status":503,"problem":{"code":"not_ready","status":503,"retryable":true}}`) // the client may have left
+		}},
+	} {
+		t.Run(name, inBubble(func(t *testing.T) {
+			b := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				time.Sleep(300 * time.Millisecond)
+				tc.respond(w, r)
+			})).Bucket("b")
+
+			began := time.Now()
+			var callers sync.WaitGroup
+			for i := range 150 {
+				callers.Go(func() {
+					var err error
+					if tc.isBatch {
+						err = b.Batch(t.Context(), []request.Item{{Put: fmt.Sprint(i)}}, request.BatchOptions{})[0].Err
+					} else {
+						_, err = b.Put(t.Context(), fmt.Sprint(i), nil, request.WriteOptions{})
+					}
+					if err == nil {
+						t.Error("a call succeeded")
+					}
+				})
+			}
+			callers.Wait()
+
+			if took := time.Since(began); took > client.DefaultTimeout {
+				t.Errorf("the calls failed after %v", took)
+			}
+			time.Sleep(time.Second)
+		}))
+	}
+}
+
 // The calls for which there is no time fail without having been sent, and do not delay another bucket.
 func TestWindow_ExcessIsNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newLimitedNode(10*time.Millisecond, 40)
-		c := dialInBubble(t, node)
+		c := dialWithTimeout(t, node)
 		time.AfterFunc(time.Second, func() {
 			if _, err := c.Bucket("quiet").Put(t.Context(), "k", nil, request.WriteOptions{Timeout: 2 * time.Second}); err != nil {
 				t.Errorf("the other bucket: %v", err)
@@ -97,16 +165,19 @@ func TestWindow_ExcessIsNotSent(t *testing.T) {
 	})
 }
 
-// At twice a node's capacity, puts succeed within a second or fail early and unsent. Those with a later deadline succeed.
+// At twice a node's capacity, once that has been detected, puts succeed within a second or fail early and unsent.
+// Those with a later deadline succeed.
 func TestWindow_ShedsSustainedOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const capacity, seconds = 100, 10
+		const detectionSeconds = 4
 		node := newLimitedNode(time.Second/capacity, 16)
 		b := dialInBubble(t, node).Bucket("b")
 
 		var succeeded, timely atomic.Int64
 		var wg sync.WaitGroup
-		for i := range 2 * capacity * seconds {
+		time.AfterFunc(detectionSeconds*time.Second, func() { timely.Store(0) })
+		for i := range 2 * capacity * (detectionSeconds + seconds) {
 			timeout := 3 * time.Second
 			if i%10 == 0 {
 				timeout = 10 * time.Second
@@ -144,7 +215,7 @@ func TestWindow_GrowsWithoutQueueing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls = 2000 // twice what the initial window passes within the timeout
 		node := &fakeNode{}
-		c := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c := dialWithTimeout(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			time.Sleep(300 * time.Millisecond)
 			node.ServeHTTP(w, r)
 		}))

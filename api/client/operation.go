@@ -22,6 +22,7 @@ import (
 type operation struct {
 	firstSent time.Time // when the first attempt of a write or batch was sent; otherwise zero
 	isRetry   bool      // an earlier call may have stored the write
+	isResend  bool      // it has the items of a batch that an earlier request has left unfinished
 	// clockOrigin is clockReading.origin at the first attempt with a deadline, or 0 before that.
 	clockOrigin int64
 
@@ -49,6 +50,8 @@ type operation struct {
 
 	failedHosts []string // on which the items of a resent batch have failed, and which are therefore tried last
 	lastHost    string   // of the latest attempt; set by Client.do
+
+	window *sendWindow // in which the latest response arrived, or nil; set by Client.do
 }
 
 // writesKeys reports whether the operation is a write of a key or a batch.

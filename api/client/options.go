@@ -31,7 +31,8 @@ type Options struct {
 	// secret. The default is the system pool. It is ignored if HTTP is set.
 	Roots *x509.CertPool
 	// Timeout limits a call, including all retries, unless the call's options specify a timeout. The default is
-	// DefaultTimeout, which a later context deadline extends to at most one minute.
+	// DefaultTimeout, which a later context deadline extends to at most one minute. If a call has neither a timeout nor
+	// a deadline, the default does not include its wait behind other calls, as long as those complete.
 	Timeout time.Duration
 	// Pinned disables node discovery, so that requests go only to URLs. Use it if the nodes' advertised addresses are
 	// unreachable, or to target a specific node.

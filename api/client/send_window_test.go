@@ -222,3 +222,36 @@ func TestWindow_HotKeyStaysAtCoordinator(t *testing.T) {
 		})
 	}
 }
+
+// A call's timeout restarts while its queue advances only if nobody has limited its time, and few enough such calls wait.
+func TestWindow_OnlyUntimedCallsOutlastTimeout(t *testing.T) {
+	for name, tc := range map[string]struct {
+		op        *operation
+		waiting   int64
+		isUntimed bool
+	}{
+		"untimed":       {op: &operation{key: "k"}, waiting: shed.MaxUntimed - 1, isUntimed: true},
+		"too many wait": {op: &operation{key: "k"}, waiting: shed.MaxUntimed},
+		"deadline":      {op: &operation{key: "k", hasDeadline: true}},
+		"timeout":       {op: &operation{key: "k", timeout: DefaultTimeout}},
+		"retry":         {op: &operation{key: "k", isRetry: true}},
+		"resent items":  {op: &operation{routingKey: "k", isResend: true}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := &Client{ctx: t.Context(), created: time.Now()}
+			c.windows.untimed.Store(tc.waiting)
+			cl := &call{c: c, op: tc.op, deadline: time.Now().Add(DefaultTimeout)}
+			w := cl.windowAt(0)
+			w.acquire(windowWaiter{slots: initialWindow})
+			time.AfterFunc(5*time.Second, func() { w.recordProgress(c.now()) })
+
+			want := 9 * time.Second
+			if tc.isUntimed {
+				want += 5 * time.Second
+			}
+			if err := cl.enterWindow(t.Context()); err == nil || c.now() != want || c.windows.untimed.Load() != tc.waiting {
+				t.Errorf("%s: %v after %v with %d waiting; want a failure after %v", name, err, c.now(), c.windows.untimed.Load(), want)
+			}
+		})
+	}
+}

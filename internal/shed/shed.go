@@ -4,11 +4,16 @@
 // It is like CoDel, in that it drops from the head of the queue and never reorders, except that a long wait alone is no
 // reason to drop: a burst, a stall and a fixed number of callers all cause long waits, and all their calls can succeed.
 //
-//  1. An overload is detected when calls have kept arriving faster than they are served, the oldest has used half of
-//     its maximum wait, and a new one like it would not be served in time even at the best recent rate.
+//  1. An overload is detected when calls have kept arriving faster than they are served, and the oldest has used 90 % of
+//     its maximum wait. A prediction from the current rate would also reject the backlog of a slowdown that ends in time.
 //  2. The queue is then trimmed to its newest calls. Those that can wait longer than the call of rule 1 keep their place.
-//  3. While the overload lasts, the queue is trimmed again whenever it has grown steadily to a delay of maxDelay.
+//  3. While the overload lasts, the queue is trimmed again whenever it has grown steadily to a delay of maxDelay, or to
+//     half of the maximum wait.
 //  4. A call that arrives at a growing queue is rejected if the calls before it already wait for longer than it can.
+//
+// An untimed call is a first attempt for which nobody has set a deadline or a timeout, as is usual in a bulk job. It is
+// never shed, and its default timeout restarts whenever its queue advances, which means that a call like it gets a
+// definite result. Untimed calls have a queue of their own, because no call with a deadline could wait behind them.
 //
 // The Python and JavaScript clients follow the same rules, which api/client/testdata/send_window.json defines by examples.
 package shed
@@ -40,13 +45,18 @@ const (
 	maxConsecutiveDrops = 16
 
 	// An overload ends after recoveryPeriod without a trim. It also ends after maxOverloadWaits times the maximum wait,
-	// and must then be detected again, because the retries of rejected calls could otherwise sustain it forever.
+	// and must then be detected again, because the retries of rejected calls could otherwise sustain it forever. Calls are
+	// slow until then, which costs about 5 % of the timely successes at three times the capacity.
 	recoveryPeriod   = 3 * time.Second
-	maxOverloadWaits = 10
+	maxOverloadWaits = 20
 )
 
 // Never is the maximum wait of a call that must not be shed.
 const Never = 365 * 24 * time.Hour
+
+// MaxUntimed bounds the untimed calls that wait in one client or node, each of which holds 11 to 18 KiB. Further ones wait
+// as if the default timeout had been set explicitly.
+const MaxUntimed = 100_000
 
 // Policy is the state of one queue, whose lock must guard it. Times count from any fixed instant in the past. The zero
 // value is ready to use.
@@ -91,10 +101,10 @@ func (p *Policy) Dequeue(now, arrivedAt, maxWait time.Duration, length int) bool
 		p.endPeriod(now, length)
 	}
 
-	// The best rate is optimistic, so a call that has nearly expired is evidence too.
 	waited := now - arrivedAt
-	isLate := waited > maxWait/2 && p.isTooLong(length, maxWait) || waited > maxWait/10*9
-	hasRegrown := p.growthPeriods >= minGrowthPeriods && waited > maxDelay
+	isLate := waited > maxWait/10*9
+	isHalfUsed := p.excessPeriods >= minExcessPeriods && waited > maxWait/2
+	hasRegrown := isHalfUsed || p.growthPeriods >= minGrowthPeriods && waited > maxDelay
 	switch {
 	case isLate && p.excessPeriods >= minExcessPeriods:
 		p.recordOverload(now, maxWait)

@@ -75,8 +75,8 @@ type overloadCase struct {
 
 // overloadTarget is a real or simulated cluster.
 type overloadTarget interface {
-	// newClient returns a Go client that discovers the nodes and retries, as it does by default.
-	newClient() (*client.Client, error)
+	// newClient returns a Go client that discovers the nodes and retries, as it does by default. The timeout may be 0.
+	newClient(timeout time.Duration) (*client.Client, error)
 	// stall stops all nodes while it calls during, which takes the given time.
 	stall(length time.Duration, during func()) error
 }
@@ -84,8 +84,8 @@ type overloadTarget interface {
 // processTarget is an overloadTarget with real processes.
 type processTarget struct{ nodes []*cluster.Node }
 
-func (t processTarget) newClient() (*client.Client, error) {
-	var o client.Options
+func (t processTarget) newClient(timeout time.Duration) (*client.Client, error) {
+	o := client.Options{Timeout: timeout}
 	for _, n := range t.nodes {
 		o.URLs = append(o.URLs, n.URL)
 	}
@@ -139,7 +139,8 @@ type overloadRun struct {
 func (s *scenario) prepareOverload(ctx context.Context, target overloadTarget, c overloadCase) (*overloadRun, error) {
 	var clients []*client.Client
 	for range c.clients + 1 {
-		created, err := target.newClient()
+		// A service sets a timeout. Without one, no call would be shed, and the recovery would include the whole backlog.
+		created, err := target.newClient(client.DefaultTimeout)
 		if err != nil {
 			return nil, err
 		}

@@ -134,7 +134,7 @@ func TestSlowLink_UploadsOnce(t *testing.T) {
 		for _, name := range l.Names() {
 			l.Net.SetBandwidth(applicationHost, name, 10e6)
 		}
-		c := must.Get(target.newClient())(t)
+		c := must.Get(target.newClient(0))(t)
 
 		value := bytes.Repeat([]byte("v"), 4e6)
 		for _, key := range []string{"first", "second"} {
@@ -168,7 +168,7 @@ func TestSlowDisk_AcknowledgedWithinTimeout(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *scenario, l *lab.Lab) error {
-				c := must.Get(newLabTarget(t, l).newClient())(t)
+				c := must.Get(newLabTarget(t, l).newClient(0))(t)
 				for _, n := range l.Nodes() {
 					n.SlowDisk(tc.fsync)
 					defer n.SlowDisk(0)
@@ -241,7 +241,7 @@ func newLabTarget(t *testing.T, l *lab.Lab) *labTarget {
 	return &labTarget{t: t, lab: l, host: l.Net.Host(applicationHost)}
 }
 
-func (lt *labTarget) newClient() (*client.Client, error) {
+func (lt *labTarget) newClient(timeout time.Duration) (*client.Client, error) {
 	transport := &http.Transport{
 		MaxConnsPerHost: client.DefaultMaxConns, MaxIdleConnsPerHost: client.DefaultMaxConns, ExpectContinueTimeout: time.Second,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -257,7 +257,7 @@ func (lt *labTarget) newClient() (*client.Client, error) {
 	lt.clients++
 	source := rand.NewPCG(lt.clients, 1)
 	var mu sync.Mutex // guards source
-	o := client.Options{HTTP: &http.Client{Transport: transport}, Rand: func() uint64 {
+	o := client.Options{Timeout: timeout, HTTP: &http.Client{Transport: transport}, Rand: func() uint64 {
 		mu.Lock()
 		defer mu.Unlock()
 		return source.Uint64()

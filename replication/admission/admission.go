@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -58,10 +57,11 @@ type Admission struct {
 	extra    atomic.Int64 // the further slots that they hold for their size
 	admitted atomic.Int64 // requests in progress, including those that have yielded their slot
 	waiting  atomic.Int64
+	untimed  atomic.Int64 // the part of waiting that is in queues for untimed requests
 	waited   atomic.Int64
 
 	mu          sync.Mutex // guards the fields below; not taken unless requests are queued or the node becomes idle
-	queues      map[string]*bucketQueue
+	queues      map[queueKey]*bucketQueue
 	roundRobin  []*bucketQueue // the non-empty queues; the first is served next
 	idleWaiters []chan struct{}
 }
@@ -75,6 +75,14 @@ type Request struct {
 	// AlwaysQueue exempts the request from the limits on the length of the queue. It still waits no longer than its
 	// timeout. Unless it has a MaxWait, it can also be shed in a sustained overload.
 	AlwaysQueue bool
+	// IsUntimed means that Timeout and MaxWait are only defaults. They then restart at each Slot.RecordCompletion of a
+	// request with the same Bucket and IsWrite, and the request is not shed.
+	IsUntimed bool
+	IsWrite   bool
+}
+
+func (r Request) untimedKey() queueKey {
+	return queueKey{bucket: r.Bucket, isUntimed: true, isWrite: r.IsWrite}
 }
 
 // extraSlots returns the cost of the request beyond its first slot.
@@ -82,11 +90,13 @@ func (r Request) extraSlots() int64 { return min(int64(r.Bytes/bytesPerSlot), ma
 
 // Slot is the admission slot of one request.
 type Slot struct {
-	Waited time.Duration // time spent in the queue
+	Waited  time.Duration // time spent in the queue
+	Charged time.Duration // the part of Waited that counts against the request's timeout
 
-	a        *Admission
-	extra    int64
-	released atomic.Bool
+	a          *Admission
+	untimedKey queueKey // of the queue that RecordCompletion advances
+	extra      int64
+	released   atomic.Bool
 }
 
 // Yield gives up the admission slot while the request is blocked, for example on unresponsive nodes, so that another
@@ -122,7 +132,7 @@ func (s *Slot) Release() {
 
 // New returns an Admission. o.Clock is required.
 func New(o Options) *Admission {
-	a := &Admission{clock: o.Clock, maxLimit: int64(cmp.Or(o.Most, DefaultMost)), queues: make(map[string]*bucketQueue)}
+	a := &Admission{clock: o.Clock, maxLimit: int64(cmp.Or(o.Most, DefaultMost)), queues: make(map[queueKey]*bucketQueue)}
 	a.limit.Store(min(initialLimit, a.maxLimit))
 	if o.Unthrottled {
 		a.limit.Store(a.maxLimit)
@@ -145,23 +155,20 @@ func (a *Admission) Admit(ctx context.Context, r Request) (*Slot, error) {
 		return slot, nil
 	}
 
-	began := a.clock.Now()
-	if err := a.waitForSlot(ctx, r); err != nil {
+	w := &waiter{Request: r, since: a.clock.Now(), result: make(chan error, 1)}
+	if err := a.waitForSlot(ctx, w); err != nil {
 		return nil, err
 	}
-	slot.Waited = a.clock.Now().Sub(began)
-
-	// At the start of an overload, the estimated wait is too low, because it uses an earlier latency. If the
-	// request ran now, it would use the node's capacity and then time out, with an unknown outcome.
-	latency := time.Duration(max(a.longest.Load(), a.mean.Load()))
-	if slot.Waited > r.Timeout/2 && r.Timeout-slot.Waited < 2*latency {
-		slot.Release()
-		return nil, fmt.Errorf("%w: too little time is left after waiting %v", ErrOverload, slot.Waited.Round(time.Millisecond))
+	slot.Waited = a.clock.Now().Sub(w.since)
+	if !w.isWaitExempt {
+		slot.Charged = slot.Waited
 	}
 	return slot, nil
 }
 
-func (a *Admission) newSlot(r Request) *Slot { return &Slot{a: a, extra: r.extraSlots()} }
+func (a *Admission) newSlot(r Request) *Slot {
+	return &Slot{a: a, untimedKey: r.untimedKey(), extra: r.extraSlots()}
+}
 
 // tryAcquire takes an admission slot without waiting, and reports whether it succeeded. Two limits apply: the adaptive
 // concurrency limit counts the requests that hold a slot, and the fixed maxLimit also counts blocked requests that have

@@ -24,6 +24,7 @@
 // requests that arrived during the pause.
 //
 // Embedded calls have no client to queue in, so any number of them may wait here, and package shed rejects their excess.
+// A bucket has two further queues for its untimed reads and writes, which wait for as long as their queue advances.
 //
 // Separately, MemoryBudget limits the memory used by the values of requests in flight.
 package admission

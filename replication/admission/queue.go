@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/shed"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // This file queues the requests that find no free slot, and decides which of them to shed.
@@ -19,16 +20,28 @@ const standingInterval = 250 * time.Millisecond
 
 var errShed = fmt.Errorf("%w: requests keep arriving faster than this node serves them", ErrOverload)
 
-// bucketQueue is the FIFO queue of one bucket's waiting requests. It is discarded when it becomes empty, except
+// queueKey identifies a queue. Untimed reads and writes have one each, because a node with a stalled disk still completes
+// reads, which must not keep its writes waiting.
+type queueKey struct {
+	bucket    string
+	isUntimed bool
+	isWrite   bool // only if isUntimed
+}
+
+// bucketQueue is a FIFO queue of one bucket's waiting requests. It is discarded when it becomes empty, except
 // during an overload.
 type bucketQueue struct {
-	bucket  string
+	queueKey
 	since   time.Time // when it was last empty
 	waiters list.List // of *waiter
 	slots   int64     // that the waiters need
 
 	shedding shed.Policy
 	created  time.Time // the origin of the times in shedding
+
+	// Only for untimed requests.
+	advancedAt time.Time   // see Slot.RecordCompletion
+	timer      clock.Timer // see expireLocked
 }
 
 // waiter is a queued request.
@@ -39,6 +52,8 @@ type waiter struct {
 	result  chan error    // buffered; nil admits the request, and an error rejects it
 	queue   *bucketQueue
 	entry   *list.Element // nil once it has left the queue
+
+	isWaitExempt bool // it is untimed, and its queue has advanced, so its timeout starts when it is admitted
 }
 
 func waiterAt(entry *list.Element) *waiter {
@@ -46,35 +61,38 @@ func waiterAt(entry *list.Element) *waiter {
 	return w
 }
 
-// maxWaitFor returns the longest wait that leaves enough of a timeout to serve the request.
-func (a *Admission) maxWaitFor(timeout time.Duration) time.Duration {
-	return max(timeout/2, timeout-time.Duration(a.mean.Load()))
+// maxWaitFor returns the longest wait that leaves enough of a request's timeout to serve it.
+func (a *Admission) maxWaitFor(r Request) time.Duration {
+	maxWait := max(r.Timeout/2, r.Timeout-time.Duration(a.mean.Load()))
+	if r.MaxWait > 0 {
+		return min(maxWait, r.MaxWait)
+	}
+	return maxWait
 }
 
 // waitForSlot queues the request, and returns nil once it has a slot.
-func (a *Admission) waitForSlot(ctx context.Context, r Request) error {
-	maxWait := a.maxWaitFor(r.Timeout)
-	if r.MaxWait > 0 {
-		maxWait = min(maxWait, r.MaxWait)
-	}
-
-	w := &waiter{Request: r, since: a.clock.Now(), maxWait: shed.Never, result: make(chan error, 1)}
+func (a *Admission) waitForSlot(ctx context.Context, w *waiter) error {
+	r := w.Request
+	maxWait := a.maxWaitFor(r)
+	w.maxWait = shed.Never
 	if r.AlwaysQueue && r.MaxWait == 0 {
 		// Nothing else keeps this queue short. If it filled, every request would start with too little time for its replicas
 		// to respond, and the failovers and hints would take the remaining capacity.
 		w.maxWait = maxWait
 		if deadline, ok := ctx.Deadline(); ok {
-			w.maxWait = min(maxWait, a.maxWaitFor(time.Until(deadline)))
+			w.maxWait = min(maxWait, a.maxWaitFor(Request{Timeout: time.Until(deadline)}))
 		}
 	}
 
 	if err := a.enqueue(w, maxWait); err != nil {
 		return err
 	}
-	timer := a.clock.AfterFunc(maxWait, func() {
-		a.rejectWaiter(w, fmt.Errorf("%w: no slot after waiting %v", ErrOverload, maxWait))
-	})
-	defer timer.Stop()
+	if !w.queue.isUntimed {
+		timer := a.clock.AfterFunc(maxWait, func() {
+			a.rejectWaiter(w, fmt.Errorf("%w: no slot after waiting %v", ErrOverload, maxWait))
+		})
+		defer timer.Stop()
+	}
 
 	select {
 	case err := <-w.result:
@@ -95,9 +113,14 @@ func (a *Admission) enqueue(w *waiter, maxWait time.Duration) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	q := a.queues[w.Bucket]
+	key := queueKey{bucket: w.Bucket}
+	if w.IsUntimed && a.untimed.Load() < shed.MaxUntimed {
+		key = w.untimedKey()
+		w.maxWait = shed.Never
+	}
+	q := a.queues[key]
 	if q == nil {
-		q = &bucketQueue{bucket: w.Bucket, created: w.since}
+		q = &bucketQueue{queueKey: key, created: w.since}
 	}
 	if q.waiters.Len() == 0 {
 		q.since = w.since
@@ -114,13 +137,19 @@ func (a *Admission) enqueue(w *waiter, maxWait time.Duration) error {
 	}
 
 	if q.waiters.Len() == 0 {
-		a.queues[q.bucket] = q
+		a.queues[key] = q
 		a.roundRobin = append(a.roundRobin, q)
 	}
 	w.entry = q.waiters.PushBack(w)
 	q.slots += 1 + w.extraSlots()
 	a.waiting.Add(1)
 	a.waited.Add(1)
+	if q.isUntimed {
+		a.untimed.Add(1)
+		if q.waiters.Len() == 1 {
+			a.expireLocked(q)
+		}
+	}
 
 	a.dispatchLocked() // a slot may have been freed just before this request was queued
 	return nil
@@ -194,14 +223,42 @@ func (a *Admission) dispatchLocked() {
 			return
 		}
 
-		if !q.shedding.Dequeue(a.clock.Now().Sub(q.created), w.since.Sub(q.created), w.maxWait, q.waiters.Len()) {
+		w.isWaitExempt = q.isUntimed && !q.advancedAt.Before(w.since)
+		if err := a.checkWaitLocked(w); err != nil {
 			a.returnSlotLocked(w.Request)
-			a.dequeueLocked(w, errShed)
+			a.dequeueLocked(w, err)
 			continue
 		}
 		a.roundRobin = append(a.roundRobin[1:], q)
 		a.dequeueLocked(w, nil)
 	}
+}
+
+// checkWaitLocked returns ErrOverload if the oldest request of a queue must be rejected although a slot is free.
+func (a *Admission) checkWaitLocked(w *waiter) error {
+	if w.isWaitExempt {
+		return nil
+	}
+
+	// At the start of an overload, the estimated wait is too low, because it uses an earlier latency. If the
+	// request ran now, it would use the node's capacity and then time out, with an unknown outcome.
+	now := a.clock.Now()
+	latency := time.Duration(max(a.longest.Load(), a.mean.Load()))
+	usefulWait := max(w.Timeout/2, w.Timeout-2*latency)
+	if waited := now.Sub(w.since); waited > usefulWait {
+		return fmt.Errorf("%w: too little time is left after waiting %v", ErrOverload, waited.Round(time.Millisecond))
+	}
+
+	// The policy must know of that limit, or no request would wait for long enough to be evidence of an overload.
+	maxWait := w.maxWait
+	if maxWait != shed.Never {
+		maxWait = min(maxWait, usefulWait)
+	}
+	q := w.queue
+	if !q.shedding.Dequeue(now.Sub(q.created), w.since.Sub(q.created), maxWait, q.waiters.Len()) {
+		return errShed
+	}
+	return nil
 }
 
 // returnSlotLocked undoes tryAcquire.
@@ -228,8 +285,12 @@ func (a *Admission) dequeueLocked(w *waiter, result error) {
 	q.slots -= 1 + w.extraSlots()
 	w.entry = nil
 	a.waiting.Add(-1)
+	if q.isUntimed {
+		a.untimed.Add(-1)
+	}
 
 	if q.waiters.Len() == 0 {
+		q.stopTimer()
 		a.discardEmptyQueuesLocked()
 		a.roundRobin = slices.DeleteFunc(a.roundRobin, func(other *bucketQueue) bool { return other == q })
 	}
@@ -239,7 +300,7 @@ func (a *Admission) dequeueLocked(w *waiter, result error) {
 // discardEmptyQueuesLocked visits all buckets, because one whose overload has ended may never queue a request again.
 func (a *Admission) discardEmptyQueuesLocked() {
 	now := a.clock.Now()
-	maps.DeleteFunc(a.queues, func(_ string, q *bucketQueue) bool {
+	maps.DeleteFunc(a.queues, func(_ queueKey, q *bucketQueue) bool {
 		return q.waiters.Len() == 0 && !q.shedding.IsOverloaded(now.Sub(q.created))
 	})
 }

@@ -119,10 +119,11 @@ func TestAdmit_AlwaysQueue(t *testing.T) {
 	})
 }
 
-// At twice the capacity, the requests of an unbounded queue start with time to spare. Uploads and requests with a longer
-// timeout are all served.
+// At twice the capacity, the requests of an unbounded queue start with time to spare once the overload has been detected.
+// Uploads and requests with a longer timeout are all served.
 func TestAdmit_ShedsSustainedOverload(t *testing.T) {
 	const capacity, seconds = 200, 10
+	const detectionSeconds = 6
 	for name, tc := range map[string]struct {
 		timeout, deadline time.Duration
 		pause             time.Duration // of the arrivals, which empties the queue
@@ -150,9 +151,10 @@ func TestAdmit_ShedsSustainedOverload(t *testing.T) {
 			}
 
 			var wg sync.WaitGroup
-			for i := range 2 * capacity * seconds {
+			time.AfterFunc(detectionSeconds*time.Second, func() { timely.Store(0) })
+			for i := range 2 * capacity * (detectionSeconds + seconds) {
 				time.Sleep(time.Second / (2 * capacity))
-				if i == capacity*seconds {
+				if i == capacity*(2*detectionSeconds+seconds) {
 					time.Sleep(tc.pause)
 				}
 

@@ -124,6 +124,13 @@ func TestCongestion_WindowTraces(t *testing.T) {
 	})
 }
 
+// Calls without a timeout wait for as long as their queue advances, and no longer.
+func TestCongestion_UntimedBurst(t *testing.T) {
+	forEachPackage(t, func(t *testing.T, language string) {
+		output(t, scriptCommand(t, language, readFile(t, "testdata", "burst_test"+scriptLanguages[language].extension)))
+	})
+}
+
 // A node serves 200 requests per second, and either queues the rest or rejects it. A burst costs few extra attempts.
 func TestCongestion_Burst(t *testing.T) {
 	const calls = 400

@@ -7,7 +7,7 @@ import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
 import { checkSignal, sleepUntil } from './signals.js'
 
 /** @import { Client, Node } from './client.js' */
-/** @import { Permit, PermitRequest } from './send_queue.js' */
+/** @import { Permit, PermitRequest, UntimedWait } from './send_queue.js' */
 /** @typedef {{method?: string, headers?: Record<string, string>, body?: Uint8Array<ArrayBuffer>, items?: number}} RequestOptions */
 
 // A healthy node may wait 750 ms for a silent coordinator before it fails over.
@@ -69,7 +69,9 @@ export class Call {
   #closed
   #signals
   #history
-  #end = 0
+  #earliestEnd = 0
+  /** @type {UntimedWait | undefined} */
+  #untimed
   #responseTimeout = 0
   #backoff = 0
   #failures = 0
@@ -112,6 +114,16 @@ export class Call {
     this.#history = history ?? new WriteHistory()
     this.#mayBeStored = this.#history.calls > 1 || retryAge != null
     if (retryAge != null) this.#history.start = Math.min(this.#history.start, performance.now() - retryAge)
+  }
+
+  /** When the call times out. */
+  get #end() {
+    if (!this.#untimed) return this.#earliestEnd
+    return Math.max(this.#earliestEnd, (this.#untimed.turn.endedAt ?? performance.now()) + this.#timeout)
+  }
+
+  set #end(time) {
+    this.#earliestEnd = time
   }
 
   /** Whether Client.close has ended the call. */
@@ -180,6 +192,7 @@ export class Call {
     try {
       for await (const record of /** @type {Exchange} */ (this.#exchange).records(response)) {
         this.#throwIfEnded('unknown')
+        if ('n' in record && !record.problem?.retryable) this.#permit?.queue.recordProgress()
         yield record
       }
       this.#recordCompletion()
@@ -268,8 +281,15 @@ export class Call {
 
     const slots = 1 + Math.floor(size / SLOT_BYTES) + Math.floor((items - 1) / 2)
     const kind = attemptKind(last)
-    const until = this.#end - Math.min(this.#timeout / 2, MIN_ATTEMPT_TIME)
-    this.#permit = await queue.acquire({ size, slots, kind, until, isPreferred }, this.#signals)
+    const reserve = Math.min(this.#timeout / 2, MIN_ATTEMPT_TIME)
+    const until = this.#end - reserve
+    const isUntimed = kind === 'first' && this.#client.hasDefaultTimeout
+    const untimed = isUntimed ? queue.newUntimedWait(this.#timeout - reserve) : undefined
+    this.#permit = await queue.acquire({ size, slots, kind, until, isPreferred, untimed }, this.#signals)
+    if (untimed) {
+      this.#untimed = untimed
+      this.#end = Math.max(this.#end, queue.advancedAt + this.#timeout)
+    }
     this.#throwIfEnded('none')
 
     const isShed = !this.#permit && performance.now() < until
@@ -394,6 +414,7 @@ export class Call {
     try {
       const body = await /** @type {Exchange} */ (this.#exchange).readBody(response)
       this.#recordCompletion()
+      this.#permit?.queue.recordProgress()
       this.#releasePermit()
       return body
     } catch (error) {
@@ -423,7 +444,10 @@ export class Call {
       this.#throwIfEnded(error.outcome)
 
       const isDefinite = !error.retryable && this.#exchange?.headers?.has('Henge-Problem') // such as 404 or 412
-      if (isDefinite) this.#recordCompletion()
+      if (isDefinite) {
+        this.#recordCompletion()
+        this.#permit?.queue.recordProgress()
+      }
       this.#recordFailure(error)
       return error
     } finally {

@@ -8,6 +8,7 @@ import { SendQueue } from './send_queue.js'
 /** @import { ClientOptions } from './types.js' */
 /** @import { UpdateQueue } from './update_queue.js' */
 
+const DEFAULT_TIMEOUT = 10_000
 // A node that stays unresponsive delays one call in each such interval.
 const AVOID_MS = 5000
 // Clocks drift apart, so a sample of the cluster time loses precision with age.
@@ -103,18 +104,19 @@ export class Client {
    * @param {string | string[]} urls
    * @param {ClientOptions} [options]
    */
-  constructor(urls, { token, timeout = 10_000, fetch = globalThis.fetch, ...unknown } = {}) {
+  constructor(urls, { token, timeout, fetch = globalThis.fetch, ...unknown } = {}) {
     if (Object.keys(unknown).length > 0) throw new TypeError(`unknown options: ${Object.keys(unknown)}`)
     if (token && !/^[!-~]+$/.test(token.trim())) {
       throw new TypeError('invalid token: it contains spaces, control characters or non-ASCII characters')
     }
-    if (!Number.isFinite(timeout) || timeout <= 0) {
+    if (timeout !== undefined && !(Number.isFinite(timeout) && timeout > 0)) {
       throw new TypeError(`invalid timeout ${timeout}: want a positive number of milliseconds`)
     }
 
     this.nodes = [urls].flat().map(url => new Node(String(url)))
     if (this.nodes.length === 0) throw new TypeError('invalid node URLs: the array is empty')
-    this.timeout = timeout
+    this.timeout = timeout ?? DEFAULT_TIMEOUT
+    this.hasDefaultTimeout = timeout === undefined
     this.clusterID = ''
 
     // The closure keeps the token out of the output of console.log.

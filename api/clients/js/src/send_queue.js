@@ -2,7 +2,7 @@
 // Times are in milliseconds.
 
 import { SheddingPolicy } from './shedding.js'
-import { sleepUntil } from './signals.js'
+import { onAbort, sleepUntil } from './signals.js'
 
 /** @import { Client, Node } from './client.js' */
 
@@ -25,6 +25,9 @@ const MIN_GROWTH_PERIOD = 8
 const MAX_TOKENS = 8
 const REFILL_INTERVAL = 250
 const TOKENS_PER_SUCCESS = 2
+// An untimed call is a first attempt for which nobody has set a timeout. Beyond this many in a queue, they wait as if the
+// default timeout had been set explicitly.
+const MAX_UNTIMED = 100_000
 
 /**
  * Limits the slots of a queue's attempts on one node. It follows the same law as the Go client's window, which
@@ -113,11 +116,18 @@ export class SendWindow {
  * @property {'first' | 'resend' | 'retry'} kind A resend follows a rejection. Only a retry needs a token.
  * @property {number} until When to stop waiting.
  * @property {(node: Node) => boolean} isPreferred
+ * @property {UntimedWait} [untimed] Replaces until.
+ */
+
+/**
+ * An untimed call waits until its queue has not advanced for stallTimeout. That time starts only when the call's turn of
+ * the event loop ends, because no response can be read before, and starting 50,000 calls can take over ten seconds.
+ * @typedef {{stallTimeout: number, turn: {endedAt?: number}}} UntimedWait
  */
 
 /**
  * queuedAt is set for a first attempt that has had to wait.
- * @typedef {PermitRequest & {permit?: Permit, granted?: AbortController, queuedAt?: number}} Waiter
+ * @typedef {PermitRequest & {permit?: Permit, wake?: () => void, queuedAt?: number}} Waiter
  */
 
 /**
@@ -125,15 +135,20 @@ export class SendWindow {
  * frozen node, and a slow node gets fewer.
  */
 export class SendQueue {
+  advancedAt = -Infinity // when a call or an item of a batch last got a definite result
   #client
   #windows
-  /** @type {Record<PermitRequest['kind'], Set<Waiter>>} In order of priority. */
-  #waiters = { retry: new Set(), resend: new Set(), first: new Set() }
+  /** @type {Record<PermitRequest['kind'] | 'untimed', Set<Waiter>>} In order of priority. */
+  #waiters = { retry: new Set(), resend: new Set(), untimed: new Set(), first: new Set() }
   #shedding = new SheddingPolicy()
   /** @type {Set<Permit>} */
   #permits = new Set()
   #tokens = MAX_TOKENS
   #refilledAt = performance.now()
+  /** @type {UntimedWait['turn'] | undefined} */
+  #turn
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #stallTimer
 
   /**
    * @param {Client} client
@@ -150,8 +165,26 @@ export class SendQueue {
 
   /** Whether any call lacks only room in a window. */
   get hasWaiters() {
-    const { retry, resend, first } = this.#waiters
-    return first.size > 0 || resend.size > 0 || (retry.size > 0 && this.#tokens >= 1)
+    const { retry, resend, untimed, first } = this.#waiters
+    return first.size + untimed.size + resend.size > 0 || (retry.size > 0 && this.#tokens >= 1)
+  }
+
+  /**
+   * Returns the wait of an untimed call that begins now, unless too many are waiting.
+   * @param {number} stallTimeout
+   * @returns {UntimedWait | undefined}
+   */
+  newUntimedWait(stallTimeout) {
+    if (this.#waiters.untimed.size >= MAX_UNTIMED) return undefined
+    if (!this.#turn) {
+      this.#turn = {}
+      setTimeout(() => this.#endTurn())
+    }
+    return { stallTimeout, turn: this.#turn }
+  }
+
+  recordProgress() {
+    this.advancedAt = performance.now()
   }
 
   /**
@@ -162,6 +195,8 @@ export class SendQueue {
   async acquire(request, signals) {
     /** @type {Waiter} */
     const waiter = { ...request }
+    if (request.untimed) return this.#acquireUntimed(waiter, signals)
+
     this.#waiters[request.kind].add(waiter)
     this.#dispatch()
 
@@ -172,13 +207,62 @@ export class SendQueue {
     }
 
     while (!waiter.permit && performance.now() < waiter.until && !signals.some(signal => signal.aborted)) {
-      waiter.granted ??= new AbortController()
+      const granted = new AbortController()
+      waiter.wake = () => granted.abort(null) // the default reason would capture a stack trace
       const refillAt = request.kind === 'retry' ? performance.now() + REFILL_INTERVAL : Infinity
-      await sleepUntil(Math.min(request.until, refillAt), [...signals, waiter.granted.signal])
+      await sleepUntil(Math.min(request.until, refillAt), [...signals, granted.signal])
       this.#dispatch()
     }
     this.#waiters[request.kind].delete(waiter)
     return waiter.permit
+  }
+
+  /**
+   * @param {Waiter} waiter
+   * @param {AbortSignal[]} signals
+   */
+  async #acquireUntimed(waiter, signals) {
+    const waiters = this.#waiters.untimed
+    waiter.until = Infinity
+    waiters.add(waiter)
+    this.#dispatch()
+    if (waiter.permit) return waiter.permit
+
+    let unsubscribe = () => {}
+    await new Promise(resolve => {
+      waiter.wake = () => resolve(undefined)
+      unsubscribe = onAbort(signals, waiter.wake)
+      if (waiters.size === 1) this.#expireUntimed()
+    })
+
+    unsubscribe()
+    waiters.delete(waiter)
+    if (waiters.size === 0) clearTimeout(this.#stallTimer)
+    return waiter.permit
+  }
+
+  /**
+   * Ends the untimed waits that have stalled, and sets the timer for the oldest of the others. With a timer each, a long
+   * queue would block the event loop once per timeout.
+   */
+  #expireUntimed() {
+    clearTimeout(this.#stallTimer)
+    const now = performance.now()
+    for (const waiter of this.#waiters.untimed) {
+      const { stallTimeout, turn } = /** @type {UntimedWait} */ (waiter.untimed)
+      const timeLeft = Math.max(turn.endedAt ?? now, this.advancedAt) + stallTimeout - now
+      if (timeLeft > 0) {
+        this.#stallTimer = setTimeout(() => this.#expireUntimed(), timeLeft)
+        return
+      }
+      this.#waiters.untimed.delete(waiter)
+      waiter.wake?.()
+    }
+  }
+
+  #endTurn() {
+    if (this.#turn) this.#turn.endedAt = performance.now()
+    this.#turn = undefined
   }
 
   /**
@@ -188,6 +272,7 @@ export class SendQueue {
   release(permit) {
     if (!this.#permits.delete(permit)) return
     permit.window.inFlight -= permit.slots
+    this.#endTurn() // its timer is lost if the application's tests have mocked setTimeout
     this.#dispatch()
   }
 
@@ -217,7 +302,7 @@ export class SendQueue {
         if (nodes.length === 0) return
 
         waiters.delete(waiter)
-        if (waiter.granted && now >= waiter.until) continue // its timer is overdue
+        if (waiter.wake && now >= waiter.until) continue // its timer is overdue
 
         const { queuedAt, until } = waiter
         const isServed = queuedAt === undefined || this.#shedding.dequeue(now, queuedAt, until - queuedAt, waiters.size + 1)
@@ -230,7 +315,7 @@ export class SendQueue {
   /** @param {Waiter} waiter */
   #shed(waiter) {
     waiter.until = -Infinity
-    waiter.granted?.abort(null)
+    waiter.wake?.()
   }
 
   /**
@@ -238,14 +323,14 @@ export class SendQueue {
    * @param {Node} node
    */
   #grant(waiter, node) {
-    const { size, slots, kind, granted } = waiter
+    const { size, slots, kind, wake } = waiter
     const window = this.#windowOf(node)
     window.inFlight += slots
     if (kind === 'retry') this.#tokens--
 
-    waiter.permit = { queue: this, node, window, size, slots, grantedAt: performance.now(), hasWaited: Boolean(granted) }
+    waiter.permit = { queue: this, node, window, size, slots, grantedAt: performance.now(), hasWaited: Boolean(wake) }
     this.#permits.add(waiter.permit)
-    granted?.abort(null) // the default reason would capture a stack trace
+    wake?.()
   }
 
   /** @param {Node} node */

@@ -12,7 +12,7 @@ const TRIMMED_DELAY = 100
 const MAX_DELAY = 400
 const MAX_CONSECUTIVE_DROPS = 16
 const RECOVERY_PERIOD = 3000
-const MAX_OVERLOAD_WAITS = 10
+const MAX_OVERLOAD_WAITS = 20
 
 /**
  * @param {number} start
@@ -61,10 +61,10 @@ export class SheddingPolicy {
     if (elapsed > MAX_PERIOD) this.#restart(now, length)
     else if (elapsed >= SAMPLE_PERIOD) this.#endPeriod(now, length)
 
-    // The best rate is optimistic, so a call that has nearly expired is evidence too.
     const waited = now - arrivedAt
-    const isLate = (waited > maxWait / 2 && length > this.#bestRate * maxWait) || waited > 0.9 * maxWait
-    const hasRegrown = this.#growthPeriods >= MIN_GROWTH_PERIODS && waited > MAX_DELAY
+    const isLate = waited > 0.9 * maxWait
+    const isHalfUsed = this.#excessPeriods >= MIN_EXCESS_PERIODS && waited > maxWait / 2
+    const hasRegrown = isHalfUsed || (this.#growthPeriods >= MIN_GROWTH_PERIODS && waited > MAX_DELAY)
     if (isLate && this.#excessPeriods >= MIN_EXCESS_PERIODS) {
       this.#recordOverload(now, maxWait)
       this.#trim(now, maxWait)

@@ -29,7 +29,8 @@
 /**
  * @typedef {object} ClientOptions
  * @property {string} [token]
- * @property {number} [timeout] Limits a request with all its retries, in milliseconds. The default is 10,000.
+ * @property {number} [timeout] Limits a request with all its retries, in milliseconds. The default is 10,000,
+ *   without the wait behind other calls as long as those complete.
  * @property {typeof fetch} [fetch] Replaces the global fetch.
  */
 

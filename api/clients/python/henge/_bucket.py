@@ -53,7 +53,7 @@ class Bucket:
         strict: bool | None = None,
     ) -> None:
         if not isinstance(node, Client):
-            node = Client(node, token=token) if timeout is None else Client(node, token=token, timeout=timeout)
+            node = Client(node, token=token, timeout=timeout)
         elif token is not None or timeout is not None:
             raise TypeError("pass the token and the timeout to the Client instead of the Bucket")
 

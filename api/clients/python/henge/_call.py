@@ -122,7 +122,9 @@ class Call:
             try:
                 with self.attempt():
                     response = await self.request(method, path, headers, body)
-                    return response, await response.read_body()
+                    content = await response.read_body()
+                    self._record_progress()
+                    return response, content
             except HengeError as error:
                 await self.prepare_retry(error)
 
@@ -157,6 +159,8 @@ class Call:
         record = await response.read_record()
         if record is not None:
             self._raise_if_closed("unknown")
+            if "n" in record and not record.get("problem", {}).get("retryable"):
+                self._record_progress()
         return record
 
     def parse(self, text: bytes) -> Record:
@@ -218,8 +222,8 @@ class Call:
         until = self._end - min(self._timeout / 2, MIN_ATTEMPT_TIME)
         waiter = Waiter(len(body), slots, kind, until, self._is_preferred)
 
-        # Tasks are cheap, so a program may start more calls than a bucket can complete within one timeout.
-        if self._client._is_async and kind == "first":
+        # A bulk job may start more calls than a bucket can complete within one timeout.
+        if kind == "first" and queue.extends_waits:
             waiter.stall_timeout = until - monotonic()
         self._permit = await queue.acquire(waiter, self._closed)
         if waiter.until > until:
@@ -340,6 +344,10 @@ class Call:
         if self._permit:
             self._permit.queue.record_completion(self._permit, is_retry=self._has_used_budget)
 
+    def _record_progress(self) -> None:
+        if self._permit:
+            self._permit.queue.record_progress()
+
     def _release_permit(self) -> None:
         if self._permit:
             self._permit.queue.release(self._permit)
@@ -350,6 +358,7 @@ class Call:
 
         if not error.retryable and "Henge-Problem" in self._response_headers():  # such as 404 or 412
             self._record_completion()
+            self._record_progress()
         self._record_failure(error)
 
     def _may_hide_copy(self, error: HengeError) -> bool:

@@ -20,6 +20,7 @@ from ._send_queue import SendQueue
 from ._signals import Signal
 from ._update_queue import UpdateQueues
 
+DEFAULT_TIMEOUT = 10.0
 # A node that stays unresponsive delays one call in each such interval.
 AVOID_SECONDS = 5.0
 # Clocks drift apart, so a sample of the cluster time loses precision with age.
@@ -97,7 +98,8 @@ def load_ca(path: str | os.PathLike[str]) -> ssl.SSLContext:
 class Client:
     """Connection pools for the nodes of one cluster, which buckets and threads can share.
 
-    `timeout` limits a request with all its retries, in seconds. `ca` is a file with the output of `henge ca`.
+    `timeout` limits a request with all its retries, in seconds. The default is 10, without the wait behind other calls
+    as long as those complete. `ca` is a file with the output of `henge ca`.
     """
 
     def __init__(
@@ -105,7 +107,7 @@ class Client:
         urls: str | Sequence[str],
         *,
         token: str | None = None,
-        timeout: float | timedelta = 10,
+        timeout: float | timedelta | None = None,
         ca: str | os.PathLike[str] | None = None,
     ) -> None:
         urls = [urls] if isinstance(urls, str) else urls
@@ -117,7 +119,7 @@ class Client:
                 raise ValueError("invalid token: it contains spaces, control characters or non-ASCII characters")
         if isinstance(timeout, timedelta):
             timeout = timeout.total_seconds()
-        if not timeout > 0:
+        if timeout is not None and not timeout > 0:
             raise ValueError(f"invalid timeout {timeout}: want a positive number of seconds")
 
         tls = load_ca(ca) if ca else None
@@ -125,7 +127,8 @@ class Client:
             tls = ssl.create_default_context()
 
         self._is_async = False  # set by henge.aio
-        self._timeout = timeout
+        self._timeout = DEFAULT_TIMEOUT if timeout is None else timeout
+        self._has_default_timeout = timeout is None
         self._nodes = [Node(url.rstrip("/"), ConnectionPool(url.rstrip("/"), tls)) for url in urls]
         self._headers = {"Authorization": f"Bearer {token}"} if token else {}
         self._lock = threading.RLock()  # guards _nodes, _queues and _closed; a signal handler may call close

@@ -33,6 +33,8 @@ MIN_GROWTH_PERIOD = 8
 MAX_TOKENS = 8
 REFILL_INTERVAL = 0.25
 TOKENS_PER_SUCCESS = 2
+# Beyond this many calls in a queue, those without a timeout wait as if the default had been set explicitly.
+MAX_UNTIMED = 100_000
 
 AttemptKind = Literal["retry", "resend", "first"]
 """A resend follows a rejection. Only a retry needs a token."""
@@ -105,7 +107,7 @@ class Waiter:
     is_preferred: Callable[["Node"], bool]
     permit: Permit | None = None
     granted: Signal | None = None
-    stall_timeout: float = 0  # if set, each completion in the queue extends the wait to this long after it
+    stall_timeout: float = 0  # if set, each advance of the queue extends the wait to this long after it
     queued_at: float | None = None  # set if it is a first attempt that has had to wait
     is_shed: bool = False
 
@@ -133,6 +135,13 @@ class SendQueue:
         self._permits: set[Permit] = set()
         self._tokens: float = MAX_TOKENS
         self._refilled_at = monotonic()
+        self._advanced_at = -math.inf
+
+    @property
+    def extends_waits(self) -> bool:
+        """Whether the timeout of a first attempt that arrives now restarts whenever the queue advances."""
+        is_untimed = self._client._has_default_timeout and len(self._waiters["first"]) < MAX_UNTIMED
+        return is_untimed or self._client._is_async  # a task that needs a strict limit has asyncio.timeout
 
     @property
     def is_idle(self) -> bool:
@@ -176,6 +185,11 @@ class SendQueue:
             if is_retry:
                 self._tokens += TOKENS_PER_SUCCESS
 
+    def record_progress(self) -> None:
+        """Record that a call or an item of a batch has got a definite result."""
+        with self._lock:
+            self._advanced_at = monotonic()
+
     def record_expiry(self, permit: Permit) -> None:
         """Raise the latency to that of an expired attempt, so that other calls' deadlines allow for it at once."""
         with self._lock:
@@ -216,6 +230,7 @@ class SendQueue:
                 waiter, _ = waiters.popitem(last=False)
                 if waiter.granted and not self._extend_wait(waiter):
                     waiter.stall_timeout = 0  # its caller has yet to notice
+                    waiter.granted.set()
                     continue
 
                 since = waiter.queued_at
@@ -229,8 +244,7 @@ class SendQueue:
     def _extend_wait(self, waiter: Waiter) -> bool:
         """Apply a waiter's stall timeout, and return whether it has time left."""
         if waiter.stall_timeout:
-            completed_at = max(window.completed_at for window in self._windows.values())
-            waiter.until = max(waiter.until, completed_at + waiter.stall_timeout)
+            waiter.until = max(waiter.until, self._advanced_at + waiter.stall_timeout)
         return monotonic() < waiter.until
 
     def _can_send(self, kind: AttemptKind) -> bool:

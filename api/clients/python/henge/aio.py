@@ -47,7 +47,7 @@ class Client:
         urls: str | Sequence[str],
         *,
         token: str | None = None,
-        timeout: float | timedelta = 10,
+        timeout: float | timedelta | None = None,
         ca: str | os.PathLike[str] | None = None,
     ) -> None:
         self._sync = _client.Client(urls, token=token, timeout=timeout, ca=ca)

@@ -1,0 +1,123 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/internal/embedded"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
+)
+
+// occupySlots takes all admission slots for the given time, and reports the completion of a write to the bucket every
+// 100 ms, as a long backlog does.
+func (n *testNode) occupySlots(t *testing.T, bucket string, length time.Duration) {
+	r := n.Gate.newWriteRequest(t.Context(), bucket, 0, &request.WriteOptions{})
+	r.Timeout = time.Second
+	for i := range n.Gate.Admission().Limit {
+		slot := must.Get(n.Gate.clients.Admit(t.Context(), r))(t)
+		time.AfterFunc(length, slot.Release)
+		for at := time.Duration(0); i == 0 && at < length; at += 100 * time.Millisecond {
+			time.AfterFunc(at, slot.RecordCompletion)
+		}
+	}
+}
+
+// A retry that is queued for longer than its key remembers the first attempt does not undo a later write.
+func TestAdmission_WaitAddsToRetryAge(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		time.Sleep(time.Minute)
+		began := time.Now()
+		must.Get(p[0].putRegister(t, "first", request.WriteOptions{OpID: "op"}))(t)
+
+		p[1].occupySlots(t, "b", 35*time.Second)
+		time.AfterFunc(34*time.Second, func() { p[0].overwriteRegister(t, 20) })
+		retry := request.WriteOptions{OpID: "op", RetryAge: time.Since(began), Timeout: time.Minute}
+		_, err := p[1].Put(embedded.WithCall(t.Context()), "b", "k", []byte("first"), retry)
+		if !errors.Is(err, request.ErrWriteConflict) {
+			t.Errorf("the retry returned %v, want ErrWriteConflict", err)
+		}
+		p[0].expectRegister(t, "later")
+	})
+}
+
+// The later items of an embedded batch succeed, although they begin after its key has forgotten the batch's start.
+func TestAdmission_BatchOutlastsHistory(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		p[0].occupySlots(t, "b", 35*time.Second)
+		items := []request.Item{{Put: "k", Value: []byte("first")}, {Put: "k", Value: []byte("later")}}
+		request.RunBatch(embedded.WithCall(t.Context()), p[0].Coordinator, "b", items, request.BatchOptions{}, func(i int, r request.BatchResult) {
+			if r.Err != nil {
+				t.Errorf("item %d: %v", i, r.Err)
+			}
+		})
+		p[0].expectRegister(t, "later")
+	})
+}
+
+// Only the first attempt of an embedded call without any time limit waits for as long as its queue advances.
+func TestAdmission_OnlyUntimedCallsOutlastTimeout(t *testing.T) {
+	const backlog = 3 * time.Second
+	for name, tc := range map[string]struct {
+		options                           request.WriteOptions
+		clusterMillis                     int64
+		isRemote, hasDeadline, isDraining bool
+		want                              error
+	}{
+		"untimed":         {},
+		"shutdown":        {isDraining: true, want: request.ErrNotReady},
+		"timeout":         {options: request.WriteOptions{Timeout: time.Second}, want: request.ErrOverload},
+		"retry":           {options: retryAttempt, want: request.ErrOverload},
+		"cluster setting": {clusterMillis: 1000, want: request.ErrOverload},
+		"deadline":        {hasDeadline: true, want: request.ErrOverload},
+		"remote":          {isRemote: true, want: request.ErrOverload},
+	} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			n := c.nodes[0]
+			c.updateSettings(t, func(s *ring.Settings) { s.TimeoutMillis = tc.clusterMillis }, n)
+			ctx := t.Context()
+			if !tc.isRemote {
+				ctx = embedded.WithCall(ctx)
+			}
+			if tc.hasDeadline {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithTimeout(ctx, 2*time.Second)
+				defer cancel()
+			}
+
+			n.occupySlots(t, "default", backlog)
+			time.AfterFunc(2*time.Second, func() { n.Gate.draining.Store(tc.isDraining) })
+			if _, err := n.Put(ctx, "default", "k", nil, tc.options); !errors.Is(err, tc.want) {
+				t.Errorf("%s: %v, want %v", name, err, tc.want)
+			}
+			time.Sleep(backlog)
+		})
+	}
+}
+
+// Writes that fail in an outage free their slots, but do not extend the wait of the others.
+func TestAdmission_OutageFailsUntimedCalls(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		n := c.nodes[0]
+		c.disconnect(n, c.nodes[1:]...)
+
+		began := time.Now()
+		var callers sync.WaitGroup
+		for i := range 3000 {
+			callers.Go(func() {
+				if _, err := n.Put(embedded.WithCall(t.Context()), "default", strconv.Itoa(i), nil, request.WriteOptions{}); err == nil {
+					t.Error("a put succeeded without a quorum")
+				}
+			})
+		}
+		callers.Wait()
+		if took := time.Since(began); took > request.DefaultTimeout+10*time.Millisecond {
+			t.Errorf("the puts failed after %v", took)
+		}
+	})
+}
