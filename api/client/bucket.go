@@ -222,7 +222,8 @@ func (b *Bucket) newKeyOp(opName, method, key string, timeout time.Duration) (*o
 	return op, nil
 }
 
-// hedgeDelayFor returns half of the request's timeout, which leaves the other half for a second node.
+// hedgeDelayFor returns half of the request's timeout, which leaves the other half for a second node. See also
+// call.limitHedgeDelay.
 func hedgeDelayFor(timeout time.Duration) time.Duration {
 	return cmp.Or(timeout, request.DefaultTimeout) / 2
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,8 +30,8 @@ func (b *Bucket) Changes(ctx context.Context, o request.ChangeOptions) iter.Seq2
 	}
 }
 
-// maxFeedBackoff is the longest delay between attempts to reconnect a change feed.
-const maxFeedBackoff = 2 * time.Second
+// feedRestartDelay is how long a change feed waits once all nodes have failed.
+const feedRestartDelay = time.Second
 
 // feedReader reads a change feed across any number of reconnects.
 type feedReader struct {
@@ -38,7 +39,7 @@ type feedReader struct {
 	opts      request.ChangeOptions
 	yield     func(request.Event, error) bool
 	connected bool // at least one stream was opened
-	failures  int  // consecutive streams that delivered nothing
+	hasLine   bool // the latest stream has delivered a line
 	// onConnected is called with true when a stream opens and with false when it ends.
 	onConnected func(bool)
 }
@@ -49,8 +50,11 @@ func (f *feedReader) run(ctx context.Context) error {
 		return err
 	}
 
+	responses := &stream{c: f.b.c, readTimeout: 4 * wire.Pulse, isFeed: true, onHeader: f.handleHeader, onLine: f.handleLine}
 	for {
-		err := f.readStream(ctx)
+		f.hasLine = false
+		err := responses.read(ctx, f.newOp())
+		f.onConnected(false)
 		if cause := context.Cause(ctx); cause != nil {
 			return fmt.Errorf("changes of bucket %q: %w", f.b.name, cause)
 		}
@@ -61,39 +65,37 @@ func (f *feedReader) run(ctx context.Context) error {
 		case ok && p.Field == "renewals" && !f.opts.Expiries:
 			return fmt.Errorf("%w: a change feed with renewals needs level 3, and the node runs an older release", request.ErrLevel)
 		}
-		if err != nil && (errors.Is(err, errStopped) || !isTransient(err)) {
-			return err
-		}
 
-		// A feed that has never connected gives up. One that has keeps retrying.
-		f.failures++
-		if !f.connected && f.failures >= f.b.c.streamAttemptLimit(err) {
-			return err
+		if f.hasLine {
+			responses.plan.recordProgress(responses.node)
 		}
-		if err := f.b.c.sleep(ctx, f.b.c.jitter(min(initialBackoff<<min(f.failures, 10), maxFeedBackoff))); err != nil {
+		err = responses.awaitReconnect(ctx, cmp.Or(err, errStreamTruncated))
+
+		// A feed that has never connected gives up. One that has starts over.
+		if f.connected && isTransient(err) {
+			responses.plan = nodePlan{}
+			err = f.b.c.sleep(ctx, f.b.c.jitter(feedRestartDelay))
+		}
+		if err != nil {
 			return err
 		}
 	}
 }
 
-// readStream reads one streaming response from one node.
-func (f *feedReader) readStream(ctx context.Context) error {
-	defer f.onConnected(false)
-	return f.b.c.streamLines(ctx, f.newOp(), 4*wire.Pulse, func(h http.Header) {
-		// The stream may break before its first event. An older node sends no cursor to resume from, only its clock.
-		if cursor := h.Get(wire.StartCursor); cursor != "" {
-			f.opts.Since = cursor
-		} else if at, err := http.ParseTime(h.Get("Date")); err == nil && (f.opts.Since == "" || f.opts.Since == request.SinceNow) {
-			f.opts.Since = at.Format(time.RFC3339)
-		}
-		f.connected = true
-		f.onConnected(true)
-	}, f.handleLine)
+func (f *feedReader) handleHeader(h http.Header) {
+	// The stream may break before its first event. An older node sends no cursor to resume from, only its clock.
+	if cursor := h.Get(wire.StartCursor); cursor != "" {
+		f.opts.Since = cursor
+	} else if at, err := http.ParseTime(h.Get("Date")); err == nil && (f.opts.Since == "" || f.opts.Since == request.SinceNow) {
+		f.opts.Since = at.Format(time.RFC3339)
+	}
+	f.connected = true
+	f.onConnected(true)
 }
 
 // handleLine decodes one line of the stream and yields its event.
 func (f *feedReader) handleLine(line []byte) (done bool, err error) {
-	f.failures = 0
+	f.hasLine = true
 	if len(bytes.TrimSpace(line)) == 0 {
 		return false, nil // heartbeat
 	}
@@ -123,7 +125,7 @@ func (f *feedReader) handleLine(line []byte) (done bool, err error) {
 }
 
 func (f *feedReader) newOp() *operation {
-	op := &operation{name: "changes", bucket: f.b.name, method: http.MethodGet, endless: true, header: http.Header{"Accept": {wire.NDJSON}}}
+	op := &operation{name: "changes", bucket: f.b.name, method: http.MethodGet, header: http.Header{"Accept": {wire.NDJSON}}}
 	op.header.Set(wire.FeedProgress, "true")
 	op.path, op.rawPath = wire.ChangesPath(f.b.name)
 	op.addParam("since", f.opts.Since)

@@ -140,6 +140,9 @@ func (cl *call) newAttempt(n *node) attemptState {
 func (cl *call) lifetimeFor(n *node) time.Duration {
 	latency := time.Duration(n.writeLatency.Load())
 	usual := baseLifetime + request.Allowance(len(cl.op.body.bytes)) + 2*latency
+	if cl.op.key == "" {
+		usual = cl.op.hedgeDelay // the items of a batch wait for those before them
+	}
 	return max(min(usual, cl.op.hedgeDelay), latency*3/2, cl.uploadTime(), cl.op.minLifetime)
 }
 

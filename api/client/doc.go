@@ -13,8 +13,8 @@
 // # Routing
 //
 // After the first response, the client fetches the cluster layout and from then on sends each request directly to a
-// replica of its key, which saves a hop. It avoids a failed node with exponential backoff, and then probes it with a
-// single request.
+// replica of its key, which saves a hop. It avoids a node that is silent or cut off from its peers until that passes a
+// health check in the background.
 //
 // A client is bound to the cluster of the first node in Options.URLs that responds. Nodes of other clusters reject its
 // requests.
@@ -33,7 +33,7 @@
 //	Put(k, v) ──────▶ op = random ID
 //	                  ├─ PUT k, op ─────────────────▶ a: connection refused
 //	                  │     nothing was sent: fail over immediately
-//	                  ├─ PUT k, op ─────────────────▶ b: no response for half the timeout
+//	                  ├─ PUT k, op ─────────────────▶ b: no response for 500 ms
 //	                  │     outcome unknown: hedge once the deadline has passed
 //	                  ├─ PUT k, op ─────────────────▶ c: 204, 2/3
 //	receipt ◀─────────┘     the attempt on b is canceled

@@ -242,7 +242,9 @@ func TestRetryBudget_LimitsHedges(t *testing.T) {
 			nodes := make([]http.Handler, 3)
 			for i := range nodes {
 				nodes[i] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-					requests.Add(1)
+					if r.Method == http.MethodPut {
+						requests.Add(1)
+					}
 					if i < tc.stalledNodes {
 						time.Sleep(stall - time.Since(began))
 					}

@@ -51,7 +51,8 @@ func FuzzLayout(f *testing.F) {
 			return
 		}
 		for _, key := range []string{"a", "b", "c"} {
-			if n := v.pickNode(v.replicasOf("b", key), nil, 1, 0); n == nil {
+			plan := nodePlan{topo: v, replicas: v.replicasOf("b", key), offset: 1}
+			if n, _ := plan.next(0); n == nil {
 				t.Error("no node was picked, not even the seed")
 			}
 		}

@@ -1,13 +1,11 @@
 package client
 
 import (
-	"context"
-	"encoding/json"
 	"io"
-	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/replication/request"
 )
 
@@ -16,10 +14,27 @@ import (
 // hedgeDelay returns how long to wait for the newest attempt before hedging. It is shorter for a node that failed
 // recently, but still allows for uploading the body.
 func (cl *call) hedgeDelay() time.Duration {
+	// A slow query sends its header with its first heartbeat. Until then it is hedged only once, and only to another node.
+	if cl.op.stream != nil && cl.history.inFlight >= min(normalInFlight, len(cl.topo.nodes)) {
+		return wire.Pulse + cl.op.hedgeDelay
+	}
 	if len(cl.attempts) > 0 && cl.attempts[len(cl.attempts)-1].node.isSuspect() {
 		return min(cl.op.hedgeDelay, suspectHedgeDelay+request.Allowance(len(cl.op.body.bytes)))
 	}
 	return cl.op.hedgeDelay
+}
+
+// limitHedgeDelay keeps a long timeout from postponing a failover. Of the time that such a timeout adds to the hedge
+// delay, a call keeps only what recent calls have needed. It keeps all of it if there is no other node, or if it is bulk
+// work, which nodes delay on purpose.
+func (cl *call) limitHedgeDelay() {
+	if cl.window == nil || cl.c.bulk || len(cl.topo.nodes) == 1 {
+		return
+	}
+
+	added := hedgeDelayFor(cl.op.timeout) - hedgeDelayFor(0)
+	needed := 2 * time.Duration(cl.window.latency.Load())
+	cl.op.hedgeDelay -= max(added-needed, 0)
 }
 
 // suspectHedgeDelay is how long to wait for a node whose last attempt failed before hedging to another. It is well
@@ -63,7 +78,11 @@ func (cl *call) markUnresponsive() (wait time.Duration) {
 			continue
 		}
 		t.isStalled = true
-		cl.c.markFailed(t.node, t.began)
+		if cl.op.stream != nil {
+			cl.c.startCheck(t.node) // the query may only be slow
+		} else {
+			cl.c.markFailed(t.node, t.began)
+		}
 	}
 	return wait
 }
@@ -95,7 +114,7 @@ func (cl *call) checkNode(n *node, served time.Duration) time.Duration {
 	last := n.lastCheck.Load()
 	if last <= int64(served) && n.lastCheck.CompareAndSwap(last, int64(cl.c.now())) {
 		n.reachesPeers.Store(false)
-		cl.c.goTracked(func() { n.reachesPeers.Store(cl.c.seesAllMembers(n)) })
+		cl.c.goTracked(func() { n.reachesPeers.Store(cl.c.checkHealth(n)) })
 	}
 
 	checked := time.Duration(n.lastCheck.Load())
@@ -103,19 +122,6 @@ func (cl *call) checkNode(n *node, served time.Duration) time.Duration {
 		return checked + cl.op.hedgeDelay + responseGrace
 	}
 	return checked + min(cl.op.hedgeDelay/4, suspectHedgeDelay)
-}
-
-// seesAllMembers reports whether a node responds, and considers all members up.
-func (c *Client) seesAllMembers(n *node) bool {
-	ctx, cancel := context.WithTimeout(c.ctx, probeTimeout)
-	defer cancel()
-
-	r, err := c.attempt(ctx, newLayoutOp(), n, attemptParams{left: probeTimeout}, &attemptProgress{c: c}, nil)
-	var layout request.Layout
-	if err != nil || json.Unmarshal(r.body, &layout) != nil {
-		return false
-	}
-	return !slices.ContainsFunc(layout.Nodes, func(m request.LayoutNode) bool { return !m.Up })
 }
 
 // servingPeriod covers the time between two successes of a client that shares a saturated node with many others.
@@ -174,5 +180,5 @@ func (cl *call) canHedge() bool {
 	if cl.op.atMostOnce || len(cl.attempts) >= cl.c.maxAttempts {
 		return false
 	}
-	return cl.history.inFlight < normalInFlight || len(cl.tried) < len(cl.topo.nodes)
+	return cl.history.inFlight < normalInFlight || cl.hasUntried()
 }

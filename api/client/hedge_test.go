@@ -17,7 +17,7 @@ import (
 	"github.com/hengedb/henge/internal/must"
 )
 
-// The client hedges to another node after half the timeout.
+// The client hedges to another node after 500 ms, however long the timeout is.
 func TestHedge_UnresponsiveNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -29,8 +29,8 @@ func TestHedge_UnresponsiveNode(t *testing.T) {
 			if _, err := b.Put(t.Context(), fmt.Sprint(i), []byte("v"), henge.WriteOptions{Timeout: 6 * time.Second}); err != nil {
 				t.Fatal(err)
 			}
-			if took := time.Since(started); took > 3*time.Second+time.Millisecond {
-				t.Errorf("waited %v of 6 s, want half of it at most", took)
+			if took := time.Since(started); took > 600*time.Millisecond {
+				t.Errorf("waited %v of 6 s, want about 500 ms", took)
 			}
 		}
 	})

@@ -37,7 +37,6 @@ type operation struct {
 	write         bool
 	atCoordinator bool // must go to the coordinator of its key, even if another replica is nearer
 	seedsOnly     bool // send only to Options.URLs
-	endless       bool // the response is an unbounded stream; back off from a node that rejects the request with a transient error
 	atMostOnce    bool // not idempotent: never resend after an attempt that may have been applied
 	ambiguous     bool // a second attempt may also have applied the write; set by Client.do
 
@@ -48,8 +47,9 @@ type operation struct {
 	liveUntil   time.Duration // the latest deadline of any attempt, by Client.now
 	end         time.Time     // when the call times out; set by Client.do, unless the call continues an earlier one
 
-	failedHosts []string // on which the items of a resent batch have failed, and which are therefore tried last
-	lastHost    string   // of the latest attempt; set by Client.do
+	plan      nodePlan        // empty, unless the call continues an earlier one
+	responder *node           // the node that has served a batch, stream or administrative call; set by Client.do
+	stream    *streamResponse // receives the response, if that is read line by line
 
 	window *sendWindow // in which the latest response arrived, or nil; set by Client.do
 }
@@ -139,6 +139,9 @@ func appendParam(query, name, value string) string {
 // error. If x is not nil, tryInline has already started the request on a wire.Frame connection, and attempt continues
 // it.
 func (c *Client) attempt(ctx context.Context, o *operation, n *node, params attemptParams, progress *attemptProgress, x *frameCall) (*reply, error) {
+	if o.stream != nil {
+		return c.openStream(ctx, o, n)
+	}
 	if o.isLarge() && params.sendsDeadline && params.deadline == 0 {
 		if r, err := c.fetchTime(ctx, o, n, params); r == nil || errors.Is(err, request.ErrAttemptExpired) {
 			return r, err

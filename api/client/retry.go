@@ -10,14 +10,10 @@ import (
 
 	"github.com/hengedb/henge/api/problem"
 	"github.com/hengedb/henge/replication/request"
-	"github.com/hengedb/henge/ring"
 )
 
 // Retry limits of a call.
 const (
-	// maxRejections is the number of retryable error responses that end a call: one per replica for N=3, plus one.
-	// Overload errors do not count.
-	maxRejections = 4
 	// maxAttempts limits attempts of all kinds. It is high enough to get past several dead nodes.
 	maxAttempts = 16
 	// normalInFlight is the usual limit on concurrent attempts: the original and one hedge. If both are unresponsive,
@@ -27,6 +23,8 @@ const (
 	// time, and the first few together are imperceptible to a user.
 	initialBackoff = 20 * time.Millisecond
 	maxBackoff     = time.Second
+	// downProbeTimeout limits the ping of a node that is listed as down. It allows for connecting to another region.
+	downProbeTimeout = 500 * time.Millisecond
 )
 
 // errLateSuccess is the result of a first attempt that has succeeded after a retry was sent.
@@ -34,32 +32,25 @@ var errLateSuccess = errors.New("the write was applied, but too late to be ackno
 
 // call holds the retry state of one operation.
 type call struct {
+	*nodePlan // that of op
+
 	c         *Client
 	op        *operation
 	ctx       context.Context
 	deadline  time.Time
-	replicas  []*node
 	reordered bool // replicas is ordered by round-trip time, instead of beginning with the coordinator
-	topo      *topology
-	offset    uint32
 
 	window       *sendWindow   // in which the call holds slots; or nil
 	slots        int           // its cost there
 	reserve      time.Duration // the part of the call's time in which it does not wait for a window
-	usedBudget   bool          // it has taken a retry token
+	budget       *sendWindow   // from which it has taken a retry token; or nil
 	writesHotKey bool          // see sendWindow.recordWrite
 
 	results    chan attemptResult // buffered for maxAttempts, so senders never block
 	attempts   []attemptState
-	tried      []*node // nodes tried in the current pass over the cluster; the next pass clears it
 	history    attemptHistory
-	rejections int
-	backoffs   int
 	expiries   int
 	superseded int // attempts that have expired after a later one was sent
-
-	unreached      []ring.NodeID // nodes that may be on the other side of a network partition, which the next attempt prefers
-	hasProbeFailed bool          // one of them has not responded to a ping
 }
 
 // attemptState records one attempt of a call.
@@ -85,20 +76,19 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	var ctxDeadline time.Time
 	ctxDeadline, o.hasDeadline = ctx.Deadline()
 	o.end = c.callDeadline(o, ctxDeadline)
-	cl := &call{c: c, op: o, deadline: o.end, offset: c.callCount.Add(1)}
+	cl := &call{c: c, op: o, deadline: o.end, nodePlan: &o.plan}
+	cl.offset = c.callCount.Add(1)
 	if o.hasDeadline && ctxDeadline.Before(o.end) {
 		cl.deadline = ctxDeadline
 	}
 
+	c.checkAvoidedNodes()
 	cl.loadTopology()
 	defer cl.leaveWindow()
 	if err := cl.enterWindow(ctx); err != nil {
 		return nil, request.WithContextErr(ctx, cl.finalError(err))
 	}
-	if o.failedHosts != nil {
-		cl.tried = slices.DeleteFunc(slices.Clone(cl.topo.nodes), func(n *node) bool { return !slices.Contains(o.failedHosts, n.base.Host) })
-		cl.unreached = downMajority(cl.replicas)
-	}
+	cl.limitHedgeDelay()
 	n := cl.pickNode(ctx)
 	defer cl.measureReplicas(cl.attempts[0].began)
 
@@ -118,6 +108,9 @@ func (c *Client) do(ctx context.Context, o *operation) (*reply, error) {
 	}
 
 	r, err := cl.conclude(cl.run())
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		c.startCheck(n) // callers whose deadlines are shorter than the hedge delay would never detect a silent node
+	}
 	o.ambiguous = cl.mayHaveWritten()
 	return r, request.WithContextErr(ctx, err)
 }
@@ -198,15 +191,15 @@ func (cl *call) loadTopology() {
 		cl.topo = &topology{nodes: cl.c.seeds}
 		cl.offset = 0
 	}
-	if cl.op.routingKey != "" {
-		cl.offset = 0
-	}
 	cl.replicas = cl.topo.replicasOf(cl.op.bucket, cmp.Or(cl.op.key, cl.op.routingKey))
 	if cl.topo.mayUseNearest(cl.op) {
 		cl.replicas, cl.reordered = nearestFirst(cl.replicas)
 	}
-	if len(cl.replicas) > 0 {
-		// Start with the first healthy replica, because any other node would forward the request or is farther away.
+
+	// Start with the first healthy replica, because any other node would forward the request or is farther away. A scan
+	// has no coordinator, so replicas that are equally near take turns.
+	isRouted := len(cl.replicas) > 0 || cl.op.routingKey != ""
+	if isRouted && cl.op.stream == nil || cl.reordered {
 		cl.offset = 0
 	}
 }
@@ -221,19 +214,50 @@ func (cl *call) startNext() error {
 
 // pickNode selects the next node and records an attempt for it.
 func (cl *call) pickNode(ctx context.Context) *node {
-	n := cl.pickUnreached(ctx)
-	if n == nil {
-		n = cl.topo.pickNode(cl.replicas, cl.tried, cl.offset, cl.c.now())
+	for {
+		n, toPing := cl.next(cl.c.now())
+		if toPing != nil {
+			n = cl.pingAny(ctx, toPing)
+		} else if n == nil {
+			cl.startPass()
+			cl.loadTopology()
+		}
+
+		if n != nil {
+			n.claimProbe(cl.c.now())
+			cl.markTried(n)
+			cl.attempts = append(cl.attempts, cl.newAttempt(n))
+			return n
+		}
 	}
-	if n == nil { // all nodes were tried; start a new pass with the latest topology
-		cl.tried = cl.tried[:0]
-		cl.loadTopology()
-		n = cl.topo.pickNode(cl.replicas, nil, cl.offset, cl.c.now())
+}
+
+// pingAny pings nodes concurrently, and returns the first that responds, or nil. Those that fail count as tried.
+func (cl *call) pingAny(ctx context.Context, nodes []*node) *node {
+	timeout := suspectHedgeDelay
+	if slices.ContainsFunc(nodes, func(n *node) bool { return !n.isSuspect() }) {
+		timeout = downProbeTimeout
 	}
-	cl.attempts = append(cl.attempts, cl.newAttempt(n))
-	cl.tried = append(cl.tried, n)
-	cl.op.lastHost = n.base.Host
-	return n
+	pingCtx, cancel := context.WithTimeout(ctx, min(timeout, cl.timeLeft()/4))
+	defer cancel()
+
+	results := make(chan attemptResult, len(nodes))
+	for i, n := range nodes {
+		if !cl.c.goTracked(func() { results <- attemptResult{index: i, err: cl.c.pingOnce(pingCtx, n)} }) {
+			return n // startAttempt reports that the client is closed
+		}
+	}
+
+	for range nodes {
+		result := <-results
+		n := nodes[result.index]
+		if result.err == nil {
+			return n
+		}
+		cl.markTried(n)
+		cl.c.startCheck(n) // it has more time than the ping, which a distant node may need
+	}
+	return nil
 }
 
 // startResend runs the last entry of cl.attempts, which follows a rejection by a busy node. Unlike other retries it has
@@ -302,9 +326,10 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 		mayAcknowledge := cl.history.recordSuccess(t.id, t.attemptParams)
 		if !mayAcknowledge {
 			t.err = errLateSuccess
-			cl.tried = cl.tried[:0] // this node is the most likely to succeed
+			cl.startPass() // this node is the most likely to succeed
 			return nil, false, nil
 		}
+		cl.op.responder = t.node
 		return a.reply, true, a.err
 	}
 
@@ -322,13 +347,13 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	switch {
 	case errors.Is(p, request.ErrAttemptExpired) && a.index < len(cl.attempts)-1:
 		cl.superseded++
-	case !errors.Is(p, request.ErrOverload) && !cl.canResend(a):
-		cl.rejections++
+	case !cl.isCongested(p) && !cl.canResend(a):
+		cl.recordRejection(p)
 	}
 	cl.updateHealth(t.node, p)
-	cl.unreached = unreachedQuorum(p)
 
 	if p.Retryable {
+		cl.c.checkIfCutOff(t.node, p)
 		return nil, false, nil
 	}
 	// If another attempt may have been applied, a rejection that wrote nothing is not the outcome of the call.
@@ -355,33 +380,10 @@ func (cl *call) handleNoResponse(t *attemptState) {
 	}
 }
 
-// markFailed puts a node in backoff and schedules an early topology refresh, because its address may have changed.
-func (c *Client) markFailed(n *node, began time.Duration) {
-	c.sawFailure.Store(true)
-	n.recordFailure(began, c.now(), c.jitter)
-
-	// A node that has served other calls meanwhile is only busy, and one that stays down has no connections left.
-	if !n.hasServedSince(began) && n.mayHaveConns.Swap(false) {
-		c.discardIdleConns(n, began)
-	}
-}
-
-// discardIdleConns closes the idle connections that may have died together with one to the failed node, as all do when
-// the client's address changes. Otherwise each retry and hedge would take the next dead one.
-func (c *Client) discardIdleConns(failed *node, since time.Duration) {
-	if c.ownsHTTP {
-		c.http.CloseIdleConnections() // net/http cannot close only those of some hosts
-	}
-	if c.pool == nil {
-		return
-	}
-
-	c.pool.discardIdle(endpointOf(failed.base))
-	for _, n := range c.topo.Load().nodes {
-		if !n.hasServedSince(since) {
-			c.pool.discardIdle(endpointOf(n.base))
-		}
-	}
+// isCongested reports whether err is an overload that the call retries until its deadline. Streams have a limit of their
+// own on each node, and may hold their places indefinitely, so waiting would not help them.
+func (cl *call) isCongested(err error) bool {
+	return errors.Is(err, request.ErrOverload) && cl.op.stream == nil
 }
 
 // updateHealth backs off from a node whose error shows that it cannot serve requests for now. Any other error response
@@ -389,6 +391,8 @@ func (c *Client) discardIdleConns(failed *node, since time.Duration) {
 func (cl *call) updateHealth(n *node, p *problem.Error) {
 	switch {
 	case errors.Is(p, request.ErrOverload) && n.isServing(cl.op.class(), cl.c.now()): // the window adapts to such a node
+		n.recordSuccess()
+	case errors.Is(p, request.ErrOverload) && !cl.isCongested(p): // the node may have room for other calls
 		n.recordSuccess()
 	case p.RetryAfter > 0:
 		n.backOffFor(cl.c.now(), cl.c.jitter(min(p.RetryAfter, request.MaxTimeout)))
@@ -434,7 +438,7 @@ func (cl *call) retry(last error) error {
 	if cl.history.inFlight > 0 {
 		return nil // a hedged attempt is still in flight, so wait for it instead of retrying
 	}
-	isExhausted := cl.rejections >= maxRejections || len(cl.attempts) >= cl.attemptLimit()
+	isExhausted := cl.isExhausted() || len(cl.attempts) >= cl.attemptLimit()
 	if isExhausted || cl.op.atMostOnce && cl.mayHaveWritten() {
 		return cl.finalError(nil)
 	}
@@ -442,7 +446,7 @@ func (cl *call) retry(last error) error {
 		return cl.finalError(err)
 	}
 
-	if errors.Is(last, request.ErrOverload) && cl.c.maxAttempts == maxAttempts { // forget earlier attempts, so that overload errors do not count toward the attempt limit
+	if cl.isCongested(last) && cl.c.maxAttempts == maxAttempts { // forget earlier attempts, so that overload errors do not count toward the attempt limit
 		cl.attempts = slices.DeleteFunc(cl.attempts, func(t attemptState) bool {
 			return !errors.Is(t.err, last) && cl.history.expiryOf(t.id) <= cl.c.now()
 		})
@@ -469,23 +473,10 @@ func (cl *call) attemptLimit() int {
 	return min(max(2*len(cl.topo.nodes), maxRejections)+cl.superseded, cl.c.maxAttempts)
 }
 
-// canFailOver reports whether another node can be tried without a backoff: the last error was specific to its node, and
-// an untried node remains.
-func (cl *call) canFailOver(last error) bool {
-	if len(cl.tried) >= len(cl.topo.nodes) || errors.Is(last, request.ErrOverload) {
-		return false
-	}
-	var p *problem.Error
-	return !errors.As(last, &p) || !errors.Is(last, request.ErrQuorum)
-}
-
 // backoff waits before the next attempt. If every node sent Retry-After, it waits at least until the earliest of those
 // times.
 func (cl *call) backoff() error {
-	// Even a rejection costs a node the reading of the body, so larger calls back off for longer.
-	delay := time.Duration(max(cl.slots, 1)) * initialBackoff << min(cl.backoffs, 6)
-	d := max(cl.c.jitter(min(delay, maxBackoff)), cl.retryAfter())
-	cl.backoffs++
+	d := max(cl.c.jitter(cl.nextBackoff(cl.slots)), cl.retryAfter())
 	if err := cl.c.sleep(cl.ctx, d); err != nil {
 		return cl.finalError(err)
 	}

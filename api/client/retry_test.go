@@ -22,6 +22,7 @@ import (
 	"github.com/hengedb/henge"
 	"github.com/hengedb/henge/api/client"
 	"github.com/hengedb/henge/api/problem"
+	"github.com/hengedb/henge/api/wire"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
 )
@@ -36,7 +37,7 @@ type fakeNode struct {
 }
 
 func (s *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == "/livez" { // frame upgrade request
+	if r.URL.Path == "/livez" || r.URL.Path == wire.Layout { // a frame upgrade or a health check
 		return
 	}
 	_, _ = io.Copy(io.Discard, r.Body)

@@ -208,7 +208,7 @@ func TestWindow_HotKeyStaysAtCoordinator(t *testing.T) {
 			diverted := 0
 			for i := range 10 {
 				op := &operation{bucket: "b", key: strconv.Itoa(i % tc.keys), write: tc.isWrite}
-				cl := &call{c: c, op: op, replicas: replicas, deadline: time.Now().Add(time.Second)}
+				cl := &call{c: c, op: op, nodePlan: &nodePlan{replicas: replicas}, deadline: time.Now().Add(time.Second)}
 				for w := cl.windowAt(0); !w.isBacklogged(c.now()); {
 					w.acquire(windowWaiter{slots: 1, maxWait: shed.Never})
 				}
@@ -240,7 +240,7 @@ func TestWindow_OnlyUntimedCallsOutlastTimeout(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := &Client{ctx: t.Context(), created: time.Now()}
 			c.windows.untimed.Store(tc.waiting)
-			cl := &call{c: c, op: tc.op, deadline: time.Now().Add(DefaultTimeout)}
+			cl := &call{nodePlan: &nodePlan{}, c: c, op: tc.op, deadline: time.Now().Add(DefaultTimeout)}
 			w := cl.windowAt(0)
 			w.acquire(windowWaiter{slots: initialWindow})
 			time.AfterFunc(5*time.Second, func() { w.recordProgress(c.now()) })

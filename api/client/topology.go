@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hengedb/henge/api/wire"
@@ -39,41 +38,6 @@ func (v *topology) replicasOf(bucket, key string) []*node {
 		return ring.PreferZone(replicas, zone, func(n *node) string { return n.zone })
 	}
 	return replicas
-}
-
-// pickNode returns the best untried node, or nil if all were tried. It prefers healthy replicas, then any healthy node,
-// then the node whose backoff ends first.
-func (v *topology) pickNode(replicas, tried []*node, offset uint32, now time.Duration) *node {
-	// Nodes that the layout reports as down are left to the second pass.
-	for _, candidates := range [][]*node{replicas, v.nodes} {
-		if n := firstUsable(candidates, tried, offset, func(n *node) bool { return n.up && n.allowRequest(now) }); n != nil {
-			return n
-		}
-	}
-	for _, candidates := range [][]*node{replicas, v.nodes} {
-		if n := firstUsable(candidates, tried, offset, func(n *node) bool { return n.allowRequest(now) }); n != nil {
-			return n
-		}
-	}
-
-	var earliest *node
-	for _, n := range v.nodes {
-		if !slices.Contains(tried, n) && (earliest == nil || n.backoffUntil.Load() < earliest.backoffUntil.Load()) {
-			earliest = n
-		}
-	}
-	return earliest
-}
-
-// firstUsable returns the first untried node that satisfies usable, searching round-robin from offset.
-func firstUsable(candidates, tried []*node, offset uint32, usable func(*node) bool) *node {
-	for i := range candidates {
-		n := candidates[(int(offset%uint32(len(candidates)))+i)%len(candidates)]
-		if !slices.Contains(tried, n) && usable(n) {
-			return n
-		}
-	}
-	return nil
 }
 
 const (
@@ -117,7 +81,8 @@ func newLayoutOp() *operation {
 func (c *Client) fetchLayout() bool {
 	ctx, cancel := context.WithTimeout(c.ctx, refreshTimeout)
 	defer cancel()
-	r, err := c.do(ctx, newLayoutOp())
+	op := newLayoutOp()
+	r, err := c.do(ctx, op)
 	var layout request.Layout
 	if err != nil || json.Unmarshal(r.body, &layout) != nil {
 		return false
@@ -136,7 +101,9 @@ func (c *Client) fetchLayout() bool {
 	if err != nil {
 		return false
 	}
+	op.responder.isCutOff.Store(isMinorityView(&layout))
 	c.topo.Store(next)
+	c.checkAvoidedNodes()
 	return true
 }
 
@@ -151,12 +118,21 @@ func (c *Client) newTopology(l *request.Layout) (*topology, error) {
 	known := c.topo.Load().nodes
 	v := &topology{replicas: make([][]*node, q), coordinators: l.Coordinators, level: l.Level, partitionIndexes: l.PartitionIndexes}
 	members := make([]*node, len(l.Nodes))
+	isMinority := isMinorityView(l)
 	for i, m := range l.Nodes {
-		members[i] = c.nodeFor(m, known)
-		if members[i] != nil {
-			members[i].isMember.Store(true)
-			v.nodes = append(v.nodes, members[i])
+		n := c.nodeFor(m, known)
+		if n == nil {
+			continue
 		}
+
+		// A node that is cut off lists the healthy ones as down, so the client must check for itself.
+		if isMinority && !n.up {
+			n.up = true
+			n.needsCheck.Store(true)
+		}
+		n.isMember.Store(true)
+		members[i] = n
+		v.nodes = append(v.nodes, n)
 	}
 
 	for p, row := range l.Replicas {
@@ -213,87 +189,3 @@ type node struct {
 	isSeed bool
 	*nodeHealth
 }
-
-// nodeHealth is a per-node circuit breaker. It is carried over when the topology is replaced.
-type nodeHealth struct {
-	failures     atomic.Int32 // consecutive failures
-	lastFailure  atomic.Int64 // time of the last failure; see Client.now
-	backoffUntil atomic.Int64 // end of the backoff; 0 if healthy
-	roundTrip    atomic.Int64 // see recordPing; 0 until there were two measurements
-	wasPinged    atomic.Bool
-	lastPing     atomic.Int64 // the result of the last measurement, or the duration of a faster request since
-	pingDue      atomic.Int64 // the earliest time of the next ping
-	writeLatency atomic.Int64 // a moving average; 0 until the node has responded to a write
-	clock        clockReading
-
-	isMember     atomic.Bool               // the layout lists this address, which is therefore not a load balancer
-	lastServed   [callClasses]atomic.Int64 // when the node last completed a call; 0 if never
-	lastCheck    atomic.Int64              // see call.checkNode
-	reachesPeers atomic.Bool               // the result of that check
-	mayHaveConns atomic.Bool               // it has responded since its failure last caused Client.discardIdleConns
-
-	// legacy is set if the node runs version 0.1, which rejects newer request headers (extendedHeaders). A failure
-	// clears it, because the node may have been restarted for an upgrade.
-	legacy atomic.Bool
-}
-
-// Backoff from a failed node starts short, because most failures are just connection resets. The maximum is low too:
-// backing off for too long costs every request an extra hop, while probing too early costs one request a failover.
-const (
-	initialNodeBackoff = 50 * time.Millisecond
-	maxNodeBackoff     = 5 * time.Second
-	// probeTimeout is how long other requests keep avoiding a node while one request probes it.
-	probeTimeout = time.Second
-)
-
-// allowRequest reports whether the node may be used now. When a backoff expires, only the first caller gets true, and
-// its request serves as the probe.
-func (h *nodeHealth) allowRequest(now time.Duration) bool {
-	until := h.backoffUntil.Load()
-	if until == 0 {
-		return true
-	}
-	return until <= int64(now) && h.backoffUntil.CompareAndSwap(until, int64(now+probeTimeout))
-}
-
-// hasServedSince reports whether the node has completed a call of any class after the given time.
-func (h *nodeHealth) hasServedSince(since time.Duration) bool {
-	for class := range callClasses {
-		if time.Duration(h.lastServed[class].Load()) > since {
-			return true
-		}
-	}
-	return false
-}
-
-func (h *nodeHealth) recordSuccess() {
-	if !h.mayHaveConns.Load() {
-		h.mayHaveConns.Store(true)
-	}
-	if h.backoffUntil.Load() != 0 || h.failures.Load() != 0 {
-		h.failures.Store(0)
-		h.backoffUntil.Store(0)
-	}
-}
-
-// recordFailure extends the node's backoff after an attempt got no response. It ignores an attempt that started before
-// the last recorded failure, so that concurrent attempts count as one failure.
-func (h *nodeHealth) recordFailure(began, now time.Duration, jitter func(time.Duration) time.Duration) {
-	last := h.lastFailure.Load()
-	if h.failures.Load() > 0 && int64(began) < last || !h.lastFailure.CompareAndSwap(last, int64(now)) {
-		return
-	}
-	h.legacy.Store(false)
-	n := h.failures.Add(1)
-	backoff := maxNodeBackoff
-	if n < 8 { // avoid overflowing the shift; seven doublings already exceed maxNodeBackoff
-		backoff = min(maxNodeBackoff, initialNodeBackoff<<(n-1))
-	}
-	h.backoffUntil.Store(int64(now + jitter(backoff)))
-}
-
-// backOffFor makes the client avoid a node for d without counting a failure, because the node did respond.
-func (h *nodeHealth) backOffFor(now, d time.Duration) { h.backoffUntil.Store(int64(now + d)) }
-
-// isSuspect reports whether the last attempt on the node failed.
-func (h *nodeHealth) isSuspect() bool { return h.failures.Load() > 0 }
