@@ -2,6 +2,7 @@
 
 import { HengeError } from './errors.js'
 import { BLOCKED_LOOP, Exchange, LOOKUP_TIMEOUT, parseRecord } from './exchange.js'
+import { CHECK_INTERVAL, checkNode, checkUnhealthyNodes } from './health.js'
 import { WriteHistory } from './history.js'
 import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
 import { checkSignal, sleepUntil } from './signals.js'
@@ -75,6 +76,9 @@ export class Call {
   #responseTimeout = 0
   #backoff = 0
   #failures = 0
+  /** @type {Node[]} In the current pass over the nodes. */
+  #failedNodes = []
+  #keepsNode = false
   #timeouts = 0
   #mayBeStored = false
   #hasUsedBudget = false
@@ -137,6 +141,8 @@ export class Call {
     this.#responseTimeout = this.#isStream ? STREAM_TIMEOUT : RESPONSE_TIMEOUT
     this.#backoff = INITIAL_BACKOFF
     this.#failures = 0
+    this.#failedNodes = []
+    this.#keepsNode = false
     this.#timeouts = 0
   }
 
@@ -174,6 +180,7 @@ export class Call {
     try {
       this.#throwIfEnded('none')
       await this.#selectNode(path, request)
+      checkUnhealthyNodes(this.#client)
       if (this.#needsProbe()) await this.#probe(path)
 
       const response = await this.#sendRequest(path, request)
@@ -263,10 +270,9 @@ export class Call {
    * @param {RequestOptions} request
    */
   async #selectNode(path, { body, items = 1 }) {
-    // An expired attempt shows that its node is healthy, and has fetched that node's time.
     const last = this.#lastError
     /** @param {Node} node */
-    const isPreferred = node => !last || (last.code === 'attempt_expired' ? node === this.#node : node !== this.#node)
+    const isPreferred = node => this.#keepsNode ? node === this.#node : !this.#failedNodes.includes(node)
     const [, bucket, route] = QUEUED_ROUTE.exec(path) ?? []
     if (!bucket) {
       this.#node = this.#client.pickNode(this.#client.usableNodes(), isPreferred)
@@ -391,9 +397,22 @@ export class Call {
       // A busy node gets time to reach its own timeout. It gets no more, because the URL may be that of a load balancer.
       const timeout = this.#isNodeBusy() ? 2 * this.#responseTimeout : this.#responseTimeout
       const limit = Math.max(Math.max(since, dueAt) + timeout, this.#attemptExpiry)
-      return this.#isStream ? limit : Math.min(limit, this.#end)
+      return Math.min(limit, this.#isStream ? this.#silenceLimit(since) : this.#end)
     })
     return this.#exchange
+  }
+
+  /**
+   * Returns a time in the past if a stream's node is silent, which a health check tells from a slow query. Pauses are
+   * normal in an open feed. A retry waits too, in case the checks fail for a reason of their own.
+   * @param {number} since
+   */
+  #silenceLimit(since) {
+    if (this.#failures > 0 || this.#timeout === Infinity || performance.now() < since + CHECK_INTERVAL) return Infinity
+    if (this.#node.silentAt > since + CHECK_INTERVAL) return -Infinity
+
+    checkNode(this.#client, this.#node)
+    return Infinity
   }
 
   /**
@@ -491,6 +510,13 @@ export class Call {
     const isOnlySlow = (hasTimedOut || isOverload) && this.#isNodeBusy()
     if (isExpired) this.#node.avoidUntil = 0
     else if (!isOnlySlow) this.#node.avoid()
+
+    // An expired request shows that its node is healthy, and has fetched that node's time. Expired items of a batch do
+    // not, because a node that is cut off retries them until they expire.
+    this.#keepsNode = isExpired && Boolean(this.#exchange.headers?.has('Henge-Problem'))
+    if (!this.#keepsNode && !isOverload) checkNode(this.#client, this.#node)
+    if (!this.#failedNodes.includes(this.#node)) this.#failedNodes.push(this.#node)
+    if (this.#failedNodes.length === this.#client.nodes.length) this.#failedNodes = [this.#node]
   }
 
   /**

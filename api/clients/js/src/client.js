@@ -9,7 +9,7 @@ import { SendQueue } from './send_queue.js'
 /** @import { UpdateQueue } from './update_queue.js' */
 
 const DEFAULT_TIMEOUT = 10_000
-// A node that stays unresponsive delays one call in each such interval.
+// A node that fails calls but passes its health checks gets one call in each such interval.
 const AVOID_MS = 5000
 // Clocks drift apart, so a sample of the cluster time loses precision with age.
 const MAX_CLOCK_AGE = 600_000
@@ -30,6 +30,9 @@ const PING_TIMEOUT = 1000
 /** The state of one URL. Times are in milliseconds, on the monotonic clock unless noted. */
 export class Node {
   avoidUntil = 0 // 0 unless the last attempt failed
+  isHealthy = true // by its last health check
+  silentAt = -Infinity // when a health check last timed out
+  checkDue = 0
   minLatency = Infinity
   uploadRate = MIN_UPLOAD_RATE
   connections = new Connections()
@@ -171,11 +174,12 @@ export class Client {
     }
   }
 
-  /** Returns the healthy nodes in round-robin order, or else all nodes in the order in which they failed. */
+  /** Returns the healthy nodes in round-robin order, or else all nodes with the most promising first. */
   usableNodes() {
     const now = performance.now()
-    const healthy = this.nodes.filter(node => node.avoidUntil <= now)
-    return healthy.length > 0 ? healthy : this.nodes.toSorted((a, b) => a.avoidUntil - b.avoidUntil)
+    const healthy = this.nodes.filter(node => node.isHealthy && node.avoidUntil <= now)
+    if (healthy.length > 0) return healthy
+    return this.nodes.toSorted((a, b) => Number(b.isHealthy) - Number(a.isHealthy) || a.avoidUntil - b.avoidUntil)
   }
 
   /**

@@ -12,6 +12,7 @@ from ._client import Client, Node
 from ._connection import WaitLimit
 from ._errors import HengeError
 from ._exchange import Exchange, parse_record
+from ._health import CHECK_INTERVAL, check_unhealthy_nodes, start_check
 from ._history import WriteHistory
 from ._send_queue import LIMITS, SLOT_BYTES, UPLOAD_LIMITS, AttemptKind, Permit, Waiter
 from ._signals import Signal
@@ -82,6 +83,7 @@ class Call:
         self._name = name
         self._lifetime = lifetime
         self._is_stream = is_stream
+        self._is_open_feed = False
         self._has_used_budget = False
         self._last_error: HengeError | None = None
         self.reset_retries()
@@ -108,10 +110,13 @@ class Call:
         self._response_timeout = STREAM_TIMEOUT if self._is_stream else RESPONSE_TIMEOUT
         self._backoff = INITIAL_BACKOFF
         self._failures = 0
+        self._keeps_node = False
+        self._failed_nodes: set[Node] = set()  # in the current pass over the nodes
 
     def disable_timeout(self) -> None:
         """Keep retrying for as long as the errors are retryable."""
         self._timeout = self._end = math.inf
+        self._is_open_feed = True
 
     async def send(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
@@ -148,6 +153,7 @@ class Call:
     async def request(self, method: str, path: str, headers: Mapping[str, str], body: bytes = b"") -> Exchange:
         """Send a request to one node, and return its response if it is successful."""
         await self._select_node(path, body)
+        check_unhealthy_nodes(self._client)
         if self._needs_probe():
             await self._probe(path)
         response = await self._send_request(method, path, headers, body)
@@ -239,11 +245,7 @@ class Call:
         self._has_used_budget |= kind == "retry"
 
     def _is_preferred(self, node: Node) -> bool:
-        if not self._last_error:
-            return True
-
-        # An expired attempt shows that its node is healthy, and has fetched that node's time.
-        return node is self._node if self._last_error.code == "attempt_expired" else node is not self._node
+        return node is self._node if self._keeps_node else node not in self._failed_nodes
 
     def _needs_probe(self) -> bool:
         """Whether a large body would be sent only to fetch the time, or with a long deadline to a silent node."""
@@ -320,7 +322,8 @@ class Call:
 
     def _connect_limit(self, since: float) -> float:
         timeout = min(self._response_timeout, MAX_CONNECT_TIMEOUT, self._end - since)
-        return -math.inf if self.is_closed else since + max(timeout, POLL_INTERVAL)
+        limit = -math.inf if self.is_closed else since + max(timeout, POLL_INTERVAL)
+        return min(limit, self._silence_limit(since)) if self._is_stream else limit
 
     def _wait_limit(self, due_at: float, since: float) -> float:
         """Return when to give up a read or write. Silence counts from the last progress, but not before `due_at`."""
@@ -332,7 +335,20 @@ class Call:
         # A busy node gets time to reach its own timeout. It gets no more, because the URL may be a load balancer's.
         timeout = 2 * self._response_timeout if self._is_node_busy() else self._response_timeout
         limit = max(max(since, due_at) + timeout, self._attempt_expiry)
-        return limit if self._is_stream else min(limit, self._end)
+        return min(limit, self._silence_limit(since) if self._is_stream else self._end)
+
+    def _silence_limit(self, since: float) -> float:
+        """Return a time in the past if a stream's node is silent, which a health check tells from a slow query.
+
+        Pauses are normal in an open feed. A retry waits too, in case the checks fail for a reason of their own.
+        """
+        if self._failures or self._is_open_feed or monotonic() < since + CHECK_INTERVAL:
+            return math.inf
+        if self._node.silent_at > since + CHECK_INTERVAL:
+            return -math.inf
+
+        start_check(self._client, self._node)
+        return math.inf
 
     def _is_node_busy(self) -> bool:
         """Whether the node has recently completed other calls of the same bucket and class."""
@@ -401,6 +417,15 @@ class Call:
             self._node.avoid_until = 0
         elif not is_only_slow:
             self._node.avoid()
+
+        # An expired request shows that its node is healthy, and has fetched that node's time. Expired items of a batch
+        # do not, because a node that is cut off retries them until they expire.
+        self._keeps_node = is_expired and "Henge-Problem" in self._exchange.headers
+        if not self._keeps_node and not is_overload:
+            start_check(self._client, self._node)
+        self._failed_nodes.add(self._node)
+        if len(self._failed_nodes) == len(self._client._nodes):
+            self._failed_nodes = {self._node}
 
     def _next_backoff(self, error: HengeError) -> float:
         """Return the delay before the next attempt. A failover needs none until every node has had an attempt."""

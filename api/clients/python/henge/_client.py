@@ -21,7 +21,7 @@ from ._signals import Signal
 from ._update_queue import UpdateQueues
 
 DEFAULT_TIMEOUT = 10.0
-# A node that stays unresponsive delays one call in each such interval.
+# A node that fails calls but passes its health checks gets one call in each such interval.
 AVOID_SECONDS = 5.0
 # Clocks drift apart, so a sample of the cluster time loses precision with age.
 MAX_CLOCK_AGE = 600.0
@@ -52,6 +52,9 @@ class Node:
     url: str
     pool: ConnectionPool
     avoid_until: float = 0  # 0 unless the last attempt failed
+    is_healthy: bool = True  # by its last health check
+    silent_at: float = -math.inf  # when a health check last timed out
+    check_due: float = 0
     min_latency: float = math.inf
     upload_rate: float = MIN_UPLOAD_RATE
     clock: tuple[float, float, float] = (0, -math.inf, 0)  # a cluster time, and its arrival on both local clocks
@@ -174,10 +177,10 @@ class Client:
             return self._queues[name]
 
     def _usable_nodes(self) -> list[Node]:
-        """Return the healthy nodes in round-robin order, or else all nodes in the order in which they failed."""
+        """Return the healthy nodes in round-robin order, or else all nodes with the most promising first."""
         now = monotonic()
-        healthy = [node for node in self._nodes if node.avoid_until <= now]
-        return healthy or sorted(self._nodes, key=lambda node: node.avoid_until)
+        healthy = [node for node in self._nodes if node.is_healthy and node.avoid_until <= now]
+        return healthy or sorted(self._nodes, key=lambda node: (not node.is_healthy, node.avoid_until))
 
     def _pick_node(self, candidates: Sequence[Node], is_preferred: Callable[[Node], bool]) -> Node:
         """Return the first candidate that is preferred, or else the first, and move it to the end of the order."""

@@ -1,0 +1,46 @@
+// Health checks, which run in the background so that no call pays for finding out that a fault persists. Times are in
+// milliseconds.
+
+import { Exchange, parseRecord } from './exchange.js'
+import { decodeText } from './wire.js'
+
+/** @import { Client, Node } from './client.js' */
+
+const CHECK_TIMEOUT = 900
+// The least time between two checks of a node, and the silence after which a listing starts one.
+export const CHECK_INTERVAL = 500
+
+/** @param {Client} client */
+export function checkUnhealthyNodes(client) {
+  for (const node of client.nodes) {
+    if (!node.isHealthy) checkNode(client, node)
+  }
+}
+
+/**
+ * Records whether a node responds, and reaches at least half of the members. It does nothing if the node has just been
+ * checked or there is no other to choose, and never rejects.
+ * @param {Client} client
+ * @param {Node} node
+ */
+export async function checkNode(client, node) {
+  if (client.nodes.length === 1 || performance.now() < node.checkDue) return
+  node.checkDue = Infinity
+
+  const { closed } = client
+  const exchange = new Exchange(client, node, [closed], since => since + CHECK_TIMEOUT)
+  try {
+    const response = await exchange.send('/v1/cluster/layout', { headers: {}, cache: 'no-store' })
+    /** @type {{up: boolean}[]} */
+    const members = parseRecord(node, decodeText(await exchange.readBody(response))).nodes ?? []
+    node.isHealthy = 2 * members.filter(member => member.up).length >= members.length
+  } catch {
+    if (closed.aborted) return
+
+    // Only a timeout fails, because a proxy may not expose the layout, and other faults cost a call no time.
+    node.isHealthy = !exchange.hasTimedOut
+    if (exchange.hasTimedOut) node.silentAt = performance.now()
+  } finally {
+    node.checkDue = performance.now() + CHECK_INTERVAL
+  }
+}
