@@ -84,6 +84,9 @@ func TestStandalone_CopyOfMember(t *testing.T) {
 						t.Errorf("the copy directs clients to %s", member.HTTP)
 					}
 				}
+				if alarms := node.Status(ctx).Alarms; !strings.Contains(strings.Join(alarms, " "), "runs standalone") {
+					t.Errorf("the alarms are %q", alarms)
+				}
 
 				must.Do(t, node.Close())
 				if dials := network.dials.Load(); dials != 0 {

@@ -12,6 +12,10 @@ import (
 	"github.com/hengedb/henge/storage"
 )
 
+// standaloneAlarm qualifies the advice for members that are down, because a standalone node reports all of them as down.
+const standaloneAlarm = "this node runs standalone, so the other members may well be running. If its directory is a copy, " +
+	"do not force a layout or give it RPC and gossip addresses; restore a backup into a new node instead"
+
 // Status returns this node's view of the cluster. It does not contact other nodes.
 func (op *Operator) Status(context.Context) request.Status {
 	s := request.Status{Node: op.self, Name: op.opts.Name, Version: op.opts.Version, Exposed: op.opts.Exposed(), Secrets: op.opts.Secrets()}
@@ -54,6 +58,9 @@ func (op *Operator) Status(context.Context) request.Status {
 		return s
 	}
 	s.Alarms = slices.Concat(s.Alarms, op.opts.Skew.Alarms(), op.quarantineAlarms(state), singleVoterAlarm(state), op.quotaAlarms(state))
+	if op.opts.IsStandalone && len(state.Members) > 1 {
+		s.Alarms = append(s.Alarms, standaloneAlarm)
+	}
 	op.addMembershipStatus(&s, state)
 	s.Rebuilding = len(op.opts.Quarantiner.States()) > 0 || len(op.opts.Store.Repair.Corruptions()) > 0
 	var err error
