@@ -20,8 +20,9 @@ import (
 
 // WithRetries calls run until it succeeds, fails permanently or times out, and calls locate before each retry.
 //
-// It retries if the layout has changed, or if the quorum failed while nodes had only just started, failed or recovered.
-// Retries are safe because reads change nothing, and a write carries the version that an earlier attempt created.
+// It retries if the layout has changed, if a node was not ready, or if the quorum failed while nodes had only just started,
+// failed or recovered. Retries are safe because reads change nothing, and a write carries the version that an earlier
+// attempt created.
 func WithRetries[T any](ctx context.Context, loc *Locator, t *Route, locate func() error, run func() (T, error)) (T, error) {
 	for {
 		result, err := run()
@@ -72,8 +73,7 @@ func (loc *Locator) waitToRetry(ctx context.Context, t *Route, err error) bool {
 		return false
 	case loc.missedLiveReplica(&t.Placement, err): // it may only have been slow
 	case isUnavailable(err) && loc.healthChangedRecently(&t.Placement, err): // the failure detector is still converging
-	case loc.mayHaveMoved(t, err):
-		t.staleRetries++
+	case isNotReady(err): // a node is starting or stopping, or has just handed over or received the partition
 	default:
 		return false
 	}
@@ -88,17 +88,6 @@ func (loc *Locator) waitToRetry(ctx context.Context, t *Route, err error) bool {
 // partition has since been quarantined, that is, taken out of service because the disk was rolled back.
 func (loc *Locator) WasQuarantined(t *Route, err error) bool {
 	return t.Placement.IsReplica && (loc.Peers.IsQuarantined(t.Placement.Partition) || errors.Is(err, storage.ErrQuarantined))
-}
-
-// mayHaveMoved reports whether the coordinators may have rejected a request because they have just handed its partition
-// over. Their ErrStaleLayout reaches the forwarding node only as ErrNotReady, and possibly before the new cluster state.
-// A new replica likewise rejects writes until it has fetched the partition's GC epochs.
-func (loc *Locator) mayHaveMoved(t *Route, err error) bool {
-	if !isNotReady(err) || !t.CanRetryStale() {
-		return false
-	}
-	p := &t.Placement
-	return p.State.Entry(p.Partition).Phase != ring.PhaseSteady || loc.Peers.LayoutChangedSince(p.State, p.Partition)
 }
 
 // isNotReady reports whether the coordinator or a replica was not ready.
@@ -117,10 +106,7 @@ func (loc *Locator) missedLiveReplica(p *List, err error) bool {
 // count, because a retry would be rejected again.
 func isUnavailable(err error) bool {
 	quorumErr, is := errors.AsType[*request.QuorumError](err)
-	if !is {
-		return errors.Is(err, request.ErrNotReady) // the coordinator is starting or shutting down
-	}
-	return slices.ContainsFunc(quorumErr.Replicas, isUnresponsive)
+	return is && slices.ContainsFunc(quorumErr.Replicas, isUnresponsive)
 }
 
 func isUnresponsive(r request.ReplicaResult) bool {
