@@ -65,7 +65,8 @@
 // that a replica returns. It could make a proposal look chosen, however, so a repaired copy is no vote ([VoteIn]).
 //
 // A read needs no ballot if a majority's latest durable votes are for the same proposal. That one is chosen, and
-// nothing higher was chosen before the read began, or a member of the majority would have it.
+// nothing higher was chosen before the read began, or a member of the majority would have it. For the same reason, a
+// read may return any chosen proposal whose votes were all cast after the read began.
 //
 // Promises are only ever raised, by a restart, a partition copy or a shared slot, and no horizon applies to them. A
 // majority thus refuses every ballot below that of a collected tombstone. A proposal that was prepared earlier carries

@@ -19,8 +19,9 @@ var (
 // A Proposer is the coordinator's side of the protocol, for one write over all its attempts on one node. The zero value
 // has no ballot.
 type Proposer struct {
-	ballot Ballot       // as prepared, and then that of the stored version
-	rival  causal.Stamp // the highest timestamp that the next ballot must outrank
+	ballot Ballot        // as prepared, and then that of the stored version
+	rival  causal.Stamp  // the highest timestamp that the next ballot must outrank
+	step   time.Duration // by how much it does so after another loss; see BeginRegister
 }
 
 // Ballot returns the ballot to send to the replicas, which is zero unless the current attempt has begun one.

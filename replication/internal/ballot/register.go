@@ -2,6 +2,7 @@ package ballot
 
 import (
 	"math"
+	"time"
 
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
@@ -86,6 +87,24 @@ func VoteIn(stored *causal.Object, self ring.NodeID) causal.Stamp {
 		return NoVote
 	}
 	return stored.Register.Ballot
+}
+
+// The bounds of the step by which a ballot for a linearizable key exceeds its rival after repeated losses. Each is above
+// the corresponding bound of the backoff between attempts.
+const (
+	minBallotStep = 16 * time.Millisecond
+	maxBallotStep = 256 * time.Millisecond
+)
+
+// BeginRegister is Begin for a linearizable key. A rival that follows a clock ahead of ours has moved on by the time of
+// the next attempt, so the step doubles with each loss after the first. The ballot of a conditional write cannot do that,
+// because it becomes the version's timestamp.
+func (p *Proposer) BeginRegister(now causal.Stamp) Ballot {
+	if hasLost := p.rival != 0 && p.ballot.Stamp <= p.rival; hasLost {
+		now = max(now, causal.StampOf(p.rival.Time().Add(p.step)))
+		p.step = min(max(2*p.step, minBallotStep), maxBallotStep)
+	}
+	return p.Begin(now, 0, causal.OpID{})
 }
 
 // CheckPromises returns ErrOutranked if a replica has refused to promise the ballot for a linearizable key, or if the

@@ -3,6 +3,7 @@ package ballot
 import (
 	"fmt"
 	"strconv"
+	"testing"
 
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/storage/causal"
@@ -23,7 +24,7 @@ func (s *script) runRegister(subject, verb string, args []string) string {
 	case "ballot":
 		w := s.write(subject)
 		w.read = nil
-		b := w.proposer.Begin(stampAt(must.Get(strconv.Atoi(args[0]))(s.t)), 0, causal.OpID{})
+		b := w.proposer.BeginRegister(stampAt(must.Get(strconv.Atoi(args[0]))(s.t)))
 		return fmt.Sprint(b.Stamp.Time().UnixMilli())
 	case "promise":
 		return resultOf(s.write(subject).promiseRegister(s.node(args[0])))
@@ -67,4 +68,17 @@ func (w *write) acceptRegister(n *node) string {
 	}
 	n.object = accepted
 	return "for"
+}
+
+// A proposer whose clock is behind exceeds its rival by more after each loss, up to a limit.
+func TestProposer_StepDoubles(t *testing.T) {
+	var p Proposer
+	p.BeginRegister(stampAt(1))
+	for i, step := range []int{1, 16, 32, 64, 128, 256, 256} {
+		rival := 1000 * (i + 1)
+		p.ObserveRival(stampAt(rival))
+		if got := p.BeginRegister(stampAt(1)).Stamp; got != stampAt(rival+step) {
+			t.Errorf("after a loss to %d the ballot is %d, want %d", rival, got.Time().UnixMilli(), rival+step)
+		}
+	}
 }

@@ -27,7 +27,7 @@ func (r *Replica) HandlePrepare(ctx context.Context, req *rpc.Request) ([]byte, 
 	case b.IsZero():
 		return r.serveVote(ctx, req, read.Key)
 	case b.IsLinearizable():
-		rival, err = r.PromiseRegister(ctx, read.Key, b.Stamp)
+		rival, err = r.promiseInTurn(ctx, read.Key, b.Stamp, req.From.ID)
 	default:
 		_, err = r.promise(ctx, read.Key, b)
 	}

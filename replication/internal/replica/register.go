@@ -82,6 +82,7 @@ func (r *Replica) acceptProposal(ctx context.Context, req *rpc.Request, m *messa
 
 	durable := make(chan error, 1)
 	_, err := r.Accept(ctx, m.Key, storage.KindJoin, propose, func(err error) { durable <- err })
+	r.EndTurn(ballot.Turn{Key: m.Key.Position(), Coordinator: req.From.ID, Ballot: m.Object.Ballot()})
 	if errors.Is(err, ballot.ErrOutranked) {
 		// Merge the proposal as repair would. It may be chosen without this node, and w=all must then be true.
 		m.HasConflict = true

@@ -45,6 +45,7 @@ type Replica struct {
 	ballotBound   ballotBound
 	registerBound ballotBound        // for linearizable keys, whose ballots must not spread to the timestamps of other buckets
 	unsyncedVotes [4096]atomic.Int32 // the accepted proposals that await their fsync, by a hash of the key
+	ballotQueues  [ballotQueueShards]ballotQueue
 
 	acceptorMu sync.Mutex // guards acceptor; acquired after a key lock
 	acceptor   ballot.Acceptor

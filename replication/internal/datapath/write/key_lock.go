@@ -6,13 +6,16 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/causal"
 )
 
 // keyLocks has a fair lock for each key that is in use. Safety depends on none of them: they only keep the writes of a
 // contended key from making each other fail. The zero value is ready to use.
 type keyLocks struct {
-	users atomic.Int64 // of all keys, so that isBusy needs no mutex in the common case
+	users     atomic.Int64  // of all keys, so that isBusy needs no mutex in the common case
+	proposals atomic.Uint64 // numbers the proposals for all keys, in the order in which their second phases begin
 
 	mu    sync.Mutex
 	byKey map[storage.Key]*keyLock
@@ -24,6 +27,14 @@ type keyLock struct {
 	// Guarded by keyLocks.mu.
 	users  int            // the holder and the waiters
 	queued []*queuedWrite // the waiters whose writes the holder may perform
+	chosen chosenProposal // the latest since the lock has been in use
+}
+
+// chosenProposal is a proposal of this node that a majority has accepted.
+type chosenProposal struct {
+	seqNum uint64
+	state  *ring.State // which has determined the replicas and the bucket's generation
+	object *causal.Object
 }
 
 // isBusy reports whether the key's lock is held or awaited.
@@ -93,4 +104,23 @@ func (locks *keyLocks) queuedWrites(key storage.Key) []*queuedWrite {
 		return slices.Clone(lock.queued)
 	}
 	return nil
+}
+
+// recordChosen makes a chosen proposal known to the requests that wait for its key.
+func (locks *keyLocks) recordChosen(key storage.Key, chosen chosenProposal) {
+	locks.mu.Lock()
+	defer locks.mu.Unlock()
+	if lock := locks.byKey[key]; lock != nil {
+		lock.chosen = chosen
+		for _, queued := range lock.queued {
+			queued.hasAdvanced.Store(true)
+		}
+	}
+}
+
+// lastChosen returns the latest argument of recordChosen for a key, or the zero value. The caller must hold the key's lock.
+func (locks *keyLocks) lastChosen(key storage.Key) chosenProposal {
+	locks.mu.Lock()
+	defer locks.mu.Unlock()
+	return locks.byKey[key].chosen
 }

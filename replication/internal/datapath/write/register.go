@@ -24,10 +24,14 @@ type register struct {
 	route    *placement.Route
 	proposer *ballot.Proposer
 	unlock   func() // set by lock
+	hasTurn  bool   // in the ballot queue of this node's own acceptor
+
+	highestVote causal.Stamp // that another replica has reported to confirmChosen
 
 	epoch   causal.Epoch   // the partition's GC epoch from before the first phase
 	highest *causal.Object // the copy with the highest ballot in the first phase
 	local   localWrite     // the proposal
+	seqNum  uint64         // of the proposal; see keyLocks.proposals
 }
 
 // lock waits for the earlier requests to the key on this node, which would otherwise preempt each other.
@@ -39,10 +43,22 @@ func (r *register) lock(ctx context.Context, queued *queuedWrite) error {
 	return nil
 }
 
-// Close undoes lock.
+// Close lets the next request to the key proceed.
 func (r *register) Close() {
+	r.endTurn()
 	if r.unlock != nil {
 		r.unlock()
+	}
+}
+
+func (r *register) turn() ballot.Turn {
+	return ballot.Turn{Key: r.route.Key.Position(), Coordinator: r.writes.Self}
+}
+
+func (r *register) endTurn() {
+	if r.hasTurn {
+		r.hasTurn = false
+		r.writes.Replica.EndTurn(r.turn())
 	}
 }
 
@@ -67,6 +83,12 @@ func (r *register) readOwnCopy(ctx context.Context) (*causal.Object, error) {
 func (r *register) collectPromises(ctx context.Context) error {
 	wp, p := r.writes, &r.route.Placement
 	key := r.route.Key
+
+	// Our own promise would preempt a coordinator that relies on this node's vote.
+	if err := wp.Replica.AwaitTurn(ctx, r.turn(), wp.dispatcher.FarthestReplica(p)); err != nil {
+		return NotWritten(wp.Lifecycle.ContextErr(ctx))
+	}
+	r.hasTurn = true
 	r.epoch = wp.Store.Epochs.Of(p.Partition).Raised
 
 	// The ballot dates the write, so it must not come from a clock that stopped while the node was idle. It need not be
@@ -75,7 +97,7 @@ func (r *register) collectPromises(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b := r.proposer.Begin(max(now, wp.Replica.PromisedBallot(key).Next()), 0, causal.OpID{})
+	b := r.proposer.BeginRegister(max(now, wp.Replica.PromisedBallot(key).Next()))
 
 	// This node is an acceptor like the others.
 	var rival causal.Stamp
@@ -108,6 +130,7 @@ func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, pr
 		return err
 	}
 	local.proposer = *r.proposer
+	r.seqNum = wp.registerLocks.proposals.Add(1) // before any vote is cast
 	b := r.proposer.Ballot().Stamp
 
 	local.commit, err = wp.Replica.Accept(ctx, r.route.Key, kind, func(tx *storage.Tx) (*causal.Object, error) {
@@ -132,6 +155,7 @@ func (r *register) acceptLocally(ctx context.Context, kind storage.WriteKind, pr
 		wp.addReferenceHint(tx, local, r.route.Params.Quorum)
 		return local.object, nil
 	}, local.fsync.resolve)
+	r.endTurn()
 	return wp.endLocalWrite(ctx, r.route, local, ballotError(r.route.Key, err))
 }
 
@@ -157,9 +181,7 @@ func (r *register) collectVotes(ctx context.Context, onChosen func(*writeRound))
 		return placement.ErrOutranked
 	}
 
-	for _, queued := range r.writes.registerLocks.queuedWrites(r.route.Key) {
-		queued.hasAdvanced.Store(true)
-	}
+	r.writes.registerLocks.recordChosen(r.route.Key, chosenProposal{r.seqNum, r.route.Placement.State, r.local.object})
 	onChosen(wr)
 	return nil
 }

@@ -33,6 +33,7 @@ func (wp *Path) ReadRegister(ctx context.Context, q *read.Request) (request.Valu
 // readValue returns the chosen value. It takes one round trip and no fsync if a majority has accepted this node's copy,
 // and otherwise proposes the current value again.
 func (r *register) readValue(ctx context.Context) (request.Value, error) {
+	seqNum := r.writes.registerLocks.proposals.Load()
 	if value, err := r.readChosen(ctx); !errors.Is(err, errNotChosen) {
 		return value, err
 	}
@@ -44,7 +45,11 @@ func (r *register) readValue(ctx context.Context) (request.Value, error) {
 		if err := r.lock(ctx, nil); err != nil {
 			return request.Value{}, err
 		}
+		value, err := r.chosenAfter(seqNum)
 		r.Close()
+		if !errors.Is(err, errNotChosen) {
+			return value, err
+		}
 		if value, err := r.readChosen(ctx); !errors.Is(err, errNotChosen) {
 			return value, err
 		}
@@ -54,6 +59,9 @@ func (r *register) readValue(ctx context.Context) (request.Value, error) {
 		return request.Value{}, err
 	}
 	defer r.Close()
+	if value, err := r.chosenAfter(seqNum); !errors.Is(err, errNotChosen) {
+		return value, err
+	}
 	if value, err := r.readChosen(ctx); !errors.Is(err, errNotChosen) {
 		return value, err
 	}
@@ -62,8 +70,7 @@ func (r *register) readValue(ctx context.Context) (request.Value, error) {
 		return request.Value{}, err
 	}
 	if r.highest == nil { // nothing has been chosen, so there is nothing to propose
-		majority := ballot.Majority(r.route.Placement.Replicas)
-		return r.chosenValue(nil, request.Answers{Need: majority, Got: majority, Primary: majority})
+		return r.chosenValue(nil, r.majorityResponses())
 	}
 
 	responses, err := r.proposeAgain(ctx)
@@ -75,6 +82,23 @@ func (r *register) readValue(ctx context.Context) (request.Value, error) {
 		return request.Value{}, placement.ErrOutranked // the value has expired meanwhile, so try again
 	}
 	return value.Clone(), nil // the caller may modify it while the object is still being sent to slow replicas
+}
+
+// chosenAfter returns the value of a chosen proposal that is numbered above seqNum, or errNotChosen. All its votes were
+// cast after the read began, so nothing higher was chosen before that, or one of the voters would have refused. The
+// caller must hold the key's lock.
+func (r *register) chosenAfter(seqNum uint64) (request.Value, error) {
+	last := r.writes.registerLocks.lastChosen(r.route.Key)
+	if last.seqNum <= seqNum || last.state != r.route.Placement.State {
+		return request.Value{}, errNotChosen
+	}
+	value, err := r.chosenValue(last.object, r.majorityResponses())
+	return value.Clone(), err
+}
+
+func (r *register) majorityResponses() request.Answers {
+	majority := ballot.Majority(r.route.Placement.Replicas)
+	return request.Answers{Need: majority, Got: majority, Primary: majority}
 }
 
 // errNotChosen means that a linearizable read cannot respond without a proposal.
@@ -96,13 +120,16 @@ func (r *register) confirmChosen(ctx context.Context, own *causal.Object) (reque
 	if err != nil {
 		return request.Value{}, message.ToClientError(err)
 	}
-	if vote == ballot.NoVote {
+	if vote == ballot.NoVote || vote < r.highestVote { // votes only rise, so another round trip would show the same
 		return request.Value{}, errNotChosen
 	}
 
 	others, err := r.writes.runPrepareRound(ctx, r.route, ballot.Ballot{}, causal.Digest{})
 	if err != nil {
 		return request.Value{}, err
+	}
+	if others.highestBallot != ballot.NoVote {
+		r.highestVote = others.highestBallot
 	}
 	if !others.allVotedFor(vote) {
 		return request.Value{}, errNotChosen

@@ -1,0 +1,74 @@
+package lab_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge"
+	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/jepsen/lab"
+	"github.com/hengedb/henge/jepsen/seeds"
+)
+
+// A cut link between regions gives a linearizable key two coordinators, because the reads on its far side propose too.
+// At most 1 % of the gets and puts fail, although none is retried.
+func TestTwoCoordinators_BothMakeProgress(t *testing.T) {
+	seeds.Over(t, 0, 3, func(t *testing.T, seed uint64) {
+		for _, far := range []int{1, 2} {
+			t.Run(fmt.Sprint("replica ", far), func(t *testing.T) {
+				lab.Test(t, lab.Options{Nodes: 3, Seed: seed}, func(t *testing.T, l *lab.Lab) { contendAcrossCutLink(t, l, seed, far) })
+			})
+		}
+	})
+}
+
+// contendAcrossCutLink sends 50 requests per second for one key through all nodes, and meanwhile cuts the link between
+// the key's first replica and the one with the index far.
+func contendAcrossCutLink(t *testing.T, l *lab.Lab, seed uint64, far int) {
+	const attempts, roundTrip, maxInterval = 500, 80 * time.Millisecond, 40 * time.Millisecond
+
+	first := l.Node("n1").Process()
+	must.Get(first.CreateBucket(t.Context(), "stock", linearizable))(t)
+	must.Get(first.Bucket("stock").Put(t.Context(), "tea", nil, henge.WriteOptions{}))(t)
+	replicas := must.Get(first.Explain(t.Context(), "stock", "tea"))(t).Preference
+	for i, replica := range replicas {
+		l.Node(replica.Name).SlowDisk(2 * time.Millisecond)
+		l.Net.SetDistance(replica.Name, replicas[(i+1)%3].Name, roundTrip)
+	}
+	time.Sleep(20 * time.Second) // until the nodes have measured their distances
+
+	var failed atomic.Int64
+	var requests sync.WaitGroup
+	r := rand.New(rand.NewPCG(seed, 0))
+	for i := range attempts {
+		if i == attempts/10 {
+			l.Net.Cut(replicas[0].Name, replicas[far].Name)
+			l.Net.Cut(replicas[far].Name, replicas[0].Name)
+		}
+
+		via := r.IntN(len(replicas))
+		bucket := l.Node(replicas[via].Name).Process().Bucket("stock")
+		requests.Go(func() {
+			var err error
+			if i%2 == 0 {
+				_, err = bucket.Get(t.Context(), "tea", henge.ReadOptions{})
+			} else {
+				_, err = bucket.Put(t.Context(), "tea", []byte("1"), henge.WriteOptions{})
+			}
+			if err != nil {
+				failed.Add(1)
+				t.Logf("attempt %d through replica %d: %v", i, via, err)
+			}
+		})
+		time.Sleep(time.Duration(r.Int64N(int64(maxInterval))))
+	}
+	requests.Wait()
+
+	if failed.Load() > attempts/100 {
+		t.Errorf("%d of %d attempts failed", failed.Load(), attempts)
+	}
+}
