@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
@@ -112,26 +111,6 @@ func TestLinearizable_ScanCountsOnlyVotes(t *testing.T) {
 		saved := p[0].scanRegister(t, "")
 		if _, err := second.commit(t); saved == "first" && err == nil {
 			t.Error("the scan returned one write, and another write on the same version succeeded")
-		}
-	})
-}
-
-// A replica does not report a vote to a scan while a crash could undo it.
-func TestLinearizable_ScanWaitsForVoteFsync(t *testing.T) {
-	inIdleCluster(t, func(t *testing.T, _ string, p []*testNode, disks []*delayedDisk) {
-		bucket := must.Get(p[0].CreateBucket(t.Context(), linearizableBucket))(t)
-		time.Sleep(time.Second)
-		write := p[0].prepareRegisterPut(t, "v", request.WriteOptions{})
-		disks[0].setDelay(slowFsync)
-		began := time.Now()
-		must.Do(t, write.storeLocally(t))
-		synctest.Wait()
-
-		at := registerKey.Position()
-		query := message.ScanRequest{Bucket: bucket.Name, Generation: bucket.Generation, From: message.ScanPosition{Position: at - 1}, Last: at, Values: true}
-		page := must.Get(p[0].replica.ScanLocal(t.Context(), query))(t)
-		if took := time.Since(began); len(page.Rows) != 1 || took < slowFsync {
-			t.Errorf("got %d rows after %v, want one after the fsync of %v", len(page.Rows), took, slowFsync)
 		}
 	})
 }

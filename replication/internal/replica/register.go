@@ -3,10 +3,12 @@ package replica
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
 	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -57,7 +59,7 @@ func (r *Replica) Accept(ctx context.Context, key storage.Key, kind storage.Writ
 	}
 
 	// Reads see the vote before it is durable, so count it as unsynced first.
-	unsynced := &r.unsyncedVotes[ballot.SlotOf(position)%len(r.unsyncedVotes)]
+	unsynced := r.unsyncedVotesAt(position)
 	unsynced.Add(1)
 	commit, err := r.opts.Store.WriteThen(ctx, key, kind, accept, func(err error) {
 		if err == nil {
@@ -69,6 +71,10 @@ func (r *Replica) Accept(ctx context.Context, key storage.Key, kind storage.Writ
 		unsynced.Add(-1)
 	}
 	return commit, err
+}
+
+func (r *Replica) unsyncedVotesAt(key ring.Position) *atomic.Int32 {
+	return &r.unsyncedVotes[ballot.SlotOf(key)%len(r.unsyncedVotes)]
 }
 
 // acceptProposal handles the second phase for another coordinator.
@@ -110,7 +116,7 @@ func (r *Replica) acceptProposal(ctx context.Context, req *rpc.Request, m *messa
 // longer undo that vote (protocol rule R2). It waits for an fsync only if the key is being written.
 func (r *Replica) DurableVote(ctx context.Context, key storage.Key, stored *causal.Object) (causal.Stamp, error) {
 	vote := ballot.VoteIn(stored, r.self)
-	if r.unsyncedVotes[ballot.SlotOf(key.Position())%len(r.unsyncedVotes)].Load() == 0 {
+	if r.unsyncedVotesAt(key.Position()).Load() == 0 {
 		return vote, nil
 	}
 	return vote, r.opts.Store.Commits.Barrier(ctx)
