@@ -205,7 +205,7 @@ func (p proxy) deliver(call *proxiedCall, raw []byte) *http.Response {
 		panic(err) // net/http has written the request
 	}
 	deadline, _ := strconv.ParseInt(req.Header.Get(wire.AttemptDeadline), 10, 64) // 0 if there is none
-	defer p.Delivered(deadline, call.ops...)
+	defer p.Delivered(p.Now(), deadline, call.ops...)
 
 	response, err := p.transport.RoundTrip(req.WithContext(ctx))
 	if err != nil {

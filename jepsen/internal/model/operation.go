@@ -52,6 +52,7 @@ type Operation struct {
 	IsCanceled    bool          // its caller did not wait for the result
 	IsReplayed    bool          // a proxy sent it again, unknown to the client
 	LastDeadline  time.Duration // the latest deadline of its attempts; 0 if no proxy has seen one
+	LastSent      time.Duration // when a proxy began its last delivery
 	LastDelivery  time.Duration // when a proxy had delivered all its attempts; 0 without a proxy
 
 	// The expiry that a put or renewal sets, or an update on its field: after TTL if that is not 0, and otherwise at ExpiresAt.

@@ -71,10 +71,11 @@ func (r *Recorder) End(o *Operation) {
 
 // Delivered records that a proxy has delivered an attempt of the operations, which may have ended long before. The
 // deadline is the attempt's, in Unix milliseconds, or 0.
-func (r *Recorder) Delivered(deadline int64, ops ...*Operation) {
+func (r *Recorder) Delivered(sent time.Duration, deadline int64, ops ...*Operation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, o := range ops {
+		o.LastSent = max(o.LastSent, sent)
 		o.LastDelivery = r.Now()
 		o.LastDeadline = max(o.LastDeadline, time.UnixMilli(deadline).Sub(r.Opened))
 	}

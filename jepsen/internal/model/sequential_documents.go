@@ -48,8 +48,11 @@ func (m *Model) checkSequentialDocuments(result *checker.Result) {
 func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 	leaves := make(map[string]int64)
 	var writes []*Operation
+	replayedAt := Never // from when an earlier write may have been applied again
 	for i, o := range k.all {
 		switch {
+		case o.Ended >= replayedAt:
+			m.countExempt(result, revivedReplay, o)
 		case o.F == history.Get && o.IsOK() && (o.isStrong || o.IsFinal):
 			result.Stats["reads"]++
 			m.countJudged(result, o)
@@ -68,6 +71,9 @@ func (m *Model) checkSequentialDocument(k *keyHistory, result *checker.Result) {
 			m.countJudged(result, o)
 			o.Edit.applyTo(leaves)
 			writes = append(writes, o)
+			if m.isRevivedReplay(k, o) {
+				replayedAt = min(replayedAt, o.LastSent)
+			}
 		}
 	}
 }
