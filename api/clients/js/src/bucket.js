@@ -5,7 +5,7 @@ import { Call, INITIAL_BACKOFF, MAX_BACKOFF, WRITE_LIFETIME } from './call.js'
 import { Client } from './client.js'
 import { Conflict, HengeError } from './errors.js'
 import { isHeaderOverflow } from './exchange.js'
-import { encodeRange, explainOldNode, indexRoute, isUnset } from './listing.js'
+import { encodeBoundTypes, encodeRange, explainOldNode, indexRoute, isUnset } from './listing.js'
 import { Contender } from './lock.js'
 import { pickOptions, toOptions, typeName, warn } from './options.js'
 import { sleepUntil } from './signals.js'
@@ -308,12 +308,14 @@ export class Bucket {
    */
   async *#list(range, fixedParams) {
     if (range && typeof range === 'string') throw new TypeError('a listing takes an object, such as { prefix }')
-    const { signal, r = this.#quorums.r, ...params } = encodeRange({ ...toOptions('a listing', range), ...fixedParams })
+    const options = toOptions('a listing', range)
+    const { signal, r = this.#quorums.r, ...params } = encodeRange({ ...options, ...fixedParams })
+    const headers = encodeBoundTypes(options)
 
     const call = new Call(this.#client, `list bucket ${this.name}`, { isStream: true, signal })
     while (params.limit !== 0) {
       try {
-        const response = await call.attempt(this.#path('keys', { ...params, r }))
+        const response = await call.attempt(this.#path('keys', { ...params, r }), { headers })
         let summary
         for await (const record of call.records(response)) {
           if ('complete' in record) {

@@ -73,6 +73,20 @@ function encodeQueryValue(value) {
 }
 
 /**
+ * Returns the headers with which a node detects that a query compares numbers or times as text.
+ * @param {WireRecord} range
+ */
+export function encodeBoundTypes({ from, before }) {
+  /** @type {Record<string, string>} */
+  const headers = {}
+  for (const [header, bound] of [['From-Type', from], ['Before-Type', before]]) {
+    if (typeName(bound) === 'Date') headers[header] = 'time'
+    else if (['number', 'bigint'].includes(typeof bound)) headers[header] = 'number'
+  }
+  return headers
+}
+
+/**
  * Returns the route of an index. An empty name or a dot segment would address another route.
  * @param {string} name
  */

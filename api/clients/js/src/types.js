@@ -132,7 +132,8 @@
  * @property {string[]} fields
  * @property {boolean} ready
  * @property {number} progress Of its build, from 0 to 1.
- * @property {string} [warning] Why it has no entries, although the bucket has values.
+ * @property {string} [warning] What a sample shows to be omitted or sorted wrongly, and why.
+ * @property {string} [example] Describes an omitted key with its field.
  */
 
 /**

@@ -84,6 +84,21 @@ def encode_query_value(value: object) -> str | bytes:
     raise TypeError(f"a value in a query must be a string, number, boolean, date or time, not {type(value).__name__}")
 
 
+def encode_bound_types(selection: Range) -> dict[str, str]:
+    """Return the headers with which a node detects that a query compares numbers or times as text.
+
+    A date needs none, because its text has the right order.
+    """
+    headers = {}
+    for name, header in (("start", "From-Type"), ("from", "From-Type"), ("before", "Before-Type")):
+        bound = selection.get(name)
+        if isinstance(bound, datetime):
+            headers[header] = "time"
+        elif isinstance(bound, int | float | Decimal) and not isinstance(bound, bool):
+            headers[header] = "number"
+    return headers
+
+
 def explain_old_node(error: HengeError) -> HengeError:
     """Translate the errors with which a node without indexes rejects their routes and parameters."""
     if error.code == "no_route" or (error.code == "bad_knob" and error.problem.get("field") in ("index", "eq")):

@@ -14,7 +14,7 @@ from ._call import INITIAL_BACKOFF, MAX_BACKOFF, WRITE_LIFETIME, Call
 from ._client import Client
 from ._drivers import Starter
 from ._errors import HengeError
-from ._listing import encode_range, explain_old_node
+from ._listing import encode_bound_types, encode_range, explain_old_node
 from ._signals import Signal
 from ._steps import Emit, wait_for
 from ._types import BatchItem, BucketSettings, Change, Decoder, Edits, Entry, Index, Key, Range, Receipt, Sibling
@@ -79,7 +79,14 @@ class Requests:
         call = Call(self.client, f"list the indexes of bucket {self.name}")
         listing = await self._administer(call, "GET", "/indexes", {})
         return [
-            Index(index["name"], index["fields"], index["ready"], index["progress"], index.get("warning"))
+            Index(
+                index["name"],
+                index["fields"],
+                index["ready"],
+                index["progress"],
+                index.get("warning"),
+                index.get("example"),
+            )
             for index in listing["indexes"]
         ]
 
@@ -154,10 +161,10 @@ class Requests:
         return [self._batch_result(item, result) for item, result in zip(items, results, strict=True)]
 
     async def keys(self, selection: Range, closed: Signal) -> None:
-        await self._list(encode_range(selection), wire.decode_key, closed)
+        await self._list(selection, {}, wire.decode_key, closed)
 
     async def scan(self, selection: Range, closed: Signal) -> None:
-        await self._list(encode_range(selection) | {"values": True}, self._decode_entry, closed)
+        await self._list(selection, {"values": True}, self._decode_entry, closed)
 
     def changes(self, since: str, prefix: Key | None, *, renewals: bool, expiries: bool, progress: bool) -> Starter:
         # The call is created outside the coroutine, so that a close before its first iteration ends it too.
@@ -186,13 +193,16 @@ class Requests:
                     return
                 await call.prepare_retry(error)
 
-    async def _list(self, params: wire.Record, decode: Callable[[wire.Record], object], closed: Signal) -> None:
+    async def _list(
+        self, selection: Range, fixed_params: wire.Record, decode: Callable[[wire.Record], object], closed: Signal
+    ) -> None:
+        params = encode_range(selection) | fixed_params
         params.setdefault("r", self.read_params["r"])
         call = Call(self.client, f"list bucket {self.name}", is_stream=True, closed=closed)
         while params.get("limit") != 0:
             try:
                 with call.attempt():
-                    response = await call.request("GET", self._path("keys", params), {})
+                    response = await call.request("GET", self._path("keys", params), encode_bound_types(selection))
                     summary: wire.Record = {}
                     while (record := await call.read_record(response)) is not None:
                         if "complete" in record:

@@ -188,7 +188,8 @@ class Index:
     fields: Sequence[str]
     ready: bool
     progress: float  # of its build, from 0 to 1
-    warning: str | None  # why it has no entries, although the bucket has values
+    warning: str | None  # what a sample shows to be omitted or sorted wrongly, and why
+    example: str | None = None  # describes an omitted key with its field
 
 
 @dataclass(frozen=True)

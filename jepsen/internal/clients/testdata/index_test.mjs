@@ -62,6 +62,17 @@ test('eq is a synonym', async () => {
   assert.deepEqual(await collect(orders.keys({ index: 'ix', eq: ['paid'] })), ['paid'])
 })
 
+test('typed bound of an untyped field', async () => {
+  const orders = await create('untyped')
+  for (const field of ['total', 'at']) await orders.ensureIndex(field, [field])
+  await orders.put('o1', { total: 250, at: '2026-03-01T23:00:00-05:00' })
+
+  for (const query of [{ index: 'total', before: 50 }, { index: 'total', from: 1000n }, { index: 'at', before: new Date('2026-03-02') }]) {
+    await assert.rejects(collect(orders.keys(query)), /total:number|at:time/)
+  }
+  for (const before of [300, '50']) assert.deepEqual(await collect(orders.keys({ index: 'total', before })), ['o1'])
+})
+
 test('list and drop', async t => {
   const warn = t.mock.method(console, 'warn', () => {})
   const orders = await create('dropped')

@@ -5,7 +5,7 @@ import json
 import sys
 import unittest
 from collections.abc import AsyncIterator, Iterator
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -78,6 +78,24 @@ class BlockingTest(unittest.IsolatedAsyncioTestCase):
         await complete(orders.ensure_index("ix", "status"))
         self.assertEqual(await complete(orders.keys(index="ix", eq=["paid"])), ["paid"])
 
+    async def test_typed_bound_of_untyped_field(self) -> None:
+        orders = await self.create("untyped")
+        for field in ("total", "at", "paid"):
+            await complete(orders.ensure_index(field, field))
+        await complete(orders.put("o1", {"total": 250, "at": "2026-03-01T23:00:00-05:00", "paid": False}))
+
+        outside: Any = [
+            {"index": "total", "before": 50},
+            {"index": "total", "start": Decimal(1000)},
+            {"index": "total", "from": 1000.5},
+            {"index": "at", "before": datetime(2026, 3, 2, tzinfo=UTC)},
+        ]
+        for query in outside:
+            with self.assertRaisesRegex(HengeError, "total:number|at:time"):
+                await complete(orders.keys(**query))
+        for index, before in [("total", 300), ("total", "50"), ("at", date(2026, 3, 2)), ("paid", True)]:
+            self.assertEqual(await complete(orders.keys(index=index, before=before)), ["o1"])
+
     async def test_list_and_drop(self) -> None:
         orders = await self.create("dropped")
         await complete(orders.put("o1", {"status": "paid"}))
@@ -87,6 +105,7 @@ class BlockingTest(unittest.IsolatedAsyncioTestCase):
             await complete(orders.ensure_index("ix", "status"))
         [index] = await complete(orders.indexes())
         self.assertEqual((index.name, index.fields, index.ready), ("ix", ["stauts"], True))
+        self.assertEqual(index.example, 'key "o1"')
 
         await complete(orders.drop_index("ix"))
         with self.assertRaisesRegex(HengeError, "code no_index"):
