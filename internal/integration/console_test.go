@@ -142,10 +142,15 @@ func queryIndexes(b *browser) {
 	}
 	b.awaitText("#index", "misspelled")
 	b.until(enter("#index", "misspelled"), `textOf('#index-note').includes('index is empty') && textOf('#keys') === 'No key matches.'`)
+	b.awaitText("#index-note", "One omitted value is at key")
+	b.awaitText("#buckets", "2 indexes")
+	b.awaitText("#events", "Index created: by-status of carts")
+	b.awaitText("#events", "Index built on")
 
 	b.eval(enter("#index", "by-status"))
 	paid := enter("#fields input", "paid & sent")
 	b.until(paid, `textOf('#keys a') === 'user/24'`)
+	b.awaitText("#keys div", `{"status":"paid & sent","total":1}`)
 	b.until("next.disabled ? "+paid+" : next.click()", fmt.Sprintf(listed, "user/04 user/02 user/00"))
 	b.until(enter("#from", "ten"), `textOf('#keys').includes('not a decimal number')`)
 

@@ -32,8 +32,9 @@ const (
 
 // historyLog holds this node's recent traffic and events.
 type historyLog struct {
-	state      *ring.State // as of the last run of Operator.Recorder, which alone accesses it
-	conditions []condition // likewise
+	state      *ring.State  // as of the last run of Operator.Recorder, which alone accesses it
+	conditions []condition  // likewise
+	building   []ring.Index // likewise: the new indexes that this node has yet to build
 
 	mu  sync.Mutex      // guards the fields below, whose slices are replaced rather than modified
 	own request.History // what only this node knows; other members fetch it
@@ -105,6 +106,7 @@ func (op *Operator) recordHistory(background.Event) (time.Duration, error) {
 	for _, text := range describeChanges(cmp.Or(l.state, state), state) {
 		l.addEvent(&l.observed, request.ClusterEvent{At: now, Text: text, Warning: strings.HasPrefix(text, eventExpelled)})
 	}
+	op.recordIndexBuilds(state, now)
 	conditions := op.currentConditions(state)
 	for _, c := range slices.Concat(l.conditions, conditions) {
 		if !slices.Contains(l.conditions, c) {
@@ -116,6 +118,50 @@ func (op *Operator) recordHistory(background.Event) (time.Duration, error) {
 	l.state = state
 	l.conditions = conditions
 	return end.Sub(now), nil
+}
+
+// recordIndexBuilds records which of the new indexes this node has built since the last run.
+func (op *Operator) recordIndexBuilds(state *ring.State, now time.Time) {
+	l := &op.history
+	pending := slices.Concat(l.building, newIndexes(state, cmp.Or(l.state, state)))
+	if len(pending) == 0 {
+		return
+	}
+
+	isBuilt := map[uint64]bool{}
+	for _, s := range op.opts.Store.Secondaries.States() {
+		isBuilt[s.Generation] = s.IsBuilt
+	}
+	var built []ring.Index
+	l.building = nil
+	for _, index := range pending {
+		if isBuilt[index.Generation] {
+			built = append(built, index)
+		} else if hasIndex(state, index) {
+			l.building = append(l.building, index)
+		}
+	}
+
+	if len(built) > 0 {
+		l.addEvent(&l.own.Events, request.ClusterEvent{At: now, Text: fmt.Sprintf("Index built on %s: %s.", op.opts.Name, humanize.List(indexNames(built)))})
+	}
+}
+
+func hasIndex(state *ring.State, index ring.Index) bool {
+	current, exists := state.Index(index.Bucket, index.Name)
+	return exists && current.Generation == index.Generation
+}
+
+// newIndexes returns the indexes of state that other lacks.
+func newIndexes(state, other *ring.State) []ring.Index {
+	return slices.DeleteFunc(slices.Clone(state.Indexes), func(index ring.Index) bool { return hasIndex(other, index) })
+}
+
+func indexNames(indexes []ring.Index) (names []string) {
+	for _, index := range indexes {
+		names = append(names, index.Name+" of "+index.Bucket)
+	}
+	return names
 }
 
 func (op *Operator) currentConditions(state *ring.State) (found []condition) {
@@ -165,6 +211,8 @@ func describeChanges(before, after *ring.State) (texts []string) {
 	add("Bucket dropped", dropped)
 	add("Bucket created", created)
 	add("Bucket settings changed", changed)
+	add("Index dropped", indexNames(newIndexes(before, after)))
+	add("Index created", indexNames(newIndexes(after, before)))
 	if before.Settings != after.Settings {
 		texts = append(texts, "The cluster's settings or tokens changed.")
 	}
