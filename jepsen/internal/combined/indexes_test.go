@@ -12,18 +12,19 @@ import (
 // Indexes on a siblings, an lww, a merge and a linearizable bucket are built, queried and dropped during faults. To keep
 // seeds cheap, only every fourth has fallbacks or layout changes; TestSimulation_Combined adds the other features.
 func TestSimulation_Indexes(t *testing.T) {
-	events := []string{features.QueriedBeforeHandoff, "indexes: had to succeed"}
+	events := []string{features.QueriedBeforeHandoff, features.QueriedNewTimes, features.QueriedLevel8Index, "indexes: had to succeed"}
 	for _, bucket := range []string{model.SiblingsBucket, model.LWWBucket, model.DocumentBucket, model.RegisterBucket} {
 		events = append(events, "indexes: required in "+bucket)
 	}
 
 	checkPreset(t, events, func(seed uint64) config {
 		forced := only(features.Indexes, "puts", "contexts", "deletes", "conditions", "documents", "new bucket")
-		for _, trait := range []string{withLateChange, withAutoManage, features.WithLargeValues, features.WithSweeps, features.WithLinearizable, features.WithUpgrade} {
+		for _, trait := range []string{withLateChange, withAutoManage, features.WithLargeValues, features.WithSweeps, features.WithLinearizable} {
 			forced[trait] = false
 		}
 		forced["kill"] = true
 		forced[features.WithStrict] = true
+		forced[features.WithUpgrade] = seed%3 == 0 // its first indexes are from format level 8
 
 		// Under a wrong clock the model cannot tell which write has won, so it requires few keys.
 		if seed%4 != 1 {

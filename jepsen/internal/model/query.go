@@ -13,6 +13,7 @@ const (
 	ColorIndex   = "by-color"
 	TagIndex     = "by-tag"
 	OwnerIndex   = "by-owner"
+	TimeIndex    = "by-time"
 	ElementIndex = "by-element"
 	CountIndex   = "by-count"
 )
@@ -22,6 +23,7 @@ var IndexFields = map[string][]string{
 	ColorIndex:   {"color", "rank:number"},
 	TagIndex:     {"tags/*"},
 	OwnerIndex:   {"@partition", "color"},
+	TimeIndex:    {"at:time"},
 	ElementIndex: {"elements/*"},
 	CountIndex:   {"count:number"},
 }
@@ -31,7 +33,29 @@ type Attributes struct {
 	Color string   `json:"color,omitempty"`
 	Rank  int64    `json:"rank"`
 	Tags  []string `json:"tags"`
+	At    string   `json:"at"` // one of Times
 }
+
+// Time is a text for TimeIndex, with its meaning.
+type Time struct {
+	Text     string
+	Hour     int64 // in UTC, on the day that all share
+	IsLevel8 bool  // an index from format level 8 reads it too
+}
+
+// Times has three instants in the forms of several programs, which sort differently as text.
+var Times = []Time{
+	{"2026-03-01T12:00:00+03:00", 9, true},
+	{"2026-03-01 09:00:00+00", 9, false},
+	{"2026-03-01T10:00+01:00", 9, false},
+	{"2026-03-01T10:00:00Z", 10, true},
+	{"2026-03-01T03:00:00.000-0700", 10, false},
+	{"2026-03-01T10:00", 10, false},
+	{"2026-03-01 11:00:00", 11, true},
+	{"2026-03-01 11:00:00.000000+0000", 11, false},
+}
+
+func timeOf(id string) Time { return Times[crc32.ChecksumIEEE([]byte(id))%uint32(len(Times))] }
 
 // AttributesOf derives the attributes of a value from its ID, so that an operation need not record them.
 func AttributesOf(id string) Attributes {
@@ -40,6 +64,7 @@ func AttributesOf(id string) Attributes {
 		Color: []string{"blue", "blue", "red", "red", ""}[hash%5],
 		Rank:  9 + int64(hash%3), // which sort differently as text
 		Tags:  strings.Fields([]string{"", "a", "b", "a b", "c a", "b c b", "a b c"}[hash%7]),
+		At:    timeOf(id).Text,
 	}
 }
 
@@ -49,6 +74,7 @@ type Query struct {
 	Equal        any // the first field, a string or an int64; nil if any
 	From, Before any // the bounds of the next field; nil if open
 	Reverse      bool
+	IsLevel8     bool // the index was created at format level 8; set only for TimeIndex
 
 	// CreatedAt is when the index was acknowledged. It is 0 if the index may not have existed throughout the query.
 	CreatedAt time.Duration
@@ -109,6 +135,11 @@ func (q *Query) termOf(key, id string) (term string) {
 	case OwnerIndex:
 		owner, _, _ := strings.Cut(key, "/")
 		return q.match(owner, attributes.Color)
+	case TimeIndex:
+		if q.IsLevel8 && !timeOf(id).IsLevel8 {
+			return ""
+		}
+		return q.match(timeOf(id).Hour)
 	case TagIndex:
 		for _, tag := range attributes.Tags {
 			term = q.first(term, q.match(tag))
