@@ -72,6 +72,18 @@ func unexercisedResponses() (responses []string) {
 	return responses
 }
 
+// The document allows exactly the index names that a node accepts.
+func TestContract_IndexNames(t *testing.T) {
+	h := openNode(t).Handler()
+	schema := contractOf(t).Paths.Value("/v1/buckets/{bucket}/indexes/{name}").Parameters.GetByInAndName("path", "name").Schema.Value
+	for _, name := range []string{"_a", "-a", ".a", "a~b", "0a._-", strings.Repeat("a", 64), strings.Repeat("a", 65)} {
+		r := doRequest(t, h, newRequest(http.MethodPut, "/v1/buckets/default/indexes/"+name, `{"fields":["status"]}`))
+		if err := schema.VisitJSON(name); (err == nil) != (r.StatusCode == http.StatusOK) {
+			t.Errorf("%q: the node responded with %d, but validation returned %v", name, r.StatusCode, err)
+		}
+	}
+}
+
 func contractOf(t *testing.T) *openapi3.T {
 	t.Helper()
 	doc, err := loadContract()

@@ -156,7 +156,7 @@ paths:
       - $ref: "#/components/parameters/bucket"
       - $ref: "#/components/parameters/traceparent"
       - $ref: "#/components/parameters/cluster"
-      - {name: name, in: path, required: true, description: "The index's name: 1 to 64 of `a-z`, `0-9`, `.`, `_` and `-`.", schema: {type: string}}
+      - {name: name, in: path, required: true, description: "The index's name: 1 to 64 of `a-z`, `0-9`, `.`, `_` and `-`, beginning with a letter or digit.", schema: {type: string, pattern: "^[a-z0-9][a-z0-9._-]*$", maxLength: 64}}
     get:
       operationId: getIndex
       tags: [buckets]
