@@ -62,7 +62,10 @@ class Response:
         self._buffer = bytearray()
         self._line_budget = MAX_HEADER_BYTES
         self._keeps_alive = False
-        self._decompressor: zlib._Decompress | None = None
+
+        self._is_compressed = False
+        self._compressed = b""  # received, but not yet decompressed
+        self._decompressor: zlib._Decompress | None = None  # unset between the members of a gzip body
 
         self._remaining: float = math.inf  # in the body or the current chunk; infinite if only a close ends the body
         self._has_more_chunks = False
@@ -86,7 +89,7 @@ class Response:
         # Some proxies compress a response although the request forbids it.
         encoding = self.headers.get("Content-Encoding", "identity").lower()
         if encoding in ("gzip", "x-gzip", "deflate"):
-            self._decompressor = zlib.decompressobj(GZIP_OR_ZLIB)
+            self._is_compressed = True
         elif encoding != "identity":
             raise ProtocolError(f"a proxy applied the content encoding {encoding[:40]!r}, which was not requested")
 
@@ -104,17 +107,30 @@ class Response:
 
     async def read(self) -> bytes:
         """Return the next part of the body, which is empty at its end."""
-        if not self._decompressor:
+        if not self._is_compressed:
             return await self._read_encoded()
 
+        while not (part := self._decompress()):
+            self._compressed = self._compressed or await self._read_encoded()
+            if not self._compressed:
+                break
+        if not part and self._decompressor:
+            raise ProtocolError("cannot decompress the response: its body is truncated")
+        return part
+
+    def _decompress(self) -> bytes:
+        """Return the next part of the current gzip member, if enough of it has arrived."""
+        if not self._decompressor and not self._compressed:
+            return b""
+
+        decompressor = self._decompressor or zlib.decompressobj(GZIP_OR_ZLIB)
         try:
-            encoded = self._decompressor.unconsumed_tail
-            while not (part := self._decompressor.decompress(encoded, CHUNK_BYTES)):
-                encoded = await self._read_encoded()
-                if not encoded or self._decompressor.eof:
-                    break
+            part = decompressor.decompress(self._compressed, CHUNK_BYTES)
         except zlib.error as error:
             raise ProtocolError(f"cannot decompress the response: {error}") from error
+
+        self._compressed = decompressor.unused_data if decompressor.eof else decompressor.unconsumed_tail
+        self._decompressor = None if decompressor.eof else decompressor
         return part
 
     async def _read_encoded(self) -> bytes:

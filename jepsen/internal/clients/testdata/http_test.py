@@ -30,6 +30,10 @@ def parse(data: bytes, step: int = 1 << 20) -> tuple[bytes, bool]:
     return b"".join(iter(lambda: run(response.read()), b"")), response.leaves_connection_idle
 
 
+def gzip_response(body: bytes) -> bytes:
+    return OK + b"Content-Encoding: gzip\r\nContent-Length: %d\r\n\r\n" % len(body) + body
+
+
 class HTTPTest(unittest.TestCase):
     def test_framing(self) -> None:
         for data, body, is_reusable in [
@@ -51,6 +55,18 @@ class HTTPTest(unittest.TestCase):
         for data in (OK + b"Content-Length: 2\r\n\r\nab", CHUNKED + b"2\r\nab\r\n0\r\n\r\n"):
             for size in range(len(data)):
                 self.assertRaises(ProtocolError, parse, data[:size])
+
+    def test_gzip_members(self) -> None:
+        for members in ([], [b"a", b"b"], [ZEROS, b"", ZEROS, b"c"]):
+            data = gzip_response(b"".join(map(gzip.compress, members)))
+            for step in (1, len(data)):
+                self.assertEqual(parse(data, step), (b"".join(members), True))
+
+    def test_truncated_gzip_in_intact_framing(self) -> None:
+        member = gzip.compress(bytes(range(200)) * 30)
+        for size in range(1, len(member)):
+            for body in (member[:size], member + member[:size]):
+                self.assertRaisesRegex(ProtocolError, "truncated", parse, gzip_response(body))
 
     def test_malformed_responses(self) -> None:
         for data, message in [
