@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -103,19 +104,39 @@ func TestRetries_AgeIncludesSuspend(t *testing.T) {
 	})
 }
 
-// The packages' own tests cover closing, aborting, idempotency keys and connection errors.
-func TestPackages_Transport(t *testing.T) {
+// startSecureNode starts a node with TLS and a bucket, and returns the environment of a script that uses it.
+func startSecureNode(t *testing.T, bucket, flag string) []string {
+	t.Helper()
 	c := startEmptyCluster(t, cluster.Options{Nodes: 1, Secret: true})
-	output(t, c.Command(t.Context(), "bucket", "create", "carts", "--changes"))
-	token := strings.TrimSpace(output(t, c.Command(t.Context(), "token", "create", "web", "--bucket=carts", "--can=read,write")))
+	output(t, c.Command(t.Context(), "bucket", "create", bucket, flag))
+	token := strings.TrimSpace(output(t, c.Command(t.Context(), "token", "create", "web", "--bucket="+bucket, "--can=read,write")))
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must.Do(t, os.WriteFile(ca, []byte(output(t, c.Command(t.Context(), "ca"))), 0o600))
+	return append(os.Environ(), "NODE_EXTRA_CA_CERTS="+ca, "HENGE_CA="+ca, "HENGE_TOKEN="+token, "HENGE_URL="+c.Nodes()[0].URL)
+}
 
+// The packages' own tests cover closing, aborting, idempotency keys and connection errors.
+func TestPackages_Transport(t *testing.T) {
+	env := startSecureNode(t, "carts", "--changes")
 	forEachPackage(t, func(t *testing.T, language string) {
 		cmd := scriptCommand(t, language, readFile(t, "testdata", "transport_test"+scriptLanguages[language].extension))
-		cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS="+ca, "HENGE_CA="+ca, "HENGE_TOKEN="+token, "HENGE_URL="+c.Nodes()[0].URL)
+		cmd.Env = env
 		output(t, cmd)
 	})
+}
+
+// Under gevent, no wait of the Python client blocks the process, and an interrupted caller fails no other.
+func TestPackages_Gevent(t *testing.T) {
+	const systemPython = "/usr/bin/python3" // no other finds Debian's package
+	if err := exec.Command(systemPython, "-c", "import gevent").Run(); err != nil && os.Getenv("HENGE_CLIENTS") == "" {
+		t.Skipf("skipped: the test needs python3-gevent: %v", err)
+	}
+
+	cmd := scriptCommand(t, "python", readFile(t, "testdata", "gevent_test.py"))
+	cmd.Path = systemPython
+	cmd.Args[0] = systemPython
+	cmd.Env = startSecureNode(t, "stock", "--policy=siblings")
+	output(t, cmd)
 }
 
 // The tests of henge.aio cover cancellation, and 200 coroutines that contend for one lock.

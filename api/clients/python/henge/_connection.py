@@ -84,8 +84,14 @@ class Connection:
 
     async def _send_all(self, rest: memoryview, limit: WaitLimit) -> None:
         while rest:
-            sent = await self._transfer(limit, self._sock.send, rest[:CHUNK_BYTES], is_write=True)
+            sent = await self._transfer(limit, self._send_part, rest[:CHUNK_BYTES], is_write=True)
             rest = rest[sent:]
+
+    def _send_part(self, data: memoryview) -> int:
+        sent = self._sock.send(data)
+        if not sent:  # gevent's TLS socket returns 0 instead of raising SSLWantWriteError
+            raise BlockingIOError
+        return sent
 
     async def _transfer(self, limit: WaitLimit, operation: Callable[..., R], *args: Any, is_write: bool = False) -> R:
         """Retry an operation. It precedes each check of the limit, so that a busy event loop causes no timeout."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any, TypeVar, cast
 
-from ._steps import Emit, Step
+from ._steps import Emit, Step, start_thread
 
 R = TypeVar("R")
 
@@ -136,16 +136,28 @@ class AsyncStream(AsyncGenerator[R, None]):
 
 @dataclass
 class Detach(Step):
-    """Runs a coroutine that the caller's cancellation must not end. A thread has none, and runs it at once."""
+    """Runs a coroutine in a thread or task of its own, so that an interruption of the caller does not end it."""
 
     start: Starter
-    on_end: Callable[[], None]  # also called if the event loop shuts down before the coroutine has started
+    on_end: Callable[[], None]  # also called if the coroutine never starts
 
     def perform(self) -> None:
+        # An exception such as gevent.Timeout can interrupt Thread.start before or after it has created the thread.
+        claim = threading.Lock()
+
+        def run_once() -> None:
+            if claim.acquire(blocking=False):
+                try:
+                    run(self.start())
+                finally:
+                    self.on_end()
+
         try:
-            run(self.start())
-        finally:
-            self.on_end()
+            start_thread(run_once)
+        except BaseException:
+            if claim.acquire(blocking=False):
+                self.on_end()
+            raise
 
     async def perform_async(self) -> None:
         async def run_task() -> None:

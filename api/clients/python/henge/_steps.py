@@ -6,6 +6,7 @@ and know nothing of asyncio. A driver in _drivers.py performs each step, in the 
 
 import asyncio
 import math
+import queue
 import select
 import socket
 import threading
@@ -14,7 +15,6 @@ from collections.abc import Awaitable, Callable, Generator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import Any
 
@@ -55,12 +55,13 @@ class Wait(Step):
             is_ready(self.sock, min(self._timeout(), POLL_INTERVAL), is_write=self.is_write)
             return
 
-        wakeups: SimpleQueue[None] = SimpleQueue()  # unlike an Event, it is reentrant
+        # Unlike an Event, a SimpleQueue is reentrant. We look it up here, because gevent may replace it after import.
+        wakeups: queue.SimpleQueue[None] = queue.SimpleQueue()
         wake = partial(wakeups.put, None)
         try:
             for signal in self.signals:
                 signal.subscribe(wake)
-            with suppress(Empty):
+            with suppress(queue.Empty):
                 wakeups.get(timeout=self._timeout())
         finally:
             for signal in self.signals:
@@ -114,10 +115,7 @@ class Offload(Step):
         self.function()
 
     async def perform_async(self) -> None:
-        try:
-            threading.Thread(target=self.function, name="henge", daemon=True).start()
-        except RuntimeError:  # the process cannot have another thread
-            self.function()
+        start_thread(self.function)
 
 
 @dataclass
@@ -147,6 +145,14 @@ async def wait_for(*signals: Signal, until: float = math.inf) -> None:
     """Return once any of the signals is set, or the time has come."""
     while monotonic() < until and not any(signal.is_set() for signal in signals):
         await Wait(until, signals)
+
+
+def start_thread(function: Callable[[], None]) -> None:
+    """Run a function in a new thread, or in this one if the process cannot have another."""
+    try:
+        threading.Thread(target=function, name="henge", daemon=True).start()
+    except RuntimeError:
+        function()
 
 
 def is_ready(sock: socket.socket, timeout: float, *, is_write: bool) -> bool:
