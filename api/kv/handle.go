@@ -20,6 +20,10 @@ type Handle struct {
 	R       request.Count
 	W       request.Count
 	Timeout time.Duration // per request, and per page of a Scan
+
+	// DisableSharing gives each update a read and a write of its own, which lowers the rate of a busy key. Its function
+	// then sees only stored values, and never runs again once it has returned an error or ErrUnchanged.
+	DisableSharing bool
 }
 
 var _ Bucket = Handle{}
@@ -61,7 +65,7 @@ func withQueues(b Bucket) Bucket {
 	h := Handle{Bucket: b}.flatten()
 	scope := keyqueue.ScopeOf(h.Bucket)
 	if keyqueue.CanShare(h.Bucket) {
-		scope = keyqueue.Shared[queuedBucket](scope, keyqueue.Options{R: int(h.R), W: int(h.W), Timeout: h.Timeout})
+		scope = keyqueue.Shared[queuedBucket](scope, keyqueue.Options{R: int(h.R), W: int(h.W), Timeout: h.Timeout, IsAlone: h.DisableSharing})
 	}
 	return queuedBucket{h, scope}
 }
@@ -79,7 +83,10 @@ func (h Handle) flatten() Handle {
 	default:
 		return h
 	}
-	return Handle{Bucket: inner.Bucket, R: cmp.Or(h.R, inner.R), W: cmp.Or(h.W, inner.W), Timeout: cmp.Or(h.Timeout, inner.Timeout)}.flatten()
+	return Handle{
+		Bucket: inner.Bucket, R: cmp.Or(h.R, inner.R), W: cmp.Or(h.W, inner.W), Timeout: cmp.Or(h.Timeout, inner.Timeout),
+		DisableSharing: h.DisableSharing || inner.DisableSharing,
+	}.flatten()
 }
 
 type queuedBucket struct {

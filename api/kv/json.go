@@ -170,9 +170,12 @@ func (j JSON[T]) Put(ctx context.Context, key string, value T, read request.Cont
 // other buckets, both sides of a network partition accept updates, which become siblings for the next merge. Keep
 // counts that must be exact in a linearizable bucket.
 //
-// change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. If Update fails
-// and [request.OutcomeOf] returns Unknown, the update may have been stored, so read the key instead of calling Update
-// again, which could apply the change twice.
+// change can return [request.ErrDelete] to delete the key or [request.ErrUnchanged] to skip the write. It can run again
+// after any result, so it must assign its captured variables in every run.
+//
+// If Update fails and [request.OutcomeOf] returns Unknown, the change may be stored, even after a later read has missed
+// it. Calling Update again can therefore apply it twice, unless the value records the request's ID; see "Retry an
+// update" in docs/recipes.md.
 //
 // Concurrent updates of a key wait for each other, oldest first, for as long as ctx allows. They share their reads and
 // writes as [request.UpdateWith] describes.

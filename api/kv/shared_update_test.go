@@ -29,6 +29,7 @@ type sharedText struct {
 	policy            string
 	history           []string // the stored values, whose indexes are their ETags
 	options           request.WriteOptions
+	puts              int
 	putErrs           []error // of the next puts
 	getErr, allPutErr error
 }
@@ -81,6 +82,7 @@ func (b *sharedText) Get(context.Context, string, request.ReadOptions) (request.
 
 func (b *sharedText) Put(ctx context.Context, _ string, value []byte, o request.WriteOptions) (request.Receipt, error) {
 	defer b.beginRequest()()
+	b.puts++
 	switch {
 	case ctx.Err() != nil:
 		return request.Receipt{}, request.ErrTimeout
@@ -251,7 +253,7 @@ func TestSharedUpdate_Receipts(t *testing.T) {
 	})
 }
 
-// Callers that give up return at once with a true outcome, and do not cancel the write.
+// Callers that give up return at once with a true outcome, and do not cancel the write of the others.
 func TestSharedUpdate_Cancellation(t *testing.T) {
 	withSharedText(t, func(t *testing.T, b *sharedText) {
 		ctx, cancel := context.WithTimeout(t.Context(), duringWrite)
@@ -279,6 +281,86 @@ func TestSharedUpdate_Cancellation(t *testing.T) {
 	})
 }
 
+// Once the callers with a change have left, their write is neither sent nor repeated, and the others run again.
+func TestSharedUpdate_LastCallerLeaves(t *testing.T) {
+	for _, test := range []struct {
+		name          string
+		timeout, work time.Duration
+		puts          int
+	}{
+		{name: "before the write", timeout: duringWrite, work: 2 * time.Millisecond},
+		{name: "during a retry", timeout: duringWrite + roundTrip, puts: 2},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			withSharedText(t, func(t *testing.T, b *sharedText) {
+				ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
+				defer cancel()
+				b.edit(func() { b.allPutErr = request.ErrTimeout })
+				context.AfterFunc(ctx, func() { b.edit(func() { b.allPutErr = nil }) })
+
+				first := b.startOn(ctx, b, appendText("a"))
+				b.startOn(ctx, b, appendText("b"))
+				declined := b.start(func(string) (string, error) {
+					time.Sleep(test.work)
+					return "", errDeclined
+				})
+
+				b.wantWrites("")
+				first.wantOutcome(t, request.Unknown)
+				declined.want(t, ".", errDeclined)
+				if b.puts != test.puts {
+					t.Errorf("sent %d puts, want %d", b.puts, test.puts)
+				}
+			})
+		})
+	}
+}
+
+// An update whose function is too slow for its group is not overtaken.
+func TestSharedUpdate_SlowMemberKeepsOrder(t *testing.T) {
+	withSharedText(t, func(t *testing.T, b *sharedText) {
+		for _, status := range []string{"placed", "paid", "shipped"} {
+			b.start(func(string) (string, error) {
+				if status == "paid" {
+					time.Sleep(100 * time.Millisecond)
+				}
+				return status, nil
+			})
+		}
+		b.wantWrites("placed paid shipped")
+	})
+}
+
+// Without sharing, a function that has declined does not run again, so no caller both reports that and takes a unit.
+func TestSharedUpdate_DisableSharing(t *testing.T) {
+	for _, test := range []struct {
+		isDisabled bool
+		soldOut    int64
+	}{{isDisabled: false, soldOut: 3}, {isDisabled: true, soldOut: 0}} {
+		withSharedText(t, func(t *testing.T, b *sharedText) {
+			var soldOut atomic.Int64
+			b.edit(func() { b.history[0] = "1" })
+			for range 4 {
+				b.startOn(t.Context(), kv.Handle{Bucket: b, DisableSharing: test.isDisabled}, func(text string) (string, error) {
+					if text == "0" {
+						soldOut.Add(1)
+						return "", request.ErrUnchanged
+					}
+					count, err := strconv.Atoi(text)
+					return strconv.Itoa(count - 1), err
+				})
+			}
+			time.Sleep(duringRead)
+			b.edit(func() { b.history = append(b.history, "10") })
+
+			b.callers.Wait()
+			if stock := b.history[len(b.history)-1]; stock != "6" || soldOut.Load() != test.soldOut {
+				t.Errorf("%+v: %s of 10 units are left, and %d callers saw none", test, stock, soldOut.Load())
+			}
+		})
+	}
+}
+
 // Whatever one caller's function does, the callers before and after it succeed soon.
 func TestSharedUpdate_Isolation(t *testing.T) {
 	for _, test := range []struct {
@@ -286,6 +368,7 @@ func TestSharedUpdate_Isolation(t *testing.T) {
 		change       func(*sharedText) textChange
 		err          error
 		panicked     any
+		hold         time.Duration // for which the function keeps its place
 	}{
 		{name: "panic", writes: ".ab", panicked: "bug", change: func(*sharedText) textChange {
 			return func(string) (string, error) { panic("bug") }
@@ -294,13 +377,13 @@ func TestSharedUpdate_Isolation(t *testing.T) {
 			return appendText(strings.Repeat("x", maxTextBytes))
 		}},
 		{name: "delete", writes: ".a  b", change: func(*sharedText) textChange { return failWith(request.ErrDelete) }},
-		{name: "slow", writes: ".a .ab .abx", change: func(*sharedText) textChange {
+		{name: "slow", writes: ".a .ab .abx", hold: 250 * time.Millisecond, change: func(*sharedText) textChange {
 			return func(text string) (string, error) {
 				time.Sleep(time.Second)
 				return text + "x", nil
 			}
 		}},
-		{name: "nested", writes: ".a .abn .abnx", change: func(b *sharedText) textChange {
+		{name: "nested", writes: ".a .abn .abnx", hold: 250 * time.Millisecond, change: func(b *sharedText) textChange {
 			nest := sync.OnceValues(func() (request.Receipt, error) {
 				return request.Update(b.t.Context(), b, "k", func(s []request.Sibling) ([]byte, error) { return append(s[0].Data, 'n'), nil })
 			})
@@ -321,8 +404,8 @@ func TestSharedUpdate_Isolation(t *testing.T) {
 				if !errors.Is(odd.err, test.err) || odd.panicked != test.panicked {
 					t.Errorf("returned %v, with the panic %v", odd.err, odd.panicked)
 				}
-				if after.elapsed > 2*keyqueue.MaxShareTime {
-					t.Errorf("the next caller took %v", after.elapsed)
+				if limit := 2 * keyqueue.MaxShareTime; before.elapsed > limit || after.elapsed > test.hold+limit {
+					t.Errorf("the previous caller took %v, and the next %v", before.elapsed, after.elapsed)
 				}
 			})
 		})

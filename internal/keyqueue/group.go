@@ -1,6 +1,7 @@
 package keyqueue
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -10,7 +11,7 @@ const (
 	// MaxShareTime is how long after its first function a group invites waiters, and how long it waits for the function of
 	// each. Together they match the 50 ms for which a node reserves a contended key.
 	MaxShareTime = 25 * time.Millisecond
-	// maxHoldTime is how long a leader's function may delay the queue. It may be waiting for a nested update.
+	// maxHoldTime is how long a function may delay the queue. It may be waiting for a nested update.
 	maxHoldTime = 250 * time.Millisecond
 	// maxLingerTime allows for waking the members of a group.
 	maxLingerTime = time.Millisecond
@@ -110,6 +111,36 @@ func (g *Group) Detach() {
 	g.queue.set.mu.Lock()
 	defer g.queue.set.mu.Unlock()
 	g.leader.group = nil
+}
+
+// WriteContext returns the context for a write that has the changes of the given callers. It is canceled when the last
+// of them leaves, because that caller may go on to read the key and to repeat its update.
+func (g *Group) WriteContext(ctx context.Context, writers []*Place) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	w := &sharedWrite{writers: len(writers), cancel: cancel}
+
+	g.queue.set.mu.Lock()
+	defer g.queue.set.mu.Unlock()
+	for _, p := range writers {
+		p.write = w
+		if p.hasLeft {
+			w.removeWriterLocked()
+		}
+	}
+	return ctx, cancel
+}
+
+// sharedWrite counts the callers that still wait for their change to be stored.
+type sharedWrite struct {
+	writers int
+	cancel  context.CancelFunc
+}
+
+func (w *sharedWrite) removeWriterLocked() {
+	w.writers--
+	if w.writers == 0 {
+		w.cancel()
+	}
 }
 
 // RecordFailure records that a request has found the cluster unavailable. A caller that has waited through two such

@@ -25,6 +25,7 @@ type queue struct {
 
 	callers    int // that have joined and not left
 	groups     int // in progress
+	holds      int // no leader is admitted while there is one; see Place.Hold
 	lastTicket int
 	waiting    []*Place // by ticket
 
@@ -49,9 +50,11 @@ type Place struct {
 	options   Options
 	turns     chan Turn // holds the turn that the caller has yet to receive
 
-	isAlone bool // see StopSharing
-	hasLeft bool
-	group   *Group // that ends when the caller leaves
+	isAlone   bool // see StopSharing
+	hasLeft   bool
+	group     *Group       // that ends when the caller leaves
+	write     *sharedWrite // the latest that has a change of the caller
+	holdTimer *time.Timer  // ends the caller's hold; nil if it has none
 }
 
 // Turn ends a caller's wait. Exactly one field is set.
@@ -70,6 +73,7 @@ func Join(ctx context.Context, bucket any, key string) *Place {
 	}
 	p := &Place{arrivedAt: time.Now(), canCancel: ctx.Done() != nil, canShare: CanShare(bucket), options: scope.options, turns: make(chan Turn, 1)}
 	p.deadline, _ = ctx.Deadline()
+	p.isAlone = scope.options.IsAlone
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,6 +123,7 @@ func (p *Place) Requeue() {
 	defer q.set.mu.Unlock()
 	if i, isWaiting := q.find(p); !isWaiting && !p.hasLeft && len(p.turns) == 0 {
 		q.waiting = slices.Insert(q.waiting, i, p)
+		p.endHoldLocked()
 		q.dispatch()
 	}
 }
@@ -128,6 +133,34 @@ func (p *Place) StopSharing() {
 	p.queue.set.mu.Lock()
 	defer p.queue.set.mu.Unlock()
 	p.isAlone = true
+}
+
+// Hold keeps the position of an invited caller whose group has stopped waiting for its function. The queue admits nobody
+// until the caller requeues or leaves, or its function has run for as long as a leader's may. The caller stops sharing.
+func (p *Place) Hold() {
+	q := p.queue
+	q.set.mu.Lock()
+	defer q.set.mu.Unlock()
+	if p.hasLeft {
+		return
+	}
+
+	p.isAlone = true
+	q.holds++
+	p.holdTimer = time.AfterFunc(maxHoldTime-MaxShareTime, func() {
+		q.set.mu.Lock()
+		defer q.set.mu.Unlock()
+		p.endHoldLocked()
+		q.dispatch()
+	})
+}
+
+func (p *Place) endHoldLocked() {
+	if p.holdTimer != nil {
+		p.holdTimer.Stop()
+		p.holdTimer = nil
+		p.queue.holds--
+	}
 }
 
 // Leave removes the caller, which has given up if ctx has ended.
@@ -142,6 +175,10 @@ func (p *Place) Leave(ctx context.Context) {
 	}
 	p.hasLeft = true
 	q.remove(p)
+	p.endHoldLocked()
+	if p.write != nil {
+		p.write.removeWriterLocked()
+	}
 	if p.group != nil {
 		p.group.finishLocked(Abandoned)
 	}
@@ -165,7 +202,7 @@ func (q *queue) remove(p *Place) {
 
 // dispatch admits leaders up to the queue's limit, and deletes an idle queue.
 func (q *queue) dispatch() {
-	if q.lastTicket < q.lingerTicket {
+	if q.lastTicket < q.lingerTicket || q.holds > 0 {
 		return
 	}
 

@@ -17,19 +17,21 @@ import (
 
 // step is described in testdata/traces.json.
 type step struct {
-	Do, Who       string
+	Do, Who, For  string
 	Millis        int `json:"ms"`
 	TimeoutMillis int `json:"timeout_ms"`
 	Options       int
 	Uncancellable bool
+	Alone         bool
 
-	Leads, Follows, Fails string
+	Leads, Follows, Fails, Stops string
 }
 
 type replay struct {
 	set    Set
 	places map[string]*Place
 	groups map[string]*Group
+	writes map[string]context.Context // by leader, until they are canceled
 }
 
 // The queue follows the traces, and is deleted once its callers have left.
@@ -53,7 +55,7 @@ func TestQueue_Traces(t *testing.T) {
 }
 
 func replayTrace(t *testing.T, steps []step) {
-	r := replay{places: make(map[string]*Place), groups: make(map[string]*Group)}
+	r := replay{places: make(map[string]*Place), groups: make(map[string]*Group), writes: make(map[string]context.Context)}
 	for i, s := range steps {
 		for name := range strings.SplitSeq(s.Who, " ") {
 			r.apply(t, s, name)
@@ -61,10 +63,15 @@ func replayTrace(t *testing.T, steps []step) {
 		if got, want := r.receiveTurns(), [3]string{s.Leads, s.Follows, s.Fails}; got != want {
 			t.Fatalf("step %d: the callers that lead, follow and fail are %q, want %q", i, got, want)
 		}
+		if got := r.stoppedWrites(); got != s.Stops {
+			t.Fatalf("step %d: the writes of %q have stopped, want %q", i, got, s.Stops)
+		}
 	}
 
 	for _, p := range r.places {
-		p.Leave(t.Context())
+		if !p.hasLeft {
+			p.Leave(t.Context())
+		}
 	}
 	if len(r.set.queues) > 0 {
 		t.Error("the queue has outlived its callers")
@@ -76,12 +83,11 @@ func (r *replay) apply(t *testing.T, s step, name string) {
 	sleep := func() { time.Sleep(time.Duration(s.Millis) * time.Millisecond) }
 	switch s.Do {
 	case "join":
-		r.places[name] = Join(s.context(t), Shared[Scope](r.set.Scope("b"), Options{W: s.Options}), "k")
+		r.places[name] = Join(s.context(t), Shared[Scope](r.set.Scope("b"), Options{W: s.Options, IsAlone: s.Alone}), "k")
 	case "cancel":
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		p.Leave(ctx)
-		delete(r.places, name)
 	case "requeue":
 		p.Requeue()
 	case "unshare":
@@ -96,6 +102,20 @@ func (r *replay) apply(t *testing.T, s step, name string) {
 		for g.CanInvite() {
 			g.Invite(name)
 		}
+	case "hold":
+		p.Hold()
+	case "detach":
+		g.Detach()
+	case "send":
+		var writers []*Place
+		for writer := range strings.FieldsSeq(s.For) {
+			writers = append(writers, r.places[writer])
+		}
+		ctx, cancel := g.WriteContext(t.Context(), writers)
+		t.Cleanup(cancel)
+		r.writes[name] = ctx
+	case "abandon":
+		g.Finish(Abandoned)
 	case "write":
 		g.Finish(Written)
 	case "skip":
@@ -126,7 +146,7 @@ func (s step) context(t *testing.T) context.Context {
 func (r *replay) receiveTurns() [3]string {
 	var leads, follows, fails []string
 	for _, name := range slices.Sorted(maps.Keys(r.places)) {
-		if len(r.places[name].turns) == 0 {
+		if p := r.places[name]; p.hasLeft || len(p.turns) == 0 {
 			continue
 		}
 		switch turn := <-r.places[name].turns; {
@@ -140,4 +160,16 @@ func (r *replay) receiveTurns() [3]string {
 		}
 	}
 	return [3]string{strings.Join(leads, " "), strings.Join(follows, " "), strings.Join(fails, " ")}
+}
+
+// stoppedWrites returns the leaders whose writes were canceled since the last call.
+func (r *replay) stoppedWrites() string {
+	var leaders []string
+	for _, name := range slices.Sorted(maps.Keys(r.writes)) {
+		if r.writes[name].Err() != nil {
+			leaders = append(leaders, name)
+			delete(r.writes, name)
+		}
+	}
+	return strings.Join(leaders, " ")
 }

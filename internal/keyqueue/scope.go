@@ -30,6 +30,7 @@ type Scope struct {
 type Options struct {
 	R, W    int
 	Timeout time.Duration
+	IsAlone bool // the application has turned sharing off; see Place.StopSharing
 }
 
 func (s Scope) scope() Scope { return s }

@@ -22,7 +22,8 @@ type Keys interface {
 }
 
 // A merge function returns one of these errors instead of a new value. They are instructions to Update and UpdateWith,
-// not failures.
+// not failures. The function can run again after any result, so one that reports its decision in a captured variable
+// must assign that variable in every run.
 var (
 	ErrDelete    = errors.New("the merge deletes the key") // delete the key
 	ErrUnchanged = errors.New("the merge changes nothing") // leave the key unchanged
@@ -84,8 +85,9 @@ func Change(ctx context.Context, keys Keys, key string, merge func([]Sibling) (M
 // ctx has no deadline, UpdateWith returns ErrPrecondition after 1,000 conflicts.
 //
 // The waiting updates of one node or client can share a read and a write. merge then receives the result of the previous
-// update before that is stored, and runs again if it never is. The receipt of an update that another has followed in the
-// same write is that of a replaced version: its ETag never matches.
+// update before that is stored, and runs again if it never is, even after it has returned an error or ErrUnchanged. The
+// receipt of an update that another has followed in the same write is that of a replaced version: its ETag never matches.
+// kv.Handle can turn sharing off.
 func UpdateWith(ctx context.Context, keys Keys, key string, merge func([]Sibling) (Merged, error)) (receipt Receipt, err error) {
 	u := optimisticUpdate{keys: keys, key: key, merge: merge, began: time.Now(), place: keyqueue.Join(ctx, keys, key)}
 	defer u.place.Leave(ctx)
@@ -184,7 +186,7 @@ func (u *optimisticUpdate) lead(ctx context.Context, group *keyqueue.Group) atte
 
 	g.add(m, p.clone())
 	g.Detach()
-	go g.runShared(ctx) // ends within the timeouts of its write, or when the node or client is closed
+	go g.runShared(ctx) // ends within the timeouts of its write, or when its callers have left
 	return u.awaitResult(ctx, m, p)
 }
 

@@ -194,14 +194,24 @@ func (g *updateGroup) apply(p proposal) error {
 	return nil
 }
 
-// runShared invites waiters until the group closes, and then writes for all members, whether or not they still wait.
+// runShared invites waiters until the group closes, and then writes for all members, as long as one with a change
+// still waits.
 func (g *updateGroup) runShared(ctx context.Context) {
 	for isOpen := true; isOpen; {
 		isOpen = g.inviteNext()
 	}
 
-	// A distant deadline extends the default timeout of a request, which a shared write needs as much as any other.
+	var writers []*keyqueue.Place
+	for _, m := range g.members {
+		if m.proposal.err == nil {
+			writers = append(writers, m.place)
+		}
+	}
 	ctx = context.WithoutCancel(ctx)
+	ctx, stop := g.WriteContext(ctx, writers)
+	defer stop()
+
+	// A distant deadline extends the default timeout of a request, which a shared write needs as much as any other.
 	if deadline := g.lastDeadline(); time.Until(deadline) > DefaultTimeout {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline)
@@ -236,7 +246,7 @@ func (g *updateGroup) inviteNext() bool {
 	select {
 	case p = <-m.proposals:
 	case <-time.After(keyqueue.MaxShareTime): // the function may be waiting for a nested update
-		m.place.StopSharing()
+		m.place.Hold()
 		m.results <- attemptResult{retry: true}
 		return false
 	}
@@ -298,6 +308,11 @@ func groupOutcome(writeErr error) keyqueue.Outcome {
 
 // write sends the pending put or delete.
 func (g *updateGroup) write(ctx context.Context) attemptResult {
+	// A bucket may send its first attempt without checking the context.
+	if err := ctx.Err(); errors.Is(err, context.Canceled) {
+		return attemptResult{err: updateError{fmt.Errorf("update %q: %w", g.key, err), None}}
+	}
+
 	receipt, err := writeUntilKnown(ctx, g.options, func(o WriteOptions) (receipt Receipt, err error) {
 		if del, ok := g.keys.(deleter); ok && g.isDelete {
 			receipt, err = del.Delete(ctx, g.key, o)

@@ -31,6 +31,7 @@ const UPDATE_OPTIONS = [...BATCH_OPTIONS, 'ttl', 'expiresAt', 'contentType', 'me
 export class Bucket {
   #client
   #raw
+  #shareUpdates
   #quorums
 
   /**
@@ -39,7 +40,7 @@ export class Bucket {
    * @param {BucketOptions<T> & ClientOptions} [options]
    */
   constructor(node, name, options) {
-    const { merge, raw = false, r, w, strict, ...clientOptions } = toOptions('Bucket', options)
+    const { merge, raw = false, shareUpdates = true, r, w, strict, ...clientOptions } = toOptions('Bucket', options)
     if (!/^[a-z0-9][a-z0-9._-]*(~[a-z0-9._-]*)?$/.test(name ?? '')) {
       throw new TypeError(`invalid bucket name "${name}": want a-z and 0-9, and after those also '.', '_', '-' and one '~'`)
     }
@@ -52,6 +53,7 @@ export class Bucket {
     this.merge = merge
     this.#client = node instanceof Client ? node : new Client(node, clientOptions)
     this.#raw = raw
+    this.#shareUpdates = shareUpdates
     this.#quorums = { r, w, strict }
   }
 
@@ -180,7 +182,8 @@ export class Bucket {
    * meantime. The key keeps its metadata and its expiry, unless the options replace them.
    *
    * Updates of one key wait for each other in order, and share their reads and writes. The signal limits that wait, and
-   * the client's timeout does so only during an outage.
+   * the client's timeout does so only during an outage. Unless the bucket has shareUpdates: false, the function can also
+   * run again after it has thrown or returned UNCHANGED.
    * @template {T | symbol} [R=T]
    * @param {Key} key
    * @param {(value: T | null) => R | Promise<R>} change
@@ -193,6 +196,7 @@ export class Bucket {
       bucket: this.name,
       key,
       raw: this.#raw,
+      shareUpdates: this.#shareUpdates,
       read: (readOptions, headers) => this.#read(key, readOptions, headers),
       write: (method, writeOptions, body) => this.#write(method, key, writeOptions, body),
       readPolicy: async signal => (await this.#administer('read the settings of', '', { signal })).policy,

@@ -39,6 +39,7 @@
  * @typedef {object} BucketOptions
  * @property {(siblings: T[]) => T} [merge] Reduces siblings to one value.
  * @property {boolean} [raw] Read values as Uint8Array instead of JSON, and store strings as UTF-8.
+ * @property {boolean} [shareUpdates] If false, each update has a read and a write of its own. The default is true.
  * @property {Quorum} [r]
  * @property {Quorum} [w]
  * @property {boolean} [strict]

@@ -33,6 +33,7 @@ export const DELETE = Symbol.for('henge.delete')
  * @property {string} bucket
  * @property {Key} key
  * @property {boolean} raw
+ * @property {boolean} shareUpdates
  * @property {(options: ReadOptions, headers: Record<string, string>) => Promise<Entry>} read
  * @property {(method: string, options: WriteCallOptions, body?: Uint8Array<ArrayBuffer>) => Promise<unknown>} write
  * @property {(signal?: AbortSignal) => Promise<string>} readPolicy
@@ -72,8 +73,9 @@ export class Update {
     this.#signals = signal ? [signal, client.closed] : [client.closed]
 
     const meta = attributes.meta && new URLSearchParams(attributes.meta)
-    const options = JSON.stringify(Object.entries({ raw: access.raw, r, ...this.#writeOptions, meta }).map(String))
-    this.#place = new Place(client.updates, name, { options, canCancel: Boolean(signal) })
+    const isAlone = !access.shareUpdates
+    const options = JSON.stringify(Object.entries({ raw: access.raw, isAlone, r, ...this.#writeOptions, meta }).map(String))
+    this.#place = new Place(client.updates, name, { options, canCancel: Boolean(signal), isAlone })
   }
 
   /** @returns {Promise<any>} */

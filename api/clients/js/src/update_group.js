@@ -103,11 +103,13 @@ export class UpdateGroup {
     else member.decide(proposal.result)
   }
 
-  /** Invites waiters until the group closes, and then writes for all members, whether or not they still wait. */
+  /** Invites waiters until the group closes, and then writes for all members, as long as one with a change waits. */
   async runShared() {
     let isOpen = true
     while (isOpen) isOpen = await this.#inviteNext()
-    await this.commit()
+
+    const writers = [...this.#members].filter(([, { change }]) => change).map(([{ place }]) => place)
+    await this.commit(this.#group.writeSignal(writers))
   }
 
   /**
@@ -146,7 +148,7 @@ export class UpdateGroup {
     const proposal = await member.proposed
     clearTimeout(timer)
     if (!proposal) { // the function may be waiting for a nested update
-      place.isAlone = true
+      place.hold()
       member.decide('retry')
       return false
     }

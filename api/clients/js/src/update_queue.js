@@ -10,7 +10,7 @@ import { untilAborted } from './signals.js'
 
 // How long after its first function a group invites waiters, and how long it waits for the function of each.
 export const MAX_SHARE_TIME = 25
-// A leader whose function runs for longer loses its place, because it may be waiting for a nested update.
+// A caller whose function runs for longer loses its place, because it may be waiting for a nested update.
 const MAX_HOLD_TIME = 250
 // Groups that write nothing do not conflict, so after this many in a row, each makes room for one more.
 const TOLERATED_UNWRITTEN = 2
@@ -24,6 +24,7 @@ const TOLERATED_UNWRITTEN = 2
 export class UpdateQueue {
   callers = 0
   groups = 0
+  holds = 0 // no leader is admitted while there is one; see Place.hold
   lastTicket = 0
   /** @type {Place[]} By ticket. */
   waiting = []
@@ -47,6 +48,8 @@ export class UpdateQueue {
 
   /** Admits leaders up to the queue's limit. */
   dispatch() {
+    if (this.holds > 0) return
+
     while (this.waiting.length > 0 && this.groups < Math.max(1, this.unwritten - TOLERATED_UNWRITTEN)) {
       // If no waiter is likely to finish, the newest has the best chance.
       const leader = this.firstLasting(performance.now() + 2 * this.serviceTime) ?? this.waiting[this.waiting.length - 1]
@@ -70,7 +73,6 @@ export class UpdateQueue {
 /** A caller's place in the queue of a key, which it must leave. */
 export class Place {
   arrivedAt = performance.now()
-  isAlone = false // it is the only member of its groups
   /** @type {object | undefined} The turn that the caller has yet to receive. */
   turn
   /** @type {Group | undefined} Ends when the caller leaves. */
@@ -78,19 +80,23 @@ export class Place {
   #isWaiting = false
   #hasLeft = false
   #resume = () => {}
+  #onLeave = () => {}
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #holdTimer
 
   /**
    * @param {Map<string, UpdateQueue>} queues
    * @param {string} name
-   * @param {{options: string, canCancel: boolean}} caller Callers share only if their options are equal.
+   * @param {{options: string, canCancel: boolean, isAlone?: boolean}} caller Callers share only if their options are equal.
    */
-  constructor(queues, name, { options, canCancel }) {
+  constructor(queues, name, { options, canCancel, isAlone = false }) {
     this.queue = queues.get(name) ?? new UpdateQueue(() => queues.delete(name))
     queues.set(name, this.queue)
     this.queue.callers++
     this.ticket = ++this.queue.lastTicket
     this.options = options
     this.canCancel = canCancel
+    this.isAlone = isAlone // it is the only member of its groups
     this.requeue()
   }
 
@@ -114,7 +120,32 @@ export class Place {
     const { waiting } = this.queue
     waiting.splice(waiting.findLastIndex(other => other.ticket < this.ticket) + 1, 0, this)
     this.#isWaiting = true
+    this.#endHold()
     this.queue.dispatch()
+  }
+
+  /**
+   * Keeps the position of an invited caller whose group has stopped waiting for its function. Nobody is admitted until
+   * the caller requeues or leaves, or its function has run for as long as a leader's may.
+   */
+  hold() {
+    if (this.#hasLeft) return
+
+    this.isAlone = true
+    this.queue.holds++
+    this.#holdTimer = setTimeout(() => {
+      this.#endHold()
+      this.queue.dispatch()
+    }, MAX_HOLD_TIME - MAX_SHARE_TIME)
+  }
+
+  /**
+   * Calls back when the caller leaves, or at once if it has. The callback replaces any earlier one.
+   * @param {() => void} callback
+   */
+  onLeave(callback) {
+    if (this.#hasLeft) callback()
+    else this.#onLeave = callback
   }
 
   admit() {
@@ -136,9 +167,18 @@ export class Place {
     if (hasGivenUp) queue.giveUpAges = [performance.now() - this.arrivedAt, queue.giveUpAges[0]]
     this.#hasLeft = true
     this.#stopWaiting()
+    this.#endHold()
+    this.#onLeave()
     this.group?.finish('abandoned')
     queue.callers--
     queue.dispatch()
+  }
+
+  #endHold() {
+    if (this.#holdTimer === undefined) return
+    clearTimeout(this.#holdTimer)
+    this.#holdTimer = undefined
+    this.queue.holds--
   }
 
   #stopWaiting() {
@@ -199,6 +239,23 @@ export class Group {
   /** Lets the group continue after its leader has left. */
   detach() {
     this.#leader.group = undefined
+  }
+
+  /**
+   * Returns the signal for a write that has the changes of the given callers. It aborts when the last of them leaves,
+   * because that caller may go on to read the key and to repeat its update.
+   * @param {Place[]} writers
+   */
+  writeSignal(writers) {
+    const controller = new AbortController()
+    let remaining = writers.length
+    for (const place of writers) {
+      place.onLeave(() => {
+        remaining--
+        if (remaining === 0 && !this.#hasEnded) controller.abort()
+      })
+    }
+    return controller.signal
   }
 
   /**

@@ -36,7 +36,7 @@ class Bucket:
 
     `node` is a Client, or the URLs for a new one with the given `token` and `timeout`. `merge` reduces a list of
     siblings to one value. Values are read as JSON, or as bytes if `raw` is set. `r`, `w` and `strict` override the
-    bucket's quorums.
+    bucket's quorums. If `share_updates` is false, each update has a read and a write of its own.
     """
 
     def __init__(
@@ -51,6 +51,7 @@ class Bucket:
         r: int | str | None = None,
         w: int | str | None = None,
         strict: bool | None = None,
+        share_updates: bool = True,
     ) -> None:
         if not isinstance(node, Client):
             node = Client(node, token=token, timeout=timeout)
@@ -60,7 +61,7 @@ class Bucket:
         self.name = name
         self.merge = merge
         self._client = node
-        self._options = Requests(node, name, Decoder(raw, merge), r=r, w=w, strict=strict)
+        self._options = Requests(node, name, Decoder(raw, merge), r=r, w=w, strict=strict, share_updates=share_updates)
 
     @property
     def _requests(self) -> Requests:
@@ -135,7 +136,8 @@ class Bucket:
         written in the meantime. The key keeps its metadata, and its expiry unless another is given.
 
         Updates of one key wait for each other in order, and share their reads and writes. The client's timeout limits
-        that wait only during an outage.
+        that wait only during an outage. Unless the bucket has share_updates=False, `change` can also run again after it
+        has raised an exception or returned UNCHANGED.
         """
         return run(Update(self._requests, key, change, {"ttl": ttl, "expires_at": expires_at}).run()).unwrap()
 

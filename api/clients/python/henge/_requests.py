@@ -31,6 +31,7 @@ class Requests:
     r: int | str | None
     w: int | str | None
     strict: bool | None
+    share_updates: bool
 
     def __post_init__(self) -> None:
         if not re.fullmatch(r"[a-z0-9][a-z0-9._-]*(~[a-z0-9._-]*)?", self.name):
@@ -135,7 +136,9 @@ class Requests:
             siblings = [wire.decode_sibling(response.headers, body)]
         return self.entry(key, siblings, wire.decode_version(response.headers))
 
-    async def write(self, method: str, key: Key, options: wire.Record, body: bytes = b"") -> Receipt:
+    async def write(
+        self, method: str, key: Key, options: wire.Record, body: bytes = b"", *, closed: Signal | None = None
+    ) -> Receipt:
         idempotency_key, retry_age = wire.pop_retry_options(options)
 
         # Henge-Key lets the node detect a proxy that has rewritten the path.
@@ -149,7 +152,7 @@ class Requests:
         if receipt := history.receipts.get(variant):
             return receipt
 
-        call = Call(self.client, name, lifetime=WRITE_LIFETIME, history=history, retry_age=retry_age)
+        call = Call(self.client, name, lifetime=WRITE_LIFETIME, history=history, retry_age=retry_age, closed=closed)
         response, _ = await call.send(method, self._path(f"keys/{escaped}", self.write_params), headers, body)
         history.receipts[variant] = Receipt(**wire.decode_version(response.headers))
         return history.receipts[variant]

@@ -43,8 +43,10 @@ class Update:
         requests = self._requests
         client = requests.client
         client._reset_after_fork()
-        options = (requests.raw, requests.read_params, requests.write_params, self._expiry)
-        place = client._updates.join(requests.name, wire.encode_key(self._key), options, can_cancel=client._is_async)
+        is_alone = not requests.share_updates
+        options = (requests.raw, requests.read_params, requests.write_params, self._expiry, is_alone)
+        key = wire.encode_key(self._key)
+        place = client._updates.join(requests.name, key, options, can_cancel=client._is_async, is_alone=is_alone)
 
         has_given_up = False
         try:
@@ -99,9 +101,9 @@ class Update:
 
         if may_share and not member.proposal.needs_own_write and group.candidate():
             group.detach()
-            await Detach(updates.run_shared, updates.abandon)
+            await Detach(lambda: updates.run_shared(self._closed), updates.abandon)
         else:
-            await updates.commit()
+            await updates.commit(self._closed)
         if group.is_late:
             self._late_group = group
         return member

@@ -100,13 +100,20 @@ class UpdateGroup:
         else:
             member.decide(proposal)
 
-    async def run_shared(self) -> None:
-        """Invite waiters until the group closes, and then write for all members, whether or not they still wait."""
+    async def run_shared(self, closed: Signal) -> None:
+        """Invite waiters until the group closes, and then write for all members, as long as one with a change waits."""
         while await self._invite_next():
             pass
-        await self.commit()
 
-    async def commit(self) -> None:
+        writers = [place for member, place in self._members.items() if member.proposal.has_change]
+        cancelled = self._group.write_signal(writers)
+        closed.subscribe(cancelled.set)
+        try:
+            await self.commit(cancelled)
+        finally:
+            closed.unsubscribe(cancelled.set)
+
+    async def commit(self, cancelled: Signal) -> None:
         """Send the write, end the group and deliver the results."""
         if not self._changes:
             self._finish("unwritten", None)
@@ -114,17 +121,17 @@ class UpdateGroup:
 
         try:
             self._is_sent = True
-            await self._write()
+            await self._write(cancelled)
         except HengeError as error:
             if error.retryable:
                 self._group.record_failure(error)
-            self._finish("abandoned" if error.retryable else "rejected", error)
+            self._finish("abandoned" if error.retryable or cancelled.is_set() else "rejected", error)
         else:
             self._finish("written", None)
 
     def abandon(self) -> None:
         """End the group if a KeyboardInterrupt or the shutdown of the event loop has kept `commit` from doing so."""
-        detail = f"update {self._read.key!r}: the caller that sent the shared write was interrupted"
+        detail = f"update {self._read.key!r}: the shared write was interrupted"
         if not self._is_sent:
             self._deferred |= self._members
             self._members = {}
@@ -141,7 +148,7 @@ class UpdateGroup:
         await wait_for(member.proposed, place.left, until=monotonic() + MAX_SHARE_TIME)
         if not member.proposed.is_set():  # the function may be waiting for a nested update
             del self._deferred[member]
-            place.is_alone = True
+            place.hold()
             member.decide(None)
             return place.left.is_set()
 
@@ -155,16 +162,16 @@ class UpdateGroup:
         self.add(member, self._deferred.pop(member))
         return True
 
-    async def _write(self) -> None:
+    async def _write(self, cancelled: Signal) -> None:
         options = conditions(self._read)
         if not self._pending.siblings:
-            await self._requests.write("DELETE", self._read.key, options)
+            await self._requests.write("DELETE", self._read.key, options, closed=cancelled)
             return
 
         [sibling] = self._pending.siblings
         options |= {"meta": sibling.meta, "content_type": sibling.content_type}
         options |= self._expiry or inherited_expiry(self._read)
-        await self._requests.write("PUT", self._read.key, options, sibling.data)
+        await self._requests.write("PUT", self._read.key, options, sibling.data, closed=cancelled)
 
     def _finish(self, outcome: Outcome, error: HengeError | None) -> None:
         # With the lock, members return to the queue before the next group begins, and so keep their order.

@@ -20,7 +20,7 @@ from ._steps import POLL_INTERVAL, Wait
 
 # How long after its first function a group invites waiters, and how long it waits for the function of each.
 MAX_SHARE_TIME = 0.025
-# A leader whose function runs for longer loses its place, because it may be waiting for a nested update.
+# A caller whose function runs for longer loses its place, because it may be waiting for a nested update.
 MAX_HOLD_TIME = 0.25
 # Groups that write nothing do not conflict, so after this many in a row, each makes room for one more.
 TOLERATED_UNWRITTEN = 2
@@ -36,7 +36,7 @@ class UpdateQueues:
         self._lock = threading.RLock()  # also guards the queues; the garbage collector may end an update at any time
         self._queues: dict[tuple[str, bytes], UpdateQueue] = {}
 
-    def join(self, bucket: str, key: bytes, options: object, *, can_cancel: bool) -> "Place":
+    def join(self, bucket: str, key: bytes, options: object, *, can_cancel: bool, is_alone: bool = False) -> "Place":
         """Add a caller, which must leave. Callers share only if their options are equal."""
         with self._lock:
             queue = self._queues.get((bucket, key)) or UpdateQueue(self, (bucket, key))
@@ -44,6 +44,7 @@ class UpdateQueues:
             queue.callers += 1
             queue.last_ticket += 1
             place = Place(queue, options, can_cancel=can_cancel)
+            place.is_alone = is_alone
             place.requeue()
             return place
 
@@ -59,6 +60,7 @@ class UpdateQueue:
         self.last_ticket = 0
         self.groups: set[Group] = set()
         self.waiting: list[Place] = []  # by ticket
+        self.holds: dict[Place, float] = {}  # when each expires; see Place.hold
 
         self.unwritten = 0  # consecutive groups that have ended without a write
         self.failed_ticket = 0  # last_ticket at the latest failure; 0 if a request has succeeded since
@@ -77,7 +79,8 @@ class UpdateQueue:
             group.is_late = True
             self.end(group, "unwritten")
 
-        while self.waiting and len(self.groups) < max(1, self.unwritten - TOLERATED_UNWRITTEN):
+        is_held = any(now < expiry for expiry in self.holds.copy().values())
+        while self.waiting and not is_held and len(self.groups) < max(1, self.unwritten - TOLERATED_UNWRITTEN):
             # If no waiter is likely to finish, the newest has the best chance.
             self.admit(self.first_lasting(now + 2 * self.service_time) or self.waiting[-1])
 
@@ -147,6 +150,7 @@ class Place:
         self.is_polling = False
         self.turn: object = None  # that the caller has yet to receive
         self.group: Group | None = None  # that ends when the caller leaves
+        self.write: SharedWrite | None = None  # the latest that has a change of the caller
         self.wakeup = Signal()
         self.left = Signal()
 
@@ -170,7 +174,18 @@ class Place:
             if not self.is_waiting and not self.turn and not self.left.is_set():
                 self.is_waiting = True
                 self.queue.waiting.insert(self.queue.position(self), self)
+                self.queue.holds.pop(self, None)
                 self.queue.dispatch()
+
+    def hold(self) -> None:
+        """Keep the position of an invited caller whose group has stopped waiting for its function.
+
+        Nobody is admitted until the caller requeues or leaves, or its function has run for as long as a leader's may.
+        """
+        with self.queue.lock:
+            self.is_alone = True
+            if not self.left.is_set():
+                self.queue.holds[self] = monotonic() + MAX_HOLD_TIME - MAX_SHARE_TIME
 
     def leave(self, *, has_given_up: bool) -> None:
         queue = self.queue
@@ -179,11 +194,27 @@ class Place:
                 queue.give_up_ages.append(monotonic() - self.arrived_at)
             self.left.set()
             queue.remove(self)
+            queue.holds.pop(self, None)
+            if self.write:
+                self.write.remove_writer()
             if self.group:
                 queue.end(self.group, "abandoned")
             self.group = None
             queue.callers -= 1
             queue.dispatch()
+
+
+class SharedWrite:
+    """Counts the callers that still wait for their change to be stored."""
+
+    def __init__(self, writers: int) -> None:
+        self._writers = writers
+        self.cancelled = Signal()
+
+    def remove_writer(self) -> None:
+        self._writers -= 1
+        if not self._writers:
+            self.cancelled.set()
 
 
 class Group:
@@ -233,6 +264,19 @@ class Group:
     def detach(self) -> None:
         """Let the group continue after its leader has left."""
         self._leader.group = None
+
+    def write_signal(self, writers: list[Place]) -> Signal:
+        """Return the signal that cancels a write with the changes of the given callers.
+
+        It is set when the last of them leaves, because that caller may go on to read the key and to repeat its update.
+        """
+        write = SharedWrite(len(writers))
+        with self.queue.lock:
+            for place in writers:
+                place.write = write
+                if place.left.is_set():
+                    write.remove_writer()
+        return write.cancelled
 
     def record_failure(self, error: HengeError) -> None:
         """Record that a request has found the cluster unavailable.

@@ -110,13 +110,16 @@ class Bucket:
         r: int | str | None = None,
         w: int | str | None = None,
         strict: bool | None = None,
+        share_updates: bool = True,
     ) -> None:
         if isinstance(node, _client.Client):
             raise TypeError("henge.aio.Bucket needs a henge.aio.Client, not a henge.Client")
 
         self.name = name
         self._client = node if isinstance(node, Client) else Client(node)
-        self._requests = Requests(self._client._sync, name, Decoder(raw, merge), r=r, w=w, strict=strict)
+        self._requests = Requests(
+            self._client._sync, name, Decoder(raw, merge), r=r, w=w, strict=strict, share_updates=share_updates
+        )
 
     async def create(self, **settings: Unpack[BucketSettings]) -> Self:
         """Like henge.Bucket.create."""

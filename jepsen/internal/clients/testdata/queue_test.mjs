@@ -25,10 +25,15 @@ for (const trace of traces) {
     const queues = new Map()
     const places = {}
     const groups = {}
+    const left = {}
+    const stopped = []
     const actions = {
-      join: (name, { options, uncancellable }) => { places[name] = new Place(queues, 'k', { options, canCancel: !uncancellable }) },
+      join: (name, { options, uncancellable, alone }) => {
+        places[name] = new Place(queues, 'k', { options, canCancel: !uncancellable, isAlone: alone })
+      },
       cancel: name => {
         places[name].leave({ hasGivenUp: true })
+        left[name] = places[name]
         delete places[name]
       },
       requeue: name => places[name].requeue(),
@@ -39,6 +44,14 @@ for (const trace of traces) {
       invite: name => {
         while (groups[name].candidate()) groups[name].candidate().wake({})
       },
+      hold: name => places[name].hold(),
+      detach: name => groups[name].detach(),
+      send: (name, step) => {
+        const signal = groups[name].writeSignal(step.for.split(' ').map(writer => places[writer] ?? left[writer]))
+        if (signal.aborted) stopped.push(name)
+        signal.onabort = () => stopped.push(name)
+      },
+      abandon: name => groups[name].finish('abandoned'),
       write: name => groups[name].finish('written'),
       skip: name => groups[name].finish('unwritten'),
       reject: name => groups[name].finish('rejected'),
@@ -51,7 +64,7 @@ for (const trace of traces) {
     for (const [index, step] of trace.steps.entries()) {
       for (const name of (step.who ?? '').split(' ')) await actions[step.do](name, step)
 
-      const turns = { leads: [], follows: [], fails: [] }
+      const turns = { leads: [], follows: [], fails: [], stops: stopped.splice(0) }
       for (const name of Object.keys(places).filter(other => places[other].turn).sort()) {
         const turn = await places[name].wait([])
         if (turn instanceof Group) {

@@ -8,10 +8,11 @@ from typing import Any
 from unittest import mock
 
 from henge import HengeError
+from henge._signals import Signal
 from henge._update_queue import Group, Outcome, Place, UpdateQueues
 
 TRACES = json.loads(Path(sys.argv.pop()).read_text())["traces"]
-OUTCOMES: dict[str, Outcome] = {"write": "written", "skip": "unwritten", "reject": "rejected"}
+OUTCOMES: dict[str, Outcome] = {"write": "written", "skip": "unwritten", "reject": "rejected", "abandon": "abandoned"}
 
 
 class Replay:
@@ -20,21 +21,25 @@ class Replay:
         self.queues = UpdateQueues()
         self.places: dict[str, Place] = {}
         self.groups: dict[str, Group] = {}
+        self.left: dict[str, Place] = {}
+        self.writes: dict[str, Signal] = {}  # by leader, until they are cancelled
 
     def apply(self, step: dict[str, Any], name: str) -> None:
         match step["do"]:
             case "join":
                 self.places[name] = self.queues.join(
-                    "b", b"k", step.get("options"), can_cancel="uncancellable" not in step
+                    "b", b"k", step.get("options"), can_cancel="uncancellable" not in step, is_alone="alone" in step
                 )
             case "cancel":
-                self.places.pop(name).leave(has_given_up=True)
+                self.left[name] = self.places.pop(name)
+                self.left[name].leave(has_given_up=True)
             case "requeue":
                 self.places[name].requeue()
             case "unshare":
                 self.places[name].is_alone = True
             case "sleep":
                 self.now += step["ms"] / 1000
+                self.queues._queues["b", b"k"].dispatch()  # as the first waiter does
             case "read":
                 self.groups[name].begin_read()
             case "run":
@@ -44,6 +49,13 @@ class Replay:
             case "invite":
                 while self.groups[name].invite(name):
                     pass
+            case "hold":
+                self.places[name].hold()
+            case "detach":
+                self.groups[name].detach()
+            case "send":
+                writers = [(self.places | self.left)[writer] for writer in step["for"].split()]
+                self.writes[name] = self.groups[name].write_signal(writers)
             case "fail":
                 self.groups[name].record_failure(HengeError({"code": "timeout"}))
                 self.groups[name].finish("abandoned")
@@ -59,6 +71,10 @@ class Replay:
             elif place.turn:
                 turns["fails" if isinstance(place.turn, HengeError) else "follows"].append(name)
             place.turn = None
+
+        turns["stops"] = [name for name, cancelled in self.writes.items() if cancelled.is_set()]
+        for name in turns["stops"]:
+            del self.writes[name]
         return turns
 
 

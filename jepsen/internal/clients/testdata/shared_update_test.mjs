@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
 import process from 'node:process'
 import test from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Bucket, Client, DELETE, HengeError, UNCHANGED } from 'henge-client'
 
 const MAX_VALUE_BYTES = 100
@@ -23,17 +24,17 @@ performance.now = () => {
 }
 
 /** Stores an initial value. Each function in beforeWrite can replace the response to one write. */
-async function openKey(key, { initial = [], name = 'shared-lists', settings = { linearizable: true }, raw } = {}) {
+async function openKey(key, { initial = [], name = 'shared-lists', settings = { linearizable: true }, ...options } = {}) {
   const writes = []
   const beforeWrite = []
   const recordWrites = async (target, request) => {
     if (!request.method || !target.includes('/keys/')) return fetch(target, request)
     if (request.body?.length > MAX_VALUE_BYTES) return problem('too_large')
-    const response = beforeWrite.pop()?.() ?? await fetch(target, request)
+    const response = await beforeWrite.pop()?.() ?? await fetch(target, request)
     if (response.ok) writes.push(describe(JSON.parse(new TextDecoder().decode(request.body) || '[]')))
     return response
   }
-  const bucket = await new Bucket(new Client(url, { fetch: recordWrites, timeout: 25_000 }), name, { raw }).create(settings)
+  const bucket = await new Bucket(new Client(url, { fetch: recordWrites, timeout: 25_000 }), name, options).create(settings)
   await bucket.put(key, initial, { ttl: '1h' })
   writes.length = 0
 
@@ -82,6 +83,41 @@ test('an abort does not end the write', async ({ name }) => {
   const { signal } = controller
   beforeWrite.push(() => controller.abort(new Error('gone')))
   assert.deepEqual(await runGroup([append('a'), { signal }], [decline, { signal }], append('b')), ['aborted unknown', 'gone', 'ab'])
+})
+
+test('a write stops when its last caller leaves', async ({ name }) => {
+  const { writes, beforeWrite, runGroup } = await openKey(name)
+  const controller = new AbortController()
+  const { signal } = controller
+  beforeWrite.push(async () => {
+    controller.abort()
+    await sleep(0)
+    throw new TypeError('fetch failed')
+  })
+  const results = await runGroup([append('a'), { signal }], [append('b'), { signal }], decline)
+  assert.deepEqual(results, ['aborted unknown', 'aborted unknown', 'declined '])
+  assert.deepEqual(writes, [])
+})
+
+test('a slow member is not overtaken', async ({ name }) => {
+  const { bucket, runGroup } = await openKey(name)
+  await runGroup(() => ['placed'], () => sleep(100, ['paid']), () => ['shipped'])
+  assert.deepEqual(await bucket.get(name), ['shipped'])
+})
+
+test('a function that has declined does not run again without sharing', async ({ name }) => {
+  for (const [shareUpdates, wantSoldOut] of [[true, 3], [false, 0]]) {
+    const { bucket, beforeWrite, runGroup } = await openKey(name, { initial: 1, shareUpdates })
+    beforeWrite.push(async () => { await new Bucket(url, bucket.name).put(name, 10) })
+
+    let soldOut = 0
+    await runGroup(...Array(4).fill(count => {
+      if (count > 0) return count - 1
+      soldOut++
+      return UNCHANGED
+    }))
+    assert.deepEqual([await bucket.get(name), soldOut], [6, wantSoldOut])
+  }
 })
 
 test('an oversized value fails alone', async ({ name }) => {

@@ -9,6 +9,8 @@ from typing import Any
 from unittest.mock import patch
 
 from henge import DELETE, UNCHANGED, HengeError, Receipt
+from henge import Bucket as BlockingBucket
+from henge._exchange import Exchange
 from henge._requests import Requests
 from henge._steps import Wait
 from henge.aio import Bucket, Client
@@ -42,12 +44,14 @@ class SharedUpdateTest(unittest.IsolatedAsyncioTestCase):
         self.before_write: list[Callable[[], Any]] = []  # each can return the problem of the next write
         write = Requests.write
 
-        async def record_write(requests: Requests, method: str, key: str, options: Any, body: bytes = b"") -> Receipt:
+        async def record_write(
+            requests: Requests, method: str, key: str, options: Any, body: bytes = b"", **rest: Any
+        ) -> Receipt:
             if self.before_write and (problem := self.before_write.pop()()):
                 raise HengeError(problem)
             if len(body) > MAX_VALUE_BYTES:
                 raise HengeError({"code": "too_large"})
-            receipt = await write(requests, method, key, options, body)
+            receipt = await write(requests, method, key, options, body, **rest)
             self.writes.append("".join(json.loads(body or b"[]")))
             return receipt
 
@@ -93,6 +97,46 @@ class SharedUpdateTest(unittest.IsolatedAsyncioTestCase):
         results = await self.run_group(append("a"), cancel_self, append("b"))
         self.assertEqual((results[2], self.writes), ("ab", ["ab"]))
         self.assertTrue(self.tasks[1].cancelled() and self.tasks[2].cancelled())
+
+    async def test_write_stops_when_its_last_caller_leaves(self) -> None:
+        send = Exchange.send
+
+        async def lose_first_write(exchange: Exchange, method: str, *args: Any) -> None:
+            if method == "PUT" and not self.tasks[1].done():
+                for task in self.tasks[1:3]:
+                    task.cancel()
+                await Wait(0)
+                raise HengeError({"code": "unreachable", "retryable": True})
+            await send(exchange, method, *args)
+
+        with patch.object(Exchange, "send", lose_first_write):
+            results = await self.run_group(append("a"), append("b"), decline)
+        self.assertEqual((results[2], self.writes), ("LookupError('')", []))
+
+    async def test_slow_member_is_not_overtaken(self) -> None:
+        async def pay(_: Any) -> list[str]:
+            await asyncio.sleep(0.1)
+            return ["paid"]
+
+        with patch("henge._update_group.MAX_SHARE_TIME", 0.025), patch("henge._update_queue.MAX_HOLD_TIME", 120):
+            await self.run_group(lambda _: ["placed"], pay, lambda _: ["shipped"])
+        self.assertEqual(await self.lists.get(self.id()), ["shipped"])
+
+    async def test_declined_function_does_not_run_again_without_sharing(self) -> None:
+        seen: list[int] = []
+
+        def take(units: list[str]) -> Any:
+            if not seen:
+                BlockingBucket(URL, "shared-lists").put(self.id(), ["u"] * 10)
+            seen.append(len(units))
+            return units[1:] if units else UNCHANGED
+
+        for share_updates, sold_out in [(True, 3), (False, 0)]:
+            seen.clear()
+            stock = Bucket(self.client, "shared-lists", share_updates=share_updates)
+            await stock.put(self.id(), ["u"])
+            await self.run_group(*[take] * 4, bucket=stock)
+            self.assertEqual((len(await stock.get(self.id())), seen.count(0)), (6, sold_out))
 
     async def test_oversized_value_fails_alone(self) -> None:
         results = await self.run_group(append("a"), append("x" * MAX_VALUE_BYTES), lambda items: [items[-1][0], "b"])

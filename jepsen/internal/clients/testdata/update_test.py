@@ -51,9 +51,9 @@ class UpdateTest(unittest.TestCase):
     def test_threads_share_writes(self) -> None:
         write = Requests.write
 
-        async def slow_write(*args: Any) -> Any:
+        async def slow_write(*args: Any, **options: Any) -> Any:
             time.sleep(0.05)
-            return await write(*args)
+            return await write(*args, **options)
 
         with patch.object(Requests, "write", autospec=True, side_effect=slow_write) as writes:
             self.update_at_once(increment)
