@@ -93,6 +93,42 @@ func TestLargeOrders_AllLinesOrNone(t *testing.T) {
 	})
 }
 
+// Callers with short timeouts repeat their requests, and the count falls by one for each request that succeeds.
+func TestTakeOnce_UnderFaults(t *testing.T) {
+	const units = 100 // usually fewer than the requests
+	shelvesOf := func(node *henge.Node) kv.JSON[Shelf] { return kv.JSON[Shelf]{Bucket: node.Bucket("shelves")} }
+	overSeeds(t, func(t *testing.T, l *lab.Lab) int {
+		createOnAllNodes(t, l, linearizable, "shelves")
+		must.Get(shelvesOf(firstNode(l)).Create(t.Context(), "tea", Shelf{Count: units}))(t)
+		retryUntil := time.Now().Add(time.Hour)
+		take := func(ctx context.Context, node *henge.Node, request int) error {
+			return TakeOnce(ctx, shelvesOf(node), "tea", Request{ID: strconv.Itoa(request), Units: 1, RetryUntil: retryUntil})
+		}
+
+		var unknown atomic.Int64
+		requests := serveUnderFaults(t, l, func(ctx context.Context, node *henge.Node, request int) error {
+			firstCtx, cancel := context.WithTimeout(ctx, time.Duration(1+request%20)*time.Millisecond)
+			defer cancel()
+			if err := take(firstCtx, node, request); err != nil && henge.OutcomeOf(err) == henge.Unknown {
+				unknown.Add(1)
+			}
+			return take(ctx, node, request)
+		})
+
+		taken := 0
+		for request := 1; request <= requests; request++ {
+			if err := take(t.Context(), firstNode(l), request); !errors.Is(err, ErrSoldOut) {
+				must.Do(t, err)
+				taken++
+			}
+		}
+		if left := must.Get(shelvesOf(firstNode(l)).Read(t.Context(), "tea"))(t).Value.Count; left != units-taken {
+			t.Errorf("%d requests have taken a unit, but %d of %d are left", taken, left, units)
+		}
+		return int(unknown.Load())
+	})
+}
+
 func inventoryOf(node *henge.Node) Inventory {
 	return Inventory{kv.JSON[Stock]{Bucket: node.Bucket("stock"), KeepUnknown: true}}
 }
@@ -177,7 +213,7 @@ func deliverByID(ctx context.Context, inv Inventory, from string, transfer Trans
 			return destination, henge.ErrUnchanged
 		}
 		destination.Count += transfer.Units
-		destination.Received = withIncrement(destination.Received, id)
+		destination.Received = withEntry(destination.Received, id, 1)
 		return destination, nil
 	})
 	if err != nil {

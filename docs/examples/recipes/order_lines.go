@@ -39,7 +39,7 @@ func (o LargeOrders[L]) Save(ctx context.Context, order, etag string, lines []L)
 	return err
 }
 
-// Read returns all lines of one version of an order.
+// Read returns all lines of one version of an order. With ErrIncomplete it returns the ETag, so that Save can replace it.
 func (o LargeOrders[L]) Read(ctx context.Context, order string) (lines []L, etag string, err error) {
 	header, err := o.Headers.Read(ctx, order)
 	if err != nil {
@@ -53,7 +53,7 @@ func (o LargeOrders[L]) Read(ctx context.Context, order string) (lines []L, etag
 	}
 
 	if len(lines) != header.Value.LineCount {
-		return nil, "", fmt.Errorf("%w: %q has %d of %d lines", ErrIncomplete, order, len(lines), header.Value.LineCount)
+		return nil, header.ETag, fmt.Errorf("%w: %q has %d of %d lines", ErrIncomplete, order, len(lines), header.Value.LineCount)
 	}
 	return lines, header.ETag, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -139,6 +140,25 @@ func (w Warehouse) Sweep(ctx context.Context, now time.Time) error {
 		}
 	}
 	return nil
+}
+
+// ExpireAll expires all unpaid orders, and removes all holds. Call it after a restore and before you recount, because a
+// backup can have a reserved order without its holds, or a hold without its timer.
+func (w Warehouse) ExpireAll(ctx context.Context) error {
+	for order, err := range w.Orders.Scan(ctx, client.ScanOptions{}) {
+		if err != nil {
+			return err
+		}
+		if order.Value == Paid || order.Value == Expired {
+			continue
+		}
+		if err := w.advance(ctx, order.Key, order.Value, Expired); err != nil {
+			return err
+		}
+	}
+
+	afterAllDeadlines := time.Now().Add(math.MaxInt64)
+	return w.Sweep(ctx, afterAllDeadlines)
 }
 
 func (w Warehouse) removeHold(ctx context.Context, name, order string) error {

@@ -42,17 +42,21 @@ func (inv Inventory) Send(ctx context.Context, from, to string, units int) error
 	}
 
 	// A transfer to a key that cannot be written would block all later ones.
-	if _, err := inv.Stocks.Read(ctx, to); err != nil {
+	destination, err := inv.Stocks.Read(ctx, to)
+	if err != nil {
 		return err
 	}
 
-	_, err := inv.Stocks.Update(ctx, from, func(source Stock) (Stock, error) {
+	_, err = inv.Stocks.Update(ctx, from, func(source Stock) (Stock, error) {
 		if source.Count < units {
 			return source, ErrSoldOut
 		}
+
+		// After a restore, the destination can be newer than the source, and would skip a number that it has received.
+		sequence := max(source.Sent[to], destination.Value.Received[from]) + 1
 		source.Count -= units
-		source.Sent = withIncrement(source.Sent, to)
-		source.Outgoing = append(source.Outgoing, Transfer{To: to, Sequence: source.Sent[to], Units: units})
+		source.Sent = withEntry(source.Sent, to, sequence)
+		source.Outgoing = append(source.Outgoing, Transfer{To: to, Sequence: sequence, Units: units})
 		return source, nil
 	})
 	return err
@@ -90,14 +94,11 @@ func (inv Inventory) DeliverAll(ctx context.Context) error {
 
 func (inv Inventory) receive(ctx context.Context, from string, transfer Transfer) error {
 	_, err := inv.Stocks.Update(ctx, transfer.To, func(destination Stock) (Stock, error) {
-		switch next := destination.Received[from] + 1; {
-		case transfer.Sequence < next:
+		if transfer.Sequence <= destination.Received[from] {
 			return destination, client.ErrUnchanged // another caller has delivered it
-		case transfer.Sequence > next:
-			return destination, fmt.Errorf("transfer %d from %q is missing; was a key deleted or restored?", next, from)
 		}
 		destination.Count += transfer.Units
-		destination.Received = withIncrement(destination.Received, from)
+		destination.Received = withEntry(destination.Received, from, transfer.Sequence)
 		return destination, nil
 	})
 	return err
@@ -115,10 +116,11 @@ func (inv Inventory) removeTransfer(ctx context.Context, from string, transfer T
 	return err
 }
 
-func withIncrement(counts map[string]int, key string) map[string]int {
-	if counts == nil {
-		counts = make(map[string]int)
+// withEntry sets an entry of a map that may be nil.
+func withEntry[V any](m map[string]V, key string, value V) map[string]V {
+	if m == nil {
+		m = make(map[string]V)
 	}
-	counts[key]++
-	return counts
+	m[key] = value
+	return m
 }
