@@ -42,10 +42,9 @@ func (c *Coordinator) findDetour(w *write.Operation, coordinators []ring.NodeID)
 
 	// Prefer a coordinator that only this node considers down.
 	to := coordinators[0]
-	for _, id := range p.Replicas[:p.PreferenceRank(to)] {
-		if slices.Contains(p.Down, id) && c.mayBeAlive(id, w) {
+	for _, id := range p.Down {
+		if p.CompareCoordinators(id, to) < 0 && c.mayBeAlive(id, w) {
 			to = id
-			break
 		}
 	}
 	isSecondRoute := to == coordinators[0]

@@ -58,7 +58,7 @@ func (c *Coordinator) Get(ctx context.Context, bucket, key string, o request.Rea
 // coordinateRead runs one attempt of a get on this node.
 func (c *Coordinator) coordinateRead(ctx context.Context, q *read.Request) (value request.Value, err error) {
 	if q.Params.UsesRegister && !q.Options.Conflicts { // a quorum read rejects that option
-		value, err = c.writes.ReadRegister(ctx, q)
+		value, err = c.writes.ReadRegisterInterruptibly(ctx, q)
 	} else {
 		value, err = c.reads.Serve(ctx, q)
 	}
@@ -223,9 +223,9 @@ func (c *Coordinator) coordinate(ctx context.Context, w *write.Operation) (recei
 	defer done()
 
 	if w.Op == datapath.OpUpdate {
-		receipt, err = c.updates.Submit(ctx, w)
+		receipt, err = c.writes.RunInterruptibly(ctx, w, c.updates.Submit)
 	} else {
-		receipt, err = c.writes.Coordinate(ctx, w)
+		receipt, err = c.writes.RunInterruptibly(ctx, w, c.writes.Coordinate)
 	}
 
 	if err == nil {

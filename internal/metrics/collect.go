@@ -41,7 +41,7 @@ func (c *Components) collect(out chan<- prometheus.Metric) {
 		c.nodeMetrics(status), &coord.Counters, coord.Gate.Admission(), c.Member.RPC.Counters(),
 		coord.Work.Governor.Stats(), coord.Work.Handoff.Stats(), coord.Work.Transfer.Stats(), coord.Work.GC.Report(),
 		coord.Work.Quarantine.Stats(), coord.Work.AntiEntropy.Stats(), coord.Work.BucketPurge.Stats(), coord.Work.TableRepair.Stats(),
-		coord.Feed.Stats(), c.Store.Counters, c.Store.Space.State(),
+		coord.Feed.Stats(), c.Store.Counters, c.Store.Space.State(), coord.Operator.DiskStats(),
 	} {
 		emitTagged(out, stats)
 	}

@@ -20,6 +20,13 @@ func WithTimeoutOrDone(parent, lifetime context.Context, c Clock, d time.Duratio
 	return l, l.cancel
 }
 
+// WithInterrupt is like WithTimeoutOrDone, except that EndOf reports signal in a field of its own. It therefore starts no
+// timer even if parent has a lifetime already.
+func WithInterrupt(parent, signal context.Context, c Clock, d time.Duration) (context.Context, context.CancelFunc) {
+	l := &timeoutCtx{Context: parent, lifetime: signal, isInterrupt: true, clock: c, expiresAt: c.Now().Add(d)}
+	return l, l.cancel
+}
+
 // timeoutCtx is a timeout context that creates its timer and channel lazily, on the first call to Done. Most requests
 // complete without that call.
 type timeoutCtx struct {
@@ -33,6 +40,7 @@ type timeoutCtx struct {
 	cancelInner  context.CancelCauseFunc
 	timer        Timer
 	stopLifetime func() bool // stops watching the second context of WithTimeoutOrDone
+	isInterrupt  bool        // see WithInterrupt; immutable
 	canceled     bool        // cancel was called
 	deadline     time.Time   // cached by Deadline
 }
@@ -119,6 +127,8 @@ type End struct {
 	Gone <-chan struct{} // closed when the caller's context is done
 	Life <-chan struct{} // closed when the lifetime context passed to WithTimeoutOrDone is done; nil if there is none
 	By   time.Time       // the earliest deadline; zero if there is none
+
+	Interrupted <-chan struct{} // closed when the signal passed to WithInterrupt is done; nil if there is none
 }
 
 // WithValue is like context.WithValue, but EndOf can still find the timeouts in parent.
@@ -149,12 +159,16 @@ func EndOf(ctx context.Context) (end End) {
 			continue
 		}
 		l, ok := ctx.(*timeoutCtx)
-		if !ok || l.lifetime != nil && end.Life != nil {
+		done := &end.Life
+		if ok && l.isInterrupt {
+			done = &end.Interrupted
+		}
+		if !ok || l.lifetime != nil && *done != nil {
 			end.Gone = ctx.Done()
 			return end
 		}
 		if l.lifetime != nil {
-			end.Life = l.lifetime.Done()
+			*done = l.lifetime.Done()
 		}
 		if end.By.IsZero() || l.expiresAt.Before(end.By) {
 			end.By = l.expiresAt

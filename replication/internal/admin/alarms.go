@@ -7,12 +7,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
 )
 
-// diskAlarms returns the alarms for disk failure, unclean shutdown, a lost WAL, low disk space and corruption.
+// diskAlarms returns the alarms for disk failure, unclean shutdown, a lost WAL, low disk space, a slow disk and corruption.
 func (op *Operator) diskAlarms() (alarms []string) {
 	if err := op.opts.Store.Fault.Err(); err != nil {
 		return []string{fmt.Sprintf("%v: this node can no longer serve data from its disk; "+
@@ -30,8 +31,15 @@ func (op *Operator) diskAlarms() (alarms []string) {
 		alarms = append(alarms, fmt.Sprintf("disk full: %d of %d MiB free (critical watermark %d MiB); accepting only writes that free space, "+
 			"and resuming automatically once there is enough", st.Free/mib, st.Total/mib, st.Full/mib))
 	}
+	if op.opts.Disks.OwnState() == peers.DiskSlow {
+		alarms = append(alarms, "slow disk: fsyncs take much longer than on the other nodes; forwarding client writes to other replicas "+
+			"until the disk has recovered")
+	}
 	return slices.Concat(alarms, op.walAlarms(), op.opts.Repairer.Alarms())
 }
+
+// DiskStats returns the metrics of stepping aside as a coordinator, as a struct with metric tags.
+func (op *Operator) DiskStats() any { return op.opts.Disks.Stats() }
 
 // walAlarmPeriod is how long the loss of the WAL is reported. It spans a night, when cleanup jobs usually run.
 const walAlarmPeriod = 24 * time.Hour

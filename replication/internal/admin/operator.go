@@ -17,6 +17,7 @@ import (
 	"github.com/hengedb/henge/replication/internal/gc"
 	"github.com/hengedb/henge/replication/internal/handoff"
 	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/replication/internal/peers"
 	"github.com/hengedb/henge/replication/internal/rebalance"
 	"github.com/hengedb/henge/replication/internal/repair"
 	"github.com/hengedb/henge/replication/internal/skew"
@@ -87,6 +88,7 @@ type Options struct {
 	Quarantiner *repair.Quarantiner
 	Repairer    *repair.TableRepairer
 	Skew        *skew.Monitor
+	Disks       *peers.DiskMonitor
 
 	IsStandalone bool // this node has no RPC address
 }

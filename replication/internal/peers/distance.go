@@ -48,12 +48,20 @@ func (p *Peers) UnloadedDistance(id ring.NodeID) time.Duration {
 	return distance
 }
 
-// SortByProximity sorts ids by Distance, and then moves recently slow nodes to the end.
+// SortByProximity sorts ids by Distance, and then moves recently slow nodes to the end, followed by those that have
+// stepped aside. This node stays first, because most of its reads need no fsync.
 func (p *Peers) SortByProximity(ids []ring.NodeID) {
 	slices.SortStableFunc(ids, func(a, b ring.NodeID) int {
 		return cmp.Compare(p.Distance(a)/distanceResolution, p.Distance(b)/distanceResolution)
 	})
 	p.SlowReplicas.Sort(ids, p.opts.Clock.Now)
+
+	if disks := p.Disks.View(); len(disks.degraded) > 0 {
+		if len(ids) > 0 && ids[0] == p.self {
+			ids = ids[1:]
+		}
+		slices.SortStableFunc(ids, disks.Compare)
+	}
 }
 
 // Distant returns those of the given nodes that are in another region.

@@ -44,6 +44,7 @@ type Peers struct {
 
 	Hedging      Hedging
 	SlowReplicas SlowNodes
+	Disks        *DiskMonitor
 
 	opts Options
 	self ring.NodeID
@@ -51,7 +52,9 @@ type Peers struct {
 
 // New returns a Peers without latency history.
 func New(opts Options) *Peers {
-	return &Peers{firstPull: make(chan struct{}, 1), opts: opts, self: opts.Store.NodeID()}
+	p := &Peers{firstPull: make(chan struct{}, 1), opts: opts, self: opts.Store.NodeID()}
+	p.Disks = newDiskMonitor(p)
+	return p
 }
 
 // MaxFallbacks returns the maximum number of fallbacks that a request may contact: two for each primary.

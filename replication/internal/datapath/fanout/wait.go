@@ -33,6 +33,7 @@ func (r *Round) SleepUntil(ctx context.Context, deadline time.Time) bool {
 	case <-r.inbox.wake:
 	case <-end.Gone:
 	case <-end.Life:
+	case <-end.Interrupted:
 	}
 	return false
 }

@@ -16,6 +16,7 @@ import (
 // up.
 type List struct {
 	State         *ring.State
+	Disks         *peers.DiskView
 	Partition     ring.Partition
 	Replicas      []ring.NodeID // the primaries that serve reads, in preference order
 	Second        []ring.NodeID // for a write during a rebalance, the replica set (old or new) that does not serve reads (protocol rule R4)
@@ -33,7 +34,7 @@ type Locator struct{ *datapath.Node }
 
 // ListFor returns the preference list of a ring position, split into live and down nodes.
 func (loc *Locator) ListFor(state *ring.State, position ring.Position) List {
-	p := List{State: state, Partition: position.Partition(state.Partitions)}
+	p := List{State: state, Disks: loc.Peers.Disks.View(), Partition: position.Partition(state.Partitions)}
 	p.Replicas = state.Primaries(p.Partition)
 
 	p.Up = make([]ring.NodeID, 0, len(p.Replicas))
@@ -83,14 +84,24 @@ func (loc *Locator) addByHealth(p *List, id ring.NodeID) {
 // WriteCoordinators returns the nodes that can coordinate a write, in failover order.
 //
 // The first live replica in the preference list coordinates all writes of a key, which serializes them as on a single
-// machine. All nodes must agree on that order, so it ignores measured latency.
+// machine. All nodes must agree on that order, so it ignores measured latency. Only a replica that has announced a
+// slow or full disk moves behind the others. It still precedes the fallbacks, which lack the key.
 //
 // A replica that takes over, or a coordinator that returns, may have missed the latest write. The write path
 // compensates for that with preceding reads and follow-up writes.
 func (loc *Locator) WriteCoordinators(p *List, strict bool) []ring.NodeID {
 	coordinators := loc.ReadCoordinators(p, strict)
-	slices.SortStableFunc(coordinators, func(a, b ring.NodeID) int { return p.PreferenceRank(a) - p.PreferenceRank(b) })
+	slices.SortStableFunc(coordinators, p.CompareCoordinators)
 	return coordinators
+}
+
+// CompareCoordinators orders nodes as WriteCoordinators does.
+func (p *List) CompareCoordinators(a, b ring.NodeID) int {
+	rankA, rankB := p.PreferenceRank(a), p.PreferenceRank(b)
+	if max(rankA, rankB) == len(p.Replicas) {
+		return rankA - rankB
+	}
+	return cmp.Or(p.Disks.Compare(a, b), rankA-rankB)
 }
 
 // ReadCoordinators returns the nodes that can coordinate a request, best first: this node if it is a primary, then the

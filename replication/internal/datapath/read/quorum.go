@@ -61,7 +61,10 @@ func NewPath(d *fanout.Dispatcher) *Path {
 // local copy; otherwise it may be coalesced with concurrent reads of the key.
 func (rp *Path) Serve(ctx context.Context, q *Request) (request.Value, error) {
 	q.grantors, q.bypassDisk = nil, rp.shouldBypassDisk(q)
-	if others := q.Params.Quorum - 1; others > 0 && q.Placement.IsReplica && !q.Params.Strict {
+
+	// The leases of a node that has stepped aside would delay the writes of its successor.
+	others := q.Params.Quorum - 1
+	if others > 0 && q.Placement.IsReplica && !q.Params.Strict && !q.Placement.Disks.IsDegraded(rp.Self) {
 		q.grantors = rp.Leases.ValidGrantors(q.Placement.State, q.Placement.Partition, q.Key.Bucket, q.Placement.Up, others)
 	}
 	if q.isLocalQuorum() {

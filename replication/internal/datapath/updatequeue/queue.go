@@ -202,8 +202,9 @@ func (qs *Queues) sendOffers(ctx context.Context, origin ring.NodeID, offers []m
 		return qs.pending.acceptAll(offers), nil
 	}
 
-	// The update has probably come through a relay. A node that had stopped, however, must have restarted to send it.
-	if !wp.Health.Up(origin) && wp.Health.Node(origin).Cause != request.CauseStopped {
+	// The update has probably come through a relay. A node that had stopped, however, must have restarted to send it,
+	// and one that has stepped aside is only briefly down for its late acks.
+	if !wp.Health.Up(origin) && wp.Health.Node(origin).Cause != request.CauseStopped && !wp.Peers.Disks.View().IsDegraded(origin) {
 		return nil, rpc.ErrUnreachable
 	}
 

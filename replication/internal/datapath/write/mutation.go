@@ -40,7 +40,7 @@ type mutation struct {
 	isPastDeadline bool
 	mayHaveCopy    bool // see Outcome
 	isFallback     bool // the current object is a hint
-	isFailover     bool // this node is not the key's first replica, which may have applied the write
+	isFailover     bool // this node is not the key's first coordinator, which may have applied the write
 }
 
 // effect is what a mutation has done. It is zero if the write had been applied before.

@@ -75,7 +75,10 @@ func (v *votedWrite) beginBallot(ctx context.Context, w *Operation) (ballot.Ball
 	}
 
 	// Our stored version serves as our promise, but a crash may lose it while the other replicas keep theirs.
-	return b, wp.persistPromise(ctx, &w.Route, func(ctx context.Context) error { return wp.Replica.CoverBallot(ctx, b.Stamp) })
+	if err := wp.persistPromise(ctx, &w.Route, func(ctx context.Context) error { return wp.Replica.CoverBallot(ctx, b.Stamp) }); err != nil {
+		return b, NotWritten(err)
+	}
+	return b, nil
 }
 
 // localDigest returns the digest of this node's copy of the key, so that replicas with the same copy need not send

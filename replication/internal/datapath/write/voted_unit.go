@@ -98,7 +98,7 @@ func (wp *Path) coordinateCreates(ctx context.Context, creates []*unitCreate, or
 				c.Receipt = m.receipt
 				wp.Turns.ObserveWrite(c.Key)
 			case m.isStored():
-				detach(c, c.replicate)
+				detach(c, wp.interruptible(c.replicate))
 			case errors.Is(c.storeErr, request.ErrPrecondition):
 				wp.Resume(ctx, c.UnitWrite, c.reject, ordinary) // does not block, because that error is not retried
 			default:

@@ -1,0 +1,35 @@
+package placement
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/storage"
+	"github.com/hengedb/henge/storage/clock"
+)
+
+// This file interrupts the attempts that are in progress when this node steps aside (see peers.DiskMonitor). They may be
+// waiting for its disk, or for a lock whose holder is, and would otherwise do so for as long as their timeout allows.
+
+// ErrSteppedAside makes an interrupted attempt fail over.
+var ErrSteppedAside = fmt.Errorf("%w: %w or full, so another replica must coordinate", request.ErrNotReady, storage.ErrStalled)
+
+// UntilStepAside returns the context for a local attempt. Unless no other replica is up, it ends if this node steps aside,
+// or has done so since the route was computed.
+func (loc *Locator) UntilStepAside(ctx context.Context, t *Route) (context.Context, context.CancelFunc) {
+	if len(t.Placement.Up) < 2 {
+		return ctx, func() {}
+	}
+	return clock.WithInterrupt(ctx, t.Placement.Disks.SteppedAside, loc.Clock, t.Params.Timeout)
+}
+
+// WasInterrupted reports whether an attempt has failed with err because its context, which UntilStepAside has derived from
+// ctx, was canceled. A verdict, such as a failed condition, stands.
+func WasInterrupted(ctx, attemptCtx context.Context, err error) bool {
+	if err == nil || ctx.Err() != nil || !errors.Is(attemptCtx.Err(), context.Canceled) {
+		return false
+	}
+	return errors.Is(err, context.Canceled) || request.Retryable(err)
+}

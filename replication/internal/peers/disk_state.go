@@ -1,0 +1,109 @@
+package peers
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/ring"
+	"github.com/hengedb/henge/storage"
+)
+
+// This file has the rules by which a node steps aside as a coordinator. They perform no I/O; disk_monitor.go applies them.
+
+// DiskState ranks a node as a coordinator, the lowest first. Its values are part of the wire format.
+type DiskState byte
+
+// Values of DiskState.
+const (
+	DiskOK   DiskState = iota
+	DiskSlow           // much slower than the other nodes' disks, or stalled
+	DiskFull           // below the low watermark
+)
+
+func (s DiskState) String() string { return [...]string{"ok", "slow", "full"}[s] }
+
+// DiskView is an immutable snapshot of the states of all nodes' disks. In a nil view, all are DiskOK.
+type DiskView struct {
+	// SteppedAside ends when this node next steps aside. The requests that were routed under the view must then fail over.
+	SteppedAside context.Context
+
+	degraded map[ring.NodeID]diskReport
+}
+
+type diskReport struct {
+	state DiskState
+	at    time.Time
+}
+
+// State returns the state of a node's disk.
+func (v *DiskView) State(id ring.NodeID) DiskState {
+	if v == nil {
+		return DiskOK
+	}
+	return v.degraded[id].state
+}
+
+// IsDegraded reports whether a node has stepped aside.
+func (v *DiskView) IsDegraded(id ring.NodeID) bool { return v.State(id) != DiskOK }
+
+// Compare orders nodes by their states.
+func (v *DiskView) Compare(a, b ring.NodeID) int { return cmp.Compare(v.State(a), v.State(b)) }
+
+const (
+	// slowFsync is the latency from which a disk can count as slow. Its node then exceeds the replica timeout.
+	slowFsync = health.MinTimeout
+	// stallFactor is how much longer a single fsync must take, because healthy disks also pause now and then.
+	stallFactor = 3
+	// slowFactor is how much faster the other disks must be. Otherwise another coordinator would gain little.
+	slowFactor = 4
+	// maxProbeLimit is the slowest fsync with which another node could serve a write within the default timeout.
+	maxProbeLimit = 250 * time.Millisecond
+
+	// A node resumes coordinating once its disk has been healthy for a delay between these bounds, because each change of
+	// coordinator can create siblings and conflicts. The delay doubles with each relapse within maxResumeDelay.
+	minResumeDelay = 3 * time.Second
+	maxResumeDelay = time.Minute
+)
+
+// ownDisk decides the state of this node's disk. The zero value is DiskOK.
+type ownDisk struct {
+	state       DiskState
+	lastFault   time.Time
+	resumeDelay time.Duration
+}
+
+// probeLimit returns how fast the other nodes' fsyncs must be for this disk to count as slow, or 0 if it is fast enough
+// in any case.
+func (d *ownDisk) probeLimit(l storage.CommitLatency) time.Duration {
+	latency := max(l.Recent, l.InFlight/stallFactor)
+	if d.state == DiskSlow { // halve both thresholds, so that a disk that is close to one does not alternate
+		latency *= 2
+	}
+	if latency < slowFsync {
+		return 0
+	}
+	return min(latency/slowFactor, maxProbeLimit)
+}
+
+// observe records a measurement. A fault takes effect at once, and a recovery after resumeDelay.
+func (d *ownDisk) observe(measured DiskState, now time.Time) {
+	healthyFor := now.Sub(d.lastFault).Abs()
+	if measured == DiskOK {
+		if healthyFor >= d.resumeDelay {
+			d.state = DiskOK
+		}
+		return
+	}
+
+	switch {
+	case d.state != DiskOK:
+	case healthyFor < d.resumeDelay+maxResumeDelay:
+		d.resumeDelay = min(2*d.resumeDelay, maxResumeDelay)
+	default:
+		d.resumeDelay = minResumeDelay
+	}
+	d.state = measured
+	d.lastFault = now
+}

@@ -1,0 +1,70 @@
+package peers
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hengedb/henge/replication/internal/message"
+	"github.com/hengedb/henge/replication/rpc"
+	"github.com/hengedb/henge/storage"
+)
+
+// A disk is compared with the others only if its fsyncs are repeatedly slow, or one has stalled.
+func TestOwnDisk_ProbeLimit(t *testing.T) {
+	const ms = time.Millisecond
+	for name, tc := range map[string]struct {
+		state   DiskState
+		latency storage.CommitLatency
+		want    time.Duration
+	}{
+		"hard disk":           {DiskOK, storage.CommitLatency{Recent: 80 * ms}, 0},
+		"single pause, ended": {DiskOK, storage.CommitLatency{Last: time.Second, Recent: ms}, 0},
+		"short pause":         {DiskOK, storage.CommitLatency{InFlight: 250 * ms}, 0},
+		"slow":                {DiskOK, storage.CommitLatency{Recent: 200 * ms}, 50 * ms},
+		"stalled":             {DiskOK, storage.CommitLatency{InFlight: 300 * ms}, 25 * ms},
+		"long stalled":        {DiskSlow, storage.CommitLatency{InFlight: time.Hour}, maxProbeLimit},
+		"partly recovered":    {DiskSlow, storage.CommitLatency{Recent: 80 * ms}, 40 * ms},
+		"recovered":           {DiskSlow, storage.CommitLatency{Recent: 40 * ms}, 0},
+	} {
+		d := ownDisk{state: tc.state}
+		if got := d.probeLimit(tc.latency); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// A disk that stalls every ten seconds soon stays aside. After a healthy period, a single stall is brief again.
+func TestOwnDisk_RelapsesDelayReturn(t *testing.T) {
+	var d ownDisk
+	now := time.Unix(0, 0)
+	secondsAside := func(period int) (aside int) {
+		d.observe(DiskSlow, now)
+		for range period {
+			if d.state != DiskOK {
+				aside++
+			}
+			now = now.Add(time.Second)
+			d.observe(DiskOK, now)
+		}
+		return aside
+	}
+
+	for i, step := range []struct{ period, want int }{{10, 3}, {10, 6}, {10, 10}, {10, 10}, {100, 12}, {10, 3}} {
+		if got := secondsAside(step.period); got != step.want {
+			t.Errorf("after stall %d, the node stepped aside for %d s, want %d", i+1, got, step.want)
+		}
+	}
+}
+
+// Invalid messages are rejected before they have any effect.
+func TestDiskMonitor_MalformedMessages(t *testing.T) {
+	var m DiskMonitor
+	for _, body := range [][]byte{nil, {3}, {1, 1}, make([]byte, 9)} {
+		for _, handle := range []rpc.Handler{m.HandleState, m.HandleProbe} {
+			if _, err := handle(t.Context(), &rpc.Request{Body: body}); !errors.Is(err, message.ErrMalformed) {
+				t.Errorf("body %x: got %v, want %v", body, err, message.ErrMalformed)
+			}
+		}
+	}
+}
