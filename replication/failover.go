@@ -16,13 +16,14 @@ type silentCoordinator struct {
 	waitsForCoordinator bool // see write.Plan
 	isLarge             bool // it may still be in transit
 	isRelayed           bool // it was sent through another replica, so keep-alives and liveness are that node's
-	canWait             bool // the call is still open, and the write has not waited for MaxCoordinatorWait
+	canWait             bool // the call is still open, and the write has not used up its failoverSchedule.wait
 	isOvertaken         bool // an earlier coordinator has applied the write meanwhile, and is the next candidate
 
 	// The coordinator and the network.
 	sendsKeepAlives bool // the cluster's format level has them
 	hasKeepAlive    bool
 	isUp            bool // according to the failure detector
+	hasSteppedAside bool // see peers.DiskMonitor
 	isPartitioned   bool // see forwardRound.isPartitioned
 }
 
@@ -45,6 +46,10 @@ func (s silentCoordinator) owesKeepAlive() bool {
 	expectsKeepAlive := s.isWrite && s.sendsKeepAlives && !s.isLarge
 	return expectsKeepAlive && !s.hasKeepAlive
 }
+
+// isWorking reports whether nothing suggests that another coordinator would be faster. Only then does a longer timeout
+// lengthen the wait, because a failover would multiply the work of a cluster that is overloaded or has only slow disks.
+func (s silentCoordinator) isWorking() bool { return s.isUp && !s.isRelayed && !s.hasSteppedAside }
 
 func (s silentCoordinator) decide() failoverAction {
 	// In a network partition the coordinator is more likely cut off than stalled, and its successor needs the time to
@@ -91,8 +96,8 @@ func (s failoverSchedule) betweenRegions(timeout, roundTrip time.Duration) failo
 // forwardAttempt is all that the times of one call of a forwarded request depend on.
 type forwardAttempt struct {
 	// The request.
-	timeout         time.Duration
-	remaining       time.Duration // of timeout
+	budget          time.Duration // see fanout.Dispatcher.FailoverBudget
+	remaining       time.Duration // of the timeout
 	minWait         time.Duration // what remains of failoverSchedule.wait, if the write waits for its coordinator
 	replicaTimeout  time.Duration
 	transferTimeout time.Duration // the replica timeout for the value of a write
@@ -119,14 +124,14 @@ func (a forwardAttempt) times() attemptTimes {
 	if a.readsReplicas {
 		// Distances take 15 seconds to follow a longer route. The smoothed round trip is faster, but stays high after
 		// packet loss, so it must leave time to fail over.
-		smoothed := min(a.roundTrip, a.timeout*2/5-a.replicaTimeout-extra)
+		smoothed := min(a.roundTrip, a.budget*2/5-a.replicaTimeout-extra)
 		extra += max(smoothed, a.farthestReplica)
 	}
 	if a.takesTurn {
-		extra += write.MaxTurnWait(a.timeout)
+		extra += write.MaxTurnWait(a.budget)
 	}
 	if a.isRelayed && !a.isWrite { // the read may wait for several proposals, and this node has already failed to serve it
-		extra += a.timeout / 4
+		extra += a.budget / 4
 	}
 
 	// A relay's keep-alive earns it a second timeout. Both must leave a fifth of the time to the next coordinator.

@@ -26,14 +26,18 @@ import (
 // forwardRound forwards a request to one candidate coordinator after another, until any of them responds.
 type forwardRound struct {
 	fanout.Round
-	pending    *updatequeue.PendingUpdates
-	params     placement.Params
-	header     message.Forward
-	write      *write.Operation // the write being forwarded; nil for a read
-	local      func(context.Context) message.Reply
-	reply      *message.Reply // the reply to return to the client; nil until a coordinator gives a final one
-	lastErr    error          // the error of the last failed coordinator; nil if that node never responded
-	failoverAt time.Time      // when a write stops waiting for a slow coordinator
+	pending *updatequeue.PendingUpdates
+	params  placement.Params
+	header  message.Forward
+	write   *write.Operation // the write being forwarded; nil for a read
+	local   func(context.Context) message.Reply
+	reply   *message.Reply // the reply to return to the client; nil until a coordinator gives a final one
+	lastErr error          // the error of the last failed coordinator; nil if that node never responded
+
+	started        time.Time
+	budget         time.Duration // see fanout.Dispatcher.FailoverBudget
+	failoverAt     time.Time     // when a write stops waiting for a silent coordinator; a fraction of budget
+	slowFailoverAt time.Time     // the same for one that is working; a fraction of the timeout
 
 	shared *fanout.SharedCall // while set, the request is added to this call instead of being sent; see forwardUnit
 	part   fanout.Part        // the request in that call
@@ -51,7 +55,7 @@ func (c *Coordinator) newForwardRound(ctx context.Context, route *placement.Rout
 		Method: message.MethodForward,
 		Plan:   quorum.Round{Serving: quorum.Need{Quorum: 1, Target: 1}, Strict: params.Strict, ReplicaTimeout: params.ReplicaTimeout(0)},
 	})
-	f.failoverAt = f.Deadline.Add(params.MaxCoordinatorWait() - params.Timeout)
+	f.started = f.Deadline.Add(-params.Timeout)
 	f.candidates = newCandidateList(&f.Plan, coordinators, detour)
 	return f
 }
@@ -140,7 +144,7 @@ func (f *forwardRound) encodeForward(call *fanout.Call) ([]byte, error) {
 func (f *forwardRound) describeAttempt(call *fanout.Call) forwardAttempt {
 	p := &f.Route.Placement
 	a := forwardAttempt{
-		timeout: f.params.Timeout, remaining: f.Deadline.Sub(call.Started),
+		budget: f.budget, remaining: f.Deadline.Sub(call.Started),
 		replicaTimeout: f.Plan.ReplicaTimeout, linkAllowance: call.ExtraTimeout,
 		isWrite: f.write != nil, isFirst: call.Tag == 0, isRelayed: isRelay(call),
 	}
@@ -227,12 +231,30 @@ func (f *forwardRound) HandleResponse(call *fanout.Call, body []byte) error {
 		f.markStarted()
 	}
 	if f.write != nil && errors.Is(reply.Err, request.ErrTimeout) {
-		f.candidates.missedDeadline(call.Member)
+		f.handleMissedDeadline(call)
 	}
 	if message.IsStalled(reply.Err) || isLocalFailure(reply.Err) {
 		f.candidates.dropRelayTo(call.Node)
 	}
 	return failoverError{reply.Err}
+}
+
+// handleMissedDeadline gives a coordinator another attempt. If the budget was too short for a conditional write, that comes
+// next and has the time that the timeout allows, because the other candidates would be no faster.
+func (f *forwardRound) handleMissedDeadline(call *fanout.Call) {
+	isAwaited := f.write.Plan.WaitsForCoordinator && call.Tag == len(f.Calls)-1
+	hasMoreTime := f.failoverAt.Before(f.slowFailoverAt) && f.Dispatcher.Clock.Now().Before(f.slowFailoverAt)
+	if isAwaited && hasMoreTime && !f.hasSteppedAside(call) {
+		f.failoverAt = f.slowFailoverAt
+		f.candidates.retryNext(call.Member)
+		return
+	}
+	f.candidates.missedDeadline(call.Member)
+}
+
+// hasSteppedAside reports whether the call's coordinator has announced a slow or full disk.
+func (f *forwardRound) hasSteppedAside(call *fanout.Call) bool {
+	return f.Dispatcher.Peers.Disks.View().IsDegraded(cmp.Or(call.RelayTo, call.Node))
 }
 
 // CountRequest counts a forwarded request once, even if it is resent.
@@ -295,21 +317,13 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 		isOvertaken:         f.copies.isOvertaken(call.Tag),
 		sendsKeepAlives:     f.Route.Placement.State.Format >= formatlevel.Relays,
 		hasKeepAlive:        call.Receiving,
+		hasSteppedAside:     f.hasSteppedAside(call),
 	}
-	roundTrip, _ := d.RPC.RoundTrip(call.Node)
 	late := f.ObserveLateCall(call)
 	late.IsOverdue = s.owesKeepAlive() && f.IsOverdue(call)
-	late.Coordinator = &fanout.LateCoordinator{
-		HasAccepted:   s.hasKeepAlive && !s.isRelayed,
-		SinceWrite:    d.Health.SinceActivity(call.Node, health.CoordinatedWrite),
-		RoundTrip:     roundTrip,
-		UntilFailover: f.failoverAt.Sub(now),
-		UntilDeadline: f.Deadline.Sub(now),
-	}
-	decision := late.Decide()
 
 	// Inform the failure detector first, because the failover depends on its view.
-	d.ApplyReport(call.Node, decision.Report)
+	d.ApplyReport(call.Node, late.Decide().Report)
 	slowNode := call.Node
 	if s.isRelayed && s.hasKeepAlive { // the relay is responsive, and the next coordinator needs it for its quorum
 		slowNode = call.RelayTo
@@ -317,8 +331,22 @@ func (f *forwardRound) ReportUnresponsive(call *fanout.Call) {
 	d.Peers.SlowReplicas.Penalize(slowNode, now)
 	f.Route.SilentCoordinator = cmp.Or(f.Route.SilentCoordinator, slowNode)
 
-	s.canWait = decision.MaxWait > 0 && call.State == quorum.Unresponsive
+	// Determine how much longer the coordinator may be awaited.
 	s.isUp = d.Health.Up(call.Node)
+	failoverAt := f.failoverAt
+	if s.isWorking() && f.slowFailoverAt.After(failoverAt) {
+		failoverAt = f.slowFailoverAt
+	}
+	roundTrip, _ := d.RPC.RoundTrip(call.Node)
+	late.Coordinator = &fanout.LateCoordinator{
+		HasAccepted:   s.hasKeepAlive && !s.isRelayed,
+		SinceWrite:    d.Health.SinceActivity(call.Node, health.CoordinatedWrite),
+		RoundTrip:     roundTrip,
+		UntilFailover: failoverAt.Sub(now),
+		UntilDeadline: f.Deadline.Sub(now),
+	}
+	decision := late.Decide()
+	s.canWait = decision.MaxWait > 0 && call.State == quorum.Unresponsive
 	s.isPartitioned = s.waitsForCoordinator && f.isPartitioned()
 
 	switch s.decide() {

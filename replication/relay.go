@@ -48,7 +48,7 @@ func (c *Coordinator) findDetour(w *write.Operation, coordinators []ring.NodeID)
 		}
 	}
 	isSecondRoute := to == coordinators[0]
-	if to == c.self || isSecondRoute && !c.scheduleFailover(w).triesRelay {
+	if to == c.self || isSecondRoute && !c.scheduleFailover(w, w.Params.Timeout).triesRelay {
 		return candidate{}
 	}
 

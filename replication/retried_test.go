@@ -296,7 +296,7 @@ func TestRetried_ResponseEndsLastCopy(t *testing.T) {
 }
 
 // A conditional write has failed over early, and has its result. The client receives that once the silent coordinator
-// has responded, which is long before its copy would expire.
+// has responded, which is before its copy would expire.
 func TestRetried_ResponseEndsEarlyFailover(t *testing.T) {
 	for _, want := range []error{nil, request.ErrWriteConflict} {
 		inSlowCluster(t, 5, ring.PolicySiblings, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
@@ -313,11 +313,17 @@ func TestRetried_ResponseEndsEarlyFailover(t *testing.T) {
 
 			// The first coordinator is unreachable for long enough to be marked down.
 			c.disconnect(p[0], p[1:]...)
-			time.Sleep(time.Second)
+			time.Sleep(600 * time.Millisecond)
 			c.reconnect(p[0], p[1:]...)
+			if len(result) > 0 {
+				t.Fatalf("the put returned %v while a copy could still be applied", <-result)
+			}
 
-			if err := resultAfterRelease(t, result, first); !errors.Is(err, want) {
-				t.Errorf("the put returned %v, want %v", err, want)
+			// That copy expires after three quarters of the failover budget, which is 150 ms from now.
+			released := time.Now()
+			first.Release()
+			if err := <-result; !errors.Is(err, want) || time.Since(released) > 100*time.Millisecond {
+				t.Errorf("the put returned %v, %v after its last copy was delivered; want %v", err, time.Since(released), want)
 			}
 		})
 	}

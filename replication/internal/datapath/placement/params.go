@@ -117,9 +117,6 @@ func CheckTimeout(timeout time.Duration) error {
 	return nil
 }
 
-// MaxCoordinatorWait returns how long a write waits for a slow coordinator. The rest of its timeout is for failover.
-func (params Params) MaxCoordinatorWait() time.Duration { return params.Timeout * 3 / 4 }
-
 // ReplicaTimeout returns how long to wait for an unresponsive node after sending it the given number of bytes, before
 // trying another. It is at most a third of the request's timeout, which leaves time for two more nodes. It assumes a
 // local link; fanout.Round.AddCall adds what each node's measured round trip requires.

@@ -305,15 +305,14 @@ func (wr *writeRound) decision() ballot.Decision {
 	return ballot.Decide(wr.voteOf, wr.Route.Placement.Replicas, wr.Route.Placement.Second)
 }
 
-// awaitDecision waits for further votes until they decide the write, the request ends, or the given time unless that is
-// zero.
+// awaitDecision waits for further votes until they decide the write, the request ends, or the given time.
 func (wr *writeRound) awaitDecision(ctx context.Context, until time.Time) ballot.Decision {
 	defer wr.StopTimer()
 	for wr.decision() == ballot.Undecided && ctx.Err() == nil && wr.writes.Lifecycle.Context().Err() == nil {
-		if !until.IsZero() && !wr.writes.Clock.Now().Before(until) {
+		if !wr.writes.Clock.Now().Before(until) {
 			break
 		}
-		wr.AwaitResponse(ctx, quorum.Step{Deadline: until, Stalled: until.IsZero()}, fanout.WakeOnEveryReply)
+		wr.AwaitResponse(ctx, quorum.Step{Deadline: until, Stalled: !wr.Route.Params.UsesRegister}, fanout.WakeOnEveryReply)
 	}
 	return wr.decision()
 }

@@ -3,9 +3,10 @@ package write
 import (
 	"context"
 	"errors"
-	"time"
+	"slices"
 
 	"github.com/hengedb/henge/replication/internal/ballot"
+	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/storage"
@@ -184,13 +185,38 @@ func (v *votedWrite) endAsWinner(w *Operation) {
 // Otherwise either a majority already has, or the write is sloppy, fallbacks have made up its quorum, and nothing is
 // known against it.
 func (v *votedWrite) awaitVotes(ctx context.Context, wr *writeRound) error {
-	if wr.hasVoteAgainst() && wr.awaitDecision(ctx, time.Time{}) != ballot.Won {
+	if wr.hasVoteAgainst() && wr.awaitLiveVoters(ctx) != ballot.Won {
 		return ConflictError(wr.Route.Key)
 	}
 	if wr.decision() == ballot.Won {
 		v.takeover.end(ballot.Won)
 	}
 	return nil
+}
+
+// awaitLiveVoters is awaitDecision for as long as a vote is due from a replica that is up and has not stepped aside. Any
+// other gets half of the failover budget.
+func (wr *writeRound) awaitLiveVoters(ctx context.Context) ballot.Decision {
+	wp := wr.writes
+	interval := wp.dispatcher.FailoverBudget(wr.Route, wr.Size) / 2
+	mayVote := func(call *fanout.Call) bool {
+		isAwaited := wr.voteOf(call.Node) == ballot.Awaited && !wp.Peers.Disks.View().IsDegraded(call.Node)
+		return isAwaited && wp.Health.Up(call.Node)
+	}
+
+	for {
+		for _, call := range wr.Calls {
+			if mayVote(call) {
+				wp.Health.Suspect(call.Node)
+			}
+		}
+
+		decision := wr.awaitDecision(ctx, wp.Clock.Now().Add(interval))
+		hasEnded := ctx.Err() != nil || wp.Lifecycle.Context().Err() != nil
+		if decision != ballot.Undecided || hasEnded || !slices.ContainsFunc(wr.Calls, mayVote) {
+			return decision
+		}
+	}
 }
 
 // Close implements Attempt.
