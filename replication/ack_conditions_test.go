@@ -207,6 +207,11 @@ func TestAck_FollowsLocalCommit(t *testing.T) {
 			t.Fatal("the WAL was not rotated")
 		}
 
+		time.Sleep(time.Millisecond)
+		if a.p[0].store.Commits.Latency().InFlight == 0 {
+			t.Error("the rotation does not count towards the latency of the disk")
+		}
+
 		a.commit(request.Quorum, a.wantStored)
 	})
 }

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -30,6 +31,20 @@ func TestForward_LongTimeoutDelaysNoFailover(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A conditional write whose deciding vote is due from a silent replica does not wait for its whole timeout.
+func TestConditional_SilentDecidingVoter(t *testing.T) {
+	inSlowCluster(t, 3, ring.PolicyLWW, func(t *testing.T, c *cluster, key storage.Key, p []*testNode) {
+		create := p[0].prepareWrite(t, datapath.OpPut, key, "v", request.WriteOptions{IfNoneMatch: "*", Timeout: longTimeout})
+		c.disconnect(p[2], p[:2]...)
+		must.Do(t, p[1].prepareWrite(t, datapath.OpPut, key, "rival", request.WriteOptions{}).storeLocally(t))
+
+		began := time.Now()
+		if _, err := create.commit(t); !errors.Is(err, request.ErrWriteConflict) || time.Since(began) > request.DefaultTimeout {
+			t.Errorf("the put returned %v after %v of virtual time, want a prompt %v", err, time.Since(began), request.ErrWriteConflict)
+		}
+	})
 }
 
 // coordinatorScript is how a coordinator treats every request that is forwarded to it.

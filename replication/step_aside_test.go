@@ -230,3 +230,27 @@ func TestStepAside_RequestsInFlight(t *testing.T) {
 		})
 	}
 }
+
+// A disk that stalls while the WAL is rotated blocks a write under its key lock. The puts that wait for that lock fail over.
+func TestStepAside_PutWaitsForKeyLock(t *testing.T) {
+	inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
+		p[0].mustPut(t, key, "old", request.WriteOptions{W: request.All})
+		disks[0].setDelay(10 * time.Second)
+		p[0].mustPut(t, key, "unsynced here", request.WriteOptions{})
+
+		// A real rotation would hold a mutex of Pebble, which stops virtual time.
+		var holder sync.WaitGroup
+		defer holder.Wait()
+		holder.Go(func() {
+			_, err := p[0].store.Write(t.Context(), storage.Key{Bucket: "default", Key: key}, storage.KindJoin, func(*storage.Tx) error {
+				time.Sleep(10 * time.Second)
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		})
+		time.Sleep(time.Millisecond)
+		expectCoordinator(t, key, p[:1], p[1])
+	})
+}

@@ -187,12 +187,17 @@ func TestEndOf_NeedsNoTimer(t *testing.T) {
 	life, end := context.WithCancel(t.Context())
 	outer, cancelOuter := WithTimeoutOrDone(caller, life, h, time.Minute)
 	defer cancelOuter()
-	inner, cancelInner := WithTimeout(outer, h, time.Hour)
+	signal, interrupt := context.WithCancel(t.Context())
+	middle, cancelMiddle := WithInterrupt(outer, signal, h, time.Hour)
+	defer cancelMiddle()
+	inner, cancelInner := WithTimeout(middle, h, time.Hour)
 	defer cancelInner()
 	got := EndOf(inner)
 	if want := h.now.Add(time.Minute); got.By != want {
 		t.Errorf("deadline %v, want the earlier one, %v", got.By, want)
 	}
+	interrupt()
+	<-got.Interrupted
 	gone()
 	<-got.Gone
 	end()
