@@ -16,7 +16,7 @@ from ._health import CHECK_INTERVAL, check_unhealthy_nodes, start_check
 from ._history import WriteHistory
 from ._send_queue import LIMITS, SLOT_BYTES, UPLOAD_LIMITS, AttemptKind, Permit, Waiter
 from ._signals import Signal
-from ._steps import POLL_INTERVAL, wait_for
+from ._steps import POLL_INTERVAL, call_in_next_turn, wait_for
 from ._wire import Record
 
 # A healthy node may wait 750 ms for a silent coordinator before it fails over.
@@ -225,15 +225,18 @@ class Call:
 
         slots = 1 + len(body) // SLOT_BYTES + (body.count(b"\n") // 2 if is_batch else 0)
         kind = attempt_kind(self._last_error)
-        until = self._end - min(self._timeout / 2, MIN_ATTEMPT_TIME)
+        reserve = min(self._timeout / 2, MIN_ATTEMPT_TIME)
+        until = self._end - reserve
         waiter = Waiter(len(body), slots, kind, until, self._is_preferred)
 
         # A bulk job may start more calls than a bucket can complete within one timeout.
         if kind == "first" and queue.extends_waits:
             waiter.stall_timeout = until - monotonic()
+            if self._client._is_async and self._client._has_default_timeout:
+                call_in_next_turn(partial(self._restart_timeout, waiter))
         self._permit = await queue.acquire(waiter, self._closed)
         if waiter.until > until:
-            self._end += waiter.until - until
+            self._end = max(self._end, waiter.until + reserve)
         self._raise_if_closed("none")
         if waiter.is_shed:
             detail = "the request was not sent, because calls keep arriving faster than the cluster serves them"
@@ -243,6 +246,14 @@ class Call:
 
         self._node = self._permit.node
         self._has_used_budget |= kind == "retry"
+
+    def _restart_timeout(self, waiter: Waiter) -> None:
+        """Exclude the time in which other tasks were started, which can exceed ten seconds for 50,000 of them."""
+        now = monotonic()
+        self._end = max(self._end, now + self._timeout)
+        with self._client._lock:
+            if waiter.stall_timeout:
+                waiter.until = max(waiter.until, now + waiter.stall_timeout)
 
     def _is_preferred(self, node: Node) -> bool:
         return node is self._node if self._keeps_node else node not in self._failed_nodes

@@ -163,3 +163,12 @@ def is_ready(sock: socket.socket, timeout: float, *, is_write: bool) -> bool:
     poll = select.poll()
     poll.register(sock, select.POLLOUT if is_write else select.POLLIN)
     return bool(poll.poll(1000 * timeout))
+
+
+def call_in_next_turn(callback: Callable[[], None]) -> None:
+    """Call back before this thread's event loop, if it has one, next handles timers and sockets."""
+    try:
+        loop = asyncio.get_running_loop()
+    except RuntimeError:
+        return
+    loop.call_soon(callback)
