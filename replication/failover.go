@@ -101,9 +101,8 @@ type forwardAttempt struct {
 	minWait         time.Duration // what remains of failoverSchedule.wait, if the write waits for its coordinator
 	replicaTimeout  time.Duration
 	transferTimeout time.Duration // the replica timeout for the value of a write
-	isWrite         bool
-	readsReplicas   bool // the coordinator needs a round trip before it applies the write, or a long one for the read
-	takesTurn       bool // see write.Turns
+	readsReplicas   bool          // the coordinator needs a round trip before it applies the write, or a long one for the read
+	takesTurn       bool          // see write.Turns
 
 	// The candidate.
 	isFirst         bool
@@ -129,9 +128,6 @@ func (a forwardAttempt) times() attemptTimes {
 	}
 	if a.takesTurn {
 		extra += write.MaxTurnWait(a.budget)
-	}
-	if a.isRelayed && !a.isWrite { // the read may wait for several proposals, and this node has already failed to serve it
-		extra += a.budget / 4
 	}
 
 	// A relay's keep-alive earns it a second timeout. Both must leave a fifth of the time to the next coordinator.

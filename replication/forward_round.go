@@ -146,10 +146,10 @@ func (f *forwardRound) describeAttempt(call *fanout.Call) forwardAttempt {
 	a := forwardAttempt{
 		budget: f.budget, remaining: f.Deadline.Sub(call.Started),
 		replicaTimeout: f.Plan.ReplicaTimeout, linkAllowance: call.ExtraTimeout,
-		isWrite: f.write != nil, isFirst: call.Tag == 0, isRelayed: isRelay(call),
+		isFirst: call.Tag == 0, isRelayed: isRelay(call),
 	}
 
-	if a.isWrite {
+	if f.write != nil {
 		a.readsReplicas = f.write.Plan.ReadsFirst()
 		a.transferTimeout = f.params.ReplicaTimeout(2 * len(f.write.Body()))
 		if f.write.Plan.WaitsForCoordinator {

@@ -11,7 +11,6 @@ import (
 	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/replication/internal/datapath/fanout"
 	"github.com/hengedb/henge/replication/internal/datapath/placement"
-	"github.com/hengedb/henge/replication/internal/datapath/read"
 	"github.com/hengedb/henge/replication/internal/datapath/write"
 	"github.com/hengedb/henge/replication/internal/health"
 	"github.com/hengedb/henge/replication/internal/message"
@@ -58,23 +57,6 @@ func (c *Coordinator) findDetour(w *write.Operation, coordinators []ring.NodeID)
 		return newCandidate(p.Up[via], to)
 	case !isSecondRoute && w.Plan.WaitsForCoordinator && c.Health.IsBrieflyUnresponsive(to): // no relay, so try it directly
 		return newCandidate(to, 0)
-	}
-	return candidate{}
-}
-
-// findReadRelay returns a relay if a linearizable read keeps losing its ballots, which shows that a coordinator that is
-// down for this node still works. A single loss may be to the last ballot of a dead one.
-func (c *Coordinator) findReadRelay(q *read.Request) candidate {
-	p := &q.Placement
-	if q.LostBallots < 2 || p.State.Format < formatlevel.RelayedReads {
-		return candidate{}
-	}
-
-	via := slices.IndexFunc(p.Up, func(id ring.NodeID) bool { return id != c.self })
-	for _, id := range p.Replicas[:p.PreferenceRank(c.self)] {
-		if via >= 0 && slices.Contains(p.Down, id) && c.Health.Node(id).InGossip {
-			return newCandidate(p.Up[via], id)
-		}
 	}
 	return candidate{}
 }
@@ -137,7 +119,7 @@ func (c *Coordinator) relay(ctx context.Context, req *rpc.Request, header messag
 	return message.Reply{Err: write.MayBeWritten(fmt.Errorf("%w: %w", unreachable, err))}.Encode(encoding)
 }
 
-// relayRead is relay for a read, which needs no deadline and gets no keep-alive.
+// relayRead is relay for a read, which needs no deadline and gets no keep-alive. Only release 0.9.0 requests it.
 func (c *Coordinator) relayRead(ctx context.Context, req *rpc.Request, header message.Forward) ([]byte, error) {
 	to := header.RelayTo
 	header.RelayTo = 0

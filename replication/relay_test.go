@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/hengedb/henge/internal/must"
+	"github.com/hengedb/henge/replication/internal/datapath"
 	"github.com/hengedb/henge/replication/internal/health"
+	"github.com/hengedb/henge/replication/internal/message"
 	"github.com/hengedb/henge/replication/request"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage"
@@ -241,8 +243,22 @@ func TestForward_CanceledWithForeignCause(t *testing.T) {
 	}
 }
 
-// A linearizable read cannot outrank the writes of a coordinator whose clock is ahead, so it must reach that node.
-func TestRelay_OutrankedRead(t *testing.T) {
+// A replica still relays a read, as a sender of release 0.9.0 requests.
+func TestRelay_ReadOfReleasedNode(t *testing.T) {
+	inLinearizableCluster(t, 3, func(t *testing.T, _ *cluster, p []*testNode) {
+		must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+		q := must.Get(p[1].reads.NewRequest(registerKey, request.ReadOptions{}))(t)
+		header := message.Forward{Op: datapath.OpGet, Bucket: registerKey.Bucket, Key: []byte(registerKey.Key), Read: &message.ReadOptions{}}
+
+		reply := p[1].newForwardRound(t.Context(), &q.Route, nil, newCandidate(p[2].self, p[0].self), header, nil).run()
+		if relays := p[2].Counters.Relays.Load(); reply.Err != nil || string(reply.Value.Latest()) != "v" || relays != 1 {
+			t.Errorf("got %+v after %d relays", reply, relays)
+		}
+	})
+}
+
+// A linearizable read needs no relay to succeed between the writes of an unreachable coordinator whose clock is ahead.
+func TestRelay_OutrankedReadNeedsNone(t *testing.T) {
 	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
 		p[0].setClockOffset(50 * time.Second)
 		time.Sleep(6 * time.Second)

@@ -22,7 +22,6 @@ type Request struct {
 	grantors      []ring.NodeID   // replicas that granted us a read lease, and so count towards R without being contacted
 	bypassDisk    bool            // the local disk is slow, so other replicas supply the whole quorum; see shouldBypassDisk
 	Proposer      ballot.Proposer // for a linearizable read that has to propose
-	LostBallots   int             // the number of its attempts that another coordinator has outranked
 }
 
 // NewRequest validates a get and resolves its options. A read never creates a bucket; in one that does not exist
