@@ -296,6 +296,7 @@ func sleep(ctx context.Context, d time.Duration) {
 func writeUntilKnown(ctx context.Context, o WriteOptions, write func(WriteOptions) (Receipt, error)) (Receipt, error) {
 	began := time.Now()
 	receipt, err := write(o)
+	hasFailedCondition := errors.Is(err, ErrPrecondition)
 	for range maxUpdateSends - 1 {
 		if err == nil || OutcomeOf(err) != Unknown || errors.Is(err, ErrWriteConflict) || receipt.OpID == "" || ctx.Err() != nil {
 			break
@@ -310,6 +311,12 @@ func writeUntilKnown(ctx context.Context, o WriteOptions, write func(WriteOption
 		if errors.Is(retryErr, ErrWriteConflict) {
 			return receipt, retryErr
 		}
+		hasFailedCondition = hasFailedCondition || errors.Is(retryErr, ErrPrecondition)
+	}
+
+	// An unanswered attempt may be what changed the key, which kv.Retry and the nodes also report as a conflict.
+	if hasFailedCondition && OutcomeOf(err) == Unknown && !errors.Is(err, ErrWriteConflict) {
+		return receipt, fmt.Errorf("%w: %w", ErrWriteConflict, err)
 	}
 	return receipt, err
 }
