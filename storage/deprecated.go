@@ -3,6 +3,7 @@ package storage
 import (
 	"context"
 
+	"github.com/hengedb/henge/internal/term"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
 )
@@ -94,3 +95,26 @@ func (cs *Changes) Forget(ctx context.Context) error { return cs.Truncate(ctx) }
 
 // Deprecated: Use [Changes.CompleteSince].
 func (cs *Changes) Whole(number uint64) causal.Stamp { return cs.CompleteSince(number) }
+
+// Deprecated: Use [Secondaries.Sample].
+func (ss *Secondaries) ExplainEmpty(ctx context.Context, def *term.Index) (isEmpty bool, reason string, err error) {
+	entries, _, err := ss.Range(ctx, def, KeyRange{}, 1)
+	if err != nil || len(entries) > 0 {
+		return false, "", err
+	}
+
+	// The bucket's current generation is its highest.
+	bucket := BucketID{Name: def.Bucket}
+	sizes, _ := ss.usage.Sizes()
+	for id := range sizes {
+		if id.Name == bucket.Name {
+			bucket.Generation = max(bucket.Generation, id.Generation)
+		}
+	}
+
+	sample, err := ss.Sample(ctx, def, bucket)
+	if len(sample.Omissions) > 0 {
+		return true, sample.Omissions[0].Cause, err
+	}
+	return true, sample.Sparse.Cause, err
+}
