@@ -48,9 +48,13 @@ func (b *Bucket) awaitResends(ctx context.Context, op *operation, items []reques
 	failed := selectResends(items, part, isRetryable)
 
 	// Any other item may have a copy that can be applied until the request's deadline. The wait for that grows with each
-	// request, and so also serves as the backoff.
-	delay := max(op.hedgeDelay, op.liveUntil-b.c.now())
-	canWait := b.c.maxAttempts > 1 && time.Until(op.end) > delay+op.hedgeDelay
+	// request, and so also serves as the backoff. The first resend to another node needs no other.
+	delay := op.liveUntil - b.c.now()
+	isFailover := !op.isResend && op.plan.hasUntried() && mayBeCutOff(len(part), failed, results)
+	if !isFailover {
+		delay = max(delay, op.hedgeDelay)
+	}
+	canWait := b.c.maxAttempts > 1 && time.Until(op.end) > max(delay, 0)+op.hedgeDelay
 	if len(failed) == len(expired) || !canWait {
 		return expired
 	}
