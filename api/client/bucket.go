@@ -170,7 +170,15 @@ func (b *Bucket) UpdateWith(ctx context.Context, key string, merge func([]reques
 
 // Policy returns the bucket's conflict policy, or [ErrNoBucket] if the bucket does not exist yet.
 func (b *Bucket) Policy(ctx context.Context) (string, error) {
-	properties, err := b.c.BucketProperties(ctx, b.name)
+	op, err := bucketOperation("bucket", http.MethodGet, b.name)
+	if err != nil {
+		return "", err
+	}
+
+	// Locks depend on this call, so unlike an administrative read it is not limited to the seed nodes.
+	op.hedgeDelay = hedgeDelayFor(0)
+	var properties BucketProperties
+	err = b.c.doJSON(ctx, op, &properties)
 	return properties.Policy, err
 }
 

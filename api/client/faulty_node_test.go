@@ -59,6 +59,10 @@ var kindsOfCall = map[string]func(ctx context.Context, b *client.Bucket, key str
 		results := b.Batch(ctx, []henge.Item{{Put: key}, {Get: "stored"}}, henge.BatchOptions{Timeout: longTimeout})
 		return errors.Join(results[0].Err, results[1].Err)
 	},
+	"policy": func(ctx context.Context, b *client.Bucket, _ string) error {
+		_, err := b.Policy(ctx)
+		return err
+	},
 	"scan": func(ctx context.Context, b *client.Bucket, _ string) error {
 		return scanOneKey(ctx, b, henge.ScanOptions{Prefix: "stored"})
 	},
