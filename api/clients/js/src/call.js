@@ -409,7 +409,7 @@ export class Call {
    */
   #silenceLimit(since) {
     if (this.#failures > 0 || this.#timeout === Infinity || performance.now() < since + CHECK_INTERVAL) return Infinity
-    if (this.#node.silentAt > since + CHECK_INTERVAL) return -Infinity
+    if (this.#node.silentAt > since) return -Infinity
 
     checkNode(this.#client, this.#node)
     return Infinity

@@ -6,7 +6,7 @@ import { decodeText } from './wire.js'
 
 /** @import { Client, Node } from './client.js' */
 
-const CHECK_TIMEOUT = 900
+const CHECK_TIMEOUT = 700
 // The least time between two checks of a node, and the silence after which a listing starts one.
 export const CHECK_INTERVAL = 500
 

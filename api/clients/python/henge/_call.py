@@ -355,7 +355,7 @@ class Call:
         """
         if self._failures or self._is_open_feed or monotonic() < since + CHECK_INTERVAL:
             return math.inf
-        if self._node.silent_at > since + CHECK_INTERVAL:
+        if self._node.silent_at > since:
             return -math.inf
 
         start_check(self._client, self._node)

@@ -13,7 +13,7 @@ from ._errors import HengeError
 from ._exchange import Exchange, parse_record
 from ._signals import Signal
 
-CHECK_TIMEOUT = 0.9
+CHECK_TIMEOUT = 0.7
 # The least time between two checks of a node, and the silence after which a listing starts one.
 CHECK_INTERVAL = 0.5
 
