@@ -16,7 +16,7 @@ type Error struct {
 	Bucket  string // empty if the operation has no bucket
 	Key     string
 	Outcome request.Outcome
-	Cause   error // the context's cause or request.ErrTimeout; nil if the attempts were exhausted
+	Cause   error // the context's cause, request.ErrTimeout or request.ErrWriteConflict; nil if the attempts were exhausted
 	Tries   []Try
 }
 

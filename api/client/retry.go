@@ -358,6 +358,9 @@ func (cl *call) handleResult(a attemptResult) (r *reply, final bool, err error) 
 	}
 	// If another attempt may have been applied, a rejection that wrote nothing is not the outcome of the call.
 	if cl.mayHaveWritten() && p.WriteOutcome() != request.Unknown && !p.Final {
+		if errors.Is(p, request.ErrPrecondition) && cl.op.writesKeys() { // that attempt may be why the condition failed
+			return a.reply, true, cl.finalError(request.ErrWriteConflict)
+		}
 		return a.reply, true, cl.finalError(nil)
 	}
 	return a.reply, true, a.err

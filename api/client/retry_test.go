@@ -85,6 +85,9 @@ func TestRetry_OutcomesAndOperationID(t *testing.T) {
 		"a bad context is final":         {[]error{request.ErrBadContext}, 1, request.ErrBadContext, request.None},
 		"repeated lost quorums":          {slices.Repeat([]error{lostQuorum(request.None)}, 9), 4, request.ErrQuorum, request.None},
 		"lost quorums, one ambiguous":    {append([]error{lostQuorum(request.Unknown)}, slices.Repeat([]error{lostQuorum(request.None)}, 9)...), 4, request.ErrQuorum, request.Unknown},
+		"a failed precondition after an ambiguous attempt": {
+			[]error{lostQuorum(request.Unknown), request.ErrPrecondition}, 2, request.ErrWriteConflict, request.Unknown,
+		},
 		"a rejection after an ambiguous attempt": {
 			[]error{lostQuorum(request.Unknown), request.ErrSiblingLimit}, 2, request.ErrSiblingLimit, request.Unknown,
 		},
