@@ -2,7 +2,7 @@
 
 import { HengeError } from './errors.js'
 import { BLOCKED_LOOP, Exchange, LOOKUP_TIMEOUT, parseRecord } from './exchange.js'
-import { CHECK_INTERVAL, checkNode, checkUnhealthyNodes } from './health.js'
+import { CHECK_INTERVAL, checkFailedNode, checkNode, checkUnhealthyNodes } from './health.js'
 import { WriteHistory } from './history.js'
 import { IS_BROWSER, LIMITS, SLOT_BYTES, UPLOAD_LIMITS } from './send_queue.js'
 import { checkSignal, sleepUntil } from './signals.js'
@@ -180,7 +180,6 @@ export class Call {
     try {
       this.#throwIfEnded('none')
       await this.#selectNode(path, request)
-      checkUnhealthyNodes(this.#client)
       if (this.#needsProbe()) await this.#probe(path)
 
       const response = await this.#sendRequest(path, request)
@@ -442,6 +441,7 @@ export class Call {
   }
 
   #recordCompletion() {
+    checkUnhealthyNodes(this.#client)
     this.#node.avoidUntil = 0
     this.#history.liveUntil = 0
     this.#permit?.window.recordCompletion(this.#permit, this.#permit.queue)
@@ -514,7 +514,7 @@ export class Call {
     // An expired request shows that its node is healthy, and has fetched that node's time. Expired items of a batch do
     // not, because a node that is cut off retries them until they expire.
     this.#keepsNode = isExpired && Boolean(this.#exchange.headers?.has('Henge-Problem'))
-    if (!this.#keepsNode && !isOverload) checkNode(this.#client, this.#node)
+    if (!this.#keepsNode && !isOverload) checkFailedNode(this.#client, this.#node)
     if (!this.#failedNodes.includes(this.#node)) this.#failedNodes.push(this.#node)
     if (this.#failedNodes.length === this.#client.nodes.length) this.#failedNodes = [this.#node]
   }

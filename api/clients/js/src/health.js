@@ -18,6 +18,18 @@ export function checkUnhealthyNodes(client) {
 }
 
 /**
+ * Checks a node after a failed attempt. If a slow DNS lookup may be the cause, the check waits until a call has
+ * succeeded, because Node.js runs only two lookups at a time, and the retry needs one of them.
+ * @param {Client} client
+ * @param {Node} node
+ */
+export function checkFailedNode(client, node) {
+  const mayAwaitLookup = node.hasHostName && !client.nodes.some(other => other.connections.mayBeOpen)
+  if (mayAwaitLookup && client.nodes.length > 1) node.isHealthy = false
+  else checkNode(client, node)
+}
+
+/**
  * Records whether a node responds, and reaches at least half of the members. It does nothing if the node has just been
  * checked or there is no other to choose, and never rejects.
  * @param {Client} client
