@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"slices"
@@ -25,8 +26,9 @@ type config struct {
 	TimeoutMillis int      `json:"timeout_ms"`
 	Language      string   `json:"language"` // set by startDriver
 
-	isProxied         bool // the Go client must neither discover the nodes nor leave plain HTTP
-	isSeparateProcess bool // the Go client runs in its own process too, so that it can be paused
+	http              *http.Client // lets the Go client reach nodes in other network namespaces
+	isProxied         bool         // the Go client must neither discover the nodes nor leave plain HTTP
+	isSeparateProcess bool         // the Go client runs in its own process too, so that it can be paused
 }
 
 // command is one call of a client. Op is one of:
@@ -36,6 +38,7 @@ type config struct {
 //	increment         uses update to add 1 to the field "count" of a JSON object
 //	batch             runs Items
 //	scan              lists the prefix Key in order
+//	query             lists the values whose field in the index Key equals Value
 //	watch             follows the feed of the prefix Key from the start, until it has seen Count different keys
 //	create            creates the bucket with the settings in Value
 //	remove            uses update to delete the key

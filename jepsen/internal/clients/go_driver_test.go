@@ -22,7 +22,7 @@ import (
 
 func startGoDriver(t testing.TB, c config) driver {
 	t.Helper()
-	options := client.Options{URLs: c.URLs, Token: c.Token, Timeout: time.Duration(c.TimeoutMillis) * time.Millisecond}
+	options := client.Options{URLs: c.URLs, HTTP: c.http, Token: c.Token, Timeout: time.Duration(c.TimeoutMillis) * time.Millisecond}
 	if c.isProxied {
 		options.Pinned = true
 		options.HTTP = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -134,7 +134,9 @@ func runInGo(ctx context.Context, b *client.Bucket, c command) result {
 	case "batch":
 		return batchInGo(ctx, b, c)
 	case "scan":
-		return scanInGo(ctx, b, key)
+		return scanInGo(ctx, b, request.ScanOptions{Prefix: key, Values: true, Sorted: true})
+	case "query":
+		return scanInGo(ctx, b, request.ScanOptions{Query: &request.Query{Index: key, Equal: []any{string(c.Value)}}, Values: true})
 	case "watch":
 		return watchInGo(ctx, b, key, c.Count)
 	}
@@ -187,8 +189,8 @@ func batchInGo(ctx context.Context, b *client.Bucket, batch command) (r result) 
 	return r
 }
 
-func scanInGo(ctx context.Context, b *client.Bucket, prefix string) (r result) {
-	for entry, err := range b.Scan(ctx, request.ScanOptions{Prefix: prefix, Values: true, Sorted: true}) {
+func scanInGo(ctx context.Context, b *client.Bucket, o request.ScanOptions) (r result) {
+	for entry, err := range b.Scan(ctx, o) {
 		if err != nil {
 			return errorResult(err)
 		}

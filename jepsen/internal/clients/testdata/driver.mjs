@@ -83,6 +83,9 @@ async function run(command) {
     case 'scan':
       for await (const entry of bucket.scan({ prefix: key, sorted: true })) items.push(encode(entry))
       return { items }
+    case 'query':
+      for await (const entry of bucket.scan({ index: key, equal: [atob(command.value)] })) items.push(encode(entry))
+      return { items }
     case 'watch':
       for await (const { entry } of bucket.changes('start', { prefix: key })) {
         if (entry) items.push(encode(entry))

@@ -85,6 +85,8 @@ def run(command: Message) -> Any:
             return {"items": bucket.batch(map(item_of, command["items"]))}
         case "scan":
             return {"items": list(bucket.scan(prefix=key, sorted=True))}
+        case "query":
+            return {"items": list(bucket.scan(index=str(key), equal=[value_of(command)]))}
         case "watch":
             return {"items": watch(bucket, key, command["count"])}
         case "create":
@@ -138,6 +140,8 @@ async def run_aio(command: Message) -> Any:
             return {"items": await bucket.batch(map(item_of, command["items"]))}
         case "scan":
             return {"items": [entry async for entry in bucket.scan(prefix=key, sorted=True)]}
+        case "query":
+            return {"items": [entry async for entry in bucket.scan(index=str(key), equal=[value_of(command)])]}
         case "watch":
             return {"items": await watch_aio(bucket, key, command["count"])}
         case "create":
