@@ -103,7 +103,7 @@ func TestBurst_Simulated(t *testing.T) {
 	}{
 		"puts":                 {putNumbered, 12_000, perByteCPU, 30 * time.Second},
 		"updates":              {updateNumbered, 4000, slowCPU, client.DefaultTimeout},
-		"unique_values":        {createUnique, 1200, slowCPU, client.DefaultTimeout},
+		"unique_values":        {createUnique, 2000, slowCPU, client.DefaultTimeout},
 		"batches":              {batchTo("default"), 300, slowCPU, client.DefaultTimeout},
 		"linearizable_batches": {batchTo("records"), 60, slowCPU, client.DefaultTimeout},
 	} {
