@@ -42,11 +42,11 @@ const (
 	TypeTime   = "time"
 )
 
-// Number and Time are bounds that have arrived as text, with their type in a header.
-type (
-	Number string
-	Time   string
-)
+// Number is a numeric bound that has arrived as text, with its type in a header.
+type Number string
+
+// Time is like Number, but for a time.
+type Time string
 
 // FormatQuery validates the query in o and returns its conditions.
 func FormatQuery(o *request.ScanOptions) (c Conditions, err error) {
