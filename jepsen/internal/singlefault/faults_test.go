@@ -34,7 +34,6 @@ var promisedFaults = []fault{
 var unpromisedFaults = []fault{
 	{name: "packet loss", inject: losePackets},
 	{name: "CPU starvation", inject: starve},
-	{name: "fsync of 80 ms", inject: slightlySlowDisk, isDiskFault: true},
 }
 
 func kill(t *testing.T, c *cluster, d time.Duration) {
@@ -84,14 +83,7 @@ func (c *cluster) healthyNames() []string {
 }
 
 func slowDisk(_ *testing.T, c *cluster, d time.Duration) {
-	c.faulty.SlowDisk(pick(c.rand, 200*time.Millisecond, 500*time.Millisecond, time.Second, 4*time.Second))
-	time.Sleep(d)
-	c.faulty.SlowDisk(normalFsync)
-}
-
-// slightlySlowDisk stays below the latency at which a node steps aside.
-func slightlySlowDisk(_ *testing.T, c *cluster, d time.Duration) {
-	c.faulty.SlowDisk(80 * time.Millisecond)
+	c.faulty.SlowDisk(time.Duration(pick(c.rand, 20, 40, 80, 200, 500, 1000, 4000)) * time.Millisecond)
 	time.Sleep(d)
 	c.faulty.SlowDisk(normalFsync)
 }

@@ -59,9 +59,9 @@ func TestSingleFault_BeyondPromise(t *testing.T) {
 	stats := newStatistics()
 	defer stats.log(t)
 
-	seeds.Over(t, 0, 3, func(t *testing.T, seed uint64) {
-		f := unpromisedFaults[seed%3]
-		stats.add(f, runSeed(t, seed, f, 3+2*int(seed%2)))
+	seeds.Over(t, 0, 2, func(t *testing.T, seed uint64) {
+		f := unpromisedFaults[seed%2]
+		stats.add(f, runSeed(t, seed, f, 3+2*int(seed/2%2)))
 	})
 }
 

@@ -120,6 +120,7 @@ func (m *DiskMonitor) measure() DiskState {
 		_ = m.probeOwnDisk(m.Context(), slowFsync)
 	}
 	latency := store.Commits.Latency()
+	m.own.recordLatency(latency)
 	limit := m.own.probeLimit(latency)
 	if limit == 0 || !isInUse(latency) {
 		return DiskOK

@@ -54,6 +54,10 @@ func (v *DiskView) Compare(a, b ring.NodeID) int { return cmp.Compare(v.State(a)
 const (
 	// slowFsync is the latency from which a disk can count as slow. Its node then exceeds the replica timeout.
 	slowFsync = health.MinTimeout
+	// A lower latency counts once it has lasted for elevatedChecks checks, or about a second. It fails no request, but
+	// the updates of a busy key queue up behind it.
+	elevatedFsync  = slowFsync / 4
+	elevatedChecks = 10
 	// stallFactor is how much longer a single fsync must take, because healthy disks also pause now and then.
 	stallFactor = 3
 	// slowFactor is how much faster the other disks must be. Otherwise another coordinator would gain little.
@@ -72,6 +76,16 @@ type ownDisk struct {
 	state       DiskState
 	lastFault   time.Time
 	resumeDelay time.Duration
+	elevated    int // consecutive checks with a latency of at least elevatedFsync
+}
+
+// recordLatency must be called once per check, before probeLimit.
+func (d *ownDisk) recordLatency(l storage.CommitLatency) {
+	if l.Recent < elevatedFsync || !isInUse(l) {
+		d.elevated = 0
+		return
+	}
+	d.elevated = min(d.elevated+1, elevatedChecks)
 }
 
 // probeLimit returns how fast the other nodes' fsyncs must be for this disk to count as slow, or 0 if it is fast enough
@@ -81,7 +95,9 @@ func (d *ownDisk) probeLimit(l storage.CommitLatency) time.Duration {
 	if d.state == DiskSlow { // halve both thresholds, so that a disk that is close to one does not alternate
 		latency *= 2
 	}
-	if latency < slowFsync {
+
+	isSustained := d.elevated == elevatedChecks && l.Recent >= elevatedFsync
+	if latency < slowFsync && !isSustained {
 		return 0
 	}
 	return min(latency/slowFactor, maxProbeLimit)

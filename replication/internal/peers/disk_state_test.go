@@ -18,7 +18,7 @@ func TestOwnDisk_ProbeLimit(t *testing.T) {
 		latency storage.CommitLatency
 		want    time.Duration
 	}{
-		"hard disk":           {DiskOK, storage.CommitLatency{Recent: 80 * ms}, 0},
+		"briefly elevated":    {DiskOK, storage.CommitLatency{Recent: 80 * ms}, 0},
 		"single pause, ended": {DiskOK, storage.CommitLatency{Last: time.Second, Recent: ms}, 0},
 		"short pause":         {DiskOK, storage.CommitLatency{InFlight: 250 * ms}, 0},
 		"slow":                {DiskOK, storage.CommitLatency{Recent: 200 * ms}, 50 * ms},
@@ -30,6 +30,26 @@ func TestOwnDisk_ProbeLimit(t *testing.T) {
 		d := ownDisk{state: tc.state}
 		if got := d.probeLimit(tc.latency); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// A moderate latency leads to a comparison only while it lasts without a break.
+func TestOwnDisk_SustainedLatency(t *testing.T) {
+	elevated := storage.CommitLatency{Recent: 40 * time.Millisecond}
+	for name, interruption := range map[string]storage.CommitLatency{
+		"fast": {Recent: 20 * time.Millisecond},
+		"idle": {Recent: elevated.Recent, SinceSync: time.Minute},
+	} {
+		var d ownDisk
+		for range 2 {
+			for check := 1; check < 2*elevatedChecks; check++ {
+				d.recordLatency(elevated)
+				if limit := d.probeLimit(elevated); (limit > 0) != (check >= elevatedChecks) {
+					t.Errorf("%s: the limit after %d checks is %v", name, check, limit)
+				}
+			}
+			d.recordLatency(interruption)
 		}
 	}
 }
