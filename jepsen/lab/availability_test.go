@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -164,6 +165,26 @@ func TestLinearizableWrite_FailsOverFromWrongClock(t *testing.T) {
 				t.Errorf("through %s: %v", n.Name(), err)
 			}
 		}
+	})
+}
+
+// So does a Redis command, although the coordinator has offered its result before it rejects the write.
+func TestAtomicUpdate_FailsOverFromWrongClock(t *testing.T) {
+	withLab(t, Options{Nodes: 3, Seed: 7}, func(t *testing.T, l *Lab) {
+		must.Get(l.Node("n1").Process().CreateBucket(t.Context(), "redis", henge.BucketChange{Linearizable: new(true)}))(t)
+		must.Do(t, l.Do(t.Context(), Step{Do: FaultClock, Node: "n1", Offset: -3 * time.Minute}))
+		time.Sleep(settleTime)
+
+		conn := must.Get(l.Net.Host("app").Dial(t.Context(), l.Node("n2").RedisAddr()))(t)
+		replies := bufio.NewReader(conn)
+		for i := range 16 {
+			began := time.Now()
+			must.Get(fmt.Fprintf(conn, "INCR k%d\r\n", i))(t)
+			if reply := must.Get(replies.ReadString('\n'))(t); reply != ":1\r\n" || time.Since(began) > 250*time.Millisecond {
+				t.Errorf("INCR k%d returned %q after %v", i, reply, time.Since(began))
+			}
+		}
+		must.Do(t, conn.Close())
 	})
 }
 

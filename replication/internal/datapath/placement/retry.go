@@ -73,6 +73,8 @@ func (loc *Locator) waitToRetry(ctx context.Context, t *Route, err error) bool {
 		return false
 	case loc.missedLiveReplica(&t.Placement, err): // it may only have been slow
 	case isUnavailable(err) && loc.healthChangedRecently(&t.Placement, err): // the failure detector is still converging
+	case t.IsUpdateBatch && request.CodeOf(err) == request.CodeOf(request.ErrNotReady):
+		return false // this node may stay unready, and the origins cannot fail over while they hold its offers
 	case isNotReady(err): // a node is starting or stopping, or has just handed over or received the partition
 	default:
 		return false

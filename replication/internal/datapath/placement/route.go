@@ -14,11 +14,12 @@ import (
 
 // Route is where a read, a write or a scan page goes, and how often it has been retried.
 type Route struct {
-	Op        string
-	Key       storage.Key
-	Trace     string         // the request's traceparent
-	Slot      *datapath.Slot // the admission slot; nil for an internal request that needs none
-	Forwarded bool           // another node forwarded this request, and retries it if replicas are unavailable
+	Op            string
+	Key           storage.Key
+	Trace         string         // the request's traceparent
+	Slot          *datapath.Slot // the admission slot; nil for an internal request that needs none
+	Forwarded     bool           // another node forwarded this request, and retries it if replicas are unavailable
+	IsUpdateBatch bool           // the request commits queued atomic updates, whose origins can fail over
 
 	// These depend on the cluster state, and are recomputed for each attempt.
 	Bucket             ring.Bucket

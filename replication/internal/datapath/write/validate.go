@@ -123,6 +123,7 @@ func (wp *Path) BeginBatch(ctx context.Context, slot *datapath.Slot, key storage
 		return nil, err
 	}
 	w.req.opID = causal.NewOpID(string(w.Placement.State.Secret), w.req.clientOpID, datapath.OpPut, nil)
+	w.IsUpdateBatch = true
 	return w, nil
 }
 
