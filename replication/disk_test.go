@@ -190,24 +190,26 @@ func TestDiskSpace_FallbacksReplaceFullReplica(t *testing.T) {
 
 // A coordinator without disk space passes a write on at once: it prepares no ballot, and is not tried again through a relay.
 func TestDiskSpace_FullCoordinatorPreparesNoBallot(t *testing.T) {
-	inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, _ []*testNode) {
-		key, p, _ := c.nthKey(0)
-		etag := p[0].mustPut(t, key, "old", request.WriteOptions{W: request.All}).ETag
-		p[0].free.Store(diskMark / 2)
-		time.Sleep(2 * time.Second)
+	for _, level := range diskFaultLevels {
+		inLinearizableClusterAt(t, level, 3, func(t *testing.T, c *cluster, _ []*testNode) {
+			key, p, _ := c.nthKey(0)
+			etag := p[0].mustPut(t, key, "old", request.WriteOptions{W: request.All}).ETag
+			p[0].free.Store(diskMark / 2)
+			time.Sleep(2 * time.Second)
 
-		defer p[0].machine.Hold(message.MethodPrepare).Release()
-		began := time.Now()
-		for _, n := range p {
-			etag = n.mustPut(t, key, "new", request.WriteOptions{IfMatch: etag}).ETag
-		}
-		if took := time.Since(began); took > request.DefaultTimeout/2 {
-			t.Errorf("the puts took %v, so they have waited for a ballot of the full node", took)
-		}
-		if relays := p[1].Counters.Relays.Load() + p[2].Counters.Relays.Load(); relays > 0 {
-			t.Errorf("%d puts were relayed to the full node", relays)
-		}
-	})
+			defer p[0].machine.Hold(message.MethodPrepare).Release()
+			began := time.Now()
+			for _, n := range p {
+				etag = n.mustPut(t, key, "new", request.WriteOptions{IfMatch: etag}).ETag
+			}
+			if took := time.Since(began); took > request.DefaultTimeout/2 {
+				t.Errorf("the puts took %v, so they have waited for a ballot of the full node", took)
+			}
+			if relays := p[1].Counters.Relays.Load() + p[2].Counters.Relays.Load(); relays > 0 {
+				t.Errorf("%d puts were relayed to the full node", relays)
+			}
+		})
+	}
 }
 
 // A linearizable key can be deleted through any node while all disks are low on space.

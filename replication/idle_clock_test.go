@@ -9,8 +9,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/hengedb/henge/internal/formatlevel"
 	"github.com/hengedb/henge/internal/must"
 	"github.com/hengedb/henge/replication/request"
+	"github.com/hengedb/henge/ring"
 )
 
 const (
@@ -37,6 +39,14 @@ func inIdleCluster(t *testing.T, f func(t *testing.T, key string, p []*testNode,
 
 func inIdleClusterOf(t *testing.T, size int, f func(t *testing.T, c *cluster, key string, p []*testNode, disks []*delayedDisk)) {
 	t.Helper()
+	inIdleClusterAt(t, ring.Level, size, f)
+}
+
+// diskFaultLevels includes a format level at which no node steps aside, so that each request must fail over by itself.
+var diskFaultLevels = []int{formatlevel.DiskStates - 1, ring.Level}
+
+func inIdleClusterAt(t *testing.T, level, size int, f func(t *testing.T, c *cluster, key string, p []*testNode, disks []*delayedDisk)) {
+	t.Helper()
 	byIndex := make([]delayedDisk, size)
 	newDisk := func(i int) vfs.FS {
 		d := &byIndex[i]
@@ -53,7 +63,7 @@ func inIdleClusterOf(t *testing.T, size int, f func(t *testing.T, c *cluster, ke
 	}
 
 	inClusterWithDisks(t, len(byIndex), newDisk, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
+		c.raiseLevelTo(t, level)
 		key, p, _ := c.nthKey(0)
 		disks := make([]*delayedDisk, len(p))
 		for i, n := range c.nodes {
@@ -97,38 +107,42 @@ func TestIdleClock_PutWaitsForOneFsync(t *testing.T) {
 // An idle coordinator learns that its disk is stalled only after it has sent a put. Another coordinator then
 // acknowledges that version in time, without creating a second one.
 func TestIdleClock_StalledCoordinatorFailsOver(t *testing.T) {
-	for entry, name := range []string{"direct", "forwarded"} {
-		t.Run(name, func(t *testing.T) {
-			inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
-				const stall = 10 * time.Second
-				disks[0].setDelay(stall)
-				p[entry].mustPut(t, key, "v", request.WriteOptions{})
+	for _, level := range diskFaultLevels {
+		for entry, name := range []string{"direct", "forwarded"} {
+			t.Run(name, func(t *testing.T) {
+				inIdleClusterAt(t, level, 3, func(t *testing.T, _ *cluster, key string, p []*testNode, disks []*delayedDisk) {
+					const stall = 10 * time.Second
+					disks[0].setDelay(stall)
+					p[entry].mustPut(t, key, "v", request.WriteOptions{})
 
-				disks[0].setDelay(0)
-				time.Sleep(2 * stall)
-				for _, n := range p {
-					if got := n.storedValues(t, key); got != "v" {
-						t.Errorf("%s stores %q, want one version", n.host, got)
+					disks[0].setDelay(0)
+					time.Sleep(2 * stall)
+					for _, n := range p {
+						if got := n.storedValues(t, key); got != "v" {
+							t.Errorf("%s stores %q, want one version", n.host, got)
+						}
 					}
-				}
+				})
 			})
-		})
+		}
 	}
 }
 
 // A conditional write fails over from a coordinator that cannot persist its promise.
 func TestPromise_StalledCoordinatorFailsOver(t *testing.T) {
-	for entry := range 2 {
-		inIdleCluster(t, func(t *testing.T, key string, p []*testNode, disks []*delayedDisk) {
-			etag := p[entry].mustPut(t, key, "old", request.WriteOptions{W: request.All}).ETag // makes the clocks current
-			disks[0].setDelay(10 * time.Second)
+	for _, level := range diskFaultLevels {
+		for entry := range 2 {
+			inIdleClusterAt(t, level, 3, func(t *testing.T, _ *cluster, key string, p []*testNode, disks []*delayedDisk) {
+				etag := p[entry].mustPut(t, key, "old", request.WriteOptions{W: request.All}).ETag // makes the clocks current
+				disks[0].setDelay(10 * time.Second)
 
-			p[entry].mustPut(t, key, "new", request.WriteOptions{IfMatch: etag})
-			p[2].mustGet(t, key, "new", request.ReadOptions{})
-			if p[2].Counters.Relays.Load() > 0 {
-				t.Error("the write was relayed to the stalled coordinator")
-			}
-		})
+				p[entry].mustPut(t, key, "new", request.WriteOptions{IfMatch: etag})
+				p[2].mustGet(t, key, "new", request.ReadOptions{})
+				if p[2].Counters.Relays.Load() > 0 {
+					t.Error("the write was relayed to the stalled coordinator")
+				}
+			})
+		}
 	}
 }
 

@@ -156,20 +156,22 @@ func TestLinearizable_VoteWaitsForFsync(t *testing.T) {
 // A write learns of a ballot that only one replica has promised, although the other, whose disk is full, completes its
 // first phase.
 func TestLinearizable_FullReplicaHidesBallot(t *testing.T) {
-	for full := 1; full <= 2; full++ {
-		inLinearizableCluster(t, 3, func(t *testing.T, c *cluster, p []*testNode) {
-			ahead := p[3-full]
-			ahead.setClockOffset(50 * time.Second)
-			c.disconnect(ahead, p[0], p[full])
-			time.Sleep(time.Minute)
-			if _, err := ahead.putRegister(t, "lost", request.WriteOptions{}); err == nil {
-				t.Fatal("a put succeeded without a majority")
-			}
+	for _, level := range diskFaultLevels {
+		for full := 1; full <= 2; full++ {
+			inLinearizableClusterAt(t, level, 3, func(t *testing.T, c *cluster, p []*testNode) {
+				ahead := p[3-full]
+				ahead.setClockOffset(50 * time.Second)
+				c.disconnect(ahead, p[0], p[full])
+				time.Sleep(time.Minute)
+				if _, err := ahead.putRegister(t, "lost", request.WriteOptions{}); err == nil {
+					t.Fatal("a put succeeded without a majority")
+				}
 
-			p[full].free.Store(0)
-			c.healAround(ahead, p[0], p[full])
-			time.Sleep(5 * time.Second)
-			must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
-		})
+				p[full].free.Store(0)
+				c.healAround(ahead, p[0], p[full])
+				time.Sleep(5 * time.Second)
+				must.Get(p[0].putRegister(t, "v", request.WriteOptions{}))(t)
+			})
+		}
 	}
 }

@@ -25,8 +25,13 @@ var (
 // preference order.
 func inLinearizableCluster(t *testing.T, size int, f func(t *testing.T, c *cluster, p []*testNode)) {
 	t.Helper()
+	inLinearizableClusterAt(t, ring.Level, size, f)
+}
+
+func inLinearizableClusterAt(t *testing.T, level, size int, f func(t *testing.T, c *cluster, p []*testNode)) {
+	t.Helper()
 	inClusterWithEnv(t, size, clusterEnv{write: addLatency}, func(t *testing.T, c *cluster) {
-		c.raiseLevel(t)
+		c.raiseLevelTo(t, level)
 		must.Get(c.nodes[0].CreateBucket(t.Context(), linearizableBucket))(t)
 		time.Sleep(time.Second)
 		f(t, c, c.registerPrimaries())

@@ -145,20 +145,22 @@ func TestBatch_RetryHidesLaterWrites(t *testing.T) {
 func TestBatch_SplitPreservesKeyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := openNode(t).Handler()
-		var isFirstPartWaiting atomic.Bool
+		var hasServedFirstPart atomic.Bool
 		b := dialInBubble(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.ContentLength > 10_000 {
-				isFirstPartWaiting.Store(true)
 				time.Sleep(100 * time.Millisecond)
-				isFirstPartWaiting.Store(false)
-			} else if r.Method == http.MethodPost {
+				hasServedFirstPart.Store(true)
+			} else if r.Method == http.MethodPost && r.ContentLength > 0 {
 				time.Sleep(time.Millisecond)
-				if isFirstPartWaiting.Load() {
+				if !hasServedFirstPart.Load() {
 					t.Error("the second part arrived before the first had its response")
 				}
 			}
 			node.ServeHTTP(w, r)
 		})).Bucket("b")
+
+		// A client's first calls can wait for each other, which would order the parts by chance.
+		must.Get(b.Put(t.Context(), "0", nil, henge.WriteOptions{}))(t)
 		var items []henge.Item
 		for i := range henge.MaxBatch + 1 {
 			items = append(items, henge.Item{Put: fmt.Sprint(i), Value: []byte("first")})
