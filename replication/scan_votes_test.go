@@ -108,7 +108,8 @@ func TestScanVotes_SilentReplica(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", silent), func(t *testing.T) {
 				withIndexedRegisters(t, func(t *testing.T, c *cluster, p []*testNode, _ []*delayedDisk) {
 					c.catchUp(t, p)
-					p[silent].dropOutgoing.Store(true)
+					time.Sleep(10 * time.Second) // until all nodes count as up again
+					c.disconnect(p[silent], p[0], p[3-silent])
 					if elapsed := p[0].scanVotedKeys(t, o); elapsed > time.Second {
 						t.Errorf("the scan took %v", elapsed)
 					}

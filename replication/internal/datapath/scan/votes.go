@@ -13,6 +13,7 @@ import (
 	"github.com/hengedb/henge/replication/rpc"
 	"github.com/hengedb/henge/ring"
 	"github.com/hengedb/henge/storage/causal"
+	"github.com/hengedb/henge/storage/clock"
 )
 
 // This file counts the votes for the rows of a linearizable bucket, so that most of them need no get.
@@ -136,6 +137,8 @@ func (s *scanRequest) readVotes(ctx context.Context, node ring.NodeID, rows []*m
 	}
 
 	timeout := s.scanner.Health.Timeout(node) + time.Duration(len(rows))*perVoteTimeout
+	ctx, cancel := clock.WithTimeout(ctx, s.scanner.Clock, timeout)
+	defer cancel()
 	response, err := s.scanner.Peers.Call(ctx, node, rpc.Call{Method: message.MethodKeyScan, Class: rpc.Bulk, Body: body, Within: timeout, Document: state.Version})
 	if err != nil {
 		return nil, err
